@@ -1,13 +1,20 @@
-// Package backfill publishes the ids of existing rows, as a snapshot does: for an initial load or a reindex, to close a gap, or to
-// repair a consumer's data where the WAL or binlog cannot.
+// Package backfill publishes the ids of existing rows, as a snapshot does: for an initial load or a
+// reindex, to close a gap, or to repair a consumer's data where the WAL or binlog cannot.
 //
-// It gives three guarantees. Every row that exists from the beginning of a backfill to its end is published, even if nodes fail. The
-// sequence number of each row is reserved before the row is read, so a later change has a higher one. Gaps are closed only when all
-// rows are durable, followed by the sweep: the message that tells consumers to check the rows that the backfill did not send. Changes
-// from the WAL or binlog have priority: a backfill pauses while they wait to be published.
+// It gives three guarantees. Every row that exists from the beginning of a backfill to its end is
+// published, even if nodes fail. The sequence number of each row is reserved before the row is
+// read, so a later change has a higher one. Gaps are closed only when all rows are durable,
+// followed by the sweep: the message that tells consumers to check the rows that the backfill did
+// not send. Changes from the WAL or binlog have priority: a backfill pauses while they wait to be
+// published.
 //
-// It never writes to the database, and never holds a transaction longer than one page. Only a Kafka error ends the pipeline's run,
-// because it affects streamed changes too; an error about the content of a row does not.
+// Backfills take turns of about a second, in which they read and publish pages of rows. A backfill
+// of touched rows publishes the rows that a change to another table affects, according to the
+// touches setting.
+//
+// The package never writes to the database, and never holds a transaction longer than one page.
+// Only a Kafka error ends the pipeline's run, because it affects streamed changes too; an error
+// about the content of a row does not.
 package backfill
 
 import (
@@ -24,7 +31,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Mode selects the backfills that begin without an operator's order.
+// Mode selects which backfills start automatically.
 type Mode string
 
 // The modes.
@@ -34,47 +41,49 @@ const (
 	Off  Mode = "off"
 )
 
-// Closes reports whether a backfill closes the gap without an operator's order.
+// Closes reports whether a backfill starts automatically to close the gap.
 func (m Mode) Closes(g source.Gap) bool {
 	return m == All || m == Gaps && g.Cause != source.Existing
 }
 
-// Outlet publishes rows. *pipeline.Outlet is one.
+// Outlet publishes rows. It is implemented by *pipeline.Outlet.
 type Outlet interface {
 	Number(ctx context.Context, n int64) (int64, error)
 	Publish(ctx context.Context, messages []kafkasync.Message, over time.Duration) error
 	Behind() time.Duration
 	Changed(m *kafkasync.Message) bool
-	// Created returns how many rows of a table were created, as far as this process has published that.
+	// Created returns the number of inserts into a table that this process has published.
 	Created(table string) uint64
 }
 
-// Router turns a row into its messages. *route.Router is one.
+// Router turns a row into its messages. It is implemented by *route.Router.
 type Router interface {
 	Append(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error)
 	// AppendTouched appends only the messages of the rows that a change touches.
 	AppendTouched(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error)
-	// Needed returns the lookups of rows that are touched, and that only the database can name.
+	// Needed returns the queries for the touched rows that only the database can identify.
 	Needed(l *route.Lookups) []route.Lookup
 	// Unpublished reports whether the rows of a table have no messages.
 	Unpublished(table string) bool
 }
 
-// Config holds the parts and settings of a Runner. All but Rate, Again, Children, Wake and Timing must be set.
+// Config holds the dependencies and settings of a Runner. Rate, Again, Children, Wake and Timing
+// are optional.
 type Config struct {
-	Pipeline string // its name, for the commands in texts
+	Pipeline string // the pipeline's name, for the commands that error messages suggest
 	Source   source.Readable
 	Router   Router
 	Store    Store
 	Mode     Mode
 	Rate     int // maximum rows per second of the whole pipeline; 0: no limit
-	// Refresh returns the time within which all rows of a table are published again; 0: never.
+	// Refresh returns the interval at which all rows of a table are republished; 0: never.
 	Refresh func(table string) time.Duration
-	// Again reports whether an error of Publish means that the rows have to be read again.
+	// Again reports whether an error from Publish means that the rows must be read again.
 	Again func(error) bool
 	// Children reports whether a backfill for a consumer includes the rows of inheriting tables.
 	Children func(consumer string) bool
-	// Wake tells that a backfill was stored and can begin at once. May be nil: then it begins a little later.
+	// Wake signals that a backfill was stored and can start immediately. If Wake is nil, the
+	// backfill starts at the next poll.
 	Wake   <-chan struct{}
 	Logger *slog.Logger
 	Timing Timing
@@ -82,11 +91,11 @@ type Config struct {
 
 // Timing holds the policy intervals of a Runner. Zero means one minute.
 type Timing struct {
-	// QuietFor is how long a table that is being loaded must go without a new row before its sweep.
+	// QuietFor is how long a table that is being loaded must have had no inserts before its sweep.
 	QuietFor time.Duration
-	// RetryRefusedAfter is the pause before a backfill that needs an operator is tried again.
+	// RetryRefusedAfter is the delay before retrying a backfill that needs an operator's action.
 	RetryRefusedAfter time.Duration
-	// Unguarded lets no sweep wait, and no table rest between two repairs.
+	// Unguarded disables the postponing of sweeps, and the cooldown between two repairs of a table.
 	Unguarded bool
 }
 
@@ -106,31 +115,31 @@ func New(cfg Config) (*Runner, error) {
 }
 
 const (
-	// pollEvery is the pause between two reads of the stored backfills and gaps.
-	pollEvery = 500 * time.Millisecond
-	// idleFor is how long an unused connection is kept.
-	idleFor = 10 * time.Second
-	// readyEvery is the pause between two checks whether all nodes were upgraded.
-	readyEvery = 5 * time.Second
+	// pollInterval is the interval for reading the stored backfills and gaps.
+	pollInterval = 500 * time.Millisecond
+	// idleTimeout is how long an unused connection stays open.
+	idleTimeout = 10 * time.Second
+	// readyInterval is the interval for checking whether all nodes have been upgraded.
+	readyInterval = 5 * time.Second
 )
 
 // Run runs backfills until ctx ends, and returns its cause.
 func (r *Runner) Run(ctx context.Context, out Outlet) error {
 	c := &copier{Config: r.cfg, out: out}
 	defer c.disconnect()
-	s := &schedule{Config: r.cfg, count: c.total, backfills: map[string]*active{}, settler: newSettler(r.cfg.Source, r.cfg.Logger), closable: map[source.Gap]bool{}, rests: map[string]rest{}}
+	s := &schedule{Config: r.cfg, count: c.total, backfills: map[string]*active{}, settler: newSettler(r.cfg.Source, r.cfg.Logger), closable: map[source.Gap]bool{}, backoffs: map[string]backoff{}}
 	w := &worker{Config: r.cfg, schedule: s, copier: c, unindexed: map[string]time.Time{}}
 	var settling sync.WaitGroup
 	defer settling.Wait()
 	settling.Go(func() { s.settler.run(ctx) })
 	ready, lastTurn := false, time.Time{}
 	for ctx.Err() == nil {
-		if time.Since(s.lastPoll) >= pollEvery {
+		if time.Since(s.lastPoll) >= pollInterval {
 			s.poll(ctx)
 		}
 		b := s.pick(time.Now())
 		if b == nil {
-			if time.Since(lastTurn) > idleFor {
+			if time.Since(lastTurn) > idleTimeout {
 				c.disconnect()
 			}
 			s.awaitWork(ctx)
@@ -146,7 +155,8 @@ func (r *Runner) Run(ctx context.Context, out Outlet) error {
 	return context.Cause(ctx)
 }
 
-// awaitReady waits until every node of the cluster can read the stored state of backfills; it returns false if ctx ends first.
+// awaitReady waits until every node of the cluster can read the stored state of backfills; it
+// returns false if ctx ends first.
 func (r *Runner) awaitReady(ctx context.Context) bool {
 	logged := false
 	for {
@@ -158,6 +168,6 @@ func (r *Runner) awaitReady(ctx context.Context) bool {
 			r.cfg.Logger.InfoContext(ctx, "backfills cannot start yet", "err", err)
 			logged = true
 		}
-		wait.For(ctx, readyEvery)
+		wait.For(ctx, readyInterval)
 	}
 }

@@ -15,42 +15,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestAGapIsClosedBehindEveryRowAndTheSweep(t *testing.T) {
-	for name, rows := range map[string]int{
-		"one page":                        3,
-		"a last page that is just full":   500 + 1000 + 2000,
-		"many pages":                      30_000,
-		"no row: the sweep needs a blank": 0,
-	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(rows)
-				w.view.Gaps = []source.Gap{gap(items), {Table: items, From: "10", Cause: "it still lasts"}}
-				end := w.run(t, nil)
-				defer end()
-				limit := time.Minute
-				if rows == 0 { // its sweep waits
-					limit = 2 * time.Hour
-				}
-				w.until(t, limit, "the gap is closed", func() bool { return len(w.closed) > 0 })
-				if err := w.complete(0); err != nil {
-					t.Error(err)
-				}
-				if view := w.View(); len(view.Gaps) != 1 || view.Gaps[0].To != "" || len(view.Backfills) != 1 || !view.Backfills[0].Recorded() || view.Backfills[0].Rows != int64(rows) {
-					t.Errorf("got %+v, want the gap that lasts, and the record of %d rows", view, rows)
-				}
-				if want := max(rows, 1) + 1; w.came() > want {
-					t.Errorf("got %d messages, want each row once and the sweep: %d", w.came(), want)
-				}
-			})
-		})
-	}
-}
-
-func TestAFirstFillIsNotLoggedAsAGap(t *testing.T) {
+func TestInitialLoad_IsNotLoggedAsAGap(t *testing.T) {
 	for cause, want := range map[string]string{source.Existing: `"the initial load is complete" table=` + items + " rows=3\n", "a lost slot": "why=gap gaps=1\n"} {
 		synctest.Test(t, func(t *testing.T) {
-			w, one := newWorld(3), gap(items)
+			w, one := newSimulation(3), gap(items)
 			one.Cause = cause
 			w.view.Gaps = []source.Gap{one}
 			var log strings.Builder
@@ -64,9 +32,9 @@ func TestAFirstFillIsNotLoggedAsAGap(t *testing.T) {
 	}
 }
 
-func TestAPageOfLargeRowsIsNotTheLast(t *testing.T) {
+func TestPage_ShortenedByLargeRowsIsNotTheLast(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(200)
+		w := newSimulation(200)
 		w.view.Gaps, w.large = []source.Gap{gap(items)}, 30
 		end := w.run(t, nil)
 		defer end()
@@ -74,117 +42,63 @@ func TestAPageOfLargeRowsIsNotTheLast(t *testing.T) {
 		if err := w.complete(0); err != nil {
 			t.Error(err)
 		}
-		if w.thrown > 200 {
-			t.Errorf("%d rows were sent in vain, want only those of the first page", w.thrown)
+		if w.discarded > 200 {
+			t.Errorf("%d rows were sent in vain, want only those of the first page", w.discarded)
 		}
 	})
 }
 
-// The rows of the last turn may be published again, and none may be left out.
-func TestAFailoverGoesOnWhereTheLastNodeWas(t *testing.T) {
+// The rows of the last turn may be published twice, but none may be skipped.
+func TestRunner_ResumesAfterFailover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(20_000)
+		w := newSimulation(20_000)
 		w.view.Gaps = []source.Gap{gap(items)}
 		slow := func(c *backfill.Config) { c.Rate = 1000 }
 		for nodes := 0; len(w.View().Gaps) > 0; nodes++ {
 			if nodes > 10 {
-				t.Fatalf("after %d failovers, %d messages: %+v", nodes, w.came(), w.View())
+				t.Fatalf("after %d failovers, %d messages: %+v", nodes, w.publishedCount(), w.View())
 			}
 			end := w.run(t, slow)
-			pass(5 * time.Second)
+			advance(5 * time.Second)
 			end()
 		}
 		if err := w.complete(0); err != nil {
 			t.Error(err)
 		}
-		if w.came() > 27_000 {
-			t.Errorf("got %d messages for 20000 rows, want no more than a second of each node twice", w.came())
+		if w.publishedCount() > 27_000 {
+			t.Errorf("got %d messages for 20000 rows, want no more than a second of each node twice", w.publishedCount())
 		}
 	})
 }
 
-func TestAGapWaitsForTransactionsThatWereOpen(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(10)
-		w.view.Gaps = []source.Gap{gap(items)}
-		w.unsettle = time.Hour
-		end := w.run(t, nil)
-		defer end()
-		pass(59 * time.Minute)
-		if w.came() != 0 {
-			t.Errorf("got %d messages while a transaction was open that may belong to the gap", w.came())
-		}
-		if all := w.View().Backfills; len(all) != 1 || !strings.Contains(all[0].Error, "the backfill is waiting for a long-running transaction to end") {
-			t.Errorf("got %+v, want a backfill that says what it waits for", all)
-		}
-		w.until(t, 2*time.Minute, "the gap is closed", func() bool { return len(w.closed) == 1 })
-	})
-}
-
-func TestAnOperatorStopsABackfillThatWaitsForATransaction(t *testing.T) {
+func TestRunner_OperatorStopsBackfillWaitingForTransaction(t *testing.T) {
 	for _, state := range []backfill.State{backfill.Paused, backfill.Canceled} {
 		synctest.Test(t, func(t *testing.T) {
-			w := newWorld(10)
+			w := newSimulation(10)
 			w.view.Gaps = []source.Gap{gap(items)}
 			w.unsettle = time.Hour
 			defer w.run(t, nil)()
 			w.until(t, time.Hour, "it says what it waits for", func() bool { return len(w.view.Backfills) == 1 })
-			w.steer(t, state)
-			if pass(3 * time.Hour); w.came() != 0 || len(w.View().Backfills) != 1 {
-				t.Errorf("got %d messages and %+v, want only the backfill that is %s", w.came(), w.View().Backfills, state)
+			w.setState(t, state)
+			if advance(3 * time.Hour); w.publishedCount() != 0 || len(w.View().Backfills) != 1 {
+				t.Errorf("got %d messages and %+v, want only the backfill that is %s", w.publishedCount(), w.View().Backfills, state)
 			}
 		})
 	}
 }
 
-// The connection of the log stays open when a password is changed, so nothing else fails.
-func TestAGapSaysThatTheDatabaseRefusesTheLogin(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(10)
-		w.view.Gaps = []source.Gap{gap(items)}
-		w.login = &kafkasync.Fault{Class: kafkasync.Wait, What: "the password is refused", Fix: "correct it"}
-		end := w.run(t, nil)
-		pass(time.Minute)
-		if all := w.View().Backfills; len(all) != 1 || all[0].Error != w.login.Error() {
-			t.Errorf("got %+v, want one backfill that waits for the password", all)
-		}
-		end()
-
-		w.login, w.unsettle = nil, time.Minute // a node that has the new password
-		defer w.run(t, nil)()
-		w.until(t, 2*time.Minute, "the gap is closed", func() bool { return len(w.closed) == 1 })
-		if err := w.complete(0); err != nil || w.came() != 10+1 {
-			t.Errorf("got %d messages and %v, want each row once and the sweep", w.came(), err)
-		}
-	})
-}
-
-// A loss of log is a gap of every table, also of a join table without a key.
-func TestTheGapOfATableWithoutMessagesIsClosedWithoutReadingIt(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(10)
-		w.view.Gaps, w.unread = []source.Gap{gap(items)}, &kafkasync.Fault{Class: kafkasync.Wait, What: "it has no key"}
-		router, err := route.New("shop", []route.Rule{{Match: items, Unpublished: true}}, route.Encoding{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer w.run(t, func(c *backfill.Config) { c.Router = router })()
-		w.until(t, 5*time.Second, "the gap is closed", w.healed)
-	})
-}
-
 // New rows have messages of their own.
-func TestABackfillEndsAlthoughItsTableGrowsFasterThanTheRate(t *testing.T) {
+func TestRunner_FinishesIfTableGrowsFasterThanRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const existing, growth = 2000, 600
-		w := newWorld(existing)
+		w := newSimulation(existing)
 		w.view.Gaps = []source.Gap{gap(items)}
 		defer w.run(t, func(c *backfill.Config) { c.Rate = 500 })()
 		for second := 0; len(w.View().Gaps) > 0; second++ {
 			if second == 20 {
-				t.Fatalf("the gap is open after %d messages", w.came())
+				t.Fatalf("the gap is open after %d messages", w.publishedCount())
 			}
-			pass(time.Second)
+			advance(time.Second)
 			w.mu.Lock()
 			for range growth {
 				w.tables[items] = append(w.tables[items], int64(len(w.tables[items])+1))
@@ -198,130 +112,35 @@ func TestABackfillEndsAlthoughItsTableGrowsFasterThanTheRate(t *testing.T) {
 	})
 }
 
-func TestTheModeSaysWhichGapsAreClosed(t *testing.T) {
-	existing := source.Gap{Table: lines, To: "1", Cause: source.Existing}
-	for mode, left := range map[backfill.Mode]int{backfill.All: 0, backfill.Gaps: 1, backfill.Off: 2} {
-		t.Run(string(mode), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(10)
-				w.view.Gaps = []source.Gap{gap(items), existing}
-				end := w.run(t, func(c *backfill.Config) { c.Mode = mode })
-				defer end()
-				pass(time.Minute)
-				if got := w.View().Gaps; len(got) != left {
-					t.Errorf("got the gaps %+v, want %d", got, left)
-				}
-				for _, table := range []string{items, lines} { // in every mode, a backfill that an operator orders closes them
-					if _, err := w.Save(t.Context(), backfill.Backfill{Table: table, Why: backfill.Ordered, State: backfill.Running}, nil); err != nil {
-						t.Fatal(err)
-					}
-				}
-				pass(time.Minute)
-				if got := w.View(); len(got.Gaps) != 0 || got.Backfills[0].State != backfill.Done || got.Backfills[1].State != backfill.Done {
-					t.Errorf("got %+v, want no gap and two backfills that are done", got)
-				}
-			})
-		})
-	}
-}
-
-func TestABackfillEndsThatTheModeWouldNotBegin(t *testing.T) {
+func TestRunner_PausesAndCancels(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(20_000)
-		w.view.Gaps = []source.Gap{gap(items)}
-		run := func(mode backfill.Mode) (end func()) {
-			return w.run(t, func(c *backfill.Config) { c.Mode, c.Rate = mode, 1000 })
-		}
-		end := run(backfill.Gaps)
-		w.until(t, time.Minute, "it has begun", func() bool { return len(w.view.Backfills) == 1 })
-		end()
-		before := w.came()
-		end = run(backfill.Off)
-		defer end()
-		pass(time.Minute)
-		if got := w.View(); w.came() != before || len(got.Backfills) != 0 || len(got.Gaps) != 1 {
-			t.Errorf("got %d more messages and %+v, want no backfill and the gap", w.came()-before, got)
-		}
-	})
-}
-
-// A backfill of some rows, or for one consumer, does not close the gap for all consumers.
-func TestAPartClosesNoGap(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(10)
-		w.view.Gaps = []source.Gap{gap(items)}
-		w.view.Backfills = []backfill.Backfill{
-			{ID: 1, Revision: 1, Table: items, Why: backfill.Ordered, State: backfill.Running, Where: "id < 5"},
-			{ID: 2, Revision: 1, Table: items, Why: backfill.Ordered, State: backfill.Running, For: "search"},
-		}
-		w.lastID = 2
-		end := w.run(t, func(c *backfill.Config) { c.Mode = backfill.Off })
-		defer end()
-		w.until(t, time.Minute, "both are done", func() bool {
-			return w.view.Backfills[0].State == backfill.Done && w.view.Backfills[1].State == backfill.Done
-		})
-		if len(w.View().Gaps) != 1 {
-			t.Error("the gap was closed")
-		}
-		sweeps := map[string]int{}
-		for _, m := range w.messages {
-			if m.Sweep > 0 {
-				sweeps[m.For]++
-			}
-		}
-		if len(sweeps) != 1 || sweeps["search"] != 1 {
-			t.Errorf("got the sweeps %v, want one for search, and none for a part of the table", sweeps)
-		}
-	})
-}
-
-func TestAnOperatorPausesAndCancels(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(20_000)
+		w := newSimulation(20_000)
 		w.view.Gaps = []source.Gap{gap(items)}
 		end := w.run(t, func(c *backfill.Config) { c.Rate = 1000 })
 		defer end()
 		w.until(t, time.Minute, "it has begun", func() bool { return len(w.view.Backfills) == 1 && len(w.messages) > 2000 })
-		w.steer(t, backfill.Paused)
-		pass(3 * time.Second)
-		before := w.came()
-		pass(time.Minute)
-		if got := w.came(); got != before {
+		w.setState(t, backfill.Paused)
+		advance(3 * time.Second)
+		before := w.publishedCount()
+		advance(time.Minute)
+		if got := w.publishedCount(); got != before {
 			t.Errorf("got %d messages while it was paused", got-before)
 		}
-		w.steer(t, backfill.Running)
+		w.setState(t, backfill.Running)
 		w.until(t, time.Minute, "it goes on", func() bool { return len(w.messages) > before+2000 })
-		w.steer(t, backfill.Canceled)
-		pass(3 * time.Second)
-		before = w.came()
-		pass(time.Minute)
-		if got := w.View(); w.came() != before || len(got.Gaps) != 1 || got.Backfills[0].State != backfill.Canceled {
-			t.Errorf("got %d more messages and %+v, want it to be over and the gap open", w.came()-before, got)
+		w.setState(t, backfill.Canceled)
+		advance(3 * time.Second)
+		before = w.publishedCount()
+		advance(time.Minute)
+		if got := w.View(); w.publishedCount() != before || len(got.Gaps) != 1 || got.Backfills[0].State != backfill.Canceled {
+			t.Errorf("got %d more messages and %+v, want it to be over and the gap open", w.publishedCount()-before, got)
 		}
 	})
 }
 
-func TestATableThatMayNotBeReadKeepsItsGapAndSaysWhy(t *testing.T) {
+func TestRunner_RestartsAfterSchemaChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(10)
-		w.view.Gaps = []source.Gap{gap(items)}
-		w.unread = &kafkasync.Fault{Class: kafkasync.Wait, What: "public.items may not be read", Fix: "GRANT SELECT ON public.items TO cdc"}
-		end := w.run(t, nil)
-		defer end()
-		w.until(t, time.Minute, "the reason is stored", func() bool { return len(w.view.Backfills) == 1 })
-		if got := w.View().Backfills[0]; got.Error != w.unread.Error() || got.State != backfill.Running {
-			t.Errorf("got %+v, want the fault", got)
-		}
-		w.mu.Lock()
-		w.unread = nil
-		w.mu.Unlock()
-		w.until(t, time.Minute, "the gap is closed after the GRANT", func() bool { return len(w.view.Gaps) == 0 && w.view.Backfills[0].Recorded() })
-	})
-}
-
-func TestATableThatIsAlteredIsReadFromTheBeginning(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(10_000)
+		w := newSimulation(10_000)
 		w.view.Gaps = []source.Gap{gap(items)}
 		end := w.run(t, func(c *backfill.Config) { c.Rate = 1000 })
 		defer end()
@@ -337,15 +156,16 @@ func TestATableThatIsAlteredIsReadFromTheBeginning(t *testing.T) {
 	})
 }
 
-// The touches of meanwhile are collected in the next backfill, which begins only if the one before has no error.
-func TestALockLeavesTouchedRowsAsTheyAre(t *testing.T) {
+// Later touches are merged into the next backfill, which waits only if the running one has no
+// error.
+func TestTouch_LockedTableCausesNoFallback(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(10)
+		w := newSimulation(10)
 		w.unread = &kafkasync.Fault{Class: kafkasync.Wait, What: "public.items is locked", Err: source.ErrLocked}
 		w.touch(t, "(category = 5)")
 		for range 2 {
 			end := w.run(t, nil)
-			pass(3 * time.Second)
+			advance(3 * time.Second)
 			end()
 		}
 		if all := w.View().Backfills; len(all) != 1 || all[0].Where != "(category = 5)" || all[0].Error != "" {
@@ -355,9 +175,9 @@ func TestALockLeavesTouchedRowsAsTheyAre(t *testing.T) {
 }
 
 // A sweep needs a row that is not being deleted and created again all the time.
-func TestASweepThatWaitsHoldsUpNoOtherTable(t *testing.T) {
+func TestSweep_WaitingDoesNotBlockOtherTables(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(10)
+		w := newSimulation(10)
 		w.tables[lines] = []int64{1, 2}
 		w.view.Gaps = []source.Gap{gap(items), gap(lines)}
 		w.noSweep = true
@@ -371,28 +191,9 @@ func TestASweepThatWaitsHoldsUpNoOtherTable(t *testing.T) {
 	})
 }
 
-// The rows that were open when the gap ended may be missing in a page that is read too early.
-func TestABackfillThatWaitedForTheRunClosesTheGap(t *testing.T) {
-	for open, left := range map[time.Duration]int{time.Second: 0, time.Hour: 1} {
-		t.Run(open.String(), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(10)
-				w.view.Gaps, w.unsettle = []source.Gap{gap(items)}, open
-				w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Why: backfill.Ordered, State: backfill.Running}}, 1
-				end := w.run(t, func(c *backfill.Config) { c.Mode = backfill.Off })
-				defer end()
-				w.until(t, time.Minute, "it is done", func() bool { return w.view.Backfills[0].State == backfill.Done })
-				if got := w.View().Gaps; len(got) != left {
-					t.Errorf("got the gaps %+v with a transaction that stays open for %s, want %d", got, open, left)
-				}
-			})
-		})
-	}
-}
-
-func TestARefreshOfATableThatMayNotBeReadSaysWhy(t *testing.T) {
+func TestRefresh_ReportsMissingPrivilege(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(10)
+		w := newSimulation(10)
 		w.unread = &kafkasync.Fault{Class: kafkasync.Wait, What: "public.items may not be read", Fix: "GRANT SELECT ON public.items TO cdc"}
 		end := w.run(t, refreshes(time.Hour))
 		defer end()
@@ -400,10 +201,11 @@ func TestARefreshOfATableThatMayNotBeReadSaysWhy(t *testing.T) {
 	})
 }
 
-// A store with versions refuses the delay message of a change that is older than the message of a backfill.
-func TestOnlyARowThatWasChangedLatelyHasATwin(t *testing.T) {
+// A store with versions rejects the delayed message of a change that is older than a backfill's
+// message.
+func TestRunner_DelaysOnlyRecentlyChangedRows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(10)
+		w := newSimulation(10)
 		w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Why: backfill.Ordered, State: backfill.Running}}, 1
 		router, err := route.New("shop", []route.Rule{{Match: "public.*", Delay: time.Minute}}, route.Encoding{})
 		if err != nil {
@@ -413,7 +215,7 @@ func TestOnlyARowThatWasChangedLatelyHasATwin(t *testing.T) {
 		defer end()
 		w.until(t, time.Minute, "it is done", func() bool { return w.view.Backfills[0].State == backfill.Done })
 		for _, m := range w.messages {
-			if delayMessage := m.Delay > 0; delayMessage != (string(m.Key) == lately) {
+			if delayMessage := m.Delay > 0; delayMessage != (string(m.Key) == recentKey) {
 				t.Errorf("row %s has a delay message: %t", m.Key, delayMessage)
 			}
 		}
@@ -424,16 +226,16 @@ func TestOnlyARowThatWasChangedLatelyHasATwin(t *testing.T) {
 			t.Fatal(err)
 		}
 		w.until(t, time.Minute, "the second is done", func() bool { return w.view.Backfills[1].State == backfill.Done })
-		if last := w.messages[len(w.messages)-1]; string(last.Key) != lately || last.Sweep != 0 || last.Delay == 0 {
+		if last := w.messages[len(w.messages)-1]; string(last.Key) != recentKey || last.Sweep != 0 || last.Delay == 0 {
 			t.Errorf("got %+v last, want a message with a delay message after the sweep, which is about the same row", last)
 		}
 	})
 }
 
-// A page that was not published is read again, and the backfill does not go on with the page after it.
-func TestNoPageIsPassedOverThatWasNotPublished(t *testing.T) {
+// A page that failed to publish is read again, instead of being skipped.
+func TestPage_IsReadAgainAfterPublishFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(20_000)
+		w := newSimulation(20_000)
 		w.view.Gaps = []source.Gap{gap(items)}
 		w.refuse = 7
 		end := w.run(t, func(c *backfill.Config) { c.Rate = 5000 })
@@ -445,12 +247,12 @@ func TestNoPageIsPassedOverThatWasNotPublished(t *testing.T) {
 	})
 }
 
-func TestPlantedBugsAreCaught(t *testing.T) {
+func TestRunner_PlantedBugsAreCaught(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	for bug, found := range map[string]struct{ by, with string }{
-		"progress_before_page": {"TestAFailoverGoesOnWhereTheLastNodeWas", "the sweep came, and row"},
-		"number_after_read":    {"TestAGapIsClosedBehindEveryRowAndTheSweep", "was read before its number"},
-		"sweep_after_a_loss":   {"TestNoSweepFollowsTheLossOfMostRows", "want none, and why"},
+		"progress_before_page": {"TestRunner_ResumesAfterFailover", "the sweep came, and row"},
+		"number_after_read":    {"TestGap_ClosesAfterAllRowsAndTheSweep", "was read before its number"},
+		"sweep_after_a_loss":   {"TestSweep_IsHeldAfterLossOfMostRows", "want none, and why"},
 	} {
 		if out := patch.Breaks(t, "testdata/"+bug+".patch", []string{"."}, found.by); !strings.Contains(out, found.with) {
 			t.Errorf("%s: got\n%s\nwant %s to fail with %q", bug, out, found.by, found.with)

@@ -10,17 +10,18 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// copier reads rows from the database, and publishes them. Its memory and its connection are those of one run.
+// copier reads rows from the database and publishes them. Its buffers and its connection last for
+// one run of the pipeline.
 type copier struct {
 	Config
 
 	out    Outlet
 	reader source.Reader // nil: not connected
-	pages  [2]rows       // one is read while the other is published
+	pages  [2]pageBuffer // one is read while the other is published
 }
 
-// rows is one page on its way from the database to the outlet. Its memory is reused.
-type rows struct {
+// pageBuffer holds one page on its way from the database to the outlet. Its memory is reused.
+type pageBuffer struct {
 	batch     source.Batch
 	buf       route.Buffer
 	messages  []kafkasync.Message
@@ -29,15 +30,15 @@ type rows struct {
 	published chan error // receives the result of publishing
 }
 
-// unreadError is the error of a page that could not be read.
-type unreadError struct{ error }
+// readError wraps an error from reading a page.
+type readError struct{ error }
 
-func (e unreadError) Unwrap() error { return e.error }
+func (e readError) Unwrap() error { return e.error }
 
-// read fills p with the rows that follow the key after. It waits before, and not with the rows in hand: old ones could not be told from
-// rows that were deleted meanwhile.
-func (c *copier) read(ctx context.Context, b *active, after string, p *rows) error {
-	p.progress = source.Progress{} // the last one may be of another table
+// read fills p with the rows that follow the key after. It yields to streamed changes before
+// reading, not afterwards, because a row that is held back might be deleted before it is published.
+func (c *copier) read(ctx context.Context, b *active, after string, p *pageBuffer) error {
+	p.progress = source.Progress{} // the previous page may be from another table
 	c.yield(ctx)
 	limit := c.limit(b)
 	page := source.Page{Table: b.Table, Where: b.Where, Indexed: b.searches(), Local: b.Why != Touched, After: after, Limit: limit}
@@ -46,22 +47,22 @@ func (c *copier) read(ctx context.Context, b *active, after string, p *rows) err
 		return fmt.Errorf("reading rows of %s: %w", b.Table, err)
 	}
 	p.full = p.progress.More || p.progress.Read >= limit
-	b.Total, b.slow, b.failures = p.progress.Total, rest{}, 0
+	b.Total, b.slow, b.failures = p.progress.Total, backoff{}, 0
 	if page.Indexed {
 		b.searched += p.progress.Took
 	}
-	b.fits = fitting(p)
+	b.fits = rowsPerPage(p)
 	b.resize(&p.progress, page.Indexed)
 	return nil
 }
 
-// fetch reads a page and makes its messages. Their sequence numbers are reserved first, so that a change that is
-// missing in the page has a higher one.
-func (c *copier) fetch(ctx context.Context, one *Backfill, page source.Page, p *rows) error {
-	page.Children = one.For != "" && c.Children != nil && c.Children(one.For)
+// fetch reads a page and builds its messages. It reserves their sequence numbers first, so that any
+// change that the page does not reflect has a higher number.
+func (c *copier) fetch(ctx context.Context, bf *Backfill, page source.Page, p *pageBuffer) error {
+	page.Children = bf.For != "" && c.Children != nil && c.Children(bf.For)
 	count := int64(page.Limit)
-	if one.selects() {
-		count *= 1 + route.MaxTouches // a row that is touched may touch others
+	if bf.selects() {
+		count *= 1 + route.MaxTouches // a touched row may touch other rows
 	}
 	first, err := c.out.Number(ctx, count)
 	if err != nil {
@@ -72,9 +73,9 @@ func (c *copier) fetch(ctx context.Context, one *Backfill, page source.Page, p *
 		return err
 	}
 	if p.progress, err = reader.Next(ctx, page, &p.batch); err != nil {
-		return unreadError{err}
+		return readError{err}
 	}
-	return c.route(ctx, one, first, p)
+	return c.route(ctx, bf, first, p)
 }
 
 // total returns the approximate number of rows of a table.
@@ -87,14 +88,15 @@ func (c *copier) total(ctx context.Context, table string) (int64, error) {
 	return progress.Total, err
 }
 
-// tableEnd is where a table ended at some time after a backfill had begun. See source.Ending.
+// tableEnd is the last key of a table at some time after a backfill started. See source.Ending.
 type tableEnd struct {
 	where, shape string
-	notBefore    time.Time // of the next question: on a busy server, each takes as long as a page
+	notBefore    time.Time // of the next query, which on a busy server takes as long as a page
 }
 
-// passedEnd reports whether the rows that a backfill has not read yet all came after it had begun. These have messages of their own, and a
-// table may grow faster than the rate allows to follow it. It returns false if that is not known: the next page reports what is wrong.
+// passedEnd reports whether all unread rows were inserted after the backfill started. Those rows
+// have their own messages, and a table may grow faster than the rate limit lets a backfill read.
+// After an error it returns false, and the next page reports the problem.
 func (c *copier) passedEnd(ctx context.Context, b *active) bool {
 	reader, ok := c.reader.(source.Ending)
 	began := time.Now()
@@ -119,11 +121,11 @@ func (c *copier) passedEnd(ctx context.Context, b *active) bool {
 	return next.Shape == b.Shape && next.Read == 1 && len(met.Changes) == 0
 }
 
-func (c *copier) route(ctx context.Context, one *Backfill, first int64, p *rows) (err error) {
+func (c *copier) route(ctx context.Context, bf *Backfill, first int64, p *pageBuffer) (err error) {
 	p.buf.Reset()
 	p.messages = p.messages[:0]
-	if one.selects() {
-		err = c.routeTouched(ctx, one, p)
+	if bf.selects() {
+		err = c.routeTouched(ctx, bf, p)
 	} else {
 		for i := 0; i < len(p.batch.Changes) && err == nil; i++ {
 			p.messages, err = c.Router.Append(p.messages, &p.buf, &p.batch.Changes[i])
@@ -134,19 +136,20 @@ func (c *copier) route(ctx context.Context, one *Backfill, first int64, p *rows)
 	}
 	for i := range p.messages {
 		m := &p.messages[i]
-		m.Seq, m.For = first+int64(i), one.For
-		// The changes of a gap may not have reached the replica from which a consumer loads its rows. So messages
-		// keep their delay until it has passed since the backfill began, which was after the gap's end. The same may be true of a
-		// row that was changed a moment ago.
-		if (len(one.Gaps) == 0 && one.Why != Touched || time.Since(one.Began) > m.Delay) && !c.out.Changed(m) {
+		m.Seq, m.For = first+int64(i), bf.For
+		// The changes in a gap may not have reached the replica from which a consumer loads its
+		// rows. So messages keep their delay until that much time has passed since the start of the
+		// backfill, which was after the end of the gap. A recently changed row keeps its delay for
+		// the same reason.
+		if (len(bf.Gaps) == 0 && bf.Why != Touched || time.Since(bf.Began) > m.Delay) && !c.out.Changed(m) {
 			m.Delay = 0
 		}
 	}
 	return nil
 }
 
-// startPublish begins to publish a page.
-func (c *copier) startPublish(ctx context.Context, b *active, p *rows) {
+// startPublish starts publishing a page in the background.
+func (c *copier) startPublish(ctx context.Context, b *active, p *pageBuffer) {
 	p.published = make(chan error, 1)
 	if len(p.messages) == 0 {
 		p.published <- nil
@@ -154,19 +157,21 @@ func (c *copier) startPublish(ctx context.Context, b *active, p *rows) {
 	}
 	var over time.Duration
 	if rate := c.rate(&b.Backfill); rate > 0 && b.Why != Refresh {
-		// Less than the time until the rate allows the next page, so that publishing does not hold up reading.
+		// Finish before the rate limit allows the next page, so that publishing does not delay
+		// reading.
 		over = min(time.Second, time.Duration(p.progress.Read)*time.Second/time.Duration(rate)*3/4)
 	}
 	go func() { p.published <- c.out.Publish(ctx, p.messages, over) }()
 }
 
 // awaitPublish waits until a page is durable, and adds it to the progress of its backfill.
-func (c *copier) awaitPublish(b *active, p *rows) error {
+func (c *copier) awaitPublish(b *active, p *pageBuffer) error {
 	if p == nil {
 		return nil
 	}
 	count := int64(len(p.messages))
-	if err := <-p.published; err != nil { // the result comes at the latest when ctx ends
+	if err := <-p.published; err != nil {
+		// The result arrives at the latest when ctx is canceled.
 		return fmt.Errorf("publishing rows of %s: %w", b.Table, err)
 	}
 	b.After = p.progress.Last
@@ -175,7 +180,7 @@ func (c *copier) awaitPublish(b *active, p *rows) error {
 	return nil
 }
 
-// connected returns the connection to the database, and opens it if there is none.
+// connected returns the connection to the database, and opens it if necessary.
 func (c *copier) connected(ctx context.Context) (source.Reader, error) {
 	if c.reader == nil {
 		reader, err := c.Source.Read(ctx)
@@ -187,7 +192,8 @@ func (c *copier) connected(ctx context.Context) (source.Reader, error) {
 	return c.reader, nil
 }
 
-// disconnect closes the connection. Its error does not matter: nothing was written through it.
+// disconnect closes the connection. The error is ignored, because the connection was only read
+// from.
 func (c *copier) disconnect() {
 	if c.reader != nil {
 		_ = c.reader.Close()

@@ -13,24 +13,25 @@ import (
 )
 
 const (
-	// slowPage is how long the rows of a page may take; see resize.
+	// slowPage is the time budget for the rows of a page; see resize.
 	slowPage             = 20 * time.Millisecond
 	minRows, initialRows = 50, 500
 	maxRows              = 8192
-	// slowest is half of the time that a server is given for a page. After one that took longer, no larger one follows.
-	slowest = 30 * time.Second
-	// farthest is the longest time that is taken for the way to a server and back.
-	farthest = 200 * time.Millisecond
-	// pagesPerSecond bounds the page size if the rate is limited: a page has at most the rate divided by it, so that
-	// the rows come evenly, and not all at the beginning of a second.
+	// maxPageTime is half of the server's timeout for a page. After a slower page, the page size
+	// does not grow.
+	maxPageTime = 30 * time.Second
+	// maxRoundTrip is the longest network round trip that pace allows for.
+	maxRoundTrip = 200 * time.Millisecond
+	// pagesPerSecond limits the page size under a rate limit. A page has at most
+	// rate/pagesPerSecond rows, so that the rows are spread evenly over each second.
 	pagesPerSecond = 4
-	// While changes have waited for longer than maxBehind, reading pauses. After maxYield one page is read all the
-	// same, so that the backfill makes progress.
+	// Reading pauses while streamed changes lag by more than maxBehind. After maxYield, one page is
+	// read anyway, so that the backfill makes progress.
 	maxBehind = time.Second
 	maxYield  = 5 * time.Second
 )
 
-// limit returns the number of rows of a backfill's next page.
+// limit returns the size of a backfill's next page, in rows.
 func (c *copier) limit(b *active) int {
 	pageRows, first := maxRows, initialRows
 	if b.Why == Refresh {
@@ -44,8 +45,9 @@ func (c *copier) limit(b *active) int {
 	return b.limit
 }
 
-// fitting returns how many rows like those of a page fit into one. The server would send those beyond that in vain.
-func fitting(p *rows) int {
+// rowsPerPage returns how many rows of the same average size as those in p fit into a page. The
+// server would send any further rows only to have them discarded.
+func rowsPerPage(p *pageBuffer) int {
 	if p.progress.Read == 0 || p.batch.Size() == 0 {
 		return 0
 	}
@@ -53,47 +55,53 @@ func fitting(p *rows) int {
 }
 
 // rate returns the maximum number of rows per second; 0: no limit.
-func (c *copier) rate(one *Backfill) int {
-	if c.Rate > 0 && one.Rate > 0 {
-		return min(c.Rate, one.Rate)
+func (c *copier) rate(bf *Backfill) int {
+	if c.Rate > 0 && bf.Rate > 0 {
+		return min(c.Rate, bf.Rate)
 	}
-	return max(c.Rate, one.Rate)
+	return max(c.Rate, bf.Rate)
 }
 
-// resize adapts the page size to the time that the rows of a page took: half as many follow if that was longer than slowPage, and twice as many
-// if it was less than half of it. What the smallest page takes is not counted, because each page takes that: for the way to the server, or to
-// plan for thousands of partitions. A search takes as long for any number of rows, so its pages only grow.
+// resize adapts the page size to the time that the rows of the last page took. It halves the size
+// above slowPage, and doubles it below half of slowPage. The time of the smallest page is
+// subtracted first, because every page has that overhead: the round trip, or planning for thousands
+// of partitions. An index search takes equally long for any page size, so its pages only grow.
 func (b *active) resize(page *source.Progress, searched bool) {
 	if searched {
 		b.limit *= 2
 		return
 	}
-	small := b.limit <= minRows && (b.fits == 0 || b.fits > minRows) // and not because its rows are large
-	if small || page.Took < b.fixed {
-		b.fixed = page.Took
+	// A page that is small only because its rows are large does not show the overhead.
+	small := b.limit <= minRows && (b.fits == 0 || b.fits > minRows)
+	if small || page.Took < b.overhead {
+		b.overhead = page.Took
 	}
-	rowsTook, maxTook := page.Took-b.fixed, max(slowPage, b.fixed/4) // a long way takes now more, now less
+	// A long round trip has more jitter.
+	rowsTook, maxTook := page.Took-b.overhead, max(slowPage, b.overhead/4)
 	switch {
 	case rowsTook > maxTook:
 		b.limit /= 2
-	case rowsTook < maxTook/2 && page.Took < slowest:
+	case rowsTook < maxTook/2 && page.Took < maxPageTime:
 		b.limit *= 2
 	}
 }
 
-// pace notes when the next page may be read: as the rates allow, and after a page that took longer than farthest not before the time beyond that
-// has passed once more, to leave the server time for other work. That holds for the table, because touches may begin a backfill each second.
-// Other tables wait less, because touched rows may be among them.
+// pace sets the earliest time for the next page, according to the rate limits. If a page took
+// longer than farthest, pace also pauses for as long as the excess, to leave the server time for
+// other work. The pause applies to the table and not just the backfill, because touches may start a
+// backfill every second. Other tables pause for at most turnTime, because they may have touched
+// rows to publish.
 func (s *schedule) pace(b *active, page *source.Progress) {
 	now := time.Now()
 	s.next, b.next = nextPageAt(s.next, now, page.Read, s.Rate), nextPageAt(b.next, now, page.Read, b.Rate)
-	delete(s.rests, b.Table)
-	if busy := page.Took - farthest; busy > 0 {
-		s.next, s.rests[b.Table] = later(s.next, now.Add(min(busy, turnTime))), rest{until: now.Add(busy)}
+	delete(s.backoffs, b.Table)
+	if busy := page.Took - maxRoundTrip; busy > 0 {
+		s.next, s.backoffs[b.Table] = later(s.next, now.Add(min(busy, turnTime))), backoff{until: now.Add(busy)}
 	}
 }
 
-// nextPageAt returns when a rate allows the next page after one of so many rows, which was allowed at previous.
+// nextPageAt returns when a rate limit allows the next page. previous is when it allowed the last
+// page, which had the given number of rows.
 func nextPageAt(previous, now time.Time, rows, rate int) time.Time {
 	if rate == 0 {
 		return previous
@@ -103,10 +111,10 @@ func nextPageAt(previous, now time.Time, rows, rate int) time.Time {
 
 // allowed returns when the next page of a backfill may be read.
 func (s *schedule) allowed(b *active) time.Time {
-	return later(later(s.next, b.next), s.rests[b.Table].until)
+	return later(later(s.next, b.next), s.backoffs[b.Table].until)
 }
 
-// yield waits while a change of the log has been unpublished for longer than maxBehind, but at most for maxYield.
+// yield waits while streamed changes lag by more than maxBehind, but for at most maxYield.
 func (c *copier) yield(ctx context.Context) {
 	const step = 50 * time.Millisecond
 	for waited := time.Duration(0); waited < maxYield && ctx.Err() == nil && c.out.Behind() > maxBehind; waited += step {
@@ -122,34 +130,37 @@ func later(a, b time.Time) time.Time {
 }
 
 const (
-	// A page that was too much for the database is tried again after slowRest, which doubles each time up to maxSlowRest.
-	slowRest, maxSlowRest = time.Minute, time.Hour
-	// unindexedFor is how long no touched row of a table is looked up after such a page: all of its rows are sent instead.
+	// A page that overloaded the database is retried after minBackoff, which doubles each time up
+	// to maxBackoff.
+	minBackoff, maxBackoff = time.Minute, time.Hour
+	// unindexedFor is how long after such a page the touched rows of a table are not queried. All
+	// rows of the table are sent instead.
 	unindexedFor = 10 * time.Minute
 )
 
-// errSlow is why touched rows cannot be looked up without an index.
+// errSlow is the error for a query of touched rows that times out for lack of an index.
 var errSlow = errors.New("the query is too slow")
 
-// isSlow reports whether the database has not read a page in time.
+// isSlow reports whether reading a page timed out.
 func isSlow(err error) bool {
-	var unread unreadError
-	return errors.As(err, &unread) && errors.Is(err, context.DeadlineExceeded) && !kafkasync.Unreachable(err)
+	var readErr readError
+	return errors.As(err, &readErr) && errors.Is(err, context.DeadlineExceeded) && !kafkasync.Unreachable(err)
 }
 
-// slowDown handles a page that the database has not read in time. The next one is as small as possible. If that takes too long as well, the
-// status says so. But touched rows are then replaced by all rows: no index finds them, and a page of all rows costs the database little.
+// slowDown handles a page that timed out. The next page has the minimum size. If that times out
+// too, the status reports it. A backfill of touched rows then falls back to all rows, because no
+// index supports its condition, whereas an unfiltered page is cheap.
 func (w *worker) slowDown(ctx context.Context, b *active, err error) {
-	w.copier.disconnect() // it is of no further use
+	w.copier.disconnect() // the connection is unusable after the timeout
 	rows := b.limit
 	b.limit = minRows
 	b.slow = b.slow.longer()
 	switch {
 	case rows > minRows:
 		w.Logger.WarnContext(ctx, "a backfill page took too long; retrying with a smaller page", "table", b.Table, "err", err)
-	case w.unusable(ctx, &b.Backfill, err):
+	case w.conditionFailed(ctx, &b.Backfill, err):
 		w.unindexed[b.Table] = time.Now().Add(unindexedFor)
-		w.widen(ctx, b, errSlow, indexFix(b.Table))
+		w.fallBackToAllRows(ctx, b, errSlow, indexFix(b.Table))
 	default:
 		fix := "check the load on the database server"
 		if b.Where != "" {
@@ -161,21 +172,22 @@ func (w *worker) slowDown(ctx context.Context, b *active, err error) {
 	b.notBefore = b.slow.until
 }
 
-// rest is a pause after a page that was too much for the database.
-type rest struct {
-	long  time.Duration
-	until time.Time
+// backoff is a pause after a page that overloaded the database.
+type backoff struct {
+	duration time.Duration
+	until    time.Time
 }
 
-// longer returns the pause after another such page.
-func (r rest) longer() rest {
-	long := min(max(slowRest, 2*r.long), maxSlowRest)
-	return rest{long: long, until: time.Now().Add(long)}
+// longer returns the backoff after one more such page.
+func (r backoff) longer() backoff {
+	duration := min(max(minBackoff, 2*r.duration), maxBackoff)
+	return backoff{duration: duration, until: time.Now().Add(duration)}
 }
 
-// lacksIndex reports whether touched rows are not to be looked up, because that took too long a moment ago.
-func (w *worker) lacksIndex(one *Backfill) bool {
-	return one.selects() && time.Now().Before(w.unindexed[one.Table])
+// lacksIndex reports whether a backfill selects touched rows from a table for which such a query
+// recently timed out.
+func (w *worker) lacksIndex(bf *Backfill) bool {
+	return bf.selects() && time.Now().Before(w.unindexed[bf.Table])
 }
 
 func indexFix(table string) string {

@@ -13,9 +13,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestChangesGoFirstAndTheRateIsKept(t *testing.T) {
+func TestPace_YieldsToChangesAndKeepsRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(10_000)
+		w := newSimulation(10_000)
 		w.view.Gaps = []source.Gap{gap(items)}
 		began := time.Now()
 		end := w.run(t, func(c *backfill.Config) { c.Rate = 1000 })
@@ -28,19 +28,19 @@ func TestChangesGoFirstAndTheRateIsKept(t *testing.T) {
 		w.behind, w.view.Gaps = time.Minute, []source.Gap{gap(lines), gap(items)}
 		before := w.pages
 		w.mu.Unlock()
-		pass(time.Minute)
+		advance(time.Minute)
 		if got := w.reads() - before; got < 2 || got > 14 {
 			t.Errorf("got %d pages in a minute in which changes waited, want about one in 5 s", got)
 		}
 	})
 }
 
-// Each page waits for the way to the server and back. Smaller pages would only wait more often.
-func TestADistantDatabaseIsReadInLargePages(t *testing.T) {
+// Each page costs one round trip, so smaller pages would only add round trips.
+func TestPace_UsesLargePagesOnHighLatency(t *testing.T) {
 	for _, distance := range []time.Duration{25 * time.Millisecond, 150 * time.Millisecond, 250 * time.Millisecond} {
 		t.Run(distance.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(50_000)
+				w := newSimulation(50_000)
 				w.view.Gaps = []source.Gap{gap(items)}
 				w.takes = func(int) time.Duration { return distance + time.Duration(w.pages%3)*distance/20 }
 				end := w.run(t, nil)
@@ -54,11 +54,11 @@ func TestADistantDatabaseIsReadInLargePages(t *testing.T) {
 	}
 }
 
-func TestABusyDatabaseIsReadInSmallPages(t *testing.T) {
+func TestPace_UsesSmallPagesOnBusyDatabase(t *testing.T) {
 	for _, distance := range []time.Duration{0, 30 * time.Millisecond} {
 		t.Run(distance.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(10_000)
+				w := newSimulation(10_000)
 				w.view.Gaps = []source.Gap{gap(items)}
 				var sizes []int
 				w.takes = func(rows int) time.Duration {
@@ -76,12 +76,12 @@ func TestABusyDatabaseIsReadInSmallPages(t *testing.T) {
 	}
 }
 
-// A page may take long however few rows it has.
-func TestABusyDatabaseHasTimeForOtherWork(t *testing.T) {
+// A page may be slow regardless of its size.
+func TestPace_PausesAfterSlowPages(t *testing.T) {
 	for _, why := range []backfill.Why{backfill.Ordered, backfill.Touched} {
 		t.Run(string(why), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(3000)
+				w := newSimulation(3000)
 				w.view.Backfills = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Where: "(category = 5)", Why: why, State: backfill.Running}}
 				const each = 5 * time.Second
 				w.takes = func(int) time.Duration { return each }
@@ -100,17 +100,17 @@ func TestABusyDatabaseHasTimeForOtherWork(t *testing.T) {
 	}
 }
 
-// Each touch begins another backfill. Without an index, the server reads the whole table for it.
-func TestTouchesThatNeverPauseLeaveTheDatabaseTimeForOtherWork(t *testing.T) {
+// Each touch starts another backfill. Without an index, the server scans the whole table each time.
+func TestPace_PausesBetweenContinuousTouches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(100)
+		w := newSimulation(100)
 		const each, all = 20 * time.Second, 10 * time.Minute
 		w.takes = func(int) time.Duration { return each }
 		end := w.run(t, nil)
 		defer end()
 		for range all / time.Second {
 			w.touch(t, "(category = 5)")
-			pass(time.Second)
+			advance(time.Second)
 		}
 		if busy := time.Duration(w.reads()) * each; busy < all/4 || busy > all*2/3 {
 			t.Errorf("the database was busy for %s of %s, want about half of it", busy, all)
@@ -118,10 +118,10 @@ func TestTouchesThatNeverPauseLeaveTheDatabaseTimeForOtherWork(t *testing.T) {
 	})
 }
 
-// A topic with tombstones takes no page that was read long ago.
-func TestALowRateHoldsUpNeitherARefreshNorTouches(t *testing.T) {
+// A topic with tombstones rejects a page that was read too long ago.
+func TestRate_DoesNotBlockRefreshOrTouches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(1500)
+		w := newSimulation(1500)
 		w.maxAge = 15 * time.Second
 		end := w.run(t, func(c *backfill.Config) {
 			refreshes(3 * time.Minute)(c)
@@ -141,9 +141,9 @@ func TestALowRateHoldsUpNeitherARefreshNorTouches(t *testing.T) {
 }
 
 // A backfill of one table may be slower than the pipeline.
-func TestTheRateOfABackfillHoldsUpNoOther(t *testing.T) {
+func TestRate_OfOneBackfillDoesNotSlowOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(200)
+		w := newSimulation(200)
 		w.tables[lines] = []int64{1001, 1002}
 		w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Why: backfill.Ordered, State: backfill.Running, Rate: 1}}, 1
 		end := w.run(t, nil)
@@ -153,8 +153,8 @@ func TestTheRateOfABackfillHoldsUpNoOther(t *testing.T) {
 			t.Fatal(err)
 		}
 		w.until(t, 2*time.Second, "another table is sent meanwhile", func() bool { return w.view.Backfills[1].State == backfill.Done })
-		pass(time.Minute)
-		if got := w.came(); got < 100 || got > 160 {
+		advance(time.Minute)
+		if got := w.publishedCount(); got < 100 || got > 160 {
 			t.Errorf("got %d messages, want about one a second after the first page", got)
 		}
 	})
@@ -166,22 +166,22 @@ func refreshes(every time.Duration) func(*backfill.Config) {
 	}
 }
 
-func TestARefreshIsSpreadOverItsTime(t *testing.T) {
+func TestRefresh_SpreadsPagesOverTheInterval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(10_000)
+		w := newSimulation(10_000)
 		const every = 7 * time.Hour
 		for range 7 { // nodes
 			end := w.run(t, refreshes(every))
-			pass(every / 7)
+			advance(every / 7)
 			end()
 		}
 		end := w.run(t, refreshes(every))
-		pass(time.Minute)
+		advance(time.Minute)
 		end()
 		if err := w.complete(0); err != nil {
 			t.Error(err)
 		}
-		if got := w.came(); got < 10_001 || got > 12_001 {
+		if got := w.publishedCount(); got < 10_001 || got > 12_001 {
 			t.Errorf("got %d messages in one round, want each row once", got)
 		}
 		maxSeen := 0
@@ -202,13 +202,14 @@ func TestARefreshIsSpreadOverItsTime(t *testing.T) {
 }
 
 // The next round of a small table is planned when the one before ends.
-func TestAShorterRefreshAppliesAtOnce(t *testing.T) {
+func TestRefresh_ShorterIntervalAppliesImmediately(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(3)
+		w := newSimulation(3)
 		w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Why: backfill.Refresh, State: backfill.Running, Total: 3, Began: time.Now().Add(20 * 24 * time.Hour)}}, 1
-		for range 7 { // a run does not put off what the one before has planned
+		for range 7 {
+			// A new run does not postpone the round that the previous run scheduled.
 			end := w.run(t, refreshes(time.Hour))
-			pass(10 * time.Minute)
+			advance(10 * time.Minute)
 			end()
 		}
 		if err := w.complete(0); err != nil {
@@ -217,17 +218,17 @@ func TestAShorterRefreshAppliesAtOnce(t *testing.T) {
 	})
 }
 
-func TestACanceledRefreshGoesOnWithItsNextRound(t *testing.T) {
+func TestRefresh_ContinuesWithNextRoundAfterCancel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(5000)
+		w := newSimulation(5000)
 		end := w.run(t, refreshes(time.Hour))
 		defer end()
 		w.until(t, time.Hour, "a round is under way", func() bool { return len(w.messages) > 2000 })
-		w.steer(t, backfill.Canceled)
-		pass(time.Second)
-		before := w.came()
-		pass(10 * time.Minute)
-		if got := w.came(); got != before || w.View().Backfills[0].State != backfill.Running {
+		w.setState(t, backfill.Canceled)
+		advance(time.Second)
+		before := w.publishedCount()
+		advance(10 * time.Minute)
+		if got := w.publishedCount(); got != before || w.View().Backfills[0].State != backfill.Running {
 			t.Errorf("got %d more messages of the canceled round, and %+v", got-before, w.View().Backfills)
 		}
 		w.until(t, 2*time.Hour, "the next round ends", func() bool { return w.messages[len(w.messages)-1].Sweep > 0 })
@@ -237,9 +238,9 @@ func TestACanceledRefreshGoesOnWithItsNextRound(t *testing.T) {
 	})
 }
 
-func TestAPageThatTakesTooLongIsFollowedByASmallerOne(t *testing.T) {
+func TestPage_ShrinksAfterTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(200)
+		w := newSimulation(200)
 		w.view.Gaps = []source.Gap{gap(items)}
 		w.slow = func(p source.Page) bool { return p.Limit > 60 }
 		w.takes = func(rows int) time.Duration { return time.Duration(rows) * time.Second }
@@ -255,9 +256,9 @@ func TestAPageThatTakesTooLongIsFollowedByASmallerOne(t *testing.T) {
 	})
 }
 
-func TestAPageThatAlwaysTakesTooLongIsTriedRarelyAndSaysSo(t *testing.T) {
+func TestPage_BacksOffAndReportsRepeatedTimeouts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(200)
+		w := newSimulation(200)
 		w.view.Backfills = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Where: "slow(id)", Why: backfill.Ordered, State: backfill.Running}}
 		w.slow = func(source.Page) bool { return true }
 		end := w.run(t, nil)
@@ -265,7 +266,7 @@ func TestAPageThatAlwaysTakesTooLongIsTriedRarelyAndSaysSo(t *testing.T) {
 		w.until(t, 10*time.Minute, "the reason is stored", func() bool {
 			return strings.Contains(w.view.Backfills[0].Error, "the backfill's query for 50 rows") && strings.Contains(w.view.Backfills[0].Error, "kafkasync backfill cancel 1")
 		})
-		pass(6 * time.Hour)
+		advance(6 * time.Hour)
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		if w.slowed > 15 {
@@ -275,18 +276,18 @@ func TestAPageThatAlwaysTakesTooLongIsTriedRarelyAndSaysSo(t *testing.T) {
 }
 
 // Each attempt takes the locks that other sessions need.
-func TestATableThatIsTooMuchForTheServerIsTriedRarelyAndSaysSo(t *testing.T) {
+func TestPage_BacksOffAndReportsExhaustedServer(t *testing.T) {
 	for _, why := range []backfill.Why{backfill.Ordered, backfill.Touched} {
 		t.Run(string(why), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(200)
+				w := newSimulation(200)
 				w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Where: "(category = 5)", Why: why, State: backfill.Running}}, 1
 				w.unread = &kafkasync.Fault{Class: kafkasync.Wait, What: "no room for locks", Err: source.ErrExhausted}
 				end := w.run(t, nil)
 				defer end()
 				w.until(t, time.Minute, "the reason is stored", func() bool { return strings.Contains(w.view.Backfills[0].Error, "no room for locks") })
 				for range 6 * 6 {
-					pass(10 * time.Minute)
+					advance(10 * time.Minute)
 					w.touch(t, "(category = 6)")
 				}
 				if got := w.reads(); got > 15 {
@@ -301,18 +302,18 @@ func TestATableThatIsTooMuchForTheServerIsTriedRarelyAndSaysSo(t *testing.T) {
 	}
 }
 
-// As at a damaged block, or at a value that cannot be decoded.
-func TestAPageThatAlwaysFailsIsTriedRarelyAndSaysSo(t *testing.T) {
+// This happens on a corrupt block, or on a value that cannot be decoded.
+func TestPage_BacksOffAndReportsRepeatedErrors(t *testing.T) {
 	for _, why := range []backfill.Why{backfill.Ordered, backfill.Touched} {
 		t.Run(string(why), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(200)
+				w := newSimulation(200)
 				w.tables[lines] = []int64{1001, 1002}
 				w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Where: "(category = 5)", Why: why, State: backfill.Running}}, 1
 				w.unread = errors.New("invalid page in block 7")
 				end := w.run(t, nil)
 				defer end()
-				pass(2100 * time.Millisecond)
+				advance(2100 * time.Millisecond)
 				if _, err := w.Save(t.Context(), backfill.Backfill{Table: lines, Why: backfill.Ordered, State: backfill.Running}, nil); err != nil {
 					t.Fatal(err)
 				}
@@ -320,7 +321,7 @@ func TestAPageThatAlwaysFailsIsTriedRarelyAndSaysSo(t *testing.T) {
 				w.until(t, time.Minute, "the reason is stored", func() bool {
 					return strings.Contains(w.view.Backfills[0].Error, "cannot read the first rows of public.items: invalid page in block 7")
 				})
-				pass(6 * time.Hour)
+				advance(6 * time.Hour)
 				if got := w.reads(); got > 30 {
 					t.Errorf("got %d attempts in 6 hours", got)
 				}
@@ -333,16 +334,16 @@ func TestAPageThatAlwaysFailsIsTriedRarelyAndSaysSo(t *testing.T) {
 	}
 }
 
-// Without an index, the server reads the whole table for each lookup.
-func TestTouchedRowsThatNoIndexFindsComeWithAllRows(t *testing.T) {
+// Without an index, each query for touched rows scans the whole table.
+func TestTouch_FallsBackToAllRowsWithoutIndex(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(200)
+		w := newSimulation(200)
 		w.slow = func(p source.Page) bool { return p.Where != "" }
 		end := w.run(t, nil)
 		defer end()
 		for range 60 {
 			w.touch(t, "(category = 5)")
-			pass(time.Minute)
+			advance(time.Minute)
 		}
 		w.mu.Lock()
 		last, slowed := w.seq, w.slowed
@@ -352,15 +353,15 @@ func TestTouchedRowsThatNoIndexFindsComeWithAllRows(t *testing.T) {
 		}
 		w.touch(t, "(category = 5)")
 		w.until(t, 10*time.Minute, "all rows have come after the last touch", func() bool {
-			came := map[string]bool{}
+			publishedCount := map[string]bool{}
 			for _, m := range w.messages {
 				if m.Seq >= last {
-					came[string(m.Key)] = true
+					publishedCount[string(m.Key)] = true
 				}
 			}
-			return len(came) == 200
+			return len(publishedCount) == 200
 		})
-		pass(time.Second)
+		advance(time.Second)
 		all := w.View().Backfills
 		if last := all[len(all)-1]; last.State != backfill.Failed || !strings.Contains(last.Error, "to fix: create an index on public.items") {
 			t.Errorf("got %+v, want the index that helps", all)

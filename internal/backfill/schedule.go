@@ -14,53 +14,57 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// schedule knows the backfills of a run, and which one has the next turn.
+// schedule tracks the backfills of a run, and picks the one that gets the next turn.
 type schedule struct {
 	Config
 
-	count     func(ctx context.Context, table string) (int64, error) // returns the approximate number of rows
-	backfills map[string]*active                                     // by key
+	// count returns the approximate number of rows in a table.
+	count     func(ctx context.Context, table string) (int64, error)
+	backfills map[string]*active // by key(backfill)
 	settler   *settler
-	asked     time.Time           // when the settler got the request that it has not answered yet; zero: there is none
-	unsettled *kafkasync.Fault    // what keeps the settler from answering, if an operator can help
-	closable  map[source.Gap]bool // gaps whose open transactions have ended, so that a backfill can close them
+	asked     time.Time           // when the pending settler request was sent; zero if none
+	unsettled *kafkasync.Fault    // why the settler is blocked, if an operator can fix it
+	closable  map[source.Gap]bool // gaps whose open transactions have ended
 	early     map[string]bool     // tables with an ended gap that is not closable yet
-	covered   map[string]bool     // tables that are known; false if their coverage is interrupted
-	rests     map[string]rest     // by table, the pause after a page that took long, or for which the server had no room: another backfill would need as much
-	complete  map[string]Backfill // by table, the last backfill of all its rows for all consumers
-	next      time.Time           // no page of any table before this time; see pace
-	lastPoll  time.Time
+	covered   map[string]bool     // known tables; false if their coverage is interrupted
+	// backoffs holds the pause after a page that was slow or exhausted the server's resources. It
+	// is kept by table, because another backfill of the table would cost as much.
+	backoffs map[string]backoff
+	complete map[string]Backfill // by table, the last backfill of all rows for all consumers
+	next     time.Time           // earliest time for a page of any table; see pace
+	lastPoll time.Time
 }
 
-// active is a stored backfill that has not ended, and what only this run knows of it.
+// active is an unfinished backfill, with the state that is kept only in memory.
 type active struct {
-	Backfill // counts rows as they are published; stored after each turn
+	Backfill // updated as rows are published, and stored after each turn
 
 	adopted    time.Time     // when this run learned of it
 	lastServed time.Time     // end of its last turn
 	notBefore  time.Time     // no turn before this time
 	next       time.Time     // no page before this time; see pace
-	limit      int           // rows of the next page, according to the database's speed
-	fits       int           // how many rows fit into a page, according to the last one; 0: not known
-	fixed      time.Duration // how long a page takes however few rows it has; see resize
-	searched   time.Duration // how long the database has searched touched rows
-	slow       rest          // the pause after a page that took too long, or that fails again and again
-	failures   int           // how often the next page could not be read
-	held       string        // why its sweep waits, as it was last stored
-	created    uint64        // how many rows of its table had been created at quietSince; see grows
+	limit      int           // size of the next page, adapted to the database's speed
+	fits       int           // rows that fit into a page, judging by the last one; 0: unknown
+	overhead   time.Duration // overhead of a page, whatever its size; see resize
+	searched   time.Duration // total time of the index searches for touched rows
+	slow       backoff       // the backoff after a page that timed out or keeps failing
+	failures   int           // consecutive failures to read the next page
+	held       string        // why the sweep is postponed, as last stored
+	created    uint64        // number of inserts into the table as of quietSince; see grows
 	quietSince time.Time
 	end        tableEnd // see passedEnd
 }
 
-// key identifies a stored backfill by its ID. One that closes gaps is not stored at first, and identified by its table.
-func key(one *Backfill) string {
-	if one.ID == 0 {
-		return "gap " + one.Table
+// key identifies a stored backfill by its ID. A backfill that closes gaps is not stored at first,
+// and until then is identified by its table.
+func key(bf *Backfill) string {
+	if bf.ID == 0 {
+		return "gap " + bf.Table
 	}
-	return "id " + strconv.FormatUint(one.ID, 10)
+	return "id " + strconv.FormatUint(bf.ID, 10)
 }
 
-// poll updates the backfills from those, and from the gaps, that the cluster has stored.
+// poll updates the schedule from the backfills and gaps that the cluster has stored.
 func (s *schedule) poll(ctx context.Context) {
 	s.lastPoll = time.Now()
 	view := s.Store.View()
@@ -72,32 +76,35 @@ func (s *schedule) poll(ctx context.Context) {
 	}
 	s.complete = map[string]Backfill{}
 	stored, refreshed := map[string]bool{}, map[string]bool{}
-	taken := map[source.Gap]bool{} // gaps of a stored backfill: it will close them, or was canceled
-	busy := map[string]bool{}      // tables with a backfill that closes gaps: the next one closes those that it does not know, all at once
+	// taken holds the gaps of stored backfills, which will close them or were canceled.
+	taken := map[source.Gap]bool{}
+	// busy holds the tables with a running backfill that closes gaps. Newer gaps wait, so that the
+	// next backfill closes all of them at once.
+	busy := map[string]bool{}
 	for i := range view.Backfills {
-		one := &view.Backfills[i]
-		if one.State == Done {
-			if one.closesGaps() && !one.Ended.Before(s.complete[one.Table].Ended) {
-				s.complete[one.Table] = *one
+		bf := &view.Backfills[i]
+		if bf.State == Done {
+			if bf.closesGaps() && !bf.Ended.Before(s.complete[bf.Table].Ended) {
+				s.complete[bf.Table] = *bf
 			}
 			continue
 		}
-		stored[key(one)] = true
-		s.adopt(one)
-		busy[one.Table] = busy[one.Table] || one.Why == Closing && one.State == Running
-		if one.State != Failed {
-			for _, g := range one.Gaps {
+		stored[key(bf)] = true
+		s.adopt(bf)
+		busy[bf.Table] = busy[bf.Table] || bf.Why == Closing && bf.State == Running
+		if bf.State != Failed {
+			for _, g := range bf.Gaps {
 				taken[g] = true
 			}
 		}
-		if one.Why == Refresh {
-			refreshed[one.Table] = true
-			s.reschedule(ctx, s.backfills[key(one)])
+		if bf.Why == Refresh {
+			refreshed[bf.Table] = true
+			s.reschedule(ctx, s.backfills[key(bf)])
 		}
 	}
 	maps.DeleteFunc(s.backfills, func(k string, b *active) bool { return b.ID != 0 && !stored[k] })
-	s.forget(ctx, &view)
-	s.forgetRecords(ctx, &view)
+	s.prune(ctx, &view)
+	s.pruneRecords(ctx, &view)
 	now, later := s.unclosed(view.Gaps, taken)
 	maps.DeleteFunc(now, func(table string, _ []source.Gap) bool { return busy[table] })
 	maps.DeleteFunc(later, func(table string, _ []source.Gap) bool { return busy[table] || now[table] != nil })
@@ -108,7 +115,7 @@ func (s *schedule) poll(ctx context.Context) {
 
 // awaitWork waits until it is time for the next poll, or until a backfill can begin.
 func (s *schedule) awaitWork(ctx context.Context) {
-	timer := time.NewTimer(wait.Aligned(pollEvery))
+	timer := time.NewTimer(wait.Aligned(pollInterval))
 	defer timer.Stop()
 	select {
 	case <-timer.C:
@@ -118,28 +125,30 @@ func (s *schedule) awaitWork(ctx context.Context) {
 	s.lastPoll = time.Time{}
 }
 
-// adopt takes over a backfill as another node, an earlier run or an operator has stored it.
-func (s *schedule) adopt(one *Backfill) {
-	b := s.backfills[key(one)]
-	if one.Why != Touched && (b == nil || b.Revision < one.Revision) {
-		delete(s.rests, one.Table) // an operator has changed the backfill, and may have raised the server's limits too
+// adopt takes over a backfill in the state that another node, an earlier run or an operator stored.
+func (s *schedule) adopt(bf *Backfill) {
+	b := s.backfills[key(bf)]
+	if bf.Why != Touched && (b == nil || b.Revision < bf.Revision) {
+		// An operator changed the backfill, and may have raised the server's limits too.
+		delete(s.backoffs, bf.Table)
 	}
 	switch {
 	case b == nil:
-		s.backfills[key(one)] = &active{Backfill: *one, adopted: time.Now()}
-	case b.Revision < one.Revision:
-		b.Backfill, b.notBefore, b.held = *one, time.Time{}, ""
+		s.backfills[key(bf)] = &active{Backfill: *bf, adopted: time.Now()}
+	case b.Revision < bf.Revision:
+		b.Backfill, b.notBefore, b.held = *bf, time.Time{}, ""
 	}
 }
 
-// pick returns the backfill that has waited longest for a turn; nil if none can run now.
+// pick returns the backfill that has waited longest for a turn, or nil if none can run now.
 func (s *schedule) pick(now time.Time) *active {
 	var best *active
 	for _, b := range s.backfills {
-		if b.State != Running || now.Before(b.notBefore) || now.Before(s.due(&b.Backfill)) || !s.covered[b.Table] || s.lookedUp(&b.Backfill) || s.tooEarly(b, now) {
+		if b.State != Running || now.Before(b.notBefore) || now.Before(s.due(&b.Backfill)) || !s.covered[b.Table] || s.waitsToMerge(&b.Backfill) || s.tooEarly(b, now) {
 			continue
 		}
-		if s.allowed(b).Sub(now) > pollEvery { // its turn would begin with a wait, and others may not have to
+		if s.allowed(b).Sub(now) > pollInterval {
+			// Its turn would start with a wait, during which another backfill might run.
 			continue
 		}
 		if best == nil || b.lastServed.Before(best.lastServed) || b.lastServed.Equal(best.lastServed) && b.Table < best.Table {
@@ -149,16 +158,17 @@ func (s *schedule) pick(now time.Time) *active {
 	return best
 }
 
-// lookedUp reports whether touched rows of the same table are being looked up already. Then one does not begin yet, so that LookUp can add
-// the rows that are touched meanwhile, instead of storing a backfill for each touch.
-func (s *schedule) lookedUp(one *Backfill) bool {
-	if one.Why != Touched || one.Since != 0 {
+// waitsToMerge reports whether a backfill of touched rows must wait for a running one of the same
+// table. While it waits, LookUp can merge further touches into it, instead of storing a backfill
+// for each touch.
+func (s *schedule) waitsToMerge(bf *Backfill) bool {
+	if bf.Why != Touched || bf.Since != 0 {
 		return false
 	}
 	for _, b := range s.backfills {
-		// Kafka may refuse one of the selected rows: that must not keep the others waiting. A backfill of all rows would meet the same refused
-		// row, so waiting for it costs nothing.
-		if b.Since != 0 && b.State == Running && (b.Error == "" || !b.selects()) && b.joins(one) {
+		// Kafka may reject one of the selected rows, which must not block the other backfills. But
+		// a backfill of all rows would hit the same row, so it loses nothing by waiting.
+		if b.Since != 0 && b.State == Running && (b.Error == "" || !b.selects()) && b.mergesWith(bf) {
 			return true
 		}
 	}
@@ -179,10 +189,10 @@ func (s *schedule) save(ctx context.Context, b *active, closed []source.Gap) err
 	return nil
 }
 
-// refreshRows is a page of a refresh. Its pages are spread over the time of the rule.
+// refreshRows is the page size of a refresh. The pages are spread over the refresh interval.
 const refreshRows = 1000
 
-// beginRefreshes begins the first round for tables whose rule has a refresh time.
+// beginRefreshes starts the first round for the tables whose rule has a refresh interval.
 func (s *schedule) beginRefreshes(ctx context.Context, begun map[string]bool) {
 	now := time.Now()
 	for _, table := range slices.Sorted(maps.Keys(s.covered)) {
@@ -202,67 +212,71 @@ func (s *schedule) beginRefreshes(ctx context.Context, begun map[string]bool) {
 			s.Logger.DebugContext(ctx, "counting the rows of a table failed", "table", table, "err", err)
 			continue
 		}
-		one, err := s.Store.Save(ctx, Backfill{Table: table, Why: Refresh, State: Running, Began: now, Total: total}, nil)
+		bf, err := s.Store.Save(ctx, Backfill{Table: table, Why: Refresh, State: Running, Began: now, Total: total}, nil)
 		if err != nil {
 			s.Logger.DebugContext(ctx, "a recurring backfill (refresh) could not be saved", "table", table, "err", err)
 			return
 		}
-		s.backfills[key(&one)] = &active{Backfill: one}
+		s.backfills[key(&bf)] = &active{Backfill: bf}
 	}
 }
 
 // due returns when the next page of a refresh is due; other backfills are always due.
-func (s *schedule) due(one *Backfill) time.Time {
-	every := s.Refresh(one.Table)
-	if one.Why != Refresh || every == 0 {
+func (s *schedule) due(bf *Backfill) time.Time {
+	every := s.Refresh(bf.Table)
+	if bf.Why != Refresh || every == 0 {
 		return time.Time{}
 	}
-	if one.Total < 0 && one.Rows == 0 { // the table could not be counted, and the first page says why
-		return one.Began
+	if bf.Total < 0 && bf.Rows == 0 {
+		// Counting the rows failed. Read the first page now, which reports why.
+		return bf.Began
 	}
-	pages := max(1, (one.Total+refreshRows-1)/refreshRows)
-	at := min(float64(pages), float64(one.Rows/refreshRows)+phase(one.Table))
-	return one.Began.Add(time.Duration(float64(every) * at / float64(pages)))
+	pages := max(1, (bf.Total+refreshRows-1)/refreshRows)
+	at := min(float64(pages), float64(bf.Rows/refreshRows)+phase(bf.Table))
+	return bf.Began.Add(time.Duration(float64(every) * at / float64(pages)))
 }
 
-// phase returns a fixed number from 0 up to 1 for each table, which spreads the refreshes of tables over the time between two pages.
+// phase returns a fixed number in [0, 1) for each table, which staggers the refreshes of different
+// tables within the interval between two pages.
 func phase(table string) float64 {
 	h := fnv.New32a()
 	h.Write([]byte(table)) // never fails
 	return float64(h.Sum32()) / (1 << 32)
 }
 
-// nextRound returns when a refresh begins again. If more than one round is overdue, the missed ones are skipped.
-func (s *schedule) nextRound(one *Backfill, now time.Time) time.Time {
-	next := one.Began.Add(s.Refresh(one.Table))
-	if next.Before(now.Add(-s.Refresh(one.Table))) {
+// nextRound returns when a refresh begins again. If more than one round is overdue, the missed ones
+// are skipped.
+func (s *schedule) nextRound(bf *Backfill, now time.Time) time.Time {
+	next := bf.Began.Add(s.Refresh(bf.Table))
+	if next.Before(now.Add(-s.Refresh(bf.Table))) {
 		return now
 	}
 	return next
 }
 
-// reschedule plans the next round of a refresh after an operator has canceled the present one, and lets it begin now if the time of its
-// rule was shortened since it was planned.
+// reschedule schedules the next round of a refresh after an operator has canceled the current one.
+// It also starts a round immediately if the refresh interval was shortened after the round was
+// scheduled.
 func (s *schedule) reschedule(ctx context.Context, b *active) {
-	every, now, one := s.Refresh(b.Table), time.Now(), &b.Backfill
+	every, now, bf := s.Refresh(b.Table), time.Now(), &b.Backfill
 	switch {
 	case every == 0:
-		return // forget removes it
-	case one.State == Canceled:
-		one.restart()
-		one.State, one.Ended = Running, time.Time{}
-		if !one.Began.After(now) { // else no round was under way
-			one.Began = one.Began.Add(every)
+		return // prune removes it
+	case bf.State == Canceled:
+		bf.restart()
+		bf.State, bf.Ended = Running, time.Time{}
+		if !bf.Began.After(now) { // otherwise no round was in progress
+			bf.Began = bf.Began.Add(every)
 		}
-		if one.Began.Before(now) {
-			one.Began = now.Add(every)
+		if bf.Began.Before(now) {
+			bf.Began = now.Add(every)
 		}
-	case one.Since == 0 && one.Began.After(now.Add(every)):
-		one.Began = now
+	case bf.Since == 0 && bf.Began.After(now.Add(every)):
+		bf.Began = now
 	default:
 		return
 	}
 	if err := s.save(ctx, b, nil); err != nil {
-		s.Logger.DebugContext(ctx, "the start time of a recurring backfill (refresh) could not be saved", "table", one.Table, "err", err)
+		s.Logger.DebugContext(ctx, "the start time of a recurring backfill (refresh) could not be saved", "table", bf.Table, "err", err)
 	}
 }

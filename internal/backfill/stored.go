@@ -17,9 +17,9 @@ type Why string
 // The reasons for a backfill.
 const (
 	Ordered Why = "order"   // an operator asked for it
-	Closing Why = "gap"     // it closes gaps by itself
-	Refresh Why = "refresh" // the rule of its table has a refresh time
-	Touched Why = "touch"   // changes of another table touch its rows
+	Closing Why = "gap"     // started automatically to close gaps
+	Refresh Why = "refresh" // the table rule has a refresh interval
+	Touched Why = "touch"   // changes to another table touch its rows
 )
 
 // State is the state of a backfill.
@@ -34,45 +34,51 @@ const (
 	Failed   State = "failed"
 )
 
-// Backfill is the stored state of one backfill. Its JSON is stored in the Raft log: fields are only ever added.
+// Backfill is the stored state of one backfill. Its JSON is stored in the Raft log: fields are only
+// ever added.
 type Backfill struct {
 	ID       uint64 `json:"-"`
 	Revision uint64 `json:"-"` // of the stored backfill; 0: it is not stored yet
 
 	Table string `json:"table"`
 	Where string `json:"where,omitempty"` // a condition in the database's SQL; "": all rows
-	For   string `json:"for,omitempty"`   // the only consumer that the rows are for; "": all consumers
+	For   string `json:"for,omitempty"`   // the only consumer of the rows; "": all consumers
 	Rate  int    `json:"rate,omitempty"`  // maximum rows per second; 0: only the pipeline's limit
 	Why   Why    `json:"why"`
-	// Through is set on a backfill of touched rows that have their messages already: only the rows that they touch are published.
+	// Through is set if the touched rows already have their messages. Then only the rows that they
+	// touch in turn are published.
 	Through bool `json:"through,omitempty"`
 
 	State State  `json:"state"`
 	Error string `json:"error,omitempty"` // why it waits or has failed
-	// Fault is Error as data. Earlier releases have stored the text alone.
+	// Fault is the structured form of Error. Earlier releases stored only the text.
 	Fault *kafkasync.Fault `json:"fault,omitempty"`
-	Gaps  []source.Gap     `json:"gaps,omitempty"` // gaps that were open when it began; they are closed at its end
+	Gaps  []source.Gap     `json:"gaps,omitempty"` // the gaps that it closes, as of its start
 
-	Since int64     `json:"since,omitempty"` // sequence number drawn before the first row was read; 0: it has not begun
+	// Since is the sequence number that was reserved before the first row was read; 0: not started.
+	Since int64     `json:"since,omitempty"`
 	After string    `json:"after,omitempty"` // key of the last row that was published
-	Shape string    `json:"shape,omitempty"` // of the table, as source.Progress has it
+	Shape string    `json:"shape,omitempty"` // of the table; see source.Progress
 	Topic string    `json:"topic,omitempty"` // of its messages
 	Rows  int64     `json:"rows,omitempty"`  // published since it began
-	Total int64     `json:"total,omitempty"` // approximate number of rows in the table; -1: not known
+	Total int64     `json:"total,omitempty"` // approximate rows in the table; -1: unknown
 	Began time.Time `json:"began,omitzero"`
-	Sent  time.Time `json:"sent,omitzero"` // when all rows of the table had been published; the sweep may wait after that
-	// Took is how long it has read and published, without the turns of others and without outages.
+	// Sent is when the last row was published. The sweep may be postponed beyond that.
+	Sent time.Time `json:"sent,omitzero"`
+	// Took is the time spent reading and publishing, excluding other backfills' turns and outages.
 	Took  time.Duration `json:"took,omitempty"`
 	Ended time.Time     `json:"ended,omitzero"`
 }
 
-// sweeps reports whether the backfill ends with a sweep, since it publishes all rows. Touched rows are there, so they need none.
+// sweeps reports whether the backfill ends with a sweep, which requires that it publishes all rows.
+// A backfill of touched rows needs no sweep, because it is not about deleted rows.
 func (b *Backfill) sweeps() bool { return b.Where == "" && b.Why != Touched }
 
-// closesGaps reports whether the backfill publishes all rows to all consumers. Only then does it close gaps of the table.
+// closesGaps reports whether the backfill publishes all rows to all consumers. Only then does it
+// close gaps of the table.
 func (b *Backfill) closesGaps() bool { return b.sweeps() && b.For == "" }
 
-// selects reports whether the backfill publishes touched rows that its condition selects.
+// selects reports whether the backfill publishes touched rows that match a condition.
 func (b *Backfill) selects() bool { return b.Why == Touched && b.Where != "" }
 
 // ended reports whether the backfill is done, canceled or failed.
@@ -84,7 +90,7 @@ func (b *Backfill) restart() {
 	b.SetFault(nil)
 }
 
-// SetFault sets why the backfill waits or has failed; nil: all is well.
+// SetFault sets why the backfill is waiting or has failed. nil clears the fault.
 func (b *Backfill) SetFault(f *kafkasync.Fault) {
 	b.Error, b.Fault = "", nil
 	if f != nil {
@@ -92,15 +98,18 @@ func (b *Backfill) SetFault(f *kafkasync.Fault) {
 	}
 }
 
-// reshaped reports whether the table's shape differs between a page, which may have failed, and those before it.
-func (b *Backfill) reshaped(p *rows) bool {
+// reshaped reports whether a page, even a failed one, has a different table shape than the earlier
+// pages.
+func (b *Backfill) reshaped(p *pageBuffer) bool {
 	return b.Shape != "" && p.progress.Shape != "" && p.progress.Shape != b.Shape
 }
 
-// changed reports whether the table's shape or its topic differs between a page and those before it. A page without messages has no topic.
-func (b *Backfill) changed(p *rows) bool {
+// changed reports whether a page has a different table shape or topic than the earlier pages, and
+// remembers both from the first page. A page without messages has no topic.
+func (b *Backfill) changed(p *pageBuffer) bool {
 	topic := b.Topic
-	if len(p.messages) > 0 && !b.selects() { // the rows that touched rows touch have other topics
+	if len(p.messages) > 0 && !b.selects() {
+		// Touched rows can touch rows of other tables, which have other topics.
 		topic = p.messages[0].Topic
 	}
 	b.Shape, b.Topic = cmp.Or(b.Shape, p.progress.Shape), cmp.Or(b.Topic, topic)
@@ -119,16 +128,19 @@ var ErrChanged = errors.New("the backfill was changed concurrently")
 
 // Store holds the backfills of one pipeline in the cluster.
 type Store interface {
-	// Ready returns nil once every node can read the backfills that Save writes; with touched, also those of touched rows.
+	// Ready returns nil once every node can read the backfills that Save writes. If touched is set,
+	// that includes backfills of touched rows.
 	Ready(ctx context.Context, touched bool) error
-	// View returns the state that this node has applied. The lists must not be changed.
+	// View returns the state that this node has applied. The caller must not modify the slices.
 	View() View
-	// Save returns the backfill as it is stored once a quorum has it, and closes gaps in the same step. One without a State is forgotten.
-	Save(ctx context.Context, one Backfill, closed []source.Gap) (Backfill, error)
+	// Save stores a backfill and closes gaps atomically. It returns the stored backfill once a
+	// quorum has it. A backfill with an empty State is deleted.
+	Save(ctx context.Context, bf Backfill, closed []source.Gap) (Backfill, error)
 }
 
-// record returns what stays of a backfill that was complete: how many rows the table had, what was repaired, and how long that took. The last
-// one of each table is kept. Releases before keep only a few of them.
+// record returns the summary that is kept of a completed backfill: the table's row count, the gaps
+// that were repaired, and the duration. The last record of each table is kept. Earlier releases
+// keep only a few records in total.
 func (b *Backfill) record(ended time.Time) Backfill {
 	return Backfill{
 		ID: b.ID, Revision: b.Revision, Table: b.Table, Why: Closing, State: Done, Gaps: b.Gaps, Topic: b.Topic, Rows: b.Rows,
@@ -139,83 +151,93 @@ func (b *Backfill) record(ended time.Time) Backfill {
 // Recorded reports whether only the record of a backfill is left.
 func (b *Backfill) Recorded() bool { return b.State == Done && b.Why == Closing }
 
-// Repairs reports whether the backfill closes gaps that lack changes. The rows from before a first start lack none.
+// Repairs reports whether the backfill closes a gap in which changes were lost, as opposed to the
+// gap for the rows that predate the pipeline.
 func (b *Backfill) Repairs() bool {
 	return slices.ContainsFunc(b.Gaps, func(g source.Gap) bool { return g.Cause != source.Existing })
 }
 
-// FirstFill reports whether the backfill only sends the rows from before a first start.
+// FirstFill reports whether the backfill is the initial load, which sends only the rows that
+// predate the pipeline.
 func (b *Backfill) FirstFill() bool { return b.Why == Closing && len(b.Gaps) > 0 && !b.Repairs() }
 
-// Rested returns when the next backfill of the table may begin by itself. The longer this one took, the later: else a cause that returns would keep
-// a large table on its way to the consumers for ever.
+// Rested returns the end of the cooldown, after which the table's next automatic backfill may
+// start. The cooldown grows with this backfill's duration. Otherwise a recurring cause would have a
+// large table resent without a break.
 func (b *Backfill) Rested() time.Time {
 	return b.Sent.Add(min(24*time.Hour, 10*b.Took))
 }
 
-// forget removes backfills that are of no use any more: those of tables that are not covered, those that began by themselves for gaps that
-// are closed or that the mode leaves open by now, refreshes that no rule asks for, and all but the newest of those that have ended.
-// 'backfill start --watch' looks once a second, so those that an operator has started stay until it has seen how they ended.
-func (s *schedule) forget(ctx context.Context, view *View) {
+// prune removes the backfills that are no longer needed:
+//   - those of tables that are not covered;
+//   - automatic ones whose gaps are closed, or which the current mode leaves open;
+//   - refreshes that no rule asks for;
+//   - all but the newest finished ones.
+//
+// 'backfill start --watch' polls once a second, so a backfill that an operator started is kept long
+// enough for the command to see its result.
+func (s *schedule) prune(ctx context.Context, view *View) {
 	const (
 		kept    = 20
 		watched = time.Minute
 	)
-	over, touched := 0, map[string]bool{}
-	for _, one := range slices.Backward(view.Backfills) { // the newest first
-		if one.Recorded() {
+	finished, touched := 0, map[string]bool{}
+	for _, bf := range slices.Backward(view.Backfills) { // the newest first
+		if bf.Recorded() {
 			continue
 		}
-		if one.State == Canceled && slices.ContainsFunc(one.Gaps, func(g source.Gap) bool { return slices.Contains(view.Gaps, g) }) {
-			continue // without the canceled backfill, another one of its gaps would begin
+		if bf.State == Canceled && slices.ContainsFunc(bf.Gaps, func(g source.Gap) bool { return slices.Contains(view.Gaps, g) }) {
+			// Without the canceled backfill, a new one would start for its gaps.
+			continue
 		}
-		_, known := s.covered[one.Table]
-		idle := one.Why == Closing && !slices.ContainsFunc(view.Gaps, func(g source.Gap) bool { return g.Table == one.Table && s.Mode.Closes(g) })
-		gone := !one.ended() && (!known || idle) || one.Why == Refresh && s.Refresh(one.Table) == 0
-		if one.ended() && one.Why != Refresh {
-			if one.Why == Touched { // one for each table, since there may be several a second
-				gone, touched[one.Table] = gone || touched[one.Table], true
+		_, known := s.covered[bf.Table]
+		idle := bf.Why == Closing && !slices.ContainsFunc(view.Gaps, func(g source.Gap) bool { return g.Table == bf.Table && s.Mode.Closes(g) })
+		gone := !bf.ended() && (!known || idle) || bf.Why == Refresh && s.Refresh(bf.Table) == 0
+		if bf.ended() && bf.Why != Refresh {
+			if bf.Why == Touched { // keep one per table, since there may be several a second
+				gone, touched[bf.Table] = gone || touched[bf.Table], true
 			}
 			if !gone {
-				over++
+				finished++
 			}
-			gone = gone || over > kept && (one.Why != Ordered || time.Since(one.Ended) > watched)
+			gone = gone || finished > kept && (bf.Why != Ordered || time.Since(bf.Ended) > watched)
 		}
 		switch {
-		case gone && s.complete[one.Table].ID == one.ID:
-			s.replace(ctx, one.record(one.Ended))
+		case gone && s.complete[bf.Table].ID == bf.ID:
+			s.replace(ctx, bf.record(bf.Ended))
 		case gone:
-			one.State = ""
-			s.replace(ctx, one)
+			bf.State = ""
+			s.replace(ctx, bf)
 		}
 	}
 }
 
-// forgetRecords removes all records but the last of each table. Of tables that are not covered it keeps the newest: one may be created again, and
-// scratch tables have ever new names.
-func (s *schedule) forgetRecords(ctx context.Context, view *View) {
+// pruneRecords removes all but the last record of each table. It keeps the records of tables that
+// are not covered, because a table may be created again, but only the newest, because scratch
+// tables keep getting new names.
+func (s *schedule) pruneRecords(ctx context.Context, view *View) {
 	const maxUncovered = 1000
 	uncovered := 0
-	for _, one := range slices.Backward(view.Backfills) {
-		if !one.Recorded() {
+	for _, bf := range slices.Backward(view.Backfills) {
+		if !bf.Recorded() {
 			continue
 		}
-		_, known := s.covered[one.Table]
+		_, known := s.covered[bf.Table]
 		if !known {
 			uncovered++
 		}
-		if s.complete[one.Table].ID != one.ID || !known && uncovered > maxUncovered {
-			one.State = ""
-			s.replace(ctx, one)
+		if s.complete[bf.Table].ID != bf.ID || !known && uncovered > maxUncovered {
+			bf.State = ""
+			s.replace(ctx, bf)
 		}
 	}
 }
 
-// replace stores what is left of a backfill, if anything.
-func (s *schedule) replace(ctx context.Context, one Backfill) {
-	if _, err := s.Store.Save(ctx, one, nil); err != nil && !errors.Is(err, ErrChanged) {
-		s.Logger.DebugContext(ctx, "removing a backfill record failed", "table", one.Table, "err", err)
+// replace stores a backfill's record, or deletes the backfill if its State is empty.
+func (s *schedule) replace(ctx context.Context, bf Backfill) {
+	if _, err := s.Store.Save(ctx, bf, nil); err != nil && !errors.Is(err, ErrChanged) {
+		s.Logger.DebugContext(ctx, "removing a backfill record failed", "table", bf.Table, "err", err)
 		return
 	}
-	delete(s.backfills, key(&one))
+	delete(s.backfills, key(&bf))
 }

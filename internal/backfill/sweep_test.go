@@ -12,15 +12,16 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// lose stores that changes of items were lost. As in the cluster's state, a gap without a beginning replaces those before it.
-func (w *world) lose(token source.Position, cause string) {
+// addGap stores a gap in items. As in the cluster's state, a gap without a start position replaces
+// the earlier gaps.
+func (w *simulation) addGap(token source.Position, cause string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.view.Gaps = []source.Gap{{Table: items, To: token, Cause: cause}}
 }
 
-// have changes which items the table has: those with the ids from one up to another.
-func (w *world) have(from, to int64) {
+// setRows sets the rows of items to a range of ids.
+func (w *simulation) setRows(from, to int64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.tables[items] = nil
@@ -29,24 +30,25 @@ func (w *world) have(from, to int64) {
 	}
 }
 
-// sweeps returns how many sweeps of items have come.
-func (w *world) sweeps() int {
+// sweeps returns how many sweeps of items were published.
+func (w *simulation) sweeps() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.swept
 }
 
-func (w *world) startBackfill(t *testing.T) {
+func (w *simulation) startBackfill(t *testing.T) {
 	t.Helper()
 	if _, err := w.Save(t.Context(), backfill.Backfill{Table: items, Why: backfill.Ordered, State: backfill.Running}, nil); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func (w *world) healed() bool { return len(w.view.Gaps) == 0 }
+func (w *simulation) healed() bool { return len(w.view.Gaps) == 0 }
 
-// A restore that fails, or a schema that is loaded into the wrong database, must not delete what consumers have.
-func TestNoSweepFollowsTheLossOfMostRows(t *testing.T) {
+// A restore that fails, or a schema that is loaded into the wrong database, must not delete what
+// consumers have.
+func TestSweep_IsHeldAfterLossOfMostRows(t *testing.T) {
 	const rows = 12_000
 	for name, left := range map[string]struct {
 		from, to int64
@@ -56,19 +58,19 @@ func TestNoSweepFollowsTheLossOfMostRows(t *testing.T) {
 		"the first rows": {1, 100, "public.items has shrunk from 12,000 to 100 rows; "},
 		"the last rows":  {rows - 99, rows, "public.items has shrunk from 12,000 to 100 rows; "},
 	} {
-		for end, change := range map[string]func(t *testing.T, w *world){
-			"a person orders a backfill": func(t *testing.T, w *world) { w.startBackfill(t) },
-			"the rows come back":         func(_ *testing.T, w *world) { w.have(1, rows/2) },
+		for end, change := range map[string]func(t *testing.T, w *simulation){
+			"a person orders a backfill": func(t *testing.T, w *simulation) { w.startBackfill(t) },
+			"the rows come back":         func(_ *testing.T, w *simulation) { w.setRows(1, rows/2) },
 		} {
 			t.Run(name+", until "+end, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					w := newWorld(0)
+					w := newSimulation(0)
 					w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Why: backfill.Closing, State: backfill.Done, Rows: rows}}, 1
-					w.have(left.from, left.to)
-					w.lose("1", "the slot was lost")
+					w.setRows(left.from, left.to)
+					w.addGap("1", "the slot was lost")
 					for range 2 { // nodes
 						stop := w.run(t, nil)
-						pass(90 * time.Minute)
+						advance(90 * time.Minute)
 						stop()
 					}
 					var waits backfill.Backfill
@@ -80,7 +82,7 @@ func TestNoSweepFollowsTheLossOfMostRows(t *testing.T) {
 					if w.sweeps() != 0 || w.healed() || !strings.HasPrefix(waits.Error, left.says) || !strings.Contains(waits.Error, "kafkasync backfill start shop --table public.items") {
 						t.Fatalf("got %d sweeps and %+v, want none, and why", w.sweeps(), waits)
 					}
-					if got, maxWanted := w.came(), int(left.to-left.from+1)*4; got > maxWanted {
+					if got, maxWanted := w.publishedCount(), int(left.to-left.from+1)*4; got > maxWanted {
 						t.Errorf("got %d messages, want at most %d", got, maxWanted)
 					}
 					defer w.run(t, nil)()
@@ -98,18 +100,18 @@ func TestNoSweepFollowsTheLossOfMostRows(t *testing.T) {
 	}
 }
 
-func TestARefreshDeletesNoMoreThanHalfOfATable(t *testing.T) {
+func TestSweep_OfRefreshDeletesAtMostHalf(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(100)
+		w := newSimulation(100)
 		defer w.run(t, refreshes(time.Hour))()
 		w.until(t, 3*time.Hour, "two rounds", func() bool { return w.swept == 2 })
-		w.have(1, 49)
+		w.setRows(1, 49)
 		w.until(t, 3*time.Hour, "it waits", func() bool {
 			return slices.ContainsFunc(w.view.Backfills, func(one backfill.Backfill) bool {
 				return strings.HasPrefix(one.Error, "public.items has shrunk from 100 to 49 rows; ")
 			})
 		})
-		w.have(1, 50)
+		w.setRows(1, 50)
 		w.until(t, 10*time.Minute, "it ends", func() bool { return w.swept == 3 })
 		if got := len(w.View().Backfills); got > 3 {
 			t.Errorf("got %d backfills, want the refresh, and the record of the last round", got)
@@ -121,19 +123,19 @@ func TestARefreshDeletesNoMoreThanHalfOfATable(t *testing.T) {
 	})
 }
 
-// After an upgrade, nobody knows how many rows the tables had.
-func TestTheSweepOfAnEmptyTableWaitsAnHourIfItIsNotKnownWhatItHad(t *testing.T) {
+// After an upgrade, the previous row counts are unknown.
+func TestSweep_OfEmptyTableWaitsAnHourIfSizeIsUnknown(t *testing.T) {
 	for cause, held := range map[string]time.Duration{"the slot was lost": time.Hour, source.Existing: 0} {
 		t.Run(cause, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(0)
-				w.lose("1", cause)
+				w := newSimulation(0)
+				w.addGap("1", cause)
 				for range 4 {
 					if held == 0 {
 						break
 					}
 					stop := w.run(t, nil)
-					pass(14 * time.Minute)
+					advance(14 * time.Minute)
 					stop()
 				}
 				if one := w.View().Backfills; held > 0 && (w.sweeps() != 0 || len(one) != 1 || one[0].Error != "") {
@@ -147,13 +149,13 @@ func TestTheSweepOfAnEmptyTableWaitsAnHourIfItIsNotKnownWhatItHad(t *testing.T) 
 }
 
 // A job empties a queue again and again, with a statement that is logged without its rows.
-func TestNewLossesDoNotPutOffTheSweepOfAnEmptyTable(t *testing.T) {
+func TestSweep_OfEmptyTableIsNotPostponedByNewGaps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(0)
+		w := newSimulation(0)
 		defer w.run(t, nil)()
 		for n := range 7 {
-			w.lose(source.Position(strconv.Itoa(n)), "a statement was logged without its rows")
-			pass(10 * time.Minute)
+			w.addGap(source.Position(strconv.Itoa(n)), "a statement was logged without its rows")
+			advance(10 * time.Minute)
 		}
 		if got := w.sweeps(); got != 1 {
 			t.Errorf("got %d sweeps in 70 minutes, want one", got)
@@ -161,40 +163,40 @@ func TestNewLossesDoNotPutOffTheSweepOfAnEmptyTable(t *testing.T) {
 	})
 }
 
-// Its rows came as changes, so no backfill has counted them.
-func TestATableThatWasEmptyAtFirstIsNotTakenForOneThatAlwaysWas(t *testing.T) {
+// The rows arrived as streamed changes, so no backfill has counted them.
+func TestSweep_DoesNotTrustAnInitialCountOfZero(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(0)
-		w.lose("1", source.Existing)
+		w := newSimulation(0)
+		w.addGap("1", source.Existing)
 		defer w.run(t, nil)()
 		w.until(t, time.Minute, "the first fill has ended", w.healed)
-		w.lose("2", "the slot was lost")
-		if pass(59 * time.Minute); w.sweeps() != 1 {
+		w.addGap("2", "the slot was lost")
+		if advance(59 * time.Minute); w.sweeps() != 1 {
 			t.Errorf("got %d sweeps, want only that of the first fill", w.sweeps())
 		}
 		w.until(t, 2*time.Minute, "the gap is closed", w.healed)
 	})
 }
 
-func TestATableThatIsBeingLoadedHasNoSweep(t *testing.T) {
+func TestSweep_WaitsWhileTableIsLoaded(t *testing.T) {
 	for name, loads := range map[string]time.Duration{"for a while": 10 * time.Minute, "without an end": 3 * time.Hour} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(0)
-				w.lose("1", source.Recreated+" at 03:12")
+				w := newSimulation(0)
+				w.addGap("1", source.Recreated+" at 03:12")
 				began, ended := time.Now(), make(chan struct{})
-				go func() { // as a dump is loaded: the log has its rows, too
+				go func() { // like loading a dump, whose rows are also in the WAL or binlog
 					defer close(ended)
 					for time.Since(began) < loads {
 						w.mu.Lock()
 						w.tables[items] = append(w.tables[items], int64(len(w.tables[items])+1))
 						w.created++
 						w.mu.Unlock()
-						pass(50 * time.Second)
+						advance(50 * time.Second)
 					}
 				}()
 				end := w.run(t, nil)
-				pass(5 * time.Minute)
+				advance(5 * time.Minute)
 				end()
 				defer w.run(t, nil)()
 				w.until(t, 2*time.Hour, "the gap is closed", w.healed)
@@ -208,19 +210,19 @@ func TestATableThatIsBeingLoadedHasNoSweep(t *testing.T) {
 	}
 }
 
-// A job whose changes no log holds makes a gap each minute.
-func TestACauseThatReturnsMakesThePausesLonger(t *testing.T) {
+// A job whose changes are not logged causes a gap every minute.
+func TestCooldown_SpacesRecurringRepairs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(6000)
+		w := newSimulation(6000)
 		slow := func(c *backfill.Config) { c.Rate = 100 } // so that it takes a minute
-		w.lose("0", source.Existing)
+		w.addGap("0", source.Existing)
 		end := w.run(t, slow)
 		w.until(t, 2*time.Minute, "the first rows are sent", w.healed)
-		w.lose("1", "a statement was logged without its rows")
+		w.addGap("1", "a statement was logged without its rows")
 		w.until(t, 2*time.Minute, "the first repair does not wait", w.healed)
 		for minute := range 60 {
-			w.lose(source.Position(strconv.Itoa(minute+2)), "a statement was logged without its rows")
-			pass(time.Minute)
+			w.addGap(source.Position(strconv.Itoa(minute+2)), "a statement was logged without its rows")
+			advance(time.Minute)
 			if minute%7 == 0 {
 				end()
 				end = w.run(t, slow)
@@ -236,41 +238,41 @@ func TestACauseThatReturnsMakesThePausesLonger(t *testing.T) {
 	})
 }
 
-func TestAKafkaOutageDuringARepairDoesNotPostponeTheNextRepair(t *testing.T) {
+func TestCooldown_IgnoresKafkaOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(10)
+		w := newSimulation(10)
 		w.perRow = time.Hour / 10 // Publish blocks for an hour
-		w.lose("1", "the slot was lost")
+		w.addGap("1", "the slot was lost")
 		defer w.run(t, nil)()
 		w.until(t, 2*time.Hour, "the first repair is done", w.healed)
 		w.mu.Lock()
 		w.perRow = 0
 		w.mu.Unlock()
-		w.lose("2", "the slot was lost")
+		w.addGap("2", "the slot was lost")
 		w.until(t, 2*time.Minute, "the second repair is done", w.healed)
 	})
 }
 
-// The second loss may be of rows that the backfill has passed already.
-func TestABackfillClosesNoLossThatCameAfterItBegan(t *testing.T) {
-	for name, lose := range map[string]func(w *world){
-		"another gap beside it": func(w *world) {
+// The second gap may affect rows that the backfill has already passed.
+func TestGap_AfterBackfillStartStaysOpen(t *testing.T) {
+	for name, addGap := range map[string]func(w *simulation){
+		"another gap beside it": func(w *simulation) {
 			w.mu.Lock()
 			defer w.mu.Unlock()
 			w.view.Gaps = append(slices.Clone(w.view.Gaps), source.Gap{Table: items, To: "2", Cause: "the slot was lost"})
 		},
-		"a gap in its place": func(w *world) { w.lose("2", "the slot was lost") },
+		"a gap in its place": func(w *simulation) { w.addGap("2", "the slot was lost") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(5000)
-				w.lose("1", "the slot was lost")
+				w := newSimulation(5000)
+				w.addGap("1", "the slot was lost")
 				defer w.run(t, func(c *backfill.Config) { c.Rate = 1000 })()
 				w.until(t, time.Minute, "it has begun", func() bool { return len(w.messages) > 1000 })
-				lose(w)
+				addGap(w)
 				w.until(t, time.Minute, "it is done", func() bool { return w.swept == 1 })
-				pass(time.Second)
-				from := w.came()
+				advance(time.Second)
+				from := w.publishedCount()
 				if left := w.View().Gaps; len(left) != 1 || left[0].To != "2" {
 					t.Fatalf("got the gaps %+v, want the second one", left)
 				}
@@ -283,10 +285,10 @@ func TestABackfillClosesNoLossThatCameAfterItBegan(t *testing.T) {
 	}
 }
 
-func TestTheLastCompleteBackfillOfEachTableIsRemembered(t *testing.T) {
+func TestPrune_KeepsLastRecordOfEachTable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const tables, uncovered, kept = 50, 1100, 1000
-		w := newWorld(0)
+		w := newSimulation(0)
 		w.view.Covered = nil
 		for i := range tables {
 			name := "public.t" + strconv.Itoa(i)
@@ -303,7 +305,7 @@ func TestTheLastCompleteBackfillOfEachTableIsRemembered(t *testing.T) {
 		}
 		defer w.run(t, nil)()
 		w.until(t, 5*time.Minute, "the others are forgotten", func() bool { return len(w.view.Backfills) <= kept+tables+20 })
-		pass(time.Minute)
+		advance(time.Minute)
 		left := map[string]int64{}
 		for _, one := range w.View().Backfills {
 			left[one.Table] += one.Rows
@@ -319,17 +321,17 @@ func TestTheLastCompleteBackfillOfEachTableIsRemembered(t *testing.T) {
 	})
 }
 
-// The rows that changed in the second loss must not wait for a person.
-func TestTheRowsOfANewLossAreSentWhileASweepWaits(t *testing.T) {
+// The rows that changed in the second gap must not wait for an operator.
+func TestSweep_HeldBackfillStillRepairsNewGaps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(100)
+		w := newSimulation(100)
 		w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Why: backfill.Closing, State: backfill.Done, Rows: 1000}}, 1
-		w.lose("1", "the slot was lost")
+		w.addGap("1", "the slot was lost")
 		defer w.run(t, nil)()
 		w.until(t, time.Minute, "the sweep waits", func() bool { return len(w.view.Backfills) == 2 && w.view.Backfills[1].Error != "" })
-		w.lose("2", "the slot was lost")
+		w.addGap("2", "the slot was lost")
 		w.until(t, 2*time.Minute, "all rows come again", func() bool { return len(w.messages) == 200 })
-		pass(10 * time.Minute)
+		advance(10 * time.Minute)
 		if got := w.View(); w.sweeps() != 0 || len(w.messages) != 200 || len(got.Backfills) != 2 || len(got.Backfills[1].Gaps) != 1 || got.Backfills[1].Gaps[0].To != "2" {
 			t.Errorf("got %d sweeps, %d messages and %+v, want the same backfill to wait again, for the second gap", w.sweeps(), len(w.messages), got)
 		}

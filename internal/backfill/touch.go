@@ -13,101 +13,110 @@ import (
 )
 
 const (
-	// maxWhere bounds the condition of a backfill to which touches are added.
+	// maxWhere limits the length of a condition into which touches are merged.
 	maxWhere = 32 << 10
-	// maxLookups bounds the backfills of touched rows of one table.
-	maxLookups = 8
-	// walkPerRow is about what a walk through a table takes for each row. Searches may take as long as the walk, and leastSearch if that is
-	// longer, or if nobody knows the number of rows.
-	walkPerRow, leastSearch = 4 * time.Microsecond, 10 * time.Second
+	// maxTouchBackfills limits the unfinished backfills of touched rows per table.
+	maxTouchBackfills = 8
+	// scanPerRow is the estimated time per row of a full table scan. Index searches may take as
+	// long in total as that scan, and at least minSearchTime, which also applies if the row count
+	// is unknown.
+	scanPerRow, minSearchTime = 4 * time.Microsecond, 10 * time.Second
 )
 
-// LookUp stores a backfill of touched rows. If one of the same table has not begun yet, the two become one, so that there are few
-// backfills however many changes there are. If there are too many all the same, it stores one of all rows.
+// LookUp stores a backfill of touched rows. If one for the same table has not started yet, the two
+// are merged, so that any number of changes needs only a few backfills. If there are still too
+// many, LookUp stores a backfill of all rows instead.
 func LookUp(ctx context.Context, s Store, r Router, l route.Lookup) error {
 	if err := s.Ready(ctx, true); err != nil {
 		return err
 	}
 	for {
-		one, ok := joinLookup(s.View().Backfills, l)
+		bf, ok := mergeTouch(s.View().Backfills, l)
 		switch {
 		case !ok && l.Where != "":
-			return lookUpAll(ctx, s, r, l)
+			return queueAllRows(ctx, s, r, l)
 		case !ok: // they are paused
 			return fmt.Errorf("cannot queue another backfill of related rows (the touches setting), "+
-				"because %d such backfills of %s are still unfinished", maxLookups, l.Table)
+				"because %d such backfills of %s are still unfinished", maxTouchBackfills, l.Table)
 		}
-		if _, err := s.Save(ctx, one, nil); !errors.Is(err, ErrChanged) || ctx.Err() != nil {
+		if _, err := s.Save(ctx, bf, nil); !errors.Is(err, ErrChanged) || ctx.Err() != nil {
 			return err
 		}
 	}
 }
 
-// lookUpAll stores backfills of all rows that a lookup may be about, and of all rows that they touch in turn.
-func lookUpAll(ctx context.Context, s Store, r Router, l route.Lookup) error {
+// queueAllRows stores backfills of all rows of l's table, and of all tables that it touches in
+// turn.
+func queueAllRows(ctx context.Context, s Store, r Router, l route.Lookup) error {
 	var all route.Lookups
 	all.Add(route.Lookup{Table: l.Table, Through: l.Through})
-	for _, one := range r.Needed(&all) {
-		if err := LookUp(ctx, s, r, one); err != nil {
-			return fmt.Errorf("queuing a backfill of all rows of %s: %w", one.Table, err)
+	for _, bf := range r.Needed(&all) {
+		if err := LookUp(ctx, s, r, bf); err != nil {
+			return fmt.Errorf("queuing a backfill of all rows of %s: %w", bf.Table, err)
 		}
 	}
 	return nil
 }
 
-// joinLookup returns a backfill for l: one of all that has not begun, with l added, else a new one. It reports false if there are too
-// many. Save the result even if its condition is unchanged: a worker may be starting it and read rows from before the change. One of
-// the two saves then gets ErrChanged.
-func joinLookup(all []Backfill, l route.Lookup) (Backfill, bool) {
+// mergeTouch merges l into a backfill that has not started, or else returns a new one. It reports
+// false if there are too many. The caller must save the result even if its condition is unchanged,
+// because a worker may be starting that backfill and read rows from before the change. One of the
+// two saves then gets ErrChanged.
+func mergeTouch(all []Backfill, l route.Lookup) (Backfill, bool) {
 	count, added := 0, Backfill{Table: l.Table, Where: l.Where, Through: l.Through, Why: Touched, State: Running}
-	for _, one := range all {
-		if !one.joins(&added) || one.ended() {
+	for _, bf := range all {
+		if !bf.mergesWith(&added) || bf.ended() {
 			continue
 		}
 		count++
-		if one.State != Running || one.Since != 0 || len(one.Where)+len(l.Where) > maxWhere {
+		if bf.State != Running || bf.Since != 0 || len(bf.Where)+len(l.Where) > maxWhere {
 			continue
 		}
-		if one.Where != l.Where {
-			one.Where += " OR " + l.Where
+		if bf.Where != l.Where {
+			bf.Where += " OR " + l.Where
 		}
-		return one, true
+		return bf, true
 	}
-	return added, count < maxLookups
+	return added, count < maxTouchBackfills
 }
 
-// joins reports whether both look up touched rows of the same kind, so that one backfill can do it.
-func (b *Backfill) joins(other *Backfill) bool {
+// mergesWith reports whether both backfills publish the same kind of touched rows, so that they can
+// be merged.
+func (b *Backfill) mergesWith(other *Backfill) bool {
 	return b.Why == Touched && other.Why == Touched && b.Table == other.Table && b.Through == other.Through && b.selects() == other.selects()
 }
 
-// searches reports whether the database searches the touched rows of the next page by an index. It finds all that are left for each page.
-// If they are very many, that soon takes longer than one walk through the table, which then goes on from the last row.
+// searches reports whether the next page of touched rows is found by an index search. Each search
+// finds all remaining rows, so for very many rows the searches soon cost more than one table scan.
+// The backfill then switches to a scan from its last key.
 func (b *active) searches() bool {
-	return b.selects() && b.searched <= max(leastSearch, time.Duration(b.Total)*walkPerRow)
+	return b.selects() && b.searched <= max(minSearchTime, time.Duration(b.Total)*scanPerRow)
 }
 
-// unusable reports whether the condition of touched rows is why their table cannot be read.
-func (w *worker) unusable(ctx context.Context, one *Backfill, err error) bool {
-	var unread unreadError
-	if !one.selects() || !errors.As(err, &unread) || errors.Is(err, source.ErrLocked) || errors.Is(err, source.ErrExhausted) {
+// conditionFailed reports whether a read failed because of the condition that selects the touched
+// rows. It tests whether the table can be read without the condition.
+func (w *worker) conditionFailed(ctx context.Context, bf *Backfill, err error) bool {
+	var readErr readError
+	if !bf.selects() || !errors.As(err, &readErr) || errors.Is(err, source.ErrLocked) || errors.Is(err, source.ErrExhausted) {
 		return false
 	}
-	_, err = w.copier.total(ctx, one.Table)
+	_, err = w.copier.total(ctx, bf.Table)
 	return err == nil
 }
 
-// widen replaces a backfill of touched rows whose condition cannot be used by those of all rows. Nobody can correct a stored condition, and
-// it may hold those of other changes. The backfill stays as a failed one, so that the status says why all rows are sent.
-func (w *worker) widen(ctx context.Context, b *active, why error, fix string) {
+// fallBackToAllRows replaces a backfill of touched rows whose condition cannot be used with
+// backfills of all rows. A stored condition cannot be corrected, and it may include the conditions
+// of other changes. The original is kept as a failed backfill, so that the status shows why all
+// rows are sent.
+func (w *worker) fallBackToAllRows(ctx context.Context, b *active, why error, fix string) {
 	fault := &kafkasync.Fault{
 		What: fmt.Sprintf("all rows of the table are resent, "+
 			"because the query for the related rows (touches setting, WHERE %s) failed", excerpt(b.Where)), Err: why, Fix: fix,
 	}
-	err := lookUpAll(ctx, w.Store, w.Router, route.Lookup{Table: b.Table, Through: b.Through})
+	err := queueAllRows(ctx, w.Store, w.Router, route.Lookup{Table: b.Table, Through: b.Through})
 	if err == nil {
 		level := slog.LevelWarn
-		if w.schedule.hasWidened(b.Table) { // there may be several a second
+		if w.schedule.hasFallenBack(b.Table) { // there may be several a second
 			level = slog.LevelDebug
 		}
 		w.Logger.Log(ctx, level, "the query for related rows (touches setting) failed", "table", b.Table, "err", fault)
@@ -131,8 +140,9 @@ func excerpt(where string) string {
 	return where
 }
 
-// hasWidened reports whether the status shows already that touched rows of a table could not be looked up.
-func (s *schedule) hasWidened(table string) bool {
+// hasFallenBack reports whether the status already shows that a query for a table's touched rows
+// failed.
+func (s *schedule) hasFallenBack(table string) bool {
 	for _, b := range s.backfills {
 		if b.Why == Touched && b.State == Failed && b.Table == table {
 			return true
@@ -141,10 +151,11 @@ func (s *schedule) hasWidened(table string) bool {
 	return false
 }
 
-// routeTouched makes the messages of touched rows, as an update of each would give them, and those of the rows that they touch in turn.
-func (c *copier) routeTouched(ctx context.Context, one *Backfill, p *rows) error {
+// routeTouched builds the messages of touched rows as if each had been updated, and those of the
+// rows that they touch in turn.
+func (c *copier) routeTouched(ctx context.Context, bf *Backfill, p *pageBuffer) error {
 	add := c.Router.Append
-	if one.Through {
+	if bf.Through {
 		add = c.Router.AppendTouched
 	}
 	var err error

@@ -15,9 +15,9 @@ import (
 )
 
 // A row that was read before the second touch may have a message that is older than the touch.
-func TestRowsThatAreTouchedAgainWhileTheyAreLookedUpComeAgain(t *testing.T) {
+func TestTouch_DuringBackfillResendsRows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(2000)
+		w := newSimulation(2000)
 		w.perRow = time.Millisecond
 		w.touch(t, "(category = 5)")
 		w.touch(t, "(category = 5)")
@@ -32,27 +32,27 @@ func TestRowsThatAreTouchedAgainWhileTheyAreLookedUpComeAgain(t *testing.T) {
 		w.mu.Unlock()
 		w.touch(t, "(category = 5)")
 		w.until(t, time.Minute, "the rows were looked up", func() bool { return len(w.view.Backfills) == 0 })
-		came := map[string]bool{}
+		publishedCount := map[string]bool{}
 		for _, m := range w.messages {
 			if m.Op != kafkasync.Updated || m.Sweep != 0 {
 				t.Fatalf("got %+v, want it to be like an update", m)
 			}
-			came[string(m.Key)] = came[string(m.Key)] || m.Seq >= second
+			publishedCount[string(m.Key)] = publishedCount[string(m.Key)] || m.Seq >= second
 		}
 		for _, id := range w.tables[items] {
-			if !came[strconv.FormatInt(id, 10)] {
+			if !publishedCount[strconv.FormatInt(id, 10)] {
 				t.Fatalf("row %d has not come again since it was touched again", id)
 			}
 		}
 	})
 }
 
-func TestATouchIsLookedUpAtOnce(t *testing.T) {
+func TestTouch_StartsBackfillImmediately(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w, wake := newWorld(3), make(chan struct{}, 1)
+		w, wake := newSimulation(3), make(chan struct{}, 1)
 		end := w.run(t, func(c *backfill.Config) { c.Wake = wake })
 		defer end()
-		pass(10*time.Second + time.Millisecond) // right behind a look at what is stored
+		advance(10*time.Second + time.Millisecond) // just after a poll
 		w.touch(t, "(category = 5)")
 		wake <- struct{}{}
 		w.until(t, 100*time.Millisecond, "the rows were looked up", func() bool { return len(w.messages) == 3 })
@@ -60,18 +60,19 @@ func TestATouchIsLookedUpAtOnce(t *testing.T) {
 }
 
 // A counter that is updated all the time touches the same rows again and again.
-func TestTouchesThatNeverPauseLetALongLookupEnd(t *testing.T) {
+func TestTouch_ContinuousTouchesLetBackfillFinish(t *testing.T) {
 	for name, where := range map[string]string{"some rows": "(category = 5)", "all rows": ""} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(1500)
-				end := w.run(t, func(c *backfill.Config) { c.Rate = 1000 }) // so that it takes several turns
+				w := newSimulation(1500)
+				// Make the backfill take several turns.
+				end := w.run(t, func(c *backfill.Config) { c.Rate = 1000 })
 				defer end()
 				maxBackfills := 0
 				for range 30 { // 6 s
 					w.touch(t, where)
 					maxBackfills = max(maxBackfills, len(w.View().Backfills))
-					pass(200 * time.Millisecond)
+					advance(200 * time.Millisecond)
 				}
 				if maxBackfills != 2 {
 					t.Errorf("got %d backfills at once, want one that runs and one that collects", maxBackfills)
@@ -86,12 +87,13 @@ func TestTouchesThatNeverPauseLetALongLookupEnd(t *testing.T) {
 	}
 }
 
-// One value that the server cannot compare makes it refuse the whole condition, which holds those of other changes, too.
-func TestAllRowsComeIfTheirConditionCannotBeUsed(t *testing.T) {
+// One value that the server cannot compare makes it reject the whole condition, including the parts
+// from other changes.
+func TestTouch_FallsBackToAllRowsOnInvalidCondition(t *testing.T) {
 	for name, refusal := range map[string]error{"refused": &kafkasync.Fault{Class: kafkasync.Stop, What: "no such column"}, "failing": errors.New("raised by a function")} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(3)
+				w := newSimulation(3)
 				w.refusal = refusal
 				end := w.run(t, nil)
 				defer end()
@@ -106,7 +108,7 @@ func TestAllRowsComeIfTheirConditionCannotBeUsed(t *testing.T) {
 				}
 				w.touch(t, "(category = 6)")
 				w.until(t, 2*time.Second, "the next touches are looked up", func() bool { return len(w.messages) >= 9 })
-				pass(time.Second)
+				advance(time.Second)
 				if all := w.View().Backfills; len(all) != 1 || all[0].Where != w.refused || !strings.Contains(all[0].Error, "all rows of the table are resent") {
 					t.Errorf("got %+v, want the last one that failed, with the reason", all)
 				}
@@ -115,23 +117,23 @@ func TestAllRowsComeIfTheirConditionCannotBeUsed(t *testing.T) {
 	}
 }
 
-func TestAConditionThatLacksAPrivilegeIsNotBlamed(t *testing.T) {
+func TestTouch_ReportsMissingPrivilegeNotCondition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(3)
+		w := newSimulation(3)
 		w.refused = "(id IN (SELECT item FROM tags))"
 		w.refusal = &kafkasync.Fault{Class: kafkasync.Wait, What: "the role may not read public.tags", Fix: "GRANT SELECT ON tags TO cdc;"}
 		defer w.run(t, nil)()
 		w.touch(t, w.refused)
-		pass(10 * time.Second)
-		if all := w.View().Backfills; w.came() != 3 || len(all) != 1 || !strings.HasSuffix(all[0].Error, ") failed: "+w.refusal.Error()) {
-			t.Errorf("got %d messages and %+v, want all rows, and the GRANT", w.came(), all)
+		advance(10 * time.Second)
+		if all := w.View().Backfills; w.publishedCount() != 3 || len(all) != 1 || !strings.HasSuffix(all[0].Error, ") failed: "+w.refusal.Error()) {
+			t.Errorf("got %d messages and %+v, want all rows, and the GRANT", w.publishedCount(), all)
 		}
 	})
 }
 
-func TestTouchesThatNobodyLooksUpBecomeOneOfAllRows(t *testing.T) {
+func TestTouch_BacklogCollapsesToAllRows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(3)
+		w := newSimulation(3)
 		for range 20 {
 			w.view.Backfills = append(w.view.Backfills, backfill.Backfill{ID: 100, Table: items, Where: "x", Why: backfill.Touched, State: backfill.Canceled})
 		}
@@ -154,15 +156,15 @@ func TestTouchesThatNobodyLooksUpBecomeOneOfAllRows(t *testing.T) {
 	})
 }
 
-func TestAllRowsThatCannotBeReadYetAreSentOnceForAllTouches(t *testing.T) {
+func TestTouch_UnreadableTableIsSentOnceForAllTouches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(3)
+		w := newSimulation(3)
 		w.unread = &kafkasync.Fault{Class: kafkasync.Wait, What: "public.items may not be read"}
 		end := w.run(t, nil)
 		defer end()
 		for range 30 {
 			w.touch(t, "")
-			pass(time.Second)
+			advance(time.Second)
 		}
 		if all := w.View().Backfills; len(all) != 2 {
 			t.Errorf("got %d backfills, want the one that waits and one for the touches since then", len(all))
@@ -170,12 +172,13 @@ func TestAllRowsThatCannotBeReadYetAreSentOnceForAllTouches(t *testing.T) {
 	})
 }
 
-// For each page, the database searches all rows that are left. The walk that follows spares a busy one.
-func TestVeryManyTouchedRowsAreNotSearchedForEachPage(t *testing.T) {
+// For each page, the database searches all remaining rows. Switching to a scan relieves a busy
+// server.
+func TestTouch_SwitchesFromSearchToScanForManyRows(t *testing.T) {
 	for search, want := range map[time.Duration]int{40 * time.Second: 1, 4 * time.Second: 3, 10 * time.Millisecond: 11} {
 		t.Run(search.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(60_000)
+				w := newSimulation(60_000)
 				w.search = search
 				var walked []int
 				w.takes = func(rows int) time.Duration {
@@ -195,7 +198,7 @@ func TestVeryManyTouchedRowsAreNotSearchedForEachPage(t *testing.T) {
 				if len(walked) > 10 && slices.Max(walked[10:]) > 200 {
 					t.Errorf("got pages of %d rows, want small ones", walked)
 				}
-				if got := w.came(); got != 60_000 {
+				if got := w.publishedCount(); got != 60_000 {
 					t.Errorf("got %d messages, want each row once", got)
 				}
 			})

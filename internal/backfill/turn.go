@@ -12,29 +12,32 @@ import (
 )
 
 const (
-	// turnTime is how long a backfill works before the next one has its turn. Its progress is stored at the end of
-	// the turn, so this is also how much is repeated after a crash.
+	// turnTime is how long a backfill runs before the next one gets its turn. Progress is stored at
+	// the end of each turn, so this is also how much work a crash repeats.
 	turnTime = time.Second
-	// maxTurn is the longest time that a turn adds to Backfill.Took, beside reading its last page. A longer turn was blocked by a Kafka
-	// outage, which would postpone the table's next repair by ten times the outage: see Backfill.Rested.
+	// maxTurn is the most that a turn adds to Backfill.Took, apart from reading its last page. A
+	// longer turn was blocked by a Kafka outage, and counting it would postpone the table's next
+	// repair by ten times the outage; see Backfill.Rested.
 	maxTurn = 5 * time.Second
-	// retryAfter is the pause before a table that could not be read is tried again.
+	// retryAfter is the delay before retrying a table that could not be read.
 	retryAfter = 10 * time.Second
 )
 
-// worker gives the backfills of a run their turns, which take a fixed time, so that a small table does not wait for a large one.
+// worker runs the backfills in turns of a fixed length, so that a small table does not wait for a
+// large one.
 type worker struct {
 	Config
 
-	schedule  *schedule
-	copier    *copier
-	unindexed map[string]time.Time // by table, until when no touched rows are looked up; see slowDown
+	schedule *schedule
+	copier   *copier
+	// unindexed holds, by table, until when touched rows are not queried; see slowDown.
+	unindexed map[string]time.Time
 }
 
 // serve gives a backfill its turn, and handles the error.
 func (w *worker) serve(ctx context.Context, b *active) {
 	if w.lacksIndex(&b.Backfill) {
-		w.widen(ctx, b, errSlow, indexFix(b.Table))
+		w.fallBackToAllRows(ctx, b, errSlow, indexFix(b.Table))
 		return
 	}
 	err := w.turn(ctx, b)
@@ -42,20 +45,21 @@ func (w *worker) serve(ctx context.Context, b *active) {
 	var fault *kafkasync.Fault
 	switch {
 	case err == nil || ctx.Err() != nil:
-	case errors.Is(err, ErrChanged): // an operator has changed the backfill, or it was forgotten
-		b.notBefore, w.schedule.lastPoll = b.lastServed.Add(pollEvery), time.Time{}
+	case errors.Is(err, ErrChanged): // an operator changed the backfill, or it was deleted
+		b.notBefore, w.schedule.lastPoll = b.lastServed.Add(pollInterval), time.Time{}
 	case w.Again(err):
 		b.notBefore = b.lastServed.Add(retryAfter)
 	case isSlow(err):
 		w.slowDown(ctx, b, err)
 	case errors.As(err, &fault) && !fault.Unreachable && fault.Class != kafkasync.Retry:
-		if w.unusable(ctx, &b.Backfill, err) {
+		if w.conditionFailed(ctx, &b.Backfill, err) {
 			why, fix := fault.Err, "correct the where condition under touches in the config file; "+
 				"the condition must be valid SQL for every value that replaces a $column placeholder"
-			if fault.Class == kafkasync.Wait { // the condition is right, and reads a table that the role may not read
+			if fault.Class == kafkasync.Wait {
+				// The condition is valid, but reads a table for which the role lacks a privilege.
 				why, fix = errors.New(fault.Summary()), fault.Fix
 			}
-			w.widen(ctx, b, why, fix)
+			w.fallBackToAllRows(ctx, b, why, fix)
 			return
 		}
 		w.storeFault(ctx, b, fault)
@@ -64,26 +68,28 @@ func (w *worker) serve(ctx context.Context, b *active) {
 	}
 }
 
-// interrupted handles an error that may pass by itself. If the server does not answer, all backfills wait. Else only this one does. If its page fails
-// again and again, as at a damaged block, the status says so, and the pauses grow. Touched rows are replaced by all rows: their condition may be why.
+// interrupted handles an error that may be transient. If the server is unreachable, all backfills
+// wait, and otherwise only this one. If its page keeps failing, as on a corrupt block, the status
+// reports that and the backoff grows. A backfill of touched rows then falls back to all rows,
+// because its condition may be the cause.
 func (w *worker) interrupted(ctx context.Context, b *active, err error) {
-	const patience = 5
-	var unread unreadError
+	const maxFailures = 5
+	var readErr readError
 	w.copier.disconnect()
-	if _, away := w.copier.connected(ctx); away != nil || !errors.As(err, &unread) {
+	if _, connectErr := w.copier.connected(ctx); connectErr != nil || !errors.As(err, &readErr) {
 		w.Logger.WarnContext(ctx, "a backfill was interrupted; resuming in a second", "table", b.Table, "err", err)
 		wait.For(ctx, time.Second)
 		return
 	}
-	b.limit = minRows // so that fewer rows wait with the one that cannot be read
-	if b.failures++; b.failures < patience {
+	b.limit = minRows // so that an unreadable row blocks fewer other rows
+	if b.failures++; b.failures < maxFailures {
 		w.Logger.WarnContext(ctx, "a backfill page could not be read; retrying in a second", "table", b.Table, "err", err)
 		b.notBefore = time.Now().Add(time.Second)
 		return
 	}
 	const fix = "check the database server's log for the cause"
-	if w.unusable(ctx, &b.Backfill, err) {
-		w.widen(ctx, b, unread.error, fix)
+	if w.conditionFailed(ctx, &b.Backfill, err) {
+		w.fallBackToAllRows(ctx, b, readErr.error, fix)
 		return
 	}
 	b.slow = b.slow.longer()
@@ -91,22 +97,26 @@ func (w *worker) interrupted(ctx context.Context, b *active, err error) {
 	if b.After != "" {
 		what = fmt.Sprintf("the backfill cannot read the rows of %s after the key %s", b.Table, b.After)
 	}
-	w.storeFault(ctx, b, &kafkasync.Fault{Class: kafkasync.Wait, What: what, Err: unread.error, Fix: fix})
+	w.storeFault(ctx, b, &kafkasync.Fault{Class: kafkasync.Wait, What: what, Err: readErr.error, Fix: fix})
 	b.notBefore = b.slow.until
 }
 
-// storeFault stores why a table cannot be read, and delays its next turn: an operator has to change something first.
+// storeFault stores why a table cannot be read, and delays its next turn, because an operator must
+// act first.
 func (w *worker) storeFault(ctx context.Context, b *active, fault *kafkasync.Fault) {
 	after := retryAfter
 	switch {
 	case errors.Is(fault, source.ErrExhausted):
-		w.schedule.rests[b.Table] = w.schedule.rests[b.Table].longer()
-	case fault.Class == kafkasync.Stop: // Kafka may refuse a single row: its page is published again, as far as that row
+		w.schedule.backoffs[b.Table] = w.schedule.backoffs[b.Table].longer()
+	case fault.Class == kafkasync.Stop:
+		// Kafka may reject a single row, and each retry republishes its page up to that row.
 		after, b.limit = w.Timing.RetryRefusedAfter, minRows
 	}
 	b.notBefore = time.Now().Add(after)
 	if b.Error == fault.Error() || errors.Is(fault, source.ErrLocked) && b.selects() {
-		return // not stored: lookedUp makes later touches wait only for a backfill without an error
+		// Do not store the fault: waitsToMerge holds back later touches only behind a backfill
+		// without an error.
+		return
 	}
 	w.Logger.WarnContext(ctx, "a backfill is waiting", "table", b.Table, "err", fault)
 	b.SetFault(fault)
@@ -118,17 +128,18 @@ func (w *worker) storeFault(ctx context.Context, b *active, fault *kafkasync.Fau
 	}
 }
 
-// turn publishes pages for turnTime, and reads each one while the one before it is published.
+// turn publishes pages for turnTime. It reads each page while the previous one is being published.
 func (w *worker) turn(ctx context.Context, b *active) error {
 	if b.Since == 0 {
 		if err := w.begin(ctx, b); err != nil {
 			return err
 		}
 	}
-	if w.Router.Unpublished(b.Table) { // there is nothing to send, and the table may have no key by which it could be read
+	if w.Router.Unpublished(b.Table) {
+		// There is nothing to send, and the table may have no key to read it by.
 		return w.complete(ctx, b)
 	}
-	var before *rows
+	var before *pageBuffer
 	began := time.Now()
 	after, until := b.After, began.Add(turnTime)
 	for i := 0; ; i++ {
@@ -138,11 +149,13 @@ func (w *worker) turn(ctx context.Context, b *active) error {
 		if err == nil {
 			w.schedule.pace(b, &p.progress)
 		}
-		if landed := w.copier.awaitPublish(b, before); landed != nil {
-			return landed
+		if publishErr := w.copier.awaitPublish(b, before); publishErr != nil {
+			return publishErr
 		}
 		reshaped := b.reshaped(p)
-		if err != nil && !reshaped { // in a table of another shape, the key of the last row may fit no more
+		if err != nil && !reshaped {
+			// If the table's shape changed, the error may only mean that the last key no longer
+			// fits.
 			return err
 		}
 		if reshaped || b.changed(p) {
@@ -163,12 +176,13 @@ func (w *worker) turn(ctx context.Context, b *active) error {
 		if p.full && !w.copier.passedEnd(ctx, b) {
 			return w.schedule.save(ctx, b, nil)
 		}
-		b.end = tableEnd{} // if the sweep waits, the rows that come meanwhile are sent, too
+		b.end = tableEnd{} // if the sweep is postponed, also send the rows inserted meanwhile
 		return w.finish(ctx, b)
 	}
 }
 
-// begin reserves the sequence number that precedes the first row, and records the gaps that the backfill will close.
+// begin reserves the sequence number that precedes the first row, and records the gaps that the
+// backfill will close.
 func (w *worker) begin(ctx context.Context, b *active) error {
 	var gaps []source.Gap
 	if b.closesGaps() && b.Why != Refresh {
@@ -186,7 +200,9 @@ func (w *worker) begin(ctx context.Context, b *active) error {
 	if b.Why != Refresh { // each round of a refresh begins when it is due
 		b.Began = time.Now()
 	}
-	if b.Why == Touched { // so that LookUp adds no more rows to it: with each addition it would begin again, and never end
+	if b.Why == Touched {
+		// Save now, so that LookUp merges no more touches into this backfill. Each merge would
+		// restart it, so it might never finish.
 		return w.schedule.save(ctx, b, nil)
 	}
 	return nil

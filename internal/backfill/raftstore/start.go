@@ -13,7 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/cluster"
 )
 
-// RequireReady refuses to store anything about backfills in Raft until every node can read that.
+// RequireReady returns an error until every node can read backfills from the Raft log.
 func (b *Store) RequireReady(ctx context.Context) error {
 	err := b.Ready(ctx, false)
 	var fault *kafkasync.Fault
@@ -23,15 +23,17 @@ func (b *Store) RequireReady(ctx context.Context) error {
 	return err
 }
 
-// startsAtOnce is how many backfills are stored at the same time. Raft commits those that wait together, so thousands take a second or two.
-const startsAtOnce = 64
+// maxConcurrentStarts is how many backfills are stored concurrently. Raft commits concurrent
+// entries in one batch, so thousands take only a second or two.
+const maxConcurrentStarts = 64
 
-// Start stores an ordered backfill for each of the tables. Start continues if ctx ends: a client that disconnects must not leave only some of them.
+// Start stores a requested backfill for each of the tables. It continues if ctx is canceled, so
+// that a client that disconnects does not leave only some of them started.
 func (b *Store) Start(ctx context.Context, tables []string, o api.StartBackfill) ([]backfill.Backfill, error) {
 	ctx, cancel := context.WithTimeoutCause(context.WithoutCancel(ctx), cluster.CommandTimeout, cluster.ErrTimeout)
 	defer cancel()
 	started, errs := make([]backfill.Backfill, len(tables)), make([]error, len(tables))
-	free := make(chan struct{}, startsAtOnce)
+	free := make(chan struct{}, maxConcurrentStarts)
 	var storing sync.WaitGroup
 	for i, table := range tables {
 		free <- struct{}{}

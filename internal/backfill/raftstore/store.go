@@ -1,4 +1,5 @@
-// Package raftstore stores the backfills of a pipeline in the Raft state, once every node can read them.
+// Package raftstore stores the backfills of a pipeline in the Raft state, once every node can read
+// them.
 package raftstore
 
 import (
@@ -28,30 +29,35 @@ type Raft interface {
 type Store struct {
 	Pipeline string
 	Mode     backfill.Mode // says which gaps are closed automatically
-	Rate     int           // the maximum of rows per second; 0: no limit
+	Rate     int           // maximum rows per second; 0: no limit
 	Raft     Raft
 
 	mu      sync.Mutex
-	read    map[uint64]backfill.Backfill // by ID, as they were decoded last
-	touches time.Time                    // when the other nodes were last asked whether they know touches, and none said no
-	all     bool                         // all of them have said yes, so none is asked again: an upgrade that is complete is not undone
+	decoded map[uint64]backfill.Backfill // cache of decoded backfills, by ID
+	// touchesChecked is when the other nodes were last asked whether they support touches, and none
+	// said no.
+	touchesChecked time.Time
+	// allSupportTouches is set once all nodes have said yes. They are not asked again, because a
+	// completed upgrade is not undone.
+	allSupportTouches bool
 }
 
 const (
-	// touchesSince is the level of a node that knows touches. An older one reads a backfill of touched rows without harm, and would
-	// drop the rows if it led.
+	// touchesSince is the first feature level that supports touches. An older node can read a
+	// backfill of touched rows, but would drop the rows if it became the leader.
 	touchesSince = raftstate.PausesSince
-	// askAgain is the time between two such questions.
-	askAgain = time.Minute
+	// recheckInterval is the interval for asking the other nodes whether they support touches.
+	recheckInterval = time.Minute
 )
 
-// Ready returns nil once every node is known to read the commands of backfills: a node of an older release
-// stops for good at the first one. It asks the other nodes only until the cluster has had a backfill. For touched rows it asks later,
-// too, but does not wait for a node that is away.
+// Ready returns nil once every node is known to read backfill commands, because a node of an older
+// release stops permanently at the first one. It asks the other nodes only until the cluster has
+// stored a backfill. For touched rows it keeps asking after that, but does not wait for an
+// unreachable node.
 func (b *Store) Ready(ctx context.Context, touched bool) error {
 	state := b.Raft.Status()
 	b.mu.Lock()
-	known := !touched || b.all || time.Since(b.touches) < askAgain
+	known := !touched || b.allSupportTouches || time.Since(b.touchesChecked) < recheckInterval
 	b.mu.Unlock()
 	if state.Backfilled && known {
 		return nil
@@ -68,14 +74,15 @@ func (b *Store) Ready(ctx context.Context, touched bool) error {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.touches, b.all = time.Now(), true
+	b.touchesChecked, b.allSupportTouches = time.Now(), true
 	for _, r := range replies {
-		b.all = b.all && r.Err == nil
+		b.allSupportTouches = b.allSupportTouches && r.Err == nil
 	}
 	return nil
 }
 
-// Unsupported returns which nodes do not read the commands of backfills, or may not; nil if all do.
+// Unsupported returns a fault if a node cannot read backfill commands or did not reply, and
+// otherwise nil.
 func Unsupported(replies map[string]cluster.Reply[cluster.SelfReport]) *kafkasync.Fault {
 	for _, id := range slices.Sorted(maps.Keys(replies)) {
 		if r := replies[id]; r.Err != nil {
@@ -89,7 +96,7 @@ func Unsupported(replies map[string]cluster.Reply[cluster.SelfReport]) *kafkasyn
 	return cluster.OlderThan(raftstate.BackfillsSince, "backfills", replies)
 }
 
-// View is described at backfill.Store.
+// View implements backfill.Store.
 func (b *Store) View() backfill.View {
 	for _, p := range b.Raft.Status().Pipelines {
 		if p.Name == b.Pipeline {
@@ -103,49 +110,50 @@ func (b *Store) View() backfill.View {
 func (b *Store) Decode(stored []raftstate.Backfill) []backfill.Backfill {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	read := make(map[uint64]backfill.Backfill, len(stored))
+	decoded := make(map[uint64]backfill.Backfill, len(stored))
 	all := make([]backfill.Backfill, len(stored))
 	for i, s := range stored {
-		one, known := b.read[s.ID]
-		if !known || one.Revision != s.Revision {
-			one = decodeBackfill(s)
+		bf, known := b.decoded[s.ID]
+		if !known || bf.Revision != s.Revision {
+			bf = decodeBackfill(s)
 		}
-		read[s.ID], all[i] = one, one
+		decoded[s.ID], all[i] = bf, bf
 	}
-	b.read = read
+	b.decoded = decoded
 	return all
 }
 
 func decodeBackfill(s raftstate.Backfill) backfill.Backfill {
-	one := backfill.Backfill{}
-	if err := json.Unmarshal([]byte(s.Data), &one); err != nil { // stored by a newer release that has changed a field
-		one = backfill.Backfill{State: backfill.Failed}
-		one.SetFault(&kafkasync.Fault{What: "the backfill was stored in a format that this release cannot read", Err: err})
+	bf := backfill.Backfill{}
+	if err := json.Unmarshal([]byte(s.Data), &bf); err != nil {
+		// Stored by a newer release that has changed a field.
+		bf = backfill.Backfill{State: backfill.Failed}
+		bf.SetFault(&kafkasync.Fault{What: "the backfill was stored in a format that this release cannot read", Err: err})
 	}
-	if one.Error != "" && one.Fault == nil { // stored by an earlier release
-		one.Fault = &kafkasync.Fault{What: one.Error}
+	if bf.Error != "" && bf.Fault == nil { // stored by an earlier release
+		bf.Fault = &kafkasync.Fault{What: bf.Error}
 	}
-	one.ID, one.Revision = s.ID, s.Revision
-	return one
+	bf.ID, bf.Revision = s.ID, s.Revision
+	return bf
 }
 
-// Save is described at backfill.Store.
-func (b *Store) Save(ctx context.Context, one backfill.Backfill, closed []source.Gap) (backfill.Backfill, error) {
-	changed := raftstate.Backfill{ID: one.ID, Revision: one.Revision}
-	if one.State != "" {
-		data, err := json.Marshal(one)
+// Save implements backfill.Store.
+func (b *Store) Save(ctx context.Context, bf backfill.Backfill, closed []source.Gap) (backfill.Backfill, error) {
+	changed := raftstate.Backfill{ID: bf.ID, Revision: bf.Revision}
+	if bf.State != "" {
+		data, err := json.Marshal(bf)
 		if err != nil {
-			return one, fmt.Errorf("storing the backfill of %s: %w", one.Table, err)
+			return bf, fmt.Errorf("storing the backfill of %s: %w", bf.Table, err)
 		}
 		changed.Data = string(data)
 	}
 	if changed.ID == 0 && changed.Data == "" && len(closed) == 0 {
-		return one, nil
+		return bf, nil
 	}
 	stored, err := b.Raft.StoreBackfill(ctx, b.Pipeline, changed, closed)
 	if errors.Is(err, raftstate.ErrBackfillChanged) {
-		return one, fmt.Errorf("%w: %w", backfill.ErrChanged, err)
+		return bf, fmt.Errorf("%w: %w", backfill.ErrChanged, err)
 	}
-	one.ID, one.Revision = stored.ID, stored.Revision
-	return one, err
+	bf.ID, bf.Revision = stored.ID, stored.Revision
+	return bf, err
 }

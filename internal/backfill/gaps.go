@@ -12,14 +12,14 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// longOpen is how long a gap waits for open transactions before the status says so.
+// longOpen is how long a gap waits for open transactions before the status reports the wait.
 const longOpen = 10 * time.Minute
 
-// gapsByTable holds gaps by the name of their table.
+// gapsByTable holds gaps by table name.
 type gapsByTable map[string][]source.Gap
 
-// unclosed returns the gaps that a backfill is to close and that none has taken: those that it can close now, and those that wait for the
-// settler.
+// unclosed returns the gaps that need an automatic backfill and have none yet. Those in now can be
+// closed immediately, and those in later are waiting for the settler.
 func (s *schedule) unclosed(gaps []source.Gap, taken map[source.Gap]bool) (now, later gapsByTable) {
 	s.receiveClosable()
 	var open []source.Gap
@@ -43,7 +43,7 @@ func (s *schedule) unclosed(gaps []source.Gap, taken map[source.Gap]bool) (now, 
 	}
 	s.closable = still
 	if len(open) == 0 {
-		s.unsettled = nil // it would be out of date at the next gap
+		s.unsettled = nil // it would be stale by the next gap
 	} else if s.asked.IsZero() {
 		s.settler.requests <- open // never blocks: there is only one request at a time
 		s.asked = time.Now()
@@ -51,7 +51,8 @@ func (s *schedule) unclosed(gaps []source.Gap, taken map[source.Gap]bool) (now, 
 	return now, later
 }
 
-// receiveClosable takes the settler's answer, if there is one, and notes what keeps it from settling.
+// receiveClosable receives the settler's answer, if there is one, and records why the settler is
+// blocked.
 func (s *schedule) receiveClosable() {
 	select {
 	case answer := <-s.settler.answers:
@@ -73,24 +74,26 @@ func (s *schedule) receiveClosable() {
 	}
 }
 
-// beginClosing begins a backfill for each of the tables, and drops those whose gaps were closed otherwise. If the last one has
-// repaired the table a moment ago, the cause seems to return: then it rests first, and more gaps may gather.
+// beginClosing schedules a backfill for each of the tables, and drops the unsaved backfills whose
+// gaps were closed in another way. If a table was repaired only recently, the cause probably
+// recurs, so the new backfill waits for a cooldown, during which more gaps can accumulate.
 func (s *schedule) beginClosing(tables gapsByTable) {
 	maps.DeleteFunc(s.backfills, func(_ string, b *active) bool { return b.ID == 0 && tables[b.Table] == nil })
 	for table := range tables {
-		one := Backfill{Table: table, Why: Closing, State: Running}
-		if s.backfills[key(&one)] == nil {
-			b := &active{Backfill: one}
+		bf := Backfill{Table: table, Why: Closing, State: Running}
+		if s.backfills[key(&bf)] == nil {
+			b := &active{Backfill: bf}
 			if last := s.complete[table]; last.Repairs() && !s.Timing.Unguarded {
 				b.notBefore = last.Rested()
 			}
-			s.backfills[key(&one)] = b
+			s.backfills[key(&bf)] = b
 		}
 	}
 }
 
-// reportUnsettled stores a backfill that waits for each of the tables, so that status and metrics say why their gaps stay open. It takes
-// the gaps, or another one would begin for them if an operator paused or canceled it.
+// reportUnsettled stores a waiting backfill for each of the tables, so that status and metrics show
+// why their gaps stay open. The backfill claims the gaps. Otherwise another backfill would start
+// for them if an operator paused or canceled this one.
 func (s *schedule) reportUnsettled(ctx context.Context, tables gapsByTable) {
 	if s.unsettled == nil || len(tables) == 0 || s.Store.Ready(ctx, false) != nil {
 		return
@@ -105,8 +108,9 @@ func (s *schedule) reportUnsettled(ctx context.Context, tables gapsByTable) {
 	}
 }
 
-// tooEarly reports whether a backfill does not begin yet, since it closes only gaps that are closable by then. That takes a moment, except if a
-// transaction stays open: the rows that an operator has ordered do not wait for that.
+// tooEarly reports whether a backfill must wait for the settler, because it closes only the gaps
+// that are closable when it starts. The wait is short unless a transaction stays open, and a
+// backfill that an operator requested waits for at most maxWait.
 func (s *schedule) tooEarly(b *active, now time.Time) bool {
 	const maxWait = 10 * time.Second
 	if b.Since != 0 || !b.closesGaps() || !s.early[b.Table] {
@@ -115,24 +119,25 @@ func (s *schedule) tooEarly(b *active, now time.Time) bool {
 	return b.Why == Closing && b.ID != 0 || b.Why == Ordered && now.Sub(b.adopted) < maxWait
 }
 
-// settler waits until all transactions have ended that were open when a gap ended. Such a transaction may have
-// written rows that are neither in the log nor visible to a page that is read before it commits. The settler has its
-// own connection, because a transaction may stay open for hours, and backfills of other tables must not wait for it.
+// settler waits for the end of all transactions that were open when a gap ended. Such a transaction
+// may have written rows that are neither in the WAL or binlog stream, nor visible to a page that is
+// read before the commit. The settler has its own connection, because a transaction may stay open
+// for hours, and backfills of other tables must not wait for it.
 type settler struct {
 	source   source.Readable
-	log      *slog.Logger
+	logger   *slog.Logger
 	requests chan []source.Gap // buffers one request
 	answers  chan settled      // buffers one answer
 }
 
-// settled holds the gaps whose open transactions have ended, or why that is not known.
+// settled holds the gaps whose open transactions have ended, or the error from checking that.
 type settled struct {
 	gaps []source.Gap
 	err  error
 }
 
-func newSettler(s source.Readable, log *slog.Logger) *settler {
-	return &settler{source: s, log: log, requests: make(chan []source.Gap, 1), answers: make(chan settled, 1)}
+func newSettler(s source.Readable, logger *slog.Logger) *settler {
+	return &settler{source: s, logger: logger, requests: make(chan []source.Gap, 1), answers: make(chan settled, 1)}
 }
 
 // run answers the requests until ctx ends.
@@ -143,14 +148,15 @@ func (s *settler) run(ctx context.Context) {
 		case gaps := <-s.requests:
 			err := s.settle(ctx)
 			if failed.Is(err) && ctx.Err() == nil {
-				s.log.WarnContext(ctx, "missed changes cannot be backfilled, "+
+				s.logger.WarnContext(ctx, "missed changes cannot be backfilled, "+
 					"because the query for the database's open transactions failed", "err", err)
 			}
 			if err != nil {
 				wait.For(ctx, retryAfter)
 				gaps = nil
 			}
-			s.answers <- settled{gaps, err} // never blocks: the next request comes only after this answer was received
+			// Never blocks, because the next request is sent only after this answer is received.
+			s.answers <- settled{gaps, err}
 		case <-ctx.Done():
 			return
 		}

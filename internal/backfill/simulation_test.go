@@ -23,31 +23,34 @@ const (
 	items = "public.items"
 	lines = "public.lines"
 
-	lately = "7" // the key of a row that was changed lately
+	recentKey = "7" // the key of a recently changed row
 )
 
-// world simulates a database, a topic and the cluster's state, in the time of a synctest bubble.
-type world struct {
+// simulation simulates a database, a topic and the cluster's state, in the virtual time of a
+// synctest bubble.
+type simulation struct {
 	mu sync.Mutex
 
-	tables   map[string][]int64           // ids, in order
-	last     *source.Table                // of the row that was read last: the router plans anew for each other one
-	columns  []string                     // of every table
-	unread   error                        // error with which reading a page of items fails
-	refused  string                       // condition that the server cannot use
-	refusal  error                        // what it says then
-	slow     func(p source.Page) bool     // whether the server does not read a page in time; nil: it reads all
-	slowed   int                          // number of such pages
-	shapes   map[string]string            // by the last key of a page, the columns that the table had then
-	takes    func(rows int) time.Duration // to read a page; nil: no time
-	search   time.Duration                // to search all rows of a condition
-	large    int                          // rows after which a page ends, since they are large; 0: none
-	thrown   int                          // number of rows that were sent beyond the end of a page
-	unsettle time.Duration                // how long transactions stay open
-	login    error                        // with which a new connection fails
-	pages    int                          // number of pages that were read
-	searches int                          // number of those for which all rows of a condition were searched
-	read     map[string]int64             // by id, the sequence number that a change of the row would have got when the row was last read
+	tables     map[string][]int64           // ids, in order
+	last       *source.Table                // of the last row read; a new pointer means a new plan
+	columns    []string                     // of every table
+	unread     error                        // returned when a page of items is read
+	refused    string                       // a condition that the server rejects
+	refusal    error                        // the error for that condition
+	slow       func(p source.Page) bool     // reports whether a page times out; nil: none does
+	slowed     int                          // number of such pages
+	shapes     map[string]string            // the table's columns, by the last key of each page
+	takes      func(rows int) time.Duration // time to read a page; nil: none
+	search     time.Duration                // time to search all rows of a condition
+	large      int                          // rows per page if the rows are large; 0: no limit
+	discarded  int                          // rows sent past the end of a page, and discarded
+	unsettle   time.Duration                // how long transactions stay open
+	connectErr error                        // returned for a new connection
+	pages      int                          // number of pages that were read
+	searches   int                          // pages that needed a search
+	// read holds, by id, the sequence number that a change would have got when the row was last
+	// read.
+	read map[string]int64
 
 	seq      int64
 	messages []kafkasync.Message
@@ -67,8 +70,8 @@ type world struct {
 	closed []source.Gap
 }
 
-func newWorld(rows int) *world {
-	w := &world{tables: map[string][]int64{}, read: map[string]int64{}, shapes: map[string]string{}, columns: []string{"id"}, seq: 1000}
+func newSimulation(rows int) *simulation {
+	w := &simulation{tables: map[string][]int64{}, read: map[string]int64{}, shapes: map[string]string{}, columns: []string{"id"}, seq: 1000}
 	w.refusal = &kafkasync.Fault{Class: kafkasync.Stop, What: "the condition cannot be used"}
 	for i := range rows {
 		w.tables[items] = append(w.tables[items], int64(i+1))
@@ -81,8 +84,8 @@ func gap(table string) source.Gap {
 	return source.Gap{Table: table, From: "3", To: "9", Cause: "a test"}
 }
 
-// run starts a Runner and returns the function that ends it, as a failover does.
-func (w *world) run(t *testing.T, change func(*backfill.Config)) (end func()) {
+// run starts a Runner, and returns a function that stops it as a failover would.
+func (w *simulation) run(t *testing.T, change func(*backfill.Config)) (end func()) {
 	t.Helper()
 	router, err := route.New("shop", []route.Rule{{Match: "public.*"}}, route.Encoding{})
 	if err != nil {
@@ -115,13 +118,13 @@ var errAgain = errors.New("read it again")
 
 // The database.
 
-func (w *world) Read(context.Context) (source.Reader, error) {
+func (w *simulation) Read(context.Context) (source.Reader, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return reader{w}, w.login
+	return reader{w}, w.connectErr
 }
 
-type reader struct{ *world }
+type reader struct{ *simulation }
 
 func (r reader) Close() error { return nil }
 
@@ -139,7 +142,7 @@ func (r reader) Settle(ctx context.Context) error {
 
 func (r reader) Next(_ context.Context, page source.Page, b *source.Batch) (source.Progress, error) {
 	if r.slow != nil && r.slow(page) {
-		pass(time.Minute)
+		advance(time.Minute)
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.slowed++
@@ -147,10 +150,10 @@ func (r reader) Next(_ context.Context, page source.Page, b *source.Batch) (sour
 	}
 	began := time.Now()
 	if r.takes != nil {
-		pass(r.takes(page.Limit))
+		advance(r.takes(page.Limit))
 	}
 	if page.Indexed {
-		pass(r.search)
+		advance(r.search)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -186,7 +189,7 @@ func (r reader) Next(_ context.Context, page source.Page, b *source.Batch) (sour
 		r.read[p.Last] = r.seq
 	}
 	if p.More {
-		r.thrown += min(page.Limit, len(r.tables[page.Table])) - p.Read
+		r.discarded += min(page.Limit, len(r.tables[page.Table])) - p.Read
 	}
 	r.shapes[p.Last] = p.Shape
 	return p, nil
@@ -211,7 +214,7 @@ func (r reader) Blank(_ context.Context, table string, b *source.Batch) error {
 	return nil
 }
 
-func (w *world) row(table string, id int64) source.Change {
+func (w *simulation) row(table string, id int64) source.Change {
 	if w.last == nil || w.last.Name != table {
 		w.last = &source.Table{Name: table, Columns: []string{"id"}, PrimaryKey: []string{"id"}}
 	}
@@ -223,7 +226,7 @@ func (w *world) row(table string, id int64) source.Change {
 
 // Kafka.
 
-type outlet struct{ *world }
+type outlet struct{ *simulation }
 
 func (o outlet) Number(_ context.Context, n int64) (int64, error) {
 	o.mu.Lock()
@@ -239,7 +242,7 @@ func (o outlet) Publish(ctx context.Context, messages []kafkasync.Message, over 
 	o.mu.Lock()
 	took := time.Duration(len(messages)) * o.perRow
 	o.mu.Unlock()
-	pass(max(took, over))
+	advance(max(took, over))
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.calls++; o.refuse > 0 && o.calls%o.refuse == 0 {
@@ -265,7 +268,7 @@ func (o outlet) Publish(ctx context.Context, messages []kafkasync.Message, over 
 	return nil
 }
 
-func (o outlet) Changed(m *kafkasync.Message) bool { return string(m.Key) == lately }
+func (o outlet) Changed(m *kafkasync.Message) bool { return string(m.Key) == recentKey }
 
 func (o outlet) Created(string) uint64 {
 	o.mu.Lock()
@@ -281,15 +284,15 @@ func (o outlet) Behind() time.Duration {
 
 // The cluster.
 
-func (w *world) Ready(context.Context, bool) error { return nil }
+func (w *simulation) Ready(context.Context, bool) error { return nil }
 
-func (w *world) View() backfill.View {
+func (w *simulation) View() backfill.View {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return backfill.View{Backfills: slices.Clone(w.view.Backfills), Gaps: slices.Clone(w.view.Gaps), Covered: w.view.Covered}
 }
 
-func (w *world) Save(_ context.Context, one backfill.Backfill, closed []source.Gap) (backfill.Backfill, error) {
+func (w *simulation) Save(_ context.Context, one backfill.Backfill, closed []source.Gap) (backfill.Backfill, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	at := slices.IndexFunc(w.view.Backfills, func(o backfill.Backfill) bool { return o.ID == one.ID })
@@ -311,30 +314,30 @@ func (w *world) Save(_ context.Context, one backfill.Backfill, closed []source.G
 	return one, nil
 }
 
-// came returns the number of messages that have arrived.
-func (w *world) came() int {
+// publishedCount returns the number of published messages.
+func (w *simulation) publishedCount() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return len(w.messages)
 }
 
 // reads returns the number of pages that were read.
-func (w *world) reads() int {
+func (w *simulation) reads() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.pages
 }
 
-// touch stores that changes touch those items that meet a condition.
-func (w *world) touch(t *testing.T, where string) {
+// touch stores a backfill of the touched items that match a condition.
+func (w *simulation) touch(t *testing.T, where string) {
 	t.Helper()
 	if err := backfill.LookUp(t.Context(), w, new(route.Router), route.Lookup{Table: items, Where: where}); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// steer changes the only backfill as an operator does.
-func (w *world) steer(t *testing.T, state backfill.State) {
+// setState sets the state of the only backfill, as an operator would.
+func (w *simulation) setState(t *testing.T, state backfill.State) {
 	t.Helper()
 	one := w.View().Backfills[0]
 	one.State = state
@@ -343,14 +346,14 @@ func (w *world) steer(t *testing.T, state backfill.State) {
 	}
 }
 
-// pass lets the time of a bubble pass.
-func pass(d time.Duration) { time.Sleep(d) } //nolint:forbidigo // no real time
+// advance advances the bubble's virtual time.
+func advance(d time.Duration) { time.Sleep(d) } //nolint:forbidigo // no real time
 
-// until lets the bubble's time pass until the condition holds.
-func (w *world) until(t *testing.T, limit time.Duration, what string, is func() bool) {
+// until advances the bubble's virtual time until the condition holds.
+func (w *simulation) until(t *testing.T, limit time.Duration, what string, is func() bool) {
 	t.Helper()
 	began := time.Now()
-	for end := began.Add(limit); ; pass(max(10*time.Millisecond, time.Since(began)/200)) {
+	for end := began.Add(limit); ; advance(max(10*time.Millisecond, time.Since(began)/200)) {
 		synctest.Wait()
 		w.mu.Lock()
 		done := is()
@@ -364,9 +367,9 @@ func (w *world) until(t *testing.T, limit time.Duration, what string, is func() 
 	}
 }
 
-// complete returns the error in a backfill of all items whose messages begin at from: each row must be followed by a sweep
-// whose number was drawn before all of them.
-func (w *world) complete(from int) error {
+// complete checks the messages of a backfill of all items, starting at index from. Every row must
+// be followed by a sweep whose sequence number was reserved before those of all rows.
+func (w *simulation) complete(from int) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	sweep := slices.IndexFunc(w.messages[from:], func(m kafkasync.Message) bool { return m.Table == items && m.Sweep > 0 })
@@ -374,14 +377,14 @@ func (w *world) complete(from int) error {
 		return fmt.Errorf("no sweep came behind %d messages", len(w.messages)-from)
 	}
 	since := w.messages[from+sweep].Sweep
-	came := map[string]bool{}
+	publishedCount := map[string]bool{}
 	for _, m := range w.messages[from : from+sweep] {
 		if m.Seq > since {
-			came[string(m.Key)] = true
+			publishedCount[string(m.Key)] = true
 		}
 	}
 	for _, id := range w.tables[items] {
-		if !came[strconv.FormatInt(id, 10)] {
+		if !publishedCount[strconv.FormatInt(id, 10)] {
 			return fmt.Errorf("the sweep came, and row %d has not", id)
 		}
 	}

@@ -9,11 +9,12 @@ import (
 	"github.com/kafkasync/kafkasync/internal/backfill"
 )
 
-// 'backfill start --watch' looks once a second. Backfills of many small tables may all end between two looks, and it must still see a failure.
-func TestHowAnOrderEndedIsKeptForAMinute(t *testing.T) {
+// 'backfill start --watch' polls once a second. The backfills of many small tables may all finish
+// between two polls, and the command must still see a failure.
+func TestPrune_KeepsRequestedBackfillsForAMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const started, kept = 50, 20
-		w := newWorld(10)
+		w := newSimulation(10)
 		w.refused = "no_such_column"
 		for id := uint64(1); id <= started; id++ {
 			w.view.Backfills = append(w.view.Backfills, backfill.Backfill{ID: id, Revision: 1, Table: items, Why: backfill.Ordered, State: backfill.Running, Where: "id < 5"})
@@ -23,7 +24,7 @@ func TestHowAnOrderEndedIsKeptForAMinute(t *testing.T) {
 		w.until(t, time.Minute, "all have ended", func() bool {
 			return !slices.ContainsFunc(w.view.Backfills, func(one backfill.Backfill) bool { return one.State == backfill.Running })
 		})
-		pass(5 * time.Second)
+		advance(5 * time.Second)
 		if got := w.View().Backfills; len(got) != started || got[0].State != backfill.Failed {
 			t.Errorf("got %d backfills, the first of them %+v, want all %d, and that it failed", len(got), got[0], started)
 		}
