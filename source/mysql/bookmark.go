@@ -8,12 +8,13 @@ import (
 
 // Bookmark implements source.Bookmarker.
 func (s *Source) Bookmark(ctx context.Context, checkpoint source.Position) (func(source.Position) bool, error) {
-	c, err := s.connectToLoad(ctx, checkpoint) // it passes over an old primary, whose binlog ends too early
+	// connectToLoad skips an old primary, whose binlog ends too early.
+	c, err := s.connectToLoad(ctx, checkpoint)
 	if err != nil {
 		return nil, s.explain(err)
 	}
 	defer c.session.close()
-	end, err := c.session.end(ctx, s.mariaDB())
+	end, err := c.session.currentPosition(ctx, s.mariaDB())
 	if err != nil {
 		return nil, s.explain(err)
 	}

@@ -15,20 +15,21 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
 )
 
-// lookup connects to the server that a stream reads.
-type lookup struct {
+// pinnedServer connects only to the server whose binlog a stream reads.
+type pinnedServer struct {
 	source *Source
 	server server
 }
 
-// questions reads the catalog of the server that a stream reads. One connection answers all questions that an event of the log raises.
-// It is not kept for longer, because a connection keeps the global privileges that its user had when it was opened.
-type questions struct {
-	lookup
-	open *session // nil: none
+// catalogClient queries the catalog of the server that a stream reads. All queries for one binlog
+// event share a connection. The connection is then closed, because a connection keeps the global
+// privileges that its user had when it was opened.
+type catalogClient struct {
+	pinnedServer
+	open *session // nil if not connected
 }
 
-func (q *questions) session(ctx context.Context) (*session, error) {
+func (q *catalogClient) session(ctx context.Context) (*session, error) {
 	if q.open == nil {
 		c, err := q.connect(ctx)
 		if err != nil {
@@ -39,16 +40,15 @@ func (q *questions) session(ctx context.Context) (*session, error) {
 	return q.open, nil
 }
 
-// done closes the connection.
-func (q *questions) done() {
+func (q *catalogClient) close() {
 	if q.open != nil {
 		q.open.close()
 		q.open = nil
 	}
 }
 
-// connect connects to the server whose log is read. It fails if its address now leads to another server.
-func (l lookup) connect(ctx context.Context) (*session, error) {
+// connect opens a session. It fails if the address now points to a different server.
+func (l pinnedServer) connect(ctx context.Context) (*session, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	c, err := l.source.connectTo(ctx, l.server.host)
@@ -62,8 +62,8 @@ func (l lookup) connect(ctx context.Context) (*session, error) {
 	return c, nil
 }
 
-// describe returns the columns and the primary key of a table; nil if it does not exist.
-func (q *questions) describe(ctx context.Context, schema, table string) (*rows.TableInfo, error) {
+// describe returns the columns and the primary key of a table, or nil if the table does not exist.
+func (q *catalogClient) describe(ctx context.Context, schema, table string) (*rows.TableInfo, error) {
 	c, err := q.session(ctx)
 	if err != nil {
 		return nil, err
@@ -71,8 +71,9 @@ func (q *questions) describe(ctx context.Context, schema, table string) (*rows.T
 	return c.describe(ctx, schema, table)
 }
 
-// describeAsOf is describe, and also returns where the log ended after that; nil if our user may not ask.
-func (q *questions) describeAsOf(ctx context.Context, schema, table string) (*rows.TableInfo, *end, error) {
+// describeAsOf is like describe, but also returns the end of the binlog as read after the
+// description. The position is nil if the user lacks the privilege to read it.
+func (q *catalogClient) describeAsOf(ctx context.Context, schema, table string) (*rows.TableInfo, *endPosition, error) {
 	c, err := q.session(ctx)
 	if err != nil {
 		return nil, nil, err
@@ -84,22 +85,23 @@ func (q *questions) describeAsOf(ctx context.Context, schema, table string) (*ro
 	if err != nil {
 		return nil, nil, err
 	}
-	if q.source.mariaDB() { // it answers SHOW MASTER STATUS only when no commit waits for a replica
-		at, err := c.end(ctx, true)
-		return info, &end{at: at}, err
+	if q.source.mariaDB() { // MariaDB blocks SHOW MASTER STATUS while a commit waits for a replica.
+		at, err := c.currentPosition(ctx, true)
+		return info, &endPosition{at: at}, err
 	}
-	file, offset, err := c.logEnd(ctx, false)
-	if denied(err) {
+	file, offset, err := c.binlogEnd(ctx, false)
+	if isDenied(err) {
 		return info, nil, nil
 	}
-	return info, &end{file: file, offset: offset}, err
+	return info, &endPosition{file: file, offset: offset}, err
 }
 
-// addHidden adds the columns that a MariaDB shows only in its log, where they follow the others: the times of a
-// system-versioned table that does not name them, and a hash for each unique index of texts that are too long for it.
+// addHidden appends the columns that MariaDB writes to the binlog but hides from the catalog: the
+// implicit row_start and row_end of a system-versioned table, and a hash column for each unique
+// index on values that are too long for a B-tree.
 func (c *session) addHidden(ctx context.Context, schema, table string, info *rows.TableInfo) error {
 	where := inCatalog(schema, table)
-	found, err := c.askTexts(ctx, "querying the hidden columns of "+source.FullName(schema, table), "SELECT TABLE_TYPE, "+
+	found, err := c.queryStrings(ctx, "querying the hidden columns of "+source.FullName(schema, table), "SELECT TABLE_TYPE, "+
 		"(SELECT COUNT(DISTINCT INDEX_NAME) FROM information_schema.STATISTICS"+where+" AND INDEX_TYPE = 'HASH' AND ENGINE <> 'MEMORY') FROM information_schema.TABLES"+where)
 	if err != nil || len(found) == 0 {
 		return err
@@ -119,8 +121,8 @@ func (c *session) addHidden(ctx context.Context, schema, table string, info *row
 
 func (c *session) describe(ctx context.Context, schema, table string) (*rows.TableInfo, error) {
 	where := inCatalog(schema, table)
-	doing := fmt.Sprintf("querying the columns of %s.%s", schema, table)
-	columns, err := c.askTexts(ctx, doing,
+	operation := fmt.Sprintf("querying the columns of %s.%s", schema, table)
+	columns, err := c.queryStrings(ctx, operation,
 		"SELECT COLUMN_NAME, DATA_TYPE, COLUMN_TYPE, CHARACTER_SET_NAME, COALESCE(DATETIME_PRECISION, 0), GENERATION_EXPRESSION = 'ROW END' FROM information_schema.COLUMNS"+where+" ORDER BY ORDINAL_POSITION")
 	if err != nil || len(columns) == 0 {
 		return nil, err
@@ -129,12 +131,12 @@ func (c *session) describe(ctx context.Context, schema, table string) (*rows.Tab
 	for _, row := range columns {
 		c := rows.DescribeColumn(row[0], strings.ToLower(row[1]), row[2], row[3])
 		if c.Fraction, err = strconv.Atoi(row[4]); err != nil {
-			return nil, fmt.Errorf("%s: parsing the fractional seconds precision of column %q: %w", doing, c.Name, err)
+			return nil, fmt.Errorf("%s: parsing the fractional seconds precision of column %q: %w", operation, c.Name, err)
 		}
 		c.RowEnd = row[5] == "1"
 		info.Columns, facts.columns = append(info.Columns, c), append(facts.columns, columnFacts{name: c.Name, rowEnd: c.RowEnd})
 	}
-	if err := facts.readIndexes(ctx, c, doing, "FALSE"); err != nil {
+	if err := facts.readIndexes(ctx, c, operation, "FALSE"); err != nil {
 		return nil, err
 	}
 	var key []string
@@ -142,29 +144,31 @@ func (c *session) describe(ctx context.Context, schema, table string) (*rows.Tab
 	for _, name := range key {
 		info.PrimaryKey = append(info.PrimaryKey, slices.IndexFunc(info.Columns, func(c rows.ColumnInfo) bool { return c.Name == name }))
 	}
-	hidden := slices.Contains(info.PrimaryKey, -1) // a MySQL names a key whose columns it does not show, a MariaDB shows neither
+	// MySQL lists a key even if its columns are hidden from the user. MariaDB hides both.
+	hidden := slices.Contains(info.PrimaryKey, -1)
 	if hidden || len(key) == 0 {
 		info.PrimaryKey = nil
 		if info.Partial = c.requireColumns(ctx, schema, table); info.Partial == nil && hidden {
-			return nil, fmt.Errorf("%s: the primary key names columns that the table does not have: %s", doing, strings.Join(key, ", "))
+			return nil, fmt.Errorf("%s: the primary key names columns that the table does not have: %s", operation, strings.Join(key, ", "))
 		}
 	}
 	return info, nil
 }
 
-// requireColumns returns a fault if our user has privileges only on columns of a table, so that the catalog hides the others. The server
-// refuses to show the definition to exactly such a user.
+// requireColumns returns a fault if the user has only column-level privileges on a table, in which
+// case the catalog hides the other columns. The server denies SHOW CREATE TABLE to exactly these
+// users.
 func (c *session) requireColumns(ctx context.Context, schema, table string) error {
-	if _, err := ask(ctx, c.conn, "reading a table definition", "SHOW CREATE TABLE "+quoteName(schema)+"."+quoteName(table)); denied(err) {
+	if _, err := execSQL(ctx, c.conn, "reading a table definition", "SHOW CREATE TABLE "+quoteName(schema)+"."+quoteName(table)); isDenied(err) {
 		return columnsFault(schema, table, c.server.user)
 	}
 	return nil
 }
 
-// empty returns the tables that hold no row. A table that our user may not read, or that is locked, does not count as
-// empty.
-func (l lookup) empty(ctx context.Context, tables []string) (found []string, err error) {
-	err = l.tryRows(ctx, tables, 1, func(table string, rows int, err error) {
+// emptyTables returns the tables that have no rows. A table that is locked, or that the user may
+// not read, does not count as empty.
+func (l pinnedServer) emptyTables(ctx context.Context, tables []string) (found []string, err error) {
+	err = l.probeRows(ctx, tables, 1, func(table string, rows int, err error) {
 		if err == nil && rows == 0 {
 			found = append(found, table)
 		}
@@ -172,19 +176,20 @@ func (l lookup) empty(ctx context.Context, tables []string) (found []string, err
 	return found, err
 }
 
-// refused returns the first table that our user may not read; "" if there is none.
-func (l lookup) refused(ctx context.Context, tables []string) (found string, err error) {
-	err = l.tryRows(ctx, tables, 0, func(table string, _ int, err error) {
-		if found == "" && denied(err) {
+// firstDenied returns the first table that the user may not read, or "" if there is none.
+func (l pinnedServer) firstDenied(ctx context.Context, tables []string) (found string, err error) {
+	err = l.probeRows(ctx, tables, 0, func(table string, _ int, err error) {
+		if found == "" && isDenied(err) {
 			found = table
 		}
 	})
 	return found, err
 }
 
-// tryRows reads up to limit rows of each table, and passes on how many there are, or the server's error. It leaves out the rest if that takes
-// long: after millions of rows were deleted, the server needs long to see that none is left.
-func (l lookup) tryRows(ctx context.Context, tables []string, limit int, result func(table string, rows int, err error)) error {
+// probeRows reads up to limit rows of each table, and calls result with the row count or the
+// server's error. After queryTimeout it skips the remaining tables: finding that a table is empty
+// is slow after millions of rows were deleted.
+func (l pinnedServer) probeRows(ctx context.Context, tables []string, limit int, result func(table string, rows int, err error)) error {
 	if len(tables) == 0 {
 		return nil
 	}
@@ -193,15 +198,15 @@ func (l lookup) tryRows(ctx context.Context, tables []string, limit int, result 
 		return err
 	}
 	defer c.close()
-	const doing = "checking whether a table has rows"
-	if _, err := ask(ctx, c.conn, doing, "SET lock_wait_timeout = 1"); err != nil {
+	const operation = "checking whether a table has rows"
+	if _, err := execSQL(ctx, c.conn, operation, "SET lock_wait_timeout = 1"); err != nil {
 		return err
 	}
 	limited, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	for _, table := range tables {
 		schema, name := source.SplitName(table)
-		rows, err := c.askTexts(limited, doing, fmt.Sprintf("SELECT 1 FROM %s.%s LIMIT %d", quoteName(schema), quoteName(name), limit))
+		rows, err := c.queryStrings(limited, operation, fmt.Sprintf("SELECT 1 FROM %s.%s LIMIT %d", quoteName(schema), quoteName(name), limit))
 		switch {
 		case limited.Err() != nil && ctx.Err() == nil:
 			return nil
@@ -213,11 +218,12 @@ func (l lookup) tryRows(ctx context.Context, tables []string, limit int, result 
 	return nil
 }
 
-// sideEffect returns why a change of a table that no rule captures may also change a captured table; "" if it cannot.
-// If the statement used temporary tables, a table that does not exist counts as one of them.
-func (q *questions) sideEffect(ctx context.Context, table string, temporary bool) (why string, err error) {
+// sideEffect returns why a change to an uncaptured table may also change a captured table, or "" if
+// it cannot. If the statement used temporary tables, a table that does not exist is assumed to be
+// temporary.
+func (q *catalogClient) sideEffect(ctx context.Context, table string, temporary bool) (why string, err error) {
 	schema, name := source.SplitName(table)
-	if schema == "mysql" { // its tables cannot have triggers
+	if schema == "mysql" { // tables of this schema cannot have triggers
 		return "", nil
 	}
 	c, err := q.session(ctx)
@@ -225,8 +231,8 @@ func (q *questions) sideEffect(ctx context.Context, table string, temporary bool
 		return "", err
 	}
 	in, is := quoteText(schema), quoteText(name)
-	doing := "checking which other tables a change of " + table + " affects"
-	rows, err := c.askTexts(ctx, doing, fmt.Sprintf(`SELECT TABLE_TYPE,
+	operation := "checking which other tables a change of " + table + " affects"
+	rows, err := c.queryStrings(ctx, operation, fmt.Sprintf(`SELECT TABLE_TYPE,
 		(SELECT COUNT(*) FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = %[1]s AND EVENT_OBJECT_TABLE = %[2]s),
 		(SELECT COUNT(*) FROM information_schema.USER_PRIVILEGES WHERE GRANTEE = %[3]s AND PRIVILEGE_TYPE = 'TRIGGER')
 		+ (SELECT COUNT(*) FROM information_schema.SCHEMA_PRIVILEGES WHERE GRANTEE = %[3]s AND PRIVILEGE_TYPE = 'TRIGGER' AND %[1]s LIKE TABLE_SCHEMA)
@@ -247,10 +253,10 @@ func (q *questions) sideEffect(ctx context.Context, table string, temporary bool
 		return table + " has triggers", nil
 	case rows[0][2] == "0":
 		return "user " + q.server.user + " lacks the privilege TRIGGER, which is required to check whether " + table + " has triggers", nil
-	case q.source.mariaDB(): // never logs the changes that foreign keys make
+	case q.source.mariaDB(): // MariaDB never logs cascaded changes
 		return "", nil
 	}
-	links, err := c.askTexts(ctx, doing, fmt.Sprintf(`SELECT CONSTRAINT_SCHEMA, TABLE_NAME FROM information_schema.REFERENTIAL_CONSTRAINTS
+	links, err := c.queryStrings(ctx, operation, fmt.Sprintf(`SELECT CONSTRAINT_SCHEMA, TABLE_NAME FROM information_schema.REFERENTIAL_CONSTRAINTS
 		WHERE UNIQUE_CONSTRAINT_SCHEMA = %s AND REFERENCED_TABLE_NAME = %s AND (DELETE_RULE NOT IN ('RESTRICT', 'NO ACTION') OR UPDATE_RULE NOT IN ('RESTRICT', 'NO ACTION'))`, in, is))
 	for _, link := range links {
 		if child := source.FullName(link[0], link[1]); q.source.selector.Captures(child) {
@@ -260,21 +266,23 @@ func (q *questions) sideEffect(ctx context.Context, table string, temporary bool
 	return "", err
 }
 
-// inCatalog returns the WHERE clause that finds a table in information_schema. Comparisons there ignore upper and lower
-// case, but the names of two tables may differ only in that, so the clause compares them as binary, too.
+// inCatalog returns the WHERE clause that selects a table in information_schema. Comparisons there
+// are case-insensitive, but two table names may differ only in case, so the clause adds a binary
+// comparison.
 func inCatalog(schema, table string) string {
 	return fmt.Sprintf(" WHERE TABLE_SCHEMA = %[1]s AND TABLE_NAME = %[2]s AND CAST(TABLE_SCHEMA AS BINARY) = CAST(%[1]s AS BINARY) AND CAST(TABLE_NAME AS BINARY) = CAST(%[2]s AS BINARY)",
 		quoteText(schema), quoteText(table))
 }
 
-// SystemSchemas returns the servers' own databases. A rule captures their tables only if it names the database.
+// SystemSchemas returns the server's system databases. A rule captures their tables only if it
+// names the database explicitly.
 func SystemSchemas() []string {
 	return []string{"mysql", "information_schema", "performance_schema", "sys"}
 }
 
 // captured lists the existing tables that a rule captures.
 func (s *Source) captured(ctx context.Context, c *session) ([]string, error) {
-	rows, err := c.askTexts(ctx, "listing the tables",
+	rows, err := c.queryStrings(ctx, "listing the tables",
 		"SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES WHERE TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED') ORDER BY 1, 2")
 	if err != nil {
 		return nil, err
@@ -288,15 +296,16 @@ func (s *Source) captured(ctx context.Context, c *session) ([]string, error) {
 	return names, nil
 }
 
-// quoteText quotes a string literal so that every sql_mode reads it alike.
+// quoteText quotes a string literal so that it means the same under every sql_mode.
 func quoteText(text string) string {
 	if strings.ContainsAny(text, `'"\`) || !utf8.ValidString(text) {
 		return fmt.Sprintf("CONVERT(0x%x USING utf8mb4)", text)
 	}
-	return "'" + text + "'" // information_schema opens a single table only for a plain literal
+	// Only a plain literal lets information_schema open one table instead of all of them.
+	return "'" + text + "'"
 }
 
-// quoteSQL quotes a name or a text for a person to type.
+// quoteSQL quotes a string for SQL that is shown to an operator.
 func quoteSQL(text string) string { return "'" + strings.ReplaceAll(text, "'", "''") + "'" }
 
 // quoteName quotes an identifier.
@@ -319,7 +328,7 @@ func (s *Source) Describe(ctx context.Context, names []string) (map[string]sourc
 		if info == nil {
 			continue
 		}
-		columns, err := c.askTexts(ctx, "querying the column types of "+name,
+		columns, err := c.queryStrings(ctx, "querying the column types of "+name,
 			"SELECT COLUMN_NAME, DATA_TYPE, COLUMN_TYPE, COALESCE(COLLATION_NAME, '') FROM information_schema.COLUMNS"+inCatalog(schema, table))
 		if err != nil {
 			return nil, s.explain(err)
@@ -334,7 +343,8 @@ func (s *Source) Describe(ctx context.Context, names []string) (map[string]sourc
 	return described, nil
 }
 
-// formOf returns how the values of a column are printed. Of types that are rare in keys it returns FormUnknown.
+// formOf returns the text form of a column's values, or FormUnknown for types that are rare in
+// keys.
 func formOf(dataType, columnType, collation string) source.Form {
 	switch dataType {
 	case "tinyint", "smallint", "mediumint", "int":
@@ -342,15 +352,16 @@ func formOf(dataType, columnType, collation string) source.Form {
 	case "bigint":
 		return source.FormBigInt
 	case "char":
-		if !folds(collation) {
+		if !isCaseInsensitive(collation) {
 			return "char"
 		}
 	case "varchar":
-		// Other collations treat texts as equal that differ in the blanks at their end. A CHAR has none.
+		// Other collations ignore trailing spaces in comparisons. CHAR values have no trailing
+		// spaces.
 		if strings.HasSuffix(collation, "_0900_bin") || strings.HasSuffix(collation, "_nopad_bin") {
 			return "varchar"
 		}
-	case "decimal": // "decimal(10,2) unsigned": the values have two decimals
+	case "decimal": // in "decimal(10,2) unsigned", the scale is 2
 		if _, rest, ok := strings.Cut(columnType, ","); ok {
 			scale, _, _ := strings.Cut(rest, ")")
 			return source.Form("decimal " + scale)

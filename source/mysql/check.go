@@ -14,51 +14,61 @@ import (
 	"github.com/kafkasync/kafkasync/source/findings"
 )
 
-// CheckOptions holds what Check needs to know of a pipeline besides its Config.
+// CheckOptions holds the pipeline settings that Check needs in addition to Config.
 type CheckOptions struct {
-	Pipeline    string // its name, as `kafkasync recover` takes it
-	Application string // as the nodes give it to New: the server lists our own readers under this name
-	Nodes       int    // of the cluster; their server ids are consecutive, from Config.ServerID on
-	// Checkpoint asks a running node for the pipeline's position, "" if there is none yet. It is nil if no node runs.
+	// Pipeline is the pipeline's name, as passed to `kafkasync recover`.
+	Pipeline string
+	// Application is the name that the nodes pass to New. The server lists their binlog readers
+	// under this name.
+	Application string
+	// Nodes is the cluster size. The nodes use consecutive server ids, starting at Config.ServerID.
+	Nodes int
+	// Checkpoint fetches the pipeline's position from a running node, and returns "" if there is
+	// none yet. It is nil if no node is running.
 	Checkpoint func(context.Context) (source.Position, error)
-	Backfill   bool // the rows that exist are published too, so the user has to read the tables
+	// Backfill means that existing rows are published too, so the user needs SELECT on the tables.
+	Backfill bool
 }
 
-// Check examines the servers of the URL, then the tables that sel captures. It changes nothing; it opens the log for a
-// moment, under a server id of its own. Errors and warnings come first, each with its fix; then one finding for each
-// check that passed, which may still have a hint. If no connection can be made, or the server cannot be followed, that
-// is the last finding, and the remaining checks are left out.
+// Check examines the servers in the URL, then the tables that sel captures. It changes nothing, but
+// briefly opens the binlog under a server id of its own. Errors and warnings come first, each with
+// its fix, followed by one finding for each check that passed, which may still have a hint. If the
+// connection fails or the server is unsupported, that is the last finding, and the remaining checks
+// are skipped.
 //
-// A Fix that begins with SQL is SQL to its end, with remarks as SQL comments. If our user lacks the privileges for it,
-// an administrator has to run it.
+// A Fix that begins with SQL is SQL to its end, with remarks as SQL comments. If the user lacks the
+// privileges for it, an administrator has to run it.
 func Check(ctx context.Context, cfg Config, sel source.Selector, opts CheckOptions) []kafkasync.Finding {
-	c := &checkup{cfg: cfg, sel: sel, opts: opts}
+	c := &checker{cfg: cfg, sel: sel, opts: opts}
 	c.run(ctx)
 	return c.All()
 }
 
-// checkup is one run of Check: the properties of the server and its tables, and the findings.
-type checkup struct {
+// checker holds the state of one Check: the properties of the server and its tables, and the
+// findings.
+type checker struct {
 	findings.List
 
-	cfg    Config
-	sel    source.Selector
-	opts   CheckOptions
-	source *Source // has a server id of its own, so that it does not disconnect a running reader
+	cfg  Config
+	sel  source.Selector
+	opts CheckOptions
+	// source has its own server id, so that it does not disconnect a running reader.
+	source *Source
 
 	conn   *client.Conn
-	server facts
-	// unfollowed is why none of several servers goes on from the checkpoint; nil if one does, or that is not known.
-	unfollowed error
-	tables     []checkedTable // all that the user sees
-	captured   []checkedTable
+	server serverFacts
+	// resumeErr is why none of the URL's servers can resume from the checkpoint. It is nil if one
+	// can, or if that is unknown.
+	resumeErr error
+	tables    []checkedTable // all tables visible to the user
+	captured  []checkedTable
 	// transactionalEngines are the storage engines of the server that support transactions.
 	transactionalEngines []string
 }
 
-func (c *checkup) run(ctx context.Context) {
+func (c *checker) run(ctx context.Context) {
 	probe := c.cfg
-	// MariaDB ends the connection of a reader when another one with the same server id connects.
+	// MariaDB disconnects a binlog reader when another one connects with the same server id.
 	probe.ServerID = math.MaxUint32 - rand.Uint32N(1<<20)
 	var err error
 	c.source, err = New(probe, Options{
@@ -71,11 +81,12 @@ func (c *checkup) run(ctx context.Context) {
 	if !c.connect(ctx) {
 		return
 	}
-	defer hangUp(c.conn)
+	defer closeGracefully(c.conn)
 	c.checkNetwork(ctx)
-	c.checkLog(c.server)
+	c.checkBinlog(c.server)
 	c.checkPositions(c.server)
-	c.server.purgedAt, _ = c.source.purgedAt(ctx, c.conn, c.server.host) // checkReading reports why the log cannot be read
+	// The error is ignored: checkReading reports why the binlog cannot be read.
+	c.server.oldestBinlogAge, _ = c.source.oldestBinlogAge(ctx, c.conn, c.server.host)
 	c.checkRetention(c.server)
 	c.checkReplica(ctx)
 	c.checkCluster(c.server)
@@ -96,9 +107,9 @@ func (c *checkup) run(ctx context.Context) {
 }
 
 // failed reports a check that could not be carried out.
-func (c *checkup) failed(id string, err error) { c.Failed(id, err, c.command) }
+func (c *checker) failed(id string, err error) { c.Failed(id, err, c.command) }
 
-// command returns a fix as an operator types it, with the pipeline's name.
-func (c *checkup) command(fix string) string { return faults.Command(fix, c.opts.Pipeline) }
+// command inserts the pipeline's name into a fix.
+func (c *checker) command(fix string) string { return faults.Command(fix, c.opts.Pipeline) }
 
-func (c *checkup) mariaDB() bool { return c.cfg.Flavour == MariaDB }
+func (c *checker) mariaDB() bool { return c.cfg.Flavour == MariaDB }

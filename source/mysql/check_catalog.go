@@ -12,23 +12,25 @@ import (
 
 // checkedTable is a table with the properties that the checks need.
 type checkedTable struct {
-	schema, name string // of the table: the log names it schema.name
+	schema, name string
 	kind         string // BASE TABLE, VIEW, SYSTEM VERSIONED, SEQUENCE
 	engine       string
 	partitioned  bool
 	columns      []checkedColumn
-	primary      []string     // in the order of the key; without a primary key, those of the index that takes its place
-	prefixed     []string     // columns of the primary key of which it holds only a prefix
-	keys         []uniqueKey  // without the primary key
-	cascades     []foreignKey // by which a change of the parent table changes rows of this one
-	hidden       bool         // our user has privileges only on columns of it, and sees neither its other columns nor its foreign keys
+	primary      []string     // in key order; of the substitute index if there is no primary key
+	prefixed     []string     // primary key columns of which only a prefix is indexed
+	keys         []uniqueKey  // excluding the primary key
+	cascades     []foreignKey // foreign keys through which a parent changes rows of this table
+	// hidden means that the user has only column-level privileges, and sees neither the other
+	// columns nor the foreign keys.
+	hidden bool
 }
 
 type checkedColumn struct {
 	name, dataType, columnType string
-	charset, collation         string // "" where there is none
+	charset, collation         string // "" if the type has none
 	null                       bool
-	virtual                    bool // not stored, but computed when it is read
+	virtual                    bool // a VIRTUAL generated column
 }
 
 type uniqueKey struct {
@@ -40,11 +42,11 @@ type uniqueKey struct {
 // foreignKey is a foreign key with an action that changes rows, such as ON DELETE CASCADE.
 type foreignKey struct{ name, parent, rule string }
 
-func (t *checkedTable) full() string { return source.FullName(t.schema, t.name) }
+func (t *checkedTable) fullName() string { return source.FullName(t.schema, t.name) }
 
 func (t *checkedTable) quoted() string { return quoteName(t.schema) + "." + quoteName(t.name) }
 
-func (t *checkedTable) names() []string {
+func (t *checkedTable) columnNames() []string {
 	names := make([]string, len(t.columns))
 	for i, c := range t.columns {
 		names[i] = c.name
@@ -59,12 +61,13 @@ func (t *checkedTable) column(name string) *checkedColumn {
 	return nil
 }
 
-// onDisk is the SQL condition that leaves out the virtual databases, whose tables are never in the log.
+// onDisk is the SQL condition that excludes the virtual databases, whose tables never appear in the
+// binlog.
 const onDisk = " NOT IN ('information_schema', 'performance_schema')"
 
-// inspect reads the tables that our user sees, with their columns and keys.
-func (c *checkup) inspect(ctx context.Context) error {
-	ask := func(sql string) ([][]string, error) { return askTexts(ctx, c.conn, "inspecting the tables", sql) }
+// inspect reads the tables that are visible to the user, with their columns and keys.
+func (c *checker) inspect(ctx context.Context) error {
+	ask := func(sql string) ([][]string, error) { return queryStrings(ctx, c.conn, "inspecting the tables", sql) }
 	rows, err := ask("SELECT TABLE_SCHEMA, TABLE_NAME, TABLE_TYPE, ENGINE, CREATE_OPTIONS FROM information_schema.TABLES WHERE TABLE_SCHEMA" + onDisk + " ORDER BY 1, 2")
 	if err != nil {
 		return err
@@ -82,7 +85,7 @@ func (c *checkup) inspect(ctx context.Context) error {
 			continue
 		}
 		t := checkedTable{schema: row[0], name: row[1], kind: row[2], engine: row[3], partitioned: strings.Contains(row[4], "partitioned")}
-		at[t.full()] = len(c.tables)
+		at[t.fullName()] = len(c.tables)
 		c.tables = append(c.tables, t)
 	}
 	each := func(sql string, do func(t *checkedTable, row []string)) error {
@@ -105,7 +108,7 @@ func (c *checkup) inspect(ctx context.Context) error {
 		return err
 	}
 	for _, t := range c.tables {
-		if !t.real() || !c.sel.Captures(t.full()) {
+		if !t.isBaseTable() || !c.sel.Captures(t.fullName()) {
 			continue
 		}
 		if err := c.substituteKey(ctx, &t); err != nil {
@@ -116,18 +119,18 @@ func (c *checkup) inspect(ctx context.Context) error {
 	return c.readForeignKeys(ctx)
 }
 
-// substituteKey takes for the primary key what the server does, if the table has none.
-func (c *checkup) substituteKey(ctx context.Context, t *checkedTable) error {
+// substituteKey gives a table without a primary key the unique index that the server uses instead.
+func (c *checker) substituteKey(ctx context.Context, t *checkedTable) error {
 	if len(t.primary) > 0 {
 		return nil
 	}
 	columns := map[string][]string{}
 	for _, k := range t.keys {
-		unfit := slices.ContainsFunc(k.columns, func(name string) bool {
+		unpublishable := slices.ContainsFunc(k.columns, func(name string) bool {
 			column := t.column(name)
 			return column == nil || column.null || column.virtual
 		})
-		if k.whole && !unfit {
+		if k.whole && !unpublishable {
 			columns[k.name] = k.columns
 		}
 	}
@@ -136,19 +139,20 @@ func (c *checkup) substituteKey(ctx context.Context, t *checkedTable) error {
 	return err
 }
 
-// foreignKeyAction matches the actions of a foreign key that change rows. The log may lack these changes.
+// foreignKeyAction matches the foreign key actions that change rows. The binlog may lack these
+// changes.
 var foreignKeyAction = regexp.MustCompile(`ON (DELETE|UPDATE) (CASCADE|SET NULL|SET DEFAULT)`)
 
 // foreignKeyLine matches a foreign key as SHOW CREATE TABLE prints it, on a line of its own.
 var foreignKeyLine = regexp.MustCompile("(?m)^  CONSTRAINT `((?:[^`]|``)+)` FOREIGN KEY \\(.*\\) REFERENCES (`.+`) \\([^()]*\\)(.*?),?$")
 
-// readForeignKeys reads the foreign keys of the captured tables from SHOW CREATE TABLE: information_schema shows them
-// only to users with more privileges than SELECT.
-func (c *checkup) readForeignKeys(ctx context.Context) error {
+// readForeignKeys reads the foreign keys of the captured tables from SHOW CREATE TABLE:
+// information_schema shows them only to users with more privileges than SELECT.
+func (c *checker) readForeignKeys(ctx context.Context) error {
 	for i := range c.captured {
 		t := &c.captured[i]
-		rows, err := askTexts(ctx, c.conn, "reading the foreign keys of "+t.full(), "SHOW CREATE TABLE "+t.quoted())
-		if t.hidden = denied(err); t.hidden {
+		rows, err := queryStrings(ctx, c.conn, "reading the foreign keys of "+t.fullName(), "SHOW CREATE TABLE "+t.quoted())
+		if t.hidden = isDenied(err); t.hidden {
 			continue
 		}
 		if err != nil {
@@ -161,8 +165,10 @@ func (c *checkup) readForeignKeys(ctx context.Context) error {
 	return nil
 }
 
-// real reports whether t is a table whose rows are in the log, and not a view or a sequence.
-func (t *checkedTable) real() bool { return t.kind == "BASE TABLE" || t.kind == "SYSTEM VERSIONED" }
+// isBaseTable reports whether t is a base table, rather than a view or a sequence.
+func (t *checkedTable) isBaseTable() bool {
+	return t.kind == "BASE TABLE" || t.kind == "SYSTEM VERSIONED"
+}
 
 func (t *checkedTable) addColumn(row []string) {
 	t.columns = append(t.columns, checkedColumn{
@@ -184,7 +190,8 @@ func (t *checkedTable) addKey(row []string) {
 	}
 	k := &t.keys[len(t.keys)-1]
 	k.columns = append(k.columns, column)
-	k.whole = k.whole && part == "" && column != "" && (row[3] != "HASH" || t.engine == "MEMORY") // see readIndexes
+	// See readIndexes.
+	k.whole = k.whole && part == "" && column != "" && (row[3] != "HASH" || t.engine == "MEMORY")
 }
 
 // addForeignKey adds a foreign key if it has an action that changes rows.

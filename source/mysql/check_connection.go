@@ -9,25 +9,25 @@ import (
 	"github.com/go-mysql-org/go-mysql/client"
 )
 
-// connect checks each server of the URL, and keeps the connection to the one that a pipeline would read. It returns
-// false if there is none.
-func (c *checkup) connect(ctx context.Context) bool {
-	hosts, followed := c.source.to.hosts, c.followed(ctx)
+// connect checks each server in the URL, and keeps the connection to the one that a pipeline would
+// read. It returns false if there is none.
+func (c *checker) connect(ctx context.Context) bool {
+	hosts, followed := c.source.address.hosts, c.resumableHost(ctx)
 	for _, host := range hosts {
 		conn, server := c.open(ctx, host)
 		switch {
 		case conn == nil:
-		case c.conn == nil && (len(hosts) == 1 || !refusesWrites(server.variables["read_only"]) && (followed == "" || followed == host)):
+		case c.conn == nil && (len(hosts) == 1 || !isReadOnly(server.variables["read_only"]) && (followed == "" || followed == host)):
 			c.conn, c.server = conn, server
 		default:
 			server.standby = true
-			c.checkLog(server)
+			c.checkBinlog(server)
 			c.checkPositions(server)
 			c.checkRetention(server)
 			c.checkApplied(server)
 			c.checkCluster(server)
 			c.checkSemiSync(server)
-			hangUp(conn)
+			closeGracefully(conn)
 		}
 	}
 	if c.conn == nil {
@@ -40,65 +40,66 @@ func (c *checkup) connect(ctx context.Context) bool {
 	}
 	c.Okf("M02", "the server is %s", map[string]string{MySQL: "MySQL", MariaDB: "MariaDB"}[c.cfg.Flavour])
 	c.Okf("M01", "the server version is %s", c.server.version)
-	if refusesWrites(c.server.variables["read_only"]) {
+	if isReadOnly(c.server.variables["read_only"]) {
 		c.Okf("M11", "the server is read-only; kafkasync reads from it because it is the only host in the URL")
 	}
 	return true
 }
 
-// followed returns which of several servers goes on from the checkpoint of a running node; "" if that is not known. The
-// first one that accepts writes may be an old primary that has come back.
-func (c *checkup) followed(ctx context.Context) string {
-	if len(c.source.to.hosts) == 1 || c.opts.Checkpoint == nil {
+// resumableHost returns the host that can resume from a running node's checkpoint, or "" if that is
+// unknown. The first writable server may be an old primary that has come back.
+func (c *checker) resumableHost(ctx context.Context) string {
+	if len(c.source.address.hosts) == 1 || c.opts.Checkpoint == nil {
 		return ""
 	}
-	position, err := c.opts.Checkpoint(ctx)
+	checkpoint, err := c.opts.Checkpoint(ctx)
 	if err != nil {
 		return ""
 	}
-	at, err := parsePosition(position)
+	at, err := parsePosition(checkpoint)
 	if err != nil {
 		return ""
 	}
 	server, err := c.source.connectAt(ctx, at)
 	if err != nil {
-		c.unfollowed = err // checkpoint reports it
+		c.resumeErr = err // reported by checkCheckpoint
 		return ""
 	}
 	defer server.close()
 	return server.server.host
 }
 
-// open connects to one server, and checks that its log can be followed. The connection is nil if not.
-func (c *checkup) open(ctx context.Context, host string) (*client.Conn, facts) {
+// open connects to one server and checks its flavour and version. The connection is nil if a check
+// fails.
+func (c *checker) open(ctx context.Context, host string) (*client.Conn, serverFacts) {
 	limit, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
-	conn, secure, err := c.source.login(limit, host)
+	conn, secure, err := c.source.authenticate(limit, host)
 	if err != nil {
 		c.failed("M19", err)
-		return nil, facts{}
+		return nil, serverFacts{}
 	}
 	if err := c.source.requireFlavour(conn.GetServerVersion()); err != nil {
 		c.failed("M02", err)
-		hangUp(conn)
-		return nil, facts{}
+		closeGracefully(conn)
+		return nil, serverFacts{}
 	}
 	server, err := inspectServer(ctx, conn, host)
 	if err != nil {
-		c.failed("M19", err) // as when the password has expired
-		hangUp(conn)
-		return nil, facts{}
+		c.failed("M19", err) // for example, an expired password
+		closeGracefully(conn)
+		return nil, serverFacts{}
 	}
 	if !c.checkVersion(server) {
-		hangUp(conn)
-		return nil, facts{}
+		closeGracefully(conn)
+		return nil, serverFacts{}
 	}
 	server.encrypted = secure != nil
 	return conn, server
 }
 
-// checkVersion reports whether the server is new enough to be followed.
-func (c *checkup) checkVersion(f facts) bool {
+// checkVersion reports whether the server version is supported.
+func (c *checker) checkVersion(f serverFacts) bool {
 	const why = "the binlog of this version does not include column names and keys"
 	switch {
 	case c.mariaDB() && !f.atLeast(10, 6):
@@ -112,8 +113,9 @@ func (c *checkup) checkVersion(f facts) bool {
 	return true
 }
 
-// checkNetwork checks the encryption of the connection, that no load balancer is in between, and that the clocks agree.
-func (c *checkup) checkNetwork(ctx context.Context) {
+// checkNetwork checks that the connection is encrypted, that no load balancer is in between, and
+// that the clocks agree.
+func (c *checker) checkNetwork(ctx context.Context) {
 	if !c.server.encrypted {
 		c.Hintf("M26", "others on the network can read the changes, and can impersonate the server",
 			"set tls=verify-full and ssl-ca=/path/to/ca.pem in source."+c.cfg.Flavour+".url", "the connection is not encrypted")
@@ -123,8 +125,9 @@ func (c *checkup) checkNetwork(ctx context.Context) {
 	c.checkClock(ctx)
 }
 
-// checkOneServer checks that a second connection leads to the same server. Behind a load balancer it may not.
-func (c *checkup) checkOneServer(ctx context.Context) {
+// checkOneServer checks that a second connection leads to the same server. Behind a load balancer
+// it may not.
+func (c *checker) checkOneServer(ctx context.Context) {
 	first, err := c.source.identify(ctx, c.conn, c.server.host)
 	if err != nil {
 		return // checkReading reports it
@@ -146,13 +149,12 @@ func (c *checkup) checkOneServer(ctx context.Context) {
 	c.Okf("M29", "all connections reach the same server")
 }
 
-// maxClockSkew is by how much the two clocks may differ.
+// maxClockSkew is the largest tolerated difference between the server's clock and the local one.
 const maxClockSkew = 2 * time.Second
 
-// checkClock compares the server's clock with ours.
-func (c *checkup) checkClock(ctx context.Context) {
+func (c *checker) checkClock(ctx context.Context) {
 	asked := time.Now()
-	rows, err := askTexts(ctx, c.conn, "reading the server's clock", "SELECT UNIX_TIMESTAMP(NOW(6))")
+	rows, err := queryStrings(ctx, c.conn, "reading the server's clock", "SELECT UNIX_TIMESTAMP(NOW(6))")
 	if err != nil {
 		c.failed("M28", err)
 		return
@@ -164,7 +166,8 @@ func (c *checkup) checkClock(ctx context.Context) {
 		return
 	}
 	says := time.UnixMicro(int64(seconds * 1e6))
-	by := max(asked.Sub(says), says.Sub(answered)) // the smallest difference that explains the answer
+	// This is the smallest skew that is consistent with the round trip.
+	by := max(asked.Sub(says), says.Sub(answered))
 	if by > maxClockSkew {
 		c.Warnf("M28", "the reported lag is inaccurate, because it is computed from message timestamps (ts), which come from the server's clock",
 			"synchronize the clocks of both machines (NTP)",

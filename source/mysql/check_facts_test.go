@@ -9,22 +9,22 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-func TestTheVersionsThatTheManualNamesAreAccepted(t *testing.T) {
+func TestCheckVersion_AcceptsDocumentedVersions(t *testing.T) {
 	for _, tt := range []struct {
 		flavour, version string
 		want             bool
 	}{
 		{MySQL, "5.7.44", false}, {MySQL, "8.0.11", true}, {MariaDB, "10.5.29-MariaDB", false}, {MariaDB, "10.6.1-MariaDB", true},
 	} {
-		c := &checkup{cfg: Config{Flavour: tt.flavour}}
-		if got := c.checkVersion(facts{version: tt.version}); got != tt.want {
+		c := &checker{cfg: Config{Flavour: tt.flavour}}
+		if got := c.checkVersion(serverFacts{version: tt.version}); got != tt.want {
 			t.Errorf("%s %s: got %t, want %t", tt.flavour, tt.version, got, tt.want)
 		}
 	}
 }
 
-// Only one of the two settings of MySQL 8.0 can be other than 0.
-func TestHowLongAServerKeepsItsLog(t *testing.T) {
+// Only one of MySQL 8.0's two settings can be non-zero.
+func TestRetention_FollowsServerVariables(t *testing.T) {
 	const days, seconds = "expire_logs_days", "binlog_expire_logs_seconds"
 	for _, tt := range []struct {
 		variables map[string]string
@@ -37,11 +37,11 @@ func TestHowLongAServerKeepsItsLog(t *testing.T) {
 		{map[string]string{seconds: "0", days: "0"}, 0, ""},
 		{map[string]string{seconds: "172800", "binlog_expire_logs_auto_purge": "OFF"}, 0, ""},
 	} {
-		f := facts{variables: tt.variables}
+		f := serverFacts{variables: tt.variables}
 		if got, err := f.retention(); got != tt.want || err != nil {
 			t.Errorf("%v: got %v (%v), want %v", tt.variables, got, err, tt.want)
 		}
-		c := &checkup{cfg: Config{Flavour: MySQL}}
+		c := &checker{cfg: Config{Flavour: MySQL}}
 		c.checkRetention(f)
 		if fix, _, _ := strings.Cut(c.All()[0].Fix, " -- "); fix != tt.fix {
 			t.Errorf("%v: got the fix %q, want %q", tt.variables, fix, tt.fix)
@@ -49,7 +49,7 @@ func TestHowLongAServerKeepsItsLog(t *testing.T) {
 	}
 }
 
-func TestEachServerIsAskedForItsPrimaryInItsOwnWords(t *testing.T) {
+func TestReplicaStatements_MatchServerVersion(t *testing.T) {
 	for _, tt := range []struct {
 		version         string
 		mariaDB         bool
@@ -61,24 +61,25 @@ func TestEachServerIsAskedForItsPrimaryInItsOwnWords(t *testing.T) {
 		{"9.7.4", false, "SHOW REPLICA STATUS", "SHOW REPLICAS"},
 		{"10.6.1", true, "SHOW ALL REPLICAS STATUS", "SHOW REPLICA HOSTS"},
 	} {
-		if status, readers := replicaStatements(tt.mariaDB, facts{version: tt.version}); status != tt.status || readers != tt.readers {
+		if status, readers := replicaStatements(tt.mariaDB, serverFacts{version: tt.version}); status != tt.status || readers != tt.readers {
 			t.Errorf("%s: got %q and %q, want %q and %q", tt.version, status, readers, tt.status, tt.readers)
 		}
 	}
 }
 
-// found returns the first finding with an id about a server that has these variables, and else none with a problem.
-func found(id, version string, purgedAt time.Duration, variables map[string]string) kafkasync.Finding {
-	f := facts{host: "db", version: version, purgedAt: purgedAt, variables: map[string]string{
+// findingFor returns the first finding with an id for a server that has these variables and
+// otherwise healthy settings.
+func findingFor(id, version string, purgedAt time.Duration, variables map[string]string) kafkasync.Finding {
+	f := serverFacts{host: "db", version: version, oldestBinlogAge: purgedAt, variables: map[string]string{
 		"log_bin": "ON", "binlog_format": "ROW", "binlog_row_metadata": "FULL", "gtid_mode": "ON", "sync_binlog": "1", "binlog_expire_logs_seconds": "2592000",
 	}}
 	maps.Copy(f.variables, variables)
-	f.managed.is = f.provider() == rds || f.provider() == aurora
-	c := &checkup{cfg: Config{Flavour: MySQL}, source: &Source{to: &address{hosts: []string{"db", "other"}}}}
+	f.rds.detected = f.provider() == rds || f.provider() == aurora
+	c := &checker{cfg: Config{Flavour: MySQL}, source: &Source{address: &address{hosts: []string{"db", "other"}}}}
 	if strings.Contains(version, "MariaDB") {
 		c.cfg.Flavour = MariaDB
 	}
-	c.checkLog(f)
+	c.checkBinlog(f)
 	c.checkPositions(f)
 	c.checkRetention(f)
 	c.checkSemiSync(f)
@@ -90,9 +91,9 @@ func found(id, version string, purgedAt time.Duration, variables map[string]stri
 	return kafkasync.Finding{}
 }
 
-func TestAFixSaysWhatCanBeDoneAtTheProvider(t *testing.T) {
+func TestCheck_FixesMatchHostingProvider(t *testing.T) {
 	type variables = map[string]string
-	const folder = "/rdsdbdata/db/"
+	const dataDir = "/rdsdbdata/db/"
 	for _, tt := range []struct {
 		id, version string
 		variables   variables
@@ -101,20 +102,20 @@ func TestAFixSaysWhatCanBeDoneAtTheProvider(t *testing.T) {
 		{"M06", "8.4.3", variables{"binlog_row_metadata": "MINIMAL"}, "SET PERSIST binlog_row_metadata = 'FULL'; -- for a hosted server, see docs/hosted.md"},
 		{"R02", "11.4.5-MariaDB", variables{"binlog_row_metadata": "NO_LOG"}, "SET GLOBAL binlog_row_metadata = 'FULL'; -- also set this in the " +
 			"server's option file, so that it survives a restart; for a hosted server, see docs/hosted.md"},
-		{"M06", "8.4.3", variables{"binlog_row_metadata": "MINIMAL", "datadir": folder}, "in the DB parameter group of RDS, set binlog_row_metadata=FULL"},
-		{"M06", "8.0.39", variables{"binlog_row_metadata": "MINIMAL", "datadir": folder, "aurora_version": "3.08.0"}, "in the DB cluster parameter group of Aurora, set binlog_row_metadata=FULL"},
+		{"M06", "8.4.3", variables{"binlog_row_metadata": "MINIMAL", "datadir": dataDir}, "in the DB parameter group of RDS, set binlog_row_metadata=FULL"},
+		{"M06", "8.0.39", variables{"binlog_row_metadata": "MINIMAL", "datadir": dataDir, "aurora_version": "3.08.0"}, "in the DB cluster parameter group of Aurora, set binlog_row_metadata=FULL"},
 		{"M06", "8.0.37-google", variables{"binlog_row_metadata": "MINIMAL"}, "in the database flags of Cloud SQL, set binlog_row_metadata=FULL"},
 		{"M06", "8.0.21", variables{"binlog_row_metadata": "MINIMAL", "azure_server_name": "shop"}, "in the server parameters of the Azure portal, set binlog_row_metadata=FULL"},
-		{"M08", "8.4.3", variables{"gtid_mode": "OFF", "datadir": folder}, "in the DB parameter group of RDS, set enforce_gtid_consistency=ON, gtid-mode=OFF_PERMISSIVE, gtid-mode=ON_PERMISSIVE, gtid-mode=ON; raise gtid_mode one step at a time"},
+		{"M08", "8.4.3", variables{"gtid_mode": "OFF", "datadir": dataDir}, "in the DB parameter group of RDS, set enforce_gtid_consistency=ON, gtid-mode=OFF_PERMISSIVE, gtid-mode=ON_PERMISSIVE, gtid-mode=ON; raise gtid_mode one step at a time"},
 		{"M03", "8.4.3", variables{"log_bin": "OFF"}, "add log_bin=binlog and server_id=1 to the server's option file, under [mysqld], and " +
 			"restart the server (for a hosted server, see docs/hosted.md)"},
-		{"M03", "8.4.3", variables{"log_bin": "OFF", "datadir": folder}, "enable automated backups on RDS"},
-		{"M03", "8.0.39", variables{"log_bin": "OFF", "datadir": folder, "aurora_version": "3.08.0"}, "in the DB cluster parameter group of Aurora, set binlog_format=ROW, then restart"},
+		{"M03", "8.4.3", variables{"log_bin": "OFF", "datadir": dataDir}, "enable automated backups on RDS"},
+		{"M03", "8.0.39", variables{"log_bin": "OFF", "datadir": dataDir, "aurora_version": "3.08.0"}, "in the DB cluster parameter group of Aurora, set binlog_format=ROW, then restart"},
 		{"M03", "8.0.37", variables{"log_bin": "OFF", "cloudsql_iam_authentication": "OFF"}, "enable point-in-time recovery"},
 		{"M35", "12.3.2-MariaDB", variables{"binlog_storage_engine": "innodb", "innodb_flush_log_at_trx_commit": "2"}, "SET GLOBAL innodb_flush_log_at_trx_commit = 1;"},
 		{"M33", "12.3.2-MariaDB", variables{"binlog_storage_engine": "innodb"}, "remove binlog_storage_engine from"},
 	} {
-		if got := found(tt.id, tt.version, 0, tt.variables); !strings.HasPrefix(got.Fix, tt.want) {
+		if got := findingFor(tt.id, tt.version, 0, tt.variables); !strings.HasPrefix(got.Fix, tt.want) {
 			t.Errorf("%s %v: got %+v, want the fix %q", tt.version, tt.variables, got, tt.want)
 		}
 		for name := range tt.variables {
@@ -125,7 +126,7 @@ func TestAFixSaysWhatCanBeDoneAtTheProvider(t *testing.T) {
 	}
 }
 
-func TestALogThatIsKeptLessLongThanItsVariableSaysIsFound(t *testing.T) {
+func TestCheckRetention_DetectsEarlyPurge(t *testing.T) {
 	type variables = map[string]string
 	const seconds, ok, warns, fails = "binlog_expire_logs_seconds", kafkasync.SeverityOK, kafkasync.SeverityWarning, kafkasync.SeverityError
 	for _, tt := range []struct {
@@ -146,15 +147,15 @@ func TestALogThatIsKeptLessLongThanItsVariableSaysIsFound(t *testing.T) {
 		{"M36", "11.4.5-MariaDB", 0, variables{"slave_connections_needed_for_purge": "1"}, ok, "does not purge binlog files", "slave_connections_needed_for_purge = 0"},
 		{"M14", "8.0.39", 0, variables{"aurora_version": "3.08.0"}, fails, "Aurora may delete", "rds_set_configuration"},
 	} {
-		got := found(tt.id, tt.version, tt.purgedAt, tt.variables)
+		got := findingFor(tt.id, tt.version, tt.purgedAt, tt.variables)
 		if got.Severity != tt.severity || !strings.Contains(got.What, tt.what) || !strings.Contains(got.Fix, tt.fix) {
 			t.Errorf("%s %v: got %+v, want %s %q with the fix %q", tt.version, tt.variables, got, tt.severity, tt.what, tt.fix)
 		}
 	}
 }
 
-func TestAPausedPipelineRisksTheDiskOfAServerThatDoesNotPurge(t *testing.T) {
-	f := facts{variables: map[string]string{"binlog_space_limit": "5242880", "slave_connections_needed_for_purge": "1"}}
+func TestAtRisk_ReportsDiskOfServerThatDoesNotPurge(t *testing.T) {
+	f := serverFacts{variables: map[string]string{"binlog_space_limit": "5242880", "slave_connections_needed_for_purge": "1"}}
 	for _, want := range []string{"older than 10 days or more than 5 MiB behind the end of the binlog", "The server's disk may also fill up"} {
 		if got := f.atRisk(240 * time.Hour); !strings.Contains(got, want) {
 			t.Errorf("got %q, want %q in it", got, want)

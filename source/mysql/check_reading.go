@@ -15,9 +15,10 @@ import (
 	"github.com/kafkasync/kafkasync/source/findings"
 )
 
-// checkRole gives a hint if the user has all privileges. That is no problem for the pipeline, so it is no warning.
-func (c *checkup) checkRole(ctx context.Context) {
-	rows, err := askTexts(ctx, c.conn, "querying the user's privileges", "SHOW GRANTS")
+// checkRole reports a user who has all privileges. The pipeline still works, so this is a hint and
+// not a warning.
+func (c *checker) checkRole(ctx context.Context) {
+	rows, err := queryStrings(ctx, c.conn, "querying the user's privileges", "SHOW GRANTS")
 	if err != nil {
 		c.failed("M19", err)
 		return
@@ -34,12 +35,12 @@ func (c *checkup) checkRole(ctx context.Context) {
 }
 
 // grantReplication returns the statement that lets a user read the binlog.
-func (c *checkup) grantReplication(user string) string {
+func (c *checker) grantReplication(user string) string {
 	return "GRANT REPLICATION SLAVE, " + c.source.clientPrivilege() + " ON *.* TO " + user + ";"
 }
 
 // grantSelect returns the narrowest statements that let a user read what the rules capture.
-func (c *checkup) grantSelect(user string) string {
+func (c *checker) grantSelect(user string) string {
 	wanted := [][2]string{{}}
 	if rules, ok := c.sel.(interface{ Wanted() [][2]string }); ok {
 		wanted = rules.Wanted()
@@ -59,12 +60,12 @@ func (c *checkup) grantSelect(user string) string {
 	return strings.Join(slices.Compact(grants), " ")
 }
 
-// checkReading takes the first steps of a pipeline: it asks where the log ends, checks that the server still has the
-// log after the checkpoint, and opens the log. The grants alone do not show whether that works: a proxy or a managed
-// service may still refuse it.
-func (c *checkup) checkReading(ctx context.Context) {
+// checkReading performs a pipeline's first steps: it queries the end of the binlog, checks that the
+// binlog after the checkpoint still exists, and opens the binlog. Inspecting the grants is not
+// enough, because a proxy or a managed service may still refuse.
+func (c *checker) checkReading(ctx context.Context) {
 	if c.Reported("M03", "M09") {
-		return // these findings say why there is nothing to read
+		return // these findings already explain why there is nothing to read
 	}
 	server, err := c.source.identify(ctx, c.conn, c.server.host)
 	if err != nil {
@@ -72,15 +73,15 @@ func (c *checkup) checkReading(ctx context.Context) {
 		return
 	}
 	session := &session{conn: c.conn, server: server}
-	end, err := session.end(ctx, c.mariaDB())
+	end, err := session.currentPosition(ctx, c.mariaDB())
 	if err == nil {
-		_, _, err = session.logEnd(ctx, c.mariaDB())
+		_, _, err = session.binlogEnd(ctx, c.mariaDB())
 	}
 	if err == nil {
-		_, err = session.logFiles(ctx)
+		_, err = session.binlogFiles(ctx)
 	}
 	switch {
-	case denied(err):
+	case isDenied(err):
 		c.Errorf("M19", "the current binlog position cannot be queried", c.grantReplication(c.server.user), "user %s lacks the privilege %s", c.server.user, c.source.clientPrivilege())
 		return
 	case err != nil:
@@ -88,14 +89,14 @@ func (c *checkup) checkReading(ctx context.Context) {
 		return
 	}
 	c.checkFilters(ctx, server)
-	from := c.checkpoint(ctx, session, end)
+	from := c.checkCheckpoint(ctx, session, end)
 	if c.Reported("M16") {
 		return
 	}
 	limit, cancel := context.WithTimeout(ctx, 15*time.Second)
 	defer cancel()
 	switch err := c.source.seek(limit, from); {
-	case denied(err):
+	case isDenied(err):
 		c.Errorf("M19", "the server sends its binlog only to users with this privilege", c.grantReplication(c.server.user), "user %s lacks the privilege REPLICATION SLAVE", c.server.user)
 	case err != nil:
 		c.failed("M18", err)
@@ -104,9 +105,9 @@ func (c *checkup) checkReading(ctx context.Context) {
 	c.Okf("M19", "user %s has the privileges that it needs", c.server.user)
 }
 
-// checkFilters checks that the server does not keep captured tables out of its log.
-func (c *checkup) checkFilters(ctx context.Context, from server) {
-	rows, err := askTexts(ctx, c.conn, "reading the binlog filters", from.showStatus(c.mariaDB()))
+// checkFilters checks that binlog_do_db and binlog_ignore_db exclude no captured table.
+func (c *checker) checkFilters(ctx context.Context, from server) {
+	rows, err := queryStrings(ctx, c.conn, "reading the binlog filters", from.showStatus(c.mariaDB()))
 	if err != nil || len(rows) == 0 || len(rows[0]) < 4 {
 		c.failed("M15", errors.Join(errors.New("the server does not report its binlog filters"), err))
 		return
@@ -118,41 +119,42 @@ func (c *checkup) checkFilters(ctx context.Context, from server) {
 		if only != "" && !lists(only, t.schema) || lists(never, t.schema) {
 			c.Errorf("M15", "changes to the table are not published", "remove binlog_do_db and binlog_ignore_db from "+cmp.Or(c.server.provider().settings(), "the server's option file")+
 				", and restart the server; or stop capturing the tables of this database",
-				"%s is excluded from the binlog (binlog_do_db=%s, binlog_ignore_db=%s)", t.full(), only, never)
+				"%s is excluded from the binlog (binlog_do_db=%s, binlog_ignore_db=%s)", t.fullName(), only, never)
 		}
 	}
 	c.Okf("M15", "the databases of the captured tables are in the binlog")
 }
 
-// checkpoint checks that the server still has the log after the position of a running node. It returns where the
-// pipeline would go on.
-func (c *checkup) checkpoint(ctx context.Context, server *session, end place) place {
+// checkCheckpoint checks that the server still has the binlog after a running node's checkpoint. It
+// returns the position at which the pipeline would resume.
+func (c *checker) checkCheckpoint(ctx context.Context, server *session, end position) position {
 	if c.opts.Checkpoint == nil {
 		c.Okf("M16", "kafkasync did not check whether the pipeline can resume from its checkpoint: "+
 			"only a running node can report the checkpoint")
 		return end
 	}
-	position, err := c.opts.Checkpoint(ctx)
+	checkpoint, err := c.opts.Checkpoint(ctx)
 	switch {
 	case err != nil:
 		c.Okf("M16", "kafkasync did not check whether the pipeline can resume from its checkpoint: %s",
 			strings.Join(strings.Fields(err.Error()), " "))
 		return end
-	case position == "":
+	case checkpoint == "":
 		c.Okf("M16", "the pipeline has no checkpoint yet")
 		return end
 	}
-	at, err := c.source.resumeAt(position)
+	at, err := c.source.resumeAt(checkpoint)
 	if err == nil {
-		err = c.unfollowed
+		err = c.resumeErr
 	}
 	if err == nil {
-		err = c.source.continues(ctx, server, at)
+		err = c.source.verifyResume(ctx, server, at)
 	}
 	var behind *behindError
 	var lost *kafkasync.Fault
 	switch {
-	case errors.As(err, &behind) && errors.As(err, &lost): // one look does not show whether it is still applying them
+	case errors.As(err, &behind) && errors.As(err, &lost):
+		// A single sample cannot show whether the server is still catching up.
 		c.Errorf("M16", "the pipeline waits while the server applies the missing transactions. "+
 			"If the server makes no progress for "+catchUpTimeout.String()+", the pipeline either stops or continues without "+
 			"the missing transactions",
@@ -167,14 +169,14 @@ func (c *checkup) checkpoint(ctx context.Context, server *session, end place) pl
 	return at
 }
 
-// checkRows checks that a backfill could read the captured tables; without backfills, that those can be read which the
-// rules have read again. It asks the reader of backfills for a page of no rows. The server then plans the statement and
-// checks the privileges, but reads nothing. Each statement is a transaction of its own, so that no snapshot stays open
-// behind it.
-func (c *checkup) checkRows(ctx context.Context) {
+// checkRows checks that a backfill could read the captured tables. If backfills are off, it checks
+// only the tables that rules reread. It requests a page of zero rows from the backfill reader, so
+// the server plans the statement and checks privileges, but reads nothing. Each statement runs in
+// its own transaction, so no snapshot stays open.
+func (c *checker) checkRows(ctx context.Context) {
 	filled := c.captured
 	if !c.opts.Backfill {
-		filled = slices.DeleteFunc(slices.Clone(filled), func(t checkedTable) bool { return !findings.Rereads(c.sel, t.full()) })
+		filled = slices.DeleteFunc(slices.Clone(filled), func(t checkedTable) bool { return !findings.Rereads(c.sel, t.fullName()) })
 	}
 	if len(filled) == 0 {
 		return
@@ -183,19 +185,20 @@ func (c *checkup) checkRows(ctx context.Context) {
 	defer r.disconnect()
 	for i := range filled {
 		t := &filled[i]
-		if _, err := c.sel.Columns(t.full(), t.names(), t.primary); err != nil || len(c.sel.Key(t.full(), t.primary)) == 0 {
-			continue // T03 reports it; a table that needs no key has no messages, and is never read
+		if _, err := c.sel.Columns(t.fullName(), t.columnNames(), t.primary); err != nil || len(c.sel.Key(t.fullName(), t.primary)) == 0 {
+			// T03 reports the error. A table that needs no key has no messages and is never read.
+			continue
 		}
 		if err := r.connect(ctx); err != nil { // the reader disconnects when a table cannot be read
 			c.failed("M34", c.source.explain(err))
 			return
 		}
-		_, err := r.Next(ctx, source.Page{Table: t.full(), Limit: 0}, new(source.Batch))
+		_, err := r.Next(ctx, source.Page{Table: t.fullName(), Limit: 0}, new(source.Batch))
 		var fault *kafkasync.Fault
 		switch {
 		case err == nil:
 		case errors.Is(err, source.ErrLocked):
-			c.Hintf("M34", "a backfill waits until the lock is released", "", "%s is locked, for example by an ALTER TABLE, and was not checked", t.full())
+			c.Hintf("M34", "a backfill waits until the lock is released", "", "%s is locked, for example by an ALTER TABLE, and was not checked", t.fullName())
 		case errors.As(err, &fault) && fault.Fix != "":
 			c.Warnf("M34", findings.Unfilled, fault.Fix, "%s", fault.What)
 		default:
@@ -208,36 +211,38 @@ func (c *checkup) checkRows(ctx context.Context) {
 	c.Okf("M34", "backfills can read the rows of the captured tables in key order")
 }
 
-// checkConditions checks that the server takes the conditions by which rules touch a table, also the tables of their subqueries.
-func (c *checkup) checkConditions(ctx context.Context, r *reader, t *checkedTable) {
+// checkConditions checks that the server accepts the where conditions of the touches that target a
+// table, including access to the tables of their subqueries.
+func (c *checker) checkConditions(ctx context.Context, r *reader, t *checkedTable) {
 	rules, ok := c.sel.(interface{ Conditions(table string) []string })
 	if !ok {
 		return
 	}
-	for _, where := range rules.Conditions(t.full()) {
-		_, err := r.Next(ctx, source.Page{Table: t.full(), Where: where, Indexed: true}, new(source.Batch))
+	for _, where := range rules.Conditions(t.fullName()) {
+		_, err := r.Next(ctx, source.Page{Table: t.fullName(), Where: where, Indexed: true}, new(source.Batch))
 		var fault *kafkasync.Fault
 		if !errors.As(err, &fault) || fault.Class == kafkasync.Retry || errors.Is(err, source.ErrLocked) {
-			continue // it says nothing about the condition
+			continue // no error, or one unrelated to the condition
 		}
 		if fault.Class == kafkasync.Stop {
 			fault.Fix = "correct the where condition in the touches setting of the table rule"
 		}
 		c.Warnf("M34", "kafkasync cannot evaluate the where condition of the touches setting, so each change resends all rows of "+
-			t.full()+" instead of only the related rows", fault.Fix, "%s: %v", fault.What, fault.Err)
+			t.fullName()+" instead of only the related rows", fault.Fix, "%s: %v", fault.What, fault.Err)
 	}
 }
 
-// checkTransactions looks for transactions that need disk space or memory: compressed ones are stored in a file while
-// they are read, and XA transactions are held in memory until they are committed.
-func (c *checkup) checkTransactions(ctx context.Context) {
+// checkTransactions looks for transactions that need disk space or memory: compressed transactions
+// are spooled to a file while they are read, and XA transactions are buffered in memory until they
+// commit.
+func (c *checker) checkTransactions(ctx context.Context) {
 	if c.server.on("binlog_transaction_compression") {
 		c.Hintf("M25", "data_dir needs free space for one compressed transaction, which kafkasync stores there while reading it; "+
 			"MySQL limits such a transaction to 1 GiB", "",
 			"transactions are compressed in the binlog")
 	}
 	c.Okf("M25", "binlog_transaction_compression is not enabled")
-	if used, err := counter(ctx, c.conn, "Com_xa_prepare"); err != nil {
+	if used, err := statusVariable(ctx, c.conn, "Com_xa_prepare"); err != nil {
 		c.failed("M31", err)
 	} else if used != "0" {
 		c.Warnf("M31", "kafkasync holds the changes of an XA transaction in memory until XA COMMIT. "+
@@ -248,9 +253,9 @@ func (c *checkup) checkTransactions(ctx context.Context) {
 	c.Okf("M31", "no XA transaction was prepared since the server started")
 }
 
-// counter returns one of the server's counters.
-func counter(ctx context.Context, conn *client.Conn, name string) (string, error) {
-	rows, err := askTexts(ctx, conn, "reading the status variable "+name, "SHOW GLOBAL STATUS LIKE '"+name+"'")
+// statusVariable returns a global status variable, or "0" if the server does not have it.
+func statusVariable(ctx context.Context, conn *client.Conn, name string) (string, error) {
+	rows, err := queryStrings(ctx, conn, "reading the status variable "+name, "SHOW GLOBAL STATUS LIKE '"+name+"'")
 	if err != nil || len(rows) == 0 {
 		return "0", err
 	}

@@ -12,15 +12,15 @@ import (
 )
 
 // checkReplica checks that the server, if it is a replica, logs the changes of its primary.
-func (c *checkup) checkReplica(ctx context.Context) {
+func (c *checker) checkReplica(ctx context.Context) {
 	status, _ := replicaStatements(c.mariaDB(), c.server)
-	rows, err := askTexts(ctx, c.conn, "checking whether the server is a replica", status)
-	replica := len(rows) > 0 || denied(err) && c.server.variables["gtid_slave_pos"] != ""
+	rows, err := queryStrings(ctx, c.conn, "checking whether the server is a replica", status)
+	replica := len(rows) > 0 || isDenied(err) && c.server.variables["gtid_slave_pos"] != ""
 	if replica {
 		c.checkApplied(c.server)
 	}
 	switch {
-	case denied(err):
+	case isDenied(err):
 		c.Hintf("M11", "if the server is a replica that does not log replicated changes, those changes are not published",
 			"GRANT "+c.replicaPrivilege()+" ON *.* TO "+c.server.user+";",
 			"the user lacks the privilege to check whether the server is a replica")
@@ -29,19 +29,21 @@ func (c *checkup) checkReplica(ctx context.Context) {
 	case !replica:
 		c.Okf("M11", "the server is not a replica")
 	}
-	if name := c.server.unlogged(); name != "" && len(c.source.to.hosts) > 1 && !c.server.on("wsrep_on") && !replica {
+	if name := c.server.unlogged(); name != "" && len(c.source.address.hosts) > 1 && !c.server.on("wsrep_on") && !replica {
 		c.Warnf("M11", "while the server is a replica, its binlog omits the replicated changes. "+
 			"If the server is promoted before the pipeline has read these changes, the pipeline stops",
 			c.server.setAtStart(name+"=ON"), "if %s becomes a replica, it will not log replicated changes: %s is OFF", c.server.name(), name)
 	}
 }
 
-// replicaStatements returns the statements that show the replication status of a server and the readers of its log.
-// MySQL 8.0.22 introduced SHOW REPLICA STATUS and SHOW REPLICAS; MySQL 8.4 removed the older statements.
-func replicaStatements(mariaDB bool, f facts) (status, readers string) {
+// replicaStatements returns the statements that show a server's replication status and its binlog
+// readers. MySQL 8.0.22 introduced SHOW REPLICA STATUS and SHOW REPLICAS; MySQL 8.4 removed the
+// older statements.
+func replicaStatements(mariaDB bool, f serverFacts) (status, readers string) {
 	switch {
 	case mariaDB:
-		return "SHOW ALL REPLICAS STATUS", "SHOW REPLICA HOSTS" // without ALL, it leaves out the primaries that have a name
+		// Without ALL, named (multi-source) connections are omitted.
+		return "SHOW ALL REPLICAS STATUS", "SHOW REPLICA HOSTS"
 	case f.atLeast(8, 1):
 		return "SHOW REPLICA STATUS", "SHOW REPLICAS"
 	default:
@@ -49,29 +51,30 @@ func replicaStatements(mariaDB bool, f facts) (status, readers string) {
 	}
 }
 
-func (c *checkup) replicaPrivilege() string {
-	return c.flavoured("REPLICATION CLIENT", "REPLICA MONITOR")
+func (c *checker) replicaPrivilege() string {
+	return c.byFlavour("REPLICATION CLIENT", "REPLICA MONITOR")
 }
 
-// unlogged returns the variable by which a server keeps out of its log what it applies as a replica; "" if it logs that.
-func (f facts) unlogged() string {
-	if name, _ := f.either("log_replica_updates", "log_slave_updates"); !f.on(name) {
+// unlogged returns the name of the variable that keeps replicated changes out of the binlog, or ""
+// if the server logs them.
+func (f serverFacts) unlogged() string {
+	if name, _ := f.firstOf("log_replica_updates", "log_slave_updates"); !f.on(name) {
 		return name
 	}
 	return ""
 }
 
-// checkApplied checks how a replica, or a standby of the URL, logs and commits the changes of its primary.
-func (c *checkup) checkApplied(f facts) {
+// checkApplied checks how a replica, or a standby in the URL, logs and commits replicated changes.
+func (c *checker) checkApplied(f serverFacts) {
 	if name := f.unlogged(); name != "" {
 		c.Errorf("M11", "the primary's changes are not in the replica's binlog, and would not be published",
 			c.command(f.setAtStart(name+"=ON")+", or read from the primary"+thenBackfill),
 			"%s is a replica, and does not log replicated changes: %s is OFF", f.name(), name)
 	}
 	c.Okf("M11", "the server is a replica, and logs replicated changes")
-	workers, count := f.either("replica_parallel_workers", "slave_parallel_workers")
+	workers, count := f.firstOf("replica_parallel_workers", "slave_parallel_workers")
 	n, err := strconv.Atoi(count)
-	order, _ := f.either("replica_preserve_commit_order", "slave_preserve_commit_order")
+	order, _ := f.firstOf("replica_preserve_commit_order", "slave_preserve_commit_order")
 	if order != "" && err == nil && n > 1 && !f.on(order) {
 		c.Hintf("M12", "transactions that change different rows may be published out of commit order; changes to the same row stay in order",
 			f.set("run this between STOP REPLICA SQL_THREAD and START REPLICA SQL_THREAD", order+" = ON"),
@@ -80,40 +83,40 @@ func (c *checkup) checkApplied(f facts) {
 	c.Okf("M12", "the server does not reorder replicated commits")
 }
 
-// checkCluster checks that a server of a Galera cluster also logs the changes that were written to the other servers,
-// with GTIDs that are the same on all of them.
-func (c *checkup) checkCluster(f facts) {
+// checkCluster checks that a Galera node also logs the writes of the other nodes, and that GTIDs
+// are the same on all nodes.
+func (c *checker) checkCluster(f serverFacts) {
 	if !f.on("wsrep_on") {
 		return
 	}
 	if !f.on("log_slave_updates") {
-		c.Errorf("R08", "writes to the other servers of the cluster are not in this server's binlog, and would not be published", c.command(inFile("log_slave_updates=ON")+thenBackfill),
+		c.Errorf("R08", "writes to the other servers of the cluster are not in this server's binlog, and would not be published", c.command(inOptionFile("log_slave_updates=ON")+thenBackfill),
 			"%s is a member of a Galera cluster, and logs only its own writes: log_slave_updates is OFF", f.name())
 	}
 	if !f.on("wsrep_gtid_mode") {
 		c.Warnf("R08", "each server of the cluster numbers transactions differently. After a failover, "+
 			"the pipeline cannot find its stored position, and stops",
-			inFile("wsrep_gtid_mode=ON, wsrep_gtid_domain_id (the same on all servers) and gtid_domain_id (different on each server)"),
+			inOptionFile("wsrep_gtid_mode=ON, wsrep_gtid_domain_id (the same on all servers) and gtid_domain_id (different on each server)"),
 			"%s is a member of a Galera cluster, and wsrep_gtid_mode is OFF", f.name())
 	}
 	c.Okf("R08", "the server logs all writes of its Galera cluster, with the cluster's GTIDs")
 }
 
-// checkSemiSync checks that a server commits a transaction only when a replica has it. Otherwise a replica that is
-// promoted may lack published transactions.
-func (c *checkup) checkSemiSync(f facts) {
+// checkSemiSync checks that a server commits a transaction only after a replica has received it.
+// Otherwise a promoted replica may lack published transactions.
+func (c *checker) checkSemiSync(f serverFacts) {
 	switch {
-	case len(c.source.to.hosts) == 1:
+	case len(c.source.address.hosts) == 1:
 		return
 	case f.on("wsrep_on") || f.variables["group_replication_group_name"] != "":
 		c.Okf("M33", "the servers of the database cluster commit synchronously")
 		return
 	}
-	enabled, _ := f.either("rpl_semi_sync_source_enabled", "rpl_semi_sync_master_enabled")
-	point, waits := f.either("rpl_semi_sync_source_wait_point", "rpl_semi_sync_master_wait_point")
+	enabled, _ := f.firstOf("rpl_semi_sync_source_enabled", "rpl_semi_sync_master_enabled")
+	point, waits := f.firstOf("rpl_semi_sync_source_wait_point", "rpl_semi_sync_master_wait_point")
 	const why = "after a failover, the new primary may lack changes that were already published, " +
 		"so consumers may keep values that the database no longer has"
-	if f.logInEngine() {
+	if f.binlogInEngine() {
 		c.Hintf("M33", why, "remove binlog_storage_engine from the server's option file, "+
 			"and enable semi-synchronous replication; see docs/mysql.md",
 			"%s cannot wait for a replica before it commits, because its binlog is stored in InnoDB (binlog_storage_engine)", f.name())
@@ -130,15 +133,15 @@ func (c *checkup) checkSemiSync(f facts) {
 	c.Okf("M33", "a transaction commits only after a replica has received it")
 }
 
-// denied reports whether the user lacks a privilege.
-func denied(err error) bool {
-	var answer *mysql.MyError
-	return errors.As(err, &answer) && slices.Contains([]uint16{mysql.ER_SPECIFIC_ACCESS_DENIED_ERROR, mysql.ER_ACCESS_DENIED_ERROR, mysql.ER_TABLEACCESS_DENIED_ERROR, mysql.ER_DBACCESS_DENIED_ERROR}, answer.Code)
+// isDenied reports whether err is caused by a missing privilege.
+func isDenied(err error) bool {
+	var serverErr *mysql.MyError
+	return errors.As(err, &serverErr) && slices.Contains([]uint16{mysql.ER_SPECIFIC_ACCESS_DENIED_ERROR, mysql.ER_ACCESS_DENIED_ERROR, mysql.ER_TABLEACCESS_DENIED_ERROR, mysql.ER_DBACCESS_DENIED_ERROR}, serverErr.Code)
 }
 
-// checkReaders checks that neither the server nor another reader has one of our server ids. The server would end the
-// connection of one reader for that of the other.
-func (c *checkup) checkReaders(ctx context.Context) {
+// checkReaders checks that neither the server nor another binlog reader uses one of the pipeline's
+// server ids. Readers that share an id disconnect each other.
+func (c *checker) checkReaders(ctx context.Context) {
 	nodes := max(1, c.opts.Nodes)
 	ours := func(id string) bool {
 		n, err := strconv.ParseUint(id, 10, 32)
@@ -154,9 +157,9 @@ func (c *checkup) checkReaders(ctx context.Context) {
 			c.server.variables["server_id"])
 	}
 	_, readers := replicaStatements(c.mariaDB(), c.server)
-	rows, err := askTexts(ctx, c.conn, "listing the binlog readers", readers)
+	rows, err := queryStrings(ctx, c.conn, "listing the binlog readers", readers)
 	switch {
-	case denied(err):
+	case isDenied(err):
 		c.Okf("M10", "the pipeline's server_id differs from the server's; other binlog readers were not checked, "+
 			"because the user lacks the privilege to list them")
 		return

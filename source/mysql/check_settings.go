@@ -9,12 +9,13 @@ import (
 	"github.com/go-mysql-org/go-mysql/client"
 )
 
-// checkLog checks that the server writes a log, that the log holds rows, and that it describes their columns.
-func (c *checkup) checkLog(f facts) {
+// checkBinlog checks that the binlog is enabled, is in row format, includes column metadata and is
+// synced to disk.
+func (c *checker) checkBinlog(f serverFacts) {
 	of := f.name()
 	if !f.is("log_bin", "ON", "1") {
-		c.Errorf("M03", "there is no binlog to read", f.fixLog(), "%s writes no binary log", of)
-		return // without a log, its settings do not matter
+		c.Errorf("M03", "there is no binlog to read", f.fixBinlog(), "%s writes no binary log", of)
+		return // the other binlog settings are irrelevant
 	}
 	c.Okf("M03", "the server writes a binary log")
 	if format := f.variables["binlog_format"]; !f.is("binlog_format", "ROW", "") && format != "" {
@@ -25,18 +26,18 @@ func (c *checkup) checkLog(f facts) {
 	}
 	c.Okf("M04", "the binlog is in row format")
 	if image := f.variables["binlog_row_metadata"]; !f.is("binlog_row_metadata", "FULL") {
-		c.Warnf(c.flavoured("M06", "R02"), "the binlog omits column names and keys, so kafkasync uses the current schema. "+
+		c.Warnf(c.byFlavour("M06", "R02"), "the binlog omits column names and keys, so kafkasync uses the current schema. "+
 			"Changes that are still unread when an ALTER TABLE runs are recorded as a gap (missed changes)",
 			f.set("", "binlog_row_metadata = 'FULL'"), "binlog_row_metadata of %s is %s", of, image)
 	}
-	c.Okf(c.flavoured("M06", "R02"), "the binlog includes column names")
+	c.Okf(c.byFlavour("M06", "R02"), "the binlog includes column names")
 	if f.is("server_id", "0") {
 		c.Errorf("M09", "a server with server_id 0 refuses to send its binlog",
 			f.set("instead of 1, you can use any positive number that no other server uses", "server_id = 1"), "server_id of %s is 0", of)
 	}
 	c.Okf("M09", "the server has a server_id")
 	flush := "sync_binlog"
-	if f.logInEngine() {
+	if f.binlogInEngine() {
 		flush = "innodb_flush_log_at_trx_commit"
 	}
 	if !f.is(flush, "1") {
@@ -47,24 +48,26 @@ func (c *checkup) checkLog(f facts) {
 	c.Okf("M35", "the binlog is synced to disk at each commit")
 }
 
-// name returns the server as a finding calls it.
-func (f facts) name() string {
+// name describes the server for use in a finding.
+func (f serverFacts) name() string {
 	if f.standby {
 		return "the standby at " + f.host
 	}
 	return "the server at " + f.host
 }
 
-// flavoured returns the argument for the flavour that is checked: some checks have an id for each.
-func (c *checkup) flavoured(ofMySQL, ofMariaDB string) string {
+// byFlavour returns the argument for the flavour being checked. Some checks have a different id for
+// each flavour.
+func (c *checker) byFlavour(ofMySQL, ofMariaDB string) string {
 	if c.mariaDB() {
 		return ofMariaDB
 	}
 	return ofMySQL
 }
 
-// checkPositions checks that reading can go on at another server after a failover, for which GTIDs are needed.
-func (c *checkup) checkPositions(f facts) {
+// checkPositions checks the GTID settings that are needed to resume on another server after a
+// failover.
+func (c *checker) checkPositions(f serverFacts) {
 	const why = "after a failover, the position on the old primary cannot be found on the new primary"
 	if c.mariaDB() {
 		if !f.on("gtid_strict_mode") {
@@ -80,26 +83,27 @@ func (c *checkup) checkPositions(f facts) {
 	}
 	fix := f.fixGTIDs("raise gtid_mode one step at a time on all servers. A pipeline that has already run stops after this change; " +
 		"resume it with kafkasync recover PIPELINE --new-slot")
-	if len(c.source.to.hosts) > 1 {
+	if len(c.source.address.hosts) > 1 {
 		c.Errorf("M08", why, fix, "gtid_mode of %s is %s", f.name(), f.variables["gtid_mode"])
 		return
 	}
 	c.Warnf("M08", why, fix, "gtid_mode of %s is %s", f.name(), f.variables["gtid_mode"])
 }
 
-// facts are the properties of a server, and of our user on it.
-type facts struct {
-	host      string
-	version   string
-	user      string // as a statement names it: 'cdc'@'%'
-	standby   bool   // one of several servers, and read-only
-	encrypted bool   // the connection
-	variables map[string]string
-	managed   managed
-	purgedAt  time.Duration // see Source.purgedAt; 0 also if that is not known
+// serverFacts holds the properties of a server and of the database user.
+type serverFacts struct {
+	host            string
+	version         string
+	user            string // quoted for SQL: 'cdc'@'%'
+	standby         bool   // one of several servers in the URL, and not the one that is read
+	encrypted       bool   // the connection uses TLS
+	variables       map[string]string
+	rds             rdsRetention
+	oldestBinlogAge time.Duration // see Source.oldestBinlogAge; 0 if unknown
 }
 
-// variablesSQL reads the variables that the checks use. Which of them exist depends on flavour and version.
+// variablesSQL reads the variables that the checks use. Which of them exist depends on flavour and
+// version.
 const variablesSQL = `SHOW GLOBAL VARIABLES WHERE Variable_name IN ('log_bin', 'binlog_format', 'binlog_row_image', 'binlog_row_metadata',
 	'binlog_row_value_options', 'gtid_mode', 'enforce_gtid_consistency', 'gtid_strict_mode', 'server_id', 'read_only',
 	'log_replica_updates', 'log_slave_updates', 'replica_parallel_workers', 'slave_parallel_workers', 'replica_preserve_commit_order',
@@ -109,30 +113,30 @@ const variablesSQL = `SHOW GLOBAL VARIABLES WHERE Variable_name IN ('log_bin', '
 	'binlog_space_limit', 'slave_connections_needed_for_purge', 'binlog_storage_engine', 'innodb_flush_log_at_trx_commit',
 	'aurora_version', 'cloudsql_iam_authentication', 'azure_server_name')`
 
-func inspectServer(ctx context.Context, conn *client.Conn, host string) (facts, error) {
-	// MariaDB sends this prefix before its version, for clients that expect a MySQL.
+func inspectServer(ctx context.Context, conn *client.Conn, host string) (serverFacts, error) {
+	// MariaDB 10 prefixes its version for compatibility with MySQL replication (MDEV-4088).
 	version := strings.TrimPrefix(conn.GetServerVersion(), "5.5.5-")
-	f := facts{host: host, version: version, variables: map[string]string{}}
-	rows, err := askTexts(ctx, conn, "reading the settings of "+host, variablesSQL)
+	f := serverFacts{host: host, version: version, variables: map[string]string{}}
+	rows, err := queryStrings(ctx, conn, "reading the settings of "+host, variablesSQL)
 	if err != nil {
 		return f, err
 	}
 	for _, row := range rows {
 		f.variables[strings.ToLower(row[0])] = row[1]
 	}
-	if rows, err = askTexts(ctx, conn, "querying the current user", "SELECT CURRENT_USER()"); err != nil {
+	if rows, err = queryStrings(ctx, conn, "querying the current user", "SELECT CURRENT_USER()"); err != nil {
 		return f, err
 	}
 	f.user = quoteUser(rows[0][0])
-	f.managed = askManaged(ctx, conn, f.variables["datadir"])
+	f.rds = queryRDSRetention(ctx, conn, f.variables["datadir"])
 	return f, nil
 }
 
-// logInEngine reports whether InnoDB writes the log: see inEngine.
-func (f facts) logInEngine() bool { return f.is("binlog_storage_engine", "innodb") }
+// binlogInEngine reports whether InnoDB writes the binlog. See inEngine.
+func (f serverFacts) binlogInEngine() bool { return f.is("binlog_storage_engine", "innodb") }
 
-// is reports whether a variable has one of the values, in any spelling.
-func (f facts) is(variable string, values ...string) bool {
+// is reports whether a variable has one of the values, ignoring case.
+func (f serverFacts) is(variable string, values ...string) bool {
 	has, ok := f.variables[variable]
 	for _, value := range values {
 		if ok && strings.EqualFold(has, value) {
@@ -142,8 +146,9 @@ func (f facts) is(variable string, values ...string) bool {
 	return false
 }
 
-// either returns the first of the variables that the server has: many were renamed.
-func (f facts) either(names ...string) (name, value string) {
+// firstOf returns the first of the variables that exists. Many variables were renamed between
+// versions.
+func (f serverFacts) firstOf(names ...string) (name, value string) {
 	for _, name := range names {
 		if value, ok := f.variables[name]; ok {
 			return name, value
@@ -152,13 +157,13 @@ func (f facts) either(names ...string) (name, value string) {
 	return "", ""
 }
 
-func (f facts) on(names ...string) bool {
-	_, value := f.either(names...)
+func (f serverFacts) on(names ...string) bool {
+	_, value := f.firstOf(names...)
 	return strings.EqualFold(value, "ON") || value == "1"
 }
 
-// atLeast compares the version.
-func (f facts) atLeast(major, minor int) bool {
+// atLeast reports whether the server version is major.minor or later.
+func (f serverFacts) atLeast(major, minor int) bool {
 	parts := strings.SplitN(f.version, ".", 3)
 	if len(parts) < 2 {
 		return false

@@ -12,14 +12,14 @@ import (
 	"github.com/kafkasync/kafkasync/source/findings"
 )
 
-// checkRules compares the rules with the tables that the user sees.
-func (c *checkup) checkRules() {
+// checkRules matches the rules against the tables that are visible to the user.
+func (c *checker) checkRules() {
 	var all, left []string
 	for i := range c.tables {
-		if t := &c.tables[i]; t.real() {
-			all = append(all, t.full())
-			if !c.sel.Captures(t.full()) {
-				left = append(left, t.full())
+		if t := &c.tables[i]; t.isBaseTable() {
+			all = append(all, t.fullName())
+			if !c.sel.Captures(t.fullName()) {
+				left = append(left, t.fullName())
 			}
 		}
 	}
@@ -34,7 +34,7 @@ func (c *checkup) checkRules() {
 	case len(c.tables) == 0:
 		c.Errorf("T01", "nothing is published until a table matches a rule", c.grantSelect(c.server.user), "no table is visible to user %s: "+
 			"either no table exists, or the user lacks the privilege SELECT", c.server.user)
-	case !c.Reported("T01", "M20"): // these have the same cause
+	case !c.Reported("T01", "M20"): // these findings would have the same cause
 		c.Errorf("T01", "nothing is published until a table matches a rule", "correct tables[].match in the config file, create the tables, "+
 			"or grant access to them:\n"+c.grantSelect(c.server.user),
 			"no rule matches any table that is visible to user %s", c.server.user)
@@ -44,10 +44,10 @@ func (c *checkup) checkRules() {
 	}
 }
 
-// unmatched reports why a table that a rule names in full cannot be captured.
-func (c *checkup) unmatched(name string, all []string) {
+// unmatched reports why a table that a rule names literally cannot be captured.
+func (c *checker) unmatched(name string, all []string) {
 	const why = "the rule would never publish anything"
-	if i := slices.IndexFunc(c.tables, func(t checkedTable) bool { return t.full() == name }); i >= 0 {
+	if i := slices.IndexFunc(c.tables, func(t checkedTable) bool { return t.fullName() == name }); i >= 0 {
 		c.Errorf("M20", "the binlog contains changes of base tables only", "capture the underlying tables instead, "+
 			"or remove the rule from the config file", "%s is a %s", name, strings.ToLower(c.tables[i].kind))
 		return
@@ -58,31 +58,32 @@ func (c *checkup) unmatched(name string, all []string) {
 		name, c.server.user)
 }
 
-// checkTables checks for each captured table whether its rule can be applied, and which of its changes are not logged.
-func (c *checkup) checkTables() {
+// checkTables checks for each captured table whether its rule can be applied, and which of its
+// changes are not logged.
+func (c *checker) checkTables() {
 	for i := range c.captured {
 		t := &c.captured[i]
 		switch {
 		case strings.EqualFold(t.engine, "MEMORY"):
 			c.Warnf("M20", "a server restart empties the table, and the binlog records that only when the table is next used",
-				fmt.Sprintf("ALTER TABLE %s ENGINE = InnoDB;", t.quoted()), "%s is kept in memory (ENGINE=%s)", t.full(), t.engine)
+				fmt.Sprintf("ALTER TABLE %s ENGINE = InnoDB;", t.quoted()), "%s is kept in memory (ENGINE=%s)", t.fullName(), t.engine)
 		case t.engine != "" && !c.transactional(t.engine):
 			c.Warnf("M20", "the engine is not transactional: if a statement fails partway, its changes are not rolled back, and are published",
-				fmt.Sprintf("ALTER TABLE %s ENGINE = InnoDB;", t.quoted()), "%s uses the engine %s", t.full(), t.engine)
+				fmt.Sprintf("ALTER TABLE %s ENGINE = InnoDB;", t.quoted()), "%s uses the engine %s", t.fullName(), t.engine)
 		}
 		if t.kind == "SYSTEM VERSIONED" {
 			c.Warnf("R10", "each change also sends an insert message (op=c) for the history row, and a delete arrives as an update (op=u)",
-				"have consumers load rows by id (see docs/consuming.md); or set skip: true in a rule for the table", "%s is system-versioned", t.full())
+				"have consumers load rows by id (see docs/consuming.md); or set skip: true in a rule for the table", "%s is system-versioned", t.fullName())
 		}
 		if t.partitioned {
 			c.Hintf("M24", "TRUNCATE PARTITION, DROP PARTITION and EXCHANGE PARTITION write no row events to the binlog, "+
-				"so they produce no messages. Each such statement is recorded as a gap (missed changes)", "", "%s is partitioned", t.full())
+				"so they produce no messages. Each such statement is recorded as a gap (missed changes)", "", "%s is partitioned", t.fullName())
 		}
 		if t.hidden && !c.server.is("binlog_row_metadata", "FULL") {
 			c.Warnf("M19", "the binlog does not include column names, so kafkasync reads them from the table definition. "+
 				"The table is skipped unless the user has privileges on all of its columns",
 				grantTable(t.schema, t.name, c.server.user),
-				"user %s has only column-level privileges on %s", c.server.user, t.full())
+				"user %s has only column-level privileges on %s", c.server.user, t.fullName())
 		}
 		c.checkColumns(t)
 	}
@@ -96,24 +97,24 @@ func (c *checkup) checkTables() {
 }
 
 // checkColumns checks the columns that the table's rule asks for.
-func (c *checkup) checkColumns(t *checkedTable) {
-	wanted, err := c.sel.Columns(t.full(), t.names(), t.primary)
+func (c *checker) checkColumns(t *checkedTable) {
+	wanted, err := c.sel.Columns(t.fullName(), t.columnNames(), t.primary)
 	if err != nil {
-		c.ruleProblem(t, err)
+		c.reportRuleError(t, err)
 		return
 	}
 	for _, name := range wanted {
 		c.checkReadable(t, t.column(name))
 	}
-	for _, name := range c.sel.Key(t.full(), t.primary) {
+	for _, name := range c.sel.Key(t.fullName(), t.primary) {
 		if column := t.column(name); column != nil {
 			c.checkKey(t, column)
 		}
 	}
 }
 
-// ruleProblem reports why a rule cannot be applied to its table.
-func (c *checkup) ruleProblem(t *checkedTable, err error) {
+// reportRuleError reports why a rule cannot be applied to its table.
+func (c *checker) reportRuleError(t *checkedTable, err error) {
 	what, fix := err.Error(), ""
 	var fault *kafkasync.Fault
 	if errors.As(err, &fault) {
@@ -121,7 +122,7 @@ func (c *checkup) ruleProblem(t *checkedTable, err error) {
 	}
 	keyless := false
 	if len(t.primary) == 0 && len(t.columns) > 0 {
-		_, withKey := c.sel.Columns(t.full(), t.names(), t.names()[:1])
+		_, withKey := c.sel.Columns(t.fullName(), t.columnNames(), t.columnNames()[:1])
 		keyless = withKey == nil
 	}
 	switch {
@@ -131,14 +132,15 @@ func (c *checkup) ruleProblem(t *checkedTable, err error) {
 	case keyless:
 		fix = keyFix(t)
 	case fix == "":
-		fix = fmt.Sprintf("correct the rule for %s; its columns are %s", t.full(), strings.Join(t.names(), ", "))
+		fix = fmt.Sprintf("correct the rule for %s; its columns are %s", t.fullName(), strings.Join(t.columnNames(), ", "))
 	}
 	c.Errorf("T03", c.consequence(t, !keyless), fix, "%s", what)
 }
 
-// consequence returns the effect on a table that cannot be published. byFile means that another rule could publish it.
-func (c *checkup) consequence(t *checkedTable, byFile bool) string {
-	if rules, ok := c.sel.(findings.Rules); byFile && ok && slices.Contains(rules.Unmatched(nil), t.full()) {
+// consequence describes what happens to a table that cannot be published. byConfig means that a
+// corrected rule could publish it.
+func (c *checker) consequence(t *checkedTable, byConfig bool) string {
+	if rules, ok := c.sel.(findings.Rules); byConfig && ok && slices.Contains(rules.Unmatched(nil), t.fullName()) {
 		return "the pipeline stops at the next change to the table"
 	}
 	return "the table is skipped: its changes are not published"
@@ -148,10 +150,10 @@ func (c *checkup) consequence(t *checkedTable, byFile bool) string {
 func keyFix(t *checkedTable) string {
 	return fmt.Sprintf("ALTER TABLE %s ADD COLUMN %s BIGINT UNSIGNED NOT NULL AUTO_INCREMENT PRIMARY KEY; -- this rewrites the table. "+
 		"Alternatively, in the table's rule, set key: to columns that are NOT NULL and unique together, or set skip: true",
-		t.quoted(), quoteName(newColumn(t.names())))
+		t.quoted(), quoteName(newColumn(t.columnNames())))
 }
 
-// newColumn returns a name for a column that numbers the rows. The server ignores the case of the names that are there.
+// newColumn returns an unused name for an auto-increment column. Column names are case-insensitive.
 func newColumn(columns []string) string {
 	name := "id"
 	for containsAny([]string{name}, columns) {
@@ -160,19 +162,19 @@ func newColumn(columns []string) string {
 	return name
 }
 
-// checkReadable checks that the values of a column can be decoded from the log.
-func (c *checkup) checkReadable(t *checkedTable, column *checkedColumn) {
+// checkReadable checks that the values of a column can be decoded from the binlog.
+func (c *checker) checkReadable(t *checkedTable, column *checkedColumn) {
 	if column == nil {
 		return
 	}
 	if strings.Contains(column.columnType, "COMPRESSED") {
 		c.Errorf("R05", c.consequence(t, true), fmt.Sprintf("ALTER TABLE %s MODIFY %s %s; -- or remove the column from key: and payload: in the rule",
 			t.quoted(), quoteName(column.name), strings.TrimSpace(uncompressed(column.columnType))),
-			"column %q of %s is COMPRESSED, so kafkasync cannot read its values from the binlog", column.name, t.full())
+			"column %q of %s is COMPRESSED, so kafkasync cannot read its values from the binlog", column.name, t.fullName())
 	}
 }
 
-// uncompressed returns a column type of MariaDB without the comment that makes it COMPRESSED.
+// uncompressed strips the COMPRESSED comment from a MariaDB column type.
 func uncompressed(columnType string) string {
 	before, rest, found := strings.Cut(columnType, "/*")
 	_, after, ended := strings.Cut(rest, "*/")
@@ -182,52 +184,53 @@ func uncompressed(columnType string) string {
 	return strings.TrimSpace(before) + after
 }
 
-// checkKey checks that a key column is never NULL, and that its values tell rows apart as they do in the database.
-func (c *checkup) checkKey(t *checkedTable, column *checkedColumn) {
+// checkKey checks that a key column is NOT NULL, and that values that are equal in the database
+// produce equal message keys.
+func (c *checker) checkKey(t *checkedTable, column *checkedColumn) {
 	if column.null {
 		c.Errorf("M21", "a row without a key cannot be published", fmt.Sprintf("ALTER TABLE %s MODIFY %s %s NOT NULL; -- keep the rest of the column definition",
-			t.quoted(), quoteName(column.name), column.columnType), "the key column %q of %s may be NULL", column.name, t.full())
+			t.quoted(), quoteName(column.name), column.columnType), "the key column %q of %s may be NULL", column.name, t.fullName())
 	}
 	if slices.Contains(t.prefixed, column.name) {
 		c.Hintf("M21", "the Kafka message key contains the whole column value, not just the prefix", "",
-			"the primary key of %s contains only a prefix of column %q", t.full(), column.name)
+			"the primary key of %s contains only a prefix of column %q", t.fullName(), column.name)
 	}
-	if !findings.Publishes(c.sel, t.full()) { // no consumer sees its key
+	if !findings.Publishes(c.sel, t.fullName()) { // no consumer sees the key
 		return
 	}
 	const binary = "; -- keep the rest of the column definition. Alternatively, make consumers compare keys case-insensitively"
 	switch {
 	case column.dataType == "float":
 		c.Warnf("M22", "a FLOAT does not exactly equal the decimal value in the message, so a consumer that queries by that value finds no row",
-			fmt.Sprintf("ALTER TABLE %s MODIFY %s DOUBLE NOT NULL; -- or DECIMAL", t.quoted(), quoteName(column.name)), "the key column %q of %s is a %s", column.name, t.full(), column.dataType)
-	case column.storesText() && folds(column.collation):
+			fmt.Sprintf("ALTER TABLE %s MODIFY %s DOUBLE NOT NULL; -- or DECIMAL", t.quoted(), quoteName(column.name)), "the key column %q of %s is a %s", column.name, t.fullName(), column.dataType)
+	case column.storesText() && isCaseInsensitive(column.collation):
 		c.Warnf("M22", "'A' and 'a' are the same key in the database, but different keys in Kafka and in a consumer's store. "+
 			"An update that changes only the case leaves a stale row under the old key",
 			fmt.Sprintf("ALTER TABLE %s MODIFY %s %s COLLATE %s_bin NOT NULL", t.quoted(), quoteName(column.name), column.columnType, column.charset)+binary,
-			"the key column %q of %s has the collation %s, which is case-insensitive", column.name, t.full(), column.collation)
+			"the key column %q of %s has the collation %s, which is case-insensitive", column.name, t.fullName(), column.collation)
 	}
 }
 
 // transactional reports whether an engine of the server supports transactions.
-func (c *checkup) transactional(engine string) bool {
+func (c *checker) transactional(engine string) bool {
 	return slices.ContainsFunc(c.transactionalEngines, func(name string) bool { return strings.EqualFold(name, engine) })
 }
 
-// storesText reports whether a row holds the text as it was written. An enum or a set has the spelling of its
-// definition.
+// storesText reports whether the column stores text as the client wrote it. ENUM and SET values are
+// spelled as in the column definition.
 func (f *checkedColumn) storesText() bool { return f.dataType != "enum" && f.dataType != "set" }
 
-// folds reports whether a collation treats different texts as equal.
-func folds(collation string) bool {
+// isCaseInsensitive reports whether a collation ignores case.
+func isCaseInsensitive(collation string) bool {
 	return collation != "" && collation != "binary" && !strings.HasSuffix(collation, "_bin") && !strings.Contains(collation, "_cs")
 }
 
-// loggedMajor and loggedMinor are the first version of MySQL that logs the changes that foreign keys make.
+// loggedMajor and loggedMinor are the first MySQL version that logs cascaded foreign key changes.
 const loggedMajor, loggedMinor = 9, 6
 
-// checkCascades reports the tables whose rows a foreign key changes without an entry in the log.
-func (c *checkup) checkCascades() {
-	id := c.flavoured("M23", "R09")
+// checkCascades reports the tables whose rows a foreign key changes without a binlog event.
+func (c *checker) checkCascades() {
+	id := c.byFlavour("M23", "R09")
 	logged := !c.mariaDB() && c.server.atLeast(loggedMajor, loggedMinor) && !c.server.on("innodb_native_foreign_keys")
 	if logged {
 		c.Okf(id, "the binlog contains the changes made by cascading foreign keys")
@@ -244,40 +247,41 @@ func (c *checkup) checkCascades() {
 	})
 	for i := range c.captured {
 		t := &c.captured[i]
-		if refreshes != nil && len(t.cascades) > 0 && refreshes.Refresh(t.full()) > 0 {
+		if refreshes != nil && len(t.cascades) > 0 && refreshes.Refresh(t.fullName()) > 0 {
 			c.Hintf(id, "consumers receive these changes only when the refresh setting of the table's rule next resends all rows", "",
-				"a cascading foreign key changes rows of %s, but the server does not write these changes to the binlog", t.full())
+				"a cascading foreign key changes rows of %s, but the server does not write these changes to the binlog", t.fullName())
 			continue
 		}
 		if t.hidden {
 			c.Hintf(id, "if the table has a cascading foreign key, the cascaded changes produce no messages",
 				grantTable(t.schema, t.name, c.server.user),
-				"user %s lacks the privileges to list the foreign keys of %s", c.server.user, t.full())
+				"user %s lacks the privileges to list the foreign keys of %s", c.server.user, t.fullName())
 		}
 		for _, link := range t.cascades {
 			c.Warnf(id, "the server does not write cascaded changes to the binlog, so no message is ever sent for them",
 				fmt.Sprintf("ALTER TABLE %s DROP FOREIGN KEY %s; -- then add the foreign key again without %s, and have the application "+
 					"change the child rows. Or keep the foreign key and set refresh: 1d in the table's rule, "+
 					"which resends all rows once a day. %s",
-					t.quoted(), quoteName(link.name), link.rule, instead), "foreign key %s of %s (%s) changes rows when %s changes", link.name, t.full(), link.rule, link.parent)
+					t.quoted(), quoteName(link.name), link.rule, instead), "foreign key %s of %s (%s) changes rows when %s changes", link.name, t.fullName(), link.rule, link.parent)
 		}
 	}
 	c.Okf(id, "no cascading foreign key (CASCADE or SET NULL) changes the captured tables")
 }
 
-// checkImages checks that the log holds the columns that the rules want of rows that are deleted or updated.
-func (c *checkup) checkImages() {
+// checkImages checks that the row images of updates and deletes contain the columns that the rules
+// need.
+func (c *checker) checkImages() {
 	image := c.server.variables["binlog_row_image"]
 	partial := c.server.variables["binlog_row_value_options"] != ""
 	full := c.server.set("", "binlog_row_image = 'FULL'")
 	for i := range c.captured {
 		t := &c.captured[i]
-		wanted, err := c.sel.Columns(t.full(), t.names(), t.primary)
+		wanted, err := c.sel.Columns(t.fullName(), t.columnNames(), t.primary)
 		if err != nil {
 			continue // T03 reports it
 		}
-		key := c.sel.Key(t.full(), t.primary)
-		touches := source.TouchColumns(c.sel, t.full())
+		key := c.sel.Key(t.fullName(), t.primary)
+		touches := source.TouchColumns(c.sel, t.fullName())
 		var lacks, json []string
 		for _, name := range wanted {
 			column := t.column(name)
@@ -297,7 +301,7 @@ func (c *checkup) checkImages() {
 			c.Errorf("M05", "when a row is updated or deleted, kafkasync cannot identify its related rows, "+
 				"and resends all rows of the related tables instead",
 				full, "binlog_row_image is %s: the binlog does not contain column %s of %s, "+
-					"which is used under touches: in the table's rule", image, strings.Join(unknown, ", "), t.full())
+					"which is used under touches: in the table's rule", image, strings.Join(unknown, ", "), t.fullName())
 		}
 		lacks = slices.DeleteFunc(lacks, func(name string) bool { return slices.Contains(unknown, name) && !slices.Contains(key, name) })
 		lacks = c.checkCompared(t, lacks, full)
@@ -305,45 +309,47 @@ func (c *checkup) checkImages() {
 		case len(lost) > 0:
 			c.Errorf("M05", "a change without the key column cannot be published, "+
 				"so it either causes the whole table to be resent or stops the pipeline", full, "binlog_row_image "+
-				"is %s: the binlog does not contain key column %s of %s", image, strings.Join(lost, ", "), t.full())
+				"is %s: the binlog does not contain key column %s of %s", image, strings.Join(lost, ", "), t.fullName())
 		case len(lacks) > 0:
 			c.Warnf("M05", "the column is missing from the message payload of deletes, and of updates that do not change the column", full,
-				"binlog_row_image is %s: the binlog does not always contain column %s of %s", image, strings.Join(lacks, ", "), t.full())
+				"binlog_row_image is %s: the binlog does not always contain column %s of %s", image, strings.Join(lacks, ", "), t.fullName())
 		}
-		ignored := slices.DeleteFunc(source.IgnoredColumns(c.sel, t.full(), t.primary), func(name string) bool { return t.column(name) == nil })
+		ignored := slices.DeleteFunc(source.IgnoredColumns(c.sel, t.fullName(), t.primary), func(name string) bool { return t.column(name) == nil })
 		if len(ignored) > 0 && (strings.EqualFold(image, "MINIMAL") || strings.EqualFold(image, "NOBLOB")) {
 			c.Warnf("M05", "the rule's ignore list has no effect: updates that change only these columns are still published", full,
 				"binlog_row_image is %s: the binlog does not show whether an update of %s changed "+
-					"only the ignored columns (%s)", image, t.full(), strings.Join(ignored, ", "))
+					"only the ignored columns (%s)", image, t.fullName(), strings.Join(ignored, ", "))
 		}
 		if partial && len(json) > 0 {
 			c.Errorf("M07", "a partial JSON update cannot be decoded, so it either causes the whole table to be resent or stops the pipeline",
 				c.server.set("", "binlog_row_value_options = ''"), "the "+
 					"binlog contains only partial updates of column %s of %s: binlog_row_value_options is %s",
-				strings.Join(json, ", "), t.full(), c.server.variables["binlog_row_value_options"])
+				strings.Join(json, ", "), t.fullName(), c.server.variables["binlog_row_value_options"])
 		}
 	}
 	c.Okf("M05", "the binlog contains the columns that the rules require")
 	c.Okf("M07", "the binlog contains whole column values, not partial JSON updates")
 }
 
-// checkCompared reports the columns that touches name under changed, and whose old values the log lacks. It returns the other ones of lacks.
-func (c *checkup) checkCompared(t *checkedTable, lacks []string, fix string) []string {
+// checkCompared reports the columns in lacks that a touch lists under changed, because the binlog
+// does not contain their old values. It returns the remaining columns.
+func (c *checker) checkCompared(t *checkedTable, lacks []string, fix string) []string {
 	rules, ok := c.sel.(interface{ Compared(table string) []string })
 	if !ok {
 		return lacks
 	}
-	compared := slices.DeleteFunc(rules.Compared(t.full()), func(name string) bool { return !slices.Contains(lacks, name) })
+	compared := slices.DeleteFunc(rules.Compared(t.fullName()), func(name string) bool { return !slices.Contains(lacks, name) })
 	if len(compared) > 0 {
 		c.Warnf("M05", "each update that writes the column resends the related rows (touches: in the rule), even if the value is unchanged. "+
 			"The column may also be missing from the payload", fix,
 			"binlog_row_image is %s: the binlog does not contain the old value of column %s of %s, "+
-				"which is listed under changed: in the table's rule", c.server.variables["binlog_row_image"], strings.Join(compared, ", "), t.full())
+				"which is listed under changed: in the table's rule", c.server.variables["binlog_row_image"], strings.Join(compared, ", "), t.fullName())
 	}
 	return slices.DeleteFunc(lacks, func(name string) bool { return slices.Contains(compared, name) })
 }
 
-// isLarge reports whether the values of a type are stored apart from their rows. NOBLOB leaves them out, and an index holds only their beginnings.
+// isLarge reports whether a type is stored like a BLOB. binlog_row_image=NOBLOB omits such values,
+// and an index holds only a prefix of them.
 func isLarge(dataType string) bool {
 	return strings.HasSuffix(dataType, "blob") || strings.HasSuffix(dataType, "text") || dataType == "json" || dataType == "geometry"
 }

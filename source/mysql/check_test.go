@@ -30,12 +30,13 @@ const (
 	warns = kafkasync.SeverityWarning
 )
 
-// spelt returns the usual spelling of a flavour.
-func spelt(flavour string) string {
+// displayName returns the usual spelling of a flavour.
+func displayName(flavour string) string {
 	return map[string]string{mysql.MySQL: "MySQL", mysql.MariaDB: "MariaDB"}[flavour]
 }
 
-// checkTarget is a server to check, with a user of the least privilege, a database with a table, and rules for it.
+// checkTarget is a server to check, with a least-privilege user, a database with one table, and
+// rules for that table.
 type checkTarget struct {
 	server   *devstack.MySQL
 	database string
@@ -45,7 +46,7 @@ type checkTarget struct {
 	options  mysql.CheckOptions
 }
 
-// rules is a Selector that also has the methods that Check asks for.
+// rules is a Selector with the optional methods that Check uses.
 type rules struct {
 	payload map[string][]string // by table; nil: the primary key
 	key     map[string][]string
@@ -176,19 +177,20 @@ func pick(t testing.TB, all []kafkasync.Finding, severity kafkasync.Severity, id
 	return kafkasync.Finding{}
 }
 
-// statement returns the SQL with which a fix begins, without the remarks behind it.
+// statement returns the SQL at the start of a fix, without the trailing remarks.
 func statement(fix string) string {
 	sql, _, _ := strings.Cut(fix, " -- ")
 	return sql
 }
 
-func TestAHealthyServerShowsWhatWasLookedAt(t *testing.T) {
+func TestCheck_ListsPassedChecks(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		p := newCheckTarget(t, server)
 		p.do(t, "CREATE TABLE other (id INT PRIMARY KEY)")
 		var ids []string
 		for _, f := range p.check(t) {
-			if f.Severity != kafkasync.SeverityOK && f.ID != "M31" { // other tests on this server prepare XA transactions
+			if f.Severity != kafkasync.SeverityOK && f.ID != "M31" {
+				// Other tests on this server prepare XA transactions.
 				t.Errorf("got %+v, want no problem", f)
 			}
 			if f.ID == "T02" && !strings.Contains(f.What, p.table("other")) {
@@ -214,18 +216,19 @@ func TestAHealthyServerShowsWhatWasLookedAt(t *testing.T) {
 	})
 }
 
-// problemCase is a cause of a problem, with the finding that names it. The fix in the finding must remove it.
+// problemCase is the cause of a problem and the finding that reports it. The finding's fix must
+// resolve the problem.
 type problemCase struct {
 	name     string
-	only     string // the flavour that can have it; "": both
-	cause    string // SQL; %[1]s is our user, %[2]s the database
+	only     string // the flavour that it applies to; "" for both
+	cause    string // SQL; %[1]s is the user, %[2]s the database
 	rules    func(*checkTarget)
 	severity kafkasync.Severity
 	id, what string
-	fix      string // where that of the finding cannot be run as it is
+	fix      string // used if the finding's fix cannot be run as it is
 }
 
-func TestEachMissingPrivilegeIsGrantedByTheStatementThatItPrints(t *testing.T) {
+func TestCheck_FixGrantsMissingPrivilege(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		for _, c := range []problemCase{
 			{name: "the user may not read the log", cause: "REVOKE REPLICATION SLAVE ON *.* FROM %[1]s", severity: fails, id: "M19", what: "REPLICATION SLAVE"},
@@ -240,8 +243,8 @@ func TestEachMissingPrivilegeIsGrantedByTheStatementThatItPrints(t *testing.T) {
 	})
 }
 
-// All problems are made at once, since a check takes a second.
-func TestEachProblemOfTheTablesIsCuredByTheStatementThatItPrints(t *testing.T) {
+// All problems are created at once, because a check takes a second.
+func TestCheck_FixResolvesTableProblem(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		p := newCheckTarget(t, server)
 		capture := func(table string, payload ...string) func(*checkTarget) {
@@ -249,7 +252,8 @@ func TestEachProblemOfTheTablesIsCuredByTheStatementThatItPrints(t *testing.T) {
 		}
 		p.rules.key = map[string][]string{p.table("nullable"): {"a"}}
 		p.rules.match = []string{p.table("product_s"), p.table("v")}
-		p.do(t, "CREATE TABLE notes (a INT NULL, b INT NOT NULL, UNIQUE (a), UNIQUE (b))") // has no problem: b is its key
+		// Has no problem: b is its key.
+		p.do(t, "CREATE TABLE notes (a INT NULL, b INT NOT NULL, UNIQUE (a), UNIQUE (b))")
 		capture("notes")(p)
 		all := slices.DeleteFunc([]problemCase{
 			{name: "a rule names no table", severity: fails, id: "T01", what: "there is no table", fix: "CREATE TABLE product_s (id INT PRIMARY KEY)"},
@@ -311,7 +315,7 @@ func TestEachProblemOfTheTablesIsCuredByTheStatementThatItPrints(t *testing.T) {
 	})
 }
 
-func TestATableThatABackfillCannotReadIsToldWhatHelps(t *testing.T) {
+func TestCheck_ReportsTableThatBackfillCannotRead(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		p := newCheckTarget(t, server)
 		p.do(t, `CREATE TABLE beginnings (t VARCHAR(200) CHARACTER SET ascii COLLATE ascii_bin, PRIMARY KEY (t(5)));
@@ -333,7 +337,7 @@ func TestATableThatABackfillCannotReadIsToldWhatHelps(t *testing.T) {
 	})
 }
 
-func TestAKeyThatNoIndexCanHoldGetsAColumnBesideIt(t *testing.T) {
+func TestCheck_SuggestsColumnForUnindexableKey(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		p := newCheckTarget(t, server)
 		p.options.Backfill = true
@@ -347,7 +351,7 @@ func TestAKeyThatNoIndexCanHoldGetsAColumnBesideIt(t *testing.T) {
 	})
 }
 
-func TestColumnsThatTheUserMayNotSeeAreShownToItByTheGrantThatIsPrinted(t *testing.T) {
+func TestCheck_FixGrantsHiddenColumns(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		p := newCheckTarget(t, server)
 		p.do(t, p.named(`CREATE TABLE keyed (id INT PRIMARY KEY, name INT); CREATE TABLE coded (id INT PRIMARY KEY, code INT NOT NULL UNIQUE); REVOKE SELECT ON %[2]s.* FROM %[1]s;
@@ -377,7 +381,7 @@ func TestColumnsThatTheUserMayNotSeeAreShownToItByTheGrantThatIsPrinted(t *testi
 	})
 }
 
-func TestTheConditionsOfTouchesAreTried(t *testing.T) {
+func TestCheck_ValidatesTouchConditions(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		p := newCheckTarget(t, server)
 		other := devtest.DatabaseOnMySQL(t, server)
@@ -393,7 +397,7 @@ func TestTheConditionsOfTouchesAreTried(t *testing.T) {
 	})
 }
 
-func TestAnAccountThatCannotBeUsedAnyMoreIsTold(t *testing.T) {
+func TestCheck_ReportsUnusableAccount(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		p := newCheckTarget(t, server)
 		for _, c := range []struct{ cause, what string }{{"PASSWORD EXPIRE", "password has expired"}, {"ACCOUNT LOCK", "is locked"}} {
@@ -407,7 +411,7 @@ func TestAnAccountThatCannotBeUsedAnyMoreIsTold(t *testing.T) {
 	})
 }
 
-func TestALockedTableDoesNotHoldACheckUp(t *testing.T) {
+func TestCheck_DoesNotBlockOnLockedTable(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		p := newCheckTarget(t, server)
 		p.options.Backfill = true
@@ -428,7 +432,7 @@ func TestALockedTableDoesNotHoldACheckUp(t *testing.T) {
 	})
 }
 
-func TestAForeignKeyIsNoProblemWhereARefreshHealsWhatItChanges(t *testing.T) {
+func TestCheck_AcceptsCascadeWithRefresh(t *testing.T) {
 	p := newCheckTarget(t, devtest.MariaDB(t))
 	p.do(t, "CREATE TABLE parts (id INT PRIMARY KEY, product BIGINT, FOREIGN KEY (product) REFERENCES products (id) ON DELETE CASCADE)")
 	p.rules.payload[p.table("parts")] = nil
@@ -439,7 +443,7 @@ func TestAForeignKeyIsNoProblemWhereARefreshHealsWhatItChanges(t *testing.T) {
 	p.wantNoProblem(t)
 }
 
-func TestForeignKeysThatTheUserMayNotSeeAreShownToItByTheGrantThatIsPrinted(t *testing.T) {
+func TestCheck_FixGrantsHiddenForeignKeys(t *testing.T) {
 	p := newCheckTarget(t, devtest.MariaDB(t))
 	p.do(t, fmt.Sprintf(`CREATE TABLE parts (id INT PRIMARY KEY, product BIGINT, FOREIGN KEY (product) REFERENCES products (id) ON DELETE CASCADE);
 		REVOKE SELECT ON %s.* FROM %s; GRANT SELECT ON products TO %[2]s; GRANT SELECT (id) ON parts TO %[2]s`, p.database, p.user))
@@ -453,7 +457,7 @@ func TestForeignKeysThatTheUserMayNotSeeAreShownToItByTheGrantThatIsPrinted(t *t
 	p.wantProblem(t, warns, "R09", "changes rows")
 }
 
-func TestAKeyThatTellsRowsApartAsTheDatabaseDoesIsNoProblem(t *testing.T) {
+func TestCheck_AcceptsExactlyComparedKey(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		p := newCheckTarget(t, server)
 		p.do(t, `CREATE TABLE sizes (a ENUM('S', 'M') COLLATE utf8mb4_general_ci, b SET('x', 'y') COLLATE utf8mb4_general_ci, c DOUBLE, PRIMARY KEY (a, b, c))`)
@@ -462,7 +466,7 @@ func TestAKeyThatTellsRowsApartAsTheDatabaseDoesIsNoProblem(t *testing.T) {
 	})
 }
 
-func TestTheKeyOfATableWithoutMessagesNeedNotTellRowsApart(t *testing.T) {
+func TestCheck_IgnoresKeyCollationOfUnpublishedTable(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		p := newCheckTarget(t, server)
 		p.do(t, `CREATE TABLE codes (a VARCHAR(9) CHARACTER SET utf8mb4 COLLATE utf8mb4_general_ci, b FLOAT, PRIMARY KEY (a, b))`)
@@ -471,7 +475,7 @@ func TestTheKeyOfATableWithoutMessagesNeedNotTellRowsApart(t *testing.T) {
 	})
 }
 
-// provoke causes a problem, wants it found, and fixes it.
+// provoke causes a problem, expects its finding, and applies the fix.
 func (p *checkTarget) provoke(t *testing.T, c problemCase) {
 	t.Helper()
 	if c.cause != "" {
@@ -492,7 +496,7 @@ func (p *checkTarget) named(sql string) string {
 	return strings.NewReplacer("%[1]s", p.user, "%[2]s", p.database).Replace(sql)
 }
 
-func TestEachSettingOfTheServerIsCuredByTheStatementThatItPrints(t *testing.T) {
+func TestCheck_FixResolvesServerSetting(t *testing.T) {
 	t.Parallel()
 	payload := func(columns ...string) func(*checkTarget) {
 		return func(p *checkTarget) { p.rules.payload[p.table("products")] = columns }
@@ -539,14 +543,15 @@ func TestEachSettingOfTheServerIsCuredByTheStatementThatItPrints(t *testing.T) {
 			p := newCheckTarget(t, server)
 			db := &database{server: server, name: p.database}
 			db.connect(t)
-			db.run(t, "SET timestamp = UNIX_TIMESTAMP() + 600") // the next file is begun long after the server's start
+			// Date the next file long after the server's start.
+			db.run(t, "SET timestamp = UNIX_TIMESTAMP() + 600")
 			purge(t, db)
 			p.wantProblem(t, warns, "M13", "has binlog files for only the last")
 		})
 	})
 }
 
-func TestWhatOnlyAStartOfTheServerChangesIsTold(t *testing.T) {
+func TestCheck_ReportsSettingsThatNeedRestart(t *testing.T) {
 	t.Parallel()
 	hidden := problemCase{
 		severity: fails, id: "M15", what: "hidden.notes",
@@ -579,7 +584,7 @@ func TestWhatOnlyAStartOfTheServerChangesIsTold(t *testing.T) {
 		}},
 	} {
 		t.Run(fmt.Sprint(c.flavour, c.settings), func(t *testing.T) {
-			p := newCheckTarget(t, ownServer(t, spelt(c.flavour), c.settings))
+			p := newCheckTarget(t, ownServer(t, displayName(c.flavour), c.settings))
 			for _, one := range c.has {
 				if one.cause != "" {
 					p.do(t, p.named(one.cause))
@@ -596,7 +601,7 @@ func TestWhatOnlyAStartOfTheServerChangesIsTold(t *testing.T) {
 	}
 }
 
-func TestAWrongServerIsTold(t *testing.T) {
+func TestCheck_ReportsWrongServer(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		p := newCheckTarget(t, server)
 		p.cfg.Password = "wrong"
@@ -615,29 +620,29 @@ func TestAWrongServerIsTold(t *testing.T) {
 	})
 }
 
-func TestABalancerIsTold(t *testing.T) {
+func TestCheck_ReportsLoadBalancer(t *testing.T) {
 	t.Parallel()
 	onOwn(t, nil, func(t *testing.T, other *devstack.MySQL) {
-		server := flavours[spelt(other.Flavour())](t)
+		server := flavours[displayName(other.Flavour())](t)
 		p := newCheckTarget(t, server)
 		if err := other.CreateUser(t.Context(), p.user, map[string]string{mysql.MySQL: "caching_sha2_password", mysql.MariaDB: "mysql_native_password"}[other.Flavour()], "secret"); err != nil {
 			t.Fatal(err)
 		}
-		balancer := newWire(t, server.Addr(), other.Addr())
+		balancer := newProxy(t, server.Addr(), other.Addr())
 		p.cfg.URL = strings.Replace(p.cfg.URL, server.Addr(), balancer.addr(), 1)
 		p.wantProblem(t, fails, "M29", "reach different servers")
-		p.cfg.URL = strings.Replace(p.cfg.URL, balancer.addr(), newWire(t, server.Addr()).addr(), 1)
+		p.cfg.URL = strings.Replace(p.cfg.URL, balancer.addr(), newProxy(t, server.Addr()).addr(), 1)
 		p.wantNoProblem(t)
 	})
 }
 
-func TestAClockThatIsWrongIsTold(t *testing.T) {
+func TestCheck_ReportsClockSkew(t *testing.T) {
 	t.Parallel()
 	onOwn(t, nil, func(t *testing.T, server *devstack.MySQL) {
 		p := newCheckTarget(t, server)
 		p.wantNoProblem(t)
 		for _, wrong := range []string{"+ 100", "- 100"} {
-			// The server runs init_connect for each user who connects and is no administrator.
+			// The server runs init_connect for every user who is not an administrator.
 			p.do(t, "SET GLOBAL init_connect = 'SET timestamp = UNIX_TIMESTAMP() "+wrong+"'")
 			p.wantProblem(t, warns, "M28", "differ by 1m")
 		}
@@ -646,7 +651,7 @@ func TestAClockThatIsWrongIsTold(t *testing.T) {
 	})
 }
 
-func TestWhetherTheConnectionIsEncryptedIsTold(t *testing.T) {
+func TestCheck_ReportsEncryption(t *testing.T) {
 	t.Parallel()
 	p := newCheckTarget(t, ownServerWith(t, "MySQL", devstack.MySQLConfig{TLS: []string{"127.0.0.1"}}))
 	for url, want := range map[string]string{"?tls=disabled": "the connection is not encrypted", "?tls=required": "the connection is encrypted"} {
@@ -658,8 +663,8 @@ func TestWhetherTheConnectionIsEncryptedIsTold(t *testing.T) {
 	}
 }
 
-// RDS has a table and a procedure in place of the server's settings.
-func TestHowLongRDSKeepsItsLogIsTold(t *testing.T) {
+// RDS uses a table and a procedure instead of server variables.
+func TestCheck_ReportsRDSRetention(t *testing.T) {
 	t.Parallel()
 	p := newCheckTarget(t, ownServerWith(t, "MySQL", devstack.MySQLConfig{Dir: filepath.Join(t.TempDir(), "rdsdbdata")}))
 	p.do(t, `CREATE TABLE mysql.rds_configuration (name VARCHAR(100) PRIMARY KEY, value VARCHAR(100)); INSERT INTO mysql.rds_configuration VALUES ('binlog retention hours', NULL);
@@ -685,9 +690,9 @@ func TestHowLongRDSKeepsItsLogIsTold(t *testing.T) {
 	p.provoke(t, problemCase{severity: warns, id: "M14", what: "only 12 hours", cause: "CALL mysql.rds_set_configuration('binlog retention hours', 12)"})
 }
 
-// ofTheManual returns the settings for semi-synchronous replication that docs/mysql.md gives. They are switched off, since the
-// commits of a server without a replica would wait.
-func ofTheManual(t *testing.T) map[string]string {
+// documentedSemiSyncSettings returns the semi-sync settings from docs/mysql.md, but disabled,
+// because commits would block on a server without a replica.
+func documentedSemiSyncSettings(t *testing.T) map[string]string {
 	t.Helper()
 	text, err := os.ReadFile("../../docs/mysql.md")
 	if err != nil {
@@ -713,14 +718,14 @@ func ofTheManual(t *testing.T) map[string]string {
 	return settings
 }
 
-func TestWhetherAServerWaitsForAReplicaIsTold(t *testing.T) {
+func TestCheck_ReportsSemiSync(t *testing.T) {
 	t.Parallel()
 	start := func(t *testing.T, flavour string) *devstack.MySQL {
 		t.Helper()
 		if flavour == "MariaDB" {
 			return ownServer(t, flavour, nil)
 		}
-		return ownServer(t, flavour, ofTheManual(t))
+		return ownServer(t, flavour, documentedSemiSyncSettings(t))
 	}
 	onEach(t, func(t *testing.T, server *devstack.MySQL) {
 		p := newCheckTarget(t, server)
@@ -744,7 +749,7 @@ func TestWhetherAServerWaitsForAReplicaIsTold(t *testing.T) {
 	}, start)
 }
 
-func TestAServerIDThatIsTakenIsTold(t *testing.T) {
+func TestCheck_ReportsServerIDConflict(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		p := newCheckTarget(t, server)
 		rows, err := server.Query(t.Context(), "", "SELECT @@global.server_id")
@@ -760,7 +765,8 @@ func TestAServerIDThatIsTakenIsTold(t *testing.T) {
 		p.options.Nodes = 2
 		p.wantNoProblem(t)
 
-		// A reader with one of our server ids is fine under our own name, which the server cuts, but not under another.
+		// A reader may use one of the pipeline's server ids only under the pipeline's own name,
+		// which the server truncates.
 		taken := p.cfg.ServerID + 1
 		p.options.Application = "kafkasync test/" + strings.Repeat("shop", 20)
 		ours := p.read(t, taken, p.options.Application[:60])
@@ -771,7 +777,7 @@ func TestAServerIDThatIsTakenIsTold(t *testing.T) {
 	})
 }
 
-// read starts a reader of the log with that server id and name, which lasts until the test ends.
+// read starts a binlog reader with a server id and name. It runs until the test ends.
 func (p *checkTarget) read(t *testing.T, id uint32, name string) *replication.BinlogSyncer {
 	t.Helper()
 	host, port, err := net.SplitHostPort(p.server.Addr())
@@ -793,7 +799,8 @@ func (p *checkTarget) read(t *testing.T, id uint32, name string) *replication.Bi
 	return reader
 }
 
-// wantNoProblem fails if there is a problem, except for XA transactions of other tests on the server.
+// wantNoProblem fails if there is a problem, except for XA transactions of other tests on the
+// server.
 func (p *checkTarget) wantNoProblem(t *testing.T) {
 	t.Helper()
 	if left := slices.DeleteFunc(p.problems(t), func(f kafkasync.Finding) bool { return f.ID == "M31" }); len(left) > 0 {
@@ -801,11 +808,11 @@ func (p *checkTarget) wantNoProblem(t *testing.T) {
 	}
 }
 
-func TestACheckpointIsComparedWithWhatTheServerHas(t *testing.T) {
+func TestCheck_ValidatesCheckpoint(t *testing.T) {
 	t.Parallel()
 	for _, flavour := range []string{mysql.MySQL, mysql.MariaDB} {
 		t.Run(flavour, func(t *testing.T) {
-			p := newCheckTarget(t, ownServer(t, spelt(flavour), nil))
+			p := newCheckTarget(t, ownServer(t, displayName(flavour), nil))
 			var at source.Position
 			p.options.Checkpoint = func(context.Context) (source.Position, error) { return at, nil }
 			p.wantNoProblem(t)
@@ -824,11 +831,11 @@ func TestACheckpointIsComparedWithWhatTheServerHas(t *testing.T) {
 	}
 }
 
-func TestAReplicaHasToLogWhatItGets(t *testing.T) {
+func TestCheck_RequiresReplicaToLogUpdates(t *testing.T) {
 	t.Parallel()
 	for _, flavour := range []string{mysql.MySQL, mysql.MariaDB} {
 		t.Run(flavour, func(t *testing.T) {
-			primary := ownServer(t, spelt(flavour), nil)
+			primary := ownServer(t, displayName(flavour), nil)
 			p := newCheckTarget(t, primary)
 			replica, err := primary.Replica(t.Context(), devstack.MySQLConfig{Settings: map[string]string{
 				map[string]string{mysql.MySQL: "log_replica_updates", mysql.MariaDB: "log_slave_updates"}[flavour]: "OFF",
@@ -853,8 +860,8 @@ func TestAReplicaHasToLogWhatItGets(t *testing.T) {
 	}
 }
 
-// MariaDB does not log what it applies by default.
-func TestAPrimaryThatMayBecomeAReplicaHasToLogWhatItGets(t *testing.T) {
+// By default, MariaDB does not log replicated changes.
+func TestCheck_RequiresPotentialReplicaToLogUpdates(t *testing.T) {
 	t.Parallel()
 	p := newCheckTarget(t, ownServer(t, "MariaDB", map[string]string{"log_slave_updates": "OFF"}))
 	p.wantNoProblem(t)
@@ -862,18 +869,19 @@ func TestAPrimaryThatMayBecomeAReplicaHasToLogWhatItGets(t *testing.T) {
 	p.cfg.URL = strings.Replace(alone, "@", "@127.0.0.1:1,", 1)
 	p.wantProblem(t, warns, "M11", "becomes a replica, it will not log replicated changes: log_slave_updates is OFF")
 	p.cfg.URL = alone
-	p.do(t, "CHANGE MASTER 'east' TO MASTER_HOST = '127.0.0.1', MASTER_PORT = 1") // one of several primaries
+	// One of several primaries.
+	p.do(t, "CHANGE MASTER 'east' TO MASTER_HOST = '127.0.0.1', MASTER_PORT = 1")
 	p.wantProblem(t, fails, "M11", "does not log replicated changes")
 }
 
-func TestXATransactionsAreNamed(t *testing.T) {
+func TestCheck_ReportsXATransactions(t *testing.T) {
 	t.Parallel()
-	p := newCheckTarget(t, ownServer(t, spelt(mysql.MySQL), nil))
+	p := newCheckTarget(t, ownServer(t, displayName(mysql.MySQL), nil))
 	p.do(t, "XA START 'one'; INSERT INTO products (id) VALUES (1); XA END 'one'; XA PREPARE 'one'; XA COMMIT 'one'")
 	p.wantProblem(t, warns, "M31", "1 were prepared")
 }
 
-func TestAUserWhoMayDoEverythingIsTold(t *testing.T) {
+func TestCheck_ReportsUserWithAllPrivileges(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		p := newCheckTarget(t, server)
 		p.do(t, "GRANT ALL PRIVILEGES ON *.* TO "+p.user)

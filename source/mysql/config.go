@@ -19,7 +19,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/renewed"
 )
 
-// The flavours.
+// Values of Config.Flavour.
 const (
 	MySQL   = "mysql"
 	MariaDB = "mariadb"
@@ -29,13 +29,14 @@ const (
 type Config struct {
 	Flavour  string // MySQL or MariaDB
 	URL      string // mysql://user@host1:3306,host2:3306/?tls=verify-full
-	Password string // apart from the URL, so that no character needs escaping; "": as the URL says
-	ServerID uint32 // of this node: unique among all servers and readers of the replication
+	Password string // needs no URL escaping; "" uses the password in the URL
+	ServerID uint32 // of this node; unique among all servers and binlog readers
 
-	AWSRegion string // log in with IAM tokens for this region instead of a password; "": do not
+	AWSRegion string // if set, authenticate with IAM tokens for this region instead of a password
 }
 
-// Validate checks the settings without connecting to a server. It reads the files that the URL names.
+// Validate checks the settings without connecting to a server. It reads the files that the URL
+// names.
 func (c Config) Validate() error {
 	_, err := c.address()
 	return err
@@ -57,7 +58,8 @@ func (c Config) address() (*address, error) {
 		to.password = c.Password
 	}
 	if c.AWSRegion != "" {
-		if to.tls.mode == tlsDisabled || to.tls.mode == tlsPreferred { // the token is sent as a cleartext password
+		if to.tls.mode == tlsDisabled || to.tls.mode == tlsPreferred {
+			// The token is sent as a cleartext password.
 			return nil, c.fault("IAM authentication needs TLS", "add tls=verify-full to the url")
 		}
 		to.iam = awsiam.New(c.AWSRegion)
@@ -69,19 +71,18 @@ func (c Config) fault(what, fix string) error {
 	return &kafkasync.Fault{Class: kafkasync.Stop, What: "source." + c.Flavour + ": " + what, Fix: fix}
 }
 
-// String shows the settings without the password and without the URL, which may
-// hold one.
+// String formats the settings with the password and the URL masked. The URL may contain a password.
 func (c Config) String() string {
 	return fmt.Sprintf("{Flavour:%s URL:%s Password:%s ServerID:%d}", c.Flavour, mask(c.URL), mask(c.Password), c.ServerID)
 }
 
-// GoString is String, so that %#v shows no secret either.
+// GoString returns String, so that %#v shows no secrets.
 func (c Config) GoString() string { return c.String() }
 
-// MarshalText is String, so that no encoder shows a secret either.
+// MarshalText returns String, so that encoders show no secrets.
 func (c Config) MarshalText() ([]byte, error) { return []byte(c.String()), nil }
 
-// LogValue is String for a logger.
+// LogValue returns String, so that logs show no secrets.
 func (c Config) LogValue() slog.Value { return slog.StringValue(c.String()) }
 
 func mask(secret string) string {
@@ -93,12 +94,12 @@ func mask(secret string) string {
 
 const defaultPort = "3306"
 
-// address is a parsed URL: the servers, and how to log in to them.
+// address is a parsed URL: the hosts, the credentials and the TLS settings.
 type address struct {
-	hosts          []string // with ports
+	hosts          []string // host:port
 	user, password string
-	iam            *awsiam.Signer // nil: the user has a password
-	tls            security
+	iam            *awsiam.Signer // nil for password authentication
+	tls            tlsSettings
 }
 
 // passwordFor returns the password for a new connection to host.
@@ -109,8 +110,9 @@ func (a *address) passwordFor(ctx context.Context, host string) (string, error) 
 	return a.iam.DatabaseToken(ctx, host, a.user)
 }
 
-// parseURL reads mysql://user:password@host:port,host:port/database?tls=verify-full. The database is ignored: the log
-// holds all of them. The errors do not quote the URL, which may hold a password.
+// parseURL parses mysql://user:password@host:port,host:port/database?tls=verify-full. The database
+// is ignored, because the binlog covers all databases. Errors never quote the URL, which may
+// contain a password.
 func parseURL(text string) (*address, error) {
 	scheme, rest, ok := strings.Cut(text, "://")
 	if !ok || scheme != MySQL && scheme != MariaDB {
@@ -129,32 +131,32 @@ func parseURL(text string) (*address, error) {
 	if at < 0 {
 		return nil, errors.New("the URL names no user")
 	}
-	if err := to.readUser(authority[:at]); err != nil {
+	if err := to.parseUser(authority[:at]); err != nil {
 		return nil, err
 	}
 	for host := range strings.SplitSeq(authority[at+1:], ",") {
-		h, err := hostOf(host)
+		h, err := parseHost(host)
 		if err != nil {
 			return nil, err
 		}
 		to.hosts = append(to.hosts, h)
 	}
 	_, query, _ := strings.Cut(tail, "?")
-	settings, err := readQuery(query)
+	settings, err := parseQuery(query)
 	if err != nil {
 		return nil, err
 	}
-	to.tls, err = readSecurity(settings)
+	to.tls, err = parseTLSSettings(settings)
 	return &to, err
 }
 
-func (a *address) readUser(text string) error {
+func (a *address) parseUser(text string) error {
 	user, password, _ := strings.Cut(text, ":")
 	var err, passwordErr error
 	a.user, err = url.PathUnescape(user)
 	a.password, passwordErr = url.PathUnescape(password)
 	switch {
-	case err != nil || passwordErr != nil: // their texts would show the user or the password
+	case err != nil || passwordErr != nil: // these errors would quote the credentials
 		return errors.New("the user or the password contains a % that is not part of an escape such as %25")
 	case a.user == "":
 		return errors.New("the URL names no user")
@@ -162,10 +164,10 @@ func (a *address) readUser(text string) error {
 	return nil
 }
 
-// hostOf returns a host with its port.
-func hostOf(text string) (string, error) {
+// parseHost returns host:port, using the default port if text has none.
+func parseHost(text string) (string, error) {
 	host, port := text, defaultPort
-	// The colons of an IPv6 address stand in brackets.
+	// The colons of an IPv6 address are inside brackets.
 	if colon := strings.LastIndexByte(text, ':'); colon > strings.LastIndexByte(text, ']') {
 		host, port = text[:colon], text[colon+1:]
 	}
@@ -179,8 +181,8 @@ func hostOf(text string) (string, error) {
 	return net.JoinHostPort(host, port), nil
 }
 
-// readQuery reads the settings after the question mark. Each may be given once.
-func readQuery(query string) (map[string]string, error) {
+// parseQuery parses the URL's query string. Each parameter may appear once.
+func parseQuery(query string) (map[string]string, error) {
 	known := []string{"tls", "ssl-ca", "ssl-cert", "ssl-key"}
 	values, err := url.ParseQuery(query)
 	if err != nil {
@@ -199,24 +201,24 @@ func readQuery(query string) (map[string]string, error) {
 	return settings, nil
 }
 
-// security holds the TLS settings of the connections.
-type security struct {
-	mode  tlsMode
-	roots *x509.CertPool // nil: those of this machine
-	own   []tls.Certificate
+// tlsSettings holds the TLS parameters of the URL.
+type tlsSettings struct {
+	mode        tlsMode
+	roots       *x509.CertPool // nil uses the system's CAs
+	clientCerts []tls.Certificate
 }
 
 type tlsMode string
 
 const (
 	tlsDisabled   tlsMode = "disabled"
-	tlsPreferred  tlsMode = "preferred"   // if the server takes it; no certificate is verified
-	tlsRequired   tlsMode = "required"    // no certificate is verified: it protects from listeners, not from a man in the middle
-	tlsVerifyCA   tlsMode = "verify-ca"   // the certificate is signed by an authority of ours
-	tlsVerifyFull tlsMode = "verify-full" // and is for the host of the URL
+	tlsPreferred  tlsMode = "preferred"   // TLS if the server supports it; no verification
+	tlsRequired   tlsMode = "required"    // no verification: stops eavesdropping, not impersonation
+	tlsVerifyCA   tlsMode = "verify-ca"   // the certificate must be signed by a trusted CA
+	tlsVerifyFull tlsMode = "verify-full" // the certificate must also match the host
 )
 
-func readSecurity(settings map[string]string) (s security, err error) {
+func parseTLSSettings(settings map[string]string) (s tlsSettings, err error) {
 	s.mode = tlsMode(settings["tls"])
 	switch s.mode {
 	case "":
@@ -252,43 +254,44 @@ func readSecurity(settings map[string]string) (s security, err error) {
 	if err != nil {
 		return s, fmt.Errorf("reading ssl-cert and ssl-key: %w", err)
 	}
-	s.own = []tls.Certificate{pair}
+	s.clientCerts = []tls.Certificate{pair}
 	return s, nil
 }
 
-// renewedSecurity returns the TLS settings, given those of now, with what the files of the URL hold: certificates are renewed while we run.
-func renewedSecurity(now security, cfg Config, log *slog.Logger) *renewed.Files[security] {
-	read := func() (security, error) {
+// reloadingTLS returns TLS settings that start as initial and are reloaded from the files named in
+// the URL, because certificates are renewed while the process runs.
+func reloadingTLS(initial tlsSettings, cfg Config, log *slog.Logger) *renewed.Files[tlsSettings] {
+	read := func() (tlsSettings, error) {
 		to, err := parseURL(cfg.URL)
 		if err != nil {
-			return security{}, err
+			return tlsSettings{}, err
 		}
 		return to.tls, nil
 	}
-	return renewed.New(now, read, func(err error) {
+	return renewed.New(initial, read, func(err error) {
 		log.Warn("the TLS files in the source's url cannot be reloaded; the previously loaded versions stay in use", "err", err)
 	})
 }
 
-// config returns the configuration for a connection to a host; nil for one without TLS.
-func (s security) config(address string) *tls.Config {
+// config returns the TLS configuration for a host, or nil if TLS is disabled.
+func (s tlsSettings) config(address string) *tls.Config {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
 		host = address
 	}
-	c := &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: s.roots, Certificates: s.own, ServerName: host}
+	c := &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: s.roots, Certificates: s.clientCerts, ServerName: host}
 	switch s.mode {
 	case tlsDisabled:
 		return nil
 	case tlsVerifyFull:
 	case tlsVerifyCA:
-		c.InsecureSkipVerify = true // VerifyConnection verifies the certificate, except for its name
+		c.InsecureSkipVerify = true // VerifyConnection checks the chain, but not the host name
 		c.VerifyConnection = func(state tls.ConnectionState) error {
-			between := x509.NewCertPool()
+			intermediates := x509.NewCertPool()
 			for _, cert := range state.PeerCertificates[1:] {
-				between.AddCert(cert)
+				intermediates.AddCert(cert)
 			}
-			_, err := state.PeerCertificates[0].Verify(x509.VerifyOptions{Roots: s.roots, Intermediates: between})
+			_, err := state.PeerCertificates[0].Verify(x509.VerifyOptions{Roots: s.roots, Intermediates: intermediates})
 			return err
 		}
 	default:

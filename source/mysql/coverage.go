@@ -9,9 +9,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// covers returns the coverage of a table. Its ID is only the name: the log holds the changes of all tables, so a table
-// stays covered as long as it has its name, however it is altered.
-func covers(table string, since source.Position) source.Coverage {
+// newTableCoverage returns the registry entry for a table. The ID depends only on the name: the
+// binlog contains the changes of all tables, so a table stays covered as long as it keeps its name,
+// however it is altered.
+func newTableCoverage(table string, since source.Position) source.Coverage {
 	return source.Coverage{Table: table, ID: "binlog/" + table, Since: since}
 }
 
@@ -34,56 +35,59 @@ const (
 	causeLost      = "the server lost the end of its binlog, and reuses the GTIDs of the lost transactions"
 )
 
-// coverage updates the cluster's register of tables while the log is read. A table is covered from its creation on if
-// the log holds that, else from the position at which the stream began.
+// coverage maintains the cluster's registry of covered tables while the binlog is read. A table is
+// covered from its CREATE TABLE if the stream reads that statement, and otherwise from the stream's
+// start position.
 type coverage struct {
 	memory   source.Memory // the pipeline's state in Raft
 	selector source.Selector
-	catalog  lookup
+	catalog  pinnedServer
 	log      *slog.Logger
 	omitted  *omissions
-	// fits returns a misfit if a table, as it is now, cannot be published.
-	fits func(ctx context.Context, table string) error
-	// readTo returns the position, plus the XA transactions that are prepared, which a position leaves out.
-	readTo func() place
-	from   source.Position // where this stream began
-	// unregistered are the captured tables that exist and are not in the register, with whether rows of them were published. Until the stream
-	// has reached target, the log may still show that one of them was created after from, and that it has no gap.
+	// checkPublishable returns an unpublishableError if the table's current definition cannot be
+	// published.
+	checkPublishable func(ctx context.Context, table string) error
+	// readTo returns the position including prepared XA transactions, which a checkpoint excludes.
+	readTo func() position
+	from   source.Position // the stream's start position
+	// unregistered maps each existing captured table that is not in the registry to whether any of
+	// its rows were published. Until the stream reaches target, the binlog may still show that such
+	// a table was created after from, and so has no gap.
 	unregistered map[string]bool
-	target       place
+	target       position
 	caughtUp     bool // the stream has reached target
-	// removed are the tables that were removed since the last listing was handled. The next listing may be older than
-	// their removal, and still show them.
+	// removed lists the tables removed since the last listing was handled. The next listing may
+	// predate their removal and still include them.
 	removed []removedTables
 	// listed are the tables of the last listing.
-	listed   []string
-	skips    bool                  // see Options
-	readable map[string]bool       // tables that a backfill can read
-	noted    map[string]source.Gap // by table; see note
-	stored   time.Time             // when noted was last stored
-	warned   warnings              // see Source
-	former   map[string]string     // see Source
-	// registered is the register by table; nil after a change, until known is called.
+	listed      []string
+	skips       bool                  // see Options
+	readable    map[string]bool       // tables that a backfill can read
+	pendingGaps map[string]source.Gap // gaps not yet stored, by table; see queueGap
+	lastFlush   time.Time             // when pendingGaps was last stored
+	warned      warnings              // see Source
+	former      map[string]string     // see Source
+	// registered caches the registry by table. A change resets it to nil.
 	registered map[string]source.Coverage
 }
 
-// newCoverage compares the register with the existing tables.
-func (s *Source) newCoverage(memory source.Memory, catalog lookup, from source.Position, l *listing) *coverage {
+// newCoverage compares the registry with the existing tables.
+func (s *Source) newCoverage(memory source.Memory, catalog pinnedServer, from source.Position, l *listing) *coverage {
 	c := &coverage{
 		memory: memory, selector: s.selector, catalog: catalog, log: s.log, omitted: &s.omitted, from: from, unregistered: map[string]bool{}, target: l.end,
-		listed: slices.Clone(l.tables), skips: s.skips, readable: map[string]bool{}, noted: map[string]source.Gap{}, warned: s.warned, former: s.former,
+		listed: slices.Clone(l.tables), skips: s.skips, readable: map[string]bool{}, pendingGaps: map[string]source.Gap{}, warned: s.warned, former: s.former,
 	}
 	for _, table := range l.tables {
-		if !c.knows(table) {
+		if !c.isRegistered(table) {
 			c.unregistered[table] = false
 		}
 	}
 	return c
 }
 
-// known returns what is registered of a table. The first rows of each table ask for it, and going through the whole register for each
-// would take n*n steps.
-func (c *coverage) known(table string) (source.Coverage, bool) {
+// entry returns a table's registry entry. It is called for the first rows of every table, so a
+// linear search would take quadratic time.
+func (c *coverage) entry(table string) (source.Coverage, bool) {
 	if c.registered == nil {
 		covered := c.memory.Covered()
 		c.registered = make(map[string]source.Coverage, len(covered))
@@ -95,9 +99,9 @@ func (c *coverage) known(table string) (source.Coverage, bool) {
 	return known, ok
 }
 
-// knows reports whether a table is registered, and was not dropped since.
-func (c *coverage) knows(table string) bool {
-	known, ok := c.known(table)
+// isRegistered reports whether a table is registered and not dropped.
+func (c *coverage) isRegistered(table string) bool {
+	known, ok := c.entry(table)
 	return ok && !isDropped(known)
 }
 
@@ -106,52 +110,52 @@ func isDropped(known source.Coverage) bool {
 	return dropped
 }
 
-// awaits reports whether a table exists and is not registered yet.
-func (c *coverage) awaits(table string) bool {
+// isPending reports whether a table exists but is not registered yet.
+func (c *coverage) isPending(table string) bool {
 	_, ok := c.unregistered[table]
 	return ok
 }
 
-// without returns the register without some tables.
+// without removes tables from a list of registry entries.
 func without(covered []source.Coverage, tables ...string) []source.Coverage {
 	return slices.DeleteFunc(covered, func(known source.Coverage) bool { return slices.Contains(tables, known.Table) })
 }
 
-// cover stores a new register and further gaps.
-func (c *coverage) cover(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
+// save stores a new registry together with additional gaps.
+func (c *coverage) save(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
 	c.registered = nil
 	return c.memory.Cover(ctx, covered, gaps)
 }
 
-// seen is called for a table whose rows are in the log and can be published.
-func (c *coverage) seen(ctx context.Context, table string, at place) error {
-	known, _ := c.known(table)
+// seen is called when the binlog has rows of a publishable table.
+func (c *coverage) seen(ctx context.Context, table string, at position) error {
+	known, _ := c.entry(table)
 	switch {
-	case c.awaits(table):
+	case c.isPending(table):
 		c.unregistered[table] = true
 		return nil
-	case c.knows(table):
+	case c.isRegistered(table):
 		return c.resume(ctx, table, at)
-	case isDropped(known) && readAgain(known.Until, at):
+	case isDropped(known) && isReplay(known.Until, at):
 		return nil
 	}
 	return c.registerSeen(ctx, table)
 }
 
-// registerSeen registers a table because its rows are in the log. If the server did not list the table, the cause of
-// the gap is that nothing else is known of it.
+// registerSeen registers a table whose rows appeared in the binlog. If the server did not list the
+// table, the gap is attributed to the table being invisible to the user.
 func (c *coverage) registerSeen(ctx context.Context, table string) error {
 	cause := causeUnseen
-	if c.awaits(table) {
+	if c.isPending(table) {
 		delete(c.unregistered, table)
 		cause = causeLate
 	}
 	return c.register(ctx, []string{table}, nil, c.from, cause)
 }
 
-// reached is called when more was read, with the end of the last complete transaction. Once all up to target was read, the
-// tables whose creation was not among it are registered as well.
-func (c *coverage) reached(ctx context.Context, at place) error {
+// reached is called with the end of the last complete transaction. Once the stream reaches target,
+// reached registers the tables whose CREATE TABLE it has not read.
+func (c *coverage) reached(ctx context.Context, at position) error {
 	if c.caughtUp || !c.readTo().reached(c.target) {
 		return nil
 	}
@@ -165,11 +169,11 @@ func (c *coverage) reached(ctx context.Context, at place) error {
 	}
 	slices.Sort(tables)
 	clear(c.unregistered)
-	return c.join(ctx, tables, c.from, causeLate)
+	return c.registerNew(ctx, tables, c.from, causeLate)
 }
 
-// regains reports whether a listing shows a table that is left out, and was not in the listing before: our user may have got the
-// right to see it.
+// regains reports whether a listing includes an omitted table that the previous listing did not.
+// The user may have been granted access to the table.
 func (c *coverage) regains(l *listing) bool {
 	before := c.listed
 	c.listed = l.tables
@@ -178,46 +182,49 @@ func (c *coverage) regains(l *listing) bool {
 	})
 }
 
-// discover registers the tables that are new in a listing once the stream has reached its end. The log does not show
-// them if our user got the right to see them after the stream began.
-func (c *coverage) discover(ctx context.Context, l *listing, at place) error {
-	// A GTID that was owned at an earlier listing and is neither owned nor executed now was rolled back: the binlog will never have it.
+// discover registers the tables that are new in a listing, once the stream has reached the
+// listing's end position. The binlog does not reveal tables that became visible through a grant
+// after the stream started.
+func (c *coverage) discover(ctx context.Context, l *listing, at position) error {
+	// A GTID that was owned at an earlier listing and is neither owned nor executed now was rolled
+	// back: the binlog will never have it.
 	c.target.set = c.target.set.Intersect(l.end.set)
 	removed := c.removed
 	c.removed = nil
-	if len(removed) > maxKnown { // not all were noted: the next listing will do
+	if len(removed) > maxCached { // removed is incomplete: wait for the next listing
 		return nil
 	}
-	news := false
+	changed := false
 	for _, table := range l.tables {
-		if c.knows(table) || c.awaits(table) || slices.ContainsFunc(removed, func(gone removedTables) bool { return gone.has(table) }) {
+		if c.isRegistered(table) || c.isPending(table) || slices.ContainsFunc(removed, func(gone removedTables) bool { return gone.has(table) }) {
 			continue
 		}
-		c.unregistered[table], news = false, true
+		c.unregistered[table], changed = false, true
 	}
-	if !news {
+	if !changed {
 		return nil
 	}
 	c.target, c.caughtUp = l.end, false
 	return c.reached(ctx, at)
 }
 
-// join registers tables of which nothing was published before. A table that is empty now has no gap: if it had rows at
-// since, their removal comes later in the log, and is published.
-func (c *coverage) join(ctx context.Context, tables []string, since source.Position, cause string) error {
-	empty, err := c.catalog.empty(ctx, tables)
+// registerNew registers tables that were never published. A table that is empty now has no gap: any
+// rows that it had at since are deleted later in the binlog, and those deletes are published.
+func (c *coverage) registerNew(ctx context.Context, tables []string, since source.Position, cause string) error {
+	empty, err := c.catalog.emptyTables(ctx, tables)
 	if err != nil {
 		return err
 	}
 	return c.register(ctx, tables, empty, since, cause)
 }
 
-// register covers tables from a position on. The changes before it are a gap, except for the empty tables. Of a table that was dropped before,
-// consumers may hold rows that an empty one does not have either.
+// register covers tables from a position onward, and records a gap for the earlier changes unless
+// the table is empty. A recreated table gets a gap even if it is empty, because consumers may still
+// hold rows of the dropped table.
 func (c *coverage) register(ctx context.Context, tables, empty []string, since source.Position, cause string) error {
 	var gaps []source.Gap
 	for _, table := range tables {
-		known, _ := c.known(table)
+		known, _ := c.entry(table)
 		returns := isDropped(known)
 		if c.isWorkingCopy(table) || slices.Contains(empty, table) && !returns {
 			continue
@@ -230,27 +237,27 @@ func (c *coverage) register(ctx context.Context, tables, empty []string, since s
 	}
 	covered := without(c.memory.Covered(), tables...)
 	for _, table := range tables {
-		covered = append(covered, covers(table, since))
+		covered = append(covered, newTableCoverage(table, since))
 	}
 	return c.commitGaps(ctx, covered, gaps)
 }
 
-// rekeyed notes a gap where the rows of a table got other ids, unless it is left out and has a gap anyway. An empty table
-// has none, if it is known to have been empty at this place.
-func (c *coverage) rekeyed(ctx context.Context, table string, at place) error {
-	if !c.knows(table) || c.leavesOut(table) {
+// rekeyed queues a gap for a table whose row ids changed. An omitted table already has a gap, and a
+// table known to be empty at this position needs none.
+func (c *coverage) rekeyed(ctx context.Context, table string, at position) error {
+	if !c.isRegistered(table) || c.isOmitted(table) {
 		return nil
 	}
 	if c.caughtUp {
-		if empty, err := c.catalog.empty(ctx, []string{table}); err != nil || len(empty) > 0 {
+		if empty, err := c.catalog.emptyTables(ctx, []string{table}); err != nil || len(empty) > 0 {
 			return err
 		}
 	}
-	c.note(ctx, at, causeRekeyed, table)
+	c.queueGap(ctx, at, causeRekeyed, table)
 	return nil
 }
 
-// gapsOf returns a gap of each table.
+// gapsOf returns a gap for each table that is not dropped.
 func gapsOf(tables []source.Coverage, at source.Position, cause string) []source.Gap {
 	gaps := make([]source.Gap, 0, len(tables))
 	for _, known := range tables {
@@ -261,12 +268,12 @@ func gapsOf(tables []source.Coverage, at source.Position, cause string) []source
 	return gaps
 }
 
-// commitGaps stores the register with further gaps.
+// commitGaps stores the registry with additional gaps, and logs the gaps.
 func (c *coverage) commitGaps(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
 	if len(covered) == 0 {
 		return nil
 	}
-	if err := c.cover(ctx, covered, gaps); err != nil {
+	if err := c.save(ctx, covered, gaps); err != nil {
 		return err
 	}
 	for _, g := range gaps {
@@ -275,18 +282,18 @@ func (c *coverage) commitGaps(ctx context.Context, covered []source.Coverage, ga
 	return nil
 }
 
-// firstCoverage returns the coverage that Head registers. If the register is not empty, a table that is not in it, or was dropped, is
-// left to the stream, which registers it with its gap.
+// firstCoverage returns the coverage that Head registers. If the registry is not empty, new and
+// dropped tables are left to the stream, which registers them with a gap.
 func firstCoverage(before []source.Coverage, tables []string) []source.Coverage {
 	covered := slices.DeleteFunc(slices.Clone(before), func(c source.Coverage) bool { return !isDropped(c) })
 	for _, table := range tables {
 		known := slices.IndexFunc(before, func(c source.Coverage) bool { return c.Table == table })
 		switch {
 		case known >= 0 && isDropped(before[known]):
-		case known >= 0 && before[known].Until != "": // it stays left out until its gap is closed
+		case known >= 0 && before[known].Until != "": // Omitted until its gap is closed.
 			covered = append(covered, before[known])
 		case known >= 0 || len(before) == 0:
-			covered = append(covered, covers(table, ""))
+			covered = append(covered, newTableCoverage(table, ""))
 		}
 	}
 	return covered

@@ -8,11 +8,12 @@ import (
 	"github.com/kafkasync/kafkasync/internal/gtid"
 )
 
-// listing holds the captured tables that the server showed. If the binlog has the CREATE TABLE of one of them, that statement is before end.
-// So a table that is still unregistered when the stream reaches end has rows that the binlog does not deliver.
+// listing holds the captured tables that the server showed. If the binlog has the CREATE TABLE of
+// one of them, that statement is before end. So a table that is still unregistered when the stream
+// reaches end has rows that the binlog does not deliver.
 type listing struct {
 	tables []string
-	end    place
+	end    position
 }
 
 // list lists the captured tables, and only then asks where the binlog ends.
@@ -21,15 +22,16 @@ func (s *Source) list(ctx context.Context, c *session) (*listing, error) {
 	if err != nil {
 		return nil, err
 	}
-	// MySQL commits in this order: binlog, InnoDB (the table is listed from now on), gtid_executed. A listing between the last two steps
-	// shows a table whose GTID is still in gtid_owned. The GTID only moves from gtid_owned to gtid_executed, so gtid_owned is read first.
+	// MySQL commits in this order: binlog, InnoDB (the table is listed from now on), gtid_executed.
+	// A listing between the last two steps shows a table whose GTID is still in gtid_owned. The
+	// GTID only moves from gtid_owned to gtid_executed, so gtid_owned is read first.
 	var owned gtid.Set
 	if !s.mariaDB() && c.server.gtid {
 		if owned, err = c.owned(ctx); err != nil {
 			return nil, err
 		}
 	}
-	end, err := c.end(ctx, s.mariaDB())
+	end, err := c.currentPosition(ctx, s.mariaDB())
 	if err != nil {
 		return nil, err
 	}

@@ -14,7 +14,7 @@ import (
 )
 
 // On MariaDB, a listing of the tables waits until a CREATE TABLE ... SELECT is done.
-func TestTheServerIsWatchedWhileItsTablesAreListed(t *testing.T) {
+func TestMonitor_PollsDuringTableListing(t *testing.T) {
 	t.Parallel()
 	server := ownServer(t, "MariaDB", nil)
 	db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
@@ -32,8 +32,9 @@ func TestTheServerIsWatchedWhileItsTablesAreListed(t *testing.T) {
 	}
 	const lists = "SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES"
 	var listing [][]string
-	p.readUntil(t, func() bool { // a listing that was done before CREATE TABLE began has to be taken before the next one
-		// Only one that waits for the lock: another one may be about to end.
+	// The stream must take any listing from before CREATE TABLE before the next one starts.
+	p.readUntil(t, func() bool {
+		// Count only a listing that waits for the lock; any other may be about to finish.
 		listing = db.query(t, "SELECT ID FROM information_schema.PROCESSLIST WHERE INFO LIKE '"+lists+"%' AND STATE = 'Waiting for table metadata lock'")
 		return len(listing) == 1
 	})
@@ -48,13 +49,14 @@ func TestTheServerIsWatchedWhileItsTablesAreListed(t *testing.T) {
 	<-made
 }
 
-// MySQL lists a new table a moment before the GTID of its CREATE TABLE is in gtid_executed. No statement can stop a commit there, so the test
-// builds the same state: one session owns a GTID, and another one creates the table outside the binlog.
-func TestATableThatIsListedBeforeItsGTIDIsExecutedHasNoGap(t *testing.T) {
+// MySQL lists a new table a moment before the GTID of its CREATE TABLE is in gtid_executed. No
+// statement can stop a commit there, so the test builds the same state: one session owns a GTID,
+// and another one creates the table outside the binlog.
+func TestCoverage_NoGapForTableListedBeforeItsGTID(t *testing.T) {
 	t.Parallel()
 	server := ownServer(t, "MySQL", nil)
 	const create = "CREATE TABLE made (id int PRIMARY KEY); INSERT INTO made VALUES (1)"
-	listedEarly := func(t *testing.T, id string) (p *tape, owner, unlogged *database) {
+	listedEarly := func(t *testing.T, id string) (p *streamReader, owner, unlogged *database) {
 		owner = newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
 		wanted := columns{"t": nil, "made": nil}
 		p = owner.begin(t, wanted)
@@ -86,8 +88,8 @@ func TestATableThatIsListedBeforeItsGTIDIsExecutedHasNoGap(t *testing.T) {
 	})
 }
 
-// readUntil reads on until done returns true, also while no change comes.
-func (p *tape) readUntil(t *testing.T, done func() bool) {
+// readUntil keeps reading until done returns true, even if no changes arrive.
+func (p *streamReader) readUntil(t *testing.T, done func() bool) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	var reads sync.WaitGroup
@@ -110,8 +112,9 @@ func (p *tape) readUntil(t *testing.T, done func() bool) {
 	})
 }
 
-// A user who gets the right to see a table later finds it covered, with a gap for the rows that it had.
-func TestATableThatTheUserSeesLaterHasAGap(t *testing.T) {
+// A table on which the user is granted access later becomes covered, with a gap for its existing
+// rows.
+func TestCoverage_GapForTableGrantedLater(t *testing.T) {
 	for name, server := range flavours {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -131,13 +134,14 @@ func TestATableThatTheUserSeesLaterHasAGap(t *testing.T) {
 	}
 }
 
-// A dump of mysqldump adds its GTIDs to those that the server has executed, and logs nothing.
-func TestTablesThatWereRestoredFromADumpHaveAGap(t *testing.T) {
+// Restoring a mysqldump adds its GTIDs to gtid_executed, and logs nothing.
+func TestCoverage_GapForTablesRestoredFromDump(t *testing.T) {
 	t.Parallel()
 	db := newDatabase(t, ownServer(t, "MySQL", nil), "CREATE TABLE t (id int PRIMARY KEY)")
 	tables := columns{"t": nil, "restored": nil}
 	p := db.follow(t, db.open(t, db.selector(tables)))
-	// The table appears with its row: a listing between a CREATE TABLE and an INSERT would find it empty, and an empty table has no gap.
+	// The table appears with its row: a listing between a CREATE TABLE and an INSERT would find it
+	// empty, and an empty table has no gap.
 	db.run(t, "SET sql_log_bin = 0", "SET GLOBAL gtid_purged = '+3e11fa47-71ca-11e1-9e33-c80aa9429562:1-5'", "INSERT INTO t VALUES (1)",
 		"CREATE TABLE restored (id int PRIMARY KEY) SELECT 1 AS id")
 	p.readUntil(t, func() bool {
@@ -149,7 +153,7 @@ func TestTablesThatWereRestoredFromADumpHaveAGap(t *testing.T) {
 	})
 	p.wantCovered(t, "restored", "t")
 
-	// The next run does not take these GTIDs for log that is gone.
+	// The next run does not mistake these GTIDs for purged binlog.
 	db.run(t, "SET sql_log_bin = 1", "INSERT INTO restored VALUES (2)")
 	p.wants(t, "restored c id=2")
 	db.run(t, "INSERT INTO restored VALUES (3)")

@@ -16,15 +16,15 @@ import (
 
 const causeOmitted = "the table could not be published, or no rule in the config file matched it"
 
-// misfit is the error for a table whose rows cannot be published.
-type misfit struct {
+// unpublishableError is the error for a table whose rows cannot be published.
+type unpublishableError struct {
 	err error
-	// byFile means that the rows can be read once the configuration file is corrected.
-	byFile bool
+	// byConfig means that correcting the config file makes the rows readable.
+	byConfig bool
 }
 
-func (m *misfit) Error() string { return m.err.Error() }
-func (m *misfit) Unwrap() error { return m.err }
+func (m *unpublishableError) Error() string { return m.err.Error() }
+func (m *unpublishableError) Unwrap() error { return m.err }
 
 // claimer is a selector that gives each table a topic of its own.
 type claimer interface {
@@ -32,7 +32,7 @@ type claimer interface {
 	Release(table string)
 }
 
-// claim asks whether a table can have its topic, and keeps it for the table.
+// claim reserves a table's topic. It fails if another table owns the topic.
 func claim(s source.Selector, table string) error {
 	if topics, ok := s.(claimer); ok {
 		return topics.Claim(table)
@@ -40,14 +40,15 @@ func claim(s source.Selector, table string) error {
 	return nil
 }
 
-// omissions holds why captured tables are left out. The status reads it while the log is read.
+// omissions holds the reasons why captured tables are omitted. Status requests read it concurrently
+// with the stream.
 type omissions struct {
 	mu  sync.Mutex
 	why map[string]*kafkasync.Fault
 }
 
-// note stores why a table is left out, and reports whether that is a new reason.
-func (o *omissions) note(table string, why error) bool {
+// record stores why a table is omitted, and reports whether the reason is new.
+func (o *omissions) record(table string, why error) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.why == nil {
@@ -59,9 +60,9 @@ func (o *omissions) note(table string, why error) bool {
 	return before == nil || before.Error() != fault.Error()
 }
 
-// warn is note, and also writes a new reason to the program's log.
+// warn records why a table is omitted, and logs the reason if it is new.
 func (o *omissions) warn(ctx context.Context, log *slog.Logger, table string, why error) {
-	if o.note(table, why) {
+	if o.record(table, why) {
 		log.WarnContext(ctx, "skipping a table that cannot be published; consumers do not receive its changes", "table", table, "err", why)
 	}
 }
@@ -78,12 +79,13 @@ func (o *omissions) drop(gone func(table string) bool) {
 	maps.DeleteFunc(o.why, func(table string, _ *kafkasync.Fault) bool { return gone(table) })
 }
 
-// Uncovered returns, by table, why its changes are not published, or only in part, although a rule captures it or did.
+// Uncovered returns, by table, why some or all changes of a currently or formerly captured table
+// are not published.
 func (s *Source) Uncovered() map[string]error {
 	why := map[string]error{}
-	if partly := s.partly.Load(); partly != nil && *partly != nil {
+	if unlogged := s.unloggedErr.Load(); unlogged != nil && *unlogged != nil {
 		for _, table := range s.Tables() {
-			why[table] = *partly
+			why[table] = *unlogged
 		}
 	}
 	s.omitted.mu.Lock()
@@ -94,8 +96,8 @@ func (s *Source) Uncovered() map[string]error {
 	return why
 }
 
-// begin brings the register in line with the rules before the log is read.
-func (c *coverage) begin(ctx context.Context, at place) error {
+// begin aligns the registry with the rules before the binlog is read.
+func (c *coverage) begin(ctx context.Context, at position) error {
 	if err := c.abandon(ctx, at); err != nil {
 		return err
 	}
@@ -103,25 +105,27 @@ func (c *coverage) begin(ctx context.Context, at place) error {
 	for _, known := range c.memory.Covered() {
 		out[known.Table] = known.Until != ""
 	}
-	c.omitted.drop(func(table string) bool { return !out[table] }) // an operator may have removed one by `kafkasync table forget`
+	// An operator may have removed a table with `kafkasync table forget`.
+	c.omitted.drop(func(table string) bool { return !out[table] })
 	if err := c.claimAll(ctx, at); err != nil {
 		return err
 	}
 	return c.reached(ctx, at)
 }
 
-// omits reports whether a table is left out, or will be.
-func (c *coverage) omits(table string) bool {
+// willOmit reports whether a table is omitted, or will be because its topic is taken.
+func (c *coverage) willOmit(table string) bool {
 	if claim(c.selector, table) != nil {
 		return true
 	}
-	return c.leavesOut(table)
+	return c.isOmitted(table)
 }
 
-// omit leaves a table out from a place in the log on, so that it does not hold up the others. The gap is open until resume ends it.
-func (c *coverage) omit(ctx context.Context, table string, at place, why error) error {
+// omit stops publishing a table at a position, so that it does not block the other tables. The gap
+// stays open until resume ends it.
+func (c *coverage) omit(ctx context.Context, table string, at position, why error) error {
 	c.omitted.warn(ctx, c.log, table, why)
-	if !c.knows(table) {
+	if !c.isRegistered(table) {
 		if err := c.registerSeen(ctx, table); err != nil {
 			return err
 		}
@@ -131,54 +135,55 @@ func (c *coverage) omit(ctx context.Context, table string, at place, why error) 
 	if i < 0 || covered[i].Until != "" {
 		return nil
 	}
-	covered[i].Until = at.position()
-	return c.cover(ctx, covered, nil)
+	covered[i].Until = at.encode()
+	return c.save(ctx, covered, nil)
 }
 
-// resume covers a table again that was left out.
-func (c *coverage) resume(ctx context.Context, table string, at place) error {
-	if !c.leavesOut(table) {
+// resume covers an omitted table again.
+func (c *coverage) resume(ctx context.Context, table string, at position) error {
+	if !c.isOmitted(table) {
 		return nil
 	}
 	covered := c.memory.Covered()
 	i := slices.IndexFunc(covered, func(known source.Coverage) bool { return known.Table == table })
-	if readAgain(covered[i].Until, at) {
+	if isReplay(covered[i].Until, at) {
 		return nil
 	}
 	c.omitted.drop(func(name string) bool { return name == table })
 	var gaps []source.Gap
-	if now := at.position(); covered[i].Until != now {
+	if now := at.encode(); covered[i].Until != now {
 		gaps = append(gaps, source.Gap{Table: table, To: now, Cause: causeOmitted})
 	}
-	covered[i] = covers(table, at.position())
+	covered[i] = newTableCoverage(table, at.encode())
 	c.log.InfoContext(ctx, "publishing has resumed for a table that was previously skipped", "table", table)
 	return c.commitGaps(ctx, covered, gaps)
 }
 
-// readAgain reports whether the log is being read again, from before a table was left out or dropped. Of two histories, as after
-// `recover --new-slot` on another server, neither has reached the other. A position of another kind of database is an error.
-func readAgain(until source.Position, at place) bool {
+// isReplay reports whether the binlog is being reread from before until, where a table was omitted
+// or dropped. It returns false for unrelated histories, as after `recover --new-slot` on another
+// server, and for a position of another kind of database.
+func isReplay(until source.Position, at position) bool {
 	from, err := parsePosition(until)
 	return err == nil && from.reached(at) && !at.reached(from)
 }
 
-// leavesOut reports whether a table is registered as one that cannot be published.
-func (c *coverage) leavesOut(table string) bool {
-	known, _ := c.known(table)
+// isOmitted reports whether a table is registered as unpublishable.
+func (c *coverage) isOmitted(table string) bool {
+	known, _ := c.entry(table)
 	return known.Until != "" && !isDropped(known)
 }
 
-// reconsider covers the tables again that were left out and can be published now: a migration may have given one its
-// key. It looks only at those that may have changed.
-func (c *coverage) reconsider(ctx context.Context, at place, changed func(table string) bool) error {
+// reconsider resumes the omitted tables that have become publishable, for example because a
+// migration added a primary key. It examines only the tables for which changed returns true.
+func (c *coverage) reconsider(ctx context.Context, at position, changed func(table string) bool) error {
 	for _, known := range c.memory.Covered() {
-		if !c.leavesOut(known.Table) || !c.selector.Captures(known.Table) || !changed(known.Table) {
+		if !c.isOmitted(known.Table) || !c.selector.Captures(known.Table) || !changed(known.Table) {
 			continue
 		}
-		err := c.fits(ctx, known.Table)
-		var unfit *misfit
+		err := c.checkPublishable(ctx, known.Table)
+		var unpublishable *unpublishableError
 		switch {
-		case errors.As(err, &unfit):
+		case errors.As(err, &unpublishable):
 			c.omitted.warn(ctx, c.log, known.Table, err)
 		case err != nil:
 			return err
@@ -191,9 +196,9 @@ func (c *coverage) reconsider(ctx context.Context, at place, changed func(table 
 	return nil
 }
 
-// claimAll gives the covered tables their topics in the order in which they were registered: of two that would share
-// one, it is always the later one that is left out.
-func (c *coverage) claimAll(ctx context.Context, at place) error {
+// claimAll claims the topics of the covered tables in registration order, so that of two tables
+// that would share a topic, the later one is always omitted.
+func (c *coverage) claimAll(ctx context.Context, at position) error {
 	for _, known := range c.memory.Covered() {
 		if known.Until != "" || !c.selector.Captures(known.Table) {
 			continue
@@ -207,9 +212,9 @@ func (c *coverage) claimAll(ctx context.Context, at place) error {
 	return nil
 }
 
-// abandon ends the coverage of tables that no rule captures any more. A table that no rule even mentions stays
-// registered with an open gap: its rule may come back.
-func (c *coverage) abandon(ctx context.Context, at place) error {
+// abandon ends the coverage of tables that are no longer captured. A table that no rule mentions at
+// all stays registered with an open gap, because its rule may be restored.
+func (c *coverage) abandon(ctx context.Context, at position) error {
 	rules, ok := c.selector.(findings.Rules)
 	if !ok {
 		return nil
@@ -228,11 +233,11 @@ func (c *coverage) abandon(ctx context.Context, at place) error {
 				What: "the table no longer matches any rule in the config file",
 				Fix:  "restore the table's rule; or, if you removed the rule on purpose, run kafkasync table forget",
 			}
-			if c.omitted.note(known.Table, why) {
+			if c.omitted.record(known.Table, why) {
 				c.log.WarnContext(ctx, "a captured table is no longer published", "table", known.Table, "err", why)
 			}
 			if known.Until == "" {
-				known.Until = at.position()
+				known.Until = at.encode()
 			}
 		}
 	}
@@ -240,5 +245,5 @@ func (c *coverage) abandon(ctx context.Context, at place) error {
 	if slices.Equal(before, after) {
 		return nil
 	}
-	return c.cover(ctx, after, nil)
+	return c.save(ctx, after, nil)
 }

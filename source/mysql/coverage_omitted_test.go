@@ -16,8 +16,8 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql"
 )
 
-// fileOf makes the selector of a file.
-func fileOf(t *testing.T, all ...route.Rule) *route.Router {
+// newRouter returns the selector for a config file with these rules.
+func newRouter(t *testing.T, all ...route.Rule) *route.Router {
 	t.Helper()
 	router, err := route.New("shop", all, route.Encoding{})
 	if err != nil {
@@ -26,14 +26,14 @@ func fileOf(t *testing.T, all ...route.Rule) *route.Router {
 	return router
 }
 
-// everything returns a selector for a file with the rule shop.*.
+// everything returns a selector with the rule shop.*.
 func (db *database) everything(t *testing.T) *route.Router {
 	t.Helper()
-	return fileOf(t, route.Rule{Match: db.prefix() + "*"})
+	return newRouter(t, route.Rule{Match: db.prefix() + "*"})
 }
 
-// wantLeftOut compares the tables that are left out. want has a part of each reason.
-func (p *tape) wantLeftOut(t *testing.T, s *mysql.Source, want map[string]string) {
+// wantOmitted checks the omitted tables. want has a substring of each reason.
+func (p *streamReader) wantOmitted(t *testing.T, s *mysql.Source, want map[string]string) {
 	t.Helper()
 	got := s.Uncovered()
 	if len(got) != len(want) {
@@ -54,35 +54,37 @@ func (p *tape) wantLeftOut(t *testing.T, s *mysql.Source, want map[string]string
 	}
 }
 
-func TestATableThatCannotBePublishedIsLeftOutAndTheOthersGoOn(t *testing.T) {
+func TestCoverage_OmitsOnlyUnpublishableTable(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE users (id int PRIMARY KEY)", "INSERT INTO users VALUES (1)", "CREATE TABLE old_copy AS SELECT * FROM users")
 		s := db.open(t, db.everything(t))
 		p := db.follow(t, s)
-		p.wantLeftOut(t, s, map[string]string{"old_copy": "no primary key"}) // at the first start, before it has a change
+		// At the first start, before it has a change.
+		p.wantOmitted(t, s, map[string]string{"old_copy": "no primary key"})
 		db.run(t, "INSERT INTO old_copy VALUES (2)", "CREATE TABLE users_backup AS SELECT * FROM users", "CREATE TABLE größe (id int PRIMARY KEY)", "INSERT INTO größe VALUES (1)",
 			"TRUNCATE users_backup", "INSERT INTO users VALUES (7)")
 		p.wants(t, "users c id=7")
 		out := map[string]string{"old_copy": "no primary key", "users_backup": "no primary key", "größe": "which is not a valid Kafka topic name"}
-		p.wantLeftOut(t, s, out)
+		p.wantOmitted(t, s, out)
 		p.wantGaps(t)
 
-		// The next run leaves out the same tables. One that a migration has changed is published at once.
+		// The next run omits the same tables. A table that a migration has fixed is published
+		// immediately.
 		s = db.open(t, db.everything(t))
 		p = db.reads(t, s, p.pos, p.memory)
-		p.wantLeftOut(t, s, out)
+		p.wantOmitted(t, s, out)
 		db.run(t, "ALTER TABLE users_backup ADD PRIMARY KEY (id)", "INSERT INTO users VALUES (8)")
 		p.wants(t, "users c id=8")
 		p.wantGaps(t, "users_backup")
 		db.run(t, "DROP TABLE old_copy, größe", "INSERT INTO users_backup VALUES (9)")
 		p.wants(t, "users_backup c id=9")
-		p.wantLeftOut(t, s, nil)
+		p.wantOmitted(t, s, nil)
 	})
 }
 
-// When the stream has reached the end that the log had when it was opened, it asks the catalog for the key. Rows that
-// follow in the log may still lack that key.
-func TestRowsFromBeforeATableGotItsKeyAreAGap(t *testing.T) {
+// When the stream reaches the binlog position at which it was opened, it reads the key from the
+// catalog. Later rows in the binlog may still lack that key.
+func TestCoverage_GapForRowsBeforeKeyWasAdded(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (n int PRIMARY KEY)", "CREATE TABLE log (v int)")
 		s := db.open(t, db.everything(t))
@@ -95,12 +97,12 @@ func TestRowsFromBeforeATableGotItsKeyAreAGap(t *testing.T) {
 			p.read(t, len(p.lines)+1)
 		}
 		p.wantGaps(t, "log", "log")
-		p.wantLeftOut(t, s, nil)
+		p.wantOmitted(t, s, nil)
 	})
 }
 
-// A pipeline that waits is started again and again, and there may be hundreds of tables that are left out.
-func TestWhatIsLeftOutIsSaidOnceAndNotWithEachRun(t *testing.T) {
+// A waiting pipeline is restarted repeatedly, and hundreds of tables may be omitted.
+func TestCoverage_LogsOmissionOnceAcrossRuns(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE a (v int)", "CREATE TABLE b (v int)", "CREATE TABLE gone (id int PRIMARY KEY)")
 		var said bytes.Buffer
@@ -112,7 +114,7 @@ func TestWhatIsLeftOutIsSaidOnceAndNotWithEachRun(t *testing.T) {
 			return s
 		}
 		p := db.follow(t, start(db.everything(t)))
-		s := start(fileOf(t, route.Rule{Match: db.prefix() + "?"}))
+		s := start(newRouter(t, route.Rule{Match: db.prefix() + "?"}))
 		for i := range 3 {
 			p = db.reads(t, s, p.pos, p.memory)
 			db.run(t, "INSERT INTO a VALUES (1)", fmt.Sprintf("INSERT INTO t VALUES (%d)", i))
@@ -121,18 +123,20 @@ func TestWhatIsLeftOutIsSaidOnceAndNotWithEachRun(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if lines := strings.Count(said.String(), "\n"); lines != 5 { // two of the first run, and with the second file one more
+		if lines := strings.Count(said.String(), "\n"); lines != 5 {
+			// Two from the first run, and one more with the second config file.
 			t.Errorf("got %d lines, want each table once for each file:\n%s", lines, said.String())
 		}
 	})
 }
 
-// If two tables would share a topic, the one that was registered first keeps it, whichever of them is written first.
-func TestATableWhoseTopicAnotherOneHasIsLeftOut(t *testing.T) {
+// If two tables would share a topic, the one that was registered first keeps it, whichever of them
+// is written first.
+func TestCoverage_OmitsTableWhoseTopicIsTaken(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		first, second := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)"), devtest.DatabaseOnMySQL(t, server)
 		file := func() *route.Router {
-			return fileOf(t, route.Rule{Match: first.prefix() + "*"}, route.Rule{Match: second + ".*"})
+			return newRouter(t, route.Rule{Match: first.prefix() + "*"}, route.Rule{Match: second + ".*"})
 		}
 		s := first.open(t, file())
 		p := first.follow(t, s)
@@ -155,24 +159,24 @@ func TestATableWhoseTopicAnotherOneHasIsLeftOut(t *testing.T) {
 	})
 }
 
-func TestATableWithoutARuleHasAGapWhenItsRuleIsBack(t *testing.T) {
+func TestCoverage_GapWhenRuleIsRestored(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY)", "CREATE TABLE skipped (id int PRIMARY KEY)")
 		p := db.follow(t, db.open(t, db.everything(t)))
 		some := []route.Rule{{Match: db.prefix() + "t"}, {Match: db.prefix() + "skipped", Skip: true}}
-		s := db.open(t, fileOf(t, some...))
+		s := db.open(t, newRouter(t, some...))
 		p = db.reads(t, s, p.pos, p.memory)
-		p.wantLeftOut(t, s, map[string]string{"u": "no longer matches any rule in the config file"})
+		p.wantOmitted(t, s, map[string]string{"u": "no longer matches any rule in the config file"})
 		p.wantCovered(t, "t", "u")
 		db.run(t, "INSERT INTO u VALUES (1)", "INSERT INTO t VALUES (1)")
 		p.wants(t, "t c id=1")
-		withU := func() *route.Router { return fileOf(t, append(some, route.Rule{Match: db.prefix() + "u"})...) }
+		withU := func() *route.Router { return newRouter(t, append(some, route.Rule{Match: db.prefix() + "u"})...) }
 		p = db.reads(t, db.open(t, withU()), p.pos, p.memory)
 		db.run(t, "INSERT INTO u VALUES (2)")
 		p.wants(t, "u c id=2")
 		p.wantGaps(t, "u")
 
-		// Where the pipeline began anew on another server, the positions from before cannot be compared.
+		// After the pipeline starts over on another server, earlier positions cannot be compared.
 		covered := p.memory.Covered()
 		for i := range covered {
 			if covered[i].Table == db.prefix()+"u" {
@@ -187,18 +191,19 @@ func TestATableWithoutARuleHasAGapWhenItsRuleIsBack(t *testing.T) {
 		p.wants(t, "u c id=3")
 		p.wantGaps(t, "u", "u")
 
-		// As kafkasync table forget does it.
+		// This is what kafkasync table forget does.
 		p = db.reads(t, s, p.pos, p.memory)
 		if err := p.memory.Cover(t.Context(), slices.DeleteFunc(p.memory.Covered(), func(c source.Coverage) bool { return c.Table == db.prefix()+"u" }), nil); err != nil {
 			t.Fatal(err)
 		}
 		p = db.reads(t, s, p.pos, p.memory)
-		p.wantLeftOut(t, s, nil)
+		p.wantOmitted(t, s, nil)
 	})
 }
 
-// If a rule names a table in full, the pipeline stops, so that the file can be corrected without losing a row.
-func TestATableThatARuleNamesWaitsForTheFile(t *testing.T) {
+// If a rule names a table literally, the pipeline stops, so that the config file can be corrected
+// without losing a row.
+func TestCoverage_StopsForUnpublishableTableNamedByRule(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, a int)", "CREATE TABLE u (id int PRIMARY KEY)")
 		payload := []route.Column{{Name: "id", Source: "id"}, {Name: "b", Source: "b"}}
@@ -206,7 +211,7 @@ func TestATableThatARuleNamesWaitsForTheFile(t *testing.T) {
 			match string
 			stops bool
 		}{{"t", true}, {"t*", false}} {
-			p := db.follow(t, db.open(t, fileOf(t, route.Rule{Match: db.prefix() + c.match, Payload: payload}, route.Rule{Match: db.prefix() + "*"})))
+			p := db.follow(t, db.open(t, newRouter(t, route.Rule{Match: db.prefix() + c.match, Payload: payload}, route.Rule{Match: db.prefix() + "*"})))
 			db.run(t, fmt.Sprintf("INSERT INTO t VALUES (%d, 2)", i), fmt.Sprintf("INSERT INTO u VALUES (%d)", i))
 			if c.stops {
 				wantStop(t, p.fails(t), `has no column "b"`, "the table's columns are id, a")
@@ -217,19 +222,21 @@ func TestATableThatARuleNamesWaitsForTheFile(t *testing.T) {
 	})
 }
 
-// An application puts its old events aside and goes on with a new table, which keeps the topic, also in the next run.
-func TestATableThatTakesTheNameOfAnArchivedOneHasItsTopic(t *testing.T) {
+// An application archives a table and continues with a new one, which keeps the topic, even in the
+// next run.
+func TestCoverage_ReplacementOfArchivedTableKeepsTopic(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		archive := devtest.DatabaseOnMySQL(t, server)
 		for _, rotate := range [][]string{
 			{"RENAME TABLE t TO %s.t", "CREATE TABLE t (id int PRIMARY KEY)"},
 			{"CREATE TABLE fresh LIKE t", "RENAME TABLE t TO %s.t, fresh TO t"},
 			{"RENAME TABLE t TO %s.t", "RENAME TABLE %s.t TO t", "CREATE TABLE %s.t (id int PRIMARY KEY)"},
-			{"CREATE TABLE %s.t LIKE t", "RENAME TABLE t TO old, %s.t TO t", "CREATE TABLE %s.t LIKE t"}, // loads and swaps again and again
+			// Loads and swaps again and again.
+			{"CREATE TABLE %s.t LIKE t", "RENAME TABLE t TO old, %s.t TO t", "CREATE TABLE %s.t LIKE t"},
 		} {
 			db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
 			file := func() *route.Router {
-				return fileOf(t, route.Rule{Match: db.prefix() + "*"}, route.Rule{Match: archive + ".*"})
+				return newRouter(t, route.Rule{Match: db.prefix() + "*"}, route.Rule{Match: archive + ".*"})
 			}
 			s := db.open(t, file())
 			p := db.follow(t, s)
@@ -251,17 +258,17 @@ func TestATableThatTakesTheNameOfAnArchivedOneHasItsTopic(t *testing.T) {
 	})
 }
 
-func TestAJoinTableWithoutAKeyIsReadForWhatItTouches(t *testing.T) {
+func TestCoverage_ReadsKeylessJoinTableForTouches(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE products (id int PRIMARY KEY)", "CREATE TABLE pairs (category_id int, product_id int)")
-		file := fileOf(t, route.Rule{Match: db.prefix() + "products"}, route.Rule{
+		file := newRouter(t, route.Rule{Match: db.prefix() + "products"}, route.Rule{
 			Match: db.prefix() + "pairs", Unpublished: true, Touches: []route.Touch{{Table: db.prefix() + "products", Columns: []route.Column{{Name: "id", Source: "product_id"}}}},
 		})
 		s := db.open(t, file)
 		p := db.follow(t, s)
 		db.run(t, "INSERT INTO pairs VALUES (10, 1)", "DELETE FROM pairs")
 		p.wants(t, "pairs c product_id=1", "pairs d <- product_id=1")
-		p.wantLeftOut(t, s, nil)
+		p.wantOmitted(t, s, nil)
 		for _, f := range mysql.Check(t.Context(), db.config(), file, mysql.CheckOptions{Backfill: true}) {
 			if f.Severity != kafkasync.SeverityOK && strings.Contains(f.What, "pairs") {
 				t.Errorf("got %+v, want no problem of the join table", f)

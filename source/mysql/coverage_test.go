@@ -13,8 +13,8 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// covered are the names of the registered tables, without the database.
-func (p *tape) covered() []string {
+// covered returns the names of the registered tables, without the database.
+func (p *streamReader) covered() []string {
 	var names []string
 	for _, c := range p.memory.Covered() {
 		if _, dropped := c.Dropped(); !dropped {
@@ -25,15 +25,16 @@ func (p *tape) covered() []string {
 	return names
 }
 
-func (p *tape) wantCovered(t *testing.T, want ...string) {
+func (p *streamReader) wantCovered(t *testing.T, want ...string) {
 	t.Helper()
 	if got := p.covered(); !slices.Equal(got, want) {
 		t.Errorf("got %q covered, want %q", got, want)
 	}
 }
 
-// wantGaps compares the tables of the gaps, in any order: those that are noted within a second are stored together.
-func (p *tape) wantGaps(t *testing.T, want ...string) {
+// wantGaps checks the tables of the gaps in any order, because gaps queued within a second are
+// stored together.
+func (p *streamReader) wantGaps(t *testing.T, want ...string) {
 	t.Helper()
 	var got []string
 	for _, g := range p.memory.Gaps() {
@@ -48,7 +49,7 @@ func (p *tape) wantGaps(t *testing.T, want ...string) {
 	}
 }
 
-func TestATableThatIsCreatedIsCoveredFromItsBeginning(t *testing.T) {
+func TestCoverage_StartsAtCreateTable(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
 		wanted := columns{"t": nil, "made": nil, "later": nil}
@@ -70,7 +71,7 @@ func TestATableThatIsCreatedIsCoveredFromItsBeginning(t *testing.T) {
 	})
 }
 
-func TestATableThatARuleCapturesLaterHasAGap(t *testing.T) {
+func TestCoverage_GapForTableCapturedLater(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE late (id int PRIMARY KEY)", "INSERT INTO late VALUES (1)")
 		p := db.begin(t, columns{"t": nil})
@@ -89,7 +90,7 @@ func TestATableThatARuleCapturesLaterHasAGap(t *testing.T) {
 			t.Errorf("got a gap up to %s, want %s, where reading began with the rule", gap.To, from)
 		}
 
-		// At the end of the log, tables are registered at once. A table without rows has no gap.
+		// At the end of the binlog, tables are registered at once. A table without rows has no gap.
 		db.run(t, "CREATE TABLE idle (id int PRIMARY KEY)", "INSERT INTO idle VALUES (5)", "CREATE TABLE bare (id int PRIMARY KEY)", "INSERT INTO t VALUES (9)")
 		p.wants(t, "t c id=9")
 		p = db.reopen(t, columns{"t": nil, "late": nil, "idle": nil, "bare": nil}, p.pos, p.memory)
@@ -98,7 +99,7 @@ func TestATableThatARuleCapturesLaterHasAGap(t *testing.T) {
 	})
 }
 
-func TestATableThatIsRenamedIntoARuleHasAGap(t *testing.T) {
+func TestCoverage_GapForTableRenamedIntoRule(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE old (id int PRIMARY KEY)", "INSERT INTO old VALUES (1)")
 		p := db.begin(t, columns{"t": nil, "renamed": nil})
@@ -109,8 +110,8 @@ func TestATableThatIsRenamedIntoARuleHasAGap(t *testing.T) {
 	})
 }
 
-// The log does not hold the earlier rows of the new table under this name.
-func TestATableThatTakesTheNameOfACoveredOneHasAGap(t *testing.T) {
+// The binlog does not hold the earlier rows of the new table under this name.
+func TestCoverage_GapForTableReplacedByRename(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		staging := devtest.DatabaseOnMySQL(t, server)
 		for _, tt := range []struct {
@@ -139,7 +140,7 @@ func TestATableThatTakesTheNameOfACoveredOneHasAGap(t *testing.T) {
 	})
 }
 
-func TestNewTablesLackNothingHoweverTheyAreMade(t *testing.T) {
+func TestCoverage_NewTablesMissNoRows(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		ways := []string{
 			"CREATE TABLE IF NOT EXISTS made (id int PRIMARY KEY)", "CREATE TABLE IF NOT EXISTS made LIKE t", "CREATE TABLE IF NOT EXISTS made (PRIMARY KEY (id)) SELECT 1 AS id",
@@ -184,12 +185,12 @@ func TestNewTablesLackNothingHoweverTheyAreMade(t *testing.T) {
 }
 
 // Consumers may still hold rows of the former table, also if the new one has none.
-func TestATableThatIsDroppedAndMadeAgainHasAGap(t *testing.T) {
+func TestCoverage_GapForRecreatedTable(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		const drop, make = "DROP TABLE IF EXISTS t", "CREATE TABLE t (id int PRIMARY KEY)"
 		ways := [][]string{
 			{drop, make},
-			{make}, // the table is still dropped from the end of the way before
+			{make}, // the previous case left the table dropped
 			{drop, "CREATE TABLE IF NOT EXISTS t (code int PRIMARY KEY, id int)"},
 			{drop, "CREATE TABLE fresh (id int PRIMARY KEY)", "RENAME TABLE fresh TO t"},
 			{"ALTER TABLE t RENAME TO aside", make, "DROP TABLE aside"},
@@ -241,7 +242,7 @@ func TestATableThatIsDroppedAndMadeAgainHasAGap(t *testing.T) {
 	})
 }
 
-func TestRowsThatGoWithoutATraceAreAGap(t *testing.T) {
+func TestCoverage_GapForRowsRemovedWithoutEvents(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY) PARTITION BY RANGE (id) (PARTITION a VALUES LESS THAN (10), PARTITION b VALUES LESS THAN (20))",
 			"INSERT INTO t VALUES (1), (11)")
@@ -255,8 +256,8 @@ func TestRowsThatGoWithoutATraceAreAGap(t *testing.T) {
 	})
 }
 
-// Consumers store the rows under ids that no message has any more.
-func TestAPrimaryKeyThatMovesToAnotherColumnIsAGap(t *testing.T) {
+// Consumers hold the rows under obsolete ids.
+func TestCoverage_GapWhenPrimaryKeyMoves(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		tables := columns{"t": nil, "steps": nil, "named": {"id"}, "blank": nil, "copied": nil}
 		var schema, moves []string
@@ -290,21 +291,21 @@ func TestAPrimaryKeyThatMovesToAnotherColumnIsAGap(t *testing.T) {
 	})
 }
 
-func TestANewPrimaryKeyOfTheSameNameIsAGap(t *testing.T) {
+func TestCoverage_GapWhenKeyColumnIsRecreated(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, note text)", "CREATE TABLE pair (shop int, id int, PRIMARY KEY (shop, id))")
 		p := db.begin(t, columns{"t": nil, "pair": nil})
 		db.run(t, "INSERT INTO t VALUES (7, '')", "INSERT INTO pair VALUES (1, 2)", "ALTER TABLE t ADD COLUMN more text, DROP COLUMN note",
 			"ALTER TABLE t ADD COLUMN region int, DROP PRIMARY KEY, ADD PRIMARY KEY (id)", "INSERT INTO t (id) VALUES (6)")
 		p.wants(t, "t c id=7", "pair c shop=1 id=2", "t c id=6")
-		p.wantGaps(t) // other columns are no reason
+		p.wantGaps(t) // other columns cause no gap
 		db.run(t, "ALTER TABLE t DROP PRIMARY KEY, DROP COLUMN id, ADD COLUMN id int AUTO_INCREMENT PRIMARY KEY FIRST", "INSERT INTO t (id) VALUES (8)")
 		p.wants(t, "t c id=8")
 		p.wantGaps(t, "t")
 		db.run(t, "ALTER TABLE t DROP PRIMARY KEY, DROP COLUMN id, ADD COLUMN id int AUTO_INCREMENT KEY FIRST", "INSERT INTO t (id) VALUES (10)")
 		p.wants(t, "t c id=10")
 		p.wantGaps(t, "t", "t")
-		if server.Flavour() == "mariadb" { // which drops no column of a key
+		if server.Flavour() == "mariadb" { // MariaDB does not drop a key column
 			return
 		}
 		db.run(t, "ALTER TABLE pair DROP COLUMN shop", "INSERT INTO t (id) VALUES (9)")
@@ -313,7 +314,7 @@ func TestANewPrimaryKeyOfTheSameNameIsAGap(t *testing.T) {
 	})
 }
 
-func TestAPrimaryKeyIsComparedWithTheLastOne(t *testing.T) {
+func TestCoverage_ComparesPrimaryKeyWithLatest(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, code int NOT NULL)", "CREATE TABLE u (id int PRIMARY KEY)",
 			"CREATE TABLE fresh (code int PRIMARY KEY, id int NOT NULL)", "INSERT INTO fresh VALUES (75, 5)")
@@ -327,7 +328,8 @@ func TestAPrimaryKeyIsComparedWithTheLastOne(t *testing.T) {
 		}{
 			{byID, nil},
 			{byCode, []string{"t"}},
-			{byID, []string{"t", "t"}}, // no row was logged meanwhile, but a backfill may have sent some
+			// No row was logged meanwhile, but a backfill may have sent some.
+			{byID, []string{"t", "t"}},
 			{"RENAME TABLE t TO old, fresh TO t", []string{"t", "t", "t"}},
 			{byID, []string{"t", "t", "t", "t"}},
 		} {
@@ -338,19 +340,19 @@ func TestAPrimaryKeyIsComparedWithTheLastOne(t *testing.T) {
 	})
 }
 
-// The servers take the first unique index of whole columns that are never NULL for a missing primary key.
-func TestATableWithoutAPrimaryKeyIsKnownByAUniqueIndex(t *testing.T) {
+// Without a primary key, the server uses the first unique index on whole NOT NULL columns.
+func TestStream_UsesUniqueIndexWithoutPrimaryKey(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE migrations (version varchar(20) NOT NULL, UNIQUE (version))", "INSERT INTO migrations VALUES ('1')",
 			"CREATE TABLE t (a int, b int NOT NULL, c int NOT NULL, UNIQUE k1 (a), UNIQUE k3 (c), UNIQUE k2 (b))")
 		out := map[string]string{}
-		if server.Flavour() == mysql.MySQL { // a virtual column of a MariaDB may always be NULL
+		if server.Flavour() == mysql.MySQL { // a virtual column of MariaDB may always be NULL
 			db.run(t, "CREATE TABLE computed (a int, v int AS (a + 1) VIRTUAL NOT NULL, UNIQUE (v))")
 			out["computed"] = "no primary key"
 		}
 		s := db.open(t, db.everything(t))
 		p := db.follow(t, s)
-		p.wantLeftOut(t, s, out)
+		p.wantOmitted(t, s, out)
 		db.run(t, "INSERT INTO migrations VALUES ('2')", "INSERT INTO t VALUES (1, 2, 3)")
 		p.wants(t, "migrations c version=2", "t c c=3")
 		reader := db.reader(t, columns{"migrations": nil, "t": nil})
@@ -376,26 +378,27 @@ func TestATableWithoutAPrimaryKeyIsKnownByAUniqueIndex(t *testing.T) {
 			p.wants(t, fmt.Sprintf("t c %s=%d", step.key, id))
 			p.wantGaps(t, gaps...)
 		}
-		p.wantLeftOut(t, s, out)
+		p.wantOmitted(t, s, out)
 	})
 }
 
-// With full metadata, the log describes the tables. Reading goes on while the server takes no new connection.
-func TestMigrationsOfATableWithAPrimaryKeyAreReadWithoutAskingTheServer(t *testing.T) {
+// With full row metadata, the binlog describes the tables, so reading continues while the server
+// refuses new connections.
+func TestStream_ReadsMigrationsWithoutCatalog(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, a int, b int, UNIQUE k (a))", "CREATE TABLE keyless (a int)", "CREATE TABLE other (id int)")
 		id := "binary(16)"
 		if server.Flavour() == mysql.MariaDB {
-			id = "uuid" // which only the catalog tells from the former
+			id = "uuid" // only the catalog distinguishes the two types
 		}
 		db.run(t, "CREATE TABLE u (id "+id+" PRIMARY KEY)")
-		wire := newWire(t, server.Addr())
+		proxy := newProxy(t, server.Addr())
 		cfg := db.config()
-		cfg.URL = "mysql://root@" + wire.addr()
+		cfg.URL = "mysql://root@" + proxy.addr()
 		p := db.follow(t, open(t, cfg, db.selector(columns{"t": nil, "u": nil, "keyless": nil})))
 		db.run(t, "INSERT INTO t VALUES (1, 1, 1)", "INSERT INTO keyless VALUES (1)", "INSERT INTO u VALUES (UNHEX(REPEAT('a', 32)))")
 		p.read(t, 2)
-		if err := wire.listener.Close(); err != nil {
+		if err := proxy.listener.Close(); err != nil {
 			t.Fatal(err)
 		}
 		db.run(t, "ALTER TABLE t MODIFY a bigint NOT NULL, ADD UNIQUE (b)", "DROP INDEX k ON t", "ALTER TABLE t DROP COLUMN b", "ALTER TABLE other ADD COLUMN a int", "DROP TABLE other",
@@ -407,8 +410,8 @@ func TestMigrationsOfATableWithAPrimaryKeyAreReadWithoutAskingTheServer(t *testi
 	})
 }
 
-// There may be thousands of tables that are left out.
-func TestOneConnectionAnswersAllQuestionsOfAStatement(t *testing.T) {
+// Thousands of tables may be omitted.
+func TestCatalogClient_UsesOneConnectionPerStatement(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE VIEW v AS SELECT 1")
 		wanted := columns{"t": nil}
@@ -417,23 +420,25 @@ func TestOneConnectionAnswersAllQuestionsOfAStatement(t *testing.T) {
 			wanted[fmt.Sprintf("keyless%d", i)] = nil
 			db.run(t, fmt.Sprintf("CREATE TABLE keyless%d (a int)", i))
 		}
-		wire := newWire(t, server.Addr())
+		proxy := newProxy(t, server.Addr())
 		cfg := db.config()
-		cfg.URL = "mysql://root@" + wire.addr()
+		cfg.URL = "mysql://root@" + proxy.addr()
 		p := db.follow(t, open(t, cfg, db.selector(wanted)))
 		db.run(t, "INSERT INTO t VALUES (1)")
 		p.wants(t, "t c id=1")
-		before := wire.accepted.Load()
-		db.run(t, "DROP VIEW v", "INSERT INTO t VALUES (2)") // the tables that it may have changed are not known
+		before := proxy.accepted.Load()
+		// The tables that it may have changed are not known.
+		db.run(t, "DROP VIEW v", "INSERT INTO t VALUES (2)")
 		p.wants(t, "t c id=2")
-		if made := wire.accepted.Load() - before; made >= many {
+		if made := proxy.accepted.Load() - before; made >= many {
 			t.Errorf("got %d connections, want one beside those of the monitor", made)
 		}
 	})
 }
 
-// Without a privilege on a table, a user can read its rows in the log, but does not see the table.
-func TestATableThatOurUserCannotSeeIsRegisteredWithItsFirstRow(t *testing.T) {
+// Without a privilege on a table, a user can read its rows in the binlog, but does not see the
+// table.
+func TestCoverage_RegistersInvisibleTableAtFirstRow(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
 		user := fmt.Sprintf("blind%d", serial.Add(1))
@@ -450,7 +455,7 @@ func TestATableThatOurUserCannotSeeIsRegisteredWithItsFirstRow(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		p := &tape{prefix: db.prefix(), memory: memory.Again()}
+		p := &streamReader{prefix: db.prefix(), memory: memory.Again()}
 		if p.stream, err = s.Open(t.Context(), head, p.memory); err != nil {
 			t.Fatal(err)
 		}
@@ -463,7 +468,7 @@ func TestATableThatOurUserCannotSeeIsRegisteredWithItsFirstRow(t *testing.T) {
 	})
 }
 
-func TestHeadAfterARecoveryKeepsWhatIsRegistered(t *testing.T) {
+func TestHead_KeepsRegistryAfterRecovery(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
 		p := db.begin(t, columns{"t": nil})
@@ -480,7 +485,7 @@ func TestHeadAfterARecoveryKeepsWhatIsRegistered(t *testing.T) {
 	})
 }
 
-func TestSeek(t *testing.T) {
+func TestSeek_ValidatesPositionAndReportsSkips(t *testing.T) {
 	t.Parallel()
 	test := func(t *testing.T, server *devstack.MySQL) {
 		db, p := readOne(t, server)

@@ -14,7 +14,7 @@ import (
 )
 
 // batchesAfter runs statements, and passes on the batches up to the end of the binlog.
-func (db *database) batchesAfter(t *testing.T, p *tape, statements string, each func(*source.Batch)) {
+func (db *database) batchesAfter(t *testing.T, p *streamReader, statements string, each func(*source.Batch)) {
 	t.Helper()
 	db.run(t, statements)
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)

@@ -16,8 +16,8 @@ import (
 // documentConn implements documents.Conn.
 type documentConn struct{ *reader }
 
-// NewLoader returns a loader of documents; it does not connect. checkpoint returns the committed position of the pipeline, or "" if any
-// primary will do.
+// NewLoader returns a document loader without connecting. checkpoint returns the pipeline's
+// committed position, or "" to accept any primary.
 func (s *Source) NewLoader(checkpoint func() source.Position) source.Loader {
 	return s.newLoader(checkpoint)
 }
@@ -26,13 +26,14 @@ func (s *Source) newLoader(checkpoint func() source.Position) *documents.Loader[
 	return documents.New(documents.Database[*documentConn]{Connect: s.connectToLoad, Watch: s.watchCommits, Explain: s.explain, Selector: s.selector}, checkpoint)
 }
 
-// connectToLoad connects to the first server of the URL that accepts writes and has all transactions of the checkpoint.
+// connectToLoad connects to the first server of the URL that accepts writes and has all
+// transactions of the checkpoint.
 func (s *Source) connectToLoad(ctx context.Context, checkpoint source.Position) (*documentConn, error) {
 	var best error
-	for _, host := range s.to.hosts {
-		session, err := s.try(ctx, host)
+	for _, host := range s.address.hosts {
+		session, err := s.tryHost(ctx, host)
 		if err == nil {
-			keys := &Source{cfg: s.cfg, to: s.to, security: s.security, application: s.application, selector: documents.KeyColumns{Selector: s.selector}}
+			keys := &Source{cfg: s.cfg, address: s.address, tls: s.tls, application: s.application, selector: documents.KeyColumns{Selector: s.selector}}
 			c := &documentConn{&reader{source: keys, session: session, plans: map[string]*plan{}}}
 			if err = c.setUp(ctx, checkpoint); err == nil {
 				return c, nil
@@ -46,7 +47,8 @@ func (s *Source) connectToLoad(ctx context.Context, checkpoint source.Position) 
 	return nil, best
 }
 
-// setUp makes the session read like that of a backfill, with a limit on each statement. It refuses a server that is not the checkpoint's.
+// setUp applies the session settings of a backfill, plus a statement timeout. It rejects a server
+// that the checkpoint does not belong to.
 func (c *documentConn) setUp(ctx context.Context, checkpoint source.Position) error {
 	belongs, err := c.Belongs(ctx, checkpoint)
 	if err != nil {
@@ -58,18 +60,20 @@ func (c *documentConn) setUp(ctx context.Context, checkpoint source.Position) er
 			fmt.Sprintf("if a failover is in progress, wait for it to finish; otherwise add the primary to source.%s.url", c.source.cfg.Flavour))
 	}
 	own := fmt.Sprintf("max_execution_time = %d", documents.Timeout.Milliseconds())
-	if c.source.mariaDB() { // it would turn a long list into a subquery, and may then read the whole table
+	if c.source.mariaDB() {
+		// MariaDB would turn a long IN list into a subquery, and might then scan the whole table.
 		own = fmt.Sprintf("max_statement_time = %g, in_predicate_conversion_threshold = 0", documents.Timeout.Seconds())
 	}
 	for _, setting := range append(c.source.readSettings(), "SESSION "+groupConcatSetting+", "+sqlModeSetting()+", "+own) {
-		if _, err := ask(ctx, c.session.conn, "preparing to load documents", "SET "+setting); err != nil {
+		if _, err := execSQL(ctx, c.session.conn, "preparing to load documents", "SET "+setting); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// Belongs implements documents.Conn. An old primary either lacks transactions of the new one, or has become its read-only replica.
+// Belongs implements documents.Conn. An old primary either lacks transactions of the new one, or
+// has become its read-only replica.
 func (c *documentConn) Belongs(ctx context.Context, checkpoint source.Position) (bool, error) {
 	if checkpoint == "" {
 		return true, nil
@@ -82,13 +86,13 @@ func (c *documentConn) Belongs(ctx context.Context, checkpoint source.Position) 
 		return false, nil
 	case at.kind == kindFile:
 		return at.file.server == c.session.server.uuid, nil
-	case len(c.source.to.hosts) > 1:
-		rows, err := c.session.askTexts(ctx, "checking whether the server accepts writes", "SELECT @@global.read_only")
-		if err != nil || refusesWrites(rows[0][0]) {
+	case len(c.source.address.hosts) > 1:
+		rows, err := c.session.queryStrings(ctx, "checking whether the server accepts writes", "SELECT @@global.read_only")
+		if err != nil || isReadOnly(rows[0][0]) {
 			return false, err
 		}
 	}
-	return c.session.holds(ctx, c.source.mariaDB(), at)
+	return c.session.contains(ctx, c.source.mariaDB(), at)
 }
 
 // someKeys returns the keys of the first rows of a table.
@@ -101,14 +105,14 @@ func (c *documentConn) someKeys(ctx context.Context, table string, limit int) (k
 	return keys, err
 }
 
-// commitWatch asks a server whether other sessions see some commits.
+// commitWatch polls a server until some commits are visible to other sessions.
 type commitWatch struct {
 	commits []source.Commit // each has a position
 
-	// What the earlier questions have found on one server.
+	// State from earlier polls of the same server.
 	server string
 	waits  *acknowledgements
-	end    *end
+	end    *endPosition
 }
 
 // watchCommits implements documents.Database.Watch.
@@ -128,22 +132,24 @@ func (s *Source) watchCommits(commits []source.Commit) documents.Question[*docum
 		}
 		switch {
 		case s.mariaDB():
-			return w.askMariaDB(ctx, c.session)
+			return w.pollMariaDB(ctx, c.session)
 		case c.session.server.gtid:
-			return w.askGTIDs(ctx, c.session)
+			return w.pollGTIDs(ctx, c.session)
 		}
-		return w.askWaits(ctx, c.session)
+		return w.pollWaits(ctx, c.session)
 	}
 }
 
-// askGTIDs asks a MySQL about each transaction. One that commits between the two questions looks lacked, until the next time.
-func (w *commitWatch) askGTIDs(ctx context.Context, c *session) (a documents.Answer, err error) {
+// pollGTIDs checks each transaction's GTID on MySQL. A transaction that commits between the two
+// queries appears to be missing until the next poll.
+func (w *commitWatch) pollGTIDs(ctx context.Context, c *session) (a documents.Answer, err error) {
 	done, err := c.committed(ctx, false)
 	if err != nil {
 		return a, err
 	}
 	for _, commit := range w.commits {
-		if id, err := gtid.ParseSet(commit.Pos); err == nil && !done.set.Contains(id) { // else it is from before the server had GTIDs
+		if id, err := gtid.ParseSet(commit.Pos); err == nil && !done.set.Contains(id) {
+			// An unparsable position predates GTIDs on this server.
 			a.Lacked = append(a.Lacked, commit)
 		}
 	}
@@ -157,9 +163,10 @@ func (w *commitWatch) askGTIDs(ctx context.Context, c *session) (a documents.Ans
 	return a, err
 }
 
-// askWaits asks a MySQL without GTIDs, which shows only how many groups of commits wait for a replica. Those of the first question have to
-// end, and the group that may be in the log behind them.
-func (w *commitWatch) askWaits(ctx context.Context, c *session) (documents.Answer, error) {
+// pollWaits handles MySQL without GTIDs, which shows only how many commit groups are waiting for a
+// replica. The groups that were waiting at the first poll must finish, plus one more that may
+// already be in the binlog behind them.
+func (w *commitWatch) pollWaits(ctx context.Context, c *session) (documents.Answer, error) {
 	now, err := c.acknowledged(ctx)
 	if err != nil {
 		return documents.Answer{}, err
@@ -170,9 +177,11 @@ func (w *commitWatch) askWaits(ctx context.Context, c *session) (documents.Answe
 	return documents.Answer{Running: now.waiting > 0 && now.ended <= w.waits.ended+w.waits.waiting}, nil
 }
 
-// askMariaDB waits until a MariaDB has committed all that its log held at the first question. It does not show which GTIDs are committed.
-func (w *commitWatch) askMariaDB(ctx context.Context, c *session) (a documents.Answer, err error) {
-	// While commits wait for a replica that is away, the question for the end of the log would hang, and keep a connection.
+// pollMariaDB checks whether MariaDB has committed everything that was in its binlog at the first
+// poll. MariaDB does not show which GTIDs are committed.
+func (w *commitWatch) pollMariaDB(ctx context.Context, c *session) (a documents.Answer, err error) {
+	// While commits wait for an unavailable replica, querying the end of the binlog would block and
+	// tie up a connection.
 	now, err := c.acknowledged(ctx)
 	if err != nil {
 		return a, err
@@ -181,7 +190,7 @@ func (w *commitWatch) askMariaDB(ctx context.Context, c *session) (a documents.A
 	if w.waits = &now; stuck {
 		return documents.Answer{Running: true}, nil
 	}
-	_, history, replicated, err := c.lacks(ctx, gtid.MariaPosition{})
+	_, history, replicated, err := c.missingGTIDs(ctx, gtid.MariaPosition{})
 	if err != nil {
 		return a, err
 	}
@@ -191,11 +200,11 @@ func (w *commitWatch) askMariaDB(ctx context.Context, c *session) (a documents.A
 		}
 	}
 	if w.end == nil {
-		file, at, err := c.logEnd(ctx, true)
+		file, at, err := c.binlogEnd(ctx, true)
 		if err != nil {
 			return a, err
 		}
-		w.end = &end{at: place{kind: kindMariaDB}, file: file, offset: at}
+		w.end = &endPosition{at: position{kind: kindMariaDB}, file: file, offset: at}
 	}
 	done, err := c.committed(ctx, true)
 	a.Running = !done.includes(w.end)

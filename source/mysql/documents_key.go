@@ -14,7 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/documents"
 )
 
-// sentType is the same for the types of columns whose values are printed, and written as literals, alike.
+// sentType groups the column types whose values have the same text form and the same SQL literals.
 type sentType int
 
 const (
@@ -71,7 +71,8 @@ func (t sentType) kind() source.Kind {
 	}
 }
 
-// appendLiteral appends a value of a key as SQL. Nothing of a key gets into a statement unless it is checked, or written in hex.
+// appendLiteral appends a key value as an SQL literal. Every value is validated or hex-encoded, to
+// prevent SQL injection.
 func (t sentType) appendLiteral(dst, value []byte) ([]byte, error) {
 	switch t {
 	case sentText:
@@ -86,10 +87,11 @@ func (t sentType) appendLiteral(dst, value []byte) ([]byte, error) {
 	case sentFloat, sentDouble:
 		bits := 64
 		if t == sentFloat {
-			bits = 32 // the server compares it as the DOUBLE that it is equal to
+			bits = 32 // the server widens a FLOAT to a DOUBLE to compare it
 		}
 		f, err := strconv.ParseFloat(string(value), bits)
-		if err != nil || bytes.ContainsAny(value, "NI") { // the servers have neither NaN nor Infinity
+		if err != nil || bytes.ContainsAny(value, "NI") {
+			// The servers have neither NaN nor Infinity.
 			return dst, fmt.Errorf("%.100q is not a number", value)
 		}
 		return strconv.AppendFloat(dst, f, 'e', -1, 64), nil
@@ -106,7 +108,7 @@ var decimalNumber = regexp.MustCompile(`^-?\d+(\.\d+)?$`)
 // keyIndex finds keys by their exact bytes.
 type keyIndex struct {
 	last   map[string]int // the index of the last key with these bytes
-	before []int          // for each key, the index of an equal one before it; -1: none
+	before []int          // for each key, the index of the previous equal key, or -1
 	buffer []byte
 }
 

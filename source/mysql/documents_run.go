@@ -22,7 +22,7 @@ import (
 func (s *documentStatement) open(ctx context.Context, sql string) (stmt *client.Stmt, err error) {
 	conn := s.c.session.conn
 	err = s.c.session.withContext(ctx, func() error {
-		if err := conn.UseDB(s.schema); err != nil { // it asks the server only for another one than before
+		if err := conn.UseDB(s.schema); err != nil { // no round trip if the schema is unchanged
 			return err
 		}
 		stmt, err = conn.Prepare(sql)
@@ -76,7 +76,7 @@ func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, found
 				unusable = s.read(row, asked, found)
 			}
 		})
-		_ = stmt.Close() // it has no answer; the next use notices a broken connection
+		_ = stmt.Close() // COM_STMT_CLOSE has no response; the next use detects a broken connection
 		return err
 	})
 	if err != nil {
@@ -85,27 +85,29 @@ func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, found
 	return unusable
 }
 
-// execute is session.run for a result whose types are taken from the answer itself: those of an expression can differ from what the server
-// has said when it prepared the statement.
+// execute is like session.run, but takes the column types from the result set. The type of an
+// expression can differ from what the server reported when it prepared the statement.
 func (s *documentStatement) execute(stmt *client.Stmt, each func([]source.Value)) error {
 	conn, packet := s.c.session.conn, &s.c.packet
 	const header = 4
 	command := binary.LittleEndian.AppendUint32(append(make([]byte, header, 16), mysql.COM_STMT_EXECUTE), stmt.ID)
 	conn.ResetSequence()
-	if err := conn.WritePacket(append(command, 0, 1, 0, 0, 0)); err != nil { // no cursor, once
+	if err := conn.WritePacket(append(command, 0, 1, 0, 0, 0)); err != nil {
+		// No cursor, one iteration.
 		return err
 	}
 	result, err := s.readColumns()
 	if err != nil {
 		return err
 	}
-	const oldEnd = 5 // the size of the packet with which older servers end the descriptions
+	// Size of the EOF packet that older servers send after the column definitions.
+	const eofPacketSize = 5
 	for first := true; ; first = false {
 		if err := packet.next(conn); err != nil {
 			return err
 		}
 		if (*packet)[0] == mysql.EOF_HEADER {
-			if first && len(*packet) == oldEnd {
+			if first && len(*packet) == eofPacketSize {
 				continue
 			}
 			return nil
@@ -118,7 +120,8 @@ func (s *documentStatement) execute(stmt *client.Stmt, each func([]source.Value)
 	}
 }
 
-// readColumns reads the descriptions with which a result begins. It fails if they are not those of the query any more.
+// readColumns reads the column definitions at the start of a result set. It fails if they no longer
+// match the query's columns.
 func (s *documentStatement) readColumns() (*rows.Result, error) {
 	conn, packet := s.c.session.conn, &s.c.packet
 	if err := packet.next(conn); err != nil {
@@ -147,7 +150,7 @@ func (s *documentStatement) readColumns() (*rows.Result, error) {
 		case f.Flag&(mysql.ENUM_FLAG|mysql.SET_FLAG) != 0:
 			dataType = "enum"
 		}
-		const maxDigits = 6 // of a second; an expression may claim more
+		const maxDigits = 6 // fractional seconds; an expression may report more
 		f.Decimal = min(f.Decimal, maxDigits)
 		if err := result.Add(&f, dataType); err != nil {
 			return nil, fmt.Errorf("column %s: %w", f.Name, err)
@@ -156,10 +159,11 @@ func (s *documentStatement) readColumns() (*rows.Result, error) {
 	return result, nil
 }
 
-// read passes a row on to found, if its key was asked for as it is printed. The server also finds bob when it is asked for Bob.
+// read passes a row to found if its key matches a requested key byte for byte. With a
+// case-insensitive collation, the server also returns bob for Bob.
 func (s *documentStatement) read(row []source.Value, asked *keyIndex, found func(int, []source.Field)) error {
 	asked.buffer = asked.buffer[:0]
-	for _, at := range s.places {
+	for _, at := range s.keyIndexes {
 		if row[at].Kind == source.Null {
 			return nil
 		}
@@ -172,7 +176,8 @@ func (s *documentStatement) read(row []source.Value, asked *keyIndex, found func
 	for i := range s.fields {
 		f := &s.fields[i]
 		if f.Value = row[i]; f.As == source.JSON && f.Value.Kind != source.Null && s.c.source.mariaDB() && !json.Valid(f.Value.Bytes) {
-			return &documents.RowError{Err: fmt.Errorf("column %s does not contain valid JSON", f.Name)} // MariaDB takes more for it than others do
+			// MariaDB accepts text as JSON that other parsers reject.
+			return &documents.RowError{Err: fmt.Errorf("column %s does not contain valid JSON", f.Name)}
 		}
 	}
 	for ; n >= 0; n = asked.before[n] {
@@ -181,7 +186,7 @@ func (s *documentStatement) read(row []source.Value, asked *keyIndex, found func
 	return nil
 }
 
-// Errors that the library does not name.
+// Error codes for which the library has no constants.
 const (
 	erInvalidValue      = 1525
 	erMariaDBTimeout    = 1969
@@ -192,43 +197,48 @@ const (
 	erImpossibleCharset = 3988
 )
 
-// runFault is fault for a statement with keys, which may have met a key or a row that it fails on.
+// runFault is like fault, but also recognizes errors that a particular key or row caused.
 func (s *documentStatement) runFault(err error) error {
-	var answer *mysql.MyError
+	var serverErr *mysql.MyError
 	switch {
-	case !errors.As(err, &answer):
+	case !errors.As(err, &serverErr):
 	case hasCode(err, erMySQLTimeout, erMariaDBTimeout):
-		return &documents.RowError{Slow: true, Err: serverWords{answer}}
-	case slices.Contains([]string{"21", "22", "45"}, class(answer)), // several rows for a subquery, a bad value, SIGNAL in a function
-		answer.Code >= erFirstOfRegexp && answer.Code <= erLastOfRegexp,
+		return &documents.RowError{Slow: true, Err: serverMessage{serverErr}}
+	// Cardinality violation, data exception, or SIGNAL in a function.
+	case slices.Contains([]string{"21", "22", "45"}, sqlStateClass(serverErr)),
+		serverErr.Code >= erFirstOfRegexp && serverErr.Code <= erLastOfRegexp,
 		hasCode(err, mysql.ER_CANT_AGGREGATE_2COLLATIONS, mysql.ER_CANT_AGGREGATE_3COLLATIONS, mysql.ER_CANT_AGGREGATE_NCOLLATIONS, mysql.ER_INVALID_CHARACTER_STRING,
 			mysql.ER_OUT_OF_SORTMEMORY, mysql.ER_REGEXP_ERROR, erInvalidValue, erCannotConvert, erImpossibleCharset):
-		return &documents.RowError{Err: serverWords{answer}}
+		return &documents.RowError{Err: serverMessage{serverErr}}
 	}
 	return s.fault(err)
 }
 
-// class returns the first two characters of an SQLSTATE.
-func class(answer *mysql.MyError) string { return answer.State[:min(2, len(answer.State))] }
+// sqlStateClass returns the first two characters of an SQLSTATE.
+func sqlStateClass(serverErr *mysql.MyError) string {
+	return serverErr.State[:min(2, len(serverErr.State))]
+}
 
 // fault blames the query for an error, unless the server or the connection has caused it.
 func (s *documentStatement) fault(err error) error {
-	var answer *mysql.MyError
+	var serverErr *mysql.MyError
 	switch {
 	case errors.As(err, new(*source.QueryError)):
 		return err
 	case hasCode(err, mysql.ER_LOCK_WAIT_TIMEOUT):
 		return documents.Locked(s.of)
-	case errors.As(err, &answer) && isMistake(answer):
-		return documents.Mistake(s.of, -1, serverWords{answer})
+	case errors.As(err, &serverErr) && isQueryError(serverErr):
+		return documents.Mistake(s.of, -1, serverMessage{serverErr})
 	}
 	return classify(err, "loading documents of "+s.of.Table)
 }
 
-// isMistake reports whether an error is about a statement. Most errors have the general class HY, so it names those that are not.
-func isMistake(answer *mysql.MyError) bool {
-	return !slices.Contains([]string{"08", "40", "70"}, class(answer)) && // the connection, a deadlock, KILL
-		!hasCode(answer, mysql.ER_LOCK_WAIT_TIMEOUT, mysql.ER_TABLE_DEF_CHANGED, mysql.ER_NEED_REPREPARE, mysql.ER_MAX_PREPARED_STMT_COUNT_REACHED, mysql.ER_OUTOFMEMORY,
+// isQueryError reports whether the statement itself caused an error. Most errors have the general
+// SQLSTATE class HY, so the function lists the errors that have other causes.
+func isQueryError(serverErr *mysql.MyError) bool {
+	// Connection, deadlock, KILL.
+	return !slices.Contains([]string{"08", "40", "70"}, sqlStateClass(serverErr)) &&
+		!hasCode(serverErr, mysql.ER_LOCK_WAIT_TIMEOUT, mysql.ER_TABLE_DEF_CHANGED, mysql.ER_NEED_REPREPARE, mysql.ER_MAX_PREPARED_STMT_COUNT_REACHED, mysql.ER_OUTOFMEMORY,
 			mysql.ER_OUT_OF_RESOURCES, mysql.ER_DISK_FULL, mysql.ER_RECORD_FILE_FULL, mysql.ER_ERROR_ON_WRITE, mysql.ER_GET_ERRNO, erMySQLTimeout)
 }
 
@@ -237,15 +247,16 @@ var (
 	unknownColumn = regexp.MustCompile(`^Unknown column '([^']+)'`)
 )
 
-// placeOf returns the offset of a mistake in a query, or -1. The servers show the text that follows a syntax error, and name an unknown column.
-func placeOf(answer *mysql.MyError, query string) int {
-	if near := nearText.FindStringSubmatch(answer.Message); near != nil {
+// errorOffset returns the offset of an error in a query, or -1. The server quotes the text that
+// follows a syntax error, and names an unknown column.
+func errorOffset(serverErr *mysql.MyError, query string) int {
+	if near := nearText.FindStringSubmatch(serverErr.Message); near != nil {
 		if strings.HasSuffix(query, near[1]) {
 			return len(query) - len(near[1])
 		}
 		return strings.Index(query, near[1])
 	}
-	if column := unknownColumn.FindStringSubmatch(answer.Message); column != nil {
+	if column := unknownColumn.FindStringSubmatch(serverErr.Message); column != nil {
 		if found := regexp.MustCompile(`\b`+regexp.QuoteMeta(strings.ToValidUTF8(column[1], ""))+`\b`).FindAllStringIndex(query, 2); len(found) == 1 {
 			return found[0][0]
 		}
@@ -253,9 +264,9 @@ func placeOf(answer *mysql.MyError, query string) int {
 	return -1
 }
 
-// serverWords prints an error of the server on one line, and without its code.
-type serverWords struct{ err *mysql.MyError } //nolint:errname // a wrapper, named after its effect
+// serverMessage formats a server error on one line, without its code.
+type serverMessage struct{ err *mysql.MyError } //nolint:errname // a wrapper, named after its effect
 
-func (e serverWords) Error() string { return strings.Join(strings.Fields(e.err.Message), " ") }
+func (e serverMessage) Error() string { return strings.Join(strings.Fields(e.err.Message), " ") }
 
-func (e serverWords) Unwrap() error { return e.err }
+func (e serverMessage) Unwrap() error { return e.err }

@@ -13,13 +13,15 @@ import (
 	"github.com/kafkasync/kafkasync/source/documents"
 )
 
-// groupConcatSetting keeps the server from truncating an aggregate, which it does without an error. The value must not be near a power
-// of two: MySQL multiplies it by the bytes of a character, once for each enclosing expression, to size the column of a derived table
-// in 32 bits. With 2^28 that size wrapped around to 0, and the aggregate was "".
+// groupConcatSetting keeps the server from truncating an aggregate, which it does without an error.
+// The value must not be near a power of two: MySQL multiplies it by the bytes of a character, once
+// for each enclosing expression, to size the column of a derived table in 32 bits. With 2^28 that
+// size wrapped around to 0, and the aggregate was "".
 const groupConcatSetting = "group_concat_max_len = 250000000"
 
-// sqlModeSetting adds the server's modes that change the meaning of a query, but not of the loader's own statements. The others stay off:
-// NO_ZERO_DATE would hide rows whose key is such a date, and PAD_CHAR_TO_FULL_LENGTH would change keys.
+// sqlModeSetting adds the server's modes that change the meaning of a query, but not of the
+// loader's own statements. The others stay off: NO_ZERO_DATE would hide rows whose key is such a
+// date, and PAD_CHAR_TO_FULL_LENGTH would change keys.
 func sqlModeSetting() string {
 	modes := []string{"@@sql_mode"}
 	for _, mode := range []string{
@@ -30,9 +32,10 @@ func sqlModeSetting() string {
 	return "sql_mode = CONCAT_WS(',', " + strings.Join(modes, ", ") + ")"
 }
 
-// Overrides implements documents.Conn. UTC has many names, so a time zone is compared by its offsets in two seasons.
+// Overrides implements documents.Conn. UTC has many names, so a time zone is compared by its
+// offsets in two seasons.
 func (c *documentConn) Overrides(ctx context.Context) ([]documents.Override, error) {
-	rows, err := c.session.askTexts(ctx, "reading the default session settings", `SELECT @@session.sql_mode, @@global.sql_mode,
+	rows, err := c.session.queryStrings(ctx, "reading the default session settings", `SELECT @@session.sql_mode, @@global.sql_mode,
 		@@session.time_zone, @@global.time_zone,
 		CONVERT_TZ(NOW(), '+00:00', @@global.time_zone) = NOW() AND
 		CONVERT_TZ(NOW() + INTERVAL 6 MONTH, '+00:00', @@global.time_zone) = NOW() + INTERVAL 6 MONTH`)
@@ -53,9 +56,10 @@ func (c *documentConn) Overrides(ctx context.Context) ([]documents.Override, err
 	return all, nil
 }
 
-// Set implements documents.Conn. The value is in hex, because the rules for quotes depend on sql_mode.
+// Set implements documents.Conn. The value is in hex, because the rules for quotes depend on
+// sql_mode.
 func (c *documentConn) Set(ctx context.Context, name, value string) error {
-	_, err := ask(ctx, c.session.conn, "setting "+name, "SET SESSION "+name+" = _utf8mb4 X'"+hex.EncodeToString([]byte(value))+"'")
+	_, err := execSQL(ctx, c.session.conn, "setting "+name, "SET SESSION "+name+" = _utf8mb4 X'"+hex.EncodeToString([]byte(value))+"'")
 	return err
 }
 
@@ -63,7 +67,7 @@ func (c *documentConn) Set(ctx context.Context, name, value string) error {
 func (s *documentStatement) Columns() []source.ResultColumn {
 	columns := make([]source.ResultColumn, len(s.columns))
 	for i, f := range s.fields {
-		columns[i] = source.ResultColumn{Name: f.Name, Key: slices.Contains(s.places, i)}
+		columns[i] = source.ResultColumn{Name: f.Name, Key: slices.Contains(s.keyIndexes, i)}
 		if f.As != source.JSON {
 			columns[i].Type = resultType(&s.columns[i])
 		}

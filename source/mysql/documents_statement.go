@@ -14,21 +14,22 @@ import (
 	"github.com/kafkasync/kafkasync/source/documents"
 )
 
-// documentStatement implements documents.Statement. It has the keys as literals, and so is prepared for each run: the servers choose
-// indexes by the values, and a statement that was kept would not notice a new column.
+// documentStatement implements documents.Statement. The keys are literals, so the statement is
+// prepared for each run: the optimizer chooses indexes by value, and a cached statement would not
+// notice a new column.
 type documentStatement struct {
 	c      *documentConn
 	of     source.Query
-	schema string // in which the query's tables are, unless it names another
+	schema string // default schema of the query's tables
 	text   documents.Text
-	query  string     // as its author wrote it
-	key    []string   // the columns of the key of a message
-	types  []sentType // of these columns in the table
+	query  string     // as the user wrote it
+	key    []string   // columns of the message key
+	types  []sentType // types of the key columns in the table
 
-	columns []mysql.Field // of the query
-	places  []int         // of the key among them
-	fields  []source.Field
-	scope   documents.Scope
+	columns    []mysql.Field // of the query
+	keyIndexes []int         // indexes of the key columns in columns
+	fields     []source.Field
+	scope      documents.Scope
 }
 
 // Prepare implements documents.Conn.
@@ -56,7 +57,7 @@ func (c *documentConn) statement(ctx context.Context, q source.Query) (*document
 	return s, nil
 }
 
-// prepare finds out what the query returns.
+// prepare determines the query's result columns.
 func (s *documentStatement) prepare(ctx context.Context, table string) error {
 	keysSQL := "SELECT " + strings.Join(quoted(s.key), ", ") + " FROM " + table
 	own, err := s.describe(ctx, keysSQL)
@@ -73,23 +74,24 @@ func (s *documentStatement) prepare(ctx context.Context, table string) error {
 		return err
 	}
 	s.query = s.text.SQL
-	alone, err := s.describe(ctx, s.query) // so that the words and the place of a mistake are about the query
-	if answer := (*mysql.MyError)(nil); errors.As(err, &answer) && isMistake(answer) {
-		return documents.Mistake(s.of, placeOf(answer, s.query), serverWords{answer})
+	// Prepare the bare query first, so that an error's text and offset refer to the user's SQL.
+	alone, err := s.describe(ctx, s.query)
+	if serverErr := (*mysql.MyError)(nil); errors.As(err, &serverErr) && isQueryError(serverErr) {
+		return documents.Mistake(s.of, errorOffset(serverErr, s.query), serverMessage{serverErr})
 	} else if err != nil {
 		return err
 	}
-	if s.places, err = documents.KeyPlaces(s.of, namesOf(alone), s.key); err != nil {
+	if s.keyIndexes, err = documents.KeyPlaces(s.of, namesOf(alone), s.key); err != nil {
 		return err
 	}
 	if s.columns, err = s.describe(ctx, "SELECT * FROM ("+s.query+") q"); err != nil {
 		return err
 	}
 	for i := range own {
-		if s.types = append(s.types, typeOf(&own[i])); s.types[i] != typeOf(&s.columns[s.places[i]]) {
+		if s.types = append(s.types, typeOf(&own[i])); s.types[i] != typeOf(&s.columns[s.keyIndexes[i]]) {
 			return documents.Converted(s.of, s.key[i])
 		}
-		if !sameOrigin(&own[i], &alone[s.places[i]]) {
+		if !sameOrigin(&own[i], &alone[s.keyIndexes[i]]) {
 			s.scope.KeysSQL = keysSQL
 		}
 	}
@@ -104,15 +106,17 @@ func sameOrigin(a, b *mysql.Field) bool {
 // Scope implements documents.Statement.
 func (s *documentStatement) Scope() documents.Scope { return s.scope }
 
-// wholeRow returns the query for the row itself. * leaves out invisible columns, such as the primary key that MySQL adds to a table.
+// wholeRow returns the default query, which selects the row itself. * omits invisible columns, such
+// as MySQL's generated primary key, so invisible key columns are added.
 func (s *documentStatement) wholeRow(ctx context.Context, table string) (string, error) {
 	visible, err := s.describe(ctx, "SELECT * FROM "+table)
 	hidden := slices.DeleteFunc(slices.Clone(s.key), func(name string) bool { return slices.Contains(namesOf(visible), name) })
 	return "SELECT " + strings.Join(append([]string{"*"}, quoted(hidden)...), ", ") + " FROM " + table, err
 }
 
-// chooseNotations sets the fields. MariaDB describes JSON as text. But it puts JSON into an array as it is, [1], and text in quotes,
-// ["1"]; and a COALESCE is JSON only if all of its arguments are.
+// chooseNotations sets the fields. MariaDB reports JSON columns as text, so they are detected with
+// a query: JSON_ARRAY embeds JSON as is, [1], but quotes text, ["1"], and a COALESCE is JSON only
+// if all of its arguments are.
 func (s *documentStatement) chooseNotations(ctx context.Context) error {
 	var texts []int
 	var questions []string
@@ -132,8 +136,9 @@ func (s *documentStatement) chooseNotations(ctx context.Context) error {
 	if len(texts) == 0 {
 		return nil
 	}
-	none := "(NULL" + strings.Repeat(", NULL", len(s.key)-1) + ")" // the server would read the row of an example while it plans
-	rows, err := s.c.session.askTexts(ctx, "checking which columns contain JSON",
+	// With a real key, the server would read the row while planning.
+	none := "(NULL" + strings.Repeat(", NULL", len(s.key)-1) + ")"
+	rows, err := s.c.session.queryStrings(ctx, "checking which columns contain JSON",
 		"SELECT "+strings.Join(questions, ", ")+" FROM (SELECT 1) one LEFT JOIN (SELECT * FROM ("+s.text.With(none)+") q LIMIT 0) q ON FALSE")
 	if err != nil {
 		return err
@@ -176,11 +181,11 @@ func (s *documentStatement) sql(keys []documents.Key) (string, error) {
 			return "", &documents.RowError{Err: err}
 		}
 	}
-	return s.around(string(list), "q."+quoteName(s.key[0])+" IN ("+string(list)+")"), nil
+	return s.wrapQuery(string(list), "q."+quoteName(s.key[0])+" IN ("+string(list)+")"), nil
 }
 
-// compositeSQL is sql for keys of several columns. Its condition compares single columns, which the servers take into more kinds of queries
-// than (a, b) IN (...).
+// compositeSQL is sql for composite keys. The condition compares individual columns, which the
+// optimizer pushes down into more kinds of queries than (a, b) IN (...).
 func (s *documentStatement) compositeSQL(keys []documents.Key, single bool) (string, error) {
 	columns := quoted(s.key)
 	var list, where, literal []byte
@@ -204,10 +209,10 @@ func (s *documentStatement) compositeSQL(keys []documents.Key, single bool) (str
 		}
 		list = append(list, ')')
 	}
-	return s.around(string(list), string(where)), nil
+	return s.wrapQuery(string(list), string(where)), nil
 }
 
-// around puts a list into the query's places for the ids, and a condition around the query.
-func (s *documentStatement) around(list, where string) string {
+// wrapQuery substitutes list for the query's id placeholders, and filters the result by where.
+func (s *documentStatement) wrapQuery(list, where string) string {
 	return "SELECT * FROM (" + s.text.With(list) + ") q WHERE " + where
 }

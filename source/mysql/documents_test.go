@@ -16,7 +16,7 @@ import (
 
 // Package documents has the tests that all databases share.
 
-func TestEveryTypeCanBeInADocumentAndInItsKey(t *testing.T) {
+func TestLoader_SupportsEveryTypeInDocumentAndKey(t *testing.T) {
 	tier.Set(t, tier.Smoke)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server)
@@ -31,7 +31,8 @@ func TestEveryTypeCanBeInADocumentAndInItsKey(t *testing.T) {
 		for i := range types {
 			k, column := &types[i], fmt.Sprintf("c%d", i)
 			columns, payload = append(columns, column+" "+k.Name), append(payload, route.Column{Name: column, Source: column})
-			key := keyed(k) && !strings.HasSuffix(k.Name, ", '')") // an ENUM prints its invalid value like this element, so two rows have one key
+			// An ENUM prints its invalid value like this element, so two rows have one key.
+			key := keyed(k) && !strings.HasSuffix(k.Name, ", '')")
 			if key {
 				schema = append(schema, fmt.Sprintf("CREATE TABLE k%d (v %s, PRIMARY KEY (v))", i, strings.TrimSuffix(k.Name, " null")))
 				tables = append(tables, fmt.Sprintf("%s.k%d", db.name, i))
@@ -39,7 +40,8 @@ func TestEveryTypeCanBeInADocumentAndInItsKey(t *testing.T) {
 			for _, s := range k.Values {
 				inserts = append(inserts, fmt.Sprintf("INSERT INTO v (id, %s) VALUES (%d, %s)", column, len(inserts), s.SQL))
 				if key {
-					inserts = append(inserts, fmt.Sprintf("INSERT IGNORE INTO k%d VALUES (%s)", i, s.SQL)) // some are equal as keys
+					// Some are equal as keys.
+					inserts = append(inserts, fmt.Sprintf("INSERT IGNORE INTO k%d VALUES (%s)", i, s.SQL))
 				}
 			}
 		}

@@ -22,44 +22,46 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/events"
 )
 
-// queueBytes is how much of the log is read ahead.
+// queueBytes is how much of the binlog is read ahead.
 const queueBytes = 2 << 20
 
-// netWriteTimeout is how long the server waits for us to read. While Kafka is away we read nothing, and the server's
-// default of a minute would end the stream again and again.
+// netWriteTimeout is how long the server waits for kafkasync to read. Nothing is read while Kafka
+// is unavailable, so the server's default of one minute would end the stream repeatedly.
 const netWriteTimeout = time.Hour
 
-// dump reads a server's log into a queue that is bounded in bytes. The library's BinlogSyncer would need several times
-// the memory of a large compressed transaction, since its buffer doubles as it grows.
+// dump reads a server's binlog into a queue that is bounded in bytes. The library's BinlogSyncer
+// would need several times the memory of a large compressed transaction, since its buffer doubles
+// as it grows.
 type dump struct {
-	logConn *logConn
-	conn    *client.Conn
-	queue   *events.Queue
-	folder  string        // for compressed transactions
-	ended   chan struct{} // closed when run returns
+	binlogConn *binlogConn
+	conn       *client.Conn
+	queue      *events.Queue
+	dir        string        // for compressed transactions
+	ended      chan struct{} // closed when run returns
 }
 
-// startDump asks the server for its log from a place on. Once it has returned, the end of ctx does not end the dump.
-func (s *Source) startDump(ctx context.Context, from server, at place) (*dump, error) {
-	d := &dump{logConn: new(logConn), queue: events.NewQueue(queueBytes), folder: s.folder, ended: make(chan struct{})}
-	d.logConn.limit.Store(int64(connectTimeout))
-	stop := context.AfterFunc(ctx, d.logConn.close)
-	err := s.begin(ctx, d, from, at)
+// startDump requests the binlog from a position. After it has returned, canceling ctx does not end
+// the dump.
+func (s *Source) startDump(ctx context.Context, from server, at position) (*dump, error) {
+	d := &dump{binlogConn: new(binlogConn), queue: events.NewQueue(queueBytes), dir: s.tempDir, ended: make(chan struct{})}
+	d.binlogConn.timeout.Store(int64(connectTimeout))
+	stop := context.AfterFunc(ctx, d.binlogConn.close)
+	err := s.requestDump(ctx, d, from, at)
 	if !stop() {
 		err = errors.Join(context.Cause(ctx), err)
 	}
 	if err != nil {
-		d.logConn.close()
+		d.binlogConn.close()
 		return nil, s.dumpFault(d, from, err)
 	}
 	go d.run()
 	return d, nil
 }
 
-// begin connects, registers as a replica, and asks for the log. It fails if the server is not the one that was
-// examined: a name may lead to another one than a moment ago.
-func (s *Source) begin(ctx context.Context, d *dump, from server, at place) (err error) {
-	if d.conn, err = s.dial(ctx, from.host, from.secure, d.logConn.wrap); err != nil {
+// requestDump connects, registers as a replica and requests the binlog. It fails if the host name
+// now resolves to a different server than the one that was examined.
+func (s *Source) requestDump(ctx context.Context, d *dump, from server, at position) (err error) {
+	if d.conn, err = s.dial(ctx, from.host, from.secure, d.binlogConn.wrap); err != nil {
 		return s.connectFault(err, from.host)
 	}
 	is, err := s.identify(ctx, d.conn, from.host)
@@ -69,21 +71,21 @@ func (s *Source) begin(ctx context.Context, d *dump, from server, at place) (err
 	if is.identity != from.identity {
 		return &kafkasync.Fault{What: fmt.Sprintf("two consecutive connections to %s reached different servers", from.host)}
 	}
-	const doing = "preparing to read the binlog"
+	const operation = "preparing to read the binlog"
 	for _, setting := range s.dumpSettings(at) {
-		if _, err := ask(ctx, d.conn, doing, "SET "+setting); err != nil {
+		if _, err := execSQL(ctx, d.conn, operation, "SET "+setting); err != nil {
 			return err
 		}
 	}
-	if err := d.command(registration(s.cfg.ServerID, s.application)); err != nil {
-		return fmt.Errorf("%s: %w", doing, err)
+	if err := d.command(registerCommand(s.cfg.ServerID, s.application)); err != nil {
+		return fmt.Errorf("%s: %w", operation, err)
 	}
 	if _, err := d.conn.ReadOKPacket(); err != nil {
 		return err
 	}
-	// Set before the command is sent, since the answer may take that long.
-	d.logConn.limit.Store(int64(seekTimeout))
-	command, err := request(s.cfg.ServerID, at)
+	// Raise the timeout before sending the command, because the response may take that long.
+	d.binlogConn.timeout.Store(int64(seekTimeout))
+	command, err := dumpCommand(s.cfg.ServerID, at)
 	if err == nil {
 		err = d.command(command)
 	}
@@ -93,23 +95,24 @@ func (s *Source) begin(ctx context.Context, d *dump, from server, at place) (err
 	return nil
 }
 
-// dumpSettings returns the settings that a replica makes before it asks for the log.
-func (s *Source) dumpSettings(at place) []string {
+// dumpSettings returns the session settings that a replica sets before it requests the binlog.
+func (s *Source) dumpSettings(at position) []string {
 	settings := []string{
 		fmt.Sprintf("SESSION net_write_timeout = %d", int(s.writeTimeout.Seconds())),
-		"@master_binlog_checksum = 'NONE', @source_binlog_checksum = 'NONE'", // tells the server that we know of checksums
-		fmt.Sprintf("@master_heartbeat_period = %d, @source_heartbeat_period = %[1]d", heartbeatEvery.Nanoseconds()),
+		// This announces that the reader understands checksums.
+		"@master_binlog_checksum = 'NONE', @source_binlog_checksum = 'NONE'",
+		fmt.Sprintf("@master_heartbeat_period = %d, @source_heartbeat_period = %[1]d", heartbeatInterval.Nanoseconds()),
 	}
 	if at.kind == kindMariaDB {
-		// Capability 4 is for readers that know GTIDs. In strict mode, the server refuses a position if it has other
-		// transactions in place of those that we have read.
+		// Capability 4 announces GTID support. In strict mode, the server rejects a position from
+		// which its own history has diverged.
 		settings = append(settings, "@mariadb_slave_capability = 4", "@slave_gtid_strict_mode = 1", "@slave_connect_state = "+quoteText(at.maria.String()))
 	}
 	return settings
 }
 
-// command sends a command for which the library has no method. WritePacket wants room for the packet's header before
-// the body.
+// command sends a command for which the library has no method. WritePacket needs room for the
+// packet header before the body.
 func (d *dump) command(body []byte) error {
 	const header = 4
 	d.conn.ResetSequence()
@@ -118,21 +121,23 @@ func (d *dump) command(body []byte) error {
 
 // registeredName returns the name under which a server lists an application among its replicas.
 func registeredName(application string) string {
-	const maxBytes = 60 // the longest name of a host that the server takes
+	const maxBytes = 60 // the longest host name that the server accepts
 	return strings.ToValidUTF8(application[:min(len(application), maxBytes)], "")
 }
 
-// registration returns the command that makes the server list us among its replicas.
-func registration(serverID uint32, application string) []byte {
+// registerCommand returns the COM_REGISTER_SLAVE command, which adds the reader to the server's
+// list of replicas.
+func registerCommand(serverID uint32, application string) []byte {
 	name := registeredName(application)
 	b := append([]byte{mysql.COM_REGISTER_SLAVE}, binary.LittleEndian.AppendUint32(nil, serverID)...)
 	b = append(append(b, byte(len(name))), name...)
-	// No user, no password, no port, and two fields that are not used any more.
+	// Empty user, password and port, and two obsolete fields.
 	return append(b, make([]byte, 1+1+2+4+4)...)
 }
 
-// request returns the command that asks for the log after a place. A MariaDB has the place already, from dumpSettings.
-func request(serverID uint32, at place) ([]byte, error) {
+// dumpCommand returns the command that requests the binlog after a position. MariaDB receives the
+// position through dumpSettings instead.
+func dumpCommand(serverID uint32, at position) ([]byte, error) {
 	le := binary.LittleEndian
 	if at.kind == kindMySQL {
 		set, err := mysql.ParseMysqlGTIDSet(at.set.String())
@@ -155,14 +160,15 @@ func request(serverID uint32, at place) ([]byte, error) {
 // run reads the connection until it ends.
 func (d *dump) run() {
 	defer close(d.ended)
-	d.queue.Fill(d.conn, d.folder, func(kind replication.EventType) {
+	d.queue.Fill(d.conn, d.dir, func(kind replication.EventType) {
 		if !isPreamble(kind) {
-			d.logConn.limit.Store(int64(silenceTimeout))
+			d.binlogConn.timeout.Store(int64(silenceTimeout))
 		}
 	})
 }
 
-// isPreamble reports whether the server sends an event of this kind at once, before it seeks the place to begin at.
+// isPreamble reports whether the server sends events of this type immediately, before it seeks to
+// the start position.
 func isPreamble(kind replication.EventType) bool {
 	switch kind {
 	case replication.ROTATE_EVENT, replication.FORMAT_DESCRIPTION_EVENT, replication.PREVIOUS_GTIDS_EVENT, replication.MARIADB_GTID_LIST_EVENT,
@@ -176,33 +182,33 @@ func isPreamble(kind replication.EventType) bool {
 // close ends the connection, waits until run has returned, and frees the queue.
 func (d *dump) close() {
 	d.queue.Close()
-	d.logConn.close()
+	d.binlogConn.close()
 	<-d.ended
 	d.queue.Free()
 }
 
-// dumpFault returns the error for a log that could not be opened, or that has ended.
+// dumpFault returns the error for a dump that could not be started or has ended.
 func (s *Source) dumpFault(d *dump, from server, err error) error {
-	if silence := d.logConn.fault(); silence != nil {
+	if silence := d.binlogConn.fault(); silence != nil {
 		return silence
 	}
-	var answer *mysql.MyError
-	if errors.As(err, &answer) && slices.Contains([]uint16{mysql.ER_ACCESS_DENIED_ERROR, mysql.ER_SPECIFIC_ACCESS_DENIED_ERROR}, answer.Code) {
+	var serverErr *mysql.MyError
+	if errors.As(err, &serverErr) && slices.Contains([]uint16{mysql.ER_ACCESS_DENIED_ERROR, mysql.ER_SPECIFIC_ACCESS_DENIED_ERROR}, serverErr.Code) {
 		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: fmt.Sprintf("user %s is not allowed to read the binlog of %s", s.to.user, from.host), Err: answer,
+			Class: kafkasync.Wait, What: fmt.Sprintf("user %s is not allowed to read the binlog of %s", s.address.user, from.host), Err: serverErr,
 			Fix: fmt.Sprintf("GRANT REPLICATION SLAVE, %s ON *.* TO %s;", s.clientPrivilege(), from.user),
 		}
 	}
 	err = classify(err, "reading the binlog of "+from.host)
-	if answer != nil && answer.Code == mysql.ER_MASTER_FATAL_ERROR_READING_BINLOG {
-		if _, lost := logFault(answer.Message); lost {
+	if serverErr != nil && serverErr.Code == mysql.ER_MASTER_FATAL_ERROR_READING_BINLOG {
+		if _, lost := binlogFault(serverErr.Message); lost {
 			return source.Lost(err)
 		}
 	}
 	return err
 }
 
-// clientPrivilege is the privilege to ask where the log ends.
+// clientPrivilege returns the privilege that is needed to query the end of the binlog.
 func (s *Source) clientPrivilege() string {
 	if s.mariaDB() {
 		return "BINLOG MONITOR"
@@ -211,55 +217,55 @@ func (s *Source) clientPrivilege() string {
 }
 
 const (
-	heartbeatEvery = 5 * time.Second
-	// silenceTimeout ends a read in which nothing comes. A server that has nothing else to send sends heartbeats.
+	heartbeatInterval = 5 * time.Second
+	// silenceTimeout is the read timeout while streaming. An idle server sends heartbeats.
 	silenceTimeout = 15 * time.Second
-	// seekTimeout is the limit while the server seeks the place to begin at, which may be far back in large files. The
-	// server sends no heartbeats then.
+	// seekTimeout is the read timeout while the server seeks to the start position, which may be
+	// deep in a large file. The server sends no heartbeats meanwhile.
 	seekTimeout = 2 * time.Minute
-	// answerTimeout tells a busy server from one that is cut off. The server sends no heartbeats either while it reads a
-	// compressed transaction from its disk, to the end, before it sends the first byte. But it answers the monitor,
-	// which asks every second. When a read reaches silenceTimeout, a server that is cut off has not answered for longer
-	// than answerTimeout.
-	answerTimeout = silenceTimeout - heartbeatEvery - 2*time.Second
-	// deadTimeout ends a read although the server answers the monitor.
+	// responseTimeout distinguishes a busy server from an unreachable one. The server also sends no
+	// heartbeats while it reads a whole compressed transaction from disk, but it still responds to
+	// the monitor, which polls every second. By the time a read reaches silenceTimeout, an
+	// unreachable server has not responded for longer than responseTimeout.
+	responseTimeout = silenceTimeout - heartbeatInterval - 2*time.Second
+	// deadTimeout ends a read even if the server responds to the monitor.
 	deadTimeout = 5 * time.Minute
 )
 
-// logConn is the connection that the log comes over. A read of it fails if the server is silent for too long. close
-// closes it for good, and may be called before there is a connection.
-type logConn struct {
-	limit    atomic.Int64 // how long a read may take
-	answered atomic.Int64 // when the server last answered the monitor, in nanoseconds since 1970
-	silent   atomic.Int64 // how long the read took that was given up; 0: none was
+// binlogConn is the connection that carries the binlog. A read fails if the server is silent for
+// too long. close is permanent, and may be called before the connection exists.
+type binlogConn struct {
+	timeout      atomic.Int64 // read timeout
+	lastResponse atomic.Int64 // the server's last response to the monitor, in Unix nanoseconds
+	silent       atomic.Int64 // duration of the read that timed out; 0 if none did
 
 	mu     sync.Mutex
 	conn   net.Conn
 	closed bool
 }
 
-// wrap returns c with a limit for its reads, or closes it if l is closed.
-func (l *logConn) wrap(c net.Conn) (net.Conn, error) {
+// wrap adds the read timeout to c, or closes c if l is closed.
+func (l *binlogConn) wrap(c net.Conn) (net.Conn, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed {
 		return nil, errors.Join(events.ErrClosed, c.Close())
 	}
 	l.conn = c
-	return &deadlineConn{Conn: c, logConn: l}, nil
+	return &deadlineConn{Conn: c, binlogConn: l}, nil
 }
 
-func (l *logConn) close() {
+func (l *binlogConn) close() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.closed = true
 	if l.conn != nil {
-		_ = l.conn.Close() // an error does not matter
+		_ = l.conn.Close()
 	}
 }
 
-// fault returns the error for a server that was silent for too long, nil if it was not.
-func (l *logConn) fault() error {
+// fault returns the error for a read that timed out, or nil if none did.
+func (l *binlogConn) fault() error {
 	silent := time.Duration(l.silent.Load())
 	if silent == 0 {
 		return nil
@@ -270,31 +276,30 @@ func (l *logConn) fault() error {
 	}
 }
 
-// noteAnswer is called when the server has answered the monitor.
-func (l *logConn) noteAnswer() { l.answered.Store(time.Now().UnixNano()) }
+// recordResponse is called when the server responds to the monitor.
+func (l *binlogConn) recordResponse() { l.lastResponse.Store(time.Now().UnixNano()) }
 
-// answeredRecently reports whether the server has answered the monitor within answerTimeout.
-func (l *logConn) answeredRecently() bool {
-	return time.Since(time.Unix(0, l.answered.Load())) < answerTimeout
+func (l *binlogConn) respondedRecently() bool {
+	return time.Since(time.Unix(0, l.lastResponse.Load())) < responseTimeout
 }
 
-// deadlineConn is a connection whose reads have a limit.
+// deadlineConn is a connection with a read timeout.
 type deadlineConn struct {
 	net.Conn
-	logConn *logConn
+	binlogConn *binlogConn
 }
 
 func (c *deadlineConn) Read(p []byte) (int, error) {
 	for began := time.Now(); ; {
-		if err := c.SetReadDeadline(time.Now().Add(time.Duration(c.logConn.limit.Load()))); err != nil {
+		if err := c.SetReadDeadline(time.Now().Add(time.Duration(c.binlogConn.timeout.Load()))); err != nil {
 			return 0, err
 		}
 		n, err := c.Conn.Read(p)
 		if n > 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
 			return n, err
 		}
-		if silent := time.Since(began); silent > deadTimeout || !c.logConn.answeredRecently() {
-			c.logConn.silent.Store(int64(silent))
+		if silent := time.Since(began); silent > deadTimeout || !c.binlogConn.respondedRecently() {
+			c.binlogConn.silent.Store(int64(silent))
 			return 0, err
 		}
 	}

@@ -17,15 +17,15 @@ const MaxPrepared = maxPrepared
 // SetWriteTimeout is for a test that cannot wait for netWriteTimeout.
 func (s *Source) SetWriteTimeout(d time.Duration) { s.writeTimeout = d }
 
-// SetPatience sets how long a server is waited for that lacks transactions, and applies none of them.
-func (s *Source) SetPatience(d time.Duration) { s.patience.limit = d }
+// SetPatience sets how long to wait for a server that lacks transactions and makes no progress.
+func (s *Source) SetPatience(d time.Duration) { s.catchUp.limit = d }
 
-// AskOver runs a query over the connection of a reader, whose session the server counts for.
+// AskOver runs a query on a reader's connection, to read that session's status counters.
 func AskOver(ctx context.Context, r source.Reader, sql string) ([][]string, error) {
-	return r.(*reader).session.askTexts(ctx, "counting", sql)
+	return r.(*reader).session.queryStrings(ctx, "counting", sql)
 }
 
-// GivesUpAfter returns how long the connection of a reader waits for a machine that is gone.
+// GivesUpAfter returns the TCP_USER_TIMEOUT of a reader's connection.
 func GivesUpAfter(r source.Reader) (time.Duration, error) {
 	raw, err := r.(*reader).session.conn.Conn.Conn.(*net.TCPConn).SyscallConn()
 	if err != nil {

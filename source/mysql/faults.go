@@ -20,14 +20,15 @@ import (
 
 // Fixes and risks of faults.
 const (
-	fixAnew  = faults.NewSlot
-	fixNoLog = "start the server with log_bin=binlog, binlog_format=ROW and binlog_row_metadata=FULL; " + orHosted
-	// fixGTIDs is facts.fixGTIDs for a run.
+	fixNewSlot  = faults.NewSlot
+	fixNoBinlog = "start the server with log_bin=binlog, binlog_format=ROW and binlog_row_metadata=FULL; " + orHosted
+	// fixGTIDs is the runtime counterpart of serverFacts.fixGTIDs.
 	fixGTIDs = "SET PERSIST enforce_gtid_consistency = ON; SET PERSIST gtid_mode = OFF_PERMISSIVE; " +
 		"SET PERSIST gtid_mode = ON_PERMISSIVE; SET PERSIST gtid_mode = ON /* " + orHosted + " */;"
 )
 
-// fixSetting returns the fix of a fault that a variable of the server prevents. A run does not know who runs the server.
+// fixSetting returns the fix that sets a server variable. At runtime, the hosting provider is
+// unknown.
 func fixSetting(setting string) string {
 	return "SET PERSIST " + setting + " (on MariaDB, use SET GLOBAL and also edit the server's option file; " + orHosted + ")"
 }
@@ -37,45 +38,47 @@ func grantTable(schema, table, user string) string {
 	return fmt.Sprintf("GRANT SELECT ON %s.%s TO %s;", quoteName(schema), quoteName(table), user)
 }
 
-// columnsFault returns the fault for a table of which the catalog shows our user too few columns.
+// columnsFault returns the fault for a table whose required columns are hidden from the user.
 func columnsFault(schema, table, user string) *kafkasync.Fault {
 	return faults.Wait(fmt.Sprintf("user %s has only column-level privileges on %s, "+
 		"which do not include all columns that the primary key and the table rule use", user, source.FullName(schema, table)),
 		grantTable(schema, table, user)+" -- or grant SELECT on each column that the primary key and the rule use")
 }
 
-// explain puts the pipeline's name into the fix of a Fault. It returns err.
+// explain inserts the pipeline's name into the fix of a Fault, and returns err.
 func (s *Source) explain(err error) error { return faults.Named(err, s.pipeline) }
 
-// classify wraps err with doing, which says what failed, and makes a known answer of the server a Fault: see
-// faults.Classify.
-func classify(err error, doing string) error { return faults.Classify(err, doing, faultOf) }
+// classify wraps err with the name of the operation, and converts a known server error to a Fault.
+// See faults.Classify.
+func classify(err error, operation string) error { return faults.Classify(err, operation, faultOf) }
 
-// faultOf returns the Fault for a known answer of the server, or nil, and the error to print with it.
+// faultOf returns the Fault for a known server error, or nil, and the error to print with it.
 func faultOf(err error) (*kafkasync.Fault, error) {
-	var answer *mysql.MyError
+	var serverErr *mysql.MyError
 	switch {
-	case errors.As(err, &answer):
-		return answerFault(answer), answer
+	case errors.As(err, &serverErr):
+		return serverErrorFault(serverErr), serverErr
 	case errors.Is(err, mysql.ErrBadConn):
 		return &kafkasync.Fault{What: "the server, or a proxy or firewall in between, has closed the connection"}, err
 	}
 	return nil, err
 }
 
-// answerFault returns the fault for an error that a server can answer on any connection, nil if it is not known.
-func answerFault(answer *mysql.MyError) *kafkasync.Fault {
-	switch answer.Code {
+// serverErrorFault returns the fault for a server error that can occur on any connection, or nil if
+// the error is unknown.
+func serverErrorFault(serverErr *mysql.MyError) *kafkasync.Fault {
+	switch serverErr.Code {
 	case mysql.ER_MASTER_FATAL_ERROR_READING_BINLOG:
-		fault, _ := logFault(answer.Message)
+		fault, _ := binlogFault(serverErr.Message)
 		return fault
 	case mysql.ER_SPECIFIC_ACCESS_DENIED_ERROR, mysql.ER_TABLEACCESS_DENIED_ERROR, mysql.ER_DBACCESS_DENIED_ERROR:
 		return faults.Wait("the user lacks a privilege", faults.Check)
-	case mysql.ER_MUST_CHANGE_PASSWORD, erPasswordExpired: // a MariaDB lets the user in, and refuses its statements
+	case mysql.ER_MUST_CHANGE_PASSWORD, erPasswordExpired:
+		// MariaDB accepts the connection, but rejects its statements.
 		return faults.Wait("the user's password has expired",
 			"ALTER USER ... IDENTIFIED BY '...' PASSWORD EXPIRE NEVER; -- if the password changes, update it in the config file and restart the node")
 	case mysql.ER_NO_BINARY_LOGGING:
-		return faults.Wait("the server writes no binary log", fixNoLog)
+		return faults.Wait("the server writes no binary log", fixNoBinlog)
 	case mysql.ER_SERVER_SHUTDOWN:
 		return &kafkasync.Fault{What: "the server is shutting down"}
 	case mysql.ER_QUERY_INTERRUPTED, erConnectionKilled:
@@ -86,12 +89,13 @@ func answerFault(answer *mysql.MyError) *kafkasync.Fault {
 	return nil
 }
 
-// erConnectionKilled is an error of MariaDB that the library does not name.
+// erConnectionKilled is a MariaDB error code for which the library has no constant.
 const erConnectionKilled = 1927
 
-// logFault returns the fault for an error 1236, and whether log is lost that is still needed. MySQL and MariaDB use this number for all that
-// keeps them from sending their log, so only the message tells the causes apart. It is never translated.
-func logFault(text string) (fault *kafkasync.Fault, lost bool) {
+// binlogFault returns the fault for error 1236, and whether binlog that is still needed was lost.
+// MySQL and MariaDB use this code for every failure to send the binlog, so only the message
+// identifies the cause. The message is never localized.
+func binlogFault(text string) (fault *kafkasync.Fault, lost bool) {
 	has := func(words ...string) bool {
 		for _, w := range words {
 			if strings.Contains(text, w) {
@@ -110,54 +114,56 @@ func logFault(text string) (fault *kafkasync.Fault, lost bool) {
 		return lostFault(nil), true
 	case has("anonymous transaction"):
 		return stop("the binlog contains transactions without a GTID, which a GTID position cannot identify",
-			"the changes of these transactions", fixGTIDs+" then run "+fixAnew), false
+			"the changes of these transactions", fixGTIDs+" then run "+fixNewSlot), false
 	case has("same server_uuid/server_id", "same server_uuid", "same server_id"):
 		return faults.Wait("another binlog reader uses the pipeline's server_id",
 			"if a kafkasync node was just replaced, no action is needed; otherwise set server_id to a number that no server or other binlog reader uses"), false
 	case has("Binary log is not open"):
-		return faults.Wait("the server writes no binary log", fixNoLog), false
+		return faults.Wait("the server writes no binary log", fixNoBinlog), false
 	case has("max_allowed_packet"):
 		return faults.Wait("a binlog event is larger than the server's max_allowed_packet", fixSetting("max_allowed_packet = 1073741824")), false
 	case has("bogus data", "truncated in the middle", "checksum", "crc check", "corrupt"):
-		return stop("the server cannot read its own binlog", "the changes in the damaged file", fixAnew), true
+		return stop("the server cannot read its own binlog", "the changes in the damaged file", fixNewSlot), true
 	}
 	return stop("the server refuses to send its binlog",
-		"changes after the last checkpoint", "fix the cause that the server's error message names; if that is not possible, run "+fixAnew), false
+		"changes after the last checkpoint", "fix the cause that the server's error message names; if that is not possible, run "+fixNewSlot), false
 }
 
-// purgedFault returns the fault for log that the server has no more. What is missing may grow while the pipeline waits, so it is no part of
-// What, by which the same loss is known again.
+// purgedFault returns the fault for a purged binlog. The missing range may grow while the pipeline
+// waits, so it is kept out of What, which identifies repeats of the same loss.
 func purgedFault(missing error) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: "the server has purged binlog files that are still needed", Risk: "changes between the last checkpoint and the " +
 			"beginning of the server's binlog",
-		Fix: fixAnew, Err: missing,
+		Fix: fixNewSlot, Err: missing,
 	}
 }
 
-// lostFault returns the fault for a server that lacks transactions that were read, which missing names.
+// lostFault returns the fault for a server that lacks transactions that were already read. missing
+// lists them.
 func lostFault(missing error) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: "the server lacks transactions that were published: the server was promoted before it received " +
 			"them, or was restored from a backup",
 		Risk: "consumers have changes that the database has lost, and the server's newer changes may not be published",
-		Fix:  "point the source URL at a server that has these transactions; or run " + fixAnew, Err: missing,
+		Fix:  "point the source URL at a server that has these transactions; or run " + fixNewSlot, Err: missing,
 	}
 }
 
-// otherServerFault returns the fault for a server whose log is not a continuation of the one that was read.
+// otherServerFault returns the fault for a server whose binlog is not a continuation of the one
+// that was read.
 func otherServerFault(host, why string) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("the server at %s is not the server whose binlog the pipeline was reading: %s", host, why),
 		Risk: "changes may be missed, because the last checkpoint is not a position in this server's binlog",
-		Fix:  "correct the source URL; or, if this server replaces the previous one, run " + fixAnew,
+		Fix:  "correct the source URL; or, if this server replaces the previous one, run " + fixNewSlot,
 	}
 }
 
-// connectFault returns the error for a connection that could not be made: a Fault with the cause, if that is known.
+// connectFault returns the error for a failed connection attempt, as a Fault if the cause is known.
 func (s *Source) connectFault(err error, host string) error {
 	return faults.Classify(err, "connecting to "+host, func(err error) (*kafkasync.Fault, error) {
-		for _, find := range []func(error) *kafkasync.Fault{s.loginFault, s.tlsFault, s.networkFault} {
+		for _, find := range []func(error) *kafkasync.Fault{s.authFault, s.tlsFault, s.networkFault} {
 			if fault := find(err); fault != nil {
 				return fault, err
 			}
@@ -166,30 +172,30 @@ func (s *Source) connectFault(err error, host string) error {
 	})
 }
 
-func (s *Source) loginFault(err error) *kafkasync.Fault {
+func (s *Source) authFault(err error) *kafkasync.Fault {
 	if method := unknownMethod.FindStringSubmatch(err.Error()); method != nil {
-		return faults.Wait(fmt.Sprintf("the server requires user %s to authenticate with %s, which is not supported", s.to.user, method[1]), s.supportedLogin())
+		return faults.Wait(fmt.Sprintf("the server requires user %s to authenticate with %s, which is not supported", s.address.user, method[1]), s.fixAuthPlugin())
 	}
-	var answer *mysql.MyError
-	if !errors.As(err, &answer) {
+	var serverErr *mysql.MyError
+	if !errors.As(err, &serverErr) {
 		return nil
 	}
-	switch answer.Code {
+	switch serverErr.Code {
 	case mysql.ER_ACCESS_DENIED_ERROR, erAccessDeniedNoPassword:
-		if s.to.iam != nil {
-			return faults.Wait("the server rejects the IAM token of user "+s.to.user,
-				"ALTER USER "+quoteSQL(s.to.user)+"@'%' IDENTIFIED WITH AWSAuthenticationPlugin AS 'RDS'; "+
+		if s.address.iam != nil {
+			return faults.Wait("the server rejects the IAM token of user "+s.address.user,
+				"ALTER USER "+quoteSQL(s.address.user)+"@'%' IDENTIFIED WITH AWSAuthenticationPlugin AS 'RDS'; "+
 					"-- also enable IAM authentication on the instance, allow rds-db:connect in the IAM policy, and check aws_iam_region")
 		}
-		return faults.Wait(fmt.Sprintf("the server rejects user %s or the password", s.to.user),
+		return faults.Wait(fmt.Sprintf("the server rejects user %s or the password", s.address.user),
 			fmt.Sprintf("set source.%s.password to the user's password, and restart the node; "+
 				"if the user does not exist, create it as described in docs/mysql.md", s.cfg.Flavour))
 	case erLocked, erLockedMariaDB, erBlocked:
-		return faults.Wait(fmt.Sprintf("the account of user %s is locked", s.to.user),
-			"ALTER USER "+quoteSQL(s.to.user)+"@'%' ACCOUNT UNLOCK; -- replace '%' with the host of the user's account")
+		return faults.Wait(fmt.Sprintf("the account of user %s is locked", s.address.user),
+			"ALTER USER "+quoteSQL(s.address.user)+"@'%' ACCOUNT UNLOCK; -- replace '%' with the host of the user's account")
 	case mysql.ER_HOST_NOT_PRIVILEGED:
 		return faults.Wait("the server has no user account that is allowed to connect from this host",
-			"CREATE USER '"+s.to.user+"'@'%' IDENTIFIED BY '...';")
+			"CREATE USER '"+s.address.user+"'@'%' IDENTIFIED BY '...';")
 	case mysql.ER_HOST_IS_BLOCKED:
 		return faults.Wait("the server has blocked this machine after too many failed connections", "run FLUSH HOSTS on the server (on MySQL 8.4 or later: TRUNCATE performance_schema.host_cache)")
 	case erSecureTransportRequired:
@@ -201,9 +207,9 @@ func (s *Source) loginFault(err error) *kafkasync.Fault {
 // unknownMethod matches the library's error for an authentication plugin that it does not know.
 var unknownMethod = regexp.MustCompile(`auth plugin (?:name )?'([^']*)'`)
 
-// supportedLogin returns the statement that gives our user an authentication plugin that every client knows.
-func (s *Source) supportedLogin() string {
-	user := quoteSQL(s.to.user) + "@'%'"
+// fixAuthPlugin returns the statement that switches the user to a supported authentication plugin.
+func (s *Source) fixAuthPlugin() string {
+	user := quoteSQL(s.address.user) + "@'%'"
 	if s.mariaDB() {
 		return "ALTER USER " + user + " IDENTIFIED VIA mysql_native_password USING PASSWORD('...'); " +
 			"-- or VIA ed25519, if that plugin is installed; replace '%' with the host of the user's account"
@@ -242,7 +248,7 @@ func (s *Source) tlsFault(err error) *kafkasync.Fault {
 		return faults.Wait("the server rejects the client certificate of kafkasync", "set ssl-cert and ssl-key in "+url+" to a certificate signed by a CA that the server trusts")
 	case errors.As(err, &verify), errors.As(err, &invalid), errors.As(err, &network) && network.Op == "remote error":
 		return faults.Wait("the server's TLS configuration does not match the TLS settings in the URL", "correct tls, ssl-ca, ssl-cert and ssl-key in "+url+", or the server's certificate")
-	case takesNoTLS(err):
+	case isTLSUnsupported(err):
 		return faults.Wait("the server does not accept TLS",
 			"give the server a certificate (ssl_cert, ssl_key); or, on a trusted network, set tls=disabled in "+url)
 	}
@@ -266,7 +272,7 @@ func (s *Source) networkFault(err error) *kafkasync.Fault {
 		}
 		return fault
 	case errors.As(err, &timeout) && timeout.Timeout(), errors.Is(err, context.DeadlineExceeded), strings.Contains(err.Error(), "i/o timeout"):
-		// The library turns the error of a read into text.
+		// The library flattens read errors to text.
 		return &kafkasync.Fault{
 			What: "the server does not respond", Fix: "correct host and port in " + url + ", or allow the connection through the firewall", Unreachable: true,
 		}

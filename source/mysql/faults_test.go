@@ -16,7 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-const anew = "kafkasync recover shop --new-slot"
+const recoverCommand = "kafkasync recover shop --new-slot"
 
 func wantStop(t *testing.T, err error, words ...string) {
 	t.Helper()
@@ -36,7 +36,7 @@ func wantFault(t *testing.T, err error, class kafkasync.Class, words ...string) 
 	}
 }
 
-// openError opens a stream, and reads on until it fails.
+// openError opens a stream and reads until it fails.
 func (db *database) openError(t *testing.T, from source.Position, memory *sourcetest.Notes) error {
 	t.Helper()
 	stream, err := db.open(t, db.selector(columns{"t": nil})).Open(t.Context(), from, memory.Again())
@@ -55,7 +55,7 @@ func (db *database) openError(t *testing.T, from source.Position, memory *source
 }
 
 // readOne makes a table, and reads its first row.
-func readOne(t *testing.T, server *devstack.MySQL) (*database, *tape) {
+func readOne(t *testing.T, server *devstack.MySQL) (*database, *streamReader) {
 	t.Helper()
 	db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
 	p := db.begin(t, columns{"t": nil})
@@ -64,7 +64,7 @@ func readOne(t *testing.T, server *devstack.MySQL) (*database, *tape) {
 	return db, p
 }
 
-func TestAPurgedLogStops(t *testing.T) {
+func TestStream_StopsOnPurgedBinlog(t *testing.T) {
 	t.Parallel()
 	test := func(t *testing.T, server *devstack.MySQL) {
 		db, p := readOne(t, server)
@@ -88,7 +88,7 @@ func TestAPurgedLogStops(t *testing.T) {
 			db.run(t, "PURGE BINARY LOGS TO '"+rows[len(rows)-1][0]+"'")
 			return len(rows) == 1
 		})
-		wantStop(t, db.openError(t, p.pos, p.memory), "purged", anew)
+		wantStop(t, db.openError(t, p.pos, p.memory), "purged", recoverCommand)
 		_, err := db.open(t, db.suite()).Seek(t.Context(), "", p.pos)
 		wantStop(t, err, "purged")
 		_, err = guarded.Guard(t.Context(), p.pos, time.Now())
@@ -100,7 +100,7 @@ func TestAPurgedLogStops(t *testing.T) {
 	})
 }
 
-func TestAServerThatLostTransactionsStops(t *testing.T) {
+func TestStream_StopsOnLostTransactions(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db, p := readOne(t, server)
 		// The position is ahead of the server, as if that had been restored from a backup.
@@ -112,22 +112,26 @@ func TestAServerThatLostTransactionsStops(t *testing.T) {
 		}
 		beyond := source.Position(rows[0][0])
 		s := db.open(t, db.selector(columns{"t": nil}))
-		s.SetPatience(time.Minute) // no other server brings it back what it wrote itself
+		// No other server can resend the server's own transactions.
+		s.SetPatience(time.Minute)
 		_, err = s.Open(t.Context(), beyond, p.memory.Again())
-		wantStop(t, err, "lacks transactions", "900000", anew)
-		p.wantGaps(t, "t") // once the server has written as many new transactions, nothing will seem to lack
+		wantStop(t, err, "lacks transactions", "900000", recoverCommand)
+		// After as many new transactions, the loss would be invisible.
+		p.wantGaps(t, "t")
 		_, err = db.open(t, db.suite()).Seek(t.Context(), p.pos, beyond)
 		wantStop(t, err, "lacks transactions")
 	})
 }
 
-// The numbers of the lost transactions have gone to new ones, so that only the files show the loss.
-func TestAServerThatLostTransactionsUnnoticedHasAGap(t *testing.T) {
+// The lost GTIDs have been reused, so only the binlog files show the loss.
+func TestOpen_RecordsGapForTruncatedBinlog(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db, p := readOne(t, server)
 		read := string(p.memory.Intact())
-		p.memory.SetIntact(source.Position(read[:strings.LastIndexByte(read, ':')] + ":4000000000 others")) // some nodes have stored a second word
-		for range 2 {                                                                                       // the second start finds the same files, since no position was stored between them
+		// Some nodes have stored a second word.
+		p.memory.SetIntact(source.Position(read[:strings.LastIndexByte(read, ':')] + ":4000000000 others"))
+		// The second start finds the same files, because no position was stored in between.
+		for range 2 {
 			p = db.reopen(t, columns{"t": nil}, p.pos, p.memory)
 			p.wantGaps(t, "t")
 		}
@@ -137,8 +141,8 @@ func TestAServerThatLostTransactionsUnnoticedHasAGap(t *testing.T) {
 	})
 }
 
-// What applications write on a server brings it no closer to the transactions of another one.
-func TestAServerThatOnlyTakesWritesDoesNotCatchUp(t *testing.T) {
+// Local writes do not count as catching up with another server's transactions.
+func TestOpen_LocalWritesAreNotCatchUp(t *testing.T) {
 	db, p := readOne(t, devtest.MariaDB(t))
 	s := db.open(t, db.selector(columns{"t": nil}))
 	s.SetPatience(200 * time.Millisecond)
@@ -151,7 +155,7 @@ func TestAServerThatOnlyTakesWritesDoesNotCatchUp(t *testing.T) {
 	})
 }
 
-func TestAServerWhoseLogWasResetStops(t *testing.T) {
+func TestStream_StopsOnBinlogReset(t *testing.T) {
 	t.Parallel()
 	onOwn(t, nil, func(t *testing.T, server *devstack.MySQL) {
 		db, p := readOne(t, server)
@@ -160,28 +164,28 @@ func TestAServerWhoseLogWasResetStops(t *testing.T) {
 		if err := p.fails(t); kafkasync.ClassOf(err) != kafkasync.Retry || !strings.Contains(err.Error(), "was reset") {
 			t.Fatalf("while the log was read: got %v, want to open it again", err)
 		}
-		wantStop(t, db.openError(t, p.pos, p.memory), "lacks transactions", anew)
+		wantStop(t, db.openError(t, p.pos, p.memory), "lacks transactions", recoverCommand)
 	})
 }
 
-func TestAnotherServerStops(t *testing.T) {
+func TestOpen_StopsOnDifferentServer(t *testing.T) {
 	t.Parallel()
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db, _ := readOne(t, server)
 		other := map[string]source.Position{
 			"mysql": "mysql:3e11fa47-71ca-11e1-9e33-c80aa9429562:1-23", "mariadb": "mariadb:7-77-100",
 		}[server.Flavour()]
-		wantStop(t, db.openError(t, other, sourcetest.Resumed()), "is not the server whose binlog the pipeline was reading", anew)
+		wantStop(t, db.openError(t, other, sourcetest.Resumed()), "is not the server whose binlog the pipeline was reading", recoverCommand)
 	})
 	t.Run("without GTIDs", func(t *testing.T) {
 		server := ownServer(t, "MySQL", map[string]string{"gtid_mode": "OFF", "enforce_gtid_consistency": "OFF"})
 		db, p := readOne(t, server)
-		wantStop(t, db.openError(t, "file:3e11fa47-71ca-11e1-9e33-c80aa9429562:binlog.000001:157", p.memory), "is not the server whose binlog the pipeline was reading", anew)
+		wantStop(t, db.openError(t, "file:3e11fa47-71ca-11e1-9e33-c80aa9429562:binlog.000001:157", p.memory), "is not the server whose binlog the pipeline was reading", recoverCommand)
 		own, _, _ := strings.Cut(strings.TrimPrefix(string(p.pos), "file:"), ":")
-		wantStop(t, db.openError(t, source.Position("file:"+own+":binlog.000900:157"), p.memory), "lacks transactions", anew)
-		wantStop(t, db.openError(t, source.Position("file:"+own+":binlog.000001:4000000000"), p.memory), "lacks transactions", anew)
+		wantStop(t, db.openError(t, source.Position("file:"+own+":binlog.000900:157"), p.memory), "lacks transactions", recoverCommand)
+		wantStop(t, db.openError(t, source.Position("file:"+own+":binlog.000001:4000000000"), p.memory), "lacks transactions", recoverCommand)
 		err := db.openError(t, "mysql:3e11fa47-71ca-11e1-9e33-c80aa9429562:1-23", p.memory)
-		wantStop(t, err, "gtid_mode", anew)
+		wantStop(t, err, "gtid_mode", recoverCommand)
 		var fault *kafkasync.Fault
 		errors.As(err, &fault)
 		statements, _, _ := strings.Cut(fault.Fix, " or ")
@@ -192,7 +196,7 @@ func TestAnotherServerStops(t *testing.T) {
 	})
 }
 
-func TestAPositionOfTheOtherFlavourStops(t *testing.T) {
+func TestOpen_StopsOnPositionOfOtherFlavour(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db, p := readOne(t, server)
 		other := map[string]source.Position{
@@ -202,8 +206,8 @@ func TestAPositionOfTheOtherFlavourStops(t *testing.T) {
 	})
 }
 
-// `recover --new-slot` leaves what an earlier Postgres had covered, and no position.
-func TestAPipelineThatReadAPostgresBeforeBeginsAnew(t *testing.T) {
+// `recover --new-slot` keeps the coverage of an earlier Postgres source, but no position.
+func TestHead_StartsOverAfterPostgres(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)", "INSERT INTO u VALUES (1)")
 		const before = "7380012345678901234:1:0/16B3748"
@@ -226,14 +230,14 @@ func TestAPipelineThatReadAPostgresBeforeBeginsAnew(t *testing.T) {
 	})
 }
 
-func TestStatementsInPlaceOfRowsStop(t *testing.T) {
+func TestStream_StopsOnStatementFormat(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		for _, statement := range []string{
 			"INSERT INTO t VALUES (2)", "UPDATE t SET id = 3 WHERE id = 1", "DELETE FROM t WHERE id = 1", "REPLACE INTO `t` VALUES (1)", "DELETE a FROM t AS a JOIN other",
 			"CREATE TABLE made SELECT 1 AS id", "SET STATEMENT lock_wait_timeout = 5 FOR UPDATE t SET id = 3", "ANALYZE UPDATE t SET id = 3",
 		} {
 			if server.Flavour() == "mysql" && (strings.HasPrefix(statement, "SET STATEMENT") || strings.HasPrefix(statement, "ANALYZE")) {
-				continue // which only MariaDB has
+				continue // MariaDB only
 			}
 			t.Run(statement, func(t *testing.T) {
 				db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE other (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)")
@@ -243,13 +247,13 @@ func TestStatementsInPlaceOfRowsStop(t *testing.T) {
 				if strings.HasPrefix(statement, "CREATE") {
 					table = "made"
 				}
-				wantStop(t, p.fails(t), "a change of "+db.prefix()+table+" was written to the binlog as a statement", "binlog_format = 'ROW'", anew)
+				wantStop(t, p.fails(t), "a change of "+db.prefix()+table+" was written to the binlog as a statement", "binlog_format = 'ROW'", recoverCommand)
 			})
 		}
 	})
 }
 
-func TestTheWrongFlavourStops(t *testing.T) {
+func TestConnect_StopsOnWrongFlavour(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		cfg := mysql.Config{Flavour: "mysql", URL: server.URL(""), ServerID: 9000 + serial.Add(1)}
 		if server.Flavour() == "mysql" {
@@ -260,7 +264,7 @@ func TestTheWrongFlavourStops(t *testing.T) {
 	})
 }
 
-func TestAUserWhoMayNot(t *testing.T) {
+func TestConnect_ReportsDeniedAccess(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
 		plugin := map[string]string{"mysql": "caching_sha2_password", "mariadb": "mysql_native_password"}[server.Flavour()]
@@ -302,8 +306,9 @@ func TestAUserWhoMayNot(t *testing.T) {
 	})
 }
 
-// The library does not know some authentication plugins, such as parsec and PAM. This MariaDB has PAM.
-func TestAWayToLogInThatIsNotKnownIsToldWithOneThatIs(t *testing.T) {
+// The library does not know some authentication plugins, such as parsec and PAM. This MariaDB has
+// PAM.
+func TestConnect_ReportsUnsupportedAuthPlugin(t *testing.T) {
 	db := newDatabase(t, devtest.MariaDB(t), "INSTALL PLUGIN IF NOT EXISTS pam SONAME 'auth_pam'")
 	user := fmt.Sprintf("pam%d", serial.Add(1))
 	db.run(t, fmt.Sprintf("CREATE USER '%s'@'%%' IDENTIFIED VIA pam", user))
@@ -326,7 +331,7 @@ func TestAWayToLogInThatIsNotKnownIsToldWithOneThatIs(t *testing.T) {
 	}
 }
 
-func TestAServerWithoutALogIsWaitedFor(t *testing.T) {
+func TestConnect_WaitsWhileBinlogIsDisabled(t *testing.T) {
 	t.Parallel()
 	onOwn(t, map[string]string{"skip_log_bin": "1"}, func(t *testing.T, server *devstack.MySQL) {
 		_, err := open(t, mysql.Config{Flavour: server.Flavour(), URL: server.URL(""), ServerID: 7400}, sourcetest.Selector{}).Head(t.Context(), sourcetest.Fresh())
@@ -334,12 +339,13 @@ func TestAServerWithoutALogIsWaitedFor(t *testing.T) {
 	})
 }
 
-// MariaDB ends the older one of two readers with the same server_id, as if one reader had come back.
-func TestAnotherReaderWithOurServerIDStopsNothing(t *testing.T) {
+// Of two readers with the same server_id, MariaDB disconnects the older one, as if it had
+// reconnected.
+func TestStream_ServerIDConflictIsNotFatal(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
 		cfg := db.config()
-		read := func() *tape {
+		read := func() *streamReader {
 			return db.follow(t, open(t, cfg, db.selector(columns{"t": nil})))
 		}
 		first, second := read(), read()
@@ -358,12 +364,13 @@ func TestAnotherReaderWithOurServerIDStopsNothing(t *testing.T) {
 
 func eventually(t *testing.T, done func() bool) {
 	t.Helper()
-	// The pause between two listings of the tables is 50 times as long as a listing takes on a busy machine.
+	// The pause between two listings of the tables is 50 times as long as a listing takes on a busy
+	// machine.
 	devtest.Until(t, 3*time.Minute, "a condition", done)
 }
 
-// A replica that was made from a backup has nothing in its log of a domain in which nothing was written since.
-func TestAQuietDomainIsNotMissedAfterAFailover(t *testing.T) {
+// A replica restored from a backup has no binlog entries for a domain that has been idle since.
+func TestFailover_AcceptsIdleDomainMissingFromBinlog(t *testing.T) {
 	t.Parallel()
 	server := ownServer(t, "MariaDB", nil)
 	db, p := readOne(t, server)
@@ -373,14 +380,14 @@ func TestAQuietDomainIsNotMissedAfterAFailover(t *testing.T) {
 	at := p.pos + ",9-77-100"
 	wantStop(t, db.openError(t, at, p.memory), "9-77-100")
 	db.run(t, "SET GLOBAL gtid_slave_pos = CONCAT(@@gtid_binlog_pos, ',9-77-200')")
-	wantStop(t, db.openError(t, at, p.memory), "9-77-100") // what followed it is not in this log
+	wantStop(t, db.openError(t, at, p.memory), "9-77-100") // what followed it is not in this binlog
 	db.run(t, "SET GLOBAL gtid_slave_pos = CONCAT(@@gtid_binlog_pos, ',9-77-100')", "INSERT INTO t VALUES (2)")
 	db.reopen(t, columns{"t": nil}, at, p.memory).wants(t, "t c id=2")
 }
 
-func TestAPartOfADocumentThatIsWantedStops(t *testing.T) {
+func TestStream_StopsOnPartialJSONUpdate(t *testing.T) {
 	db := newDatabase(t, devtest.MySQL(t), "CREATE TABLE t (id int PRIMARY KEY, j json)", `INSERT INTO t VALUES (1, JSON_OBJECT('a', REPEAT('x', 300), 'b', 1))`)
 	p := db.begin(t, columns{"t": {"id", "j"}})
 	db.run(t, "SET binlog_row_value_options = 'PARTIAL_JSON'", "UPDATE t SET j = JSON_SET(j, '$.b', 2)")
-	wantStop(t, p.fails(t), "column \"j\"", "binlog_row_value_options", anew)
+	wantStop(t, p.fails(t), "column \"j\"", "binlog_row_value_options", recoverCommand)
 }

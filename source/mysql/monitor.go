@@ -17,73 +17,75 @@ import (
 )
 
 const (
-	checkInterval   = time.Second
-	askEvery        = 100 * time.Millisecond
-	queryTimeout    = 10 * time.Second
-	listEvery       = 5 * time.Second  // pause between two listings of the tables
-	maxListInterval = 10 * time.Minute // the longest pause, however long the listings take
-	listTimeout     = 2 * time.Minute  // a server with very many tables needs long to list them
+	checkInterval      = time.Second
+	commitPollInterval = 100 * time.Millisecond
+	queryTimeout       = 10 * time.Second
+	listInterval       = 5 * time.Second  // minimum interval between table listings
+	maxListInterval    = 10 * time.Minute // maximum interval, however slow listing is
+	listTimeout        = 2 * time.Minute  // listing very many tables is slow
 )
 
-// monitor watches the server beside the stream, over an ordinary connection: how far its log reaches, whether it still
-// takes writes, which transactions it has committed, and which tables it shows. Nothing is lost if it fails: it logs the
-// error once, and tries again.
+// monitor polls the server alongside the stream, over an ordinary connection. It tracks the end of
+// the binlog, whether the server is writable, the committed transactions and the visible tables. A
+// failure loses no data: the monitor logs the error once and retries.
 type monitor struct {
-	server    lookup
-	log       *slog.Logger
-	semiSync  *semiSync
-	onAnswer  func()      // called when the server has answered
-	endStream func(error) // ends the stream
-	done      chan struct{}
+	server     pinnedServer
+	log        *slog.Logger
+	semiSync   *semiSync
+	onResponse func() // called when the server responds
+	endStream  func(error)
+	done       chan struct{}
 
-	listing atomic.Pointer[listing] // the last one; nil once the stream has taken it
-	listed  chan struct{}           // filled with each listing
+	listing atomic.Pointer[listing] // the latest listing; nil once the stream has taken it
+	listed  chan struct{}           // signaled after each listing
 
-	purged atomic.Pointer[purged] // as of the last look; nil once the stream has taken it
+	purged atomic.Pointer[purged] // from the last poll; nil once the stream has taken it
 
-	uncommitted time.Duration // how long a position had waited for the server's commit at the last look
+	uncommitted time.Duration // how long a position had awaited its commit at the last poll
 
 	mu         sync.Mutex
-	file       string // the log file that the stream reads
+	file       string // the binlog file that the stream reads
 	at         uint64
-	read       gtid.MariaPosition // how far the stream is, if it does not know its file
-	files      []logFile          // of the server, oldest first
-	caughtUpAt time.Time          // when the stream was last seen at the end of the log; at first, the time of the first look
+	read       gtid.MariaPosition // the stream's position, if its file is unknown
+	files      []binlogFile       // of the server, oldest first
+	caughtUpAt time.Time          // when the stream was last caught up; initially the first poll
 }
 
-// purged is what a MySQL had executed and had in no log, and where its log ended after that.
+// purged is MySQL's gtid_purged, and the end of the binlog as read afterwards.
 type purged struct {
 	set     gtid.Set
-	known   end
+	asOf    endPosition
 	applies bool // role.applies
 }
 
-type logFile struct {
+type binlogFile struct {
 	name string
 	size uint64
 }
 
-func newMonitor(server lookup, log *slog.Logger, semiSync *semiSync, onAnswer func(), endStream func(error)) *monitor {
-	return &monitor{server: server, log: log, semiSync: semiSync, onAnswer: onAnswer, endStream: endStream, done: make(chan struct{}), listed: make(chan struct{}, 1)}
+func newMonitor(server pinnedServer, log *slog.Logger, semiSync *semiSync, onAnswer func(), endStream func(error)) *monitor {
+	return &monitor{server: server, log: log, semiSync: semiSync, onResponse: onAnswer, endStream: endStream, done: make(chan struct{}), listed: make(chan struct{}, 1)}
 }
 
 // wait returns when run has ended.
 func (m *monitor) wait() { <-m.done }
 
-// reached notes how far the stream is. If it does not know its file, locate finds that by the position.
-func (m *monitor) reached(file string, at uint64, position place) {
+// reached records the stream's progress. If the file is unknown, locate derives it from the GTID
+// position.
+func (m *monitor) reached(file string, at uint64, pos position) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if file == "" {
-		m.read = position.maria.Clone()
+		m.read = pos.maria.Clone()
 		return
 	}
 	m.file, m.at = file, at
 }
 
-// locate takes the end of a log of InnoDB for the stream's place, if the stream has read all its transactions. Until it has again, all that is
-// written since counts as not read.
-func (m *monitor) locate(last end) {
+// locate sets the stream's file and offset to the end of an InnoDB binlog if the stream has read
+// all transactions up to there. Until the stream catches up again, everything written after that
+// offset counts as unread.
+func (m *monitor) locate(last endPosition) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.read.Reached(last.at.maria) {
@@ -91,14 +93,14 @@ func (m *monitor) locate(last end) {
 	}
 }
 
-// place returns how far the stream is.
-func (m *monitor) place() end {
+// streamPosition returns the stream's file and offset.
+func (m *monitor) streamPosition() endPosition {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return end{file: m.file, offset: m.at}
+	return endPosition{file: m.file, offset: m.at}
 }
 
-// behind returns how many bytes of the log are known to follow the stream's place; -1 while that is not known.
+// behind returns the stream's lag in bytes of binlog, or -1 if it is unknown.
 func (m *monitor) behind() int64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -118,10 +120,10 @@ func (m *monitor) bytesBehind() int64 {
 			left, found = max(0, int64(f.size)-int64(m.at)), true
 		}
 	}
-	return left // 0 if the file is newer than the last look
+	return left // 0 if the file is newer than the last poll
 }
 
-// since returns when the stream was last seen at the end of the log. It cannot have been behind for longer.
+// since returns when the stream was last seen at the end of the binlog, which bounds its lag.
 func (m *monitor) since() time.Time {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -159,15 +161,15 @@ func (m *monitor) watch(ctx context.Context) error {
 		if err := m.inspect(ctx, c); err != nil {
 			return err
 		}
-		if err := m.rest(ctx, c); err != nil {
+		if err := m.awaitNextPoll(ctx, c); err != nil {
 			return err
 		}
 	}
 }
 
-// rest waits until the next look is due. If a position waits for the server's commit meanwhile, it asks which
-// transactions are committed.
-func (m *monitor) rest(ctx context.Context, c *session) error {
+// awaitNextPoll waits for the next poll. Meanwhile it queries the committed transactions whenever a
+// position is waiting for its commit.
+func (m *monitor) awaitNextPoll(ctx context.Context, c *session) error {
 	next := time.NewTimer(checkInterval)
 	defer next.Stop()
 	for {
@@ -178,10 +180,10 @@ func (m *monitor) rest(ctx context.Context, c *session) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		}
-		if err := m.askCommitted(ctx, c); err != nil {
+		if err := m.pollCommitted(ctx, c); err != nil {
 			return err
 		}
-		if !wait.For(ctx, askEvery) {
+		if !wait.For(ctx, commitPollInterval) {
 			return ctx.Err()
 		}
 	}
@@ -194,20 +196,22 @@ func (m *monitor) inspect(ctx context.Context, c *session) error {
 	if err != nil {
 		return err
 	}
-	m.onAnswer() // before the next questions, which wait while a large transaction is written to the log
-	read := m.place()
+	// Report the response now: the next queries block while a large transaction is being logged.
+	m.onResponse()
+	read := m.streamPosition()
 	gone, err := c.purged(ctx, m.server.source.mariaDB())
 	if err != nil {
 		return err
 	}
-	file, at, err := c.logEnd(ctx, m.server.source.mariaDB())
+	file, at, err := c.binlogEnd(ctx, m.server.source.mariaDB())
 	if err != nil {
 		return err
 	}
-	if endsBefore(file, at, read) { // the server goes on sending the old file, in which nothing comes any more
+	if endsBefore(file, at, read) {
+		// The dump would stay on the old file, which receives no more events.
 		return m.end(&kafkasync.Fault{What: fmt.Sprintf("the binlog of %s was reset: it ends in %s at offset %d, but the pipeline had read up to %s at offset %d", c.server.host, file, at, read.file, read.offset)})
 	}
-	m.purged.Store(&purged{gone, end{file: file, offset: at}, r.applies})
+	m.purged.Store(&purged{gone, endPosition{file: file, offset: at}, r.applies})
 	files, err := m.filesUpTo(ctx, c, file, at)
 	if err != nil {
 		return err
@@ -221,41 +225,45 @@ func (m *monitor) inspect(ctx context.Context, c *session) error {
 	return nil
 }
 
-// filesUpTo returns at least the files from the stream's place to an end of the log.
-func (m *monitor) filesUpTo(ctx context.Context, c *session, file string, at uint64) ([]logFile, error) {
+// filesUpTo returns at least the binlog files from the stream's position to the given end.
+func (m *monitor) filesUpTo(ctx context.Context, c *session, file string, at uint64) ([]binlogFile, error) {
 	if inEngine(file) {
-		last, err := c.end(ctx, true)
+		last, err := c.currentPosition(ctx, true)
 		if err != nil {
 			return nil, err
 		}
-		m.locate(end{last, file, at})
+		m.locate(endPosition{last, file, at})
 	}
-	if m.place().file == file {
-		return []logFile{{file, at}}, nil
+	if m.streamPosition().file == file {
+		return []binlogFile{{file, at}}, nil
 	}
-	files, err := c.logFiles(ctx)
-	if i := slices.IndexFunc(files, func(f logFile) bool { return f.name == file }); i >= 0 && inEngine(file) {
-		files = append(files[:i], logFile{file, at}) // InnoDB makes its files in advance, in their full size
+	files, err := c.binlogFiles(ctx)
+	if i := slices.IndexFunc(files, func(f binlogFile) bool { return f.name == file }); i >= 0 && inEngine(file) {
+		// InnoDB preallocates its files at full size.
+		files = append(files[:i], binlogFile{file, at})
 	}
 	return files, err
 }
 
-// endsBefore reports whether a log ends before a place that was read.
-func endsBefore(file string, at uint64, read end) bool {
+// endsBefore reports whether the binlog ends before a position that was already read.
+func endsBefore(file string, at uint64, read endPosition) bool {
 	_, last, err := splitFile(file)
-	_, number, unread := splitFile(read.file) // "" at first
-	return err == nil && unread == nil && (last < number || last == number && at < read.offset)
+	_, number, readErr := splitFile(read.file) // read.file is initially ""
+	return err == nil && readErr == nil && (last < number || last == number && at < read.offset)
 }
 
-// watchTables shows the stream the captured tables every few seconds. It has a goroutine of its own, because a listing
-// may take minutes: on MariaDB, it waits for a running CREATE TABLE ... SELECT.
+// watchTables lists the captured tables for the stream every few seconds. It runs in its own
+// goroutine, because a listing may take minutes: on MariaDB, it waits for a running CREATE TABLE
+// ... SELECT.
 func (m *monitor) watchTables(ctx context.Context) {
 	lastWarning := ""
 	var listings wait.Share
 	for rest := time.Duration(0); wait.For(ctx, rest); {
-		rest = listEvery
+		rest = listInterval
 		if m.listing.Load() != nil {
-			continue // a second listing could hold a table whose removal the coverage forgets when it gets the first
+			// Handling the first listing clears coverage.removed, so a second one could bring back
+			// a removed table.
+			continue
 		}
 		began := time.Now()
 		err := m.list(ctx)
@@ -266,11 +274,12 @@ func (m *monitor) watchTables(ctx context.Context) {
 			m.log.WarnContext(ctx, "the tables of the database cannot be listed; retrying", "err", err)
 			lastWarning = err.Error()
 		}
-		rest = min(max(listEvery, listings.Pause(time.Since(began))), maxListInterval)
+		rest = min(max(listInterval, listings.Pause(time.Since(began))), maxListInterval)
 	}
 }
 
-// list connects each time, because a connection keeps the global privileges that its user had when it was opened.
+// list connects each time, because a connection keeps the global privileges that its user had when
+// it was opened.
 func (m *monitor) list(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
@@ -288,9 +297,10 @@ func (m *monitor) list(ctx context.Context) error {
 	return nil
 }
 
-// watchRole asks whether the server takes writes, and whether it waits for a replica. If it takes none any more and the
-// URL names other servers, it ends the stream: one of them may have been promoted, and this one's log may have ended
-// for good. It also ends the stream if nothing can come any more.
+// watchRole checks whether the server is writable and whether it waits for a replica. If the server
+// has become read-only and the URL lists others, watchRole ends the stream: another server may have
+// been promoted, and this binlog may never grow again. It also ends the stream if the server can no
+// longer log any changes.
 func (m *monitor) watchRole(ctx context.Context, c *session) (role, error) {
 	r, err := c.role(ctx, m.server.source.mariaDB())
 	if err != nil {
@@ -298,35 +308,36 @@ func (m *monitor) watchRole(ctx context.Context, c *session) (role, error) {
 	}
 	m.semiSync.setWaits(r.semiSync)
 	switch {
-	case r.idle():
+	case r.logsNothing():
 		return r, m.end(unloggedFault(c.server.host, r.unlogged))
-	case r.readOnly && len(m.server.source.to.hosts) > 1:
+	case r.readOnly && len(m.server.source.address.hosts) > 1:
 		return r, m.end(&kafkasync.Fault{What: fmt.Sprintf("the server at %s no longer accepts writes", c.server.host)})
 	}
-	m.server.source.notePartly(ctx, c.server.host, r)
+	m.server.source.recordUnlogged(ctx, c.server.host, r)
 	return r, nil
 }
 
-// end ends the stream, which owns the fault from then on. So the error that it returns is another one.
+// end ends the stream, which takes ownership of the fault. It therefore returns a separate error
+// value.
 func (m *monitor) end(why *kafkasync.Fault) error {
 	err := errors.New(why.What)
 	m.endStream(why)
 	return err
 }
 
-// logFiles lists the files of the log with their sizes.
-func (c *session) logFiles(ctx context.Context) ([]logFile, error) {
-	rows, err := c.askTexts(ctx, "listing the binlog files", "SHOW BINARY LOGS")
+// binlogFiles lists the files of the binlog with their sizes.
+func (c *session) binlogFiles(ctx context.Context) ([]binlogFile, error) {
+	rows, err := c.queryStrings(ctx, "listing the binlog files", "SHOW BINARY LOGS")
 	if err != nil {
 		return nil, err
 	}
-	files := make([]logFile, len(rows))
+	files := make([]binlogFile, len(rows))
 	for i, row := range rows {
 		size, err := strconv.ParseUint(row[1], 10, 64)
 		if err != nil {
 			return nil, fmt.Errorf("listing the binlog files: %w", err)
 		}
-		files[i] = logFile{row[0], size}
+		files[i] = binlogFile{row[0], size}
 	}
 	return files, nil
 }

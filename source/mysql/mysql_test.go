@@ -20,14 +20,14 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// database is a database of the test's own.
+// database is a database private to one test.
 type database struct {
 	server *devstack.MySQL
 	name   string
 	conn   *client.Conn
 }
 
-// serial numbers the readers, since a server ends the connection of one reader for another one with the same server_id.
+// serial gives each reader its own server_id, because readers that share one disconnect each other.
 var serial atomic.Uint32
 
 func newDatabase(t *testing.T, server *devstack.MySQL, schema ...string) *database {
@@ -79,11 +79,11 @@ func open(t *testing.T, cfg mysql.Config, selector source.Selector) *mysql.Sourc
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.SetPatience(0) // the tests know that a server does not get any more what it lacks
+	s.SetPatience(0) // in these tests, a server never catches up
 	return s
 }
 
-// prefix is what names of tables begin with.
+// prefix returns the prefix of the database's table names.
 func (db *database) prefix() string { return db.name + "." }
 
 func (db *database) suite() sourcetest.Selector { return sourcetest.Selector{Prefix: db.prefix()} }
@@ -101,10 +101,10 @@ func (db *database) transact(t *testing.T, tx sourcetest.Tx, end string) {
 	db.run(t, end)
 }
 
-// flavours are the servers that the tests of both run on.
+// flavours are the shared servers, one for each flavour.
 var flavours = map[string]func(testing.TB) *devstack.MySQL{"MySQL": devtest.MySQL, "MariaDB": devtest.MariaDB}
 
-// onBoth runs a test on both servers, beside each other.
+// onBoth runs a test on both flavours in parallel.
 func onBoth(t *testing.T, test func(t *testing.T, server *devstack.MySQL)) {
 	t.Helper()
 	onEach(t, test, func(t *testing.T, flavour string) *devstack.MySQL { return flavours[flavour](t) })
@@ -151,29 +151,29 @@ func onOwn(t *testing.T, settings map[string]string, test func(t *testing.T, ser
 	onEach(t, test, func(t *testing.T, flavour string) *devstack.MySQL { return ownServer(t, flavour, settings) })
 }
 
-func TestMySQLIsASource(t *testing.T) {
+func TestConformance_MySQL(t *testing.T) {
 	tier.Set(t, tier.Smoke)
-	conform(t, devtest.MySQL(t))
+	runConformanceSuite(t, devtest.MySQL(t))
 }
 
-func TestMariaDBIsASource(t *testing.T) {
+func TestConformance_MariaDB(t *testing.T) {
 	tier.Set(t, tier.Smoke)
-	conform(t, devtest.MariaDB(t))
+	runConformanceSuite(t, devtest.MariaDB(t))
 }
 
-func TestAServerOfAGaleraClusterIsASource(t *testing.T) {
+func TestConformance_Galera(t *testing.T) {
 	t.Parallel()
-	conform(t, ownServer(t, "MariaDB", map[string]string{"wsrep_on": "ON", "wsrep_gtid_mode": "ON", "wsrep_gtid_domain_id": "7"}))
+	runConformanceSuite(t, ownServer(t, "MariaDB", map[string]string{"wsrep_on": "ON", "wsrep_gtid_mode": "ON", "wsrep_gtid_domain_id": "7"}))
 }
 
-func TestMySQLWithoutGTIDsIsASource(t *testing.T) {
+func TestConformance_MySQLWithoutGTIDs(t *testing.T) {
 	t.Parallel()
-	conform(t, ownServer(t, "MySQL", map[string]string{"gtid_mode": "OFF", "enforce_gtid_consistency": "OFF"}))
+	runConformanceSuite(t, ownServer(t, "MySQL", map[string]string{"gtid_mode": "OFF", "enforce_gtid_consistency": "OFF"}))
 }
 
-// conform runs the tests for all sources on a server. Each of their databases has a name of its own, which the harness
-// has to know before the database exists.
-func conform(t *testing.T, server *devstack.MySQL) {
+// runConformanceSuite runs the tests that all sources share. Each of their databases has a unique
+// name, which the harness must know before the database exists.
+func runConformanceSuite(t *testing.T, server *devstack.MySQL) {
 	t.Helper()
 	name := "conform_" + strconv.Itoa(int(serial.Add(1)))
 	sourcetest.Run(t, sourcetest.Harness{

@@ -9,8 +9,8 @@ import (
 	"github.com/kafkasync/kafkasync/source/faults"
 )
 
-// Open starts reading the log after a position. It fails if the server has never reached the position, or has purged
-// log that follows it.
+// Open starts reading the binlog after a position. It fails if the server never reached the
+// position, or has purged the binlog that follows it.
 func (s *Source) Open(ctx context.Context, from source.Position, memory source.Memory) (source.Stream, error) {
 	at, err := s.resumeAt(from)
 	if err != nil {
@@ -23,22 +23,23 @@ func (s *Source) Open(ctx context.Context, from source.Position, memory source.M
 	return st, nil
 }
 
-// resumeAt returns the place of the pipeline's position. One that cannot be parsed is that of a Postgres, which the pipeline read before.
-func (s *Source) resumeAt(from source.Position) (place, error) {
+// resumeAt parses the pipeline's checkpoint. A checkpoint that cannot be parsed is from a Postgres
+// source that the pipeline read before.
+func (s *Source) resumeAt(from source.Position) (position, error) {
 	at, err := parsePosition(from)
 	if err != nil {
-		return place{}, s.explain(faults.OtherKind(s.cfg.Flavour, string(from)))
+		return position{}, s.explain(faults.OtherKind(s.cfg.Flavour, string(from)))
 	}
 	return at, nil
 }
 
-func (s *Source) open(ctx context.Context, at place, memory source.Memory) (*stream, error) {
-	at.readOn = noted(memory).server
+func (s *Source) open(ctx context.Context, at position, memory source.Memory) (*stream, error) {
+	at.readOn = savedFilePosition(memory).server
 	c, err := s.connectAt(ctx, at)
-	position := at
-	if err = s.patience.judge(err); err != nil {
-		if c, at, err = s.passOver(ctx, err, at, memory); err != nil {
-			return nil, s.noteLost(ctx, err, memory, at)
+	checkpoint := at
+	if err = s.catchUp.check(err); err != nil {
+		if c, at, err = s.skipMissing(ctx, err, at, memory); err != nil {
+			return nil, s.recordLoss(ctx, err, memory, at)
 		}
 	}
 	defer c.close()
@@ -46,10 +47,10 @@ func (s *Source) open(ctx context.Context, at place, memory source.Memory) (*str
 	if err != nil {
 		return nil, err
 	}
-	if r.idle() {
+	if r.logsNothing() {
 		return nil, unloggedFault(c.server.host, r.unlogged)
 	}
-	if err := s.requireWhole(ctx, c, memory, at); err != nil {
+	if err := s.detectTruncation(ctx, c, memory, at); err != nil {
 		return nil, err
 	}
 	listed, err := s.list(ctx, c)
@@ -64,25 +65,26 @@ func (s *Source) open(ctx context.Context, at place, memory source.Memory) (*str
 	if err != nil {
 		return nil, err
 	}
-	register := s.newCoverage(memory, lookup{s, c.server}, at.position(), listed)
-	st := s.newStream(c.server, d, at, register, r.semiSync)
-	st.journal.moved = at.position() != position.position() // the next start must not meet the former one again
-	err = register.begin(ctx, at)
-	st.catalog.done()
+	registry := s.newCoverage(memory, pinnedServer{s, c.server}, at.encode(), listed)
+	st := s.newStream(c.server, d, at, registry, r.semiSync)
+	// Checkpoint the adjusted position, so that the next start does not see the old one.
+	st.decoder.moved = at.encode() != checkpoint.encode()
+	err = registry.begin(ctx, at)
+	st.catalog.close()
 	if err != nil {
 		d.close()
 		return nil, err
 	}
-	tables := slices.DeleteFunc(listed.tables, func(table string) bool { return register.omits(table) })
+	tables := slices.DeleteFunc(listed.tables, func(table string) bool { return registry.willOmit(table) })
 	s.tables.Store(&tables)
-	s.reads.Store(&c.server)
+	s.streamServer.Store(&c.server)
 	s.lostAt = ""
 	st.launch(ctx)
 	return st, nil
 }
 
-// Head registers the tables that are covered from the present on, and returns where the log ends. It creates nothing on
-// the server.
+// Head registers the tables that are covered from now on, and returns the end of the binlog. It
+// creates nothing on the server.
 func (s *Source) Head(ctx context.Context, memory source.Memory) (source.Position, error) {
 	at, err := s.head(ctx, memory)
 	return at, s.explain(err)
@@ -98,11 +100,12 @@ func (s *Source) head(ctx context.Context, memory source.Memory) (source.Positio
 	if err != nil {
 		return "", err
 	}
-	if r.idle() {
+	if r.logsNothing() {
 		return "", unloggedFault(c.server.host, r.unlogged)
 	}
-	// The end is read before the tables are listed: all rows of a table that is created in between come after it.
-	at, err := c.end(ctx, s.mariaDB())
+	// Read the position before listing the tables, so that all rows of a table created in between
+	// come after the position.
+	at, err := c.currentPosition(ctx, s.mariaDB())
 	if err != nil {
 		return "", err
 	}
@@ -116,19 +119,19 @@ func (s *Source) head(ctx context.Context, memory source.Memory) (source.Positio
 		}
 	}
 	covered := firstCoverage(memory.Covered(), tables)
-	if err := s.examine(ctx, c, covered, at.position()); err != nil {
+	if err := s.omitUnpublishable(ctx, c, covered, at.encode()); err != nil {
 		return "", err
 	}
 	if err := memory.Cover(ctx, covered, nil); err != nil {
 		return "", fmt.Errorf("storing the list of captured tables: %w", err)
 	}
-	note(memory, offset{c.server.uuid, unread, firstOffset})
-	return at.position(), nil
+	saveFilePosition(memory, filePosition{c.server.uuid, unreadFile, firstOffset})
+	return at.encode(), nil
 }
 
-// examine leaves out the tables that cannot be published, before the first row of them comes.
-func (s *Source) examine(ctx context.Context, c *session, covered []source.Coverage, at source.Position) error {
-	t := newTables(s.mariaDB(), s.selector, nil, nil)
+// omitUnpublishable omits the tables that cannot be published, before their first rows arrive.
+func (s *Source) omitUnpublishable(ctx context.Context, c *session, covered []source.Coverage, at source.Position) error {
+	t := newTableCache(s.mariaDB(), s.selector, nil, nil)
 	for i := range covered {
 		schema, table := source.SplitName(covered[i].Table)
 		info, err := c.describe(ctx, schema, table)
@@ -138,7 +141,7 @@ func (s *Source) examine(ctx context.Context, c *session, covered []source.Cover
 		if info == nil || covered[i].Until != "" {
 			continue
 		}
-		if _, err := t.currentDefinition(info, covered[i].Table); t.leavesOut(covered[i].Table, err) {
+		if _, err := t.currentDefinition(info, covered[i].Table); t.shouldOmit(covered[i].Table, err) {
 			s.omitted.warn(ctx, s.log, covered[i].Table, err)
 			covered[i].Until = at
 		}

@@ -10,20 +10,22 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// place is a parsed position, which is always the end of a transaction. It is of one of three kinds, with which its
-// text begins:
+// position is a parsed source.Position, which is always the end of a transaction. The prefix of its
+// text names one of three kinds:
 //
 //	mysql:3e11fa47-71ca-11e1-9e33-c80aa9429562:1-23   all transactions that were read
 //	mariadb:0-1-100,1-1-7                             the newest of each domain
 //	file:3e11fa47-71ca-11e1-9e33-c80aa9429562:binlog.000003:157
 //
-// The last one is for a MySQL without GTIDs. The first two may end after the colon: that is the beginning of a log.
-type place struct {
+// The last kind is for MySQL without GTIDs. The first two may be empty after the colon, which means
+// the start of the binlog.
+type position struct {
 	kind  kind
 	set   gtid.Set           // of kindMySQL
 	maria gtid.MariaPosition // of kindMariaDB
-	file  offset             // of kindFile
-	// readOn is the server that was read up to a place of kindMySQL, if that is known. It is no part of the position.
+	file  filePosition       // of kindFile
+	// readOn is the server that was read up to this position, if known. It is not part of the
+	// encoded position.
 	readOn gtid.UUID
 }
 
@@ -35,7 +37,7 @@ const (
 	kindFile    kind = "file"
 )
 
-func (p place) position() source.Position {
+func (p position) encode() source.Position {
 	var text string
 	switch p.kind {
 	case kindMySQL:
@@ -48,7 +50,7 @@ func (p place) position() source.Position {
 	return source.Position(string(p.kind) + ":" + text)
 }
 
-func parsePosition(p source.Position) (at place, err error) {
+func parsePosition(p source.Position) (at position, err error) {
 	name, text, _ := strings.Cut(string(p), ":")
 	at.kind = kind(name)
 	switch at.kind {
@@ -59,21 +61,21 @@ func parsePosition(p source.Position) (at place, err error) {
 	case kindFile:
 		at.file, err = parseOffset(text)
 	default:
-		return place{}, fmt.Errorf("position %q is invalid: expected mysql:<GTID set>, mariadb:<GTID position> "+
+		return position{}, fmt.Errorf("position %q is invalid: expected mysql:<GTID set>, mariadb:<GTID position> "+
 			"or file:<server UUID>:<file>:<offset>", p)
 	}
 	if err != nil {
-		return place{}, fmt.Errorf("position %q: %w", p, err)
+		return position{}, fmt.Errorf("position %q: %w", p, err)
 	}
-	if as := at.position(); as != p { // equal positions must be equal strings
-		return place{}, fmt.Errorf("position %q is not in canonical form: write it as %q", p, as)
+	if as := at.encode(); as != p { // equal positions must be equal strings
+		return position{}, fmt.Errorf("position %q is not in canonical form: write it as %q", p, as)
 	}
 	return at, nil
 }
 
-// reached reports whether a reader at p has read everything up to other. It returns false if that is not known, as for
-// the files of two servers, or positions of two kinds.
-func (p place) reached(other place) bool {
+// reached reports whether a reader at p has read everything up to other. It returns false for
+// positions that cannot be compared, such as files of two servers or positions of different kinds.
+func (p position) reached(other position) bool {
 	if p.kind != other.kind {
 		return false
 	}
@@ -88,48 +90,48 @@ func (p place) reached(other place) bool {
 	}
 }
 
-// offset is a place in a file of one server's log. Another server has files of the
-// same names with other transactions in them.
-type offset struct {
+// filePosition is a binlog file and offset on one server. Other servers have files with the same
+// names but different contents.
+type filePosition struct {
 	server gtid.UUID
 	file   string
-	// at has 32 bits, as in the request for the log. So the end of a transaction after 4 GiB has no offset. There can
-	// be only one in a file: the next transaction begins in another.
+	// at has 32 bits, as in the dump request, so a transaction that ends beyond 4 GiB has no file
+	// position. A file has at most one such transaction, because the server then rotates.
 	at uint32
 }
 
-// firstOffset is where a file's first event begins, after the four bytes that mark a log file.
+// firstOffset is the offset of a binlog file's first event, after the four magic bytes.
 const firstOffset = 4
 
-func (o offset) String() string {
+func (o filePosition) String() string {
 	return o.server.String() + ":" + o.file + ":" + strconv.FormatUint(uint64(o.at), 10)
 }
 
-func parseOffset(text string) (o offset, err error) {
+func parseOffset(text string) (o filePosition, err error) {
 	server, rest, _ := strings.Cut(text, ":")
 	if o.server, err = gtid.ParseUUID(server); err != nil {
-		return offset{}, fmt.Errorf("reading the server UUID of a file position: %w", err)
+		return filePosition{}, fmt.Errorf("reading the server UUID of a file position: %w", err)
 	}
-	// Cut at the last colon, since the server may have one in the name of the file.
+	// Split at the last colon, because the file name may contain one.
 	colon := strings.LastIndexByte(rest, ':')
 	if colon < 0 {
-		return offset{}, fmt.Errorf("%q is not a binlog file position: expected <server UUID>:<file>:<offset>", text)
+		return filePosition{}, fmt.Errorf("%q is not a binlog file position: expected <server UUID>:<file>:<offset>", text)
 	}
 	o.file = rest[:colon]
 	if _, _, err := splitFile(o.file); err != nil {
-		return offset{}, err
+		return filePosition{}, err
 	}
 	at, err := strconv.ParseUint(rest[colon+1:], 10, 32)
 	if err != nil || at < firstOffset {
-		return offset{}, fmt.Errorf("%q is not an offset in a binlog file: expected %d to 4294967295", rest[colon+1:], firstOffset)
+		return filePosition{}, fmt.Errorf("%q is not an offset in a binlog file: expected %d to 4294967295", rest[colon+1:], firstOffset)
 	}
 	o.at = uint32(at)
 	return o, nil
 }
 
-// compare returns the order of two places, as cmp.Compare does. It is an error if they have none: they are of two
-// servers, or the log was given another name.
-func (o offset) compare(other offset) (int, error) {
+// compare orders two file positions like cmp.Compare. It fails if they are from different servers,
+// or if the binlog's base name has changed.
+func (o filePosition) compare(other filePosition) (int, error) {
 	if o.server != other.server {
 		return 0, fmt.Errorf("the positions %s and %s cannot be compared: they are from different servers", o, other)
 	}
@@ -147,14 +149,14 @@ func (o offset) compare(other offset) (int, error) {
 	return cmp.Or(cmp.Compare(number, otherNumber), cmp.Compare(o.at, other.at)), nil
 }
 
-// inEngine reports whether a file is one of the log that InnoDB writes for a MariaDB with binlog_storage_engine, from 12.3 on. The events
-// of such a log come without their places in the files.
+// inEngine reports whether a file belongs to the InnoDB-based binlog of MariaDB 12.3 and later
+// (binlog_storage_engine). Events of that binlog carry no file offsets.
 func inEngine(file string) bool { return strings.HasSuffix(file, engineSuffix) }
 
 const engineSuffix = ".ibb"
 
-// splitFile splits the name of a log file into its base and its number, which is 1 for the first one. binlog.1000000 follows
-// binlog.999999, so names cannot be compared as strings.
+// splitFile splits a binlog file name into its base name and its number, which is 1 for the first
+// file. Names cannot be compared as strings: binlog.1000000 follows binlog.999999.
 func splitFile(name string) (base string, number uint64, err error) {
 	separator, lowest := byte('.'), uint64(1)
 	if inEngine(name) {
@@ -162,7 +164,7 @@ func splitFile(name string) (base string, number uint64, err error) {
 	}
 	numbered := strings.TrimSuffix(name, engineSuffix)
 	at := strings.LastIndexByte(numbered, separator)
-	// ParseUint takes no sign.
+	// ParseUint rejects a sign.
 	number, err = strconv.ParseUint(numbered[at+1:], 10, 32)
 	if at <= 0 || err != nil || number < lowest || fmt.Sprintf("%06d", number) != numbered[at+1:] {
 		return "", 0, fmt.Errorf("%q is not the name of a binlog file: expected a name like binlog.000003", name)

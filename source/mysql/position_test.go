@@ -18,7 +18,7 @@ const (
 )
 
 var positions = []source.Position{
-	"mysql:", // the beginning of a log is a position, and not none
+	"mysql:", // the start of the binlog is a valid position
 	"mysql:" + serverA + ":1-23",
 	"mysql:" + serverB + ":7," + serverA + ":1-5:9:blue:1-2",
 	"mariadb:",
@@ -28,22 +28,22 @@ var positions = []source.Position{
 	"file:" + serverA + ":my:log.bin.1000000:4294967295",
 }
 
-func TestPositionsReadBackEqual(t *testing.T) {
+func TestParsePosition_RoundTrips(t *testing.T) {
 	for _, want := range positions {
 		at, err := parsePosition(want)
-		if err != nil || at.position() != want {
-			t.Errorf("got %q %v, want %q", at.position(), err, want)
+		if err != nil || at.encode() != want {
+			t.Errorf("got %q %v, want %q", at.encode(), err, want)
 		}
 	}
 }
 
-func TestWhatIsNoPositionIsRefused(t *testing.T) {
+func TestParsePosition_RejectsInvalidInput(t *testing.T) {
 	for p, want := range map[source.Position]string{
 		"":                                "expected mysql:<GTID set>",
 		"mysql":                           `write it as "mysql:"`,
 		"MySQL:":                          "expected mysql:<GTID set>",
 		serverA + ":1-23":                 "expected mysql:<GTID set>",
-		"7380012345678901234:1:0/16B3748": "expected mysql:<GTID set>", // a Postgres'
+		"7380012345678901234:1:0/16B3748": "expected mysql:<GTID set>", // Postgres
 		"mysql:0-1-100":                   "not a UUID",
 		"mysql:" + serverA:                "number is missing",
 		"mysql: " + serverA + ":1":        "write it as",
@@ -68,15 +68,16 @@ func TestWhatIsNoPositionIsRefused(t *testing.T) {
 		"file:" + serverA + ":binlog.000003:3":                      "not an offset",
 		"file:" + serverA + ":binlog.000003:":                       "not an offset",
 		"file:" + serverA + ":binlog.000003:0157":                   "write it as",
-		"file:" + serverA + ":binlog.000003:4294967296":             "not an offset", // behind 4 GiB
+		// Beyond 4 GiB.
+		"file:" + serverA + ":binlog.000003:4294967296": "not an offset",
 	} {
 		if at, err := parsePosition(p); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%q: got %q %v, want %q", p, at.position(), err, want)
+			t.Errorf("%q: got %q %v, want %q", p, at.encode(), err, want)
 		}
 	}
 }
 
-func TestPlacesInFilesHaveAnOrderOnOneServer(t *testing.T) {
+func TestFilePosition_OrderedOnOneServer(t *testing.T) {
 	for _, tt := range []struct {
 		a, b string
 		want int
@@ -105,7 +106,7 @@ func TestPlacesInFilesHaveAnOrderOnOneServer(t *testing.T) {
 	}
 }
 
-func offsetOf(t *testing.T, text string) offset {
+func offsetOf(t *testing.T, text string) filePosition {
 	t.Helper()
 	o, err := parseOffset(text)
 	if err != nil {
@@ -114,7 +115,7 @@ func offsetOf(t *testing.T, text string) offset {
 	return o
 }
 
-func TestAPositionFollowsTheTransactionsRead(t *testing.T) {
+func TestPosition_TracksTransactionsRead(t *testing.T) {
 	at, err := parsePosition("mysql:" + serverA + ":1-5")
 	if err != nil {
 		t.Fatal(err)
@@ -125,14 +126,14 @@ func TestAPositionFollowsTheTransactionsRead(t *testing.T) {
 	}
 	at.set.Add(gtid.ID{Source: source, Number: 7}) // a replica applies in parallel: 6 comes later
 	at.set.Add(gtid.ID{Source: source, Tag: "blue", Number: 1})
-	if got, want := string(at.position()), "mysql:"+serverA+":1-5:7:blue:1"; got != want {
+	if got, want := string(at.encode()), "mysql:"+serverA+":1-5:7:blue:1"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 	if at, err = parsePosition("mariadb:"); err != nil {
 		t.Fatal(err)
 	}
 	at.maria.Add(gtid.MariaID{Domain: 0, Server: 1, Sequence: 100})
-	if got, want := string(at.position()), "mariadb:0-1-100"; got != want {
+	if got, want := string(at.encode()), "mariadb:0-1-100"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
@@ -143,14 +144,14 @@ func FuzzPosition(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		at, err := parsePosition(source.Position(text))
-		if err == nil && at.position() != source.Position(text) {
-			t.Errorf("%q became %q", text, at.position())
+		if err == nil && at.encode() != source.Position(text) {
+			t.Errorf("%q became %q", text, at.encode())
 		}
 	})
 }
 
-// It shows before anything is asked of the server.
-func TestAPositionOfAPostgresStops(t *testing.T) {
+// The error is detected before the server is contacted.
+func TestSource_StopsOnPostgresPosition(t *testing.T) {
 	s, err := New(Config{Flavour: MariaDB, URL: "mariadb://cdc@127.0.0.1:1/", ServerID: 1},
 		Options{Pipeline: "shop", Selector: sourcetest.Selector{}, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
@@ -166,8 +167,8 @@ func TestAPositionOfAPostgresStops(t *testing.T) {
 	}
 }
 
-func TestALogThatEndsBeforeAPlaceHasLostIt(t *testing.T) {
-	files := []logFile{{"binlog.000004", 900}, {"binlog.000005", 200}}
+func TestFilePosition_DetectsTruncation(t *testing.T) {
+	files := []binlogFile{{"binlog.000004", 900}, {"binlog.000005", 200}}
 	for _, c := range []struct {
 		file string
 		at   uint32
@@ -175,13 +176,13 @@ func TestALogThatEndsBeforeAPlaceHasLostIt(t *testing.T) {
 	}{
 		{"binlog.000005", 200, false},
 		{"binlog.000005", 201, true},
-		{"binlog.000004", 901, true},   // after a crash, the server goes on in another file
+		{"binlog.000004", 901, true},   // after a crash, the server starts a new file
 		{"binlog.000003", 5000, false}, // purged
 		{"binlog.000006", 4, true},     // restored, or reset
 		{"other.000009", 4, false},     // renamed
 	} {
-		read := offset{file: c.file, at: c.at}
-		if got := read.cutOff(files) != ""; got != c.want {
+		read := filePosition{file: c.file, at: c.at}
+		if got := read.truncation(files) != ""; got != c.want {
 			t.Errorf("%s at %d: got %t, want %t", c.file, c.at, got, c.want)
 		}
 	}

@@ -17,19 +17,19 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
 )
 
-// reader reads the rows of tables for backfills, over a connection of its own, which it opens again after an error. Its
-// values are the same as those that the decoders of the log give.
+// reader reads table rows for backfills. It has its own connection, which it reopens after an
+// error. It returns the same values as the binlog decoder.
 type reader struct {
-	source  *Source
-	session *session // nil: the next call connects
-	plans   map[string]*plan
-	packet  packetBuffer
-	buffer  rows.Buffer
-	local   bool          // the session is not in UTC: see enter
-	ahead   time.Duration // by how much its TIMESTAMPs are ahead of UTC
+	source    *Source
+	session   *session // nil until the next call connects
+	plans     map[string]*plan
+	packet    packetBuffer
+	buffer    rows.Buffer
+	local     bool          // the session is not in UTC; see configureSession
+	utcOffset time.Duration // the session's offset from UTC
 }
 
-// Read is described at source.Readable.
+// Read implements source.Readable.
 func (s *Source) Read(ctx context.Context) (source.Reader, error) {
 	r := &reader{source: s, plans: map[string]*plan{}}
 	if err := r.connect(ctx); err != nil {
@@ -43,27 +43,30 @@ func (r *reader) connect(ctx context.Context) error {
 		return nil
 	}
 	connect := r.source.connect
-	if from := r.source.reads.Load(); from != nil { // another server of the URL may be an old primary that has come back
-		connect = lookup{r.source, *from}.connect
+	if from := r.source.streamServer.Load(); from != nil {
+		// Another server in the URL may be an old primary that has come back.
+		connect = pinnedServer{r.source, *from}.connect
 	}
 	c, err := connect(ctx)
 	if err != nil {
 		return err
 	}
 	for _, setting := range r.source.readSettings() {
-		if _, err := ask(ctx, c.conn, "preparing to read rows", "SET "+setting); err != nil {
+		if _, err := execSQL(ctx, c.conn, "preparing to read rows", "SET "+setting); err != nil {
 			c.close()
 			return err
 		}
 	}
-	r.session, r.local, r.ahead = c, false, 0
+	r.session, r.local, r.utcOffset = c, false, 0
 	return nil
 }
 
-// readSettings returns the settings that make a session read alike on every server. Text comes in the charset of its
-// column, as in the log. A locked table is given up after a second, because others can be read meanwhile.
+// readSettings returns the session settings that make reads behave the same on every server. Text
+// arrives in the column's charset, as in the binlog. The lock timeout is one second, because other
+// tables can be read in the meantime.
 func (s *Source) readSettings() []string {
-	own := "max_execution_time = 0, information_schema_stats_expiry = 0" // the number of rows could be a day old else
+	// Without the second setting, row estimates could be a day old.
+	own := "max_execution_time = 0, information_schema_stats_expiry = 0"
 	if s.mariaDB() {
 		own = "max_statement_time = 0"
 	}
@@ -75,7 +78,7 @@ func (s *Source) readSettings() []string {
 	}
 }
 
-// Close is described at source.Reader.
+// Close implements source.Reader.
 func (r *reader) Close() error {
 	r.disconnect()
 	return nil
@@ -88,10 +91,10 @@ func (r *reader) disconnect() {
 	}
 }
 
-// Next is described at source.Reader.
+// Next implements source.Reader.
 func (r *reader) Next(ctx context.Context, page source.Page, b *source.Batch) (source.Progress, error) {
 	var progress source.Progress
-	err := r.planned(ctx, page.Table, b, func(p *plan) (err error) {
+	err := r.withPlan(ctx, page.Table, b, func(p *plan) (err error) {
 		progress, err = r.page(ctx, p, page, b)
 		return err
 	})
@@ -101,9 +104,9 @@ func (r *reader) Next(ctx context.Context, page source.Page, b *source.Batch) (s
 	return progress, nil
 }
 
-// Blank is described at source.Reader.
+// Blank implements source.Reader.
 func (r *reader) Blank(ctx context.Context, table string, b *source.Batch) error {
-	return r.planned(ctx, table, b, func(p *plan) error {
+	return r.withPlan(ctx, table, b, func(p *plan) error {
 		if err := r.describe(ctx, p); err != nil {
 			return err
 		}
@@ -116,7 +119,7 @@ func (r *reader) Blank(ctx context.Context, table string, b *source.Batch) error
 	})
 }
 
-// describe binds a plan to the result that the server would send, and reads no row.
+// describe binds a plan to the result columns without reading any rows.
 func (r *reader) describe(ctx context.Context, p *plan) error {
 	stmt, err := r.prepare(ctx, p, p.query("SELECT "+strings.Join(p.list, ", "), 0, ""))
 	if err != nil {
@@ -125,10 +128,10 @@ func (r *reader) describe(ctx context.Context, p *plan) error {
 	return stmt.Close()
 }
 
-// planned runs do with the plan of a table. The plan may be a moment old, and the table altered since: then do runs
-// again, with a new plan. If it fails for good, the connection is closed, since the rest of an answer may be on its
-// way.
-func (r *reader) planned(ctx context.Context, table string, b *source.Batch, do func(*plan) error) error {
+// withPlan runs do with a table's plan. If the table was altered after the plan was cached, do runs
+// again with a new plan. On failure the connection is closed, because part of a result may still be
+// in flight.
+func (r *reader) withPlan(ctx context.Context, table string, b *source.Batch, do func(*plan) error) error {
 	b.Reset()
 	err := r.connect(ctx)
 	if err != nil {
@@ -154,33 +157,35 @@ func (r *reader) planned(ctx context.Context, table string, b *source.Batch, do 
 	return r.source.explain(err)
 }
 
-// page reads one page. If page.After is of another shape of the table, the page begins with the first row.
+// page reads one page. If page.After belongs to a different shape of the table, the page starts at
+// the first row.
 func (r *reader) page(ctx context.Context, p *plan, page source.Page, b *source.Batch) (source.Progress, error) {
 	progress := source.Progress{Last: page.After, Shape: p.shape, Total: p.total}
 	if !ddl.Balanced(page.Where) {
 		return progress, conditionFault(page.Where, errors.New("the condition has an unmatched closing parenthesis"))
 	}
-	if err := r.enter(ctx, p, page); err != nil {
-		return progress, r.refused(ctx, p, page, err)
+	if err := r.configureSession(ctx, p, page); err != nil {
+		return progress, r.pageError(ctx, p, page, err)
 	}
-	if page.After != "" && p.result == nil { // another reader has read up to there: how the key is written depends on the result's types
+	if page.After != "" && p.result == nil {
+		// Another reader produced the cursor. Quoting the key requires the result's column types.
 		if err := r.describe(ctx, p); err != nil {
-			return progress, r.refused(ctx, p, page, err)
+			return progress, r.pageError(ctx, p, page, err)
 		}
 	}
-	after, err := p.after(page.After, r.ahead)
+	after, err := p.after(page.After, r.utcOffset)
 	if err != nil {
 		return progress, fmt.Errorf("reading rows of %s after %q: %w", page.Table, page.After, err)
 	}
-	// The condition is a column of the result, and not in WHERE: if few rows met it, the server would look for them for
-	// minutes.
+	// The condition is a result column rather than a WHERE clause: if few rows matched, the server
+	// would scan for minutes to fill a page.
 	list := strings.Join(p.list, ", ")
 	if page.Indexed {
 		if after != "" {
 			after = "(" + after + ") AND "
 		}
 		if err = r.fetch(ctx, p, p.queryFrom(p.filtered, "SELECT "+list, page.Limit, after+"("+page.Where+"\n)"), b, &progress); err != nil {
-			return progress, r.refused(ctx, p, page, err)
+			return progress, r.pageError(ctx, p, page, err)
 		}
 		if progress.Read > 0 {
 			progress.Last, err = p.last(&r.buffer)
@@ -188,10 +193,11 @@ func (r *reader) page(ctx context.Context, p *plan, page source.Page, b *source.
 		return progress, err
 	}
 	if page.Where != "" {
-		list += ", (" + page.Where + "\n) IS TRUE" // the condition may end with a comment, hence the line break
+		// The line break ends a trailing comment in the condition.
+		list += ", (" + page.Where + "\n) IS TRUE"
 	}
 	if err = r.fetch(ctx, p, p.query("SELECT "+list, page.Limit, after), b, &progress); err != nil {
-		return progress, r.refused(ctx, p, page, err)
+		return progress, r.pageError(ctx, p, page, err)
 	}
 	if progress.Read > 0 {
 		progress.Last, err = p.last(&r.buffer)
@@ -205,16 +211,16 @@ func (r *reader) fetch(ctx context.Context, p *plan, sql string, b *source.Batch
 	if err != nil {
 		return err
 	}
-	p.result.Ahead = r.ahead
+	p.result.Ahead = r.utcOffset
 	now := time.Now()
 	defer func() { progress.Took = time.Since(now) }()
-	return r.session.run(ctx, stmt, &r.packet, func(wire []byte) error {
+	return r.session.run(ctx, stmt, &r.packet, func(proxy []byte) error {
 		if b.Size() >= source.MaxBatchBytes {
 			progress.More = true
-			return nil // the rest is received and thrown away; the next page asks for fewer rows
+			return nil // discard the remaining rows; the next page asks for fewer
 		}
 		progress.Read++
-		row, meets, err := p.result.Row(&r.buffer, wire, stmt.ColumnNum())
+		row, meets, err := p.result.Row(&r.buffer, proxy, stmt.ColumnNum())
 		if err != nil || !meets {
 			return err
 		}
@@ -223,22 +229,23 @@ func (r *reader) fetch(ctx context.Context, p *plan, sql string, b *source.Batch
 	})
 }
 
-// isAltered reports whether a statement has failed because the table was altered since the catalog was read.
+// isAltered reports whether a statement has failed because the table was altered since the catalog
+// was read.
 func isAltered(err error) bool {
 	return errors.Is(err, rows.ErrAltered) || hasCode(err, mysql.ER_BAD_FIELD_ERROR, mysql.ER_NO_SUCH_TABLE, mysql.ER_KEY_DOES_NOT_EXITS, mysql.ER_TABLE_DEF_CHANGED)
 }
 
-// hasCode reports whether a server has answered with one of the error codes.
+// hasCode reports whether err is a server error with one of the codes.
 func hasCode(err error, codes ...uint16) bool {
-	var answer *mysql.MyError
-	return errors.As(err, &answer) && slices.Contains(codes, answer.Code)
+	var serverErr *mysql.MyError
+	return errors.As(err, &serverErr) && slices.Contains(codes, serverErr.Code)
 }
 
-// refused returns the error for a page that could not be read. If the table can be read without page.Where, that is at
-// fault.
-func (r *reader) refused(ctx context.Context, p *plan, page source.Page, err error) error {
-	var answer *mysql.MyError
-	if !errors.As(err, &answer) {
+// pageError returns the error for a page that could not be read. It blames page.Where if the table
+// can be read without that condition.
+func (r *reader) pageError(ctx context.Context, p *plan, page source.Page, err error) error {
+	var serverErr *mysql.MyError
+	if !errors.As(err, &serverErr) {
 		return fmt.Errorf("reading rows of %s: %w", page.Table, err)
 	}
 	if hasCode(err, mysql.ER_LOCK_WAIT_TIMEOUT) {
@@ -248,28 +255,29 @@ func (r *reader) refused(ctx context.Context, p *plan, page source.Page, err err
 		}
 	}
 	denied := hasCode(err, mysql.ER_TABLEACCESS_DENIED_ERROR, mysql.ER_COLUMNACCESS_DENIED_ERROR, mysql.ER_DBACCESS_DENIED_ERROR)
-	if page.Where != "" && (denied || answerFault(answer) == nil) {
+	if page.Where != "" && (denied || serverErrorFault(serverErr) == nil) {
 		if _, err := r.prepare(ctx, p, p.query("SELECT "+strings.Join(p.list, ", "), 0, "")); err == nil {
 			if denied {
-				return r.subqueryFault(page, answer)
+				return r.subqueryFault(page, serverErr)
 			}
-			return conditionFault(page.Where, answer)
+			return conditionFault(page.Where, serverErr)
 		}
 	}
 	if denied {
 		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: fmt.Sprintf("user %s is not allowed to read the rows of %s", r.source.to.user, page.Table),
+			Class: kafkasync.Wait, What: fmt.Sprintf("user %s is not allowed to read the rows of %s", r.source.address.user, page.Table),
 			Fix: fmt.Sprintf("GRANT SELECT ON %s TO %s;", p.name, r.session.server.user),
 		}
 	}
-	return classify(answer, "reading rows of "+page.Table)
+	return classify(serverErr, "reading rows of "+page.Table)
 }
 
-// unseenFault returns the fault for a table that is not in the catalog, or that our user may not see.
-func (r *reader) unseenFault(table string) error {
+// invisibleTableFault returns the fault for a table that does not exist or is not visible to the
+// user.
+func (r *reader) invisibleTableFault(table string) error {
 	schema, name := source.SplitName(table)
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("there is no table %s, or user %s has no privileges on it", table, r.source.to.user),
+		Class: kafkasync.Wait, What: fmt.Sprintf("there is no table %s, or user %s has no privileges on it", table, r.source.address.user),
 		Fix: grantTable(schema, name, r.session.server.user) + " -- if the table exists",
 	}
 }
@@ -283,7 +291,8 @@ func ruleFault(table string, err error) error {
 	return fault
 }
 
-// noOrderFault returns the fault for a table without an index by which its rows can be read in order. key is nil if no index can hold it.
+// noOrderFault returns the fault for a table that has no index for reading its rows in order. key
+// is nil if its columns cannot be indexed.
 func noOrderFault(table, name string, columns, key []string) error {
 	numbers := "ADD COLUMN " + quoteName(newColumn(columns)) + " BIGINT UNSIGNED NOT NULL AUTO_INCREMENT UNIQUE"
 	fix := fmt.Sprintf("ALTER TABLE %s %s; -- rewrites the table", name, numbers)

@@ -11,11 +11,12 @@ import (
 
 var _ source.Ending = (*reader)(nil)
 
-// End is described at source.Ending.
+// End implements source.Ending.
 func (r *reader) End(ctx context.Context, table string) (where, shape string, err error) {
 	b := new(source.Batch)
-	err = r.planned(ctx, table, b, func(p *plan) error {
-		if err := r.enter(ctx, p, source.Page{}); err != nil { // the condition is for a page in UTC
+	err = r.withPlan(ctx, table, b, func(p *plan) error {
+		if err := r.configureSession(ctx, p, source.Page{}); err != nil {
+			// The condition is for a page in UTC.
 			return err
 		}
 		backwards := slices.Clone(p.order)

@@ -17,9 +17,9 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/internal/rowstest"
 )
 
-// TestARowHasTheSameMessageFromTheLogAndFromItsTable reads a table with a column of each type, and a table for each
+// TestReader_MatchesBinlogMessages reads a table with a column of each type, and a table for each
 // type that can be a primary key.
-func TestARowHasTheSameMessageFromTheLogAndFromItsTable(t *testing.T) {
+func TestReader_MatchesBinlogMessages(t *testing.T) {
 	tier.Set(t, tier.Smoke)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server)
@@ -36,7 +36,8 @@ func TestARowHasTheSameMessageFromTheLogAndFromItsTable(t *testing.T) {
 			for _, s := range k.Values {
 				inserts = append(inserts, fmt.Sprintf("INSERT INTO v (id, %s) VALUES (%d, %s)", column, len(inserts), s.SQL))
 				if keyed(k) {
-					inserts = append(inserts, fmt.Sprintf("INSERT IGNORE INTO k%d VALUES (%s)", i, s.SQL)) // some are equal as keys
+					// Some are equal as keys.
+					inserts = append(inserts, fmt.Sprintf("INSERT IGNORE INTO k%d VALUES (%s)", i, s.SQL))
 				}
 			}
 		}
@@ -55,14 +56,14 @@ func TestARowHasTheSameMessageFromTheLogAndFromItsTable(t *testing.T) {
 	})
 }
 
-// keyed reports whether a column of this type can be a primary key with its whole value.
+// keyed reports whether a whole column of this type can be a primary key.
 func keyed(k *rowstest.Type) bool {
 	name, _, _ := strings.Cut(k.Name, " ")
 	return !strings.HasSuffix(name, "text") && !strings.HasSuffix(name, "blob") &&
 		!slices.Contains([]string{"json", "geometry", "point", "vector(3)", "char(0)", "varchar(5000)"}, name)
 }
 
-// published opens a source at the end of the log. until reads on until a table has a row.
+// published opens a source at the end of the binlog. until reads until a table has a row.
 func (db *database) published(t *testing.T, rules []route.Rule) (s *mysql.Source, until func(table string) []source.Change) {
 	t.Helper()
 	router, err := route.New("shop", rules, route.Encoding{})

@@ -16,18 +16,18 @@ import (
 
 // keyPart is a column of the index by which the rows of a table are read in order.
 type keyPart struct {
-	column   string
-	descends bool
-	at       int // its place among the selected columns
-	quote    func(text string) (sql string, err error)
-	numbered bool     // an ENUM or a SET, which has the order of its numbers
-	elements []string // of an ENUM
-	stamp    bool     // a TIMESTAMP, which the server reads in the time zone of the session
+	column    string
+	descends  bool
+	at        int // index among the selected columns
+	quote     func(text string) (sql string, err error)
+	numbered  bool     // an ENUM or SET, which sorts by its numeric value
+	elements  []string // of an ENUM
+	timestamp bool     // a TIMESTAMP, which the server parses in the session's time zone
 }
 
 // bind sets quote for the type that the server sends.
 func (k *keyPart) bind(f *mysql.Field) {
-	k.stamp = f.Type == mysql.MYSQL_TYPE_TIMESTAMP
+	k.timestamp = f.Type == mysql.MYSQL_TYPE_TIMESTAMP
 	switch f.Type {
 	case mysql.MYSQL_TYPE_TINY, mysql.MYSQL_TYPE_SHORT, mysql.MYSQL_TYPE_YEAR, mysql.MYSQL_TYPE_INT24, mysql.MYSQL_TYPE_LONG, mysql.MYSQL_TYPE_LONGLONG,
 		mysql.MYSQL_TYPE_BIT, mysql.MYSQL_TYPE_NEWDECIMAL, mysql.MYSQL_TYPE_FLOAT, mysql.MYSQL_TYPE_DOUBLE:
@@ -64,8 +64,8 @@ func (o order) by() string {
 	return strings.Join(parts, ", ")
 }
 
-// after returns the condition for the rows that follow the one with these values. In this form the servers find the
-// first of them in the index, which they do not for (a, b) > (1, 2).
+// after returns the condition for the rows that follow the key last. The server can seek in the
+// index with this expanded form, but not with (a, b) > (1, 2).
 func (o order) after(last []string) (string, error) {
 	if len(last) != len(o) {
 		return "", errors.New("the table's key now has a different number of columns")
@@ -90,10 +90,10 @@ func (o order) after(last []string) (string, error) {
 	return condition, nil
 }
 
-// compare returns a condition of this column. An ENUM and a SET are ordered by their numbers, but the servers use an
-// index only if an ENUM is compared with its elements. So there are conditions for both, as the elements alone are not
-// enough: the empty string also stands for an invalid value, which has the number 0. The number needs the CAST: without
-// it, the servers take one that includes the last of 64 elements for negative.
+// compare returns a comparison on this column. ENUM and SET sort by numeric value, but the server
+// uses an index only if an ENUM is compared with its labels. So the condition has both forms.
+// Labels alone are not enough, because the empty string also represents the invalid value 0.
+// Without the CAST, the server treats a SET that includes its 64th member as negative.
 func (k *keyPart) compare(sign, value string) string {
 	column := quoteName(k.column)
 	if !k.numbered {
@@ -125,7 +125,7 @@ func (k *keyPart) compare(sign, value string) string {
 	return "(" + strings.Join(found, " OR ") + ") AND " + condition
 }
 
-// last returns what Progress.Last holds: the shape of the plan, and the key of the row that was read last.
+// last returns the value for Progress.Last: the plan's shape and the key of the last row read.
 func (p *plan) last(b *rows.Buffer) (string, error) {
 	text := []byte(p.shape)
 	for i := range p.order {
@@ -138,8 +138,8 @@ func (p *plan) last(b *rows.Buffer) (string, error) {
 	return string(text), nil
 }
 
-// after returns the condition for the rows that follow a result of last; "" if that was of another shape. The session's time
-// is ahead of UTC by so much.
+// after returns the condition for the rows that follow a cursor from last, or "" if the cursor
+// belongs to a different shape. ahead is the session's offset from UTC.
 func (p *plan) after(last string, ahead time.Duration) (string, error) {
 	parts := strings.Split(last, ",")
 	if parts[0] != p.shape {
@@ -151,7 +151,8 @@ func (p *plan) after(last string, ahead time.Duration) (string, error) {
 			return "", err
 		}
 		const layout = time.DateTime + ".000000"
-		if at, err := time.Parse(layout, text); err == nil && i < len(p.order) && p.order[i].stamp { // the zero date is the same everywhere
+		if at, err := time.Parse(layout, text); err == nil && i < len(p.order) && p.order[i].timestamp {
+			// The zero date fails to parse, and needs no conversion.
 			text = at.Add(ahead).Format(layout)
 		}
 		parts[i+1] = text

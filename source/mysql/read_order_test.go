@@ -14,8 +14,9 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// TestEveryKeyIsReadInItsOrder reads 100 rows one by one by a key of each kind, and counts how many the server looks at.
-func TestEveryKeyIsReadInItsOrder(t *testing.T) {
+// The test reads 100 rows one at a time by each kind of key, and counts the rows that the server
+// examines.
+func TestReader_ReadsEveryKeyTypeInOrder(t *testing.T) {
 	var words, numbers []string
 	for i := range 100 {
 		words = append(words, fmt.Sprintf("'w%d'", i*7%100))
@@ -49,7 +50,8 @@ func TestEveryKeyIsReadInItsOrder(t *testing.T) {
 			{columns: "a enum(" + strings.Join(words, ", ") + ")", values: "n + 1"},
 			{columns: "a enum(" + strings.Join(words, ", ") + "), b int", key: "b, a DESC", values: "n MOD 10 + 1, n DIV 10"},
 			{columns: "a int, b set('z', 'y', 'x', 'w', 'v')", key: "a, b", values: "n DIV 10, n MOD 10"},
-			{columns: "a enum('x', '', 'y', 'z'), b int", key: "a, b", values: "n MOD 5, n"}, // 0 is none of them, and reads as ''
+			// 0 is none of them, and reads as ''.
+			{columns: "a enum('x', '', 'y', 'z'), b int", key: "a, b", values: "n MOD 5, n"},
 			{columns: "a enum('x', '', 'y', 'z'), b int", key: "a DESC, b", values: "n MOD 5, n"},
 			{columns: "a int, b set('s" + strings.Join(numbers[1:64], "', 's") + "', 'last')", key: "a, b", values: "n DIV 10, 18446744073709551615 - n"},
 			{columns: "a uuid", only: "mariadb", values: "CONCAT('01932c07-209c-7b2a-a1', LPAD(HEX(n MOD 10), 2, '0'), '-', LPAD(HEX(n), 12, '0'))"},
@@ -80,8 +82,9 @@ func TestEveryKeyIsReadInItsOrder(t *testing.T) {
 	})
 }
 
-// oneByOne reads the last column of a table, one row a page. Behind the first row another reader goes on, as after a
-// failover. looked is how many rows the server has read for that one.
+// oneByOne reads the last column of a table, one row per page. After the first row, a second reader
+// takes over, as after a failover. inspected is the number of rows that the server examined for the
+// second reader.
 func (db *database) oneByOne(t *testing.T, table string) (rows []string, inspected int) {
 	t.Helper()
 	open := func() source.Reader {

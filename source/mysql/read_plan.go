@@ -22,24 +22,26 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
 )
 
-// planLifetime is how long a plan is used before the catalog is asked again.
+// planLifetime is how long a plan is cached before the catalog is queried again.
 const planLifetime = time.Second
 
 // plan is how a table is read.
 type plan struct {
-	made     time.Time
-	table    *source.Table
-	shape    string
-	total    int64
-	name     string   // as SQL
-	indexed  string   // name, with the index to use
-	filtered string   // name, for a page with a condition that few rows meet: reading them in the order of that index would read the whole table
-	list     []string // the selected columns: those of table, then those that only the order needs
-	types    []string // data_type of each
+	created time.Time
+	table   *source.Table
+	shape   string
+	total   int64
+	name    string // the quoted table name
+	indexed string // name with FORCE INDEX
+	// filtered is name with a hint for selective conditions, where reading in index order would
+	// scan the whole table.
+	filtered string
+	list     []string // selected columns: those of table, then those needed only for ordering
+	types    []string // DATA_TYPE of each selected column
 	order    order
 
-	fields [][]byte     // of the result, as the server described them
-	result *rows.Result // decodes its rows
+	fields [][]byte     // the result's raw column definitions
+	result *rows.Result // decodes the result's rows
 }
 
 // tableFacts is the definition of a table in the catalog.
@@ -47,21 +49,21 @@ type tableFacts struct {
 	schema, name string
 	total        int64
 	columns      []columnFacts
-	indexes      []indexFacts // that are unique; the first one is the key, if there is one
+	indexes      []indexFacts // unique indexes; the key comes first, if there is one
 }
 
 type columnFacts struct {
 	name, dataType string
 	elements       []string // of an ENUM
 	definition     string   // type, charset and collation
-	rowEnd         bool     // of a system-versioned table
-	bytes          int      // of the longest text; 0 for other types
+	rowEnd         bool     // the ROW END column of a system-versioned table
+	bytes          int      // maximum length of a string type; 0 for other types
 }
 
-// plan returns how a table is read.
+// plan returns a table's plan, which is cached for planLifetime.
 func (r *reader) plan(ctx context.Context, table string) (*plan, error) {
 	old := r.plans[table]
-	if old != nil && time.Since(old.made) < planLifetime {
+	if old != nil && time.Since(old.created) < planLifetime {
 		return old, nil
 	}
 	facts, err := r.inspect(ctx, table)
@@ -69,15 +71,17 @@ func (r *reader) plan(ctx context.Context, table string) (*plan, error) {
 		return nil, err
 	}
 	p, err := r.source.planOf(table, facts)
-	// A MariaDB hides the primary key together with its columns. Another index would give other ids than the log.
+	// MariaDB hides the primary key if its columns are hidden. Another index would yield different
+	// ids than the binlog.
 	if _, substitute := facts.key(); err != nil || substitute && r.source.mariaDB() && len(r.source.selector.Key(table, nil)) == 0 {
 		err = cmp.Or(r.session.requireColumns(ctx, facts.schema, facts.name), err)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if old != nil && old.shape == p.shape { // the table is known by the address of old.table, so old is kept
-		old.made, old.total, old.indexed, old.filtered = p.made, p.total, p.indexed, p.filtered
+	if old != nil && old.shape == p.shape {
+		// Keep the old plan, because callers identify the table by the pointer old.table.
+		old.created, old.total, old.indexed, old.filtered = p.created, p.total, p.indexed, p.filtered
 		return old, nil
 	}
 	r.plans[table] = p
@@ -86,7 +90,7 @@ func (r *reader) plan(ctx context.Context, table string) (*plan, error) {
 
 // planOf chooses the columns and the index that a table is read with.
 func (s *Source) planOf(table string, facts *tableFacts) (*plan, error) {
-	p := &plan{made: time.Now(), total: facts.total, name: quoteName(facts.schema) + "." + quoteName(facts.name)}
+	p := &plan{created: time.Now(), total: facts.total, name: quoteName(facts.schema) + "." + quoteName(facts.name)}
 	names := make([]string, len(facts.columns))
 	for i, c := range facts.columns {
 		names[i] = c.name
@@ -116,7 +120,7 @@ func (s *Source) planOf(table string, facts *tableFacts) (*plan, error) {
 	for i := range p.order {
 		k := &p.order[i]
 		c := facts.column(k.column)
-		p.choose(k, c)
+		p.selectKeyPart(k, c)
 		_, _ = fmt.Fprintf(shape, "%q %q %t\n", c.name, c.definition, k.descends)
 	}
 	for _, name := range wanted {
@@ -127,9 +131,9 @@ func (s *Source) planOf(table string, facts *tableFacts) (*plan, error) {
 	return p, nil
 }
 
-// choose selects a column of the key, unless it is selected already. An ENUM and a SET are selected by their numbers,
-// which are their order.
-func (p *plan) choose(k *keyPart, c *columnFacts) {
+// selectKeyPart adds a key column to the select list unless it is already there. ENUM and SET are
+// selected as numbers, which define their order.
+func (p *plan) selectKeyPart(k *keyPart, c *columnFacts) {
 	expression := quoteName(k.column)
 	k.elements, k.numbered = c.elements, c.dataType == "enum" || c.dataType == "set"
 	if k.numbered {
@@ -148,8 +152,8 @@ func (f *tableFacts) column(name string) *columnFacts {
 	return nil
 }
 
-// readIndex returns the index to read by: the primary key, else the one that has the columns of the messages' key, else
-// any.
+// readIndex returns the index to read by: the primary key, otherwise the index on the message key's
+// columns, otherwise any usable index.
 func (f *tableFacts) readIndex(key []string) *indexFacts {
 	var best *indexFacts
 	for i := range f.indexes {
@@ -167,7 +171,8 @@ func (f *tableFacts) readIndex(key []string) *indexFacts {
 
 // indexable returns the columns if an index can hold all of their values in full, else nil.
 func (f *tableFacts) indexable(columns []string) []string {
-	const maxKeyBytes, other = 3072, 32 // bytes: of an entry in an index of InnoDB, and enough for a column that is no text
+	// In bytes: InnoDB's index key limit, and an upper bound for a non-string column.
+	const maxKeyBytes, other = 3072, 32
 	size := 0
 	for _, name := range columns {
 		c := f.column(name)
@@ -194,19 +199,19 @@ func (r *reader) inspect(ctx context.Context, table string) (*tableFacts, error)
 	if err != nil || found {
 		return f, err
 	}
-	return nil, r.unseenFault(table)
+	return nil, r.invisibleTableFault(table)
 }
 
-func (r *reader) inspectAt(ctx context.Context, doing string, f *tableFacts) (found bool, err error) {
+func (r *reader) inspectAt(ctx context.Context, operation string, f *tableFacts) (found bool, err error) {
 	where := inCatalog(f.schema, f.name)
-	rows, err := r.session.askTexts(ctx, doing, "SELECT COALESCE(TABLE_ROWS, -1) FROM information_schema.TABLES"+where+" AND TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED')")
+	rows, err := r.session.queryStrings(ctx, operation, "SELECT COALESCE(TABLE_ROWS, -1) FROM information_schema.TABLES"+where+" AND TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED')")
 	if err != nil || len(rows) == 0 {
 		return false, err
 	}
 	if f.total, err = strconv.ParseInt(rows[0][0], 10, 64); err != nil {
-		return false, fmt.Errorf("%s: %w", doing, err)
+		return false, fmt.Errorf("%s: %w", operation, err)
 	}
-	rows, err = r.session.askTexts(ctx, doing, "SELECT COLUMN_NAME, DATA_TYPE, CONCAT_WS(' ', COLUMN_TYPE, CHARACTER_SET_NAME, COLLATION_NAME), GENERATION_EXPRESSION = 'ROW END',"+
+	rows, err = r.session.queryStrings(ctx, operation, "SELECT COLUMN_NAME, DATA_TYPE, CONCAT_WS(' ', COLUMN_TYPE, CHARACTER_SET_NAME, COLLATION_NAME), GENERATION_EXPRESSION = 'ROW END',"+
 		" COALESCE(CHARACTER_OCTET_LENGTH, 0) FROM information_schema.COLUMNS"+where+" ORDER BY ORDINAL_POSITION")
 	if err != nil {
 		return false, err
@@ -214,7 +219,7 @@ func (r *reader) inspectAt(ctx context.Context, doing string, f *tableFacts) (fo
 	for _, row := range rows {
 		c := columnFacts{name: row[0], dataType: strings.ToLower(row[1]), definition: row[2], rowEnd: row[3] == "1"}
 		if c.bytes, err = strconv.Atoi(row[4]); err != nil {
-			return false, fmt.Errorf("%s: %w", doing, err)
+			return false, fmt.Errorf("%s: %w", operation, err)
 		}
 		if c.dataType == "enum" {
 			c.elements = ddl.Strings(row[2])
@@ -225,15 +230,16 @@ func (r *reader) inspectAt(ctx context.Context, doing string, f *tableFacts) (fo
 	if r.source.mariaDB() {
 		ignored = "IGNORED = 'YES'"
 	}
-	return len(f.columns) > 0, f.readIndexes(ctx, r.session, doing, ignored)
+	return len(f.columns) > 0, f.readIndexes(ctx, r.session, operation, ignored)
 }
 
-// query returns the statement that reads up to limit rows in order; after is the condition where they begin.
+// query returns the statement that reads up to limit rows in key order. after is the condition for
+// the start of the page.
 func (p *plan) query(selects string, limit int, after string) string {
 	return p.queryFrom(p.indexed, selects, limit, after)
 }
 
-// queryFrom is query with another way to write the table.
+// queryFrom is like query, with an explicit table reference.
 func (p *plan) queryFrom(table, selects string, limit int, after string) string {
 	if after != "" {
 		after = " WHERE " + after
@@ -241,7 +247,7 @@ func (p *plan) queryFrom(table, selects string, limit int, after string) string 
 	return fmt.Sprintf("%s FROM %s%s ORDER BY %s LIMIT %d", selects, table, after, p.order.by(), limit)
 }
 
-// prepare prepares a statement, and binds the plan to its result, unless that has the same columns as the one before.
+// prepare prepares a statement, and rebinds the plan if the result columns have changed.
 func (r *reader) prepare(ctx context.Context, p *plan, sql string) (*client.Stmt, error) {
 	stmt, err := r.session.prepare(ctx, sql)
 	if err != nil {
@@ -256,7 +262,7 @@ func (r *reader) prepare(ctx context.Context, p *plan, sql string) (*client.Stmt
 	return stmt, nil
 }
 
-// bind makes the result for the columns that the server describes.
+// bind builds the result decoder from the server's column definitions.
 func (p *plan) bind(sent [][]byte) error {
 	key := make([]int, len(p.order))
 	for i := range p.order {
@@ -279,19 +285,19 @@ func (p *plan) bind(sent [][]byte) error {
 	return nil
 }
 
-// maxKeptPacket is how much memory a packetBuffer keeps between packets.
+// maxKeptPacket is the largest capacity that a packetBuffer retains between packets.
 const maxKeptPacket = 1 << 20
 
-// packetBuffer holds a packet, and keeps its memory for the next one.
+// packetBuffer is a reusable buffer for one packet.
 type packetBuffer []byte
 
-// Write takes the next bytes.
+// Write implements io.Writer.
 func (r *packetBuffer) Write(b []byte) (int, error) {
 	*r = append(*r, b...)
 	return len(b), nil
 }
 
-// next reads a packet into r. It returns an error that the server has sent.
+// next reads a packet into r. An error packet is returned as an error.
 func (r *packetBuffer) next(conn *client.Conn) error {
 	if cap(*r) > maxKeptPacket {
 		*r = nil
@@ -309,7 +315,7 @@ func (r *packetBuffer) next(conn *client.Conn) error {
 	return nil
 }
 
-// withContext runs do, which talks to the server. If ctx ends before that, it closes the connection (see ask).
+// withContext runs do, and closes the connection if ctx is canceled first. See execSQL.
 func (c *session) withContext(ctx context.Context, do func() error) error {
 	stop := context.AfterFunc(ctx, func() { _ = c.conn.Conn.Conn.Close() })
 	err := do()
@@ -319,8 +325,8 @@ func (c *session) withContext(ctx context.Context, do func() error) error {
 	return err
 }
 
-// prepare prepares a statement. Only the results of prepared statements come in the binary protocol, which encodes
-// numbers as the log does.
+// prepare prepares a statement. Only the results of prepared statements come in the binary
+// protocol, which encodes numbers as the binlog does.
 func (c *session) prepare(ctx context.Context, sql string) (stmt *client.Stmt, err error) {
 	err = c.withContext(ctx, func() error {
 		stmt, err = c.conn.Prepare(sql)
@@ -329,24 +335,26 @@ func (c *session) prepare(ctx context.Context, sql string) (stmt *client.Stmt, e
 	return stmt, err
 }
 
-// run runs a prepared SELECT once, and closes it. each gets a row without its first byte; it is valid only during the
-// call. The library's own method would decode the values in another way.
+// run executes a prepared SELECT once and closes it. each receives a row without its header byte,
+// valid only during the call. The library's own method would decode values differently from the
+// binlog.
 func (c *session) run(ctx context.Context, stmt *client.Stmt, packet *packetBuffer, each func(row []byte) error) error {
 	return c.withContext(ctx, func() error {
 		const header = 4
 		command := append(make([]byte, header, 16), mysql.COM_STMT_EXECUTE)
 		command = binary.LittleEndian.AppendUint32(command, stmt.ID)
-		command = append(command, 0, 1, 0, 0, 0) // no cursor, once
+		command = append(command, 0, 1, 0, 0, 0) // no cursor, one iteration
 		c.conn.ResetSequence()
 		if err := c.conn.WritePacket(command); err != nil {
 			return err
 		}
-		for range 1 + stmt.ColumnNum() { // their number and their descriptions, which are those of stmt
+		for range 1 + stmt.ColumnNum() { // skip the column count and definitions, known from stmt
 			if err := packet.next(c.conn); err != nil {
 				return err
 			}
 		}
-		const oldEnd = 5 // the size of the packet with which older servers end the descriptions
+		// Size of the EOF packet that older servers send after the column definitions.
+		const eofPacketSize = 5
 		for first := true; ; first = false {
 			if err := packet.next(c.conn); err != nil {
 				return err
@@ -357,7 +365,7 @@ func (c *session) run(ctx context.Context, stmt *client.Stmt, packet *packetBuff
 					return err
 				}
 			case mysql.EOF_HEADER:
-				if !first || len(*packet) != oldEnd {
+				if !first || len(*packet) != eofPacketSize {
 					return stmt.Close()
 				}
 			default:

@@ -11,9 +11,10 @@ import (
 	"github.com/kafkasync/kafkasync/internal/wait"
 )
 
-// Settle is described at source.Reader. A server sends a transaction to the readers of its log a moment before it shows
-// it to others, and with semi-synchronous replication waits for a replica in between. Settle waits for the transactions
-// that are in between now. Those that are logged later are read from the log as a whole.
+// Settle implements source.Reader. The server sends a transaction to binlog readers shortly before
+// it becomes visible to other sessions, and semi-synchronous replication waits for a replica in
+// between. Settle waits for the transactions that are currently in that window. Later transactions
+// are read from the binlog in full.
 func (r *reader) Settle(ctx context.Context) error {
 	err := r.connect(ctx)
 	if err == nil {
@@ -30,11 +31,11 @@ func (r *reader) settle(ctx context.Context) error {
 	var settled func() (bool, error)
 	switch {
 	case r.source.mariaDB():
-		file, at, err := c.logEnd(ctx, true)
+		file, at, err := c.binlogEnd(ctx, true)
 		if err != nil {
 			return err
 		}
-		last := &end{at: place{kind: kindMariaDB}, file: file, offset: at}
+		last := &endPosition{at: position{kind: kindMariaDB}, file: file, offset: at}
 		settled = func() (bool, error) {
 			done, err := c.committed(ctx, true)
 			return done.includes(last), err
@@ -62,16 +63,16 @@ func (r *reader) settle(ctx context.Context) error {
 		if done, err := settled(); done || err != nil {
 			return err
 		}
-		if !wait.For(ctx, askEvery) {
+		if !wait.For(ctx, commitPollInterval) {
 			return context.Cause(ctx)
 		}
 	}
 }
 
-// committing lists the transactions that have a GTID and are not committed yet. Any MySQL with GTIDs shows them as
-// "uuid:7#12:8#13, uuid:tag:9#14", where the numbers after # are those of the sessions.
+// committing lists the transactions that have a GTID but are not committed yet. MySQL shows them as
+// "uuid:7#12:8#13, uuid:tag:9#14", where the numbers after # are session ids.
 func (c *session) committing(ctx context.Context) ([]string, error) {
-	rows, err := c.askTexts(ctx, "checking which transactions are being committed", "SELECT @@global.gtid_owned")
+	rows, err := c.queryStrings(ctx, "checking which transactions are being committed", "SELECT @@global.gtid_owned")
 	if err != nil {
 		return nil, err
 	}
@@ -89,22 +90,23 @@ func (c *session) committing(ctx context.Context) ([]string, error) {
 	return ids, nil
 }
 
-// acknowledgements counts the transactions that wait for a replica, and those that have ended their wait.
+// acknowledgements counts the transactions that are waiting for a replica, and those that have
+// finished waiting.
 type acknowledgements struct{ waiting, ended int }
 
-// acknowledged reads these counts. A MySQL without GTIDs shows nothing else of the transactions that are in its log and
-// not committed.
+// acknowledged reads the semi-sync counters. Without GTIDs, they are MySQL's only evidence of
+// transactions that are logged but not committed.
 func (c *session) acknowledged(ctx context.Context) (a acknowledgements, err error) {
-	const doing = "checking which transactions are waiting for a replica"
+	const operation = "checking which transactions are waiting for a replica"
 	counts := map[string]*int{
 		"Rpl_semi_sync_source_wait_sessions": &a.waiting, "Rpl_semi_sync_source_yes_tx": &a.ended, "Rpl_semi_sync_source_no_tx": &a.ended,
 		"Rpl_semi_sync_master_wait_sessions": &a.waiting, "Rpl_semi_sync_master_yes_tx": &a.ended, "Rpl_semi_sync_master_no_tx": &a.ended,
 	}
-	rows, err := c.askTexts(ctx, doing, "SHOW GLOBAL STATUS WHERE Variable_name IN ('"+strings.Join(slices.Sorted(maps.Keys(counts)), "', '")+"')")
+	rows, err := c.queryStrings(ctx, operation, "SHOW GLOBAL STATUS WHERE Variable_name IN ('"+strings.Join(slices.Sorted(maps.Keys(counts)), "', '")+"')")
 	for _, row := range rows {
 		n, err := strconv.Atoi(row[1])
 		if err != nil {
-			return a, fmt.Errorf("%s: %w", doing, err)
+			return a, fmt.Errorf("%s: %w", operation, err)
 		}
 		*counts[row[0]] += n
 	}

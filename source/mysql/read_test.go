@@ -51,8 +51,9 @@ func wantLines(t *testing.T, got []string, want ...string) {
 	}
 }
 
-// MySQL can give a table a primary key that neither SELECT * nor, with this setting, the catalog shows.
-func TestATableWithAHiddenPrimaryKeyIsRead(t *testing.T) {
+// MySQL can give a table a primary key that neither SELECT * nor, with this setting, the catalog
+// shows.
+func TestReader_ReadsInvisiblePrimaryKey(t *testing.T) {
 	db := newDatabase(t, devtest.MySQL(t), "SET sql_generate_invisible_primary_key = ON", "CREATE TABLE t (n int)", "INSERT INTO t VALUES (7), (8)")
 	const hides = "SET GLOBAL show_gipk_in_create_table_and_information_schema = "
 	db.run(t, hides+"OFF")
@@ -60,7 +61,7 @@ func TestATableWithAHiddenPrimaryKeyIsRead(t *testing.T) {
 	wantLines(t, db.rows(t, db.reader(t, columns{"t": nil}), source.Page{Table: "t"}), "t r my_row_id=1", "t r my_row_id=2")
 }
 
-func TestAConditionChoosesRows(t *testing.T) {
+func TestReader_FiltersByCondition(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, name varchar(20)); INSERT INTO t VALUES (1, 'a'), (2, 'b)'), (3, NULL), (4, 'a'), (5, 'c')")
 		r := db.reader(t, columns{"t": nil})
@@ -94,13 +95,14 @@ func TestAConditionChoosesRows(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		wantLines(t, db.rows(t, r, source.Page{Table: "t", Where: "name = 'a'", After: found.Last}), "t r id=4") // without the index
+		// Without the index.
+		wantLines(t, db.rows(t, r, source.Page{Table: "t", Where: "name = 'a'", After: found.Last}), "t r id=4")
 		// The reader can be used again after an error.
 		wantLines(t, db.rows(t, r, source.Page{Table: "t", Where: "id = 5"}), "t r id=5")
 	})
 }
 
-func TestTheTimesOfAPersonsConditionAreThoseOfTheServer(t *testing.T) {
+func TestReader_OperatorConditionUsesServerTimeZone(t *testing.T) {
 	t.Parallel()
 	onOwn(t, map[string]string{"default_time_zone": "-05:30"}, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "SET sql_mode = ''", "CREATE TABLE orders (id int PRIMARY KEY, made datetime)",
@@ -115,12 +117,12 @@ func TestTheTimesOfAPersonsConditionAreThoseOfTheServer(t *testing.T) {
 		if got := db.rows(t, r, source.Page{Table: "ticks", Where: end}); err != nil || len(got) != 5 {
 			t.Errorf("got %q (%v) up to the end of the table, want all 5 rows", got, err)
 		}
-		// A touch writes the values of the log into its condition.
+		// A touch writes the values of the binlog into its condition.
 		wantLines(t, db.rows(t, r, source.Page{Table: "ticks", Where: "at = '2026-01-02 03:30:00'"}), "ticks r at=2026-01-02T03:30:00Z")
 	})
 }
 
-func TestAPageEndsWhenItIsLarge(t *testing.T) {
+func TestReader_LimitsPageSize(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, doc longtext); INSERT INTO t SELECT 1, REPEAT('x', 3000000); INSERT INTO t SELECT id + 1, doc FROM t; INSERT INTO t SELECT id + 2, doc FROM t")
 		r, page, b := db.reader(t, columns{"t": {"id", "doc"}}), source.Page{Table: db.prefix() + "t", Limit: 9}, new(source.Batch)
@@ -134,7 +136,7 @@ func TestAPageEndsWhenItIsLarge(t *testing.T) {
 	})
 }
 
-func TestEqualValuesOfOneFormArePrintedAlike(t *testing.T) {
+func TestDescribe_SameFormPrintsEqualValuesAlike(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, `CREATE TABLE t (id BIGINT UNSIGNED, small SMALLINT, folded VARCHAR(9) COLLATE utf8mb4_general_ci, exact CHAR(9) CHARACTER SET ascii COLLATE ascii_bin,
 			padded VARCHAR(9) COLLATE utf8mb4_bin, price DECIMAL(10,2), raw BINARY(4), PRIMARY KEY (small, id))`)
@@ -156,7 +158,7 @@ func TestEqualValuesOfOneFormArePrintedAlike(t *testing.T) {
 	})
 }
 
-func TestATableIsReadByAnyIndexThatTellsItsRowsApart(t *testing.T) {
+func TestReader_UsesAnyUniqueIndex(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server,
 			"CREATE TABLE unkeyed (n int, code varchar(9) NOT NULL, kind int NOT NULL, note text, UNIQUE KEY (n), UNIQUE KEY (kind, code)); INSERT INTO unkeyed VALUES (1, 'b', 1, 'x'), (NULL, 'a', 1, 'y'), (2, 'a', 0, 'z')",
@@ -179,8 +181,8 @@ func TestATableIsReadByAnyIndexThatTellsItsRowsApart(t *testing.T) {
 	})
 }
 
-// A user who may read the log may lack the privilege to read rows.
-func TestWhoMayNotReadRowsIsToldTheGrant(t *testing.T) {
+// A user who may read the binlog may lack the privilege to read rows.
+func TestReader_ReportsMissingGrant(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, secret text); INSERT INTO t VALUES (1, 'x')")
 		user := "u" + db.name[:min(len(db.name), 20)] // MySQL takes at most 32 characters
@@ -215,7 +217,7 @@ func TestWhoMayNotReadRowsIsToldTheGrant(t *testing.T) {
 	})
 }
 
-func TestATableThatIsAlteredBetweenPagesHasAnotherShape(t *testing.T) {
+func TestReader_ShapeChangesAfterAlter(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, code char(5) NOT NULL, note text); INSERT INTO t VALUES (1, 'c', ''), (2, 'b', ''), (3, 'a', '')")
 		r := db.reader(t, columns{"t": nil})
@@ -244,7 +246,7 @@ func TestATableThatIsAlteredBetweenPagesHasAnotherShape(t *testing.T) {
 	})
 }
 
-func TestALockedTableIsGivenUpSoon(t *testing.T) {
+func TestReader_TimesOutOnLockedTable(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE other (id int PRIMARY KEY); INSERT INTO other VALUES (1)")
 		r := db.reader(t, columns{"t": nil, "other": nil})
@@ -264,8 +266,9 @@ func TestALockedTableIsGivenUpSoon(t *testing.T) {
 	})
 }
 
-// Without column names in the log, which is the default, only the catalog names them, and shows them to who may read the table.
-func TestATableIsPublishedOnceItsGrantIsThere(t *testing.T) {
+// By default the binlog has no column names. The catalog shows them only to users who may read the
+// table.
+func TestCoverage_ResumesTableAfterGrant(t *testing.T) {
 	t.Parallel()
 	for flavour, without := range map[string]string{"MySQL": "MINIMAL", "MariaDB": "NO_LOG"} {
 		t.Run(flavour, func(t *testing.T) {

@@ -14,8 +14,8 @@ import (
 
 var _ source.Repairable = (*Source)(nil)
 
-// Seek is described at source.Repairable. A server can be read from any position that it has reached, if it still has
-// the log that follows.
+// Seek implements source.Repairable. Reading can start at any position that the server has reached,
+// if it still has the binlog that follows.
 func (s *Source) Seek(ctx context.Context, from, to source.Position) (skips bool, err error) {
 	at, err := parsePosition(to)
 	if err != nil {
@@ -36,17 +36,18 @@ func (s *Source) Seek(ctx context.Context, from, to source.Position) (skips bool
 	return !was.reached(at), nil
 }
 
-func (s *Source) seek(ctx context.Context, at place) error {
+func (s *Source) seek(ctx context.Context, at position) error {
 	c, err := s.connectAt(ctx, at)
 	if err != nil {
 		return err
 	}
 	defer c.close()
-	return s.seekOn(ctx, c, at)
+	return s.probeDump(ctx, c, at)
 }
 
-// seekOn asks a server for its log from a place on: only that shows whether a MariaDB still has it, and whether a file is damaged.
-func (s *Source) seekOn(ctx context.Context, c *session, at place) error {
+// probeDump briefly requests the binlog from a position. That is the only way to learn whether
+// MariaDB still has it, and whether a file is damaged.
+func (s *Source) probeDump(ctx context.Context, c *session, at position) error {
 	d, err := s.startDump(ctx, c.server, at)
 	if err != nil {
 		return err
@@ -57,7 +58,8 @@ func (s *Source) seekOn(ctx context.Context, c *session, at place) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	// The server sends the first events even if it lacks the log, so an error is waited for a second longer.
+	// The server sends the preamble even if it lacks the binlog, so wait another second for an
+	// error.
 	first := time.NewTimer(time.Second)
 	defer first.Stop()
 	for {
@@ -78,12 +80,12 @@ func (s *Source) seekOn(ctx context.Context, c *session, at place) error {
 	}
 }
 
-// Reach returns nil if a server that can be read takes a new connection and answers before ctx ends.
+// Reach returns nil if a usable server accepts a new connection and responds before ctx ends.
 func (s *Source) Reach(ctx context.Context) error {
 	c, err := s.connect(ctx)
-	var answer *mysql.MyError
-	if errors.As(err, &answer) && !kafkasync.Unreachable(err) {
-		return nil // it has answered, be it with a refusal
+	var serverErr *mysql.MyError
+	if errors.As(err, &serverErr) && !kafkasync.Unreachable(err) {
+		return nil // an error response still proves that the server is reachable
 	}
 	if err != nil {
 		return fmt.Errorf("connecting to the server: %w", err)
@@ -92,8 +94,8 @@ func (s *Source) Reach(ctx context.Context) error {
 	return nil
 }
 
-// Guard checks, while the pipeline is paused or stopped, that the server still has its log from a position on. The server
-// does not keep its log for anybody: it deletes what is older than its retention.
+// Guard checks that the server still has the binlog after a position while the pipeline is paused
+// or stopped. The server purges by its retention settings, regardless of readers.
 func (s *Source) Guard(ctx context.Context, from source.Position, since time.Time) (source.Kept, error) {
 	kept := source.Kept{Bytes: -1}
 	if from == "" {
@@ -105,13 +107,13 @@ func (s *Source) Guard(ctx context.Context, from source.Position, since time.Tim
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*connectTimeout)
 	defer cancel()
-	if s.mariaDB() { // it has to be asked for its log
-		if err := s.patience.judge(s.seek(ctx, at)); err != nil {
+	if s.mariaDB() { // MariaDB reveals a purge only to a dump request
+		if err := s.catchUp.check(s.seek(ctx, at)); err != nil {
 			return kept, s.explain(err)
 		}
 	}
 	c, err := s.connectAt(ctx, at)
-	if err := s.patience.judge(err); err != nil {
+	if err := s.catchUp.check(err); err != nil {
 		return kept, s.explain(err)
 	}
 	defer c.close()
@@ -119,7 +121,7 @@ func (s *Source) Guard(ctx context.Context, from source.Position, since time.Tim
 	if err != nil {
 		return kept, err
 	}
-	if server.managed.hidden {
+	if server.rds.hidden {
 		kept.Data = "changes that RDS deletes from its binlog before the pipeline reads them. " +
 			"The retention period is unknown; to let kafkasync read it, run GRANT SELECT ON mysql.rds_configuration TO " + server.user
 		return kept, nil

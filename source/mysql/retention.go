@@ -12,18 +12,18 @@ import (
 	"github.com/go-mysql-org/go-mysql/replication"
 )
 
-// A server keeps its log for no reader: it deletes what is too old, or too much. This file finds out when.
+// The server purges its binlog by age or size, regardless of readers. This file determines when.
 
 const (
 	minRetention  = time.Hour
 	goodRetention = 7 * 24 * time.Hour
 )
 
-// checkRetention checks how long the server keeps its log.
-func (c *checkup) checkRetention(f facts) {
+// checkRetention checks how long the server keeps its binlog.
+func (c *checker) checkRetention(f serverFacts) {
 	c.checkPurging(f)
-	if f.managed.is {
-		c.checkManaged(f)
+	if f.rds.detected {
+		c.checkRDSRetention(f)
 		return
 	}
 	kept, err := f.retention()
@@ -33,24 +33,25 @@ func (c *checkup) checkRetention(f facts) {
 	}
 	const why = "if kafkasync is down for longer than the binlog is kept, the unread changes are lost and recorded as a gap"
 	settings := []string{"binlog_expire_logs_seconds = 604800"}
-	if days := f.variables["expire_logs_days"]; !c.mariaDB() && days != "" && days != "0" { // only one of the two can be set
+	if days := f.variables["expire_logs_days"]; !c.mariaDB() && days != "" && days != "0" {
+		// Only one of the two can be set.
 		settings = []string{"expire_logs_days = 0", settings[0]}
 	}
 	fix := f.set("this keeps 7 days of binlog; make sure that the disk has room for it", settings...)
 	limit := f.sizeLimit()
 	more := f.set("0 means no limit; if you need a limit, choose a size that holds 7 days of binlog", "binlog_space_limit = 0")
-	early := f.purgedAt > 0 && f.purgedAt < min(cmp.Or(kept, goodRetention), goodRetention)
+	early := f.oldestBinlogAge > 0 && f.oldestBinlogAge < min(cmp.Or(kept, goodRetention), goodRetention)
 	switch {
 	case f.purgesAtOnce():
 		c.Errorf("M13", why, fix, "Azure deletes the binlog of %s as soon as no client is reading it: binlog_expire_logs_seconds is 0", f.name())
 	case kept > 0 && kept < minRetention:
 		c.Errorf("M13", why, fix, "%s keeps its binlog for only %s", f.name(), kept)
 	case early && limit != "":
-		c.Warnf("M13", why, more, "%s keeps only %s of binlog, which covers the last %s", f.name(), limit, f.purgedAt)
+		c.Warnf("M13", why, more, "%s keeps only %s of binlog, which covers the last %s", f.name(), limit, f.oldestBinlogAge)
 	case early:
 		c.Warnf("M13", why, "if a hosting provider or a scheduled job purges the binlog, configure it to keep 7 days (see docs/hosted.md). "+
 			"After a one-time purge, or if you recently raised the retention, ignore this warning",
-			"%s has binlog files for only the last %s, although its retention settings allow more", f.name(), f.purgedAt)
+			"%s has binlog files for only the last %s, although its retention settings allow more", f.name(), f.oldestBinlogAge)
 	case kept > 0 && kept < goodRetention:
 		c.Warnf("M13", why, fix, "%s keeps its binlog for only %s", f.name(), kept)
 	case limit != "":
@@ -62,8 +63,8 @@ func (c *checkup) checkRetention(f facts) {
 	}
 }
 
-// checkPurging gives a hint if the server may not delete its log at all.
-func (c *checkup) checkPurging(f facts) {
+// checkPurging adds a hint if the server may never purge its binlog.
+func (c *checker) checkPurging(f serverFacts) {
 	if f.purgesOnlyWithReaders() {
 		c.Hintf("M36", "if kafkasync is the server's only replica, the disk fills up while the pipeline is paused, stopped or removed",
 			f.set("", "slave_connections_needed_for_purge = 0"),
@@ -72,21 +73,21 @@ func (c *checkup) checkPurging(f facts) {
 	}
 }
 
-// checkManaged checks how long Amazon's RDS keeps the log.
-func (c *checkup) checkManaged(f facts) {
+// checkRDSRetention checks how long Amazon RDS keeps the binlog.
+func (c *checker) checkRDSRetention(f serverFacts) {
 	const (
 		why = "changes that are not read before the binlog is deleted are lost, and a gap is recorded"
 		fix = "CALL mysql.rds_set_configuration('binlog retention hours', 168);"
 	)
-	hours, err := strconv.Atoi(f.managed.hours)
+	hours, err := strconv.Atoi(f.rds.hours)
 	switch {
-	case f.managed.hidden:
+	case f.rds.hidden:
 		c.Hintf("M14", why, "GRANT SELECT ON mysql.rds_configuration TO "+f.user+
 			"; -- or check the retention yourself: CALL mysql.rds_show_configuration;",
 			"the user lacks the privilege to check how long RDS keeps the binlog of %s", f.host)
-	case f.managed.hours == "" && f.provider() == aurora:
+	case f.rds.hours == "" && f.provider() == aurora:
 		c.Errorf("M14", why, fix, "Aurora may delete its binlog at any time, and usually does within a day")
-	case f.managed.hours == "":
+	case f.rds.hours == "":
 		c.Errorf("M14", why, fix, "RDS deletes binlog files within minutes: 'binlog retention hours' is not set")
 	case err != nil:
 		c.failed("M14", fmt.Errorf("reading the binlog retention period of RDS: %w", err))
@@ -97,41 +98,42 @@ func (c *checkup) checkManaged(f facts) {
 	}
 }
 
-// managed is how Amazon's RDS keeps the log. It has a setting of its own for that, and deletes its log earlier than the
-// server's variables say.
-type managed struct {
-	is     bool
-	hidden bool   // our user may not read the setting
-	hours  string // "": RDS deletes a file of the log as soon as it has saved it
+// rdsRetention is the binlog retention of Amazon RDS. RDS has its own setting, and purges earlier
+// than the server's variables indicate.
+type rdsRetention struct {
+	detected bool
+	hidden   bool   // the user may not read the setting
+	hours    string // "" means that RDS purges a file as soon as it is backed up
 }
 
-// askManaged asks RDS how long it keeps its log. Any other server answers that it has no such table, or that our user may
-// not read it.
-func askManaged(ctx context.Context, conn *client.Conn, folder string) managed {
-	rows, err := askTexts(ctx, conn, "reading the binlog retention period of RDS",
+// queryRDSRetention reads the RDS setting. On other servers, the table is missing or access is
+// denied.
+func queryRDSRetention(ctx context.Context, conn *client.Conn, dataDir string) rdsRetention {
+	rows, err := queryStrings(ctx, conn, "reading the binlog retention period of RDS",
 		"SELECT value FROM mysql.rds_configuration WHERE name = 'binlog retention hours'")
 	switch {
 	case err == nil && len(rows) == 1:
-		return managed{is: true, hours: rows[0][0]}
-	case denied(err) && strings.Contains(folder, rdsFolder):
-		return managed{is: true, hidden: true}
+		return rdsRetention{detected: true, hours: rows[0][0]}
+	case isDenied(err) && strings.Contains(dataDir, rdsDataDir):
+		return rdsRetention{detected: true, hidden: true}
 	}
-	return managed{}
+	return rdsRetention{}
 }
 
-// retention returns how long the server keeps its log; 0 means for ever. It must not be called if that is hidden.
-func (f facts) retention() (time.Duration, error) {
+// retention returns how long the server keeps its binlog; 0 means forever. It must not be called if
+// the RDS setting is hidden.
+func (f serverFacts) retention() (time.Duration, error) {
 	switch {
-	case f.managed.is:
-		const saved = 5 * time.Minute // how often RDS saves the log
-		hours, err := strconv.Atoi(cmp.Or(f.managed.hours, "0"))
+	case f.rds.detected:
+		const saved = 5 * time.Minute // how often RDS backs up the binlog
+		hours, err := strconv.Atoi(cmp.Or(f.rds.hours, "0"))
 		return max(saved, time.Duration(hours)*time.Hour), err
 	case f.purgesAtOnce():
 		return time.Second, nil
 	case f.is("binlog_expire_logs_auto_purge", "OFF"):
 		return 0, nil
 	}
-	// MySQL 8.0 has two settings, and follows the one that is not 0.
+	// MySQL 8.0 has two settings, and uses the one that is not 0.
 	for _, setting := range []struct {
 		name string
 		unit time.Duration
@@ -140,7 +142,7 @@ func (f facts) retention() (time.Duration, error) {
 		if value == "" {
 			continue
 		}
-		n, err := strconv.ParseFloat(value, 64) // MariaDB takes parts of a day
+		n, err := strconv.ParseFloat(value, 64) // MariaDB allows fractional days
 		if n != 0 || err != nil {
 			return time.Duration(n * float64(setting.unit)), err
 		}
@@ -148,19 +150,21 @@ func (f facts) retention() (time.Duration, error) {
 	return 0, nil
 }
 
-// purgesAtOnce reports whether a file of the log is deleted as soon as no connection reads it. Only on Azure, a retention of 0 means that.
-func (f facts) purgesAtOnce() bool {
+// purgesAtOnce reports whether a binlog file is purged as soon as no connection reads it. A
+// retention of 0 means that only on Azure.
+func (f serverFacts) purgesAtOnce() bool {
 	return f.provider() == azure && f.is("binlog_expire_logs_seconds", "0")
 }
 
-// purgesOnlyWithReaders reports whether a MariaDB, from 11.4 on, keeps all of its log while it lacks replicas.
-func (f facts) purgesOnlyWithReaders() bool {
+// purgesOnlyWithReaders reports whether the server (MariaDB 11.4 or later) purges nothing while too
+// few replicas are connected.
+func (f serverFacts) purgesOnlyWithReaders() bool {
 	return cmp.Or(f.variables["slave_connections_needed_for_purge"], "0") != "0"
 }
 
-// sizeLimit returns how much log a Percona Server, or a MariaDB from 11.4 on, keeps at most; "" if there is no limit. MariaDB also calls
-// the variable max_binlog_total_size.
-func (f facts) sizeLimit() string {
+// sizeLimit returns the binlog size limit of Percona Server or MariaDB 11.4 and later, or "" if
+// there is none. MariaDB also calls the variable max_binlog_total_size.
+func (f serverFacts) sizeLimit() string {
 	bytes, err := strconv.ParseUint(f.variables["binlog_space_limit"], 10, 64)
 	if err != nil || bytes == 0 {
 		return ""
@@ -168,8 +172,8 @@ func (f facts) sizeLimit() string {
 	return fmt.Sprintf("%d MiB", (bytes-1)>>20+1)
 }
 
-// atRisk returns which changes are lost if the log is not read; "" if none are.
-func (f facts) atRisk(retention time.Duration) string {
+// atRisk returns which changes are lost if the binlog is not read; "" if none are.
+func (f serverFacts) atRisk(retention time.Duration) string {
 	var which []string
 	if retention > 0 {
 		which = append(which, "older than "+inDays(retention))
@@ -197,25 +201,27 @@ func inDays(d time.Duration) string {
 	return fmt.Sprintf("%d days", d/day)
 }
 
-// purgedAt returns the age of the oldest file of the log if the files before it were purged while the server ran; else 0. Many providers purge
-// the log by a setting of their own, which only this shows.
-func (s *Source) purgedAt(ctx context.Context, conn *client.Conn, host string) (time.Duration, error) {
+// oldestBinlogAge returns the age of the oldest binlog file if earlier files were purged since the
+// server started, and otherwise 0. Many providers purge by a setting of their own, which is not
+// visible in any other way.
+func (s *Source) oldestBinlogAge(ctx context.Context, conn *client.Conn, host string) (time.Duration, error) {
 	from, err := s.identify(ctx, conn, host)
 	if err != nil {
 		return 0, err
 	}
-	files, err := (&session{conn: conn, server: from}).logFiles(ctx)
-	if err != nil || len(files) == 0 || inEngine(files[0].name) { // such a file cannot be asked for
+	files, err := (&session{conn: conn, server: from}).binlogFiles(ctx)
+	if err != nil || len(files) == 0 || inEngine(files[0].name) {
+		// InnoDB's files cannot be requested by name.
 		return 0, err
 	}
 	if _, number, err := splitFile(files[0].name); err != nil || number == 1 {
 		return 0, err
 	}
-	began, err := s.begunAt(ctx, from, files[0].name)
+	began, err := s.fileCreatedAt(ctx, from, files[0].name)
 	if err != nil {
 		return 0, err
 	}
-	uptime, err := counter(ctx, conn, "Uptime")
+	uptime, err := statusVariable(ctx, conn, "Uptime")
 	if err != nil {
 		return 0, err
 	}
@@ -223,16 +229,16 @@ func (s *Source) purgedAt(ctx context.Context, conn *client.Conn, host string) (
 	if err != nil {
 		return 0, fmt.Errorf("reading the status variable Uptime: %w", err)
 	}
-	const starting = time.Minute // a server that was made from a copy begins with a later file, too
+	const starting = time.Minute // a server restored from a copy also starts with a later file
 	if age := time.Since(began); age < running-starting {
 		return max(age.Round(time.Second), time.Second), nil
 	}
 	return 0, nil
 }
 
-// begunAt returns when the server began a file of its log, which the first event in it says.
-func (s *Source) begunAt(ctx context.Context, from server, file string) (time.Time, error) {
-	d, err := s.startDump(ctx, from, place{kind: kindFile, file: offset{file: file, at: firstOffset}})
+// fileCreatedAt returns when a binlog file was created, according to its first event.
+func (s *Source) fileCreatedAt(ctx context.Context, from server, file string) (time.Time, error) {
+	d, err := s.startDump(ctx, from, position{kind: kindFile, file: filePosition{file: file, at: firstOffset}})
 	if err != nil {
 		return time.Time{}, err
 	}
@@ -243,7 +249,7 @@ func (s *Source) begunAt(ctx context.Context, from server, file string) (time.Ti
 		case err != nil:
 			return time.Time{}, s.dumpFault(d, from, err)
 		case ok && e.Header.EventType == replication.FORMAT_DESCRIPTION_EVENT:
-			return seconds(&e), nil
+			return eventTime(&e), nil
 		case ok:
 			continue
 		}

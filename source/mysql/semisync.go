@@ -10,37 +10,37 @@ import (
 	"github.com/kafkasync/kafkasync/internal/gtid"
 )
 
-// semiSync holds a position back until the server has committed all transactions up to it. With semi-synchronous
-// replication, a server sends us a transaction at once, but commits it only when a replica has acknowledged it. If the
-// server fails before that, the replica that is promoted may lack the transaction, and a position that names it would
-// be of no use there.
+// semiSync holds a position back until the server has committed all transactions up to it. With
+// semi-synchronous replication, the server sends a transaction to binlog readers immediately, but
+// commits it only after a replica acknowledges it. If the server fails in between, the promoted
+// replica may lack the transaction, and a position that includes it would be invalid there.
 type semiSync struct {
-	pending  chan struct{} // holds one element if a position waits
-	released chan struct{} // holds one element if the position need not wait any more
+	pending  chan struct{} // signaled when a position is waiting
+	released chan struct{} // signaled when the position may be released
 
 	mu    sync.Mutex
-	waits bool      // the server waits for a replica before it commits
-	done  committed // as of the last look
-	next  *end      // the end of a transaction whose position waits; nil: none
+	waits bool         // the server waits for a replica before it commits
+	done  committed    // as of the last poll
+	next  *endPosition // the waiting position, or nil
 	since time.Time
 }
 
-// end is the end of a transaction: as a position, and in the server's log.
-type end struct {
-	at     place
+// endPosition is the end of a transaction, both as a position and as a binlog file and offset.
+type endPosition struct {
+	at     position
 	file   string
 	offset uint64
 }
 
-// committed is how far a server has committed: a set of GTIDs for MySQL, and a place in the log for MariaDB, whose
-// gtid_binlog_pos also has transactions that are not committed yet.
+// committed is how far a server has committed. It is a GTID set for MySQL, and a file and offset
+// for MariaDB, whose gtid_binlog_pos includes uncommitted transactions.
 type committed struct {
 	set    gtid.Set
 	file   uint64
 	offset uint64
 }
 
-func (s *committed) includes(e *end) bool {
+func (s *committed) includes(e *endPosition) bool {
 	if e.at.kind == kindMySQL {
 		return s.set.Contains(e.at.set)
 	}
@@ -52,30 +52,32 @@ func newSemiSync(waits bool) *semiSync {
 	return &semiSync{waits: waits, pending: make(chan struct{}, 1), released: make(chan struct{}, 1)}
 }
 
-// take returns the end of the newest transaction whose position need not wait. latest returns the end of the last one that was read,
-// false if there is no new one.
-func (s *semiSync) take(latest func() (end, bool)) (newest end, ok bool) {
+// take returns the newest position that need not wait. latest returns the end of the last
+// transaction read, or false if there is no new one.
+func (s *semiSync) take(latest func() (endPosition, bool)) (newest endPosition, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.next == nil {
 		e, moved := latest()
-		// kindFile need not wait, since it is of no use on another server. A place of a MariaDB without a file was not read in this stream, or
-		// in a log that InnoDB writes with the commit.
+		// A file position need not wait, because it is invalid on other servers anyway. A MariaDB
+		// position without a file was either not read by this stream, or comes from an InnoDB
+		// binlog, which is written as part of the commit.
 		if !moved || !s.waits || e.at.kind == kindFile || e.at.kind == kindMariaDB && e.file == "" {
 			return e, moved
 		}
-		e.at.set, e.at.maria = e.at.set.Clone(), e.at.maria.Clone() // the journal adds to them
+		e.at.set, e.at.maria = e.at.set.Clone(), e.at.maria.Clone() // the decoder mutates them
 		s.next, s.since = &e, time.Now()
 	}
 	if s.waits && !s.done.includes(s.next) {
 		signal(s.pending)
-		return end{}, false
+		return endPosition{}, false
 	}
 	newest, s.next = *s.next, nil
 	return newest, true
 }
 
-// setWaits notes whether the server waits for a replica. If it does not any more, the position need not wait either.
+// setWaits records whether the server waits for a replica. If it no longer does, the waiting
+// position is released.
 func (s *semiSync) setWaits(replica bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -84,8 +86,9 @@ func (s *semiSync) setWaits(replica bool) {
 	}
 }
 
-// learn notes how far the server has committed. It returns how long a position has been waiting that still has to wait.
-func (s *semiSync) learn(done committed) (waited time.Duration) {
+// setCommitted records how far the server has committed. If a position must keep waiting, it
+// returns how long that position has waited.
+func (s *semiSync) setCommitted(done committed) (waited time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.done = done
@@ -100,8 +103,8 @@ func (s *semiSync) learn(done committed) (waited time.Duration) {
 	return time.Since(s.since)
 }
 
-// askCommitted asks how far the server has committed, and passes that on to semiSync.
-func (m *monitor) askCommitted(ctx context.Context, c *session) error {
+// pollCommitted queries how far the server has committed, and updates semiSync.
+func (m *monitor) pollCommitted(ctx context.Context, c *session) error {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	done, err := c.committed(ctx, m.server.source.mariaDB())
@@ -109,7 +112,7 @@ func (m *monitor) askCommitted(ctx context.Context, c *session) error {
 		return err
 	}
 	const long = time.Minute
-	waited := m.semiSync.learn(done)
+	waited := m.semiSync.setCommitted(done)
 	if waited >= long && m.uncommitted < long {
 		m.log.WarnContext(ctx, "the pipeline's binlog position cannot advance until a replica acknowledges the pending transactions, "+
 			"or rpl_semi_sync_source_timeout expires", "since", waited.Round(time.Second))
@@ -118,21 +121,21 @@ func (m *monitor) askCommitted(ctx context.Context, c *session) error {
 	return nil
 }
 
-// committed asks how far the server has committed.
+// committed queries how far the server has committed.
 func (c *session) committed(ctx context.Context, mariaDB bool) (committed, error) {
-	const doing = "checking which transactions the server has committed"
+	const operation = "checking which transactions the server has committed"
 	if !mariaDB {
-		rows, err := c.askTexts(ctx, doing, "SELECT @@global.gtid_executed")
+		rows, err := c.queryStrings(ctx, operation, "SELECT @@global.gtid_executed")
 		if err != nil {
 			return committed{}, err
 		}
 		set, err := gtid.ParseSet(rows[0][0])
 		if err != nil {
-			return committed{}, fmt.Errorf("%s: %w", doing, err)
+			return committed{}, fmt.Errorf("%s: %w", operation, err)
 		}
 		return committed{set: set}, nil
 	}
-	rows, err := c.askTexts(ctx, doing, "SHOW GLOBAL STATUS WHERE Variable_name IN ('Binlog_snapshot_file', 'Binlog_snapshot_position')")
+	rows, err := c.queryStrings(ctx, operation, "SHOW GLOBAL STATUS WHERE Variable_name IN ('Binlog_snapshot_file', 'Binlog_snapshot_position')")
 	if err != nil {
 		return committed{}, err
 	}
@@ -144,16 +147,16 @@ func (c *session) committed(ctx context.Context, mariaDB bool) (committed, error
 			s.offset, err = strconv.ParseUint(row[1], 10, 64)
 		}
 		if err != nil {
-			return committed{}, fmt.Errorf("%s: %w", doing, err)
+			return committed{}, fmt.Errorf("%s: %w", operation, err)
 		}
 	}
-	if s.file != c.logFile {
-		// The server names a new file while the last transactions of the old one still wait for a replica. It answers
-		// where the log ends only after they are committed.
-		if _, _, err := c.logEnd(ctx, mariaDB); err != nil {
+	if s.file != c.binlogFile {
+		// The server reports a new file while the last transactions of the old file still wait for
+		// a replica. The query for the end of the binlog blocks until they commit.
+		if _, _, err := c.binlogEnd(ctx, mariaDB); err != nil {
 			return committed{}, err
 		}
-		c.logFile = s.file
+		c.binlogFile = s.file
 	}
 	return s, nil
 }
@@ -161,6 +164,6 @@ func (c *session) committed(ctx context.Context, mariaDB bool) (committed, error
 func signal(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
-	default: // one is there already
+	default: // already signaled
 	}
 }

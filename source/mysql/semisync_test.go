@@ -11,9 +11,9 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql"
 )
 
-// A server that waits for a replica sends a transaction to us before the replica has it. If the replica is promoted, it
-// may lack the transaction.
-func TestNoPositionIsAheadOfWhatASemiSynchronousServerHasCommitted(t *testing.T) {
+// A semi-sync server sends a transaction to binlog readers before the replica has it. A promoted
+// replica may therefore lack the transaction.
+func TestSemiSync_PositionNeverPassesCommit(t *testing.T) {
 	t.Parallel()
 	onOwn(t, nil, func(t *testing.T, primary *devstack.MySQL) {
 		ctx := t.Context()
@@ -22,7 +22,8 @@ func TestNoPositionIsAheadOfWhatASemiSynchronousServerHasCommitted(t *testing.T)
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = replica.Close() })
-		db := &database{server: primary, name: "shop"} // not dropped at the end, since the server is killed
+		// Not dropped at the end, since the server is killed.
+		db := &database{server: primary, name: "shop"}
 		if err := primary.CreateDatabase(ctx, db.name); err != nil {
 			t.Fatal(err)
 		}
@@ -35,7 +36,8 @@ func TestNoPositionIsAheadOfWhatASemiSynchronousServerHasCommitted(t *testing.T)
 		if err := primary.SemiSync(ctx, true); err != nil {
 			t.Fatal(err)
 		}
-		// An open stream learns that the server waits at its next look, a new one at once.
+		// An open stream learns at its next poll that the server waits; a new stream knows
+		// immediately.
 		p = db.reopen(t, columns{"t": nil}, p.pos, p.memory)
 
 		receive := func(verb string) {
@@ -61,7 +63,7 @@ func TestNoPositionIsAheadOfWhatASemiSynchronousServerHasCommitted(t *testing.T)
 			}
 			return commit
 		}
-		// A replica that comes back gets the transaction, and the position moves behind it.
+		// A returning replica receives the transaction, and the position moves past it.
 		commit := hangs("INSERT INTO t VALUES (2)")
 		before := p.pos
 		reader := db.reader(t, columns{"t": nil})
@@ -79,21 +81,21 @@ func TestNoPositionIsAheadOfWhatASemiSynchronousServerHasCommitted(t *testing.T)
 		}
 		wantLines(t, db.rows(t, reader, source.Page{Table: "t"}), "t r id=1", "t r id=2")
 
-		// A new file of the log does not mean that the transactions of the old one are committed.
+		// A new binlog file does not mean that the transactions of the old file are committed.
 		commit = hangs("INSERT INTO t VALUES (3)")
 		flushed := make(chan error, 1)
 		go func() { flushed <- primary.Exec(ctx, "", "FLUSH BINARY LOGS") }()
 		wantUnsettled(t, reader)
 
-		// Until then, the server does not answer SHOW MASTER STATUS. On MariaDB, where each further commit has this effect, a table is
-		// read nevertheless whose columns the log does not name.
+		// Until then, SHOW MASTER STATUS blocks. On MariaDB every further commit has this effect,
+		// yet a table without column names in the binlog is still read.
 		for primary.Flavour() == mysql.MariaDB && len(other.lines) == 0 {
 			if _, err := other.next(t); err != nil {
 				t.Fatal(err)
 			}
 		}
 
-		// A replica that is promoted without the transaction has all that the position names.
+		// A replica that is promoted without the transaction still has everything in the position.
 		if err := primary.Kill(); err != nil {
 			t.Fatal(err)
 		}
@@ -114,8 +116,8 @@ func TestNoPositionIsAheadOfWhatASemiSynchronousServerHasCommitted(t *testing.T)
 	})
 }
 
-// wantUnsettled fails if Settle returns while a replica lacks a transaction. It waits for long enough that Settle asks
-// the server several times.
+// wantUnsettled fails if Settle returns while a replica lacks a transaction. It waits for long
+// enough that Settle asks the server several times.
 func wantUnsettled(t *testing.T, reader source.Reader) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)

@@ -16,20 +16,21 @@ import (
 	"github.com/kafkasync/kafkasync/source/faults"
 )
 
-// server identifies a server, and holds the properties that matter for reading its log.
+// server identifies a server, and holds the properties that matter for reading its binlog.
 type server struct {
-	host     string      // as the URL names it, with the port
-	secure   *tls.Config // of its connections; nil: none
-	identity string      // differs from that of any other server
-	uuid     gtid.UUID   // of a MariaDB, which has none: made from its identity
-	version  string
-	user     string // who we are there, as a statement names it: 'cdc'@'%'
-	readOnly bool
-	gtid     bool // every transaction has one
-	folds    bool // names of tables are kept in lower case
+	host           string      // host:port, as in the URL
+	secure         *tls.Config // nil without TLS
+	identity       string      // unique among servers
+	uuid           gtid.UUID   // derived from identity on MariaDB, which has no server UUID
+	version        string
+	user           string // the current user, quoted for SQL: 'cdc'@'%'
+	readOnly       bool
+	gtid           bool // every transaction has a GTID
+	lowerCaseNames bool // table names are stored in lower case
 }
 
-// identify reads the identity and the settings of a server. It fails if the server's log cannot be read.
+// identify reads the identity and the settings of a server. It fails if the server's binlog cannot
+// be read.
 func (s *Source) identify(ctx context.Context, conn *client.Conn, host string) (server, error) {
 	found := server{host: host, version: conn.GetServerVersion()}
 	if err := s.requireFlavour(found.version); err != nil {
@@ -39,17 +40,17 @@ func (s *Source) identify(ctx context.Context, conn *client.Conn, host string) (
 	if s.mariaDB() {
 		who, gtidMode = "CONCAT_WS('/', @@global.server_id, @@hostname, @@port, @@datadir)", "'ON'"
 	}
-	rows, err := askTexts(ctx, conn, "identifying the server",
+	rows, err := queryStrings(ctx, conn, "identifying the server",
 		"SELECT "+who+", @@global.read_only, "+gtidMode+", @@global.lower_case_table_names, @@global.log_bin, CURRENT_USER()")
 	if err != nil {
 		return server{}, err
 	}
 	row := rows[0]
-	found.identity, found.readOnly, found.gtid, found.folds, found.user = row[0], refusesWrites(row[1]), row[2] == "ON", row[3] != "0", quoteUser(row[5])
+	found.identity, found.readOnly, found.gtid, found.lowerCaseNames, found.user = row[0], isReadOnly(row[1]), row[2] == "ON", row[3] != "0", quoteUser(row[5])
 	if row[4] != "1" {
 		return server{}, &kafkasync.Fault{
 			Class: kafkasync.Wait, What: fmt.Sprintf("the server at %s writes no binary log", host),
-			Fix: fixNoLog,
+			Fix: fixNoBinlog,
 		}
 	}
 	if s.mariaDB() {
@@ -63,15 +64,16 @@ func (s *Source) identify(ctx context.Context, conn *client.Conn, host string) (
 	return found, nil
 }
 
-// quoteUser quotes a user of CURRENT_USER() for a person to type. GRANT needs the host that the user was created with.
+// quoteUser quotes the result of CURRENT_USER() for SQL that is shown to an operator. GRANT needs
+// the host that the user was created with.
 func quoteUser(user string) string {
 	at := strings.LastIndexByte(user, '@')
 	return quoteSQL(user[:at]) + "@" + quoteSQL(user[at+1:])
 }
 
-// refusesWrites reads the value of read_only: a boolean, or from MariaDB 12 on a word, of which OFF alone allows
-// writes (ON, NO_LOCK and NO_LOCK_NO_ADMIN do not).
-func refusesWrites(readOnly string) bool {
+// isReadOnly parses read_only. The value is a boolean or, in MariaDB 12 and later, one of OFF, ON,
+// NO_LOCK and NO_LOCK_NO_ADMIN, of which only OFF allows writes.
+func isReadOnly(readOnly string) bool {
 	return readOnly != "" && readOnly != "0" && !strings.EqualFold(readOnly, "OFF")
 }
 
@@ -89,8 +91,8 @@ func (s *Source) requireFlavour(version string) error {
 	}
 }
 
-// showStatus returns the statement that shows where the log ends. MySQL renamed it in 8.2, and dropped the old name in
-// 8.4.
+// showStatus returns the statement that shows where the binlog ends. MySQL renamed it in 8.2, and
+// dropped the old name in 8.4.
 func (s server) showStatus(mariaDB bool) string {
 	if mariaDB || s.before(8, 2) {
 		return "SHOW MASTER STATUS"
@@ -98,7 +100,7 @@ func (s server) showStatus(mariaDB bool) string {
 	return "SHOW BINARY LOG STATUS"
 }
 
-// before reports whether a MySQL is older than a version.
+// before reports whether the MySQL version is older than major.minor.
 func (s server) before(major, minor int) bool {
 	parts := strings.SplitN(s.version, ".", 3)
 	if len(parts) < 2 {
@@ -109,53 +111,54 @@ func (s server) before(major, minor int) bool {
 	return err == nil && minorErr == nil && (has < major || has == major && hasMinor < minor)
 }
 
-// end returns where the log of the server ends, as a position that reading can begin at.
-func (c *session) end(ctx context.Context, mariaDB bool) (place, error) {
+// currentPosition returns the end of the server's binlog as a position at which reading can start.
+func (c *session) currentPosition(ctx context.Context, mariaDB bool) (position, error) {
 	switch {
 	case mariaDB:
-		text, err := c.askTexts(ctx, "reading the current binlog position", "SELECT @@global.gtid_binlog_pos")
+		text, err := c.queryStrings(ctx, "reading the current binlog position", "SELECT @@global.gtid_binlog_pos")
 		if err != nil {
-			return place{}, err
+			return position{}, err
 		}
 		at, err := gtid.ParseMariaPosition(text[0][0])
-		return place{kind: kindMariaDB, maria: at}, err
+		return position{kind: kindMariaDB, maria: at}, err
 	case c.server.gtid:
-		text, err := c.askTexts(ctx, "reading the current binlog position", "SELECT @@global.gtid_executed")
+		text, err := c.queryStrings(ctx, "reading the current binlog position", "SELECT @@global.gtid_executed")
 		if err != nil {
-			return place{}, err
+			return position{}, err
 		}
 		at, err := gtid.ParseSet(text[0][0])
-		return place{kind: kindMySQL, set: at}, err
+		return position{kind: kindMySQL, set: at}, err
 	default:
-		file, at, err := c.logEnd(ctx, mariaDB)
+		file, at, err := c.binlogEnd(ctx, mariaDB)
 		if err == nil && at > 1<<32-1 {
 			err = fmt.Errorf("the binlog file %s is larger than 4 GiB; run FLUSH BINARY LOGS so that reading can begin in a new file", file)
 		}
-		return place{kind: kindFile, file: offset{c.server.uuid, file, uint32(at)}}, err
+		return position{kind: kindFile, file: filePosition{c.server.uuid, file, uint32(at)}}, err
 	}
 }
 
-// purged returns what a MySQL has executed and has in no log: it has deleted these files, or a restored dump has added the GTIDs
-// with SET GLOBAL gtid_purged. A MariaDB tells nothing of the kind.
+// purged returns gtid_purged: the transactions that MySQL has executed but has in no binlog file.
+// Either the files were purged, or a restored dump ran SET GLOBAL gtid_purged. MariaDB has no
+// equivalent.
 func (c *session) purged(ctx context.Context, mariaDB bool) (gtid.Set, error) {
 	if mariaDB {
 		return gtid.Set{}, nil
 	}
-	const doing = "reading the purged GTIDs"
-	text, err := c.askTexts(ctx, doing, "SELECT @@global.gtid_purged")
+	const operation = "reading the purged GTIDs"
+	text, err := c.queryStrings(ctx, operation, "SELECT @@global.gtid_purged")
 	if err != nil {
 		return gtid.Set{}, err
 	}
 	set, err := gtid.ParseSet(text[0][0])
 	if err != nil {
-		return gtid.Set{}, fmt.Errorf("%s: %w", doing, err)
+		return gtid.Set{}, fmt.Errorf("%s: %w", operation, err)
 	}
 	return set, nil
 }
 
-// logEnd returns the file that the server writes its log to, and how far it is.
-func (c *session) logEnd(ctx context.Context, mariaDB bool) (file string, at uint64, err error) {
-	rows, err := c.askTexts(ctx, "reading the current binlog position", c.server.showStatus(mariaDB))
+// binlogEnd returns the server's current binlog file and offset.
+func (c *session) binlogEnd(ctx context.Context, mariaDB bool) (file string, at uint64, err error) {
+	rows, err := c.queryStrings(ctx, "reading the current binlog position", c.server.showStatus(mariaDB))
 	if err != nil {
 		return "", 0, err
 	}
@@ -169,17 +172,16 @@ func (c *session) logEnd(ctx context.Context, mariaDB bool) (file string, at uin
 	return rows[0][0], at, nil
 }
 
-// role is what a server does beside others.
+// role is a server's role in replication.
 type role struct {
 	readOnly bool
-	semiSync bool   // it waits for a replica to have a transaction before it commits
-	unlogged string // the setting by which the server keeps out of its log what it applies of other servers; "" if it logs that
-	applies  bool   // it applies changes of others now, and does not log them: as a replica, or in a Galera cluster
+	semiSync bool   // commits wait for a replica's acknowledgement
+	unlogged string // the variable that keeps replicated changes out of the binlog, or ""
+	applies  bool   // currently applies unlogged changes, as a replica or Galera node
 }
 
-// role asks for the role of a server.
 func (c *session) role(ctx context.Context, mariaDB bool) (r role, err error) {
-	rows, err := c.askTexts(ctx, "checking whether the server is a primary", `SHOW GLOBAL VARIABLES WHERE Variable_name IN
+	rows, err := c.queryStrings(ctx, "checking whether the server is a primary", `SHOW GLOBAL VARIABLES WHERE Variable_name IN
 		('read_only', 'rpl_semi_sync_source_enabled', 'rpl_semi_sync_master_enabled', 'log_replica_updates', 'log_slave_updates')`)
 	if err != nil {
 		return role{}, err
@@ -187,8 +189,8 @@ func (c *session) role(ctx context.Context, mariaDB bool) (r role, err error) {
 	for _, row := range rows {
 		switch row[0] {
 		case "read_only":
-			r.readOnly = refusesWrites(row[1])
-		case "log_replica_updates", "log_slave_updates": // newer MySQLs have both
+			r.readOnly = isReadOnly(row[1])
+		case "log_replica_updates", "log_slave_updates": // newer MySQL versions have both
 			if row[1] == "OFF" && r.unlogged == "" {
 				r.unlogged = row[0]
 			}
@@ -201,22 +203,24 @@ func (c *session) role(ctx context.Context, mariaDB bool) (r role, err error) {
 	case mariaDB:
 		r.applies, err = c.appliesOnMariaDB(ctx)
 	default:
-		if r.applies, err = c.replicates(ctx); denied(err) { // such a user can read the log, but learns of nothing that is missing in it
+		if r.applies, err = c.replicates(ctx); isDenied(err) {
+			// This user can read the binlog, but cannot detect changes that are missing from it.
 			r.unlogged, err = "", nil
 		}
 	}
 	return r, err
 }
 
-// replicates reports whether a MySQL applies the changes of others.
+// replicates reports whether MySQL's replica SQL thread is running.
 func (c *session) replicates(ctx context.Context) (bool, error) {
-	statement, _ := replicaStatements(false, facts{version: c.server.version})
-	result, err := ask(ctx, c.conn, "checking whether the server is a replica", statement)
+	statement, _ := replicaStatements(false, serverFacts{version: c.server.version})
+	result, err := execSQL(ctx, c.conn, "checking whether the server is a replica", statement)
 	if err != nil || result.Resultset == nil {
 		return false, err
 	}
 	for i := range result.RowNumber() {
-		for _, column := range []string{"Replica_SQL_Running", "Slave_SQL_Running"} { // one of them, by version
+		// The name depends on the version.
+		for _, column := range []string{"Replica_SQL_Running", "Slave_SQL_Running"} {
 			if running, err := result.GetStringByName(i, column); err == nil && running == "Yes" {
 				return true, nil
 			}
@@ -225,49 +229,56 @@ func (c *session) replicates(ctx context.Context) (bool, error) {
 	return false, nil
 }
 
-// appliesOnMariaDB is replicates for a MariaDB, also in a Galera cluster. Everybody may see these counters, unlike SHOW REPLICA STATUS.
+// appliesOnMariaDB is replicates for MariaDB, including Galera. Unlike SHOW REPLICA STATUS, these
+// status variables need no privilege.
 func (c *session) appliesOnMariaDB(ctx context.Context) (bool, error) {
-	rows, err := c.askTexts(ctx, "checking whether the server is a replica",
+	rows, err := c.queryStrings(ctx, "checking whether the server is a replica",
 		"SHOW GLOBAL STATUS WHERE Variable_name IN ('Slaves_running', 'wsrep_cluster_size')")
-	return slices.ContainsFunc(rows, func(row []string) bool { return countsOthers(row[0], row[1]) }), err
+	return slices.ContainsFunc(rows, func(row []string) bool { return showsReplication(row[0], row[1]) }), err
 }
 
-// countsOthers reports whether a counter of a MariaDB shows that it applies the changes of other servers: a running thread of a
-// replica, or a Galera cluster, in which it counts itself.
-func countsOthers(counter, value string) bool {
+// showsReplication reports whether a MariaDB status variable shows that the server applies changes
+// from other servers: a running replica thread, or a Galera cluster size above 1.
+func showsReplication(counter, value string) bool {
 	n, err := strconv.Atoi(value)
 	return err == nil && (n > 1 || n == 1 && counter == "Slaves_running")
 }
 
-// idle reports whether nothing would ever come from a server: applications cannot write on it, and it does not log what it applies.
-func (r role) idle() bool { return r.applies && r.readOnly }
+// logsNothing reports whether the binlog can receive no changes: the server is read-only, and does
+// not log replicated changes.
+func (r role) logsNothing() bool { return r.applies && r.readOnly }
 
-// unloggedFault returns the fault for a server that applies the changes of others and does not log them.
+// unloggedFault returns the fault for a server that applies replicated changes without logging
+// them.
 func unloggedFault(host, setting string) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("the server at %s replicates changes from other servers but does not write them to "+
 			"its binlog: %s is OFF", host, setting),
-		Risk: "the replicated changes", Fix: inFile(setting+"=ON") + ", or read from the primary" + thenBackfill,
+		Risk: "the replicated changes", Fix: inOptionFile(setting+"=ON") + ", or read from the primary" + thenBackfill,
 	}
 }
 
-// thenBackfill ends each fix for a server that does not log what it applies: what it has applied until then stays missing.
+// thenBackfill ends each fix for a server that does not log replicated changes, because the changes
+// applied before the fix stay missing.
 const thenBackfill = "; then publish the missing changes: kafkasync backfill start " + faults.Pipeline + " --table TABLE"
 
-// notePartly keeps for the status whether changes of other servers are missing, and logs it once.
-func (s *Source) notePartly(ctx context.Context, host string, r role) {
+// recordUnlogged records for the status whether replicated changes are missing from the binlog, and
+// warns once.
+func (s *Source) recordUnlogged(ctx context.Context, host string, r role) {
 	var why error
 	if r.applies {
 		why = s.explain(unloggedFault(host, r.unlogged))
 	}
-	if was := s.partly.Swap(&why); why != nil && (was == nil || *was == nil || (*was).Error() != why.Error()) {
+	if was := s.unloggedErr.Swap(&why); why != nil && (was == nil || *was == nil || (*was).Error() != why.Error()) {
 		s.log.WarnContext(ctx, "changes replicated from other servers are missing from the binlog", "err", why)
 	}
 }
 
-// neverLogged reports whether a MySQL has never logged the transactions that its log lacks after a place: they are of others, and it does
-// not log those. That is only known of the server that was read up to there. On another one, they may be what was to be read next.
-func (c *session) neverLogged(ctx context.Context, at place, gone gtid.Set) (bool, error) {
+// neverLogged reports whether the purged transactions in gone were never in MySQL's binlog, because
+// they were replicated and the server does not log replicated changes. That can be concluded only
+// on the server that was read up to the position. On another server, they may be the next
+// transactions to read.
+func (c *session) neverLogged(ctx context.Context, at position, gone gtid.Set) (bool, error) {
 	if at.readOn != c.server.uuid || gone.Names(c.server.uuid) {
 		return false, nil
 	}
@@ -275,14 +286,15 @@ func (c *session) neverLogged(ctx context.Context, at place, gone gtid.Set) (boo
 	return r.unlogged != "", err
 }
 
-// withUnlogged adds to a place what a MySQL has applied and not logged, without which it would refuse to send its log. The position gets
-// it from takePurged.
-func (c *session) withUnlogged(ctx context.Context, r role, at place) (place, error) {
+// withUnlogged adds to a position the transactions that MySQL applied without logging. Otherwise
+// the server would refuse the dump request. takePurged adds them to the checkpoint.
+func (c *session) withUnlogged(ctx context.Context, r role, at position) (position, error) {
 	if r.unlogged == "" || at.kind != kindMySQL {
 		return at, nil
 	}
 	purged, err := c.purged(ctx, false)
-	if err != nil || purged.Minus(at.set).Names(c.server.uuid) { // its own are needed
+	if err != nil || purged.Minus(at.set).Names(c.server.uuid) {
+		// The server's own transactions must not be skipped.
 		return at, err
 	}
 	at.set = at.set.Union(purged)

@@ -12,7 +12,8 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// wantWritableRead reads a replica that does not log what it applies: only while applications can write there.
+// wantWritableRead checks that a replica that does not log replicated changes is read only while it
+// is writable.
 func wantWritableRead(t *testing.T, primary, replica *devstack.MySQL) {
 	t.Helper()
 	made := newDatabase(t, primary, "CREATE TABLE t (id int PRIMARY KEY)")
@@ -33,7 +34,8 @@ func wantWritableRead(t *testing.T, primary, replica *devstack.MySQL) {
 	_, err := db.open(t, db.selector(tables)).Head(t.Context(), sourcetest.Fresh())
 	wantFault(t, err, kafkasync.Wait, why, "_updates=ON", "kafkasync backfill start")
 
-	// As in a pair of which one takes the writes: it follows the other one, which has none.
+	// As in an active-passive pair: the active server replicates from the passive one, which has no
+	// writes.
 	if replica.Flavour() == mysql.MySQL {
 		db.run(t, "SET GLOBAL super_read_only = OFF")
 	}
@@ -44,12 +46,13 @@ func wantWritableRead(t *testing.T, primary, replica *devstack.MySQL) {
 	p = db.reads(t, s, p.pos, p.memory.Again())
 	db.run(t, "INSERT INTO t VALUES (1)")
 	p.wants(t, "t c id=1")
-	p.wantGaps(t) // its files were cut, but it had written nothing
+	p.wantGaps(t) // its files were truncated, but it had originated nothing
 
 	made.run(t, "INSERT INTO t VALUES (7)")
 	catchUp()
 	p.readUntil(t, func() bool { return strings.Contains(fmt.Sprint(s.Uncovered()[db.prefix()+"t"]), why) })
-	p = db.reopen(t, tables, p.pos, p.memory) // the position is that before the changes of the other one
+	// The position is that before the changes of the other one.
+	p = db.reopen(t, tables, p.pos, p.memory)
 	db.run(t, "INSERT INTO t VALUES (2)")
 	p.wants(t, "t c id=2")
 	p.wantGaps(t) // others may write all the time

@@ -6,8 +6,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// slotless answers what a node asks about replication slots and publications, which these servers do not have: they keep their log by their
-// own rules, nothing is made on them, and nothing has to be removed.
+// slotless implements the methods for replication slots and publications as no-ops. MySQL and
+// MariaDB have neither, so there is nothing to create or remove on the server.
 type slotless struct{}
 
 func (slotless) Release(context.Context) error                           { return nil }

@@ -11,52 +11,52 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/events"
 )
 
-// stream is one open log. The dump's goroutine fills the queue, Next empties it, and the monitor watches the server in
-// a goroutine of its own.
+// stream is an open binlog stream. The dump's goroutine fills the queue, Next drains it, and the
+// monitor polls the server in its own goroutine.
 type stream struct {
 	source   *Source
 	server   server
 	dump     *dump
-	journal  *journal
-	catalog  *questions // of the journal
+	decoder  *decoder
+	catalog  *catalogClient // shared with the decoder
 	semiSync *semiSync
 	monitor  *monitor
 	cancel   context.CancelFunc
-	waiting  *events.Event // did not fit into the last batch; nil: none
+	waiting  *events.Event // the event that did not fit into the last batch, or nil
 	closing  sync.Once
 }
 
-// newStream makes the stream that begins at a place. waits is whether the server waits for a replica before it
-// commits.
-func (s *Source) newStream(from server, d *dump, at place, c *coverage, waits bool) *stream {
+// newStream returns a stream that starts at a position. waits is whether the server's commits wait
+// for a replica.
+func (s *Source) newStream(from server, d *dump, at position, c *coverage, waits bool) *stream {
 	acked := newSemiSync(waits)
-	catalog := &questions{lookup: lookup{s, from}}
-	at.set, at.maria = at.set.Clone(), at.maria.Clone() // the journal adds to them
-	j := &journal{folds: from.folds, selector: s.selector, coverage: c, log: s.log, at: at, guesses: map[string]guess{}, sideEffects: map[uncapturedTable]string{}}
-	j.tables = newTables(s.mariaDB(), s.selector, catalog, j)
-	c.fits, c.readTo = j.tables.fits, j.readTo
+	catalog := &catalogClient{pinnedServer: pinnedServer{s, from}}
+	at.set, at.maria = at.set.Clone(), at.maria.Clone() // the decoder mutates them
+	dec := &decoder{lowerCaseNames: from.lowerCaseNames, selector: s.selector, coverage: c, log: s.log, at: at, guesses: map[string]guess{}, sideEffects: map[uncapturedTable]string{}}
+	dec.tables = newTableCache(s.mariaDB(), s.selector, catalog, dec)
+	c.checkPublishable, c.readTo = dec.tables.checkPublishable, dec.readTo
 	return &stream{
-		source: s, server: from, dump: d, journal: j,
+		source: s, server: from, dump: d, decoder: dec,
 		catalog: catalog, semiSync: acked,
-		monitor: newMonitor(catalog.lookup, s.log, acked, d.logConn.noteAnswer, func(err error) {
+		monitor: newMonitor(catalog.pinnedServer, s.log, acked, d.binlogConn.recordResponse, func(err error) {
 			d.queue.End(err)
-			d.logConn.close()
+			d.binlogConn.close()
 		}),
 	}
 }
 
-// launch starts the monitor. It lives until Close, longer than the call that opens the stream.
+// launch starts the monitor, which outlives ctx and runs until Close.
 func (s *stream) launch(ctx context.Context) {
 	ctx, s.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	go s.monitor.run(ctx)
 }
 
-// Next is described at source.Stream.
+// Next implements source.Stream.
 func (s *stream) Next(ctx context.Context, b *source.Batch) error {
 	if err := s.gather(ctx, b); err != nil {
 		return err
 	}
-	s.journal.handsOut(b)
+	s.decoder.batchReturned(b)
 	return nil
 }
 
@@ -73,18 +73,18 @@ func (s *stream) gather(ctx context.Context, b *source.Batch) error {
 		}
 		until := g.Until()
 		if until.IsZero() {
-			until = s.journal.coverage.due()
+			until = s.decoder.coverage.flushDeadline()
 		}
 		if err := s.wait(ctx, until); err != nil {
 			if g.Begun() {
-				return nil // the changes in the batch are not read again
+				return nil // return the batch: its changes would not be read again
 			}
 			return err
 		}
 	}
 }
 
-// wait waits for more of the log, at most until then if that is set.
+// wait blocks until there is more to process, or until the deadline if it is not zero.
 func (s *stream) wait(ctx context.Context, until time.Time) error {
 	var late <-chan time.Time
 	if !until.IsZero() {
@@ -105,79 +105,85 @@ func (s *stream) wait(ctx context.Context, until time.Time) error {
 
 // fill reads the events that have arrived, up to the limit of a batch.
 func (s *stream) fill(ctx context.Context, b *source.Batch) error {
-	defer s.catalog.done()
+	defer s.catalog.close()
 	ended, err := s.read(ctx, b)
 	if err != nil {
 		return err
 	}
-	s.monitor.reached(s.journal.file, s.journal.offset, s.journal.at)
+	s.monitor.reached(s.decoder.file, s.decoder.offset, s.decoder.at)
 	s.takePurged(ctx)
-	s.journal.warnHeld(ctx)
-	s.journal.warnForgotten(ctx)
+	s.decoder.warnHeld(ctx)
+	s.decoder.warnForgotten(ctx)
 	if err := s.takeListing(ctx); err != nil {
 		return err
 	}
-	if stored, err := s.journal.coverage.storeNoted(ctx, ended != nil); err != nil || !stored {
+	if stored, err := s.decoder.coverage.flushGaps(ctx, ended != nil); err != nil || !stored {
 		return err
 	}
-	if e, ok := s.semiSync.take(s.journal.take); ok {
-		b.Pos = e.at.position()
-		s.noteRead(e)
-		return s.journal.coverage.reached(ctx, e.at)
+	if e, ok := s.semiSync.take(s.decoder.take); ok {
+		b.Pos = e.at.encode()
+		s.saveProgress(e)
+		return s.decoder.coverage.reached(ctx, e.at)
 	}
-	if !s.journal.tx.open { // transactions that are prepared, or that no replica has yet, move no position
-		if err := s.journal.coverage.reached(ctx, s.journal.at); err != nil {
+	if !s.decoder.tx.open {
+		// Prepared or unacknowledged transactions do not advance the checkpoint.
+		if err := s.decoder.coverage.reached(ctx, s.decoder.at); err != nil {
 			return err
 		}
 	}
 	if ended != nil && len(b.Changes) == 0 && b.Pos == "" {
-		return endOfLog{ended}
+		return endOfDump{ended}
 	}
 	return nil
 }
 
-// takePurged adds the transactions to the position that the server counts as executed and has in no log, as after a restored dump, and
-// records a gap. Without them, the next stream would seem to need log that is gone. The others among them were read, once all is read that the
-// log had at that look. While the server applies changes of others and does not log them, there is no gap: there would be one each second.
-// The status says then that they are missing: see notePartly.
+// takePurged adds to the position the transactions that the server has executed but never logged,
+// as after restoring a dump, and records a gap. Otherwise the next stream would seem to need purged
+// binlog. It waits until the stream has reached the binlog's end as of that poll, by which time all
+// purged transactions that were logged have been read.
+//
+// While the server applies replicated changes without logging them, no gap is recorded, because
+// there would be one every second. The status reports those changes instead: see recordUnlogged.
 func (s *stream) takePurged(ctx context.Context) {
 	gone := s.monitor.purged.Load()
-	if gone == nil || s.journal.tx.open || s.journal.isBefore(&gone.known) {
+	if gone == nil || s.decoder.tx.open || s.decoder.isBefore(&gone.asOf) {
 		return
 	}
 	s.monitor.purged.CompareAndSwap(gone, nil)
-	if s.journal.passOver(gone.set) && !gone.applies {
-		s.journal.coverage.note(ctx, s.journal.at, causeUnlogged, s.journal.coverage.all()...)
+	if s.decoder.addPurged(gone.set) && !gone.applies {
+		s.decoder.coverage.queueGap(ctx, s.decoder.at, causeUnlogged, s.decoder.coverage.all()...)
 	}
 }
 
-// takeListing compares the register with a new listing of the server's tables. Within a transaction it waits for its end: the
-// position is that before the transaction, and some of its rows may have been passed over.
+// takeListing compares the registry with a new table listing. It does nothing inside a transaction,
+// because the position is still before the transaction, and some of its rows may have been skipped.
 func (s *stream) takeListing(ctx context.Context) error {
-	if s.journal.tx.open || s.monitor.listing.Load() == nil {
+	if s.decoder.tx.open || s.monitor.listing.Load() == nil {
 		return nil
 	}
 	l := s.monitor.listing.Swap(nil)
-	s.catalog.done() // the connection that an event has opened may not see a table that is new in the listing
-	if s.journal.coverage.regains(l) {
-		s.journal.tables.forget() // the catalog describes these tables now
-		if s.journal.coverage.caughtUp {
-			if err := s.journal.coverage.reconsider(ctx, s.journal.at, anyTable); err != nil {
+	// An older connection may lack the privileges to see a newly listed table.
+	s.catalog.close()
+	if s.decoder.coverage.regains(l) {
+		s.decoder.tables.invalidate() // the catalog can now describe these tables
+		if s.decoder.coverage.caughtUp {
+			if err := s.decoder.coverage.reconsider(ctx, s.decoder.at, anyTable); err != nil {
 				return err
 			}
 		}
 	}
-	return s.journal.coverage.discover(ctx, l, s.journal.at)
+	return s.decoder.coverage.discover(ctx, l, s.decoder.at)
 }
 
-// read reads until the queue is empty or the batch is full. If the log has ended, ended says why.
+// read processes events until the queue is empty or the batch is full. If the dump has ended, ended
+// is the cause.
 func (s *stream) read(ctx context.Context, b *source.Batch) (ended, err error) {
 	began := time.Now()
 	for len(b.Changes) < source.MaxBatchChanges && b.Size() < source.MaxBatchBytes {
 		e := s.waiting
 		if e == nil {
 			next, ok, ended := s.dump.queue.Pop()
-			if !ok && ended == nil && s.restComes(ctx, began) {
+			if !ok && ended == nil && s.awaitRest(ctx, began) {
 				continue
 			}
 			if !ok {
@@ -186,7 +192,7 @@ func (s *stream) read(ctx context.Context, b *source.Batch) (ended, err error) {
 			e = &next
 		}
 		s.waiting = e
-		err := s.journal.read(ctx, b, e)
+		err := s.decoder.read(ctx, b, e)
 		if errors.Is(err, errFull) {
 			break
 		}
@@ -194,36 +200,36 @@ func (s *stream) read(ctx context.Context, b *source.Batch) (ended, err error) {
 			return nil, err
 		}
 		s.waiting = nil
-		if err := s.takeListing(ctx); err != nil { // under load, each batch ends within a transaction
+		if err := s.takeListing(ctx); err != nil {
+			// Check after each event: under load, every batch ends inside a transaction.
 			return nil, err
 		}
-		s.catalog.done()
+		s.catalog.close()
 	}
 	return nil, nil
 }
 
-// endOfLog wraps the error of the server, or of the connection, that has ended the log.
-type endOfLog struct{ err error } //nolint:errname // says where an error is from, it is not one of its own
+// endOfDump wraps the server or connection error that ended the dump.
+type endOfDump struct{ err error } //nolint:errname // says where an error is from, it is not one of its own
 
-func (e endOfLog) Error() string { return e.err.Error() }
-func (e endOfLog) Unwrap() error { return e.err }
+func (e endOfDump) Error() string { return e.err.Error() }
+func (e endOfDump) Unwrap() error { return e.err }
 
-// endCause returns why the server, or the connection, has ended the log. An err that is about something else stays as
-// it is.
+// endCause converts an endOfDump to a fault. Other errors are returned unchanged.
 func (s *stream) endCause(err error) error {
-	var end endOfLog
+	var end endOfDump
 	if !errors.As(err, &end) || errors.Is(err, events.ErrClosed) {
 		return err
 	}
 	return s.source.dumpFault(s.dump, s.server, end.err)
 }
 
-// Behind is described at source.Watched.
+// Behind implements source.Watched.
 func (s *stream) Behind() (bytes int64, since time.Time) {
 	return s.monitor.behind(), s.monitor.since()
 }
 
-// Confirm only validates the position: a server keeps its log by its own rules.
+// Confirm only validates the position, because binlog retention does not depend on readers.
 func (s *stream) Confirm(_ context.Context, p source.Position) error {
 	if _, err := parsePosition(p); err != nil {
 		return fmt.Errorf("confirming the position: %w", err)
@@ -231,7 +237,7 @@ func (s *stream) Confirm(_ context.Context, p source.Position) error {
 	return nil
 }
 
-// Close is described at source.Stream.
+// Close implements source.Stream.
 func (s *stream) Close() error {
 	s.closing.Do(func() {
 		s.cancel()
@@ -241,7 +247,7 @@ func (s *stream) Close() error {
 			s.waiting.Free()
 			s.waiting = nil
 		}
-		s.journal.freePayload()
+		s.decoder.freePayload()
 	})
 	return nil
 }

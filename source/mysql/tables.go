@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/go-mysql-org/go-mysql/replication"
 
@@ -18,85 +17,88 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
 )
 
-// definition is a table as the log describes it before its rows, in a table map.
+// definition is a table as described by a table map event.
 type definition struct {
 	name   string        // "" if it is not captured
-	table  *source.Table // nil: its rows are passed over
+	table  *source.Table // nil if its rows are skipped
 	layout *rows.Layout
-	key    []int // places in the table's columns of the message's key
-	// fromCatalog means that the catalog describes the table, at least in part. It may be newer than the rows.
+	key    []int // indexes of the message key in table.Columns
+	// fromCatalog means that the definition comes at least partly from the catalog, and so may be
+	// newer than the rows.
 	fromCatalog bool
-	unfit       error // why the table is left out
+	omitErr     error // why the table is omitted
 }
 
-// tables holds the definitions of the tables in the log. A table map precedes the rows of each statement. Nearly always
-// it equals an earlier one, whose definition is found by these bytes.
-type tables struct {
+// tableCache caches the definitions of the tables in the binlog. A table map event precedes the
+// rows of each statement. It nearly always repeats an earlier one, so definitions are cached by the
+// event's bytes.
+type tableCache struct {
 	mariaDB  bool
 	selector source.Selector
 	catalog  catalog
-	register register
+	observer tableObserver
 
-	format []byte // the format description of the file that is read
+	format []byte // the current file's format description event
 	parser *replication.BinlogParser
-	parsed int // table maps that the parser remembers
+	parsed int // number of table maps that the parser holds
 
-	known     map[string]*definition // by the bytes that describe it
-	open      map[uint64]*definition // by the number that rows name it with, until the statement ends
+	known     map[string]*definition // by the bytes of the table map
+	open      map[uint64]*definition // by table id, until the statement ends
 	published map[string]*source.Table
 }
 
-// register learns of each captured table whose rows are in the log, and whether they can be published.
-type register interface {
-	// rekeyed means that its rows have other ids than those before.
+// tableObserver is told about each captured table that has rows in the binlog, and whether the rows
+// can be published.
+type tableObserver interface {
+	// seen reports a publishable table. rekeyed means that its row ids have changed.
 	seen(ctx context.Context, table string, rekeyed bool) error
 	omit(ctx context.Context, table string, why error) error
-	// guessed is called if the log does not describe a table. known is where the log ended after the catalog was asked.
-	// substitute means that the table has no primary key, but another unique index.
-	guessed(table string, substitute bool, known end)
+	// guessed reports that a definition came from the catalog. asOf is the end of the binlog after
+	// the catalog query. substitute means that a unique index replaces the primary key.
+	guessed(table string, substitute bool, known endPosition)
 }
 
-// catalog describes tables as far as the log does not. It is asked once per schema change.
+// catalog supplies the table metadata that the binlog lacks. It is queried once per schema change.
 type catalog interface {
 	describe(ctx context.Context, schema, table string) (*rows.TableInfo, error)
-	describeAsOf(ctx context.Context, schema, table string) (*rows.TableInfo, *end, error)
+	describeAsOf(ctx context.Context, schema, table string) (*rows.TableInfo, *endPosition, error)
 	sideEffect(ctx context.Context, table string, temporary bool) (why string, err error)
 }
 
-// sizeOffset is where an event's header has its size, with the checksum.
+// sizeOffset is the offset of the event size in an event header. The size includes the checksum.
 const sizeOffset = 9
 
-// maxKnown limits what is cached, since a server may have any number of tables.
-const maxKnown = 4096
+// maxCached bounds each cache, because a server may have any number of tables.
+const maxCached = 4096
 
-func newTables(mariaDB bool, selector source.Selector, c catalog, r register) *tables {
-	t := &tables{mariaDB: mariaDB, selector: selector, catalog: c, register: r, open: map[uint64]*definition{}, published: map[string]*source.Table{}}
-	t.forget()
+func newTableCache(mariaDB bool, selector source.Selector, c catalog, r tableObserver) *tableCache {
+	t := &tableCache{mariaDB: mariaDB, selector: selector, catalog: c, observer: r, open: map[uint64]*definition{}, published: map[string]*source.Table{}}
+	t.invalidate()
 	return t
 }
 
-// forget is called when a definition may have changed. The next table map describes the table anew; if it lacks the
-// names of the columns, the catalog is asked again.
-func (t *tables) forget() { t.known = map[string]*definition{} }
+// invalidate drops all cached definitions. The next table map is decoded again, with a catalog
+// query if it lacks column names.
+func (t *tableCache) invalidate() { t.known = map[string]*definition{} }
 
-// forgetThose is forget for some of the captured tables.
-func (t *tables) forgetThose(changed func(table string) bool) {
+// invalidateIf drops the cached definitions of the tables for which changed returns true.
+func (t *tableCache) invalidateIf(changed func(table string) bool) {
 	maps.DeleteFunc(t.known, func(_ string, d *definition) bool { return changed(d.name) })
 }
 
-// begin stores the format description of a file. It is changed to say that events have no checksums, since the parser
-// gets them without.
-func (t *tables) begin(format []byte) error {
+// setFormat stores a file's format description event. The copy is patched to declare no checksums,
+// because the parser receives events without them.
+func (t *tableCache) setFormat(format []byte) error {
 	if len(format) < events.AlgorithmOffset {
 		return errors.New("decoding the binlog: the format description event is truncated")
 	}
 	t.format = slices.Clone(format)
 	t.format[len(format)-events.AlgorithmOffset] = byte(replication.BINLOG_CHECKSUM_ALG_OFF)
-	return t.renew()
+	return t.resetParser()
 }
 
-// renew replaces the parser, which never forgets a table by itself.
-func (t *tables) renew() error {
+// resetParser replaces the parser, which never evicts table maps itself.
+func (t *tableCache) resetParser() error {
 	flavour := MySQL
 	if t.mariaDB {
 		flavour = MariaDB
@@ -114,34 +116,34 @@ func (t *tables) renew() error {
 }
 
 // describe reads a table map, and keeps its definition for the rows that follow.
-func (t *tables) describe(ctx context.Context, e *events.Event) error {
+func (t *tableCache) describe(ctx context.Context, e *events.Event) error {
 	body := e.Body()
-	const fixed = 8 // the number, and flags
+	const fixed = 8 // table id and flags
 	if len(body) < fixed {
 		return errors.New("decoding the binlog: a table map event is truncated")
 	}
-	number := tableNumber(body)
+	id := tableID(body)
 	d, ok := t.known[string(body[fixed:])]
 	if !ok {
 		var err error
 		if d, err = t.resolve(ctx, e); err != nil {
 			return err
 		}
-		if len(t.known) >= maxKnown {
-			t.forget()
+		if len(t.known) >= maxCached {
+			t.invalidate()
 		}
 		t.known[string(body[fixed:])] = d
 	}
-	t.open[number] = d
+	t.open[id] = d
 	return nil
 }
 
-// tableNumber reads the number of a table, with which a table map and its rows begin, in 6 bytes.
-func tableNumber(body []byte) uint64 {
+// tableID reads the 6-byte table id at the start of a table map or rows event.
+func tableID(body []byte) uint64 {
 	return uint64(binary.LittleEndian.Uint32(body)) | uint64(binary.LittleEndian.Uint16(body[4:]))<<32
 }
 
-// tableName reads the names in a table map. Each has its length before it, and ends with a zero.
+// tableName reads the names in a table map. Each is length-prefixed and NUL-terminated.
 func tableName(body []byte) (schema, table string, err error) {
 	rest := body[8:]
 	for _, name := range []*string{&schema, &table} {
@@ -154,8 +156,8 @@ func tableName(body []byte) (schema, table string, err error) {
 	return schema, table, nil
 }
 
-// resolve makes the definition for a table map that is new, and tells the register of the table.
-func (t *tables) resolve(ctx context.Context, e *events.Event) (*definition, error) {
+// resolve builds the definition for a new table map, and notifies the observer.
+func (t *tableCache) resolve(ctx context.Context, e *events.Event) (*definition, error) {
 	schema, table, err := tableName(e.Body())
 	if err != nil {
 		return nil, err
@@ -166,9 +168,9 @@ func (t *tables) resolve(ctx context.Context, e *events.Event) (*definition, err
 	}
 	d, err := t.read(ctx, e, schema, table)
 	switch {
-	case t.leavesOut(name, err):
+	case t.shouldOmit(name, err):
 		delete(t.published, name)
-		return &definition{name: name, unfit: err}, t.register.omit(ctx, name, err)
+		return &definition{name: name, omitErr: err}, t.observer.omit(ctx, name, err)
 	case err != nil || d.table == nil:
 		return d, err
 	}
@@ -179,24 +181,24 @@ func (t *tables) resolve(ctx context.Context, e *events.Event) (*definition, err
 		}
 	}
 	t.published[name] = d.table
-	return d, t.register.seen(ctx, name, rekeyed)
+	return d, t.observer.seen(ctx, name, rekeyed)
 }
 
-// leavesOut reports whether a table is left out because of an error, while the others go on. It returns false if a rule
-// names the table in full and correcting the configuration file would be enough: then the pipeline stops, and the rows
-// can still be read afterwards.
-func (t *tables) leavesOut(table string, err error) bool {
-	var unfit *misfit
-	if !errors.As(err, &unfit) {
+// shouldOmit reports whether err omits a table while the others continue. It returns false if a
+// rule names the table literally and correcting the config file would be enough. The pipeline then
+// stops, so that the rows can still be read after the correction.
+func (t *tableCache) shouldOmit(table string, err error) bool {
+	var unpublishable *unpublishableError
+	if !errors.As(err, &unpublishable) {
 		return false
 	}
 	rules, ok := t.selector.(findings.Rules)
-	return !unfit.byFile || !ok || !slices.Contains(rules.Unmatched(nil), table)
+	return !unpublishable.byConfig || !ok || !slices.Contains(rules.Unmatched(nil), table)
 }
 
-// read makes the definition of a captured table from what the log and the catalog say. It returns a misfit if the table
-// cannot be published.
-func (t *tables) read(ctx context.Context, e *events.Event, schema, table string) (*definition, error) {
+// read builds the definition of a captured table from the binlog and the catalog. It returns an
+// unpublishableError if the table cannot be published.
+func (t *tableCache) read(ctx context.Context, e *events.Event, schema, table string) (*definition, error) {
 	name := source.FullName(schema, table)
 	m, err := t.parse(e)
 	if err != nil {
@@ -208,7 +210,7 @@ func (t *tables) read(ctx context.Context, e *events.Event, schema, table string
 	}
 	complete := named && !info.NeedsCatalog()
 	if !named {
-		info, err = t.lookUp(ctx, m, schema, table)
+		info, err = t.describeFromCatalog(ctx, m, schema, table)
 	} else if !complete {
 		err = t.clarify(ctx, info, schema, table)
 	}
@@ -216,18 +218,18 @@ func (t *tables) read(ctx context.Context, e *events.Event, schema, table string
 		return nil, err
 	}
 	if t.mariaDB && info.IsSequence() {
-		return &definition{name: name}, nil // its one row is what NEXTVAL counts with
+		return &definition{name: name}, nil // its only row is the state of NEXTVAL
 	}
-	var lost error
+	var catalogErr error
 	d, ordinals, err := t.define(info, name, func() (source.Definition, error) {
 		now, err := t.catalog.describe(ctx, schema, table)
-		if lost = err; err != nil || now == nil {
+		if catalogErr = err; err != nil || now == nil {
 			return source.Definition{}, err
 		}
 		return now.Definition(), nil
 	})
-	if lost != nil {
-		return nil, lost
+	if catalogErr != nil {
+		return nil, catalogErr
 	}
 	if err != nil {
 		return nil, err
@@ -236,7 +238,7 @@ func (t *tables) read(ctx context.Context, e *events.Event, schema, table string
 		if !complete {
 			return nil, undescribedFault(name, err.Error())
 		}
-		return nil, &misfit{&kafkasync.Fault{
+		return nil, &unpublishableError{&kafkasync.Fault{
 			Class: kafkasync.Stop, What: "the rows of " + name + " cannot be read", Err: err, Risk: "the table's changes", Fix: "remove the column " +
 				"that the error names from the table's rule, or change the column's definition",
 		}, true}
@@ -251,8 +253,9 @@ func (t *tables) read(ctx context.Context, e *events.Event, schema, table string
 	return d, nil
 }
 
-// fits returns a misfit if a table cannot be published as the catalog describes it now, also because it is gone.
-func (t *tables) fits(ctx context.Context, name string) error {
+// checkPublishable returns an unpublishableError if a table no longer exists or its current
+// definition cannot be published.
+func (t *tableCache) checkPublishable(ctx context.Context, name string) error {
 	schema, table := source.SplitName(name)
 	info, err := t.catalog.describe(ctx, schema, table)
 	if err != nil {
@@ -265,71 +268,21 @@ func (t *tables) fits(ctx context.Context, name string) error {
 	return err
 }
 
-// currentDefinition defines a table as it is now.
-func (t *tables) currentDefinition(info *rows.TableInfo, name string) (*definition, error) {
+// currentDefinition builds a definition from the catalog's current description of a table.
+func (t *tableCache) currentDefinition(info *rows.TableInfo, name string) (*definition, error) {
 	d, _, err := t.define(info, name, func() (source.Definition, error) { return info.Definition(), nil })
 	if err != nil && info.Partial != nil {
-		return nil, &misfit{err: info.Partial}
+		return nil, &unpublishableError{err: info.Partial}
 	}
 	return d, err
 }
 
-// otherKey returns a primary key that differs from every other: no column has this name.
-func otherKey() []string { return []string{"\x00"} }
-
-// containsAny reports whether one of the columns is among the others. The server ignores the case of their names.
-func containsAny(columns, others []string) bool {
-	return slices.ContainsFunc(columns, func(column string) bool {
-		return slices.ContainsFunc(others, func(other string) bool { return strings.EqualFold(column, other) })
-	})
-}
-
-// changesIDs reports whether the messages of a table hold other columns than with its former primary key, and notes the
-// new one for the next comparison. If the table cannot be seen, they may. A column among named is new, also if the former key
-// had one of this name.
-func (t *tables) changesIDs(ctx context.Context, name string, former, named []string) (bool, error) {
-	schema, table := source.SplitName(name)
-	info, err := t.catalog.describe(ctx, schema, table)
-	if err != nil || info == nil {
-		return true, err
-	}
-	return t.hasOtherIDs(info, name, former, named), nil
-}
-
-// changesSubstitute is changesIDs for a table whose key has other columns than before, without a statement that replaced the primary
-// key. If the table has one, a column of it was renamed, and the ids are the same.
-func (t *tables) changesSubstitute(ctx context.Context, name string, former []string) (bool, error) {
-	schema, table := source.SplitName(name)
-	info, err := t.catalog.describe(ctx, schema, table)
-	if err != nil || info == nil || !info.Substitute {
-		return false, err
-	}
-	return t.hasOtherIDs(info, name, former, nil), nil
-}
-
-func (t *tables) hasOtherIDs(info *rows.TableInfo, name string, former, named []string) bool {
-	delete(t.published, name)
-	if d, err := t.currentDefinition(info, name); err == nil {
-		t.published[name] = d.table
-	}
-	now := info.Definition()
-	if containsAny(now.PrimaryKey, named) {
-		former = otherKey()
-	}
-	is, err := t.selector.Columns(name, now.Columns, now.PrimaryKey)
-	if err != nil {
-		return false // the table cannot be published, and is left out with a gap
-	}
-	was, err := t.selector.Columns(name, slices.Concat(now.Columns, former), former)
-	return err == nil && !slices.Equal(was, is)
-}
-
-func (t *tables) parse(e *events.Event) (*replication.TableMapEvent, error) {
+func (t *tableCache) parse(e *events.Event) (*replication.TableMapEvent, error) {
 	if t.parser == nil {
 		return nil, errors.New("the binlog does not begin with a format description event")
 	}
-	if t.parsed++; t.parsed > maxKnown {
-		if err := t.renew(); err != nil {
+	if t.parsed++; t.parsed > maxCached {
+		if err := t.resetParser(); err != nil {
 			return nil, err
 		}
 	}
@@ -350,17 +303,17 @@ func (t *tables) parse(e *events.Event) (*replication.TableMapEvent, error) {
 	return m, rows.Mend(m, e.Body())
 }
 
-// define asks the selector which columns of a table are wanted. ordinals are their places in the log, -1 for a column
-// that the log does not hold.
-func (t *tables) define(info *rows.TableInfo, name string, today func() (source.Definition, error)) (d *definition, ordinals []int, err error) {
+// define asks the selector which columns of a table are wanted. ordinals are their indexes in the
+// binlog's rows, or -1 for a column that the binlog lacks.
+func (t *tableCache) define(info *rows.TableInfo, name string, today func() (source.Definition, error)) (d *definition, ordinals []int, err error) {
 	logged := info.Definition()
 	if err := claim(t.selector, name); err != nil {
-		return nil, nil, &misfit{err: err}
+		return nil, nil, &unpublishableError{err: err}
 	}
 	wanted, primary, err := source.Choose(t.selector, name, logged, today)
 	if err != nil {
 		hasKey := len(t.selector.Key(name, logged.PrimaryKey)) > 0
-		return nil, nil, &misfit{fmt.Errorf("choosing the columns of %s: %w", name, err), hasKey}
+		return nil, nil, &unpublishableError{fmt.Errorf("choosing the columns of %s: %w", name, err), hasKey}
 	}
 	for _, want := range wanted {
 		ordinals = append(ordinals, slices.Index(logged.Columns, want))
@@ -374,17 +327,18 @@ func (t *tables) define(info *rows.TableInfo, name string, today func() (source.
 	return d, ordinals, nil
 }
 
-// byNumber returns the definition that rows belong to.
-func (t *tables) byNumber(number uint64) (*definition, error) {
-	d, ok := t.open[number]
+// byID returns the definition for the table id of a rows event.
+func (t *tableCache) byID(id uint64) (*definition, error) {
+	d, ok := t.open[id]
 	if !ok {
-		return nil, fmt.Errorf("decoding the binlog: a rows event refers to table id %d, which has no table map event", number)
+		return nil, fmt.Errorf("decoding the binlog: a rows event refers to table id %d, which has no table map event", id)
 	}
 	return d, nil
 }
 
-// described returns the captured tables that the log has described for the current statement; false if it has described none at all.
-func (t *tables) described() (names []string, known bool) {
+// mapped returns the captured tables that the current statement has mapped. known is false if the
+// statement has mapped no table at all.
+func (t *tableCache) mapped() (names []string, known bool) {
 	for _, d := range t.open {
 		if d.name != "" && !slices.Contains(names, d.name) {
 			names = append(names, d.name)
@@ -393,5 +347,5 @@ func (t *tables) described() (names []string, known bool) {
 	return names, len(t.open) > 0
 }
 
-// statementEnds forgets the numbers of a statement's tables.
-func (t *tables) statementEnds() { clear(t.open) }
+// endStatement forgets the table ids of the current statement.
+func (t *tableCache) endStatement() { clear(t.open) }

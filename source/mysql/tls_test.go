@@ -23,7 +23,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-func TestTLS(t *testing.T) {
+func TestConnect_HonorsTLSModes(t *testing.T) {
 	t.Parallel()
 	for flavour := range flavours {
 		t.Run(flavour, func(t *testing.T) {
@@ -43,7 +43,7 @@ func TestTLS(t *testing.T) {
 				t.Fatal(err)
 			}
 			ca := "&ssl-ca=" + url.QueryEscape(server.CA())
-			strangers := authority(t)
+			strangers := writeUnrelatedCA(t)
 			for _, tt := range []struct{ host, query, want string }{
 				{"localhost", "tls=verify-full" + ca, ""},
 				{"127.0.0.1", "tls=verify-ca" + ca, ""},
@@ -53,7 +53,7 @@ func TestTLS(t *testing.T) {
 				{"localhost", "tls=verify-full", "not signed by a trusted CA"},
 				{"127.0.0.1", "tls=verify-ca", "not signed by a trusted CA"},
 				{"localhost", "tls=verify-full&ssl-ca=" + url.QueryEscape(strangers), "not signed by a trusted CA"},
-				{"127.0.0.1", "tls=disabled", "rejects user cdc"}, // which it lets in with TLS only
+				{"127.0.0.1", "tls=disabled", "rejects user cdc"}, // the user requires TLS
 			} {
 				cfg := mysql.Config{
 					Flavour: server.Flavour(), URL: "mysql://cdc@" + tt.host + ":" + port + "/?" + tt.query, Password: "pass", ServerID: 9000 + serial.Add(1),
@@ -81,7 +81,7 @@ func TestTLS(t *testing.T) {
 					t.Error(err)
 				}
 			}
-			// A certificate is renewed while we run.
+			// A certificate is renewed at runtime.
 			cfg := mysql.Config{
 				Flavour: server.Flavour(), URL: "mysql://cdc@localhost:" + port + "/?tls=verify-full&ssl-ca=" + url.QueryEscape(strangers), Password: "pass", ServerID: 9000 + serial.Add(1),
 			}
@@ -108,8 +108,8 @@ func replace(t *testing.T, file, by string) {
 	}
 }
 
-// authority writes the certificate of an authority that has signed nothing.
-func authority(t *testing.T) (path string) {
+// writeUnrelatedCA writes the certificate of a CA that has signed nothing.
+func writeUnrelatedCA(t *testing.T) (path string) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -127,7 +127,7 @@ func authority(t *testing.T) (path string) {
 	return path
 }
 
-func TestAServerWithoutTLSIsNamed(t *testing.T) {
+func TestConnect_ReportsServerWithoutTLS(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		cfg := mysql.Config{Flavour: server.Flavour(), URL: server.URL("") + "?tls=required", ServerID: 7400}
 		_, err := open(t, cfg, sourcetest.Selector{}).Head(t.Context(), sourcetest.Fresh())
@@ -135,7 +135,7 @@ func TestAServerWithoutTLSIsNamed(t *testing.T) {
 	})
 }
 
-func TestURLs(t *testing.T) {
+func TestConfig_ValidatesURLs(t *testing.T) {
 	for _, text := range []string{
 		"mysql://cdc@db1", "mariadb://cdc@db1:3307,db2/shop?tls=disabled", "mysql://c%40dc:p%2Fw@[::1]:3306/?tls=required", "mysql://cdc:p@ss@db1/",
 	} {

@@ -50,7 +50,7 @@ func (s traceSession) Trace(ctx context.Context, q source.Query) (t *source.Trac
 			switch {
 			case root != nil && root.View != "":
 				return trace.ViewFault(root)
-			case root == nil && unknown == nil, denied(err), hasCode(err, mysql.ER_COLUMNACCESS_DENIED_ERROR):
+			case root == nil && unknown == nil, isDenied(err), hasCode(err, mysql.ER_COLUMNACCESS_DENIED_ERROR):
 				return cmp.Or(catalog.deniedQuery(ctx, q), err)
 			}
 			return err
@@ -64,7 +64,8 @@ func (s traceSession) Trace(ctx context.Context, q source.Query) (t *source.Trac
 	return t, err
 }
 
-// loadPlans returns the plans of the statement for one document and for several: MariaDB may scan a table for only one of them.
+// loadPlans returns the plans of the statement for one document and for several: MariaDB may scan a
+// table for only one of them.
 func (c *traceCatalog) loadPlans(ctx context.Context, s *documentStatement) (all []trace.Access, err error) {
 	const several = 3
 	keys, err := s.c.someKeys(ctx, s.of.Table, several)
@@ -77,7 +78,8 @@ func (c *traceCatalog) loadPlans(ctx context.Context, s *documentStatement) (all
 			return nil, err
 		}
 		plan, err := c.accesses(ctx, sql)
-		if errors.Is(err, source.ErrLookupFailed) { // the user may not see a view, or the query fails for these rows
+		if errors.Is(err, source.ErrLookupFailed) {
+			// The user may not see a view, or the query fails for these rows.
 			break
 		} else if err != nil {
 			return nil, err
@@ -98,7 +100,7 @@ func (c *traceCatalog) accesses(ctx context.Context, sql string) ([]trace.Access
 	if c.mariaDB {
 		explain = "EXPLAIN "
 	}
-	result, err := ask(ctx, c.session.conn, tracing, explain+sql)
+	result, err := execSQL(ctx, c.session.conn, tracing, explain+sql)
 	if err != nil {
 		return nil, lookupFailure(err)
 	}
@@ -122,20 +124,23 @@ func (s *Source) NewFinder(checkpoint func() source.Position) source.Finder {
 	return trace.Finder[*documentConn]{Loader: s.newLoader(checkpoint)}
 }
 
-// The entries of Lookup.Types that are not the type of a column of JSON_TABLE. A literal would not do for any type: it compares by other
-// rules than the column from which its value comes.
+// Prefixes of the Lookup.Types entries that are not JSON_TABLE column types. Literals cannot be
+// used for any type, because a literal compares by different rules than the column that its value
+// came from.
 const (
 	passedHex       = "hex "      // followed by the type of the hex digits
 	passedTimestamp = "timestamp" // followed by its precision
 	passedCast      = "cast "     // followed by the type to which the text is cast
 )
 
-// inputSQL returns the type of an input in JSON_TABLE, and the expression that makes the column's value of it.
+// inputSQL returns an input's JSON_TABLE column type, and the expression that converts the input
+// back to the column's value.
 func inputSQL(passed, name string) (columnType, value string) {
 	if digits, ok := strings.CutPrefix(passed, passedHex); ok {
 		return digits + " CHARACTER SET ascii", "UNHEX(" + name + ")"
 	}
-	if precision, ok := strings.CutPrefix(passed, passedTimestamp); ok { // CONVERT_TZ returns NULL for a zero date
+	if precision, ok := strings.CutPrefix(passed, passedTimestamp); ok {
+		// CONVERT_TZ returns NULL for a zero date.
 		return "datetime" + precision, "COALESCE(CONVERT_TZ(" + name + ", '+00:00', @@session.time_zone), " + name + ")"
 	}
 	if to, ok := strings.CutPrefix(passed, passedCast); ok {
@@ -144,7 +149,8 @@ func inputSQL(passed, name string) (columnType, value string) {
 	return passed, name
 }
 
-// changedRowsJSON returns rows as an array of objects. A NULL is left out, since MariaDB converts a JSON null to the type of the column.
+// changedRowsJSON returns rows as an array of objects. A NULL is left out, since MariaDB converts a
+// JSON null to the type of the column.
 func changedRowsJSON(l *source.Lookup, rows [][]source.Value) []byte {
 	objects := make([]map[string]string, len(rows))
 	for n, row := range rows {
@@ -166,8 +172,8 @@ func changedRowsJSON(l *source.Lookup, rows [][]source.Value) []byte {
 	return text
 }
 
-// lookupSQL returns the statement for one page of a lookup. It returns the cursor of each key, and its columns. The cursor is a hash, since
-// the servers sort by only the first bytes of a long value.
+// lookupSQL returns the statement for one page of a lookup. The statement selects each key's cursor
+// and columns. The cursor is a hash, because the server sorts long values by a prefix only.
 func lookupSQL(page trace.Page) string {
 	var columns, values, parts []string
 	for i, passed := range page.Lookup.Types {
@@ -220,11 +226,12 @@ func (c *documentConn) Find(ctx context.Context, page trace.Page) (keys [][]sour
 	return keys, last, err
 }
 
-// lookupFailure returns a *trace.LookupError if a statement has caused an error, and not the connection, a lock or the state of the server.
+// lookupFailure returns a *trace.LookupError if the statement caused err, rather than the
+// connection, a lock or the server's state.
 func lookupFailure(err error) error {
-	var answer *mysql.MyError
-	if slow := hasCode(err, erMySQLTimeout, erMariaDBTimeout); errors.As(err, &answer) && (slow || isMistake(answer)) {
-		return &trace.LookupError{Slow: slow, Err: serverWords{answer}}
+	var serverErr *mysql.MyError
+	if slow := hasCode(err, erMySQLTimeout, erMariaDBTimeout); errors.As(err, &serverErr) && (slow || isQueryError(serverErr)) {
+		return &trace.LookupError{Slow: slow, Err: serverMessage{serverErr}}
 	}
 	return err
 }

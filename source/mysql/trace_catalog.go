@@ -19,10 +19,10 @@ import (
 type traceCatalog struct {
 	session *session
 	mariaDB bool
-	schema  string // of the tables whose names have none
+	schema  string // default schema for unqualified table names
 	dialect trace.Dialect
 
-	imageFix         string // makes the binlog hold whole rows; "" if it does
+	imageFix         string // the fix that enables full row images; "" if they are enabled
 	unloggedCascades bool
 }
 
@@ -36,7 +36,7 @@ func newTraceCatalog(ctx context.Context, conn *documentConn, schema string) (*t
 		c.imageFix = server.set("", "binlog_row_image = 'FULL'")
 	}
 	c.unloggedCascades = c.mariaDB || !server.atLeast(loggedMajor, loggedMinor) || server.on("innodb_native_foreign_keys")
-	rows, err := c.session.askTexts(ctx, tracing, "SELECT @@session.sql_mode, @@lower_case_table_names")
+	rows, err := c.session.queryStrings(ctx, tracing, "SELECT @@session.sql_mode, @@lower_case_table_names")
 	if err != nil {
 		return nil, err
 	}
@@ -54,7 +54,7 @@ func (c *traceCatalog) Relation(ctx context.Context, path []string) (*trace.Rela
 		schema, name = strings.ToLower(schema), strings.ToLower(name)
 	}
 	where := inCatalog(schema, name)
-	tables, err := c.session.askTexts(ctx, tracing, "SELECT TABLE_TYPE, ENGINE FROM information_schema.TABLES"+where)
+	tables, err := c.session.queryStrings(ctx, tracing, "SELECT TABLE_TYPE, ENGINE FROM information_schema.TABLES"+where)
 	if err != nil || len(tables) == 0 {
 		return nil, err
 	}
@@ -92,7 +92,7 @@ var shownView = regexp.MustCompile(`(?s)^CREATE .*? VIEW ` + shownName + `(?:\.`
 // string literals to utf8mb3, which turns an emoji into "?", and drops introducers such as _binary.
 // SHOW CREATE VIEW keeps both. It omits only the session's database from table names.
 func (c *traceCatalog) addView(ctx context.Context, r *trace.Relation, where string) error {
-	rows, err := c.session.askTexts(ctx, tracing, "SELECT VIEW_DEFINITION FROM information_schema.VIEWS"+where)
+	rows, err := c.session.queryStrings(ctx, tracing, "SELECT VIEW_DEFINITION FROM information_schema.VIEWS"+where)
 	if err != nil || len(rows) == 0 {
 		return err
 	}
@@ -100,8 +100,9 @@ func (c *traceCatalog) addView(ctx context.Context, r *trace.Relation, where str
 	if !strings.Contains(r.View, "'") {
 		return nil
 	}
-	rows, err = c.session.askTexts(ctx, tracing, "SHOW CREATE VIEW "+r.SQL)
-	refused := errors.Is(lookupFailure(err), source.ErrLookupFailed) // as for a missing privilege
+	rows, err = c.session.queryStrings(ctx, tracing, "SHOW CREATE VIEW "+r.SQL)
+	// For example, a missing privilege.
+	refused := errors.Is(lookupFailure(err), source.ErrLookupFailed)
 	if err != nil && !refused {
 		return err
 	}
@@ -121,7 +122,7 @@ func (c *traceCatalog) addView(ctx context.Context, r *trace.Relation, where str
 }
 
 func (c *traceCatalog) columns(ctx context.Context, where string) ([]trace.Column, error) {
-	rows, err := c.session.askTexts(ctx, tracing, "SELECT COLUMN_NAME, LOWER(DATA_TYPE), COLUMN_TYPE, CHARACTER_SET_NAME, COLLATION_NAME, "+
+	rows, err := c.session.queryStrings(ctx, tracing, "SELECT COLUMN_NAME, LOWER(DATA_TYPE), COLUMN_TYPE, CHARACTER_SET_NAME, COLLATION_NAME, "+
 		"CHARACTER_MAXIMUM_LENGTH, IS_NULLABLE, EXTRA, GENERATION_EXPRESSION FROM information_schema.COLUMNS"+where+" ORDER BY ORDINAL_POSITION")
 	columns := make([]trace.Column, len(rows))
 	for i, row := range rows {
@@ -138,11 +139,11 @@ func (c *traceCatalog) columns(ctx context.Context, where string) ([]trace.Colum
 	return columns, err
 }
 
-// tracedColumn says how the values of a column compare, and how they are passed to a lookup.
+// tracedColumn describes how a column's values compare, and how they are passed to a lookup.
 func tracedColumn(dataType, columnType, charset, collation string, length int) trace.Column {
 	c := trace.Column{Family: dataType, Type: columnType}
-	const longestInRow = 4000  // JSON_TABLE has the limit of a table on the size of a row
-	const longestIndexed = 255 // three such columns fit into a key of InnoDB
+	const longestInRow = 4000  // JSON_TABLE is subject to the row size limit
+	const longestIndexed = 255 // three such columns fit into an InnoDB index key
 	switch dataType {
 	case "tinyint", "smallint", "mediumint", "int", "bigint":
 		c.Family, c.Exact = "integer", !strings.Contains(columnType, "zerofill")
@@ -151,7 +152,8 @@ func tracedColumn(dataType, columnType, charset, collation string, length int) t
 			c.Bits++
 		}
 	case "decimal", "date", "time", "datetime", "timestamp":
-		c.Type, _, _ = strings.Cut(columnType, " /*") // MariaDB marks its old temporal formats with a comment
+		// MariaDB marks its old temporal formats with a comment.
+		c.Type, _, _ = strings.Cut(columnType, " /*")
 		c.Family, c.Exact = c.Type, true
 	case "float", "double", "year":
 	case "char", "varchar", "tinytext", "text", "mediumtext", "longtext", "enum", "set":
@@ -173,14 +175,14 @@ func tracedColumn(dataType, columnType, charset, collation string, length int) t
 		c.Family, c.Exact, c.Textual, c.Prefix = "binary", true, true, strings.HasSuffix(dataType, "blob") || length > longestIndexed
 	case "json", "uuid", "inet4", "inet6":
 		c.Type, c.Exact = passedCast+dataType, dataType != "json"
-	default: // the log's form of BIT, geometry and VECTOR does not convert back
+	default: // the binlog's form of BIT, geometry and VECTOR does not convert back
 		c.Type, c.Textual = "", true
 	}
 	return c
 }
 
 func (c *traceCatalog) addIndexes(ctx context.Context, r *trace.Relation, where string) error {
-	rows, err := c.session.askTexts(ctx, tracing, "SELECT INDEX_NAME, COLUMN_NAME FROM information_schema.STATISTICS"+where+
+	rows, err := c.session.queryStrings(ctx, tracing, "SELECT INDEX_NAME, COLUMN_NAME FROM information_schema.STATISTICS"+where+
 		" AND INDEX_TYPE IN ('BTREE', 'HASH') ORDER BY INDEX_NAME, SEQ_IN_INDEX")
 	for i, row := range rows {
 		if i == 0 || rows[i-1][0] != row[0] {
@@ -194,16 +196,18 @@ func (c *traceCatalog) addIndexes(ctx context.Context, r *trace.Relation, where 
 	return err
 }
 
-// cascadeLine matches a foreign key as SHOW CREATE TABLE prints it: its columns, the parent, the parent's columns and the actions.
+// cascadeLine matches a foreign key as SHOW CREATE TABLE prints it: its columns, the parent, the
+// parent's columns and the actions.
 var cascadeLine = regexp.MustCompile(`(?m)^  CONSTRAINT .* FOREIGN KEY \((.*)\) REFERENCES (.+) \(([^()]*)\)(.*)$`)
 
-// addCascades reads the table's definition, because information_schema shows a foreign key only to a user who may change the table.
+// addCascades reads the table's definition, because information_schema shows a foreign key only to
+// a user who may change the table.
 func (c *traceCatalog) addCascades(ctx context.Context, r *trace.Relation, schema string) error {
 	if !c.unloggedCascades || r.Unlogged != "" {
 		return nil
 	}
-	rows, err := c.session.askTexts(ctx, tracing, "SHOW CREATE TABLE "+r.SQL)
-	if denied(err) { // the user has privileges only on columns
+	rows, err := c.session.queryStrings(ctx, tracing, "SHOW CREATE TABLE "+r.SQL)
+	if isDenied(err) { // the user has privileges only on columns
 		r.Cascades = []trace.Cascade{{Parent: "an unknown table", Deletes: true}}
 		return nil
 	} else if err != nil {
@@ -224,7 +228,8 @@ func (c *traceCatalog) addCascades(ctx context.Context, r *trace.Relation, schem
 
 // identifiers returns all parts of the names in a list that the server has printed.
 func (c *traceCatalog) identifiers(list string) (names []string) {
-	tokens, _ := sqltree.Lex(list, c.dialect.Syntax) // without names, a cascade is never taken for harmless
+	// On error there are no names, and such a cascade is never considered harmless.
+	tokens, _ := sqltree.Lex(list, c.dialect.Syntax)
 	for _, t := range tokens {
 		names = append(names, t.Path...)
 	}
@@ -237,9 +242,10 @@ func (c *traceCatalog) Function(ctx context.Context, t *sqltree.Token) (f trace.
 		"stddev", "stddev_pop", "stddev_samp", "sum", "var_pop", "var_samp", "variance", "grouping") {
 		return trace.Function{Aggregate: true}, nil
 	}
-	rows, err := c.session.askTexts(ctx, tracing, "SELECT ROUTINE_DEFINITION FROM information_schema.ROUTINES WHERE ROUTINE_TYPE = 'FUNCTION' AND "+
+	rows, err := c.session.queryStrings(ctx, tracing, "SELECT ROUTINE_DEFINITION FROM information_schema.ROUTINES WHERE ROUTINE_TYPE = 'FUNCTION' AND "+
 		"LOWER(ROUTINE_NAME) = "+quoteText(strings.ToLower(t.Path[len(t.Path)-1]))+" AND ROUTINE_SCHEMA <> 'sys' ORDER BY ROUTINE_SCHEMA")
-	// A view has the names of stored functions in quotes, and may call one that the user cannot see.
+	// A view has the names of stored functions in quotes, and may call one that the user cannot
+	// see.
 	f.Volatile = len(rows) == 0 && t.Word == ""
 	for _, row := range rows {
 		f.Volatile, f.Bodies = f.Volatile || row[0] == "", append(f.Bodies, row[0])

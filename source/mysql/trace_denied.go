@@ -28,9 +28,9 @@ func (c *traceCatalog) deniedQuery(ctx context.Context, q source.Query) error {
 			continue
 		}
 		refusal.Tables = append(refusal.Tables, source.FullName(schema, name))
-		_, err := c.session.askTexts(ctx, tracing, "SELECT * FROM "+quoteName(schema)+"."+quoteName(name)+" LIMIT 0")
-		if answer, ok := errors.AsType[*mysql.MyError](err); ok && (denied(err) || answer.Code == mysql.ER_COLUMNACCESS_DENIED_ERROR) {
-			refusal.Err = cmp.Or(refusal.Err, error(serverWords{answer}))
+		_, err := c.session.queryStrings(ctx, tracing, "SELECT * FROM "+quoteName(schema)+"."+quoteName(name)+" LIMIT 0")
+		if serverErr, ok := errors.AsType[*mysql.MyError](err); ok && (isDenied(err) || serverErr.Code == mysql.ER_COLUMNACCESS_DENIED_ERROR) {
+			refusal.Err = cmp.Or(refusal.Err, error(serverMessage{serverErr}))
 			grants = append(grants, grantTable(schema, name, user))
 		}
 	}

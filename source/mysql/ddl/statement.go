@@ -4,7 +4,7 @@
 // Parse reads only as much of a statement as it needs, so it accepts any text in both dialects. If Parse cannot tell how a
 // statement changes rows, it sets Edit.Unclear.
 //
-// The journal of package mysql applies the result to the known tables: see applyDefinition and loggedStatement there.
+// The decoder of package mysql applies the result to the known tables: see applyDDL and loggedStatement there.
 package ddl
 
 import (

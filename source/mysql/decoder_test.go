@@ -22,7 +22,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-func made(t *testing.T, kind replication.EventType, flags uint16, body []byte) *events.Event {
+func newEvent(t *testing.T, kind replication.EventType, flags uint16, body []byte) *events.Event {
 	t.Helper()
 	raw := make([]byte, replication.EventHeaderSize, replication.EventHeaderSize+len(body))
 	raw[4] = byte(kind)
@@ -35,19 +35,19 @@ func made(t *testing.T, kind replication.EventType, flags uint16, body []byte) *
 	return &e
 }
 
-func newJournal(kind kind) *journal {
+func newDecoder(kind kind) *decoder {
 	log := slog.New(slog.DiscardHandler)
-	c := &coverage{memory: sourcetest.Fresh(), log: log, warned: warnings{}, readable: map[string]bool{}, noted: map[string]source.Gap{}}
-	return &journal{tables: newTables(false, nil, nil, nil), coverage: c, log: log, at: place{kind: kind}}
+	c := &coverage{memory: sourcetest.Fresh(), log: log, warned: warnings{}, readable: map[string]bool{}, pendingGaps: map[string]source.Gap{}}
+	return &decoder{tables: newTableCache(false, nil, nil, nil), coverage: c, log: log, at: position{kind: kind}}
 }
 
-// The events are made here, since no server of the tests writes them.
-func TestEventsThatNobodyKnowsStop(t *testing.T) {
+// The events are synthetic, because no test server writes them.
+func TestDecoder_StopsOnUnknownEvent(t *testing.T) {
 	const partialRowData = 172 // of MariaDB 12
 	for _, tt := range []struct {
 		kind  replication.EventType
 		flags uint16
-		want  string // "" if it is passed over
+		want  string // "" if the event is skipped
 	}{
 		{replication.INCIDENT_EVENT, 0, "incident"},
 		{partialRowData, 0, "kind 172"},
@@ -59,7 +59,7 @@ func TestEventsThatNobodyKnowsStop(t *testing.T) {
 		{replication.VIEW_CHANGE_EVENT, 0, ""},
 	} {
 		var b source.Batch
-		err := newJournal(kindMySQL).read(t.Context(), &b, made(t, tt.kind, tt.flags, nil))
+		err := newDecoder(kindMySQL).read(t.Context(), &b, newEvent(t, tt.kind, tt.flags, nil))
 		if tt.want == "" {
 			if err != nil {
 				t.Errorf("%s: %v", tt.kind, err)
@@ -72,8 +72,8 @@ func TestEventsThatNobodyKnowsStop(t *testing.T) {
 	}
 }
 
-// A backfill sends the tables again that such an event may concern.
-func TestEventsThatNobodyKnowsAreAGapWhereGapsAreClosed(t *testing.T) {
+// A backfill resends the tables that such an event may affect.
+func TestDecoder_SkipsUnknownEventWithGap(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
 		kind  replication.EventType
@@ -85,70 +85,71 @@ func TestEventsThatNobodyKnowsAreAGapWhereGapsAreClosed(t *testing.T) {
 		{"an event after the description of a table", 172, map[uint64]*definition{7: {name: "shop.u"}, 8: {}}, []string{"shop.u"}},
 		{"an event after the description of a table that no rule captures", 172, map[uint64]*definition{8: {}}, nil},
 	} {
-		j := newJournal(kindMySQL)
-		if err := j.coverage.memory.Cover(t.Context(), []source.Coverage{covers("shop.t", ""), covers("shop.u", "")}, nil); err != nil {
+		dec := newDecoder(kindMySQL)
+		if err := dec.coverage.memory.Cover(t.Context(), []source.Coverage{newTableCoverage("shop.t", ""), newTableCoverage("shop.u", "")}, nil); err != nil {
 			t.Fatal(err)
 		}
-		j.coverage.skips, j.coverage.readable = true, map[string]bool{"shop.t": true, "shop.u": true}
+		dec.coverage.skips, dec.coverage.readable = true, map[string]bool{"shop.t": true, "shop.u": true}
 		if tt.open != nil {
-			j.tables.open = tt.open
+			dec.tables.open = tt.open
 		}
 		id := gtid.ID{Source: gtid.UUID{1}, Number: 7}
-		j.tx = transaction{open: true, untilCommit: tt.open != nil, id: id}
+		dec.tx = transaction{open: true, untilCommit: tt.open != nil, id: id}
 		var b source.Batch
-		if err := j.read(t.Context(), &b, made(t, tt.kind, 0, nil)); err != nil {
+		if err := dec.read(t.Context(), &b, newEvent(t, tt.kind, 0, nil)); err != nil {
 			t.Errorf("%s: %v", tt.name, err)
 		}
-		if got := slices.Sorted(maps.Keys(j.coverage.noted)); !slices.Equal(got, tt.wants) {
+		if got := slices.Sorted(maps.Keys(dec.coverage.pendingGaps)); !slices.Equal(got, tt.wants) {
 			t.Errorf("%s: got gaps of %q, want %q", tt.name, got, tt.wants)
 		}
-		if ends := tt.kind == replication.INCIDENT_EVENT; j.at.set.Has(id) != ends {
+		if ends := tt.kind == replication.INCIDENT_EVENT; dec.at.set.Has(id) != ends {
 			t.Errorf("%s: the transaction has ended: %t, want %t", tt.name, !ends, ends)
 		}
 	}
 }
 
-func TestDamagedEventsAreErrors(t *testing.T) {
+func TestDecoder_RejectsDamagedEvents(t *testing.T) {
 	for _, kind := range []replication.EventType{
 		replication.GTID_EVENT, replication.GTID_TAGGED_LOG_EVENT, replication.MARIADB_GTID_EVENT, replication.QUERY_EVENT, replication.ROTATE_EVENT,
 		replication.EXECUTE_LOAD_QUERY_EVENT, replication.FORMAT_DESCRIPTION_EVENT, replication.XID_EVENT, replication.XA_PREPARE_LOG_EVENT,
 		replication.TABLE_MAP_EVENT, replication.WRITE_ROWS_EVENTv2, replication.TRANSACTION_PAYLOAD_EVENT, replication.MARIADB_QUERY_COMPRESSED_EVENT,
 	} {
 		for n := range 3 {
-			j := newJournal(kindMySQL)
+			dec := newDecoder(kindMySQL)
 			var b source.Batch
-			if err := j.read(t.Context(), &b, made(t, kind, 0, make([]byte, n))); err == nil {
+			if err := dec.read(t.Context(), &b, newEvent(t, kind, 0, make([]byte, n))); err == nil {
 				t.Errorf("%s with a body of %d bytes: got no error", kind, n)
 			}
-			j.tx.open = true
-			if err := j.read(t.Context(), &b, made(t, kind, 0, make([]byte, n))); err == nil && kind != replication.XID_EVENT {
+			dec.tx.open = true
+			if err := dec.read(t.Context(), &b, newEvent(t, kind, 0, make([]byte, n))); err == nil && kind != replication.XID_EVENT {
 				t.Errorf("%s with a body of %d bytes, in a transaction: got no error", kind, n)
 			}
 		}
 	}
 }
 
-func TestAnXATransactionThatStaysPreparedIsNamedOnce(t *testing.T) {
+func TestXA_WarnsOnceAboutLongPrepare(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var said bytes.Buffer
-		j := newJournal(kindMySQL)
-		j.log = slog.New(slog.NewTextHandler(&said, nil))
+		dec := newDecoder(kindMySQL)
+		dec.log = slog.New(slog.NewTextHandler(&said, nil))
 		for _, xid := range []string{"'first'", "'second'"} {
-			if err := j.prepared.begin(xid); err != nil {
+			if err := dec.prepared.begin(xid); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(longPrepared / 2) //nolint:forbidigo // the bubble's time
-			j.warnForgotten(t.Context())
+			dec.warnForgotten(t.Context())
 		}
-		j.warnForgotten(t.Context())
+		dec.warnForgotten(t.Context())
 		if got := said.String(); strings.Count(got, "XA ROLLBACK") != 1 || !strings.Contains(got, "'first'") || strings.Contains(got, "'second'") {
 			t.Errorf("got the log %q, want the first transaction once", got)
 		}
 	})
 }
 
-// A server deletes files whose last events are still on their way to us, or hold an XA transaction that is prepared.
-func TestWhatTheServerHasPurgedIsInThePositionOnceTheLogWasRead(t *testing.T) {
+// A server may purge files whose last events are still in transit, or that hold a prepared XA
+// transaction.
+func TestTakePurged_WaitsUntilBinlogIsRead(t *testing.T) {
 	set := func(text string) gtid.Set {
 		parsed, err := gtid.ParseSet(text)
 		if err != nil {
@@ -157,21 +158,21 @@ func TestWhatTheServerHasPurgedIsInThePositionOnceTheLogWasRead(t *testing.T) {
 		return parsed
 	}
 	const us, restored = "3e11fa47-71ca-11e1-9e33-c80aa9429562", "3e11fa47-71ca-11e1-9e33-c80aa9429563"
-	j := newJournal(kindMySQL)
-	j.file, j.offset, j.at.set = "binlog.000001", 900, set(us+":1-5")
+	dec := newDecoder(kindMySQL)
+	dec.file, dec.offset, dec.at.set = "binlog.000001", 900, set(us+":1-5")
 	server, err := gtid.ParseUUID(us)
 	if err != nil {
 		t.Fatal(err)
 	}
-	j.prepared.of = map[string]*branch{"'x'": {ids: []gtid.ID{{Source: server, Number: 6}}}}
-	memory := j.coverage.memory.(*sourcetest.Notes)
-	if err := memory.Cover(t.Context(), []source.Coverage{covers("shop.t", "")}, nil); err != nil {
+	dec.prepared.byXID = map[string]*branch{"'x'": {ids: []gtid.ID{{Source: server, Number: 6}}}}
+	memory := dec.coverage.memory.(*sourcetest.Notes)
+	if err := memory.Cover(t.Context(), []source.Coverage{newTableCoverage("shop.t", "")}, nil); err != nil {
 		t.Fatal(err)
 	}
-	s := &stream{journal: j, monitor: &monitor{}}
+	s := &stream{decoder: dec, monitor: &monitor{}}
 	for _, step := range []struct {
 		file, others string
-		applies      bool // and does not log it, which the status says
+		applies      bool // without logging; the status reports that
 		want         source.Position
 		gaps         int
 	}{
@@ -179,57 +180,58 @@ func TestWhatTheServerHasPurgedIsInThePositionOnceTheLogWasRead(t *testing.T) {
 		{"binlog.000002", ":1-9", false, "mysql:" + us + ":1-5," + restored + ":1-9", 1},
 		{"binlog.000002", ":1-12", true, "mysql:" + us + ":1-5," + restored + ":1-12", 1},
 	} {
-		s.monitor.purged.Store(&purged{set(us + ":1-6," + restored + step.others), end{file: "binlog.000002", offset: 157}, step.applies})
-		j.file = step.file
+		s.monitor.purged.Store(&purged{set(us + ":1-6," + restored + step.others), endPosition{file: "binlog.000002", offset: 157}, step.applies})
+		dec.file = step.file
 		s.takePurged(t.Context())
-		if _, err := j.coverage.storeNoted(t.Context(), true); err != nil {
+		if _, err := dec.coverage.flushGaps(t.Context(), true); err != nil {
 			t.Fatal(err)
 		}
-		if got := j.at.position(); got != step.want || len(memory.Gaps()) != step.gaps {
+		if got := dec.at.encode(); got != step.want || len(memory.Gaps()) != step.gaps {
 			t.Errorf("in %s: got %s and the gaps %+v, want %s and %d", step.file, got, memory.Gaps(), step.want, step.gaps)
 		}
 	}
 }
 
-// A server that crashes leaves the beginning of a transaction in its log, and begins another file.
-func TestATransactionWithoutAnEndIsTakenBack(t *testing.T) {
-	j := newJournal(kindMariaDB)
-	j.tx = transaction{open: true, maria: gtid.MariaID{Server: 1, Sequence: 8}}
+// A crash leaves an unterminated transaction in the binlog, and the server starts a new file.
+func TestDecoder_DiscardsUnterminatedTransaction(t *testing.T) {
+	dec := newDecoder(kindMariaDB)
+	dec.tx = transaction{open: true, maria: gtid.MariaID{Server: 1, Sequence: 8}}
 	whole, cut := source.Change{Place: "0-1-7"}, source.Change{Place: "0-1-8"}
 	b := source.Batch{Changes: []source.Change{whole, cut, cut}}
-	j.abandon(t.Context(), &b)
-	if len(b.Changes) != 1 || b.Changes[0].Place != whole.Place || j.tx.open {
+	dec.abandon(t.Context(), &b)
+	if len(b.Changes) != 1 || b.Changes[0].Place != whole.Place || dec.tx.open {
 		t.Errorf("got %+v, want only the transaction before", b.Changes)
 	}
 }
 
-// A restart empties tables in memory. Older servers log a DELETE for that, outside of BEGIN, which has run no trigger.
-func TestAMariaDBThatHasEmptiedATableInMemoryIsAskedNothing(t *testing.T) {
+// A restart empties MEMORY tables. Older servers log that as a DELETE outside BEGIN, which runs no
+// trigger.
+func TestDecoder_NeedsNoCatalogForEmptiedMemoryTable(t *testing.T) {
 	const table = "shop." + sourcetest.Items
-	j := newJournal(kindMariaDB)
-	if err := j.coverage.memory.Cover(t.Context(), []source.Coverage{covers(table, "")}, nil); err != nil {
+	dec := newDecoder(kindMariaDB)
+	if err := dec.coverage.memory.Cover(t.Context(), []source.Coverage{newTableCoverage(table, "")}, nil); err != nil {
 		t.Fatal(err)
 	}
-	j.tables.mariaDB, j.selector = true, sourcetest.Selector{Prefix: "shop."}
-	j.tables.published[table] = &source.Table{Name: table}
-	j.tx = transaction{open: true, maria: gtid.MariaID{Server: 1, Sequence: 8}}
+	dec.tables.mariaDB, dec.selector = true, sourcetest.Selector{Prefix: "shop."}
+	dec.tables.published[table] = &source.Table{Name: table}
+	dec.tx = transaction{open: true, maria: gtid.MariaID{Server: 1, Sequence: 8}}
 	var b source.Batch
 	const sql = "DELETE FROM " + table
-	did := ddl.Parse(sql, "", ddl.Dialect{MariaDB: true}).Edit
-	if err := j.loggedStatement(t.Context(), &b, made(t, replication.QUERY_EVENT, 0, nil), did, origin{}, sql); err != nil {
+	edit := ddl.Parse(sql, "", ddl.Dialect{MariaDB: true}).Edit
+	if err := dec.loggedStatement(t.Context(), &b, newEvent(t, replication.QUERY_EVENT, 0, nil), edit, statusVars{}, sql); err != nil {
 		t.Fatal(err)
 	}
-	if len(b.Changes) != 1 || b.Changes[0].Op != kafkasync.Truncated || len(j.coverage.noted) != 0 {
-		t.Errorf("got %+v and the gaps %+v, want a truncate", b.Changes, j.coverage.noted)
+	if len(b.Changes) != 1 || b.Changes[0].Op != kafkasync.Truncated || len(dec.coverage.pendingGaps) != 0 {
+		t.Errorf("got %+v and the gaps %+v, want a truncate", b.Changes, dec.coverage.pendingGaps)
 	}
 }
 
-// From 11.4 on, MariaDB does not say of most events where they end.
-func TestTheLogOfMariaDBIsFollowedWhereItDoesNotSayHowFarItIs(t *testing.T) {
-	j := newJournal(kindMariaDB)
-	j.file, j.offset = "binlog.000001", 1000
+// MariaDB 11.4 and later omit the end offset of most events.
+func TestDecoder_TracksOffsetWithoutLogPos(t *testing.T) {
+	dec := newDecoder(kindMariaDB)
+	dec.file, dec.offset = "binlog.000001", 1000
 	gtid := make([]byte, 19)
-	gtid[0] = 5 // its number, of domain 0
+	gtid[0] = 5 // sequence number, in domain 0
 	for _, step := range []struct {
 		what  string
 		kind  replication.EventType
@@ -246,58 +248,58 @@ func TestTheLogOfMariaDBIsFollowedWhereItDoesNotSayHowFarItIs(t *testing.T) {
 		{"its end, which does not say where it is", replication.XID_EVENT, 0, make([]byte, 8), 0, 1115, "mariadb:0-0-5"},
 		{"the next one says it again", replication.MARIADB_GTID_EVENT, 0, gtid, 1153, 1153, ""},
 	} {
-		e := made(t, step.kind, step.flags, step.body)
+		e := newEvent(t, step.kind, step.flags, step.body)
 		e.Header.LogPos = step.says
 		var b source.Batch
-		if err := j.read(t.Context(), &b, e); err != nil {
+		if err := dec.read(t.Context(), &b, e); err != nil {
 			t.Fatalf("%s: %v", step.what, err)
 		}
 		pos := source.Position("")
-		if at, moved := j.take(); moved {
-			pos = at.at.position()
+		if at, moved := dec.take(); moved {
+			pos = at.at.encode()
 		}
-		if j.offset != step.want || pos != step.pos {
-			t.Errorf("%s: got the offset %d and the position %q, want %d and %q", step.what, j.offset, pos, step.want, step.pos)
+		if dec.offset != step.want || pos != step.pos {
+			t.Errorf("%s: got the offset %d and the position %q, want %d and %q", step.what, dec.offset, pos, step.want, step.pos)
 		}
 	}
 }
 
-// A server that restarts begins another file, and may purge the one before although nothing is written yet.
-func TestThePositionInAFileMovesToTheNextOne(t *testing.T) {
+// A restarted server starts a new file, and may purge the previous one before anything is written.
+func TestDecoder_MovesFilePositionOnRotate(t *testing.T) {
 	rotate := func(file string) *events.Event {
-		return made(t, replication.ROTATE_EVENT, replication.LOG_EVENT_ARTIFICIAL_F, append([]byte{firstOffset, 7: 0}, file...))
+		return newEvent(t, replication.ROTATE_EVENT, replication.LOG_EVENT_ARTIFICIAL_F, append([]byte{firstOffset, 7: 0}, file...))
 	}
-	j := newJournal(kindFile)
-	j.at.file = offset{file: "binlog.000001", at: 900}
+	dec := newDecoder(kindFile)
+	dec.at.file = filePosition{file: "binlog.000001", at: 900}
 	for _, step := range []struct {
 		file string
 		open bool
 		want string
 	}{{"binlog.000001", false, "binlog.000001:900"}, {"binlog.000002", true, "binlog.000001:900"}, {"binlog.000003", false, "binlog.000003:4"}} {
-		j.tx.open = step.open
+		dec.tx.open = step.open
 		var b source.Batch
-		if err := j.read(t.Context(), &b, rotate(step.file)); err != nil {
+		if err := dec.read(t.Context(), &b, rotate(step.file)); err != nil {
 			t.Fatal(err)
 		}
-		if got := string(j.at.position()); !strings.HasSuffix(got, ":"+step.want) {
+		if got := string(dec.at.encode()); !strings.HasSuffix(got, ":"+step.want) {
 			t.Errorf("in %s: got %s, want %s", step.file, got, step.want)
 		}
 	}
 }
 
-func TestAnonymousTransactionsHaveNoPlaceAmongGTIDs(t *testing.T) {
+func TestDecoder_RejectsAnonymousTransactionWithGTIDs(t *testing.T) {
 	var b source.Batch
 	body := make([]byte, 25)
-	if err := newJournal(kindMySQL).read(t.Context(), &b, made(t, replication.ANONYMOUS_GTID_EVENT, 0, body)); kafkasync.ClassOf(err) != kafkasync.Stop {
+	if err := newDecoder(kindMySQL).read(t.Context(), &b, newEvent(t, replication.ANONYMOUS_GTID_EVENT, 0, body)); kafkasync.ClassOf(err) != kafkasync.Stop {
 		t.Errorf("got %v, want a stop", err)
 	}
-	if err := newJournal(kindFile).read(t.Context(), &b, made(t, replication.ANONYMOUS_GTID_EVENT, 0, body)); err != nil {
+	if err := newDecoder(kindFile).read(t.Context(), &b, newEvent(t, replication.ANONYMOUS_GTID_EVENT, 0, body)); err != nil {
 		t.Errorf("without GTIDs: %v", err)
 	}
 }
 
-// Only the message of error 1236 tells its causes apart. These are the messages of the servers.
-func TestTheCausesOfError1236AreToldApart(t *testing.T) {
+// Only the message distinguishes the causes of error 1236. These are the servers' actual messages.
+func TestBinlogFault_ClassifiesError1236(t *testing.T) {
 	for text, want := range map[string]struct {
 		class kafkasync.Class
 		what  string
@@ -318,54 +320,54 @@ func TestTheCausesOfError1236AreToldApart(t *testing.T) {
 		"Cannot replicate anonymous transaction when AUTO_POSITION = 1, at file binlog.1, position 4":                         {kafkasync.Stop, "without a GTID", false},
 		"something that nobody has thought of":                                                                                {kafkasync.Stop, "refuses to send its binlog", false},
 	} {
-		if got, lost := logFault(text); lost != want.lost || got.Class != want.class || !strings.Contains(got.What, want.what) || got.Fix == "" {
+		if got, lost := binlogFault(text); lost != want.lost || got.Class != want.class || !strings.Contains(got.What, want.what) || got.Fix == "" {
 			t.Errorf("%q: got %v (lost: %t), want %+v", text, got, lost, want)
 		}
 	}
 }
 
-func TestReadOnlyIsABooleanOrAWord(t *testing.T) {
+func TestIsReadOnly_AcceptsBooleansAndWords(t *testing.T) {
 	for value, want := range map[string]bool{
 		"0": false, "OFF": false, "": false, "1": true, "ON": true, "NO_LOCK": true, "NO_LOCK_NO_ADMIN": true,
 	} {
-		if got := refusesWrites(value); got != want {
+		if got := isReadOnly(value); got != want {
 			t.Errorf("read_only=%s: got %v, want %v", value, got, want)
 		}
 	}
 }
 
-// The servers of the tests are alone in their Galera clusters.
-func TestWhetherAMariaDBAppliesChangesOfOthersIsCounted(t *testing.T) {
+// The test servers are single-node Galera clusters.
+func TestShowsReplication_ReadsStatusVariables(t *testing.T) {
 	for _, c := range []struct {
 		counter, value string
 		want           bool
 	}{{"Slaves_running", "0", false}, {"Slaves_running", "1", true}, {"wsrep_cluster_size", "0", false}, {"wsrep_cluster_size", "1", false}, {"wsrep_cluster_size", "3", true}} {
-		if got := countsOthers(c.counter, c.value); got != c.want {
+		if got := showsReplication(c.counter, c.value); got != c.want {
 			t.Errorf("%s=%s: got %t, want %t", c.counter, c.value, got, c.want)
 		}
 	}
 }
 
-func TestTheVariablesOfAStatementAreRead(t *testing.T) {
+func TestParseStatusVars_ReadsVariables(t *testing.T) {
 	variables := "\x00\x00\x00\x00\x00\x01\x04\x00\x10\x00\x00\x00\x00\x00\x06\x03std\x03\x01\x00\x01\x00\x04\x08\x00\x08\x00\xff\x00\x05\x03UTC" +
 		"\x07\x00\x00\x08\x08\x00\x09\x00\x00\x00\x00\x00\x00\x00\x00\x0b\x04root\x09localhost\x0c\x02shop\x00audit\x00\x11\x05"
-	want := origin{dialect: ddl.Dialect{ANSI: true, Plain: true}, charset: "latin1", used: []string{"shop", "audit"}}
-	if got := originOf([]byte(variables), false); !reflect.DeepEqual(got, want) {
+	want := statusVars{dialect: ddl.Dialect{ANSI: true, Plain: true}, charset: "latin1", databases: []string{"shop", "audit"}}
+	if got := parseStatusVars([]byte(variables), false); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
-	for end := range variables { // each is cut short in another place
-		originOf([]byte(variables[:end]), false)
+	for end := range variables { // truncate at every offset
+		parseStatusVars([]byte(variables[:end]), false)
 	}
-	if got := originOf([]byte("\x0c\xfe"), false); got.used != nil {
-		t.Errorf("got %q, want no databases where there were too many", got.used)
+	if got := parseStatusVars([]byte("\x0c\xfe"), false); got.databases != nil {
+		t.Errorf("got %q, want no databases where there were too many", got.databases)
 	}
 }
 
 // The variables of a statement, and its text, may be damaged.
 func FuzzOrigin(f *testing.F) {
-	f.Add([]byte("INSERT INTO t VALUES ('é')"), []byte{modeVariable, 4, 0, 16, 0, 0, 0, 0, 0, charsetVariable, 28, 0, 28, 0, 8, 0, usedVariable, 1, 'a', 0})
+	f.Add([]byte("INSERT INTO t VALUES ('é')"), []byte{modeVariable, 4, 0, 16, 0, 0, 0, 0, 0, charsetVariable, 28, 0, 28, 0, 8, 0, databasesVariable, 1, 'a', 0})
 	f.Fuzz(func(t *testing.T, sql, variables []byte) {
-		from := originOf(variables, len(sql)%2 == 0)
+		from := parseStatusVars(variables, len(sql)%2 == 0)
 		text := from.text(sql)
 		ddl.Parse(text, "shop", from.dialect)
 		ddl.Outline(text, from.dialect)

@@ -9,9 +9,9 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-func TestAServerIsWaitedForAsLongAsItAppliesWhatItLacks(t *testing.T) {
+func TestCatchUpTimer_WaitsWhileServerProgresses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := patience{limit: catchUpTimeout}
+		p := catchUpTimer{limit: catchUpTimeout}
 		for i, step := range []struct {
 			after time.Duration
 			lacks uint64 // 0: the server does not answer
@@ -23,21 +23,21 @@ func TestAServerIsWaitedForAsLongAsItAppliesWhatItLacks(t *testing.T) {
 			{29 * time.Second, 500, kafkasync.Wait},
 			{time.Second, 500, kafkasync.Stop},
 			{time.Minute, 600, kafkasync.Stop},
-			{time.Hour, 900, kafkasync.Wait}, // another node has led meanwhile, and this is a later failover
+			{time.Hour, 900, kafkasync.Wait}, // a later failover, after another leader
 			{catchUpTimeout, 900, kafkasync.Stop},
 			{time.Second, 0, kafkasync.Retry},
-			{time.Second, 500, kafkasync.Wait}, // it was restarted, and goes on
+			{time.Second, 500, kafkasync.Wait}, // restarted, and making progress
 		} {
 			time.Sleep(step.after) //nolint:forbidigo // the bubble's time
 			err := errors.New("nobody answers")
 			if step.lacks > 0 {
-				err = &behindError{lostFault(nil), "db2:3306", step.lacks, place{}}
+				err = &behindError{lostFault(nil), "db2:3306", step.lacks, position{}}
 			}
-			if got := p.judge(err); kafkasync.ClassOf(got) != step.want {
+			if got := p.check(err); kafkasync.ClassOf(got) != step.want {
 				t.Errorf("step %d: got the error %v, want one of class %v", i+1, got, step.want)
 			}
 		}
-		if err := p.judge(nil); err != nil {
+		if err := p.check(nil); err != nil {
 			t.Errorf("a server that has all: got %v", err)
 		}
 	})

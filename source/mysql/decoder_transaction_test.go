@@ -12,9 +12,9 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql"
 )
 
-// The rows of an XA transaction are in the log where it is prepared, but other sessions see them only when it is
-// committed. So they are published there.
-func TestAnXATransactionArrivesWhenItIsCommitted(t *testing.T) {
+// The binlog has the rows of an XA transaction at XA PREPARE, but other sessions see them only
+// after XA COMMIT, so that is when they are published.
+func TestXA_PublishedAtCommit(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
 		id := func(n int) string { return fmt.Sprintf("'%s','b%d'", db.name, n) }
@@ -23,7 +23,7 @@ func TestAnXATransactionArrivesWhenItIsCommitted(t *testing.T) {
 		other := &database{server: server, name: db.name}
 		other.connect(t)
 		other.run(t, "INSERT INTO t VALUES (3)")
-		// MariaDB gives no position behind the row while a transaction is prepared.
+		// On MariaDB, the position does not move past the row while a transaction is prepared.
 		for moved := false; len(p.lines) == 0 || !moved && server.Flavour() != mysql.MariaDB; {
 			var err error
 			if moved, err = p.next(t); err != nil {
@@ -35,8 +35,8 @@ func TestAnXATransactionArrivesWhenItIsCommitted(t *testing.T) {
 		behind := p.pos
 		db.run(t, "XA COMMIT "+id(1), "INSERT INTO t VALUES (4)")
 		p.more(t, "t c id=1", "t c id=2", "t c id=4")
-		if p.places[1] == p.places[0] || p.places[1] != p.places[2] {
-			t.Errorf("got the places %q, want one of the commit for both rows", p.places)
+		if p.txPositions[1] == p.txPositions[0] || p.txPositions[1] != p.txPositions[2] {
+			t.Errorf("got the places %q, want one of the commit for both rows", p.txPositions)
 		}
 		again := db.reopen(t, columns{"t": nil}, behind, p.memory)
 		want := []string{"t c id=1", "t c id=2", "t c id=4"}
@@ -58,7 +58,7 @@ func TestAnXATransactionArrivesWhenItIsCommitted(t *testing.T) {
 }
 
 // An application may have died, and left its transaction prepared for good.
-func TestTablesAreCoveredWhileAnXATransactionIsPrepared(t *testing.T) {
+func TestXA_TablesAreCoveredWhilePrepared(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE late (id int PRIMARY KEY)", "INSERT INTO late VALUES (1)")
 		p := db.begin(t, columns{"t": nil})
@@ -73,7 +73,8 @@ func TestTablesAreCoveredWhileAnXATransactionIsPrepared(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		p.readUntil(t, func() bool { return slices.Contains(p.covered(), "late") }) // the row may come before the end of its transaction
+		// The row may come before the end of its transaction.
+		p.readUntil(t, func() bool { return slices.Contains(p.covered(), "late") })
 		p.wantCovered(t, "late", "t")
 		p.wantGaps(t, "late")
 		db.run(t, "XA COMMIT "+id)
@@ -81,7 +82,7 @@ func TestTablesAreCoveredWhileAnXATransactionIsPrepared(t *testing.T) {
 	})
 }
 
-func TestAnXATransactionThatWasPreparedBeforeIsAGap(t *testing.T) {
+func TestXA_GapIfPreparedBeforeStream(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
 		id := "'" + db.name + "'"
@@ -96,7 +97,7 @@ func TestAnXATransactionThatWasPreparedBeforeIsAGap(t *testing.T) {
 	})
 }
 
-func TestAnXATransactionOnOtherTablesMayBeLarge(t *testing.T) {
+func TestXA_UncapturedTablesDoNotCountTowardLimit(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, n int)", "INSERT INTO t VALUES (10, 0), (20, 0)", "CREATE TABLE facts (id int PRIMARY KEY, body longblob)")
 		p := db.begin(t, columns{"t": nil})
@@ -106,7 +107,8 @@ func TestAnXATransactionOnOtherTablesMayBeLarge(t *testing.T) {
 			for i := range 5 {
 				db.run(t, fmt.Sprintf("INSERT INTO facts VALUES (%d, REPEAT('x', 4000000))", first+i))
 			}
-			db.run(t, fmt.Sprintf("UPDATE t STRAIGHT_JOIN facts ON t.id = facts.id SET n = 1, body = '' WHERE t.id = %d", first), // one statement, both tables
+			// One statement, both tables.
+			db.run(t, fmt.Sprintf("UPDATE t STRAIGHT_JOIN facts ON t.id = facts.id SET n = 1, body = '' WHERE t.id = %d", first),
 				fmt.Sprintf("INSERT INTO t VALUES (%d, 2)", first+1), "XA END "+id)
 			db.run(t, end...)
 			p.wants(t, fmt.Sprintf("t u id=%d <- id=%[1]d", first), fmt.Sprintf("t c id=%d", first+1))
@@ -114,7 +116,7 @@ func TestAnXATransactionOnOtherTablesMayBeLarge(t *testing.T) {
 	})
 }
 
-func TestAnXATransactionThatIsTooLargeStops(t *testing.T) {
+func TestXA_StopsWhenTooLarge(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, body longblob)")
 		p := db.begin(t, columns{"t": nil})
@@ -125,19 +127,19 @@ func TestAnXATransactionThatIsTooLargeStops(t *testing.T) {
 		}
 		db.run(t, "XA END "+id, "XA PREPARE "+id)
 		defer db.run(t, "XA ROLLBACK "+id)
-		wantStop(t, p.fails(t), "16 MiB", "XA RECOVER", anew)
+		wantStop(t, p.fails(t), "16 MiB", "XA RECOVER", recoverCommand)
 	})
 }
 
 const manyRows = "INSERT INTO t (id) WITH RECURSIVE some AS (SELECT 1 AS n UNION ALL SELECT n + 1 FROM some WHERE n < 900) SELECT a.n * 1000 + b.n FROM some a JOIN some b ON b.n < 20"
 
 // MariaDB logs these transactions, with a ROLLBACK.
-func TestChangesThatWereRolledBackAreLeftOutOrAGap(t *testing.T) {
+func TestRollback_DiscardsChangesOrRecordsGap(t *testing.T) {
 	for _, c := range []struct {
 		name      string
 		run       []string
-		undone    string // what the lines of these changes begin with
-		published bool   // some of them are for sure
+		undone    string // prefix of the rolled-back changes' lines
+		published bool   // some of them are certainly published
 	}{
 		{"a temporary table is dropped", []string{"BEGIN", "DELETE FROM t WHERE id = 1", "DROP TEMPORARY TABLE IF EXISTS passing", "ROLLBACK"}, "t d", false},
 		{"a temporary table is created", []string{"BEGIN", "UPDATE t SET n = 1 WHERE id = 1", "CREATE TEMPORARY TABLE passing (id int)", "ROLLBACK"}, "t u", false},
@@ -162,8 +164,9 @@ func TestChangesThatWereRolledBackAreLeftOutOrAGap(t *testing.T) {
 	}
 }
 
-// The server logs the part since a savepoint because of the table of MyISAM, whose own row stays.
-func TestOnlyWhatASavepointTakesBackIsLeftOutOrAGap(t *testing.T) {
+// The server logs the changes since the savepoint because of the MyISAM table, whose row is not
+// rolled back.
+func TestRollback_ToSavepointKeepsEarlierChanges(t *testing.T) {
 	db := newDatabase(t, devtest.MariaDB(t), "CREATE TABLE t (id int PRIMARY KEY, n int)", "CREATE TABLE u (id int PRIMARY KEY)", "CREATE TABLE plain (id int PRIMARY KEY) ENGINE = MyISAM")
 	p := db.begin(t, columns{"t": nil, "u": nil, "plain": nil})
 	xid := "'" + db.name + "'"
@@ -171,7 +174,7 @@ func TestOnlyWhatASavepointTakesBackIsLeftOutOrAGap(t *testing.T) {
 		name      string
 		run       []string
 		valid     []string // lines, besides those of t
-		published bool     // some rows of t are for sure, before the log shows that they were rolled back
+		published bool     // some rows of t are certainly published before the rollback
 	}{
 		{"nothing", []string{"BEGIN", "INSERT INTO u VALUES (1)", "INSERT INTO plain VALUES (1)", "SAVEPOINT s", "ROLLBACK TO s", "COMMIT"}, []string{"plain c id=1", "u c id=1"}, false},
 		{

@@ -43,24 +43,26 @@ func (c columns) Key(table string, primaryKey []string) []string {
 	return primaryKey
 }
 
-// tape reads a stream, and writes each change as a line, without the database: "t u id=1 <- id=1".
-type tape struct {
-	prefix string
-	stream source.Stream
-	memory *sourcetest.Notes // of this run
-	lines  []string
-	places []string
-	pos    source.Position
+// streamReader reads a stream, and formats each change as a line without the database: "t u id=1 <-
+// id=1".
+type streamReader struct {
+	prefix      string
+	stream      source.Stream
+	memory      *sourcetest.Notes // of this run
+	lines       []string
+	txPositions []string
+	pos         source.Position
 }
 
-// begin takes the server's head and opens the stream there. The selector's tables have no database yet.
-func (db *database) begin(t *testing.T, wanted columns) *tape {
+// begin takes the server's head and opens the stream there. The selector's tables have no database
+// yet.
+func (db *database) begin(t *testing.T, wanted columns) *streamReader {
 	t.Helper()
 	return db.follow(t, db.open(t, db.selector(wanted)))
 }
 
 // follow is begin for a given source.
-func (db *database) follow(t *testing.T, s *mysql.Source) *tape {
+func (db *database) follow(t *testing.T, s *mysql.Source) *streamReader {
 	t.Helper()
 	memory := sourcetest.Fresh()
 	head, err := s.Head(t.Context(), memory)
@@ -79,14 +81,14 @@ func (db *database) selector(wanted columns) columns {
 }
 
 // reopen opens a stream at a position, as the next run does.
-func (db *database) reopen(t *testing.T, wanted columns, from source.Position, memory *sourcetest.Notes) *tape {
+func (db *database) reopen(t *testing.T, wanted columns, from source.Position, memory *sourcetest.Notes) *streamReader {
 	t.Helper()
 	return db.reads(t, db.open(t, db.selector(wanted)), from, memory)
 }
 
-func (db *database) reads(t *testing.T, s *mysql.Source, from source.Position, memory *sourcetest.Notes) *tape {
+func (db *database) reads(t *testing.T, s *mysql.Source, from source.Position, memory *sourcetest.Notes) *streamReader {
 	t.Helper()
-	p := &tape{prefix: db.prefix(), memory: memory.Again(), pos: from}
+	p := &streamReader{prefix: db.prefix(), memory: memory.Again(), pos: from}
 	var err error
 	if p.stream, err = s.Open(t.Context(), from, p.memory); err != nil {
 		t.Fatalf("Open: %v", err)
@@ -95,8 +97,8 @@ func (db *database) reads(t *testing.T, s *mysql.Source, from source.Position, m
 	return p
 }
 
-// next reads one batch, and reports whether its position is behind its changes.
-func (p *tape) next(t *testing.T) (moved bool, err error) {
+// next reads one batch, and reports whether its position is past its changes.
+func (p *streamReader) next(t *testing.T) (moved bool, err error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
@@ -106,7 +108,7 @@ func (p *tape) next(t *testing.T) (moved bool, err error) {
 	}
 	for i := range b.Changes {
 		p.lines = append(p.lines, strings.TrimPrefix(lineOf(&b.Changes[i]), p.prefix))
-		p.places = append(p.places, b.Changes[i].Place)
+		p.txPositions = append(p.txPositions, b.Changes[i].Place)
 	}
 	if b.Pos != "" {
 		p.pos = b.Pos
@@ -114,40 +116,41 @@ func (p *tape) next(t *testing.T) (moved bool, err error) {
 	return b.Pos != "" && (len(b.Changes) == 0 || !ahead(t, b.Changes[len(b.Changes)-1].Place, b.Pos)), nil
 }
 
-// ahead reports whether a change is behind the position of its batch, since its transaction has not ended yet.
-func ahead(t *testing.T, place string, pos source.Position) bool {
+// ahead reports whether a change is past the position of its batch, because its transaction has not
+// ended yet.
+func ahead(t *testing.T, txPos string, pos source.Position) bool {
 	t.Helper()
 	kind, text, _ := strings.Cut(string(pos), ":")
 	switch kind {
 	case "mysql":
 		read, err := gtid.ParseSet(text)
-		of, err2 := gtid.ParseSet(place)
+		of, err2 := gtid.ParseSet(txPos)
 		if err != nil || err2 != nil {
-			t.Fatalf("comparing %q and %q: %v", place, pos, errors.Join(err, err2))
+			t.Fatalf("comparing %q and %q: %v", txPos, pos, errors.Join(err, err2))
 		}
 		return !read.Contains(of)
 	case "mariadb":
 		read, err := gtid.ParseMariaPosition(text)
-		of, err2 := gtid.ParseMariaPosition(place)
+		of, err2 := gtid.ParseMariaPosition(txPos)
 		if err != nil || err2 != nil {
-			t.Fatalf("comparing %q and %q: %v", place, pos, errors.Join(err, err2))
+			t.Fatalf("comparing %q and %q: %v", txPos, pos, errors.Join(err, err2))
 		}
 		return !read.Reached(of)
-	default: // a file and an offset, behind the UUID of the server; the transaction's is where it ends
+	default: // Server UUID, file and offset. A transaction's offset is that of its end.
 		_, text, _ = strings.Cut(text, ":")
-		return before(text, place)
+		return before(text, txPos)
 	}
 }
 
-// before compares places in the log's files, whose numbers all have the same length.
+// before compares binlog file positions whose file numbers have the same length.
 func before(a, b string) bool {
 	fileA, atA, _ := strings.Cut(a, ":")
 	fileB, atB, _ := strings.Cut(b, ":")
 	return cmp.Or(strings.Compare(fileA, fileB), cmp.Compare(len(atA), len(atB)), strings.Compare(atA, atB)) < 0
 }
 
-// read reads until there are n lines, and a position behind them.
-func (p *tape) read(t *testing.T, n int) []string {
+// read reads until there are n lines and a position past them.
+func (p *streamReader) read(t *testing.T, n int) []string {
 	t.Helper()
 	for behind := false; len(p.lines) < n || !behind; {
 		moved, err := p.next(t)
@@ -160,16 +163,16 @@ func (p *tape) read(t *testing.T, n int) []string {
 }
 
 // wants compares the next lines, and removes them.
-func (p *tape) wants(t *testing.T, want ...string) {
+func (p *streamReader) wants(t *testing.T, want ...string) {
 	t.Helper()
 	if got := p.read(t, len(want)); !slices.Equal(got, want) {
 		t.Errorf("got\n\t%s\nwant\n\t%s", strings.Join(got, "\n\t"), strings.Join(want, "\n\t"))
 	}
-	p.lines, p.places = nil, nil
+	p.lines, p.txPositions = nil, nil
 }
 
 // more compares the lines that follow those that were read, and keeps them all.
-func (p *tape) more(t *testing.T, want ...string) {
+func (p *streamReader) more(t *testing.T, want ...string) {
 	t.Helper()
 	seen := len(p.lines)
 	if got := p.read(t, seen+len(want))[seen:]; !slices.Equal(got, want) {
@@ -177,8 +180,8 @@ func (p *tape) more(t *testing.T, want ...string) {
 	}
 }
 
-// fails reads on until the stream ends, and returns why.
-func (p *tape) fails(t *testing.T) error {
+// fails reads until the stream ends, and returns the error.
+func (p *streamReader) fails(t *testing.T) error {
 	t.Helper()
 	for {
 		if _, err := p.next(t); err != nil {
@@ -216,7 +219,7 @@ func rowOf(table *source.Table, row []source.Value) string {
 	return text.String()
 }
 
-func TestEveryWayToChangeRowsArrives(t *testing.T) {
+func TestStream_PublishesEveryKindOfChange(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "rows.txt")
 	if err := os.WriteFile(file, []byte("50\tfile\n51\tfile\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -277,7 +280,8 @@ func TestEveryWayToChangeRowsArrives(t *testing.T) {
 			"TRUNCATE in all its forms",
 			[]string{
 				"TRUNCATE t", "truncate /* all of */ table `u`", "/* app */ TRUNCATE TABLE t", "TRUNCATE TABLE ignored",
-				"SET binlog_format = STATEMENT", "DELETE FROM `t`", "SET binlog_format = ROW", // as an older server logs that a table in memory was lost
+				// This is how an older server logs that a MEMORY table was emptied.
+				"SET binlog_format = STATEMENT", "DELETE FROM `t`", "SET binlog_format = ROW",
 			},
 			[]string{"t t", "u t", "t t", "t t"},
 		},
@@ -308,7 +312,7 @@ func TestEveryWayToChangeRowsArrives(t *testing.T) {
 	}
 }
 
-func TestCascadesOfForeignKeysArriveFromMySQL(t *testing.T) {
+func TestStream_PublishesMySQLCascades(t *testing.T) {
 	db := newDatabase(t, devtest.MySQL(t), "CREATE TABLE parent (id int PRIMARY KEY)",
 		"CREATE TABLE child (id int PRIMARY KEY, parent int, FOREIGN KEY (parent) REFERENCES parent (id) ON DELETE CASCADE)",
 		"INSERT INTO parent VALUES (1)", "INSERT INTO child VALUES (10, 1), (11, 1)")
@@ -317,7 +321,7 @@ func TestCascadesOfForeignKeysArriveFromMySQL(t *testing.T) {
 	p.wants(t, "child d <- id=10", "child d <- id=11")
 }
 
-func TestTablesThatOnlyMariaDBHas(t *testing.T) {
+func TestStream_HandlesMariaDBOnlyTables(t *testing.T) {
 	server := devtest.MariaDB(t)
 	for _, tt := range []struct {
 		name  string
@@ -372,12 +376,12 @@ func TestTablesThatOnlyMariaDBHas(t *testing.T) {
 	}
 }
 
-func TestTaggedTransactionsArrive(t *testing.T) {
+func TestStream_ReadsTaggedGTIDs(t *testing.T) {
 	db := newDatabase(t, devtest.MySQL(t), "CREATE TABLE t (id int PRIMARY KEY)")
 	p := db.begin(t, columns{"t": nil})
 	db.run(t, "SET gtid_next = 'AUTOMATIC:blue'", "INSERT INTO t VALUES (1)", "INSERT INTO t VALUES (2)", "SET gtid_next = 'AUTOMATIC'", "INSERT INTO t VALUES (3)")
 	for i, line := range p.read(t, 3) {
-		if got := p.places[i]; strings.Contains(got, ":blue:") != (i < 2) {
+		if got := p.txPositions[i]; strings.Contains(got, ":blue:") != (i < 2) {
 			t.Errorf("%s: got the place %q, want a tag in the first two", line, got)
 		}
 	}
@@ -389,7 +393,7 @@ func TestTaggedTransactionsArrive(t *testing.T) {
 	again.wants(t, "t c id=4")
 }
 
-func TestRowImagesThatAreNotFull(t *testing.T) {
+func TestStream_ReadsPartialRowImages(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		for _, image := range []string{"MINIMAL", "NOBLOB"} {
 			t.Run(image, func(t *testing.T) {
@@ -407,7 +411,7 @@ func TestRowImagesThatAreNotFull(t *testing.T) {
 	})
 }
 
-func TestAKeyThatTheRowImageLacksStops(t *testing.T) {
+func TestStream_StopsIfRowImageLacksKey(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, code int NOT NULL)", "INSERT INTO t VALUES (1, 7)")
 		p := db.begin(t, columns{"t": {"code"}})
@@ -416,19 +420,19 @@ func TestAKeyThatTheRowImageLacksStops(t *testing.T) {
 	})
 }
 
-func TestATransactionOf300000RowsComesInBoundedBatches(t *testing.T) {
+func TestStream_SplitsLargeTransaction(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		for _, setting := range []string{"", "SET binlog_transaction_compression = ON"} {
 			if setting != "" && server.Flavour() == "mariadb" {
 				continue // which compresses by event
 			}
-			t.Run(setting, func(t *testing.T) { bulk(t, server, setting) })
+			t.Run(setting, func(t *testing.T) { wantBoundedBatches(t, server, setting) })
 		}
 	})
 }
 
-func bulk(t *testing.T, server *devstack.MySQL, setting string) {
+func wantBoundedBatches(t *testing.T, server *devstack.MySQL, setting string) {
 	t.Helper()
 	const rows = 300_000
 	db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY AUTO_INCREMENT, name varchar(50))", "INSERT INTO t (name) VALUES ('a'), ('b'), ('c')")

@@ -9,9 +9,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// A deployment migrates the database, often while no pipeline reads. Then the log is older than the tables and the
-// file.
-func TestALogFromBeforeAMigrationIsReadToItsEnd(t *testing.T) {
+// Deployments often migrate the database while no pipeline is running. The binlog is then older
+// than both the tables and the config file.
+func TestStream_ReadsBinlogFromBeforeMigration(t *testing.T) {
 	named := func(names ...string) (payload []route.Column) {
 		for _, name := range names {
 			payload = append(payload, route.Column{Name: name, Source: name})
@@ -20,7 +20,7 @@ func TestALogFromBeforeAMigrationIsReadToItsEnd(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name          string
-		before, after []route.Column // the payload in the file
+		before, after []route.Column // the payload in the config file
 		work          []string
 		want          []string
 	}{
@@ -56,7 +56,7 @@ func TestALogFromBeforeAMigrationIsReadToItsEnd(t *testing.T) {
 	}
 }
 
-func TestTablesWithDotsInTheirNamesArriveUnderTheirQuotedNames(t *testing.T) {
+func TestStream_QuotesTableNamesWithDots(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE `v1.orders` (id int PRIMARY KEY)")
 		rules, err := route.New("shop", []route.Rule{{Match: db.prefix() + "`v1.*`"}}, route.Encoding{})
@@ -78,19 +78,19 @@ func TestTablesWithDotsInTheirNamesArriveUnderTheirQuotedNames(t *testing.T) {
 	})
 }
 
-// ignoring is a selector that ignores the changes of some columns.
-type ignoring struct {
+// ignoringSelector is a selector that ignores the changes of some columns.
+type ignoringSelector struct {
 	columns
 
 	ignored []string
 }
 
-func (i ignoring) Ignored(string, []string) []string { return i.ignored }
+func (i ignoringSelector) Ignored(string, []string) []string { return i.ignored }
 
-func TestUpdatesOfIgnoredColumnsAloneAreSkippedWhereTheLogHasTheOldRow(t *testing.T) {
+func TestStream_SkipsUpdatesOfIgnoredColumns(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, name varchar(20), body text, doc json, seen int, updated_at datetime(6))")
-		p := db.follow(t, db.open(t, ignoring{db.selector(columns{"t": nil}), []string{"updated_at", "no_such_column"}}))
+		p := db.follow(t, db.open(t, ignoringSelector{db.selector(columns{"t": nil}), []string{"updated_at", "no_such_column"}}))
 		db.run(t,
 			"INSERT INTO t VALUES (1, 'a', repeat('k', 2600), '{\"a\": 1}', 0, NULL), (2, NULL, NULL, NULL, NULL, now())",
 			"UPDATE t SET updated_at = now(6)",                        // ignored
@@ -100,7 +100,8 @@ func TestUpdatesOfIgnoredColumnsAloneAreSkippedWhereTheLogHasTheOldRow(t *testin
 			"UPDATE t SET doc = json_set(doc, '$.a', 2) WHERE id = 1",
 			"UPDATE t SET name = NULL WHERE id = 1",
 			"UPDATE t SET updated_at = now(6), id = 3 WHERE id = 2",
-			"SET SESSION binlog_row_image = MINIMAL", "UPDATE t SET updated_at = now(6) WHERE id = 1", // as without ignore
+			// As without ignore.
+			"SET SESSION binlog_row_image = MINIMAL", "UPDATE t SET updated_at = now(6) WHERE id = 1",
 			"SET SESSION binlog_row_image = FULL", "UPDATE t SET updated_at = now(6)",
 			"DELETE FROM t WHERE id = 1",
 		)

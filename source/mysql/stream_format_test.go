@@ -11,7 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql"
 )
 
-func TestCompressedTransactionsOfMySQLArrive(t *testing.T) {
+func TestStream_ReadsCompressedMySQLTransactions(t *testing.T) {
 	t.Parallel()
 	for _, gtids := range []string{"ON", "OFF"} {
 		t.Run("gtid_mode="+gtids, func(t *testing.T) {
@@ -31,7 +31,7 @@ func TestCompressedTransactionsOfMySQLArrive(t *testing.T) {
 	}
 }
 
-func TestCompressedEventsOfMariaDBArrive(t *testing.T) {
+func TestStream_ReadsCompressedMariaDBEvents(t *testing.T) {
 	server := ownServer(t, "MariaDB", map[string]string{"log_bin_compress": "ON", "log_bin_compress_min_len": "10"})
 	db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, body longtext)")
 	p := db.begin(t, columns{"t": nil})
@@ -40,8 +40,9 @@ func TestCompressedEventsOfMariaDBArrive(t *testing.T) {
 	p.wants(t, "t c id=1", "t c id=2", "t u id=3 <- id=1", "t d <- id=2", "t t")
 }
 
-// If the log lacks the names of columns, they are read from the server's catalog, which describes the present.
-func TestALogWithoutNamesIsReadWithTheCatalog(t *testing.T) {
+// If the binlog lacks the names of columns, they are read from the server's catalog, which
+// describes the present.
+func TestStream_UsesCatalogWithoutRowMetadata(t *testing.T) {
 	t.Parallel()
 	for flavour, without := range map[string]string{"MySQL": "MINIMAL", "MariaDB": "NO_LOG"} {
 		t.Run(flavour, func(t *testing.T) {
@@ -56,7 +57,8 @@ func TestALogWithoutNamesIsReadWithTheCatalog(t *testing.T) {
 			p.more(t, "t c id=-1 n=18446744073709551615 kind=it's code=ä")
 			before := p.pos
 
-			// Rows that are read at once are read by the definition of their time.
+			// Rows that are read immediately are decoded with the definition that they were written
+			// with.
 			db.run(t, "ALTER TABLE t ADD COLUMN more int FIRST", "INSERT INTO t VALUES (0, 1, 'a', 1, '')")
 			p.more(t, "t c id=1 n=1 kind=a code=")
 			for i, change := range []string{"ALTER TABLE t MODIFY id bigint", "ALTER TABLE t ADD COLUMN later int", "DROP TABLE t"} {
@@ -64,7 +66,7 @@ func TestALogWithoutNamesIsReadWithTheCatalog(t *testing.T) {
 				p.read(t, len(p.lines)+1)
 				db.run(t, change)
 			}
-			// For rows that are read later, the definition could only be guessed, so they are left out.
+			// For rows that are read later, the definition would be a guess, so they are skipped.
 			s := db.open(t, db.selector(wanted))
 			p = db.reads(t, s, before, p.memory)
 			db.run(t, "CREATE TABLE t (n int, kind int, id int PRIMARY KEY, code int)", "INSERT INTO t VALUES (2, 3, 1, 4)")
@@ -76,17 +78,18 @@ func TestALogWithoutNamesIsReadWithTheCatalog(t *testing.T) {
 			db.run(t, "INSERT INTO t VALUES (2, 3, 2, 4)", "ALTER TABLE t ADD COLUMN later int FIRST", "INSERT INTO t VALUES (1, 2, 3, 3, 4)")
 			p = db.reads(t, s, before, p.memory)
 			p.wants(t, "t c id=3 n=2 kind=3 code=4")
-			p.wantGaps(t, "t", "t") // since it was dropped and made again, and for what was left out
-			wantHiddenColumnsPassedOver(t, server)
-			wantMisfitsLeftOut(t, server)
+			p.wantGaps(t, "t", "t") // one for the recreated table, one for the skipped rows
+			wantHiddenColumnsSkipped(t, server)
+			wantMismatchedRowsOmitted(t, server)
 			wantWrongIDsCorrected(t, server)
-			wantReadWithoutTheRightToAskForTheEnd(t, server)
+			wantReadWithoutClientPrivilege(t, server)
 		})
 	}
 }
 
-// wantHiddenColumnsPassedOver reads tables to which the server has added columns that the catalog does not show.
-func wantHiddenColumnsPassedOver(t *testing.T, server *devstack.MySQL) {
+// wantHiddenColumnsSkipped reads tables to which the server has added columns that the catalog does
+// not show.
+func wantHiddenColumnsSkipped(t *testing.T, server *devstack.MySQL) {
 	t.Helper()
 	db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE k (a int, b int NOT NULL, UNIQUE (a), UNIQUE (b))")
 	if server.Flavour() == mysql.MariaDB {
@@ -96,11 +99,12 @@ func wantHiddenColumnsPassedOver(t *testing.T, server *devstack.MySQL) {
 	p := db.follow(t, s)
 	db.run(t, "INSERT INTO t (id) VALUES (1)", "INSERT INTO k VALUES (2, 3)")
 	p.wants(t, "t c id=1", "k c b=3")
-	p.wantLeftOut(t, s, nil)
+	p.wantOmitted(t, s, nil)
 }
 
-// wantMisfitsLeftOut reads an element that an ENUM has lost since, as one that its present definition does not have.
-func wantMisfitsLeftOut(t *testing.T, server *devstack.MySQL) {
+// wantMismatchedRowsOmitted reads an ENUM value that has since been removed from the column
+// definition.
+func wantMismatchedRowsOmitted(t *testing.T, server *devstack.MySQL) {
 	t.Helper()
 	db := newDatabase(t, server, "CREATE TABLE orders (id int PRIMARY KEY, status enum('new', 'paid', 'void'))", "INSERT INTO orders VALUES (1, 'new')", "CREATE TABLE u (id int PRIMARY KEY)")
 	wanted := columns{"orders": {"id", "status"}, "u": nil}
@@ -115,8 +119,8 @@ func wantMisfitsLeftOut(t *testing.T, server *devstack.MySQL) {
 	p.wantGaps(t, "orders")
 }
 
-// wantWrongIDsCorrected reads a row from before a column was replaced: its number of columns and their types fit, but another
-// column is the id.
+// wantWrongIDsCorrected reads a row from before a column was replaced. The column count and types
+// still match, but a different column is the id.
 func wantWrongIDsCorrected(t *testing.T, server *devstack.MySQL) {
 	t.Helper()
 	db := newDatabase(t, server, "CREATE TABLE t (legacy_id int, id int PRIMARY KEY)", "INSERT INTO t VALUES (7, 1)")
@@ -137,7 +141,7 @@ func wantWrongIDsCorrected(t *testing.T, server *devstack.MySQL) {
 	p.wantGaps(t, "t")
 }
 
-func wantReadWithoutTheRightToAskForTheEnd(t *testing.T, server *devstack.MySQL) {
+func wantReadWithoutClientPrivilege(t *testing.T, server *devstack.MySQL) {
 	t.Helper()
 	db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE USER few IDENTIFIED BY 'p'", "GRANT REPLICATION SLAVE, SELECT ON *.* TO few")
 	cfg := db.config()
@@ -147,7 +151,7 @@ func wantReadWithoutTheRightToAskForTheEnd(t *testing.T, server *devstack.MySQL)
 	p.wants(t, "t c id=1")
 }
 
-func TestNamesThatDifferInCaseOnly(t *testing.T) {
+func TestStream_HandlesNamesThatDifferInCase(t *testing.T) {
 	t.Parallel()
 	for flavour, without := range map[string]string{"MySQL": "MINIMAL", "MariaDB": "NO_LOG"} {
 		t.Run(flavour+", two tables", func(t *testing.T) {
@@ -168,8 +172,9 @@ func TestNamesThatDifferInCaseOnly(t *testing.T) {
 	}
 }
 
-// MariaDB logs UUID and INET columns as plain bytes. Even binlog_row_metadata=FULL does not name their types.
-func TestTypesThatOnlyTheCatalogTellsApart(t *testing.T) {
+// MariaDB logs UUID and INET columns as plain bytes. Even binlog_row_metadata=FULL does not name
+// their types.
+func TestStream_ResolvesAmbiguousTypesFromCatalog(t *testing.T) {
 	db := newDatabase(t, devtest.MariaDB(t), "CREATE TABLE t (id uuid PRIMARY KEY, a inet6, b binary(16))")
 	wanted := columns{"t": {"id", "a"}, "u": nil}
 	p := db.begin(t, wanted)
@@ -177,14 +182,14 @@ func TestTypesThatOnlyTheCatalogTellsApart(t *testing.T) {
 	p.wants(t, "t c id=7f9c24e8-3b12-4fef-91e0-56a2d5a5a500 a=::1")
 	from := p.pos
 	db.run(t, "DELETE FROM t", "DROP TABLE t")
-	// The open stream knows the table; a new one cannot know it any more.
+	// The open stream has the table's definition cached; a new stream cannot get it any more.
 	p.wants(t, "t d <- id=7f9c24e8-3b12-4fef-91e0-56a2d5a5a500 a=::1")
 	p = db.reopen(t, wanted, from, p.memory)
 	db.run(t, "CREATE TABLE u (id int PRIMARY KEY)", "INSERT INTO u VALUES (1)")
 	p.wants(t, "u c id=1")
 }
 
-func TestEventsWithVeryManyRowsComeInBoundedBatches(t *testing.T) {
+func TestStream_SplitsLargeRowsEvents(t *testing.T) {
 	tier.Set(t, tier.Soak)
-	onOwn(t, map[string]string{"binlog_row_event_max_size": "4194304"}, func(t *testing.T, server *devstack.MySQL) { bulk(t, server, "") })
+	onOwn(t, map[string]string{"binlog_row_event_max_size": "4194304"}, func(t *testing.T, server *devstack.MySQL) { wantBoundedBatches(t, server, "") })
 }

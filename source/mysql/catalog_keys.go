@@ -8,8 +8,9 @@ import (
 	"github.com/go-mysql-org/go-mysql/mysql"
 )
 
-// A table without a primary key is known by its first unique index that holds whole columns, none of which may be NULL or is
-// virtual. The servers take that for the primary key, and name it so in their log.
+// primaryIndex is the name of the primary key. If a table has none, the server substitutes the
+// first unique index on whole, NOT NULL, non-virtual columns, and reports that index as the primary
+// key in the binlog.
 
 const primaryIndex = "PRIMARY"
 
@@ -17,15 +18,16 @@ const primaryIndex = "PRIMARY"
 type indexFacts struct {
 	name    string
 	parts   order
-	usable  bool // the optimizer does not ignore it, and it identifies every row: its columns are NOT NULL and indexed in full
-	virtual bool // has a column that is not stored, but computed when it is read
+	usable  bool // visible to the optimizer, and on whole NOT NULL columns
+	virtual bool // includes a VIRTUAL generated column
 }
 
-// mayBeKey reports whether the server takes the index for the key, if it is the first such one.
+// mayBeKey reports whether the index qualifies as the table's key. The server uses the first index
+// that does.
 func (i *indexFacts) mayBeKey() bool { return i.name == primaryIndex || i.usable && !i.virtual }
 
-// key returns the columns by which the server tells the rows of a table apart. substitute means that they are not its
-// primary key, because it has none.
+// key returns the columns by which the server identifies rows. substitute means that they belong to
+// a unique index, because the table has no primary key.
 func (f *tableFacts) key() (columns []string, substitute bool) {
 	if len(f.indexes) == 0 || !f.indexes[0].mayBeKey() {
 		return nil, false
@@ -36,14 +38,14 @@ func (f *tableFacts) key() (columns []string, substitute bool) {
 	return columns, f.indexes[0].name != primaryIndex
 }
 
-// readIndexes reads the unique indexes of a table whose columns are known, first the one that is its key. ignored is an SQL
-// condition that is true for indexes that the optimizer ignores. The servers allow that for no key, so it is FALSE where only the
-// key counts.
-func (f *tableFacts) readIndexes(ctx context.Context, c *session, doing, ignored string) error {
+// readIndexes reads a table's unique indexes, and puts the key first. The columns must already be
+// loaded. ignored is an SQL condition that matches indexes that the optimizer ignores. A key cannot
+// be ignored, so callers that need only the key pass FALSE.
+func (f *tableFacts) readIndexes(ctx context.Context, c *session, operation, ignored string) error {
 	where := inCatalog(f.schema, f.name)
-	// MariaDB holds a hash in place of texts that are too long for an index.
+	// MariaDB indexes a hash of values that are too long for a B-tree.
 	hashed := "INDEX_TYPE = 'HASH' AND 'MEMORY' <> (SELECT ENGINE FROM information_schema.TABLES" + where + ")"
-	rows, err := c.askTexts(ctx, doing, "SELECT INDEX_NAME, COLUMN_NAME, COLLATION = 'D', SUB_PART IS NOT NULL OR NULLABLE = 'YES' OR "+hashed+" OR "+ignored+
+	rows, err := c.queryStrings(ctx, operation, "SELECT INDEX_NAME, COLUMN_NAME, COLLATION = 'D', SUB_PART IS NOT NULL OR NULLABLE = 'YES' OR "+hashed+" OR "+ignored+
 		", COLUMN_NAME IN (SELECT COLUMN_NAME FROM information_schema.COLUMNS"+where+" AND EXTRA LIKE '%VIRTUAL GENERATED%')"+
 		" FROM information_schema.STATISTICS"+where+" AND NON_UNIQUE = 0 ORDER BY INDEX_NAME <> 'PRIMARY', INDEX_NAME, SEQ_IN_INDEX")
 	if err != nil {
@@ -70,8 +72,9 @@ func (f *tableFacts) readIndexes(ctx context.Context, c *session, doing, ignored
 	return nil
 }
 
-// addIndexed adds a column of an index, except for the ROW END column. MariaDB adds that to the indexes of a
-// system-versioned table, whose rows of the past are not read. It may be hidden, and then is not among the columns.
+// addIndexed adds a column to an index, except for the ROW END column. MariaDB adds that column to
+// the indexes of a system-versioned table, whose history rows are not read. If ROW END is implicit,
+// it is not in f.columns.
 func (f *tableFacts) addIndexed(index, column string, descends, unusable, virtual bool) {
 	if len(f.indexes) == 0 || f.indexes[len(f.indexes)-1].name != index {
 		f.indexes = append(f.indexes, indexFacts{name: index, usable: true})
@@ -85,8 +88,8 @@ func (f *tableFacts) addIndexed(index, column string, descends, unusable, virtua
 	i.parts = append(i.parts, keyPart{column: column, descends: descends})
 }
 
-// firstIndex returns which of some indexes of a table is the first for the server; "" if there are none. information_schema does
-// not tell their order.
+// firstIndex returns which of the named indexes comes first in the server's order, or "" if names
+// is empty. information_schema does not show that order.
 func firstIndex(ctx context.Context, conn *client.Conn, table string, names []string) (string, error) {
 	switch len(names) {
 	case 0:
@@ -94,7 +97,7 @@ func firstIndex(ctx context.Context, conn *client.Conn, table string, names []st
 	case 1:
 		return names[0], nil
 	}
-	rows, err := askTexts(ctx, conn, "listing the indexes of "+table, "SHOW INDEX FROM "+table)
+	rows, err := queryStrings(ctx, conn, "listing the indexes of "+table, "SHOW INDEX FROM "+table)
 	if err != nil && !hasCode(err, mysql.ER_NO_SUCH_TABLE) {
 		return "", err
 	}
@@ -104,5 +107,5 @@ func firstIndex(ctx context.Context, conn *client.Conn, table string, names []st
 			return row[name], nil
 		}
 	}
-	return names[0], nil // the table was dropped a moment ago
+	return names[0], nil // the table was just dropped
 }

@@ -19,10 +19,10 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// retry opens the log again and again, as a supervisor does, until that succeeds.
-func (db *database) retry(t *testing.T, from source.Position, memory *sourcetest.Notes) *tape {
+// retry opens the binlog until that succeeds, as the supervisor does.
+func (db *database) retry(t *testing.T, from source.Position, memory *sourcetest.Notes) *streamReader {
 	t.Helper()
-	p := &tape{prefix: db.prefix(), memory: memory.Again(), pos: from}
+	p := &streamReader{prefix: db.prefix(), memory: memory.Again(), pos: from}
 	eventually(t, func() bool {
 		var err error
 		p.stream, err = db.open(t, db.selector(columns{"t": nil})).Open(t.Context(), from, p.memory)
@@ -35,7 +35,7 @@ func (db *database) retry(t *testing.T, from source.Position, memory *sourcetest
 	return p
 }
 
-func TestTheLogGoesOnAfterTheServerWasRestartedOrKilled(t *testing.T) {
+func TestStream_ResumesAfterServerRestartOrKill(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
 	onOwn(t, nil, func(t *testing.T, server *devstack.MySQL) {
@@ -64,13 +64,16 @@ func TestTheLogGoesOnAfterTheServerWasRestartedOrKilled(t *testing.T) {
 	})
 }
 
-// A connection that breaks in the middle of a transaction begins it again, from its first row.
-func TestAConnectionThatBreaksInATransactionBeginsItAgain(t *testing.T) {
+// If the connection breaks inside a transaction, the transaction is reread from its first row.
+func TestStream_RereadsTransactionAfterDisconnect(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, body longtext)")
-		wanted := columns{"t": {"id", "body"}} // with the body, a few rows fill a batch, however fast they come
+		// With the body, a few rows fill a batch, however fast they come.
+		wanted := columns{"t": {"id", "body"}}
 		p := db.begin(t, wanted)
-		const rows = 60 // more than the batch, the queue and the network hold, so that the server has not sent the end
+		// More than the batch, the queue and the network hold, so that the server has not sent the
+		// end.
+		const rows = 60
 		db.run(t, "BEGIN")
 		var want []string
 		for i := range rows {
@@ -95,9 +98,9 @@ func TestAConnectionThatBreaksInATransactionBeginsItAgain(t *testing.T) {
 	})
 }
 
-// The server breaks the connection if nothing is read from it for too long, as while Kafka is away. The stream reports
-// that only after it has given all changes that had come before.
-func TestAServerThatIsTiredOfWaitingForUsIsReadAgain(t *testing.T) {
+// The server closes the connection if nothing is read for too long, as while Kafka is unavailable.
+// The stream reports that only after returning all earlier changes.
+func TestStream_ResumesAfterNetWriteTimeout(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, body longtext)")
 		s := db.open(t, db.selector(columns{"t": nil}))
@@ -105,7 +108,7 @@ func TestAServerThatIsTiredOfWaitingForUsIsReadAgain(t *testing.T) {
 		p := db.follow(t, s)
 		head := p.pos
 		thread := dumpThread(t, db)
-		// More than our queue and the network hold, and a transaction that is complete before.
+		// One complete transaction, then more data than the queue and the network can buffer.
 		const rows = 80
 		db.run(t, "INSERT INTO t VALUES (0, '')", "BEGIN")
 		want := []string{"t c id=0"}
@@ -132,7 +135,8 @@ func TestAServerThatIsTiredOfWaitingForUsIsReadAgain(t *testing.T) {
 	})
 }
 
-// dumpThread returns the id of the connection that the server sends its log to. Those of other tests have ended.
+// dumpThread returns the id of the server's binlog dump connection. Those of other tests have
+// ended.
 func dumpThread(t *testing.T, db *database) string {
 	t.Helper()
 	var id string
@@ -150,13 +154,15 @@ func dumpThread(t *testing.T, db *database) string {
 }
 
 // If a network drops all packets, the connection does not break.
-func TestAServerThatFallsSilentIsGivenUp(t *testing.T) {
+func TestStream_TimesOutOnSilentServer(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		const limit = 5 * time.Second
-		took := giveUp(t, server)
-		if took > limit { // the machine may have stalled; a Close that waits for the server does so again
-			took = giveUp(t, server)
+		took := readUntilTimeout(t, server)
+		if took > limit {
+			// The machine may have stalled. A Close that really blocks is slow on the second
+			// attempt too.
+			took = readUntilTimeout(t, server)
 		}
 		if took > limit {
 			t.Errorf("Close took %v: it has waited for a server that is gone", took)
@@ -164,13 +170,14 @@ func TestAServerThatFallsSilentIsGivenUp(t *testing.T) {
 	})
 }
 
-// giveUp reads from a server that falls silent until the stream fails, and returns how long Close takes then.
-func giveUp(t *testing.T, server *devstack.MySQL) time.Duration {
+// readUntilTimeout reads from a server that goes silent until the stream fails, and returns how
+// long Close then takes.
+func readUntilTimeout(t *testing.T, server *devstack.MySQL) time.Duration {
 	t.Helper()
 	db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
-	wire := newWire(t, server.Addr())
+	proxy := newProxy(t, server.Addr())
 	cfg := db.config()
-	cfg.URL = "mysql://root@" + wire.addr()
+	cfg.URL = "mysql://root@" + proxy.addr()
 	stream := db.follow(t, open(t, cfg, db.selector(columns{"t": nil}))).stream
 	db.run(t, "INSERT INTO t VALUES (1)")
 	var b source.Batch
@@ -179,7 +186,7 @@ func giveUp(t *testing.T, server *devstack.MySQL) time.Duration {
 			t.Fatal(err)
 		}
 	}
-	wire.cut()
+	proxy.cut()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	var err error
@@ -197,20 +204,23 @@ func giveUp(t *testing.T, server *devstack.MySQL) time.Duration {
 }
 
 // A server that is silent on one connection may still be alive.
-func TestAServerThatIsSilentAndAnswersOthersIsNotGivenUp(t *testing.T) {
+func TestStream_WaitsForSilentButResponsiveServer(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
-		wire := newWire(t, server.Addr())
-		wire.slow.Store(3) // the first connection is that of Head, the second one that of Open, the third one that of the log
+		proxy := newProxy(t, server.Addr())
+		// The connections are those of Head, Open and the dump, in that order.
+		proxy.slow.Store(3)
 		cfg := db.config()
-		cfg.URL = "mysql://root@" + wire.addr() + "/?tls=disabled" // so that each attempt is one connection
+		// So that each attempt is one connection.
+		cfg.URL = "mysql://root@" + proxy.addr() + "/?tls=disabled"
 		p := db.follow(t, open(t, cfg, db.selector(columns{"t": nil})))
 		db.run(t, "INSERT INTO t VALUES (1)")
 		p.wants(t, "t c id=1")
-		close(wire.since)
+		close(proxy.since)
 		db.run(t, "INSERT INTO t VALUES (2)")
-		ctx, cancel := context.WithTimeout(t.Context(), 17*time.Second) // longer than it takes to give up a server that is cut off
+		// Longer than the timeout for an unreachable server.
+		ctx, cancel := context.WithTimeout(t.Context(), 17*time.Second)
 		defer cancel()
 		var err error
 		for err == nil {
@@ -222,26 +232,26 @@ func TestAServerThatIsSilentAndAnswersOthersIsNotGivenUp(t *testing.T) {
 		if !errors.Is(err, context.DeadlineExceeded) {
 			t.Fatalf("got the error %v, want to wait for a server that answers others", err)
 		}
-		close(wire.until)
+		close(proxy.until)
 		p.wants(t, "t c id=2")
 	})
 }
 
-// A question may take the server minutes, so it has no limit.
-func TestAQuestionToAMachineThatIsGoneEnds(t *testing.T) {
+// A query may take minutes, so it has no timeout of its own.
+func TestConnect_SetsTCPUserTimeout(t *testing.T) {
 	db := newDatabase(t, devtest.MariaDB(t))
 	if after, err := mysql.GivesUpAfter(db.reader(t, columns{})); err != nil || after != 30*time.Second {
 		t.Errorf("got a limit of %s (%v), want half a minute", after, err)
 	}
 }
 
-func TestAnIdleServerIsKnownToHaveNothingLeft(t *testing.T) {
+func TestStream_ReportsNoLagWhenIdle(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db, p := readOne(t, server)
 		watched := p.stream.(source.Watched)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		go func() { // reads on
+		go func() { // keep reading
 			var b source.Batch
 			for p.stream.Next(ctx, &b) == nil {
 			}
@@ -259,13 +269,14 @@ func TestAnIdleServerIsKnownToHaveNothingLeft(t *testing.T) {
 	})
 }
 
-// Without GTIDs, the server is asked for a place in a file, and sends the beginning of the file before it.
-func TestAnIdleServerWithoutGTIDsStaysConnected(t *testing.T) {
+// Without GTIDs, the dump starts at a file offset, and the server first sends the header of that
+// file.
+func TestStream_StaysConnectedWhenIdleWithoutGTIDs(t *testing.T) {
 	t.Parallel()
 	db := newDatabase(t, ownServer(t, "MySQL", map[string]string{"gtid_mode": "OFF", "enforce_gtid_consistency": "OFF"}), "CREATE TABLE t (id int PRIMARY KEY)")
 	p := db.begin(t, columns{"t": nil})
 	var first time.Time
-	p.readUntil(t, func() bool { // the server was asked twice where its log ends
+	p.readUntil(t, func() bool { // The end of the binlog was polled twice.
 		left, since := p.stream.(source.Watched).Behind()
 		if first.IsZero() {
 			first = since
@@ -275,7 +286,7 @@ func TestAnIdleServerWithoutGTIDsStaysConnected(t *testing.T) {
 	db.run(t, "INSERT INTO t VALUES (1)")
 	p.wants(t, "t c id=1")
 
-	// A new file holds nothing but its beginning, and all of it is read.
+	// A new file contains only its header, and all of that is read.
 	db.run(t, "SET sql_log_bin = 0", "CREATE TABLE later (id int PRIMARY KEY)", "INSERT INTO later VALUES (1)", "FLUSH BINARY LOGS")
 	was := p.pos
 	for p.pos == was || strings.HasSuffix(string(p.pos), ":4") {
@@ -288,7 +299,7 @@ func TestAnIdleServerWithoutGTIDsStaysConnected(t *testing.T) {
 	p.wantGaps(t, "later")
 }
 
-func TestOfSeveralServersTheOneThatTakesWritesIsRead(t *testing.T) {
+func TestFailover_ReadsWritableServer(t *testing.T) {
 	t.Parallel()
 	onOwn(t, nil, func(t *testing.T, primary *devstack.MySQL) {
 		replica, err := primary.Replica(t.Context(), devstack.MySQLConfig{})
@@ -298,9 +309,9 @@ func TestOfSeveralServersTheOneThatTakesWritesIsRead(t *testing.T) {
 		t.Cleanup(func() { _ = replica.Close() })
 		db := newDatabase(t, primary, "CREATE TABLE t (id int PRIMARY KEY)")
 		both := "mysql://root@" + replica.Addr() + "," + primary.Addr() + "/"
-		begin := func(from source.Position, memory *sourcetest.Notes) (*tape, error) {
+		begin := func(from source.Position, memory *sourcetest.Notes) (*streamReader, error) {
 			s := open(t, mysql.Config{Flavour: primary.Flavour(), URL: both, ServerID: 9000 + serial.Add(1)}, db.selector(columns{"t": nil}))
-			p := &tape{prefix: db.prefix(), memory: memory.Again(), pos: from}
+			p := &streamReader{prefix: db.prefix(), memory: memory.Again(), pos: from}
 			if from == "" {
 				head, err := s.Head(t.Context(), p.memory)
 				if err != nil {
@@ -350,24 +361,26 @@ func TestOfSeveralServersTheOneThatTakesWritesIsRead(t *testing.T) {
 	})
 }
 
-// wire is a proxy that can drop all data without closing its connections.
-type wire struct {
+// proxy is a TCP proxy that can drop all data without closing its connections.
+type proxy struct {
 	listener net.Listener
 	accepted atomic.Int32 // connections
 	dead     chan struct{}
-	slow     atomic.Int32  // number of a connection, from 1, that brings nothing from the server between since and until
-	since    chan struct{} // closed when the slow connection falls silent
-	until    chan struct{}
+	// slow is the number, from 1, of the connection that delivers nothing from the server between
+	// since and until.
+	slow  atomic.Int32
+	since chan struct{} // closed when the slow connection falls silent
+	until chan struct{}
 }
 
-// newWire starts a proxy whose connections lead to each of the servers in turn.
-func newWire(t *testing.T, to ...string) *wire {
+// newProxy starts a proxy whose connections lead to each of the servers in turn.
+func newProxy(t *testing.T, to ...string) *proxy {
 	t.Helper()
 	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := &wire{listener: l, dead: make(chan struct{}), since: make(chan struct{}), until: make(chan struct{})}
+	w := &proxy{listener: l, dead: make(chan struct{}), since: make(chan struct{}), until: make(chan struct{})}
 	t.Cleanup(func() { _ = l.Close() })
 	go func() {
 		for i := 0; ; i++ {
@@ -389,12 +402,12 @@ func newWire(t *testing.T, to ...string) *wire {
 	return w
 }
 
-func (w *wire) addr() string { return w.listener.Addr().String() }
+func (w *proxy) addr() string { return w.listener.Addr().String() }
 
-func (w *wire) cut() { close(w.dead) }
+func (w *proxy) cut() { close(w.dead) }
 
-// pass copies data until the wire is dead, and drops it from then on.
-func (w *wire) pass(number int, from, to net.Conn) {
+// pass copies data until the proxy is cut, and drops it from then on.
+func (w *proxy) pass(number int, from, to net.Conn) {
 	buf := make([]byte, 64<<10)
 	for {
 		n, err := from.Read(buf)

@@ -18,8 +18,8 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// healing opens a source whose gaps are closed by backfills.
-func (db *database) healing(t *testing.T, cfg mysql.Config, selector source.Selector) *mysql.Source {
+// openWithSkips opens a source whose gaps are closed by backfills.
+func (db *database) openWithSkips(t *testing.T, cfg mysql.Config, selector source.Selector) *mysql.Source {
 	t.Helper()
 	s, err := mysql.New(cfg, mysql.Options{Pipeline: "shop", Application: "kafkasync test", Selector: selector, Logger: slog.New(slog.DiscardHandler), Skips: true})
 	if err != nil {
@@ -29,8 +29,9 @@ func (db *database) healing(t *testing.T, cfg mysql.Config, selector source.Sele
 	return s
 }
 
-// A pipeline that has read a server goes on there after each of these, as the supervisor lets it.
-func TestAServerThatHasLostItsLogIsReadOn(t *testing.T) {
+// After each of these events, the pipeline resumes on the same server, as the supervisor would make
+// it.
+func TestRenew_ResumesAfterBinlogLoss(t *testing.T) {
 	t.Parallel()
 	type loss struct {
 		name string
@@ -72,7 +73,7 @@ func TestAServerThatHasLostItsLogIsReadOn(t *testing.T) {
 			insert()
 			l.by(t, db)
 			err := db.openError(t, p.pos, p.memory)
-			wantStop(t, err, anew)
+			wantStop(t, err, recoverCommand)
 			if !source.IsLost(err) {
 				t.Fatalf("got %v, want it to be known as lost log", err)
 			}
@@ -91,7 +92,8 @@ func TestAServerThatHasLostItsLogIsReadOn(t *testing.T) {
 	})
 }
 
-// purge deletes all files of the log but the last one. MariaDB does not purge files that its own recovery may need, and reports no error.
+// purge deletes all binlog files but the last. MariaDB silently keeps files that its own recovery
+// may need.
 func purge(t *testing.T, db *database) {
 	t.Helper()
 	db.run(t, "FLUSH BINARY LOGS")
@@ -105,15 +107,15 @@ func purge(t *testing.T, db *database) {
 	})
 }
 
-// once is a selector whose messages do not come again, except for one table.
-type once struct {
+// repeatSelector is a selector for which only one table has delay messages.
+type repeatSelector struct {
 	columns
 	again string
 }
 
-func (o once) Repeats(table string) bool { return table == o.again }
+func (o repeatSelector) Repeats(table string) bool { return table == o.again }
 
-func TestAfterAFailoverThatLostTransactionsTheOthersAreRead(t *testing.T) {
+func TestFailover_SkipsLostTransactions(t *testing.T) {
 	t.Parallel()
 	onOwn(t, nil, func(t *testing.T, primary *devstack.MySQL) {
 		db := newDatabase(t, primary, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE single (id int PRIMARY KEY)")
@@ -145,17 +147,17 @@ func TestAfterAFailoverThatLostTransactionsTheOthersAreRead(t *testing.T) {
 		there.connect(t)
 		there.run(t, "SET GLOBAL read_only = OFF", "INSERT INTO t VALUES (3)")
 
-		selector := once{db.selector(wanted), db.prefix() + "t"}
-		p.memory.SetEarlier(p.pos) // as of a server that was promoted long ago
-		_, err = there.healing(t, there.config(), selector).Open(t.Context(), p.pos, p.memory.Again())
+		selector := repeatSelector{db.selector(wanted), db.prefix() + "t"}
+		p.memory.SetEarlier(p.pos) // as for a server that was promoted long ago
+		_, err = there.openWithSkips(t, there.config(), selector).Open(t.Context(), p.pos, p.memory.Again())
 		wantStop(t, err, "lacks transactions")
 		p.memory.SetEarlier(earlier)
 		_, err = there.open(t, selector).Open(t.Context(), p.pos, p.memory.Again())
-		wantStop(t, err, "lacks transactions", anew)
+		wantStop(t, err, "lacks transactions", recoverCommand)
 		p.wantGaps(t)
 
 		was := p.pos
-		p = there.reads(t, there.healing(t, there.config(), selector), p.pos, p.memory)
+		p = there.reads(t, there.openWithSkips(t, there.config(), selector), p.pos, p.memory)
 		p.wants(t, "t c id=3")
 		p.wantGaps(t, "single")
 		if p.pos == was || p.pos == beginning {
@@ -168,12 +170,12 @@ func TestAfterAFailoverThatLostTransactionsTheOthersAreRead(t *testing.T) {
 	})
 }
 
-func TestAnOlderCopyIsNotReadOn(t *testing.T) {
+func TestRenew_RejectsOlderCopy(t *testing.T) {
 	t.Parallel()
 	onOwn(t, nil, func(t *testing.T, server *devstack.MySQL) {
 		db, p := readOne(t, server)
 		purge(t, db)
-		// A position lists its servers in order, and the UUID of this one is made from the time.
+		// A position sorts its servers, and this server's UUID is time-based.
 		beyond := map[string]source.Position{"mysql": p.pos + ",ffffffff-ffff-ffff-ffff-ffffffffffff:1-23", "mariadb": p.pos + ",8-77-100"}[server.Flavour()]
 		_, err := db.open(t, db.suite()).Renew(t.Context(), beyond, beyond, sourcetest.Fresh())
 		wantStop(t, err, "lacks transactions")
@@ -184,8 +186,8 @@ func TestAnOlderCopyIsNotReadOn(t *testing.T) {
 	})
 }
 
-// What cannot be read is skipped, with a gap of its table alone. The others go on.
-func TestWhatCannotBeReadIsAGapOfItsTable(t *testing.T) {
+// An unreadable event is skipped with a gap for its table only. The other tables continue.
+func TestGaps_UnreadableEventAffectsOnlyItsTable(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, code int NOT NULL, j json)", "CREATE TABLE u (id int PRIMARY KEY, body longtext)",
 			`INSERT INTO t VALUES (1, 71, JSON_OBJECT('a', REPEAT('x', 300), 'b', 1)), (2, 72, NULL), (3, 73, NULL)`)
@@ -197,7 +199,7 @@ func TestWhatCannotBeReadIsAGapOfItsTable(t *testing.T) {
 		if server.Flavour() == mysql.MySQL {
 			ways = append(ways, "SET binlog_row_value_options = 'PARTIAL_JSON'; UPDATE t SET j = JSON_SET(j, '$.b', 2); SET binlog_row_value_options = ''")
 		}
-		p := db.follow(t, db.healing(t, db.config(), db.selector(wanted)))
+		p := db.follow(t, db.openWithSkips(t, db.config(), db.selector(wanted)))
 		for i, way := range ways {
 			db.run(t, way, fmt.Sprintf("INSERT INTO u VALUES (%d, '')", i))
 			p.wants(t, fmt.Sprintf("u c id=%d", i))
@@ -214,11 +216,11 @@ func TestWhatCannotBeReadIsAGapOfItsTable(t *testing.T) {
 	})
 }
 
-// A server logs a thousand such statements in a second, and each gap is a command of Raft.
-func TestGapsAreStoredOnceASecondAndBeforeThePosition(t *testing.T) {
+// A server can log a thousand such statements per second, and each stored gap is a Raft command.
+func TestGaps_FlushedEverySecondAndBeforePosition(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, n int)", "INSERT INTO t VALUES (1, 1)", "CREATE TABLE u (id int PRIMARY KEY)")
-		p := db.follow(t, db.healing(t, db.config(), db.selector(columns{"t": nil, "u": nil})))
+		p := db.follow(t, db.openWithSkips(t, db.config(), db.selector(columns{"t": nil, "u": nil})))
 		update := func(n int) {
 			db.run(t, "SET binlog_format = STATEMENT", fmt.Sprintf("UPDATE t SET n = %d", n), "SET binlog_format = ROW")
 		}
@@ -227,7 +229,7 @@ func TestGapsAreStoredOnceASecondAndBeforeThePosition(t *testing.T) {
 		for i := range rounds {
 			update(10 + i)
 			db.run(t, fmt.Sprintf("INSERT INTO u VALUES (%d)", i))
-			p.wants(t, fmt.Sprintf("u c id=%d", i)) // reads until the position is behind both
+			p.wants(t, fmt.Sprintf("u c id=%d", i)) // reads until the position is past both
 			p.wantGaps(t, slices.Repeat([]string{"t"}, i+1)...)
 		}
 		for i := range 100 {
@@ -241,14 +243,14 @@ func TestGapsAreStoredOnceASecondAndBeforeThePosition(t *testing.T) {
 	})
 }
 
-func TestThePlantedBugsOfGapsAreFound(t *testing.T) {
+func TestGaps_PlantedBugsAreDetected(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	devtest.Need(t, devstack.ComponentMySQL)
-	patch.Breaks(t, "testdata/position_before_gap.patch", []string{"."}, "TestGapsAreStoredOnceASecondAndBeforeThePosition")
+	patch.Breaks(t, "testdata/position_before_gap.patch", []string{"."}, "TestGaps_FlushedEverySecondAndBeforePosition")
 }
 
-// Without the right to read a table, no backfill could send it again.
-func TestNothingIsSkippedOfATableThatOurUserMayNotRead(t *testing.T) {
+// Without SELECT on a table, no backfill could resend it.
+func TestGaps_NoSkipWithoutSelectPrivilege(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
 		user := fmt.Sprintf("reader%d", serial.Add(1))
@@ -260,14 +262,14 @@ func TestNothingIsSkippedOfATableThatOurUserMayNotRead(t *testing.T) {
 		db.run(t, fmt.Sprintf("GRANT REPLICATION SLAVE, %s ON *.* TO '%s'@'%%'", grant, user), fmt.Sprintf("GRANT INSERT ON %s.* TO '%s'@'%%'", db.name, user))
 		cfg := db.config()
 		cfg.URL, cfg.Password = "mysql://"+user+"@"+server.Addr(), "pass"
-		p := db.follow(t, db.healing(t, cfg, db.selector(columns{"t": nil})))
+		p := db.follow(t, db.openWithSkips(t, cfg, db.selector(columns{"t": nil})))
 		db.run(t, "SET binlog_format = STATEMENT", "INSERT INTO t VALUES (1)")
-		wantStop(t, p.fails(t), "a change of "+db.prefix()+"t was written to the binlog as a statement", "grant the database user SELECT on", anew)
+		wantStop(t, p.fails(t), "a change of "+db.prefix()+"t was written to the binlog as a statement", "grant the database user SELECT on", recoverCommand)
 	})
 }
 
-// After the first fill, none of this makes a gap, so nothing is sent again: neither migrations nor restarts nor a failover.
-func TestOrdinaryDaysMakeNoGap(t *testing.T) {
+// After the initial load, migrations, restarts and a failover cause no gap, so nothing is resent.
+func TestGaps_NoneInRoutineOperation(t *testing.T) {
 	t.Parallel()
 	onOwn(t, nil, func(t *testing.T, primary *devstack.MySQL) {
 		db := newDatabase(t, primary, "CREATE TABLE t (id int PRIMARY KEY, name varchar(20))", "INSERT INTO t VALUES (1, 'one')", "CREATE TABLE old (id int PRIMARY KEY)", "INSERT INTO old VALUES (1)",
@@ -279,7 +281,7 @@ func TestOrdinaryDaysMakeNoGap(t *testing.T) {
 		t.Cleanup(func() { _ = replica.Close() })
 		cfg := db.config()
 		cfg.URL = "mysql://root@" + primary.Addr() + "," + replica.Addr() + "/"
-		p := db.follow(t, db.healing(t, cfg, db.everything(t)))
+		p := db.follow(t, db.openWithSkips(t, cfg, db.everything(t)))
 		n := 0
 		reads := func() {
 			t.Helper()
@@ -296,7 +298,7 @@ func TestOrdinaryDaysMakeNoGap(t *testing.T) {
 			if err := p.stream.Close(); err != nil {
 				t.Fatal(err)
 			}
-			p = db.reads(t, db.healing(t, cfg, db.everything(t)), p.pos, p.memory)
+			p = db.reads(t, db.openWithSkips(t, cfg, db.everything(t)), p.pos, p.memory)
 		}
 		swap := func(copied, aside string) string {
 			return fmt.Sprintf("CREATE TABLE %[1]s LIKE t; ALTER TABLE %[1]s ADD COLUMN c%[3]d int; INSERT INTO %[1]s SELECT *, 1 FROM t; RENAME TABLE t TO %[2]s, %[1]s TO t; INSERT INTO t (id) VALUES (%[3]d); DROP TABLE %[2]s",
@@ -347,7 +349,7 @@ func TestOrdinaryDaysMakeNoGap(t *testing.T) {
 		})
 		there.connect(t)
 		there.run(t, "SET GLOBAL read_only = OFF")
-		p = db.reads(t, db.healing(t, cfg, db.everything(t)), p.pos, p.memory)
+		p = db.reads(t, db.openWithSkips(t, cfg, db.everything(t)), p.pos, p.memory)
 		db.conn = there.conn
 		reads()
 		restart()
@@ -355,8 +357,9 @@ func TestOrdinaryDaysMakeNoGap(t *testing.T) {
 	})
 }
 
-// The log has the same statement for both. Within a procedure it even marks both as being of a temporary table.
-func TestATruncateOfATemporaryTableEmptiesNoOtherOfItsName(t *testing.T) {
+// The binlog has the same statement for both tables. Inside a procedure, both statements are even
+// flagged as using a temporary table.
+func TestStream_IgnoresTruncateOfTemporaryTable(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)", "CREATE TABLE u (id int PRIMARY KEY)", "INSERT INTO u VALUES (1)",
 			"CREATE PROCEDURE clears() BEGIN CREATE TEMPORARY TABLE aside (id int); INSERT INTO aside VALUES (1); TRUNCATE TABLE u; DROP TEMPORARY TABLE aside; END")
@@ -368,7 +371,7 @@ func TestATruncateOfATemporaryTableEmptiesNoOtherOfItsName(t *testing.T) {
 	})
 }
 
-func TestAnAlterThatIsLoggedInTwoPhasesCountsOnlyIfItIsCommitted(t *testing.T) {
+func TestStream_AppliesTwoPhaseAlterOnlyOnCommit(t *testing.T) {
 	db := newDatabase(t, devtest.MariaDB(t), "CREATE TABLE t (id int PRIMARY KEY, a int)", "INSERT INTO t VALUES (1, 1), (2, 1)", "SET binlog_alter_two_phase = ON")
 	p := db.begin(t, columns{"t": nil, "v": nil})
 	if _, err := db.conn.Execute("ALTER TABLE t RENAME TO v, ADD UNIQUE (a)"); err == nil {
@@ -383,7 +386,7 @@ func TestAnAlterThatIsLoggedInTwoPhasesCountsOnlyIfItIsCommitted(t *testing.T) {
 	p.wantGaps(t, "v")
 }
 
-func TestADomainThatIsDeletedAfterItWasReadIsNoLoss(t *testing.T) {
+func TestStream_DeletedDomainIsNoLoss(t *testing.T) {
 	t.Parallel()
 	db, p := readOne(t, ownServer(t, "MariaDB", nil))
 	db.run(t, "SET gtid_domain_id = 9", "INSERT INTO t VALUES (2)", "SET gtid_domain_id = 0")
@@ -397,8 +400,9 @@ func TestADomainThatIsDeletedAfterItWasReadIsNoLoss(t *testing.T) {
 	p.wantGaps(t)
 }
 
-// A MariaDB with log_slave_updates=OFF is a replica for a while, as during an upgrade, and is promoted again.
-func TestAPrimaryThatHasNotLoggedWhatItAppliedIsReadOnIfAllOfThatWasRead(t *testing.T) {
+// MariaDB with log_slave_updates=OFF is a replica for a while, as during an upgrade, and is
+// promoted again.
+func TestFailover_ResumesIfUnloggedChangesWereRead(t *testing.T) {
 	t.Parallel()
 	db, p := readOne(t, ownServer(t, "MariaDB", map[string]string{"log_slave_updates": "OFF"}))
 	if err := p.stream.Close(); err != nil {

@@ -13,8 +13,9 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql"
 )
 
-// wantBehindIsWaitedFor reads a row, and opens the log of a replica that has received it and not applied it yet.
-func wantBehindIsWaitedFor(t *testing.T, db *database, replica *devstack.MySQL, p *tape) {
+// wantBehindIsWaitedFor reads a row, and opens the binlog of a replica that has received it and not
+// applied it yet.
+func wantBehindIsWaitedFor(t *testing.T, db *database, replica *devstack.MySQL, p *streamReader) {
 	t.Helper()
 	apply := func(verb string) {
 		t.Helper()
@@ -46,9 +47,9 @@ func wantBehindIsWaitedFor(t *testing.T, db *database, replica *devstack.MySQL, 
 	})
 }
 
-// oldPrimaryComesBack lets the former primary accept writes again, as it does after a restart unless its file says
-// read_only. It is the first in the URL. p reads the server that has replaced it.
-func oldPrimaryComesBack(t *testing.T, old *database, replaced *devstack.MySQL, p *tape) {
+// oldPrimaryComesBack makes the former primary writable again, as after a restart without read_only
+// in its option file. That server is first in the URL. p reads its successor.
+func oldPrimaryComesBack(t *testing.T, old *database, replaced *devstack.MySQL, p *streamReader) {
 	t.Helper()
 	run := func(server *devstack.MySQL, sql string) {
 		t.Helper()

@@ -10,19 +10,20 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// noteEvery is how often the noted gaps are stored at most. There may be thousands of events in a second of which each makes one.
-const noteEvery = time.Second
+// gapFlushInterval is the minimum time between two writes of pending gaps. Thousands of events per
+// second may each cause a gap.
+const gapFlushInterval = time.Second
 
-// note notes a gap of some tables, of which the event at this place has changed rows that are not published. The position stays before the
-// event until storeNoted has stored the gap.
-func (c *coverage) note(ctx context.Context, at place, cause string, tables ...string) {
-	noticed := at.position()
+// queueGap queues a gap for tables whose rows the current event changed without their being
+// published. The checkpoint stays before the event until flushGaps has stored the gap.
+func (c *coverage) queueGap(ctx context.Context, at position, cause string, tables ...string) {
+	noticed := at.encode()
 	for _, table := range tables {
 		g := source.Gap{Table: table, To: noticed, Cause: cause}
-		if c.noted[table].Cause != cause {
+		if c.pendingGaps[table].Cause != cause {
 			c.warn(ctx, g)
 		}
-		c.noted[table] = g
+		c.pendingGaps[table] = g
 	}
 }
 
@@ -32,58 +33,61 @@ func (c *coverage) warn(ctx context.Context, g source.Gap) {
 	}
 }
 
-// warnings holds what is in the program's log, by the time.
+// warnings maps each logged warning to the time when it was logged.
 type warnings map[string]time.Time
 
-// isNew reports whether a warning was not logged within the last hour, and notes it.
+// isNew reports whether a warning was not logged within the last hour, and if so records it.
 func (w warnings) isNew(text string) bool {
 	if last, ok := w[text]; ok && time.Since(last) < time.Hour {
 		return false
 	}
-	if len(w) >= maxKnown {
+	if len(w) >= maxCached {
 		clear(w)
 	}
 	w[text] = time.Now()
 	return true
 }
 
-// due returns when the noted gaps are to be stored; the zero time if there are none.
-func (c *coverage) due() time.Time {
-	if len(c.noted) == 0 {
+// flushDeadline returns when the pending gaps are due to be stored, or the zero time if there are
+// none.
+func (c *coverage) flushDeadline() time.Time {
+	if len(c.pendingGaps) == 0 {
 		return time.Time{}
 	}
-	return c.stored.Add(noteEvery)
+	return c.lastFlush.Add(gapFlushInterval)
 }
 
-// storeNoted stores the noted gaps if that is due, or if the log has ended. It reports whether none is left, so that the stream may return a
-// position. A table that is not registered yet is from now on.
-func (c *coverage) storeNoted(ctx context.Context, ended bool) (bool, error) {
-	if len(c.noted) == 0 {
+// flushGaps stores the pending gaps if they are due or the stream has ended, and registers any of
+// their tables that are unregistered. It reports whether no gap remains pending, which allows the
+// stream to return a position.
+func (c *coverage) flushGaps(ctx context.Context, ended bool) (bool, error) {
+	if len(c.pendingGaps) == 0 {
 		return true, nil
 	}
-	if !ended && time.Now().Before(c.due()) {
+	if !ended && time.Now().Before(c.flushDeadline()) {
 		return false, nil
 	}
 	covered := c.memory.Covered()
 	var gaps []source.Gap
-	for _, table := range slices.Sorted(maps.Keys(c.noted)) {
-		g := c.noted[table]
-		if gaps = append(gaps, g); !c.knows(table) {
+	for _, table := range slices.Sorted(maps.Keys(c.pendingGaps)) {
+		g := c.pendingGaps[table]
+		if gaps = append(gaps, g); !c.isRegistered(table) {
 			delete(c.unregistered, table)
-			covered = append(without(covered, table), covers(table, g.To))
+			covered = append(without(covered, table), newTableCoverage(table, g.To))
 		}
 	}
-	if err := c.cover(ctx, covered, gaps); err != nil {
+	if err := c.save(ctx, covered, gaps); err != nil {
 		return false, err
 	}
-	clear(c.noted)
-	c.stored = time.Now()
+	clear(c.pendingGaps)
+	c.lastFlush = time.Now()
 	return true, nil
 }
 
-// skip notes a gap of tables of which the log holds something that cannot be read. It returns why, the Fault, if nothing may be skipped: an
-// operator decides about that, or a backfill could not read one of the tables.
-func (c *coverage) skip(ctx context.Context, at place, why error, tables ...string) error {
+// skip queues a gap for tables affected by an unreadable event. It returns the fault why instead if
+// the event must not be skipped: either the decision is left to an operator, or a backfill could
+// not read one of the tables.
+func (c *coverage) skip(ctx context.Context, at position, why error, tables ...string) error {
 	published := slices.DeleteFunc(slices.Clone(tables), func(table string) bool { return source.OnlyObserved(c.selector, table) })
 	if !c.skips && (len(published) > 0 || len(tables) == 0) {
 		return why
@@ -94,7 +98,7 @@ func (c *coverage) skip(ctx context.Context, at place, why error, tables ...stri
 			unseen = append(unseen, table)
 		}
 	}
-	refused, err := c.catalog.refused(ctx, unseen)
+	refused, err := c.catalog.firstDenied(ctx, unseen)
 	switch {
 	case err != nil:
 		return err
@@ -107,11 +111,11 @@ func (c *coverage) skip(ctx context.Context, at place, why error, tables ...stri
 		c.readable[table] = true
 	}
 	_, fault := kafkasync.FaultOf(why)
-	c.note(ctx, at, fault.What, tables...)
+	c.queueGap(ctx, at, fault.What, tables...)
 	return nil
 }
 
-// all returns the captured tables that exist, as far as that is known.
+// all returns the captured tables that are known to exist.
 func (c *coverage) all() []string { return c.inDatabases(nil) }
 
 // inDatabases returns the captured tables of some databases, or of all if none are given.

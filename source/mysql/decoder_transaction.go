@@ -1,0 +1,345 @@
+package mysql
+
+import (
+	"context"
+	"encoding/binary"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"maps"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/go-mysql-org/go-mysql/replication"
+
+	"github.com/kafkasync/kafkasync/internal/gtid"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/events"
+)
+
+// transaction is the state of the transaction being read, from its GTID event to its last event.
+type transaction struct {
+	open        bool
+	untilCommit bool // ends with a commit, rather than with its first query
+	id          gtid.ID
+	maria       gtid.MariaID
+	committed   time.Time
+	payload     bool   // the transaction is compressed
+	xid         string // set for the prepare phase of an XA transaction
+	onePhase    string // XID of an XA COMMIT ... ONE PHASE
+	file        string // file and offset identify a transaction without a GTID
+	offset      uint64
+	cachedName  string         // cached result of name
+	returned    map[string]int // for each table, the number of its last change in earlier batches
+	savepoints  map[string]int // the number of the last change before each savepoint
+}
+
+// name returns the transaction's position as shown in the "pos" header.
+func (t *transaction) name() string {
+	if t.cachedName != "" {
+		return t.cachedName
+	}
+	switch {
+	case t.id.Number != 0:
+		t.cachedName = t.id.String()
+	case t.maria != gtid.MariaID{}:
+		t.cachedName = t.maria.String()
+	default:
+		t.cachedName = t.file + ":" + strconv.FormatUint(t.offset, 10)
+	}
+	return t.cachedName
+}
+
+// beginMySQL handles the GTID event that starts every MySQL transaction.
+func (dec *decoder) beginMySQL(e *events.Event) error {
+	g := new(replication.GTIDEvent)
+	if e.Header.EventType == replication.GTID_TAGGED_LOG_EVENT {
+		tagged := new(replication.GtidTaggedLogEvent)
+		if err := e.Decode(tagged); err != nil {
+			return err
+		}
+		g = &tagged.GTIDEvent
+	} else if err := e.Decode(g); err != nil {
+		return err
+	}
+	if err := dec.requireEnd(); err != nil {
+		return err
+	}
+	dec.tx = transaction{open: true, committed: eventTime(e), file: dec.file, offset: uint64(e.Header.LogPos)}
+	if g.TransactionLength > uint64(e.Header.EventSize) {
+		// Use the end of the transaction, which is the position of a replica that has applied it.
+		dec.tx.offset += g.TransactionLength - uint64(e.Header.EventSize)
+	}
+	if g.ImmediateCommitTimestamp != 0 {
+		dec.tx.committed = time.UnixMicro(int64(g.ImmediateCommitTimestamp)).UTC()
+	}
+	if e.Header.EventType == replication.ANONYMOUS_GTID_EVENT {
+		if dec.at.kind == kindMySQL {
+			fault, _ := binlogFault("anonymous transaction")
+			return fault
+		}
+		return nil
+	}
+	if len(g.SID) != len(gtid.UUID{}) || g.GNO < 1 {
+		return errors.New("decoding the binlog: a transaction's GTID is damaged")
+	}
+	dec.tx.id = gtid.ID{Source: gtid.UUID(g.SID), Tag: g.Tag.String(), Number: g.GNO}
+	return nil
+}
+
+// Flags of MariaDB's GTID event.
+const (
+	mariaStandalone  = 1
+	mariaGroupCommit = 2
+	mariaPreparedXA  = 64
+	mariaCompletedXA = 128
+)
+
+// beginMariaDB handles the GTID event that starts every MariaDB transaction. A standalone
+// transaction is a single query; the others end with a commit.
+func (dec *decoder) beginMariaDB(e *events.Event) error {
+	var g replication.MariadbGTIDEvent
+	if err := e.Decode(&g); err != nil {
+		return err
+	}
+	if err := dec.requireEnd(); err != nil {
+		return err
+	}
+	id := gtid.MariaID{Domain: g.GTID.DomainID, Server: e.Header.ServerID, Sequence: g.GTID.SequenceNumber}
+	dec.tx = transaction{open: true, untilCommit: g.Flags&mariaStandalone == 0, maria: id, committed: eventTime(e)}
+	if g.Flags&mariaPreparedXA != 0 {
+		var err error
+		if dec.tx.xid, err = mariaXID(e.Body(), g.Flags); err != nil {
+			return err
+		}
+		return dec.prepared.begin(dec.tx.xid)
+	}
+	return nil
+}
+
+// mariaXID parses the XID at the end of a GTID event, and formats it as XA statements do.
+func mariaXID(body []byte, flags byte) (string, error) {
+	at := 13 // sequence number, domain, flags
+	if flags&mariaGroupCommit != 0 {
+		at += 8
+	}
+	const fixed = 6 // format, and two lengths
+	if len(body) < at+fixed {
+		return "", errors.New("decoding the binlog: the id of an XA transaction is truncated")
+	}
+	format, global, branch := binary.LittleEndian.Uint32(body[at:]), int(body[at+4]), int(body[at+5])
+	data := body[at+fixed:]
+	if len(data) < global+branch {
+		return "", errors.New("decoding the binlog: the id of an XA transaction is truncated")
+	}
+	return fmt.Sprintf("X'%s',X'%s',%d", strings.ToUpper(hex.EncodeToString(data[:global])),
+		strings.ToUpper(hex.EncodeToString(data[global:global+branch])), format), nil
+}
+
+// compressed reads a whole compressed transaction. If it returns errFull, the next call continues
+// with the event that did not fit.
+func (dec *decoder) compressed(ctx context.Context, b *source.Batch, e *events.Event) error {
+	if !dec.tx.open {
+		return fmt.Errorf("decoding the binlog: found %s outside of a transaction", e.Header.EventType)
+	}
+	if dec.payload == nil {
+		var err error
+		if dec.payload, err = events.OpenPayload(e); err != nil {
+			return err
+		}
+		dec.tx.payload = true
+		dec.trackOffset(e) // the inner events end where e ends
+	}
+	for {
+		inner, err := dec.payload.Peek()
+		if err != nil {
+			return err
+		}
+		if inner == nil {
+			dec.freePayload()
+			if dec.tx.open {
+				return errors.New("decoding the binlog: a compressed transaction has no commit event")
+			}
+			return nil
+		}
+		if err := dec.event(ctx, b, inner); err != nil {
+			return err
+		}
+		dec.payload.Done()
+	}
+}
+
+// freePayload frees the compressed transaction that is being read, if there is one.
+func (dec *decoder) freePayload() {
+	if dec.payload == nil {
+		return
+	}
+	dec.payload.Close()
+	dec.payload = nil
+}
+
+// abandon discards an unterminated transaction.
+func (dec *decoder) abandon(ctx context.Context, b *source.Batch) {
+	if dec.tx.xid != "" {
+		dec.prepared.drop(dec.tx.xid)
+	}
+	dec.rolledBack(ctx, b)
+	dec.tx = transaction{}
+	dec.tables.endStatement()
+}
+
+// requireEnd fails if a transaction begins before the previous one has ended, because the binlog
+// may lack the rest of the previous one.
+func (dec *decoder) requireEnd() error {
+	if dec.tx.open {
+		return fmt.Errorf("decoding the binlog: a new transaction begins before transaction %s has ended", dec.tx.name())
+	}
+	return nil
+}
+
+// endTransaction moves the position to the end of the transaction.
+func (dec *decoder) endTransaction(e *events.Event) error {
+	if !dec.tx.open {
+		return fmt.Errorf("decoding the binlog: found %s outside of a transaction", e.Header.EventType)
+	}
+	return dec.advance(e)
+}
+
+// advance moves the position to the end of e, which ends a transaction or, on MariaDB, the first
+// phase of an XA transaction.
+func (dec *decoder) advance(e *events.Event) error {
+	switch dec.at.kind {
+	case kindMySQL:
+		if dec.tx.id.Number == 0 {
+			return errors.New("decoding the binlog: a transaction has no GTID")
+		}
+		dec.at.set.Add(dec.tx.id)
+	case kindMariaDB:
+		if dec.tx.maria == (gtid.MariaID{}) {
+			return errors.New("decoding the binlog: a transaction has no GTID")
+		}
+		dec.at.maria.Add(dec.tx.maria)
+	case kindFile:
+		dec.trackOffset(e)
+		if dec.wrapped || dec.offset > 1<<32-1 { // there is no position until the next file
+			dec.tx = transaction{}
+			dec.tables.endStatement()
+			return nil
+		}
+		dec.at.file.file, dec.at.file.at = dec.file, uint32(dec.offset)
+	}
+	dec.tx = transaction{}
+	dec.tables.endStatement()
+	dec.moved, dec.advanced = true, true
+	return nil
+}
+
+// Rolled-back changes normally do not reach the binlog, with two exceptions. MariaDB logs a whole
+// transaction followed by ROLLBACK if the transaction created or dropped a temporary table. Both
+// servers log part of a transaction followed by ROLLBACK TO in that case, and also if the
+// transaction changed a non-transactional table, such as a MyISAM table.
+
+// batchReturned is called for each batch that the stream returns.
+func (dec *decoder) batchReturned(b *source.Batch) {
+	dec.trackReturned(b)
+	dec.returned += len(b.Changes)
+}
+
+// trackReturned records the tables for which a batch has rows of the open transaction. These rows
+// are published before it is known whether they were rolled back.
+func (dec *decoder) trackReturned(b *source.Batch) {
+	var last *source.Table
+	for i := len(b.Changes) - 1; i >= 0 && dec.tx.owns(&b.Changes[i]); i-- {
+		if table := b.Changes[i].Table; table != last {
+			if last = table; dec.tx.returned == nil {
+				dec.tx.returned = map[string]int{}
+			}
+			dec.tx.returned[table.Name] = max(dec.tx.returned[table.Name], dec.returned+i+1)
+		}
+	}
+}
+
+// owns reports whether a change belongs to this transaction.
+func (t *transaction) owns(c *source.Change) bool { return t.open && c.Place == t.name() }
+
+// rolledBack handles a ROLLBACK by removing the transaction's changes from the batch. Tables with
+// changes that were already published get a gap.
+func (dec *decoder) rolledBack(ctx context.Context, b *source.Batch) {
+	n := len(b.Changes)
+	for n > 0 && dec.tx.owns(&b.Changes[n-1]) {
+		n--
+	}
+	truncateBatch(b, n)
+	dec.queueRollbackGaps(ctx, 0)
+}
+
+// truncateBatch keeps only the first n changes of a batch.
+func truncateBatch(b *source.Batch, n int) {
+	clear(b.Changes[n:])
+	b.Changes = b.Changes[:n]
+}
+
+// setSavepoint records a savepoint, replacing any older one of the same name.
+func (dec *decoder) setSavepoint(b *source.Batch, name string) {
+	// The server compares savepoint names without accents, so a non-ASCII name may have replaced
+	// any other savepoint.
+	beyondASCII := strings.ContainsFunc(name, func(r rune) bool { return r >= utf8.RuneSelf })
+	if beyondASCII || len(dec.tx.savepoints) >= maxCached {
+		clear(dec.tx.savepoints)
+	}
+	if name == "" || beyondASCII {
+		return
+	}
+	if dec.tx.savepoints == nil {
+		dec.tx.savepoints = map[string]int{}
+	}
+	dec.tx.savepoints[name] = dec.returned + len(b.Changes)
+}
+
+// rolledBackTo handles a ROLLBACK TO. If the savepoint is unknown, any change of the transaction
+// may have been rolled back.
+func (dec *decoder) rolledBackTo(ctx context.Context, b *source.Batch, savepoint string) {
+	last, known := dec.tx.savepoints[savepoint]
+	if known {
+		truncateBatch(b, max(0, last-dec.returned))
+		maps.DeleteFunc(dec.tx.savepoints, func(_ string, at int) bool { return at > last })
+	} else {
+		dec.trackReturned(b)
+	}
+	dec.queueRollbackGaps(ctx, last)
+}
+
+// queueRollbackGaps queues a gap for each table that has a published change numbered after last.
+// The gap also covers all earlier changes of the table.
+func (dec *decoder) queueRollbackGaps(ctx context.Context, last int) {
+	for table, newest := range dec.tx.returned {
+		if newest > last {
+			dec.coverage.queueGap(ctx, dec.at, causeRollback, table)
+			delete(dec.tx.returned, table)
+		}
+	}
+}
+
+// maxPause limits how long a read waits for the rest of a transaction. The server sends a
+// transaction only after logging all of it, so the rest normally arrives immediately.
+const maxPause = 100 * time.Millisecond
+
+// awaitRest waits for the next event of an open MariaDB transaction, and reports whether one
+// arrived. If the transaction ends with a rollback, its rows are then still in the batch, unless
+// there are too many. began is the start time of the read.
+func (s *stream) awaitRest(ctx context.Context, began time.Time) bool {
+	if !s.decoder.tx.open || !s.source.mariaDB() {
+		return false
+	}
+	timer := time.NewTimer(time.Until(began.Add(maxPause)))
+	defer timer.Stop()
+	select {
+	case <-s.dump.queue.Filled:
+		return true
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+	return false
+}

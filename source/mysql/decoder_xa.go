@@ -1,0 +1,293 @@
+package mysql
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/go-mysql-org/go-mysql/replication"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/gtid"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql/events"
+)
+
+// maxPrepared limits the memory for prepared XA transactions, in bytes of binlog events.
+const maxPrepared = 16 << 20
+
+// prepared buffers the XA transactions that await commit or rollback. The binlog has their rows at
+// XA PREPARE, but the rows are published at XA COMMIT, which may be much later.
+type prepared struct {
+	byXID  map[string]*branch
+	bytes  int
+	since  time.Time // when the first of them was read
+	warned bool
+}
+
+type branch struct {
+	ids        []gtid.ID
+	events     []events.Event
+	uncaptured map[uint64]bool // ids of the tables that no rule captures
+	tables     map[string]bool // the captured tables
+	tooLarge   error           // non-nil if the events exceed maxPrepared
+	since      time.Time       // when it was read
+	warned     bool
+}
+
+func (p *prepared) empty() bool { return len(p.byXID) == 0 }
+
+func (p *prepared) begin(xid string) error {
+	if p.byXID == nil {
+		p.byXID = map[string]*branch{}
+	}
+	if _, twice := p.byXID[xid]; twice {
+		return fmt.Errorf("decoding the binlog: the XA transaction %s begins again while it is still prepared", xid)
+	}
+	if p.empty() {
+		p.since, p.warned = time.Now(), false
+	}
+	p.byXID[xid] = &branch{uncaptured: map[uint64]bool{}, tables: map[string]bool{}, since: time.Now()}
+	return nil
+}
+
+// buffer holds a table map or rows event until the current XA transaction ends. It skips uncaptured
+// tables to save memory.
+func (dec *decoder) buffer(e *events.Event) error {
+	body := e.Body()
+	const fixed = 8 // table id and flags
+	if len(body) < fixed {
+		return fmt.Errorf("decoding the binlog: %s is truncated", e.Header.EventType)
+	}
+	branch, id := dec.prepared.byXID[dec.tx.xid], tableID(body)
+	if e.Header.EventType == replication.TABLE_MAP_EVENT {
+		schema, table, err := tableName(body)
+		if err != nil {
+			return err
+		}
+		delete(branch.uncaptured, id)
+		if name := source.FullName(schema, table); dec.selector.Captures(name) {
+			branch.tables[name] = true
+		} else {
+			branch.uncaptured[id] = true
+		}
+	}
+	if branch.uncaptured[id] {
+		return nil
+	}
+	return dec.bufferEvent(e)
+}
+
+// bufferEvent holds an event of the current XA transaction. If the prepared transactions exceed
+// maxPrepared, this transaction's events are discarded, and its tables get a gap when it commits.
+func (dec *decoder) bufferEvent(e *events.Event) error {
+	branch := dec.prepared.byXID[dec.tx.xid]
+	if branch.tooLarge == nil {
+		branch.tooLarge = dec.prepared.buffer(dec.tx.xid, e)
+	}
+	if !dec.coverage.skips {
+		return branch.tooLarge
+	}
+	if branch.tooLarge != nil {
+		dec.prepared.free(branch)
+	}
+	return nil
+}
+
+// buffer copies an event into the transaction's buffer, or fails if that would exceed maxPrepared.
+func (p *prepared) buffer(xid string, e *events.Event) error {
+	if p.bytes+len(e.Raw) > maxPrepared {
+		return &kafkasync.Fault{
+			Class: kafkasync.Stop, What: fmt.Sprintf("the prepared XA transactions hold more than %d MiB", maxPrepared>>20),
+			Risk: "the changes of these transactions, which kafkasync must hold in memory until they commit",
+			Fix:  "commit or roll back the prepared transactions (XA RECOVER lists them), and use smaller XA transactions; then run " + fixNewSlot,
+		}
+	}
+	p.bytes += len(e.Raw)
+	b := p.byXID[xid]
+	b.events = append(b.events, events.Event{Header: e.Header, Raw: slices.Clone(e.Raw)})
+	return nil
+}
+
+func (p *prepared) drop(xid string) {
+	if b, ok := p.byXID[xid]; ok {
+		p.free(b)
+		delete(p.byXID, xid)
+	}
+}
+
+func (p *prepared) free(b *branch) {
+	for i := range b.events {
+		p.bytes -= len(b.events[i].Raw)
+	}
+	b.events = nil
+}
+
+// longPrepared is how long an XA transaction may stay prepared before a warning is logged.
+const longPrepared = time.Minute
+
+// warnHeld warns once when a prepared XA transaction has held the position back for longPrepared. A
+// restart would reread everything since then.
+func (dec *decoder) warnHeld(ctx context.Context) {
+	if !dec.held() || dec.prepared.warned || time.Since(dec.prepared.since) < longPrepared {
+		return
+	}
+	dec.prepared.warned = true
+	dec.log.WarnContext(ctx, "the checkpoint does not advance past a prepared XA transaction until the transaction is committed or rolled back",
+		"xids", strings.Join(slices.Sorted(maps.Keys(dec.prepared.byXID)), " "))
+}
+
+// warnForgotten warns once about each MySQL XA transaction that has been prepared for longPrepared,
+// because its application may have died. The position advances without the transaction, but a
+// restart rereads it, so the server must still have its binlog file.
+func (dec *decoder) warnForgotten(ctx context.Context) {
+	if dec.at.kind != kindMySQL {
+		return
+	}
+	var xids []string
+	for xid, b := range dec.prepared.byXID {
+		if !b.warned && time.Since(b.since) >= longPrepared {
+			b.warned, xids = true, append(xids, xid)
+		}
+	}
+	if len(xids) > 0 {
+		slices.Sort(xids)
+		dec.log.WarnContext(ctx, "an XA transaction is still prepared. End it with XA COMMIT or XA ROLLBACK: "+
+			"if the server purges the binlog file that contains the transaction, the pipeline cannot resume after a restart",
+			"xids", strings.Join(xids, " "))
+	}
+}
+
+// xa handles an XA statement.
+func (dec *decoder) xa(ctx context.Context, b *source.Batch, e *events.Event, sql string) error {
+	words, onePhase := strings.CutSuffix(strings.ToUpper(strings.TrimSpace(sql)), " ONE PHASE")
+	words = strings.Join(strings.Fields(words), " ")
+	verb, xid, _ := strings.Cut(strings.TrimPrefix(words, "XA "), " ")
+	xid = strings.ReplaceAll(xid, " ", "")
+	switch verb {
+	case "START", "BEGIN":
+		dec.tx.untilCommit = true
+		if dec.tx.xid == xid { // MariaDB's GTID event has already named the XID
+			return nil
+		}
+		dec.tx.xid = xid
+		return dec.prepared.begin(xid)
+	case "END":
+		return nil
+	case "COMMIT":
+		if onePhase {
+			return dec.endTransaction(e)
+		}
+		return dec.finish(ctx, b, e, xid, true)
+	case "ROLLBACK":
+		return dec.finish(ctx, b, e, xid, false)
+	}
+	return fmt.Errorf("decoding the binlog: unknown XA statement: %s", words)
+}
+
+// prepare handles the XA_PREPARE event that follows the rows of an XA transaction. The event also
+// represents a one-phase commit.
+func (dec *decoder) prepare(ctx context.Context, b *source.Batch, e *events.Event) error {
+	if dec.tx.onePhase != "" { // the previous batch was full
+		return dec.commitOnePhase(ctx, b, e, dec.tx.onePhase)
+	}
+	xid := dec.tx.xid
+	if xid == "" || len(e.Body()) == 0 {
+		return fmt.Errorf("decoding the binlog: found %s outside of an XA transaction", e.Header.EventType)
+	}
+	if e.Body()[0] != 0 { // one-phase commit
+		dec.tx.xid, dec.tx.onePhase = "", xid
+		return dec.commitOnePhase(ctx, b, e, xid)
+	}
+	if dec.at.kind == kindMySQL {
+		// The GTID stays out of the position until the transaction ends, so that a restart rereads
+		// it.
+		dec.prepared.byXID[xid].ids = []gtid.ID{dec.tx.id}
+		dec.tx = transaction{}
+		return nil
+	}
+	dec.tx.xid = "" // its events stay in dec.prepared
+	return dec.advance(e)
+}
+
+// finish commits or rolls back a transaction that was prepared.
+func (dec *decoder) finish(ctx context.Context, b *source.Batch, e *events.Event, xid string, commits bool) error {
+	branch, known := dec.prepared.byXID[xid]
+	if !known {
+		if commits {
+			dec.coverage.queueGap(ctx, dec.at, causeBranch+": "+xid, dec.coverage.all()...)
+		}
+		return dec.endTransaction(e)
+	}
+	ids := branch.ids
+	if commits {
+		if err := dec.replay(ctx, b, branch); err != nil {
+			return err
+		}
+	}
+	dec.prepared.drop(xid)
+	for _, id := range ids {
+		dec.at.set.Add(id)
+	}
+	return dec.endTransaction(e)
+}
+
+// readTo returns the position including prepared XA transactions. A MySQL checkpoint excludes them,
+// but gtid_executed includes them.
+func (dec *decoder) readTo() position {
+	to := dec.at
+	if to.kind != kindMySQL || dec.prepared.empty() {
+		return to
+	}
+	to.set = to.set.Clone()
+	for _, b := range dec.prepared.byXID {
+		for _, id := range b.ids {
+			to.set.Add(id)
+		}
+	}
+	return to
+}
+
+// addPurged adds GTIDs that are in no binlog file to the position, except those of prepared
+// transactions. It reports whether it added any.
+func (dec *decoder) addPurged(gone gtid.Set) bool {
+	if dec.at.kind != kindMySQL {
+		return false
+	}
+	changed := gone.Minus(dec.readTo().set)
+	if changed.Empty() {
+		return false
+	}
+	dec.at.set, dec.moved = dec.at.set.Union(changed), true
+	dec.ended.file, dec.ended.offset = dec.file, dec.offset
+	return true
+}
+
+// commitOnePhase is finish for a one-phase commit.
+func (dec *decoder) commitOnePhase(ctx context.Context, b *source.Batch, e *events.Event, xid string) error {
+	if err := dec.replay(ctx, b, dec.prepared.byXID[xid]); err != nil {
+		return err
+	}
+	dec.prepared.drop(xid)
+	return dec.endTransaction(e)
+}
+
+// replay processes the buffered events as part of the committing transaction. If it returns
+// errFull, the next call continues with the event that did not fit.
+func (dec *decoder) replay(ctx context.Context, b *source.Batch, branch *branch) error {
+	if branch.tooLarge != nil {
+		return dec.coverage.skip(ctx, dec.at, branch.tooLarge, slices.Sorted(maps.Keys(branch.tables))...)
+	}
+	for len(branch.events) > 0 {
+		e := &branch.events[0]
+		if err := dec.event(ctx, b, e); err != nil {
+			return err
+		}
+		dec.prepared.bytes -= len(e.Raw)
+		branch.events = branch.events[1:]
+	}
+	return nil
+}

@@ -1,0 +1,172 @@
+package mysql
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// connectAt connects to the server whose binlog can be read from a position. That is usually the
+// first writable server. But an old primary that comes back is writable too, unless its option file
+// sets read_only, and it lacks the transactions read since the failover.
+func (s *Source) connectAt(ctx context.Context, at position) (*session, error) {
+	c, err := s.connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	err = s.verifyResume(ctx, c, at)
+	if err == nil {
+		return c, nil
+	}
+	defer c.close()
+	if kafkasync.ClassOf(err) != kafkasync.Stop || !c.server.gtid {
+		return nil, err
+	}
+	return s.successor(ctx, c, at, err)
+}
+
+// successor connects to the server that replaced an old primary: its binlog can be read from the
+// position, and contains everything in the old primary's binlog. If no other server qualifies,
+// successor returns refused (the old primary's error), or the error of a server that is still
+// catching up.
+func (s *Source) successor(ctx context.Context, old *session, at position, refused error) (*session, error) {
+	// The earlier hosts are unreachable or read-only.
+	others := s.address.hosts[slices.Index(s.address.hosts, old.server.host)+1:]
+	if len(others) == 0 {
+		return nil, refused
+	}
+	end, err := old.currentPosition(ctx, s.mariaDB())
+	if err != nil {
+		return nil, err
+	}
+	for _, host := range others {
+		c, err := s.tryHost(ctx, host)
+		if err != nil {
+			continue // unreachable or read-only
+		}
+		if err := s.verifyResume(ctx, c, at); err != nil {
+			c.close()
+			if errors.As(err, new(*behindError)) {
+				refused = err // unlike the old primary, this server may still catch up
+			}
+			continue
+		}
+		holds, err := c.contains(ctx, s.mariaDB(), end)
+		if err == nil && holds {
+			return c, nil
+		}
+		c.close()
+		if err == nil {
+			err = s.splitBrainFault(old.server.host, host)
+		}
+		return nil, err
+	}
+	return nil, refused
+}
+
+// contains reports whether the server's binlog contains everything up to end, the end of another
+// server's binlog.
+func (c *session) contains(ctx context.Context, mariaDB bool, end position) (bool, error) {
+	if mariaDB {
+		lacks, _, _, err := c.missingGTIDs(ctx, end.maria)
+		return len(lacks) == 0, err
+	}
+	own, err := c.currentPosition(ctx, mariaDB)
+	return own.reached(end), err
+}
+
+// splitBrainFault returns the fault for two writable servers that each have transactions that the
+// other lacks, so that the current primary cannot be determined.
+func (s *Source) splitBrainFault(one, other string) error {
+	return &kafkasync.Fault{
+		Class: kafkasync.Wait, What: fmt.Sprintf("the servers at %s and %s both accept writes, and each has transactions that the other lacks", one, other),
+		Fix: fmt.Sprintf("make the old primary read-only (SET GLOBAL read_only = ON), or remove it from source.%s.url", s.cfg.Flavour),
+	}
+}
+
+// catchUpTimeout is how long a server may go without applying any of its missing transactions.
+const catchUpTimeout = 30 * time.Second
+
+// behindError is the error for a server that lacks transactions that were already read, but may
+// still be applying them.
+type behindError struct {
+	error
+
+	host    string
+	missing uint64   // number of transactions, estimated from their sequence numbers
+	rest    position // the position without those transactions; zero if unknown
+}
+
+func (e *behindError) Unwrap() error { return e.error }
+
+// catchUpTimer distinguishes a server that is still applying transactions from one that has lost
+// them. After a failover under load, the new primary may accept writes before it has applied its
+// relay log. A replica may lag, too.
+type catchUpTimer struct {
+	limit time.Duration
+
+	mu    sync.Mutex
+	least uint64    // number of missing transactions when the server last made progress
+	since time.Time // time of that progress; zero if nothing is missing
+	last  time.Time // time of the last call to check
+}
+
+// forgetAfter exceeds the interval between two checks by a running or paused pipeline. A longer
+// interval means that another node was the leader, so this may be a different failover.
+const forgetAfter = 5 * time.Minute
+
+// check takes the result of verifyResume. While the server may still be catching up, check returns
+// a fault of class Wait, so that the next run tries again. Otherwise it returns err.
+func (p *catchUpTimer) check(err error) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	pause := time.Since(p.last)
+	p.last = time.Now()
+	var behind *behindError
+	if !errors.As(err, &behind) {
+		p.since = time.Time{}
+		return err
+	}
+	if p.since.IsZero() || pause > forgetAfter || behind.missing < p.least {
+		p.least, p.since = behind.missing, time.Now()
+	}
+	if time.Since(p.since) >= p.limit {
+		return err
+	}
+	return &kafkasync.Fault{
+		Class: kafkasync.Wait, What: fmt.Sprintf("the server at %s does not yet have all transactions that the pipeline has read", behind.host),
+		Fix: "no action is needed if the server is still applying the transactions: reading resumes as soon as the server has them",
+	}
+}
+
+// skipMissing resumes after a failover to a server that will never get some transactions that were
+// already read. It removes those transactions from the position. Delay messages correct what
+// consumers received from them, and tables without delay messages get a gap. skipMissing returns
+// err if the server is not known to be the successor, or if the decision is left to an operator.
+func (s *Source) skipMissing(ctx context.Context, err error, at position, memory source.Memory) (*session, position, error) {
+	var behind *behindError
+	if !s.skips || !errors.As(err, &behind) || kafkasync.ClassOf(err) != kafkasync.Stop || behind.rest.kind == "" {
+		return nil, at, err
+	}
+	c, connectErr := s.connectAt(ctx, behind.rest)
+	if connectErr != nil {
+		return nil, at, connectErr
+	}
+	if s.requireHistory(ctx, c, memory.Earlier(), memory) != nil {
+		c.close()
+		return nil, at, err
+	}
+	s.log.WarnContext(ctx, "the server lacks transactions that were published before a failover; reading continues without them", "server", c.server.host, "lacks", behind.missing, "from", string(behind.rest.encode()))
+	once := slices.DeleteFunc(memory.Covered(), func(known source.Coverage) bool { return known.Until != "" || source.Repeats(s.selector, known.Table) })
+	if err := s.recordGaps(ctx, memory, once, at.encode(), causeBehind); err != nil {
+		c.close()
+		return nil, at, err
+	}
+	return c, behind.rest, nil
+}

@@ -1,0 +1,202 @@
+package mysql
+
+import (
+	"context"
+	"errors"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
+)
+
+// A server can lose the end of its binlog through a crash (with sync_binlog other than 1), a
+// restore or a reset. It then reuses the lost GTIDs for new transactions. Once it has reached the
+// checkpoint again, nothing appears to be missing, and the new transactions would never be read. So
+// a gap is recorded while the loss is still visible, in the GTIDs or in the binlog files.
+
+// lostError is the error for a server that has lost its own transactions.
+type lostError struct {
+	error
+
+	whole bool // their whole GTID domains are gone
+}
+
+func (e *lostError) Unwrap() error { return e.error }
+
+func ownLoss(fault error) error { return &lostError{source.Lost(fault), false} }
+
+// recordLoss records a gap for all tables if err is a lostError, and returns err. It does so once
+// per position, because a waiting pipeline is restarted repeatedly.
+func (s *Source) recordLoss(ctx context.Context, err error, memory source.Memory, at position) error {
+	if !errors.As(err, new(*lostError)) || s.lostAt == at.encode() {
+		return err
+	}
+	if err := s.recordGaps(ctx, memory, memory.Covered(), at.encode(), causeLost); err != nil {
+		return err
+	}
+	s.lostAt = at.encode()
+	return err
+}
+
+// unreadFile is a placeholder file name, which means that nothing has been read yet.
+const unreadFile = "unread.000001"
+
+// saveFilePosition stores the file and offset of the end of the last transaction read. It uses
+// Memory.Intact, which is stored with the checkpoint and which earlier releases ignore.
+func saveFilePosition(memory source.Memory, read filePosition) {
+	memory.SetIntact(position{kind: kindFile, file: read}.encode())
+}
+
+// savedFilePosition returns what saveFilePosition stored, or the zero value if that is unknown.
+func savedFilePosition(memory source.Memory) filePosition {
+	// Some nodes have stored additional fields.
+	text, _, _ := strings.Cut(string(memory.Intact()), " ")
+	at, err := parsePosition(source.Position(text))
+	if err != nil {
+		return filePosition{}
+	}
+	return at.file
+}
+
+func (s *stream) saveProgress(e endPosition) {
+	if e.file != "" {
+		saveFilePosition(s.decoder.coverage.memory, filePosition{s.server.uuid, e.file, uint32(min(e.offset, math.MaxUint32))})
+	}
+}
+
+// detectTruncation records a gap if the server's binlog files end before the last transaction that
+// was read from them, unless the gap was already recorded at this position. Only the server's own
+// transactions matter, because it does not reuse the GTIDs of other servers.
+func (s *Source) detectTruncation(ctx context.Context, c *session, memory source.Memory, at position) error {
+	read := savedFilePosition(memory)
+	since := func(known source.Coverage) bool { return known.Since != at.encode() }
+	if read.file == "" || read.server != c.server.uuid || !slices.ContainsFunc(memory.Covered(), since) {
+		return nil
+	}
+	if own, err := c.originated(ctx, at); err != nil || !own {
+		return err
+	}
+	files, err := c.binlogFiles(ctx)
+	if isDenied(err) {
+		return nil
+	}
+	if err != nil || read.truncation(files) == "" {
+		return err
+	}
+	covered := memory.Covered()
+	for i := range covered {
+		covered[i].Since = at.encode()
+	}
+	return (&coverage{memory: memory, log: s.log, warned: s.warned}).commitGaps(ctx, covered, gapsOf(covered, at.encode(), causeLost))
+}
+
+// recordGaps records a gap for some tables before a stream exists.
+func (s *Source) recordGaps(ctx context.Context, memory source.Memory, of []source.Coverage, at source.Position, cause string) error {
+	return (&coverage{memory: memory, log: s.log, warned: s.warned}).commitGaps(ctx, memory.Covered(), gapsOf(of, at, cause))
+}
+
+// Renew implements source.Repairable. Nothing has to be prepared: reading resumes at the end of the
+// binlog.
+func (s *Source) Renew(ctx context.Context, _, earlier source.Position, memory source.Memory) (source.Position, error) {
+	at, err := s.renew(ctx, earlier, memory)
+	return at, s.explain(err)
+}
+
+func (s *Source) renew(ctx context.Context, earlier source.Position, memory source.Memory) (source.Position, error) {
+	c, err := s.connectForRenew(ctx, earlier, memory)
+	if err != nil {
+		return "", err
+	}
+	defer c.close()
+	end, err := c.currentPosition(ctx, s.mariaDB())
+	if err != nil {
+		return "", err
+	}
+	if err := s.probeDump(ctx, c, end); source.IsLost(err) {
+		return "", faults.Wait("the server cannot read its current binlog file", "run FLUSH BINARY LOGS; on the server to start a new binlog file")
+	} else if err != nil {
+		return "", err
+	}
+	return end.encode(), nil
+}
+
+// connectForRenew connects to the server on which a pipeline can start over: a writable server that
+// shares the pipeline's history. If two servers qualify, one must have all transactions of the
+// other.
+func (s *Source) connectForRenew(ctx context.Context, earlier source.Position, memory source.Memory) (found *session, refused error) {
+	for _, host := range s.address.hosts {
+		c, err := s.tryHost(ctx, host)
+		if err == nil {
+			if err = s.requireHistory(ctx, c, earlier, memory); err != nil {
+				c.close()
+			}
+		}
+		switch {
+		case err != nil:
+			if refused == nil || !kafkasync.Unreachable(err) {
+				refused = err
+			}
+		case found == nil:
+			found = c
+		default:
+			newer, older, err := s.newer(ctx, found, c)
+			older.close()
+			if err != nil {
+				newer.close()
+				return nil, err
+			}
+			found = newer
+		}
+	}
+	if found != nil {
+		return found, nil
+	}
+	return nil, refused
+}
+
+// newer determines which of two servers has all transactions of the other.
+func (s *Source) newer(ctx context.Context, a, b *session) (newer, older *session, err error) {
+	for range 2 {
+		end, err := b.currentPosition(ctx, s.mariaDB())
+		if err != nil {
+			return a, b, err
+		}
+		if holds, err := a.contains(ctx, s.mariaDB(), end); err != nil || holds {
+			return a, b, err
+		}
+		a, b = b, a
+	}
+	return a, b, s.splitBrainFault(a.server.host, b.server.host)
+}
+
+// requireHistory rejects a server that never reached a position. A server that reached it and has
+// since purged or reset its binlog is accepted. A reset binlog starts at file number 1, unlike the
+// binlog of a copy made before the position.
+func (s *Source) requireHistory(ctx context.Context, c *session, pos source.Position, memory source.Memory) error {
+	at, err := s.resumeAt(pos)
+	if err != nil {
+		return err
+	}
+	at.readOn = savedFilePosition(memory).server
+	err = s.verifyResume(ctx, c, at)
+	var lost *lostError
+	if !errors.As(err, &lost) || lost.whole {
+		if source.IsLost(err) {
+			return nil
+		}
+		return err
+	}
+	files, filesErr := c.binlogFiles(ctx)
+	if filesErr != nil {
+		return filesErr
+	}
+	if len(files) > 0 {
+		if _, number, err := splitFile(files[0].name); err == nil && number == 1 {
+			return nil
+		}
+	}
+	return err
+}
