@@ -9,20 +9,22 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Append appends the messages of a change to dst: none to three, usually one. A row that moved to another key
-// is deleted and created; a rule with tombstones adds one after each delete; a truncate may be skipped. Seq
-// is not set; a tombstone (nil Value) is to get that of the message before it.
+// Append appends the messages of a change to dst: between zero and three, usually one. An update
+// that changes the key becomes a delete and a create. A rule with tombstones adds a tombstone after
+// each delete. A truncate may be skipped. Seq is not set; the caller must give a tombstone (nil
+// Value) the Seq of the preceding message.
 //
-// The messages of the rows that the change touches follow. Those that only the database can name are in buf.Lookups.
+// The messages of the rows that the change touches follow. Queries for the touched rows that only
+// the database can identify are added to buf.Lookups.
 //
-// The bytes of the messages belong to buf and are valid until its Reset. On an error dst is returned as it
-// was; a *kafkasync.Fault of class Stop means that the table and its rule do not fit.
+// The bytes of the messages belong to buf, and are valid until its Reset. On an error, dst is
+// returned unchanged. A *kafkasync.Fault of class Stop means that the rule does not fit the table.
 func (r *Router) Append(dst []kafkasync.Message, buf *Buffer, c *source.Change) ([]kafkasync.Message, error) {
 	p, err := buf.plan(r, c.Table)
 	if err != nil {
 		return dst, err
 	}
-	if err := p.fits(c); err != nil {
+	if err := p.validateChange(c); err != nil {
 		return dst, err
 	}
 	before := len(dst)
@@ -68,9 +70,9 @@ func (p *plan) appendOwn(dst []kafkasync.Message, buf *Buffer, c *source.Change)
 	return dst, err
 }
 
-// fits returns an error if a change lacks the rows of its operation, which only a bug in the source can
-// cause. The code that follows relies on their length.
-func (p *plan) fits(c *source.Change) error {
+// validateChange returns an error if a change lacks the rows that its operation requires, which
+// only a bug in the source can cause. Later code relies on the length of these rows.
+func (p *plan) validateChange(c *source.Change) error {
 	columns := len(p.table.Columns)
 	hasNew, hasOld := len(c.New) == columns, len(c.Old) == columns
 	var ok bool
@@ -91,8 +93,8 @@ func (p *plan) fits(c *source.Change) error {
 	return nil
 }
 
-// moved reports whether an update changed a column of the identity, which makes another row. A column that
-// the log lacks, before or after the update, is unchanged.
+// moved reports whether an update changed an identity column, which makes the result a different
+// row. A column whose old or new value is missing from the WAL or binlog counts as unchanged.
 func (p *plan) moved(c *source.Change) bool {
 	if c.Old == nil {
 		return false
@@ -128,7 +130,7 @@ func (p *plan) truncate(dst []kafkasync.Message, buf *Buffer, c *source.Change) 
 	dst = append(dst, p.blank)
 	m := &dst[len(dst)-1]
 	m.Value, m.Op, m.Committed, m.Pos, m.Xid = buf.since(at), c.Op, c.Committed, c.Place, c.Xid
-	m.Delay = 0 // when a delay message came, the table might have rows again
+	m.Delay = 0 // by the time a delayed message arrived, the table might have rows again
 	return dst
 }
 
@@ -149,7 +151,7 @@ func (p *plan) append(dst []kafkasync.Message, buf *Buffer, c *source.Change, op
 	return dst, nil
 }
 
-// appendValue appends the payload without the columns that the log lacks.
+// appendValue appends the payload, omitting the columns that are missing from the WAL or binlog.
 func (p *plan) appendValue(buf *Buffer, row, rest []source.Value) error {
 	if p.encoder != nil {
 		return p.appendFormatted(buf, row, rest)
@@ -175,8 +177,8 @@ func (p *plan) appendValue(buf *Buffer, row, rest []source.Value) error {
 	return nil
 }
 
-// pick returns the value of a column. A column that an update did not write is absent in the new row, and
-// taken from the old one if that is there.
+// pick returns the value of a column. If the column is absent in row, as it can be when an update
+// did not write it, the value comes from rest, unless that is nil.
 func pick(column int, row, rest []source.Value) *source.Value {
 	if v := &row[column]; v.Kind != source.Absent || rest == nil {
 		return v
@@ -184,26 +186,28 @@ func pick(column int, row, rest []source.Value) *source.Value {
 	return &rest[column]
 }
 
-// Buffer is the memory of one caller of Append: the bytes of its messages, and the plans of its tables. Reset
-// keeps the memory and the plans. The zero Buffer is ready to use, by one goroutine at a time.
+// Buffer holds the memory of one caller of Append: the bytes of its messages, and the plans of its
+// tables. Reset keeps both for reuse. The zero Buffer is ready to use. A Buffer is not safe for
+// concurrent use.
 type Buffer struct {
 	bytes []byte
-	last  *plan            // most rows follow one of their own table
-	plans map[string]*plan // by name of the table; the plan for a new schema replaces the old one
+	last  *plan            // cached, because consecutive rows are mostly from one table
+	plans map[string]*plan // by table name; a schema change replaces the plan
 
 	recent recentRows
-	// Lookups are those that the changes since the last Reset need.
+	// Lookups holds the queries for touched rows that were collected since the last Reset.
 	Lookups Lookups
 }
 
 // Reset lets the Buffer reuse the bytes of all messages.
 func (b *Buffer) Reset() { b.bytes, b.Lookups = b.bytes[:0], Lookups{} }
 
-// since returns the bytes that were appended from at on. Their capacity is cut, so that an append to them
-// cannot overwrite the next message. When b.bytes has to grow, earlier messages keep the old array alive.
+// since returns the bytes from offset at to the end. Their capacity is clipped, so that appending
+// to them cannot overwrite the next message. When b.bytes grows, earlier messages keep the old
+// array alive.
 func (b *Buffer) since(at int) []byte { return b.bytes[at:len(b.bytes):len(b.bytes)] }
 
-// plan returns the plan of a table, which it makes when the table or its schema is new.
+// plan returns the plan of a table, and creates it if the table or its schema is new.
 func (b *Buffer) plan(r *Router, table *source.Table) (*plan, error) {
 	if p := b.last; p != nil && p.table == table && p.router == r {
 		return p, nil
@@ -226,25 +230,26 @@ func (b *Buffer) plan(r *Router, table *source.Table) (*plan, error) {
 	return p, nil
 }
 
-// maxRecent bounds the bytes of recentRows. A row that is forgotten may be touched again by the same transaction, which costs a
-// message and does no harm.
+// maxRecent limits the size of recentRows in bytes. A forgotten row may be touched again by the
+// same transaction, which only costs a duplicate message.
 const maxRecent = 4 << 20
 
-// recentRows holds the rows of touched tables about which the present transaction has a message already. A consumer that gets a
-// message of a transaction sees all of its changes, so one message for each row is enough.
+// recentRows holds the rows of touched tables for which the current transaction already has a
+// message. One message per row is enough, because a consumer that receives any message of a
+// transaction sees all of its changes.
 type recentRows struct {
-	place string // of the transaction
-	seed  maphash.Seed
-	rows  map[uint64][2]int // by hash: where the row stands in bytes
-	bytes []byte
+	position string // of the transaction
+	seed     maphash.Seed
+	rows     map[uint64][2]int // by hash, the start and end of the row in bytes
+	bytes    []byte
 }
 
-// add reports whether the row of the message is new in its transaction.
+// add records the row of a message, and reports whether it is new in its transaction.
 func (r *recentRows) add(m *kafkasync.Message) bool {
 	if m.Pos == "" {
-		return true // it is not from the log
+		return true // not from the WAL or binlog
 	}
-	if m.Pos != r.place || len(r.bytes) > maxRecent {
+	if m.Pos != r.position || len(r.bytes) > maxRecent {
 		r.begin(m.Pos)
 	}
 	at := len(r.bytes)
@@ -261,11 +266,11 @@ func (r *recentRows) add(m *kafkasync.Message) bool {
 	return true
 }
 
-func (r *recentRows) begin(place string) {
-	const small = 1000 // clearing a large map takes long, also if it holds little
+func (r *recentRows) begin(position string) {
+	const small = 1000 // clearing a large map is slow even if it is nearly empty
 	if r.rows == nil || len(r.rows) > small {
 		r.rows, r.seed = map[uint64][2]int{}, maphash.MakeSeed()
 	}
 	clear(r.rows)
-	r.place, r.bytes = place, r.bytes[:0]
+	r.position, r.bytes = position, r.bytes[:0]
 }

@@ -90,13 +90,14 @@ func BenchmarkAppend(b *testing.B) {
 	}
 }
 
-func TestRoutingAllocatesNothingPerRow(t *testing.T) {
+func TestAppend_AllocatesNothingPerRow(t *testing.T) {
 	for name, workload := range workloads(t) {
 		t.Run(name, func(t *testing.T) {
 			r, changes := workload()
 			var buf route.Buffer
 			var msgs []kafkasync.Message
-			allocs := testing.AllocsPerRun(10, func() { // its first, uncounted run grows the memory
+			allocs := testing.AllocsPerRun(10, func() {
+				// The first run, which is not counted, grows the buffers.
 				buf.Reset()
 				msgs = msgs[:0]
 				for i := range changes {

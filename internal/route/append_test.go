@@ -11,7 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestWhatCannotBeToldFromTheLogStops(t *testing.T) {
+func TestAppend_StopsOnUnusableKeyOrValue(t *testing.T) {
 	ids := table("a", "id", "id")
 	keyed := table("a", "id", "id", "sku", "v")
 	rule := route.Rule{Match: "public.*", Key: []string{"sku"}, Payload: column("id", "v")}
@@ -56,7 +56,7 @@ func TestWhatCannotBeToldFromTheLogStops(t *testing.T) {
 	}
 }
 
-func TestChangesThatNoSourceMayMakeAreErrors(t *testing.T) {
+func TestAppend_RejectsMalformedChanges(t *testing.T) {
 	ids := table("a", "id", "id")
 	one := row(number("1"))
 	for name, c := range map[string]*source.Change{
@@ -76,7 +76,7 @@ func TestChangesThatNoSourceMayMakeAreErrors(t *testing.T) {
 	}
 }
 
-func TestMessagesStayValidWhileTheBufferGrows(t *testing.T) {
+func TestBuffer_KeepsMessagesValidWhileGrowing(t *testing.T) {
 	r := router(t, route.Rule{Match: "public.*", Tombstones: true})
 	ids := table("a", "id", "id")
 	var buf route.Buffer
@@ -113,7 +113,7 @@ func TestMessagesStayValidWhileTheBufferGrows(t *testing.T) {
 	}
 }
 
-func TestBytesOfAMessageCannotGrowIntoTheNext(t *testing.T) {
+func TestBuffer_ClipsMessageCapacity(t *testing.T) {
 	r := router(t, route.Rule{Match: "public.*"})
 	var buf route.Buffer
 	msgs, err := r.Append(nil, &buf, created(table("a", "id", "id"), number("1")))
@@ -129,8 +129,8 @@ func TestBytesOfAMessageCannotGrowIntoTheNext(t *testing.T) {
 	}
 }
 
-func TestAnEmptyKeyIsNotAMissingKey(t *testing.T) {
-	var buf route.Buffer // never used before, so without memory
+func TestAppend_EmptyKeyIsNotNil(t *testing.T) {
+	var buf route.Buffer // a new buffer, with no memory allocated
 	empty := source.Value{Kind: source.Text}
 	msgs, err := router(t, route.Rule{Match: "public.*"}).Append(nil, &buf, created(table("a", "id", "id"), empty))
 	if err != nil {
@@ -141,7 +141,7 @@ func TestAnEmptyKeyIsNotAMissingKey(t *testing.T) {
 	}
 }
 
-func TestASchemaChangeMakesANewPlan(t *testing.T) {
+func TestAppend_ReplansAfterSchemaChange(t *testing.T) {
 	r := router(t, route.Rule{Match: "public.*", Payload: column("id", "title")})
 	before := table("a", "id", "id", "title")
 	after := &source.Table{Name: "public.a", Columns: []string{"title", "id"}, PrimaryKey: []string{"title"}}
@@ -165,7 +165,7 @@ func TestASchemaChangeMakesANewPlan(t *testing.T) {
 	}
 }
 
-func TestABufferServesAnotherRouter(t *testing.T) {
+func TestBuffer_WorksWithAnotherRouter(t *testing.T) {
 	ids := table("a", "id", "id")
 	var buf route.Buffer
 	for _, topic := range []string{"one", "two"} {
@@ -179,8 +179,9 @@ func TestABufferServesAnotherRouter(t *testing.T) {
 	}
 }
 
-// A pipeline's reader asks for columns while its publisher routes, and a check may run beside both.
-func TestARouterServesManyGoroutines(t *testing.T) {
+// A pipeline's reader calls Columns while its publisher routes changes, and a check may run
+// concurrently with both.
+func TestRouter_IsSafeForConcurrentUse(t *testing.T) {
 	r := router(t, route.Rule{Match: "public.*"})
 	var all sync.WaitGroup
 	for i := range 4 {

@@ -10,8 +10,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// AppendDocument appends the fields as a JSON object without line breaks. A number in one of the fields that booleans names becomes
-// false if it is 0, else true: MySQL has no other truth values.
+// AppendDocument appends the fields as a JSON object without line breaks. In the fields listed in
+// booleans, 0 becomes false and any other number true, because MySQL has no boolean type.
 func AppendDocument(dst []byte, fields []source.Field, enc Encoding, booleans []string) ([]byte, error) {
 	out := append(dst, '{')
 	for i := range fields {
@@ -41,7 +41,7 @@ func appendField(dst []byte, f *source.Field, enc Encoding) (out []byte, problem
 			return dst, notUTF8
 		}
 		out = append(dst, text...)
-		// In valid JSON a line break stands only between two tokens, where a blank means the same.
+		// In valid JSON, a line break occurs only between tokens, where a space is equivalent.
 		for _, c := range []byte("\n\r") {
 			for rest := out[len(dst):]; ; {
 				at := bytes.IndexByte(rest, c)

@@ -58,7 +58,8 @@ func (r *Router) ParseKey(b *source.Batch, key string, kinds []source.Kind) (val
 	return values, nil
 }
 
-// cutElement cuts the first element from the rest of a JSON array, and returns it without quotes and escapes.
+// cutElement cuts the next element from the remainder of a JSON array, and returns it unquoted and
+// unescaped.
 func cutElement(text string) (element, rest string, ok bool) {
 	if !strings.HasPrefix(text, `"`) {
 		end := strings.IndexAny(text, ",]")
@@ -84,7 +85,7 @@ func cutElement(text string) (element, rest string, ok bool) {
 	return "", "", false
 }
 
-// parseValue is the reverse of appendBare.
+// parseValue is the inverse of appendBare.
 func (r *Router) parseValue(b *source.Batch, text string, kind source.Kind) (source.Value, error) {
 	v := source.Value{Kind: kind, Bytes: b.Copy([]byte(text))}
 	if kind != source.Binary {
@@ -98,7 +99,7 @@ func (r *Router) parseValue(b *source.Batch, text string, kind source.Kind) (sou
 	if r.enc.BinaryAsBase64 {
 		decode = base64.StdEncoding.Decode
 	}
-	raw := b.Copy(v.Bytes) // no encoding is shorter than its bytes
+	raw := b.Copy(v.Bytes) // the decoded value is never longer than the encoded one
 	n, err := decode(raw, v.Bytes)
 	return source.Value{Kind: kind, Bytes: raw[:n]}, err
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestADocumentIsOneLineOfJSON(t *testing.T) {
+func TestAppendDocument_WritesOneLineOfJSON(t *testing.T) {
 	for _, c := range []struct {
 		kind    source.Kind
 		as      source.Notation
@@ -38,7 +38,7 @@ func TestADocumentIsOneLineOfJSON(t *testing.T) {
 	}
 }
 
-func TestAKeyIsReadAsItIsWritten(t *testing.T) {
+func TestParseKey_InvertsAppendKey(t *testing.T) {
 	router, err := route.New("shop", nil, route.Encoding{BigintAsString: true, BinaryAsBase64: true})
 	if err != nil {
 		t.Fatal(err)

@@ -10,9 +10,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// appendJSON appends a value as docs/messages.md describes it for a payload. problem says why the value
-// cannot be written; "" if it can. It is a string and not an error, because only the caller knows the column
-// that the error has to name.
+// appendJSON appends a value in the payload format of docs/messages.md. problem says why the value
+// cannot be encoded, or is "". It is a string and not an error, because only the caller knows the
+// column that the error must name.
 func appendJSON(dst []byte, v *source.Value, enc Encoding) (out []byte, problem string) {
 	switch v.Kind {
 	case source.Null:
@@ -65,8 +65,8 @@ func appendBinary(dst, raw []byte, enc Encoding) []byte {
 	return hex.AppendEncode(dst, raw)
 }
 
-// appendString appends a JSON string and escapes only what JSON demands, so that a payload can be compared
-// byte by byte with one that was written in another language.
+// appendString appends a JSON string and escapes only what JSON requires, so that a payload is
+// byte-identical to one that was encoded in another language.
 func appendString[S []byte | string](dst []byte, s S) []byte {
 	const digits = "0123456789abcdef"
 	dst = append(dst, '"')
@@ -104,7 +104,7 @@ func isInteger(b []byte) bool {
 	return n > 0 && n == len(b)
 }
 
-// integer returns the length of the integer that b begins with, 0 if with none.
+// integer returns the length of the JSON integer at the start of b, or 0 if there is none.
 func integer(b []byte) int {
 	i := 0
 	if len(b) > 0 && b[0] == '-' {
@@ -117,7 +117,7 @@ func integer(b []byte) int {
 	return i + n
 }
 
-// digits returns how many digits b begins with.
+// digits returns the number of leading digits in b.
 func digits(b []byte) int {
 	n := 0
 	for n < len(b) && b[n]-'0' <= 9 {
@@ -152,7 +152,8 @@ func isNumber(b []byte) bool {
 	return len(b) == 0
 }
 
-// appendKey appends the key of a row's message: a single column bare, several as a JSON array.
+// appendKey appends the message key of a row: a single column as a bare value, and several as a
+// JSON array.
 func (p *plan) appendKey(buf *Buffer, row, rest []source.Value) error {
 	if p.keyTexts != nil {
 		return p.appendFormattedKey(buf, row, rest)
@@ -186,8 +187,8 @@ func (p *plan) appendKey(buf *Buffer, row, rest []source.Value) error {
 	return nil
 }
 
-// keyValue returns the value of a key column, or a fault if it is absent or NULL. A key is never guessed: the
-// row would be published under the key of another one.
+// keyValue returns the value of a key column, or a fault if it is absent or NULL. A key is never
+// guessed, because the row might be published under another row's key.
 func (p *plan) keyValue(column int, row, rest []source.Value) (*source.Value, error) {
 	v := pick(column, row, rest)
 	switch v.Kind {
@@ -200,8 +201,8 @@ func (p *plan) keyValue(column int, row, rest []source.Value) (*source.Value, er
 	}
 }
 
-// appendBare appends a value as the key of a message has it: as in the payload,
-// but strings unquoted and unescaped.
+// appendBare appends a value in the format of a message key: as in the payload, but with strings
+// unquoted and unescaped.
 func appendBare(dst []byte, v *source.Value, enc Encoding) (out []byte, problem string) {
 	switch v.Kind {
 	case source.Text:
@@ -229,8 +230,8 @@ func appendBare(dst []byte, v *source.Value, enc Encoding) (out []byte, problem 
 	}
 }
 
-// keyFault returns a fault that stops the pipeline. The rows that are already in the log stay as they are, so
-// for them only the rule can be changed. A change of the table helps only later rows.
+// keyFault returns a fault that stops the pipeline. Its fix is to change the rule, because altering
+// the table would not help the rows that are already in the WAL or binlog.
 func (p *plan) keyFault(column int, what, want string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
@@ -240,7 +241,8 @@ func (p *plan) keyFault(column int, what, want string) error {
 	}
 }
 
-// valueFault returns a fault that stops the pipeline. It does not show the value, which may be anything.
+// valueFault returns a fault that stops the pipeline. It omits the value, which may contain
+// anything.
 func (p *plan) valueFault(column int, problem string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,

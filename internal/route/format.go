@@ -10,16 +10,18 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Format says how the value of a message is written. The zero Format is plain JSON, without a schema.
+// Format says how the value of a message is encoded. The zero Format is plain JSON, without a
+// schema.
 type Format struct {
 	Name    string // Avro, Protobuf or JSONSchema
 	Subject string // SubjectTopic, SubjectRecord or SubjectTopicRecord
-	Bare    bool   // the id of the schema does not stand before the value
-	// Nullable gives the unions of Avro only two branches, as Kafka Connect needs them. A value that its type cannot hold is then null.
+	Bare    bool   // the value is not prefixed with the schema id
+	// Nullable limits Avro unions to two branches, as Kafka Connect requires. A value that its type
+	// cannot represent is then encoded as null.
 	Nullable bool
 }
 
-// The names of formats, and the strategies that name a subject, as the file has them.
+// The formats and the subject name strategies, as spelled in the config file.
 const (
 	Avro       = "avro"
 	Protobuf   = "protobuf"
@@ -30,7 +32,7 @@ const (
 	SubjectTopicRecord = "topic_record"
 )
 
-// Payload describes the values of a table whose rule has a Format. A schema is made from it.
+// Payload describes the values of a table whose rule has a Format. A schema is generated from it.
 type Payload struct {
 	Format                 Format
 	Encoding               Encoding
@@ -40,43 +42,44 @@ type Payload struct {
 	Types                  []source.Type // by index in Names
 }
 
-// Encoder writes the values of one Payload. It is used by one goroutine at a time.
+// Encoder encodes the values of one Payload. It is not safe for concurrent use.
 type Encoder interface {
 	// Append appends the value of a message. row has a value for each of the payload's names.
 	Append(dst []byte, row []source.Value) ([]byte, error)
 }
 
-// UseSchemas sets the function that returns the encoder of a payload. Append calls it at the first change of a table whose
-// rule has a Format, and after each change of its definition. It may wait for a registry.
+// UseSchemas sets the function that returns the encoder for a payload. Append calls the function at
+// the first change of a table whose rule has a Format, and after each schema change. The function
+// may block on a schema registry.
 func (r *Router) UseSchemas(encoderOf func(Payload) (Encoder, error)) { r.encoderOf.Store(&encoderOf) }
 
 // Formatted reports whether the messages of a table have a Format.
 func (r *Router) Formatted(table string) bool {
-	one := r.find(table)
-	return one != nil && one.Format.Name != ""
+	rule := r.find(table)
+	return rule != nil && rule.Format.Name != ""
 }
 
-// PayloadOf returns the payload of a captured table as it is now.
+// PayloadOf returns the payload of a captured table, given its current description.
 func (r *Router) PayloadOf(table string, now source.Description) (Payload, error) {
-	one := r.find(table)
-	if one == nil {
+	rule := r.find(table)
+	if rule == nil {
 		return Payload{}, fmt.Errorf("describing the payload of %s: no table rule matches the table", table)
 	}
-	_, columns, err := one.choose(table, now.Columns, now.PrimaryKey)
+	_, columns, err := rule.choose(table, now.Columns, now.PrimaryKey)
 	if err != nil {
 		return Payload{}, err
 	}
-	topic, err := r.topicName(table, one)
-	return r.payloadOf(table, one, topic, columns, now.Types), err
+	topic, err := r.topicName(table, rule)
+	return r.payloadOf(table, rule, topic, columns, now.Types), err
 }
 
-func (r *Router) payloadOf(table string, one *rule, topic string, columns []Column, types map[string]source.Type) Payload {
-	made := Payload{Format: one.Format, Encoding: r.enc, Pipeline: r.pipeline, Table: table, Topic: topic}
-	made.Event, _, _ = strings.Cut(r.keyTexts(table, one)[0], "#")
+func (r *Router) payloadOf(table string, rule *rule, topic string, columns []Column, types map[string]source.Type) Payload {
+	result := Payload{Format: rule.Format, Encoding: r.enc, Pipeline: r.pipeline, Table: table, Topic: topic}
+	result.Event, _, _ = strings.Cut(r.keyTexts(table, rule)[0], "#")
 	for _, c := range columns {
-		made.Names, made.Types = append(made.Names, c.Name), append(made.Types, types[c.Source])
+		result.Names, result.Types = append(result.Names, c.Name), append(result.Types, types[c.Source])
 	}
-	return made
+	return result
 }
 
 // useFormat gives the plan its encoder, if its rule has a Format.
@@ -108,7 +111,8 @@ func (p *plan) appendFormatted(buf *Buffer, row, rest []source.Value) error {
 	return err
 }
 
-// AppendJSON appends a value as a payload in JSON has it. It reports false if the value cannot be written.
+// AppendJSON appends a value in the format of a JSON payload. It reports false if the value cannot
+// be encoded.
 func AppendJSON(dst []byte, v *source.Value, enc Encoding) ([]byte, bool) {
 	out, problem := appendJSON(dst, v, enc)
 	return out, problem == ""
@@ -117,7 +121,8 @@ func AppendJSON(dst []byte, v *source.Value, enc Encoding) ([]byte, bool) {
 // placeholder matches a {column} in Rule.KeyFormat.
 var placeholder = regexp.MustCompile(`\{[^{}]+\}`)
 
-// KeyColumns returns the columns that a Rule.KeyFormat names, in its order. The error says what is wrong with it.
+// KeyColumns returns the columns of a Rule.KeyFormat in order, or an error if the template is
+// invalid.
 func KeyColumns(format string) ([]string, error) {
 	format = expand(format, "-", "-", "-")
 	var columns []string
@@ -138,12 +143,12 @@ func KeyColumns(format string) ([]string, error) {
 	return columns, nil
 }
 
-// keyTexts returns the texts that stand before, between and after the columns of a key with a KeyFormat.
-func (r *Router) keyTexts(table string, one *rule) []string {
+// keyTexts returns the literal parts of a KeyFormat: before, between and after the columns.
+func (r *Router) keyTexts(table string, rule *rule) []string {
 	schema, name := source.SplitName(table)
 	var texts []string
-	rest := one.KeyFormat
-	for _, column := range one.Key {
+	rest := rule.KeyFormat
+	for _, column := range rule.Key {
 		var text string
 		text, rest, _ = strings.Cut(rest, "{"+column+"}")
 		texts = append(texts, expand(text, r.pipeline, schema, name))

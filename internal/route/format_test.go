@@ -8,7 +8,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestAKeyFormatIsFilledIn(t *testing.T) {
+func TestKeyFormat_ExpandsPlaceholders(t *testing.T) {
 	table := &source.Table{Name: "public.a{id}", Columns: []string{"id", "shop"}, PrimaryKey: []string{"id"}}
 	row := []source.Value{{Kind: source.BigInt, Bytes: []byte("42")}, {Kind: source.Text, Bytes: []byte(`a"b`)}}
 	for format, want := range map[string]string{

@@ -13,8 +13,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// FuzzValue puts any bytes of any kind into key and payload. Either they are refused, or a reader gets back
-// exactly the same bytes.
+// FuzzValue puts arbitrary bytes of any kind into the key and the payload. They must either be
+// rejected, or decode to exactly the same bytes.
 func FuzzValue(f *testing.F) {
 	for _, s := range []string{"", "0", "-0", "42", "007", "1e5", "-1.5E+3", "NaN", "true", "a\"b\\c\n\x00\x7f", "\xff", "\u2028 日本 🍵", "1.", "--1", "\ufffd"} {
 		for kind := source.Null; kind <= source.Binary+1; kind++ {
@@ -52,7 +52,7 @@ func FuzzValue(f *testing.F) {
 		if err := json.Compact(&compact, msgs[0].Value); err != nil || !bytes.Equal(compact.Bytes(), msgs[0].Value) {
 			t.Errorf("got %s, want compact JSON (%v)", msgs[0].Value, err)
 		}
-		if want := meaning(v, enc); got["v"] != want {
+		if want := decodedValue(v, enc); got["v"] != want {
 			t.Errorf("got %v (%T), want %v", got["v"], got["v"], want)
 		}
 		if want := bare(v, enc); string(msgs[0].Key) != want {
@@ -61,8 +61,8 @@ func FuzzValue(f *testing.F) {
 	})
 }
 
-// meaning is the value that a JSON reader must get.
-func meaning(v source.Value, enc route.Encoding) any {
+// decodedValue returns the value that a JSON decoder must produce.
+func decodedValue(v source.Value, enc route.Encoding) any {
 	s := string(v.Bytes)
 	switch v.Kind {
 	case source.Int:

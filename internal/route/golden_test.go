@@ -19,22 +19,22 @@ var update = flag.Bool("update", false, "write the golden files from what the co
 
 const goldenFile = "testdata/messages.golden"
 
-// story is one rule, one change, and its lines in the golden file. A diff there
-// is a change of the message format: a decision, not a repair.
-type story struct {
+// goldenCase is a rule and a change, whose messages are in the golden file. A diff in that file
+// changes the message format, so it must be deliberate.
+type goldenCase struct {
 	name   string
 	rule   route.Rule
 	enc    route.Encoding
 	change *source.Change
 }
 
-func stories() []story {
-	var all []story
-	all = append(all, topicStories()...)
-	all = append(all, keyStories()...)
-	all = append(all, payloadStories()...)
-	all = append(all, typeStories()...)
-	all = append(all, operationStories()...)
+func goldenCases() []goldenCase {
+	var all []goldenCase
+	all = append(all, topicCases()...)
+	all = append(all, keyCases()...)
+	all = append(all, payloadCases()...)
+	all = append(all, typeCases()...)
+	all = append(all, operationCases()...)
 	return all
 }
 
@@ -55,9 +55,9 @@ func created(t *source.Table, values ...source.Value) *source.Change {
 	return change(t, kafkasync.Created, values, nil)
 }
 
-func topicStories() []story {
+func topicCases() []goldenCase {
 	one := created(table("products", "id", "id"), number("42"))
-	return []story{
+	return []goldenCase{
 		{name: "the topic is the table", rule: route.Rule{Match: "public.products"}, change: one},
 		{name: "the topic is named", rule: route.Rule{Match: "public.products", Topic: "search.products-v2"}, change: one},
 		{name: "the topic is a template", rule: route.Rule{Match: "public.*", Topic: "{pipeline}.{schema}.{table}"}, change: one},
@@ -66,10 +66,10 @@ func topicStories() []story {
 	}
 }
 
-func keyStories() []story {
+func keyCases() []goldenCase {
 	plain := route.Rule{Match: "public.*"}
 	lines := &source.Table{Name: "public.lines", Columns: []string{"tenant", "line"}, PrimaryKey: []string{"tenant", "line"}}
-	return []story{
+	return []goldenCase{
 		{name: "a uuid as key", rule: plain, change: created(table("a", "id", "id"), text("7f9c24e8-3b12-4fef-91e0-56a2d5a1c7b2"))},
 		{name: "a key with quotes and line breaks is unescaped", rule: plain, change: created(table("a", "id", "id"), text("say \"hi\"\\\n"))},
 		{name: "an empty text is a key", rule: plain, change: created(table("a", "id", "id"), text(""))},
@@ -98,10 +98,10 @@ func keyStories() []story {
 	}
 }
 
-func payloadStories() []story {
+func payloadCases() []goldenCase {
 	wide := table("a", "id", "id", "title", "price")
 	rule := route.Rule{Match: "public.*", Payload: column("id", "name=title", "price")}
-	return []story{
+	return []goldenCase{
 		{name: "more columns, one renamed", rule: rule, change: created(wide, number("42"), text("Tea"), text("9.90"))},
 		{name: "NULL is null", rule: rule, change: created(wide, number("42"), value(source.Null, ""), text("9.90"))},
 		{
@@ -135,13 +135,13 @@ func payloadStories() []story {
 	}
 }
 
-func typeStories() []story {
+func typeCases() []goldenCase {
 	rule := route.Rule{Match: "public.*", Payload: column("id", "v")}
-	one := func(name string, v source.Value) story {
-		return story{name: name, rule: rule, change: created(table("a", "id", "id", "v"), value(source.Int, "1"), v)}
+	one := func(name string, v source.Value) goldenCase {
+		return goldenCase{name: name, rule: rule, change: created(table("a", "id", "id", "v"), value(source.Int, "1"), v)}
 	}
-	with := func(s story, enc route.Encoding) story { s.enc = enc; return s }
-	return []story{
+	with := func(s goldenCase, enc route.Encoding) goldenCase { s.enc = enc; return s }
+	return []goldenCase{
 		one("a negative integer", value(source.Int, "-2147483648")),
 		one("an unsigned 64-bit integer is exact", number("18446744073709551615")),
 		with(one("a 64-bit integer as string", number("-9223372036854775808")), route.Encoding{BigintAsString: true}),
@@ -162,14 +162,14 @@ func typeStories() []story {
 	}
 }
 
-func operationStories() []story {
+func operationCases() []goldenCase {
 	plain := route.Rule{Match: "public.*", Delay: time.Minute}
 	graves := route.Rule{Match: "public.*", Tombstones: true}
 	ids := table("a", "id", "id")
 	titled := table("a", "id", "id", "title")
 	lines := &source.Table{Name: "public.lines", Columns: []string{"order_id", "line", "note"}, PrimaryKey: []string{"order_id", "line"}}
 	absent := source.Value{}
-	return []story{
+	return []goldenCase{
 		{name: "an update", rule: plain, change: change(ids, kafkasync.Updated, row(number("42")), nil)},
 		{name: "an update with an old row and the same key", rule: plain, change: change(ids, kafkasync.Updated, row(number("42")), row(number("42")))},
 		{name: "a delete", rule: plain, change: change(ids, kafkasync.Deleted, nil, row(number("42")))},
@@ -225,9 +225,9 @@ func operationStories() []story {
 	}
 }
 
-func TestMessagesAreAsTheContractSays(t *testing.T) {
+func TestAppend_MatchesGoldenMessages(t *testing.T) {
 	var got bytes.Buffer
-	for _, s := range stories() {
+	for _, s := range goldenCases() {
 		fmt.Fprintf(&got, "## %s\n", s.name)
 		r, err := route.New("shop", []route.Rule{s.rule}, s.enc)
 		if err != nil {
@@ -263,7 +263,7 @@ func TestMessagesAreAsTheContractSays(t *testing.T) {
 	}
 }
 
-// printable shows bytes between bars, what has no glyph as ⟨hex⟩, and nil as none.
+// printable formats bytes between bars, unprintable characters as ⟨hex⟩, and nil as none.
 func printable(p []byte) string {
 	if p == nil {
 		return "none"
@@ -279,7 +279,7 @@ func printable(p []byte) string {
 	return "|" + out.String() + "|"
 }
 
-// show writes a message as a person reads it. Its seq is 0: the pipeline stamps it.
+// show writes a message in readable form. Its Seq is 0, because the pipeline assigns it.
 func show(w *bytes.Buffer, m *kafkasync.Message) {
 	fmt.Fprintf(w, "topic %s key %s value %s\n ", m.Topic, printable(m.Key), printable(m.Value))
 	headers, _ := m.AppendHeaders(nil, nil)

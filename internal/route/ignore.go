@@ -4,23 +4,23 @@ import "slices"
 
 // Repeats implements source.Repeating.
 func (r *Router) Repeats(table string) bool {
-	one := r.find(table)
-	return one != nil && one.Delay > 0
+	rule := r.find(table)
+	return rule != nil && rule.Delay > 0
 }
 
-// Ignored implements source.Ignoring. A column that a message needs is not ignored: neither one of the key or the payload,
-// nor one by which the row touches others.
+// Ignored implements source.Ignoring. It never includes a column that a message needs: one in the
+// key or the payload, or one that a touch uses.
 func (r *Router) Ignored(table string, primaryKey []string) []string {
-	one := r.find(table)
-	if one == nil || len(one.Ignore) == 0 {
+	rule := r.find(table)
+	if rule == nil || len(rule.Ignore) == 0 {
 		return nil
 	}
 	needed := slices.Concat(r.Key(table, primaryKey), primaryKey)
-	for _, c := range one.Payload {
+	for _, c := range rule.Payload {
 		needed = append(needed, c.Source)
 	}
-	for i := range one.Touches {
-		needed = slices.Concat(needed, one.Touches[i].sources(), one.Touches[i].Changed)
+	for i := range rule.Touches {
+		needed = slices.Concat(needed, rule.Touches[i].sources(), rule.Touches[i].Changed)
 	}
-	return slices.DeleteFunc(slices.Clone(one.Ignore), func(column string) bool { return slices.Contains(needed, column) })
+	return slices.DeleteFunc(slices.Clone(rule.Ignore), func(column string) bool { return slices.Contains(needed, column) })
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/route"
 )
 
-func TestAColumnThatAMessageNeedsIsNotIgnored(t *testing.T) {
+func TestIgnored_ExcludesColumnsThatMessagesNeed(t *testing.T) {
 	ignore := []string{"id", "sku", "name", "category_id", "updated_at"}
 	r, err := route.New("shop", []route.Rule{
 		{Match: "public.categories"},

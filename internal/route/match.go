@@ -8,9 +8,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// ValidMatch returns why a pattern cannot match any table; nil if it can. A pattern is schema.table; in each
-// of the two, * stands for any text, ? for one character. One that holds a dot needs quotes, those of SQL or
-// of MySQL: public."v1.orders". Upper and lower case are different, with quotes or without.
+// ValidMatch returns an error if a pattern cannot match any table. A pattern has the form
+// schema.table. In each part, * matches any text and ? matches one character. A part that contains
+// a dot needs double quotes or backticks: public."v1.orders". Matching is case-sensitive, with or
+// without quotes.
 func ValidMatch(pattern string) error {
 	if strings.TrimSpace(pattern) != pattern {
 		return errors.New("the pattern starts or ends with a space")
@@ -40,14 +41,14 @@ type pattern struct {
 
 func newPattern(match string) pattern {
 	schema, table, ok := source.ParseName(match)
-	if !ok { // a quote that is opened and not closed is part of the name
+	if !ok { // an unclosed quote is part of the name
 		schema, table, _ = strings.Cut(match, ".")
 	}
 	return pattern{match, schema, table}
 }
 
-// covers reports whether the pattern matches a table's full name. A pattern that equals the full name
-// always does, so the names that the program prints can be copied into a rule.
+// covers reports whether the pattern matches a table's full name. A pattern that equals the full
+// name always does, so the names that the program prints can be copied into a rule.
 func (p pattern) covers(name string) bool {
 	schema, table := source.SplitName(name)
 	return table != "" && (name == p.written || glob.Match(p.schema, schema) && glob.Match(p.table, table))
@@ -59,14 +60,15 @@ func (p pattern) literal() bool { return !strings.ContainsAny(p.schema+p.table, 
 // name is the full name of the table that a literal pattern matches.
 func (p pattern) name() string { return source.FullName(p.schema, p.table) }
 
-// ParseMatch returns the two patterns of a valid Rule.Match, without quotes, and whether they are the name of one table.
+// ParseMatch returns the two patterns of a valid Rule.Match, without quotes, and whether they are
+// the name of one table.
 func ParseMatch(match string) (schema, table string, literal bool) {
 	p := newPattern(match)
 	return p.schema, p.table, p.literal()
 }
 
-// TableName returns the full name of the table that a person has named, perhaps with quotes: public.Product for
-// public."Product". It returns anything else unchanged.
+// TableName returns the full name of a table from the name that a user wrote, possibly with quotes:
+// public.Product for public."Product". It returns any other text unchanged.
 func TableName(written string) string {
 	schema, table, ok := source.ParseName(written)
 	if !ok {
@@ -75,8 +77,8 @@ func TableName(written string) string {
 	return source.FullName(schema, table)
 }
 
-// Covers reports whether the pattern wide certainly matches every table that narrow matches. If both have
-// wildcards, it may return false although that is so. Both patterns must be valid.
+// Covers reports whether the pattern wide matches every table that narrow matches. If both have
+// wildcards, it may return a false negative. Both patterns must be valid.
 func Covers(wide, narrow string) bool {
 	w, n := newPattern(wide), newPattern(narrow)
 	if n.literal() {

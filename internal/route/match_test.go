@@ -10,7 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/route"
 )
 
-func TestPatternsMatchSchemaAndTableApart(t *testing.T) {
+func TestMatch_ComparesSchemaAndTableSeparately(t *testing.T) {
 	tests := []struct {
 		pattern, table string
 		want           bool
@@ -48,7 +48,8 @@ func TestPatternsMatchSchemaAndTableApart(t *testing.T) {
 		{`"public.v1".*`, `"public.v1".orders`, true},
 		{`"public.v1".*`, `public."v1.orders"`, false},
 		{`"public"."Order"`, "public.Order", true},
-		{`public."Order"`, `public."Order"`, true}, // the quotes are the table's own, and such a rule has always matched it
+		// The quotes are part of the table's name, which such a rule has always matched.
+		{`public."Order"`, `public."Order"`, true},
 		{`public."Order"`, "public.order", false},
 		{`public."Order`, `public."Order`, true},
 	}
@@ -60,7 +61,7 @@ func TestPatternsMatchSchemaAndTableApart(t *testing.T) {
 	}
 }
 
-func TestSchemasOfTheServerAreMatchedByTheirNameAlone(t *testing.T) {
+func TestMatch_RequiresExactNameForSystemSchemas(t *testing.T) {
 	spares := []string{"mysql", "sys"}
 	for pattern, want := range map[string]bool{
 		"*.*": false, "my*.*": false, "mysq?.user": false, "*.user": false, "mysql.*": true, "mysql.user": true,
@@ -78,7 +79,7 @@ func TestSchemasOfTheServerAreMatchedByTheirNameAlone(t *testing.T) {
 	}
 }
 
-func TestValidMatchSaysWhatIsWrong(t *testing.T) {
+func TestValidMatch_ExplainsTheError(t *testing.T) {
 	tests := map[string]string{
 		"public.products":    "",
 		"*.*":                "",
@@ -106,7 +107,7 @@ func TestValidMatchSaysWhatIsWrong(t *testing.T) {
 	}
 }
 
-func TestATableWithADotInItsNameHasARuleAndATopicOfItsOwn(t *testing.T) {
+func TestMatch_HandlesDotInTableName(t *testing.T) {
 	r := router(t, route.Rule{Match: "public.`v1.orders`", Topic: "{schema}-{table}"}, route.Rule{Match: `"a.b".*`})
 	topics, err := r.Topics([]string{`"a.b"."c.d"`, `a."b.c"`})
 	if err != nil {
@@ -124,7 +125,7 @@ func TestATableWithADotInItsNameHasARuleAndATopicOfItsOwn(t *testing.T) {
 	}
 }
 
-func TestARuleThatIsNeverReachedIsKnown(t *testing.T) {
+func TestCovers_DetectsShadowedRules(t *testing.T) {
 	for _, c := range []struct {
 		wide, narrow string
 		want         bool
@@ -155,7 +156,7 @@ func FuzzMatch(f *testing.F) {
 		if route.ValidMatch(pattern) != nil || len(pattern) > 100 || len(table) > 1000 || quoted || strings.Count(table, ".") > 1 {
 			return // the expression below does not handle quotes
 		}
-		// A byte that is no UTF-8 counts as one character, which a regular expression cannot express.
+		// An invalid UTF-8 byte counts as one character, which a regular expression cannot express.
 		pattern, table = strings.ToValidUTF8(pattern, "?"), strings.ToValidUTF8(table, "x")
 		same := regexp.QuoteMeta(pattern)
 		same = strings.NewReplacer(`\*`, `[^.]*`, `\?`, `[^.]`).Replace(same)

@@ -8,7 +8,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/route"
 )
 
-func TestNamingsAreWhatTheRulesCanMakeOfAnyTable(t *testing.T) {
+func TestNamings_ListsTopicPatternsAndDelays(t *testing.T) {
 	r, err := route.New("shop", []route.Rule{
 		{Match: "public.secrets", Skip: true},
 		{Match: "public.products", Delay: time.Minute},

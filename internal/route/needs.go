@@ -14,8 +14,9 @@ import (
 // DefaultDelay is the delay of a rule that sets none.
 const DefaultDelay = 5 * time.Minute
 
-// StoreRule returns the rule for a store's table that no written rule mentions. cluster is the name in the config file. The rule matches
-// all tables, so a pipeline applies it only to those in Needs.
+// StoreRule returns the rule for a store's table that no configured rule matches. cluster is the
+// cluster name from the config file. The rule matches all tables, so a pipeline applies it only to
+// the tables in Needs.
 func StoreRule(cluster string) Rule {
 	return Rule{Match: "*.*", Topic: cluster + ".store.{schema}.{table}", Delay: DefaultDelay}
 }
@@ -25,35 +26,39 @@ func StoreNaming(cluster string) Naming {
 	return Naming{Topics: cluster + ".store.*", Delay: DefaultDelay}
 }
 
-// NewForStores returns a router for loading documents, in which every table without a written rule has the StoreRule.
+// NewForStores returns a router for loading documents, which applies StoreRule to every table
+// without a configured rule.
 func NewForStores(cluster, pipeline string, rules []Rule, enc Encoding) (*Router, error) {
 	return New(pipeline, append(slices.Clip(rules), StoreRule(cluster)), enc)
 }
 
-// Needs is what the stores need of a pipeline besides its written rules. A written rule wins: a table that it skips is not captured.
+// Needs is what the stores require of a pipeline in addition to its configured rules. A configured
+// rule takes precedence: a table that it skips is not captured.
 type Needs struct {
 	Rule  Rule                    // for the Roots: see StoreRule
 	Roots []string                // the tables that have a document for each row
 	Reads map[string]source.Reads // by table, the columns whose changes are followed
-	// Released are tables that were captured only for stores, and that no store needs any more. Their coverage ends as with a skip rule.
+	// Released are tables that were captured only for stores, and that no store needs any more.
+	// Their coverage ends as with a skip rule.
 	Released []string
 }
 
-// needs is Needs, ready for use.
+// needs is Needs with its rules compiled.
 type needs struct {
 	Needs
 
 	root, other *rule
 }
 
-// SetNeeds replaces the needs of the stores. It must be called between runs, because a source caches what the router answers.
+// SetNeeds replaces the needs of the stores. It must be called between runs, because a source
+// caches the router's answers.
 func (r *Router) SetNeeds(n Needs) {
 	rules := compile([]Rule{n.Rule, {Match: "*.*", Unpublished: true}})
 	rules[1].observedOnly = true
 	r.needs.Store(&needs{Needs: n, root: rules[0], other: rules[1]})
 }
 
-// implied returns the rule of a table that only stores need; nil if none does.
+// implied returns the rule of a table that only stores need, or nil if no store needs it.
 func (r *Router) implied(table string) *rule {
 	n := r.needs.Load()
 	if n == nil {
@@ -74,9 +79,9 @@ func (r *Router) Releases(table string) bool {
 	return n != nil && slices.Contains(n.Released, table)
 }
 
-// HasRules reports whether a written rule captures tables.
+// HasRules reports whether any configured rule captures tables.
 func (r *Router) HasRules() bool {
-	return slices.ContainsFunc(r.rules, func(one *rule) bool { return !one.Skip })
+	return slices.ContainsFunc(r.rules, func(rule *rule) bool { return !rule.Skip })
 }
 
 // Observed implements source.Observing.
@@ -91,33 +96,35 @@ func (r *Router) Observed(table string, columns []string) []string {
 
 // OnlyObserved implements source.Observing.
 func (r *Router) OnlyObserved(table string) bool {
-	one := r.find(table)
-	return one != nil && one.observedOnly
+	rule := r.find(table)
+	return rule != nil && rule.observedOnly
 }
 
-// KeyWriter makes private messages from the keys of a table. It is used by one goroutine at a time.
+// KeyWriter builds messages for a single consumer from the keys of a table. It is not safe for
+// concurrent use.
 type KeyWriter struct {
 	plan  *plan
-	kinds []source.Kind // by column of the key, the kind that an integer gets; 0: the value keeps its kind
+	kinds []source.Kind // by key column, the kind for an integer; 0: keep the value's kind
 	row   []source.Value
 }
 
-// NewKeyWriter returns the writer of a table's messages for one consumer. Their payload lacks the columns that are not in the key.
+// NewKeyWriter returns a writer of a table's messages for one consumer. Their payload has only the
+// key columns.
 func (r *Router) NewKeyWriter(table string, now source.Description, consumer string) (*KeyWriter, error) {
-	one := r.find(table)
-	if one == nil || one.Unpublished {
+	rule := r.find(table)
+	if rule == nil || rule.Unpublished {
 		return nil, fmt.Errorf("preparing messages for table %s: no table rule publishes the table", table)
 	}
-	key, payload, err := one.choose(table, now.Columns, now.PrimaryKey)
+	key, payload, err := rule.choose(table, now.Columns, now.PrimaryKey)
 	if err != nil {
 		return nil, err
 	}
-	topic, err := r.topicTouched(table, one)
+	topic, err := r.topicTouched(table, rule)
 	if err != nil {
 		return nil, err
 	}
 	layout := &source.Table{Name: table, Columns: keyThenPayload(key, payload), PrimaryKey: now.PrimaryKey}
-	w := &KeyWriter{plan: r.planOf(layout, one, topic, key, payload), row: make([]source.Value, len(layout.Columns))}
+	w := &KeyWriter{plan: r.planOf(layout, rule, topic, key, payload), row: make([]source.Value, len(layout.Columns))}
 	w.plan.blank.For = consumer
 	for _, name := range key {
 		w.kinds = append(w.kinds, integerKind(now.Forms[name]))
@@ -125,8 +132,8 @@ func (r *Router) NewKeyWriter(table string, now source.Description, consumer str
 	return w, w.plan.useFormat(payload, now.Types)
 }
 
-// Append appends the update message of the row with a key, unless the transaction of cause has sent it already. Of cause it uses only
-// the fields that name the transaction.
+// Append appends an update message for the row with the given key, unless the transaction of cause
+// has already sent one. It uses only those fields of cause that identify the transaction.
 func (w *KeyWriter) Append(dst []kafkasync.Message, buf *Buffer, cause *source.Change, key []source.Value) ([]kafkasync.Message, error) {
 	if len(key) != len(w.kinds) {
 		return dst, fmt.Errorf("a row key for %s has %d columns, but the table's key has %d columns", w.plan.table.Name, len(key), len(w.kinds))
@@ -171,7 +178,8 @@ func integerKind(f source.Form) source.Kind {
 	}
 }
 
-// Touches reports whether a written touch sends the rows of root that a lookup would find for a change of table. key is that of root.
+// Touches reports whether a configured touch already sends the rows of root that the lookup l would
+// find for a change to table. key is the key of root.
 func (r *Router) Touches(table, root string, key []string, l *source.Lookup) bool {
 	written, _ := r.Rule(table)
 	equals := l.Equals
@@ -194,10 +202,12 @@ func (r *Router) Touches(table, root string, key []string, l *source.Lookup) boo
 	})
 }
 
-// equality matches a term of a touch's condition that compares a column with a column of the changed row.
+// equality matches a term of a touch's condition that compares a column with a column of the
+// changed row.
 var equality = regexp.MustCompile("^[\"`]?([a-z0-9_]+)[\"`]? ?= ?\\$([a-z0-9_]+)$")
 
-// equalities returns the pairs of columns by which a touch names rows; nil if its condition is more than such pairs.
+// equalities returns the column pairs by which a touch selects rows, or nil if its condition
+// contains anything else.
 func (t *Touch) equalities() (pairs []Column) {
 	if t.Where == "" {
 		return t.Columns

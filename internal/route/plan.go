@@ -14,10 +14,12 @@ type plan struct {
 	rule   *rule
 	table  *source.Table
 
-	blank    kafkasync.Message // the fields that all messages of the table share
-	key      []int             // columns of the key
-	payload  []field
-	identity []int  // columns whose change makes another row: those of the key, and those of the primary key in the payload
+	blank   kafkasync.Message // the fields that all messages of the table share
+	key     []int             // columns of the key
+	payload []field
+	// identity holds the columns whose change makes a row a different row: those of the key, and
+	// those of the primary key that are in the payload.
+	identity []int
 	nulls    []byte // the value of a truncate
 
 	encoder  Encoder        // nil unless the rule has a Format
@@ -30,44 +32,44 @@ type plan struct {
 
 // field is one column of the payload.
 type field struct {
-	name   []byte // as JSON with the colon: "id":
+	name   []byte // as JSON, including the colon: "id":
 	column int
 }
 
-// Columns names the columns that the rule of a captured table needs: its
-// payload and its key. It fails with a Fault of class Stop if the table has no
-// such column, or no key, or cannot have its topic.
+// Columns returns the columns that the rule of a captured table needs for its payload, key and
+// touches. It fails with a Fault of class Stop if the table lacks one of them, has no key, or would
+// get an invalid topic name.
 func (r *Router) Columns(table string, columns, primaryKey []string) ([]string, error) {
-	one := r.find(table)
-	if one == nil {
+	rule := r.find(table)
+	if rule == nil {
 		return nil, fmt.Errorf("choosing columns of %s: no table rule matches the table", table)
 	}
-	if _, err := r.topicName(table, one); err != nil && !one.Unpublished {
+	if _, err := r.topicName(table, rule); err != nil && !rule.Unpublished {
 		return nil, err
 	}
-	key, payload, err := one.choose(table, columns, primaryKey)
+	key, payload, err := rule.choose(table, columns, primaryKey)
 	if err != nil {
 		return nil, err
 	}
-	return one.needs(key, payload), nil
+	return rule.needs(key, payload), nil
 }
 
-// newPlan returns the plan of a table and claims its topic. The topic is claimed only at the first change,
-// because a source may call Columns for tables of which it then sends no change.
+// newPlan returns the plan of a table and claims its topic. The topic is not claimed before the
+// first change, because a source may call Columns for tables for which it never sends a change.
 func (r *Router) newPlan(table *source.Table) (*plan, error) {
-	one := r.find(table.Name)
-	if one == nil {
+	rule := r.find(table.Name)
+	if rule == nil {
 		return nil, fmt.Errorf("preparing messages for table %s: no table rule matches the table", table.Name)
 	}
-	key, payload, err := one.choose(table.Name, table.Columns, table.PrimaryKey)
+	key, payload, err := rule.choose(table.Name, table.Columns, table.PrimaryKey)
 	if err != nil {
 		return nil, err
 	}
-	topic, err := r.topicOf(table.Name, one)
+	topic, err := r.topicOf(table.Name, rule)
 	if err != nil {
 		return nil, err
 	}
-	p, types := r.planOf(table, one, topic, key, payload), map[string]source.Type{}
+	p, types := r.planOf(table, rule, topic, key, payload), map[string]source.Type{}
 	for i, t := range table.Types {
 		types[table.Columns[i]] = t
 	}
@@ -75,14 +77,14 @@ func (r *Router) newPlan(table *source.Table) (*plan, error) {
 }
 
 // planOf returns the plan of a table whose topic, key and payload are chosen.
-func (r *Router) planOf(table *source.Table, one *rule, topic string, key []string, payload []Column) *plan {
-	p := &plan{router: r, rule: one, table: table, touched: r.isTouched(table.Name)}
-	p.blank = kafkasync.Message{Topic: topic, Pipeline: r.pipeline, Table: table.Name, Delay: one.Delay}
+func (r *Router) planOf(table *source.Table, rule *rule, topic string, key []string, payload []Column) *plan {
+	p := &plan{router: r, rule: rule, table: table, touched: r.isTouched(table.Name)}
+	p.blank = kafkasync.Message{Topic: topic, Pipeline: r.pipeline, Table: table.Name, Delay: rule.Delay}
 	for _, name := range key {
 		p.key = append(p.key, slices.Index(table.Columns, name))
 	}
-	if one.KeyFormat != "" {
-		p.keyTexts = r.keyTexts(table.Name, one)
+	if rule.KeyFormat != "" {
+		p.keyTexts = r.keyTexts(table.Name, rule)
 	}
 	p.identity = slices.Clone(p.key)
 	for _, c := range payload {
@@ -96,8 +98,8 @@ func (r *Router) planOf(table *source.Table, one *rule, topic string, key []stri
 	return p
 }
 
-// appendNulls appends the value of a truncate: the identity columns of the payload, all null. If the payload
-// has none of them, all its columns identify the row.
+// appendNulls appends the value of a truncate: the identity columns of the payload, all null. If
+// the payload has none of them, all its columns identify the row.
 func (p *plan) appendNulls(dst []byte) []byte {
 	isID := func(f field) bool { return slices.Contains(p.identity, f.column) }
 	all := !slices.ContainsFunc(p.payload, isID)

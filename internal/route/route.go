@@ -23,20 +23,23 @@ type Router struct {
 	rules    []*rule
 	needs    atomic.Pointer[needs] // of the stores; nil before SetNeeds
 
-	described atomic.Pointer[map[string]source.Description] // the tables that take part in touches
-	outdated  atomic.Bool                                   // one of them may have changed since
+	// described holds the definitions of the tables that are involved in touches.
+	described atomic.Pointer[map[string]source.Description]
+	// outdated is set if one of the described tables may have been altered.
+	outdated atomic.Bool
 
 	encoderOf atomic.Pointer[func(Payload) (Encoder, error)] // see UseSchemas
 
-	named map[string]claim // the topics of tables that rules name in full, by topic
+	named map[string]claim // by topic, the claims of tables that a rule names without wildcards
 
 	mu      sync.Mutex
-	claims  map[string]claim // of the present run, by topic
+	claims  map[string]claim // of the current run, by topic
 	covered func() []string  // see BeginRun; nil before it
 }
 
-// New returns the router of a pipeline, whose rules package config has checked. It fails if tables that rules name in full cannot have their
-// topics. Whether the tables have the columns and the key that their rules need is known later: see Columns and Topics.
+// New returns the router of a pipeline, whose rules package config has validated. It fails if a
+// table that a rule names without wildcards cannot get its topic. Columns and Topics check later
+// whether the tables fit their rules.
 func New(pipeline string, rules []Rule, enc Encoding) (*Router, error) {
 	r := &Router{pipeline: pipeline, enc: enc, rules: compile(rules), named: map[string]claim{}}
 	err := r.claimNamed()
@@ -44,54 +47,54 @@ func New(pipeline string, rules []Rule, enc Encoding) (*Router, error) {
 	return r, err
 }
 
-// Captures reports whether changes of the table are wanted.
+// Captures reports whether the changes of a table are captured.
 func (r *Router) Captures(table string) bool { return r.find(table) != nil }
 
-// Rule returns the written rule that decides about the table, which may be one to skip
-// it; false if there is none.
+// Rule returns the first configured rule that matches a table, which may be a skip rule. It reports
+// false if there is none.
 func (r *Router) Rule(table string) (Rule, bool) {
-	for _, one := range r.rules {
-		if one.covers(table) {
-			return one.Rule, true
+	for _, rule := range r.rules {
+		if rule.covers(table) {
+			return rule.Rule, true
 		}
 	}
 	return Rule{}, false
 }
 
-// Mentions reports whether a rule decides about the table, also to skip it, or whether stores have needed the table.
+// Mentions reports whether any rule matches a table, even a skip rule, or whether stores need or
+// have released the table.
 func (r *Router) Mentions(table string) bool {
 	_, ok := r.Rule(table)
 	return ok || r.implied(table) != nil || r.Releases(table)
 }
 
-// Refresh is the time within which all rows of a table are published again; 0: never.
+// Refresh returns the interval at which all rows of a table are republished; 0: never.
 func (r *Router) Refresh(table string) time.Duration {
-	if one := r.find(table); one != nil {
-		return one.Refresh
+	if rule := r.find(table); rule != nil {
+		return rule.Refresh
 	}
 	return 0
 }
 
-// Key names the columns of the message key of a captured table, given its
-// primary key in key order.
+// Key returns the columns of a captured table's message key. primaryKey must be in key order.
 func (r *Router) Key(table string, primaryKey []string) []string {
-	switch one := r.find(table); {
-	case one != nil && one.observedOnly:
+	switch rule := r.find(table); {
+	case rule != nil && rule.observedOnly:
 		return nil
-	case one == nil || len(one.Key) == 0:
+	case rule == nil || len(rule.Key) == 0:
 		return primaryKey
 	default:
-		return one.Key
+		return rule.Key
 	}
 }
 
-// Unmatched returns the tables that rules name in full, to capture them, and
-// that are not among the tables given.
+// Unmatched returns the tables that a capturing rule names without wildcards, and that are not in
+// tables.
 func (r *Router) Unmatched(tables []string) []string {
 	var missing []string
-	for _, one := range r.rules {
-		if one.match.literal() && !one.Skip && !slices.ContainsFunc(tables, one.match.covers) {
-			missing = append(missing, one.match.name())
+	for _, rule := range r.rules {
+		if rule.match.literal() && !rule.Skip && !slices.ContainsFunc(tables, rule.match.covers) {
+			missing = append(missing, rule.match.name())
 		}
 	}
 	return missing
@@ -99,14 +102,14 @@ func (r *Router) Unmatched(tables []string) []string {
 
 // find returns the rule of a captured table, nil if the table is not captured.
 func (r *Router) find(table string) *rule {
-	for _, one := range r.rules {
-		if !one.covers(table) {
+	for _, rule := range r.rules {
+		if !rule.covers(table) {
 			continue
 		}
-		if one.Skip {
+		if rule.Skip {
 			return nil
 		}
-		return one
+		return rule
 	}
 	return r.implied(table)
 }

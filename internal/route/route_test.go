@@ -9,7 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// committed is when every change of these tests was committed.
+// committed is the commit time of every change in these tests.
 var committed = time.UnixMilli(1_700_000_000_123).UTC()
 
 func router(t testing.TB, rules ...route.Rule) *route.Router {

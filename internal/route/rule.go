@@ -11,27 +11,31 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Rule says how the changes of the tables that it matches are published. The first rule that matches a table
-// decides; a table without a rule is not captured.
+// Rule says how the changes of matching tables are published. The first rule that matches a table
+// applies, and a table without a rule is not captured.
 type Rule struct {
-	Match      string        // case-sensitive glob on schema.table, see ValidMatch
-	Skip       bool          // the tables are not captured
-	Spares     []string      // the server's own schemas, which only a Match that names the schema without wildcards captures
+	Match string // case-sensitive glob on schema.table, see ValidMatch
+	Skip  bool   // the tables are not captured
+	// Spares lists the server's system schemas. Match captures them only if it names the schema
+	// without wildcards.
+	Spares     []string
 	Topic      string        // template over {pipeline}, {schema}, {table}; default "{table}"
 	Payload    []Column      // default: the primary key
 	Key        []string      // default: the primary key
-	Delay      time.Duration // 0: no delay messages
+	Delay      time.Duration // 0: no delayed messages
 	Truncate   Truncate
 	Tombstones bool
-	Refresh    time.Duration // within which all rows are published again; 0: never. Package backfill does it
+	Refresh    time.Duration // interval at which package backfill republishes all rows; 0: never
 
-	Format    Format
-	KeyFormat string // template over the columns of Key, in their order, and {pipeline}, {schema}, {table}; see KeyColumns
+	Format Format
+	// KeyFormat is a template over {pipeline}, {schema}, {table} and the columns of Key, in their
+	// order. See KeyColumns.
+	KeyFormat string
 
-	Ignore []string // columns: an update that changes nothing else is not published
+	Ignore []string // an update that changes only these columns is not published
 
 	Touches     []Touch
-	Unpublished bool // the changes have no messages of their own, only those of the rows that they touch
+	Unpublished bool // only the rows that a change touches are published, not the changed row
 }
 
 // Column is one column of the payload.
@@ -49,27 +53,28 @@ const (
 	SkipTruncate
 )
 
-// Encoding says how values are written where JSON leaves a choice.
+// Encoding says how values are encoded where JSON allows a choice.
 type Encoding struct {
 	BigintAsString bool // 64-bit integers as JSON strings
 	BinaryAsBase64 bool // else lowercase hex
-	MySQL          bool // conditions of touches are in the SQL of MySQL and MariaDB, else in that of Postgres
+	MySQL          bool // conditions of touches use the MySQL dialect instead of Postgres's
 }
 
-// rule is a Rule, ready for use.
+// rule is a compiled Rule.
 type rule struct {
 	Rule
 	match pattern
 	fixed bool // see FixedTopic
-	// observedOnly is set for the tables that are captured only as dependencies of stores. They need no key and no column.
+	// observedOnly is set for the tables that are captured only as dependencies of stores. They
+	// need no key and no column.
 	observedOnly bool
 }
 
 func compile(given []Rule) []*rule {
 	rules := make([]*rule, len(given))
-	for i, one := range given {
-		one.Topic = cmp.Or(one.Topic, "{table}")
-		rules[i] = &rule{Rule: one, match: newPattern(one.Match), fixed: one.FixedTopic()}
+	for i, r := range given {
+		r.Topic = cmp.Or(r.Topic, "{table}")
+		rules[i] = &rule{Rule: r, match: newPattern(r.Match), fixed: r.FixedTopic()}
 	}
 	return rules
 }
@@ -90,7 +95,8 @@ func (r *rule) choose(table string, columns, primaryKey []string) (key []string,
 	if len(key) == 0 {
 		key = primaryKey
 	}
-	if len(key) == 0 && r.Unpublished && len(r.needs(nil, nil)) > 0 { // its rows have no messages, so it needs only the columns of its touches
+	if len(key) == 0 && r.Unpublished && len(r.needs(nil, nil)) > 0 {
+		// The table's own rows are not published, so only the columns of its touches are needed.
 		return nil, nil, r.missing(table, columns, nil, nil)
 	}
 	if len(key) == 0 {
@@ -113,7 +119,7 @@ func (r *rule) choose(table string, columns, primaryKey []string) (key []string,
 	return key, payload, r.missing(table, columns, key, payload)
 }
 
-// needs returns the columns of a table that the rule needs, each once, given the chosen key and payload.
+// needs returns the distinct columns that the rule needs, given the chosen key and payload.
 func (r *rule) needs(key []string, payload []Column) []string {
 	var all []string
 	need := func(names ...string) {
@@ -136,38 +142,38 @@ func (r *rule) needs(key []string, payload []Column) []string {
 
 // missing returns a fault if the table lacks a column that the rule needs.
 func (r *rule) missing(table string, columns, key []string, payload []Column) error {
-	var lacks []string
+	var absent []string
 	for _, name := range r.needs(key, payload) {
 		if !slices.Contains(columns, name) {
-			lacks = append(lacks, fmt.Sprintf("%q", name))
+			absent = append(absent, fmt.Sprintf("%q", name))
 		}
 	}
-	if lacks == nil {
+	if absent == nil {
 		return nil
 	}
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
-		What:  fmt.Sprintf("%s has no column %s, which its table rule (match: %s) refers to", table, strings.Join(lacks, " or "), r.Match),
+		What:  fmt.Sprintf("%s has no column %s, which its table rule (match: %s) refers to", table, strings.Join(absent, " or "), r.Match),
 		Fix: fmt.Sprintf("correct key:, payload:, touches: or changed: in the table rule; "+
 			"the table's columns are %s", strings.Join(columns, ", ")),
 	}
 }
 
-// Naming is a delay that messages on some topics may carry.
+// Naming is a topic pattern with a delay that messages on these topics may have.
 type Naming struct {
-	Topics string // a glob over names of topics: * stands for any text, ? for one character
+	Topics string // a glob: * matches any text, and ? one character
 	Delay  time.Duration
 }
 
-// Namings returns the topics and delays that the rules name, whether there are tables for them or not. The
-// rules produce no other combination of a topic and a delay.
+// Namings returns the topic patterns and delays of the rules, whether or not matching tables exist.
+// The rules produce no other combination of topic and delay.
 func (r *Router) Namings() []Naming {
 	var all []Naming
-	for _, one := range r.rules {
-		if one.Skip || one.Unpublished || one.Delay == 0 {
+	for _, rule := range r.rules {
+		if rule.Skip || rule.Unpublished || rule.Delay == 0 {
 			continue
 		}
-		all = append(all, Naming{Topics: expand(one.Topic, r.pipeline, one.match.schema, one.match.table), Delay: one.Delay})
+		all = append(all, Naming{Topics: expand(rule.Topic, r.pipeline, rule.match.schema, rule.match.table), Delay: rule.Delay})
 	}
 	return all
 }

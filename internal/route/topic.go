@@ -12,52 +12,52 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Topic is a topic with the requirements that the rules have for it.
+// Topic is a topic with the settings that the rules require of it.
 type Topic struct {
 	Name       string
-	Tables     []string      // that are published to it, sorted
-	Delay      time.Duration // the longest of its rules; 0: none
+	Tables     []string      // the tables that are published to it, sorted
+	Delay      time.Duration // the longest delay of its rules; 0: none
 	Tombstones bool
 	Truncates  bool
-	Named      bool // the rules name it, so that tables may share it on purpose
+	Named      bool // the rules name it explicitly, so tables may share it
 }
 
-// Topics returns the topics of the tables that are captured among those given, and of the tables that rules
-// name in full, sorted by name. The error joins every topic name that Kafka does not allow, and every topic
-// that two of the tables would share by accident; all other topics are returned all the same.
+// Topics returns the topics of the captured tables among those given, and of the tables that rules
+// name without wildcards, sorted by name. The error lists every invalid topic name, and every topic
+// that two tables would share by accident. The other topics are returned even then.
 func (r *Router) Topics(tables []string) ([]Topic, error) {
 	wanted := map[string]bool{}
-	for _, one := range r.rules {
-		if one.match.literal() {
-			wanted[one.match.name()] = true
+	for _, rule := range r.rules {
+		if rule.match.literal() {
+			wanted[rule.match.name()] = true
 		}
 	}
 	for _, table := range tables {
 		wanted[table] = true
 	}
-	// Topics claims nothing for the running pipelines, so it has claims of its own.
+	// Use separate claims, so that the running pipeline is not affected.
 	claims := map[string]claim{}
 	found := map[string]*Topic{}
 	var problems []error
 	for _, table := range slices.Sorted(maps.Keys(wanted)) {
-		one := r.find(table)
-		if one == nil || one.Unpublished {
+		rule := r.find(table)
+		if rule == nil || rule.Unpublished {
 			continue
 		}
-		name, err := r.claim(claims, table, one)
+		name, err := r.claim(claims, table, rule)
 		if err != nil {
 			problems = append(problems, err)
 			continue
 		}
 		t := found[name]
 		if t == nil {
-			t = &Topic{Name: name, Named: one.fixed}
+			t = &Topic{Name: name, Named: rule.fixed}
 			found[name] = t
 		}
 		t.Tables = append(t.Tables, table)
-		t.Delay = max(t.Delay, one.Delay)
-		t.Tombstones = t.Tombstones || one.Tombstones
-		t.Truncates = t.Truncates || one.Truncate == SendTruncate
+		t.Delay = max(t.Delay, rule.Delay)
+		t.Tombstones = t.Tombstones || rule.Tombstones
+		t.Truncates = t.Truncates || rule.Truncate == SendTruncate
 	}
 	var all []Topic
 	for _, name := range slices.Sorted(maps.Keys(found)) {
@@ -66,88 +66,91 @@ func (r *Router) Topics(tables []string) ([]Topic, error) {
 	return all, errors.Join(problems...)
 }
 
-// claim is the first table that is published to a topic.
+// claim records the first table that is published to a topic.
 type claim struct {
 	table string
 	rule  *rule
 }
 
-// BeginRun is called before each run of the pipeline. It gives up the claims of earlier runs, because tables may have
-// been renamed or dropped since, also while another node ran the pipeline. covered returns the tables that are
-// covered now; it may be called until the next BeginRun.
+// BeginRun must be called before each run of the pipeline. It drops the claims of earlier runs,
+// because tables may have been renamed or dropped since, possibly while another node ran the
+// pipeline. covered returns the currently covered tables, and may be called until the next
+// BeginRun.
 func (r *Router) BeginRun(covered func() []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.claims, r.covered = maps.Clone(r.named), covered
 }
 
-// claimNamed claims the topics of all tables that rules name in full, so that
-// a table that turns up later cannot take one of them.
+// claimNamed claims the topics of all tables that rules name without wildcards, so that a table
+// that appears later cannot take one of them.
 func (r *Router) claimNamed() error {
 	var problems []error
-	for _, one := range r.rules {
+	for _, rule := range r.rules {
 		// A rule has no effect on a table that an earlier rule matches.
-		if one.match.literal() && r.find(one.match.name()) == one {
-			_, err := r.claim(r.named, one.match.name(), one)
+		if rule.match.literal() && r.find(rule.match.name()) == rule {
+			_, err := r.claim(r.named, rule.match.name(), rule)
 			problems = append(problems, err)
 		}
 	}
 	return errors.Join(problems...)
 }
 
-// Claim claims the topic of a table, which keeps it from other tables. It fails with a Fault of class Stop if
-// the table cannot have it.
+// Claim reserves the topic of a table, so that no other table gets it. It fails with a Fault of
+// class Stop if the topic is invalid or taken.
 func (r *Router) Claim(table string) error {
-	one := r.find(table)
-	if one == nil {
+	rule := r.find(table)
+	if rule == nil {
 		return fmt.Errorf("assigning a topic to %s: no table rule matches the table", table)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	_, err := r.claim(r.claims, table, one)
+	_, err := r.claim(r.claims, table, rule)
 	return err
 }
 
-// Release gives up the topic of a table that no longer exists, so that another table can claim it. The topic
-// of a table that a rule names in full stays claimed.
+// Release frees the topic of a table that no longer exists, so that another table can claim it. The
+// topic of a table that a rule names without wildcards stays claimed.
 func (r *Router) Release(table string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	maps.DeleteFunc(r.claims, func(_ string, c claim) bool { return c.table == table && !c.rule.match.literal() })
 }
 
-// topicOf claims the topic of a table whose rows are read, and returns it. Another table keeps it from that only if
-// both are covered. Else one name may be the former name of the other table: rows from before a renaming come under it.
-func (r *Router) topicOf(table string, one *rule) (string, error) {
+// topicOf claims and returns the topic of a table whose rows are being routed. Another table's
+// claim is a conflict only if both tables are covered. Otherwise they may be one renamed table,
+// whose earlier changes still arrive under the old name.
+func (r *Router) topicOf(table string, rule *rule) (string, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	topic, err := r.claim(r.claims, table, one)
+	topic, err := r.claim(r.claims, table, rule)
 	if err == nil || r.covered == nil {
 		return topic, err
 	}
-	topic, illegal := r.topicName(table, one)
-	if covered := r.covered(); illegal != nil || slices.Contains(covered, table) && slices.Contains(covered, r.claims[topic].table) {
+	topic, nameErr := r.topicName(table, rule)
+	if covered := r.covered(); nameErr != nil || slices.Contains(covered, table) && slices.Contains(covered, r.claims[topic].table) {
 		return "", err
 	}
 	return topic, nil
 }
 
-// topicTouched returns the topic of a touched table. It claims nothing: if the table is left out because another one has
-// its topic, that one must get it.
-func (r *Router) topicTouched(table string, one *rule) (string, error) {
+// topicTouched returns the topic of a touched table without claiming it. If the touched table is
+// excluded because of a topic conflict, the other table must still get the topic.
+func (r *Router) topicTouched(table string, rule *rule) (string, error) {
 	r.mu.Lock()
 	claims := maps.Clone(r.claims)
 	r.mu.Unlock()
-	return r.claim(claims, table, one)
+	return r.claim(claims, table, rule)
 }
 
-// Refused returns those of the tables that cannot have their topic, mostly because a table before them in the list
-// has it, with the reason. It claims nothing, so that a source can leave a table out before its first change.
+// Refused returns the tables that cannot get their topic, each with the reason. Usually an earlier
+// table in the list has the topic. Refused claims nothing, so a source can use it to exclude a
+// table before its first change.
 func (r *Router) Refused(tables []string) map[string]error {
 	claims, refused := maps.Clone(r.named), map[string]error{}
 	for _, table := range tables {
-		if one := r.find(table); one != nil {
-			if _, err := r.claim(claims, table, one); err != nil {
+		if rule := r.find(table); rule != nil {
+			if _, err := r.claim(claims, table, rule); err != nil {
 				refused[table] = err
 			}
 		}
@@ -155,23 +158,23 @@ func (r *Router) Refused(tables []string) map[string]error {
 	return refused
 }
 
-// claim claims the topic of a table in claims and returns it. Tables may share a topic if their rules say so,
-// but not with tombstones, which would remove rows of the other table.
-func (r *Router) claim(claims map[string]claim, table string, one *rule) (string, error) {
-	if one.Unpublished {
+// claim claims the topic of a table in claims and returns it. Tables may share a topic if their
+// rules say so, but not with tombstones, which would remove rows of the other table.
+func (r *Router) claim(claims map[string]claim, table string, rule *rule) (string, error) {
+	if rule.Unpublished {
 		return "", nil
 	}
-	topic, err := r.topicName(table, one)
+	topic, err := r.topicName(table, rule)
 	if err != nil {
 		return "", err
 	}
 	first, taken := claims[topic]
 	switch {
 	case !taken:
-		claims[topic] = claim{table, one}
+		claims[topic] = claim{table, rule}
 	case first.table == table:
 	default:
-		if why, risk, fix := SharingProblem(first.rule.Rule, one.Rule); why != "" {
+		if why, risk, fix := SharingProblem(first.rule.Rule, rule.Rule); why != "" {
 			return "", &kafkasync.Fault{
 				Class: kafkasync.Stop, What: fmt.Sprintf("topic %s would be shared by %s "+
 					"and %s, but %s", topic, first.table, table, why), Risk: risk, Fix: fix,
@@ -181,7 +184,8 @@ func (r *Router) claim(claims map[string]claim, table string, one *rule) (string
 	return topic, nil
 }
 
-// SharingProblem returns why tables of two rules cannot have the same topic, what would be at risk, and how to correct it; "" if they can.
+// SharingProblem returns why the tables of two rules cannot share a topic, the risk, and the fix.
+// All are "" if they can.
 func SharingProblem(a, b Rule) (why, risk, fix string) {
 	switch {
 	case a.Tombstones || b.Tombstones:
@@ -195,12 +199,14 @@ func SharingProblem(a, b Rule) (why, risk, fix string) {
 	return "", "", ""
 }
 
-// FixedTopic reports whether the rule names one topic for all of its tables, so that they may share it on purpose.
+// FixedTopic reports whether the rule names one topic for all of its tables, so that they may share
+// it on purpose.
 func (r *Rule) FixedTopic() bool {
 	return !strings.Contains(r.Topic, "{schema}") && !strings.Contains(r.Topic, "{table}")
 }
 
-// FirstTopic returns the topic of the rule's tables, and whether that is known before the tables are. Else it is that of a table x.x.
+// FirstTopic returns the topic of the rule's tables, and whether it follows from the rule alone. If
+// not, it returns the topic that a table x.x would get.
 func (r *Rule) FirstTopic(pipeline string) (topic string, known bool) {
 	schema, table, literal := ParseMatch(r.Match)
 	if !literal {
@@ -210,9 +216,9 @@ func (r *Rule) FirstTopic(pipeline string) (topic string, known bool) {
 }
 
 // topicName expands the rule's template for a table.
-func (r *Router) topicName(table string, one *rule) (string, error) {
+func (r *Router) topicName(table string, rule *rule) (string, error) {
 	schema, name := source.SplitName(table)
-	topic := expand(one.Topic, r.pipeline, schema, name)
+	topic := expand(rule.Topic, r.pipeline, schema, name)
 	if LegalTopic(topic) {
 		return topic, nil
 	}
@@ -229,7 +235,7 @@ func expand(template, pipeline, schema, table string) string {
 	return strings.NewReplacer("{pipeline}", pipeline, "{schema}", schema, "{table}", table).Replace(template)
 }
 
-// LegalTopic applies Kafka's rule for names of topics.
+// LegalTopic reports whether Kafka accepts a topic name.
 func LegalTopic(name string) bool {
 	if name == "" || len(name) > 249 || name == "." || name == ".." {
 		return false

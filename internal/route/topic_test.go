@@ -11,7 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestTopicsAreThoseOfRulesAndTables(t *testing.T) {
+func TestTopics_CoversRulesAndTables(t *testing.T) {
 	r := router(t,
 		route.Rule{Match: "public.log", Skip: true},
 		route.Rule{Match: "public.products", Topic: "search", Delay: time.Minute},
@@ -33,7 +33,7 @@ func TestTopicsAreThoseOfRulesAndTables(t *testing.T) {
 	}
 }
 
-func TestTopicsReportsEveryTableAtOnce(t *testing.T) {
+func TestTopics_ReportsAllProblemsAtOnce(t *testing.T) {
 	r := router(t, route.Rule{Match: "*.*"})
 	got, err := r.Topics([]string{"a.x", "b.x", "a.größe", "a.fine"})
 	if err == nil {
@@ -52,7 +52,7 @@ func TestTopicsReportsEveryTableAtOnce(t *testing.T) {
 	}
 }
 
-func TestATopicIsOfTheTableThatComesFirst(t *testing.T) {
+func TestTopic_GoesToTheFirstTable(t *testing.T) {
 	r := router(t, route.Rule{Match: "c.x"}, route.Rule{Match: "c.y", Skip: true}, route.Rule{Match: "*.*"})
 	for _, tables := range [][]string{{"b.y", "a.x", "a.y", "c.x", "c.y"}, {"a.y", "a.x", "b.y", "c.x", "c.y"}} {
 		got := r.Refused(tables)
@@ -65,7 +65,7 @@ func TestATopicIsOfTheTableThatComesFirst(t *testing.T) {
 	}
 }
 
-func TestTopicsClaimsNothing(t *testing.T) {
+func TestTopics_ClaimsNothing(t *testing.T) {
 	r := router(t, route.Rule{Match: "*.*"})
 	if _, err := r.Topics([]string{"shop.products"}); err != nil {
 		t.Fatal(err)
@@ -76,7 +76,7 @@ func TestTopicsClaimsNothing(t *testing.T) {
 	}
 }
 
-func TestATopicIsSharedOnlyOnPurpose(t *testing.T) {
+func TestTopic_IsSharedOnlyExplicitly(t *testing.T) {
 	const accident = "topic products would be shared by public.products and shop.products, but tables can share a topic only if both table rules name the topic explicitly"
 	tests := []struct {
 		name    string
@@ -106,7 +106,7 @@ func TestATopicIsSharedOnlyOnPurpose(t *testing.T) {
 	}
 }
 
-func TestTombstonesNeedATopicOfTheirOwn(t *testing.T) {
+func TestTopic_WithTombstonesIsNotShared(t *testing.T) {
 	const what = "topic products would be shared by public.products and shop.products, but a table with tombstones needs its own topic"
 	_, err := route.New("p", []route.Rule{
 		{Match: "public.products", Topic: "products"},
@@ -119,7 +119,7 @@ func TestTombstonesNeedATopicOfTheirOwn(t *testing.T) {
 	wantStop(t, err, what)
 }
 
-func TestASharedTopicIsFoundAtLoadWhereRulesNameTheirTables(t *testing.T) {
+func TestNew_DetectsTopicConflictOfNamedTables(t *testing.T) {
 	_, err := route.New("p", []route.Rule{{Match: "public.products"}, {Match: "shop.products"}}, route.Encoding{})
 	wantStop(t, err, "topic products would be shared by public.products and shop.products, but tables can share a topic only if both table rules name the topic explicitly")
 
@@ -127,18 +127,19 @@ func TestASharedTopicIsFoundAtLoadWhereRulesNameTheirTables(t *testing.T) {
 	wantStop(t, err, `the topic of public.größe would be "größe", which is not a valid Kafka topic name`)
 
 	_, err = route.New("p", []route.Rule{{Match: "*.*"}, {Match: "public.products"}, {Match: "shop.products"}}, route.Encoding{})
-	wantStop(t, err, "") // the first rule takes them all
+	wantStop(t, err, "") // the first rule matches all of them
 }
 
-func TestATableThatTurnsUpCannotTakeTheTopicOfANamedOne(t *testing.T) {
+func TestTopic_OfNamedTableIsReserved(t *testing.T) {
 	r := router(t, route.Rule{Match: "shop.products"}, route.Rule{Match: "*.*"})
 	var buf route.Buffer
 	_, err := r.Append(nil, &buf, created(table("products", "id", "id"), number("1")))
 	wantStop(t, err, "topic products would be shared by shop.products and public.products, but tables can share a topic only if both table rules name the topic explicitly")
 }
 
-// A source asks for the columns of partition leaves as well, whose rows arrive under the root's name.
-func TestAskingForColumnsClaimsNoTopic(t *testing.T) {
+// A source asks for the columns of partition leaves as well, whose rows arrive under the root's
+// name.
+func TestColumns_ClaimsNoTopic(t *testing.T) {
 	r := router(t, route.Rule{Match: "*.*"})
 	if _, err := r.Columns("archive.events", []string{"id"}, []string{"id"}); err != nil {
 		t.Fatal(err)
@@ -149,7 +150,7 @@ func TestAskingForColumnsClaimsNoTopic(t *testing.T) {
 	}
 }
 
-func TestATableWhoseNameIsNoTopicIsRefusedAtFirstSight(t *testing.T) {
+func TestTopic_InvalidNameIsRejectedEarly(t *testing.T) {
 	r := router(t, route.Rule{Match: "public.*"})
 	const what = `the topic of public.größe would be "größe", which is not a valid Kafka topic name`
 	_, err := r.Columns("public.größe", []string{"id"}, []string{"id"})
@@ -159,7 +160,7 @@ func TestATableWhoseNameIsNoTopicIsRefusedAtFirstSight(t *testing.T) {
 	wantStop(t, err, what)
 }
 
-func TestALaterRunMayUseTheTopicOfItsOwnTable(t *testing.T) {
+func TestTopic_IsReusedByItsTableInALaterRun(t *testing.T) {
 	r := router(t, route.Rule{Match: "*.*"})
 	for range 2 {
 		var buf route.Buffer
@@ -170,8 +171,9 @@ func TestALaterRunMayUseTheTopicOfItsOwnTable(t *testing.T) {
 	}
 }
 
-// The log has the rows from before a renaming under the former name, and is read again after a crash.
-func TestARenamedTableTakesItsTopicAlong(t *testing.T) {
+// The WAL or binlog has the changes from before a rename under the old name, and is read again
+// after a crash.
+func TestTopic_FollowsARenamedTable(t *testing.T) {
 	r := router(t, route.Rule{Match: "*.*"})
 	var covered []string
 	routed := func(tables ...string) error {
@@ -189,7 +191,8 @@ func TestARenamedTableTakesItsTopicAlong(t *testing.T) {
 		return nil
 	}
 	r.BeginRun(func() []string { return covered })
-	for _, covered = range [][]string{{"public.products"}, {"archive.products"}} { // before and after the renaming is noticed
+	for _, covered = range [][]string{{"public.products"}, {"archive.products"}} {
+		// Before and after the rename is noticed.
 		if err := routed("public.products", "archive.products", "public.products"); err != nil {
 			t.Errorf("with %q covered: got %v, want no error", covered, err)
 		}
@@ -198,9 +201,10 @@ func TestARenamedTableTakesItsTopicAlong(t *testing.T) {
 	wantStop(t, routed("public.products", "archive.products"), "topic products would be shared by public.products and archive.products, but tables can share a topic only if both table rules name the topic explicitly")
 }
 
-func TestARunKnowsNoClaimsOfEarlierOnes(t *testing.T) {
+func TestBeginRun_DropsEarlierClaims(t *testing.T) {
 	r := router(t, route.Rule{Match: "shop.items"}, route.Rule{Match: "*.*"})
-	for _, table := range []string{"shop.orders", "archive.orders"} { // renamed while another node led
+	for _, table := range []string{"shop.orders", "archive.orders"} {
+		// The table was renamed while another node was the leader.
 		r.BeginRun(func() []string { return []string{table} })
 		if err := r.Claim(table); err != nil {
 			t.Errorf("got %v, want %s to have its topic", err, table)

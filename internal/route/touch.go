@@ -10,22 +10,28 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Touch makes a change of a row a change of rows of another table, too: a parent row, for example, when its child
-// changes. The messages are made in touch_append.go. Either Columns or Where is set.
+// Touch makes a change to a row also publish rows of another table, for example the parent row when
+// a child row changes. Either Columns or Where is set. touch_append.go builds the messages.
 type Touch struct {
-	Table   string   // full name of the other, touched table
-	Columns []Column // Name is a column of the touched table, Source the column of the changed row that holds its value
-	Where   string   // a condition on the touched table in the database's SQL; $column stands for a value of the changed row
-	Changed []string // columns of the changed row: an update that changes none of them touches nothing; none: every update counts
+	Table string // full name of the other, touched table
+	// Columns pairs a column of the touched table (Name) with the column of the changed row that
+	// holds its value (Source).
+	Columns []Column
+	// Where is an SQL condition on the touched table, in which $column stands for a value of the
+	// changed row.
+	Where string
+	// Changed lists columns of the changed row. An update that changes none of them touches
+	// nothing. If Changed is empty, every update counts.
+	Changed []string
 }
 
-// MaxTouches bounds the touches of a rule, and so the messages of one change.
+// MaxTouches limits the touches of a rule, and thereby the messages of one change.
 const MaxTouches = 15
 
 // reference matches a $column in Touch.Where.
 var reference = regexp.MustCompile(`\$[\pL_][\pL\pN_]*`)
 
-// sources returns the columns of the changed row that name the touched rows.
+// sources returns the columns of the changed row that identify the touched rows.
 func (t *Touch) sources() []string {
 	var names []string
 	for _, c := range t.Columns {
@@ -38,7 +44,8 @@ func (t *Touch) sources() []string {
 	return slices.Compact(names)
 }
 
-// TouchProblem returns what is wrong with a touch of one of the rules, and how to correct it; "" if nothing is.
+// TouchProblem returns what is wrong with a touch of one of the rules, and the fix. Both are "" for
+// a valid touch.
 func TouchProblem(rules []Rule, t Touch) (what, fix string) {
 	schema, table, ok := source.ParseName(t.Table)
 	if !ok || strings.ContainsAny(schema+table, "*?") {
@@ -47,7 +54,9 @@ func TouchProblem(rules []Rule, t Touch) (what, fix string) {
 	if strings.Contains(t.Where, "--") || strings.Contains(t.Where, "/*") {
 		return "the where condition contains a comment", "remove the comment from the condition"
 	}
-	for _, unclear := range []string{`\'`, `\"`, "$$"} { // where a text ends depends on the server and its settings: see quotedReference
+	for _, unclear := range []string{`\'`, `\"`, "$$"} {
+		// With such quoting, the end of a string depends on the server and its settings, so
+		// quotedReference could not find it.
 		if strings.Contains(t.Where, unclear) {
 			return "the where condition contains the unsupported quoting " + unclear,
 				"write a string in single quotes, and double any quote inside it, as in 'it''s'"
@@ -77,11 +86,11 @@ func TouchProblem(rules []Rule, t Touch) (what, fix string) {
 	return "", ""
 }
 
-// quotedReference returns the first $column of a condition that stands within quotes, or "". The quotes of its value would end them, and
-// the server would run the text of a row as SQL.
+// quotedReference returns the first $column of a condition that is inside quotes, or "". The quotes
+// around the substituted value would close them, and the server would execute a row's text as SQL.
 func quotedReference(where string) string {
 	for _, at := range reference.FindAllStringIndex(where, -1) {
-		open := byte(0) // the quote that has not ended
+		open := byte(0) // the currently open quote
 		for i := range at[0] {
 			switch c := where[i]; {
 			case open == 0 && strings.IndexByte("'\"`", c) >= 0:
@@ -97,15 +106,15 @@ func quotedReference(where string) string {
 	return ""
 }
 
-// Touched returns the tables whose rows a change of the table touches, also those that are touched through another one.
+// Touched returns the tables that a change to table touches, directly or indirectly.
 func (r *Router) Touched(table string) []string {
 	var all []string
 	for next := []string{table}; len(next) > 0; next = next[1:] {
-		one := r.find(next[0])
-		if one == nil {
+		rule := r.find(next[0])
+		if rule == nil {
 			continue
 		}
-		for _, t := range one.Touches {
+		for _, t := range rule.Touches {
 			if !slices.Contains(all, t.Table) {
 				all, next = append(all, t.Table), append(next, t.Table)
 			}
@@ -116,37 +125,39 @@ func (r *Router) Touched(table string) []string {
 
 // Touching implements source.Touching.
 func (r *Router) Touching(table string) []string {
-	one := r.find(table)
-	if one == nil {
+	rule := r.find(table)
+	if rule == nil {
 		return nil
 	}
 	var names []string
-	for i := range one.Touches {
-		names = append(names, one.Touches[i].sources()...)
+	for i := range rule.Touches {
+		names = append(names, rule.Touches[i].sources()...)
 	}
 	slices.Sort(names)
 	return slices.Compact(names)
 }
 
-// Compared returns the columns of a table that its touches name under changed. They are compared only if the log holds the old row.
+// Compared returns the columns that a table's touches list under changed. They can be compared only
+// if the WAL or binlog has the old row.
 func (r *Router) Compared(table string) []string {
-	one := r.find(table)
-	if one == nil {
+	rule := r.find(table)
+	if rule == nil {
 		return nil
 	}
 	var names []string
-	for i := range one.Touches {
-		names = append(names, one.Touches[i].Changed...)
+	for i := range rule.Touches {
+		names = append(names, rule.Touches[i].Changed...)
 	}
 	slices.Sort(names)
 	return slices.Compact(names)
 }
 
-// Conditions returns the conditions by which rules touch a table, with NULL for each value of the changed row, so that check can try them.
+// Conditions returns the where conditions with which rules touch a table. Each $column is replaced
+// by NULL, so that 'kafkasync check' can run them.
 func (r *Router) Conditions(table string) []string {
 	var all []string
-	for _, one := range r.rules {
-		for _, t := range one.Touches {
+	for _, rule := range r.rules {
+		for _, t := range rule.Touches {
 			if t.Table == table && t.Where != "" {
 				all = append(all, reference.ReplaceAllString(t.Where, "NULL"))
 			}
@@ -157,34 +168,36 @@ func (r *Router) Conditions(table string) []string {
 
 // Unpublished reports whether the table is captured only for the rows that it touches.
 func (r *Router) Unpublished(table string) bool {
-	one := r.find(table)
-	return one != nil && one.Unpublished
+	rule := r.find(table)
+	return rule != nil && rule.Unpublished
 }
 
 // HasTouches reports whether a rule has touches.
 func (r *Router) HasTouches() bool {
-	return slices.ContainsFunc(r.rules, func(one *rule) bool { return len(one.Touches) > 0 })
+	return slices.ContainsFunc(r.rules, func(rule *rule) bool { return len(rule.Touches) > 0 })
 }
 
 // isTouched reports whether a rule touches the table.
 func (r *Router) isTouched(table string) bool {
-	return slices.ContainsFunc(r.rules, func(one *rule) bool {
-		return slices.ContainsFunc(one.Touches, func(t Touch) bool { return t.Table == table })
+	return slices.ContainsFunc(r.rules, func(rule *rule) bool {
+		return slices.ContainsFunc(rule.Touches, func(t Touch) bool { return t.Table == table })
 	})
 }
 
-// Rereads reports whether rows of the table are published again that have not changed, because of its refresh or of touches.
+// Rereads reports whether unchanged rows of a table are republished, because of a refresh or of
+// touches.
 func (r *Router) Rereads(table string) bool { return r.Refresh(table) > 0 || r.isTouched(table) }
 
-// Related returns the tables that take part in touches: all that are touched or whose rule names them in full, and others among those given.
+// Related returns the tables that are involved in touches: all touched tables, the touching tables
+// that a rule names without wildcards, and the touching tables among those given.
 func (r *Router) Related(tables []string) []string {
 	var related []string
-	for _, one := range r.rules {
-		for _, t := range one.Touches {
+	for _, rule := range r.rules {
+		for _, t := range rule.Touches {
 			related = append(related, t.Table)
 		}
-		if len(one.Touches) > 0 && one.match.literal() {
-			related = append(related, one.match.name())
+		if len(rule.Touches) > 0 && rule.match.literal() {
+			related = append(related, rule.match.name())
 		}
 	}
 	for _, table := range tables {
@@ -196,7 +209,8 @@ func (r *Router) Related(tables []string) []string {
 	return slices.Compact(related)
 }
 
-// CheckTouches compares the touches of all rules with the tables as they are. It returns nothing if no rule has touches.
+// CheckTouches checks the touches of all rules against the current table definitions. It returns
+// nil if no rule has touches.
 func (r *Router) CheckTouches(described map[string]source.Description) []kafkasync.Finding {
 	if !r.HasTouches() {
 		return nil
@@ -205,28 +219,28 @@ func (r *Router) CheckTouches(described map[string]source.Description) []kafkasy
 	report := func(severity kafkasync.Severity, why, fix, what string, args ...any) {
 		found = append(found, kafkasync.Finding{ID: "T04", Severity: severity, What: fmt.Sprintf(what, args...), Why: why, Fix: fix})
 	}
-	for _, one := range r.rules {
-		for i := range one.Touches {
-			t := &one.Touches[i]
+	for _, rule := range r.rules {
+		for i := range rule.Touches {
+			t := &rule.Touches[i]
 			parent, exists := described[t.Table]
 			if !exists {
 				report(kafkasync.SeverityError, "the related rows (touches) cannot be published", "correct the rule's touches "+
 					"setting, create the table, or grant SELECT on it",
-					"table %s (under touches in the rule for %s) does not exist, or is not visible to the database user", t.Table, one.Match)
+					"table %s (under touches in the rule for %s) does not exist, or is not visible to the database user", t.Table, rule.Match)
 				continue
 			}
 			unknown := slices.DeleteFunc(slices.Clone(t.Columns), func(c Column) bool { return slices.Contains(parent.Columns, c.Name) })
 			if len(unknown) > 0 {
 				report(kafkasync.SeverityError, "the related rows (touches) cannot be published", "in each column pair under "+
 					"touches, the name before the colon must be a column of "+t.Table+", such as "+strings.Join(parent.PrimaryKey, ", "),
-					"%s has no column %s, which is named under touches: in the rule for %s", t.Table, unknown[0].Name, one.Match)
+					"%s has no column %s, which is named under touches: in the rule for %s", t.Table, unknown[0].Name, rule.Match)
 				continue
 			}
-			if own, known := described[one.match.name()]; known && t.Where == "" {
-				if why, fix := r.indirect(t, own, parent); why != "" {
+			if own, known := described[rule.match.name()]; known && t.Where == "" {
+				if why, fix := r.whyIndirect(t, own, parent); why != "" {
 					report(kafkasync.SeverityOK, why+", so kafkasync must query the database for the related rows, "+
 						"which takes up to a second", fix,
-						"a change to %s also publishes the related rows of %s (touches)", one.match.name(), t.Table)
+						"a change to %s also publishes the related rows of %s (touches)", rule.match.name(), t.Table)
 				}
 			}
 		}
@@ -237,11 +251,12 @@ func (r *Router) CheckTouches(described map[string]source.Description) []kafkasy
 	return found
 }
 
-// indirect returns why the message of a touched row cannot be made from the changed row alone, and what would help; "" if it can.
-func (r *Router) indirect(t *Touch, own, parent source.Description) (why, fix string) {
+// whyIndirect returns why the message of a touched row cannot be built from the changed row alone,
+// and the fix. Both are "" if it can.
+func (r *Router) whyIndirect(t *Touch, own, parent source.Description) (why, fix string) {
 	key, payload, err := r.find(t.Table).choose(t.Table, parent.Columns, parent.PrimaryKey)
 	if err != nil {
-		return "", "" // T03 reports it
+		return "", "" // the check T03 reports this
 	}
 	for _, c := range payload {
 		key = append(slices.Clip(key), c.Source)

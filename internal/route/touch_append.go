@@ -10,20 +10,21 @@ import (
 
 // touchPlan holds the touches of a rule, applied to one table.
 type touchPlan struct {
-	described *map[string]source.Description // from which it was made
+	described *map[string]source.Description // the definitions that the plan is based on
 	all       []touch
 }
 
 // touch is a Touch applied to one table.
 type touch struct {
 	table     string
-	columns   []int // of the changed row, which name the touched rows
-	changed   []int // of the changed row: an update that changes none of them touches nothing
+	columns   []int // the changed row's columns that identify the touched rows
+	changed   []int // see Touch.Changed
 	where     condition
 	condition bool // where is a Touch.Where
-	onward    bool // the touched table touches others
+	chained   bool // the touched table touches others
 
-	// Set if the message can be made from the changed row alone: the plan of the touched table, and what its columns are made of.
+	// These fields are set if the message can be built from the changed row alone. direct is the
+	// plan of the touched table, and cells says where its column values come from.
 	direct *plan
 	cells  []cell
 	row    []source.Value
@@ -32,14 +33,16 @@ type touch struct {
 // cell is a column of a touched row.
 type cell struct {
 	column int         // of the changed row
-	kind   source.Kind // that an integer gets; 0: it keeps its own
+	kind   source.Kind // the kind for an integer; 0: keep the value's kind
 }
 
-// Describe sets the definitions of the tables that take part in touches. A table that is missing in them is touched by a lookup.
+// Describe sets the definitions of the tables that are involved in touches. If a table is missing
+// from them, its touched rows are queried from the database.
 func (r *Router) Describe(tables map[string]source.Description) { r.described.Store(&tables) }
 
-// Outdated reports whether the tables may have changed since its last call. It is to be called before the database is asked for
-// them: a change that comes meanwhile may be missing in the answer.
+// Outdated reports whether the described tables may have been altered since the last call. Call it
+// before querying their definitions, because the result may miss a schema change that happens
+// during the query.
 func (r *Router) Outdated() bool { return r.outdated.Swap(false) }
 
 // AppendTouched appends only the messages of the rows that a change touches.
@@ -48,7 +51,7 @@ func (r *Router) AppendTouched(dst []kafkasync.Message, buf *Buffer, c *source.C
 	if err != nil {
 		return dst, err
 	}
-	if err := p.fits(c); err != nil {
+	if err := p.validateChange(c); err != nil {
 		return dst, err
 	}
 	return p.appendTouched(dst, buf, c)
@@ -87,7 +90,8 @@ func (p *plan) appendTouched(dst []kafkasync.Message, buf *Buffer, c *source.Cha
 	return dst, nil
 }
 
-// differ reports whether an update changed one of the columns. A column whose old value the log does not hold counts as changed.
+// differ reports whether an update changed one of the columns. A column whose old value is missing
+// from the WAL or binlog counts as changed.
 func differ(c *source.Change, columns []int) bool {
 	return slices.ContainsFunc(columns, func(i int) bool {
 		is := pick(i, c.New, c.Old)
@@ -95,22 +99,25 @@ func differ(c *source.Change, columns []int) bool {
 	})
 }
 
-// append appends the message of the touched row, or adds a lookup for it. Columns that are absent in row are taken from rest.
+// append appends the message of the touched row, or adds a Lookup for it. Columns that are absent
+// in row are taken from rest.
 func (t *touch) append(dst []kafkasync.Message, buf *Buffer, c *source.Change, row, rest []source.Value) ([]kafkasync.Message, error) {
 	for _, i := range t.columns {
 		switch pick(i, row, rest).Kind {
 		case source.Null:
-			if !t.condition { // no column equals NULL, but a condition may hold all the same: id IN ($seller, $renter)
+			if !t.condition {
+				// No column equals NULL. But a where condition may still match, as in id IN
+				// ($seller, $renter).
 				return dst, nil
 			}
-		case source.Absent: // the log does not tell which rows are touched
+		case source.Absent: // the touched rows are unknown, so select all
 			buf.Lookups.Add(Lookup{Table: t.table})
 			return dst, nil
 		default:
 		}
 	}
 	if t.direct == nil {
-		t.lookUp(buf, row, rest, false)
+		t.addQuery(buf, row, rest, false)
 		return dst, nil
 	}
 	for i, from := range t.cells {
@@ -124,8 +131,8 @@ func (t *touch) append(dst []kafkasync.Message, buf *Buffer, c *source.Change, r
 	if err != nil {
 		return dst, err
 	}
-	if t.onward {
-		t.lookUp(buf, row, rest, true)
+	if t.chained {
+		t.addQuery(buf, row, rest, true)
 	}
 	if last := len(dst) - 1; !buf.recent.add(&dst[last]) {
 		buf.bytes = buf.bytes[:at]
@@ -134,16 +141,16 @@ func (t *touch) append(dst []kafkasync.Message, buf *Buffer, c *source.Change, r
 	return dst, nil
 }
 
-// lookUp adds a lookup of the rows that a row touches, if there can be any.
-func (t *touch) lookUp(buf *Buffer, row, rest []source.Value, through bool) {
-	if where, possible := t.where.of(row, rest); possible {
+// addQuery adds a Lookup for the rows that a row touches, unless no row can match.
+func (t *touch) addQuery(buf *Buffer, row, rest []source.Value, through bool) {
+	if where, possible := t.where.render(row, rest); possible {
 		buf.Lookups.Add(Lookup{Table: t.table, Where: where, Through: through})
 	}
 }
 
 // planTouches applies the touches of the plan's rule to its table.
 func (p *plan) planTouches(described *map[string]source.Description) *touchPlan {
-	made := &touchPlan{described: described}
+	result := &touchPlan{described: described}
 	var tables map[string]source.Description
 	if described != nil {
 		tables = *described
@@ -159,18 +166,19 @@ func (p *plan) planTouches(described *map[string]source.Description) *touchPlan 
 			t.changed = append(t.changed, slices.Index(p.table.Columns, name))
 		}
 		if touched := p.router.find(given.Table); touched != nil {
-			t.onward = len(touched.Touches) > 0
+			t.chained = len(touched.Touches) > 0
 		}
 		if given.Where == "" && described != nil {
 			p.planDirect(&t, given, tables)
 		}
-		made.all = append(made.all, t)
+		result.all = append(result.all, t)
 	}
-	return made
+	return result
 }
 
-// planDirect plans to make the messages of the touched table without a lookup. That is possible if the changed row has all columns of these
-// messages, and each is printed like that of the touched table. Else t stays as it is.
+// planDirect prepares t to build the touched table's messages without querying the database. That
+// is possible if the changed row has all columns of these messages, each formatted as in the
+// touched table. Otherwise t is left unchanged.
 func (p *plan) planDirect(t *touch, given *Touch, described map[string]source.Description) {
 	own, parent := described[p.table.Name], described[t.table]
 	rule := p.router.find(t.table)
@@ -182,7 +190,7 @@ func (p *plan) planDirect(t *touch, given *Touch, described map[string]source.De
 	if err != nil {
 		return // as above
 	}
-	if why, _ := p.router.indirect(given, own, parent); why != "" {
+	if why, _ := p.router.whyIndirect(given, own, parent); why != "" {
 		return
 	}
 	table := &source.Table{Name: t.table, Columns: keyThenPayload(key, payload), PrimaryKey: parent.PrimaryKey}
@@ -193,7 +201,7 @@ func (p *plan) planDirect(t *touch, given *Touch, described map[string]source.De
 	}
 	direct := p.router.planOf(table, rule, topic, key, payload)
 	if direct.useFormat(payload, parent.Types) != nil {
-		return // the lookup reports it, and is tried again
+		return // the backfill of the touched rows reports the error, and retries
 	}
 	t.direct, t.cells, t.row = direct, cells, make([]source.Value, len(cells))
 }

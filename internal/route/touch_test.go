@@ -24,7 +24,8 @@ func described(primaryKey string, columns ...string) source.Description {
 	return d
 }
 
-// touchedBy returns what the changes touch: messages as op key value, and lookups as table: condition.
+// touchedBy returns what the changes touch: messages as "op key value", and queries as "table:
+// condition".
 func touchedBy(t *testing.T, r *route.Router, changes ...*source.Change) []string {
 	t.Helper()
 	var buf route.Buffer
@@ -57,7 +58,7 @@ func touchProduct(id string) route.Touch {
 	return route.Touch{Table: "public.products", Columns: column("id=" + id)}
 }
 
-func TestAChangeOfAChildIsAChangeOfItsParent(t *testing.T) {
+func TestTouch_ChildChangePublishesParent(t *testing.T) {
 	r := router(t, route.Rule{Match: "public.variants", Touches: []route.Touch{touchProduct("product_id")}}, route.Rule{Match: "public.*"})
 	r.Describe(map[string]source.Description{
 		"public.products": described("id", "id:bigint", "name:text"),
@@ -97,7 +98,7 @@ func TestAChangeOfAChildIsAChangeOfItsParent(t *testing.T) {
 	}
 }
 
-func TestOnlyRowsOfRefreshedAndTouchedTablesAreReadWithoutABackfill(t *testing.T) {
+func TestRereads_OnlyRefreshedAndTouchedTables(t *testing.T) {
 	r := router(t,
 		route.Rule{Match: "public.variants", Touches: []route.Touch{touchProduct("product_id")}},
 		route.Rule{Match: "public.prices", Refresh: time.Hour}, route.Rule{Match: "public.*"})
@@ -108,7 +109,7 @@ func TestOnlyRowsOfRefreshedAndTouchedTablesAreReadWithoutABackfill(t *testing.T
 	}
 }
 
-func TestARuleMayTouchSeveralTables(t *testing.T) {
+func TestTouch_SeveralTablesFromOneRule(t *testing.T) {
 	touches := []route.Touch{touchProduct("product_id"), {Table: "public.shops", Columns: column("id=shop_id")}}
 	r := router(t, route.Rule{Match: "public.offers", Touches: touches}, route.Rule{Match: "public.*"})
 	r.Describe(map[string]source.Description{
@@ -126,8 +127,8 @@ func TestARuleMayTouchSeveralTables(t *testing.T) {
 	}
 }
 
-// A transaction may touch any number of rows. Only so many of them are remembered that the memory stays bounded.
-func TestAParentOfAVeryLargeTransactionMayComeTwice(t *testing.T) {
+// A transaction may touch any number of rows, so only a bounded number of them is remembered.
+func TestTouch_MayRepeatParentInLargeTransaction(t *testing.T) {
 	r := router(t, route.Rule{Match: "public.variants", Touches: []route.Touch{touchProduct("product_id")}}, route.Rule{Match: "public.*"})
 	r.Describe(map[string]source.Description{"public.products": described("id", "id:text"), "public.variants": described("id", "id:bigint", "product_id:text")})
 	variants := table("variants", "id", "id", "product_id")
@@ -135,7 +136,8 @@ func TestAParentOfAVeryLargeTransactionMayComeTwice(t *testing.T) {
 	long := strings.Repeat("x", 300)
 	var changes []*source.Change
 	for i := range parents + 2 {
-		product := long + strconv.Itoa(max(1, i%parents)) // 1 comes at once again, and at the end
+		// Product 1 is repeated immediately, and at the end.
+		product := long + strconv.Itoa(max(1, i%parents))
 		changes = append(changes, change(variants, kafkasync.Created, row(number(strconv.Itoa(i)), text(product)), nil))
 	}
 	times := map[string]int{}
@@ -148,7 +150,7 @@ func TestAParentOfAVeryLargeTransactionMayComeTwice(t *testing.T) {
 }
 
 // A touched row gets the same message as an updated one, for each kind of rule.
-func TestATouchGivesTheMessageOfTheParent(t *testing.T) {
+func TestTouch_MessageEqualsParentUpdate(t *testing.T) {
 	lines := &source.Table{Name: "public.lines", Columns: []string{"id", "product", "tenant"}, PrimaryKey: []string{"id"}}
 	parent := &source.Table{Name: "shop.products", Columns: []string{"tenant", "id"}, PrimaryKey: []string{"tenant", "id"}}
 	touches := []route.Touch{{Table: parent.Name, Columns: column("id=product", "tenant")}}
@@ -183,7 +185,7 @@ func TestATouchGivesTheMessageOfTheParent(t *testing.T) {
 	}
 }
 
-func TestRowsThatOnlyTheDatabaseCanNameAreLookedUp(t *testing.T) {
+func TestTouch_QueriesRowsThatTheChangeDoesNotIdentify(t *testing.T) {
 	rules := []route.Rule{
 		{Match: "public.images", Touches: []route.Touch{{Table: "public.variants", Columns: column("id=variant_id")}}},
 		{Match: "public.variants", Touches: []route.Touch{touchProduct("product_id")}},
@@ -243,8 +245,9 @@ func TestRowsThatOnlyTheDatabaseCanNameAreLookedUp(t *testing.T) {
 	}
 }
 
-// The variant's own change does not touch its product, because of changed; that of its image has to.
-func TestAChainGoesOnFromARowThatHasItsMessageAlready(t *testing.T) {
+// Because of the changed setting, a change to the variant does not touch its product. A change to
+// its image must.
+func TestTouch_ChainContinuesFromPublishedRow(t *testing.T) {
 	byName := touchProduct("product_id")
 	byName.Changed = []string{"name"}
 	r := router(t, route.Rule{Match: "public.images", Touches: []route.Touch{{Table: "public.variants", Columns: column("id=variant_id")}}},
@@ -261,7 +264,7 @@ func TestAChainGoesOnFromARowThatHasItsMessageAlready(t *testing.T) {
 	}
 }
 
-func TestManyLookupsBecomeOneOfAllRows(t *testing.T) {
+func TestLookups_CollapseToAllRowsAtTheLimit(t *testing.T) {
 	r := router(t, route.Rule{Match: "public.*"})
 	var all route.Lookups
 	for i := range 500 {
@@ -278,7 +281,7 @@ func TestManyLookupsBecomeOneOfAllRows(t *testing.T) {
 	}
 }
 
-func TestTouchesThatCannotWorkAreRefused(t *testing.T) {
+func TestTouchProblem_RejectsInvalidTouches(t *testing.T) {
 	variants := route.Rule{Match: "public.variants", Touches: []route.Touch{touchProduct("product_id")}}
 	for want, rules := range map[string][]route.Rule{
 		"no table rule captures public.products":                                  {variants},
@@ -297,8 +300,9 @@ func TestTouchesThatCannotWorkAreRefused(t *testing.T) {
 	}
 }
 
-// The source leaves out public.products, because shop.products has its topic. A change of a variant must not stop the pipeline for it.
-func TestATouchedTableWithoutATopicStopsNothing(t *testing.T) {
+// The source leaves out public.products, because shop.products has its topic. A change of a variant
+// must not stop the pipeline for it.
+func TestTouch_TopicConflictDoesNotStopThePipeline(t *testing.T) {
 	for name, claimed := range map[string]bool{"the topic is claimed": true, "the topic is not claimed yet": false} {
 		t.Run(name, func(t *testing.T) {
 			r := router(t, route.Rule{Match: "*.variants", Touches: []route.Touch{touchProduct("product_id")}}, route.Rule{Match: "*.*"})
@@ -319,21 +323,21 @@ func TestATouchedTableWithoutATopicStopsNothing(t *testing.T) {
 	}
 }
 
-func TestATableThatIsAlteredWhileTheDatabaseIsAskedIsOutdated(t *testing.T) {
+func TestOutdated_DetectsSchemaChangeDuringDescribe(t *testing.T) {
 	r := router(t, route.Rule{Match: "public.variants", Touches: []route.Touch{touchProduct("product_id")}}, route.Rule{Match: "public.*"})
 	created := created(table("variants", "id", "id", "product_id"), number("1"), number("7"))
 	touchedBy(t, r, created)
 	if !r.Outdated() {
 		t.Error("got false for a new table, want true")
 	}
-	touchedBy(t, r, created) // with a buffer of its own, for which the table is new again
-	r.Describe(nil)          // the answer is older than that
+	touchedBy(t, r, created) // uses a new buffer, to which the table is new again
+	r.Describe(nil)          // these definitions predate that change
 	if !r.Outdated() || r.Outdated() {
 		t.Error("want true, and then false")
 	}
 }
 
-func TestAJoinTableNeedsNoKeyToTouch(t *testing.T) {
+func TestTouch_JoinTableNeedsNoKey(t *testing.T) {
 	r := router(t, route.Rule{Match: "public.pairs", Unpublished: true, Touches: []route.Touch{touchProduct("product_id")}}, route.Rule{Match: "public.*"})
 	wanted, err := r.Columns("public.pairs", []string{"category_id", "product_id"}, nil)
 	if err != nil {
@@ -346,7 +350,7 @@ func TestAJoinTableNeedsNoKeyToTouch(t *testing.T) {
 	}
 }
 
-func TestCheckLearnsWhatTheTouchesAskOfTheDatabase(t *testing.T) {
+func TestTouch_ReportsRequirementsToCheck(t *testing.T) {
 	touches := []route.Touch{{Table: "public.products", Where: "category = $id", Changed: []string{"name"}}, touchProduct("featured")}
 	r := router(t, route.Rule{Match: "public.categories", Touches: touches}, route.Rule{Match: "public.*"})
 	if got, want := r.Compared("public.categories"), []string{"name"}; !slices.Equal(got, want) {

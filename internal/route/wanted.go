@@ -6,8 +6,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Wanted returns the schema and the name of what the rules and the stores' root tables capture. A
-// part with wildcards is returned as "".
+// Wanted returns the schema and table name of each capturing rule, and of each store's root table.
+// A part with wildcards is returned as "".
 func (r *Router) Wanted() (wanted [][2]string) {
 	plain := func(part string) string {
 		if strings.ContainsAny(part, "*?") {
@@ -15,9 +15,9 @@ func (r *Router) Wanted() (wanted [][2]string) {
 		}
 		return part
 	}
-	for _, one := range r.rules {
-		if !one.Skip {
-			wanted = append(wanted, [2]string{plain(one.match.schema), plain(one.match.table)})
+	for _, rule := range r.rules {
+		if !rule.Skip {
+			wanted = append(wanted, [2]string{plain(rule.match.schema), plain(rule.match.table)})
 		}
 	}
 	if n := r.needs.Load(); n != nil {

@@ -16,8 +16,9 @@ type Loadable interface {
 	NewLoader(checkpoint func() source.Position) source.Loader
 }
 
-// SameDocuments fails the test unless each row of the tables is found as a document by the key of its message, under every encoding. The
-// document must have the values of the message, except where it has JSON. open returns a source with this selector.
+// SameDocuments fails the test unless each row of the tables can be loaded as a document by its
+// message key, under every encoding. The document must have the same values as the message, except
+// in JSON columns. open returns a source that uses the given selector.
 func SameDocuments(t *testing.T, open func(source.Selector) Loadable, rules []route.Rule, tables []string) {
 	t.Helper()
 	for _, enc := range []route.Encoding{{}, {BigintAsString: true, BinaryAsBase64: true}} {

@@ -11,8 +11,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// surviveFormats fails the test unless the log, the pages and the description of a table agree on the types of its columns, and each
-// value reads back from each format as JSON has it.
+// surviveFormats fails the test unless the WAL or binlog, the pages and the description of a table
+// agree on its column types, and each value survives a round trip through each format, compared
+// with plain JSON.
 func surviveFormats(t *testing.T, s source.Readable, rules []route.Rule, logged, read []source.Change) {
 	t.Helper()
 	table := logged[0].Table
@@ -39,7 +40,8 @@ func surviveFormats(t *testing.T, s source.Readable, rules []route.Rule, logged,
 	}
 }
 
-// values returns the values of each change's payload, after they were written in a format and read with the text of its schema.
+// values returns the payload values of each change, after encoding them in a format and decoding
+// them with the format's schema text.
 func values(t *testing.T, rules []route.Rule, format string, changes []source.Change) (all [][]string) {
 	t.Helper()
 	rules = slices.Clone(rules)
@@ -78,7 +80,8 @@ func values(t *testing.T, rules []route.Rule, format string, changes []source.Ch
 	return all
 }
 
-// properties returns the values of a JSON object in their order, without their names, which a format may change.
+// properties returns the values of a JSON object in order. It omits the names, which a format may
+// change.
 func properties(t *testing.T, object []byte) (all []string) {
 	t.Helper()
 	d := json.NewDecoder(bytes.NewReader(object))

@@ -1,5 +1,5 @@
-// Package routetest checks that a row gives the same messages whether it is read from the WAL or binlog or from its
-// table.
+// Package routetest checks that a row gives the same messages whether it is read from the WAL or
+// binlog or from its table.
 package routetest
 
 import (
@@ -11,9 +11,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// SameMessages reads tables page by page, and fails the test unless their rows give the same messages as the
-// changes of the log: the same topic, key and value, byte for byte, under every encoding. The changes must
-// have created all rows of their tables. Their values must also survive every format with a schema.
+// SameMessages reads tables page by page, and fails the test unless their rows produce the same
+// messages as the changes from the WAL or binlog: the same topic, key and value, byte for byte,
+// under every encoding. The changes must have created all rows of their tables. Their values must
+// also survive a round trip through every format with a schema.
 func SameMessages(t *testing.T, s source.Readable, rules []route.Rule, created []source.Change) {
 	t.Helper()
 	logged := map[string][]source.Change{}

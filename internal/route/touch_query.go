@@ -11,21 +11,23 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// These bound the conditions that are kept for one table. Above them, all of its rows are looked up.
+// Limits on the conditions that are kept for one table. Beyond them, all of its rows are selected.
 const (
 	maxConditions     = 500
 	maxConditionBytes = 24 << 10
 )
 
-// Lookup selects rows that a change touches, and that only the database can name.
+// Lookup is a query for rows that a change touches and that only the database can identify. It is
+// unrelated to source.Lookup, the reverse join of a store.
 type Lookup struct {
 	Table string
 	Where string // a condition in the database's SQL; "": all rows
-	// Through is set if the rows themselves have their messages already, and only those of the tables that they touch are missing.
+	// Through is set if the selected rows already have their messages, and only the messages of the
+	// rows that they touch in turn are missing.
 	Through bool
 }
 
-// Lookups is a set of lookups of bounded size. The zero value is an empty set.
+// Lookups is a bounded set of Lookup values. The zero value is an empty set.
 type Lookups struct{ conditions map[target]*conditions }
 
 type target struct {
@@ -33,13 +35,13 @@ type target struct {
 	through bool
 }
 
-// conditions are those for one table; texts is nil if all of its rows are looked up.
+// conditions holds the conditions for one table. texts is nil if all of its rows are selected.
 type conditions struct {
 	texts map[string]struct{}
 	bytes int
 }
 
-// Add adds a lookup.
+// Add adds a Lookup to the set.
 func (l *Lookups) Add(one Lookup) {
 	at := target{one.Table, one.Through}
 	c := l.conditions[at]
@@ -60,7 +62,7 @@ func (l *Lookups) Add(one Lookup) {
 	}
 }
 
-// Merge adds the lookups of another set.
+// Merge adds all elements of another set.
 func (l *Lookups) Merge(other *Lookups) {
 	for at, c := range other.conditions {
 		if c.texts == nil {
@@ -75,8 +77,9 @@ func (l *Lookups) Merge(other *Lookups) {
 // Empty reports whether the set is empty.
 func (l *Lookups) Empty() bool { return len(l.conditions) == 0 }
 
-// Needed returns the lookups of a set, sorted. The conditions for a table are joined in one. If all rows of a table are looked up, all
-// rows of the tables that they touch are, too, so that no row has to be followed.
+// Needed returns the queries for a set, sorted, with the conditions for each table combined by OR.
+// If all rows of a table are selected, so are all rows of the tables that it touches, so that
+// touches need not be followed row by row.
 func (r *Router) Needed(l *Lookups) []Lookup {
 	whole := map[string]bool{}
 	for at, c := range l.conditions {
@@ -103,17 +106,20 @@ func (r *Router) Needed(l *Lookups) []Lookup {
 	return all
 }
 
-// condition is the condition of a touch in SQL: texts[0], the value of column columns[0] of the changed row, texts[1] and so on.
+// condition is the SQL template for a touch: texts[0], then the changed row's value in columns[0],
+// then texts[1], and so on.
 type condition struct {
 	texts   []string
 	columns []int
-	padded  []bool        // whether the blanks at the end of a value do not count, by index in columns
-	forms   []source.Form // of the column of the touched table that is to equal the value, by index in columns; FormUnknown in a Touch.Where
-	mySQL   bool
+	padded  []bool // by index in columns: trailing spaces are insignificant
+	// forms holds, by index in columns, the form of the touched table's column that the value is
+	// compared with. It is FormUnknown for a Touch.Where.
+	forms []source.Form
+	mySQL bool
 }
 
-// newCondition makes the condition of a touch. columns are those of the changed row, and padded some of them: see source.Description.
-// forms are those of the touched table.
+// newCondition builds the condition of a touch. columns are those of the changed row, and padded is
+// a subset of them; see source.Description. forms describes the columns of the touched table.
 func newCondition(t *Touch, columns, padded []string, forms map[string]source.Form, mySQL bool) condition {
 	c := condition{mySQL: mySQL}
 	text := "("
@@ -148,9 +154,10 @@ func (c *condition) name(column string) string {
 	return quote + strings.ReplaceAll(column, quote, quote+quote) + quote
 }
 
-// of returns the condition for a changed row. Columns that are absent in row are taken from rest. It reports false if no row can meet the
-// condition, because a column of the touched table cannot hold the value.
-func (c *condition) of(row, rest []source.Value) (sql string, possible bool) {
+// render returns the SQL condition for a changed row. Columns that are absent in row are taken from
+// rest. It reports false if no row can match, because a column of the touched table cannot hold the
+// value.
+func (c *condition) render(row, rest []source.Value) (sql string, possible bool) {
 	var text strings.Builder
 	for i, column := range c.columns {
 		text.WriteString(c.texts[i])
@@ -159,7 +166,7 @@ func (c *condition) of(row, rest []source.Value) (sql string, possible bool) {
 			v.Bytes = bytes.TrimRight(v.Bytes, " ")
 		}
 		if v.Kind == source.Text && !c.mySQL {
-			if v, possible = converted(v, c.forms[i]); !possible {
+			if v, possible = convertText(v, c.forms[i]); !possible {
 				return "", false
 			}
 		}
@@ -169,14 +176,16 @@ func (c *condition) of(row, rest []source.Value) (sql string, possible bool) {
 	return text.String(), true
 }
 
-// converted returns a text as a value of the column that is to equal it. It reports false if the column cannot hold such a value, as a
-// number cannot be 'about-us'. Postgres would refuse the whole condition, also for the rows that other changes touch. MySQL and MariaDB
-// convert such a text themselves.
-func converted(v source.Value, to source.Form) (source.Value, bool) {
+// convertText converts a text value to the type of the column that it is compared with. It reports
+// false if the column cannot hold the value, as an integer cannot hold 'about-us'. Postgres would
+// reject the whole condition, including the parts for other changes. MySQL and MariaDB convert such
+// a text themselves.
+func convertText(v source.Value, to source.Form) (source.Value, bool) {
 	text := strings.TrimSpace(string(v.Bytes))
 	switch to {
 	case source.FormInt, source.FormBigInt:
-		if whole, rest, _ := strings.Cut(text, "."); strings.Trim(rest, "0") == "" { // a column of type numeric has 5 as 5.00
+		if whole, rest, _ := strings.Cut(text, "."); strings.Trim(rest, "0") == "" {
+			// A numeric column may format 5 as 5.00.
 			text = whole
 		}
 		text = strings.ReplaceAll(text, "_", "") // Postgres 16 reads 1_000 and 0x1f as numbers, too
@@ -195,7 +204,7 @@ func converted(v source.Value, to source.Form) (source.Value, bool) {
 	}
 }
 
-// value returns a value as SQL.
+// value returns a value as an SQL literal.
 func (c *condition) value(v *source.Value) string {
 	text := string(v.Bytes)
 	switch {
@@ -206,12 +215,12 @@ func (c *condition) value(v *source.Value) string {
 	case v.Kind == source.Binary:
 		return `'\x` + hex.EncodeToString(v.Bytes) + "'"
 	case v.Kind == source.Text, v.Kind == source.Float && !isNumber(v.Bytes):
-		if c.mySQL { // its strings know escapes
+		if c.mySQL { // a backslash is an escape character in MySQL strings
 			text = strings.ReplaceAll(text, `\`, `\\`)
 		}
 		return "'" + strings.ReplaceAll(text, "'", "''") + "'"
 	case strings.HasPrefix(text, "-"):
-		return "(" + text + ")" // x-$id must not begin a comment
+		return "(" + text + ")" // without parentheses, x-$id would start a -- comment
 	}
 	return text
 }

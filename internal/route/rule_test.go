@@ -12,7 +12,7 @@ import (
 
 var _ source.Selector = (*route.Router)(nil)
 
-func TestTheFirstRuleThatMatchesDecides(t *testing.T) {
+func TestRule_FirstMatchWins(t *testing.T) {
 	r := router(t,
 		route.Rule{Match: "public.schema_migrations", Skip: true},
 		route.Rule{Match: "public.products", Topic: "wares"},
@@ -39,7 +39,7 @@ func TestTheFirstRuleThatMatchesDecides(t *testing.T) {
 	}
 }
 
-func TestUnmatchedNamesTablesThatAreMissing(t *testing.T) {
+func TestUnmatched_ReturnsMissingTables(t *testing.T) {
 	r := router(t,
 		route.Rule{Match: "public.gone", Skip: true},
 		route.Rule{Match: "public.prodcuts"},
@@ -52,7 +52,7 @@ func TestUnmatchedNamesTablesThatAreMissing(t *testing.T) {
 	}
 }
 
-func TestKeyIsThatOfTheRuleElseThePrimaryKey(t *testing.T) {
+func TestKey_DefaultsToPrimaryKey(t *testing.T) {
 	r := router(t, route.Rule{Match: "public.a", Key: []string{"sku"}}, route.Rule{Match: "public.*"})
 	primary := []string{"tenant", "id"}
 	for table, want := range map[string][]string{"public.a": {"sku"}, "public.b": primary, "shop.c": primary} {
@@ -62,7 +62,7 @@ func TestKeyIsThatOfTheRuleElseThePrimaryKey(t *testing.T) {
 	}
 }
 
-func TestColumnsAreThoseOfPayloadAndKey(t *testing.T) {
+func TestColumns_ReturnsPayloadAndKey(t *testing.T) {
 	all := []string{"title", "line", "tenant", "sku"}
 	tests := []struct {
 		name    string
@@ -95,14 +95,14 @@ func TestColumnsAreThoseOfPayloadAndKey(t *testing.T) {
 	}
 }
 
-func TestColumnsOfATableWithoutARuleIsAnError(t *testing.T) {
+func TestColumns_FailsWithoutARule(t *testing.T) {
 	if _, err := router(t, route.Rule{Match: "public.a"}).Columns("public.b", []string{"id"}, []string{"id"}); err == nil {
 		t.Error("got no error")
 	}
 }
 
-// wantStop fails unless err is a Fault of class Stop that says what, with a way
-// out; or nil if what is "".
+// wantStop fails unless err is a Fault of class Stop that mentions what and has a fix. If what is
+// "", err must be nil.
 func wantStop(t *testing.T, err error, what string) {
 	t.Helper()
 	if what == "" {
