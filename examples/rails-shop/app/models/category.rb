@@ -1,0 +1,3 @@
+class Category < ActiveRecord::Base
+  has_many :products
+end

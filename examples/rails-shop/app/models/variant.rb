@@ -1,0 +1,3 @@
+class Variant < ActiveRecord::Base
+  belongs_to :product
+end

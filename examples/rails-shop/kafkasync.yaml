@@ -1,0 +1,14 @@
+kafka: embedded
+http: {listen: "${KAFKASYNC_LISTEN}", token: "${KAFKASYNC_TOKEN}"}
+pipelines:
+  - name: shop
+    source:
+      postgres: {url: "postgres://${PGUSER}@/${PGDATABASE}"} # with PGHOST, PGPORT and PGPASSWORD
+stores:
+  - name: products
+    table: public.products
+    query: |
+      SELECT p.id, p.name, c.name AS category,
+             ARRAY(SELECT v.name FROM variants v WHERE v.product_id = p.id ORDER BY v.id) AS variants
+      FROM products p JOIN categories c ON c.id = p.category_id
+    opensearch: {url: "${SEARCH_URL}", index: "${PGDATABASE}_products"}

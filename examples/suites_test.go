@@ -1,0 +1,134 @@
+package examples_test
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/kafkasync/kafkasync/internal/devstack"
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/tier"
+)
+
+func TestDjangoShop_PassesRepeatedlyAndLeavesNothing(t *testing.T) {
+	tier.Set(t, tier.Delivery)
+	requirements := content(t, "django-shop/requirements.txt")
+	python, err := devstack.PythonPackages(t.Context(), t.Output(), "example-django", requirements)
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := newProject(t, "django-shop")
+	for _, workers := range []string{"1", "1", "2"} {
+		p.passes(t, "Ran 4 tests", python, "manage.py", "test", "--parallel", workers)
+		p.wantNone(t, "databases", "SELECT datname FROM pg_database WHERE strpos(datname, $1) > 0")
+	}
+}
+
+func TestRailsShop_PassesRepeatedlyAndLeavesNothing(t *testing.T) {
+	tier.Set(t, tier.Delivery)
+	devtest.Need(t, devstack.ComponentRuby)
+	p := newProject(t, "rails-shop")
+	p.env = append(p.env, "RAILS_ENV=test", "RUBYOPT=-W0")
+	for range 2 {
+		p.run(t, "bin/rails", "db:create", "db:schema:load")
+		p.passes(t, "4 runs", "env", "PARALLEL_WORKERS=1", "bin/rails", "test")
+		p.run(t, "bin/rails", "db:drop")
+		p.wantNone(t, "databases", "SELECT datname FROM pg_database WHERE strpos(datname, $1) > 0")
+	}
+	p.run(t, "bin/rails", "db:create", "db:schema:load")
+	p.passes(t, "4 runs", "env", "PARALLEL_WORKERS=2", "bin/rails", "test")
+}
+
+// project is a copy of an application whose own test runner starts kafkasync.
+type project struct {
+	dir      string
+	env      []string
+	database string // part of the name of each database that the runner creates
+	postgres *devstack.Postgres
+}
+
+func newProject(t *testing.T, name string) *project {
+	t.Helper()
+	p := &project{dir: t.TempDir(), postgres: devtest.Postgres(t)}
+	// The indexes are named after the database, and other processes share the search engine.
+	p.database = fmt.Sprintf("%s_%d", strings.ReplaceAll(name, "-", "_"), time.Now().UnixMilli())
+	if err := os.CopyFS(p.dir, os.DirFS(name)); err != nil {
+		t.Fatal(err)
+	}
+	bin := t.TempDir()
+	build(t, "..", bin, "./cmd/kafkasync")
+	host, port, err := net.SplitHostPort(p.postgres.Addr())
+	if err != nil {
+		t.Fatal(err)
+	}
+	// Rails would create and drop the database that an inherited DATABASE_URL names.
+	isURL := func(variable string) bool { return strings.Contains(variable, "DATABASE_URL=") }
+	p.env = append(slices.DeleteFunc(os.Environ(), isURL),
+		"PATH="+bin+string(filepath.ListSeparator)+os.Getenv("PATH"),
+		"PGHOST="+host, "PGPORT="+port, "PGUSER=postgres", "PGDATABASE="+p.database,
+		"SEARCH_URL="+devtest.OpenSearch(t).URL())
+	return p
+}
+
+// run runs a command in the project's dir, and returns its output.
+func (p *project) run(t *testing.T, line ...string) []byte {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 3*patience)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, line[0], line[1:]...)
+	cmd.Dir, cmd.Env = p.dir, p.env
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	// A file, unlike a pipe, does not make Run wait for a node that outlives the runner.
+	log, err := os.Create(filepath.Join(t.TempDir(), "output"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer log.Close()
+	cmd.Stdout, cmd.Stderr = log, log
+	began := time.Now()
+	err = cmd.Run()
+	if cmd.Process != nil && cmd.Cancel() == nil {
+		t.Errorf("%s: got a process that outlives the command, want none", line)
+	}
+	output := content(t, log.Name())
+	t.Logf("%s took %s:\n%s", line, time.Since(began).Round(time.Millisecond), output)
+	if err != nil {
+		t.Fatalf("%s: %v", line, err)
+	}
+	return output
+}
+
+// passes runs the project's tests, which must print summary and leave no replication slot.
+func (p *project) passes(t *testing.T, summary string, line ...string) {
+	t.Helper()
+	if output := p.run(t, line...); !bytes.Contains(output, []byte(summary)) {
+		t.Errorf("%s: got no %q in the output, want all tests to run", line, summary)
+	}
+	p.wantNone(t, "slots", "SELECT slot_name FROM pg_replication_slots WHERE strpos(database, $1) > 0")
+}
+
+// wantNone fails the test if a query for the project's databases returns any names.
+func (p *project) wantNone(t *testing.T, what, query string) {
+	t.Helper()
+	conn, err := pgx.Connect(t.Context(), p.postgres.URL("postgres"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close(t.Context())
+	rows, _ := conn.Query(t.Context(), query, p.database) // CollectRows returns the error
+	if names, err := pgx.CollectRows(rows, pgx.RowTo[string]); err != nil || len(names) > 0 {
+		t.Errorf("got the %s %q (%v), want none", what, names, err)
+	}
+}
