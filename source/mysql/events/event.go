@@ -1,11 +1,11 @@
 // Package events receives binlog events in bounded memory. It does not interpret the events.
 //
-// A Queue reads ahead up to a limit in bytes, and accepts a larger event only while the Queue is empty. A compressed
-// transaction can be as large as a gigabyte: all but its first piece is spooled to a file, and a Payload decompresses it
-// event by event.
+// A Queue reads ahead up to a limit in bytes, and accepts a larger event only while the Queue is
+// empty. A compressed transaction can be as large as a gigabyte: all but its first chunk is spooled
+// to a file, and a Payload decompresses it event by event.
 //
-// The package replaces the binlog reader of go-mysql, which limits its queue by the number of events rather than by
-// bytes, and decompresses a whole transaction in memory.
+// The package replaces the binlog reader of go-mysql, which limits its queue by the number of
+// events rather than by bytes, and decompresses a whole transaction in memory.
 package events
 
 import (
@@ -15,23 +15,24 @@ import (
 	"github.com/go-mysql-org/go-mysql/replication"
 )
 
-// Event is one event of the log, as the server sent it.
+// Event is one event of the binlog, as the server sent it.
 type Event struct {
-	Header replication.EventHeader
-	Raw    []byte // with the header, without a checksum
-	more   *spool // the rest of a large compressed transaction
+	Header   replication.EventHeader
+	Raw      []byte // including the header, excluding the checksum
+	overflow *spool // the rest of a large compressed transaction
 }
 
 // Body returns the bytes after the header.
 func (e *Event) Body() []byte { return e.Raw[replication.EventHeaderSize:] }
 
-// size is how many bytes the event holds.
-func (e *Event) size() int { return len(e.Raw) + e.more.size() }
+// size returns the number of bytes that the event currently holds.
+func (e *Event) size() int { return len(e.Raw) + e.overflow.size() }
 
-// announced returns the size in the event's header. It includes the checksum, and parts that have been freed since.
-func (e *Event) announced() int { return int(e.Header.EventSize) }
+// declaredSize returns the size in the event's header, which includes the checksum and any parts
+// that were already freed.
+func (e *Event) declaredSize() int { return int(e.Header.EventSize) }
 
-// New returns the event in raw, which has no checksum. The event keeps raw.
+// New parses the event in raw, which must have no checksum. The event retains raw.
 func New(raw []byte) (e Event, err error) {
 	e.Raw = raw
 	if err := e.Header.Decode(raw); err != nil {
@@ -43,13 +44,15 @@ func New(raw []byte) (e Event, err error) {
 	return e, nil
 }
 
-// Free frees the part of a large compressed transaction that is not in Raw. Other events have no such part.
-func (e *Event) Free() { e.more.free() }
+// Free releases the spooled part of a large compressed transaction. It does nothing for other
+// events.
+func (e *Event) Free() { e.overflow.free() }
 
-// Artificial reports whether the server made the event for this connection, so that it is in no file.
+// Artificial reports whether the server generated the event for this connection, rather than
+// reading it from a binlog file.
 func (e *Event) Artificial() bool { return e.Header.Flags&replication.LOG_EVENT_ARTIFICIAL_F != 0 }
 
-// Decode decodes the body with the library.
+// Decode decodes the body with go-mysql.
 func (e *Event) Decode(into replication.Event) error {
 	if err := Guarded(func() error { return into.Decode(e.Body()) }); err != nil {
 		return fmt.Errorf("decoding the binlog: invalid %s (%d bytes): %w", e.Header.EventType, len(e.Raw), err)
@@ -57,8 +60,8 @@ func (e *Event) Decode(into replication.Event) error {
 	return nil
 }
 
-// Guarded runs a decoder of the library, and returns a panic as an error. The library does not check all lengths, and
-// panics at an event that is cut short.
+// Guarded runs a go-mysql decoder and converts a panic to an error. go-mysql does not check all
+// lengths, and panics on a truncated event.
 func Guarded(decode func() error) (err error) {
 	defer func() {
 		if recover() != nil {

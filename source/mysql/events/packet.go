@@ -11,25 +11,25 @@ import (
 )
 
 const (
-	// maxEvent is the largest event that MySQL allows, with some room to spare.
-	maxEvent  = 1<<30 + 1<<20
-	maxAnswer = 64 << 10 // the largest packet that is no event
+	// maxEvent is the largest event that MySQL allows, plus some slack.
+	maxEvent    = 1<<30 + 1<<20
+	maxResponse = 64 << 10 // the largest packet that is not an event
 )
 
-// packet receives one packet after the other. The event's header comes first and has its size, so that memory of the
-// right size is taken.
+// packet receives packets one at a time. The event header arrives first, so the buffer can be
+// allocated at the right size.
 type packet struct {
-	room   func(size int) error           // waits until there is room for an event of that size
-	memory func(size int) []byte          // returns memory of at least this size, for the beginning of an event
-	spill  func(size int) (*spool, error) // returns a spool of this size, for the rest of a large compressed transaction
-	status []byte                         // the first byte of a packet, and the whole of one that is no event
-	head   []byte                         // the part of the event's header that has arrived
-	event  Event
-	left   int   // bytes of the event to come
-	err    error // the error of Write, of which the library returns only the text
+	reserve func(size int) error           // waits for room in the queue
+	alloc   func(size int) []byte          // returns a buffer of at least this capacity
+	spill   func(size int) (*spool, error) // returns a spool for a large payload
+	status  []byte                         // the first byte, or all of a non-event packet
+	head    []byte                         // the header bytes received so far
+	event   Event
+	left    int   // bytes of the event still to come
+	err     error // Write's error, which go-mysql flattens to text
 }
 
-// Write takes the next bytes.
+// Write implements io.Writer.
 func (p *packet) Write(b []byte) (n int, err error) {
 	if n, err = p.write(b); err != nil {
 		p.err = err
@@ -46,8 +46,8 @@ func (p *packet) write(b []byte) (int, error) {
 		return n, nil
 	}
 	if p.status[0] != mysql.OK_HEADER {
-		if len(p.status)+len(b) > maxAnswer {
-			return 0, fmt.Errorf("the server's response is longer than %d bytes", maxAnswer)
+		if len(p.status)+len(b) > maxResponse {
+			return 0, fmt.Errorf("the server's response is longer than %d bytes", maxResponse)
 		}
 		p.status = append(p.status, b...)
 		return n, nil
@@ -68,7 +68,8 @@ func (p *packet) write(b []byte) (int, error) {
 	return n, nil
 }
 
-// begin reads the event's header, and makes room for the event. It returns the bytes after the header.
+// begin reads the event's header, and makes room for the event. It returns the bytes after the
+// header.
 func (p *packet) begin(b []byte) []byte {
 	if p.event.Raw != nil {
 		return b
@@ -86,40 +87,41 @@ func (p *packet) begin(b []byte) []byte {
 		p.err = fmt.Errorf("the server sent an event of %d bytes, which exceeds the limit of %d bytes", size, maxEvent)
 		return nil
 	}
-	if p.err = p.room(size); p.err != nil {
+	if p.err = p.reserve(size); p.err != nil {
 		return nil
 	}
 	first := size
 	if p.event.Header.EventType == replication.TRANSACTION_PAYLOAD_EVENT {
-		first = min(size, piece)
+		first = min(size, chunkSize)
 	}
-	p.event.Raw = append(p.memory(first), p.head...)
+	p.event.Raw = append(p.alloc(first), p.head...)
 	p.left = size - len(p.head)
 	return b
 }
 
-// fill adds bytes to the event's memory, or to its spool once that is full, and returns how many it took.
+// fill appends bytes to the event's buffer, or to its spool once the buffer is full, and returns
+// how many bytes it consumed.
 func (p *packet) fill(b []byte) (took int, err error) {
 	b = b[:min(len(b), p.left)]
 	if raw := &p.event.Raw; len(*raw) < cap(*raw) {
 		took = min(cap(*raw)-len(*raw), len(b))
 		*raw = append(*raw, b[:took]...)
 	} else {
-		if p.event.more == nil {
-			if p.event.more, err = p.spill(p.left); err != nil {
+		if p.event.overflow == nil {
+			if p.event.overflow, err = p.spill(p.left); err != nil {
 				return 0, err
 			}
 		}
-		took, err = p.event.more.Write(b)
+		took, err = p.event.overflow.Write(b)
 	}
 	p.left -= took
 	return took, err
 }
 
-// drop frees an event that has arrived only in part.
-func (p *packet) drop() { p.event.more.free() }
+// drop frees a partially received event.
+func (p *packet) drop() { p.event.overflow.free() }
 
-// take returns the event, without the checksum that it may have, and is ready for the next packet.
+// take returns the event with any checksum removed, and resets p for the next packet.
 func (p *packet) take(checksum bool) (Event, error) {
 	e := p.event
 	if p.left > 0 || e.Raw == nil {
@@ -130,28 +132,29 @@ func (p *packet) take(checksum bool) (Event, error) {
 		return e, nil
 	}
 	if err := e.verify(); err != nil {
-		e.more.free()
+		e.overflow.free()
 		return Event{}, err
 	}
 	return e, nil
 }
 
-// verify compares the checksum, which is the last four bytes, and cuts it off.
+// verify checks the checksum in the last four bytes, and removes it.
 func (e *Event) verify() error {
 	left := e.size() - replication.BinlogChecksumLength
 	if left < replication.EventHeaderSize {
 		return errors.New("a binlog event is too short to contain a header and a checksum")
 	}
 	here := min(left, len(e.Raw))
-	sum, rest, err := e.more.sum(crc32.ChecksumIEEE(e.Raw[:here]), left-here)
+	sum, rest, err := e.overflow.sum(crc32.ChecksumIEEE(e.Raw[:here]), left-here)
 	if err != nil {
 		return err
 	}
-	stored := append(e.Raw[here:len(e.Raw):len(e.Raw)], rest...) // the checksum may begin in raw and end in the spool
+	// The checksum may begin in Raw and end in the spool.
+	stored := append(e.Raw[here:len(e.Raw):len(e.Raw)], rest...)
 	if sum != binary.LittleEndian.Uint32(stored) {
 		return fmt.Errorf("the checksum of a binlog event (%s, %d bytes) does not match: "+
 			"the event was corrupted in transit or in the binlog file", e.Header.EventType, e.size())
 	}
-	e.Raw = e.Raw[:len(e.Raw)-e.more.cut(len(stored))]
+	e.Raw = e.Raw[:len(e.Raw)-e.overflow.trimEnd(len(stored))]
 	return nil
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/go-mysql-org/go-mysql/replication"
 )
 
-func made(t *testing.T, kind replication.EventType, body []byte) *Event {
+func newEvent(t *testing.T, kind replication.EventType, body []byte) *Event {
 	t.Helper()
 	raw := make([]byte, replication.EventHeaderSize, replication.EventHeaderSize+len(body))
 	raw[4] = byte(kind)
@@ -23,76 +23,76 @@ func made(t *testing.T, kind replication.EventType, body []byte) *Event {
 	return &e
 }
 
-// sent writes a packet with an event and its checksum to p, some bytes at a time.
-func sent(t *testing.T, p *packet, kind replication.EventType, body []byte, bite int, damage int) {
+// writePacket writes a packet with an event and its checksum to p, in chunks.
+func writePacket(t *testing.T, p *packet, kind replication.EventType, body []byte, chunk int, damage int) {
 	t.Helper()
-	raw := made(t, kind, append(body, 0, 0, 0, 0)).Raw
+	raw := newEvent(t, kind, append(body, 0, 0, 0, 0)).Raw
 	end := len(raw) - replication.BinlogChecksumLength
 	binary.LittleEndian.PutUint32(raw[end:], crc32.ChecksumIEEE(raw[:end]))
 	if damage >= 0 {
 		raw[damage] ^= 1
 	}
-	for rest := append([]byte{0}, raw...); len(rest) > 0; rest = rest[min(bite, len(rest)):] {
-		if _, err := p.Write(rest[:min(bite, len(rest))]); err != nil {
+	for rest := append([]byte{0}, raw...); len(rest) > 0; rest = rest[min(chunk, len(rest)):] {
+		if _, err := p.Write(rest[:min(chunk, len(rest))]); err != nil {
 			t.Fatal(err)
 		}
 	}
 }
 
-// roomy returns a packet for which there is always room.
-func roomy() packet {
-	return packet{room: func(int) error { return nil }, memory: NewQueue(0).memory, spill: func(size int) (*spool, error) { return newSpool("", size) }}
+// unboundedPacket returns a packet that never waits for room.
+func unboundedPacket() packet {
+	return packet{reserve: func(int) error { return nil }, alloc: NewQueue(0).alloc, spill: func(size int) (*spool, error) { return newSpool("", size) }}
 }
 
-func TestPacketsOfAnySizeAreReceivedInBites(t *testing.T) {
-	p := roomy()
+func TestPacket_ReceivesAnySizeInChunks(t *testing.T) {
+	p := unboundedPacket()
 	for _, kind := range []replication.EventType{replication.WRITE_ROWS_EVENTv2, replication.TRANSACTION_PAYLOAD_EVENT} {
-		for _, n := range []int{0, 1, 100, piece - 30, piece - 23, piece - 22, piece - 21, piece - 19, piece, 3*piece - 20, 5 * piece} {
-			for _, bite := range []int{1 << 20, 4099, 7} {
-				if n > piece/2 && bite == 7 && n%piece != 0 {
-					continue // which takes long
+		for _, n := range []int{0, 1, 100, chunkSize - 30, chunkSize - 23, chunkSize - 22, chunkSize - 21, chunkSize - 19, chunkSize, 3*chunkSize - 20, 5 * chunkSize} {
+			for _, chunk := range []int{1 << 20, 4099, 7} {
+				if n > chunkSize/2 && chunk == 7 && n%chunkSize != 0 {
+					continue // too slow
 				}
 				body := make([]byte, n)
 				for i := range body {
 					body[i] = byte(i * 7)
 				}
-				sent(t, &p, kind, body, bite, -1)
+				writePacket(t, &p, kind, body, chunk, -1)
 				e, err := p.take(true)
 				if err != nil {
-					t.Fatalf("%s of %d bytes in bites of %d: %v", kind, n, bite, err)
+					t.Fatalf("%s of %d bytes in bites of %d: %v", kind, n, chunk, err)
 				}
 				if e.size() != replication.EventHeaderSize+n {
-					t.Errorf("%s of %d bytes in bites of %d: its size is %d", kind, n, bite, e.size()-replication.EventHeaderSize)
+					t.Errorf("%s of %d bytes in bites of %d: its size is %d", kind, n, chunk, e.size()-replication.EventHeaderSize)
 				}
-				got, err := io.ReadAll(io.MultiReader(bytes.NewReader(e.Body()), e.more))
+				got, err := io.ReadAll(io.MultiReader(bytes.NewReader(e.Body()), e.overflow))
 				if err != nil || !bytes.Equal(got, body) {
-					t.Errorf("%s of %d bytes in bites of %d: got %d bytes, want those that were sent", kind, n, bite, len(got))
+					t.Errorf("%s of %d bytes in bites of %d: got %d bytes, want those that were sent", kind, n, chunk, len(got))
 				}
 			}
 		}
-		for _, at := range []int{30, piece + 10, 2*piece - 1} {
-			sent(t, &p, kind, make([]byte, 2*piece), 4096, at)
+		for _, at := range []int{30, chunkSize + 10, 2*chunkSize - 1} {
+			writePacket(t, &p, kind, make([]byte, 2*chunkSize), 4096, at)
 			if _, err := p.take(true); err == nil || !strings.Contains(err.Error(), "checksum") {
 				t.Errorf("%s, damaged at %d: got %v, want to be told", kind, at, err)
 			}
-			p = roomy()
+			p = unboundedPacket()
 		}
 	}
 }
 
-func TestPacketsThatAreNoEventsAreRefused(t *testing.T) {
+func TestPacket_RejectsInvalidEvents(t *testing.T) {
 	for name, bytes := range map[string][]byte{
 		"a size below that of a header": append(make([]byte, 10), 5, 0, 0, 0, 0, 0, 0, 0, 0, 0),
 		"a size beyond what there is":   append(make([]byte, 10), 255, 255, 255, 255, 0, 0, 0, 0, 0, 0),
 		"more than its size":            append(make([]byte, 10), 20, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 2, 3),
-		"an answer without an end":      append([]byte{255}, make([]byte, maxAnswer)...),
+		"an answer without an end":      append([]byte{255}, make([]byte, maxResponse)...),
 	} {
-		p := roomy()
+		p := unboundedPacket()
 		if _, err := p.Write(bytes); err == nil {
 			t.Errorf("%s: got no error", name)
 		}
 	}
-	p := roomy()
+	p := unboundedPacket()
 	if _, err := p.Write(append(make([]byte, 10), 40, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1)); err != nil {
 		t.Fatal(err)
 	}

@@ -13,22 +13,24 @@ import (
 )
 
 const (
-	// maxWindow limits the window of the decompression, which takes as much memory at most. It is that of MySQL's highest level, 22.
+	// maxWindow limits the zstd window, and so the memory for decompression. It is the window size
+	// of MySQL's highest compression level, 22.
 	maxWindow = 128 << 20
 	// maxInner is the largest event that MySQL allows.
 	maxInner = 1 << 30
 )
 
-// Payload is a transaction that the server has compressed. It is decompressed as a stream, so that it takes the memory
-// of one piece of the compressed form, a window, and one event.
+// Payload is a compressed transaction. It is decompressed as a stream, so it needs memory only for
+// one compressed chunk, the zstd window and one event.
 type Payload struct {
-	wire *spool // the compressed form after its first piece
+	wire *spool // the compressed data after the first chunk
 	zstd *zstd.Decoder
-	next *Event // read, and not taken yet
-	buf  []byte // memory of next, used for each event: new memory for each would be garbage as large as the transaction
+	next *Event // returned by Peek, and not yet consumed by Done
+	buf  []byte // backs next; reused, to avoid garbage as large as the transaction
 }
 
-// OpenPayload reads the fields before the compressed data. Each has a type, a length and a value.
+// OpenPayload parses the type-length-value fields that precede the compressed data, and starts
+// decompression.
 func OpenPayload(e *Event) (*Payload, error) {
 	const (
 		endField, sizeField, kindField = 0, 1, 2
@@ -57,11 +59,11 @@ func OpenPayload(e *Event) (*Payload, error) {
 	if kind != zstdKind {
 		return nil, fmt.Errorf("decoding the binlog: a transaction is compressed with the unknown algorithm %d; only zstd is supported", kind)
 	}
-	decoder, err := zstd.NewReader(io.MultiReader(bytes.NewReader(rest), e.more), zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true), zstd.WithDecoderMaxWindow(maxWindow))
+	decoder, err := zstd.NewReader(io.MultiReader(bytes.NewReader(rest), e.overflow), zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true), zstd.WithDecoderMaxWindow(maxWindow))
 	if err != nil {
 		return nil, fmt.Errorf("decompressing a transaction: %w", err)
 	}
-	return &Payload{wire: e.more, zstd: decoder}, nil
+	return &Payload{wire: e.overflow, zstd: decoder}, nil
 }
 
 // packedInt reads a length-encoded integer.
@@ -82,7 +84,8 @@ func packedInt(p []byte) (n uint64, rest []byte, err error) {
 	return binary.LittleEndian.Uint64(wide[:]), p[1+size:], nil
 }
 
-// Peek returns the next event inside, nil at the end. It is valid until the next one is read.
+// Peek returns the next inner event, or nil at the end. The event is valid until the following one
+// is read.
 func (p *Payload) Peek() (*Event, error) {
 	if p.next != nil {
 		return p.next, nil
@@ -108,12 +111,12 @@ func (p *Payload) Peek() (*Event, error) {
 	if err != nil {
 		return nil, err
 	}
-	e.Header.LogPos = 0 // was set before the server knew where in the log the event would be
+	e.Header.LogPos = 0 // set before the server knew the event's binlog offset
 	p.next = &e
 	return p.next, nil
 }
 
-// Done drops the event that Peek has returned.
+// Done consumes the event that Peek returned.
 func (p *Payload) Done() { p.next = nil }
 
 // Close frees the memory and the file of the transaction.

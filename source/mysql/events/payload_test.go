@@ -8,16 +8,17 @@ import (
 	"github.com/go-mysql-org/go-mysql/replication"
 )
 
-func TestATransactionOfTheHighestCompressionLevelIsRead(t *testing.T) {
-	inner := made(t, replication.XID_EVENT, make([]byte, 8)).Raw
+func TestPayload_ReadsHighestCompressionLevel(t *testing.T) {
+	inner := newEvent(t, replication.XID_EVENT, make([]byte, 8)).Raw
 	frame := []byte{
 		0x28, 0xb5, 0x2f, 0xfd, // zstd
-		0,                                                 // neither its size nor a checksum
-		17 << 3,                                           // a window of 2^(10+17) bytes, that of level 22
+		0, // no content size, no checksum
+		// A window of 2^(10+17) bytes, that of level 22.
+		17 << 3,
 		byte(1 | len(inner)<<3), byte(len(inner) >> 5), 0, // the last block, not compressed
 	}
 	const noFields = 0
-	e := made(t, replication.TRANSACTION_PAYLOAD_EVENT, slices.Concat([]byte{noFields}, frame, inner))
+	e := newEvent(t, replication.TRANSACTION_PAYLOAD_EVENT, slices.Concat([]byte{noFields}, frame, inner))
 	p, err := OpenPayload(e)
 	if err != nil {
 		t.Fatal(err)

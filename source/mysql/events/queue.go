@@ -9,22 +9,22 @@ import (
 // ErrClosed is returned by calls that were waiting when the stream was closed.
 var ErrClosed = errors.New("the stream is closed")
 
-// Queue holds the events that have arrived and are still in use, up to a limit in bytes. It accepts a larger event,
-// such as a compressed transaction of a gigabyte, only while it is empty, and the next event only when that one is
-// freed. One goroutine fills the queue, another one pops.
+// Queue holds the received events that are still in use, up to a limit in bytes. It accepts a
+// larger event, such as a compressed transaction of a gigabyte, only while it is empty, and accepts
+// the next event only after that one is freed. One goroutine fills the queue, and another pops.
 type Queue struct {
 	limit  int
-	Filled chan struct{} // holds one element if there is an event to pop, or if the queue has ended
-	room   chan struct{} // holds one element if room has become free
+	Filled chan struct{} // signaled when there is an event to pop, or the queue has ended
+	room   chan struct{} // signaled when room becomes free
 	closed chan struct{}
 
 	mu     sync.Mutex
 	events []Event
-	head   int                    // the next of events to pop
-	bytes  int                    // of the events in the queue, of the one that was popped last, and of the reserved room
-	taken  Event                  // the one that was popped last, and may still be in use
+	head   int                    // index of the next event to pop
+	bytes  int                    // queued events, plus the last popped one, plus reserved room
+	taken  Event                  // the last popped event, which may still be in use
 	err    error                  // why no more events follow
-	spare  [maxSpare + 1][][]byte // memory of freed events for reuse, by the power of two of its size
+	spare  [maxSpare + 1][][]byte // free buffers, indexed by log2 of their capacity
 	spares int                    // bytes in spare
 }
 
@@ -34,16 +34,17 @@ func NewQueue(limit int) *Queue {
 }
 
 const (
-	maxSpare = 16 // the power of two of the largest memory that is kept for reuse
-	// spareShare is how many bytes are kept for reuse, for each byte of the limit. An event just above a power of two takes
-	// twice its size, so this is enough for all events of a full queue: while large transactions pass, it is full and empty in turns.
+	maxSpare = 16 // log2 of the largest buffer that is kept for reuse
+	// spareShare limits the free buffers to this multiple of the queue's limit. An event just above
+	// a power of two takes twice its size, so this covers all events of a full queue. During large
+	// transactions, the queue alternates between full and empty.
 	spareShare = 2
 )
 
 // reserve waits until there is room for an event of that size, which push then adds.
 func (q *Queue) reserve(size int) error {
 	for {
-		if q.fits(size) {
+		if q.tryReserve(size) {
 			return nil
 		}
 		select {
@@ -54,7 +55,7 @@ func (q *Queue) reserve(size int) error {
 	}
 }
 
-func (q *Queue) fits(size int) bool {
+func (q *Queue) tryReserve(size int) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.bytes > 0 && q.bytes+size > q.limit {
@@ -64,11 +65,12 @@ func (q *Queue) fits(size int) bool {
 	return true
 }
 
-// push takes an event for which there is room.
+// push appends an event for which room was reserved.
 func (q *Queue) push(e Event) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if len(q.events) == cap(q.events) && q.head >= len(q.events)/2 { // without this, it would grow for as long as it is never empty
+	if len(q.events) == cap(q.events) && q.head >= len(q.events)/2 {
+		// Compact the slice, which would otherwise grow as long as the queue is never empty.
 		left := copy(q.events, q.events[q.head:])
 		clear(q.events[left:])
 		q.events, q.head = q.events[:left], 0
@@ -77,14 +79,14 @@ func (q *Queue) push(e Event) {
 	signal(q.Filled)
 }
 
-// Pop returns the next event, and frees the one before it, which must not be used any more. ok is false if there is no
-// event now. Then err is the reason if none will follow, and else nil.
+// Pop returns the next event and frees the previous one, which must no longer be used. ok is false
+// if no event is available. In that case, err is non-nil if the queue has ended.
 func (q *Queue) Pop() (e Event, ok bool, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if n := q.taken.announced(); n > 0 {
+	if n := q.taken.declaredSize(); n > 0 {
 		q.bytes -= n
-		q.keep(q.taken.Raw)
+		q.recycle(q.taken.Raw)
 		q.taken = Event{}
 		signal(q.room)
 	}
@@ -98,9 +100,9 @@ func (q *Queue) Pop() (e Event, ok bool, err error) {
 	return e, true, nil
 }
 
-// keep keeps the memory of an event for reuse. Most events have a similar size, and new memory for each would be much
-// garbage.
-func (q *Queue) keep(raw []byte) {
+// recycle keeps an event's buffer for reuse. Most events have a similar size, and a new buffer for
+// each would create much garbage.
+func (q *Queue) recycle(raw []byte) {
 	n := cap(raw)
 	if n == 0 || bits.OnesCount(uint(n)) != 1 || n > 1<<maxSpare || q.spares+n > spareShare*q.limit {
 		return
@@ -110,8 +112,8 @@ func (q *Queue) keep(raw []byte) {
 	q.spares += n
 }
 
-// memory returns an empty slice with room for that size.
-func (q *Queue) memory(size int) []byte {
+// alloc returns an empty slice with a capacity of at least size.
+func (q *Queue) alloc(size int) []byte {
 	power := bits.Len(uint(size - 1))
 	if size < 1 || power > maxSpare {
 		return make([]byte, 0, size)
@@ -127,7 +129,7 @@ func (q *Queue) memory(size int) []byte {
 	return make([]byte, 0, 1<<power)
 }
 
-// End is called when no more events will come, with the reason. Only the first reason counts.
+// End marks the end of the events, with err as the reason. Only the first reason is kept.
 func (q *Queue) End(err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -143,12 +145,12 @@ func (q *Queue) Close() {
 	q.End(ErrClosed)
 }
 
-// Free frees the events that are left. Nothing may push or pop any more.
+// Free frees the remaining events. The queue must no longer be in use.
 func (q *Queue) Free() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for i := range q.events {
-		q.events[i].more.free()
+		q.events[i].overflow.free()
 	}
 	q.events, q.head = nil, 0
 }
@@ -156,6 +158,6 @@ func (q *Queue) Free() {
 func signal(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
-	default: // one is there already
+	default: // already signaled
 	}
 }

@@ -8,24 +8,24 @@ import (
 	"github.com/go-mysql-org/go-mysql/replication"
 )
 
-// sized returns an event whose header has that size.
-func sized(n int) Event { return Event{Header: replication.EventHeader{EventSize: uint32(n)}} }
+// eventOfSize returns an event whose header has that size.
+func eventOfSize(n int) Event { return Event{Header: replication.EventHeader{EventSize: uint32(n)}} }
 
-func TestTheQueueIsBoundedInBytes(t *testing.T) {
+func TestQueue_BoundedInBytes(t *testing.T) {
 	q := NewQueue(100)
 	pops := func(want int) {
 		t.Helper()
-		if e, ok, err := q.Pop(); err != nil || ok != (want > 0) || e.announced() != want {
-			t.Fatalf("got %d bytes, %v, %v, want %d", e.announced(), ok, err, want)
+		if e, ok, err := q.Pop(); err != nil || ok != (want > 0) || e.declaredSize() != want {
+			t.Fatalf("got %d bytes, %v, %v, want %d", e.declaredSize(), ok, err, want)
 		}
 	}
 	fits := func(n int, want bool) {
 		t.Helper()
-		if got := q.fits(n); got != want {
+		if got := q.tryReserve(n); got != want {
 			t.Fatalf("%d bytes fit: got %v, want %v", n, got, want)
 		}
 		if want {
-			q.push(sized(n))
+			q.push(eventOfSize(n))
 		}
 	}
 	for range 10 {
@@ -37,7 +37,7 @@ func TestTheQueueIsBoundedInBytes(t *testing.T) {
 	}
 	fits(500, false) // the last event is still in use
 	pops(0)
-	fits(500, true) // an event that is alone may be larger than the limit
+	fits(500, true) // a lone event may exceed the limit
 	fits(1, false)
 	pops(500)
 	fits(1, false)
@@ -45,13 +45,13 @@ func TestTheQueueIsBoundedInBytes(t *testing.T) {
 	fits(1, true)
 }
 
-func TestAFullQueueIsFilledAgainWithTheSameMemory(t *testing.T) {
-	const size = 1<<13 + 20 // the server ends an event of rows at 8 KiB
+func TestQueue_ReusesBuffers(t *testing.T) {
+	const size = 1<<13 + 20 // the server splits rows events at 8 KiB
 	q := NewQueue(100 * size)
 	allocated := testing.AllocsPerRun(10, func() {
 		for range 100 {
-			e := sized(size)
-			if e.Raw = q.memory(size); !q.fits(size) {
+			e := eventOfSize(size)
+			if e.Raw = q.alloc(size); !q.tryReserve(size) {
 				t.Fatal("got no room for an event, want room for 100")
 			}
 			q.push(e)
@@ -65,12 +65,12 @@ func TestAFullQueueIsFilledAgainWithTheSameMemory(t *testing.T) {
 	}
 }
 
-func TestAQueueThatIsNeverEmptyDoesNotGrow(t *testing.T) {
+func TestQueue_DoesNotGrowWhenNeverEmpty(t *testing.T) {
 	q := NewQueue(1000)
 	for range 100_000 {
 		for range 2 {
-			if q.fits(10) {
-				q.push(sized(10))
+			if q.tryReserve(10) {
+				q.push(eventOfSize(10))
 			}
 		}
 		if _, ok, err := q.Pop(); !ok || err != nil {
@@ -82,7 +82,7 @@ func TestAQueueThatIsNeverEmptyDoesNotGrow(t *testing.T) {
 	}
 }
 
-func TestTheQueueKeepsWhatItTook(t *testing.T) {
+func TestQueue_PreservesOrder(t *testing.T) {
 	q := NewQueue(100)
 	const events = 1000
 	go func() {
@@ -91,7 +91,7 @@ func TestTheQueueKeepsWhatItTook(t *testing.T) {
 				q.End(err)
 				return
 			}
-			q.push(sized(1 + i%200))
+			q.push(eventOfSize(1 + i%200))
 		}
 		q.End(io.EOF)
 	}()
@@ -100,8 +100,8 @@ func TestTheQueueKeepsWhatItTook(t *testing.T) {
 		for ; !ok && err == nil; e, ok, err = q.Pop() {
 			<-q.Filled
 		}
-		if err != nil || e.announced() != 1+i%200 {
-			t.Fatalf("event %d: got %d bytes and %v, want %d", i, e.announced(), err, 1+i%200)
+		if err != nil || e.declaredSize() != 1+i%200 {
+			t.Fatalf("event %d: got %d bytes and %v, want %d", i, e.declaredSize(), err, 1+i%200)
 		}
 	}
 	for err := error(nil); !errors.Is(err, io.EOF); {

@@ -8,14 +8,15 @@ import (
 	"github.com/go-mysql-org/go-mysql/replication"
 )
 
-// Fill receives events until the connection ends, which ends the queue. It stores a large compressed transaction in a
-// file in folder. arrived is called with the kind of each event before the event is in the queue.
-func (q *Queue) Fill(conn *client.Conn, folder string, arrived func(replication.EventType)) {
-	q.End(q.receive(conn, folder, arrived))
+// Fill receives events until the connection ends, and then ends the queue. It spools large
+// compressed transactions to files in dir. arrived is called with each event's type before the
+// event is queued.
+func (q *Queue) Fill(conn *client.Conn, dir string, arrived func(replication.EventType)) {
+	q.End(q.receive(conn, dir, arrived))
 }
 
-func (q *Queue) receive(conn *client.Conn, folder string, arrived func(replication.EventType)) error {
-	p := packet{room: q.reserve, memory: q.memory, spill: func(size int) (*spool, error) { return newSpool(folder, size) }}
+func (q *Queue) receive(conn *client.Conn, dir string, arrived func(replication.EventType)) error {
+	p := packet{reserve: q.reserve, alloc: q.alloc, spill: func(size int) (*spool, error) { return newSpool(dir, size) }}
 	defer p.drop()
 	checksums := false
 	for {
@@ -47,11 +48,11 @@ func (q *Queue) receive(conn *client.Conn, folder string, arrived func(replicati
 	}
 }
 
-// AlgorithmOffset is where a format description says, from its end, whether events have checksums. Its own checksum
-// follows.
+// AlgorithmOffset is the offset of the checksum algorithm from the end of a format description
+// event. The event's own checksum follows.
 const AlgorithmOffset = 5
 
-// hasChecksums reads from the format description of a file whether its events have checksums.
+// hasChecksums reports whether a format description event announces checksums.
 func hasChecksums(format []byte) (bool, error) {
 	if len(format) < replication.EventHeaderSize+AlgorithmOffset {
 		return false, errors.New("the binlog's format description event is truncated")

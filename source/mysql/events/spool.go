@@ -10,27 +10,29 @@ import (
 	"github.com/kafkasync/kafkasync/source/scratch"
 )
 
-// piece is how much of a compressed transaction is in memory.
-const piece = 1 << 20
+// chunkSize is how much of a compressed transaction is kept in memory.
+const chunkSize = 1 << 20
 
-// spool holds a compressed transaction, which may have a gigabyte, except for its first piece. It is a file without a
-// name, so that it ends with the process at the latest. The system caches it while memory is free, and does not write a
-// part to the disk that is read within half a minute. If the disk is full, or fails, the spool moves to memory: a node
-// that leads must not wait for its disk while another node could lead. If a spool is dropped without free, the garbage
-// collector closes the file. A nil spool is empty.
+// spool holds all but the first chunk of a compressed transaction, which may be a gigabyte. It is
+// an unlinked file, so it never outlives the process. The page cache holds it while memory is free,
+// and data that is consumed within about 30 seconds is not written to disk.
+//
+// If the disk is full or fails, the spool moves to memory: the leader must not wait for its disk
+// while another node could lead. If a spool is dropped without free, the garbage collector closes
+// the file. A nil spool is empty.
 type spool struct {
 	file     *os.File
 	inMemory bool  // file is a memory file
-	from, to int64 // the place of the bytes that were not read yet
+	from, to int64 // offsets of the unread bytes
 }
 
 const spoolName = "kafkasync-transaction-"
 
-// newSpool returns a spool for size bytes in a folder; "" is the system's folder for temporary files.
-func newSpool(folder string, size int) (s *spool, err error) {
+// newSpool returns a spool for size bytes in dir; "" is the system's temporary directory.
+func newSpool(dir string, size int) (s *spool, err error) {
 	s = new(spool)
-	if scratch.HasRoom(folder, size) {
-		s.file, err = scratch.File(folder, spoolName)
+	if scratch.HasRoom(dir, size) {
+		s.file, err = scratch.File(dir, spoolName)
 	}
 	if s.file == nil {
 		s.inMemory = true
@@ -42,7 +44,7 @@ func newSpool(folder string, size int) (s *spool, err error) {
 	return s, nil
 }
 
-// Write adds b at the end.
+// Write appends b.
 func (s *spool) Write(b []byte) (n int, err error) {
 	n, err = s.file.WriteAt(b, s.to)
 	if err != nil && !s.inMemory {
@@ -57,7 +59,7 @@ func (s *spool) Write(b []byte) (n int, err error) {
 	return n, nil
 }
 
-// moveToMemory copies the unread bytes to a memory file, and goes on with that.
+// moveToMemory copies the unread bytes to a memory file, which replaces the disk file.
 func (s *spool) moveToMemory() error {
 	file, err := memoryFile()
 	if err != nil {
@@ -71,7 +73,7 @@ func (s *spool) moveToMemory() error {
 	return nil
 }
 
-// Read reads the next bytes.
+// Read implements io.Reader.
 func (s *spool) Read(b []byte) (int, error) {
 	if s.size() == 0 {
 		return 0, io.EOF
@@ -84,7 +86,7 @@ func (s *spool) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// size is how many bytes were not read yet.
+// size returns the number of unread bytes.
 func (s *spool) size() int {
 	if s == nil {
 		return 0
@@ -92,7 +94,8 @@ func (s *spool) size() int {
 	return int(s.to - s.from)
 }
 
-// sum continues a CRC-32 over the next n bytes, and returns the bytes that follow them. None of them count as read.
+// sum continues a CRC-32 over the next n bytes, and returns the bytes that follow them. It consumes
+// nothing.
 func (s *spool) sum(crc uint32, n int) (sum uint32, rest []byte, err error) {
 	if s == nil {
 		return crc, nil, nil
@@ -110,8 +113,8 @@ func (s *spool) sum(crc uint32, n int) (sum uint32, rest []byte, err error) {
 	return crc, rest, err
 }
 
-// cut removes n bytes from the end, and returns how many of them it did not have.
-func (s *spool) cut(n int) (left int) {
+// trimEnd removes up to n bytes from the end, and returns how many of the n it could not remove.
+func (s *spool) trimEnd(n int) (left int) {
 	took := min(n, s.size())
 	if took > 0 {
 		s.to -= int64(took)
@@ -119,10 +122,10 @@ func (s *spool) cut(n int) (left int) {
 	return n - took
 }
 
-// free closes the file. It may be called again.
+// free closes the file. It is idempotent.
 func (s *spool) free() {
 	if s != nil && s.file != nil {
-		_ = s.file.Close() // an error does not matter, since the file is gone
+		_ = s.file.Close() // the data is discarded anyway
 		*s = spool{}
 	}
 }

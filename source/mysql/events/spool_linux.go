@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// memoryFile makes a file that is only in memory.
+// memoryFile creates an anonymous file in memory.
 func memoryFile() (*os.File, error) {
 	fd, err := unix.MemfdCreate(spoolName, unix.MFD_CLOEXEC)
 	if err != nil {

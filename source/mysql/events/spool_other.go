@@ -8,5 +8,5 @@ import (
 	"github.com/kafkasync/kafkasync/source/scratch"
 )
 
-// memoryFile makes a temporary file, since only Linux has files that are only in memory.
+// memoryFile creates a temporary file, because only Linux has memfd_create.
 func memoryFile() (*os.File, error) { return scratch.File("", spoolName) }

@@ -18,13 +18,13 @@ import (
 	"github.com/go-mysql-org/go-mysql/replication"
 )
 
-func TestASpoolKeepsWhatItGetsAndNoFileThatHasAName(t *testing.T) {
-	folder := t.TempDir()
-	s, err := newSpool(folder, 200_000)
+func TestSpool_RoundTripsThroughUnlinkedFile(t *testing.T) {
+	dir := t.TempDir()
+	s, err := newSpool(dir, 200_000)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if files, err := os.ReadDir(folder); err != nil || len(files) > 0 {
+	if files, err := os.ReadDir(dir); err != nil || len(files) > 0 {
 		t.Errorf("got the files %v and %v, want none", files, err)
 	}
 	want := make([]byte, 200_000)
@@ -40,23 +40,24 @@ func TestASpoolKeepsWhatItGetsAndNoFileThatHasAName(t *testing.T) {
 	if all := crc32.Update(crc32.ChecksumIEEE([]byte("before")), crc32.IEEETable, want[:len(want)-3]); sum != all || !bytes.Equal(rest, want[len(want)-3:]) || err != nil {
 		t.Errorf("got the checksum %x, behind it %x, %v, want %x", sum, rest, err, all)
 	}
-	if left := s.cut(3); left != 0 || s.size() != len(want)-3 {
+	if left := s.trimEnd(3); left != 0 || s.size() != len(want)-3 {
 		t.Errorf("cut 3 bytes: %d were not there and %d are, want none and %d", left, s.size(), len(want)-3)
 	}
 	if got, err := io.ReadAll(iotest.HalfReader(s)); err != nil || !bytes.Equal(got, want[:len(want)-3]) {
 		t.Errorf("read %d bytes and got %v, want those that were written but for the last 3", len(got), err)
 	}
-	if left := s.cut(2); left != 2 {
+	if left := s.trimEnd(2); left != 2 {
 		t.Errorf("cut 2 bytes of nothing: %d were not there, want 2", left)
 	}
 	s.free()
-	s.free() // a stream frees the spool when it is closed, even if its transaction was read to the end
+	// A stream frees the spool when it is closed, even if its transaction was read to the end.
+	s.free()
 	if n, err := s.Read(make([]byte, 1)); n > 0 || !errors.Is(err, io.EOF) {
 		t.Errorf("freed: read %d bytes and got %v, want the end", n, err)
 	}
 }
 
-func TestWhatADiskDoesNotTakeIsInMemory(t *testing.T) {
+func TestSpool_FallsBackToMemory(t *testing.T) {
 	open := func(path string, flags int) *spool {
 		file, err := os.OpenFile(path, flags, 0o600)
 		if err != nil {
@@ -64,8 +65,8 @@ func TestWhatADiskDoesNotTakeIsInMemory(t *testing.T) {
 		}
 		return &spool{file: file}
 	}
-	made := func(folder string, size int) *spool {
-		s, err := newSpool(folder, size)
+	made := func(dir string, size int) *spool {
+		s, err := newSpool(dir, size)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -83,8 +84,8 @@ func TestWhatADiskDoesNotTakeIsInMemory(t *testing.T) {
 		moved bool
 		want  string
 	}{
-		{"there is room", made(t.TempDir(), piece), false, "abc"},
-		{"the folder is missing", made(filepath.Join(t.TempDir(), "missing"), piece), true, "abc"},
+		{"there is room", made(t.TempDir(), chunkSize), false, "abc"},
+		{"the folder is missing", made(filepath.Join(t.TempDir(), "missing"), chunkSize), true, "abc"},
 		{"there is not enough room", made(t.TempDir(), 1<<60), true, "abc"},
 		{"there is no room any more", open("/dev/full", os.O_RDWR), true, "abc"},
 		{"it can be written to no more", broken, true, "23456789abc"},
@@ -100,8 +101,8 @@ func TestWhatADiskDoesNotTakeIsInMemory(t *testing.T) {
 	}
 }
 
-// The library returns only the text of an error of Write.
-func TestWhyNothingMoreIsReceivedIsKept(t *testing.T) {
+// go-mysql returns only the text of Write's error.
+func TestQueue_FillPreservesWriteError(t *testing.T) {
 	ours, theirs := net.Pipe()
 	q := NewQueue(2 << 20)
 	if err := q.reserve(1); err != nil {
@@ -111,9 +112,10 @@ func TestWhyNothingMoreIsReceivedIsKept(t *testing.T) {
 	sent := make(chan struct{})
 	go func() {
 		defer close(sent)
-		raw := made(t, replication.TRANSACTION_PAYLOAD_EVENT, make([]byte, 2*piece)).Raw
+		raw := newEvent(t, replication.TRANSACTION_PAYLOAD_EVENT, make([]byte, 2*chunkSize)).Raw
 		n := 1 + len(raw)
-		head := []byte{byte(n), byte(n >> 8), byte(n >> 16), 0, mysql.OK_HEADER} // its size, its number, and that all is well
+		// Length, sequence number and the OK byte.
+		head := []byte{byte(n), byte(n >> 8), byte(n >> 16), 0, mysql.OK_HEADER}
 		if _, err := theirs.Write(append(head, raw...)); err == nil {
 			t.Error("all of it was taken")
 		}
@@ -127,13 +129,13 @@ func TestWhyNothingMoreIsReceivedIsKept(t *testing.T) {
 	<-sent
 }
 
-func TestWhatIsClosedHasNoSpoolLeft(t *testing.T) {
+func TestQueue_FreeClosesSpools(t *testing.T) {
 	q := NewQueue(2 << 20)
 	s, err := newSpool("", 1)
 	if err != nil {
 		t.Fatal(err)
 	}
-	q.push(Event{more: s})
+	q.push(Event{overflow: s})
 	q.Close()
 	q.Free()
 	if s.file != nil {
