@@ -2,9 +2,9 @@ package ddl
 
 import "slices"
 
-// Affected returns the tables for which a query may return other results after the statement,
-// although the binlog has no rows for the difference. A table may be listed more than once.
-// TRUNCATE and statements in place of rows affect no table in this sense: see Verb and Edit.
+// Affected returns the tables whose query results may differ after the statement, although the
+// binlog has no row events for the difference. A table may be listed more than once. TRUNCATE and
+// DML logged as a statement are not included: see Verb and Edit.
 func (s *Statement) Affected() []string {
 	// MySQL logs CREATE TABLE IF NOT EXISTS for an existing table too.
 	if s.Harmless || s.Verb == Truncate || s.Verb == Create && !s.Proven {
@@ -15,11 +15,11 @@ func (s *Statement) Affected() []string {
 }
 
 // harmless reports whether all clauses of an ALTER TABLE are known to keep the table's rows and
-// columns. It consumes no token.
-func (r *tokens) harmless() bool {
-	ahead := &tokens{rest: r.rest}
+// columns. It consumes no tokens.
+func (p *parser) harmless() bool {
+	ahead := &parser{rest: p.rest}
 	if ahead.accept("WAIT") {
-		ahead.skip() // the seconds
+		ahead.skip() // the timeout
 	}
 	ahead.accept("NOWAIT")
 	for len(ahead.rest) > 0 {
@@ -37,26 +37,26 @@ func (r *tokens) harmless() bool {
 		default:
 			return false
 		}
-		for len(ahead.rest) > 0 && !ahead.acceptSign(",") {
+		for len(ahead.rest) > 0 && !ahead.acceptPunct(",") {
 			ahead.skip()
 		}
 	}
 	return true
 }
 
-// repair reads the tables of REPAIR TABLE, which drops the rows that it cannot recover.
-func (r *tokens) repair() Statement {
-	r.acceptAny("NO_WRITE_TO_BINLOG", "LOCAL")
-	if !r.accept("TABLE") && !r.accept("TABLES") {
+// repair parses REPAIR TABLE, which drops the rows that it cannot recover.
+func (p *parser) repair() Statement {
+	p.acceptAny("NO_WRITE_TO_BINLOG", "LOCAL")
+	if !p.accept("TABLE") && !p.accept("TABLES") {
 		return Statement{}
 	}
-	return Statement{Repaired: r.tables()}
+	return Statement{Repaired: p.tables()}
 }
 
-// tables reads a list of names.
-func (r *tokens) tables() (names []string) {
-	for name, ok := r.table(); ok; name, ok = r.table() {
-		if names = append(names, name); !r.acceptSign(",") {
+// tables parses a comma-separated list of table names.
+func (p *parser) tables() (names []string) {
+	for name, ok := p.table(); ok; name, ok = p.table() {
+		if names = append(names, name); !p.acceptPunct(",") {
 			break
 		}
 	}

@@ -5,50 +5,50 @@ import (
 	"strings"
 )
 
-// definition reads statements that define tables, views and the like. It returns false for any other statement.
-func (r *tokens) definition() (Statement, bool) {
+// definition parses a DDL statement. It returns false for any other statement.
+func (p *parser) definition() (Statement, bool) {
 	switch {
-	case r.accept("TRUNCATE"):
-		r.accept("TABLE")
-		if name, ok := r.table(); ok {
+	case p.accept("TRUNCATE"):
+		p.accept("TABLE")
+		if name, ok := p.table(); ok {
 			return Statement{Verb: Truncate, Tables: []string{name}}, true
 		}
-	case r.accept("CREATE"):
-		return r.create(), true
-	case r.accept("RENAME", "TABLE"), r.accept("RENAME", "TABLES"):
-		r.accept("IF", "EXISTS")
-		return r.renames(), true
-	case r.accept("ALTER"):
-		return r.alter(), true
-	case r.accept("DROP"):
-		return r.drop(), true
-	case r.accept("REPAIR"):
-		return r.repair(), true
-	case r.accept("RENAME"), r.accept("IMPORT"):
+	case p.accept("CREATE"):
+		return p.create(), true
+	case p.accept("RENAME", "TABLE"), p.accept("RENAME", "TABLES"):
+		p.accept("IF", "EXISTS")
+		return p.renames(), true
+	case p.accept("ALTER"):
+		return p.alter(), true
+	case p.accept("DROP"):
+		return p.drop(), true
+	case p.accept("REPAIR"):
+		return p.repair(), true
+	case p.accept("RENAME"), p.accept("IMPORT"):
 	default:
 		return Statement{}, false
 	}
 	return Statement{Verb: Alter}, true
 }
 
-func (r *tokens) create() Statement {
-	replaces := r.accept("OR", "REPLACE")
-	if r.accept("UNIQUE") {
-		return r.index()
+func (p *parser) create() Statement {
+	replaces := p.accept("OR", "REPLACE")
+	if p.accept("UNIQUE") {
+		return p.index()
 	}
-	temporary := r.accept("TEMPORARY")
-	if !r.accept("TABLE") {
+	temporary := p.accept("TEMPORARY")
+	if !p.accept("TABLE") {
 		return Statement{}
 	}
-	exists := r.accept("IF", "NOT", "EXISTS")
-	name, ok := r.table()
+	exists := p.accept("IF", "NOT", "EXISTS")
+	name, ok := p.table()
 	switch {
 	case !ok:
 		return Statement{Verb: Alter}
 	case temporary:
-		return Statement{Edit: r.filled()}
+		return Statement{Edit: p.createSelect()}
 	}
-	s := Statement{Verb: Create, Proven: !exists, Tables: []string{name}, Edit: r.filled()}
+	s := Statement{Verb: Create, Proven: !exists, Tables: []string{name}, Edit: p.createSelect()}
 	if s.Edit != nil {
 		s.Edit.Tables = []string{name}
 	}
@@ -58,67 +58,67 @@ func (r *tokens) create() Statement {
 	return s
 }
 
-// index reads for which table CREATE UNIQUE INDEX or DROP INDEX is.
-func (r *tokens) index() Statement {
-	for len(r.rest) > 0 && !r.accept("ON") {
-		r.skip()
+// index parses the table name of CREATE UNIQUE INDEX or DROP INDEX.
+func (p *parser) index() Statement {
+	for len(p.rest) > 0 && !p.accept("ON") {
+		p.skip()
 	}
-	table, _ := r.table()
+	table, _ := p.table()
 	return Statement{Verb: Alter, Reindexed: table}
 }
 
-// filled returns how CREATE TABLE ... SELECT changes rows, nil if there is no SELECT. If the server logs rows, it logs
-// the statement without its SELECT.
-func (r *tokens) filled() *Edit {
-	for outer := true; len(r.rest) > 0; {
+// createSelect returns the Edit of CREATE TABLE ... SELECT, or nil if there is no SELECT. In row
+// format, the server logs the statement without its SELECT.
+func (p *parser) createSelect() *Edit {
+	for outer := true; len(p.rest) > 0; {
 		switch {
-		case r.peek("SELECT"), outer && r.peek("TABLE"), outer && r.accept("VALUES", "ROW"):
-			return &Edit{Calls: r.calls()}
-		case r.peekSign("("): // SELECT may be in brackets
+		case p.peek("SELECT"), outer && p.peek("TABLE"), outer && p.accept("VALUES", "ROW"):
+			return &Edit{Calls: p.calls()}
+		case p.peekPunct("("): // the SELECT may be in parentheses
 			outer = false
-			r.rest = r.rest[1:]
+			p.rest = p.rest[1:]
 		default:
-			r.skip()
+			p.skip()
 		}
 	}
 	return nil
 }
 
-func (r *tokens) drop() Statement {
+func (p *parser) drop() Statement {
 	s := Statement{Verb: Alter}
 	switch {
-	case r.accept("TEMPORARY"):
+	case p.accept("TEMPORARY"):
 		return Statement{}
-	case r.accept("INDEX"):
-		s = r.index()
+	case p.accept("INDEX"):
+		s = p.index()
 		s.Harmless = true
-	case r.accept("DATABASE"), r.accept("SCHEMA"):
-		r.accept("IF", "EXISTS")
-		s.Schema, _ = r.name()
-	case r.accept("TABLE"), r.accept("TABLES"):
-		r.accept("IF", "EXISTS")
-		s.Dropped = r.tables()
+	case p.accept("DATABASE"), p.accept("SCHEMA"):
+		p.accept("IF", "EXISTS")
+		s.Schema, _ = p.name()
+	case p.accept("TABLE"), p.accept("TABLES"):
+		p.accept("IF", "EXISTS")
+		s.Dropped = p.tables()
 	}
 	return s
 }
 
-// renames reads the names of RENAME TABLE. It leaves out names that exist only within the statement, as when two tables
-// swap their names.
-func (r *tokens) renames() Statement {
+// renames parses RENAME TABLE. It omits intermediate names that exist only within the statement, as
+// when two tables swap names.
+func (p *parser) renames() Statement {
 	s := Statement{Verb: Rename}
 	for {
-		from, ok := r.table()
+		from, ok := p.table()
 		if !ok {
 			return s
 		}
-		if r.accept("WAIT") {
-			r.name() // the seconds
+		if p.accept("WAIT") {
+			p.name() // the timeout
 		}
-		r.accept("NOWAIT")
-		if !r.accept("TO") {
+		p.accept("NOWAIT")
+		if !p.accept("TO") {
 			return s
 		}
-		to, ok := r.table()
+		to, ok := p.table()
 		if !ok {
 			return s
 		}
@@ -127,70 +127,70 @@ func (r *tokens) renames() Statement {
 		} else {
 			s.Old, s.Tables = append(s.Old, from), append(s.Tables, to)
 		}
-		if !r.acceptSign(",") {
+		if !p.acceptPunct(",") {
 			return s
 		}
 	}
 }
 
-// alter reads from ALTER TABLE which names it changes, which rows it removes without logging them, and whether the
-// table gets another primary key.
-func (r *tokens) alter() Statement {
-	r.accept("ONLINE")
-	ignores := r.accept("IGNORE")
-	if !r.accept("TABLE") {
+// alter parses ALTER TABLE: the names that it changes, the rows that it removes without logging
+// them, and whether it replaces the primary key.
+func (p *parser) alter() Statement {
+	p.accept("ONLINE")
+	ignores := p.accept("IGNORE")
+	if !p.accept("TABLE") {
 		return Statement{Verb: Alter}
 	}
-	r.accept("IF", "EXISTS")
-	name, ok := r.table()
+	p.accept("IF", "EXISTS")
+	name, ok := p.table()
 	if !ok {
 		return Statement{Verb: Alter}
 	}
-	s := Statement{Verb: Alter, Altered: name, Redefined: r.redefined(name), Reindexed: r.reindexed(name), Harmless: !ignores && r.harmless()}
-	if ignores { // the rows that the new definition does not allow are lost
+	s := Statement{Verb: Alter, Altered: name, Redefined: p.redefined(name), Reindexed: p.reindexed(name), Harmless: !ignores && p.harmless()}
+	if ignores { // rows that violate the new definition are dropped
 		s.Discard = []string{name}
 	}
 	var named []string
-	for len(r.rest) > 0 {
+	for len(p.rest) > 0 {
 		switch {
-		case r.accept("DROP", "PARTITION"), r.accept("TRUNCATE", "PARTITION"), r.accept("DISCARD", "TABLESPACE"), r.accept("IMPORT", "TABLESPACE"),
-			r.accept("DISCARD", "PARTITION"), r.accept("IMPORT", "PARTITION"):
+		case p.accept("DROP", "PARTITION"), p.accept("TRUNCATE", "PARTITION"), p.accept("DISCARD", "TABLESPACE"), p.accept("IMPORT", "TABLESPACE"),
+			p.accept("DISCARD", "PARTITION"), p.accept("IMPORT", "PARTITION"):
 			s.Discard = []string{name}
-		case r.accept("CONVERT", "TABLE"):
+		case p.accept("CONVERT", "TABLE"):
 			s.Discard = []string{name}
-			if other, ok := r.table(); ok {
+			if other, ok := p.table(); ok {
 				s.Dropped = []string{other}
 			}
-		case r.accept("EXCHANGE", "PARTITION"), r.accept("CONVERT", "PARTITION"):
+		case p.accept("EXCHANGE", "PARTITION"), p.accept("CONVERT", "PARTITION"):
 			s.Discard = []string{name}
-			r.name()
-			if r.accept("WITH", "TABLE") || r.accept("TO", "TABLE") {
-				if other, ok := r.table(); ok {
+			p.name()
+			if p.accept("WITH", "TABLE") || p.accept("TO", "TABLE") {
+				if other, ok := p.table(); ok {
 					s.Discard = append(s.Discard, other)
 				}
 			}
-		case r.accept("ADD") && r.isColumn():
-			named = append(named, r.column())
-		case r.accept("CHANGE"), r.accept("RENAME", "COLUMN"):
-			old := r.column()
-			r.accept("TO")
-			if now := r.column(); !strings.EqualFold(now, old) {
+		case p.accept("ADD") && p.isColumn():
+			named = append(named, p.column())
+		case p.accept("CHANGE"), p.accept("RENAME", "COLUMN"):
+			old := p.column()
+			p.accept("TO")
+			if now := p.column(); !strings.EqualFold(now, old) {
 				named = append(named, now)
 			}
-		case r.accept("RENAME", "INDEX"), r.accept("RENAME", "KEY"), r.accept("DROP", "PRIMARY", "KEY"):
-		case r.accept("DROP") && r.isColumn():
-			s.Reduced, s.Lost = name, append(s.Lost, r.column())
-		case r.accept("PRIMARY", "KEY"): // of ADD, or of a column
+		case p.accept("RENAME", "INDEX"), p.accept("RENAME", "KEY"), p.accept("DROP", "PRIMARY", "KEY"):
+		case p.accept("DROP") && p.isColumn():
+			s.Reduced, s.Lost = name, append(s.Lost, p.column())
+		case p.accept("PRIMARY", "KEY"): // in ADD PRIMARY KEY or a column definition
 			s.Rekeyed = name
-		case r.accept("RENAME"):
-			if !r.accept("TO") && !r.accept("AS") {
-				r.acceptSign("=")
+		case p.accept("RENAME"):
+			if !p.accept("TO") && !p.accept("AS") {
+				p.acceptPunct("=")
 			}
-			if to, ok := r.table(); ok {
+			if to, ok := p.table(); ok {
 				s.Verb, s.Old, s.Tables = Rename, []string{name}, []string{to}
 			}
 		default:
-			r.skip()
+			p.skip()
 		}
 	}
 	if s.Rekeyed != "" {
@@ -199,10 +199,10 @@ func (r *tokens) alter() Statement {
 	return s
 }
 
-// redefined returns the table of an ALTER TABLE if the rest of that changes how its rows are read: the columns, their order,
-// types and charsets, or the primary key. Otherwise it returns "".
-func (r *tokens) redefined(table string) string {
-	for ahead := (&tokens{rest: r.rest}); len(ahead.rest) > 0; {
+// redefined returns table if the rest of an ALTER TABLE changes how rows are decoded: the columns,
+// their order, types or charsets, or the primary key. Otherwise it returns "".
+func (p *parser) redefined(table string) string {
+	for ahead := (&parser{rest: p.rest}); len(ahead.rest) > 0; {
 		switch {
 		case ahead.accept("DROP", "PRIMARY"):
 		case ahead.accept("MODIFY"), ahead.accept("CHANGE"), ahead.accept("RENAME", "COLUMN"), ahead.accept("CONVERT", "TO"),
@@ -215,10 +215,10 @@ func (r *tokens) redefined(table string) string {
 	return ""
 }
 
-// reindexed returns the table of an ALTER TABLE if the rest of that may change which unique indexes it has, or whether their
-// columns may be NULL. Otherwise it returns "".
-func (r *tokens) reindexed(table string) string {
-	for ahead := (&tokens{rest: r.rest}); len(ahead.rest) > 0; {
+// reindexed returns table if the rest of an ALTER TABLE may change the unique indexes or the
+// nullability of their columns. Otherwise it returns "".
+func (p *parser) reindexed(table string) string {
+	for ahead := (&parser{rest: p.rest}); len(ahead.rest) > 0; {
 		switch {
 		case ahead.accept("DROP", "PRIMARY"), ahead.accept("DROP", "INDEX"), ahead.accept("DROP", "KEY"), ahead.accept("DROP", "CONSTRAINT"),
 			ahead.accept("MODIFY"), ahead.accept("CHANGE"), ahead.accept("UNIQUE"):
@@ -230,16 +230,17 @@ func (r *tokens) reindexed(table string) string {
 	return ""
 }
 
-// column reads the name of a column.
-func (r *tokens) column() string {
-	r.accept("COLUMN")
-	_ = r.accept("IF", "EXISTS") || r.accept("IF", "NOT", "EXISTS")
-	name, _ := r.name()
+// column parses a column name.
+func (p *parser) column() string {
+	p.accept("COLUMN")
+	_ = p.accept("IF", "EXISTS") || p.accept("IF", "NOT", "EXISTS")
+	name, _ := p.name()
 	return name
 }
 
-// isColumn reports whether ADD or DROP is about a column, not about a key, a partition or the like.
-func (r *tokens) isColumn() bool {
+// isColumn reports whether ADD or DROP applies to a column, rather than a key, a partition or the
+// like.
+func (p *parser) isColumn() bool {
 	others := []string{"PRIMARY", "CONSTRAINT", "INDEX", "KEY", "UNIQUE", "FULLTEXT", "SPATIAL", "FOREIGN", "CHECK", "PARTITION", "PERIOD", "SYSTEM"}
-	return !slices.ContainsFunc(others, r.peek)
+	return !slices.ContainsFunc(others, p.peek)
 }

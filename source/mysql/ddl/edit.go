@@ -7,52 +7,52 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Edit describes how a statement changes rows, as far as its text shows it.
+// Edit describes how a statement changes rows, as far as its text shows.
 type Edit struct {
-	Tables  []string // those in which it changes rows
+	Tables  []string // the tables whose rows it changes
 	Empties bool     // it deletes all rows of its only table
-	Calls   string   // the first function that is not the server's own, and so may do anything
-	Unclear bool     // the text was not understood: it may change any table
+	Calls   string   // the first function that is not built in, and so may do anything
+	Unclear bool     // the statement was not understood, and may change any table
 }
 
-// reference is a table as a statement uses it.
+// reference is a table reference in a statement.
 type reference struct{ table, alias string }
 
-// edit reads a statement that changes rows.
-func (r *tokens) edit() *Edit {
-	e := &Edit{Calls: r.calls()}
-	for r.acceptSign("(") {
+// edit parses a DML statement.
+func (p *parser) edit() *Edit {
+	e := &Edit{Calls: p.calls()}
+	for p.acceptPunct("(") {
 	}
-	if r.accept("WITH") { // it defines names that are not tables of a database
-		for len(r.rest) > 0 && !r.peek("SELECT") && !r.peek("INSERT") && !r.peek("REPLACE") && !r.peek("UPDATE") && !r.peek("DELETE") {
-			r.skip()
+	if p.accept("WITH") { // skip common table expressions, which are not tables
+		for len(p.rest) > 0 && !p.peek("SELECT") && !p.peek("INSERT") && !p.peek("REPLACE") && !p.peek("UPDATE") && !p.peek("DELETE") {
+			p.skip()
 		}
 	}
 	switch {
-	case r.accept("INSERT"), r.accept("REPLACE"):
-		r.acceptAny("LOW_PRIORITY", "DELAYED", "HIGH_PRIORITY", "IGNORE", "INTO")
-		e.changes(r.table())
-	case r.accept("UPDATE"):
-		r.acceptAny("LOW_PRIORITY", "IGNORE")
-		r.updated(e)
-	case r.accept("DELETE"):
-		all := r.peek("FROM") // DELETE HISTORY and DELETE IGNORE leave rows
-		r.acceptAny("LOW_PRIORITY", "QUICK", "IGNORE", "HISTORY")
-		r.deleted(e)
+	case p.accept("INSERT"), p.accept("REPLACE"):
+		p.acceptAny("LOW_PRIORITY", "DELAYED", "HIGH_PRIORITY", "IGNORE", "INTO")
+		e.addTable(p.table())
+	case p.accept("UPDATE"):
+		p.acceptAny("LOW_PRIORITY", "IGNORE")
+		p.updateTargets(e)
+	case p.accept("DELETE"):
+		all := p.peek("FROM") // DELETE HISTORY and DELETE IGNORE may leave rows
+		p.acceptAny("LOW_PRIORITY", "QUICK", "IGNORE", "HISTORY")
+		p.deleteTargets(e)
 		e.Empties = e.Empties && all
-	case r.accept("LOAD"):
-		for len(r.rest) > 0 && !r.accept("INTO", "TABLE") {
-			r.skip()
+	case p.accept("LOAD"):
+		for len(p.rest) > 0 && !p.accept("INTO", "TABLE") {
+			p.skip()
 		}
-		e.changes(r.table())
-	case r.accept("SELECT"), r.accept("DO"), r.accept("VALUES"):
+		e.addTable(p.table())
+	case p.accept("SELECT"), p.accept("DO"), p.accept("VALUES"):
 	default:
 		e.Unclear = true
 	}
 	return e
 }
 
-func (e *Edit) changes(table string, ok bool) {
+func (e *Edit) addTable(table string, ok bool) {
 	if !ok {
 		e.Unclear = true
 		return
@@ -60,25 +60,25 @@ func (e *Edit) changes(table string, ok bool) {
 	e.Tables = append(e.Tables, table)
 }
 
-// updated reads which tables UPDATE changes: those whose columns it sets. A column that is named without its table may
-// belong to any of them.
-func (r *tokens) updated(e *Edit) {
-	used := r.references()
-	if len(used) == 0 || !r.accept("SET") {
+// updateTargets adds the tables whose columns an UPDATE sets. An unqualified column may belong to
+// any of the statement's tables.
+func (p *parser) updateTargets(e *Edit) {
+	used := p.references()
+	if len(used) == 0 || !p.accept("SET") {
 		e.Unclear = true
 		return
 	}
 	for {
 		var names []string
-		for name, ok := r.name(); ok; name, ok = r.name() {
+		for name, ok := p.name(); ok; name, ok = p.name() {
 			names = append(names, name)
-			if !r.acceptSign(".") {
+			if !p.acceptPunct(".") {
 				break
 			}
 		}
 		owners := used
 		if len(names) > 1 && len(used) > 1 {
-			if owner, ok := r.owner(used, names[:len(names)-1]); ok {
+			if owner, ok := p.resolve(used, names[:len(names)-1]); ok {
 				owners = []reference{owner}
 			}
 		}
@@ -87,46 +87,46 @@ func (r *tokens) updated(e *Edit) {
 				e.Tables = append(e.Tables, owner.table)
 			}
 		}
-		for len(r.rest) > 0 && !r.peekSign(",") && !r.peek("WHERE") && !r.peek("ORDER") && !r.peek("RETURNING") {
-			r.skip()
+		for len(p.rest) > 0 && !p.peekPunct(",") && !p.peek("WHERE") && !p.peek("ORDER") && !p.peek("RETURNING") {
+			p.skip()
 		}
-		if !r.acceptSign(",") {
+		if !p.acceptPunct(",") {
 			return
 		}
 	}
 }
 
-// deleted reads which tables DELETE changes: the one after FROM; or those that it lists before FROM, or before USING,
-// by name or by alias.
-func (r *tokens) deleted(e *Edit) {
-	before := !r.accept("FROM")
+// deleteTargets adds the tables that a DELETE changes: the table after FROM, or those listed by
+// name or alias before FROM or USING.
+func (p *parser) deleteTargets(e *Edit) {
+	before := !p.accept("FROM")
 	var names [][]string
 	for {
 		var name []string
-		for part, ok := r.name(); ok; part, ok = r.name() {
+		for part, ok := p.name(); ok; part, ok = p.name() {
 			name = append(name, part)
-			if !r.acceptSign(".") {
+			if !p.acceptPunct(".") {
 				break
 			}
 		}
-		r.acceptSign("*")
+		p.acceptPunct("*")
 		if len(name) == 0 {
 			e.Unclear = true
 			return
 		}
-		if names = append(names, name); !r.acceptSign(",") {
+		if names = append(names, name); !p.acceptPunct(",") {
 			break
 		}
 	}
-	e.Empties = !before && len(names) == 1 && len(r.rest) == 0
+	e.Empties = !before && len(names) == 1 && len(p.rest) == 0
 	var used []reference
-	if before && r.accept("FROM") || !before && r.accept("USING") {
-		used = r.references()
+	if before && p.accept("FROM") || !before && p.accept("USING") {
+		used = p.references()
 	}
 	for _, name := range names {
-		owner, ok := r.owner(used, name)
+		owner, ok := p.resolve(used, name)
 		if !ok {
-			owner.table = source.FullName(r.schema, name[0])
+			owner.table = source.FullName(p.schema, name[0])
 			if len(name) > 1 {
 				owner.table = source.FullName(name[0], name[1])
 			}
@@ -135,8 +135,8 @@ func (r *tokens) deleted(e *Edit) {
 	}
 }
 
-// owner finds the table that a name of one or two parts means.
-func (r *tokens) owner(used []reference, name []string) (reference, bool) {
+// resolve finds the table reference for an alias or a table name, which may be qualified.
+func (p *parser) resolve(used []reference, name []string) (reference, bool) {
 	for _, u := range used {
 		_, table := source.SplitName(u.table)
 		switch {
@@ -149,81 +149,83 @@ func (r *tokens) owner(used []reference, name []string) (reference, bool) {
 	return reference{}, false
 }
 
-// references reads a list of joined tables. It leaves out those in a subquery, since nothing changes them.
-func (r *tokens) references() []reference {
+// references parses a list of joined tables. It skips subqueries, whose tables are not changed.
+func (p *parser) references() []reference {
 	var used []reference
 	for {
-		r.accept("LATERAL")
+		p.accept("LATERAL")
 		switch {
-		case r.peekSign("("):
-			if inner := (&tokens{rest: r.rest[1:]}); inner.peek("SELECT") || inner.peek("WITH") || inner.peek("VALUES") || inner.peek("TABLE") {
-				r.skip()
+		case p.peekPunct("("):
+			if inner := (&parser{rest: p.rest[1:]}); inner.peek("SELECT") || inner.peek("WITH") || inner.peek("VALUES") || inner.peek("TABLE") {
+				p.skip()
 				break
 			}
-			r.acceptSign("(")
+			p.acceptPunct("(")
 			continue
-		case r.acceptSign("{"): // of ODBC: { OJ ... }
-			r.accept("OJ")
+		case p.acceptPunct("{"): // ODBC syntax: { OJ ... }
+			p.accept("OJ")
 			continue
 		default:
-			table, ok := r.table()
+			table, ok := p.table()
 			if !ok {
 				return used
 			}
-			if r.peekSign("(") { // JSON_TABLE(...)
-				r.skip()
+			if p.peekPunct("(") { // JSON_TABLE(...)
+				p.skip()
 				break
 			}
-			used = append(used, reference{table, r.alias()})
+			used = append(used, reference{table, p.alias()})
 		}
-		if !r.joined() {
+		if !p.skipToNextTable() {
 			return used
 		}
 	}
 }
 
-// alias reads the alias of a table; "" if it has none.
-func (r *tokens) alias() string {
-	if r.accept("PARTITION") {
-		r.skip()
+// alias parses a table alias, and returns "" if there is none.
+func (p *parser) alias() string {
+	if p.accept("PARTITION") {
+		p.skip()
 	}
-	if !r.accept("AS") && (len(r.rest) == 0 || r.rest[0].kind == wordToken && reserved(r.rest[0].text)) {
+	if !p.accept("AS") && (len(p.rest) == 0 || p.rest[0].kind == wordToken && isReserved(p.rest[0].text)) {
 		return ""
 	}
-	name, _ := r.name()
+	name, _ := p.name()
 	return name
 }
 
-// joined skips conditions and hints up to the next table, and reports whether there is one.
-func (r *tokens) joined() bool {
-	for len(r.rest) > 0 && !r.peek("SET") && !r.peek("WHERE") && !r.peek("ORDER") && !r.peek("LIMIT") {
-		if r.acceptSign(",") || r.accept("JOIN") || r.accept("STRAIGHT_JOIN") {
+// skipToNextTable skips join conditions and hints, and reports whether another table follows.
+func (p *parser) skipToNextTable() bool {
+	for len(p.rest) > 0 && !p.peek("SET") && !p.peek("WHERE") && !p.peek("ORDER") && !p.peek("LIMIT") {
+		if p.acceptPunct(",") || p.accept("JOIN") || p.accept("STRAIGHT_JOIN") {
 			return true
 		}
-		r.skip()
+		p.skip()
 	}
 	return false
 }
 
-// calls returns the first function or procedure that is called and is not the server's own; "" if there is none.
-func (r *tokens) calls() string {
-	harmless := map[string]bool{} // a statement may have thousands of rows that call the same
-	for i := 1; i < len(r.rest); i++ {
-		name, opens := r.rest[i-1], r.rest[i]
-		if opens != (token{"(", signToken}) || name.kind != wordToken && name.kind != quotedToken {
+// calls returns the first called function or procedure that is not built in, or "" if there is
+// none.
+func (p *parser) calls() string {
+	// A cache: a statement may have thousands of rows that call the same function.
+	harmless := map[string]bool{}
+	for i := 1; i < len(p.rest); i++ {
+		name, opens := p.rest[i-1], p.rest[i]
+		if opens != (token{"(", punctToken}) || name.kind != wordToken && name.kind != quotedToken {
 			continue
 		}
 		first := i - 1
-		for first >= 2 && r.rest[first-1] == (token{".", signToken}) {
+		for first >= 2 && p.rest[first-1] == (token{".", punctToken}) {
 			first -= 2
 		}
 		if first == i-1 && name.kind == wordToken {
-			if harmless[name.text] || native(name.text, r.mariaDB) || reserved(name.text) {
+			if harmless[name.text] || isBuiltin(name.text, p.mariaDB) || isReserved(name.text) {
 				harmless[name.text] = true
 				continue
 			}
 		}
-		if first > 0 && r.rest[first-1].kind == wordToken && introducesName(r.rest[first-1].text) {
+		if first > 0 && p.rest[first-1].kind == wordToken && introducesName(p.rest[first-1].text) {
 			continue
 		}
 		return name.text

@@ -11,14 +11,14 @@ type token struct {
 type tokenKind uint8
 
 const (
-	wordToken   tokenKind = iota // a keyword or a name
-	quotedToken                  // a name for sure
+	wordToken   tokenKind = iota // a keyword or an unquoted identifier
+	quotedToken                  // a quoted identifier
 	stringToken
-	signToken
+	punctToken
 )
 
-// lex splits a statement into tokens, as far as is needed to tell names from strings. It leaves out comments, except
-// those whose content MySQL or MariaDB runs: /*!80000 ... */ and /*M!100000 ... */.
+// lex splits a statement into tokens, with just enough precision to tell identifiers from strings.
+// It drops comments, except for executable ones: /*!80000 ... */ and /*M!100000 ... */.
 func lex(sql string, d Dialect) []token {
 	var all []token
 	for i := 0; i < len(sql); {
@@ -27,15 +27,15 @@ func lex(sql string, d Dialect) []token {
 		case strings.IndexByte(" \t\r\n\f\v", c) >= 0:
 			i++
 		case c == '#' || strings.HasPrefix(sql[i:], "--") && (i+2 == len(sql) || sql[i+2] <= ' '):
-			i = after(sql, i, "\n")
+			i = indexAfter(sql, i, "\n")
 		case strings.HasPrefix(sql[i:], "/*!"), strings.HasPrefix(sql[i:], "/*M!"):
 			i += strings.IndexByte(sql[i:], '!') + 1
 			for i < len(sql) && sql[i] >= '0' && sql[i] <= '9' {
 				i++
 			}
 		case strings.HasPrefix(sql[i:], "/*"):
-			i = after(sql, i+2, "*/")
-		case strings.HasPrefix(sql[i:], "*/"): // the end of a comment whose content is run
+			i = indexAfter(sql, i+2, "*/")
+		case strings.HasPrefix(sql[i:], "*/"): // the end of an executable comment
 			i += 2
 		case c == '`' || c == '"' || c == '\'':
 			kind := stringToken
@@ -51,13 +51,13 @@ func lex(sql string, d Dialect) []token {
 			}
 			all, i = append(all, token{sql[i:next], wordToken}), next
 		default:
-			all, i = append(all, token{sql[i : i+1], signToken}), i+1
+			all, i = append(all, token{sql[i : i+1], punctToken}), i+1
 		}
 	}
 	return all
 }
 
-// Strings returns the strings in a piece of SQL, such as the elements in the type of an ENUM.
+// Strings returns the string literals in a piece of SQL, such as the labels in an ENUM type.
 func Strings(sql string) []string {
 	var all []string
 	for _, t := range lex(sql, Dialect{}) {
@@ -68,12 +68,12 @@ func Strings(sql string) []string {
 	return all
 }
 
-// Balanced reports whether a condition closes only brackets that it has opened. Another one would change the statement
-// around it.
+// Balanced reports whether a condition closes only parentheses that it has opened. An extra closing
+// parenthesis would change the enclosing statement.
 func Balanced(where string) bool {
 	depth := 0
 	for _, t := range lex(where, Dialect{}) {
-		if t.kind != signToken {
+		if t.kind != punctToken {
 			continue
 		}
 		switch t.text {
@@ -88,21 +88,22 @@ func Balanced(where string) bool {
 	return true
 }
 
-// isWord reports whether a byte may be part of a name without quotes. All characters beyond ASCII may.
+// isWord reports whether a byte may be part of an unquoted identifier. All non-ASCII bytes may.
 func isWord(c byte) bool {
 	return c >= 0x80 || c == '_' || c == '$' || c >= '0' && c <= '9' || c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z'
 }
 
-// after returns the index after the next occurrence of end, or the length of sql if there is none.
-func after(sql string, at int, end string) int {
+// indexAfter returns the index after the next occurrence of end, or the length of sql if there is
+// none.
+func indexAfter(sql string, at int, end string) int {
 	if n := strings.Index(sql[at:], end); n >= 0 {
 		return at + n + len(end)
 	}
 	return len(sql)
 }
 
-// unquote reads a quoted text, in which a doubled quote stands for one. backslash means that a backslash escapes the
-// next byte.
+// unquote parses quoted text, in which a doubled quote stands for one quote. backslash enables
+// backslash escapes.
 func unquote(sql string, at int, backslash bool) (text string, next int) {
 	quote := sql[at]
 	var b strings.Builder

@@ -9,16 +9,16 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// author writes a statement in one of the many ways that mean the same.
-type author struct {
+// generator writes a statement in one of many equivalent ways.
+type generator struct {
 	*rand.Rand
 	Dialect
 }
 
-func (a author) pick(of ...string) string { return of[a.IntN(len(of))] }
+func (a generator) pick(of ...string) string { return of[a.IntN(len(of))] }
 
 // text returns some characters and words that a lexer may mistake for syntax.
-func (a author) text() string {
+func (a generator) text() string {
 	var b strings.Builder
 	for range 1 + a.IntN(6) {
 		b.WriteString(a.pick("'", `"`, "`", `\`, "/*", "*/", "--", " -- ", "#", "(", ")", ",", ";", ".", "ü", "漢", " ", "\n", "select", "RENAME TO x", "FOR", "SET", "t", "7", "$", "_"))
@@ -26,8 +26,8 @@ func (a author) text() string {
 	return b.String()
 }
 
-// quoted writes a name in quotes, in which it may hold any character.
-func (a author) quoted(name string) string {
+// quoted quotes a name, which may then contain any character.
+func (a generator) quoted(name string) string {
 	quote := "`"
 	if a.ANSI && a.IntN(2) == 0 {
 		quote = `"`
@@ -35,8 +35,8 @@ func (a author) quoted(name string) string {
 	return quote + strings.ReplaceAll(name, quote, quote+quote) + quote
 }
 
-// literal writes a string, as its dialect has it.
-func (a author) literal(text string) string {
+// literal quotes a string for the generator's dialect.
+func (a generator) literal(text string) string {
 	quote := "'"
 	if !a.ANSI && a.IntN(2) == 0 {
 		quote = `"`
@@ -50,13 +50,13 @@ func (a author) literal(text string) string {
 	return quote + strings.ReplaceAll(text, quote, quote+quote) + quote
 }
 
-// space is what may stand between two words.
-func (a author) space() string {
+// space returns a random separator between two words.
+func (a generator) space() string {
 	return a.pick(" ", " ", "\n\t", "/**/", "/* "+strings.ReplaceAll(a.text(), "*", "")+"*/", " -- "+strings.ReplaceAll(a.text(), "\n", "")+"\n", "#'\n")
 }
 
 // write fills in a template: T and U are tables, S is a string; other words come in any case.
-func (a author) write(template, t, u string) string {
+func (a generator) write(template, t, u string) string {
 	var b strings.Builder
 	for i, word := range strings.Fields(template) {
 		if i > 0 {
@@ -76,10 +76,10 @@ func (a author) write(template, t, u string) string {
 	return b.String()
 }
 
-func TestAStatementMeansTheSameHoweverItIsWritten(t *testing.T) {
+func TestParse_IgnoresCaseQuotingAndComments(t *testing.T) {
 	random := rand.New(rand.NewPCG(7, 7))
 	for range 2_000 {
-		a := author{random, Dialect{MariaDB: random.IntN(2) == 0, ANSI: random.IntN(2) == 0, Plain: random.IntN(2) == 0}}
+		a := generator{random, Dialect{MariaDB: random.IntN(2) == 0, ANSI: random.IntN(2) == 0, Plain: random.IntN(2) == 0}}
 		one, two := "x"+a.text(), "y"+a.text()
 		first, second := source.FullName("da.ta", one), source.FullName("shop", two)
 		for template, want := range map[string]Statement{
@@ -101,14 +101,14 @@ func TestAStatementMeansTheSameHoweverItIsWritten(t *testing.T) {
 	}
 }
 
-// Brackets that are not closed must not take more than linear time.
-func TestADeepStatementIsReadToItsEnd(t *testing.T) {
+// Unclosed parentheses must not take more than linear time.
+func TestParse_HandlesDeepNesting(t *testing.T) {
 	for _, sql := range []string{"UPDATE ", "DELETE a FROM ", "INSERT INTO t SELECT ", "CREATE TABLE t "} {
 		Parse(sql+strings.Repeat("(", 1_000_000), "shop", Dialect{})
 	}
 }
 
-// The parser ends for every input.
+// The parser terminates for every input.
 func FuzzStatement(f *testing.F) {
 	for _, sql := range []string{
 		"ALTER TABLE a RENAME TO b", "RENAME TABLE a TO b, c", "/*! TRUNCATE", "'\\", "`", "CREATE TABLE", "XA COMMIT X'61',X'',1", "SET STATEMENT a=", "ANALYZE FORMAT",

@@ -1,10 +1,11 @@
-// Package ddl determines what a statement in the MySQL or MariaDB binlog does to tables: which tables it creates, renames,
-// truncates and drops, and in which tables it changes rows.
+// Package ddl determines what a statement in the MySQL or MariaDB binlog does to tables: which
+// tables it creates, renames, truncates and drops, and in which tables it changes rows.
 //
-// Parse reads only as much of a statement as it needs, so it accepts any text in both dialects. If Parse cannot tell how a
-// statement changes rows, it sets Edit.Unclear.
+// Parse reads only as much of a statement as it needs, so it accepts any text in both dialects. If
+// Parse cannot tell how a statement changes rows, it sets Edit.Unclear.
 //
-// The decoder of package mysql applies the result to the known tables: see applyDDL and loggedStatement there.
+// The decoder of package mysql applies the result to the known tables: see applyDDL and
+// loggedStatement there.
 package ddl
 
 import (
@@ -13,112 +14,113 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Dialect holds the properties of the server and of its sql_mode that change how a statement is read.
+// Dialect holds the server flavour and the sql_mode flags that affect parsing.
 type Dialect struct {
 	MariaDB bool
-	ANSI    bool // double quotes enclose names, not strings
-	Plain   bool // a backslash in a string stands for itself
+	ANSI    bool // ANSI_QUOTES: double quotes enclose identifiers, not strings
+	Plain   bool // NO_BACKSLASH_ESCAPES: a backslash in a string is literal
 }
 
-// Verb is the kind of a statement. It distinguishes only what a reader of the log must treat differently.
+// Verb is the kind of a statement. It distinguishes only what a binlog reader must treat
+// differently.
 type Verb uint8
 
 // The kinds of statements.
 const (
-	Other Verb = iota // nothing that changes rows or tables
+	Other Verb = iota // changes neither rows nor tables
 	Begin
 	Commit
 	Rollback   // of the whole transaction
-	RollbackTo // a savepoint
-	Savepoint  // is set, or released if Statement.Savepoint is ""
-	XA         // a statement of XA, which begins or ends a transaction
-	Rows       // rows are changed, and the log holds the statement in place of them
+	RollbackTo // ROLLBACK TO SAVEPOINT
+	Savepoint  // SAVEPOINT, or RELEASE SAVEPOINT if Statement.Savepoint is ""
+	XA         // any XA statement
+	Rows       // DML that was logged as a statement instead of as rows
 	Truncate
-	Create // a table
-	Rename // tables, by any kind of statement
-	Alter  // any other statement that may change the definition of a table
+	Create // CREATE TABLE
+	Rename // any statement that renames tables
+	Alter  // any other statement that may change a table definition
 )
 
-// Statement is the result of Parse. Its tables are named schema.table.
+// Statement is the result of Parse. Table names have the form schema.table.
 type Statement struct {
 	Verb      Verb
-	Savepoint string   // that is set, or to which changes are rolled back; in lower case, because the server ignores the case
+	Savepoint string   // in lower case, because savepoint names are case-insensitive
 	Proven    bool     // with Create: the statement certainly created a new table
-	Tables    []string // truncated, created, or the new names of renamed ones
-	Old       []string // the old names of renamed ones
+	Tables    []string // truncated or created tables, or the new names of renamed ones
+	Old       []string // the old names of renamed tables
 	Altered   string   // the table of ALTER TABLE, by its old name
-	Discard   []string // tables of which it drops or swaps rows that are not logged, such as those of a partition
-	Redefined string   // a table of which it changes columns or the primary key
-	Rekeyed   string   // a table that gets another primary key
-	Named     []string // with Rekeyed: columns that it adds, or gives these names; one may have the name of a former column of the key
-	Reindexed string   // a table that may get another unique index, which is its key if it has no primary one
+	Discard   []string // tables whose rows are dropped or exchanged without row events
+	Redefined string   // a table whose columns or primary key change
+	Rekeyed   string   // a table that gets a new primary key
+	Named     []string // with Rekeyed: added or renamed columns, which may reuse a key's name
+	Reindexed string   // a table whose unique indexes, and so its substitute key, may change
 	Reduced   string   // a table that loses columns
-	Lost      []string // these columns
-	Dropped   []string // tables that are gone
-	Schema    string   // a database that is gone, with all of its tables
+	Lost      []string // the columns that Reduced loses
+	Dropped   []string // dropped tables
+	Schema    string   // a dropped database
 	Repaired  []string // tables of REPAIR TABLE
-	Harmless  bool     // it is known to keep the rows and columns of the tables that it names
-	Edit      *Edit    // how it changes rows; nil: it does not
+	Harmless  bool     // known to keep the rows and columns of the tables that it names
+	Edit      *Edit    // how the statement changes rows; nil if it does not
 }
 
-// Parse reads a statement. schema is the database of names that come without one.
+// Parse parses a statement. schema is the default database for unqualified names.
 func Parse(sql, schema string, d Dialect) Statement {
 	if plain := strings.ToUpper(strings.TrimSpace(sql[:min(len(sql), 16)])); plain == "BEGIN" || plain == "COMMIT" {
-		if plain == "BEGIN" { // by far the most frequent
+		if plain == "BEGIN" { // by far the most frequent statement
 			return Statement{Verb: Begin}
 		}
 		return Statement{Verb: Commit}
 	}
-	r := &tokens{rest: lex(sql, d), schema: schema, mariaDB: d.MariaDB}
-	r.prefixes()
+	p := &parser{rest: lex(sql, d), schema: schema, mariaDB: d.MariaDB}
+	p.skipPrefixes()
 	switch {
-	case r.accept("BEGIN"), r.accept("START", "TRANSACTION"):
+	case p.accept("BEGIN"), p.accept("START", "TRANSACTION"):
 		return Statement{Verb: Begin}
-	case r.accept("COMMIT"):
+	case p.accept("COMMIT"):
 		return Statement{Verb: Commit}
-	case r.accept("ROLLBACK"):
-		if r.accept("TO") || r.accept("WORK", "TO") {
-			r.accept("SAVEPOINT")
-			return Statement{Verb: RollbackTo, Savepoint: r.savepoint()}
+	case p.accept("ROLLBACK"):
+		if p.accept("TO") || p.accept("WORK", "TO") {
+			p.accept("SAVEPOINT")
+			return Statement{Verb: RollbackTo, Savepoint: p.savepoint()}
 		}
 		return Statement{Verb: Rollback}
-	case r.accept("SAVEPOINT"):
-		return Statement{Verb: Savepoint, Savepoint: r.savepoint()}
-	case r.accept("RELEASE", "SAVEPOINT"):
+	case p.accept("SAVEPOINT"):
+		return Statement{Verb: Savepoint, Savepoint: p.savepoint()}
+	case p.accept("RELEASE", "SAVEPOINT"):
 		return Statement{Verb: Savepoint}
-	case r.accept("XA"):
+	case p.accept("XA"):
 		return Statement{Verb: XA}
 	}
-	if s, ok := r.definition(); ok {
+	if s, ok := p.definition(); ok {
 		return s
 	}
-	if len(r.rest) == 0 || r.administers() {
+	if len(p.rest) == 0 || p.isAdministrative() {
 		return Statement{}
 	}
-	return Statement{Verb: Rows, Edit: r.edit()}
+	return Statement{Verb: Rows, Edit: p.edit()}
 }
 
-// tokens reads a statement, token by token. rest holds those that were not read yet.
-type tokens struct {
+// parser consumes the tokens of a statement. rest holds the unread tokens.
+type parser struct {
 	rest    []token
 	schema  string
 	mariaDB bool
 }
 
-// prefixes skips the prefixes of a statement: MariaDB's SET STATEMENT variable = value FOR, which runs it with other
-// settings, and ANALYZE, which runs it and reports on that.
-func (r *tokens) prefixes() {
+// skipPrefixes skips MariaDB's SET STATEMENT ... FOR and ANALYZE prefixes. Both execute the
+// statement that follows.
+func (p *parser) skipPrefixes() {
 	for {
 		switch {
-		case r.accept("SET", "STATEMENT"):
-			for len(r.rest) > 0 && !r.accept("FOR") {
-				r.skip()
+		case p.accept("SET", "STATEMENT"):
+			for len(p.rest) > 0 && !p.accept("FOR") {
+				p.skip()
 			}
-		case r.peek("ANALYZE") && len(r.rest) > 1 && !r.administers():
-			r.accept("ANALYZE")
-			if r.accept("FORMAT") {
-				r.acceptSign("=")
-				r.skip()
+		case p.peek("ANALYZE") && len(p.rest) > 1 && !p.isAdministrative():
+			p.accept("ANALYZE")
+			if p.accept("FORMAT") {
+				p.acceptPunct("=")
+				p.skip()
 			}
 		default:
 			return
@@ -126,17 +128,17 @@ func (r *tokens) prefixes() {
 	}
 }
 
-// administers reports whether the statement is known to change neither rows nor tables.
-func (r *tokens) administers() bool {
-	if r.peek("ANALYZE") {
-		ahead := &tokens{rest: r.rest[1:]}
+// isAdministrative reports whether the statement is known to change neither rows nor tables.
+func (p *parser) isAdministrative() bool {
+	if p.peek("ANALYZE") {
+		ahead := &parser{rest: p.rest[1:]}
 		return ahead.peek("TABLE") || ahead.peek("TABLES") || ahead.peek("LOCAL") || ahead.peek("NO_WRITE_TO_BINLOG")
 	}
 	for _, w := range [...]string{
 		"FLUSH", "GRANT", "REVOKE", "SET", "OPTIMIZE", "CHECK", "CHECKSUM", "INSTALL", "UNINSTALL", "RESET", "PURGE", "KILL", "USE", "SHOW",
 		"LOCK", "UNLOCK", "CACHE", "CHANGE", "START", "STOP", "BACKUP", "SHUTDOWN", "RESTART",
 	} {
-		if r.peek(w) {
+		if p.peek(w) {
 			return true
 		}
 	}
@@ -144,96 +146,96 @@ func (r *tokens) administers() bool {
 }
 
 // peek reports whether the next token is this keyword.
-func (r *tokens) peek(word string) bool {
-	return len(r.rest) > 0 && r.rest[0].kind == wordToken && strings.EqualFold(r.rest[0].text, word)
+func (p *parser) peek(word string) bool {
+	return len(p.rest) > 0 && p.rest[0].kind == wordToken && strings.EqualFold(p.rest[0].text, word)
 }
 
 // accept skips keywords if they are the next tokens, and reports whether they are.
-func (r *tokens) accept(words ...string) bool {
-	if len(r.rest) < len(words) {
+func (p *parser) accept(words ...string) bool {
+	if len(p.rest) < len(words) {
 		return false
 	}
 	for i, w := range words {
-		if r.rest[i].kind != wordToken || !strings.EqualFold(r.rest[i].text, w) {
+		if p.rest[i].kind != wordToken || !strings.EqualFold(p.rest[i].text, w) {
 			return false
 		}
 	}
-	r.rest = r.rest[len(words):]
+	p.rest = p.rest[len(words):]
 	return true
 }
 
 // acceptAny skips the next tokens as long as they are among these keywords.
-func (r *tokens) acceptAny(any ...string) {
-	for i := 0; i < len(any); i++ {
-		if r.accept(any[i]) {
+func (p *parser) acceptAny(words ...string) {
+	for i := 0; i < len(words); i++ {
+		if p.accept(words[i]) {
 			i = -1
 		}
 	}
 }
 
-// acceptSign skips a punctuation character if it is the next token, and reports whether it is.
-func (r *tokens) acceptSign(text string) bool {
-	if !r.peekSign(text) {
+// acceptPunct skips a punctuation character if it is the next token, and reports whether it is.
+func (p *parser) acceptPunct(text string) bool {
+	if !p.peekPunct(text) {
 		return false
 	}
-	r.rest = r.rest[1:]
+	p.rest = p.rest[1:]
 	return true
 }
 
-// peekSign reports whether the next token is this punctuation character.
-func (r *tokens) peekSign(text string) bool {
-	return len(r.rest) > 0 && r.rest[0].kind == signToken && r.rest[0].text == text
+// peekPunct reports whether the next token is this punctuation character.
+func (p *parser) peekPunct(text string) bool {
+	return len(p.rest) > 0 && p.rest[0].kind == punctToken && p.rest[0].text == text
 }
 
-// skip skips one token. If that is an opening bracket, it skips all up to the closing one; if it is a dot, also the
-// name after it, which is never a keyword.
-func (r *tokens) skip() {
+// skip skips one token. After an opening parenthesis, it skips through the matching closing one.
+// After a dot, it also skips the following name, which is never a keyword.
+func (p *parser) skip() {
 	depth := 0
-	for len(r.rest) > 0 {
+	for len(p.rest) > 0 {
 		switch {
-		case r.peekSign("("):
+		case p.peekPunct("("):
 			depth++
-		case r.peekSign(")"):
+		case p.peekPunct(")"):
 			depth--
-		case r.peekSign(".") && len(r.rest) > 1 && r.rest[1].kind != signToken:
-			r.rest = r.rest[1:]
+		case p.peekPunct(".") && len(p.rest) > 1 && p.rest[1].kind != punctToken:
+			p.rest = p.rest[1:]
 		}
-		r.rest = r.rest[1:]
+		p.rest = p.rest[1:]
 		if depth <= 0 {
 			return
 		}
 	}
 }
 
-// table reads a name, with its schema.
-func (r *tokens) table() (string, bool) {
-	first, ok := r.name()
+// table parses a table name, and qualifies it with its schema.
+func (p *parser) table() (string, bool) {
+	first, ok := p.name()
 	if !ok {
 		return "", false
 	}
-	if !r.acceptSign(".") {
-		return source.FullName(r.schema, first), true
+	if !p.acceptPunct(".") {
+		return source.FullName(p.schema, first), true
 	}
-	second, ok := r.name()
+	second, ok := p.name()
 	return source.FullName(first, second), ok
 }
 
-// savepoint reads the name of a savepoint.
-func (r *tokens) savepoint() string {
-	name, _ := r.name()
+// savepoint parses a savepoint name.
+func (p *parser) savepoint() string {
+	name, _ := p.name()
 	return strings.ToLower(name)
 }
 
-func (r *tokens) name() (string, bool) {
-	if len(r.rest) == 0 || r.rest[0].kind != wordToken && r.rest[0].kind != quotedToken {
+func (p *parser) name() (string, bool) {
+	if len(p.rest) == 0 || p.rest[0].kind != wordToken && p.rest[0].kind != quotedToken {
 		return "", false
 	}
-	name := r.rest[0].text
-	r.rest = r.rest[1:]
+	name := p.rest[0].text
+	p.rest = p.rest[1:]
 	return name, true
 }
 
-// Outline returns a statement, cut short, without the values in it, which may be confidential.
+// Outline returns a truncated statement without its literals, which may be confidential.
 func Outline(sql string, d Dialect) string {
 	var words []string
 	for _, t := range lex(sql, d) {

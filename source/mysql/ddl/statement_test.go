@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestStatementsAreReadAsFarAsTheyMatter(t *testing.T) {
+func TestParse_ClassifiesStatements(t *testing.T) {
 	for sql, want := range map[string]Statement{
 		"BEGIN":                             {Verb: Begin},
 		"START TRANSACTION":                 {Verb: Begin},
@@ -83,7 +83,7 @@ func TestStatementsAreReadAsFarAsTheyMatter(t *testing.T) {
 	}
 }
 
-func TestStatementsInPlaceOfRowsSayWhichTablesTheyChange(t *testing.T) {
+func TestParse_FindsTablesChangedByDML(t *testing.T) {
 	for sql, want := range map[string]Edit{
 		"INSERT INTO t VALUES (1)":                                        {Tables: []string{"shop.t"}},
 		"insert ignore t set a = 1":                                       {Tables: []string{"shop.t"}},
@@ -133,7 +133,7 @@ func TestStatementsInPlaceOfRowsSayWhichTablesTheyChange(t *testing.T) {
 	}
 }
 
-func TestAnOutlineTellsNothingOfRows(t *testing.T) {
+func TestOutline_HidesLiterals(t *testing.T) {
 	const sql, want = "UPDATE `users` SET password = 'it''s secret', pin = 1234 /* 5678 */ WHERE \"name\" = 'ann'", "UPDATE `users` SET password = ? , pin = ? WHERE ? = ?"
 	if got := Outline(sql, Dialect{}); got != want {
 		t.Errorf("got %q, want %q", got, want)

@@ -2,26 +2,26 @@ package ddl
 
 import "strings"
 
-// native reports whether a function is one of the server's own, which change no rows. A stored one of the same name
-// is called only with its database before it.
-func native(word string, mariaDB bool) bool {
-	own := functionsOfMySQL
+// isBuiltin reports whether word is a built-in function. Built-in functions change no rows. A
+// stored function of the same name can be called only with its database as a qualifier.
+func isBuiltin(word string, mariaDB bool) bool {
+	own := mysqlFunctions
 	if mariaDB {
-		own = functionsOfMariaDB
+		own = mariaDBFunctions
 	}
-	return listed(functionsOfBoth, word) || listed(functionsOfShapes, word) || listed(own, word)
+	return listed(commonFunctions, word) || listed(geometryFunctions, word) || listed(own, word)
 }
 
-// reserved reports whether a word cannot be a name without quotes.
-func reserved(word string) bool { return listed(reservedWords, word) }
+// isReserved reports whether word is a reserved word.
+func isReserved(word string) bool { return listed(reservedWords, word) }
 
-// introducesName reports whether the name after a word is that of a table, a key or a type, not of a function,
-// although a bracket follows it.
+// introducesName reports whether the name after word is a table, key or type rather than a
+// function, even if a parenthesis follows.
 func introducesName(word string) bool {
 	return listed("INTO TABLE AS JOIN FROM WITH RECURSIVE INSERT REPLACE IGNORE LOW_PRIORITY HIGH_PRIORITY DELAYED INDEX KEY UNIQUE FULLTEXT REFERENCES WINDOW", word)
 }
 
-// listed looks a word up in a list that has spaces between them.
+// listed reports whether a space-separated list contains word, ignoring case.
 func listed(words, word string) bool {
 	word = strings.ToUpper(word)
 	for len(words) > 0 {
@@ -34,8 +34,9 @@ func listed(words, word string) bool {
 	return false
 }
 
-// functionsOfBoth are the functions of both servers, and types that are written with brackets, as in CAST.
-const functionsOfBoth = "ABS ACOS ADDDATE ADDTIME AES_DECRYPT AES_ENCRYPT AGAINST ANY ASCII ASIN ATAN ATAN2 AVG BENCHMARK BIN BIT BIT_AND BIT_COUNT BIT_LENGTH BIT_OR " +
+// commonFunctions are the functions of both servers, plus the types that take parentheses, as in
+// CAST.
+const commonFunctions = "ABS ACOS ADDDATE ADDTIME AES_DECRYPT AES_ENCRYPT AGAINST ANY ASCII ASIN ATAN ATAN2 AVG BENCHMARK BIN BIT BIT_AND BIT_COUNT BIT_LENGTH BIT_OR " +
 	"BIT_XOR CAST CEIL CEILING CHARACTER_LENGTH CHARSET CHAR_LENGTH COALESCE COERCIBILITY COLLATION COLUMNS COMPRESS CONCAT CONCAT_WS CONNECTION_ID " +
 	"CONV CONVERT_TZ COS COT COUNT CRC32 CURDATE CURRENT_ROLE CURTIME DATE DATEDIFF DATETIME DATE_ADD DATE_FORMAT DATE_SUB DAY DAYNAME DAYOFMONTH " +
 	"DAYOFWEEK DAYOFYEAR DEGREES ELT ENUM EXP EXPORT_SET EXTRACT EXTRACTVALUE FIELD FIND_IN_SET FLOOR FORMAT FOUND_ROWS FROM_BASE64 FROM_DAYS " +
@@ -51,23 +52,24 @@ const functionsOfBoth = "ABS ACOS ADDDATE ADDTIME AES_DECRYPT AES_ENCRYPT AGAINS
 	"TIMESTAMPADD TIMESTAMPDIFF TIME_FORMAT TIME_TO_SEC TO_BASE64 TO_DAYS TO_SECONDS TRIM TRUNCATE UCASE UNCOMPRESS UNCOMPRESSED_LENGTH UNHEX " +
 	"UNIX_TIMESTAMP UPDATEXML UPPER USER UUID UUID_SHORT VALUE VARIANCE VAR_POP VAR_SAMP VERSION WEEK WEEKDAY WEEKOFYEAR WEIGHT_STRING YEAR YEARWEEK"
 
-// functionsOfShapes are the geometry functions of both servers that are used in statements which write such values.
-const functionsOfShapes = "GEOMETRYCOLLECTION LINESTRING MULTILINESTRING MULTIPOINT MULTIPOLYGON POINT POLYGON ST_AREA ST_ASBINARY ST_ASGEOJSON ST_ASTEXT ST_BUFFER " +
+// geometryFunctions are the spatial functions of both servers that are used to write geometry
+// values.
+const geometryFunctions = "GEOMETRYCOLLECTION LINESTRING MULTILINESTRING MULTIPOINT MULTIPOLYGON POINT POLYGON ST_AREA ST_ASBINARY ST_ASGEOJSON ST_ASTEXT ST_BUFFER " +
 	"ST_CENTROID ST_CONTAINS ST_DISTANCE ST_DISTANCE_SPHERE ST_ENVELOPE ST_GEOMETRYFROMTEXT ST_GEOMETRYFROMWKB ST_GEOMFROMGEOJSON ST_GEOMFROMTEXT ST_GEOMFROMWKB " +
 	"ST_INTERSECTS ST_LENGTH ST_LINEFROMTEXT ST_LINEFROMWKB ST_POINTFROMTEXT ST_POINTFROMWKB ST_POLYFROMTEXT ST_POLYFROMWKB ST_SRID ST_WITHIN ST_X ST_Y"
 
-// functionsOfMySQL are the functions that only MySQL 8 and later have.
-const functionsOfMySQL = "ANY_VALUE BIN_TO_UUID FORMAT_BYTES FORMAT_PICO_TIME GTID_SUBSET GTID_SUBTRACT ICU_VERSION IS_UUID JSON JSON_SCHEMA_VALID " +
+// mysqlFunctions are the functions that only MySQL 8 and later have.
+const mysqlFunctions = "ANY_VALUE BIN_TO_UUID FORMAT_BYTES FORMAT_PICO_TIME GTID_SUBSET GTID_SUBTRACT ICU_VERSION IS_UUID JSON JSON_SCHEMA_VALID " +
 	"JSON_SCHEMA_VALIDATION_REPORT JSON_STORAGE_FREE JSON_STORAGE_SIZE PS_CURRENT_THREAD_ID PS_THREAD_ID REGEXP_LIKE ROLES_GRAPHML SOURCE_POS_WAIT " +
 	"STATEMENT_DIGEST STATEMENT_DIGEST_TEXT UUID_TO_BIN WAIT_FOR_EXECUTED_GTID_SET"
 
-// functionsOfMariaDB are the functions that only MariaDB has.
-const functionsOfMariaDB = "ADD_MONTHS BINLOG_GTID_POS CHR COLUMN_ADD COLUMN_CHECK COLUMN_CREATE COLUMN_DELETE COLUMN_EXISTS COLUMN_GET COLUMN_JSON COLUMN_LIST CRC32C DECODE " +
+// mariaDBFunctions are the functions that only MariaDB has.
+const mariaDBFunctions = "ADD_MONTHS BINLOG_GTID_POS CHR COLUMN_ADD COLUMN_CHECK COLUMN_CREATE COLUMN_DELETE COLUMN_EXISTS COLUMN_GET COLUMN_JSON COLUMN_LIST CRC32C DECODE " +
 	"DECODE_HISTOGRAM DES_DECRYPT DES_ENCRYPT ENCODE ENCRYPT JSON_COMPACT JSON_DETAILED JSON_EQUALS JSON_EXISTS JSON_LOOSE JSON_NORMALIZE JSON_QUERY " +
 	"LASTVAL LENGTHB MASTER_GTID_WAIT MEDIAN NATURAL_SORT_KEY NEXTVAL NVL NVL2 OLD_PASSWORD PASSWORD PERCENTILE_CONT PERCENTILE_DISC SETVAL SFORMAT " +
 	"SYS_GUID TO_CHAR VARCHAR2 WSREP_LAST_SEEN_GTID WSREP_LAST_WRITTEN_GTID WSREP_SYNC_WAIT_UPTO_GTID"
 
-// reservedWords are those of MySQL, and those that MariaDB has after the name of a table.
+// reservedWords are MySQL's reserved words, plus the MariaDB keywords that can follow a table name.
 const reservedWords = "ACCESSIBLE ADD ALL ALTER ANALYZE AND AS ASC ASENSITIVE BEFORE BETWEEN BIGINT BINARY BLOB BOTH BY CALL CASCADE CASE CHANGE CHAR CHARACTER CHECK " +
 	"COLLATE COLUMN CONDITION CONSTRAINT CONTINUE CONVERT CREATE CROSS CUBE CUME_DIST CURRENT_DATE CURRENT_TIME CURRENT_TIMESTAMP CURRENT_USER CURSOR " +
 	"DATABASE DATABASES DAY_HOUR DAY_MICROSECOND DAY_MINUTE DAY_SECOND DEC DECIMAL DECLARE DEFAULT DELAYED DELETE DENSE_RANK DESC DESCRIBE " +
