@@ -10,7 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// benchTable is as wide as an application's.
+// benchTable is as wide as a typical application table.
 const benchTable = `CREATE TABLE products (id bigint unsigned PRIMARY KEY AUTO_INCREMENT, tenant int NOT NULL, sku char(12) CHARACTER SET latin1,
 	name varchar(200), price decimal(12,2), stock int, featured tinyint(1), weight double, state enum('new', 'sold', 'gone'),
 	created datetime(6), updated timestamp(3) NULL, description text, tags json)`
@@ -20,17 +20,18 @@ const benchRows = `SET cte_max_recursion_depth = 10000; INSERT INTO products (te
 	SELECT i MOD 100, LPAD(i, 12, '0'), CONCAT('product é ', i), i / 7, i, i MOD 2, i / 3e0, 1 + i MOD 3, NOW(6), NOW(3), REPEAT('text ', 20), JSON_ARRAY('a', i) FROM n;
 	UPDATE products SET featured = 1 - featured, stock = stock + 1`
 
-// benchLog is the log of an update of many rows: what a parser has to know of the log, then the table map and the events with rows.
-func benchLog(b *testing.B) (r *rowLog, format []byte, events [][]byte) {
+// benchBinlog returns the binlog of an update of many rows: the format description, then the table
+// map and the rows events.
+func benchBinlog(b *testing.B) (r *binlogDB, format []byte, events [][]byte) {
 	b.Helper()
-	r = newRowLog(b, devtest.MySQL(b))
+	r = newBinlogDB(b, devtest.MySQL(b))
 	r.run(b, benchTable+"; "+benchRows)
 	r.follow(b, func(e *replication.BinlogEvent) {
 		switch e.Header.EventType { //nolint:exhaustive // the others are not of rows
 		case replication.FORMAT_DESCRIPTION_EVENT:
 			format = bytes.Clone(e.RawData)
 		case replication.TABLE_MAP_EVENT:
-			events = [][]byte{bytes.Clone(e.RawData)} // of the update at last
+			events = [][]byte{bytes.Clone(e.RawData)} // keep only the last statement, the update
 		case replication.UPDATE_ROWS_EVENTv2:
 			events = append(events, bytes.Clone(e.RawData))
 		}
@@ -38,9 +39,10 @@ func benchLog(b *testing.B) (r *rowLog, format []byte, events [][]byte) {
 	return r, format, events
 }
 
-// BenchmarkRows decodes the same events, of 5000 rows, with go-mysql's decoder and with ours, all columns and the key alone.
+// BenchmarkRows decodes the same events of 5000 rows with go-mysql and with this package, for all
+// columns and for the key alone.
 func BenchmarkRows(b *testing.B) {
-	r, format, events := benchLog(b)
+	r, format, events := benchBinlog(b)
 	size := 0
 	for _, raw := range events {
 		size += len(raw)
@@ -74,7 +76,7 @@ func BenchmarkRows(b *testing.B) {
 					if _, err := e.DecodeHeader(body); err != nil {
 						return err
 					}
-					l = r.layout(b, rowsLogged{table: e.Table}, columns...)
+					l = r.layout(b, mappedRows{table: e.Table}, columns...)
 				}
 				return l.Rows(replication.UPDATE_ROWS_EVENTv2, body, func(_, _ []source.Value) error { rows++; return nil })
 			})

@@ -15,16 +15,16 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// logged is a column as a table map describes it.
-type logged struct {
+// mappedColumn is a column as a table map describes it.
+type mappedColumn struct {
 	code byte
 	meta uint16
 	info ColumnInfo
 }
 
-// columnsOfEachType has all types that the log knows.
-func columnsOfEachType() []logged {
-	return []logged{
+// columnsOfEachType has all types that the binlog knows.
+func columnsOfEachType() []mappedColumn {
+	return []mappedColumn{
 		{mysql.MYSQL_TYPE_LONG, 0, ColumnInfo{Name: "int"}},
 		{mysql.MYSQL_TYPE_LONGLONG, 0, ColumnInfo{Name: "bigint", Unsigned: true}},
 		{mysql.MYSQL_TYPE_TINY, 0, ColumnInfo{Name: "tinyint"}},
@@ -45,7 +45,8 @@ func columnsOfEachType() []logged {
 		{mysql.MYSQL_TYPE_VARCHAR, 80, ColumnInfo{Name: "varchar", Charset: "utf8mb4"}},
 		{mysql.MYSQL_TYPE_VAR_STRING, 300, ColumnInfo{Name: "var_string", Charset: "gb18030"}},
 		{mysql.MYSQL_TYPE_STRING, 0xfe<<8 | 20, ColumnInfo{Name: "char", Charset: "latin1"}},
-		{mysql.MYSQL_TYPE_STRING, 0xee<<8 | 0xfc, ColumnInfo{Name: "wide char", Charset: "utf16"}}, // 508 bytes
+		// 508 bytes.
+		{mysql.MYSQL_TYPE_STRING, 0xee<<8 | 0xfc, ColumnInfo{Name: "wide char", Charset: "utf16"}},
 		{mysql.MYSQL_TYPE_STRING, 0xfe<<8 | 9, ColumnInfo{Name: "binary", Charset: charsetBinary}},
 		{mysql.MYSQL_TYPE_STRING, 0xfe<<8 | 16, ColumnInfo{Name: "uuid", Charset: charsetBinary, DataType: "uuid"}},
 		{mysql.MYSQL_TYPE_STRING, 0xfe<<8 | 16, ColumnInfo{Name: "inet6", Charset: charsetBinary, DataType: "inet6"}},
@@ -61,7 +62,7 @@ func columnsOfEachType() []logged {
 }
 
 // layoutFor returns a layout that decodes all columns.
-func layoutFor(t testing.TB, columns []logged) *Layout {
+func layoutFor(t testing.TB, columns []mappedColumn) *Layout {
 	t.Helper()
 	m := &replication.TableMapEvent{Schema: []byte("shop"), Table: []byte("products")}
 	info := new(TableInfo)
@@ -69,7 +70,7 @@ func layoutFor(t testing.TB, columns []logged) *Layout {
 		m.ColumnType, m.ColumnMeta = append(m.ColumnType, c.code), append(m.ColumnMeta, c.meta)
 		info.Columns = append(info.Columns, c.info)
 	}
-	l, err := NewLayout(m, info, all(info))
+	l, err := NewLayout(m, info, allColumns(info))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,7 +86,7 @@ func unhex(t testing.TB, text string) []byte {
 	return raw
 }
 
-// rowBody makes an event of rows of all columns, one image or two to a row.
+// rowBody builds a rows event with all columns, and one or two images per row.
 func rowBody(kind replication.EventType, l *Layout, rows int, value func(*column) []byte) []byte {
 	body := []byte{1, 0, 0, 0, 0, 0, 1, 0}
 	two := false
@@ -113,8 +114,8 @@ func rowBody(kind replication.EventType, l *Layout, rows int, value func(*column
 	return body
 }
 
-// plausible is a value that every type takes.
-func plausible(c *column) []byte {
+// validValue returns a value that is valid for the column's type.
+func validValue(c *column) []byte {
 	if c.prefix == 0 {
 		wire := make([]byte, c.width)
 		switch c.code {
@@ -128,10 +129,10 @@ func plausible(c *column) []byte {
 	return wire
 }
 
-func TestABodyThatIsCutShortIsAnError(t *testing.T) {
+func TestRows_RejectsTruncatedBody(t *testing.T) {
 	l := layoutFor(t, columnsOfEachType())
 	for _, kind := range []replication.EventType{replication.WRITE_ROWS_EVENTv2, replication.UPDATE_ROWS_EVENTv2, replication.DELETE_ROWS_EVENTv1} {
-		body, rows := rowBody(kind, l, 1, plausible), 0
+		body, rows := rowBody(kind, l, 1, validValue), 0
 		if err := l.Rows(kind, body, func(_, _ []source.Value) error { rows++; return nil }); err != nil || rows != 1 {
 			t.Fatalf("%s: got %d rows, %v", kind, rows, err)
 		}
@@ -143,15 +144,16 @@ func TestABodyThatIsCutShortIsAnError(t *testing.T) {
 	}
 }
 
-func TestADamagedBodyIsAnError(t *testing.T) {
-	l := layoutFor(t, []logged{{mysql.MYSQL_TYPE_LONG, 0, ColumnInfo{Name: "id"}}, {mysql.MYSQL_TYPE_JSON, 4, ColumnInfo{Name: "j"}}})
+func TestRows_RejectsCorruptBody(t *testing.T) {
+	l := layoutFor(t, []mappedColumn{{mysql.MYSQL_TYPE_LONG, 0, ColumnInfo{Name: "id"}}, {mysql.MYSQL_TYPE_JSON, 4, ColumnInfo{Name: "j"}}})
 	for _, c := range []struct {
 		kind replication.EventType
 		body string
 		want string
 	}{
 		{replication.WRITE_ROWS_EVENTv0, "", "event WriteRowsEventV0 (20) is not a supported rows event"},
-		{replication.WRITE_ROWS_EVENTv2, "010000000000 0100 0100 02 03 00 01000000 00000000", "the event is truncated"}, // extra data shorter than its length
+		// Extra data shorter than its length.
+		{replication.WRITE_ROWS_EVENTv2, "010000000000 0100 0100 02 03 00 01000000 00000000", "the event is truncated"},
 		{replication.WRITE_ROWS_EVENTv2, "010000000000 0100 0900 02 03 00 0100", "the event is truncated"},
 		{replication.WRITE_ROWS_EVENTv1, "010000000000 0100 03 07 00 01000000", "the event has 3 columns, but its table map event has 2"},
 		{replication.WRITE_ROWS_EVENTv1, "010000000000 0100 fb", "the event is truncated"},
@@ -172,10 +174,10 @@ func TestADamagedBodyIsAnError(t *testing.T) {
 	}
 }
 
-func TestWhatTheCallerReturnsEndsTheRows(t *testing.T) {
+func TestRows_StopsOnCallbackError(t *testing.T) {
 	l := layoutFor(t, columnsOfEachType())
 	rows := 0
-	err := l.Rows(replication.WRITE_ROWS_EVENTv2, rowBody(replication.WRITE_ROWS_EVENTv2, l, 3, plausible), func(_, _ []source.Value) error {
+	err := l.Rows(replication.WRITE_ROWS_EVENTv2, rowBody(replication.WRITE_ROWS_EVENTv2, l, 3, validValue), func(_, _ []source.Value) error {
 		rows++
 		return errEnough
 	})
@@ -185,8 +187,8 @@ func TestWhatTheCallerReturnsEndsTheRows(t *testing.T) {
 }
 
 // The memory for an unusually large row is not kept.
-func TestMemoryIsBounded(t *testing.T) {
-	l := layoutFor(t, []logged{{mysql.MYSQL_TYPE_BLOB, 4, ColumnInfo{Name: "t", Charset: "latin1"}}})
+func TestRows_ReleasesLargeBuffers(t *testing.T) {
+	l := layoutFor(t, []mappedColumn{{mysql.MYSQL_TYPE_BLOB, 4, ColumnInfo{Name: "t", Charset: "latin1"}}})
 	body := rowBody(replication.WRITE_ROWS_EVENTv2, l, 1, func(*column) []byte {
 		return append([]byte{0, 0, 0x40, 0}, make([]byte, 4<<20)...)
 	})
@@ -199,7 +201,7 @@ func TestMemoryIsBounded(t *testing.T) {
 	}
 }
 
-func TestADescriptionThatIsDamagedIsAnError(t *testing.T) {
+func TestTableInfoOf_RejectsCorruptMetadata(t *testing.T) {
 	for _, c := range []struct {
 		m    replication.TableMapEvent
 		want string
@@ -218,7 +220,7 @@ func TestADescriptionThatIsDamagedIsAnError(t *testing.T) {
 	}
 }
 
-func TestADescriptionThatCannotBeMendedIsAnError(t *testing.T) {
+func TestMend_RejectsCorruptMetadata(t *testing.T) {
 	body := unhex(t, "010000000000 0100 01 61 00 01 62 00 03 8d 03 0f 04 0900 0500")
 	for n := range len(body) + 1 {
 		m := &replication.TableMapEvent{ColumnType: []byte{typeVarcharCompressed, 3, 15}, ColumnMeta: []uint16{0, 0, 9}}
@@ -234,7 +236,7 @@ func TestADescriptionThatCannotBeMendedIsAnError(t *testing.T) {
 }
 
 // An unknown charset is an error only if the column is wanted.
-func TestADescriptionMayLackWhatNobodyWants(t *testing.T) {
+func TestNewLayout_IgnoresUnknownCharsetOfUnwantedColumn(t *testing.T) {
 	m := replication.TableMapEvent{
 		ColumnType: []byte{0xfe, 0xfe, 15}, ColumnMeta: []uint16{0xf701, 0xf801, 9}, ColumnName: [][]byte{[]byte("e"), []byte("s"), []byte("t")},
 		EnumSetColumnCharset: []uint64{4000}, EnumStrValue: [][][]byte{{{'a'}}},
@@ -253,7 +255,7 @@ func TestADescriptionMayLackWhatNobodyWants(t *testing.T) {
 	}
 }
 
-func TestAWantedColumnIsThereOnce(t *testing.T) {
+func TestNewLayout_RejectsInvalidColumnIndex(t *testing.T) {
 	m := &replication.TableMapEvent{Schema: []byte("shop"), Table: []byte("products"), ColumnType: []byte{mysql.MYSQL_TYPE_LONG}, ColumnMeta: []uint16{0}}
 	for _, wanted := range [][]int{{1}, {0, 0}} {
 		if _, err := NewLayout(m, &TableInfo{Columns: []ColumnInfo{{Name: "id"}}}, wanted); err == nil {
@@ -262,10 +264,10 @@ func TestAWantedColumnIsThereOnce(t *testing.T) {
 	}
 }
 
-func TestRowsAreDecodedWithoutAllocating(t *testing.T) {
+func TestRows_DoesNotAllocate(t *testing.T) {
 	l := layoutFor(t, columnsOfEachType())
 	for _, kind := range []replication.EventType{replication.WRITE_ROWS_EVENTv2, replication.UPDATE_ROWS_EVENTv2, replication.DELETE_ROWS_EVENTv2} {
-		few, many := rowBody(kind, l, 1, plausible), rowBody(kind, l, 1000, plausible)
+		few, many := rowBody(kind, l, 1, validValue), rowBody(kind, l, 1000, validValue)
 		rows := 0
 		allocations := func(body []byte) float64 {
 			return testing.AllocsPerRun(10, func() {
@@ -292,12 +294,12 @@ func FuzzRows(f *testing.F) {
 		replication.MARIADB_WRITE_ROWS_COMPRESSED_EVENT_V1, replication.MARIADB_UPDATE_ROWS_COMPRESSED_EVENT_V1,
 	}
 	for i, kind := range kinds[:6] {
-		f.Add(uint8(i), rowBody(kind, l, 2, plausible))
+		f.Add(uint8(i), rowBody(kind, l, 2, validValue))
 		f.Add(uint8(i), rowBody(kind, l, 1, func(c *column) []byte { return slices.Repeat([]byte{0x81}, max(c.width, 0x81+c.prefix)) }))
 	}
 	f.Fuzz(func(t *testing.T, i uint8, body []byte) {
 		kind := kinds[int(i)%len(kinds)]
-		left := 1000 // a body of many rows is no more than one of few
+		left := 1000 // more rows would test nothing new
 		err := l.Rows(kind, body, func(old, now []source.Value) error {
 			if old == nil && now == nil {
 				t.Fatal("got a row that neither was nor is")

@@ -15,8 +15,8 @@ import (
 // charsetBinary is the charset of columns that hold bytes, not text.
 const charsetBinary = "binary"
 
-// textDecoder returns the decoder that converts a charset to UTF-8. charset is the servers' name for it. A character
-// that Unicode does not have becomes U+FFFD.
+// textDecoder returns the decoder that converts a MySQL charset to UTF-8. A character that has no
+// Unicode equivalent becomes U+FFFD.
 func textDecoder(charset string) (decoder, error) {
 	switch charset {
 	case charsetBinary:
@@ -35,7 +35,7 @@ func textDecoder(charset string) (decoder, error) {
 	if high := highHalf(charset); high != "" {
 		return singleByteDecoder(charset, high), nil
 	}
-	if d := doubleByteOf(charset); d != nil {
+	if d := multiByteOf(charset); d != nil {
 		return d.decoder(), nil
 	}
 	return nil, fmt.Errorf("the column's charset %s cannot be converted to UTF-8: change the column with ALTER TABLE ... "+
@@ -48,7 +48,7 @@ func convertible(charset string) bool {
 	return err == nil
 }
 
-// ToUTF8 converts text from a charset. It returns the text as it is if that cannot be converted.
+// ToUTF8 converts text from a charset to UTF-8. If that fails, it returns the text unchanged.
 func ToUTF8(text []byte, charset string) string {
 	decode, err := textDecoder(charset)
 	if err != nil {
@@ -62,7 +62,7 @@ func ToUTF8(text []byte, charset string) string {
 	return string(value.Bytes)
 }
 
-// singleByteDecoder returns the decoder of a charset with one byte for each character. The first 128 characters are
+// singleByteDecoder returns the decoder for a single-byte charset. The first 128 characters are
 // ASCII, except in swe7.
 func singleByteDecoder(charset, high string) decoder {
 	var table [256]rune
@@ -84,8 +84,9 @@ func singleByteDecoder(charset, high string) decoder {
 	}
 }
 
-// decoder returns the decoder of the charset. It converts all text between two exceptions at once.
-func (d *doubleByte) decoder() decoder {
+// decoder returns the charset's decoder. It converts each run of text between two exceptions in one
+// call.
+func (d *multiByte) decoder() decoder {
 	convert := d.encoding.NewDecoder()
 	return func(a *arena, wire []byte) (source.Value, error) {
 		at, from := len(a.bytes), 0
@@ -143,7 +144,7 @@ func utf16Decoder(unit func([]byte) uint64) decoder {
 					r, wire = both, wire[2:]
 				}
 			}
-			a.bytes = utf8.AppendRune(a.bytes, r) // U+FFFD for half a pair
+			a.bytes = utf8.AppendRune(a.bytes, r) // U+FFFD for an unpaired surrogate
 		}
 		return a.value(source.Text, at)
 	}

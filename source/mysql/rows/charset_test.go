@@ -10,25 +10,26 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// codesOf is SQL for the bytes of characters of a charset, from rows n of bytes.
+// codesOf returns SQL that generates the encoded characters of a charset from rows n of byte
+// values.
 func codesOf(charset string) []string {
 	codes := []string{"SELECT CHAR(i USING binary) raw FROM n"}
 	const from = " FROM n a JOIN n b WHERE "
 	switch charset {
-	case "gb18030": // those with four bytes, and others, are found from Unicode
+	case "gb18030": // Its four-byte codes, among others, are generated from Unicode.
 		codes = append(codes, "SELECT CONVERT(CONVERT(CHAR(256 * a.i + b.i USING utf32) USING gb18030) USING binary) raw"+from+"a.i NOT BETWEEN 0xd8 AND 0xdf AND b.i MOD 3 = 0",
 			"SELECT CONVERT(CONVERT(CHAR(0x10000 + 256 * a.i + b.i USING utf32) USING gb18030) USING binary) raw"+from+"b.i MOD 16 = 0")
 	case "ujis", "eucjpms":
 		codes = append(codes, "SELECT CHAR(0x8f0000 + 256 * a.i + b.i USING binary) raw"+from+"a.i > 0xa0 AND b.i > 0xa0")
 	}
-	if doubleByteOf(charset) != nil {
+	if multiByteOf(charset) != nil {
 		codes = append(codes, "SELECT CHAR(256 * a.i + b.i USING binary) raw"+from+"a.i >= 0x80 AND b.i >= 0x30")
 	}
 	return codes
 }
 
-func TestEveryCharacterIsReadAsTheServerDoes(t *testing.T) {
-	servers(t, func(t *testing.T, r *rowLog) {
+func TestTextDecoder_MatchesServerForEveryCharacter(t *testing.T) {
+	onBothServers(t, func(t *testing.T, r *binlogDB) {
 		r.run(t, "CREATE TABLE n (i int); INSERT INTO n WITH RECURSIVE r AS (SELECT 0 i UNION ALL SELECT i + 1 FROM r WHERE i < 255) SELECT i FROM r")
 		for _, row := range r.query(t, "SELECT character_set_name FROM information_schema.character_sets") {
 			charset := row[0]
@@ -37,7 +38,7 @@ func TestEveryCharacterIsReadAsTheServerDoes(t *testing.T) {
 				t.Error(err)
 				continue
 			}
-			if highHalf(charset) == "" && doubleByteOf(charset) == nil && charset != "ascii" {
+			if highHalf(charset) == "" && multiByteOf(charset) == nil && charset != "ascii" {
 				continue // bytes, or Unicode
 			}
 			compared := 0
@@ -52,8 +53,9 @@ func TestEveryCharacterIsReadAsTheServerDoes(t *testing.T) {
 	})
 }
 
-// compareCharacters compares the characters that the server and convert make of the same bytes, and returns how many.
-// It skips rows of several characters, and those that Unicode lacks, for which the server returns "?".
+// compareCharacters checks that the server and convert decode the same bytes to the same
+// characters, and returns how many it compared. It skips rows of several characters, and characters
+// that Unicode lacks, for which the server returns "?".
 func compareCharacters(t *testing.T, charset string, convert decoder, rows [][]string) (compared int) {
 	t.Helper()
 	for _, row := range rows {
@@ -74,8 +76,8 @@ func compareCharacters(t *testing.T, charset string, convert decoder, rows [][]s
 	return compared
 }
 
-func TestACollationTellsTheCharset(t *testing.T) {
-	servers(t, func(t *testing.T, r *rowLog) {
+func TestCharsetOf_KnowsServerCollations(t *testing.T) {
+	onBothServers(t, func(t *testing.T, r *binlogDB) {
 		sql := "SELECT id, character_set_name FROM information_schema.collations WHERE id IS NOT NULL"
 		if r.mariaDB() {
 			sql = "SELECT id, character_set_name FROM information_schema.collation_character_set_applicability"
@@ -96,7 +98,7 @@ func TestACollationTellsTheCharset(t *testing.T) {
 	})
 }
 
-func TestAnUnknownCharsetIsRefusedBeforeItsRows(t *testing.T) {
+func TestCharset_UnknownIsRejectedBeforeRows(t *testing.T) {
 	for charset, want := range map[string]string{
 		"":        "the column's charset is unknown",
 		"klingon": "the column's charset klingon cannot be converted to UTF-8: change the column with ALTER TABLE ... MODIFY ... CHARACTER SET utf8mb4",
@@ -112,7 +114,7 @@ func TestAnUnknownCharsetIsRefusedBeforeItsRows(t *testing.T) {
 	}
 }
 
-func TestTextThatIsDamagedIsStillUTF8(t *testing.T) {
+func TestTextDecoder_ReturnsValidUTF8ForCorruptText(t *testing.T) {
 	for _, c := range []struct{ charset, wire, want string }{
 		{"utf8mb4", "a\xff\xc3(", "a\ufffd\ufffd("},
 		{"utf8mb3", "\xed\xa0\x80b", "\ufffd\ufffd\ufffdb"},

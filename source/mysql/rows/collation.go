@@ -2,14 +2,15 @@ package rows
 
 import "slices"
 
-// CharsetOf returns the charset of a collation's number, "" if that is not known. The
-// servers have given the first numbers together; MySQL goes on at 251 with utf8mb4 alone, MariaDB
-// far above.
+// CharsetOf returns the charset of a collation id, or "" if the id is unknown. MySQL and MariaDB
+// share the ids up to 250. MySQL continues from 251 with utf8mb4 only, and MariaDB uses much higher
+// ranges.
 func CharsetOf(collation uint64) string {
 	switch {
 	case collation >= 2048 && collation < 2048+5*256: // MariaDB's UCA 14.0.0
 		return [...]string{"utf8mb3", "utf8mb4", "ucs2", "utf16", "utf32"}[(collation-2048)/256]
-	case collation >= 1024 && collation < 2048: // MariaDB's without padding: the number of the one with it, and a bit
+	case collation >= 1024 && collation < 2048:
+		// MariaDB's NO PAD: the padded collation's id + 1024.
 		return CharsetOf(collation - 1024)
 	case collation >= 576 && collation < 768: // MariaDB's own
 		return [...]string{"utf8mb3", "utf8mb4", "ucs2", "utf16", "", "utf32"}[(collation-576)/32]
@@ -41,7 +42,7 @@ type charsetCollations struct {
 	collations []uint8
 }
 
-// charsets lists the collations of both servers whose numbers have no order.
+// charsets lists the collation ids of both servers that do not fall into ranges.
 func charsets() []charsetCollations {
 	return []charsetCollations{
 		{"latin1", []uint8{5, 8, 15, 31, 47, 48, 49, 94}},

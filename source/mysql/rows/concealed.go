@@ -10,8 +10,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Concealed reports whether the update that Rows is handing out has changed more than its decoded
-// values show. See source.Change.Concealed.
+// Concealed reports whether the update that Rows is currently yielding changed more than its
+// decoded values show. See source.Change.Concealed.
 func (l *Layout) Concealed() bool { return l.concealed }
 
 // conceals compares the raw bytes of the two images that were decoded last.
@@ -22,19 +22,19 @@ func (l *Layout) conceals() bool {
 		if before == nil || after == nil || c.slot < 0 && !c.isOpenRowEnd(before) || bytes.Equal(before, after) {
 			continue
 		}
-		if c.isOpenRowEnd(before) || alike(l.old[c.slot], l.new[c.slot]) {
+		if c.isOpenRowEnd(before) || equalValues(l.old[c.slot], l.new[c.slot]) {
 			return true
 		}
 	}
 	return false
 }
 
-func alike(a, b source.Value) bool { return a.Kind == b.Kind && bytes.Equal(a.Bytes, b.Bytes) }
+func equalValues(a, b source.Value) bool { return a.Kind == b.Kind && bytes.Equal(a.Bytes, b.Bytes) }
 
-// isOpenRowEnd reports whether a value may be the ROW END of a current row in a system-versioned
-// table of MariaDB, which logs a DELETE as an update of that column. The table map does not mark
-// the column, and the catalog may be newer than the row, so the value decides: it is the maximum
-// of TIMESTAMP(6), which MariaDB 11.5 has raised, or of BIGINT UNSIGNED.
+// isOpenRowEnd reports whether a value may be the ROW END of a current row in a MariaDB
+// system-versioned table, where a DELETE is logged as an update of that column. The table map does
+// not mark the column, and the catalog may be newer than the row, so the value decides: it is the
+// maximum of TIMESTAMP(6), which MariaDB 11.5 raised, or of BIGINT UNSIGNED.
 func (c *column) isOpenRowEnd(raw []byte) bool {
 	switch {
 	case c.code == mysql.MYSQL_TYPE_TIMESTAMP2:

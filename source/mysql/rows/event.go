@@ -10,18 +10,18 @@ import (
 	"github.com/go-mysql-org/go-mysql/replication"
 )
 
-// rowsEvent is the body of an event with rows, up to its first row.
+// rowsEvent is the body of a rows event, parsed up to its first row.
 type rowsEvent struct {
-	before, after           []byte // a bit for each column that the image holds; nil: the event lacks this image
+	before, after           []byte // bitmaps of the columns in each image; nil without that image
 	beforeCount, afterCount int    // how many bits are set
-	partial                 bool   // the image after the change may have JSON in parts
+	partial                 bool   // the after image may contain partial JSON updates
 	compressed              bool
 	rest                    rowReader // the rows
 }
 
-// parseRows parses the body of an event (MySQL source, binlog_event rows_event.h): the
-// table's id in 6 bytes, flags in 2, from version 2 on extra data that begins with its
-// own length, the number of columns, and the columns of one or two images.
+// parseRows parses the body of a rows event (MySQL source, binlog_event rows_event.h): a 6-byte
+// table id, 2 bytes of flags, length-prefixed extra data (version 2 only), the column count, and
+// the column bitmaps of one or two images.
 func parseRows(kind replication.EventType, body []byte, columns int) (e rowsEvent, err error) {
 	e = rowsEvent{rest: rowReader{rest: body}}
 	before, after, extra := false, false, false
@@ -56,7 +56,7 @@ func parseRows(kind replication.EventType, body []byte, columns int) (e rowsEven
 	}
 	width := r.packed()
 	if r.broken {
-		return rowsEvent{}, errCutShort
+		return rowsEvent{}, errTruncated
 	}
 	if width != uint64(columns) {
 		return rowsEvent{}, fmt.Errorf("the event has %d columns, but its table map event has %d", width, columns)
@@ -68,7 +68,7 @@ func parseRows(kind replication.EventType, body []byte, columns int) (e rowsEven
 		e.after = r.take((columns + 7) / 8)
 	}
 	if r.broken {
-		return rowsEvent{}, errCutShort
+		return rowsEvent{}, errTruncated
 	}
 	if before {
 		e.beforeCount = countBits(e.before, columns)
@@ -79,8 +79,8 @@ func parseRows(kind replication.EventType, body []byte, columns int) (e rowsEven
 	return e, nil
 }
 
-// rowReader reads the fields of a body. Once it has passed the end, it is broken and returns zeros, so that a caller
-// can check once for several fields.
+// rowReader reads the fields of an event body. After reading past the end, it sets broken and
+// returns zeros, so that a caller can check once for several fields.
 type rowReader struct {
 	rest   []byte
 	broken bool
@@ -112,7 +112,7 @@ func (r *rowReader) packed() uint64 {
 		return littleEndian(r.take(3))
 	case 0xfe:
 		return littleEndian(r.take(8))
-	case 0xfb, 0xff: // NULL, an error: neither is a number
+	case 0xfb, 0xff: // NULL and the error marker are not numbers
 		r.rest, r.broken = nil, true
 		return 0
 	default:
@@ -133,7 +133,8 @@ func (r *rowReader) value(f *field) []byte {
 	return r.take(n)
 }
 
-// partialColumns reads which JSON columns the image that follows holds only in part: a bit for each, nil for none.
+// partialColumns reads the bitmap of the JSON columns that the next image holds as partial updates.
+// It returns nil if there are none.
 func (r *rowReader) partialColumns(json int) ([]byte, error) {
 	const partialJSON = 1
 	options := r.packed()
@@ -143,7 +144,7 @@ func (r *rowReader) partialColumns(json int) ([]byte, error) {
 	}
 	switch {
 	case r.broken:
-		return nil, errCutShort
+		return nil, errTruncated
 	case options&^partialJSON != 0:
 		return nil, fmt.Errorf("the event has the unsupported row value options %#x: expected 0 or 1", options)
 	}
@@ -166,15 +167,16 @@ func bigEndian(p []byte) uint64 {
 	return n
 }
 
-// inflater decompresses the rows that MariaDB compresses with log_bin_compress. It reuses its memory.
+// inflater decompresses the rows that MariaDB compresses with log_bin_compress. It reuses its
+// memory.
 type inflater struct {
 	in   bytes.Reader
 	zlib io.ReadCloser
 	out  bytes.Buffer
 }
 
-// inflate returns the decompressed rows, which are valid until the next call. packed begins with a byte that holds the
-// method and the size of the length, then comes the length.
+// inflate returns the decompressed rows, which are valid until the next call. packed starts with a
+// byte that holds the method and the size of the length field, followed by the length.
 func (f *inflater) inflate(packed []byte) ([]byte, error) {
 	r := rowReader{rest: packed}
 	head := r.byte()
@@ -184,7 +186,7 @@ func (f *inflater) inflate(packed []byte) ([]byte, error) {
 	}
 	size := bigEndian(r.take(int(head & 7)))
 	if r.broken {
-		return nil, errCutShort
+		return nil, errTruncated
 	}
 	f.in.Reset(r.rest)
 	if f.zlib == nil {
@@ -200,7 +202,7 @@ func (f *inflater) inflate(packed []byte) ([]byte, error) {
 		f.out = bytes.Buffer{}
 	}
 	f.out.Reset()
-	// The length may be damaged, so memory is allocated only for data that comes.
+	// The length may be corrupt, so allocate only for data that actually arrives.
 	n, err := io.Copy(&f.out, io.LimitReader(f.zlib, int64(min(size, 1<<32))+1))
 	if err == nil && uint64(n) != size {
 		err = errors.New("the decompressed length differs from the length in the event")

@@ -8,22 +8,22 @@ import (
 	"github.com/go-mysql-org/go-mysql/mysql"
 )
 
-// field is the type of a column as a table map has it, and how long its values are.
+// field is a column's type in a table map, and the size of its values.
 type field struct {
-	code   byte // of the type; enum and set have their own
+	code   byte // the type code; the real type for ENUM and SET
 	meta   uint16
-	prefix int // how many bytes before a value hold its length; 0: it always has width bytes
-	width  int // of CHAR and BINARY: at most
+	prefix int // size of the length prefix; 0 for values of fixed width
+	width  int // in bytes; the maximum for CHAR and BINARY
 }
 
-// Types that go-mysql does not name.
+// Type codes for which go-mysql has no constants.
 const (
 	typeBlobCompressed    = 140 // MariaDB
 	typeVarcharCompressed = 141 // MariaDB
 )
 
-// newField reads the type and the metadata of a column in a table map (MySQL source, Field::save_field_metadata and
-// calc_field_size).
+// newField reads the type and the metadata of a column in a table map (MySQL source,
+// Field::save_field_metadata and calc_field_size).
 func newField(code byte, meta uint16) (field, error) {
 	f := field{code: code, meta: meta}
 	low, high := int(meta&0xff), int(meta>>8)
@@ -45,7 +45,7 @@ func newField(code byte, meta uint16) (field, error) {
 		f.width = 4 + (low+1)/2
 	case mysql.MYSQL_TYPE_DATETIME2:
 		f.width = 5 + (low+1)/2
-	case mysql.MYSQL_TYPE_BIT: // whole bytes, and bits of another
+	case mysql.MYSQL_TYPE_BIT: // whole bytes, plus leftover bits
 		if f.width = high + (low+7)/8; f.width > 8 {
 			return field{}, fmt.Errorf("in the binlog, the BIT column has %d bits, but the maximum is 64", 8*high+low)
 		}
@@ -82,8 +82,8 @@ func newField(code byte, meta uint16) (field, error) {
 	return f, nil
 }
 
-// newStringField reads the two bytes of metadata of a fixed string: its real type and its
-// length, whose bits beyond eight are hidden, inverted, in the type.
+// newStringField parses the two metadata bytes of a fixed-length string: the real type and the
+// length. The length's two high bits are stored, inverted, in the type byte.
 func newStringField(kind, length int) (field, error) {
 	code := byte(kind)
 	switch {
@@ -101,7 +101,7 @@ func newStringField(kind, length int) (field, error) {
 	return field{code: mysql.MYSQL_TYPE_STRING, width: length, prefix: lengthSize(length)}, nil
 }
 
-// lengthSize returns how many bytes hold the length of a value that has at most longest bytes.
+// lengthSize returns the size of the length prefix for values of at most longest bytes.
 func lengthSize(longest int) int {
 	if longest < 256 {
 		return 1
@@ -111,8 +111,8 @@ func lengthSize(longest int) int {
 
 func (f *field) isJSON() bool { return f.code == mysql.MYSQL_TYPE_JSON }
 
-// matches returns an error if the log does not tell how long a column's values are, or if information_schema has
-// another type for the column than the log: then the table was altered since.
+// matches returns an error if the binlog does not give the size of a column's values, or if the
+// column's type in information_schema differs from the binlog because the table was altered.
 func (f *field) matches(info *ColumnInfo) error {
 	switch {
 	case info.DataType == "":
@@ -131,14 +131,14 @@ func (f *field) matches(info *ColumnInfo) error {
 	return nil
 }
 
-// isOldTime reports whether f is a temporal type in the format of servers before MySQL 5.6. MariaDB added fractions of
-// a second to it, and does not log how many bytes they have.
+// isOldTime reports whether f is a temporal type in the format used before MySQL 5.6. MariaDB added
+// fractional seconds to that format, but does not log their size.
 func (f *field) isOldTime() bool {
 	return f.code == mysql.MYSQL_TYPE_TIME || f.code == mysql.MYSQL_TYPE_DATETIME || f.code == mysql.MYSQL_TYPE_TIMESTAMP
 }
 
-// typesOf returns the types that the log has for a data_type of information_schema. There are none for the types of
-// plugins, whose values can only be skipped.
+// typesOf returns the binlog type codes for an information_schema DATA_TYPE. It returns nil for
+// unknown plugin types, whose values can only be skipped.
 func typesOf(dataType string) []byte {
 	switch dataType {
 	case "tinyint":
@@ -182,7 +182,7 @@ func typesOf(dataType string) []byte {
 	case "json":
 		return []byte{mysql.MYSQL_TYPE_JSON}
 	case "vector":
-		return []byte{mysql.MYSQL_TYPE_VECTOR, mysql.MYSQL_TYPE_VARCHAR} // of MySQL, of MariaDB
+		return []byte{mysql.MYSQL_TYPE_VECTOR, mysql.MYSQL_TYPE_VARCHAR} // MySQL, MariaDB
 	case "geometry", "point", "linestring", "polygon", "multipoint", "multilinestring", "multipolygon", "geomcollection", "geometrycollection":
 		return []byte{mysql.MYSQL_TYPE_GEOMETRY}
 	}

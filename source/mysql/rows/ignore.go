@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// Ignore makes Rows skip each update that has changed only these columns, if the log holds the whole old row. Columns
-// that the table does not have are passed over.
+// Ignore makes Rows skip updates that change only these columns, provided that the binlog has the
+// full before image. Unknown column names have no effect.
 func (l *Layout) Ignore(columns []string) {
 	for i := range l.columns {
 		c := &l.columns[i]
@@ -15,8 +15,9 @@ func (l *Layout) Ignore(columns []string) {
 	}
 }
 
-// skipIgnored moves past the next row if it is an update that has changed only ignored columns. Values are compared as
-// they were logged. If the event is cut short, the row stays, and decoding it gives the error.
+// skipIgnored skips the next row if it is an update that changed only ignored columns. It compares
+// the raw bytes. If the event is truncated, the row is not skipped, so that decoding it reports the
+// error.
 func (l *Layout) skipIgnored(e *rowsEvent) bool {
 	if !l.ignores || e.before == nil || e.after == nil || e.beforeCount != len(l.columns) {
 		return false
@@ -46,7 +47,7 @@ func (l *Layout) skipIgnored(e *rowsEvent) bool {
 			isPartial = bit(partial, json)
 			json++
 		}
-		if !bit(e.after, i) { // the log leaves out what has not changed
+		if !bit(e.after, i) { // the image omits unchanged columns
 			continue
 		}
 		null := bit(isNull, at)
@@ -55,7 +56,7 @@ func (l *Layout) skipIgnored(e *rowsEvent) bool {
 			after = now.value(&c.field)
 		}
 		same := null == bit(wasNull, i) && bytes.Equal(before, after)
-		if isPartial && !null { // the image holds the changes within the value
+		if isPartial && !null { // the image holds a diff of the value
 			same = len(after) == 0
 		}
 		if now.broken || !same && !c.ignored {

@@ -32,8 +32,8 @@ const (
 // maxJSONDepth is the servers' own limit.
 const maxJSONDepth = 100
 
-// decodeJSON prints a document as the server does. INSERT IGNORE turns NULL into a document of no bytes, which is
-// printed as null.
+// decodeJSON prints a document as the server does. INSERT IGNORE turns NULL into an empty document,
+// which is printed as null.
 func decodeJSON(a *arena, wire []byte) (source.Value, error) {
 	at := len(a.bytes)
 	if len(wire) == 0 {
@@ -54,14 +54,14 @@ func decodeJSON(a *arena, wire []byte) (source.Value, error) {
 // jsonPrinter prints one document.
 type jsonPrinter struct {
 	*arena
-	// budget is how many bytes have not been printed yet. The parts of a document are found by offsets, which in a
-	// damaged one could lead to the same bytes for ever.
+	// budget is the number of input bytes not yet consumed. In a corrupt document, offsets could
+	// otherwise lead to the same bytes forever.
 	budget int
 }
 
 var errJSON = errors.New("the document is damaged")
 
-// spend fails if more bytes are printed than there are.
+// spend fails if more bytes are consumed than the document has.
 func (d *jsonPrinter) spend(n int) error {
 	if d.budget -= n; d.budget < 0 {
 		return errJSON
@@ -69,7 +69,7 @@ func (d *jsonPrinter) spend(n int) error {
 	return nil
 }
 
-// value prints the value of a type with which data begins. Other values may follow it.
+// value prints the value of the given type at the start of data. Other values may follow it.
 func (d *jsonPrinter) value(kind byte, data []byte, depth int) error {
 	switch kind {
 	case jsonSmallObject, jsonLargeObject, jsonSmallArray, jsonLargeArray:
@@ -78,7 +78,7 @@ func (d *jsonPrinter) value(kind byte, data []byte, depth int) error {
 		}
 		return d.container(kind, data, depth+1)
 	case jsonString:
-		text, err := d.counted(data)
+		text, err := d.lengthPrefixed(data)
 		if err != nil {
 			return err
 		}
@@ -88,7 +88,7 @@ func (d *jsonPrinter) value(kind byte, data []byte, depth int) error {
 		if len(data) == 0 {
 			return errJSON
 		}
-		raw, err := d.counted(data[1:])
+		raw, err := d.lengthPrefixed(data[1:])
 		if err != nil {
 			return err
 		}
@@ -132,9 +132,10 @@ func (d *jsonPrinter) scalar(kind byte, data []byte) error {
 	return nil
 }
 
-// container prints an object or an array. It begins with the number of its elements and its size in bytes; then come
-// the offsets and lengths of the keys, then the types and offsets of the values. Sizes and offsets have two bytes in a
-// small container, four in a large one. A value that is small enough stands in place of its offset.
+// container prints an object or an array. The encoding is the element count and the size in bytes,
+// then the offsets and lengths of the keys, then the types and offsets of the values. Sizes and
+// offsets have two bytes in a small container and four in a large one. Small values are inlined in
+// place of their offsets.
 func (d *jsonPrinter) container(kind byte, data []byte, depth int) error {
 	size := 2
 	if kind == jsonLargeObject || kind == jsonLargeArray {
@@ -197,24 +198,24 @@ func (d *jsonPrinter) element(data, entry []byte, depth int) error {
 	if err := d.spend(len(entry)); err != nil {
 		return err
 	}
-	kind, place := entry[0], entry[1:]
+	kind, slot := entry[0], entry[1:]
 	switch kind {
 	case jsonLiteral, jsonInt16, jsonUint16:
-		return d.scalar(kind, place)
+		return d.scalar(kind, slot)
 	case jsonInt32, jsonUint32:
-		if len(place) == 4 {
-			return d.scalar(kind, place)
+		if len(slot) == 4 {
+			return d.scalar(kind, slot)
 		}
 	}
-	at := littleEndian(place)
+	at := littleEndian(slot)
 	if at > uint64(len(data)) {
 		return errJSON
 	}
 	return d.value(kind, data[at:], depth)
 }
 
-// counted returns the bytes that follow their number, which has seven bits in each byte.
-func (d *jsonPrinter) counted(data []byte) ([]byte, error) {
+// lengthPrefixed returns the bytes that follow a varint length.
+func (d *jsonPrinter) lengthPrefixed(data []byte) ([]byte, error) {
 	n, length := binary.Uvarint(data)
 	if length <= 0 || n > uint64(len(data)-length) {
 		return nil, errJSON

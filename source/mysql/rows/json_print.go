@@ -8,7 +8,7 @@ import (
 	"github.com/go-mysql-org/go-mysql/mysql"
 )
 
-// quoted prints a string, which is UTF-8.
+// quoted prints a UTF-8 string as a JSON string.
 func (d *jsonPrinter) quoted(text []byte) {
 	const hexDigits = "0123456789abcdef"
 	d.bytes = append(d.bytes, '"')
@@ -36,9 +36,9 @@ func (d *jsonPrinter) quoted(text []byte) {
 	d.bytes = append(d.bytes, '"')
 }
 
-// double prints a number so that it is seen to be no integer (MySQL source, my_gcvt): the
-// shortest digits that read back equal, with an exponent where the point would stand more than 15 places
-// before them, or after them and the number is whole.
+// double prints a number so that it cannot be mistaken for an integer (MySQL source, my_gcvt). It
+// uses the shortest digits that round-trip, with an exponent if that is below -15, or if it is at
+// least 15 and the number is whole.
 func (d *jsonPrinter) double(f float64) {
 	const farthest = 15
 	var buf [32]byte
@@ -63,7 +63,7 @@ func (d *jsonPrinter) double(f float64) {
 	d.bytes = strconv.AppendInt(d.bytes, int64(exponent), 10)
 }
 
-// opaque prints a value of one of the server's other types.
+// opaque prints a value of a non-JSON MySQL type.
 func (d *jsonPrinter) opaque(kind byte, raw []byte) error {
 	switch kind {
 	case mysql.MYSQL_TYPE_NEWDECIMAL:
@@ -83,13 +83,13 @@ func (d *jsonPrinter) opaque(kind byte, raw []byte) error {
 		if len(raw) != 8 {
 			return errJSON
 		}
-		d.moment(kind, int64(littleEndian(raw)))
+		d.temporal(kind, int64(littleEndian(raw)))
 		return nil
 	}
 	d.bytes = append(d.bytes, `"base64:type`...)
 	d.bytes = strconv.AppendInt(d.bytes, int64(kind), 10)
 	d.bytes = append(d.bytes, ':')
-	const line = 57 // bytes are 76 characters, the servers' lines
+	const line = 57 // bytes per line: the server wraps base64 at 76 characters
 	for ; len(raw) > line; raw = raw[line:] {
 		d.bytes = base64.StdEncoding.AppendEncode(d.bytes, raw[:line])
 		d.bytes = append(d.bytes, `\n`...)
@@ -99,8 +99,9 @@ func (d *jsonPrinter) opaque(kind byte, raw []byte) error {
 	return nil
 }
 
-// moment prints a date, a time or both, packed as in a row but above 24 bits of microseconds.
-func (d *jsonPrinter) moment(kind byte, packed int64) {
+// temporal prints a date, a time or both. The value is packed as in a row, above 24 bits of
+// microseconds.
+func (d *jsonPrinter) temporal(kind byte, packed int64) {
 	d.bytes = append(d.bytes, '"')
 	if packed < 0 {
 		packed = -packed

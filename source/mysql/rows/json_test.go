@@ -12,7 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// jsonSamples are documents as SQL makes them.
+// jsonSamples returns SQL expressions that produce documents.
 func jsonSamples() []string {
 	samples := []string{
 		`'null'`, `'true'`, `'false'`, `'0'`, `'-32768'`, `'65535'`, `'-32769'`, `'65536'`, `'-2147483648'`, `'4294967295'`, `'4294967296'`,
@@ -27,8 +27,10 @@ func jsonSamples() []string {
 		`JSON_ARRAY(CAST('2026' AS YEAR))`,
 		`JSON_ARRAY(X'00ff', b'101', REPEAT(X'ab', 57), REPEAT(X'cd', 58), REPEAT(X'ef', 114), X'', CAST('x' AS BINARY(3)))`,
 		`JSON_OBJECT('g', ST_GeomFromText('POINT(1 2)'))`,
-		`JSON_ARRAY(REPEAT('x', 127), REPEAT('x', 128), REPEAT('x', 16384), REPEAT('é', 40000))`,                      // a large array
-		`JSON_OBJECT('small', 1, 'large', REPEAT('x', 70000), 'i32', 70000, 'u32', 4294967295, 'i16', -1, 'n', NULL)`, // inlined in four bytes
+		// A large array.
+		`JSON_ARRAY(REPEAT('x', 127), REPEAT('x', 128), REPEAT('x', 16384), REPEAT('é', 40000))`,
+		// Inlined in four bytes.
+		`JSON_OBJECT('small', 1, 'large', REPEAT('x', 70000), 'i32', 70000, 'u32', 4294967295, 'i16', -1, 'n', NULL)`,
 	}
 	deep := "'" + strings.Repeat("[", 100) + strings.Repeat("]", 100) + "'"
 	var many []string
@@ -38,8 +40,8 @@ func jsonSamples() []string {
 	return append(samples, deep, "'{"+strings.Join(many, ", ")+"}'")
 }
 
-func TestAJSONDocumentIsPrintedAsTheServerDoes(t *testing.T) {
-	r := newRowLog(t, devtest.MySQL(t))
+func TestDecodeJSON_MatchesServerOutput(t *testing.T) {
+	r := newBinlogDB(t, devtest.MySQL(t))
 	sql := []string{"SET sql_mode = '', time_zone = '+00:00'", "CREATE TABLE j (id int PRIMARY KEY, v json)"}
 	samples := jsonSamples()
 	random := rand.New(rand.NewPCG(5, 6))
@@ -78,7 +80,7 @@ func TestAJSONDocumentIsPrintedAsTheServerDoes(t *testing.T) {
 	}
 }
 
-// compareDocuments shows where two documents part.
+// compareDocuments reports where two documents first differ.
 func compareDocuments(t *testing.T, got, want string) {
 	t.Helper()
 	gots, wants := strings.Split(got, ", "), strings.Split(want, ", ")

@@ -1,10 +1,12 @@
 // Package rows decodes MySQL and MariaDB rows into values of package source.
 //
-// A Layout decodes binlog row events, and a Result decodes the rows of a SELECT. Both produce the same values for the same
-// row, as listed in the table of types in docs/messages.md. An unsupported type is an error before the first row.
+// A Layout decodes binlog row events, and a Result decodes the rows of a SELECT. Both produce the
+// same values for the same row, as listed in the table of types in docs/messages.md. An unsupported
+// type is an error before the first row.
 //
-// The package replaces the row decoder of go-mysql, which decodes and allocates every column of every row in an event.
-// A Layout decodes only the selected columns, often just the key, and allocates nothing per row. The benchmarks compare the two.
+// The package replaces the row decoder of go-mysql, which decodes and allocates every column of
+// every row in an event. A Layout decodes only the selected columns, often just the key, and
+// allocates nothing per row. The benchmarks compare the two.
 package rows
 
 import (
@@ -18,16 +20,17 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// ErrPartial is the error for a wanted JSON column of which an update has logged only the changes.
+// ErrPartial is the error for a wanted JSON column whose update was logged as a diff.
 var ErrPartial = errors.New("the binlog contains only a partial update of the value")
 
-// Layout decodes the rows of one version of a table: the wanted columns are decoded, the others are skipped by their
-// length. It is for one goroutine, and allocates nothing per row: the rows that it hands out live in its own memory.
+// Layout decodes the rows of one version of a table. It decodes the wanted columns, and skips the
+// others by their length. It is not safe for concurrent use. It allocates nothing per row: the rows
+// that it yields live in its own memory.
 type Layout struct {
 	table    string
-	columns  []column // of the log, in its order
-	ignores  bool     // the changes of a column are ignored
-	json     int      // how many of them are JSON: a partial update has a bit for each
+	columns  []column // in binlog order
+	ignores  bool     // some column is ignored
+	json     int      // number of JSON columns; a partial update has a bit for each
 	old, new []source.Value
 	arena    arena
 	inflater inflater
@@ -39,20 +42,20 @@ type Layout struct {
 type column struct {
 	name string
 	field
-	slot     int     // its place in a row that is handed out; -1: not wanted
-	decode   decoder // set where it is wanted
+	slot     int     // index in the decoded row; -1 if not wanted
+	decode   decoder // set if the column is wanted
 	ignored  bool    // an update that changes only such columns is skipped
 	optional bool    // see Observe
 	unsigned bool
-	raw      [2][]byte // its bytes in each image of the current row; nil if it is absent or NULL
+	raw      [2][]byte // the bytes in each image of the current row; nil if absent or NULL
 }
 
 // The images of a row, as indexes of column.raw.
 const imageBefore, imageAfter = 0, 1
 
-// NewLayout makes the layout of the rows that follow a table map. wanted are the places of the wanted columns in the log,
-// in the order of the rows to be handed out, -1 for one that is Absent. A wanted column that cannot be decoded, or that
-// info and the log describe differently, is an error.
+// NewLayout returns the layout of the rows that follow a table map. wanted lists the binlog indexes
+// of the wanted columns in output order, with -1 for a column that is Absent. It is an error if a
+// wanted column cannot be decoded, or if info contradicts the binlog.
 func NewLayout(m *replication.TableMapEvent, info *TableInfo, wanted []int) (*Layout, error) {
 	l := &Layout{
 		table: source.FullName(string(m.Schema), string(m.Table)),
@@ -100,7 +103,8 @@ func (l *Layout) want(info *TableInfo, wanted []int) error {
 	return nil
 }
 
-// Observe appends optional columns to the rows that are handed out. A value of theirs that cannot be decoded is source.Undecoded.
+// Observe appends optional columns to the decoded rows. An optional value that cannot be decoded
+// becomes source.Undecoded.
 func (l *Layout) Observe(info *TableInfo, names []string) {
 	for _, name := range names {
 		if i := slices.IndexFunc(l.columns, func(c column) bool { return c.name == name }); i >= 0 {
@@ -119,9 +123,9 @@ func undecoded(_ *arena, wire []byte) (source.Value, error) {
 	return source.Value{Kind: source.Undecoded, Bytes: wire}, nil
 }
 
-// Rows decodes the rows of an event's body, without the checksum. each gets a row before and after the change: old is
-// nil for a row that was inserted, new for one that was deleted. Both, and all bytes of their values, are valid only
-// during the call. A column that the row's image lacks is source.Absent.
+// Rows decodes the rows in an event body without its checksum. each receives the before and after
+// images: old is nil for an insert, and new is nil for a delete. The rows and their bytes are valid
+// only during the call. A column that an image lacks is source.Absent.
 func (l *Layout) Rows(kind replication.EventType, body []byte, each func(old, new []source.Value) error) error {
 	e, err := parseRows(kind, body, len(l.columns))
 	if err != nil {
@@ -146,7 +150,7 @@ func (l *Layout) Rows(kind replication.EventType, body []byte, each func(old, ne
 			}
 		}
 		switch len(e.rest.rest) {
-		case 0: // also after a row that has no bytes, such as one of nothing but defaults
+		case 0: // also after a zero-length row, such as one of only defaults
 			return nil
 		case left:
 			return fmt.Errorf("decoding rows of %s: the event lists no columns, but contains %d bytes of row data", l.table, left)
@@ -154,7 +158,7 @@ func (l *Layout) Rows(kind replication.EventType, body []byte, each func(old, ne
 	}
 }
 
-// release drops what the layout holds of an event, which may be huge.
+// release drops the layout's references to an event, which may be huge.
 func (l *Layout) release() {
 	l.arena.trim()
 	for i := range l.columns {
@@ -187,11 +191,11 @@ func (l *Layout) row(e *rowsEvent) (old, now []source.Value, err error) {
 	return old, l.new, nil
 }
 
-// errCutShort is the error of a body that ends within a row.
-var errCutShort = errors.New("the event is truncated")
+// errTruncated is the error for a body that ends inside a row.
+var errTruncated = errors.New("the event is truncated")
 
-// image decodes one image of a row into l.old or l.new. The image holds count columns, those that present has bits for. partial
-// has a bit for each JSON column: whether the image holds only the changed parts of it.
+// image decodes one row image into l.old or l.new. The image holds the count columns that are set
+// in present. partial has a bit for each JSON column, which is set if the image holds only a diff.
 func (l *Layout) image(r *rowReader, present []byte, count int, partial []byte, which int) error {
 	row := l.old
 	if which == imageAfter {
@@ -200,7 +204,7 @@ func (l *Layout) image(r *rowReader, present []byte, count int, partial []byte, 
 	clear(row) // absent
 	nulls := r.take((count + 7) / 8)
 	if r.broken {
-		return errCutShort
+		return errTruncated
 	}
 	at, json := 0, 0
 	for i := range l.columns {
@@ -227,10 +231,10 @@ func (l *Layout) image(r *rowReader, present []byte, count int, partial []byte, 
 		}
 		switch {
 		case r.broken:
-			return fmt.Errorf("column %q: %w", c.name, errCutShort)
+			return fmt.Errorf("column %q: %w", c.name, errTruncated)
 		case c.slot < 0:
 			continue
-		case isPartial && len(wire) == 0: // nothing has changed in it
+		case isPartial && len(wire) == 0: // an empty diff: the value is unchanged
 			row[c.slot] = l.old[c.slot]
 			continue
 		case isPartial && c.optional:
@@ -252,7 +256,7 @@ func (l *Layout) image(r *rowReader, present []byte, count int, partial []byte, 
 
 func bit(bitmap []byte, i int) bool { return bitmap[i>>3]>>(i&7)&1 != 0 }
 
-// countBits counts the first n bits of a bitmap that are set.
+// countBits counts the set bits among the first n bits of a bitmap.
 func countBits(bitmap []byte, n int) int {
 	count := 0
 	for _, b := range bitmap[:n/8] {

@@ -8,8 +8,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// shown prints a row: its values, with their kinds where they cannot be told from the value.
-func shown(row []source.Value) string {
+// formatRow prints a row's values, with their kinds where those are not obvious.
+func formatRow(row []source.Value) string {
 	if row == nil {
 		return "-"
 	}
@@ -35,8 +35,8 @@ func shown(row []source.Value) string {
 	return strings.Join(all, " ")
 }
 
-// changes are the rows of events, old -> new.
-func (r *rowLog) changes(t testing.TB, columns ...string) (all []string) {
+// changes returns the rows of the events as "old -> new".
+func (r *binlogDB) changes(t testing.TB, columns ...string) (all []string) {
 	t.Helper()
 	for _, e := range r.events(t) {
 		rows, err := copyRows(r.layout(t, e, columns...), e)
@@ -44,14 +44,14 @@ func (r *rowLog) changes(t testing.TB, columns ...string) (all []string) {
 			t.Fatal(err)
 		}
 		for _, row := range rows {
-			all = append(all, shown(row.old)+" -> "+shown(row.new))
+			all = append(all, formatRow(row.old)+" -> "+formatRow(row.new))
 		}
 	}
 	return all
 }
 
-func TestRowsAreReadInEveryImage(t *testing.T) {
-	servers(t, func(t *testing.T, r *rowLog) {
+func TestRows_DecodesEveryRowImage(t *testing.T) {
+	onBothServers(t, func(t *testing.T, r *binlogDB) {
 		r.run(t, `CREATE TABLE a (t text, id int PRIMARY KEY, n bigint unsigned, s varchar(300))`)
 		write := `INSERT INTO a VALUES ('x', 1, 2, NULL), ('y', 2, 18446744073709551615, 's');
 			UPDATE a SET n = 3 WHERE id = 1; UPDATE a SET t = 'z', id = 9 WHERE id = 2; DELETE FROM a WHERE id = 9;
@@ -86,8 +86,8 @@ func TestRowsAreReadInEveryImage(t *testing.T) {
 	})
 }
 
-func TestOnlyWhatIsWantedIsDecoded(t *testing.T) {
-	servers(t, func(t *testing.T, r *rowLog) {
+func TestRows_DecodesOnlyWantedColumns(t *testing.T) {
+	onBothServers(t, func(t *testing.T, r *binlogDB) {
 		r.run(t, `CREATE TABLE a (c char(3) CHARACTER SET swe7, id int, b blob, e enum('a', 'b'), PRIMARY KEY (id));
 			INSERT INTO a VALUES ('abc', 1, 'xyz', 'b')`)
 		got := r.changes(t, "id", "e")
@@ -103,7 +103,7 @@ func TestOnlyWhatIsWantedIsDecoded(t *testing.T) {
 		l := r.layout(t, e, "id")
 		l.Observe(info, []string{"c", "e", "gone"})
 		rows, err := copyRows(l, e)
-		if want := `2 undecoded:616263 "b" absent`; err != nil || len(rows) != 1 || shown(rows[0].new) != want {
+		if want := `2 undecoded:616263 "b" absent`; err != nil || len(rows) != 1 || formatRow(rows[0].new) != want {
 			t.Errorf("got %v and %v, want %s", rows, err, want)
 		}
 	})

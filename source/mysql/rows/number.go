@@ -60,11 +60,11 @@ func decodeDouble(a *arena, wire []byte) (source.Value, error) {
 	return a.value(source.Float, at)
 }
 
-// groupDigits is how many digits a decimal has in each four bytes. Digits that are left
-// over at its two ends have as few bytes as can hold them.
+// groupDigits is the number of digits in each four-byte group of a DECIMAL. Leftover digits at
+// either end use as few bytes as possible.
 const groupDigits = 9
 
-// leftoverSize returns the number of bytes for less than a group of digits.
+// leftoverSize returns the number of bytes for a partial group of digits.
 func leftoverSize(digits int) int { return (digits + 1) / 2 }
 
 // decimalSize returns the number of bytes for the digits on one side of the point.
@@ -76,8 +76,8 @@ func decimalDecoder(precision, scale int) decoder {
 	return func(a *arena, wire []byte) (source.Value, error) { return a.decimal(wire, precision, scale) }
 }
 
-// decimal decodes a DECIMAL(precision, scale). All bits of a negative number are inverted, and then the first bit of
-// every number, so that the bytes sort like the numbers.
+// decimal decodes a DECIMAL(precision, scale). All bits of a negative number are inverted, and then
+// the first bit of every number, so that the bytes sort like the numbers.
 func (a *arena) decimal(wire []byte, precision, scale int) (source.Value, error) {
 	first, whole := leftoverSize((precision-scale)%groupDigits), decimalSize(precision-scale)
 	last := whole + scale/groupDigits*4
@@ -99,7 +99,7 @@ func (a *arena) decimal(wire []byte, precision, scale int) (source.Value, error)
 	digits := len(a.bytes)
 	ok := a.decimalGroup(plain[:first], (precision-scale)%groupDigits)
 	ok = a.decimalGroups(plain[first:whole]) && ok
-	a.withoutLeadingZeros(digits)
+	a.trimLeadingZeros(digits)
 	if scale > 0 {
 		a.bytes = append(a.bytes, '.')
 		ok = a.decimalGroups(plain[whole:last]) && ok
@@ -134,9 +134,9 @@ func (a *arena) decimalGroup(group []byte, digits int) bool {
 	return n == 0
 }
 
-// withoutLeadingZeros removes leading zeros from the digits that begin at a place in the arena, and leaves at least one
-// digit.
-func (a *arena) withoutLeadingZeros(at int) {
+// trimLeadingZeros removes leading zeros from the digits that start at an offset in the arena, and
+// leaves at least one digit.
+func (a *arena) trimLeadingZeros(at int) {
 	if at == len(a.bytes) {
 		a.bytes = append(a.bytes, '0')
 		return

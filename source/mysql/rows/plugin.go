@@ -8,10 +8,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// pluginDecoder returns the decoder of a type of MariaDB that the log has as bytes of a
-// fixed length, without the zeros at their end.
+// pluginDecoder returns the decoder for a MariaDB plugin type, which the binlog stores as
+// fixed-length bytes without trailing zeros.
 func pluginDecoder(dataType string, width int) (decoder, error) {
-	var write func(a *arena, whole [16]byte) // not a slice, which would have to be allocated
+	var write func(a *arena, whole [16]byte) // an array, because a slice would be allocated
 	want := 16
 	switch dataType {
 	case "uuid":
@@ -58,8 +58,8 @@ func (a *arena) inet4(whole []byte) {
 	}
 }
 
-// inet6 prints an address as MariaDB does: even a single group of zeros is left out, and the end of any address that
-// may be an IPv4 address is printed as one.
+// inet6 prints an address as MariaDB does: even a single zero group is compressed, and
+// IPv4-compatible and IPv4-mapped addresses end in dotted notation.
 func (a *arena) inet6(whole [16]byte) {
 	const groups = 8
 	gap, zeros := longestZeros(whole[:])
@@ -83,7 +83,8 @@ func (a *arena) inet6(whole [16]byte) {
 	}
 }
 
-// longestZeros returns the first of the longest runs of zero groups, and its length; -1 if no group is zero.
+// longestZeros returns the first of the longest runs of zero groups, and its length; -1 if no group
+// is zero.
 func longestZeros(whole []byte) (at, n int) {
 	at = -1
 	for i := 0; i < len(whole)/2; i++ {

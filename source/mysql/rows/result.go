@@ -11,22 +11,22 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// ErrAltered means that a result has other columns than the catalog said.
+// ErrAltered means that the columns of a result differ from those in the catalog.
 var ErrAltered = errors.New("the table was altered while it was being read")
 
-// Result decodes the rows of a prepared SELECT. They come in the binary protocol, which encodes numbers as the log does.
-// The values are the same as those that a Layout gives of the same row in the log.
+// Result decodes the rows of a prepared SELECT. They arrive in the binary protocol, which encodes
+// numbers as the binlog does. The values equal those that a Layout returns for the same row.
 type Result struct {
-	// Ahead is by how much the time zone of the session is ahead of UTC. A TIMESTAMP is handed out in UTC.
+	// Ahead is the session time zone's offset from UTC. TIMESTAMP values are returned in UTC.
 	Ahead time.Duration
 
-	columns []string // the names of those that are handed out; the cells after them are only of the key
-	cells   []cell
-	places  []int    // of the key's columns among the cells
-	sent    [][]byte // the key of the row that was read last, as the server sent it
+	columns    []string // names of the returned columns; further cells belong only to the key
+	cells      []cell
+	keyIndexes []int    // indexes of the key columns in cells
+	rawKey     [][]byte // the raw key of the last row
 }
 
-// Buffer is the memory that a row is decoded into. It is used again for the next one.
+// Buffer is the reusable memory into which a row is decoded.
 type Buffer struct {
 	arena arena
 	row   []source.Value
@@ -37,32 +37,34 @@ func (b *Buffer) reset() {
 	b.row = b.row[:0]
 }
 
-// NewResult makes a result that hands out its first columns, which have these names. key are the places of the columns
-// by which the rows are read in order. All columns have to be added before the first row.
+// NewResult returns a Result that yields its leading columns, which have the given names. key lists
+// the indexes of the columns that order the rows. All columns must be added before the first row.
 func NewResult(columns []string, key []int) *Result {
-	return &Result{columns: columns, places: key, sent: make([][]byte, len(key))}
+	return &Result{columns: columns, keyIndexes: key, rawKey: make([][]byte, len(key))}
 }
 
-// Add adds the next column as the server describes it. dataType is the one that information_schema has for it.
+// Add adds the next column from the server's column definition and its DATA_TYPE in
+// information_schema.
 func (r *Result) Add(f *mysql.Field, dataType string) error {
 	c, err := newCell(f, dataType)
 	if err != nil {
 		return err
 	}
-	c.part = slices.Index(r.places, len(r.cells))
-	c.text = keyDecoder(f, c.decode)
+	c.keyIndex = slices.Index(r.keyIndexes, len(r.cells))
+	c.decodeKey = keyDecoder(f, c.decode)
 	r.cells = append(r.cells, c)
 	return nil
 }
 
-// Row decodes a row with this number of columns, given without its first byte. The row is valid until the buffer is
-// used again. If the row has a column more than the result, that is a condition: meets reports whether it is true.
+// Row decodes a row that has the given number of columns. wire excludes the packet's header byte.
+// The row is valid until the buffer is reused. If the row has one more column than the result, that
+// column is a condition, and meets reports whether it is true.
 func (r *Result) Row(b *Buffer, wire []byte, columns int) (row []source.Value, meets bool, err error) {
-	const reserved = 2 // bits that stand before those of the columns
+	const reserved = 2 // unused bits at the start of the NULL bitmap
 	rest := rowReader{rest: wire}
 	nulls := rest.take((columns + reserved + 7) / 8)
 	if rest.broken {
-		return nil, false, errCutShort
+		return nil, false, errTruncated
 	}
 	b.reset()
 	for i := range r.cells {
@@ -71,13 +73,13 @@ func (r *Result) Row(b *Buffer, wire []byte, columns int) (row []source.Value, m
 		if !bit(nulls, i+reserved) {
 			sent := c.take(&rest)
 			if rest.broken {
-				return nil, false, errCutShort
+				return nil, false, errTruncated
 			}
-			if c.stamp && r.Ahead != 0 {
-				sent = shifted(sent, -r.Ahead)
+			if c.timestamp && r.Ahead != 0 {
+				sent = shiftDatetime(sent, -r.Ahead)
 			}
-			if c.part >= 0 {
-				r.sent[c.part] = append(r.sent[c.part][:0], sent...)
+			if c.keyIndex >= 0 {
+				r.rawKey[c.keyIndex] = append(r.rawKey[c.keyIndex][:0], sent...)
 			}
 			if i < len(r.columns) {
 				if value, err = c.decode(&b.arena, sent); err != nil {
@@ -92,15 +94,15 @@ func (r *Result) Row(b *Buffer, wire []byte, columns int) (row []source.Value, m
 	return b.row, columns == len(r.cells) || rest.byte() != 0, nil
 }
 
-// Key returns a part of the key of the row that was decoded last, as text for a condition. It is valid until the buffer
-// is used again.
+// Key returns one key column of the last decoded row, as text for a condition. It is valid until
+// the buffer is reused.
 func (r *Result) Key(b *Buffer, part int) ([]byte, error) {
 	b.reset()
-	value, err := r.cells[r.places[part]].text(&b.arena, r.sent[part])
+	value, err := r.cells[r.keyIndexes[part]].decodeKey(&b.arena, r.rawKey[part])
 	return value.Bytes, err
 }
 
-// Blank makes up a row, with a value that each of its columns may have.
+// Blank returns a sample row with a valid value for each column.
 func (r *Result) Blank(b *Buffer) ([]source.Value, error) {
 	b.reset()
 	for i := range r.columns {

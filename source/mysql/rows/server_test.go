@@ -18,12 +18,12 @@ import (
 )
 
 // all decodes all columns of the events since the last call, with information_schema's help.
-func (r *rowLog) all(t *testing.T) (kinds []replication.EventType, rows []string) {
+func (r *binlogDB) all(t *testing.T) (kinds []replication.EventType, rows []string) {
 	t.Helper()
 	for _, e := range r.events(t) {
 		kinds = append(kinds, e.kind)
 		for _, row := range r.rowsOf(t, e) {
-			rows = append(rows, shown(row.old)+" -> "+shown(row.new))
+			rows = append(rows, formatRow(row.old)+" -> "+formatRow(row.new))
 		}
 	}
 	return kinds, rows
@@ -36,8 +36,8 @@ func wantRows(t *testing.T, got []string, want ...string) {
 	}
 }
 
-// oldMariaDB has rows compressed, and times as they were before 10.1.
-func oldMariaDB(t *testing.T) *rowLog {
+// oldMariaDB returns a server with compressed rows and the temporal format used before 10.1.
+func oldMariaDB(t *testing.T) *binlogDB {
 	t.Helper()
 	devtest.Need(t, devstack.ComponentMariaDB)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -53,10 +53,10 @@ func oldMariaDB(t *testing.T) *rowLog {
 			t.Error(err)
 		}
 	})
-	return newRowLog(t, server)
+	return newBinlogDB(t, server)
 }
 
-func TestCompressedRowsAndOldTimesOfMariaDB(t *testing.T) {
+func TestRows_DecodesMariaDBCompressionAndOldTimes(t *testing.T) {
 	r := oldMariaDB(t)
 	r.run(t, `SET sql_mode = '', time_zone = '+00:00';
 		CREATE TABLE a (id int PRIMARY KEY, t time, d datetime, s timestamp NULL, b varchar(1000));
@@ -82,7 +82,7 @@ func TestCompressedRowsAndOldTimesOfMariaDB(t *testing.T) {
 	wantRows(t, rows, want...)
 }
 
-func TestWhatMariaDBDoesNotTellIsRefused(t *testing.T) {
+func TestNewLayout_RejectsAmbiguousMariaDBColumns(t *testing.T) {
 	r := oldMariaDB(t)
 	r.run(t, `CREATE TABLE a (id int PRIMARY KEY, t time(3)); INSERT INTO a VALUES (1, NULL);
 		CREATE TABLE b (id int PRIMARY KEY, c varchar(10) COMPRESSED); INSERT INTO b VALUES (1, NULL);
@@ -108,8 +108,8 @@ func TestWhatMariaDBDoesNotTellIsRefused(t *testing.T) {
 	}
 }
 
-func TestCompressedColumnsArePassedOver(t *testing.T) {
-	r := newRowLog(t, devtest.MariaDB(t))
+func TestRows_SkipsCompressedColumns(t *testing.T) {
+	r := newBinlogDB(t, devtest.MariaDB(t))
 	r.run(t, `CREATE TABLE a (id int PRIMARY KEY, a varchar(10) CHARACTER SET latin1 COMPRESSED, b varchar(20) CHARACTER SET ucs2, c text CHARACTER SET utf16 COMPRESSED, d decimal(10, 2),
 			e blob COMPRESSED, f enum('x', 'y'), g varchar(1000) COMPRESSED, h longtext CHARACTER SET latin1 COMPRESSED, i bit(3), j char(5) CHARACTER SET cp850, k float, l datetime(3), m mediumtext, n time(2), o timestamp(1) NULL);
 		INSERT INTO a VALUES (1, 'aé', 'é', REPEAT('c', 500), 1.5, REPEAT('e', 1000), 'y', 'g', REPEAT('h', 70000), 5, 'ü', 0.5, '2026-11-21 10:50:00.5', 'm', '10:00', '2026-11-21 10:50:00.5'),
@@ -131,14 +131,14 @@ func TestCompressedColumnsArePassedOver(t *testing.T) {
 		if err != nil || len(rows) != 2 {
 			t.Fatalf("got %d rows, %v", len(rows), err)
 		}
-		wantRows(t, []string{shown(rows[0].new), shown(rows[1].new)},
+		wantRows(t, []string{formatRow(rows[0].new), formatRow(rows[1].new)},
 			`1 "é" "1.50" "y" 5 "ü" 0.5 "2026-11-21T10:50:00.5" "m" "10:00:00" "2026-11-21T10:50:00.5Z"`,
 			`2 null "-1.50" "x" 2 "" null null "" "-10:00:00" null`)
 	}
 }
 
-func TestAPartOfADocumentIsRefusedWhereItIsWanted(t *testing.T) {
-	r := newRowLog(t, devtest.MySQL(t))
+func TestRows_RejectsPartialJSONOnlyIfWanted(t *testing.T) {
+	r := newBinlogDB(t, devtest.MySQL(t))
 	r.run(t, `CREATE TABLE a (id int PRIMARY KEY, x json, j json, n int, y json);
 		INSERT INTO a VALUES (1, '{}', JSON_OBJECT('a', REPEAT('x', 300), 'b', 1), 5, NULL)`)
 	r.events(t)
@@ -149,7 +149,7 @@ func TestAPartOfADocumentIsRefusedWhereItIsWanted(t *testing.T) {
 	}
 	for i, want := range []string{`1 "{}" 5 null -> 1 "{}" 6 null`, `1 "{}" 6 null -> 1 "{}" 8 "2"`} {
 		rows, err := copyRows(r.layout(t, events[i], "id", "x", "n", "y"), events[i])
-		if err != nil || len(rows) != 1 || shown(rows[0].old)+" -> "+shown(rows[0].new) != want {
+		if err != nil || len(rows) != 1 || formatRow(rows[0].old)+" -> "+formatRow(rows[0].new) != want {
 			t.Errorf("got %v %v, want %s", rows, err, want)
 		}
 	}
@@ -157,13 +157,13 @@ func TestAPartOfADocumentIsRefusedWhereItIsWanted(t *testing.T) {
 		t.Errorf("got %v of a document in parts", err)
 	}
 	rows, err := copyRows(r.layout(t, events[1], "j"), events[1])
-	if err != nil || len(rows) != 1 || shown(rows[0].new) != `"[1]"` {
+	if err != nil || len(rows) != 1 || formatRow(rows[0].new) != `"[1]"` {
 		t.Errorf("got %v %v of a document that is whole", rows, err)
 	}
 }
 
-func TestColumnsThatAreHiddenAreWhereTheLogSays(t *testing.T) {
-	r := newRowLog(t, devtest.MySQL(t))
+func TestRows_HandlesHiddenColumns(t *testing.T) {
+	r := newBinlogDB(t, devtest.MySQL(t))
 	r.run(t, `CREATE TABLE f (id int PRIMARY KEY, j json, v int INVISIBLE DEFAULT 9, g int AS (id + 1), s int AS (id + 2) STORED,
 			KEY ((CAST(j->'$.a' AS UNSIGNED ARRAY))), KEY ((id + 5))); INSERT INTO f (id, j) VALUES (1, '{"a": [1, 2]}');
 		SET sql_generate_invisible_primary_key = 1; CREATE TABLE p (n int); INSERT INTO p VALUES (7)`)
@@ -175,14 +175,14 @@ func TestColumnsThatAreHiddenAreWhereTheLogSays(t *testing.T) {
 	var rows []string
 	for _, e := range events {
 		for _, row := range r.rowsOf(t, e) {
-			rows = append(rows, shown(row.new))
+			rows = append(rows, formatRow(row.new))
 		}
 	}
 	wantRows(t, rows, `1 "{\"a\": [1, 2]}" 9 2 3`, "1n 7")
 }
 
-func TestATableMayHaveManyColumns(t *testing.T) {
-	servers(t, func(t *testing.T, r *rowLog) {
+func TestRows_DecodesWideTable(t *testing.T) {
+	onBothServers(t, func(t *testing.T, r *binlogDB) {
 		columns, want := make([]string, 1000), make([]string, 1000)
 		for i := range columns {
 			columns[i], want[i] = fmt.Sprintf("c%d int DEFAULT %d", i, i%7), strconv.Itoa(i%7)
@@ -194,16 +194,16 @@ func TestATableMayHaveManyColumns(t *testing.T) {
 	})
 }
 
-// If all columns have their defaults, a minimal image holds no column, and the row has no byte.
-func TestARowOfNothingIsARow(t *testing.T) {
-	r := newRowLog(t, devtest.MySQL(t))
+// If all columns have their defaults, a minimal image has no columns, and the row has zero bytes.
+func TestRows_DecodesEmptyRowImage(t *testing.T) {
+	r := newBinlogDB(t, devtest.MySQL(t))
 	r.run(t, `SET binlog_row_image = 'MINIMAL'; CREATE TABLE a (id int DEFAULT 5 PRIMARY KEY, n int); INSERT INTO a VALUES (); DELETE FROM a`)
 	_, rows := r.all(t)
 	wantRows(t, rows, "- -> absent absent", "5 absent -> -")
 }
 
-func TestAKeyIsInItsOrderAndNumbersHaveTheirSigns(t *testing.T) {
-	servers(t, func(t *testing.T, r *rowLog) {
+func TestTableInfoOf_ReadsKeyOrderAndSignedness(t *testing.T) {
+	onBothServers(t, func(t *testing.T, r *binlogDB) {
 		r.run(t, `CREATE TABLE a (a bigint unsigned, y year, b bigint unsigned, c bigint, f float unsigned, d decimal(10,2) unsigned, bi bit(3), e int, s varchar(10), PRIMARY KEY (c, s(3), a));
 			INSERT INTO a VALUES (18446744073709551615, 2026, 18446744073709551615, -1, 1.5, 12.50, 5, -7, 's')`)
 		events := r.events(t)
@@ -215,17 +215,18 @@ func TestAKeyIsInItsOrderAndNumbersHaveTheirSigns(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		wantRows(t, []string{shown(rows[0].new)}, `18446744073709551615n 2026 18446744073709551615n -1n 1.5 "12.50" 5 -7 "s"`)
+		wantRows(t, []string{formatRow(rows[0].new)}, `18446744073709551615n 2026 18446744073709551615n -1n 1.5 "12.50" 5 -7 "s"`)
 	})
 }
 
-// The log has lists of signs, charsets and elements beside the columns, each for some types only. If a type is counted
-// into the wrong list, the columns behind it get the entries of others.
-func TestEachColumnGetsItsOwnOfEveryList(t *testing.T) {
-	servers(t, func(t *testing.T, r *rowLog) {
+// A table map has separate lists for signedness, charsets and labels, each for some types only. If
+// a type is counted in the wrong list, the following columns get the wrong entries.
+func TestTableInfoOf_AlignsMetadataLists(t *testing.T) {
+	onBothServers(t, func(t *testing.T, r *binlogDB) {
 		columns := []string{"id int PRIMARY KEY"}
 		charsets := []string{"latin1", "utf16", "cp850", "utf8mb4"}
-		kinds := map[string]string{"json": "json", "polygon": "polygon", "geometrycollection": "geometrycollection"} // by the name of the type
+		// By the name of the type.
+		kinds := map[string]string{"json": "json", "polygon": "polygon", "geometrycollection": "geometrycollection"}
 		for _, k := range rowstest.Types() {
 			if k.Only == "" || k.Only == r.server.Flavour() {
 				kinds[strings.FieldsFunc(k.Name, func(c rune) bool { return c == ' ' || c == '(' })[0]] = k.Name
@@ -255,9 +256,9 @@ func TestEachColumnGetsItsOwnOfEveryList(t *testing.T) {
 	})
 }
 
-// If the log lacks the names of columns, information_schema describes them.
-func TestALogWithoutNamesIsReadWithAnotherDescription(t *testing.T) {
-	servers(t, func(t *testing.T, r *rowLog) {
+// If the binlog lacks the names of columns, information_schema describes them.
+func TestRows_UsesCatalogWithoutRowMetadata(t *testing.T) {
+	onBothServers(t, func(t *testing.T, r *binlogDB) {
 		least := "MINIMAL"
 		if r.mariaDB() {
 			least = "NO_LOG"
@@ -280,7 +281,7 @@ func TestALogWithoutNamesIsReadWithAnotherDescription(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		wantRows(t, []string{shown(rows[0].new)}, `"ü" 18446744073709551615n "é"`)
+		wantRows(t, []string{formatRow(rows[0].new)}, `"ü" 18446744073709551615n "é"`)
 
 		info.Columns[0].DataType = "int"
 		want := fmt.Sprintf(`column "id" of %s.a: the column now has type int, but has type code 8 in the binlog: the row was written when the table had a different definition`, r.database)

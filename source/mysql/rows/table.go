@@ -12,19 +12,20 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
 )
 
-// TableInfo describes a table beyond the types in its table map. With binlog_row_metadata=FULL the table map describes
-// it as of the time of the rows; else information_schema does, as of now.
+// TableInfo describes a table beyond the column types in its table map. With
+// binlog_row_metadata=FULL, it comes from the table map and matches the rows. Otherwise it comes
+// from information_schema and describes the current table.
 type TableInfo struct {
-	Columns    []ColumnInfo // in the order of the log
-	PrimaryKey []int        // places in Columns, in the order of the key; empty for a table without one
-	Substitute bool         // PrimaryKey is another unique index, because there is no primary key; the log does not tell
-	Partial    error        // why the catalog may have hidden columns, and the key with them; nil if it has not
-	// versioned means that the last column of the key may be the ROW END column, see Clarify: MariaDB adds it to the
-	// keys of a system-versioned table.
+	Columns    []ColumnInfo // in binlog order
+	PrimaryKey []int        // indexes into Columns, in key order; empty if there is no key
+	Substitute bool         // PrimaryKey is a substitute unique index; not in the binlog
+	Partial    error        // why the catalog may have hidden columns and the key, or nil
+	// versioned means that the last key column may be ROW END, which MariaDB adds to the keys of a
+	// system-versioned table. See Clarify.
 	versioned bool
 }
 
-// Definition is the names of the columns, and of those of the primary key.
+// Definition returns the names of all columns and of the primary key columns.
 func (t *TableInfo) Definition() source.Definition {
 	d := source.Definition{Columns: make([]string, len(t.Columns)), PrimaryKey: make([]string, len(t.PrimaryKey))}
 	for i := range t.Columns {
@@ -40,19 +41,22 @@ func (t *TableInfo) Definition() source.Definition {
 type ColumnInfo struct {
 	Name     string
 	Unsigned bool
-	// Charset is that of a string, an enum or a set: "latin1", or "binary" for bytes; "" of other types.
+	// Charset is the charset of a string, ENUM or SET, such as "latin1" or "binary". It is "" for
+	// other types.
 	Charset  string
-	Elements []string // of an enum or a set, in UTF-8
-	// DataType is information_schema's DATA_TYPE; "" where the log described the table.
+	Elements []string // labels of an ENUM or SET, in UTF-8
+	// DataType is information_schema's DATA_TYPE; "" where the binlog described the table.
 	DataType string
-	Fraction int  // DATETIME_PRECISION, with DataType
-	RowEnd   bool // GENERATED ALWAYS AS ROW END, with DataType
-	// ambiguous means that the log does not tell the type, see Clarify. MariaDB logs BINARY(16), UUID and INET6 alike,
-	// and BINARY(4) and INET4. Of its old temporal types it does not log whether they have a fraction.
+	Fraction int  // DATETIME_PRECISION; set with DataType
+	RowEnd   bool // GENERATED ALWAYS AS ROW END; set with DataType
+	// ambiguous means that the binlog does not identify the type; see Clarify. MariaDB logs
+	// BINARY(16), UUID and INET6 alike, and also BINARY(4) and INET4. It does not log whether its
+	// old temporal types have fractional seconds.
 	ambiguous bool
 }
 
-// DescribeColumn makes the description of a column from what information_schema says of it. dataType is in lower case.
+// DescribeColumn builds a ColumnInfo from information_schema values. dataType must be in lower
+// case.
 func DescribeColumn(name, dataType, columnType, charset string) ColumnInfo {
 	c := ColumnInfo{Name: name, DataType: dataType, Charset: charset}
 	switch dataType {
@@ -66,8 +70,8 @@ func DescribeColumn(name, dataType, columnType, charset string) ColumnInfo {
 	return c
 }
 
-// TableInfoOf reads the metadata of a table map. named is false if it lacks the names of the columns, because the
-// server has another binlog_row_metadata than FULL.
+// TableInfoOf reads the metadata of a table map. named is false if the table map lacks column
+// names, because binlog_row_metadata is not FULL.
 func TableInfoOf(m *replication.TableMapEvent, mariaDB bool) (info *TableInfo, named bool, err error) {
 	if len(m.ColumnName) == 0 && len(m.ColumnType) > 0 {
 		return nil, false, nil
@@ -79,12 +83,14 @@ func TableInfoOf(m *replication.TableMapEvent, mariaDB bool) (info *TableInfo, n
 	return info, true, nil
 }
 
-// NeedsCatalog reports whether NewLayout needs to know more than the log tells. Then Clarify has to be called.
+// NeedsCatalog reports whether the binlog metadata is insufficient, so that Clarify must be called
+// before NewLayout.
 func (t *TableInfo) NeedsCatalog() bool {
 	return t.versioned || slices.ContainsFunc(t.Columns, func(c ColumnInfo) bool { return c.ambiguous && c.DataType == "" })
 }
 
-// Clarify adds what the log does not tell. now is the table in information_schema; its columns are found by name.
+// Clarify fills in what the binlog lacks. now is the table in information_schema; columns are
+// matched by name.
 func (t *TableInfo) Clarify(now *TableInfo) {
 	for i := range t.Columns {
 		c := &t.Columns[i]
@@ -92,18 +98,19 @@ func (t *TableInfo) Clarify(now *TableInfo) {
 		if c.ambiguous && at >= 0 {
 			c.DataType, c.Fraction = now.Columns[at].DataType, now.Columns[at].Fraction
 		}
-		c.RowEnd = at >= 0 && now.Columns[at].RowEnd || at < 0 && c.Name == "row_end" // the catalog lacks the column if the definition of the table does not name it
+		// An implicit row_end column is not in the catalog.
+		c.RowEnd = at >= 0 && now.Columns[at].RowEnd || at < 0 && c.Name == "row_end"
 	}
 	t.versioned = false
 	t.PrimaryKey = slices.DeleteFunc(t.PrimaryKey, func(i int) bool { return t.Columns[i].RowEnd })
 }
 
-// mayBeRowEnd reports whether a column of MariaDB has one of the types of a ROW END column.
+// mayBeRowEnd reports whether a MariaDB column has a type that ROW END can have.
 func (t *TableInfo) mayBeRowEnd(m *replication.TableMapEvent, i int) bool {
 	return m.ColumnType[i] == mysql.MYSQL_TYPE_TIMESTAMP2 && m.ColumnMeta[i] == 6 || m.ColumnType[i] == mysql.MYSQL_TYPE_LONGLONG && t.Columns[i].Unsigned
 }
 
-// IsSequence reports whether t has the columns of MariaDB's sequences, which the log has as tables.
+// IsSequence reports whether t has the columns of a MariaDB sequence, which is logged as a table.
 func (t *TableInfo) IsSequence() bool {
 	names := [...]string{"next_not_cached_value", "minimum_value", "maximum_value", "start_value", "increment", "cache_size", "cycle_option", "cycle_count"}
 	if len(t.Columns) != len(names) || len(t.PrimaryKey) > 0 {
@@ -134,10 +141,10 @@ func readTableInfo(m *replication.TableMapEvent, mariaDB bool) (*TableInfo, erro
 			}
 			numbers++
 		case code == mysql.MYSQL_TYPE_ENUM:
-			c.Charset, c.Elements, err = choiceOf(m, choices, m.EnumStrValue, enums)
+			c.Charset, c.Elements, err = enumOrSetInfo(m, choices, m.EnumStrValue, enums)
 			choices, enums = choices+1, enums+1
 		case code == mysql.MYSQL_TYPE_SET:
-			c.Charset, c.Elements, err = choiceOf(m, choices, m.SetStrValue, sets)
+			c.Charset, c.Elements, err = enumOrSetInfo(m, choices, m.SetStrValue, sets)
 			choices, sets = choices+1, sets+1
 		case isCharacter(code, mariaDB):
 			c.Charset = CharsetOf(collationAt(m.DefaultCharset, m.ColumnCharset, texts))
@@ -162,8 +169,8 @@ func readTableInfo(m *replication.TableMapEvent, mariaDB bool) (*TableInfo, erro
 	return info, nil
 }
 
-// realType returns the type of a column. A table map has an enum and a set as a string, and their real type in the
-// metadata.
+// realType returns the type of a column. A table map lists ENUM and SET as strings, with the real
+// type in the metadata.
 func realType(m *replication.TableMapEvent, i int) byte {
 	code, kind := m.ColumnType[i], byte(m.ColumnMeta[i]>>8)
 	if code == mysql.MYSQL_TYPE_STRING && (kind == mysql.MYSQL_TYPE_ENUM || kind == mysql.MYSQL_TYPE_SET) {
@@ -172,13 +179,13 @@ func realType(m *replication.TableMapEvent, i int) byte {
 	return code
 }
 
-// mayBePlugin reports whether a column of MariaDB may be of a type that comes from a plugin: UUID, INET6 or INET4.
+// mayBePlugin reports whether a MariaDB column may have a plugin type: UUID, INET6 or INET4.
 func mayBePlugin(m *replication.TableMapEvent, i int, charset string) bool {
 	length := m.ColumnMeta[i] & 0xff
 	return m.ColumnType[i] == mysql.MYSQL_TYPE_STRING && charset == charsetBinary && (length == 16 || length == 4)
 }
 
-// isNumeric reports whether a type has a bit in the bitmap of signs.
+// isNumeric reports whether a type has a bit in the signedness bitmap.
 func isNumeric(code byte) bool {
 	switch code {
 	case mysql.MYSQL_TYPE_TINY, mysql.MYSQL_TYPE_SHORT, mysql.MYSQL_TYPE_INT24, mysql.MYSQL_TYPE_LONG, mysql.MYSQL_TYPE_LONGLONG,
@@ -188,21 +195,21 @@ func isNumeric(code byte) bool {
 	return false
 }
 
-// isCharacter reports whether a type has a place in the list of collations.
+// isCharacter reports whether a type has an entry in the list of collations.
 func isCharacter(code byte, mariaDB bool) bool {
 	switch code {
 	case mysql.MYSQL_TYPE_STRING, mysql.MYSQL_TYPE_VAR_STRING, mysql.MYSQL_TYPE_VARCHAR, mysql.MYSQL_TYPE_BLOB, typeVarcharCompressed, typeBlobCompressed:
 		return true
 	case mysql.MYSQL_TYPE_GEOMETRY:
 		return mariaDB
-	case mysql.MYSQL_TYPE_VECTOR: // MariaDB's is a VARCHAR in the log
+	case mysql.MYSQL_TYPE_VECTOR: // MariaDB's is a VARCHAR in the binlog
 		return true
 	}
 	return false
 }
 
-// collationAt returns the collation of the nth column that has one. Either each of them has its own in the list, or
-// they have a common one, after which the exceptions follow. It returns 0 if there is none.
+// collationAt returns the collation of the nth column that has one, or 0. A table map lists either
+// one collation per column (each), or a default followed by exceptions (common).
 func collationAt(common, each []uint64, n int) uint64 {
 	if len(common) == 0 {
 		if n < len(each) {
@@ -218,11 +225,12 @@ func collationAt(common, each []uint64, n int) uint64 {
 	return common[0]
 }
 
-// choiceOf returns the charset and the elements of the nth column that is an enum or
-// a set, whose elements are the ofKind-th in lists.
-func choiceOf(m *replication.TableMapEvent, n int, lists [][][]byte, ofKind int) (charset string, elements []string, err error) {
+// enumOrSetInfo returns the charset and labels of the nth ENUM or SET column. Its labels are
+// lists[listIndex].
+func enumOrSetInfo(m *replication.TableMapEvent, n int, lists [][][]byte, listIndex int) (charset string, elements []string, err error) {
 	charset = CharsetOf(collationAt(m.EnumSetDefaultCharset, m.EnumSetColumnCharset, n))
-	if ofKind >= len(lists) || !convertible(charset) { // elementsOf returns an error if the column is wanted
+	if listIndex >= len(lists) || !convertible(charset) {
+		// elementsOf returns an error if the column is wanted.
 		return charset, nil, nil
 	}
 	convert, err := textDecoder(charset)
@@ -230,10 +238,10 @@ func choiceOf(m *replication.TableMapEvent, n int, lists [][][]byte, ofKind int)
 		return "", nil, err
 	}
 	if charset == charsetBinary {
-		convert = decodeUTF8 // its elements are text all the same
+		convert = decodeUTF8 // the labels are text even so
 	}
 	var a arena
-	for _, raw := range lists[ofKind] {
+	for _, raw := range lists[listIndex] {
 		text, err := convert(&a, raw)
 		if err != nil {
 			return "", nil, err
@@ -243,16 +251,16 @@ func choiceOf(m *replication.TableMapEvent, n int, lists [][][]byte, ofKind int)
 	return charset, elements, nil
 }
 
-// Mend reads the metadata of the columns again from the body of a table map that has COMPRESSED columns (MariaDB).
-// go-mysql does not know that these have metadata, and so gets that of the columns after them wrong.
+// Mend reparses the column metadata of a table map that has MariaDB COMPRESSED columns. go-mysql
+// does not know that these columns have metadata, and so misreads that of the following columns.
 func Mend(m *replication.TableMapEvent, body []byte) error {
 	if !slices.Contains(m.ColumnType, typeBlobCompressed) && !slices.Contains(m.ColumnType, typeVarcharCompressed) {
 		return nil
 	}
 	r := rowReader{rest: body}
-	r.take(8) // the table's number, flags
+	r.take(8) // table id and flags
 	for range 2 {
-		r.take(int(r.byte()) + 1) // a name and a zero
+		r.take(int(r.byte()) + 1) // a NUL-terminated name
 	}
 	r.take(int(r.packed())) // the types
 	lengths := rowReader{rest: r.take(int(r.packed()))}

@@ -8,8 +8,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// enumDecoder returns the decoder of an ENUM, of which the log has the number of the element. 0 stands for an invalid
-// value, which is printed as "".
+// enumDecoder returns the decoder for an ENUM, which the binlog stores as the label's number. 0 is
+// the invalid value, and is printed as "".
 func enumDecoder(width int, info *ColumnInfo) (decoder, error) {
 	elements, err := elementsOf(info, width, 1<<(8*width)-1)
 	if err != nil {
@@ -27,7 +27,7 @@ func enumDecoder(width int, info *ColumnInfo) (decoder, error) {
 	}, nil
 }
 
-// setDecoder returns the decoder of a SET, of which the log has a bit for each element.
+// setDecoder returns the decoder for a SET, which the binlog stores as a bitmask.
 func setDecoder(width int, info *ColumnInfo) (decoder, error) {
 	elements, err := elementsOf(info, width, 8*width)
 	if err != nil {
@@ -51,7 +51,7 @@ func setDecoder(width int, info *ColumnInfo) (decoder, error) {
 	}, nil
 }
 
-// elementsOf returns the elements of an enum or a set whose values have width bytes in the log.
+// elementsOf returns the elements of an enum or a set whose values have width bytes in the binlog.
 func elementsOf(info *ColumnInfo, width, maxElements int) ([][]byte, error) {
 	if len(info.Elements) > maxElements {
 		return nil, fmt.Errorf("the column now has %d ENUM or SET values, too many for its %d-byte width in the binlog: "+
@@ -70,8 +70,8 @@ func elementsOf(info *ColumnInfo, width, maxElements int) ([][]byte, error) {
 	return elements, nil
 }
 
-// decodeUTF8 is for text that is UTF-8 already. It replaces invalid bytes, such as half a surrogate pair, which the
-// servers have not always refused.
+// decodeUTF8 decodes text that is already UTF-8. It replaces invalid bytes, such as unpaired
+// surrogates, which some server versions accepted.
 func decodeUTF8(a *arena, wire []byte) (source.Value, error) {
 	if utf8.Valid(wire) {
 		return source.Value{Kind: source.Text, Bytes: wire}, nil

@@ -7,18 +7,18 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// clock is a date, a time of day, or a duration as the log has it. Its numbers may be out of range.
+// clock is a date, a time of day or a duration from the binlog. Its fields may be out of range.
 type clock struct {
 	year, month, day     int
 	hour, minute, second int
 	micros               int
 }
 
-// isZeroDate reports whether the month or the day is 0, which only MySQL and MariaDB allow. Such a date is printed as
-// the server does.
+// isZeroDate reports whether the month or the day is 0, which only MySQL and MariaDB allow. Such a
+// date is printed as the server does.
 func (c clock) isZeroDate() bool { return c.month == 0 || c.day == 0 }
 
-// decodeDate reads 15 bits of the year, 4 of the month, 5 of the day.
+// decodeDate decodes 15 bits of year, 4 of month and 5 of day.
 func decodeDate(a *arena, wire []byte) (source.Value, error) {
 	n := int(littleEndian(wire))
 	at := len(a.bytes)
@@ -26,8 +26,9 @@ func decodeDate(a *arena, wire []byte) (source.Value, error) {
 	return a.value(source.Text, at)
 }
 
-// datetimeDecoder returns the decoder of a DATETIME with this number of fractional digits: 17 bits of year and month
-// (13 months to a year), 5 of the day, 5 of the hour, 6 of the minute, 6 of the second, above a sign.
+// datetimeDecoder returns the decoder for a DATETIME with the given fractional digits. The encoding
+// is a sign bit, 17 bits of year*13+month, 5 of day, 5 of hour, 6 of minute and 6 of second,
+// followed by the fraction.
 func datetimeDecoder(digits int) decoder {
 	return func(a *arena, wire []byte) (source.Value, error) {
 		const sign = 1 << 39
@@ -46,7 +47,8 @@ func datetimeDecoder(digits int) decoder {
 	}
 }
 
-// timestampDecoder returns the decoder of a TIMESTAMP: seconds since 1970, and a fraction. 0 is the date 0000-00-00.
+// timestampDecoder returns the decoder of a TIMESTAMP: seconds since 1970, and a fraction. 0 is the
+// date 0000-00-00.
 func timestampDecoder(digits int) decoder {
 	return func(a *arena, wire []byte) (source.Value, error) {
 		return a.timestamp(int64(bigEndian(wire[:4])), fraction(wire[4:], digits), digits)
@@ -71,8 +73,8 @@ func (a *arena) timestamp(seconds int64, micros, digits int) (source.Value, erro
 	return a.value(source.Text, at)
 }
 
-// timeDecoder returns the decoder for TIME: a sign, 10 bits of the hour, 6 of the minute, 6 of the second, then the
-// fraction. A negative value is negated as a whole.
+// timeDecoder returns the decoder for TIME: a sign, 10 bits of the hour, 6 of the minute, 6 of the
+// second, then the fraction. A negative value is negated as a whole.
 func timeDecoder(digits int) decoder {
 	return func(a *arena, wire []byte) (source.Value, error) {
 		fractionBits := 8 * (len(wire) - 3)
@@ -83,12 +85,12 @@ func timeDecoder(digits int) decoder {
 		}
 		whole := n >> fractionBits
 		c := clock{hour: int(whole >> 12 & 1023), minute: int(whole >> 6 & 63), second: int(whole & 63)}
-		c.micros = scaled(uint64(n&(1<<fractionBits-1)), digits)
+		c.micros = toMicros(uint64(n&(1<<fractionBits-1)), digits)
 		return a.duration(c, negative)
 	}
 }
 
-// decodeOldTime reads the form of servers before 5.6: the digits hhmmss as a number.
+// decodeOldTime decodes the format used before MySQL 5.6: hhmmss as a decimal number.
 func decodeOldTime(a *arena, wire []byte) (source.Value, error) {
 	n := int32(littleEndian(wire)<<8) >> 8
 	negative := n < 0
@@ -98,7 +100,7 @@ func decodeOldTime(a *arena, wire []byte) (source.Value, error) {
 	return a.duration(clock{hour: int(n / 10000), minute: int(n / 100 % 100), second: int(n % 100)}, negative)
 }
 
-// decodeOldDatetime reads the form of servers before 5.6: the digits YYYYMMDDhhmmss as a number.
+// decodeOldDatetime decodes the format used before MySQL 5.6: YYYYMMDDhhmmss as a decimal number.
 func decodeOldDatetime(a *arena, wire []byte) (source.Value, error) {
 	n := littleEndian(wire)
 	day, second := int(n/1_000_000), int(n%1_000_000)
@@ -116,19 +118,19 @@ func decodeOldTimestamp(a *arena, wire []byte) (source.Value, error) {
 }
 
 // fraction reads the microseconds of a value with this number of fractional digits.
-func fraction(wire []byte, digits int) int { return scaled(bigEndian(wire), digits) }
+func fraction(wire []byte, digits int) int { return toMicros(bigEndian(wire), digits) }
 
-// scaled converts a fraction to microseconds. The log counts it in hundredths of a second for 1 or 2 digits, in ten
-// thousandths for 3 or 4, in millionths for 5 or 6.
-func scaled(n uint64, digits int) int {
+// toMicros converts a fraction to microseconds. The binlog stores hundredths of a second for 1 or 2
+// digits, ten-thousandths for 3 or 4, and millionths for 5 or 6.
+func toMicros(n uint64, digits int) int {
 	for range 3 - (digits+1)/2 {
 		n *= 100
 	}
 	return int(n)
 }
 
-// datetime writes a date and a time as ISO 8601 does. A zero date is written as the server prints it, with all its
-// digits.
+// datetime writes a date and time in ISO 8601. A zero date is written as the server prints it, with
+// all its fractional digits.
 func (a *arena) datetime(c clock, digits int) (source.Value, error) {
 	if c.hour > 23 || c.minute > 59 || c.second > 59 || c.micros > 999_999 {
 		return source.Value{}, fmt.Errorf("decoding a time: %02d:%02d:%02d.%06d is invalid", c.hour, c.minute, c.second, c.micros)
@@ -161,26 +163,26 @@ func (a *arena) duration(c clock, negative bool) (source.Value, error) {
 }
 
 func (a *arena) date(c clock) {
-	a.two(c.year / 100)
-	a.two(c.year % 100)
+	a.twoDigits(c.year / 100)
+	a.twoDigits(c.year % 100)
 	a.bytes = append(a.bytes, '-')
-	a.two(c.month)
+	a.twoDigits(c.month)
 	a.bytes = append(a.bytes, '-')
-	a.two(c.day)
+	a.twoDigits(c.day)
 }
 
 func (a *arena) timeOfDay(c clock) {
-	if c.hour > 99 { // only of a duration
+	if c.hour > 99 { // only in a duration
 		a.bytes = append(a.bytes, byte('0'+c.hour/100%10))
 	}
-	a.two(c.hour % 100)
+	a.twoDigits(c.hour % 100)
 	a.bytes = append(a.bytes, ':')
-	a.two(c.minute)
+	a.twoDigits(c.minute)
 	a.bytes = append(a.bytes, ':')
-	a.two(c.second)
+	a.twoDigits(c.second)
 }
 
-func (a *arena) two(n int) {
+func (a *arena) twoDigits(n int) {
 	a.bytes = append(a.bytes, byte('0'+n/10%10), byte('0'+n%10))
 }
 
@@ -196,7 +198,7 @@ func (a *arena) fraction(micros int) {
 	a.digits(micros, digits)
 }
 
-// digits writes the first digits of microseconds, after a point.
+// digits writes a decimal point and the leading digits of micros.
 func (a *arena) digits(micros, digits int) {
 	if digits == 0 {
 		return

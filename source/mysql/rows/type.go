@@ -10,7 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Types returns the types of the rows that are handed out. info is the one that the layout was made with.
+// Types returns the column types of the decoded rows. info must be the one passed to NewLayout.
 func (l *Layout) Types(info *TableInfo) []source.Type {
 	types := make([]source.Type, len(l.new))
 	for i := range l.columns {
@@ -21,14 +21,16 @@ func (l *Layout) Types(info *TableInfo) []source.Type {
 	return types
 }
 
-// TypeNamed returns the type of a column as the log gives it, from DATA_TYPE and COLUMN_TYPE of information_schema.
+// TypeNamed returns the type that a column has when decoded from the binlog, given its DATA_TYPE
+// and COLUMN_TYPE in information_schema.
 func TypeNamed(dataType, columnType string) source.Type {
 	codes := typesOf(dataType)
 	if len(codes) == 0 {
 		return source.Type{Base: source.TypeText}
 	}
 	var size, scale int
-	_, _ = fmt.Sscanf(strings.ToLower(columnType), dataType+"(%d,%d)", &size, &scale) // a number that the type lacks stays 0
+	// A missing size or scale stays 0.
+	_, _ = fmt.Sscanf(strings.ToLower(columnType), dataType+"(%d,%d)", &size, &scale)
 	info := DescribeColumn("", dataType, columnType, "")
 	if dataType == "vector" { // MariaDB logs it as a VARBINARY
 		info.Charset = charsetBinary

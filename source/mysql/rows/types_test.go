@@ -14,8 +14,8 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/internal/rowstest"
 )
 
-// clarify asks information_schema for what the log does not tell of columns.
-func (r *rowLog) clarify(t testing.TB, table string, info *TableInfo) {
+// clarify reads from information_schema the column details that the binlog lacks.
+func (r *binlogDB) clarify(t testing.TB, table string, info *TableInfo) {
 	t.Helper()
 	now := new(TableInfo)
 	for _, c := range r.query(t, fmt.Sprintf("SELECT column_name, data_type, COALESCE(datetime_precision, 0) FROM information_schema.columns WHERE table_schema = '%s' AND table_name = '%s'", r.database, table)) {
@@ -28,10 +28,10 @@ func (r *rowLog) clarify(t testing.TB, table string, info *TableInfo) {
 	info.Clarify(now)
 }
 
-// TestEveryTypeIsReadAsTheContractSays reads a table with a column for each type. Each row has a value in one of them.
-func TestEveryTypeIsReadAsTheContractSays(t *testing.T) {
+// The test reads a table with a column of each type. Each row has a value in one of the columns.
+func TestRows_DecodesEveryTypeAsDocumented(t *testing.T) {
 	tier.Set(t, tier.Smoke)
-	servers(t, func(t *testing.T, r *rowLog) {
+	onBothServers(t, func(t *testing.T, r *binlogDB) {
 		kinds := slices.DeleteFunc(rowstest.Types(), func(k rowstest.Type) bool { return k.Only != "" && k.Only != r.server.Flavour() })
 		columns, inserts, prints, samples := []string{"id int PRIMARY KEY"}, []string{}, []string{}, []sampleOf{}
 		for i := range kinds {
@@ -95,8 +95,8 @@ func (s *sampleOf) compare(t *testing.T, row []source.Value, id string) {
 	}
 }
 
-// rowsOf decodes all columns. Where the log does not tell their types, it asks information_schema.
-func (r *rowLog) rowsOf(t *testing.T, e rowsLogged) []rowCopy {
+// rowsOf decodes all columns, using information_schema for types that the binlog does not identify.
+func (r *binlogDB) rowsOf(t *testing.T, e mappedRows) []rowCopy {
 	t.Helper()
 	info, named, err := TableInfoOf(e.table, r.mariaDB())
 	if err != nil || !named {
@@ -110,10 +110,10 @@ func (r *rowLog) rowsOf(t *testing.T, e rowsLogged) []rowCopy {
 		described.Columns[i].ambiguous = true
 	}
 	r.clarify(t, string(e.table.Table), described)
-	if _, err := NewLayout(e.table, described, all(info)); err != nil {
+	if _, err := NewLayout(e.table, described, allColumns(info)); err != nil {
 		t.Errorf("information_schema contradicts the log: %v", err)
 	}
-	l, err := NewLayout(e.table, info, all(info))
+	l, err := NewLayout(e.table, info, allColumns(info))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -124,8 +124,8 @@ func (r *rowLog) rowsOf(t *testing.T, e rowsLogged) []rowCopy {
 	return rows
 }
 
-// all are the places of all columns.
-func all(info *TableInfo) (wanted []int) {
+// allColumns returns the indexes of all columns.
+func allColumns(info *TableInfo) (wanted []int) {
 	for i := range info.Columns {
 		wanted = append(wanted, i)
 	}

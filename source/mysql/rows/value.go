@@ -9,13 +9,13 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// decoder turns the log's encoding of a column into a value, whose bytes live in wire or in a.
+// decoder converts the binlog encoding of a column to a value, whose bytes live in wire or in a.
 type decoder func(a *arena, wire []byte) (source.Value, error)
 
 // maxKeptMemory is how much memory a buffer keeps between events.
 const maxKeptMemory = 1 << 20
 
-// arena is where the values of one row are written.
+// arena is the buffer for the values of one row.
 type arena struct{ bytes []byte }
 
 func (a *arena) reset() { a.bytes = a.bytes[:0] }
@@ -34,7 +34,8 @@ func (a *arena) value(kind source.Kind, at int) (source.Value, error) {
 	return source.Value{Kind: kind, Bytes: a.since(at)}, nil
 }
 
-// decoderOf returns the decoder of a wanted column. Its values are those of the table of types in docs/messages.md.
+// decoderOf returns the decoder for a wanted column. Its values follow the table of types in
+// docs/messages.md.
 func decoderOf(f field, info *ColumnInfo) (decoder, error) {
 	if info.DataType != "" && len(typesOf(info.DataType)) == 0 {
 		return nil, fmt.Errorf("the column's type %s is not supported", info.DataType)
@@ -87,8 +88,8 @@ func decoderOf(f field, info *ColumnInfo) (decoder, error) {
 	return nil, fmt.Errorf("in the binlog, the column has type %d, which cannot be decoded", f.code)
 }
 
-// stringDecoder returns the decoder for types of a fixed length: CHAR and BINARY, and those of MariaDB that are stored
-// like them.
+// stringDecoder returns the decoder for fixed-length types: CHAR, BINARY and MariaDB's plugin
+// types.
 func stringDecoder(f field, info *ColumnInfo) (decoder, error) {
 	switch {
 	case info.ambiguous && info.DataType == "":
@@ -105,7 +106,7 @@ func decodeBytes(_ *arena, wire []byte) (source.Value, error) {
 	return source.Value{Kind: source.Binary, Bytes: wire}, nil
 }
 
-// binaryDecoder adds the zeros at the end, which the log leaves out.
+// binaryDecoder restores the trailing zero bytes, which the binlog omits.
 func binaryDecoder(width int) decoder {
 	return func(a *arena, wire []byte) (source.Value, error) {
 		if len(wire) > width {
@@ -120,7 +121,7 @@ func binaryDecoder(width int) decoder {
 	}
 }
 
-// wrongSize is the error of a value that is not as long as its type says.
+// wrongSize returns the error for a value whose length does not match its type.
 func wrongSize(name string, wire []byte, want int) error {
 	return fmt.Errorf("decoding a %s: the value has %d bytes instead of %d", name, len(wire), want)
 }

@@ -10,70 +10,78 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// The bytes are those of real servers, or made by the rules of their format if no server of the tests writes them.
-func TestAValueIsDecodedFromItsBytes(t *testing.T) {
+// The bytes come from real servers, or follow the rules of the format if no test server writes
+// them.
+func TestDecoder_DecodesKnownBytes(t *testing.T) {
 	for _, c := range []struct {
-		column logged
+		column mappedColumn
 		wire   string
 		want   string
 	}{
-		{logged{mysql.MYSQL_TYPE_TINY, 0, ColumnInfo{}}, "80", "-128"},
-		{logged{mysql.MYSQL_TYPE_TINY, 0, ColumnInfo{Unsigned: true}}, "80", "128"},
-		{logged{mysql.MYSQL_TYPE_INT24, 0, ColumnInfo{}}, "000080", "-8388608"},
-		{logged{mysql.MYSQL_TYPE_INT24, 0, ColumnInfo{Unsigned: true}}, "ffffff", "16777215"},
-		{logged{mysql.MYSQL_TYPE_LONGLONG, 0, ColumnInfo{}}, "ffffffffffffffff", "-1n"},
-		{logged{mysql.MYSQL_TYPE_LONGLONG, 0, ColumnInfo{Unsigned: true}}, "ffffffffffffffff", "18446744073709551615n"},
-		{logged{mysql.MYSQL_TYPE_YEAR, 0, ColumnInfo{}}, "00", "0"},
-		{logged{mysql.MYSQL_TYPE_YEAR, 0, ColumnInfo{}}, "ff", "2155"},
-		{logged{mysql.MYSQL_TYPE_BIT, 1<<8 | 2, ColumnInfo{}}, "0301", "769"},
-		{logged{mysql.MYSQL_TYPE_BIT, 8 << 8, ColumnInfo{}}, "ffffffffffffffff", "18446744073709551615n"},
-		{logged{mysql.MYSQL_TYPE_FLOAT, 4, ColumnInfo{}}, "cdcccc3d", "0.1"},
-		{logged{mysql.MYSQL_TYPE_FLOAT, 4, ColumnInfo{}}, "0000c07f", "NaN"}, // no server writes these three
-		{logged{mysql.MYSQL_TYPE_FLOAT, 4, ColumnInfo{}}, "0000807f", "Infinity"},
-		{logged{mysql.MYSQL_TYPE_FLOAT, 4, ColumnInfo{}}, "000080ff", "-Infinity"},
-		{logged{mysql.MYSQL_TYPE_DOUBLE, 8, ColumnInfo{}}, "48afbc9af2d77a3e", "1e-7"},
-		{logged{mysql.MYSQL_TYPE_DOUBLE, 8, ColumnInfo{}}, "0000000000000080", "0"},
-		{logged{mysql.MYSQL_TYPE_NEWDECIMAL, 10<<8 | 2, ColumnInfo{}}, "8000000c32", `"12.50"`},
-		{logged{mysql.MYSQL_TYPE_NEWDECIMAL, 14<<8 | 4, ColumnInfo{}}, "810dfb38d204d2", `"1234567890.1234"`},
-		{logged{mysql.MYSQL_TYPE_NEWDECIMAL, 14<<8 | 4, ColumnInfo{}}, "7ef204c72dfb2d", `"-1234567890.1234"`},
-		{logged{mysql.MYSQL_TYPE_NEWDECIMAL, 2<<8 | 2, ColumnInfo{}}, "80", `"0.00"`},
-		{logged{mysql.MYSQL_TYPE_DATE, 0, ColumnInfo{}}, "75d50f", `"2026-11-21"`},
-		{logged{mysql.MYSQL_TYPE_DATE, 0, ColumnInfo{}}, "000000", `"0000-00-00"`},
-		{logged{mysql.MYSQL_TYPE_TIME, 0, ColumnInfo{}}, "590a80", `"-838:59:59"`},
-		{logged{mysql.MYSQL_TYPE_DATETIME, 0, ColumnInfo{}}, "681ced686d120000", `"2026-11-21T10:50:00"`},
-		{logged{mysql.MYSQL_TYPE_DATETIME, 0, ColumnInfo{}}, "0000000000000000", `"0000-00-00 00:00:00"`},
-		{logged{mysql.MYSQL_TYPE_TIMESTAMP, 0, ColumnInfo{}}, "01000000", `"1970-01-01T00:00:01Z"`},
-		{logged{mysql.MYSQL_TYPE_TIMESTAMP, 0, ColumnInfo{}}, "00000000", `"0000-00-00 00:00:00"`},
-		{logged{mysql.MYSQL_TYPE_TIMESTAMP2, 6, ColumnInfo{}}, "ffffffff 0f423f", `"2106-02-07T06:28:15.999999Z"`}, // MariaDB from 11.5 on
-		{logged{mysql.MYSQL_TYPE_TIMESTAMP2, 6, ColumnInfo{}}, "00000000 000000", `"0000-00-00 00:00:00.000000"`},
-		{logged{mysql.MYSQL_TYPE_TIME2, 2, ColumnInfo{}}, "7fffff ff", `"-00:00:00.01"`},
-		{logged{mysql.MYSQL_TYPE_TIME2, 2, ColumnInfo{}}, "7fffff 9d", `"-00:00:00.99"`},
-		{logged{mysql.MYSQL_TYPE_TIME2, 2, ColumnInfo{}}, "7fffff 00", `"-00:00:01"`},
-		{logged{mysql.MYSQL_TYPE_TIME2, 2, ColumnInfo{}}, "7ffffe f6", `"-00:00:01.1"`},
-		{logged{mysql.MYSQL_TYPE_TIME2, 6, ColumnInfo{}}, "800000 000001", `"00:00:00.000001"`},
-		{logged{mysql.MYSQL_TYPE_DATETIME2, 0, ColumnInfo{}}, "8000000000", `"0000-00-00 00:00:00"`},
-		{logged{mysql.MYSQL_TYPE_STRING, 0xfe<<8 | 3, ColumnInfo{Charset: charsetBinary}}, "02 6100", "610000"},
-		{logged{mysql.MYSQL_TYPE_STRING, 0xfe<<8 | 16, ColumnInfo{Charset: charsetBinary, DataType: "uuid"}}, "01 7f", `"7f000000-0000-0000-0000-000000000000"`},
-		{logged{mysql.MYSQL_TYPE_STRING, 0xfe<<8 | 16, ColumnInfo{Charset: charsetBinary, DataType: "inet6"}}, "00", `"::"`},
-		{logged{mysql.MYSQL_TYPE_STRING, 0xf7<<8 | 2, ColumnInfo{Charset: "utf8mb4", Elements: []string{"a", "b"}}}, "0200", `"b"`},
-		{logged{mysql.MYSQL_TYPE_STRING, 0xf7<<8 | 1, ColumnInfo{Charset: "utf8mb4", Elements: []string{"a", "b"}}}, "00", `""`},
-		{logged{mysql.MYSQL_TYPE_STRING, 0xf8<<8 | 8, ColumnInfo{Charset: "utf8mb4", Elements: []string{"a", "b"}}}, "0300000000000000", `"a,b"`},
-		{logged{mysql.MYSQL_TYPE_STRING, 100, ColumnInfo{Charset: "latin1"}}, "01 e9", `"é"`}, // from before 5.0
-		{logged{mysql.MYSQL_TYPE_JSON, 4, ColumnInfo{}}, "00000000", `"null"`},
-		{logged{mysql.MYSQL_TYPE_NULL, 0, ColumnInfo{}}, "", "refused"},
-		// What no server writes.
-		{logged{mysql.MYSQL_TYPE_NEWDECIMAL, 10<<8 | 2, ColumnInfo{}}, "8000000c64", "error"}, // 100 hundredths
-		{logged{mysql.MYSQL_TYPE_NEWDECIMAL, 10<<8 | 2, ColumnInfo{}}, "ffffffff00", "error"},
-		{logged{mysql.MYSQL_TYPE_DATETIME2, 0, ColumnInfo{}}, "7fffffffff", "error"}, // negative
-		{logged{mysql.MYSQL_TYPE_DATETIME2, 0, ColumnInfo{}}, "80ffffffff", "error"}, // 31 hours
-		{logged{mysql.MYSQL_TYPE_TIME2, 0, ColumnInfo{}}, "80003c", "error"},         // 60 seconds
-		{logged{mysql.MYSQL_TYPE_DATETIME, 0, ColumnInfo{}}, "ffffffffffffffff", "error"},
-		{logged{mysql.MYSQL_TYPE_TIMESTAMP2, 2, ColumnInfo{}}, "00000001 64", "error"},
-		{logged{mysql.MYSQL_TYPE_STRING, 0xfe<<8 | 2, ColumnInfo{Charset: charsetBinary}}, "03 616263", "error"},
-		{logged{mysql.MYSQL_TYPE_STRING, 0xfe<<8 | 16, ColumnInfo{Charset: charsetBinary, DataType: "uuid"}}, "11 0102030405060708090a0b0c0d0e0f1011", "error"},
-		{logged{mysql.MYSQL_TYPE_STRING, 0xf7<<8 | 1, ColumnInfo{Charset: "utf8mb4", Elements: []string{"a", "b"}}}, "03", "error"},
-		{logged{mysql.MYSQL_TYPE_STRING, 0xf8<<8 | 1, ColumnInfo{Charset: "utf8mb4", Elements: []string{"a", "b"}}}, "04", "error"},
-		{logged{mysql.MYSQL_TYPE_VARCHAR, 80, ColumnInfo{Charset: "utf16"}}, "01 61", "error"},
+		{mappedColumn{mysql.MYSQL_TYPE_TINY, 0, ColumnInfo{}}, "80", "-128"},
+		{mappedColumn{mysql.MYSQL_TYPE_TINY, 0, ColumnInfo{Unsigned: true}}, "80", "128"},
+		{mappedColumn{mysql.MYSQL_TYPE_INT24, 0, ColumnInfo{}}, "000080", "-8388608"},
+		{mappedColumn{mysql.MYSQL_TYPE_INT24, 0, ColumnInfo{Unsigned: true}}, "ffffff", "16777215"},
+		{mappedColumn{mysql.MYSQL_TYPE_LONGLONG, 0, ColumnInfo{}}, "ffffffffffffffff", "-1n"},
+		{mappedColumn{mysql.MYSQL_TYPE_LONGLONG, 0, ColumnInfo{Unsigned: true}}, "ffffffffffffffff", "18446744073709551615n"},
+		{mappedColumn{mysql.MYSQL_TYPE_YEAR, 0, ColumnInfo{}}, "00", "0"},
+		{mappedColumn{mysql.MYSQL_TYPE_YEAR, 0, ColumnInfo{}}, "ff", "2155"},
+		{mappedColumn{mysql.MYSQL_TYPE_BIT, 1<<8 | 2, ColumnInfo{}}, "0301", "769"},
+		{mappedColumn{mysql.MYSQL_TYPE_BIT, 8 << 8, ColumnInfo{}}, "ffffffffffffffff", "18446744073709551615n"},
+		{mappedColumn{mysql.MYSQL_TYPE_FLOAT, 4, ColumnInfo{}}, "cdcccc3d", "0.1"},
+		// No server writes these three.
+		{mappedColumn{mysql.MYSQL_TYPE_FLOAT, 4, ColumnInfo{}}, "0000c07f", "NaN"},
+		{mappedColumn{mysql.MYSQL_TYPE_FLOAT, 4, ColumnInfo{}}, "0000807f", "Infinity"},
+		{mappedColumn{mysql.MYSQL_TYPE_FLOAT, 4, ColumnInfo{}}, "000080ff", "-Infinity"},
+		{mappedColumn{mysql.MYSQL_TYPE_DOUBLE, 8, ColumnInfo{}}, "48afbc9af2d77a3e", "1e-7"},
+		{mappedColumn{mysql.MYSQL_TYPE_DOUBLE, 8, ColumnInfo{}}, "0000000000000080", "0"},
+		{mappedColumn{mysql.MYSQL_TYPE_NEWDECIMAL, 10<<8 | 2, ColumnInfo{}}, "8000000c32", `"12.50"`},
+		{mappedColumn{mysql.MYSQL_TYPE_NEWDECIMAL, 14<<8 | 4, ColumnInfo{}}, "810dfb38d204d2", `"1234567890.1234"`},
+		{mappedColumn{mysql.MYSQL_TYPE_NEWDECIMAL, 14<<8 | 4, ColumnInfo{}}, "7ef204c72dfb2d", `"-1234567890.1234"`},
+		{mappedColumn{mysql.MYSQL_TYPE_NEWDECIMAL, 2<<8 | 2, ColumnInfo{}}, "80", `"0.00"`},
+		{mappedColumn{mysql.MYSQL_TYPE_DATE, 0, ColumnInfo{}}, "75d50f", `"2026-11-21"`},
+		{mappedColumn{mysql.MYSQL_TYPE_DATE, 0, ColumnInfo{}}, "000000", `"0000-00-00"`},
+		{mappedColumn{mysql.MYSQL_TYPE_TIME, 0, ColumnInfo{}}, "590a80", `"-838:59:59"`},
+		{mappedColumn{mysql.MYSQL_TYPE_DATETIME, 0, ColumnInfo{}}, "681ced686d120000", `"2026-11-21T10:50:00"`},
+		{mappedColumn{mysql.MYSQL_TYPE_DATETIME, 0, ColumnInfo{}}, "0000000000000000", `"0000-00-00 00:00:00"`},
+		{mappedColumn{mysql.MYSQL_TYPE_TIMESTAMP, 0, ColumnInfo{}}, "01000000", `"1970-01-01T00:00:01Z"`},
+		{mappedColumn{mysql.MYSQL_TYPE_TIMESTAMP, 0, ColumnInfo{}}, "00000000", `"0000-00-00 00:00:00"`},
+		// MariaDB from 11.5 on.
+		{mappedColumn{mysql.MYSQL_TYPE_TIMESTAMP2, 6, ColumnInfo{}}, "ffffffff 0f423f", `"2106-02-07T06:28:15.999999Z"`},
+		{mappedColumn{mysql.MYSQL_TYPE_TIMESTAMP2, 6, ColumnInfo{}}, "00000000 000000", `"0000-00-00 00:00:00.000000"`},
+		{mappedColumn{mysql.MYSQL_TYPE_TIME2, 2, ColumnInfo{}}, "7fffff ff", `"-00:00:00.01"`},
+		{mappedColumn{mysql.MYSQL_TYPE_TIME2, 2, ColumnInfo{}}, "7fffff 9d", `"-00:00:00.99"`},
+		{mappedColumn{mysql.MYSQL_TYPE_TIME2, 2, ColumnInfo{}}, "7fffff 00", `"-00:00:01"`},
+		{mappedColumn{mysql.MYSQL_TYPE_TIME2, 2, ColumnInfo{}}, "7ffffe f6", `"-00:00:01.1"`},
+		{mappedColumn{mysql.MYSQL_TYPE_TIME2, 6, ColumnInfo{}}, "800000 000001", `"00:00:00.000001"`},
+		{mappedColumn{mysql.MYSQL_TYPE_DATETIME2, 0, ColumnInfo{}}, "8000000000", `"0000-00-00 00:00:00"`},
+		{mappedColumn{mysql.MYSQL_TYPE_STRING, 0xfe<<8 | 3, ColumnInfo{Charset: charsetBinary}}, "02 6100", "610000"},
+		{mappedColumn{mysql.MYSQL_TYPE_STRING, 0xfe<<8 | 16, ColumnInfo{Charset: charsetBinary, DataType: "uuid"}}, "01 7f", `"7f000000-0000-0000-0000-000000000000"`},
+		{mappedColumn{mysql.MYSQL_TYPE_STRING, 0xfe<<8 | 16, ColumnInfo{Charset: charsetBinary, DataType: "inet6"}}, "00", `"::"`},
+		{mappedColumn{mysql.MYSQL_TYPE_STRING, 0xf7<<8 | 2, ColumnInfo{Charset: "utf8mb4", Elements: []string{"a", "b"}}}, "0200", `"b"`},
+		{mappedColumn{mysql.MYSQL_TYPE_STRING, 0xf7<<8 | 1, ColumnInfo{Charset: "utf8mb4", Elements: []string{"a", "b"}}}, "00", `""`},
+		{mappedColumn{mysql.MYSQL_TYPE_STRING, 0xf8<<8 | 8, ColumnInfo{Charset: "utf8mb4", Elements: []string{"a", "b"}}}, "0300000000000000", `"a,b"`},
+		// From before 5.0.
+		{mappedColumn{mysql.MYSQL_TYPE_STRING, 100, ColumnInfo{Charset: "latin1"}}, "01 e9", `"é"`},
+		{mappedColumn{mysql.MYSQL_TYPE_JSON, 4, ColumnInfo{}}, "00000000", `"null"`},
+		{mappedColumn{mysql.MYSQL_TYPE_NULL, 0, ColumnInfo{}}, "", "refused"},
+		// Values that no server writes.
+		// 100 hundredths.
+		{mappedColumn{mysql.MYSQL_TYPE_NEWDECIMAL, 10<<8 | 2, ColumnInfo{}}, "8000000c64", "error"},
+		{mappedColumn{mysql.MYSQL_TYPE_NEWDECIMAL, 10<<8 | 2, ColumnInfo{}}, "ffffffff00", "error"},
+		// negative.
+		{mappedColumn{mysql.MYSQL_TYPE_DATETIME2, 0, ColumnInfo{}}, "7fffffffff", "error"},
+		// 31 hours.
+		{mappedColumn{mysql.MYSQL_TYPE_DATETIME2, 0, ColumnInfo{}}, "80ffffffff", "error"},
+		// 60 seconds.
+		{mappedColumn{mysql.MYSQL_TYPE_TIME2, 0, ColumnInfo{}}, "80003c", "error"},
+		{mappedColumn{mysql.MYSQL_TYPE_DATETIME, 0, ColumnInfo{}}, "ffffffffffffffff", "error"},
+		{mappedColumn{mysql.MYSQL_TYPE_TIMESTAMP2, 2, ColumnInfo{}}, "00000001 64", "error"},
+		{mappedColumn{mysql.MYSQL_TYPE_STRING, 0xfe<<8 | 2, ColumnInfo{Charset: charsetBinary}}, "03 616263", "error"},
+		{mappedColumn{mysql.MYSQL_TYPE_STRING, 0xfe<<8 | 16, ColumnInfo{Charset: charsetBinary, DataType: "uuid"}}, "11 0102030405060708090a0b0c0d0e0f1011", "error"},
+		{mappedColumn{mysql.MYSQL_TYPE_STRING, 0xf7<<8 | 1, ColumnInfo{Charset: "utf8mb4", Elements: []string{"a", "b"}}}, "03", "error"},
+		{mappedColumn{mysql.MYSQL_TYPE_STRING, 0xf8<<8 | 1, ColumnInfo{Charset: "utf8mb4", Elements: []string{"a", "b"}}}, "04", "error"},
+		{mappedColumn{mysql.MYSQL_TYPE_VARCHAR, 80, ColumnInfo{Charset: "utf16"}}, "01 61", "error"},
 	} {
 		f, err := newField(c.column.code, c.column.meta)
 		if err != nil {
@@ -96,35 +104,35 @@ func TestAValueIsDecodedFromItsBytes(t *testing.T) {
 		if err != nil && c.want == "error" {
 			continue
 		}
-		if err != nil || shown([]source.Value{got}) != c.want {
-			t.Errorf("type %d, %s: got %s %v, want %s", c.column.code, c.wire, shown([]source.Value{got}), err, c.want)
+		if err != nil || formatRow([]source.Value{got}) != c.want {
+			t.Errorf("type %d, %s: got %s %v, want %s", c.column.code, c.wire, formatRow([]source.Value{got}), err, c.want)
 		}
 	}
 }
 
-func TestWhatTheLogCannotSayOfAColumnIsRefused(t *testing.T) {
+func TestNewLayout_RejectsUndecodableColumns(t *testing.T) {
 	for _, c := range []struct {
-		column logged
+		column mappedColumn
 		want   string
 	}{
-		{logged{mysql.MYSQL_TYPE_DECIMAL, 0, ColumnInfo{}}, "in the binlog, the column has type 0, which is not supported"},
-		{logged{200, 0, ColumnInfo{}}, "in the binlog, the column has type 200, which is not supported"},
-		{logged{mysql.MYSQL_TYPE_NEWDECIMAL, 2<<8 | 3, ColumnInfo{}}, "in the binlog, the column has the invalid type DECIMAL(2,3)"},
-		{logged{mysql.MYSQL_TYPE_NEWDECIMAL, 66 << 8, ColumnInfo{}}, "in the binlog, the column has the invalid type DECIMAL(66,0)"},
-		{logged{mysql.MYSQL_TYPE_BLOB, 5, ColumnInfo{}}, "with a length prefix of 5 bytes, but only 1 to 4 are valid"},
-		{logged{mysql.MYSQL_TYPE_TIME2, 7, ColumnInfo{}}, "in the binlog, the column has a fractional seconds precision of 7, but the maximum is 6"},
-		{logged{mysql.MYSQL_TYPE_BIT, 8<<8 | 1, ColumnInfo{}}, "in the binlog, the BIT column has 65 bits, but the maximum is 64"},
-		{logged{mysql.MYSQL_TYPE_STRING, 0xf7<<8 | 3, ColumnInfo{}}, "an ENUM or SET of 3 bytes"},
-		{logged{mysql.MYSQL_TYPE_STRING, 0x01<<8 | 3, ColumnInfo{}}, "the string type 1,"},
-		{logged{mysql.MYSQL_TYPE_VARCHAR, 9, ColumnInfo{}}, "the column's charset is unknown"},
-		{logged{mysql.MYSQL_TYPE_STRING, 0xf7<<8 | 1, ColumnInfo{Charset: "utf8mb4"}}, "the column's ENUM or SET values are unknown"},
-		{logged{mysql.MYSQL_TYPE_STRING, 0xf8<<8 | 1, ColumnInfo{Charset: "klingon"}}, "the column's charset klingon cannot be converted"},
-		{logged{mysql.MYSQL_TYPE_STRING, 0xf8<<8 | 1, ColumnInfo{Charset: "utf8mb4", Elements: slices.Repeat([]string{"a"}, 9)}}, "the " +
+		{mappedColumn{mysql.MYSQL_TYPE_DECIMAL, 0, ColumnInfo{}}, "in the binlog, the column has type 0, which is not supported"},
+		{mappedColumn{200, 0, ColumnInfo{}}, "in the binlog, the column has type 200, which is not supported"},
+		{mappedColumn{mysql.MYSQL_TYPE_NEWDECIMAL, 2<<8 | 3, ColumnInfo{}}, "in the binlog, the column has the invalid type DECIMAL(2,3)"},
+		{mappedColumn{mysql.MYSQL_TYPE_NEWDECIMAL, 66 << 8, ColumnInfo{}}, "in the binlog, the column has the invalid type DECIMAL(66,0)"},
+		{mappedColumn{mysql.MYSQL_TYPE_BLOB, 5, ColumnInfo{}}, "with a length prefix of 5 bytes, but only 1 to 4 are valid"},
+		{mappedColumn{mysql.MYSQL_TYPE_TIME2, 7, ColumnInfo{}}, "in the binlog, the column has a fractional seconds precision of 7, but the maximum is 6"},
+		{mappedColumn{mysql.MYSQL_TYPE_BIT, 8<<8 | 1, ColumnInfo{}}, "in the binlog, the BIT column has 65 bits, but the maximum is 64"},
+		{mappedColumn{mysql.MYSQL_TYPE_STRING, 0xf7<<8 | 3, ColumnInfo{}}, "an ENUM or SET of 3 bytes"},
+		{mappedColumn{mysql.MYSQL_TYPE_STRING, 0x01<<8 | 3, ColumnInfo{}}, "the string type 1,"},
+		{mappedColumn{mysql.MYSQL_TYPE_VARCHAR, 9, ColumnInfo{}}, "the column's charset is unknown"},
+		{mappedColumn{mysql.MYSQL_TYPE_STRING, 0xf7<<8 | 1, ColumnInfo{Charset: "utf8mb4"}}, "the column's ENUM or SET values are unknown"},
+		{mappedColumn{mysql.MYSQL_TYPE_STRING, 0xf8<<8 | 1, ColumnInfo{Charset: "klingon"}}, "the column's charset klingon cannot be converted"},
+		{mappedColumn{mysql.MYSQL_TYPE_STRING, 0xf8<<8 | 1, ColumnInfo{Charset: "utf8mb4", Elements: slices.Repeat([]string{"a"}, 9)}}, "the " +
 			"column now has 9 ENUM or SET values, too many for its 1-byte width in the binlog"},
-		{logged{mysql.MYSQL_TYPE_STRING, 0xfe<<8 | 4, ColumnInfo{DataType: "uuid"}}, "the column now has type uuid, but is 4 bytes wide in the binlog"},
-		{logged{mysql.MYSQL_TYPE_STRING, 0xfe<<8 | 8, ColumnInfo{Charset: charsetBinary, DataType: "macaddr"}}, "the column's type macaddr is not supported"},
-		{logged{typeBlobCompressed, 0, ColumnInfo{}}, "the column is COMPRESSED, and the binlog does not give its length"},
-		{logged{typeVarcharCompressed, 9, ColumnInfo{}}, "the column is COMPRESSED, so its values cannot be read from the binlog"},
+		{mappedColumn{mysql.MYSQL_TYPE_STRING, 0xfe<<8 | 4, ColumnInfo{DataType: "uuid"}}, "the column now has type uuid, but is 4 bytes wide in the binlog"},
+		{mappedColumn{mysql.MYSQL_TYPE_STRING, 0xfe<<8 | 8, ColumnInfo{Charset: charsetBinary, DataType: "macaddr"}}, "the column's type macaddr is not supported"},
+		{mappedColumn{typeBlobCompressed, 0, ColumnInfo{}}, "the column is COMPRESSED, and the binlog does not give its length"},
+		{mappedColumn{typeVarcharCompressed, 9, ColumnInfo{}}, "the column is COMPRESSED, so its values cannot be read from the binlog"},
 	} {
 		f, err := newField(c.column.code, c.column.meta)
 		if err == nil {
@@ -136,14 +144,14 @@ func TestWhatTheLogCannotSayOfAColumnIsRefused(t *testing.T) {
 	}
 }
 
-func TestADocumentThatIsDamagedIsAnError(t *testing.T) {
+func TestDecodeJSON_RejectsCorruptDocument(t *testing.T) {
 	for wire, want := range map[string]string{
 		"04":                                "the document is damaged",
 		"0403":                              "the document contains a literal with the unknown code 3",
 		"0500":                              "the document is damaged",
 		"0d0000":                            "the document has a value of the unknown type 13",
 		"0c":                                "the document is damaged",
-		"0c01ff":                            "the document is damaged", // no UTF-8
+		"0c01ff":                            "the document is damaged", // not UTF-8
 		"0c0561":                            "the document is damaged",
 		"0cffffffffffffffffffff01":          "the document is damaged",
 		"0f":                                "the document is damaged",
@@ -163,7 +171,7 @@ func TestADocumentThatIsDamagedIsAnError(t *testing.T) {
 		"03 01000000 0e000000 0701000000":   "the document is damaged",
 		"00 0100 0c00 0b00 0100 04 0000 61": "", // {"a": null}
 		"00 0100 0c00 0c00 0100 04 0000 61": "the document is damaged",
-		"02 0100 0700 02 0000":              "the document is damaged", // in itself
+		"02 0100 0700 02 0000":              "the document is damaged", // contains itself
 		"02 0100 0700 02 0000" + strings.Repeat("00", 400): "nested more than 100 levels deep",
 	} {
 		var a arena
@@ -175,7 +183,7 @@ func TestADocumentThatIsDamagedIsAnError(t *testing.T) {
 }
 
 // In this document each array holds the next one twice, and so the last one 2^30 times.
-func TestADocumentDoesNotExplode(t *testing.T) {
+func TestDecodeJSON_BoundsExponentialExpansion(t *testing.T) {
 	wire := []byte{jsonSmallArray}
 	for level := range 30 {
 		size := 10*(30-level) + 4

@@ -18,32 +18,32 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// rowLog is a database on a real server, whose log is read with nothing but go-mysql.
-type rowLog struct {
+// binlogDB is a database on a real server, whose binlog is read with go-mysql alone.
+type binlogDB struct {
 	server   *devstack.MySQL
 	database string
 	from     mysql.Position
 }
 
-// servers runs a test on both servers.
-func servers(t *testing.T, test func(t *testing.T, r *rowLog)) {
+// onBothServers runs a test on both servers.
+func onBothServers(t *testing.T, test func(t *testing.T, r *binlogDB)) {
 	t.Helper()
 	for flavour, server := range map[string]func(testing.TB) *devstack.MySQL{"mysql": devtest.MySQL, "mariadb": devtest.MariaDB} {
-		t.Run(flavour, func(t *testing.T) { test(t, newRowLog(t, server(t))) })
+		t.Run(flavour, func(t *testing.T) { test(t, newBinlogDB(t, server(t))) })
 	}
 }
 
-func newRowLog(t testing.TB, server *devstack.MySQL) *rowLog {
+func newBinlogDB(t testing.TB, server *devstack.MySQL) *binlogDB {
 	t.Helper()
-	r := &rowLog{server: server, database: devtest.DatabaseOnMySQL(t, server)}
+	r := &binlogDB{server: server, database: devtest.DatabaseOnMySQL(t, server)}
 	r.from = r.end(t)
 	return r
 }
 
-func (r *rowLog) mariaDB() bool { return r.server.Flavour() == "mariadb" }
+func (r *binlogDB) mariaDB() bool { return r.server.Flavour() == "mariadb" }
 
-// end is where the log ends now.
-func (r *rowLog) end(t testing.TB) mysql.Position {
+// end returns the current end of the binlog.
+func (r *binlogDB) end(t testing.TB) mysql.Position {
 	t.Helper()
 	sql := "SHOW BINARY LOG STATUS"
 	if r.mariaDB() {
@@ -57,14 +57,14 @@ func (r *rowLog) end(t testing.TB) mysql.Position {
 	return mysql.Position{Name: row[0], Pos: uint32(at)}
 }
 
-func (r *rowLog) run(t testing.TB, sql string) {
+func (r *binlogDB) run(t testing.TB, sql string) {
 	t.Helper()
 	if err := r.server.Exec(t.Context(), r.database, sql); err != nil {
 		t.Fatalf("%.200s: %v", sql, err)
 	}
 }
 
-func (r *rowLog) query(t testing.TB, sql string) [][]string {
+func (r *binlogDB) query(t testing.TB, sql string) [][]string {
 	t.Helper()
 	rows, err := r.server.Query(t.Context(), r.database, sql)
 	if err != nil {
@@ -73,15 +73,15 @@ func (r *rowLog) query(t testing.TB, sql string) [][]string {
 	return rows
 }
 
-// rowsLogged is an event with rows, behind the table map that it goes with.
-type rowsLogged struct {
+// mappedRows is a rows event with its table map.
+type mappedRows struct {
 	table *replication.TableMapEvent
 	kind  replication.EventType
 	body  []byte
 }
 
-// events returns the events with rows of the database since the last call.
-func (r *rowLog) events(t testing.TB) (found []rowsLogged) {
+// events returns the database's rows events since the last call.
+func (r *binlogDB) events(t testing.TB) (found []mappedRows) {
 	t.Helper()
 	r.follow(t, func(e *replication.BinlogEvent) {
 		if m, ok := e.Event.(*replication.TableMapEvent); ok {
@@ -90,14 +90,14 @@ func (r *rowLog) events(t testing.TB) (found []rowsLogged) {
 			}
 		}
 		if rows, ok := e.Event.(*replication.RowsEvent); ok && string(rows.Table.Schema) == r.database {
-			found = append(found, rowsLogged{rows.Table, e.Header.EventType, bodyOf(e)})
+			found = append(found, mappedRows{rows.Table, e.Header.EventType, bodyOf(e)})
 		}
 	})
 	return found
 }
 
-// follow reads the log from the end of the last call on.
-func (r *rowLog) follow(t testing.TB, each func(*replication.BinlogEvent)) {
+// follow reads the binlog from where the last call ended.
+func (r *binlogDB) follow(t testing.TB, each func(*replication.BinlogEvent)) {
 	t.Helper()
 	to := r.end(t)
 	host, port, err := net.SplitHostPort(r.server.Addr())
@@ -111,7 +111,8 @@ func (r *rowLog) follow(t testing.TB, each func(*replication.BinlogEvent)) {
 	syncer := replication.NewBinlogSyncer(replication.BinlogSyncerConfig{
 		ServerID: 4_000_000_000, Flavor: r.server.Flavour(), Host: host, Port: uint16(number), User: "root",
 		Logger: slog.New(slog.DiscardHandler), DisableRetrySync: true, VerifyChecksum: true, EventCacheCount: 1,
-		RowsEventDecodeFunc: func(e *replication.RowsEvent, data []byte) error { // does not decode the rows
+		// Does not decode the rows.
+		RowsEventDecodeFunc: func(e *replication.RowsEvent, data []byte) error {
 			_, err := e.DecodeHeader(data)
 			return err
 		},
@@ -142,7 +143,7 @@ func bodyOf(e *replication.BinlogEvent) []byte {
 }
 
 // layout returns the layout of an event's rows, for all columns or those that are named.
-func (r *rowLog) layout(t testing.TB, e rowsLogged, columns ...string) *Layout {
+func (r *binlogDB) layout(t testing.TB, e mappedRows, columns ...string) *Layout {
 	t.Helper()
 	l, err := r.tryLayout(t, e, columns...)
 	if err != nil {
@@ -151,7 +152,7 @@ func (r *rowLog) layout(t testing.TB, e rowsLogged, columns ...string) *Layout {
 	return l
 }
 
-func (r *rowLog) tryLayout(t testing.TB, e rowsLogged, columns ...string) (*Layout, error) {
+func (r *binlogDB) tryLayout(t testing.TB, e mappedRows, columns ...string) (*Layout, error) {
 	t.Helper()
 	info, named, err := TableInfoOf(e.table, r.mariaDB())
 	if err != nil || !named {
@@ -168,10 +169,10 @@ func (r *rowLog) tryLayout(t testing.TB, e rowsLogged, columns ...string) (*Layo
 	return NewLayout(e.table, info, wanted)
 }
 
-// rowCopy is a row as it was and as it is, for longer than the call.
+// rowCopy holds copies of a row's before and after images that outlive the callback.
 type rowCopy struct{ old, new []source.Value }
 
-func copyRows(l *Layout, e rowsLogged) (rows []rowCopy, err error) {
+func copyRows(l *Layout, e mappedRows) (rows []rowCopy, err error) {
 	keep := func(row []source.Value) (kept []source.Value) {
 		for _, v := range row {
 			kept = append(kept, source.Value{Kind: v.Kind, Bytes: bytes.Clone(v.Bytes)})

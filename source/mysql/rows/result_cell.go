@@ -14,18 +14,18 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// cell is a column of a result as the binary protocol has it. Text comes in the column's own charset.
+// cell is a result column in the binary protocol. Text arrives in the column's own charset.
 type cell struct {
-	width  int // in bytes; 0: the length stands before it
-	decode decoder
-	blank  []byte  // the encoded value for a made-up row, see Result.Blank
-	part   int     // which part of the key it is; -1: none
-	text   decoder // decodes its value as part of the key
-	stamp  bool    // a TIMESTAMP, which is sent in the time zone of the session
+	width     int // in bytes; 0 if the value is length-prefixed
+	decode    decoder
+	blank     []byte  // the encoded value for a sample row; see Result.Blank
+	keyIndex  int     // index in the key, or -1
+	decodeKey decoder // decodes the value for use in a key condition
+	timestamp bool    // a TIMESTAMP, which is sent in the session's time zone
 }
 
-// newCell returns the cell of a column with this data_type in information_schema. Its values are the same as in the log
-// (see decoderOf).
+// newCell returns the cell for a column with the given DATA_TYPE. It decodes to the same values as
+// the binlog decoder (see decoderOf).
 func newCell(f *mysql.Field, dataType string) (cell, error) {
 	fixed := func(width int, d decoder) (cell, error) {
 		return cell{width: width, decode: d, blank: make([]byte, width)}, nil
@@ -54,13 +54,13 @@ func newCell(f *mysql.Field, dataType string) (cell, error) {
 		}
 		return cell{decode: decodeDigits, blank: []byte(blank)}, nil
 	case mysql.MYSQL_TYPE_DATE, mysql.MYSQL_TYPE_NEWDATE:
-		return cell{decode: decodeSentDate, blank: firstDay()}, nil
+		return cell{decode: decodeResultDate, blank: epochDate()}, nil
 	case mysql.MYSQL_TYPE_DATETIME:
-		return cell{decode: sentDatetimeDecoder(int(f.Decimal), ""), blank: firstDay()}, nil
+		return cell{decode: resultDatetimeDecoder(int(f.Decimal), ""), blank: epochDate()}, nil
 	case mysql.MYSQL_TYPE_TIMESTAMP:
-		return cell{decode: sentDatetimeDecoder(int(f.Decimal), "Z"), blank: firstDay(), stamp: true}, nil
+		return cell{decode: resultDatetimeDecoder(int(f.Decimal), "Z"), blank: epochDate(), timestamp: true}, nil
 	case mysql.MYSQL_TYPE_TIME:
-		return cell{decode: decodeSentTime}, nil
+		return cell{decode: decodeResultTime}, nil
 	}
 	return newTextCell(f, dataType)
 }
@@ -73,7 +73,7 @@ func newTextCell(f *mysql.Field, dataType string) (c cell, err error) {
 		c.decode, err = textDecoder(charset)
 	case "enum", "set":
 		if charset == charsetBinary {
-			charset = "utf8mb4" // its elements are text all the same
+			charset = "utf8mb4" // the labels are text even so
 		}
 		c.decode, err = textDecoder(charset)
 	case "binary":
@@ -96,7 +96,7 @@ func newTextCell(f *mysql.Field, dataType string) (c cell, err error) {
 	return c, err
 }
 
-// take takes a value from a row.
+// take consumes the cell's value from a row.
 func (c *cell) take(r *rowReader) []byte {
 	if c.width > 0 {
 		return r.take(c.width)
@@ -104,7 +104,7 @@ func (c *cell) take(r *rowReader) []byte {
 	return r.take(int(min(r.packed(), math.MaxInt32)))
 }
 
-// decodeDigits copies a number without the zeros of ZEROFILL.
+// decodeDigits copies a number without its ZEROFILL padding.
 func decodeDigits(a *arena, wire []byte) (source.Value, error) {
 	at := len(a.bytes)
 	if len(wire) > 0 && wire[0] == '-' {
@@ -117,11 +117,11 @@ func decodeDigits(a *arena, wire []byte) (source.Value, error) {
 	return a.value(source.Text, at)
 }
 
-// firstDay is 1970-01-01.
-func firstDay() []byte { return []byte{1970 & 0xff, 1970 >> 8, 1, 1} }
+// epochDate returns 1970-01-01 in the binary protocol.
+func epochDate() []byte { return []byte{1970 & 0xff, 1970 >> 8, 1, 1} }
 
-// sentClock reads a date of the binary protocol, which leaves out zeros at its end.
-func sentClock(wire []byte) (clock, error) {
+// parseResultDatetime parses a date of the binary protocol, which omits trailing zero fields.
+func parseResultDatetime(wire []byte) (clock, error) {
 	var whole [11]byte
 	if len(wire) > len(whole) {
 		return clock{}, wrongSize("date", wire, len(whole))
@@ -133,9 +133,10 @@ func sentClock(wire []byte) (clock, error) {
 	}, nil
 }
 
-// shifted returns a date of the binary protocol that is later by so much. The zero date stays, and so does one that its decoder refuses.
-func shifted(wire []byte, by time.Duration) []byte {
-	c, err := sentClock(wire)
+// shiftDatetime adds a duration to a date of the binary protocol. A zero date or an invalid value
+// is returned unchanged.
+func shiftDatetime(wire []byte, by time.Duration) []byte {
+	c, err := parseResultDatetime(wire)
 	if err != nil || c.isZeroDate() {
 		return wire
 	}
@@ -145,8 +146,8 @@ func shifted(wire []byte, by time.Duration) []byte {
 	return binary.LittleEndian.AppendUint32(later, uint32(c.micros))
 }
 
-func decodeSentDate(a *arena, wire []byte) (source.Value, error) {
-	c, err := sentClock(wire)
+func decodeResultDate(a *arena, wire []byte) (source.Value, error) {
+	c, err := parseResultDatetime(wire)
 	if err != nil {
 		return source.Value{}, err
 	}
@@ -155,11 +156,11 @@ func decodeSentDate(a *arena, wire []byte) (source.Value, error) {
 	return a.value(source.Text, at)
 }
 
-// sentDatetimeDecoder returns the decoder of a date and time with this number of fractional digits. zone is added
-// unless it is a zero date.
-func sentDatetimeDecoder(digits int, zone string) decoder {
+// resultDatetimeDecoder returns the decoder for a date and time with the given fractional digits.
+// zone is appended unless the value is a zero date.
+func resultDatetimeDecoder(digits int, zone string) decoder {
 	return func(a *arena, wire []byte) (source.Value, error) {
-		c, err := sentClock(wire)
+		c, err := parseResultDatetime(wire)
 		if err != nil {
 			return source.Value{}, err
 		}
@@ -174,8 +175,8 @@ func sentDatetimeDecoder(digits int, zone string) decoder {
 	}
 }
 
-// sentDuration reads a TIME of the binary protocol: a sign, days, and the rest of less than a day.
-func sentDuration(wire []byte) (c clock, negative bool, err error) {
+// parseResultTime parses a TIME of the binary protocol: a sign, days and the time of day.
+func parseResultTime(wire []byte) (c clock, negative bool, err error) {
 	var whole [12]byte
 	if len(wire) > len(whole) {
 		return c, false, wrongSize("TIME", wire, len(whole))
@@ -187,15 +188,16 @@ func sentDuration(wire []byte) (c clock, negative bool, err error) {
 	}, whole[0] != 0, nil
 }
 
-func decodeSentTime(a *arena, wire []byte) (source.Value, error) {
-	c, negative, err := sentDuration(wire)
+func decodeResultTime(a *arena, wire []byte) (source.Value, error) {
+	c, negative, err := parseResultTime(wire)
 	if err != nil {
 		return source.Value{}, err
 	}
 	return a.duration(c, negative)
 }
 
-// keyDecoder returns the decoder of a value for a condition, where it has to be exact. Text stays in its charset.
+// keyDecoder returns a decoder that produces the exact value for a key condition. Text stays in its
+// charset.
 func keyDecoder(f *mysql.Field, decode decoder) decoder {
 	switch f.Type {
 	case mysql.MYSQL_TYPE_TINY, mysql.MYSQL_TYPE_SHORT, mysql.MYSQL_TYPE_YEAR, mysql.MYSQL_TYPE_INT24, mysql.MYSQL_TYPE_LONG, mysql.MYSQL_TYPE_LONGLONG,
@@ -203,11 +205,11 @@ func keyDecoder(f *mysql.Field, decode decoder) decoder {
 		return decode
 	case mysql.MYSQL_TYPE_FLOAT:
 		return func(a *arena, wire []byte) (source.Value, error) {
-			return a.exactly(float64(math.Float32frombits(binary.LittleEndian.Uint32(wire))))
+			return a.exactFloat(float64(math.Float32frombits(binary.LittleEndian.Uint32(wire))))
 		}
 	case mysql.MYSQL_TYPE_DOUBLE:
 		return func(a *arena, wire []byte) (source.Value, error) {
-			return a.exactly(math.Float64frombits(binary.LittleEndian.Uint64(wire)))
+			return a.exactFloat(math.Float64frombits(binary.LittleEndian.Uint64(wire)))
 		}
 	case mysql.MYSQL_TYPE_DATETIME, mysql.MYSQL_TYPE_TIMESTAMP:
 		return decodePlainDatetime
@@ -215,16 +217,16 @@ func keyDecoder(f *mysql.Field, decode decoder) decoder {
 	return decodeBytes
 }
 
-// exactly writes a number as a DOUBLE, since the server compares a FLOAT as one.
-func (a *arena) exactly(f float64) (source.Value, error) {
+// exactFloat writes a number as a DOUBLE, because the server compares a FLOAT as a DOUBLE.
+func (a *arena) exactFloat(f float64) (source.Value, error) {
 	at := len(a.bytes)
 	a.bytes = strconv.AppendFloat(a.bytes, f, 'e', -1, 64)
 	return a.value(source.Text, at)
 }
 
-// decodePlainDatetime writes a date and time in the form that all versions of the servers read.
+// decodePlainDatetime writes a date and time in a format that all server versions accept.
 func decodePlainDatetime(a *arena, wire []byte) (source.Value, error) {
-	c, err := sentClock(wire)
+	c, err := parseResultDatetime(wire)
 	at := len(a.bytes)
 	a.date(c)
 	a.bytes = append(a.bytes, ' ')

@@ -10,20 +10,20 @@ import (
 	"golang.org/x/text/encoding/traditionalchinese"
 )
 
-// doubleByte is a charset whose characters have up to four bytes. golang.org/x/text reads it as browsers
-// do, which is not always as the servers do: there are exceptions.
-type doubleByte struct {
+// multiByte is a charset with up to four bytes per character. golang.org/x/text decodes these
+// charsets as browsers do, and exceptions lists the codes that the servers map differently.
+type multiByte struct {
 	encoding   encoding.Encoding
-	length     func(wire []byte) int // of the first character, which is not ASCII
+	length     func(wire []byte) int // byte length of the first character, which is not ASCII
 	exceptions []block
 }
 
-// block is a rectangle of codes that have consecutive characters: from first to last in
-// their last byte, which is never 0x7f, and for each value of the one before it.
+// block maps a rectangle of codes to consecutive characters. For each lead byte from first to last,
+// the trail byte runs from that of first to that of last, skipping 0x7f.
 type block struct {
 	first, last uint32
 	to          rune
-	text        string // instead, where they are not consecutive
+	text        string // replaces to if the characters are not consecutive
 }
 
 // character returns the character of a code, false if it is not in the block.
@@ -52,7 +52,7 @@ func (b *block) character(code uint32) (rune, bool) {
 	return utf8.RuneError, true
 }
 
-func (d *doubleByte) exception(code uint32) (rune, bool) {
+func (d *multiByte) exception(code uint32) (rune, bool) {
 	for i := range d.exceptions {
 		if r, ok := d.exceptions[i].character(code); ok {
 			return r, true
@@ -61,20 +61,20 @@ func (d *doubleByte) exception(code uint32) (rune, bool) {
 	return 0, false
 }
 
-func doubleByteOf(charset string) *doubleByte {
+func multiByteOf(charset string) *multiByte {
 	switch charset {
 	case "gbk":
-		return &doubleByte{simplifiedchinese.GBK, twoBytes, nil}
+		return &multiByte{simplifiedchinese.GBK, twoBytes, nil}
 	case "gb2312":
-		return &doubleByte{simplifiedchinese.GBK, twoBytes, []block{{first: 0xa1a4, last: 0xa1a4, to: '・'}, {first: 0xa1aa, last: 0xa1aa, to: '―'}}}
+		return &multiByte{simplifiedchinese.GBK, twoBytes, []block{{first: 0xa1a4, last: 0xa1a4, to: '・'}, {first: 0xa1aa, last: 0xa1aa, to: '―'}}}
 	case "gb18030":
-		return &doubleByte{simplifiedchinese.GB18030, lengthGB18030, gb18030Blocks()}
+		return &multiByte{simplifiedchinese.GB18030, lengthGB18030, gb18030Blocks()}
 	case "big5":
-		return &doubleByte{traditionalchinese.Big5, twoBytes, big5Blocks()}
+		return &multiByte{traditionalchinese.Big5, twoBytes, big5Blocks()}
 	case "euckr":
-		return &doubleByte{korean.EUCKR, twoBytes, nil}
+		return &multiByte{korean.EUCKR, twoBytes, nil}
 	case "sjis":
-		return &doubleByte{japanese.ShiftJIS, lengthSJIS, []block{
+		return &multiByte{japanese.ShiftJIS, lengthSJIS, []block{
 			{first: 0x815f, last: 0x815f, to: '\\'},
 			{first: 0x8160, last: 0x8161, text: "〜‖"},
 			{first: 0x817c, last: 0x817c, to: '−'},
@@ -82,16 +82,16 @@ func doubleByteOf(charset string) *doubleByte {
 			{first: 0x81ca, last: 0x81ca, to: '¬'},
 		}}
 	case "cp932":
-		return &doubleByte{japanese.ShiftJIS, lengthSJIS, []block{{first: 0xf040, last: 0xf9fc, to: '\ue000'}}}
+		return &multiByte{japanese.ShiftJIS, lengthSJIS, []block{{first: 0xf040, last: 0xf9fc, to: '\ue000'}}}
 	case "ujis":
-		return &doubleByte{japanese.EUCJP, lengthEUC, append(eucBlocks(),
+		return &multiByte{japanese.EUCJP, lengthEUC, append(eucBlocks(),
 			block{first: 0xa1c0, last: 0xa1c2, text: "\\〜‖"},
 			block{first: 0xa1dd, last: 0xa1dd, to: '−'},
 			block{first: 0xa1f1, last: 0xa1f2, to: '¢'},
 			block{first: 0xa2cc, last: 0xa2cc, to: '¬'},
 			block{first: 0x8fa2b7, last: 0x8fa2b7, to: '~'})}
 	case "eucjpms":
-		return &doubleByte{japanese.EUCJP, lengthEUC, append(eucBlocks(),
+		return &multiByte{japanese.EUCJP, lengthEUC, append(eucBlocks(),
 			block{first: 0x8fa2c3, last: 0x8fa2c3, to: '￤'},
 			block{first: 0x8ff3f3, last: 0x8ff3fc, to: 'ⅰ'},
 			block{first: 0x8ff3fd, last: 0x8ff3fe, to: 'Ⅰ'},
@@ -110,7 +110,7 @@ func lengthGB18030(wire []byte) int {
 	return 2
 }
 
-// lengthSJIS returns 1 for katakana of half width, else 2.
+// lengthSJIS returns 1 for half-width katakana, and otherwise 2.
 func lengthSJIS(wire []byte) int {
 	if c := wire[0]; c == 0x80 || c >= 0xa0 && c < 0xe0 || c > 0xfc {
 		return 1
@@ -126,12 +126,12 @@ func lengthEUC(wire []byte) int {
 	return 2
 }
 
-// eucBlocks are the characters that users may define.
+// eucBlocks returns the ranges for user-defined characters.
 func eucBlocks() []block {
 	return []block{{first: 0xf5a1, last: 0xfefe, to: '\ue000'}, {first: 0x8ff5a1, last: 0x8ffefe, to: '\ue3ac'}}
 }
 
-// eucjpmsKanji are the characters that IBM added.
+// eucjpmsKanji are the IBM extension characters.
 const eucjpmsKanji = "＇＂㈱№℡炻仼僴凬匇匤﨎咊坙﨏塚增寬峵嵓﨑德悅愠敎昻晥晴朗栁﨓﨔橫櫢淸淲瀨凞猪甁皂皞益" +
 	"礰礼神祥福竧靖精綠緖羽荢﨟薰蘒﨡蠇諸譿賴赶﨣﨤逸郞都鄕﨧﨨閒隆﨩霻靍靑飯飼館馞髙魲鶴黑"
 
@@ -166,8 +166,8 @@ func big5Blocks() []block {
 	}
 }
 
-// gb18030Blocks are the characters that users may define, and those that had no place in
-// Unicode when the standard was made.
+// gb18030Blocks returns the ranges for user-defined characters, and for characters that Unicode
+// lacked when the standard was published.
 func gb18030Blocks() []block {
 	return []block{
 		{first: 0xaaa1, last: 0xaffe, to: '\ue000'},
