@@ -1,5 +1,5 @@
-// Package rowstest has columns of every type, with values that are easy to decode incorrectly. Tests use them to compare
-// decoded values with the server's text output.
+// Package rowstest has columns of every type, with values that are easy to decode incorrectly.
+// Tests use them to compare decoded values with the server's text output.
 package rowstest
 
 import (
@@ -9,16 +9,17 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Type is a type of column with values of it.
+// Type is a column type with sample values.
 type Type struct {
-	Name   string // as SQL has it
-	Only   string // the server that has it, "": both
+	Name   string // as written in SQL
+	Only   string // the only flavour that has the type; "" for both
 	Kind   source.Kind
-	Shown  string // SQL for what the server prints of column v; "": v
+	Shown  string // SQL for the server's text form of column v; "" means v
 	Values []Sample
 }
 
-// Sample is a value in SQL, and as it is decoded. If Want is "", it is decoded as the server prints it.
+// Sample is an SQL value and its expected decoding. If Want is "", the value decodes to what the
+// server prints.
 type Sample struct{ SQL, Want string }
 
 // printedSamples are values that are decoded as the server prints them.
@@ -29,7 +30,7 @@ func printedSamples(sql ...string) (samples []Sample) {
 	return samples
 }
 
-// Types are all types that a column can have, on either server.
+// Types returns all column types of both servers.
 func Types() []Type {
 	return slices.Concat(numberTypes(), floatTypes(), textTypes(), binaryTypes(), timeTypes(), zeroDateTypes(), pluginTypes())
 }
@@ -100,8 +101,10 @@ func textTypes() []Type {
 	long := func(n int) string { return fmt.Sprintf("REPEAT('é', %d)", n) }
 	types := []Type{
 		{Name: "char(5)", Kind: source.Text, Values: printedSamples("''", "'ab'", "'ab  '", "'日本🍵'", "'a b c'")},
-		{Name: "char(255)", Kind: source.Text, Values: printedSamples(long(255), "'x'")}, // longer than 255 bytes
-		{Name: "char(64)", Kind: source.Text, Values: printedSamples(long(64), "'x'")},   // 256 bytes
+		// Longer than 255 bytes.
+		{Name: "char(255)", Kind: source.Text, Values: printedSamples(long(255), "'x'")},
+		// 256 bytes.
+		{Name: "char(64)", Kind: source.Text, Values: printedSamples(long(64), "'x'")},
 		{Name: "char(63)", Kind: source.Text, Values: printedSamples(long(63), "'x'")},
 		{Name: "char(0)", Kind: source.Text, Values: []Sample{{"''", ""}}},
 		{Name: "varchar(63)", Kind: source.Text, Values: printedSamples(long(63), "'v  '", `'a"b\\c\n\t€🍵'`, "'a\\0b'")},
