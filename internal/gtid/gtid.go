@@ -1,11 +1,14 @@
-// Package gtid parses, prints and compares the global transaction ids of MySQL and MariaDB: which transactions a server
-// has executed, and whether it has, or ever had, those that a position stands for.
+// Package gtid parses, prints and compares the global transaction ids of MySQL and MariaDB. It
+// determines which transactions a server has executed, and whether the server has, or ever had, the
+// transactions of a position.
 //
-// Equal values have equal strings. These are the strings that the server prints and accepts, except for MySQL's line breaks.
-// Other input is rejected with an error that says what is expected. MySQL's ids may have tags.
+// Equal values have equal strings. These are the strings that the server prints and accepts, except
+// for MySQL's line breaks. Invalid input is rejected with an error that says what is expected.
+// MySQL's ids may have tags.
 //
-// The two flavours differ. A MySQL Set lists every transaction that it contains. A MariaPosition holds only the
-// newest transaction of each domain; it does not show which transactions came earlier in another server's binlog.
+// The two flavours differ. A MySQL Set lists every transaction that it contains. A MariaPosition
+// holds only the newest transaction of each domain; it does not show which transactions came
+// earlier in another server's binlog.
 package gtid
 
 import (
@@ -15,10 +18,10 @@ import (
 	"strings"
 )
 
-// UUID names the MySQL server that first committed a transaction.
+// UUID identifies the MySQL server on which a transaction originated.
 type UUID [16]byte
 
-// ParseUUID reads a UUID as MySQL prints it, in either case.
+// ParseUUID parses a UUID in MySQL's format, ignoring case.
 func ParseUUID(text string) (u UUID, err error) {
 	plain := strings.ReplaceAll(text, "-", "")
 	decoded, err := hex.DecodeString(plain)
@@ -37,11 +40,11 @@ func (u UUID) String() string {
 	return text[:8] + "-" + text[8:12] + "-" + text[12:16] + "-" + text[16:20] + "-" + text[20:]
 }
 
-// ID is one transaction of MySQL.
+// ID is the GTID of one MySQL transaction.
 type ID struct {
 	Source UUID
-	Tag    string // in lower case; "" for most
-	Number int64  // from 1
+	Tag    string // in lower case; usually ""
+	Number int64  // starts at 1
 }
 
 func (id ID) String() string {
@@ -52,11 +55,11 @@ func (id ID) String() string {
 	return text + strconv.FormatInt(id.Number, 10)
 }
 
-// maxNumber is the last number that MySQL gives to a transaction.
+// maxNumber is the largest transaction number that MySQL assigns.
 const maxNumber = 1<<63 - 2
 
 func parseNumber(text string) (int64, error) {
-	// ParseInt would take a sign.
+	// ParseInt would accept a sign.
 	if text == "" || strings.Trim(text, "0123456789") != "" {
 		return 0, fmt.Errorf("%q is not a transaction number", text)
 	}
@@ -67,7 +70,7 @@ func parseNumber(text string) (int64, error) {
 	return n, nil
 }
 
-// isTag reports whether text, in lower case, is the tag of an id.
+// isTag reports whether lower-case text is a valid GTID tag.
 func isTag(text string) bool {
 	const maxTag = 32
 	if text == "" || len(text) > maxTag || text[0] >= '0' && text[0] <= '9' {

@@ -6,7 +6,7 @@ import (
 	"strconv"
 )
 
-// interval is a run of transaction numbers, both ends included.
+// interval is an inclusive range of transaction numbers.
 type interval struct{ first, last int64 }
 
 func (i interval) String() string {
@@ -16,11 +16,10 @@ func (i interval) String() string {
 	return strconv.FormatInt(i.first, 10) + "-" + strconv.FormatInt(i.last, 10)
 }
 
-// intervals are sorted, and at least one number is missing between two neighbours, so that equal sets have equal
-// intervals.
+// intervals are sorted, disjoint and never adjacent, so that equal sets have equal intervals.
 type intervals []interval
 
-// add adds one interval. Extending the last one, as nearly always, allocates nothing.
+// add adds one interval. The common case, extending the last interval, does not allocate.
 func (s intervals) add(i interval) intervals {
 	// Merge i with the intervals that overlap it or adjoin it.
 	from := sort.Search(len(s), func(n int) bool { return s[n].last >= i.first-1 })
@@ -38,7 +37,7 @@ func (s intervals) has(n int64) bool {
 
 // minus returns the numbers of s that are not in other.
 func (s intervals) minus(other intervals) intervals {
-	var left intervals
+	var remaining intervals
 	for _, i := range s {
 		at := sort.Search(len(other), func(n int) bool { return other[n].last >= i.first })
 		for _, taken := range other[at:] {
@@ -46,13 +45,13 @@ func (s intervals) minus(other intervals) intervals {
 				break
 			}
 			if taken.first > i.first {
-				left = append(left, interval{i.first, taken.first - 1})
+				remaining = append(remaining, interval{i.first, taken.first - 1})
 			}
 			i.first = taken.last + 1
 		}
 		if i.first <= i.last {
-			left = append(left, i)
+			remaining = append(remaining, i)
 		}
 	}
-	return left
+	return remaining
 }

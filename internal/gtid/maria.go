@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// MariaID is one transaction of MariaDB. Sequence counts the transactions of the domain. Two servers that both take
-// writes can assign the same number.
+// MariaID is the GTID of one MariaDB transaction. Sequence counts the transactions of the domain.
+// Two writable servers can assign the same sequence number.
 type MariaID struct {
 	Domain   uint32
 	Server   uint32
@@ -32,7 +32,7 @@ func parseMariaID(text string) (id MariaID, err error) {
 	}
 	var n [3]uint64
 	for i, bits := range []int{32, 32, 64} {
-		// ParseUint takes no sign.
+		// ParseUint rejects a sign.
 		if n[i], err = strconv.ParseUint(fields[i], 10, bits); err != nil {
 			return id, fmt.Errorf("%q is not a GTID: %q is not an unsigned %d-bit number", text, fields[i], bits)
 		}
@@ -40,7 +40,7 @@ func parseMariaID(text string) (id MariaID, err error) {
 	return MariaID{uint32(n[0]), uint32(n[1]), n[2]}, nil
 }
 
-// parseMariaIDs reads a list of GTIDs that are separated by commas; "" is an empty list.
+// parseMariaIDs parses a comma-separated list of GTIDs; "" is an empty list.
 func parseMariaIDs(text string) (ids []MariaID, err error) {
 	if strings.TrimSpace(text) == "" {
 		return nil, nil
@@ -64,15 +64,16 @@ func formatMariaIDs(ids []MariaID) string {
 	return strings.Join(texts, ",")
 }
 
-// MariaPosition is a place in a MariaDB's log: the newest transaction of each domain, such as gtid_binlog_pos.
-// (gtid_current_pos is not one: on a promoted server it names transactions that are not in its log.) The zero value is
-// the log's beginning. A copy shares its content; Clone does not.
+// MariaPosition is a position in MariaDB's binlog: the newest transaction of each domain, as in
+// gtid_binlog_pos. (gtid_current_pos is not such a position: on a promoted server, it includes
+// transactions that are not in the binlog.) The zero value is the start of the binlog. Copies share
+// their content; use Clone for an independent copy.
 type MariaPosition struct {
 	newest map[uint32]MariaID
 }
 
-// ParseMariaPosition reads a position as the server prints it. The domains may be in any order, with spaces; "" is the
-// beginning of the log.
+// ParseMariaPosition parses a position as the server prints it. It accepts spaces and any order of
+// domains; "" is the start of the binlog.
 func ParseMariaPosition(text string) (MariaPosition, error) {
 	var p MariaPosition
 	ids, err := parseMariaIDs(text)
@@ -88,19 +89,19 @@ func ParseMariaPosition(text string) (MariaPosition, error) {
 	return p, nil
 }
 
-// String returns the position in the form that the server takes, ordered by domain.
+// String returns the position in the server's format, ordered by domain.
 func (p MariaPosition) String() string { return formatMariaIDs(slices.Collect(maps.Values(p.newest))) }
 
-// Empty reports whether this is the beginning of a log.
+// Empty reports whether p is the start of the binlog.
 func (p MariaPosition) Empty() bool { return len(p.newest) == 0 }
 
-// Len is how many domains are in the position.
+// Len returns the number of domains in the position.
 func (p MariaPosition) Len() int { return len(p.newest) }
 
-// Clone returns a position that can be added to without changing p.
+// Clone returns an independent copy of p.
 func (p MariaPosition) Clone() MariaPosition { return MariaPosition{maps.Clone(p.newest)} }
 
-// Without returns the position without the transactions that a server has written.
+// Without returns the position without the domains whose last transaction originated on server.
 func (p MariaPosition) Without(server uint32) MariaPosition {
 	others := p.Clone()
 	maps.DeleteFunc(others.newest, func(_ uint32, id MariaID) bool { return id.Server == server })
@@ -114,14 +115,14 @@ func (p MariaPosition) Except(ids []MariaID) MariaPosition {
 	return others
 }
 
-// Newest returns the last transaction of a domain; false if the position has none.
+// Newest returns the last transaction of a domain, or false if the position has none.
 func (p MariaPosition) Newest(domain uint32) (MariaID, bool) {
 	id, ok := p.newest[domain]
 	return id, ok
 }
 
-// Add moves the position to the end of a transaction, the next one in the log. Its number
-// does not matter: without gtid_strict_mode it may be lower than the one before.
+// Add advances the position past the next transaction in the binlog. The sequence number is not
+// checked: without gtid_strict_mode, it may be lower than the previous one.
 func (p *MariaPosition) Add(id MariaID) {
 	if p.newest == nil {
 		p.newest = map[uint32]MariaID{}
@@ -129,8 +130,8 @@ func (p *MariaPosition) Add(id MariaID) {
 	p.newest[id.Domain] = id
 }
 
-// BackTo moves the position back to the end that a domain has in other, from a transaction of this domain. It does nothing and returns false
-// if other is not behind that.
+// BackTo rewinds from's domain to that domain's last transaction in other. It does nothing and
+// returns false unless that transaction precedes from.
 func (p *MariaPosition) BackTo(other MariaPosition, from MariaID) bool {
 	id, known := other.newest[from.Domain]
 	if !known || id.Sequence >= from.Sequence {
@@ -140,15 +141,15 @@ func (p *MariaPosition) BackTo(other MariaPosition, from MariaID) bool {
 	return true
 }
 
-// MariaHistory is what a MariaDB's log has ever held: the newest transaction of each server in each domain
-// (gtid_binlog_state).
+// MariaHistory summarizes everything that MariaDB's binlog has ever contained: the newest
+// transaction of each server in each domain (gtid_binlog_state).
 type MariaHistory struct {
 	newest map[origin]uint64
 }
 
 type origin struct{ domain, server uint32 }
 
-// ParseMariaHistory reads a history as the server prints it.
+// ParseMariaHistory parses the value of gtid_binlog_state.
 func ParseMariaHistory(text string) (MariaHistory, error) {
 	h := MariaHistory{map[origin]uint64{}}
 	ids, err := parseMariaIDs(text)
@@ -161,9 +162,9 @@ func ParseMariaHistory(text string) (MariaHistory, error) {
 	return h, nil
 }
 
-// Lacks returns the transactions of p that were never in the log: the server is another one, or was promoted before it
-// had them. An empty result does not prove that the log had all transactions before them: only numbers of the same
-// server and domain are compared.
+// Lacks returns the transactions of p that were never in the binlog, because the server is
+// unrelated or was promoted before it received them. An empty result does not prove that the binlog
+// had all earlier transactions: only sequence numbers of the same server and domain are compared.
 func (h MariaHistory) Lacks(p MariaPosition) []MariaID {
 	var lacking []MariaID
 	for _, id := range p.newest {
@@ -176,7 +177,7 @@ func (h MariaHistory) Lacks(p MariaPosition) []MariaID {
 	return lacking
 }
 
-// HasDomain reports whether the log has anything of a domain.
+// HasDomain reports whether the history has any transaction of a domain.
 func (h MariaHistory) HasDomain(domain uint32) bool {
 	for o := range h.newest {
 		if o.domain == domain {
@@ -186,13 +187,14 @@ func (h MariaHistory) HasDomain(domain uint32) bool {
 	return false
 }
 
-// Knows reports whether the log has anything of the id's server in its domain.
+// Knows reports whether the history has any transaction with id's server and domain.
 func (h MariaHistory) Knows(id MariaID) bool {
 	_, known := h.newest[origin{id.Domain, id.Server}]
 	return known
 }
 
-// Missing returns how many transactions of its domain a reader at p lacks up to an id, as far as the numbers tell.
+// Missing estimates from the sequence numbers how many transactions of id's domain lie between p
+// and id.
 func (p MariaPosition) Missing(id MariaID) uint64 {
 	return id.Sequence - min(p.newest[id.Domain].Sequence, id.Sequence)
 }
@@ -200,9 +202,9 @@ func (p MariaPosition) Missing(id MariaID) uint64 {
 // EndsWith reports whether a transaction is the last one of its domain.
 func (p MariaPosition) EndsWith(id MariaID) bool { return p.newest[id.Domain] == id }
 
-// Reached reports whether a reader at p has read everything up to other. The numbers show that only if they always grow
-// (gtid_strict_mode). If two servers have assigned the same number, their logs have diverged, and neither position has
-// reached the other.
+// Reached reports whether a reader at p has read everything up to other. This assumes increasing
+// sequence numbers (gtid_strict_mode). If two servers have assigned the same number, their binlogs
+// have diverged, and neither position has reached the other.
 func (p MariaPosition) Reached(other MariaPosition) bool {
 	for domain, theirs := range other.newest {
 		ours, ok := p.newest[domain]

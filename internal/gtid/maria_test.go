@@ -13,11 +13,11 @@ var writtenPositions = map[string]string{
 	"":                       "",
 	"0-1-100":                "0-1-100",
 	"00-01-0100":             "0-1-100",
-	"10-1-1, 2-1-5 ,\n0-3-4": "0-3-4,2-1-5,10-1-1", // by number, not by letter
+	"10-1-1, 2-1-5 ,\n0-3-4": "0-3-4,2-1-5,10-1-1", // sorted numerically
 	"4294967295-4294967295-18446744073709551615": "4294967295-4294967295-18446744073709551615",
 }
 
-func TestMariaPositionsAreWrittenInOneWay(t *testing.T) {
+func TestMariaPosition_StringIsCanonical(t *testing.T) {
 	for text, want := range writtenPositions {
 		p, err := gtid.ParseMariaPosition(text)
 		if err != nil || p.String() != want || p.Empty() != (want == "") {
@@ -26,7 +26,7 @@ func TestMariaPositionsAreWrittenInOneWay(t *testing.T) {
 	}
 }
 
-func TestWhatIsNoMariaPositionIsRefused(t *testing.T) {
+func TestParseMariaPosition_RejectsInvalidInput(t *testing.T) {
 	for text, want := range map[string]string{
 		"0-1":                      "expected domain-server-sequence",
 		"0-1-2-3":                  "expected domain-server-sequence",
@@ -46,7 +46,7 @@ func TestWhatIsNoMariaPositionIsRefused(t *testing.T) {
 	}
 }
 
-func position(t *testing.T, text string) gtid.MariaPosition {
+func mustParsePosition(t *testing.T, text string) gtid.MariaPosition {
 	t.Helper()
 	p, err := gtid.ParseMariaPosition(text)
 	if err != nil {
@@ -55,8 +55,8 @@ func position(t *testing.T, text string) gtid.MariaPosition {
 	return p
 }
 
-func TestAMariaPositionIsBehindItsNewestTransaction(t *testing.T) {
-	p := position(t, "0-1-100,3-1-7")
+func TestMariaPosition_AddReplacesNewestOfDomain(t *testing.T) {
+	p := mustParsePosition(t, "0-1-100,3-1-7")
 	before := p.Clone()
 	for _, tt := range []struct {
 		id   gtid.MariaID
@@ -65,7 +65,8 @@ func TestAMariaPositionIsBehindItsNewestTransaction(t *testing.T) {
 		{gtid.MariaID{Domain: 0, Server: 1, Sequence: 101}, "0-1-101,3-1-7"},
 		{gtid.MariaID{Domain: 0, Server: 2, Sequence: 102}, "0-2-102,3-1-7"}, // promoted
 		{gtid.MariaID{Domain: 1, Server: 2, Sequence: 1}, "0-2-102,1-2-1,3-1-7"},
-		{gtid.MariaID{Domain: 0, Server: 1, Sequence: 90}, "0-1-90,1-2-1,3-1-7"}, // gtid_strict_mode=OFF: the log's order counts
+		// gtid_strict_mode=OFF: binlog order wins.
+		{gtid.MariaID{Domain: 0, Server: 1, Sequence: 90}, "0-1-90,1-2-1,3-1-7"},
 	} {
 		if p.Add(tt.id); p.String() != tt.want {
 			t.Errorf("%s: got %s, want %s", tt.id, p, tt.want)
@@ -79,7 +80,7 @@ func TestAMariaPositionIsBehindItsNewestTransaction(t *testing.T) {
 	}
 }
 
-func TestWhatAMariaPositionHasReached(t *testing.T) {
+func TestMariaPosition_Reached(t *testing.T) {
 	for _, tt := range []struct {
 		p, other string
 		want     bool
@@ -91,17 +92,17 @@ func TestWhatAMariaPositionHasReached(t *testing.T) {
 		{"0-1-6", "0-1-5", true},
 		{"0-2-6", "0-1-5", true}, // its primary changed
 		{"0-1-5", "0-1-6", false},
-		{"0-1-5", "0-2-5", false}, // both took writes
+		{"0-1-5", "0-2-5", false}, // both were writable
 		{"0-1-9", "0-1-5,1-1-1", false},
 		{"0-1-9,1-1-1", "1-1-1", true},
 	} {
-		if got := position(t, tt.p).Reached(position(t, tt.other)); got != tt.want {
+		if got := mustParsePosition(t, tt.p).Reached(mustParsePosition(t, tt.other)); got != tt.want {
 			t.Errorf("%q reached %q: got %v, want %v", tt.p, tt.other, got, tt.want)
 		}
 	}
 }
 
-func TestWhatAMariaDBNeverHad(t *testing.T) {
+func TestMariaHistory_Lacks(t *testing.T) {
 	for _, tt := range []struct{ name, ours, history, lacks string }{
 		{"the same server", "0-1-100", "0-1-120", ""},
 		{"a promoted replica", "0-1-100", "0-1-100,0-2-150", ""},
@@ -116,7 +117,7 @@ func TestWhatAMariaDBNeverHad(t *testing.T) {
 			t.Fatal(err)
 		}
 		var lacks []string
-		for _, id := range h.Lacks(position(t, tt.ours)) {
+		for _, id := range h.Lacks(mustParsePosition(t, tt.ours)) {
 			lacks = append(lacks, id.String())
 		}
 		if got := strings.Join(lacks, " "); got != tt.lacks {
@@ -128,7 +129,7 @@ func TestWhatAMariaDBNeverHad(t *testing.T) {
 	}
 }
 
-func TestWhatAMariaDBHasOfAServer(t *testing.T) {
+func TestMaria_KnowsMissingAndLen(t *testing.T) {
 	h, err := gtid.ParseMariaHistory("0-1-100,0-2-50,1-1-7")
 	if err != nil {
 		t.Fatal(err)
@@ -141,7 +142,7 @@ func TestWhatAMariaDBHasOfAServer(t *testing.T) {
 			t.Errorf("%s: got %v, want %v", id, got, want)
 		}
 	}
-	p := position(t, "0-1-100,1-1-7")
+	p := mustParsePosition(t, "0-1-100,1-1-7")
 	for id, want := range map[gtid.MariaID]uint64{
 		{Domain: 0, Server: 2, Sequence: 130}: 30, {Domain: 0, Server: 3, Sequence: 60}: 0, {Domain: 2, Server: 1, Sequence: 9}: 9,
 	} {
@@ -166,7 +167,7 @@ func FuzzMariaPosition(f *testing.F) {
 		if again, err := gtid.ParseMariaPosition(p.String()); err != nil || again.String() != p.String() || !again.Reached(p) {
 			t.Fatalf("%q became %q %v", p, again, err)
 		}
-		// go-mysql must read the same position from the string, but for the order.
+		// go-mysql must parse the string to the same position, apart from the order.
 		theirs, err := mysql.ParseMariadbGTIDSet(p.String())
 		if err != nil {
 			t.Fatalf("%q: %v", p, err)

@@ -18,8 +18,8 @@ import (
 
 func TestMain(m *testing.M) { devtest.Main(m) }
 
-// row returns the columns of a query's only row.
-func row(t *testing.T, m *devstack.MySQL, sql string) []string {
+// queryRow returns the columns of a query's only row.
+func queryRow(t *testing.T, m *devstack.MySQL, sql string) []string {
 	t.Helper()
 	rows, err := m.Query(t.Context(), "", sql)
 	if err != nil {
@@ -31,20 +31,20 @@ func row(t *testing.T, m *devstack.MySQL, sql string) []string {
 	return rows[0]
 }
 
-func TestTheServerWritesSetsInTheSameWay(t *testing.T) {
+func TestSet_StringMatchesServer(t *testing.T) {
 	m := devtest.MySQL(t)
 	for text, want := range written {
-		got := row(t, m, "SELECT GTID_SUBTRACT('"+text+"', '')")[0]
+		got := queryRow(t, m, "SELECT GTID_SUBTRACT('"+text+"', '')")[0]
 		if strings.ReplaceAll(got, "\n", "") != want {
 			t.Errorf("%q: the server writes %q, we %q", text, got, want)
 		}
-		if s := set(t, got); s.String() != want {
+		if s := mustParseSet(t, got); s.String() != want {
 			t.Errorf("%q of the server became %q", got, s)
 		}
 	}
 }
 
-func TestTheServerCountsTheSame(t *testing.T) {
+func TestSet_ArithmeticMatchesServer(t *testing.T) {
 	m := devtest.MySQL(t)
 	random := func() gtid.Set {
 		var s gtid.Set
@@ -56,7 +56,7 @@ func TestTheServerCountsTheSame(t *testing.T) {
 	}
 	for range 100 {
 		s, other := random(), random()
-		got := row(t, m, fmt.Sprintf("SELECT GTID_SUBTRACT('%s', '%s'), GTID_SUBSET('%[2]s', '%[1]s'), GTID_SUBTRACT('%[1]s,%[2]s', '')", s, other))
+		got := queryRow(t, m, fmt.Sprintf("SELECT GTID_SUBTRACT('%s', '%s'), GTID_SUBSET('%[2]s', '%[1]s'), GTID_SUBTRACT('%[1]s,%[2]s', '')", s, other))
 		if want := s.Minus(other).String(); strings.ReplaceAll(got[0], "\n", "") != want {
 			t.Errorf("%s minus %s: the server has %q, we %q", s, other, got[0], want)
 		}
@@ -72,12 +72,12 @@ func TestTheServerCountsTheSame(t *testing.T) {
 	}
 }
 
-// The ids in the log add up to gtid_executed. A reader that starts there through go-mysql gets the next transaction
-// first.
-func TestTheLogOfMySQLAddsUpToWhatItExecuted(t *testing.T) {
+// The GTIDs in the binlog add up to gtid_executed. A go-mysql reader that starts there receives the
+// next transaction first.
+func TestSet_BinlogAddsUpToGTIDExecuted(t *testing.T) {
 	m := devtest.MySQL(t)
 	db := devtest.DatabaseOnMySQL(t, m)
-	executed := func() gtid.Set { return set(t, row(t, m, "SELECT @@global.gtid_executed")[0]) }
+	executed := func() gtid.Set { return mustParseSet(t, queryRow(t, m, "SELECT @@global.gtid_executed")[0]) }
 	from := executed()
 	insert(t, m, db, "CREATE TABLE t (n INT PRIMARY KEY)", "INSERT INTO t VALUES (1)",
 		"SET gtid_next = 'AUTOMATIC:Blue'; INSERT INTO t VALUES (2); INSERT INTO t VALUES (3)",
@@ -87,7 +87,7 @@ func TestTheLogOfMySQLAddsUpToWhatItExecuted(t *testing.T) {
 		t.Errorf("got %d transactions in %s, want %d", got, end.Minus(from), want)
 	}
 	at := from.Clone()
-	read(t, m, from.String(), func(event replication.Event) bool {
+	readBinlog(t, m, from.String(), func(event replication.Event) bool {
 		switch e := event.(type) {
 		case *replication.GTIDEvent:
 			at.Add(gtid.ID{Source: gtid.UUID(e.SID), Number: e.GNO})
@@ -99,7 +99,7 @@ func TestTheLogOfMySQLAddsUpToWhatItExecuted(t *testing.T) {
 	insert(t, m, db, "SET gtid_next = 'AUTOMATIC:Blue'; INSERT INTO t VALUES (5)")
 	want := executed().Minus(end).String()
 	var got gtid.Set
-	read(t, m, end.String(), func(event replication.Event) bool {
+	readBinlog(t, m, end.String(), func(event replication.Event) bool {
 		if e, ok := event.(*replication.GtidTaggedLogEvent); ok {
 			got.Add(gtid.ID{Source: gtid.UUID(e.SID), Tag: e.Tag.String(), Number: e.GNO})
 		}
@@ -111,23 +111,25 @@ func TestTheLogOfMySQLAddsUpToWhatItExecuted(t *testing.T) {
 	}
 }
 
-func TestTheLogOfMariaDBAddsUpToItsPosition(t *testing.T) {
+func TestMariaPosition_BinlogAddsUpToServerPosition(t *testing.T) {
 	m := devtest.MariaDB(t)
 	db := devtest.DatabaseOnMySQL(t, m)
-	place := func() gtid.MariaPosition { return position(t, row(t, m, "SELECT @@global.gtid_binlog_pos")[0]) }
+	place := func() gtid.MariaPosition {
+		return mustParsePosition(t, queryRow(t, m, "SELECT @@global.gtid_binlog_pos")[0])
+	}
 	from := place()
 	insert(t, m, db, "CREATE TABLE t (n INT PRIMARY KEY)", "INSERT INTO t VALUES (1)",
 		"SET gtid_domain_id = 10; INSERT INTO t VALUES (2)", "SET gtid_domain_id = 2; INSERT INTO t VALUES (3)",
 		"SET server_id = 7; INSERT INTO t VALUES (4)")
 	end := place()
 	at := from.Clone()
-	read(t, m, from.String(), func(event replication.Event) bool {
+	readBinlog(t, m, from.String(), func(event replication.Event) bool {
 		if e, ok := event.(*replication.MariadbGTIDEvent); ok {
 			at.Add(gtid.MariaID{Domain: e.GTID.DomainID, Server: e.GTID.ServerID, Sequence: e.GTID.SequenceNumber})
 		}
 		return at.String() == end.String()
 	})
-	history, err := gtid.ParseMariaHistory(row(t, m, "SELECT @@global.gtid_binlog_state")[0])
+	history, err := gtid.ParseMariaHistory(queryRow(t, m, "SELECT @@global.gtid_binlog_state")[0])
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -145,8 +147,8 @@ func insert(t *testing.T, m *devstack.MySQL, db string, sql ...string) {
 	}
 }
 
-// read hands the events of the log from a place on to done, until that returns true.
-func read(t *testing.T, m *devstack.MySQL, from string, done func(replication.Event) bool) {
+// readBinlog passes binlog events from a position to done, until done returns true.
+func readBinlog(t *testing.T, m *devstack.MySQL, from string, done func(replication.Event) bool) {
 	t.Helper()
 	host, port, _ := strings.Cut(m.Addr(), ":")
 	cfg := replication.BinlogSyncerConfig{ServerID: 7400, Flavor: m.Flavour(), Host: host, User: "root", DisableRetrySync: true, Logger: nil}

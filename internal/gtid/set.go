@@ -11,14 +11,14 @@ import (
 	"strings"
 )
 
-// Set is a set of MySQL's transactions, such as all that a server has executed
-// (gtid_executed) or thrown away (gtid_purged). The zero Set is empty. A copy of a
-// Set shares its content; Clone does not.
+// Set is a set of MySQL GTIDs, such as gtid_executed or gtid_purged. The zero Set is empty. Copies
+// share their content; use Clone for an independent copy.
 type Set struct {
-	byTSID map[tsid]intervals // none of them is empty
+	byTSID map[tsid]intervals // no entry is empty
 }
 
-// tsid identifies a sequence of transaction numbers: MySQL counts separately for each server and tag.
+// tsid identifies a sequence of transaction numbers: MySQL counts separately for each server and
+// tag.
 type tsid struct {
 	source UUID
 	tag    string
@@ -28,9 +28,9 @@ func (t tsid) compare(other tsid) int {
 	return cmp.Or(bytes.Compare(t.source[:], other.source[:]), strings.Compare(t.tag, other.tag))
 }
 
-// ParseSet reads a set as the server prints it, or as a person would write it: in any order and case, with spaces and
-// line breaks; "" is the empty set. A tag without a number and an interval that ends before it begins are refused,
-// although the server ignores them.
+// ParseSet parses a set as the server prints it or as a person would write it: in any order and
+// case, with spaces and line breaks; "" is the empty set. A tag without a number and a reversed
+// interval are errors, although the server ignores them.
 func ParseSet(text string) (Set, error) {
 	var s Set
 	if strings.TrimSpace(text) == "" {
@@ -49,17 +49,18 @@ func ParseSet(text string) (Set, error) {
 	return s, nil
 }
 
-// addFields adds the fields that follow a UUID: intervals, and tags. A tag applies to the intervals up to the next tag.
+// addFields adds the fields that follow a UUID: intervals, and tags. A tag applies to the intervals
+// up to the next tag.
 func (s *Set) addFields(source UUID, fields []string) error {
-	open := true // a transaction number has to follow
+	needsNumber := true // a transaction number has to follow
 	tag := ""
 	for _, field := range fields {
 		field = strings.ToLower(strings.TrimSpace(field))
 		if isTag(field) {
-			if tag != "" && open {
+			if tag != "" && needsNumber {
 				return fmt.Errorf("tag %q has no transaction number", tag)
 			}
-			tag, open = field, true
+			tag, needsNumber = field, true
 			continue
 		}
 		i, err := parseInterval(field)
@@ -67,9 +68,9 @@ func (s *Set) addFields(source UUID, fields []string) error {
 			return err
 		}
 		s.add(tsid{source, tag}, i)
-		open = false
+		needsNumber = false
 	}
-	if open {
+	if needsNumber {
 		return errors.New("a transaction number is missing at the end")
 	}
 	return nil
@@ -88,7 +89,7 @@ func parseInterval(text string) (interval, error) {
 	return interval{first, last}, err
 }
 
-// String is the set as the server prints it, without its line breaks.
+// String returns the set as the server prints it, but without line breaks.
 func (s Set) String() string {
 	var text strings.Builder
 	var before tsid
@@ -114,10 +115,10 @@ func (s Set) sorted() []tsid {
 	return slices.SortedFunc(maps.Keys(s.byTSID), tsid.compare)
 }
 
-// Empty reports whether nothing is in the set.
+// Empty reports whether the set has no transactions.
 func (s Set) Empty() bool { return len(s.byTSID) == 0 }
 
-// Clone returns a set that can be added to without changing s.
+// Clone returns an independent copy of s.
 func (s Set) Clone() Set {
 	byTSID := make(map[tsid]intervals, len(s.byTSID))
 	for t, i := range s.byTSID {
@@ -139,7 +140,7 @@ func (s *Set) add(t tsid, i interval) {
 // Has reports whether a transaction is in the set.
 func (s Set) Has(id ID) bool { return s.byTSID[tsid{id.Source, id.Tag}].has(id.Number) }
 
-// Names reports whether the set has any transaction that was first committed on source.
+// Names reports whether the set has any transaction that originated on source.
 func (s Set) Names(source UUID) bool {
 	for t := range s.byTSID {
 		if t.source == source {
@@ -168,19 +169,19 @@ func (s Set) Union(other Set) Set {
 
 // Minus returns the transactions of s that are not in other.
 func (s Set) Minus(other Set) Set {
-	left := Set{map[tsid]intervals{}}
+	remaining := Set{map[tsid]intervals{}}
 	for t, i := range s.byTSID {
 		if i = i.minus(other.byTSID[t]); len(i) > 0 {
-			left.byTSID[t] = i
+			remaining.byTSID[t] = i
 		}
 	}
-	return left
+	return remaining
 }
 
 // Intersect returns the transactions that are in both sets.
 func (s Set) Intersect(other Set) Set { return s.Minus(s.Minus(other)) }
 
-// Count is how many transactions are in the set, up to the largest int64.
+// Count returns the number of transactions in the set, capped at math.MaxInt64.
 func (s Set) Count() int64 {
 	var n int64
 	for _, numbers := range s.byTSID {

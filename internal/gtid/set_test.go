@@ -15,7 +15,7 @@ const (
 	b = "00000000-71ca-11e1-9e33-c80aa9429562" // before a
 )
 
-// written are sets as people and servers write them, and as they are then printed.
+// written maps sets as people and servers write them to their canonical form.
 var written = map[string]string{
 	"":                               "",
 	" \n":                            "",
@@ -34,7 +34,7 @@ var written = map[string]string{
 	a + ":1-9223372036854775806:4":   a + ":1-9223372036854775806",
 	a + ":1,\n" + b + ":2":           b + ":2," + a + ":1",
 	a + ":1," + b + ":2," + a + ":2": b + ":2," + a + ":1-2",
-	// Tags, from MySQL 8.3 on: a sequence of their own, up to the next tag.
+	// Tags (MySQL 8.3 and later) have their own sequence, and apply up to the next tag.
 	a + ":Blue:1-2":                          a + ":blue:1-2",
 	a + ":1-5:7:B_x:3-4:1:a:1:9":             a + ":1-5:7:a:1:9:b_x:1:3-4",
 	a + ":b:1," + a + ":1":                   a + ":1:b:1",
@@ -43,7 +43,7 @@ var written = map[string]string{
 	a + ":" + strings.Repeat("x", 32) + ":1": a + ":" + strings.Repeat("x", 32) + ":1",
 }
 
-func TestSetsAreWrittenInOneWay(t *testing.T) {
+func TestSet_StringIsCanonical(t *testing.T) {
 	for text, want := range written {
 		s, err := gtid.ParseSet(text)
 		if err != nil || s.String() != want || s.Empty() != (want == "") {
@@ -52,7 +52,7 @@ func TestSetsAreWrittenInOneWay(t *testing.T) {
 	}
 }
 
-func TestWhatIsNoSetIsRefused(t *testing.T) {
+func TestParseSet_RejectsInvalidInput(t *testing.T) {
 	for text, want := range map[string]string{
 		a:                                        "number is missing",
 		a + ":":                                  "not a transaction number",
@@ -87,7 +87,7 @@ func TestWhatIsNoSetIsRefused(t *testing.T) {
 	}
 }
 
-func set(t *testing.T, text string) gtid.Set {
+func mustParseSet(t *testing.T, text string) gtid.Set {
 	t.Helper()
 	s, err := gtid.ParseSet(text)
 	if err != nil {
@@ -96,7 +96,7 @@ func set(t *testing.T, text string) gtid.Set {
 	return s
 }
 
-func TestSetArithmetic(t *testing.T) {
+func TestSet_Arithmetic(t *testing.T) {
 	tests := []struct{ s, other, minus, both, either string }{
 		{a + ":1-10", "", a + ":1-10", "", a + ":1-10"},
 		{a + ":1-10", a + ":1-10", "", a + ":1-10", a + ":1-10"},
@@ -107,14 +107,14 @@ func TestSetArithmetic(t *testing.T) {
 		{a + ":1-3", a + ":5-8", a + ":1-3", "", a + ":1-3:5-8"},
 		{a + ":1-3", a + ":4-8", a + ":1-3", "", a + ":1-8"},
 		{a + ":1-3", b + ":1-3", a + ":1-3", "", b + ":1-3," + a + ":1-3"},
-		// A tag's numbers are not those of its server without one, nor another tag's.
+		// A tag's numbers are separate from untagged numbers and from those of other tags.
 		{a + ":1-3", a + ":x:1-3", a + ":1-3", "", a + ":1-3:x:1-3"},
 		{a + ":x:1-3", a + ":y:2", a + ":x:1-3", "", a + ":x:1-3:y:2"},
 		{a + ":1-3:x:1-3", a + ":2:x:3", a + ":1:3:x:1-2", a + ":2:x:3", a + ":1-3:x:1-3"},
 		{a + ":1-9223372036854775806", a + ":9223372036854775806", a + ":1-9223372036854775805", a + ":9223372036854775806", a + ":1-9223372036854775806"},
 	}
 	for _, tt := range tests {
-		s, other := set(t, tt.s), set(t, tt.other)
+		s, other := mustParseSet(t, tt.s), mustParseSet(t, tt.other)
 		if got := s.Minus(other).String(); got != tt.minus {
 			t.Errorf("%s minus %s: got %s, want %s", tt.s, tt.other, got, tt.minus)
 		}
@@ -133,19 +133,19 @@ func TestSetArithmetic(t *testing.T) {
 	}
 }
 
-func TestASetNamesItsServers(t *testing.T) {
+func TestSet_NamesItsServers(t *testing.T) {
 	first, err := gtid.ParseUUID(a)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for text, want := range map[string]bool{"": false, a + ":1": true, a + ":x:1": true, b + ":1-9": false, b + ":1," + a + ":7": true} {
-		if got := set(t, text).Names(first); got != want {
+		if got := mustParseSet(t, text).Names(first); got != want {
 			t.Errorf("%q: got %v, want %v", text, got, want)
 		}
 	}
 }
 
-func TestTransactionsAreAddedInAnyOrder(t *testing.T) {
+func TestSet_AddInAnyOrder(t *testing.T) {
 	var all []gtid.ID
 	for _, tag := range []string{"", "blue"} {
 		for n := range int64(300) {
@@ -170,8 +170,8 @@ func TestTransactionsAreAddedInAnyOrder(t *testing.T) {
 	}
 }
 
-func TestAddingTheNextTransactionAllocatesNothing(t *testing.T) {
-	s := set(t, b+":1-7:9,"+a+":1-5")
+func TestSet_AddNextDoesNotAllocate(t *testing.T) {
+	s := mustParseSet(t, b+":1-7:9,"+a+":1-5")
 	id := gtid.ID{Number: 6}
 	id.Source, _ = gtid.ParseUUID(a)
 	if n := testing.AllocsPerRun(1000, func() { s.Add(id); id.Number++ }); n != 0 {
@@ -179,20 +179,20 @@ func TestAddingTheNextTransactionAllocatesNothing(t *testing.T) {
 	}
 }
 
-func TestCountsEndAtTheLargestNumber(t *testing.T) {
-	if got := set(t, a+":1-9223372036854775806,"+b+":1-9223372036854775806").Count(); got != 1<<63-1 {
+func TestSet_CountSaturates(t *testing.T) {
+	if got := mustParseSet(t, a+":1-9223372036854775806,"+b+":1-9223372036854775806").Count(); got != 1<<63-1 {
 		t.Errorf("got %d, want %d", got, int64(1<<63-1))
 	}
-	if got := set(t, a+":1-5:9:x:1-2,"+b+":7").Count(); got != 9 {
+	if got := mustParseSet(t, a+":1-5:9:x:1-2,"+b+":7").Count(); got != 9 {
 		t.Errorf("got %d, want 9", got)
 	}
 }
 
-// Of the purged transactions, only those are missing that were not read before.
-func TestWhatAServerCannotGiveAnyMore(t *testing.T) {
+// A purged transaction is missing only if it was not read before.
+func TestSet_FindsPurgedAndUnknownTransactions(t *testing.T) {
 	tests := []struct {
 		name, ours, executed, purged string
-		lost                         string // must be read and is gone
+		lost                         string // still needed, but purged
 		unknown                      string // was read, and the server never had it
 	}{
 		{"nothing purged", a + ":1-5", a + ":1-9", "", "", ""},
@@ -205,7 +205,7 @@ func TestWhatAServerCannotGiveAnyMore(t *testing.T) {
 		{"a hole that a replica left", a + ":1-2:4", a + ":1-9", a + ":1-4", a + ":3", ""},
 	}
 	for _, tt := range tests {
-		ours, executed, purged := set(t, tt.ours), set(t, tt.executed), set(t, tt.purged)
+		ours, executed, purged := mustParseSet(t, tt.ours), mustParseSet(t, tt.executed), mustParseSet(t, tt.purged)
 		if got := purged.Minus(ours).String(); got != tt.lost {
 			t.Errorf("%s: got %q lost, want %q", tt.name, got, tt.lost)
 		}
@@ -256,11 +256,11 @@ func FuzzSetAgainstBits(f *testing.F) {
 	f.Add(uint64(0b1011), uint64(0b0110))
 	f.Add(^uint64(0), uint64(1)<<63)
 	f.Fuzz(func(t *testing.T, x, y uint64) {
-		s, other := bits(x), bits(y)
+		s, other := setFromBits(x), setFromBits(y)
 		for what, tt := range map[string]struct{ got, want gtid.Set }{
-			"minus":  {s.Minus(other), bits(x &^ y)},
-			"both":   {s.Intersect(other), bits(x & y)},
-			"either": {s.Union(other), bits(x | y)},
+			"minus":  {s.Minus(other), setFromBits(x &^ y)},
+			"both":   {s.Intersect(other), setFromBits(x & y)},
+			"either": {s.Union(other), setFromBits(x | y)},
 		} {
 			if tt.got.String() != tt.want.String() {
 				t.Errorf("%b and %b: %s: got %s, want %s", x, y, what, tt.got, tt.want)
@@ -272,7 +272,7 @@ func FuzzSetAgainstBits(f *testing.F) {
 	})
 }
 
-func bits(x uint64) gtid.Set {
+func setFromBits(x uint64) gtid.Set {
 	var s gtid.Set
 	for n := range int64(64) {
 		if x>>n&1 == 1 {
