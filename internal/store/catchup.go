@@ -22,15 +22,17 @@ func (f *fill) catchUpForWait(ctx context.Context, answer *record.Answer, known 
 		return err
 	}
 	f.store.caughtUp.Store(answer.CatchUp)
-	_, _ = f.store.report(ctx, record.Report{}) // after an error, the next regular report tells the leader
+	// After an error, the next regular report tells the leader.
+	_, _ = f.store.report(ctx, record.Report{})
 	return nil
 }
 
-// awaitHandled is consumer.Barrier, but does not wait for the next commit of this process's own partitions.
+// awaitHandled is like consumer.Barrier, but does not wait for the next offset commit of this
+// process's own partitions.
 func (f *fill) awaitHandled(ctx context.Context) error {
-	goals, err := f.ends.Of(ctx, &f.group)
-	if err != nil || len(goals) == 0 {
-		return f.barrier(ctx) // it retries, or explains
+	endOffsets, err := f.ends.Of(ctx, &f.group)
+	if err != nil || len(endOffsets) == 0 {
+		return f.barrier(ctx) // the barrier retries, or returns a better error
 	}
 	foreign := false
 	err = wait.Until(ctx, func() (bool, error) {
@@ -39,7 +41,7 @@ func (f *fill) awaitHandled(ctx context.Context) error {
 			own = c.Status().Partitions
 		}
 		var behind bool
-		behind, foreign = pending(goals, own)
+		behind, foreign = pendingPartitions(endOffsets, own)
 		return !behind || foreign, nil
 	})
 	if err == nil && foreign {
@@ -48,14 +50,15 @@ func (f *fill) awaitHandled(ctx context.Context) error {
 	return err
 }
 
-// pending reports whether one of this process's partitions has not reached its goal, and whether another process has a partition with messages.
-func pending(goals []rdkafka.Standing, own []consumer.PartitionStatus) (behind, foreign bool) {
-	for _, goal := range goals {
-		switch at := slices.IndexFunc(own, func(p consumer.PartitionStatus) bool { return p.Partition == goal.Number }); {
-		case goal.End <= goal.Begin:
+// pendingPartitions reports whether a partition of this process has not reached its end offset, and
+// whether a non-empty partition belongs to another process.
+func pendingPartitions(endOffsets []rdkafka.Standing, own []consumer.PartitionStatus) (behind, foreign bool) {
+	for _, partition := range endOffsets {
+		switch at := slices.IndexFunc(own, func(p consumer.PartitionStatus) bool { return p.Partition == partition.Number }); {
+		case partition.End <= partition.Begin:
 		case at < 0:
 			foreign = true
-		case own[at].Done < goal.End:
+		case own[at].Done < partition.End:
 			behind = true
 		}
 	}

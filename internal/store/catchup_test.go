@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
-func TestWhichPartitionsAWaitStillNeeds(t *testing.T) {
+func TestPendingPartitions_ReportsLaggingAndForeignPartitions(t *testing.T) {
 	for name, tt := range map[string]struct {
 		goal            rdkafka.Standing
 		own             []consumer.PartitionStatus
@@ -18,7 +18,7 @@ func TestWhichPartitionsAWaitStillNeeds(t *testing.T) {
 		"not handled":                 {goal: rdkafka.Standing{End: 5}, own: []consumer.PartitionStatus{{Done: 4}}, behind: true},
 		"assigned to another process": {goal: rdkafka.Standing{End: 5}, own: []consumer.PartitionStatus{{Partition: 1, Done: 9}}, foreign: true},
 	} {
-		if behind, foreign := pending([]rdkafka.Standing{tt.goal}, tt.own); behind != tt.behind || foreign != tt.foreign {
+		if behind, foreign := pendingPartitions([]rdkafka.Standing{tt.goal}, tt.own); behind != tt.behind || foreign != tt.foreign {
 			t.Errorf("%s: got behind %t and foreign %t, want %t and %t", name, behind, foreign, tt.behind, tt.foreign)
 		}
 	}

@@ -15,7 +15,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// fill is this process's part in one fill of a store. Every process follows the table. The one in charge also does the other tasks.
+// fill is this process's share of one fill. Every process consumes the table's topic; the process
+// in charge also runs the remaining tasks.
 type fill struct {
 	store     *Store
 	name      string
@@ -25,40 +26,41 @@ type fill struct {
 	group     consumer.Config
 	end       context.CancelFunc
 
-	consumer atomic.Pointer[consumer.Consumer] // nil while it does not follow
-	counted  atomic.Int64                      // documents in the target; -1: not known
-	checked  atomic.Int64                      // by the verification that runs
-	fitting  atomic.Int64                      // how many documents fit into maxBytes, as far as known
-	loadWork atomic.Int64                      // see record.Fill.LoadWork
-	mapping  atomic.Pointer[mappingCheck]      // the last one; nil before the first
-	// inHand holds, by partition, when the oldest message of a batch was published that is not done.
-	inHand sync.Map
-	// truncating is held for a truncate. Each partition brings it, and only the first finds much to do.
+	consumer      atomic.Pointer[consumer.Consumer] // nil while not consuming
+	documentCount atomic.Int64                      // documents in the target; -1 if unknown
+	checked       atomic.Int64                      // documents checked by the running verification
+	docsPerLoad   atomic.Int64                      // estimate of how many fit into maxBytes
+	loadWork      atomic.Int64                      // see record.Fill.LoadWork
+	mapping       atomic.Pointer[mappingCheck]      // the latest result; nil before the first
+	// inFlight maps each partition to the publish time of its oldest unfinished message.
+	inFlight sync.Map
+	// truncating serializes truncates. Every partition delivers the same truncate, and only the
+	// first has much to delete.
 	truncating sync.Mutex
 	edits      edits
-	// verifier is the verification that was begun last. Only its task uses it.
+	// verifier is the latest verification. Only the step verify uses it.
 	verifier *verifier
-	derived  time.Time // when its dependencies were last derived; only that task uses it
+	derived  time.Time // when the dependencies were last derived; only derive uses it
 	// pass is the pass that this process runs, or nil. Only its task uses it.
 	pass *pass
 	ends Ends
 
-	foreign error // why the fill is not created: see createAsOwner. Only that step uses it
+	foreign error // the ownership conflict that blocks createAsOwner; only that step uses it
 	claimed bool  // only the step claim uses it
 }
 
 func newFill(s *Store, known *record.Fill, end context.CancelFunc) *fill {
 	d := known.Definition
 	f := &fill{
-		store: s, name: known.Name, def: d, target: s.cfg.Target, group: s.consumerOf(known), end: end,
+		store: s, name: known.Name, def: d, target: s.cfg.Target, group: s.consumerConfig(known), end: end,
 		documents: s.cfg.Documents(source.Query{Table: d.Table, SQL: d.Query}),
 	}
-	f.counted.Store(-1)
-	f.fitting.Store(maxKeys)
+	f.documentCount.Store(-1)
+	f.docsPerLoad.Store(maxKeys)
 	return f
 }
 
-// step is one part of a task. known is the fill in the leader's last answer.
+// step is one part of a task. known is the fill's state in the leader's latest answer.
 type step func(ctx context.Context, answer *record.Answer, known *record.Fill) error
 
 // task is a goroutine that repeats its steps.
@@ -92,10 +94,10 @@ func (f *fill) run(ctx context.Context) {
 	for _, t := range f.tasks() {
 		running.Go(func() {
 			f.store.repeat(ctx, t.name+" "+f.name, t.every, func(ctx context.Context) (err error) {
-				for _, do := range t.steps { // a failing step does not hold up the next step
+				for _, do := range t.steps { // a failing step does not block the next step
 					answer := f.store.answer.Load()
 					if known := answer.Record.Fill(f.name); known != nil && (t.allProcesses || answer.InCharge) {
-						err = cmp.Or(err, f.unlessLost(ctx, do(ctx, answer, known)))
+						err = cmp.Or(err, f.reindexIfLost(ctx, do(ctx, answer, known)))
 					}
 				}
 				return err
@@ -104,32 +106,34 @@ func (f *fill) run(ctx context.Context) {
 	}
 }
 
-// known returns the fill as the leader has told it last. Of one that was replaced it returns nothing.
+// known returns the fill's state in the leader's latest answer, or a zero Fill if the fill was
+// replaced.
 func (f *fill) known() *record.Fill {
 	return cmp.Or(f.store.answer.Load().Record.Fill(f.name), &record.Fill{})
 }
 
-// unlessLost returns err, unless that says that the target has lost documents. Then it asks for a new fill.
-func (f *fill) unlessLost(ctx context.Context, err error) error {
+// reindexIfLost requests a new fill if err is ErrLost. Any other error is returned unchanged.
+func (f *fill) reindexIfLost(ctx context.Context, err error) error {
 	if !errors.Is(err, ErrLost) {
 		return err
 	}
-	return f.outdate(ctx, ErrLost.Error())
+	return f.requestReindex(ctx, ErrLost.Error())
 }
 
-// outdate asks for a new fill in place of this one.
-func (f *fill) outdate(ctx context.Context, why string) error {
+// requestReindex asks the leader to replace this fill with a new one.
+func (f *fill) requestReindex(ctx context.Context, why string) error {
 	if known := f.known(); known.Name == "" || known.Outdated != "" {
 		return nil
 	}
 	f.store.cfg.Logger.WarnContext(ctx, "reindexing the store", "fill", f.name, "why", why)
-	return f.store.tell(ctx, record.Event{Fill: f.name, Outdated: why})
+	return f.store.sendEvent(ctx, record.Event{Fill: f.name, Outdated: why})
 }
 
 // consume reads the table's topic until ctx ends.
 func (f *fill) consume(ctx context.Context, _ *record.Answer, known *record.Fill) error {
-	// Before these stages are over, it is not set where the group begins. And a process that cannot load is to take no partition from the others.
-	if known.Stage == record.Planned || known.Stage == record.Created || f.store.mayRun(f.def.Query) != nil {
+	// In these stages, the group's initial offsets are not set yet. And a process that cannot run
+	// the query must not take partitions from the other processes.
+	if known.Stage == record.Planned || known.Stage == record.Created || f.store.queryBlocked(f.def.Query) != nil {
 		return nil
 	}
 	lags, err := f.store.cfg.Client.Lag(ctx, f.group)
@@ -137,31 +141,32 @@ func (f *fill) consume(ctx context.Context, _ *record.Answer, known *record.Fill
 		return err
 	}
 	if len(lags) > 0 && !slices.ContainsFunc(lags, func(l consumer.PartitionLag) bool { return l.Done >= 0 }) {
-		if err := f.outdate(ctx, "Kafka no longer has the store's committed offsets"); err != nil {
+		if err := f.requestReindex(ctx, "Kafka no longer has the store's committed offsets"); err != nil {
 			return err
 		}
 	}
 	cfg := f.group
 	cfg.OnGap = func(ctx context.Context, gap consumer.Gap) error {
-		if gap.From == gap.To { // Kafka has lost the messages, and the pipeline sends all rows again by itself
+		if gap.From == gap.To { // Kafka lost the messages; the pipeline resends all rows
 			return nil
 		}
-		return f.outdate(ctx, "Kafka deleted messages before the store had read them")
+		return f.requestReindex(ctx, "Kafka deleted messages before the store had read them")
 	}
 	c, err := f.store.cfg.Client.NewConsumer(cfg)
 	if err != nil {
 		return err
 	}
-	f.store.setLastError("consume "+f.name, nil) // from now on the consumer's status tells it
+	// From now on, errors come from the consumer's status.
+	f.store.setLastError("consume "+f.name, nil)
 	f.store.cfg.Logger.InfoContext(ctx, "the store is following changes to its table", "table", f.def.Table, "fill", f.name)
 	f.consumer.Store(c)
 	defer f.consumer.Store(nil)
 	return c.Run(ctx, f)
 }
 
-// progress returns how far the fill is, and why its consumer waits.
+// progress returns the fill's progress, and the error that blocks its consumer.
 func (f *fill) progress() (record.Progress, error) {
-	p := record.Progress{Documents: f.counted.Load(), Checked: f.checked.Load()}
+	p := record.Progress{Documents: f.documentCount.Load(), Checked: f.checked.Load()}
 	c := f.consumer.Load()
 	if c == nil {
 		return p, nil
@@ -171,28 +176,29 @@ func (f *fill) progress() (record.Progress, error) {
 	for _, one := range status.Partitions {
 		err = cmp.Or(err, one.Failing)
 	}
-	f.inHand.Range(func(partition, since any) bool {
+	f.inFlight.Range(func(partition, since any) bool {
 		if slices.ContainsFunc(status.Partitions, func(one consumer.PartitionStatus) bool { return one.Partition == partition }) {
 			p.Behind = max(p.Behind, time.Since(since.(time.Time)))
 		} else {
-			f.inHand.Delete(partition) // another process has it now
+			f.inFlight.Delete(partition) // reassigned to another process
 		}
 		return true
 	})
 	return p, err
 }
 
-// rewrite loads and writes documents of which no message tells.
+// rewrite loads and writes documents for which there is no message.
 func (f *fill) rewrite(ctx context.Context, ids []string) error {
-	version, err := f.drawVersion(ctx)
+	version, err := f.reserveVersion(ctx)
 	if err != nil {
 		return err
 	}
 	return f.write(ctx, withVersion(ids, version))
 }
 
-// drawVersion returns a version for documents that are loaded afterwards. It is above all that the target has, and below every later change.
-func (f *fill) drawVersion(ctx context.Context) (int64, error) {
+// reserveVersion returns a version for documents that are loaded after the call. It is higher than
+// every version in the target, and lower than that of every later change.
+func (f *fill) reserveVersion(ctx context.Context) (int64, error) {
 	for {
 		answer, err := f.store.report(ctx, record.Report{Number: true})
 		switch {
@@ -200,7 +206,7 @@ func (f *fill) drawVersion(ctx context.Context) (int64, error) {
 			return 0, err
 		case answer.Seq > 0:
 			return 2 * answer.Seq, nil
-		case !wait.For(ctx, record.ReportEvery): // the pipeline does not read, and the status says why
+		case !wait.For(ctx, record.ReportEvery): // the pipeline is down; its status says why
 			return 0, context.Cause(ctx)
 		}
 	}

@@ -12,54 +12,57 @@ import (
 )
 
 const (
-	// backlogBatch is the batch size from which a partition counts as behind.
+	// backlogBatch is the minimum batch size at which a partition counts as behind.
 	backlogBatch = 500
-	// editMessages is how many messages of one transaction in one partition count as an edit, and maxEdits how many wait in a partition.
+	// An edit is one of the first editMessages messages of a transaction in a partition. Each
+	// partition queues at most maxEdits edits.
 	editMessages, maxEdits = 10, 100
-	// collectFor is how long the end of the topic is read after the last large batch.
-	collectFor = 10 * time.Second
-	// editAwait is how long edits wait for their commits to be visible. After that, they are left to the consumer group.
-	editAwait = time.Second
+	// readAheadFor is how long the end of the topic is read after the last large batch.
+	readAheadFor = 10 * time.Second
+	// editVisibleTimeout is how long edits wait for their commits to become visible. After that,
+	// they are left to the consumer group.
+	editVisibleTimeout = time.Second
 )
 
-// overtakeAlways, if set, makes a batch of any size count as a backlog. The end-to-end tests set it with -ldflags -X, so that their
-// faults meet overtaking without a bulk change. Users have no way to set it.
+// overtakeAlways, if set, makes a batch of any size count as a backlog. The end-to-end tests set it
+// with -ldflags -X, so that their faults meet overtaking without a bulk change. Users have no way
+// to set it.
 var overtakeAlways string //nolint:gochecknoglobals // the linker can set nothing else
 
-// edits holds the newest small changes from the end of each partition while a fill is behind. They may be dropped at any time, because the
-// consumer group handles every message again in order.
+// edits holds the newest small changes from the end of each partition while a fill is behind. They
+// may be dropped at any time, because the consumer group handles every message again in order.
 type edits struct {
 	mu       sync.Mutex
 	behindAt time.Time // when a partition last had a large batch
-	lanes    map[int32]*lane
+	queues   map[int32]*editQueue
 }
 
-// lane holds the edits of one partition.
-type lane struct {
-	arrived chan struct{} // has an element if waiting may have grown
+// editQueue holds the edits of one partition.
+type editQueue struct {
+	arrived chan struct{} // signaled when an edit is added to waiting
 
 	// Guarded by edits.mu.
 	waiting   []kafkasync.Message
-	pos       string // with committed, the transaction of the last message; the rows of a lookup have no pos
+	pos       string // with committed, identifies the last transaction; "" for lookup rows
 	committed time.Time
 	seen      int // messages of that transaction
 }
 
-// lane returns the lane of a partition. The caller holds e.mu.
-func (e *edits) lane(partition int32) *lane {
-	if e.lanes == nil {
-		e.lanes = map[int32]*lane{}
+// editQueue returns the queue of a partition. The caller holds e.mu.
+func (e *edits) editQueue(partition int32) *editQueue {
+	if e.queues == nil {
+		e.queues = map[int32]*editQueue{}
 	}
-	if e.lanes[partition] == nil {
-		e.lanes[partition] = &lane{arrived: make(chan struct{}, 1)}
+	if e.queues[partition] == nil {
+		e.queues[partition] = &editQueue{arrived: make(chan struct{}, 1)}
 	}
-	return e.lanes[partition]
+	return e.queues[partition]
 }
 
 func (e *edits) add(m *kafkasync.Message) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	l := e.lane(m.Partition)
+	l := e.editQueue(m.Partition)
 	if m.Pos != l.pos || !m.Committed.Equal(l.committed) {
 		l.pos, l.committed, l.seen = m.Pos, m.Committed, 0
 	}
@@ -67,7 +70,7 @@ func (e *edits) add(m *kafkasync.Message) {
 		return
 	}
 	edit := *m
-	edit.Value, edit.Sweep = nil, 0 // a sweep counts only in order
+	edit.Value, edit.Sweep = nil, 0 // a sweep must not be applied out of order
 	l.waiting = append(l.waiting[max(0, len(l.waiting)+1-maxEdits):], edit)
 	select {
 	case l.arrived <- struct{}{}:
@@ -75,11 +78,12 @@ func (e *edits) add(m *kafkasync.Message) {
 	}
 }
 
-// take removes the edits of a partition, and returns those from an offset on. The edits of busy documents stay for a later call.
+// take empties a partition's queue, and returns the edits at or after offset from. Edits of busy
+// documents stay queued for a later call.
 func (e *edits) take(partition int32, from int64, busy []Document) (taken []kafkasync.Message, arrived <-chan struct{}) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	l := e.lane(partition)
+	l := e.editQueue(partition)
 	all := l.waiting
 	l.waiting = nil
 	for i := range all {
@@ -94,18 +98,18 @@ func (e *edits) take(partition int32, from int64, busy []Document) (taken []kafk
 	return taken, l.arrived
 }
 
-// want notes that a partition is behind, and reports whether the edits were not wanted before.
-func (e *edits) want() (news bool) {
+// want records that a partition is behind, and reports whether reading ahead must start.
+func (e *edits) want() (first bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	news, e.behindAt = time.Since(e.behindAt) >= collectFor, time.Now()
-	return news
+	first, e.behindAt = time.Since(e.behindAt) >= readAheadFor, time.Now()
+	return first
 }
 
 func (e *edits) wanted() bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return time.Since(e.behindAt) < collectFor
+	return time.Since(e.behindAt) < readAheadFor
 }
 
 // readAhead reads the end of the topic while the fill is behind.
@@ -129,32 +133,35 @@ func (f *fill) readAhead(ctx context.Context, _ *record.Answer, _ *record.Fill) 
 		}
 		return nil
 	})
-	if ctx.Err() == nil { // the store is only slower, and its consumer reports any trouble with Kafka
+	if ctx.Err() == nil { // not fatal: the consumer reports Kafka errors
 		f.store.cfg.Logger.WarnContext(ctx, "the store temporarily cannot prioritize small transactions over its backlog; "+
 			"those transactions will wait behind the backlog",
 			"err", err)
-		wait.For(ctx, collectFor)
+		wait.For(ctx, readAheadFor)
 	}
 	return nil
 }
 
-// searched reports whether applications read the fill's documents.
-func (f *fill) searched() bool {
+// isLive reports whether applications read the fill's documents.
+func (f *fill) isLive() bool {
 	served := f.store.answer.Load().Record.Served
 	return f.def.InPlace || served != nil && served.Name == f.name
 }
 
-// overtake writes the edits of a batch's partition until stop is called, except those of busy documents. The partition's worker calls
-// overtake, and stop returns when the last write has ended. So each ID still has one writer at a time: a second writer could load a
-// row, stall, and write the row back after the worker has applied a truncate.
+// overtake writes the edits of a batch's partition, except those of busy documents, until stop is
+// called. The partition's worker calls overtake, and stop waits for the last write, so each ID
+// still has one writer at a time. A second writer could load a row, stall, and write the row back
+// after the worker has applied a truncate.
 func (f *fill) overtake(ctx context.Context, batch []kafkasync.Message, busy []Document) (stop func()) {
-	// The last batch of a backlog may be smaller than backlogBatch, and still queues behind the batches of all other partitions.
+	// The last batch of a backlog may be smaller than backlogBatch, and still queues behind the
+	// batches of all other partitions.
 	behind := isBacklog(batch) || len(batch) > editMessages && f.edits.wanted()
-	if !behind || !f.searched() {
+	if !behind || !f.isLive() {
 		return func() {}
 	}
 	var writer sync.WaitGroup
-	running, cancel := context.WithCancel(ctx) // cancel ends the waits; a write that has begun completes
+	// cancel interrupts only the waits; a write in progress completes.
+	running, cancel := context.WithCancel(ctx)
 	writer.Go(func() {
 		for running.Err() == nil {
 			if isBacklog(batch) && f.edits.want() {
@@ -186,16 +193,16 @@ func isBacklog(batch []kafkasync.Message) bool {
 	return len(batch) >= backlogBatch || len(batch) > 0 && overtakeAlways != ""
 }
 
-// writeEdits writes the documents of edits. The caller holds a token.
+// writeEdits writes the documents of edits. The caller holds a writer token.
 func (f *fill) writeEdits(ctx context.Context, taken []kafkasync.Message) error {
-	w := f.workOf(taken)
+	w := f.planBatch(taken)
 	if len(w.docs) == 0 {
 		return nil
 	}
-	visible, cancel := context.WithTimeout(ctx, editAwait)
+	visible, cancel := context.WithTimeout(ctx, editVisibleTimeout)
 	defer cancel()
 	if err := f.documents.Await(visible, w.commits); err != nil {
 		return err
 	}
-	return f.writeInTurn(ctx, w.docs)
+	return f.writeWithToken(ctx, w.docs)
 }

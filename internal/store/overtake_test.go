@@ -13,8 +13,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/wait"
 )
 
-func TestASingleEditOvertakesABacklog(t *testing.T) {
-	withRig(t, 1000, func(t *testing.T, r *rig) {
+func TestOvertake_WritesEditAheadOfBacklog(t *testing.T) {
+	withPassFixture(t, 1000, func(t *testing.T, r *passFixture) {
 		s, topicEnd, reading := r.fill.store, make(chan kafkasync.Message), true
 		s.cfg.Client.Tail = func(ctx context.Context, _ tail.Options, each func(kafkasync.Message) error) error {
 			for {
@@ -28,7 +28,7 @@ func TestASingleEditOvertakesABacklog(t *testing.T) {
 			}
 		}
 		r.ready()
-		for range writersAtOnce { // other partitions are writing
+		for range maxWriters { // other partitions are writing
 			s.writers <- struct{}{}
 		}
 		r.set(0, 1000, "new")
@@ -59,7 +59,7 @@ func TestASingleEditOvertakesABacklog(t *testing.T) {
 			t.Errorf("got %+v and %d writes, want the edit and the first messages of the bulk while the backlog waits", edit, r.writes)
 		}
 		<-s.writers
-		wait.For(t.Context(), collectFor+2*time.Second)
+		wait.For(t.Context(), readAheadFor+2*time.Second)
 		if tasks.Wait(); reading || r.writes != editMessages+1+backlogBatch {
 			t.Errorf("got %d writes, want the backlog written, and the reader ended", r.writes)
 		}
@@ -83,7 +83,7 @@ func bulkOf(n int) (batch []kafkasync.Message) {
 	return batch
 }
 
-func TestEveryEditOvertakesABatchThatQueuesForAWriter(t *testing.T) {
+func TestOvertake_WritesAllEditsWhileBatchIsQueued(t *testing.T) {
 	for name, tt := range map[string]struct {
 		batch []kafkasync.Message
 		edit  kafkasync.Message
@@ -93,10 +93,10 @@ func TestEveryEditOvertakesABatchThatQueuesForAWriter(t *testing.T) {
 		"the batch is the backlog's last": {bulkOf(editMessages + 1), editOf(900, 5000)},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withRig(t, 1000, func(t *testing.T, r *rig) {
+			withPassFixture(t, 1000, func(t *testing.T, r *passFixture) {
 				r.ready()
 				writers := r.fill.store.writers
-				for range writersAtOnce { // other partitions are writing their backlogs
+				for range maxWriters { // other partitions are writing their backlogs
 					writers <- struct{}{}
 				}
 				r.fill.edits.want()
@@ -115,14 +115,15 @@ func TestEveryEditOvertakesABatchThatQueuesForAWriter(t *testing.T) {
 	}
 }
 
-// A target without versions keeps the write that arrives last, so two loads of one document must not overlap.
-func TestABatchAndAnEditOfItsDocumentAreNotLoadedAtTheSameTime(t *testing.T) {
+// A target without versions keeps the write that arrives last, so two loads of one document must
+// not overlap.
+func TestOvertake_NeverLoadsOneDocumentConcurrently(t *testing.T) {
 	for name, editAfter := range map[string]time.Duration{"the edit is first": 0, "the batch is first": 2 * time.Second} {
 		t.Run(name, func(t *testing.T) {
-			withRig(t, 1000, func(t *testing.T, r *rig) {
+			withPassFixture(t, 1000, func(t *testing.T, r *passFixture) {
 				r.ready()
 				writers := r.fill.store.writers
-				for range writersAtOnce {
+				for range maxWriters {
 					writers <- struct{}{}
 				}
 				var loaded []time.Time
@@ -141,7 +142,7 @@ func TestABatchAndAnEditOfItsDocumentAreNotLoadedAtTheSameTime(t *testing.T) {
 	}
 }
 
-func TestAnEditOfADocumentThatIsBeingWrittenWaitsForTheNextBatch(t *testing.T) {
+func TestEdits_DefersEditOfBusyDocument(t *testing.T) {
 	var e edits
 	e.add(&kafkasync.Message{Offset: 10, Key: []byte("busy")})
 	e.add(&kafkasync.Message{Offset: 11, Key: []byte("other")})
@@ -152,10 +153,10 @@ func TestAnEditOfADocumentThatIsBeingWrittenWaitsForTheNextBatch(t *testing.T) {
 	}
 }
 
-func TestASmallBatchDoesNotWaitForTheWritersOfAReindex(t *testing.T) {
-	withRig(t, 1, func(t *testing.T, r *rig) {
+func TestWriteBatch_SmallBatchBypassesBusyWriters(t *testing.T) {
+	withPassFixture(t, 1, func(t *testing.T, r *passFixture) {
 		r.ready()
-		for range writersAtOnce {
+		for range maxWriters {
 			r.fill.store.writers <- struct{}{}
 		}
 		r.set(0, 1, "new")
@@ -165,7 +166,7 @@ func TestASmallBatchDoesNotWaitForTheWritersOfAReindex(t *testing.T) {
 	})
 }
 
-func TestWaitingEditsAreBounded(t *testing.T) {
+func TestEdits_QueueIsBounded(t *testing.T) {
 	var e edits
 	for i := range 10 * maxEdits {
 		e.add(&kafkasync.Message{Offset: int64(i), Committed: time.Unix(int64(i), 0)})

@@ -36,19 +36,19 @@ func (s *Store) foreignClaims(ctx context.Context, answer *record.Answer) ([]Cla
 		return nil, nil
 	}
 	claims, err := s.cfg.Target.Owners.Claims(ctx)
-	// An index that is not served yet, or has lost its alias, counts only against a newcomer.
-	// Otherwise the index that a takeover leaves behind would hold up every later reindex.
-	settled := known.Served != nil || slices.ContainsFunc(claims, func(c Claim) bool { return c.Served })
+	// An index that is not served yet, or has lost its alias, blocks only a store's first fill.
+	// Otherwise the index that a takeover leaves behind would block every later reindex.
+	established := known.Served != nil || slices.ContainsFunc(claims, func(c Claim) bool { return c.Served })
 	return slices.DeleteFunc(claims, func(c Claim) bool {
 		if c.Owner == (Owner{}) {
 			return !c.Served || known.Fill(c.Fill) != nil || slices.Contains(known.Former, c.Fill)
 		}
-		return c.Owner == own || !c.Served && settled && !c.Owner.Ephemeral
+		return c.Owner == own || !c.Served && established && !c.Owner.Ephemeral
 	}), err
 }
 
-// mayTakeOver returns a foreignError unless the store may replace all these foreign fills.
-func (s *Store) mayTakeOver(answer *record.Answer, foreign []Claim) error {
+// checkTakeOver returns a foreignError unless the store may replace all these foreign fills.
+func (s *Store) checkTakeOver(answer *record.Answer, foreign []Claim) error {
 	for _, c := range foreign {
 		sibling := c.Owner.Installation == answer.Installation
 		renamed := sibling && !slices.Contains(s.cfg.Siblings, c.Owner.Store)
@@ -59,7 +59,7 @@ func (s *Store) mayTakeOver(answer *record.Answer, foreign []Claim) error {
 	return nil
 }
 
-// Fault explains to a store that the place of its documents has another owner.
+// Fault returns the error for the store to, whose target belongs to the claim's owner.
 func (c Claim) Fault(place string, to Owner) *kafkasync.Fault {
 	whose := fmt.Sprintf("store %s of another kafkasync installation", c.Owner.Store)
 	switch c.Owner.Installation {
@@ -82,10 +82,10 @@ func (c Claim) Fault(place string, to Owner) *kafkasync.Fault {
 	return fault
 }
 
-// createAsOwner creates the place of the fill, unless the target has another owner.
+// createAsOwner creates the fill in the target, unless the target has another owner.
 func (f *fill) createAsOwner(ctx context.Context, answer *record.Answer) error {
-	// The hold outlasts the other owner's fill. Otherwise a waiting store would seize the target
-	// when the target is flushed, and then hold up the first owner's repair.
+	// The error persists after the other owner's fill is gone. Otherwise a waiting store would
+	// seize the target when the target is flushed, and then block the first owner's repair.
 	if f.foreign != nil && !answer.TakeOver {
 		return f.foreign
 	}
@@ -93,11 +93,12 @@ func (f *fill) createAsOwner(ctx context.Context, answer *record.Answer) error {
 	if err != nil {
 		return err
 	}
-	if f.foreign = f.store.mayTakeOver(answer, foreign); f.foreign != nil {
+	if f.foreign = f.store.checkTakeOver(answer, foreign); f.foreign != nil {
 		return f.foreign
 	}
 	if f.def.InPlace && len(foreign) > 0 && foreign[0].Fill > f.name {
-		return ErrLost // the target takes only a fill with a later name, which the leader then plans
+		// The target accepts only a fill with a later name. ErrLost makes the leader plan one.
+		return ErrLost
 	}
 	f.removeEphemeral(ctx, slices.DeleteFunc(foreign, func(c Claim) bool { return c.Served }))
 	return f.target.Marker.Create(ctx, f.name, f.store.owner(answer))
@@ -110,7 +111,7 @@ func (f *fill) serveAsOwner(ctx context.Context, answer *record.Answer) error {
 		return err
 	}
 	foreign = slices.DeleteFunc(foreign, func(c Claim) bool { return !c.Served })
-	if err := f.store.mayTakeOver(answer, foreign); err != nil {
+	if err := f.store.checkTakeOver(answer, foreign); err != nil {
 		return err
 	}
 	if err := f.target.Switch.Serve(ctx, f.name, answer.Record.Next.Adopt || len(foreign) > 0); err != nil {
@@ -120,7 +121,7 @@ func (f *fill) serveAsOwner(ctx context.Context, answer *record.Answer) error {
 	return nil
 }
 
-// removeEphemeral deletes the indexes of ephemeral runs, which no record remembers.
+// removeEphemeral deletes the indexes of ephemeral runs, which no record lists.
 func (f *fill) removeEphemeral(ctx context.Context, foreign []Claim) {
 	for _, c := range foreign {
 		if !c.Owner.Ephemeral || f.target.Switch == nil {
@@ -132,8 +133,8 @@ func (f *fill) removeEphemeral(ctx context.Context, foreign []Claim) {
 	}
 }
 
-// claim marks a fill that an earlier release has created. It repeats that whenever this process
-// takes charge, because a process of an earlier release may have erased the mark.
+// claim sets the owner of a fill that an earlier release created. It does so whenever this process
+// takes charge, because a process of an earlier release may have erased the owner.
 func (f *fill) claim(ctx context.Context, answer *record.Answer, known *record.Fill) error {
 	owner := f.store.owner(answer)
 	if !answer.InCharge || f.target.Owners == nil || owner == (Owner{}) || known.Stage == record.Planned {
@@ -148,7 +149,7 @@ func (f *fill) claim(ctx context.Context, answer *record.Answer, known *record.F
 	return err
 }
 
-// removeOwn deletes the index of a former fill, unless another owner has an index of that name.
+// removeOwn deletes the index of a retired fill, unless another owner has an index of that name.
 func (s *Store) removeOwn(ctx context.Context, answer *record.Answer, fill string) error {
 	if owners := s.cfg.Target.Owners; owners != nil {
 		claims, err := owners.Claims(ctx)

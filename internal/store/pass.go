@@ -11,14 +11,14 @@ import (
 )
 
 const (
-	// flushEvery is how long a pass collects suspects before it writes them.
-	flushEvery = 5 * time.Second
-	// saveEvery is how often a pass stores its cursor.
-	saveEvery = time.Minute
+	// flushInterval is how long a pass collects suspects before it writes them.
+	flushInterval = 5 * time.Second
+	// saveInterval is how often a pass stores its cursor.
+	saveInterval = time.Minute
 )
 
-// pass is one reconciliation of a fill. Unlike a verification, a pass does not assume that a message
-// follows when a row changes: it writes every document that differs.
+// pass is one reconciliation of a fill. Unlike a verification, a pass does not assume that a
+// message follows when a row changes: it writes every document that differs.
 //
 //	kind        starts                              pace
 //	requested   after Fill.RequestPass              the store's reconcile_share
@@ -29,14 +29,16 @@ const (
 type pass struct {
 	scan
 
-	stored   record.Pass // at the start, or when this process took the pass over
+	stored   record.Pass // the record when this process started or resumed the pass
 	progress record.PassProgress
-	guard    record.DeleteGuard // with the deletes that are not reported yet
+	guard    record.DeleteGuard // includes deletes that are not reported yet
 	left     int64              // documents in the target; counted by each flush before it writes
-	drift    *record.Drift      // with the findings of this pass; nil without any
+	drift    *record.Drift      // includes this pass's findings; nil if there are none
 
-	suspects       map[string]pair // the documents that seemed to differ
-	held           map[string]bool // the walk and the listing may both find a document; bounded by maxSuspects
+	suspects map[string]pair // the documents that seemed to differ
+	// held holds up to maxSuspects withheld deletes, because the walk and the listing may both find
+	// a document.
+	held           map[string]bool
 	flushed, saved time.Time
 }
 
@@ -60,14 +62,14 @@ func (f *fill) reconcile(ctx context.Context, answer *record.Answer, known *reco
 	return nil
 }
 
-// awaitBackground reports whether a background pass is due and within the budget, and waits for
-// the store's turn.
+// awaitBackground reports whether a background pass is due and within the budget, and waits for the
+// store's turn.
 func (f *fill) awaitBackground(ctx context.Context, answer *record.Answer) bool {
 	pace := f.store.backgroundPacer
-	if pace == nil || !answer.Background || !answer.Record.BackgroundDue(answer.Now) || f.store.mayRun(f.def.Query) != nil {
+	if pace == nil || !answer.Background || !answer.Record.BackgroundDue(answer.Now) || f.store.queryBlocked(f.def.Query) != nil {
 		return false
 	}
-	return answer.Record.Served.Distrusted(answer.Now) || pace.budget.rest(pace, 0) == 0 && pace.budget.awaitStart(ctx)
+	return answer.Record.Served.Distrusted(answer.Now) || pace.budget.pauseFor(pace, 0) == 0 && pace.budget.awaitStart(ctx)
 }
 
 func (f *fill) runPass(ctx context.Context, passes *record.Passes) error {
@@ -78,25 +80,25 @@ func (f *fill) runPass(ctx context.Context, passes *record.Passes) error {
 	}
 	counting := time.Since(began)
 	if passes.Current == nil {
-		if err := f.store.tell(ctx, record.Event{Fill: f.name, Pass: &record.PassEvent{ID: passes.NextID(), Documents: count}}); err != nil {
+		if err := f.store.sendEvent(ctx, record.Event{Fill: f.name, Pass: &record.PassEvent{ID: passes.NextID(), Documents: count}}); err != nil {
 			return err
 		}
-		if passes = &f.known().Passes; passes.Current == nil { // the leader is of an earlier release
+		if passes = &f.known().Passes; passes.Current == nil { // the leader runs an earlier release
 			return errReplaced
 		}
 		f.pass = nil
 	}
 	current := passes.Current
 	if f.pass == nil || f.pass.replaced() {
-		// A listing has no stored cursor. If it started over after each deployment, a large store
+		// A listing has no stored cursor. If it restarted after each deployment, a large store
 		// would never get another walk.
 		if current.Walked || current.Background() && f.store.backgroundPacer == nil {
 			end := &record.PassEvent{ID: current.ID, Began: current.Began, Progress: &current.PassProgress, Ended: true, Aborted: true}
-			return f.store.tell(ctx, record.Event{Fill: f.name, Pass: end, RequestPass: current.Why})
+			return f.store.sendEvent(ctx, record.Event{Fill: f.name, Pass: end, RequestPass: current.Why})
 		}
 		f.pass = newPass(f, passes, count)
 	}
-	f.pass.spentInTarget(time.Now().Add(-counting))
+	f.pass.chargeTargetTime(time.Now().Add(-counting))
 	if err := f.pass.runUntilReplaced(ctx); err != nil {
 		return err
 	}
@@ -132,7 +134,8 @@ func (p *pass) replaced() bool {
 	return !p.fill.store.answer.Load().InCharge || current == nil || current.ID != p.stored.ID || !current.Began.Equal(p.stored.Began)
 }
 
-// runUntilReplaced also interrupts a pause, which can last minutes.
+// runUntilReplaced runs the pass, and cancels it as soon as it is replaced, even during a pause,
+// which can last minutes.
 func (p *pass) runUntilReplaced(ctx context.Context) error {
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
@@ -167,18 +170,19 @@ func (p *pass) run(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := p.walk(ctx, func(pairs map[string]pair) error { return p.page(ctx, pairs) }); err != nil {
+	if err := p.walk(ctx, func(pairs map[string]pair) error { return p.collectSuspects(ctx, pairs) }); err != nil {
 		return err
 	}
 	if err := p.flush(ctx); err != nil {
 		return err
 	}
-	if p.progress.Checked > maxSuspects || p.drift != nil { // the listing of a small store is over in a moment
+	// Not worth saving before a short listing.
+	if p.progress.Checked > maxSuspects || p.drift != nil {
 		if err := p.save(ctx, false); err != nil {
 			return err
 		}
 	}
-	if err := p.listUnseen(ctx, func(pairs map[string]pair) error { return p.page(ctx, pairs) }); err != nil {
+	if err := p.listUnseen(ctx, func(pairs map[string]pair) error { return p.collectSuspects(ctx, pairs) }); err != nil {
 		return err
 	}
 	if err := p.flush(ctx); err != nil {
@@ -190,28 +194,29 @@ func (p *pass) run(ctx context.Context) error {
 	return p.save(ctx, true)
 }
 
-// page collects the suspects of a page. What can fail comes first, so that a repeated page is not counted twice.
-func (p *pass) page(ctx context.Context, pairs map[string]pair) error {
+// collectSuspects collects the suspects of a page. The steps that can fail come first, so that a
+// retried page is not counted twice.
+func (p *pass) collectSuspects(ctx context.Context, pairs map[string]pair) error {
 	if p.replaced() {
 		return errReplaced
 	}
-	if len(p.suspects) >= maxSuspects || time.Since(p.flushed) >= flushEvery {
+	if len(p.suspects) >= maxSuspects || time.Since(p.flushed) >= flushInterval {
 		if err := p.flush(ctx); err != nil {
 			return err
 		}
-		if time.Since(p.saved) >= saveEvery { // right after a flush, no suspect is before the cursor
+		if time.Since(p.saved) >= saveInterval { // after a flush, no suspect precedes the cursor
 			if err := p.save(ctx, false); err != nil {
 				return err
 			}
 		}
 	}
-	listed := reasonsOf(p.fill.known()) // these have their own retries
+	listed := rejectionReasons(p.fill.known()) // retryRejected handles these
 	for id, one := range pairs {
 		if one.want.exists && !p.walked {
 			p.progress.Checked++
 		}
-		// The weekly verification deals with the documents and edits of other programs.
-		if _, refused := listed[id]; one.want != one.got && !refused && !p.held[id] && (!one.foreign() || !p.stored.Background()) {
+		// The weekly verification handles documents that other programs wrote or edited.
+		if _, isRejected := listed[id]; one.want != one.got && !isRejected && !p.held[id] && (!one.foreign() || !p.stored.Background()) {
 			p.suspects[id] = one
 		}
 	}
@@ -222,7 +227,7 @@ func (p *pass) save(ctx context.Context, ended bool) error {
 	progress := p.progress
 	progress.Cursor, progress.Walked, progress.Work = p.cursor, p.walked, time.Duration(p.work.Load())
 	event := &record.PassEvent{ID: p.stored.ID, Began: p.stored.Began, Progress: &progress, Ended: ended}
-	err := p.fill.store.tell(ctx, record.Event{Fill: p.fill.name, Pass: event, Drift: p.drift})
+	err := p.fill.store.sendEvent(ctx, record.Event{Fill: p.fill.name, Pass: event, Drift: p.drift})
 	if err == nil {
 		p.saved = time.Now()
 	}

@@ -15,13 +15,14 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func withRig(t *testing.T, rows int, test func(*testing.T, *rig)) {
+func withPassFixture(t *testing.T, rows int, test func(*testing.T, *passFixture)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) { test(t, newRig(t, rows)) })
+	synctest.Test(t, func(t *testing.T) { test(t, newPassFixture(t, rows)) })
 }
 
-// reconcile waits for the gap between passes, runs the pass that is due, and returns the last complete one.
-func (r *rig) reconcile() record.Pass {
+// reconcile waits for the gap between passes, runs the pass that is due, and returns the last
+// complete one.
+func (r *passFixture) reconcile() record.Pass {
 	r.t.Helper()
 	wait.For(r.t.Context(), record.PassGap)
 	if err := r.run(r.t.Context(), r.fill.reconcile); err != nil {
@@ -33,7 +34,7 @@ func (r *rig) reconcile() record.Pass {
 	return record.Pass{}
 }
 
-func (r *rig) verify(repair bool) record.Counts {
+func (r *passFixture) verify(repair bool) record.Counts {
 	r.t.Helper()
 	r.record.Verify(repair, time.Now())
 	if err := r.run(r.t.Context(), r.fill.verify); err != nil {
@@ -42,27 +43,28 @@ func (r *rig) verify(repair bool) record.Counts {
 	return r.record.Verification.Counts
 }
 
-// lister is a rig that also lists hashes without their IDs, and counts the documents that are read with their IDs.
+// lister is a passFixture that also implements HashLister, and counts the documents that are read
+// by ID.
 type lister struct {
-	*rig
+	*passFixture
 	refreshed map[string]Document // if not nil, the documents at the last refresh
 	detailed  int
 }
 
-// newLister gives a rig n rows whose documents differ from each other, as real documents do.
-func newLister(r *rig, n int) *lister {
+// newLister gives a fixture n rows with distinct documents, like real documents.
+func newLister(r *passFixture, n int) *lister {
 	for i := range n {
 		r.rows[key(i)], r.docs[key(i)] = key(i), Document{ID: key(i), Version: 2, Body: body(key(i))}
 	}
-	l := &lister{rig: r}
+	l := &lister{passFixture: r}
 	r.fill.target.Reader = l
 	return l
 }
 
 func (l *lister) HashList(ctx context.Context, fill string, ids []string) ([]Stored, error) {
-	searchable := l.rig
+	searchable := l.passFixture
 	if l.refreshed != nil {
-		searchable = &rig{docs: l.refreshed}
+		searchable = &passFixture{docs: l.refreshed}
 	}
 	stored, err := searchable.Versions(ctx, fill, ids)
 	return slices.Collect(maps.Values(stored)), err
@@ -70,16 +72,16 @@ func (l *lister) HashList(ctx context.Context, fill string, ids []string) ([]Sto
 
 func (l *lister) Hashes(ctx context.Context, fill string, ids []string) (map[string]uint64, error) {
 	l.detailed += len(ids)
-	return l.rig.Hashes(ctx, fill, ids)
+	return l.passFixture.Hashes(ctx, fill, ids)
 }
 
 func (l *lister) Versions(ctx context.Context, fill string, ids []string) (map[string]Stored, error) {
 	l.detailed += len(ids)
-	return l.rig.Versions(ctx, fill, ids)
+	return l.passFixture.Versions(ctx, fill, ids)
 }
 
-func TestOnlyDocumentsThatDifferAreReadWithTheirIDs(t *testing.T) {
-	withRig(t, 0, func(t *testing.T, r *rig) {
+func TestPass_ReadsOnlyDifferingDocumentsByID(t *testing.T) {
+	withPassFixture(t, 0, func(t *testing.T, r *passFixture) {
 		target := newLister(r, 5*maxKeys)
 		r.set(10, 11, "changed")
 		r.set(2*maxKeys, 2*maxKeys+1, "hidden")
@@ -92,8 +94,8 @@ func TestOnlyDocumentsThatDifferAreReadWithTheirIDs(t *testing.T) {
 	})
 }
 
-func TestADocumentDoesNotHideAMissingOneWithTheSameBody(t *testing.T) {
-	withRig(t, 0, func(t *testing.T, r *rig) {
+func TestPass_FindsMissingDocumentWithDuplicateBody(t *testing.T) {
+	withPassFixture(t, 0, func(t *testing.T, r *passFixture) {
 		newLister(r, 2*maxKeys)
 		for i := 0; i < 2*maxKeys; i += 100 {
 			r.set(i+1, i+2, key(i))
@@ -106,11 +108,11 @@ func TestADocumentDoesNotHideAMissingOneWithTheSameBody(t *testing.T) {
 	})
 }
 
-func TestAPassWritesOnlyWhatDiffers(t *testing.T) {
-	withRig(t, 2500, func(t *testing.T, r *rig) {
+func TestPass_WritesOnlyDifferences(t *testing.T) {
+	withPassFixture(t, 2500, func(t *testing.T, r *passFixture) {
 		r.set(0, 3, "new")
 		r.set(1500, 1502, "hidden")
-		r.set(2000, 2004, "") // as a cascade that is not logged
+		r.set(2000, 2004, "") // like a cascade that the binlog omits
 		r.set(2500, 2505, "inserted")
 		if got := r.reconcile(); got.ID != 0 {
 			t.Fatalf("got %+v, want no pass without a request", got)
@@ -130,8 +132,8 @@ func TestAPassWritesOnlyWhatDiffers(t *testing.T) {
 	})
 }
 
-func TestARequestDuringAPassGetsAnotherPass(t *testing.T) {
-	withRig(t, 10, func(t *testing.T, r *rig) {
+func TestPass_RequestDuringPassStartsAnotherPass(t *testing.T) {
+	withPassFixture(t, 10, func(t *testing.T, r *passFixture) {
 		r.record.Served.RequestPass("first", source.Commit{})
 		r.afterLoad = func() {
 			r.afterLoad = func() {}
@@ -145,8 +147,8 @@ func TestARequestDuringAPassGetsAnotherPass(t *testing.T) {
 	})
 }
 
-func TestAPassNeitherOverwritesALaterChangeNorAnInvisibleOne(t *testing.T) {
-	withRig(t, 2, func(t *testing.T, r *rig) {
+func TestPass_DoesNotOverwriteLaterOrInvisibleChange(t *testing.T) {
+	withPassFixture(t, 2, func(t *testing.T, r *passFixture) {
 		r.set(0, 2, "untraced")
 		r.record.Served.Passes.Regular = "now()"
 		r.barrier = func() {
@@ -166,9 +168,9 @@ func TestAPassNeitherOverwritesALaterChangeNorAnInvisibleOne(t *testing.T) {
 	})
 }
 
-func TestAPassTakesItsShareAndResumesAfterARestart(t *testing.T) {
-	withRig(t, 10*maxKeys, func(t *testing.T, r *rig) {
-		r.loading = time.Second // so a page and its rest take 20 s
+func TestPass_IsThrottledAndResumesAfterRestart(t *testing.T) {
+	withPassFixture(t, 10*maxKeys, func(t *testing.T, r *passFixture) {
+		r.loading = time.Second // so a page and its pause take 20 s
 		r.set(0, 1, "new")
 		r.set(9999, 10000, "new")
 		r.record.Served.Passes.Regular = "now()"
@@ -185,8 +187,8 @@ func TestAPassTakesItsShareAndResumesAfterARestart(t *testing.T) {
 	})
 }
 
-func TestAResumedPassStartsAtItsCursor(t *testing.T) {
-	withRig(t, 10, func(t *testing.T, r *rig) {
+func TestPass_ResumesAtCursor(t *testing.T) {
+	withPassFixture(t, 10, func(t *testing.T, r *passFixture) {
 		r.record.Served.Passes.Current = &record.Pass{ID: 1, Request: record.Request{Why: "a gap"}, PassProgress: record.PassProgress{Cursor: key(6), Checked: 7}}
 		if got := r.reconcile(); got.Checked != 10 {
 			t.Errorf("got %+v, want the three rows after the cursor added", got)
@@ -200,10 +202,10 @@ func TestAResumedPassStartsAtItsCursor(t *testing.T) {
 	})
 }
 
-func TestPassesDoNotEmptyATarget(t *testing.T) {
+func TestDeleteGuard_StopsPassesFromEmptyingTarget(t *testing.T) {
 	for name, row := range map[string]string{"the query": "hidden", "the table": ""} {
 		t.Run(name, func(t *testing.T) {
-			withRig(t, 4000, func(t *testing.T, r *rig) {
+			withPassFixture(t, 4000, func(t *testing.T, r *passFixture) {
 				r.loading, r.record.Served.Passes.Regular = time.Second, "a materialized view"
 				r.set(0, 1600, row)
 				if got := r.reconcile(); got.Deleted != 1600 || got.Held != 0 {
@@ -230,8 +232,8 @@ func TestPassesDoNotEmptyATarget(t *testing.T) {
 	}
 }
 
-func TestDeletesByMessagesDuringAPassDoNotTriggerTheGuard(t *testing.T) {
-	withRig(t, 400, func(t *testing.T, r *rig) {
+func TestDeleteGuard_IgnoresDeletesByMessages(t *testing.T) {
+	withPassFixture(t, 400, func(t *testing.T, r *passFixture) {
 		r.record.Served.RequestPass("a joined table was truncated", source.Commit{})
 		r.set(10, 400, "")
 		r.barrier = sync.OnceFunc(func() { // after the pass has counted the documents
@@ -250,8 +252,8 @@ func TestDeletesByMessagesDuringAPassDoNotTriggerTheGuard(t *testing.T) {
 	})
 }
 
-func TestAStoreWithAHighTurnoverIsNotHeld(t *testing.T) {
-	withRig(t, 200, func(t *testing.T, r *rig) {
+func TestDeleteGuard_AllowsHighTurnover(t *testing.T) {
+	withPassFixture(t, 200, func(t *testing.T, r *passFixture) {
 		r.record.Served.Passes.Regular = "now()"
 		for i := 0; i < 600; i += 60 {
 			r.set(i, i+60, "hidden")
@@ -263,8 +265,8 @@ func TestAStoreWithAHighTurnoverIsNotHeld(t *testing.T) {
 	})
 }
 
-func TestAnUnstableFieldIsNamedAndSeldomWritten(t *testing.T) {
-	withRig(t, 20, func(t *testing.T, r *rig) {
+func TestPass_ReportsUnstableFieldAndRarelyRewritesIt(t *testing.T) {
+	withPassFixture(t, 20, func(t *testing.T, r *passFixture) {
 		r.record.Served.Passes.Regular = "random()"
 		r.set(0, 10, "random")
 		r.reconcile()
@@ -279,8 +281,8 @@ func TestAnUnstableFieldIsNamedAndSeldomWritten(t *testing.T) {
 	})
 }
 
-func TestAVerificationLoadsEachRowOnce(t *testing.T) {
-	withRig(t, 3000, func(t *testing.T, r *rig) {
+func TestVerify_LoadsEachRowOnce(t *testing.T) {
+	withPassFixture(t, 3000, func(t *testing.T, r *passFixture) {
 		if got := r.verify(false); got.Checked != 3000 || got.Wrong() != 0 || r.loads != 3000 {
 			t.Errorf("got %+v and %d loads, want 3000 equal documents, each loaded once", got, r.loads)
 		}
@@ -294,8 +296,8 @@ func TestAVerificationLoadsEachRowOnce(t *testing.T) {
 	})
 }
 
-func TestARequestedPassWaitsForTheWritesInFlight(t *testing.T) {
-	withRig(t, 1, func(t *testing.T, r *rig) {
+func TestPass_RequestedPassWaitsForWritesInFlight(t *testing.T) {
+	withPassFixture(t, 1, func(t *testing.T, r *passFixture) {
 		r.record.Served.RequestPass("an untraced table has changed back", source.Commit{})
 		land := sync.OnceFunc(func() { r.docs[key(0)] = Document{ID: key(0), Version: 4, Body: body("loaded in between")} })
 		r.barrier = land

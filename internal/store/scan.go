@@ -12,8 +12,9 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// scan compares a whole target with its query, for a verification or a pass. It walks the table, and lists the target for documents
-// without a row, so the two need no common order. After an error, a scan resumes at its cursor.
+// scan compares a whole target with its query, for a verification or a pass. It walks the table,
+// and lists the target for documents without a row, so the two need no common order. After an
+// error, a scan resumes at its cursor.
 type scan struct {
 	fill   *fill
 	pacer  func() *pacer // a pass changes its pace when it finds drift
@@ -24,34 +25,35 @@ type scan struct {
 	listed *idSums // of the documents in the target, once they are listed
 }
 
-// inDatabase runs a step at the scan's pace.
-func (s *scan) inDatabase(ctx context.Context, step func() (rows int, err error)) error {
+// pacedQuery runs a database step at the scan's pace.
+func (s *scan) pacedQuery(ctx context.Context, step func() (rows int, err error)) error {
 	took, err := s.pacer().do(ctx, step)
 	s.work.Add(int64(took))
 	return err
 }
 
-// onSuspects is inDatabase for the documents that seem to differ. A background pass pays for these
-// few afterwards, or its pauses would delay their repair by minutes.
-func (s *scan) onSuspects(ctx context.Context, step func() (rows int, err error)) error {
+// querySuspects is pacedQuery for the few documents that seem to differ. A background pass runs the
+// step at once and pauses afterwards; otherwise its pauses would delay the repair by minutes.
+func (s *scan) querySuspects(ctx context.Context, step func() (rows int, err error)) error {
 	if !s.pacer().background {
-		return s.inDatabase(ctx, step)
+		return s.pacedQuery(ctx, step)
 	}
 	took, err := s.pacer().doNow(step)
 	s.work.Add(int64(took))
 	return err
 }
 
-// spentInTarget accounts for the time since a request to the target began.
-func (s *scan) spentInTarget(began time.Time) {
+// chargeTargetTime accounts for the duration of a request to the target.
+func (s *scan) chargeTargetTime(began time.Time) {
 	took := min(time.Since(began), maxFailedStep)
 	if s.work.Add(int64(took)); s.pacer().background {
 		s.pacer().budget.charge(s.pacer(), took)
 	}
 }
 
-// idSums is a checksum of a set of IDs, in buckets. It tells in constant memory which listed IDs the walk may not have seen, so the other
-// documents are loaded only once. An ID that is added twice or not at all costs only a second load of its bucket.
+// idSums is a bucketed checksum of a set of IDs. It identifies, in constant memory, the listed IDs
+// that the walk may not have seen, so all other documents are loaded only once. An ID that is added
+// twice or not at all costs only a second load of its bucket.
 type idSums [1 << 16]uint64
 
 func bucketOf(id string) (bucket uint16, hash uint64) {
@@ -71,17 +73,19 @@ type tablePage struct {
 	err   error
 }
 
-// pagesAhead is how many pages of hashes a walk buffers, so that a slow response of the target does not leave the database connection idle.
+// pagesAhead is how many pages of hashes a walk buffers, so that a slow response of the target does
+// not leave the database connection idle.
 const pagesAhead = 32
 
-// walk calls each for every page of the table. It loads the next pages while the target is asked about the present one.
+// walk calls each for every page of the table. It prefetches pages while it reads the current
+// page's hashes from the target.
 func (s *scan) walk(ctx context.Context, each func(map[string]pair) error) error {
 	if s.walked {
 		return nil
 	}
 	began := time.Now()
-	err := s.fill.refresh(ctx) // Reader.Hashes may read what searches read
-	if s.spentInTarget(began); err != nil {
+	err := s.fill.refresh(ctx) // Reader.Hashes may see only refreshed writes
+	if s.chargeTargetTime(began); err != nil {
 		return err
 	}
 	var helpers sync.WaitGroup
@@ -90,9 +94,11 @@ func (s *scan) walk(ctx context.Context, each func(map[string]pair) error) error
 	defer cancel()
 	pages, cursor := make(chan tablePage, pagesAhead), s.cursor
 	helpers.Go(func() { s.loadPages(ctx, cursor, pages) })
-	// Each row that is inserted between the listing and the walk costs a second load of its bucket, so a slow scan lists at its end.
+	// Each row that is inserted between the listing and the walk costs a second load of its bucket,
+	// so a slow scan lists at its end.
 	if s.pacer().atFullSpeed() && s.listed == nil {
-		helpers.Go(func() { s.listed, _ = s.listSums(ctx) }) // after an error, listUnseen lists again
+		// After an error, listUnseen lists again.
+		helpers.Go(func() { s.listed, _ = s.listSums(ctx) })
 	}
 	for !s.walked {
 		var page tablePage
@@ -106,7 +112,7 @@ func (s *scan) walk(ctx context.Context, each func(map[string]pair) error) error
 		}
 		began := time.Now()
 		err := s.fill.readHashes(ctx, page.pairs)
-		if s.spentInTarget(began); err != nil {
+		if s.chargeTargetTime(began); err != nil {
 			return err
 		}
 		if err := each(page.pairs); err != nil {
@@ -138,7 +144,7 @@ func (s *scan) loadPages(ctx context.Context, cursor string, pages chan<- tableP
 }
 
 func (s *scan) loadPage(ctx context.Context, cursor string) (page tablePage) {
-	page.err = s.inDatabase(ctx, func() (rows int, err error) {
+	page.err = s.pacedQuery(ctx, func() (rows int, err error) {
 		var keys []string
 		if keys, page.next, err = s.fill.documents.Keys(ctx, cursor, maxKeys); err == nil {
 			page.pairs, err = s.fill.loadHashes(ctx, keys)
@@ -152,7 +158,7 @@ func (s *scan) loadPage(ctx context.Context, cursor string) (page tablePage) {
 func (s *scan) listAll(ctx context.Context, each func(ids []string) error) error {
 	began := time.Now()
 	return s.fill.list(ctx, math.MaxInt64, func(ids []string) error {
-		s.spentInTarget(began)
+		s.chargeTargetTime(began)
 		err := each(ids)
 		if err == nil && s.pacer().background {
 			err = s.pacer().await(ctx)
@@ -194,7 +200,7 @@ func (s *scan) listUnseen(ctx context.Context, each func(map[string]pair) error)
 			return nil
 		}
 		var pairs map[string]pair
-		err := s.inDatabase(ctx, func() (_ int, err error) {
+		err := s.pacedQuery(ctx, func() (_ int, err error) {
 			pairs, err = s.fill.compare(ctx, ids)
 			return len(ids), err
 		})
@@ -205,7 +211,7 @@ func (s *scan) listUnseen(ctx context.Context, each func(map[string]pair) error)
 	})
 }
 
-// list calls each with some IDs at a time, of all documents with a version below the given one.
+// list calls each with pages of the IDs of all documents whose version is lower than below.
 func (f *fill) list(ctx context.Context, below int64, each func(ids []string) error) error {
 	for after := ""; ; {
 		ids, next, err := f.target.Reader.List(ctx, f.name, below, after)
@@ -222,14 +228,15 @@ func (f *fill) list(ctx context.Context, below int64, each func(ids []string) er
 	}
 }
 
-// inspections is how often a suspect is compared again. Once would do, but for a row that is changed
-// and changed back meanwhile.
-const inspections = 2
+// rechecks is how often a suspect is compared again. Once would be enough, except for a row that is
+// changed and changed back in between.
+const rechecks = 2
 
-// inspect keeps only the suspects that are wrong: their rows and documents stay unchanged while the
-// fill catches up. A row that has changed has a message, which rewrites the whole document.
-func (s *scan) inspect(ctx context.Context, suspects map[string]pair, catchUp func(context.Context) error) error {
-	for i := 0; i < inspections && len(suspects) > 0; i++ {
+// recheck keeps only the suspects that are really wrong: those whose row and document stay
+// unchanged while the fill catches up. A changed row has a message, which rewrites the whole
+// document.
+func (s *scan) recheck(ctx context.Context, suspects map[string]pair, catchUp func(context.Context) error) error {
+	for i := 0; i < rechecks && len(suspects) > 0; i++ {
 		if err := catchUp(ctx); err != nil {
 			return err
 		}
@@ -242,11 +249,11 @@ func (s *scan) inspect(ctx context.Context, suspects map[string]pair, catchUp fu
 	return nil
 }
 
-// compareAgain returns the present state of suspects.
+// compareAgain returns the current state of suspects.
 func (s *scan) compareAgain(ctx context.Context, suspects map[string]pair) (map[string]pair, error) {
 	now := make(map[string]pair, len(suspects))
 	for ids := range slices.Chunk(slices.Sorted(maps.Keys(suspects)), maxKeys) {
-		err := s.onSuspects(ctx, func() (int, error) {
+		err := s.querySuspects(ctx, func() (int, error) {
 			pairs, err := s.fill.compare(ctx, ids)
 			maps.Copy(now, pairs)
 			return len(ids), err

@@ -20,15 +20,15 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Config holds the parts of a store.
+// Config holds the settings and dependencies of a store.
 type Config struct {
-	Cluster, Name string // the names of the file and of the store
-	Process       string // tells this process from the others
+	Cluster, Name string // the name in the config file, and the store's name
+	Process       string // unique ID of this process
 	Definition    record.Definition
 	Siblings      []string // the names of all stores in the config file
 
 	Brokers []string
-	Kafka   map[string]string                                // properties of librdkafka
+	Kafka   map[string]string                                // librdkafka settings
 	Token   func(context.Context) (string, time.Time, error) // see consumer.Config
 	Client  Client
 
@@ -37,66 +37,73 @@ type Config struct {
 	Columns  func(context.Context, source.Query) ([]source.ResultColumn, error)
 	Encoding route.Encoding
 	Target   Target
-	// PassShare is the share of one connection's time that passes take, up to 1. 0 means record.DefaultShare.
+	// PassShare is the fraction of one connection's time that passes may use, up to 1. 0 means
+	// record.DefaultShare.
 	PassShare float64
-	Budgets   *Budgets // of the pipeline
-	// Examine looks at the query of the definition. No document is loaded with it while that finds an error. See ErrUnexamined.
+	Budgets   *Budgets // shared by the stores of a pipeline
+	// Examine checks the definition's query. While a finding has error severity, the query loads no
+	// documents. See also ErrUnexamined.
 	Examine func(ctx context.Context) ([]kafkasync.Finding, error)
 	// Trace derives the dependencies of a query.
 	Trace func(ctx context.Context, q source.Query) (*source.Trace, error)
-	// Report sends a report to the leading node. It is called for one report at a time.
+	// Report sends a report to the leader. Calls never overlap.
 	Report func(ctx context.Context, r *record.Report) (record.Answer, error)
-	// Listen returns once the leader has other news than these, or after the timeout: see api.ListenStore.
-	Listen func(ctx context.Context, news int64, timeout time.Duration) error
+	// Listen long-polls the leader until its record.Answer.News differs from the given value, or
+	// until the timeout: see api.ListenStore.
+	Listen func(ctx context.Context, changed int64, timeout time.Duration) error
 	// CatchUp returns nil once the store has applied the messages of all earlier commits, and has
 	// noticed all earlier DDL: see api.WaitStore.
 	CatchUp func(ctx context.Context) error
 	Logger  *slog.Logger
 }
 
-// Store is one entry under stores of the file.
+// Store runs one entry of the config file's stores section.
 type Store struct {
 	cfg     Config
 	started time.Time
-	// writers holds a token for each batch that is being loaded or written.
+	// writers is a semaphore with one token for each batch that is being loaded or written.
 	writers         chan struct{}
-	editWriter      chan struct{} // one more token, for the edits that overtake a backlog
-	pacer           *pacer        // of requested and regular passes
+	editWriter      chan struct{} // an extra token for edits that overtake a backlog
+	pacer           *pacer        // paces requested and regular passes
 	backgroundPacer *pacer        // nil if background passes are off
 
-	reporting wait.Mutex                    // held for a report, so that no answer replaces a newer one
-	answer    atomic.Pointer[record.Answer] // the last one; it is not changed
+	reporting wait.Mutex                    // serializes reports, so answers stay in order
+	answer    atomic.Pointer[record.Answer] // the leader's latest answer; read-only
 	written   atomic.Uint64                 // see record.Report.Written
 	caughtUp  atomic.Int64                  // see record.Report.CaughtUp
 	analyzed  atomic.Int64                  // see record.Report.Analyzed
 	step      wait.Signal                   // wakes the tasks that run afterReport
 
-	mu         sync.Mutex
-	fills      map[string]*fill  // by name; those that run
-	lastErrors map[string]error  // by the task that has failed last time
-	warnings   []kafkasync.Fault // about the query
-	ofQueue    []kafkasync.Fault // the warnings of a Queue
-	barred     error             // why the query of this process's file must not run; nil if it may
-	trial      trial             // of this process's query, if it would overwrite the documents of another
-	tried      bool              // the target has passed Try
+	mu            sync.Mutex
+	fills         map[string]*fill  // the running fills, by name
+	lastErrors    map[string]error  // by task, if its last run failed
+	warnings      []kafkasync.Fault // about the query
+	queueWarnings []kafkasync.Fault // from Queue.Trim
+	queryErr      error             // why the configured query must not run; nil if it may
+	queryTrial    queryTrial        // set if the configured query would overwrite documents
+	targetOK      bool              // the target has passed Writer.Try
 }
 
 const (
-	// writersAtOnce is how many batches a store loads and writes at the same time. With maxBytes it bounds the memory for documents.
-	writersAtOnce = 4
-	// reportTimeout is how long a node may take to answer.
+	// maxWriters is how many batches a store loads and writes concurrently. Together with maxBytes,
+	// it bounds the memory for documents.
+	maxWriters = 4
+	// reportTimeout is how long the leader may take to answer.
 	reportTimeout = 15 * time.Second
-	// fillReportEvery replaces record.ReportEvery during a fill, whose steps the leader takes when it gets a report.
-	fillReportEvery = 200 * time.Millisecond
-	// afterReport is the pause of a task that only looks into the leader's last answer: it runs after each attempt to report.
+	// fillReportInterval replaces record.ReportEvery during a fill, because the leader advances a
+	// fill only when it receives a report.
+	fillReportInterval = 200 * time.Millisecond
+	// afterReport is the interval of a task that only acts on the leader's latest answer. Such a
+	// task runs after each report attempt.
 	afterReport time.Duration = 0
-	// examineEvery is how often the query is examined again: indexes are dropped, and tables grow.
-	examineEvery = 10 * time.Minute
+	// checkQueryInterval is how often the query is rechecked, because indexes get dropped and
+	// tables grow.
+	checkQueryInterval = 10 * time.Minute
 )
 
 // New returns a store; it starts nothing.
 func New(cfg Config) *Store {
-	s := &Store{cfg: cfg, writers: make(chan struct{}, writersAtOnce), fills: map[string]*fill{}, lastErrors: map[string]error{}, barred: errNotYet}
+	s := &Store{cfg: cfg, writers: make(chan struct{}, maxWriters), fills: map[string]*fill{}, lastErrors: map[string]error{}, queryErr: errNotAnalyzed}
 	s.pacer = newPacer(cmp.Or(cfg.PassShare, record.DefaultShare))
 	if cfg.Budgets != nil && cfg.Budgets.background != nil {
 		s.backgroundPacer = &pacer{budget: cfg.Budgets.background, burst: backgroundBurst, background: true}
@@ -106,14 +113,15 @@ func New(cfg Config) *Store {
 	return s
 }
 
-// Run keeps the store current until ctx ends. A target, a database or a node that is away only delays it.
+// Run keeps the store up to date until ctx ends. It waits out any outage of the target, the
+// database or the leader.
 func (s *Store) Run(ctx context.Context) error {
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
-	tasks.Go(func() { s.repeat(ctx, "test target", examineEvery, s.try) })
-	tasks.Go(func() { s.repeat(ctx, "examine query", examineEvery, s.examine) })
-	tasks.Go(func() { s.repeat(ctx, "delete old fills", afterReport, s.removeFormer) })
-	tasks.Go(func() { s.repeat(ctx, "count new query", afterReport, s.tryQuery) })
+	tasks.Go(func() { s.repeat(ctx, "test target", checkQueryInterval, s.probeTarget) })
+	tasks.Go(func() { s.repeat(ctx, "examine query", checkQueryInterval, s.checkQuery) })
+	tasks.Go(func() { s.repeat(ctx, "delete old fills", afterReport, s.removeRetiredFills) })
+	tasks.Go(func() { s.repeat(ctx, "count new query", afterReport, s.guardQueryChange) })
 	var reported time.Time
 	s.repeat(ctx, "report", time.Millisecond, func(ctx context.Context) error {
 		answer, err := s.report(ctx, record.Report{})
@@ -121,32 +129,35 @@ func (s *Store) Run(ctx context.Context) error {
 		case err == nil:
 			reported = time.Now()
 		case s.cfg.Target.Marker == nil && time.Since(reported) > record.SilentAfter:
-			// The leader takes this process for dead, and may begin a fill with another query. This target would take the writes of both.
+			// The leader considers this process dead, and may start a fill with another query. A
+			// target without a Marker would accept the writes of both fills, so stop all fills.
 			s.answer.Store(&record.Answer{})
 		}
-		s.arrange(ctx, &tasks) // also after an error: the answer to an event may have brought news
+		s.syncFills(ctx, &tasks) // also after an error: sendEvent may have updated the answer
 		if s.step.Broadcast(); err == nil {
-			s.awaitNews(ctx, answer)
+			s.awaitNextReport(ctx, answer)
 		}
 		return err
 	})
 	return context.Cause(ctx)
 }
 
-// awaitNews returns when the next report is due.
-func (s *Store) awaitNews(ctx context.Context, last *record.Answer) {
+// awaitNextReport blocks until the next report is due, or the leader's state changes.
+func (s *Store) awaitNextReport(ctx context.Context, last *record.Answer) {
 	pause, began := record.ReportEvery, time.Now()
 	if last.Record.Served == nil || last.Record.Next != nil {
-		pause = fillReportEvery
+		pause = fillReportInterval
 	}
 	limited, cancel := context.WithTimeout(ctx, pause+record.ReportEvery)
 	defer cancel()
-	if last.News == 0 || s.cfg.Listen(limited, last.News, pause) != nil { // the next report tells whether the error lasts
+	// If the error persists, the next report returns it.
+	if last.News == 0 || s.cfg.Listen(limited, last.News, pause) != nil {
 		wait.For(ctx, pause-time.Since(began))
 	}
 }
 
-// repeat runs a task until ctx ends, with a pause between two runs. The error of its last run is the last error that the store reports.
+// repeat runs a task at the given interval until ctx ends, and backs off after errors. The store
+// reports the error of the task's last run.
 func (s *Store) repeat(ctx context.Context, task string, every time.Duration, run func(context.Context) error) {
 	defer s.setLastError(task, nil)
 	failing := false
@@ -164,8 +175,8 @@ func (s *Store) repeat(ctx context.Context, task string, every time.Duration, ru
 		if failing = err != nil; !failing {
 			attempts = wait.Attempts{}
 		} else {
-			var news bool
-			if pause, news = attempts.Failed(err, began); news {
+			var changed bool
+			if pause, changed = attempts.Failed(err, began); changed {
 				s.cfg.Logger.WarnContext(ctx, "the store is waiting", "err", err)
 			}
 		}
@@ -175,14 +186,15 @@ func (s *Store) repeat(ctx context.Context, task string, every time.Duration, ru
 			case <-ctx.Done():
 				return
 			}
-		} else if !wait.For(ctx, min(pause, max(every, retryTimeout))) {
+		} else if !wait.For(ctx, min(pause, max(every, maxRetryDelay))) {
 			return
 		}
 	}
 }
 
-// retryTimeout is the longest pause after an error of a task that runs often. The leader takes a process for dead after some more seconds.
-const retryTimeout = 3 * time.Second
+// maxRetryDelay caps the backoff of a frequent task. It is well below record.SilentAfter, after
+// which the leader considers a process dead.
+const maxRetryDelay = 3 * time.Second
 
 func (s *Store) setLastError(task string, err error) {
 	s.mu.Lock()
@@ -194,19 +206,19 @@ func (s *Store) setLastError(task string, err error) {
 	s.lastErrors[task] = err
 }
 
-// tell returns once the cluster has stored an event.
-func (s *Store) tell(ctx context.Context, e record.Event) error {
+// sendEvent reports an event, and returns once the leader has stored it in Raft.
+func (s *Store) sendEvent(ctx context.Context, e record.Event) error {
 	_, err := s.report(ctx, record.Report{Event: &e})
 	return err
 }
 
-// report completes a report with the state of this process, and sends it.
+// report adds this process's status to r, sends r to the leader, and keeps the answer.
 func (s *Store) report(ctx context.Context, r record.Report) (*record.Answer, error) {
 	s.reporting.Lock()
 	defer s.reporting.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
-	s.describe(&r)
+	s.addStatus(&r)
 	answer, err := s.cfg.Report(ctx, &r)
 	if err != nil {
 		return nil, fmt.Errorf("reporting the store's status to the nodes: %w", err)
@@ -215,11 +227,11 @@ func (s *Store) report(ctx context.Context, r record.Report) (*record.Answer, er
 	return &answer, nil
 }
 
-func (s *Store) describe(r *record.Report) {
+func (s *Store) addStatus(r *record.Report) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r.Process, r.Definition, r.Verifiable = s.cfg.Process, s.cfg.Definition, s.cfg.Target.Reader != nil
-	r.Ready, r.Warnings, r.Fills = s.tried && s.barred == nil, slices.Concat(s.warnings, s.ofQueue), map[string]record.Progress{}
+	r.Ready, r.Warnings, r.Fills = s.targetOK && s.queryErr == nil, slices.Concat(s.warnings, s.queueWarnings), map[string]record.Progress{}
 	may, held := s.mayReplace()
 	r.Ready, r.Shrinks, r.PassShare = r.Ready && may, held, s.cfg.PassShare
 	r.Analyzed, r.Started = new(s.analyzed.Load()), s.started
@@ -231,11 +243,13 @@ func (s *Store) describe(r *record.Report) {
 		if check := s.fills[name].mapping.Load(); check != nil {
 			r.Warnings = append(r.Warnings, check.warnings...)
 		}
-		var mistake *source.QueryError
+		var queryError *source.QueryError
 		switch {
 		case err == nil:
-		case errors.Is(err, ErrLost) || errors.Is(err, errNotYet): // the leader, and the task that examines, say more of these
-		case errors.As(err, &mistake) && s.fills[name].def.Query != s.cfg.Definition.Query: // there is nothing left to correct
+		case errors.Is(err, ErrLost) || errors.Is(err, errNotAnalyzed):
+			// The leader and checkQuery report these errors in more detail.
+		case errors.As(err, &queryError) && s.fills[name].def.Query != s.cfg.Definition.Query:
+			// The config file already has a new query, so the user has nothing to fix.
 			lastError = &kafkasync.Fault{What: "the previous query fails, so the documents are stale until the reindex with the " +
 				"new query is complete", Fix: record.FixFilling}
 		default:
@@ -243,7 +257,7 @@ func (s *Store) describe(r *record.Report) {
 		}
 	}
 	for _, task := range slices.Sorted(maps.Keys(s.lastErrors)) {
-		if task != "report" { // this report arrives, or nobody reads it
+		if task != "report" { // if this report arrives, that error is obsolete
 			lastError = cmp.Or(lastError, s.lastErrors[task])
 		}
 	}
@@ -251,20 +265,22 @@ func (s *Store) describe(r *record.Report) {
 		_, r.Held = errors.AsType[record.HoldError](lastError)
 		_, r.Foreign = errors.AsType[foreignError](lastError)
 		doing, fault := kafkasync.FaultOf(lastError)
-		r.LastError = &kafkasync.Fault{What: shortened(doing+fault.Summary(), maxErrorBytes), Risk: fault.Risk, Fix: fault.Fix}
+		r.LastError = &kafkasync.Fault{What: truncateText(doing+fault.Summary(), maxErrorBytes), Risk: fault.Risk, Fix: fault.Fix}
 	}
 }
 
-// maxErrorBytes is how many bytes of an error are reported.
+// maxErrorBytes limits the length of a reported error.
 const maxErrorBytes = 2000
 
-// arrange starts the fills of the last answer that this process can keep, and ends the others.
-func (s *Store) arrange(ctx context.Context, tasks *sync.WaitGroup) {
+// syncFills starts the fills in the latest answer that match this process's target and pipeline,
+// and stops the fills that were replaced or whose query changed.
+func (s *Store) syncFills(ctx context.Context, tasks *sync.WaitGroup) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	known := &s.answer.Load().Record
 	for name, f := range s.fills {
-		if one := known.Fill(name); one == nil || one.Definition.Query != f.def.Query { // see takeOverQuery
+		// See takeOverQuery.
+		if one := known.Fill(name); one == nil || one.Definition.Query != f.def.Query {
 			f.end()
 			delete(s.fills, name)
 		}
@@ -281,9 +297,10 @@ func (s *Store) arrange(ctx context.Context, tasks *sync.WaitGroup) {
 	}
 }
 
-// consumerOf returns the settings of a fill's consumer.
-func (s *Store) consumerOf(f *record.Fill) consumer.Config {
-	// The partitions of a process that was killed wait for the end of its session, which takes 45 s by default.
+// consumerConfig returns the settings of a fill's consumer.
+func (s *Store) consumerConfig(f *record.Fill) consumer.Config {
+	// The partitions of a killed process are reassigned only after its session times out, which
+	// takes 45 s by default.
 	properties := map[string]string{"session.timeout.ms": "10000"}
 	maps.Copy(properties, s.cfg.Kafka)
 	return consumer.Config{
@@ -293,19 +310,20 @@ func (s *Store) consumerOf(f *record.Fill) consumer.Config {
 	}
 }
 
-// try finds out whether the target answers, and can keep documents.
-func (s *Store) try(ctx context.Context) error {
+// probeTarget checks that the target is reachable and can store documents.
+func (s *Store) probeTarget(ctx context.Context) error {
 	err := s.cfg.Target.Writer.Try(ctx, Document{})
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.tried = err == nil
+	s.targetOK = err == nil
 	return err
 }
 
-// removeFormer deletes the documents of the fills that were replaced.
-func (s *Store) removeFormer(ctx context.Context) error {
+// removeRetiredFills deletes the documents of replaced fills.
+func (s *Store) removeRetiredFills(ctx context.Context) error {
 	answer := s.answer.Load()
-	// Until the next fill has replaced it in place, the former fill's name proves who owns the target.
+	// Until the next fill has replaced it in place, the retired fill's name proves who owns the
+	// target.
 	if next := answer.Record.Next; !answer.InCharge || next != nil && next.Definition.InPlace && next.Stage == record.Planned {
 		return nil
 	}
@@ -315,7 +333,7 @@ func (s *Store) removeFormer(ctx context.Context) error {
 				return fmt.Errorf("deleting an old index of the store (fill %s): %w", name, err)
 			}
 		}
-		if err := s.tell(ctx, record.Event{Fill: name, Removed: true}); err != nil {
+		if err := s.sendEvent(ctx, record.Event{Fill: name, Removed: true}); err != nil {
 			return err
 		}
 	}

@@ -13,44 +13,47 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// Target is where the documents of a store are. The methods of its parts take the name of a fill, such as "20261121-103000". Several
-// goroutines and several processes call them at the same time, and each call may be repeated. A target that is away or overloaded returns an
-// error, and the store tries again.
+// Target holds the documents of a store. Its methods take the name of a fill, such as
+// "20261121-103000". They must be idempotent, and safe for concurrent use by several goroutines and
+// processes. If the target is down or overloaded, they return an error, and the store retries.
 type Target struct {
 	Writer Writer
-	// Marker is nil if the target keeps nothing for kafkasync. Then its loss is not noticed.
+	// Marker is nil if the target cannot hold metadata. Data loss then goes undetected.
 	Marker Marker
-	// Owners is nil if the target keeps nothing for kafkasync. Then any store may write to it.
+	// Owners is nil if the target cannot hold metadata. Any store may then write to the target.
 	Owners Owners
-	// Reader is nil if the documents cannot be read back. Then the store cannot be verified.
+	// Reader is nil if documents cannot be read back. The store then cannot be verified.
 	Reader Reader
-	// Switch is nil if all fills write to the same place. Then a new fill writes over the documents of the former one.
+	// Switch is nil if all fills share one location. A new fill then overwrites the documents of
+	// the previous fill.
 	Switch Switch
-	// Queue is nil if the target holds documents.
+	// Queue is nil if the target holds documents rather than messages.
 	Queue Queue
-	// Mapper is nil if the target gives fields no types.
+	// Mapper is nil if the target's fields are untyped.
 	Mapper Mapper
 }
 
 // Writer changes the documents of a target.
 type Writer interface {
-	// Write stores and deletes documents. It leaves out each one of which the target has, or has lately deleted, a higher version. An equal
-	// version is written again. refused says by ID why the target does not take a document; all others are done.
+	// Write stores and deletes documents. It skips a document if the target has, or has recently
+	// deleted, a higher version. An equal version is written again. The map holds, by ID, the
+	// reason for each document that the target rejects; all other documents were applied.
 	Write(ctx context.Context, fill string, docs []Document) (refused map[string]error, err error)
 	// DeleteOlder deletes all documents with a lower version.
 	DeleteOlder(ctx context.Context, fill string, version int64) error
-	// Try returns an error if the target does not answer or would not take doc. It leaves nothing behind. A doc without a body tries only
-	// the address and the login.
+	// Try returns an error if the target is unreachable or would reject doc. It leaves no data
+	// behind. If doc has no body, Try tests only the address and the credentials.
 	Try(ctx context.Context, doc Document) error
 }
 
-// Marker keeps a number beside the documents of a fill. The nodes know that number too, so a target that was emptied or restored from a
-// backup gives itself away.
+// Marker stores a watermark (the mark) beside the documents of a fill. Raft holds the same number,
+// so a mismatch reveals that the target was emptied or restored from a backup.
 type Marker interface {
-	// Create makes the place of a fill, with the mark 0. It does nothing if the fill is there,
-	// and returns ErrLost if that fill has another owner.
+	// Create creates a fill's index or key space, with mark 0. It does nothing if the fill exists,
+	// and returns ErrLost if the existing fill has another owner.
 	Create(ctx context.Context, fill string, owner Owner) error
-	// Mark returns ErrLost if the mark of the fill is missing or below least. Else it raises the mark to next.
+	// Mark returns ErrLost if the fill's mark is missing or below least. Otherwise it raises the
+	// mark to next.
 	Mark(ctx context.Context, fill string, least, next int64) error
 }
 
@@ -74,7 +77,7 @@ type Claim struct {
 
 // Owners records who owns the fills of a target.
 type Owners interface {
-	// Claims returns the fills of all installations, but nothing that another program has made.
+	// Claims returns the fills of all installations, but nothing that another program created.
 	Claims(ctx context.Context) ([]Claim, error)
 	// Claim sets the owner of a fill that has none.
 	Claim(ctx context.Context, fill string, owner Owner) error
@@ -82,16 +85,18 @@ type Owners interface {
 
 // Reader reads back what a target holds.
 type Reader interface {
-	// Hashes returns the Hash of each of these documents that exists. It is 0 for a document that another program has written or changed.
+	// Hashes returns the Hash of each listed document that exists. The hash is 0 if another program
+	// wrote or changed the document.
 	Hashes(ctx context.Context, fill string, ids []string) (map[string]uint64, error)
-	// List returns some IDs of documents whose version is lower than below, or that have none. after is "" at first, and then the next of the
-	// last call; next is "" at the end. A document that is not written during the whole listing is returned at least once.
+	// List returns one page of the IDs of documents whose version is missing or lower than below.
+	// after is "" for the first page, and then the previous call's next; next is "" on the last
+	// page. A document that is not written during the listing is returned at least once.
 	List(ctx context.Context, fill string, below int64, after string) (ids []string, next string, err error)
 	// Count returns the number of documents.
 	Count(ctx context.Context, fill string) (int64, error)
 }
 
-// Stored is what a target knows of a document without its body.
+// Stored is the metadata of a document in the target.
 type Stored struct {
 	Version int64
 	Hash    uint64 // 0 if another program has written or changed the document
@@ -99,13 +104,15 @@ type Stored struct {
 
 // VersionReader is a Reader that also returns versions, at less cost than a write.
 type VersionReader interface {
-	// Versions returns the documents that exist. Unlike Reader.Hashes, it sees every acknowledged write.
+	// Versions returns the documents that exist. Unlike Reader.Hashes, it sees every acknowledged
+	// write.
 	Versions(ctx context.Context, fill string, ids []string) (map[string]Stored, error)
 }
 
 // HashLister is a Reader that returns versions and hashes at less cost without their IDs.
 type HashLister interface {
-	// HashList returns the documents that exist, in any order and as of the last refresh. It returns none if the target cannot list the fill.
+	// HashList returns the documents that exist, in any order and as of the last refresh. It
+	// returns none if the target cannot list the fill.
 	HashList(ctx context.Context, fill string, ids []string) ([]Stored, error)
 }
 
@@ -125,40 +132,46 @@ type Refresher interface {
 
 // ListEnder is a Reader whose listings hold resources in the target.
 type ListEnder interface {
-	// EndList abandons a listing. next is what List has returned last. A List that fails has ended its listing.
+	// EndList releases an unfinished listing. next is the cursor that List returned last. A failed
+	// List has already released its listing.
 	EndList(ctx context.Context, next string)
 }
 
-// Mapper is the part of a target that gives each field a type.
+// Mapper is implemented by a target whose fields are typed.
 type Mapper interface {
-	// CheckMapping returns a warning for each served field whose type does not hold the values of its column.
+	// CheckMapping returns a warning for each served field whose type cannot hold the values of its
+	// column.
 	CheckMapping(ctx context.Context) ([]kafkasync.Finding, error)
 }
 
-// Switch decides which of several fills the applications see.
+// Switch selects the fill that applications see, as an index alias does.
 type Switch interface {
-	// Serve lets applications see this fill, and no other, in one step. It replaces what another program has made only with adopt.
+	// Serve atomically makes this fill the only one that applications see. It replaces another
+	// program's index or alias only if adopt is set.
 	Serve(ctx context.Context, fill string, adopt bool) error
-	// Watch makes sure that applications still see the served fill, or returns an error. next is the fill that is to replace it, or "".
+	// Watch ensures that applications still see the served fill, or returns an error. next is the
+	// fill that will replace it, or "".
 	Watch(ctx context.Context, fill, next string) error
 	// Remove deletes a fill with its documents.
 	Remove(ctx context.Context, fill string) error
 }
 
-// ErrLost says that a target no longer has all that was written to a fill. The store then begins a new fill.
+// ErrLost means that a target has lost data that was written to a fill. The store then starts a new
+// fill.
 var ErrLost = errors.New("the store's documents were deleted or restored from a backup")
 
-// Document is a document to be written, or one to be deleted.
+// Document is a document to write or delete.
 type Document struct {
 	ID      string // the key of the row's messages
 	Version int64  // above 0 and below 2^54
-	Body    []byte // a JSON object without line breaks; nil: the document is to be deleted
+	Body    []byte // a single-line JSON object; nil deletes the document
 }
 
 // Hash returns the hash of a document's body. It is never 0.
 func Hash(body []byte) uint64 { return xxhash.Sum64(body) | 1 }
 
-// Trust returns the TLS settings of a client that trusts the certificates in the file ca beside those of the system; ca may be "".
+// Trust returns a client TLS config that trusts the system's certificates and those in the file ca,
+// which may be "".
 func Trust(ca string) (*tls.Config, error) {
 	cfg := &tls.Config{MinVersion: tls.VersionTLS12}
 	if ca == "" {

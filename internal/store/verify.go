@@ -13,28 +13,32 @@ import (
 )
 
 const (
-	// The most rows that a verification loads in a second, if an operator has ordered it and if nobody has.
+	// The rate limits of a requested and of an automatic verification, in rows per second.
 	requestedRate, automaticRate = 100_000, 1000
-	// maxSuspects is how many documents that seem to differ are collected before they are looked at again.
+	// maxSuspects is how many documents that seem to differ are collected before they are
+	// rechecked.
 	maxSuspects = 10_000
-	// maxExamples is how many IDs a result names.
+	// maxExamples is how many IDs a result lists.
 	maxExamples = 10
 )
 
-// verifier compares a target with its query while both change. It takes no lock and no snapshot. A document that differs is only a suspect:
-// its message may be on its way. It is wrong if it still differs once the store has caught up, and its row has not changed since.
+// verifier compares a target with its query while both change, without a lock or a snapshot. A
+// document that differs is only a suspect, because its message may be in flight. It is wrong if it
+// still differs after the store has caught up, and its row has not changed meanwhile.
 type verifier struct {
 	*fill
 	result   record.Verification
 	scan     scan
 	had      int64 // documents in the target after the walk
-	withheld bool  // the delete guard has refused a delete
+	withheld bool  // the delete guard has blocked a delete
 	suspects map[string]pair
-	// wrong holds the IDs of the extra documents that were found: a listing may return one twice.
+	// wrong holds the IDs of the extra documents found so far, because a listing may return an ID
+	// twice.
 	wrong map[string]bool
 }
 
-// errReplaced ends a verification or a pass when another one has been ordered, or another process is in charge.
+// errReplaced ends a verification or a pass when a newer one is requested, or another process takes
+// charge.
 var errReplaced = errors.New("a newer verification or reconciliation pass has replaced this scan")
 
 // verify runs the verification that the record asks for.
@@ -42,7 +46,7 @@ func (f *fill) verify(ctx context.Context, answer *record.Answer, known *record.
 	if known != answer.Record.Served || f.target.Reader == nil || !answer.Record.Verification.Runs() {
 		return nil
 	}
-	// After an error it goes on where it was: a large table would else never be done.
+	// Resume after an error; otherwise a large table might never finish.
 	if wanted := answer.Record.Verification; f.verifier == nil || f.verifier.result.ID != wanted.ID {
 		f.verifier = &verifier{fill: f, result: *wanted, suspects: map[string]pair{}, wrong: map[string]bool{}}
 		pace := atRate(requestedRate)
@@ -65,12 +69,12 @@ func (f *fill) verify(ctx context.Context, answer *record.Answer, known *record.
 	if v.withheld { // passes display the hold, and lift it when the rows come back
 		event.RequestPass = "the weekly verification has found documents that the query does not return"
 	}
-	return f.store.tell(ctx, event)
+	return f.store.sendEvent(ctx, event)
 }
 
 // run takes the missing and different documents from the walk, and the extra ones from the listing.
 func (v *verifier) run(ctx context.Context) (err error) {
-	if err := v.scan.walk(ctx, func(pairs map[string]pair) error { return v.page(ctx, pairs, true) }); err != nil {
+	if err := v.scan.walk(ctx, func(pairs map[string]pair) error { return v.collectSuspects(ctx, pairs, true) }); err != nil {
 		return err
 	}
 	if err := v.confirm(ctx); err != nil {
@@ -79,14 +83,14 @@ func (v *verifier) run(ctx context.Context) (err error) {
 	if v.had, err = v.target.Reader.Count(ctx, v.name); err != nil {
 		return err
 	}
-	if err := v.scan.listUnseen(ctx, func(pairs map[string]pair) error { return v.page(ctx, pairs, false) }); err != nil {
+	if err := v.scan.listUnseen(ctx, func(pairs map[string]pair) error { return v.collectSuspects(ctx, pairs, false) }); err != nil {
 		return err
 	}
 	return v.confirm(ctx)
 }
 
-// page collects the suspects among documents whose IDs are from the table or from the target.
-func (v *verifier) page(ctx context.Context, pairs map[string]pair, ofTable bool) error {
+// collectSuspects collects the suspects of a page, whose IDs come from the table or the target.
+func (v *verifier) collectSuspects(ctx context.Context, pairs map[string]pair, fromTable bool) error {
 	if a := v.store.answer.Load(); !a.InCharge || !a.Record.Verification.Runs() || a.Record.Verification.ID != v.result.ID {
 		return errReplaced
 	}
@@ -96,10 +100,10 @@ func (v *verifier) page(ctx context.Context, pairs map[string]pair, ofTable bool
 		}
 	}
 	for id, p := range pairs {
-		if ofTable && p.want.exists {
+		if fromTable && p.want.exists {
 			v.result.Checked++
 		}
-		if p.want != p.got && p.want.exists == ofTable && !v.wrong[id] {
+		if p.want != p.got && p.want.exists == fromTable && !v.wrong[id] {
 			v.suspects[id] = p
 		}
 	}
@@ -107,9 +111,9 @@ func (v *verifier) page(ctx context.Context, pairs map[string]pair, ofTable bool
 	return nil
 }
 
-// confirm finds out which of the suspects are wrong, counts them, and repairs them if it is to.
+// confirm rechecks the suspects, counts those that are wrong, and repairs them if requested.
 func (v *verifier) confirm(ctx context.Context) error {
-	if err := v.scan.inspect(ctx, v.suspects, v.catchUp); err != nil {
+	if err := v.scan.recheck(ctx, v.suspects, v.catchUp); err != nil {
 		return err
 	}
 	ids, r := slices.Sorted(maps.Keys(v.suspects)), &v.result
@@ -126,10 +130,10 @@ func (v *verifier) confirm(ctx context.Context) error {
 			}
 		}
 		if len(r.Examples) < maxExamples {
-			r.Examples = append(r.Examples, shortened(id, maxReason))
+			r.Examples = append(r.Examples, truncateText(id, maxReason))
 		}
 	}
-	// The walk tells how many documents are extra, unless the query has lost rows since.
+	// The walk's count gives the number of extra documents, unless the query has lost rows since.
 	extra, guard := max(r.Extra, v.had-r.Checked), v.known().Passes.GuardAt(time.Now(), v.had)
 	if v.withheld = r.Automatic && r.Extra > 0 && !guard.Allows(extra, v.had-extra); v.withheld {
 		ids = slices.DeleteFunc(ids, func(id string) bool { return !v.suspects[id].want.exists })
@@ -141,7 +145,7 @@ func (v *verifier) confirm(ctx context.Context) error {
 	return v.repair(ctx, ids)
 }
 
-// repair writes documents anew, and counts those that are right afterwards.
+// repair rewrites documents, and counts those that are correct afterwards.
 func (v *verifier) repair(ctx context.Context, ids []string) error {
 	if err := v.rewrite(ctx, ids); err != nil {
 		return err
@@ -155,10 +159,10 @@ func (v *verifier) repair(ctx context.Context, ids []string) error {
 	return err
 }
 
-// catchUp waits until the fill has all changes that are committed now: the pipeline has published them, the rows that they touch were looked
-// up, and the consumers are past all that.
+// catchUp waits until the fill has applied all changes committed so far: the pipeline has published
+// them and the rows that they touch, and the consumers have handled those messages.
 func (v *verifier) catchUp(ctx context.Context) error {
-	// The pipeline knows its lag only by what the server has told it, a moment ago.
+	// The pipeline's lag is based on a slightly old response of the database server.
 	const margin = time.Second
 	began := time.Now()
 	published := func(a *record.Answer) bool { return a.Unpublished >= 0 && a.Unpublished+margin < time.Since(began) }
@@ -177,10 +181,11 @@ func (v *verifier) catchUp(ctx context.Context) error {
 	return v.barrier(ctx)
 }
 
-// await asks the leader until its answer is as wanted.
+// await polls the leader until its answer satisfies wanted.
 func (v *verifier) await(ctx context.Context, wanted func(*record.Answer) bool) (*record.Answer, error) {
 	for wait.For(ctx, record.ReportEvery/4) {
-		if answer, err := v.store.report(ctx, record.Report{}); err == nil && wanted(answer) { // the task that reports logs an error
+		// The report task logs any error.
+		if answer, err := v.store.report(ctx, record.Report{}); err == nil && wanted(answer) {
 			return answer, nil
 		}
 	}

@@ -18,41 +18,45 @@ import (
 )
 
 const (
-	// maxKeys and maxBytes bound the documents that are loaded and written at once. A single document may be larger.
+	// maxKeys and maxBytes bound the documents that are loaded and written at once. A single
+	// document may exceed maxBytes.
 	maxKeys  = 1000
 	maxBytes = 4 << 20
-	// maxAge is how old loaded documents may be when they are written. A target remembers the version of a deleted document only for a while,
-	// so a process that was frozen for longer could bring it back.
+	// maxAge is the longest allowed time between loading and writing a document. A target keeps the
+	// version of a deleted document only for a while, so a process that was frozen for longer could
+	// resurrect the document.
 	maxAge = time.Minute
-	// maxReason is how many bytes of the reason for a refusal are kept.
+	// maxReason limits the length of a stored rejection reason, in bytes.
 	maxReason = 300
 )
 
-// Handle implements consumer.Handler. The database decides whether a document is written or deleted, and not the operation of a message.
+// Handle implements consumer.Handler. The row's current state, not the message's operation, decides
+// whether a document is written or deleted.
 func (f *fill) Handle(ctx context.Context, batch []kafkasync.Message) error {
 	partition := batch[0].Partition
-	f.inHand.Store(partition, batch[0].Committed.Add(batch[0].Delayed))
-	if err := f.carryOut(ctx, batch); err != nil {
-		return cmp.Or(f.unlessLost(ctx, err), err) // the batch is not done in any case
+	f.inFlight.Store(partition, batch[0].Committed.Add(batch[0].Delayed))
+	if err := f.applyBatch(ctx, batch); err != nil {
+		return cmp.Or(f.reindexIfLost(ctx, err), err) // the batch is retried either way
 	}
-	f.inHand.Delete(partition)
+	f.inFlight.Delete(partition)
 	return nil
 }
 
-// work is what a batch of messages asks for.
-type work struct {
-	docs     []Document      // each once, and without a body yet
-	commits  []source.Commit // the transactions that the documents have to show
+// batchWork is the work that a batch of messages requires.
+type batchWork struct {
+	docs     []Document      // deduplicated, and not loaded yet
+	commits  []source.Commit // the transactions that must be visible before loading
 	truncate int64           // the version of the last truncate; 0 if there is none
-	sweep    int64           // the highest one; 0 if there is none
+	sweep    int64           // the highest sweep; 0 if there is none
 	pass     string          // why the fill needs a pass; "" if it needs none
 }
 
-func (f *fill) workOf(batch []kafkasync.Message) work {
-	w, at := work{docs: make([]Document, 0, len(batch))}, make(map[string]int, len(batch))
+func (f *fill) planBatch(batch []kafkasync.Message) batchWork {
+	w, at := batchWork{docs: make([]Document, 0, len(batch))}, make(map[string]int, len(batch))
 	for i := range batch {
 		m := &batch[i]
-		if m.Table != f.def.Table || m.Pipeline != f.def.Pipeline { // several tables may share the topic
+		// Several tables may share the topic.
+		if m.Table != f.def.Table || m.Pipeline != f.def.Pipeline {
 			continue
 		}
 		version := consumer.Version(m)
@@ -84,12 +88,13 @@ func (f *fill) workOf(batch []kafkasync.Message) work {
 	return w
 }
 
-func (f *fill) carryOut(ctx context.Context, batch []kafkasync.Message) error {
+func (f *fill) applyBatch(ctx context.Context, batch []kafkasync.Message) error {
 	if f.target.Queue != nil {
 		return f.enqueue(ctx, batch)
 	}
-	w := f.workOf(batch)
-	if pass := f.known().Passes.Current; pass != nil && f.target.Reader == nil { // this pass is a backfill, whose rows name no commit
+	w := f.planBatch(batch)
+	// Without a Reader, a pass is a backfill, and backfill messages carry no commit.
+	if pass := f.known().Passes.Current; pass != nil && f.target.Reader == nil {
 		w.commits = append(w.commits, pass.Commits()...)
 	}
 	if err := f.documents.Await(ctx, w.commits); err != nil {
@@ -98,7 +103,7 @@ func (f *fill) carryOut(ctx context.Context, batch []kafkasync.Message) error {
 	if err := f.writeBatch(ctx, batch, w.docs); err != nil {
 		return err
 	}
-	if w.truncate > 0 { // the documents of later messages have higher versions, and stay
+	if w.truncate > 0 { // the documents of later messages have higher versions, and survive
 		f.truncating.Lock()
 		err := f.target.Writer.DeleteOlder(ctx, f.name, w.truncate)
 		f.truncating.Unlock()
@@ -107,19 +112,21 @@ func (f *fill) carryOut(ctx context.Context, batch []kafkasync.Message) error {
 		}
 	}
 	if w.sweep > f.known().Sweep || w.pass != "" {
-		return f.store.tell(ctx, record.Event{Fill: f.name, Sweep: w.sweep, RequestPass: w.pass})
+		return f.store.sendEvent(ctx, record.Event{Fill: f.name, Sweep: w.sweep, RequestPass: w.pass})
 	}
 	return nil
 }
 
-// writeBatch is write for the documents of a batch. A large batch spends most of its time queueing for a writer, and all edits overtake
-// the batch meanwhile. While the batch is being written, only the edits of other documents do.
+// writeBatch loads and writes the documents of a batch. A large batch spends most of its time
+// queued for a writer token, and any edit may overtake it meanwhile. Once the batch is being
+// written, only edits of other documents may.
 func (f *fill) writeBatch(ctx context.Context, batch []kafkasync.Message, docs []Document) error {
 	if len(docs) == 0 {
 		return nil
 	}
 	var express chan struct{}
-	if len(docs) <= editMessages && f.searched() { // the writers may be busy with a reindex, or with the backlog of other partitions
+	// The writers may be busy with a reindex, or with the backlog of other partitions.
+	if len(docs) <= editMessages && f.isLive() {
 		express = f.store.editWriter
 	}
 	stop := f.overtake(ctx, batch, nil)
@@ -129,10 +136,10 @@ func (f *fill) writeBatch(ctx context.Context, batch []kafkasync.Message, docs [
 	}
 	defer f.overtake(ctx, batch, docs)()
 	defer release()
-	return f.writeInTurn(ctx, docs)
+	return f.writeWithToken(ctx, docs)
 }
 
-// acquire takes a token of one of two semaphores. others may be nil.
+// acquire takes a token from whichever semaphore has one first. others may be nil.
 func acquire(ctx context.Context, tokens, others chan struct{}) (release func(), err error) {
 	select {
 	case others <- struct{}{}:
@@ -152,41 +159,43 @@ func withVersion(ids []string, version int64) []Document {
 	return docs
 }
 
-// write loads documents and writes them; those that the query does not return are deleted. A refused document holds up no other: the
-// cluster notes it, and it is done.
+// write loads and writes documents, and deletes those that the query does not return. A rejected
+// document is recorded in Raft, and does not block the others.
 func (f *fill) write(ctx context.Context, docs []Document) error {
-	return f.load(ctx, docs, func(loaded []Document, refused map[string]error) error { return f.writeLoaded(ctx, loaded, refused) })
+	return f.load(ctx, docs, func(loaded []Document, rejected map[string]error) error { return f.writeLoaded(ctx, loaded, rejected) })
 }
 
-// writeInTurn is write for a caller that holds a token.
-func (f *fill) writeInTurn(ctx context.Context, docs []Document) error {
-	return f.loadInTurn(ctx, docs, func(loaded []Document, refused map[string]error) error { return f.writeLoaded(ctx, loaded, refused) })
+// writeWithToken is write for a caller that already holds a writer token.
+func (f *fill) writeWithToken(ctx context.Context, docs []Document) error {
+	return f.loadWithToken(ctx, docs, func(loaded []Document, rejected map[string]error) error { return f.writeLoaded(ctx, loaded, rejected) })
 }
 
-// writeLoaded writes the documents that the query could make, and adds those that the target does not take to refused.
-func (f *fill) writeLoaded(ctx context.Context, loaded []Document, refused map[string]error) error {
-	taken := loaded
-	if len(refused) > 0 {
-		taken = slices.DeleteFunc(slices.Clone(loaded), func(d Document) bool { return refused[d.ID] != nil })
+// writeLoaded writes the documents that loaded successfully, and adds those that the target rejects
+// to rejected.
+func (f *fill) writeLoaded(ctx context.Context, loaded []Document, rejected map[string]error) error {
+	toWrite := loaded
+	if len(rejected) > 0 {
+		toWrite = slices.DeleteFunc(slices.Clone(loaded), func(d Document) bool { return rejected[d.ID] != nil })
 	}
-	taken, err := f.withoutRedundant(ctx, taken)
+	toWrite, err := f.withoutRedundant(ctx, toWrite)
 	if err != nil {
 		return err
 	}
-	if len(taken) > 0 {
-		untaken, err := f.target.Writer.Write(ctx, f.name, taken)
+	if len(toWrite) > 0 {
+		rejectedByTarget, err := f.target.Writer.Write(ctx, f.name, toWrite)
 		if err != nil {
 			return err
 		}
-		maps.Copy(refused, untaken)
-		f.store.written.Add(uint64(len(taken) - len(untaken)))
+		maps.Copy(rejected, rejectedByTarget)
+		f.store.written.Add(uint64(len(toWrite) - len(rejectedByTarget)))
 	}
-	return f.noteRefusals(ctx, loaded, refused)
+	return f.reportRejections(ctx, loaded, rejected)
 }
 
-// load calls use for one part of docs after the other, with their bodies; a body is nil if the query does not return the document. refused
-// says why it could not make some of them. The bodies are valid only during the call.
-func (f *fill) load(ctx context.Context, docs []Document, use func(loaded []Document, refused map[string]error) error) error {
+// load loads docs in parts, and calls use for each part. A body is nil if the query does not return
+// the document. rejected holds the errors of documents that could not be built. The bodies are
+// valid only during the call.
+func (f *fill) load(ctx context.Context, docs []Document, use func(loaded []Document, rejected map[string]error) error) error {
 	if len(docs) == 0 {
 		return nil
 	}
@@ -195,24 +204,26 @@ func (f *fill) load(ctx context.Context, docs []Document, use func(loaded []Docu
 		return err
 	}
 	defer release()
-	return f.loadInTurn(ctx, docs, use)
+	return f.loadWithToken(ctx, docs, use)
 }
 
-// loadInTurn is load for a caller that holds a token.
-func (f *fill) loadInTurn(ctx context.Context, docs []Document, use func(loaded []Document, refused map[string]error) error) error {
-	if err := f.store.mayRun(f.def.Query); err != nil {
+// loadWithToken is load for a caller that already holds a writer token.
+func (f *fill) loadWithToken(ctx context.Context, docs []Document, use func(loaded []Document, rejected map[string]error) error) error {
+	if err := f.store.queryBlocked(f.def.Query); err != nil {
 		return err
 	}
-	listed := reasonsOf(f.known())
-	for maxDocs := f.fitting.Load(); len(docs) > 0; {
+	listed := rejectionReasons(f.known())
+	for maxDocs := f.docsPerLoad.Load(); len(docs) > 0; {
 		part, began := firstPart(docs, int(maxDocs), listed), time.Now()
-		refused, size, err := f.loadPart(ctx, part)
-		age := time.Now().Round(0).Sub(began) // by the wall clock, since the monotonic one stands still while the machine sleeps
+		rejected, size, err := f.loadPart(ctx, part)
+		// Use the wall clock: the monotonic clock stops while the machine is suspended.
+		age := time.Now().Round(0).Sub(began)
 		f.loadWork.Add(int64(min(age, maxStep)))
 		switch {
-		case errors.Is(err, errTooMany), err == nil && age > maxAge && len(part) > 1: // too old to be written: a smaller part is faster
+		case errors.Is(err, errBatchTooLarge), err == nil && age > maxAge && len(part) > 1:
+			// A smaller part needs less memory, and loads before maxAge.
 			maxDocs = int64(len(part) / 2)
-			f.fitting.Store(maxDocs)
+			f.docsPerLoad.Store(maxDocs)
 			continue
 		case err != nil:
 			return err
@@ -221,9 +232,9 @@ func (f *fill) loadInTurn(ctx context.Context, docs []Document, use func(loaded 
 				age.Round(time.Second))
 		case len(part) == int(maxDocs) && size < maxBytes/4:
 			maxDocs = min(maxKeys, 2*maxDocs)
-			f.fitting.Store(maxDocs)
+			f.docsPerLoad.Store(maxDocs)
 		}
-		if err := use(part, refused); err != nil {
+		if err := use(part, rejected); err != nil {
 			return err
 		}
 		docs = docs[len(part):]
@@ -231,20 +242,21 @@ func (f *fill) loadInTurn(ctx context.Context, docs []Document, use func(loaded 
 	return nil
 }
 
-// firstPart returns a copy of the documents to be loaded next. One that is listed as refused is loaded alone: if its row is slow, it would
-// make the statement for the others fail, and several such rows in a row would be blamed on the query.
+// firstPart returns a copy of the documents to load next. A previously rejected document is loaded
+// alone: a slow row would fail the statement for the other rows, and several consecutive slow rows
+// would be blamed on the query.
 func firstPart(docs []Document, maxDocs int, listed map[string]string) []Document {
 	docs = docs[:min(len(docs), maxDocs)]
 	for i := range docs {
-		if _, refused := listed[docs[i].ID]; refused {
+		if _, rejected := listed[docs[i].ID]; rejected {
 			return slices.Clone(docs[:max(i, 1)])
 		}
 	}
 	return slices.Clone(docs)
 }
 
-// reasonsOf returns by ID why the documents are refused that a fill lists.
-func reasonsOf(known *record.Fill) map[string]string {
+// rejectionReasons returns the reasons for a fill's rejected documents, by ID.
+func rejectionReasons(known *record.Fill) map[string]string {
 	reasons := make(map[string]string, len(known.Refused))
 	for _, r := range known.Refused {
 		reasons[r.ID] = r.Why
@@ -252,20 +264,21 @@ func reasonsOf(known *record.Fill) map[string]string {
 	return reasons
 }
 
-// errTooMany says that documents have to be loaded in smaller parts.
-var errTooMany = errors.New("the batch of documents is too large to load in one query")
+// errBatchTooLarge means that documents must be loaded in smaller parts.
+var errBatchTooLarge = errors.New("the batch of documents is too large to load in one query")
 
 // loadPart sets the bodies of docs, and returns their size.
-func (f *fill) loadPart(ctx context.Context, docs []Document) (refused map[string]error, size int, err error) {
-	refused = map[string]error{}
-	// A panic would end this process, and then each one that gets the same messages. Smaller parts find the document that causes it.
+func (f *fill) loadPart(ctx context.Context, docs []Document) (rejected map[string]error, size int, err error) {
+	rejected = map[string]error{}
+	// A panic would crash this process, and then every process that receives the same messages.
+	// Halving the part isolates the document that causes the panic.
 	defer func() {
 		switch cause := recover(); {
 		case cause == nil:
 		case len(docs) > 1:
-			err = errTooMany
+			err = errBatchTooLarge
 		default:
-			refused[docs[0].ID], err = fmt.Errorf("kafkasync cannot process the document because of a bug: %v", cause), nil
+			rejected[docs[0].ID], err = fmt.Errorf("kafkasync cannot process the document because of a bug: %v", cause), nil
 		}
 	}()
 	keys := idsOf(docs)
@@ -275,37 +288,38 @@ func (f *fill) loadPart(ctx context.Context, docs []Document) (refused map[strin
 			scratch, why = route.AppendDocument(scratch[:0], fields, f.store.cfg.Encoding, f.def.Booleans)
 		}
 		if why != nil {
-			refused[keys[i]] = why
-			return nil //nolint:nilerr // a refused document holds up no other
+			rejected[keys[i]] = why
+			return nil //nolint:nilerr // a rejected document does not block the others
 		}
 		if size += len(scratch); size > maxBytes && len(docs) > 1 {
-			return errTooMany
+			return errBatchTooLarge
 		}
 		docs[i].Body = slices.Clone(scratch)
-		delete(refused, keys[i])
+		delete(rejected, keys[i])
 		return nil
 	})
-	return refused, size, err
+	return rejected, size, err
 }
 
-// noteRefusals tells the cluster which of the documents are refused, and which are refused no more.
-func (f *fill) noteRefusals(ctx context.Context, docs []Document, refused map[string]error) error {
+// reportRejections tells the leader which documents are newly rejected, and which are no longer
+// rejected.
+func (f *fill) reportRejections(ctx context.Context, docs []Document, rejected map[string]error) error {
 	known := f.known()
-	if len(refused) == 0 && len(known.Refused) == 0 {
+	if len(rejected) == 0 && len(known.Refused) == 0 {
 		return nil
 	}
-	before := reasonsOf(known)
+	before := rejectionReasons(known)
 	e, room := record.Event{Fill: f.name}, record.MaxRefused-len(known.Refused)
 	for i := range docs {
 		id := docs[i].ID
 		was, listed := before[id]
-		if refused[id] == nil {
+		if rejected[id] == nil {
 			if listed {
 				e.Accepted = append(e.Accepted, id)
 			}
 			continue
 		}
-		switch why := shortened(refused[id].Error(), maxReason); {
+		switch why := truncateText(rejected[id].Error(), maxReason); {
 		case listed && why == was:
 		case listed, len(e.Refused) < room:
 			e.Refused = append(e.Refused, record.Refusal{ID: id, Why: why})
@@ -318,13 +332,13 @@ func (f *fill) noteRefusals(ctx context.Context, docs []Document, refused map[st
 	}
 	if len(e.Refused) > 0 {
 		f.store.cfg.Logger.WarnContext(ctx, "documents "+
-			"were rejected", "fill", f.name, "count", len(refused), "id", e.Refused[0].ID, "why", e.Refused[0].Why)
+			"were rejected", "fill", f.name, "count", len(rejected), "id", e.Refused[0].ID, "why", e.Refused[0].Why)
 	}
-	return f.store.tell(ctx, e)
+	return f.store.sendEvent(ctx, e)
 }
 
-// shortened returns at most so many bytes of a text.
-func shortened(text string, maxLength int) string {
+// truncateText cuts text to at most maxLength bytes of valid UTF-8.
+func truncateText(text string, maxLength int) string {
 	if len(text) > maxLength {
 		text = text[:maxLength-len("...")] + "..."
 	}

@@ -22,45 +22,46 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// shelf is a table, a target and a leader in memory. Some texts of a row make things go wrong: see Load and Write.
-type shelf struct {
-	rows    map[string]string
-	docs    map[string]Document
-	record  record.Record
-	fill    *fill
-	awaited []source.Commit
-	largest int   // bytes in one Write
-	away    error // of the leader
-	failing error // of the target
-	loading time.Duration
+// writeFixture is an in-memory table, target and leader. Special row values inject failures: see
+// Load and Write.
+type writeFixture struct {
+	rows      map[string]string
+	docs      map[string]Document
+	record    record.Record
+	fill      *fill
+	awaited   []source.Commit
+	largest   int // bytes in one Write
+	leaderErr error
+	failing   error // the target's error
+	loading   time.Duration
 }
 
-func newShelf(rows map[string]string) *shelf {
-	s := &shelf{rows: rows, docs: map[string]Document{}}
+func newWriteFixture(rows map[string]string) *writeFixture {
+	s := &writeFixture{rows: rows, docs: map[string]Document{}}
 	d := record.Definition{Pipeline: "shop", Table: "public.t"}
 	s.record.Want(d, time.Now())
 	store := New(Config{
 		Definition: d, Documents: func(source.Query) source.Documents { return s }, Target: Target{Writer: s}, Logger: slog.New(slog.DiscardHandler),
 		Client: KafkaClient(),
 		Report: func(_ context.Context, r *record.Report) (record.Answer, error) {
-			if r.Event != nil && s.away == nil {
+			if r.Event != nil && s.leaderErr == nil {
 				s.record.Apply(r.Event, time.Now())
 			}
-			return record.Answer{Record: s.record, Seq: 100}, s.away
+			return record.Answer{Record: s.record, Seq: 100}, s.leaderErr
 		},
 	})
 	store.answer.Store(&record.Answer{Record: s.record})
-	store.barred = nil
+	store.queryErr = nil
 	s.fill = newFill(store, s.record.Next, func() {})
 	return s
 }
 
-func (s *shelf) Await(_ context.Context, commits []source.Commit) error {
+func (s *writeFixture) Await(_ context.Context, commits []source.Commit) error {
 	s.awaited = append(s.awaited, commits...)
 	return nil
 }
 
-func (s *shelf) Load(ctx context.Context, keys []string, each func(int, []source.Field, error) error) error {
+func (s *writeFixture) Load(ctx context.Context, keys []string, each func(int, []source.Field, error) error) error {
 	wait.For(ctx, s.loading)
 	slow := 0
 	for i, key := range keys {
@@ -68,7 +69,9 @@ func (s *shelf) Load(ctx context.Context, keys []string, each func(int, []source
 		if !exists {
 			continue
 		}
-		if row == "slow" { // as package documents does it: each halving of the keys costs a timeout, and five slow rows in a row are a fault
+		// As in package documents, each halving of the keys costs a timeout, and five consecutive
+		// slow rows are a fault.
+		if row == "slow" {
 			wait.For(ctx, 5*time.Second*time.Duration(bits.Len(uint(len(keys)))))
 			if slow++; slow == 5 {
 				return errors.New("the query is slow")
@@ -93,18 +96,20 @@ func (s *shelf) Load(ctx context.Context, keys []string, each func(int, []source
 	return nil
 }
 
-func (s *shelf) Keys(context.Context, string, int) ([]string, string, error) { return nil, "", nil }
+func (s *writeFixture) Keys(context.Context, string, int) ([]string, string, error) {
+	return nil, "", nil
+}
 
-func (s *shelf) Write(_ context.Context, _ string, docs []Document) (map[string]error, error) {
+func (s *writeFixture) Write(_ context.Context, _ string, docs []Document) (map[string]error, error) {
 	if s.failing != nil {
 		return nil, s.failing
 	}
-	refused, size := map[string]error{}, 0
+	rejected, size := map[string]error{}, 0
 	for _, d := range docs {
 		size += len(d.Body)
 		switch {
 		case strings.Contains(string(d.Body), "ugly"):
-			refused[d.ID] = errors.New("ugly")
+			rejected[d.ID] = errors.New("ugly")
 		case d.Body == nil:
 			delete(s.docs, d.ID)
 		default:
@@ -112,24 +117,24 @@ func (s *shelf) Write(_ context.Context, _ string, docs []Document) (map[string]
 		}
 	}
 	s.largest = max(s.largest, size)
-	return refused, nil
+	return rejected, nil
 }
 
-func (s *shelf) DeleteOlder(_ context.Context, _ string, version int64) error {
+func (s *writeFixture) DeleteOlder(_ context.Context, _ string, version int64) error {
 	maps.DeleteFunc(s.docs, func(_ string, d Document) bool { return d.Version < version })
 	return nil
 }
 
-func (s *shelf) Try(context.Context, Document) error { return nil }
+func (s *writeFixture) Try(context.Context, Document) error { return nil }
 
-func (s *shelf) handle(t *testing.T, batch ...kafkasync.Message) {
+func (s *writeFixture) handle(t *testing.T, batch ...kafkasync.Message) {
 	t.Helper()
 	if err := s.fill.Handle(t.Context(), batch); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func (s *shelf) has(t *testing.T, want string) {
+func (s *writeFixture) has(t *testing.T, want string) {
 	t.Helper()
 	var all []string
 	for _, id := range slices.Sorted(maps.Keys(s.docs)) {
@@ -144,8 +149,8 @@ func message(key string, op kafkasync.Op, seq int64) kafkasync.Message {
 	return kafkasync.Message{Pipeline: "shop", Table: "public.t", Key: []byte(key), Op: op, Seq: seq}
 }
 
-func TestTheTableDecidesWhatBecomesOfADocument(t *testing.T) {
-	s := newShelf(map[string]string{"1": "one", `["a",2]`: "two", "8": "eight", "9": "nine"})
+func TestHandle_FollowsTableNotMessageOp(t *testing.T) {
+	s := newWriteFixture(map[string]string{"1": "one", `["a",2]`: "two", "8": "eight", "9": "nine"})
 	s.docs["5"] = Document{ID: "5", Version: 2, Body: []byte("{}")}
 	delayed, otherTable, otherPipeline := message("1", 'd', 10), message("8", 'u', 15), message("9", 'u', 16)
 	delayed.Delayed, otherTable.Table, otherPipeline.Pipeline = time.Minute, "public.other", "other"
@@ -153,15 +158,15 @@ func TestTheTableDecidesWhatBecomesOfADocument(t *testing.T) {
 	s.has(t, `1={"name":"one"}@21 ["a",2]={"name":"two"}@22`)
 }
 
-func TestATruncateLeavesTheRowsThatCameAfterIt(t *testing.T) {
-	s := newShelf(map[string]string{"1": "again", "3": "new"})
+func TestHandle_TruncateKeepsLaterRows(t *testing.T) {
+	s := newWriteFixture(map[string]string{"1": "again", "3": "new"})
 	s.docs["9"] = Document{ID: "9", Version: 2, Body: []byte("{}")}
 	s.handle(t, message("1", 'u', 10), message("2", 'u', 11), message("", 't', 12), message("1", 'c', 13), message("3", 'c', 14))
 	s.has(t, `1={"name":"again"}@26 3={"name":"new"}@28`)
 }
 
-func TestEachTransactionIsAwaitedOnce(t *testing.T) {
-	s := newShelf(nil)
+func TestHandle_AwaitsEachTransactionOnce(t *testing.T) {
+	s := newWriteFixture(nil)
 	batch := []kafkasync.Message{message("1", 'u', 1), message("2", 'u', 2), message("3", 'r', 3), message("4", 'u', 4)}
 	batch[0].Pos, batch[0].Xid, batch[1].Pos, batch[1].Xid, batch[3].Pos, batch[3].Xid = "0/1", 7, "0/1", 7, "0/2", 8
 	s.handle(t, batch...)
@@ -170,8 +175,8 @@ func TestEachTransactionIsAwaitedOnce(t *testing.T) {
 	}
 }
 
-func TestARefusedDocumentIsNotedAndHoldsUpNoOther(t *testing.T) {
-	s := newShelf(map[string]string{"1": "one", "2": "twice", "3": "ugly", "4": "panic", "5": "five"})
+func TestHandle_RecordsRejectedDocumentAndContinues(t *testing.T) {
+	s := newWriteFixture(map[string]string{"1": "one", "2": "twice", "3": "ugly", "4": "panic", "5": "five"})
 	s.docs["2"] = Document{ID: "2", Version: 2, Body: []byte("{}")}
 	var batch []kafkasync.Message
 	for id := range 5 {
@@ -191,16 +196,16 @@ func TestARefusedDocumentIsNotedAndHoldsUpNoOther(t *testing.T) {
 }
 
 // The offset of a message is committed once Handle has returned nil.
-func TestAMessageIsNotDoneBeforeTheClusterKnowsWhatItLeavesToDo(t *testing.T) {
+func TestHandle_FailsUntilLeaderStoresPendingWork(t *testing.T) {
 	sweep := message("1", 'r', 30)
 	sweep.Sweep = 20
 	for name, m := range map[string]kafkasync.Message{"a refusal": message("2", 'u', 10), "a sweep": sweep} {
-		s := newShelf(map[string]string{"1": "one", "2": "ugly"})
-		s.away = errors.New("no node answers")
-		if err := s.fill.Handle(t.Context(), []kafkasync.Message{m}); !errors.Is(err, s.away) {
-			t.Errorf("%s: got %v, want %v", name, err, s.away)
+		s := newWriteFixture(map[string]string{"1": "one", "2": "ugly"})
+		s.leaderErr = errors.New("no node answers")
+		if err := s.fill.Handle(t.Context(), []kafkasync.Message{m}); !errors.Is(err, s.leaderErr) {
+			t.Errorf("%s: got %v, want %v", name, err, s.leaderErr)
 		}
-		s.away = nil
+		s.leaderErr = nil
 		s.handle(t, m)
 		if f := s.record.Next; f.Sweep != m.Sweep || len(f.Refused) == 0 == (m.Sweep == 0) {
 			t.Errorf("%s: got %+v, want it noted", name, f)
@@ -208,8 +213,8 @@ func TestAMessageIsNotDoneBeforeTheClusterKnowsWhatItLeavesToDo(t *testing.T) {
 	}
 }
 
-func TestLargeDocumentsAreLoadedInParts(t *testing.T) {
-	s := newShelf(map[string]string{})
+func TestLoad_SplitsLargeBatches(t *testing.T) {
+	s := newWriteFixture(map[string]string{})
 	var batch []kafkasync.Message
 	for id := range 300 {
 		s.rows[strconv.Itoa(id)] = strings.Repeat("x", 100_000)
@@ -226,9 +231,9 @@ func TestLargeDocumentsAreLoadedInParts(t *testing.T) {
 	}
 }
 
-func TestDocumentsThatWereLoadedLongAgoAreNotWritten(t *testing.T) {
+func TestLoad_DiscardsDocumentsOlderThanMaxAge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newShelf(map[string]string{"1": "one"})
+		s := newWriteFixture(map[string]string{"1": "one"})
 		s.loading = maxAge + time.Second
 		if err := s.fill.Handle(t.Context(), []kafkasync.Message{message("1", 'u', 10)}); err == nil {
 			t.Error("got no error, want that the batch comes again")
@@ -237,9 +242,9 @@ func TestDocumentsThatWereLoadedLongAgoAreNotWritten(t *testing.T) {
 	})
 }
 
-func TestSlowRowsHoldUpNeitherTheirBatchNorTheRetryOfOthers(t *testing.T) {
+func TestLoad_SlowRowsDoNotBlockOtherRows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newShelf(map[string]string{})
+		s := newWriteFixture(map[string]string{})
 		var batch []kafkasync.Message
 		for id := range 1000 {
 			s.rows[strconv.Itoa(id)] = map[bool]string{true: "slow", false: "row"}[id%150 == 0]
@@ -247,20 +252,20 @@ func TestSlowRowsHoldUpNeitherTheirBatchNorTheRetryOfOthers(t *testing.T) {
 		}
 		s.rows["999"] = "ugly"
 		s.handle(t, batch...)
-		if refused := s.record.Next.Refused; len(s.docs) != 992 || len(refused) != 8 {
-			t.Fatalf("got %d documents and the refused %v, want all but seven slow ones and an ugly one", len(s.docs), refused)
+		if rejected := s.record.Next.Refused; len(s.docs) != 992 || len(rejected) != 8 {
+			t.Fatalf("got %d documents and the refused %v, want all but seven slow ones and an ugly one", len(s.docs), rejected)
 		}
 		s.rows["999"] = "row"
-		s.fill.fitting.Store(maxKeys)
-		if err := s.fill.retryRejected(t.Context(), &record.Answer{Now: time.Now().Add(retryEvery)}, s.record.Next); err != nil || len(s.docs) != 993 {
+		s.fill.docsPerLoad.Store(maxKeys)
+		if err := s.fill.retryRejected(t.Context(), &record.Answer{Now: time.Now().Add(retryInterval)}, s.record.Next); err != nil || len(s.docs) != 993 {
 			t.Errorf("got %v and %d documents, want the one that is ugly no more", err, len(s.docs))
 		}
 	})
 }
 
-// The target of a shelf cannot be read back, like one behind HTTP.
-func TestASweepDoesNotDeleteMassesOfRefusedDocuments(t *testing.T) {
-	s := newShelf(map[string]string{})
+// The fixture's target has no Reader, like an HTTP target.
+func TestSweep_WaitsWhileManyDocumentsAreRejected(t *testing.T) {
+	s := newWriteFixture(map[string]string{})
 	var batch []kafkasync.Message
 	for n := range record.MaxRefused + 1 {
 		id := strconv.Itoa(n)
@@ -271,7 +276,8 @@ func TestASweepDoesNotDeleteMassesOfRefusedDocuments(t *testing.T) {
 	if err := s.fill.sweep(t.Context(), 20); kafkasync.ClassOf(err) != kafkasync.Wait || len(s.docs) != len(batch) {
 		t.Errorf("got %v and %d documents, want that the sweep waits and all stay", err, len(s.docs))
 	}
-	s.record.Next.MoreRefused, s.record.Next.Swept = false, 10 // as the leader does when it requests the rows again
+	// The leader does this when it resends the rows.
+	s.record.Next.MoreRefused, s.record.Next.Swept = false, 10
 	if err := s.fill.sweep(t.Context(), 20); err != nil || len(s.docs) != len(batch) {
 		t.Errorf("got %v and %d documents, want that all stay until they have been sent again", err, len(s.docs))
 	}
@@ -281,9 +287,9 @@ func TestASweepDoesNotDeleteMassesOfRefusedDocuments(t *testing.T) {
 	}
 }
 
-func TestAProcessThatIsTakenForDeadLeavesATargetWithoutAMarkToOthers(t *testing.T) {
+func TestRun_StopsWritingUnmarkedTargetWithoutLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, cut := newShelf(nil), atomic.Bool{}
+		s, cut := newWriteFixture(nil), atomic.Bool{}
 		store := s.fill.store
 		store.cfg.Examine = func(context.Context) ([]kafkasync.Finding, error) { return nil, nil }
 		store.cfg.Report = func(context.Context, *record.Report) (record.Answer, error) {
@@ -296,7 +302,7 @@ func TestAProcessThatIsTakenForDeadLeavesATargetWithoutAMarkToOthers(t *testing.
 		fillsAfter := func(d time.Duration) int {
 			wait.For(t.Context(), d)
 			var r record.Report
-			store.describe(&r)
+			store.addStatus(&r)
 			return len(r.Fills)
 		}
 		got := []int{fillsAfter(time.Minute)}
@@ -309,40 +315,40 @@ func TestAProcessThatIsTakenForDeadLeavesATargetWithoutAMarkToOthers(t *testing.
 	})
 }
 
-func TestATargetThatHasLostItsDocumentsGetsANewFill(t *testing.T) {
-	s := newShelf(map[string]string{"1": "one"})
+func TestHandle_RequestsReindexAfterDataLoss(t *testing.T) {
+	s := newWriteFixture(map[string]string{"1": "one"})
 	s.failing = fmt.Errorf("writing: %w", ErrLost)
 	if err := s.fill.Handle(t.Context(), []kafkasync.Message{message("1", 'u', 10)}); err == nil || s.record.Next.Outdated == "" {
 		t.Errorf("got %v and %+v, want an error and an outdated fill", err, s.record.Next)
 	}
 }
 
-func TestAQueryThatWouldHarmTheDatabaseDoesNotRun(t *testing.T) {
-	s := newShelf(map[string]string{"1": "one"})
+func TestCheckQuery_BlocksHarmfulQuery(t *testing.T) {
+	s := newWriteFixture(map[string]string{"1": "one"})
 	found := []kafkasync.Finding{{Severity: kafkasync.SeverityError, What: "it reads public.reviews as a whole"}, {Severity: kafkasync.SeverityWarning, What: "now()"}}
 	store := s.fill.store
 	store.cfg.Examine = func(context.Context) ([]kafkasync.Finding, error) { return found, nil }
 	batch := []kafkasync.Message{message("1", 'u', 10)}
-	if err := errors.Join(store.examine(t.Context()), s.fill.Handle(t.Context(), batch)); err == nil || strings.Count(err.Error(), "as a whole") != 2 {
+	if err := errors.Join(store.checkQuery(t.Context()), s.fill.Handle(t.Context(), batch)); err == nil || strings.Count(err.Error(), "as a whole") != 2 {
 		t.Errorf("got %v, want the reason from both", err)
 	}
 	store.cfg.Examine = func(context.Context) ([]kafkasync.Finding, error) {
 		return nil, fmt.Errorf("%w: timeout", ErrUnexamined)
 	}
-	if err := errors.Join(store.examine(t.Context()), s.fill.Handle(t.Context(), batch)); err == nil || strings.Count(err.Error(), "as a whole") != 2 {
+	if err := errors.Join(store.checkQuery(t.Context()), s.fill.Handle(t.Context(), batch)); err == nil || strings.Count(err.Error(), "as a whole") != 2 {
 		t.Errorf("got %v while the database does not answer, want the reason from before", err)
 	}
 	s.has(t, "")
 	store.cfg.Examine = func(context.Context) ([]kafkasync.Finding, error) { return found[1:], nil }
-	if err := store.examine(t.Context()); err != nil || len(store.warnings) != 1 {
+	if err := store.checkQuery(t.Context()); err != nil || len(store.warnings) != 1 {
 		t.Errorf("got %v and the warnings %v, want one warning", err, store.warnings)
 	}
 	s.handle(t, batch...)
 	s.has(t, `1={"name":"one"}@20`)
 }
 
-func TestTheBackfillOfAPassWaitsForTheCommitThatRequestedIt(t *testing.T) {
-	s := newShelf(nil)
+func TestHandle_PassBackfillAwaitsRequestingCommit(t *testing.T) {
+	s := newWriteFixture(nil)
 	s.record.Next.Passes.Current = &record.Pass{Request: record.Request{Pos: "0/1", Xid: 7}}
 	s.handle(t, message("1", 'r', 1))
 	if want := []source.Commit{{Pos: "0/1", Xid: 7}}; !slices.Equal(s.awaited, want) {
@@ -350,9 +356,9 @@ func TestTheBackfillOfAPassWaitsForTheCommitThatRequestedIt(t *testing.T) {
 	}
 }
 
-func TestAnInterruptedPassDoesNotHoldTheSweepOfAResend(t *testing.T) {
+func TestFinish_InterruptedPassDoesNotBlockResendSweep(t *testing.T) {
 	for resending, want := range map[bool]int64{false: 0, true: 5} {
-		s := newShelf(nil)
+		s := newWriteFixture(nil)
 		s.fill.store.cfg.Client.Barrier = func(context.Context, consumer.Config) error { return nil }
 		s.record.Apply(&record.Event{Fill: s.record.Next.Name, Served: true}, time.Now())
 		f := s.record.Served
@@ -363,7 +369,7 @@ func TestAnInterruptedPassDoesNotHoldTheSweepOfAResend(t *testing.T) {
 	}
 }
 
-func TestTheEndOfAnOutageIsLoggedOnce(t *testing.T) {
+func TestRepeat_LogsRecoveryOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
 		s := New(Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})

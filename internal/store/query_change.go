@@ -11,15 +11,16 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// trial is the result of comparing a new query with the fill that it would overwrite.
-type trial struct {
+// queryTrial is the result of comparing a new query with the fill that it would overwrite.
+type queryTrial struct {
 	against string // the hash of that fill's definition
 	at      time.Time
 	hold    error // nil if the new query has passed
 }
 
-// overwritten returns the fill whose documents this process's query would overwrite without an operator's consent; nil if there is none.
-func (s *Store) overwritten(known *record.Record) *record.Fill {
+// fillToOverwrite returns the fill whose documents the configured query would overwrite without an
+// operator's consent, or nil.
+func (s *Store) fillToOverwrite(known *record.Record) *record.Fill {
 	own, newest := &s.cfg.Definition, known.Newest()
 	if !own.InPlace || own.Queue || newest == nil || known.Adopted == own.Hash || s.ephemeral() {
 		return nil
@@ -30,46 +31,48 @@ func (s *Store) overwritten(known *record.Record) *record.Fill {
 	return newest
 }
 
-// mayReplace reports whether the leader may start a fill with this process's query, and whether that waits for an operator. The caller
-// holds s.mu.
+// mayReplace reports whether the leader may start a fill with the configured query, and whether the
+// delete guard is holding that fill. The caller holds s.mu.
 func (s *Store) mayReplace() (may, held bool) {
 	answer := s.answer.Load()
 	if s.cfg.Definition.InPlace && answer.Now.IsZero() { // the record is not known yet
 		return false, false
 	}
-	former := s.overwritten(&answer.Record)
+	former := s.fillToOverwrite(&answer.Record)
 	if former == nil {
 		return true, false
 	}
-	tried := s.trial.against == former.Definition.Hash
-	return tried && s.trial.hold == nil, tried && s.trial.hold != nil
+	compared := s.queryTrial.against == former.Definition.Hash
+	return compared && s.queryTrial.hold == nil, compared && s.queryTrial.hold != nil
 }
 
-// tryQuery keeps a wrong WHERE from emptying a target without a Switch. A fill deletes there from its first page on, so the documents of
-// the new query are counted before the fill starts. Meanwhile the former query keeps the target current.
-func (s *Store) tryQuery(ctx context.Context) error {
+// guardQueryChange prevents a wrong WHERE clause from emptying a target without a Switch. In such a
+// target, a fill deletes from its first page on, so the new query's documents are counted before
+// the fill starts. Meanwhile the previous query keeps the target up to date.
+func (s *Store) guardQueryChange(ctx context.Context) error {
 	known := &s.answer.Load().Record
-	former := s.overwritten(known)
-	if mayRun := s.mayRun(s.cfg.Definition.Query) == nil; former == nil || !mayRun { // the task that examines says why not
+	former := s.fillToOverwrite(known)
+	// If the query is blocked, checkQuery reports why.
+	if mayRun := s.queryBlocked(s.cfg.Definition.Query) == nil; former == nil || !mayRun {
 		return nil
 	}
 	s.mu.Lock()
-	last := s.trial
+	last := s.queryTrial
 	s.mu.Unlock()
-	if last.against != former.Definition.Hash || last.hold != nil && time.Since(last.at) >= examineEvery {
+	if last.against != former.Definition.Hash || last.hold != nil && time.Since(last.at) >= checkQueryInterval {
 		hold, err := s.compareCounts(ctx, former, known.Rows)
 		if err != nil {
 			return fmt.Errorf("counting the documents of the new query: %w", err)
 		}
-		last = trial{against: former.Definition.Hash, at: time.Now(), hold: hold}
+		last = queryTrial{against: former.Definition.Hash, at: time.Now(), hold: hold}
 		s.mu.Lock()
-		s.trial = last
+		s.queryTrial = last
 		s.mu.Unlock()
 	}
 	return last.hold
 }
 
-// compareCounts asks the delete guard about the new query. rows is the table's last known size.
+// compareCounts applies the delete guard to the new query. rows is the table's last known size.
 func (s *Store) compareCounts(ctx context.Context, former *record.Fill, rows int64) (hold, err error) {
 	had, reader := rows, s.cfg.Target.Reader
 	if reader != nil {
@@ -79,8 +82,8 @@ func (s *Store) compareCounts(ctx context.Context, former *record.Fill, rows int
 	}
 	has, err := s.countDocuments(ctx, s.cfg.Definition, (had+1)/2)
 	if err == nil && reader == nil && (has == 0 || record.Withholds(had, has, 0)) {
-		// The receiver has what the former query returns. If a migration has broken that query,
-		// the size of the table is the best guess.
+		// The target holds what the previous query returns. If a migration has broken that query,
+		// the size of the table is the best estimate.
 		had, err = s.countDocuments(ctx, former.Definition, 2*has+1)
 		if _, broken := errors.AsType[*source.QueryError](err); broken {
 			had, err = rows, nil
@@ -92,14 +95,15 @@ func (s *Store) compareCounts(ctx context.Context, former *record.Fill, rows int
 	return record.NewHold(s.cfg.Name, fmt.Sprintf("the previous query stays in use, because the new query returns only %d documents", has)), nil
 }
 
-// countDocuments counts the documents of a definition. It stops early, after a page, once it has found some and enough.
+// countDocuments counts the documents of a definition. It stops after the page on which the count
+// reaches enough, and at least 1.
 func (s *Store) countDocuments(ctx context.Context, d record.Definition, enough int64) (n int64, err error) {
 	pace := atRate(requestedRate)
 	counter := scan{fill: newFill(s, &record.Fill{Definition: d}, nil), pacer: func() *pacer { return pace }}
 	for cursor := ""; ; {
 		page := counter.loadPage(ctx, cursor)
 		for _, p := range page.pairs {
-			if p.want.exists && p.want.hash != refusedHash {
+			if p.want.exists && p.want.hash != rejectedHash {
 				n++
 			}
 		}
@@ -120,8 +124,9 @@ func (s *Store) fieldNames(ctx context.Context, d *record.Definition) ([]string,
 	return names, err
 }
 
-// takeOverQuery keeps the served index current after a migration has broken its query, such as by renaming a column: if the next fill's
-// query has the same fields, the served fill uses that query from then on. The fields are recorded while the former query still runs.
+// takeOverQuery keeps the served index up to date after a migration has broken its query, such as
+// by renaming a column. If the next fill's query has the same fields, the served fill switches to
+// that query. The fields are recorded while the previous query still works.
 func (f *fill) takeOverQuery(ctx context.Context, answer *record.Answer, known *record.Fill) error {
 	s, next := f.store, answer.Record.Next
 	own := &s.cfg.Definition
@@ -130,19 +135,19 @@ func (f *fill) takeOverQuery(ctx context.Context, answer *record.Answer, known *
 		return nil
 	}
 	fields, err := s.fieldNames(ctx, &f.def)
-	var mistake *source.QueryError
+	var queryError *source.QueryError
 	switch {
 	case err == nil && known.Fields == nil:
-		return s.tell(ctx, record.Event{Fill: f.name, Fields: fields})
-	case !errors.As(err, &mistake):
+		return s.sendEvent(ctx, record.Event{Fill: f.name, Fields: fields})
+	case !errors.As(err, &queryError):
 		return err
-	case !replaced || s.mayRun(own.Query) != nil:
-		return nil //nolint:nilerr // the consumer reports the mistake
+	case !replaced || s.queryBlocked(own.Query) != nil:
+		return nil //nolint:nilerr // the consumer reports the query's error
 	}
 	if fields, err = s.fieldNames(ctx, own); err != nil || !slices.Equal(fields, known.Fields) {
 		return err
 	}
 	s.cfg.Logger.InfoContext(ctx, "the previous query fails, so the new query updates the live index until the reindex is complete",
 		"fill", f.name)
-	return s.tell(ctx, record.Event{Fill: f.name, TakeOver: own.Hash})
+	return s.sendEvent(ctx, record.Event{Fill: f.name, TakeOver: own.Hash})
 }

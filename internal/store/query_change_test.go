@@ -12,17 +12,17 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// ready sends a report, and returns what the next one says.
-func (r *rig) ready() (report record.Report) {
+// ready sends a report, and returns the report that would follow.
+func (r *passFixture) ready() (report record.Report) {
 	r.t.Helper()
 	if _, err := r.fill.store.report(r.t.Context(), record.Report{}); err != nil {
 		r.t.Fatal(err)
 	}
-	r.fill.store.describe(&report)
+	r.fill.store.addStatus(&report)
 	return report
 }
 
-func TestAQueryThatWouldEmptyATargetInPlaceWaitsForAnOperator(t *testing.T) {
+func TestGuardQueryChange_HoldsQueryThatWouldEmptyTarget(t *testing.T) {
 	for name, test := range map[string]struct {
 		http          bool
 		before, after int // documents, of 3000 rows
@@ -36,27 +36,28 @@ func TestAQueryThatWouldEmptyATargetInPlaceWaitsForAnOperator(t *testing.T) {
 		"http, as few as ever":  {http: true, before: 100, after: 100},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withRig(t, 3000, func(t *testing.T, r *rig) {
-				changed, s := newRig(t, 3000), r.fill.store
+			withPassFixture(t, 3000, func(t *testing.T, r *passFixture) {
+				changed, s := newPassFixture(t, 3000), r.fill.store
 				r.set(0, 3000-test.before, "hidden")
-				changed.set(0, 3000-test.after, "hidden") // the documents are at the end of the table, where no sample finds them
-				r.record.Rows, s.tried = 3000, true
+				// The documents are at the end of the table, where sampling would miss them.
+				changed.set(0, 3000-test.after, "hidden")
+				r.record.Rows, s.targetOK = 3000, true
 				s.cfg.Definition.Query, s.cfg.Definition.Hash, s.cfg.Definition.InPlace = "new", "new", true
 				r.record.Served.Definition.Hash = "former"
-				s.cfg.Documents = func(q source.Query) source.Documents { return map[string]*rig{"": r, "new": changed}[q.SQL] }
+				s.cfg.Documents = func(q source.Query) source.Documents { return map[string]*passFixture{"": r, "new": changed}[q.SQL] }
 				if test.http {
 					s.cfg.Target.Reader = nil
 				}
 				var first record.Report
-				if s.describe(&first); first.Ready || r.ready().Ready {
+				if s.addStatus(&first); first.Ready || r.ready().Ready {
 					t.Fatal("got a process that is ready before the trial")
 				}
-				err := s.tryQuery(t.Context())
+				err := s.guardQueryChange(t.Context())
 				if got := r.ready(); got.Ready == test.held || got.Shrinks != test.held || strings.Contains(fmt.Sprint(err), "store adopt") != test.held {
 					t.Fatalf("got %v and %+v, want held: %t", err, got, test.held)
 				}
 				r.record.Adopted = "new"
-				if got := r.ready(); !got.Ready || s.tryQuery(t.Context()) != nil {
+				if got := r.ready(); !got.Ready || s.guardQueryChange(t.Context()) != nil {
 					t.Errorf("got %+v after the order, want a process that is ready", got)
 				}
 				if r.record.Want(s.cfg.Definition, time.Now()); r.record.Adopted != "" || !r.record.Next.Adopt {
@@ -67,9 +68,9 @@ func TestAQueryThatWouldEmptyATargetInPlaceWaitsForAnOperator(t *testing.T) {
 	}
 }
 
-func TestTheNewQueryFeedsTheServedIndexOnceTheFormerOneFails(t *testing.T) {
+func TestTakeOverQuery_UsesNewQueryWhenOldQueryFails(t *testing.T) {
 	for fields, want := range map[string]string{"name id": "new", "id title": ""} {
-		r, migrated := newRig(t, 0), false
+		r, migrated := newPassFixture(t, 0), false
 		s := r.fill.store
 		s.cfg.Columns = func(_ context.Context, q source.Query) ([]source.ResultColumn, error) {
 			switch {

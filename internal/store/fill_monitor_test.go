@@ -13,9 +13,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/wait"
 )
 
-// engine adds to a rig what only a search engine has.
-type engine struct {
-	*rig
+// fakeSearchEngine adds a Switch, a Mapper and a ListEnder to a passFixture.
+type fakeSearchEngine struct {
+	*passFixture
 	Switch
 
 	watched []string
@@ -23,8 +23,8 @@ type engine struct {
 	found   []kafkasync.Finding
 }
 
-func newEngine(t *testing.T, rows int) *engine {
-	e := &engine{rig: newRig(t, rows)}
+func newFakeSearchEngine(t *testing.T, rows int) *fakeSearchEngine {
+	e := &fakeSearchEngine{passFixture: newPassFixture(t, rows)}
 	e.fill.target = Target{Writer: e, Reader: e, Switch: e, Mapper: e}
 	e.fill.store.fills[e.fill.name] = e.fill
 	return e
@@ -32,17 +32,19 @@ func newEngine(t *testing.T, rows int) *engine {
 
 var errMoved = errors.New("the alias was moved")
 
-func (e *engine) Watch(_ context.Context, fill, next string) error {
+func (e *fakeSearchEngine) Watch(_ context.Context, fill, next string) error {
 	e.watched = append(e.watched, fill, next)
 	return errMoved
 }
 
-func (e *engine) EndList(_ context.Context, next string) { e.ended = append(e.ended, next) }
+func (e *fakeSearchEngine) EndList(_ context.Context, next string) { e.ended = append(e.ended, next) }
 
-func (e *engine) CheckMapping(context.Context) ([]kafkasync.Finding, error) { return e.found, nil }
+func (e *fakeSearchEngine) CheckMapping(context.Context) ([]kafkasync.Finding, error) {
+	return e.found, nil
+}
 
-func TestOnlyTheServedFillIsWatched(t *testing.T) {
-	e := newEngine(t, 0)
+func TestCheckAlias_WatchesOnlyServedFill(t *testing.T) {
+	e := newFakeSearchEngine(t, 0)
 	answer := &record.Answer{InCharge: true, Record: record.Record{Served: e.record.Served, Next: &record.Fill{Name: "next"}}}
 	if err := e.fill.checkAlias(t.Context(), answer, answer.Record.Next); err != nil {
 		t.Errorf("got %v for a fill that is not served, want no error", err)
@@ -52,23 +54,23 @@ func TestOnlyTheServedFillIsWatched(t *testing.T) {
 	}
 }
 
-func TestAWrongMappingIsReportedWhileItLasts(t *testing.T) {
+func TestCheckMapping_WarnsWhileMappingIsWrong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		e := newEngine(t, 0)
+		e := newFakeSearchEngine(t, 0)
 		for _, found := range [][]kafkasync.Finding{{{What: "price is a long"}}, nil} {
 			e.found = found
 			err := e.run(t.Context(), e.fill.checkMapping)
 			var r record.Report
-			if e.fill.store.describe(&r); err != nil || len(r.Warnings) != len(found) {
+			if e.fill.store.addStatus(&r); err != nil || len(r.Warnings) != len(found) {
 				t.Errorf("got the warnings %v and %v, want %v", r.Warnings, err, found)
 			}
-			wait.For(t.Context(), examineEvery+time.Second)
+			wait.For(t.Context(), checkQueryInterval+time.Second)
 		}
 	})
 }
 
-func TestAListingThatIsAbandonedIsEnded(t *testing.T) {
-	e, failed := newEngine(t, maxKeys+1), errors.New("the database is away")
+func TestList_ReleasesAbandonedListing(t *testing.T) {
+	e, failed := newFakeSearchEngine(t, maxKeys+1), errors.New("the database is away")
 	err := e.fill.list(t.Context(), 10, func([]string) error { return failed })
 	if !errors.Is(err, failed) || !slices.Equal(e.ended, []string{key(maxKeys - 1)}) {
 		t.Errorf("got %v and ended %q, want the error and one listing ended", err, e.ended)

@@ -19,7 +19,8 @@ func keepBusy(t *testing.T, b *budget, total time.Duration, steps ...time.Durati
 	for i, step := range steps {
 		scans.Go(func() {
 			for p := (&pacer{budget: b}); ctx.Err() == nil; {
-				took, _ := p.do(ctx, func() (int, error) { wait.For(ctx, step); return 0, nil }) // fails only at the end
+				// Fails only at the end.
+				took, _ := p.do(ctx, func() (int, error) { wait.For(ctx, step); return 0, nil })
 				work[i] += took
 			}
 		})
@@ -55,7 +56,7 @@ func TestBudget_OutageIsNoWork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPacer(0.01)
 		_, err := p.do(t.Context(), func() (int, error) { wait.For(t.Context(), time.Hour); return 0, context.DeadlineExceeded })
-		if got := p.budget.rest(p, 0); err == nil || got > 2*time.Minute {
+		if got := p.budget.pauseFor(p, 0); err == nil || got > 2*time.Minute {
 			t.Errorf("got %v and a pause of %s after a request that hung, want at most two minutes", err, got)
 		}
 	})

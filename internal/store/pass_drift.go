@@ -13,8 +13,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/wait"
 )
 
-// gotAtOnce is how many whole documents are read from the target at once.
-const gotAtOnce = 100
+// getBatchSize is how many whole documents are read from the target at once.
+const getBatchSize = 100
 
 // drift holds the documents of one flush that are stale although no change is in flight.
 type drift struct {
@@ -23,8 +23,8 @@ type drift struct {
 }
 
 // findDrift returns the suspects that no message will repair, and drops those that need no repair.
-// In doubt a document is no drift: the pass repairs it anyway, and a false alarm costs more than a
-// missed one.
+// A doubtful document does not count as drift: the pass repairs it anyway, and a false alarm costs
+// more than a missed one.
 func (p *pass) findDrift(ctx context.Context) (found drift, err error) {
 	// Most suspects were in flight, and have arrived by now.
 	if found.documents, err = p.compareAgain(ctx, p.suspects); err != nil {
@@ -37,8 +37,8 @@ func (p *pass) findDrift(ctx context.Context) (found drift, err error) {
 		}
 	}
 	var versions map[string]int64
-	err = p.inspect(ctx, found.documents, func(ctx context.Context) (err error) {
-		if versions != nil { // meanwhile each process checks whether the target has lost writes
+	err = p.recheck(ctx, found.documents, func(ctx context.Context) (err error) {
+		if versions != nil { // gives every process time to detect data loss in the target
 			wait.For(ctx, checkInterval+time.Second)
 		}
 		if p.differencesExpected() || p.fill.store.cfg.CatchUp(ctx) != nil || p.differencesExpected() {
@@ -54,7 +54,7 @@ func (p *pass) findDrift(ctx context.Context) (found drift, err error) {
 	if err != nil || len(found.documents) == 0 {
 		return drift{}, err
 	}
-	// A row that flips between two values can differ in the same way at each inspection. Its
+	// A row that flips between two values can differ in the same way at each recheck, but its
 	// messages raise the document's version.
 	now, err := p.versions(ctx, found.documents)
 	maps.DeleteFunc(found.documents, func(id string, _ pair) bool { return now[id] != versions[id] })
@@ -89,8 +89,8 @@ func (p *pass) get(ctx context.Context, ids []string, each func(Document)) error
 	if !ok {
 		return nil
 	}
-	defer p.spentInTarget(time.Now())
-	for some := range slices.Chunk(ids, gotAtOnce) {
+	defer p.chargeTargetTime(time.Now())
+	for some := range slices.Chunk(ids, getBatchSize) {
 		docs, err := getter.Get(ctx, p.fill.name, some)
 		if err != nil {
 			return err
@@ -125,7 +125,7 @@ func differingFields(a, b []byte) (names []string) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(after)) {
 		if value, both := before[name]; both && !bytes.Equal(value, after[name]) {
-			names = append(names, shortened(name, maxReason))
+			names = append(names, truncateText(name, maxReason))
 		}
 	}
 	return names
@@ -135,10 +135,10 @@ func examplesOf(documents map[string]pair) []string {
 	return slices.Sorted(maps.Keys(documents))[:min(len(documents), maxExamples)]
 }
 
-// noteDrift checks the repair of drifted documents, and prepares the report to the leader.
-func (p *pass) noteDrift(ctx context.Context, found drift) error {
+// recordDrift checks the repair of drifted documents, and prepares the report to the leader.
+func (p *pass) recordDrift(ctx context.Context, found drift) error {
 	known := p.fill.known()
-	rejected := reasonsOf(known)
+	rejected := rejectionReasons(known)
 	maps.DeleteFunc(found.documents, func(id string, _ pair) bool { return rejected[id] != "" })
 	if len(found.documents) == 0 || p.differencesExpected() {
 		return nil
@@ -159,19 +159,19 @@ func (p *pass) noteDrift(ctx context.Context, found drift) error {
 		total.Repaired = total.Found
 	}
 	examples := examplesOf(found.documents)
-	total.Examples, total.Fields, p.drift = someOf(total.Examples, examples), someOf(total.Fields, found.fields), total
+	total.Examples, total.Fields, p.drift = firstDistinct(total.Examples, examples), firstDistinct(total.Fields, found.fields), total
 	p.fill.store.cfg.Logger.WarnContext(ctx, "a background pass has found stale documents that no change explains (drift)",
-		"documents", n, "unrepaired", unrepaired, "ids", someOf(examples), "fields", someOf(found.fields))
+		"documents", n, "unrepaired", unrepaired, "ids", firstDistinct(examples), "fields", firstDistinct(found.fields))
 	p.saved = time.Time{}
 	return nil
 }
 
-// someOf returns the first few distinct texts, shortened for a record.
-func someOf(lists ...[]string) []string {
+// firstDistinct returns up to maxExamples distinct strings, sorted and truncated for a record.
+func firstDistinct(lists ...[]string) []string {
 	all := slices.Compact(slices.Sorted(slices.Values(slices.Concat(lists...))))
 	all = all[:min(len(all), maxExamples)]
 	for i := range all {
-		all[i] = shortened(all[i], maxReason)
+		all[i] = truncateText(all[i], maxReason)
 	}
 	return all
 }

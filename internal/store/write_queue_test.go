@@ -10,28 +10,28 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// tape is a Queue that lists what it gets.
-type tape struct {
+// recordingQueue is a Queue that records its calls.
+type recordingQueue struct {
 	Writer
 	Queue
 
 	got []string
 }
 
-func (q *tape) Write(_ context.Context, _ string, docs []Document) (map[string]error, error) {
+func (q *recordingQueue) Write(_ context.Context, _ string, docs []Document) (map[string]error, error) {
 	for _, d := range docs {
 		q.got = append(q.got, d.ID+"="+string(d.Body))
 	}
 	return nil, nil
 }
 
-func (q *tape) DeleteOlder(_ context.Context, _ string, version int64) error {
+func (q *recordingQueue) DeleteOlder(_ context.Context, _ string, version int64) error {
 	q.got = append(q.got, fmt.Sprint("truncate@", version))
 	return nil
 }
 
-func TestAQueueGetsTheMessagesOfItsTableAndNothingIsLoaded(t *testing.T) {
-	s, q := newShelf(nil), &tape{}
+func TestEnqueue_ForwardsMessagesWithoutLoadingRows(t *testing.T) {
+	s, q := newWriteFixture(nil), &recordingQueue{}
 	s.fill.target, s.fill.documents = Target{Writer: q, Queue: q}, nil
 	with := func(key string, op kafkasync.Op, value string) kafkasync.Message {
 		m := message(key, op, 5)

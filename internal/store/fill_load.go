@@ -10,12 +10,12 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// retryEvery is how often rejected documents are loaded again: the mapping may have been changed.
-const retryEvery = 10 * time.Minute
+// retryInterval is how often rejected documents are retried, in case the mapping was fixed.
+const retryInterval = 10 * time.Minute
 
-// create makes the place of a new fill. Only then the leader requests the rows.
+// create creates a planned fill in the target. The leader starts the backfill only afterwards.
 func (f *fill) create(ctx context.Context, answer *record.Answer, known *record.Fill) error {
-	// Only a process with the fill's own file knows the settings of its index.
+	// Only a process whose config file defines the fill knows the settings of its index.
 	if known.Stage != record.Planned || f.def.Hash != f.store.cfg.Definition.Hash {
 		return nil
 	}
@@ -24,11 +24,12 @@ func (f *fill) create(ctx context.Context, answer *record.Answer, known *record.
 			return err
 		}
 	}
-	return f.store.tell(ctx, record.Event{Fill: f.name, Created: true})
+	return f.store.sendEvent(ctx, record.Event{Fill: f.name, Created: true})
 }
 
-// finish carries out the sweep that the consumers have read, and serves a new fill. Both wait until every partition is past the rows of the
-// backfill: before that, the sweep would load again what the other partitions are about to bring.
+// finish runs the pending sweep, and starts serving a new fill. Both wait until every partition has
+// consumed the backfill. An earlier sweep would reload the documents that other partitions are
+// about to write.
 func (f *fill) finish(ctx context.Context, answer *record.Answer, known *record.Fill) error {
 	isNew := known == answer.Record.Next
 	if known.Stage != record.Sent || !isNew && known.Sweep == known.Swept {
@@ -45,11 +46,12 @@ func (f *fill) finish(ctx context.Context, answer *record.Answer, known *record.
 		if err := f.sweep(ctx, 2*known.Sweep); err != nil {
 			return fmt.Errorf("searching for documents whose rows were deleted: %w", err)
 		}
-		if err := f.store.tell(ctx, record.Event{Fill: f.name, Swept: known.Sweep}); err != nil {
+		if err := f.store.sendEvent(ctx, record.Event{Fill: f.name, Swept: known.Sweep}); err != nil {
 			return err
 		}
 	}
-	// A process tells of a sweep before it commits the offset. So after the barrier, the leader knows the sweep of the fill's own backfill.
+	// A process reports a sweep before it commits the offset. So after the barrier, the leader
+	// knows the sweep of the fill's own backfill.
 	answer, err := f.store.report(ctx, record.Report{})
 	if err != nil {
 		return err
@@ -60,23 +62,27 @@ func (f *fill) finish(ctx context.Context, answer *record.Answer, known *record.
 	return nil
 }
 
-// sweep removes the documents whose rows were deleted while no message told of it. Only those from before a backfill can be among them.
+// sweep removes the documents whose rows were deleted without a message. Only documents older than
+// the backfill are candidates.
 func (f *fill) sweep(ctx context.Context, version int64) error {
 	if f.target.Reader == nil {
-		return f.sweepUnseen(ctx, version)
+		return f.sweepWriteOnly(ctx, version)
 	}
 	return f.list(ctx, version, func(ids []string) error { return f.write(ctx, withVersion(ids, version)) })
 }
 
-// sweepUnseen is sweep for a target that cannot be read back. It also deletes the refused documents, since they have kept their old
-// versions. So it waits while those are many, or a mistake in the query would empty the target.
-func (f *fill) sweepUnseen(ctx context.Context, version int64) error {
-	answer, err := f.store.report(ctx, record.Report{}) // the refusals of all processes
+// sweepWriteOnly is sweep for a target without a Reader. It also deletes the rejected documents,
+// because they still have their old versions. It therefore waits while many documents are rejected;
+// otherwise a mistake in the query would empty the target.
+func (f *fill) sweepWriteOnly(ctx context.Context, version int64) error {
+	answer, err := f.store.report(ctx, record.Report{}) // fetches the rejections of all processes
 	if err != nil {
 		return err
 	}
 	switch known := answer.Record.Fill(f.name); {
-	case known == nil, 2*known.Swept >= version: // meanwhile the leader has replaced the fill, or has ordered all rows again for the refused ones
+	case known == nil, 2*known.Swept >= version:
+		// The leader has meanwhile replaced the fill, or is resending all rows because of the
+		// rejected documents.
 		return nil
 	case known.MoreRefused && (known != answer.Record.Next || !known.Adopt):
 		return &kafkasync.Fault{
@@ -90,34 +96,35 @@ func (f *fill) sweepUnseen(ctx context.Context, version int64) error {
 	return f.target.Writer.DeleteOlder(ctx, f.name, version)
 }
 
-// serve lets the applications see a complete fill in place of the former one, if there is one.
+// serve switches applications from the previous fill, if any, to this complete fill.
 func (f *fill) serve(ctx context.Context, answer *record.Answer) error {
 	next, former := answer.Record.Next, answer.Record.Served
 	if err := f.checkTarget(ctx, answer, next); err != nil {
 		return err
 	}
 	if f.target.Switch != nil {
-		if err := f.maySwitch(ctx, next, former); err != nil {
+		if err := f.checkSwitch(ctx, next, former); err != nil {
 			return err
 		}
 		if err := f.serveAsOwner(ctx, answer); err != nil {
 			return err
 		}
 	}
-	if err := f.store.tell(ctx, record.Event{Fill: f.name, Served: true, LoadWork: time.Duration(f.loadWork.Load())}); err != nil {
+	if err := f.store.sendEvent(ctx, record.Event{Fill: f.name, Served: true, LoadWork: time.Duration(f.loadWork.Load())}); err != nil {
 		return err
 	}
 	f.store.cfg.Logger.InfoContext(ctx, "the store is fully loaded", "table", f.def.Table, "fill", f.name)
 	return nil
 }
 
-// maySwitch keeps a mistake in a changed query or mapping from emptying a search that works.
-func (f *fill) maySwitch(ctx context.Context, next, former *record.Fill) error {
+// checkSwitch prevents a mistake in a changed query or mapping from replacing a working index with
+// a mostly empty one.
+func (f *fill) checkSwitch(ctx context.Context, next, former *record.Fill) error {
 	if former == nil || next.Adopt || f.store.ephemeral() {
 		return nil
 	}
 	had, err := f.target.Reader.Count(ctx, former.Name)
-	name, has := f.store.cfg.Name, f.counted.Load()
+	name, has := f.store.cfg.Name, f.documentCount.Load()
 	switch {
 	case err != nil && !errors.Is(err, ErrLost):
 		return err
@@ -133,9 +140,9 @@ func (f *fill) maySwitch(ctx context.Context, next, former *record.Fill) error {
 	return nil
 }
 
-// retryRejected loads the rejected documents again.
+// retryRejected reloads and rewrites the rejected documents every retryInterval.
 func (f *fill) retryRejected(ctx context.Context, answer *record.Answer, known *record.Fill) error {
-	if len(known.Refused) == 0 || answer.Now.Sub(known.Retried) < retryEvery {
+	if len(known.Refused) == 0 || answer.Now.Sub(known.Retried) < retryInterval {
 		return nil
 	}
 	var ids []string
@@ -145,5 +152,5 @@ func (f *fill) retryRejected(ctx context.Context, answer *record.Answer, known *
 	if err := f.rewrite(ctx, ids); err != nil {
 		return err
 	}
-	return f.store.tell(ctx, record.Event{Fill: f.name, Retried: true})
+	return f.store.sendEvent(ctx, record.Event{Fill: f.name, Retried: true})
 }

@@ -19,7 +19,7 @@ func TestHandle_RestoresTheDocumentsOfInheritingTablesByAPass(t *testing.T) {
 		"a sweep without children":    {message: kafkasync.Message{Sweep: 7}, sweep: 7},
 		"the fill's own sweep":        {message: kafkasync.Message{Sweep: 7, For: "group"}, children: true, sweep: 7},
 	} {
-		s, m := newShelf(nil), c.message
+		s, m := newWriteFixture(nil), c.message
 		s.record.Next.Trace = &source.Trace{Children: c.children}
 		m.Pipeline, m.Table, m.Key, m.Seq = "shop", "public.t", []byte("1"), 9
 		if err := s.fill.Handle(t.Context(), []kafkasync.Message{m}); err != nil {

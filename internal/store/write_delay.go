@@ -5,18 +5,22 @@ import (
 	"slices"
 )
 
-// fromDelayMessage reports whether the newest message for a document is a delay message: see consumer.Version.
+// fromDelayMessage reports whether the newest message for a document is a delay message: see
+// consumer.Version.
 func fromDelayMessage(d *Document) bool { return d.Version%2 == 1 }
 
-// redundant reports whether the write of a delay message would change nothing. An equal hash is not enough: a slow writer may still hold
-// a value that the row had in between, and only the version of the instant message refuses that write.
+// redundant reports whether writing a delay message's document would change nothing. An equal hash
+// is not enough: a slow writer may still hold an intermediate value of the row, and the target
+// rejects that write only if it has the version of the instant message.
 func redundant(d *Document, stored Stored) bool {
 	return stored.Version >= d.Version-1 && stored.Hash == Hash(d.Body)
 }
 
-// withoutRedundant returns the documents that have to be written. A delete always is, because it leaves its version in the target.
+// withoutRedundant returns the documents that must be written. Deletes are always written, because
+// they leave their version in the target.
 //
-// The target's last refresh is recent enough to skip a write: a write that has landed since then could as well land after this check.
+// The target's last refresh is recent enough to skip a write: a write that has landed since then
+// could just as well land after this check.
 func (f *fill) withoutRedundant(ctx context.Context, docs []Document) ([]Document, error) {
 	reader, ok := f.target.Reader.(VersionReader)
 	if !ok {

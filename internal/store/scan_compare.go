@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// pair holds the hashes of one document, as the query makes it and as the target has it.
+// pair holds two states of one document: as the query returns it, and as the target has it.
 type pair struct{ want, got state }
 
 // foreign reports whether another program has written or changed the document.
@@ -17,13 +17,14 @@ type state struct {
 	hash   uint64
 }
 
-// refusedHash is the hash of a document that the query cannot make. A Hash is odd, so such a document always differs.
-const refusedHash = 2
+// rejectedHash is the hash of a document that cannot be built. It is even and every Hash is odd, so
+// such a document always differs.
+const rejectedHash = 2
 
-func stateOf(d *Document, refused map[string]error) state {
+func stateOf(d *Document, rejected map[string]error) state {
 	switch {
-	case refused[d.ID] != nil:
-		return state{exists: true, hash: refusedHash}
+	case rejected[d.ID] != nil:
+		return state{exists: true, hash: rejectedHash}
 	case d.Body != nil:
 		return state{exists: true, hash: Hash(d.Body)}
 	}
@@ -33,9 +34,9 @@ func stateOf(d *Document, refused map[string]error) state {
 // loadHashes returns the query's side of each pair.
 func (f *fill) loadHashes(ctx context.Context, ids []string) (map[string]pair, error) {
 	pairs := make(map[string]pair, len(ids))
-	return pairs, f.load(ctx, withVersion(ids, 0), func(loaded []Document, refused map[string]error) error {
+	return pairs, f.load(ctx, withVersion(ids, 0), func(loaded []Document, rejected map[string]error) error {
 		for i := range loaded {
-			pairs[loaded[i].ID] = pair{want: stateOf(&loaded[i], refused)}
+			pairs[loaded[i].ID] = pair{want: stateOf(&loaded[i], rejected)}
 		}
 		return nil
 	})
@@ -71,8 +72,9 @@ func (f *fill) readHashes(ctx context.Context, pairs map[string]pair) error {
 	return err
 }
 
-// findEqual returns, by ID, documents that had the wanted hash at the target's last refresh. It may omit any of them. A document contains
-// its key, so a hash identifies the document, unless two keys have the same JSON.
+// findEqual returns, by ID, documents that had the wanted hash at the target's last refresh. It may
+// omit any of them. A document contains its key, so a hash identifies the document, unless two keys
+// have the same JSON.
 func (f *fill) findEqual(ctx context.Context, want map[string]uint64) (map[string]Stored, error) {
 	equal := make(map[string]Stored, len(want))
 	lister, ok := f.target.Reader.(HashLister)
@@ -98,10 +100,10 @@ func (f *fill) findEqual(ctx context.Context, want map[string]uint64) (map[strin
 // compare returns both hashes of each document, and sees every acknowledged write.
 func (f *fill) compare(ctx context.Context, ids []string) (map[string]pair, error) {
 	pairs := make(map[string]pair, len(ids))
-	return pairs, f.load(ctx, withVersion(ids, 0), func(loaded []Document, refused map[string]error) error {
+	return pairs, f.load(ctx, withVersion(ids, 0), func(loaded []Document, rejected map[string]error) error {
 		stored, err := f.stored(ctx, idsOf(loaded))
 		for i := range loaded {
-			pairs[loaded[i].ID] = pair{want: stateOf(&loaded[i], refused), got: stored[loaded[i].ID]}
+			pairs[loaded[i].ID] = pair{want: stateOf(&loaded[i], rejected), got: stored[loaded[i].ID]}
 		}
 		return err
 	})

@@ -14,9 +14,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func withBackground(t *testing.T, rows int, test func(*testing.T, *rig)) {
+func withBackground(t *testing.T, rows int, test func(*testing.T, *passFixture)) {
 	t.Helper()
-	withRig(t, rows, func(t *testing.T, r *rig) {
+	withPassFixture(t, rows, func(t *testing.T, r *passFixture) {
 		r.backgroundShare, r.catchUp = 0.01, func() error { return nil }
 		r.restart()
 		test(t, r)
@@ -24,7 +24,7 @@ func withBackground(t *testing.T, rows int, test func(*testing.T, *rig)) {
 }
 
 // nextPass runs the reconcile task once a second until a pass has ended.
-func (r *rig) nextPass() record.Pass {
+func (r *passFixture) nextPass() record.Pass {
 	r.t.Helper()
 	passes := &r.record.Served.Passes
 	for id, began := passes.NextID(), time.Now(); passes.NextID() == id; wait.For(r.t.Context(), time.Second) {
@@ -36,7 +36,7 @@ func (r *rig) nextPass() record.Pass {
 }
 
 // deliver handles the message of a row.
-func (r *rig) deliver(i int) {
+func (r *passFixture) deliver(i int) {
 	r.seq++
 	if err := r.fill.Handle(r.t.Context(), []kafkasync.Message{message(key(i), 'u', r.seq)}); err != nil {
 		r.t.Error(err)
@@ -44,7 +44,7 @@ func (r *rig) deliver(i int) {
 }
 
 func TestBackgroundPass_RepairsAndReportsDrift(t *testing.T) {
-	withBackground(t, 1000, func(t *testing.T, r *rig) {
+	withBackground(t, 1000, func(t *testing.T, r *passFixture) {
 		began := time.Now()
 		r.set(1, 3, "new")
 		r.set(3, 4, "")
@@ -61,7 +61,7 @@ func TestBackgroundPass_RepairsAndReportsDrift(t *testing.T) {
 }
 
 func TestBackgroundPass_BacksOffWhileCleanAndHurriesAfterDrift(t *testing.T) {
-	withBackground(t, 10, func(t *testing.T, r *rig) {
+	withBackground(t, 10, func(t *testing.T, r *passFixture) {
 		gapsFor := func(d time.Duration) (first, last time.Duration) {
 			for before, end := r.nextPass(), time.Now().Add(d); time.Now().Before(end); {
 				next := r.nextPass()
@@ -85,7 +85,7 @@ func TestBackgroundPass_BacksOffWhileCleanAndHurriesAfterDrift(t *testing.T) {
 }
 
 func TestBackgroundPass_StaysWithinItsBudget(t *testing.T) {
-	withBackground(t, 20*maxKeys, func(t *testing.T, r *rig) {
+	withBackground(t, 20*maxKeys, func(t *testing.T, r *passFixture) {
 		r.loading = 100 * time.Millisecond
 		var work time.Duration
 		began := r.nextPass().Ended
@@ -99,14 +99,14 @@ func TestBackgroundPass_StaysWithinItsBudget(t *testing.T) {
 }
 
 func TestBackgroundPass_ExplainedDifferencesAreNoDrift(t *testing.T) {
-	for name, prepare := range map[string]func(*rig){
-		"a change in flight":   func(r *rig) { r.catchUp = func() error { r.deliver(0); return nil } },
-		"a pipeline that lags": func(r *rig) { r.catchUp = func() error { return errors.New("timeout") } },
-		"DDL that the wait notices": func(r *rig) {
+	for name, prepare := range map[string]func(*passFixture){
+		"a change in flight":   func(r *passFixture) { r.catchUp = func() error { r.deliver(0); return nil } },
+		"a pipeline that lags": func(r *passFixture) { r.catchUp = func() error { return errors.New("timeout") } },
+		"DDL that the wait notices": func(r *passFixture) {
 			r.catchUp = func() error { r.record.Served.RequestPass("DDL", source.Commit{}); return nil }
 		},
-		"a reconciled table": func(r *rig) { r.record.Served.Passes.Regular = "now()" },
-		"a row that flips back and forth": func(r *rig) {
+		"a reconciled table": func(r *passFixture) { r.record.Served.Passes.Regular = "now()" },
+		"a row that flips back and forth": func(r *passFixture) {
 			r.catchUp = func() error {
 				r.deliver(0)
 				r.set(0, 1, "old")
@@ -117,7 +117,7 @@ func TestBackgroundPass_ExplainedDifferencesAreNoDrift(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withBackground(t, 10, func(t *testing.T, r *rig) {
+			withBackground(t, 10, func(t *testing.T, r *passFixture) {
 				r.set(0, 1, "new")
 				prepare(r)
 				if r.nextPass(); r.record.Served.Drift.Documents != 0 || r.differences() != 0 {
@@ -129,7 +129,7 @@ func TestBackgroundPass_ExplainedDifferencesAreNoDrift(t *testing.T) {
 }
 
 func TestBackgroundPass_LeavesOtherProgramsAndUnstableDocumentsAlone(t *testing.T) {
-	withBackground(t, 10, func(t *testing.T, r *rig) {
+	withBackground(t, 10, func(t *testing.T, r *passFixture) {
 		r.set(5, 6, "random")
 		for _, id := range []string{key(0), "added"} {
 			r.docs[id] = Document{ID: id, Version: 3, Body: []byte(foreignBody)}
@@ -142,7 +142,7 @@ func TestBackgroundPass_LeavesOtherProgramsAndUnstableDocumentsAlone(t *testing.
 }
 
 func TestBackgroundPass_OnlyReportsDriftThatSurvivesItsRepair(t *testing.T) {
-	withBackground(t, 10, func(t *testing.T, r *rig) {
+	withBackground(t, 10, func(t *testing.T, r *passFixture) {
 		r.docs[key(0)] = Document{ID: key(0), Version: 1 << 50, Body: body("from the future")}
 		r.nextPass()
 		if f := r.record.Served; f.Drift.Unrepaired != 1 || !f.Drifting(time.Now()) || f.Distrusted(time.Now()) {
@@ -152,13 +152,14 @@ func TestBackgroundPass_OnlyReportsDriftThatSurvivesItsRepair(t *testing.T) {
 }
 
 func TestBackgroundPass_YieldsToARequest(t *testing.T) {
-	withBackground(t, 10*maxKeys, func(t *testing.T, r *rig) {
+	withBackground(t, 10*maxKeys, func(t *testing.T, r *passFixture) {
 		r.loading = 2 * time.Second // a pause of minutes follows each page
 		wait.For(t.Context(), 2*time.Minute)
 		ctx, cancel := context.WithTimeout(t.Context(), 31*time.Second)
 		defer cancel()
 		time.AfterFunc(30*time.Second, func() {
-			_ = r.fill.store.tell(ctx, record.Event{Fill: r.fill.name, RequestPass: "DDL"}) // never fails
+			// Never fails.
+			_ = r.fill.store.sendEvent(ctx, record.Event{Fill: r.fill.name, RequestPass: "DDL"})
 			r.fill.store.step.Broadcast()
 		})
 		if err := r.run(ctx, r.fill.reconcile); err != nil || r.loads != maxKeys {
@@ -171,7 +172,7 @@ func TestBackgroundPass_YieldsToARequest(t *testing.T) {
 }
 
 func TestBackgroundPass_DeletesNothingAheadOfALaggingPipeline(t *testing.T) {
-	withBackground(t, 1000, func(t *testing.T, r *rig) {
+	withBackground(t, 1000, func(t *testing.T, r *passFixture) {
 		r.catchUp = func() error { return errors.New("timeout") }
 		r.set(0, 900, "")
 		if got := r.nextPass(); got.Deleted != 0 || got.Held != 0 {

@@ -13,13 +13,14 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// ErrUnexamined is in the error of Config.Examine if the database takes the query, but does not tell what it reads.
+// ErrUnexamined is wrapped by Config.Examine if the database accepts the query, but does not reveal
+// which tables the query reads.
 var ErrUnexamined = errors.New("kafkasync cannot determine which tables the query reads")
 
-var errNotYet = errors.New("the query has not been analyzed yet")
+var errNotAnalyzed = errors.New("the query has not been analyzed yet")
 
-// examine finds out whether the query may run, and what to warn of.
-func (s *Store) examine(ctx context.Context) error {
+// checkQuery decides whether the query may run, and updates the warnings about it.
+func (s *Store) checkQuery(ctx context.Context) error {
 	found, err := s.cfg.Examine(ctx)
 	defer s.step.Broadcast() // the fills wait for the result
 	s.mu.Lock()
@@ -28,19 +29,20 @@ func (s *Store) examine(ctx context.Context) error {
 	case err == nil:
 	case !errors.Is(err, ErrUnexamined):
 		return err
-	case s.barred != nil && !errors.Is(s.barred, errNotYet): // the query may be the very reason why the database does not answer
-		return s.barred
+	case s.queryErr != nil && !errors.Is(s.queryErr, errNotAnalyzed):
+		// Stay blocked: the query itself may be why the database does not respond.
+		return s.queryErr
 	default:
 		found = []kafkasync.Finding{kafkasync.FindingOf("S05", err)}
 		found[0].Severity = kafkasync.SeverityWarning
 	}
 	before := s.warnings
-	s.warnings, s.barred = nil, nil
+	s.warnings, s.queryErr = nil, nil
 	for _, f := range found {
 		fault := kafkasync.Fault{Class: kafkasync.Wait, What: f.What, Risk: f.Why, Fix: f.Fix}
 		switch f.Severity {
 		case kafkasync.SeverityError:
-			s.barred = &fault
+			s.queryErr = &fault
 		case kafkasync.SeverityWarning:
 			if s.warnings = append(s.warnings, fault); !slices.Contains(before, fault) {
 				s.cfg.Logger.WarnContext(ctx, "the store's query has a problem that can make updates slow or documents stale", "err", &fault)
@@ -48,24 +50,27 @@ func (s *Store) examine(ctx context.Context) error {
 		case kafkasync.SeverityOK:
 		}
 	}
-	return s.barred
+	return s.queryErr
 }
 
-// mayRun returns nil if documents may be loaded with a query. That of a former fill was examined by the processes of its time.
-func (s *Store) mayRun(query string) error {
+// queryBlocked returns why a query must not run, or nil if it may. The query of an older fill was
+// already checked by the processes that started that fill.
+func (s *Store) queryBlocked(query string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if query != s.cfg.Definition.Query {
 		return nil
 	}
-	return s.barred
+	return s.queryErr
 }
 
 const (
-	// deriveEvery is the pause between two analyses of a fill's query, and so how late a replaced view is noticed.
-	deriveEvery = 30 * time.Second
-	// offerEvery is that pause while the leader does not store dependencies, as during a rolling upgrade.
-	offerEvery = 5 * time.Second
+	// deriveInterval is the time between two analyses of a fill's query. It bounds how late a
+	// replaced view is noticed.
+	deriveInterval = 30 * time.Second
+	// deriveRetryInterval applies instead while the leader does not store dependencies, as during a
+	// rolling upgrade.
+	deriveRetryInterval = 5 * time.Second
 )
 
 // derive keeps the dependencies of the fill's query in its record, periodically and for each
@@ -73,7 +78,7 @@ const (
 func (f *fill) derive(ctx context.Context, answer *record.Answer, known *record.Fill) error {
 	s, age := f.store, time.Since(f.derived)
 	awaited := known == answer.Record.Served && answer.Analyze != 0 && answer.Analyze != s.analyzed.Load()
-	if s.cfg.Trace == nil || !awaited && (age < offerEvery || age < deriveEvery && known.Trace != nil) {
+	if s.cfg.Trace == nil || !awaited && (age < deriveRetryInterval || age < deriveInterval && known.Trace != nil) {
 		return nil
 	}
 	f.derived = time.Now()
@@ -84,22 +89,23 @@ func (f *fill) derive(ctx context.Context, answer *record.Answer, known *record.
 	switch {
 	case err == nil:
 	case ctx.Err() == nil && (known.Trace == nil || len(known.Trace.Tables) == 0):
-		trace = cmp.Or(known.Trace, &source.Trace{Volatile: []string{shortened(fmt.Sprintf("%v: %v", ErrUnexamined, err), maxReason)}})
+		trace = cmp.Or(known.Trace, &source.Trace{Volatile: []string{truncateText(fmt.Sprintf("%v: %v", ErrUnexamined, err), maxReason)}})
 	case awaited:
 		return fmt.Errorf("analyzing the store's query: %w", err)
 	default:
 		s.cfg.Logger.DebugContext(ctx, "the store's query could not be analyzed", "fill", f.name, "err", err)
-		return nil // the stored dependencies stay, and the task that examines warns of the error
+		return nil // the stored dependencies stay; checkQuery warns about the error
 	}
 	if !record.SameTrace(known.Trace, trace) {
-		if err := s.tell(ctx, record.Event{Fill: f.name, Trace: trace}); err != nil {
+		if err := s.sendEvent(ctx, record.Event{Fill: f.name, Trace: trace}); err != nil {
 			f.derived = time.Time{}
 			return err
 		}
 	}
 	if awaited {
 		s.analyzed.Store(answer.Analyze)
-		_, _ = s.report(ctx, record.Report{}) // after an error, the next regular report tells the leader
+		// After an error, the next regular report tells the leader.
+		_, _ = s.report(ctx, record.Report{})
 	}
 	return nil
 }

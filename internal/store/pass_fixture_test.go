@@ -18,13 +18,14 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// rig is a table, a versioned target that can be read back, and a leader with a served fill, all in memory.
-type rig struct {
+// passFixture is an in-memory table, versioned target with a Reader, and leader with a served fill.
+type passFixture struct {
 	t    *testing.T
 	fill *fill
 
-	mu      sync.Mutex
-	rows    map[string]string   // the row "hidden" has no document, and the document of "random" differs on every load
+	mu sync.Mutex
+	// The row "hidden" has no document, and the document of "random" differs on every load.
+	rows    map[string]string
 	docs    map[string]Document // a delete leaves its version
 	record  record.Record
 	seq     int64
@@ -32,7 +33,7 @@ type rig struct {
 	writes  int // of single documents
 	awaited []source.Commit
 
-	loading   time.Duration // what a statement takes
+	loading   time.Duration // the duration of a statement
 	afterLoad func()
 	barrier   func()
 	catchUp   func() error
@@ -40,9 +41,9 @@ type rig struct {
 	backgroundShare float64
 }
 
-// newRig returns a rig whose target equals its n rows.
-func newRig(t *testing.T, n int) *rig {
-	r := &rig{t: t, rows: map[string]string{}, docs: map[string]Document{}, seq: 100, afterLoad: func() {}, barrier: func() {}}
+// newPassFixture returns a fixture whose target equals its n rows.
+func newPassFixture(t *testing.T, n int) *passFixture {
+	r := &passFixture{t: t, rows: map[string]string{}, docs: map[string]Document{}, seq: 100, afterLoad: func() {}, barrier: func() {}}
 	for i := range n {
 		r.rows[key(i)], r.docs[key(i)] = "old", Document{ID: key(i), Version: 2, Body: body("old")}
 	}
@@ -59,13 +60,13 @@ func key(i int) string       { return fmt.Sprintf("%06d", i) }
 func body(row string) []byte { return fmt.Appendf(nil, `{"id":"x","name":%q}`, row) }
 
 // restart replaces the process, and keeps the record.
-func (r *rig) restart() {
+func (r *passFixture) restart() {
 	s := New(Config{
 		Definition: r.record.Served.Definition, Documents: func(source.Query) source.Documents { return r },
 		Target: Target{Writer: r, Reader: r}, Report: r.report, Budgets: NewBudgets(r.backgroundShare),
 		CatchUp: func(context.Context) error { return r.catchUp() }, Logger: slog.New(slog.DiscardHandler),
 	})
-	s.barred, s.cfg.Client.Barrier = nil, func(context.Context, consumer.Config) error { r.barrier(); return nil }
+	s.queryErr, s.cfg.Client.Barrier = nil, func(context.Context, consumer.Config) error { r.barrier(); return nil }
 	r.fill = newFill(s, r.record.Served, func() {})
 	r.fill.ends = noEnds{}
 }
@@ -76,7 +77,7 @@ type noEnds struct{}
 func (noEnds) Of(context.Context, *consumer.Config) ([]rdkafka.Standing, error) { return nil, nil }
 func (noEnds) Close()                                                           {}
 
-func (r *rig) report(_ context.Context, report *record.Report) (answer record.Answer, err error) {
+func (r *passFixture) report(_ context.Context, report *record.Report) (answer record.Answer, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if report.Event != nil {
@@ -91,7 +92,7 @@ func (r *rig) report(_ context.Context, report *record.Report) (answer record.An
 }
 
 // run calls a task of the fill once, with a fresh answer.
-func (r *rig) run(ctx context.Context, do step) error {
+func (r *passFixture) run(ctx context.Context, do step) error {
 	answer, err := r.fill.store.report(ctx, record.Report{})
 	if err != nil {
 		return err
@@ -99,8 +100,8 @@ func (r *rig) run(ctx context.Context, do step) error {
 	return do(ctx, answer, answer.Record.Served)
 }
 
-// set changes the rows from one index up to another, without messages. "" deletes them.
-func (r *rig) set(from, to int, row string) {
+// set changes the rows in [from, to) without messages. "" deletes them.
+func (r *passFixture) set(from, to int, row string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for i := from; i < to; i++ {
@@ -111,7 +112,7 @@ func (r *rig) set(from, to int, row string) {
 }
 
 // differences returns the number of documents that are wrong, missing or extra.
-func (r *rig) differences() (n int) {
+func (r *passFixture) differences() (n int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for id, row := range r.rows {
@@ -127,14 +128,14 @@ func (r *rig) differences() (n int) {
 	return n
 }
 
-func (r *rig) Await(_ context.Context, commits []source.Commit) error {
+func (r *passFixture) Await(_ context.Context, commits []source.Commit) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.awaited = append(r.awaited, commits...)
 	return nil
 }
 
-func (r *rig) Load(ctx context.Context, keys []string, each func(int, []source.Field, error) error) error {
+func (r *passFixture) Load(ctx context.Context, keys []string, each func(int, []source.Field, error) error) error {
 	if !wait.For(ctx, r.loading) {
 		return context.Cause(ctx)
 	}
@@ -160,7 +161,7 @@ func (r *rig) Load(ctx context.Context, keys []string, each func(int, []source.F
 	return nil
 }
 
-func (r *rig) Keys(_ context.Context, after string, pageSize int) ([]string, string, error) {
+func (r *passFixture) Keys(_ context.Context, after string, pageSize int) ([]string, string, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	keys, next := pageOf(slices.Collect(maps.Keys(r.rows)), after, pageSize)
@@ -175,7 +176,7 @@ func pageOf(ids []string, after string, pageSize int) (page []string, next strin
 	return ids, ""
 }
 
-func (r *rig) Write(_ context.Context, _ string, docs []Document) (map[string]error, error) {
+func (r *passFixture) Write(_ context.Context, _ string, docs []Document) (map[string]error, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, d := range docs {
@@ -186,10 +187,10 @@ func (r *rig) Write(_ context.Context, _ string, docs []Document) (map[string]er
 	return map[string]error{}, nil
 }
 
-func (r *rig) DeleteOlder(context.Context, string, int64) error { return nil }
-func (r *rig) Try(context.Context, Document) error              { return nil }
+func (r *passFixture) DeleteOlder(context.Context, string, int64) error { return nil }
+func (r *passFixture) Try(context.Context, Document) error              { return nil }
 
-func (r *rig) Versions(_ context.Context, _ string, ids []string) (map[string]Stored, error) {
+func (r *passFixture) Versions(_ context.Context, _ string, ids []string) (map[string]Stored, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	stored := map[string]Stored{}
@@ -204,7 +205,7 @@ func (r *rig) Versions(_ context.Context, _ string, ids []string) (map[string]St
 	return stored, nil
 }
 
-func (r *rig) Hashes(ctx context.Context, fill string, ids []string) (map[string]uint64, error) {
+func (r *passFixture) Hashes(ctx context.Context, fill string, ids []string) (map[string]uint64, error) {
 	stored, err := r.Versions(ctx, fill, ids)
 	hashes := map[string]uint64{}
 	for id, one := range stored {
@@ -213,7 +214,7 @@ func (r *rig) Hashes(ctx context.Context, fill string, ids []string) (map[string
 	return hashes, err
 }
 
-func (r *rig) Get(_ context.Context, _ string, ids []string) (docs []Document, _ error) {
+func (r *passFixture) Get(_ context.Context, _ string, ids []string) (docs []Document, _ error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, id := range ids {
@@ -224,7 +225,7 @@ func (r *rig) Get(_ context.Context, _ string, ids []string) (docs []Document, _
 	return docs, nil
 }
 
-func (r *rig) existing() (ids []string) {
+func (r *passFixture) existing() (ids []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for id, d := range r.docs {
@@ -235,9 +236,11 @@ func (r *rig) existing() (ids []string) {
 	return ids
 }
 
-func (r *rig) List(_ context.Context, _ string, _ int64, after string) ([]string, string, error) {
+func (r *passFixture) List(_ context.Context, _ string, _ int64, after string) ([]string, string, error) {
 	ids, next := pageOf(r.existing(), after, maxKeys)
 	return ids, next, nil
 }
 
-func (r *rig) Count(context.Context, string) (int64, error) { return int64(len(r.existing())), nil }
+func (r *passFixture) Count(context.Context, string) (int64, error) {
+	return int64(len(r.existing())), nil
+}

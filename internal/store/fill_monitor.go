@@ -10,27 +10,28 @@ import (
 )
 
 const (
-	// checkInterval is how often the target's mark is compared, and its documents are counted.
+	// checkInterval is how often the target's mark is checked and its documents are counted.
 	checkInterval = 5 * time.Second
-	// markEvery is how often the mark is raised. A backup that is restored is older than that.
-	markEvery = time.Minute
+	// markInterval is how often the mark is raised. A restored backup is assumed to be older.
+	markInterval = time.Minute
 )
 
-// checkTarget notices a target that has lost documents. The process in charge also raises the mark, and counts the documents.
+// checkTarget detects data loss in the target. The process in charge also raises the mark, and
+// counts the documents.
 func (f *fill) checkTarget(ctx context.Context, answer *record.Answer, known *record.Fill) error {
 	if known.Stage == record.Planned {
 		return nil
 	}
 	if f.target.Marker != nil && known.Outdated == "" {
 		next := known.Mark
-		if answer.InCharge && answer.Now.Sub(known.Marked) >= markEvery {
+		if answer.InCharge && answer.Now.Sub(known.Marked) >= markInterval {
 			next++
 		}
 		if err := f.target.Marker.Mark(ctx, f.name, known.Mark, next); err != nil {
 			return err
 		}
 		if next > known.Mark {
-			if err := f.store.tell(ctx, record.Event{Fill: f.name, Mark: next}); err != nil {
+			if err := f.store.sendEvent(ctx, record.Event{Fill: f.name, Mark: next}); err != nil {
 				return err
 			}
 		}
@@ -40,12 +41,13 @@ func (f *fill) checkTarget(ctx context.Context, answer *record.Answer, known *re
 	}
 	n, err := f.target.Reader.Count(ctx, f.name)
 	if err == nil || errors.Is(err, ErrLost) {
-		f.counted.Store(n)
+		f.documentCount.Store(n)
 	}
 	return err
 }
 
-// checkAlias notices that applications no longer see the served fill, such as after its alias was deleted or moved.
+// checkAlias detects that applications no longer see the served fill, such as after its alias was
+// deleted or moved.
 func (f *fill) checkAlias(ctx context.Context, answer *record.Answer, known *record.Fill) error {
 	if f.target.Switch == nil || !answer.InCharge || known != answer.Record.Served {
 		return nil
@@ -57,7 +59,8 @@ func (f *fill) checkAlias(ctx context.Context, answer *record.Answer, known *rec
 	return f.target.Switch.Watch(ctx, f.name, next)
 }
 
-// mappingCheck is the result of checkMapping. It belongs to a fill, so its warnings end with the reindex that they advise.
+// mappingCheck is the result of checkMapping. It belongs to a fill, so its warnings disappear after
+// the reindex that they recommend.
 type mappingCheck struct {
 	at       time.Time
 	warnings []kafkasync.Fault
@@ -67,8 +70,8 @@ type mappingCheck struct {
 func (f *fill) checkMapping(ctx context.Context, answer *record.Answer, known *record.Fill) error {
 	last := f.mapping.Load()
 	if f.target.Mapper == nil || known != answer.Record.Served || f.def.Hash != f.store.cfg.Definition.Hash ||
-		f.store.mayRun(f.def.Query) != nil || last != nil && time.Since(last.at) < examineEvery {
-		return nil //nolint:nilerr // the task that examines reports why the query must not run
+		f.store.queryBlocked(f.def.Query) != nil || last != nil && time.Since(last.at) < checkQueryInterval {
+		return nil //nolint:nilerr // checkQuery reports why the query is blocked
 	}
 	found, err := f.target.Mapper.CheckMapping(ctx)
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/wait"
 )
 
-func (r *rig) verifyWeekly() record.Counts {
+func (r *passFixture) verifyWeekly() record.Counts {
 	r.t.Helper()
 	wait.For(r.t.Context(), 8*24*time.Hour)
 	r.record.VerifyIfDue(time.Now())
@@ -19,7 +19,7 @@ func (r *rig) verifyWeekly() record.Counts {
 }
 
 func TestWeeklyRepair_KeepsWhatAPassWithholds(t *testing.T) {
-	withRig(t, 4000, func(t *testing.T, r *rig) {
+	withPassFixture(t, 4000, func(t *testing.T, r *passFixture) {
 		r.loading, r.record.Served.Passes.Regular = time.Second, "a materialized view"
 		r.set(0, 2800, "hidden")
 		if got := r.reconcile(); got.Deleted != 2000 || got.Held != 800 {
@@ -33,7 +33,7 @@ func TestWeeklyRepair_KeepsWhatAPassWithholds(t *testing.T) {
 
 func TestWeeklyRepair_DeletesUpToHalf(t *testing.T) {
 	for missing, want := range map[int]int{2000: 2001, 2500: 4001} {
-		withRig(t, 4000, func(t *testing.T, r *rig) {
+		withPassFixture(t, 4000, func(t *testing.T, r *passFixture) {
 			r.set(0, missing, "")
 			r.set(4000, 4001, "inserted")
 			got, held := r.verifyWeekly(), want == 4001

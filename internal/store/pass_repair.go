@@ -22,10 +22,10 @@ func (p *pass) flush(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if err := p.noteDrift(ctx, found); err != nil {
+	if err := p.recordDrift(ctx, found); err != nil {
 		return err
 	}
-	if p.progress.Deleted > deleted { // the guard must not forget them at a restart
+	if p.progress.Deleted > deleted { // save now, so that the guard survives a restart
 		p.saved = time.Time{}
 	}
 	p.flushed = time.Now()
@@ -33,13 +33,13 @@ func (p *pass) flush(ctx context.Context) (err error) {
 }
 
 func (p *pass) repairSuspects(ctx context.Context) error {
-	version, err := p.fill.drawVersion(ctx)
+	version, err := p.fill.reserveVersion(ctx)
 	if err != nil {
 		return err
 	}
 	// A commit can be published before it is visible, as while a synchronous standby is down. Its
-	// message has a lower version, so an old row that is written now would stay. The consumers wait
-	// for that commit, and the pass waits for the consumers.
+	// message has a lower version than this repair, so an old row written now would never be
+	// replaced. The consumers wait for that commit, and the pass waits for the consumers.
 	if err := p.fill.awaitHandled(ctx); err != nil {
 		return err
 	}
@@ -47,7 +47,7 @@ func (p *pass) repairSuspects(ctx context.Context) error {
 		return err
 	}
 	for ids := range slices.Chunk(slices.Sorted(maps.Keys(p.suspects)), maxKeys) {
-		if err := p.onSuspects(ctx, func() (int, error) { return len(ids), p.repair(ctx, withVersion(ids, version)) }); err != nil {
+		if err := p.querySuspects(ctx, func() (int, error) { return len(ids), p.repair(ctx, withVersion(ids, version)) }); err != nil {
 			return err
 		}
 		for _, id := range ids {
@@ -57,10 +57,10 @@ func (p *pass) repairSuspects(ctx context.Context) error {
 	return nil
 }
 
-// recount updates the size of the target. Otherwise the guard would count the documents that messages have deleted since the start of the
-// pass, as after a truncate, among the deletes that the pass has yet to make.
+// recount updates the size of the target. Otherwise the guard would treat documents that messages
+// deleted during the pass, as after a truncate, as pending deletes of the pass.
 func (p *pass) recount(ctx context.Context) error {
-	defer p.spentInTarget(time.Now())
+	defer p.chargeTargetTime(time.Now())
 	if err := p.fill.refresh(ctx); err != nil {
 		return err
 	}
@@ -71,21 +71,21 @@ func (p *pass) recount(ctx context.Context) error {
 	return err
 }
 
-// repair writes the documents that differ from the target. One that has also changed since the walk is loaded a third time, to tell a
-// changed row from an unstable query.
+// repair writes the documents that differ from the target. A document that has also changed since
+// the walk is loaded a third time, to distinguish a changed row from an unstable query.
 func (p *pass) repair(ctx context.Context, docs []Document) error {
-	var changed []Document // at most maxBytes of them keep their bodies
+	var changed []Document // their bodies are kept only up to maxBytes
 	size := 0
-	err := p.fill.load(ctx, docs, func(loaded []Document, refused map[string]error) error {
+	err := p.fill.load(ctx, docs, func(loaded []Document, rejected map[string]error) error {
 		stored, err := p.fill.stored(ctx, idsOf(loaded))
 		if err != nil {
 			return err
 		}
 		var differing []Document
 		for _, d := range loaded {
-			switch want := stateOf(&d, refused); {
-			case want == stored[d.ID]: // a message has brought it meanwhile
-			case want == p.suspects[d.ID].want || !want.exists || !stored[d.ID].exists || refused[d.ID] != nil:
+			switch want := stateOf(&d, rejected); {
+			case want == stored[d.ID]: // a message has updated it meanwhile
+			case want == p.suspects[d.ID].want || !want.exists || !stored[d.ID].exists || rejected[d.ID] != nil:
 				differing = append(differing, d)
 			default:
 				p.suspects[d.ID] = pair{want: want}
@@ -95,7 +95,7 @@ func (p *pass) repair(ctx context.Context, docs []Document) error {
 				changed = append(changed, d)
 			}
 		}
-		return p.write(ctx, differing, refused, stored)
+		return p.write(ctx, differing, rejected, stored)
 	})
 	if err != nil {
 		return err
@@ -103,16 +103,17 @@ func (p *pass) repair(ctx context.Context, docs []Document) error {
 	return p.repairChanged(ctx, changed)
 }
 
-// repairChanged writes documents that the target has, unless they differ on every load and this pass leaves such documents alone.
+// repairChanged rewrites existing documents. It skips unstable documents, which differ on every
+// load, unless Pass.Rewrite is set.
 func (p *pass) repairChanged(ctx context.Context, changed []Document) error {
 	bodies, stored := make(map[string][]byte, len(changed)), make(map[string]state, len(changed))
 	for i := range changed {
 		d := &changed[i]
 		bodies[d.ID], stored[d.ID], d.Body = d.Body, state{exists: true}, nil
 	}
-	return p.fill.load(ctx, changed, func(loaded []Document, refused map[string]error) error {
+	return p.fill.load(ctx, changed, func(loaded []Document, rejected map[string]error) error {
 		loaded = slices.DeleteFunc(slices.Clone(loaded), func(d Document) bool {
-			if want := stateOf(&d, refused); want == p.suspects[d.ID].want || !want.exists || refused[d.ID] != nil {
+			if want := stateOf(&d, rejected); want == p.suspects[d.ID].want || !want.exists || rejected[d.ID] != nil {
 				return false
 			}
 			if p.progress.Unstable++; p.progress.UnstableField == "" {
@@ -120,13 +121,13 @@ func (p *pass) repairChanged(ctx context.Context, changed []Document) error {
 			}
 			return !p.stored.Rewrite
 		})
-		return p.write(ctx, loaded, refused, stored)
+		return p.write(ctx, loaded, rejected, stored)
 	})
 }
 
-// write stores documents that differ. It holds back the deletes among them if the guard refuses those.
-func (p *pass) write(ctx context.Context, docs []Document, refused map[string]error, stored map[string]state) error {
-	isDelete := func(d Document) bool { return d.Body == nil && refused[d.ID] == nil }
+// write stores documents that differ. It withholds the deletes if the delete guard forbids them.
+func (p *pass) write(ctx context.Context, docs []Document, rejected map[string]error, stored map[string]state) error {
+	isDelete := func(d Document) bool { return d.Body == nil && rejected[d.ID] == nil }
 	var deletes, inserts int64
 	for _, d := range docs {
 		if isDelete(d) {
@@ -143,11 +144,11 @@ func (p *pass) write(ctx context.Context, docs []Document, refused map[string]er
 		}
 		docs, p.progress.Held, deletes = slices.DeleteFunc(docs, isDelete), p.progress.Held+deletes, 0
 	}
-	if err := p.fill.writeLoaded(ctx, docs, refused); err != nil {
+	if err := p.fill.writeLoaded(ctx, docs, rejected); err != nil {
 		return err
 	}
 	for _, d := range docs {
-		if d.Body != nil && refused[d.ID] == nil {
+		if d.Body != nil && rejected[d.ID] == nil {
 			p.progress.Written++
 		}
 	}
@@ -155,7 +156,8 @@ func (p *pass) write(ctx context.Context, docs []Document, refused map[string]er
 	return nil
 }
 
-// mayDelete asks the guard. After the walk it is known how many documents would be left in the end, so an emptied table costs none.
+// mayDelete consults the delete guard. After the walk, the final number of documents is known, so
+// an emptied table causes no deletes at all.
 func (p *pass) mayDelete(deletes, inserts int64) bool {
 	if p.fill.store.ephemeral() {
 		return true

@@ -17,7 +17,8 @@ type Budgets struct {
 	waits      *pacer  // for the passes that 'store wait' needs
 }
 
-// NewBudgets takes the share of time for background passes; 0 switches them off.
+// NewBudgets returns the budgets of a pipeline. backgroundShare is the fraction of time for
+// background passes; 0 disables them.
 func NewBudgets(backgroundShare float64) *Budgets {
 	b := &Budgets{waits: newPacer(waitShare)}
 	if b.waits.burst = waitBurst; backgroundShare > 0 {
@@ -27,14 +28,14 @@ func NewBudgets(backgroundShare float64) *Budgets {
 }
 
 const (
-	// Passes for 'store wait' run at full speed for waitBurst, and then take waitShare of the time.
+	// Passes for 'store wait' run at full speed for waitBurst, and then use waitShare of the time.
 	waitShare, waitBurst = 0.5, 5 * time.Second
 	// backgroundBurst lets the background pass of a small store run without a pause.
 	backgroundBurst = time.Second
-	// startEvery spreads background passes that are due at once, as after a restart.
-	startEvery = 250 * time.Millisecond
-	// maxRest keeps the pause after one page below the lifetime of a search engine's scroll.
-	maxRest = 5 * time.Minute
+	// startInterval staggers background passes that are due at once, as after a restart.
+	startInterval = 250 * time.Millisecond
+	// maxPause keeps the pause after one page below the lifetime of a search engine's scroll.
+	maxPause = 5 * time.Minute
 	// A step that takes longer was stalled, not working: the process was frozen, or a server was
 	// down. Without these limits, an outage of minutes would suspend passes for hours.
 	maxStep, maxFailedStep = 10 * time.Second, time.Second
@@ -55,14 +56,14 @@ func newBudget(share float64) *budget {
 	return &budget{share: share, debts: map[*pacer]time.Duration{}}
 }
 
-// charge adds to the debt of a pacer, and then pays out the time since the last call.
+// charge adds cost to a pacer's debt, and then credits the time since the last call.
 func (b *budget) charge(p *pacer, cost time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.debts[p] += cost
 	credit := time.Duration(float64(min(time.Since(b.settled), math.MaxInt64/2)) * b.share)
 	b.settled = time.Now()
-	// A debt below the equal part leaves its rest to the others.
+	// A debt below its equal share of the credit leaves the remainder to the other debts.
 	left := time.Duration(len(b.debts))
 	for _, debt := range slices.Sorted(maps.Values(b.debts)) {
 		if debt > credit/left {
@@ -80,8 +81,8 @@ func (b *budget) charge(p *pacer, cost time.Duration) {
 	}
 }
 
-// rest returns how long it takes until a pacer owes no more than allowed.
-func (b *budget) rest(p *pacer, allowed time.Duration) time.Duration {
+// pauseFor returns how long it takes until a pacer owes no more than allowed.
+func (b *budget) pauseFor(p *pacer, allowed time.Duration) time.Duration {
 	b.charge(p, 0)
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -96,7 +97,7 @@ func (b *budget) rest(p *pacer, allowed time.Duration) time.Duration {
 func (b *budget) awaitStart(ctx context.Context) bool {
 	b.mu.Lock()
 	pause := max(0, time.Until(b.nextStart))
-	b.nextStart = time.Now().Add(pause + startEvery)
+	b.nextStart = time.Now().Add(pause + startInterval)
 	b.mu.Unlock()
 	return wait.For(ctx, pause)
 }
@@ -123,8 +124,8 @@ func (p *pacer) atFullSpeed() bool {
 
 // await returns once the next step may run.
 func (p *pacer) await(ctx context.Context) error {
-	for deadline := time.Now().Add(maxRest); ; { // new debts of other pacers prolong the pause
-		pause := min(p.budget.rest(p, p.burst), time.Until(deadline))
+	for deadline := time.Now().Add(maxPause); ; { // new debts of other pacers prolong the pause
+		pause := min(p.budget.pauseFor(p, p.burst), time.Until(deadline))
 		if pause < time.Millisecond || !wait.For(ctx, pause) {
 			return context.Cause(ctx)
 		}

@@ -9,27 +9,30 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// Queue is a target whose own consumers load the rows. Nothing is loaded for it: its Writer gets the key of each message as ID and the value as
-// Body, also for a deleted row, and appends them in their order. It gets a truncate as DeleteOlder, and no sweep.
+// Queue is a target whose own consumers load the rows, so the store loads nothing. Its Writer
+// receives each message's key as ID and value as Body, even for a deleted row, and appends them in
+// order. A truncate arrives as DeleteOlder; sweeps are not forwarded.
 type Queue interface {
-	// Trim deletes what all consumers have read, and returns what an operator should know about them. Every process calls it every second.
-	// It returns ErrLost like a write.
+	// Trim deletes the entries that all consumers have read, and returns warnings about the
+	// consumers. Every process calls Trim every second. Like a write, it may return ErrLost.
 	Trim(ctx context.Context, fill string) ([]kafkasync.Fault, error)
 }
 
-// enqueue passes messages on to a Queue.
+// enqueue forwards messages to a Queue.
 func (f *fill) enqueue(ctx context.Context, batch []kafkasync.Message) error {
 	docs, truncate := make([]Document, 0, len(batch)), int64(0)
 	for i := range batch {
 		switch m := &batch[i]; {
-		case m.Table != f.def.Table || m.Pipeline != f.def.Pipeline: // several tables may share the topic
+		case m.Table != f.def.Table || m.Pipeline != f.def.Pipeline:
+			// Several tables may share the topic.
 		case m.Op == kafkasync.Truncated:
 			truncate = max(truncate, consumer.Version(m))
-		case m.Value != nil: // a tombstone follows the message of its delete
+		case m.Value != nil: // skips tombstones, which follow their delete messages
 			docs = append(docs, Document{ID: string(m.Key), Version: consumer.Version(m), Body: m.Value})
 		}
 	}
-	// The truncate comes first: if it failed after the write, each new attempt would append the messages once more.
+	// Truncate first: if the truncate failed after the write, each retry would append the messages
+	// again.
 	if truncate > 0 {
 		if err := f.target.Writer.DeleteOlder(ctx, f.name, truncate); err != nil {
 			return err
@@ -44,7 +47,7 @@ func (f *fill) enqueue(ctx context.Context, batch []kafkasync.Message) error {
 	return nil
 }
 
-// trim keeps a Queue short.
+// trim deletes the consumed entries of a Queue, and logs new warnings.
 func (f *fill) trim(ctx context.Context, _ *record.Answer, known *record.Fill) error {
 	if f.target.Queue == nil || known.Stage == record.Planned {
 		return nil
@@ -56,10 +59,10 @@ func (f *fill) trim(ctx context.Context, _ *record.Answer, known *record.Fill) e
 	f.store.mu.Lock()
 	defer f.store.mu.Unlock()
 	for _, w := range warnings {
-		if !slices.Contains(f.store.ofQueue, w) {
+		if !slices.Contains(f.store.queueWarnings, w) {
 			f.store.cfg.Logger.WarnContext(ctx, "the store's consumers may have stale data", "err", &w)
 		}
 	}
-	f.store.ofQueue = warnings
+	f.store.queueWarnings = warnings
 	return nil
 }

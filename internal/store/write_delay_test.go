@@ -10,7 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-func (r *rig) handle(batch ...kafkasync.Message) {
+func (r *passFixture) handle(batch ...kafkasync.Message) {
 	r.t.Helper()
 	if err := r.fill.Handle(r.t.Context(), batch); err != nil {
 		r.t.Fatal(err)
@@ -22,8 +22,8 @@ func delayed(m kafkasync.Message) kafkasync.Message {
 	return m
 }
 
-func TestADelayMessageWritesOnlyIfSomethingIsWrong(t *testing.T) {
-	r := newRig(t, 3)
+func TestDelayMessage_SkipsRedundantWrites(t *testing.T) {
+	r := newPassFixture(t, 3)
 	r.set(0, 3, "new")
 	batch := []kafkasync.Message{message(key(0), 'u', 10), message(key(1), 'u', 11), message(key(2), 'u', 12)}
 	r.handle(batch...)
@@ -39,23 +39,24 @@ func TestADelayMessageWritesOnlyIfSomethingIsWrong(t *testing.T) {
 	}
 }
 
-func TestADelayMessageReadsByIDOnlyWhatTheLastRefreshLacks(t *testing.T) {
-	r := newRig(t, 0)
+func TestDelayMessage_ReadsOnlyUnrefreshedDocumentsByID(t *testing.T) {
+	r := newPassFixture(t, 0)
 	target := newLister(r, 4)
 	batch := []kafkasync.Message{message(key(0), 'u', 10), message(key(1), 'u', 11), message(key(2), 'u', 12), message(key(3), 'u', 13)}
 	r.handle(batch[:2]...)
 	target.refreshed = maps.Clone(r.docs)
-	r.handle(batch[2]) // the consumer folds the last message into its delay message
+	r.handle(batch[2]) // the consumer merges the last message into its delay message
 	r.handle(delayed(batch[0]), delayed(batch[1]), delayed(batch[2]), delayed(batch[3]))
 	if version := r.docs[key(3)].Version; r.writes != 4 || target.detailed != 2 || version != 27 {
 		t.Errorf("got %d writes, %d reads by ID and the version %d, want 4, 2 and 27", r.writes, target.detailed, version)
 	}
 }
 
-// The consumer folds a message into its delay message if both are in one batch, so the delay message may be the only one.
-func TestASlowWriterLosesAgainstADelayMessage(t *testing.T) {
+// The consumer merges a message into its delay message if both are in one batch, so the store may
+// see only the delay message.
+func TestDelayMessage_WinsOverSlowWriter(t *testing.T) {
 	for name, row := range map[string]string{"changed and changed back": "old", "inserted and deleted": ""} {
-		r := newRig(t, 1)
+		r := newPassFixture(t, 1)
 		if r.set(0, 1, row); row == "" {
 			clear(r.docs)
 		}
@@ -66,6 +67,6 @@ func TestASlowWriterLosesAgainstADelayMessage(t *testing.T) {
 	}
 }
 
-func TestPlantedBugInSkippingIsCaught(t *testing.T) {
-	patch.Breaks(t, "testdata/skip_by_hash_alone.patch", []string{"."}, "TestASlowWriterLosesAgainstADelayMessage")
+func TestDelayMessage_PlantedBugIsCaught(t *testing.T) {
+	patch.Breaks(t, "testdata/skip_by_hash_alone.patch", []string{"."}, "TestDelayMessage_WinsOverSlowWriter")
 }
