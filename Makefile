@@ -82,10 +82,10 @@ soak: ## The tier soak, and the long variants of other tests: 100 kills, 5 milli
 
 chaos: ## Three nodes under load and faults of every kind, MINUTES=30 of them, at random: SEED=... repeats the choices; SOURCE=mysql, SOURCE=mariadb
 	@# First, that builds with a bug that somebody planted do not survive it.
-	E2E_CHAOS_SOURCE=$(SOURCE) E2E_CHAOS_MINUTES=$(MINUTES) E2E_SEED=$(SEED) go test -count=1 -v -timeout $$(( $(MINUTES) + 180 ))m -run '^TestThePlantedBugs|^TestChaos$$' ./e2e
+	E2E_CHAOS_SOURCE=$(SOURCE) E2E_CHAOS_MINUTES=$(MINUTES) E2E_SEED=$(SEED) go test -count=1 -v -timeout $$(( $(MINUTES) + 180 ))m -run '^TestChaos_DetectsPlantedBugs$$|^TestChaos$$' ./e2e
 
 chaos-consumers: ## An index and a cache fed by consumers that are killed, frozen and moved about, MINUTES=30 of that; SEED=... repeats the choices
-	E2E_CONSUMERS_MINUTES=$(MINUTES) E2E_SEED=$(SEED) go test -count=1 -v -timeout $$(( $(MINUTES) + 30 ))m -run '^TestConsumersFollowTheTable$$' ./e2e
+	E2E_CONSUMERS_MINUTES=$(MINUTES) E2E_SEED=$(SEED) go test -count=1 -v -timeout $$(( $(MINUTES) + 30 ))m -run '^TestConsumers_MatchTableUnderFaults$$' ./e2e
 
 page: ## The status page in Chromium, which has to be installed (apt-get install chromium): checks, and pictures in .cache/page
 	go test -tags browser -count=1 -run '^TestPageInABrowser$$' ./internal/web
@@ -98,7 +98,7 @@ versions: ## The tests of the Postgres source on each version from 14 to 18, and
 	for v in 17 18; do DEVTEST_POSTGRES=$$v go test -count=1 ./source/postgres -skip '/a_physical_slot'; done
 	@# Elastic's test distribution lacks the token filters of the manual's settings file.
 	for v in 7.17 8.15 9.1; do export DEVTEST_ELASTICSEARCH=$$v; go test -count=1 ./internal/store/opensearch -skip TestTheSettingsFileOfTheManualWorks; \
-		go test -count=1 -timeout 20m ./e2e -run '^Test(AStoreLooksAfterItself|TheFirstFillOfAStore|StoresEqualTheirQuery)/^postgres$$'; done
+		go test -count=1 -timeout 20m ./e2e -run '^Test(Store_ManagesIndexLifecycle|Store_InitialLoad|Stores_MatchQuery|Upgrade_StoresMatchQuery)/^postgres$$'; done
 
 short: ## The unit tests only: no servers, seconds
 	go test -short -shuffle=on ./...

@@ -20,33 +20,33 @@ import (
 	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
-// origin is a database whose tables are mirrored.
-type origin struct {
-	name     string // of the pipeline
-	schema   string
-	pipeline func(rules string) string
-	exec     func(sql string)
-	rows     func(ctx context.Context, sql string) (map[int64]string, error) // of two columns
-	lose     func()                                                          // what the pipeline has not read, while no node runs
+// sourceDB is a database whose tables are mirrored.
+type sourceDB struct {
+	name       string // of the pipeline
+	schema     string
+	pipeline   func(rules string) string
+	exec       func(sql string)
+	rows       func(ctx context.Context, sql string) (map[int64]string, error) // of two columns
+	loseUnread func()                                                          // what the pipeline has not read, while no node runs
 }
 
-func postgresOrigin(t *testing.T) *origin {
+func newPostgresDB(t *testing.T) *sourceDB {
 	server := devtest.Postgres(t)
 	url := devtest.DatabaseOn(t, server)
 	name := "mirror" + strconv.Itoa(int(sites.Add(1)))
-	db := &postgres{url: url}
-	return &origin{
-		name:     name,
-		schema:   "public",
-		pipeline: func(rules string) string { return pipelineText(name, url, rules) },
-		exec:     func(sql string) { execute(t, url, sql) },
-		rows:     db.rows,
-		lose:     func() { dropSlot(t, url, "kafkasync_"+name) },
+	db := &pgClient{url: url}
+	return &sourceDB{
+		name:       name,
+		schema:     "public",
+		pipeline:   func(rules string) string { return pipelineText(name, url, rules) },
+		exec:       func(sql string) { execute(t, url, sql) },
+		rows:       db.rows,
+		loseUnread: func() { dropSlot(t, url, "kafkasync_"+name) },
 	}
 }
 
-// released waits until a slot is free whose reader has gone. A node that ends waits only a second for that.
-func released(t testing.TB, url, slot string) {
+// awaitSlotReleased waits until a slot is free whose reader has gone. A node that ends waits only a second for that.
+func awaitSlotReleased(t testing.TB, url, slot string) {
 	t.Helper()
 	devtest.Until(t, time.Minute, "the server has released the slot "+slot, func() bool { return !hasReader(t, url, slot) })
 }
@@ -59,12 +59,12 @@ func hasReader(t testing.TB, url, slot string) bool {
 // dropSlot drops a slot whose reader has gone.
 func dropSlot(t testing.TB, url, slot string) {
 	t.Helper()
-	released(t, url, slot)
+	awaitSlotReleased(t, url, slot)
 	execute(t, url, "SELECT pg_drop_replication_slot('"+slot+"')")
 }
 
 // rows returns what a query of two columns finds.
-func (p *postgres) rows(ctx context.Context, sql string) (map[int64]string, error) {
+func (p *pgClient) rows(ctx context.Context, sql string) (map[int64]string, error) {
 	found := map[int64]string{}
 	err := p.use(ctx, func(conn *pgx.Conn) error {
 		rows, err := conn.Query(ctx, sql)
@@ -79,17 +79,17 @@ func (p *postgres) rows(ctx context.Context, sql string) (map[int64]string, erro
 	return found, err
 }
 
-// mysqlOrigin has a server of its own, because its log is purged.
-func mysqlOrigin(t *testing.T, flavour string) *origin {
+// newMySQLDB has a server of its own, because its log is purged.
+func newMySQLDB(t *testing.T, flavour string) *sourceDB {
 	server := ownMySQL(t, flavour, nil)
 	executeMySQL(t, server, "", "CREATE DATABASE shop")
-	return &origin{
-		name:     "shop",
-		schema:   "shop",
-		pipeline: func(rules string) string { return mysqlPipeline(server, rules) },
-		exec:     func(sql string) { executeMySQL(t, server, "shop", sql) },
-		rows:     mysqlRows(server, "shop"),
-		lose:     func() { purge(t, server) },
+	return &sourceDB{
+		name:       "shop",
+		schema:     "shop",
+		pipeline:   func(rules string) string { return mysqlPipeline(server, rules) },
+		exec:       func(sql string) { executeMySQL(t, server, "shop", sql) },
+		rows:       mysqlRows(server, "shop"),
+		loseUnread: func() { purgeBinlog(t, server) },
 	}
 }
 
@@ -109,33 +109,33 @@ func mysqlRows(server *devstack.MySQL, database string) func(ctx context.Context
 	}
 }
 
-// kept is how many rows of a mirrored table, from id 1 on, are never deleted.
-const kept = 100
+// permanentRows is how many rows of a mirrored table, from id 1 on, are never deleted.
+const permanentRows = 100
 
 // mirror is a store as an application has it: a map, with the version of each row.
 type mirror struct {
-	table string // with its schema
-	from  string // what its rows are loaded from: the table, or a view
-	kept  int64  // no row up to this id is ever deleted
-	read  func(ctx context.Context, sql string) (map[int64]string, error)
-	cfg   consumer.Config
+	table         string // with its schema
+	from          string // what its rows are loaded from: the table, or a view
+	permanentRows int64  // no row up to this id is ever deleted
+	read          func(ctx context.Context, sql string) (map[int64]string, error)
+	cfg           consumer.Config
 
-	mu      sync.Mutex
-	rows    map[int64]string
-	version map[int64]int64
-	wrong   []string
+	mu         sync.Mutex
+	rows       map[int64]string
+	version    map[int64]int64
+	violations []string
 }
 
-// follow keeps a mirror equal to its table until the test ends.
-func follow(t *testing.T, p *origin, table, topic string) *mirror {
+// startMirror keeps a mirror equal to its table until the test ends.
+func startMirror(t *testing.T, p *sourceDB, table, topic string) *mirror {
 	t.Helper()
-	return followFrom(t, p, table, kept, table, topic)
+	return startMirrorOfView(t, p, table, permanentRows, table, topic)
 }
 
-// followFrom keeps a mirror equal to a view whose rows have the ids of a table.
-func followFrom(t *testing.T, p *origin, from string, kept int64, table, topic string) *mirror {
+// startMirrorOfView keeps a mirror equal to a view whose rows have the ids of a table.
+func startMirrorOfView(t *testing.T, p *sourceDB, from string, kept int64, table, topic string) *mirror {
 	t.Helper()
-	m := &mirror{table: p.schema + "." + table, from: from, kept: kept, read: p.rows, cfg: consumer.Config{
+	m := &mirror{table: p.schema + "." + table, from: from, permanentRows: kept, read: p.rows, cfg: consumer.Config{
 		Brokers: []string{devtest.Kafka(t).Brokers()}, Topics: []string{topic + "-" + table}, Name: topic, RetryMin: 10 * time.Millisecond,
 	}}
 	m.begin(t)
@@ -187,8 +187,8 @@ func (m *mirror) remove(_ context.Context, missing []consumer.Ref[int64]) error 
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, r := range missing {
-		if r.ID <= m.kept {
-			m.wrong = append(m.wrong, fmt.Sprintf("the row %d exists and was deleted for %+v", r.ID, r.Message))
+		if r.ID <= m.permanentRows {
+			m.violations = append(m.violations, fmt.Sprintf("the row %d exists and was deleted for %+v", r.ID, r.Message))
 		}
 		if r.Version >= m.version[r.ID] {
 			delete(m.rows, r.ID)
@@ -209,8 +209,8 @@ func (m *mirror) stale(_ context.Context, version int64) (ids []int64, err error
 	return ids, nil
 }
 
-// differs says how the mirror differs from its table, if it does.
-func (m *mirror) differs(ctx context.Context) string {
+// diff says how the mirror differs from its table, if it does.
+func (m *mirror) diff(ctx context.Context) string {
 	want, err := m.read(ctx, "SELECT id, name FROM "+m.from)
 	if err != nil {
 		return err.Error()
@@ -238,15 +238,15 @@ func (m *mirror) differs(ctx context.Context) string {
 	return fmt.Sprintf("of %d rows, the mirror of %s lacks %s, has %s as they were, and %s that do not exist", len(want), m.table, show(lacks), show(old), show(extra))
 }
 
-// disturb writes to a table as an application does: of a hundred rows behind those that are kept, some come, change and go.
-func disturb(p *origin, r *rand.Rand, table string, round int) {
-	first := kept + 1 + r.IntN(3000)
+// writeRandomRows writes to a table as an application does: of a hundred rows behind those that are kept, some come, change and go.
+func writeRandomRows(p *sourceDB, r *rand.Rand, table string, round int) {
+	first := permanentRows + 1 + r.IntN(3000)
 	p.exec(fmt.Sprintf("DELETE FROM %s WHERE id BETWEEN %d AND %d", table, first, first+r.IntN(50)))
 	p.exec(fmt.Sprintf("UPDATE %s SET name = 'round %d' WHERE id %% 50 = %d", table, round, r.IntN(50)))
 	p.exec(fmt.Sprintf("INSERT INTO %s VALUES (%d, 'new')", table, 1_000_000_000+round))
 }
 
-func insertion(table string, first, last int) string {
+func insertSQL(table string, first, last int) string {
 	values := make([]string, 0, last-first+1)
 	for id := first; id <= last; id++ {
 		values = append(values, fmt.Sprintf("(%d, 'old')", id))
@@ -254,66 +254,66 @@ func insertion(table string, first, last int) string {
 	return "INSERT INTO " + table + " VALUES " + strings.Join(values, ", ")
 }
 
-func TestAStoreEqualsItsTable(t *testing.T) {
+func TestBackfill_FillsConsumerAndRepairsLostWALOrBinlog(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
-	for name, start := range origins() {
+	for name, start := range sourceDBs() {
 		t.Run(name, func(t *testing.T) {
 			p := start(t)
 			r := rand.New(rand.NewPCG(seeded(t), 1))
 			p.exec("CREATE TABLE items (id BIGINT PRIMARY KEY, name VARCHAR(20))")
 			rows := number(t, "E2E_ROWS", 5000)
 			for first := 1; first <= rows; first += 10_000 {
-				p.exec(insertion("items", first, min(rows, first+9999)))
+				p.exec(insertSQL("items", first, min(rows, first+9999)))
 			}
 			topic := devtest.Topic(t)
 			site := newSite(t, hurried, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 2}", devtest.Kafka(t).Brokers()),
 				strings.Replace(p.pipeline(fmt.Sprintf("- {match: %s.*, topic: '%s-{table}', delay: 2s}", p.schema, topic)), "backfill: off", "backfill: all", 1))
-			site.guard(t)
+			site.addToken(t)
 			n := site.start(t)
-			items := follow(t, p, "items", topic)
+			items := startMirror(t, p, "items", topic)
 			for round := range 20 {
-				disturb(p, r, "items", round)
+				writeRandomRows(p, r, "items", round)
 			}
-			n.reaches(t, "streaming")
-			site.mirrored(t, items) // filled under writes
+			n.awaitState(t, "streaming")
+			site.awaitMirrors(t, items) // filled under writes
 
 			if code := n.terminate(t); code != 0 {
 				t.Fatalf("got exit status %d after SIGTERM, want 0", code)
 			}
 			for round := range 20 {
-				disturb(p, r, "items", 100+round)
+				writeRandomRows(p, r, "items", 100+round)
 				if round == 10 {
-					p.lose()
+					p.loseUnread()
 				}
 			}
 			n = site.start(t)
-			n.heals(t)
-			site.mirrored(t, items) // without what the log had, and without a command
+			n.awaitAutoRecovery(t)
+			site.awaitMirrors(t, items) // without what the log had, and without a command
 
-			p.exec("CREATE TABLE late (id BIGINT PRIMARY KEY, name VARCHAR(20)); " + insertion("late", 1, 500))
-			site.mirrored(t, items, follow(t, p, "late", topic)) // created while the pipeline ran
+			p.exec("CREATE TABLE late (id BIGINT PRIMARY KEY, name VARCHAR(20)); " + insertSQL("late", 1, 500))
+			site.awaitMirrors(t, items, startMirror(t, p, "late", topic)) // created while the pipeline ran
 		})
 	}
 }
 
-// heals waits until the node has gone on after a loss of log, without an order.
-func (n *node) heals(t testing.TB) {
+// awaitAutoRecovery waits until the node has gone on after a loss of log, without an order.
+func (n *node) awaitAutoRecovery(t testing.TB) {
 	t.Helper()
 	eventually(t, 3*time.Minute, func() string {
 		return contains("the log", n.Log(), "resuming the pipeline after a loss of WAL or binlog")
 	})
-	n.reaches(t, "streaming")
+	n.awaitState(t, "streaming")
 }
 
-// mirrored waits until the stores equal their tables, and no gap is open.
-func (s *site) mirrored(t *testing.T, mirrors ...*mirror) {
+// awaitMirrors waits until the stores equal their tables, and no gap is open.
+func (s *site) awaitMirrors(t *testing.T, mirrors ...*mirror) {
 	t.Helper()
 	for _, m := range mirrors {
-		m.equals(t, 10*time.Minute)
+		m.awaitEqual(t, 10*time.Minute)
 	}
 	eventually(t, 4*time.Minute, func() string { // the sweep of a table that was loaded again waits for a minute without new rows
-		status, err := s.everything(t.Context())
+		status, err := s.fullStatus(t.Context())
 		if err == nil && len(status.Gaps) > 0 {
 			err = fmt.Errorf("open gaps: %+v; backfills: %+v", status.Gaps, status.Backfills)
 		}
@@ -324,8 +324,8 @@ func (s *site) mirrored(t *testing.T, mirrors ...*mirror) {
 	})
 }
 
-// equals waits until the store equals its table. No row may have been missing meanwhile.
-func (m *mirror) equals(t testing.TB, limit time.Duration) {
+// awaitEqual waits until the store equals its table. No row may have been missing meanwhile.
+func (m *mirror) awaitEqual(t testing.TB, limit time.Duration) {
 	t.Helper()
 	eventually(t, limit, func() string {
 		// To compare a large table takes the connection that the consumer loads through: not before it is done.
@@ -334,21 +334,21 @@ func (m *mirror) equals(t testing.TB, limit time.Duration) {
 		if err := consumer.Barrier(ctx, m.cfg); err != nil {
 			return err.Error()
 		}
-		return m.differs(t.Context())
+		return m.diff(t.Context())
 	})
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if len(m.wrong) > 0 {
-		t.Errorf("%d rows were missing for a moment, the first: %s", len(m.wrong), m.wrong[0])
-		m.wrong = nil
+	if len(m.violations) > 0 {
+		t.Errorf("%d rows were missing for a moment, the first: %s", len(m.violations), m.violations[0])
+		m.violations = nil
 	}
 }
 
-// origins returns, by name, what starts each of the three databases.
-func origins() map[string]func(*testing.T) *origin {
-	return map[string]func(*testing.T) *origin{
-		"postgres": postgresOrigin,
-		"mysql":    func(t *testing.T) *origin { return mysqlOrigin(t, "mysql") },
-		"mariadb":  func(t *testing.T) *origin { return mysqlOrigin(t, "mariadb") },
+// sourceDBs returns, by name, what starts each of the three databases.
+func sourceDBs() map[string]func(*testing.T) *sourceDB {
+	return map[string]func(*testing.T) *sourceDB{
+		"postgres": newPostgresDB,
+		"mysql":    func(t *testing.T) *sourceDB { return newMySQLDB(t, "mysql") },
+		"mariadb":  func(t *testing.T) *sourceDB { return newMySQLDB(t, "mariadb") },
 	}
 }

@@ -15,27 +15,27 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
-// primary is a database as someone sees it who has committed and wants to know that a consumer has it.
-type primary struct {
+// barrierSource is a database as someone sees it who has committed and wants to know that a consumer has it.
+type barrierSource struct {
 	pipeline string // in the file
 	execute  func(sql string)
-	place    func() string // how far the log is
+	position func() string // how far the log is
 }
 
-func TestABarrierIsForAPlaceInTheLog(t *testing.T) {
+func TestBarrierAt_WaitsUntilPositionIsConsumed(t *testing.T) {
 	t.Parallel()
 	t.Run("postgres", func(t *testing.T) {
 		url, topic := devtest.Database(t), devtest.Topic(t)
-		passesAt(t, topic, primary{
+		testBarrierAt(t, topic, barrierSource{
 			pipelineText("shop", url, fmt.Sprintf("- {match: public.items, topic: %s, delay: 0}", topic)),
 			func(sql string) { execute(t, url, sql) },
 			func() string { return query[string](t, url, "SELECT (pg_current_wal_insert_lsn() - 1)::text") },
 		})
 	})
-	onMySQLs(t, func(t *testing.T, server *devstack.MySQL) {
+	onMySQLAndMariaDB(t, func(t *testing.T, server *devstack.MySQL) {
 		database, topic := devtest.DatabaseOnMySQL(t, server), devtest.Topic(t)
 		variable := map[string]string{"mysql": "gtid_executed", "mariadb": "gtid_binlog_pos"}[server.Flavour()]
-		passesAt(t, topic, primary{
+		testBarrierAt(t, topic, barrierSource{
 			mysqlPipeline(server, fmt.Sprintf("- {match: %s.items, topic: %s, delay: 0}", database, topic)),
 			func(sql string) { executeMySQL(t, server, database, sql) },
 			func() string { return queryMySQL(t, server, "SELECT @@GLOBAL."+variable)[0][0] },
@@ -43,8 +43,8 @@ func TestABarrierIsForAPlaceInTheLog(t *testing.T) {
 	})
 }
 
-// onMySQLs runs a test on a MySQL and on a MariaDB.
-func onMySQLs(t *testing.T, test func(t *testing.T, server *devstack.MySQL)) {
+// onMySQLAndMariaDB runs a test on a MySQL and on a MariaDB.
+func onMySQLAndMariaDB(t *testing.T, test func(t *testing.T, server *devstack.MySQL)) {
 	t.Helper()
 	for _, server := range []func(testing.TB) *devstack.MySQL{devtest.MySQL, devtest.MariaDB} {
 		m := server(t)
@@ -52,14 +52,14 @@ func onMySQLs(t *testing.T, test func(t *testing.T, server *devstack.MySQL)) {
 	}
 }
 
-// passesAt commits something while the node is away: for Kafka alone nothing is left to do then.
-func passesAt(t *testing.T, topic string, p primary) {
+// testBarrierAt commits something while the node is away: for Kafka alone nothing is left to do then.
+func testBarrierAt(t *testing.T, topic string, p barrierSource) {
 	t.Helper()
 	p.execute("CREATE TABLE items (id int PRIMARY KEY)")
 	brokers := devtest.Kafka(t).Brokers()
 	site := newSite(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: %d}", brokers, partitions), p.pipeline)
 	n := site.start(t)
-	n.reaches(t, "streaming")
+	n.awaitState(t, "streaming")
 	cfg := consumer.Config{Brokers: []string{brokers}, Topics: []string{topic}, Name: topic}
 	from := consumer.Publisher{Nodes: []string{site.http}, Pipeline: "shop"}
 	passes := func(pos string, limit time.Duration) error {
@@ -69,7 +69,7 @@ func passesAt(t *testing.T, topic string, p primary) {
 	}
 	var handled sync.Map // keys
 	release := make(chan struct{})
-	consumes(t, cfg, func(batch []kafkasync.Message) {
+	startConsumer(t, cfg, func(batch []kafkasync.Message) {
 		for _, m := range batch {
 			if string(m.Key) == "2" {
 				<-release
@@ -78,14 +78,14 @@ func passesAt(t *testing.T, topic string, p primary) {
 		}
 	})
 	p.execute("INSERT INTO items VALUES (1)")
-	err := passes(p.place(), time.Minute)
+	err := passes(p.position(), time.Minute)
 	if _, is := handled.Load("1"); err != nil || !is {
 		t.Fatalf("got %v, row 1 handled: %t, want to pass when it is", err, is)
 	}
 
 	n.kill(t)
 	p.execute("INSERT INTO items VALUES (2)")
-	pos := p.place()
+	pos := p.position()
 	if err := consumer.Barrier(t.Context(), cfg); err != nil {
 		t.Errorf("got %v of the barrier for what is in Kafka, want it to be open", err)
 	}
@@ -93,7 +93,7 @@ func passesAt(t *testing.T, topic string, p primary) {
 		t.Errorf("got %v while the node is away, want that the time is over", err)
 	}
 	n = site.start(t)
-	n.reaches(t, "streaming")
+	n.awaitState(t, "streaming")
 	if err := from.Await(t.Context(), pos); err != nil {
 		t.Errorf("got %v, want that it is published", err)
 	}
@@ -116,8 +116,8 @@ func passesAt(t *testing.T, topic string, p primary) {
 	}
 }
 
-// consumes runs a consumer until the end of the test.
-func consumes(t *testing.T, cfg consumer.Config, handle func([]kafkasync.Message)) {
+// startConsumer runs a consumer until the end of the test.
+func startConsumer(t *testing.T, cfg consumer.Config, handle func([]kafkasync.Message)) {
 	t.Helper()
 	c, err := consumer.New(cfg)
 	if err != nil {

@@ -12,15 +12,15 @@ import (
 // auditor reads what has come into Kafka since it last did, holds it against what the load remembers, and forgets both:
 // a run of any length needs memory for one round of it.
 type auditor struct {
-	chaos   *chaos
-	read    offsets
-	order   *order
-	healing *healing
-	earlier map[uint64]bool // places of transactions that were judged
-	newest  int64           // of those
-	epoch   uint64
-	placed  string // the last position, and what it means
-	place   uint64
+	chaos     *chaos
+	read      offsets
+	order     *orderChecker
+	delays    *delayChecker
+	earlier   map[uint64]bool // places of transactions that were judged
+	newest    int64           // of those
+	epoch     uint64
+	cachedPos string // the last position, and what it means
+	cachedLSN uint64
 
 	messages []message
 	instants int
@@ -29,7 +29,7 @@ type auditor struct {
 }
 
 func newAuditor(c *chaos) *auditor {
-	a := &auditor{chaos: c, read: offsets{}, order: newOrder(), healing: newHealing(), earlier: map[uint64]bool{}}
+	a := &auditor{chaos: c, read: offsets{}, order: newOrderChecker(), delays: newDelayChecker(), earlier: map[uint64]bool{}}
 	p, err := c.any().pipeline(c.t.Context())
 	c.must(err)
 	a.epoch = p.Epoch
@@ -42,58 +42,58 @@ func (a *auditor) audit() {
 	c.t.Helper()
 	p, err := c.any().pipeline(c.t.Context())
 	c.must(err)
-	a.take()
-	held := c.db.held(c.t, a.newest)
+	a.readNew()
+	held := c.db.committedAfter(c.t, a.newest)
 	e := &evidence{
-		ledgerTopic: c.load.topic("ledger"), lsn: c.db.place, messages: a.messages, samples: c.samples.take(),
+		ledgerTopic: c.load.topic("ledger"), lsn: c.db.position, messages: a.messages, samples: c.samples.take(),
 		earlier: a.earlier, bulks: c.bulks,
 	}
 	var problems, wrong []string
 	e.excused, problems = c.load.excuses(c.store.without(c.any().gaps(c.t)))
-	e.committed, wrong = c.load.ledger.settle(held)
+	e.committed, wrong = c.load.ledger.resolve(held)
 	problems = append(problems, wrong...)
-	places, wrong := e.places()
+	txs, wrong := e.transactions()
 	problems = append(problems, wrong...)
-	whole, wrong := e.compare(places)
+	whole, wrong := e.compare(txs)
 	problems = append(problems, wrong...)
 	problems = append(problems, e.early(whole)...)
 	problems = append(problems, a.order.problems(1+int(p.Epoch-a.epoch))...)
-	problems = append(problems, a.healing.problems()...)
-	problems = append(problems, c.bulks.wrong...)
-	problems = append(problems, c.fills.problems()...)
+	problems = append(problems, a.delays.problems()...)
+	problems = append(problems, c.bulks.violations...)
+	problems = append(problems, c.backfills.problems()...)
 	problems = append(problems, c.seen.problems()...)
 	a.count(e, whole)
-	c.tally.judged(c.t, problems)
+	c.stats.logRound(c.t, problems)
 	report(c.t, problems)
 	if len(problems) > 0 {
 		c.t.FailNow() // the state that it is in is of more use than further faults
 	}
-	a.forget(whole, held, p.Epoch)
+	a.resetRound(whole, held, p.Epoch)
 }
 
-// take reads what is new.
-func (a *auditor) take() {
+// readNew reads what is new.
+func (a *auditor) readNew() {
 	c := a.chaos
-	to := ends(c.t, c.brokers, append(c.load.topicNames(), c.bulks.topic)...)
+	to := endOffsets(c.t, c.brokers, append(c.load.topicNames(), c.bulks.topic)...)
 	a.named = map[string]bool{}
 	readBetween(c.t, c.brokers, a.read, to, func(r *kgo.Record) {
 		m := parse(c.t, r)
 		if m.Op == kafkasync.Refreshed { // of a row, at no place of the log
 			if m.Delayed != 0 {
-				a.healing.delayed(&m, 0)
+				a.delays.delayed(&m, 0)
 				return
 			}
-			a.healing.instant(&m, 0)
-			c.fills.take(&m)
+			a.delays.instant(&m, 0)
+			c.backfills.take(&m)
 			return
 		}
 		lsn := a.lsn(m.Pos)
 		if m.Delayed != 0 {
-			a.healing.delayed(&m, lsn)
+			a.delays.delayed(&m, lsn)
 			return
 		}
 		a.instants++
-		a.healing.instant(&m, lsn)
+		a.delays.instant(&m, lsn)
 		a.order.follow(&m, lsn)
 		if m.Topic == c.bulks.topic {
 			c.bulks.take(&m, lsn)
@@ -110,18 +110,18 @@ func (a *auditor) take() {
 
 // lsn is the place that a position means. Many messages in a row have the same.
 func (a *auditor) lsn(pos string) uint64 {
-	if pos != a.placed {
-		lsn, err := a.chaos.db.place(pos)
+	if pos != a.cachedPos {
+		lsn, err := a.chaos.db.position(pos)
 		a.chaos.must(err)
-		a.placed, a.place = pos, lsn
+		a.cachedPos, a.cachedLSN = pos, lsn
 	}
-	return a.place
+	return a.cachedLSN
 }
 
 // count adds up what the round has shown.
-func (a *auditor) count(e *evidence, whole []completed) {
+func (a *auditor) count(e *evidence, whole []completedTx) {
 	c, due := a.chaos, 0
-	for _, ops := range e.proved {
+	for _, ops := range e.verified {
 		for _, n := range ops {
 			due += n
 		}
@@ -129,16 +129,16 @@ func (a *auditor) count(e *evidence, whole []completed) {
 	for _, done := range whole {
 		if c.bulks.began[done.tx] {
 			due += c.bulks.rows
-			c.tally.sweeps++
+			c.stats.bulkUpdates++
 		}
 	}
 	slices.SortFunc(a.fresh, time.Time.Compare)
-	c.tally.count(len(whole), due, a.instants-due)
-	c.tally.silences(a.fresh, c.bulks)
+	c.stats.count(len(whole), due, a.instants-due)
+	c.stats.silences(a.fresh, c.bulks)
 }
 
-// forget leaves only what the next rounds need.
-func (a *auditor) forget(whole []completed, held []int64, epoch uint64) {
+// resetRound leaves only what the next rounds need.
+func (a *auditor) resetRound(whole []completedTx, held []int64, epoch uint64) {
 	for _, done := range whole {
 		a.earlier[done.lsn] = true
 	}
@@ -147,29 +147,29 @@ func (a *auditor) forget(whole []completed, held []int64, epoch uint64) {
 	}
 	a.epoch, a.messages, a.fresh, a.instants = epoch, nil, nil, 0
 	a.chaos.load.ledger = newLedger()
-	clear(a.chaos.bulks.sweeps)
+	clear(a.chaos.bulks.progress)
 }
 
-// healed waits for all delay messages.
-func (a *auditor) healed() {
+// awaitDelayMessages waits for all delay messages.
+func (a *auditor) awaitDelayMessages() {
 	c := a.chaos
 	c.t.Helper()
 	var missing []string
 	last, moved := -1, time.Now()
 	const patience = time.Minute // the longest delay, and the session of a member that was killed, several times
 	for {
-		a.take()
-		missing = a.healing.missing(time.Now().Add(time.Hour))
+		a.readNew()
+		missing = a.delays.missing(time.Now().Add(time.Hour))
 		if len(missing) == 0 || time.Since(moved) > patience {
 			break
 		}
 		if len(missing) != last {
 			last, moved = len(missing), time.Now()
 		}
-		moment(c.t, 200*time.Millisecond)
+		sleep(c.t, 200*time.Millisecond)
 	}
 	if len(missing) > 0 {
-		c.t.Log(c.delayers(a.healing.owing()))
+		c.t.Log(c.describeDelayers(a.delays.pendingTopics()))
 	}
-	report(c.t, append(a.healing.problems(), missing...))
+	report(c.t, append(a.delays.problems(), missing...))
 }

@@ -19,39 +19,39 @@ import (
 // chaosCluster is a cluster under load to which everything may be done: its servers are its own, each node has a disk of its own, and
 // what the nodes say to each other and to the servers can be cut off.
 type chaosCluster struct {
-	*trio
+	*testCluster
 
 	t       testing.TB
-	db      database
+	db      chaosDB
 	load    *writerPool // of the database
 	kafka   *devstack.Kafka
 	brokers string
-	lines   *lines
+	network *faultyNetwork
 	disks   map[string]*disk // by node
 	samples *watcher
-	seen    *observer
+	seen    *checkpointObserver
 	frozen  map[string]*node
 }
 
 // newChaosCluster starts Kafka and writes the files, and starts no node.
-func newChaosCluster(t testing.TB, f flavour, db database) *chaosCluster {
+func newChaosCluster(t testing.TB, f flavour, db chaosDB) *chaosCluster {
 	t.Helper()
 	devtest.Need(t, devstack.ComponentKafka)
-	a := &chaosCluster{t: t, db: db, load: db.writers(), lines: newLines(t), disks: map[string]*disk{}, frozen: map[string]*node{}}
+	a := &chaosCluster{t: t, db: db, load: db.writers(), network: newFaultyNetwork(t), disks: map[string]*disk{}, frozen: map[string]*node{}}
 	fronts := a.startKafka(t)
-	a.trio = newTrio(t, f, fmt.Sprintf("brokers: ['${KAFKA}']\ntopics: {partitions: %d}", partitions), "")
-	for i, id := range trioIDs {
+	a.testCluster = newTestCluster(t, f, fmt.Sprintf("brokers: ['${KAFKA}']\ntopics: {partitions: %d}", partitions), "")
+	for i, id := range nodeIDs {
 		a.disks[id] = newDisk(t, a.sites[id].dir)
 		a.connect(t, id, fronts[i])
 	}
-	for _, id := range trioIDs {
-		a.rule(id, 0)
+	for _, id := range nodeIDs {
+		a.writeConfigVersion(id, 0)
 	}
 	return a
 }
 
-// rule gives a node a version of the file. All that differs from node to node is in its environment.
-func (a *chaosCluster) rule(id string, version int) {
+// writeConfigVersion gives a node a version of the file. All that differs from node to node is in its environment.
+func (a *chaosCluster) writeConfigVersion(id string, version int) {
 	a.t.Helper()
 	a.rewrite(a.t, id, strings.Replace(a.db.pipeline("${DATABASE}", version), "backfill: off", "backfill: gaps", 1))
 }
@@ -59,7 +59,7 @@ func (a *chaosCluster) rule(id string, version int) {
 // startKafka returns through which addresses the nodes reach it, which it has to know.
 func (a *chaosCluster) startKafka(t testing.TB) (fronts []string) {
 	t.Helper()
-	for range trioIDs {
+	for range nodeIDs {
 		fronts = append(fronts, devtest.Address(t))
 	}
 	var err error
@@ -71,7 +71,7 @@ func (a *chaosCluster) startKafka(t testing.TB) (fronts []string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { closed(t, a.kafka.Close()) })
+	t.Cleanup(func() { noError(t, a.kafka.Close()) })
 	a.brokers = a.kafka.Brokers()
 	return fronts
 }
@@ -81,20 +81,20 @@ func (a *chaosCluster) connect(t testing.TB, id, kafka string) {
 	t.Helper()
 	this := func(*net.TCPConn) string { return id }
 	server := devtest.Address(t)
-	a.lines.front(t, front{address: server, server: a.db.addr(), to: toDatabase, from: this})
-	a.lines.front(t, front{address: kafka, server: a.kafka.Behind(kafka), to: toKafka, from: this})
+	a.network.proxy(t, tcpProxy{address: server, server: a.db.addr(), to: toDatabase, from: this})
+	a.network.proxy(t, tcpProxy{address: kafka, server: a.kafka.Behind(kafka), to: toKafka, from: this})
 	a.sites[id].env = append(a.sites[id].env, "DATABASE="+server, "KAFKA="+kafka)
 
 	listens, reached := a.raft[id], devtest.Address(t)
-	a.lines.front(t, front{address: reached, server: listens, to: id, from: func(c *net.TCPConn) string { return a.dialler(t, c) }})
+	a.network.proxy(t, tcpProxy{address: reached, server: listens, to: id, from: func(c *net.TCPConn) string { return a.dialingNode(t, c) }})
 	a.text = strings.Replace(a.text, fmt.Sprintf("raft: %q", listens), fmt.Sprintf("raft: %q, raft_listen: %q", reached, listens), 1)
 	a.raft[id] = reached
 }
 
-// dialler finds out which node has opened a connection, or "" if it was another program. They all come from the
+// dialingNode finds out which node has opened a connection, or "" if it was another program. They all come from the
 // same address; but the system knows which process has the other end.
-func (a *chaosCluster) dialler(t testing.TB, conn *net.TCPConn) string {
-	inode, err := otherEnd(conn)
+func (a *chaosCluster) dialingNode(t testing.TB, conn *net.TCPConn) string {
+	inode, err := peerInode(conn)
 	switch {
 	case errors.Is(err, syscall.ENOENT): // closed again
 		return ""
@@ -105,9 +105,9 @@ func (a *chaosCluster) dialler(t testing.TB, conn *net.TCPConn) string {
 	return a.owner(fmt.Sprintf("socket:[%d]", inode))
 }
 
-// otherEnd asks the system for the inode of a connection's other end, which is on this machine (sock_diag(7)). What
+// peerInode asks the system for the inode of a connection's other end, which is on this machine (sock_diag(7)). What
 // /proc/net/tcp shows would take a fifth of a core here: it is written anew for each look.
-func otherEnd(conn *net.TCPConn) (inode uint32, err error) {
+func peerInode(conn *net.TCPConn) (inode uint32, err error) {
 	const (
 		byFamily = 20 // SOCK_DIAG_BY_FAMILY
 		inDiag   = 4  // NETLINK_SOCK_DIAG

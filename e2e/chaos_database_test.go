@@ -7,38 +7,38 @@ import (
 	"testing"
 )
 
-// database is a server with a load that a chaos run writes to, reads and breaks. All else of the chaos is the same for each.
-type database interface {
+// chaosDB is a server with a load that a chaos run writes to, reads and breaks. All else of the chaos is the same for each.
+type chaosDB interface {
 	writers() *writerPool
 	addr() string
 	// restart stops the server, in order or as in a crash, and starts it again.
 	restart(ctx context.Context, crash bool) error
-	// lose takes away the log that the pipeline needs next, while no node runs.
-	lose(t testing.TB)
-	// garble deletes rows of the table store so that the log does not tell which.
-	garble(t testing.TB)
+	// loseUnread takes away the log that the pipeline needs next, while no node runs.
+	loseUnread(t testing.TB)
+	// deleteUnreadably deletes rows of the table store so that the log does not tell which.
+	deleteUnreadably(t testing.TB)
 	// pipeline is the text of the pipeline that reads it at an address. From one version of it to the next, some
 	// tables have another delay.
 	pipeline(address string, version int) string
-	// sweep updates every row of the table big in one transaction, and reports whether that is known to have committed.
-	sweep(ctx context.Context, rng *rand.Rand, begins func(tx int64)) (bool, error)
-	// held are the transactions after one that the ledger in the database has.
-	held(t testing.TB, after int64) []int64
-	// place is where the pos of a message stands in the log, or up to where a position has come: behind the last
+	// bulkUpdate updates every row of the table big in one transaction, and reports whether that is known to have committed.
+	bulkUpdate(ctx context.Context, rng *rand.Rand, begins func(tx int64)) (bool, error)
+	// committedAfter are the transactions after one that the ledger in the database has.
+	committedAfter(t testing.TB, after int64) []int64
+	// position is where the pos of a message stands in the log, or up to where a position has come: behind the last
 	// transaction of which nothing will be read again.
-	place(text string) (uint64, error)
-	// written is the place that a position has once everything is read that has committed by now.
-	written(t testing.TB) uint64
-	// forgotten looks up to where the server has been told to give up its log; nil: it is told nothing.
-	forgotten() func(context.Context) (uint64, error)
+	position(text string) (uint64, error)
+	// endPosition is the place that a position has once everything is read that has committed by now.
+	endPosition(t testing.TB) uint64
+	// confirmedPosition looks up to where the server has been told to give up its log; nil: it is told nothing.
+	confirmedPosition() func(context.Context) (uint64, error)
 	// reader waits until somebody reads the log, and returns how to ask whether he still does.
 	reader(t testing.TB) (stays func() (problem string))
 	// access is how an application reaches it.
-	access() access
+	access() appAccess
 }
 
-// access reads and writes a database that may be away.
-type access struct {
+// appAccess reads and writes a database that may be away.
+type appAccess struct {
 	schema string
 	read   func(ctx context.Context, sql string) (map[int64]string, error) // of two columns
 	write  func(ctx context.Context, sql string) error                     // one statement or several
@@ -56,7 +56,7 @@ func sourceOfChaos() string {
 }
 
 // startDatabase starts a server whose table big has so many rows.
-func startDatabase(t testing.TB, source string, rows int) database {
+func startDatabase(t testing.TB, source string, rows int) chaosDB {
 	t.Helper()
 	switch source {
 	case "postgres":

@@ -11,10 +11,10 @@ import (
 // fault is something that is done to the arena.
 type fault struct {
 	kind string
-	// does begins it. undo ends it; nil: it is over. who is "" if there is nobody to do it to.
-	does                     func(*chaos) (who string, undo func())
+	// inject begins it. undo ends it; nil: it is over. who is "" if there is nobody to do it to.
+	inject                   func(*chaos) (who string, undo func())
 	minDuration, maxDuration time.Duration // that it lasts
-	bearable                 bool          // by itself: the others go on
+	tolerated                bool          // by itself: the others go on
 	server                   bool          // it is done to a server of all nodes
 }
 
@@ -29,7 +29,7 @@ func faults() []fault {
 		{"SIGSTOP of a follower", (*chaos).freezeFollower, 1000 * ms, 8000 * ms, true, false},
 		{"the leader does not hear the others", (*chaos).isolateLeader, 1000 * ms, 8000 * ms, true, false},
 		{"a follower does not hear the others", (*chaos).isolateFollower, 1000 * ms, 8000 * ms, true, false},
-		{"the leader does not reach database and Kafka", (*chaos).strandLeader, 1000 * ms, 8000 * ms, true, false},
+		{"the leader does not reach database and Kafka", (*chaos).cutLeaderFromServers, 1000 * ms, 8000 * ms, true, false},
 		{"two nodes are down", (*chaos).killTwo, 0, 5000 * ms, false, false},
 		{"a log store fails", (*chaos).breakLog, 500 * ms, 4000 * ms, true, false},
 		{"a disk is full", (*chaos).fillDisk, 500 * ms, 4000 * ms, true, false},
@@ -37,7 +37,7 @@ func faults() []fault {
 		{"the database restarts, in order", (*chaos).restartDatabase, 0, 0, false, true},
 		{"the database restarts, as in a crash", (*chaos).crashDatabase, 0, 0, false, true},
 		{"rolling restart", (*chaos).rollRestart, 0, 0, false, false},
-		{"rolling change of the file", (*chaos).rollFile, 0, 0, false, false},
+		{"rolling change of the file", (*chaos).rollConfig, 0, 0, false, false},
 		{"Kafka is stopped", (*chaos).stopKafka, 60_000 * ms, 110_000 * ms, false, true},
 	}
 }
@@ -56,15 +56,15 @@ func faultsOf(t testing.TB, kinds ...string) (some []fault) {
 	return some
 }
 
-func (c *chaos) killLeader() (string, func()) { return c.killOne(c.leading()) }
+func (c *chaos) killLeader() (string, func()) { return c.killOne(c.pickLeader()) }
 
-func (c *chaos) killFollower() (string, func()) { return c.killOne(c.following()) }
+func (c *chaos) killFollower() (string, func()) { return c.killOne(c.pickFollower()) }
 
 func (c *chaos) killOne(id string) (string, func()) {
 	if id == "" {
 		return "", nil
 	}
-	heal := c.harm(id)
+	heal := c.markFaulty(id)
 	c.kill(c.t, id)
 	return id, func() {
 		c.start(c.t, id)
@@ -85,11 +85,11 @@ func (c *chaos) killTwo() (string, func()) {
 }
 
 func (c *chaos) terminateLeader() (string, func()) {
-	id := c.leading()
+	id := c.pickLeader()
 	if id == "" {
 		return "", nil
 	}
-	heal := c.harm(id)
+	heal := c.markFaulty(id)
 	c.terminate(c.t, id)
 	return id, func() {
 		c.start(c.t, id)
@@ -98,38 +98,38 @@ func (c *chaos) terminateLeader() (string, func()) {
 }
 
 func (c *chaos) isolateLeader() (string, func()) {
-	alone := c.calm()
-	id, undo := c.cut(c.leading(), c.lines.isolate)
+	alone := c.noFaultActive()
+	id, undo := c.cut(c.pickLeader(), c.network.isolate)
 	if undo == nil || !alone {
 		return id, undo
 	}
 	return id, func() {
 		// It could still write to Kafka, and knows that it may not.
-		eventually(c.t, time.Minute, func() string { return c.says(id, "waiting", "no leader is known") })
-		if open := c.lines.count(id, toKafka); open == 0 {
+		eventually(c.t, time.Minute, func() string { return c.checkState(id, "waiting", "no leader is known") })
+		if open := c.network.count(id, toKafka); open == 0 {
 			c.t.Errorf("node %s has no connection with Kafka, want it to be cut off from the other nodes only", id)
 		}
 		undo()
 	}
 }
 
-func (c *chaos) isolateFollower() (string, func()) { return c.cut(c.following(), c.lines.isolate) }
+func (c *chaos) isolateFollower() (string, func()) { return c.cut(c.pickFollower(), c.network.isolate) }
 
-// strandLeader cuts the leader off from what it reads and writes. What it had in flight may arrive when that is over,
+// cutLeaderFromServers cuts the leader off from what it reads and writes. What it had in flight may arrive when that is over,
 // behind what another node has published meanwhile.
-func (c *chaos) strandLeader() (string, func()) {
-	id, undo := c.cut(c.leading(), c.lines.strand)
+func (c *chaos) cutLeaderFromServers() (string, func()) {
+	id, undo := c.cut(c.pickLeader(), c.network.cutFromServers)
 	if undo == nil {
 		return id, nil
 	}
 	return id, func() {
-		c.auditor.order.wakes(time.Now().Truncate(time.Millisecond))
+		c.auditor.order.noteResume(time.Now().Truncate(time.Millisecond))
 		undo()
 	}
 }
 
-// says asks a node about the pipeline.
-func (c *chaos) says(id, state string, parts ...string) string {
+// checkState asks a node about the pipeline.
+func (c *chaos) checkState(id, state string, parts ...string) string {
 	p, err := c.sites[id].pipeline(c.t.Context())
 	if err != nil || p.State != state {
 		return fmt.Sprintf("node %s: the pipeline is %s (%v): %s; want %s", id, p.State, err, p.Error, state)
@@ -142,33 +142,33 @@ func (c *chaos) cut(id string, how func(string)) (string, func()) {
 	if id == "" {
 		return "", nil
 	}
-	heal := c.harm(id)
+	heal := c.markFaulty(id)
 	how(id)
 	c.cuts++
 	return id, func() {
 		if c.cuts--; c.cuts == 0 {
-			c.lines.heal()
+			c.network.heal()
 		}
 		heal()
 	}
 }
 
 func (c *chaos) breakLog() (string, func()) {
-	return c.spoil((*disk).breakLog, (*disk).mendLog, "input/output error")
+	return c.breakDisk((*disk).breakLog, (*disk).mendLog, "input/output error")
 }
 
 func (c *chaos) fillDisk() (string, func()) {
-	return c.spoil((*disk).fill, (*disk).free, "no space left on device")
+	return c.breakDisk((*disk).fill, (*disk).free, "no space left on device")
 }
 
-// spoil does something to a disk, at which a node ends as soon as it has something to write, and says why. It is
+// breakDisk does something to a disk, at which a node ends as soon as it has something to write, and says why. It is
 // started again when that is over.
-func (c *chaos) spoil(begin, end func(*disk) error, says string) (string, func()) {
-	alone, id := c.calm(), c.either()
+func (c *chaos) breakDisk(begin, end func(*disk) error, says string) (string, func()) {
+	alone, id := c.noFaultActive(), c.pickNode()
 	if id == "" {
 		return "", nil
 	}
-	heal := c.harm(id)
+	heal := c.markFaulty(id)
 	c.must(begin(c.disks[id]))
 	n := c.nodes[id]
 	delete(c.nodes, id)
@@ -177,7 +177,7 @@ func (c *chaos) spoil(begin, end func(*disk) error, says string) (string, func()
 			if code := n.exit(c.t); code != 1 {
 				c.t.Errorf("node %s: got exit status %d, want 1", id, code)
 			}
-			if problem := contains("the log of node "+id, unfolded(n.Tail(3)), "the Raft log in the data directory", "cannot be written", says, "restart this node"); problem != "" {
+			if problem := contains("the log of node "+id, oneLine(n.Tail(3)), "the Raft log in the data directory", "cannot be written", says, "restart this node"); problem != "" {
 				c.t.Error(problem)
 			}
 		}
@@ -189,14 +189,14 @@ func (c *chaos) spoil(begin, end func(*disk) error, says string) (string, func()
 }
 
 func (c *chaos) loseData() (string, func()) {
-	if c.calm() {
-		c.complete()
+	if c.noFaultActive() {
+		c.awaitRecovered()
 	}
-	id := c.either()
+	id := c.pickNode()
 	if id == "" || c.lost { // a majority of the disks is not lost, which takes an operator
 		return "", nil
 	}
-	heal := c.harm(id)
+	heal := c.markFaulty(id)
 	c.kill(c.t, id)
 	c.must(c.disks[id].wipe())
 	c.lost = true
@@ -218,7 +218,7 @@ func (c *chaos) crashDatabase() (string, func()) {
 
 func (c *chaos) stopKafka() (string, func()) {
 	how, who := c.kafka.Stop, "in order"
-	if c.dice.IntN(2) == 0 {
+	if c.rng.IntN(2) == 0 {
 		how, who = c.kafka.Kill, "as in a power cut"
 	}
 	c.must(how())
@@ -233,23 +233,23 @@ func (c *chaos) rollRestart() (string, func()) {
 	return c.roll(func(string) {})
 }
 
-// rollFile gives each node a file in which some tables have another delay.
-func (c *chaos) rollFile() (string, func()) {
-	c.file++
-	return c.roll(func(id string) { c.rule(id, c.file) })
+// rollConfig gives each node a file in which some tables have another delay.
+func (c *chaos) rollConfig() (string, func()) {
+	c.configVersion++
+	return c.roll(func(id string) { c.writeConfigVersion(id, c.configVersion) })
 }
 
 // roll stops and starts one node after the other, as an operator would: the next one once the last one is back.
 func (c *chaos) roll(between func(id string)) (string, func()) {
-	if len(c.hurt) > 0 {
+	if len(c.faulty) > 0 {
 		return "", nil // an operator waits until that is over
 	}
-	for _, id := range trioIDs {
+	for _, id := range nodeIDs {
 		c.terminate(c.t, id)
 		between(id)
 		c.start(c.t, id)
 		if c.servers == 0 {
-			c.whole(c.t)
+			c.awaitHealthy(c.t)
 			continue
 		}
 		eventually(c.t, time.Minute, func() string {
@@ -259,16 +259,16 @@ func (c *chaos) roll(between func(id string)) (string, func()) {
 			return ""
 		})
 	}
-	return strings.Join(trioIDs, ", "), nil
+	return strings.Join(nodeIDs, ", "), nil
 }
 
-// calm reports whether nothing is being done to anybody.
-func (c *chaos) calm() bool { return len(c.hurt) == 0 && c.servers == 0 }
+// noFaultActive reports whether nothing is being done to anybody.
+func (c *chaos) noFaultActive() bool { return len(c.faulty) == 0 && c.servers == 0 }
 
-// harm notes that something is done to a node.
-func (c *chaos) harm(id string) (heal func()) {
-	c.hurt[id] = true
-	return func() { delete(c.hurt, id) }
+// markFaulty notes that something is done to a node.
+func (c *chaos) markFaulty(id string) (heal func()) {
+	c.faulty[id] = true
+	return func() { delete(c.faulty, id) }
 }
 
 func (c *chaos) must(err error) {

@@ -5,16 +5,16 @@ import (
 	"time"
 )
 
-func (c *chaos) freezeLeader() (string, func()) { return c.freezeOne(c.leading()) }
+func (c *chaos) freezeLeader() (string, func()) { return c.freezeOne(c.pickLeader()) }
 
-func (c *chaos) freezeFollower() (string, func()) { return c.freezeOne(c.following()) }
+func (c *chaos) freezeFollower() (string, func()) { return c.freezeOne(c.pickFollower()) }
 
 func (c *chaos) freezeOne(id string) (string, func()) {
 	if id == "" {
 		return "", nil
 	}
-	alone := c.calm()
-	heal := c.harm(id)
+	alone := c.noFaultActive()
+	heal := c.markFaulty(id)
 	c.freeze(id)
 	delete(c.nodes, id)
 	return id, func() {
@@ -24,7 +24,7 @@ func (c *chaos) freezeOne(id string) (string, func()) {
 		}
 		epoch, stays := c.epoch(), c.db.reader(c.t)
 		c.wake(id, heal)
-		c.whole(c.t)
+		c.awaitHealthy(c.t)
 		// Leadership may have moved on meanwhile, but who woke up has not taken the log from its successor.
 		if problem := stays(); problem != "" && c.epoch() == epoch {
 			c.t.Errorf("node %s woke up: %s", id, problem)
@@ -41,7 +41,7 @@ func (c *chaos) epoch() uint64 {
 }
 
 func (c *chaos) wake(id string, heal func()) {
-	c.auditor.order.wakes(time.Now().Truncate(time.Millisecond)) // as the broker counts
+	c.auditor.order.noteResume(time.Now().Truncate(time.Millisecond)) // as the broker counts
 	c.thaw(id)
 	heal()
 }

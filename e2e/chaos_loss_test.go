@@ -6,63 +6,63 @@ import (
 	"time"
 )
 
-// loses has one loss after the other, kills a node while each heals, and waits until the store equals its table again. Nobody gives a command.
+// injectLosses has one loss after the other, kills a node while each heals, and waits until the store equals its table again. Nobody gives a command.
 // What is lost is missing in Kafka for good, so the ledger rests, and the store alone is the proof.
-func (c *chaos) loses() {
+func (c *chaos) injectLosses() {
 	c.t.Helper()
-	c.store.judge() // the last round may have left its gap open
+	c.store.verify() // the last round may have left its gap open
 	for _, loss := range []struct {
 		name   string
 		happen func()
 		heals  time.Duration // in about this time
 	}{
-		{"rows cannot be read", func() { c.db.garble(c.t) }, 5 * time.Second},
+		{"rows cannot be read", func() { c.db.deleteUnreadably(c.t) }, 5 * time.Second},
 		{"Kafka loses a topic", func() { deleteTopic(c.t, c.brokers, c.store.cfg.Topics[0]) }, 20 * time.Second},
 		{"the log is lost", c.loseLog, 70 * time.Second},
 	} {
-		c.tally.rounds++
+		c.stats.rounds++
 		c.store.resume(true) // with a new table, its backfill would mend the loss as well
-		c.store.writesOn()
+		c.store.awaitWrites()
 		loss.happen()
 		c.t.Logf("%s  %s", time.Now().Format("15:04:05.000"), loss.name)
-		moment(c.t, upTo(c.dice, loss.heals)) // before, while or after it heals
-		c.inflict(faultsOf(c.t, "kill -9 of the leader")[0])
-		c.complete()
-		c.store.rest()
-		c.flows()
-		c.store.judge()
+		sleep(c.t, upTo(c.rng, loss.heals)) // before, while or after it heals
+		c.inject(faultsOf(c.t, "kill -9 of the leader")[0])
+		c.awaitRecovered()
+		c.store.stopWriting()
+		c.awaitPublished()
+		c.store.verify()
 	}
 }
 
 // loseLog takes log away that the pipeline has not read.
 func (c *chaos) loseLog() {
-	for _, id := range trioIDs {
+	for _, id := range nodeIDs {
 		c.kill(c.t, id)
 	}
-	c.store.writesOn()
-	c.db.lose(c.t)
-	c.store.writesOn()
-	c.start(c.t, trioIDs...)
+	c.store.awaitWrites()
+	c.db.loseUnread(c.t)
+	c.store.awaitWrites()
+	c.start(c.t, nodeIDs...)
 }
 
-// garbled deletes rows of the store's table.
-const garbled = "DELETE FROM store WHERE id > 200 AND id % 50 = 7"
+// unreadableDeleteSQL deletes rows of the store's table.
+const unreadableDeleteSQL = "DELETE FROM store WHERE id > 200 AND id % 50 = 7"
 
 // The log has another column of the deleted rows in place of their key.
-func (p *postgresDatabase) garble(t testing.TB) {
+func (p *postgresDatabase) deleteUnreadably(t testing.TB) {
 	t.Helper()
 	execute(t, p.url, `BEGIN; ALTER TABLE store ADD other BIGINT; UPDATE store SET other = id; ALTER TABLE store ALTER other SET NOT NULL;
-		CREATE UNIQUE INDEX other ON store (other); ALTER TABLE store REPLICA IDENTITY USING INDEX other; `+garbled+`;
+		CREATE UNIQUE INDEX other ON store (other); ALTER TABLE store REPLICA IDENTITY USING INDEX other; `+unreadableDeleteSQL+`;
 		ALTER TABLE store REPLICA IDENTITY DEFAULT; ALTER TABLE store DROP other; COMMIT`)
 }
 
-func (m *mysqlDatabase) garble(t testing.TB) {
+func (m *mysqlDatabase) deleteUnreadably(t testing.TB) {
 	t.Helper()
-	executeMySQL(t, m.server, m.database, "SET binlog_format = STATEMENT; "+garbled)
+	executeMySQL(t, m.server, m.database, "SET binlog_format = STATEMENT; "+unreadableDeleteSQL)
 }
 
-// writesOn waits until the application has written some more.
-func (s *chaosStore) writesOn() {
+// awaitWrites waits until the application has written some more.
+func (s *chaosStore) awaitWrites() {
 	before := s.wrote.Load()
 	eventually(s.chaos.t, time.Minute, func() string {
 		if n := s.wrote.Load() - before; n < 5 {
@@ -72,12 +72,12 @@ func (s *chaosStore) writesOn() {
 	})
 }
 
-func (p *postgresDatabase) lose(t testing.TB) {
+func (p *postgresDatabase) loseUnread(t testing.TB) {
 	t.Helper()
 	execute(t, p.url, "SELECT pg_terminate_backend(active_pid, 5000) FROM pg_replication_slots WHERE active", "SELECT pg_drop_replication_slot('"+p.slot+"')")
 }
 
-func (m *mysqlDatabase) lose(t testing.TB) {
+func (m *mysqlDatabase) loseUnread(t testing.TB) {
 	t.Helper()
-	purge(t, m.server)
+	purgeBinlog(t, m.server)
 }

@@ -58,13 +58,13 @@ func (m *mysqlDatabase) pipeline(address string, version int) string {
 - {match: {db}.*, topic: '{p}-{table}', delay: 4s}`))
 }
 
-func (m *mysqlDatabase) access() access {
-	return access{schema: m.database, read: mysqlRows(m.server, m.database), write: func(ctx context.Context, sql string) error {
+func (m *mysqlDatabase) access() appAccess {
+	return appAccess{schema: m.database, read: mysqlRows(m.server, m.database), write: func(ctx context.Context, sql string) error {
 		return m.server.Exec(ctx, m.database, sql)
 	}}
 }
 
-func (m *mysqlDatabase) sweep(ctx context.Context, rng *rand.Rand, begins func(int64)) (bool, error) {
+func (m *mysqlDatabase) bulkUpdate(ctx context.Context, rng *rand.Rand, begins func(int64)) (bool, error) {
 	s, err := m.join(ctx, -1-rng.IntN(2)) // none of the writers, and compressed or not
 	if err != nil {
 		return false, err
@@ -76,26 +76,26 @@ func (m *mysqlDatabase) sweep(ctx context.Context, rng *rand.Rand, begins func(i
 	})
 }
 
-func (m *mysqlDatabase) held(t testing.TB, after int64) []int64 {
+func (m *mysqlDatabase) committedAfter(t testing.TB, after int64) []int64 {
 	t.Helper()
-	return heldBy(t, m.server, m.database, after)
+	return ledgerIDsAfter(t, m.server, m.database, after)
 }
 
-// place is the number of a GTID. A position has it as its last one, and is behind it.
-func (m *mysqlDatabase) place(text string) (uint64, error) {
-	n, err := numberOf(text)
+// position is the number of a GTID. A position has it as its last one, and is behind it.
+func (m *mysqlDatabase) position(text string) (uint64, error) {
+	n, err := gtidNumber(text)
 	if strings.HasPrefix(text, m.server.Flavour()+":") {
 		n++
 	}
 	return n, err
 }
 
-func (m *mysqlDatabase) written(t testing.TB) uint64 {
+func (m *mysqlDatabase) endPosition(t testing.TB) uint64 {
 	t.Helper()
 	executed, err := m.server.Executed(t.Context())
 	var n uint64
 	if err == nil {
-		n, err = numberOf(executed)
+		n, err = gtidNumber(executed)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -103,7 +103,7 @@ func (m *mysqlDatabase) written(t testing.TB) uint64 {
 	return n + 1
 }
 
-func (m *mysqlDatabase) forgotten() func(context.Context) (uint64, error) { return nil }
+func (m *mysqlDatabase) confirmedPosition() func(context.Context) (uint64, error) { return nil }
 
 // reader is the newest of those whom the server sends its log: it may not know yet that one before has gone.
 func (m *mysqlDatabase) reader(t testing.TB) func() string {

@@ -13,7 +13,7 @@ import (
 )
 
 // TestChaos must fail when the nodes have a planted bug: else it would prove nothing.
-func TestThePlantedBugsAreFoundByTheChaos(t *testing.T) {
+func TestChaos_DetectsPlantedBugs(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	self, err := os.Executable()
 	if err != nil {

@@ -31,7 +31,7 @@ func startPostgresDatabase(t testing.TB, rows int) *postgresDatabase {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { closed(t, server.Close()) })
+	t.Cleanup(func() { noError(t, server.Close()) })
 	if err := server.CreateDatabase(t.Context(), chaosName); err != nil {
 		t.Fatal(err)
 	}
@@ -64,15 +64,15 @@ func (p *postgresDatabase) pipeline(address string, version int) string {
 - {match: public.*, topic: '{p}-{table}', delay: 8s}`))
 }
 
-func (p *postgresDatabase) access() access {
-	reader, writer := &postgres{url: p.url}, &postgres{url: p.url}
-	return access{schema: "public", read: reader.rows, write: func(ctx context.Context, sql string) error {
+func (p *postgresDatabase) access() appAccess {
+	reader, writer := &pgClient{url: p.url}, &pgClient{url: p.url}
+	return appAccess{schema: "public", read: reader.rows, write: func(ctx context.Context, sql string) error {
 		_, err := writer.exec(ctx, sql)
 		return err
 	}}
 }
 
-func (p *postgresDatabase) sweep(ctx context.Context, rng *rand.Rand, begins func(int64)) (bool, error) {
+func (p *postgresDatabase) bulkUpdate(ctx context.Context, rng *rand.Rand, begins func(int64)) (bool, error) {
 	conn, err := p.connect(ctx)
 	if err != nil {
 		return false, err
@@ -85,14 +85,14 @@ func (p *postgresDatabase) sweep(ctx context.Context, rng *rand.Rand, begins fun
 	})
 }
 
-func (p *postgresDatabase) held(t testing.TB, after int64) []int64 {
+func (p *postgresDatabase) committedAfter(t testing.TB, after int64) []int64 {
 	t.Helper()
 	return queryAll[int64](t, p.url, fmt.Sprintf("SELECT id FROM ledger WHERE id > %d", after))
 }
 
-func (p *postgresDatabase) place(text string) (uint64, error) { return placeIn(text) }
+func (p *postgresDatabase) position(text string) (uint64, error) { return lsnOf(text) }
 
-func (p *postgresDatabase) written(t testing.TB) uint64 {
+func (p *postgresDatabase) endPosition(t testing.TB) uint64 {
 	t.Helper()
 	lsn, err := parseLSN(query[string](t, p.url, "SELECT pg_current_wal_lsn()::text"))
 	if err != nil {
@@ -101,7 +101,7 @@ func (p *postgresDatabase) written(t testing.TB) uint64 {
 	return lsn
 }
 
-func (p *postgresDatabase) forgotten() func(context.Context) (uint64, error) {
+func (p *postgresDatabase) confirmedPosition() func(context.Context) (uint64, error) {
 	return confirmed(p.url, p.slot)
 }
 

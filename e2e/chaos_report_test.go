@@ -15,17 +15,17 @@ import (
 	"github.com/kafkasync/kafkasync/consumer"
 )
 
-// tally is what a run has survived.
-type tally struct {
-	rounds       int
-	incidents    []*incident
-	reported     int // of the incidents
-	transactions int
-	changes      int
-	repeats      int
-	sweeps, rows int           // large transactions, and what each of them updates
-	loaded       time.Duration // while the load wrote, and servers were away
-	problems     int
+// chaosStats is what a run has survived.
+type chaosStats struct {
+	rounds            int
+	incidents         []*incident
+	reported          int // of the incidents
+	transactions      int
+	changes           int
+	repeats           int
+	bulkUpdates, rows int           // large transactions, and what each of them updates
+	loaded            time.Duration // while the load wrote, and servers were away
+	problems          int
 }
 
 // incident is a fault that has happened.
@@ -37,28 +37,28 @@ type incident struct {
 	silence   time.Duration // the longest time after it in which no transaction came into Kafka; 0: not known
 }
 
-func (y *tally) count(transactions, changes, repeats int) {
+func (y *chaosStats) count(transactions, changes, repeats int) {
 	y.transactions += transactions
 	y.changes += changes
 	y.repeats += repeats
 }
 
 // silences looks at what a round's faults meant to a consumer.
-func (y *tally) silences(fresh []time.Time, b *bulks) {
+func (y *chaosStats) silences(fresh []time.Time, b *bulkChecker) {
 	for i := y.reported; i < len(y.incidents); i++ {
 		e := y.incidents[i]
-		e.inside = b.within(e.at) != nil
+		e.inside = b.activeAt(e.at) != nil
 		until := e.at.Add(20 * time.Second)
 		if i+1 < len(y.incidents) && y.incidents[i+1].at.Before(until) {
 			until = y.incidents[i+1].at
 		}
-		e.silence = silence(fresh, e.at, until)
+		e.silence = longestSilence(fresh, e.at, until)
 	}
 	y.reported = len(y.incidents)
 }
 
-// silence is the longest time without one of these moments in a span. What lasted beyond it belongs to what came next.
-func silence(moments []time.Time, from, until time.Time) time.Duration {
+// longestSilence is the longest time without one of these moments in a span. What lasted beyond it belongs to what came next.
+func longestSilence(moments []time.Time, from, until time.Time) time.Duration {
 	longest, last := time.Duration(0), from
 	i, _ := slices.BinarySearchFunc(moments, from, time.Time.Compare)
 	for ; i < len(moments) && last.Before(until); i++ {
@@ -71,23 +71,23 @@ func silence(moments []time.Time, from, until time.Time) time.Duration {
 	return longest
 }
 
-func (y *tally) judged(t testing.TB, problems []string) {
+func (y *chaosStats) logRound(t testing.TB, problems []string) {
 	t.Helper()
 	y.problems += len(problems)
 	t.Logf("round %d is judged: %d transactions and %d changes until now, %d repeats, %d problems", y.rounds, y.transactions, y.changes, y.repeats, len(problems))
 }
 
 // rate is how many transactions committed in a second, while the load wrote.
-func (y *tally) rate() float64 { return float64(y.transactions) / y.loaded.Seconds() }
+func (y *chaosStats) rate() float64 { return float64(y.transactions) / y.loaded.Seconds() }
 
 // report is the end of a run, for a person.
-func (y *tally) report(w *healing, backfills int) string {
+func (y *chaosStats) report(w *delayChecker, backfills int) string {
 	var text strings.Builder
 	fmt.Fprintf(&text, "chaos: %d rounds, %d lost or wrong\n", y.rounds, y.problems)
 	fmt.Fprintf(&text, "  %d transactions (%.0f/s) with %d changes; %d of them updated %d rows each; %d repeats (%.1f%%); %d backfills\n",
-		y.transactions, y.rate(), y.changes, y.sweeps, y.rows, y.repeats, 100*float64(y.repeats)/float64(max(1, y.changes)), backfills)
+		y.transactions, y.rate(), y.changes, y.bulkUpdates, y.rows, y.repeats, 100*float64(y.repeats)/float64(max(1, y.changes)), backfills)
 	late := w.lateness()
-	fmt.Fprintf(&text, "  %d delay messages, none early; one of a later message stood in for %d; late by %s (median), %s (99%%), %s (99.9%%)\n", w.count, w.spared, late[0], late[1], late[2])
+	fmt.Fprintf(&text, "  %d delay messages, none early; one of a later message stood in for %d; late by %s (median), %s (99%%), %s (99.9%%)\n", w.count, w.superseded, late[0], late[1], late[2])
 	fmt.Fprintf(&text, "  %-46s %5s %7s   %s\n", "fault", "times", "in bulk", "longest time without a new transaction in Kafka, where it came alone")
 	for _, f := range faults() {
 		times, inside, all := y.of(f.kind)
@@ -105,7 +105,7 @@ func (y *tally) report(w *healing, backfills int) string {
 }
 
 // of is how often a kind of fault happened, and how long the silences after it were, in order.
-func (y *tally) of(kind string) (times, inside int, silences []time.Duration) {
+func (y *chaosStats) of(kind string) (times, inside int, silences []time.Duration) {
 	for _, e := range y.incidents {
 		if e.kind != kind {
 			continue
@@ -123,22 +123,22 @@ func (y *tally) of(kind string) (times, inside int, silences []time.Duration) {
 
 // A run of countsFrom minutes or more counts, or is invalid: with fewer faults of a kind than each it proves too little.
 const (
-	countsFrom = 30
-	each       = 5
+	minValidMinutes  = 30
+	minFaultsPerKind = 5
 )
 
 // rare are the kinds of faults that have come less often.
-func (y *tally) rare() (kinds []string) {
+func (y *chaosStats) rare() (kinds []string) {
 	for _, f := range faults() {
-		if times, _, _ := y.of(f.kind); times < each {
-			kinds = append(kinds, fmt.Sprintf("%d of %q, want %d", times, f.kind, each))
+		if times, _, _ := y.of(f.kind); times < minFaultsPerKind {
+			kinds = append(kinds, fmt.Sprintf("%d of %q, want %d", times, f.kind, minFaultsPerKind))
 		}
 	}
 	return kinds
 }
 
 // valid fails a run that was long enough to count, and proves too little.
-func (y *tally) valid(t testing.TB, minutes int) {
+func (y *chaosStats) valid(t testing.TB, minutes int) {
 	t.Helper()
 	const rate = 300
 	lacks := y.rare()
@@ -157,23 +157,23 @@ func (y *tally) valid(t testing.TB, minutes int) {
 	switch {
 	case len(lacks) == 0:
 		t.Logf("the run counts; faults inside a large transaction: %v of kinds %q", len(inside), slices.Sorted(maps.Keys(inside)))
-	case minutes < countsFrom:
+	case minutes < minValidMinutes:
 		t.Logf("the run is too short to count: %s", strings.Join(lacks, "; "))
 	default:
 		t.Errorf("the run is invalid: %s", strings.Join(lacks, "; "))
 	}
 }
 
-// delayers says how each delay stands of which messages are still owed: what every node's status says of it, how far its
+// describeDelayers says how each delay stands of which messages are still owed: what every node's status says of it, how far its
 // consumer group is in each partition, and which member has which partitions.
-func (c *chaos) delayers(owed map[time.Duration]map[string]bool) string {
+func (c *chaos) describeDelayers(owed map[time.Duration]map[string]bool) string {
 	var all strings.Builder
 	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
 	defer cancel()
 	for _, delay := range slices.Sorted(maps.Keys(owed)) {
 		topics, group := slices.Sorted(maps.Keys(owed[delay])), fmt.Sprintf("%s-delayer-%d", c.sites["a"].name, delay.Milliseconds())
 		_, _ = fmt.Fprintf(&all, "messages with the delay %s are owed on %v\n", delay, topics)
-		for _, id := range trioIDs {
+		for _, id := range nodeIDs {
 			status, err := c.sites[id].status(ctx)
 			if err != nil {
 				_, _ = fmt.Fprintf(&all, "  node %s: %v\n", id, err)
@@ -186,14 +186,14 @@ func (c *chaos) delayers(owed map[time.Duration]map[string]bool) string {
 		}
 		lags, err := consumer.Lag(ctx, consumer.Config{Brokers: []string{c.brokers}, Topics: topics, Name: group})
 		_, _ = fmt.Fprintf(&all, "  group %s: %+v (%v)\n", group, lags, err)
-		held, err := holders(ctx, c.brokers, group)
+		held, err := describeGroup(ctx, c.brokers, group)
 		_, _ = fmt.Fprintf(&all, "  members: %s (%v)\n", held, err)
 	}
 	return all.String()
 }
 
-// holders returns the state of a consumer group, and the partitions of each member.
-func holders(ctx context.Context, brokers, group string) (string, error) {
+// describeGroup returns the state of a consumer group, and the partitions of each member.
+func describeGroup(ctx context.Context, brokers, group string) (string, error) {
 	client, err := kgo.NewClient(kgo.SeedBrokers(brokers))
 	if err != nil {
 		return "", err

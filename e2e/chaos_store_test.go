@@ -21,21 +21,21 @@ const storeRows = 10_000
 type chaosStore struct {
 	*mirror
 
-	chaos  *chaos
-	write  func(ctx context.Context, sql string) error
-	rounds int
-	judged bool          // the current table has been compared with the mirror
-	stop   chan struct{} // ends the writer
-	wait   sync.WaitGroup
-	wrote  atomic.Int64 // statements in this round
-	failed error        // the last one
+	chaos    *chaos
+	write    func(ctx context.Context, sql string) error
+	rounds   int
+	verified bool          // the current table has been compared with the mirror
+	stop     chan struct{} // ends the writer
+	wait     sync.WaitGroup
+	wrote    atomic.Int64 // statements in this round
+	failed   error        // the last one
 }
 
 func newChaosStore(c *chaos) *chaosStore {
 	db := c.db.access()
-	s := &chaosStore{chaos: c, write: db.write, judged: true}
+	s := &chaosStore{chaos: c, write: db.write, verified: true}
 	topic := c.load.topic("store")
-	s.mirror = &mirror{table: db.schema + ".store", from: "store", kept: kept, read: db.read, cfg: consumer.Config{
+	s.mirror = &mirror{table: db.schema + ".store", from: "store", permanentRows: permanentRows, read: db.read, cfg: consumer.Config{
 		Brokers: []string{c.brokers}, Topics: []string{topic}, Name: topic, RetryMin: 10 * time.Millisecond, RetryMax: time.Second,
 	}}
 	s.begin(c.t)
@@ -45,9 +45,9 @@ func newChaosStore(c *chaos) *chaosStore {
 // beginRound writes to the table until rest. Inserts would postpone the sweep of a replaced table, so only its first round has them.
 func (s *chaosStore) beginRound() {
 	s.chaos.t.Helper()
-	first := s.judged
+	first := s.verified
 	if first {
-		s.renew()
+		s.replaceTable()
 	}
 	s.resume(first)
 }
@@ -56,32 +56,32 @@ func (s *chaosStore) beginRound() {
 func (s *chaosStore) endRound() {
 	s.chaos.t.Helper()
 	if s.openGaps() == 0 {
-		s.judge()
+		s.verify()
 	}
 }
 
-// renew replaces the table. Postgres does not send the rows, because the table has never been in
+// replaceTable replaces the table. Postgres does not send the rows, because the table has never been in
 // the publication when they are committed. On MySQL a rule leaves them out as long as the table is a draft. Some rows of the
 // last table are gone, of which only the end of the backfill tells.
-func (s *chaosStore) renew() {
+func (s *chaosStore) replaceTable() {
 	c := s.chaos
 	c.t.Helper()
-	s.rounds, s.judged = s.rounds+1, false
+	s.rounds, s.verified = s.rounds+1, false
 	c.must(s.write(c.t.Context(), fmt.Sprintf(`CREATE TABLE draft (id BIGINT PRIMARY KEY, name VARCHAR(20)); %s;
 		DELETE FROM draft WHERE id > %d AND id %% 9 = %d; UPDATE draft SET name = 'round %d';
-		DROP TABLE IF EXISTS store; ALTER TABLE draft RENAME TO store`, insertion("draft", 1, storeRows), kept, s.rounds%9, s.rounds)))
+		DROP TABLE IF EXISTS store; ALTER TABLE draft RENAME TO store`, insertSQL("draft", 1, storeRows), permanentRows, s.rounds%9, s.rounds)))
 }
 
 // resume writes to the table until rest.
 func (s *chaosStore) resume(inserts bool) {
 	s.stop = make(chan struct{})
 	s.wrote.Store(0)
-	dice := rand.New(rand.NewPCG(s.chaos.load.seed, uint64(s.chaos.tally.rounds)))
-	s.wait.Go(func() { s.disturb(dice, inserts) })
+	rng := rand.New(rand.NewPCG(s.chaos.load.seed, uint64(s.chaos.stats.rounds)))
+	s.wait.Go(func() { s.disturb(rng, inserts) })
 }
 
 // disturb updates rows. With inserts, it also deletes rows and inserts half of them again. Failures are ignored: the database may be down.
-func (s *chaosStore) disturb(dice *rand.Rand, inserts bool) {
+func (s *chaosStore) disturb(rng *rand.Rand, inserts bool) {
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
 	for {
@@ -90,9 +90,9 @@ func (s *chaosStore) disturb(dice *rand.Rand, inserts bool) {
 		case <-s.stop:
 			return
 		}
-		sql := fmt.Sprintf("UPDATE store SET name = 'change %d' WHERE id %% 500 = %d", s.wrote.Load(), dice.IntN(500))
-		if first := kept + 1 + dice.IntN(storeRows-kept-9); inserts {
-			sql = fmt.Sprintf("DELETE FROM store WHERE id BETWEEN %d AND %d; %s; %s", first, first+9, insertion("store", first, first+4), sql)
+		sql := fmt.Sprintf("UPDATE store SET name = 'change %d' WHERE id %% 500 = %d", s.wrote.Load(), rng.IntN(500))
+		if first := permanentRows + 1 + rng.IntN(storeRows-permanentRows-9); inserts {
+			sql = fmt.Sprintf("DELETE FROM store WHERE id BETWEEN %d AND %d; %s; %s", first, first+9, insertSQL("store", first, first+4), sql)
 		}
 		if err := s.write(s.chaos.t.Context(), sql); err != nil {
 			s.failed = err
@@ -102,8 +102,8 @@ func (s *chaosStore) disturb(dice *rand.Rand, inserts bool) {
 	}
 }
 
-// rest ends the writing, and says how far the gap has come under the faults.
-func (s *chaosStore) rest() {
+// stopWriting ends the writing, and says how far the gap has come under the faults.
+func (s *chaosStore) stopWriting() {
 	c := s.chaos
 	c.t.Helper()
 	close(s.stop)
@@ -119,12 +119,12 @@ func (s *chaosStore) openGaps() int {
 	return len(gaps) - len(s.without(gaps))
 }
 
-// judge waits until the mirror equals the table, which it does only after the backfill of the gap, and the gap is closed.
-func (s *chaosStore) judge() {
+// verify waits until the mirror equals the table, which it does only after the backfill of the gap, and the gap is closed.
+func (s *chaosStore) verify() {
 	c := s.chaos
 	c.t.Helper()
 	const limit = 8 * time.Minute // a table rests between two repairs, and here one follows the other
-	s.equals(c.t, limit)
+	s.awaitEqual(c.t, limit)
 	eventually(c.t, limit, func() string {
 		status, err := c.any().status(c.t.Context())
 		if err != nil {
@@ -135,7 +135,7 @@ func (s *chaosStore) judge() {
 		}
 		return ""
 	})
-	s.judged = true
+	s.verified = true
 }
 
 // without leaves out the gaps of the table.

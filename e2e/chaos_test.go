@@ -19,18 +19,18 @@ import (
 type chaos struct {
 	*chaosCluster
 
-	dice    *rand.Rand
-	bulks   *bulks
-	fills   *fills
-	hurt    map[string]bool // nodes that something is being done to
-	servers int             // that are away
-	cuts    int             // of the lines, that last
-	lost    bool            // what is on one of the disks, until all nodes are well again
-	file    int             // version that was rolled out last
-	cards   []fault         // whose turn comes next
-	store   *chaosStore
-	auditor *auditor
-	tally   *tally
+	rng           *rand.Rand
+	bulks         *bulkChecker
+	backfills     *backfillChecker
+	faulty        map[string]bool // nodes that something is being done to
+	servers       int             // that are away
+	cuts          int             // of the lines, that last
+	lost          bool            // what is on one of the disks, until all nodes are well again
+	configVersion int             // version that was rolled out last
+	deck          []fault         // whose turn comes next
+	store         *chaosStore
+	auditor       *auditor
+	stats         *chaosStats
 }
 
 // The rows of the large transaction, and the writers beside it.
@@ -57,27 +57,27 @@ func TestChaos(t *testing.T) {
 			f = chaotic.with(bug)
 		}
 		c := newChaos(t, f, sourceOfChaos(), shortRows)
-		c.once(faults())
-		c.loses()
+		c.runEachOnce(faults())
+		c.injectLosses()
 		c.end()
 		return
 	}
 	c := newChaos(t, chaotic, sourceOfChaos(), chaosRows)
 	c.load.pace = chaosWriters
-	c.goOn(minutes)
-	c.loses()
+	c.runRandom(minutes)
+	c.injectLosses()
 	c.end()
-	c.tally.valid(t, minutes)
+	c.stats.valid(t, minutes)
 }
 
 // A MySQL and a MariaDB take the faults that have most to do with their log. E2E_CHAOS_SOURCE lets TestChaos have all of them.
-func TestChaosOfMySQLAndMariaDB(t *testing.T) {
+func TestChaos_MySQLAndMariaDB(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	for _, source := range []string{"mysql", "mariadb"} {
 		t.Run(source, func(t *testing.T) {
 			c := newChaos(t, chaoticRaced, source, fewRows)
-			c.once(faultsOf(t, "kill -9 of the leader", "the database restarts, as in a crash", "SIGSTOP of the leader", "two nodes are down"))
-			c.loses()
+			c.runEachOnce(faultsOf(t, "kill -9 of the leader", "the database restarts, as in a crash", "SIGSTOP of the leader", "two nodes are down"))
+			c.injectLosses()
 			c.end()
 		})
 	}
@@ -86,20 +86,20 @@ func TestChaosOfMySQLAndMariaDB(t *testing.T) {
 // newChaos starts the cluster. The large table is filled before anybody looks.
 func newChaos(t testing.TB, f flavour, source string, rows int) *chaos {
 	t.Helper()
-	c := &chaos{hurt: map[string]bool{}, tally: &tally{rows: rows}}
+	c := &chaos{faulty: map[string]bool{}, stats: &chaosStats{rows: rows}}
 	c.chaosCluster = newChaosCluster(t, f, startDatabase(t, source, rows))
-	c.dice = rand.New(rand.NewPCG(c.load.seed, 1))
-	c.bulks, c.fills = newBulks(c.load.topic("big"), rows), &fills{rows: rows}
-	c.start(t, trioIDs...)
-	c.whole(t)
-	c.samples, c.seen = watchCluster(t, c.db.place, c.db.forgotten(), c.sites["a"], c.sites["b"], c.sites["c"])
+	c.rng = rand.New(rand.NewPCG(c.load.seed, 1))
+	c.bulks, c.backfills = newBulkChecker(c.load.topic("big"), rows), &backfillChecker{rows: rows}
+	c.start(t, nodeIDs...)
+	c.awaitHealthy(t)
+	c.samples, c.seen = watchCluster(t, c.db.position, c.db.confirmedPosition(), c.sites["a"], c.sites["b"], c.sites["c"])
 	c.store = newChaosStore(c)
 	c.auditor = newAuditor(c)
 	return c
 }
 
-// once has each of these faults once, and is over soon.
-func (c *chaos) once(all []fault) {
+// runEachOnce has each of these faults once, and is over soon.
+func (c *chaos) runEachOnce(all []fault) {
 	c.t.Helper()
 	for i := range all {
 		all[i].minDuration, all[i].maxDuration = 300*time.Millisecond, 1500*time.Millisecond
@@ -110,35 +110,35 @@ func (c *chaos) once(all []fault) {
 	}
 }
 
-// goOn draws faults until the time is over, and every kind of them has come as often as it has to.
-func (c *chaos) goOn(minutes int) {
+// runRandom draws faults until the time is over, and every kind of them has come as often as it has to.
+func (c *chaos) runRandom(minutes int) {
 	c.t.Helper()
-	for until := time.Now().Add(time.Duration(minutes) * time.Minute); time.Now().Before(until) || minutes >= countsFrom && len(c.tally.rare()) > 0; {
-		c.round(c.draw(3+c.dice.IntN(3)), c.dice.IntN(2) == 0, true)
+	for until := time.Now().Add(time.Duration(minutes) * time.Minute); time.Now().Before(until) || minutes >= minValidMinutes && len(c.stats.rare()) > 0; {
+		c.round(c.draw(3+c.rng.IntN(3)), c.rng.IntN(2) == 0, true)
 	}
 }
 
 // draw takes faults like cards, so that each kind has its turn.
 func (c *chaos) draw(n int) (cards []fault) {
-	for len(c.cards) < n {
+	for len(c.deck) < n {
 		more := faults()
-		c.dice.Shuffle(len(more), func(i, j int) { more[i], more[j] = more[j], more[i] })
-		c.cards = append(c.cards, more...)
+		c.rng.Shuffle(len(more), func(i, j int) { more[i], more[j] = more[j], more[i] })
+		c.deck = append(c.deck, more...)
 	}
-	cards, c.cards = c.cards[:n:n], c.cards[n:]
+	cards, c.deck = c.deck[:n:n], c.deck[n:]
 	return cards
 }
 
 // round lets the load in, does the faults, heals everything and judges.
 func (c *chaos) round(cards []fault, bulk, overlapping bool) {
 	c.t.Helper()
-	c.tally.rounds++
+	c.stats.rounds++
 	c.load.start(c.t)
 	began := time.Now()
-	c.load.goesOn(c.t)
-	c.fill()
+	c.load.awaitProgress(c.t)
+	c.startBackfill()
 	if bulk {
-		c.sweep()
+		c.bulkUpdate()
 	}
 	c.store.beginRound()
 	for len(cards) > 0 {
@@ -147,42 +147,42 @@ func (c *chaos) round(cards []fault, bulk, overlapping bool) {
 		switch {
 		case !overlapping:
 		case first.server:
-			inner = min(len(cards), 1+c.dice.IntN(2))
-		case c.dice.IntN(3) == 0:
+			inner = min(len(cards), 1+c.rng.IntN(2))
+		case c.rng.IntN(3) == 0:
 			inner = min(len(cards), 1)
 		}
-		c.inflict(first, cards[:inner]...)
+		c.inject(first, cards[:inner]...)
 		cards = cards[inner:]
-		if !overlapping || c.dice.IntN(3) > 0 { // else the next one comes while the cluster still recovers
-			c.complete()
+		if !overlapping || c.rng.IntN(3) > 0 { // else the next one comes while the cluster still recovers
+			c.awaitRecovered()
 		}
 	}
-	c.complete()
+	c.awaitRecovered()
 	c.load.finish(c.t)
-	c.store.rest()
-	c.tally.loaded += time.Since(began)
-	c.flows()
-	c.filled()
+	c.store.stopWriting()
+	c.stats.loaded += time.Since(began)
+	c.awaitPublished()
+	c.awaitBackfills()
 	c.auditor.audit()
 	c.store.endRound()
 }
 
-// complete waits until all nodes are well and have everything.
-func (c *chaos) complete() {
+// awaitRecovered waits until all nodes are well and have everything.
+func (c *chaos) awaitRecovered() {
 	c.t.Helper()
-	c.whole(c.t)
+	c.awaitHealthy(c.t)
 	c.lost = false
 }
 
-// flows waits until all that was written until now is published, unless the pipeline has stopped. A busy machine takes
+// awaitPublished waits until all that was written until now is published, unless the pipeline has stopped. A busy machine takes
 // minutes to send a large transaction again, so time alone is no problem: two minutes without a message are one.
-func (c *chaos) flows() {
+func (c *chaos) awaitPublished() {
 	c.t.Helper()
-	end := c.db.written(c.t)
+	end := c.db.endPosition(c.t)
 	var last string
 	moved, inspected := time.Now(), time.Time{}
 	eventually(c.t, 20*time.Minute, func() string {
-		ids := c.unhurt()
+		ids := c.healthyNodes()
 		if len(ids) == 0 {
 			return "there is nobody to ask"
 		}
@@ -193,65 +193,65 @@ func (c *chaos) flows() {
 		case p.State == "stopped":
 			c.t.Fatalf("the pipeline has stopped: %s", p.Error)
 		}
-		at, err := c.db.place(p.Position)
+		at, err := c.db.position(p.Position)
 		if err == nil && at >= end {
 			return ""
 		}
 		if time.Since(inspected) > 5*time.Second {
-			now := fmt.Sprint(p.Position, ends(c.t, c.brokers, c.bulks.topic).total())
+			now := fmt.Sprint(p.Position, endOffsets(c.t, c.brokers, c.bulks.topic).total())
 			if inspected = time.Now(); now != last {
 				last, moved = now, inspected
 			}
 		}
 		problem := fmt.Sprintf("the pipeline is %s at %s (%v), want it to be %d places further: %s", p.State, p.Position, err, end-at, p.Error)
 		if time.Since(moved) > 2*time.Minute {
-			c.t.Fatalf("nothing has moved for two minutes: %s\n%s", problem, cmp.Or(c.nodes[c.leads()], c.nodes[ids[0]]).stacks(c.t))
+			c.t.Fatalf("nothing has moved for two minutes: %s\n%s", problem, cmp.Or(c.nodes[c.currentLeader()], c.nodes[ids[0]]).stacks(c.t))
 		}
 		return problem
 	})
 }
 
-// inflict does something, and others while it lasts.
-func (c *chaos) inflict(f fault, meanwhile ...fault) {
+// inject does something, and others while it lasts.
+func (c *chaos) inject(f fault, meanwhile ...fault) {
 	c.t.Helper()
-	alone := c.calm() && !c.lost && len(meanwhile) == 0 // who has lost his data is no help until he has it again
+	alone := c.noFaultActive() && !c.lost && len(meanwhile) == 0 // who has lost his data is no help until he has it again
 	e := &incident{kind: f.kind, at: time.Now(), alone: alone}
-	who, undo := f.does(c)
+	who, undo := f.inject(c)
 	if who == "" {
 		c.t.Logf("%s: there is nobody to do it to, its turn comes later", f.kind)
-		c.cards = append(c.cards, f)
+		c.deck = append(c.deck, f)
 		return
 	}
 	e.who = who
-	c.tally.incidents = append(c.tally.incidents, e)
+	c.stats.incidents = append(c.stats.incidents, e)
 	c.t.Logf("%s  %s: %s", e.at.Format("15:04:05.000"), f.kind, who)
 	if undo == nil {
 		return
 	}
 	for _, m := range meanwhile {
-		moment(c.t, upTo(c.dice, time.Second))
-		c.inflict(m)
+		sleep(c.t, upTo(c.rng, time.Second))
+		c.inject(m)
 	}
-	moment(c.t, f.minDuration+upTo(c.dice, f.maxDuration-f.minDuration))
-	if alone && f.bearable {
-		c.flows() // the others go on without it
+	sleep(c.t, f.minDuration+upTo(c.rng, f.maxDuration-f.minDuration))
+	if alone && f.tolerated {
+		c.awaitPublished() // the others go on without it
 	}
 	undo()
 	c.t.Logf("%s  %s: %s: that is over", time.Now().Format("15:04:05.000"), f.kind, who)
 }
 
-// sweep updates every row of the large table, and returns when a part of that is in Kafka.
-func (c *chaos) sweep() {
+// bulkUpdate updates every row of the large table, and returns when a part of that is in Kafka.
+func (c *chaos) bulkUpdate() {
 	c.t.Helper()
-	before := ends(c.t, c.brokers, c.bulks.topic).total()
+	before := endOffsets(c.t, c.brokers, c.bulks.topic).total()
 	for committed := false; !committed; {
 		var err error
-		committed, err = c.db.sweep(c.t.Context(), c.dice, func(tx int64) { c.bulks.began[tx] = true })
+		committed, err = c.db.bulkUpdate(c.t.Context(), c.rng, func(tx int64) { c.bulks.began[tx] = true })
 		c.must(err)
 	}
-	part := before + 1 + c.dice.Int64N(int64(c.bulks.rows)/2)
+	part := before + 1 + c.rng.Int64N(int64(c.bulks.rows)/2)
 	eventually(c.t, 10*time.Minute, func() string {
-		if end := ends(c.t, c.brokers, c.bulks.topic).total(); end < part {
+		if end := endOffsets(c.t, c.brokers, c.bulks.topic).total(); end < part {
 			return fmt.Sprintf("%s ends at %d, want %d", c.bulks.topic, end, part)
 		}
 		return ""
@@ -261,20 +261,20 @@ func (c *chaos) sweep() {
 // end lets all delay messages come, and reports.
 func (c *chaos) end() {
 	c.t.Helper()
-	c.auditor.healed()
+	c.auditor.awaitDelayMessages()
 	c.samples.end()
-	c.t.Log(c.tally.report(c.auditor.healing, c.fills.judged))
-	c.warnings(c.t)
-	for _, id := range trioIDs {
+	c.t.Log(c.stats.report(c.auditor.delays, c.backfills.verified))
+	c.logWarnings(c.t)
+	for _, id := range nodeIDs {
 		c.terminate(c.t, id)
 	}
 }
 
-// leads is who leads now, as one of the nodes says that nothing is done to; "" if none knows.
-func (c *chaos) leads() string {
+// currentLeader is who leads now, as one of the nodes says that nothing is done to; "" if none knows.
+func (c *chaos) currentLeader() string {
 	ctx, cancel := context.WithTimeout(c.t.Context(), time.Second)
 	defer cancel()
-	for _, id := range c.unhurt() {
+	for _, id := range c.healthyNodes() {
 		if status, err := c.sites[id].status(ctx); err == nil && status.Cluster.Leader != "" {
 			return status.Cluster.Leader
 		}
@@ -282,43 +282,43 @@ func (c *chaos) leads() string {
 	return ""
 }
 
-// unhurt are the nodes that nothing is done to.
-func (c *chaos) unhurt() (ids []string) {
+// healthyNodes are the nodes that nothing is done to.
+func (c *chaos) healthyNodes() (ids []string) {
 	for _, id := range slices.Sorted(maps.Keys(c.nodes)) {
-		if !c.hurt[id] {
+		if !c.faulty[id] {
 			ids = append(ids, id)
 		}
 	}
 	return ids
 }
 
-// leading picks the leader, or any node if nobody can say who that is; "" if something is done to all of them.
-func (c *chaos) leading() string {
-	leader, ids := c.leads(), c.unhurt()
+// pickLeader picks the leader, or any node if nobody can say who that is; "" if something is done to all of them.
+func (c *chaos) pickLeader() string {
+	leader, ids := c.currentLeader(), c.healthyNodes()
 	switch {
 	case slices.Contains(ids, leader):
 		return leader
 	case len(ids) == 0:
 		return ""
 	default:
-		return ids[c.dice.IntN(len(ids))]
+		return ids[c.rng.IntN(len(ids))]
 	}
 }
 
-// following picks a node that does not lead.
-func (c *chaos) following() string {
-	leader := c.leads()
-	ids := slices.DeleteFunc(c.unhurt(), func(id string) bool { return id == leader })
+// pickFollower picks a node that does not lead.
+func (c *chaos) pickFollower() string {
+	leader := c.currentLeader()
+	ids := slices.DeleteFunc(c.healthyNodes(), func(id string) bool { return id == leader })
 	if len(ids) == 0 {
 		return ""
 	}
-	return ids[c.dice.IntN(len(ids))]
+	return ids[c.rng.IntN(len(ids))]
 }
 
-// either picks the leader or another one.
-func (c *chaos) either() string {
-	if c.dice.IntN(2) == 0 {
-		return c.leading()
+// pickNode picks the leader or another one.
+func (c *chaos) pickNode() string {
+	if c.rng.IntN(2) == 0 {
+		return c.pickLeader()
 	}
-	return c.following()
+	return c.pickFollower()
 }

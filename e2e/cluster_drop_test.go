@@ -2,12 +2,12 @@ package e2e_test
 
 import "time"
 
-// staysDropped drops the pipeline, and lets another node lead that has it in its file.
-func (s *stand) staysDropped() {
+// checkStaysDropped drops the pipeline, and lets another node lead that has it in its file.
+func (s *loadedCluster) checkStaysDropped() {
 	s.t.Helper()
 	before := s.leader(s.t)
-	s.any().succeeds(s.t, "pipeline", "drop", "trio", "--yes")
-	s.any().succeeds(s.t, "member", "transfer", "--yes")
+	s.any().mustRun(s.t, "pipeline", "drop", "trio", "--yes")
+	s.any().mustRun(s.t, "member", "transfer", "--yes")
 	eventually(s.t, time.Minute, func() string {
 		status, err := s.any().status(s.t.Context())
 		if err != nil {

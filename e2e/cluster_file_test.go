@@ -15,21 +15,21 @@ import (
 
 // The nodes of this cluster prove to one another who they are. A table is added to the file of one node after the other. While the files differ, only who has the newest
 // may lead: another one hands over, as soon as there is somebody to hand over to.
-func TestATableIsAddedToTheFilesOneAfterTheOther(t *testing.T) {
+func TestCluster_AddsTableByRollingConfigChange(t *testing.T) {
 	t.Parallel()
 	url, topic, brokers := devtest.Database(t), devtest.Topic(t), devtest.Kafka(t).Brokers()
 	execute(t, url, "CREATE TABLE products (id int PRIMARY KEY)", "CREATE TABLE orders (id int PRIMARY KEY)")
 	products := fmt.Sprintf("- {match: public.products, topic: %s-products}", topic)
 	older := pipelineText("rolling", url, products)
 	newer := pipelineText("rolling", url, products+fmt.Sprintf("\n- {match: public.orders, topic: %s-orders}", topic))
-	c := newTrio(t, raced, fmt.Sprintf("brokers: [%s]", brokers), older)
-	c.proves(t, older)
-	c.start(t, trioIDs...)
-	c.whole(t)
-	c.checked(t)
+	c := newTestCluster(t, raced, fmt.Sprintf("brokers: [%s]", brokers), older)
+	c.enableTLS(t, older)
+	c.start(t, nodeIDs...)
+	c.awaitHealthy(t)
+	c.runCheck(t)
 
 	first := c.follower(t)
-	c.renew(t, first, newer)
+	c.restartWith(t, first, newer)
 	if _, errs, code := c.any().command(t, "member", "transfer", first, "--yes"); code != 0 {
 		t.Fatalf("member transfer: got exit status %d and %s", code, errs)
 	}
@@ -41,13 +41,13 @@ func TestATableIsAddedToTheFilesOneAfterTheOther(t *testing.T) {
 		return ""
 	})
 	execute(t, url, "INSERT INTO orders VALUES (1)", "INSERT INTO products VALUES (1)")
-	drained(t, url, "kafkasync_rolling")
+	awaitDrained(t, url, "kafkasync_rolling")
 
 	// The others have the older file: whichever leads waits, and says what would help.
 	c.kill(t, first)
 	execute(t, url, "INSERT INTO orders VALUES (2)")
-	c.waits(t)
-	if out, _, _ := c.any().command(t, "status"); !strings.Contains(unfolded(out), "the node's config file omits public.orders of pipeline rolling") {
+	c.awaitOmittedTableError(t)
+	if out, _, _ := c.any().command(t, "status"); !strings.Contains(oneLine(out), "the node's config file omits public.orders of pipeline rolling") {
 		t.Errorf("got %s, want the nodes whose file lacks the table", out)
 	}
 
@@ -58,18 +58,18 @@ func TestATableIsAddedToTheFilesOneAfterTheOther(t *testing.T) {
 		t.Errorf("got the leader %s, want %s, which has the newer file", got, first)
 	}
 	t.Logf("the pipeline streams %s after the node with the newer file was started", time.Since(began).Round(time.Millisecond))
-	c.loggedHandovers(t, first)
-	for _, id := range trioIDs {
+	c.checkHandoverLogs(t, first)
+	for _, id := range nodeIDs {
 		if id != first {
-			c.renew(t, id, newer)
+			c.restartWith(t, id, newer)
 		}
 	}
 	execute(t, url, "INSERT INTO orders VALUES (3)", "INSERT INTO products VALUES (3)")
-	drained(t, url, "kafkasync_rolling")
-	c.everywhereWell(t)
+	awaitDrained(t, url, "kafkasync_rolling")
+	c.requireNoErrors(t)
 	found := map[string][]string{}
 	names := []string{topic + "-orders", topic + "-products"}
-	readTo(t, brokers, ends(t, brokers, names...), func(r *kgo.Record) { found[r.Topic] = append(found[r.Topic], string(r.Key)) })
+	readTo(t, brokers, endOffsets(t, brokers, names...), func(r *kgo.Record) { found[r.Topic] = append(found[r.Topic], string(r.Key)) })
 	for name, want := range map[string][]string{names[0]: {"1", "2", "3"}, names[1]: {"1", "3"}} {
 		for _, key := range want {
 			if !slices.Contains(found[name], key) {
@@ -77,12 +77,12 @@ func TestATableIsAddedToTheFilesOneAfterTheOther(t *testing.T) {
 			}
 		}
 	}
-	c.removedAndAdded(t)
+	c.checkRemoveAndAdd(t)
 }
 
-// loggedHandovers checks that both sides have logged each handover to a node. There is more than one if the other node with the older file
+// checkHandoverLogs checks that both sides have logged each handover to a node. There is more than one if the other node with the older file
 // wins an election meanwhile, so TestLeadershipGoesToANodeWhoseFileHasWhatIsCovered counts the lines of a single handover.
-func (c *trio) loggedHandovers(t testing.TB, to string) {
+func (c *testCluster) checkHandoverLogs(t testing.TB, to string) {
 	t.Helper()
 	var offered []string
 	for _, n := range c.nodes {
@@ -94,17 +94,17 @@ func (c *trio) loggedHandovers(t testing.TB, to string) {
 	}
 }
 
-// renew starts a node again with another file.
-func (c *trio) renew(t testing.TB, id, pipelines string) {
+// restartWith starts a node again with another file.
+func (c *testCluster) restartWith(t testing.TB, id, pipelines string) {
 	t.Helper()
 	c.terminate(t, id)
 	c.rewrite(t, id, pipelines)
 	c.start(t, id)
-	c.whole(t)
+	c.awaitHealthy(t)
 }
 
-// waits waits until the pipeline does, because of a table that no rule mentions.
-func (c *trio) waits(t testing.TB) {
+// awaitOmittedTableError waits until the pipeline does, because of a table that no rule mentions.
+func (c *testCluster) awaitOmittedTableError(t testing.TB) {
 	t.Helper()
 	var status api.Status
 	eventually(t, time.Minute, func() (problem string) {
@@ -116,8 +116,8 @@ func (c *trio) waits(t testing.TB) {
 	})
 }
 
-// everywhereWell fails unless nothing is wrong with any node or pipeline.
-func (c *trio) everywhereWell(t testing.TB) {
+// requireNoErrors fails unless nothing is wrong with any node or pipeline.
+func (c *testCluster) requireNoErrors(t testing.TB) {
 	t.Helper()
 	status, err := c.any().status(t.Context())
 	if err != nil {

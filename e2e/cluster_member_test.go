@@ -16,17 +16,17 @@ import (
 	"time"
 )
 
-// removedAndAdded removes the leader from the cluster, for good, and adds it again as a new one.
-func (c *trio) removedAndAdded(t testing.TB) {
+// checkRemoveAndAdd removes the leader from the cluster, for good, and adds it again as a new one.
+func (c *testCluster) checkRemoveAndAdd(t testing.TB) {
 	t.Helper()
 	removed := c.leader(t)
 	remove := []string{"member", "remove", removed}
 	out, _, code := c.any().command(t, remove...)
-	if problem := contains("member remove", unfolded(out), "Node "+removed+" will be removed from the cluster", "The node is the leader, and will transfer leadership first", "Nothing was changed"); code != 1 || problem != "" {
+	if problem := contains("member remove", oneLine(out), "Node "+removed+" will be removed from the cluster", "The node is the leader, and will transfer leadership first", "Nothing was changed"); code != 1 || problem != "" {
 		t.Errorf("without --yes: got exit status %d, want 1; %s", code, problem)
 	}
 	out, errs, code := c.any(removed).command(t, append(remove, "--yes")...)
-	if problem := contains("member remove", unfolded(out), "Node "+removed+" was removed from the cluster"); code != 0 || problem != "" {
+	if problem := contains("member remove", oneLine(out), "Node "+removed+" was removed from the cluster"); code != 0 || problem != "" {
 		t.Fatalf("got exit status %d and %s, want 0; %s", code, errs, problem)
 	}
 	gone := c.nodes[removed]
@@ -40,7 +40,7 @@ func (c *trio) removedAndAdded(t testing.TB) {
 		t.Errorf("got the nodes %+v (%v), want two", before.Cluster.Nodes, err)
 	}
 	out, errs, code = c.any().command(t, "member", "add", removed, c.raft[removed], "--yes")
-	if problem := contains("member add", unfolded(out), "Node "+removed+" was added to the cluster with the Raft address "+c.raft[removed]); code != 0 || problem != "" {
+	if problem := contains("member add", oneLine(out), "Node "+removed+" was added to the cluster with the Raft address "+c.raft[removed]); code != 0 || problem != "" {
 		t.Fatalf("got exit status %d and %s, want 0; %s", code, errs, problem)
 	}
 	if out, _, _ := c.any().command(t, "status"); !strings.Contains(out, "awaited") {
@@ -50,24 +50,24 @@ func (c *trio) removedAndAdded(t testing.TB) {
 		t.Fatal(err)
 	}
 	out, _, code = c.sites[removed].command(t, "check")
-	if problem := contains("check", unfolded(out), "slot kafkasync_rolling belongs to the cluster"); code != 0 || problem != "" {
+	if problem := contains("check", oneLine(out), "slot kafkasync_rolling belongs to the cluster"); code != 0 || problem != "" {
 		t.Errorf("check on the machine of an emptied node: got exit status %d, want 0; %s", code, problem)
 	}
 	c.start(t, removed)
-	c.whole(t)
+	c.awaitHealthy(t)
 }
 
-// checked runs check beside a node that runs.
-func (c *trio) checked(t testing.TB) {
+// runCheck runs check beside a node that runs.
+func (c *testCluster) runCheck(t testing.TB) {
 	t.Helper()
 	out, _, code := c.any().command(t, "check")
-	if problem := contains("check", unfolded(out), "node a listens for its peers at ", "node b is reachable at ", "node c is reachable at ", "is signed by the CA in the config file"); code != 0 || problem != "" {
+	if problem := contains("check", oneLine(out), "node a listens for its peers at ", "node b is reachable at ", "node c is reachable at ", "is signed by the CA in the config file"); code != 0 || problem != "" {
 		t.Errorf("check: got exit status %d, want 0; %s", code, problem)
 	}
 }
 
-// proves gives all nodes a certificate, which vouches for itself.
-func (c *trio) proves(t testing.TB, pipelines string) {
+// enableTLS gives all nodes a certificate, which vouches for itself.
+func (c *testCluster) enableTLS(t testing.TB, pipelines string) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -94,7 +94,7 @@ func (c *trio) proves(t testing.TB, pipelines string) {
 		}
 	}
 	c.text = strings.Replace(c.text, "cluster:\n", fmt.Sprintf("cluster:\n  tls: {cert: %s, key: %s, ca: %[1]s}\n", certFile, keyFile), 1)
-	for _, id := range trioIDs {
+	for _, id := range nodeIDs {
 		c.rewrite(t, id, pipelines)
 	}
 }

@@ -17,8 +17,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
-// trio is three nodes that are to be one cluster, each with its own copy of the one file.
-type trio struct {
+// testCluster is three nodes that are to be one cluster, each with its own copy of the one file.
+type testCluster struct {
 	sites map[string]*site
 	nodes map[string]*node // that run
 	ran   []*node          // all that ever ran
@@ -26,15 +26,15 @@ type trio struct {
 	text  string // of the file
 }
 
-var trioIDs = []string{"a", "b", "c"}
+var nodeIDs = []string{"a", "b", "c"}
 
-// newTrio writes the files. It starts nothing.
-func newTrio(t testing.TB, f flavour, kafka, pipelines string) *trio {
+// newTestCluster writes the files. It starts nothing.
+func newTestCluster(t testing.TB, f flavour, kafka, pipelines string) *testCluster {
 	t.Helper()
-	c := &trio{sites: map[string]*site{}, nodes: map[string]*node{}, raft: map[string]string{}}
+	c := &testCluster{sites: map[string]*site{}, nodes: map[string]*node{}, raft: map[string]string{}}
 	dir := t.TempDir()
 	var list []string
-	for _, id := range trioIDs {
+	for _, id := range nodeIDs {
 		s := &site{binary: binary(t, f), dir: filepath.Join(dir, id), http: devtest.Address(t), env: []string{"KAFKASYNC_NODE=" + id}}
 		s.file = filepath.Join(dir, "kafkasync-"+id+".yaml")
 		c.sites[id], c.raft[id] = s, devtest.Address(t)
@@ -46,7 +46,7 @@ func newTrio(t testing.TB, f flavour, kafka, pipelines string) *trio {
 	name := fmt.Sprintf("e2e-%d-%d", os.Getpid(), sites.Add(1)) // the tests share a Kafka, and a name is the prefix of consumer groups
 	c.text = fmt.Sprintf("name: %s\nhttp: {token: %s}\ncluster:\n  nodes:\n%s\nkafka:\n%s\n", name, operatorToken,
 		indent(indent(strings.Join(list, "\n"))), indent(kafka))
-	for _, id := range trioIDs {
+	for _, id := range nodeIDs {
 		c.sites[id].name = name
 		c.rewrite(t, id, pipelines)
 	}
@@ -54,12 +54,12 @@ func newTrio(t testing.TB, f flavour, kafka, pipelines string) *trio {
 }
 
 // rewrite gives one of the nodes a file with other pipelines.
-func (c *trio) rewrite(t testing.TB, id, pipelines string) {
+func (c *testCluster) rewrite(t testing.TB, id, pipelines string) {
 	t.Helper()
 	c.sites[id].write(t, fmt.Sprintf("%sdata_dir: %s\npipelines:\n%s\n", c.text, filepath.Join(c.sites[id].dir, "data"), indent(pipelines)))
 }
 
-func (c *trio) start(t testing.TB, ids ...string) {
+func (c *testCluster) start(t testing.TB, ids ...string) {
 	t.Helper()
 	for _, id := range ids {
 		c.nodes[id] = c.sites[id].start(t)
@@ -67,8 +67,8 @@ func (c *trio) start(t testing.TB, ids ...string) {
 	}
 }
 
-// warnings logs what the nodes warned of, so that an outage that was long can be understood.
-func (c *trio) warnings(t testing.TB) {
+// logWarnings logs what the nodes warned of, so that an outage that was long can be understood.
+func (c *testCluster) logWarnings(t testing.TB) {
 	t.Helper()
 	var all []string
 	for _, n := range c.ran {
@@ -79,14 +79,14 @@ func (c *trio) warnings(t testing.TB) {
 }
 
 // kill is kill -9.
-func (c *trio) kill(t testing.TB, id string) {
+func (c *testCluster) kill(t testing.TB, id string) {
 	t.Helper()
 	c.nodes[id].kill(t)
 	delete(c.nodes, id)
 }
 
 // terminate is SIGTERM, which a node must obey.
-func (c *trio) terminate(t testing.TB, id string) {
+func (c *testCluster) terminate(t testing.TB, id string) {
 	t.Helper()
 	if code := c.nodes[id].terminate(t); code != 0 {
 		t.Errorf("node %s: got exit status %d after SIGTERM, want 0", id, code)
@@ -95,7 +95,7 @@ func (c *trio) terminate(t testing.TB, id string) {
 }
 
 // any is a running node other than these.
-func (c *trio) any(but ...string) *site {
+func (c *testCluster) any(but ...string) *site {
 	for _, id := range slices.Sorted(maps.Keys(c.nodes)) {
 		if !slices.Contains(but, id) {
 			return c.sites[id]
@@ -105,7 +105,7 @@ func (c *trio) any(but ...string) *site {
 }
 
 // follower is the id of a running node that does not lead.
-func (c *trio) follower(t testing.TB) string {
+func (c *testCluster) follower(t testing.TB) string {
 	t.Helper()
 	leader := c.leader(t)
 	for _, id := range slices.Sorted(maps.Keys(c.nodes)) {
@@ -118,7 +118,7 @@ func (c *trio) follower(t testing.TB) string {
 }
 
 // leader waits until one of the running nodes leads and its pipeline streams, and all others agree.
-func (c *trio) leader(t testing.TB) string {
+func (c *testCluster) leader(t testing.TB) string {
 	t.Helper()
 	leader := ""
 	eventually(t, time.Minute, func() string {
@@ -145,8 +145,8 @@ func (c *trio) leader(t testing.TB) string {
 	return leader
 }
 
-// whole waits until all three nodes run, vote and have caught up, and returns who leads.
-func (c *trio) whole(t testing.TB) string {
+// awaitHealthy waits until all three nodes run, vote and have caught up, and returns who leads.
+func (c *testCluster) awaitHealthy(t testing.TB) string {
 	t.Helper()
 	leader := ""
 	eventually(t, time.Minute, func() string {
@@ -165,7 +165,7 @@ func (c *trio) whole(t testing.TB) string {
 				return fmt.Sprintf("node %s is a %s, reachable %t: %s", n.ID, n.Role, n.Reachable, n.Error)
 			}
 		}
-		if len(status.Cluster.Nodes) != len(trioIDs) || len(c.nodes) != len(trioIDs) {
+		if len(status.Cluster.Nodes) != len(nodeIDs) || len(c.nodes) != len(nodeIDs) {
 			return fmt.Sprintf("there are %d nodes: %+v", len(status.Cluster.Nodes), status.Cluster.Nodes)
 		}
 		return ""

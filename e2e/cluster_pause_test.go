@@ -7,30 +7,30 @@ import (
 	"github.com/kafkasync/kafkasync/internal/api"
 )
 
-// isPausedThroughout pauses the pipeline on one node, ends the leader with kill -9 and then all nodes, and resumes it on
+// checkPauseSurvivesKills pauses the pipeline on one node, ends the leader with kill -9 and then all nodes, and resumes it on
 // another one. The load goes on meanwhile, and the judge sees whether any of it is lost.
-func (s *stand) isPausedThroughout() {
+func (s *loadedCluster) checkPauseSurvivesKills() {
 	s.t.Helper()
 	leader, asked := s.leader(s.t), s.follower(s.t)
-	s.now("pause", "on node %s, while %s leads", asked, leader)
-	s.sites[asked].succeeds(s.t, "pipeline", "pause", "trio")
-	before := s.paused()
+	s.recordEvent("pause", "on node %s, while %s leads", asked, leader)
+	s.sites[asked].mustRun(s.t, "pipeline", "pause", "trio")
+	before := s.awaitPaused()
 	s.kill(s.t, leader)
-	s.paused()
+	s.awaitPaused()
 	for id := range s.nodes {
 		s.kill(s.t, id)
 	}
-	s.start(s.t, trioIDs...)
-	if after := s.paused(); after.Position != before.Position {
+	s.start(s.t, nodeIDs...)
+	if after := s.awaitPaused(); after.Position != before.Position {
 		s.t.Errorf("the pipeline went from %s to %s while it was paused", before.Position, after.Position)
 	}
-	s.any(leader, asked).succeeds(s.t, "pipeline", "resume", "trio")
-	s.rest()
+	s.any(leader, asked).mustRun(s.t, "pipeline", "resume", "trio")
+	s.awaitCaughtUp()
 }
 
-// paused waits until all running nodes agree on a leader that holds the paused pipeline and has looked at the log that its
+// awaitPaused waits until all running nodes agree on a leader that holds the paused pipeline and has looked at the log that its
 // server keeps.
-func (s *stand) paused() (p api.Pipeline) {
+func (s *loadedCluster) awaitPaused() (p api.Pipeline) {
 	s.t.Helper()
 	for id := range s.nodes {
 		eventually(s.t, time.Minute, func() string {

@@ -11,9 +11,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
-// stand is a cluster under load, and what was done to it.
-type stand struct {
-	*trio
+// loadedCluster is a cluster under load, and what was done to it.
+type loadedCluster struct {
+	*testCluster
 
 	t       testing.TB
 	load    *load
@@ -21,108 +21,108 @@ type stand struct {
 	brokers string
 	slot    string
 	samples *watcher
-	seen    *observer
+	seen    *checkpointObserver
 	events  []event
 }
 
-// newStand starts nothing but writes the files.
-func newStand(t testing.TB, name string) *stand {
+// newLoadedCluster starts nothing but writes the files.
+func newLoadedCluster(t testing.TB, name string) *loadedCluster {
 	t.Helper()
 	seed := seeded(t)
-	s := &stand{t: t, rng: rand.New(rand.NewPCG(seed, writers)), brokers: devtest.Kafka(t).Brokers(), slot: "kafkasync_" + name}
+	s := &loadedCluster{t: t, rng: rand.New(rand.NewPCG(seed, writers)), brokers: devtest.Kafka(t).Brokers(), slot: "kafkasync_" + name}
 	s.load = newLoad(devtest.Database(t), devtest.Topic(t), seed)
 	s.load.pace = writers / 2 // three nodes and Kafka need the rest of the processor
 	execute(t, s.load.url, schema)
-	s.trio = newTrio(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: %d}", s.brokers, partitions), pipelineText(name, s.load.url, s.load.tables()))
+	s.testCluster = newTestCluster(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: %d}", s.brokers, partitions), pipelineText(name, s.load.url, s.load.tables()))
 	return s
 }
 
 // begin lets the load in, and waits until it is read.
-func (s *stand) begin() {
+func (s *loadedCluster) begin() {
 	s.t.Helper()
-	s.whole(s.t)
+	s.awaitHealthy(s.t)
 	s.load.start(s.t)
-	s.samples, s.seen = watchCluster(s.t, placeIn, confirmed(s.load.url, s.slot), s.sites["a"], s.sites["b"], s.sites["c"])
-	s.load.goesOn(s.t)
+	s.samples, s.seen = watchCluster(s.t, lsnOf, confirmed(s.load.url, s.slot), s.sites["a"], s.sites["b"], s.sites["c"])
+	s.load.awaitProgress(s.t)
 }
 
-// now notes that something is done now.
-func (s *stand) now(what, format string, args ...any) {
+// recordEvent notes that something is done now.
+func (s *loadedCluster) recordEvent(what, format string, args ...any) {
 	s.events = append(s.events, event{what, fmt.Sprintf(format, args...), time.Now()})
 }
 
 // takeOver ends the leader, waits for the next one, and starts it again.
-func (s *stand) takeOver(end func(*trio, testing.TB, string), how string) {
+func (s *loadedCluster) takeOver(end func(*testCluster, testing.TB, string), how string) {
 	s.t.Helper()
 	leader := s.leader(s.t)
-	s.now(how+" of the leader", "%s", leader)
-	end(s.trio, s.t, leader)
+	s.recordEvent(how+" of the leader", "%s", leader)
+	end(s.testCluster, s.t, leader)
 	s.leader(s.t)
 	s.start(s.t, leader)
-	s.rest()
+	s.awaitCaughtUp()
 }
 
-// rest waits until all is well again and what was written until now is published, and a little longer.
-func (s *stand) rest() {
+// awaitCaughtUp waits until all is well again and what was written until now is published, and a little longer.
+func (s *loadedCluster) awaitCaughtUp() {
 	s.t.Helper()
-	s.whole(s.t)
-	drained(s.t, s.load.url, s.slot)
-	moment(s.t, upTo(s.rng, 300*time.Millisecond))
-	s.load.goesWell(s.t)
+	s.awaitHealthy(s.t)
+	awaitDrained(s.t, s.load.url, s.slot)
+	sleep(s.t, upTo(s.rng, 300*time.Millisecond))
+	s.load.requireNoError(s.t)
 }
 
-// judge ends the load and returns what was wrong.
-func (s *stand) judge() []string {
+// verify ends the load and returns what was wrong.
+func (s *loadedCluster) verify() []string {
 	s.t.Helper()
-	s.whole(s.t)
+	s.awaitHealthy(s.t)
 	s.load.finish(s.t)
-	drained(s.t, s.load.url, s.slot)
+	awaitDrained(s.t, s.load.url, s.slot)
 	p, err := s.any().pipeline(s.t.Context())
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	_, problems := judge(s.t, s.load, s.brokers, s.any().gaps(s.t), s.samples.end(), int(p.Epoch))
-	outages(s.t, s.brokers, s.load.topic("ledger"), s.events)
-	s.warnings(s.t)
+	_, problems := verifyRun(s.t, s.load, s.brokers, s.any().gaps(s.t), s.samples.end(), int(p.Epoch))
+	logOutages(s.t, s.brokers, s.load.topic("ledger"), s.events)
+	s.logWarnings(s.t)
 	return append(problems, s.seen.problems()...)
 }
 
-func TestAnyOfThreeNodesMayEndAtAnyTime(t *testing.T) {
-	s := newStand(t, "trio")
-	s.formsInAnyOrder()
+func TestCluster_SurvivesLossOfAnyNode(t *testing.T) {
+	s := newLoadedCluster(t, "trio")
+	s.checkFormsInAnyOrder()
 	s.begin()
-	s.answersEverywhere()
+	s.checkEveryNodeAnswers()
 
 	for range number(t, "E2E_TAKEOVERS", 1) {
-		s.takeOver((*trio).kill, "kill -9")
-		s.takeOver((*trio).terminate, "SIGTERM")
+		s.takeOver((*testCluster).kill, "kill -9")
+		s.takeOver((*testCluster).terminate, "SIGTERM")
 	}
 	leader := s.leader(t)
-	s.now("member transfer", "from the leader %s", leader)
+	s.recordEvent("member transfer", "from the leader %s", leader)
 	if out, errs, code := s.sites[leader].command(t, "member", "transfer", "--yes"); code != 0 {
 		t.Errorf("member transfer: got exit status %d, %s%s", code, out, errs)
 	}
-	s.rest()
+	s.awaitCaughtUp()
 
 	follower := s.follower(t)
-	s.now("kill -9 of a follower", "%s", follower)
+	s.recordEvent("kill -9 of a follower", "%s", follower)
 	s.kill(t, follower)
-	s.oneIsAway(follower)
+	s.checkWithNodeDown(follower)
 	s.start(t, follower)
-	s.rest()
-	s.isPausedThroughout()
+	s.awaitCaughtUp()
+	s.checkPauseSurvivesKills()
 
-	report(t, s.judge())
-	s.staysDropped()
-	for _, id := range trioIDs {
+	report(t, s.verify())
+	s.checkStaysDropped()
+	for _, id := range nodeIDs {
 		s.terminate(t, id)
 	}
 }
 
-// formsInAnyOrder starts the nodes one by one. The one that forms the cluster is any of them to come, last or not.
-func (s *stand) formsInAnyOrder() {
+// checkFormsInAnyOrder starts the nodes one by one. The one that forms the cluster is any of them to come, last or not.
+func (s *loadedCluster) checkFormsInAnyOrder() {
 	s.t.Helper()
-	order := slices.Clone(trioIDs)
+	order := slices.Clone(nodeIDs)
 	s.rng.Shuffle(len(order), func(i, j int) { order[i], order[j] = order[j], order[i] })
 	s.start(s.t, order[:2]...)
 	for _, id := range order[:2] {
@@ -140,15 +140,15 @@ func (s *stand) formsInAnyOrder() {
 	}
 	began := time.Now()
 	s.start(s.t, order[2])
-	leader := s.whole(s.t)
+	leader := s.awaitHealthy(s.t)
 	s.t.Logf("started in the order %v: %s leads, and all are ready, %s after the last one was started", order, leader, time.Since(began).Round(time.Millisecond))
 }
 
-// answersEverywhere asks each node for what only the leader knows or does.
-func (s *stand) answersEverywhere() {
+// checkEveryNodeAnswers asks each node for what only the leader knows or does.
+func (s *loadedCluster) checkEveryNodeAnswers() {
 	s.t.Helper()
 	leader := s.leader(s.t)
-	for _, id := range trioIDs {
+	for _, id := range nodeIDs {
 		status, err := s.sites[id].status(s.t.Context())
 		if err != nil {
 			s.t.Fatal(err)
@@ -177,8 +177,8 @@ func (s *stand) answersEverywhere() {
 	}
 }
 
-// oneIsAway looks at what is said of a node that does not answer, and what may not be done meanwhile.
-func (s *stand) oneIsAway(id string) {
+// checkWithNodeDown looks at what is said of a node that does not answer, and what may not be done meanwhile.
+func (s *loadedCluster) checkWithNodeDown(id string) {
 	s.t.Helper()
 	out, _, code := s.any().command(s.t, "member", "list")
 	if problem := contains("member list", out, "unreachable", "node "+id, "it does not respond"); code != 0 || problem != "" {
@@ -186,7 +186,7 @@ func (s *stand) oneIsAway(id string) {
 	}
 	other := s.follower(s.t)
 	out, errs, code := s.any().command(s.t, "member", "remove", other, "--yes")
-	if problem := contains("member remove", unfolded(errs), "without node "+other, "not a majority"); code != 1 || problem != "" {
+	if problem := contains("member remove", oneLine(errs), "without node "+other, "not a majority"); code != 1 || problem != "" {
 		s.t.Errorf("got exit status %d and %s, want it refused; %s", code, out, problem)
 	}
 }

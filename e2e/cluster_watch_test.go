@@ -12,10 +12,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// observer looks at the checkpoint of a cluster all the time, from whichever node answers.
-type observer struct {
-	sites []*site
-	place func(position string) (uint64, error)
+// checkpointObserver looks at the checkpoint of a cluster all the time, from whichever node answers.
+type checkpointObserver struct {
+	sites    []*site
+	position func(position string) (uint64, error)
 
 	mu     sync.Mutex
 	epoch  uint64
@@ -27,7 +27,7 @@ type observer struct {
 // inspectTime is how long the observer waits for a node: one that is frozen would hold it up.
 const inspectTime = time.Second
 
-func (o *observer) inspect(ctx context.Context) (uint64, error) {
+func (o *checkpointObserver) inspect(ctx context.Context) (uint64, error) {
 	var errs []error
 	for _, s := range o.sites {
 		lsn, err := o.inspectAt(ctx, s)
@@ -41,7 +41,7 @@ func (o *observer) inspect(ctx context.Context) (uint64, error) {
 
 // inspectAt notes when the position has gone back. Until the node that leads has taken the lease, it may not have applied
 // everything yet, and show what was; the lease comes after all that.
-func (o *observer) inspectAt(ctx context.Context, s *site) (uint64, error) {
+func (o *checkpointObserver) inspectAt(ctx context.Context, s *site) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, inspectTime)
 	defer cancel()
 	status, err := s.status(ctx)
@@ -55,7 +55,7 @@ func (o *observer) inspectAt(ctx context.Context, s *site) (uint64, error) {
 	if p.Holder != status.Cluster.Leader {
 		return 0, errors.New("nobody has the lease")
 	}
-	lsn, err := o.place(p.Position)
+	lsn, err := o.position(p.Position)
 	if err != nil {
 		return 0, err
 	}
@@ -74,17 +74,17 @@ func (o *observer) inspectAt(ctx context.Context, s *site) (uint64, error) {
 	return lsn, nil
 }
 
-func (o *observer) problems() []string {
+func (o *checkpointObserver) problems() []string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return slices.Clone(o.back)
 }
 
 // watchCluster is watch for a cluster. Without a slot there is only the checkpoint.
-func watchCluster(t testing.TB, place func(string) (uint64, error), slot func(context.Context) (uint64, error), sites ...*site) (*watcher, *observer) {
+func watchCluster(t testing.TB, position func(string) (uint64, error), slot func(context.Context) (uint64, error), sites ...*site) (*watcher, *checkpointObserver) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
-	w, o := &watcher{stop: cancel}, &observer{sites: sites, place: place}
+	w, o := &watcher{stop: cancel}, &checkpointObserver{sites: sites, position: position}
 	if slot != nil {
 		w.every(ctx, 10*time.Millisecond, "the slot", slot)
 	}
@@ -98,11 +98,11 @@ type event struct {
 	at          time.Time
 }
 
-// outages logs, for each event, the longest time in which nothing was published after it: what a consumer saw of it.
-func outages(t testing.TB, brokers, topic string, events []event) {
+// logOutages logs, for each event, the longest time in which nothing was published after it: what a consumer saw of it.
+func logOutages(t testing.TB, brokers, topic string, events []event) {
 	t.Helper()
 	var at []time.Time
-	readTo(t, brokers, ends(t, brokers, topic), func(r *kgo.Record) { at = append(at, r.Timestamp) })
+	readTo(t, brokers, endOffsets(t, brokers, topic), func(r *kgo.Record) { at = append(at, r.Timestamp) })
 	slices.SortFunc(at, time.Time.Compare)
 	all := map[string][]time.Duration{}
 	for i, e := range events {

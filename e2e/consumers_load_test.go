@@ -19,8 +19,8 @@ const itemSchema = "CREATE TABLE items (id bigserial PRIMARY KEY, owner int NOT 
 // someItems inserts rows for writers.
 const someItems = `INSERT INTO items (owner, name) SELECT i %% %d, (ARRAY['teapot','kettle','cup'])[1 + i %% 3] FROM generate_series(1, %d) i`
 
-// shop is what an application does to the table, until it is closed.
-type shop struct {
+// itemLoad is what an application does to the table, until it is closed.
+type itemLoad struct {
 	url     string
 	seed    uint64
 	opened  uint64 // how often
@@ -33,17 +33,17 @@ type shop struct {
 }
 
 const (
-	shopWriters = 3
-	shopEvery   = 30 * time.Millisecond // a writer begins a transaction
-	shopRows    = 150                   // of a writer, about
+	itemWriters    = 3
+	itemTxInterval = 30 * time.Millisecond // a writer begins a transaction
+	itemsPerWriter = 150                   // of a writer, about
 )
 
 // open begins to write, again after close.
-func (s *shop) open(t testing.TB) {
+func (s *itemLoad) open(t testing.TB) {
 	t.Helper()
 	s.closing = make(chan struct{})
 	s.opened++
-	for w := range shopWriters {
+	for w := range itemWriters {
 		rng := rand.New(rand.NewPCG(s.seed, s.opened<<8|uint64(w)))
 		s.wait.Go(func() {
 			if err := s.write(t.Context(), w, rng); err != nil {
@@ -56,7 +56,7 @@ func (s *shop) open(t testing.TB) {
 }
 
 // close waits until all that is under way is done.
-func (s *shop) close(t testing.TB) {
+func (s *itemLoad) close(t testing.TB) {
 	t.Helper()
 	close(s.closing)
 	s.wait.Wait()
@@ -66,7 +66,7 @@ func (s *shop) close(t testing.TB) {
 }
 
 // note counts what somebody did.
-func (s *shop) note(kinds ...string) {
+func (s *itemLoad) note(kinds ...string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, kind := range kinds {
@@ -74,13 +74,13 @@ func (s *shop) note(kinds ...string) {
 	}
 }
 
-func (s *shop) write(ctx context.Context, owner int, rng *rand.Rand) error {
+func (s *itemLoad) write(ctx context.Context, owner int, rng *rand.Rand) error {
 	conn, err := pgx.Connect(ctx, s.url)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
-	tick := time.NewTicker(shopEvery)
+	tick := time.NewTicker(itemTxInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -95,7 +95,7 @@ func (s *shop) write(ctx context.Context, owner int, rng *rand.Rand) error {
 }
 
 // The statements of a transaction. Every one is of the writer's own rows, so that nobody waits for anybody.
-var shopSteps = []struct{ kind, sql string }{
+var itemSteps = []struct{ kind, sql string }{
 	{"INSERT", "INSERT INTO items (owner, name) SELECT $1::int, 'teapot' FROM generate_series(1, $2::int % 10)"},
 	{"INSERT", "INSERT INTO items (owner, name) SELECT $1::int, 'cup' FROM generate_series(1, $2::int % 20)"},
 	{"UPDATE", "UPDATE items SET n = n + 1 WHERE id = " + oneItem},
@@ -109,25 +109,25 @@ var shopSteps = []struct{ kind, sql string }{
 
 const oneItem = "(SELECT id FROM items WHERE owner = $1 ORDER BY id LIMIT 1 OFFSET $2)"
 
-func (s *shop) transact(ctx context.Context, conn *pgx.Conn, owner int, rng *rand.Rand) error {
+func (s *itemLoad) transact(ctx context.Context, conn *pgx.Conn, owner int, rng *rand.Rand) error {
 	tx, err := conn.Begin(ctx)
 	if err != nil {
 		return err
 	}
 	var did []string
 	for range 1 + rng.IntN(3) {
-		step := shopSteps[rng.IntN(len(shopSteps))]
+		step := itemSteps[rng.IntN(len(itemSteps))]
 		did = append(did, step.kind)
-		if _, err := tx.Exec(ctx, step.sql, owner, rng.IntN(shopRows)); err != nil {
+		if _, err := tx.Exec(ctx, step.sql, owner, rng.IntN(itemsPerWriter)); err != nil {
 			_ = tx.Rollback(ctx)
-			return expected(fmt.Errorf("%s: %w", step.sql, err))
+			return ignoreExpected(fmt.Errorf("%s: %w", step.sql, err))
 		}
 	}
 	if rng.IntN(15) == 0 {
 		return tx.Rollback(ctx)
 	}
 	if err := tx.Commit(ctx); err != nil {
-		return expected(err)
+		return ignoreExpected(err)
 	}
 	s.note(append(did, "transaction")...)
 	return nil

@@ -19,27 +19,27 @@ import (
 
 // consumerPool is the processes of one name, which keep one store equal to the table.
 type consumerPool struct {
-	errand
+	consumerSpec
 
-	t     testing.TB
-	hands []*hand // that run
-	all   []*hand // that ever ran
-	cache *cache  // nil: it is an index
+	t       testing.TB
+	running []*consumerProcess // that run
+	all     []*consumerProcess // that ever ran
+	cache   *redisCache        // nil: it is an index
 }
 
-// hand is a process.
-type hand struct {
+// consumerProcess is a process.
+type consumerProcess struct {
 	process
 
 	written int // times that it has written what it was frozen with
 }
 
-func newConsumerPool(t testing.TB, e errand) *consumerPool {
+func newConsumerPool(t testing.TB, e consumerSpec) *consumerPool {
 	t.Helper()
 	e.Until = filepath.Join(t.TempDir(), "until")
-	c := &consumerPool{errand: e, t: t}
+	c := &consumerPool{consumerSpec: e, t: t}
 	if e.Store == "cache" {
-		c.cache = &cache{redis: &redis{address: e.Address}, name: e.Name}
+		c.cache = &redisCache{redis: &redisClient{address: e.Address}, name: e.Name}
 	} else {
 		execute(t, e.Address, indexSchema)
 	}
@@ -54,56 +54,56 @@ func (c *consumerPool) grow(n int) {
 		c.t.Fatal(err)
 	}
 	for range n {
-		encoded, err := json.Marshal(c.errand)
+		encoded, err := json.Marshal(c.consumerSpec)
 		if err != nil {
 			c.t.Fatal(err)
 		}
 		cmd := exec.CommandContext(context.WithoutCancel(c.t.Context()), self)
-		cmd.Env = append(os.Environ(), followerVariable+"="+string(encoded))
-		h := &hand{process: launch(c.t, "a consumer of "+c.Name, cmd)}
-		c.hands, c.all = append(c.hands, h), append(c.all, h)
+		cmd.Env = append(os.Environ(), childConsumerVariable+"="+string(encoded))
+		h := &consumerProcess{process: launch(c.t, "a consumer of "+c.Name, cmd)}
+		c.running, c.all = append(c.running, h), append(c.all, h)
 	}
-	for _, h := range c.hands[len(c.hands)-n:] {
+	for _, h := range c.running[len(c.running)-n:] {
 		eventually(c.t, time.Minute, func() string {
-			c.live()
+			c.requireAlive()
 			return contains("the log of a consumer", h.Log(), "ready for signals")
 		})
 	}
 }
 
-// without takes one of the processes out of those that run.
-func (c *consumerPool) without(h *hand) {
-	c.hands = slices.DeleteFunc(c.hands, func(other *hand) bool { return other == h })
+// untrack takes one of the processes out of those that run.
+func (c *consumerPool) untrack(h *consumerProcess) {
+	c.running = slices.DeleteFunc(c.running, func(other *consumerProcess) bool { return other == h })
 }
 
-func (c *consumerPool) kill(h *hand) {
+func (c *consumerPool) kill(h *consumerProcess) {
 	c.t.Helper()
-	c.without(h)
+	c.untrack(h)
 	h.kill(c.t)
 }
 
 // terminate ends one in order, which gives its partitions back.
-func (c *consumerPool) terminate(h *hand) {
+func (c *consumerPool) terminate(h *consumerProcess) {
 	c.t.Helper()
-	c.without(h)
+	c.untrack(h)
 	h.signal(c.t, syscall.SIGTERM)
 	if code := h.exit(c.t); code != 0 {
 		c.t.Errorf("a consumer of %s: got exit status %d after SIGTERM, want 0:\n%s", c.Name, code, h.Tail(20))
 	}
 }
 
-// live fails the test if one has ended by itself.
-func (c *consumerPool) live() {
+// requireAlive fails the test if one has ended by itself.
+func (c *consumerPool) requireAlive() {
 	c.t.Helper()
-	for _, h := range c.hands {
+	for _, h := range c.running {
 		if !h.alive() {
 			c.t.Fatalf("a consumer of %s has ended by itself:\n%s", c.Name, h.Tail(40))
 		}
 	}
 }
 
-// said are the lines in which it has said something that begins so, without the beginning.
-func (h *hand) said(beginning string) (all []string) {
+// outputLines are the lines in which it has said something that begins so, without the beginning.
+func (h *consumerProcess) outputLines(beginning string) (all []string) {
 	for line := range strings.Lines(h.Log()) {
 		if rest, is := strings.CutPrefix(strings.TrimSuffix(line, "\n"), beginning+" "); is {
 			all = append(all, rest)
@@ -113,8 +113,8 @@ func (h *hand) said(beginning string) (all []string) {
 }
 
 // refused is how many writes the store has refused it.
-func (h *hand) refused() (total int) {
-	for _, text := range append(h.said("refused"), h.said("written")...) {
+func (h *consumerProcess) refused() (total int) {
+	for _, text := range append(h.outputLines("refused"), h.outputLines("written")...) {
 		n, _ := strconv.Atoi(text)
 		total += n
 	}
@@ -122,9 +122,9 @@ func (h *hand) refused() (total int) {
 }
 
 // holding are the rows that it was frozen with last.
-func (h *hand) holding(t testing.TB) (ids []int64) {
+func (h *consumerProcess) holding(t testing.TB) (ids []int64) {
 	t.Helper()
-	all := h.said("holding")
+	all := h.outputLines("holding")
 	if len(all) == 0 {
 		return nil
 	}
@@ -135,7 +135,7 @@ func (h *hand) holding(t testing.TB) (ids []int64) {
 }
 
 // stopped reports whether it was stopped by a signal.
-func (h *hand) stopped() bool {
+func (h *consumerProcess) stopped() bool {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", h.PID()))
 	if err != nil {
 		return false
@@ -148,7 +148,7 @@ func (h *hand) stopped() bool {
 func (c *consumerPool) rows() map[int64]string {
 	c.t.Helper()
 	if c.cache == nil {
-		return pairs(c.t, c.Address, "SELECT id, content FROM docs WHERE content IS NOT NULL")
+		return queryPairs(c.t, c.Address, "SELECT id, content FROM docs WHERE content IS NOT NULL")
 	}
 	all, err := c.cache.rows(c.t.Context())
 	if err != nil {
@@ -170,8 +170,8 @@ func (c *consumerPool) healed() int {
 	return int(n.(int64))
 }
 
-// forget begins to count healed rows anew.
-func (c *consumerPool) forget() {
+// resetHealed begins to count healed rows anew.
+func (c *consumerPool) resetHealed() {
 	c.t.Helper()
 	if c.cache == nil {
 		execute(c.t, c.Address, "UPDATE docs SET healed = false WHERE healed")
@@ -188,11 +188,11 @@ func (c *consumerPool) refused() (total int) {
 	return total
 }
 
-// pairs are rows of an id and a text.
-func pairs(t testing.TB, url, sql string) map[int64]string {
+// queryPairs are rows of an id and a text.
+func queryPairs(t testing.TB, url, sql string) map[int64]string {
 	t.Helper()
 	all := map[int64]string{}
-	connected(t, url, func(conn *pgx.Conn) {
+	withConn(t, url, func(conn *pgx.Conn) {
 		rows, err := conn.Query(t.Context(), sql)
 		if err != nil {
 			t.Fatal(err)

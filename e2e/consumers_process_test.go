@@ -19,11 +19,11 @@ import (
 	"github.com/kafkasync/kafkasync/consumer"
 )
 
-// followerVariable makes of the test binary a process that follows a table; it holds an errand.
-const followerVariable = "E2E_FOLLOWER"
+// childConsumerVariable makes of the test binary a process that follows a table; it holds an errand.
+const childConsumerVariable = "E2E_FOLLOWER"
 
-// errand is what such a process is to do.
-type errand struct {
+// consumerSpec is what such a process is to do.
+type consumerSpec struct {
 	Name, Brokers, Topic string // of the consumer
 	Primary              string // URL
 	Store                string // index or cache
@@ -36,26 +36,26 @@ type errand struct {
 	Until string
 }
 
-// follower is what runs in the process.
-type follower struct {
-	errand
+// childConsumer is what runs in the process.
+type childConsumer struct {
+	consumerSpec
 
-	primary *postgres
-	store   store
+	primary *pgClient
+	store   rowStore
 	freezes atomic.Bool    // it was told to freeze itself
 	keeps   atomic.Bool    // it was told to write nothing of the next batch
 	woken   chan os.Signal // SIGCONT
 }
 
-// store is what a process keeps equal to the table.
-type store interface {
+// rowStore is what a process keeps equal to the table.
+type rowStore interface {
 	// write upserts, and deletes what is gone. It returns how many of the entries it has refused.
-	write(ctx context.Context, all []entry) (refused int, err error)
+	write(ctx context.Context, all []rowWrite) (refused int, err error)
 	truncate(ctx context.Context, version int64) error
 }
 
-// entry is what the primary has of a row.
-type entry struct {
+// rowWrite is what the primary has of a row.
+type rowWrite struct {
 	id      int64
 	row     string // "": it is gone
 	version int64
@@ -65,19 +65,19 @@ type entry struct {
 // errOld sends the batch round again, which loads its rows again.
 var errOld = errors.New("what was loaded is too old to be written")
 
-// runFollower is main of such a process. SIGTERM ends it in order.
-func runFollower(text string) error {
-	f := &follower{woken: make(chan os.Signal, 1)}
-	if err := json.Unmarshal([]byte(text), &f.errand); err != nil {
+// runChildConsumer is main of such a process. SIGTERM ends it in order.
+func runChildConsumer(text string) error {
+	f := &childConsumer{woken: make(chan os.Signal, 1)}
+	if err := json.Unmarshal([]byte(text), &f.consumerSpec); err != nil {
 		return err
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
 	signal.Notify(f.woken, syscall.SIGCONT)
-	orders := make(chan os.Signal, 1)
-	signal.Notify(orders, syscall.SIGUSR1, syscall.SIGUSR2)
+	signals := make(chan os.Signal, 1)
+	signal.Notify(signals, syscall.SIGUSR1, syscall.SIGUSR2)
 	go func() {
-		for order := range orders {
+		for order := range signals {
 			if order == syscall.SIGUSR1 {
 				f.freezes.Store(true)
 			} else {
@@ -85,15 +85,15 @@ func runFollower(text string) error {
 			}
 		}
 	}()
-	f.primary, f.store = &postgres{url: f.Primary}, index{&postgres{url: f.Address}}
+	f.primary, f.store = &pgClient{url: f.Primary}, versionedIndex{&pgClient{url: f.Address}}
 	if f.Store == "cache" {
-		f.store = &cache{redis: &redis{address: f.Address}, name: f.Name, load: f.load}
+		f.store = &redisCache{redis: &redisClient{address: f.Address}, name: f.Name, load: f.load}
 	}
 	c, err := consumer.New(f.config())
 	if err != nil {
 		return err
 	}
-	go f.tell(ctx, c)
+	go f.reportPartitions(ctx, c)
 	say("ready for signals")
 	if err := c.Run(ctx, consumer.HandlerFunc(f.handle)); ctx.Err() == nil || !errors.Is(err, context.Canceled) {
 		return fmt.Errorf("the consumer ended: %w", err)
@@ -101,8 +101,8 @@ func runFollower(text string) error {
 	return nil
 }
 
-// tell says which partitions the process has, whenever that changes.
-func (f *follower) tell(ctx context.Context, c *consumer.Consumer) {
+// reportPartitions says which partitions the process has, whenever that changes.
+func (f *childConsumer) reportPartitions(ctx context.Context, c *consumer.Consumer) {
 	tick := time.NewTicker(200 * time.Millisecond)
 	defer tick.Stop()
 	for before := ""; ctx.Err() == nil; <-tick.C {
@@ -118,7 +118,7 @@ func (f *follower) tell(ctx context.Context, c *consumer.Consumer) {
 	}
 }
 
-func (e *errand) config() consumer.Config {
+func (e *consumerSpec) config() consumer.Config {
 	return consumer.Config{
 		Brokers: []string{e.Brokers}, Topics: []string{e.Topic}, Name: e.Name, RetryMin: 10 * time.Millisecond, RetryMax: 500 * time.Millisecond,
 		Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)),
@@ -127,7 +127,7 @@ func (e *errand) config() consumer.Config {
 }
 
 // handle is a consumer.Sync that knows when it has loaded what it writes.
-func (f *follower) handle(ctx context.Context, batch []kafkasync.Message) error {
+func (f *childConsumer) handle(ctx context.Context, batch []kafkasync.Message) error {
 	if f.Deaf {
 		batch = slices.DeleteFunc(batch, func(m kafkasync.Message) bool { return m.Delayed > 0 })
 	}
@@ -139,16 +139,16 @@ func (f *follower) handle(ctx context.Context, batch []kafkasync.Message) error 
 			return f.load(ctx, ids)
 		},
 		Upsert: func(ctx context.Context, found []consumer.Item[int64, string]) error {
-			var all []entry
+			var all []rowWrite
 			for _, one := range found {
-				all = append(all, entry{one.ID, one.Row, one.Version, one.Message.Delayed > 0})
+				all = append(all, rowWrite{one.ID, one.Row, one.Version, one.Message.Delayed > 0})
 			}
 			return f.write(ctx, loaded, all)
 		},
 		Delete: func(ctx context.Context, missing []consumer.Ref[int64]) error {
-			var all []entry
+			var all []rowWrite
 			for _, one := range missing {
-				all = append(all, entry{id: one.ID, version: one.Version, delayed: one.Message.Delayed > 0})
+				all = append(all, rowWrite{id: one.ID, version: one.Version, delayed: one.Message.Delayed > 0})
 			}
 			return f.write(ctx, loaded, all)
 		},
@@ -157,7 +157,7 @@ func (f *follower) handle(ctx context.Context, batch []kafkasync.Message) error 
 }
 
 // load asks the primary.
-func (f *follower) load(ctx context.Context, ids []int64) (map[int64]string, error) {
+func (f *childConsumer) load(ctx context.Context, ids []int64) (map[int64]string, error) {
 	found := map[int64]string{}
 	err := f.primary.use(ctx, func(conn *pgx.Conn) error {
 		rows, err := conn.Query(ctx, itemRows+" WHERE id = ANY($1)", ids)
@@ -175,9 +175,9 @@ func (f *follower) load(ctx context.Context, ids []int64) (map[int64]string, err
 	return found, err
 }
 
-func (f *follower) write(ctx context.Context, loaded time.Time, all []entry) error {
+func (f *childConsumer) write(ctx context.Context, loaded time.Time, all []rowWrite) error {
 	until := loaded.Add(f.Fresh)
-	worth := len(all) >= leastHeld && !slices.ContainsFunc(all, func(e entry) bool { return e.delayed || e.row == "" })
+	worth := len(all) >= minHeldRows && !slices.ContainsFunc(all, func(e rowWrite) bool { return e.delayed || e.row == "" })
 	if worth && f.keeps.CompareAndSwap(true, false) {
 		say("keeping %d", len(all))
 		<-ctx.Done()
@@ -206,11 +206,11 @@ func (f *follower) write(ctx context.Context, loaded time.Time, all []entry) err
 	return err
 }
 
-// leastHeld is how many rows are worth being frozen or killed with.
-const leastHeld = 8
+// minHeldRows is how many rows are worth being frozen or killed with.
+const minHeldRows = 8
 
 // freeze stops the process with rows that are loaded and not written, until somebody wakes it up. It returns until when they may be written.
-func (f *follower) freeze(all []entry) (until time.Time, err error) {
+func (f *childConsumer) freeze(all []rowWrite) (until time.Time, err error) {
 	select {
 	case <-f.woken: // long ago
 	default:

@@ -17,15 +17,15 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// index is a full-text index in a database of its own. It guards versions, and keeps those of deleted rows.
-type index struct{ *postgres }
+// versionedIndex is a full-text index in a database of its own. It guards versions, and keeps those of deleted rows.
+type versionedIndex struct{ *pgClient }
 
 // A row is healed if a delay message has changed it, and no instant message has come to it since.
 const indexSchema = `CREATE TABLE docs (id bigint PRIMARY KEY, content text, version bigint NOT NULL, delayed boolean NOT NULL, healed boolean NOT NULL,
 	words tsvector GENERATED ALWAYS AS (to_tsvector('simple', coalesce(content, ''))) STORED);
 	CREATE INDEX ON docs USING gin (words); CREATE INDEX ON docs (version)`
 
-func (x index) write(ctx context.Context, all []entry) (refused int, err error) {
+func (x versionedIndex) write(ctx context.Context, all []rowWrite) (refused int, err error) {
 	ids, rows, versions, delayed := make([]int64, len(all)), make([]*string, len(all)), make([]int64, len(all)), make([]bool, len(all))
 	for i, e := range all {
 		ids[i], versions[i], delayed[i] = e.id, e.version, e.delayed
@@ -41,20 +41,20 @@ func (x index) write(ctx context.Context, all []entry) (refused int, err error) 
 	return len(all) - int(written), err
 }
 
-func (x index) truncate(ctx context.Context, version int64) error {
+func (x versionedIndex) truncate(ctx context.Context, version int64) error {
 	_, err := x.exec(ctx, "UPDATE docs SET content = NULL, version = $1, delayed = false, healed = false WHERE version < $1", version)
 	return err
 }
 
-// postgres is a connection to one, opened again when it is broken.
-type postgres struct {
+// pgClient is a connection to one, opened again when it is broken.
+type pgClient struct {
 	url string
 
 	mu   sync.Mutex
 	conn *pgx.Conn
 }
 
-func (p *postgres) use(ctx context.Context, do func(*pgx.Conn) error) (err error) {
+func (p *pgClient) use(ctx context.Context, do func(*pgx.Conn) error) (err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.conn == nil || p.conn.IsClosed() {
@@ -65,7 +65,7 @@ func (p *postgres) use(ctx context.Context, do func(*pgx.Conn) error) (err error
 	return do(p.conn)
 }
 
-func (p *postgres) exec(ctx context.Context, sql string, args ...any) (rows int64, err error) {
+func (p *pgClient) exec(ctx context.Context, sql string, args ...any) (rows int64, err error) {
 	err = p.use(ctx, func(conn *pgx.Conn) error {
 		tag, err := conn.Exec(ctx, sql, args...)
 		rows = tag.RowsAffected()
@@ -74,16 +74,16 @@ func (p *postgres) exec(ctx context.Context, sql string, args ...any) (rows int6
 	return rows, err
 }
 
-// cache is rows in Redis, without versions: whoever writes last is right.
-type cache struct {
-	redis *redis
+// redisCache is rows in Redis, without versions: whoever writes last is right.
+type redisCache struct {
+	redis *redisClient
 	name  string
 	load  func(ctx context.Context, ids []int64) (map[int64]string, error)
 }
 
-func (c *cache) key(id int64) string { return c.name + ":" + strconv.FormatInt(id, 10) }
+func (c *redisCache) key(id int64) string { return c.name + ":" + strconv.FormatInt(id, 10) }
 
-func (c *cache) healed() string { return c.name + ":healed" }
+func (c *redisCache) healed() string { return c.name + ":healed" }
 
 // What is said of the index about healed rows is true here as well.
 const cacheScript = `local healed = ARGV[1]
@@ -95,7 +95,7 @@ for i = 2, #KEYS do
 	if row then redis.call('SET', KEYS[i], row) else redis.call('DEL', KEYS[i]) end
 end`
 
-func (c *cache) write(ctx context.Context, all []entry) (refused int, err error) {
+func (c *redisCache) write(ctx context.Context, all []rowWrite) (refused int, err error) {
 	keys, args := []string{c.healed()}, []string{c.healed()}
 	for _, e := range all {
 		keys, args = append(keys, c.key(e.id)), append(args, e.row, strconv.FormatBool(e.delayed))
@@ -105,7 +105,7 @@ func (c *cache) write(ctx context.Context, all []entry) (refused int, err error)
 }
 
 // truncate looks at every row that it holds, as it has no versions to go by.
-func (c *cache) truncate(ctx context.Context, _ int64) error {
+func (c *redisCache) truncate(ctx context.Context, _ int64) error {
 	held, err := c.rows(ctx)
 	if err != nil {
 		return err
@@ -115,10 +115,10 @@ func (c *cache) truncate(ctx context.Context, _ int64) error {
 		if err != nil {
 			return err
 		}
-		var gone []entry
+		var gone []rowWrite
 		for _, id := range ids {
 			if _, is := there[id]; !is {
-				gone = append(gone, entry{id: id})
+				gone = append(gone, rowWrite{id: id})
 			}
 		}
 		if len(gone) == 0 {
@@ -132,7 +132,7 @@ func (c *cache) truncate(ctx context.Context, _ int64) error {
 }
 
 // rows is all that it has.
-func (c *cache) rows(ctx context.Context) (map[int64]string, error) {
+func (c *redisCache) rows(ctx context.Context) (map[int64]string, error) {
 	all := map[int64]string{}
 	for cursor := "0"; ; {
 		answer, err := c.redis.do(ctx, "SCAN", cursor, "MATCH", c.name+":*", "COUNT", "1000")
@@ -166,8 +166,8 @@ func (c *cache) rows(ctx context.Context) (map[int64]string, error) {
 	}
 }
 
-// redis is a connection to one, opened again when it is broken.
-type redis struct {
+// redisClient is a connection to one, opened again when it is broken.
+type redisClient struct {
 	address string
 
 	mu     sync.Mutex
@@ -176,7 +176,7 @@ type redis struct {
 }
 
 // do sends a command and returns its answer: a string, an int64, a list of answers, or nil.
-func (r *redis) do(ctx context.Context, args ...string) (answer any, err error) {
+func (r *redisClient) do(ctx context.Context, args ...string) (answer any, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.conn == nil {
@@ -204,7 +204,7 @@ func (r *redis) do(ctx context.Context, args ...string) (answer any, err error) 
 	return answer, err
 }
 
-func (r *redis) read() (any, error) {
+func (r *redisClient) read() (any, error) {
 	line, err := r.reader.ReadString('\n')
 	if err != nil {
 		return nil, err

@@ -12,8 +12,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
-// delays are two tables that share a topic, each with a rule of its own.
-type delays struct {
+// delayFixture are two tables that share a topic, each with a rule of its own.
+type delayFixture struct {
 	t       *testing.T
 	url     string
 	brokers string
@@ -22,45 +22,45 @@ type delays struct {
 	killed  time.Time // when a node was last killed; zero if none was
 }
 
-func newDelays(t *testing.T, a, b string) *delays {
+func newDelayFixture(t *testing.T, a, b string) *delayFixture {
 	t.Helper()
-	d := &delays{t: t, url: devtest.Database(t), brokers: devtest.Kafka(t).Brokers(), topic: devtest.Topic(t)}
+	d := &delayFixture{t: t, url: devtest.Database(t), brokers: devtest.Kafka(t).Brokers(), topic: devtest.Topic(t)}
 	execute(t, d.url, "CREATE TABLE a (id int PRIMARY KEY)", "CREATE TABLE b (id int PRIMARY KEY)")
 	d.site = newSite(t, raced, d.kafka(), d.pipeline(a, b))
 	return d
 }
 
-func (d *delays) kafka() string {
+func (d *delayFixture) kafka() string {
 	return fmt.Sprintf("brokers: [%s]\ntopics: {partitions: %d}", d.brokers, partitions)
 }
 
-func (d *delays) pipeline(a, b string) string {
+func (d *delayFixture) pipeline(a, b string) string {
 	return pipelineText("delayed", d.url, fmt.Sprintf("- {match: public.a, topic: %[1]s, delay: %[2]s}\n- {match: public.b, topic: %[1]s, delay: %[3]s}", d.topic, a, b))
 }
 
 // change restarts the node with other delays.
-func (d *delays) change(n *node, a, b string) *node {
+func (d *delayFixture) change(n *node, a, b string) *node {
 	d.t.Helper()
 	if code := n.terminate(d.t); code != 0 {
 		d.t.Fatalf("got exit status %d after SIGTERM, want 0", code)
 	}
 	d.site.rewrite(d.t, d.kafka(), d.pipeline(a, b))
 	n = d.site.start(d.t)
-	n.reaches(d.t, "streaming")
+	n.awaitState(d.t, "streaming")
 	return n
 }
 
 // write inserts rows of a table, from an id on.
-func (d *delays) write(table string, from, rows int) {
+func (d *delayFixture) write(table string, from, rows int) {
 	d.t.Helper()
 	execute(d.t, d.url, fmt.Sprintf("INSERT INTO %s SELECT generate_series(%d, %d)", table, from, from+rows-1))
 }
 
 // messages are those of a table with a delay, by seq: the instant ones, or their delay messages.
-func (d *delays) messages(table string, delay time.Duration, repeats bool) map[int64]message {
+func (d *delayFixture) messages(table string, delay time.Duration, repeats bool) map[int64]message {
 	d.t.Helper()
 	found, repeated := map[int64]message{}, map[int64]bool{}
-	readTo(d.t, d.brokers, ends(d.t, d.brokers, d.topic), func(r *kgo.Record) {
+	readTo(d.t, d.brokers, endOffsets(d.t, d.brokers, d.topic), func(r *kgo.Record) {
 		m := parse(d.t, r)
 		if m.Table != "public."+table || m.Delay+m.Delayed != delay || (m.Delayed != 0) != repeats {
 			return
@@ -77,8 +77,8 @@ func (d *delays) messages(table string, delay time.Duration, repeats bool) map[i
 	return found
 }
 
-// resent waits for the delay messages of all rows that were written with a delay, and looks at each.
-func (d *delays) resent(table string, delay time.Duration, rows int) {
+// awaitResent waits for the delay messages of all rows that were written with a delay, and looks at each.
+func (d *delayFixture) awaitResent(table string, delay time.Duration, rows int) {
 	d.t.Helper()
 	var repeats map[int64]message
 	eventually(d.t, time.Minute, func() string {
@@ -106,7 +106,7 @@ func (d *delays) resent(table string, delay time.Duration, rows int) {
 }
 
 // shown returns what the node says of the topic's delays.
-func (d *delays) shown() (all []api.Delay) {
+func (d *delayFixture) shown() (all []api.Delay) {
 	d.t.Helper()
 	status, err := d.site.status(d.t.Context())
 	if err != nil {
@@ -121,7 +121,7 @@ func (d *delays) shown() (all []api.Delay) {
 }
 
 // late counts the delay messages of a table that came more than a second late.
-func (d *delays) late(table string, delay time.Duration) (n int) {
+func (d *delayFixture) late(table string, delay time.Duration) (n int) {
 	d.t.Helper()
 	first := d.messages(table, delay, false)
 	for seq, delayed := range d.messages(table, delay, true) {
@@ -132,14 +132,14 @@ func (d *delays) late(table string, delay time.Duration) (n int) {
 	return n
 }
 
-func TestTwoRulesWithDifferentDelaysOnOneTopicAreEachOnTime(t *testing.T) {
-	d := newDelays(t, "2s", "3s")
+func TestDelayer_HonorsTwoDelaysOnOneTopic(t *testing.T) {
+	d := newDelayFixture(t, "2s", "3s")
 	n := d.site.start(t)
-	n.reaches(t, "streaming")
+	n.awaitState(t, "streaming")
 	d.write("a", 1, 1)
 	d.write("b", 1, 1)
-	d.resent("a", 2*time.Second, 1) // the groups have formed
-	d.resent("b", 3*time.Second, 1)
+	d.awaitResent("a", 2*time.Second, 1) // the groups have formed
+	d.awaitResent("b", 3*time.Second, 1)
 
 	// A machine that stalls makes one round late. A node that is late by itself is so in every round.
 	rows := 1
@@ -149,8 +149,8 @@ func TestTwoRulesWithDifferentDelaysOnOneTopicAreEachOnTime(t *testing.T) {
 		d.write("a", rows+1, 500)
 		d.write("b", rows+1, 500)
 		rows += 500
-		d.resent("a", 2*time.Second, rows)
-		d.resent("b", 3*time.Second, rows)
+		d.awaitResent("a", 2*time.Second, rows)
+		d.awaitResent("b", 3*time.Second, rows)
 		if got := late() - before; got > 0 {
 			t.Logf("%d delay messages of this round were late", got)
 			return fmt.Sprintf("got %d of 1000 delay messages more than a second late, want none", got)
@@ -172,13 +172,13 @@ func TestTwoRulesWithDifferentDelaysOnOneTopicAreEachOnTime(t *testing.T) {
 	// A survey is shown once it has ended, so the one that has found nothing waiting may be from before the last round.
 	labels := fmt.Sprintf(`{delay="2000",topic="%s"}`, d.topic)
 	all := fmt.Sprintf("%s %d", labels, rows)
-	d.site.measures(t, "kafkasync_delayer_resent_total"+all, "kafkasync_delayer_waiting"+labels+" 0",
+	d.site.awaitMetrics(t, "kafkasync_delayer_resent_total"+all, "kafkasync_delayer_waiting"+labels+" 0",
 		"kafkasync_delayer_lost_total"+labels+" 0", "kafkasync_delayer_late_seconds_count"+all)
 }
 
-func TestWhatWaitsIsShown(t *testing.T) {
-	d := newDelays(t, "1h", "0")
-	d.site.start(t).reaches(t, "streaming")
+func TestDelayer_ReportsWaitingMessages(t *testing.T) {
+	d := newDelayFixture(t, "1h", "0")
+	d.site.start(t).awaitState(t, "streaming")
 	d.write("a", 1, 500)
 	eventually(t, time.Minute, func() string {
 		if all := d.shown(); len(all) != 1 || all[0].Waiting <= 0 || all[0].NextDue == nil {
@@ -188,28 +188,28 @@ func TestWhatWaitsIsShown(t *testing.T) {
 	})
 }
 
-func TestWhatWaitsIsDeliveredWhateverBecomesOfItsRule(t *testing.T) {
-	d := newDelays(t, "4s", "5s")
+func TestDelayer_DeliversWaitingMessagesAfterRuleChange(t *testing.T) {
+	d := newDelayFixture(t, "4s", "5s")
 	n := d.site.start(t)
-	n.reaches(t, "streaming")
+	n.awaitState(t, "streaming")
 	d.write("a", 1, 200)
 	d.write("b", 1, 200)
-	drained(t, d.url, "kafkasync_delayed")
+	awaitDrained(t, d.url, "kafkasync_delayed")
 
 	// One delay is switched off, the other becomes shorter, while messages wait.
 	n = d.change(n, "0", "2s")
 	d.write("a", 1000, 100)
 	d.write("b", 1000, 100)
 	// A killed node's delayer is not missed for longer than its session.
-	drained(t, d.url, "kafkasync_delayed")
+	awaitDrained(t, d.url, "kafkasync_delayed")
 	n.kill(t)
 	d.killed = time.Now()
 	n = d.site.start(t)
-	n.reaches(t, "streaming")
+	n.awaitState(t, "streaming")
 
-	d.resent("a", 4*time.Second, 200)
-	d.resent("b", 5*time.Second, 200)
-	d.resent("b", 2*time.Second, 100)
+	d.awaitResent("a", 4*time.Second, 200)
+	d.awaitResent("b", 5*time.Second, 200)
+	d.awaitResent("b", 2*time.Second, 100)
 	if got := len(d.messages("a", 0, false)); got != 100 {
 		t.Errorf("got %d messages of a without a delay, want 100", got)
 	}

@@ -27,15 +27,15 @@ const (
 	maxEmbeddedOverhead   = 32 << 20           // bytes on disk beside the messages
 )
 
-// narrowSite creates a table of two columns, and the config file of a node with kafka: embedded that stores the table in a target.
-func narrowSite(t *testing.T, rows int, target string) (s *site, url string) {
+// newNarrowTableSite creates a table of two columns, and the config file of a node with kafka: embedded that stores the table in a target.
+func newNarrowTableSite(t *testing.T, rows int, target string) (s *site, url string) {
 	t.Helper()
 	url = devtest.Database(t)
 	execute(t, url, "CREATE TABLE items (id bigint, n int NOT NULL) WITH (fillfactor = 50)",
 		fmt.Sprintf("INSERT INTO items SELECT generate_series(1, %d), 0", rows), "ALTER TABLE items ADD PRIMARY KEY (id)", "VACUUM ANALYZE items")
 	pipeline := pipelineText(fmt.Sprint("narrow", sites.Add(1)), url, "- {match: public.items, delay: 0}")
 	s = newSite(t, plain, "embedded", pipeline+"\n  backfill_rate: max")
-	s.guard(t)
+	s.addToken(t)
 	s.write(t, s.text(t)+fmt.Sprintf("stores:\n- {name: items, table: public.items, %s}\n", target))
 	return s, url
 }
@@ -43,7 +43,7 @@ func narrowSite(t *testing.T, rows int, target string) (s *site, url string) {
 // diskUse returns the bytes in the node's data_dir.
 func (s *site) diskUse(t testing.TB) (bytes int64) {
 	t.Helper()
-	closed(t, filepath.WalkDir(filepath.Join(s.dir, "data"), func(_ string, entry fs.DirEntry, err error) error {
+	noError(t, filepath.WalkDir(filepath.Join(s.dir, "data"), func(_ string, entry fs.DirEntry, err error) error {
 		if err == nil {
 			if info, err := entry.Info(); err == nil { // the node may have deleted the file meanwhile
 				bytes += info.Size()
@@ -79,17 +79,17 @@ func (n *node) usage(t testing.TB) string {
 }
 
 // All changes are within one retention period, so the broker keeps all of their messages.
-func TestTheEmbeddedBrokerStaysWithinItsBounds(t *testing.T) {
+func TestEmbeddedBroker_BoundsMemoryAndDisk(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	const rows, steps = 500, 10 // with few rows, a batch of messages needs few loads
 	perStep := max(1, number(t, "E2E_ROWS", 500_000)/rows/steps)
 	rounds := steps*perStep + 1
-	app := &receiver{docs: map[string]map[string]any{}, versions: map[string]int64{}}
+	app := &httpReceiver{docs: map[string]map[string]any{}, versions: map[string]int64{}}
 	server := httptest.NewServer(app)
 	t.Cleanup(server.Close)
-	s, url := narrowSite(t, rows, fmt.Sprintf("http: {url: %q}", server.URL))
+	s, url := newNarrowTableSite(t, rows, fmt.Sprintf("http: {url: %q}", server.URL))
 	n := s.start(t)
-	s.follows(t)
+	s.awaitFollowing(t)
 
 	began := time.Now()
 	for step := 1; step <= steps; step++ {
@@ -105,7 +105,7 @@ func TestTheEmbeddedBrokerStaysWithinItsBounds(t *testing.T) {
 		return ""
 	})
 
-	docs, _ := (&storeWorld{app: app}).received(t.Context())
+	docs, _ := (&storeCluster{app: app}).received(t.Context())
 	for id := 1; id <= rows; id++ {
 		if got := docs[fmt.Sprint(id)]; got["n"] != float64(rounds) {
 			t.Fatalf("document %d: got %v, want n = %d", id, got, rounds)
@@ -122,7 +122,7 @@ func TestTheEmbeddedBrokerStaysWithinItsBounds(t *testing.T) {
 }
 
 // The test prints the times of docs/embedded.md, and asserts none of them. With -run NAME/load it ends after the initial load.
-func TestTheEmbeddedBrokerResendsAllRows(t *testing.T) {
+func TestEmbeddedBroker_ResendsAllRowsAfterRestart(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	rows := number(t, "E2E_RESEND_ROWS", 50_000)
 	devtest.Need(t, devstack.ComponentOpenSearch)
@@ -130,19 +130,19 @@ func TestTheEmbeddedBrokerResendsAllRows(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { closed(t, engine.Close()) })
+	t.Cleanup(func() { noError(t, engine.Close()) })
 	search := searchIndex{engine.URL(), "items"}
-	s, _ := narrowSite(t, rows, fmt.Sprintf("opensearch: {url: %q, index: %s}", search.url, search.alias))
+	s, _ := newNarrowTableSite(t, rows, fmt.Sprintf("opensearch: {url: %q, index: %s}", search.url, search.alias))
 	began, n := time.Now(), s.start(t)
 	// A load is complete once the index has had so many writes, and the store has finished its sweep.
 	await := func(t *testing.T, writes int) {
 		eventually(t, time.Hour, func() string {
-			moment(t, 250*time.Millisecond)
+			sleep(t, 250*time.Millisecond)
 			got, err := search.writes(t.Context())
 			if err != nil || got < writes {
 				return fmt.Sprintf("got %d writes, %v, want %d", got, err, writes)
 			}
-			status, err := s.everything(t.Context())
+			status, err := s.fullStatus(t.Context())
 			if err != nil || len(status.Stores) != 1 || status.Stores[0].State != api.StoreFollowing {
 				return fmt.Sprintf("got %+v, %v, want that the store follows", status.Stores, err)
 			}

@@ -23,36 +23,36 @@ import (
 	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
-// embeddedWorld is one node with kafka: embedded, and a store of one query in each kind of target.
-type embeddedWorld struct {
-	*storeWorld
+// embeddedFixture is one node with kafka: embedded, and a store of one query in each kind of target.
+type embeddedFixture struct {
+	*storeCluster
 	site  *site
 	node  *node
 	topic string
 }
 
-// newEmbeddedWorld creates the tables and the config file. Random changes leave the products from 1000 to 2999 alone.
-func newEmbeddedWorld(t *testing.T, f flavour) *embeddedWorld {
-	db, topic := postgresOrigin(t), devtest.Topic(t)
-	w := &embeddedWorld{topic: topic, storeWorld: &storeWorld{
+// newEmbeddedFixture creates the tables and the config file. Random changes leave the products from 1000 to 2999 alone.
+func newEmbeddedFixture(t *testing.T, f flavour) *embeddedFixture {
+	db, topic := newPostgresDB(t), devtest.Topic(t)
+	w := &embeddedFixture{topic: topic, storeCluster: &storeCluster{
 		t: t, db: db, r: rand.New(rand.NewPCG(seeded(t), 7)), search: searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(topic)},
-		redis: devtest.OwnRedis(t, devstack.RedisConfig{}), app: &receiver{docs: map[string]map[string]any{}, versions: map[string]int64{}},
+		redis: devtest.OwnRedis(t, devstack.RedisConfig{}), app: &httpReceiver{docs: map[string]map[string]any{}, versions: map[string]int64{}},
 		query: storeQuery,
 	}}
 	w.cache = goredis.NewClient(&goredis.Options{Addr: w.redis.Addr()})
-	t.Cleanup(func() { closed(t, w.cache.Close()) })
+	t.Cleanup(func() { noError(t, w.cache.Close()) })
 	engine, err := url.Parse(w.search.url)
 	if err != nil {
 		t.Fatal(err)
 	}
 	// The pipeline has backfill: off, which must not keep a restart from resending the rows.
 	w.site = newSite(t, f, "embedded", db.pipeline(fmt.Sprintf(storeRules, db.schema, topic)))
-	w.site.guard(t)
+	w.site.addToken(t)
 	var stores strings.Builder
 	for name, target := range map[string]string{
-		"search": fmt.Sprintf("opensearch: {url: %q, index: %s}", w.front(httputil.NewSingleHostReverseProxy(engine)), w.search.alias),
+		"search": fmt.Sprintf("opensearch: {url: %q, index: %s}", w.proxy(httputil.NewSingleHostReverseProxy(engine)), w.search.alias),
 		"cache":  fmt.Sprintf("redis: {url: %q, prefix: 'products:'}", w.redis.URL()),
-		"app":    fmt.Sprintf("http: {url: %q}", w.front(w.app)),
+		"app":    fmt.Sprintf("http: {url: %q}", w.proxy(w.app)),
 	} {
 		fmt.Fprintf(&stores, "- name: %s\n  table: %s.products\n  query: |\n%s\n  %s\n", name, db.schema, indent(indent(storeQuery)), target)
 	}
@@ -65,26 +65,26 @@ func newEmbeddedWorld(t *testing.T, f flavour) *embeddedWorld {
 }
 
 // load starts the node, and waits for the initial load.
-func (w *embeddedWorld) load() {
+func (w *embeddedFixture) load() {
 	w.node = w.site.start(w.t)
-	w.site.follows(w.t)
-	w.equal("the initial load")
+	w.site.awaitFollowing(w.t)
+	w.awaitEqual("the initial load")
 }
 
-func (w *embeddedWorld) restart() {
+func (w *embeddedFixture) restart() {
 	w.node.kill(w.t)
 	w.node = w.site.start(w.t)
 }
 
 // lose kills the node while its broker holds deletes that the index and the application have not got.
-func (w *embeddedWorld) lose(where string) {
+func (w *embeddedFixture) lose(where string) {
 	w.withhold("DELETE FROM products WHERE " + where)
 	w.node.kill(w.t)
 	w.refusing.Store(0)
 }
 
 // withhold takes the index and the application down, and runs SQL that deletes products. Redis shows when the deletes are published.
-func (w *embeddedWorld) withhold(sql string) {
+func (w *embeddedFixture) withhold(sql string) {
 	w.refusing.Store(http.StatusServiceUnavailable)
 	w.db.exec(sql)
 	eventually(w.t, 3*time.Minute, func() string {
@@ -98,10 +98,10 @@ func (w *embeddedWorld) withhold(sql string) {
 }
 
 // awaitCheckpoint waits until the checkpoint has passed all changes so far, so that the database does not send them again.
-func (w *embeddedWorld) awaitCheckpoint() {
+func (w *embeddedFixture) awaitCheckpoint() {
 	for i := range 2 {
 		position := func() string {
-			if status, err := w.site.everything(w.t.Context()); err == nil {
+			if status, err := w.site.fullStatus(w.t.Context()); err == nil {
 				return status.Pipelines[0].Position
 			}
 			return ""
@@ -112,39 +112,39 @@ func (w *embeddedWorld) awaitCheckpoint() {
 	}
 }
 
-func (w *embeddedWorld) indexName() string {
+func (w *embeddedFixture) indexName() string {
 	return searchIndex{w.search.url, "_cat/indices/"}.must(w.t, http.MethodGet, w.search.alias+"?h=index", "")
 }
 
-func TestStoresSurviveTheEmbeddedBroker(t *testing.T) {
+func TestEmbeddedBroker_StoresSurviveKillsAndMoveToKafka(t *testing.T) {
 	t.Parallel()
-	w := newEmbeddedWorld(t, raced)
+	w := newEmbeddedFixture(t, raced)
 	w.load()
 	index := w.indexName()
 
 	w.lose("id BETWEEN 1000 AND 1099")
 	w.restart()
-	w.equal("a kill with unread deletes")
+	w.awaitEqual("a kill with unread deletes")
 
 	for range number(t, "E2E_EMBEDDED_KILLS", 4) {
 		for end := time.Now().Add(time.Duration(w.r.IntN(4000)) * time.Millisecond); time.Now().Before(end); {
 			w.change(10)
-			moment(t, 50*time.Millisecond)
+			sleep(t, 50*time.Millisecond)
 		}
 		w.restart()
 	}
-	w.equal("kills at random moments")
-	w.site.follows(t)
-	w.site.succeeds(t, "check")
-	w.site.succeeds(t, "store", "verify", "search")
-	if got := w.site.succeeds(t, "consume", w.topic, "--from-beginning", "--limit", "1"); !strings.Contains(got, `{"id":`) {
+	w.awaitEqual("kills at random moments")
+	w.site.awaitFollowing(t)
+	w.site.mustRun(t, "check")
+	w.site.mustRun(t, "store", "verify", "search")
+	if got := w.site.mustRun(t, "consume", w.topic, "--from-beginning", "--limit", "1"); !strings.Contains(got, `{"id":`) {
 		t.Errorf("consume: got %q, want a message", got)
 	}
 
 	// Most rows are gone and no message says so: only Redis, which has followed the deletes, does not wait for an operator.
 	w.lose("id >= 1000")
 	w.restart()
-	w.site.stores(t, "that the sweeps wait", func(stores []api.Store) bool {
+	w.site.awaitStores(t, "that the sweeps wait", func(stores []api.Store) bool {
 		return len(stores) == 3 && !slices.ContainsFunc(stores, func(s api.Store) bool {
 			return s.Name == "cache" && s.State != api.StoreFollowing || s.Name != "cache" && !strings.Contains(s.Error, "not deleted yet")
 		})
@@ -152,10 +152,10 @@ func TestStoresSurviveTheEmbeddedBroker(t *testing.T) {
 	if docs, err := w.search.all(t.Context()); err != nil || docs["2999"] == nil {
 		t.Errorf("got %d documents, %v, want none deleted", len(docs), err)
 	}
-	w.site.succeeds(t, "store", "adopt", "search", "--yes")
-	w.site.succeeds(t, "store", "adopt", "app", "--yes")
-	w.equal("store adopt")
-	w.site.follows(t)
+	w.site.mustRun(t, "store", "adopt", "search", "--yes")
+	w.site.mustRun(t, "store", "adopt", "app", "--yes")
+	w.awaitEqual("store adopt")
+	w.site.awaitFollowing(t)
 
 	w.moveToKafka()
 	if got := w.indexName(); got != index {
@@ -165,16 +165,16 @@ func TestStoresSurviveTheEmbeddedBroker(t *testing.T) {
 }
 
 // moveToKafka changes the key kafka, and nothing else. Every search meanwhile must find a row that does not change.
-func (w *embeddedWorld) moveToKafka() {
+func (w *embeddedFixture) moveToKafka() {
 	t, brokers := w.t, devtest.Kafka(w.t).Brokers()
 	w.db.exec("INSERT INTO products (id, name) VALUES (5000, 'constant')")
-	w.equal("a new row")
+	w.awaitEqual("a new row")
 	ctx, stop := context.WithCancel(t.Context())
 	var searching sync.WaitGroup
 	defer searching.Wait()
 	defer stop()
 	searching.Go(func() {
-		for ; ctx.Err() == nil; moment(t, 100*time.Millisecond) {
+		for ; ctx.Err() == nil; sleep(t, 100*time.Millisecond) {
 			found, err := w.search.ask(ctx, http.MethodGet, "/_search?q=_id:5000", "")
 			if ctx.Err() == nil && !strings.Contains(found, "constant") {
 				t.Errorf("a search during the move: got %s, %v, want the document 5000", found, err)
@@ -186,14 +186,14 @@ func (w *embeddedWorld) moveToKafka() {
 	w.site.write(t, strings.Replace(w.site.text(t), "  embedded", "  brokers: ["+brokers+"]", 1))
 	w.restart()
 	w.change(100)
-	w.equal("the move to Kafka")
+	w.awaitEqual("the move to Kafka")
 }
 
 // The test restarts the node as systemd does, and gives no other command.
-func TestStoresSurviveAFullDiskOfTheEmbeddedBroker(t *testing.T) {
+func TestEmbeddedBroker_StoresSurviveFullDisk(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
-	w := newEmbeddedWorld(t, raced)
+	w := newEmbeddedFixture(t, raced)
 	data := filepath.Join(w.site.dir, "data")
 	if err := os.Mkdir(data, 0o700); err != nil {
 		t.Fatal(err)
@@ -202,7 +202,7 @@ func TestStoresSurviveAFullDiskOfTheEmbeddedBroker(t *testing.T) {
 	w.load()
 	w.withhold("DELETE FROM products WHERE id BETWEEN 1000 AND 1099")
 
-	closed(t, disk.fill())
+	noError(t, disk.fill())
 	w.db.exec("UPDATE products SET name = 'disk full' WHERE id >= 2000") // more messages than fit into the last blocks of the segments
 	if code := w.node.exit(t); code != 1 || !strings.Contains(w.node.Log(), "no space left on device") {
 		t.Fatalf("got exit status %d, want 1 and the disk error in the log", code)
@@ -213,17 +213,17 @@ func TestStoresSurviveAFullDiskOfTheEmbeddedBroker(t *testing.T) {
 		t.Fatalf("a start on the full disk: got exit status %d, want 1 and the fix in the log", code)
 	}
 
-	closed(t, disk.free())
+	noError(t, disk.free())
 	w.refusing.Store(0)
 	w.node = w.site.start(t)
-	w.equal("a full disk")
-	w.site.follows(t)
+	w.awaitEqual("a full disk")
+	w.site.awaitFollowing(t)
 }
 
-func TestStoresSurviveAnOutageLongerThanTheEmbeddedRetention(t *testing.T) {
+func TestEmbeddedBroker_StoresSurviveOutageBeyondRetention(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
-	w := newEmbeddedWorld(t, alwaysHurried)
+	w := newEmbeddedFixture(t, alwaysHurried)
 	w.load()
 	index := w.indexName()
 	// A consumer that cannot write still fetches ahead. The updates of one row fill that buffer, so that the delete stays in the broker.
@@ -246,7 +246,7 @@ func TestStoresSurviveAnOutageLongerThanTheEmbeddedRetention(t *testing.T) {
 
 	w.refusing.Store(0)
 	w.change(100)
-	w.equal("an outage longer than the retention")
+	w.awaitEqual("an outage longer than the retention")
 	devtest.Until(t, 3*time.Minute, "a new index", func() bool { return w.indexName() != index })
-	w.site.follows(t)
+	w.site.awaitFollowing(t)
 }

@@ -12,31 +12,31 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
-const suiteQuery = "SELECT p.id, CONCAT(p.name, ':', (SELECT COUNT(*) FROM variants v WHERE v.product_id = p.id)) AS text FROM products p"
+const ephemeralQuery = "SELECT p.id, CONCAT(p.name, ':', (SELECT COUNT(*) FROM variants v WHERE v.product_id = p.id)) AS text FROM products p"
 
-// suite is an application's test suite: it recreates its tables, and runs an ephemeral node.
-type suite struct {
+// ephemeralFixture is an application's test suite: it recreates its tables, and runs an ephemeral node.
+type ephemeralFixture struct {
 	*site
 	t      *testing.T
-	db     *origin
+	db     *sourceDB
 	search searchIndex
 	tmp    string // the node's TMPDIR
 }
 
-func newSuite(t *testing.T, db *origin) *suite {
-	s := &suite{t: t, db: db, tmp: t.TempDir()}
+func newEphemeralFixture(t *testing.T, db *sourceDB) *ephemeralFixture {
+	s := &ephemeralFixture{t: t, db: db, tmp: t.TempDir()}
 	s.search = searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(devtest.Topic(t))}
 	rules := fmt.Sprintf("- match: %s.products", db.schema)
 	s.site = newSite(t, raced, "embedded", db.pipeline(rules)) // with backfill: off, which must not hold
-	s.guard(t)
+	s.addToken(t)
 	s.write(t, s.text(t)+fmt.Sprintf("stores:\n- {name: search, table: %s.products, query: %q, opensearch: {url: %q, index: %s}}\n",
-		db.schema, suiteQuery, s.search.url, s.search.alias))
+		db.schema, ephemeralQuery, s.search.url, s.search.alias))
 	s.env = []string{"TMPDIR=" + s.tmp}
 	return s
 }
 
 // recreate replaces the tables, with default replica identities.
-func (s *suite) recreate(products int) {
+func (s *ephemeralFixture) recreate(products int) {
 	if s.db.schema == "public" {
 		s.db.exec("DROP TABLE IF EXISTS products, variants")
 	} else {
@@ -55,10 +55,10 @@ func (s *suite) recreate(products int) {
 }
 
 // equals waits for less than the minute that a normal run grants a recreated table.
-func (s *suite) equals(after string) {
+func (s *ephemeralFixture) equals(after string) {
 	s.t.Helper()
 	began := time.Now()
-	rows, err := s.db.rows(s.t.Context(), suiteQuery)
+	rows, err := s.db.rows(s.t.Context(), ephemeralQuery)
 	must(s.t, err)
 	want := map[string]map[string]any{}
 	for id, text := range rows {
@@ -74,12 +74,12 @@ func (s *suite) equals(after string) {
 		}
 		return ""
 	})
-	s.succeeds(s.t, "store", "wait", "search")
+	s.mustRun(s.t, "store", "wait", "search")
 	s.t.Logf("%s: equal after %s", after, time.Since(began))
 }
 
 // leftovers returns the number of ephemeral slots and publications on Postgres.
-func (s *suite) leftovers() int {
+func (s *ephemeralFixture) leftovers() int {
 	if s.db.schema != "public" {
 		return 0
 	}
@@ -92,10 +92,10 @@ func (s *suite) leftovers() int {
 
 func TestEphemeral_FollowsRecreatedDatabasesAndLeavesNothing(t *testing.T) {
 	t.Parallel()
-	for name, start := range origins() {
+	for name, start := range sourceDBs() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := newSuite(t, start(t))
+			s := newEphemeralFixture(t, start(t))
 			normal := "kafkasync_" + s.db.name
 			if name == "postgres" {
 				s.db.exec("SELECT pg_create_logical_replication_slot('" + normal + "', 'pgoutput')")

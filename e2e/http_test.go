@@ -14,7 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
-func TestANodeTellsHowItIs(t *testing.T) {
+func TestNode_ServesStatusMetricsAndCommands(t *testing.T) {
 	url, topic := devtest.Database(t), devtest.Topic(t)
 	execute(t, url, "CREATE TABLE products (id int PRIMARY KEY)")
 	s := newSite(t, plain, fmt.Sprintf("brokers: [%s]", devtest.Kafka(t).Brokers()),
@@ -22,11 +22,11 @@ func TestANodeTellsHowItIs(t *testing.T) {
 	if _, stderr, code := s.command(t, "status"); code != 1 || contains("", stderr, "no node responds at "+s.http, "kafkasync run") != "" {
 		t.Errorf("status without a node: got exit status %d and %q, want 1 and what to do", code, stderr)
 	}
-	s.guard(t)
+	s.addToken(t)
 	n := s.start(t)
-	n.reaches(t, "streaming")
+	n.awaitState(t, "streaming")
 	execute(t, url, "INSERT INTO products VALUES (1), (2)")
-	drained(t, url, "kafkasync_told")
+	awaitDrained(t, url, "kafkasync_told")
 
 	for path, want := range map[string][]string{
 		"/healthz":    {"ok"},
@@ -47,21 +47,21 @@ func TestANodeTellsHowItIs(t *testing.T) {
 			t.Error(problem)
 		}
 	}
-	s.statusAgrees(t)
+	s.checkStatusMatchesAPI(t)
 	out, _, code := s.command(t, "check")
 	if problem := contains("check", out, "has not advanced past the pipeline's checkpoint", "the pipeline can resume on this server",
 		"the running node confirmed a heartbeat", "kafkasync backfill start told --table public.products"); problem != "" || code != 0 {
 		t.Errorf("got exit status %d and %s", code, problem)
 	}
-	s.steersBackfills(t, topic)
-	s.isAlone(t)
+	s.checkBackfillCommands(t, topic)
+	s.checkSecondProcessFails(t)
 	if code := n.terminate(t); code != 0 {
 		t.Errorf("got exit status %d after SIGTERM, want 0", code)
 	}
 }
 
-// statusAgrees compares the command with the API.
-func (s *site) statusAgrees(t *testing.T) {
+// checkStatusMatchesAPI compares the command with the API.
+func (s *site) checkStatusMatchesAPI(t *testing.T) {
 	t.Helper()
 	out, _, code := s.command(t, "status", "--json")
 	var status api.Status
@@ -83,13 +83,13 @@ func (s *site) statusAgrees(t *testing.T) {
 	}
 }
 
-// steersBackfills gives the orders about backfills and gaps. The pipeline is paused, so that no backfill ends between two of them.
-func (s *site) steersBackfills(t *testing.T, topic string) {
+// checkBackfillCommands gives the orders about backfills and gaps. The pipeline is paused, so that no backfill ends between two of them.
+func (s *site) checkBackfillCommands(t *testing.T, topic string) {
 	t.Helper()
-	s.succeeds(t, "pipeline", "pause", "told")
-	s.succeeds(t, "backfill", "start", "told", "--table", "public.products")
+	s.mustRun(t, "pipeline", "pause", "told")
+	s.mustRun(t, "backfill", "start", "told", "--table", "public.products")
 	shows := func(gaps int, states ...string) string {
-		status, err := s.everything(t.Context())
+		status, err := s.fullStatus(t.Context())
 		if err != nil {
 			return err.Error()
 		}
@@ -103,13 +103,13 @@ func (s *site) steersBackfills(t *testing.T, topic string) {
 		return ""
 	}
 	for _, step := range []struct{ order, state string }{{"pause", "paused"}, {"resume", "running"}, {"cancel", "canceled"}} {
-		s.succeeds(t, "backfill", step.order, "1")
+		s.mustRun(t, "backfill", step.order, "1")
 		if problem := shows(1, step.state); problem != "" {
 			t.Errorf("backfill %s: %s", step.order, problem)
 		}
 	}
-	s.succeeds(t, "consumer", "rebuild", "indexer", "--topic", topic)
-	s.succeeds(t, "pipeline", "resume", "told")
+	s.mustRun(t, "consumer", "rebuild", "indexer", "--topic", topic)
+	s.mustRun(t, "pipeline", "resume", "told")
 	eventually(t, time.Minute, func() string { return shows(1, "canceled", "done") })
 
 	order := []string{"gap", "close", "told", "public.products"}
@@ -119,14 +119,14 @@ func (s *site) steersBackfills(t *testing.T, topic string) {
 	if problem := shows(1, "canceled", "done"); problem != "" {
 		t.Error(problem)
 	}
-	s.succeeds(t, append(order, "--yes")...)
+	s.mustRun(t, append(order, "--yes")...)
 	if problem := shows(0, "canceled", "done"); problem != "" {
 		t.Error(problem)
 	}
 }
 
-// isAlone starts further processes beside the running one.
-func (s *site) isAlone(t *testing.T) {
+// checkSecondProcessFails starts further processes beside the running one.
+func (s *site) checkSecondProcessFails(t *testing.T) {
 	t.Helper()
 	text, err := os.ReadFile(s.file)
 	if err != nil {

@@ -37,7 +37,7 @@ func mysqlOnRDS(get func(testing.TB) *devstack.MySQL) func(*testing.T, *devaws.A
 }
 
 // The node, its delayer, a store and the commands reach the database and Kafka only through stand-ins that verify IAM tokens.
-func TestEverythingLogsInWithIAM(t *testing.T) {
+func TestIAM_AuthenticatesEveryConnection(t *testing.T) {
 	t.Parallel()
 	for name, open := range map[string]func(*testing.T, *devaws.Account) rds{
 		"Postgres": postgresOnRDS, "MySQL": mysqlOnRDS(devtest.MySQL), "MariaDB": mysqlOnRDS(devtest.MariaDB),
@@ -75,19 +75,19 @@ stores:
 			}
 			configure(devaws.Region)
 			s.start(t)
-			s.follows(t)
+			s.awaitFollowing(t)
 
 			account.DropDatabaseConnections()
 			db.exec("INSERT INTO products VALUES (2)")
 			client := goredis.NewClient(&goredis.Options{Addr: cache.Addr()})
 			defer client.Close()
 			eventually(t, 2*time.Minute, func() string {
-				moment(t, 200*time.Millisecond)
+				sleep(t, 200*time.Millisecond)
 				if n, err := client.Exists(t.Context(), prefix+"1", prefix+"2").Result(); n != 2 {
 					return fmt.Sprintf("got %d documents, %v, want 2; refused: %v", n, err, account.Refusals())
 				}
 				all := fmt.Sprint(cluster.PartitionInfo("products", 0).HighWatermark)
-				return contains("consume", s.succeeds(t, "consume", "products", "--from-beginning", "--json", "--limit", all), `"delayed":`)
+				return contains("consume", s.mustRun(t, "consume", "products", "--from-beginning", "--json", "--limit", all), `"delayed":`)
 			})
 			eventually(t, time.Minute, func() string { // the delayer commits its offset only after it has published the message
 				out, errs, code := s.command(t, "consumer", "lag", s.name+"-delayer-1000")
@@ -96,7 +96,7 @@ stores:
 				}
 				return contains("consumer lag", out, "products")
 			})
-			s.succeeds(t, "check")
+			s.mustRun(t, "check")
 		})
 	}
 }

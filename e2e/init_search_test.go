@@ -12,7 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
-func TestInitWritesAMappingAndCheckTellsWhereUTCMatters(t *testing.T) {
+func TestInit_WritesMappingAndCheckWarnsOfTimeZone(t *testing.T) {
 	t.Parallel()
 	url := devtest.Database(t)
 	execute(t, url, "CREATE TABLE logs (id bigint PRIMARY KEY, cost numeric, seen timestamptz)", "INSERT INTO logs VALUES (1, 10, '2026-03-02 12:00Z')",
@@ -22,7 +22,7 @@ func TestInitWritesAMappingAndCheckTellsWhereUTCMatters(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(s.dir, "logs.sql"), []byte("SELECT id, cost, seen::date AS day FROM logs"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	said := s.succeeds(t, "init", "--store", "opensearch="+devtest.OpenSearch(t).URL(), "--table", "logs", "--query", "logs.sql",
+	said := s.mustRun(t, "init", "--store", "opensearch="+devtest.OpenSearch(t).URL(), "--table", "logs", "--query", "logs.sql",
 		"--database", url, "--brokers", devtest.Kafka(t).Brokers(), "--listen", devtest.Address(t))
 	read := func(name string) string {
 		text, err := os.ReadFile(filepath.Join(s.dir, name))
@@ -35,14 +35,14 @@ func TestInitWritesAMappingAndCheckTellsWhereUTCMatters(t *testing.T) {
 		contains("what init says", said, "search_logs.json: the index mapping"),
 		contains("the config file", read("kafkasync.yaml"), "index: search_logs\n      settings: "),
 		contains("the settings file", read("search_logs.json"), `"cost": {"type": "double"}`, `"day": {"type": "date"}`),
-		contains("what check says", s.succeeds(t, "check"), "accepts the sample document 1", "the query depends on TimeZone", `changes the field "day"`),
+		contains("what check says", s.mustRun(t, "check"), "accepts the sample document 1", "the query depends on TimeZone", `changes the field "day"`),
 	}, "\n")); problems != "" {
 		t.Error(problems)
 	}
 }
 
-// indexesInTwoCommands checks that init and run of an installed program give an index over three tables on each database, with no broker.
-func indexesInTwoCommands(t *testing.T, program string) {
+// checkInitAndRun checks that init and run of an installed program give an index over three tables on each database, with no broker.
+func checkInitAndRun(t *testing.T, program string) {
 	t.Helper()
 	onMySQL := func(t *testing.T, server *devstack.MySQL) (string, func(string)) {
 		name, user := devtest.DatabaseOnMySQL(t, server), fmt.Sprint("newcomer", os.Getpid(), "_", sites.Add(1))
@@ -61,8 +61,8 @@ func indexesInTwoCommands(t *testing.T, program string) {
 			url, exec := start(t)
 			exec(storeSchema)
 			exec(teapot)
-			s, search := newcomer(t, program), searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(devtest.Topic(t))}
-			s.succeeds(t, "init", "--store", "opensearch="+search.url, "--index", search.alias, "--table", "products", "--query", "products.sql",
+			s, search := newInitSite(t, program), searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(devtest.Topic(t))}
+			s.mustRun(t, "init", "--store", "opensearch="+search.url, "--index", search.alias, "--table", "products", "--query", "products.sql",
 				"--database", url, "--brokers", "embedded", "--listen", s.http)
 			s.start(t)
 			finds := func(want string) {

@@ -18,7 +18,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
-func TestInitAndCheckLeadToAStoreOverThreeTables(t *testing.T) {
+func TestInit_ConfiguresStoreOverThreeTables(t *testing.T) {
 	t.Parallel()
 	url := devtest.Database(t)
 	execute(t, url, "CREATE TABLE products (id bigint PRIMARY KEY, name text, category_id bigint)", "CREATE TABLE categories (id bigint PRIMARY KEY, name text, counter int)",
@@ -75,7 +75,7 @@ func TestInitAndCheckLeadToAStoreOverThreeTables(t *testing.T) {
 	}
 	says(0, check, "a change to public.variants triggers a reconciliation", "S07", "REPLICA IDENTITY FULL")
 	for _, statement := range regexp.MustCompile(`(?m)^    ([A-Z].*;)$`).FindAllStringSubmatch(said, -1) {
-		if strings.Count(unfolded(said), statement[1]) != 1 {
+		if strings.Count(oneLine(said), statement[1]) != 1 {
 			t.Errorf("got %q more than once in\n%s", statement[1], said)
 		}
 		execute(t, url, statement[1])
@@ -98,13 +98,13 @@ func TestInitAndCheckLeadToAStoreOverThreeTables(t *testing.T) {
 	says(0, []string{"init", "--store", "http=" + receiver.URL, "--table", "variants"}, "add this as the first rule under tables:\n      - match: public.variants")
 
 	before := file[:strings.Index(file, "p.name")]
-	place := fmt.Sprintf("kafkasync.yaml:%d:%d:", strings.Count(before, "\n")+1, len(before)-strings.LastIndex(before, "\n"))
+	position := fmt.Sprintf("kafkasync.yaml:%d:%d:", strings.Count(before, "\n")+1, len(before)-strings.LastIndex(before, "\n"))
 	for _, tt := range []struct {
 		old, instead string
 		code         int
 		want         []string
 	}{
-		{"p.name", "p.nam", 1, []string{"S02", place, "column p.nam does not exist"}},
+		{"p.name", "p.nam", 1, []string{"S02", position, "column p.nam does not exist"}},
 		{"\nstores:", "    tables: [{match: public.categories, ignore: [name]}]\nstores:", 0, []string{"S06", "changes to public.categories are picked up by periodic reconciliation"}},
 		{"p.name", "(SELECT max(id) FROM others)", 0, []string{"a change to public.others triggers a reconciliation", "only a store's query reads this"}},
 		{"table: public.products", "table: public.listed", 1, []string{"S02", "public.listed is a view"}},
@@ -122,8 +122,8 @@ func TestInitAndCheckLeadToAStoreOverThreeTables(t *testing.T) {
 // teapot is one row in each table of storeQuery.
 const teapot = "INSERT INTO categories VALUES (1, 'kitchen'); INSERT INTO products VALUES (1, 'teapot', 1, 1); INSERT INTO variants VALUES (1, 1, 5)"
 
-// newcomer returns a directory that holds only storeQuery, in products.sql.
-func newcomer(t *testing.T, program string) *site {
+// newInitSite returns a directory that holds only storeQuery, in products.sql.
+func newInitSite(t *testing.T, program string) *site {
 	t.Helper()
 	s := &site{binary: program, dir: t.TempDir(), http: devtest.Address(t)}
 	s.file = filepath.Join(s.dir, "kafkasync.yaml")
@@ -133,21 +133,21 @@ func newcomer(t *testing.T, program string) *site {
 	return s
 }
 
-func TestTheRequiredSQLOfInitIsAllThatARoleWithoutPrivilegesNeeds(t *testing.T) {
+func TestInit_RequiredSQLSufficesForUnprivilegedRole(t *testing.T) {
 	t.Parallel()
 	url, role := devtest.Database(t), fmt.Sprint("newcomer", os.Getpid(), "_", sites.Add(1))
 	execute(t, url, "CREATE ROLE "+role+" LOGIN", storeSchema, teapot)
-	app := &receiver{docs: map[string]map[string]any{}, versions: map[string]int64{}}
+	app := &httpReceiver{docs: map[string]map[string]any{}, versions: map[string]int64{}}
 	server := httptest.NewServer(app)
 	t.Cleanup(server.Close)
-	s := newcomer(t, binary(t, raced))
-	said := s.succeeds(t, "init", "--store", "http="+server.URL, "--table", "products", "--query", "products.sql",
+	s := newInitSite(t, binary(t, raced))
+	said := s.mustRun(t, "init", "--store", "http="+server.URL, "--table", "products", "--query", "products.sql",
 		"--database", strings.Replace(url, "//postgres@", "//"+role+"@", 1), "--brokers", "embedded", "--listen", s.http)
 	required, _, _ := strings.Cut(said, "  Optional:")
 	for _, statement := range listedSQL(required) {
 		execute(t, url, statement)
 	}
-	s.succeeds(t, "check")
+	s.mustRun(t, "check")
 	s.start(t)
 	has := func(want string) {
 		eventually(t, 2*time.Minute, func() string {

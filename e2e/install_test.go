@@ -85,7 +85,7 @@ func (r *emptyRoot) dpkg(t testing.TB, called string, args ...string) string {
 }
 
 // The way of somebody new: install, init, check, run.
-func TestThePackageRunsFromAnEmptyRoot(t *testing.T) {
+func TestDebianPackage_InstallsAndRunsInEmptyRoot(t *testing.T) {
 	tier.Set(t, tier.Delivery)
 	t.Parallel()
 	url, brokers := devtest.Database(t), devtest.Kafka(t).Brokers()
@@ -106,7 +106,7 @@ func TestThePackageRunsFromAnEmptyRoot(t *testing.T) {
 	}
 
 	program := root.file("usr/bin/kafkasync")
-	needsGlibc(t, program, output(t, nil, "dpkg-deb", "-f", packed, "Depends"))
+	checkGlibcDependency(t, program, output(t, nil, "dpkg-deb", "-f", packed, "Depends"))
 	for shell, file := range map[string]string{
 		"bash": "usr/share/bash-completion/completions/kafkasync", "zsh": "usr/share/zsh/vendor-completions/_kafkasync",
 		"fish": "usr/share/fish/vendor_completions.d/kafkasync.fish",
@@ -132,10 +132,10 @@ func TestThePackageRunsFromAnEmptyRoot(t *testing.T) {
 	if _, errs, code := s.command(t, "run"); code != 1 || !strings.Contains(errs, "kafkasync init") {
 		t.Errorf("run without a file: got exit status %d and %q, want 1 and kafkasync init", code, errs)
 	}
-	s.succeeds(t, "init", "--database", url, "--brokers", brokers, "--listen", s.http, "--data-dir", root.file("var/lib/kafkasync"))
-	s.succeeds(t, "check")
+	s.mustRun(t, "init", "--database", url, "--brokers", brokers, "--listen", s.http, "--data-dir", root.file("var/lib/kafkasync"))
+	s.mustRun(t, "check")
 	n := s.start(t)
-	n.reaches(t, "streaming")
+	n.awaitState(t, "streaming")
 	execute(t, url, "INSERT INTO lamps_of_the_package VALUES (7)")
 	eventually(t, time.Minute, func() string { // the topic is made with the first message
 		got, errs, _ := s.command(t, "consume", "lamps_of_the_package", "--from-beginning", "--limit", "1")
@@ -144,7 +144,7 @@ func TestThePackageRunsFromAnEmptyRoot(t *testing.T) {
 	if code := n.terminate(t); code != 0 {
 		t.Errorf("got exit status %d after SIGTERM, want 0", code)
 	}
-	indexesInTwoCommands(t, program)
+	checkInitAndRun(t, program)
 
 	root.dpkg(t, "daemon-reload\ntry-restart kafkasync.service kafkasync-stores.service", "-i", packed)
 	if got := root.read(t, "etc/kafkasync/environment"); got != "PGPASSWORD='x'\n" {
@@ -168,8 +168,8 @@ func TestThePackageRunsFromAnEmptyRoot(t *testing.T) {
 	}
 }
 
-// succeeds runs a command that must succeed, and returns what it prints.
-func (s *site) succeeds(t testing.TB, args ...string) string {
+// mustRun runs a command that must succeed, and returns what it prints.
+func (s *site) mustRun(t testing.TB, args ...string) string {
 	t.Helper()
 	out, errs, code := s.command(t, args...)
 	if code != 0 {
@@ -178,8 +178,8 @@ func (s *site) succeeds(t testing.TB, args ...string) string {
 	return out
 }
 
-// needsGlibc checks that the package asks for the oldest glibc with which its program starts.
-func needsGlibc(t testing.TB, program, depends string) {
+// checkGlibcDependency checks that the package asks for the oldest glibc with which its program starts.
+func checkGlibcDependency(t testing.TB, program, depends string) {
 	t.Helper()
 	file, err := elf.Open(program)
 	if err != nil {
@@ -202,7 +202,7 @@ func needsGlibc(t testing.TB, program, depends string) {
 	}
 }
 
-func TestInitWritesAFileThatCheckAccepts(t *testing.T) {
+func TestInit_WritesMySQLConfigThatCheckAccepts(t *testing.T) {
 	t.Parallel()
 	brokers := devtest.Kafka(t).Brokers()
 	for flavour, server := range map[string]*devstack.MySQL{"mysql": devtest.MySQL(t), "mariadb": devtest.MariaDB(t)} {
@@ -214,7 +214,7 @@ func TestInitWritesAFileThatCheckAccepts(t *testing.T) {
 			s := &site{binary: binary(t, raced), dir: t.TempDir()}
 			s.file = filepath.Join(s.dir, "kafkasync.yaml")
 			// As an application has it: with password and database, and mysql:// also for a MariaDB.
-			said := s.succeeds(t, "init", "--database", fmt.Sprintf("mysql://%s:pass%%2Fword@%s/%s", user, server.Addr(), name), "--brokers", brokers, "--listen", devtest.Address(t))
+			said := s.mustRun(t, "init", "--database", fmt.Sprintf("mysql://%s:pass%%2Fword@%s/%s", user, server.Addr(), name), "--brokers", brokers, "--listen", devtest.Address(t))
 			text, err := os.ReadFile(s.file)
 			if err != nil {
 				t.Fatal(err)
@@ -227,7 +227,7 @@ func TestInitWritesAFileThatCheckAccepts(t *testing.T) {
 				t.Errorf("the password is shown:\n%s%s", text, said)
 			}
 			s.env = []string{"MYSQL_PASSWORD=pass/word"}
-			s.succeeds(t, "check")
+			s.mustRun(t, "check")
 			if _, errs, code := s.command(t, "init", "--database", "mysql://x@"+server.Addr()); code != 1 || !strings.Contains(errs, "never overwrites a file") {
 				t.Errorf("init over a file: got exit status %d and %q, want a refusal", code, errs)
 			}
@@ -236,7 +236,7 @@ func TestInitWritesAFileThatCheckAccepts(t *testing.T) {
 }
 
 // The command of the README, against a repository on this machine with the files as they are now.
-func TestGoInstallWorksFromTheModulePath(t *testing.T) {
+func TestGoInstall_WorksFromModulePath(t *testing.T) {
 	tier.Set(t, tier.Delivery)
 	t.Parallel()
 	const module = "github.com/kafkasync/kafkasync"
@@ -275,5 +275,5 @@ func TestGoInstallWorksFromTheModulePath(t *testing.T) {
 	if got := output(t, nil, filepath.Join(bin, "kafkasync"), "--version"); !strings.Contains(got, found.Version) {
 		t.Errorf("got %q, want version %s", got, found.Version)
 	}
-	indexesInTwoCommands(t, filepath.Join(bin, "kafkasync"))
+	checkInitAndRun(t, filepath.Join(bin, "kafkasync"))
 }

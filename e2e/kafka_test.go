@@ -37,14 +37,14 @@ func newClient(t testing.TB, brokers string, options ...kgo.Opt) *kgo.Client {
 	return client
 }
 
-// ends returns where the topics end now. A topic that does not exist has no partitions.
-func ends(t testing.TB, brokers string, topics ...string) (found offsets) {
+// endOffsets returns where the topics end now. A topic that does not exist has no partitions.
+func endOffsets(t testing.TB, brokers string, topics ...string) (found offsets) {
 	t.Helper()
 	client := newClient(t, brokers)
 	defer client.Close()
 	eventually(t, time.Minute, func() string { // on a busy machine a broker may be without a partition for a moment
 		var err error
-		if found, err = endsOf(t, client, topics); err != nil {
+		if found, err = listEndOffsets(t, client, topics); err != nil {
 			return err.Error()
 		}
 		return ""
@@ -52,7 +52,7 @@ func ends(t testing.TB, brokers string, topics ...string) (found offsets) {
 	return found
 }
 
-func endsOf(t testing.TB, client *kgo.Client, topics []string) (offsets, error) {
+func listEndOffsets(t testing.TB, client *kgo.Client, topics []string) (offsets, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -198,5 +198,5 @@ func createTopic(t testing.TB, brokers, name string) {
 		t.Fatalf("creating topic %s: %v", name, err)
 	}
 	// The controller answers before the broker knows the topic.
-	devtest.Until(t, time.Minute, "the broker knows the topic "+name, func() bool { return len(ends(t, brokers, name)[name]) == int(topic.NumPartitions) })
+	devtest.Until(t, time.Minute, "the broker knows the topic "+name, func() bool { return len(endOffsets(t, brokers, name)[name]) == int(topic.NumPartitions) })
 }

@@ -12,24 +12,24 @@ import (
 	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
-func TestNothingIsLostWhenTheProcessIsKilledAgainAndAgain(t *testing.T) {
+func TestKill_RepeatedKillsLoseNothing(t *testing.T) {
 	tier.Set(t, tier.Smoke)
 	r := newKillRun(t, raced)
-	r.dba = startDBA(t, r.load, r.site, killSlot)
+	r.dba = startSchemaChanger(t, r.load, r.site, killSlot)
 	proved, problems := r.kill(t, number(t, "E2E_KILLS", 10))
 	report(t, problems)
-	report(t, r.load.unproved(proved))
+	report(t, r.load.unverified(proved))
 
 	// An orderly end leaves nothing to be repeated.
-	before := ends(t, r.brokers, r.load.topicNames()...)
+	before := endOffsets(t, r.brokers, r.load.topicNames()...)
 	if code := r.node.terminate(t); code != 0 {
 		t.Fatalf("got exit status %d after SIGTERM, want 0", code)
 	}
 	n := r.site.start(t)
-	n.reaches(t, "streaming")
+	n.awaitState(t, "streaming")
 	execute(t, r.load.url, "INSERT INTO ledger VALUES (-1)")
-	drained(t, r.load.url, killSlot)
-	if got := ends(t, r.brokers, r.load.topicNames()...).total() - before.total(); got != 1 {
+	awaitDrained(t, r.load.url, killSlot)
+	if got := endOffsets(t, r.brokers, r.load.topicNames()...).total() - before.total(); got != 1 {
 		t.Errorf("got %d messages after an orderly restart and one INSERT, want 1", got)
 	}
 	if code := n.terminate(t); code != 0 {
@@ -39,21 +39,21 @@ func TestNothingIsLostWhenTheProcessIsKilledAgainAndAgain(t *testing.T) {
 
 // The binary of this test passes over what it reads first after it was killed, as a
 // careless change might. If that were not seen, the test above would prove nothing.
-func TestSkippingTheFirstBatchIsSeen(t *testing.T) {
+func TestKill_DetectsPlantedSkipOfFirstBatch(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	r := newKillRun(t, skipping)
 	const kills = 2
 	for range kills {
 		// Killed at rest: else what comes first may be what was published before the kill.
 		r.load.finish(t)
-		drained(t, r.load.url, killSlot)
+		awaitDrained(t, r.load.url, killSlot)
 		r.node.kill(t)
 		r.load.start(t)
-		r.load.goesOn(t)
+		r.load.awaitProgress(t)
 		r.node = r.site.start(t)
-		r.node.reaches(t, "streaming")
+		r.node.awaitState(t, "streaming")
 	}
-	_, problems := r.judge(t, kills+1)
+	_, problems := r.verify(t, kills+1)
 	if got := strings.Join(problems, "\n"); !strings.Contains(got, "LOST") {
 		t.Errorf("got %q, want messages to be lost", got)
 	}
@@ -68,7 +68,7 @@ type killRun struct {
 	site    *site
 	node    *node
 	samples *watcher
-	dba     *dba // changes the schema; may be nil
+	dba     *schemaChanger // changes the schema; may be nil
 	rng     *rand.Rand
 }
 
@@ -81,57 +81,57 @@ func newKillRun(t testing.TB, f flavour) *killRun {
 	r.site = newSite(t, f, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: %d}", r.brokers, partitions),
 		pipelineText("killed", r.load.url+streamEarly, r.load.tables()))
 	r.node = r.site.start(t)
-	r.node.reaches(t, "streaming")
+	r.node.awaitState(t, "streaming")
 	r.load.start(t)
 	r.samples = watch(t, r.load.url, killSlot, r.site)
 	return r
 }
 
 // kill kills the node that often, lets it come to rest and returns what was wrong.
-func (r *killRun) kill(t testing.TB, times int) (proved, []string) {
+func (r *killRun) kill(t testing.TB, times int) (verifiedCounts, []string) {
 	t.Helper()
 	for range times {
 		if r.rng.IntN(3) > 0 { // else it may be killed before it has read anything
-			r.node.reaches(t, "streaming")
+			r.node.awaitState(t, "streaming")
 		}
-		moment(t, upTo(r.rng, 600*time.Millisecond))
+		sleep(t, upTo(r.rng, 600*time.Millisecond))
 		if r.rng.IntN(8) == 0 { // late tables are covered after some seconds
-			moment(t, upTo(r.rng, 5*time.Second))
+			sleep(t, upTo(r.rng, 5*time.Second))
 		}
 		if !r.node.alive() {
 			t.Fatal("kafkasync has ended by itself")
 		}
-		r.load.goesWell(t)
+		r.load.requireNoError(t)
 		r.node.kill(t)
 		r.node = r.site.start(t)
 	}
-	r.node.reaches(t, "streaming")
+	r.node.awaitState(t, "streaming")
 	if r.dba != nil {
 		t.Logf("the schema was changed: %v", r.dba.finish(t))
-		r.site.settled(t, r.load)
-		r.load.goesOn(t)
+		r.site.awaitCovered(t, r.load)
+		r.load.awaitProgress(t)
 	}
-	return r.judge(t, times+1)
+	return r.verify(t, times+1)
 }
 
-// judge lets the load come to rest and returns what is wrong after that many runs.
-func (r *killRun) judge(t testing.TB, runs int) (proved, []string) {
+// verify lets the load come to rest and returns what is wrong after that many runs.
+func (r *killRun) verify(t testing.TB, runs int) (verifiedCounts, []string) {
 	t.Helper()
 	r.load.finish(t)
-	drained(t, r.load.url, killSlot)
+	awaitDrained(t, r.load.url, killSlot)
 	gaps := r.site.gaps(t)
 	for _, g := range gaps {
 		t.Logf("gap of %s from %q to %q: %s", g.Table, g.From, g.To, g.Cause)
 	}
-	return judge(t, r.load, r.brokers, gaps, r.samples.end(), runs)
+	return verifyRun(t, r.load, r.brokers, gaps, r.samples.end(), runs)
 }
 
-// unproved says of which tables that there are too little had to be in Kafka to prove anything.
-func (l *load) unproved(proved proved) []string {
+// unverified says of which tables that there are too little had to be in Kafka to prove anything.
+func (l *load) unverified(proved verifiedCounts) []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var problems []string
-	for _, k := range l.kinds {
+	for _, k := range l.active {
 		for _, op := range []kafkasync.Op{kafkasync.Created, kafkasync.Updated, kafkasync.Deleted} {
 			if proved[l.topic(k.name)][op] == 0 && (l.lives[k.name] == nil || op == kafkasync.Created) {
 				problems = append(problems, fmt.Sprintf("no %s of %s had to be in Kafka: nothing is proved of it", op, k.name))
@@ -149,8 +149,8 @@ func pipelineText(name, url, tables string) string {
 // streamEarly is a parameter of a Postgres URL. With it, the server sends a transaction before its end unless it is small.
 const streamEarly = "?logical_decoding_work_mem=64kB"
 
-// moment waits for a moment that a test chose at random.
-func moment(t testing.TB, d time.Duration) {
+// sleep waits for a moment that a test chose at random.
+func sleep(t testing.TB, d time.Duration) {
 	t.Helper()
 	timer := time.NewTimer(d)
 	defer timer.Stop()

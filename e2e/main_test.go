@@ -17,8 +17,8 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	if text := os.Getenv(followerVariable); text != "" {
-		if err := runFollower(text); err != nil {
+	if text := os.Getenv(childConsumerVariable); text != "" {
+		if err := runChildConsumer(text); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}

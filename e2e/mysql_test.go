@@ -15,7 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/gtid"
 )
 
-func TestAPurgedLogOfMySQLIsRecoveredFrom(t *testing.T) {
+func TestRecover_AfterPurgedBinlog(t *testing.T) {
 	t.Parallel()
 	for flavour, start := range map[string]func(context.Context, devstack.MySQLConfig) (*devstack.MySQL, error){
 		"mysql": devstack.StartMySQL, "mariadb": devstack.StartMariaDB,
@@ -26,20 +26,20 @@ func TestAPurgedLogOfMySQLIsRecoveredFrom(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			t.Cleanup(func() { closed(t, server.Close()) })
+			t.Cleanup(func() { noError(t, server.Close()) })
 			brokers := devtest.Kafka(t).Brokers()
 			executeMySQL(t, server, "", "CREATE DATABASE shop; CREATE TABLE shop.items (id INT PRIMARY KEY)")
 			topic := devtest.Topic(t)
 			site := newSite(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: %d}", brokers, partitions),
 				mysqlPipeline(server, fmt.Sprintf("- {match: shop.items, topic: %s, delay: 0}", topic)))
-			site.guard(t)
+			site.addToken(t)
 			if out, errs, code := site.command(t, "check"); code != 0 || !strings.Contains(out, "M18") {
 				t.Errorf("check: got exit status %d, want 0 and that the log can be read:\n%s%s", code, out, errs)
 			}
 			n := site.start(t)
-			n.reaches(t, "streaming")
+			n.awaitState(t, "streaming")
 			executeMySQL(t, server, "shop", "INSERT INTO items VALUES (1)")
-			drainedMySQL(t, site, server)
+			awaitDrainedMySQL(t, site, server)
 			if out, _, code := site.command(t, "position", "show", "shop"); code != 0 || !strings.Contains(out, server.Flavour()+":") {
 				t.Errorf("position show: got exit status %d, want a position of %s:\n%s", code, server.Flavour(), out)
 			}
@@ -47,10 +47,10 @@ func TestAPurgedLogOfMySQLIsRecoveredFrom(t *testing.T) {
 				t.Fatalf("got exit status %d after SIGTERM, want 0", code)
 			}
 			executeMySQL(t, server, "shop", "INSERT INTO items VALUES (2)")
-			purge(t, server)
+			purgeBinlog(t, server)
 
 			n = site.start(t)
-			n.reaches(t, "stopped", "purged", "kafkasync recover shop --new-slot")
+			n.awaitState(t, "stopped", "purged", "kafkasync recover shop --new-slot")
 			if out, errs, code := site.command(t, "recover", "shop", "--adopt-slot"); code != 1 || !strings.Contains(errs, "has no replication slots") {
 				t.Errorf("adopting a slot: got exit status %d, want to hear that there is none:\n%s%s", code, out, errs)
 			}
@@ -58,14 +58,14 @@ func TestAPurgedLogOfMySQLIsRecoveredFrom(t *testing.T) {
 			if code != 0 || !strings.Contains(strings.Join(strings.Fields(out), " "), "will start from scratch at the end of the binlog") {
 				t.Fatalf("recovering: got exit status %d:\n%s%s", code, out, errs)
 			}
-			n.reaches(t, "streaming")
+			n.awaitState(t, "streaming")
 			if gaps := site.gaps(t); len(gaps) != 1 || gaps[0].Table != "shop.items" || !strings.Contains(gaps[0].Cause, "purged") {
 				t.Errorf("got the gaps %+v, want what was purged", gaps)
 			}
 			executeMySQL(t, server, "shop", "INSERT INTO items VALUES (3)")
-			drainedMySQL(t, site, server)
+			awaitDrainedMySQL(t, site, server)
 			var keys []string
-			readTo(t, brokers, ends(t, brokers, topic), func(r *kgo.Record) { keys = append(keys, string(r.Key)) })
+			readTo(t, brokers, endOffsets(t, brokers, topic), func(r *kgo.Record) { keys = append(keys, string(r.Key)) })
 			if got := strings.Join(keys, " "); len(keys) != 2 || !strings.Contains(got, "1") || !strings.Contains(got, "3") {
 				t.Errorf("got %s in Kafka, want 1 and 3", got)
 			}
@@ -73,9 +73,9 @@ func TestAPurgedLogOfMySQLIsRecoveredFrom(t *testing.T) {
 	}
 }
 
-// purge throws away all of the log but its last file, once the server lets go of it: it keeps what it would
+// purgeBinlog throws away all of the log but its last file, once the server lets go of it: it keeps what it would
 // need itself to start again.
-func purge(t testing.TB, server *devstack.MySQL) {
+func purgeBinlog(t testing.TB, server *devstack.MySQL) {
 	t.Helper()
 	eventually(t, time.Minute, func() string {
 		executeMySQL(t, server, "", "FLUSH BINARY LOGS")
@@ -113,13 +113,13 @@ func queryMySQL(t testing.TB, server *devstack.MySQL, sql string) [][]string {
 	return rows
 }
 
-// drainedMySQL waits until the pipeline has committed all that the server has executed.
-func drainedMySQL(t testing.TB, s *site, server *devstack.MySQL) {
+// awaitDrainedMySQL waits until the pipeline has committed all that the server has executed.
+func awaitDrainedMySQL(t testing.TB, s *site, server *devstack.MySQL) {
 	t.Helper()
-	drainedMySQLIn(t, time.Minute, s, server)
+	awaitDrainedMySQLWithin(t, time.Minute, s, server)
 }
 
-func drainedMySQLIn(t testing.TB, limit time.Duration, s *site, server *devstack.MySQL) {
+func awaitDrainedMySQLWithin(t testing.TB, limit time.Duration, s *site, server *devstack.MySQL) {
 	t.Helper()
 	text, err := server.Executed(t.Context())
 	if err != nil {
@@ -145,8 +145,8 @@ func drainedMySQLIn(t testing.TB, limit time.Duration, s *site, server *devstack
 	})
 }
 
-// heldBy returns the transactions after one that the ledger in the database holds.
-func heldBy(t testing.TB, server *devstack.MySQL, database string, after int64) []int64 {
+// ledgerIDsAfter returns the transactions after one that the ledger in the database holds.
+func ledgerIDsAfter(t testing.TB, server *devstack.MySQL, database string, after int64) []int64 {
 	t.Helper()
 	var held []int64
 	for _, row := range queryMySQL(t, server, fmt.Sprintf("SELECT id FROM %s.ledger WHERE id > %d", database, after)) {
@@ -159,8 +159,8 @@ func heldBy(t testing.TB, server *devstack.MySQL, database string, after int64) 
 	return held
 }
 
-// numberOf is the last number of a GTID, which only grows on one server.
-func numberOf(pos string) (uint64, error) {
+// gtidNumber is the last number of a GTID, which only grows on one server.
+func gtidNumber(pos string) (uint64, error) {
 	at := strings.LastIndexAny(pos, ":-")
 	n, err := strconv.ParseUint(pos[at+1:], 10, 64)
 	if err != nil {

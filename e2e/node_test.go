@@ -63,8 +63,8 @@ func (s *site) write(t testing.TB, text string) {
 	}
 }
 
-// guard gives the file the operator's token, without which nobody may change anything.
-func (s *site) guard(t testing.TB) {
+// addToken gives the file the operator's token, without which nobody may change anything.
+func (s *site) addToken(t testing.TB) {
 	t.Helper()
 	text, err := os.ReadFile(s.file)
 	if err != nil {
@@ -150,15 +150,15 @@ func (s *site) get(ctx context.Context, path string) (code int, body []byte, err
 // status returns what the node says of itself and of its only pipeline, but for gaps in which no change is missing: the rows
 // from before the first start, and those that ALTER TABLE wrote without a change.
 func (s *site) status(ctx context.Context) (api.Status, error) {
-	status, err := s.everything(ctx)
+	status, err := s.fullStatus(ctx)
 	status.Gaps = slices.DeleteFunc(status.Gaps, func(g api.Gap) bool {
 		return g.Cause == source.Existing || strings.HasPrefix(g.Cause, "ALTER TABLE rewrote the table's rows")
 	})
 	return status, err
 }
 
-// everything is status with those.
-func (s *site) everything(ctx context.Context) (api.Status, error) {
+// fullStatus is status with those.
+func (s *site) fullStatus(ctx context.Context) (api.Status, error) {
 	code, body, err := s.get(ctx, "/api/status")
 	if err != nil {
 		return api.Status{}, err
@@ -192,8 +192,8 @@ func (s *site) gaps(t testing.TB) []api.Gap {
 	return status.Gaps
 }
 
-// reaches waits until the pipeline is in the state, with an error that has the parts.
-func (n *node) reaches(t testing.TB, state string, parts ...string) {
+// awaitState waits until the pipeline is in the state, with an error that has the parts.
+func (n *node) awaitState(t testing.TB, state string, parts ...string) {
 	t.Helper()
 	eventually(t, time.Minute, func() string {
 		if !n.alive() {

@@ -21,7 +21,7 @@ type outage struct {
 	site     *site
 }
 
-func TestNothingIsLostWhileAServerIsAway(t *testing.T) {
+func TestOutage_OfKafkaOrPostgresLosesNothing(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
 	o := newOutage(t)
@@ -31,7 +31,7 @@ func TestNothingIsLostWhileAServerIsAway(t *testing.T) {
 
 // The binary of this test confirms what it has read and not yet published, as a careless change might. If that were not seen, the test
 // above would prove nothing.
-func TestPlantedBugIsSeenWhileKafkaIsAway(t *testing.T) {
+func TestOutage_DetectsPlantedEarlyConfirm(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	t.Parallel()
 	newOutage(t).confirmingTooEarly(t)
@@ -48,7 +48,7 @@ func newOutage(t *testing.T) *outage {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { closed(t, o.postgres.Close()) })
+	t.Cleanup(func() { noError(t, o.postgres.Close()) })
 	o.kafka, err = devstack.StartKafka(t.Context(), devstack.KafkaConfig{
 		// A broker that was killed may come back when the controller has given up the one before it.
 		Settings: map[string]string{"broker.session.timeout.ms": "3000", "broker.heartbeat.interval.ms": "500"},
@@ -56,11 +56,11 @@ func newOutage(t *testing.T) *outage {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { closed(t, o.kafka.Close()) })
+	t.Cleanup(func() { noError(t, o.kafka.Close()) })
 	return o
 }
 
-func closed(t testing.TB, err error) {
+func noError(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Error(err)
@@ -84,20 +84,20 @@ func (o *outage) begin(t *testing.T, name string, f flavour) {
 // end lets everything come to rest, compares and wants nothing to be wrong.
 func (o *outage) end(t *testing.T, n *node, w *watcher) {
 	t.Helper()
-	report(t, o.judge(t, n, w))
+	report(t, o.verify(t, n, w))
 	if code := n.terminate(t); code != 0 {
 		t.Errorf("got exit status %d after SIGTERM, want 0", code)
 	}
 }
 
-func (o *outage) judge(t *testing.T, n *node, w *watcher) []string {
+func (o *outage) verify(t *testing.T, n *node, w *watcher) []string {
 	t.Helper()
-	n.reaches(t, "streaming")
+	n.awaitState(t, "streaming")
 	o.load.finish(t)
-	drained(t, o.load.url, "kafkasync_"+o.name)
+	awaitDrained(t, o.load.url, "kafkasync_"+o.name)
 	restarts := o.site.restarts(t)
 	t.Logf("%d runs of the pipeline ended by themselves", restarts)
-	_, problems := judge(t, o.load, o.kafka.Brokers(), o.site.gaps(t), w.end(), 1+restarts)
+	_, problems := verifyRun(t, o.load, o.kafka.Brokers(), o.site.gaps(t), w.end(), 1+restarts)
 	return problems
 }
 
@@ -112,32 +112,32 @@ func (o *outage) kafkaAway(t *testing.T) {
 		t.Errorf("check without Kafka: got exit status %d, want 1; %s", code, problem)
 	}
 	n := o.site.start(t)
-	n.reaches(t, "waiting", unreachable)
+	n.awaitState(t, "waiting", unreachable)
 	if slots := query[int](t, o.load.url, "SELECT count(*)::int FROM pg_replication_slots"); slots != 0 {
 		t.Errorf("got %d slots before Kafka was ever there, want none that holds the log", slots)
 	}
 	o.startKafka(t)
-	n.reaches(t, "streaming")
+	n.awaitState(t, "streaming")
 	w := watch(t, o.load.url, "kafkasync_kafka_away", o.site)
 	o.load.start(t)
-	o.load.goesOn(t)
+	o.load.awaitProgress(t)
 
 	// It goes for a while, in order.
 	o.stop(t, o.kafka.Stop)
-	n.reaches(t, "waiting", unreachable)
+	n.awaitState(t, "waiting", unreachable)
 	away := 4 * time.Second
 	if os.Getenv("E2E_SOAK") != "" {
 		away = 20 * time.Second // longer than Postgres tolerates silence
 	}
-	moment(t, away)
-	n.reaches(t, "waiting", unreachable)
+	sleep(t, away)
+	n.awaitState(t, "waiting", unreachable)
 	o.startKafka(t)
-	n.reaches(t, "streaming")
-	o.load.goesOn(t)
+	n.awaitState(t, "streaming")
+	o.load.awaitProgress(t)
 
 	// And as in a power cut, with requests under way.
 	o.stop(t, o.kafka.Kill)
-	n.reaches(t, "waiting", unreachable)
+	n.awaitState(t, "waiting", unreachable)
 	o.startKafka(t)
 	o.end(t, n, w)
 }
@@ -159,35 +159,35 @@ func (o *outage) startKafka(t *testing.T) {
 func (o *outage) postgresAway(t *testing.T) {
 	o.begin(t, "postgres_away", raced)
 	n := o.site.start(t)
-	n.reaches(t, "streaming")
+	n.awaitState(t, "streaming")
 	w := watch(t, o.load.url, "kafkasync_postgres_away", o.site)
 	o.load.start(t)
 	for _, how := range []devstack.Shutdown{devstack.Fast, devstack.Immediate, devstack.Immediate, devstack.Fast} {
-		o.load.goesOn(t)
+		o.load.awaitProgress(t)
 		before := o.site.restarts(t)
 		if err := o.postgres.Restart(t.Context(), how); err != nil {
 			t.Fatal(err)
 		}
 		eventually(t, time.Minute, func() string { return o.site.restarted(t, before+1) })
-		n.reaches(t, "streaming")
+		n.awaitState(t, "streaming")
 	}
-	o.load.goesOn(t)
+	o.load.awaitProgress(t)
 	o.end(t, n, w)
 }
 
 func (o *outage) confirmingTooEarly(t *testing.T) {
 	o.begin(t, "confirming", confirming)
 	n := o.site.start(t)
-	n.reaches(t, "streaming")
+	n.awaitState(t, "streaming")
 	w := watch(t, o.load.url, "kafkasync_confirming", o.site)
 	o.load.start(t)
-	o.load.goesOn(t)
+	o.load.awaitProgress(t)
 	o.stop(t, o.kafka.Stop)
-	n.reaches(t, "waiting", "is unreachable") // by then it has committed what it had read
+	n.awaitState(t, "waiting", "is unreachable") // by then it has committed what it had read
 	n.kill(t)
 	o.startKafka(t)
 	n = o.site.start(t)
-	problems := strings.Join(o.judge(t, n, w), "\n")
+	problems := strings.Join(o.verify(t, n, w), "\n")
 	if !strings.Contains(problems, "EARLY") && !strings.Contains(problems, "LOST") {
 		t.Errorf("got %q, want that log was given up too early, or messages lost", problems)
 	}

@@ -27,37 +27,37 @@ const (
 	dashboardFile = "../deploy/grafana/kafkasync.json"
 )
 
-// question is a query whose answer must have at least one series, with these labels.
-type question struct {
-	asker, query string
-	labels       []string
+// promQuery is a query whose answer must have at least one series, with these labels.
+type promQuery struct {
+	usedBy, query string
+	labels        []string
 }
 
 // A Prometheus scrapes a node. Each query of the dashboard must find something, and so must each metric in the alerts, whose
 // conditions find nothing while all is well.
-func TestTheDashboardAndTheAlertsFindTheirMetrics(t *testing.T) {
+func TestPrometheus_DashboardAndAlertsFindTheirMetrics(t *testing.T) {
 	t.Parallel()
 	database, topic := devtest.Database(t), devtest.Topic(t)
 	execute(t, database, "CREATE TABLE products (id int PRIMARY KEY)")
 	s := newSite(t, plain, fmt.Sprintf("brokers: [%s]", devtest.Kafka(t).Brokers()),
 		pipelineText("scraped", database, fmt.Sprintf("- {match: public.products, topic: %s, delay: 1s}", topic)))
 	n := s.start(t)
-	n.reaches(t, "streaming")
+	n.awaitState(t, "streaming")
 	prometheus := startPrometheus(t, s.http)
 	execute(t, database, "INSERT INTO products SELECT generate_series(1, 100)",
 		// A restart is counted only once there is one.
 		"SELECT pg_terminate_backend(active_pid, 10000) FROM pg_replication_slots WHERE slot_name = 'kafkasync_scraped'")
 
-	questions := append(questionsOfTheDashboard(t), questionsOfTheAlerts(t)...)
-	if len(questions) < 40 {
-		t.Fatalf("got %d questions, want those of the whole dashboard and of all alerts", len(questions))
+	queries := append(dashboardQueries(t), alertQueries(t)...)
+	if len(queries) < 40 {
+		t.Fatalf("got %d questions, want those of the whole dashboard and of all alerts", len(queries))
 	}
 	eventually(t, 3*time.Minute, func() string {
-		for len(questions) > 0 {
-			if problem := questions[0].unanswered(t.Context(), prometheus); problem != "" {
+		for len(queries) > 0 {
+			if problem := queries[0].unanswered(t.Context(), prometheus); problem != "" {
 				return problem
 			}
-			questions = questions[1:]
+			queries = queries[1:]
 		}
 		return unhealthyRule(t.Context(), prometheus)
 	})
@@ -93,7 +93,7 @@ func startPrometheus(t *testing.T, target string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { closed(t, started.Close()) })
+	t.Cleanup(func() { noError(t, started.Close()) })
 	return started.All[0].Addr()
 }
 
@@ -121,22 +121,22 @@ func fetch(ctx context.Context, address, path string, into any) error {
 }
 
 // unanswered says what is wrong with the answer of Prometheus; "" if nothing.
-func (q question) unanswered(ctx context.Context, prometheus string) string {
+func (q promQuery) unanswered(ctx context.Context, prometheus string) string {
 	var answer struct {
 		Data struct {
 			Result []struct{ Metric map[string]string }
 		}
 	}
 	if err := fetch(ctx, prometheus, "/api/v1/query?query="+url.QueryEscape(q.query), &answer); err != nil {
-		return fmt.Sprintf("%s: %s: %v", q.asker, q.query, err)
+		return fmt.Sprintf("%s: %s: %v", q.usedBy, q.query, err)
 	}
 	if len(answer.Data.Result) == 0 {
-		return fmt.Sprintf("%s: %s finds nothing", q.asker, q.query)
+		return fmt.Sprintf("%s: %s finds nothing", q.usedBy, q.query)
 	}
 	got := answer.Data.Result[0].Metric
 	for _, label := range q.labels {
 		if got[label] == "" {
-			return fmt.Sprintf("%s: %s has the labels %q, want also %s", q.asker, q.query, slices.Sorted(maps.Keys(got)), label)
+			return fmt.Sprintf("%s: %s has the labels %q, want also %s", q.usedBy, q.query, slices.Sorted(maps.Keys(got)), label)
 		}
 	}
 	return ""
@@ -167,8 +167,8 @@ func unhealthyRule(ctx context.Context, prometheus string) string {
 	return ""
 }
 
-// questionsOfTheDashboard returns the queries of its panels and of its variables, as Grafana fills them in.
-func questionsOfTheDashboard(t *testing.T) []question {
+// dashboardQueries returns the queries of its panels and of its variables, as Grafana fills them in.
+func dashboardQueries(t *testing.T) []promQuery {
 	t.Helper()
 	text, err := os.ReadFile(dashboardFile)
 	if err != nil {
@@ -189,22 +189,22 @@ func questionsOfTheDashboard(t *testing.T) []question {
 	fill := strings.NewReplacer("$__rate_interval", "1m", "$job", ".*", "$pipeline", ".*")
 	legend := regexp.MustCompile(`{{(\w+)}}`)
 	values := regexp.MustCompile(`^label_values\((.+), (\w+)\)$`)
-	var all []question
+	var all []promQuery
 	for _, p := range dashboard.Panels {
 		for _, target := range p.Targets {
-			all = append(all, question{"the panel " + p.Title, fill.Replace(target.Expr), matched(legend, target.LegendFormat)})
+			all = append(all, promQuery{"the panel " + p.Title, fill.Replace(target.Expr), matched(legend, target.LegendFormat)})
 		}
 	}
 	for _, v := range dashboard.Templating.List {
 		if found := values.FindStringSubmatch(v.Definition); found != nil {
-			all = append(all, question{"the variable " + v.Name, fill.Replace(found[1]), found[2:]})
+			all = append(all, promQuery{"the variable " + v.Name, fill.Replace(found[1]), found[2:]})
 		}
 	}
 	return all
 }
 
-// questionsOfTheAlerts returns the metrics that they read, with the labels by which they add them up and of which they speak.
-func questionsOfTheAlerts(t *testing.T) []question {
+// alertQueries returns the metrics that they read, with the labels by which they add them up and of which they speak.
+func alertQueries(t *testing.T) []promQuery {
 	t.Helper()
 	text, err := os.ReadFile(alertsFile)
 	if err != nil {
@@ -223,7 +223,7 @@ func questionsOfTheAlerts(t *testing.T) []question {
 	}
 	metric, by := regexp.MustCompile(`kafkasync_\w+({[^}]*})?`), regexp.MustCompile(`by \(([^)]*)\)`)
 	spoken := regexp.MustCompile(`\$labels\.(\w+)`)
-	var all []question
+	var all []promQuery
 	for _, rule := range file.Groups[0].Rules {
 		var labels []string
 		for _, list := range matched(by, rule.Expr) {
@@ -233,7 +233,7 @@ func questionsOfTheAlerts(t *testing.T) []question {
 			labels = append(labels, matched(spoken, annotation)...)
 		}
 		for _, name := range metric.FindAllString(rule.Expr, -1) {
-			all = append(all, question{"the alert " + rule.Alert, name, labels})
+			all = append(all, promQuery{"the alert " + rule.Alert, name, labels})
 		}
 	}
 	return all

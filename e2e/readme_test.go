@@ -9,7 +9,7 @@ import (
 )
 
 // What a newcomer copies must work.
-func TestTheFilesOfTheReadmeAreLegalAndShort(t *testing.T) {
+func TestReadme_ConfigExamplesAreValidAndShort(t *testing.T) {
 	readme, err := os.ReadFile("../README.md")
 	if err != nil {
 		t.Fatal(err)

@@ -19,18 +19,18 @@ import (
 
 // These accidents happen to whole servers, so that they need some of their own, which
 // bound the log that a slot keeps.
-func TestAnAccidentOfAServerEndsInOneMessageWhoseCommandWorks(t *testing.T) {
+func TestRecover_PrintedFixWorksAfterServerIncident(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
 	server, newest := ownPostgres(t, ""), ownPostgres(t, "18")
-	t.Run("a position is set back", func(t *testing.T) { setBack(newScenario(t, server, "set_back")) })
-	for _, a := range serverAccidents() {
+	t.Run("a position is set back", func(t *testing.T) { testPositionSetBack(newScenario(t, server, "set_back")) })
+	for _, a := range serverLossCases() {
 		t.Run(a.name, func(t *testing.T) {
 			on := server
 			if a.on != "" {
 				on = newest
 			}
-			a.play(newScenario(t, on, strings.ReplaceAll(a.name, " ", "_")))
+			a.run(newScenario(t, on, strings.ReplaceAll(a.name, " ", "_")))
 		})
 	}
 }
@@ -45,40 +45,40 @@ func ownPostgres(t *testing.T, version string) *devstack.Postgres {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { closed(t, server.Close()) })
+	t.Cleanup(func() { noError(t, server.Close()) })
 	return server
 }
 
-func serverAccidents() []accident {
+func serverLossCases() []lossCase {
 	data := func(s *scenario) string { return filepath.Join(s.server.Dir(), "data") }
 	backup := func(s *scenario) string { return filepath.Join(s.server.Dir(), "copy-of-"+s.name) }
-	return []accident{
+	return []lossCase{
 		{
-			name: "slot invalidated", happen: (*scenario).press, awake: true, command: "--new-slot",
+			name: "slot invalidated", happen: (*scenario).overflowSlot, awake: true, command: "--new-slot",
 			says: []string{"the replication slot kafkasync_slot_invalidated was invalidated: the server removed WAL that the slot still needed"},
 		},
 		{
-			name: "slot invalidated on 18", on: "18", happen: (*scenario).press, awake: true, command: "--new-slot",
+			name: "slot invalidated on 18", on: "18", happen: (*scenario).overflowSlot, awake: true, command: "--new-slot",
 			says: []string{"the replication slot kafkasync_slot_invalidated_on_18 was invalidated: wal_removed"},
 		},
 		{
 			name: "server restored", command: "--new-slot", awake: true, rewound: true, noted: true,
 			says: []string{"the server's WAL ends before the pipeline's checkpoint at ", ": the server was restored to an earlier point"},
 			before: func(s *scenario) {
-				s.keep()
-				closed(s.t, s.server.Stop())
+				s.writePublished()
+				noError(s.t, s.server.Stop())
 				s.run("cp", "-a", data(s), backup(s))
 				s.startServer()
-				s.node.reaches(s.t, "streaming")
+				s.node.awaitState(s.t, "streaming")
 				// What comes now will be undone. It is long: the restored log must end before it.
 				s.sql("SELECT pg_switch_wal()")
 			},
 			happen: func(s *scenario) {
-				closed(s.t, s.server.Stop())
+				noError(s.t, s.server.Stop())
 				s.run("rm", "-r", data(s))
 				s.run("mv", backup(s), data(s))
 				s.startServer()
-				s.lose()
+				s.writeLost()
 			},
 		},
 		{
@@ -91,52 +91,52 @@ func serverAccidents() []accident {
 					s.t.Fatal(err)
 				}
 				execute(s.t, other.URL(name), scenarioSchema)
-				closed(s.t, other.Stop())
-				closed(s.t, s.server.Stop())
+				noError(s.t, other.Stop())
+				noError(s.t, s.server.Stop())
 				s.run("rm", "-r", data(s))
 				s.run("mv", data(&scenario{server: other}), data(s))
 				s.startServer()
-				s.lose()
+				s.writeLost()
 			},
 		},
 	}
 }
 
-// setBack publishes again what the server still has: after a crash its slot stands where it stood
+// testPositionSetBack publishes again what the server still has: after a crash its slot stands where it stood
 // when it was last written to disk. While the pipeline waits, nothing is confirmed anew.
-func setBack(s *scenario) {
+func testPositionSetBack(s *scenario) {
 	s.t.Helper()
 	s.begin()
 	back, last := uint64(0), mark{}
 	for back >= last.by { // a checkpoint after the last row has saved where the slot stood, so that the crash set nothing back
 		if last.by != 0 {
 			s.start()
-			s.node.reaches(s.t, "streaming")
+			s.node.awaitState(s.t, "streaming")
 		}
-		s.keep()
-		s.keep()
+		s.writePublished()
+		s.writePublished()
 		last = s.marks[len(s.marks)-1]
 		s.end()
 		if err := s.server.Restart(s.t.Context(), devstack.Immediate); err != nil {
 			s.t.Fatal(err)
 		}
-		back = s.place("SELECT confirmed_flush_lsn FROM pg_replication_slots WHERE slot_name = '" + s.slot() + "'")
+		back = s.position("SELECT confirmed_flush_lsn FROM pg_replication_slots WHERE slot_name = '" + s.slot() + "'")
 	}
-	foreign := s.intrude("0")
+	foreign := s.startForeignReader("0")
 	s.start()
-	s.halted("waiting", "is being read by process ")
+	s.awaitHalted("waiting", "is being read by process ")
 	p, err := s.site.pipeline(s.t.Context())
 	if err != nil {
 		s.t.Fatal(err)
 	}
 	to := p.Position[:strings.LastIndexByte(p.Position, ':')+1] + formatLSN(back)
 	out, stderr, code := s.site.command(s.t, "position", "set", s.name, to, "--yes")
-	if problem := contains("position set", unfolded(out), "resumes at "+to, "and "+p.Position+" are published again"); problem != "" || code != 0 {
+	if problem := contains("position set", oneLine(out), "resumes at "+to, "and "+p.Position+" are published again"); problem != "" || code != 0 {
 		s.t.Errorf("got exit status %d and %s, want 0; %s", code, stderr, problem)
 	}
 	foreign.kill(s.t)
-	s.node.reaches(s.t, "streaming")
-	s.keep()
+	s.node.awaitState(s.t, "streaming")
+	s.writePublished()
 	s.gaps(0)
 	again := 0
 	for _, table := range scenarioTables {
@@ -157,20 +157,20 @@ func setBack(s *scenario) {
 	s.end()
 }
 
-// press writes log until the server gives the slot up, which an open transaction keeps
+// overflowSlot writes log until the server gives the slot up, which an open transaction keeps
 // from moving. That one commits at last.
-func (s *scenario) press() {
+func (s *scenario) overflowSlot() {
 	s.t.Helper()
-	connected(s.t, s.url, func(conn *pgx.Conn) {
+	withConn(s.t, s.url, func(conn *pgx.Conn) {
 		m := mark{id: len(s.marks) + 1, lost: true}
 		s.exec(conn, "BEGIN", fmt.Sprintf(insertMark, m.id))
 		eventually(s.t, time.Minute, func() string {
 			s.sql("SELECT pg_logical_emit_message(false, 'fills', 'the log')", "SELECT pg_switch_wal()", "CHECKPOINT")
 			return contains("wal_status", query[string](s.t, s.url, "SELECT wal_status FROM pg_replication_slots WHERE slot_name = '"+s.slot()+"'"), "lost")
 		})
-		m.after = s.place("pg_current_wal_insert_lsn()")
+		m.after = s.position("pg_current_wal_insert_lsn()")
 		s.exec(conn, "COMMIT")
-		m.by = s.place("pg_current_wal_lsn()")
+		m.by = s.position("pg_current_wal_lsn()")
 		s.marks = append(s.marks, m)
 	})
 }
@@ -221,9 +221,9 @@ func (s *scenario) renewedGaps() (all int) {
 	return all
 }
 
-// judgedRewound is judged for a log that has begun again: only the last row that was lost and
+// checkGapsAfterRewind is judged for a log that has begun again: only the last row that was lost and
 // the last that was kept can be told by their places, from the end of the last gaps.
-func (s *scenario) judgedRewound(gaps []api.Gap, wide bool) {
+func (s *scenario) checkGapsAfterRewind(gaps []api.Gap, wide bool) {
 	s.t.Helper()
 	var lost, kept mark
 	for _, m := range s.marks {
@@ -234,10 +234,10 @@ func (s *scenario) judgedRewound(gaps []api.Gap, wide bool) {
 		}
 	}
 	for _, g := range gaps[len(gaps)-len(scenarioTables):] {
-		to, err := placeIn(g.To)
+		to, err := lsnOf(g.To)
 		if err != nil || lost.by > to || kept.after < to && !wide {
 			s.t.Errorf("got the gap %+v (%v), want its end behind %s, where a row was lost, and, wide %v, not behind %s", g, err, formatLSN(lost.by), wide, formatLSN(kept.after))
 		}
 	}
-	s.arrived()
+	s.checkMarks()
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
-// accident is something that takes away from a pipeline what it would read next.
-type accident struct {
+// lossCase is something that takes away from a pipeline what it would read next.
+type lossCase struct {
 	name    string
 	on      string            // version of Postgres; "": Debian's
 	before  func(s *scenario) // while the pipeline streams; may be nil
@@ -23,12 +23,12 @@ type accident struct {
 	renewed bool   // the tables may be others, whose gaps begin with them and replace those before
 }
 
-func accidents() []accident {
+func lossCases() []lossCase {
 	dropped := func(s *scenario) {
 		s.endReader() // first: it would send what is written to a node that is only frozen, which publishes it later
-		s.lose()
+		s.writeLost()
 		dropSlot(s.t, s.url, s.slot())
-		s.lose()
+		s.writeLost()
 	}
 	anew := func(plugin string) func(s *scenario) {
 		return func(s *scenario) {
@@ -38,14 +38,14 @@ func accidents() []accident {
 	}
 	unpublished := func(s *scenario) {
 		s.sql("DROP PUBLICATION " + s.slot())
-		s.lose()
+		s.writeLost()
 	}
 	republished := func(s *scenario) {
 		unpublished(s)
 		s.sql("CREATE PUBLICATION " + s.slot() + " FOR TABLE products, orders WITH (publish_via_partition_root = true)")
-		s.lose()
+		s.writeLost()
 	}
-	return []accident{
+	return []lossCase{
 		{
 			name: "slot dropped", happen: dropped, command: "--new-slot",
 			says: []string{"the replication slot kafkasync_slot_dropped no longer exists"},
@@ -73,24 +73,24 @@ func accidents() []accident {
 	}
 }
 
-func TestAnAccidentEndsInOneMessageWhoseCommandWorks(t *testing.T) {
+func TestRecover_PrintedFixWorksAfterSlotOrPublicationLoss(t *testing.T) {
 	t.Parallel()
-	for _, a := range accidents() {
+	for _, a := range lossCases() {
 		t.Run(a.name, func(t *testing.T) {
-			a.play(newScenario(t, devtest.PostgresVersion(t, a.on), strings.ReplaceAll(a.name, " ", "_")))
+			a.run(newScenario(t, devtest.PostgresVersion(t, a.on), strings.ReplaceAll(a.name, " ", "_")))
 		})
 	}
 }
 
-// play lets the accident happen twice: while the node runs, and while it does not.
-func (a *accident) play(s *scenario) {
+// run lets the accident happen twice: while the node runs, and while it does not.
+func (a *lossCase) run(s *scenario) {
 	s.t.Helper()
 	s.begin()
 	for i, down := range []bool{false, true} {
 		if a.before != nil {
 			a.before(s)
 		}
-		s.keep()
+		s.writePublished()
 		switch {
 		case down:
 			s.end()
@@ -103,13 +103,13 @@ func (a *accident) play(s *scenario) {
 			a.happen(s)
 			s.thaw()
 		}
-		message := s.halted("stopped", a.says...)
+		message := s.awaitHalted("stopped", a.says...)
 		command := s.commandIn(message)
 		if want := []string{"recover", s.name, a.command}; !slices.Equal(command, want) {
 			s.t.Errorf("got the command %q, want %q", command, want)
 		}
-		s.obey(command...)
-		s.keep()
+		s.runFix(command...)
+		s.writePublished()
 		want := (1 + i) * len(scenarioTables)
 		if a.renewed {
 			want = s.renewedGaps()
@@ -120,9 +120,9 @@ func (a *accident) play(s *scenario) {
 		}
 		gaps := s.gapsBetween(minGaps, maxGaps)
 		if a.rewound {
-			s.judgedRewound(gaps, a.wide)
+			s.checkGapsAfterRewind(gaps, a.wide)
 		} else {
-			s.judged(gaps, a.wide)
+			s.checkGaps(gaps, a.wide)
 		}
 	}
 	s.end()

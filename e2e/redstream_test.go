@@ -15,22 +15,22 @@ import (
 )
 
 // The test reads as a consumer of the gem redstream does: after its offset, which it then sets.
-func TestTheConsumersOfRedstreamGetEveryID(t *testing.T) {
+func TestRedstream_ConsumersReceiveEveryID(t *testing.T) {
 	t.Parallel()
 	const stream, offset = "shop:redstream:stream:products", "shop:redstream:offset:products:indexer"
 	database, server := devtest.DatabaseOn(t, devtest.Postgres(t)), devtest.OwnRedis(t, devstack.RedisConfig{})
 	client := goredis.NewClient(&goredis.Options{Addr: server.Addr()})
-	t.Cleanup(func() { closed(t, client.Close()) })
+	t.Cleanup(func() { noError(t, client.Close()) })
 	execute(t, database, "CREATE TABLE products (id BIGINT PRIMARY KEY); INSERT INTO products VALUES (1), (2), (3)")
 	rules := fmt.Sprintf("- match: public.products\n  topic: %s\n  delay: 1s", devtest.Topic(t))
-	s := &searchShop{t: t, site: newSite(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 2}", devtest.Kafka(t).Brokers()),
+	s := &searchFixture{t: t, site: newSite(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 2}", devtest.Kafka(t).Brokers()),
 		strings.Replace(pipelineText("shop"+fmt.Sprint(sites.Add(1)), database, rules), "backfill: off", "backfill: all", 1))}
-	s.guard(t)
+	s.addToken(t)
 	text, err := os.ReadFile(s.file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, entry, _ := strings.Cut(s.succeeds(t, "init", "--store", "redstream="+server.URL(), "--table", "products"), "# Add at the end of the file:\n")
+	_, entry, _ := strings.Cut(s.mustRun(t, "init", "--store", "redstream="+server.URL(), "--table", "products"), "# Add at the end of the file:\n")
 	entry, _, _ = strings.Cut(entry, "\n\n")
 	s.write(t, string(text)+entry+"\n      namespace: shop\n")
 	s.start(t)
@@ -43,7 +43,7 @@ func TestTheConsumersOfRedstreamGetEveryID(t *testing.T) {
 			missing[fmt.Sprintf(`{"id":%d}`, id)] = true
 		}
 		eventually(t, 3*time.Minute, func() string {
-			moment(t, 50*time.Millisecond)
+			sleep(t, 50*time.Millisecond)
 			entries, err := client.XRange(t.Context(), stream, "-", "+").Result()
 			for _, e := range entries {
 				if e.Values["payload"] == `{"id":null}` {
@@ -59,19 +59,19 @@ func TestTheConsumersOfRedstreamGetEveryID(t *testing.T) {
 		})
 	}
 	reads(1, 2, 3)
-	s.follows(t)
-	if out := s.succeeds(t, "check"); !strings.Contains(out, "store products: the redstream target responds") || strings.Contains(out, "the query") {
+	s.awaitFollowing(t)
+	if out := s.mustRun(t, "check"); !strings.Contains(out, "store products: the redstream target responds") || strings.Contains(out, "the query") {
 		t.Errorf("got %s, want the target to be checked, and no query", out)
 	}
 	execute(t, database, "INSERT INTO products VALUES (4); DELETE FROM products WHERE id = 1")
 	reads(4, 1)
 
 	// All ids come again, also that of a row whose delay message has long come.
-	closed(t, client.FlushAll(t.Context()).Err())
+	noError(t, client.FlushAll(t.Context()).Err())
 	reads(2, 3, 4)
-	s.lists("following", "rows that were deleted")
+	s.awaitStatusText("following", "rows that were deleted")
 
 	execute(t, database, "TRUNCATE products; INSERT INTO products VALUES (5)")
 	reads(5)
-	s.lists("following", "the store's table was truncated")
+	s.awaitStatusText("following", "the store's table was truncated")
 }

@@ -12,12 +12,12 @@ import (
 	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
-func TestARefreshHealsWhatNoLogHas(t *testing.T) {
+func TestRefresh_RepairsChangesMissingFromBinlog(t *testing.T) {
 	tier.Set(t, tier.Soak) // in simulated time: TestARefreshHealsChangesThatAreNotLogged
 	t.Parallel()
-	for name, start := range map[string]func(*testing.T) *origin{
-		"mysql":   func(t *testing.T) *origin { return mysqlOrigin(t, "mysql") },
-		"mariadb": func(t *testing.T) *origin { return mysqlOrigin(t, "mariadb") },
+	for name, start := range map[string]func(*testing.T) *sourceDB{
+		"mysql":   func(t *testing.T) *sourceDB { return newMySQLDB(t, "mysql") },
+		"mariadb": func(t *testing.T) *sourceDB { return newMySQLDB(t, "mariadb") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel() // each waits for a round, of a minute
@@ -30,10 +30,10 @@ func TestARefreshHealsWhatNoLogHas(t *testing.T) {
 			brokers := devtest.Kafka(t).Brokers()
 			site := newSite(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 2}", brokers),
 				strings.Replace(p.pipeline(fmt.Sprintf("- {match: shop.items, topic: '%s-{table}', delay: 0, refresh: 1m}", topic)), "backfill: off", "backfill: all", 1))
-			site.guard(t)
-			site.start(t).reaches(t, "streaming")
-			items := follow(t, p, "items", topic)
-			site.mirrored(t, items)
+			site.addToken(t)
+			site.start(t).awaitState(t, "streaming")
+			items := startMirror(t, p, "items", topic)
+			site.awaitMirrors(t, items)
 
 			hidden := map[string]bool{"2": true, "101": true, "104": true}
 			p.exec("SET sql_log_bin = 0; UPDATE items SET name = 'new' WHERE id = 2; DELETE FROM items WHERE id = 101; INSERT INTO items VALUES (104, 'new', 1)")
@@ -41,9 +41,9 @@ func TestARefreshHealsWhatNoLogHas(t *testing.T) {
 				hidden["102"], hidden["103"] = true, true
 			}
 			p.exec("DELETE FROM owners WHERE id = 2")
-			site.mirrored(t, items)
+			site.awaitMirrors(t, items)
 
-			readTo(t, brokers, ends(t, brokers, topic+"-items"), func(r *kgo.Record) {
+			readTo(t, brokers, endOffsets(t, brokers, topic+"-items"), func(r *kgo.Record) {
 				if m := parse(t, r); hidden[string(m.Key)] && m.Op != kafkasync.Refreshed {
 					t.Errorf("got the row %s with op=%s: the log has it, so this proves nothing", m.Key, m.Op)
 				}

@@ -16,11 +16,11 @@ func TestReload_AppliesChangesOfStores(t *testing.T) {
 	t.Parallel()
 	url := devtest.Database(t)
 	execute(t, url, "CREATE TABLE products (id int PRIMARY KEY, name text)", "INSERT INTO products VALUES (1, 'teapot')")
-	app := &receiver{docs: map[string]map[string]any{}, versions: map[string]int64{}}
+	app := &httpReceiver{docs: map[string]map[string]any{}, versions: map[string]int64{}}
 	server := httptest.NewServer(app)
 	t.Cleanup(server.Close)
 	s := newSite(t, raced, "embedded", pipelineText(fmt.Sprint("reload", sites.Add(1)), url, "- match: public.products"))
-	s.guard(t)
+	s.addToken(t)
 	plain := s.text(t)
 	withStore := func(query string) string {
 		return plain + fmt.Sprintf("stores:\n- {name: app, table: public.products, query: '%s', http: {url: %q}}\n", query, server.URL)
@@ -41,7 +41,7 @@ func TestReload_AppliesChangesOfStores(t *testing.T) {
 		})
 	}
 	n := s.start(t)
-	n.reaches(t, "streaming")
+	n.awaitState(t, "streaming")
 
 	s.write(t, withStore("SELECT id FROM products"))
 	says("the stores: section")
@@ -49,7 +49,7 @@ func TestReload_AppliesChangesOfStores(t *testing.T) {
 	has("1:map[id:1]")
 
 	s.write(t, strings.Replace(withStore("SELECT id, name FROM products"), "http: {url", "htp: {url", 1))
-	if _, errs, code := s.command(t, "reload"); code != 1 || !strings.Contains(unfolded(errs), "was rejected") || !strings.Contains(errs, "htp") {
+	if _, errs, code := s.command(t, "reload"); code != 1 || !strings.Contains(oneLine(errs), "was rejected") || !strings.Contains(errs, "htp") {
 		t.Errorf("reload: got exit status %d and %q, want 1 and the wrong key", code, errs)
 	}
 	says("cannot be applied")
@@ -61,12 +61,12 @@ func TestReload_AppliesChangesOfStores(t *testing.T) {
 	if _, errs, code := s.command(t, "store", "retry", "app"); code != 0 || !strings.Contains(errs, "the stores: section") {
 		t.Errorf("store retry: got exit status %d and %q, want a warning", code, errs)
 	}
-	if problem := contains("what reload says", s.succeeds(t, "reload"), "accepted", "stores have changed", "registry"); problem != "" {
+	if problem := contains("what reload says", s.mustRun(t, "reload"), "accepted", "stores have changed", "registry"); problem != "" {
 		t.Error(problem)
 	}
 	has("1:map[id:1 name:teapot] 2:map[id:2 name:cup]")
 	says("has changes in registry", "restart")
-	if out := s.succeeds(t, "status"); strings.Contains(out, "stores: section") || strings.Contains(out, "stores section") || !n.alive() || strings.Contains(n.Log(), "the store process exited") {
+	if out := s.mustRun(t, "status"); strings.Contains(out, "stores: section") || strings.Contains(out, "stores section") || !n.alive() || strings.Contains(n.Log(), "the store process exited") {
 		t.Errorf("got %s, want the stores reloaded in the same processes", out)
 	}
 }

@@ -47,8 +47,8 @@ const storeRules = `- match: %[1]s.products
   topic: '%[2]s'
   delay: 0`
 
-// changeShop is one random change of an application, as statements of all three databases.
-func changeShop(r *rand.Rand, n int) string {
+// randomShopChange is one random change of an application, as statements of all three databases.
+func randomShopChange(r *rand.Rand, n int) string {
 	const products, variants, categories = 400, 1200, 12
 	product, variant, category := r.IntN(products), r.IntN(variants), r.IntN(categories)
 	absent := func(table string, id int) string {
@@ -78,14 +78,14 @@ func changeShop(r *rand.Rand, n int) string {
 	return all[11]
 }
 
-// receiver is an application behind the target http, by the contract of docs/store-http.md.
-type receiver struct {
+// httpReceiver is an application behind the target http, by the contract of docs/store-http.md.
+type httpReceiver struct {
 	mu       sync.Mutex
 	docs     map[string]map[string]any
 	versions map[string]int64
 }
 
-func (a *receiver) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (a *httpReceiver) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var request struct {
 		Write []struct {
 			ID       string
@@ -108,47 +108,47 @@ func (a *receiver) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	maps.DeleteFunc(a.docs, func(id string, doc map[string]any) bool { return doc == nil || a.versions[id] < request.DeleteOlder })
 }
 
-// storeWorld is three nodes, two processes for the stores, and a store of one query in each kind of target.
-type storeWorld struct {
-	*trio
-	t       *testing.T
-	db      *origin
-	r       *rand.Rand
-	changes int
-	topic   string
-	rules   string
-	keys    string // further lines of the pipeline
-	query   string
-	keepers [2]process
+// storeCluster is three nodes, two processes for the stores, and a store of one query in each kind of target.
+type storeCluster struct {
+	*testCluster
+	t          *testing.T
+	db         *sourceDB
+	r          *rand.Rand
+	changes    int
+	topic      string
+	rules      string
+	keys       string // further lines of the pipeline
+	query      string
+	storeProcs [2]process
 
 	search searchIndex
 	redis  *devstack.Redis
 	cache  *goredis.Client
-	app    *receiver
+	app    *httpReceiver
 	// refusing is the status with which OpenSearch and the application answer everything; 0 while they are well.
 	refusing atomic.Int64
 }
 
-func newStoreWorld(t *testing.T, db *origin) *storeWorld {
+func newStoreCluster(t *testing.T, db *sourceDB) *storeCluster {
 	topic := devtest.Topic(t)
-	w := &storeWorld{
+	w := &storeCluster{
 		t: t, db: db, r: rand.New(rand.NewPCG(seeded(t), 7)),
 		topic: topic, rules: fmt.Sprintf(storeRules, db.schema, topic), query: storeQuery,
 		search: searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(topic)}, redis: devtest.OwnRedis(t, devstack.RedisConfig{}),
-		app: &receiver{docs: map[string]map[string]any{}, versions: map[string]int64{}},
+		app: &httpReceiver{docs: map[string]map[string]any{}, versions: map[string]int64{}},
 	}
 	w.cache = goredis.NewClient(&goredis.Options{Addr: w.redis.Addr()})
-	t.Cleanup(func() { closed(t, w.cache.Close()) })
+	t.Cleanup(func() { noError(t, w.cache.Close()) })
 	engine, err := url.Parse(w.search.url)
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.trio = newTrio(t, hurried, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 4}", devtest.Kafka(t).Brokers()), "")
+	w.testCluster = newTestCluster(t, hurried, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 4}", devtest.Kafka(t).Brokers()), "")
 	w.text += "stores:\n"
 	for name, target := range map[string]string{
-		"search": fmt.Sprintf("opensearch: {url: %q, index: %s}", w.front(httputil.NewSingleHostReverseProxy(engine)), w.search.alias),
+		"search": fmt.Sprintf("opensearch: {url: %q, index: %s}", w.proxy(httputil.NewSingleHostReverseProxy(engine)), w.search.alias),
 		"cache":  fmt.Sprintf("redis: {url: %q, prefix: 'products:'}", w.redis.URL()),
-		"app":    fmt.Sprintf("http: {url: %q}\n  reconcile_share: 100%%", w.front(w.app)), // else a pass that met an outage is followed by a long pause
+		"app":    fmt.Sprintf("http: {url: %q}\n  reconcile_share: 100%%", w.proxy(w.app)), // else a pass that met an outage is followed by a long pause
 	} {
 		w.text += fmt.Sprintf("- name: %s\n  table: %s.products\n  query: |\n%s\n  %s\n", name, db.schema, indent(indent(storeQuery)), target)
 	}
@@ -160,8 +160,8 @@ func newStoreWorld(t *testing.T, db *origin) *storeWorld {
 	return w
 }
 
-// front returns the address of a server that passes requests on, unless it is refusing.
-func (w *storeWorld) front(behind http.Handler) string {
+// proxy returns the address of a server that passes requests on, unless it is refusing.
+func (w *storeCluster) proxy(behind http.Handler) string {
 	server := httptest.NewServer(http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
 		if status := w.refusing.Load(); status != 0 {
 			out.WriteHeader(int(status))
@@ -174,51 +174,51 @@ func (w *storeWorld) front(behind http.Handler) string {
 }
 
 // startNodes starts all nodes anew with the rules.
-func (w *storeWorld) startNodes() {
-	for _, id := range trioIDs {
+func (w *storeCluster) startNodes() {
+	for _, id := range nodeIDs {
 		if w.nodes[id] != nil {
 			w.kill(w.t, id)
 		}
 		w.writeConfig(id)
 		w.start(w.t, id)
 	}
-	w.whole(w.t)
+	w.awaitHealthy(w.t)
 }
 
-func (w *storeWorld) writeConfig(id string) {
+func (w *storeCluster) writeConfig(id string) {
 	w.rewrite(w.t, id, strings.Replace(w.db.pipeline(w.rules), "backfill: off", "backfill: all"+w.keys, 1))
 }
 
 // startAll starts the nodes and the store processes, and waits for the first fill.
-func (w *storeWorld) startAll() {
+func (w *storeCluster) startAll() {
 	w.startNodes()
-	w.startKeeper(0)
-	w.startKeeper(1)
-	w.any().follows(w.t)
-	w.equal("the first fill")
+	w.startStoreProc(0)
+	w.startStoreProc(1)
+	w.any().awaitFollowing(w.t)
+	w.awaitEqual("the first fill")
 }
 
-func (w *storeWorld) startKeeper(i int) {
-	w.keepers[i] = launch(w.t, "kafkasync stores", w.sites["a"].prepare(context.WithoutCancel(w.t.Context()), "stores"))
+func (w *storeCluster) startStoreProc(i int) {
+	w.storeProcs[i] = launch(w.t, "kafkasync stores", w.sites["a"].prepare(context.WithoutCancel(w.t.Context()), "stores"))
 }
 
 // change makes so many random changes.
-func (w *storeWorld) change(count int) {
+func (w *storeCluster) change(count int) {
 	for count > 0 {
 		var script []string
 		for ; count > 0 && len(script) < 50; count-- {
 			w.changes++
-			script = append(script, changeShop(w.r, w.changes))
+			script = append(script, randomShopChange(w.r, w.changes))
 		}
 		w.db.exec(strings.Join(script, ";"))
 	}
 }
 
-// equal waits until each target has what the query returns. It asks kafkasync nothing.
-func (w *storeWorld) equal(after string) {
+// awaitEqual waits until each target has what the query returns. It asks kafkasync nothing.
+func (w *storeCluster) awaitEqual(after string) {
 	w.t.Helper()
 	eventually(w.t, 5*time.Minute, func() string {
-		moment(w.t, 200*time.Millisecond)
+		sleep(w.t, 200*time.Millisecond)
 		rows, err := w.db.rows(w.t.Context(), w.query)
 		if err != nil {
 			return err.Error()
@@ -240,7 +240,7 @@ func (w *storeWorld) equal(after string) {
 	})
 }
 
-func (w *storeWorld) cached(ctx context.Context) (map[string]map[string]any, error) {
+func (w *storeCluster) cached(ctx context.Context) (map[string]map[string]any, error) {
 	keys, err := w.cache.Keys(ctx, "products:[0-9]*").Result()
 	all := map[string]map[string]any{}
 	if err != nil || len(keys) == 0 {
@@ -256,7 +256,7 @@ func (w *storeWorld) cached(ctx context.Context) (map[string]map[string]any, err
 	return all, err
 }
 
-func (w *storeWorld) received(context.Context) (map[string]map[string]any, error) {
+func (w *storeCluster) received(context.Context) (map[string]map[string]any, error) {
 	w.app.mu.Lock()
 	defer w.app.mu.Unlock()
 	return maps.Clone(w.app.docs), nil
@@ -268,17 +268,17 @@ type storeFault struct {
 	begin func() (end func())
 }
 
-// suffer makes random changes before and during a fault, and then waits until the targets are right.
-func (w *storeWorld) suffer(f storeFault, changes int) {
+// runFault makes random changes before and during a fault, and then waits until the targets are right.
+func (w *storeCluster) runFault(f storeFault, changes int) {
 	w.t.Helper()
 	w.change(changes / 3)
 	end := f.begin()
 	w.change(changes - changes/3)
 	end()
-	w.equal(f.name)
+	w.awaitEqual(f.name)
 }
 
-func (w *storeWorld) faults() []storeFault {
+func (w *storeCluster) faults() []storeFault {
 	t := w.t
 	freeze := func(p process, noticed func()) func() {
 		p.signal(t, syscall.SIGSTOP)
@@ -294,40 +294,42 @@ func (w *storeWorld) faults() []storeFault {
 			return func() { w.start(t, id) }
 		}},
 		{"a frozen leader", func() func() {
-			id := w.whole(t)
+			id := w.awaitHealthy(t)
 			frozen := w.nodes[id]
 			delete(w.nodes, id)
-			return freeze(frozen.process, func() { w.equal("a leader that is still frozen"); w.nodes[id] = frozen })
+			return freeze(frozen.process, func() { w.awaitEqual("a leader that is still frozen"); w.nodes[id] = frozen })
 		}},
 		{"a killed process", func() func() {
-			w.keepers[0].kill(t)
-			return func() { w.startKeeper(0) }
+			w.storeProcs[0].kill(t)
+			return func() { w.startStoreProc(0) }
 		}},
 		// It wakes up with old documents in its hands, after the other one has written newer ones.
-		{"a frozen process", func() func() { return freeze(w.keepers[1], func() { w.equal("a process that is still frozen") }) }},
+		{"a frozen process", func() func() {
+			return freeze(w.storeProcs[1], func() { w.awaitEqual("a process that is still frozen") })
+		}},
 		{"targets that are overloaded", func() func() {
 			w.refusing.Store(http.StatusTooManyRequests)
 			return func() {
-				w.any().stores(t, "that search waits", func(all []api.Store) bool { return strings.Contains(all[2].Error, "429") })
+				w.any().awaitStores(t, "that search waits", func(all []api.Store) bool { return strings.Contains(all[2].Error, "429") })
 				w.refusing.Store(0)
 			}
 		}},
 		{"a Redis that comes back from a snapshot", func() func() {
-			closed(t, w.cache.Save(t.Context()).Err())
+			noError(t, w.cache.Save(t.Context()).Err())
 			return func() {
-				w.equal("a snapshot")
-				closed(t, w.redis.Kill())
-				closed(t, w.redis.Start(t.Context()))
+				w.awaitEqual("a snapshot")
+				noError(t, w.redis.Kill())
+				noError(t, w.redis.Start(t.Context()))
 			}
 		}},
 		{"a rebuild", func() func() {
-			w.whole(t)
+			w.awaitHealthy(t)
 			for _, name := range []string{"search", "cache", "app"} {
-				if out, said, code := w.order("store", "rebuild", name); code != 0 {
+				if out, said, code := w.runCommand("store", "rebuild", name); code != 0 {
 					t.Fatalf("store rebuild %s: got exit status %d, want 0:\n%s%s", name, code, out, said)
 				}
 			}
-			return func() { w.any().follows(t) }
+			return func() { w.any().awaitFollowing(t) }
 		}},
 		{"a truncate of the variants", func() func() { return func() { w.db.exec("TRUNCATE TABLE variants") } }},
 		{"a truncate of the products", func() func() {
@@ -341,17 +343,17 @@ func (w *storeWorld) faults() []storeFault {
 	}
 }
 
-// metElection reports whether an order has failed because the nodes vote, as they do whenever the leader stalls for half a second.
-func metElection(said string) bool {
+// failedByElection reports whether an order has failed because the nodes vote, as they do whenever the leader stalls for half a second.
+func failedByElection(said string) bool {
 	return slices.ContainsFunc([]string{"is not the leader", "the cluster has no leader", "the leader did not confirm the command"},
-		func(part string) bool { return strings.Contains(unfolded(said), part) })
+		func(part string) bool { return strings.Contains(oneLine(said), part) })
 }
 
-// order runs a command, and again if an election has left it without a result.
-func (w *storeWorld) order(args ...string) (out, said string, code int) {
+// runCommand runs a command, and again if an election has left it without a result.
+func (w *storeCluster) runCommand(args ...string) (out, said string, code int) {
 	w.t.Helper()
 	eventually(w.t, 3*time.Minute, func() string {
-		if out, said, code = w.any().command(w.t, args...); code != 0 && out == "" && metElection(said) {
+		if out, said, code = w.any().command(w.t, args...); code != 0 && out == "" && failedByElection(said) {
 			return said
 		}
 		return ""
@@ -360,12 +362,12 @@ func (w *storeWorld) order(args ...string) (out, said string, code int) {
 }
 
 // The nodes and store processes are the hurried build, in which edits overtake every batch.
-func TestStoresEqualTheirQueryWhateverHappens(t *testing.T) {
+func TestStores_MatchQueryUnderFaults(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
-	for name, start := range origins() {
+	for name, start := range sourceDBs() {
 		t.Run(name, func(t *testing.T) {
-			w := newStoreWorld(t, start(t))
+			w := newStoreCluster(t, start(t))
 			if os.Getenv("E2E_SOAK") != "" {
 				for _, s := range w.sites {
 					s.binary = binary(t, hurried.with("testdata/frequent_passes.patch"))
@@ -379,18 +381,18 @@ func TestStoresEqualTheirQueryWhateverHappens(t *testing.T) {
 			}
 			w.keys = "\n  background_share: 100%"
 			w.startNodes()
-			for i := range w.keepers {
-				w.keepers[i].kill(t)
-				w.startKeeper(i)
+			for i := range w.storeProcs {
+				w.storeProcs[i].kill(t)
+				w.startStoreProc(i)
 			}
-			w.any().follows(t)
+			w.any().awaitFollowing(t)
 			faults := w.faults()
 			for _, i := range w.r.Perm(len(faults)) {
-				w.suffer(faults[i], number(t, "E2E_STORES", 2700)/len(faults))
+				w.runFault(faults[i], number(t, "E2E_STORES", 2700)/len(faults))
 				w.showsNoDrift(faults[i].name)
 			}
-			w.whole(t)
-			w.any().follows(t)
+			w.awaitHealthy(t)
+			w.any().awaitFollowing(t)
 			w.verifiesUnderLoad()
 
 			w.db.exec("DELETE FROM brands")
@@ -398,7 +400,7 @@ func TestStoresEqualTheirQueryWhateverHappens(t *testing.T) {
 				w.rules = strings.Replace(w.rules, "delay: 0", "delay: 0\n  refresh: 1m", 1)
 				w.startNodes()
 			}
-			w.equal("a cascade")
+			w.awaitEqual("a cascade")
 			w.showsNoDrift("a cascade")
 		})
 	}

@@ -16,7 +16,7 @@ import (
 type storeMigration struct {
 	on             string // the databases
 	schema, change string
-	shape          // reconciled: the change needs a pass
+	queryShape     // reconciled: the change needs a pass
 }
 
 func storeMigrations() map[string]storeMigration {
@@ -28,64 +28,64 @@ func storeMigrations() map[string]storeMigration {
 			"postgres mysql mariadb", "CREATE TABLE brands (id INT PRIMARY KEY, name VARCHAR(9)); INSERT INTO brands VALUES (1, 'acme')",
 			`ALTER TABLE brands ADD COLUMN upper_name VARCHAR(9); UPDATE brands SET upper_name = UPPER(name);
 				ALTER TABLE brands DROP COLUMN name; ALTER TABLE brands RENAME COLUMN upper_name TO name`,
-			shape{"items", joined("brands", "MAX(name)"), true},
+			queryShape{"items", joined("brands", "MAX(name)"), true},
 		},
 		"partition": {
 			"postgres", `CREATE TABLE events (id INT PRIMARY KEY) PARTITION BY LIST (id);
 				CREATE TABLE events_1 PARTITION OF events FOR VALUES IN (1); INSERT INTO events VALUES (1)`,
 			`CREATE TABLE events_2 (LIKE events INCLUDING ALL); INSERT INTO events_2 VALUES (2);
 				ALTER TABLE events ATTACH PARTITION events_2 FOR VALUES IN (2); DROP TABLE events_1`,
-			shape{"events", "SELECT id, 'event' AS text FROM events", true},
+			queryShape{"events", "SELECT id, 'event' AS text FROM events", true},
 		},
 		"online": {
 			"mysql mariadb", "CREATE TABLE tags (id INT PRIMARY KEY, name VARCHAR(9)); INSERT INTO tags VALUES (1, 'a'), (2, 'a')",
 			`CREATE TABLE _tags_new LIKE tags; ALTER TABLE _tags_new ADD UNIQUE (name); INSERT IGNORE INTO _tags_new SELECT * FROM tags;
 				RENAME TABLE tags TO _tags_old, _tags_new TO tags`,
-			shape{"tags", "SELECT id, name AS text FROM tags", true},
+			queryShape{"tags", "SELECT id, name AS text FROM tags", true},
 		},
 		"versioned": {
 			"mariadb", "CREATE TABLE prices (id INT, amount INT, KEY (id)) WITH SYSTEM VERSIONING; INSERT INTO prices VALUES (1, 5), (1, 9)",
-			"DELETE FROM prices WHERE amount = 5", shape{"items", joined("prices", "COUNT(*)"), false},
+			"DELETE FROM prices WHERE amount = 5", queryShape{"items", joined("prices", "COUNT(*)"), false},
 		},
 		"history": {
 			"mariadb", "CREATE TABLE offers (id INT PRIMARY KEY, name VARCHAR(9)) WITH SYSTEM VERSIONING; INSERT INTO offers VALUES (1, 'a'), (2, 'b')",
 			"DELETE FROM offers WHERE id = 1; UPDATE offers SET name = 'c'; DELETE HISTORY FROM offers",
-			shape{"offers", "SELECT id, name AS text FROM offers", false},
+			queryShape{"offers", "SELECT id, name AS text FROM offers", false},
 		},
 	}
 }
 
 func TestStore_FollowsMigrations(t *testing.T) {
 	t.Parallel()
-	for kind, start := range origins() {
+	for kind, start := range sourceDBs() {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
-			l := &league{site: newSite(t, raced, "", ""), t: t, db: start(t), shapes: map[string]shape{}}
+			l := &shapesFixture{site: newSite(t, raced, "", ""), t: t, db: start(t), shapes: map[string]queryShape{}}
 			l.cache = goredis.NewClient(&goredis.Options{Addr: devtest.Redis(t).Addr()})
-			t.Cleanup(func() { closed(t, l.cache.Close()) })
+			t.Cleanup(func() { noError(t, l.cache.Close()) })
 			l.db.exec("CREATE TABLE items (id INT PRIMARY KEY); INSERT INTO items VALUES (1)")
 			for name, m := range storeMigrations() {
 				if strings.Contains(m.on, kind) {
 					l.db.exec(m.schema)
-					l.shapes[name] = m.shape
+					l.shapes[name] = m.queryShape
 				}
 			}
 			if kind == "postgres" { // else no update is skipped
 				l.db.exec("ALTER TABLE brands REPLICA IDENTITY FULL")
 			}
 			l.run()
-			l.stores(t, "that all follow", func(all []api.Store) bool {
+			l.awaitStores(t, "that all follow", func(all []api.Store) bool {
 				return len(all) == len(l.shapes) && !slices.ContainsFunc(all, func(s api.Store) bool { return s.State != api.StoreFollowing })
 			})
 			for name := range l.shapes {
 				for statement := range strings.SplitSeq(storeMigrations()[name].change, ";") {
 					l.db.exec(statement)
 					if strings.Contains(statement, "UPDATE") { // no load may happen to see the finished migration
-						l.succeeds(t, "store", "wait", name)
+						l.mustRun(t, "store", "wait", name)
 					}
 				}
 			}
-			l.equal("the migrations", true)
+			l.awaitEqual("the migrations", true)
 		})
 	}
 }

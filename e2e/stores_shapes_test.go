@@ -18,8 +18,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
-// leagueSchema is SQL of all three databases. games has no primary key, and on Postgres notes keeps the default replica identity.
-const leagueSchema = `CREATE TABLE teams (id BIGINT PRIMARY KEY, parent_id BIGINT, name VARCHAR(20));
+// shapesSchema is SQL of all three databases. games has no primary key, and on Postgres notes keeps the default replica identity.
+const shapesSchema = `CREATE TABLE teams (id BIGINT PRIMARY KEY, parent_id BIGINT, name VARCHAR(20));
 	CREATE TABLE players (id BIGINT PRIMARY KEY, team_id INT, name VARCHAR(20));
 	CREATE TABLE games (id BIGINT, home_id BIGINT, away_id BIGINT);
 	CREATE TABLE notes (id BIGINT PRIMARY KEY, team_id BIGINT);
@@ -30,14 +30,14 @@ const leagueSchema = `CREATE TABLE teams (id BIGINT PRIMARY KEY, parent_id BIGIN
 	CREATE VIEW listed AS SELECT id, name AS text FROM teams WHERE name IS NOT NULL;
 	INSERT INTO seasons VALUES (1, 'first'); INSERT INTO coaches VALUES (1, 'first')`
 
-// shape is a store. Its query returns the columns id and text.
-type shape struct {
+// queryShape is a store. Its query returns the columns id and text.
+type queryShape struct {
 	table, query string
 	reconciled   bool // else no change may need a pass
 }
 
-func leagueShapes(postgres bool) map[string]shape {
-	shapes := map[string]shape{
+func queryShapes(postgres bool) map[string]queryShape {
+	shapes := map[string]queryShape{
 		"or": {table: "teams", query: `SELECT t.id, CONCAT('n', (SELECT COUNT(*) FROM games g WHERE g.home_id = t.id OR g.away_id = t.id)) AS text FROM teams t`},
 		"union": {table: "teams", query: `SELECT t.id, CONCAT('n', (SELECT COUNT(*) FROM (SELECT home_id AS team_id FROM games UNION ALL SELECT team_id FROM players) u
 			WHERE u.team_id = t.id)) AS text FROM teams t`},
@@ -53,31 +53,31 @@ func leagueShapes(postgres bool) map[string]shape {
 		"noted":   {table: "teams", query: `SELECT t.id, CONCAT('n', (SELECT COUNT(*) FROM notes n WHERE n.team_id = t.id)) AS text FROM teams t`, reconciled: postgres},
 	}
 	if postgres {
-		shapes["latest"] = shape{table: "teams", query: `SELECT t.id, COALESCE(l.name, '') AS text FROM teams t LEFT JOIN
+		shapes["latest"] = queryShape{table: "teams", query: `SELECT t.id, COALESCE(l.name, '') AS text FROM teams t LEFT JOIN
 			(SELECT DISTINCT ON (name) name, team_id FROM players ORDER BY name, id DESC) l ON l.team_id = t.id AND l.name = 'p1'`}
 	}
 	return shapes
 }
 
-// league is a node whose config file has stores in Redis, and no tables.
-type league struct {
+// shapesFixture is a node whose config file has stores in Redis, and no tables.
+type shapesFixture struct {
 	*site
 	t      *testing.T
-	db     *origin
+	db     *sourceDB
 	r      *rand.Rand
-	shapes map[string]shape
+	shapes map[string]queryShape
 	cache  *goredis.Client
 	node   *node
 }
 
 // run starts the node anew with the stores of l.shapes.
-func (l *league) run() {
+func (l *shapesFixture) run() {
 	if l.node != nil {
 		l.node.kill(l.t)
 	}
 	text, _, _ := strings.Cut(withoutBackgroundPasses(l.db.pipeline("none")), "  tables:")
 	l.rewrite(l.t, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 1}", devtest.Kafka(l.t).Brokers()), text)
-	l.guard(l.t)
+	l.addToken(l.t)
 	text = "stores:\n"
 	for _, name := range slices.Sorted(maps.Keys(l.shapes)) {
 		s := l.shapes[name]
@@ -89,7 +89,7 @@ func (l *league) run() {
 }
 
 // change replaces, updates or deletes random rows of all tables.
-func (l *league) change(count int) {
+func (l *shapesFixture) change(count int) {
 	var script []string
 	for range count {
 		id, a, b := 1+l.r.IntN(12), 1+l.r.IntN(12), 1+l.r.IntN(12)
@@ -107,8 +107,8 @@ func (l *league) change(count int) {
 	l.db.exec(strings.Join(script, ";"))
 }
 
-// equal waits until the stores have what their queries return: all of them, or only those that need no pass.
-func (l *league) equal(after string, all bool) {
+// awaitEqual waits until the stores have what their queries return: all of them, or only those that need no pass.
+func (l *shapesFixture) awaitEqual(after string, all bool) {
 	l.t.Helper()
 	eventually(l.t, 2*time.Minute, func() string {
 		for name, s := range l.shapes {
@@ -135,10 +135,10 @@ func (l *league) equal(after string, all bool) {
 }
 
 // capturesCoaches waits until the pipeline covers the table coaches, or until it does not.
-func (l *league) capturesCoaches(want bool) {
+func (l *shapesFixture) capturesCoaches(want bool) {
 	l.t.Helper()
 	eventually(l.t, time.Minute, func() string {
-		status, err := l.everything(l.t.Context())
+		status, err := l.fullStatus(l.t.Context())
 		if err != nil {
 			return err.Error()
 		}
@@ -149,50 +149,50 @@ func (l *league) capturesCoaches(want bool) {
 	})
 }
 
-func TestStoresOfAnyShapeNeedNoRules(t *testing.T) {
+func TestStores_FollowAnyQueryShapeWithoutRules(t *testing.T) {
 	t.Parallel()
-	for name, start := range origins() {
+	for name, start := range sourceDBs() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			postgres := name == "postgres"
-			l := &league{site: newSite(t, raced, "", ""), t: t, db: start(t), r: rand.New(rand.NewPCG(seeded(t), 37)), shapes: leagueShapes(postgres)}
+			l := &shapesFixture{site: newSite(t, raced, "", ""), t: t, db: start(t), r: rand.New(rand.NewPCG(seeded(t), 37)), shapes: queryShapes(postgres)}
 			l.cache = goredis.NewClient(&goredis.Options{Addr: devtest.Redis(t).Addr()})
-			t.Cleanup(func() { closed(t, l.cache.Close()) })
-			l.db.exec(leagueSchema)
+			t.Cleanup(func() { noError(t, l.cache.Close()) })
+			l.db.exec(shapesSchema)
 			if postgres {
 				l.db.exec("ALTER TABLE teams REPLICA IDENTITY FULL; ALTER TABLE players REPLICA IDENTITY FULL; ALTER TABLE games REPLICA IDENTITY FULL")
 			}
 			l.change(150)
 			l.run()
-			l.stores(t, "that all follow", func(all []api.Store) bool {
+			l.awaitStores(t, "that all follow", func(all []api.Store) bool {
 				return len(all) == len(l.shapes) && !slices.ContainsFunc(all, func(s api.Store) bool { return s.State != api.StoreFollowing })
 			})
 			for range 30 {
 				l.change(3)
-				l.equal("random changes", false)
+				l.awaitEqual("random changes", false)
 			}
 			l.neededNoPass()
 
 			// The node dies with lookups in its memory, and comes back with a query that has gained a join.
 			former := l.shapes["squads"]
-			l.shapes["squads"] = shape{table: "teams", query: "SELECT t.id, COALESCE(c.name, '') AS text FROM teams t LEFT JOIN coaches c ON c.id = t.parent_id"}
+			l.shapes["squads"] = queryShape{table: "teams", query: "SELECT t.id, COALESCE(c.name, '') AS text FROM teams t LEFT JOIN coaches c ON c.id = t.parent_id"}
 			l.db.exec("UPDATE seasons SET name = 'second'; CREATE OR REPLACE VIEW listed AS SELECT id, name AS text FROM teams WHERE id > 6")
 			l.change(50)
 			l.run()
-			l.equal("a crash, a replaced view and a new join", true)
+			l.awaitEqual("a crash, a replaced view and a new join", true)
 			l.capturesCoaches(true)
 			l.db.exec("UPDATE coaches SET name = 'second'; INSERT INTO coaches VALUES (2, 'third')")
-			l.equal("changes of the new table", true)
+			l.awaitEqual("changes of the new table", true)
 			if !postgres { // with backfill: off, this would stop the pipeline if the table had a rule
 				l.db.exec("SET binlog_format = STATEMENT; UPDATE coaches SET name = 'fourth'; SET binlog_format = ROW")
-				l.equal("a statement in the binlog", true)
+				l.awaitEqual("a statement in the binlog", true)
 			}
 
 			l.shapes["squads"] = former
 			l.run()
 			l.capturesCoaches(false)
 			l.change(20)
-			l.equal("the loss of the join", true)
+			l.awaitEqual("the loss of the join", true)
 			l.neededNoPass("view", "squads")
 			if postgres {
 				if rows, err := l.db.rows(t.Context(), "SELECT 1, tablename::text FROM pg_publication_tables WHERE tablename = 'coaches'"); err != nil || len(rows) > 0 {
@@ -205,10 +205,10 @@ func TestStoresOfAnyShapeNeedNoRules(t *testing.T) {
 }
 
 // dropAllStores leaves only a store whose query fails. The pipeline has no table then, and must keep its slot moving.
-func (l *league) dropAllStores() {
+func (l *shapesFixture) dropAllStores() {
 	l.t.Helper()
 	former := l.shapes
-	l.shapes = map[string]shape{"broken": {table: "teams", query: "SELECT id, missing AS text FROM teams"}}
+	l.shapes = map[string]queryShape{"broken": {table: "teams", query: "SELECT id, missing AS text FROM teams"}}
 	l.run()
 	for name := range former {
 		eventually(l.t, time.Minute, func() string {
@@ -219,7 +219,7 @@ func (l *league) dropAllStores() {
 		})
 	}
 	eventually(l.t, time.Minute, func() string {
-		status, err := l.everything(l.t.Context())
+		status, err := l.fullStatus(l.t.Context())
 		if err != nil {
 			return err.Error()
 		}
@@ -231,9 +231,9 @@ func (l *league) dropAllStores() {
 }
 
 // neededNoPass checks that messages alone have kept the traced stores current, and that the status tells them from the others.
-func (l *league) neededNoPass(except ...string) {
+func (l *shapesFixture) neededNoPass(except ...string) {
 	l.t.Helper()
-	status, err := l.everything(l.t.Context())
+	status, err := l.fullStatus(l.t.Context())
 	if err != nil {
 		l.t.Fatal(err)
 	}

@@ -15,18 +15,18 @@ import (
 	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
-// The short form of TestStoresEqualTheirQueryWhateverHappens, for make test: one node, one store, one fault.
-func TestAStoreOfEachDatabaseSurvivesAKill(t *testing.T) {
+// The short form of TestStores_MatchQueryUnderFaults, for make test: one node, one store, one fault.
+func TestStore_SurvivesKillOnEachDatabase(t *testing.T) {
 	tier.Set(t, tier.Smoke)
 	t.Parallel()
-	for name, start := range origins() {
+	for name, start := range sourceDBs() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			db := start(t)
-			app := &receiver{docs: map[string]map[string]any{}, versions: map[string]int64{}}
+			app := &httpReceiver{docs: map[string]map[string]any{}, versions: map[string]int64{}}
 			target := httptest.NewServer(app)
 			t.Cleanup(target.Close)
-			w := &storeWorld{t: t, db: db, r: rand.New(rand.NewPCG(seeded(t), 7)), app: app}
+			w := &storeCluster{t: t, db: db, r: rand.New(rand.NewPCG(seeded(t), 7)), app: app}
 			db.exec(storeSchema)
 			if name == "postgres" {
 				db.exec("ALTER TABLE variants REPLICA IDENTITY FULL; ALTER TABLE categories REPLICA IDENTITY FULL")
@@ -35,13 +35,13 @@ func TestAStoreOfEachDatabaseSurvivesAKill(t *testing.T) {
 
 			s := newSite(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 2}", devtest.Kafka(t).Brokers()),
 				strings.Replace(db.pipeline(fmt.Sprintf(storeRules, db.schema, devtest.Topic(t))), "backfill: off", "backfill: all", 1))
-			s.guard(t)
+			s.addToken(t)
 			text, err := os.ReadFile(s.file)
 			must(t, err)
 			s.write(t, string(text)+fmt.Sprintf("stores:\n- name: app\n  table: %s.products\n  query: |\n%s\n  http: {url: %q}\n",
 				db.schema, indent(indent(storeQuery)), target.URL))
 			n := s.start(t)
-			s.follows(t)
+			s.awaitFollowing(t)
 			w.appEquals("the first fill")
 			if name == "postgres" {
 				s.showsDelay(t, "public.variants")
@@ -62,7 +62,7 @@ func (s *site) showsDelay(t *testing.T, table string) {
 	delay := regexp.MustCompile(regexp.QuoteMeta(table) + `(, \S+)* \((no delay|delay up to \d|changes wait for)`)
 	for _, command := range []string{"status", "check"} {
 		eventually(t, time.Minute, func() string {
-			if out, _, _ := s.command(t, command); !delay.MatchString(unfolded(out)) {
+			if out, _, _ := s.command(t, command); !delay.MatchString(oneLine(out)) {
 				return fmt.Sprintf("%s lacks the delay of %s:\n%s", command, table, out)
 			}
 			return ""
@@ -71,7 +71,7 @@ func (s *site) showsDelay(t *testing.T, table string) {
 }
 
 // appEquals waits until the HTTP target has what the query returns.
-func (w *storeWorld) appEquals(after string) {
+func (w *storeCluster) appEquals(after string) {
 	w.t.Helper()
 	rows, err := w.db.rows(w.t.Context(), storeQuery)
 	if err != nil || len(rows) == 0 {

@@ -13,7 +13,7 @@ import (
 // A UNION's second table needs a store of its own. An inheriting table does not.
 func TestStores_RowsFromSeveralTables(t *testing.T) {
 	t.Parallel()
-	s := newSearchShop(t)
+	s := newSearchFixture(t)
 	execute(t, s.database, `CREATE TABLE articles (id int PRIMARY KEY, title text);
 		CREATE TABLE old_articles (PRIMARY KEY (id)) INHERITS (articles);
 		CREATE TABLE pages (id int PRIMARY KEY, title text);
@@ -30,28 +30,28 @@ func TestStores_RowsFromSeveralTables(t *testing.T) {
 	}
 	s.write(t, s.plain+"stores:\n"+store("articles", union)+store("pages", "SELECT id, title FROM pages"))
 	s.node = s.start(t)
-	s.follows(t)
-	s.equals(union)
+	s.awaitFollowing(t)
+	s.awaitEqual(union)
 
 	const warning = "does not come from public.articles"
-	s.stores(t, "a warning for articles only", func(stores []api.Store) bool {
+	s.awaitStores(t, "a warning for articles only", func(stores []api.Store) bool {
 		return strings.Contains(fmt.Sprint(stores[0].Warnings), warning) && !strings.Contains(fmt.Sprint(stores[1].Warnings), "UNION")
 	})
-	if problem := contains("check", s.succeeds(t, "check"), "S17", warning); problem != "" {
+	if problem := contains("check", s.mustRun(t, "check"), "S17", warning); problem != "" {
 		t.Error(problem)
 	}
 
 	execute(t, s.database, "UPDATE pages SET title = 'r' WHERE id = 12", "UPDATE articles SET title = 'd' WHERE id = 2",
 		"DELETE FROM articles WHERE id = 3", "INSERT INTO old_articles VALUES (4, 'e')")
-	s.succeeds(t, "store", "wait", "articles")
-	s.equals(union)
+	s.mustRun(t, "store", "wait", "articles")
+	s.awaitEqual(union)
 	if all, err := (searchIndex{s.search.url, s.search.alias + "_articles"}).all(t.Context()); err != nil || len(all) != 3 {
 		t.Errorf("got the articles %v and %v, want 1, 2 and 4", all, err)
 	}
 
 	execute(t, s.database, "TRUNCATE ONLY articles")
-	s.equals(union)
-	s.succeeds(t, "store", "rebuild", "pages")
-	s.stores(t, "no reindex", func(stores []api.Store) bool { return stores[1].Filling == nil })
-	s.equals(union)
+	s.awaitEqual(union)
+	s.mustRun(t, "store", "rebuild", "pages")
+	s.awaitStores(t, "no reindex", func(stores []api.Store) bool { return stores[1].Filling == nil })
+	s.awaitEqual(union)
 }

@@ -41,8 +41,8 @@ const shopQuery = `SELECT p.id, p.name, p.price, p.tags, c.name AS category,
        (SELECT json_agg(v.sku ORDER BY v.id) FROM variants v WHERE v.product_id = p.id) AS skus
 FROM products p LEFT JOIN categories c ON c.id = p.category_id -- one row for each product`
 
-// searchShop is a node with one store: an index over three tables of Postgres. One of them has a touch, as earlier releases needed it.
-type searchShop struct {
+// searchFixture is a node with one store: an index over three tables of Postgres. One of them has a touch, as earlier releases needed it.
+type searchFixture struct {
 	*site
 	t        *testing.T
 	database string
@@ -52,8 +52,8 @@ type searchShop struct {
 	node     *node
 }
 
-func newSearchShop(t *testing.T) *searchShop {
-	s := &searchShop{t: t, database: devtest.DatabaseOn(t, devtest.Postgres(t)), topic: devtest.Topic(t)}
+func newSearchFixture(t *testing.T) *searchFixture {
+	s := &searchFixture{t: t, database: devtest.DatabaseOn(t, devtest.Postgres(t)), topic: devtest.Topic(t)}
 	s.search = searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(s.topic)}
 	execute(t, s.database, shopSchema)
 	s.site = newSite(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 3}", devtest.Kafka(t).Brokers()),
@@ -64,7 +64,7 @@ func newSearchShop(t *testing.T) *searchShop {
 - match: public.variants
   publish: false
   touches: [{public.products: {id: product_id}}]`, s.topic)), "backfill: off", "backfill: all", 1))
-	s.guard(t)
+	s.addToken(t)
 	text, err := os.ReadFile(s.file)
 	if err != nil {
 		t.Fatal(err)
@@ -74,7 +74,7 @@ func newSearchShop(t *testing.T) *searchShop {
 }
 
 // run starts the node anew, with a store of this query; "": without one. It starts the process of the stores itself.
-func (s *searchShop) run(query string) {
+func (s *searchFixture) run(query string) {
 	s.t.Helper()
 	if s.node != nil {
 		s.node.kill(s.t)
@@ -91,20 +91,20 @@ func (s *searchShop) run(query string) {
 	s.node = s.start(s.t)
 }
 
-// lists waits until the status says all of this about the store.
-func (s *searchShop) lists(parts ...string) {
+// awaitStatusText waits until the status says all of this about the store.
+func (s *searchFixture) awaitStatusText(parts ...string) {
 	s.t.Helper()
-	s.stores(s.t, fmt.Sprint(parts), func(stores []api.Store) bool {
+	s.awaitStores(s.t, fmt.Sprint(parts), func(stores []api.Store) bool {
 		return len(stores) == 1 && contains("", fmt.Sprint(stores[0].State, health.ProblemsOf(&stores[0]), health.StoreActivities(&stores[0])), parts...) == ""
 	})
 }
 
-// stores waits until the stores of the status are as wanted.
-func (s *site) stores(t testing.TB, what string, are func([]api.Store) bool) {
+// awaitStores waits until the stores of the status are as wanted.
+func (s *site) awaitStores(t testing.TB, what string, are func([]api.Store) bool) {
 	t.Helper()
 	eventually(t, 3*time.Minute, func() string {
-		moment(t, 100*time.Millisecond)
-		status, err := s.everything(t.Context())
+		sleep(t, 100*time.Millisecond)
+		status, err := s.fullStatus(t.Context())
 		switch {
 		case err != nil:
 			return err.Error()
@@ -116,21 +116,21 @@ func (s *site) stores(t testing.TB, what string, are func([]api.Store) bool) {
 	})
 }
 
-// follows waits until all stores follow their tables, and nothing is wrong with them.
-func (s *site) follows(t testing.TB) {
+// awaitFollowing waits until all stores follow their tables, and nothing is wrong with them.
+func (s *site) awaitFollowing(t testing.TB) {
 	t.Helper()
-	s.stores(t, "that they follow", func(stores []api.Store) bool {
+	s.awaitStores(t, "that they follow", func(stores []api.Store) bool {
 		return len(stores) > 0 && !slices.ContainsFunc(stores, func(one api.Store) bool {
 			return one.State != api.StoreFollowing || len(one.Refused) > 0 || one.MoreRefused
 		})
 	})
 }
 
-// equals waits until the documents that a search finds equal what the query returns.
-func (s *searchShop) equals(query string) {
+// awaitEqual waits until the documents that a search finds equal what the query returns.
+func (s *searchFixture) awaitEqual(query string) {
 	s.t.Helper()
 	eventually(s.t, 3*time.Minute, func() string {
-		moment(s.t, 200*time.Millisecond)
+		sleep(s.t, 200*time.Millisecond)
 		want, err := queried(s.t.Context(), s.database, query)
 		if err != nil {
 			return err.Error()
@@ -159,76 +159,76 @@ func differenceOf(got, want map[string]map[string]any) string {
 }
 
 // The life of an index for which nobody has written code.
-func TestAStoreLooksAfterItself(t *testing.T) {
+func TestStore_ManagesIndexLifecycle(t *testing.T) {
 	t.Parallel()
-	s := newSearchShop(t)
+	s := newSearchFixture(t)
 
 	// The index that the application has searched so far is replaced only by order.
 	s.search.must(t, http.MethodPut, "/_doc/old?refresh=true", `{"name": "by hand"}`)
 	s.run(shopQuery)
-	s.lists("waiting", "kafkasync did not create", "kafkasync store adopt search")
+	s.awaitStatusText("waiting", "kafkasync did not create", "kafkasync store adopt search")
 	if _, _, code := s.command(t, "store", "adopt", "search"); code != 1 {
 		t.Errorf("got exit status %d without --yes, want 1", code)
 	}
 	s.search.must(t, http.MethodGet, "/_doc/old", "")
-	s.succeeds(t, "store", "adopt", "search", "--yes")
-	s.follows(t)
-	s.equals(shopQuery)
-	s.measures(t, `kafkasync_store_documents{store="search"} 600`, `kafkasync_store_waiting{store="search"} 0`)
+	s.mustRun(t, "store", "adopt", "search", "--yes")
+	s.awaitFollowing(t)
+	s.awaitEqual(shopQuery)
+	s.awaitMetrics(t, `kafkasync_store_documents{store="search"} 600`, `kafkasync_store_waiting{store="search"} 0`)
 
 	// The settings map a column with fractions as an integer. And an alias that somebody deletes comes back.
-	s.lists(`maps the field "price" as integer`)
-	if problem := contains("check", s.succeeds(t, "check"), "S16", `maps the field "price" as integer`); problem != "" {
+	s.awaitStatusText(`maps the field "price" as integer`)
+	if problem := contains("check", s.mustRun(t, "check"), "S16", `maps the field "price" as integer`); problem != "" {
 		t.Error(problem)
 	}
 	s.search.must(t, http.MethodDelete, "-*/_alias/"+s.search.alias, "")
-	s.equals(shopQuery)
+	s.awaitEqual(shopQuery)
 
 	// A refused document holds up no other, and is taken once its row is right.
 	execute(t, s.database, "UPDATE products SET price = 1e11 WHERE id = 7", "UPDATE categories SET name = 'cups' WHERE id = 8")
-	s.lists("has rejected 1 document", "for example, document 7", "out of range")
+	s.awaitStatusText("has rejected 1 document", "for example, document 7", "out of range")
 	eventually(t, time.Minute, func() string { // a store whose process has stalled waits until that reports again
-		return contains("store list", s.succeeds(t, "store", "list"), "following", "for example, document 7", "kafkasync store retry search")
+		return contains("store list", s.mustRun(t, "store", "list"), "following", "for example, document 7", "kafkasync store retry search")
 	})
 	execute(t, s.database, "UPDATE products SET price = 1 WHERE id = 7")
-	s.follows(t)
-	s.equals(shopQuery)
+	s.awaitFollowing(t)
+	s.awaitEqual(shopQuery)
 
 	// More are refused than are listed, for a cause that no message tells the end of.
 	s.search.must(t, http.MethodPut, "/_settings", `{"index.default_pipeline": "absent"}`)
 	execute(t, s.database, "UPDATE products SET price = 2 WHERE id <= 150")
-	s.lists("has rejected more than 100 documents", "absent")
+	s.awaitStatusText("has rejected more than 100 documents", "absent")
 	s.search.must(t, http.MethodPut, "/_settings", `{"index.default_pipeline": null}`)
-	s.succeeds(t, "store", "retry", "search")
-	s.follows(t)
-	s.equals(shopQuery)
+	s.mustRun(t, "store", "retry", "search")
+	s.awaitFollowing(t)
+	s.awaitEqual(shopQuery)
 
 	// By its name, since Elasticsearch from 8 on deletes nothing by a wildcard.
 	index := strings.TrimSpace(searchIndex{s.search.url, "_cat/indices/"}.must(t, http.MethodGet, s.search.alias+"?h=index", ""))
 	searchIndex{s.search.url, index}.must(t, http.MethodDelete, "", "")
-	s.equals(shopQuery)
-	s.follows(t)
+	s.awaitEqual(shopQuery)
+	s.awaitFollowing(t)
 	s.changesItsQuery()
 	s.isDropped()
 }
 
-func (s *searchShop) changesItsQuery() {
+func (s *searchFixture) changesItsQuery() {
 	t := s.t
 	// A query that returns nearly nothing does not empty the search. The former index stays current, by its own query.
 	s.run(shopQuery + "\nWHERE p.id < 10")
-	s.lists("the new index has only 9 documents instead of 600")
+	s.awaitStatusText("the new index has only 9 documents instead of 600")
 	execute(t, s.database, "DELETE FROM products WHERE id % 7 = 0", "UPDATE categories SET name = upper(name)", "UPDATE variants SET product_id = 1 WHERE id < 9")
-	s.equals(shopQuery)
+	s.awaitEqual(shopQuery)
 
 	s.run(strings.Replace(shopQuery, "p.name,", "p.title,", 1))
-	s.lists("waiting", "p.title does not exist")
+	s.awaitStatusText("waiting", "p.title does not exist")
 	execute(t, s.database, "UPDATE products SET name = 'teapot' WHERE id = 1")
-	s.equals(shopQuery)
+	s.awaitEqual(shopQuery)
 
 	changed := strings.Replace(shopQuery, "p.name,", "upper(p.name) AS name,", 1)
 	s.run(changed)
-	s.equals(changed)
-	s.follows(t)
+	s.awaitEqual(changed)
+	s.awaitFollowing(t)
 	eventually(t, time.Minute, func() string {
 		indexes, groups := s.search.must(t, http.MethodGet, "-*/_alias", ""), s.groups()
 		if strings.Count(indexes, `"aliases"`) != 1 || len(groups) != 1 {
@@ -238,7 +238,7 @@ func (s *searchShop) changesItsQuery() {
 	})
 }
 
-func (s *searchShop) groups() (names []string) {
+func (s *searchFixture) groups() (names []string) {
 	groups := kafka.NewGroups(kafka.Config{Brokers: []string{devtest.Kafka(s.t).Brokers()}})
 	defer groups.Close()
 	ctx, cancel := context.WithTimeout(s.t.Context(), time.Minute)
@@ -253,7 +253,7 @@ func (s *searchShop) groups() (names []string) {
 	return names
 }
 
-func (s *searchShop) isDropped() {
+func (s *searchFixture) isDropped() {
 	t := s.t
 	if _, said, code := s.command(t, "store", "drop", "search", "--yes"); code != 1 || !strings.Contains(said, "still in the config file") {
 		t.Errorf("got %d %s, want that a store of the file is not dropped", code, said)
@@ -261,28 +261,28 @@ func (s *searchShop) isDropped() {
 	s.write(t, s.plain+"stores: [{name: search, table: public.products, opensearch: {url: 'http://127.0.0.1:1', index: x, settings: absent.json}}]")
 	s.node.kill(t)
 	s.node = s.start(t)
-	s.lists("waiting", "absent.json")
+	s.awaitStatusText("waiting", "absent.json")
 	s.run("")
-	s.lists("no longer in the config file", "kafkasync store drop search")
-	s.succeeds(t, "store", "drop", "search", "--yes")
-	s.stores(t, "none", func(stores []api.Store) bool { return len(stores) == 0 })
+	s.awaitStatusText("no longer in the config file", "kafkasync store drop search")
+	s.mustRun(t, "store", "drop", "search", "--yes")
+	s.awaitStores(t, "none", func(stores []api.Store) bool { return len(stores) == 0 })
 	s.search.must(t, http.MethodGet, "/_doc/1", "")
 }
 
 // At a first start the pipeline sends all rows anyway. A store that ordered them once more would load each of them twice.
-func TestTheFirstFillOfAStoreNeedsNoBackfillOfItsOwn(t *testing.T) {
+func TestStore_InitialLoadReusesPipelineBackfill(t *testing.T) {
 	tier.Set(t, tier.Soak) // in simulated time: TestTheInitialLoadNeedsNoBackfillOfItsOwn
 	t.Parallel()
-	s := newSearchShop(t)
+	s := newSearchFixture(t)
 	s.plain = strings.Replace(s.plain, "backfill: all", "backfill: all\n    backfill_rate: 1", 1)
 	s.run(shopQuery)
-	s.stores(t, "that it has a document", func(stores []api.Store) bool { return stores[0].Filling != nil && stores[0].Documents > 0 })
+	s.awaitStores(t, "that it has a document", func(stores []api.Store) bool { return stores[0].Filling != nil && stores[0].Documents > 0 })
 	s.plain = strings.Replace(s.plain, "backfill_rate: 1", "backfill_rate: max", 1)
 	s.run(shopQuery)
-	s.follows(t)
-	s.equals(shopQuery)
+	s.awaitFollowing(t)
+	s.awaitEqual(shopQuery)
 	brokers := devtest.Kafka(t).Brokers()
-	readTo(t, brokers, ends(t, brokers, s.topic), func(r *kgo.Record) {
+	readTo(t, brokers, endOffsets(t, brokers, s.topic), func(r *kgo.Record) {
 		if m := parse(t, r); m.Op == kafkasync.Refreshed && m.For != "" {
 			t.Fatalf("got row %s for %s, want only the rows of the first start", m.Key, m.For)
 		}

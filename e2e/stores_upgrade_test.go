@@ -52,7 +52,7 @@ func release(t *testing.T, commit string) string {
 }
 
 // fills identifies the fills of all stores: each has a consumer group, and that of the search store also has an index.
-func (w *storeWorld) fills() []string {
+func (w *storeCluster) fills() []string {
 	w.t.Helper()
 	groups := kafka.NewGroups(kafka.Config{Brokers: []string{devtest.Kafka(w.t).Brokers()}})
 	defer groups.Close()
@@ -72,18 +72,18 @@ func (w *storeWorld) fills() []string {
 }
 
 // upgrade replaces the nodes and the store processes one by one, with faults while both releases run.
-func (w *storeWorld) upgrade(program string) {
+func (w *storeCluster) upgrade(program string) {
 	node := func(id string) storeFault {
 		return storeFault{"the upgrade of node " + id, func() func() {
 			w.terminate(w.t, id)
 			w.sites[id].binary = program
-			return func() { w.start(w.t, id); w.whole(w.t) }
+			return func() { w.start(w.t, id); w.awaitHealthy(w.t) }
 		}}
 	}
-	keeper := func(i int) storeFault { // it gets the binary of node a
+	storeProc := func(i int) storeFault { // it gets the binary of node a
 		return storeFault{fmt.Sprint("the upgrade of store process ", i), func() func() {
-			w.keepers[i].kill(w.t)
-			return func() { w.startKeeper(i) }
+			w.storeProcs[i].kill(w.t)
+			return func() { w.startStoreProc(i) }
 		}}
 	}
 	faults := w.faults()
@@ -91,35 +91,35 @@ func (w *storeWorld) upgrade(program string) {
 		return faults[slices.IndexFunc(faults, func(f storeFault) bool { return f.name == name })]
 	}
 	for _, f := range []storeFault{
-		node("a"), keeper(0), fault("a frozen process"), node("b"), fault("a killed leader"), fault("a truncate of the variants"),
-		node("c"), keeper(1), fault("a frozen leader"),
+		node("a"), storeProc(0), fault("a frozen process"), node("b"), fault("a killed leader"), fault("a truncate of the variants"),
+		node("c"), storeProc(1), fault("a frozen leader"),
 	} {
-		w.suffer(f, 150)
+		w.runFault(f, 150)
 	}
 }
 
 // reload gives all stores another query while the tables change.
-func (w *storeWorld) reload(query string) {
-	w.suffer(storeFault{"a reload", func() func() {
+func (w *storeCluster) reload(query string) {
+	w.runFault(storeFault{"a reload", func() func() {
 		w.text, w.query = strings.ReplaceAll(w.text, indent(indent(w.query)), indent(indent(query))), query
-		for _, id := range trioIDs {
+		for _, id := range nodeIDs {
 			w.writeConfig(id)
 			w.nodes[id].signal(w.t, syscall.SIGHUP)
 		}
-		for _, keeper := range w.keepers {
-			keeper.signal(w.t, syscall.SIGHUP)
+		for _, storeProc := range w.storeProcs {
+			storeProc.signal(w.t, syscall.SIGHUP)
 		}
 		return func() {}
 	}}, 150)
 }
 
 // reads waits until the stores follow exactly these tables, the pipeline captures no others, and the index has no pass pending.
-func (w *storeWorld) reads(tables ...string) {
+func (w *storeCluster) reads(tables ...string) {
 	w.t.Helper()
 	for i := range tables {
 		tables[i] = w.db.schema + "." + tables[i]
 	}
-	w.any().stores(w.t, fmt.Sprint("that they follow ", tables), func(all []api.Store) bool {
+	w.any().awaitStores(w.t, fmt.Sprint("that they follow ", tables), func(all []api.Store) bool {
 		return len(all) == 3 && !slices.ContainsFunc(all, func(s api.Store) bool {
 			var names []string
 			for _, table := range s.Tables {
@@ -142,13 +142,13 @@ func (w *storeWorld) reads(tables ...string) {
 	})
 }
 
-func TestStoresEqualTheirQueryAcrossARollingUpgrade(t *testing.T) {
+func TestUpgrade_StoresMatchQueryAcrossRollingUpgrade(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	t.Parallel()
 	old := release(t, touchesRelease)
-	for name, start := range origins() {
+	for name, start := range sourceDBs() {
 		t.Run(name, func(t *testing.T) {
-			w := newStoreWorld(t, start(t))
+			w := newStoreCluster(t, start(t))
 			w.rules += fmt.Sprintf(touchRules, w.db.schema)
 			w.text = strings.Replace(w.text, "\n  reconcile_share: 100%", "", 1) // the old release does not know the key
 			program := w.sites["a"].binary
@@ -161,7 +161,7 @@ func TestStoresEqualTheirQueryAcrossARollingUpgrade(t *testing.T) {
 			w.upgrade(program)
 			w.reads("categories", "products", "variants")
 			w.change(150)
-			w.equal("the upgrade")
+			w.awaitEqual("the upgrade")
 			if after := w.fills(); !slices.Equal(after, before) {
 				t.Errorf("got the fills %v, want those from before the upgrade: %v", after, before)
 			}
@@ -172,12 +172,12 @@ func TestStoresEqualTheirQueryAcrossARollingUpgrade(t *testing.T) {
 				" WHERE p.name", " LEFT JOIN aisles a ON a.id = p.category_id WHERE p.name").Replace(storeQuery))
 			w.reads("aisles", "categories", "products", "variants")
 			w.db.exec("UPDATE aisles SET name = 'first' WHERE id = 1; DELETE FROM aisles WHERE id = 2; INSERT INTO aisles VALUES (3, 'three')")
-			w.equal("changes of the new table")
+			w.awaitEqual("changes of the new table")
 
 			w.reload(storeQuery)
 			w.reads("categories", "products", "variants")
 			w.db.exec("DROP TABLE aisles")
-			w.suffer(w.faults()[0], 150)
+			w.runFault(w.faults()[0], 150)
 		})
 	}
 }
@@ -185,7 +185,7 @@ func TestStoresEqualTheirQueryAcrossARollingUpgrade(t *testing.T) {
 func TestUpgrade_ToBackgroundPassesReindexesNothingAndFindsNoDrift(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	t.Parallel()
-	old, w := release(t, "445db8a8"), newStoreWorld(t, postgresOrigin(t))
+	old, w := release(t, "445db8a8"), newStoreCluster(t, newPostgresDB(t))
 	program := w.sites["a"].binary
 	for _, s := range w.sites {
 		s.binary = old
@@ -194,9 +194,9 @@ func TestUpgrade_ToBackgroundPassesReindexesNothingAndFindsNoDrift(t *testing.T)
 	before := w.fills()
 	w.upgrade(program)
 	w.change(150)
-	w.equal("the upgrade")
+	w.awaitEqual("the upgrade")
 	upgraded := time.Now()
-	w.any().stores(t, "a pass of the cache and the index", func(all []api.Store) bool {
+	w.any().awaitStores(t, "a pass of the cache and the index", func(all []api.Store) bool {
 		return !slices.ContainsFunc(all[1:], func(s api.Store) bool {
 			return s.Reconciliation == nil || s.Reconciliation.AgeSeconds < 0 || s.Reconciliation.AgeSeconds > time.Since(upgraded).Seconds()
 		})

@@ -15,31 +15,31 @@ import (
 // or background passes.
 // The pass of a truncate can come again after the status has shown none pending, and would repair the differences before they are
 // counted: a new leader reads the truncate again from the checkpoint, and a pass that is ahead of the messages withholds its deletes.
-func (w *storeWorld) findsPlantedDifferences() {
+func (w *storeCluster) findsPlantedDifferences() {
 	t, reconciled := w.t, false
-	w.any().stores(t, "that no requested pass is pending", func(all []api.Store) bool {
+	w.any().awaitStores(t, "that no requested pass is pending", func(all []api.Store) bool {
 		reconciled = slices.ContainsFunc(all, func(s api.Store) bool { return s.Reconciliation != nil && s.Reconciliation.Regular != "" })
 		return !slices.ContainsFunc(all[1:], func(s api.Store) bool { return s.Reconciliation != nil && s.Reconciliation.Pending != "" })
 	})
 	w.db.exec("INSERT INTO products (id, name) VALUES (5001, 'planted'), (5002, 'planted')")
-	w.equal("two new rows")
+	w.awaitEqual("two new rows")
 	w.search.must(t, http.MethodDelete, "/_doc/5001", "")
 	w.search.must(t, http.MethodPost, "/_update/5002", `{"doc": {"text": "edited"}}`)
 	w.search.must(t, http.MethodPut, "/_doc/5003", `{"text": "added"}`)
-	closed(t, w.cache.Del(t.Context(), "products:5001").Err())
-	closed(t, w.cache.Set(t.Context(), "products:5002", "{}", 0).Err())
+	noError(t, w.cache.Del(t.Context(), "products:5001").Err())
+	noError(t, w.cache.Set(t.Context(), "products:5002", "{}", 0).Err())
 	if reconciled { // a pass may repair them before a verification has counted them
-		w.equal("a pass")
+		w.awaitEqual("a pass")
 		return
 	}
 	w.verify("search", record.Counts{Missing: 1, Different: 1, Extra: 1})
 	w.verify("search", record.Counts{Missing: 1, Different: 1, Extra: 1, Repaired: 3}, "--repair")
 	w.verify("cache", record.Counts{Missing: 1, Different: 1, Repaired: 2}, "--repair")
-	w.equal("a repair")
+	w.awaitEqual("a repair")
 }
 
 // verifiesUnderLoad finds no difference in documents whose messages are on their way.
-func (w *storeWorld) verifiesUnderLoad() {
+func (w *storeCluster) verifiesUnderLoad() {
 	var order api.Result
 	eventually(w.t, time.Minute, func() string {
 		code, result, said := w.any().post(w.t, "/api/stores/search/verify", "{}")
@@ -47,12 +47,12 @@ func (w *storeWorld) verifiesUnderLoad() {
 		case code == http.StatusOK:
 			order = result
 			return ""
-		case !metElection(said):
+		case !failedByElection(said):
 			w.t.Fatalf("ordering a verification: got %d %s", code, said)
 		}
 		return said
 	})
-	w.any().stores(w.t, "the end of the verification", func(all []api.Store) bool {
+	w.any().awaitStores(w.t, "the end of the verification", func(all []api.Store) bool {
 		w.change(20)
 		v := all[2].Verification
 		if ended := v != nil && v.ID == order.Verification && !v.Runs(); !ended {
@@ -66,9 +66,9 @@ func (w *storeWorld) verifiesUnderLoad() {
 }
 
 // verify runs 'store verify', and checks what it finds.
-func (w *storeWorld) verify(name string, want record.Counts, flags ...string) {
+func (w *storeCluster) verify(name string, want record.Counts, flags ...string) {
 	w.t.Helper()
-	out, said, code := w.order(append([]string{"store", "verify", name, "--json"}, flags...)...)
+	out, said, code := w.runCommand(append([]string{"store", "verify", name, "--json"}, flags...)...)
 	var got record.Counts
 	if err := json.Unmarshal([]byte(out), &got); err != nil {
 		w.t.Fatalf("store verify %s: got %d %s %s", name, code, out, said)
@@ -80,9 +80,9 @@ func (w *storeWorld) verify(name string, want record.Counts, flags ...string) {
 }
 
 // showsNoDrift fails if a background pass has raised an alarm.
-func (w *storeWorld) showsNoDrift(after string) {
+func (w *storeCluster) showsNoDrift(after string) {
 	w.t.Helper()
-	w.any().stores(w.t, "an answer", func(all []api.Store) bool {
+	w.any().awaitStores(w.t, "an answer", func(all []api.Store) bool {
 		for _, s := range all {
 			if s.Drift != nil {
 				w.t.Errorf("after %s, store %s: got %+v, want no drift", after, s.Name, s.Drift)

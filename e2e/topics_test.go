@@ -9,7 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
-func TestATopicThatItsTableHasLeftIsNamed(t *testing.T) {
+func TestTopics_UnusedTopicIsReported(t *testing.T) {
 	url, topic := devtest.Database(t), devtest.Topic(t)
 	execute(t, url, "CREATE TABLE products (id int PRIMARY KEY)")
 	kafka := fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 1}", devtest.Kafka(t).Brokers())
@@ -19,14 +19,14 @@ func TestATopicThatItsTableHasLeftIsNamed(t *testing.T) {
 	}
 	s := newSite(t, plain, kafka, to(topic))
 	n := s.start(t)
-	n.reaches(t, "streaming")
+	n.awaitState(t, "streaming")
 	execute(t, url, "INSERT INTO products VALUES (1)")
-	drained(t, url, "kafkasync_moved")
+	awaitDrained(t, url, "kafkasync_moved")
 	n.terminate(t)
 
 	s.rewrite(t, kafka, to(topic+"-new"))
 	n = s.start(t)
-	n.reaches(t, "streaming")
+	n.awaitState(t, "streaming")
 	logs := func(parts ...string) {
 		t.Helper()
 		eventually(t, time.Minute, func() string { return contains("the log", n.Log(), parts...) })
@@ -43,7 +43,7 @@ func TestATopicThatItsTableHasLeftIsNamed(t *testing.T) {
 		t.Errorf("got the gaps %+v, want one of the table, whose new topic lacks its rows", gaps)
 	}
 	execute(t, url, "INSERT INTO products VALUES (2)")
-	drained(t, url, "kafkasync_moved")
+	awaitDrained(t, url, "kafkasync_moved")
 	execute(t, url, "ALTER TABLE products RENAME TO items")
 	logs("a captured table was renamed", "table=public.products now=public.items", "topics="+topic+"-new\n")
 }

@@ -78,9 +78,9 @@ func changeCatalogue(r *rand.Rand, n int) string {
 	}
 }
 
-func TestDocumentsOfSeveralTablesEqualTheirQuery(t *testing.T) {
+func TestTouches_KeepMultiTableDocumentsCurrent(t *testing.T) {
 	t.Parallel()
-	for name, start := range origins() {
+	for name, start := range sourceDBs() {
 		t.Run(name, func(t *testing.T) {
 			p := start(t)
 			r := rand.New(rand.NewPCG(seeded(t), 1))
@@ -103,8 +103,8 @@ func TestDocumentsOfSeveralTablesEqualTheirQuery(t *testing.T) {
 			site := newSite(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 2}", devtest.Kafka(t).Brokers()),
 				strings.Replace(p.pipeline(fmt.Sprintf(catalogueRules, p.schema, topic)), "backfill: off", "backfill: all", 1))
 			n := site.start(t)
-			documents := followFrom(t, p, "documents", -1, "products", topic)
-			site.mirrored(t, documents)
+			documents := startMirrorOfView(t, p, "documents", -1, "products", topic)
+			site.awaitMirrors(t, documents)
 
 			changes := number(t, "E2E_TOUCHES", 400)
 			var script []string // one transaction on Postgres, and one for each statement elsewhere
@@ -119,10 +119,10 @@ func TestDocumentsOfSeveralTablesEqualTheirQuery(t *testing.T) {
 					n = site.start(t)
 				}
 			}
-			site.mirrored(t, documents)
+			site.awaitMirrors(t, documents)
 
 			p.exec("TRUNCATE TABLE variants")
-			site.mirrored(t, documents)
+			site.awaitMirrors(t, documents)
 		})
 	}
 }

@@ -1,0 +1,93 @@
+package e2e_test
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/tier"
+)
+
+// A restore that fails leaves empty tables, and perhaps a server that the log does not reach back to.
+func TestBackfill_HoldsSweepOfEmptiedTable(t *testing.T) {
+	tier.Set(t, tier.Outage)
+	t.Parallel()
+	for name, start := range sourceDBs() {
+		t.Run(name, func(t *testing.T) {
+			if name == "mariadb" { // its row estimate is queried like that of MySQL
+				tier.Set(t, tier.Soak) // in simulated time: TestAnEmptiedTableEmptiesTheStoreOnlyByOrder
+			}
+			t.Parallel() // each waits for the slot to come back, and until the program looks at the table again
+			const rows = 1500
+			p, topic := start(t), devtest.Topic(t)
+			for _, table := range []string{"items", "parts"} {
+				p.exec(fmt.Sprintf("CREATE TABLE %s (id BIGINT PRIMARY KEY, name VARCHAR(20)); %s", table, insertSQL(table, 1, rows)))
+			}
+			site := newSite(t, hurried, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 2}", devtest.Kafka(t).Brokers()),
+				strings.Replace(p.pipeline(fmt.Sprintf("- {match: %s.*, topic: '%s-{table}', delay: 0}", p.schema, topic)), "backfill: off", "backfill: all", 1))
+			site.addToken(t)
+			n := site.start(t)
+			n.awaitState(t, "streaming")
+			items, parts := startMirrorOfView(t, p, "items", -1, "items", topic), startMirrorOfView(t, p, "parts", -1, "parts", topic)
+			site.awaitMirrors(t, items, parts)
+
+			if code := n.terminate(t); code != 0 {
+				t.Fatalf("got exit status %d after SIGTERM, want 0", code)
+			}
+			p.exec("TRUNCATE items; DELETE FROM parts WHERE id <= 1400")
+			p.loseUnread()
+			site.start(t).awaitAutoRecovery(t)
+			site.awaitBackfillError(t, p.schema+".items has shrunk from 1,500 to 0 rows; ")
+			site.awaitBackfillError(t, p.schema+".parts has shrunk from 1,500 to 100 rows; ")
+			if have := len(items.all()) + len(parts.all()); have != 2*rows {
+				t.Fatalf("the stores have %d rows, want all %d", have, 2*rows)
+			}
+
+			if out, errs, code := site.command(t, "backfill", "start", p.name, "--table", p.schema+".items", "--watch"); code != 0 {
+				t.Fatalf("ordering a backfill: got exit status %d:\n%s%s", code, out, errs)
+			}
+			p.exec("DELETE FROM parts; " + insertSQL("parts", 2, rows))
+			if p.schema == "public" {
+				p.exec("ANALYZE parts") // as the server does by itself within minutes
+			}
+			site.awaitMirrors(t, items, parts)
+			site.awaitStatus(t, "both tables as healed", func(s *api.Status) bool {
+				return len(s.Repairs) == 2 && s.Repairs[0].State == api.Healed && s.Repairs[1].State == api.Healed
+			})
+		})
+	}
+}
+
+// awaitBackfillError waits until a backfill waits, with an error that begins like this.
+func (s *site) awaitBackfillError(t *testing.T, why string) {
+	t.Helper()
+	s.awaitStatus(t, "a backfill that waits: "+why, func(s *api.Status) bool {
+		return slices.ContainsFunc(s.Backfills, func(b api.Backfill) bool { return strings.HasPrefix(b.Error, why) })
+	})
+}
+
+// awaitStatus waits until the status is as wanted.
+func (s *site) awaitStatus(t *testing.T, what string, is func(*api.Status) bool) {
+	t.Helper()
+	eventually(t, 3*time.Minute, func() string { // a repair is healed after two looks at the consumers, up to a minute apart if Kafka was slow
+		status, err := s.fullStatus(t.Context())
+		switch {
+		case err != nil:
+			return err.Error()
+		case !is(&status):
+			return fmt.Sprintf("the status has the backfills %+v and the repairs %+v, want %s", status.Backfills, status.Repairs, what)
+		}
+		return ""
+	})
+}
+
+func (m *mirror) all() map[int64]string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return maps.Clone(m.rows)
+}

@@ -1,0 +1,197 @@
+package e2e_test
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/api"
+)
+
+// span is a range of the log, without its end.
+type span struct{ from, to uint64 }
+
+func (s span) holds(lsn uint64) bool { return s.from <= lsn && lsn < s.to }
+
+// tableLifetime is a table from its creation, or the beginning of the run, to when it was dropped.
+type tableLifetime struct {
+	created uint64 // no commit of it lies before this place; 0: it was there from the start
+	dropped uint64 // all of them do before this one; 0: it is still there
+	gaps    []span // that were registered, as of its end
+}
+
+// covered reports whether the table is known to have been covered in this life:
+// a table that came later is covered from the end of a gap on.
+func (l *tableLifetime) covered() bool {
+	return l.created == 0 || slices.ContainsFunc(l.gaps, func(g span) bool { return g.to > l.created })
+}
+
+// excuses reports whether a commit of the table need not be in Kafka. Who drops
+// a table before it was ever covered gets nothing.
+func (l *tableLifetime) excuses(lsn uint64) bool {
+	return !l.covered() && l.dropped != 0 || slices.ContainsFunc(l.gaps, func(g span) bool { return g.holds(lsn) })
+}
+
+// gapExemptions says which changes of a table need not be in Kafka, because a gap names them.
+type gapExemptions map[string][]tableLifetime // by topic
+
+func (e gapExemptions) at(topic string, lsn uint64) bool {
+	for _, l := range e[topic] {
+		if l.dropped == 0 || lsn < l.dropped {
+			return l.excuses(lsn)
+		}
+	}
+	return false
+}
+
+// add begins to write to a table that was created, again or for the first time.
+func (l *load) add(k *loadTable, born uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.lives[k.name] = append(l.lives[k.name], tableLifetime{created: born})
+	l.active = append(l.active, k)
+	if !slices.Contains(l.names, k.name) {
+		l.names = append(l.names, k.name)
+	}
+}
+
+// interrupt notes that a table must have a gap that ends behind a place.
+func (l *load) interrupt(name string, at uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.lives[name] = []tableLifetime{{created: at}}
+}
+
+// remove ends the writing to a table.
+func (l *load) remove(k *loadTable) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.active = slices.DeleteFunc(l.active, func(o *loadTable) bool { return o == k })
+}
+
+func (l *load) table(name string) *loadTable {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.active[slices.IndexFunc(l.active, func(k *loadTable) bool { return k.name == name })]
+}
+
+// changeable lists the tables that there are, and that may have gaps.
+func (l *load) changeable() []string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	var names []string
+	for _, k := range l.active {
+		if l.lives[k.name] != nil {
+			names = append(names, k.name)
+		}
+	}
+	return names
+}
+
+// end notes that a table was dropped, with the gaps that it had.
+func (l *load) end(name string, gaps []span, ended uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.lives[name]) == 0 {
+		l.lives[name] = []tableLifetime{{}}
+	}
+	last := &l.lives[name][len(l.lives[name])-1]
+	last.gaps, last.dropped = gaps, ended
+}
+
+// present returns the present life of a table.
+func (l *load) present(name string) tableLifetime {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if all := l.lives[name]; len(all) > 0 {
+		return all[len(all)-1]
+	}
+	return tableLifetime{}
+}
+
+// excuses gives every table that is still there the gaps that are registered, and
+// returns what they excuse. A gap of a table that nobody touched is a problem.
+func (c *writerPool) excuses(gaps []api.Gap) (gapExemptions, []string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	var problems []string
+	for _, g := range gaps {
+		name := strings.TrimPrefix(g.Table, "public.")
+		if c.lives[name] == nil {
+			problems = append(problems, fmt.Sprintf("%s has a gap from %q to %q (%s), and nobody has touched it", g.Table, g.From, g.To, g.Cause))
+		}
+	}
+	out := gapExemptions{}
+	for _, name := range c.names {
+		lives := slices.Clone(c.lives[name])
+		if len(lives) == 0 {
+			lives = []tableLifetime{{}}
+		}
+		if last := &lives[len(lives)-1]; last.dropped == 0 {
+			var err error
+			if last.gaps, err = spansOf(gaps, name); err != nil {
+				problems = append(problems, err.Error())
+			}
+		}
+		out[c.topic(name)] = lives
+	}
+	return out, problems
+}
+
+// spansOf returns the gaps of a table. One that has no end yet is an error.
+func spansOf(gaps []api.Gap, name string) ([]span, error) {
+	var spans []span
+	for _, g := range gaps {
+		if g.Table != "public."+name {
+			continue
+		}
+		s := span{}
+		var err error
+		if g.From != "" {
+			s.from, err = lsnOf(g.From)
+		}
+		if err == nil {
+			s.to, err = lsnOf(g.To)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("the gap of %s from %q to %q: %w", g.Table, g.From, g.To, err)
+		}
+		spans = append(spans, s)
+	}
+	return spans, nil
+}
+
+// lsnOf returns the place in a position.
+func lsnOf(position string) (uint64, error) {
+	return parseLSN(position[strings.LastIndexByte(position, ':')+1:])
+}
+
+// uncovered says which table of the load is not covered in its present life, if any.
+func (s *site) uncovered(ctx context.Context, l *load, name string) string {
+	status, err := s.status(ctx)
+	if err != nil {
+		return err.Error()
+	}
+	if !slices.Contains(status.Pipelines[0].Tables, "public."+name) {
+		return name + " is not covered"
+	}
+	now := l.present(name)
+	if now.gaps, err = spansOf(status.Gaps, name); err != nil {
+		return err.Error()
+	}
+	if !now.covered() {
+		return fmt.Sprintf("%s, created by %s, has the gaps %v, want one that ends behind that", name, formatLSN(now.created), now.gaps)
+	}
+	return ""
+}
+
+// awaitCovered waits until every table of the load that there is, is covered.
+func (s *site) awaitCovered(t testing.TB, l *load) {
+	t.Helper()
+	for _, name := range l.changeable() {
+		eventually(t, time.Minute, func() string { return s.uncovered(t.Context(), l, name) })
+	}
+}

@@ -1,0 +1,136 @@
+package e2e_test
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/kafkasync/kafkasync/internal/devstack"
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+)
+
+// failoverDB is a database whose primary can be replaced again and again. The pipeline knows one address, which leads to the present primary.
+type failoverDB struct {
+	*sourceDB
+
+	standby func() *standbyServer // starts a standby of the present primary
+}
+
+// standbyServer is a standby.
+type standbyServer struct {
+	catchUp  func() // waits until it has all that the primary has; on Postgres 17 and later, the slot too
+	promote  func() // lets it take writes, and receive nothing more
+	takeOver func() // kills the primary, and lets the address lead to this server
+}
+
+// onEachDatabase runs a test on Postgres of a version, on MySQL and on MariaDB, at the same time.
+func onEachDatabase(t *testing.T, version string, test func(t *testing.T, flavour string, l *failoverDB)) {
+	for _, flavour := range []string{"postgres", "mysql", "mariadb"} {
+		t.Run(flavour, func(t *testing.T) {
+			t.Parallel()
+			if flavour == "postgres" {
+				test(t, flavour, newPostgresFailoverDB(t, version))
+			} else {
+				test(t, flavour, newMySQLFailoverDB(t, flavour))
+			}
+		})
+	}
+}
+
+// virtualAddress returns an address that leads to the server that primary names.
+func virtualAddress(t *testing.T, primary func() string) string {
+	address := devtest.Address(t)
+	newFaultyNetwork(t).proxy(t, tcpProxy{address: address, moved: primary, to: toDatabase, from: func(*net.TCPConn) string { return "" }})
+	return address
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func newPostgresFailoverDB(t *testing.T, version string) *failoverDB {
+	devtest.Need(t, devstack.PostgresVersion(version))
+	first, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{Version: version, Settings: map[string]string{"fsync": "off", "max_connections": "50"}})
+	must(t, err)
+	t.Cleanup(func() { noError(t, first.Close()) })
+	must(t, first.CreateDatabase(t.Context(), "shop"))
+	var primary atomic.Pointer[devstack.Postgres]
+	var reader atomic.Pointer[pgClient] // a new one for each primary: its connection would fail once more after a failover
+	primary.Store(first)
+	reader.Store(&pgClient{url: first.URL("shop")})
+	url := "postgres://postgres@" + virtualAddress(t, func() string { return primary.Load().Addr() }) + "/shop"
+	l := &failoverDB{sourceDB: &sourceDB{
+		name: "shop", schema: "public",
+		rows:     func(ctx context.Context, sql string) (map[int64]string, error) { return reader.Load().rows(ctx, sql) },
+		pipeline: func(rules string) string { return pipelineText("shop", url, rules) },
+		exec:     func(sql string) { execute(t, primary.Load().URL("shop"), sql) },
+	}}
+	l.standby = func() *standbyServer {
+		old := primary.Load()
+		standby, err := old.Standby(t.Context(), devstack.PostgresConfig{})
+		must(t, err)
+		t.Cleanup(func() { noError(t, standby.Close()) })
+		return &standbyServer{
+			catchUp: func() {
+				if version >= "17" {
+					// Else the log that is published could be ahead of what the new primary has.
+					execute(t, old.URL("shop"), fmt.Sprintf("ALTER SYSTEM SET synchronized_standby_slots = '%s'", standby.StandbySlot()), "SELECT pg_reload_conf()")
+					must(t, standby.WaitSlot(t.Context(), "kafkasync_shop", "0/0"))
+				}
+				must(t, standby.WaitReplayed(t.Context(), query[string](t, old.URL("shop"), "SELECT pg_current_wal_flush_lsn()::text")))
+			},
+			promote: func() { must(t, standby.Promote(t.Context())) },
+			takeOver: func() {
+				must(t, old.Kill())
+				primary.Store(standby)
+				reader.Store(&pgClient{url: standby.URL("shop")})
+			},
+		}
+	}
+	return l
+}
+
+func newMySQLFailoverDB(t *testing.T, flavour string) *failoverDB {
+	var primary atomic.Pointer[devstack.MySQL]
+	primary.Store(ownMySQL(t, flavour, nil))
+	executeMySQL(t, primary.Load(), "", "CREATE DATABASE shop")
+	url := strings.Replace(primary.Load().URL(""), primary.Load().Addr(), virtualAddress(t, func() string { return primary.Load().Addr() }), 1)
+	l := &failoverDB{sourceDB: &sourceDB{
+		name: "shop", schema: "shop",
+		pipeline: func(rules string) string { return mysqlPipelineAt("shop", flavour, url, rules) },
+		exec:     func(sql string) { executeMySQL(t, primary.Load(), "shop", sql) },
+		rows: func(ctx context.Context, sql string) (map[int64]string, error) {
+			return mysqlRows(primary.Load(), "shop")(ctx, sql)
+		},
+		loseUnread: func() { purgeBinlog(t, primary.Load()) },
+	}}
+	l.standby = func() *standbyServer {
+		old := primary.Load()
+		replica, err := old.Replica(t.Context(), devstack.MySQLConfig{})
+		must(t, err)
+		t.Cleanup(func() { noError(t, replica.Close()) })
+		return &standbyServer{
+			catchUp: func() {
+				executed, err := old.Executed(t.Context())
+				must(t, err)
+				must(t, replica.WaitExecuted(t.Context(), executed))
+			},
+			promote:  func() { must(t, replica.Promote(t.Context())) },
+			takeOver: func() { must(t, old.Kill()); primary.Store(replica) },
+		}
+	}
+	return l
+}
+
+// site returns the site of a node that closes gaps by itself. The topic of each table is topic, a dash and its name.
+func (l *failoverDB) site(t *testing.T, f flavour, topic, more string) *site {
+	rule := fmt.Sprintf("- {match: %s.*, topic: '%s-{table}', delay: 0%s}", l.schema, topic, more)
+	return newSite(t, f, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 1}", devtest.Kafka(t).Brokers()),
+		strings.Replace(l.pipeline(rule), "backfill: off", "backfill: all", 1))
+}

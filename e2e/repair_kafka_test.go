@@ -1,0 +1,263 @@
+package e2e_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/devstack"
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/tier"
+)
+
+// memoryIndex is a store that refuses lower versions.
+type memoryIndex struct {
+	mu   sync.Mutex
+	rows map[int64]memoryRow
+}
+
+type memoryRow struct {
+	name    string
+	version int64
+	deleted bool
+}
+
+func (m *memoryIndex) put(id int64, row memoryRow) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if row.version >= m.rows[id].version {
+		m.rows[id] = row
+	}
+}
+
+func (m *memoryIndex) names() map[int64]string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	names := map[int64]string{}
+	for id, row := range m.rows {
+		if !row.deleted {
+			names[id] = row.name
+		}
+	}
+	return names
+}
+
+func (m *memoryIndex) stale(_ context.Context, version int64) (ids []int64, err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for id, row := range m.rows {
+		if !row.deleted && row.version < version {
+			ids = append(ids, id)
+		}
+	}
+	return ids, nil
+}
+
+// lossyKafka is a Kafka whose disk can be replaced by an earlier copy, a table, and a store that follows it.
+type lossyKafka struct {
+	kafka  *devstack.Kafka
+	dir    string // of the server
+	copies string
+	topic  string
+	url    string
+	site   *site
+	store  memoryIndex
+}
+
+// TestRepair_AfterKafkaLosesMessages gives no command after a loss.
+func TestRepair_AfterKafkaLosesMessages(t *testing.T) {
+	tier.Set(t, tier.Outage)
+	t.Parallel()
+	url := devtest.Database(t)
+	devtest.Need(t, devstack.ComponentKafka)
+	f := &lossyKafka{dir: t.TempDir(), copies: t.TempDir(), topic: devtest.Topic(t), url: url, store: memoryIndex{rows: map[int64]memoryRow{}}}
+	var err error
+	if f.kafka, err = devstack.StartKafka(t.Context(), devstack.KafkaConfig{Dir: f.dir}); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { noError(t, f.kafka.Close()) })
+	f.restart(t, func() { f.snapshot(t, "empty") })
+
+	execute(t, url, "CREATE TABLE products (id bigint PRIMARY KEY, name text)", "INSERT INTO products SELECT i, 'product ' || i FROM generate_series(1, 300) i")
+	// Without delay messages: these would heal some of it, too.
+	f.site = newSite(t, hurried, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 3}", f.kafka.Brokers()),
+		fmt.Sprintf("- name: lost\n  source: {postgres: {url: %q}}\n  tables:\n    - {match: public.products, topic: %s, delay: 0}", url, f.topic))
+	n := f.site.start(t)
+	n.awaitState(t, "streaming")
+	f.follow(t)
+
+	f.change(t, "empty")
+	f.restart(t, func() { f.restore(t, "empty") })
+	f.follow(t) // nobody writes, so nothing but a look at the topics can tell
+
+	f.change(t, "made anew")
+	deleteTopic(t, f.kafka.Brokers(), f.topic)
+	execute(t, url, "UPDATE products SET name = 'after the topic was deleted' WHERE id = 50") // the pipeline creates it again
+	f.follow(t)
+
+	f.restart(t, func() { f.snapshot(t, "earlier") })
+	f.change(t, "cut back")
+	f.restart(t, func() { f.restore(t, "earlier") })
+	execute(t, url, "UPDATE products SET name = 'after the log was cut back' WHERE id = 51")
+	f.follow(t)
+}
+
+// change changes and deletes rows, and waits until Kafka has acknowledged all messages of that. Nobody reads them.
+func (f *lossyKafka) change(t *testing.T, what string) {
+	t.Helper()
+	execute(t, f.url, fmt.Sprintf("UPDATE products SET name = '%s' WHERE id %% 7 = 1", what),
+		"DELETE FROM products WHERE id IN (SELECT id FROM products WHERE id > 60 ORDER BY id LIMIT 30)")
+	awaitDrained(t, f.url, "kafkasync_lost")
+}
+
+// follow runs a consumer until its store equals the table and no gap is left.
+func (f *lossyKafka) follow(t *testing.T) {
+	t.Helper()
+	c, err := consumer.New(consumer.Config{
+		Brokers: []string{f.kafka.Brokers()}, Topics: []string{f.topic}, Name: f.topic + "-index",
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, end := context.WithCancel(t.Context())
+	ended := make(chan error, 1)
+	go func() {
+		ended <- c.Run(ctx, consumer.Sync[int64, string]{
+			Table: "public.products",
+			Load:  f.load,
+			Upsert: func(_ context.Context, found []consumer.Item[int64, string]) error {
+				for _, i := range found {
+					f.store.put(i.ID, memoryRow{name: i.Row, version: i.Version})
+				}
+				return nil
+			},
+			Delete: func(_ context.Context, missing []consumer.Ref[int64]) error {
+				for _, i := range missing {
+					f.store.put(i.ID, memoryRow{version: i.Version, deleted: true})
+				}
+				return nil
+			},
+			Stale: f.store.stale,
+		})
+	}()
+	eventually(t, 3*time.Minute, func() string {
+		select {
+		case err := <-ended:
+			t.Fatalf("the consumer has ended: %v", err)
+		default:
+		}
+		want, err := f.load(t.Context(), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := f.store.names(); !maps.Equal(got, want) {
+			return fmt.Sprintf("the store has %d rows, the table has %d, and they are not equal", len(got), len(want))
+		}
+		if status, err := f.site.status(t.Context()); err != nil || len(status.Gaps) > 0 {
+			return fmt.Sprintf("the store is equal, and the status has the gaps %+v, %v", status.Gaps, err)
+		}
+		return ""
+	})
+	end()
+	if err := <-ended; err != nil && !errors.Is(err, context.Canceled) {
+		t.Errorf("ending the consumer: %v", err)
+	}
+}
+
+// load returns the rows with these ids; nil: all rows.
+func (f *lossyKafka) load(ctx context.Context, ids []int64) (map[int64]string, error) {
+	conn, err := pgx.Connect(ctx, f.url)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
+	rows, err := conn.Query(ctx, "SELECT id, name FROM products WHERE $1::bigint[] IS NULL OR id = ANY($1)", ids)
+	if err != nil {
+		return nil, err
+	}
+	found := map[int64]string{}
+	var id int64
+	var name string
+	_, err = pgx.ForEachRow(rows, []any{&id, &name}, func() error {
+		found[id] = name
+		return nil
+	})
+	return found, err
+}
+
+// restart stops the server, and starts it again after between.
+func (f *lossyKafka) restart(t *testing.T, between func()) {
+	t.Helper()
+	if err := f.kafka.Stop(); err != nil {
+		t.Fatal(err)
+	}
+	between()
+	if err := f.kafka.Start(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// snapshot copies the disk of the server, and replace puts a copy in its place.
+func (f *lossyKafka) snapshot(t *testing.T, name string) {
+	t.Helper()
+	if err := os.CopyFS(filepath.Join(f.copies, name), os.DirFS(filepath.Join(f.dir, "data"))); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func (f *lossyKafka) restore(t *testing.T, name string) {
+	t.Helper()
+	data := filepath.Join(f.dir, "data")
+	if err := os.RemoveAll(data); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.CopyFS(data, os.DirFS(filepath.Join(f.copies, name))); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func deleteTopic(t testing.TB, brokers, name string) {
+	t.Helper()
+	client := newClient(t, brokers)
+	defer client.Close()
+	deleted := topicID(t, client, name)
+	if deleted == [16]byte{} {
+		t.Fatalf("there is no topic %s to delete", name)
+	}
+	req := kmsg.NewPtrDeleteTopicsRequest()
+	req.TopicNames = []string{name}
+	topic := kmsg.NewDeleteTopicsRequestTopic()
+	topic.Topic = new(name)
+	req.Topics = append(req.Topics, topic)
+	if _, err := req.RequestWith(t.Context(), client); err != nil {
+		t.Fatalf("deleting topic %s: %v", name, err)
+	}
+	// By its id: a node may make the topic anew before the test has seen that it is gone.
+	devtest.Until(t, time.Minute, "the topic "+name+" is gone", func() bool { return topicID(t, client, name) != deleted })
+}
+
+// topicID returns zero if there is no such topic.
+func topicID(t testing.TB, client *kgo.Client, name string) [16]byte {
+	t.Helper()
+	req := kmsg.NewPtrMetadataRequest()
+	req.AllowAutoTopicCreation = false
+	topic := kmsg.NewMetadataRequestTopic()
+	topic.Topic = new(name)
+	req.Topics = append(req.Topics, topic)
+	resp, err := req.RequestWith(t.Context(), client)
+	if err != nil {
+		t.Fatalf("asking for topic %s: %v", name, err)
+	}
+	return resp.Topics[0].TopicID
+}

@@ -1,0 +1,202 @@
+package e2e_test
+
+import (
+	"fmt"
+	"maps"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/tier"
+)
+
+// Each loss leaves rows in the store that the table no longer has, until its backfill.
+func TestRepair_AfterPostgresTablePublicationOrSlotLoss(t *testing.T) {
+	tier.Set(t, tier.Outage)
+	t.Parallel()
+	p := newPostgresDB(t)
+	slot := "kafkasync_" + p.name
+	p.exec("CREATE TABLE items (id BIGINT PRIMARY KEY, name VARCHAR(20)); " + insertSQL("items", 1, 2000))
+	topic := devtest.Topic(t)
+	site := newSite(t, hurried, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 2}", devtest.Kafka(t).Brokers()),
+		strings.Replace(p.pipeline(fmt.Sprintf("- {match: public.*, topic: '%s-{table}', delay: 2s}", topic)), "backfill: off", "backfill: all", 1))
+	site.addToken(t)
+	n := site.start(t)
+	items := startMirror(t, p, "items", topic)
+	n.awaitState(t, "streaming")
+	site.awaitMirrors(t, items)
+
+	// What pg_dump --clean writes: the key comes last.
+	p.exec("BEGIN; DROP TABLE items; CREATE TABLE items (id BIGINT NOT NULL, name VARCHAR(20)); " + insertSQL("items", 1, 1900) + "; ALTER TABLE items ADD PRIMARY KEY (id); COMMIT")
+	site.awaitMirrors(t, items)
+
+	p.exec("DROP PUBLICATION " + slot + "; DELETE FROM items WHERE id > 1850")
+	n.awaitAutoRecovery(t)
+	site.awaitMirrors(t, items)
+
+	// As a failover manager does on a server that lacks the slot.
+	if code := n.terminate(t); code != 0 {
+		t.Fatalf("got exit status %d after SIGTERM, want 0", code)
+	}
+	p.loseUnread()
+	p.exec("DELETE FROM items WHERE id > 1800")
+	p.exec("SELECT pg_create_logical_replication_slot('" + slot + "', 'pgoutput')")
+	n = site.start(t)
+	n.awaitAutoRecovery(t)
+	site.awaitMirrors(t, items)
+}
+
+// Rows change and go without a message each time, and nobody gives a command. A purged log is in TestBackfill_FillsConsumerAndRepairsLostWALOrBinlog.
+func TestRepair_AfterChangesMissingFromBinlog(t *testing.T) {
+	tier.Set(t, tier.Outage)
+	t.Parallel()
+	for name, start := range map[string]func(*testing.T) *sourceDB{
+		"mysql":   func(t *testing.T) *sourceDB { return newMySQLDB(t, "mysql") },
+		"mariadb": func(t *testing.T) *sourceDB { return newMySQLDB(t, "mariadb") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			p := start(t)
+			const create = "CREATE TABLE items (id BIGINT PRIMARY KEY, name VARCHAR(20))"
+			p.exec(create + "; " + insertSQL("items", 1, 1000))
+			topic := devtest.Topic(t)
+			site := newSite(t, hurried, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 2}", devtest.Kafka(t).Brokers()),
+				strings.Replace(p.pipeline(fmt.Sprintf("- {match: %s.*, topic: '%s-{table}', delay: 0}", p.schema, topic)), "backfill: off", "backfill: all", 1))
+			site.addToken(t)
+			n := site.start(t)
+			n.awaitState(t, "streaming")
+			items := startMirrorOfView(t, p, "items", 0, "items", topic)
+			site.awaitMirrors(t, items)
+
+			p.exec("SET binlog_format = STATEMENT; UPDATE items SET name = 'unlogged' WHERE id % 10 = 0; DELETE FROM items WHERE id % 10 = 1")
+			site.awaitMirrors(t, items)
+			p.exec("DROP TABLE IF EXISTS items; " + create + "; " + insertSQL("items", 300, 1100)) // as a dump does
+			site.awaitMirrors(t, items)
+
+			if code := n.terminate(t); code != 0 {
+				t.Fatalf("got exit status %d after SIGTERM, want 0", code)
+			}
+			reset := map[string]string{"mysql": "RESET BINARY LOGS AND GTIDS", "mariadb": "RESET MASTER"}[name]
+			p.exec("DELETE FROM items WHERE id % 10 = 2; " + reset + "; UPDATE items SET name = 'later' WHERE id % 10 = 3")
+			n = site.start(t)
+			n.awaitAutoRecovery(t)
+			site.awaitMirrors(t, items)
+		})
+	}
+}
+
+// Nobody gives a command.
+func TestRepair_AfterLostTopicUnreadableRowsAndFailover(t *testing.T) {
+	tier.Set(t, tier.Outage)
+	t.Parallel()
+	onEachDatabase(t, "", func(t *testing.T, flavour string, l *failoverDB) {
+		l.exec("CREATE TABLE items (id BIGINT PRIMARY KEY, name VARCHAR(20) NOT NULL); " + insertSQL("items", 1, 1000) + "; UPDATE items SET name = concat('item ', id)")
+		unreadable := "SET binlog_row_image = MINIMAL; DELETE FROM items WHERE id % 10 = 1" // without the key of its messages
+		if flavour == "postgres" {
+			l.exec("ALTER TABLE items REPLICA IDENTITY FULL")
+			unreadable = "BEGIN; ALTER TABLE items REPLICA IDENTITY DEFAULT; DELETE FROM items WHERE id % 10 = 1; ALTER TABLE items REPLICA IDENTITY FULL; COMMIT"
+		}
+		topic := devtest.Topic(t)
+		site := l.site(t, hurried, topic, ", key: [name]")
+		n := site.start(t)
+		n.awaitState(t, "streaming")
+		site.awaitMirrors(t)
+
+		t.Log("Kafka loses the first fill before a consumer has read it")
+		deleteTopic(t, devtest.Kafka(t).Brokers(), topic+"-items")
+		l.exec("INSERT INTO items VALUES (1001, 'item 1001')")
+		items := startMirrorOfView(t, l.sourceDB, "items", 0, "items", topic)
+		site.awaitMirrors(t, items)
+
+		t.Log("rows cannot be read")
+		l.exec(unreadable)
+		site.awaitMirrors(t, items)
+
+		t.Log("a failover to a server that lacks the last transactions, and the slot")
+		standby := l.standby()
+		standby.catchUp()
+		standby.promote()
+		l.exec("DELETE FROM items WHERE id % 10 = 2; INSERT INTO items VALUES (1002, 'item 1002')")
+		site.awaitMirrors(t, items)
+		standby.takeOver()
+		l.exec("DELETE FROM items WHERE id % 10 = 3")
+		site.awaitMirrors(t, items)
+
+		if flavour == "mysql" {
+			return
+		}
+		t.Log("the slot is invalidated, or a domain of GTIDs deleted")
+		if flavour == "mariadb" {
+			l.exec("SET gtid_domain_id = 9; DELETE FROM items WHERE id % 10 = 4")
+			site.awaitMirrors(t, items)
+		}
+		if code := n.terminate(t); code != 0 {
+			t.Fatalf("got exit status %d after SIGTERM, want 0", code)
+		}
+		l.exec("DELETE FROM items WHERE id % 10 = 5")
+		if flavour == "mariadb" {
+			l.loseUnread()
+			l.exec("FLUSH BINARY LOGS DELETE_DOMAIN_ID = (9)")
+		} else {
+			invalidateSlot(t, l.sourceDB)
+		}
+		site.start(t).awaitAutoRecovery(t)
+		site.awaitMirrors(t, items)
+	})
+}
+
+// invalidateSlot lets Postgres give up the log of its slot.
+func invalidateSlot(t *testing.T, p *sourceDB) {
+	t.Helper()
+	p.exec("ALTER SYSTEM SET max_slot_wal_keep_size = '1MB'")
+	p.exec("SELECT pg_reload_conf()")
+	eventually(t, time.Minute, func() string {
+		p.exec("SELECT pg_logical_emit_message(false, 'log', 'that goes on'), pg_switch_wal()")
+		p.exec("CHECKPOINT")
+		if slots, err := p.rows(t.Context(), "SELECT 1, wal_status FROM pg_replication_slots WHERE slot_type = 'logical'"); err != nil || slots[1] != "lost" {
+			return fmt.Sprintf("got %v and %v, want a slot that is lost", slots, err)
+		}
+		return ""
+	})
+	p.exec("ALTER SYSTEM RESET max_slot_wal_keep_size")
+	p.exec("SELECT pg_reload_conf()")
+}
+
+// A standby that was promoted for a test takes writes, and has the identity of its former primary.
+func TestFailover_RejectsStalePromotedStandby(t *testing.T) {
+	tier.Set(t, tier.Outage)
+	t.Parallel()
+	onEachDatabase(t, "", func(t *testing.T, flavour string, l *failoverDB) {
+		l.exec("CREATE TABLE items (id BIGINT PRIMARY KEY, name VARCHAR(20)); " + insertSQL("items", 1, 900))
+		forgotten := l.standby()
+		forgotten.catchUp()
+		forgotten.promote()
+		l.exec(insertSQL("items", 901, 1000))
+		topic := devtest.Topic(t)
+		site := l.site(t, hurried, topic, "")
+		n := site.start(t)
+		n.awaitState(t, "streaming")
+		items := startMirror(t, l.sourceDB, "items", topic)
+		site.awaitMirrors(t, items)
+		before := items.all()
+
+		forgotten.takeOver()
+		l.exec("UPDATE items SET name = 'of a test'")
+		eventually(t, 5*time.Minute, func() string {
+			if p, err := site.pipeline(t.Context()); err != nil || p.State != "stopped" {
+				return fmt.Sprintf("got %+v and %v, want a pipeline that has stopped", p, err)
+			}
+			return ""
+		})
+		n.awaitState(t, "stopped", map[string]string{"postgres": "never received the WAL", "mysql": "lacks transactions", "mariadb": "lacks transactions"}[flavour])
+		if gaps := site.gaps(t); len(gaps) > 0 || !maps.Equal(items.all(), before) {
+			t.Errorf("got the gaps %+v and %d rows in the store, want no gap, and the store as it was", gaps, len(items.all()))
+		}
+		if flavour == "postgres" {
+			if slots, err := l.rows(t.Context(), "SELECT 1, slot_name::text FROM pg_replication_slots"); err != nil || len(slots) > 0 {
+				t.Errorf("got the slots %v and %v, want that none was made", slots, err)
+			}
+		}
+	})
+}

@@ -1,0 +1,163 @@
+package e2e_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+)
+
+const schemaRules = `- name: %[1]s
+  source: {postgres: {url: %[2]q}}
+  backfill: all
+  tables:
+  - {match: public.products, topic: %[3]s, format: avro, payload: [id, code], delay: 1s}
+  - {match: public.variants, topic: %[3]s-variants, format: protobuf, delay: 0, tombstones: true, touches: [{public.labels: {id: label_id}}]}
+  - {match: public.labels, topic: %[3]s-labels, format: avro, delay: 0}`
+
+// registryFixture is a node whose rules have formats, and whose registry can be away.
+type registryFixture struct {
+	*site
+	t                             *testing.T
+	url, brokers, topic, registry string
+	away                          atomic.Bool
+}
+
+func newRegistryFixture(t *testing.T) *registryFixture {
+	s := &registryFixture{t: t, url: devtest.Database(t), brokers: devtest.Kafka(t).Brokers(), topic: devtest.Topic(t), registry: devtest.Registry(t).URL()}
+	behind, err := url.Parse(s.registry)
+	if err != nil {
+		t.Fatal(err)
+	}
+	proxy := httputil.NewSingleHostReverseProxy(behind)
+	front := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if s.away.Load() {
+			panic(http.ErrAbortHandler)
+		}
+		proxy.ServeHTTP(w, r)
+	}))
+	t.Cleanup(front.Close)
+	execute(t, s.url, "CREATE TABLE products (id int PRIMARY KEY, code int)", "INSERT INTO products VALUES (1, 10)",
+		"CREATE TABLE labels (id bigint PRIMARY KEY)", "CREATE TABLE variants (id int PRIMARY KEY, label_id int)", "ALTER TABLE variants REPLICA IDENTITY FULL")
+	s.site = newSite(t, plain, "", "")
+	s.write(t, fmt.Sprintf("name: %s\ndata_dir: %s/data\nhttp: {listen: %q}\nkafka: {brokers: [%s], topics: {partitions: 1}}\nregistry: {url: %s}\npipelines:\n%s\n",
+		s.name, s.dir, s.http, s.brokers, front.URL, indent(fmt.Sprintf(schemaRules, strings.ReplaceAll(s.name, "-", "_"), s.url, s.topic))))
+	return s
+}
+
+// shows waits until consume prints each of the parts for a topic.
+func (s *registryFixture) shows(topic string, parts ...string) {
+	s.t.Helper()
+	eventually(s.t, 2*time.Minute, func() string {
+		n := endOffsets(s.t, s.brokers, topic).total()
+		if n == 0 {
+			return topic + " is empty"
+		}
+		out, problem, _ := s.command(s.t, "consume", topic, "--from-beginning", "--limit", fmt.Sprint(n))
+		return contains("consume", out+problem, parts...)
+	})
+}
+
+func (s *registryFixture) setLevel(level string) {
+	s.t.Helper()
+	request, err := http.NewRequestWithContext(s.t.Context(), http.MethodPut, s.registry+"/config/"+s.topic+"-value", strings.NewReader(`{"compatibility":"`+level+`"}`))
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	request.Header.Set("Content-Type", "application/json")
+	response, err := http.DefaultClient.Do(request)
+	if err != nil || response.Body.Close() != nil || response.StatusCode != http.StatusOK {
+		s.t.Fatalf("setting the level: got %v, %v", response, err)
+	}
+}
+
+// valuesOf returns the values that a topic has under a key.
+func (s *registryFixture) valuesOf(topic, key string) (values []string) {
+	readTo(s.t, s.brokers, endOffsets(s.t, s.brokers, topic), func(r *kgo.Record) {
+		if string(r.Key) == key {
+			values = append(values, string(r.Value))
+		}
+	})
+	return values
+}
+
+// failsRow runs a consumer of the library, without a registry, until it has given up on the row with this id. It returns the dead letter's value.
+func (s *registryFixture) failsRow(id int) (value string) {
+	dead := s.topic + "-dead"
+	createTopic(s.t, s.brokers, dead)
+	c, err := consumer.New(consumer.Config{Brokers: []string{s.brokers}, Topics: []string{s.topic}, Name: s.topic, DeadLetters: dead, Retries: 1})
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(s.t.Context())
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		err := c.Run(ctx, consumer.HandlerFunc(func(_ context.Context, batch []kafkasync.Message) (failed error) {
+			for i := range batch {
+				if got, err := consumer.ID[int](&batch[i]); err == nil && got == id {
+					failed = errors.Join(failed, consumer.Failed(batch[i], errors.New("not wanted")))
+				}
+			}
+			return failed
+		}))
+		if ctx.Err() == nil {
+			s.t.Errorf("the consumer has ended: %v", err)
+		}
+	}()
+	defer func() { cancel(); <-ended }()
+	eventually(s.t, 2*time.Minute, func() string {
+		for _, value = range s.valuesOf(dead, fmt.Sprint(id)) {
+			return ""
+		}
+		return fmt.Sprintf("there is no dead letter; the consumer says %+v", c.Status())
+	})
+	return value
+}
+
+func TestSchemaRegistry_EveryMessageKindUsesRuleFormat(t *testing.T) {
+	t.Parallel()
+	s := newRegistryFixture(t)
+	s.away.Store(true)
+	n := s.start(t)
+	n.awaitState(t, "streaming")
+	execute(t, s.url, "INSERT INTO products VALUES (2, 20)")
+	n.awaitState(t, "waiting", "the schema registry at", "does not respond")
+	s.away.Store(false)
+
+	execute(t, s.url, "INSERT INTO variants VALUES (5, 7)", "DELETE FROM variants")
+	s.shows(s.topic, `refreshed  public.products  1  {"id":1,"code":10}`, "ends a backfill", `created    public.products  2  {"id":2,"code":20}`, "delayed by 1s")
+	s.shows(s.topic+"-variants", `deleted    public.variants  5  {"id":5}`, "5  tombstone")
+	s.shows(s.topic+"-labels", `updated    public.labels  7  {"id":7}`)
+	values := s.valuesOf(s.topic, "2")
+	for _, got := range append(values, s.failsRow(2)) {
+		if want := values[0][:5] + "\x02\x04\x02\x28"; got != want || got[0] != 0 {
+			t.Errorf("got the value %q, want %q in messages, delay messages and dead letters", got, want)
+		}
+	}
+
+	s.setLevel("BACKWARD")
+	execute(t, s.url, "DELETE FROM products WHERE id = 1", "TRUNCATE products", "ALTER TABLE products ALTER code TYPE text", "INSERT INTO products VALUES (3, '30')")
+	s.shows(s.topic, `deleted    public.products  1  {"id":1,"code":null}`, `truncated  public.products  -  {"id":null,"code":null}`, `{"id":3,"code":30}`)
+	out, _, _ := s.command(t, "check")
+	if problem := contains("check", out, "F01", "code changed from an integer to text", "the schema of public.labels is registered"); problem != "" {
+		t.Error(problem)
+	}
+	execute(t, s.url, "INSERT INTO products VALUES (4, 'forty')")
+	n.awaitState(t, "waiting", "a value of the field code does not fit")
+	s.setLevel("NONE")
+	s.shows(s.topic, `created    public.products  4  {"id":4,"code":"forty"}`)
+}

@@ -1,0 +1,165 @@
+package e2e_test
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/tier"
+)
+
+// ownerlessRelease is the last release that did not mark its targets with an owner.
+const ownerlessRelease = "445db8a8"
+
+// sharedTargets is an index and a Redis prefix that the config files of several installations name.
+type sharedTargets struct {
+	t      *testing.T
+	search searchIndex
+	cache  *goredis.Client
+}
+
+func newSharedTargets(t *testing.T) sharedTargets {
+	x := sharedTargets{t: t, search: searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(devtest.Topic(t))}}
+	x.cache = goredis.NewClient(&goredis.Options{Addr: devtest.Redis(t).Addr()})
+	t.Cleanup(func() { noError(t, x.cache.Close()) })
+	return x
+}
+
+// install returns an installation whose database has one product, with this name.
+func (x sharedTargets) install(name string) (*site, *sourceDB) {
+	db := newPostgresDB(x.t)
+	db.exec("CREATE TABLE products (id BIGINT PRIMARY KEY, name TEXT); INSERT INTO products VALUES (1, '" + name + "')")
+	s := newSite(x.t, raced, "embedded", db.pipeline("- match: public.products"))
+	s.addToken(x.t)
+	s.write(x.t, s.text(x.t)+fmt.Sprintf(`stores:
+- {name: search, table: public.products, opensearch: {url: %q, index: %s}}
+- {name: cache, table: public.products, redis: {url: %q, prefix: "%[2]s:"}}
+`, x.search.url, x.search.alias, devtest.Redis(x.t).URL()))
+	return s, db
+}
+
+// show waits until applications find the product with this name in both targets.
+func (x sharedTargets) show(name string) {
+	x.t.Helper()
+	eventually(x.t, time.Minute, func() string {
+		docs, err := x.search.all(x.t.Context())
+		cached := x.cache.Get(x.t.Context(), x.search.alias+":1").Val()
+		if err != nil || docs["1"]["name"] != name || !strings.Contains(cached, `"`+name+`"`) {
+			return fmt.Sprintf("got %v, %v and %q, want %s", docs, err, cached, name)
+		}
+		return ""
+	})
+}
+
+// hasIndexes waits until so many indexes are left of all installations.
+func (x sharedTargets) hasIndexes(want int) {
+	x.t.Helper()
+	eventually(x.t, time.Minute, func() string {
+		got := strings.Fields(searchIndex{x.search.url, "_cat/indices/"}.must(x.t, http.MethodGet, x.search.alias+"-*?h=index", ""))
+		if len(got) != want {
+			return fmt.Sprintf("got the indexes %q, want %d", got, want)
+		}
+		return ""
+	})
+}
+
+func (s *site) awaitOwnerConflict(t *testing.T, fix string) {
+	t.Helper()
+	s.awaitStores(t, "that both wait for the owner", func(stores []api.Store) bool {
+		return len(stores) == 2 && !slices.ContainsFunc(stores, func(one api.Store) bool {
+			return !strings.Contains(one.Error, "another kafkasync installation") || !strings.Contains(one.Error, fix)
+		})
+	})
+}
+
+func (s *site) startEphemeral(t *testing.T) *node {
+	t.Helper()
+	return &node{launch(t, "kafkasync", s.prepare(context.WithoutCancel(t.Context()), "run", "--ephemeral")), s}
+}
+
+func TestOwner_IsReplacedOnlyByConsent(t *testing.T) {
+	t.Parallel()
+	x := newSharedTargets(t)
+	production, db := x.install("real")
+	staging, _ := x.install("dummy")
+	staging.env = []string{"TMPDIR=" + t.TempDir()}
+
+	// Anybody replaces an ephemeral run.
+	n := staging.startEphemeral(t)
+	x.show("dummy")
+	n.terminate(t)
+	first := production.start(t)
+	x.show("real")
+	x.hasIndexes(1)
+
+	n = staging.startEphemeral(t)
+	staging.awaitOwnerConflict(t, "an ephemeral run never replaces")
+	if _, errs, code := staging.command(t, "store", "adopt", "search", "--yes"); code != 1 {
+		t.Errorf("store adopt in an ephemeral run: got %d and %q, want a refusal", code, errs)
+	}
+	n.terminate(t)
+	warns := func() {
+		t.Helper()
+		if out, _, _ := staging.command(t, "check"); strings.Count(oneLine(out), "another kafkasync installation") < 2 {
+			t.Errorf("got no warning for each store from check:\n%s", out)
+		}
+	}
+	warns()
+	n = staging.start(t)
+	staging.awaitOwnerConflict(t, "kafkasync store adopt")
+	warns()
+	if _, errs, code := staging.command(t, "store", "wait", "cache"); code != 1 || !strings.Contains(errs, "store adopt") {
+		t.Errorf("store wait: got %d and %q, want the hold", code, errs)
+	}
+	db.exec("UPDATE products SET name = 'undisturbed'")
+	x.show("undisturbed")
+	production.awaitFollowing(t)
+	x.hasIndexes(1)
+
+	staging.mustRun(t, "store", "adopt", "search", "--yes")
+	staging.mustRun(t, "store", "adopt", "cache", "--yes")
+	x.show("dummy")
+	x.hasIndexes(2)
+	n.terminate(t)
+
+	// An installation that has lost its state gets the targets together with its slot.
+	first.terminate(t)
+	must(t, os.RemoveAll(filepath.Join(production.dir, "data")))
+	production.start(t).awaitState(t, "stopped")
+	production.mustRun(t, "recover", db.name, "--adopt-slot")
+	x.show("undisturbed")
+}
+
+func TestOwner_MarksTheTargetsOfAnEarlierRelease(t *testing.T) {
+	tier.Set(t, tier.Soak)
+	t.Parallel()
+	x := newSharedTargets(t)
+	s, _ := x.install("real")
+	current := s.binary
+	s.binary = release(t, ownerlessRelease)
+	n := s.start(t)
+	s.awaitFollowing(t)
+	before := x.search.must(t, http.MethodGet, "/_alias", "")
+	n.terminate(t)
+
+	s.binary = current
+	s.start(t)
+	eventually(t, time.Minute, func() string {
+		marks := x.search.must(t, http.MethodGet, "/_mapping", "") + x.cache.HGet(t.Context(), x.search.alias+":kafkasync:fill", "owner").Val()
+		return contains("the mapping and the fill's hash", marks, `"store":"search"`, `"store":"cache"`)
+	})
+	s.awaitFollowing(t)
+	if got := x.search.must(t, http.MethodGet, "/_alias", ""); got != before {
+		t.Errorf("got the index %s, want %s from before the upgrade", got, before)
+	}
+}
