@@ -61,6 +61,25 @@ func TestTheLinksOfTheManualLeadSomewhere(t *testing.T) {
 	}
 }
 
+// The examples' tests run these files, so the manual must show them unchanged.
+func TestTestingPage_ShowsTheExamplesFiles(t *testing.T) {
+	page, err := os.ReadFile("docs/testing.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	linkThenCode := regexp.MustCompile("(?s)\\]\\(\\.\\./(examples/[^)]+)\\):\n\n```\\w+\n(.*?)```")
+	listings := linkThenCode.FindAllStringSubmatch(string(page), -1)
+	if len(listings) != 3 {
+		t.Errorf("got %d listings, want a config file and two fixtures", len(listings))
+	}
+	for _, listing := range listings {
+		path, got := listing[1], listing[2]
+		if want, err := os.ReadFile(path); err != nil || got != string(want) {
+			t.Errorf("docs/testing.md shows %s as\n%s\nwant\n%s(%v)", path, got, want, err)
+		}
+	}
+}
+
 // A file name without its directory must be unique, or be in a directory that its section has named before.
 func TestTheArchitectureNamesOnlyFilesThatExist(t *testing.T) {
 	var paths []string
