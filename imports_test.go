@@ -92,6 +92,9 @@ func mayImport() map[string][]string {
 		// The client for librdkafka.
 		"internal/rdkafka": {".", kafka},
 
+		// Injects errors into librdkafka, for tests.
+		"internal/rdkafka/rdkafkatest": {"internal/rdkafka", kafka},
+
 		// What the consumer groups of consumer and delayer have in common.
 		"internal/group": {".", "internal/rdkafka", kafka},
 

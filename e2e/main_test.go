@@ -89,6 +89,9 @@ func removeBinaries() error {
 func binary(t testing.TB, f flavour) string {
 	t.Helper()
 	f.race = f.race && raceEnabled
+	if f.hurried {
+		f = f.with("testdata/hurried.patch")
+	}
 	w := &binaries
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -99,12 +102,7 @@ func binary(t testing.TB, f flavour) string {
 	if built {
 		return path
 	}
-	ldflags := "-ldflags=-s -w"
-	if f.hurried {
-		ldflags += " -X github.com/kafkasync/kafkasync/internal/node.policyInterval=10s"
-		ldflags += " -X github.com/kafkasync/kafkasync/internal/store.overtakeAlways=true"
-	}
-	args := []string{"build", ldflags, "-o", path, fmt.Sprintf("-race=%t", f.race)}
+	args := []string{"build", "-ldflags=-s -w", "-o", path, fmt.Sprintf("-race=%t", f.race)}
 	if f.patches != "" {
 		args = append(args, patch.Overlay(t, strings.Fields(f.patches)...))
 	}

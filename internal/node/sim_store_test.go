@@ -117,7 +117,7 @@ func (s *storeSimulation) startProcess(query string) {
 	transport := &http.Transport{DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
 		return s.network.Dialer(host)(ctx, address)
 	}}
-	nodes.UseTransport(transport)
+	nodes.HTTP.Transport = transport
 	process, err := worker.NewProcess(cfg, nodes, slog.New(slog.NewTextHandler(&s.log, nil)).With("on", host))
 	if err != nil {
 		s.t.Fatal(err)

@@ -16,20 +16,12 @@ type Timing struct {
 	Backfill          backfill.Timing
 }
 
-// policyInterval replaces the default of all intervals in Timing. The end-to-end tests set it when they link their binary:
-// -ldflags "-X github.com/kafkasync/kafkasync/internal/node.policyInterval=10s". Users have no way to set it.
-var policyInterval string //nolint:gochecknoglobals // the linker can set nothing else
-
-// DefaultTiming returns the intervals of this build.
+// DefaultTiming returns the default intervals.
 func DefaultTiming() Timing {
-	d, err := time.ParseDuration(policyInterval)
-	retention := 3 * d // a consumer needs time to join its group before its first messages expire
-	if err != nil {
-		d, retention = time.Minute, time.Hour
-	}
+	const interval, retention = time.Minute, time.Hour
 	return Timing{
-		RecoverAfter: d, ReleaseDelayAfter: d, CheckTopicsEvery: d, Retention: retention,
-		Backfill: backfill.Timing{QuietFor: d, RetryRefusedAfter: d},
+		RecoverAfter: interval, ReleaseDelayAfter: interval, CheckTopicsEvery: interval, Retention: retention,
+		Backfill: backfill.Timing{QuietFor: interval, RetryRefusedAfter: interval},
 	}
 }
 

@@ -122,10 +122,3 @@ func (p *Producer) Partitions(t *Topic, limit time.Duration) (int32, error) {
 	found := C.ks_ask(p.handle, t.handle, C.int(limit.Milliseconds()))
 	return int32(found.count), failure(found.err)
 }
-
-// InjectFatalError makes librdkafka raise a fatal error, for tests.
-func (p *Producer) InjectFatalError(code ck.ErrorCode, reason string) error {
-	cReason := C.CString(reason)
-	defer C.free(unsafe.Pointer(cReason))
-	return failure(C.rd_kafka_test_fatal_error(p.handle, C.rd_kafka_resp_err_t(code), cReason))
-}

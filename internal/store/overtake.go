@@ -24,11 +24,6 @@ const (
 	editVisibleTimeout = time.Second
 )
 
-// overtakeAlways, if set, makes a batch of any size count as a backlog. The end-to-end tests set it
-// with -ldflags -X, so that their faults meet overtaking without a bulk change. Users have no way
-// to set it.
-var overtakeAlways string //nolint:gochecknoglobals // the linker can set nothing else
-
 // edits holds the newest small changes from the end of each partition while a fill is behind. They
 // may be dropped at any time, because the consumer group handles every message again in order.
 type edits struct {
@@ -189,9 +184,7 @@ func (f *fill) overtake(ctx context.Context, batch []kafkasync.Message, busy []D
 	}
 }
 
-func isBacklog(batch []kafkasync.Message) bool {
-	return len(batch) >= backlogBatch || len(batch) > 0 && overtakeAlways != ""
-}
+func isBacklog(batch []kafkasync.Message) bool { return len(batch) >= backlogBatch }
 
 // writeEdits writes the documents of edits. The caller holds a writer token.
 func (f *fill) writeEdits(ctx context.Context, taken []kafkasync.Message) error {

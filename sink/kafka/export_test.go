@@ -7,14 +7,13 @@ import (
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/rdkafka/rdkafkatest"
 )
 
 // InjectFatal makes librdkafka raise the idempotent producer's fatal error for a sequence number out of order.
 func (s *Sink) InjectFatal(t *testing.T) {
 	t.Helper()
-	if err := s.producer.InjectFatalError(ck.ErrOutOfOrderSequenceNumber, "injected by a test"); err != nil {
-		t.Fatalf("injecting a fatal error: %v", err)
-	}
+	rdkafkatest.RaiseFatal(s.producer, ck.ErrOutOfOrderSequenceNumber)
 }
 
 // Forget makes the sink use a topic whose partitions librdkafka does not know, as after an outage of more than metadata.max.age.ms.

@@ -32,9 +32,6 @@ type Text struct {
 	pieces []string // the SQL around the /*ids*/ lists
 }
 
-// HasIDs reports whether the query has an /*ids*/ list.
-func (t Text) HasIDs() bool { return len(t.pieces) > 1 }
-
 // With returns the query with ids as the content of each /*ids*/ list.
 func (t Text) With(ids string) string { return strings.Join(t.pieces, ids) }
 

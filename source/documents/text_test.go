@@ -26,7 +26,7 @@ func TestParse_FindsIDsLists(t *testing.T) {
 			want = c.sql
 		}
 		text, err := Parse(source.Query{SQL: c.sql}, c.syntax)
-		if got := text.With("?"); err != nil || got != want || text.HasIDs() != (c.want != "") {
+		if got := text.With("?"); err != nil || got != want {
 			t.Errorf("%s: got %s and %v, want %s", c.sql, got, err, want)
 		}
 	}

@@ -30,7 +30,8 @@ const (
 
 // Client asks one node of a cluster over HTTP. Every node answers for the whole cluster.
 type Client struct {
-	http       *http.Client
+	HTTP *http.Client // sends the requests
+
 	scheme     string
 	address    string   // host:port of the node that is asked
 	others     []string // nodes that are asked if that one does not answer: see firstOf
@@ -59,14 +60,11 @@ func New(cfg config.HTTP, addresses ...string) (*Client, error) {
 		}
 		transport.DialTLSContext = t.dial(dialer)
 	}
-	c.http = &http.Client{Transport: transport, Timeout: timeout, CheckRedirect: func(*http.Request, []*http.Request) error {
+	c.HTTP = &http.Client{Transport: transport, Timeout: timeout, CheckRedirect: func(*http.Request, []*http.Request) error {
 		return http.ErrUseLastResponse // nodes do not redirect, and any other server must not get the token
 	}}
 	return c, nil
 }
-
-// UseTransport replaces the client's network, for tests in simulated time.
-func (c *Client) UseTransport(transport http.RoundTripper) { c.http.Transport = transport }
 
 // reachable turns an address to listen on into one to connect to.
 func reachable(listen string) string {
@@ -112,7 +110,7 @@ func (c *Client) send(ctx context.Context, method, path string, body []byte) (co
 	if err != nil {
 		return 0, nil, fmt.Errorf("querying the node at %s: %w", c.address, err)
 	}
-	token, asking := c.readToken, *c.http
+	token, asking := c.readToken, *c.HTTP
 	if method != http.MethodGet {
 		token, asking.Timeout = c.writeToken, commandTimeout
 		req.Header.Set("Content-Type", "application/json")
