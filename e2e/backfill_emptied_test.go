@@ -13,16 +13,19 @@ import (
 	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
-// A restore that fails leaves empty tables, and perhaps a server that the log does not reach back to.
+// A failed restore leaves empty tables, and perhaps a server whose WAL or binlog no longer reaches
+// back to the checkpoint.
 func TestBackfill_HoldsSweepOfEmptiedTable(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
 	for name, start := range sourceDBs() {
 		t.Run(name, func(t *testing.T) {
 			if name == "mariadb" { // its row estimate is queried like that of MySQL
-				tier.Set(t, tier.Soak) // in simulated time: TestAnEmptiedTableEmptiesTheStoreOnlyByOrder
+				// in simulated time: TestAnEmptiedTableEmptiesTheStoreOnlyByOrder
+				tier.Set(t, tier.Soak)
 			}
-			t.Parallel() // each waits for the slot to come back, and until the program looks at the table again
+			// each subtest waits for the slot to be recreated, and for the next check of the table
+			t.Parallel()
 			const rows = 1500
 			p, topic := start(t), devtest.Topic(t)
 			for _, table := range []string{"items", "parts"} {
@@ -53,7 +56,7 @@ func TestBackfill_HoldsSweepOfEmptiedTable(t *testing.T) {
 			}
 			p.exec("DELETE FROM parts; " + insertSQL("parts", 2, rows))
 			if p.schema == "public" {
-				p.exec("ANALYZE parts") // as the server does by itself within minutes
+				p.exec("ANALYZE parts") // as autovacuum would within minutes
 			}
 			site.awaitMirrors(t, items, parts)
 			site.awaitStatus(t, "both tables as healed", func(s *api.Status) bool {
@@ -63,7 +66,7 @@ func TestBackfill_HoldsSweepOfEmptiedTable(t *testing.T) {
 	}
 }
 
-// awaitBackfillError waits until a backfill waits, with an error that begins like this.
+// awaitBackfillError waits until a backfill reports an error that starts with why.
 func (s *site) awaitBackfillError(t *testing.T, why string) {
 	t.Helper()
 	s.awaitStatus(t, "a backfill that waits: "+why, func(s *api.Status) bool {
@@ -71,10 +74,12 @@ func (s *site) awaitBackfillError(t *testing.T, why string) {
 	})
 }
 
-// awaitStatus waits until the status is as wanted.
+// awaitStatus waits until the status satisfies is.
 func (s *site) awaitStatus(t *testing.T, what string, is func(*api.Status) bool) {
 	t.Helper()
-	eventually(t, 3*time.Minute, func() string { // a repair is healed after two looks at the consumers, up to a minute apart if Kafka was slow
+	// A repair counts as healed after two checks of the consumers, which are up to a minute apart
+	// if Kafka was slow.
+	eventually(t, 3*time.Minute, func() string {
 		status, err := s.fullStatus(t.Context())
 		switch {
 		case err != nil:

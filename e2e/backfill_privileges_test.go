@@ -33,10 +33,11 @@ func TestBackfill_WaitsForSelectPrivilege(t *testing.T) {
 	}
 	p.exec(grant)
 	site.awaitMirrors(t, startMirror(t, p, "items", topic))
-	site.awaitMetrics(t, `kafkasync_pipeline_backfills{pipeline="shop",state="waiting"} 0`, `kafkasync_pipeline_changes_total{op="r",pipeline="shop",table="shop.items"} 3`) // and the sweep
+	// and the sweep
+	site.awaitMetrics(t, `kafkasync_pipeline_backfills{pipeline="shop",state="waiting"} 0`, `kafkasync_pipeline_changes_total{op="r",pipeline="shop",table="shop.items"} 3`)
 }
 
-// awaitMetrics waits until the metrics have these lines.
+// awaitMetrics waits until /metrics has the given lines.
 func (s *site) awaitMetrics(t testing.TB, lines ...string) {
 	t.Helper()
 	eventually(t, time.Minute, func() string {

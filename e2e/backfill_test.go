@@ -20,14 +20,16 @@ import (
 	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
-// sourceDB is a database whose tables are mirrored.
+// sourceDB is a source database of any kind: Postgres, MySQL or MariaDB.
 type sourceDB struct {
-	name       string // of the pipeline
-	schema     string
-	pipeline   func(rules string) string
-	exec       func(sql string)
-	rows       func(ctx context.Context, sql string) (map[int64]string, error) // of two columns
-	loseUnread func()                                                          // what the pipeline has not read, while no node runs
+	name     string // of the pipeline
+	schema   string
+	pipeline func(rules string) string
+	exec     func(sql string)
+	// runs a two-column query
+	rows func(ctx context.Context, sql string) (map[int64]string, error)
+	// discards the unread WAL or binlog; no node may run
+	loseUnread func()
 }
 
 func newPostgresDB(t *testing.T) *sourceDB {
@@ -45,7 +47,8 @@ func newPostgresDB(t *testing.T) *sourceDB {
 	}
 }
 
-// awaitSlotReleased waits until a slot is free whose reader has gone. A node that ends waits only a second for that.
+// awaitSlotReleased waits until a slot has no reader. A stopping node waits only a second for the
+// server to release the slot.
 func awaitSlotReleased(t testing.TB, url, slot string) {
 	t.Helper()
 	devtest.Until(t, time.Minute, "the server has released the slot "+slot, func() bool { return !hasReader(t, url, slot) })
@@ -56,14 +59,14 @@ func hasReader(t testing.TB, url, slot string) bool {
 	return query[bool](t, url, "SELECT active FROM pg_replication_slots WHERE slot_name = '"+slot+"'")
 }
 
-// dropSlot drops a slot whose reader has gone.
+// dropSlot drops a slot once its reader has disconnected.
 func dropSlot(t testing.TB, url, slot string) {
 	t.Helper()
 	awaitSlotReleased(t, url, slot)
 	execute(t, url, "SELECT pg_drop_replication_slot('"+slot+"')")
 }
 
-// rows returns what a query of two columns finds.
+// rows returns the result of a two-column query.
 func (p *pgClient) rows(ctx context.Context, sql string) (map[int64]string, error) {
 	found := map[int64]string{}
 	err := p.use(ctx, func(conn *pgx.Conn) error {
@@ -79,7 +82,7 @@ func (p *pgClient) rows(ctx context.Context, sql string) (map[int64]string, erro
 	return found, err
 }
 
-// newMySQLDB has a server of its own, because its log is purged.
+// newMySQLDB starts a dedicated server, because tests purge its binlog.
 func newMySQLDB(t *testing.T, flavour string) *sourceDB {
 	server := ownMySQL(t, flavour, nil)
 	executeMySQL(t, server, "", "CREATE DATABASE shop")
@@ -93,7 +96,7 @@ func newMySQLDB(t *testing.T, flavour string) *sourceDB {
 	}
 }
 
-// mysqlRows returns what a query of two columns finds.
+// mysqlRows returns a function that runs a two-column query.
 func mysqlRows(server *devstack.MySQL, database string) func(ctx context.Context, sql string) (map[int64]string, error) {
 	return func(ctx context.Context, sql string) (map[int64]string, error) {
 		found := map[int64]string{}
@@ -109,13 +112,13 @@ func mysqlRows(server *devstack.MySQL, database string) func(ctx context.Context
 	}
 }
 
-// permanentRows is how many rows of a mirrored table, from id 1 on, are never deleted.
+// permanentRows is the highest ID of the rows that are never deleted from a mirrored table.
 const permanentRows = 100
 
-// mirror is a store as an application has it: a map, with the version of each row.
+// mirror is an application's copy of a table: a versioned map that a consumer maintains.
 type mirror struct {
-	table         string // with its schema
-	from          string // what its rows are loaded from: the table, or a view
+	table         string // schema-qualified
+	from          string // the table or view that rows are loaded from
 	permanentRows int64  // no row up to this id is ever deleted
 	read          func(ctx context.Context, sql string) (map[int64]string, error)
 	cfg           consumer.Config
@@ -132,7 +135,7 @@ func startMirror(t *testing.T, p *sourceDB, table, topic string) *mirror {
 	return startMirrorOfView(t, p, table, permanentRows, table, topic)
 }
 
-// startMirrorOfView keeps a mirror equal to a view whose rows have the ids of a table.
+// startMirrorOfView keeps a mirror equal to a view that has the IDs of a table.
 func startMirrorOfView(t *testing.T, p *sourceDB, from string, kept int64, table, topic string) *mirror {
 	t.Helper()
 	m := &mirror{table: p.schema + "." + table, from: from, permanentRows: kept, read: p.rows, cfg: consumer.Config{
@@ -142,7 +145,7 @@ func startMirrorOfView(t *testing.T, p *sourceDB, from string, kept int64, table
 	return m
 }
 
-// begin starts the consumer, which goes on until the test ends.
+// begin starts the consumer, which runs until the test ends.
 func (m *mirror) begin(t testing.TB) {
 	t.Helper()
 	m.rows, m.version = map[int64]string{}, map[int64]int64{}
@@ -209,7 +212,7 @@ func (m *mirror) stale(_ context.Context, version int64) (ids []int64, err error
 	return ids, nil
 }
 
-// diff says how the mirror differs from its table, if it does.
+// diff describes how the mirror differs from its table, or returns "".
 func (m *mirror) diff(ctx context.Context) string {
 	want, err := m.read(ctx, "SELECT id, name FROM "+m.from)
 	if err != nil {
@@ -238,7 +241,7 @@ func (m *mirror) diff(ctx context.Context) string {
 	return fmt.Sprintf("of %d rows, the mirror of %s lacks %s, has %s as they were, and %s that do not exist", len(want), m.table, show(lacks), show(old), show(extra))
 }
 
-// writeRandomRows writes to a table as an application does: of a hundred rows behind those that are kept, some come, change and go.
+// writeRandomRows deletes, updates and inserts some rows. It deletes no permanent row.
 func writeRandomRows(p *sourceDB, r *rand.Rand, table string, round int) {
 	first := permanentRows + 1 + r.IntN(3000)
 	p.exec(fmt.Sprintf("DELETE FROM %s WHERE id BETWEEN %d AND %d", table, first, first+r.IntN(50)))
@@ -276,7 +279,7 @@ func TestBackfill_FillsConsumerAndRepairsLostWALOrBinlog(t *testing.T) {
 				writeRandomRows(p, r, "items", round)
 			}
 			n.awaitState(t, "streaming")
-			site.awaitMirrors(t, items) // filled under writes
+			site.awaitMirrors(t, items) // backfilled during writes
 
 			if code := n.terminate(t); code != 0 {
 				t.Fatalf("got exit status %d after SIGTERM, want 0", code)
@@ -289,15 +292,16 @@ func TestBackfill_FillsConsumerAndRepairsLostWALOrBinlog(t *testing.T) {
 			}
 			n = site.start(t)
 			n.awaitAutoRecovery(t)
-			site.awaitMirrors(t, items) // without what the log had, and without a command
+			site.awaitMirrors(t, items) // repaired without a command
 
 			p.exec("CREATE TABLE late (id BIGINT PRIMARY KEY, name VARCHAR(20)); " + insertSQL("late", 1, 500))
-			site.awaitMirrors(t, items, startMirror(t, p, "late", topic)) // created while the pipeline ran
+			// created while the pipeline ran
+			site.awaitMirrors(t, items, startMirror(t, p, "late", topic))
 		})
 	}
 }
 
-// awaitAutoRecovery waits until the node has gone on after a loss of log, without an order.
+// awaitAutoRecovery waits until the node has resumed by itself after a loss of WAL or binlog.
 func (n *node) awaitAutoRecovery(t testing.TB) {
 	t.Helper()
 	eventually(t, 3*time.Minute, func() string {
@@ -306,13 +310,14 @@ func (n *node) awaitAutoRecovery(t testing.TB) {
 	n.awaitState(t, "streaming")
 }
 
-// awaitMirrors waits until the stores equal their tables, and no gap is open.
+// awaitMirrors waits until the mirrors equal their tables and no gap is open.
 func (s *site) awaitMirrors(t *testing.T, mirrors ...*mirror) {
 	t.Helper()
 	for _, m := range mirrors {
 		m.awaitEqual(t, 10*time.Minute)
 	}
-	eventually(t, 4*time.Minute, func() string { // the sweep of a table that was loaded again waits for a minute without new rows
+	// The sweep of a reloaded table waits for a minute without new rows.
+	eventually(t, 4*time.Minute, func() string {
 		status, err := s.fullStatus(t.Context())
 		if err == nil && len(status.Gaps) > 0 {
 			err = fmt.Errorf("open gaps: %+v; backfills: %+v", status.Gaps, status.Backfills)
@@ -324,11 +329,13 @@ func (s *site) awaitMirrors(t *testing.T, mirrors ...*mirror) {
 	})
 }
 
-// awaitEqual waits until the store equals its table. No row may have been missing meanwhile.
+// awaitEqual waits until the mirror equals its table. It fails the test if a permanent row was ever
+// deleted from the mirror.
 func (m *mirror) awaitEqual(t testing.TB, limit time.Duration) {
 	t.Helper()
 	eventually(t, limit, func() string {
-		// To compare a large table takes the connection that the consumer loads through: not before it is done.
+		// The comparison occupies the connection that the consumer loads rows with, so let the
+		// consumer catch up first.
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		if err := consumer.Barrier(ctx, m.cfg); err != nil {
@@ -344,7 +351,7 @@ func (m *mirror) awaitEqual(t testing.TB, limit time.Duration) {
 	}
 }
 
-// sourceDBs returns, by name, what starts each of the three databases.
+// sourceDBs returns the constructor of each of the three databases, by name.
 func sourceDBs() map[string]func(*testing.T) *sourceDB {
 	return map[string]func(*testing.T) *sourceDB{
 		"postgres": newPostgresDB,

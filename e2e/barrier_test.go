@@ -15,11 +15,11 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
-// barrierSource is a database as someone sees it who has committed and wants to know that a consumer has it.
+// barrierSource is a database as seen by a client that commits and then waits for a consumer.
 type barrierSource struct {
-	pipeline string // in the file
+	pipeline string // config text
 	execute  func(sql string)
-	position func() string // how far the log is
+	position func() string // returns the end of the WAL or binlog
 }
 
 func TestBarrierAt_WaitsUntilPositionIsConsumed(t *testing.T) {
@@ -43,7 +43,7 @@ func TestBarrierAt_WaitsUntilPositionIsConsumed(t *testing.T) {
 	})
 }
 
-// onMySQLAndMariaDB runs a test on a MySQL and on a MariaDB.
+// onMySQLAndMariaDB runs a test on both servers.
 func onMySQLAndMariaDB(t *testing.T, test func(t *testing.T, server *devstack.MySQL)) {
 	t.Helper()
 	for _, server := range []func(testing.TB) *devstack.MySQL{devtest.MySQL, devtest.MariaDB} {
@@ -52,7 +52,8 @@ func onMySQLAndMariaDB(t *testing.T, test func(t *testing.T, server *devstack.My
 	}
 }
 
-// testBarrierAt commits something while the node is away: for Kafka alone nothing is left to do then.
+// testBarrierAt commits a row while the node is down. Barrier, which looks only at Kafka, then
+// passes, but BarrierAt must wait.
 func testBarrierAt(t *testing.T, topic string, p barrierSource) {
 	t.Helper()
 	p.execute("CREATE TABLE items (id int PRIMARY KEY)")
@@ -97,7 +98,8 @@ func testBarrierAt(t *testing.T, topic string, p barrierSource) {
 	if err := from.Await(t.Context(), pos); err != nil {
 		t.Errorf("got %v, want that it is published", err)
 	}
-	eventually(t, time.Minute, func() string { // on a busy machine the second may be over before the barrier has seen the offsets
+	// On a busy machine, the second can pass before the barrier has read the offsets.
+	eventually(t, time.Minute, func() string {
 		err := passes(pos, time.Second)
 		if err == nil {
 			t.Error("got an open barrier while the handler is busy, want it closed")
@@ -116,7 +118,7 @@ func testBarrierAt(t *testing.T, topic string, p barrierSource) {
 	}
 }
 
-// startConsumer runs a consumer until the end of the test.
+// startConsumer runs a consumer until the test ends.
 func startConsumer(t *testing.T, cfg consumer.Config, handle func([]kafkasync.Message)) {
 	t.Helper()
 	c, err := consumer.New(cfg)

@@ -9,22 +9,22 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// auditor reads what has come into Kafka since it last did, holds it against what the load remembers, and forgets both:
-// a run of any length needs memory for one round of it.
+// auditor compares each round's new Kafka messages with the ledger and then discards both, so that
+// a run of any length needs the memory of one round.
 type auditor struct {
 	chaos     *chaos
 	read      offsets
 	order     *orderChecker
 	delays    *delayChecker
-	earlier   map[uint64]bool // places of transactions that were judged
-	newest    int64           // of those
+	earlier   map[uint64]bool // positions of the transactions of earlier rounds
+	newest    int64           // the highest ID among them
 	epoch     uint64
-	cachedPos string // the last position, and what it means
+	cachedPos string // the last position that was parsed
 	cachedLSN uint64
 
 	messages []message
 	instants int
-	fresh    []time.Time // when each transaction was in Kafka for the first time
+	fresh    []time.Time // when each transaction first appeared in Kafka
 	named    map[string]bool
 }
 
@@ -36,7 +36,8 @@ func newAuditor(c *chaos) *auditor {
 	return a
 }
 
-// audit judges a round that is over: all nodes are well, nothing is written, and everything is published.
+// audit verifies a finished round. All nodes must be healthy, the load stopped, and everything
+// published.
 func (a *auditor) audit() {
 	c := a.chaos
 	c.t.Helper()
@@ -66,19 +67,19 @@ func (a *auditor) audit() {
 	c.stats.logRound(c.t, problems)
 	report(c.t, problems)
 	if len(problems) > 0 {
-		c.t.FailNow() // the state that it is in is of more use than further faults
+		c.t.FailNow() // the current state is more useful for debugging than further faults
 	}
 	a.resetRound(whole, held, p.Epoch)
 }
 
-// readNew reads what is new.
+// readNew reads the messages that arrived since the last call.
 func (a *auditor) readNew() {
 	c := a.chaos
 	to := endOffsets(c.t, c.brokers, append(c.load.topicNames(), c.bulks.topic)...)
 	a.named = map[string]bool{}
 	readBetween(c.t, c.brokers, a.read, to, func(r *kgo.Record) {
 		m := parse(c.t, r)
-		if m.Op == kafkasync.Refreshed { // of a row, at no place of the log
+		if m.Op == kafkasync.Refreshed { // a backfill message has no position
 			if m.Delayed != 0 {
 				a.delays.delayed(&m, 0)
 				return
@@ -108,7 +109,7 @@ func (a *auditor) readNew() {
 	a.read = to
 }
 
-// lsn is the place that a position means. Many messages in a row have the same.
+// lsn parses a position. It caches the last result, because consecutive messages often share one.
 func (a *auditor) lsn(pos string) uint64 {
 	if pos != a.cachedPos {
 		lsn, err := a.chaos.db.position(pos)
@@ -118,7 +119,7 @@ func (a *auditor) lsn(pos string) uint64 {
 	return a.cachedLSN
 }
 
-// count adds up what the round has shown.
+// count adds the round to the statistics.
 func (a *auditor) count(e *evidence, whole []completedTx) {
 	c, due := a.chaos, 0
 	for _, ops := range e.verified {
@@ -137,7 +138,7 @@ func (a *auditor) count(e *evidence, whole []completedTx) {
 	c.stats.silences(a.fresh, c.bulks)
 }
 
-// resetRound leaves only what the next rounds need.
+// resetRound keeps only what later rounds need.
 func (a *auditor) resetRound(whole []completedTx, held []int64, epoch uint64) {
 	for _, done := range whole {
 		a.earlier[done.lsn] = true
@@ -150,13 +151,14 @@ func (a *auditor) resetRound(whole []completedTx, held []int64, epoch uint64) {
 	clear(a.chaos.bulks.progress)
 }
 
-// awaitDelayMessages waits for all delay messages.
+// awaitDelayMessages waits until all delay messages have arrived.
 func (a *auditor) awaitDelayMessages() {
 	c := a.chaos
 	c.t.Helper()
 	var missing []string
 	last, moved := -1, time.Now()
-	const patience = time.Minute // the longest delay, and the session of a member that was killed, several times
+	// several times the longest delay plus the session timeout of a killed group member
+	const patience = time.Minute
 	for {
 		a.readNew()
 		missing = a.delays.missing(time.Now().Add(time.Hour))

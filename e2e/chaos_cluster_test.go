@@ -16,14 +16,14 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
-// chaosCluster is a cluster under load to which everything may be done: its servers are its own, each node has a disk of its own, and
-// what the nodes say to each other and to the servers can be cut off.
+// chaosCluster is a cluster under load that is set up for fault injection. It has dedicated
+// servers, each node has its own disk, and every connection of a node can be cut.
 type chaosCluster struct {
 	*testCluster
 
 	t       testing.TB
 	db      chaosDB
-	load    *writerPool // of the database
+	load    *writerPool // writes to db
 	kafka   *devstack.Kafka
 	brokers string
 	network *faultyNetwork
@@ -33,7 +33,7 @@ type chaosCluster struct {
 	frozen  map[string]*node
 }
 
-// newChaosCluster starts Kafka and writes the files, and starts no node.
+// newChaosCluster starts Kafka and writes the config files. It starts no node.
 func newChaosCluster(t testing.TB, f flavour, db chaosDB) *chaosCluster {
 	t.Helper()
 	devtest.Need(t, devstack.ComponentKafka)
@@ -50,13 +50,14 @@ func newChaosCluster(t testing.TB, f flavour, db chaosDB) *chaosCluster {
 	return a
 }
 
-// writeConfigVersion gives a node a version of the file. All that differs from node to node is in its environment.
+// writeConfigVersion gives a node a version of the config file. Settings that differ between nodes
+// come from the environment.
 func (a *chaosCluster) writeConfigVersion(id string, version int) {
 	a.t.Helper()
 	a.rewrite(a.t, id, strings.Replace(a.db.pipeline("${DATABASE}", version), "backfill: off", "backfill: gaps", 1))
 }
 
-// startKafka returns through which addresses the nodes reach it, which it has to know.
+// startKafka starts a broker that advertises one proxy address per node, and returns the addresses.
 func (a *chaosCluster) startKafka(t testing.TB) (fronts []string) {
 	t.Helper()
 	for range nodeIDs {
@@ -65,7 +66,7 @@ func (a *chaosCluster) startKafka(t testing.TB) (fronts []string) {
 	var err error
 	a.kafka, err = devstack.StartKafka(t.Context(), devstack.KafkaConfig{
 		Fronts: fronts,
-		// A broker that was killed may come back when the controller has given up the one before it.
+		// A killed broker can rejoin only after the controller has expired its previous session.
 		Settings: map[string]string{"broker.session.timeout.ms": "3000", "broker.heartbeat.interval.ms": "500"},
 	})
 	if err != nil {
@@ -76,7 +77,7 @@ func (a *chaosCluster) startKafka(t testing.TB) (fronts []string) {
 	return fronts
 }
 
-// connect puts a front before everything that a node reaches, and before the node.
+// connect puts a proxy in front of the node, and in front of each server that the node uses.
 func (a *chaosCluster) connect(t testing.TB, id, kafka string) {
 	t.Helper()
 	this := func(*net.TCPConn) string { return id }
@@ -91,12 +92,12 @@ func (a *chaosCluster) connect(t testing.TB, id, kafka string) {
 	a.raft[id] = reached
 }
 
-// dialingNode finds out which node has opened a connection, or "" if it was another program. They all come from the
-// same address; but the system knows which process has the other end.
+// dialingNode returns the node that opened a connection, or "" for another program. All nodes
+// connect from the same IP address, so it asks the kernel which process owns the peer socket.
 func (a *chaosCluster) dialingNode(t testing.TB, conn *net.TCPConn) string {
 	inode, err := peerInode(conn)
 	switch {
-	case errors.Is(err, syscall.ENOENT): // closed again
+	case errors.Is(err, syscall.ENOENT): // already closed
 		return ""
 	case err != nil:
 		t.Errorf("looking for the node that has opened a connection: %v", err)
@@ -105,8 +106,8 @@ func (a *chaosCluster) dialingNode(t testing.TB, conn *net.TCPConn) string {
 	return a.owner(fmt.Sprintf("socket:[%d]", inode))
 }
 
-// peerInode asks the system for the inode of a connection's other end, which is on this machine (sock_diag(7)). What
-// /proc/net/tcp shows would take a fifth of a core here: it is written anew for each look.
+// peerInode returns the inode of a local connection's peer socket, using sock_diag(7). Reading
+// /proc/net/tcp instead would take a fifth of a core, because the kernel regenerates it each time.
 func peerInode(conn *net.TCPConn) (inode uint32, err error) {
 	const (
 		byFamily = 20 // SOCK_DIAG_BY_FAMILY
@@ -125,7 +126,7 @@ func peerInode(conn *net.TCPConn) (inode uint32, err error) {
 	order.PutUint16(req[4:], byFamily)
 	order.PutUint16(req[6:], syscall.NLM_F_REQUEST)
 	req[header], req[header+1] = syscall.AF_INET, syscall.IPPROTO_TCP
-	order.PutUint32(req[header+4:], math.MaxUint32) // in every state
+	order.PutUint32(req[header+4:], math.MaxUint32) // match every socket state
 	id := req[header+8:]
 	client, here := conn.RemoteAddr().(*net.TCPAddr), conn.LocalAddr().(*net.TCPAddr)
 	endian.BigEndian.PutUint16(id, uint16(client.Port))
@@ -149,11 +150,11 @@ func peerInode(conn *net.TCPConn) (inode uint32, err error) {
 	return order.Uint32(answer[inodeAt:]), nil
 }
 
-// owner is the node that has a socket.
+// owner returns the node that has a socket open.
 func (a *chaosCluster) owner(socket string) string {
 	for id, s := range a.sites {
 		dir := fmt.Sprintf("/proc/%d/fd", s.pid.Load())
-		files, _ := os.ReadDir(dir) // it may have ended
+		files, _ := os.ReadDir(dir) // the process may have exited
 		for _, f := range files {
 			if to, err := os.Readlink(filepath.Join(dir, f.Name())); err == nil && to == socket {
 				return id

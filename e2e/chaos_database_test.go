@@ -7,47 +7,54 @@ import (
 	"testing"
 )
 
-// chaosDB is a server with a load that a chaos run writes to, reads and breaks. All else of the chaos is the same for each.
+// chaosDB is the database-specific part of a chaos run: a server and its load.
 type chaosDB interface {
 	writers() *writerPool
 	addr() string
-	// restart stops the server, in order or as in a crash, and starts it again.
+	// restart restarts the server, cleanly or as after a crash.
 	restart(ctx context.Context, crash bool) error
-	// loseUnread takes away the log that the pipeline needs next, while no node runs.
+	// loseUnread discards the WAL or binlog that the pipeline needs next. No node may run.
 	loseUnread(t testing.TB)
-	// deleteUnreadably deletes rows of the table store so that the log does not tell which.
+	// deleteUnreadably deletes rows of the table "store" so that the WAL or binlog does not
+	// identify them.
 	deleteUnreadably(t testing.TB)
-	// pipeline is the text of the pipeline that reads it at an address. From one version of it to the next, some
-	// tables have another delay.
+	// pipeline returns the config text of a pipeline that connects to address. Consecutive versions
+	// give some tables different delays.
 	pipeline(address string, version int) string
-	// bulkUpdate updates every row of the table big in one transaction, and reports whether that is known to have committed.
+	// bulkUpdate updates every row of the table "big" in one transaction, and reports whether the
+	// transaction is known to have committed.
 	bulkUpdate(ctx context.Context, rng *rand.Rand, begins func(tx int64)) (bool, error)
-	// committedAfter are the transactions after one that the ledger in the database has.
+	// committedAfter returns the IDs above after in the database's ledger table.
 	committedAfter(t testing.TB, after int64) []int64
-	// position is where the pos of a message stands in the log, or up to where a position has come: behind the last
-	// transaction of which nothing will be read again.
+	// position converts a message's pos or a checkpoint to a number that orders them. A checkpoint
+	// lies just past the last transaction that will not be read again.
 	position(text string) (uint64, error)
-	// endPosition is the place that a position has once everything is read that has committed by now.
+	// endPosition returns the position that the checkpoint has once everything committed so far has
+	// been read.
 	endPosition(t testing.TB) uint64
-	// confirmedPosition looks up to where the server has been told to give up its log; nil: it is told nothing.
+	// confirmedPosition returns a function that reads up to which position the server may discard
+	// its WAL. It returns nil for a server that gets no confirmations.
 	confirmedPosition() func(context.Context) (uint64, error)
-	// reader waits until somebody reads the log, and returns how to ask whether he still does.
+	// reader waits until a client reads the WAL or binlog, and returns a function that checks that
+	// the same client still does.
 	reader(t testing.TB) (stays func() (problem string))
-	// access is how an application reaches it.
+	// access returns an application's access to the database.
 	access() appAccess
 }
 
-// appAccess reads and writes a database that may be away.
+// appAccess reads and writes a database that may be down.
 type appAccess struct {
 	schema string
-	read   func(ctx context.Context, sql string) (map[int64]string, error) // of two columns
-	write  func(ctx context.Context, sql string) error                     // one statement or several
+	// runs a two-column query
+	read func(ctx context.Context, sql string) (map[int64]string, error)
+	// runs one or more statements
+	write func(ctx context.Context, sql string) error
 }
 
-// chaosSource names the variable of the environment that says which database a run has.
+// chaosSource is the environment variable that selects the database of a run.
 const chaosSource = "E2E_CHAOS_SOURCE"
 
-// sourceOfChaos is postgres unless another one is wanted.
+// sourceOfChaos returns the selected database. The default is postgres.
 func sourceOfChaos() string {
 	if name := os.Getenv(chaosSource); name != "" {
 		return name
@@ -55,7 +62,7 @@ func sourceOfChaos() string {
 	return "postgres"
 }
 
-// startDatabase starts a server whose table big has so many rows.
+// startDatabase starts a server whose table "big" has the given number of rows.
 func startDatabase(t testing.TB, source string, rows int) chaosDB {
 	t.Helper()
 	switch source {
@@ -68,5 +75,5 @@ func startDatabase(t testing.TB, source string, rows int) chaosDB {
 	return nil
 }
 
-// chaosName is that of the database and of the pipeline.
+// chaosName is the name of both the database and the pipeline.
 const chaosName = "chaos"

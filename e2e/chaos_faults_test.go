@@ -8,17 +8,18 @@ import (
 	"time"
 )
 
-// fault is something that is done to the arena.
+// fault is a failure that a chaos run injects.
 type fault struct {
 	kind string
-	// inject begins it. undo ends it; nil: it is over. who is "" if there is nobody to do it to.
+	// inject starts the fault, and undo ends it. undo is nil if the fault is already over, and who
+	// is "" if no node was eligible.
 	inject                   func(*chaos) (who string, undo func())
-	minDuration, maxDuration time.Duration // that it lasts
-	tolerated                bool          // by itself: the others go on
-	server                   bool          // it is done to a server of all nodes
+	minDuration, maxDuration time.Duration
+	tolerated                bool // the other nodes keep publishing
+	server                   bool // affects a server that all nodes use
 }
 
-// faults are one of each kind.
+// faults returns one fault of each kind.
 func faults() []fault {
 	const ms = time.Millisecond
 	return []fault{
@@ -42,7 +43,7 @@ func faults() []fault {
 	}
 }
 
-// faultsOf are one of each of these kinds.
+// faultsOf returns one fault of each given kind.
 func faultsOf(t testing.TB, kinds ...string) (some []fault) {
 	t.Helper()
 	all := faults()
@@ -104,7 +105,7 @@ func (c *chaos) isolateLeader() (string, func()) {
 		return id, undo
 	}
 	return id, func() {
-		// It could still write to Kafka, and knows that it may not.
+		// The isolated node can still reach Kafka, and must know that it may not publish.
 		eventually(c.t, time.Minute, func() string { return c.checkState(id, "waiting", "no leader is known") })
 		if open := c.network.count(id, toKafka); open == 0 {
 			c.t.Errorf("node %s has no connection with Kafka, want it to be cut off from the other nodes only", id)
@@ -115,8 +116,8 @@ func (c *chaos) isolateLeader() (string, func()) {
 
 func (c *chaos) isolateFollower() (string, func()) { return c.cut(c.pickFollower(), c.network.isolate) }
 
-// cutLeaderFromServers cuts the leader off from what it reads and writes. What it had in flight may arrive when that is over,
-// behind what another node has published meanwhile.
+// cutLeaderFromServers cuts the leader off from the database and Kafka. When the network heals, its
+// in-flight messages may arrive after those that another node has published meanwhile.
 func (c *chaos) cutLeaderFromServers() (string, func()) {
 	id, undo := c.cut(c.pickLeader(), c.network.cutFromServers)
 	if undo == nil {
@@ -128,7 +129,7 @@ func (c *chaos) cutLeaderFromServers() (string, func()) {
 	}
 }
 
-// checkState asks a node about the pipeline.
+// checkState returns a problem unless a node reports the given pipeline state and error text.
 func (c *chaos) checkState(id, state string, parts ...string) string {
 	p, err := c.sites[id].pipeline(c.t.Context())
 	if err != nil || p.State != state {
@@ -137,7 +138,7 @@ func (c *chaos) checkState(id, state string, parts ...string) string {
 	return contains("the pipeline's error", p.Error, parts...)
 }
 
-// cut cuts lines, all of which heal when the last cut ends.
+// cut cuts a node's connections. All cuts heal together, when the last one ends.
 func (c *chaos) cut(id string, how func(string)) (string, func()) {
 	if id == "" {
 		return "", nil
@@ -161,8 +162,8 @@ func (c *chaos) fillDisk() (string, func()) {
 	return c.breakDisk((*disk).fill, (*disk).free, "no space left on device")
 }
 
-// breakDisk does something to a disk, at which a node ends as soon as it has something to write, and says why. It is
-// started again when that is over.
+// breakDisk makes a node's disk fail. The node must exit at its next write and log the reason. The
+// returned function repairs the disk and restarts the node.
 func (c *chaos) breakDisk(begin, end func(*disk) error, says string) (string, func()) {
 	alone, id := c.noFaultActive(), c.pickNode()
 	if id == "" {
@@ -181,7 +182,7 @@ func (c *chaos) breakDisk(begin, end func(*disk) error, says string) (string, fu
 				c.t.Error(problem)
 			}
 		}
-		n.kill(c.t) // without a majority there is nothing to write
+		n.kill(c.t) // without a quorum it has nothing to write, so it is still running
 		c.must(end(c.disks[id]))
 		c.start(c.t, id)
 		heal()
@@ -193,7 +194,7 @@ func (c *chaos) loseData() (string, func()) {
 		c.awaitRecovered()
 	}
 	id := c.pickNode()
-	if id == "" || c.lost { // a majority of the disks is not lost, which takes an operator
+	if id == "" || c.lost { // losing a majority of the disks would need an operator
 		return "", nil
 	}
 	heal := c.markFaulty(id)
@@ -233,16 +234,16 @@ func (c *chaos) rollRestart() (string, func()) {
 	return c.roll(func(string) {})
 }
 
-// rollConfig gives each node a file in which some tables have another delay.
+// rollConfig rolls out a config file in which some tables have a different delay.
 func (c *chaos) rollConfig() (string, func()) {
 	c.configVersion++
 	return c.roll(func(id string) { c.writeConfigVersion(id, c.configVersion) })
 }
 
-// roll stops and starts one node after the other, as an operator would: the next one once the last one is back.
+// roll restarts the nodes one at a time, and waits for each to be ready before the next.
 func (c *chaos) roll(between func(id string)) (string, func()) {
 	if len(c.faulty) > 0 {
-		return "", nil // an operator waits until that is over
+		return "", nil // an operator would wait for the current fault to end
 	}
 	for _, id := range nodeIDs {
 		c.terminate(c.t, id)
@@ -262,10 +263,10 @@ func (c *chaos) roll(between func(id string)) (string, func()) {
 	return strings.Join(nodeIDs, ", "), nil
 }
 
-// noFaultActive reports whether nothing is being done to anybody.
+// noFaultActive reports whether no node or server is affected by a fault.
 func (c *chaos) noFaultActive() bool { return len(c.faulty) == 0 && c.servers == 0 }
 
-// markFaulty notes that something is done to a node.
+// markFaulty records that a fault affects a node, until heal is called.
 func (c *chaos) markFaulty(id string) (heal func()) {
 	c.faulty[id] = true
 	return func() { delete(c.faulty, id) }

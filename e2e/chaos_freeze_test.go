@@ -18,21 +18,22 @@ func (c *chaos) freezeOne(id string) (string, func()) {
 	c.freeze(id)
 	delete(c.nodes, id)
 	return id, func() {
-		if !alone || c.lost { // without it there may be no majority that holds the data
+		if !alone || c.lost { // without this node, there may be no majority that has the data
 			c.wake(id, heal)
 			return
 		}
 		epoch, stays := c.epoch(), c.db.reader(c.t)
 		c.wake(id, heal)
 		c.awaitHealthy(c.t)
-		// Leadership may have moved on meanwhile, but who woke up has not taken the log from its successor.
+		// Unless leadership has moved again, the resumed node must not have taken the replication
+		// stream from its successor.
 		if problem := stays(); problem != "" && c.epoch() == epoch {
 			c.t.Errorf("node %s woke up: %s", id, problem)
 		}
 	}
 }
 
-// epoch is the newest lease.
+// epoch returns the epoch of the newest lease.
 func (c *chaos) epoch() uint64 {
 	c.t.Helper()
 	p, err := c.any().pipeline(c.t.Context())
@@ -41,14 +42,15 @@ func (c *chaos) epoch() uint64 {
 }
 
 func (c *chaos) wake(id string, heal func()) {
-	c.auditor.order.noteResume(time.Now().Truncate(time.Millisecond)) // as the broker counts
+	// broker timestamps are in milliseconds
+	c.auditor.order.noteResume(time.Now().Truncate(time.Millisecond))
 	c.thaw(id)
 	heal()
 }
 
 func (a *chaosCluster) freeze(id string) { a.signal(id, syscall.SIGSTOP) }
 
-// thaw lets a node that was frozen go on, as one that runs.
+// thaw resumes a frozen node and counts it as running again.
 func (a *chaosCluster) thaw(id string) {
 	a.t.Helper()
 	a.signal(id, syscall.SIGCONT)

@@ -6,26 +6,27 @@ import (
 	"time"
 )
 
-// injectLosses has one loss after the other, kills a node while each heals, and waits until the store equals its table again. Nobody gives a command.
-// What is lost is missing in Kafka for good, so the ledger rests, and the store alone is the proof.
+// injectLosses causes each kind of data loss in turn, kills a node during each repair, and waits
+// until the mirror equals its table again. No command is given. The lost changes never reach Kafka,
+// so the ledger's load stays off and only the mirror is checked.
 func (c *chaos) injectLosses() {
 	c.t.Helper()
 	c.store.verify() // the last round may have left its gap open
 	for _, loss := range []struct {
 		name   string
 		happen func()
-		heals  time.Duration // in about this time
+		heals  time.Duration // approximate duration of the repair
 	}{
 		{"rows cannot be read", func() { c.db.deleteUnreadably(c.t) }, 5 * time.Second},
 		{"Kafka loses a topic", func() { deleteTopic(c.t, c.brokers, c.store.cfg.Topics[0]) }, 20 * time.Second},
 		{"the log is lost", c.loseLog, 70 * time.Second},
 	} {
 		c.stats.rounds++
-		c.store.resume(true) // with a new table, its backfill would mend the loss as well
+		c.store.resume(true) // keep the table: the backfill of a new one would also repair the loss
 		c.store.awaitWrites()
 		loss.happen()
 		c.t.Logf("%s  %s", time.Now().Format("15:04:05.000"), loss.name)
-		sleep(c.t, upTo(c.rng, loss.heals)) // before, while or after it heals
+		sleep(c.t, upTo(c.rng, loss.heals)) // before, during or after the repair
 		c.inject(faultsOf(c.t, "kill -9 of the leader")[0])
 		c.awaitRecovered()
 		c.store.stopWriting()
@@ -34,7 +35,7 @@ func (c *chaos) injectLosses() {
 	}
 }
 
-// loseLog takes log away that the pipeline has not read.
+// loseLog discards WAL or binlog that the pipeline has not read.
 func (c *chaos) loseLog() {
 	for _, id := range nodeIDs {
 		c.kill(c.t, id)
@@ -45,10 +46,10 @@ func (c *chaos) loseLog() {
 	c.start(c.t, nodeIDs...)
 }
 
-// unreadableDeleteSQL deletes rows of the store's table.
+// unreadableDeleteSQL deletes rows of the mirrored table.
 const unreadableDeleteSQL = "DELETE FROM store WHERE id > 200 AND id % 50 = 7"
 
-// The log has another column of the deleted rows in place of their key.
+// deleteUnreadably makes the WAL identify the deleted rows by a column other than their key.
 func (p *postgresDatabase) deleteUnreadably(t testing.TB) {
 	t.Helper()
 	execute(t, p.url, `BEGIN; ALTER TABLE store ADD other BIGINT; UPDATE store SET other = id; ALTER TABLE store ALTER other SET NOT NULL;
@@ -61,7 +62,7 @@ func (m *mysqlDatabase) deleteUnreadably(t testing.TB) {
 	executeMySQL(t, m.server, m.database, "SET binlog_format = STATEMENT; "+unreadableDeleteSQL)
 }
 
-// awaitWrites waits until the application has written some more.
+// awaitWrites waits until the application has run a few more statements.
 func (s *chaosStore) awaitWrites() {
 	before := s.wrote.Load()
 	eventually(s.chaos.t, time.Minute, func() string {

@@ -15,12 +15,14 @@ import (
 // mysqlDatabase is a MySQL or a MariaDB with a load.
 type mysqlDatabase struct{ *mysqlLoad }
 
-// startMySQLDatabase starts a server that gives nobody its log before it is on the disk, as one must whose crash is to lose nothing.
+// startMySQLDatabase starts a server that syncs its binlog before sending it. Without that, a crash
+// could lose published transactions.
 func startMySQLDatabase(t testing.TB, flavour string, rows int) *mysqlDatabase {
 	t.Helper()
 	settings := map[string]string{"sync_binlog": "1", "innodb_flush_log_at_trx_commit": "1"}
 	if flavour == "mariadb" {
-		settings["log_bin_compress"] = "ON" // events that are not short; of a MySQL some writers compress whole transactions
+		// compresses long events; on MySQL, some writers compress whole transactions
+		settings["log_bin_compress"] = "ON"
 	}
 	server := ownMySQL(t, flavour, settings)
 	if err := server.CreateDatabase(t.Context(), chaosName); err != nil {
@@ -65,7 +67,8 @@ func (m *mysqlDatabase) access() appAccess {
 }
 
 func (m *mysqlDatabase) bulkUpdate(ctx context.Context, rng *rand.Rand, begins func(int64)) (bool, error) {
-	s, err := m.join(ctx, -1-rng.IntN(2)) // none of the writers, and compressed or not
+	// an ID that no writer has; odd IDs compress their transactions
+	s, err := m.join(ctx, -1-rng.IntN(2))
 	if err != nil {
 		return false, err
 	}
@@ -81,7 +84,8 @@ func (m *mysqlDatabase) committedAfter(t testing.TB, after int64) []int64 {
 	return ledgerIDsAfter(t, m.server, m.database, after)
 }
 
-// position is the number of a GTID. A position has it as its last one, and is behind it.
+// position returns the sequence number of a GTID. A checkpoint includes its last GTID, so it gets
+// the next number.
 func (m *mysqlDatabase) position(text string) (uint64, error) {
 	n, err := gtidNumber(text)
 	if strings.HasPrefix(text, m.server.Flavour()+":") {
@@ -105,7 +109,8 @@ func (m *mysqlDatabase) endPosition(t testing.TB) uint64 {
 
 func (m *mysqlDatabase) confirmedPosition() func(context.Context) (uint64, error) { return nil }
 
-// reader is the newest of those whom the server sends its log: it may not know yet that one before has gone.
+// reader watches the newest binlog dump thread, because the server may not have noticed yet that an
+// older client has disconnected.
 func (m *mysqlDatabase) reader(t testing.TB) func() string {
 	t.Helper()
 	ask := func() (ids []string) {

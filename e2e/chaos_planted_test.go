@@ -12,7 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
-// TestChaos must fail when the nodes have a planted bug: else it would prove nothing.
+// TestChaos must fail when the nodes have a planted bug. Otherwise it would prove nothing.
 func TestChaos_DetectsPlantedBugs(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	self, err := os.Executable()
@@ -23,15 +23,17 @@ func TestChaos_DetectsPlantedBugs(t *testing.T) {
 	bugs := []string{
 		folder + "skip_barrier.patch",
 		folder + "deposed_commits.patch",
-		folder + "deposed_commits.patch " + folder + "ignore_epoch.patch", // without the first, no deposed holder tries to commit
+		// without the first patch, no deposed leader tries to commit
+		folder + "deposed_commits.patch " + folder + "ignore_epoch.patch",
 		"../internal/backfill/testdata/close_without_sweep.patch",
 	}
 	if os.Getenv(chaosMinutes) == "" {
-		bugs = bugs[:1] // make test takes that one; raftstate's own tests have all of them
+		// a short run tries only the first; the tests of raftstate cover all of its bugs
+		bugs = bugs[:1]
 	}
 	for _, bug := range bugs {
 		t.Run(filepath.Base(bug), func(t *testing.T) {
-			// In a process of its own, whose failure is not ours.
+			// Run in a child process, so that the expected failure does not fail this test.
 			cmd := exec.CommandContext(t.Context(), self, "-test.run=^TestChaos$", "-test.v", "-test.timeout=25m")
 			cmd.Env = append(os.Environ(), plantedBug+"="+bug, chaosMinutes+"=")
 			cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}

@@ -77,7 +77,7 @@ func (p *postgresDatabase) bulkUpdate(ctx context.Context, rng *rand.Rand, begin
 	if err != nil {
 		return false, err
 	}
-	defer func() { _ = conn.Close(ctx) }() // nothing depends on how it goes
+	defer func() { _ = conn.Close(ctx) }() // best effort
 	return p.transact(ctx, conn, rng, func(s *step, ctx context.Context) error {
 		begins(s.id)
 		_, err := s.tx.Exec(ctx, "UPDATE big SET n = n + 1")
@@ -105,7 +105,8 @@ func (p *postgresDatabase) confirmedPosition() func(context.Context) (uint64, er
 	return confirmed(p.url, p.slot)
 }
 
-// reader knows a process of the server by the name that it is given, in which the lease is.
+// reader identifies the WAL sender by its PID, start time and application name, which contains the
+// lease.
 func (p *postgresDatabase) reader(t testing.TB) func() string {
 	t.Helper()
 	ask := func() string {

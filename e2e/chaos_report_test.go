@@ -15,26 +15,27 @@ import (
 	"github.com/kafkasync/kafkasync/consumer"
 )
 
-// chaosStats is what a run has survived.
+// chaosStats holds the statistics of a chaos run.
 type chaosStats struct {
 	rounds            int
 	incidents         []*incident
-	reported          int // of the incidents
+	reported          int // number of incidents that silences has processed
 	transactions      int
 	changes           int
 	repeats           int
-	bulkUpdates, rows int           // large transactions, and what each of them updates
-	loaded            time.Duration // while the load wrote, and servers were away
+	bulkUpdates, rows int           // number of bulk transactions, and rows in each
+	loaded            time.Duration // how long the load ran, including server outages
 	problems          int
 }
 
-// incident is a fault that has happened.
+// incident is a fault that was injected.
 type incident struct {
 	kind, who string
 	at        time.Time
-	alone     bool          // nothing else happened then
-	inside    bool          // while a large transaction was published
-	silence   time.Duration // the longest time after it in which no transaction came into Kafka; 0: not known
+	alone     bool // no other fault was active
+	inside    bool // a bulk transaction was being published
+	// the longest time afterwards without a new transaction in Kafka; 0 if unknown
+	silence time.Duration
 }
 
 func (y *chaosStats) count(transactions, changes, repeats int) {
@@ -43,7 +44,7 @@ func (y *chaosStats) count(transactions, changes, repeats int) {
 	y.repeats += repeats
 }
 
-// silences looks at what a round's faults meant to a consumer.
+// silences records how long each fault of the round interrupted publishing.
 func (y *chaosStats) silences(fresh []time.Time, b *bulkChecker) {
 	for i := y.reported; i < len(y.incidents); i++ {
 		e := y.incidents[i]
@@ -57,7 +58,8 @@ func (y *chaosStats) silences(fresh []time.Time, b *bulkChecker) {
 	y.reported = len(y.incidents)
 }
 
-// longestSilence is the longest time without one of these moments in a span. What lasted beyond it belongs to what came next.
+// longestSilence returns the longest interval between from and until that contains none of the
+// moments. Time after until counts for the next fault.
 func longestSilence(moments []time.Time, from, until time.Time) time.Duration {
 	longest, last := time.Duration(0), from
 	i, _ := slices.BinarySearchFunc(moments, from, time.Time.Compare)
@@ -77,10 +79,10 @@ func (y *chaosStats) logRound(t testing.TB, problems []string) {
 	t.Logf("round %d is judged: %d transactions and %d changes until now, %d repeats, %d problems", y.rounds, y.transactions, y.changes, y.repeats, len(problems))
 }
 
-// rate is how many transactions committed in a second, while the load wrote.
+// rate returns the committed transactions per second of load.
 func (y *chaosStats) rate() float64 { return float64(y.transactions) / y.loaded.Seconds() }
 
-// report is the end of a run, for a person.
+// report returns the human-readable summary of a run.
 func (y *chaosStats) report(w *delayChecker, backfills int) string {
 	var text strings.Builder
 	fmt.Fprintf(&text, "chaos: %d rounds, %d lost or wrong\n", y.rounds, y.problems)
@@ -104,7 +106,7 @@ func (y *chaosStats) report(w *delayChecker, backfills int) string {
 	return text.String()
 }
 
-// of is how often a kind of fault happened, and how long the silences after it were, in order.
+// of returns how often a kind of fault was injected, and the sorted silences that followed.
 func (y *chaosStats) of(kind string) (times, inside int, silences []time.Duration) {
 	for _, e := range y.incidents {
 		if e.kind != kind {
@@ -121,13 +123,14 @@ func (y *chaosStats) of(kind string) (times, inside int, silences []time.Duratio
 	return times, inside, silences
 }
 
-// A run of countsFrom minutes or more counts, or is invalid: with fewer faults of a kind than each it proves too little.
+// A run of at least minValidMinutes fails unless it injected each kind of fault minFaultsPerKind
+// times.
 const (
 	minValidMinutes  = 30
 	minFaultsPerKind = 5
 )
 
-// rare are the kinds of faults that have come less often.
+// rare returns the kinds of fault that were injected fewer than minFaultsPerKind times.
 func (y *chaosStats) rare() (kinds []string) {
 	for _, f := range faults() {
 		if times, _, _ := y.of(f.kind); times < minFaultsPerKind {
@@ -137,7 +140,7 @@ func (y *chaosStats) rare() (kinds []string) {
 	return kinds
 }
 
-// valid fails a run that was long enough to count, and proves too little.
+// valid fails a long run that had too few faults or too little load to prove anything.
 func (y *chaosStats) valid(t testing.TB, minutes int) {
 	t.Helper()
 	const rate = 300
@@ -164,8 +167,8 @@ func (y *chaosStats) valid(t testing.TB, minutes int) {
 	}
 }
 
-// describeDelayers says how each delay stands of which messages are still owed: what every node's status says of it, how far its
-// consumer group is in each partition, and which member has which partitions.
+// describeDelayers describes each delay with missing messages: every node's status, the consumer
+// group's lag per partition, and the partition assignment.
 func (c *chaos) describeDelayers(owed map[time.Duration]map[string]bool) string {
 	var all strings.Builder
 	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
@@ -192,7 +195,7 @@ func (c *chaos) describeDelayers(owed map[time.Duration]map[string]bool) string 
 	return all.String()
 }
 
-// describeGroup returns the state of a consumer group, and the partitions of each member.
+// describeGroup returns the state of a consumer group and the partitions of each member.
 func describeGroup(ctx context.Context, brokers, group string) (string, error) {
 	client, err := kgo.NewClient(kgo.SeedBrokers(brokers))
 	if err != nil {

@@ -13,11 +13,12 @@ import (
 	"github.com/kafkasync/kafkasync/internal/api"
 )
 
-// storeRows is how many rows the table of a store has at most.
+// storeRows is the maximum number of rows in the mirrored table.
 const storeRows = 10_000
 
-// chaosStore is an application that keeps a mirror of a table. Again and again another table replaces that table, and the WAL or binlog
-// has none of the new rows: they are a gap, which closes while faults happen. Closing takes minutes, and so several rounds.
+// chaosStore is an application that mirrors a table. The table is repeatedly replaced by one whose
+// rows are not in the WAL or binlog. That opens a gap, which must close while faults happen.
+// Closing takes minutes, and so several rounds.
 type chaosStore struct {
 	*mirror
 
@@ -25,10 +26,10 @@ type chaosStore struct {
 	write    func(ctx context.Context, sql string) error
 	rounds   int
 	verified bool          // the current table has been compared with the mirror
-	stop     chan struct{} // ends the writer
+	stop     chan struct{} // stops the writer
 	wait     sync.WaitGroup
 	wrote    atomic.Int64 // statements in this round
-	failed   error        // the last one
+	failed   error        // the last write error
 }
 
 func newChaosStore(c *chaos) *chaosStore {
@@ -42,7 +43,8 @@ func newChaosStore(c *chaos) *chaosStore {
 	return s
 }
 
-// beginRound writes to the table until rest. Inserts would postpone the sweep of a replaced table, so only its first round has them.
+// beginRound writes to the table until stopWriting. Inserts would postpone the sweep of a replaced
+// table, so only the table's first round has them.
 func (s *chaosStore) beginRound() {
 	s.chaos.t.Helper()
 	first := s.verified
@@ -52,7 +54,7 @@ func (s *chaosStore) beginRound() {
 	s.resume(first)
 }
 
-// endRound judges the table if its gap is closed.
+// endRound verifies the mirror if the table's gap is closed.
 func (s *chaosStore) endRound() {
 	s.chaos.t.Helper()
 	if s.openGaps() == 0 {
@@ -60,9 +62,9 @@ func (s *chaosStore) endRound() {
 	}
 }
 
-// replaceTable replaces the table. Postgres does not send the rows, because the table has never been in
-// the publication when they are committed. On MySQL a rule leaves them out as long as the table is a draft. Some rows of the
-// last table are gone, of which only the end of the backfill tells.
+// replaceTable replaces the table with one whose rows are not published. On Postgres the table is
+// not yet in the publication when the rows commit; on MySQL a rule skips the table "draft". Some
+// rows of the old table are gone, which only the backfill's sweep reveals.
 func (s *chaosStore) replaceTable() {
 	c := s.chaos
 	c.t.Helper()
@@ -72,7 +74,7 @@ func (s *chaosStore) replaceTable() {
 		DROP TABLE IF EXISTS store; ALTER TABLE draft RENAME TO store`, insertSQL("draft", 1, storeRows), permanentRows, s.rounds%9, s.rounds)))
 }
 
-// resume writes to the table until rest.
+// resume writes to the table until stopWriting.
 func (s *chaosStore) resume(inserts bool) {
 	s.stop = make(chan struct{})
 	s.wrote.Store(0)
@@ -80,7 +82,8 @@ func (s *chaosStore) resume(inserts bool) {
 	s.wait.Go(func() { s.disturb(rng, inserts) })
 }
 
-// disturb updates rows. With inserts, it also deletes rows and inserts half of them again. Failures are ignored: the database may be down.
+// disturb updates rows. With inserts, it also deletes rows and inserts half of them again. Failures
+// are ignored: the database may be down.
 func (s *chaosStore) disturb(rng *rand.Rand, inserts bool) {
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
@@ -102,7 +105,7 @@ func (s *chaosStore) disturb(rng *rand.Rand, inserts bool) {
 	}
 }
 
-// stopWriting ends the writing, and says how far the gap has come under the faults.
+// stopWriting stops the writer and logs how many gaps are still open.
 func (s *chaosStore) stopWriting() {
 	c := s.chaos
 	c.t.Helper()
@@ -119,11 +122,12 @@ func (s *chaosStore) openGaps() int {
 	return len(gaps) - len(s.without(gaps))
 }
 
-// verify waits until the mirror equals the table, which it does only after the backfill of the gap, and the gap is closed.
+// verify waits until the mirror equals the table, which needs the gap's backfill, and until the gap
+// is closed.
 func (s *chaosStore) verify() {
 	c := s.chaos
 	c.t.Helper()
-	const limit = 8 * time.Minute // a table rests between two repairs, and here one follows the other
+	const limit = 8 * time.Minute // consecutive repairs of a table are separated by a pause
 	s.awaitEqual(c.t, limit)
 	eventually(c.t, limit, func() string {
 		status, err := c.any().status(c.t.Context())
@@ -138,7 +142,7 @@ func (s *chaosStore) verify() {
 	s.verified = true
 }
 
-// without leaves out the gaps of the table.
+// without returns the gaps of all other tables.
 func (s *chaosStore) without(gaps []api.Gap) []api.Gap {
 	return slices.DeleteFunc(slices.Clone(gaps), func(g api.Gap) bool { return g.Table == s.table })
 }

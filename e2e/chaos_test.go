@@ -14,26 +14,26 @@ import (
 	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
-// chaos is an arena in which faults happen, round after round. After each round everything is healed, the load rests,
-// and all that is in Kafka since the last one is held against what the load remembers.
+// chaos injects faults into a cluster, in rounds. After each round it ends all faults, stops the
+// load, and compares the round's Kafka messages with the ledger.
 type chaos struct {
 	*chaosCluster
 
 	rng           *rand.Rand
 	bulks         *bulkChecker
 	backfills     *backfillChecker
-	faulty        map[string]bool // nodes that something is being done to
-	servers       int             // that are away
-	cuts          int             // of the lines, that last
-	lost          bool            // what is on one of the disks, until all nodes are well again
-	configVersion int             // version that was rolled out last
-	deck          []fault         // whose turn comes next
+	faulty        map[string]bool // nodes that a fault affects
+	servers       int             // number of servers that are down
+	cuts          int             // number of active network cuts
+	lost          bool            // a node has lost its data and not yet caught up
+	configVersion int             // the version that was rolled out last
+	deck          []fault         // the faults that come next
 	store         *chaosStore
 	auditor       *auditor
 	stats         *chaosStats
 }
 
-// The rows of the large transaction, and the writers beside it.
+// Sizes of the bulk transaction, and the number of concurrent writers.
 const (
 	chaosRows    = 1_000_000
 	shortRows    = 150_000
@@ -41,13 +41,14 @@ const (
 	chaosWriters = 7
 )
 
-// Variables of the environment for TestChaos.
+// Environment variables of TestChaos.
 const (
-	chaosMinutes = "E2E_CHAOS_MINUTES" // how long it goes on, at random
-	plantedBug   = "E2E_PLANTED_BUG"   // the patches of a bug that the nodes have
+	chaosMinutes = "E2E_CHAOS_MINUTES" // duration of a run with random faults
+	plantedBug   = "E2E_PLANTED_BUG"   // patches to build the nodes with
 )
 
-// TestChaos takes every fault once, in a fixed order, unless it is told to go on: see `make chaos`.
+// TestChaos injects every fault once, in a fixed order. `make chaos` runs it longer, with random
+// faults.
 func TestChaos(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	minutes := number(t, chaosMinutes, 0)
@@ -70,7 +71,8 @@ func TestChaos(t *testing.T) {
 	c.stats.valid(t, minutes)
 }
 
-// A MySQL and a MariaDB take the faults that have most to do with their log. E2E_CHAOS_SOURCE lets TestChaos have all of them.
+// MySQL and MariaDB get the faults that matter most for the binlog. To give them all faults, run
+// TestChaos with E2E_CHAOS_SOURCE.
 func TestChaos_MySQLAndMariaDB(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	for _, source := range []string{"mysql", "mariadb"} {
@@ -83,7 +85,7 @@ func TestChaos_MySQLAndMariaDB(t *testing.T) {
 	}
 }
 
-// newChaos starts the cluster. The large table is filled before anybody looks.
+// newChaos starts the cluster. The large table is filled before capture begins.
 func newChaos(t testing.TB, f flavour, source string, rows int) *chaos {
 	t.Helper()
 	c := &chaos{faulty: map[string]bool{}, stats: &chaosStats{rows: rows}}
@@ -98,7 +100,7 @@ func newChaos(t testing.TB, f flavour, source string, rows int) *chaos {
 	return c
 }
 
-// runEachOnce has each of these faults once, and is over soon.
+// runEachOnce injects each of the faults once, briefly.
 func (c *chaos) runEachOnce(all []fault) {
 	c.t.Helper()
 	for i := range all {
@@ -110,7 +112,8 @@ func (c *chaos) runEachOnce(all []fault) {
 	}
 }
 
-// runRandom draws faults until the time is over, and every kind of them has come as often as it has to.
+// runRandom injects random faults until the time is up and, in a long run, every kind has reached
+// its minimum count.
 func (c *chaos) runRandom(minutes int) {
 	c.t.Helper()
 	for until := time.Now().Add(time.Duration(minutes) * time.Minute); time.Now().Before(until) || minutes >= minValidMinutes && len(c.stats.rare()) > 0; {
@@ -118,7 +121,7 @@ func (c *chaos) runRandom(minutes int) {
 	}
 }
 
-// draw takes faults like cards, so that each kind has its turn.
+// draw takes faults from a shuffled deck, so that each kind gets its turn.
 func (c *chaos) draw(n int) (cards []fault) {
 	for len(c.deck) < n {
 		more := faults()
@@ -129,7 +132,7 @@ func (c *chaos) draw(n int) (cards []fault) {
 	return cards
 }
 
-// round lets the load in, does the faults, heals everything and judges.
+// round starts the load, injects the faults, waits for recovery and verifies the result.
 func (c *chaos) round(cards []fault, bulk, overlapping bool) {
 	c.t.Helper()
 	c.stats.rounds++
@@ -153,7 +156,8 @@ func (c *chaos) round(cards []fault, bulk, overlapping bool) {
 		}
 		c.inject(first, cards[:inner]...)
 		cards = cards[inner:]
-		if !overlapping || c.rng.IntN(3) > 0 { // else the next one comes while the cluster still recovers
+		// otherwise the next fault hits while the cluster is still recovering
+		if !overlapping || c.rng.IntN(3) > 0 {
 			c.awaitRecovered()
 		}
 	}
@@ -167,15 +171,16 @@ func (c *chaos) round(cards []fault, bulk, overlapping bool) {
 	c.store.endRound()
 }
 
-// awaitRecovered waits until all nodes are well and have everything.
+// awaitRecovered waits until all nodes are healthy and have caught up.
 func (c *chaos) awaitRecovered() {
 	c.t.Helper()
 	c.awaitHealthy(c.t)
 	c.lost = false
 }
 
-// awaitPublished waits until all that was written until now is published, unless the pipeline has stopped. A busy machine takes
-// minutes to send a large transaction again, so time alone is no problem: two minutes without a message are one.
+// awaitPublished waits until everything written so far is published, and fails if the pipeline
+// stops. A busy machine takes minutes to resend a bulk transaction, so the deadline is long, but
+// two minutes without progress fail the test.
 func (c *chaos) awaitPublished() {
 	c.t.Helper()
 	end := c.db.endPosition(c.t)
@@ -211,10 +216,11 @@ func (c *chaos) awaitPublished() {
 	})
 }
 
-// inject does something, and others while it lasts.
+// inject injects a fault, and further faults while the first one lasts.
 func (c *chaos) inject(f fault, meanwhile ...fault) {
 	c.t.Helper()
-	alone := c.noFaultActive() && !c.lost && len(meanwhile) == 0 // who has lost his data is no help until he has it again
+	// A node that lost its data does not count toward a quorum until it has caught up.
+	alone := c.noFaultActive() && !c.lost && len(meanwhile) == 0
 	e := &incident{kind: f.kind, at: time.Now(), alone: alone}
 	who, undo := f.inject(c)
 	if who == "" {
@@ -234,13 +240,14 @@ func (c *chaos) inject(f fault, meanwhile ...fault) {
 	}
 	sleep(c.t, f.minDuration+upTo(c.rng, f.maxDuration-f.minDuration))
 	if alone && f.tolerated {
-		c.awaitPublished() // the others go on without it
+		c.awaitPublished() // the other nodes must keep publishing
 	}
 	undo()
 	c.t.Logf("%s  %s: %s: that is over", time.Now().Format("15:04:05.000"), f.kind, who)
 }
 
-// bulkUpdate updates every row of the large table, and returns when a part of that is in Kafka.
+// bulkUpdate updates every row of the large table, and returns once some of the messages are in
+// Kafka.
 func (c *chaos) bulkUpdate() {
 	c.t.Helper()
 	before := endOffsets(c.t, c.brokers, c.bulks.topic).total()
@@ -258,7 +265,7 @@ func (c *chaos) bulkUpdate() {
 	})
 }
 
-// end lets all delay messages come, and reports.
+// end waits for all delay messages and logs the report.
 func (c *chaos) end() {
 	c.t.Helper()
 	c.auditor.awaitDelayMessages()
@@ -270,7 +277,7 @@ func (c *chaos) end() {
 	}
 }
 
-// currentLeader is who leads now, as one of the nodes says that nothing is done to; "" if none knows.
+// currentLeader returns the leader as a healthy node reports it, or "" if none knows.
 func (c *chaos) currentLeader() string {
 	ctx, cancel := context.WithTimeout(c.t.Context(), time.Second)
 	defer cancel()
@@ -282,7 +289,7 @@ func (c *chaos) currentLeader() string {
 	return ""
 }
 
-// healthyNodes are the nodes that nothing is done to.
+// healthyNodes returns the running nodes that no fault affects.
 func (c *chaos) healthyNodes() (ids []string) {
 	for _, id := range slices.Sorted(maps.Keys(c.nodes)) {
 		if !c.faulty[id] {
@@ -292,7 +299,8 @@ func (c *chaos) healthyNodes() (ids []string) {
 	return ids
 }
 
-// pickLeader picks the leader, or any node if nobody can say who that is; "" if something is done to all of them.
+// pickLeader returns the leader, or a random healthy node if the leader is unknown or faulty. It
+// returns "" if no node is healthy.
 func (c *chaos) pickLeader() string {
 	leader, ids := c.currentLeader(), c.healthyNodes()
 	switch {
@@ -305,7 +313,7 @@ func (c *chaos) pickLeader() string {
 	}
 }
 
-// pickFollower picks a node that does not lead.
+// pickFollower returns a random healthy follower, or "".
 func (c *chaos) pickFollower() string {
 	leader := c.currentLeader()
 	ids := slices.DeleteFunc(c.healthyNodes(), func(id string) bool { return id == leader })
@@ -315,7 +323,7 @@ func (c *chaos) pickFollower() string {
 	return ids[c.rng.IntN(len(ids))]
 }
 
-// pickNode picks the leader or another one.
+// pickNode returns the leader or a follower, with equal probability.
 func (c *chaos) pickNode() string {
 	if c.rng.IntN(2) == 0 {
 		return c.pickLeader()

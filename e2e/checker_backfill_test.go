@@ -10,11 +10,12 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// backfillChecker collects the messages of the backfills of the large table, whose rows are never deleted. A backfill must
-// publish every row between its first sequence number and its sweep, also if faults interrupt it.
+// backfillChecker collects the messages of the backfills of the large table, whose rows are never
+// deleted. A backfill must publish every row between its first sequence number and its sweep, even
+// if faults interrupt it.
 type backfillChecker struct {
 	rows       int
-	sent       []sentRow // rows without a change, since the last audit
+	sent       []sentRow // backfill messages since the last audit
 	sweeps     []kafkasync.Message
 	verified   int
 	violations []string
@@ -38,7 +39,7 @@ func (f *backfillChecker) take(m *message) {
 	}
 }
 
-// problems is what was wrong since the last call. No backfill is under way.
+// problems returns the violations since the last call. No backfill may be running.
 func (f *backfillChecker) problems() []string {
 	wrong := f.violations
 	if len(f.sweeps) == 0 {
@@ -66,7 +67,8 @@ func (f *backfillChecker) problems() []string {
 	return wrong
 }
 
-// startBackfill starts a backfill of the large table. Its rate makes it last for some seconds, so that faults come in its middle.
+// startBackfill starts a backfill of the large table. Its rate makes it last several seconds, so
+// that faults interrupt it.
 func (c *chaos) startBackfill() {
 	c.t.Helper()
 	if out, errs, code := c.any().command(c.t, "backfill", "start", chaosName, "--table", "*.big", "--rate", strconv.Itoa(c.backfills.rows/8)); code != 0 {
@@ -74,7 +76,8 @@ func (c *chaos) startBackfill() {
 	}
 }
 
-// awaitBackfills waits until no backfill is under way. It goes on where it was, so it needs no longer than undisturbed.
+// awaitBackfills waits until no backfill is running. An interrupted backfill resumes where it
+// stopped, so faults add no work.
 func (c *chaos) awaitBackfills() {
 	c.t.Helper()
 	eventually(c.t, 10*time.Minute, func() string {
@@ -95,7 +98,7 @@ func (c *chaos) awaitBackfills() {
 	})
 }
 
-// A judge that never finds anything would let every run pass.
+// A checker that never finds anything would let every run pass.
 func TestBackfillChecker_DetectsSkippedRows(t *testing.T) {
 	msg := func(id string, seq, sweep int64) message {
 		return message{Message: kafkasync.Message{Topic: "big", Key: []byte(id), Op: kafkasync.Refreshed, Seq: seq, Sweep: sweep}}

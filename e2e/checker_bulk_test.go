@@ -8,28 +8,30 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// bulkChecker are transactions that update every row of one large table, whose keys are 1 to rows: too many for the ledger to hold each.
+// bulkChecker checks transactions that update every row of one large table, with the keys 1 to
+// rows. These transactions are too large for the ledger.
 type bulkChecker struct {
 	topic      string
 	rows       int
-	began      map[int64]bool           // transactions that did it, committed or not
-	progress   map[uint64]*bulkProgress // by place
+	began      map[int64]bool           // the bulk transactions, committed or not
+	progress   map[uint64]*bulkProgress // by position
 	violations []string
 }
 
-// bulkProgress is what is in Kafka of one of them.
+// bulkProgress records which messages of one bulk transaction are in Kafka.
 type bulkProgress struct {
-	seen        []uint64 // a bit for each row
-	left        int
-	messages    int
-	first, done time.Time // of the first message, and of the last one that was still missing
+	seen     []uint64 // a bit for each row
+	left     int
+	messages int
+	// append times of the first message, and of the one that completed the transaction
+	first, done time.Time
 }
 
 func newBulkChecker(topic string, rows int) *bulkChecker {
 	return &bulkChecker{topic: topic, rows: rows, began: map[int64]bool{}, progress: map[uint64]*bulkProgress{}}
 }
 
-// take takes an instant message of the table.
+// take records an instant message of the table.
 func (b *bulkChecker) take(m *message, lsn uint64) {
 	id, err := strconv.Atoi(string(m.Key))
 	if err != nil || id < 1 || id > b.rows || m.Op != kafkasync.Updated {
@@ -52,7 +54,8 @@ func (b *bulkChecker) take(m *message, lsn uint64) {
 	}
 }
 
-// completed is when the last message of a transaction at this place was in Kafka, if it is one of these.
+// completed returns when the bulk transaction at lsn was completely in Kafka, or a description of
+// what is wrong. For other transactions it returns zero values.
 func (b *bulkChecker) completed(lsn uint64, tx int64) (at time.Time, wrong string) {
 	if b == nil {
 		return time.Time{}, ""
@@ -71,7 +74,8 @@ func (b *bulkChecker) completed(lsn uint64, tx int64) (at time.Time, wrong strin
 	return s.done, ""
 }
 
-// unknownPositions are the places at which no transaction is known, now or from before.
+// unknownPositions returns the positions of bulk messages that belong to no transaction of this or
+// an earlier round.
 func (b *bulkChecker) unknownPositions(txs map[string]*publishedTx, earlier map[uint64]bool) (found []uint64) {
 	if b == nil {
 		return nil
@@ -88,7 +92,7 @@ func (b *bulkChecker) unknownPositions(txs map[string]*publishedTx, earlier map[
 	return found
 }
 
-// activeAt finds the sweep that was under way then.
+// activeAt returns the bulk transaction that was being published at the given time, or nil.
 func (b *bulkChecker) activeAt(at time.Time) *bulkProgress {
 	for _, s := range b.progress {
 		if s.first.Before(at) && at.Before(s.done) {

@@ -10,22 +10,22 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// delayChecker follows every row from its instant messages to the delay message that heals what went wrong with them.
+// delayChecker checks that each instant message is followed by a delay message for its row.
 type delayChecker struct {
 	pending    map[row][]pendingDelay
 	violations []string
 	count      int             // delay messages
-	superseded int             // instant messages for which that of a later one stood in
-	late       []time.Duration // of those that came for a message of their own, for the first time
+	superseded int             // instant messages covered by the delay message of a later one
+	late       []time.Duration // lateness of the first delay message of each instant message
 }
 
-// row is one row as Kafka shows it.
+// row identifies a row in Kafka.
 type row struct {
 	topic, key string
 	partition  int32
 }
 
-// pendingDelay is an instant message that was not sent again yet.
+// pendingDelay is an instant message whose delay message has not arrived.
 type pendingDelay struct {
 	seq      int64
 	lsn      uint64
@@ -38,7 +38,7 @@ func newDelayChecker() *delayChecker { return &delayChecker{pending: map[row][]p
 
 func rowOf(m *message) row { return row{m.Topic, string(m.Key), m.Partition} }
 
-// instant takes an instant message.
+// instant records an instant message.
 func (w *delayChecker) instant(m *message, lsn uint64) {
 	if m.Delay > 0 {
 		r := rowOf(m)
@@ -46,7 +46,7 @@ func (w *delayChecker) instant(m *message, lsn uint64) {
 	}
 }
 
-// delayed takes a delay message, which pays all that is owed of its row up to its seq.
+// delayed records a delay message, which covers all pending messages of its row up to its seq.
 func (w *delayChecker) delayed(m *message, lsn uint64) {
 	w.count++
 	r := rowOf(m)
@@ -80,14 +80,14 @@ func (w *delayChecker) compare(m *message, lsn uint64, d pendingDelay) {
 	w.late = append(w.late, late)
 }
 
-// problems is what was wrong since the last call.
+// problems returns the violations since the last call.
 func (w *delayChecker) problems() []string {
 	wrong := w.violations
 	w.violations = nil
 	return wrong
 }
 
-// missing says of what there is no delay message that had to be there by then.
+// missing reports the delay messages that were due before by and have not arrived.
 func (w *delayChecker) missing(by time.Time) (problems []string) {
 	for r, all := range w.pending {
 		for _, d := range all {
@@ -99,7 +99,7 @@ func (w *delayChecker) missing(by time.Time) (problems []string) {
 	return problems
 }
 
-// pendingTopics is on which topics messages with which delay have no delay message yet.
+// pendingTopics returns, by delay, the topics that still lack delay messages.
 func (w *delayChecker) pendingTopics() map[time.Duration]map[string]bool {
 	found := map[time.Duration]map[string]bool{}
 	for r, all := range w.pending {
@@ -113,7 +113,7 @@ func (w *delayChecker) pendingTopics() map[time.Duration]map[string]bool {
 	return found
 }
 
-// lateness is how late they were: the median, and the 99th and 99.9th of a hundred.
+// lateness returns the 50th, 99th and 99.9th percentiles of lateness.
 func (w *delayChecker) lateness() [3]time.Duration {
 	if len(w.late) == 0 {
 		return [3]time.Duration{}
@@ -125,7 +125,7 @@ func (w *delayChecker) lateness() [3]time.Duration {
 	return [3]time.Duration{at(0.5), at(0.99), at(0.999)}
 }
 
-// A judge that never finds anything would let every run pass.
+// A checker that never finds anything would let every run pass.
 func TestDelayChecker_DetectsMissingAndEarlyMessages(t *testing.T) {
 	begin := time.UnixMilli(1_700_000_000_000)
 	msg := func(key string, seq int64, ms int) message {

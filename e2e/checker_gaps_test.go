@@ -11,31 +11,31 @@ import (
 	"github.com/kafkasync/kafkasync/internal/api"
 )
 
-// span is a range of the log, without its end.
+// span is a half-open range of WAL positions.
 type span struct{ from, to uint64 }
 
 func (s span) holds(lsn uint64) bool { return s.from <= lsn && lsn < s.to }
 
-// tableLifetime is a table from its creation, or the beginning of the run, to when it was dropped.
+// tableLifetime covers a table from its creation, or the start of the run, until it is dropped.
 type tableLifetime struct {
-	created uint64 // no commit of it lies before this place; 0: it was there from the start
-	dropped uint64 // all of them do before this one; 0: it is still there
-	gaps    []span // that were registered, as of its end
+	created uint64 // no commit to the table precedes this position; 0 if it existed from the start
+	dropped uint64 // all commits to the table precede this position; 0 if it still exists
+	gaps    []span // the gaps that were recorded when it was dropped
 }
 
-// covered reports whether the table is known to have been covered in this life:
-// a table that came later is covered from the end of a gap on.
+// covered reports whether the table is known to have been captured in this lifetime. A table
+// created during the run is captured from the end of a gap.
 func (l *tableLifetime) covered() bool {
 	return l.created == 0 || slices.ContainsFunc(l.gaps, func(g span) bool { return g.to > l.created })
 }
 
-// excuses reports whether a commit of the table need not be in Kafka. Who drops
-// a table before it was ever covered gets nothing.
+// excuses reports whether a commit to the table may be missing from Kafka. A table that is dropped
+// before it was ever captured need not have any message.
 func (l *tableLifetime) excuses(lsn uint64) bool {
 	return !l.covered() && l.dropped != 0 || slices.ContainsFunc(l.gaps, func(g span) bool { return g.holds(lsn) })
 }
 
-// gapExemptions says which changes of a table need not be in Kafka, because a gap names them.
+// gapExemptions says which changes may be missing from Kafka because a gap covers them.
 type gapExemptions map[string][]tableLifetime // by topic
 
 func (e gapExemptions) at(topic string, lsn uint64) bool {
@@ -47,7 +47,7 @@ func (e gapExemptions) at(topic string, lsn uint64) bool {
 	return false
 }
 
-// add begins to write to a table that was created, again or for the first time.
+// add starts writing to a table that was created or recreated.
 func (l *load) add(k *loadTable, born uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -58,14 +58,14 @@ func (l *load) add(k *loadTable, born uint64) {
 	}
 }
 
-// interrupt notes that a table must have a gap that ends behind a place.
+// interrupt records that a table must have a gap that ends after the position at.
 func (l *load) interrupt(name string, at uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.lives[name] = []tableLifetime{{created: at}}
 }
 
-// remove ends the writing to a table.
+// remove stops writing to a table.
 func (l *load) remove(k *loadTable) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -78,7 +78,7 @@ func (l *load) table(name string) *loadTable {
 	return l.active[slices.IndexFunc(l.active, func(k *loadTable) bool { return k.name == name })]
 }
 
-// changeable lists the tables that there are, and that may have gaps.
+// changeable lists the existing tables that may have gaps.
 func (l *load) changeable() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -91,7 +91,7 @@ func (l *load) changeable() []string {
 	return names
 }
 
-// end notes that a table was dropped, with the gaps that it had.
+// end records that a table was dropped, with the gaps that it had.
 func (l *load) end(name string, gaps []span, ended uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -102,7 +102,7 @@ func (l *load) end(name string, gaps []span, ended uint64) {
 	last.gaps, last.dropped = gaps, ended
 }
 
-// present returns the present life of a table.
+// present returns the current lifetime of a table.
 func (l *load) present(name string) tableLifetime {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -112,8 +112,8 @@ func (l *load) present(name string) tableLifetime {
 	return tableLifetime{}
 }
 
-// excuses gives every table that is still there the gaps that are registered, and
-// returns what they excuse. A gap of a table that nobody touched is a problem.
+// excuses assigns the recorded gaps to the existing tables, and returns the resulting exemptions. A
+// gap of a table that the test has not altered is a violation.
 func (c *writerPool) excuses(gaps []api.Gap) (gapExemptions, []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -141,7 +141,7 @@ func (c *writerPool) excuses(gaps []api.Gap) (gapExemptions, []string) {
 	return out, problems
 }
 
-// spansOf returns the gaps of a table. One that has no end yet is an error.
+// spansOf returns the gaps of a table. A gap that has no end yet is an error.
 func spansOf(gaps []api.Gap, name string) ([]span, error) {
 	var spans []span
 	for _, g := range gaps {
@@ -164,12 +164,12 @@ func spansOf(gaps []api.Gap, name string) ([]span, error) {
 	return spans, nil
 }
 
-// lsnOf returns the place in a position.
+// lsnOf returns the LSN of a Postgres position.
 func lsnOf(position string) (uint64, error) {
 	return parseLSN(position[strings.LastIndexByte(position, ':')+1:])
 }
 
-// uncovered says which table of the load is not covered in its present life, if any.
+// uncovered returns a problem unless the table is captured in its current lifetime.
 func (s *site) uncovered(ctx context.Context, l *load, name string) string {
 	status, err := s.status(ctx)
 	if err != nil {
@@ -188,7 +188,7 @@ func (s *site) uncovered(ctx context.Context, l *load, name string) string {
 	return ""
 }
 
-// awaitCovered waits until every table of the load that there is, is covered.
+// awaitCovered waits until every existing table of the load is captured.
 func (s *site) awaitCovered(t testing.TB, l *load) {
 	t.Helper()
 	for _, name := range l.changeable() {

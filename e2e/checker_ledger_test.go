@@ -11,8 +11,8 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// change is what one message says. A truncate has no key; it goes to every
-// partition, which stands in its place.
+// change is the content of one message. A truncate has no key and goes to every partition, so the
+// partition stands in for its key.
 type change struct {
 	topic, key string
 	op         kafkasync.Op
@@ -20,7 +20,7 @@ type change struct {
 
 func (c change) String() string { return fmt.Sprintf("%s of %q on %s", c.op, c.key, c.topic) }
 
-// changes counts what a transaction does. A row that is changed twice leads to two messages.
+// changes counts the changes of a transaction. A row that is changed twice produces two messages.
 type changes map[change]int
 
 // outcome is how a transaction ended, as its writer knows it.
@@ -32,8 +32,8 @@ const (
 	unknown // the connection broke during COMMIT
 )
 
-// ledger is what the writers remember. Every transaction inserts its number into
-// a captured table of the same name, which ties its position in the log to what it did.
+// ledger records what the writers did. Every transaction also inserts its ID into the captured
+// table "ledger", which ties its WAL or binlog position to its recorded changes.
 type ledger struct {
 	mu      sync.Mutex
 	did     map[int64]changes
@@ -56,8 +56,8 @@ func (l *ledger) size() int {
 	return len(l.did)
 }
 
-// resolve compares the memory with the numbers that the database holds, and
-// returns the transactions that count.
+// resolve compares the ledger with the transaction IDs in the database, and returns the
+// transactions that committed.
 func (l *ledger) resolve(held []int64) (map[int64]changes, []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -78,41 +78,42 @@ func (l *ledger) resolve(held []int64) (map[int64]changes, []string) {
 	return settled, problems
 }
 
-// sample is a place in the log that was seen to be given up, and when at the latest.
+// sample is an observed checkpoint or confirmed position, and a time by which it was reached.
 type sample struct {
 	what string
 	lsn  uint64
 	at   time.Time
 }
 
-// evidence is all that is needed to judge a run.
+// evidence is everything needed to verify a run.
 type evidence struct {
 	ledgerTopic string
-	lsn         func(pos string) (uint64, error) // the order of places; nil: of a Postgres
+	lsn         func(pos string) (uint64, error) // orders positions; nil for Postgres LSNs
 	committed   map[int64]changes
-	messages    []message // each partition in its order
+	messages    []message // in offset order within each partition
 	samples     []sample
-	runs        int             // processes and runs of the pipeline that wrote the messages
-	excused     gapExemptions   // what need not be there
-	earlier     map[uint64]bool // places that were judged before: what comes of them once more is a repeat
-	bulks       *bulkChecker    // transactions that are too large for the ledger; may be nil
-	verified    verifiedCounts  // filled by the verdict
-	spared      int             // changes that a gap names; by the verdict
-	missing     int             // those of them that are not there indeed
+	runs        int           // number of pipeline starts that wrote the messages
+	excused     gapExemptions // changes that may be missing
+	// positions verified in earlier rounds; further messages for them are duplicates
+	earlier  map[uint64]bool
+	bulks    *bulkChecker   // transactions that are too large for the ledger; may be nil
+	verified verifiedCounts // set by verdict
+	spared   int            // changes inside a gap; set by verdict
+	missing  int            // how many of those are really missing
 }
 
-// verifiedCounts counts the changes that had to be in Kafka, and were looked for there.
+// verifiedCounts counts the changes that had to be in Kafka, by topic and operation.
 type verifiedCounts map[string]map[kafkasync.Op]int
 
-// publishedTx is a transaction as Kafka shows it.
+// publishedTx is a transaction as it appears in Kafka.
 type publishedTx struct {
 	lsn    uint64
 	tx     int64
-	named  bool // a row of the ledger says which transaction this is
+	named  bool // a message of the ledger table identifies the transaction
 	copies map[change][]time.Time
 }
 
-// verdict returns what contradicts the guarantees; nothing if they were kept.
+// verdict returns the violations of the delivery guarantees.
 func (e *evidence) verdict() []string {
 	txs, problems := e.transactions()
 	whole, lost := e.compare(txs)
@@ -126,7 +127,7 @@ func (e *evidence) verdict() []string {
 	return append(problems, e.early(whole)...)
 }
 
-// transactions groups the messages by their position in the log.
+// transactions groups the messages by position.
 func (e *evidence) transactions() (map[string]*publishedTx, []string) {
 	var problems []string
 	txs := map[string]*publishedTx{}
@@ -167,14 +168,14 @@ func (e *evidence) transactions() (map[string]*publishedTx, []string) {
 	return txs, problems
 }
 
-// completedTx is a transaction and the time at which the last of its messages was first in Kafka.
+// completedTx is a transaction and the time at which Kafka first had all of its messages.
 type completedTx struct {
 	lsn uint64
 	tx  int64
 	at  time.Time
 }
 
-// compare holds every transaction against its messages: none may be missing, none be made up.
+// compare checks each transaction against its messages: none may be missing, and none may be extra.
 func (e *evidence) compare(txs map[string]*publishedTx) ([]completedTx, []string) {
 	var problems []string
 	var whole []completedTx
@@ -237,10 +238,10 @@ func (p verifiedCounts) add(c change, n int) {
 	p[c.topic][c.op] += n
 }
 
-// early finds the moments at which log was given up although something of it was not in Kafka yet.
+// early finds positions that were confirmed before all earlier transactions were in Kafka.
 func (e *evidence) early(whole []completedTx) []string {
 	slices.SortFunc(whole, func(a, b completedTx) int { return cmp.Compare(a.lsn, b.lsn) })
-	slowest := make([]completedTx, len(whole)) // up to each place
+	slowest := make([]completedTx, len(whole)) // the last to complete among whole[:i+1]
 	for i, c := range whole {
 		if i > 0 && slowest[i-1].at.After(c.at) {
 			c = slowest[i-1]
@@ -249,7 +250,8 @@ func (e *evidence) early(whole []completedTx) []string {
 	}
 	var problems []string
 	for _, s := range e.samples {
-		// A transaction is given up by every place behind its commit record, which lies at its lsn.
+		// A position confirms every transaction whose commit record, at its lsn, precedes the
+		// position.
 		n, _ := slices.BinarySearchFunc(whole, s.lsn, func(c completedTx, lsn uint64) int { return cmp.Compare(c.lsn, lsn) })
 		if n > 0 && slowest[n-1].at.After(s.at) {
 			problems = append(problems, fmt.Sprintf("%s was at %s by %s, but transaction %d at %s was not in Kafka before %s: EARLY",

@@ -10,7 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/api"
 )
 
-// A judge that never finds anything would let every run pass.
+// A checker that never finds anything would let every run pass.
 func TestVerdict_DetectsEveryViolatedGuarantee(t *testing.T) {
 	begin := time.UnixMilli(1_700_000_000_000)
 	at := func(ms int) time.Time { return begin.Add(time.Duration(ms) * time.Millisecond) }
@@ -39,7 +39,7 @@ func TestVerdict_DetectsEveryViolatedGuarantee(t *testing.T) {
 				msg("items", "", 't', 5, 24, "0/B", 30),
 			},
 			samples: []sample{
-				{"the slot", 0xA, at(0)}, // its commit record is still wanted
+				{"the slot", 0xA, at(0)}, // its commit record is not confirmed yet
 				{"the slot", 0xB, at(7)},
 				{"the slot", 0xC, at(9)},
 			},

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// orderChecker looks at each partition as it is read: seq only ever grows, and the log is gone
-// through from a place before only when a run has begun anew.
+// orderChecker checks each partition as it is read: seq always grows, and the position moves
+// backwards only when the pipeline restarts.
 type orderChecker struct {
 	last       map[partition]*partitionProgress
 	violations []string
@@ -18,22 +18,23 @@ type partition struct {
 	number int32
 }
 
-// partitionProgress is how far a partition has come.
+// partitionProgress is the last message read from a partition.
 type partitionProgress struct {
 	seq, offset int64
 	lsn         uint64
 	back        int
 }
 
-// resumedLeader is a node that was frozen while it led, and woke up: what it had in flight then may come behind
-// what its successor has published, and that is all that may.
+// resumedLeader is a leader that was frozen and has resumed. Only its in-flight messages may arrive
+// after those of its successor.
 type resumedLeader struct {
 	at       time.Time
 	messages int
 	bytes    int
 }
 
-// inFlight is how much a pipeline may have in flight, in bytes, and wakingTime how long that may take.
+// inFlight is the most bytes that a pipeline has in flight, and resumeWindow is how long after a
+// resume they may arrive.
 const (
 	inFlight     = 16 << 20
 	resumeWindow = 10 * time.Second
@@ -41,10 +42,10 @@ const (
 
 func newOrderChecker() *orderChecker { return &orderChecker{last: map[partition]*partitionProgress{}} }
 
-// noteResume notes that a frozen node goes on.
+// noteResume records that a frozen node resumes.
 func (o *orderChecker) noteResume(at time.Time) { o.woken = append(o.woken, &resumedLeader{at: at}) }
 
-// follow takes the next message of a partition, which is of the transaction at a place of the log.
+// follow checks the next message of a partition, whose transaction is at lsn.
 func (o *orderChecker) follow(m *message, lsn uint64) {
 	p := partition{m.Topic, m.Partition}
 	at := o.last[p]
@@ -68,7 +69,8 @@ func (o *orderChecker) follow(m *message, lsn uint64) {
 	at.seq, at.lsn = m.Seq, lsn
 }
 
-// excuses counts a message that is behind the others for what a node had in flight when it was frozen.
+// excuses reports whether an out-of-order message may have been in flight during a freeze, and
+// counts it.
 func (o *orderChecker) excuses(m *message) bool {
 	for _, w := range o.woken {
 		if since := m.appended.Sub(w.at); since >= 0 && since < resumeWindow {
@@ -80,7 +82,8 @@ func (o *orderChecker) excuses(m *message) bool {
 	return false
 }
 
-// problems is what was wrong in so many runs of the pipeline. What comes next is counted anew.
+// problems returns and resets the violations. runs is the number of times that the pipeline
+// started.
 func (o *orderChecker) problems(runs int) []string {
 	problems := o.violations
 	for p, at := range o.last {

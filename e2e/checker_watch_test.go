@@ -14,7 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/api"
 )
 
-// watcher takes samples of how much log has been given up, until it is stopped.
+// watcher samples the checkpoint and the confirmed position until it is stopped.
 type watcher struct {
 	stop    func()
 	wait    sync.WaitGroup
@@ -22,8 +22,8 @@ type watcher struct {
 	samples []sample
 }
 
-// watch looks at the slot, and at the checkpoint of the node, as fast as it can
-// without being a load of its own. Both may be away for a while.
+// watch polls the slot and the node's checkpoint as often as it can without adding noticeable load.
+// Either may be unavailable for a while.
 func watch(t testing.TB, url, slot string, s *site) *watcher {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -45,7 +45,7 @@ func (w *watcher) every(ctx context.Context, d time.Duration, what string, inspe
 		defer tick.Stop()
 		last := uint64(0)
 		for {
-			// The time is taken after the look: what was seen was so by then.
+			// Take the time after the query, so that the position was certainly reached by then.
 			if lsn, err := inspect(ctx); err == nil && lsn != last {
 				w.mu.Lock()
 				w.samples = append(w.samples, sample{what, lsn, time.Now()})
@@ -76,7 +76,7 @@ func (w *watcher) take() []sample {
 	return samples
 }
 
-// confirmed asks the server for what the slot has given up, over one connection as long as it lasts.
+// confirmed returns a function that reads the slot's confirmed_flush_lsn. It reuses one connection.
 func confirmed(url, slot string) func(context.Context) (uint64, error) {
 	var conn *pgx.Conn
 	return func(ctx context.Context) (uint64, error) {
@@ -104,7 +104,7 @@ func awaitDrained(t testing.TB, url, slot string) {
 	awaitDrainedWith(t, url, slot, func() {})
 }
 
-// awaitDrainedWith is drained, and looks at something else as well each time that there is more to wait for.
+// awaitDrainedWith is awaitDrained that also calls inspect after each unsuccessful poll.
 func awaitDrainedWith(t testing.TB, url, slot string, inspect func()) {
 	t.Helper()
 	withConn(t, url, func(conn *pgx.Conn) {
@@ -127,8 +127,8 @@ func awaitDrainedWith(t testing.TB, url, slot string, inspect func()) {
 	})
 }
 
-// verifyRun reads all of Kafka and returns what contradicts the guarantees. runs is how often
-// the log was begun anew, by another process or after an error.
+// verifyRun reads all of Kafka and returns the violations of the delivery guarantees. runs is how
+// often the pipeline started, in a new process or after an error.
 func verifyRun(t testing.TB, l *load, brokers string, gaps []api.Gap, samples []sample, runs int) (verifiedCounts, []string) {
 	t.Helper()
 	held := queryAll[int64](t, l.url, "SELECT id FROM ledger")
@@ -170,7 +170,7 @@ func report(t testing.TB, problems []string) {
 	}
 }
 
-// withConn hands use a connection that ends with it.
+// withConn calls use with a new connection, and closes it afterwards.
 func withConn(t testing.TB, url string, use func(*pgx.Conn)) {
 	t.Helper()
 	conn, err := pgx.Connect(t.Context(), url)

@@ -2,7 +2,8 @@ package e2e_test
 
 import "time"
 
-// checkStaysDropped drops the pipeline, and lets another node lead that has it in its file.
+// checkStaysDropped drops the pipeline and transfers leadership. The new leader must not restart
+// the pipeline, although its config file still has it.
 func (s *loadedCluster) checkStaysDropped() {
 	s.t.Helper()
 	before := s.leader(s.t)

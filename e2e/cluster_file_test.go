@@ -13,8 +13,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
-// The nodes of this cluster prove to one another who they are. A table is added to the file of one node after the other. While the files differ, only who has the newest
-// may lead: another one hands over, as soon as there is somebody to hand over to.
+// The cluster uses mutual TLS. A table is added to the config file of one node at a time. While the
+// files differ, only a node with the newer file may lead: any other leader hands over as soon as
+// such a node is available.
 func TestCluster_AddsTableByRollingConfigChange(t *testing.T) {
 	t.Parallel()
 	url, topic, brokers := devtest.Database(t), devtest.Topic(t), devtest.Kafka(t).Brokers()
@@ -43,7 +44,7 @@ func TestCluster_AddsTableByRollingConfigChange(t *testing.T) {
 	execute(t, url, "INSERT INTO orders VALUES (1)", "INSERT INTO products VALUES (1)")
 	awaitDrained(t, url, "kafkasync_rolling")
 
-	// The others have the older file: whichever leads waits, and says what would help.
+	// The other nodes have the older file, so their leader waits and reports the fix.
 	c.kill(t, first)
 	execute(t, url, "INSERT INTO orders VALUES (2)")
 	c.awaitOmittedTableError(t)
@@ -51,7 +52,7 @@ func TestCluster_AddsTableByRollingConfigChange(t *testing.T) {
 		t.Errorf("got %s, want the nodes whose file lacks the table", out)
 	}
 
-	// Once the newer file is back, its node leads.
+	// Once the node with the newer file is back, it leads.
 	began := time.Now()
 	c.start(t, first)
 	if got := c.leader(t); got != first {
@@ -80,8 +81,9 @@ func TestCluster_AddsTableByRollingConfigChange(t *testing.T) {
 	c.checkRemoveAndAdd(t)
 }
 
-// checkHandoverLogs checks that both sides have logged each handover to a node. There is more than one if the other node with the older file
-// wins an election meanwhile, so TestLeadershipGoesToANodeWhoseFileHasWhatIsCovered counts the lines of a single handover.
+// checkHandoverLogs checks that both sides have logged each handover to a node. There is more than
+// one if the other node with the older file wins an election meanwhile, so
+// TestLeadershipGoesToANodeWhoseFileHasWhatIsCovered counts the lines of a single handover.
 func (c *testCluster) checkHandoverLogs(t testing.TB, to string) {
 	t.Helper()
 	var offered []string
@@ -94,7 +96,7 @@ func (c *testCluster) checkHandoverLogs(t testing.TB, to string) {
 	}
 }
 
-// restartWith starts a node again with another file.
+// restartWith restarts a node with other pipelines in its config file.
 func (c *testCluster) restartWith(t testing.TB, id, pipelines string) {
 	t.Helper()
 	c.terminate(t, id)
@@ -103,7 +105,7 @@ func (c *testCluster) restartWith(t testing.TB, id, pipelines string) {
 	c.awaitHealthy(t)
 }
 
-// awaitOmittedTableError waits until the pipeline does, because of a table that no rule mentions.
+// awaitOmittedTableError waits until the pipeline reports a captured table that no rule matches.
 func (c *testCluster) awaitOmittedTableError(t testing.TB) {
 	t.Helper()
 	var status api.Status
@@ -116,7 +118,7 @@ func (c *testCluster) awaitOmittedTableError(t testing.TB) {
 	})
 }
 
-// requireNoErrors fails unless nothing is wrong with any node or pipeline.
+// requireNoErrors fails the test if a node or the pipeline reports an error.
 func (c *testCluster) requireNoErrors(t testing.TB) {
 	t.Helper()
 	status, err := c.any().status(t.Context())

@@ -16,7 +16,7 @@ import (
 	"time"
 )
 
-// checkRemoveAndAdd removes the leader from the cluster, for good, and adds it again as a new one.
+// checkRemoveAndAdd removes the leader from the cluster, and adds it again as a new member.
 func (c *testCluster) checkRemoveAndAdd(t testing.TB) {
 	t.Helper()
 	removed := c.leader(t)
@@ -57,7 +57,7 @@ func (c *testCluster) checkRemoveAndAdd(t testing.TB) {
 	c.awaitHealthy(t)
 }
 
-// runCheck runs check beside a node that runs.
+// runCheck runs the check command next to a running node.
 func (c *testCluster) runCheck(t testing.TB) {
 	t.Helper()
 	out, _, code := c.any().command(t, "check")
@@ -66,7 +66,7 @@ func (c *testCluster) runCheck(t testing.TB) {
 	}
 }
 
-// enableTLS gives all nodes a certificate, which vouches for itself.
+// enableTLS gives all nodes the same self-signed certificate.
 func (c *testCluster) enableTLS(t testing.TB, pipelines string) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)

@@ -17,18 +17,18 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
-// testCluster is three nodes that are to be one cluster, each with its own copy of the one file.
+// testCluster is a cluster of three nodes, each with its own copy of the config file.
 type testCluster struct {
 	sites map[string]*site
-	nodes map[string]*node // that run
-	ran   []*node          // all that ever ran
+	nodes map[string]*node // the running nodes
+	ran   []*node          // every node that was started
 	raft  map[string]string
-	text  string // of the file
+	text  string // the shared part of the config file
 }
 
 var nodeIDs = []string{"a", "b", "c"}
 
-// newTestCluster writes the files. It starts nothing.
+// newTestCluster writes the config files. It starts nothing.
 func newTestCluster(t testing.TB, f flavour, kafka, pipelines string) *testCluster {
 	t.Helper()
 	c := &testCluster{sites: map[string]*site{}, nodes: map[string]*node{}, raft: map[string]string{}}
@@ -43,7 +43,8 @@ func newTestCluster(t testing.TB, f flavour, kafka, pipelines string) *testClust
 		}
 		list = append(list, fmt.Sprintf("- {id: %s, raft: %q, http: %q}", id, c.raft[id], s.http))
 	}
-	name := fmt.Sprintf("e2e-%d-%d", os.Getpid(), sites.Add(1)) // the tests share a Kafka, and a name is the prefix of consumer groups
+	// Unique, because the tests share a Kafka and the name prefixes the consumer groups.
+	name := fmt.Sprintf("e2e-%d-%d", os.Getpid(), sites.Add(1))
 	c.text = fmt.Sprintf("name: %s\nhttp: {token: %s}\ncluster:\n  nodes:\n%s\nkafka:\n%s\n", name, operatorToken,
 		indent(indent(strings.Join(list, "\n"))), indent(kafka))
 	for _, id := range nodeIDs {
@@ -53,7 +54,7 @@ func newTestCluster(t testing.TB, f flavour, kafka, pipelines string) *testClust
 	return c
 }
 
-// rewrite gives one of the nodes a file with other pipelines.
+// rewrite replaces the pipelines in one node's config file.
 func (c *testCluster) rewrite(t testing.TB, id, pipelines string) {
 	t.Helper()
 	c.sites[id].write(t, fmt.Sprintf("%sdata_dir: %s\npipelines:\n%s\n", c.text, filepath.Join(c.sites[id].dir, "data"), indent(pipelines)))
@@ -67,25 +68,25 @@ func (c *testCluster) start(t testing.TB, ids ...string) {
 	}
 }
 
-// logWarnings logs what the nodes warned of, so that an outage that was long can be understood.
+// logWarnings logs the nodes' warnings, which help to explain a long outage.
 func (c *testCluster) logWarnings(t testing.TB) {
 	t.Helper()
 	var all []string
 	for _, n := range c.ran {
 		all = append(all, linesWith(n.Log(), "level=WARN")...)
 	}
-	slices.Sort(all) // each begins with the time
+	slices.Sort(all) // each line starts with its timestamp
 	t.Logf("the nodes warned:\n%s", strings.Join(all, "\n"))
 }
 
-// kill is kill -9.
+// kill sends SIGKILL to a node.
 func (c *testCluster) kill(t testing.TB, id string) {
 	t.Helper()
 	c.nodes[id].kill(t)
 	delete(c.nodes, id)
 }
 
-// terminate is SIGTERM, which a node must obey.
+// terminate sends SIGTERM to a node, which must exit with status 0.
 func (c *testCluster) terminate(t testing.TB, id string) {
 	t.Helper()
 	if code := c.nodes[id].terminate(t); code != 0 {
@@ -94,7 +95,7 @@ func (c *testCluster) terminate(t testing.TB, id string) {
 	delete(c.nodes, id)
 }
 
-// any is a running node other than these.
+// any returns a running node that is not in but.
 func (c *testCluster) any(but ...string) *site {
 	for _, id := range slices.Sorted(maps.Keys(c.nodes)) {
 		if !slices.Contains(but, id) {
@@ -104,7 +105,7 @@ func (c *testCluster) any(but ...string) *site {
 	return nil
 }
 
-// follower is the id of a running node that does not lead.
+// follower returns the ID of a running follower.
 func (c *testCluster) follower(t testing.TB) string {
 	t.Helper()
 	leader := c.leader(t)
@@ -117,7 +118,7 @@ func (c *testCluster) follower(t testing.TB) string {
 	return ""
 }
 
-// leader waits until one of the running nodes leads and its pipeline streams, and all others agree.
+// leader waits until all running nodes agree on a leader and the pipeline streams.
 func (c *testCluster) leader(t testing.TB) string {
 	t.Helper()
 	leader := ""
@@ -145,7 +146,7 @@ func (c *testCluster) leader(t testing.TB) string {
 	return leader
 }
 
-// awaitHealthy waits until all three nodes run, vote and have caught up, and returns who leads.
+// awaitHealthy waits until all three nodes run, vote and have caught up. It returns the leader.
 func (c *testCluster) awaitHealthy(t testing.TB) string {
 	t.Helper()
 	leader := ""
@@ -173,7 +174,7 @@ func (c *testCluster) awaitHealthy(t testing.TB) string {
 	return leader
 }
 
-// post gives an order to a node, over HTTP.
+// post sends an admin command to a node over HTTP.
 func (s *site) post(t testing.TB, path, body string) (code int, answer api.Result, said string) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+s.http+path, strings.NewReader(body))

@@ -7,8 +7,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/api"
 )
 
-// checkPauseSurvivesKills pauses the pipeline on one node, ends the leader with kill -9 and then all nodes, and resumes it on
-// another one. The load goes on meanwhile, and the judge sees whether any of it is lost.
+// checkPauseSurvivesKills pauses the pipeline through one node, kills the leader and then all
+// nodes, and resumes through another node. The load continues meanwhile, and verify checks later
+// that none of it was lost.
 func (s *loadedCluster) checkPauseSurvivesKills() {
 	s.t.Helper()
 	leader, asked := s.leader(s.t), s.follower(s.t)
@@ -28,8 +29,8 @@ func (s *loadedCluster) checkPauseSurvivesKills() {
 	s.awaitCaughtUp()
 }
 
-// awaitPaused waits until all running nodes agree on a leader that holds the paused pipeline and has looked at the log that its
-// server keeps.
+// awaitPaused waits until all running nodes agree on a leader that holds the paused pipeline and
+// has measured the retained WAL.
 func (s *loadedCluster) awaitPaused() (p api.Pipeline) {
 	s.t.Helper()
 	for id := range s.nodes {

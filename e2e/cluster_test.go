@@ -11,7 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
-// loadedCluster is a cluster under load, and what was done to it.
+// loadedCluster is a cluster under load, with a record of the events that the test caused.
 type loadedCluster struct {
 	*testCluster
 
@@ -25,19 +25,19 @@ type loadedCluster struct {
 	events  []event
 }
 
-// newLoadedCluster starts nothing but writes the files.
+// newLoadedCluster writes the config files. It starts nothing.
 func newLoadedCluster(t testing.TB, name string) *loadedCluster {
 	t.Helper()
 	seed := seeded(t)
 	s := &loadedCluster{t: t, rng: rand.New(rand.NewPCG(seed, writers)), brokers: devtest.Kafka(t).Brokers(), slot: "kafkasync_" + name}
 	s.load = newLoad(devtest.Database(t), devtest.Topic(t), seed)
-	s.load.pace = writers / 2 // three nodes and Kafka need the rest of the processor
+	s.load.pace = writers / 2 // three nodes and Kafka need the rest of the CPU
 	execute(t, s.load.url, schema)
 	s.testCluster = newTestCluster(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: %d}", s.brokers, partitions), pipelineText(name, s.load.url, s.load.tables()))
 	return s
 }
 
-// begin lets the load in, and waits until it is read.
+// begin starts the load and the sampling of positions.
 func (s *loadedCluster) begin() {
 	s.t.Helper()
 	s.awaitHealthy(s.t)
@@ -46,12 +46,12 @@ func (s *loadedCluster) begin() {
 	s.load.awaitProgress(s.t)
 }
 
-// recordEvent notes that something is done now.
+// recordEvent records an event with the current time.
 func (s *loadedCluster) recordEvent(what, format string, args ...any) {
 	s.events = append(s.events, event{what, fmt.Sprintf(format, args...), time.Now()})
 }
 
-// takeOver ends the leader, waits for the next one, and starts it again.
+// takeOver stops the leader, waits for a new one, and restarts the stopped node.
 func (s *loadedCluster) takeOver(end func(*testCluster, testing.TB, string), how string) {
 	s.t.Helper()
 	leader := s.leader(s.t)
@@ -62,7 +62,8 @@ func (s *loadedCluster) takeOver(end func(*testCluster, testing.TB, string), how
 	s.awaitCaughtUp()
 }
 
-// awaitCaughtUp waits until all is well again and what was written until now is published, and a little longer.
+// awaitCaughtUp waits until the cluster is healthy and has published all writes so far, and then
+// for a short random time.
 func (s *loadedCluster) awaitCaughtUp() {
 	s.t.Helper()
 	s.awaitHealthy(s.t)
@@ -71,7 +72,7 @@ func (s *loadedCluster) awaitCaughtUp() {
 	s.load.requireNoError(s.t)
 }
 
-// verify ends the load and returns what was wrong.
+// verify stops the load and returns the violations.
 func (s *loadedCluster) verify() []string {
 	s.t.Helper()
 	s.awaitHealthy(s.t)
@@ -119,7 +120,8 @@ func TestCluster_SurvivesLossOfAnyNode(t *testing.T) {
 	}
 }
 
-// checkFormsInAnyOrder starts the nodes one by one. The one that forms the cluster is any of them to come, last or not.
+// checkFormsInAnyOrder starts the nodes in random order. The node that bootstraps the cluster need
+// not be the last to start.
 func (s *loadedCluster) checkFormsInAnyOrder() {
 	s.t.Helper()
 	order := slices.Clone(nodeIDs)
@@ -144,7 +146,7 @@ func (s *loadedCluster) checkFormsInAnyOrder() {
 	s.t.Logf("started in the order %v: %s leads, and all are ready, %s after the last one was started", order, leader, time.Since(began).Round(time.Millisecond))
 }
 
-// checkEveryNodeAnswers asks each node for what only the leader knows or does.
+// checkEveryNodeAnswers sends each node requests that only the leader can answer.
 func (s *loadedCluster) checkEveryNodeAnswers() {
 	s.t.Helper()
 	leader := s.leader(s.t)
@@ -177,7 +179,8 @@ func (s *loadedCluster) checkEveryNodeAnswers() {
 	}
 }
 
-// checkWithNodeDown looks at what is said of a node that does not answer, and what may not be done meanwhile.
+// checkWithNodeDown checks that an unreachable node is reported, and that removing another member
+// is refused meanwhile.
 func (s *loadedCluster) checkWithNodeDown(id string) {
 	s.t.Helper()
 	out, _, code := s.any().command(s.t, "member", "list")

@@ -12,19 +12,19 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// checkpointObserver looks at the checkpoint of a cluster all the time, from whichever node answers.
+// checkpointObserver polls a cluster's checkpoint through whichever node answers.
 type checkpointObserver struct {
 	sites    []*site
 	position func(position string) (uint64, error)
 
 	mu     sync.Mutex
 	epoch  uint64
-	maxLSN uint64 // position
-	said   string // who said so, and when
+	maxLSN uint64
+	said   string // which node reported maxLSN, and when
 	back   []string
 }
 
-// inspectTime is how long the observer waits for a node: one that is frozen would hold it up.
+// inspectTime limits the wait for a node, because a frozen node would block the observer.
 const inspectTime = time.Second
 
 func (o *checkpointObserver) inspect(ctx context.Context) (uint64, error) {
@@ -39,8 +39,8 @@ func (o *checkpointObserver) inspect(ctx context.Context) (uint64, error) {
 	return 0, errors.Join(errs...)
 }
 
-// inspectAt notes when the position has gone back. Until the node that leads has taken the lease, it may not have applied
-// everything yet, and show what was; the lease comes after all that.
+// inspectAt records a violation if the position has moved backwards. It ignores a leader that does
+// not hold the lease yet, which may not have applied the whole Raft log.
 func (o *checkpointObserver) inspectAt(ctx context.Context, s *site) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, inspectTime)
 	defer cancel()
@@ -80,7 +80,7 @@ func (o *checkpointObserver) problems() []string {
 	return slices.Clone(o.back)
 }
 
-// watchCluster is watch for a cluster. Without a slot there is only the checkpoint.
+// watchCluster is watch for a cluster. If slot is nil, it samples only the checkpoint.
 func watchCluster(t testing.TB, position func(string) (uint64, error), slot func(context.Context) (uint64, error), sites ...*site) (*watcher, *checkpointObserver) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -92,13 +92,13 @@ func watchCluster(t testing.TB, position func(string) (uint64, error), slot func
 	return w, o
 }
 
-// event is something that was done to a cluster.
+// event is an action of the test on a cluster.
 type event struct {
 	what, which string
 	at          time.Time
 }
 
-// logOutages logs, for each event, the longest time in which nothing was published after it: what a consumer saw of it.
+// logOutages logs, for each event, the longest time afterwards in which nothing was published.
 func logOutages(t testing.TB, brokers, topic string, events []event) {
 	t.Helper()
 	var at []time.Time
@@ -115,7 +115,7 @@ func logOutages(t testing.TB, brokers, topic string, events []event) {
 			if !when.After(e.at) {
 				continue
 			}
-			if when.After(until) && last != e.at { // what began before the next event, and lasted, is that one's
+			if when.After(until) && last != e.at { // later silence counts for the next event
 				break
 			}
 			longest, last = max(longest, when.Sub(last)), when

@@ -27,7 +27,7 @@ func TestRecover_AfterLostDataDir(t *testing.T) {
 		s.begin()
 		s.writePublished()
 		forget(s)
-		s.write(false) // it is in the log that the slot keeps
+		s.write(false) // the slot retains this change
 		s.start()
 		message := s.awaitHalted("stopped", "there is already a replication slot kafkasync_adopted, which this pipeline did not create")
 		s.runFix(s.commandIn(message)...)
@@ -48,14 +48,14 @@ func TestRecover_AfterLostDataDir(t *testing.T) {
 		s.start()
 		s.node.awaitState(t, "streaming")
 		s.writePublished()
-		s.gaps(0) // nobody remembers that there was anything
+		s.gaps(0) // no state is left to record a gap in
 		s.checkMarks()
 		s.end()
 	})
 }
 
-// startForeignReader lets pg_recvlogical read the slot, and waits until it has it. The fsync interval says
-// how often it confirms what it has read; at 0 it does not.
+// startForeignReader runs pg_recvlogical on the slot and waits until it is attached. fsync is the
+// interval at which it confirms what it has read; "0" means never.
 func (s *scenario) startForeignReader(fsync string) process {
 	s.t.Helper()
 	awaitSlotReleased(s.t, s.url, s.slot())
@@ -84,7 +84,7 @@ func TestSlot_ForeignReaderIsNotTerminated(t *testing.T) {
 		if lines := linesWith(s.node.Log(), "is being read by process"); len(lines) != 1 {
 			t.Errorf("got %d lines of log about it, want 1:\n%s", len(lines), strings.Join(lines, "\n"))
 		}
-		// Giving changes up is refused: it will go on without.
+		// Discarding changes is refused, because the pipeline can resume without loss.
 		_, stderr, code := s.site.command(t, "recover", s.name, "--new-slot")
 		if problem := contains("recover", stderr, "has not stopped, and will resume without loss once this error is resolved", "--accept-gap"); problem != "" || code != 1 {
 			t.Errorf("got exit status %d, want 1; %s", code, problem)
@@ -120,7 +120,7 @@ func TestSlot_ForeignReaderIsNotTerminated(t *testing.T) {
 	})
 }
 
-// A database that does not know how its text is encoded holds what cannot be published.
+// A SQL_ASCII database can hold text that is not UTF-8, which cannot be published.
 func TestRecover_SkipsUnpublishableChange(t *testing.T) {
 	t.Parallel()
 	s := newScenario(t, devtest.Postgres(t), "unreadable")
@@ -169,7 +169,7 @@ func TestRecover_SkipsUnpublishableChange(t *testing.T) {
 	s.end()
 }
 
-// checkRejected runs a command that must not do anything, and say why in these words.
+// checkRejected runs a command that must fail with the given exit status and messages.
 func (s *scenario) checkRejected(code int, args []string, says ...string) {
 	s.t.Helper()
 	out, stderr, got := s.site.command(s.t, args...)
@@ -185,7 +185,7 @@ func TestCommands_RejectHarmfulRequests(t *testing.T) {
 	s.begin()
 	s.writePublished()
 	var p api.Pipeline
-	eventually(t, time.Minute, func() string { // the position may move between the two questions
+	eventually(t, time.Minute, func() string { // The position may move between the two requests.
 		var err error
 		if p, err = s.site.pipeline(t.Context()); err != nil {
 			return err.Error()
@@ -195,7 +195,7 @@ func TestCommands_RejectHarmfulRequests(t *testing.T) {
 	early := p.Position[:strings.LastIndexByte(p.Position, ':')] + ":0/1"
 	late := p.Position[:strings.LastIndexByte(p.Position, ':')] + ":FF/0"
 	for _, tt := range []struct {
-		order string // after it: its arguments
+		order string // the command line
 		says  []string
 	}{
 		{"recover healthy --new-slot", []string{"pipeline healthy is streaming: there is nothing to recover", "kafkasync position set healthy POSITION"}},
@@ -215,7 +215,7 @@ func TestCommands_RejectHarmfulRequests(t *testing.T) {
 	s.checkRejected(2, []string{"recover", "healthy"}, "exactly one of the flags --new-slot, --adopt-slot or --skip-to")
 	s.checkRejected(2, []string{"recover"}, "recover needs PIPELINE")
 
-	// The token is the node's, and the file of whoever gives an order may have another one.
+	// The config file that a command reads may have a different token than the node.
 	file, err := os.ReadFile(s.site.file)
 	if err != nil {
 		t.Fatal(err)
@@ -252,7 +252,7 @@ func TestCommands_ForgetTableAndDropPipeline(t *testing.T) {
 		t.Errorf("without --yes: got exit status %d, want 1; %s", code, problem)
 	}
 	s.runFix(append(forget, "--yes")...)
-	s.sql("INSERT INTO orders VALUES (1000)") // which nobody wants any more
+	s.sql("INSERT INTO orders VALUES (1000)") // no longer captured
 	s.write(false)
 	if p, err := s.site.pipeline(t.Context()); err != nil || len(p.Tables) != 1 || p.Tables[0] != "public.products" {
 		t.Errorf("got the tables %v (%v), want public.products alone", p.Tables, err)
@@ -279,7 +279,7 @@ func TestCommands_ForgetTableAndDropPipeline(t *testing.T) {
 	s.checkRejected(1, append(drop, "--yes"), "pipeline dropped was dropped")
 	s.end()
 
-	// Started with it again, it begins anew.
+	// After a restart with the pipeline still configured, it starts from scratch.
 	s.begin()
 	s.sql("INSERT INTO products VALUES (1001)")
 	awaitDrained(t, s.url, s.slot())

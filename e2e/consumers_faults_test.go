@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// faults are all there are, as cards. Each is over when it returns, but for what the consumers have to catch up with.
+// faults returns the deck of all faults. Each is over when it returns, although the consumers may
+// still have to catch up.
 func (f *consumerChaos) faults() []func(*consumerPool) {
 	return []func(*consumerPool){
 		f.kill, f.grow, f.grow, f.shrink, f.shrink, f.freeze, f.freeze,
@@ -23,7 +24,7 @@ func (f *consumerChaos) faults() []func(*consumerPool) {
 	}
 }
 
-// pickProcess picks a process.
+// pickProcess returns a random running process of a pool.
 func (f *consumerChaos) pickProcess(c *consumerPool) *consumerProcess {
 	return c.running[f.rng.IntN(len(c.running))]
 }
@@ -35,7 +36,7 @@ func (f *consumerChaos) kill(c *consumerPool) {
 	c.grow(1)
 }
 
-// grow starts one more, of four at the most.
+// grow starts another process. A pool that already has four shrinks instead.
 func (f *consumerChaos) grow(c *consumerPool) {
 	f.t.Helper()
 	if len(c.running) == 4 {
@@ -46,7 +47,7 @@ func (f *consumerChaos) grow(c *consumerPool) {
 	c.grow(1)
 }
 
-// shrink ends one in order, and leaves two at least.
+// shrink stops a process cleanly. A pool that has only two grows instead.
 func (f *consumerChaos) shrink(c *consumerPool) {
 	f.t.Helper()
 	if len(c.running) == 2 {
@@ -57,7 +58,7 @@ func (f *consumerChaos) shrink(c *consumerPool) {
 	c.terminate(f.pickProcess(c))
 }
 
-// freeze stops a process wherever it is, for longer than its session.
+// freeze stops a process at an arbitrary point, for longer than its session timeout.
 func (f *consumerChaos) freeze(c *consumerPool) {
 	f.t.Helper()
 	f.stats.note("SIGSTOP of a consumer, anywhere")
@@ -76,7 +77,7 @@ func (f *consumerChaos) truncate() {
 	f.stats.note("TRUNCATE")
 	sql := "TRUNCATE items"
 	if f.rng.IntN(2) == 0 {
-		sql += " RESTART IDENTITY" // then ids come again
+		sql += " RESTART IDENTITY" // IDs are then reused
 	}
 	execute(f.t, f.url, sql)
 	f.insert()
@@ -104,8 +105,9 @@ func (f *consumerChaos) restartKafka() {
 	}
 }
 
-// freezeHolding lets a process of every party freeze itself with a batch that is loaded and not written, for longer than its session. What
-// they hold is changed meanwhile, or truncated, and the others handle that. Then they wake up, and write.
+// freezeHolding makes one process of every pool freeze itself with a batch that is loaded but not
+// written, for longer than its session timeout. Meanwhile the held rows are changed or truncated,
+// and the other processes handle that. The frozen processes then resume and write their stale rows.
 func (f *consumerChaos) freezeHolding(truncate bool) {
 	f.t.Helper()
 	for !f.freezeOnce(truncate) {
@@ -127,7 +129,7 @@ func (f *consumerChaos) freezeOnce(truncate bool) (written bool) {
 		ids = append(ids, victims[i].holding(f.t)...)
 		c.untrack(victims[i])
 	}
-	f.awaitConsumed() // the others have their partitions
+	f.awaitConsumed() // the other processes have taken over the partitions
 	until := f.changeHeld(ids, began, truncate)
 	for i, c := range f.pools {
 		if err := os.WriteFile(c.Until, []byte(until.Format(time.RFC3339Nano)), 0o600); err != nil {
@@ -146,7 +148,8 @@ func (f *consumerChaos) freezeOnce(truncate bool) (written bool) {
 	return written
 }
 
-// killHolding kills a process of every party with a batch that is loaded and not written, after it had the time to say that it is done.
+// killHolding kills one process of every pool while it holds a loaded, unwritten batch. It first
+// leaves the process time to commit the batch's offsets by mistake.
 func (f *consumerChaos) killHolding() {
 	f.t.Helper()
 	f.stats.note("kill -9 with a batch that was loaded and not written")
@@ -164,7 +167,7 @@ func (f *consumerChaos) killHolding() {
 	}
 }
 
-// awaitHolding changes rows until every one of these processes holds some.
+// awaitHolding changes rows until each of the processes holds a batch.
 func (f *consumerChaos) awaitHolding(victims []*consumerProcess, holds func(*consumerProcess) bool) {
 	f.t.Helper()
 	var again time.Time
@@ -183,13 +186,15 @@ func (f *consumerChaos) awaitHolding(victims []*consumerProcess, holds func(*con
 	})
 }
 
-// changeHeld changes rows that somebody holds, and waits until the others have handled that. It returns until when the rows may be
-// written: a little before the delay messages come that put them right.
+// changeHeld changes the held rows and waits until the other processes have handled that. It
+// returns the deadline for writing the stale rows: shortly before the delay messages that repair
+// them.
 func (f *consumerChaos) changeHeld(ids []int64, began time.Time, truncate bool) (until time.Time) {
 	f.t.Helper()
 	const little = 2 * time.Second
 	if truncate {
-		// A truncate has no delay message: those of the messages that the processes were frozen with have to do.
+		// A truncate has no delay message, so the repair relies on the delay messages of the held
+		// batch.
 		f.truncate()
 		f.awaitConsumed()
 		return began.Add(f.delay - little)
@@ -205,7 +210,8 @@ func (f *consumerChaos) changeHeld(ids []int64, began time.Time, truncate bool) 
 	return changed.Add(f.delay - little)
 }
 
-// awaitLateWrite waits until a process has written what it held, or has given it up. The index must have refused all of it.
+// awaitLateWrite waits until a resumed process has written or abandoned its batch. The index must
+// have rejected every row.
 func (f *consumerChaos) awaitLateWrite(i int, h *consumerProcess) (written bool) {
 	f.t.Helper()
 	held := h.outputLines("holding")

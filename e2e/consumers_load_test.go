@@ -11,34 +11,34 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// itemRows are the rows as the stores keep them.
+// itemRows selects the rows in the form that the consumers store.
 const itemRows = "SELECT id, name || ' ' || n FROM items"
 
 const itemSchema = "CREATE TABLE items (id bigserial PRIMARY KEY, owner int NOT NULL, name text NOT NULL, n int NOT NULL DEFAULT 0); CREATE INDEX ON items (owner)"
 
-// someItems inserts rows for writers.
+// someItems inserts rows for each writer.
 const someItems = `INSERT INTO items (owner, name) SELECT i %% %d, (ARRAY['teapot','kettle','cup'])[1 + i %% 3] FROM generate_series(1, %d) i`
 
-// itemLoad is what an application does to the table, until it is closed.
+// itemLoad writes random transactions to the table "items" until it is closed.
 type itemLoad struct {
 	url     string
 	seed    uint64
-	opened  uint64 // how often
+	opened  uint64 // number of calls of open
 	closing chan struct{}
 	wait    sync.WaitGroup
 
 	mu     sync.Mutex
-	done   map[string]int // statements of transactions that committed, by what they are
+	done   map[string]int // statements of committed transactions, by kind
 	failed error
 }
 
 const (
 	itemWriters    = 3
-	itemTxInterval = 30 * time.Millisecond // a writer begins a transaction
-	itemsPerWriter = 150                   // of a writer, about
+	itemTxInterval = 30 * time.Millisecond // per writer
+	itemsPerWriter = 150                   // approximately
 )
 
-// open begins to write, again after close.
+// open starts the writers. It may be called again after close.
 func (s *itemLoad) open(t testing.TB) {
 	t.Helper()
 	s.closing = make(chan struct{})
@@ -55,7 +55,7 @@ func (s *itemLoad) open(t testing.TB) {
 	}
 }
 
-// close waits until all that is under way is done.
+// close stops the writers and waits for their transactions.
 func (s *itemLoad) close(t testing.TB) {
 	t.Helper()
 	close(s.closing)
@@ -65,7 +65,7 @@ func (s *itemLoad) close(t testing.TB) {
 	}
 }
 
-// note counts what somebody did.
+// note counts statements by kind.
 func (s *itemLoad) note(kinds ...string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -94,7 +94,8 @@ func (s *itemLoad) write(ctx context.Context, owner int, rng *rand.Rand) error {
 	}
 }
 
-// The statements of a transaction. Every one is of the writer's own rows, so that nobody waits for anybody.
+// itemSteps are the statements of a transaction. Each touches only the writer's own rows, so
+// writers never block each other.
 var itemSteps = []struct{ kind, sql string }{
 	{"INSERT", "INSERT INTO items (owner, name) SELECT $1::int, 'teapot' FROM generate_series(1, $2::int % 10)"},
 	{"INSERT", "INSERT INTO items (owner, name) SELECT $1::int, 'cup' FROM generate_series(1, $2::int % 20)"},

@@ -17,21 +17,21 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// consumerPool is the processes of one name, which keep one store equal to the table.
+// consumerPool is the processes of one consumer group, which keep one store equal to the table.
 type consumerPool struct {
 	consumerSpec
 
 	t       testing.TB
-	running []*consumerProcess // that run
-	all     []*consumerProcess // that ever ran
-	cache   *redisCache        // nil: it is an index
+	running []*consumerProcess
+	all     []*consumerProcess // every process that was started
+	cache   *redisCache        // nil if the store is an index
 }
 
-// consumerProcess is a process.
+// consumerProcess is a child process that runs a consumer.
 type consumerProcess struct {
 	process
 
-	written int // times that it has written what it was frozen with
+	written int // number of held batches that it has written after a freeze
 }
 
 func newConsumerPool(t testing.TB, e consumerSpec) *consumerPool {
@@ -71,7 +71,7 @@ func (c *consumerPool) grow(n int) {
 	}
 }
 
-// untrack takes one of the processes out of those that run.
+// untrack removes a process from the running ones.
 func (c *consumerPool) untrack(h *consumerProcess) {
 	c.running = slices.DeleteFunc(c.running, func(other *consumerProcess) bool { return other == h })
 }
@@ -82,7 +82,7 @@ func (c *consumerPool) kill(h *consumerProcess) {
 	h.kill(c.t)
 }
 
-// terminate ends one in order, which gives its partitions back.
+// terminate stops a process cleanly, which releases its partitions.
 func (c *consumerPool) terminate(h *consumerProcess) {
 	c.t.Helper()
 	c.untrack(h)
@@ -92,7 +92,7 @@ func (c *consumerPool) terminate(h *consumerProcess) {
 	}
 }
 
-// requireAlive fails the test if one has ended by itself.
+// requireAlive fails the test if a process has exited by itself.
 func (c *consumerPool) requireAlive() {
 	c.t.Helper()
 	for _, h := range c.running {
@@ -102,7 +102,7 @@ func (c *consumerPool) requireAlive() {
 	}
 }
 
-// outputLines are the lines in which it has said something that begins so, without the beginning.
+// outputLines returns the rest of each output line that starts with the given word.
 func (h *consumerProcess) outputLines(beginning string) (all []string) {
 	for line := range strings.Lines(h.Log()) {
 		if rest, is := strings.CutPrefix(strings.TrimSuffix(line, "\n"), beginning+" "); is {
@@ -112,7 +112,7 @@ func (h *consumerProcess) outputLines(beginning string) (all []string) {
 	return all
 }
 
-// refused is how many writes the store has refused it.
+// refused returns how many writes of the process the store has rejected.
 func (h *consumerProcess) refused() (total int) {
 	for _, text := range append(h.outputLines("refused"), h.outputLines("written")...) {
 		n, _ := strconv.Atoi(text)
@@ -121,7 +121,7 @@ func (h *consumerProcess) refused() (total int) {
 	return total
 }
 
-// holding are the rows that it was frozen with last.
+// holding returns the IDs of the rows that the process held at its last freeze.
 func (h *consumerProcess) holding(t testing.TB) (ids []int64) {
 	t.Helper()
 	all := h.outputLines("holding")
@@ -144,7 +144,7 @@ func (h *consumerProcess) stopped() bool {
 	return strings.HasPrefix(rest, "T ")
 }
 
-// rows is all that the store has.
+// rows returns the contents of the store.
 func (c *consumerPool) rows() map[int64]string {
 	c.t.Helper()
 	if c.cache == nil {
@@ -157,7 +157,7 @@ func (c *consumerPool) rows() map[int64]string {
 	return all
 }
 
-// healed is how many rows only a delay message has put right, of late.
+// healed returns how many rows only a delay message has repaired since resetHealed.
 func (c *consumerPool) healed() int {
 	c.t.Helper()
 	if c.cache == nil {
@@ -170,7 +170,7 @@ func (c *consumerPool) healed() int {
 	return int(n.(int64))
 }
 
-// resetHealed begins to count healed rows anew.
+// resetHealed resets the count of repaired rows.
 func (c *consumerPool) resetHealed() {
 	c.t.Helper()
 	if c.cache == nil {
@@ -180,7 +180,7 @@ func (c *consumerPool) resetHealed() {
 	}
 }
 
-// refused is how many writes the store has refused.
+// refused returns how many writes the store has rejected.
 func (c *consumerPool) refused() (total int) {
 	for _, h := range c.all {
 		total += h.refused()
@@ -188,7 +188,7 @@ func (c *consumerPool) refused() (total int) {
 	return total
 }
 
-// queryPairs are rows of an id and a text.
+// queryPairs runs a query that returns an ID and a text.
 func queryPairs(t testing.TB, url, sql string) map[int64]string {
 	t.Helper()
 	all := map[int64]string{}

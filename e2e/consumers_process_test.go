@@ -19,53 +19,54 @@ import (
 	"github.com/kafkasync/kafkasync/consumer"
 )
 
-// childConsumerVariable makes of the test binary a process that follows a table; it holds an errand.
+// childConsumerVariable makes the test binary run as a consumer. Its value is a consumerSpec in
+// JSON.
 const childConsumerVariable = "E2E_FOLLOWER"
 
-// consumerSpec is what such a process is to do.
+// consumerSpec configures a consumer process.
 type consumerSpec struct {
 	Name, Brokers, Topic string // of the consumer
 	Primary              string // URL
 	Store                string // index or cache
 	Address              string // of the store
-	Deaf                 bool   // passes over delay messages
-	// Fresh is how old what was loaded may be when it is written: in a store that guards no versions, older rows may come after
-	// the delay message that would put them right.
+	Deaf                 bool   // ignores delay messages
+	// Fresh is the maximum age of loaded rows when they are written. In a store without versions,
+	// older rows could land after the delay message that would repair them.
 	Fresh time.Duration
-	// Until is a file with the time until which a batch may be written that the process was told to freeze with.
+	// Until is a file that contains the deadline for writing the batch held during a freeze.
 	Until string
 }
 
-// childConsumer is what runs in the process.
+// childConsumer is the consumer inside a child process.
 type childConsumer struct {
 	consumerSpec
 
 	primary *pgClient
 	store   rowStore
-	freezes atomic.Bool    // it was told to freeze itself
-	keeps   atomic.Bool    // it was told to write nothing of the next batch
+	freezes atomic.Bool    // freeze with the next batch
+	keeps   atomic.Bool    // hold the next batch and never write it
 	woken   chan os.Signal // SIGCONT
 }
 
-// rowStore is what a process keeps equal to the table.
+// rowStore is the copy of the table that a process maintains.
 type rowStore interface {
-	// write upserts, and deletes what is gone. It returns how many of the entries it has refused.
+	// write upserts and deletes rows. It returns how many of the writes it rejected.
 	write(ctx context.Context, all []rowWrite) (refused int, err error)
 	truncate(ctx context.Context, version int64) error
 }
 
-// rowWrite is what the primary has of a row.
+// rowWrite is a row as loaded from the primary.
 type rowWrite struct {
 	id      int64
-	row     string // "": it is gone
+	row     string // "" if the row was deleted
 	version int64
-	delayed bool // a delay message has made us look
+	delayed bool // loaded because of a delay message
 }
 
-// errOld sends the batch round again, which loads its rows again.
+// errOld makes the consumer retry the batch, which loads its rows again.
 var errOld = errors.New("what was loaded is too old to be written")
 
-// runChildConsumer is main of such a process. SIGTERM ends it in order.
+// runChildConsumer is the main function of a consumer process. SIGTERM stops it cleanly.
 func runChildConsumer(text string) error {
 	f := &childConsumer{woken: make(chan os.Signal, 1)}
 	if err := json.Unmarshal([]byte(text), &f.consumerSpec); err != nil {
@@ -101,7 +102,7 @@ func runChildConsumer(text string) error {
 	return nil
 }
 
-// reportPartitions says which partitions the process has, whenever that changes.
+// reportPartitions prints the assigned partitions whenever they change.
 func (f *childConsumer) reportPartitions(ctx context.Context, c *consumer.Consumer) {
 	tick := time.NewTicker(200 * time.Millisecond)
 	defer tick.Stop()
@@ -126,7 +127,7 @@ func (e *consumerSpec) config() consumer.Config {
 	}
 }
 
-// handle is a consumer.Sync that knows when it has loaded what it writes.
+// handle runs a consumer.Sync that tracks when the rows were loaded.
 func (f *childConsumer) handle(ctx context.Context, batch []kafkasync.Message) error {
 	if f.Deaf {
 		batch = slices.DeleteFunc(batch, func(m kafkasync.Message) bool { return m.Delayed > 0 })
@@ -156,7 +157,7 @@ func (f *childConsumer) handle(ctx context.Context, batch []kafkasync.Message) e
 	}.Handle(ctx, batch)
 }
 
-// load asks the primary.
+// load reads rows from the primary.
 func (f *childConsumer) load(ctx context.Context, ids []int64) (map[int64]string, error) {
 	found := map[int64]string{}
 	err := f.primary.use(ctx, func(conn *pgx.Conn) error {
@@ -192,7 +193,7 @@ func (f *childConsumer) write(ctx context.Context, loaded time.Time, all []rowWr
 	}
 	err, refused := errOld, 0
 	if time.Now().Before(until) {
-		// What has left the process comes to the store, whoever has the partition by then.
+		// A write that was sent reaches the store, even if the partition is revoked meanwhile.
 		refused, err = f.store.write(context.WithoutCancel(ctx), all)
 	}
 	switch {
@@ -206,13 +207,14 @@ func (f *childConsumer) write(ctx context.Context, loaded time.Time, all []rowWr
 	return err
 }
 
-// minHeldRows is how many rows are worth being frozen or killed with.
+// minHeldRows is the smallest batch that a process holds for a freeze or a kill.
 const minHeldRows = 8
 
-// freeze stops the process with rows that are loaded and not written, until somebody wakes it up. It returns until when they may be written.
+// freeze stops the process, with rows loaded but not written, until SIGCONT. It returns the
+// deadline for writing them.
 func (f *childConsumer) freeze(all []rowWrite) (until time.Time, err error) {
 	select {
-	case <-f.woken: // long ago
+	case <-f.woken: // discard an earlier SIGCONT
 	default:
 	}
 	ids := make([]int64, len(all))
@@ -227,7 +229,7 @@ func (f *childConsumer) freeze(all []rowWrite) (until time.Time, err error) {
 	if err := syscall.Kill(os.Getpid(), syscall.SIGSTOP); err != nil {
 		return until, err
 	}
-	<-f.woken // the signal may take a moment, in which we would go on
+	<-f.woken // SIGSTOP is asynchronous, so do not run on before it takes effect
 	content, err := os.ReadFile(f.Until)
 	if err != nil {
 		return until, err
@@ -235,7 +237,8 @@ func (f *childConsumer) freeze(all []rowWrite) (until time.Time, err error) {
 	return time.Parse(time.RFC3339Nano, string(content))
 }
 
-// say tells the test something, in a line.
+// say prints a line for the parent test.
 func say(format string, args ...any) {
-	_, _ = fmt.Fprintf(os.Stdout, format+"\n", args...) // whoever started us is gone, and so are we then
+	// fails only if the parent has exited, which also ends this process
+	_, _ = fmt.Fprintf(os.Stdout, format+"\n", args...)
 }

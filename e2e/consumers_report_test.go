@@ -8,20 +8,20 @@ import (
 	"time"
 )
 
-// consumerStats is what a run with consumers has survived.
+// consumerStats holds the statistics of a consumer chaos run.
 type consumerStats struct {
 	began     time.Time
 	rounds    int
-	rows      int            // of the table, when it was compared last
+	rows      int            // in the table at the last comparison
 	times     map[string]int // faults, by kind
-	held      [3]int         // rows that processes were frozen with, and wrote when they woke up, by store
-	healed    [3]int         // rows that only a delay message has put right, by store
-	staleRows int            // rows of the cache without delay messages, in the end
+	held      [3]int         // stale rows written after a freeze, by pool
+	healed    [3]int         // rows that only a delay message repaired, by pool
+	staleRows int            // left in the cache that ignores delay messages
 }
 
 func (y *consumerStats) note(kind string) { y.times[kind]++ }
 
-// report is the end of a run, for a person.
+// report returns the human-readable summary of a run.
 func (f *consumerChaos) report() string {
 	y := f.stats
 	var text strings.Builder
@@ -35,7 +35,7 @@ func (f *consumerChaos) report() string {
 	return text.String()
 }
 
-// countsOf says how often something came, in the order of names.
+// countsOf formats counts, sorted by name, and leaves out the name but.
 func countsOf(times map[string]int, but string) string {
 	var all []string
 	for _, kind := range slices.Sorted(maps.Keys(times)) {

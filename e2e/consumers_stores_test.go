@@ -17,10 +17,11 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// versionedIndex is a full-text index in a database of its own. It guards versions, and keeps those of deleted rows.
+// versionedIndex is a full-text index in its own database. It rejects older versions, and keeps the
+// versions of deleted rows.
 type versionedIndex struct{ *pgClient }
 
-// A row is healed if a delay message has changed it, and no instant message has come to it since.
+// A row is "healed" if a delay message changed it and no instant message has followed.
 const indexSchema = `CREATE TABLE docs (id bigint PRIMARY KEY, content text, version bigint NOT NULL, delayed boolean NOT NULL, healed boolean NOT NULL,
 	words tsvector GENERATED ALWAYS AS (to_tsvector('simple', coalesce(content, ''))) STORED);
 	CREATE INDEX ON docs USING gin (words); CREATE INDEX ON docs (version)`
@@ -46,7 +47,7 @@ func (x versionedIndex) truncate(ctx context.Context, version int64) error {
 	return err
 }
 
-// pgClient is a connection to one, opened again when it is broken.
+// pgClient is a Postgres connection that reconnects after a failure.
 type pgClient struct {
 	url string
 
@@ -74,7 +75,7 @@ func (p *pgClient) exec(ctx context.Context, sql string, args ...any) (rows int6
 	return rows, err
 }
 
-// redisCache is rows in Redis, without versions: whoever writes last is right.
+// redisCache keeps rows in Redis without versions: the last write wins.
 type redisCache struct {
 	redis *redisClient
 	name  string
@@ -85,7 +86,7 @@ func (c *redisCache) key(id int64) string { return c.name + ":" + strconv.Format
 
 func (c *redisCache) healed() string { return c.name + ":healed" }
 
-// What is said of the index about healed rows is true here as well.
+// cacheScript tracks healed rows by the same rule as indexSchema.
 const cacheScript = `local healed = ARGV[1]
 for i = 2, #KEYS do
 	local row, delayed = ARGV[2 * i - 2], ARGV[2 * i - 1]
@@ -104,7 +105,7 @@ func (c *redisCache) write(ctx context.Context, all []rowWrite) (refused int, er
 	return 0, err
 }
 
-// truncate looks at every row that it holds, as it has no versions to go by.
+// truncate checks every cached row against the primary, because the cache has no versions.
 func (c *redisCache) truncate(ctx context.Context, _ int64) error {
 	held, err := c.rows(ctx)
 	if err != nil {
@@ -131,7 +132,7 @@ func (c *redisCache) truncate(ctx context.Context, _ int64) error {
 	return nil
 }
 
-// rows is all that it has.
+// rows returns the contents of the cache.
 func (c *redisCache) rows(ctx context.Context) (map[int64]string, error) {
 	all := map[int64]string{}
 	for cursor := "0"; ; {
@@ -155,7 +156,7 @@ func (c *redisCache) rows(ctx context.Context) (map[int64]string, error) {
 				if err != nil {
 					return nil, err
 				}
-				if row != nil { // else it is gone since
+				if row != nil { // nil if deleted since the scan
 					all[id] = row.(string)
 				}
 			}
@@ -166,7 +167,7 @@ func (c *redisCache) rows(ctx context.Context) (map[int64]string, error) {
 	}
 }
 
-// redisClient is a connection to one, opened again when it is broken.
+// redisClient is a Redis connection that reconnects after a failure.
 type redisClient struct {
 	address string
 

@@ -20,10 +20,12 @@ import (
 	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
-// consumersMinutes is the variable of the environment that says how long TestConsumers_MatchTableUnderFaults goes on, at random.
+// consumersMinutes is the environment variable that sets the duration of a run of
+// TestConsumers_MatchTableUnderFaults with random faults.
 const consumersMinutes = "E2E_CONSUMERS_MINUTES"
 
-// consumerChaos is a table under load, what publishes its changes, and who follows it: consumers that are killed, frozen and moved about.
+// consumerChaos is a table under load, a node that publishes its changes, and consumers that are
+// killed, frozen and rebalanced.
 type consumerChaos struct {
 	t     testing.TB
 	rng   *rand.Rand
@@ -36,19 +38,20 @@ type consumerChaos struct {
 	load  *itemLoad
 	pools []*consumerPool
 	stats *consumerStats
-	read  offsets          // how far what is in Kafka was looked at
+	read  offsets          // the offsets checked so far
 	last  map[string]int64 // seq of the last instant message of each row, by key
 }
 
-// Three stores are fed: an index, a cache, and a cache whose consumers pass over the delay messages. If the last one did not go stale,
-// the others would prove nothing.
+// The consumers feed three stores: an index, a cache, and a cache whose consumers ignore delay
+// messages. The last one must go stale, or the other two would prove nothing.
 const (
 	indexPool = iota
 	cachePool
 	noDelayPool
 )
 
-// TestConsumers_MatchTableUnderFaults has every fault once, unless it is told to go on: see `make chaos-consumers`.
+// The test injects a fixed set of faults. `make chaos-consumers` runs it longer, with random
+// faults.
 func TestConsumers_MatchTableUnderFaults(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	minutes := number(t, consumersMinutes, 0)
@@ -90,7 +93,7 @@ func newConsumerChaos(t testing.TB, kafka *devstack.Kafka, delay time.Duration) 
 	return f
 }
 
-// startRedis returns its address.
+// startRedis starts a Redis server and returns its address.
 func startRedis(t testing.TB) string {
 	t.Helper()
 	devtest.Need(t, devstack.ComponentRedis)
@@ -117,7 +120,8 @@ func (f *consumerChaos) insert() {
 	execute(f.t, f.url, fmt.Sprintf(someItems, itemWriters, itemWriters*itemsPerWriter))
 }
 
-// awaitConsumed waits until all parties are done with everything that is committed now, as far as instant messages go.
+// awaitConsumed waits until all pools have handled the instant messages of everything committed so
+// far.
 func (f *consumerChaos) awaitConsumed() {
 	f.t.Helper()
 	pos := query[string](f.t, f.url, "SELECT (pg_current_wal_insert_lsn() - 1)::text")
@@ -139,7 +143,7 @@ func (f *consumerChaos) barriers(barrier func(context.Context, consumer.Config) 
 	}
 }
 
-// awaitDelayMessages waits until every delay message has come, and has been handled.
+// awaitDelayMessages waits until every delay message has been published and handled.
 func (f *consumerChaos) awaitDelayMessages() {
 	f.t.Helper()
 	ctx, cancel := context.WithTimeout(f.t.Context(), 2*time.Minute)
@@ -151,7 +155,7 @@ func (f *consumerChaos) awaitDelayMessages() {
 	f.barriers(consumer.Barrier)
 }
 
-// diff is what a store has otherwise than the primary, row by row.
+// diff returns the rows in which a store differs from the primary.
 func (f *consumerChaos) diff(c *consumerPool) (problems map[int64]string) {
 	f.t.Helper()
 	problems = map[int64]string{}
@@ -169,8 +173,9 @@ func (f *consumerChaos) diff(c *consumerPool) (problems map[int64]string) {
 	return problems
 }
 
-// checkIndexVersions is passed, and fails the test if the index has not had all of it: the version of a row is that of its last instant message, or higher. A
-// delay message hides what was passed over, so the sooner this is asked the more it finds.
+// checkIndexVersions calls awaitConsumed, and fails the test unless each row of the index has at
+// least the version of its last instant message. A delay message hides a skipped message, so an
+// early call finds more.
 func (f *consumerChaos) checkIndexVersions() {
 	f.t.Helper()
 	to := endOffsets(f.t, f.kafka.Brokers(), f.topic)
@@ -195,7 +200,7 @@ func (f *consumerChaos) checkIndexVersions() {
 	report(f.t, problems)
 }
 
-// checkEqual fails the test unless a store is what the primary is.
+// checkEqual fails the test unless a store equals the table.
 func (f *consumerChaos) checkEqual(c *consumerPool) {
 	f.t.Helper()
 	wrong := f.diff(c)
@@ -205,7 +210,7 @@ func (f *consumerChaos) checkEqual(c *consumerPool) {
 	}
 }
 
-// checkSearch searches the index, as its user does.
+// checkSearch compares a full-text search of the index with the table.
 func (f *consumerChaos) checkSearch(word string) {
 	f.t.Helper()
 	const search = "SELECT count(*) FROM docs WHERE words @@ to_tsquery('simple', '%s')"
@@ -215,7 +220,7 @@ func (f *consumerChaos) checkSearch(word string) {
 	}
 }
 
-// fixedSet has each kind of fault that needs no server of its own, and is over soon.
+// fixedSet briefly injects each kind of fault that needs no dedicated server.
 func (f *consumerChaos) fixedSet() {
 	f.t.Helper()
 	f.awaitConsumed()
@@ -230,12 +235,12 @@ func (f *consumerChaos) fixedSet() {
 	}
 	f.load.close(f.t)
 	f.awaitConsumed()
-	f.killHolding() // nothing comes behind it that could hide what is lost
+	f.killHolding() // last, so that no later message hides a loss
 	f.checkIndexVersions()
 	f.end()
 }
 
-// runRandom draws faults until the time is over.
+// runRandom injects random faults until the time is up.
 func (f *consumerChaos) runRandom(minutes int) {
 	f.t.Helper()
 	var cards []func(*consumerPool)
@@ -252,7 +257,7 @@ func (f *consumerChaos) runRandom(minutes int) {
 			if f.rng.IntN(2) == 0 {
 				sleep(f.t, upTo(f.rng, 2*time.Second))
 			}
-			f.checkIndexVersions() // a batch is never old when its process is frozen
+			f.checkIndexVersions() // so that no process is frozen with an old batch
 		}
 		f.load.close(f.t)
 		f.verify()
@@ -260,7 +265,7 @@ func (f *consumerChaos) runRandom(minutes int) {
 	f.end()
 }
 
-// end has a last round, of which it is known what comes of it.
+// end runs a last round with a known outcome: stale writes that only delay messages repair.
 func (f *consumerChaos) end() {
 	f.t.Helper()
 	f.freezeHolding(false)
@@ -282,7 +287,8 @@ func (f *consumerChaos) end() {
 	}
 }
 
-// verify lets everything come, and compares. It returns how many rows of each store only a delay message has put right.
+// verify waits for all messages and compares the stores with the table. It returns, by pool, how
+// many rows only a delay message repaired.
 func (f *consumerChaos) verify() (healed []int) {
 	f.t.Helper()
 	f.checkIndexVersions()

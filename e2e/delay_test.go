@@ -12,7 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
-// delayFixture are two tables that share a topic, each with a rule of its own.
+// delayFixture is two tables that share a topic, each with its own rule.
 type delayFixture struct {
 	t       *testing.T
 	url     string
@@ -50,13 +50,14 @@ func (d *delayFixture) change(n *node, a, b string) *node {
 	return n
 }
 
-// write inserts rows of a table, from an id on.
+// write inserts rows with consecutive IDs.
 func (d *delayFixture) write(table string, from, rows int) {
 	d.t.Helper()
 	execute(d.t, d.url, fmt.Sprintf("INSERT INTO %s SELECT generate_series(%d, %d)", table, from, from+rows-1))
 }
 
-// messages are those of a table with a delay, by seq: the instant ones, or their delay messages.
+// messages returns a table's messages with the given delay, by seq: the delay messages if repeats
+// is set, otherwise the instant messages.
 func (d *delayFixture) messages(table string, delay time.Duration, repeats bool) map[int64]message {
 	d.t.Helper()
 	found, repeated := map[int64]message{}, map[int64]bool{}
@@ -68,7 +69,8 @@ func (d *delayFixture) messages(table string, delay time.Duration, repeats bool)
 		switch first, again := found[m.Seq]; {
 		case !again:
 			found[m.Seq] = m
-		case repeats && !repeated[m.Seq] && m.Committed.Add(delay).Before(d.killed): // the killed node had sent it, and not committed that yet
+		case repeats && !repeated[m.Seq] && m.Committed.Add(delay).Before(d.killed):
+			// the killed node had sent it but not committed the offset
 			repeated[m.Seq] = true
 		default:
 			d.t.Errorf("%s: seq %d is there already at %s", where(&m), m.Seq, where(&first))
@@ -77,7 +79,7 @@ func (d *delayFixture) messages(table string, delay time.Duration, repeats bool)
 	return found
 }
 
-// awaitResent waits for the delay messages of all rows that were written with a delay, and looks at each.
+// awaitResent waits for the delay messages of all rows written with a delay, and checks each.
 func (d *delayFixture) awaitResent(table string, delay time.Duration, rows int) {
 	d.t.Helper()
 	var repeats map[int64]message
@@ -105,7 +107,7 @@ func (d *delayFixture) awaitResent(table string, delay time.Duration, rows int) 
 	}
 }
 
-// shown returns what the node says of the topic's delays.
+// shown returns the topic's delays from the node's status.
 func (d *delayFixture) shown() (all []api.Delay) {
 	d.t.Helper()
 	status, err := d.site.status(d.t.Context())
@@ -138,10 +140,10 @@ func TestDelayer_HonorsTwoDelaysOnOneTopic(t *testing.T) {
 	n.awaitState(t, "streaming")
 	d.write("a", 1, 1)
 	d.write("b", 1, 1)
-	d.awaitResent("a", 2*time.Second, 1) // the groups have formed
+	d.awaitResent("a", 2*time.Second, 1) // the consumer groups have formed
 	d.awaitResent("b", 3*time.Second, 1)
 
-	// A machine that stalls makes one round late. A node that is late by itself is so in every round.
+	// A stalled machine makes one round late. A faulty node is late in every round.
 	rows := 1
 	late := func() int { return d.late("a", 2*time.Second) + d.late("b", 3*time.Second) }
 	eventually(t, time.Minute, func() string {
@@ -169,7 +171,8 @@ func TestDelayer_HonorsTwoDelaysOnOneTopic(t *testing.T) {
 	if problem := contains("status", out, "DELAYED TOPIC", d.topic, "2s", "3s"); problem != "" {
 		t.Error(problem)
 	}
-	// A survey is shown once it has ended, so the one that has found nothing waiting may be from before the last round.
+	// Metrics appear only after a scan has finished, so a zero for waiting messages may date from
+	// before the last round.
 	labels := fmt.Sprintf(`{delay="2000",topic="%s"}`, d.topic)
 	all := fmt.Sprintf("%s %d", labels, rows)
 	d.site.awaitMetrics(t, "kafkasync_delayer_resent_total"+all, "kafkasync_delayer_waiting"+labels+" 0",
@@ -200,7 +203,7 @@ func TestDelayer_DeliversWaitingMessagesAfterRuleChange(t *testing.T) {
 	n = d.change(n, "0", "2s")
 	d.write("a", 1000, 100)
 	d.write("b", 1000, 100)
-	// A killed node's delayer is not missed for longer than its session.
+	// A killed node's delayer is replaced once its session times out.
 	awaitDrained(t, d.url, "kafkasync_delayed")
 	n.kill(t)
 	d.killed = time.Now()

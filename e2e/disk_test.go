@@ -9,13 +9,13 @@ import (
 	"testing"
 )
 
-// disk is a small one that holds the data folder of a node, and nothing else.
+// disk is a small file system that holds only a node's data directory.
 type disk struct{ dir string }
 
-// unmounting unmounts a disk once its parent has closed the pipe, or has gone, however it went.
+// unmounting is a script that unmounts a disk once its parent closes the pipe or dies.
 const unmounting = `read -r _; exec umount -l "$1"`
 
-// newDisk mounts one over an empty folder, until the test ends.
+// newDisk mounts a disk on an empty directory until the test ends.
 func newDisk(t testing.TB, dir string) *disk {
 	t.Helper()
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=64m,mode=0700"); err != nil {
@@ -38,7 +38,7 @@ func newDisk(t testing.TB, dir string) *disk {
 	return &disk{dir}
 }
 
-// ballast is what a full disk is full of.
+// ballast returns the path of the file that fills the disk.
 func (d *disk) ballast() string { return filepath.Join(d.dir, "ballast") }
 
 // fill writes until there is no space left.
@@ -59,10 +59,10 @@ func (d *disk) fill() (err error) {
 	}
 }
 
-// free makes space again.
+// free undoes fill.
 func (d *disk) free() error { return os.RemoveAll(d.ballast()) }
 
-// wipe empties the data folder of a node that does not run.
+// wipe empties the data directory of a stopped node.
 func (d *disk) wipe() error {
 	entries, err := os.ReadDir(d.dir)
 	for _, e := range entries {
@@ -71,12 +71,12 @@ func (d *disk) wipe() error {
 	return err
 }
 
-// breakLog lets every write to the Raft log fail, in a binary that looks for this file.
+// breakLog makes every write to the Raft log fail, in a binary built with breakable_disk.patch.
 func (d *disk) breakLog() error {
 	return errors.Join(os.MkdirAll(d.data(), 0o700), os.WriteFile(d.broken(), nil, 0o600))
 }
 
-// mendLog is for a node that is then started again.
+// mendLog undoes breakLog. The node must then be restarted.
 func (d *disk) mendLog() error { return os.RemoveAll(d.broken()) }
 
 func (d *disk) data() string { return filepath.Join(d.dir, "data") }

@@ -24,10 +24,11 @@ import (
 const (
 	maxEmbeddedMemory     = 200_000_000 / 1024 // of each of the two processes, in kB
 	maxEmbeddedPerMessage = 150                // bytes on disk
-	maxEmbeddedOverhead   = 32 << 20           // bytes on disk beside the messages
+	maxEmbeddedOverhead   = 32 << 20           // bytes on disk in addition to the messages
 )
 
-// newNarrowTableSite creates a table of two columns, and the config file of a node with kafka: embedded that stores the table in a target.
+// newNarrowTableSite creates a table of two columns, and the config file of a node with kafka:
+// embedded that stores the table in a target.
 func newNarrowTableSite(t *testing.T, rows int, target string) (s *site, url string) {
 	t.Helper()
 	url = devtest.Database(t)
@@ -45,7 +46,8 @@ func (s *site) diskUse(t testing.TB) (bytes int64) {
 	t.Helper()
 	noError(t, filepath.WalkDir(filepath.Join(s.dir, "data"), func(_ string, entry fs.DirEntry, err error) error {
 		if err == nil {
-			if info, err := entry.Info(); err == nil { // the node may have deleted the file meanwhile
+			// the node may have deleted the file meanwhile
+			if info, err := entry.Info(); err == nil {
 				bytes += info.Size()
 			}
 		}
@@ -96,7 +98,8 @@ func TestEmbeddedBroker_BoundsMemoryAndDisk(t *testing.T) {
 		execute(t, url, append([]string{"SET synchronous_commit = off"}, slices.Repeat([]string{"UPDATE items SET n = n + 1"}, perStep)...)...)
 		t.Logf("%d changes committed after %s: %s", step*perStep*rows, time.Since(began).Round(time.Second), n.usage(t))
 	}
-	execute(t, url, "UPDATE items SET n = n + 1") // with a synchronous commit, which flushes the others
+	// with a synchronous commit, which flushes the others
+	execute(t, url, "UPDATE items SET n = n + 1")
 	eventually(t, 30*time.Minute, func() string {
 		if _, said, code := s.command(t, "store", "wait", "items"); code != 0 {
 			t.Logf("the store is behind after %s: %s", time.Since(began).Round(time.Second), n.usage(t))
@@ -121,12 +124,14 @@ func TestEmbeddedBroker_BoundsMemoryAndDisk(t *testing.T) {
 	}
 }
 
-// The test prints the times of docs/embedded.md, and asserts none of them. With -run NAME/load it ends after the initial load.
+// The test prints the times of docs/embedded.md, and asserts none of them. With -run NAME/load it
+// ends after the initial load.
 func TestEmbeddedBroker_ResendsAllRowsAfterRestart(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	rows := number(t, "E2E_RESEND_ROWS", 50_000)
 	devtest.Need(t, devstack.ComponentOpenSearch)
-	engine, err := devstack.StartOpenSearchWith(t.Context(), "-Xms1g -Xmx1g") // as in the benchmarks
+	// as in the benchmarks
+	engine, err := devstack.StartOpenSearchWith(t.Context(), "-Xms1g -Xmx1g")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -134,7 +139,8 @@ func TestEmbeddedBroker_ResendsAllRowsAfterRestart(t *testing.T) {
 	search := searchIndex{engine.URL(), "items"}
 	s, _ := newNarrowTableSite(t, rows, fmt.Sprintf("opensearch: {url: %q, index: %s}", search.url, search.alias))
 	began, n := time.Now(), s.start(t)
-	// A load is complete once the index has had so many writes, and the store has finished its sweep.
+	// A load is complete once the index has had the given number of writes and the store has
+	// finished its sweep.
 	await := func(t *testing.T, writes int) {
 		eventually(t, time.Hour, func() string {
 			sleep(t, 250*time.Millisecond)

@@ -23,7 +23,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
-// embeddedFixture is one node with kafka: embedded, and a store of one query in each kind of target.
+// embeddedFixture is one node with kafka: embedded, and a store of one query in each kind of
+// target.
 type embeddedFixture struct {
 	*storeCluster
 	site  *site
@@ -31,7 +32,8 @@ type embeddedFixture struct {
 	topic string
 }
 
-// newEmbeddedFixture creates the tables and the config file. Random changes leave the products from 1000 to 2999 alone.
+// newEmbeddedFixture creates the tables and the config file. Random changes leave the products from
+// 1000 to 2999 alone.
 func newEmbeddedFixture(t *testing.T, f flavour) *embeddedFixture {
 	db, topic := newPostgresDB(t), devtest.Topic(t)
 	w := &embeddedFixture{topic: topic, storeCluster: &storeCluster{
@@ -76,14 +78,16 @@ func (w *embeddedFixture) restart() {
 	w.node = w.site.start(w.t)
 }
 
-// lose kills the node while its broker holds deletes that the index and the application have not got.
+// lose kills the node while its broker holds deletes that the index and the application have not
+// received.
 func (w *embeddedFixture) lose(where string) {
 	w.withhold("DELETE FROM products WHERE " + where)
 	w.node.kill(w.t)
 	w.refusing.Store(0)
 }
 
-// withhold takes the index and the application down, and runs SQL that deletes products. Redis shows when the deletes are published.
+// withhold takes the index and the application down, and runs SQL that deletes products. Redis
+// shows when the deletes are published.
 func (w *embeddedFixture) withhold(sql string) {
 	w.refusing.Store(http.StatusServiceUnavailable)
 	w.db.exec(sql)
@@ -97,7 +101,8 @@ func (w *embeddedFixture) withhold(sql string) {
 	w.awaitCheckpoint()
 }
 
-// awaitCheckpoint waits until the checkpoint has passed all changes so far, so that the database does not send them again.
+// awaitCheckpoint waits until the checkpoint has passed all changes so far, so that the database
+// does not send them again.
 func (w *embeddedFixture) awaitCheckpoint() {
 	for i := range 2 {
 		position := func() string {
@@ -141,7 +146,8 @@ func TestEmbeddedBroker_StoresSurviveKillsAndMoveToKafka(t *testing.T) {
 		t.Errorf("consume: got %q, want a message", got)
 	}
 
-	// Most rows are gone and no message says so: only Redis, which has followed the deletes, does not wait for an operator.
+	// Most rows are gone and no message says so. Only the Redis store, which has applied the
+	// deletes, does not wait for an operator.
 	w.lose("id >= 1000")
 	w.restart()
 	w.site.awaitStores(t, "that the sweeps wait", func(stores []api.Store) bool {
@@ -164,7 +170,8 @@ func TestEmbeddedBroker_StoresSurviveKillsAndMoveToKafka(t *testing.T) {
 	w.node.kill(t)
 }
 
-// moveToKafka changes the key kafka, and nothing else. Every search meanwhile must find a row that does not change.
+// moveToKafka changes the key kafka, and nothing else. Every search meanwhile must find a row that
+// does not change.
 func (w *embeddedFixture) moveToKafka() {
 	t, brokers := w.t, devtest.Kafka(w.t).Brokers()
 	w.db.exec("INSERT INTO products (id, name) VALUES (5000, 'constant')")
@@ -203,7 +210,8 @@ func TestEmbeddedBroker_StoresSurviveFullDisk(t *testing.T) {
 	w.withhold("DELETE FROM products WHERE id BETWEEN 1000 AND 1099")
 
 	noError(t, disk.fill())
-	w.db.exec("UPDATE products SET name = 'disk full' WHERE id >= 2000") // more messages than fit into the last blocks of the segments
+	// more messages than fit into the last blocks of the segments
+	w.db.exec("UPDATE products SET name = 'disk full' WHERE id >= 2000")
 	if code := w.node.exit(t); code != 1 || !strings.Contains(w.node.Log(), "no space left on device") {
 		t.Fatalf("got exit status %d, want 1 and the disk error in the log", code)
 	}
@@ -226,7 +234,8 @@ func TestEmbeddedBroker_StoresSurviveOutageBeyondRetention(t *testing.T) {
 	w := newEmbeddedFixture(t, alwaysHurried)
 	w.load()
 	index := w.indexName()
-	// A consumer that cannot write still fetches ahead. The updates of one row fill that buffer, so that the delete stays in the broker.
+	// A consumer that cannot write still fetches ahead. The updates of one row fill that buffer, so
+	// that the delete stays in the broker.
 	w.withhold(`DO $$ BEGIN
 		SET synchronous_commit = off;
 		FOR n IN 1..25000 LOOP

@@ -14,7 +14,8 @@ import (
 
 const ephemeralQuery = "SELECT p.id, CONCAT(p.name, ':', (SELECT COUNT(*) FROM variants v WHERE v.product_id = p.id)) AS text FROM products p"
 
-// ephemeralFixture is an application's test suite: it recreates its tables, and runs an ephemeral node.
+// ephemeralFixture acts as an application's test suite: it recreates its tables and runs an
+// ephemeral node.
 type ephemeralFixture struct {
 	*site
 	t      *testing.T
@@ -27,7 +28,8 @@ func newEphemeralFixture(t *testing.T, db *sourceDB) *ephemeralFixture {
 	s := &ephemeralFixture{t: t, db: db, tmp: t.TempDir()}
 	s.search = searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(devtest.Topic(t))}
 	rules := fmt.Sprintf("- match: %s.products", db.schema)
-	s.site = newSite(t, raced, "embedded", db.pipeline(rules)) // with backfill: off, which must not hold
+	// has backfill: off, which must be overridden
+	s.site = newSite(t, raced, "embedded", db.pipeline(rules))
 	s.addToken(t)
 	s.write(t, s.text(t)+fmt.Sprintf("stores:\n- {name: search, table: %s.products, query: %q, opensearch: {url: %q, index: %s}}\n",
 		db.schema, ephemeralQuery, s.search.url, s.search.alias))

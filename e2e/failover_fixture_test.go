@@ -12,21 +12,22 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
-// failoverDB is a database whose primary can be replaced again and again. The pipeline knows one address, which leads to the present primary.
+// failoverDB is a database whose primary can be replaced repeatedly. The pipeline connects to one
+// address, which forwards to the current primary.
 type failoverDB struct {
 	*sourceDB
 
-	standby func() *standbyServer // starts a standby of the present primary
+	standby func() *standbyServer // starts a standby of the current primary
 }
 
-// standbyServer is a standby.
+// standbyServer controls a standby.
 type standbyServer struct {
-	catchUp  func() // waits until it has all that the primary has; on Postgres 17 and later, the slot too
-	promote  func() // lets it take writes, and receive nothing more
-	takeOver func() // kills the primary, and lets the address lead to this server
+	catchUp  func() // waits until it has caught up, including the slot on Postgres 17 and later
+	promote  func() // stops replication and accepts writes
+	takeOver func() // kills the primary and points the address at this server
 }
 
-// onEachDatabase runs a test on Postgres of a version, on MySQL and on MariaDB, at the same time.
+// onEachDatabase runs a test in parallel on the given Postgres version, MySQL and MariaDB.
 func onEachDatabase(t *testing.T, version string, test func(t *testing.T, flavour string, l *failoverDB)) {
 	for _, flavour := range []string{"postgres", "mysql", "mariadb"} {
 		t.Run(flavour, func(t *testing.T) {
@@ -40,7 +41,7 @@ func onEachDatabase(t *testing.T, version string, test func(t *testing.T, flavou
 	}
 }
 
-// virtualAddress returns an address that leads to the server that primary names.
+// virtualAddress returns an address that forwards to whichever server primary returns.
 func virtualAddress(t *testing.T, primary func() string) string {
 	address := devtest.Address(t)
 	newFaultyNetwork(t).proxy(t, tcpProxy{address: address, moved: primary, to: toDatabase, from: func(*net.TCPConn) string { return "" }})
@@ -61,7 +62,8 @@ func newPostgresFailoverDB(t *testing.T, version string) *failoverDB {
 	t.Cleanup(func() { noError(t, first.Close()) })
 	must(t, first.CreateDatabase(t.Context(), "shop"))
 	var primary atomic.Pointer[devstack.Postgres]
-	var reader atomic.Pointer[pgClient] // a new one for each primary: its connection would fail once more after a failover
+	// One client per primary: an old connection would fail once more after a failover.
+	var reader atomic.Pointer[pgClient]
 	primary.Store(first)
 	reader.Store(&pgClient{url: first.URL("shop")})
 	url := "postgres://postgres@" + virtualAddress(t, func() string { return primary.Load().Addr() }) + "/shop"
@@ -79,7 +81,7 @@ func newPostgresFailoverDB(t *testing.T, version string) *failoverDB {
 		return &standbyServer{
 			catchUp: func() {
 				if version >= "17" {
-					// Else the log that is published could be ahead of what the new primary has.
+					// Otherwise the published WAL could be ahead of the new primary's.
 					execute(t, old.URL("shop"), fmt.Sprintf("ALTER SYSTEM SET synchronized_standby_slots = '%s'", standby.StandbySlot()), "SELECT pg_reload_conf()")
 					must(t, standby.WaitSlot(t.Context(), "kafkasync_shop", "0/0"))
 				}
@@ -128,7 +130,8 @@ func newMySQLFailoverDB(t *testing.T, flavour string) *failoverDB {
 	return l
 }
 
-// site returns the site of a node that closes gaps by itself. The topic of each table is topic, a dash and its name.
+// site returns a site whose node repairs gaps automatically. Tables go to the topics
+// "<topic>-<table>".
 func (l *failoverDB) site(t *testing.T, f flavour, topic, more string) *site {
 	rule := fmt.Sprintf("- {match: %s.*, topic: '%s-{table}', delay: 0%s}", l.schema, topic, more)
 	return newSite(t, f, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 1}", devtest.Kafka(t).Brokers()),

@@ -18,7 +18,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
-// mysqlPair are a primary and a semi-synchronous replica that becomes the primary, under load.
+// mysqlPair is a primary under load and a semi-synchronous replica to promote.
 type mysqlPair struct {
 	primary, replica *devstack.MySQL
 	load             *mysqlLoad
@@ -49,7 +49,7 @@ func newMySQLPair(t *testing.T, flavour string) *mysqlPair {
 	return w
 }
 
-// ownMySQL starts a server that is the test's alone.
+// ownMySQL starts a dedicated server for the test.
 func ownMySQL(t testing.TB, flavour string, settings map[string]string) *devstack.MySQL {
 	t.Helper()
 	start, component := devstack.StartMySQL, devstack.ComponentMySQL
@@ -69,7 +69,7 @@ func (w *mysqlPair) url() string {
 	return strings.Replace(w.primary.URL(""), w.primary.Addr(), w.primary.Addr()+","+w.replica.Addr(), 1)
 }
 
-// fail ends the primary as a power cut would, makes the replica the primary, and sends the writers there.
+// fail kills the primary, promotes the replica, and redirects the writers.
 func (w *mysqlPair) fail(t *testing.T) {
 	t.Helper()
 	if err := w.primary.Kill(); err != nil {
@@ -81,14 +81,15 @@ func (w *mysqlPair) fail(t *testing.T) {
 	w.promoted.Store(true)
 }
 
-// stallReplica lets the replica receive nothing more, and returns when every writer waits for it and Kafka has what one of them waits
-// with: the server sends its log to us as well as to the replica.
+// stallReplica stops the replica's I/O thread. It returns once every writer is waiting for an
+// acknowledgment and Kafka has one of the waiting transactions: the server sends its binlog to the
+// node before the replica has acknowledged it.
 func (w *mysqlPair) stallReplica(t *testing.T, brokers string) {
 	t.Helper()
 	executeMySQL(t, w.replica, "", "STOP "+map[string]string{"mysql": "REPLICA", "mariadb": "SLAVE"}[w.primary.Flavour()]+" IO_THREAD")
 	size, still := -1, 0
 	eventually(t, time.Minute, func() string {
-		const enough = 25 // times that nothing moves
+		const enough = 25 // polls without progress
 		if now := w.load.ledger.size(); now != size {
 			size, still = now, 0
 		}
@@ -105,7 +106,7 @@ func (w *mysqlPair) stallReplica(t *testing.T, brokers string) {
 	})
 }
 
-// of is how a transaction ended, by its row in the ledger.
+// of returns the outcome of a transaction, given the key of its ledger row.
 func (l *ledger) of(row string) outcome {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -117,8 +118,8 @@ func (l *ledger) of(row string) outcome {
 	return how
 }
 
-// A primary that is promoted lacks what its predecessor had written, sent to us, and not acknowledged to anybody: messages of
-// transactions that have never been. They must not be in the way.
+// A promoted replica lacks transactions that the old primary sent to the node but never
+// acknowledged to a client. The messages of these phantom transactions must not block the pipeline.
 func TestMySQLFailover_SemiSyncLosesNothing(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
@@ -162,7 +163,8 @@ func TestMySQLFailover_SemiSyncLosesNothing(t *testing.T) {
 	}
 }
 
-// verify returns how many transactions are in Kafka that the new primary lacks, and what contradicts the guarantees.
+// verify returns the number of published transactions that the new primary lacks, and the
+// violations.
 func (w *mysqlPair) verify(t *testing.T, brokers string, runs int) (phantoms int, problems []string) {
 	t.Helper()
 	e := &evidence{ledgerTopic: w.load.topic("ledger"), runs: runs, lsn: w.order(t)}
@@ -185,7 +187,7 @@ func (w *mysqlPair) verify(t *testing.T, brokers string, runs int) (phantoms int
 	return len(gone), append(problems, e.verdict()...)
 }
 
-// order is that of the places on the two servers.
+// order returns a function that orders GTIDs across both servers.
 func (w *mysqlPair) order(t *testing.T) func(pos string) (uint64, error) {
 	t.Helper()
 	who := map[string]string{"mysql": "SELECT CONCAT(@@server_uuid, ':')", "mariadb": "SELECT CONCAT('0-', @@server_id, '-')"}[w.replica.Flavour()]
@@ -199,7 +201,7 @@ func (w *mysqlPair) order(t *testing.T) func(pos string) (uint64, error) {
 	}
 }
 
-// lacks knows the places that are not in the new primary's log.
+// lacks returns a function that reports whether a GTID is missing on the new primary.
 func (w *mysqlPair) lacks(t *testing.T) func(pos string) bool {
 	t.Helper()
 	if w.replica.Flavour() == "mysql" {

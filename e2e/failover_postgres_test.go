@@ -12,10 +12,10 @@ import (
 	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
-// postgresPair is a primary and a standby that becomes the primary, with a database shop.
+// postgresPair is a primary and a standby to promote, with a database "shop".
 type postgresPair struct {
 	primary, standby *devstack.Postgres
-	url              string // of the one that accepts writes
+	url              string // selects the server that accepts writes
 }
 
 func newPostgresPair(t *testing.T, version string) *postgresPair {
@@ -41,7 +41,7 @@ func newPostgresPair(t *testing.T, version string) *postgresPair {
 	return &w
 }
 
-// fail ends the primary as a power cut would, and makes the standby the primary.
+// fail kills the primary and promotes the standby.
 func (w *postgresPair) fail(t *testing.T) {
 	t.Helper()
 	if err := w.primary.Kill(); err != nil {
@@ -71,7 +71,7 @@ func TestPostgresFailover_FollowsPromotedStandby(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
 	w := newPostgresPair(t, "18")
-	// Else the log that is published could be ahead of what the new primary has.
+	// Otherwise the published WAL could be ahead of the new primary's.
 	execute(t, w.primary.URL("postgres"), fmt.Sprintf("ALTER SYSTEM SET synchronized_standby_slots = '%s'", w.standby.StandbySlot()), "SELECT pg_reload_conf()")
 	l := newLoad(w.url, devtest.Topic(t), seeded(t))
 	execute(t, l.url, schema)
@@ -79,7 +79,7 @@ func TestPostgresFailover_FollowsPromotedStandby(t *testing.T) {
 	s := newSite(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: %d}", brokers, partitions), pipelineText("followed", l.url, l.tables()))
 	n := s.start(t)
 	n.awaitState(t, "streaming")
-	// A standby that has found no slot looks again only after half a minute, unless it has just started.
+	// A standby that found no slot to sync retries only after half a minute, or at startup.
 	if err := w.standby.Restart(t.Context(), devstack.Fast); err != nil {
 		t.Fatal(err)
 	}
@@ -98,7 +98,7 @@ func TestPostgresFailover_FollowsPromotedStandby(t *testing.T) {
 
 	gaps := s.gaps(t)
 	_, problems := verifyRun(t, l, brokers, gaps, samples.end(), 1+s.restarts(t))
-	// What the old primary alone had committed is gone, and was not published.
+	// Transactions that only the old primary had are gone, and were not published.
 	gone := len(problems)
 	problems = slices.DeleteFunc(problems, func(problem string) bool { return strings.HasPrefix(problem, "the database has lost transaction") })
 	t.Logf("the new primary lacks %d transactions; the end of the log:\n%s", gone-len(problems), n.Tail(10))
@@ -109,15 +109,15 @@ func TestPostgresFailover_FollowsPromotedStandby(t *testing.T) {
 	w.checkOldPrimaryIgnored(t, s, n, l)
 }
 
-// checkOldPrimaryIgnored starts the old primary beside the new one. It is the first in the URL and
-// accepts writes, so it is what a node finds that starts now; which must not read it.
+// checkOldPrimaryIgnored starts the old primary next to the new one. It is the first host in the
+// URL and accepts writes, so a starting node connects to it, but must not stream from it.
 func (w *postgresPair) checkOldPrimaryIgnored(t *testing.T, s *site, n *node, l *load) {
 	t.Helper()
 	if err := w.primary.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	before := endOffsets(t, devtest.Kafka(t).Brokers(), l.topicNames()...).total()
-	// One that streams stays where it is, also with what it asks beside the stream.
+	// A streaming node stays on the new primary, and so do its catalog connections.
 	execute(t, w.standby.URL("shop"), "CREATE TABLE late (id int PRIMARY KEY)",
 		"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name LIKE 'kafkasync%' AND backend_type = 'client backend'")
 	eventually(t, time.Minute, func() string {
@@ -158,7 +158,7 @@ func (w *postgresPair) checkOldPrimaryIgnored(t *testing.T, s *site, n *node, l 
 
 func TestPostgresFailover_MissingSlotStopsWithWorkingFix(t *testing.T) {
 	t.Parallel()
-	w := newPostgresPair(t, "") // whose slots stay where they are
+	w := newPostgresPair(t, "") // a version that does not sync slots
 	s := newScenarioAt(t, w.standby, "left_behind", w.url)
 	s.begin()
 	s.writePublished()

@@ -60,7 +60,7 @@ func TestNode_ServesStatusMetricsAndCommands(t *testing.T) {
 	}
 }
 
-// checkStatusMatchesAPI compares the command with the API.
+// checkStatusMatchesAPI compares the output of the status command with the API.
 func (s *site) checkStatusMatchesAPI(t *testing.T) {
 	t.Helper()
 	out, _, code := s.command(t, "status", "--json")
@@ -83,7 +83,8 @@ func (s *site) checkStatusMatchesAPI(t *testing.T) {
 	}
 }
 
-// checkBackfillCommands gives the orders about backfills and gaps. The pipeline is paused, so that no backfill ends between two of them.
+// checkBackfillCommands runs the backfill and gap commands. The pipeline is paused, so that no
+// backfill finishes between two of them.
 func (s *site) checkBackfillCommands(t *testing.T, topic string) {
 	t.Helper()
 	s.mustRun(t, "pipeline", "pause", "told")
@@ -125,7 +126,8 @@ func (s *site) checkBackfillCommands(t *testing.T, topic string) {
 	}
 }
 
-// checkSecondProcessFails starts further processes beside the running one.
+// checkSecondProcessFails starts further processes next to the running one, which must exit with an
+// error.
 func (s *site) checkSecondProcessFails(t *testing.T) {
 	t.Helper()
 	text, err := os.ReadFile(s.file)

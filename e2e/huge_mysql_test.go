@@ -12,7 +12,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
-// maxMySQLMemory is the promise for a transaction of any size, also one that MySQL has compressed as a whole, in kB as the kernel counts.
+// maxMySQLMemory is the memory limit for a transaction of any size, even a compressed one, in the
+// kernel's kB.
 const maxMySQLMemory = 150_000_000 / 1024
 
 func TestHugeTransaction_MySQLUsesBoundedMemory(t *testing.T) {
@@ -20,23 +21,25 @@ func TestHugeTransaction_MySQLUsesBoundedMemory(t *testing.T) {
 	rows := number(t, "E2E_ROWS", 50_000)
 	for _, c := range []struct {
 		flavour  string
-		compress string // what a writer sets, and may
+		compress string // SQL that enables binlog compression
 	}{
 		{"mysql", "SET binlog_transaction_compression = ON; "},
 		{"mariadb", "SET GLOBAL log_bin_compress = ON; SET GLOBAL log_bin_compress_min_len = 10; "},
 	} {
 		t.Run(c.flavour, func(t *testing.T) {
-			server := ownMySQL(t, c.flavour, map[string]string{"innodb_buffer_pool_size": "1G", "innodb_doublewrite": "OFF"}) // the rows are to be in memory
+			// large enough to hold the table
+			server := ownMySQL(t, c.flavour, map[string]string{"innodb_buffer_pool_size": "1G", "innodb_doublewrite": "OFF"})
 			h := newHugeTxFixture(t, server, rows)
 			plainly := h.update(t, "")
 			h.checkPublished(t)
 
-			compressed := max(h.update(t, c.compress), h.update(t, c.compress)) // two, one behind the other
+			compressed := max(h.update(t, c.compress), h.update(t, c.compress)) // two in a row
 			h.checkPublished(t)
 			if compressed > plainly*2/3 {
 				t.Errorf("got %d bytes of log, and %d without being compressed: the test has proved nothing", compressed, plainly)
 			}
-			// And once more, and the process is killed in the middle: it begins anew, and nothing is missing.
+			// Repeat the update and kill the process halfway. The transaction is resent, and
+			// nothing is missing.
 			start := endOffsets(t, h.brokers, h.topic).total()
 			h.update(t, c.compress)
 			part := start + 1 + rand.Int64N(int64(rows)*9/10)
@@ -61,13 +64,13 @@ type hugeTxFixture struct {
 	brokers, topic string
 	site           *site
 	node           *node
-	committed      time.Time // the last transaction
-	transactions   int       // since the last look
-	counted        offsets   // up to then
+	committed      time.Time // when the last transaction committed
+	transactions   int       // since the last checkPublished
+	counted        offsets   // end offsets at the last checkPublished
 }
 
-// newHugeTxFixture makes the table, of which the log says nothing, and starts a node. Half of what a row's filler holds is noise, so
-// that it can be compressed, but not to nothing.
+// newHugeTxFixture fills the table without writing the binlog, and starts a node. The filler is a
+// hex hash, which compresses to about half.
 func newHugeTxFixture(t *testing.T, server *devstack.MySQL, rows int) *hugeTxFixture {
 	t.Helper()
 	h := &hugeTxFixture{server: server, rows: rows, counted: offsets{}, brokers: devtest.Kafka(t).Brokers(), topic: devtest.Topic(t)}
@@ -78,13 +81,14 @@ func newHugeTxFixture(t *testing.T, server *devstack.MySQL, rows int) *hugeTxFix
 		FROM (SELECT 1 + a.d + 10 * b.d + 100 * c.d + 1000 * d.d + 10000 * e.d + 100000 * f.d + 1000000 * g.d AS id
 			FROM digits g JOIN digits f JOIN digits e JOIN digits d JOIN digits c JOIN digits b JOIN digits a) AS ids WHERE id <= %d`, rows))
 	h.site = newSite(t, plain, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: %d}", h.brokers, partitions),
-		mysqlPipeline(server, fmt.Sprintf("- {match: shop.big, topic: %s, delay: 1h}", h.topic))) // which the delayer holds, and does not send
+		// the delayer holds these messages and never sends them
+		mysqlPipeline(server, fmt.Sprintf("- {match: shop.big, topic: %s, delay: 1h}", h.topic)))
 	h.node = h.site.start(t)
 	h.node.awaitState(t, "streaming")
 	return h
 }
 
-// update changes every row in one transaction, and returns how many bytes of log that took.
+// update changes every row in one transaction, and returns the bytes of binlog written.
 func (h *hugeTxFixture) update(t *testing.T, before string) int {
 	t.Helper()
 	size, began := h.binlogSize(t), time.Now()
@@ -96,7 +100,7 @@ func (h *hugeTxFixture) update(t *testing.T, before string) int {
 	return logged
 }
 
-// binlogSize is the size of the server's log.
+// binlogSize returns the total size of the server's binlog files.
 func (h *hugeTxFixture) binlogSize(t *testing.T) int {
 	t.Helper()
 	total := 0
@@ -110,7 +114,8 @@ func (h *hugeTxFixture) binlogSize(t *testing.T) int {
 	return total
 }
 
-// checkPublished waits until all is published, looks at the memory that took, and counts. The process ends; the next one begins with nothing.
+// checkPublished waits until everything is published, checks the peak memory, and counts the
+// messages. It then restarts the node, which resets the peak.
 func (h *hugeTxFixture) checkPublished(t *testing.T) {
 	t.Helper()
 	awaitDrainedMySQLWithin(t, 20*time.Minute, h.site, h.server)
@@ -137,7 +142,7 @@ func (h *hugeTxFixture) checkPublished(t *testing.T) {
 	h.node.awaitState(t, "streaming")
 }
 
-// checkMemory looks at the most memory that the process has had.
+// checkMemory checks the node's peak memory.
 func (h *hugeTxFixture) checkMemory(t *testing.T) {
 	t.Helper()
 	kb := h.node.memory(t)

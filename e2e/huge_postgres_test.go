@@ -14,8 +14,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
-// maxMemory is the promise for a transaction of any size, in kB as the kernel counts: 100 MB, and 30 MB
-// of messages that the delayer of the same process holds and fetches ahead meanwhile.
+// maxMemory is the memory limit for a transaction of any size, in the kernel's kB: 100 MB, plus 30
+// MB of messages that the delayer in the same process holds and prefetches.
 const maxMemory = 130_000_000 / 1024
 
 func TestHugeTransaction_PostgresUsesBoundedMemory(t *testing.T) {
@@ -47,7 +47,8 @@ func TestHugeTransaction_PostgresUsesBoundedMemory(t *testing.T) {
 		delete(found, pos)
 	}
 
-	// The same again, and the process is killed in the middle: it begins anew, and nothing is missing.
+	// Repeat the update and kill the process halfway. The transaction is resent, and nothing is
+	// missing.
 	start := endOffsets(t, brokers, topic).total()
 	execute(t, url, "UPDATE big SET n = n + 1")
 	part := start + 1 + rand.Int64N(int64(rows)*9/10)
@@ -89,7 +90,7 @@ type keyCount struct {
 	seen               []bool // by id
 }
 
-// countKeys reads the topic, whose keys are 1 to rows, and counts by position what is no delay message.
+// countKeys reads a topic with the keys 1 to rows, and counts the instant messages by position.
 func countKeys(t testing.TB, brokers, topic string, rows int) map[string]*keyCount {
 	t.Helper()
 	return countKeysBetween(t, brokers, offsets{}, endOffsets(t, brokers, topic), rows)

@@ -36,14 +36,16 @@ func mysqlOnRDS(get func(testing.TB) *devstack.MySQL) func(*testing.T, *devaws.A
 	}
 }
 
-// The node, its delayer, a store and the commands reach the database and Kafka only through stand-ins that verify IAM tokens.
+// The node, its delayer, a store and the commands reach the database and Kafka only through
+// stand-ins that verify IAM tokens.
 func TestIAM_AuthenticatesEveryConnection(t *testing.T) {
 	t.Parallel()
 	for name, open := range map[string]func(*testing.T, *devaws.Account) rds{
 		"Postgres": postgresOnRDS, "MySQL": mysqlOnRDS(devtest.MySQL), "MariaDB": mysqlOnRDS(devtest.MariaDB),
 	} {
 		t.Run(name, func(t *testing.T) {
-			account := devaws.NewAccount(t, 4*time.Minute) // about to expire, so each login has new credentials
+			// about to expire, so each connection needs new credentials
+			account := devaws.NewAccount(t, 4*time.Minute)
 			db, cache := open(t, account), devtest.Redis(t)
 			db.exec("CREATE TABLE products (id BIGINT PRIMARY KEY); INSERT INTO products VALUES (1)")
 			cluster, err := kfake.NewCluster(kfake.NumBrokers(1))
@@ -89,7 +91,8 @@ stores:
 				all := fmt.Sprint(cluster.PartitionInfo("products", 0).HighWatermark)
 				return contains("consume", s.mustRun(t, "consume", "products", "--from-beginning", "--json", "--limit", all), `"delayed":`)
 			})
-			eventually(t, time.Minute, func() string { // the delayer commits its offset only after it has published the message
+			// the delayer commits its offset only after it has published the message
+			eventually(t, time.Minute, func() string {
 				out, errs, code := s.command(t, "consumer", "lag", s.name+"-delayer-1000")
 				if code != 0 {
 					return errs

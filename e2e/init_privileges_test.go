@@ -47,7 +47,7 @@ func TestInit_NeedsTheAdministratorOnce(t *testing.T) {
 	const mysqlQuery = "SELECT p.id, p.title, p.token, (SELECT sum(n) FROM parts WHERE page = p.id) AS total FROM pages p"
 	for name, tt := range map[string]struct {
 		open          func(*testing.T) unprivileged
-		binary, token string // the type, and a value that is no text
+		binary, token string // a binary type, and a value that is not valid text
 		more, query   string
 		want          []string // in the SQL of the first init
 		sameFlags     bool     // in the second init

@@ -41,7 +41,8 @@ func TestInit_WritesMappingAndCheckWarnsOfTimeZone(t *testing.T) {
 	}
 }
 
-// checkInitAndRun checks that init and run of an installed program give an index over three tables on each database, with no broker.
+// checkInitAndRun checks that init and run of an installed binary produce an index over three
+// tables, on each database and with the embedded broker.
 func checkInitAndRun(t *testing.T, program string) {
 	t.Helper()
 	onMySQL := func(t *testing.T, server *devstack.MySQL) (string, func(string)) {

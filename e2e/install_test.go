@@ -20,7 +20,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
-// output runs a program in the root of the repository, with further variables, and returns its output.
+// output runs a program in the root of the repository, with further variables, and returns its
+// output.
 func output(t testing.TB, env []string, line ...string) string {
 	t.Helper()
 	var errs bytes.Buffer
@@ -33,10 +34,11 @@ func output(t testing.TB, env []string, line ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// emptyRoot is a folder into which dpkg installs, as into a machine on which systemd runs.
+// emptyRoot is a directory that dpkg installs into as if it were a machine with systemd.
 type emptyRoot struct {
-	dir  string
-	path string // with a systemctl that only writes down how it is called, because no systemd can run here
+	dir string
+	// PATH with a fake systemctl that records its calls, because systemd cannot run here
+	path string
 }
 
 func newEmptyRoot(t testing.TB) *emptyRoot {
@@ -68,7 +70,7 @@ func (r *emptyRoot) read(t testing.TB, name string) string {
 	return string(text)
 }
 
-// dpkg runs dpkg on this root, and compares how the package's scripts have called systemctl.
+// dpkg runs dpkg on this root, and checks how the package's scripts called systemctl.
 func (r *emptyRoot) dpkg(t testing.TB, called string, args ...string) string {
 	t.Helper()
 	said := output(t, []string{r.path}, append([]string{
@@ -84,7 +86,7 @@ func (r *emptyRoot) dpkg(t testing.TB, called string, args ...string) string {
 	return said
 }
 
-// The way of somebody new: install, init, check, run.
+// The test follows a new user: install, init, check, run.
 func TestDebianPackage_InstallsAndRunsInEmptyRoot(t *testing.T) {
 	tier.Set(t, tier.Delivery)
 	t.Parallel()
@@ -96,7 +98,8 @@ func TestDebianPackage_InstallsAndRunsInEmptyRoot(t *testing.T) {
 	if said := root.dpkg(t, "daemon-reload", "-i", packed); !strings.Contains(said, "kafkasync init -c /etc/kafkasync/kafkasync.yaml") {
 		t.Errorf("installing the package: got %q, want the next command", said)
 	}
-	// Everybody edits this file. If it belonged to the package, dpkg would ask which text to keep, and an upgrade without a terminal would fail.
+	// Every user edits this file. If the package owned it, dpkg would ask which version to keep,
+	// and an unattended upgrade would fail.
 	passwords := root.file("etc/kafkasync/environment")
 	if info, err := os.Stat(passwords); err != nil || info.Mode().Perm() != 0o600 || strings.Contains(root.read(t, "var/lib/dpkg/status"), "/etc/kafkasync/environment") {
 		t.Errorf("the file of the passwords: got %v, %v, want one for root alone that dpkg does not know of", info, err)
@@ -137,7 +140,7 @@ func TestDebianPackage_InstallsAndRunsInEmptyRoot(t *testing.T) {
 	n := s.start(t)
 	n.awaitState(t, "streaming")
 	execute(t, url, "INSERT INTO lamps_of_the_package VALUES (7)")
-	eventually(t, time.Minute, func() string { // the topic is made with the first message
+	eventually(t, time.Minute, func() string { // the first message creates the topic
 		got, errs, _ := s.command(t, "consume", "lamps_of_the_package", "--from-beginning", "--limit", "1")
 		return contains("what consume prints", got+errs, `{"id":7}`)
 	})
@@ -156,7 +159,8 @@ func TestDebianPackage_InstallsAndRunsInEmptyRoot(t *testing.T) {
 	if err := os.Rename(root.file("etc/kafkasync"), root.file("kept")); err != nil {
 		t.Fatal(err)
 	}
-	root.dpkg(t, "daemon-reload\ntry-restart kafkasync.service kafkasync-stores.service", "-i", packed) // dpkg still knows the version that was removed
+	// dpkg still knows the version that was removed
+	root.dpkg(t, "daemon-reload\ntry-restart kafkasync.service kafkasync-stores.service", "-i", packed)
 	if err := os.Rename(root.file("kept/kafkasync.yaml"), root.file("etc/kafkasync/kafkasync.yaml")); err != nil {
 		t.Errorf("installing the package again without its folder: %v", err)
 	}
@@ -178,7 +182,7 @@ func (s *site) mustRun(t testing.TB, args ...string) string {
 	return out
 }
 
-// checkGlibcDependency checks that the package asks for the oldest glibc with which its program starts.
+// checkGlibcDependency checks that the package requires the oldest glibc that its binary runs on.
 func checkGlibcDependency(t testing.TB, program, depends string) {
 	t.Helper()
 	file, err := elf.Open(program)
@@ -213,7 +217,8 @@ func TestInit_WritesMySQLConfigThatCheckAccepts(t *testing.T) {
 			executeMySQL(t, server, "", fmt.Sprintf("CREATE USER %s IDENTIFIED BY 'pass/word'; GRANT REPLICATION SLAVE, REPLICATION CLIENT, SELECT ON *.* TO %[1]s", user))
 			s := &site{binary: binary(t, raced), dir: t.TempDir()}
 			s.file = filepath.Join(s.dir, "kafkasync.yaml")
-			// As an application has it: with password and database, and mysql:// also for a MariaDB.
+			// A URL as applications write it: with password and database, and mysql:// even for
+			// MariaDB.
 			said := s.mustRun(t, "init", "--database", fmt.Sprintf("mysql://%s:pass%%2Fword@%s/%s", user, server.Addr(), name), "--brokers", brokers, "--listen", devtest.Address(t))
 			text, err := os.ReadFile(s.file)
 			if err != nil {
@@ -235,7 +240,7 @@ func TestInit_WritesMySQLConfigThatCheckAccepts(t *testing.T) {
 	}
 }
 
-// The command of the README, against a repository on this machine with the files as they are now.
+// The test runs the README's command against a local repository of the working tree.
 func TestGoInstall_WorksFromModulePath(t *testing.T) {
 	tier.Set(t, tier.Delivery)
 	t.Parallel()
@@ -244,10 +249,10 @@ func TestGoInstall_WorksFromModulePath(t *testing.T) {
 	git := []string{"git", "--git-dir=" + repository, "--work-tree=.", "-c", "user.name=test", "-c", "user.email=test@localhost", "-c", "commit.gpgsign=false"}
 	output(t, nil, "git", "init", "--quiet", "--bare", repository)
 	output(t, nil, append(git, "add", "--all")...)
-	// The time makes a version that no other run of this test uses.
+	// The timestamp gives each run of this test a unique version.
 	output(t, nil, append(git, "commit", "--quiet", "-m", time.Now().String())...)
 
-	// Modules keep git's copies in a place that other processes use too, so this one comes through a folder of its own.
+	// The module cache shares its git clones between processes, so download into a private cache.
 	var found struct{ Version string }
 	listed := output(t, []string{
 		"GOMODCACHE=" + modules, "GOPROXY=direct", "GONOSUMDB=" + module, "GOFLAGS=-modcacherw", "GIT_ALLOW_PROTOCOL=file",

@@ -15,7 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
-// offsets are the ends of partitions, by topic.
+// offsets holds an offset for each partition, by topic.
 type offsets map[string]map[int32]int64
 
 func (o offsets) total() int64 {
@@ -37,12 +37,13 @@ func newClient(t testing.TB, brokers string, options ...kgo.Opt) *kgo.Client {
 	return client
 }
 
-// endOffsets returns where the topics end now. A topic that does not exist has no partitions.
+// endOffsets returns the current end offsets of the topics. A missing topic has no partitions.
 func endOffsets(t testing.TB, brokers string, topics ...string) (found offsets) {
 	t.Helper()
 	client := newClient(t, brokers)
 	defer client.Close()
-	eventually(t, time.Minute, func() string { // on a busy machine a broker may be without a partition for a moment
+	// On a busy machine, a partition can briefly be unavailable.
+	eventually(t, time.Minute, func() string {
 		var err error
 		if found, err = listEndOffsets(t, client, topics); err != nil {
 			return err.Error()
@@ -109,14 +110,13 @@ func partitionsOf(ctx context.Context, t testing.TB, client *kgo.Client, topics 
 	return found
 }
 
-// readTo reads everything from the beginning of the topics to the ends, each
-// partition in order.
+// readTo reads the topics from the beginning up to the given offsets, each partition in order.
 func readTo(t testing.TB, brokers string, to offsets, take func(*kgo.Record)) {
 	t.Helper()
 	readBetween(t, brokers, offsets{}, to, take)
 }
 
-// readBetween is readTo from other places on.
+// readBetween is readTo with start offsets.
 func readBetween(t testing.TB, brokers string, from, to offsets, take func(*kgo.Record)) {
 	t.Helper()
 	begin := map[string]map[int32]kgo.Offset{}
@@ -145,7 +145,7 @@ func readBetween(t testing.TB, brokers string, from, to offsets, take func(*kgo.
 		fetches.EachError(func(topic string, p int32, err error) { t.Fatalf("reading %s/%d: %v", topic, p, err) })
 		fetches.EachRecord(func(r *kgo.Record) {
 			if r.Offset >= to[r.Topic][r.Partition] {
-				return // written since
+				return // written after the offsets were taken
 			}
 			take(r)
 			left--
@@ -160,7 +160,7 @@ type message struct {
 	appended time.Time // by the broker's clock
 }
 
-// parse reads a record; one that kafkasync cannot have written fails the test.
+// parse decodes a record. A record that kafkasync cannot have written fails the test.
 func parse(t testing.TB, r *kgo.Record) message {
 	t.Helper()
 	m := message{appended: r.Timestamp, Message: kafkasync.Message{
@@ -178,7 +178,7 @@ func parse(t testing.TB, r *kgo.Record) message {
 	return m
 }
 
-// createTopic does what an operator does when kafkasync may not.
+// createTopic creates a topic as an operator would.
 func createTopic(t testing.TB, brokers, name string) {
 	t.Helper()
 	client := newClient(t, brokers)

@@ -20,7 +20,7 @@ func TestKill_RepeatedKillsLoseNothing(t *testing.T) {
 	report(t, problems)
 	report(t, r.load.unverified(proved))
 
-	// An orderly end leaves nothing to be repeated.
+	// After a clean shutdown, nothing is resent.
 	before := endOffsets(t, r.brokers, r.load.topicNames()...)
 	if code := r.node.terminate(t); code != 0 {
 		t.Fatalf("got exit status %d after SIGTERM, want 0", code)
@@ -37,14 +37,15 @@ func TestKill_RepeatedKillsLoseNothing(t *testing.T) {
 	}
 }
 
-// The binary of this test passes over what it reads first after it was killed, as a
-// careless change might. If that were not seen, the test above would prove nothing.
+// This binary has a planted bug: it skips the first batch that it reads after a kill. If the loss
+// went unnoticed, the test above would prove nothing.
 func TestKill_DetectsPlantedSkipOfFirstBatch(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	r := newKillRun(t, skipping)
 	const kills = 2
 	for range kills {
-		// Killed at rest: else what comes first may be what was published before the kill.
+		// Kill the node while it is idle. Otherwise the skipped batch may have been published
+		// before.
 		r.load.finish(t)
 		awaitDrained(t, r.load.url, killSlot)
 		r.node.kill(t)
@@ -87,15 +88,15 @@ func newKillRun(t testing.TB, f flavour) *killRun {
 	return r
 }
 
-// kill kills the node that often, lets it come to rest and returns what was wrong.
+// kill kills and restarts the node the given number of times, and returns the result of verify.
 func (r *killRun) kill(t testing.TB, times int) (verifiedCounts, []string) {
 	t.Helper()
 	for range times {
-		if r.rng.IntN(3) > 0 { // else it may be killed before it has read anything
+		if r.rng.IntN(3) > 0 { // otherwise it may be killed before it has read anything
 			r.node.awaitState(t, "streaming")
 		}
 		sleep(t, upTo(r.rng, 600*time.Millisecond))
-		if r.rng.IntN(8) == 0 { // late tables are covered after some seconds
+		if r.rng.IntN(8) == 0 { // a new table takes a few seconds to be captured
 			sleep(t, upTo(r.rng, 5*time.Second))
 		}
 		if !r.node.alive() {
@@ -114,7 +115,8 @@ func (r *killRun) kill(t testing.TB, times int) (verifiedCounts, []string) {
 	return r.verify(t, times+1)
 }
 
-// verify lets the load come to rest and returns what is wrong after that many runs.
+// verify stops the load, waits for the pipeline, and returns the violations. runs is the number of
+// times that the pipeline started.
 func (r *killRun) verify(t testing.TB, runs int) (verifiedCounts, []string) {
 	t.Helper()
 	r.load.finish(t)
@@ -126,7 +128,7 @@ func (r *killRun) verify(t testing.TB, runs int) (verifiedCounts, []string) {
 	return verifyRun(t, r.load, r.brokers, gaps, r.samples.end(), runs)
 }
 
-// unverified says of which tables that there are too little had to be in Kafka to prove anything.
+// unverified reports the tables and operations for which the run verified no change.
 func (l *load) unverified(proved verifiedCounts) []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -141,15 +143,16 @@ func (l *load) unverified(proved verifiedCounts) []string {
 	return problems
 }
 
-// pipelineText is the text of a pipeline in the file.
+// pipelineText returns the config text of a Postgres pipeline.
 func pipelineText(name, url, tables string) string {
 	return fmt.Sprintf("- name: %s\n  source: {postgres: {url: %q}}\n  backfill: off\n  tables:\n%s", name, url, indent(indent(tables)))
 }
 
-// streamEarly is a parameter of a Postgres URL. With it, the server sends a transaction before its end unless it is small.
+// streamEarly is a parameter of a Postgres URL. With it, the server sends a transaction before its
+// end unless it is small.
 const streamEarly = "?logical_decoding_work_mem=64kB"
 
-// sleep waits for a moment that a test chose at random.
+// sleep waits for d, or until the test ends.
 func sleep(t testing.TB, d time.Duration) {
 	t.Helper()
 	timer := time.NewTimer(d)

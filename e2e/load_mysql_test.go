@@ -16,7 +16,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack"
 )
 
-// mysqlSchema has a table of the ledger, one with rows of each writer, and one with a key of two columns.
+// mysqlSchema has the ledger table, a table whose rows each belong to one writer, and a table with
+// a two-column key.
 const mysqlSchema = `CREATE TABLE ledger (id BIGINT PRIMARY KEY);
 	CREATE TABLE items (id BIGINT PRIMARY KEY, owner INT NOT NULL, n INT NOT NULL DEFAULT 0, name VARCHAR(40) CHARACTER SET latin1, KEY (owner));
 	CREATE TABLE pairs (tenant VARCHAR(20) COLLATE utf8mb4_bin, n BIGINT, PRIMARY KEY (tenant, n))`
@@ -35,23 +36,24 @@ func newMySQLLoad(server *devstack.MySQL, database, topics string, seed uint64) 
 	return l
 }
 
-// mysqlSession is a writer with rows of its own, so that it knows what a statement does to which of them.
+// mysqlSession is a writer that owns its rows, so it knows which rows each statement changes.
 type mysqlSession struct {
 	load  *mysqlLoad
 	conn  *client.Conn
 	owner int
-	mine  []int64 // rows that are there
+	mine  []int64 // IDs of its existing rows
 	lost  bool
 }
 
-// join connects a writer, who looks which of his rows are there: how his last transaction ended he may not have heard.
+// join connects a writer and reads which of its rows exist, because the outcome of its last
+// transaction may be unknown.
 func (l *mysqlLoad) join(ctx context.Context, owner int) (*mysqlSession, error) {
 	conn, err := l.server.Connect(ctx, l.database)
 	if err != nil {
 		return nil, err
 	}
 	s := &mysqlSession{load: l, conn: conn, owner: owner}
-	// So that writers lock no rows of one another.
+	// Avoid gap locks, so that writers do not lock each other's rows.
 	_, err = conn.Execute("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED")
 	if err == nil && l.server.Flavour() == "mysql" && owner%2 != 0 {
 		_, err = conn.Execute("SET SESSION binlog_transaction_compression = ON")
@@ -73,14 +75,15 @@ func (l *mysqlLoad) join(ctx context.Context, owner int) (*mysqlSession, error) 
 
 func (s *mysqlSession) ended() bool { return s.lost }
 
-func (s *mysqlSession) close(context.Context) { _ = s.conn.Close() } // nothing depends on how it goes
+func (s *mysqlSession) close(context.Context) { _ = s.conn.Close() } // best effort
 
 func (s *mysqlSession) transact(_ context.Context, rng *rand.Rand) error {
 	_, err := s.attempt(rng, (*mysqlStep).some)
 	return err
 }
 
-// attempt runs one transaction, and reports whether it is known to have committed. Its error is what the load did not expect.
+// attempt runs one transaction, and reports whether it is known to have committed. It returns only
+// unexpected errors.
 func (s *mysqlSession) attempt(rng *rand.Rand, do func(*mysqlStep) error) (bool, error) {
 	if err := s.conn.Begin(); err != nil {
 		return false, s.ignoreExpected(err)
@@ -94,10 +97,11 @@ func (s *mysqlSession) attempt(rng *rand.Rand, do func(*mysqlStep) error) (bool,
 	}
 	if err != nil || rng.IntN(20) == 0 {
 		s.load.ledger.enter(id, step.did, rolledBack)
-		s.lost = s.conn.Rollback() != nil // with which it ends as well
+		s.lost = s.conn.Rollback() != nil // a lost connection rolls back too
 		return false, s.ignoreExpected(err)
 	}
-	s.load.ledger.enter(id, step.did, unknown) // before COMMIT, because nobody knows where it will break
+	// before COMMIT, because the connection can break at any point
+	s.load.ledger.enter(id, step.did, unknown)
 	if err := s.conn.Commit(); err != nil {
 		s.lost = true
 		return false, s.ignoreExpected(err)
@@ -107,17 +111,20 @@ func (s *mysqlSession) attempt(rng *rand.Rand, do func(*mysqlStep) error) (bool,
 	return true, nil
 }
 
-// ignoreExpected passes over what belongs to a load: deadlocks, and servers that end.
+// ignoreExpected returns nil for errors that are normal under this load: deadlocks and server
+// shutdowns.
 func (s *mysqlSession) ignoreExpected(err error) error {
 	const (
-		killed = 1927 // says MariaDB, whose connections end before it does
-		hooked = 3100 // says a MySQL that ends, of a COMMIT: "Error on observer while running replication hook"
+		killed = 1927 // MariaDB kills its connections when it shuts down
+		// MySQL answers a COMMIT during shutdown with "Error on observer while running replication
+		// hook".
+		hooked = 3100
 	)
 	var answer *gomysql.MyError
 	switch {
 	case err == nil:
 		return nil
-	case !errors.As(err, &answer): // the connection
+	case !errors.As(err, &answer): // a connection error
 	case answer.Code == gomysql.ER_LOCK_DEADLOCK:
 		return nil
 	case !slices.Contains([]uint16{gomysql.ER_SERVER_SHUTDOWN, gomysql.ER_QUERY_INTERRUPTED, killed, hooked}, answer.Code):
@@ -127,7 +134,7 @@ func (s *mysqlSession) ignoreExpected(err error) error {
 	return nil
 }
 
-// mysqlStep is one transaction under way.
+// mysqlStep is an open transaction.
 type mysqlStep struct {
 	load  *mysqlLoad
 	id    int64 // in the ledger
@@ -150,7 +157,7 @@ func (s *mysqlStep) run(sql string, args ...any) error {
 	return err
 }
 
-// some does a few things at random.
+// some runs a few random statements.
 func (s *mysqlStep) some() error {
 	steps := []func() error{
 		s.insert, s.insert, s.insert, s.change, s.change, s.change, s.change, s.change,
@@ -175,7 +182,7 @@ func (s *mysqlStep) insert() error {
 	return s.run("INSERT INTO items VALUES %s", strings.Join(values, ", "))
 }
 
-// any takes a row of the writer; 0 if it has none.
+// any picks one of the writer's rows. id is 0 if there is none.
 func (s *mysqlStep) any() (at int, id int64) {
 	if len(s.mine) == 0 {
 		return 0, 0
@@ -193,7 +200,7 @@ func (s *mysqlStep) change() error {
 	return s.run("UPDATE items SET n = n + 1 WHERE id = %d", id)
 }
 
-// all is what callbacks miss.
+// all is a bulk update, which ORM callbacks would miss.
 func (s *mysqlStep) all() error {
 	for _, id := range s.mine {
 		s.note("items", strconv.FormatInt(id, 10), kafkasync.Updated)
@@ -211,7 +218,7 @@ func (s *mysqlStep) remove() error {
 	if len(s.mine) < 60 {
 		return s.run("DELETE FROM items WHERE id = %d", id)
 	}
-	for _, id := range s.mine { // and the rest with it
+	for _, id := range s.mine { // delete all other rows too
 		s.note("items", strconv.FormatInt(id, 10), kafkasync.Deleted)
 	}
 	s.mine = nil
@@ -245,7 +252,7 @@ func (s *mysqlStep) pair() error {
 	return s.run("INSERT INTO pairs VALUES ('wörld', %d)", n)
 }
 
-// undone is rolled back to a savepoint.
+// undone inserts a row and rolls back to a savepoint.
 func (s *mysqlStep) undone() error {
 	return errors.Join(s.run("SAVEPOINT here"),
 		s.run("INSERT INTO items (id, owner) VALUES (%d, -1)", s.load.ids.Add(1)), s.run("ROLLBACK TO here"))

@@ -16,8 +16,8 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// schemaChanger changes the schema while the load writes: columns, indexes, types and
-// partitions of tables that stay covered, and tables that come, go and leave the publication.
+// schemaChanger runs DDL during the load. It alters columns, indexes, types and partitions of
+// captured tables, creates and drops tables, and removes tables from the publication.
 type schemaChanger struct {
 	load        *load
 	site        *site
@@ -25,7 +25,7 @@ type schemaChanger struct {
 	stop        chan struct{}
 	wait        sync.WaitGroup
 	failed      chan error
-	did         sync.Map // how often what was done
+	did         sync.Map // counts by kind of change
 }
 
 func startSchemaChanger(t testing.TB, l *load, s *site, publication string) *schemaChanger {
@@ -47,7 +47,7 @@ func startSchemaChanger(t testing.TB, l *load, s *site, publication string) *sch
 	return d
 }
 
-// finish lets what is under way end, and returns what was done how often.
+// finish waits for the running statements, and returns the counts by kind of change.
 func (d *schemaChanger) finish(t testing.TB) map[string]int64 {
 	t.Helper()
 	close(d.stop)
@@ -70,7 +70,7 @@ func (d *schemaChanger) count(what string) {
 	n.(*atomic.Int64).Add(1)
 }
 
-// pause waits, and reports whether there is more to do.
+// pause sleeps, and reports whether to continue.
 func (d *schemaChanger) pause(ctx context.Context, t time.Duration) bool {
 	timer := time.NewTimer(t)
 	defer timer.Stop()
@@ -85,7 +85,7 @@ func (d *schemaChanger) pause(ctx context.Context, t time.Duration) bool {
 
 func upTo(rng *rand.Rand, d time.Duration) time.Duration { return time.Duration(rng.Int64N(int64(d))) }
 
-// run reports whether a statement was carried out; a deadlock with the load is no error.
+// run reports whether a statement took effect. A deadlock with the load is not an error.
 func (d *schemaChanger) run(ctx context.Context, conn *pgx.Conn, what, sql string) (bool, error) {
 	_, err := conn.Exec(ctx, sql)
 	var pg *pgconn.PgError
@@ -95,13 +95,14 @@ func (d *schemaChanger) run(ctx context.Context, conn *pgx.Conn, what, sql strin
 		return true, nil
 	case !errors.As(err, &pg):
 	case pg.Code == "40P01", // a deadlock
-		pg.Code == "42710", pg.Code == "23505", pg.Code == "42704": // the table is published already, just now, or not any more
+		// the table is already published, being published, or no longer published
+		pg.Code == "42710", pg.Code == "23505", pg.Code == "42704":
 		return false, nil
 	}
 	return false, fmt.Errorf("%s: %w", sql, err)
 }
 
-// alterTables changes tables that stay covered, which must lose nothing.
+// alterTables alters tables that stay captured, which must lose no change.
 func (d *schemaChanger) alterTables(ctx context.Context, conn *pgx.Conn, rng *rand.Rand) error {
 	toggles := []struct {
 		what    string
@@ -141,7 +142,7 @@ func (d *schemaChanger) alterTables(ctx context.Context, conn *pgx.Conn, rng *ra
 	return nil
 }
 
-// addPartition adds a partition, one way or the other.
+// addPartition adds a partition, alternately with PARTITION OF and ATTACH PARTITION.
 func (d *schemaChanger) addPartition(ctx context.Context, conn *pgx.Conn, n, size int64) error {
 	name := fmt.Sprintf("leaves.sales_%d", n)
 	bounds := fmt.Sprintf("FOR VALUES FROM (%d) TO (%d)", n*size, (n+1)*size)
@@ -158,8 +159,8 @@ func (d *schemaChanger) addPartition(ctx context.Context, conn *pgx.Conn, n, siz
 	return nil
 }
 
-// createTables creates tables that a rule matches. Each is written to at once: by the transaction that
-// creates it, by the whole load, and by a transaction that is older than the table.
+// createTables creates tables that a rule matches. Each is written to at once: by the transaction
+// that creates it, by the load, and by a transaction that is older than the table.
 func (d *schemaChanger) createTables(ctx context.Context, conn *pgx.Conn, rng *rand.Rand) error {
 	old, err := d.load.connect(ctx)
 	if err != nil {
@@ -172,7 +173,7 @@ func (d *schemaChanger) createTables(ctx context.Context, conn *pgx.Conn, rng *r
 		var failed error
 		_, err := d.load.transact(ctx, old, rng, func(s *step, ctx context.Context) error {
 			err := s.run(ctx, "items", kafkasync.Created, "INSERT INTO items VALUES ($1) RETURNING id::text", d.load.ids.Add(1))
-			if err != nil { // else it has an id from here on
+			if err != nil { // otherwise the transaction now has an XID
 				return err
 			}
 			if created, failed = d.create(ctx, conn, rng, k); !created || failed != nil {
@@ -198,7 +199,7 @@ func (d *schemaChanger) createTables(ctx context.Context, conn *pgx.Conn, rng *r
 	return nil
 }
 
-// create reports whether the table is there: its transaction may have been rolled back.
+// create reports whether the table exists: its transaction may have been rolled back.
 func (d *schemaChanger) create(ctx context.Context, conn *pgx.Conn, rng *rand.Rand, k *loadTable) (bool, error) {
 	var born uint64
 	created, err := d.load.transact(ctx, conn, rng, func(s *step, ctx context.Context) (err error) {
@@ -208,7 +209,7 @@ func (d *schemaChanger) create(ctx context.Context, conn *pgx.Conn, rng *rand.Ra
 		if born, err = endOfWAL(ctx, s.tx); err != nil {
 			return err
 		}
-		for range 1 + rng.IntN(3) { // an empty table would have no gap, which tells when it is covered
+		for range 1 + rng.IntN(3) { // an empty table would have no gap to show when capture began
 			if err := s.write(ctx, k); err != nil {
 				return err
 			}
@@ -222,7 +223,7 @@ func (d *schemaChanger) create(ctx context.Context, conn *pgx.Conn, rng *rand.Ra
 	return created, err
 }
 
-// drop drops a table, with or without waiting until it is covered; it reports nothing.
+// drop drops a table. If patient is set, it first waits until the table is captured.
 func (d *schemaChanger) drop(ctx context.Context, conn *pgx.Conn, rng *rand.Rand, k *loadTable, patient bool) error {
 	var gaps []span
 	if patient {
@@ -251,8 +252,8 @@ func (d *schemaChanger) drop(ctx context.Context, conn *pgx.Conn, rng *rand.Rand
 	return err
 }
 
-// awaitCoverage reports whether the table is covered; it need not come to that
-// while the node is being killed.
+// awaitCoverage reports whether the table became captured, which may not happen while the node is
+// being killed.
 func (d *schemaChanger) awaitCoverage(ctx context.Context, name string) bool {
 	for range 200 {
 		if d.site.uncovered(ctx, d.load, name) == "" {
@@ -287,8 +288,8 @@ func (d *schemaChanger) replace(ctx context.Context, conn *pgx.Conn, rng *rand.R
 	return nil
 }
 
-// swap takes the table swapped out of the publication and puts it back. The program
-// may be faster, which is as good.
+// swap removes the table "swapped" from the publication and adds it again, unless the node does so
+// first.
 func (d *schemaChanger) swap(ctx context.Context, conn *pgx.Conn, rng *rand.Rand) error {
 	out, err := d.run(ctx, conn, "unpublish", "ALTER PUBLICATION "+d.publication+" DROP TABLE swapped")
 	if !out {
@@ -304,7 +305,7 @@ func (d *schemaChanger) swap(ctx context.Context, conn *pgx.Conn, rng *rand.Rand
 	return err
 }
 
-// endOfWAL is behind all that has committed.
+// endOfWAL returns a position past everything committed.
 func endOfWAL(ctx context.Context, q interface {
 	QueryRow(context.Context, string, ...any) pgx.Row
 },

@@ -10,7 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// step is one transaction under way.
+// step is an open transaction.
 type step struct {
 	load *load
 	id   int64 // in the ledger
@@ -23,7 +23,7 @@ func (s *step) note(table, key string, op kafkasync.Op) {
 	s.did[change{s.load.topic(table), key, op}]++
 }
 
-// some does a few things at random.
+// some runs a few random statements.
 func (s *step) some(ctx context.Context) error {
 	steps := []func(context.Context) error{
 		s.row, s.row, s.row, s.row, s.row, s.row, s.row, s.row, s.row, s.row,
@@ -43,7 +43,7 @@ func (s *step) some(ctx context.Context) error {
 	return nil
 }
 
-// run notes each key that a statement returns.
+// run records a change for each key that a statement returns.
 func (s *step) run(ctx context.Context, table string, op kafkasync.Op, sql string, args ...any) error {
 	rows, err := s.tx.Query(ctx, sql, args...)
 	if err != nil {
@@ -56,7 +56,7 @@ func (s *step) run(ctx context.Context, table string, op kafkasync.Op, sql strin
 	return err
 }
 
-// moves notes the old and the new key of each row that a statement returns.
+// moves records a delete of the old key and an insert of the new key for each returned row.
 func (s *step) moves(ctx context.Context, table, sql string, args ...any) error {
 	rows, err := s.tx.Query(ctx, sql, args...)
 	if err != nil {
@@ -71,12 +71,12 @@ func (s *step) moves(ctx context.Context, table, sql string, args ...any) error 
 	return err
 }
 
-// randomID is where to begin looking for a row.
+// randomID returns a random row number to search from.
 func (s *step) randomID() int64 { return s.rng.Int64N(s.load.ids.Load() + 1) }
 
 func (s *step) row(ctx context.Context) error { return s.write(ctx, s.load.any(s.rng)) }
 
-// write does something to one row of a kind.
+// write inserts, updates, rekeys or deletes one row of a table.
 func (s *step) write(ctx context.Context, k *loadTable) error {
 	switch s.rng.IntN(8) {
 	case 0:
@@ -120,7 +120,7 @@ func (s *step) upsert(ctx context.Context) error {
 	return nil
 }
 
-// move takes rows to another partition, which is what their key says.
+// move moves rows to another partition by changing their key.
 func (s *step) move(ctx context.Context) error {
 	const key = `'[' || to_json(r.region)::text || ',' || r.line || ']'`
 	return s.moves(ctx, "stock", `WITH old AS (SELECT * FROM stock WHERE line BETWEEN $1 AND $1 + 30 FOR UPDATE)
@@ -139,7 +139,7 @@ func (s *step) bulkRemove(ctx context.Context) error {
 	return s.run(ctx, "items", kafkasync.Deleted, "DELETE FROM items WHERE id BETWEEN $1 AND $2 RETURNING id::text", from, from+5)
 }
 
-// copy brings rows as COPY does.
+// copy inserts rows with COPY.
 func (s *step) copy(ctx context.Context) error {
 	var rows [][]any
 	for range 1 + s.rng.IntN(10) {
@@ -160,7 +160,7 @@ func (s *step) scratch(ctx context.Context) error {
 	return s.run(ctx, "scratch", kafkasync.Created, "INSERT INTO scratch VALUES ($1) RETURNING id::text", s.load.ids.Add(1))
 }
 
-// undone is rolled back within the transaction, so nothing may come of it.
+// undone inserts a row and rolls back to a savepoint, which must produce no message.
 func (s *step) undone(ctx context.Context) error {
 	inner, err := s.tx.Begin(ctx)
 	if err != nil {

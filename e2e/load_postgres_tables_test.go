@@ -33,7 +33,7 @@ CREATE TABLE bent (id bigint PRIMARY KEY, first text DEFAULT 'x', note text DEFA
 CREATE TABLE swapped (id bigint PRIMARY KEY, n bigint NOT NULL DEFAULT 0);
 CREATE TABLE reborn (id bigint PRIMARY KEY, n bigint NOT NULL DEFAULT 0);`
 
-// tables are the rules that lead to these topics.
+// tables returns the table rules for the load's topics.
 func (l *load) tables() string {
 	return strings.NewReplacer("{p}", l.topics).Replace(`
 - {match: public.Order Items, topic: '{p}-orders'}
@@ -43,25 +43,25 @@ func (l *load) tables() string {
 - {match: public.*, topic: '{p}-{table}'}`)
 }
 
-// loadTable is a table that is written to, in SQL. Its rows are numbered, over all tables.
+// loadTable holds the SQL fragments for writing to one table. Row numbers are unique across tables.
 type loadTable struct {
-	name    string // ends that of its topic
+	name    string // suffix of its topic
 	table   string
-	columns string // that a new row has
-	values  string // of them, of the row's number $1
-	at      string // the column by which rows are looked for and moved
-	value   string // of it, of the number $1
-	key     string // as a message has it, of the row r
+	columns string // the columns of an INSERT
+	values  string // their values for row number $1
+	at      string // the column that rows are searched and rekeyed by
+	value   string // its value for row number $1
+	key     string // the message key of row r
 }
 
-// singleKeyTable has one column for its key.
+// singleKeyTable returns a table with a single key column.
 func singleKeyTable(name, table, column, value string) *loadTable {
 	return &loadTable{name, table, column, value, column, value, "r." + column + "::text"}
 }
 
 const (
 	regions = `(ARRAY['eu', 'us', 'a "quoted" \ one', 'Köln/東京'])[1 + ($1 % 4)::int]`
-	body    = "repeat(md5($1::text), 200)" // some 6 kB: kept apart from its row
+	body    = "repeat(md5($1::text), 200)" // about 6 kB, so it is TOASTed
 )
 
 func loadTables() []*loadTable {
@@ -94,7 +94,8 @@ func loadTables() []*loadTable {
 	}
 }
 
-// numbered gives the parameters of a statement their type, which differs with their use otherwise.
+// numbered formats a statement and casts its parameters, whose inferred type would otherwise depend
+// on their use.
 func numbered(format string, args ...any) string {
 	return strings.NewReplacer("$1", "$1::bigint", "$2", "$2::bigint").Replace(fmt.Sprintf(format, args...))
 }

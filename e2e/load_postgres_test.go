@@ -17,7 +17,7 @@ type load struct {
 	*writerPool
 
 	url    string
-	active []*loadTable // that are written to now; the crew's lock guards them
+	active []*loadTable // the tables being written to; guarded by the pool's mutex
 }
 
 func newLoad(url, topics string, seed uint64) *load {
@@ -32,14 +32,14 @@ func newLoad(url, topics string, seed uint64) *load {
 	return l
 }
 
-// any is a kind of rows to write to.
+// any returns a random table to write to.
 func (l *load) any(rng *rand.Rand) *loadTable {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.active[rng.IntN(len(l.active))]
 }
 
-// connect opens a connection on which no statement outlives a change of its tables.
+// connect opens a connection that caches no statements, because the tables change.
 func (l *load) connect(ctx context.Context) (*pgx.Conn, error) {
 	config, err := pgx.ParseConfig(l.url)
 	if err != nil {
@@ -61,10 +61,10 @@ func (s *postgresSession) transact(ctx context.Context, rng *rand.Rand) error {
 	return err
 }
 
-func (s *postgresSession) close(ctx context.Context) { _ = s.conn.Close(ctx) } // nothing depends on how it goes
+func (s *postgresSession) close(ctx context.Context) { _ = s.conn.Close(ctx) } // best effort
 
-// transact runs one transaction, and reports whether it is known to have
-// committed. Its error is what the load did not expect.
+// transact runs one transaction, and reports whether it is known to have committed. It returns only
+// unexpected errors.
 func (l *load) transact(ctx context.Context, conn *pgx.Conn, rng *rand.Rand, do func(*step, context.Context) error) (bool, error) {
 	tx, err := conn.Begin(ctx)
 	if err != nil {
@@ -86,7 +86,8 @@ func (l *load) transact(ctx context.Context, conn *pgx.Conn, rng *rand.Rand, do 
 		l.ledger.enter(id, s.did, rolledBack)
 		return false, ignoreExpected(tx.Rollback(ctx))
 	}
-	l.ledger.enter(id, s.did, unknown) // before COMMIT, because nobody knows where it will break
+	// before COMMIT, because the connection can break at any point
+	l.ledger.enter(id, s.did, unknown)
 	if err := tx.Commit(ctx); err != nil {
 		return false, ignoreExpected(err)
 	}
@@ -94,12 +95,12 @@ func (l *load) transact(ctx context.Context, conn *pgx.Conn, rng *rand.Rand, do 
 	return true, nil
 }
 
-// ignoreExpected passes over what belongs to a load: deadlocks, tables and partitions
-// that come and go, and servers that end.
+// ignoreExpected returns nil for errors that are normal under this load: deadlocks, dropped tables
+// and partitions, and server shutdowns.
 func ignoreExpected(err error) error {
 	var pg *pgconn.PgError
 	if err == nil || !errors.As(err, &pg) {
-		return nil // the connection
+		return nil // no error, or a connection error
 	}
 	switch pg.Code {
 	case "40P01", "40001": // a deadlock; a row that has moved to another partition

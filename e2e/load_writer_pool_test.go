@@ -14,34 +14,34 @@ const (
 	writers    = 4
 	maxWriters = 16
 	partitions = 3
-	// every writer begins a transaction that often, if it keeps up: some 300 a second in all.
+	// txEvery is each writer's interval between transactions: about 300 per second in all.
 	txEvery = 13 * time.Millisecond
 )
 
-// writerPool holds the writers of a load, for every database. They write transactions until they are stopped, and record the
-// expected messages of each committed one.
+// writerPool holds the writers of a load, for every database. They write transactions until they
+// are stopped, and record the expected messages of each committed one.
 type writerPool struct {
-	topics string // prefix
+	topics string // topic prefix
 	seed   uint64
 	ledger *ledger
 
-	serial atomic.Int64 // of transactions
-	ids    atomic.Int64 // of rows
-	pace   int          // writers
+	serial atomic.Int64 // last transaction ID
+	ids    atomic.Int64 // last row ID
+	pace   int          // number of writers
 	open   func(ctx context.Context, writer int) (session, error)
 	stop   chan struct{}
 	wait   sync.WaitGroup
-	failed chan error // what a writer did not expect
+	failed chan error // unexpected errors of writers
 
 	mu    sync.Mutex
-	names []string // of topics
+	names []string // topic suffixes
 	lives map[string][]tableLifetime
 }
 
-// session is a writer's connection with the database.
+// session is a writer's database connection.
 type session interface {
 	ended() bool
-	// transact runs one transaction. Its error is what the load did not expect.
+	// transact runs one transaction. It returns only unexpected errors.
 	transact(ctx context.Context, rng *rand.Rand) error
 	close(ctx context.Context)
 }
@@ -62,12 +62,12 @@ func (c *writerPool) topicNames() []string {
 	return all
 }
 
-// start begins to write, again after finish. It goes on over every failure of the server.
+// start starts the writers, which survive any server failure. It may be called again after finish.
 func (c *writerPool) start(t testing.TB) {
 	t.Helper()
 	ctx := t.Context()
 	c.stop = make(chan struct{})
-	first := uint64(c.serial.Load()) // so that it does not do the same again
+	first := uint64(c.serial.Load()) // so that a restart does not repeat the random choices
 	for w := range c.pace {
 		c.wait.Go(func() {
 			if err := c.write(ctx, w, rand.New(rand.NewPCG(c.seed, first+uint64(w)))); err != nil {
@@ -85,7 +85,7 @@ func (c *writerPool) finish(t testing.TB) {
 	c.requireNoError(t)
 }
 
-// requireNoError fails the test if a writer had to give up.
+// requireNoError fails the test if a writer has failed.
 func (c *writerPool) requireNoError(t testing.TB) {
 	t.Helper()
 	select {
@@ -95,7 +95,7 @@ func (c *writerPool) requireNoError(t testing.TB) {
 	}
 }
 
-// awaitProgress waits until there are more transactions.
+// awaitProgress waits for 300 more transactions.
 func (c *writerPool) awaitProgress(t testing.TB) {
 	t.Helper()
 	want := c.ledger.size() + 300
@@ -130,7 +130,7 @@ func (c *writerPool) write(ctx context.Context, writer int, rng *rand.Rand) erro
 		if s == nil {
 			var err error
 			if s, err = c.open(ctx, writer); err != nil {
-				s = nil // the server is away, which is what some tests are about
+				s = nil // the server is down, which some tests intend
 				continue
 			}
 		}

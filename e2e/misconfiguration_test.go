@@ -16,27 +16,28 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
-// misconfiguration is something that an operator has got wrong.
+// misconfiguration is an operator's mistake, with the expected diagnosis and its fix.
 type misconfiguration struct {
-	name    string
-	apply   func(m *misconfigFixture) // makes it
-	tables  string                    // the rules, over {topic}; "": all tables of public
-	kafka   string                    // what stands under kafka besides the brokers
-	id      string                    // of check's findings
-	checked []string                  // what check says
-	said    []string                  // what a run says
-	repair  func(m *misconfigFixture) // does what check has said
+	name  string
+	apply func(m *misconfigFixture) // makes the mistake
+	// table rules with a {topic} placeholder; "" for all tables of public
+	tables  string
+	kafka   string                    // further keys under kafka:
+	id      string                    // the ID of check's findings
+	checked []string                  // expected in the output of check
+	said    []string                  // expected in the node's error
+	repair  func(m *misconfigFixture) // applies the fix that check prints
 }
 
-// misconfigFixture is a mistake being made and mended.
+// misconfigFixture is the database in which one misconfiguration is made and fixed.
 type misconfigFixture struct {
 	t      *testing.T
 	server *devstack.Postgres
 	name   string // of the database and the pipeline
-	url    string // of the database, as its superuser
+	url    string // with superuser credentials
 	topic  string
-	file   string // what the file says of the database
-	fix    string // that check has printed first
+	file   string // the source's config text
+	fix    string // the first fix that check printed
 }
 
 func (m *misconfigFixture) sql(statements ...string) {
@@ -51,7 +52,7 @@ func (m *misconfigFixture) restart() {
 	}
 }
 
-// runPrintedFix runs the statement that check has printed.
+// runPrintedFix runs the statement that check printed.
 func runPrintedFix(m *misconfigFixture) { m.t.Helper(); m.sql(m.fix) }
 
 func misconfigurations() []misconfiguration {
@@ -122,8 +123,8 @@ func misconfigurations() []misconfiguration {
 
 const rolePassword = "kept in a safe"
 
-// Each mistake gives one message that names it and what mends it, and as soon as
-// that is done, the node that was started too early goes on by itself.
+// Each misconfiguration produces one message that names the problem and its fix. Once the fix is
+// applied, the waiting node continues by itself.
 func TestMisconfiguration_IsReportedAndNodeResumesAfterFix(t *testing.T) {
 	t.Parallel()
 	kafka := devtest.Kafka(t)
@@ -156,7 +157,7 @@ func TestMisconfiguration_IsReportedAndNodeResumesAfterFix(t *testing.T) {
 	}
 }
 
-// prepare makes a database in which all is well.
+// prepare creates a correctly configured database.
 func (m *misconfigFixture) prepare() {
 	m.t.Helper()
 	if err := m.server.CreateDatabase(m.t.Context(), m.name); err != nil {
@@ -217,7 +218,8 @@ func (wrong *misconfiguration) run(m *misconfigFixture, s *site) {
 	}
 }
 
-// findings reads what check --json printed. All that is wrong must be this mistake.
+// findings parses the output of check --json and returns the first fix. Every error must stem from
+// this misconfiguration.
 func (wrong *misconfiguration) findings(t *testing.T, out string, code int) (fix string) {
 	t.Helper()
 	var all []kafkasync.Finding
@@ -239,7 +241,7 @@ func (wrong *misconfiguration) findings(t *testing.T, out string, code int) (fix
 	return bad[0].Fix
 }
 
-// restarted says whether the pipeline was begun anew so often.
+// restarted returns a problem unless the pipeline has restarted at least want times.
 func (s *site) restarted(t testing.TB, want int) (problem string) {
 	t.Helper()
 	if got := s.restarts(t); got < want {

@@ -73,8 +73,8 @@ func TestRecover_AfterPurgedBinlog(t *testing.T) {
 	}
 }
 
-// purgeBinlog throws away all of the log but its last file, once the server lets go of it: it keeps what it would
-// need itself to start again.
+// purgeBinlog purges all but the last binlog file. It retries, because the server keeps files that
+// it needs for crash recovery.
 func purgeBinlog(t testing.TB, server *devstack.MySQL) {
 	t.Helper()
 	eventually(t, time.Minute, func() string {
@@ -88,7 +88,7 @@ func purgeBinlog(t testing.TB, server *devstack.MySQL) {
 	})
 }
 
-// mysqlPipeline is the text of a pipeline in the file.
+// mysqlPipeline returns the config text of a MySQL or MariaDB pipeline.
 func mysqlPipeline(server *devstack.MySQL, tables string) string {
 	return mysqlPipelineAt("shop", server.Flavour(), server.URL(""), tables)
 }
@@ -145,7 +145,7 @@ func awaitDrainedMySQLWithin(t testing.TB, limit time.Duration, s *site, server 
 	})
 }
 
-// ledgerIDsAfter returns the transactions after one that the ledger in the database holds.
+// ledgerIDsAfter returns the IDs above after in the database's ledger table.
 func ledgerIDsAfter(t testing.TB, server *devstack.MySQL, database string, after int64) []int64 {
 	t.Helper()
 	var held []int64
@@ -159,7 +159,7 @@ func ledgerIDsAfter(t testing.TB, server *devstack.MySQL, database string, after
 	return held
 }
 
-// gtidNumber is the last number of a GTID, which only grows on one server.
+// gtidNumber returns the sequence number of a GTID, which only grows on one server.
 func gtidNumber(pos string) (uint64, error) {
 	at := strings.LastIndexAny(pos, ":-")
 	n, err := strconv.ParseUint(pos[at+1:], 10, 64)

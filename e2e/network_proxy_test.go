@@ -15,7 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
-// A network that loses or doubles anything would break more than it is to break.
+// A network that lost or duplicated bytes would inject faults that TCP never shows.
 func TestFaultyNetwork_DeliversHeldBytesOnceAndInOrder(t *testing.T) {
 	l := newFaultyNetwork(t)
 	server, address, unharmed := listen(t, "127.0.0.1:0"), devtest.Address(t), devtest.Address(t)
@@ -32,14 +32,14 @@ func TestFaultyNetwork_DeliversHeldBytesOnceAndInOrder(t *testing.T) {
 		l.isolate("a")
 		l.awaitStalled(t, forth, back)
 		before := forth.got.Load() + back.got.Load()
-		waiting, err := dial(t, address) // what is new is as silent
+		waiting, err := dial(t, address) // a new connection is stalled too
 		if err != nil {
 			t.Fatal(err)
 		}
 		if _, err := waiting.Write([]byte("late")); err != nil {
 			t.Fatal(err)
 		}
-		other, _ := connection(t, unharmed, server) // while others get through
+		other, _ := connection(t, unharmed, server) // other destinations stay reachable
 		other.Close()
 		if after := forth.got.Load() + back.got.Load(); after != before {
 			t.Errorf("%d bytes came through while the line was silent", after-before)
@@ -60,7 +60,7 @@ func TestFaultyNetwork_DeliversHeldBytesOnceAndInOrder(t *testing.T) {
 	back.checkComplete(t)
 }
 
-// Who talks to a front hears of its server's end, in whichever way that was.
+// A proxy's client must see the server's refusal, half-close and reset as they are.
 func TestTCPProxy_PropagatesCloseResetAndRefusal(t *testing.T) {
 	l := newFaultyNetwork(t)
 	behind, address := devtest.Address(t), devtest.Address(t)
@@ -121,7 +121,7 @@ func listen(t *testing.T, address string) net.Listener {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = server.Close() }) // which the test may have done
+	t.Cleanup(func() { _ = server.Close() }) // the test may have closed it already
 	return server
 }
 
@@ -130,10 +130,11 @@ func dial(t *testing.T, address string) (net.Conn, error) {
 	return dialer.DialContext(t.Context(), "tcp", address)
 }
 
-// greeting is what a client says first. A front also connects to see whether the server is there, and says nothing then.
+// greeting is the first thing that a client sends. It tells clients from the proxy's probe
+// connections, which send nothing.
 const greeting = "!"
 
-// connection connects, through a front, as soon as that is open.
+// connection connects through a proxy as soon as the proxy listens.
 func connection(t *testing.T, address string, server net.Listener) (client, served net.Conn) {
 	t.Helper()
 	eventually(t, time.Minute, func() string {
@@ -143,7 +144,7 @@ func connection(t *testing.T, address string, server net.Listener) (client, serv
 		}
 		return ""
 	})
-	t.Cleanup(func() { _ = client.Close() }) // which the test may have done
+	t.Cleanup(func() { _ = client.Close() }) // the test may have closed it already
 	if _, err := client.Write([]byte(greeting)); err != nil {
 		t.Fatal(err)
 	}
@@ -162,14 +163,14 @@ func connection(t *testing.T, address string, server net.Listener) (client, serv
 	}
 }
 
-// byteStream is a stream of random bytes.
+// byteStream is a stream of pseudo-random bytes.
 type byteStream struct {
 	got  atomic.Int64
 	sent chan int64
 	seen chan error
 }
 
-// startByteStream sends until it is stopped, and compares what arrives.
+// startByteStream sends bytes until stop is closed, and verifies what arrives.
 func startByteStream(t *testing.T, from, to net.Conn, stop chan struct{}) *byteStream {
 	t.Helper()
 	f := &byteStream{sent: make(chan int64, 1), seen: make(chan error, 1)}
@@ -178,7 +179,7 @@ func startByteStream(t *testing.T, from, to net.Conn, stop chan struct{}) *byteS
 		for {
 			select {
 			case <-stop:
-				_ = from.(*net.TCPConn).CloseWrite() // the other end sees it
+				_ = from.(*net.TCPConn).CloseWrite() // the receiver sees EOF
 				f.sent <- sent
 				return
 			default:
@@ -220,7 +221,8 @@ func (f *byteStream) awaitBytes(t *testing.T, to int64) {
 	})
 }
 
-// awaitStalled waits until the only connection that there is carries nothing any more, and what it had carried has arrived.
+// awaitStalled waits until both directions of the cut connection are held, and all forwarded bytes
+// have arrived.
 func (l *faultyNetwork) awaitStalled(t *testing.T, forth, back *byteStream) {
 	t.Helper()
 	eventually(t, time.Minute, func() string {
@@ -239,7 +241,7 @@ func (l *faultyNetwork) awaitStalled(t *testing.T, forth, back *byteStream) {
 	})
 }
 
-// checkComplete fails unless all that was sent has arrived.
+// checkComplete fails the test unless all sent bytes have arrived.
 func (f *byteStream) checkComplete(t *testing.T) {
 	t.Helper()
 	if err := <-f.seen; !errors.Is(err, io.EOF) {

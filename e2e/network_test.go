@@ -12,34 +12,35 @@ import (
 	"time"
 )
 
-// The ends of lines that are no nodes.
+// The endpoints that are not nodes.
 const (
 	toDatabase = "database"
 	toKafka    = "kafka"
 )
 
-// faultyNetwork are the TCP connections of the nodes with each other and with the servers. Each passes through this process, where it can
-// fall silent: then what was sent waits, as in a network that has lost its way, until it is found again.
+// faultyNetwork proxies the TCP connections among the nodes and to the servers. It can stall
+// connections, as a network partition does: data then waits until the partition heals.
 type faultyNetwork struct {
 	wait sync.WaitGroup
 
 	mu     sync.Mutex
-	healed *sync.Cond                // or ended
-	cut    map[[2]string]bool        // from whom, to whom
-	open   map[*proxiedConn]struct{} // all that there are
-	held   int                       // that wait for it to heal: directions of connections, and new ones
-	ended  bool                      // with the test
+	healed *sync.Cond         // also signaled when the test ends
+	cut    map[[2]string]bool // by source and destination
+	open   map[*proxiedConn]struct{}
+	held   int  // number of stalled directions and new connections
+	ended  bool // the test has ended
 }
 
-// proxiedConn is one connection.
+// proxiedConn is one connection through the network.
 type proxiedConn struct {
 	network        *faultyNetwork
 	from, to       string
 	client, server *net.TCPConn
-	forth, back    atomic.Int64 // bytes that were carried; one direction counts what it did when it is interrupted
+	// bytes forwarded; updated only when a direction is interrupted or ends
+	forth, back atomic.Int64
 }
 
-// newFaultyNetwork ends every connection with the test.
+// newFaultyNetwork returns a network that closes its connections when the test ends.
 func newFaultyNetwork(t testing.TB) *faultyNetwork {
 	t.Helper()
 	l := &faultyNetwork{cut: map[[2]string]bool{}, open: map[*proxiedConn]struct{}{}}
@@ -58,7 +59,7 @@ func newFaultyNetwork(t testing.TB) *faultyNetwork {
 	return l
 }
 
-// isolate lets a node and the other nodes hear nothing of each other any more. It still reaches the servers.
+// isolate cuts a node off from the other nodes. It still reaches the servers.
 func (l *faultyNetwork) isolate(id string) {
 	for _, other := range nodeIDs {
 		if other != id {
@@ -67,12 +68,12 @@ func (l *faultyNetwork) isolate(id string) {
 	}
 }
 
-// cutFromServers lets a node hear nothing of the servers any more. The nodes still hear each other.
+// cutFromServers cuts a node off from the database and Kafka. It still reaches the other nodes.
 func (l *faultyNetwork) cutFromServers(id string) {
 	l.silence([2]string{id, toDatabase}, [2]string{id, toKafka})
 }
 
-// silence stops all connections between these ends where they are, in both directions.
+// silence stalls all connections between the given endpoints, in both directions.
 func (l *faultyNetwork) silence(ways ...[2]string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -86,7 +87,7 @@ func (l *faultyNetwork) silence(ways ...[2]string) {
 	}
 }
 
-// heal lets everything pass, beginning with what has waited.
+// heal ends all cuts, and delivers the data that has waited.
 func (l *faultyNetwork) heal() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -97,10 +98,10 @@ func (l *faultyNetwork) heal() {
 	l.healed.Broadcast()
 }
 
-// silent is asked with l.mu held.
+// silent reports whether a route is cut. l.mu must be held.
 func (l *faultyNetwork) silent(from, to string) bool { return l.cut[[2]string{from, to}] && !l.ended }
 
-// passes waits until what goes from one end to the other does, and returns false if it never will.
+// passes waits until a route is open. It returns false if the test has ended.
 func (l *faultyNetwork) passes(from, to string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -112,7 +113,7 @@ func (l *faultyNetwork) passes(from, to string) bool {
 	return !l.ended
 }
 
-// add remembers a connection, unless everything has ended.
+// add tracks a connection, unless the test has ended.
 func (l *faultyNetwork) add(one *proxiedConn) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -132,13 +133,14 @@ func (l *faultyNetwork) remove(one *proxiedConn) {
 	delete(l.open, one)
 }
 
-// interrupt ends reads at that time. Writes go on: what has been read is delivered, or would be lost.
+// interrupt sets the read deadline. Writes continue, because data that has been read must be
+// delivered.
 func (c *proxiedConn) interrupt(at time.Time) {
-	_ = c.client.SetReadDeadline(at) // one that is closed has nothing to interrupt
+	_ = c.client.SetReadDeadline(at) // fails only for a closed connection
 	_ = c.server.SetReadDeadline(at)
 }
 
-// carry carries what the two ends say until both have said everything, or one has broken off.
+// carry forwards data until both sides have closed, or one has reset the connection.
 func (c *proxiedConn) carry() {
 	if !c.network.add(c) {
 		resetConn(c.client)
@@ -157,15 +159,15 @@ func (c *proxiedConn) carry() {
 	c.server.Close()
 }
 
-// pump carries one direction. Between two sockets the kernel copies by itself, so that a large transaction
-// costs next to nothing here; and it has taken nothing that it has not passed on when a read is interrupted.
+// pump forwards one direction. The kernel splices between the sockets, so a large transaction costs
+// almost no CPU, and an interrupted read leaves no data undelivered.
 func (c *proxiedConn) pump(to, from *net.TCPConn, carried *atomic.Int64) {
 	for {
 		n, err := io.Copy(to, from)
 		carried.Add(n)
 		switch {
 		case err == nil:
-			_ = to.CloseWrite() // whoever has gone altogether need not hear it
+			_ = to.CloseWrite() // fails only if the peer is gone
 			return
 		case errors.Is(err, os.ErrDeadlineExceeded) && c.network.passes(c.from, c.to):
 			continue
@@ -176,22 +178,24 @@ func (c *proxiedConn) pump(to, from *net.TCPConn, carried *atomic.Int64) {
 	}
 }
 
-// resetConn resets a connection.
+// resetConn closes a connection with a TCP reset.
 func resetConn(conn *net.TCPConn) {
 	_ = conn.SetLinger(0)
 	_ = conn.Close()
 }
 
-// tcpProxy is where clients connect instead of connecting to a server.
+// tcpProxy listens at address and forwards to a server.
 type tcpProxy struct {
 	network         *faultyNetwork
 	address, server string
-	moved           func() string                    // returns where the server is now; nil if it stays at server
-	to              string                           // the end that the server is
-	from            func(client *net.TCPConn) string // the end that a client is; "" for one that is never cut off
+	// returns the server's current address; nil if it stays at server
+	moved func() string
+	to    string // the server's endpoint name
+	// returns a client's endpoint name, or "" for a client that is never cut off
+	from func(client *net.TCPConn) string
 }
 
-// proxy stands before a server from now on. While nobody listens behind it, nobody is let in.
+// proxy starts a proxy. It refuses connections while its server does.
 func (l *faultyNetwork) proxy(t testing.TB, f tcpProxy) {
 	t.Helper()
 	f.network = l
@@ -222,10 +226,10 @@ func (f *tcpProxy) awaitServer(ctx context.Context) bool {
 	}
 }
 
-// serve lets clients in until the server cannot be reached any more.
+// serve accepts clients until the server becomes unreachable.
 func (f *tcpProxy) serve(ctx context.Context) error {
 	var config net.ListenConfig
-	config.SetMultipathTCP(false) // the kernel copies between plain sockets
+	config.SetMultipathTCP(false) // splicing needs plain TCP sockets
 	listener, err := config.Listen(ctx, "tcp", f.address)
 	if err != nil {
 		return err
@@ -248,7 +252,7 @@ func (f *tcpProxy) serve(ctx context.Context) error {
 	}
 }
 
-// admit connects a client with the server, as soon as its words would reach it.
+// admit connects a client to the server as soon as the route is open.
 func (f *tcpProxy) admit(ctx context.Context, client *net.TCPConn) error {
 	c := &proxiedConn{network: f.network, from: f.from(client), to: f.to, client: client}
 	if !f.network.passes(c.from, c.to) {
@@ -274,7 +278,7 @@ func (f *tcpProxy) dial(ctx context.Context) (*net.TCPConn, error) {
 	return conn.(*net.TCPConn), nil
 }
 
-// count is how many connections there are from one end to the other.
+// count returns the number of connections from one endpoint to another.
 func (l *faultyNetwork) count(from, to string) (n int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

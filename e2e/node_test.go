@@ -24,7 +24,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// site is where a node of a test lives: its file, its data and its address.
+// site is the environment of a test's node: its binary, config file, directory and HTTP address.
 type site struct {
 	binary string
 	name   string
@@ -32,16 +32,16 @@ type site struct {
 	file   string
 	http   string
 	env    []string
-	pid    atomic.Int64 // of the newest node that runs here
+	pid    atomic.Int64 // of the node that was started last
 }
 
-// newSite writes the file of a node with one pipeline. The text has what stands
-// below kafka: and pipelines:, at the left margin.
+// newSite writes the config file of a single node. kafka and pipelines are the unindented contents
+// of those sections.
 func newSite(t testing.TB, f flavour, kafka, pipelines string) *site {
 	t.Helper()
 	s := &site{binary: binary(t, f), dir: t.TempDir(), http: devtest.Address(t)}
 	s.file = filepath.Join(s.dir, "kafkasync.yaml")
-	// A name of its own: the tests share a Kafka, and a name is the prefix of consumer groups.
+	// Unique, because the tests share a Kafka and the name prefixes the consumer groups.
 	s.name = fmt.Sprintf("e2e-%d-%d", os.Getpid(), sites.Add(1))
 	s.rewrite(t, kafka, pipelines)
 	return s
@@ -49,7 +49,7 @@ func newSite(t testing.TB, f flavour, kafka, pipelines string) *site {
 
 var sites atomic.Int64
 
-// rewrite writes another file for the same node.
+// rewrite replaces the node's config file.
 func (s *site) rewrite(t testing.TB, kafka, pipelines string) {
 	t.Helper()
 	s.write(t, fmt.Sprintf("name: %s\ndata_dir: %s\nhttp: {listen: %q}\nkafka:\n%s\npipelines:\n%s\n",
@@ -63,7 +63,7 @@ func (s *site) write(t testing.TB, text string) {
 	}
 }
 
-// addToken gives the file the operator's token, without which nobody may change anything.
+// addToken adds the operator token, which admin commands need, to the config file.
 func (s *site) addToken(t testing.TB) {
 	t.Helper()
 	text, err := os.ReadFile(s.file)
@@ -115,10 +115,10 @@ func (s *site) start(t testing.TB) *node {
 	return n
 }
 
-// terminate asks the node to end in order and returns its exit status.
+// terminate sends SIGTERM to the node and returns its exit status.
 func (n *node) terminate(t testing.TB) int {
 	t.Helper()
-	// Before its first line nobody in it listens for the signal, which would just end it.
+	// Until it logs its first line, the node has no signal handler, and SIGTERM would kill it.
 	eventually(t, time.Minute, func() string {
 		if n.alive() && n.Log() == "" {
 			return "kafkasync has not said anything yet"
@@ -129,7 +129,7 @@ func (n *node) terminate(t testing.TB) int {
 	return n.exit(t)
 }
 
-// get asks the node over HTTP.
+// get sends a GET request to the node.
 func (s *site) get(ctx context.Context, path string) (code int, body []byte, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
@@ -147,8 +147,8 @@ func (s *site) get(ctx context.Context, path string) (code int, body []byte, err
 	return resp.StatusCode, body, err
 }
 
-// status returns what the node says of itself and of its only pipeline, but for gaps in which no change is missing: the rows
-// from before the first start, and those that ALTER TABLE wrote without a change.
+// status returns the node's status, without the gaps in which no change is missing: those for rows
+// that existed before the first start, and those for a table rewrite by ALTER TABLE.
 func (s *site) status(ctx context.Context) (api.Status, error) {
 	status, err := s.fullStatus(ctx)
 	status.Gaps = slices.DeleteFunc(status.Gaps, func(g api.Gap) bool {
@@ -157,7 +157,7 @@ func (s *site) status(ctx context.Context) (api.Status, error) {
 	return status, err
 }
 
-// fullStatus is status with those.
+// fullStatus returns the node's status with all gaps.
 func (s *site) fullStatus(ctx context.Context) (api.Status, error) {
 	code, body, err := s.get(ctx, "/api/status")
 	if err != nil {
@@ -182,7 +182,7 @@ func (s *site) pipeline(ctx context.Context) (api.Pipeline, error) {
 	return status.Pipelines[0], nil
 }
 
-// gaps returns those that are registered.
+// gaps returns the gaps that status reports.
 func (s *site) gaps(t testing.TB) []api.Gap {
 	t.Helper()
 	status, err := s.status(t.Context())
@@ -192,7 +192,7 @@ func (s *site) gaps(t testing.TB) []api.Gap {
 	return status.Gaps
 }
 
-// awaitState waits until the pipeline is in the state, with an error that has the parts.
+// awaitState waits until the pipeline is in the given state and its error contains all parts.
 func (n *node) awaitState(t testing.TB, state string, parts ...string) {
 	t.Helper()
 	eventually(t, time.Minute, func() string {
@@ -210,7 +210,7 @@ func (n *node) awaitState(t testing.TB, state string, parts ...string) {
 	})
 }
 
-// memory returns the most memory that the node has had, in kB.
+// memory returns the node's peak memory, in kB.
 func (n *node) memory(t testing.TB) int {
 	t.Helper()
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.PID()))

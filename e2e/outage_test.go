@@ -12,7 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
-// outage is a node under load between servers of its own.
+// outage is a node under load, with its own Postgres and Kafka.
 type outage struct {
 	postgres *devstack.Postgres
 	kafka    *devstack.Kafka
@@ -29,8 +29,8 @@ func TestOutage_OfKafkaOrPostgresLosesNothing(t *testing.T) {
 	t.Run("Postgres", o.postgresAway)
 }
 
-// The binary of this test confirms what it has read and not yet published, as a careless change might. If that were not seen, the test
-// above would prove nothing.
+// This binary has a planted bug: it confirms changes before they are published. If that went
+// unnoticed, the test above would prove nothing.
 func TestOutage_DetectsPlantedEarlyConfirm(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	t.Parallel()
@@ -50,7 +50,7 @@ func newOutage(t *testing.T) *outage {
 	}
 	t.Cleanup(func() { noError(t, o.postgres.Close()) })
 	o.kafka, err = devstack.StartKafka(t.Context(), devstack.KafkaConfig{
-		// A broker that was killed may come back when the controller has given up the one before it.
+		// A killed broker can rejoin only after the controller has expired its previous session.
 		Settings: map[string]string{"broker.session.timeout.ms": "3000", "broker.heartbeat.interval.ms": "500"},
 	})
 	if err != nil {
@@ -67,7 +67,7 @@ func noError(t testing.TB, err error) {
 	}
 }
 
-// begin prepares a database and a file.
+// begin creates a database and a config file.
 func (o *outage) begin(t *testing.T, name string, f flavour) {
 	t.Helper()
 	o.name = name
@@ -75,13 +75,13 @@ func (o *outage) begin(t *testing.T, name string, f flavour) {
 		t.Fatal(err)
 	}
 	o.load = newLoad(o.postgres.URL(name), devtest.Topic(t), seeded(t))
-	o.load.pace = writers / 2 // most of it is written while a server starts
+	o.load.pace = writers / 2 // most of the load is written while a server starts
 	execute(t, o.load.url, schema)
 	o.site = newSite(t, f, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: %d}", o.kafka.Brokers(), partitions),
 		pipelineText(name, o.load.url, o.load.tables()))
 }
 
-// end lets everything come to rest, compares and wants nothing to be wrong.
+// end verifies the run and stops the node.
 func (o *outage) end(t *testing.T, n *node, w *watcher) {
 	t.Helper()
 	report(t, o.verify(t, n, w))
@@ -105,7 +105,7 @@ func (o *outage) kafkaAway(t *testing.T) {
 	o.begin(t, "kafka_away", raced)
 	unreachable := "Kafka at " + o.kafka.Brokers() + " is unreachable"
 
-	// It is not there yet.
+	// Kafka is down before the node starts.
 	o.stop(t, o.kafka.Stop)
 	out, _, code := o.site.command(t, "check")
 	if problem := contains("check", out, "K01", unreachable); problem != "" || code != 1 {
@@ -122,12 +122,12 @@ func (o *outage) kafkaAway(t *testing.T) {
 	o.load.start(t)
 	o.load.awaitProgress(t)
 
-	// It goes for a while, in order.
+	// Kafka shuts down cleanly for a while.
 	o.stop(t, o.kafka.Stop)
 	n.awaitState(t, "waiting", unreachable)
 	away := 4 * time.Second
 	if os.Getenv("E2E_SOAK") != "" {
-		away = 20 * time.Second // longer than Postgres tolerates silence
+		away = 20 * time.Second // longer than wal_sender_timeout
 	}
 	sleep(t, away)
 	n.awaitState(t, "waiting", unreachable)
@@ -135,7 +135,7 @@ func (o *outage) kafkaAway(t *testing.T) {
 	n.awaitState(t, "streaming")
 	o.load.awaitProgress(t)
 
-	// And as in a power cut, with requests under way.
+	// Kafka is killed with requests in flight.
 	o.stop(t, o.kafka.Kill)
 	n.awaitState(t, "waiting", unreachable)
 	o.startKafka(t)

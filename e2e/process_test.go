@@ -14,8 +14,9 @@ import (
 // process is a program that a test has started.
 type process struct{ *devstack.Process }
 
-// inOwnSession makes a command run in a session of its own, and end with this process. With autogroups (see sched(7)), Linux divides CPU time
-// among sessions. In the session of the test, all nodes together would get the time of one Postgres backend, and miss their election timeout.
+// inOwnSession makes a command run in a session of its own, and end with this process. With
+// autogroups (see sched(7)), Linux divides CPU time among sessions. In the session of the test, all
+// nodes together would get the time of one Postgres backend, and miss their election timeout.
 func inOwnSession(cmd *exec.Cmd) *exec.Cmd {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
 	return cmd
@@ -34,7 +35,7 @@ func launch(t testing.TB, name string, cmd *exec.Cmd) process {
 		if t.Failed() {
 			t.Logf("%s, process %d, exit status %d, said:\n%s", name, p.PID(), p.ExitCode(), p.Tail(40))
 		}
-		// What must never be in a log, however the test went.
+		// These must never appear in a log, even if the test passes.
 		for _, bad := range []string{"DATA RACE", "panic:", "goroutine 1 ["} {
 			if strings.Contains(p.Log(), bad) {
 				t.Errorf("%s, process %d: its log has %q:\n%s", name, p.PID(), bad, p.Tail(200))
@@ -79,7 +80,7 @@ func (p process) exit(t testing.TB) int {
 	return p.ExitCode()
 }
 
-// stacks ends a process that does nothing any more, and returns what each of its goroutines was doing.
+// stacks sends SIGQUIT to a hung process and returns its goroutine dump.
 func (p process) stacks(t testing.TB) string {
 	t.Helper()
 	if err := p.End(syscall.SIGQUIT); err != nil {

@@ -27,14 +27,14 @@ const (
 	dashboardFile = "../deploy/grafana/kafkasync.json"
 )
 
-// promQuery is a query whose answer must have at least one series, with these labels.
+// promQuery is a query that must return at least one series with the given labels.
 type promQuery struct {
 	usedBy, query string
 	labels        []string
 }
 
-// A Prometheus scrapes a node. Each query of the dashboard must find something, and so must each metric in the alerts, whose
-// conditions find nothing while all is well.
+// Prometheus scrapes a node. Each dashboard query must return data. So must each metric that an
+// alert uses, since the alert conditions themselves return nothing on a healthy node.
 func TestPrometheus_DashboardAndAlertsFindTheirMetrics(t *testing.T) {
 	t.Parallel()
 	database, topic := devtest.Database(t), devtest.Topic(t)
@@ -45,7 +45,7 @@ func TestPrometheus_DashboardAndAlertsFindTheirMetrics(t *testing.T) {
 	n.awaitState(t, "streaming")
 	prometheus := startPrometheus(t, s.http)
 	execute(t, database, "INSERT INTO products SELECT generate_series(1, 100)",
-		// A restart is counted only once there is one.
+		// The restart counter appears only after a restart.
 		"SELECT pg_terminate_backend(active_pid, 10000) FROM pg_replication_slots WHERE slot_name = 'kafkasync_scraped'")
 
 	queries := append(dashboardQueries(t), alertQueries(t)...)
@@ -63,7 +63,8 @@ func TestPrometheus_DashboardAndAlertsFindTheirMetrics(t *testing.T) {
 	})
 }
 
-// startPrometheus starts a Prometheus with the alerts, which scrapes a node, and returns its address.
+// startPrometheus starts a Prometheus with the alerts, which scrapes a node, and returns its
+// address.
 func startPrometheus(t *testing.T, target string) string {
 	t.Helper()
 	devtest.Need(t, devstack.ComponentPrometheus)
@@ -97,7 +98,7 @@ func startPrometheus(t *testing.T, target string) string {
 	return started.All[0].Addr()
 }
 
-// fetch reads an answer of Prometheus, which is JSON unless into is nil.
+// fetch sends a request to Prometheus, and decodes the JSON response unless into is nil.
 func fetch(ctx context.Context, address, path string, into any) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
@@ -120,7 +121,7 @@ func fetch(ctx context.Context, address, path string, into any) error {
 	return json.Unmarshal(body, into)
 }
 
-// unanswered says what is wrong with the answer of Prometheus; "" if nothing.
+// unanswered describes what is wrong with the query's result, or returns "".
 func (q promQuery) unanswered(ctx context.Context, prometheus string) string {
 	var answer struct {
 		Data struct {
@@ -142,7 +143,8 @@ func (q promQuery) unanswered(ctx context.Context, prometheus string) string {
 	return ""
 }
 
-// unhealthyRule names an alert that Prometheus cannot evaluate, or has not evaluated yet; "" if there is none.
+// unhealthyRule names an alert that Prometheus cannot evaluate, or has not evaluated yet; "" if
+// there is none.
 func unhealthyRule(ctx context.Context, prometheus string) string {
 	var answer struct {
 		Data struct {
@@ -167,7 +169,7 @@ func unhealthyRule(ctx context.Context, prometheus string) string {
 	return ""
 }
 
-// dashboardQueries returns the queries of its panels and of its variables, as Grafana fills them in.
+// dashboardQueries returns the queries of the panels and variables, expanded as Grafana would.
 func dashboardQueries(t *testing.T) []promQuery {
 	t.Helper()
 	text, err := os.ReadFile(dashboardFile)
@@ -203,7 +205,8 @@ func dashboardQueries(t *testing.T) []promQuery {
 	return all
 }
 
-// alertQueries returns the metrics that they read, with the labels by which they add them up and of which they speak.
+// alertQueries returns the metrics that the alerts use, with the labels that they group by or
+// mention in annotations.
 func alertQueries(t *testing.T) []promQuery {
 	t.Helper()
 	text, err := os.ReadFile(alertsFile)

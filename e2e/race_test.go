@@ -2,5 +2,5 @@
 
 package e2e_test
 
-// raceEnabled: under -race the binary that is killed is built with -race as well.
+// raceEnabled makes the tests build the kafkasync binary with -race too.
 const raceEnabled = true

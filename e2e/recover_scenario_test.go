@@ -18,8 +18,8 @@ import (
 
 const operatorToken = "token-of-the-operator"
 
-// scenario is a pipeline that something happens to. Every row that is written to its
-// two tables is a mark: it is known whether it must be in Kafka.
+// scenario is a pipeline that a test subjects to an incident. Every row written to its two tables
+// is recorded as a mark, which says whether the row must reach Kafka.
 type scenario struct {
 	t      *testing.T
 	server *devstack.Postgres
@@ -29,10 +29,10 @@ type scenario struct {
 	site   *site
 	node   *node
 	marks  []mark
-	stops  int // that the node's log must tell of
+	stops  int // number of pipeline stops that the node must have logged
 }
 
-// mark is a row with the same id in both tables. Its commit lies between the two places.
+// mark is a row with the same ID in both tables. It committed between the LSNs after and by.
 type mark struct {
 	id    int
 	after uint64
@@ -40,7 +40,7 @@ type mark struct {
 	lost  bool
 }
 
-// scenarioTables are covered by the pipeline of a tale; both have the column id.
+// scenarioTables are the tables that a scenario captures. Both have the column id.
 var scenarioTables = []string{"products", "orders"}
 
 const (
@@ -53,7 +53,7 @@ func newScenario(t *testing.T, server *devstack.Postgres, name string) *scenario
 	return newScenarioAt(t, server, name, devtest.DatabaseOn(t, server))
 }
 
-// newScenarioAt is newScenario in a database that is there.
+// newScenarioAt is newScenario for an existing database.
 func newScenarioAt(t *testing.T, server *devstack.Postgres, name, url string) *scenario {
 	t.Helper()
 	s := &scenario{t: t, server: server, name: name, url: url, topic: devtest.Topic(t)}
@@ -62,7 +62,7 @@ func newScenarioAt(t *testing.T, server *devstack.Postgres, name, url string) *s
 	return s
 }
 
-// configure writes the file, whose folder and address stay.
+// configure rewrites the config file, and keeps the data directory and HTTP address.
 func (s *scenario) configure(url, rules string) {
 	s.t.Helper()
 	kafka := fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 1}", devtest.Kafka(s.t).Brokers())
@@ -73,14 +73,14 @@ func (s *scenario) configure(url, rules string) {
 		s.site.dir, s.site.http, operatorToken, indent(kafka), indent(pipelineText(s.name, url, rules))))
 }
 
-// database is the name of the database.
+// database returns the name of the database.
 func (s *scenario) database() string { return s.url[strings.LastIndexByte(s.url, '/')+1:] }
 
 func (s *scenario) slot() string { return "kafkasync_" + s.name }
 
 func (s *scenario) sql(statements ...string) { s.t.Helper(); execute(s.t, s.url, statements...) }
 
-// position asks for a place of the log.
+// position evaluates an SQL expression that returns an LSN.
 func (s *scenario) position(sql string) uint64 {
 	s.t.Helper()
 	lsn, err := parseLSN(query[string](s.t, s.url, "SELECT ("+sql+")::text"))
@@ -99,10 +99,10 @@ func (s *scenario) write(lost bool) {
 	s.marks = append(s.marks, m)
 }
 
-// writeLost writes what the pipeline will never see.
+// writeLost writes a row that the pipeline will never see.
 func (s *scenario) writeLost() { s.t.Helper(); s.write(true) }
 
-// writePublished writes what must arrive, and waits until the cluster knows that it has.
+// writePublished writes a row that must be published, and waits until the checkpoint has passed it.
 func (s *scenario) writePublished() {
 	s.t.Helper()
 	s.write(false)
@@ -124,7 +124,7 @@ func (s *scenario) start() {
 	s.node, s.stops = s.site.start(s.t), 0
 }
 
-// begin is start, and waits until the pipeline streams.
+// begin starts the node and waits until the pipeline streams.
 func (s *scenario) begin() {
 	s.t.Helper()
 	s.start()
@@ -138,19 +138,20 @@ func (s *scenario) end() {
 	}
 }
 
-// freeze stops the node where it stands, so that all of what happens next is there when it looks.
+// freeze suspends the node, so that it sees the following steps only once all are done.
 func (s *scenario) freeze() { s.t.Helper(); s.node.signal(s.t, syscall.SIGSTOP) }
 
 func (s *scenario) thaw() { s.t.Helper(); s.node.signal(s.t, syscall.SIGCONT) }
 
-// endReader ends whoever reads the slot, and waits until it has gone.
+// endReader terminates the slot's reader and waits until it has exited.
 func (s *scenario) endReader() {
 	s.t.Helper()
 	s.sql("SELECT pg_terminate_backend(active_pid, 10000) FROM pg_replication_slots WHERE active AND slot_name = '" + s.slot() + "'")
 }
 
-// awaitHalted waits until the pipeline has come to that state, with a message that says the
-// parts, and returns it. The log, the API and the command say the same, and the log once.
+// awaitHalted waits until the pipeline is in the given state with an error that contains parts, and
+// returns the error. The API, the status command and the log must agree, and the log must have the
+// error once.
 func (s *scenario) awaitHalted(state string, parts ...string) (message string) {
 	s.t.Helper()
 	s.node.awaitState(s.t, state, parts...)
@@ -161,7 +162,8 @@ func (s *scenario) awaitHalted(state string, parts ...string) (message string) {
 	what, risk, fix := partsOf(p.Error)
 	s.t.Logf("the pipeline is %s\n\twhat: %s\n\trisk: %s\n\tfix:  %s", state, what, risk, fix)
 	var out string
-	eventually(s.t, time.Minute, func() string { // a pipeline that waits is starting for a moment, whenever it tries again
+	// A waiting pipeline is briefly "starting" at each retry.
+	eventually(s.t, time.Minute, func() string {
 		var code int
 		out, _, code = s.site.command(s.t, "status")
 		if problem := contains("status", oneLine(out), append(strings.Split(oneLine(what), ": "), s.name, state, oneLine(fix))...); problem != "" || code != 0 {
@@ -178,7 +180,7 @@ func (s *scenario) awaitHalted(state string, parts ...string) (message string) {
 	return p.Error
 }
 
-// checkLoggedOnce looks for the message in the log of the node.
+// checkLoggedOnce checks that the node has logged the message, once for each stop.
 func (s *scenario) checkLoggedOnce(state, message string) {
 	s.t.Helper()
 	level, msg := "level=ERROR", "the pipeline has stopped"
@@ -196,7 +198,8 @@ func (s *scenario) checkLoggedOnce(state, message string) {
 		}
 		said = append(said, text)
 	}
-	if len(said) == 0 || !strings.HasSuffix(said[len(said)-1], message) { // the log also names the step that has failed
+	// the log also names the step that has failed
+	if len(said) == 0 || !strings.HasSuffix(said[len(said)-1], message) {
 		s.t.Errorf("got %q in the log, want the last to end with what the API says: %q", said, message)
 	}
 	if state == "stopped" && len(said) != s.stops {
@@ -204,14 +207,14 @@ func (s *scenario) checkLoggedOnce(state, message string) {
 	}
 }
 
-// partsOf takes the text of a fault apart.
+// partsOf splits the text of a fault into its fields.
 func partsOf(message string) (what, risk, fix string) {
 	what, fix, _ = strings.Cut(message, "; to fix: ")
 	what, risk, _ = strings.Cut(what, "; at risk: ")
 	return what, risk, fix
 }
 
-// commandIn finds the command that a message tells to run, as a person would copy it.
+// commandIn extracts the recover command from an error, as a user would copy it.
 func (s *scenario) commandIn(message string) []string {
 	s.t.Helper()
 	_, fix, _ := strings.Cut(message, "; to fix: ")
@@ -219,12 +222,12 @@ func (s *scenario) commandIn(message string) []string {
 	if !ok {
 		s.t.Fatalf("the message tells no command: %s", message)
 	}
-	command, _, _ := strings.Cut(rest, " #") // a shell leaves out the comment
+	command, _, _ := strings.Cut(rest, " #") // a shell ignores the comment
 	command, _, _ = strings.Cut(command, " (")
 	return append([]string{"recover"}, strings.Fields(command)...)
 }
 
-// runFix runs the command, after which the pipeline streams without more ado.
+// runFix runs a command, after which the pipeline must stream without further action.
 func (s *scenario) runFix(args ...string) (out string) {
 	s.t.Helper()
 	out, stderr, code := s.site.command(s.t, args...)
@@ -245,7 +248,8 @@ func (s *scenario) status() api.Status {
 	return status
 }
 
-// gaps returns the gaps, of which there are so many, after a look at all places that show them.
+// gaps waits for want gaps, checks that the status command and the metrics show them, and returns
+// them.
 func (s *scenario) gaps(want int) []api.Gap {
 	s.t.Helper()
 	return s.gapsBetween(want, want)
@@ -254,7 +258,7 @@ func (s *scenario) gaps(want int) []api.Gap {
 func (s *scenario) gapsBetween(minGaps, maxGaps int) []api.Gap {
 	s.t.Helper()
 	var gaps []api.Gap
-	eventually(s.t, time.Minute, func() string { // a table that joins again takes a moment
+	eventually(s.t, time.Minute, func() string { // Capturing a table again takes a moment.
 		gaps = s.status().Gaps
 		open := slices.ContainsFunc(gaps, func(g api.Gap) bool { return g.To == "" })
 		if len(gaps) < minGaps || len(gaps) > maxGaps || open {
@@ -278,7 +282,7 @@ func (s *scenario) gapsBetween(minGaps, maxGaps int) []api.Gap {
 	return gaps
 }
 
-// oneLine is text on one line.
+// oneLine collapses all whitespace to single spaces.
 func oneLine(text string) string { return strings.Join(strings.Fields(text), " ") }
 
 // published returns how often Kafka has each id of a table.
@@ -296,7 +300,7 @@ func (s *scenario) published(table string) map[int]int {
 	return found
 }
 
-// checkMarks holds every mark against Kafka.
+// checkMarks checks that exactly the marks that were not lost are in Kafka.
 func (s *scenario) checkMarks() {
 	s.t.Helper()
 	for _, table := range scenarioTables {
@@ -309,8 +313,8 @@ func (s *scenario) checkMarks() {
 	}
 }
 
-// checkGaps holds every mark against Kafka and the gaps: what was lost is in a gap, and what is in a
-// gap was lost, unless the gaps may be wider than that.
+// checkGaps calls checkMarks, and checks that every lost mark is in a gap. Unless wide is set, no
+// other mark may be in one.
 func (s *scenario) checkGaps(gaps []api.Gap, wide bool) {
 	s.t.Helper()
 	s.checkMarks()
@@ -324,7 +328,7 @@ func (s *scenario) checkGaps(gaps []api.Gap, wide bool) {
 	}
 }
 
-// within says whether a mark lies in a gap of the table, or may.
+// within reports whether a mark certainly (in) or possibly (partly) lies in a gap of the table.
 func (s *scenario) within(gaps []api.Gap, table string, m mark) (in, partly bool) {
 	s.t.Helper()
 	for _, g := range gaps {
@@ -339,7 +343,8 @@ func (s *scenario) within(gaps []api.Gap, table string, m mark) (in, partly bool
 		if err != nil {
 			s.t.Fatal(err)
 		}
-		// A gap may begin after m.after: the pipeline has read on until the row was written, if others write to the log as well.
+		// A gap may begin after m.after: if other sessions write WAL too, the pipeline advances
+		// until the row is written.
 		in = in || from < m.by && m.by <= to
 		partly = partly || from < m.by && m.after < to
 	}

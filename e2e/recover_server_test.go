@@ -17,8 +17,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
-// These accidents happen to whole servers, so that they need some of their own, which
-// bound the log that a slot keeps.
+// These cases affect a whole server, so they use dedicated servers that limit the WAL that a slot
+// retains.
 func TestRecover_PrintedFixWorksAfterServerIncident(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
@@ -35,7 +35,7 @@ func TestRecover_PrintedFixWorksAfterServerIncident(t *testing.T) {
 	}
 }
 
-// ownPostgres starts a server that the test may stop and put another one in the place of.
+// ownPostgres starts a dedicated server that the test may stop or replace.
 func ownPostgres(t *testing.T, version string) *devstack.Postgres {
 	t.Helper()
 	devtest.Need(t, devstack.PostgresVersion(version))
@@ -70,7 +70,8 @@ func serverLossCases() []lossCase {
 				s.run("cp", "-a", data(s), backup(s))
 				s.startServer()
 				s.node.awaitState(s.t, "streaming")
-				// What comes now will be undone. It is long: the restored log must end before it.
+				// The restore undoes what follows. Switch segments so that the restored WAL ends
+				// before the checkpoint.
 				s.sql("SELECT pg_switch_wal()")
 			},
 			happen: func(s *scenario) {
@@ -102,13 +103,15 @@ func serverLossCases() []lossCase {
 	}
 }
 
-// testPositionSetBack publishes again what the server still has: after a crash its slot stands where it stood
-// when it was last written to disk. While the pipeline waits, nothing is confirmed anew.
+// testPositionSetBack republishes WAL that the server still has. After a crash, a slot is back at
+// the position last saved to disk, and a waiting pipeline confirms nothing new.
 func testPositionSetBack(s *scenario) {
 	s.t.Helper()
 	s.begin()
 	back, last := uint64(0), mark{}
-	for back >= last.by { // a checkpoint after the last row has saved where the slot stood, so that the crash set nothing back
+	// retry if a Postgres checkpoint saved the slot after the last row, so that the crash rewound
+	// nothing
+	for back >= last.by {
 		if last.by != 0 {
 			s.start()
 			s.node.awaitState(s.t, "streaming")
@@ -157,8 +160,8 @@ func testPositionSetBack(s *scenario) {
 	s.end()
 }
 
-// overflowSlot writes log until the server gives the slot up, which an open transaction keeps
-// from moving. That one commits at last.
+// overflowSlot writes WAL until the server invalidates the slot, which an open transaction holds
+// back. It then commits that transaction.
 func (s *scenario) overflowSlot() {
 	s.t.Helper()
 	withConn(s.t, s.url, func(conn *pgx.Conn) {
@@ -191,7 +194,7 @@ func (s *scenario) startServer() {
 	}
 }
 
-// run runs a program on the folder of a server, which belongs to another user.
+// run runs a program such as cp on a server's directory, which belongs to another user.
 func (s *scenario) run(program string, args ...string) {
 	s.t.Helper()
 	if out, err := exec.CommandContext(s.t.Context(), program, args...).CombinedOutput(); err != nil {
@@ -199,8 +202,8 @@ func (s *scenario) run(program string, args ...string) {
 	}
 }
 
-// renewedGaps waits until each table has a gap that ends in the log of the present server, and
-// counts them all.
+// renewedGaps waits until each table has a gap that ends in the current server's WAL, and returns
+// the number of all gaps.
 func (s *scenario) renewedGaps() (all int) {
 	s.t.Helper()
 	eventually(s.t, time.Minute, func() string {
@@ -221,8 +224,8 @@ func (s *scenario) renewedGaps() (all int) {
 	return all
 }
 
-// checkGapsAfterRewind is judged for a log that has begun again: only the last row that was lost and
-// the last that was kept can be told by their places, from the end of the last gaps.
+// checkGapsAfterRewind is checkGaps for a WAL that restarted at an earlier position. Only the last
+// lost row and the last published row can be compared with the end of the newest gaps.
 func (s *scenario) checkGapsAfterRewind(gaps []api.Gap, wide bool) {
 	s.t.Helper()
 	var lost, kept mark

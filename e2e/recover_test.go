@@ -8,24 +8,26 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
-// lossCase is something that takes away from a pipeline what it would read next.
+// lossCase is an incident that destroys the WAL that a pipeline would read next.
 type lossCase struct {
 	name    string
-	on      string            // version of Postgres; "": Debian's
-	before  func(s *scenario) // while the pipeline streams; may be nil
+	on      string            // Postgres version; "" for Debian's
+	before  func(s *scenario) // runs while the pipeline streams; may be nil
 	happen  func(s *scenario)
-	awake   bool // the node runs on meanwhile; else it is frozen, if it is there
+	awake   bool // a running node is not frozen during happen
 	says    []string
-	command string // that the message tells to run, after the pipeline's name
-	wide    bool   // the gaps may hold more than is lost
-	noted   bool   // the loss has a gap as soon as it is seen, beside that of the command
-	rewound bool   // the log begins again at an earlier place, so places tell nothing
-	renewed bool   // the tables may be others, whose gaps begin with them and replace those before
+	command string // the flag of the recover command that the error suggests
+	wide    bool   // the gaps may cover more than was lost
+	noted   bool   // detecting the loss records a gap, in addition to the command's
+	rewound bool   // the WAL restarts at an earlier position, so positions are not comparable
+	renewed bool   // the tables may be new, with gaps that replace the earlier ones
 }
 
 func lossCases() []lossCase {
 	dropped := func(s *scenario) {
-		s.endReader() // first: it would send what is written to a node that is only frozen, which publishes it later
+		// First, or the WAL sender would deliver the next row to the frozen node, which would
+		// publish it later.
+		s.endReader()
 		s.writeLost()
 		dropSlot(s.t, s.url, s.slot())
 		s.writeLost()
@@ -82,7 +84,7 @@ func TestRecover_PrintedFixWorksAfterSlotOrPublicationLoss(t *testing.T) {
 	}
 }
 
-// run lets the accident happen twice: while the node runs, and while it does not.
+// run causes the loss twice: while the node runs, and while it is stopped.
 func (a *lossCase) run(s *scenario) {
 	s.t.Helper()
 	s.begin()
@@ -115,7 +117,9 @@ func (a *lossCase) run(s *scenario) {
 			want = s.renewedGaps()
 		}
 		minGaps, maxGaps := want, want
-		if a.wide || a.noted { // a table may have joined again before the stop: such a gap comes beside the others, or replaces them
+		// A table may have been captured again before the stop. Its gap then adds to the others, or
+		// replaces them.
+		if a.wide || a.noted {
 			minGaps, maxGaps = len(scenarioTables), want+len(scenarioTables)
 		}
 		gaps := s.gapsBetween(minGaps, maxGaps)

@@ -35,7 +35,8 @@ func TestRedstream_ConsumersReceiveEveryID(t *testing.T) {
 	s.write(t, string(text)+entry+"\n      namespace: shop\n")
 	s.start(t)
 
-	// reads waits until an entry has come for each of the rows, and the store has trimmed all entries.
+	// reads waits until an entry has come for each of the rows, and the store has trimmed all
+	// entries.
 	reads := func(ids ...int) {
 		t.Helper()
 		missing := map[any]bool{}
@@ -66,7 +67,7 @@ func TestRedstream_ConsumersReceiveEveryID(t *testing.T) {
 	execute(t, database, "INSERT INTO products VALUES (4); DELETE FROM products WHERE id = 1")
 	reads(4, 1)
 
-	// All ids come again, also that of a row whose delay message has long come.
+	// After a flush all IDs are resent, even that of a row whose delay message came long ago.
 	noError(t, client.FlushAll(t.Context()).Err())
 	reads(2, 3, 4)
 	s.awaitStatusText("following", "rows that were deleted")

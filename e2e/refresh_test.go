@@ -20,7 +20,7 @@ func TestRefresh_RepairsChangesMissingFromBinlog(t *testing.T) {
 		"mariadb": func(t *testing.T) *sourceDB { return newMySQLDB(t, "mariadb") },
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel() // each waits for a round, of a minute
+			t.Parallel() // each subtest waits a minute for the refresh
 			p := start(t)
 			p.exec(`CREATE TABLE owners (id BIGINT PRIMARY KEY);
 				CREATE TABLE items (id BIGINT PRIMARY KEY, name VARCHAR(20), owner BIGINT, FOREIGN KEY (owner) REFERENCES owners (id) ON DELETE CASCADE);
@@ -37,7 +37,7 @@ func TestRefresh_RepairsChangesMissingFromBinlog(t *testing.T) {
 
 			hidden := map[string]bool{"2": true, "101": true, "104": true}
 			p.exec("SET sql_log_bin = 0; UPDATE items SET name = 'new' WHERE id = 2; DELETE FROM items WHERE id = 101; INSERT INTO items VALUES (104, 'new', 1)")
-			if name == "mariadb" { // MySQL logs since 9.6 what a foreign key deletes
+			if name == "mariadb" { // MySQL 9.6 and later log cascading deletes
 				hidden["102"], hidden["103"] = true, true
 			}
 			p.exec("DELETE FROM owners WHERE id = 2")

@@ -21,7 +21,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
-// memoryIndex is a store that refuses lower versions.
+// memoryIndex is an in-memory store that rejects older versions.
 type memoryIndex struct {
 	mu   sync.Mutex
 	rows map[int64]memoryRow
@@ -64,7 +64,8 @@ func (m *memoryIndex) stale(_ context.Context, version int64) (ids []int64, err 
 	return ids, nil
 }
 
-// lossyKafka is a Kafka whose disk can be replaced by an earlier copy, a table, and a store that follows it.
+// lossyKafka is a broker whose data can be restored from an earlier snapshot, with a table and a
+// consumer's copy of it.
 type lossyKafka struct {
 	kafka  *devstack.Kafka
 	dir    string // of the server
@@ -75,7 +76,7 @@ type lossyKafka struct {
 	store  memoryIndex
 }
 
-// TestRepair_AfterKafkaLosesMessages gives no command after a loss.
+// Every repair must happen without a command.
 func TestRepair_AfterKafkaLosesMessages(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
@@ -90,7 +91,7 @@ func TestRepair_AfterKafkaLosesMessages(t *testing.T) {
 	f.restart(t, func() { f.snapshot(t, "empty") })
 
 	execute(t, url, "CREATE TABLE products (id bigint PRIMARY KEY, name text)", "INSERT INTO products SELECT i, 'product ' || i FROM generate_series(1, 300) i")
-	// Without delay messages: these would heal some of it, too.
+	// No delay messages: they would repair part of the loss too.
 	f.site = newSite(t, hurried, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 3}", f.kafka.Brokers()),
 		fmt.Sprintf("- name: lost\n  source: {postgres: {url: %q}}\n  tables:\n    - {match: public.products, topic: %s, delay: 0}", url, f.topic))
 	n := f.site.start(t)
@@ -99,11 +100,12 @@ func TestRepair_AfterKafkaLosesMessages(t *testing.T) {
 
 	f.change(t, "empty")
 	f.restart(t, func() { f.restore(t, "empty") })
-	f.follow(t) // nobody writes, so nothing but a look at the topics can tell
+	f.follow(t) // nothing is written, so only the periodic topic check can detect the loss
 
 	f.change(t, "made anew")
 	deleteTopic(t, f.kafka.Brokers(), f.topic)
-	execute(t, url, "UPDATE products SET name = 'after the topic was deleted' WHERE id = 50") // the pipeline creates it again
+	// the pipeline creates it again
+	execute(t, url, "UPDATE products SET name = 'after the topic was deleted' WHERE id = 50")
 	f.follow(t)
 
 	f.restart(t, func() { f.snapshot(t, "earlier") })
@@ -113,7 +115,8 @@ func TestRepair_AfterKafkaLosesMessages(t *testing.T) {
 	f.follow(t)
 }
 
-// change changes and deletes rows, and waits until Kafka has acknowledged all messages of that. Nobody reads them.
+// change updates and deletes rows, and waits until Kafka has acknowledged the messages. No consumer
+// runs meanwhile.
 func (f *lossyKafka) change(t *testing.T, what string) {
 	t.Helper()
 	execute(t, f.url, fmt.Sprintf("UPDATE products SET name = '%s' WHERE id %% 7 = 1", what),
@@ -175,7 +178,7 @@ func (f *lossyKafka) follow(t *testing.T) {
 	}
 }
 
-// load returns the rows with these ids; nil: all rows.
+// load returns the rows with the given IDs, or all rows if ids is nil.
 func (f *lossyKafka) load(ctx context.Context, ids []int64) (map[int64]string, error) {
 	conn, err := pgx.Connect(ctx, f.url)
 	if err != nil {
@@ -196,7 +199,7 @@ func (f *lossyKafka) load(ctx context.Context, ids []int64) (map[int64]string, e
 	return found, err
 }
 
-// restart stops the server, and starts it again after between.
+// restart stops the broker, calls between, and starts the broker.
 func (f *lossyKafka) restart(t *testing.T, between func()) {
 	t.Helper()
 	if err := f.kafka.Stop(); err != nil {
@@ -208,7 +211,7 @@ func (f *lossyKafka) restart(t *testing.T, between func()) {
 	}
 }
 
-// snapshot copies the disk of the server, and replace puts a copy in its place.
+// snapshot copies the broker's data directory, for restore.
 func (f *lossyKafka) snapshot(t *testing.T, name string) {
 	t.Helper()
 	if err := os.CopyFS(filepath.Join(f.copies, name), os.DirFS(filepath.Join(f.dir, "data"))); err != nil {
@@ -243,7 +246,7 @@ func deleteTopic(t testing.TB, brokers, name string) {
 	if _, err := req.RequestWith(t.Context(), client); err != nil {
 		t.Fatalf("deleting topic %s: %v", name, err)
 	}
-	// By its id: a node may make the topic anew before the test has seen that it is gone.
+	// Compare topic IDs: a node may recreate the topic before the test sees that it is gone.
 	devtest.Until(t, time.Minute, "the topic "+name+" is gone", func() bool { return topicID(t, client, name) != deleted })
 }
 

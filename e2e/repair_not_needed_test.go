@@ -14,7 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
-// migrations returns what applications and their operators do to a database, and what loses no change.
+// migrations returns routine DDL and maintenance statements, none of which loses a change.
 func migrations(flavour string) []string {
 	common := []string{
 		"ALTER TABLE items ADD extra int DEFAULT 7", "ALTER TABLE items RENAME COLUMN extra TO more", "ALTER TABLE items DROP more",
@@ -38,10 +38,11 @@ func migrations(flavour string) []string {
 		"UPDATE items SET name = 'while it is copied' WHERE id = 500", "INSERT LOW_PRIORITY IGNORE INTO _items_new (id, name) SELECT id, name FROM items LOCK IN SHARE MODE",
 		"ANALYZE TABLE _items_new", "RENAME TABLE items TO _items_old, _items_new TO items", "DROP TABLE IF EXISTS _items_old", "DROP TRIGGER IF EXISTS pt_osc_shop_items_upd",
 	}
-	return slices.Concat(common, ghost, percona, ghost, percona) // the second run finds the names of the first
+	// the second run reuses the table names of the first
+	return slices.Concat(common, ghost, percona, ghost, percona)
 }
 
-// E2E_RESTARTS and E2E_FAILOVERS say how many there are.
+// E2E_RESTARTS and E2E_FAILOVERS set the number of restarts and failovers.
 func TestRepair_NotTriggeredByMigrationsRestartsOrFailovers(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
@@ -58,7 +59,7 @@ func TestRepair_NotTriggeredByMigrationsRestartsOrFailovers(t *testing.T) {
 		filled := endOffsets(t, brokers, topics...)
 
 		changes := 0
-		flows := func() { // so all that came before was read
+		flows := func() { // also proves that all earlier changes were read
 			t.Helper()
 			changes++
 			l.exec(fmt.Sprintf("UPDATE items SET name = 'change %d' WHERE id = 1", changes))
@@ -75,7 +76,8 @@ func TestRepair_NotTriggeredByMigrationsRestartsOrFailovers(t *testing.T) {
 		}
 		for _, statement := range migrations(flavour) {
 			l.exec(statement)
-			// A node that finds a new file and an altered column looks at a row. If CLUSTER has locked the table then, it has to assume a gap.
+			// A node that sees a rewritten table with an altered column reads a row to compare. If
+			// CLUSTER has locked the table by then, the node must assume a gap.
 			if strings.HasPrefix(statement, "VACUUM") {
 				s.createCoveredTable(t, l.sourceDB, "after_vacuum")
 			}
@@ -107,7 +109,8 @@ func TestRepair_NotTriggeredByMigrationsRestartsOrFailovers(t *testing.T) {
 	})
 }
 
-// createCoveredTable creates a table and waits until it is covered, so that everything before has been noticed. Then it gives it a row.
+// createCoveredTable creates a table and waits until it is captured, which shows that the node has
+// noticed all earlier DDL. It then inserts a row.
 func (s *site) createCoveredTable(t *testing.T, p *sourceDB, table string) {
 	t.Helper()
 	p.exec("CREATE TABLE " + table + " (id int PRIMARY KEY)")

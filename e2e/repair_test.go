@@ -11,7 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
-// Each loss leaves rows in the store that the table no longer has, until its backfill.
+// Each loss leaves deleted rows in the mirror until the backfill removes them.
 func TestRepair_AfterPostgresTablePublicationOrSlotLoss(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
@@ -27,7 +27,7 @@ func TestRepair_AfterPostgresTablePublicationOrSlotLoss(t *testing.T) {
 	n.awaitState(t, "streaming")
 	site.awaitMirrors(t, items)
 
-	// What pg_dump --clean writes: the key comes last.
+	// As with pg_dump --clean, the primary key is added last.
 	p.exec("BEGIN; DROP TABLE items; CREATE TABLE items (id BIGINT NOT NULL, name VARCHAR(20)); " + insertSQL("items", 1, 1900) + "; ALTER TABLE items ADD PRIMARY KEY (id); COMMIT")
 	site.awaitMirrors(t, items)
 
@@ -47,7 +47,8 @@ func TestRepair_AfterPostgresTablePublicationOrSlotLoss(t *testing.T) {
 	site.awaitMirrors(t, items)
 }
 
-// Rows change and go without a message each time, and nobody gives a command. A purged log is in TestBackfill_FillsConsumerAndRepairsLostWALOrBinlog.
+// In each case rows change or disappear without a message, and no command is given. A purged binlog
+// is tested in TestBackfill_FillsConsumerAndRepairsLostWALOrBinlog.
 func TestRepair_AfterChangesMissingFromBinlog(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
@@ -71,7 +72,8 @@ func TestRepair_AfterChangesMissingFromBinlog(t *testing.T) {
 
 			p.exec("SET binlog_format = STATEMENT; UPDATE items SET name = 'unlogged' WHERE id % 10 = 0; DELETE FROM items WHERE id % 10 = 1")
 			site.awaitMirrors(t, items)
-			p.exec("DROP TABLE IF EXISTS items; " + create + "; " + insertSQL("items", 300, 1100)) // as a dump does
+			// as a dump does
+			p.exec("DROP TABLE IF EXISTS items; " + create + "; " + insertSQL("items", 300, 1100))
 			site.awaitMirrors(t, items)
 
 			if code := n.terminate(t); code != 0 {
@@ -86,13 +88,14 @@ func TestRepair_AfterChangesMissingFromBinlog(t *testing.T) {
 	}
 }
 
-// Nobody gives a command.
+// Every repair must happen without a command.
 func TestRepair_AfterLostTopicUnreadableRowsAndFailover(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
 	onEachDatabase(t, "", func(t *testing.T, flavour string, l *failoverDB) {
 		l.exec("CREATE TABLE items (id BIGINT PRIMARY KEY, name VARCHAR(20) NOT NULL); " + insertSQL("items", 1, 1000) + "; UPDATE items SET name = concat('item ', id)")
-		unreadable := "SET binlog_row_image = MINIMAL; DELETE FROM items WHERE id % 10 = 1" // without the key of its messages
+		// the binlog then lacks the message key
+		unreadable := "SET binlog_row_image = MINIMAL; DELETE FROM items WHERE id % 10 = 1"
 		if flavour == "postgres" {
 			l.exec("ALTER TABLE items REPLICA IDENTITY FULL")
 			unreadable = "BEGIN; ALTER TABLE items REPLICA IDENTITY DEFAULT; DELETE FROM items WHERE id % 10 = 1; ALTER TABLE items REPLICA IDENTITY FULL; COMMIT"
@@ -146,7 +149,7 @@ func TestRepair_AfterLostTopicUnreadableRowsAndFailover(t *testing.T) {
 	})
 }
 
-// invalidateSlot lets Postgres give up the log of its slot.
+// invalidateSlot makes Postgres remove WAL that the slot needs.
 func invalidateSlot(t *testing.T, p *sourceDB) {
 	t.Helper()
 	p.exec("ALTER SYSTEM SET max_slot_wal_keep_size = '1MB'")
@@ -163,7 +166,8 @@ func invalidateSlot(t *testing.T, p *sourceDB) {
 	p.exec("SELECT pg_reload_conf()")
 }
 
-// A standby that was promoted for a test takes writes, and has the identity of its former primary.
+// A standby that was promoted for a trial accepts writes, and has the identity of its former
+// primary.
 func TestFailover_RejectsStalePromotedStandby(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()

@@ -28,7 +28,8 @@ const schemaRules = `- name: %[1]s
   - {match: public.variants, topic: %[3]s-variants, format: protobuf, delay: 0, tombstones: true, touches: [{public.labels: {id: label_id}}]}
   - {match: public.labels, topic: %[3]s-labels, format: avro, delay: 0}`
 
-// registryFixture is a node whose rules have formats, and whose registry can be away.
+// registryFixture is a node whose rules have formats, with a schema registry that can be taken
+// down.
 type registryFixture struct {
 	*site
 	t                             *testing.T
@@ -94,7 +95,8 @@ func (s *registryFixture) valuesOf(topic, key string) (values []string) {
 	return values
 }
 
-// failsRow runs a consumer of the library, without a registry, until it has given up on the row with this id. It returns the dead letter's value.
+// failsRow runs a consumer of the library, without a registry, until it has given up on the row
+// with this id. It returns the dead letter's value.
 func (s *registryFixture) failsRow(id int) (value string) {
 	dead := s.topic + "-dead"
 	createTopic(s.t, s.brokers, dead)

@@ -100,7 +100,7 @@ func TestBackgroundPass_RepairsWhatTracingMisses(t *testing.T) {
 			s.mustRun(t, "store", "wait", "cache", "--timeout", "110s")
 			for id := range 4 {
 				db.exec(fmt.Sprintf("UPDATE categories SET name = 'new' WHERE id = %d", id))
-				s.mustRun(t, "store", "wait", "cache") // each change gets a lookup of its own
+				s.mustRun(t, "store", "wait", "cache") // each change gets its own lookup
 			}
 			written := time.Now()
 			want, err := db.rows(t.Context(), query)

@@ -28,7 +28,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
-// Deleting a product deletes its variants. A brand that is deleted leaves its products, which only Postgres and the newest MySQL log.
+// Deleting a product cascades to its variants. Deleting a brand sets brand_id to NULL, which only
+// Postgres and the newest MySQL log.
 const storeSchema = `CREATE TABLE brands (id BIGINT PRIMARY KEY);
 	CREATE TABLE categories (id BIGINT PRIMARY KEY, name VARCHAR(20));
 	CREATE TABLE products (id BIGINT PRIMARY KEY, name VARCHAR(20), category_id BIGINT, brand_id BIGINT, FOREIGN KEY (brand_id) REFERENCES brands (id) ON DELETE SET NULL);
@@ -37,17 +38,17 @@ const storeSchema = `CREATE TABLE brands (id BIGINT PRIMARY KEY);
 	CREATE INDEX of_product ON variants (product_id);
 	INSERT INTO brands VALUES (1)`
 
-// storeQuery is SQL of all three databases. A product without a name has no document.
+// storeQuery is valid on all three databases. A product without a name has no document.
 const storeQuery = `SELECT p.id, CONCAT(p.name, ' in ', COALESCE(c.name, 'none'), ' by ', COALESCE(p.brand_id, 0),
   ' for ', COALESCE((SELECT SUM(v.price) FROM variants v WHERE v.product_id = p.id), 0)) AS text
 FROM products p LEFT JOIN categories c ON c.id = p.category_id WHERE p.name IS NOT NULL`
 
-// No delay message mends what a store gets wrong.
+// storeRules has no delay, so that no delay message hides a store's mistake.
 const storeRules = `- match: %[1]s.products
   topic: '%[2]s'
   delay: 0`
 
-// randomShopChange is one random change of an application, as statements of all three databases.
+// randomShopChange returns one random transaction that is valid on all three databases.
 func randomShopChange(r *rand.Rand, n int) string {
 	const products, variants, categories = 400, 1200, 12
 	product, variant, category := r.IntN(products), r.IntN(variants), r.IntN(categories)
@@ -108,7 +109,8 @@ func (a *httpReceiver) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	maps.DeleteFunc(a.docs, func(id string, doc map[string]any) bool { return doc == nil || a.versions[id] < request.DeleteOlder })
 }
 
-// storeCluster is three nodes, two processes for the stores, and a store of one query in each kind of target.
+// storeCluster is three nodes, two processes for the stores, and a store of one query in each kind
+// of target.
 type storeCluster struct {
 	*testCluster
 	t          *testing.T
@@ -117,7 +119,7 @@ type storeCluster struct {
 	changes    int
 	topic      string
 	rules      string
-	keys       string // further lines of the pipeline
+	keys       string // further config lines of the pipeline
 	query      string
 	storeProcs [2]process
 
@@ -125,7 +127,8 @@ type storeCluster struct {
 	redis  *devstack.Redis
 	cache  *goredis.Client
 	app    *httpReceiver
-	// refusing is the status with which OpenSearch and the application answer everything; 0 while they are well.
+	// refusing is the HTTP status that OpenSearch and the application answer every request with, or
+	// 0 while they are healthy.
 	refusing atomic.Int64
 }
 
@@ -148,7 +151,8 @@ func newStoreCluster(t *testing.T, db *sourceDB) *storeCluster {
 	for name, target := range map[string]string{
 		"search": fmt.Sprintf("opensearch: {url: %q, index: %s}", w.proxy(httputil.NewSingleHostReverseProxy(engine)), w.search.alias),
 		"cache":  fmt.Sprintf("redis: {url: %q, prefix: 'products:'}", w.redis.URL()),
-		"app":    fmt.Sprintf("http: {url: %q}\n  reconcile_share: 100%%", w.proxy(w.app)), // else a pass that met an outage is followed by a long pause
+		// Otherwise a long pause follows a pass that hit an outage.
+		"app": fmt.Sprintf("http: {url: %q}\n  reconcile_share: 100%%", w.proxy(w.app)),
 	} {
 		w.text += fmt.Sprintf("- name: %s\n  table: %s.products\n  query: |\n%s\n  %s\n", name, db.schema, indent(indent(storeQuery)), target)
 	}
@@ -160,7 +164,7 @@ func newStoreCluster(t *testing.T, db *sourceDB) *storeCluster {
 	return w
 }
 
-// proxy returns the address of a server that passes requests on, unless it is refusing.
+// proxy returns the URL of a server that forwards requests unless refusing is set.
 func (w *storeCluster) proxy(behind http.Handler) string {
 	server := httptest.NewServer(http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
 		if status := w.refusing.Load(); status != 0 {
@@ -173,7 +177,7 @@ func (w *storeCluster) proxy(behind http.Handler) string {
 	return server.URL
 }
 
-// startNodes starts all nodes anew with the rules.
+// startNodes restarts all nodes with the current rules.
 func (w *storeCluster) startNodes() {
 	for _, id := range nodeIDs {
 		if w.nodes[id] != nil {
@@ -202,7 +206,7 @@ func (w *storeCluster) startStoreProc(i int) {
 	w.storeProcs[i] = launch(w.t, "kafkasync stores", w.sites["a"].prepare(context.WithoutCancel(w.t.Context()), "stores"))
 }
 
-// change makes so many random changes.
+// change makes count random changes.
 func (w *storeCluster) change(count int) {
 	for count > 0 {
 		var script []string
@@ -214,7 +218,8 @@ func (w *storeCluster) change(count int) {
 	}
 }
 
-// awaitEqual waits until each target has what the query returns. It asks kafkasync nothing.
+// awaitEqual waits until each target equals the query's result. It reads the targets directly,
+// without asking kafkasync.
 func (w *storeCluster) awaitEqual(after string) {
 	w.t.Helper()
 	eventually(w.t, 5*time.Minute, func() string {
@@ -262,13 +267,14 @@ func (w *storeCluster) received(context.Context) (map[string]map[string]any, err
 	return maps.Clone(w.app.docs), nil
 }
 
-// storeFault is something that goes wrong while the tables change. end puts it right.
+// storeFault is a fault that is injected while the tables change. end undoes it.
 type storeFault struct {
 	name  string
 	begin func() (end func())
 }
 
-// runFault makes random changes before and during a fault, and then waits until the targets are right.
+// runFault makes random changes before and during a fault, and then waits until the targets are
+// correct.
 func (w *storeCluster) runFault(f storeFault, changes int) {
 	w.t.Helper()
 	w.change(changes / 3)
@@ -303,7 +309,7 @@ func (w *storeCluster) faults() []storeFault {
 			w.storeProcs[0].kill(t)
 			return func() { w.startStoreProc(0) }
 		}},
-		// It wakes up with old documents in its hands, after the other one has written newer ones.
+		// The process resumes with stale documents, after the other one has written newer ones.
 		{"a frozen process", func() func() {
 			return freeze(w.storeProcs[1], func() { w.awaitEqual("a process that is still frozen") })
 		}},
@@ -343,13 +349,14 @@ func (w *storeCluster) faults() []storeFault {
 	}
 }
 
-// failedByElection reports whether an order has failed because the nodes vote, as they do whenever the leader stalls for half a second.
+// failedByElection reports whether a command failed because of a leader election, which happens
+// whenever the leader stalls for half a second.
 func failedByElection(said string) bool {
 	return slices.ContainsFunc([]string{"is not the leader", "the cluster has no leader", "the leader did not confirm the command"},
 		func(part string) bool { return strings.Contains(oneLine(said), part) })
 }
 
-// runCommand runs a command, and again if an election has left it without a result.
+// runCommand runs a command, and repeats it if an election left it without a result.
 func (w *storeCluster) runCommand(args ...string) (out, said string, code int) {
 	w.t.Helper()
 	eventually(w.t, 3*time.Minute, func() string {

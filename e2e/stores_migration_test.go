@@ -14,7 +14,7 @@ import (
 
 // storeMigration is a store with tables of its own, and a change that no ordinary row event shows.
 type storeMigration struct {
-	on             string // the databases
+	on             string // the databases that it applies to
 	schema, change string
 	queryShape     // reconciled: the change needs a pass
 }
@@ -70,7 +70,7 @@ func TestStore_FollowsMigrations(t *testing.T) {
 					l.shapes[name] = m.queryShape
 				}
 			}
-			if kind == "postgres" { // else no update is skipped
+			if kind == "postgres" { // otherwise no update is skipped
 				l.db.exec("ALTER TABLE brands REPLICA IDENTITY FULL")
 			}
 			l.run()
@@ -80,7 +80,8 @@ func TestStore_FollowsMigrations(t *testing.T) {
 			for name := range l.shapes {
 				for statement := range strings.SplitSeq(storeMigrations()[name].change, ";") {
 					l.db.exec(statement)
-					if strings.Contains(statement, "UPDATE") { // no load may happen to see the finished migration
+					// so that no load happens to see the finished migration
+					if strings.Contains(statement, "UPDATE") {
 						l.mustRun(t, "store", "wait", name)
 					}
 				}

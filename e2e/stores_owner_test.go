@@ -61,7 +61,7 @@ func (x sharedTargets) show(name string) {
 	})
 }
 
-// hasIndexes waits until so many indexes are left of all installations.
+// hasIndexes waits until all installations together have want indexes.
 func (x sharedTargets) hasIndexes(want int) {
 	x.t.Helper()
 	eventually(x.t, time.Minute, func() string {
@@ -94,7 +94,7 @@ func TestOwner_IsReplacedOnlyByConsent(t *testing.T) {
 	staging, _ := x.install("dummy")
 	staging.env = []string{"TMPDIR=" + t.TempDir()}
 
-	// Anybody replaces an ephemeral run.
+	// Any installation may replace an ephemeral run.
 	n := staging.startEphemeral(t)
 	x.show("dummy")
 	n.terminate(t)
@@ -132,7 +132,7 @@ func TestOwner_IsReplacedOnlyByConsent(t *testing.T) {
 	x.hasIndexes(2)
 	n.terminate(t)
 
-	// An installation that has lost its state gets the targets together with its slot.
+	// An installation that has lost its state adopts the targets together with its slot.
 	first.terminate(t)
 	must(t, os.RemoveAll(filepath.Join(production.dir, "data")))
 	production.start(t).awaitState(t, "stopped")

@@ -19,7 +19,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/wait"
 )
 
-// storeSite is one node whose stores a test writes.
+// storeSite is a single node whose stores the test configures.
 type storeSite struct {
 	*site
 	t     *testing.T
@@ -44,7 +44,7 @@ func newStoreSiteOn(t *testing.T, kafka string, db *sourceDB, rules string) *sto
 	return s
 }
 
-// run starts the node anew, with a store of the query in each target, by name.
+// run restarts the node with one store of the query per target. targets is keyed by store name.
 func (s *storeSite) run(query string, targets map[string]string) {
 	if s.node != nil {
 		s.node.kill(s.t)
@@ -67,7 +67,8 @@ func ownCache(t *testing.T) (cache *goredis.Client, target string) {
 const productsRule = "- {match: %s.products, topic: '%s', delay: 0}"
 
 func TestStore_FollowsMaterializedViewAndHoldsMassDelete(t *testing.T) {
-	tier.Set(t, tier.Soak) // in simulated time: TestPassesFollowAMaterializedViewAndSurviveItsEmptying
+	// in simulated time: TestPassesFollowAMaterializedViewAndSurviveItsEmptying
+	tier.Set(t, tier.Soak)
 	t.Parallel()
 	db := newPostgresDB(t)
 	db.exec(`CREATE TABLE products (id BIGINT PRIMARY KEY, stock INT); INSERT INTO products SELECT n, 1 FROM generate_series(1, 200) n;
@@ -86,7 +87,7 @@ func TestStore_FollowsMaterializedViewAndHoldsMassDelete(t *testing.T) {
 	}
 	refresh := func(update string) {
 		db.exec(update)
-		s.mustRun(t, "store", "wait", "cache") // no message is left that could bring the refresh
+		s.mustRun(t, "store", "wait", "cache") // so that no pending message picks up the refresh
 		db.exec("REFRESH MATERIALIZED VIEW stocked")
 	}
 	has(200, `{"id":1,"stock":1}`)
@@ -135,7 +136,7 @@ func TestStore_HoldsShrinkingQueryOnRedisAndHTTP(t *testing.T) {
 	if code, _, said := s.post(t, "/api/stores/cache/wait", "{}"); code != http.StatusConflict {
 		t.Errorf("store wait: got %d %s, want that it fails at once", code, said)
 	}
-	db.exec("INSERT INTO products VALUES (101, true)") // the former query stays current
+	db.exec("INSERT INTO products VALUES (101, true)") // the previous query is still maintained
 	have(100)
 	s.mustRun(t, "store", "adopt", "app", "--yes")
 	s.mustRun(t, "store", "adopt", "cache", "--yes")
@@ -199,7 +200,8 @@ func TestStore_EditOvertakesBulkUpdate(t *testing.T) {
 	db.exec(fmt.Sprintf("INSERT INTO products SELECT n, 'bulk' FROM generate_series(1, %d) n", rows))
 	received := 0
 	eventually(t, 3*time.Minute, func() string {
-		db.exec("INSERT INTO products VALUES (0, 'edit') ON CONFLICT (id) DO UPDATE SET name = 'edit'") // the reader may start after the first
+		// the reader may start after the first
+		db.exec("INSERT INTO products VALUES (0, 'edit') ON CONFLICT (id) DO UPDATE SET name = 'edit'")
 		sleep(t, 200*time.Millisecond)
 		app.mu.Lock()
 		defer app.mu.Unlock()
@@ -218,7 +220,8 @@ func TestStore_NewQueryUpdatesLiveIndexAfterColumnRename(t *testing.T) {
 	for name, start := range sourceDBs() {
 		t.Run(name, func(t *testing.T) {
 			if name != "postgres" {
-				tier.Set(t, tier.Soak) // in simulated time: TestTheNewQueryFeedsTheCurrentIndexAfterARename
+				// in simulated time: TestTheNewQueryFeedsTheCurrentIndexAfterARename
+				tier.Set(t, tier.Soak)
 			}
 			db := start(t)
 			db.exec("CREATE TABLE products (id BIGINT PRIMARY KEY, name VARCHAR(20)); INSERT INTO products VALUES (1, 'a'), (2, 'b'), (3, 'c')")
@@ -229,7 +232,8 @@ func TestStore_NewQueryUpdatesLiveIndexAfterColumnRename(t *testing.T) {
 			s.awaitFollowing(t)
 
 			db.exec("ALTER TABLE products RENAME COLUMN name TO title; UPDATE products SET title = 'teapot' WHERE id = 1")
-			// With a third of the documents the new index is never served, so only the former one can show the change.
+			// The new index has only a third of the documents and never goes live, so only the old
+			// index can show the change.
 			s.run("SELECT id, title AS name FROM products WHERE id = 1", targets)
 			eventually(t, 2*time.Minute, func() string {
 				sleep(t, 200*time.Millisecond)

@@ -18,7 +18,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
-// shapesSchema is SQL of all three databases. games has no primary key, and on Postgres notes keeps the default replica identity.
+// shapesSchema is valid on all three databases. games has no primary key, and on Postgres notes
+// keeps the default replica identity.
 const shapesSchema = `CREATE TABLE teams (id BIGINT PRIMARY KEY, parent_id BIGINT, name VARCHAR(20));
 	CREATE TABLE players (id BIGINT PRIMARY KEY, team_id INT, name VARCHAR(20));
 	CREATE TABLE games (id BIGINT, home_id BIGINT, away_id BIGINT);
@@ -30,10 +31,10 @@ const shapesSchema = `CREATE TABLE teams (id BIGINT PRIMARY KEY, parent_id BIGIN
 	CREATE VIEW listed AS SELECT id, name AS text FROM teams WHERE name IS NOT NULL;
 	INSERT INTO seasons VALUES (1, 'first'); INSERT INTO coaches VALUES (1, 'first')`
 
-// queryShape is a store. Its query returns the columns id and text.
+// queryShape is a store whose query returns the columns id and text.
 type queryShape struct {
 	table, query string
-	reconciled   bool // else no change may need a pass
+	reconciled   bool // if false, no change may need a pass
 }
 
 func queryShapes(postgres bool) map[string]queryShape {
@@ -70,7 +71,7 @@ type shapesFixture struct {
 	node   *node
 }
 
-// run starts the node anew with the stores of l.shapes.
+// run restarts the node with the stores of l.shapes.
 func (l *shapesFixture) run() {
 	if l.node != nil {
 		l.node.kill(l.t)
@@ -107,7 +108,8 @@ func (l *shapesFixture) change(count int) {
 	l.db.exec(strings.Join(script, ";"))
 }
 
-// awaitEqual waits until the stores have what their queries return: all of them, or only those that need no pass.
+// awaitEqual waits until the stores have what their queries return: all of them, or only those that
+// need no pass.
 func (l *shapesFixture) awaitEqual(after string, all bool) {
 	l.t.Helper()
 	eventually(l.t, 2*time.Minute, func() string {
@@ -173,7 +175,8 @@ func TestStores_FollowAnyQueryShapeWithoutRules(t *testing.T) {
 			}
 			l.neededNoPass()
 
-			// The node dies with lookups in its memory, and comes back with a query that has gained a join.
+			// The node is killed with lookups queued in memory, and restarts with a query that has
+			// a new join.
 			former := l.shapes["squads"]
 			l.shapes["squads"] = queryShape{table: "teams", query: "SELECT t.id, COALESCE(c.name, '') AS text FROM teams t LEFT JOIN coaches c ON c.id = t.parent_id"}
 			l.db.exec("UPDATE seasons SET name = 'second'; CREATE OR REPLACE VIEW listed AS SELECT id, name AS text FROM teams WHERE id > 6")
@@ -183,7 +186,8 @@ func TestStores_FollowAnyQueryShapeWithoutRules(t *testing.T) {
 			l.capturesCoaches(true)
 			l.db.exec("UPDATE coaches SET name = 'second'; INSERT INTO coaches VALUES (2, 'third')")
 			l.awaitEqual("changes of the new table", true)
-			if !postgres { // with backfill: off, this would stop the pipeline if the table had a rule
+			// with backfill: off, this would stop the pipeline if the table had a rule
+			if !postgres {
 				l.db.exec("SET binlog_format = STATEMENT; UPDATE coaches SET name = 'fourth'; SET binlog_format = ROW")
 				l.awaitEqual("a statement in the binlog", true)
 			}
@@ -204,7 +208,8 @@ func TestStores_FollowAnyQueryShapeWithoutRules(t *testing.T) {
 	}
 }
 
-// dropAllStores leaves only a store whose query fails. The pipeline has no table then, and must keep its slot moving.
+// dropAllStores leaves only a store whose query fails. The pipeline has no table then, and must
+// keep its slot moving.
 func (l *shapesFixture) dropAllStores() {
 	l.t.Helper()
 	former := l.shapes
@@ -230,7 +235,8 @@ func (l *shapesFixture) dropAllStores() {
 	})
 }
 
-// neededNoPass checks that messages alone have kept the traced stores current, and that the status tells them from the others.
+// neededNoPass checks that messages alone have kept the traced stores current, and that the status
+// tells them from the others.
 func (l *shapesFixture) neededNoPass(except ...string) {
 	l.t.Helper()
 	status, err := l.fullStatus(l.t.Context())

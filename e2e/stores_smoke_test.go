@@ -15,7 +15,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
-// The short form of TestStores_MatchQueryUnderFaults, for make test: one node, one store, one fault.
+// The short form of TestStores_MatchQueryUnderFaults, for make test: one node, one store, one
+// fault.
 func TestStore_SurvivesKillOnEachDatabase(t *testing.T) {
 	tier.Set(t, tier.Smoke)
 	t.Parallel()

@@ -41,14 +41,15 @@ const shopQuery = `SELECT p.id, p.name, p.price, p.tags, c.name AS category,
        (SELECT json_agg(v.sku ORDER BY v.id) FROM variants v WHERE v.product_id = p.id) AS skus
 FROM products p LEFT JOIN categories c ON c.id = p.category_id -- one row for each product`
 
-// searchFixture is a node with one store: an index over three tables of Postgres. One of them has a touch, as earlier releases needed it.
+// searchFixture is a node with one store: an index over three tables of Postgres. One of them has a
+// touch, as earlier releases needed it.
 type searchFixture struct {
 	*site
 	t        *testing.T
 	database string
 	search   searchIndex
 	topic    string
-	plain    string // the file without stores
+	plain    string // the config file without stores
 	node     *node
 }
 
@@ -73,7 +74,8 @@ func newSearchFixture(t *testing.T) *searchFixture {
 	return s
 }
 
-// run starts the node anew, with a store of this query; "": without one. It starts the process of the stores itself.
+// run restarts the node with a store of this query, or without a store if query is "". The node
+// starts the store process itself.
 func (s *searchFixture) run(query string) {
 	s.t.Helper()
 	if s.node != nil {
@@ -91,7 +93,7 @@ func (s *searchFixture) run(query string) {
 	s.node = s.start(s.t)
 }
 
-// awaitStatusText waits until the status says all of this about the store.
+// awaitStatusText waits until the store's status contains all parts.
 func (s *searchFixture) awaitStatusText(parts ...string) {
 	s.t.Helper()
 	s.awaitStores(s.t, fmt.Sprint(parts), func(stores []api.Store) bool {
@@ -99,7 +101,7 @@ func (s *searchFixture) awaitStatusText(parts ...string) {
 	})
 }
 
-// awaitStores waits until the stores of the status are as wanted.
+// awaitStores waits until the stores in the status satisfy are.
 func (s *site) awaitStores(t testing.TB, what string, are func([]api.Store) bool) {
 	t.Helper()
 	eventually(t, 3*time.Minute, func() string {
@@ -116,7 +118,7 @@ func (s *site) awaitStores(t testing.TB, what string, are func([]api.Store) bool
 	})
 }
 
-// awaitFollowing waits until all stores follow their tables, and nothing is wrong with them.
+// awaitFollowing waits until all stores follow their tables and have no rejected documents.
 func (s *site) awaitFollowing(t testing.TB) {
 	t.Helper()
 	s.awaitStores(t, "that they follow", func(stores []api.Store) bool {
@@ -158,12 +160,13 @@ func differenceOf(got, want map[string]map[string]any) string {
 	return ""
 }
 
-// The life of an index for which nobody has written code.
+// The test takes an index through adoption, rejections, deletion, query changes and removal,
+// without any application code.
 func TestStore_ManagesIndexLifecycle(t *testing.T) {
 	t.Parallel()
 	s := newSearchFixture(t)
 
-	// The index that the application has searched so far is replaced only by order.
+	// The application's existing index is replaced only by 'store adopt'.
 	s.search.must(t, http.MethodPut, "/_doc/old?refresh=true", `{"name": "by hand"}`)
 	s.run(shopQuery)
 	s.awaitStatusText("waiting", "kafkasync did not create", "kafkasync store adopt search")
@@ -176,7 +179,8 @@ func TestStore_ManagesIndexLifecycle(t *testing.T) {
 	s.awaitEqual(shopQuery)
 	s.awaitMetrics(t, `kafkasync_store_documents{store="search"} 600`, `kafkasync_store_waiting{store="search"} 0`)
 
-	// The settings map a column with fractions as an integer. And an alias that somebody deletes comes back.
+	// The settings map a decimal column as an integer, which is reported. A deleted alias is
+	// restored.
 	s.awaitStatusText(`maps the field "price" as integer`)
 	if problem := contains("check", s.mustRun(t, "check"), "S16", `maps the field "price" as integer`); problem != "" {
 		t.Error(problem)
@@ -184,17 +188,18 @@ func TestStore_ManagesIndexLifecycle(t *testing.T) {
 	s.search.must(t, http.MethodDelete, "-*/_alias/"+s.search.alias, "")
 	s.awaitEqual(shopQuery)
 
-	// A refused document holds up no other, and is taken once its row is right.
+	// A rejected document blocks no other, and is written once its row is corrected.
 	execute(t, s.database, "UPDATE products SET price = 1e11 WHERE id = 7", "UPDATE categories SET name = 'cups' WHERE id = 8")
 	s.awaitStatusText("has rejected 1 document", "for example, document 7", "out of range")
-	eventually(t, time.Minute, func() string { // a store whose process has stalled waits until that reports again
+	// A store whose process has stalled shows as waiting until the next heartbeat.
+	eventually(t, time.Minute, func() string {
 		return contains("store list", s.mustRun(t, "store", "list"), "following", "for example, document 7", "kafkasync store retry search")
 	})
 	execute(t, s.database, "UPDATE products SET price = 1 WHERE id = 7")
 	s.awaitFollowing(t)
 	s.awaitEqual(shopQuery)
 
-	// More are refused than are listed, for a cause that no message tells the end of.
+	// More documents are rejected than are listed, and no message signals the end of the cause.
 	s.search.must(t, http.MethodPut, "/_settings", `{"index.default_pipeline": "absent"}`)
 	execute(t, s.database, "UPDATE products SET price = 2 WHERE id <= 150")
 	s.awaitStatusText("has rejected more than 100 documents", "absent")
@@ -203,7 +208,7 @@ func TestStore_ManagesIndexLifecycle(t *testing.T) {
 	s.awaitFollowing(t)
 	s.awaitEqual(shopQuery)
 
-	// By its name, since Elasticsearch from 8 on deletes nothing by a wildcard.
+	// Delete by name, because Elasticsearch 8 and later refuse wildcard deletes.
 	index := strings.TrimSpace(searchIndex{s.search.url, "_cat/indices/"}.must(t, http.MethodGet, s.search.alias+"?h=index", ""))
 	searchIndex{s.search.url, index}.must(t, http.MethodDelete, "", "")
 	s.awaitEqual(shopQuery)
@@ -214,7 +219,8 @@ func TestStore_ManagesIndexLifecycle(t *testing.T) {
 
 func (s *searchFixture) changesItsQuery() {
 	t := s.t
-	// A query that returns nearly nothing does not empty the search. The former index stays current, by its own query.
+	// A query that returns almost nothing must not empty the live index, which its old query keeps
+	// current.
 	s.run(shopQuery + "\nWHERE p.id < 10")
 	s.awaitStatusText("the new index has only 9 documents instead of 600")
 	execute(t, s.database, "DELETE FROM products WHERE id % 7 = 0", "UPDATE categories SET name = upper(name)", "UPDATE variants SET product_id = 1 WHERE id < 9")
@@ -269,7 +275,8 @@ func (s *searchFixture) isDropped() {
 	s.search.must(t, http.MethodGet, "/_doc/1", "")
 }
 
-// At a first start the pipeline sends all rows anyway. A store that ordered them once more would load each of them twice.
+// At its first start the pipeline sends all rows anyway. A store that requested its own backfill
+// would load each row twice.
 func TestStore_InitialLoadReusesPipelineBackfill(t *testing.T) {
 	tier.Set(t, tier.Soak) // in simulated time: TestTheInitialLoadNeedsNoBackfillOfItsOwn
 	t.Parallel()
@@ -289,7 +296,7 @@ func TestStore_InitialLoadReusesPipelineBackfill(t *testing.T) {
 	})
 }
 
-// queried returns what the database itself makes of the query, by id.
+// queried returns the database's own JSON for each row of the query, by ID.
 func queried(ctx context.Context, database, query string) (map[string]map[string]any, error) {
 	conn, err := pgx.Connect(ctx, database)
 	if err != nil {
@@ -314,7 +321,7 @@ func queried(ctx context.Context, database, query string) (map[string]map[string
 // searchIndex is an alias of OpenSearch, as an application uses it.
 type searchIndex struct{ url, alias string }
 
-// all returns all documents by their ids, without the field of kafkasync.
+// all returns all documents by ID, without the field "kafkasync".
 func (x searchIndex) all(ctx context.Context) (map[string]map[string]any, error) {
 	if _, err := x.ask(ctx, http.MethodPost, "/_refresh", ""); err != nil {
 		return nil, err
@@ -351,7 +358,7 @@ func (x searchIndex) must(t testing.TB, method, path, body string) string {
 	return answer
 }
 
-// ask sends a request whose path follows the alias.
+// ask sends a request to a path below the alias.
 func (x searchIndex) ask(ctx context.Context, method, path, body string) (string, error) {
 	request, err := http.NewRequestWithContext(ctx, method, x.url+"/"+x.alias+path, strings.NewReader(body))
 	if err != nil {

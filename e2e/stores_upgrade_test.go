@@ -18,7 +18,8 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-// touchesRelease is the last release whose stores need touches, and touchRules are the rules that it needs for storeQuery.
+// touchesRelease is the last release whose stores need touches, and touchRules are the rules that
+// it needs for storeQuery.
 const (
 	touchesRelease = "ab875f55"
 	touchRules     = `
@@ -30,7 +31,8 @@ const (
   touches: [{%[1]s.products: {id: product_id}}]`
 )
 
-// release returns the binary of a commit. It is built from the git history once, into the cache directory.
+// release returns the binary of a commit. It is built from the git history once, into the cache
+// directory.
 func release(t *testing.T, commit string) string {
 	t.Helper()
 	cache, err := os.UserCacheDir()
@@ -51,7 +53,8 @@ func release(t *testing.T, commit string) string {
 	return path
 }
 
-// fills identifies the fills of all stores: each has a consumer group, and that of the search store also has an index.
+// fills identifies the fills of all stores: each has a consumer group, and that of the search store
+// also has an index.
 func (w *storeCluster) fills() []string {
 	w.t.Helper()
 	groups := kafka.NewGroups(kafka.Config{Brokers: []string{devtest.Kafka(w.t).Brokers()}})
@@ -71,7 +74,8 @@ func (w *storeCluster) fills() []string {
 	return all
 }
 
-// upgrade replaces the nodes and the store processes one by one, with faults while both releases run.
+// upgrade replaces the nodes and the store processes one by one, with faults while both releases
+// run.
 func (w *storeCluster) upgrade(program string) {
 	node := func(id string) storeFault {
 		return storeFault{"the upgrade of node " + id, func() func() {
@@ -113,7 +117,8 @@ func (w *storeCluster) reload(query string) {
 	}}, 150)
 }
 
-// reads waits until the stores follow exactly these tables, the pipeline captures no others, and the index has no pass pending.
+// reads waits until the stores follow exactly these tables, the pipeline captures no others, and
+// the index has no pass pending.
 func (w *storeCluster) reads(tables ...string) {
 	w.t.Helper()
 	for i := range tables {
@@ -150,7 +155,8 @@ func TestUpgrade_StoresMatchQueryAcrossRollingUpgrade(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := newStoreCluster(t, start(t))
 			w.rules += fmt.Sprintf(touchRules, w.db.schema)
-			w.text = strings.Replace(w.text, "\n  reconcile_share: 100%", "", 1) // the old release does not know the key
+			// the old release does not know the key
+			w.text = strings.Replace(w.text, "\n  reconcile_share: 100%", "", 1)
 			program := w.sites["a"].binary
 			for _, s := range w.sites {
 				s.binary = old

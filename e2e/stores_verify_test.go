@@ -11,10 +11,11 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// findsPlantedDifferences changes the targets behind the back of their stores. Call it before any truncate, and without delay messages
-// or background passes.
-// The pass of a truncate can come again after the status has shown none pending, and would repair the differences before they are
-// counted: a new leader reads the truncate again from the checkpoint, and a pass that is ahead of the messages withholds its deletes.
+// findsPlantedDifferences changes the targets behind the back of their stores. Call it before any
+// truncate, and without delay messages or background passes. The pass of a truncate can come again
+// after the status has shown none pending, and would repair the differences before they are
+// counted: a new leader reads the truncate again from the checkpoint, and a pass that is ahead of
+// the messages withholds its deletes.
 func (w *storeCluster) findsPlantedDifferences() {
 	t, reconciled := w.t, false
 	w.any().awaitStores(t, "that no requested pass is pending", func(all []api.Store) bool {
@@ -38,7 +39,8 @@ func (w *storeCluster) findsPlantedDifferences() {
 	w.awaitEqual("a repair")
 }
 
-// verifiesUnderLoad finds no difference in documents whose messages are on their way.
+// verifiesUnderLoad checks that a verification reports no difference for documents whose messages
+// are in flight.
 func (w *storeCluster) verifiesUnderLoad() {
 	var order api.Result
 	eventually(w.t, time.Minute, func() string {

@@ -16,7 +16,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
-// waitFixture is an application whose test suite writes or migrates, waits, and then searches.
+// waitFixture acts as an application's test suite that writes or migrates, waits, and then
+// searches.
 type waitFixture struct {
 	*storeSite
 
@@ -38,7 +39,8 @@ func newWaitFixture(t *testing.T, db *sourceDB, flags ...string) *waitFixture {
 	w.queries = map[string]string{
 		"traced": joined,
 		"index":  joined,
-		// With the default replica identity, Postgres does not log the product of a deleted variant.
+		// With the default replica identity, Postgres does not log the product of a deleted
+		// variant.
 		"children":   "SELECT p.id, CONCAT(p.name, (SELECT COUNT(*) FROM variants v WHERE v.product_id = p.id)) AS text FROM products p",
 		"star":       "SELECT * FROM notes",
 		"view":       "SELECT id, text FROM listed",
@@ -123,7 +125,8 @@ func (w *waitFixture) migration(round int, ephemeral bool) string {
 func (w *waitFixture) waitsAndCompares(name, after string) time.Duration {
 	t, began := w.t, time.Now()
 	code, _, said := w.post(t, "/api/stores/"+name+"/wait", `{"strict": true}`)
-	if code == http.StatusGatewayTimeout { // one request lasts 20 s at most, and the command repeats it
+	// one request lasts 20 s at most, and the command repeats it
+	if code == http.StatusGatewayTimeout {
 		w.mustRun(t, "store", "wait", name, "--strict", "--timeout", "110s")
 	} else if code != http.StatusOK {
 		t.Fatalf("after %.200s, store %s: got %d %s", after, name, code, said)

@@ -32,7 +32,8 @@ func TestTopics_UnusedTopicIsReported(t *testing.T) {
 		eventually(t, time.Minute, func() string { return contains("the log", n.Log(), parts...) })
 	}
 	logs("these topics no longer receive messages", "topics="+topic+"\n")
-	eventually(t, time.Minute, func() string { // the status lists a topic once its delayer has joined its group
+	// the status lists a topic once its delayer has joined its group
+	eventually(t, time.Minute, func() string {
 		out, said, code := s.command(t, "status")
 		if code != 0 {
 			return fmt.Sprintf("got exit status %d and %s%s", code, out, said)

@@ -9,7 +9,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
-// catalogue creates tables of which each product's document is made: the view documents.
+// catalogue creates the tables, and the view "documents" that builds each product's document from
+// them.
 const catalogue = `CREATE TABLE categories (id BIGINT PRIMARY KEY, name VARCHAR(20));
 	CREATE TABLE products (id BIGINT PRIMARY KEY, name VARCHAR(20), category_id BIGINT);
 	CREATE TABLE variants (id BIGINT PRIMARY KEY, product_id INT, price INT);
@@ -23,7 +24,8 @@ const catalogue = `CREATE TABLE categories (id BIGINT PRIMARY KEY, name VARCHAR(
 		' with ', (SELECT COUNT(*) FROM variants v JOIN images i ON i.variant_id = v.id WHERE v.product_id = p.id),
 		' in bundles: ', (SELECT COUNT(*) FROM bundles b WHERE p.id IN (b.first_id, b.second_id))) AS name FROM products p`
 
-// catalogueRules publish only products. An image touches its variant, and through it the product. Bundles have no key.
+// catalogueRules publish only products. An image touches its variant, and through it the product.
+// Bundles have no key.
 const catalogueRules = `- match: %[1]s.products
   topic: '%[2]s-products'
   delay: 0
@@ -41,7 +43,7 @@ const catalogueRules = `- match: %[1]s.products
   publish: false
   touches: [{%[1]s.products: {where: 'id IN ($first_id, $second_id)'}}]`
 
-// changeCatalogue is one random statement of an application.
+// changeCatalogue returns one random statement.
 func changeCatalogue(r *rand.Rand, n int) string {
 	const products, variants, categories = 200, 600, 10
 	one := func(format string, args ...any) string { return fmt.Sprintf(format, args...) }
