@@ -108,6 +108,7 @@ linters:
           allow:
             - github.com/kafkasync/kafkasync/internal/awsiam
             - github.com/kafkasync/kafkasync/internal/gtid # what a position of MySQL is, consumer says as well
+            - github.com/kafkasync/kafkasync/internal/human
             - github.com/kafkasync/kafkasync/internal/renewed
             - github.com/kafkasync/kafkasync/internal/typo
             - github.com/kafkasync/kafkasync/internal/wait

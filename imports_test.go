@@ -48,8 +48,11 @@ func mayImport() map[string][]string {
 		// Finds the name that somebody meant to write.
 		"internal/typo": nil,
 
+		// Formats numbers, durations and lists for display.
+		"internal/human": nil,
+
 		// What the databases have in common: the findings of a check, and the faults of their errors.
-		"source/findings": {".", "internal/typo"},
+		"source/findings": {".", "internal/human", "internal/typo"},
 		"source/faults":   {"."},
 
 		// What the databases have in common for stores: loading documents.
@@ -74,13 +77,12 @@ func mayImport() map[string][]string {
 		// The path of a change, independent of the database and of Kafka.
 		"internal/route":    {".", "source", "internal/glob"},
 		"internal/pipeline": {".", "source", "sink", "internal/route", "internal/histogram", "internal/wait"},
-		"internal/backfill": {".", "source", "internal/route", "internal/wait"},
+		"internal/backfill": {".", "internal/human", "source", "internal/route", "internal/wait"},
 
 		// Carries the changes of the tables that stores read to their documents.
 		"internal/dependency": {".", "source", "internal/pipeline", "internal/route", "internal/wait"},
 
 		// The admin API: its JSON, the verdict on a status, the server and the client.
-		"internal/human":         nil,
 		"internal/api":           {".", "source", "internal/store/record", "internal/histogram", "internal/human"},
 		"internal/status/health": {".", "internal/api", "internal/store/record", "internal/human"},
 		"internal/api/client":    {".", "config", "internal/api", "internal/wait"},
@@ -126,9 +128,9 @@ func mayImport() map[string][]string {
 		"source/mysql/rows":   {"source", "source/mysql/ddl", gomysql, "golang.org/x/text"},
 
 		// Adapters: one outside system each, and never one another.
-		"source/postgres": {".", "internal/awsiam", "source", "internal/wait", "source/findings", "source/faults", "source/documents", "source/peer", "source/sqltree", "source/trace", "source/postgres/pgoutput", pgx, "github.com/jackc/pglogrepl"},
-		"source/mysql":    {".", "internal/awsiam", "source", "internal/wait", "source/findings", "source/faults", "source/documents", "source/peer", "source/sqltree", "source/trace", "source/mysql/events", "source/mysql/ddl", "source/mysql/rows", "internal/gtid", "internal/renewed", gomysql},
-		"sink/kafka":      {".", "sink", "internal/rdkafka", "internal/wait", kafka},
+		"source/postgres": {".", "internal/human", "internal/awsiam", "source", "internal/wait", "source/findings", "source/faults", "source/documents", "source/peer", "source/sqltree", "source/trace", "source/postgres/pgoutput", pgx, "github.com/jackc/pglogrepl"},
+		"source/mysql":    {".", "internal/human", "internal/awsiam", "source", "internal/wait", "source/findings", "source/faults", "source/documents", "source/peer", "source/sqltree", "source/trace", "source/mysql/events", "source/mysql/ddl", "source/mysql/rows", "internal/gtid", "internal/renewed", gomysql},
+		"sink/kafka":      {".", "internal/human", "sink", "internal/rdkafka", "internal/wait", kafka},
 		"raftstate":       {".", "source", "raftstate/state", "raftstate/internal/codec", "internal/glob", "internal/wait", raft, "go.etcd.io/bbolt"},
 
 		// The delayer, which publishes messages again after their delay.
@@ -200,7 +202,7 @@ func mayImport() map[string][]string {
 		"internal/devstack/devaws":  {pgx, embedded},
 		"internal/devstack/devfake": {embedded},
 		"internal/devstack/servers": {"internal/devstack"},
-		"internal/demo":             {".", "internal/devstack", "internal/tail", pgx, gomysql, embedded, "github.com/redis/go-redis/v9", "golang.org/x/term"},
+		"internal/demo":             {".", "internal/human", "internal/devstack", "internal/tail", pgx, gomysql, embedded, "github.com/redis/go-redis/v9", "golang.org/x/term"},
 		"cmd/kafkasync":             append(everyone, "internal/node", "internal/embedded", "internal/reload", "internal/setup", "internal/store/targets", "internal/store/worker", "internal/demo", "internal/devstack", "internal/tail", "internal/rdkafka", pgx, kafka, embedded, "github.com/spf13/cobra", "golang.org/x/sys/unix", "golang.org/x/term"),
 		"deploy":                    nil,
 		"bench":                     {".", "internal/api", "internal/human", "internal/devstack", "internal/tail", pgx, gomysql, kafka, embedded},

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/human"
 	"github.com/kafkasync/kafkasync/internal/setup"
 )
 
@@ -120,8 +121,8 @@ func checkResult(findings []setup.Finding, err error) error {
 }
 
 func totals(findings []setup.Finding) string {
-	return fmt.Sprintf("%s, %s, %d ok", count(tally(findings, kafkasync.SeverityError), "error"),
-		count(tally(findings, kafkasync.SeverityWarning), "warning"), tally(findings, kafkasync.SeverityOK))
+	return fmt.Sprintf("%s, %s, %d ok", human.PlainCount(tally(findings, kafkasync.SeverityError), "error"),
+		human.PlainCount(tally(findings, kafkasync.SeverityWarning), "warning"), tally(findings, kafkasync.SeverityOK))
 }
 
 func appendFindings(text *strings.Builder, findings []setup.Finding) {

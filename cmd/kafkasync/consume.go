@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/human"
 	"github.com/kafkasync/kafkasync/internal/tail"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
@@ -41,7 +42,7 @@ of a tombstone is null.`,
   kafkasync consume products --brokers 127.0.0.1:9092`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 1 {
-				return usageErrorf("consume needs exactly one TOPIC, but was given %s", count(len(args), "argument"))
+				return usageErrorf("consume needs exactly one TOPIC, but was given %s", human.PlainCount(len(args), "argument"))
 			}
 			return nil
 		},

@@ -15,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/api/client"
+	"github.com/kafkasync/kafkasync/internal/human"
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 	"github.com/kafkasync/kafkasync/internal/route"
 	"github.com/kafkasync/kafkasync/sink/kafka"
@@ -246,10 +247,10 @@ func (g *group) print(cmd *cobra.Command, all []consumer.PartitionLag) error {
 	if err := writeTable(cmd.OutOrStdout(), rows); err != nil {
 		return err
 	}
-	text := fmt.Sprintf("Total lag: %s in %s", count(int(sum), "message"), count(len(all), "partition"))
+	text := fmt.Sprintf("Total lag: %s in %s", human.PlainCount(int(sum), "message"), human.PlainCount(len(all), "partition"))
 	if leaderless > 0 {
 		text = fmt.Sprintf("Total lag: at least %s; the lag is unknown in %s without a leader",
-			count(int(sum), "message"), count(leaderless, "partition"))
+			human.PlainCount(int(sum), "message"), human.PlainCount(leaderless, "partition"))
 	}
 	_, err := fmt.Fprintf(cmd.OutOrStdout(), "\n%s.\n", text)
 	return err

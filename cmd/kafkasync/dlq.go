@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/human"
 )
 
 func newDLQ() *cobra.Command {
@@ -79,7 +80,7 @@ standard error.`,
 			}
 			others, err := l.each(cmd.Context(), c, args[0], func(d *consumer.DeadLetter) error { return l.write(cmd.OutOrStdout(), d) })
 			if err == nil && others > 0 {
-				cmd.PrintErrf("Skipped %s without dead-letter headers.\n", count(others, "record"))
+				cmd.PrintErrf("Skipped %s without dead-letter headers.\n", human.PlainCount(others, "record"))
 			}
 			return err
 		},
@@ -133,10 +134,10 @@ added since the last redrive. Without --yes, the command only lists the messages
 				return err
 			}
 			if !yes {
-				cmd.PrintErrf("Nothing was sent. Repeat the command with --yes to resend %s.\n", count(sent, "message"))
+				cmd.PrintErrf("Nothing was sent. Repeat the command with --yes to resend %s.\n", human.PlainCount(sent, "message"))
 				return errReported
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Resent %s.\n", count(sent, "message"))
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Resent %s.\n", human.PlainCount(sent, "message"))
 			return err
 		},
 	}
@@ -166,7 +167,7 @@ func attempts(n int) string {
 	if n == 0 {
 		return "unreadable"
 	}
-	return count(n, "attempt")
+	return human.PlainCount(n, "attempt")
 }
 
 // letter is a dead letter as --json shows it.

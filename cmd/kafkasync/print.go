@@ -14,6 +14,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/human"
 )
 
 // errReported makes a command fail whose result already shows the problem, so that nothing more is printed.
@@ -110,14 +111,6 @@ func appendTable(text *strings.Builder, rows [][]string) {
 	}
 }
 
-// count returns a number with its noun, whose plural ends in s.
-func count(n int, what string) string {
-	if n == 1 {
-		return "1 " + what
-	}
-	return fmt.Sprintf("%d %ss", n, what)
-}
-
 // terminal shows each text that is written to it in the place of the one before. It uses the alternate screen, so that
 // the output of earlier commands stays in the scrollback.
 type terminal struct {
@@ -176,7 +169,7 @@ func fit(text string, columns, rows int) string {
 	for shown < len(lines) && taken[shown] < rows {
 		shown++
 	}
-	more := fmt.Sprintf("... %s more: enlarge the window, or run without --watch", count(len(lines)-shown, "line"))
+	more := fmt.Sprintf("... %s more: enlarge the window, or run without --watch", human.PlainCount(len(lines)-shown, "line"))
 	return strings.Join(append(lines[:shown:shown], more[:min(len(more), columns)]), "\n")
 }
 

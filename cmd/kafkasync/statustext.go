@@ -90,7 +90,7 @@ func appendCluster(text *strings.Builder, c api.Cluster) {
 	}
 	name := "cluster " + cmp.Or(c.ID, "(no id assigned yet)")
 	if !c.Troubled() {
-		name, rows = count(len(c.Nodes), "node"), withoutColumns(rows, "BEHIND")
+		name, rows = human.PlainCount(len(c.Nodes), "node"), withoutColumns(rows, "BEHIND")
 	}
 	fmt.Fprintf(text, "\n%s, %s\n", name, headline(c))
 	appendSection(text, rows)
@@ -130,7 +130,7 @@ func headline(c api.Cluster) string {
 		}
 	}
 	if len(silent) > 0 {
-		text += fmt.Sprintf(", %d of %s unreachable: %s", len(silent), count(len(c.Nodes), "node"), strings.Join(silent, ", "))
+		text += fmt.Sprintf(", %d of %s unreachable: %s", len(silent), human.PlainCount(len(c.Nodes), "node"), strings.Join(silent, ", "))
 	}
 	return text
 }
@@ -185,12 +185,7 @@ func appendError(text *strings.Builder, t api.LastError) {
 // maxTables is how many tables are named.
 const maxTables = 100
 
-func abridged(tables []string) string {
-	if more := len(tables) - maxTables; more > 0 {
-		return fmt.Sprintf("%s and %d more", strings.Join(tables[:maxTables], ", "), more)
-	}
-	return strings.Join(tables, ", ")
-}
+func abridged(tables []string) string { return human.Abridged(tables, maxTables) }
 
 // appendDelays prints the delays, the shortest first.
 func appendDelays(text *strings.Builder, all []api.Delay, now time.Time) {

@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/human"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -168,7 +168,7 @@ func (w *worker) whyHeld(b *active) *kafkasync.Fault {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: fmt.Sprintf("%s has shrunk from %s to %s rows; as a precaution, "+
 				"the missing rows are not yet purged from stores and consumers",
-				b.Table, withCommas(before.Rows), withCommas(b.Rows)),
+				b.Table, human.Grouped(before.Rows), human.Grouped(b.Rows)),
 			Fix: fmt.Sprintf("if the rows were deleted on purpose: kafkasync backfill start %s --table %s; "+
 				"if not, restore the rows", w.Pipeline, b.Table),
 		}
@@ -210,13 +210,4 @@ func (w *worker) outdated(b *active) bool {
 // closes reports whether the backfill closes a gap whose cause has the given prefix.
 func (b *Backfill) closes(cause string) bool {
 	return slices.ContainsFunc(b.Gaps, func(g source.Gap) bool { return strings.HasPrefix(g.Cause, cause) })
-}
-
-// withCommas formats a number with thousands separators.
-func withCommas(n int64) string {
-	digits := strconv.FormatInt(n, 10)
-	for at := len(digits) - 3; at > 0; at -= 3 {
-		digits = digits[:at] + "," + digits[at:]
-	}
-	return digits
 }

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/devstack"
+	"github.com/kafkasync/kafkasync/internal/human"
 )
 
 // DefaultRows is the number of rows of the bulk update.
@@ -142,7 +143,7 @@ func (d *demo) scenes(ctx context.Context, consume func()) error {
 // start starts the servers and the nodes, and prints their addresses.
 func (d *demo) start(ctx context.Context, k kind, t targetKind) (*stack, error) {
 	d.say.title("Starting")
-	d.say.faint("  waiting for %s with %s rows, for %s and for the nodes", k.name, grouped(d.cfg.Rows), t.name)
+	d.say.faint("  waiting for %s with %s rows, for %s and for the nodes", k.name, human.Grouped(d.cfg.Rows), t.name)
 	began := time.Now()
 	s, err := startStack(ctx, d.cfg, k, t)
 	if err != nil {
@@ -153,7 +154,7 @@ func (d *demo) start(ctx context.Context, k kind, t targetKind) (*stack, error) 
 		return nil, errors.Join(s.explain(err), s.close())
 	}
 	db := s.db.about()
-	d.say.line("  %-16s %-26s database shop: %s products, their categories and variants", k.name+" "+db.version, db.addr, grouped(d.cfg.Rows))
+	d.say.line("  %-16s %-26s database shop: %s products, their categories and variants", k.name+" "+db.version, db.addr, human.Grouped(d.cfg.Rows))
 	d.say.line("  Kafka            %-26s embedded in this program, empty", s.brokers())
 	d.say.line("  %-16s %-26s empty", t.name, s.target.about().addr)
 	for _, n := range s.nodes.All {

@@ -142,12 +142,7 @@ func TestAMessageWithoutAPlaceIsAnError(t *testing.T) {
 	}
 }
 
-func TestNumbersAndTimesAsAPersonWritesThem(t *testing.T) {
-	for n, want := range map[int]string{0: "0", 999: "999", 1000: "1,000", 200001: "200,001", 1234567: "1,234,567", -1000: "-1,000", -100: "-100"} {
-		if got := grouped(n); got != want {
-			t.Errorf("grouped(%d): got %q, want %q", n, got, want)
-		}
-	}
+func TestSpan_FormatsDurations(t *testing.T) {
 	for d, want := range map[time.Duration]string{
 		-time.Second: "1 ms", 0: "1 ms", 12 * time.Millisecond: "12 ms", 999 * time.Millisecond: "999 ms", 3840 * time.Millisecond: "3.8 s",
 	} {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/devstack"
+	"github.com/kafkasync/kafkasync/internal/human"
 )
 
 // fill waits until the rows that existed before kafkasync started are in the store, which is empty at first. It calls consume, which starts
@@ -25,18 +26,18 @@ func (d *demo) fill(ctx context.Context, consume func()) error {
 	consume()
 	ok, err = until(ctx, func() (bool, int) {
 		rows, _, over := d.ledger.filled()
-		d.say.waiting("the existing rows to reach Kafka: %s of %s", grouped(rows), grouped(d.cfg.Rows))
+		d.say.waiting("the existing rows to reach Kafka: %s of %s", human.Grouped(rows), human.Grouped(d.cfg.Rows))
 		return over && rows >= d.cfg.Rows, rows
 	})
 	rows, first, _ := d.ledger.filled()
 	if err == nil && !ok {
-		err = fmt.Errorf("only %s of %s rows arrived, and no further message arrived for %s", grouped(rows), grouped(d.cfg.Rows), patience)
+		err = fmt.Errorf("only %s of %s rows arrived, and no further message arrived for %s", human.Grouped(rows), human.Grouped(d.cfg.Rows), patience)
 	}
 	if err != nil {
 		return fmt.Errorf("waiting for the existing rows: %w", err)
 	}
 	d.list(first[:2], false)
-	d.say.line("  ... in total, %s messages with op=r, one for each existing row", grouped(rows))
+	d.say.line("  ... in total, %s messages with op=r, one for each existing row", human.Grouped(rows))
 	if err := d.storeFilled(ctx); err != nil {
 		return err
 	}
@@ -69,7 +70,7 @@ func (d *demo) seedsExample(ctx context.Context) error {
 	}
 	d.messages(c, true)
 	d.say.line("  ... and the rest: all %s rows arrived within %s of the commit",
-		grouped(len(c.rows)), span(d.ledger.last(c)))
+		human.Grouped(len(c.rows)), span(d.ledger.last(c)))
 	return d.say.err
 }
 
@@ -81,7 +82,7 @@ func (d *demo) delayMessages(ctx context.Context) error {
 	}
 	d.list(d.ledger.delayMessagesOf(d.changes[len(d.changes)-1]), true)
 	delayMessages, _ := d.ledger.resent()
-	d.say.line("  ... in total, %s delay messages for %s original messages", grouped(delayMessages), grouped(d.ledger.count()))
+	d.say.line("  ... in total, %s delay messages for %s original messages", human.Grouped(delayMessages), human.Grouped(d.ledger.count()))
 	return d.say.err
 }
 
@@ -144,7 +145,7 @@ func (d *demo) killedInTheMiddle(ctx context.Context) error {
 	}
 	d.killed = leader
 	d.say.line("  %s   node %s, the leader; %s of %s messages are in Kafka", d.say.prompt("$", fmt.Sprintf("kill -9 %d", pid)),
-		leader.Name(), grouped(inKafka), grouped(len(d.bulk.rows)))
+		leader.Name(), human.Grouped(inKafka), human.Grouped(len(d.bulk.rows)))
 	return d.takenOver(ctx, killed, held)
 }
 
@@ -152,12 +153,12 @@ func (d *demo) killedInTheMiddle(ctx context.Context) error {
 func (d *demo) partly(ctx context.Context, before int) error {
 	ok, err := until(ctx, func() (bool, int) {
 		n := d.stack.published() - before
-		d.say.waiting("part of the update to reach Kafka: %s messages so far", grouped(n))
+		d.say.waiting("part of the update to reach Kafka: %s messages so far", human.Grouped(n))
 		return float64(n) >= killAt*float64(len(d.bulk.rows)), n
 	})
 	if err == nil && !ok {
 		err = fmt.Errorf("%s of %s messages are in Kafka, and no new message has arrived for %s",
-			grouped(d.stack.published()-before), grouped(len(d.bulk.rows)), patience)
+			human.Grouped(d.stack.published()-before), human.Grouped(len(d.bulk.rows)), patience)
 	}
 	if err != nil {
 		return fmt.Errorf("waiting for the bulk update: %w", err)
@@ -197,7 +198,7 @@ func (d *demo) takenOver(ctx context.Context, killed time.Time, held uint64) err
 			return err
 		}
 	}
-	d.say.line("  all %s rows arrived while node %s was down", grouped(len(d.bulk.rows)+len(meanwhile.rows)), d.killed.Name())
+	d.say.line("  all %s rows arrived while node %s was down", human.Grouped(len(d.bulk.rows)+len(meanwhile.rows)), d.killed.Name())
 	return d.say.err
 }
 

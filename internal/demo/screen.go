@@ -5,10 +5,11 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"strconv"
 	"time"
 
 	"golang.org/x/term"
+
+	"github.com/kafkasync/kafkasync/internal/human"
 )
 
 // screen prints lines until the first error, which it keeps. It uses colours only on a
@@ -67,15 +68,6 @@ func (s *screen) style(code, text string) string {
 	return "\x1b[" + code + "m" + text + "\x1b[0m"
 }
 
-// grouped writes a number with commas: 200,000.
-func grouped(n int) string {
-	text := strconv.Itoa(n)
-	for i := len(text) - 3; i > 0 && text[i-1] != '-'; i -= 3 {
-		text = text[:i] + "," + text[i:]
-	}
-	return text
-}
-
 // span returns a duration for display. Commit times have a precision of a millisecond,
 // so shorter durations are shown as 1 ms.
 func span(d time.Duration) string {
@@ -94,32 +86,32 @@ func (d *demo) summary() error {
 	if total.verdict() != nil {
 		verdict = d.say.red
 	}
-	d.row("rows changed", grouped(total.rows), plain, "as reported by "+d.stack.kind.name)
-	d.row("instant", grouped(total.messages), plain, "messages sent right after the commit, counted by a Kafka consumer")
+	d.row("rows changed", human.Grouped(total.rows), plain, "as reported by "+d.stack.kind.name)
+	d.row("instant", human.Grouped(total.messages), plain, "messages sent right after the commit, counted by a Kafka consumer")
 	delayMessages, behind := d.ledger.resent()
-	d.row("delayed", grouped(delayMessages), plain, "delay messages, sent "+delay.String()+" later; changes to the same row may share one")
+	d.row("delayed", human.Grouped(delayMessages), plain, "delay messages, sent "+delay.String()+" later; changes to the same row may share one")
 	if behind > 0 {
-		d.row("not delayed", grouped(behind), verdict, "rows whose delay message did not arrive")
+		d.row("not delayed", human.Grouped(behind), verdict, "rows whose delay message did not arrive")
 	}
-	d.row("repeated", grouped(total.repeated), plain, "duplicates sent after the failover; a repeated id is harmless")
+	d.row("repeated", human.Grouped(total.repeated), plain, "duplicates sent after the failover; a repeated id is harmless")
 	if total.unexpected > 0 {
-		d.row("unexpected", grouped(total.unexpected), verdict, "messages for rows that were not changed")
+		d.row("unexpected", human.Grouped(total.unexpected), verdict, "messages for rows that were not changed")
 	}
-	d.row("lost", grouped(total.lost), verdict, "rows for which no message arrived")
+	d.row("lost", human.Grouped(total.lost), verdict, "rows for which no message arrived")
 	if d.stored.rows > 0 {
 		style := d.say.green
 		if d.stored.verdict() != nil {
 			style = d.say.red
 		}
-		d.row("store", grouped(d.stored.rows-d.stored.wrong), style,
-			fmt.Sprintf("documents in %s match the three-table join, which has %s rows", d.stack.target.about().name, grouped(d.stored.rows)))
+		d.row("store", human.Grouped(d.stored.rows-d.stored.wrong), style,
+			fmt.Sprintf("documents in %s match the three-table join, which has %s rows", d.stack.target.about().name, human.Grouped(d.stored.rows)))
 	}
 	if d.failover > 0 {
 		d.row("failover time", span(d.failover), plain, "from kill -9 of the leader until the new leader's first message")
 	}
 	if d.bulk != nil {
 		last := d.ledger.last(d.bulk)
-		meaning := fmt.Sprintf("from the bulk update's commit until all %s rows had arrived", grouped(len(d.bulk.rows)))
+		meaning := fmt.Sprintf("from the bulk update's commit until all %s rows had arrived", human.Grouped(len(d.bulk.rows)))
 		if last > d.failover { // otherwise the whole update was published before the kill
 			meaning += ", including the failover"
 		}
@@ -144,9 +136,9 @@ func (d *demo) row(name, figure string, style func(string) string, meaning strin
 func (a account) verdict() error {
 	switch {
 	case a.lost > 0:
-		return fmt.Errorf("%s of %s changed rows did not arrive", grouped(a.lost), grouped(a.rows))
+		return fmt.Errorf("%s of %s changed rows did not arrive", human.Grouped(a.lost), human.Grouped(a.rows))
 	case a.unexpected > 0:
-		return fmt.Errorf("%s messages arrived for rows that were not changed", grouped(a.unexpected))
+		return fmt.Errorf("%s messages arrived for rows that were not changed", human.Grouped(a.unexpected))
 	default:
 		return nil
 	}

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/kafkasync/kafkasync/internal/human"
 )
 
 // storeName is the name of the store in the file, and that of its index.
@@ -85,7 +87,7 @@ type comparison struct {
 func (c comparison) verdict() error {
 	if c.wrong > 0 || c.held != c.rows {
 		return fmt.Errorf("the store has %s documents for %s products, and %s are missing or differ from the tables",
-			grouped(c.held), grouped(c.rows), grouped(c.wrong))
+			human.Grouped(c.held), human.Grouped(c.rows), human.Grouped(c.wrong))
 	}
 	return nil
 }
@@ -94,7 +96,7 @@ func (c comparison) verdict() error {
 func compare(ctx context.Context, say *screen, t target, want map[string]document, timeout time.Duration) (c comparison, err error) {
 	left := slices.Collect(maps.Keys(want))
 	for moved := time.Now(); len(left) > 0 && time.Since(moved) <= timeout; {
-		say.waiting("the store to match the tables: %s of %s documents match", grouped(len(want)-len(left)), grouped(len(want)))
+		say.waiting("the store to match the tables: %s of %s documents match", human.Grouped(len(want)-len(left)), human.Grouped(len(want)))
 		ids := slices.Clone(left[:min(len(left), 1000)])
 		bodies, err := t.get(ctx, ids)
 		if err != nil {
@@ -135,7 +137,7 @@ func (d *demo) storeFilled(ctx context.Context) error {
 		if answer, ok := d.stack.ask(ctx); ok && len(answer.Stores) == 1 {
 			last = answer.Stores[0]
 		}
-		d.say.waiting("the store's initial load: %s of %s documents", grouped(max(0, last.Documents)), grouped(d.cfg.Rows))
+		d.say.waiting("the store's initial load: %s of %s documents", human.Grouped(max(0, last.Documents)), human.Grouped(d.cfg.Rows))
 		return last.State == "following", last.Documents
 	})
 	if err == nil && !ok {
@@ -152,7 +154,7 @@ func (d *demo) storeFilled(ctx context.Context) error {
 		return err
 	}
 	d.say.line("  %s started empty, and now has all %s documents. This needed no code, only this query in the config file:",
-		d.stack.target.about().name, grouped(c.rows))
+		d.stack.target.about().name, human.Grouped(c.rows))
 	for line := range strings.SplitSeq(d.stack.query(), "\n") {
 		d.say.faint("    %s", line)
 	}
@@ -193,6 +195,6 @@ func (d *demo) otherTables(ctx context.Context) (err error) {
 	if err := show(); err != nil {
 		return err
 	}
-	d.say.line("  %s matches the join of products, categories and variants: all %s documents were read and compared", d.stack.target.about().name, grouped(d.stored.rows))
+	d.say.line("  %s matches the join of products, categories and variants: all %s documents were read and compared", d.stack.target.about().name, human.Grouped(d.stored.rows))
 	return d.say.err
 }

@@ -8,6 +8,8 @@ import (
 	"io"
 	"net/http"
 	"time"
+
+	"github.com/kafkasync/kafkasync/internal/human"
 )
 
 // patience is how long the demo waits without any progress before it gives up.
@@ -77,7 +79,7 @@ func untilWithin(ctx context.Context, timeout, every time.Duration, ask func() (
 func (d *demo) healed(ctx context.Context) error {
 	ok, err := until(ctx, func() (bool, int) {
 		_, behind := d.ledger.resent()
-		d.say.waiting("the delay messages of %s more rows", grouped(behind))
+		d.say.waiting("the delay messages of %s more rows", human.Grouped(behind))
 		return behind == 0, behind
 	})
 	if err != nil {
@@ -86,7 +88,7 @@ func (d *demo) healed(ctx context.Context) error {
 	if !ok {
 		delayMessages, behind := d.ledger.resent()
 		d.say.line("  %s delay messages arrived, and %s rows still lack their delay message; nothing has arrived for %s",
-			grouped(delayMessages), grouped(behind), patience)
+			human.Grouped(delayMessages), human.Grouped(behind), patience)
 		return errMissing
 	}
 	return nil
@@ -96,14 +98,14 @@ func (d *demo) healed(ctx context.Context) error {
 func (d *demo) arrive(ctx context.Context, c *change) error {
 	ok, err := until(ctx, func() (bool, int) {
 		n := d.ledger.arrived(c)
-		d.say.waiting("the changed rows to reach Kafka: %s of %s", grouped(n), grouped(len(c.rows)))
+		d.say.waiting("the changed rows to reach Kafka: %s of %s", human.Grouped(n), human.Grouped(len(c.rows)))
 		return n >= len(c.rows), d.ledger.count()
 	})
 	if err != nil {
 		return fmt.Errorf("waiting for the messages: %w", err)
 	}
 	if !ok {
-		d.say.line("  %s of %s rows arrived, then nothing arrived for %s", grouped(d.ledger.arrived(c)), grouped(len(c.rows)), patience)
+		d.say.line("  %s of %s rows arrived, then nothing arrived for %s", human.Grouped(d.ledger.arrived(c)), human.Grouped(len(c.rows)), patience)
 		return errMissing
 	}
 	return nil

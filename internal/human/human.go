@@ -83,10 +83,10 @@ func Span(ms int64) string {
 	return text
 }
 
-// Grouped formats a number that is not negative, with its thousands apart.
-func Grouped(n int64) string {
-	digits := strconv.FormatInt(n, 10)
-	for at := len(digits) - 3; at > 0; at -= 3 {
+// Grouped formats a number with commas as thousands separators.
+func Grouped[T int | int64](n T) string {
+	digits := strconv.FormatInt(int64(n), 10)
+	for at := len(digits) - 3; at > 0 && digits[at-1] != '-'; at -= 3 {
 		digits = digits[:at] + "," + digits[at:]
 	}
 	return digits
@@ -109,13 +109,29 @@ func Count(n int, what string) string {
 	if n == 1 {
 		return "1 " + what
 	}
-	return Grouped(int64(n)) + " " + what + "s"
+	return Grouped(n) + " " + what + "s"
+}
+
+// PlainCount is Count without thousands separators.
+func PlainCount(n int, what string) string {
+	if n == 1 {
+		return "1 " + what
+	}
+	return fmt.Sprintf("%d %ss", n, what)
+}
+
+// Abridged joins the first maxListed names with commas, and counts the rest.
+func Abridged(names []string, maxListed int) string {
+	if more := len(names) - maxListed; more > 0 {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxListed], ", "), more)
+	}
+	return strings.Join(names, ", ")
 }
 
 // Joined lists names as part of a sentence, and only counts those beyond maxListed.
 func Joined(names []string, maxListed int) string {
 	if more := len(names) - maxListed; more > 0 {
-		names = append(slices.Clone(names[:maxListed]), Grouped(int64(more))+" more")
+		names = append(slices.Clone(names[:maxListed]), Grouped(more)+" more")
 	}
 	last := len(names) - 1
 	if last < 1 {

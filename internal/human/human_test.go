@@ -27,3 +27,19 @@ func TestNothingIsDueOnlyIfNoMessageWaits(t *testing.T) {
 		}
 	}
 }
+
+func TestGrouped_SeparatesThousands(t *testing.T) {
+	for n, want := range map[int]string{0: "0", 999: "999", 1000: "1,000", 200001: "200,001", 1234567: "1,234,567", -1000: "-1,000", -100: "-100"} {
+		if got := human.Grouped(n); got != want {
+			t.Errorf("%d: got %q, want %q", n, got, want)
+		}
+	}
+}
+
+func TestPlainCount_HasNoSeparators(t *testing.T) {
+	for n, want := range map[int]string{0: "0 tables", 1: "1 table", 1000: "1000 tables"} {
+		if got := human.PlainCount(n, "table"); got != want {
+			t.Errorf("%d: got %q, want %q", n, got, want)
+		}
+	}
+}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/human"
 )
 
 // tokenVariable is the variable that the file names for http.token if it is set. Otherwise the file has a random token.
@@ -274,13 +275,7 @@ func databaseOf(address string) string {
 }
 
 // say joins at most a few names for a comment.
-func say(names []string) string {
-	const maxListed = 8
-	if len(names) > maxListed {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxListed], ", "), len(names)-maxListed)
-	}
-	return strings.Join(names, ", ")
-}
+func say(names []string) string { return human.Abridged(names, 8) }
 
 // indent begins every line of text but the first with blanks.
 func indent(blanks, text string) string { return strings.ReplaceAll(text, "\n", "\n"+blanks) }

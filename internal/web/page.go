@@ -32,7 +32,7 @@ type page struct {
 
 func newPage() (*page, error) {
 	t, err := template.New("page").Funcs(template.FuncMap{
-		"size": human.Size, "seconds": human.Seconds, "span": human.Span, "grouped": human.Grouped, "count": human.Count, "joined": human.Joined,
+		"size": human.Size, "seconds": human.Seconds, "span": human.Span, "grouped": human.Grouped[int64], "count": human.Count, "joined": human.Joined,
 		"steps": newFixReader().steps,
 	}).Parse(pageHTML)
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/human"
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
@@ -67,7 +68,7 @@ func (s *Sink) checkReach(ctx context.Context) (int, []kafkasync.Finding) {
 	}
 	return brokers, []kafkasync.Finding{{
 		ID: "K01", Severity: kafkasync.SeverityOK,
-		What: fmt.Sprintf("Kafka at %s responds: %s", s.cfg.brokers(), counted(brokers, "broker")),
+		What: fmt.Sprintf("Kafka at %s responds: %s", s.cfg.brokers(), human.PlainCount(brokers, "broker")),
 	}}
 }
 
@@ -114,7 +115,7 @@ func (s *Sink) checkTopic(ctx context.Context, t Topic, brokers int) []kafkasync
 	}
 	findings := []kafkasync.Finding{{
 		ID: "K02", Severity: kafkasync.SeverityOK,
-		What: fmt.Sprintf("the topic %s exists with %s", t.Name, counted(len(described.Partitions), "partition")),
+		What: fmt.Sprintf("the topic %s exists with %s", t.Name, human.PlainCount(len(described.Partitions), "partition")),
 	}}
 	settings, err := s.settings(ctx, t.Name)
 	if err != nil {
@@ -158,7 +159,7 @@ func (s *Sink) checkMissing(ctx context.Context, t Topic, missing error) []kafka
 	}
 	findings := []kafkasync.Finding{{
 		ID: "K02", Severity: kafkasync.SeverityOK,
-		What: fmt.Sprintf("the topic %s does not exist yet and will be created with %s", t.Name, counted(s.cfg.partitions(), "partition")),
+		What: fmt.Sprintf("the topic %s does not exist yet and will be created with %s", t.Name, human.PlainCount(s.cfg.partitions(), "partition")),
 	}}
 	if short := s.checkTime(t, s.specification(t.Name, s.cfg.defaultSettings()).Config); t.Delay > 0 && short != nil {
 		short.What = fmt.Sprintf("%s in kafka.topics.config is too short for the new topic %s, "+
@@ -195,7 +196,7 @@ func (s *Sink) checkSum(ctx context.Context, topics []Topic, brokers int) []kafk
 		ID: "K07", Severity: kafkasync.SeverityOK,
 		What: fmt.Sprintf("%d topics with %d partitions in total will be created; with %s per partition, "+
 			"that is %d partition replicas on every broker",
-			missing, partitions, counted(replicas, "replica"), partitions*replicas/brokers),
+			missing, partitions, human.PlainCount(replicas, "replica"), partitions*replicas/brokers),
 	}
 	if partitions*replicas/brokers > maxReplicas {
 		found.Severity = kafkasync.SeverityWarning
@@ -230,12 +231,4 @@ func (s *Sink) settings(ctx context.Context, name string) (map[string]string, er
 		}
 	}
 	return settings, nil
-}
-
-// counted returns n with the noun, such as "1 broker" or "3 brokers".
-func counted(n int, what string) string {
-	if n == 1 {
-		return "1 " + what
-	}
-	return fmt.Sprintf("%d %ss", n, what)
 }

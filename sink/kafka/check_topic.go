@@ -10,6 +10,7 @@ import (
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/human"
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
@@ -27,7 +28,7 @@ func (s *Sink) checkReplicas(t Topic, described ck.TopicDescription, settings ma
 	}
 	switch {
 	case inSync > replicas:
-		return warn(fmt.Sprintf("the topic %s has min.insync.replicas=%d with %s", t.Name, inSync, counted(replicas, "replica")),
+		return warn(fmt.Sprintf("the topic %s has min.insync.replicas=%d with %s", t.Name, inSync, human.PlainCount(replicas, "replica")),
 			"Kafka before 3.7 rejects all messages for the topic; with later versions, "+
 				"publishing is blocked whenever a broker with one of the replicas is down",
 			s.alterCommand(t.Name, fmt.Sprintf("min.insync.replicas=%d", max(1, replicas-1))))
@@ -35,14 +36,14 @@ func (s *Sink) checkReplicas(t Topic, described ck.TopicDescription, settings ma
 		return warn(fmt.Sprintf("the topic %s has a single replica, on the cluster's only broker", t.Name),
 			"the topic's messages are lost if that broker's disk fails", "run three brokers in production")
 	case replicas < min(3, brokers):
-		return warn(fmt.Sprintf("the topic %s has only %s, although the cluster has %d brokers", t.Name, counted(replicas, "replica"), brokers),
+		return warn(fmt.Sprintf("the topic %s has only %s, although the cluster has %d brokers", t.Name, human.PlainCount(replicas, "replica"), brokers),
 			"messages may be lost if the disks of the brokers that hold the replicas fail",
 			"raise the topic's replication factor with kafka-reassign-partitions.sh, and set kafka.topics.replication: 3 for new topics")
 	case inSync < 2:
 		return warn(fmt.Sprintf("the topic %s has min.insync.replicas=%d", t.Name, inSync),
 			"a message may be acknowledged by a single broker, and lost if that broker fails", s.alterCommand(t.Name, "min.insync.replicas=2"))
 	case inSync == replicas:
-		return warn(fmt.Sprintf("the topic %s has min.insync.replicas=%d with %s", t.Name, inSync, counted(replicas, "replica")),
+		return warn(fmt.Sprintf("the topic %s has min.insync.replicas=%d with %s", t.Name, inSync, human.PlainCount(replicas, "replica")),
 			"publishing is blocked whenever a broker with one of the replicas is down", s.alterCommand(t.Name, fmt.Sprintf("min.insync.replicas=%d", replicas-1)))
 	}
 	return nil
@@ -130,7 +131,7 @@ func (s *Sink) checkPartitions(t Topic, partitions int) []kafkasync.Finding {
 	found := kafkasync.Finding{
 		ID: "K07", Severity: kafkasync.SeverityOK,
 		What: fmt.Sprintf("the topic %s has %s; the setting kafka.topics.partitions (%d) applies only to new topics",
-			t.Name, counted(partitions, "partition"), wanted),
+			t.Name, human.PlainCount(partitions, "partition"), wanted),
 	}
 	if partitions < wanted {
 		found.Why = "more partitions let more consumers share the work. Adding partitions moves keys to other partitions, " +
@@ -225,7 +226,7 @@ func (s *Sink) checkBytes(ctx context.Context, t Topic, described ck.TopicDescri
 	cut, err := s.cut(ctx, t, described, settings, limit)
 	if cut > 0 {
 		found.What += fmt.Sprintf(", and %d of %s already retain messages for less than the delay of %s",
-			cut, counted(len(described.Partitions), "partition"), t.Delay)
+			cut, human.PlainCount(len(described.Partitions), "partition"), t.Delay)
 		found.Why = "messages are deleted before their delay messages are sent"
 		return found
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/human"
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
@@ -42,7 +43,7 @@ func CheckWriters(ctx context.Context, cfg Config, topics []Topic) []kafkasync.F
 		findings = append(findings, kafkasync.Finding{
 			ID: "K09", Severity: kafkasync.SeverityWarning,
 			What: fmt.Sprintf("the pipeline %s, which is not in this config file, has written recent messages to %s: %s",
-				pipeline, counted(len(names), "topic"), listed),
+				pipeline, human.PlainCount(len(names), "topic"), listed),
 			Why: "a consumer could confuse the rows of the two pipelines' databases. " +
 				"A TRUNCATE in one database would make the consumer remove the rows of both databases",
 			Fix: `set topic: "{pipeline}.{table}" in the table rules of one of the two pipelines, ` +

@@ -10,6 +10,7 @@ import (
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/human"
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
@@ -178,7 +179,7 @@ func (s *Sink) topicFault(name string, err error) error {
 			fault.Fix = s.createCommand(name)
 		}
 	case ck.ErrInvalidReplicationFactor:
-		fault.What = fmt.Sprintf("the topic %s cannot be created with %s", name, counted(s.cfg.replication(), "replica"))
+		fault.What = fmt.Sprintf("the topic %s cannot be created with %s", name, human.PlainCount(s.cfg.replication(), "replica"))
 		fault.Fix = "start the missing brokers, or lower kafka.topics.replication"
 	case ck.ErrUnsupportedFeature:
 		fault.What = fmt.Sprintf("the brokers are too old to create or use the topic %s", name)

@@ -9,9 +9,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/human"
 	"github.com/kafkasync/kafkasync/internal/typo"
 )
 
@@ -100,21 +100,7 @@ func Publishes(sel any, table string) bool {
 }
 
 // Names joins the names for a single line. It shortens a long list.
-func Names(all []string) string {
-	const maxListed = 50
-	if len(all) > maxListed {
-		return fmt.Sprintf("%s and %d more", strings.Join(all[:maxListed], ", "), len(all)-maxListed)
-	}
-	return strings.Join(all, ", ")
-}
-
-// Counted returns the number with its noun: "1 table" or "3 tables".
-func Counted(n int, what string) string {
-	if n == 1 {
-		return "1 " + what
-	}
-	return fmt.Sprintf("%d %ss", n, what)
-}
+func Names(all []string) string { return human.Abridged(all, 50) }
 
 // MissingTable returns the fix for a rule that names a table that is not in all: the nearest name, or otherwise.
 func MissingTable(name string, all []string, otherwise string) string {

@@ -67,7 +67,7 @@ func TestALongListIsCut(t *testing.T) {
 	if got := findings.Names(long); !strings.HasSuffix(got, "t, t and 3 more") {
 		t.Errorf("got %q, want 3 more", got)
 	}
-	if got := findings.Names(long[:2]) + " " + findings.Counted(1, "table") + " " + findings.Counted(2, "table"); got != "t, t 1 table 2 tables" {
+	if got := findings.Names(long[:2]); got != "t, t" {
 		t.Errorf("got %q", got)
 	}
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/go-mysql-org/go-mysql/mysql"
 
-	"github.com/kafkasync/kafkasync/source/findings"
+	"github.com/kafkasync/kafkasync/internal/human"
 )
 
 // checkReplica checks that the server, if it is a replica, logs the changes of its primary.
@@ -150,7 +150,7 @@ func (c *checker) checkReaders(ctx context.Context) {
 	const why = "binlog readers that share a server_id keep disconnecting each other"
 	fix := "set source." + c.cfg.Flavour + ".server_id to a number that no server or other binlog reader uses, or remove the setting"
 	if nodes > 1 {
-		fix += "; the " + findings.Counted(nodes, "node") + " use consecutive ids, starting at this number"
+		fix += "; the " + human.PlainCount(nodes, "node") + " use consecutive ids, starting at this number"
 	}
 	if ours(c.server.variables["server_id"]) {
 		c.Errorf("M10", why, fix, "the pipeline and the database server both use the server_id %s",

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/human"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/findings"
 )
@@ -30,7 +31,7 @@ func (c *checker) checkRules() {
 	}
 	switch {
 	case len(c.captured) > 0:
-		c.Okf("T01", "%s captured", findings.Counted(len(c.captured), "table"))
+		c.Okf("T01", "%s captured", human.PlainCount(len(c.captured), "table"))
 	case len(c.tables) == 0:
 		c.Errorf("T01", "nothing is published until a table matches a rule", c.grantSelect(c.server.user), "no table is visible to user %s: "+
 			"either no table exists, or the user lacks the privilege SELECT", c.server.user)

@@ -12,7 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/kafkasync/kafkasync/source/findings"
+	"github.com/kafkasync/kafkasync/internal/human"
 )
 
 // standbyTimeout bounds the queries to each of the other servers in the URL.
@@ -52,7 +52,7 @@ func (c *checker) checkFailover(ctx context.Context, conn *pgx.Conn) {
 		c.checkStandby(s)
 	}
 	if len(standbys) > 0 {
-		c.Okf("P22", "the slot is synchronized to %s for failover", findings.Counted(len(standbys), "standby server"))
+		c.Okf("P22", "the slot is synchronized to %s for failover", human.PlainCount(len(standbys), "standby server"))
 	}
 }
 

@@ -11,8 +11,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/human"
 	"github.com/kafkasync/kafkasync/source/faults"
-	"github.com/kafkasync/kafkasync/source/findings"
 )
 
 // serverFacts holds the result of serverSQL: facts about the server and our role.
@@ -236,7 +236,7 @@ func (c *checker) checkReplication(ctx context.Context) bool {
 	if left := c.server.PasswordLeft; left < minPasswordLeft && c.source.conn.Password != "" {
 		c.Warnf("P04", "once the password expires, new connections are rejected: backfills cannot run, and the pipeline cannot reconnect",
 			neverExpire(c.server.Role)+" -- or, before the password expires, set a new password and a later VALID UNTIL date", "the password of role %s expires in %s",
-			c.server.Role, findings.Counted(int(left.Hours()), "hour"))
+			c.server.Role, human.PlainCount(int(left.Hours()), "hour"))
 	}
 	c.Okf("P04", "role %s has the replication privilege", c.server.Role)
 	if proxied(conn) {

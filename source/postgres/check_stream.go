@@ -13,8 +13,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"github.com/kafkasync/kafkasync/internal/human"
 	"github.com/kafkasync/kafkasync/internal/wait"
-	"github.com/kafkasync/kafkasync/source/findings"
 )
 
 const (
@@ -50,7 +50,7 @@ func (c *checker) checkSpill(ctx context.Context, conn *pgx.Conn) {
 				"instead of altering the role, add to source.postgres.url: options=-c%%20logical_decoding_work_mem%%3D256MB",
 				quoteName(c.server.Role), quoteName(c.server.Database)),
 			"logical decoding for slot %s spilled %s to the server's disk (%s of %s decoded): logical_decoding_work_mem is only %s",
-			c.slot.Name, findings.Counted(int(transactions), "transaction"), formatBytes(spilled), formatBytes(total), memory)
+			c.slot.Name, human.PlainCount(int(transactions), "transaction"), formatBytes(spilled), formatBytes(total), memory)
 	}
 	c.Okf("P25", "logical decoding for slot %s spilled %s of %s to the server's disk", c.slot.Name, formatBytes(spilled), formatBytes(total))
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/human"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/findings"
 )
@@ -30,7 +31,7 @@ func (c *checker) checkRules(ctx context.Context, conn *pgx.Conn) {
 		c.refused(u.id, u.fault)
 	}
 	if len(c.captured) > 0 {
-		c.Okf("T01", "%s captured", findings.Counted(len(c.captured), "table"))
+		c.Okf("T01", "%s captured", human.PlainCount(len(c.captured), "table"))
 	} else if len(unmatched) == 0 { // which would have the same cause
 		c.failed("T01", c.source.nothingMatches())
 	}
