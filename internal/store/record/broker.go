@@ -2,9 +2,10 @@ package record
 
 import "time"
 
-// UseBroker is called with the ID of the embedded broker, or "" for a real Kafka, and with the time when the node started. If the ID has
-// changed, the unread messages and the offsets of all fills are gone. Each fill then returns to the stage Created, where no process
-// consumes, and the leader resets its group and resends its rows. The documents stay, and applications keep reading them.
+// UseBroker records the ID of the embedded broker, or "" for external Kafka, and the node's start
+// time. If the ID has changed, the unread messages and the offsets of all fills are gone. Each fill
+// then returns to the stage Created, where no process consumes, and the leader resets its group and
+// resends its rows. The documents stay, and applications keep reading them.
 func (r *Record) UseBroker(id string, since time.Time) {
 	if r.Broker == id {
 		return

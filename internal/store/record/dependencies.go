@@ -12,8 +12,9 @@ import (
 // Started reports whether processes may have loaded documents for the fill.
 func (f *Fill) Started() bool { return f.Stage != Planned && f.Stage != Created }
 
-// Follow notes that the running pipeline follows f.Trace. regular is the new value of Passes.Regular. Documents that were loaded under
-// other dependencies may have missed changes, so they get a pass.
+// Follow records that the running pipeline tracks the dependencies in f.Trace. regular is the new
+// value of Passes.Regular. Documents that were loaded under other dependencies may have missed
+// changes, so Follow requests a pass for them.
 func (f *Fill) Follow(regular string) {
 	fingerprint := cmp.Or(f.Trace.Fingerprint, "none")
 	switch {
@@ -31,15 +32,15 @@ func (f *Fill) Follow(regular string) {
 	f.Identity = cmp.Or(f.Trace.Identity, f.Identity) // an older process reports none
 }
 
-// altered reports whether the trace shows harmful DDL since the last Follow. The first identity
-// shows none, or an upgrade would resend every HTTP store.
+// altered reports whether the trace shows DDL that can change documents since the last Follow. The
+// first identity never counts as a change; otherwise an upgrade would resend every HTTP store.
 func (f *Fill) altered() bool {
 	now := f.Trace.Identity
 	return f.Identity != "" && now != "" && now != f.Identity && !slices.Contains(f.Trace.Earlier, f.Identity)
 }
 
-// Unfollowed reports whether the stored trace has a change for which Follow is still to request a
-// pass. Follow runs only once the pipeline has taken up the trace.
+// Unfollowed reports whether the stored trace has a change for which Follow has not requested a
+// pass yet. Follow runs only after the pipeline has applied the trace.
 func (f *Fill) Unfollowed() bool {
 	return f.Trace != nil && (f.Followed != cmp.Or(f.Trace.Fingerprint, "none") || f.altered())
 }
@@ -48,7 +49,7 @@ func (f *Fill) Unfollowed() bool {
 // backfills send these rows.
 func (f *Fill) ReadsChildren() bool { return f.Trace != nil && f.Trace.Children }
 
-// SameTrace reports whether two traces are equal but for what changes with the tables' rows: the
+// SameTrace reports whether two traces are equal, ignoring what depends on the tables' rows: the
 // estimates, and which partitions are empty.
 func SameTrace(a, b *source.Trace) bool {
 	if a == nil || b == nil {

@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestDocumentsThatWereLoadedUnderOtherDependenciesGetOnePass(t *testing.T) {
+func TestFollow_RequestsOnePassWhenDependenciesChange(t *testing.T) {
 	f := &record.Fill{Stage: record.Created, Trace: &source.Trace{Fingerprint: "a"}}
 	for _, step := range []struct {
 		name, regular string
@@ -58,7 +58,7 @@ func TestSameTrace_ComparesTheIdentityButNotEarlierOnes(t *testing.T) {
 	}
 }
 
-func TestStatisticsDoNotChangeATrace(t *testing.T) {
+func TestSameTrace_IgnoresStatistics(t *testing.T) {
 	of := func(d source.Dependency) *source.Trace { return &source.Trace{Tables: []source.Dependency{d}} }
 	stored := of(source.Dependency{Scanned: 5})
 	if !record.SameTrace(stored, of(source.Dependency{Scanned: 6})) || record.SameTrace(stored, of(source.Dependency{Untraced: "why"})) ||

@@ -10,18 +10,20 @@ import (
 type Drift struct {
 	Documents int64     `json:"documents"` // since the fill began
 	Found     time.Time `json:"found"`
-	Repaired  time.Time `json:"repaired,omitzero"` // when a repair last helped
+	Repaired  time.Time `json:"repaired,omitzero"` // when a repair last succeeded
 
-	// These describe the last pass that found drift.
-	Unrepaired int64    `json:"unrepaired,omitempty"` // documents that still differed after the repair
-	Examples   []string `json:"examples,omitempty"`   // some IDs
-	Fields     []string `json:"fields,omitempty"`     // in which the examples differed
+	// The fields below describe the last pass that found drift.
+
+	// Unrepaired counts the documents that still differed after the repair.
+	Unrepaired int64    `json:"unrepaired,omitempty"`
+	Examples   []string `json:"examples,omitempty"` // some IDs
+	Fields     []string `json:"fields,omitempty"`   // in which the examples differed
 }
 
 const (
 	// DriftFor is how long a store must be clean after drift before tracing is trusted again.
 	DriftFor = time.Hour
-	// The pause between two background passes grows from the first limit to the second.
+	// The pause between two background passes grows from the minimum to the maximum.
 	minBackgroundGap, maxBackgroundGap = time.Minute, 10 * time.Minute
 )
 

@@ -10,8 +10,9 @@ import (
 // ordinary use. A reindex is guarded at any size.
 const MinGuarded = 100
 
-// Withholds is the delete guard: no store shrinks by itself to less than half of the documents that
-// it had. A store that had fewer documents than minimum is exempt.
+// Withholds is the delete guard: it reports whether a store would shrink to less than half of the
+// documents that it had, which needs an operator's consent. A store that had fewer documents than
+// minimum is exempt.
 func Withholds(had, left, minimum int64) bool { return had >= minimum && 2*left < had }
 
 // HoldError is the error of a store that waits for 'store adopt'.
@@ -20,7 +21,8 @@ type HoldError struct{ *kafkasync.Fault }
 // Unwrap returns the Fault.
 func (h HoldError) Unwrap() error { return h.Fault }
 
-// NewHold returns the delete guard's error. cause is a clause: "the query returns only 3 documents".
+// NewHold returns the delete guard's error. cause is a clause: "the query returns only 3
+// documents".
 func NewHold(store, cause string) HoldError {
 	return HoldError{&kafkasync.Fault{
 		Class: kafkasync.Wait,
@@ -31,21 +33,22 @@ func NewHold(store, cause string) HoldError {
 	}}
 }
 
-// DeleteGuard is the guard's baseline for passes and the weekly repair, which delete bit by bit.
+// DeleteGuard is the guard's baseline for passes and the weekly repair, which delete incrementally.
 type DeleteGuard struct {
-	Since   time.Time `json:"since,omitzero"`    // the start of its day
+	Since   time.Time `json:"since,omitzero"`    // the start of the 24-hour window
 	Peak    int64     `json:"peak,omitempty"`    // the highest number of documents since then
 	Deleted int64     `json:"deleted,omitempty"` // by passes since then
 }
 
-// Allows reports whether n more deletes may leave so many documents. The deletes alone and the
-// result must both cross the limit: a store of the last hour's orders deletes many times its size
-// in a day, and an application may delete most of a table.
+// Allows reports whether n more deletes, which leave left documents, are allowed. The guard trips
+// only if both the deletes and the result cross the limit: a store of the last hour's orders
+// deletes many times its size in a day, and an application may delete most of a table.
 func (g *DeleteGuard) Allows(n, left int64) bool {
 	return !Withholds(g.Peak, max(g.Peak-g.Deleted-n, left), MinGuarded)
 }
 
-// GuardAt returns the baseline for a scan of so many documents. A hold extends the guard's day.
+// GuardAt returns the baseline for a scan of a target with the given number of documents. The
+// window does not expire while deletes are withheld.
 func (p *Passes) GuardAt(now time.Time, documents int64) DeleteGuard {
 	g := p.Guard
 	if now.Sub(g.Since) >= 24*time.Hour && p.Held() == 0 {
@@ -55,18 +58,18 @@ func (p *Passes) GuardAt(now time.Time, documents int64) DeleteGuard {
 	return g
 }
 
-// AdoptPasses carries out the deletes that the served fill's passes withhold.
+// AdoptPasses approves the deletes that the served fill's passes are withholding.
 func (r *Record) AdoptPasses(now time.Time) {
 	if p := &r.Served.Passes; p.Last != nil && p.Last.Backfill != 0 { // its sweep is waiting
 		r.Rows = p.Last.Checked
-		p.confirm(now)
+		p.liftHold(now)
 	} else {
-		r.Verify(true, now) // its end lifts the hold
+		r.Verify(true, now) // the hold is lifted when the verification ends
 	}
 }
 
-// confirm lifts the hold of the passes, and starts a new baseline.
-func (p *Passes) confirm(now time.Time) {
+// liftHold clears the withheld deletes of the passes, and starts a new baseline.
+func (p *Passes) liftHold(now time.Time) {
 	p.Guard = DeleteGuard{Since: now}
 	for _, one := range []*Pass{p.Last, p.Current} {
 		if one != nil {

@@ -6,12 +6,14 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Passes is the reconciliation state of a fill. A pass walks the table, and writes or deletes the documents that differ from the query.
-// Only the served fill gets passes, so a request for the next fill waits until that fill is served.
+// Passes is the reconciliation state of a fill. A pass walks the table, and writes or deletes the
+// documents that differ from the query. Only the served fill gets passes, so a request for the next
+// fill waits until that fill is served.
 type Passes struct {
-	// Regular says why the fill needs one pass after another; "" if it needs only the requested ones.
+	// Regular is why the fill needs continuous passes; "" if it needs only requested passes.
 	Regular string `json:"regular,omitempty"`
-	// Requested is the request for one more pass; nil if there is none. A pass that is already running does not satisfy it.
+	// Requested is the request for one more pass; nil if there is none. A pass that is already
+	// running does not satisfy it.
 	Requested *Request `json:"requested,omitempty"`
 
 	Current *Pass `json:"current,omitempty"` // nil between passes
@@ -24,7 +26,8 @@ type Passes struct {
 // Request is the reason for a pass.
 type Request struct {
 	Why string `json:"why"`
-	// The transaction that has to be visible before the pass reads, as in source.Commit. All three may be zero.
+	// The transaction that has to be visible before the pass reads, as in source.Commit. All three
+	// may be zero.
 	Pos       string    `json:"pos,omitempty"`
 	Xid       uint32    `json:"xid,omitempty"`
 	Committed time.Time `json:"committed,omitzero"`
@@ -46,7 +49,8 @@ type Pass struct {
 	Ended time.Time `json:"ended,omitzero"`
 	// Rewrite is set if the pass also writes the unstable documents.
 	Rewrite bool `json:"rewrite,omitempty"`
-	// Backfill is the ID of the backfill that replaces the walk for a target that cannot be read back.
+	// Backfill is the ID of the backfill that replaces the walk for a target that cannot be read
+	// back.
 	Backfill uint64 `json:"backfill,omitempty"`
 	PassProgress
 }
@@ -59,8 +63,9 @@ type PassProgress struct {
 	Checked int64 `json:"checked,omitempty"` // documents that the query returns
 	Written int64 `json:"written,omitempty"`
 	Deleted int64 `json:"deleted,omitempty"`
-	Held    int64 `json:"held,omitempty"` // deletes that the DeleteGuard has refused
-	// Unstable counts the documents that differ on every load, and UnstableField names a field that does.
+	Held    int64 `json:"held,omitempty"` // deletes that the DeleteGuard has withheld
+	// Unstable counts the documents that differ on every load, and UnstableField names one such
+	// field.
 	Unstable      int64  `json:"unstable,omitempty"`
 	UnstableField string `json:"unstable_field,omitempty"`
 	// Work is the time that the pass has spent in the database and the target, without its pauses.
@@ -74,7 +79,8 @@ type PassEvent struct {
 	Documents int64         `json:"documents,omitempty"`
 	Progress  *PassProgress `json:"progress,omitempty"` // nil starts the pass
 	Ended     bool          `json:"ended,omitempty"`
-	// Began tells the pass from an aborted one with the same ID. Earlier releases leave it zero.
+	// Began distinguishes the pass from an aborted pass with the same ID. Earlier releases leave it
+	// zero.
 	Began time.Time `json:"began,omitzero"`
 	// Aborted is set with Ended if the pass is incomplete.
 	Aborted bool `json:"aborted,omitempty"`
@@ -89,8 +95,8 @@ const (
 	DefaultShare = 0.05
 )
 
-// RequestPass asks for a pass that starts after this call, and after the commit is visible. The commit may be zero. Requests merge until
-// the pass starts.
+// RequestPass asks for a pass that starts after this call, and after the commit is visible. The
+// commit may be zero. Requests merge until the pass starts.
 func (f *Fill) RequestPass(why string, commit source.Commit) {
 	if f.Definition.Queue { // its consumers load the rows
 		return
@@ -107,7 +113,7 @@ func (f *Fill) RequestPass(why string, commit source.Commit) {
 // Background reports whether the pass runs only to find drift.
 func (p *Pass) Background() bool { return p.Why == "" }
 
-// Abort ends the current pass without a result. The next pass takes over its ID and its request.
+// Abort ends the current pass without a result. The next pass inherits its ID and its request.
 func (p *Passes) Abort() {
 	if p.Requested == nil && !p.Current.Background() {
 		p.Requested = &p.Current.Request
@@ -126,7 +132,8 @@ func (p *Passes) Pending() string {
 	return ""
 }
 
-// Due reports whether a pass should start now. Passes repeat while deletes are held, because the rows may come back.
+// Due reports whether a pass should start now. Passes repeat while deletes are held, because the
+// rows may come back.
 func (p *Passes) Due(now time.Time) bool {
 	wanted := p.Requested != nil || p.Regular != "" || p.Held() > 0
 	return wanted && p.Current == nil && (p.Last == nil || now.Sub(p.Last.Ended) >= PassGap)
@@ -150,11 +157,12 @@ func (p *Passes) Held() (n int64) {
 	return n
 }
 
-// HoldsSweep reports whether the sweep of a target that cannot be read back has to wait: the table may have been emptied by mistake, and
-// that is known only when the pass's backfill has ended.
+// HoldsSweep reports whether the sweep of a target that cannot be read back has to wait: the table
+// may have been emptied by mistake, and that is known only when the pass's backfill has ended.
 func (p *Passes) HoldsSweep() bool { return p.Current != nil || p.Held() > 0 }
 
-// Apply takes in an event. A repeated event, and an event of another pass, change nothing.
+// Apply updates the passes with an event. A duplicate event, or an event of another pass, has no
+// effect.
 func (p *Passes) Apply(e *PassEvent, now time.Time) {
 	switch {
 	case e.ID != p.NextID():

@@ -1,7 +1,8 @@
-// Package record defines the replicated state of a store, and the reports that the store's processes send to the leader. It does not
-// depend on Raft, Kafka or any target.
+// Package record defines the replicated state of a store, and the reports that the store's
+// processes send to the leader. It does not depend on Raft, Kafka or any target.
 //
-// Only the leader changes a record, so any number of processes can run a store, and each process may crash between any two steps.
+// Only the leader changes a record, so any number of processes can run a store, and each process
+// may crash between any two steps.
 package record
 
 import (
@@ -12,82 +13,96 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Record is the stored state of one store. Its JSON is in the Raft log: fields are only ever added.
+// Record is the replicated state of one store. Its JSON is in the Raft log, so fields may only be
+// added.
 type Record struct {
-	Served *Fill `json:"served,omitempty"` // complete, and seen by the applications
-	Next   *Fill `json:"next,omitempty"`   // being filled, to take the place of Served
-	// Former names the fills whose documents and consumer groups are still to be deleted.
+	Served *Fill `json:"served,omitempty"` // complete, and visible to applications
+	Next   *Fill `json:"next,omitempty"`   // still loading; will replace Served
+	// Former names the replaced fills whose documents and consumer groups are not deleted yet.
 	Former       []string      `json:"former,omitempty"`
-	Verification *Verification `json:"verification,omitempty"` // the last one
-	// Rows is how many rows the table had when a fill last got all of them.
+	Verification *Verification `json:"verification,omitempty"` // the latest one
+	// Rows is the table's row count at the last complete backfill.
 	Rows int64 `json:"rows,omitempty"`
-	// Broker is the ID of the embedded broker that holds the fills' messages and offsets, since BrokerSince; "" for a real Kafka.
+	// Broker is the ID of the embedded broker that has held the fills' messages and offsets since
+	// BrokerSince; "" for external Kafka.
 	Broker      string    `json:"broker,omitempty"`
 	BrokerSince time.Time `json:"broker_since,omitzero"`
-	// Adopted is the hash of a definition that an operator has allowed to delete most documents in place, until its fill begins.
+	// Adopted is the hash of a definition that an operator has allowed to delete most documents in
+	// place. It is cleared when that definition's fill starts.
 	Adopted string `json:"adopted,omitempty"`
 }
 
-// Definition says what the documents of a store are. A fill keeps its own, so that it stays current after the file has changed.
+// Definition describes the documents of a store. Each fill keeps a copy, so that the fill stays up
+// to date after the config file has changed.
 type Definition struct {
-	// Hash covers all that the documents depend on, also what is not kept here, such as the settings of an index.
+	// Hash covers everything that the documents depend on, including what is not stored here, such
+	// as the settings of an index.
 	Hash     string `json:"hash"`
 	Pipeline string `json:"pipeline"`
 	Table    string `json:"table"`
 	Topic    string `json:"topic"`
 	Query    string `json:"query,omitempty"`
-	// Booleans are the fields that the target wants as true or false.
+	// Booleans are the fields that the target expects as true or false.
 	Booleans []string `json:"booleans,omitempty"`
-	// Place names the target without address and login: "index products", "redis products:".
+	// Place identifies the target without address and credentials: "index products", "redis
+	// products:".
 	Place string `json:"place"`
-	// InPlace is set if a new fill writes over the documents of the former one.
+	// InPlace is set if a new fill overwrites the documents of the previous fill.
 	InPlace bool `json:"in_place,omitempty"`
 	// Queue is set if the target gets the messages themselves, and its own consumers load the rows.
 	Queue bool `json:"queue,omitempty"`
 }
 
-// Stage says how far a fill is.
+// Stage is the state of a fill's initial load or resend.
 type Stage string
 
-// The stages of a fill, in their order.
+// The stages of a fill, in order.
 const (
-	Planned Stage = "planned" // a process has to create its place in the target
-	Created Stage = "created" // the leader has to set where its consumer group begins, and to order the rows
-	Filling Stage = "filling" // the rows are on their way to Kafka
-	Sent    Stage = "sent"    // Kafka has all rows, and the sweep behind them
+	Planned Stage = "planned" // a process must create the fill in the target
+	Created Stage = "created" // the leader must set the offsets and start the backfill
+	Filling Stage = "filling" // the backfill is publishing the rows
+	Sent    Stage = "sent"    // Kafka has all rows, followed by the sweep
 )
 
-// Fill is one copy of all documents, with a consumer group of its own that keeps it current.
+// Fill is one generation of a store's documents, with its own consumer group that keeps the
+// documents up to date.
 type Fill struct {
-	Name       string     `json:"name"` // when it began, so a later fill has a higher name: "20261121-103000"
+	// Name is the start time, such as "20261121-103000", so later fills sort higher.
+	Name       string     `json:"name"`
 	Definition Definition `json:"definition"`
 	Why        string     `json:"why,omitempty"` // why it replaces another fill
 	Stage      Stage      `json:"stage"`
-	// Backfill is the ID of the backfill that sends its rows; 0: the pipeline sends them to everybody, at its first start.
+	// Backfill is the ID of the backfill that sends the fill's rows; 0 if the fill relies on the
+	// pipeline's initial snapshot.
 	Backfill uint64 `json:"backfill,omitempty"`
-	// Adopt is set once an operator has allowed this fill to replace the documents that the applications see.
+	// Adopt is set once an operator has allowed this fill to replace the documents that the
+	// applications see.
 	Adopt bool `json:"adopt,omitempty"`
-	// Resending is set on the served fill from UseBroker until its rows were resent and swept.
+	// Resending is set on the served fill from UseBroker until its rows are resent and swept.
 	Resending bool `json:"resending,omitempty"`
-	// Outdated says why another fill has to replace it; "" if none has to.
+	// Outdated is why the fill must be replaced; "" if it need not be.
 	Outdated string `json:"outdated,omitempty"`
-	// Losses counts the fills before it that were lost in a row, each within an hour of its beginning.
+	// Losses counts the consecutive earlier fills that lost data within an hour of their start.
 	Losses int `json:"losses,omitempty"`
 
-	// Mark is the number that the target has confirmed last, at Marked. A target with a lower one has lost writes.
+	// Mark is the watermark that the target last confirmed, at Marked. A target with a lower
+	// watermark has lost writes.
 	Mark   int64     `json:"mark,omitempty"`
 	Marked time.Time `json:"marked,omitzero"`
 
-	// Sweep is the highest sweep that its consumers have read, and Swept the highest one that was carried out.
+	// Sweep is the highest sweep that the fill's consumers have read, and Swept the highest
+	// completed sweep.
 	Sweep int64 `json:"sweep,omitempty"`
 	Swept int64 `json:"swept,omitempty"`
 
-	// Refused lists up to MaxRefused documents that are missing or old, and MoreRefused says whether there are others.
+	// Refused lists up to MaxRefused rejected documents, which are missing or stale in the target.
+	// MoreRefused is set if there are more.
 	Refused     []Refusal `json:"refused,omitempty"`
 	MoreRefused bool      `json:"more_refused,omitempty"`
-	Retried     time.Time `json:"retried,omitzero"` // when they were last loaded again; zero: they are due
+	Retried     time.Time `json:"retried,omitzero"` // time of the last retry; zero if one is due
 
-	// Fields are the sorted field names of its documents; nil until a process has reported them, and for a fill in place.
+	// Fields are the sorted field names of the documents; nil until a process has reported them,
+	// and for an in-place fill.
 	Fields []string `json:"fields,omitempty"`
 
 	Passes Passes `json:"passes,omitzero"`
@@ -95,29 +110,34 @@ type Fill struct {
 	// LoadWork is the time that the process in charge spent on loading the fill's first documents.
 	LoadWork time.Duration `json:"load_work,omitempty"`
 
-	// Trace holds the dependencies of its query; nil until a process has derived them, and after an older leader has rewritten the record.
+	// Trace holds the query's dependencies; nil until a process has derived them, and after an
+	// older leader has rewritten the record.
 	Trace *source.Trace `json:"trace,omitempty"`
-	// Followed is the fingerprint of the dependencies that the pipeline was last seen to follow; "" if none.
+	// Followed is the fingerprint of the dependencies that the pipeline was last seen to follow; ""
+	// if none.
 	Followed string `json:"followed,omitempty"`
 	// Identity is the last Trace.Identity that was followed; "" until a process has reported one,
 	// and after an older leader has rewritten the record.
 	Identity string `json:"identity,omitempty"`
 }
 
-// Ordered is Fill.Outdated after an operator's command. Every other text tells of a loss.
+// Ordered is the value of Fill.Outdated after 'store rebuild'. Any other value means data loss. The
+// text is frozen: it is stored in Raft and compared like an enum value, so it must never be
+// reworded.
 const Ordered = "an operator has ordered it"
 
 // Lost reports whether the fill lacks documents or changes.
 func (f *Fill) Lost() bool { return f.Outdated != "" && f.Outdated != Ordered }
 
-// Began returns the time in the name of the fill.
+// Began returns the fill's start time, which its name encodes.
 func (f *Fill) Began() time.Time {
-	at, _ := time.Parse(nameLayout, f.Name) // Want has made the name
+	at, _ := time.Parse(nameLayout, f.Name) // Want generated the name
 	return at
 }
 
-// Replaceable returns from when on a lost fill is replaced. A target that loses its documents again and again, such as a cache that the
-// application flushes, must not keep the database sending all rows.
+// Replaceable returns the earliest time at which a lost fill is replaced. The backoff keeps a
+// target that repeatedly loses its documents, such as a cache that the application flushes, from
+// causing constant backfills.
 func (f *Fill) Replaceable() time.Time {
 	if f.Losses == 0 {
 		return time.Time{}
@@ -125,16 +145,18 @@ func (f *Fill) Replaceable() time.Time {
 	return f.Began().Add(15 * time.Second << min(f.Losses-1, 7)) // up to half an hour
 }
 
-// Refusal is a document that the query cannot make, or that the target does not take.
+// Refusal describes a rejected document: one that cannot be built from its row, or that the target
+// does not accept.
 type Refusal struct {
 	ID  string `json:"id"`
 	Why string `json:"why"`
 }
 
-// MaxRefused bounds the refused documents that a fill lists. If there are more, the cause is the query or the mapping.
+// MaxRefused limits the rejected documents that a fill lists. If there are more, the cause is the
+// query or the mapping.
 const MaxRefused = 100
 
-// Fills returns the fills that are kept current, the newest last.
+// Fills returns the active fills, oldest first.
 func (r *Record) Fills() (all []*Fill) {
 	for _, f := range []*Fill{r.Served, r.Next} {
 		if f != nil {
@@ -144,7 +166,7 @@ func (r *Record) Fills() (all []*Fill) {
 	return all
 }
 
-// Newest returns the fill that began last; nil if there is none.
+// Newest returns the fill that started last, or nil.
 func (r *Record) Newest() *Fill {
 	if r.Next != nil {
 		return r.Next
@@ -152,7 +174,7 @@ func (r *Record) Newest() *Fill {
 	return r.Served
 }
 
-// Fill returns the fill of a name; nil if it is not kept current any more.
+// Fill returns the active fill with the given name, or nil.
 func (r *Record) Fill(name string) *Fill {
 	for _, f := range r.Fills() {
 		if f.Name == name {
@@ -162,17 +184,19 @@ func (r *Record) Fill(name string) *Fill {
 	return nil
 }
 
-// Group returns the name of a fill's consumer group. cluster is the name of the file.
+// Group returns the name of a fill's consumer group. cluster is the name in the config file.
 func Group(cluster, store, fill string) string { return cluster + "-store-" + store + "-" + fill }
 
-// IsGroup reports whether a consumer group is that of any fill of a store, also of one that has been forgotten.
+// IsGroup reports whether a consumer group belongs to any fill of a store, even one that the record
+// no longer lists.
 func IsGroup(group, cluster, store string) bool {
 	fill, found := strings.CutPrefix(group, Group(cluster, store, ""))
 	_, err := time.Parse(nameLayout, fill)
 	return found && err == nil
 }
 
-// Want begins a new fill unless the newest one is of this definition and in order. This is the one repair of a store.
+// Want starts a new fill, unless the newest fill has this definition and is intact. Every reindex
+// starts here.
 func (r *Record) Want(d Definition, now time.Time) {
 	next := &Fill{Name: now.UTC().Format(nameLayout), Definition: d, Stage: Planned}
 	if newest := r.Newest(); newest != nil {
@@ -180,7 +204,8 @@ func (r *Record) Want(d Definition, now time.Time) {
 		case newest.Definition.Hash != d.Hash:
 			next.Why = "its query or its settings have changed"
 		case newest.Outdated == Ordered:
-			next.Why, next.Adopt = Ordered, d.InPlace // for an index, the order does not mean that a smaller one may take its place
+			// A rebuild does not allow a much smaller index to replace the served index.
+			next.Why, next.Adopt = Ordered, d.InPlace
 		case newest.Lost() && !now.Before(newest.Replaceable()):
 			next.Why = newest.Outdated
 			if now.Sub(newest.Began()) < time.Hour {
@@ -189,7 +214,7 @@ func (r *Record) Want(d Definition, now time.Time) {
 		default:
 			return
 		}
-		// Two fills may begin in one second, and the clock of a new leader may be behind.
+		// Two fills may start within one second, and a new leader's clock may be behind.
 		if next.Name <= newest.Name {
 			next.Name = newest.Began().Add(time.Second).Format(nameLayout)
 		}
@@ -199,7 +224,7 @@ func (r *Record) Want(d Definition, now time.Time) {
 	}
 	r.retire(r.Next)
 	r.Next = next
-	if d.InPlace { // both fills would write to the same keys, each with its own query
+	if d.InPlace { // both fills would write the same keys, each with its own query
 		r.retire(r.Served)
 		r.Served = nil
 	}
@@ -207,9 +232,9 @@ func (r *Record) Want(d Definition, now time.Time) {
 
 const nameLayout = "20060102-150405"
 
-// retire ends a fill, if there is one.
+// retire adds a fill to those that await deletion. f may be nil.
 func (r *Record) retire(f *Fill) {
-	const maxFormer = 20 // beyond that, deleting fails for good, as without the right to it
+	const maxFormer = 20 // more means that deletion always fails, as without the privilege
 	if f == nil {
 		return
 	}
@@ -217,7 +242,8 @@ func (r *Record) retire(f *Fill) {
 	r.Former = r.Former[max(0, len(r.Former)-maxFormer):]
 }
 
-// Apply takes in an event. One of a fill that has been replaced meanwhile changes nothing.
+// Apply updates the record with an event. An event of a replaced fill has no effect, except for
+// Event.Removed.
 func (r *Record) Apply(e *Event, now time.Time) {
 	if e.Removed {
 		r.Former = slices.DeleteFunc(r.Former, func(name string) bool { return name == e.Fill })
@@ -237,7 +263,7 @@ func (r *Record) Apply(e *Event, now time.Time) {
 	}
 	f.Sweep, f.Swept = max(f.Sweep, e.Sweep), max(f.Swept, e.Swept)
 	f.Resending = f.Resending && (e.Swept == 0 || f.Stage != Sent)
-	f.refuse(e, now)
+	f.applyRejections(e, now)
 	if e.Fields != nil {
 		f.Fields = e.Fields
 	}
@@ -262,19 +288,19 @@ func (r *Record) Apply(e *Event, now time.Time) {
 	if e.Served && f == r.Next {
 		r.retire(r.Served)
 		r.Served, r.Next, f.LoadWork = f, nil, e.LoadWork
-		if v := r.Verification; v != nil && !v.Ended.IsZero() { // its result is that of another fill
+		if v := r.Verification; v != nil && !v.Ended.IsZero() { // its result describes the old fill
 			r.Verification = &Verification{ID: v.ID}
 		}
 	}
 	if v := r.Verification; v != nil && e.Verified != nil && e.Verified.ID == v.ID && v.Runs() {
 		v.Counts, v.Ended = e.Verified.Counts, now
 		if v.Repair && !v.Automatic {
-			f.Passes.confirm(now)
+			f.Passes.liftHold(now)
 		}
 	}
 }
 
-func (f *Fill) refuse(e *Event, now time.Time) {
+func (f *Fill) applyRejections(e *Event, now time.Time) {
 	f.Refused = slices.DeleteFunc(f.Refused, func(r Refusal) bool { return slices.Contains(e.Accepted, r.ID) })
 	if e.Retried || len(f.Refused) == 0 && len(e.Refused) > 0 {
 		f.Retried = now

@@ -34,7 +34,7 @@ func fills(r *record.Record) string {
 	return fmt.Sprintf("served %s, next %s, %d former", name(r.Served), name(r.Next), len(r.Former))
 }
 
-func TestWhenANewFillBegins(t *testing.T) {
+func TestEnsureFill_StartsFillOnlyWhenNeeded(t *testing.T) {
 	later := noon.Add(time.Hour)
 	inPlace := record.Definition{Hash: "two", InPlace: true}
 	for name, c := range map[string]struct {
@@ -67,7 +67,7 @@ func TestWhenANewFillBegins(t *testing.T) {
 	}
 }
 
-func TestATargetThatIsLostAgainAndAgainIsFilledEverLater(t *testing.T) {
+func TestEnsureFill_BacksOffAfterRepeatedDataLoss(t *testing.T) {
 	r, now := served(one), noon.Add(24*time.Hour)
 	var pauses []time.Duration
 	for range 10 {
@@ -88,7 +88,7 @@ func TestATargetThatIsLostAgainAndAgainIsFilledEverLater(t *testing.T) {
 	}
 }
 
-func TestAnEventThatComesLateUndoesNothing(t *testing.T) {
+func TestApply_IgnoresStaleEvent(t *testing.T) {
 	r := served(one)
 	f := r.Served
 	f.Stage = record.Sent
@@ -99,28 +99,28 @@ func TestAnEventThatComesLateUndoesNothing(t *testing.T) {
 	}
 }
 
-func TestRefusedDocumentsAreListedUpToALimit(t *testing.T) {
+func TestApply_LimitsListOfRejectedDocuments(t *testing.T) {
 	r := served(one)
 	f := r.Served
-	refuse := func(from, to int, why string) {
+	applyRejections := func(from, to int, why string) {
 		for id := from; id < to; id++ {
 			r.Apply(&record.Event{Fill: f.Name, Refused: []record.Refusal{{ID: strconv.Itoa(id), Why: why}}}, noon)
 		}
 	}
-	refuse(0, 2, "old")
-	refuse(1, 3, "new")
+	applyRejections(0, 2, "old")
+	applyRejections(1, 3, "new")
 	r.Apply(&record.Event{Fill: f.Name, Accepted: []string{"0", "9"}}, noon)
 	if want := []record.Refusal{{ID: "1", Why: "new"}, {ID: "2", Why: "new"}}; !slices.Equal(f.Refused, want) || f.MoreRefused {
 		t.Errorf("got %v, want %v", f.Refused, want)
 	}
-	refuse(1, 2+record.MaxRefused, "new")
+	applyRejections(1, 2+record.MaxRefused, "new")
 	r.Apply(&record.Event{Fill: f.Name, Accepted: []string{"1"}}, noon)
 	if len(f.Refused) != record.MaxRefused-1 || !f.MoreRefused {
 		t.Errorf("got %d and more: %t, want that the one which found no room is not forgotten", len(f.Refused), f.MoreRefused)
 	}
 }
 
-func TestAStoreIsVerifiedOnceAWeek(t *testing.T) {
+func TestVerifyIfDue_RunsWeekly(t *testing.T) {
 	const day = 24 * time.Hour
 	r := served(one)
 	if r.VerifyIfDue(noon.Add(6 * day)); r.Verification != nil {
@@ -141,8 +141,8 @@ func TestAStoreIsVerifiedOnceAWeek(t *testing.T) {
 	}
 }
 
-// The text is what the first release with stores has written into the Raft log.
-func TestAStoredRecordIsReadWhole(t *testing.T) {
+// The JSON is what the first release with stores wrote to the Raft log.
+func TestRecord_DecodesReleasedFormat(t *testing.T) {
 	const text = `{"served":{"name":"20261121-120000","definition":{"hash":"h","pipeline":"shop","table":"public.products","topic":"products","query":"SELECT 1",` +
 		`"booleans":["on"],"place":"redis products:","in_place":true},"why":"lost","stage":"sent","backfill":7,"adopt":true,"outdated":"ordered","losses":1,"mark":3,` +
 		`"marked":"2026-11-21T12:00:00Z","sweep":70,"swept":60,"refused":[{"id":"1","why":"no"}],"more_refused":true,"retried":"2026-11-21T12:00:00Z"},` +
