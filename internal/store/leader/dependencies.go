@@ -16,15 +16,15 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// coverTimeout is how long a new fill waits for the pipeline to cover the other tables of its query. A fill that starts without one of
-// them needs a pass afterwards.
+// coverTimeout is how long a new fill waits for the pipeline to capture the other tables of its
+// query. A fill that starts without one of those tables needs a pass afterwards.
 const coverTimeout = 10 * time.Second
 
-// Fills returns the live fills of a pipeline, sorted by store.
+// Fills returns the active fills of a pipeline, sorted by store.
 func (s *Leader) Fills(pipeline string) (all []dependency.Fill) {
 	records := s.records.Stores()
 	for _, name := range slices.Sorted(maps.Keys(records)) {
-		known, _ := recordOf(records[name]) // the status shows the error
+		known, _ := decodeRecord(records[name]) // the status shows the error
 		for _, f := range known.Fills() {
 			if f.Definition.Pipeline == pipeline {
 				all = append(all, dependency.Fill{
@@ -39,11 +39,12 @@ func (s *Leader) Fills(pipeline string) (all []dependency.Fill) {
 // Changed returns a channel that is closed when this node has changed the record of a store.
 func (s *Leader) Changed() <-chan struct{} { return s.changed.Next() }
 
-// RequestPass returns once the cluster has stored that a fill needs a pass after a commit.
+// RequestPass requests a pass for a fill after a commit, and returns once the request is stored in
+// Raft.
 func (s *Leader) RequestPass(ctx context.Context, f *dependency.Fill, why string, after source.Commit) error {
-	h, _ := s.of(f.Store, nil)
-	h.changing.Lock()
-	defer h.changing.Unlock()
+	h, _ := s.stateOf(f.Store, nil)
+	h.recordMu.Lock()
+	defer h.recordMu.Unlock()
 	_, err := s.change(ctx, f.Store, func(known *record.Record) {
 		if same := known.Fill(f.Name); same != nil {
 			same.RequestPass(why, after)
@@ -52,13 +53,14 @@ func (s *Leader) RequestPass(ctx context.Context, f *dependency.Fill, why string
 	return err
 }
 
-// admit keeps the dependencies in an event out of the record while a node would not follow them. As the leader, such a node would also
-// wait for the rules of the tables that only stores need. Regular passes serve a new fill meanwhile.
-func (s *Leader) admit(ctx context.Context, name string, e *record.Event) {
+// gateDependencies removes the dependencies from an event while any node is too old to track them.
+// If such a node became leader, it would also wait for table rules for the tables that only stores
+// need. Meanwhile a new fill relies on regular passes.
+func (s *Leader) gateDependencies(ctx context.Context, name string, e *record.Event) {
 	if e == nil || e.Trace == nil {
 		return
 	}
-	known, _ := recordOf(s.records.Stores()[name])
+	known, _ := decodeRecord(s.records.Stores()[name])
 	f := known.Fill(e.Fill)
 	if f == nil || f.Trace != nil {
 		return
@@ -71,7 +73,7 @@ func (s *Leader) admit(ctx context.Context, name string, e *record.Event) {
 	}
 }
 
-// follow notes in a record which dependencies the running pipeline follows.
+// follow records which dependencies the running pipeline tracks.
 func (s *Leader) follow(name string, known *record.Record) {
 	for _, f := range known.Fills() {
 		if m := s.pipelines.Find(f.Definition.Pipeline); m != nil && f.Trace != nil {
@@ -82,8 +84,9 @@ func (s *Leader) follow(name string, known *record.Record) {
 	}
 }
 
-// awaitsDependencies reports whether it is too early for a fill to load documents: a change that the running pipeline reads without the
-// fill's dependencies would never reach them. r is the report of the process in charge.
+// awaitsDependencies reports whether it is too early for a fill to load documents: a change that
+// the pipeline reads before it tracks the fill's dependencies would never reach the documents. r is
+// the report of the process in charge.
 func (s *Leader) awaitsDependencies(name string, f *record.Fill, r *record.Report, m *supervisor.Pipeline) bool {
 	if f.Trace == nil {
 		return r.Derives && f.Passes.Regular == ""
@@ -95,12 +98,13 @@ func (s *Leader) awaitsDependencies(name string, f *record.Fill, r *record.Repor
 	covered := cluster.TableNames(cluster.StateOf(s.records, m.Name).Covered)
 	joins := func(table string) bool { return m.Captures(table) && !slices.Contains(covered, table) }
 	joining := joins(f.Definition.Table) || slices.ContainsFunc(f.Trace.Tables, func(d source.Dependency) bool { return joins(d.Table) })
-	// The record has to say that a table is covered before the fill starts, or Follow would request a pass for it.
+	// The record must show that a table is captured before the fill starts, or Follow would request
+	// a pass for the table.
 	outdated := f.Passes.Regular != dependency.Regular(f.Trace, s.tablesOf(f, m))
 	return (joining || outdated) && time.Since(since) < coverTimeout
 }
 
-// tablesOf returns how the tables of a fill with dependencies reach its documents.
+// tablesOf returns, for each table of a traced fill, how its changes reach the documents.
 func (s *Leader) tablesOf(f *record.Fill, m *supervisor.Pipeline) []dependency.Table {
 	covered, reasons := cluster.TableNames(cluster.StateOf(s.records, m.Name).Covered), m.Source.Uncovered()
 	return dependency.Tables(m.Router, f.Definition.Table, f.Trace, func(table string) string {
@@ -115,9 +119,10 @@ func (s *Leader) tablesOf(f *record.Fill, m *supervisor.Pipeline) []dependency.T
 	})
 }
 
-// showUnfollowed warns if the pipeline does not follow the dependencies of the served fill.
-func showUnfollowed(one *api.Store, known *record.Record, living []record.Report) {
-	derives := slices.ContainsFunc(living, func(r record.Report) bool { return r.Derives }) // an older process warns by itself
+// warnIfUntracked warns if the pipeline does not track the dependencies of the served fill.
+func warnIfUntracked(one *api.Store, known *record.Record, live []record.Report) {
+	// A process of an earlier release reports its own warning.
+	derives := slices.ContainsFunc(live, func(r record.Report) bool { return r.Derives })
 	if f := known.Served; derives && f != nil && f.Followed == "" && f.Passes.Regular == "" && !f.Definition.Queue {
 		one.Warnings = append(slices.Clone(one.Warnings), kafkasync.Fault{
 			What: "the pipeline does not track the joined tables of the store's query yet", Risk: "a change to a joined table reaches the store " +

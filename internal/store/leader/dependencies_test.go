@@ -15,7 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// withPeer is a cluster with one more node, which answers with a level.
+// withPeer is a cluster with one more node, which reports a given feature level.
 type withPeer struct {
 	Records
 	level int
@@ -31,38 +31,38 @@ func (p *withPeer) AskNode(context.Context, string, []byte) ([]byte, error) {
 	return json.Marshal(cluster.SelfReport{Level: p.level})
 }
 
-func TestAFillWaitsForItsDependenciesUnlessANodeIsTooOld(t *testing.T) {
-	w := newStoreWorld(t)
+func TestFill_WaitsForDependenciesUnlessNodeIsTooOld(t *testing.T) {
+	w := newLeaderFixture(t)
 	peer, shop := &withPeer{w.records, raftstate.PausesSince}, &w.pipelines[0]
 	w.records = peer
 	shop.Dependencies = dependency.New(dependency.Config{Router: new(route.Router), Logger: slog.New(slog.DiscardHandler)})
-	r := record.Report{Process: "1", Definition: fileWith("query"), Ready: true, Derives: true}
-	f := w.hears(r).Record.Next
+	r := record.Report{Process: "1", Definition: definitionWith("query"), Ready: true, Derives: true}
+	f := w.sendReport(r).Record.Next
 	if !w.awaitsDependencies("search", f, &r, shop) || w.awaitsDependencies("search", f, &record.Report{}, shop) {
 		t.Error("want that a fill waits for dependencies only if its process derives them")
 	}
 
 	r.Event = &record.Event{Fill: f.Name, Trace: &source.Trace{Fingerprint: "a"}}
-	if f = w.hears(r).Record.Next; f.Trace != nil || !strings.Contains(f.Passes.Regular, "node b") || w.awaitsDependencies("search", f, &r, shop) {
+	if f = w.sendReport(r).Record.Next; f.Trace != nil || !strings.Contains(f.Passes.Regular, "node b") || w.awaitsDependencies("search", f, &r, shop) {
 		t.Errorf("got %+v, want a fill that starts with regular passes in place of dependencies", f)
 	}
 
 	peer.level = raftstate.Level
-	if f = w.hears(r).Record.Next; f.Trace == nil || f.Followed != "" || !w.awaitsDependencies("search", f, &r, shop) {
+	if f = w.sendReport(r).Record.Next; f.Trace == nil || f.Followed != "" || !w.awaitsDependencies("search", f, &r, shop) {
 		t.Errorf("got %+v, want stored dependencies, and a fill that waits for the pipeline to follow them", f)
 	}
 	if fills := w.Fills("shop"); len(fills) != 1 || fills[0].Group != record.Group("k", "search", f.Name) || len(w.Fills("other")) > 0 {
 		t.Fatalf("got the fills %+v, want that of the store, for its pipeline alone", fills)
 	}
-	if err := w.RequestPass(t.Context(), &w.Fills("shop")[0], "why", source.Commit{Xid: 7}); err != nil || w.hears(r).Record.Next.Passes.Requested.Xid != 7 {
+	if err := w.RequestPass(t.Context(), &w.Fills("shop")[0], "why", source.Commit{Xid: 7}); err != nil || w.sendReport(r).Record.Next.Passes.Requested.Xid != 7 {
 		t.Errorf("got %v, want a stored request that waits for the commit", err)
 	}
 }
 
-func TestAServedFillWithoutDependenciesIsNotWell(t *testing.T) {
-	w := newStoreWorld(t)
+func TestStatus_WarnsOfUntrackedDependencies(t *testing.T) {
+	w := newLeaderFixture(t)
 	w.newest("1", "query")
 	w.edit(func(r *record.Record) { r.Served, r.Next = r.Next, nil })
-	w.hears(record.Report{Process: "1", Definition: fileWith("query"), Ready: true, Derives: true})
-	w.says("does not track the joined tables of the store's query yet")
+	w.sendReport(record.Report{Process: "1", Definition: definitionWith("query"), Ready: true, Derives: true})
+	w.expectFault("does not track the joined tables of the store's query yet")
 }

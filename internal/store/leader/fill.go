@@ -17,19 +17,20 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// driver takes the leader's steps for one store, while the process in charge waits for its answer.
+// driver performs the leader's steps for one store, while the process in charge waits for its
+// answer.
 type driver struct {
 	*Leader
 
 	name     string
-	known    *record.Record // edit keeps it current
+	known    *record.Record // edit keeps it up to date
 	report   *record.Report
 	pipeline *supervisor.Pipeline
 }
 
-// drive returns the first error of the steps. A failing step does not hold up the next step.
+// drive runs all steps, and returns the first error. A failing step does not block the next step.
 func (d *driver) drive(ctx context.Context) error {
-	err := d.cancelRows(ctx, d.name, d.known.Former, d.pipeline)
+	err := d.cancelBackfills(ctx, d.name, d.known.Former, d.pipeline)
 	for _, f := range d.known.Fills() {
 		if f.Definition.Pipeline == d.pipeline.Name {
 			err = cmp.Or(err, d.resendRejected(ctx, f), d.advance(ctx, d.known.Fill(f.Name)))
@@ -51,7 +52,7 @@ func (d *driver) edit(ctx context.Context, fill string, edit func(*record.Record
 	return err
 }
 
-// advance takes a fill that is loading from the stage Created to the stage Sent.
+// advance moves a loading fill from the stage Created toward the stage Sent.
 func (d *driver) advance(ctx context.Context, f *record.Fill) error {
 	switch {
 	case f != d.known.Next && !f.Resending:
@@ -63,11 +64,11 @@ func (d *driver) advance(ctx context.Context, f *record.Fill) error {
 	return nil
 }
 
-// stepTimeout bounds a step that asks Kafka. The report of a process waits for it.
+// stepTimeout bounds a step that calls Kafka, because a process's report waits for that step.
 const stepTimeout = 5 * time.Second
 
-// begin sets the offsets of a fill's consumer group, and then requests the rows. In the other
-// order, the changes in between would be lost.
+// begin sets the offsets of a fill's consumer group, and then starts the backfill. In the opposite
+// order, the messages in between would be lost.
 func (d *driver) begin(ctx context.Context, f *record.Fill) error {
 	m, table := d.pipeline, f.Definition.Table
 	view := m.Backfills.View()
@@ -80,9 +81,9 @@ func (d *driver) begin(ctx context.Context, f *record.Fill) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	group, topic := record.Group(d.cfg.Name, d.name, f.Name), f.Definition.Topic
-	// At its first start a pipeline sends all rows by itself. If the topic still has all of its
-	// messages, a second backfill would only make the store load each row twice.
-	if sendsExisting(m, &view, table) && !f.ReadsChildren() && !beganOnFormerBroker(d.known, &view, table) {
+	// At its first start, a pipeline publishes an initial snapshot. If the topic still has all of
+	// its messages, a second backfill would only make the store load each row twice.
+	if snapshotPending(m, &view, table) && !f.ReadsChildren() && !startedOnPreviousBroker(d.known, &view, table) {
 		lags, err := d.groups.Reset(ctx, group, topic, consumer.Earliest())
 		if err != nil {
 			return err
@@ -94,7 +95,8 @@ func (d *driver) begin(ctx context.Context, f *record.Fill) error {
 	if _, err := d.groups.Reset(ctx, group, topic, consumer.Latest()); err != nil {
 		return err
 	}
-	if err := d.cancelRows(ctx, d.name, []string{f.Name}, m); err != nil { // from a former broker
+	// Cancel any backfill that was sending to a previous broker.
+	if err := d.cancelBackfills(ctx, d.name, []string{f.Name}, m); err != nil {
 		return err
 	}
 	return d.resend(ctx, f, setFilling)
@@ -110,7 +112,7 @@ func (d *driver) finish(ctx context.Context, f *record.Fill) error {
 			return b.Table == table && slices.ContainsFunc(b.Gaps, func(g source.Gap) bool { return g.Cause == source.Existing })
 		})
 		switch {
-		case at < 0 && sendsExisting(d.pipeline, &view, table):
+		case at < 0 && snapshotPending(d.pipeline, &view, table):
 			return nil
 		case at >= 0 && slices.Contains([]backfill.State{backfill.Running, backfill.Paused, backfill.Done}, view.Backfills[at].State):
 			id = view.Backfills[at].ID
@@ -126,9 +128,9 @@ func (d *driver) finish(ctx context.Context, f *record.Fill) error {
 	return d.edit(ctx, f.Name, func(r *record.Record, f *record.Fill) { f.Stage, r.Rows = record.Sent, b.Rows })
 }
 
-// maySweep asks the delete guard whether a fill of so many rows may delete the other documents that
-// applications read. The baseline is the target's size if that is known, so a store that has
-// followed a TRUNCATE never waits.
+// maySweep asks the delete guard whether a fill with the given number of rows may delete all other
+// documents that applications read. The baseline is the target's size if that is known, so a store
+// that has applied a TRUNCATE never waits.
 func (d *driver) maySweep(f *record.Fill, rows int64) (bool, error) {
 	had, minimum := d.known.Rows, int64(0)
 	p, runs := d.report.Fills[f.Name]
@@ -152,15 +154,16 @@ func (d *driver) maySweep(f *record.Fill, rows int64) (bool, error) {
 		f.Definition.Table, human.Grouped(had), human.Grouped(rows)))
 }
 
-// sendsExisting reports whether a pipeline still has to send the rows that a table had at its first start.
-func sendsExisting(m *supervisor.Pipeline, view *backfill.View, table string) bool {
+// snapshotPending reports whether the pipeline's initial snapshot of a table is still incomplete.
+func snapshotPending(m *supervisor.Pipeline, view *backfill.View, table string) bool {
 	return slices.ContainsFunc(view.Gaps, func(g source.Gap) bool {
 		return g.Table == table && g.Cause == source.Existing && m.Backfills.Mode.Closes(g)
 	})
 }
 
-// beganOnFormerBroker reports whether a public backfill of the table has sent rows to a broker that is gone.
-func beganOnFormerBroker(known *record.Record, view *backfill.View, table string) bool {
+// startedOnPreviousBroker reports whether a public backfill of the table has sent rows to a broker
+// that is gone.
+func startedOnPreviousBroker(known *record.Record, view *backfill.View, table string) bool {
 	return slices.ContainsFunc(view.Backfills, func(b backfill.Backfill) bool {
 		return b.Table == table && b.Why == backfill.Closing && b.Since != 0 && b.State != backfill.Done && b.Began.Before(known.BrokerSince)
 	})

@@ -12,7 +12,7 @@ import (
 type Groups interface {
 	// Reset sets the offsets of a group in a topic, as consumer.Reset does.
 	Reset(ctx context.Context, group, topic string, to consumer.Start) ([]consumer.PartitionLag, error)
-	// Delete deletes a group that has no members. A group that does not exist is no error.
+	// Delete deletes a group that has no members. A missing group is not an error.
 	Delete(ctx context.Context, group string) error
 }
 
@@ -32,15 +32,16 @@ func (k KafkaGroups) Delete(ctx context.Context, group string) error {
 	return groups.Delete(ctx, group)
 }
 
-// endGroup deletes the consumer group of a former fill, and reports whether nothing more has to be done about it. Kafka refuses as long as the
-// group has members, and for good without the right to it.
-func (s *Leader) endGroup(ctx context.Context, h *storeHeard, name, fill string) bool {
+// removeGroup deletes the consumer group of a retired fill, and reports whether it has succeeded or
+// given up. Kafka rejects the deletion while the group has members, and always if the ACL is
+// missing.
+func (s *Leader) removeGroup(ctx context.Context, h *storeState, name, fill string) bool {
 	const tries = 60
 	err := s.deleteGroup(ctx, name, fill)
-	if h.refusals[fill]++; err != nil && h.refusals[fill] < tries {
+	if h.groupDeleteAttempts[fill]++; err != nil && h.groupDeleteAttempts[fill] < tries {
 		return false
 	}
-	delete(h.refusals, fill)
+	delete(h.groupDeleteAttempts, fill)
 	if err != nil {
 		s.log.WarnContext(ctx, "the consumer group of a previous reindex could not be deleted, and stays until Kafka expires the group",
 			"store", name, "err", err)

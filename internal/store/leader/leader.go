@@ -1,5 +1,6 @@
-// Package leader coordinates the stores on the Raft leader. It maintains their records, responds to the reports of their processes,
-// and starts the consumer group and the backfill of each fill (an initial load or a reindex).
+// Package leader coordinates the stores on the Raft leader. It maintains their records, responds to
+// the reports of their processes, and starts the consumer group and the backfill of each fill (an
+// initial load or a reindex).
 package leader
 
 import (
@@ -28,65 +29,70 @@ import (
 type Records interface {
 	cluster.Peers
 	Ownership
-	// Ready returns nil once this node has applied the log.
+	// Ready returns nil once this node has applied the Raft log.
 	Ready() error
 	Stores() map[string]string
 	ChangeStore(ctx context.Context, name string, change func(record string) (string, error)) error
 }
 
-// Leader is the leader's part in the stores. It answers the reports of their processes, keeps their records, and does the two steps of a fill
-// that must not be done twice: it sets where the consumer group begins, and requests the rows. It never talks to a target.
+// Leader coordinates the stores. It answers the reports of their processes, maintains their
+// records, and performs the two steps of a fill that must not run twice: setting the consumer
+// group's initial offsets, and starting the backfill. It never contacts a target.
 type Leader struct {
-	cfg       *config.Config
-	reloaded  atomic.Pointer[config.Config] // holds the stores of the last reload; nil before the first
-	records   Records
-	groups    Groups
-	pipelines supervisor.Pipelines
-	log       *slog.Logger
-	started   time.Time
-	changed   wait.Signal // see Changed
-	naming    wait.Mutex  // held while the installation's id is created
+	cfg *config.Config
+	// The stores of the last reload; nil before the first.
+	reloaded       atomic.Pointer[config.Config]
+	records        Records
+	groups         Groups
+	pipelines      supervisor.Pipelines
+	log            *slog.Logger
+	started        time.Time
+	changed        wait.Signal // see Changed
+	installationMu wait.Mutex  // held while the installation's id is created
 
 	mu         sync.Mutex
-	since      time.Time              // when this node began to lead; zero while it does not
+	since      time.Time              // when this node became leader; zero on a follower
 	reloadedAt time.Time              // of the last SetStores
-	heard      map[string]*storeHeard // by the name of the store
+	stores     map[string]*storeState // by store name
 }
 
-// New returns the leader's half of the stores in cfg.
+// New returns the Leader for the stores in cfg.
 func New(cfg *config.Config, records Records, groups Groups, pipelines supervisor.Pipelines, log *slog.Logger) *Leader {
 	return &Leader{
 		cfg: cfg, records: records, groups: groups, pipelines: pipelines, log: log,
-		started: time.Now().UTC().Truncate(time.Millisecond), heard: map[string]*storeHeard{},
+		started: time.Now().UTC().Truncate(time.Millisecond), stores: map[string]*storeState{},
 	}
 }
 
-// storeHeard is what the leader knows of a store beside its record. Leader.mu guards reports, lastError and written.
-type storeHeard struct {
-	reports   map[string]heardReport // the last one of each process
-	lastError error                  // why the leader's own step has failed
-	written   uint64                 // documents, by all processes since this node leads
+// storeState is the leader's in-memory state of a store. Leader.mu guards reports, lastError and
+// written.
+type storeState struct {
+	reports   map[string]receivedReport // the latest report of each process
+	lastError error                     // the error of the leader's last step
+	written   uint64                    // documents written since this node became leader
 	waits     waits
 	news      int64       // see record.Answer.News
-	announced wait.Signal // when news changes
+	announced wait.Signal // signaled when news changes
 
-	changing wait.Mutex     // held while the record is changed; it guards refusals
-	refusals map[string]int // by former fill, how often Kafka has not deleted its consumer group
+	// recordMu is held while the record is changed. It also guards groupDeleteAttempts.
+	recordMu            wait.Mutex
+	groupDeleteAttempts map[string]int // by retired fill
 }
 
-type heardReport struct {
+type receivedReport struct {
 	record.Report
 	at time.Time
 }
 
-// Run forgets what was heard while this node does not lead.
+// Run tracks since when this node has been the leader, and discards the in-memory state while it is
+// a follower.
 func (s *Leader) Run(ctx context.Context) {
 	for wait.For(ctx, wait.Aligned(record.ReportEvery)) {
 		leading := cluster.Leading(s.records.Status())
 		s.mu.Lock()
 		switch {
 		case !leading:
-			s.since, s.heard = time.Time{}, map[string]*storeHeard{}
+			s.since, s.stores = time.Time{}, map[string]*storeState{}
 		case s.since.IsZero():
 			s.since = time.Now()
 		}
@@ -94,38 +100,40 @@ func (s *Leader) Run(ctx context.Context) {
 	}
 }
 
-// of returns what is known of a store, and the last reports of its living processes, sorted. latest is a new report, or nil.
-func (s *Leader) of(name string, latest *record.Report) (*storeHeard, []record.Report) {
+// stateOf returns a store's in-memory state, and the latest reports of its live processes, sorted
+// by process. latest is a new report to add, or nil.
+func (s *Leader) stateOf(name string, latest *record.Report) (*storeState, []record.Report) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	h := s.heard[name]
+	h := s.stores[name]
 	if h == nil {
-		h = &storeHeard{reports: map[string]heardReport{}, refusals: map[string]int{}, waits: waits{turn: make(chan struct{}, 1)}}
-		h.news = time.Now().UnixNano() // not that of a former leader
-		s.heard[name] = h
+		h = &storeState{reports: map[string]receivedReport{}, groupDeleteAttempts: map[string]int{}, waits: waits{turn: make(chan struct{}, 1)}}
+		h.news = time.Now().UnixNano() // differs from the value of any previous leader
+		s.stores[name] = h
 	}
 	if latest != nil {
 		if before, known := h.reports[latest.Process]; known && latest.Written > before.Written {
 			h.written += latest.Written - before.Written
 		}
-		h.reports[latest.Process] = heardReport{*latest, time.Now()}
+		h.reports[latest.Process] = receivedReport{*latest, time.Now()}
 	}
-	maps.DeleteFunc(h.reports, func(_ string, r heardReport) bool { return time.Since(r.at) > record.SilentAfter })
-	var living []record.Report
+	maps.DeleteFunc(h.reports, func(_ string, r receivedReport) bool { return time.Since(r.at) > record.SilentAfter })
+	var live []record.Report
 	for _, process := range slices.Sorted(maps.Keys(h.reports)) {
-		living = append(living, h.reports[process].Report)
+		live = append(live, h.reports[process].Report)
 	}
-	return h, living
+	return h, live
 }
 
-// heardAll reports whether this node has led for long enough to have heard of every living process.
-func (s *Leader) heardAll() bool {
+// allProcessesKnown reports whether this node has been the leader for long enough to have a report
+// from every live process.
+func (s *Leader) allProcessesKnown() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return !s.since.IsZero() && time.Since(s.since) > record.SilentAfter
 }
 
-func recordOf(text string) (r record.Record, err error) {
+func decodeRecord(text string) (r record.Record, err error) {
 	if text == "" {
 		return r, nil
 	}
@@ -135,10 +143,11 @@ func recordOf(text string) (r record.Record, err error) {
 	return r, nil
 }
 
-// change lets edit change the record of a store, and returns the result. edit may be called twice. The caller holds storeHeard.changing.
+// change applies edit to a store's record, and returns the result. edit may be called twice. The
+// caller holds storeState.recordMu.
 func (s *Leader) change(ctx context.Context, name string, edit func(*record.Record)) (r record.Record, err error) {
 	edited := func(text string) (string, error) {
-		if r, err = recordOf(text); err != nil {
+		if r, err = decodeRecord(text); err != nil {
 			return "", err
 		}
 		edit(&r)
@@ -148,7 +157,7 @@ func (s *Leader) change(ctx context.Context, name string, edit func(*record.Reco
 		data, err := json.Marshal(r)
 		return string(data), err
 	}
-	// Most reports change nothing, and are to write nothing to the disks of the nodes.
+	// Most reports change nothing, and must not cause a Raft write.
 	before := s.records.Stores()[name]
 	if after, err := edited(before); err != nil || after == before {
 		return r, err
@@ -169,14 +178,15 @@ func (s *Leader) Report(ctx context.Context, o api.ReportStore) (api.Result, err
 	if err != nil {
 		return api.Result{}, err
 	}
-	if err := cmp.Or(cluster.RequireLeading(s.records), s.records.Ready()); err != nil { // before that, the record may be an old one
+	// Until the node is ready, the record may be stale.
+	if err := cmp.Or(cluster.RequireLeading(s.records), s.records.Ready()); err != nil {
 		return api.Result{}, err
 	}
 	answer, err := s.answer(ctx, o.Store, &r, m)
 	if err != nil {
 		return api.Result{}, err
 	}
-	if err := s.describeOwner(ctx, o.Store, &answer); err != nil {
+	if err := s.addOwner(ctx, o.Store, &answer); err != nil {
 		return api.Result{}, err
 	}
 	answer.Position = cluster.StateOf(s.records, m.Name).Position
@@ -186,17 +196,18 @@ func (s *Leader) Report(ctx context.Context, o api.ReportStore) (api.Result, err
 }
 
 func (s *Leader) answer(ctx context.Context, name string, r *record.Report, m *supervisor.Pipeline) (record.Answer, error) {
-	h, living := s.of(name, r)
-	h.changing.Lock()
-	defer h.changing.Unlock()
+	h, live := s.stateOf(name, r)
+	h.recordMu.Lock()
+	defer h.recordMu.Unlock()
 	answer := record.Answer{Now: time.Now().UTC().Truncate(time.Millisecond), Unpublished: -1, Background: true}
 	if e := r.Event; e != nil && e.Removed {
-		e.Removed = s.endGroup(ctx, h, name, e.Fill)
+		e.Removed = s.removeGroup(ctx, h, name, e.Fill)
 	}
-	s.admit(ctx, name, r.Event)
-	// During a deployment, processes with the old file and with the new one would replace each other's fills. A new leader has to hear all of
-	// them first, unless there is no fill to be replaced.
-	agreed := !differ(living) && (s.heardAll() || s.cfg.Ephemeral || s.records.Stores()[name] == "")
+	s.gateDependencies(ctx, name, r.Event)
+	// During a deployment, processes with the old and the new config file would keep replacing each
+	// other's fills. A new leader therefore waits for reports from all processes, unless there is
+	// no fill to replace.
+	agreed := !configsDiffer(live) && (s.allProcessesKnown() || s.cfg.Ephemeral || s.records.Stores()[name] == "")
 	var err error
 	answer.Record, err = s.change(ctx, name, func(known *record.Record) {
 		known.UseBroker(s.cfg.BrokerID, s.started)
@@ -204,7 +215,7 @@ func (s *Leader) answer(ctx context.Context, name string, r *record.Report, m *s
 			known.Apply(r.Event, answer.Now)
 		}
 		if newest := known.Newest(); s.cfg.Ephemeral && newest != nil && newest.Lost() {
-			newest.Losses = 0 // no backoff: tests empty their targets again and again
+			newest.Losses = 0 // no backoff: tests empty their targets repeatedly
 		}
 		if agreed && r.Ready {
 			known.Want(r.Definition, answer.Now)
@@ -219,7 +230,7 @@ func (s *Leader) answer(ctx context.Context, name string, r *record.Report, m *s
 	if err != nil {
 		return answer, err
 	}
-	answer.InCharge = inCharge(living, &answer.Record) == r.Process
+	answer.InCharge = inCharge(live, &answer.Record) == r.Process
 	if answer.InCharge {
 		lastError := (&driver{s, name, &answer.Record, r, m}).drive(ctx)
 		s.mu.Lock()
@@ -232,18 +243,18 @@ func (s *Leader) answer(ctx context.Context, name string, r *record.Report, m *s
 		h.waits.traced = time.Now()
 	}
 	s.mu.Unlock()
-	describe(ctx, m, &answer, r.Number)
+	addPipelineProgress(ctx, m, &answer, r.Number)
 	return answer, nil
 }
 
-// differ reports whether processes have different files.
-func differ(living []record.Report) bool {
-	return slices.ContainsFunc(living, func(r record.Report) bool { return r.Definition.Hash != living[0].Definition.Hash })
+// configsDiffer reports whether the processes have different definitions of the store.
+func configsDiffer(live []record.Report) bool {
+	return slices.ContainsFunc(live, func(r record.Report) bool { return r.Definition.Hash != live[0].Definition.Hash })
 }
 
-// inCharge returns the first of the processes that are best able to do the work. It counts most that its file has the definition of the
-// newest fill, and then that it is ready.
-func inCharge(living []record.Report, known *record.Record) string {
+// inCharge selects the process that runs the singleton tasks. It prefers a process that has the
+// newest fill's definition, then one that is ready, then the first by name.
+func inCharge(live []record.Report, known *record.Record) string {
 	rank := func(r record.Report) (n int) {
 		if newest := known.Newest(); newest != nil && r.Definition.Hash == newest.Definition.Hash {
 			n += 2
@@ -253,11 +264,12 @@ func inCharge(living []record.Report, known *record.Record) string {
 		}
 		return n
 	}
-	return slices.MaxFunc(living, func(a, b record.Report) int { return cmp.Compare(rank(a), rank(b)) }).Process
+	return slices.MaxFunc(live, func(a, b record.Report) int { return cmp.Compare(rank(a), rank(b)) }).Process
 }
 
-// describe adds to an answer how far the pipeline is, and draws a sequence number if that is wanted.
-func describe(ctx context.Context, m *supervisor.Pipeline, answer *record.Answer, number bool) {
+// addPipelineProgress adds the pipeline's lag and running touch backfills to an answer. If number
+// is set, it also reserves a sequence number.
+func addPipelineProgress(ctx context.Context, m *supervisor.Pipeline, answer *record.Answer, number bool) {
 	if now := m.Status.Snapshot(time.Now()); now.State == pipeline.Streaming && now.LagSeconds >= 0 {
 		answer.Unpublished = time.Duration(now.LagSeconds*float64(time.Second)) + m.Dependencies.Behind()
 	}
@@ -267,6 +279,7 @@ func describe(ctx context.Context, m *supervisor.Pipeline, answer *record.Answer
 		}
 	}
 	if out := m.Outlet.Load(); out != nil && number {
-		answer.Seq, _ = out.Number(ctx, 1) // 0 after an error, which also ends the run; the process asks again
+		// After an error, which also stops the pipeline, Seq is 0 and the process asks again.
+		answer.Seq, _ = out.Number(ctx, 1)
 	}
 }

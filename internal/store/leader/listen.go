@@ -10,14 +10,14 @@ import (
 	"github.com/kafkasync/kafkasync/internal/wait"
 )
 
-// Listen returns once the next answer to a report has news, or after the timeout. So a process learns of a command at once, and an idle
-// process still reports only once a second.
+// Listen is a long poll: it returns once the answer to a report would differ, or after the timeout.
+// A process thus sees a command at once, while an idle process reports only once a second.
 func (s *Leader) Listen(ctx context.Context, o api.ListenStore) (api.Result, error) {
 	if err := cluster.RequireLeading(s.records); err != nil {
 		return api.Result{}, err
 	}
 	s.mu.Lock()
-	h := s.heard[o.Store]
+	h := s.stores[o.Store]
 	if h == nil || h.news != o.News {
 		s.mu.Unlock()
 		return api.Result{}, nil
@@ -34,9 +34,9 @@ func (s *Leader) Listen(ctx context.Context, o api.ListenStore) (api.Result, err
 	return api.Result{}, nil
 }
 
-// announce ends the calls of Listen for a store.
+// announce wakes the Listen calls for a store.
 func (s *Leader) announce(name string) {
-	h, _ := s.of(name, nil)
+	h, _ := s.stateOf(name, nil)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	h.news++

@@ -12,17 +12,17 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
-// leading is the Raft state of a leader, as far as Listen asks.
+// leading is the part of a leader's Raft state that Listen uses.
 type leading struct{ Records }
 
 func (leading) Status() raftstate.Status {
 	return raftstate.Status{ID: "a", Leader: "a"}
 }
 
-func TestListenReturnsWithNewsOrAfterItsTimeout(t *testing.T) {
+func TestListen_ReturnsOnChangeOrTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(&config.Config{}, leading{}, nil, nil, slog.New(slog.DiscardHandler))
-		h, _ := s.of("search", nil)
+		h, _ := s.stateOf("search", nil)
 		news := h.news
 		takes := func(what string, o api.ListenStore, want time.Duration) {
 			t.Helper()
@@ -32,7 +32,8 @@ func TestListenReturnsWithNewsOrAfterItsTimeout(t *testing.T) {
 			}
 		}
 		takes("no news", api.ListenStore{Store: "search", News: news, Timeout: time.Millisecond}, time.Millisecond)
-		takes("a long timeout", api.ListenStore{Store: "search", News: news, Timeout: time.Hour}, record.ReportEvery-time.Millisecond) // aligned
+		// The timeout is aligned to the report interval.
+		takes("a long timeout", api.ListenStore{Store: "search", News: news, Timeout: time.Hour}, record.ReportEvery-time.Millisecond)
 		takes("the news of a former leader", api.ListenStore{Store: "search", News: news - 1, Timeout: time.Second}, 0)
 		time.AfterFunc(time.Millisecond, func() { s.announce("other") })
 		time.AfterFunc(2*time.Millisecond, func() { s.announce("search") })

@@ -12,8 +12,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// Ownership keeps what decides who owns a target. It is apart from the records, because a leader of
-// an earlier release drops the fields that it does not know, and 'store drop' deletes a record.
+// Ownership stores the data that decides who owns a target. It is separate from the records,
+// because a leader of an earlier release drops unknown fields, and 'store drop' deletes a record.
 // It is implemented by *raftstate.Node.
 type Ownership interface {
 	Ownership(key string) string
@@ -21,8 +21,8 @@ type Ownership interface {
 }
 
 const (
-	// installationKey holds the installation's random id. Nothing in the config file or the
-	// database would do: staging is cloned from production.
+	// installationKey holds the installation's random id. No value from the config file or the
+	// database would work, because staging is cloned from production.
 	installationKey = "installation"
 	// takeoverKey, followed by a store's name, holds the Definition.Place that the store may take
 	// from another owner, or anyPlace. It is deleted once the store is served.
@@ -35,8 +35,8 @@ func (s *Leader) installation(ctx context.Context) (string, error) {
 	if id := s.records.Ownership(installationKey); id != "" {
 		return id, nil
 	}
-	s.naming.Lock()
-	defer s.naming.Unlock()
+	s.installationMu.Lock()
+	defer s.installationMu.Unlock()
 	err := s.records.ChangeOwnership(ctx, installationKey, func(id string) string { return cmp.Or(id, rand.Text()) })
 	return s.records.Ownership(installationKey), cluster.LeaderError(err)
 }
@@ -47,7 +47,7 @@ func (s *Leader) mayTakeOver(name string, known *record.Record) bool {
 	return !s.cfg.Ephemeral && known.Next != nil && (place == anyPlace || place == known.Next.Definition.Place)
 }
 
-// allowTakeover stores the place that a store may take over; "" withdraws the permission.
+// allowTakeover stores the Definition.Place that a store may take over; "" revokes the permission.
 func (s *Leader) allowTakeover(ctx context.Context, name, place string) error {
 	if s.records.Ownership(takeoverKey+name) == place {
 		return nil
@@ -57,8 +57,8 @@ func (s *Leader) allowTakeover(ctx context.Context, name, place string) error {
 	return cluster.LeaderError(err)
 }
 
-// describeOwner adds to an answer who the store is, and whether it may replace another owner.
-func (s *Leader) describeOwner(ctx context.Context, name string, answer *record.Answer) (err error) {
+// addOwner adds the store's identity to an answer, and whether the store may replace another owner.
+func (s *Leader) addOwner(ctx context.Context, name string, answer *record.Answer) (err error) {
 	if known := &answer.Record; known.Served != nil && known.Next == nil {
 		if err := s.allowTakeover(ctx, name, ""); err != nil {
 			return err
@@ -79,7 +79,7 @@ func (s *Leader) AdoptTargets(ctx context.Context, pipeline string) error {
 		}
 	}
 	for name, text := range s.records.Stores() {
-		known, _ := recordOf(text) // the status shows the error
+		known, _ := decodeRecord(text) // the status shows the error
 		if delete(places, name); known.Served == nil && known.Next != nil && known.Next.Definition.Pipeline == pipeline {
 			places[name] = known.Next.Definition.Place
 		}
@@ -94,7 +94,7 @@ func (s *Leader) AdoptTargets(ctx context.Context, pipeline string) error {
 
 // awaitsTakeover reports whether the hold that status displays is about another owner's target.
 func (o *storeCommand) awaitsTakeover() bool {
-	return o.known.Next != nil && slices.ContainsFunc(o.living, func(r record.Report) bool { return r.Foreign })
+	return o.known.Next != nil && slices.ContainsFunc(o.live, func(r record.Report) bool { return r.Foreign })
 }
 
 // takeOver is 'store adopt' for a target that belongs to another owner.

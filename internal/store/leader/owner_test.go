@@ -8,43 +8,43 @@ import (
 )
 
 func TestInstallation_OutlivesTheRecordAndARestart(t *testing.T) {
-	w := newStoreWorld(t)
-	report := record.Report{Process: "1", Definition: fileWith("q"), Ready: true}
-	id := w.hears(report).Installation
+	w := newLeaderFixture(t)
+	report := record.Report{Process: "1", Definition: definitionWith("q"), Ready: true}
+	id := w.sendReport(report).Installation
 	w.edit(func(r *record.Record) { *r = record.Record{} })
 	w.stop()
 	w.lead()
-	if got, other := w.hears(report).Installation, newStoreWorld(t).hears(report).Installation; got != id || other == id {
+	if got, other := w.sendReport(report).Installation, newLeaderFixture(t).sendReport(report).Installation; got != id || other == id {
 		t.Errorf("got %q after %q, and %q elsewhere, want one id for each installation", got, id, other)
 	}
 }
 
 func TestTakeover_IsAllowedOnceAndLiftsNothingElse(t *testing.T) {
-	for name, allow := range map[string]func(*storeWorld, record.Report) error{
-		"store adopt": func(w *storeWorld, r record.Report) error {
-			w.hears(r)
+	for name, allow := range map[string]func(*leaderFixture, record.Report) error{
+		"store adopt": func(w *leaderFixture, r record.Report) error {
+			w.sendReport(r)
 			_, err := w.Steer(t.Context(), api.SteerStore{Store: "search", Do: "adopt"})
 			return err
 		},
-		"recover --adopt-slot before the first report": func(w *storeWorld, _ record.Report) error {
+		"recover --adopt-slot before the first report": func(w *leaderFixture, _ record.Report) error {
 			w.cfg.Stores[0].Pipeline = "shop"
 			return w.AdoptTargets(t.Context(), "shop")
 		},
 	} {
-		w := newStoreWorld(t)
-		report := record.Report{Process: "1", Definition: fileWith("q"), Ready: true, Foreign: true}
+		w := newLeaderFixture(t)
+		report := record.Report{Process: "1", Definition: definitionWith("q"), Ready: true, Foreign: true}
 		report.Definition.Place = "index products"
 		if err := allow(w, report); err != nil {
 			t.Fatal(err)
 		}
-		answer := w.hears(report)
+		answer := w.sendReport(report)
 		if !answer.TakeOver || answer.Record.Next.Adopt {
 			t.Errorf("%s: got %+v, want the takeover allowed, and the delete guard in force", name, answer)
 		}
 		report.Event = &record.Event{Fill: answer.Record.Next.Name, Served: true}
-		w.hears(report)
+		w.sendReport(report)
 		w.edit(func(r *record.Record) { r.Served.Outdated = record.Ordered })
-		if answer = w.hears(report); answer.TakeOver || answer.Record.Next == nil {
+		if answer = w.sendReport(report); answer.TakeOver || answer.Record.Next == nil {
 			t.Errorf("%s: got %+v, want a reindex that may take nothing over", name, answer)
 		}
 	}

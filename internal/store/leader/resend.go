@@ -15,10 +15,10 @@ import (
 	"github.com/kafkasync/kafkasync/internal/supervisor"
 )
 
-// resend sends all rows to one fill, by a backfill for the fill's consumer group alone. A reindex,
-// a broker restart, too many rejected documents and the pass of an HTTP store all use resend. note
-// records the backfill in the fill.
-func (d *driver) resend(ctx context.Context, f *record.Fill, note func(*record.Fill, uint64)) error {
+// resend sends all rows to one fill, using a backfill addressed to the fill's consumer group. A
+// reindex, a broker restart, too many rejected documents and the pass of an HTTP store all use
+// resend. recordBackfill stores the backfill's ID in the fill.
+func (d *driver) resend(ctx context.Context, f *record.Fill, recordBackfill func(*record.Fill, uint64)) error {
 	if err := d.pipeline.Backfills.RequireReady(ctx); err != nil {
 		return err
 	}
@@ -27,16 +27,17 @@ func (d *driver) resend(ctx context.Context, f *record.Fill, note func(*record.F
 	if err != nil {
 		return err
 	}
-	return d.edit(ctx, f.Name, func(_ *record.Record, f *record.Fill) { note(f, started[0].ID) })
+	return d.edit(ctx, f.Name, func(_ *record.Record, f *record.Fill) { recordBackfill(f, started[0].ID) })
 }
 
-// awaitResend returns a backfill once it is done, or else why it is stuck. It calls resend if the
-// backfill has not been started, or was forgotten while no process reported.
-func (d *driver) awaitResend(ctx context.Context, f *record.Fill, id uint64, note func(*record.Fill, uint64)) (*backfill.Backfill, error) {
+// awaitResend returns the backfill if it is done, an error if it is stuck, and nil while it runs.
+// It calls resend if the backfill was never started, or its record expired while no process was
+// reporting.
+func (d *driver) awaitResend(ctx context.Context, f *record.Fill, id uint64, recordBackfill func(*record.Fill, uint64)) (*backfill.Backfill, error) {
 	all := d.pipeline.Backfills.View().Backfills
 	at := slices.IndexFunc(all, func(b backfill.Backfill) bool { return b.ID == id })
 	if at < 0 {
-		return nil, d.resend(ctx, f, note)
+		return nil, d.resend(ctx, f, recordBackfill)
 	}
 	b, fix := &all[at], "kafkasync store rebuild "+d.name
 	switch {
@@ -69,18 +70,19 @@ func (d *driver) resendRejected(ctx context.Context, f *record.Fill) error {
 	})
 }
 
-// cancelRows ends the backfills for fills that were replaced. Nobody reads them, and they would take turns with the one that counts.
-func (s *Leader) cancelRows(ctx context.Context, name string, fills []string, m *supervisor.Pipeline) error {
+// cancelBackfills cancels the backfills of replaced fills. Nobody consumes them, and they would
+// slow down the current fill's backfill.
+func (s *Leader) cancelBackfills(ctx context.Context, name string, fills []string, m *supervisor.Pipeline) error {
 	for _, b := range m.Backfills.View().Backfills {
-		useless := slices.ContainsFunc(fills, func(fill string) bool { return b.For == record.Group(s.cfg.Name, name, fill) })
-		if !useless || b.State != backfill.Running && b.State != backfill.Paused {
+		obsolete := slices.ContainsFunc(fills, func(fill string) bool { return b.For == record.Group(s.cfg.Name, name, fill) })
+		if !obsolete || b.State != backfill.Running && b.State != backfill.Paused {
 			continue
 		}
 		b.State, b.Ended = backfill.Canceled, time.Now()
 		b.SetFault(nil)
 		switch _, err := m.Backfills.Save(ctx, b, nil); {
-		case errors.Is(err, backfill.ErrChanged): // it has just stored its progress
-			return s.cancelRows(ctx, name, fills, m)
+		case errors.Is(err, backfill.ErrChanged): // the backfill has just saved its progress
+			return s.cancelBackfills(ctx, name, fills, m)
 		case err != nil:
 			return err
 		}
@@ -89,9 +91,9 @@ func (s *Leader) cancelRows(ctx context.Context, name string, fills []string, m 
 }
 
 const (
-	// resendEvery is the minimum time between two regular passes that send every document.
-	resendEvery = time.Hour
-	// maxWorkPerRow is the time for one row up to which the duration of a pass counts as work.
+	// resendInterval is the minimum time between two regular passes that send every document.
+	resendInterval = time.Hour
+	// maxWorkPerRow caps, per row, how much of a pass's duration counts as work.
 	maxWorkPerRow = time.Millisecond
 	// caughtUp is the lag below which a process counts as having written the rows of a backfill.
 	caughtUp = 2 * time.Second
@@ -108,7 +110,7 @@ func (d *driver) reconcile(ctx context.Context) error {
 		if !resendDue(f, cmp.Or(r.PassShare, record.DefaultShare), now) {
 			return nil
 		}
-		// The pass is stored first, because a stored pass holds back the sweep of its backfill.
+		// Store the pass first, because a stored pass holds back the sweep of its backfill.
 		return d.edit(ctx, f.Name, func(_ *record.Record, f *record.Fill) { f.Passes.Apply(event, now) })
 	}
 	b, err := d.awaitResend(ctx, f, f.Passes.Current.Backfill, func(f *record.Fill, id uint64) {
@@ -116,7 +118,7 @@ func (d *driver) reconcile(ctx context.Context) error {
 			f.Passes.Current.Backfill = id
 		}
 	})
-	if _, living := d.of(d.name, nil); b == nil || progressOf(f.Name, d.known, living).Behind >= caughtUp {
+	if _, live := d.stateOf(d.name, nil); b == nil || progressOf(f.Name, d.known, live).Behind >= caughtUp {
 		return err
 	}
 	event.Progress, event.Ended = &record.PassProgress{Checked: b.Rows, Written: b.Rows}, true
@@ -130,20 +132,23 @@ func (d *driver) reconcile(ctx context.Context) error {
 	})
 }
 
-// resendDue reports whether the next pass may start. A backfill runs at its own rate, so the share of time sets the pause after it.
-func resendDue(f *record.Fill, share float64, now time.Time) bool {
+// resendDue reports whether the next pass may start. A backfill runs at its own rate, so the time
+// share determines the pause after the backfill.
+func resendDue(f *record.Fill, runShared float64, now time.Time) bool {
 	p := &f.Passes
-	if !p.Due(now) || f.Sweep > f.Swept && p.Held() == 0 { // the new pass would hold back the last one's sweep
+	// The new pass would hold back the last one's sweep.
+	if !p.Due(now) || f.Sweep > f.Swept && p.Held() == 0 {
 		return false
 	}
 	ended, pause := f.Began(), time.Duration(0) // the fill itself has sent every document
 	if p.Last != nil {
-		// A pass also lasts through an outage of the receiver, which is no work and must not be multiplied.
+		// A pass's duration includes outages of the receiver, which are not work and must not
+		// lengthen the pause.
 		worked := min(p.Last.Ended.Sub(p.Last.Began), time.Second+time.Duration(p.Last.Checked)*maxWorkPerRow)
-		ended, pause = p.Last.Ended, time.Duration(float64(worked)*(1/share-1))
+		ended, pause = p.Last.Ended, time.Duration(float64(worked)*(1/runShared-1))
 	}
 	if p.Requested == nil {
-		pause = max(pause, resendEvery)
+		pause = max(pause, resendInterval)
 	}
 	return now.Sub(ended) >= pause
 }

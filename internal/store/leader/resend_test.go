@@ -9,7 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-func TestANewBrokerSendsEveryFillBackToCreated(t *testing.T) {
+func TestUseBroker_ResetsFillsToCreated(t *testing.T) {
 	known := record.Record{
 		Served: &record.Fill{Name: "1", Stage: record.Sent, Backfill: 4, Adopt: true},
 		Next:   &record.Fill{Name: "2", Stage: record.Filling, Backfill: 5},
@@ -32,7 +32,7 @@ func TestANewBrokerSendsEveryFillBackToCreated(t *testing.T) {
 	}
 }
 
-func TestTheGuardOfAResend(t *testing.T) {
+func TestMaySweep_GuardsResend(t *testing.T) {
 	for name, tt := range map[string]struct {
 		verifiable      bool
 		documents, rows int64
@@ -54,13 +54,13 @@ func TestTheGuardOfAResend(t *testing.T) {
 	}
 }
 
-func TestAFillDoesNotRelyOnRowsSentToAFormerBroker(t *testing.T) {
+func TestFill_IgnoresSnapshotSentToPreviousBroker(t *testing.T) {
 	start := time.Now()
 	for began, want := range map[time.Duration]bool{-time.Second: true, time.Second: false} {
 		view := &backfill.View{Backfills: []backfill.Backfill{
 			{Table: "a.b", Why: backfill.Closing, State: backfill.Running, Since: 1, Began: start.Add(began)},
 		}}
-		if got := beganOnFormerBroker(&record.Record{BrokerSince: start}, view, "a.b"); got != want {
+		if got := startedOnPreviousBroker(&record.Record{BrokerSince: start}, view, "a.b"); got != want {
 			t.Errorf("began %s after the start: got %t, want %t", began, got, want)
 		}
 	}

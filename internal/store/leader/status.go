@@ -25,12 +25,12 @@ func (s *Leader) SetStores(stores []config.Store) {
 // configured returns the config whose Stores and StoresProblem are in effect.
 func (s *Leader) configured() *config.Config { return cmp.Or(s.reloaded.Load(), s.cfg) }
 
-func (s *Leader) inFile(name string) bool {
+func (s *Leader) inConfig(name string) bool {
 	return slices.ContainsFunc(s.configured().Stores, func(one config.Store) bool { return one.Name == name })
 }
 
-// AddTo adds the stores of the file and those that the cluster remembers to the status of the leader. Their consumer groups leave the list of
-// the consumers: the stores say how far they are.
+// AddTo adds the configured stores, and those that only have a record, to the leader's status. It
+// removes their consumer groups from the list of consumers, because each store shows its own lag.
 func (s *Leader) AddTo(status *api.Status) {
 	records, shown := s.records.Stores(), map[string]api.Store{}
 	for name := range records {
@@ -44,18 +44,19 @@ func (s *Leader) AddTo(status *api.Status) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(shown)) {
 		one := shown[name]
-		known, err := recordOf(records[name])
-		s.show(&one, &known, err)
-		one.Warnings = slices.Concat(one.Warnings, unseenDeletes(known.Newest(), status.Repairs, time.Now()))
-		showPipeline(&one, status.Pipelines)
+		known, err := decodeRecord(records[name])
+		s.addStoreStatus(&one, &known, err)
+		one.Warnings = slices.Concat(one.Warnings, missedDeletesWarning(known.Newest(), status.Repairs, time.Now()))
+		addPipelineStatus(&one, status.Pipelines)
 		status.Consumers = slices.DeleteFunc(slices.Clone(status.Consumers), func(c api.Consumer) bool {
-			// The processes know only the messages in their hands, and one that reaches no node tells nothing at all.
+			// A process knows only the age of the messages that it is handling, and a process that
+			// cannot reach a node reports nothing.
 			if known.Served != nil && c.Group == record.Group(s.cfg.Name, name, known.Served.Name) && c.IdleSeconds > 0 {
 				one.BehindSeconds = max(one.BehindSeconds, c.IdleSeconds)
 			}
 			return record.IsGroup(c.Group, s.cfg.Name, name)
 		})
-		s.showTables(&one, &known)
+		s.addTableStatus(&one, &known)
 		if next := known.Next; next != nil {
 			one.Filling.Total = totalOf(status.Backfills, next)
 		}
@@ -63,8 +64,9 @@ func (s *Leader) AddTo(status *api.Status) {
 	}
 }
 
-// showPipeline adds what the processes of a store cannot know: to them, a pipeline that publishes nothing looks like a table that nobody changes.
-func showPipeline(one *api.Store, pipelines []api.Pipeline) {
+// addPipelineStatus adds what a store's processes cannot know: to them, a stalled pipeline looks
+// like an idle table.
+func addPipelineStatus(one *api.Store, pipelines []api.Pipeline) {
 	i := slices.IndexFunc(pipelines, func(p api.Pipeline) bool { return p.Name == one.Pipeline })
 	if i < 0 {
 		return
@@ -82,7 +84,7 @@ func showPipeline(one *api.Store, pipelines []api.Pipeline) {
 	}
 }
 
-// totalOf returns about how many rows a fill gets; -1 while that is not known.
+// totalOf estimates the number of rows of a fill; -1 if unknown.
 func totalOf(all []api.Backfill, f *record.Fill) int64 {
 	for i := range all {
 		b := &all[i]
@@ -96,34 +98,35 @@ func totalOf(all []api.Backfill, f *record.Fill) int64 {
 	return -1
 }
 
-// show completes the status of one store. unread is why its record cannot be read, or nil.
-func (s *Leader) show(one *api.Store, known *record.Record, unread error) {
-	h, living := s.of(one.Name, nil)
+// addStoreStatus completes the status of one store. decodeErr is the error from decoding its
+// record, or nil.
+func (s *Leader) addStoreStatus(one *api.Store, known *record.Record, decodeErr error) {
+	h, live := s.stateOf(one.Name, nil)
 	s.mu.Lock()
-	lastError := cmp.Or(unread, h.lastError)
+	lastError := cmp.Or(decodeErr, h.lastError)
 	s.mu.Unlock()
-	one.Processes, one.Documents, one.BehindSeconds = len(living), -1, -1
-	showFills(one, known, living)
-	for i := range living {
-		if r := &living[i]; r.LastError != nil {
+	one.Processes, one.Documents, one.BehindSeconds = len(live), -1, -1
+	addFillStatus(one, known, live)
+	for i := range live {
+		if r := &live[i]; r.LastError != nil {
 			lastError = cmp.Or(lastError, error(r.LastError))
 		}
-		one.Warnings = living[0].Warnings
+		one.Warnings = live[0].Warnings
 	}
-	showUnfollowed(one, known, living)
+	warnIfUntracked(one, known, live)
 	lastError = cmp.Or(lastError, staleness(one.Name, known))
 	switch {
-	case len(living) > 0 && differ(living):
+	case len(live) > 0 && configsDiffer(live):
 		one.Warnings = append(slices.Clone(one.Warnings), kafkasync.Fault{
 			What: "the store processes run with different config files; a changed query takes effect only after every process has loaded it",
 			Fix:  "send SIGHUP to every 'kafkasync stores' process that still uses the old config file",
 		})
-	case len(living) > 0:
+	case len(live) > 0:
 	case s.configured().StoresProblem != nil:
 		lastError = &kafkasync.Fault{What: "the stores section of the config file has an error", Fix: "kafkasync check # shows the error"}
-	case !s.heardAll():
+	case !s.allProcessesKnown():
 		one.State = api.StoreStarting
-	case s.inFile(one.Name):
+	case s.inConfig(one.Name):
 		lastError = &kafkasync.Fault{What: "no process is running the store", Fix: "run 'kafkasync stores'; if that process is already " +
 			"running, check its log"}
 	default:
@@ -138,7 +141,7 @@ func (s *Leader) show(one *api.Store, known *record.Record, unread error) {
 	}
 }
 
-// staleness returns why the documents that the applications see are not current; nil if they are.
+// staleness returns why the documents that applications see are stale, or nil.
 func staleness(name string, known *record.Record) error {
 	newest, served := known.Newest(), known.Served
 	switch {
@@ -161,17 +164,18 @@ func staleness(name string, known *record.Record) error {
 	return nil
 }
 
-// showFills adds what the record and the processes know of the fills.
-func showFills(one *api.Store, known *record.Record, living []record.Report) {
+// addFillStatus adds the state of the fills, from the record and the reports.
+func addFillStatus(one *api.Store, known *record.Record, live []record.Report) {
 	one.State = api.StoreStarting
 	if newest := known.Newest(); newest != nil {
 		one.Pipeline, one.Table = newest.Definition.Pipeline, newest.Definition.Table
 	}
 	for _, f := range known.Fills() {
-		p := progressOf(f.Name, known, living)
-		if f == known.Served || known.Served == nil { // what the applications see, or will see first
+		p := progressOf(f.Name, known, live)
+		// What the applications see, or will see first.
+		if f == known.Served || known.Served == nil {
 			one.Documents, one.Target, one.Fill = p.Documents, f.Definition.Place, f.Name
-			if len(living) > 0 {
+			if len(live) > 0 {
 				one.BehindSeconds = p.Behind.Seconds()
 			}
 		}
@@ -194,22 +198,24 @@ func showFills(one *api.Store, known *record.Record, living []record.Report) {
 	}
 }
 
-// progressOf joins what the processes have reported of a fill.
-func progressOf(fill string, known *record.Record, living []record.Report) record.Progress {
+// progressOf merges the processes' reports about a fill.
+func progressOf(fill string, known *record.Record, live []record.Report) record.Progress {
 	all := record.Progress{Documents: -1}
-	for i := range living {
-		p, has := living[i].Fills[fill]
+	for i := range live {
+		p, has := live[i].Fills[fill]
 		all.Behind = max(all.Behind, p.Behind)
-		if has && living[i].Process == inCharge(living, known) { // the numbers of a process that was in charge before are old
+		// A process that is no longer in charge reports stale counts.
+		if has && live[i].Process == inCharge(live, known) {
 			all.Documents, all.Checked = p.Documents, p.Checked
 		}
 	}
 	return all
 }
 
-// unseenDeletes returns a warning, for a day, if the consumers of a queue may have missed deletes. They get the ids of all rows that exist again,
-// but nothing can make them look for the rows that are gone. f is the newest fill of a store, or nil.
-func unseenDeletes(f *record.Fill, repairs []api.Repair, now time.Time) []kafkasync.Fault {
+// missedDeletesWarning returns a warning, for a day, if the consumers of a queue may have missed
+// deletes. A resend covers all existing rows, but cannot name the deleted rows. f is the store's
+// newest fill, or nil.
+func missedDeletesWarning(f *record.Fill, repairs []api.Repair, now time.Time) []kafkasync.Fault {
 	if f == nil || !f.Definition.Queue {
 		return nil
 	}
@@ -234,8 +240,8 @@ func unseenDeletes(f *record.Fill, repairs []api.Repair, now time.Time) []kafkas
 func (s *Leader) Pulses(now time.Time) map[string]pipeline.Pulse {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	all := make(map[string]pipeline.Pulse, len(s.heard))
-	for name, h := range s.heard {
+	all := make(map[string]pipeline.Pulse, len(s.stores))
+	for name, h := range s.stores {
 		pulse := pipeline.Pulse{Messages: h.written, LagBytes: -1, LagSeconds: -1}
 		for _, r := range h.reports {
 			if now.Sub(r.at) > record.SilentAfter {

@@ -21,30 +21,30 @@ import (
 
 // waits is the state that the waits for one store share. Leader.mu guards all but turn.
 type waits struct {
-	turn chan struct{} // held for a phase; the waits behind it share the next run of that phase
+	turn chan struct{} // held during a phase; queued waits share the phase's next run
 	// The start of the last complete run of each phase.
 	published, searchable time.Time
-	step                  string // what the phase that runs is waiting for
+	step                  string // what the running phase is waiting for
 
-	catchUp, analyze int64     // see record.Answer
-	token            int64     // the last value of either
-	traced           time.Time // when a process last reported changed dependencies
-	goals            []goal    // the last few, oldest first
+	catchUp, analyze int64        // see record.Answer
+	token            int64        // the last value of either
+	traced           time.Time    // when a process last reported changed dependencies
+	neededPasses     []neededPass // the last few, oldest first
 }
 
-// Wait returns once a search in a store returns what the query returned at the time of the call.
-// It has three phases: the pipeline publishes the changes, a pass applies the changes that have no
+// Wait returns once searches in a store reflect all changes that were committed before the call. It
+// has three phases: the pipeline publishes the changes, a pass applies the changes that have no
 // message, and the processes make the documents searchable.
 func (s *Leader) Wait(ctx context.Context, o api.WaitStore) (api.Result, error) {
 	timeout, err := o.Timeout()
 	if err := cmp.Or(err, cluster.RequireLeading(s.records)); err != nil {
 		return api.Result{}, err
 	}
-	if all := s.records.Stores(); all[o.Store] == "" && !s.inFile(o.Store) && s.records.Ready() == nil {
+	if all := s.records.Stores(); all[o.Store] == "" && !s.inConfig(o.Store) && s.records.Ready() == nil {
 		fix := typo.Fix(o.Store, slices.Sorted(maps.Keys(all)), "'kafkasync store list' shows the stores")
 		return api.Result{}, api.Refuse(api.NotFound, "there is no store "+o.Store, "", fix)
 	}
-	h, _ := s.of(o.Store, nil)
+	h, _ := s.stateOf(o.Store, nil)
 	w := &waiter{Leader: s, request: o, name: o.Store, state: &h.waits, called: time.Now().Add(-o.Waited())}
 	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -69,34 +69,34 @@ type waiter struct {
 	request api.WaitStore
 	name    string
 	state   *waits
-	called  time.Time // by the client's first attempt
+	called  time.Time // the time of the client's first attempt
 
 	served  *record.Fill
 	step    string // what the call is waiting for; "" while another call runs a phase
-	skipped string // why the call needed the pass that it has not waited for
+	skipped string // why a pass was needed, if the call did not wait for it
 }
 
 func (w *waiter) run(ctx context.Context) error {
-	if err := w.loaded(ctx); err != nil {
+	if err := w.awaitLoaded(ctx); err != nil {
 		return err
 	}
 	m, err := w.pipelines.Require(w.records, w.served.Definition.Pipeline)
 	if err != nil {
 		return err
 	}
-	err = w.share(ctx, &w.state.published, w.called, func() error { return w.publish(ctx, m) })
+	err = w.runShared(ctx, &w.state.published, w.called, func() error { return w.awaitMessages(ctx, m) })
 	if err == nil {
-		err = w.reconciled(ctx, m)
+		err = w.awaitPass(ctx, m)
 	}
 	if err != nil {
 		return err
 	}
-	return w.share(ctx, &w.state.searchable, time.Now(), func() error { return w.makeSearchable(ctx) })
+	return w.runShared(ctx, &w.state.searchable, time.Now(), func() error { return w.makeSearchable(ctx) })
 }
 
-// share runs a phase, unless another wait has run the phase after a time. last is the start of the
-// phase's last complete run.
-func (w *waiter) share(ctx context.Context, last *time.Time, after time.Time, phase func() error) error {
+// runShared runs a phase, unless another wait has completed a run that started later than after.
+// last is the start of the phase's last complete run.
+func (w *waiter) runShared(ctx context.Context, last *time.Time, after time.Time, phase func() error) error {
 	covered := func() bool {
 		w.mu.Lock()
 		defer w.mu.Unlock()
@@ -124,7 +124,7 @@ func (w *waiter) share(ctx context.Context, last *time.Time, after time.Time, ph
 	return nil
 }
 
-// until polls done with the store's record. step says what for, in case of a timeout.
+// until polls done with the store's record. step describes the wait for a timeout error.
 func (w *waiter) until(ctx context.Context, step string, done func(*record.Record) (bool, error)) error {
 	w.mu.Lock()
 	w.step, w.state.step = step, step
@@ -134,7 +134,7 @@ func (w *waiter) until(ctx context.Context, step string, done func(*record.Recor
 	return wait.Until(ctx, func() (_ bool, err error) {
 		if now := w.records.Stores()[w.name]; now != text {
 			text = now
-			known, err = recordOf(text)
+			known, err = decodeRecord(text)
 		}
 		if err := cmp.Or(err, cluster.RequireLeading(w.records), w.blocked(&known)); err != nil {
 			return false, err
@@ -190,10 +190,10 @@ func (w *waiter) needsOperator(what, fix string) error {
 	return api.Refuse(api.Conflict, "store "+w.name+" cannot catch up automatically: "+what, "", fix)
 }
 
-// result names what a complete wait does not cover.
+// result returns the result of a completed wait, which lists what the wait does not cover.
 func (w *waiter) result() (api.Result, error) {
 	result := api.Result{Done: true, Text: "Store " + w.name + " has applied all changes that were committed before this command."}
-	known, err := recordOf(w.records.Stores()[w.name])
+	known, err := decodeRecord(w.records.Stores()[w.name])
 	f := known.Served
 	if err != nil || f == nil {
 		return result, err
@@ -221,9 +221,9 @@ func (w *waiter) result() (api.Result, error) {
 }
 
 func (w *waiter) timedOut(timeout time.Duration) error {
-	known, err := recordOf(w.records.Stores()[w.name])
+	known, err := decodeRecord(w.records.Stores()[w.name])
 	shown := api.Store{Name: w.name}
-	w.show(&shown, &known, err)
+	w.addStoreStatus(&shown, &known, err)
 	if m := w.pipelineOf(&known); m != nil {
 		if now := m.Status.Snapshot(time.Now()); now.State == pipeline.Waiting && now.Err != nil {
 			shown.Fault = pipelineFault(&now)

@@ -16,17 +16,18 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// lookupDepth is how many generations of lookups a wait follows. Touches chain, and under load some
-// lookup is always running.
-const lookupDepth = 5
+// maxTouchDepth is how many generations of touch backfills a wait follows. Touches chain, and under
+// load some touch backfill is always running.
+const maxTouchDepth = 5
 
-// loaded waits for a complete fill of the query that the processes have, and for any reindex.
-func (w *waiter) loaded(ctx context.Context) error {
+// awaitLoaded waits until any reindex is over, and the served fill is complete and has the
+// processes' definition.
+func (w *waiter) awaitLoaded(ctx context.Context) error {
 	w.served = nil
 	return w.until(ctx, "the initial load or reindex to complete", func(known *record.Record) (bool, error) {
-		_, living := w.of(w.name, nil)
-		if w.records.Ready() != nil || !complete(known.Served) || known.Next != nil || len(living) == 0 || w.reloading(&living[0]) ||
-			differ(living) || living[0].Definition.Hash != known.Served.Definition.Hash {
+		_, live := w.stateOf(w.name, nil)
+		if w.records.Ready() != nil || !complete(known.Served) || known.Next != nil || len(live) == 0 || w.reloading(&live[0]) ||
+			configsDiffer(live) || live[0].Definition.Hash != known.Served.Definition.Hash {
 			return false, nil
 		}
 		w.served = new(*known.Served)
@@ -35,16 +36,17 @@ func (w *waiter) loaded(ctx context.Context) error {
 }
 
 // reloading reports whether a process may be about to load the config file that the node has just
-// accepted. A process on another machine may never be reloaded, so a wait allows it only a moment.
+// accepted. A process on another machine may never be reloaded, so this applies only briefly.
 func (w *waiter) reloading(r *record.Report) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return r.Started.Before(w.reloadedAt) && time.Since(w.reloadedAt) < record.SilentAfter
 }
 
-// publish returns once each earlier commit has its messages in Kafka, or has requested a pass.
-func (w *waiter) publish(ctx context.Context, m *supervisor.Pipeline) error {
-	token := w.ask(&w.state.analyze) // the process checks the catalog meanwhile
+// awaitMessages returns once each earlier commit has its messages in Kafka, or has requested a
+// pass.
+func (w *waiter) awaitMessages(ctx context.Context, m *supervisor.Pipeline) error {
+	token := w.issueToken(&w.state.analyze) // the process checks the catalog meanwhile
 	defer func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
@@ -53,14 +55,15 @@ func (w *waiter) publish(ctx context.Context, m *supervisor.Pipeline) error {
 	if err := w.published(ctx, m); err != nil {
 		return err
 	}
-	if err := w.analyzed(ctx, token); err != nil {
+	if err := w.awaitAnalysis(ctx, token); err != nil {
 		return err
 	}
-	return w.lookedUp(ctx, m, w.served.Definition.Table)
+	return w.awaitBackfills(ctx, m, w.served.Definition.Table)
 }
 
-// ask gives the process in charge a new token, which the process returns when it has done its part.
-func (w *waiter) ask(field *int64) int64 {
+// issueToken gives the process in charge a new token, which the process reports back when it has
+// done its part.
+func (w *waiter) issueToken(field *int64) int64 {
 	w.mu.Lock()
 	w.state.token = max(time.Now().UnixNano(), w.state.token+1)
 	token := w.state.token
@@ -70,9 +73,9 @@ func (w *waiter) ask(field *int64) int64 {
 	return token
 }
 
-// analyzed waits until the record has the query's present dependencies, and DDL has requested its
-// pass. No WAL record announces a replaced view.
-func (w *waiter) analyzed(ctx context.Context, token int64) error {
+// awaitAnalysis waits until the record has the query's current dependencies, and any DDL has
+// requested its pass. The analysis is needed because no WAL record announces a replaced view.
+func (w *waiter) awaitAnalysis(ctx context.Context, token int64) error {
 	err := w.until(ctx, "the analysis of the store's query", func(known *record.Record) (bool, error) {
 		r := w.reportInCharge(known)
 		return r != nil && (r.Analyzed == nil || *r.Analyzed == token), nil
@@ -90,19 +93,19 @@ func (w *waiter) analyzed(ctx context.Context, token int64) error {
 
 // reportInCharge returns nil if no process runs the store.
 func (w *waiter) reportInCharge(known *record.Record) *record.Report {
-	_, living := w.of(w.name, nil)
-	if len(living) == 0 {
+	_, live := w.stateOf(w.name, nil)
+	if len(live) == 0 {
 		return nil
 	}
-	process := inCharge(living, known)
-	return &living[slices.IndexFunc(living, func(r record.Report) bool { return r.Process == process })]
+	process := inCharge(live, known)
+	return &live[slices.IndexFunc(live, func(r record.Report) bool { return r.Process == process })]
 }
 
 // edit changes the served fill, after bringing its dependencies up to date as a report does.
 func (w *waiter) edit(ctx context.Context, edit func(*record.Fill)) error {
-	h, _ := w.of(w.name, nil)
-	h.changing.Lock()
-	defer h.changing.Unlock()
+	h, _ := w.stateOf(w.name, nil)
+	h.recordMu.Lock()
+	defer h.recordMu.Unlock()
 	_, err := w.change(ctx, w.name, func(known *record.Record) {
 		w.follow(w.name, known)
 		if f := known.Fill(w.served.Name); f != nil {
@@ -112,7 +115,7 @@ func (w *waiter) edit(ctx context.Context, edit func(*record.Fill)) error {
 	return err
 }
 
-// published waits until the pipeline's checkpoint is past the present end of the WAL or binlog.
+// published waits until the pipeline's checkpoint is past the current end of the WAL or binlog.
 func (w *waiter) published(ctx context.Context, m *supervisor.Pipeline) error {
 	marker, ok := m.Source.(source.Bookmarker)
 	if !ok {
@@ -134,12 +137,13 @@ func (w *waiter) published(ctx context.Context, m *supervisor.Pipeline) error {
 	})
 }
 
-// lookedUp waits for the lookups of touched rows, and for the backfills that close the table's gaps.
-func (w *waiter) lookedUp(ctx context.Context, m *supervisor.Pipeline, table string) error {
+// awaitBackfills waits for the backfills of touched rows, and for those that close the table's
+// gaps.
+func (w *waiter) awaitBackfills(ctx context.Context, m *supervisor.Pipeline, table string) error {
 	open := func(b backfill.Backfill) bool {
 		return b.Why == backfill.Touched && (b.State == backfill.Running || b.State == backfill.Paused)
 	}
-	for range lookupDepth {
+	for range maxTouchDepth {
 		listed := slices.DeleteFunc(slices.Clone(m.Backfills.View().Backfills), func(b backfill.Backfill) bool { return !open(b) })
 		if len(listed) == 0 {
 			break
@@ -157,7 +161,8 @@ func (w *waiter) lookedUp(ctx context.Context, m *supervisor.Pipeline, table str
 		closed := true
 		for _, g := range m.Backfills.View().Gaps {
 			switch {
-			case g.Table != table || g.Cause == source.Existing: // the fill has sent the existing rows
+			case g.Table != table || g.Cause == source.Existing:
+				// The fill has sent the existing rows.
 			case !m.Backfills.Mode.Closes(g):
 				return false, w.needsOperator(table+" has an open gap (missed changes)", "kafkasync backfill start "+m.Name+" --table "+table)
 			default:
@@ -168,8 +173,8 @@ func (w *waiter) lookedUp(ctx context.Context, m *supervisor.Pipeline, table str
 	})
 }
 
-// makeSearchable waits until searches show the messages that Kafka has now. Only the processes
-// reach the target.
+// makeSearchable waits until searches reflect the messages that Kafka has now. It delegates to the
+// processes, because only they can reach the target.
 func (w *waiter) makeSearchable(ctx context.Context) error {
 	for before, after := int64(0), int64(-1); before != after; {
 		err := w.until(ctx, "the purge of stale documents (sweep) after a backfill", func(known *record.Record) (bool, error) {
@@ -180,16 +185,16 @@ func (w *waiter) makeSearchable(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		token := w.ask(&w.state.catchUp)
+		token := w.issueToken(&w.state.catchUp)
 		err = w.until(ctx, "the 'kafkasync stores' processes to apply the pending Kafka messages", func(*record.Record) (bool, error) {
-			_, living := w.of(w.name, nil)
-			return slices.ContainsFunc(living, func(r record.Report) bool { return r.CaughtUp == token }), nil
+			_, live := w.stateOf(w.name, nil)
+			return slices.ContainsFunc(live, func(r record.Report) bool { return r.CaughtUp == token }), nil
 		})
 		if err != nil {
 			return err
 		}
 		// The consumers may have read a sweep meanwhile, whose deletes need another refresh.
-		known, err := recordOf(w.records.Stores()[w.name])
+		known, err := decodeRecord(w.records.Stores()[w.name])
 		if err != nil || known.Served == nil {
 			return cmp.Or(err, errReplaced)
 		}

@@ -13,16 +13,17 @@ import (
 )
 
 const (
-	// quickPass is the work up to which a wait includes a pass although the caller is not strict.
+	// quickPass is the longest pass, in work time, that a non-strict wait includes.
 	quickPass = 5 * time.Second
 	// quickRows replaces quickPass for a fill whose work was never measured.
 	quickRows = 10_000
-	// maxGoals covers the pass that runs, the next one, and the last one for a client that retries.
-	maxGoals = 3
+	// maxNeededPasses covers the running pass, the next pass, and the last pass for a client that
+	// retries.
+	maxNeededPasses = 3
 )
 
-// goal is a pass that waits need.
-type goal struct {
+// neededPass is a pass that one or more waits depend on.
+type neededPass struct {
 	fill   string
 	pass   int
 	covers time.Time // the pass applies everything that was committed before this time
@@ -30,14 +31,14 @@ type goal struct {
 
 // hurry returns record.Answer.Hurry. The caller holds Leader.mu.
 func (w *waits) hurry(served *record.Fill) int {
-	if last := len(w.goals) - 1; last >= 0 && served != nil && w.goals[last].fill == served.Name {
-		return w.goals[last].pass
+	if last := len(w.neededPasses) - 1; last >= 0 && served != nil && w.neededPasses[last].fill == served.Name {
+		return w.neededPasses[last].pass
 	}
 	return 0
 }
 
-// reconciled waits for a pass that began after the changes were published, if the store needs one.
-func (w *waiter) reconciled(ctx context.Context, m *supervisor.Pipeline) error {
+// awaitPass waits for a pass that began after the changes were published, if the store needs one.
+func (w *waiter) awaitPass(ctx context.Context, m *supervisor.Pipeline) error {
 	if w.request.SkipPass || w.served.Definition.Queue {
 		return nil
 	}
@@ -47,12 +48,12 @@ func (w *waiter) reconciled(ctx context.Context, m *supervisor.Pipeline) error {
 		if v := known.Verification; f.Passes.Held() > 0 && v.Runs() && v.Repair && !v.Automatic {
 			return false, nil // an operator has confirmed the deletes
 		}
-		if id = cmp.Or(id, w.earlierGoal()); id == 0 {
-			why, always := w.whyPass(f, m)
+		if id = cmp.Or(id, w.alreadyRequestedPass()); id == 0 {
+			why, always := w.passReason(f, m)
 			if w.skipped = ""; why == "" {
 				return true, nil
 			}
-			if w.request.Strict || w.quick(known) {
+			if w.request.Strict || w.passIsQuick(known) {
 				id, err = w.requestPass(ctx, always)
 				return false, err
 			}
@@ -68,9 +69,9 @@ func (w *waiter) reconciled(ctx context.Context, m *supervisor.Pipeline) error {
 	})
 }
 
-// whyPass returns why messages alone may leave documents stale; "" if they do not. always is set if
-// such changes request no pass, so that no pass that has already started will do.
-func (w *waiter) whyPass(f *record.Fill, m *supervisor.Pipeline) (why string, always bool) {
+// passReason returns why messages alone may leave documents stale, or "". always is set if such
+// changes do not request a pass themselves, so that a new pass is required.
+func (w *waiter) passReason(f *record.Fill, m *supervisor.Pipeline) (why string, always bool) {
 	w.mu.Lock()
 	traced := w.state.traced
 	w.mu.Unlock()
@@ -83,14 +84,15 @@ func (w *waiter) whyPass(f *record.Fill, m *supervisor.Pipeline) (why string, al
 		return "the store has drifted recently", true
 	case polls && poller.CoverageReadAt().Before(traced):
 		return "a table that the query reads may have been replaced", true
-	case f.Trace != nil && dependency.Regular(f.Trace, w.tablesOf(f, m)) != "": // not in the record yet
+	case f.Trace != nil && dependency.Regular(f.Trace, w.tablesOf(f, m)) != "":
+		// The record does not show this yet.
 		return "a table that the query reads is not captured", true
 	}
 	return f.Passes.Pending(), false
 }
 
-// quick reports whether a pass takes so little that a caller who is not strict waits for it.
-func (w *waiter) quick(known *record.Record) bool {
+// passIsQuick reports whether a pass is short enough for a non-strict wait to include.
+func (w *waiter) passIsQuick(known *record.Record) bool {
 	r, f := w.reportInCharge(known), known.Served
 	if r == nil || !r.Verifiable || r.Analyzed == nil {
 		return false
@@ -102,12 +104,12 @@ func (w *waiter) quick(known *record.Record) bool {
 	return work <= quickPass && (work > 0 || known.Rows <= quickRows)
 }
 
-// earlierGoal returns the pass that an earlier attempt or another wait has requested for the call's
-// commits; 0 if there is none.
-func (w *waiter) earlierGoal() int {
+// alreadyRequestedPass returns the ID of the pass that an earlier attempt or another wait has
+// requested for this call's commits, or 0.
+func (w *waiter) alreadyRequestedPass() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, g := range w.state.goals {
+	for _, g := range w.state.neededPasses {
 		if g.fill == w.served.Name && g.covers.After(w.called) {
 			return g.pass
 		}
@@ -124,7 +126,7 @@ func (w *waiter) requestPass(ctx context.Context, always bool) (id int, err erro
 		covers = w.state.published
 		w.mu.Unlock()
 		p := &f.Passes
-		// A throttled pass may be resting for minutes. A pass that is a backfill cannot be aborted.
+		// A throttled pass may be pausing for minutes. A pass that is a backfill cannot be aborted.
 		if r := w.reportInCharge(&record.Record{Served: f}); p.Current != nil && p.Current.ID > hurried && r != nil && r.Verifiable {
 			p.Abort()
 		}
@@ -134,26 +136,27 @@ func (w *waiter) requestPass(ctx context.Context, always bool) (id int, err erro
 		if id = p.NextID(); p.Current != nil && p.Requested != nil {
 			id++
 		}
-		// The process must learn of the goal with the request, or it would start a throttled pass.
-		w.setGoal(goal{fill: f.Name, pass: id})
+		// The process must receive Answer.Hurry together with the request, or it would start a
+		// throttled pass.
+		w.setNeededPass(neededPass{fill: f.Name, pass: id})
 	})
 	if err != nil {
 		return 0, err
 	}
-	w.setGoal(goal{fill: w.served.Name, pass: id, covers: covers})
+	w.setNeededPass(neededPass{fill: w.served.Name, pass: id, covers: covers})
 	w.announce(w.name)
 	return id, nil
 }
 
-func (w *waiter) setGoal(g goal) {
+func (w *waiter) setNeededPass(g neededPass) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	goals := w.state.goals
-	if last := len(goals) - 1; last >= 0 && goals[last].fill == g.fill && goals[last].pass == g.pass {
-		if g.covers.After(goals[last].covers) {
-			goals[last] = g
+	neededPasses := w.state.neededPasses
+	if last := len(neededPasses) - 1; last >= 0 && neededPasses[last].fill == g.fill && neededPasses[last].pass == g.pass {
+		if g.covers.After(neededPasses[last].covers) {
+			neededPasses[last] = g
 		}
 		return
 	}
-	w.state.goals = append(goals[max(0, len(goals)+1-maxGoals):], g)
+	w.state.neededPasses = append(neededPasses[max(0, len(neededPasses)+1-maxNeededPasses):], g)
 }

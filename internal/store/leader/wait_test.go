@@ -16,8 +16,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestAWaitSaysWhyItFails(t *testing.T) {
-	w := newStoreWorld(t)
+func TestWait_ExplainsFailure(t *testing.T) {
+	w := newLeaderFixture(t)
 	for want, o := range map[int]api.WaitStore{
 		api.NotFound: {Store: "serach"},
 		api.Invalid:  {Store: "search", TimeoutSeconds: 21},
@@ -32,8 +32,8 @@ func TestAWaitSaysWhyItFails(t *testing.T) {
 	}
 }
 
-func TestAWaitNamesTheCommandThatClosesAGap(t *testing.T) {
-	w := newStoreWorld(t)
+func TestWait_SuggestsCommandThatClosesGap(t *testing.T) {
+	w := newLeaderFixture(t)
 	const table = "public.products"
 	err := w.raft.Hold(t.Context(), "shop", func(ctx context.Context, l *raftstate.Lease) error {
 		return l.Cover(ctx, []source.Coverage{{Table: table, ID: "1"}}, []source.Gap{{Table: table, To: "p1", Cause: "a lost slot"}})
@@ -42,20 +42,20 @@ func TestAWaitNamesTheCommandThatClosesAGap(t *testing.T) {
 		t.Fatal(err)
 	}
 	shop := &supervisor.Pipeline{Name: "shop", Backfills: &raftstore.Store{Pipeline: "shop", Mode: backfill.Off, Raft: w.raft}}
-	err = (&waiter{Leader: w.Leader, name: "search", state: &waits{}}).lookedUp(t.Context(), shop, table)
+	err = (&waiter{Leader: w.Leader, name: "search", state: &waits{}}).awaitBackfills(t.Context(), shop, table)
 	if want := "kafkasync backfill start shop --table " + table; err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("got %v, want %q", err, want)
 	}
 }
 
 func TestWait_SharesALaterOneAndNamesWhatItDoesNotCover(t *testing.T) {
-	w := newStoreWorld(t)
+	w := newLeaderFixture(t)
 	w.newest("1", "query")
 	w.edit(func(r *record.Record) {
 		r.Served, r.Next = r.Next, nil
 		r.Served.Stage, r.Served.Refused, r.Served.Passes.Regular = record.Sent, []record.Refusal{{ID: "7"}}, "now()"
 	})
-	h, _ := w.of("search", nil)
+	h, _ := w.stateOf("search", nil)
 	h.waits.published, h.waits.searchable = time.Now(), time.Now()
 	if _, err := w.Wait(t.Context(), api.WaitStore{Store: "search", TimeoutSeconds: 0.02}); err == nil {
 		t.Error("got no error, want that an earlier wait covers no later call")
@@ -73,8 +73,8 @@ func TestWait_SharesALaterOneAndNamesWhatItDoesNotCover(t *testing.T) {
 }
 
 func TestWait_IncludesOnlyAQuickPass(t *testing.T) {
-	w := newStoreWorld(t)
-	w.hears(record.Report{Process: "1", Definition: fileWith("query"), Ready: true, Verifiable: true, Analyzed: new(int64)})
+	w := newLeaderFixture(t)
+	w.sendReport(record.Report{Process: "1", Definition: definitionWith("query"), Ready: true, Verifiable: true, Analyzed: new(int64)})
 	for name, tt := range map[string]struct {
 		rows       int64
 		load, pass time.Duration
@@ -88,7 +88,7 @@ func TestWait_IncludesOnlyAQuickPass(t *testing.T) {
 	} {
 		last := &record.Pass{PassProgress: record.PassProgress{Work: tt.pass}}
 		known := &record.Record{Rows: tt.rows, Served: &record.Fill{LoadWork: tt.load, Passes: record.Passes{Last: last}}}
-		if got := (&waiter{Leader: w.Leader, name: "search"}).quick(known); got != tt.want {
+		if got := (&waiter{Leader: w.Leader, name: "search"}).passIsQuick(known); got != tt.want {
 			t.Errorf("%s: got %t, want %t", name, got, tt.want)
 		}
 	}

@@ -10,12 +10,12 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestAPassOverATargetThatCannotBeReadIsABackfill(t *testing.T) {
-	w := newStoreWorld(t)
+func TestReconcile_UsesBackfillForWriteOnlyTarget(t *testing.T) {
+	w := newLeaderFixture(t)
 	report := func(behind time.Duration) *record.Fill {
-		r := record.Report{Process: "1", Definition: fileWith("http"), Fills: map[string]record.Progress{}}
-		r.Fills[w.hears(r).Record.Served.Name] = record.Progress{Behind: behind, Documents: -1}
-		return w.hears(r).Record.Served
+		r := record.Report{Process: "1", Definition: definitionWith("http"), Fills: map[string]record.Progress{}}
+		r.Fills[w.sendReport(r).Record.Served.Name] = record.Progress{Behind: behind, Documents: -1}
+		return w.sendReport(r).Record.Served
 	}
 	w.newest("1", "http")
 	w.edit(func(r *record.Record) {
@@ -38,7 +38,7 @@ func TestAPassOverATargetThatCannotBeReadIsABackfill(t *testing.T) {
 	if f = report(0); f.Passes.Held() != 997 || !f.Passes.HoldsSweep() {
 		t.Errorf("got %+v, want that an emptied table holds the sweep", f.Passes.Last)
 	}
-	w.says("kafkasync store adopt search")
+	w.expectFault("kafkasync store adopt search")
 	if _, err := w.Steer(t.Context(), api.SteerStore{Store: "search", Do: "adopt"}); err != nil {
 		t.Fatal(err)
 	}
@@ -47,7 +47,7 @@ func TestAPassOverATargetThatCannotBeReadIsABackfill(t *testing.T) {
 	}
 }
 
-func TestBackfillPassesKeepToTheirShare(t *testing.T) {
+func TestResendDue_RespectsTimeShare(t *testing.T) {
 	ended := time.Now()
 	f := &record.Fill{Passes: record.Passes{Requested: &record.Request{}, Last: &record.Pass{Began: ended.Add(-time.Minute), Ended: ended}}}
 	f.Passes.Last.Checked = 1000
@@ -63,16 +63,16 @@ func TestBackfillPassesKeepToTheirShare(t *testing.T) {
 	}
 }
 
-func TestAdoptAllowsAQueryThatShrinksATargetInPlace(t *testing.T) {
-	w := newStoreWorld(t)
+func TestAdopt_AllowsQueryThatShrinksTargetInPlace(t *testing.T) {
+	w := newLeaderFixture(t)
 	w.newest("1", "redis")
 	adopt := api.SteerStore{Store: "search", Do: "adopt"}
 	if _, err := w.Steer(t.Context(), adopt); err == nil {
 		t.Error("got no error, want a refusal while nothing waits")
 	}
-	shrinks := record.Report{Process: "1", Definition: fileWith("redis, with less"), Shrinks: true}
-	w.hears(shrinks)
-	if _, err := w.Steer(t.Context(), adopt); err != nil || w.hears(shrinks).Record.Adopted != shrinks.Definition.Hash {
+	shrinks := record.Report{Process: "1", Definition: definitionWith("redis, with less"), Shrinks: true}
+	w.sendReport(shrinks)
+	if _, err := w.Steer(t.Context(), adopt); err != nil || w.sendReport(shrinks).Record.Adopted != shrinks.Definition.Hash {
 		t.Errorf("got %v, want the new query adopted", err)
 	}
 }

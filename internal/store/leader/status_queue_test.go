@@ -10,7 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-func TestAQueueIsWarnedOfDeletesThatItMayHaveMissed(t *testing.T) {
+func TestStatus_WarnsQueueOfMissedDeletes(t *testing.T) {
 	began := time.Date(2026, 11, 21, 10, 30, 0, 0, time.UTC)
 	gap, elsewhere := []api.Repair{{Pipeline: "shop", Table: "public.t"}}, []api.Repair{{Pipeline: "shop", Table: "public.other"}}
 	for name, test := range map[string]struct {
@@ -27,7 +27,7 @@ func TestAQueueIsWarnedOfDeletesThatItMayHaveMissed(t *testing.T) {
 		"a store that sweeps": {why: "of a loss", repairs: gap},
 	} {
 		f := &record.Fill{Name: "20261121-103000", Why: test.why, Definition: record.Definition{Pipeline: "shop", Table: "public.t", Queue: test.queue}}
-		got := unseenDeletes(f, test.repairs, began.Add(test.after))
+		got := missedDeletesWarning(f, test.repairs, began.Add(test.after))
 		if (len(got) == 0) != (test.want == "") || !strings.Contains(fmt.Sprint(got), test.want) {
 			t.Errorf("%s: got %v, want %q", name, got, test.want)
 		}

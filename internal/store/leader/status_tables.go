@@ -10,8 +10,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// showTables adds the tables of the newest fill's query to the status of a store, which already has its lag.
-func (s *Leader) showTables(one *api.Store, known *record.Record) {
+// addTableStatus adds the tables of the newest fill's query to a store's status, whose lag is
+// already set.
+func (s *Leader) addTableStatus(one *api.Store, known *record.Record) {
 	f := known.Newest()
 	if f == nil || f.Trace == nil || f.Followed == "" {
 		return
@@ -27,22 +28,22 @@ func (s *Leader) showTables(one *api.Store, known *record.Record) {
 			shown.Mode = api.TableReconciled
 		}
 		if f == known.Served && one.State != api.StoreWaiting && one.BehindSeconds >= 0 {
-			shown.DelaySeconds = new(d.of(&t, f.Trace.Tables[i].Lookups).Seconds())
+			shown.DelaySeconds = new(d.forTable(&t, f.Trace.Tables[i].Lookups).Seconds())
 		}
 		one.Tables = append(one.Tables, shown)
 	}
 }
 
-// delays holds the measurements that the delay of a table consists of.
+// delays holds the measurements that make up a table's delay.
 type delays struct {
 	lag    time.Duration // of the store
-	queued time.Duration // the age of the pipeline's oldest lookup or request for a pass
+	queued time.Duration // the age of the pipeline's oldest pending lookup or pass request
 	fill   *record.Fill
 	now    time.Time
 }
 
-// of returns how long a change of a table may have been waiting.
-func (d *delays) of(t *dependency.Table, lookups []source.Lookup) time.Duration {
+// forTable returns how long a change to a table may have been waiting.
+func (d *delays) forTable(t *dependency.Table, lookups []source.Lookup) time.Duration {
 	if t.Reason == "" && !slices.ContainsFunc(lookups, func(l source.Lookup) bool { return !l.Direct }) {
 		return d.lag
 	}

@@ -9,13 +9,13 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestTheDelayOfATableCountsOnlyWhatItsChangesWaitFor(t *testing.T) {
+func TestTableDelay_CountsOnlyRelevantWaits(t *testing.T) {
 	var known record.Record
 	began := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
-	known.Want(fileWith("query"), began)
+	known.Want(definitionWith("query"), began)
 	now, request := began.Add(time.Hour), &record.Request{Why: "a change"}
 	last := &record.Pass{Began: now.Add(-30 * time.Second)}
-	reconciled, unseen := dependency.Table{Reason: "no link"}, dependency.Table{Reason: "a materialized view", Unseen: true}
+	awaitPass, unseen := dependency.Table{Reason: "no link"}, dependency.Table{Reason: "a materialized view", Unseen: true}
 	for _, test := range []struct {
 		name    string
 		table   dependency.Table
@@ -25,16 +25,16 @@ func TestTheDelayOfATableCountsOnlyWhatItsChangesWaitFor(t *testing.T) {
 	}{
 		{name: "a child", lookups: []source.Lookup{{Direct: true}}, passes: record.Passes{Requested: request, Last: last}, want: 1},
 		{name: "a parent", lookups: []source.Lookup{{Direct: true}, {}}, want: 3},
-		{name: "no pass is pending", table: reconciled, passes: record.Passes{Last: last}, want: 3},
-		{name: "a pass is requested", table: reconciled, passes: record.Passes{Requested: request, Last: last}, want: 30},
-		{name: "a pass runs", table: reconciled, passes: record.Passes{Current: &record.Pass{Request: *request}, Last: last}, want: 30},
+		{name: "no pass is pending", table: awaitPass, passes: record.Passes{Last: last}, want: 3},
+		{name: "a pass is requested", table: awaitPass, passes: record.Passes{Requested: request, Last: last}, want: 30},
+		{name: "a pass runs", table: awaitPass, passes: record.Passes{Current: &record.Pass{Request: *request}, Last: last}, want: 30},
 		{name: "regular passes", table: unseen, passes: record.Passes{Regular: "a view", Last: last}, want: 30},
 		{name: "no pass since the fill", table: unseen, passes: record.Passes{Regular: "a view"}, want: 3600},
 	} {
 		f := known.Newest()
 		f.Passes = test.passes
 		d := delays{lag: time.Second, queued: 2 * time.Second, fill: f, now: now}
-		if got := d.of(&test.table, test.lookups).Seconds(); got != test.want {
+		if got := d.forTable(&test.table, test.lookups).Seconds(); got != test.want {
 			t.Errorf("%s: got a delay of %g s, want %g s", test.name, got, test.want)
 		}
 	}
