@@ -97,7 +97,7 @@ versions: ## The tests of the Postgres source on each version from 14 to 18, and
 	@# From 17 on a physical slot, in the place of ours, is taken for that of a standby as well.
 	for v in 17 18; do DEVTEST_POSTGRES=$$v go test -count=1 ./source/postgres -skip '/a_physical_slot'; done
 	@# Elastic's test distribution lacks the token filters of the manual's settings file.
-	for v in 7.17 8.15 9.1; do export DEVTEST_ELASTICSEARCH=$$v; go test -count=1 ./internal/store/opensearch -skip TestTheSettingsFileOfTheManualWorks; \
+	for v in 7.17 8.15 9.1; do export DEVTEST_ELASTICSEARCH=$$v; go test -count=1 ./internal/store/opensearch -skip TestSettings_ExampleInManualWorks; \
 		go test -count=1 -timeout 20m ./e2e -run '^Test(Store_ManagesIndexLifecycle|Store_InitialLoad|Stores_MatchQuery|Upgrade_StoresMatchQuery)/^postgres$$'; done
 
 short: ## The unit tests only: no servers, seconds

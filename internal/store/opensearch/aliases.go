@@ -16,19 +16,22 @@ import (
 // aliases holds the definitions (filter, routing, is_write_index) of aliases by name.
 type aliases map[string]map[string]any
 
-// aliasesKey is the key of an aliasPlan in _meta. It is apart from the mark, which earlier releases rewrite as a whole.
+// aliasesKey is the key of an aliasPlan in _meta. It is separate from the mark's key, which earlier
+// releases overwrite as a whole.
 const aliasesKey = "kafkasync_aliases"
 
-// aliasPlan holds the aliases that an index gets when it is served. On an index that is still filling, they would show every hit twice.
+// aliasPlan holds the aliases that an index gets when it is served. On an index that is still
+// loading, those aliases would return every hit twice.
 type aliasPlan struct {
 	Aliases aliases `json:"aliases"` // from the settings file and from index templates
-	// Unchecked is set until Create has taken the aliases of index templates off the index.
+	// Unchecked is set until Create has removed the aliases of index templates from the index.
 	Unchecked bool `json:"unchecked,omitempty"`
 }
 
 func (i *indexInfo) plan() aliasPlan {
 	var plan aliasPlan
-	_ = json.Unmarshal(i.Mappings.Meta[aliasesKey], &plan) // an index of an earlier release has none
+	// An index of an earlier release has none.
+	_ = json.Unmarshal(i.Mappings.Meta[aliasesKey], &plan)
 	if plan.Aliases == nil {
 		plan.Aliases = aliases{}
 	}
@@ -56,7 +59,8 @@ func (x *Index) updateAliases(ctx context.Context, actions []aliasAction) error 
 	return x.client.send(ctx, http.MethodPost, "/_aliases", map[string]any{"actions": actions}, nil)
 }
 
-// deferTemplateAliases moves the aliases that index templates have put on a new index into its plan.
+// deferTemplateAliases moves the aliases that index templates have put on a new index into its
+// plan.
 func (x *Index) deferTemplateAliases(ctx context.Context, fill string) error {
 	index, err := x.describeFill(ctx, fill)
 	if err != nil {
@@ -88,7 +92,7 @@ func (x *Index) deferTemplateAliases(ctx context.Context, fill string) error {
 	return x.putMeta(ctx, index, aliasesKey, plan)
 }
 
-// served returns the indexes that a search finds.
+// served returns the indexes that the store's alias resolves to.
 func (x *Index) served(ctx context.Context) ([]*indexInfo, error) {
 	all, err := x.describe(ctx, x.alias)
 	if errors.Is(err, store.ErrLost) {
@@ -97,10 +101,11 @@ func (x *Index) served(ctx context.Context) ([]*indexInfo, error) {
 	return all, err
 }
 
-// Serve implements store.Switch. All aliases of the indexes that it replaces move to the new index in the same request.
+// Serve implements store.Switch. All aliases of the indexes that it replaces move to the new index
+// in the same request.
 func (x *Index) Serve(ctx context.Context, fill string, adopt bool) error {
-	x.switching.Lock()
-	defer x.switching.Unlock()
+	x.aliasMu.Lock()
+	defer x.aliasMu.Unlock()
 	own, err := x.describeFill(ctx, fill)
 	if err != nil {
 		return err
@@ -111,16 +116,16 @@ func (x *Index) Serve(ctx context.Context, fill string, adopt bool) error {
 	}
 	wanted := own.plan().Aliases
 	var actions []aliasAction
-	for _, former := range served {
-		if former.name == own.name {
+	for _, previous := range served {
+		if previous.name == own.name {
 			continue
 		}
 		if !adopt {
-			if err := x.mayReplace(former, own.name); err != nil {
+			if err := x.checkReplace(previous, own.name); err != nil {
 				return err
 			}
 		}
-		actions = append(actions, x.takeAliases(former, wanted)...)
+		actions = append(actions, x.takeAliases(previous, wanted)...)
 	}
 	if err := x.Refresh(ctx, fill); err != nil {
 		return err
@@ -128,20 +133,20 @@ func (x *Index) Serve(ctx context.Context, fill string, adopt bool) error {
 	return x.updateAliases(ctx, append(x.missingAliases(own, wanted), actions...))
 }
 
-// mayReplace returns an error if only an operator may take searches away from an index.
-func (x *Index) mayReplace(former *indexInfo, own string) error {
+// checkReplace returns an error if moving the alias away from an index needs an operator's consent.
+func (x *Index) checkReplace(previous *indexInfo, own string) error {
 	const complete = "the new index is complete, but "
 	var what, effect string
 	switch {
-	case former.isOurs() && former.name < own:
+	case previous.isOurs() && previous.name < own:
 		return nil
-	case former.isOurs(): // this process was frozen, or the clocks of the nodes were wrong once
-		what = fmt.Sprintf("the alias already points to the index %s, which is newer than %s", former.name, own)
-	case former.name == x.alias:
-		what, effect = fmt.Sprintf(complete+"the name %s is taken by an index that kafkasync did not create", former.name),
+	case previous.isOurs(): // this process was frozen, or a node's clock was wrong
+		what = fmt.Sprintf("the alias already points to the index %s, which is newer than %s", previous.name, own)
+	case previous.name == x.alias:
+		what, effect = fmt.Sprintf(complete+"the name %s is taken by an index that kafkasync did not create", previous.name),
 			" (this deletes the existing index)"
 	default:
-		what = fmt.Sprintf(complete+"the alias %s points to %s, which kafkasync did not create", x.alias, former.name)
+		what = fmt.Sprintf(complete+"the alias %s points to %s, which kafkasync did not create", x.alias, previous.name)
 		effect = " (the existing index is kept)"
 	}
 	return &kafkasync.Fault{
@@ -151,22 +156,23 @@ func (x *Index) mayReplace(former *indexInfo, own string) error {
 	}
 }
 
-// takeAliases returns the actions that take the aliases off an index, and adds those that were made by hand to wanted. An alias from
-// a settings file or an index template is not inherited: the new index has its own plan, from which the alias may have been removed.
-func (x *Index) takeAliases(former *indexInfo, wanted aliases) (actions []aliasAction) {
-	planned := former.plan().Aliases
-	for _, name := range slices.Sorted(maps.Keys(former.Aliases)) {
-		if name == former.name+writeSuffix {
+// takeAliases returns the actions that remove the aliases from an index, and adds the manually
+// created aliases to wanted. An alias from a settings file or an index template is not inherited:
+// the new index has its own plan, from which the alias may have been removed.
+func (x *Index) takeAliases(previous *indexInfo, wanted aliases) (actions []aliasAction) {
+	planned := previous.plan().Aliases
+	for _, name := range slices.Sorted(maps.Keys(previous.Aliases)) {
+		if name == previous.name+writeSuffix {
 			continue
 		}
-		actions = append(actions, removeAlias(former.name, name))
+		actions = append(actions, removeAlias(previous.name, name))
 		_, wasPlanned := planned[name]
 		if _, isWanted := wanted[name]; !wasPlanned && !isWanted {
-			wanted[name] = former.Aliases[name]
+			wanted[name] = previous.Aliases[name]
 		}
 	}
-	if former.name == x.alias { // an index and an alias cannot share a name
-		return []aliasAction{{"remove_index": {"index": former.name}}}
+	if previous.name == x.alias { // an index and an alias cannot share a name
+		return []aliasAction{{"remove_index": {"index": previous.name}}}
 	}
 	return actions
 }
@@ -183,11 +189,13 @@ func (x *Index) missingAliases(index *indexInfo, wanted aliases) (actions []alia
 	return actions
 }
 
-// Watch implements store.Switch. It restores deleted aliases. It does not move the store's alias back from another index, because an
-// operator may have moved it on purpose, as a rollback.
+// Watch implements store.Switch. It restores deleted aliases. It does not move the store's alias
+// back from another index, because an operator may have moved it on purpose, as a rollback.
 func (x *Index) Watch(ctx context.Context, fill, next string) error {
-	x.switching.Lock() // or Serve could move the alias between the read and the restore, which would put it on two indexes
-	defer x.switching.Unlock()
+	// Without the lock, Serve could move the alias between the read and the restore, which would
+	// put the alias on two indexes.
+	x.aliasMu.Lock()
+	defer x.aliasMu.Unlock()
 	served, err := x.served(ctx)
 	if err != nil {
 		return err
@@ -197,10 +205,10 @@ func (x *Index) Watch(ctx context.Context, fill, next string) error {
 		switch index.name {
 		case x.indexOf(fill):
 			own = index
-		case x.indexOf(next): // the record does not know of Serve yet
+		case x.indexOf(next): // Serve has run, but the record does not show it yet
 			return nil
 		default:
-			return x.diverted(index.name, x.indexOf(fill))
+			return x.aliasMovedError(index.name, x.indexOf(fill))
 		}
 	}
 	if own == nil {
@@ -214,7 +222,7 @@ func (x *Index) Watch(ctx context.Context, fill, next string) error {
 	return nil
 }
 
-func (x *Index) diverted(other, own string) error {
+func (x *Index) aliasMovedError(other, own string) error {
 	request := fmt.Sprintf("DELETE /%s/_alias/%s", other, x.alias)
 	what := fmt.Sprintf("the alias %s points to the index %s, but the store writes to the index %s", x.alias, other, own)
 	if other == x.alias {
@@ -229,7 +237,7 @@ func (x *Index) diverted(other, own string) error {
 	}
 }
 
-// Remove implements store.Switch. It refuses to delete the index that is searched.
+// Remove implements store.Switch. It refuses to delete the served index.
 func (x *Index) Remove(ctx context.Context, fill string) error {
 	served, err := x.served(ctx)
 	if err != nil {

@@ -1,7 +1,8 @@
-// Package opensearch keeps the documents of a store in OpenSearch or Elasticsearch. It uses only requests that both engines support.
+// Package opensearch keeps the documents of a store in OpenSearch or Elasticsearch. It uses only
+// requests that both engines support.
 //
-// Each fill (an initial load or a reindex) has its own index. The index name begins with the name of the alias that applications
-// search.
+// Each fill (an initial load or a reindex) has its own index. The index name begins with the name
+// of the alias that applications search.
 package opensearch
 
 import (
@@ -26,22 +27,24 @@ import (
 type Config struct {
 	URL      string // https://search:9200
 	Index    string // the alias through which the documents are searched
-	Settings string // path of a JSON file with settings and mappings; "": none
+	Settings string // JSON file with settings and mappings; optional
 	Username string
 	Password string `json:"-"`
-	APIKey   string `json:"-"` // of Elasticsearch, encoded, in place of a username
-	CA       string // path of a file with the certificates that are trusted beside those of the system; "": none
+	APIKey   string `json:"-"` // Elasticsearch's encoded API key; replaces Username
+	CA       string // file with additional trusted CA certificates; optional
 
-	AWSRegion string // sign requests with AWS IAM credentials for this region; "": do not
+	AWSRegion string // if set, requests are signed with AWS IAM credentials
 
-	// Columns returns the columns of the store's query, from which the mapping is derived. nil: the engine guesses all types.
+	// Columns returns the columns of the store's query, from which the mapping is derived. nil: the
+	// engine guesses all types.
 	Columns func(ctx context.Context) ([]source.ResultColumn, error) `json:"-"`
 }
 
 const (
-	// requestTimeout bounds a request. An engine that is overloaded may need long for a bulk.
+	// requestTimeout bounds a request. An overloaded engine may take a long time for a bulk
+	// request.
 	requestTimeout = time.Minute
-	// connectTimeout is shorter, so that an unreachable engine is not taken for a slow one.
+	// connectTimeout is shorter, so that an unreachable engine is not mistaken for a slow one.
 	connectTimeout = 15 * time.Second
 )
 
@@ -60,9 +63,10 @@ func newClient(cfg Config) (*client, error) {
 	transport := &http.Transport{
 		Proxy: http.ProxyFromEnvironment, TLSClientConfig: trusted, MaxIdleConnsPerHost: 8, IdleConnTimeout: time.Minute,
 		DialContext: (&net.Dialer{Timeout: connectTimeout}).DialContext, TLSHandshakeTimeout: connectTimeout,
-		DisableCompression: true, // the answers are small, and the engine's time is better spent on documents
+		DisableCompression: true, // responses are small; save the engine's CPU
 	}
-	// After a 301 or 302, net/http repeats a PUT as a GET, and the answer to that reads as "the index was deleted".
+	// After a 301 or 302, net/http repeats a PUT as a GET, whose response would look like a deleted
+	// index.
 	noRedirect := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	c := &client{cfg: cfg, http: &http.Client{Transport: transport, CheckRedirect: noRedirect}}
 	if cfg.AWSRegion != "" {
@@ -77,8 +81,8 @@ func newClient(cfg Config) (*client, error) {
 	return c, nil
 }
 
-// send sends a request, and reads the answer into result if that is not nil. body is nil, JSON as bytes, or a value to be encoded. The error
-// for an index that does not exist is store.ErrLost.
+// send sends a request, and decodes the response into result unless result is nil. body is nil,
+// JSON as bytes, or a value to encode. The error for a missing index is store.ErrLost.
 func (c *client) send(ctx context.Context, method, path string, body, result any) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, requestTimeout, errTimeout)
 	defer cancel()
@@ -120,7 +124,8 @@ func (c *client) request(ctx context.Context, method, path string, body any) (*h
 	}
 	request, err := http.NewRequestWithContext(ctx, method, strings.TrimRight(c.cfg.URL, "/")+path, bytes.NewReader(text))
 	if err != nil {
-		return nil, errors.New("the url of the search engine is invalid") // err has the URL, which may hold a password
+		// Omit err: it contains the URL, which may contain a password.
+		return nil, errors.New("the url of the search engine is invalid")
 	}
 	if len(text) > 0 {
 		request.Header.Set("Content-Type", "application/json")

@@ -46,24 +46,24 @@ func (c *cause) text() string {
 func (c *cause) has(kind string) bool { return c != nil && (c.Type == kind || c.CausedBy.has(kind)) }
 
 // failure is an error response of the engine.
-type failure struct {
+type engineError struct {
 	status int
 	cause  cause
 }
 
-func (f *failure) Error() string {
+func (f *engineError) Error() string {
 	return fmt.Sprintf("%d %s", f.status, cmp.Or(f.cause.text(), http.StatusText(f.status)))
 }
 
-// isKind reports whether the engine has refused a request with this type of error.
-func isKind(err error, kind string) bool {
-	f, ok := errors.AsType[*failure](err)
+// hasErrorType reports whether the engine has rejected a request with this type of error.
+func hasErrorType(err error, kind string) bool {
+	f, ok := errors.AsType[*engineError](err)
 	return ok && f.cause.Type == kind
 }
 
 // statusOf returns the HTTP status of an error response; 0 for any other error.
 func statusOf(err error) int {
-	if f, ok := errors.AsType[*failure](err); ok {
+	if f, ok := errors.AsType[*engineError](err); ok {
 		return f.status
 	}
 	return 0
@@ -74,7 +74,7 @@ func isTimeout(err error) bool {
 	return errors.Is(err, errTimeout) || statusOf(err) == http.StatusGatewayTimeout
 }
 
-// transportFault explains a request that got no complete response. ctx is that of the request.
+// transportFault explains a request that got no complete response. ctx is the request's context.
 func transportFault(ctx context.Context, host string, err error) error {
 	if failed, ok := errors.AsType[*url.Error](err); ok {
 		err = failed.Err // the rest is the URL, which may hold a password
@@ -93,18 +93,19 @@ func transportFault(ctx context.Context, host string, err error) error {
 	return fault
 }
 
-// responseError explains a response whose status is no success.
+// responseError explains a response with an error or redirect status.
 func (c *client) responseError(doing string, response *http.Response, body []byte) error {
-	var said struct {
+	var parsed struct {
 		Error   cause  `json:"error"`
 		Message string `json:"message"` // from AWS, for a request that does not reach the engine
 	}
-	_ = json.Unmarshal(body, &said) // a proxy answers in its own way, and then the status is all that is known
-	if c.iam != nil && said.Error.Reason == "" {
+	// A proxy's response may have any format, and then only the status is known.
+	_ = json.Unmarshal(body, &parsed)
+	if c.iam != nil && parsed.Error.Reason == "" {
 		// For a wrong signature, the following lines repeat the request with its session token.
-		said.Error.Reason, _, _ = strings.Cut(said.Message, "\n")
+		parsed.Error.Reason, _, _ = strings.Cut(parsed.Message, "\n")
 	}
-	f := &failure{response.StatusCode, said.Error}
+	f := &engineError{response.StatusCode, parsed.Error}
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: doing, Err: f, Fix: c.advice(f)}
 	switch {
 	case f.cause.Type == indexNotFound:
@@ -114,7 +115,8 @@ func (c *client) responseError(doing string, response *http.Response, body []byt
 	case f.status < http.StatusBadRequest:
 		fault.Fix = "redirects are not followed: set the store's url to the engine's own address"
 		if to, err := response.Location(); err == nil {
-			fault.Fix += fmt.Sprintf("; this redirect leads to %s://%s", to.Scheme, to.Host) // the rest may hold a token
+			// The rest may hold a token.
+			fault.Fix += fmt.Sprintf("; this redirect leads to %s://%s", to.Scheme, to.Host)
 		}
 	case fault.Fix == "":
 		return fmt.Errorf("%s: %w", doing, f)
@@ -122,11 +124,13 @@ func (c *client) responseError(doing string, response *http.Response, body []byt
 	return fault
 }
 
-// indexBlock matches the reason of an error from an index.blocks setting, with the index and the id of the block.
+// indexBlock matches the reason of an error caused by an index.blocks setting, and captures the
+// index and the block's id.
 var indexBlock = regexp.MustCompile(`^index \[(.+?)\] blocked by: \[FORBIDDEN/(5|7|8|9|12)/`)
 
-// advice returns what an operator can do about an error of a request or of a bulk item; "" if that is not known.
-func (c *client) advice(f *failure) string {
+// advice returns what an operator can do about an error of a request or of a bulk item; "" if that
+// is not known.
+func (c *client) advice(f *engineError) string {
 	index, block := cmp.Or(f.cause.Index, c.cfg.Index+"-*"), indexBlock.FindStringSubmatch(f.cause.Reason)
 	switch blocked := f.cause.Type == clusterBlock; {
 	case f.cause.Type == indexClosed, blocked && strings.Contains(f.cause.Reason, "index closed"):

@@ -19,10 +19,10 @@ import (
 // maxFractionFields keeps the trial document below the engine's limit of 1,000 fields.
 const maxFractionFields = 100
 
-// numbers holds the numbers that sample documents have in one field.
-type numbers struct {
+// numberSamples summarizes the numbers that sample documents have in one field.
+type numberSamples struct {
 	fraction json.Number // an example; "" if there is none
-	integer  bool        // one has no decimal point, so the engine would guess long from it
+	integer  bool        // some value has no decimal point, so the engine may guess long
 }
 
 // CheckFractions returns a warning for each field inside a JSON column that has fractions in the
@@ -44,14 +44,14 @@ func (x *Index) CheckFractions(ctx context.Context, documents [][]byte) ([]kafka
 	if at := slices.IndexFunc(indexes, (*indexInfo).isOurs); at >= 0 {
 		return truncated(indexes[at], "the index maps", fields), nil
 	}
-	trial, err := x.guess(ctx, fields)
+	trial, err := x.probeMapping(ctx, fields)
 	if err != nil {
 		return nil, err
 	}
 	return truncated(trial, "the new index may map", fields), nil
 }
 
-func truncated(index *indexInfo, subject string, fields map[string]numbers) (found []kafkasync.Finding) {
+func truncated(index *indexInfo, subject string, fields map[string]numberSamples) (found []kafkasync.Finding) {
 	for _, path := range slices.Sorted(maps.Keys(fields)) {
 		field := fieldInfo{Properties: index.Mappings.Properties}
 		for name := range strings.SplitSeq(path, ".") {
@@ -72,8 +72,8 @@ func truncated(index *indexInfo, subject string, fields map[string]numbers) (fou
 
 // fractionFields returns the fields with fractions, by their path. CheckMapping covers the columns
 // whose type has fractions.
-func fractionFields(documents [][]byte, columns []source.ResultColumn) map[string]numbers {
-	all := map[string]numbers{}
+func fractionFields(documents [][]byte, columns []source.ResultColumn) map[string]numberSamples {
+	all := map[string]numberSamples{}
 	for _, body := range documents {
 		document, _ := objectOf(body) // nil where the query returns none
 		for _, c := range columns {
@@ -82,7 +82,7 @@ func fractionFields(documents [][]byte, columns []source.ResultColumn) map[strin
 			}
 		}
 	}
-	fields := map[string]numbers{}
+	fields := map[string]numberSamples{}
 	for _, path := range slices.Sorted(maps.Keys(all)) {
 		if all[path].fraction != "" && len(fields) < maxFractionFields {
 			fields[path] = all[path]
@@ -91,7 +91,7 @@ func fractionFields(documents [][]byte, columns []source.ResultColumn) map[strin
 	return fields
 }
 
-func collectNumbers(all map[string]numbers, path string, value any) {
+func collectNumbers(all map[string]numberSamples, path string, value any) {
 	switch v := value.(type) {
 	case map[string]any:
 		for name, inner := range v {
@@ -113,7 +113,7 @@ func collectNumbers(all map[string]numbers, path string, value any) {
 
 // guess returns the mapping of a temporary index whose first document has an integer wherever the
 // sample has one. Only the engine knows the effect of its index templates.
-func (x *Index) guess(ctx context.Context, fields map[string]numbers) (index *indexInfo, err error) {
+func (x *Index) probeMapping(ctx context.Context, fields map[string]numberSamples) (index *indexInfo, err error) {
 	document := map[string]any{}
 	for path, n := range fields {
 		object, names := document, strings.Split(path, ".")

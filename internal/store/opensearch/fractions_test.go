@@ -9,7 +9,7 @@ import (
 func TestCheckFractions_ReportsIntegerFieldsInsideJSON(t *testing.T) {
 	const first, second = `{"price":1,"data":{"kg":1,"sizes":[{"cm":2}],"count":1,"ratio":0.5}}`,
 		`{"price":1.5,"data":{"kg":2.5,"sizes":[{"cm":2.5}],"count":2.0,"ratio":1.5}}`
-	reports := func(e engine, when string, want ...string) {
+	reports := func(e indexFixture, when string, want ...string) {
 		t.Helper()
 		found, err := e.CheckFractions(t.Context(), [][]byte{[]byte(first), nil, []byte(second)})
 		must(t, err)
@@ -23,7 +23,7 @@ func TestCheckFractions_ReportsIntegerFieldsInsideJSON(t *testing.T) {
 	}
 	e := open(t, "").typed(t, "")
 	reports(e, "before the first index", "data.kg", "data.sizes.cm")
-	if left := e.ask(t, "GET", "ALIAS-*", ""); left != "{}" {
+	if left := e.rawRequest(t, "GET", "ALIAS-*", ""); left != "{}" {
 		t.Errorf("got %s, want no temporary index left", left)
 	}
 	// This is the fix that the finding prints.
@@ -31,7 +31,7 @@ func TestCheckFractions_ReportsIntegerFieldsInsideJSON(t *testing.T) {
 	reports(mapped, "with a mapping", "data.sizes.cm")
 	mapped.serve(t, "1", first, second)
 	reports(mapped, "in the live index", "data.sizes.cm")
-	mapped.counts(t, "ALIAS", `{"range": {"data.kg": {"gt": 2.2}}}`, 1)
+	mapped.requireCount(t, "ALIAS", `{"range": {"data.kg": {"gt": 2.2}}}`, 1)
 	e.serve(t, "2", second)
 	reports(e, "after a fraction came first")
 }

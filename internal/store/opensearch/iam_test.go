@@ -10,7 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack/devaws"
 )
 
-func TestRequestsAreSignedWithRenewedCredentials(t *testing.T) {
+func TestIAM_SignsWithRenewedCredentials(t *testing.T) {
 	account := devaws.NewAccount(t, 2*time.Minute) // about to expire, so renewed
 	account.Setenv(t)
 	server := httptest.NewServer(account.OpenSearch(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))

@@ -24,14 +24,14 @@ type Index struct {
 	store    string
 	settings []byte // see Settings
 
-	bulkSize  atomic.Int64              // documents in a bulk request, at most
+	bulkSize  atomic.Int64              // the current limit of documents per bulk request
 	docValues atomic.Pointer[docValues] // of the fill that was read last
 	anyShard  atomic.Bool               // the engine rejects preference=_primary
-	marking   sync.Mutex                // held while _meta is read in order to change it, or Claim could lower the mark
-	switching sync.Mutex                // held while aliases are read in order to change them
+	metaMu    sync.Mutex                // serializes _meta updates, or Claim could lower the mark
+	aliasMu   sync.Mutex                // serializes alias updates
 }
 
-// New reads the files of the configuration; it connects to nothing. name is that of the store.
+// New reads the files that the config names, without connecting. name is the store's name.
 func New(cfg Config, name string) (*Index, error) {
 	c, err := newClient(cfg)
 	if err != nil {
@@ -55,8 +55,8 @@ func (x *Index) indexOf(fill string) string { return x.alias + "-" + fill }
 
 const writeSuffix = "-write"
 
-// writeAlias returns the name under which a fill is written to. If its index was deleted, a write to the name of that would make a new one
-// with guessed settings, and nobody would notice.
+// writeAlias returns the alias through which a fill is written. After the index was deleted, a
+// write to the index name would silently recreate the index with guessed settings.
 func (x *Index) writeAlias(fill string) string { return x.indexOf(fill) + writeSuffix }
 
 func pathOf(name, rest string) string { return "/" + url.PathEscape(name) + rest }
@@ -66,7 +66,7 @@ func quote(text string) []byte {
 	return quoted
 }
 
-// meta is what the mapping of an index keeps for kafkasync, under that name in its _meta.
+// meta is the value of the key kafkasync in an index's _meta.
 type meta struct {
 	Mark int64 `json:"mark"`
 }
@@ -91,7 +91,7 @@ func (x *Index) Create(ctx context.Context, fill string, owner store.Owner) erro
 	child(mappings, "_meta")[aliasesKey] = plan
 	body["aliases"] = aliases{x.writeAlias(fill): {}}
 	switch err := x.createIndex(ctx, fill, body); {
-	case isKind(err, "resource_already_exists_exception"):
+	case hasErrorType(err, "resource_already_exists_exception"):
 		if err := x.requireOwner(ctx, fill, owner); err != nil {
 			return err
 		}
@@ -99,14 +99,15 @@ func (x *Index) Create(ctx context.Context, fill string, owner store.Owner) erro
 	case err == nil:
 		return x.deferTemplateAliases(ctx, fill)
 	case statusOf(err) == http.StatusBadRequest:
-		return x.notCreated(err)
+		return x.createError(err)
 	default:
 		return err
 	}
 }
 
-// createIndex adds gc_deletes, unless the user sets it or the engine forbids it, as Elastic Serverless does. For so long the version of a
-// deleted document keeps an older write from bringing the document back. The default is a minute.
+// createIndex adds gc_deletes, unless the user sets it or the engine forbids it, as Elastic
+// Serverless does. gc_deletes is how long the version of a deleted document keeps an older write
+// from resurrecting the document. The engine's default is a minute.
 func (x *Index) createIndex(ctx context.Context, fill string, body map[string]any) error {
 	const gcDeletes = "index.gc_deletes"
 	path := pathOf(x.indexOf(fill), "")
@@ -121,8 +122,8 @@ func (x *Index) createIndex(ctx context.Context, fill string, body map[string]an
 	return x.client.send(ctx, http.MethodPut, path, body, nil)
 }
 
-func (x *Index) notCreated(err error) error {
-	answer, _ := errors.AsType[*failure](err)
+func (x *Index) createError(err error) error {
+	answer, _ := errors.AsType[*engineError](err)
 	fault := &kafkasync.Fault{
 		Class: kafkasync.Wait, What: "the search engine cannot create an index for " + x.alias, Err: answer,
 		Fix: "fix the error that the engine reports; if the error is about settings or mappings, correct the store's settings file",
@@ -133,7 +134,8 @@ func (x *Index) notCreated(err error) error {
 	return fault
 }
 
-// UsableName returns a name for the alias whose indexes match none of Elasticsearch's built-in templates for data streams.
+// UsableName returns a name for the alias whose indexes match none of Elasticsearch's built-in
+// templates for data streams.
 func UsableName(name string) string {
 	first, _, _ := strings.Cut(name, "-")
 	if slices.Contains([]string{"logs", "metrics", "synthetics", "traces"}, first) {
@@ -162,7 +164,7 @@ type fieldInfo struct {
 
 func (i *indexInfo) isOurs() bool { return i.Mappings.Meta["kafkasync"] != nil }
 
-// describe returns the indexes that a name stands for, sorted by name.
+// describe returns the indexes that a name resolves to, sorted by name.
 func (x *Index) describe(ctx context.Context, name string) ([]*indexInfo, error) {
 	var answer map[string]indexInfo
 	if err := x.client.send(ctx, http.MethodGet, pathOf(name, ""), nil, &answer); err != nil {
@@ -189,7 +191,8 @@ func (x *Index) describeFill(ctx context.Context, fill string) (*indexInfo, erro
 	return all[0], nil
 }
 
-// putMeta sets one key of _meta. The engine replaces _meta as a whole, so the other keys are sent as they were read.
+// putMeta sets one key of _meta. The engine replaces _meta as a whole, so the other keys are sent
+// as they were read.
 func (x *Index) putMeta(ctx context.Context, index *indexInfo, key string, value any) error {
 	all := map[string]any{}
 	for other, kept := range index.Mappings.Meta {
@@ -201,8 +204,8 @@ func (x *Index) putMeta(ctx context.Context, index *indexInfo, key string, value
 
 // Mark implements store.Marker.
 func (x *Index) Mark(ctx context.Context, fill string, least, next int64) error {
-	x.marking.Lock()
-	defer x.marking.Unlock()
+	x.metaMu.Lock()
+	defer x.metaMu.Unlock()
 	index, err := x.describeFill(ctx, fill)
 	if err != nil {
 		return err
@@ -225,7 +228,7 @@ func (x *Index) delete(ctx context.Context, fill string) error {
 	return err
 }
 
-// Try implements store.Writer, with an index that it deletes again.
+// Try implements store.Writer, using a temporary index.
 func (x *Index) Try(ctx context.Context, doc store.Document) (err error) {
 	if u, err := url.Parse(x.client.cfg.URL); err == nil && strings.Contains(strings.ToLower(u.Hostname()), ".aoss.amazonaws.") {
 		return &kafkasync.Fault{
@@ -241,8 +244,8 @@ func (x *Index) Try(ctx context.Context, doc store.Document) (err error) {
 	if err := x.Create(ctx, fill, store.Owner{}); err != nil {
 		return err
 	}
-	refused, err := x.Write(ctx, fill, []store.Document{doc})
-	if why := refused[doc.ID]; why != nil {
+	rejections, err := x.Write(ctx, fill, []store.Document{doc})
+	if why := rejections[doc.ID]; why != nil {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "the search engine rejects the document " + doc.ID, Err: why,
 			Fix: "change the query or the index mapping so that the field types match",

@@ -25,15 +25,15 @@ import (
 
 func TestMain(m *testing.M) { devtest.Main(m) }
 
-// engine is an alias of its own on the shared server.
-type engine struct {
+// indexFixture is a unique alias on the shared server.
+type indexFixture struct {
 	*opensearch.Index
 	url, alias string
 }
 
-func open(t *testing.T, settings string) engine {
+func open(t *testing.T, settings string) indexFixture {
 	t.Helper()
-	e := engine{url: devtest.OpenSearch(t).URL(), alias: strings.ToLower(devtest.Topic(t))}
+	e := indexFixture{url: devtest.OpenSearch(t).URL(), alias: strings.ToLower(devtest.Topic(t))}
 	e.Index = indexAt(t, opensearch.Config{URL: e.url, Index: e.alias}, settings)
 	return e
 }
@@ -56,7 +56,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func says(t *testing.T, err error, parts ...string) {
+func requireContains(t *testing.T, err error, parts ...string) {
 	t.Helper()
 	for _, part := range parts {
 		if err == nil || !strings.Contains(err.Error(), part) {
@@ -66,7 +66,7 @@ func says(t *testing.T, err error, parts ...string) {
 }
 
 // ask sends a request as another program would.
-func (e engine) ask(t *testing.T, method, path, body string) string {
+func (e indexFixture) rawRequest(t *testing.T, method, path, body string) string {
 	t.Helper()
 	request, err := http.NewRequestWithContext(t.Context(), method, e.url+"/"+strings.ReplaceAll(path, "ALIAS", e.alias), strings.NewReader(strings.ReplaceAll(body, "ALIAS", e.alias)))
 	must(t, err)
@@ -82,7 +82,7 @@ func (e engine) ask(t *testing.T, method, path, body string) string {
 }
 
 // fill creates a fill with one document, whose ID is the name of the fill.
-func (e engine) fill(t *testing.T, name string) {
+func (e indexFixture) fill(t *testing.T, name string) {
 	t.Helper()
 	must(t, e.Create(t.Context(), name, store.Owner{}))
 	refused, err := e.Write(t.Context(), name, []store.Document{doc(name)})
@@ -94,7 +94,7 @@ func doc(id string) store.Document {
 }
 
 // finds checks which documents a search of the alias finds.
-func (e engine) finds(t *testing.T, want ...string) {
+func (e indexFixture) requireHits(t *testing.T, want ...string) {
 	t.Helper()
 	var answer struct {
 		Hits struct {
@@ -103,7 +103,7 @@ func (e engine) finds(t *testing.T, want ...string) {
 			}
 		}
 	}
-	must(t, json.Unmarshal([]byte(e.ask(t, "GET", "ALIAS/_search", "")), &answer))
+	must(t, json.Unmarshal([]byte(e.rawRequest(t, "GET", "ALIAS/_search", "")), &answer))
 	var got []string
 	for _, hit := range answer.Hits.Hits {
 		got = append(got, hit.ID)
@@ -114,85 +114,85 @@ func (e engine) finds(t *testing.T, want ...string) {
 }
 
 // follow sends the request that the fix of an error names.
-func (e engine) follow(t *testing.T, err error) {
+func (e indexFixture) applyFix(t *testing.T, err error) {
 	t.Helper()
 	request := regexp.MustCompile(`to fix: .*?(PUT|POST|DELETE) /([^ ,]+)( \{.*\})?`).FindStringSubmatch(fmt.Sprint(err))
 	if request == nil {
 		t.Fatalf("got %v, want a fix with a request", err)
 	}
-	e.ask(t, request[1], request[2], request[3])
+	e.rawRequest(t, request[1], request[2], request[3])
 }
 
-func TestItIsATarget(t *testing.T) {
+func TestTarget_Conformance(t *testing.T) {
 	tier.Set(t, tier.Smoke)
 	storetest.Run(t, func(t *testing.T) store.Target {
-		// The documents of the suite have fields of any type, which the engine is not to guess.
+		// The suite's documents have fields of any type, which the engine must not guess.
 		return open(t, `{"mappings": {"dynamic": false}}`).Target()
 	})
 }
 
-func TestADocumentThatIsRefusedHoldsUpNoOther(t *testing.T) {
+func TestWrite_RejectedDocumentDoesNotBlockOthers(t *testing.T) {
 	e := open(t, "\ufeff"+`{"mappings": {"properties": {"price": {"type": "integer"}}}}`)
 	must(t, e.Create(t.Context(), "1", store.Owner{}))
 	cheap, long := store.Document{ID: "2", Version: 2, Body: []byte(`{"price":"cheap"}`)}, strings.Repeat("x", 600)
 	refused, err := e.Write(t.Context(), "1", []store.Document{doc("1"), cheap, doc(long), doc(""), doc("3"), {ID: long + "y", Version: 2}})
 	must(t, err)
-	says(t, refused["2"], "price", "cheap")
-	says(t, refused[long], "600 bytes")
+	requireContains(t, refused["2"], "price", "cheap")
+	requireContains(t, refused[long], "600 bytes")
 	if len(refused) != 3 {
 		t.Errorf("got %v, want the wrong price, the long key and the empty one refused", refused)
 	}
 	must(t, e.Serve(t.Context(), "1", false))
-	e.finds(t, "1", "3")
-	says(t, e.Try(t.Context(), cheap), "rejects the document 2", "price")
-	if left := e.ask(t, "GET", "_cat/indices/ALIAS-trial*", ""); left != "" {
+	e.requireHits(t, "1", "3")
+	requireContains(t, e.Try(t.Context(), cheap), "rejects the document 2", "price")
+	if left := e.rawRequest(t, "GET", "_cat/indices/ALIAS-trial*", ""); left != "" {
 		t.Errorf("got the index %s, want none left by a try", left)
 	}
 }
 
-func TestTheAliasMovesOnlyToANewerFill(t *testing.T) {
+func TestServe_MovesAliasOnlyToNewerFill(t *testing.T) {
 	e := open(t, "")
 	e.fill(t, "1")
 	e.fill(t, "2")
 	must(t, e.Serve(t.Context(), "1", false))
-	e.finds(t, "1")
-	says(t, e.Remove(t.Context(), "1"), "the alias still points to")
+	e.requireHits(t, "1")
+	requireContains(t, e.Remove(t.Context(), "1"), "the alias still points to")
 	must(t, e.Serve(t.Context(), "2", false))
 	must(t, e.Serve(t.Context(), "2", false))
-	says(t, e.Serve(t.Context(), "1", false), "newer") // a process that was frozen
-	e.finds(t, "2")
+	requireContains(t, e.Serve(t.Context(), "1", false), "newer") // a process that was frozen
+	e.requireHits(t, "2")
 	must(t, e.Remove(t.Context(), "1"))
 	must(t, e.Remove(t.Context(), "1"))
 }
 
-func TestWhatSomebodyElseHasMadeIsReplacedOnlyByOrder(t *testing.T) {
+func TestServe_ReplacesForeignIndexOnlyWithAdopt(t *testing.T) {
 	for name, c := range map[string]struct{ index, settings, left string }{
 		"an index": {"ALIAS", "{}", ""},
 		"an alias": {"ALIAS_theirs", `{"aliases": {"ALIAS": {}}}`, "_theirs"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			e := open(t, "")
-			e.ask(t, "PUT", c.index, c.settings)
-			e.ask(t, "PUT", c.index+"/_doc/theirs?refresh=true", "{}")
+			e.rawRequest(t, "PUT", c.index, c.settings)
+			e.rawRequest(t, "PUT", c.index+"/_doc/theirs?refresh=true", "{}")
 			e.fill(t, "1")
-			says(t, e.Serve(t.Context(), "1", false), "kafkasync did not create", "kafkasync store adopt search")
-			e.finds(t, "theirs")
+			requireContains(t, e.Serve(t.Context(), "1", false), "kafkasync did not create", "kafkasync store adopt search")
+			e.requireHits(t, "theirs")
 			must(t, e.Serve(t.Context(), "1", true))
-			e.finds(t, "1")
+			e.requireHits(t, "1")
 			if c.left != "" {
-				e.ask(t, "GET", c.index+"/_doc/theirs", "")
+				e.rawRequest(t, "GET", c.index+"/_doc/theirs", "")
 			}
 		})
 	}
 }
 
-func TestADocumentThatSomebodyElseHasWrittenHasNoHash(t *testing.T) {
+func TestHashes_AreZeroForForeignDocuments(t *testing.T) {
 	e := open(t, `{"mappings": {"_meta": {"owner": "shop"}}}`)
 	e.fill(t, "1")
 	_, err := e.Write(t.Context(), "1", []store.Document{doc("edited")})
 	must(t, err)
-	e.ask(t, "POST", "ALIAS-1/_update/edited", `{"doc": {"name": "kettle"}}`)
-	e.ask(t, "PUT", "ALIAS-1/_doc/added", `{"name": "cup"}`)
+	e.rawRequest(t, "POST", "ALIAS-1/_update/edited", `{"doc": {"name": "kettle"}}`)
+	e.rawRequest(t, "PUT", "ALIAS-1/_doc/added", `{"name": "cup"}`)
 	ids := []string{"1", "edited", "added", "absent", ""}
 	stored, err := e.Versions(t.Context(), "1", ids) // before any refresh
 	if want := fmt.Sprint(map[string]store.Stored{"1": {Version: 10, Hash: store.Hash(doc("1").Body)}, "edited": {Version: 11}, "added": {Version: 1}}); err != nil || fmt.Sprint(stored) != want {
@@ -212,12 +212,12 @@ func TestADocumentThatSomebodyElseHasWrittenHasNoHash(t *testing.T) {
 		t.Errorf("got %q and %v as older than all of ours, want the one without a version", ids, err)
 	}
 	must(t, e.Mark(t.Context(), "1", 0, 1))
-	if mapping := e.ask(t, "GET", "ALIAS-1/_mapping", ""); !strings.Contains(mapping, `"owner":"shop"`) {
+	if mapping := e.rawRequest(t, "GET", "ALIAS-1/_mapping", ""); !strings.Contains(mapping, `"owner":"shop"`) {
 		t.Errorf("got %s, want the _meta of the settings beside the mark", mapping)
 	}
 }
 
-func TestHashesAreReadFromAnyIndex(t *testing.T) {
+func TestHashes_WorkWithAnyIndexSettings(t *testing.T) {
 	const released = `{"aliases": {"ALIAS-1-write": {}}, "mappings": {"_meta": {"kafkasync": {"mark": 0}}, "properties": {"kafkasync": {"properties": {
 		"v": {"type": "long", "doc_values": false}, "h": {"type": "keyword", "index": false, "doc_values": false}}}}}}`
 	for name, c := range map[string]struct{ existing, settings string }{
@@ -227,7 +227,7 @@ func TestHashesAreReadFromAnyIndex(t *testing.T) {
 	} {
 		e := open(t, c.settings)
 		if c.existing != "" {
-			e.ask(t, "PUT", "ALIAS-1", c.existing)
+			e.rawRequest(t, "PUT", "ALIAS-1", c.existing)
 		}
 		e.fill(t, "1")
 		must(t, e.Serve(t.Context(), "1", false))
@@ -241,7 +241,7 @@ func TestHashesAreReadFromAnyIndex(t *testing.T) {
 	}
 }
 
-func TestAnIndexThatTakesNothingRefusesNoDocument(t *testing.T) {
+func TestWrite_BlockedIndexFailsWithoutRejectingDocuments(t *testing.T) {
 	for name, block := range map[string][3]string{
 		"a full disk": {"PUT", "ALIAS-1/_settings", `{"index.blocks.read_only_allow_delete": true}`},
 		"read only":   {"PUT", "ALIAS-1/_settings", `{"index.blocks.write": true}`},
@@ -250,51 +250,51 @@ func TestAnIndexThatTakesNothingRefusesNoDocument(t *testing.T) {
 	} {
 		e := open(t, "")
 		e.fill(t, "1")
-		e.ask(t, block[0], block[1], block[2])
+		e.rawRequest(t, block[0], block[1], block[2])
 		refused, err := e.Write(t.Context(), "1", []store.Document{doc("2"), {ID: "1", Version: 11}})
 		if err == nil || errors.Is(err, store.ErrLost) || len(refused) > 0 {
 			t.Errorf("%s: got %v and the refusals %v, want an error after which the store waits", name, err, refused)
 		}
 		if name == "a full disk" {
-			says(t, err, "free some space")
+			requireContains(t, err, "free some space")
 			continue
 		}
-		e.follow(t, err)
+		e.applyFix(t, err)
 		e.fill(t, "1")
 	}
 }
 
-func TestAWriteToADeletedIndexMakesNoOther(t *testing.T) {
+func TestWrite_DoesNotRecreateDeletedIndex(t *testing.T) {
 	gone := store.Document{ID: "1", Version: 11}
 	for name, docs := range map[string][]store.Document{"a document": {doc("2")}, "a delete": {gone}, "both": {gone, doc("2")}} {
 		e := open(t, "")
 		e.fill(t, "1")
-		e.ask(t, "DELETE", "ALIAS-1", "")
+		e.rawRequest(t, "DELETE", "ALIAS-1", "")
 		if _, err := e.Write(t.Context(), "1", docs); !errors.Is(err, store.ErrLost) {
 			t.Errorf("%s: got %v, want %v", name, err, store.ErrLost)
 		}
-		if left := e.ask(t, "GET", "_cat/indices/ALIAS-*", ""); left != "" {
+		if left := e.rawRequest(t, "GET", "_cat/indices/ALIAS-*", ""); left != "" {
 			t.Errorf("%s: got the index %s, want none", name, left)
 		}
 	}
 }
 
-func TestWrongSettingsAreExplained(t *testing.T) {
-	says(t, open(t, `{"mappings": {"properties": {"price": {"type": "money"}}}}`).Create(t.Context(), "1", store.Owner{}), "money", "settings file")
+func TestSettings_ExplainsInvalidFile(t *testing.T) {
+	requireContains(t, open(t, `{"mappings": {"properties": {"price": {"type": "money"}}}}`).Create(t.Context(), "1", store.Owner{}), "money", "settings file")
 	path := filepath.Join(t.TempDir(), "settings.json")
 	for _, text := range []string{"", "[]", "null", `{"a": 1,}`, "{} {}"} {
 		must(t, os.WriteFile(path, []byte(text), 0o600))
 		_, err := opensearch.New(opensearch.Config{Index: "products", Settings: path}, "search")
-		says(t, err, path, "not a JSON object")
+		requireContains(t, err, path, "not a JSON object")
 	}
 	for want, text := range map[string]string{"line 3": "{\n\"a\": 1\n\"b\": 2}", "larger than 16 MiB": "{}" + strings.Repeat(" ", 16<<20)} {
 		must(t, os.WriteFile(path, []byte(text), 0o600))
 		_, err := opensearch.New(opensearch.Config{Index: "products", Settings: path}, "search")
-		says(t, err, path, want)
+		requireContains(t, err, path, want)
 	}
 }
 
-func TestFormattingTheSettingsChangesNothing(t *testing.T) {
+func TestSettings_IgnoresFormatting(t *testing.T) {
 	one := indexAt(t, opensearch.Config{}, `{"settings":{"a":1.0},"mappings":{"properties":{"on":{"type":"boolean"},"n":{"type":"long"}}}}`)
 	other := indexAt(t, opensearch.Config{}, "{\r\n\"mappings\": {\"properties\": {\"n\": {\"type\": \"long\"}, \"on\": {\"type\": \"boolean\"}}},\r\n\"settings\": {\"a\": 1.0}}\r\n")
 	if one.Settings() != other.Settings() || !slices.Equal(one.Booleans(), []string{"on"}) {
@@ -302,8 +302,8 @@ func TestFormattingTheSettingsChangesNothing(t *testing.T) {
 	}
 }
 
-// The server of the tests has no login and takes 100 MB. So these answers are scripted.
-func TestLoginsTLSAndLargeRequests(t *testing.T) {
+// The test server has no authentication and accepts 100 MB, so these responses are scripted.
+func TestClient_CredentialsTLSAndLargeRequests(t *testing.T) {
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		user, password, _ := r.BasicAuth()
 		switch {
@@ -325,9 +325,9 @@ func TestLoginsTLSAndLargeRequests(t *testing.T) {
 		return indexAt(t, cfg, "").Write(context.Background(), "1", docs)
 	}
 	_, err := write(opensearch.Config{})
-	says(t, err, "is not trusted", "set the store's ca to")
+	requireContains(t, err, "is not trusted", "set the store's ca to")
 	_, err = write(opensearch.Config{CA: ca, Username: "sync", Password: "wrong"})
-	says(t, err, "rejects the credentials", "missing authentication")
+	requireContains(t, err, "rejects the credentials", "missing authentication")
 	for _, login := range []opensearch.Config{{CA: ca, Username: "sync", Password: "secret"}, {CA: ca, APIKey: "a2V5"}} {
 		if refused, err := write(login); err != nil || len(refused) != 1 || refused["large"] == nil {
 			t.Errorf("got %v and the refusals %v, want only the large document refused", err, refused)

@@ -24,7 +24,8 @@ func (x *Index) columns(ctx context.Context) ([]source.ResultColumn, error) {
 	return columns, nil
 }
 
-// fieldMapping returns the mapping for a type of column; "" leaves the field to the engine. Text is mapped as the engine maps a string.
+// fieldMapping returns the mapping for a column type; "" leaves the field to the engine. Text gets
+// the engine's default mapping for strings.
 func fieldMapping(t source.Base) string {
 	switch t {
 	case source.TypeInt, source.TypeBigInt:
@@ -42,9 +43,10 @@ func fieldMapping(t source.Base) string {
 	}
 }
 
-// addDerived corrects the types that the engine would guess from a column's first value: long for the price 10, float for 9.90, date
-// for the text 2024-01-15, text for the date infinity. The corrections are dynamic templates and come last, so the user's properties,
-// dynamic templates and "dynamic": false all take precedence, also those of an index template.
+// addDerived corrects the types that the engine would guess from a column's first value: long for
+// the price 10, float for 9.90, date for the text 2024-01-15, text for the date infinity. The
+// corrections are dynamic templates and come last, so the user's properties, dynamic templates and
+// "dynamic": false all take precedence, even those of an index template.
 func addDerived(mappings map[string]any, columns []source.ResultColumn) {
 	templates, _ := mappings["dynamic_templates"].([]any)
 	for _, c := range columns {
@@ -88,7 +90,8 @@ func StarterSettings(columns []source.ResultColumn) string {
 	return "{\n  \"settings\": {},\n  \"mappings\": {\n    \"properties\": {" + strings.Join(lines, ",") + "\n    }\n  }\n}\n"
 }
 
-// CheckMapping implements store.Mapper. It looks at the index that searches use, if kafkasync has created that index.
+// CheckMapping implements store.Mapper. It looks at the index that searches use, if kafkasync has
+// created that index.
 func (x *Index) CheckMapping(ctx context.Context) ([]kafkasync.Finding, error) {
 	served, err := x.served(ctx)
 	if len(served) == 0 {
@@ -111,7 +114,8 @@ func (x *Index) CheckMapping(ctx context.Context) ([]kafkasync.Finding, error) {
 				continue
 			case (c.Type == source.TypeFloat || c.Type == source.TypeDecimal) && isInteger(mapped):
 				f.What, f.Why = f.What+"but the column can contain fractional values", "filters, sorting and aggregations ignore the fraction: for example, they treat 9.90 as 9"
-				if declared["type"] == mapped || index.hasDerived(c.Name) { // the user has chosen the type, so a reindex would keep it
+				// The user has chosen the type, so a reindex would keep it.
+				if declared["type"] == mapped || index.hasDerived(c.Name) {
 					f.Fix = `map the field as {"type": "double"} in the settings file; or cast the column to an integer in the query`
 				}
 			case c.Type == source.TypeText && mapped == "date" && declared == nil && !index.hasDerived(c.Name):

@@ -24,16 +24,17 @@ var columns = []source.ResultColumn{
 	{Name: "data"},
 }
 
-// typed returns the same alias as a store sees it whose query returns columns.
-func (e engine) typed(t *testing.T, settings string) engine {
+// typed returns the same alias, for a store whose query has typed columns.
+func (e indexFixture) typed(t *testing.T, settings string) indexFixture {
 	t.Helper()
 	describe := func(context.Context) ([]source.ResultColumn, error) { return columns, nil }
 	e.Index = indexAt(t, opensearch.Config{URL: e.url, Index: e.alias, Columns: describe}, settings)
 	return e
 }
 
-// serve creates and serves a fill, and returns the documents that it refuses. They are numbered from 0.
-func (e engine) serve(t *testing.T, fill string, bodies ...string) map[string]error {
+// serve creates and serves a fill, and returns the rejected documents. The documents are numbered
+// from 0.
+func (e indexFixture) serve(t *testing.T, fill string, bodies ...string) map[string]error {
 	t.Helper()
 	must(t, e.Create(t.Context(), fill, store.Owner{}))
 	var docs []store.Document
@@ -45,9 +46,9 @@ func (e engine) serve(t *testing.T, fill string, bodies ...string) map[string]er
 	return refused
 }
 
-func (e engine) counts(t *testing.T, name, query string, want int) {
+func (e indexFixture) requireCount(t *testing.T, name, query string, want int) {
 	t.Helper()
-	if got := e.ask(t, "POST", name+"/_count", `{"query": `+query+`}`); !strings.HasPrefix(got, fmt.Sprintf(`{"count":%d,`, want)) {
+	if got := e.rawRequest(t, "POST", name+"/_count", `{"query": `+query+`}`); !strings.HasPrefix(got, fmt.Sprintf(`{"count":%d,`, want)) {
 		t.Errorf("%s in %s: got %s, want %d", query, name, got, want)
 	}
 }
@@ -57,22 +58,22 @@ const (
 	ordinary   = `{"price":9.90,"weight":16777217.5,"code":"AB-12","day":"2026-11-21"}`
 )
 
-func TestTheFirstValueDoesNotDecideTheTypeOfAField(t *testing.T) {
+func TestMapping_UsesColumnTypeNotFirstValue(t *testing.T) {
 	for _, settings := range []string{"", opensearch.StarterSettings(columns)} {
 		e := open(t, "").typed(t, settings)
 		if refused := e.serve(t, "1", `{"day":"infinity"}`, misleading, ordinary); len(refused) != 1 || refused["0"] == nil {
 			t.Errorf("got the refusals %v, want only the date that the engine cannot hold", refused)
 		}
-		e.counts(t, "ALIAS", `{"range": {"price": {"gte": 9.5, "lte": 9.99}}}`, 1)
-		e.counts(t, "ALIAS", `{"range": {"weight": {"gt": 16777217.4, "lt": 16777217.6}}}`, 1)
-		e.counts(t, "ALIAS", `{"terms": {"code.keyword": ["2024-01-15", "AB-12"]}}`, 2)
+		e.requireCount(t, "ALIAS", `{"range": {"price": {"gte": 9.5, "lte": 9.99}}}`, 1)
+		e.requireCount(t, "ALIAS", `{"range": {"weight": {"gt": 16777217.4, "lt": 16777217.6}}}`, 1)
+		e.requireCount(t, "ALIAS", `{"terms": {"code.keyword": ["2024-01-15", "AB-12"]}}`, 2)
 		if settings == "" && e.Settings() != "{}" {
 			t.Errorf("got %s for the hash of the definition, want {} as in earlier releases", e.Settings())
 		}
 	}
 }
 
-func TestTheUsersMappingWinsOverTheDerivedOne(t *testing.T) {
+func TestMapping_UserMappingOverridesDerivedMapping(t *testing.T) {
 	const (
 		property = `{"mappings": {"properties": {"price": {"type": "float"}}}}`
 		dynamic  = `{"mappings": {"dynamic_templates": [{"numbers": {"match_mapping_type": "long", "mapping": {"type": "float"}}}]}}`
@@ -82,18 +83,18 @@ func TestTheUsersMappingWinsOverTheDerivedOne(t *testing.T) {
 	} {
 		e := open(t, "").typed(t, c.settings)
 		if c.template != "" {
-			e.ask(t, "PUT", "_index_template/ALIAS", `{"index_patterns": ["ALIAS-*"], "template": `+c.template+`}`)
+			e.rawRequest(t, "PUT", "_index_template/ALIAS", `{"index_patterns": ["ALIAS-*"], "template": `+c.template+`}`)
 		}
 		e.serve(t, "1", misleading)
-		got := regexp.MustCompile(`"type":"(\w+)"|$`).FindStringSubmatch(e.ask(t, "GET", "ALIAS/_mapping/field/price", ""))[1]
+		got := regexp.MustCompile(`"type":"(\w+)"|$`).FindStringSubmatch(e.rawRequest(t, "GET", "ALIAS/_mapping/field/price", ""))[1]
 		if got != c.want {
 			t.Errorf("settings %s, template %s: got the type %q, want %q", c.settings, c.template, got, c.want)
 		}
 	}
 }
 
-func TestAnIndexWithGuessedTypesIsReportedUntilItIsRebuilt(t *testing.T) {
-	warnings := func(e engine) (all []string) {
+func TestCheckMapping_WarnsOfGuessedTypesUntilReindex(t *testing.T) {
+	warnings := func(e indexFixture) (all []string) {
 		found, err := e.CheckMapping(t.Context())
 		must(t, err)
 		for _, f := range found {
@@ -118,29 +119,30 @@ func TestAnIndexWithGuessedTypesIsReportedUntilItIsRebuilt(t *testing.T) {
 	}
 }
 
-func TestTheResponseToGetIndexWorksAsASettingsFile(t *testing.T) {
+func TestSettings_AcceptsGetIndexResponse(t *testing.T) {
 	const settings = `{"settings": {"analysis": {"analyzer": {"default": {"tokenizer": "standard"}}}}, "mappings": {"properties": {"on": {"type": "boolean"}}}}`
 	original := open(t, "").typed(t, settings)
 	original.serve(t, "1", ordinary)
-	original.ask(t, "PUT", "ALIAS-1/_settings", `{"index.blocks.write": true}`)
+	original.rawRequest(t, "PUT", "ALIAS-1/_settings", `{"index.blocks.write": true}`)
 	for i, query := range []string{"", "?flat_settings=true"} {
-		e, fill := original.typed(t, original.ask(t, "GET", "ALIAS-1"+query, "")), strconv.Itoa(i+2)
+		e, fill := original.typed(t, original.rawRequest(t, "GET", "ALIAS-1"+query, "")), strconv.Itoa(i+2)
 		must(t, e.Try(t.Context(), doc("1")))
 		if refused := e.serve(t, fill, ordinary); len(refused) > 0 || !slices.Equal(e.Booleans(), []string{"on"}) {
 			t.Errorf("got the refusals %v and the booleans %q, want none and on", refused, e.Booleans())
 		}
-		e.counts(t, "ALIAS", `{"match": {"code": "AB"}}`, 1)
-		e.counts(t, "ALIAS", `{"match": {"code": "ab"}}`, 0) // the pasted analyzer does not fold case
-		e.counts(t, "ALIAS-1-write", `{"match_all": {}}`, 1)
+		e.requireCount(t, "ALIAS", `{"match": {"code": "AB"}}`, 1)
+		// The pasted analyzer does not fold case.
+		e.requireCount(t, "ALIAS", `{"match": {"code": "ab"}}`, 0)
+		e.requireCount(t, "ALIAS-1-write", `{"match_all": {}}`, 1)
 	}
 }
 
-func TestTheSettingsFileOfTheManualWorks(t *testing.T) {
+func TestSettings_ExampleInManualWorks(t *testing.T) {
 	page, err := os.ReadFile("../../../docs/store-opensearch.md")
 	must(t, err)
 	e := open(t, "")
 	example := regexp.MustCompile("(?s)```json\n(.*?)```").FindSubmatch(page)[1]
 	e = e.typed(t, strings.ReplaceAll(string(example), `"catalog"`, `"`+e.alias+`_catalog"`))
 	e.serve(t, "1", `{"name":"Red Sofas"}`)
-	e.counts(t, "ALIAS_catalog", `{"match": {"name": "couch"}}`, 1)
+	e.requireCount(t, "ALIAS_catalog", `{"match": {"name": "couch"}}`, 1)
 }

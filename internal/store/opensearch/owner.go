@@ -10,11 +10,12 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
-// ownerKey is the key of the store.Owner in _meta. It is apart from the mark, which earlier
-// releases rewrite as a whole.
+// ownerKey is the key of the store.Owner in _meta. It is separate from the mark's key, which
+// earlier releases overwrite as a whole.
 const ownerKey = "kafkasync_owner"
 
-// fillName tells the alias's own indexes from those of a longer alias, such as products-archive.
+// fillName distinguishes the alias's own indexes from those of a longer alias, such as
+// products-archive.
 var fillName = regexp.MustCompile(`^\d{8}-\d{6}$`)
 
 func (i *indexInfo) owner() (owner store.Owner) {
@@ -45,8 +46,8 @@ func (x *Index) Claims(ctx context.Context) ([]store.Claim, error) {
 
 // Claim implements store.Owners.
 func (x *Index) Claim(ctx context.Context, fill string, owner store.Owner) error {
-	x.marking.Lock()
-	defer x.marking.Unlock()
+	x.metaMu.Lock()
+	defer x.metaMu.Unlock()
 	index, err := x.describeFill(ctx, fill)
 	if err != nil || index.owner() != (store.Owner{}) {
 		return err
@@ -54,8 +55,8 @@ func (x *Index) Claim(ctx context.Context, fill string, owner store.Owner) error
 	return x.putMeta(ctx, index, ownerKey, owner)
 }
 
-// requireOwner returns store.ErrLost if another owner has created the fill's index. Fills are named
-// after the second in which they begin, so two installations that start together choose one name.
+// requireOwner returns store.ErrLost if another owner has created the fill's index. A fill is named
+// after its start time in seconds, so two installations that start together choose the same name.
 func (x *Index) requireOwner(ctx context.Context, fill string, owner store.Owner) error {
 	index, err := x.describeFill(ctx, fill)
 	if err == nil && index.owner().Conflicts(owner) {

@@ -13,7 +13,8 @@ func TestReads_RejectPartialResults(t *testing.T) {
 	for _, answer := range []string{
 		`{"timed_out":true,"_shards":{"total":4,"successful":4}}`,
 		`{"_shards":{"total":4,"successful":3,"failed":1}}`,
-		`{"_shards":{"total":4,"successful":1,"failed":0}}`, // unassigned shards need not count as failed
+		// Unassigned shards need not count as failed.
+		`{"_shards":{"total":4,"successful":1,"failed":0}}`,
 	} {
 		x := scripted(t, anyURL, func(context.Context, string) (int, string) { return http.StatusOK, answer })
 		x.docValues.Store(&docValues{"1", true})

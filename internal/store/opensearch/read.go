@@ -18,9 +18,9 @@ import (
 
 const (
 	// listed is how many IDs List returns at once.
-	listed = 1000
-	// scrollFor is how long the engine keeps a scroll open between two calls.
-	scrollFor = "10m"
+	scrollPageSize = 1000
+	// scrollKeepAlive is how long the engine keeps a scroll open between two calls.
+	scrollKeepAlive = "10m"
 	// clearTimeout bounds the clearing of a scroll, which also runs while the process shuts down.
 	clearTimeout = 2 * time.Second
 )
@@ -86,14 +86,16 @@ type hit struct {
 
 func (h *hit) stored() store.Stored { return storedOf(h.Version, h.Fields.V[0], h.Fields.H[0]) }
 
-// List implements store.Reader. It uses a scroll, which is the one way through a whole index that both engines have.
+// List implements store.Reader. It uses a scroll, the only way to page through a whole index that
+// both engines support.
 func (x *Index) List(ctx context.Context, fill string, below int64, after string) (ids []string, next string, err error) {
 	result := searchResult{Scroll: after}
 	if after == "" {
 		err = x.openScroll(ctx, fill, below, &result)
 	} else {
-		err = x.client.send(ctx, http.MethodPost, "/_search/scroll", map[string]string{"scroll": scrollFor, "scroll_id": after}, &result)
-		err = cmp.Or(err, result.requireComplete(x.indexOf(fill))) // a short page would pass for the last
+		err = x.client.send(ctx, http.MethodPost, "/_search/scroll", map[string]string{"scroll": scrollKeepAlive, "scroll_id": after}, &result)
+		// A partial page would look like the last.
+		err = cmp.Or(err, result.requireComplete(x.indexOf(fill)))
 	}
 	if err != nil {
 		x.EndList(ctx, result.Scroll)
@@ -102,7 +104,7 @@ func (x *Index) List(ctx context.Context, fill string, below int64, after string
 	for i := range result.Hits.Hits {
 		ids = append(ids, result.Hits.Hits[i].ID)
 	}
-	if len(ids) == listed {
+	if len(ids) == scrollPageSize {
 		return ids, result.Scroll, nil
 	}
 	x.EndList(ctx, result.Scroll)
@@ -115,22 +117,23 @@ func (x *Index) openScroll(ctx context.Context, fill string, below int64, result
 		return err
 	}
 	body := fmt.Appendf(nil, `{"size":%d,"_source":false,"sort":["_doc"],"query":{"bool":{"must_not":{"range":{"kafkasync.v":{"gte":%d}}}}}}`,
-		listed, below)
-	return x.search(ctx, fill, "/_search?allow_partial_search_results=false&scroll="+scrollFor, body, result)
+		scrollPageSize, below)
+	return x.search(ctx, fill, "/_search?allow_partial_search_results=false&scroll="+scrollKeepAlive, body, result)
 }
 
-// EndList implements store.ListEnder. A node has room for 500 scrolls, which all clients share.
+// EndList implements store.ListEnder. A node allows 500 open scrolls, which all clients share.
 func (x *Index) EndList(ctx context.Context, next string) {
 	if next == "" {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), clearTimeout)
 	defer cancel()
-	// If this fails, the scroll expires after scrollFor.
+	// If this fails, the scroll expires after scrollKeepAlive.
 	_ = x.client.send(ctx, http.MethodDelete, "/_search/scroll", map[string]string{"scroll_id": next}, nil)
 }
 
-// Hashes implements store.Reader. It reads doc values, which costs a fraction of reading _source, and so sees what a search sees.
+// Hashes implements store.Reader. It reads doc values, which is much cheaper than reading _source,
+// and therefore sees only refreshed writes.
 func (x *Index) Hashes(ctx context.Context, fill string, ids []string) (map[string]uint64, error) {
 	found, ok, err := x.searchDocValues(ctx, fill, ids, map[string]any{"_source": false})
 	hashes := make(map[string]uint64, len(ids))
@@ -147,7 +150,8 @@ func (x *Index) Hashes(ctx context.Context, fill string, ids []string) (map[stri
 	return hashes, err
 }
 
-// HashList implements store.HashLister. _id is a stored field, and reading it costs the engine twice as much as all the rest.
+// HashList implements store.HashLister. It omits _id, a stored field that costs the engine twice as
+// much to read as everything else.
 func (x *Index) HashList(ctx context.Context, fill string, ids []string) ([]store.Stored, error) {
 	found, _, err := x.searchDocValues(ctx, fill, ids, map[string]any{"stored_fields": "_none_"})
 	stored := make([]store.Stored, len(found))
@@ -157,7 +161,8 @@ func (x *Index) HashList(ctx context.Context, fill string, ids []string) ([]stor
 	return stored, err
 }
 
-// docValues remembers whether the index of a fill has doc values for the hash. The indexes of earlier releases have none.
+// docValues remembers whether the index of a fill has doc values for the hash. The indexes of
+// earlier releases have none.
 type docValues struct {
 	fill    string
 	present bool
@@ -177,18 +182,18 @@ func (x *Index) hasDocValues(ctx context.Context, fill string) (bool, error) {
 	return known.present, nil
 }
 
-// storedOf takes the engine's version of a document and the two values of its field kafkasync. Any write of another program raises the
-// engine's version above the one in the field.
+// storedOf combines the engine's version of a document with the two values in its kafkasync field.
+// A write by another program raises the engine's version above the version in that field.
 func storedOf(version, ours int64, hash string) store.Stored {
 	stored := store.Stored{Version: version}
 	if ours == version {
-		stored.Hash, _ = strconv.ParseUint(hash, hashBase, 64) // 0 if it is none of ours
+		stored.Hash, _ = strconv.ParseUint(hash, hashBase, 64) // 0 if kafkasync did not write it
 	}
 	return stored
 }
 
-// searchDocValues returns the versions and hashes of documents as of the last refresh. request says which stored fields the engine loads.
-// ok is false if the index does not support that search.
+// searchDocValues returns the versions and hashes of documents as of the last refresh. request says
+// which stored fields the engine loads. ok is false if the index does not support that search.
 func (x *Index) searchDocValues(ctx context.Context, fill string, ids []string, request map[string]any) (found []hit, ok bool, err error) {
 	if ids = slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return !isID(id) }); len(ids) == 0 {
 		return nil, true, nil
@@ -203,7 +208,8 @@ func (x *Index) searchDocValues(ctx context.Context, fill string, ids []string, 
 	var result searchResult
 	path := "/_search?allow_partial_search_results=false&filter_path=timed_out,_shards,hits.hits._id,hits.hits._version,hits.hits.fields"
 	switch err := x.search(ctx, fill, path, request, &result); {
-	case statusOf(err) == http.StatusBadRequest: // the user may have lowered index.max_result_window
+	case statusOf(err) == http.StatusBadRequest:
+		// The user may have lowered index.max_result_window.
 		return nil, false, nil
 	case err != nil:
 		return nil, false, err
@@ -256,7 +262,7 @@ func (x *Index) multiGet(ctx context.Context, fill string, ids []string, query s
 	return nil
 }
 
-// Count implements store.Reader. It counts what a search finds, so the documents since the engine's last refresh are missing.
+// Count implements store.Reader. It omits the documents written since the engine's last refresh.
 func (x *Index) Count(ctx context.Context, fill string) (int64, error) {
 	var result searchResult
 	err := x.search(ctx, fill, "/_count?filter_path=count,_shards", nil, &result)

@@ -19,10 +19,11 @@ import (
 	"github.com/kafkasync/kafkasync/internal/wait"
 )
 
-// script stands in for engines and failures that the test server cannot show. It gets each request as "METHOD URI BODY".
-type script func(ctx context.Context, request string) (status int, body string)
+// scriptedEngine simulates engines and failures that the test server cannot. It receives each
+// request as "METHOD URI BODY".
+type scriptedEngine func(ctx context.Context, request string) (status int, body string)
 
-func (s script) RoundTrip(r *http.Request) (*http.Response, error) {
+func (s scriptedEngine) RoundTrip(r *http.Request) (*http.Response, error) {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
 		return nil, err
@@ -40,7 +41,7 @@ func (s script) RoundTrip(r *http.Request) (*http.Response, error) {
 	return response, nil
 }
 
-func scripted(t *testing.T, url string, s script) *Index {
+func scripted(t *testing.T, url string, s scriptedEngine) *Index {
 	t.Helper()
 	x, err := New(Config{URL: url, Index: "p"}, "search")
 	if err != nil {
@@ -56,7 +57,7 @@ func contains(err error, want string) bool {
 	return (err != nil) == (want != "") && strings.Contains(fmt.Sprint(err), want)
 }
 
-func TestOnlyAVersionConflictCountsAsWrittenAndOnlyABadDocumentAsRefused(t *testing.T) {
+func TestBulk_ClassifiesItemErrors(t *testing.T) {
 	for name, c := range map[string]struct{ item, refused, err string }{
 		"a newer version": {item: `"index":{"_id":"7","status":409,"error":{"type":"version_conflict_engine_exception"}}`},
 		"a model that is not deployed": {
@@ -93,7 +94,7 @@ func TestOnlyAVersionConflictCountsAsWrittenAndOnlyABadDocumentAsRefused(t *test
 	}
 }
 
-func TestTheBulkSizeFollowsTheSpeedOfTheEngine(t *testing.T) {
+func TestWrite_AdaptsBulkSizeToEngineSpeed(t *testing.T) {
 	for _, proxyTimeout := range []time.Duration{time.Hour, 30 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			perDocument, written, largest := 400*time.Millisecond, 0, 0
@@ -127,7 +128,7 @@ func TestTheBulkSizeFollowsTheSpeedOfTheEngine(t *testing.T) {
 	}
 }
 
-func TestARedirectIsNotFollowed(t *testing.T) {
+func TestClient_DoesNotFollowRedirects(t *testing.T) {
 	requests := 0
 	err := scripted(t, anyURL, func(context.Context, string) (int, string) {
 		if requests++; requests > 1 {
@@ -140,7 +141,7 @@ func TestARedirectIsNotFollowed(t *testing.T) {
 	}
 }
 
-func TestElasticServerlessGetsAnIndexWithoutGCDeletes(t *testing.T) {
+func TestCreate_OmitsGCDeletesOnElasticServerless(t *testing.T) {
 	created := false
 	err := scripted(t, anyURL, func(_ context.Context, request string) (int, string) {
 		if strings.Contains(request, "gc_deletes") {
@@ -154,7 +155,7 @@ func TestElasticServerlessGetsAnIndexWithoutGCDeletes(t *testing.T) {
 	}
 }
 
-func TestOpenSearchServerlessIsRefusedWithoutARequest(t *testing.T) {
+func TestTry_RejectsOpenSearchServerlessWithoutRequest(t *testing.T) {
 	err := scripted(t, "https://abc.eu-west-1.aoss.amazonaws.com", func(context.Context, string) (int, string) {
 		t.Error("got a request, want none")
 		return http.StatusForbidden, ""
@@ -164,7 +165,7 @@ func TestOpenSearchServerlessIsRefusedWithoutARequest(t *testing.T) {
 	}
 }
 
-func TestErrorsOfOtherInstallationsHaveAFix(t *testing.T) {
+func TestErrors_HaveFixForOtherDeployments(t *testing.T) {
 	for fix, c := range map[string]struct {
 		status int
 		reason string
@@ -184,8 +185,8 @@ func TestErrorsOfOtherInstallationsHaveAFix(t *testing.T) {
 	}
 }
 
-func TestAListingReadsThePrimariesWhereItCanAndLeavesNoScrollOpen(t *testing.T) {
-	page := `{"_scroll_id":"s","hits":{"hits":[` + string(bytes.Repeat([]byte(`{"_id":"1"},`), listed-1)) + `{"_id":"1"}]}}`
+func TestList_PrefersPrimariesAndClearsScroll(t *testing.T) {
+	page := `{"_scroll_id":"s","hits":{"hits":[` + string(bytes.Repeat([]byte(`{"_id":"1"},`), scrollPageSize-1)) + `{"_id":"1"}]}}`
 	for _, failing := range []string{"/_bulk", "POST /_search/scroll"} {
 		for _, elasticsearch := range []bool{false, true} {
 			open, primary := 0, false

@@ -14,10 +14,12 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// maxSettingsBytes leaves room for inline synonyms. The engine keeps the settings in its cluster state, on every node.
+// maxSettingsBytes leaves room for inline synonyms. The engine keeps the settings in its cluster
+// state, on every node.
 const maxSettingsBytes = 16 << 20
 
-// readSettings returns the settings file without whitespace and with sorted keys, so that formatting the file starts no reindex.
+// readSettings returns the settings file without whitespace and with sorted keys, so that
+// formatting the file starts no reindex.
 func readSettings(cfg Config) ([]byte, error) {
 	if cfg.Settings == "" {
 		return []byte("{}"), nil
@@ -48,7 +50,8 @@ func readSettings(cfg Config) ([]byte, error) {
 	return json.Marshal(settings)
 }
 
-// objectOf reads a JSON object, with its numbers as they are written. Editors on Windows put a byte order mark before it.
+// objectOf decodes a JSON object, and preserves its numbers exactly. It skips the byte order mark
+// that Windows editors add.
 func objectOf(text []byte) (map[string]any, error) {
 	text = bytes.TrimPrefix(text, []byte("\ufeff"))
 	object, d := map[string]any{}, json.NewDecoder(bytes.NewReader(text))
@@ -66,7 +69,7 @@ func objectOf(text []byte) (map[string]any, error) {
 	return object, nil
 }
 
-// child returns the object under a key, which it adds if it is missing.
+// child returns the object under a key, and creates the object if it is missing.
 func child(of map[string]any, key string) map[string]any {
 	inner, ok := of[key].(map[string]any)
 	if !ok {
@@ -76,13 +79,15 @@ func child(of map[string]any, key string) map[string]any {
 	return inner
 }
 
-// Settings returns the settings file in its normal form. It is part of the definition's hash, so it holds nothing that is derived.
+// Settings returns the normalized settings file. It is part of the definition's hash, so it
+// contains nothing derived.
 func (x *Index) Settings() string { return string(x.settings) }
 
-// userBody returns a copy of the settings file as the body of a create index request. The file may be the response to GET /index,
-// which wraps the body in the name of the index, and includes what the engine and kafkasync have added to that index.
+// userBody returns a copy of the settings file as the body of a create index request. The file may
+// be the response to GET /index, which wraps the body in the name of the index, and includes what
+// the engine and kafkasync have added to that index.
 func (x *Index) userBody() map[string]any {
-	body, _ := objectOf(x.settings) // readSettings has made the text
+	body, _ := objectOf(x.settings) // readSettings has validated it
 	for key, value := range body {
 		if inner, ok := value.(map[string]any); ok && len(body) == 1 && !isSection(key) && slices.ContainsFunc(slices.Collect(maps.Keys(inner)), isSection) {
 			body = inner
@@ -103,7 +108,8 @@ func (x *Index) userBody() map[string]any {
 
 func isSection(key string) bool { return key == "settings" || key == "mappings" || key == "aliases" }
 
-// dropGenerated removes the settings that describe one existing index. Keys may be nested or dotted, with or without "index.".
+// dropGenerated removes the settings that describe one existing index. Keys may be nested or
+// dotted, with or without "index.".
 func dropGenerated(settings map[string]any, path string) {
 	generated := []string{
 		"uuid", "history.uuid", "creation_date", "creation_date_string", "provided_name", "version", "resize", "shrink", "blocks",
@@ -119,7 +125,8 @@ func dropGenerated(settings map[string]any, path string) {
 	}
 }
 
-// Booleans returns the fields that the settings file maps as boolean. MySQL and MariaDB have only numbers for them, which the engine refuses.
+// Booleans returns the fields that the settings file maps as boolean. MySQL and MariaDB return
+// booleans as numbers, which the engine rejects.
 func (x *Index) Booleans() (names []string) {
 	for name, field := range child(child(x.userBody(), "mappings"), "properties") {
 		if field, ok := field.(map[string]any); ok && field["type"] == "boolean" {

@@ -17,7 +17,8 @@ import (
 )
 
 const (
-	// maxIDBytes is the engine's limit for an ID. A longer ID, or an empty one, fails the whole bulk request.
+	// maxIDBytes is the engine's limit for an ID. A longer ID, or an empty one, fails the whole
+	// bulk request.
 	maxIDBytes = 512
 	// maxBulkSize is the number of documents in a bulk request, until one times out.
 	maxBulkSize = 10_000
@@ -25,33 +26,35 @@ const (
 
 func isID(id string) bool { return id != "" && len(id) <= maxIDBytes }
 
-// Write implements store.Writer. The bulk size is halved after a timeout and doubled after a fast request: an ingest pipeline that
-// computes embeddings may index only a few documents a second.
+// Write implements store.Writer. The bulk size is halved after a timeout and doubled after a fast
+// request: an ingest pipeline that computes embeddings may index only a few documents a second.
 func (x *Index) Write(ctx context.Context, fill string, docs []store.Document) (map[string]error, error) {
-	refused := map[string]error{}
+	rejections := map[string]error{}
 	for len(docs) > 0 {
 		limit, began := x.bulkSize.Load(), time.Now()
 		n := min(int64(len(docs)), limit)
-		switch err := x.write(ctx, fill, docs[:n], refused); {
+		switch err := x.write(ctx, fill, docs[:n], rejections); {
 		case isTimeout(err):
 			x.bulkSize.CompareAndSwap(limit, max(n/2, 1))
-			return refused, err // the store loads the documents again, so no retry writes a body that is many timeouts old
+			// Let the store reload the documents, so that no retry writes a body that is several
+			// timeouts old.
+			return rejections, err
 		case err != nil:
-			return refused, err
+			return rejections, err
 		case n == limit && time.Since(began) < requestTimeout/4:
 			x.bulkSize.CompareAndSwap(limit, min(2*limit, maxBulkSize))
 		}
 		docs = docs[n:]
 	}
-	return refused, nil
+	return rejections, nil
 }
 
-// write sends one bulk request, or smaller ones if the engine finds it too large.
-func (x *Index) write(ctx context.Context, fill string, docs []store.Document, refused map[string]error) error {
-	const lines = 160 // the bytes that a document takes beside its ID and its body
+// write sends one bulk request, and splits it if the engine rejects it as too large.
+func (x *Index) write(ctx context.Context, fill string, docs []store.Document, rejections map[string]error) error {
+	const overhead = 160 // bytes per document, besides its ID and its body
 	size := 0
 	for i := range docs {
-		size += lines + len(docs[i].ID) + len(docs[i].Body)
+		size += overhead + len(docs[i].ID) + len(docs[i].Body)
 	}
 	body := make([]byte, 0, size)
 	for i := range docs {
@@ -59,28 +62,28 @@ func (x *Index) write(ctx context.Context, fill string, docs []store.Document, r
 		case isID(doc.ID):
 			body = appendDocument(body, doc)
 		case doc.Body != nil:
-			refused[doc.ID] = fmt.Errorf("the document's id is %d bytes long, "+
+			rejections[doc.ID] = fmt.Errorf("the document's id is %d bytes long, "+
 				"but the search engine accepts only 1 to %d bytes", len(doc.ID), maxIDBytes)
 		}
 	}
 	if len(body) == 0 {
 		return nil
 	}
-	err := x.bulk(ctx, fill, body, refused)
+	err := x.bulk(ctx, fill, body, rejections)
 	if err == nil && len(docs) > 1 {
-		return x.retryAlone(ctx, fill, docs, refused)
+		return x.retryAlone(ctx, fill, docs, rejections)
 	}
 	if statusOf(err) != http.StatusRequestEntityTooLarge {
 		return err
 	}
 	if len(docs) == 1 {
-		refused[docs[0].ID] = fmt.Errorf("the document has %d bytes, which is too large for the search engine", len(docs[0].Body))
+		rejections[docs[0].ID] = fmt.Errorf("the document has %d bytes, which is too large for the search engine", len(docs[0].Body))
 		return nil
 	}
-	if err := x.write(ctx, fill, docs[:len(docs)/2], refused); err != nil {
+	if err := x.write(ctx, fill, docs[:len(docs)/2], rejections); err != nil {
 		return err
 	}
-	return x.write(ctx, fill, docs[len(docs)/2:], refused)
+	return x.write(ctx, fill, docs[len(docs)/2:], rejections)
 }
 
 // modelError is a rejection by a remote model. OpenSearch reports an overloaded model and a bad
@@ -88,13 +91,13 @@ func (x *Index) write(ctx context.Context, fill string, docs []store.Document, r
 type modelError struct{ error }
 
 // retryAlone resends each document that a remote model has rejected as part of a bulk request.
-func (x *Index) retryAlone(ctx context.Context, fill string, docs []store.Document, refused map[string]error) error {
+func (x *Index) retryAlone(ctx context.Context, fill string, docs []store.Document, rejections map[string]error) error {
 	for i := range docs {
-		if _, ok := errors.AsType[modelError](refused[docs[i].ID]); !ok {
+		if _, ok := errors.AsType[modelError](rejections[docs[i].ID]); !ok {
 			continue
 		}
-		delete(refused, docs[i].ID)
-		if err := x.write(ctx, fill, docs[i:i+1], refused); err != nil {
+		delete(rejections, docs[i].ID)
+		if err := x.write(ctx, fill, docs[i:i+1], rejections); err != nil {
 			return err
 		}
 	}
@@ -130,15 +133,15 @@ type bulkItem struct {
 	Error  cause  `json:"error"`
 }
 
-// bulk sends one request, and adds the documents that the engine rejects to refused.
-func (x *Index) bulk(ctx context.Context, fill string, body []byte, refused map[string]error) error {
+// bulk sends one request, and adds the documents that the engine rejects to rejections.
+func (x *Index) bulk(ctx context.Context, fill string, body []byte, rejections map[string]error) error {
 	const bulk = "/_bulk?require_alias=true&filter_path=errors,items.*._id,items.*.status,items.*.error,items.delete._index"
 	alias := x.writeAlias(fill)
 	var answer json.RawMessage
 	if err := x.client.send(ctx, http.MethodPost, pathOf(alias, bulk), body, &answer); err != nil {
 		return err
 	}
-	// Decoding the items would take as long as making the documents.
+	// Fast path: decoding the items would take as long as building the documents.
 	if bytes.HasPrefix(answer, []byte(`{"errors":false`)) && !bytes.Contains(answer, []byte(`"_index":"`+alias+`"`)) {
 		return nil
 	}
@@ -151,16 +154,17 @@ func (x *Index) bulk(ctx context.Context, fill string, body []byte, refused map[
 	var failed error
 	for _, actions := range all.Items {
 		for _, item := range actions {
-			// require_alias does not apply to deletes: if the alias is gone, the engine creates an index of its name for the tombstones.
-			// A failed item names the alias too, because Elasticsearch then echoes the name of the request.
+			// require_alias does not apply to deletes: if the alias is gone, the engine creates an
+			// index of that name for the tombstones. A failed item also names the alias, because
+			// Elasticsearch then echoes the name in the request.
 			if item.Index == alias && item.Error.Type == "" {
 				return cmp.Or(x.client.send(ctx, http.MethodDelete, pathOf(alias, ""), nil, nil), store.ErrLost)
 			}
 			switch rejected := item.rejected(); {
 			case rejected && item.Error.has("status_exception"):
-				refused[item.ID] = modelError{errors.New(item.Error.text())}
+				rejections[item.ID] = modelError{errors.New(item.Error.text())}
 			case rejected:
-				refused[item.ID] = errors.New(item.Error.text())
+				rejections[item.ID] = errors.New(item.Error.text())
 			case failed == nil:
 				failed = x.itemError(fill, &item)
 			}
@@ -169,15 +173,18 @@ func (x *Index) bulk(ctx context.Context, fill string, body []byte, refused map[
 	return failed
 }
 
-// rejected reports whether the document itself is the reason for the error, so that a retry would fail again.
+// rejected reports whether the document itself is the reason for the error, so that a retry would
+// fail again.
 func (i *bulkItem) rejected() bool {
 	return i.Error.has("fail_processor_exception") || // status 500
 		i.Status == http.StatusBadRequest && i.Error.Type != "" && i.Error.Type != indexClosed &&
-			!strings.HasPrefix(i.Error.Reason, "Model not ready") // OpenSearch, for a model that is not deployed
+			// OpenSearch, for a model that is not deployed.
+			!strings.HasPrefix(i.Error.Reason, "Model not ready")
 }
 
-// itemError returns nil if the document is written, or the index has a newer version. Status 409 alone does not say that:
-// Elasticsearch also sends it while an inference model is not deployed.
+// itemError returns nil if the document is written, or the index has a newer version. Status 409
+// alone does not prove that: Elasticsearch also returns 409 while an inference model is not
+// deployed.
 func (x *Index) itemError(fill string, item *bulkItem) error {
 	switch item.Error.Type {
 	case "", "version_conflict_engine_exception":
@@ -185,7 +192,7 @@ func (x *Index) itemError(fill string, item *bulkItem) error {
 	case indexNotFound:
 		return store.ErrLost
 	}
-	f := &failure{item.Status, item.Error}
+	f := &engineError{item.Status, item.Error}
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("the search engine cannot write the document %q to %s", item.ID, x.indexOf(fill)), Err: f,
 		Fix: cmp.Or(x.client.advice(f), "see the engine's log; if the error is from an ingest pipeline or its model, "+
@@ -193,7 +200,8 @@ func (x *Index) itemError(fill string, item *bulkItem) error {
 	}
 }
 
-// DeleteOlder implements store.Writer. Each document is deleted with the version, so that no older write brings it back.
+// DeleteOlder implements store.Writer. Each delete carries the version, so that no older write
+// resurrects the document.
 func (x *Index) DeleteOlder(ctx context.Context, fill string, version int64) error {
 	for after := ""; ; {
 		ids, next, err := x.List(ctx, fill, version, after)

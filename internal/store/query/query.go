@@ -1,4 +1,5 @@
-// Package query turns the dependencies of a store's query into the findings of `kafkasync check`. It is independent of the database.
+// Package query turns the dependencies of a store's query into the findings of `kafkasync check`.
+// It is independent of the database.
 package query
 
 import (
@@ -16,8 +17,9 @@ import (
 // largeTable is the number of rows above which a table must not be scanned for one document.
 const largeTable = 10_000
 
-// Findings lists each table of a query as traced or reconciled, and what would make the store faster. With an error the store must not
-// load documents, because that would harm the database.
+// Findings lists each table of a query as traced or reconciled, with advice that would make the
+// store faster. If a finding is an error, the store must not load documents, because that would
+// harm the database.
 func Findings(rules *route.Router, q source.Query, trace *source.Trace) []kafkasync.Finding {
 	var found []kafkasync.Finding
 	add := func(id string, severity kafkasync.Severity, what, why, fix string) {
@@ -77,7 +79,8 @@ const Misplaced = "S11"
 // ForeignRows is the id of the finding about rows of a query that the store's table lacks.
 const ForeignRows = "S17"
 
-// scanFix returns what keeps a load from scanning a table. key is the number of key columns.
+// scanFix returns the fix for a query that scans a table to load one document. key is the number of
+// key columns.
 func scanFix(q source.Query, d *source.Dependency, key int) string {
 	var index string
 	for _, a := range d.Advice {
@@ -88,18 +91,19 @@ func scanFix(q source.Query, d *source.Dependency, key int) string {
 	if index != "" {
 		return index
 	}
-	// /*ids*/ leaves the result unchanged only where each row belongs to the one document whose key it holds.
+	// /*ids*/ leaves the result unchanged only where each row belongs to the one document whose key
+	// it holds.
 	at := slices.IndexFunc(d.Lookups, func(l source.Lookup) bool { return l.Direct })
 	if at < 0 || d.Untraced != "" || len(d.Lookups) > 1 || d.Table == q.Table {
 		return "rewrite the query so that it can use an index to find a document's rows in " + d.Table +
 			", for example with a correlated subquery or a LATERAL join; or precompute that part of the query in a materialized view or a table"
 	}
 	columns := strings.Join(d.Lookups[at].Inputs, ", ")
-	place := columns + " IN (42 /*ids*/)"
+	condition := columns + " IN (42 /*ids*/)"
 	if key > 1 {
-		place = "(" + columns + ") IN ((" + strings.Repeat("42, ", key-1) + "42) /*ids*/)"
+		condition = "(" + columns + ") IN ((" + strings.Repeat("42, ", key-1) + "42) /*ids*/)"
 	}
-	fix := "add WHERE " + place + " to the part of the query that reads " + d.Table +
+	fix := "add WHERE " + condition + " to the part of the query that reads " + d.Table +
 		"; 42 is a sample key, which kafkasync replaces with the keys of the documents to load"
 	if strings.Contains(q.SQL, "/*ids*/") {
 		fix += "; if the query already has that clause, ANALYZE the table"

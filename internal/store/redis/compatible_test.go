@@ -13,21 +13,21 @@ import (
 )
 
 // around is a hook that wraps each command, to make Redis behave like a compatible server.
-type around func(cmd goredis.Cmder, run func() error) error
+type commandHook func(cmd goredis.Cmder, run func() error) error
 
-func (around) DialHook(next goredis.DialHook) goredis.DialHook { return next }
+func (commandHook) DialHook(next goredis.DialHook) goredis.DialHook { return next }
 
-func (around) ProcessPipelineHook(next goredis.ProcessPipelineHook) goredis.ProcessPipelineHook {
+func (commandHook) ProcessPipelineHook(next goredis.ProcessPipelineHook) goredis.ProcessPipelineHook {
 	return next
 }
 
-func (a around) ProcessHook(next goredis.ProcessHook) goredis.ProcessHook {
+func (a commandHook) ProcessHook(next goredis.ProcessHook) goredis.ProcessHook {
 	return func(ctx context.Context, cmd goredis.Cmder) error {
 		return a(cmd, func() error { return next(ctx, cmd) })
 	}
 }
 
-func hooked(t *testing.T, hook around) store.Target {
+func targetWithHook(t *testing.T, hook commandHook) store.Target {
 	t.Helper()
 	made, err := New(Config{URL: devtest.Redis(t).URL(), Prefix: devtest.Topic(t) + ":"})
 	if err != nil {
@@ -37,7 +37,7 @@ func hooked(t *testing.T, hook around) store.Target {
 	return made
 }
 
-func TestScriptsDeclareEveryKeyAsDragonflyRequires(t *testing.T) {
+func TestScripts_DeclareEveryKeyForDragonfly(t *testing.T) {
 	const strict = `
 local declared, call = {}, redis.call
 for _, key in ipairs(KEYS) do declared[key] = true end
@@ -47,7 +47,7 @@ local redis = {call = function(command, key, ...)
 end}
 `
 	storetest.Run(t, func(t *testing.T) store.Target {
-		return hooked(t, func(cmd goredis.Cmder, run func() error) error {
+		return targetWithHook(t, func(cmd goredis.Cmder, run func() error) error {
 			if args := cmd.Args(); cmd.Name() == "eval" {
 				args[1] = strict + args[1].(string)
 			}
@@ -56,9 +56,9 @@ end}
 	})
 }
 
-func TestEvictionIsRefusedUnderAnyName(t *testing.T) {
+func TestTry_RejectsEvictionPolicyOfAnyName(t *testing.T) {
 	for policy, evicts := range map[string]bool{"eviction": true, "optimistic-volatile": true, "noeviction": false, "volatile-ttl": false, "": false} {
-		made := hooked(t, func(cmd goredis.Cmder, run func() error) error {
+		made := targetWithHook(t, func(cmd goredis.Cmder, run func() error) error {
 			if info, ok := cmd.(*goredis.InfoCmd); ok {
 				info.SetVal(map[string]map[string]string{"Memory": {"maxmemory": "1000000", "maxmemory_policy": policy}})
 				return nil

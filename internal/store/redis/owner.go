@@ -8,10 +8,10 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
-// The field owner of a fill's hash holds the fill's name, a space and the store.Owner as JSON.
-// The name is repeated because an earlier release begins a new fill without touching the field.
+// The owner field of the fill hash holds the fill's name, a space and the store.Owner as JSON. The
+// name is repeated because an earlier release starts a new fill without updating the field.
 
-// OwnerField returns the value of the field owner, or "" for no owner.
+// OwnerField returns the value of the owner field, or "" for no owner.
 func OwnerField(fill string, owner store.Owner) string {
 	if owner == (store.Owner{}) {
 		return ""
@@ -20,14 +20,15 @@ func OwnerField(fill string, owner store.Owner) string {
 	return fill + " " + string(text)
 }
 
-// RequireOwner begins the script that creates the fill ARGV[1] in the hash KEYS[1]; ARGV[mine] is
-// the value of its field owner. It reports a loss if another owner has a fill of the same name.
+// RequireOwner is the prelude of a script that creates the fill ARGV[1] in the hash KEYS[1];
+// ARGV[mine] is the value of its owner field. It reports data loss if another owner has a fill of
+// the same name.
 const RequireOwner = `
 local named, owner = unpack(redis.call('HMGET', KEYS[1], 'name', 'owner'))
 if named == ARGV[1] and ARGV[mine] ~= '' and owner and owner ~= ARGV[mine] and owner:sub(1, #named) == named then return '' end
 `
 
-// claimScript sets the field owner to ARGV[2], if ARGV[1] is the fill and has no owner.
+// claimScript sets the owner field to ARGV[2], if ARGV[1] is the current fill and has no owner.
 const claimScript = `
 local fill, owner = unpack(redis.call('HMGET', KEYS[1], 'name', 'owner'))
 if fill == ARGV[1] and (owner or ''):sub(1, #fill) ~= fill then redis.call('HSET', KEYS[1], 'owner', ARGV[2]) end
@@ -52,7 +53,7 @@ func (o owners) Claims(ctx context.Context) ([]store.Claim, error) {
 	claim.Fill, _ = fields[0].(string)
 	field, _ := fields[1].(string)
 	if text, ok := strings.CutPrefix(field, claim.Fill+" "); ok {
-		_ = json.Unmarshal([]byte(text), &claim.Owner) // a damaged mark counts as none
+		_ = json.Unmarshal([]byte(text), &claim.Owner) // a corrupt value counts as no owner
 	}
 	return []store.Claim{claim}, nil
 }

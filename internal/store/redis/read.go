@@ -11,14 +11,14 @@ import (
 )
 
 const (
-	// hashedAtOnce is how many documents are in memory while their hashes are made.
-	hashedAtOnce = 100
-	// listedAtOnce is about how many IDs a call of List looks at.
-	listedAtOnce = 1000
+	// readBatchSize is how many documents are held in memory while they are hashed.
+	readBatchSize = 100
+	// scanCount is roughly how many IDs one List call examines.
+	scanCount = 1000
 )
 
-// Hashes implements store.Reader. It hashes what an application reads, so a document that another
-// program has changed has another hash, not 0.
+// Hashes implements store.Reader. It hashes the value that an application reads, so a document that
+// another program has changed has a different hash, not 0.
 func (t *target) Hashes(ctx context.Context, _ string, ids []string) (map[string]uint64, error) {
 	hashes := make(map[string]uint64, len(ids))
 	return hashes, t.read(ctx, ids, func(id string, body []byte, score any) {
@@ -34,13 +34,13 @@ func (t *target) Hashes(ctx context.Context, _ string, ids []string) (map[string
 
 // read calls each with the value and the score of every ID. Either is nil if Redis has none.
 func (t *target) read(ctx context.Context, ids []string, each func(id string, body []byte, score any)) error {
-	for some := range slices.Chunk(ids, hashedAtOnce) {
+	for some := range slices.Chunk(ids, readBatchSize) {
 		keys, members := make([]string, len(some)), []any{"ZMSCORE", t.versionsKey()}
 		for i, id := range some {
 			keys[i], members = t.prefix+id, append(members, id)
 		}
-		// The bodies come first: a document that is written between the two commands then does not
-		// look like that of another program.
+		// Read the bodies first, so that a document written between the two commands does not look
+		// like another program's.
 		pipe := t.client.Pipeline()
 		bodies, scores := pipe.MGet(ctx, keys...), pipe.Do(ctx, members...)
 		if _, err := pipe.Exec(ctx); err != nil {
@@ -61,18 +61,19 @@ func (t *target) read(ctx context.Context, ids []string, each func(id string, bo
 	return nil
 }
 
-// List implements store.Reader. It lists only what the store has written: other keys with the same prefix may belong to another program, and
-// a repair would delete them. It scans the set: a page by score could not be continued, since many documents may have one version.
+// List implements store.Reader. It lists only what the store has written: other keys with the same
+// prefix may belong to another program, and a repair would delete them. It uses ZSCAN, because
+// paging by score cannot resume among many documents of one version.
 func (t *target) List(ctx context.Context, _ string, below int64, after string) (ids []string, next string, err error) {
 	cursor, err := strconv.ParseUint(cmp.Or(after, "0"), 10, 64)
 	if err != nil {
 		return nil, "", fmt.Errorf("listing the documents in Redis: %w", err)
 	}
 	left, err := t.client.ZCount(ctx, t.versionsKey(), "-inf", fmt.Sprint("(", score(below))).Result()
-	if err != nil || left == 0 { // as at the end of most fills, which then need no scan
+	if err != nil || left == 0 { // the usual case after a fill: skip the scan
 		return nil, "", t.explain("listing the documents in", err)
 	}
-	pairs, cursor, err := t.client.ZScan(ctx, t.versionsKey(), cursor, "", listedAtOnce).Result()
+	pairs, cursor, err := t.client.ZScan(ctx, t.versionsKey(), cursor, "", scanCount).Result()
 	if err != nil {
 		return nil, "", t.explain("listing the documents in", err)
 	}

@@ -1,13 +1,16 @@
 // Package redis keeps the documents of a store in Redis 6.2 or later.
 //
-// A document is plain JSON under the prefix and its ID, so an application reads it with GET. The other keys begin with the prefix too, so that
-// one pattern in an ACL matches all keys, and deleting all keys with the prefix also deletes the watermark (mark):
+// A document is plain JSON at the key PREFIX + ID, so an application reads it with GET. The other
+// keys also begin with the prefix, so that one ACL pattern matches all keys, and deleting all keys
+// with the prefix also deletes the watermark (mark):
 //
-//	PREFIXkafkasync:fill        hash: the name of the newest fill, its owner, its mark, the number of writes, and the floor, below which all versions were deleted
-//	PREFIXkafkasync:versions    sorted set: the ID of each document, with its version as the score
+//	PREFIXkafkasync:fill        hash: the newest fill's name, owner and mark, the number of writes,
+//	                            and the floor, below which all versions were deleted
+//	PREFIXkafkasync:versions    sorted set: each document's ID, with its version as the score
 //	PREFIXkafkasync:deleted:ID  the version of a document that was deleted within the last hour
 //
-// One script updates a document and these keys atomically. Redis Cluster cannot run it, because the keys are in different slots.
+// One script updates a document and these keys atomically. Redis Cluster cannot run it, because the
+// keys are in different slots.
 package redis
 
 import (
@@ -32,32 +35,34 @@ import (
 // Config holds the settings under stores[].redis in the configuration file.
 type Config struct {
 	URL      string // redis://user@host:6379/0, or rediss:// for TLS
-	Password string // replaces that of the URL
+	Password string // overrides the password in URL
 	Prefix   string // begins every key, such as "products:"
-	CA       string // path of a file with the certificates that are trusted beside those of the system; "": none
+	CA       string // file with additional trusted CA certificates; optional
 }
 
 const (
 	// reserved follows the prefix in the keys that hold no document.
 	reserved = "kafkasync:"
-	// connections is the most that a process opens for a store. Redis runs one script at a time, so more would not be faster.
+	// connections is the pool size per store and process. Redis runs one script at a time, so more
+	// would not be faster.
 	connections = 4
-	// timeout bounds the sending of a command, and the wait for its answer.
+	// timeout bounds sending a command, and waiting for its reply.
 	timeout = 10 * time.Second
 )
 
-// quiet stops the library from printing errors that it also returns.
-var quiet = sync.OnceFunc(logging.Disable) //nolint:gochecknoglobals // the library has one logger for the process
+// disableLogging stops the library from printing errors that it also returns.
+var disableLogging = sync.OnceFunc(logging.Disable) //nolint:gochecknoglobals // its logger is global
 
 // target implements the parts of a store.Target.
 type target struct {
 	client *goredis.Client
 	prefix string
 
-	written written
+	writeCounter writeCounter
 }
 
-// New connects to nothing. The Writer is an io.Closer, which closes the connections.
+// New returns the target without connecting. Its Writer is an io.Closer, which closes the
+// connections.
 func New(cfg Config) (store.Target, error) {
 	if cfg.Prefix == "" {
 		return store.Target{}, errors.New(`the redis target has no prefix: set a key prefix, such as "products:"`)
@@ -66,13 +71,13 @@ func New(cfg Config) (store.Target, error) {
 	if err != nil {
 		return store.Target{}, err
 	}
-	quiet()
+	disableLogging()
 	t := &target{client: goredis.NewClient(options), prefix: cfg.Prefix}
 	return store.Target{Writer: t, Marker: t, Owners: owners{t, t.fillKey()}, Reader: t}, nil
 }
 
 func optionsOf(cfg Config) (*goredis.Options, error) {
-	// The errors of the parsers are left out: they repeat the URL, which may hold a password.
+	// The parsers' errors are omitted, because they repeat the URL, which may contain a password.
 	u, err := url.Parse(cfg.URL)
 	var options *goredis.Options
 	if err == nil {
@@ -94,8 +99,8 @@ func optionsOf(cfg Config) (*goredis.Options, error) {
 		options.Password = cfg.Password
 	}
 	options.PoolSize, options.ReadTimeout, options.WriteTimeout, options.ContextTimeoutEnabled = connections, timeout, timeout, true
-	options.MaxRetries, options.DialerRetries = -1, 1   // the store tries again, and says why
-	options.Protocol, options.DisableIdentity = 2, true // needs no command beside ours
+	options.MaxRetries, options.DialerRetries = -1, 1   // the store retries, and reports the error
+	options.Protocol, options.DisableIdentity = 2, true // needs no extra commands
 	return options, nil
 }
 
@@ -110,7 +115,8 @@ func (t *target) Close() error {
 func (t *target) fillKey() string     { return t.prefix + reserved + "fill" }
 func (t *target) versionsKey() string { return t.prefix + reserved + "versions" }
 
-// Try implements store.Writer. Redis takes any document, so what is tried is the key, the rights, and that Redis keeps what it is given.
+// Try implements store.Writer. Redis accepts any document, so Try checks the key, the privileges,
+// and that Redis does not evict documents.
 func (t *target) Try(ctx context.Context, doc store.Document) error {
 	if err := checkID(doc.ID); err != nil {
 		return err
@@ -120,7 +126,7 @@ func (t *target) Try(ctx context.Context, doc store.Document) error {
 		return t.explain("reading the settings of", err)
 	}
 	if info["Cluster"]["cluster_enabled"] == "1" {
-		return t.isCluster(nil)
+		return t.clusterError(nil)
 	}
 	if memory := info["Memory"]; evictsDocuments(memory["maxmemory_policy"]) && memory["maxmemory"] != "0" {
 		return &kafkasync.Fault{
@@ -135,8 +141,9 @@ func (t *target) Try(ctx context.Context, doc store.Document) error {
 	return t.explain("testing write access to", t.client.Eval(ctx, tryScript, keys).Err())
 }
 
-// evictsDocuments reports whether a maxmemory-policy evicts keys without a TTL. It lists the safe policies, because other servers have
-// their own names for eviction: "eviction" in Dragonfly, "optimistic-volatile" in Upstash. Some servers report no policy.
+// evictsDocuments reports whether a maxmemory-policy evicts keys without a TTL. It lists the safe
+// policies, because other servers have their own names for eviction: "eviction" in Dragonfly,
+// "optimistic-volatile" in Upstash. Some servers report no policy.
 func evictsDocuments(policy string) bool {
 	return policy != "" && policy != "noeviction" && !strings.HasPrefix(policy, "volatile-")
 }
@@ -148,41 +155,42 @@ func checkID(id string) error {
 	return nil
 }
 
-// explain adds to an error of the library what was being done, and what an operator can do about it. It returns nil for nil.
+// explain wraps a client error with the operation and a fix for the operator. It returns nil for
+// nil.
 func (t *target) explain(doing string, err error) error {
 	if err == nil {
 		return nil
 	}
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: doing + " Redis at " + t.client.Options().Addr, Err: err}
-	// Before Redis 7, the code of an error inside a script stands in the middle of the text.
-	says := func(words ...string) bool {
+	// Before Redis 7, an error inside a script has its code in the middle of the message.
+	contains := func(words ...string) bool {
 		return slices.ContainsFunc(words, func(word string) bool { return strings.Contains(err.Error(), word) })
 	}
 	var network *net.OpError
 	switch {
 	case errors.As(err, &network):
 		fault.Unreachable, fault.Fix = true, "start Redis, or correct the store's url in the config file"
-	case says("x509:"):
+	case contains("x509:"):
 		fault.Fix = "set the store's ca to the path of a file with the CA certificate"
-	case says("NOAUTH", "WRONGPASS", "ERR AUTH"):
+	case contains("NOAUTH", "WRONGPASS", "ERR AUTH"):
 		fault.Fix = "correct the store's password, or the user name in its url, in the config file"
-	case says("NOPERM", "The user executing the script"):
+	case contains("NOPERM", "The user executing the script"):
 		// A key pattern does not restrict the commands that empty a database.
 		fault.Fix = fmt.Sprintf("ACL SETUSER %s ~%s* +@read +@write -flushall -flushdb -swapdb +eval +info +select",
 			cmp.Or(t.client.Options().Username, "default"), t.prefix)
-	case says("OOM command"):
+	case contains("OOM command"):
 		fault.Fix = "raise maxmemory, or free memory in Redis"
-	case says("READONLY"):
+	case contains("READONLY"):
 		fault.Fix = "set the store's url to the address of the primary"
-	case says("CROSSSLOT", "MOVED ", "CLUSTERDOWN", "not allowed in cluster mode"):
-		return t.isCluster(err)
+	case contains("CROSSSLOT", "MOVED ", "CLUSTERDOWN", "not allowed in cluster mode"):
+		return t.clusterError(err)
 	default:
 		return fmt.Errorf("%s: %w", fault.What, err)
 	}
 	return fault
 }
 
-func (t *target) isCluster(err error) error {
+func (t *target) clusterError(err error) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, Err: err,
 		What: fmt.Sprintf("Redis at %s is a Redis Cluster, which cannot update a document and its version key atomically", t.client.Options().Addr),

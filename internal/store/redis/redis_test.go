@@ -38,8 +38,9 @@ func open(t *testing.T, cfg redis.Config) store.Target {
 	return target
 }
 
-// filled returns a target with the prefix p: and one fill, on a server of its own, and a client as an application has it.
-func filled(t *testing.T) (store.Target, *devstack.Redis, *goredis.Client) {
+// newFilledTarget returns a target with the prefix p: and one fill, its own server, and an
+// application's client.
+func newFilledTarget(t *testing.T) (store.Target, *devstack.Redis, *goredis.Client) {
 	t.Helper()
 	server := devtest.OwnRedis(t, devstack.RedisConfig{})
 	target := open(t, redis.Config{URL: server.URL(), Prefix: "p:"})
@@ -62,15 +63,15 @@ func write(t *testing.T, target store.Target, docs ...store.Document) error {
 	return err
 }
 
-// fixedBy checks that err makes the store wait, and names the way out.
-func fixedBy(t *testing.T, err error, fix string) {
+// requireFix checks that err makes the store wait, and has the given fix.
+func requireFix(t *testing.T, err error, fix string) {
 	t.Helper()
 	if kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "to fix: "+fix) {
 		t.Fatalf("got %v, want a wait with the fix %q", err, fix)
 	}
 }
 
-func TestItIsATarget(t *testing.T) {
+func TestTarget_Conformance(t *testing.T) {
 	tier.Set(t, tier.Smoke)
 	storetest.Run(t, func(t *testing.T) store.Target {
 		target, err := redis.New(redis.Config{URL: devtest.Redis(t).URL(), Prefix: devtest.Topic(t) + ":"})
@@ -79,8 +80,8 @@ func TestItIsATarget(t *testing.T) {
 	})
 }
 
-func TestAnApplicationReadsPlainJSONAndOnlyDeletesExpire(t *testing.T) {
-	target, _, client := filled(t)
+func TestWrite_StoresPlainJSONAndExpiresOnlyTombstones(t *testing.T) {
+	target, _, client := newFilledTarget(t)
 	must(t, write(t, target, doc("1", 2), store.Document{ID: "2", Version: 2}))
 	must(t, target.Writer.Try(t.Context(), doc("3", 2)))
 	if got := client.Get(t.Context(), "p:1").Val(); got != `{"price":9.90}` {
@@ -98,8 +99,8 @@ func TestAnApplicationReadsPlainJSONAndOnlyDeletesExpire(t *testing.T) {
 	}
 }
 
-func TestAWriteFromBeforeATruncateBringsNothingBack(t *testing.T) {
-	target, _, client := filled(t)
+func TestDeleteOlder_BlocksOlderWrites(t *testing.T) {
+	target, _, client := newFilledTarget(t)
 	must(t, write(t, target, doc("1", 2)))
 	must(t, target.Writer.DeleteOlder(t.Context(), fill, 10))
 	must(t, target.Writer.DeleteOlder(t.Context(), fill, 5))
@@ -109,8 +110,8 @@ func TestAWriteFromBeforeATruncateBringsNothingBack(t *testing.T) {
 	}
 }
 
-func TestADocumentCannotReplaceTheVersions(t *testing.T) {
-	target, _, _ := filled(t)
+func TestWrite_RejectsReservedID(t *testing.T) {
+	target, _, _ := newFilledTarget(t)
 	refused, err := target.Writer.Write(t.Context(), fill, []store.Document{doc("1", 2), doc("kafkasync:versions", 2), {ID: "kafkasync:fill", Version: 2}, doc("2", 2)})
 	if err != nil || len(refused) != 1 || refused["kafkasync:versions"] == nil {
 		t.Errorf("got %v and %v, want one document refused", refused, err)
@@ -121,8 +122,8 @@ func TestADocumentCannotReplaceTheVersions(t *testing.T) {
 	}
 }
 
-func TestWhatAnotherProgramDoesIsSeenAndItsKeysStay(t *testing.T) {
-	target, _, client := filled(t)
+func TestReader_DetectsForeignWritesAndKeepsForeignKeys(t *testing.T) {
+	target, _, client := newFilledTarget(t)
 	must(t, write(t, target, doc("changed", 2), doc("deleted", 2)))
 	must(t, client.MSet(t.Context(), "p:changed", "{}", "p:foreign", doc("", 0).Body).Err())
 	must(t, client.Del(t.Context(), "p:deleted").Err())
@@ -136,8 +137,8 @@ func TestWhatAnotherProgramDoesIsSeenAndItsKeysStay(t *testing.T) {
 	}
 }
 
-func TestARestoredOrFlushedRedisIsLost(t *testing.T) {
-	target, server, client := filled(t)
+func TestMark_DetectsRestoreOrFlush(t *testing.T) {
+	target, server, client := newFilledTarget(t)
 	ctx := t.Context()
 	must(t, target.Marker.Mark(ctx, fill, 0, 1))
 	must(t, client.Save(ctx).Err())
@@ -160,8 +161,8 @@ func TestARestoredOrFlushedRedisIsLost(t *testing.T) {
 	}
 }
 
-func TestALossOfSomeWritesIsNoticedBetweenTwoMarks(t *testing.T) {
-	target, server, client := filled(t)
+func TestWriteCounter_DetectsLossBetweenMarks(t *testing.T) {
+	target, server, client := newFilledTarget(t)
 	ctx := t.Context()
 	restart := func() {
 		must(t, server.Kill())
@@ -182,26 +183,26 @@ func TestALossOfSomeWritesIsNoticedBetweenTwoMarks(t *testing.T) {
 	must(t, target.Marker.Mark(ctx, fill+"0", 0, 0))
 }
 
-func TestAServerThatDoesNotKeepDocumentsSaysWhatToDo(t *testing.T) {
-	target, server, client := filled(t)
+func TestTry_ExplainsUnsuitableServer(t *testing.T) {
+	target, server, client := newFilledTarget(t)
 	ctx := t.Context()
 	try := func(settings ...any) error {
 		must(t, client.Do(ctx, append([]any{"CONFIG", "SET"}, settings...)...).Err())
 		return target.Writer.Try(ctx, store.Document{})
 	}
-	must(t, try("maxmemory-policy", "allkeys-lru")) // it has no limit
-	fixedBy(t, try("maxmemory", "1gb"), "run CONFIG SET maxmemory-policy noeviction")
+	must(t, try("maxmemory-policy", "allkeys-lru")) // without maxmemory, nothing is evicted
+	requireFix(t, try("maxmemory", "1gb"), "run CONFIG SET maxmemory-policy noeviction")
 	must(t, try("maxmemory-policy", "volatile-lru"))
 
 	must(t, write(t, target, doc("1", 2)))
-	fixedBy(t, try("maxmemory", "1"), "raise maxmemory")
-	fixedBy(t, write(t, target, doc("2", 2)), "raise maxmemory")
+	requireFix(t, try("maxmemory", "1"), "raise maxmemory")
+	requireFix(t, write(t, target, doc("2", 2)), "raise maxmemory")
 	must(t, target.Writer.DeleteOlder(ctx, fill, 3))
 	must(t, try("maxmemory", "0"))
 
 	host, port, _ := strings.Cut(devtest.Redis(t).Addr(), ":")
 	must(t, client.Do(ctx, "REPLICAOF", host, port).Err())
-	fixedBy(t, target.Writer.Try(ctx, store.Document{}), "set the store's url to the address of the primary")
+	requireFix(t, target.Writer.Try(ctx, store.Document{}), "set the store's url to the address of the primary")
 
 	must(t, server.Kill())
 	if err := open(t, redis.Config{URL: server.URL(), Prefix: "p:"}).Writer.Try(ctx, store.Document{}); !kafkasync.Unreachable(err) {
@@ -209,22 +210,22 @@ func TestAServerThatDoesNotKeepDocumentsSaysWhatToDo(t *testing.T) {
 	}
 }
 
-func TestRedisClusterIsRefused(t *testing.T) {
+func TestTry_RejectsRedisCluster(t *testing.T) {
 	server := devtest.OwnRedis(t, devstack.RedisConfig{Cluster: true})
 	target := open(t, redis.Config{URL: server.URL(), Prefix: "p:"})
-	fixedBy(t, target.Writer.Try(t.Context(), store.Document{}), "use a Redis server without cluster mode")
-	fixedBy(t, target.Marker.Create(t.Context(), fill, store.Owner{}), "use a Redis server without cluster mode")
+	requireFix(t, target.Writer.Try(t.Context(), store.Document{}), "use a Redis server without cluster mode")
+	requireFix(t, target.Marker.Create(t.Context(), fill, store.Owner{}), "use a Redis server without cluster mode")
 	withDatabase := open(t, redis.Config{URL: "redis://" + server.Addr() + "/3", Prefix: "p:"})
-	fixedBy(t, withDatabase.Writer.Try(t.Context(), store.Document{}), "use a Redis server without cluster mode")
+	requireFix(t, withDatabase.Writer.Try(t.Context(), store.Document{}), "use a Redis server without cluster mode")
 }
 
-func TestTheRightsThatAFaultNamesAreEnough(t *testing.T) {
+func TestACL_SuggestedPrivilegesSuffice(t *testing.T) {
 	server := devtest.OwnRedis(t, devstack.RedisConfig{})
 	client := clientOf(t, server)
 	must(t, client.Do(t.Context(), "ACL", "SETUSER", "sync", "on", ">secret", "+select", "+info", "+eval", "~p:*").Err())
 	cfg := redis.Config{URL: "redis://sync@" + server.Addr() + "/3", Password: "secret", Prefix: "p:"}
 	err := open(t, cfg).Writer.Try(t.Context(), store.Document{})
-	fixedBy(t, err, "ACL SETUSER sync")
+	requireFix(t, err, "ACL SETUSER sync")
 	_, fault := kafkasync.FaultOf(err)
 	var command []any
 	for word := range strings.FieldsSeq(fault.Fix) {
@@ -246,7 +247,7 @@ func TestTheRightsThatAFaultNamesAreEnough(t *testing.T) {
 	})
 }
 
-func TestLoginAndTLS(t *testing.T) {
+func TestConnect_CredentialsAndTLS(t *testing.T) {
 	server := devtest.OwnRedis(t, devstack.RedisConfig{TLS: true, Options: []string{"--requirepass", "secret"}})
 	const login = "correct the store's password, or the user name"
 	for _, test := range []struct{ name, url, password, ca, fix string }{
@@ -260,14 +261,14 @@ func TestLoginAndTLS(t *testing.T) {
 			err := open(t, redis.Config{URL: test.url, Password: test.password, Prefix: "p:", CA: test.ca}).Writer.Try(t.Context(), store.Document{})
 			if test.fix == "" {
 				must(t, err)
-			} else if fixedBy(t, err, test.fix); strings.Contains(err.Error(), "secret") {
+			} else if requireFix(t, err, test.fix); strings.Contains(err.Error(), "secret") {
 				t.Errorf("got %v, want no password in it", err)
 			}
 		})
 	}
 }
 
-func TestAWrongConfigurationIsRefusedWithoutItsPassword(t *testing.T) {
+func TestNew_RejectsInvalidConfigWithoutLeakingPassword(t *testing.T) {
 	for _, test := range []struct {
 		cfg  redis.Config
 		want string

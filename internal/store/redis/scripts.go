@@ -13,37 +13,44 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
-// The scripts are sent whole with each call: they are small beside a batch, and so no server has to remember them.
+// Each call sends the whole script with EVAL. A script is small compared to a batch, and the server
+// need not have cached it.
 //
-// Every key that a script uses is in KEYS. Redis asks for that, and Dragonfly enforces it.
+// Every key that a script uses is in KEYS. Redis recommends that, and Dragonfly enforces it.
 //
-// Lua prints a number with 14 digits, and a version has 16. So the scripts only compare numbers, and store the texts that they were given.
+// Lua prints numbers with 14 digits, and a version has 16. So the scripts only compare numbers, and
+// store the original strings.
 
-// ofFill begins each script that works for a fill. KEYS begin with the hash of the fill and the sorted set of the versions, and ARGV[1] is the name of
-// the fill. If Redis has another fill, the script returns its name, or "" for none. It also returns "" if Redis has counted fewer writes than
-// the last of ARGV: it has restarted from a snapshot, or a replica that was behind has taken over.
-const ofFill = `
+// fillPrelude begins each script that works on a fill. KEYS begins with the fill hash and the
+// sorted set of versions, and ARGV[1] is the fill's name. If Redis has another fill, the script
+// returns that fill's name, or "" if there is none. It also returns "" if Redis has counted fewer
+// writes than the last ARGV: Redis has restarted from a snapshot, or has failed over to a lagging
+// replica.
+const fillPrelude = `
 local fill, mark, floor, writes = unpack(redis.call('HMGET', KEYS[1], 'name', 'mark', 'floor', 'writes'))
 if fill ~= ARGV[1] then return fill or '' end
 if (tonumber(writes) or 0) < tonumber(ARGV[#ARGV]) then return '' end
 floor = tonumber(floor) or -math.huge
 `
 
-// createScript makes ARGV[1] the fill, with the owner ARGV[2], unless Redis has that fill or a newer one.
+// createScript makes ARGV[1] the current fill, with the owner ARGV[2], unless Redis has that fill
+// or a newer one.
 const createScript = `local mine = 2` + RequireOwner + `
 if (named or '') < ARGV[1] then redis.call('HSET', KEYS[1], 'name', ARGV[1], 'mark', '0', 'owner', ARGV[2]) end
-` + ofFill + `return 0`
+` + fillPrelude + `return 0`
 
-// markScript returns 0 if the mark is below ARGV[2], and else raises it to ARGV[3]. A mark may have more digits than a number of Lua holds.
-const markScript = ofFill + `
+// markScript returns 0 if the mark is below ARGV[2], and otherwise raises it to ARGV[3]. Marks are
+// compared as strings, because they may exceed the precision of a Lua number.
+const markScript = fillPrelude + `
 local function below(a, b) return #a < #b or #a == #b and a < b end
 if not mark or below(mark, ARGV[2]) then return 0 end
 if below(mark, ARGV[3]) then redis.call('HSET', KEYS[1], 'mark', ARGV[3]) end
 return 1`
 
-// writeScript takes for how many seconds a delete is remembered. Then follow ID, score and body of each document; an empty body deletes it.
-// KEYS has the key of each document, and that of its delete. It returns the number of this write.
-const writeScript = ofFill + `
+// writeScript takes the tombstone TTL in seconds, followed by the ID, score and body of each
+// document; an empty body deletes the document. KEYS has each document's key and tombstone key. The
+// script returns the new write count.
+const writeScript = fillPrelude + `
 for n = 1, #KEYS / 2 - 1 do
 	local key, deleted = KEYS[2 * n + 1], KEYS[2 * n + 2]
 	local id, score, body = ARGV[3 * n], ARGV[3 * n + 1], ARGV[3 * n + 2]
@@ -61,10 +68,11 @@ for n = 1, #KEYS / 2 - 1 do
 end
 return redis.call('HINCRBY', KEYS[1], 'writes', 1)`
 
-// deleteOlderScript takes a score and IDs, with their keys in KEYS. It deletes those documents that are still below the score, and returns
-// how many others are left below it. The floor keeps them from coming back, without a key for each. It is set last, because a full Redis
-// refuses a script that adds before it deletes.
-const deleteOlderScript = ofFill + `
+// deleteOlderScript takes a score and IDs, whose keys are in KEYS. It deletes the documents that
+// are still below the score, and returns how many others remain below it. The floor blocks older
+// writes without a tombstone for each document. The floor is set last, because a full Redis rejects
+// a script that adds data before it deletes any.
+const deleteOlderScript = fillPrelude + `
 for i = 3, #KEYS do
 	local stored = redis.call('ZSCORE', KEYS[2], ARGV[i])
 	if stored and tonumber(stored) < tonumber(ARGV[2]) then
@@ -75,8 +83,9 @@ end
 if tonumber(ARGV[2]) > floor then redis.call('HSET', KEYS[1], 'floor', ARGV[2]) end
 return redis.call('ZCOUNT', KEYS[2], '-inf', '(' .. ARGV[2])`
 
-// tryScript writes a key of each type that the store uses. It adds first, so that a full Redis refuses it. That key expires, for a user
-// who may not delete it. The other KEYS make a server that shards behind one address refuse it, as it would refuse a write.
+// tryScript writes a key of each type that the store uses. It adds data first, so that a full Redis
+// rejects the script. The first key expires, in case the user may not delete it. The other KEYS
+// make a sharding proxy reject the script, as it would reject a write.
 const tryScript = `
 for _, command in ipairs({{'SET', KEYS[1], '', 'PX', 1}, {'ZADD', KEYS[1], 0, ''}, {'HSET', KEYS[1], '', ''}}) do
 	redis.call(unpack(command))
@@ -86,26 +95,29 @@ redis.call('GET', KEYS[1])
 return 0`
 
 const (
-	// Other clients wait while a script runs, so one takes at most so many documents, and no more after so many bytes: some milliseconds.
+	// A script blocks other clients, so each call is limited to maxDocuments, and stops adding
+	// documents after maxBytes. That takes a few milliseconds.
 	maxDocuments = 250
 	maxBytes     = 1 << 20
-	// deletedFor is how long the version of a deleted document keeps an older write from bringing it back.
-	deletedFor = time.Hour
+	// tombstoneTTL is how long the version of a deleted document keeps an older write from
+	// resurrecting the document.
+	tombstoneTTL = time.Hour
 )
 
-// score returns what stands for a version in Redis. Scores and the numbers of Lua are exact from -2^53 to 2^53, and versions go up to 2^54.
+// score converts a version to its sorted-set score. Scores and Lua numbers are exact from -2^53 to
+// 2^53, and versions go up to 2^54.
 func score(version int64) int64 { return version - 1<<53 }
 
-// written is the highest number that Redis has given to a write of this process. The mark is raised only once a minute, and Redis often
-// loses less than that.
-type written struct {
+// writeCounter tracks the highest write count that Redis has returned to this process. It detects
+// small losses, which the mark misses because it is raised only once a minute.
+type writeCounter struct {
 	mu     sync.Mutex
-	fill   string // the newest one; a new fill may have begun in an empty Redis
+	fill   string // the newest fill; its count may restart in an empty Redis
 	number int64
 }
 
-// highest takes in the number of a write, and returns the highest one of the fill.
-func (w *written) highest(fill string, number int64) int64 {
+// highest records a write count, and returns the fill's highest count.
+func (w *writeCounter) highest(fill string, number int64) int64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	switch {
@@ -118,17 +130,17 @@ func (w *written) highest(fill string, number int64) int64 {
 	return w.number
 }
 
-// run runs a script that begins with ofFill, and returns its number.
+// run runs a script that begins with fillPrelude, and returns its integer result.
 func (t *target) run(ctx context.Context, doing, script, fill string, keys []string, args ...any) (int64, error) {
 	keys = append([]string{t.fillKey(), t.versionsKey()}, keys...)
-	result, err := t.client.Eval(ctx, script, keys, slices.Concat([]any{fill}, args, []any{t.written.highest(fill, 0)})...).Result()
+	result, err := t.client.Eval(ctx, script, keys, slices.Concat([]any{fill}, args, []any{t.writeCounter.highest(fill, 0)})...).Result()
 	if err != nil {
 		return 0, t.explain(doing, err)
 	}
 	if n, ok := result.(int64); ok {
 		return n, nil
 	}
-	// The names of fills sort by their age.
+	// Newer fills have higher names.
 	if other, _ := result.(string); other > fill {
 		return 0, &kafkasync.Fault{
 			Class: kafkasync.Wait,
@@ -146,7 +158,8 @@ func (t *target) lost() error {
 	return fmt.Errorf("checking the keys %s* in Redis at %s: %w", t.prefix, t.client.Options().Addr, store.ErrLost)
 }
 
-// Create implements store.Marker. The new fill takes over the documents of the former one, which can write no more.
+// Create implements store.Marker. The new fill inherits the documents of the previous fill, which
+// can no longer write.
 func (t *target) Create(ctx context.Context, fill string, owner store.Owner) error {
 	_, err := t.run(ctx, "starting a reindex in", createScript, fill, nil, OwnerField(fill, owner))
 	return err
@@ -163,10 +176,10 @@ func (t *target) Mark(ctx context.Context, fill string, least, next int64) error
 
 // Write implements store.Writer.
 func (t *target) Write(ctx context.Context, fill string, docs []store.Document) (map[string]error, error) {
-	refused := map[string]error{}
+	rejected := map[string]error{}
 	for len(docs) > 0 {
 		var keys []string
-		args := []any{int(deletedFor.Seconds())}
+		args := []any{int(tombstoneTTL.Seconds())}
 		for n, size := 0, 0; len(docs) > 0 && n < maxDocuments && size < maxBytes; n, docs = n+1, docs[1:] {
 			doc := docs[0]
 			if err := checkID(doc.ID); err == nil {
@@ -174,16 +187,16 @@ func (t *target) Write(ctx context.Context, fill string, docs []store.Document) 
 				args = append(args, doc.ID, score(doc.Version), doc.Body)
 				size += len(doc.Body)
 			} else if doc.Body != nil {
-				refused[doc.ID] = err
+				rejected[doc.ID] = err
 			}
 		}
 		number, err := t.run(ctx, "writing documents to", writeScript, fill, keys, args...)
 		if err != nil {
 			return nil, err
 		}
-		t.written.highest(fill, number)
+		t.writeCounter.highest(fill, number)
 	}
-	return refused, nil
+	return rejected, nil
 }
 
 // DeleteOlder implements store.Writer.

@@ -8,14 +8,16 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
-// Server is a Redis for a target of another package. It has the same settings, limits and errors as this one.
+// Server is a Redis client for a target in another package. It has the same settings, limits and
+// errors as this package's target.
 type Server struct {
 	*goredis.Client
 
 	target *target
 }
 
-// NewServer connects to nothing. cfg.Prefix begins all keys that the caller uses.
+// NewServer returns a Server without connecting. All keys that the caller uses must begin with
+// cfg.Prefix.
 func NewServer(cfg Config) (*Server, error) {
 	made, err := New(cfg)
 	if err != nil {
@@ -25,8 +27,9 @@ func NewServer(cfg Config) (*Server, error) {
 	return &Server{t.client, t}, nil
 }
 
-// Try returns an error if Redis does not answer, refuses to write, or may drop what it was given.
+// Try returns an error if Redis is unreachable, rejects writes, or may evict keys.
 func (s *Server) Try(ctx context.Context) error { return s.target.Try(ctx, store.Document{}) }
 
-// Explain completes an error of the client for an operator; doing stands before "Redis at HOST". It returns nil for nil.
+// Explain wraps a client error with a fix for the operator. doing is the operation, and precedes
+// "Redis at HOST" in the message. Explain returns nil for nil.
 func (s *Server) Explain(doing string, err error) error { return s.target.explain(doing, err) }

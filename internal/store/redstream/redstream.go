@@ -1,14 +1,17 @@
-// Package redstream appends the messages of a table to streams in Redis 6.2 or later, as the Ruby gem redstream does, so that the gem's
-// consumers read them. All keys begin with "redstream:", or with "NAMESPACE:redstream:":
+// Package redstream appends the messages of a table to streams in Redis 6.2 or later, as the Ruby
+// gem redstream does, so that the gem's consumers read them. All keys begin with "redstream:", or
+// with "NAMESPACE:redstream:":
 //
-//	stream:NAME                an entry for each message, with the one field payload; with shards, NAME-0, NAME-1 and so on
-//	offset:NAME:CONSUMER       the last entry that a consumer has processed; the gem writes it
-//	kafkasync:fill:NAME        hash: the name of the newest fill, its owner, its mark, and the number of writes of each process
-//	kafkasync:truncated:NAME   exists for a day after a truncate
+//	stream:NAME               an entry per message, with the single field payload; with shards,
+//	                          NAME-0, NAME-1 and so on
+//	offset:NAME:CONSUMER      the last entry that a consumer has processed; the gem writes it
+//	kafkasync:fill:NAME       hash: the newest fill's name, owner and mark, and write counts
+//	kafkasync:truncated:NAME  exists for a day after a truncate
 //
-// Redis may lose writes that it has acknowledged, in a crash or a failover. Each write therefore increments a counter in the hash. A
-// process that reads a lower count than Redis last returned has detected a loss, however small. The watermark (mark) detects the
-// losses that no running process can see.
+// Redis may lose writes that it has acknowledged, in a crash or a failover. Each write therefore
+// increments a counter in the hash. A process that reads a lower count than Redis last returned has
+// detected a loss, however small. The watermark (mark) detects the losses that no running process
+// can see.
 package redstream
 
 import (
@@ -29,16 +32,16 @@ type Config struct {
 	URL, Password, CA string // as in redis.Config
 
 	Namespace string   // the gem's Redstream.namespace; "": none
-	Stream    string   // the gem's stream_name, without the number of a shard
-	Shards    int      // 0: one stream, without a number
-	Consumers []string // the names of the gem's consumers; an entry is deleted once all of them have done it
-	MaxLength int      // nothing is appended to a stream that has so many entries; 0: a million
+	Stream    string   // the gem's stream_name, without a shard number
+	Shards    int      // 0: one stream, without a shard number
+	Consumers []string // an entry is deleted once all of these have processed it
+	MaxLength int      // a stream of this length blocks writes; 0: a million
 }
 
-// MaxShards bounds Config.Shards: each write names all streams.
+// MaxShards bounds Config.Shards, because each write passes all stream keys to its script.
 const MaxShards = 1024
 
-// defaultMaxLength is about 26 MB of entries that hold a number.
+// defaultMaxLength takes about 26 MB if the entries hold numeric ids.
 const defaultMaxLength = 1_000_000
 
 // streams implements the parts of a store.Target.
@@ -47,17 +50,18 @@ type streams struct {
 	server  *redis.Server
 	prefix  string
 	names   []string // of the streams, by shard
-	keys    []string // of each script: the hash of the fill, and then the streams
-	process string   // the field of the hash that counts the writes of this process
+	keys    []string // the KEYS of each script: the fill hash, then the streams
+	process string   // the hash field that counts this process's writes
 
-	// turn holds an element while a script runs, and guards the fields below. With two writes under way, one could make up for the count of
-	// the other, which Redis has lost.
+	// turn is held while a script runs, and guards the fields below. With two concurrent writes,
+	// one write's increment could hide the loss of the other write.
 	turn   chan struct{}
-	fill   string // that writes is about
-	writes int64  // as Redis has told it last
+	fill   string // the fill that writes refers to
+	writes int64  // the last write count that Redis returned
 }
 
-// New connects to nothing. The Writer is an io.Closer, which closes the connections.
+// New returns the target without connecting. Its Writer is an io.Closer, which closes the
+// connections.
 func New(cfg Config) (store.Target, error) {
 	if cfg.Stream == "" || len(cfg.Consumers) == 0 || cfg.Shards < 0 || cfg.Shards > MaxShards {
 		return store.Target{}, fmt.Errorf("the redstream target must set stream and consumers, and may have at most %d shards", MaxShards)
@@ -91,7 +95,8 @@ func (c *Config) names() []string {
 	return names
 }
 
-// shardOf returns the shard of a row as the gem's README computes it: the first four hex digits of the SHA-1 of its id, modulo the shards.
+// shardOf returns the shard of a row as the gem's README computes it: the first four hex digits of
+// the SHA-1 of its id, modulo the shards.
 func (s *streams) shardOf(id string) int {
 	if len(s.names) == 1 {
 		return 0
@@ -103,7 +108,7 @@ func (s *streams) shardOf(id string) int {
 func (s *streams) streamKey(name string) string { return s.prefix + "stream:" + name }
 func (s *streams) truncatedKey() string         { return s.prefix + "kafkasync:truncated:" + s.cfg.Stream }
 
-// Try implements store.Writer. Redis takes any entry.
+// Try implements store.Writer. Redis accepts any entry.
 func (s *streams) Try(ctx context.Context, _ store.Document) error { return s.server.Try(ctx) }
 
 // Close closes the connections.

@@ -18,7 +18,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/redstream"
 )
 
-// The keys and the entries in these tests are those that the Consumer of redstream 0.6.1 reads and writes.
+// The keys and the entries in these tests are those that the Consumer of redstream 0.6.1 reads and
+// writes.
 
 func TestMain(m *testing.M) { devtest.Main(m) }
 
@@ -34,8 +35,8 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// shop is a target with one fill, on a server of its own, and a client as an application has it.
-type shop struct {
+// streamFixture is a target with one fill, its own server, and an application's client.
+type streamFixture struct {
 	store.Target
 
 	t      *testing.T
@@ -44,11 +45,12 @@ type shop struct {
 	client *goredis.Client
 }
 
-func newShop(t *testing.T, cfg redstream.Config) *shop {
+func newStreamFixture(t *testing.T, cfg redstream.Config) *streamFixture {
 	t.Helper()
-	s := &shop{t: t, cfg: cfg, server: devtest.OwnRedis(t, devstack.RedisConfig{})}
+	s := &streamFixture{t: t, cfg: cfg, server: devtest.OwnRedis(t, devstack.RedisConfig{})}
 	s.cfg.URL, s.cfg.Stream, s.cfg.Consumers = s.server.URL(), "products", []string{"indexer", "cacher"}
-	// By default the client repeats a command after a few seconds without an answer, and Redis refuses the second XADD of an id.
+	// By default, the client retries a command after a few seconds without a reply, and Redis
+	// rejects the second XADD of an id.
 	s.client = goredis.NewClient(&goredis.Options{Addr: s.server.Addr(), Protocol: 2, ReadTimeout: time.Minute})
 	t.Cleanup(func() { must(t, s.client.Close()) })
 	s = s.otherProcess()
@@ -56,7 +58,7 @@ func newShop(t *testing.T, cfg redstream.Config) *shop {
 	return s
 }
 
-func (s *shop) otherProcess() *shop {
+func (s *streamFixture) otherProcess() *streamFixture {
 	s.t.Helper()
 	other := *s
 	var err error
@@ -66,12 +68,12 @@ func (s *shop) otherProcess() *shop {
 	return &other
 }
 
-func (s *shop) do(command ...any) {
+func (s *streamFixture) do(command ...any) {
 	s.t.Helper()
 	must(s.t, s.client.Do(s.t.Context(), command...).Err())
 }
 
-func (s *shop) write(ids ...string) error {
+func (s *streamFixture) write(ids ...string) error {
 	var docs []store.Document
 	for _, id := range ids {
 		docs = append(docs, store.Document{ID: id, Version: 2, Body: []byte(`{"id":` + id + `}`)})
@@ -81,7 +83,7 @@ func (s *shop) write(ids ...string) error {
 }
 
 // has checks the fields of all entries of a stream.
-func (s *shop) has(key string, ids ...string) {
+func (s *streamFixture) has(key string, ids ...string) {
 	s.t.Helper()
 	entries, err := s.client.XRange(s.t.Context(), key, "-", "+").Result()
 	must(s.t, err)
@@ -98,7 +100,7 @@ func (s *shop) has(key string, ids ...string) {
 }
 
 // trim returns the warnings as one text.
-func (s *shop) trim() (text string) {
+func (s *streamFixture) trim() (text string) {
 	s.t.Helper()
 	warnings, err := s.Queue.Trim(s.t.Context(), fill)
 	must(s.t, err)
@@ -108,14 +110,14 @@ func (s *shop) trim() (text string) {
 	return text
 }
 
-// crash kills Redis, which comes back with what it had at the last SAVE.
-func (s *shop) crash() {
+// crash kills Redis, which restarts from its last SAVE.
+func (s *streamFixture) crash() {
 	s.t.Helper()
 	must(s.t, s.server.Kill())
 	must(s.t, s.server.Start(s.t.Context()))
 }
 
-func says(t *testing.T, got any, parts ...string) {
+func requireContains(t *testing.T, got any, parts ...string) {
 	t.Helper()
 	for _, part := range parts {
 		if !strings.Contains(fmt.Sprint(got), part) {
@@ -131,16 +133,16 @@ func isLost(t *testing.T, err error) {
 	}
 }
 
-func TestAnEntryHasThePayloadAlone(t *testing.T) {
-	s := newShop(t, redstream.Config{})
+func TestWrite_EntryHasOnlyPayloadField(t *testing.T) {
+	s := newStreamFixture(t, redstream.Config{})
 	s.has(products)
 	must(t, s.Writer.Try(t.Context(), store.Document{}))
 	must(t, s.write("7", "3", "7"))
 	s.has(products, "7", "3", "7")
 }
 
-func TestShardsAndNamespaceAreThoseOfTheGem(t *testing.T) {
-	s := newShop(t, redstream.Config{Namespace: "my_app", Shards: 3})
+func TestWrite_ShardsAndNamespaceMatchGem(t *testing.T) {
+	s := newStreamFixture(t, redstream.Config{Namespace: "my_app", Shards: 3})
 	must(t, s.write("1", "2", "3", "4", "5", "42"))
 	// Ruby: Digest::SHA1.hexdigest(id.to_s)[0, 4].to_i(16) % 3
 	s.has("my_app:redstream:stream:products-0", "1")
@@ -154,19 +156,20 @@ func TestShardsAndNamespaceAreThoseOfTheGem(t *testing.T) {
 	s.has("my_app:redstream:stream:products-2")
 }
 
-func TestOnlyWhatAllConsumersHaveDoneIsTrimmed(t *testing.T) {
-	s := newShop(t, redstream.Config{})
+func TestTrim_DeletesOnlyEntriesThatAllConsumersProcessed(t *testing.T) {
+	s := newStreamFixture(t, redstream.Config{})
 	var ids []string
 	for n := range 12 {
 		ids = append(ids, strconv.Itoa(n))
 		s.do("XADD", products, "1000-"+ids[n], "payload", `{"id":`+ids[n]+`}`)
 	}
 	s.do("SET", "redstream:offset:products:indexer", "1000-11")
-	says(t, s.trim(), "consumer cacher is more than 10 minutes behind", "the consumer has never read this stream")
+	requireContains(t, s.trim(), "consumer cacher is more than 10 minutes behind", "the consumer has never read this stream")
 	s.has(products, ids...)
 
-	s.do("SET", "redstream:offset:products:cacher", "1000-9") // as text, that is behind 1000-11
-	says(t, s.trim(), "consumer cacher is more than 10 minutes behind")
+	// As a string, 1000-9 sorts after 1000-11.
+	s.do("SET", "redstream:offset:products:cacher", "1000-9")
+	requireContains(t, s.trim(), "consumer cacher is more than 10 minutes behind")
 	s.has(products, "10", "11")
 
 	s.do("SET", "redstream:offset:products:cacher", "1000-11")
@@ -177,29 +180,29 @@ func TestOnlyWhatAllConsumersHaveDoneIsTrimmed(t *testing.T) {
 	s.has(products, "12")
 }
 
-func TestAFullStreamMakesTheStoreWaitAndRepeatsNothing(t *testing.T) {
-	s := newShop(t, redstream.Config{Shards: 3, MaxLength: 2})
+func TestWrite_FullStreamBlocksWithoutDuplicates(t *testing.T) {
+	s := newStreamFixture(t, redstream.Config{Shards: 3, MaxLength: 2})
 	must(t, s.write("2", "3"))
 	last := s.client.XRevRangeN(t.Context(), products+"-2", "+", "-", 1).Val()[0].ID
 	s.do("SET", "redstream:offset:products-2:indexer", last)
 	err := s.write("1", "5")
-	if says(t, err, "products-2 has reached max_length: 2 entries", "consumer cacher"); kafkasync.ClassOf(err) != kafkasync.Wait {
+	if requireContains(t, err, "products-2 has reached max_length: 2 entries", "consumer cacher"); kafkasync.ClassOf(err) != kafkasync.Wait {
 		t.Errorf("got %v, want a wait", err)
 	}
 	s.has(products + "-0")
 
 	s.do("SET", "redstream:offset:products-2:cacher", last)
-	s.do("CONFIG", "SET", "maxmemory", "1") // a Redis without room still has to be trimmed
+	s.do("CONFIG", "SET", "maxmemory", "1") // trimming must work while Redis is out of memory
 	s.trim()
-	says(t, s.write("1", "5"), "raise maxmemory")
+	requireContains(t, s.write("1", "5"), "raise maxmemory")
 	s.do("CONFIG", "SET", "maxmemory", "0")
 	must(t, s.write("1", "5"))
 	s.has(products+"-0", "1")
 	s.has(products+"-2", "5")
 }
 
-func TestTheLossOfOneWriteIsNoticed(t *testing.T) {
-	s := newShop(t, redstream.Config{})
+func TestLossCheck_DetectsSingleLostWrite(t *testing.T) {
+	s := newStreamFixture(t, redstream.Config{})
 	other := s.otherProcess()
 	must(t, s.write("1"))
 	s.do("SAVE")
@@ -207,7 +210,7 @@ func TestTheLossOfOneWriteIsNoticed(t *testing.T) {
 	must(t, s.write("2")) // nothing was lost so far
 
 	s.crash()
-	must(t, other.write("3")) // the writes of another process make up for nothing
+	must(t, other.write("3")) // another process's writes do not hide the loss
 	must(t, other.write("4"))
 	_, err := s.Queue.Trim(t.Context(), fill)
 	isLost(t, err)
@@ -216,19 +219,19 @@ func TestTheLossOfOneWriteIsNoticed(t *testing.T) {
 	must(t, other.Marker.Create(t.Context(), newer, store.Owner{}))
 	_, err = s.Writer.Write(t.Context(), newer, []store.Document{{ID: "6", Body: []byte(`{"id":6}`)}})
 	must(t, err)
-	says(t, s.write("7"), "belongs to a newer reindex (fill "+newer)
-	says(t, s.Marker.Create(t.Context(), fill, store.Owner{}), "belongs to a newer reindex (fill "+newer)
+	requireContains(t, s.write("7"), "belongs to a newer reindex (fill "+newer)
+	requireContains(t, s.Marker.Create(t.Context(), fill, store.Owner{}), "belongs to a newer reindex (fill "+newer)
 	s.has(products, "1", "3", "4", "6")
 }
 
-func TestANewProcessNoticesALoss(t *testing.T) {
-	for name, lose := range map[string]func(*shop){
-		"an old snapshot":  (*shop).crash,
-		"a deleted stream": func(s *shop) { s.do("DEL", products+"-1") },
-		"FLUSHALL":         func(s *shop) { s.do("FLUSHALL") },
+func TestLossCheck_DetectsLossInNewProcess(t *testing.T) {
+	for name, lose := range map[string]func(*streamFixture){
+		"an old snapshot":  (*streamFixture).crash,
+		"a deleted stream": func(s *streamFixture) { s.do("DEL", products+"-1") },
+		"FLUSHALL":         func(s *streamFixture) { s.do("FLUSHALL") },
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newShop(t, redstream.Config{Shards: 2})
+			s := newStreamFixture(t, redstream.Config{Shards: 2})
 			s.do("SAVE")
 			must(t, s.Marker.Mark(t.Context(), fill, 0, 1))
 			must(t, s.Marker.Create(t.Context(), fill, store.Owner{})) // a repeat changes nothing
@@ -242,21 +245,21 @@ func TestANewProcessNoticesALoss(t *testing.T) {
 	}
 }
 
-func TestATruncateAndTheGemsTrimmerAreWarnedOf(t *testing.T) {
-	s := newShop(t, redstream.Config{})
+func TestTrim_WarnsOfTruncateAndGemTrimmer(t *testing.T) {
+	s := newStreamFixture(t, redstream.Config{})
 	must(t, s.write("1"))
 	must(t, s.Writer.DeleteOlder(t.Context(), fill, 9))
 	s.has(products, "1")
-	says(t, s.otherProcess().trim(), "the store's table was truncated")
+	requireContains(t, s.otherProcess().trim(), "the store's table was truncated")
 	if ttl := s.client.TTL(t.Context(), "redstream:kafkasync:truncated:products").Val(); ttl <= 0 {
 		t.Errorf("got %s, want the warning to end", ttl)
 	}
 	s.do("SET", "redstream:lock:trimmer:products", "8f14e45f")
-	says(t, s.trim(), "a Redstream::Trimmer is running")
+	requireContains(t, s.trim(), "a Redstream::Trimmer is running")
 }
 
-func TestTheRightsThatAnErrorNamesAreEnough(t *testing.T) {
-	s := newShop(t, redstream.Config{})
+func TestACL_SuggestedPrivilegesSuffice(t *testing.T) {
+	s := newStreamFixture(t, redstream.Config{})
 	s.do("ACL", "SETUSER", "sync", "on", ">secret", "+info")
 	s.cfg.URL, s.cfg.Password, s.cfg.Namespace = strings.Replace(s.cfg.URL, "//", "//sync@", 1), "secret", "app"
 	s = s.otherProcess()

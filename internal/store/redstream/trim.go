@@ -15,13 +15,14 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// lateAfter is how long an entry may wait for a consumer before the status says so.
-const lateAfter = 10 * time.Minute
+// lagWarningAfter is how long an entry may wait for a consumer before the status warns.
+const lagWarningAfter = 10 * time.Minute
 
-// entryID is the id of an entry, such as 1798011281700-11. As text, that one would come before 1798011281700-9.
+// entryID is a stream entry's id, such as 1798011281700-11. As a string, that id would sort before
+// 1798011281700-9.
 type entryID struct{ millisecond, number uint64 }
 
-// parseID returns the zero ID, which is before all entries, for a text that is no id.
+// parseID parses an entry id. For invalid input it returns the zero ID, which precedes all entries.
 func parseID(text string) entryID {
 	first, second, _ := strings.Cut(text, "-")
 	millisecond, err1 := strconv.ParseUint(first, 10, 64)
@@ -36,14 +37,14 @@ func (a entryID) compare(b entryID) int {
 	return cmp.Or(cmp.Compare(a.millisecond, b.millisecond), cmp.Compare(a.number, b.number))
 }
 
-// slowest is the consumer of a stream that has done the least.
-type slowest struct {
+// slowestConsumer is the consumer that is furthest behind in a stream.
+type slowestConsumer struct {
 	stream, consumer string
-	done             entryID // its last entry; zero if it has done none
+	done             entryID // its last processed entry; zero if there is none
 }
 
-// slowestOf returns the slowest consumer of each of some streams.
-func (s *streams) slowestOf(ctx context.Context, names []string) ([]slowest, error) {
+// slowestOf returns the slowest consumer of each named stream.
+func (s *streams) slowestOf(ctx context.Context, names []string) ([]slowestConsumer, error) {
 	var keys []string
 	for _, name := range names {
 		for _, consumer := range s.cfg.Consumers {
@@ -54,20 +55,20 @@ func (s *streams) slowestOf(ctx context.Context, names []string) ([]slowest, err
 	if err != nil {
 		return nil, s.server.Explain("reading the offsets of the consumers in", err)
 	}
-	all := make([]slowest, len(names))
+	all := make([]slowestConsumer, len(names))
 	for i, name := range names {
 		for j, consumer := range s.cfg.Consumers {
 			text, _ := offsets[i*len(s.cfg.Consumers)+j].(string)
 			if done := parseID(text); j == 0 || done.compare(all[i].done) < 0 {
-				all[i] = slowest{name, consumer, done}
+				all[i] = slowestConsumer{name, consumer, done}
 			}
 		}
 	}
 	return all, nil
 }
 
-// fix returns what to do about a consumer that holds up its stream.
-func (c slowest) fix() string {
+// fix returns the advice for a consumer that blocks its stream.
+func (c slowestConsumer) fix() string {
 	fix := fmt.Sprintf("start or speed up the Redstream::Consumer with name: %q and stream_name: %q; if the consumer is retired, "+
 		"remove it from the store's consumers list", c.consumer, c.stream)
 	if c.done == (entryID{}) {
@@ -77,8 +78,8 @@ func (c slowest) fix() string {
 	return fix
 }
 
-// full returns the error for a shard that takes no more entries.
-func (s *streams) full(ctx context.Context, shard int) error {
+// fullError returns the error for a shard that has reached max_length.
+func (s *streams) fullError(ctx context.Context, shard int) error {
 	found, err := s.slowestOf(ctx, s.names[shard:shard+1])
 	if err != nil {
 		return err
@@ -91,9 +92,10 @@ func (s *streams) full(ctx context.Context, shard int) error {
 	}
 }
 
-// Trim implements store.Queue. A consumer without an offset has done nothing, so all entries stay for it.
+// Trim implements store.Queue. A consumer without an offset has processed nothing, so all entries
+// are kept for that consumer.
 func (s *streams) Trim(ctx context.Context, fill string) ([]kafkasync.Fault, error) {
-	if _, err := s.run(ctx, "looking for lost entries in", intact+"return 0", fill); err != nil {
+	if _, err := s.run(ctx, "looking for lost entries in", lossCheck+"return 0", fill); err != nil {
 		return nil, err
 	}
 	all, err := s.slowestOf(ctx, s.names)
@@ -115,7 +117,7 @@ func (s *streams) Trim(ctx context.Context, fill string) ([]kafkasync.Fault, err
 	var warnings []kafkasync.Fault
 	if at := slices.IndexFunc(oldest, isLate); at >= 0 {
 		warnings = append(warnings, kafkasync.Fault{
-			What: fmt.Sprintf("the consumer %s is more than %.0f minutes behind in the stream %s", all[at].consumer, lateAfter.Minutes(), all[at].stream),
+			What: fmt.Sprintf("the consumer %s is more than %.0f minutes behind in the stream %s", all[at].consumer, lagWarningAfter.Minutes(), all[at].stream),
 			Risk: fmt.Sprintf("once the stream has %d entries, new changes are held in Kafka, so the stream's other consumers are delayed too",
 				s.cfg.MaxLength), Fix: all[at].fix(),
 		})
@@ -140,5 +142,5 @@ func (s *streams) Trim(ctx context.Context, fill string) ([]kafkasync.Fault, err
 // isLate reports whether the oldest entry of a stream has waited for too long.
 func isLate(oldest *goredis.XMessageSliceCmd) bool {
 	entries := oldest.Val()
-	return len(entries) > 0 && parseID(entries[0].ID).millisecond < uint64(time.Now().Add(-lateAfter).UnixMilli())
+	return len(entries) > 0 && parseID(entries[0].ID).millisecond < uint64(time.Now().Add(-lagWarningAfter).UnixMilli())
 }

@@ -10,18 +10,20 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/redis"
 )
 
-// The KEYS of each script are streams.keys. ARGV begins with the name of the fill, the field that counts the writes of this process, and the
-// least that this field has to hold. If Redis has another fill, a script returns its name; if Redis has lost something, "".
+// The KEYS of each script are streams.keys. ARGV begins with the fill's name, the field that counts
+// this process's writes, and the minimum expected value of that field. A script returns the name of
+// the other fill if Redis has one, and "" if Redis has lost data.
 
-// intact looks for a loss. A stream whose entries were all trimmed still exists, so one that is missing was deleted.
-const intact = `
+// lossCheck is the script prelude that detects data loss. A fully trimmed stream still exists, so a
+// missing stream was deleted.
+const lossCheck = `
 local fill, mark, writes = unpack(redis.call('HMGET', KEYS[1], 'name', 'mark', ARGV[2]))
 if fill ~= ARGV[1] then return fill or '' end
 if (tonumber(writes) or 0) < tonumber(ARGV[3]) or redis.call('EXISTS', unpack(KEYS)) < #KEYS then return '' end
 `
 
-// createScript makes ARGV[1] the fill, unless Redis has that fill or a newer one. It makes the streams by way of a group, which adds no entry.
-// ARGV[4] is the owner.
+// createScript makes ARGV[1] the current fill, unless Redis has that fill or a newer one. It
+// creates the streams through a temporary group, which adds no entry. ARGV[4] is the owner.
 const createScript = `local mine = 4` + redis.RequireOwner + `
 if (named or '') < ARGV[1] then
 	for i = 2, #KEYS do
@@ -36,15 +38,16 @@ end
 local fill = redis.call('HGET', KEYS[1], 'name')
 return fill == ARGV[1] and 0 or fill`
 
-// markScript finds a loss if the mark is below ARGV[4], and else raises it to ARGV[5].
-const markScript = intact + `
+// markScript reports data loss if the mark is below ARGV[4], and otherwise raises it to ARGV[5].
+const markScript = lossCheck + `
 if (tonumber(mark) or -1) < tonumber(ARGV[4]) then return '' end
 if tonumber(mark) < tonumber(ARGV[5]) then redis.call('HSET', KEYS[1], 'mark', ARGV[5]) end
 return 0`
 
-// writeScript takes the most entries of a stream, and then the shard and the payload of each entry. It returns the new count of writes. If
-// one of these shards is full it returns -1 - shard, and appends to none: each new attempt would append to the others once more.
-const writeScript = intact + `
+// writeScript takes the maximum stream length, followed by the shard and the payload of each entry.
+// It returns the new write count. If one of the shards is full, it returns -1 - shard and appends
+// nothing; otherwise each retry would append to the other shards again.
+const writeScript = lossCheck + `
 local fits = {}
 for i = 5, #ARGV, 2 do
 	local shard = ARGV[i]
@@ -56,7 +59,8 @@ for i = 5, #ARGV, 2 do
 end
 return redis.call('HINCRBY', KEYS[1], ARGV[2], 1)`
 
-// run runs a script and returns its number. One above 0 is the count of the writes of this process.
+// run runs a script, and returns its integer result. A positive result is this process's write
+// count.
 func (s *streams) run(ctx context.Context, doing, script, fill string, args ...any) (int64, error) {
 	select {
 	case s.turn <- struct{}{}:
@@ -79,7 +83,7 @@ func (s *streams) run(ctx context.Context, doing, script, fill string, args ...a
 		return n, nil
 	}
 	where := fmt.Sprintf("the stream %s in Redis at %s", s.streamKey(s.cfg.Stream), s.server.Options().Addr)
-	if other, _ := result.(string); other > fill { // the names of fills sort by their age
+	if other, _ := result.(string); other > fill { // newer fills have higher names
 		return 0, &kafkasync.Fault{
 			Class: kafkasync.Wait, What: fmt.Sprintf("%s belongs to a newer reindex (fill %s); "+
 				"this process is still writing for an older reindex (fill %s)",
@@ -91,7 +95,8 @@ func (s *streams) run(ctx context.Context, doing, script, fill string, args ...a
 	return 0, fmt.Errorf("checking %s: %w", where, store.ErrLost)
 }
 
-// Create implements store.Marker. The entries that are there stay, and the former fill can append no more.
+// Create implements store.Marker. Existing entries stay, and the previous fill can no longer
+// append.
 func (s *streams) Create(ctx context.Context, fill string, owner store.Owner) error {
 	_, err := s.run(ctx, "creating the streams in", createScript, fill, redis.OwnerField(fill, owner))
 	return err
@@ -111,15 +116,17 @@ func (s *streams) Write(ctx context.Context, fill string, docs []store.Document)
 	}
 	n, err := s.run(ctx, "appending stream entries in", writeScript, fill, args...)
 	if n < 0 {
-		return nil, s.full(ctx, int(-1-n))
+		return nil, s.fullError(ctx, int(-1-n))
 	}
 	return nil, err
 }
 
-// truncatedFor is how long Trim tells of a truncate: as long as the status shows a gap that is closed.
-const truncatedFor = 24 * time.Hour
+// truncateWarningFor is how long Trim warns of a truncate: as long as the status shows a closed
+// gap.
+const truncateWarningFor = 24 * time.Hour
 
-// DeleteOlder implements store.Writer. No entry can tell the consumers of a truncate, so Trim tells the operator.
+// DeleteOlder implements store.Writer. No entry type can represent a truncate, so Trim warns the
+// operator instead.
 func (s *streams) DeleteOlder(ctx context.Context, _ string, _ int64) error {
-	return s.server.Explain("recording the table's TRUNCATE in", s.server.Set(ctx, s.truncatedKey(), "", truncatedFor).Err())
+	return s.server.Explain("recording the table's TRUNCATE in", s.server.Set(ctx, s.truncatedKey(), "", truncateWarningFor).Err())
 }

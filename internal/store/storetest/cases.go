@@ -13,33 +13,33 @@ import (
 )
 
 func highestVersionStays(t *testing.T, f fill) {
-	f.holds(t)
+	f.requireDocuments(t)
 	f.write(t)
 	f.write(t, doc("1", 2), doc("2", 2), doc("3", 2))
 	again := store.Document{ID: "3", Version: base + 2, Body: []byte(`{"name":"loaded again"}`)}
 	f.write(t, doc("1", 1), doc("2", 3), again)
-	f.holds(t, doc("1", 2), doc("2", 3), again)
+	f.requireDocuments(t, doc("1", 2), doc("2", 3), again)
 }
 
 func deletedStaysDeleted(t *testing.T, f fill) {
 	f.write(t, doc("deleted", 2), doc("newer than its delete", 4), doc("as old as its delete", 3))
-	f.write(t, gone("deleted", 3), gone("newer than its delete", 3), gone("as old as its delete", 3), gone("never there", 3))
-	f.write(t, gone("never there", 1)) // must not lower the version that is remembered
+	f.write(t, deletion("deleted", 3), deletion("newer than its delete", 3), deletion("as old as its delete", 3), deletion("never there", 3))
+	f.write(t, deletion("never there", 1)) // must not lower the tombstone's version
 	f.write(t, doc("deleted", 2), doc("never there", 2))
-	f.holds(t, doc("newer than its delete", 4))
+	f.requireDocuments(t, doc("newer than its delete", 4))
 
 	f.write(t, doc("deleted", 3), doc("never there", 4))
-	f.holds(t, doc("newer than its delete", 4), doc("deleted", 3), doc("never there", 4))
+	f.requireDocuments(t, doc("newer than its delete", 4), doc("deleted", 3), doc("never there", 4))
 }
 
 func versionsAreExact(t *testing.T, f fill) {
 	const lowest, highest = 1 - base, 1<<54 - 1 - base
 	f.write(t, doc("low", lowest), doc("high", highest-2), doc("highest", highest), doc("deleted", highest-2))
-	f.write(t, doc("high", highest-3), gone("highest", highest-1), gone("deleted", highest-1))
+	f.write(t, doc("high", highest-3), deletion("highest", highest-1), deletion("deleted", highest-1))
 	f.write(t, doc("deleted", highest-2))
-	f.holds(t, doc("low", lowest), doc("high", highest-2), doc("highest", highest))
+	f.requireDocuments(t, doc("low", lowest), doc("high", highest-2), doc("highest", highest))
 	must(t, f.Writer.DeleteOlder(t.Context(), f.name, base+highest-1))
-	f.holds(t, doc("highest", highest))
+	f.requireDocuments(t, doc("highest", highest))
 }
 
 func anyKeyIsKept(t *testing.T, f fill) {
@@ -52,7 +52,7 @@ func anyKeyIsKept(t *testing.T, f fill) {
 		docs = append(docs, doc(id, 1))
 	}
 	f.write(t, docs...)
-	f.holds(t, docs...)
+	f.requireDocuments(t, docs...)
 }
 
 func olderAreDeleted(t *testing.T, f fill) {
@@ -64,14 +64,14 @@ func olderAreDeleted(t *testing.T, f fill) {
 		}
 	}
 	f.write(t, all...)
-	f.holds(t, all...)
+	f.requireDocuments(t, all...)
 	f.write(t, doc("just written", 1))
 	for _, version := range []int64{2, 2, 1} { // repeated, and then an earlier one
 		must(t, f.Writer.DeleteOlder(t.Context(), f.name, base+version))
 	}
-	f.holds(t, kept...)
+	f.requireDocuments(t, kept...)
 	f.write(t, doc("0", 2))
-	f.holds(t, append(kept, doc("0", 2))...)
+	f.requireDocuments(t, append(kept, doc("0", 2))...)
 }
 
 func sweepFindsAll(t *testing.T, f fill) {
@@ -90,7 +90,7 @@ func sweepFindsAll(t *testing.T, f fill) {
 	got := f.list(t, base+2, func(ids []string) {
 		var docs []store.Document
 		for i, id := range ids {
-			docs = append(docs, []store.Document{doc(id, 2), gone(id, 2)}[i%2])
+			docs = append(docs, []store.Document{doc(id, 2), deletion(id, 2)}[i%2])
 		}
 		f.write(t, docs...)
 	})
@@ -112,14 +112,14 @@ func concurrentWriters(t *testing.T, f fill) {
 				if v%2 == 1 {
 					second.Body = nil
 				}
-				if refused, err := f.Writer.Write(t.Context(), f.name, []store.Document{doc("written last", v), second}); err != nil || len(refused) > 0 {
-					t.Errorf("got the error %v and the refusals %v, want none", err, refused)
+				if rejected, err := f.Writer.Write(t.Context(), f.name, []store.Document{doc("written last", v), second}); err != nil || len(rejected) > 0 {
+					t.Errorf("got the error %v and the refusals %v, want none", err, rejected)
 				}
 			}
 		})
 	}
 	group.Wait()
-	f.holds(t, doc("written last", versions-1))
+	f.requireDocuments(t, doc("written last", versions-1))
 }
 
 func tryLeavesNothing(t *testing.T, f fill) {
@@ -127,12 +127,12 @@ func tryLeavesNothing(t *testing.T, f fill) {
 	for _, d := range []store.Document{{}, doc("1", 5), doc("2", 5)} {
 		must(t, f.Writer.Try(t.Context(), d))
 	}
-	f.holds(t, doc("1", 1))
-	f.write(t, doc("1", 2), doc("2", 2)) // no version of a try is remembered
-	f.holds(t, doc("1", 2), doc("2", 2))
+	f.requireDocuments(t, doc("1", 1))
+	f.write(t, doc("1", 2), doc("2", 2)) // Try must not leave a version behind
+	f.requireDocuments(t, doc("1", 2), doc("2", 2))
 }
 
-func markTellsALoss(t *testing.T, f fill) {
+func markDetectsLoss(t *testing.T, f fill) {
 	if f.Marker == nil {
 		return
 	}
@@ -140,48 +140,48 @@ func markTellsALoss(t *testing.T, f fill) {
 		t.Helper()
 		must(t, f.Marker.Mark(t.Context(), f.name, least, next))
 	}
-	fill{f.Target, newer}.isLost(t, 0, "a fill that was never created")
-	f.isLost(t, 1, "a new fill, asked for the mark 1")
+	fill{f.Target, newer}.requireLost(t, 0, "a fill that was never created")
+	f.requireLost(t, 1, "a new fill, asked for the mark 1")
 	mark(0, base+1)
 	mark(0, base+1)
-	f.isLost(t, base+2, "a mark that is one too low")
-	f.isLost(t, base+2, "a mark that is one too low, asked again")
+	f.requireLost(t, base+2, "a mark that is one too low")
+	f.requireLost(t, base+2, "a mark that is one too low, asked again")
 
 	f.write(t, doc("1", 1))
-	mark(0, base)               // a process that is late does not lower the mark
+	mark(0, base)               // a slow process does not lower the mark
 	create(t, f.Target, f.name) // nor does one that creates the fill again
 	mark(base+1, base+2)
-	f.holds(t, doc("1", 1))
+	f.requireDocuments(t, doc("1", 1))
 	must(t, f.Writer.DeleteOlder(t.Context(), f.name, base+10))
 	mark(base+2, base+3)
 }
 
-func formerFillDoesNotDisturb(t *testing.T, old fill) {
+func olderFillDoesNotDisturb(t *testing.T, old fill) {
 	if old.Marker == nil {
 		return
 	}
 	old.write(t, doc("1", 1), doc("2", 1))
 	must(t, old.Marker.Mark(t.Context(), old.name, 0, 7))
 	f := create(t, old.Target, newer)
-	f.isLost(t, 7, "a newer fill, asked for the mark of the former one")
+	f.requireLost(t, 7, "a newer fill, asked for the mark of the former one")
 	f.write(t, doc("1", 2))
 	must(t, f.Writer.DeleteOlder(t.Context(), f.name, base+2))
 	must(t, f.Marker.Mark(t.Context(), f.name, 0, 3))
 
-	// A process with the former file goes on. Where both fills have one place, it may get errors, but not ErrLost, after which it would begin
-	// yet another fill.
+	// A process with the old config file keeps writing. If both fills share one location, it may
+	// get errors, but not ErrLost, which would start yet another fill.
 	_, err := old.Writer.Write(t.Context(), old.name, []store.Document{doc("1", 5), doc("3", 5)})
 	err = errors.Join(err, old.Writer.DeleteOlder(t.Context(), old.name, base+4), old.Marker.Create(t.Context(), old.name, store.Owner{}), old.Marker.Mark(t.Context(), old.name, 7, 8))
 	if errors.Is(err, store.ErrLost) || err != nil && f.Switch != nil {
 		t.Fatalf("the former fill got %v", err)
 	}
-	f.holds(t, doc("1", 2))
-	f.isLost(t, 8, "a newer fill, asked for the mark that the former one has set since")
+	f.requireDocuments(t, doc("1", 2))
+	f.requireLost(t, 8, "a newer fill, asked for the mark that the former one has set since")
 	if f.Switch == nil {
 		return
 	}
 
-	old.holds(t, doc("1", 5), doc("3", 5))
+	old.requireDocuments(t, doc("1", 5), doc("3", 5))
 	for _, name := range []string{old.name, f.name, f.name} {
 		must(t, f.Switch.Serve(t.Context(), name, false))
 	}
@@ -191,7 +191,7 @@ func formerFillDoesNotDisturb(t *testing.T, old fill) {
 	if _, err := old.Writer.Write(t.Context(), old.name, []store.Document{doc("1", 6)}); !errors.Is(err, store.ErrLost) {
 		t.Errorf("a write to a removed fill: got %v, want ErrLost", err)
 	}
-	old.isLost(t, 0, "a removed fill")
-	f.holds(t, doc("1", 2))
+	old.requireLost(t, 0, "a removed fill")
+	f.requireDocuments(t, doc("1", 2))
 	must(t, f.Marker.Mark(t.Context(), f.name, 3, 4))
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // claimed checks the owner of the fill that applications see.
-func (f fill) claimed(t *testing.T, name string, owner store.Owner) {
+func (f fill) requireOwner(t *testing.T, name string, owner store.Owner) {
 	t.Helper()
 	claims, err := f.Owners.Claims(t.Context())
 	must(t, err)
@@ -26,14 +26,14 @@ func (f fill) serve(t *testing.T, name string) {
 	}
 }
 
-// firstOwnerStays begins with a fill without an owner, as an earlier release has made it.
+// firstOwnerStays begins with a fill without an owner, as an earlier release creates it.
 func firstOwnerStays(t *testing.T, f fill) {
 	if f.Owners == nil {
 		return
 	}
 	first, second := store.Owner{Installation: "1", Store: "search"}, store.Owner{Installation: "2", Store: "search"}
 	f.serve(t, f.name)
-	f.claimed(t, f.name, store.Owner{})
+	f.requireOwner(t, f.name, store.Owner{})
 	must(t, f.Marker.Mark(t.Context(), f.name, 0, 7))
 	must(t, f.Owners.Claim(t.Context(), f.name, first))
 	must(t, f.Owners.Claim(t.Context(), f.name, second))
@@ -42,7 +42,7 @@ func firstOwnerStays(t *testing.T, f fill) {
 	if err := f.Marker.Create(t.Context(), f.name, second); !errors.Is(err, store.ErrLost) {
 		t.Errorf("creating a fill whose name another owner uses: got %v, want ErrLost", err)
 	}
-	f.claimed(t, f.name, first)
+	f.requireOwner(t, f.name, first)
 	must(t, f.Marker.Mark(t.Context(), f.name, 8, 9))
 }
 
@@ -58,10 +58,10 @@ func newFillHasItsOwnOwner(t *testing.T, f fill) {
 		t.Fatalf("got %+v and %v, want %+v among the claims", claims, err, want)
 	}
 	f.serve(t, newer)
-	f.claimed(t, newer, owner)
+	f.requireOwner(t, newer, owner)
 	create(t, f.Target, newest) // as an earlier release does
 	f.serve(t, newest)
-	f.claimed(t, newest, store.Owner{})
+	f.requireOwner(t, newest, store.Owner{})
 	must(t, f.Owners.Claim(t.Context(), newest, owner))
-	f.claimed(t, newest, owner)
+	f.requireOwner(t, newest, owner)
 }

@@ -14,17 +14,18 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
-// The names of two fills. Like real ones, the newer one sorts behind the former one.
+// The names of two fills. As with real names, the newer one sorts higher.
 const (
-	former = "20261121-103000"
-	newer  = "20261122-090000"
+	older = "20261121-103000"
+	newer = "20261122-090000"
 )
 
-// base is added to the versions of the tests. Real versions have 16 digits, and a target that rounds them must fail.
+// base is added to the versions of the tests. Real versions have 16 digits, and a target that
+// rounds them must fail.
 const base = 3_590_516_201_743_730
 
-// Run tests a target. open returns one that is empty and that no other test uses. The tests of a part that is nil are left out, and without a
-// Reader nothing that was written is compared.
+// Run tests a target. open returns an empty target that no other test uses. The tests of a nil part
+// are skipped, and without a Reader the written documents are not checked.
 func Run(t *testing.T, open func(t *testing.T) store.Target) {
 	t.Helper()
 	for _, test := range []struct {
@@ -39,8 +40,8 @@ func Run(t *testing.T, open func(t *testing.T) store.Target) {
 		{"a sweep finds all older documents while it replaces them", sweepFindsAll},
 		{"writers at the same time leave the highest version", concurrentWriters},
 		{"a try leaves nothing behind", tryLeavesNothing},
-		{"the mark tells a loss", markTellsALoss},
-		{"a former fill does not disturb a newer one", formerFillDoesNotDisturb},
+		{"the mark tells a loss", markDetectsLoss},
+		{"a former fill does not disturb a newer one", olderFillDoesNotDisturb},
 		{"a fill keeps its first owner", firstOwnerStays},
 		{"a new fill does not inherit the owner", newFillHasItsOwnOwner},
 	} {
@@ -49,7 +50,7 @@ func Run(t *testing.T, open func(t *testing.T) store.Target) {
 			if closer, ok := target.Writer.(io.Closer); ok {
 				t.Cleanup(func() { must(t, closer.Close()) })
 			}
-			test.run(t, create(t, target, former))
+			test.run(t, create(t, target, older))
 		})
 	}
 }
@@ -75,24 +76,24 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// doc returns a document whose body tells its version.
+// doc returns a document whose body contains its version.
 func doc(id string, version int64) store.Document {
 	return store.Document{ID: id, Version: base + version, Body: fmt.Appendf(nil, `{"name":"version %d"}`, version)}
 }
 
-func gone(id string, version int64) store.Document {
+func deletion(id string, version int64) store.Document {
 	return store.Document{ID: id, Version: base + version}
 }
 
 func (f fill) write(t *testing.T, docs ...store.Document) {
 	t.Helper()
-	if refused, err := f.Writer.Write(t.Context(), f.name, docs); err != nil || len(refused) > 0 {
-		t.Fatalf("writing %d documents: got the error %v and the refusals %v, want none", len(docs), err, refused)
+	if rejected, err := f.Writer.Write(t.Context(), f.name, docs); err != nil || len(rejected) > 0 {
+		t.Fatalf("writing %d documents: got the error %v and the refusals %v, want none", len(docs), err, rejected)
 	}
 }
 
 // holds checks with all methods of the Reader that the fill has these documents, and no others.
-func (f fill) holds(t *testing.T, docs ...store.Document) {
+func (f fill) requireDocuments(t *testing.T, docs ...store.Document) {
 	t.Helper()
 	if f.Reader == nil {
 		return
@@ -131,7 +132,8 @@ func (f fill) holds(t *testing.T, docs ...store.Document) {
 	}
 }
 
-// list returns the IDs with a version below below, sorted and each once. It calls between with each page.
+// list returns the sorted, distinct IDs whose version is lower than below. It calls between with
+// each page.
 func (f fill) list(t *testing.T, below int64, between func(ids []string)) []string {
 	t.Helper()
 	var all []string
@@ -147,8 +149,8 @@ func (f fill) list(t *testing.T, below int64, between func(ids []string)) []stri
 	}
 }
 
-// isLost checks that the fill has no mark of at least least.
-func (f fill) isLost(t *testing.T, least int64, why string) {
+// requireLost checks that Mark returns ErrLost for the minimum mark least.
+func (f fill) requireLost(t *testing.T, least int64, why string) {
 	t.Helper()
 	if err := f.Marker.Mark(t.Context(), f.name, least, least+1); !errors.Is(err, store.ErrLost) {
 		t.Fatalf("%s: got %v, want ErrLost", why, err)

@@ -12,7 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/webhook"
 )
 
-// All returns the table.
+// All returns all kinds of targets.
 func All() []Kind {
 	return []Kind{searchEngine("opensearch"), searchEngine("elasticsearch"), redisCache(), redstreamQueue(), httpReceiver()}
 }
@@ -56,7 +56,8 @@ func searchEngine(name string) Kind {
 			if err != nil {
 				return Opened{}, err
 			}
-			// Place is the same for both engines, so a move from one to the other keeps the definition.
+			// Place is the same for both engines, so a move from one to the other keeps the
+			// definition.
 			return Opened{Target: index.Target(), Place: "index " + c.Text("index"), Settings: index.Settings(), Booleans: index.Booleans()}, nil
 		},
 	}

@@ -1,5 +1,5 @@
-// Package targets is the table of the targets that a store can have. The config parser, init and the store worker all read this table,
-// so a new target is one package and one row in table.go.
+// Package targets is the table of the targets that a store can have. The config parser, init and
+// the store worker all read this table, so a new target is one package and one row in table.go.
 package targets
 
 import (
@@ -13,24 +13,28 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Kind is one row of the table.
+// Kind describes one kind of target.
 type Kind struct {
 	Name string // the target's key in a store
 	Keys []Key  // the keys below Name
-	// Purpose describes the target in init's first question, and LocalURL is the URL that init offers; it may be empty.
+	// Purpose describes the target in init's first question, and LocalURL is the URL that init
+	// offers; it may be empty.
 	Purpose, LocalURL string
-	// IDsOnly is set if the target gets the messages instead of documents. Its store has no query.
+	// IDsOnly is set if the target receives messages instead of documents. Its store has no query.
 	IDsOnly bool
-	// Namespace lists the keys that identify the documents on the server at url. Two stores must differ in url or in one of these keys.
-	// It is empty if stores may share a url.
+	// Namespace lists the keys that identify the documents on the server at url. Two stores must
+	// differ in url or in one of these keys. It is empty if stores may share a url.
 	Namespace []string
-	// Template holds the lines that init writes below url, as a text/template. .Name is the name of the store.
+	// Template holds the lines that init writes below url, as a text/template. .Name is the name of
+	// the store.
 	Template string
 	// Destination completes "The documents appear ...", as a template like Template.
 	Destination string
-	// Settings returns the text of the settings file that init writes. It is nil if the target has no such file.
+	// Settings returns the text of the settings file that init writes. It is nil if the target has
+	// no such file.
 	Settings func(columns []source.ResultColumn) string
-	// Rename returns a name that the target accepts for a store that init names after its table. It is nil if any name will do.
+	// Rename adapts a store name that init derives from a table, so that the target accepts the
+	// name. It is nil if the target accepts any name.
 	Rename func(name string) string
 	// Open builds the target. It may read files, and connects to nothing.
 	Open func(cfg Config, storeName string) (Opened, error)
@@ -42,7 +46,7 @@ type Type int
 // The types of values.
 const (
 	Text   Type = iota
-	Secret      // text that no error or excerpt of the config file shows
+	Secret      // text that errors and config excerpts never show
 	File        // the path of a file that Open reads; a reload notices changes of its content
 	Number      // a whole number from 1 to Key.Max
 	List        // distinct names, at least one
@@ -53,24 +57,24 @@ type Key struct {
 	Name     string
 	Type     Type
 	Required bool
-	Fix      string // the advice if the key is missing, or a List is malformed
+	Fix      string // advice if the key is missing, or a List is malformed
 	Max      int    // of a Number; 0: no limit
-	// Check validates a Text, and returns a problem and its fix; what is "" for a valid value. path is the path of the key, and quoted is
-	// the value as a problem may show it.
+	// Check validates a Text value, and returns a problem and its fix; what is "" for a valid
+	// value. path is the key's path, and quoted is the value in a form that is safe to show.
 	Check func(path, value, quoted string) (what, fix string)
 }
 
 // Opened is a target with its contribution to the store's definition.
 type Opened struct {
 	Target store.Target
-	// Place names the target without address and credentials. Place and Settings are part of the definition's hash, so a change of
-	// either format reindexes every existing store.
+	// Place names the target without address and credentials. Place and Settings are part of the
+	// definition's hash, so a change of either format reindexes every existing store.
 	Place    string
 	Settings string
-	Booleans []string // fields that the target wants as true or false
+	Booleans []string // fields that the target expects as true or false
 }
 
-// Find returns the row of a target.
+// Find returns the kind of target with the given name.
 func Find(name string) (Kind, bool) {
 	all := All()
 	at := slices.IndexFunc(all, func(k Kind) bool { return k.Name == name })

@@ -1,4 +1,5 @@
-// Package webhook sends the documents of a store to an HTTP endpoint (the target http). docs/store-http.md is its contract.
+// Package webhook sends the documents of a store to an HTTP endpoint (the target http).
+// docs/store-http.md is its contract.
 package webhook
 
 import (
@@ -21,30 +22,33 @@ import (
 
 // Config holds the settings under stores[].http in the configuration file.
 type Config struct {
-	URL   string // gets every request, by POST
-	Token string // is sent as "Authorization: Bearer TOKEN"; "": none
-	CA    string // path of a file with the certificates that are trusted beside those of the system; "": none
+	URL   string // receives every request, by POST
+	Token string // sent as "Authorization: Bearer TOKEN"; optional
+	CA    string // file with additional trusted CA certificates; optional
 }
 
 const (
-	// connections is how many requests a process sends at the same time. Each takes a thread of the application, which has few.
+	// connections is how many requests a process sends concurrently. Each occupies one of the
+	// application's few threads.
 	connections = 4
-	// timeout bounds a request, from the moment it has its turn to the end of the answer.
+	// timeout bounds a request, from when it gets a slot to the end of the response.
 	timeout = 30 * time.Second
-	// maxAnswer is how much of an answer is read: enough to refuse each document of a request with a long reason.
-	maxAnswer = 4 << 20
+	// maxResponseBytes is how much of a response is read: enough to reject every document of a
+	// request with a long reason.
+	maxResponseBytes = 4 << 20
 )
 
 // receiver implements store.Writer.
 type receiver struct {
 	cfg    Config
 	store  string
-	host   string // names the receiver in errors, because the rest of its URL may be a secret
+	host   string // for errors, because the rest of the URL may be secret
 	client *http.Client
-	turns  chan struct{} // has an element for each request that is under way
+	slots  chan struct{} // semaphore for requests in flight
 }
 
-// New connects to nothing. name is that of the store, which every request carries. The Writer is an io.Closer, which closes the connections.
+// New returns the target without connecting. name is the store's name, which every request carries.
+// The Writer is an io.Closer, which closes the connections.
 func New(cfg Config, name string) (store.Target, error) {
 	u, err := url.Parse(cfg.URL)
 	switch {
@@ -61,9 +65,9 @@ func New(cfg Config, name string) (store.Target, error) {
 	if transport.TLSClientConfig, err = store.Trust(cfg.CA); err != nil {
 		return store.Target{}, err
 	}
-	// A redirect would turn the POST into a GET, and the page that answers it would pass for a success.
-	stay := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
-	client := &http.Client{Transport: transport, Timeout: timeout, CheckRedirect: stay}
+	// A redirect would turn the POST into a GET, whose response would look like a success.
+	noRedirect := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	client := &http.Client{Transport: transport, Timeout: timeout, CheckRedirect: noRedirect}
 	return store.Target{Writer: &receiver{cfg, name, u.Host, client, make(chan struct{}, connections)}}, nil
 }
 
@@ -73,15 +77,15 @@ func (r *receiver) Close() error {
 	return nil
 }
 
-// errTooLarge is the answer 413.
+// errTooLarge is the error for status 413.
 var errTooLarge = errors.New("413 Request Entity Too Large")
 
-// post sends a request, and returns the reasons of the documents that the receiver refuses.
-func (r *receiver) post(ctx context.Context, body []byte) (refused map[string]string, err error) {
+// post sends a request, and returns the reasons for the documents that the receiver rejects.
+func (r *receiver) post(ctx context.Context, body []byte) (rejected map[string]string, err error) {
 	doing := "sending a request to " + r.host
 	select {
-	case r.turns <- struct{}{}:
-		defer func() { <-r.turns }()
+	case r.slots <- struct{}{}:
+		defer func() { <-r.slots }()
 	case <-ctx.Done():
 		return nil, fmt.Errorf("%s: %w", doing, context.Cause(ctx))
 	}
@@ -90,7 +94,9 @@ func (r *receiver) post(ctx context.Context, body []byte) (refused map[string]st
 		return nil, fmt.Errorf("%s: %w", doing, withoutURL(err))
 	}
 	request.Header = http.Header{"Content-Type": {"application/json"}, "Accept": {"application/json"}, "User-Agent": {"kafkasync"}}
-	request.Header["Idempotency-Key"] = nil // is not sent, but lets Go repeat a request on a connection that the receiver has just closed
+	// A nil header is not sent, but lets net/http retry the request if the receiver has just closed
+	// the connection: see the documentation of http.Transport.
+	request.Header["Idempotency-Key"] = nil
 	if r.cfg.Token != "" {
 		request.Header.Set("Authorization", "Bearer "+r.cfg.Token)
 	}
@@ -103,27 +109,27 @@ func (r *receiver) post(ctx context.Context, body []byte) (refused map[string]st
 		}
 		return nil, fault
 	}
-	answer, err := io.ReadAll(io.LimitReader(response.Body, maxAnswer))
+	responseBody, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
 	if err := errors.Join(err, response.Body.Close()); err != nil {
 		return nil, fmt.Errorf("%s: %w", doing, err)
 	}
 	if response.StatusCode/100 != 2 {
-		return nil, fmt.Errorf("%s: %w", doing, failure(response.StatusCode, answer))
+		return nil, fmt.Errorf("%s: %w", doing, statusError(response.StatusCode, responseBody))
 	}
-	var said struct {
-		Refused refusals `json:"refused"`
+	var parsed struct {
+		Refused rejections `json:"refused"`
 	}
-	if len(bytes.TrimSpace(answer)) > 0 && json.Unmarshal(answer, &said) != nil {
-		return nil, r.misunderstood(fmt.Sprintf("responds with an unexpected body: %q", shorten(string(answer), 100)))
+	if len(bytes.TrimSpace(responseBody)) > 0 && json.Unmarshal(responseBody, &parsed) != nil {
+		return nil, r.protocolError(fmt.Sprintf("responds with an unexpected body: %q", shorten(string(responseBody), 100)))
 	}
-	return said.Refused, nil
+	return parsed.Refused, nil
 }
 
-// refusals holds the reasons of refused documents by ID.
-type refusals map[string]string
+// rejections holds the reasons for rejected documents, by ID.
+type rejections map[string]string
 
-// UnmarshalJSON also takes an empty array, which is how PHP's json_encode writes an empty map.
-func (r *refusals) UnmarshalJSON(text []byte) error {
+// UnmarshalJSON also accepts an empty array, which is how PHP's json_encode writes an empty map.
+func (r *rejections) UnmarshalJSON(text []byte) error {
 	var list []any
 	if json.Unmarshal(text, &list) == nil && len(list) == 0 {
 		return nil
@@ -131,10 +137,11 @@ func (r *refusals) UnmarshalJSON(text []byte) error {
 	return json.Unmarshal(text, (*map[string]string)(r))
 }
 
-// failure returns the error for an answer that is no success.
-func failure(status int, answer []byte) error {
+// statusError returns the error for a response whose status is not 2xx.
+func statusError(status int, responseBody []byte) error {
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: fmt.Sprintf("the receiver responds with %d %s", status, http.StatusText(status))}
-	if text := shorten(string(answer), 200); text != "" && text[0] != '<' { // a page of HTML begins with nothing that helps
+	// The beginning of an HTML page says nothing useful.
+	if text := shorten(string(responseBody), 200); text != "" && text[0] != '<' {
 		fault.What += ": " + text
 	}
 	switch {
@@ -152,8 +159,9 @@ func failure(status int, answer []byte) error {
 	return fault
 }
 
-// misunderstood returns the error for a success that is not as the contract has it. Such an answer may be that of another program.
-func (r *receiver) misunderstood(how string) error {
+// protocolError returns the error for a 2xx response that violates the contract. Such a response
+// may come from another program.
+func (r *receiver) protocolError(how string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: r.host + " " + how,
 		Fix: `correct the store's url, or make the receiver respond with an empty body or with {"refused": {"ID": "reason"}} (docs/store-http.md)`,
@@ -167,7 +175,7 @@ func withoutURL(err error) error {
 	return err
 }
 
-// shorten returns the first characters of a text, in one line.
+// shorten returns the first characters of text, on one line.
 func shorten(text string, maxLength int) string {
 	return strings.Join(strings.Fields(fmt.Sprintf("%.*s", maxLength, text)), " ")
 }

@@ -40,7 +40,7 @@ func open(t *testing.T, cfg webhook.Config) store.Target {
 }
 
 // to returns a target whose requests go to a handler.
-func to(t *testing.T, handler http.HandlerFunc) store.Target {
+func targetFor(t *testing.T, handler http.HandlerFunc) store.Target {
 	t.Helper()
 	server := httptest.NewServer(handler)
 	t.Cleanup(server.Close)
@@ -53,14 +53,15 @@ type entry struct {
 	Document json.RawMessage
 }
 
-// memory is a receiver as the manual describes it. It is also a store.Reader, so that the suite sees what has arrived.
-type memory struct {
+// memoryReceiver is a receiver as the manual describes it. It is also a store.Reader, so that the
+// suite can see what has arrived.
+type memoryReceiver struct {
 	mu      sync.Mutex
 	entries map[string]entry
 	largest int // the most documents in one request
 }
 
-func (m *memory) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (m *memoryReceiver) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var request struct {
 		Write       []entry
 		DeleteOlder int64 `json:"delete_older"`
@@ -80,7 +81,7 @@ func (m *memory) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	maps.DeleteFunc(m.entries, func(_ string, e entry) bool { return e.Version < request.DeleteOlder })
 }
 
-func (m *memory) hashes() map[string]uint64 {
+func (m *memoryReceiver) hashes() map[string]uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	all := map[string]uint64{}
@@ -92,34 +93,36 @@ func (m *memory) hashes() map[string]uint64 {
 	return all
 }
 
-func (m *memory) Hashes(context.Context, string, []string) (map[string]uint64, error) {
+func (m *memoryReceiver) Hashes(context.Context, string, []string) (map[string]uint64, error) {
 	return m.hashes(), nil
 }
 
-func (m *memory) List(_ context.Context, _ string, below int64, _ string) ([]string, string, error) {
+func (m *memoryReceiver) List(_ context.Context, _ string, below int64, _ string) ([]string, string, error) {
 	ids := slices.Collect(maps.Keys(m.hashes()))
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return slices.DeleteFunc(ids, func(id string) bool { return m.entries[id].Version >= below }), "", nil
 }
 
-func (m *memory) Count(context.Context, string) (int64, error) { return int64(len(m.hashes())), nil }
+func (m *memoryReceiver) Count(context.Context, string) (int64, error) {
+	return int64(len(m.hashes())), nil
+}
 
-func TestItIsATarget(t *testing.T) {
+func TestTarget_Conformance(t *testing.T) {
 	storetest.Run(t, func(t *testing.T) store.Target {
-		m := &memory{entries: map[string]entry{}}
+		m := &memoryReceiver{entries: map[string]entry{}}
 		t.Cleanup(func() {
 			if m.largest > 500 {
 				t.Errorf("got %d documents in a request, want 500 at most", m.largest)
 			}
 		})
-		target := to(t, m.ServeHTTP)
+		target := targetFor(t, m.ServeHTTP)
 		target.Reader = m
 		return target
 	})
 }
 
-func TestTheRequestsAreThoseOfTheManual(t *testing.T) {
+func TestRequests_MatchManual(t *testing.T) {
 	page, err := os.ReadFile("../../../docs/store-http.md")
 	must(t, err)
 	var want []string
@@ -127,7 +130,7 @@ func TestTheRequestsAreThoseOfTheManual(t *testing.T) {
 		want = append(want, "POST application/json Bearer secret "+strings.Join(strings.Fields(string(block[1])), ""))
 	}
 	requests := make(chan string, 4)
-	target := to(t, func(_ http.ResponseWriter, r *http.Request) {
+	target := targetFor(t, func(_ http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		requests <- strings.Join([]string{r.Method, r.Header.Get("Content-Type"), r.Header.Get("Authorization"), strings.TrimSpace(string(body))}, " ")
 	})
@@ -149,10 +152,10 @@ func doc(id string, size int) store.Document {
 	return store.Document{ID: id, Version: 2, Body: fmt.Appendf(nil, `{"name":"%s"}`, strings.Repeat("x", size))}
 }
 
-func TestTheAnswerDecides(t *testing.T) {
+func TestWrite_InterpretsResponse(t *testing.T) {
 	for _, test := range []struct {
-		status             int
-		body, refused, err string
+		status              int
+		body, rejected, err string
 	}{
 		{204, "", "", ""},
 		{200, " \n", "", ""},
@@ -170,7 +173,7 @@ func TestTheAnswerDecides(t *testing.T) {
 		{500, "no such table", "", "500 Internal Server Error: no such table"},
 	} {
 		t.Run(fmt.Sprint(test.status, test.body), func(t *testing.T) {
-			target := to(t, func(w http.ResponseWriter, r *http.Request) {
+			target := targetFor(t, func(w http.ResponseWriter, r *http.Request) {
 				if r.Method == http.MethodPost { // a GET after a redirect succeeds
 					w.Header().Set("Location", "/login")
 					w.WriteHeader(test.status)
@@ -180,47 +183,47 @@ func TestTheAnswerDecides(t *testing.T) {
 			says := func(err error, want string) bool {
 				return err == nil && want == "" || err != nil && want != "" && strings.Contains(err.Error(), want) && !strings.Contains(err.Error(), "secret")
 			}
-			refused, err := target.Writer.Write(t.Context(), fill, []store.Document{doc("1", 1), doc("2", 1)})
-			if !says(err, test.err) || !says(refused["1"], test.refused) || refused["2"] != nil {
-				t.Errorf("got the error %v and the refusals %v, want %q and %q", err, refused, test.err, test.refused)
+			rejected, err := target.Writer.Write(t.Context(), fill, []store.Document{doc("1", 1), doc("2", 1)})
+			if !says(err, test.err) || !says(rejected["1"], test.rejected) || rejected["2"] != nil {
+				t.Errorf("got the error %v and the refusals %v, want %q and %q", err, rejected, test.err, test.rejected)
 			}
-			if err := target.Writer.Try(t.Context(), doc("1", 1)); !says(err, test.err+test.refused) {
-				t.Errorf("a try: got %v, want %q", err, test.err+test.refused)
+			if err := target.Writer.Try(t.Context(), doc("1", 1)); !says(err, test.err+test.rejected) {
+				t.Errorf("a try: got %v, want %q", err, test.err+test.rejected)
 			}
-			if err := target.Writer.DeleteOlder(t.Context(), fill, 2); (err == nil) != (test.err+test.refused == "") {
+			if err := target.Writer.DeleteOlder(t.Context(), fill, 2); (err == nil) != (test.err+test.rejected == "") {
 				t.Errorf("deleting older documents: got %v, want an error unless the answer is a plain success", err)
 			}
 		})
 	}
 }
 
-func TestOnlyWhatCannotArriveIsRefused(t *testing.T) {
-	m := &memory{entries: map[string]entry{}}
-	target := to(t, func(w http.ResponseWriter, r *http.Request) {
+func TestWrite_RejectsOnlyUndeliverableDocuments(t *testing.T) {
+	m := &memoryReceiver{entries: map[string]entry{}}
+	target := targetFor(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.ContentLength > 1000 {
 			w.WriteHeader(http.StatusRequestEntityTooLarge)
 			return
 		}
 		m.ServeHTTP(w, r)
 	})
-	refused, err := target.Writer.Write(t.Context(), fill, []store.Document{doc("1", 600), doc("large", 2000), doc("2", 600), doc("\xff", 1), doc("3", 600)})
-	if err != nil || len(refused) != 2 || !strings.Contains(fmt.Sprint(refused["large"]), "2011 bytes") || refused["\xff"] == nil {
-		t.Errorf("got %v and %v, want the large document and the one without UTF-8 refused", refused, err)
+	rejected, err := target.Writer.Write(t.Context(), fill, []store.Document{doc("1", 600), doc("large", 2000), doc("2", 600), doc("\xff", 1), doc("3", 600)})
+	if err != nil || len(rejected) != 2 || !strings.Contains(fmt.Sprint(rejected["large"]), "2011 bytes") || rejected["\xff"] == nil {
+		t.Errorf("got %v and %v, want the large document and the one without UTF-8 refused", rejected, err)
 	}
 	if got := slices.Sorted(maps.Keys(m.hashes())); !slices.Equal(got, []string{"1", "2", "3"}) {
 		t.Errorf("got %q, want all others", got)
 	}
 }
 
-func TestLargeDocumentsGoIntoSeveralRequests(t *testing.T) {
-	m := &memory{entries: map[string]entry{}}
-	_, err := to(t, m.ServeHTTP).Writer.Write(t.Context(), fill, []store.Document{doc("1", 400_000), doc("2", 400_000), doc("3", 400_000)})
+func TestWrite_SplitsLargeBatches(t *testing.T) {
+	m := &memoryReceiver{entries: map[string]entry{}}
+	_, err := targetFor(t, m.ServeHTTP).Writer.Write(t.Context(), fill, []store.Document{doc("1", 400_000), doc("2", 400_000), doc("3", 400_000)})
 	if err != nil || len(m.hashes()) != 3 {
 		t.Errorf("got %d documents and %v, want 3", len(m.hashes()), err)
 	}
 }
 
-func TestTLSAndAReceiverThatIsAway(t *testing.T) {
+func TestPost_TLSAndUnreachableReceiver(t *testing.T) {
 	server := httptest.NewTLSServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer server.Close()
 	ca := filepath.Join(t.TempDir(), "ca.pem")
@@ -238,7 +241,7 @@ func TestTLSAndAReceiverThatIsAway(t *testing.T) {
 	}
 }
 
-func TestAWrongConfigurationIsRefused(t *testing.T) {
+func TestNew_RejectsInvalidConfig(t *testing.T) {
 	for _, test := range []struct {
 		cfg  webhook.Config
 		want string

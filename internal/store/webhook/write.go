@@ -12,14 +12,15 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
-// A request has at most so many documents, and more bytes only if it has a single one. nginx takes 1 MB by default.
+// The limits of a request. Only a single document may exceed maxBytes. nginx accepts 1 MB by
+// default.
 const (
 	maxDocuments = 500
 	maxBytes     = 900_000
 )
 
-// request is the body of a request. It has one of its last three fields. A try has a field of its own, so that a receiver that knows
-// nothing of tries does not store it.
+// request is the body of a request. Exactly one of its last three fields is set. Try is a separate
+// field, so that a receiver that does not implement it stores nothing.
 type request struct {
 	Store       string  `json:"store"`
 	Fill        string  `json:"fill,omitzero"`
@@ -32,13 +33,13 @@ type request struct {
 type entry struct {
 	ID       string          `json:"id"`
 	Version  int64           `json:"version"`
-	Document json.RawMessage `json:"document"` // null: it is deleted
+	Document json.RawMessage `json:"document"` // null deletes the document
 }
 
-// size returns about how many bytes the entry takes in a request.
+// size estimates the entry's size in a request, in bytes.
 func (e entry) size() int { return len(e.ID) + len(e.Document) + 50 }
 
-// entryOf returns an error if a document would not arrive as it is.
+// entryOf converts a document, or returns an error if JSON cannot carry it unchanged.
 func entryOf(doc store.Document) (entry, error) {
 	if !utf8.ValidString(doc.ID) {
 		return entry{}, errors.New("the document's id is not valid UTF-8, so the id cannot be sent as JSON")
@@ -48,11 +49,11 @@ func entryOf(doc store.Document) (entry, error) {
 
 // Write implements store.Writer.
 func (r *receiver) Write(ctx context.Context, fill string, docs []store.Document) (map[string]error, error) {
-	refused := map[string]error{}
+	rejected := map[string]error{}
 	var entries []entry
 	for _, doc := range docs {
 		if e, err := entryOf(doc); err != nil {
-			refused[doc.ID] = err
+			rejected[doc.ID] = err
 		} else {
 			entries = append(entries, e)
 		}
@@ -62,31 +63,32 @@ func (r *receiver) Write(ctx context.Context, fill string, docs []store.Document
 		for size := entries[0].size(); n < min(len(entries), maxDocuments) && size+entries[n].size() <= maxBytes; n++ {
 			size += entries[n].size()
 		}
-		if err := r.write(ctx, fill, entries[:n], refused); err != nil {
+		if err := r.write(ctx, fill, entries[:n], rejected); err != nil {
 			return nil, err
 		}
 		entries = entries[n:]
 	}
-	return refused, nil
+	return rejected, nil
 }
 
-// write sends documents, in halves if they are too large for the receiver, and adds those that it does not take to refused.
-func (r *receiver) write(ctx context.Context, fill string, entries []entry, refused map[string]error) error {
+// write sends documents, in halves if they are too large for the receiver, and adds those that the
+// receiver rejects to rejected.
+func (r *receiver) write(ctx context.Context, fill string, entries []entry, rejected map[string]error) error {
 	reasons, err := r.send(ctx, request{Fill: fill, Write: entries})
 	switch half := len(entries) / 2; {
 	case !errors.Is(err, errTooLarge):
 		for id, reason := range reasons {
-			refused[id] = r.refusal(reason)
+			rejected[id] = r.rejectionError(reason)
 		}
 		return err
 	case half == 0:
-		refused[entries[0].ID] = fmt.Errorf("the document has %d bytes: %w", len(entries[0].Document), err)
+		rejected[entries[0].ID] = fmt.Errorf("the document has %d bytes: %w", len(entries[0].Document), err)
 		return nil
 	default:
-		if err := r.write(ctx, fill, entries[:half], refused); err != nil {
+		if err := r.write(ctx, fill, entries[:half], rejected); err != nil {
 			return err
 		}
-		return r.write(ctx, fill, entries[half:], refused)
+		return r.write(ctx, fill, entries[half:], rejected)
 	}
 }
 
@@ -107,17 +109,18 @@ func (r *receiver) Try(ctx context.Context, doc store.Document) error {
 		entries = append(entries, e)
 	}
 	reasons, err := r.send(ctx, request{Try: entries})
-	if reason, refused := reasons[doc.ID]; refused {
-		return r.refusal(reason)
+	if reason, rejected := reasons[doc.ID]; rejected {
+		return r.rejectionError(reason)
 	}
 	return err
 }
 
-func (r *receiver) refusal(reason string) error {
+func (r *receiver) rejectionError(reason string) error {
 	return fmt.Errorf("%s rejects the document: %s", r.host, shorten(reason, 1000))
 }
 
-// send sends a request, and returns the reasons of its documents that the receiver refuses.
+// send encodes and sends a request, and returns the reasons for the documents that the receiver
+// rejects.
 func (r *receiver) send(ctx context.Context, req request) (map[string]string, error) {
 	req.Store = r.store
 	var body bytes.Buffer
@@ -129,9 +132,10 @@ func (r *receiver) send(ctx context.Context, req request) (map[string]string, er
 	reasons, err := r.post(ctx, body.Bytes())
 	sent := slices.Concat(req.Write, req.Try)
 	for id := range reasons {
-		// The receiver spells IDs differently, so the document that it means would count as stored.
+		// The receiver formats IDs differently, so the document that it meant to reject would count
+		// as stored.
 		if !slices.ContainsFunc(sent, func(e entry) bool { return e.ID == id }) {
-			return nil, r.misunderstood(fmt.Sprintf("rejects the document %q, but the request contained no document with that id", shorten(id, 100)))
+			return nil, r.protocolError(fmt.Sprintf("rejects the document %q, but the request contained no document with that id", shorten(id, 100)))
 		}
 	}
 	return reasons, err

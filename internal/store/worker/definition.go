@@ -16,7 +16,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// define opens the target, and makes the definition of the store. Address and login are no part of it: they change no document.
+// define opens the target, and builds the store's definition. The address and the credentials are
+// not part of the definition, because they change no document.
 func (o *Store) define(parts Parts) (err error) {
 	d := record.Definition{Pipeline: o.Pipeline, Table: o.Table, Query: strings.TrimSpace(o.Query)}
 	if d.Topic, err = topicOf(o.Router, o.Table); err != nil {
@@ -38,7 +39,8 @@ func (o *Store) define(parts Parts) (err error) {
 	o.Target, d.Place, d.Booleans = opened.Target, opened.Place, opened.Booleans
 	d.InPlace, d.Queue = o.Target.Switch == nil, o.Target.Queue != nil
 	rule, _ := o.Router.Rule(o.Table)
-	// Each part is named: a new field in one of these structs must not have all stores filled anew after an upgrade.
+	// List each part explicitly: a new field in one of these structs must not reindex all stores
+	// after an upgrade.
 	hash := sha256.Sum256(fmt.Appendf(nil, "%q %q %t %t", []string{d.Pipeline, d.Table, d.Topic, d.Query, d.Place, opened.Settings}, rule.Key,
 		o.Encoding.BigintAsString, o.Encoding.BinaryAsBase64))
 	d.Hash = hex.EncodeToString(hash[:8])

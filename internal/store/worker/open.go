@@ -1,5 +1,6 @@
-// Package worker is the process `kafkasync stores`. It builds each store of the config file from a loader, a target and a definition, and
-// runs the stores. check uses the same parts to test the stores.
+// Package worker is the process `kafkasync stores`. It builds each store of the config file from a
+// loader, a target and a definition, and runs the stores. check uses the same parts to test the
+// stores.
 package worker
 
 import (
@@ -23,7 +24,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Store is a store of the file with its parts.
+// Store is a configured store with its loader, definition and target.
 type Store struct {
 	config.Store
 	*Source
@@ -40,17 +41,17 @@ type Source struct {
 	Loader     database.Loader
 	tracer     *serialTracer
 	budgets    *store.Budgets
-	checkpoint atomic.Pointer[source.Position] // as the leader has told it last
+	checkpoint atomic.Pointer[source.Position] // from the leader's latest answer
 }
 
-// Set holds the stores of a file.
+// Set holds the stores of a config file.
 type Set struct {
-	All     []Store
-	broken  map[int]error      // why the others cannot be set up, by their index in the file
-	sources map[string]*Source // by pipeline
+	All         []Store
+	setupErrors map[int]error      // of the stores not in All, by config file index
+	sources     map[string]*Source // by pipeline
 }
 
-// Parts are the outside systems of the stores. Tests replace them.
+// Parts are the external systems that stores use. Tests replace them.
 type Parts struct {
 	// NewLoader is database.NewLoader.
 	NewLoader  func(*config.Config, config.Pipeline, source.Selector, func() source.Position, *slog.Logger) (database.Loader, error)
@@ -67,15 +68,16 @@ func realParts() Parts {
 	}
 }
 
-// Open connects the parts of the stores; it asks no server. Beside an error it returns the other stores.
+// Open builds the stores without connecting to any server. If some stores fail, Open returns the
+// others together with the error.
 func Open(cfg *config.Config, log *slog.Logger) (*Set, error) { return open(cfg, realParts(), log) }
 
 func open(cfg *config.Config, parts Parts, log *slog.Logger) (*Set, error) {
-	o := &Set{broken: map[int]error{}, sources: map[string]*Source{}}
+	o := &Set{setupErrors: map[int]error{}, sources: map[string]*Source{}}
 	var errs []error
 	for i, one := range cfg.Stores {
 		if err := o.add(cfg, one, parts, log); err != nil {
-			o.broken[i] = err
+			o.setupErrors[i] = err
 			errs = append(errs, fmt.Errorf("setting up store %s: %w", one.Name, err))
 		}
 	}
@@ -90,7 +92,7 @@ func (o *Set) Close(ctx context.Context) {
 	}
 	for i := range o.All {
 		if c, ok := o.All[i].Target.Writer.(io.Closer); ok {
-			_ = c.Close() // the process ends
+			_ = c.Close() // nothing can be done about an error at shutdown
 		}
 	}
 }
@@ -120,9 +122,10 @@ func (o *Set) add(cfg *config.Config, entry config.Store, parts Parts, log *slog
 	return nil
 }
 
-// examine returns what is wrong with the query of a store. The status has the other findings in its list of tables.
-func (o *Store) examine(ctx context.Context) ([]kafkasync.Finding, error) {
-	if o.Definition.Queue { // it loads nothing
+// checkQuery returns the problems of a store's query. It omits the findings that the status shows
+// in its list of tables.
+func (o *Store) checkQuery(ctx context.Context) ([]kafkasync.Finding, error) {
+	if o.Definition.Queue { // a queue loads nothing
 		return nil, nil
 	}
 	if err := o.Prepare(ctx); err != nil {
@@ -137,13 +140,13 @@ func (o *Store) examine(ctx context.Context) ([]kafkasync.Finding, error) {
 	}), nil
 }
 
-// Prepare returns an error if the database does not take the query.
+// Prepare returns an error if the database rejects the query.
 func (o *Store) Prepare(ctx context.Context) error {
 	err := o.Documents.Load(ctx, nil, nil)
 	if err == nil || kafkasync.ClassOf(err) == kafkasync.Retry {
 		return err
 	}
-	// The analysis knows more causes, such as a view in the place of the table.
+	// The analysis can explain more causes, such as a view in place of the table.
 	_, explained := o.Loader.Trace(ctx, source.Query{Table: o.Table, SQL: o.Query})
 	return cmp.Or(explained, err)
 }

@@ -22,7 +22,8 @@ type Process struct {
 	cfg  config.Config
 	node *client.Client
 	log  *slog.Logger
-	// name identifies the process to the leader. It survives a reload: under a new name, the leader would wait for the old one to time out.
+	// name identifies the process to the leader. It survives a reload, because after a name change
+	// the leader would wait for the old name to time out.
 	name    string
 	reloads chan []config.Store
 }
@@ -39,7 +40,7 @@ func NewProcess(cfg *config.Config, node *client.Client, log *slog.Logger) (*Pro
 	case cfg.HTTP.Token == "":
 		return nil, ErrNoToken()
 	}
-	host, _ := os.Hostname() // only a help for people
+	host, _ := os.Hostname() // informational only
 	name := fmt.Sprintf("%s/%d/%s", host, os.Getpid(), rand.Text()[:4])
 	return &Process{Parts: realParts(), cfg: *cfg, node: node, log: log, name: name, reloads: make(chan []config.Store)}, nil
 }
@@ -63,7 +64,8 @@ func (p *Process) Run(ctx context.Context) error {
 	return nil
 }
 
-// Reload restarts the stores with new settings, unless one of them is invalid. They resume from their committed offsets.
+// Reload restarts the stores with new settings, unless one of them is invalid. They resume from
+// their committed offsets.
 func (p *Process) Reload(ctx context.Context, stores []config.Store) error {
 	if err := Validate(ctx, p.cfg, stores); err != nil {
 		return err

@@ -9,8 +9,8 @@ import (
 	"github.com/kafkasync/kafkasync/config"
 )
 
-// The consumers of the gem would fail on the first entry for ever.
-func TestRedstreamGetsNoValueWithASchema(t *testing.T) {
+// The gem's consumers would fail forever on the first entry.
+func TestDefine_RejectsFormattedTableForRedstream(t *testing.T) {
 	cfg, err := config.Parse("f.yaml", []byte(`
 kafka: {brokers: [127.0.0.1:9092]}
 registry: {url: "http://127.0.0.1:8081"}

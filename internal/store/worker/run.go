@@ -33,12 +33,13 @@ func (p *Process) runStores(ctx context.Context, cfg *config.Config) {
 		names = append(names, one.Name)
 	}
 	for i := range opened.All {
-		one, node := &opened.All[i], *node // a client remembers which node has answered, so goroutines do not share one
+		// Copy the client: it remembers which node answered, so goroutines must not share one.
+		one, node := &opened.All[i], *node
 		listener, waiter := node, node
 		instance := store.New(store.Config{
 			Cluster: cfg.Name, Name: one.Name, Process: process, Definition: one.Definition, Siblings: names,
 			Brokers: cfg.Kafka.Brokers, Kafka: cfg.Kafka.Properties, Token: cfg.Kafka.Token, Client: p.Parts.Kafka,
-			Documents: one.Loader.Documents, Encoding: one.Encoding, Target: one.Target, Examine: one.examine, Logger: log.With("store", one.Name),
+			Documents: one.Loader.Documents, Encoding: one.Encoding, Target: one.Target, Examine: one.checkQuery, Logger: log.With("store", one.Name),
 			Trace: one.Loader.Trace, Columns: one.Loader.Columns, PassShare: one.PassShare, Budgets: one.budgets,
 			Report: func(ctx context.Context, r *record.Report) (record.Answer, error) {
 				if p.Warnings != nil {
@@ -47,7 +48,7 @@ func (p *Process) runStores(ctx context.Context, cfg *config.Config) {
 				return one.report(ctx, &node, r)
 			},
 			CatchUp: func(ctx context.Context) error {
-				node := waiter // the fills of a store may call at the same time
+				node := waiter // the fills of a store may call concurrently
 				_, err := node.Order(ctx, "/api/stores/"+url.PathEscape(one.Name)+"/wait", api.WaitStore{SkipPass: true})
 				return err
 			},
@@ -56,21 +57,22 @@ func (p *Process) runStores(ctx context.Context, cfg *config.Config) {
 				return err
 			},
 		})
-		running.Go(func() { _ = instance.Run(ctx) }) // it ends only with ctx
+		running.Go(func() { _ = instance.Run(ctx) }) // returns only when ctx ends
 	}
-	for i, err := range opened.broken {
+	for i, err := range opened.setupErrors {
 		one, node := &Store{Store: cfg.Stores[i]}, *node
-		running.Go(func() { one.complain(ctx, &node, process, err) })
+		running.Go(func() { one.reportSetupError(ctx, &node, process, err) })
 	}
 	running.Wait()
 }
 
-// complain reports until ctx ends why a store cannot be set up, so that the status says it. The other stores go on.
-func (o *Store) complain(ctx context.Context, node *client.Client, process string, why error) {
+// reportSetupError reports why a store cannot be set up until ctx ends, so that the status shows
+// the error. The other stores keep running.
+func (o *Store) reportSetupError(ctx context.Context, node *client.Client, process string, why error) {
 	lastError := api.LastErrorOf(why).Fault
 	lastError.Fix = strings.TrimPrefix(lastError.Fix+"; then run 'kafkasync reload', or send SIGHUP to a separate 'kafkasync stores' process", "; then ")
 	for wait.For(ctx, record.ReportEvery) {
-		// The log has the reason already, whether or not a node answers.
+		// The error is already logged, so a failed report can be ignored.
 		_, _ = o.report(ctx, node, &record.Report{Process: process, Definition: record.Definition{Pipeline: o.Pipeline}, LastError: lastError})
 	}
 }
@@ -81,7 +83,7 @@ func ErrNoToken() error {
 		"file does not set", Fix: "set http.token to a long random string, and restart the nodes"}
 }
 
-// report sends the report of a store to a node, which passes it on to the leader.
+// report sends a store's report to a node, which forwards it to the leader.
 func (o *Store) report(ctx context.Context, node *client.Client, r *record.Report) (answer record.Answer, err error) {
 	text, err := json.Marshal(r)
 	if err != nil {

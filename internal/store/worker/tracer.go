@@ -7,11 +7,12 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// sessionIdle is how long the connection of an analysis stays open. Each 'store wait' needs an
-// analysis, and a test suite waits again and again.
+// sessionIdle is how long the analysis connection stays open while idle. Each 'store wait' needs an
+// analysis, and a test suite waits repeatedly.
 const sessionIdle = 5 * time.Second
 
-// serialTracer analyzes one query at a time, because all stores of a process ask at the same moments.
+// serialTracer analyzes one query at a time, because all stores of a process request analyses at
+// the same moments.
 type serialTracer struct {
 	source.Tracer
 

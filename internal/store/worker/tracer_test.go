@@ -11,24 +11,25 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// heldTracer counts the analyses that have started, and ends one for each element of release.
-type heldTracer struct {
+// blockingTracer counts the analyses that have started, and finishes one for each value sent to
+// release.
+type blockingTracer struct {
 	source.Tracer
 
 	started atomic.Int32
 	release chan struct{}
 }
 
-func (h *heldTracer) Trace(context.Context, source.Query) (*source.Trace, error) {
+func (h *blockingTracer) Trace(context.Context, source.Query) (*source.Trace, error) {
 	h.started.Add(1)
 	<-h.release
 	return &source.Trace{}, nil
 }
 
-func TestQueriesAreAnalyzedOneAtATime(t *testing.T) {
+func TestSerialTracer_AnalyzesOneQueryAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const stores = 3
-		held := &heldTracer{release: make(chan struct{})}
+		held := &blockingTracer{release: make(chan struct{})}
 		serial := newSerialTracer(held)
 		for range stores {
 			go func() { _, _ = serial.Trace(t.Context(), source.Query{}) }()
@@ -44,22 +45,22 @@ func TestQueriesAreAnalyzedOneAtATime(t *testing.T) {
 }
 
 // sessions counts the sessions that were opened and closed.
-type sessions struct {
+type countingSessionTracer struct {
 	source.Tracer
 
 	opened, closed atomic.Int32
 }
 
-func (s *sessions) NewTraceSession() source.TraceSession { s.opened.Add(1); return s }
-func (s *sessions) Close(context.Context)                { s.closed.Add(1) }
+func (s *countingSessionTracer) NewTraceSession() source.TraceSession { s.opened.Add(1); return s }
+func (s *countingSessionTracer) Close(context.Context)                { s.closed.Add(1) }
 
-func (*sessions) Trace(context.Context, source.Query) (*source.Trace, error) {
+func (*countingSessionTracer) Trace(context.Context, source.Query) (*source.Trace, error) {
 	return &source.Trace{}, nil
 }
 
 func TestSerialTracer_KeepsItsConnectionUntilIdle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		counted := &sessions{}
+		counted := &countingSessionTracer{}
 		serial := newSerialTracer(counted)
 		for _, pause := range []time.Duration{sessionIdle / 2, sessionIdle / 2, sessionIdle / 2, 2 * sessionIdle, 0} {
 			if _, err := serial.Trace(t.Context(), source.Query{}); err != nil {
