@@ -12,28 +12,29 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// followers are the fills that a run follows. The fields do not change once they are published.
+// followers is the set of fills that a pipeline run tracks. It is immutable once published.
 type followers struct {
 	fills   []Fill
 	byGroup map[string]*follower
 	byTable map[string][]*edge
 	made    time.Time
-	// undescribed is set if a root table could not be described. Until it can, all changes request passes.
-	undescribed bool
-	partial     bool // the run does not capture all that the fills need, or has ended
+	// describeFailed is set if a root table could not be described. Until that succeeds, every
+	// change requests a pass.
+	describeFailed bool
+	partial        bool // the run has ended, or lacks a table or column that the fills need
 }
 
-// follower is one fill with what its edges share.
+// follower is one fill, with the state that its edges share.
 type follower struct {
 	Fill
 
 	passes lane
-	// Each goroutine has its writer: the publisher for direct lookups, the worker for the others. Both are nil if the root table could not
-	// be described.
+	// Each goroutine has its own writer: the publisher uses direct for direct lookups, and the
+	// worker uses found for the others. Both are nil if the root table could not be described.
 	direct, found *route.KeyWriter
 }
 
-// edge leads from the changes of a table to the documents of a fill.
+// edge maps the changes of one table to the documents of a fill.
 type edge struct {
 	table  string
 	reads  source.Reads
@@ -53,7 +54,8 @@ func (e *edge) inputs() []string {
 	return e.lookup.Inputs
 }
 
-// edgesOf returns the edges of a fill, without their follower. A table that cannot be captured has none: it gets regular passes.
+// edgesOf returns the edges of a fill, without their follower. A table that cannot be captured has
+// no edge; it gets regular passes instead.
 func edgesOf(rules *route.Router, f *Fill) (all []*edge) {
 	if f.Trace == nil {
 		return nil
@@ -69,7 +71,8 @@ func edgesOf(rules *route.Router, f *Fill) (all []*edge) {
 		}
 		for j := range d.Lookups {
 			switch l := &d.Lookups[j]; {
-			case root.Tombstones: // a message after a tombstone would bring the row back in a compacted topic
+			case root.Tombstones:
+				// A message after a tombstone would bring the row back in a compacted topic.
 				all = append(all, &edge{table: d.Table, reads: d.Watched(l.Reads)})
 			case !rules.Touches(d.Table, f.Table, f.Trace.Key, l):
 				all = append(all, &edge{table: d.Table, reads: d.Watched(l.Reads), lookup: l})
@@ -81,7 +84,8 @@ func edgesOf(rules *route.Router, f *Fill) (all []*edge) {
 
 func (t *Tracker) newFollowers(ctx context.Context, fills []Fill) *followers {
 	made := &followers{fills: fills, byGroup: map[string]*follower{}, byTable: map[string][]*edge{}}
-	described := map[string]source.Description{} // each description costs a connection, and stores share tables
+	// Each description costs a connection, and stores share tables.
+	described := map[string]source.Description{}
 	for i := range fills {
 		f, edges := &follower{Fill: fills[i]}, edgesOf(t.cfg.Router, &fills[i])
 		f.passes, made.byGroup[f.Group] = lane{to: f}, f
@@ -89,7 +93,7 @@ func (t *Tracker) newFollowers(ctx context.Context, fills []Fill) *followers {
 			if err := t.addWriters(ctx, f, described); err != nil && ctx.Err() == nil {
 				t.cfg.Logger.WarnContext(ctx, "cannot map changes in a store's joined tables to the affected documents; "+
 					"each change to those tables triggers a full reconciliation of the store instead", "store", f.Store, "err", err)
-				made.undescribed = true
+				made.describeFailed = true
 			}
 		}
 		for _, e := range edges {
@@ -119,11 +123,11 @@ func (t *Tracker) addWriters(ctx context.Context, f *follower, described map[str
 	return nil
 }
 
-// Alter implements pipeline.Dependents. A change of the same batch may replace the commit of the
-// request with an earlier commit. That is safe: the server locks a table until its DDL is visible.
+// Alter implements pipeline.Dependents. A change in the same batch may replace the request's commit
+// with an earlier commit. That is safe, because the server locks a table until its DDL is visible.
 func (t *Tracker) Alter(tables []source.Alteration) {
 	followed := t.followed.Load()
-	for _, f := range t.cfg.Records.Fills() { // the followers do not learn when a fill starts
+	for _, f := range t.cfg.Records.Fills() { // not followed.fills, whose Started may be stale
 		to := followed.byGroup[f.Group]
 		if to == nil || !f.Started {
 			continue
@@ -182,7 +186,8 @@ func (t *Tracker) find(dst []kafkasync.Message, buf *route.Buffer, e *edge, c *s
 			"affected documents")
 	case !e.lookup.Direct:
 		t.queue.add(&e.lane, commitOf(c), inputs)
-	case slices.ContainsFunc(inputs, func(v source.Value) bool { return v.Kind == source.Null }): // no key is NULL
+	case slices.ContainsFunc(inputs, func(v source.Value) bool { return v.Kind == source.Null }):
+		// No key is NULL.
 	default:
 		var err error
 		if dst, err = e.to.direct.Append(dst, buf, c, inputs); err != nil {
@@ -196,7 +201,8 @@ func commitOf(c *source.Change) source.Commit {
 	return source.Commit{Pos: c.Place, Xid: c.Xid, At: c.Committed}
 }
 
-// layout locates the columns of an edge in the rows of one version of a table. An index is -1 for a column that the log lacks.
+// layout locates the columns of an edge in the rows of one version of a table. An index is -1 for a
+// column that the WAL or binlog lacks.
 type layout struct {
 	table         *source.Table
 	reads, inputs []int
@@ -221,7 +227,8 @@ func newLayout(table *source.Table, e *edge) layout {
 	return l
 }
 
-// values returns a column after and before a change. A value that the log does not tell is Absent.
+// values returns a column's value after and before a change. A value that the WAL or binlog lacks
+// is Absent.
 func (l *layout) values(c *source.Change, column int) (now, old source.Value) {
 	if column < 0 {
 		return now, old

@@ -12,7 +12,7 @@ import (
 
 func TestAlter_RequestsAPassForTheTablesOfAStartedFill(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t)
+		r := newTrackerFixture(t)
 		r.fills[0].Started = false
 		r.start()
 		alter := func(table, commit string) {
@@ -38,12 +38,12 @@ func TestAppend_DoesNotTrustValuesThatHideAChange(t *testing.T) {
 		touch := route.Touch{Table: products, Columns: []route.Column{{Name: "id", Source: "parent"}}, Changed: []string{"name"}}
 		update := &source.Change{Table: tableOf(variants), Op: kafkasync.Updated, Old: row("1 7 0 0"), New: row("1 7 0 0"), Concealed: true}
 		update.Table.PrimaryKey = []string{"id"}
-		touching := newRig(t, route.Rule{Match: products}, route.Rule{Match: variants, Touches: []route.Touch{touch}})
+		touching := newTrackerFixture(t, route.Rule{Match: products}, route.Rule{Match: variants, Touches: []route.Touch{touch}})
 		if _, err := touching.router.AppendTouched(nil, &touching.buf, update); err != nil || len(touching.router.Needed(&touching.buf.Lookups)) != 1 {
 			t.Errorf("got %v, want that a touch in place of the lookup follows a concealed update", err)
 		}
 
-		r := newRig(t)
+		r := newTrackerFixture(t)
 		r.start()
 		if got := r.Append(nil, &r.buf, update); len(got) != 1 {
 			t.Errorf("got %d messages for a concealed update, want 1", len(got))
@@ -63,7 +63,7 @@ func TestAppend_DoesNotTrustValuesThatHideAChange(t *testing.T) {
 func TestAppend_FollowsAnUpdateOfAMentionedColumn(t *testing.T) {
 	for want, mentioned := range [][]string{nil, {"counter"}} {
 		synctest.Test(t, func(t *testing.T) {
-			r := newRig(t)
+			r := newTrackerFixture(t)
 			for i := range r.fills[0].Trace.Tables {
 				r.fills[0].Trace.Tables[i].Mentioned = mentioned
 			}

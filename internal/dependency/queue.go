@@ -13,23 +13,25 @@ import (
 const (
 	// maxRows bounds the distinct rows of a job, and maxCommits its transactions.
 	maxRows, maxCommits = 1000, 1000
-	// maxBytes bounds the queue. Further changes request a pass.
+	// maxBytes bounds the queue. Beyond that, changes request a pass.
 	maxBytes = 64 << 20
 	// rowOverhead and commitBytes estimate the memory of a row besides its values, and of a commit.
 	rowOverhead, commitBytes = 48, 96
-	// maxWait bounds the time from queueing a lookup to its end, and so how long the checkpoint is held. Then a pass replaces the lookup.
+	// maxWait bounds the time from queueing a lookup to finishing it, and thus how long the
+	// checkpoint is held. After that, a pass replaces the lookup.
 	maxWait = time.Minute
 )
 
-// lane holds what the jobs of one lookup of a fill share, or those that request its passes. queue.mu guards the fields from open on.
+// lane is the state shared by a fill's jobs of one kind: those of one lookup, or the pass requests.
+// queue.mu guards open and the fields below it.
 type lane struct {
 	to     *follower
 	table  string
 	lookup *source.Lookup // nil: the jobs request passes
 
-	open    *job      // still takes rows; nil if none does
+	open    *job      // the job that still accepts rows, or nil
 	readyAt time.Time // no job starts earlier, unless it has expired
-	// suspendedUntil ends the time in which changes request a pass instead of this lookup.
+	// Until suspendedUntil, changes request a pass instead of this lookup.
 	suspendedUntil time.Time
 }
 
@@ -40,28 +42,28 @@ type job struct {
 	created time.Time
 	bytes   int
 
-	rows    map[string]struct{} // packed
-	commits []source.Commit     // of a request, only the last one
-	why     string              // of a request
+	rows    map[string]struct{} // encoded by pack
+	commits []source.Commit     // a pass request keeps only the last one
+	why     string              // the reason for a pass request
 }
 
 func (j *job) expires() time.Time { return j.created.Add(maxWait) }
 
-// queue holds the jobs that are not done. The publisher adds to it, and one worker takes from it.
+// queue holds the unfinished jobs. The publisher adds jobs, and one worker takes them.
 type queue struct {
-	wake chan struct{} // holds an element after a job was added
+	wake chan struct{} // signaled when a job is added
 
 	mu     sync.Mutex
-	jobs   []*job // by id; includes the one that runs
+	jobs   []*job // ordered by id; includes the running job
 	last   uint64 // the highest id so far
 	bytes  int
-	newest bool   // the job that was taken last was the newest one
-	packed []byte // reused
+	newest bool   // take last chose from the newest end
+	packed []byte // scratch buffer
 }
 
 func newQueue() *queue { return &queue{wake: make(chan struct{}, 1)} }
 
-// reset drops the jobs of an earlier run. Their changes are read again.
+// reset drops the jobs of an earlier run. The new run rereads their changes.
 func (q *queue) reset() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -95,21 +97,21 @@ func (q *queue) add(l *lane, commit source.Commit, inputs []source.Value) {
 	j.bytes, q.bytes = j.bytes+size, q.bytes+size
 }
 
-// requestPass queues a request for a pass. Its reason is the table, followed by what has happened to it.
-func (q *queue) requestPass(f *follower, commit source.Commit, table, happened string) {
+// requestPass queues a request for a pass. Its reason is the table's name, followed by event.
+func (q *queue) requestPass(f *follower, commit source.Commit, table, event string) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.request(f, commit, table, happened)
+	q.request(f, commit, table, event)
 }
 
-func (q *queue) request(f *follower, commit source.Commit, table, happened string) {
+func (q *queue) request(f *follower, commit source.Commit, table, event string) {
 	if f.passes.open == nil {
-		q.open(&f.passes).why = table + " " + happened
+		q.open(&f.passes).why = table + " " + event
 	}
 	f.passes.open.commits = append(f.passes.open.commits[:0], commit)
 }
 
-// open begins a job in a lane.
+// open starts a new job in a lane.
 func (q *queue) open(l *lane) *job {
 	q.last++
 	l.open = &job{id: q.last, lane: l, created: time.Now()}
@@ -125,7 +127,7 @@ func (q *queue) wakeWorker() {
 	}
 }
 
-// hurry ends the pauses between the requests for a pass.
+// hurry makes the queued pass requests due at once.
 func (q *queue) hurry() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -137,8 +139,9 @@ func (q *queue) hurry() {
 	}
 }
 
-// take returns a job that may start, or else when one will; the zero time if there is none. It alternates between the oldest and the
-// newest job, so that a single edit overtakes a bulk change, and the checkpoint still advances.
+// take returns a job that may start now, or else the time when one may; the time is zero if the
+// queue is empty. It alternates between the oldest and the newest job, so that a single edit
+// overtakes a bulk change, and the checkpoint still advances.
 func (q *queue) take() (_ *job, next time.Time) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -164,14 +167,14 @@ func (q *queue) take() (_ *job, next time.Time) {
 	return nil, next
 }
 
-// rest keeps the jobs of a lane from starting for some time.
-func (q *queue) rest(l *lane, d time.Duration) {
+// delay keeps the jobs of a lane from starting for the given time.
+func (q *queue) delay(l *lane, d time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	l.readyAt = time.Now().Add(d)
 }
 
-// suspend lets the changes of a lane request passes for some time.
+// suspend makes the changes of a lane request passes instead of lookups, for suspendFor.
 func (q *queue) suspend(l *lane) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -186,7 +189,8 @@ func (q *queue) finish(j *job) {
 	q.bytes -= j.bytes
 }
 
-// replace removes the jobs of a lane up to one whose last commit a stored pass waits for.
+// replace removes last and the earlier jobs of its lane, once a stored pass request covers last's
+// commits.
 func (q *queue) replace(last *job) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -199,7 +203,7 @@ func (q *queue) replace(last *job) {
 	})
 }
 
-// seal returns the newest job of a lane, which takes no more rows.
+// seal closes a lane's open job to further rows, and returns the lane's newest job.
 func (q *queue) seal(l *lane) (newest *job) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

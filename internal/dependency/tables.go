@@ -8,21 +8,24 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Table says how the changes of a table reach the documents of a query.
+// Table describes how the changes of a table reach the documents of a query.
 type Table struct {
 	Name string
-	// Reason says why some changes reach them only through a pass; "" if the table is traced.
+	// Reason is why some changes reach the documents only through a pass; "" if the table is
+	// traced.
 	Reason string
-	// Unseen is set if the pipeline does not see these changes, so that passes have to run regularly.
+	// Unseen is set if the pipeline does not see these changes, so that passes have to run
+	// regularly.
 	Unseen bool
 	// Ignored are the columns that the query reads and that the table's rule ignores.
 	Ignored []string
 	Advice  []source.Advice
 }
 
-// Tables applies the written rules to the dependencies of a query. uncovered returns why the pipeline does not capture a table, or "".
+// Tables applies the configured table rules to the dependencies of a query. uncovered returns why
+// the pipeline does not capture a table, or "".
 func Tables(rules *route.Router, root string, trace *source.Trace, uncovered func(table string) string) []Table {
-	ofRoot, _ := rules.Rule(root)
+	rootRule, _ := rules.Rule(root)
 	all := make([]Table, len(trace.Tables))
 	for i := range trace.Tables {
 		d := &trace.Tables[i]
@@ -40,14 +43,14 @@ func Tables(rules *route.Router, root string, trace *source.Trace, uncovered fun
 		case len(t.Ignored) > 0:
 			t.Reason = "the table's rule ignores " + strings.Join(t.Ignored, ", ") + ", which the query reads"
 		default:
-			t.Unseen, t.Reason = false, whyReconciled(d, ofRoot.Tombstones)
+			t.Unseen, t.Reason = false, whyReconciled(d, rootRule.Tombstones)
 		}
 		all[i] = t
 	}
 	return all
 }
 
-// keyOf returns the key of a table, as far as a trace tells it.
+// keyOf returns a table's key columns. A trace knows only those of the root table.
 func keyOf(table, root string, trace *source.Trace) []string {
 	if table == root {
 		return trace.Key
@@ -69,7 +72,8 @@ func whyReconciled(d *source.Dependency, tombstones bool) string {
 	return ""
 }
 
-// Regular returns why a query needs one pass after another; "" if the log tells of every change of its documents.
+// Regular returns why a query needs continuous passes; "" if the WAL or binlog shows every change
+// to its documents.
 func Regular(trace *source.Trace, tables []Table) string {
 	if len(trace.Volatile) > 0 {
 		return trace.Volatile[0]

@@ -1,14 +1,16 @@
-// Package dependency propagates changes in the tables that a store's query reads to the store's documents. It runs inside a pipeline:
+// Package dependency propagates changes in the tables that a store's query reads to the store's
+// documents. It runs inside a pipeline:
 //
-//	tracker.go   which tables a run captures for the live fills, and when it has to restart
-//	follower.go  from a changed row or DDL to messages, lookups and requests for a pass
-//	queue.go     the lookups and requests that wait
-//	worker.go    runs them
-//	tables.go    whether each table is traced or reconciled, for check and status
+//	tracker.go   decides which tables a run captures for the active fills, and when it restarts
+//	follower.go  turns a changed row or DDL into messages, lookups and pass requests
+//	queue.go     holds the pending lookups and pass requests
+//	worker.go    runs the queued jobs
+//	tables.go    reports whether each table is traced or reconciled, for check and status
 //
-// Messages are private to a fill and never cause further lookups, so dependencies may form cycles. The queue is in memory: the
-// pipeline's checkpoint waits until the queue is drained. A lookup that cannot finish in time becomes a stored request for a
-// reconciliation pass, so no dependency stops a pipeline.
+// Messages are private to a fill and never cause further lookups, so dependencies may form cycles.
+// The queue is in memory: the pipeline's checkpoint waits until the queue is drained. A lookup that
+// cannot finish in time becomes a stored request for a reconciliation pass, so no dependency stops
+// a pipeline.
 package dependency
 
 import (
@@ -27,22 +29,23 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Fill is a live fill of a store.
+// Fill is an active fill of a store.
 type Fill struct {
 	Store, Name string
-	Group       string        // its consumer group, which its private messages name
+	Group       string        // the consumer group that its private messages address
 	Table       string        // the root table
 	Started     bool          // it may have loaded documents
 	Trace       *source.Trace // nil until a process of the store has derived it
 }
 
-// Records is the cluster's state of the stores.
+// Records gives access to the stores' Raft state.
 type Records interface {
-	// Fills returns the live fills of the pipeline, in a fixed order.
+	// Fills returns the pipeline's active fills, in a fixed order.
 	Fills() []Fill
 	// Changed returns a channel that is closed at the next change of a store's record.
 	Changed() <-chan struct{}
-	// RequestPass returns once the cluster has stored that a fill needs a pass after the commit. A fill that has ended is no error.
+	// RequestPass requests a pass for a fill after the commit, and returns once the request is
+	// stored in Raft. A fill that has ended is not an error.
 	RequestPass(ctx context.Context, f *Fill, why string, after source.Commit) error
 }
 
@@ -52,7 +55,7 @@ type Database interface {
 	NewFinder(checkpoint func() source.Position) source.Finder
 }
 
-// Config holds the parts of a Tracker. All must be set.
+// Config holds the dependencies of a Tracker. All fields are required.
 type Config struct {
 	Cluster  string // the name in the config file
 	Router   *route.Router
@@ -73,10 +76,10 @@ type Tracker struct {
 }
 
 const (
-	// pollEvery is the least time between two reads of the live fills.
-	pollEvery = 200 * time.Millisecond
-	// describeEvery is the pause between two attempts to describe a root table.
-	describeEvery = 10 * time.Second
+	// pollInterval is the minimum time between two reads of the active fills.
+	pollInterval = 200 * time.Millisecond
+	// describeInterval is the pause between two attempts to describe a root table.
+	describeInterval = 10 * time.Second
 )
 
 // New returns a tracker; it starts nothing.
@@ -85,18 +88,19 @@ func New(cfg Config) *Tracker { return &Tracker{cfg: cfg, queue: newQueue()} }
 // Prepare implements pipeline.Dependents.
 func (t *Tracker) Prepare(ctx context.Context, run pipeline.Capture) error {
 	fills := t.cfg.Records.Fills()
-	// Without rules there is nothing to capture yet, and a slot that nobody reads would retain WAL.
+	// Without rules there is nothing to capture yet, and an unread replication slot would retain
+	// WAL.
 	for run.Position() == "" && !t.cfg.Router.HasRules() && !slices.ContainsFunc(fills, func(f Fill) bool { return f.Trace != nil }) {
-		if !wait.For(ctx, pollEvery) {
+		if !wait.For(ctx, pollInterval) {
 			return context.Cause(ctx)
 		}
 		fills = t.cfg.Records.Fills()
 	}
 	needs := Needs(t.cfg.Cluster, t.cfg.Router, fills)
 	implied := slices.Concat(needs.Roots, slices.Collect(maps.Keys(needs.Reads)))
-	implied = slices.DeleteFunc(implied, t.written)
+	implied = slices.DeleteFunc(implied, t.hasRule)
 	for _, table := range run.Captured() {
-		if covers(run.Covered(), table) && !t.written(table) && !slices.Contains(implied, table) {
+		if covers(run.Covered(), table) && !t.hasRule(table) && !slices.Contains(implied, table) {
 			needs.Released = append(needs.Released, table)
 		}
 	}
@@ -109,7 +113,7 @@ func (t *Tracker) Prepare(ctx context.Context, run pipeline.Capture) error {
 	if !run.GaveUp() {
 		return nil
 	}
-	// The state machine turns a loss into gaps by itself, so Gaps never sees them.
+	// The Raft state machine itself records lost changes as gaps, so Gaps never sees them.
 	for i := range fills {
 		if f := &fills[i]; len(edgesOf(t.cfg.Router, f)) > 0 {
 			if err := t.cfg.Records.RequestPass(ctx, f, "changes in the WAL or binlog were lost", source.Commit{}); err != nil {
@@ -120,8 +124,8 @@ func (t *Tracker) Prepare(ctx context.Context, run pipeline.Capture) error {
 	return nil
 }
 
-// written reports whether a written rule mentions a table.
-func (t *Tracker) written(table string) bool {
+// hasRule reports whether a rule in the config file matches a table.
+func (t *Tracker) hasRule(table string) bool {
 	_, ok := t.cfg.Router.Rule(table)
 	return ok
 }
@@ -130,12 +134,13 @@ func covers(covered []source.Coverage, table string) bool {
 	return slices.ContainsFunc(covered, func(c source.Coverage) bool { return c.Table == table })
 }
 
-// Needs returns the tables and columns that fills need besides the written rules. cluster is the name in the config file.
+// Needs returns the tables and columns that fills need besides those of the configured rules.
+// cluster is the name in the config file.
 func Needs(cluster string, rules *route.Router, fills []Fill) route.Needs {
 	needs := route.Needs{Rule: route.StoreRule(cluster), Reads: map[string]source.Reads{}}
 	for i := range fills {
 		f := &fills[i]
-		if _, written := rules.Rule(f.Table); !written && !slices.Contains(needs.Roots, f.Table) {
+		if _, hasRule := rules.Rule(f.Table); !hasRule && !slices.Contains(needs.Roots, f.Table) {
 			needs.Roots = append(needs.Roots, f.Table)
 		}
 		for _, e := range edgesOf(rules, f) {
@@ -148,9 +153,10 @@ func Needs(cluster string, rules *route.Router, fills []Fill) route.Needs {
 	return needs
 }
 
-// outgrown reports whether the run has to restart for these fills. It releases a table only once all fills have their dependencies:
-// a new fill mostly needs the tables of the one that it replaces.
-func (t *Tracker) outgrown(fills []Fill) bool {
+// needsRestart reports whether the run must restart to capture the tables of these fills. It
+// releases a table only once all fills have their dependencies, because a new fill usually needs
+// the tables of the fill that it replaces.
+func (t *Tracker) needsRestart(fills []Fill) bool {
 	has, wants := &t.captured, Needs(t.cfg.Cluster, t.cfg.Router, fills)
 	if !subset(wants.Roots, has.Roots) {
 		return true
@@ -164,7 +170,7 @@ func (t *Tracker) outgrown(fills []Fill) bool {
 		return false
 	}
 	for table := range has.Reads {
-		if _, needed := wants.Reads[table]; !needed && !t.written(table) {
+		if _, needed := wants.Reads[table]; !needed && !t.hasRule(table) {
 			return true
 		}
 	}
@@ -175,13 +181,13 @@ func subset(some, all []string) bool {
 	return !slices.ContainsFunc(some, func(name string) bool { return !slices.Contains(all, name) })
 }
 
-// Gaps implements pipeline.Dependents. A gap that nobody but a pass has to close is not stored.
+// Gaps implements pipeline.Dependents. It drops the gaps that a pass alone repairs.
 func (t *Tracker) Gaps(ctx context.Context, before []source.Coverage, gaps []source.Gap) (kept []source.Gap, err error) {
 	fills := t.cfg.Records.Fills()
 	requested := map[string]bool{} // by group
 	for _, g := range gaps {
-		// What a table had before it was first covered, a fill that starts later loads anyway.
-		first, keep := g.Cause == source.Existing || !covers(before, g.Table), t.written(g.Table)
+		// A fill that starts later loads the rows from before the table was captured anyway.
+		first, keep := g.Cause == source.Existing || !covers(before, g.Table), t.hasRule(g.Table)
 		for i := range fills {
 			f := &fills[i]
 			if first && !f.Started {
@@ -203,12 +209,12 @@ func (t *Tracker) Gaps(ctx context.Context, before []source.Coverage, gaps []sou
 	return kept, nil
 }
 
-// Begin implements pipeline.Dependents. If the run does not capture all that the fills need by now, it restarts at once, but until then
-// it has to follow the tables that it has.
+// Begin implements pipeline.Dependents. If the run no longer captures everything that the fills
+// need, it restarts at once, but until then it must track the tables that it has.
 func (t *Tracker) Begin(ctx context.Context) {
 	fills := t.cfg.Records.Fills()
 	next := t.newFollowers(ctx, fills)
-	next.partial = t.outgrown(fills)
+	next.partial = t.needsRestart(fills)
 	t.followed.Store(next)
 }
 
@@ -222,26 +228,28 @@ func (t *Tracker) Run(ctx context.Context, out pipeline.Sender) error {
 	working.Go(func() { end(w.run(ctx)) })
 	end(t.watch(ctx))
 	working.Wait()
-	// The publisher may still route a batch, so the followers stay. Only the leader must not take them for a running pipeline.
+	// The publisher may still route a batch, so keep the followers. Mark them as partial, so that
+	// the leader does not mistake them for those of a running pipeline.
 	last := *t.followed.Load()
 	last.partial = true
 	t.followed.Store(&last)
 	return context.Cause(ctx)
 }
 
-// watch replaces the followers whenever the live fills change, until the run has to restart or ctx ends.
+// watch replaces the followers whenever the active fills change, until the run must restart or ctx
+// ends.
 func (t *Tracker) watch(ctx context.Context) error {
-	for wait.For(ctx, pollEvery) {
+	for wait.For(ctx, pollInterval) {
 		changed := t.cfg.Records.Changed() // before the fills are read, so that no change is missed
-		fills, present := t.cfg.Records.Fills(), t.followed.Load()
+		fills, current := t.cfg.Records.Fills(), t.followed.Load()
 		switch {
-		case !present.partial && sameFills(fills, present.fills) && (!present.undescribed || time.Since(present.made) < describeEvery):
+		case !current.partial && sameFills(fills, current.fills) && (!current.describeFailed || time.Since(current.made) < describeInterval):
 			select {
 			case <-changed:
-			case <-time.After(describeEvery):
+			case <-time.After(describeInterval):
 			case <-ctx.Done():
 			}
-		case t.outgrown(fills):
+		case t.needsRestart(fills):
 			t.cfg.Logger.InfoContext(ctx, "restarting the pipeline, because the tables or columns that its stores read have changed")
 			return pipeline.ErrRestart
 		default:
@@ -255,15 +263,16 @@ func sameFills(a, b []Fill) bool {
 	return slices.EqualFunc(a, b, func(a, b Fill) bool { return a.Group == b.Group && reflect.DeepEqual(a.Trace, b.Trace) })
 }
 
-// Follows returns the dependencies that the running pipeline follows for a fill, and since when; nil if it follows none.
+// Follows returns the dependencies that the running pipeline tracks for a fill, and since when; nil
+// if it tracks none.
 func (t *Tracker) Follows(group string) (*source.Trace, time.Time) {
-	present := t.followed.Load()
-	if present == nil || present.partial {
+	current := t.followed.Load()
+	if current == nil || current.partial {
 		return nil, time.Time{}
 	}
-	for i := range present.fills {
-		if f := &present.fills[i]; f.Group == group {
-			return f.Trace, present.made
+	for i := range current.fills {
+		if f := &current.fills[i]; f.Group == group {
+			return f.Trace, current.made
 		}
 	}
 	return nil, time.Time{}

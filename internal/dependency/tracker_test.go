@@ -16,7 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestWhatAChangeCauses(t *testing.T) {
+func TestAppend_EmitsMessagesOrRequestsPass(t *testing.T) {
 	const c, u, d = kafkasync.Created, kafkasync.Updated, kafkasync.Deleted
 	touch := func(changed ...string) []route.Rule {
 		to := route.Touch{Table: products, Columns: []route.Column{{Name: "id", Source: "parent"}}, Changed: changed}
@@ -60,7 +60,7 @@ func TestWhatAChangeCauses(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				r := newRig(t, tt.rules...)
+				r := newTrackerFixture(t, tt.rules...)
 				r.start()
 				got := r.change(tt.table, tt.op, tt.old, tt.now, "x")
 				synctest.Wait()
@@ -73,9 +73,9 @@ func TestWhatAChangeCauses(t *testing.T) {
 	}
 }
 
-func TestEachFillGetsItsOwnMessagesWithoutARestart(t *testing.T) {
+func TestTracker_AddsFillWithoutRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t)
+		r := newTrackerFixture(t)
 		r.start()
 		r.with(func() { r.fills = append(r.fills, dependency.Fill{Group: "b", Table: products, Trace: shopTrace()}) })
 		if trace, _ := r.Follows("b"); trace != nil {
@@ -90,9 +90,9 @@ func TestEachFillGetsItsOwnMessagesWithoutARestart(t *testing.T) {
 	})
 }
 
-func TestASingleEditOvertakesABulkChange(t *testing.T) {
+func TestQueue_SingleEditOvertakesBulkChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, table := newRig(t), tableOf(categories)
+		r, table := newTrackerFixture(t), tableOf(categories)
 		r.takes, r.visible = time.Second, time.Now().Add(time.Second)
 		r.start()
 		for id := range 20_000 {
@@ -116,22 +116,22 @@ func TestASingleEditOvertakesABulkChange(t *testing.T) {
 	})
 }
 
-func TestALookupHoldsTheCheckpointUntilItIsPublishedOrAPassIsStored(t *testing.T) {
+func TestLookup_HoldsCheckpointUntilPublishedOrPassIsStored(t *testing.T) {
 	const late = "finding the documents affected by a change to public.categories took longer than 1m0s @y"
 	for _, tt := range []struct {
 		name         string
-		lastError    func(r *rig)
+		lastError    func(r *trackerFixture)
 		mended       bool
 		sent, passes []string
 	}{
-		{"a commit becomes visible", func(r *rig) { r.visible = time.Now().Add(30 * time.Second) }, false, []string{"101 for a", "102 for a"}, nil},
-		{"a commit stays invisible", func(r *rig) { r.visible = time.Now().Add(time.Hour) }, false, nil, []string{late}},
-		{"the database returns", func(r *rig) { r.fails = errors.New("connection refused") }, true, []string{"101 for a", "102 for a"}, nil},
-		{"the database stays away", func(r *rig) { r.fails = errors.New("connection refused") }, false, nil, []string{late}},
+		{"a commit becomes visible", func(r *trackerFixture) { r.visible = time.Now().Add(30 * time.Second) }, false, []string{"101 for a", "102 for a"}, nil},
+		{"a commit stays invisible", func(r *trackerFixture) { r.visible = time.Now().Add(time.Hour) }, false, nil, []string{late}},
+		{"the database returns", func(r *trackerFixture) { r.fails = errors.New("connection refused") }, true, []string{"101 for a", "102 for a"}, nil},
+		{"the database stays away", func(r *trackerFixture) { r.fails = errors.New("connection refused") }, false, nil, []string{late}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				r := newRig(t)
+				r := newTrackerFixture(t)
 				tt.lastError(r)
 				r.start()
 				r.change(tableOf(categories), kafkasync.Created, "", "1 0 0 0", "x")
@@ -156,9 +156,9 @@ func TestALookupHoldsTheCheckpointUntilItIsPublishedOrAPassIsStored(t *testing.T
 	}
 }
 
-func TestPassesReplaceARefusedLookupForAWhile(t *testing.T) {
+func TestLookup_IsSuspendedAfterFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t)
+		r := newTrackerFixture(t)
 		r.fails = source.ErrLookupFailed
 		r.start()
 		for n := range 30 {
@@ -178,9 +178,9 @@ func TestPassesReplaceARefusedLookupForAWhile(t *testing.T) {
 	})
 }
 
-func TestALookupThatScansTakesAShareOfTheTime(t *testing.T) {
+func TestLookup_IsThrottledIfItScans(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t)
+		r := newTrackerFixture(t)
 		r.fills[0].Trace.Tables[0].Lookups[0].Scans, r.takes = true, 100*time.Millisecond
 		r.start()
 		for n := range 100 {
@@ -196,9 +196,9 @@ func TestALookupThatScansTakesAShareOfTheTime(t *testing.T) {
 	})
 }
 
-func TestAFullQueueRequestsAPass(t *testing.T) {
+func TestQueue_RequestsPassWhenFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, table, large := newRig(t), tableOf(categories), strings.Repeat("1", 1<<20)
+		r, table, large := newTrackerFixture(t), tableOf(categories), strings.Repeat("1", 1<<20)
 		r.fails = errors.New("connection refused")
 		r.start()
 		for n := range 66 {
@@ -213,9 +213,9 @@ func TestAFullQueueRequestsAPass(t *testing.T) {
 	})
 }
 
-func TestATableIsCapturedWhileAFillNeedsIt(t *testing.T) {
+func TestTracker_CapturesTableWhileFillNeedsIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t, route.Rule{Match: settings, Skip: true})
+		r := newTrackerFixture(t, route.Rule{Match: settings, Skip: true})
 		without := shopTrace()
 		without.Tables = without.Tables[1:]
 		step := func(trace *source.Trace, restarts bool) {
@@ -254,7 +254,7 @@ func TestATableIsCapturedWhileAFillNeedsIt(t *testing.T) {
 	})
 }
 
-func TestGapsOfDependenciesRequestPasses(t *testing.T) {
+func TestGaps_RequestPassesForDependencies(t *testing.T) {
 	before := []source.Coverage{{Table: products}, {Table: variants}}
 	for _, tt := range []struct {
 		name       string
@@ -269,14 +269,14 @@ func TestGapsOfDependenciesRequestPasses(t *testing.T) {
 		{"the root table", source.Gap{Table: products}, false, true, false},
 		{"its existing rows, which the fill orders itself", source.Gap{Table: products, Cause: source.Existing}, false, false, false},
 	} {
-		r := newRig(t, route.Rule{Match: categories})
+		r := newTrackerFixture(t, route.Rule{Match: categories})
 		r.fills[0].Started = tt.started
 		kept, err := r.Gaps(t.Context(), before, []source.Gap{tt.gap})
 		if err != nil || len(kept) > 0 != tt.kept || len(r.passes) > 0 != tt.pass {
 			t.Errorf("%s: got the gaps %v, the passes %q and %v, want a gap: %t, and a pass: %t", tt.name, kept, r.passes, err, tt.kept, tt.pass)
 		}
 	}
-	r := newRig(t)
+	r := newTrackerFixture(t)
 	r.gaveUp = true
 	if err := r.Prepare(t.Context(), r); err != nil {
 		t.Fatal(err)
@@ -284,9 +284,9 @@ func TestGapsOfDependenciesRequestPasses(t *testing.T) {
 	r.has("passes", &r.passes, "changes in the WAL or binlog were lost @")
 }
 
-func TestATableOfSeveralStoresIsDescribedOnce(t *testing.T) {
+func TestNewFollowers_DescribesSharedTableOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t)
+		r := newTrackerFixture(t)
 		r.fills = append(r.fills, dependency.Fill{Store: "cache", Name: "b", Group: "b", Table: products, Trace: shopTrace()})
 		r.start()
 		got := r.change(tableOf(variants), kafkasync.Created, "", "1 7 0 0", "1")

@@ -15,14 +15,17 @@ import (
 )
 
 const (
-	// requestEvery is the least time between two requests for a pass of one fill. Each is a write to the Raft log.
-	requestEvery = time.Second
-	// retryAfter is the pause of a lookup after an error that may pass, such as a lost connection.
+	// requestInterval is the minimum time between two pass requests of one fill. Each is a write to
+	// the Raft log.
+	requestInterval = time.Second
+	// retryAfter is a lookup's delay after a transient error, such as a lost connection.
 	retryAfter = time.Second
-	// suspendFor is how long passes replace a lookup that the server has refused, or that has timed out.
+	// suspendFor is how long passes replace a lookup that the server has rejected, or that has
+	// timed out.
 	suspendFor = time.Minute
-	// scanRest is how many times as long as it took a lookup rests that scans a table. So it takes 5% of a connection, like passes.
-	scanRest = 19
+	// After a lookup that scans a table, its lane pauses for scanDelayFactor times the lookup's
+	// duration. Such lookups thus use 5% of a connection, like passes.
+	scanDelayFactor = 19
 )
 
 // worker runs the jobs of a queue, one at a time.
@@ -40,7 +43,7 @@ type worker struct {
 	messages []kafkasync.Message
 }
 
-// run works until ctx ends, or until the cluster does not store a request.
+// run runs jobs until ctx ends, or until a pass request cannot be stored.
 func (w *worker) run(ctx context.Context) error {
 	defer func() {
 		if w.finder != nil {
@@ -55,7 +58,7 @@ func (w *worker) run(ctx context.Context) error {
 			w.await(ctx, next)
 		case j.lane.lookup == nil:
 			err = w.requestPass(ctx, j, j.why)
-			w.queue.rest(j.lane, requestEvery)
+			w.queue.delay(j.lane, requestInterval)
 		default:
 			err = w.lookUp(ctx, j)
 		}
@@ -66,7 +69,7 @@ func (w *worker) run(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// await returns when a job was added, or at a time if that is not zero.
+// await blocks until a job is added, or until the given time if that is not zero.
 func (w *worker) await(ctx context.Context, until time.Time) {
 	var due <-chan time.Time
 	if !until.IsZero() {
@@ -91,7 +94,8 @@ func (w *worker) requestPass(ctx context.Context, j *job, why string) error {
 	return nil
 }
 
-// lookUp runs a lookup. After an error, the job stays in the queue for a retry, or a pass replaces all jobs of the lane.
+// lookUp runs a lookup. After an error, the job stays in the queue for a retry, or a pass replaces
+// all jobs of the lane.
 func (w *worker) lookUp(ctx context.Context, j *job) error {
 	l := j.lane
 	if !time.Now().Before(j.expires()) {
@@ -102,7 +106,7 @@ func (w *worker) lookUp(ctx context.Context, j *job) error {
 	switch {
 	case err == nil:
 		if l.lookup.Scans {
-			w.queue.rest(l, scanRest*took)
+			w.queue.delay(l, scanDelayFactor*took)
 		}
 		w.queue.finish(j)
 		return nil
@@ -114,19 +118,20 @@ func (w *worker) lookUp(ctx context.Context, j *job) error {
 			"store", l.to.Store, "table", l.table, "err", err)
 	}
 	if !errors.Is(err, source.ErrLookupFailed) && kafkasync.ClassOf(err) != kafkasync.Stop {
-		w.queue.rest(l, retryAfter)
+		w.queue.delay(l, retryAfter)
 		return nil
 	}
 	w.queue.suspend(l)
 	return w.requestPass(ctx, w.queue.seal(l), "the query that finds the documents affected by a change to "+l.table+" failed")
 }
 
-// find publishes the messages of the documents that the rows of a job are part of. took is the time that the database has needed.
+// find runs a job's lookup, and publishes a message for each affected document. took is the time
+// spent in the database.
 func (w *worker) find(ctx context.Context, j *job) (took time.Duration, err error) {
 	if w.finder == nil {
 		w.finder = w.newFinder()
 	}
-	// The deadline is not for Kafka: a publish that is canceled ends the run.
+	// The deadline does not apply to Kafka, because a canceled publish ends the run.
 	limited, cancel := context.WithDeadline(ctx, j.expires())
 	defer cancel()
 	if err := w.finder.Await(limited, j.commits); err != nil {

@@ -24,7 +24,8 @@ const (
 	settings   = "public.settings"
 )
 
-// shopTrace has a direct lookup for variants, a lookup with SQL for categories, and untraced settings.
+// shopTrace has a direct lookup for variants, a lookup with SQL for categories, and untraced
+// settings.
 func shopTrace() *source.Trace {
 	reads := func(columns ...string) source.Reads { return source.Reads{Columns: columns} }
 	return &source.Trace{Fingerprint: "1", Key: []string{"id"}, Tables: []source.Dependency{
@@ -35,8 +36,9 @@ func shopTrace() *source.Trace {
 	}}
 }
 
-// rig is a tracker with its cluster, database and Kafka. A lookup finds the product "10" + id for a row.
-type rig struct {
+// trackerFixture is a tracker with a fake cluster, database and Kafka. A lookup finds the product
+// "10" + id for a row.
+type trackerFixture struct {
 	*dependency.Tracker
 	t       *testing.T
 	router  *route.Router
@@ -53,25 +55,25 @@ type rig struct {
 	sent     []string // the key and the consumer of each message of a lookup
 	batches  []int    // the rows of each lookup
 	visible  time.Time
-	takes    time.Duration // of a lookup
+	takes    time.Duration // the duration of a lookup
 	fails    error
 
 	described int // calls of Describe
 }
 
-func newRig(t *testing.T, rules ...route.Rule) *rig {
+func newTrackerFixture(t *testing.T, rules ...route.Rule) *trackerFixture {
 	router, err := route.New("shop", rules, route.Encoding{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &rig{t: t, router: router}
+	r := &trackerFixture{t: t, router: router}
 	r.fills = []dependency.Fill{{Store: "search", Name: "a", Group: "a", Table: products, Started: true, Trace: shopTrace()}}
 	r.Tracker = dependency.New(dependency.Config{Cluster: "ks", Router: router, Records: r, Database: r, Logger: slog.New(slog.DiscardHandler)})
 	return r
 }
 
 // start begins a run, which ends with the test.
-func (r *rig) start() {
+func (r *trackerFixture) start() {
 	ctx := r.t.Context()
 	if err := r.Prepare(ctx, r); err != nil {
 		r.t.Fatal(err)
@@ -83,19 +85,19 @@ func (r *rig) start() {
 }
 
 // with runs do under the lock of the rig.
-func (r *rig) with(do func()) {
+func (r *trackerFixture) with(do func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	do()
 }
 
-func (r *rig) pass(d time.Duration) {
+func (r *trackerFixture) pass(d time.Duration) {
 	r.changed.Broadcast() // the test may have edited the fills
 	wait.For(r.t.Context(), d)
 	synctest.Wait()
 }
 
-// row parses values between blanks: - is absent, ~ is NULL, and ? cannot be decoded.
+// row parses space-separated values: - is absent, ~ is NULL, and ? cannot be decoded.
 func row(text string) (values []source.Value) {
 	for word := range strings.FieldsSeq(text) {
 		v := source.Value{Kind: source.Int, Bytes: []byte(word)}
@@ -112,7 +114,7 @@ func tableOf(name string, oldUnknown ...string) *source.Table {
 }
 
 // change passes a change to the tracker, and returns the keys and consumers of its direct messages.
-func (r *rig) change(table *source.Table, op kafkasync.Op, old, now, commit string) (direct []string) {
+func (r *trackerFixture) change(table *source.Table, op kafkasync.Op, old, now, commit string) (direct []string) {
 	r.buf.Reset()
 	for _, m := range r.Append(nil, &r.buf, &source.Change{Table: table, Op: op, Old: row(old), New: row(now), Place: commit}) {
 		direct = append(direct, string(m.Key)+" for "+m.For)
@@ -120,29 +122,29 @@ func (r *rig) change(table *source.Table, op kafkasync.Op, old, now, commit stri
 	return direct
 }
 
-func (r *rig) Fills() (fills []dependency.Fill) {
+func (r *trackerFixture) Fills() (fills []dependency.Fill) {
 	r.with(func() { fills = slices.Clone(r.fills) })
 	return fills
 }
 
-func (r *rig) RequestPass(_ context.Context, _ *dependency.Fill, why string, after source.Commit) error {
+func (r *trackerFixture) RequestPass(_ context.Context, _ *dependency.Fill, why string, after source.Commit) error {
 	r.with(func() { r.passes = append(r.passes, why+" @"+after.Pos) })
 	return nil
 }
 
-func (r *rig) Describe(_ context.Context, tables []string) (map[string]source.Description, error) {
+func (r *trackerFixture) Describe(_ context.Context, tables []string) (map[string]source.Description, error) {
 	r.with(func() { r.described++ })
 	return map[string]source.Description{tables[0]: {Definition: source.Definition{Columns: []string{"id", "name"}, PrimaryKey: []string{"id"}}}}, nil
 }
 
-func (r *rig) Await(ctx context.Context, _ []source.Commit) error {
+func (r *trackerFixture) Await(ctx context.Context, _ []source.Commit) error {
 	var visible time.Time
 	r.with(func() { visible = r.visible })
 	wait.For(ctx, time.Until(visible))
 	return context.Cause(ctx)
 }
 
-func (r *rig) Find(ctx context.Context, _ string, _ *source.Lookup, rows [][]source.Value, found func([][]source.Value) error) (err error) {
+func (r *trackerFixture) Find(ctx context.Context, _ string, _ *source.Lookup, rows [][]source.Value, found func([][]source.Value) error) (err error) {
 	var takes time.Duration
 	r.with(func() { r.batches, takes, err = append(r.batches, len(rows)), r.takes, r.fails })
 	if !wait.For(ctx, takes) {
@@ -158,7 +160,7 @@ func (r *rig) Find(ctx context.Context, _ string, _ *source.Lookup, rows [][]sou
 	return found(keys)
 }
 
-func (r *rig) Send(_ context.Context, messages []kafkasync.Message) error {
+func (r *trackerFixture) Send(_ context.Context, messages []kafkasync.Message) error {
 	r.with(func() {
 		for _, m := range messages {
 			r.sent = append(r.sent, string(m.Key)+" for "+m.For)
@@ -167,24 +169,24 @@ func (r *rig) Send(_ context.Context, messages []kafkasync.Message) error {
 	return nil
 }
 
-func (r *rig) NewFinder(func() source.Position) source.Finder { return r }
+func (r *trackerFixture) NewFinder(func() source.Position) source.Finder { return r }
 
-func (r *rig) Changed() <-chan struct{}                      { return r.changed.Next() }
-func (r *rig) Close(context.Context)                         {}
-func (r *rig) Position() source.Position                     { return "1" }
-func (r *rig) GaveUp() bool                                  { return r.gaveUp }
-func (r *rig) Epoch() uint64                                 { return 1 }
-func (r *rig) Commit(context.Context, source.Position) error { return nil }
-func (r *rig) Covered() []source.Coverage                    { return r.covered }
-func (r *rig) Captured() []string                            { return r.captured }
+func (r *trackerFixture) Changed() <-chan struct{}                      { return r.changed.Next() }
+func (r *trackerFixture) Close(context.Context)                         {}
+func (r *trackerFixture) Position() source.Position                     { return "1" }
+func (r *trackerFixture) GaveUp() bool                                  { return r.gaveUp }
+func (r *trackerFixture) Epoch() uint64                                 { return 1 }
+func (r *trackerFixture) Commit(context.Context, source.Position) error { return nil }
+func (r *trackerFixture) Covered() []source.Coverage                    { return r.covered }
+func (r *trackerFixture) Captured() []string                            { return r.captured }
 
-func (r *rig) KeepCaptured(_ context.Context, tables []string) error {
+func (r *trackerFixture) KeepCaptured(_ context.Context, tables []string) error {
 	r.captured = tables
 	return nil
 }
 
-// has compares a list of the rig.
-func (r *rig) has(what string, list *[]string, want ...string) {
+// has compares one of the fixture's lists with want.
+func (r *trackerFixture) has(what string, list *[]string, want ...string) {
 	r.t.Helper()
 	r.mu.Lock()
 	defer r.mu.Unlock()
