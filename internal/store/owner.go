@@ -41,7 +41,7 @@ func (s *Store) foreignClaims(ctx context.Context, answer *record.Answer) ([]Cla
 	established := known.Served != nil || slices.ContainsFunc(claims, func(c Claim) bool { return c.Served })
 	return slices.DeleteFunc(claims, func(c Claim) bool {
 		if c.Owner == (Owner{}) {
-			return !c.Served || known.Fill(c.Fill) != nil || slices.Contains(known.Former, c.Fill)
+			return !c.Served || known.Fill(c.Fill) != nil || slices.Contains(known.Retired, c.Fill)
 		}
 		return c.Owner == own || !c.Served && established && !c.Owner.Ephemeral
 	}), err

@@ -35,7 +35,7 @@ func (c *claimedTarget) Remove(_ context.Context, fill string) error {
 func plannedFill(claims ...Claim) (*fill, *claimedTarget, *record.Answer) {
 	c := &claimedTarget{claims: claims}
 	s := New(Config{Name: "search", Siblings: []string{"search", "archive"}, Target: Target{Marker: c, Switch: c, Owners: c}})
-	answer := &record.Answer{Installation: "ours", Record: record.Record{Next: &record.Fill{Name: "5"}, Former: []string{"4"}}}
+	answer := &record.Answer{Installation: "ours", Record: record.Record{Next: &record.Fill{Name: "5"}, Retired: []string{"4"}}}
 	return &fill{store: s, name: "5", target: s.cfg.Target}, c, answer
 }
 

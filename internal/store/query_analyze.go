@@ -13,21 +13,21 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// ErrUnexamined is wrapped by Config.Examine if the database accepts the query, but does not reveal
-// which tables the query reads.
-var ErrUnexamined = errors.New("kafkasync cannot determine which tables the query reads")
+// ErrUnknownTables is wrapped by Config.CheckQuery if the database accepts the query, but does not
+// reveal which tables the query reads.
+var ErrUnknownTables = errors.New("kafkasync cannot determine which tables the query reads")
 
 var errNotAnalyzed = errors.New("the query has not been analyzed yet")
 
 // checkQuery decides whether the query may run, and updates the warnings about it.
 func (s *Store) checkQuery(ctx context.Context) error {
-	found, err := s.cfg.Examine(ctx)
+	found, err := s.cfg.CheckQuery(ctx)
 	defer s.step.Broadcast() // the fills wait for the result
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
 	case err == nil:
-	case !errors.Is(err, ErrUnexamined):
+	case !errors.Is(err, ErrUnknownTables):
 		return err
 	case s.queryErr != nil && !errors.Is(s.queryErr, errNotAnalyzed):
 		// Stay blocked: the query itself may be why the database does not respond.
@@ -89,7 +89,7 @@ func (f *fill) derive(ctx context.Context, answer *record.Answer, known *record.
 	switch {
 	case err == nil:
 	case ctx.Err() == nil && (known.Trace == nil || len(known.Trace.Tables) == 0):
-		trace = cmp.Or(known.Trace, &source.Trace{Volatile: []string{truncateText(fmt.Sprintf("%v: %v", ErrUnexamined, err), maxReason)}})
+		trace = cmp.Or(known.Trace, &source.Trace{Volatile: []string{truncateText(fmt.Sprintf("%v: %v", ErrUnknownTables, err), maxReason)}})
 	case awaited:
 		return fmt.Errorf("analyzing the store's query: %w", err)
 	default:

@@ -60,7 +60,7 @@ func TestGuardQueryChange_HoldsQueryThatWouldEmptyTarget(t *testing.T) {
 				if got := r.ready(); !got.Ready || s.guardQueryChange(t.Context()) != nil {
 					t.Errorf("got %+v after the order, want a process that is ready", got)
 				}
-				if r.record.Want(s.cfg.Definition, time.Now()); r.record.Adopted != "" || !r.record.Next.Adopt {
+				if r.record.EnsureFill(s.cfg.Definition, time.Now()); r.record.Adopted != "" || !r.record.Next.Adopt {
 					t.Errorf("got %+v, want that the order counts for one fill", r.record)
 				}
 			})
@@ -90,7 +90,7 @@ func TestTakeOverQuery_UsesNewQueryWhenOldQueryFails(t *testing.T) {
 		}
 		step("")
 		s.cfg.Definition.Query, s.cfg.Definition.Hash = "new", "new"
-		r.record.Want(s.cfg.Definition, time.Now())
+		r.record.EnsureFill(s.cfg.Definition, time.Now())
 		step("")
 		migrated = true
 		step(want)

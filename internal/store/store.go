@@ -41,9 +41,9 @@ type Config struct {
 	// record.DefaultShare.
 	PassShare float64
 	Budgets   *Budgets // shared by the stores of a pipeline
-	// Examine checks the definition's query. While a finding has error severity, the query loads no
-	// documents. See also ErrUnexamined.
-	Examine func(ctx context.Context) ([]kafkasync.Finding, error)
+	// CheckQuery checks the definition's query. While a finding has error severity, the query loads
+	// no documents. See also ErrUnknownTables.
+	CheckQuery func(ctx context.Context) ([]kafkasync.Finding, error)
 	// Trace derives the dependencies of a query.
 	Trace func(ctx context.Context, q source.Query) (*source.Trace, error)
 	// Report sends a report to the leader. Calls never overlap.
@@ -128,7 +128,7 @@ func (s *Store) Run(ctx context.Context) error {
 		switch {
 		case err == nil:
 			reported = time.Now()
-		case s.cfg.Target.Marker == nil && time.Since(reported) > record.SilentAfter:
+		case s.cfg.Target.Marker == nil && time.Since(reported) > record.ProcessTimeout:
 			// The leader considers this process dead, and may start a fill with another query. A
 			// target without a Marker would accept the writes of both fills, so stop all fills.
 			s.answer.Store(&record.Answer{})
@@ -192,7 +192,7 @@ func (s *Store) repeat(ctx context.Context, task string, every time.Duration, ru
 	}
 }
 
-// maxRetryDelay caps the backoff of a frequent task. It is well below record.SilentAfter, after
+// maxRetryDelay caps the backoff of a frequent task. It is well below record.ProcessTimeout, after
 // which the leader considers a process dead.
 const maxRetryDelay = 3 * time.Second
 
@@ -251,7 +251,7 @@ func (s *Store) addStatus(r *record.Report) {
 		case errors.As(err, &queryError) && s.fills[name].def.Query != s.cfg.Definition.Query:
 			// The config file already has a new query, so the user has nothing to fix.
 			lastError = &kafkasync.Fault{What: "the previous query fails, so the documents are stale until the reindex with the " +
-				"new query is complete", Fix: record.FixFilling}
+				"new query is complete", Fix: record.FixReindexing}
 		default:
 			lastError = err
 		}
@@ -327,7 +327,7 @@ func (s *Store) removeRetiredFills(ctx context.Context) error {
 	if next := answer.Record.Next; !answer.InCharge || next != nil && next.Definition.InPlace && next.Stage == record.Planned {
 		return nil
 	}
-	for _, name := range answer.Record.Former {
+	for _, name := range answer.Record.Retired {
 		if s.cfg.Target.Switch != nil {
 			if err := s.removeOwn(ctx, answer, name); err != nil {
 				return fmt.Errorf("deleting an old index of the store (fill %s): %w", name, err)

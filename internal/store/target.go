@@ -170,9 +170,9 @@ type Document struct {
 // Hash returns the hash of a document's body. It is never 0.
 func Hash(body []byte) uint64 { return xxhash.Sum64(body) | 1 }
 
-// Trust returns a client TLS config that trusts the system's certificates and those in the file ca,
-// which may be "".
-func Trust(ca string) (*tls.Config, error) {
+// ClientTLSConfig returns a client TLS config that trusts the system's certificates and those in
+// the file ca, which may be "".
+func ClientTLSConfig(ca string) (*tls.Config, error) {
 	cfg := &tls.Config{MinVersion: tls.VersionTLS12}
 	if ca == "" {
 		return cfg, nil

@@ -170,11 +170,11 @@ func (v *verifier) catchUp(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if len(answer.Lookups) > 0 {
-		lookedUp := func(a *record.Answer) bool {
-			return !slices.ContainsFunc(a.Lookups, func(id uint64) bool { return slices.Contains(answer.Lookups, id) })
+	if len(answer.TouchBackfills) > 0 {
+		touchesPublished := func(a *record.Answer) bool {
+			return !slices.ContainsFunc(a.TouchBackfills, func(id uint64) bool { return slices.Contains(answer.TouchBackfills, id) })
 		}
-		if _, err := v.await(ctx, lookedUp); err != nil {
+		if _, err := v.await(ctx, touchesPublished); err != nil {
 			return err
 		}
 	}

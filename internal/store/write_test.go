@@ -39,7 +39,7 @@ type writeFixture struct {
 func newWriteFixture(rows map[string]string) *writeFixture {
 	s := &writeFixture{rows: rows, docs: map[string]Document{}}
 	d := record.Definition{Pipeline: "shop", Table: "public.t"}
-	s.record.Want(d, time.Now())
+	s.record.EnsureFill(d, time.Now())
 	store := New(Config{
 		Definition: d, Documents: func(source.Query) source.Documents { return s }, Target: Target{Writer: s}, Logger: slog.New(slog.DiscardHandler),
 		Client: KafkaClient(),
@@ -291,7 +291,7 @@ func TestRun_StopsWritingUnmarkedTargetWithoutLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, cut := newWriteFixture(nil), atomic.Bool{}
 		store := s.fill.store
-		store.cfg.Examine = func(context.Context) ([]kafkasync.Finding, error) { return nil, nil }
+		store.cfg.CheckQuery = func(context.Context) ([]kafkasync.Finding, error) { return nil, nil }
 		store.cfg.Report = func(context.Context, *record.Report) (record.Answer, error) {
 			if cut.Load() {
 				return record.Answer{}, errors.New("the token is refused")
@@ -307,7 +307,7 @@ func TestRun_StopsWritingUnmarkedTargetWithoutLeader(t *testing.T) {
 		}
 		got := []int{fillsAfter(time.Minute)}
 		cut.Store(true)
-		got = append(got, fillsAfter(record.SilentAfter/2), fillsAfter(record.SilentAfter))
+		got = append(got, fillsAfter(record.ProcessTimeout/2), fillsAfter(record.ProcessTimeout))
 		cut.Store(false)
 		if got = append(got, fillsAfter(time.Minute)); !slices.Equal(got, []int{1, 1, 0, 1}) {
 			t.Errorf("got %v fills, want one but while the nodes have not answered for long", got)
@@ -327,19 +327,19 @@ func TestCheckQuery_BlocksHarmfulQuery(t *testing.T) {
 	s := newWriteFixture(map[string]string{"1": "one"})
 	found := []kafkasync.Finding{{Severity: kafkasync.SeverityError, What: "it reads public.reviews as a whole"}, {Severity: kafkasync.SeverityWarning, What: "now()"}}
 	store := s.fill.store
-	store.cfg.Examine = func(context.Context) ([]kafkasync.Finding, error) { return found, nil }
+	store.cfg.CheckQuery = func(context.Context) ([]kafkasync.Finding, error) { return found, nil }
 	batch := []kafkasync.Message{message("1", 'u', 10)}
 	if err := errors.Join(store.checkQuery(t.Context()), s.fill.Handle(t.Context(), batch)); err == nil || strings.Count(err.Error(), "as a whole") != 2 {
 		t.Errorf("got %v, want the reason from both", err)
 	}
-	store.cfg.Examine = func(context.Context) ([]kafkasync.Finding, error) {
-		return nil, fmt.Errorf("%w: timeout", ErrUnexamined)
+	store.cfg.CheckQuery = func(context.Context) ([]kafkasync.Finding, error) {
+		return nil, fmt.Errorf("%w: timeout", ErrUnknownTables)
 	}
 	if err := errors.Join(store.checkQuery(t.Context()), s.fill.Handle(t.Context(), batch)); err == nil || strings.Count(err.Error(), "as a whole") != 2 {
 		t.Errorf("got %v while the database does not answer, want the reason from before", err)
 	}
 	s.has(t, "")
-	store.cfg.Examine = func(context.Context) ([]kafkasync.Finding, error) { return found[1:], nil }
+	store.cfg.CheckQuery = func(context.Context) ([]kafkasync.Finding, error) { return found[1:], nil }
 	if err := store.checkQuery(t.Context()); err != nil || len(store.warnings) != 1 {
 		t.Errorf("got %v and the warnings %v, want one warning", err, store.warnings)
 	}

@@ -76,7 +76,7 @@ func (o *storeCommand) rebuild(ctx context.Context) (api.Result, error) {
 	return o.commit(ctx, fmt.Sprintf(text, o.Store)+" 'kafkasync store list' shows the progress.", func(r *record.Record) {
 		newest := r.Newest()
 		newest.Outdated = record.Ordered
-		r.Want(newest.Definition, time.Now())
+		r.EnsureFill(newest.Definition, time.Now())
 	})
 }
 
@@ -177,7 +177,7 @@ func (o *storeCommand) drop(ctx context.Context) (api.Result, error) {
 		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" is still in the config file of this node or of a running store process", "",
 			"remove the store from the config file, and run 'kafkasync reload'; in a cluster, also send SIGHUP to each 'kafkasync stores' process")
 	}
-	fills := o.known.Former
+	fills := o.known.Retired
 	for _, f := range o.known.Fills() {
 		fills = append(fills, f.Name)
 	}

@@ -30,7 +30,7 @@ type driver struct {
 
 // drive runs all steps, and returns the first error. A failing step does not block the next step.
 func (d *driver) drive(ctx context.Context) error {
-	err := d.cancelBackfills(ctx, d.name, d.known.Former, d.pipeline)
+	err := d.cancelBackfills(ctx, d.name, d.known.Retired, d.pipeline)
 	for _, f := range d.known.Fills() {
 		if f.Definition.Pipeline == d.pipeline.Name {
 			err = cmp.Or(err, d.resendRejected(ctx, f), d.advance(ctx, d.known.Fill(f.Name)))

@@ -117,7 +117,7 @@ func (s *Leader) stateOf(name string, latest *record.Report) (*storeState, []rec
 		}
 		h.reports[latest.Process] = receivedReport{*latest, time.Now()}
 	}
-	maps.DeleteFunc(h.reports, func(_ string, r receivedReport) bool { return time.Since(r.at) > record.SilentAfter })
+	maps.DeleteFunc(h.reports, func(_ string, r receivedReport) bool { return time.Since(r.at) > record.ProcessTimeout })
 	var live []record.Report
 	for _, process := range slices.Sorted(maps.Keys(h.reports)) {
 		live = append(live, h.reports[process].Report)
@@ -130,7 +130,7 @@ func (s *Leader) stateOf(name string, latest *record.Report) (*storeState, []rec
 func (s *Leader) allProcessesKnown() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return !s.since.IsZero() && time.Since(s.since) > record.SilentAfter
+	return !s.since.IsZero() && time.Since(s.since) > record.ProcessTimeout
 }
 
 func decodeRecord(text string) (r record.Record, err error) {
@@ -218,9 +218,9 @@ func (s *Leader) answer(ctx context.Context, name string, r *record.Report, m *s
 			newest.Losses = 0 // no backoff: tests empty their targets repeatedly
 		}
 		if agreed && r.Ready {
-			known.Want(r.Definition, answer.Now)
+			known.EnsureFill(r.Definition, answer.Now)
 		} else if newest := known.Newest(); newest != nil {
-			known.Want(newest.Definition, answer.Now)
+			known.EnsureFill(newest.Definition, answer.Now)
 		}
 		if r.Verifiable {
 			known.VerifyIfDue(answer.Now)
@@ -275,7 +275,7 @@ func addPipelineProgress(ctx context.Context, m *supervisor.Pipeline, answer *re
 	}
 	for _, j := range m.Backfills.View().Backfills {
 		if j.Why == backfill.Touched && j.State == backfill.Running {
-			answer.Lookups = append(answer.Lookups, j.ID)
+			answer.TouchBackfills = append(answer.TouchBackfills, j.ID)
 		}
 	}
 	if out := m.Outlet.Load(); out != nil && number {

@@ -148,17 +148,17 @@ func staleness(name string, known *record.Record) error {
 	case newest != nil && newest.Lost():
 		return &kafkasync.Fault{
 			What: fmt.Sprintf("%s; this has happened before, so the next reindex is delayed until %s",
-				newest.Outdated, newest.Replaceable().Format("15:04:05 MST")),
+				newest.Outdated, newest.ReplaceableAt().Format("15:04:05 MST")),
 			Fix: "find out what deletes the documents, and check that all store processes use the same target address. To reindex now: " +
 				"kafkasync store rebuild " + name,
 		}
 	case served == nil || served == newest:
 	case served.Lost():
-		return &kafkasync.Fault{What: served.Outdated + ", so search results are incomplete until the reindex has finished", Fix: record.FixFilling}
+		return &kafkasync.Fault{What: served.Outdated + ", so search results are incomplete until the reindex has finished", Fix: record.FixReindexing}
 	case newest.Definition.Place != served.Definition.Place || newest.Definition.Pipeline != served.Definition.Pipeline:
 		return &kafkasync.Fault{
 			What: "the store's index or pipeline was changed in the config file, so the previous index is not updated while the new index is loading",
-			Fix:  record.FixFilling,
+			Fix:  record.FixReindexing,
 		}
 	}
 	return nil
@@ -244,7 +244,7 @@ func (s *Leader) Pulses(now time.Time) map[string]pipeline.Pulse {
 	for name, h := range s.stores {
 		pulse := pipeline.Pulse{Messages: h.written, LagBytes: -1, LagSeconds: -1}
 		for _, r := range h.reports {
-			if now.Sub(r.at) > record.SilentAfter {
+			if now.Sub(r.at) > record.ProcessTimeout {
 				continue
 			}
 			for _, progress := range r.Fills {

@@ -12,7 +12,7 @@ import (
 func TestTableDelay_CountsOnlyRelevantWaits(t *testing.T) {
 	var known record.Record
 	began := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
-	known.Want(definitionWith("query"), began)
+	known.EnsureFill(definitionWith("query"), began)
 	now, request := began.Add(time.Hour), &record.Request{Why: "a change"}
 	last := &record.Pass{Began: now.Add(-30 * time.Second)}
 	awaitPass, unseen := dependency.Table{Reason: "no link"}, dependency.Table{Reason: "a materialized view", Unseen: true}

@@ -40,7 +40,7 @@ func (w *waiter) awaitLoaded(ctx context.Context) error {
 func (w *waiter) reloading(r *record.Report) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return r.Started.Before(w.reloadedAt) && time.Since(w.reloadedAt) < record.SilentAfter
+	return r.Started.Before(w.reloadedAt) && time.Since(w.reloadedAt) < record.ProcessTimeout
 }
 
 // awaitMessages returns once each earlier commit has its messages in Kafka, or has requested a

@@ -56,7 +56,7 @@ type client struct {
 }
 
 func newClient(cfg Config) (*client, error) {
-	trusted, err := store.Trust(cfg.CA)
+	trusted, err := store.ClientTLSConfig(cfg.CA)
 	if err != nil {
 		return nil, err
 	}

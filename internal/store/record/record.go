@@ -18,8 +18,8 @@ import (
 type Record struct {
 	Served *Fill `json:"served,omitempty"` // complete, and visible to applications
 	Next   *Fill `json:"next,omitempty"`   // still loading; will replace Served
-	// Former names the replaced fills whose documents and consumer groups are not deleted yet.
-	Former       []string      `json:"former,omitempty"`
+	// Retired names the replaced fills whose documents and consumer groups are not deleted yet.
+	Retired      []string      `json:"former,omitempty"`
 	Verification *Verification `json:"verification,omitempty"` // the latest one
 	// Rows is the table's row count at the last complete backfill.
 	Rows int64 `json:"rows,omitempty"`
@@ -131,14 +131,14 @@ func (f *Fill) Lost() bool { return f.Outdated != "" && f.Outdated != Ordered }
 
 // Began returns the fill's start time, which its name encodes.
 func (f *Fill) Began() time.Time {
-	at, _ := time.Parse(nameLayout, f.Name) // Want generated the name
+	at, _ := time.Parse(nameLayout, f.Name) // EnsureFill generated the name
 	return at
 }
 
-// Replaceable returns the earliest time at which a lost fill is replaced. The backoff keeps a
+// ReplaceableAt returns the earliest time at which a lost fill is replaced. The backoff keeps a
 // target that repeatedly loses its documents, such as a cache that the application flushes, from
 // causing constant backfills.
-func (f *Fill) Replaceable() time.Time {
+func (f *Fill) ReplaceableAt() time.Time {
 	if f.Losses == 0 {
 		return time.Time{}
 	}
@@ -195,9 +195,9 @@ func IsGroup(group, cluster, store string) bool {
 	return found && err == nil
 }
 
-// Want starts a new fill, unless the newest fill has this definition and is intact. Every reindex
-// starts here.
-func (r *Record) Want(d Definition, now time.Time) {
+// EnsureFill starts a new fill, unless the newest fill has this definition and is intact. Every
+// reindex starts here.
+func (r *Record) EnsureFill(d Definition, now time.Time) {
 	next := &Fill{Name: now.UTC().Format(nameLayout), Definition: d, Stage: Planned}
 	if newest := r.Newest(); newest != nil {
 		switch {
@@ -206,7 +206,7 @@ func (r *Record) Want(d Definition, now time.Time) {
 		case newest.Outdated == Ordered:
 			// A rebuild does not allow a much smaller index to replace the served index.
 			next.Why, next.Adopt = Ordered, d.InPlace
-		case newest.Lost() && !now.Before(newest.Replaceable()):
+		case newest.Lost() && !now.Before(newest.ReplaceableAt()):
 			next.Why = newest.Outdated
 			if now.Sub(newest.Began()) < time.Hour {
 				next.Losses = newest.Losses + 1
@@ -234,19 +234,19 @@ const nameLayout = "20060102-150405"
 
 // retire adds a fill to those that await deletion. f may be nil.
 func (r *Record) retire(f *Fill) {
-	const maxFormer = 20 // more means that deletion always fails, as without the privilege
+	const maxRetired = 20 // more means that deletion always fails, as without the privilege
 	if f == nil {
 		return
 	}
-	r.Former = append(r.Former, f.Name)
-	r.Former = r.Former[max(0, len(r.Former)-maxFormer):]
+	r.Retired = append(r.Retired, f.Name)
+	r.Retired = r.Retired[max(0, len(r.Retired)-maxRetired):]
 }
 
 // Apply updates the record with an event. An event of a replaced fill has no effect, except for
 // Event.Removed.
 func (r *Record) Apply(e *Event, now time.Time) {
 	if e.Removed {
-		r.Former = slices.DeleteFunc(r.Former, func(name string) bool { return name == e.Fill })
+		r.Retired = slices.DeleteFunc(r.Retired, func(name string) bool { return name == e.Fill })
 	}
 	f := r.Fill(e.Fill)
 	if f == nil {

@@ -19,7 +19,7 @@ var (
 // served returns a record whose first fill is complete.
 func served(d record.Definition) *record.Record {
 	r := &record.Record{}
-	r.Want(d, noon)
+	r.EnsureFill(d, noon)
 	r.Apply(&record.Event{Fill: r.Next.Name, Served: true}, noon)
 	return r
 }
@@ -31,7 +31,7 @@ func fills(r *record.Record) string {
 		}
 		return f.Name[len("20261121-"):] + " " + f.Definition.Hash
 	}
-	return fmt.Sprintf("served %s, next %s, %d former", name(r.Served), name(r.Next), len(r.Former))
+	return fmt.Sprintf("served %s, next %s, %d former", name(r.Served), name(r.Next), len(r.Retired))
 }
 
 func TestEnsureFill_StartsFillOnlyWhenNeeded(t *testing.T) {
@@ -41,23 +41,23 @@ func TestEnsureFill_StartsFillOnlyWhenNeeded(t *testing.T) {
 		do   func(*record.Record)
 		want string
 	}{
-		"never for the same definition": {func(r *record.Record) { r.Want(one, later) }, "served 120000 one, next none, 0 former"},
-		"for another one, once":         {func(r *record.Record) { r.Want(two, later); r.Want(two, later) }, "served 120000 one, next 130000 two, 0 former"},
-		"for the former one again":      {func(r *record.Record) { r.Want(two, later); r.Want(one, later) }, "served 120000 one, next 130001 one, 1 former"},
-		"with a clock that is behind":   {func(r *record.Record) { r.Want(two, noon.Add(-time.Hour)) }, "served 120000 one, next 120001 two, 0 former"},
-		"in place of the served one":    {func(r *record.Record) { r.Want(inPlace, later) }, "served none, next 130000 two, 1 former"},
+		"never for the same definition": {func(r *record.Record) { r.EnsureFill(one, later) }, "served 120000 one, next none, 0 former"},
+		"for another one, once":         {func(r *record.Record) { r.EnsureFill(two, later); r.EnsureFill(two, later) }, "served 120000 one, next 130000 two, 0 former"},
+		"for the former one again":      {func(r *record.Record) { r.EnsureFill(two, later); r.EnsureFill(one, later) }, "served 120000 one, next 130001 one, 1 former"},
+		"with a clock that is behind":   {func(r *record.Record) { r.EnsureFill(two, noon.Add(-time.Hour)) }, "served 120000 one, next 120001 two, 0 former"},
+		"in place of the served one":    {func(r *record.Record) { r.EnsureFill(inPlace, later) }, "served none, next 130000 two, 1 former"},
 		"after a loss, once": {func(r *record.Record) {
 			for range 2 {
 				r.Apply(&record.Event{Fill: r.Served.Name, Outdated: "lost"}, later)
-				r.Want(one, later)
+				r.EnsureFill(one, later)
 			}
 		}, "served 120000 one, next 130000 one, 0 former"},
 		"not for the loss of a fill that was replaced": {func(r *record.Record) {
 			former := r.Served.Name
-			r.Want(two, later)
+			r.EnsureFill(two, later)
 			r.Apply(&record.Event{Fill: r.Next.Name, Served: true}, later)
 			r.Apply(&record.Event{Fill: former, Outdated: "lost", Served: true, Removed: true}, later)
-			r.Want(two, later)
+			r.EnsureFill(two, later)
 		}, "served 130000 two, next none, 0 former"},
 	} {
 		r := served(one)
@@ -73,7 +73,7 @@ func TestEnsureFill_BacksOffAfterRepeatedDataLoss(t *testing.T) {
 	for range 10 {
 		lost, at := r.Newest(), now
 		r.Apply(&record.Event{Fill: lost.Name, Outdated: "flushed"}, now)
-		for r.Want(one, now); r.Newest() == lost; r.Want(one, now) {
+		for r.EnsureFill(one, now); r.Newest() == lost; r.EnsureFill(one, now) {
 			now = now.Add(time.Second)
 		}
 		pauses = append(pauses, now.Sub(at))
@@ -83,7 +83,7 @@ func TestEnsureFill_BacksOffAfterRepeatedDataLoss(t *testing.T) {
 	}
 	lost := r.Next
 	lost.Outdated = record.Ordered
-	if r.Want(one, now); r.Next == lost {
+	if r.EnsureFill(one, now); r.Next == lost {
 		t.Error("got no new fill, want one at once after an order")
 	}
 }

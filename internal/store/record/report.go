@@ -10,11 +10,12 @@ import (
 // ReportEvery is how often a process reports while no fill is loading.
 const ReportEvery = time.Second
 
-// SilentAfter is how long a process may go without reporting before the leader considers it dead.
-const SilentAfter = 10 * time.Second
+// ProcessTimeout is how long a process may go without reporting before the leader considers it
+// dead.
+const ProcessTimeout = 10 * time.Second
 
-// FixFilling is the fix text of an error that the running reindex will resolve.
-const FixFilling = "wait for the reindex; 'kafkasync store list' shows the progress"
+// FixReindexing is the fix text of an error that the running reindex will resolve.
+const FixReindexing = "wait for the reindex; 'kafkasync store list' shows the progress"
 
 // Report is a process's status for one store, as sent to the leader. The leader ignores unknown
 // fields.
@@ -121,8 +122,8 @@ type Answer struct {
 	// Unpublished is the age of the oldest change that Kafka does not have yet; -1 while the
 	// pipeline is not streaming.
 	Unpublished time.Duration `json:"unpublished"`
-	// Lookups are the IDs of the backfills that still have to publish touched rows.
-	Lookups []uint64 `json:"lookups,omitempty"`
+	// TouchBackfills are the IDs of the backfills that still have to publish touched rows.
+	TouchBackfills []uint64 `json:"lookups,omitempty"`
 	// CatchUp has a new value for each 'store wait'. The process in charge then waits until the
 	// served fill has handled all messages that Kafka has, and makes them searchable.
 	CatchUp int64 `json:"catch_up,omitempty"`

@@ -4,7 +4,7 @@
 // keys also begin with the prefix, so that one ACL pattern matches all keys, and deleting all keys
 // with the prefix also deletes the watermark (mark):
 //
-//	PREFIXkafkasync:fill        hash: the newest fill's name, owner and mark, the number of writes,
+//	PREFIXkafkasync:fill        hash: the newest fill's name, owner and mark, the write count,
 //	                            and the floor, below which all versions were deleted
 //	PREFIXkafkasync:versions    sorted set: each document's ID, with its version as the score
 //	PREFIXkafkasync:deleted:ID  the version of a document that was deleted within the last hour
@@ -51,7 +51,7 @@ const (
 )
 
 // disableLogging stops the library from printing errors that it also returns.
-var disableLogging = sync.OnceFunc(logging.Disable) //nolint:gochecknoglobals // its logger is global
+var disableLogging = sync.OnceFunc(logging.Disable) //nolint:gochecknoglobals // a global logger
 
 // target implements the parts of a store.Target.
 type target struct {
@@ -88,7 +88,7 @@ func optionsOf(cfg Config) (*goredis.Options, error) {
 	}
 	switch {
 	case options.TLSConfig != nil:
-		if options.TLSConfig, err = store.Trust(cfg.CA); err != nil {
+		if options.TLSConfig, err = store.ClientTLSConfig(cfg.CA); err != nil {
 			return nil, err
 		}
 		options.TLSConfig.ServerName = u.Hostname()

@@ -62,7 +62,7 @@ func New(cfg Config, name string) (store.Target, error) {
 	}
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	transport.MaxIdleConnsPerHost = connections
-	if transport.TLSClientConfig, err = store.Trust(cfg.CA); err != nil {
+	if transport.TLSClientConfig, err = store.ClientTLSConfig(cfg.CA); err != nil {
 		return store.Target{}, err
 	}
 	// A redirect would turn the POST into a GET, whose response would look like a success.

@@ -133,7 +133,7 @@ func (o *Store) checkQuery(ctx context.Context) ([]kafkasync.Finding, error) {
 	}
 	found, err := o.Findings(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", store.ErrUnexamined, err)
+		return nil, fmt.Errorf("%w: %w", store.ErrUnknownTables, err)
 	}
 	return slices.DeleteFunc(found, func(f kafkasync.Finding) bool {
 		return f.Severity != kafkasync.SeverityError && f.ID != query.Misplaced && f.ID != query.ForeignRows

@@ -39,7 +39,7 @@ func (p *Process) runStores(ctx context.Context, cfg *config.Config) {
 		instance := store.New(store.Config{
 			Cluster: cfg.Name, Name: one.Name, Process: process, Definition: one.Definition, Siblings: names,
 			Brokers: cfg.Kafka.Brokers, Kafka: cfg.Kafka.Properties, Token: cfg.Kafka.Token, Client: p.Parts.Kafka,
-			Documents: one.Loader.Documents, Encoding: one.Encoding, Target: one.Target, Examine: one.checkQuery, Logger: log.With("store", one.Name),
+			Documents: one.Loader.Documents, Encoding: one.Encoding, Target: one.Target, CheckQuery: one.checkQuery, Logger: log.With("store", one.Name),
 			Trace: one.Loader.Trace, Columns: one.Loader.Columns, PassShare: one.PassShare, Budgets: one.budgets,
 			Report: func(ctx context.Context, r *record.Report) (record.Answer, error) {
 				if p.Warnings != nil {
