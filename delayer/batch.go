@@ -6,26 +6,28 @@ import (
 )
 
 const (
-	// batchBytes is the largest size of a batch. A crash while it is published makes all of it come again.
+	// batchBytes is the maximum size of a batch. After a crash during publishing, the whole batch
+	// is sent again.
 	batchBytes = 4 << 20
-	// heldOverhead is how many bytes a message takes on the wire for the names of its headers and for numbers as text.
+	// heldOverhead is the wire size of a message's header names and numeric header values.
 	heldOverhead = 120
 )
 
-// batch holds the messages of all partitions that are due at one moment, in the order of each partition.
+// batch holds the due messages of all partitions. Each partition's messages stay in order.
 type batch struct {
 	messages   []kafkasync.Message
-	due        []due // when each of messages is due
+	due        []due // due time of each message
 	partitions []*partition
 	size       int
 	full       bool // the next message goes into another batch
 
-	// probe is true while the brokers' clock is not known. The batch then ends with the first message whose timestamp the broker has
-	// set: its acknowledgement shows the clock, and the other messages wait for that.
+	// probe is true while the broker clock is unknown. The batch then ends at the first message
+	// with a broker timestamp (LogAppendTime). That message's acknowledgement reveals the broker
+	// clock, and the remaining messages wait for it.
 	probe    bool
-	hasProbe bool // the batch has such a message
+	hasProbe bool // the batch has a message with a broker timestamp
 
-	collapsed map[string]uint64 // messages left out, by topic
+	collapsed map[string]uint64 // number of duplicates dropped, by topic
 	rows      group.Rows
 }
 
@@ -57,8 +59,9 @@ func (b *batch) gather(p *partition, delay int64, now reading) {
 	}
 }
 
-// add appends a message. If the batch has another one about the same row, only the newer of the two stays, in its place. A message for
-// a single consumer is not compared, because the others need theirs. add returns false if the batch is full.
+// add appends a message, and returns false if the batch is full. Of two messages for the same row,
+// only the newer is kept, at its own position. A message addressed to a single consumer is never
+// collapsed, because the other consumers still need their message.
 func (b *batch) add(h *held, at due) bool {
 	size := sizeOf(&h.Message)
 	b.full = b.full || b.hasProbe && b.probe || len(b.messages) > 0 && b.size+size > batchBytes

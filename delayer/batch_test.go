@@ -11,10 +11,11 @@ import (
 	"github.com/kafkasync/kafkasync/internal/group"
 )
 
-// laid returns a partition whose chunks hold messages. Each is written as "row seq", followed by words: a payload other than the
-// row's, "wall" for a truncate before it, "gone" for a tombstone, "orders" and "crm" for another table and pipeline,
-// "r" for a message of a backfill, "one" for a message for a single consumer, "created" for one whose timestamp the broker did not set. "/" ends a chunk.
-func laid(texts ...string) *partition {
+// partitionOf builds a partition from message descriptions. Each is "row seq" followed by optional
+// words: a payload, "wall" (preceded by a truncate), "gone" (tombstone), "orders" or "crm" (another
+// table or pipeline), "r" (backfill message), "one" (addressed to a single consumer) or "created"
+// (CreateTime timestamp). "/" ends a chunk.
+func partitionOf(texts ...string) *partition {
 	p := &partition{chunks: []*chunk{{}}}
 	for i, text := range texts {
 		if text == "/" {
@@ -66,7 +67,7 @@ func gathered(b *batch, partitions ...*partition) (seqs []int64, collapsed uint6
 	return seqs, b.collapsed["products"]
 }
 
-func TestOnlyMessagesOfOneRowCollapse(t *testing.T) {
+func TestBatch_CollapsesOnlySameRow(t *testing.T) {
 	tests := []struct {
 		name  string
 		texts []string
@@ -96,9 +97,9 @@ func TestOnlyMessagesOfOneRowCollapse(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			b := newBatch()
-			for range 2 { // a batch is used again and again
+			for range 2 { // batches are reused
 				b.reset(false)
-				got, collapsed := gathered(b, laid(tt.texts...))
+				got, collapsed := gathered(b, partitionOf(tt.texts...))
 				n := len(slices.DeleteFunc(slices.Clone(tt.texts), func(s string) bool { return s == "/" }))
 				if !slices.Equal(got, tt.want) || collapsed != uint64(n-len(got)) || len(b.due) != len(got) {
 					t.Errorf("got seqs %v, %d collapsed, want %v", got, collapsed, tt.want)
@@ -107,7 +108,7 @@ func TestOnlyMessagesOfOneRowCollapse(t *testing.T) {
 			// If hashes collide, fewer messages may collapse, but never messages of different rows.
 			b.rows.Hash = collide
 			b.reset(false)
-			got, _ := gathered(b, laid(tt.texts...))
+			got, _ := gathered(b, partitionOf(tt.texts...))
 			rest := got
 			for _, seq := range tt.want {
 				at := slices.Index(rest, seq)
@@ -120,17 +121,17 @@ func TestOnlyMessagesOfOneRowCollapse(t *testing.T) {
 	}
 }
 
-func TestPartitionsDoNotCollapse(t *testing.T) {
+func TestBatch_DoesNotCollapseAcrossPartitions(t *testing.T) {
 	b := newBatch()
-	one, two := laid("a 1", "a 2"), laid("a 3")
+	one, two := partitionOf("a 1", "a 2"), partitionOf("a 3")
 	got, collapsed := gathered(b, one, two)
 	if !slices.Equal(got, []int64{2, 3}) || collapsed != 1 || !slices.Equal(b.partitions, []*partition{one, two}) || !one.inFlight || !two.inFlight {
 		t.Errorf("got seqs %v, %d collapsed, of %d partitions, want [2 3], 1, of both", got, collapsed, len(b.partitions))
 	}
 }
 
-func TestAPartitionIsDoneUpToWhatIsAcknowledged(t *testing.T) {
-	p := laid("a 1", "b 2", "/", "c 3", "d 4")
+func TestPartition_AdvancesToAcknowledgedOffset(t *testing.T) {
+	p := partitionOf("a 1", "b 2", "/", "c 3", "d 4")
 	p.taken = 100
 	for _, c := range p.chunks {
 		c.seen = never // so that only the timestamps decide
@@ -140,7 +141,7 @@ func TestAPartitionIsDoneUpToWhatIsAcknowledged(t *testing.T) {
 	}
 	steps := []struct {
 		now    int64
-		flying int64 // the offset in place while the batch is in flight
+		flying int64 // the position while the batch is in flight
 		landed int64
 		free   int
 	}{
@@ -153,16 +154,16 @@ func TestAPartitionIsDoneUpToWhatIsAcknowledged(t *testing.T) {
 		b := newBatch()
 		b.gather(p, 0, reading{node: step.now, broker: step.now})
 		p.advance()
-		if len(b.messages) == 0 || p.place.Offset != step.flying {
-			t.Errorf("at %d: got %d messages in flight, the place %d, want %d", step.now, len(b.messages), p.place.Offset, step.flying)
+		if len(b.messages) == 0 || p.position.Offset != step.flying {
+			t.Errorf("at %d: got %d messages in flight, the place %d, want %d", step.now, len(b.messages), p.position.Offset, step.flying)
 		}
-		if free := p.acked(); len(free) != step.free || p.place.Offset != step.landed {
-			t.Errorf("at %d: got %d chunks free, the place %d, want %d, %d", step.now, len(free), p.place.Offset, step.free, step.landed)
+		if free := p.acked(); len(free) != step.free || p.position.Offset != step.landed {
+			t.Errorf("at %d: got %d chunks free, the place %d, want %d, %d", step.now, len(free), p.position.Offset, step.free, step.landed)
 		}
 	}
 }
 
-func TestABatchIsBounded(t *testing.T) {
+func TestBatch_SizeIsBounded(t *testing.T) {
 	tests := []struct {
 		name    string
 		size    int // of each of ten messages
@@ -176,7 +177,7 @@ func TestABatchIsBounded(t *testing.T) {
 	}
 	for _, tt := range tests {
 		for _, extra := range []bool{false, true} {
-			p := laid()
+			p := partitionOf()
 			for i := range 10 {
 				h := held{Message: kafkasync.Message{Topic: "products", Pipeline: "shop", Table: "products", Key: fmt.Appendf(nil, "ke%d", i), Seq: int64(i)}}
 				if bulk := make([]byte, tt.size); extra {
@@ -203,17 +204,17 @@ func TestABatchIsBounded(t *testing.T) {
 	}
 }
 
-func TestAProbeIsOneMessageThatTheBrokerStamps(t *testing.T) {
+func TestBatch_ProbeEndsAtFirstBrokerTimestamp(t *testing.T) {
 	tests := []struct {
 		name       string
 		partitions []*partition
 		want       []int64
 		hasProbe   bool
 	}{
-		{"one of one", []*partition{laid("a 1", "b 2")}, []int64{1}, true},
-		{"the others wait", []*partition{laid("a 1"), laid("b 2"), laid("c 3 created")}, []int64{1}, true},
-		{"those that the broker does not stamp show nothing", []*partition{laid("a 1 created", "b 2 created"), laid("c 3", "d 4")}, []int64{1, 2, 3}, true},
-		{"only such", []*partition{laid("a 1 created", "b 2 created")}, []int64{1, 2}, false},
+		{"one of one", []*partition{partitionOf("a 1", "b 2")}, []int64{1}, true},
+		{"the others wait", []*partition{partitionOf("a 1"), partitionOf("b 2"), partitionOf("c 3 created")}, []int64{1}, true},
+		{"those that the broker does not stamp show nothing", []*partition{partitionOf("a 1 created", "b 2 created"), partitionOf("c 3", "d 4")}, []int64{1, 2, 3}, true},
+		{"only such", []*partition{partitionOf("a 1 created", "b 2 created")}, []int64{1, 2}, false},
 	}
 	for _, tt := range tests {
 		b := newBatch()
@@ -224,9 +225,9 @@ func TestAProbeIsOneMessageThatTheBrokerStamps(t *testing.T) {
 	}
 }
 
-func TestWhatIsNotKeptIsForgotten(t *testing.T) {
+func TestBatch_ReleasesDroppedMessages(t *testing.T) {
 	b := newBatch()
-	gathered(b, laid("a 1", "a 2", "b 3"))
+	gathered(b, partitionOf("a 1", "a 2", "b 3"))
 	b.reset(false)
 	for _, m := range b.messages[:cap(b.messages)] {
 		if m.Key != nil || m.Topic != "" {
@@ -238,7 +239,8 @@ func TestWhatIsNotKeptIsForgotten(t *testing.T) {
 	}
 }
 
-// decodeAndGather returns a function that decodes a thousand messages and gathers them into a batch.
+// decodeAndGather returns a function that decodes a thousand messages and gathers them into a
+// batch.
 func decodeAndGather(tb testing.TB) func() {
 	tb.Helper()
 	const maxRecords = 1000
@@ -269,7 +271,8 @@ func decodeAndGather(tb testing.TB) func() {
 	}
 }
 
-// BenchmarkDecodeAndGather measures a thousand messages in this package, without the cost of Kafka's client.
+// BenchmarkDecodeAndGather measures a thousand messages in this package, without the cost of
+// Kafka's client.
 func BenchmarkDecodeAndGather(b *testing.B) {
 	run := decodeAndGather(b)
 	b.ReportAllocs()
@@ -278,7 +281,7 @@ func BenchmarkDecodeAndGather(b *testing.B) {
 	}
 }
 
-func TestAMessageCostsNoAllocation(t *testing.T) {
+func TestBatch_DoesNotAllocatePerMessage(t *testing.T) {
 	if got := testing.AllocsPerRun(10, decodeAndGather(t)); got > 10 {
 		t.Errorf("got %v allocations for a thousand messages, want those of the partition only", got)
 	}

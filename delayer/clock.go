@@ -5,14 +5,16 @@ import (
 	"time"
 )
 
-// window is how long observations of the brokers' clock are collected before the older ones are dropped. It is long enough to
-// contain an acknowledgement that was hardly delayed, and short enough to follow a clock that was set.
+// window is how long samples of the broker clock are collected before older samples are dropped. It
+// is long enough to include a low-latency acknowledgement, and short enough to follow a clock
+// adjustment.
 const window = 30 * time.Second
 
-// Clock estimates the time of the brokers: it corrects the node's own time by the timestamps in the acknowledgements of the
-// node's records. All delayers of a node share one Clock. Its methods may be called from any goroutine.
+// Clock estimates the brokers' time by correcting the node's time with the timestamps in produce
+// acknowledgements. All delayers of a node share one Clock. It is safe for concurrent use.
 //
-// The node's own time is that of its start plus the monotonic time since then, so that setting the wall clock changes nothing.
+// The node's time is its start time plus the monotonic time elapsed since, so adjusting the wall
+// clock has no effect.
 type Clock struct {
 	now  func() time.Time
 	base time.Time
@@ -20,20 +22,20 @@ type Clock struct {
 	mu       sync.Mutex
 	known    bool
 	began    time.Duration // start of the current window, since base
-	newest   time.Duration // how far the brokers' clock is ahead of the node's at least, as observed in the current window
-	previous time.Duration // the same, as observed in the window before
+	newest   time.Duration // lower bound of the broker clock's lead in this window
+	previous time.Duration // the same for the previous window
 }
 
 // NewClock returns a clock that reads the node's time from now, which is time.Now except in tests.
 func NewClock(now func() time.Time) *Clock { return &Clock{now: now, base: now()} }
 
-// Appended takes the timestamp that a broker has given to a record whose acknowledgement has just arrived.
+// Appended records the broker timestamp of a record that has just been acknowledged.
 func (c *Clock) Appended(at time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	since := c.now().Sub(c.base) // read under the lock, so that it grows from call to call
-	// The broker set the timestamp before the acknowledgement arrived, so its clock is ahead by this much or more. The largest
-	// of several such bounds is the best.
+	since := c.now().Sub(c.base) // read under the lock, so that it never decreases
+	// The broker set the timestamp before the acknowledgement arrived, so this is a lower bound of
+	// its clock's lead. The largest such bound is the most accurate.
 	ahead := at.Sub(c.base.Add(since))
 	switch {
 	case !c.known:
@@ -47,7 +49,7 @@ func (c *Clock) Appended(at time.Time) {
 	}
 }
 
-// reading is the time at one moment, in milliseconds since 1970.
+// reading is one reading of the Clock, in Unix milliseconds.
 type reading struct {
 	node   int64 // the node's own time
 	broker int64 // the estimated time of the brokers, never ahead of their clock
@@ -61,9 +63,9 @@ func (c *Clock) read() reading {
 	return reading{node: node.UnixMilli(), broker: node.Add(max(c.newest, c.previous)).UnixMilli(), known: c.known}
 }
 
-// timeFor returns the time with which a record's timestamp is to be compared. If the broker has set it (LogAppendTime), that is the
-// brokers' time. Otherwise (CreateTime) it comes from the clock of another node, which is unknown: the delay has then passed once
-// it has by both the brokers' time and the node's own.
+// timeFor returns the time to compare a record's timestamp with. For LogAppendTime that is the
+// brokers' time. A CreateTime timestamp comes from the unknown clock of another node, so the delay
+// must have passed by both the brokers' time and this node's.
 func (r reading) timeFor(appended bool) int64 {
 	if appended {
 		return r.broker

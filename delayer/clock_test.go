@@ -32,7 +32,7 @@ func (c *clocks) behind() time.Duration {
 	return c.true.Add(c.broker).Sub(time.UnixMilli(c.clock.read().broker))
 }
 
-func TestBeforeTheFirstObservationTheClockIsTheNodesOwn(t *testing.T) {
+func TestClock_UsesNodeTimeBeforeFirstSample(t *testing.T) {
 	c := newClocks(10*time.Minute, 0)
 	c.true = c.true.Add(time.Hour)
 	if now := c.clock.read(); now.known || now.node != now.broker || now.node != c.true.Add(c.node).UnixMilli() {
@@ -40,7 +40,7 @@ func TestBeforeTheFirstObservationTheClockIsTheNodesOwn(t *testing.T) {
 	}
 }
 
-func TestTheClockIsNeverLaterThanTheBrokersWouldSay(t *testing.T) {
+func TestClock_IsNeverAheadOfBrokers(t *testing.T) {
 	for _, skew := range []time.Duration{0, 10 * time.Minute, -10 * time.Minute} {
 		random := rand.New(rand.NewPCG(1, uint64(skew))) //nolint:gosec // not for secrets
 		c := newClocks(skew, time.Second)
@@ -54,7 +54,7 @@ func TestTheClockIsNeverLaterThanTheBrokersWouldSay(t *testing.T) {
 	}
 }
 
-func TestTheBestOfSeveralObservationsCounts(t *testing.T) {
+func TestClock_UsesBestSample(t *testing.T) {
 	c := newClocks(-10*time.Minute, 0)
 	for _, step := range []struct{ after, want time.Duration }{
 		{4 * time.Second, 4 * time.Second},
@@ -82,7 +82,7 @@ func TestTheBestOfSeveralObservationsCounts(t *testing.T) {
 	}
 }
 
-func TestAClockThatWasSetIsFollowedWithinTwoWindows(t *testing.T) {
+func TestClock_FollowsAdjustmentWithinTwoWindows(t *testing.T) {
 	tests := []struct {
 		name  string
 		by    time.Duration
@@ -113,7 +113,7 @@ func TestAClockThatWasSetIsFollowedWithinTwoWindows(t *testing.T) {
 	}
 }
 
-func TestWhoSetATimestampDecidesByWhichClockItCounts(t *testing.T) {
+func TestTimeFor_SelectsClockByTimestampType(t *testing.T) {
 	for _, tt := range []struct {
 		node, broker, appended, created int64
 	}{

@@ -35,7 +35,7 @@ type harness struct {
 	join func(t *testing.T, name string) membership
 }
 
-func TestMemoryIsAGroup(t *testing.T) {
+func TestGroupConformance_Memory(t *testing.T) {
 	conform(t, func(t *testing.T, run func(*testing.T, harness)) {
 		synctest.Test(t, func(t *testing.T) {
 			m := newMemory()
@@ -66,7 +66,7 @@ func TestMemoryIsAGroup(t *testing.T) {
 	})
 }
 
-func TestKafkaIsAGroup(t *testing.T) {
+func TestGroupConformance_Kafka(t *testing.T) {
 	tier.Set(t, tier.Smoke)
 	conform(t, func(t *testing.T, run func(*testing.T, harness)) {
 		run(t, kafkaHarness(t, devtest.Kafka(t).Brokers(), func() string { return devtest.Topic(t) }))
@@ -74,7 +74,7 @@ func TestKafkaIsAGroup(t *testing.T) {
 }
 
 // kfake is a broker in this process that understands librdkafka and starts at once.
-func TestKfakeIsAGroup(t *testing.T) {
+func TestGroupConformance_Kfake(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	t.Parallel()
 	conform(t, func(t *testing.T, run func(*testing.T, harness)) {
@@ -110,7 +110,8 @@ func kafkaHarness(t *testing.T, brokers string, name func() string) harness {
 			if err != nil || made[0].Error.Code() != ck.ErrNoError {
 				t.Fatal(made, err)
 			}
-			// The controller answers before the broker knows the topic, and the broker shows the partitions before it leads them.
+			// The controller answers before the broker knows the topic, and the broker shows the
+			// partitions before it leads them.
 			devtest.Eventually(t, time.Minute, func() string {
 				offsets := rdkafka.Offsets{Admin: admin}
 				found, err := offsets.Partitions(t.Context(), []string{topic})
@@ -175,7 +176,7 @@ func produce(t *testing.T, brokers, topic string, partition int32, n int) {
 	}
 }
 
-// conform checks that a Member and its Feeds do all that their interfaces promise.
+// conform checks that a Member and its Feeds satisfy their interfaces' contracts.
 func conform(t *testing.T, with func(*testing.T, func(*testing.T, harness))) {
 	tests := []struct {
 		name string
@@ -201,8 +202,8 @@ func conform(t *testing.T, with func(*testing.T, func(*testing.T, harness))) {
 	}
 }
 
-// conformed is a membership that the suite drives.
-type conformed struct {
+// testMember is a group member that the suite drives.
+type testMember struct {
 	membership
 
 	t     *testing.T
@@ -211,9 +212,9 @@ type conformed struct {
 	lost  int // partitions
 }
 
-func enroll(t *testing.T, h harness, topic string) *conformed {
+func enroll(t *testing.T, h harness, topic string) *testMember {
 	t.Helper()
-	x := &conformed{membership: h.join(t, topic), t: t, topic: topic, feeds: map[int32]group.Feed{}}
+	x := &testMember{membership: h.join(t, topic), t: t, topic: topic, feeds: map[int32]group.Feed{}}
 	t.Cleanup(func() { // before the group is closed
 		for _, f := range x.feeds {
 			f.Close()
@@ -226,7 +227,7 @@ func enroll(t *testing.T, h harness, topic string) *conformed {
 }
 
 // until polls and answers the events until the condition holds.
-func (x *conformed) until(what string, ok func() bool, others ...*conformed) {
+func (x *testMember) until(what string, ok func() bool, others ...*testMember) {
 	x.t.Helper()
 	for deadline := time.Now().Add(40 * time.Second); !ok(); {
 		if time.Now().After(deadline) {
@@ -238,8 +239,9 @@ func (x *conformed) until(what string, ok func() bool, others ...*conformed) {
 	}
 }
 
-// turn polls once. It reads assigned partitions from their committed offsets, or from their beginning.
-func (x *conformed) turn(limit time.Duration) any {
+// turn polls once. It reads assigned partitions from their committed offsets, or from their
+// beginning.
+func (x *testMember) turn(limit time.Duration) any {
 	x.t.Helper()
 	event, err := x.Poll(limit)
 	if err != nil {
@@ -264,7 +266,7 @@ func (x *conformed) turn(limit time.Duration) any {
 	return event
 }
 
-func (x *conformed) assign(places []rdkafka.Place) {
+func (x *testMember) assign(places []rdkafka.Place) {
 	x.t.Helper()
 	feeds, err := x.Assign(places)
 	if err != nil || len(feeds) != len(places) {
@@ -275,7 +277,7 @@ func (x *conformed) assign(places []rdkafka.Place) {
 	}
 }
 
-func (x *conformed) unassign(places []rdkafka.Place) {
+func (x *testMember) unassign(places []rdkafka.Place) {
 	x.t.Helper()
 	for _, p := range places {
 		if f := x.feeds[p.Partition]; f != nil {
@@ -288,7 +290,7 @@ func (x *conformed) unassign(places []rdkafka.Place) {
 	}
 }
 
-func (x *conformed) offsetPoll(partition int32) group.Partition {
+func (x *testMember) offsetPoll(partition int32) group.Partition {
 	x.t.Helper()
 	found, err := x.Survey(x.t.Context(), []string{x.topic})
 	if err != nil {
@@ -304,13 +306,13 @@ func (x *conformed) offsetPoll(partition int32) group.Partition {
 }
 
 // all waits until the member has both partitions.
-func (x *conformed) all() {
+func (x *testMember) all() {
 	x.t.Helper()
 	x.until("both partitions", func() bool { return len(x.feeds) == 2 })
 }
 
 // read takes from a partition until it has n messages, and returns their offsets.
-func (x *conformed) read(partition int32, n, maxRecords, size int) (offsets []int64) {
+func (x *testMember) read(partition int32, n, maxRecords, size int) (offsets []int64) {
 	x.t.Helper()
 	x.until("records", func() bool {
 		taken := 0
@@ -338,7 +340,7 @@ func committedOffsets(t *testing.T, h harness) {
 		t.Errorf("got %d and %q, want nothing committed", p.Committed, p.Note)
 	}
 	for offset := int64(1); offset <= 2; offset++ {
-		text := note{id: "x", end: 3, at: 4, next: offset}.String()
+		text := commitMeta{id: "x", end: 3, at: 4, next: offset}.String()
 		if err := x.Commit([]rdkafka.Place{{Topic: topic, Partition: 1, Offset: offset, Metadata: text}}, true); err != nil {
 			t.Fatal(err)
 		}
@@ -386,7 +388,8 @@ func refusedCommit(t *testing.T, h harness) {
 	if p := other.offsetPoll(0); p.Committed != 2 {
 		t.Errorf("got %d committed, want 2", p.Committed)
 	}
-	// Before the member gets the event for a lost partition, it may get one for the other partition, which is lost too.
+	// Before the member gets the event for a lost partition, it may get one for the other
+	// partition, which is lost too.
 	silent.until("the loss", func() bool { return silent.lost > 0 }, other)
 	silent.until("a share", func() bool { return len(silent.feeds) == 1 && len(other.feeds) == 1 }, other)
 }
@@ -472,7 +475,7 @@ func givenBack(t *testing.T, h harness) {
 }
 
 // outOfRange reads partition 0 from an offset that does not exist.
-func outOfRange(t *testing.T, x *conformed, offset int64) {
+func outOfRange(t *testing.T, x *testMember, offset int64) {
 	t.Helper()
 	places := []rdkafka.Place{{Topic: x.topic, Offset: offset}}
 	x.unassign(places)
@@ -525,7 +528,8 @@ func woken(t *testing.T, h harness) {
 		x.turn(20 * time.Second)
 		return time.Since(began)
 	}
-	// The limit must be short, because other events end a poll too. So a stall of the machine needs a second try.
+	// The limit must be short, because other events end a poll too. So a stall of the machine needs
+	// a second try.
 	const limit = 5 * time.Second
 	took := wake()
 	if took > limit {
@@ -600,7 +604,7 @@ func claimed(t *testing.T, h harness) {
 	both := []rdkafka.Place{{Topic: topic}, {Topic: topic, Partition: 1}}
 	x := enroll(t, h, topic)
 	x.all()
-	free := func(of *conformed) int {
+	free := func(of *testMember) int {
 		left, err := of.Unclaimed(t.Context(), both)
 		if err != nil {
 			t.Fatal(err)

@@ -14,7 +14,7 @@ import (
 
 var errCrash = errors.New("the test has crashed the run")
 
-// mode is the way in which a run is ended at a point.
+// mode is how a run is ended at a crash point.
 type mode string
 
 const (
@@ -62,7 +62,7 @@ func (c *crash) point(name string) error {
 const crashDelay = 400 * time.Millisecond
 
 // scenario sends the application's messages, from the beginning of the first run on.
-func (w *world) scenario() {
+func (w *simulation) scenario() {
 	for i := range 6 {
 		w.send("products", 1, 4, crashDelay)
 		truncate := w.message("products", 0, 0)
@@ -76,9 +76,9 @@ func (w *world) scenario() {
 	}
 }
 
-// crashed is a series of runs, each of which goes on where the one before it was ended.
-type crashed struct {
-	*world
+// crashRuns is a series of runs, each resuming where the previous one was ended.
+type crashRuns struct {
+	*simulation
 
 	crash   *crash
 	written chan struct{}
@@ -86,7 +86,7 @@ type crashed struct {
 }
 
 // runOnce starts a new process and runs it until the crash, or until everything is done.
-func (w *crashed) runOnce(t *testing.T) error {
+func (w *crashRuns) runOnce(t *testing.T) error {
 	n := w.node(nil)
 	ctx, end := context.WithCancel(t.Context())
 	defer end()
@@ -114,8 +114,9 @@ func (w *crashed) runOnce(t *testing.T) error {
 	return fmt.Errorf("still running after 20 s: %w", <-ended)
 }
 
-// uncommitted returns how many delay messages the next run may send again: those of messages at or behind the committed offsets.
-func (w *crashed) uncommitted() (n int) {
+// uncommitted returns how many delay messages the next run may send again: those of messages at or
+// behind the committed offsets.
+func (w *crashRuns) uncommitted() (n int) {
 	for _, p := range w.audit().promises {
 		at := w.Group(GroupOf("kafkasync", crashDelay)).Committed("products", p.partition)
 		if p.Delay == crashDelay && len(p.delayMessages) > 0 && p.r.Offset >= at {
@@ -126,7 +127,7 @@ func (w *crashed) uncommitted() (n int) {
 }
 
 // finished reports whether all messages are written, re-sent and committed.
-func (w *crashed) finished() bool {
+func (w *crashRuns) finished() bool {
 	select {
 	case <-w.written:
 	default:
@@ -140,11 +141,12 @@ func (w *crashed) finished() bool {
 	return true
 }
 
-// crashAt crashes a run at the point, and starts new runs until all messages are re-sent. If accompanied, another node is a member of
-// the group all the time. crashAt reports whether a run has passed the point nth times.
+// crashAt crashes a run at the point, and starts new runs until all messages are re-sent. If
+// accompanied, another node is a member of the group all the time. crashAt reports whether a run
+// has passed the point nth times.
 func crashAt(t *testing.T, m mode, point string, nth int, accompanied bool) (hit bool) {
-	story(t, func(t *testing.T, sw *world) {
-		w := &crashed{world: sw, crash: &crash{mode: m, at: point, nth: nth}, written: make(chan struct{})}
+	simulate(t, func(t *testing.T, sw *simulation) {
+		w := &crashRuns{simulation: sw, crash: &crash{mode: m, at: point, nth: nth}, written: make(chan struct{})}
 		w.Session, w.latency = 600*time.Millisecond, 90*time.Millisecond
 		w.topic("products", 2, crashDelay)
 		w.Group(GroupOf("kafkasync", crashDelay))
@@ -177,10 +179,10 @@ func crashAt(t *testing.T, m mode, point string, nth int, accompanied bool) (hit
 	return hit
 }
 
-// TestCrashPoints ends a member at each of its calls to Kafka, before and after the call has taken
-// effect, in three ways (T1, T2). In the end each message must have its delay message, not too early and in order, and only the delay messages
-// of uncommitted messages may come again.
-func TestCrashPoints(t *testing.T) {
+// TestRun_LosesNothingAtAnyCrashPoint ends a member at each of its Kafka calls, before and after
+// the call takes effect, in three ways. Every message must get its delay message, in order and not
+// early, and only uncommitted messages may be repeated.
+func TestRun_LosesNothingAtAnyCrashPoint(t *testing.T) {
 	t.Parallel()
 	if crashAt(t, failing, "nowhere", 1, false) {
 		t.Error("the run without a crash has crashed")

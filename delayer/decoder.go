@@ -14,15 +14,15 @@ type decoder struct {
 	group.Decoder
 
 	delay time.Duration
-	text  string // the delay as in the header
+	text  string // the delay as written in the header
 }
 
 func newDecoder(delay time.Duration) *decoder {
 	return &decoder{delay: delay, text: strconv.FormatInt(delay.Milliseconds(), 10)}
 }
 
-// add decodes a record into the chunk if it has the delay, and skips it otherwise. It also skips a record that has the delay and cannot have
-// a delay message, and returns an error for it.
+// add decodes a record into the chunk if the record has this decoder's delay, and skips it
+// otherwise. If the record has the delay but cannot be resent, add skips it and returns an error.
 func (d *decoder) add(c *chunk, topic string, partition int32, r *group.Record) error {
 	c.next = r.Offset + 1
 	written := int64(never)
@@ -52,8 +52,8 @@ func (d *decoder) add(c *chunk, topic string, partition int32, r *group.Record) 
 	return nil
 }
 
-// classify reports whether a record has the delay, and whether it is a truncate. Most records are delay messages, or have
-// another delay, and need no further decoding.
+// classify reports whether a record has the delay, and whether it is a truncate. Most records are
+// delay messages, or have another delay, and need no further decoding.
 func (d *decoder) classify(r *group.Record) (hasDelay, truncated bool) {
 	for i := range r.Headers {
 		switch h := &r.Headers[i]; string(h.Name) {
@@ -66,7 +66,7 @@ func (d *decoder) classify(r *group.Record) (hasDelay, truncated bool) {
 	return hasDelay, truncated
 }
 
-// read sets the headers of a record in m.
+// read decodes a record's headers into m.
 func (d *decoder) read(c *chunk, m *kafkasync.Message, r *group.Record) error {
 	at := len(c.headers)
 	err := d.Read(m, r.Headers, func(name string, value []byte) {

@@ -44,7 +44,7 @@ func decode(texts ...string) (*chunk, error) {
 	return c, last
 }
 
-func TestADelayMessageHasTheHeadersOfItsMessage(t *testing.T) {
+func TestDecoder_KeepsOriginalHeaders(t *testing.T) {
 	full := kafkasync.Message{
 		Topic: "products", Partition: 3, Key: []byte("42"), Value: []byte(`{"id":42}`), Op: kafkasync.Deleted, Pipeline: "shop", Table: "public.products",
 		Seq: 1<<53 - 1, Committed: time.UnixMilli(1_700_000_000_123).UTC(), Pos: "0/16B3748", Xid: 731, Delay: decodeDelay,
@@ -74,7 +74,7 @@ func TestADelayMessageHasTheHeadersOfItsMessage(t *testing.T) {
 
 const ours = "op:u pipeline:shop table:t seq:7 ts:1 "
 
-func TestOnlyWhatCarriesOurDelayIsHeld(t *testing.T) {
+func TestDecoder_HoldsOnlyRecordsWithItsDelay(t *testing.T) {
 	tests := []struct {
 		name    string
 		headers string
@@ -103,7 +103,7 @@ func TestOnlyWhatCarriesOurDelayIsHeld(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			// The message before and the one behind must be unchanged.
+			// The neighboring messages must be unchanged.
 			c, err := decode(ours+"extra:1 delay:300000", tt.headers, ours+"extra:2 delay:300000")
 			if got := len(c.held) == 3; got != tt.held {
 				t.Errorf("got it held %t, want %t", got, tt.held)
@@ -119,7 +119,7 @@ func TestOnlyWhatCarriesOurDelayIsHeld(t *testing.T) {
 	}
 }
 
-func TestATruncateIsAWallBeforeTheNextMessage(t *testing.T) {
+func TestDecoder_MarksMessageAfterTruncate(t *testing.T) {
 	const truncate, message, foreign = "op:t pipeline:shop table:t seq:7 ts:1", ours + "delay:300000", "x:1"
 	tests := []struct {
 		name          string
@@ -154,7 +154,7 @@ func TestATruncateIsAWallBeforeTheNextMessage(t *testing.T) {
 	}
 }
 
-func TestAMessageIsDueByItsTimestampOrByWhenItWasSeen(t *testing.T) {
+func TestDue_UsesTimestampOrReadTime(t *testing.T) {
 	const delay, seen = 300, 10_000
 	tests := []struct {
 		name     string

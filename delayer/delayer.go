@@ -1,20 +1,24 @@
-// Package delayer resends every message that has the header `delay` to the same topic once the delay has passed. This delay message
-// repairs the store of a consumer that has failed on the message or has loaded an outdated row.
+// Package delayer resends every message that has the header `delay` to the same topic once the
+// delay has passed. This delay message repairs the store of a consumer that has failed on the
+// message or has loaded an outdated row.
 //
-// There is no separate delay topic and no timer storage: the acknowledged original message is the durable record of the pending delay
-// message. The delayer reads the topics themselves, with one consumer group for each delay, and holds each message until it is due.
+// There is no separate delay topic and no timer storage: the acknowledged original message is the
+// durable record of the pending delay message. The delayer reads the topics themselves, with one
+// consumer group for each delay, and holds each message until it is due.
 //
 //	group -> partitions -> messages that are due -> collapse -> sink.Publish -> committed offset
 //
 // The delayer guarantees:
-//   - Each message with the delay gets at least one delay message, or a newer message of the same row that was due with it does.
+//   - Each message with the delay gets at least one delay message, or a newer message of the same
+//     row that was due with it does.
 //   - No delay message is sent before the delay has passed by the clock that stamped the record.
 //   - The delay messages of a partition are sent in the order of its messages.
-//   - An offset is committed only when every message with the delay before it has an acknowledged delay message.
+//   - An offset is committed only when every message with the delay before it has an acknowledged
+//     delay message.
 //   - The memory for messages is bounded.
 //
-// Messages that were deleted before they were due are counted and logged, and records that cannot be decoded are logged and
-// skipped. Any other error ends Run, and the caller restarts it.
+// Messages that were deleted before they were due are counted and logged, and records that cannot
+// be decoded are logged and skipped. Any other error ends Run, and the caller restarts it.
 package delayer
 
 import (
@@ -32,34 +36,39 @@ import (
 	"github.com/kafkasync/kafkasync/sink"
 )
 
-// flightGrace is how long Kafka may take to acknowledge the batch in flight when a run ends.
+// flightGrace is how long an ending run waits for Kafka to acknowledge the in-flight batch.
 const flightGrace = 5 * time.Second
 
 // Config configures a delayer. All fields but Properties and Token must be set.
 type Config struct {
 	Name  string        // prefix of the consumer group, NAME-delayer-MILLISECONDS
-	Delay time.Duration // the one delay that it re-sends
+	Delay time.Duration // the delay that this delayer serves
 
-	Brokers    []string
-	Properties map[string]string // further properties of librdkafka; those that the guarantees rest on are overwritten
+	Brokers []string
+	// Properties are extra librdkafka properties. Those that the guarantees depend on are
+	// overridden.
+	Properties map[string]string
 	Token      rdkafka.TokenFunc // for SASL/OAUTHBEARER
 
-	// Pairs returns the pairs in use, also those of other delays, and a channel that is closed when they change.
+	// Pairs returns the (topic, delay) pairs in use, including those of other delays, and a channel
+	// that is closed when they change.
 	Pairs    func() ([]kafkasync.Pair, <-chan struct{})
 	OpenSink func(context.Context) (sink.Sink, error) // called by each run
-	Clock    *Clock                                   // the node's; its sinks call Clock.Appended
-	Logger   *slog.Logger
+	// Shared by the node; its sinks call Clock.Appended.
+	Clock  *Clock
+	Logger *slog.Logger
 
 	open func(partitions int) (membership, error) // openKafka, except in tests
 }
 
-// Delayer re-sends the messages with one delay.
+// Delayer resends the messages that have one particular delay.
 type Delayer struct {
 	cfg    Config
 	log    *slog.Logger
 	status *Status
-	// Only the present member uses these.
-	outOfRange map[rdkafka.PartitionKey]bool          // the partitions whose offset was not there any more, until they are read on
+	// Only the current member uses these. outOfRange marks the partitions whose offset was out of
+	// range, until reading resumes.
+	outOfRange map[rdkafka.PartitionKey]bool
 	lastKnown  map[rdkafka.PartitionKey]rdkafka.Place // see group.Assignment
 }
 
@@ -90,8 +99,9 @@ func GroupOf(name string, delay time.Duration) string {
 // Status returns the delayer's status, which all of its runs share.
 func (d *Delayer) Status() *Status { return d.status }
 
-// Run joins the group and re-sends messages until ctx ends or an error occurs, and returns that cause. Before it returns, the
-// batch in flight has 5 s to be acknowledged, and the offsets of what is done are committed. Only one Run may be active at a time.
+// Run joins the group and resends messages until ctx ends or an error occurs, and returns the
+// cause. Before returning, it waits up to 5 s for the in-flight batch to be acknowledged and
+// commits the offsets of completed messages. Only one Run may be active at a time.
 func (d *Delayer) Run(ctx context.Context) error {
 	for {
 		if err := d.run(ctx); !errors.Is(err, group.ErrOutgrown) {
@@ -124,13 +134,14 @@ func (d *Delayer) run(ctx context.Context) error {
 	}
 	m.Assignment = group.NewAssignment(joined, group.Work[*partition]{
 		Begin: m.begin, Open: m.open, Done: m.done, Stop: (*partition).stop, Drop: m.drop, Divide: m.divide,
-		Explain: d.cfg.explain, Show: d.status.SetError, Grace: revokeGrace, Every: commitEvery, Surveys: standstillPolls,
+		Explain: d.cfg.explain, Show: d.status.SetError, Grace: revokeGrace, Every: commitEvery, Surveys: stallPolls,
 	}, d.lastKnown, d.log)
 	m.divide()
 	return d.serve(ctx, out, m)
 }
 
-// serve runs the member, the publisher and the poller until one of them fails or ctx ends, and waits for all three.
+// serve runs the member, the publisher and the poller until one of them fails or ctx ends, and
+// waits for all three.
 func (d *Delayer) serve(ctx context.Context, out sink.Sink, m *member) error {
 	ctx, end := context.WithCancel(ctx)
 	flight, endFlight := wait.Outliving(ctx, flightGrace)
@@ -141,11 +152,11 @@ func (d *Delayer) serve(ctx context.Context, out sink.Sink, m *member) error {
 	publish := &publisher{sink: out, wake: m.group.Wake}
 	polls := &poller{cfg: d.cfg, offsets: m.group, files: m.files, status: d.status, found: found, wake: m.group.Wake}
 
-	var beside sync.WaitGroup
+	var wg sync.WaitGroup
 	var failed error // the publisher's
-	beside.Go(func() { failed = publish.run(flight, batches, acked) })
-	beside.Go(func() { polls.run(ctx) })
-	beside.Go(func() { // serve waits for it too, because Wake must not be called on a closed group
+	wg.Go(func() { failed = publish.run(flight, batches, acked) })
+	wg.Go(func() { polls.run(ctx) })
+	wg.Go(func() { // joined, because Wake must not be called on a closed group
 		<-ctx.Done()
 		m.group.Wake()
 	})
@@ -154,14 +165,14 @@ func (d *Delayer) serve(ctx context.Context, out sink.Sink, m *member) error {
 	m.leave(ctx)
 	close(batches)
 	endFlight()
-	beside.Wait()
+	wg.Wait()
 	if failed != nil && errors.Is(err, errPublishing) {
 		return failed
 	}
 	return err
 }
 
-// byTopic returns the pairs with the delay, by their topics.
+// byTopic returns the pairs that have the delay, indexed by topic.
 func byTopic(pairs []kafkasync.Pair, delay time.Duration) map[string]*kafkasync.Pair {
 	found := map[string]*kafkasync.Pair{}
 	for i := range pairs {
@@ -172,7 +183,7 @@ func byTopic(pairs []kafkasync.Pair, delay time.Duration) map[string]*kafkasync.
 	return found
 }
 
-// partitionsOf returns the number of partitions that the topics of pairs have.
+// partitionsOf returns the total number of partitions in the pairs' topics.
 func partitionsOf(pairs map[string]*kafkasync.Pair) int {
 	sum := 0
 	for _, p := range pairs {

@@ -17,11 +17,11 @@ import (
 	"github.com/kafkasync/kafkasync/internal/wait"
 )
 
-func TestWhatCouldNotBePublishedIsReSentByTheNextRun(t *testing.T) {
+func TestRun_ResendsAfterPublishFailure(t *testing.T) {
 	const delay = 5 * time.Second
 	for _, point := range []string{"Publish, before", "Publish, half", "Publish, after"} {
 		t.Run(point, func(t *testing.T) {
-			story(t, func(t *testing.T, w *world) {
+			simulate(t, func(t *testing.T, w *simulation) {
 				w.topic("products", 2, delay)
 				w.send("products", 1, 20, delay)
 				n := w.node(nil)
@@ -52,10 +52,11 @@ func TestWhatCouldNotBePublishedIsReSentByTheNextRun(t *testing.T) {
 	}
 }
 
-// A partition is taken away while a batch is in flight: the batch is acknowledged and committed first.
-func TestABatchInFlightIsFinishedBeforeAPartitionIsGivenBack(t *testing.T) {
+// If a partition is revoked while a batch is in flight, the batch is acknowledged and committed
+// first.
+func TestRevoke_FinishesBatchInFlight(t *testing.T) {
 	const delay = 5 * time.Second
-	story(t, func(t *testing.T, w *world) {
+	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 4, delay)
 		one := w.node(nil).run(delay)
 		w.send("products", 1, 1, delay) // shows the brokers' clock
@@ -83,9 +84,9 @@ func TestABatchInFlightIsFinishedBeforeAPartitionIsGivenBack(t *testing.T) {
 	})
 }
 
-func TestAPartitionIsGivenBackWhenKafkaAcknowledgesNothingForTooLong(t *testing.T) {
+func TestRevoke_StopsWaitingAfterGracePeriod(t *testing.T) {
 	const delay = 5 * time.Second
-	story(t, func(t *testing.T, w *world) {
+	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 4, delay)
 		w.send("products", 1, 100, delay)
 		one := w.node(nil).run(delay)
@@ -109,10 +110,10 @@ func TestAPartitionIsGivenBackWhenKafkaAcknowledgesNothingForTooLong(t *testing.
 	})
 }
 
-// T4: a member is frozen for longer than its session, and wakes up.
-func TestAFrozenMemberThatWakesUpReSendsNothing(t *testing.T) {
+// A member is frozen for longer than its session timeout, and then resumes.
+func TestFrozenMember_ResendsNothingAfterSessionTimeout(t *testing.T) {
 	const delay = 5 * time.Second
-	story(t, func(t *testing.T, w *world) {
+	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 4, delay)
 		first, second := w.node(nil), w.node(nil)
 		one := first.run(delay)
@@ -145,10 +146,10 @@ func TestAFrozenMemberThatWakesUpReSendsNothing(t *testing.T) {
 	})
 }
 
-// T4: a member is frozen while it publishes a batch.
-func TestAMemberThatFreezesWhilePublishingRepeatsNoMoreThanThat(t *testing.T) {
+// A member is frozen while it publishes a batch.
+func TestFrozenMember_RepeatsOnlyBatchInFlight(t *testing.T) {
 	const delay = 5 * time.Second
-	story(t, func(t *testing.T, w *world) {
+	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 4, delay)
 		first, second := w.node(nil), w.node(nil)
 		publishes := 0
@@ -187,10 +188,11 @@ func TestAMemberThatFreezesWhilePublishingRepeatsNoMoreThanThat(t *testing.T) {
 	})
 }
 
-// A member is frozen, for less than its session, after it has looked at the clock and before it takes records.
-func TestARecordIsSeenWhenItIsTakenAndNotBefore(t *testing.T) {
+// A member is frozen, for less than its session timeout, between reading the clock and taking
+// records.
+func TestFrozenMember_ReadsClockAfterTake(t *testing.T) {
 	const delay = 5 * time.Second
-	story(t, func(t *testing.T, w *world) {
+	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 1, delay)
 		n := w.node(nil)
 		taking := 0
@@ -213,7 +215,7 @@ func TestARecordIsSeenWhenItIsTakenAndNotBefore(t *testing.T) {
 	})
 }
 
-func TestAShutdownFinishesAndCommits(t *testing.T) {
+func TestShutdown_FinishesBatchAndCommits(t *testing.T) {
 	const delay = 5 * time.Second
 	tests := []struct {
 		name    string
@@ -225,7 +227,7 @@ func TestAShutdownFinishesAndCommits(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			story(t, func(t *testing.T, w *world) {
+			simulate(t, func(t *testing.T, w *simulation) {
 				w.topic("products", 2, delay)
 				w.send("products", 1, 50, delay)
 				r := w.node(nil).run(delay)
@@ -252,36 +254,36 @@ func TestAShutdownFinishesAndCommits(t *testing.T) {
 }
 
 // Messages that were deleted are counted and logged, and the others are re-sent.
-func TestWhatIsGoneIsCountedAndTheRestGoesOn(t *testing.T) {
+func TestDeletedRecords_AreCountedAndSkipped(t *testing.T) {
 	const delay = 5 * time.Minute
 	const group = "kafkasync-delayer-300000"
 	tests := []struct {
 		name   string
 		away   bool // no delayer runs while it happens
-		happen func(w *world)
+		happen func(w *simulation)
 		lost   uint64
 		line   string // a part of the expected log line
 		odd    bool   // there are delay messages whose messages were deleted
 	}{
-		{"records are deleted while nobody is there", true, func(w *world) { w.Purge("products", 0, 20) }, 20, "records were deleted", false},
-		{"records are deleted that are held", false, func(w *world) { w.Purge("products", 0, 20) }, 0, "", true},
-		{"a topic is created again while nobody is there", true, func(w *world) {
+		{"records are deleted while nobody is there", true, func(w *simulation) { w.Purge("products", 0, 20) }, 20, "records were deleted", false},
+		{"records are deleted that are held", false, func(w *simulation) { w.Purge("products", 0, 20) }, 0, "", true},
+		{"a topic is created again while nobody is there", true, func(w *simulation) {
 			w.Drop("products")
 			w.Create("products", 1, false)
 		}, 0, "was deleted and created again", false},
-		{"a topic is created again", false, func(w *world) {
+		{"a topic is created again", false, func(w *simulation) {
 			w.Drop("products")
 			w.Create("products", 1, false)
 		}, 50, "was deleted and created again", false},
-		{"the log is cut back while nobody is there", true, func(w *world) { w.Cut("products", 0, 10) }, 0, "", false},
-		{"offsets expire", true, func(w *world) {
+		{"the log is cut back while nobody is there", true, func(w *simulation) { w.Cut("products", 0, 10) }, 0, "", false},
+		{"offsets expire", true, func(w *simulation) {
 			w.sleep(3 * time.Hour)
 			w.Group(group).Forget()
 		}, 0, "the consumer group for delay messages has lost its offsets", false},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			story(t, func(t *testing.T, w *world) {
+			simulate(t, func(t *testing.T, w *simulation) {
 				w.topic("products", 1, delay)
 				w.send("products", 1, 50, delay)
 				r := w.node(nil).run(delay)
@@ -312,11 +314,12 @@ func TestWhatIsGoneIsCountedAndTheRestGoesOn(t *testing.T) {
 	}
 }
 
-// A partition's log is cut back below the committed offset, and grows again, but not up to that offset, before a delayer reads it.
-func TestALogThatIsCutBackIsReadOnByTime(t *testing.T) {
+// A partition's log is truncated below the committed offset. It grows again, but not up to that
+// offset, before a delayer reads it.
+func TestLogTruncation_ResumesByTimestamp(t *testing.T) {
 	const delay = 5 * time.Second
 	for _, createTime := range []bool{false, true} {
-		story(t, func(t *testing.T, w *world) {
+		simulate(t, func(t *testing.T, w *simulation) {
 			w.Create("products", 1, createTime)
 			w.use("products", delay)
 			r := w.node(nil).run(delay)
@@ -349,10 +352,11 @@ func TestALogThatIsCutBackIsReadOnByTime(t *testing.T) {
 	}
 }
 
-// The member goes on with what it holds. Until that is due, the log grows past the offset that was lost.
-func TestALogThatIsCutBackUnderAMemberIsReadOnByTime(t *testing.T) {
+// The member keeps the messages that it holds. By the time they are due, the log has grown past the
+// lost offset.
+func TestLogTruncation_CurrentMemberResumesByTimestamp(t *testing.T) {
 	const delay = 10 * time.Second
-	story(t, func(t *testing.T, w *world) {
+	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 1, delay)
 		r := w.node(nil).run(delay)
 		w.sleep(time.Second)
@@ -374,10 +378,11 @@ func TestALogThatIsCutBackUnderAMemberIsReadOnByTime(t *testing.T) {
 	})
 }
 
-// The partition moves to another member when some of what the first one holds is sent: the committed offset lies above the cut.
-func TestALogThatIsCutBackUnderAMemberIsReadOnByTimeByTheNextOne(t *testing.T) {
+// The partition moves to another member after the first has sent some of its held messages, so the
+// committed offset is above the truncation point.
+func TestLogTruncation_NextOwnerResumesByTimestamp(t *testing.T) {
 	const delay = 30 * time.Second
-	story(t, func(t *testing.T, w *world) {
+	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("orders", 1, delay)
 		for row := 1; row <= 10; row++ {
 			w.sleep(time.Second)
@@ -405,9 +410,9 @@ func TestALogThatIsCutBackUnderAMemberIsReadOnByTimeByTheNextOne(t *testing.T) {
 }
 
 // Records are deleted, also some that a member holds: it re-sends these all the same.
-func TestWhatIsHeldIsReSentAlthoughItIsDeleted(t *testing.T) {
+func TestDeletedRecords_HeldMessagesAreStillResent(t *testing.T) {
 	const delay = 10 * time.Second
-	story(t, func(t *testing.T, w *world) {
+	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 1, delay)
 		n := w.node(nil)
 		r := n.run(delay)
@@ -433,9 +438,9 @@ func TestWhatIsHeldIsReSentAlthoughItIsDeleted(t *testing.T) {
 	})
 }
 
-func TestPairsComeAndGoWhileItRuns(t *testing.T) {
+func TestPairs_ChangeWhileRunning(t *testing.T) {
 	const delay = 5 * time.Second
-	story(t, func(t *testing.T, w *world) {
+	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 2, delay)
 		n := w.node(nil)
 		r := n.run(delay)
@@ -461,11 +466,11 @@ func TestPairsComeAndGoWhileItRuns(t *testing.T) {
 	})
 }
 
-func TestADelayThatIsUsedAgainPassesOverWhatWasWrittenMeanwhile(t *testing.T) {
+func TestPairs_ReusedDelaySkipsRecordsInBetween(t *testing.T) {
 	const delay = 5 * time.Second
 	for name, topics := range map[string][]string{"its delayer runs for another topic": {"products", "orders"}, "its delayer has ended": {"products"}} {
 		t.Run(name, func(t *testing.T) {
-			story(t, func(t *testing.T, w *world) {
+			simulate(t, func(t *testing.T, w *simulation) {
 				for _, topic := range topics {
 					w.topic(topic, 1, delay)
 				}
@@ -497,10 +502,11 @@ func TestADelayThatIsUsedAgainPassesOverWhatWasWrittenMeanwhile(t *testing.T) {
 	}
 }
 
-// How much is fetched ahead of a partition depends on the number of partitions: the membership is opened again when there are many more.
-func TestAMembershipIsOpenedForAsManyPartitionsAsThereAre(t *testing.T) {
+// The prefetch size per partition depends on the partition count, so the member rejoins when there
+// are many more partitions.
+func TestRun_RejoinsWhenPartitionCountGrows(t *testing.T) {
 	const delay = 5 * time.Second
-	story(t, func(t *testing.T, w *world) {
+	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 2, delay)
 		n := w.node(nil)
 		r := n.run(delay)
@@ -519,9 +525,9 @@ func TestAMembershipIsOpenedForAsManyPartitionsAsThereAre(t *testing.T) {
 	})
 }
 
-func TestAPartitionThatCameLaterIsReadFromItsBeginning(t *testing.T) {
+func TestRun_ReadsAddedPartitionFromStart(t *testing.T) {
 	const delay = 30 * time.Second
-	story(t, func(t *testing.T, w *world) {
+	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 1, delay)
 		r := w.node(nil).run(delay)
 		w.sleep(time.Second)
@@ -533,14 +539,15 @@ func TestAPartitionThatCameLaterIsReadFromItsBeginning(t *testing.T) {
 	})
 }
 
-// A broker answers with an error instead of the records of one partition. librdkafka reports a missing right only once.
-func TestAPartitionThatABrokerRefusesHoldsUpNoOther(t *testing.T) {
+// A broker returns a fetch error for one partition. librdkafka reports an authorization error only
+// once.
+func TestFetchError_DoesNotBlockOtherPartitions(t *testing.T) {
 	const delay = 5 * time.Second
 	for name, code := range map[string]ck.ErrorCode{
 		"it does not say why": ck.ErrUnknown, "it has another topic of that name": ck.ErrInconsistentTopicID, "a right is missing": ck.ErrTopicAuthorizationFailed,
 	} {
 		t.Run(name, func(t *testing.T) {
-			story(t, func(t *testing.T, w *world) {
+			simulate(t, func(t *testing.T, w *simulation) {
 				w.topic("products", 2, delay)
 				w.topic("orders", 1, delay)
 				n := w.node(nil)
@@ -571,10 +578,10 @@ func TestAPartitionThatABrokerRefusesHoldsUpNoOther(t *testing.T) {
 	}
 }
 
-// Kafka is away for a while: delay messages that are due meanwhile come late, and the run does not end.
-func TestAnOutageEndsNoRun(t *testing.T) {
+// Delay messages that become due during a Kafka outage are late, and the run continues.
+func TestRun_SurvivesOutage(t *testing.T) {
 	const delay = 5 * time.Second
-	story(t, func(t *testing.T, w *world) {
+	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 2, delay)
 		r := w.node(nil).run(delay)
 		w.send("products", 1, 50, delay)
@@ -592,8 +599,8 @@ func TestAnOutageEndsNoRun(t *testing.T) {
 	})
 }
 
-func TestARunSaysWhatIsWrong(t *testing.T) {
-	story(t, func(t *testing.T, w *world) {
+func TestRun_ExplainsErrors(t *testing.T) {
+	simulate(t, func(t *testing.T, w *simulation) {
 		valid := Config{
 			Name: "kafkasync", Delay: time.Second, Brokers: []string{"localhost:9092"}, Pairs: w.known,
 			OpenSink: w.node(nil).make(time.Second).cfg.OpenSink, Clock: NewClock(time.Now), Logger: w.node(nil).make(time.Second).log,
@@ -615,13 +622,14 @@ func TestARunSaysWhatIsWrong(t *testing.T) {
 	})
 }
 
-// While the group refuses commits, no message is sent, and commits are tried no more often than every pollEvery.
-func TestARefusedMemberDoesNotAskInALoop(t *testing.T) {
+// While the group refuses commits, no message is sent, and commits are tried no more often than
+// every pollEvery.
+func TestCommit_RateLimitedWhileRejected(t *testing.T) {
 	const delay = 5 * time.Second
-	story(t, func(t *testing.T, w *world) {
+	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 1, delay)
 		n := w.node(nil)
-		var commits atomic.Int64 // those that wait come from another goroutine
+		var commits atomic.Int64 // synchronous commits come from another goroutine
 		n.point = func(name string) error {
 			if name == "Committing, before" {
 				commits.Add(1)
@@ -639,10 +647,11 @@ func TestARefusedMemberDoesNotAskInALoop(t *testing.T) {
 	})
 }
 
-// A busy broker answers commits late, and the confirmation counts from the sending of the commit. Delay messages must be sent all the same.
-func TestWhatIsDueIsSentAlthoughTheGroupAnswersLate(t *testing.T) {
+// A busy broker answers commits late, and the confirmation counts from the sending of the commit.
+// Delay messages must be sent all the same.
+func TestCommit_SlowResponsesDoNotBlockPublishing(t *testing.T) {
 	const delay = 20 * time.Second
-	story(t, func(t *testing.T, w *world) {
+	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 2, delay)
 		r := w.node(nil).run(delay)
 		w.sleep(time.Second)
@@ -655,9 +664,9 @@ func TestWhatIsDueIsSentAlthoughTheGroupAnswersLate(t *testing.T) {
 	})
 }
 
-func TestDeadPairsAreNotAWarning(t *testing.T) {
+func TestPairs_MissingTopicLogsNoWarning(t *testing.T) {
 	const delay = 5 * time.Second
-	story(t, func(t *testing.T, w *world) {
+	simulate(t, func(t *testing.T, w *simulation) {
 		w.mu.Lock()
 		w.pairs = append(w.pairs, kafkasync.Pair{Topic: "gone", Delay: delay, ID: "id-0", Ends: []int64{0}})
 		w.mu.Unlock()

@@ -10,7 +10,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
-// explain wraps an error of Kafka in a Fault that says what to do about it. It returns an error that it does not know as it is.
+// explain wraps a Kafka error in a Fault that says how to fix it. Unknown errors are returned
+// unchanged.
 func (c Config) explain(err error) error {
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, Err: err}
 	switch {

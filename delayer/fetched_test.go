@@ -7,7 +7,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
-// Fetched makes a delayer pass librdkafka's statistics to tell. The program itself does not use them.
+// Fetched makes a delayer pass librdkafka's statistics to tell. The program itself does not use
+// them.
 func Fetched(cfg *Config, tell func(statistics string)) {
 	made := *cfg
 	cfg.open = func(partitions int) (membership, error) {
@@ -15,18 +16,18 @@ func Fetched(cfg *Config, tell func(statistics string)) {
 		if err != nil {
 			return nil, err
 		}
-		return &telling{Kafka: joined.(*group.Kafka), tell: tell}, nil
+		return &statsMember{Kafka: joined.(*group.Kafka), tell: tell}, nil
 	}
 }
 
-// telling is a Member that passes librdkafka's statistics to tell.
-type telling struct {
+// statsMember is a Member that passes librdkafka's statistics to tell.
+type statsMember struct {
 	*group.Kafka
 
 	tell func(string)
 }
 
-func (t *telling) Poll(limit time.Duration) (any, error) {
+func (t *statsMember) Poll(limit time.Duration) (any, error) {
 	event := t.Consumer.Poll(limit)
 	if text, ok := event.(rdkafka.Statistics); ok {
 		t.tell(string(text))

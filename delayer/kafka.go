@@ -9,16 +9,18 @@ import (
 )
 
 const (
-	// sessionTimeout is how long a member keeps its partitions without a heartbeat. It is above 8 s, because brokers on busy machines
-	// were seen to answer no client for so long, and all members lost all partitions.
+	// sessionTimeout is how long a member keeps its partitions without a heartbeat. It must exceed
+	// 8 s: brokers on busy machines have been seen to stall for that long, which made all members
+	// lose their partitions.
 	sessionTimeout = 15 * time.Second
-	// fetchedRecords is how many records of all partitions librdkafka fetches ahead, beside the last fetch of each partition, which may
-	// exceed it. That is enough to keep a node busy, and takes some 25 MB.
+	// fetchedRecords is how many records librdkafka prefetches across all partitions. The last
+	// fetch of each partition may exceed the limit. This is enough to keep a node busy, and takes
+	// about 25 MB.
 	fetchedRecords = 16_000
 	fetchedBytes   = 8 << 20
 )
 
-// openKafka opens a membership for about this many partitions.
+// openKafka joins the consumer group, with buffers sized for about this many partitions.
 func (c Config) openKafka(partitions int) (membership, error) {
 	admin, err := rdkafka.NewAdmin("kafkasync-delayer", c.Brokers, c.Properties, c.Token)
 	if err != nil {
@@ -28,7 +30,7 @@ func (c Config) openKafka(partitions int) (membership, error) {
 	if err != nil {
 		return nil, c.refused(err)
 	}
-	member.KeepLeaderless = true // the messages of all other partitions must not wait for those brokers
+	member.KeepLeaderless = true // other partitions must not wait for an offline broker
 	return member, nil
 }
 
@@ -37,7 +39,7 @@ func (c Config) refused(err error) error {
 	return rdkafka.FilesOf(c.Properties).Refused("librdkafka cannot create a consumer with the settings under kafka.config", err)
 }
 
-// settings returns the properties of librdkafka for a consumer of this many partitions.
+// settings returns the librdkafka properties for a consumer of this many partitions.
 func (c Config) settings(partitions int) group.Settings {
 	share := max(fetchedBytes/partitions, group.LeastFetch)
 	return group.Settings{
@@ -46,17 +48,18 @@ func (c Config) settings(partitions int) group.Settings {
 		Token:    c.Token,
 		Fixed: map[string]string{
 			"session.timeout.ms":    strconv.FormatInt(sessionTimeout.Milliseconds(), 10),
-			"heartbeat.interval.ms": "500", // the answer tells a member of a rebalance
+			"heartbeat.interval.ms": "500", // members learn of a rebalance from heartbeat responses
 			// Defaults of package group, which kafka.config must not replace here.
 			"topic.metadata.refresh.interval.ms": "10000",
 			"isolation.level":                    "read_uncommitted",
 			"fetch.queue.backoff.ms":             "20",
-			// What is fetched ahead of a partition stays in memory until its delay has passed.
+			// Prefetched records stay in memory until their delay has passed.
 			"queued.min.messages":        strconv.Itoa(max(fetchedRecords/partitions, 50)),
 			"queued.max.messages.kbytes": strconv.Itoa(share / 1024),
 			"fetch.message.max.bytes":    strconv.Itoa(min(share, group.MaxFetch)),
 			"fetch.max.bytes":            strconv.Itoa(4 << 20),
-			"fetch.wait.max.ms":          "20", // while there is a backlog; package group waits longer at other times
+			// Applies during a backlog; otherwise package group waits longer.
+			"fetch.wait.max.ms": "20",
 		},
 	}
 }

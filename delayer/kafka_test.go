@@ -32,15 +32,15 @@ func TestMain(m *testing.M) {
 	devtest.Main(m)
 }
 
-// stage is a topic on a real Kafka, with a sink that writes messages with a delay to it.
-type stage struct {
+// kafkaFixture is a topic on a real Kafka, with a sink that writes messages with a delay to it.
+type kafkaFixture struct {
 	brokers    string
 	topic      string // also the name of the delayer
 	delay      time.Duration
 	partitions int
 	admin      *ck.AdminClient
 	client     *kgo.Client
-	dropped    places    // the ends of the topic when it was deleted
+	dropped    offsetMap // the ends of the topic when it was deleted
 	watch      stopwatch // the time of the delayers in this process
 
 	mu   sync.Mutex // seq and sink
@@ -48,7 +48,8 @@ type stage struct {
 	seq  int64
 }
 
-// stopwatch is a clock that can be stopped. While it stands no message becomes due, however long a busy machine takes for a step of the test.
+// stopwatch is a clock that can be stopped. While it is stopped no message becomes due, however
+// slow the machine is.
 type stopwatch struct {
 	mu      sync.Mutex
 	stopped time.Time // zero while it runs
@@ -74,10 +75,10 @@ func (w *stopwatch) stop() (resume func()) {
 	}
 }
 
-// newStage creates a topic. Only the stage and delayers write to it.
-func newStage(t testing.TB, brokers string, partitions int, delay time.Duration) *stage {
+// newKafkaFixture creates a topic. Only the fixture and delayers write to it.
+func newKafkaFixture(t testing.TB, brokers string, partitions int, delay time.Duration) *kafkaFixture {
 	t.Helper()
-	s := &stage{brokers: brokers, topic: devtest.Topic(t), delay: delay, partitions: partitions}
+	s := &kafkaFixture{brokers: brokers, topic: devtest.Topic(t), delay: delay, partitions: partitions}
 	var err error
 	s.admin, err = ck.NewAdminClient(&ck.ConfigMap{"bootstrap.servers": brokers, "allow.auto.create.topics": false, "log_level": 0})
 	if err != nil {
@@ -101,8 +102,9 @@ func closed(t testing.TB, err error) {
 	}
 }
 
-// reopen opens a new sink, which asks for the topic's partitions again, as after the topic was created again.
-func (s *stage) reopen(t testing.TB) {
+// reopen opens a new sink, which asks for the topic's partitions again, as after the topic was
+// created again.
+func (s *kafkaFixture) reopen(t testing.TB) {
 	t.Helper()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -119,7 +121,7 @@ func (s *stage) reopen(t testing.TB) {
 }
 
 // locate returns the pair as the cluster would know it from now on.
-func (s *stage) locate(t testing.TB) kafkasync.Pair {
+func (s *kafkaFixture) locate(t testing.TB) kafkasync.Pair {
 	t.Helper()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -131,7 +133,7 @@ func (s *stage) locate(t testing.TB) kafkasync.Pair {
 }
 
 // change returns the message of an update of a row.
-func (s *stage) change(id int) kafkasync.Message {
+func (s *kafkaFixture) change(id int) kafkasync.Message {
 	s.seq++
 	return kafkasync.Message{
 		Topic: s.topic, Key: fmt.Append(nil, id), Value: fmt.Appendf(nil, `{"id":%d}`, id),
@@ -141,8 +143,9 @@ func (s *stage) change(id int) kafkasync.Message {
 	}
 }
 
-// publish writes a change of each row from first on, n of them, and returns once they are acknowledged.
-func (s *stage) publish(t testing.TB, first, n int) {
+// publish writes a change of each row from first on, n of them, and returns once they are
+// acknowledged.
+func (s *kafkaFixture) publish(t testing.TB, first, n int) {
 	t.Helper()
 	if err := s.write(t.Context(), func() (all []kafkasync.Message) {
 		for id := first; id < first+n; id++ {
@@ -155,13 +158,13 @@ func (s *stage) publish(t testing.TB, first, n int) {
 }
 
 // write publishes the messages that made returns.
-func (s *stage) write(ctx context.Context, made func() []kafkasync.Message) error {
+func (s *kafkaFixture) write(ctx context.Context, made func() []kafkasync.Message) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.sink.Publish(ctx, made())
 }
 
-func (s *stage) group() string { return delayer.GroupOf(s.topic, s.delay) }
+func (s *kafkaFixture) group() string { return delayer.GroupOf(s.topic, s.delay) }
 
 // ask sends a request to the brokers, with a time limit.
 func ask[T any](t testing.TB, question func(context.Context) (T, error)) T {
@@ -175,10 +178,10 @@ func ask[T any](t testing.TB, question func(context.Context) (T, error)) T {
 	return answer
 }
 
-// places are offsets by partition.
-type places map[int32]int64
+// offsetMap holds offsets by partition.
+type offsetMap map[int32]int64
 
-func (p places) sum() (sum int64) {
+func (p offsetMap) sum() (sum int64) {
 	for _, offset := range p {
 		sum += offset
 	}
@@ -186,12 +189,12 @@ func (p places) sum() (sum int64) {
 }
 
 // ends returns where the partitions end.
-func (s *stage) ends(t testing.TB) places {
+func (s *kafkaFixture) ends(t testing.TB) offsetMap {
 	t.Helper()
 	return ask(t, s.endsNow)
 }
 
-func (s *stage) endsNow(ctx context.Context) (places, error) {
+func (s *kafkaFixture) endsNow(ctx context.Context) (offsetMap, error) {
 	described, err := s.admin.DescribeTopics(ctx, ck.NewTopicCollectionOfTopicNames([]string{s.topic}))
 	if err != nil {
 		return nil, err
@@ -204,7 +207,7 @@ func (s *stage) endsNow(ctx context.Context) (places, error) {
 	if err != nil {
 		return nil, err
 	}
-	found := places{}
+	found := offsetMap{}
 	for p, one := range answer.ResultInfos {
 		if one.Error.Code() != ck.ErrNoError {
 			return nil, one.Error
@@ -215,12 +218,12 @@ func (s *stage) endsNow(ctx context.Context) (places, error) {
 }
 
 // committed returns what the group has committed.
-func (s *stage) committed(t testing.TB) places {
+func (s *kafkaFixture) committed(t testing.TB) offsetMap {
 	t.Helper()
-	return ask(t, func(ctx context.Context) (places, error) { return s.committedNow(ctx, map[int32]string{}) })
+	return ask(t, func(ctx context.Context) (offsetMap, error) { return s.committedNow(ctx, map[int32]string{}) })
 }
 
-func (s *stage) committedNow(ctx context.Context, notes map[int32]string) (places, error) {
+func (s *kafkaFixture) committedNow(ctx context.Context, notes map[int32]string) (offsetMap, error) {
 	request := kmsg.NewPtrOffsetFetchRequest() // not by librdkafka, which crashes if the group's coordinator is not ready
 	request.Group = s.group()
 	response, err := request.RequestWith(ctx, s.client)
@@ -230,7 +233,7 @@ func (s *stage) committedNow(ctx context.Context, notes map[int32]string) (place
 	if err := kerr.ErrorForCode(response.ErrorCode); err != nil {
 		return nil, err
 	}
-	found := places{}
+	found := offsetMap{}
 	for _, topic := range response.Topics {
 		for _, p := range topic.Partitions {
 			if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
@@ -249,12 +252,12 @@ func (s *stage) committedNow(ctx context.Context, notes map[int32]string) (place
 }
 
 // holders returns which partitions each member of the group has, by its client.id.
-func (s *stage) holders(t testing.TB) map[string][]int32 {
+func (s *kafkaFixture) holders(t testing.TB) map[string][]int32 {
 	t.Helper()
 	return ask(t, s.holdersNow)
 }
 
-func (s *stage) holdersNow(ctx context.Context) (map[string][]int32, error) {
+func (s *kafkaFixture) holdersNow(ctx context.Context) (map[string][]int32, error) {
 	answer, err := s.admin.DescribeConsumerGroups(ctx, []string{s.group()})
 	if err != nil {
 		return nil, err
@@ -269,7 +272,7 @@ func (s *stage) holdersNow(ctx context.Context) (map[string][]int32, error) {
 }
 
 // held waits until exactly these members have all partitions between them, and each of them some.
-func (s *stage) held(t testing.TB, names ...string) map[string][]int32 {
+func (s *kafkaFixture) held(t testing.TB, names ...string) map[string][]int32 {
 	t.Helper()
 	var found map[string][]int32
 	eventually(t, time.Minute, func() string {
@@ -296,8 +299,9 @@ func (s *stage) held(t testing.TB, names ...string) map[string][]int32 {
 	return found
 }
 
-// drained waits until the group has committed the ends of all partitions, so that no message waits any more.
-func (s *stage) drained(t testing.TB) {
+// drained waits until the group has committed the ends of all partitions, so that no message waits
+// any more.
+func (s *kafkaFixture) drained(t testing.TB) {
 	t.Helper()
 	eventually(t, 2*time.Minute, func() string {
 		ends, committed, notes, err := s.inspect(t)
@@ -313,8 +317,8 @@ func (s *stage) drained(t testing.TB) {
 	})
 }
 
-// waiting waits until the group's notes say of each partition that is not empty that a message in it waits.
-func (s *stage) waiting(t testing.TB) {
+// waiting waits until the commit metadata of every non-empty partition shows a pending message.
+func (s *kafkaFixture) waiting(t testing.TB) {
 	t.Helper()
 	eventually(t, time.Minute, func() string {
 		ends, _, notes, err := s.inspect(t)
@@ -333,7 +337,7 @@ func (s *stage) waiting(t testing.TB) {
 }
 
 // inspect returns the partitions' ends, and the offsets and notes that the group has committed.
-func (s *stage) inspect(t testing.TB) (ends, committed places, notes map[int32]string, err error) {
+func (s *kafkaFixture) inspect(t testing.TB) (ends, committed offsetMap, notes map[int32]string, err error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
@@ -346,7 +350,7 @@ func (s *stage) inspect(t testing.TB) (ends, committed places, notes map[int32]s
 }
 
 // read returns all records of the topic, those of each partition in order.
-func (s *stage) read(t testing.TB) []entry {
+func (s *kafkaFixture) read(t testing.TB) []entry {
 	t.Helper()
 	from, left := map[int32]kgo.Offset{}, int64(0)
 	ends := s.ends(t)
@@ -362,7 +366,7 @@ func (s *stage) read(t testing.TB) []entry {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	all := make([]entry, 0, left)
-	for at := (places{}); at.sum() < left; {
+	for at := (offsetMap{}); at.sum() < left; {
 		fetches := client.PollFetches(ctx)
 		if err := fetches.Err0(); err != nil {
 			t.Fatalf("reading topic %s, which ends at %v, at %v: %v", s.topic, ends, at, err)
@@ -378,7 +382,7 @@ func (s *stage) read(t testing.TB) []entry {
 }
 
 // readFrom is read without the records before the offsets.
-func (s *stage) readFrom(t testing.TB, from places) []entry {
+func (s *kafkaFixture) readFrom(t testing.TB, from offsetMap) []entry {
 	t.Helper()
 	return slices.DeleteFunc(s.read(t), func(e entry) bool { return e.Offset < from[e.Partition] })
 }
@@ -408,8 +412,8 @@ func parse(t testing.TB, r *kgo.Record) entry {
 	return e
 }
 
-// settings returns the Config of a delayer for the stage.
-func (s *stage) settings(name string, pairs ...kafkasync.Pair) delayer.Config {
+// settings returns the Config of a delayer for the fixture.
+func (s *kafkaFixture) settings(name string, pairs ...kafkasync.Pair) delayer.Config {
 	clock := delayer.NewClock(s.watch.now)
 	return delayer.Config{
 		Name: s.topic, Delay: s.delay, Brokers: []string{s.brokers}, Clock: clock,
@@ -427,14 +431,15 @@ func (s *stage) settings(name string, pairs ...kafkasync.Pair) delayer.Config {
 type running struct {
 	*delayer.Delayer
 
-	log *text
+	log *syncBuffer
 	end func()
 }
 
-// run runs a delayer, and starts it again after errors as a node does, until end is called or the test ends.
-func (s *stage) run(t testing.TB, pairs ...kafkasync.Pair) *running {
+// run runs a delayer, and starts it again after errors as a node does, until end is called or the
+// test ends.
+func (s *kafkaFixture) run(t testing.TB, pairs ...kafkasync.Pair) *running {
 	t.Helper()
-	r := &running{log: &text{}}
+	r := &running{log: &syncBuffer{}}
 	cfg := s.settings("here", pairs...)
 	cfg.Logger = slog.New(slog.NewTextHandler(r.log, nil))
 	var err error
@@ -478,8 +483,8 @@ func supervise(ctx context.Context, d *delayer.Delayer, log *slog.Logger) {
 	}
 }
 
-// counts returns the delayer's Counts of the stage's topic.
-func (r *running) counts(s *stage) delayer.Counts {
+// counts returns the delayer's Counts of the fixture's topic.
+func (r *running) counts(s *kafkaFixture) delayer.Counts {
 	all, _ := r.Status().Snapshot()
 	for _, c := range all {
 		if c.Topic == s.topic {
@@ -489,14 +494,15 @@ func (r *running) counts(s *stage) delayer.Counts {
 	return delayer.Counts{}
 }
 
-// eventually asks until the answer is "", and fails the test with the last answer if that takes too long.
+// eventually asks until the answer is "", and fails the test with the last answer if that takes too
+// long.
 func eventually(t testing.TB, limit time.Duration, problem func() string) {
 	t.Helper()
 	devtest.Eventually(t, limit, problem)
 }
 
-// passes waits until a given time, such as the end of a delay.
-func passes(t testing.TB, moment time.Time) {
+// sleepUntil waits until a given time, such as the end of a delay.
+func sleepUntil(t testing.TB, moment time.Time) {
 	t.Helper()
 	timer := time.NewTimer(time.Until(moment))
 	defer timer.Stop()
@@ -506,36 +512,36 @@ func passes(t testing.TB, moment time.Time) {
 	}
 }
 
-// text collects the output of a process or a delayer, and can be read while it runs.
-type text struct {
+// syncBuffer collects the output of a process or a delayer, and can be read while it runs.
+type syncBuffer struct {
 	mu  sync.Mutex
 	all strings.Builder
 }
 
-func (x *text) Write(p []byte) (int, error) {
+func (x *syncBuffer) Write(p []byte) (int, error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return x.all.Write(p)
 }
 
-func (x *text) String() string {
+func (x *syncBuffer) String() string {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return x.all.String()
 }
 
-func TestTwoDelaysOnOneTopicAreEachOnTime(t *testing.T) {
+func TestKafka_TwoDelaysOnOneTopicAreOnTime(t *testing.T) {
 	t.Parallel()
-	short := newStage(t, devtest.Kafka(t).Brokers(), 3, time.Second)
-	long := &stage{
+	short := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 3, time.Second)
+	long := &kafkaFixture{
 		brokers: short.brokers, topic: short.topic, delay: 3 * time.Second, partitions: 3,
 		admin: short.admin, client: short.client, sink: short.sink, seq: 1000,
 	}
-	for _, s := range []*stage{short, long} {
+	for _, s := range []*kafkaFixture{short, long} {
 		s.run(t, s.locate(t))
 		s.held(t, "here")
 	}
-	// A machine that stalls makes one round late. A delayer that is late by itself is so in every round.
+	// A stalled machine makes one round late, whereas a slow delayer is late in every round.
 	eventually(t, time.Minute, func() (problem string) {
 		from := short.ends(t)
 		for range 10 {
@@ -545,7 +551,7 @@ func TestTwoDelaysOnOneTopicAreEachOnTime(t *testing.T) {
 		long.drained(t)
 		short.drained(t)
 		all := short.readFrom(t, from)
-		for _, s := range []*stage{short, long} {
+		for _, s := range []*kafkaFixture{short, long} {
 			v := judge(all, s.delay)
 			report(t, v)
 			if v.instants != 300 {
@@ -559,9 +565,10 @@ func TestTwoDelaysOnOneTopicAreEachOnTime(t *testing.T) {
 	})
 }
 
-// Another program writes to the topic in a transaction, whose marker takes an offset. Once that is deleted, it would count as a lost message.
-func TestTheMarkerOfATransactionDoesNotWait(t *testing.T) {
-	s := newStage(t, devtest.Kafka(t).Brokers(), 1, time.Second)
+// Another program writes to the topic in a transaction, whose marker takes an offset. Once that is
+// deleted, it would count as a lost message.
+func TestKafka_CommitsPastTransactionMarker(t *testing.T) {
+	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 1, time.Second)
 	s.run(t, s.locate(t))
 	other, err := kgo.NewClient(kgo.SeedBrokers(s.brokers), kgo.TransactionalID(s.topic))
 	if err != nil {

@@ -11,8 +11,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
-// The only broker that has a partition dies, so the partition has no leader until the broker is back.
-func TestAPartitionWithoutALeaderHoldsUpNoOther(t *testing.T) {
+// The only broker that has a partition dies, so the partition has no leader until the broker is
+// back.
+func TestLeaderless_DoesNotBlockOtherPartitions(t *testing.T) {
 	const delay = 10 * time.Second
 	tests := []struct {
 		name   string
@@ -26,7 +27,7 @@ func TestAPartitionWithoutALeaderHoldsUpNoOther(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			story(t, func(t *testing.T, w *world) {
+			simulate(t, func(t *testing.T, w *simulation) {
 				w.topic("products", 1, delay)
 				w.topic("orders", 1, delay)
 				n := w.node(nil)
@@ -74,10 +75,11 @@ func TestAPartitionWithoutALeaderHoldsUpNoOther(t *testing.T) {
 	}
 }
 
-// Without a leader, nobody knows whether the committed offset is still there: records may be gone when the leader is back.
-func TestAPartitionIsJudgedOnceItHasALeader(t *testing.T) {
+// Without a leader, nobody knows whether the committed offset is still there: records may be gone
+// when the leader is back.
+func TestLeaderless_OffsetIsValidatedAfterElection(t *testing.T) {
 	const delay = 5 * time.Minute
-	story(t, func(t *testing.T, w *world) {
+	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 1, delay)
 		w.send("products", 1, 50, delay)
 		first := w.node(nil).run(delay)
@@ -97,8 +99,8 @@ func TestAPartitionIsJudgedOnceItHasALeader(t *testing.T) {
 	})
 }
 
-// The memory of the tests above has to behave like librdkafka.
-func TestAMembershipTakesAPartitionWithoutALeader(t *testing.T) {
+// Kafka must behave like the in-memory simulation of the tests above.
+func TestLeaderless_PartitionCanBeAssigned(t *testing.T) {
 	t.Parallel()
 	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(2, "products"))
 	if err != nil {

@@ -23,44 +23,46 @@ import (
 
 const (
 	sessionTimeout = 15 * time.Second
-	// takeover is how long the partitions of a process that was lost may be late.
+	// takeover is how late the partitions of a lost process may be.
 	takeover = sessionTimeout + 3*time.Second
 	onTime   = time.Second
-	// uncommitted is how long the work of a process may take to be committed: commits are half a second
-	// apart, and each takes a moment, or longer on a machine that is busy with other tests.
+	// uncommitted is how long the work of a process may take to be committed: commits are half a
+	// second apart, and each takes a moment, or longer on a machine that is busy with other tests.
 	uncommitted = 3 * time.Second
 )
 
-// hole is the loss of a process: from then on its partitions had no owner for a while.
-type hole struct {
+// outage is the loss of a process, after which its partitions had no owner for a while.
+type outage struct {
 	at         time.Time
 	partitions []int32
-	committed  places // the group's offsets at that time; nil if they are not known
+	committed  offsetMap // the group's offsets at that time; nil if they are not known
 }
 
-// repeats reports whether the hole explains that the delay message of i came again. It was due at due, and had come first at first.
-func (h hole) repeats(i *entry, due, first time.Time) bool {
+// repeats reports whether the outage explains a repeated delay message of i, which was due at due
+// and first sent at first.
+func (h outage) repeats(i *entry, due, first time.Time) bool {
 	if h.committed == nil {
 		return h.covers(i.Partition, first, uncommitted, uncommitted) || h.covers(i.Partition, due, uncommitted, uncommitted)
 	}
 	return slices.Contains(h.partitions, i.Partition) && i.Offset >= h.committed[i.Partition] && !due.After(h.at)
 }
 
-// covers reports whether due lies in the partition's hole, from before it until after it.
-func (h hole) covers(partition int32, due time.Time, before, after time.Duration) bool {
+// covers reports whether due falls within the partition's outage, with margins before and after.
+func (h outage) covers(partition int32, due time.Time, before, after time.Duration) bool {
 	return slices.Contains(h.partitions, partition) && due.After(h.at.Add(-before)) && due.Before(h.at.Add(after))
 }
 
-// verdict is the result of judge: what the records of a topic show about the delay messages of one delay.
+// verdict is the result of judge: what the records of a topic show about the delay messages of one
+// delay.
 type verdict struct {
-	delay time.Duration
-	holes []hole
+	delay   time.Duration
+	outages []outage
 
 	instants, delayMessages, collapsed int
 	repeats                            int             // delay messages that came after one with the same seq or a higher one
-	reach                              time.Duration   // how long before a hole the oldest repeated delay message had come first
-	late                               []time.Duration // of all delay messages that were not due in a hole, sorted
-	excused                            int             // how many were due in a hole
+	reach                              time.Duration   // how long before an outage the oldest repeat was first sent
+	late                               []time.Duration // sorted lateness of the delay messages not due in an outage
+	excused                            int             // how many were due in an outage
 	problems                           []string
 }
 
@@ -76,8 +78,8 @@ type row struct {
 
 // judge compares every message that has the delay with the delay messages. The records come in
 // the order of each partition, and were written in the order of seq.
-func judge(all []entry, delay time.Duration, holes ...hole) *verdict {
-	v := &verdict{delay: delay, holes: holes}
+func judge(all []entry, delay time.Duration, outages ...outage) *verdict {
+	v := &verdict{delay: delay, outages: outages}
 	rows, walls := map[string]*row{}, map[string][]int64{}
 	of, done := map[string]*entry{}, map[int32][]*entry{} // done: the delay messages of a partition that were ahead of all before
 	for i := range all {
@@ -121,7 +123,8 @@ func judge(all []entry, delay time.Duration, holes ...hole) *verdict {
 	return v
 }
 
-// delayMessage checks the delay message of i. done holds the earlier delay messages of the partition. It reports whether it is no repetition of those.
+// delayMessage checks the delay message of i. done holds the earlier delay messages of the
+// partition. It reports whether it is no repetition of those.
 func (v *verdict) delayMessage(delayMessage, i *entry, done []*entry) bool {
 	if i == nil {
 		v.complain("%s is no message's delay message", show(delayMessage))
@@ -136,13 +139,14 @@ func (v *verdict) delayMessage(delayMessage, i *entry, done []*entry) bool {
 	if delayMessage.at.Before(due) {
 		v.complain("%s came %s EARLY", show(delayMessage), due.Sub(delayMessage.at))
 	}
-	// done[n] shows when the partition had first come this far. A process that catches up comes there later than the delay message was due.
+	// done[n] shows when the partition had first come this far. A process that catches up comes
+	// there later than the delay message was due.
 	n := sort.Search(len(done), func(n int) bool { return done[n].Seq >= delayMessage.Seq })
 	if n == len(done) {
 		return true
 	}
 	v.repeats++
-	for _, h := range v.holes { // only the loss of a process may cause a repetition
+	for _, h := range v.outages { // only the loss of a process may cause a repetition
 		if h.repeats(i, due, done[n].at) {
 			v.reach = max(v.reach, h.at.Sub(done[n].at))
 			return false
@@ -152,7 +156,8 @@ func (v *verdict) delayMessage(delayMessage, i *entry, done []*entry) bool {
 	return false
 }
 
-// covered checks that an instant message has a delay message, or that a newer one from before the next truncate has one.
+// covered checks that an instant message has a delay message, or that a newer one from before the
+// next truncate has one.
 func (v *verdict) covered(r *row, key string, i *entry, of map[string]*entry) {
 	wall := int64(1) << 62
 	if at := sort.Search(len(r.walls), func(w int) bool { return r.walls[w] > i.Offset }); at < len(r.walls) {
@@ -176,7 +181,7 @@ func (v *verdict) covered(r *row, key string, i *entry, of map[string]*entry) {
 		v.collapsed++
 	}
 	due := i.at.Add(v.delay)
-	for _, h := range v.holes {
+	for _, h := range v.outages {
 		// A message that was due just before the hole, and not late yet, is also excused.
 		if h.covers(i.Partition, due, onTime, takeover) {
 			v.excused++
@@ -186,7 +191,7 @@ func (v *verdict) covered(r *row, key string, i *entry, of map[string]*entry) {
 	v.late = append(v.late, delayMessage.at.Sub(due))
 }
 
-// twinHeaders returns the headers that a message's delay message must have.
+// delayMessageHeaders returns the headers that a message's delay message must have.
 func delayMessageHeaders(i *entry) []kgo.RecordHeader {
 	headers := slices.Clone(i.headers)
 	for n := range headers {
@@ -210,7 +215,7 @@ func show(e *entry) string {
 		e.Partition, e.Offset, e.Key, e.Value, e.Op, e.Seq, e.Delay, e.Delayed)
 }
 
-// percentile returns how late the best p percent were at most.
+// percentile returns the pth percentile of lateness.
 func (v *verdict) percentile(p float64) time.Duration {
 	if len(v.late) == 0 {
 		return 0
@@ -241,7 +246,7 @@ func report(t testing.TB, v *verdict) {
 }
 
 // judge must find each kind of problem, or the load test would always pass.
-func TestTheJudgeSeesEveryBrokenPromise(t *testing.T) {
+func TestJudge_DetectsEveryViolation(t *testing.T) {
 	begin := time.UnixMilli(1_700_000_000_000)
 	const delay = 10 * time.Second
 	record := func(offset int64, ms int, id string, op kafkasync.Op, seq int64, name string) entry {
@@ -274,10 +279,10 @@ func TestTheJudgeSeesEveryBrokenPromise(t *testing.T) {
 	}
 	again := func(all []entry) []entry { return append(all, record(9, 20_000, "2", 'c', 2, "delayed")) }
 	tests := []struct {
-		name  string
-		ruin  func([]entry) []entry
-		holes []hole
-		want  string // "" if nothing is wrong
+		name    string
+		ruin    func([]entry) []entry
+		outages []outage
+		want    string // "" if nothing is wrong
 	}{
 		{"nothing is wrong", func(all []entry) []entry { return all }, nil, ""},
 		{"a delay message is missing", func(all []entry) []entry { return slices.Delete(all, 6, 7) }, nil, "offset 1 (key 2, value {\"id\":2}, op c, seq 2, delay 10s, delayed 0s) has no delay message"},
@@ -299,20 +304,20 @@ func TestTheJudgeSeesEveryBrokenPromise(t *testing.T) {
 		}, nil, "out of order"},
 		{"a truncate has a delay message", func(all []entry) []entry { return append(all, record(9, 10_030, "", 't', 4, "delayed")) }, nil, "delay message of a truncate"},
 		{"a delay message comes again", again, nil, "AGAIN"},
-		{"a delay message comes again because a process was lost", again, []hole{{at: begin.Add(10_500 * time.Millisecond), partitions: []int32{0}}}, ""},
+		{"a delay message comes again because a process was lost", again, []outage{{at: begin.Add(10_500 * time.Millisecond), partitions: []int32{0}}}, ""},
 		{"a delay message that came late comes again because a process was lost", func(all []entry) []entry {
 			all[6].at, all[7].at, all[8].at = all[6].at.Add(5*time.Second), all[7].at.Add(5*time.Second), all[8].at.Add(5*time.Second)
 			return again(all)
-		}, []hole{{at: begin.Add(15_500 * time.Millisecond), partitions: []int32{0}}}, ""},
-		{"a delay message comes again because a process was lost, but later", again, []hole{{at: begin.Add(14 * time.Second), partitions: []int32{0}}}, "AGAIN"},
-		{"a delay message comes again because a process was lost, but of another partition", again, []hole{{at: begin.Add(10_500 * time.Millisecond), partitions: []int32{1}}}, "AGAIN"},
-		{"a delay message comes again that was long not committed", again, []hole{{begin.Add(19 * time.Second), []int32{0}, places{0: 1}}}, ""},
-		{"a delay message comes again that was committed", again, []hole{{begin.Add(11 * time.Second), []int32{0}, places{0: 2}}}, "AGAIN"},
-		{"a delay message comes again that was not due at the loss", again, []hole{{begin.Add(10 * time.Second), []int32{0}, places{0: 1}}}, "AGAIN"},
+		}, []outage{{at: begin.Add(15_500 * time.Millisecond), partitions: []int32{0}}}, ""},
+		{"a delay message comes again because a process was lost, but later", again, []outage{{at: begin.Add(14 * time.Second), partitions: []int32{0}}}, "AGAIN"},
+		{"a delay message comes again because a process was lost, but of another partition", again, []outage{{at: begin.Add(10_500 * time.Millisecond), partitions: []int32{1}}}, "AGAIN"},
+		{"a delay message comes again that was long not committed", again, []outage{{begin.Add(19 * time.Second), []int32{0}, offsetMap{0: 1}}}, ""},
+		{"a delay message comes again that was committed", again, []outage{{begin.Add(11 * time.Second), []int32{0}, offsetMap{0: 2}}}, "AGAIN"},
+		{"a delay message comes again that was not due at the loss", again, []outage{{begin.Add(10 * time.Second), []int32{0}, offsetMap{0: 1}}}, "AGAIN"},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			got := strings.Join(judge(test.ruin(good()), delay, test.holes...).problems, "\n")
+			got := strings.Join(judge(test.ruin(good()), delay, test.outages...).problems, "\n")
 			if test.want == "" && got != "" || !strings.Contains(got, test.want) {
 				t.Errorf("got the verdict %q, want %q in it", got, test.want)
 			}
@@ -327,19 +332,19 @@ func TestTheJudgeSeesEveryBrokenPromise(t *testing.T) {
 	if v := judge(slow, delay); v.punctual() != 75 {
 		t.Errorf("got %.1f%% in time, want 75%%: one of four was 1.46 s late", v.punctual())
 	}
-	if v := judge(slow, delay, hole{at: begin.Add(9 * time.Second), partitions: []int32{0}}); v.excused != 4 || len(v.late) != 0 {
+	if v := judge(slow, delay, outage{at: begin.Add(9 * time.Second), partitions: []int32{0}}); v.excused != 4 || len(v.late) != 0 {
 		t.Errorf("got %d excused, want all 4 that were due while nobody saw to them", v.excused)
 	}
 }
 
-// load writes messages to a stage steadily, as a pipeline does, until it is stopped.
+// load writes messages to a fixture steadily, as a pipeline does, until it is stopped.
 type load struct {
-	stage  *stage
-	alien  *kgo.Client
-	rng    *rand.Rand
-	stop   context.CancelFunc
-	done   chan struct{}
-	failed error
+	kafkaFixture *kafkaFixture
+	alien        *kgo.Client
+	rng          *rand.Rand
+	stop         context.CancelFunc
+	done         chan struct{}
+	failed       error
 }
 
 const (
@@ -348,7 +353,7 @@ const (
 )
 
 // startLoad starts a load.
-func startLoad(t testing.TB, s *stage) *load {
+func startLoad(t testing.TB, s *kafkaFixture) *load {
 	t.Helper()
 	alien, err := kgo.NewClient(kgo.SeedBrokers(s.brokers), kgo.DefaultProduceTopic(s.topic))
 	if err != nil {
@@ -356,7 +361,7 @@ func startLoad(t testing.TB, s *stage) *load {
 	}
 	t.Cleanup(alien.Close)
 	ctx, stop := context.WithCancel(t.Context())
-	l := &load{stage: s, alien: alien, rng: rand.New(rand.NewPCG(1, 2)), stop: stop, done: make(chan struct{})}
+	l := &load{kafkaFixture: s, alien: alien, rng: rand.New(rand.NewPCG(1, 2)), stop: stop, done: make(chan struct{})}
 	go func() {
 		defer close(l.done)
 		tick := time.NewTicker(loadTick)
@@ -384,9 +389,10 @@ func (l *load) end(t testing.TB) {
 	l.failed = nil
 }
 
-// write writes the messages of one tick. Some rows change again and again, so that some of their messages are due together.
+// write writes the messages of one tick. Some rows change again and again, so that some of their
+// messages are due together.
 func (l *load) write(ctx context.Context, tick int) error {
-	s := l.stage
+	s := l.kafkaFixture
 	err := s.write(ctx, func() (all []kafkasync.Message) {
 		for i := range perTick {
 			id := 1000 + l.rng.IntN(1_000_000)
@@ -424,8 +430,9 @@ func (l *load) write(ctx context.Context, tick int) error {
 	return l.alien.ProduceSync(ctx, foreign).FirstErr()
 }
 
-// monotonic watches the group's offsets until verdict is called, which fails the test if one of them has ever gone back.
-func (s *stage) monotonic(t testing.TB) (verdict func()) {
+// monotonic watches the group's offsets until verdict is called, which fails the test if one of
+// them has ever gone back.
+func (s *kafkaFixture) monotonic(t testing.TB) (verdict func()) {
 	t.Helper()
 	ctx, stop := context.WithCancel(t.Context())
 	var beside sync.WaitGroup
@@ -434,7 +441,7 @@ func (s *stage) monotonic(t testing.TB) (verdict func()) {
 	beside.Go(func() {
 		tick := time.NewTicker(50 * time.Millisecond)
 		defer tick.Stop()
-		before := places{}
+		before := offsetMap{}
 		for ctx.Err() == nil {
 			notes := map[int32]string{}
 			now, err := s.committedNow(ctx, notes)
@@ -467,7 +474,7 @@ func (s *stage) monotonic(t testing.TB) (verdict func()) {
 }
 
 // The acceptance test of the delayer. With E2E_SOAK=1 it takes five minutes, with a delay of 10 s.
-func TestUnderLoadEveryMessageIsSentAgainInTimeWhileProcessesAreLost(t *testing.T) {
+func TestLoad_ResendsOnTimeDespiteLostProcesses(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	delay, calm, least := 3*time.Second, time.Duration(0), 95.0
 	soak := os.Getenv("E2E_SOAK") != ""
@@ -475,35 +482,35 @@ func TestUnderLoadEveryMessageIsSentAgainInTimeWhileProcessesAreLost(t *testing.
 		delay, calm, least = 10*time.Second, 50*time.Second, 99
 	}
 	began := time.Now()
-	s := newStage(t, devtest.Kafka(t).Brokers(), 12, delay)
+	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 12, delay)
 	pair := s.locate(t)
 	back := s.monotonic(t)
 	a, b, c := s.process(t, spec{Name: "a"}, pair), s.process(t, spec{Name: "b"}, pair), s.process(t, spec{Name: "c"}, pair)
 	s.held(t, "a", "b", "c")
 	l := startLoad(t, s)
-	passes(t, time.Now().Add(delay+2*time.Second+calm))
+	sleepUntil(t, time.Now().Add(delay+2*time.Second+calm))
 
-	var holes []hole
+	var outages []outage
 	lose := func(name string, how func(testing.TB)) {
 		partitions := s.holders(t)[name]
 		how(t)
-		holes = append(holes, hole{at: time.Now(), partitions: partitions})
+		outages = append(outages, outage{at: time.Now(), partitions: partitions})
 		t.Logf("%s: %s is lost, with %d partitions", time.Since(began).Round(time.Second), name, len(partitions))
 	}
 	lose("a", a.kill)
 	s.held(t, "b", "c")
-	passes(t, time.Now().Add(calm))
+	sleepUntil(t, time.Now().Add(calm))
 	d := s.process(t, spec{Name: "d"}, pair)
 	s.held(t, "b", "c", "d")
-	passes(t, time.Now().Add(calm))
+	sleepUntil(t, time.Now().Add(calm))
 	lose("b", b.freeze)
 	s.held(t, "c", "d")
-	passes(t, time.Now().Add(calm/2)) // the group has finished its rebalance long before
+	sleepUntil(t, time.Now().Add(calm/2)) // the group has finished its rebalance long before
 	b.wake(t)
 	s.held(t, "b", "c", "d")
-	passes(t, time.Now().Add(2*time.Second))
+	sleepUntil(t, time.Now().Add(2*time.Second))
 	if soak {
-		passes(t, began.Add(5*time.Minute))
+		sleepUntil(t, began.Add(5*time.Minute))
 	}
 	l.end(t)
 	s.drained(t)
@@ -513,7 +520,7 @@ func TestUnderLoadEveryMessageIsSentAgainInTimeWhileProcessesAreLost(t *testing.
 		t.Logf("process %s had at most %d kB", p.name, p.memory(t))
 	}
 
-	v := judge(s.read(t), delay, holes...)
+	v := judge(s.read(t), delay, outages...)
 	report(t, v)
 	if v.punctual() < least {
 		t.Errorf("got %.3f%% of the messages re-sent within %s of being due, want %.0f%%", v.punctual(), onTime, least)

@@ -19,20 +19,20 @@ const (
 	pollEvery = 50 * time.Millisecond
 	// idlePollEvery replaces pollEvery once no record has arrived for idleAfter.
 	idlePollEvery, idleAfter = 500 * time.Millisecond, 2 * time.Second
-	// revokeGrace is how long a partition that is taken away waits for the acknowledgement of the batch in flight.
+	// revokeGrace is how long a revocation waits for the in-flight batch to be acknowledged.
 	revokeGrace = 5 * time.Second
 
 	heldBytes    = 16 << 20 // for the chunks of all partitions together
-	leastShare   = 4 << 10
+	minShare     = 4 << 10
 	maxShare     = 256 << 10
-	sizeOfRecord = 160 // about; determines how many records a chunk may have
+	sizeOfRecord = 160 // an estimate, used to limit the records per chunk
 )
 
-// membership is the connection with a group.
+// membership is the client of a consumer group.
 type membership = group.Client
 
-// member is one membership of a group. One goroutine owns it: it polls, takes
-// records, gathers the messages that are due, and commits. The publisher publishes the batch in another goroutine.
+// member is one session in the consumer group. A single goroutine owns it and polls, reads records,
+// batches the due messages and commits. The publisher runs in another goroutine.
 type member struct {
 	cfg     Config
 	delay   int64 // milliseconds
@@ -40,29 +40,31 @@ type member struct {
 	log     *slog.Logger
 	status  *Status
 	group   membership
-	files   rdkafka.Files // as the clients have read them
+	files   rdkafka.Files // certificate files as of the clients' creation
 	decoder *decoder
 
 	*group.Assignment[*partition]
 
-	pairs      map[string]*kafkasync.Pair    // by topic
-	order      []*partition                  // those of Assignment, in the order in which send asks them
+	pairs map[string]*kafkasync.Pair // by topic
+	// The assigned partitions, in the order in which send visits them.
+	order      []*partition
 	outOfRange map[rdkafka.PartitionKey]bool // see Delayer
 	found      <-chan offsetPoll             // the results of the poller
 
 	tookAt time.Time // when a record was last taken, or a partition opened
 
-	share, maxRecords int      // the largest size of a chunk in bytes, and in records
+	share, maxRecords int      // maximum size of a chunk, in bytes and in records
 	free              []*chunk // for newChunk
 
 	batches  chan<- *batch
 	acked    <-chan *batch
 	batch    *batch
 	inFlight bool // the publisher has the batch
-	probed   bool // a message with a timestamp of the broker was acknowledged, so the brokers' clock is known
+	// A message with a broker timestamp was acknowledged, so the broker clock is known.
+	probed bool
 
-	unread      int // how many offset polls in a row have found a partition that no member reads
-	unconfirmed int // how many offset polls in a row have found no confirmation of the membership, though one is needed
+	unread      int // consecutive offset polls that found a partition without a reader
+	unconfirmed int // consecutive offset polls that found the membership in need of confirmation
 }
 
 // run subscribes to the topics and calls step until ctx ends or an error occurs.
@@ -95,11 +97,12 @@ func (m *member) run(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// errPublishing ends a member whose publisher has ended. serve returns the publisher's error instead.
+// errPublishing stops a member whose publisher has exited. serve returns the publisher's error
+// instead.
 var errPublishing = errors.New("the publisher of delay messages has stopped")
 
-// step sends the messages that are due, takes new records, commits, and then waits for the next event of the group. It sends
-// before it takes, so that the publisher works while records are taken.
+// step sends the due messages, reads new records, commits, and then waits for the next group event.
+// It sends first so that publishing overlaps with reading.
 func (m *member) step(ctx context.Context) error {
 	now := m.clock.read()
 	wait := m.send(now)
@@ -112,15 +115,15 @@ func (m *member) step(ctx context.Context) error {
 			wait = 0
 		}
 	}
-	// If messages are due and the membership needs a new confirmation, all offsets are sent.
+	// If messages are due and the membership needs confirming, commit even unchanged offsets.
 	if err := m.Commit(!m.isConfirmed() && m.due(now)); err != nil {
 		return err
 	}
-	said, err := m.Turn(ctx, wait)
-	if err != nil || said == nil {
+	kafkaErr, err := m.Turn(ctx, wait)
+	if err != nil || kafkaErr == nil {
 		return err
 	}
-	return m.heard(ctx, said)
+	return m.handleError(ctx, kafkaErr)
 }
 
 // take fills the free chunks of every partition, and returns how many records it took.
@@ -136,22 +139,24 @@ func (m *member) take(ctx context.Context) (int, error) {
 		switch {
 		case err == nil:
 		case rdkafka.IsOutOfRange(err):
-			p.outOfRange = true // the next commit tells it to other members
-			m.outOfRange[p.place.Key()] = true
+			p.outOfRange = true // the next commit passes this on to other members
+			m.outOfRange[p.position.Key()] = true
 		case rdkafka.IsFetchedAgain(err):
 			m.fetchFailed(ctx, p, err)
 		default:
-			return sum, fmt.Errorf("reading partition %d of topic %s: %w", p.place.Partition, p.place.Topic, m.cfg.explain(err))
+			return sum, fmt.Errorf("reading partition %d of topic %s: %w", p.position.Partition, p.position.Topic, m.cfg.explain(err))
 		}
-		// Restart drops the messages that are held, and may not find them again in the topic: wait until they are re-sent.
+		// Restart drops the held messages, which may no longer be in the topic, so wait until they
+		// have been resent.
 		if h, _ := p.head(); p.outOfRange && h == nil && !p.inFlight {
-			ended = append(ended, p.place)
+			ended = append(ended, p.position)
 		}
 	}
 	return sum, m.Restart(ctx, ended)
 }
 
-// send gives the messages that are due to the publisher, unless a batch is in flight. It returns how long Poll may wait.
+// send gives the messages that are due to the publisher, unless a batch is in flight. It returns
+// how long Poll may wait.
 func (m *member) send(now reading) time.Duration {
 	if m.inFlight {
 		return pollEvery
@@ -171,7 +176,7 @@ func (m *member) send(now reading) time.Duration {
 		} else if at != 0 && m.confirmMembership() {
 			b.gather(p, m.delay, now)
 		}
-		if b.full { // the next batch begins with the partitions that had no turn
+		if b.full { // start the next batch with the partitions that were not reached
 			if p.inFlight { // it had its turn
 				i++
 			}
@@ -188,13 +193,14 @@ func (m *member) send(now reading) time.Duration {
 	return pollEvery
 }
 
-// handlePoll takes the result of an offset poll. It restarts the partitions of a topic that was deleted and created again: if
-// librdkafka has not noticed that, it reads the new topic at an offset of the old one.
+// handlePoll processes the result of an offset poll. It restarts the partitions of a recreated
+// topic, because librdkafka may not have noticed and would read the new topic at an offset of the
+// old one.
 func (m *member) handlePoll(ctx context.Context, s offsetPoll) error {
 	if s.ended != nil {
 		return s.ended
 	}
-	m.status.SetError(nil) // Kafka answers
+	m.status.SetError(nil) // Kafka is reachable
 	m.showFetchErrors()
 	if err := m.checkProgress(s); err != nil {
 		return err
@@ -212,9 +218,10 @@ func (m *member) handlePoll(ctx context.Context, s offsetPoll) error {
 		}
 		p.topicMissing, p.leaderless = false, f.Leaderless
 		switch {
-		case p.id != f.ID && f.ID != "": // p.end stays that of the old topic: begin counts the lost messages by it
-			if !p.stop() { // else the next offset poll finds it again
-				others = append(others, p.place)
+		// Keep the old topic's p.end: begin uses it to count the lost messages.
+		case p.id != f.ID && f.ID != "":
+			if !p.stop() { // otherwise the next offset poll retries
+				others = append(others, p.position)
 			}
 		case f.Leaderless: // its end is not known
 		default:
@@ -236,7 +243,7 @@ func (m *member) batchAcked(b *batch) {
 	}
 }
 
-// newChunk returns a chunk to be filled, a released one if there is any.
+// newChunk returns a chunk to fill, reusing a released one if possible.
 func (m *member) newChunk() *chunk {
 	if n := len(m.free); n > 0 {
 		c := m.free[n-1]
@@ -246,21 +253,21 @@ func (m *member) newChunk() *chunk {
 	return &chunk{}
 }
 
-// release keeps a chunk for newChunk, unless a record above the share has made it large.
+// release keeps a chunk for reuse, unless an oversized record has grown it beyond m.share.
 func (m *member) release(c *chunk) {
 	if c.records.Size() <= m.share && len(m.free) < chunksHeld*len(m.order) {
 		m.free = append(m.free, c)
 	}
 }
 
-// publisher publishes batches, one after the other, while the member goes on reading.
+// publisher publishes one batch at a time while the member continues reading.
 type publisher struct {
 	sink sink.Sink
 	wake func()
 }
 
-// run publishes the batches that it receives until batches is closed or publishing fails, and returns that error. The end of flight
-// cancels publishing.
+// run publishes batches until the channel is closed or publishing fails. Canceling flight aborts
+// publishing.
 func (p *publisher) run(flight context.Context, batches <-chan *batch, acked chan<- *batch) error {
 	defer p.wake()
 	defer close(acked)

@@ -15,7 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/sink"
 )
 
-// memory is a Kafka in memory, to which nodes publish. conform_test.go checks that it behaves like Kafka.
+// memory is an in-memory Kafka. conform_test.go checks that it behaves like the real one.
 type memory struct {
 	*grouptest.Kafka
 
@@ -73,8 +73,8 @@ func (m *memory) partitionsFor(msg *kafkasync.Message) (to []int, led []chan str
 	return to, led
 }
 
-// write appends messages as a node's sink would, and returns the brokers' time of the last one, zero if a
-// topic does not show it.
+// write appends messages as a node's sink would, and returns the brokers' time of the last one,
+// zero if a topic does not show it.
 func (m *memory) write(by *process, msgs ...kafkasync.Message) (appended time.Time, err error) {
 	for i := range msgs {
 		msg := &msgs[i]
@@ -95,8 +95,8 @@ func (m *memory) write(by *process, msgs ...kafkasync.Message) (appended time.Ti
 
 var errDead = errors.New("the process is dead")
 
-// process is a node, or a part of one, that can be frozen and killed. While it is frozen, its requests to
-// Kafka are neither sent nor answered.
+// process is a node, or a part of one, that can be frozen and killed. While it is frozen, its
+// requests to Kafka are neither sent nor answered.
 type process struct {
 	now   func() time.Time   // nil: its clock is right
 	point func(string) error // called by pass, if set
@@ -159,14 +159,15 @@ func (p *process) running() error {
 	}
 }
 
-// seat is the membership of a process. A process that has died does not leave its group: its session ends later.
-type seat struct {
+// processMember is the membership of a process. A dead process does not leave its group; its
+// session times out later.
+type processMember struct {
 	*grouptest.Member
 
 	process *process
 }
 
-func (s *seat) Close() {
+func (s *processMember) Close() {
 	s.process.mu.Lock()
 	dead := s.process.dead
 	s.process.mu.Unlock()

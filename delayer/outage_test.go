@@ -14,7 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
-func TestWhatWasDueWhileKafkaWasAwayIsSentWhenItIsBack(t *testing.T) {
+func TestKafka_SendsOverdueMessagesAfterOutage(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
 	devtest.Need(t, devstack.ComponentKafka)
@@ -26,11 +26,11 @@ func TestWhatWasDueWhileKafkaWasAwayIsSentWhenItIsBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { closed(t, server.Close()) })
-	s := newStage(t, server.Brokers(), 3, 3*time.Second)
+	s := newKafkaFixture(t, server.Brokers(), 3, 3*time.Second)
 	r := s.run(t, s.locate(t))
 	s.publish(t, 0, 10)
 	s.drained(t)
-	var holes []hole
+	var outages []outage
 	for n, stop := range []func() error{server.Stop, server.Kill} {
 		resume := s.watch.stop()
 		s.publish(t, 1000*(n+1), 500)
@@ -44,14 +44,14 @@ func TestWhatWasDueWhileKafkaWasAwayIsSentWhenItIsBack(t *testing.T) {
 		allDue := time.Now().Add(s.delay + time.Second)
 		// When the broker is back, the member's session has ended. The batch that was
 		// published when it became due is written but not committed, and comes once more.
-		holes = append(holes, hole{written.Add(s.delay), []int32{0, 1, 2}, committed})
+		outages = append(outages, outage{written.Add(s.delay), []int32{0, 1, 2}, committed})
 		eventually(t, time.Minute, func() string {
 			if _, problem := r.Status().Snapshot(); problem == nil || !strings.Contains(problem.Error(), "Kafka at "+server.Brokers()+" is unreachable") {
 				return fmt.Sprintf("got the problem %q, want that Kafka is unreachable", problem)
 			}
 			return ""
 		})
-		passes(t, allDue)
+		sleepUntil(t, allDue)
 		if err := server.Start(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -64,13 +64,14 @@ func TestWhatWasDueWhileKafkaWasAwayIsSentWhenItIsBack(t *testing.T) {
 			return problem.Error()
 		})
 	}
-	v := judge(s.read(t), s.delay, holes...)
+	v := judge(s.read(t), s.delay, outages...)
 	report(t, v)
 	if v.instants != 1010 {
 		t.Errorf("got %d messages, want 1010", v.instants)
 	}
 
-	// A run that is ended while Kafka is away does not wait for Kafka. Its uncommitted delay messages come again.
+	// A run that is ended while Kafka is away does not wait for Kafka. Its uncommitted delay
+	// messages come again.
 	resume := s.watch.stop()
 	s.publish(t, 5000, 100)
 	s.waiting(t)
@@ -95,7 +96,7 @@ func TestWhatWasDueWhileKafkaWasAwayIsSentWhenItIsBack(t *testing.T) {
 }
 
 // cut deletes the records of a partition before an offset, as retention does.
-func (s *stage) cut(t testing.TB, partition int32, before int64) {
+func (s *kafkaFixture) cut(t testing.TB, partition int32, before int64) {
 	t.Helper()
 	place := ck.TopicPartition{Topic: &s.topic, Partition: partition, Offset: ck.Offset(before)}
 	answer := ask(t, func(ctx context.Context) (ck.DeleteRecordsResults, error) {
@@ -116,9 +117,9 @@ func missing(v *verdict) (n int) {
 	return n
 }
 
-func TestRecordsThatWereDeletedBeforeTheirTimeAreCountedAndTheRestIsSent(t *testing.T) {
+func TestKafka_CountsRecordsDeletedBeforeDue(t *testing.T) {
 	t.Parallel()
-	s := newStage(t, devtest.Kafka(t).Brokers(), 1, time.Second)
+	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 1, time.Second)
 	pair := s.locate(t)
 	r := s.run(t, pair)
 	s.publish(t, 0, 100)
@@ -143,7 +144,7 @@ func TestRecordsThatWereDeletedBeforeTheirTimeAreCountedAndTheRestIsSent(t *test
 }
 
 // says returns "" if a line of the log contains all of wanted, and an error text otherwise.
-func says(log *text, wanted ...string) string {
+func says(log *syncBuffer, wanted ...string) string {
 	for line := range strings.Lines(log.String()) {
 		all := true
 		for _, w := range wanted {
@@ -156,10 +157,10 @@ func says(log *text, wanted ...string) string {
 	return fmt.Sprintf("the log has no line with %q:\n%s", wanted, log)
 }
 
-func TestRecordsThatAreDeletedUnderTheReaderAreCountedAndTheRestIsSent(t *testing.T) {
+func TestKafka_CountsRecordsDeletedWhileReading(t *testing.T) {
 	t.Parallel()
 	const messages, left = 60_000, 5_000 // many more than are fetched ahead
-	s := newStage(t, devtest.Kafka(t).Brokers(), 1, time.Second)
+	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 1, time.Second)
 	resume := s.watch.stop()
 	r := s.run(t, s.locate(t))
 	s.held(t, "here")
@@ -189,7 +190,7 @@ func TestRecordsThatAreDeletedUnderTheReaderAreCountedAndTheRestIsSent(t *testin
 }
 
 // drop deletes the topic.
-func (s *stage) drop(t testing.TB) {
+func (s *kafkaFixture) drop(t testing.TB) {
 	t.Helper()
 	s.dropped = s.ends(t)
 	answer := ask(t, func(ctx context.Context) ([]ck.TopicResult, error) {
@@ -200,9 +201,9 @@ func (s *stage) drop(t testing.TB) {
 	}
 }
 
-// create creates the topic again as soon as possible. The broker knows the new topic a moment before it closes
-// the old one, and loses the records that it accepts until then.
-func (s *stage) create(t testing.TB) {
+// create creates the topic again as soon as possible. The broker knows the new topic a moment
+// before it closes the old one, and loses the records that it accepts until then.
+func (s *kafkaFixture) create(t testing.TB) {
 	t.Helper()
 	eventually(t, time.Minute, func() string {
 		answer := ask(t, func(ctx context.Context) ([]ck.TopicResult, error) {
@@ -231,18 +232,18 @@ func (s *stage) create(t testing.TB) {
 	s.locate(t)
 }
 
-func TestATopicThatIsCreatedAgainIsReadFromItsBeginning(t *testing.T) {
+func TestKafka_ReadsRecreatedTopicFromStart(t *testing.T) {
 	const old, next = 300, 2000
 	tests := []struct {
 		name    string
-		between func(t *testing.T, s *stage, r *running) *running // called while the topic does not exist
-		minLost uint64                                            // counted as lost
+		between func(t *testing.T, s *kafkaFixture, r *running) *running // called while the topic does not exist
+		minLost uint64                                                   // counted as lost
 		maxLost uint64
 	}{
-		// librdkafka may not notice, and the next offset that it reads may exist in the new topic: the messages that it
-		// reads there may be counted as lost with the old ones.
-		{"at once", func(_ *testing.T, _ *stage, r *running) *running { return r }, old, old + next},
-		{"after the group has noticed", func(t *testing.T, s *stage, r *running) *running {
+		// librdkafka may not notice, and the next offset that it reads may exist in the new topic:
+		// the messages that it reads there may be counted as lost with the old ones.
+		{"at once", func(_ *testing.T, _ *kafkaFixture, r *running) *running { return r }, old, old + next},
+		{"after the group has noticed", func(t *testing.T, s *kafkaFixture, r *running) *running {
 			t.Helper()
 			eventually(t, time.Minute, func() string {
 				if held := s.holders(t); len(held) > 0 {
@@ -252,8 +253,9 @@ func TestATopicThatIsCreatedAgainIsReadFromItsBeginning(t *testing.T) {
 			})
 			return r
 		}, old, old},
-		// The brokers have deleted the committed offsets and notes, so the number of lost messages is unknown.
-		{"while nobody reads it", func(t *testing.T, _ *stage, r *running) *running {
+		// The brokers have deleted the committed offsets and notes, so the number of lost messages
+		// is unknown.
+		{"while nobody reads it", func(t *testing.T, _ *kafkaFixture, r *running) *running {
 			t.Helper()
 			r.end()
 			return nil
@@ -262,7 +264,7 @@ func TestATopicThatIsCreatedAgainIsReadFromItsBeginning(t *testing.T) {
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
-			s := newStage(t, devtest.Kafka(t).Brokers(), 1, 3*time.Second)
+			s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 1, 3*time.Second)
 			pair := s.locate(t)
 			r := s.run(t, pair)
 			s.publish(t, 0, 100)
@@ -296,9 +298,9 @@ func TestATopicThatIsCreatedAgainIsReadFromItsBeginning(t *testing.T) {
 	}
 }
 
-func TestWithoutItsOffsetsAGroupBeginsWhereThePairBecameKnown(t *testing.T) {
+func TestKafka_StartsAtPairEndWithoutCommittedOffsets(t *testing.T) {
 	t.Parallel()
-	s := newStage(t, devtest.Kafka(t).Brokers(), 2, time.Second)
+	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 2, time.Second)
 	s.publish(t, 0, 100) // before the pair exists: these messages get no delay messages
 	pair := s.locate(t)
 	r := s.run(t, pair)
@@ -326,9 +328,9 @@ func TestWithoutItsOffsetsAGroupBeginsWhereThePairBecameKnown(t *testing.T) {
 	}
 }
 
-func TestPartitionsThatAreAddedAreReadFromTheirBeginning(t *testing.T) {
+func TestKafka_ReadsAddedPartitionsFromStart(t *testing.T) {
 	t.Parallel()
-	s := newStage(t, devtest.Kafka(t).Brokers(), 1, time.Second)
+	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 1, time.Second)
 	s.run(t, s.locate(t))
 	s.publish(t, 0, 100)
 	s.drained(t)

@@ -9,30 +9,31 @@ import (
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
-// partition is an assigned partition, with the messages that were taken from it and are not acknowledged yet, in order. It holds at
-// most two chunks, so that one can be published while the next one waits.
+// partition is an assigned partition and its unacknowledged messages, in order. It holds at most
+// two chunks, so that one can be published while the next waits.
 type partition struct {
-	place rdkafka.Place // with the offset before which nothing is left to do
-	id    string        // the topic's
-	end   int64         // the partition's end, as of the last offset poll
-	feed  group.Feed
+	position rdkafka.Place // everything before this offset is done
+	id       string        // topic ID
+	end      int64         // end offset, as of the last offset poll
+	feed     group.Feed
 
 	chunks       []*chunk
-	batched      int  // how many messages, counted from the start of chunks[0], have been put into a batch
-	inFlight     bool // some of its messages are in the batch that is being published
-	outOfRange   bool // the record after the last one taken is not there any more
-	stopped      bool // it is about to be given back: nothing more of it is put into a batch
+	batched      int  // messages already batched, counted from the start of chunks[0]
+	inFlight     bool // has messages in the batch being published
+	outOfRange   bool // the next offset to read no longer exists
+	stopped      bool // being revoked or restarted, so nothing more is batched
 	topicMissing bool // its topic did not exist at the last offset poll
-	leaderless   bool // it had no leader at the last offset poll, so nothing can be written to it
-	undelivered  int  // how many offset polls in a row have found it without a leader while messages for it were in flight
+	leaderless   bool // had no leader at the last offset poll, so it is not writable
+	undelivered  int  // consecutive offset polls that found it leaderless with messages in flight
 
-	fetchErr   error     // why Kafka gives no records of it; nil once it does
-	fetchErrAt time.Time // when the error last came
+	fetchErr   error     // why fetching fails; nil once it succeeds
+	fetchErrAt time.Time // when fetchErr was last reported
 
-	taken         int64 // offset after the last record taken
-	newest        int64 // timestamp of the last record taken
-	safe          int64 // if the log is cut back, it must be read again from this timestamp on: older records lie before place
-	afterTruncate bool  // the last message taken is followed by a truncate
+	taken  int64 // offset after the last record taken
+	newest int64 // timestamp of the last record taken
+	// safe is the timestamp to resume from after a log truncation. Older records precede position.
+	safe          int64
+	afterTruncate bool // the last message taken is followed by a truncate
 }
 
 const (
@@ -44,7 +45,8 @@ const (
 func (p *partition) fill(m *member) (int, error) {
 	sum := 0
 	var err error
-	// Records without the delay are skipped and fill no chunk. takesInARow ends the loop then, for the other partitions' turn.
+	// Records without the delay are skipped and fill no chunk, so takesInARow bounds the loop to
+	// let other partitions run.
 	for turns := 0; len(p.chunks) < chunksHeld && turns < takesInARow && !p.outOfRange && !p.stopped; turns++ {
 		c := m.newChunk()
 		c.reset(p.afterTruncate)
@@ -52,15 +54,15 @@ func (p *partition) fill(m *member) (int, error) {
 		var unreadable error
 		err = p.feed.Take(&c.records, m.maxRecords, m.share, func(r *group.Record) {
 			n++
-			if problem := m.decoder.add(c, p.place.Topic, p.place.Partition, r); problem != nil {
+			if problem := m.decoder.add(c, p.position.Topic, p.position.Partition, r); problem != nil {
 				unreadable = fmt.Errorf("offset %d: %w", r.Offset, problem)
 			}
 		})
-		// The clock must be read after Take. If it were read before, and the process were frozen in between, Take would return
-		// records that were written after c.seen, and they would be re-sent too early.
+		// Read the clock after Take. Otherwise a process paused between the two calls could take
+		// records written after c.seen, and would resend them too early.
 		c.seen = m.clock.read().node
 		if unreadable != nil {
-			m.status.reportUnreadable(p.place.Topic, p.place.Partition, unreadable)
+			m.status.reportUnreadable(p.position.Topic, p.position.Partition, unreadable)
 		}
 		if n > 0 {
 			sum += n
@@ -85,7 +87,8 @@ func (p *partition) fill(m *member) (int, error) {
 	return sum, err
 }
 
-// head returns the first message that has not been put into a batch, and its chunk, or nil if there is none.
+// head returns the first message that has not been put into a batch, and its chunk, or nil if there
+// is none.
 func (p *partition) head() (*held, *chunk) {
 	at := p.batched
 	for _, c := range p.chunks {
@@ -97,19 +100,21 @@ func (p *partition) head() (*held, *chunk) {
 	return nil, nil
 }
 
-// advance moves place to the first message that is not done. While messages are in flight it does nothing.
+// advance moves the position to the first pending message. It does nothing while messages are in
+// flight.
 func (p *partition) advance() {
 	if p.inFlight {
 		return
 	}
-	p.place.Offset, p.safe = p.taken, p.newest
+	p.position.Offset, p.safe = p.taken, p.newest
 	if h, _ := p.head(); h != nil {
-		p.place.Offset, p.safe = h.Offset, min(h.written, p.newest)
+		p.position.Offset, p.safe = h.Offset, min(h.written, p.newest)
 	}
 }
 
-// writable reports whether messages can be written to the partition. A topic that does not exist takes none: those held are lost with it.
-// Those for a partition without a leader wait: in a batch, they would hold up the messages of all other partitions.
+// writable reports whether messages can be written to the partition. If the topic was deleted, the
+// held messages are lost with it. Messages for a leaderless partition wait, because they would
+// block the whole batch.
 func (p *partition) writable() bool { return !p.topicMissing && !p.leaderless && !p.stopped }
 
 // stop keeps further messages out of batches, and reports whether some are in flight.
@@ -118,7 +123,8 @@ func (p *partition) stop() (busy bool) {
 	return p.inFlight
 }
 
-// acked records that the partition's messages in flight are acknowledged, and returns the chunks that are free now.
+// acked records that the partition's messages in flight are acknowledged, and returns the chunks
+// that are free now.
 func (p *partition) acked() (free []*chunk) {
 	p.inFlight = false
 	for len(p.chunks) > 0 && p.batched >= len(p.chunks[0].held) {
@@ -130,7 +136,8 @@ func (p *partition) acked() (free []*chunk) {
 	return free
 }
 
-// next returns when the head is due, or 0 if there is none, and how many milliseconds that is from now, or 0 if it is due.
+// next returns when the first unbatched message is due (0 if there is none), and the milliseconds
+// until then (0 if it is already due).
 func (p *partition) next(delay int64, now reading) (at, wait int64) {
 	h, c := p.head()
 	if h == nil {
@@ -143,27 +150,29 @@ func (p *partition) next(delay int64, now reading) (at, wait int64) {
 	return due.at, max(1, min(h.written+delay-now.timeFor(h.appended), c.seen+delay-now.node))
 }
 
-// committable returns the place to commit, with its note. used is false if the topic has this delay no more.
+// committable returns the offset to commit, with its metadata. used is false if the topic no longer
+// has this delay.
 func (p *partition) committable(delay int64, now reading, used bool) rdkafka.Place {
-	// A timestamp in the future must not become note.at: records that are written until then would be left out.
-	n := note{id: p.id, end: max(p.end, p.taken), at: min(p.safe, now.node, now.broker), cut: p.outOfRange}
+	// commitMeta.at must not be in the future, or records written until then would be skipped after
+	// a log truncation.
+	n := commitMeta{id: p.id, end: max(p.end, p.taken), at: min(p.safe, now.node, now.broker), truncated: p.outOfRange}
 	n.next, _ = p.next(delay, now)
 	n.released = !used && n.next == 0
-	place := p.place
-	place.Metadata = n.String()
-	return place
+	position := p.position
+	position.Metadata = n.String()
+	return position
 }
 
-// chunk holds the messages with the delay from one Take, in order, and the offset at which it ended. The messages refer to the
-// memory of records.
+// chunk holds the messages with the delay from one Take, in order, and the offset at which the Take
+// ended. The messages point into the memory of records.
 type chunk struct {
 	records rdkafka.Records
 	held    []held
-	seen    int64 // the node's time after Take, in milliseconds since 1970
+	seen    int64 // the node's time after Take, in Unix milliseconds
 	next    int64 // offset after the last record
 	newest  int64 // timestamp of the last record that has one; 0 if none has
 
-	headers       []kafkasync.Header // the memory of all messages' Extra
+	headers       []kafkasync.Header // backing array for the messages' Extra
 	afterTruncate bool               // the next message follows a truncate
 }
 
@@ -175,7 +184,7 @@ func (c *chunk) reset(afterTruncate bool) {
 	c.newest, c.afterTruncate = 0, afterTruncate
 }
 
-// due is when a message is due, in milliseconds since 1970 by the clock that counts for it.
+// due is a message's due time in Unix milliseconds, on the clock that timeFor selects.
 type due struct {
 	at       int64
 	appended bool
@@ -185,18 +194,18 @@ type due struct {
 type held struct {
 	kafkasync.Message
 
-	written       int64 // the record's timestamp in milliseconds since 1970, at most never
+	written       int64 // record timestamp in Unix milliseconds, at most never
 	appended      bool  // the broker has set the timestamp (LogAppendTime)
-	afterTruncate bool  // a truncate lies between it and the message before: the two must not collapse
+	afterTruncate bool  // follows a truncate, so it must not collapse with earlier messages
 }
 
-// never stands for the timestamp of a record that has none. Its message is due when the delay has passed since it was seen. A delay
-// can be added to never without an overflow.
+// never stands in for a missing record timestamp. Such a message is due one delay after it was
+// read. Adding a delay to never does not overflow.
 const never = 1 << 60
 
-// due returns when a message is due, by the clock that counts for it, and whether it is due now. A timestamp in the future, from a
-// wrong clock, does not delay the message: it was written before it was seen, so it is due at the latest when the delay has passed
-// since then.
+// due returns when a message is due, and whether it is due now. A future timestamp from a skewed
+// clock does not postpone the message: it was written before it was read, so it is due at most one
+// delay after seen.
 func (h *held) due(seen, delay int64, now reading) (due, bool) {
 	clock := now.timeFor(h.appended)
 	at := h.written + delay
@@ -204,7 +213,7 @@ func (h *held) due(seen, delay int64, now reading) (due, bool) {
 		return due{at, h.appended}, true
 	}
 	isDue := now.node >= seen+delay
-	if !h.appended { // a timestamp of the broker counts as it is, even while the brokers' clock is not known
+	if !h.appended { // A broker timestamp is used as is, even while the broker clock is unknown.
 		at = min(at, seen+delay+clock-now.node)
 	}
 	return due{at, h.appended}, isDue

@@ -12,18 +12,18 @@ import (
 
 const pollInterval = 2 * time.Second
 
-// poller asks Kafka every pollInterval for the offsets of the whole group, so that every node can show which messages wait, also in
-// partitions of other nodes.
+// poller fetches the whole group's offsets every pollInterval, so that every node can report the
+// backlog, including that of partitions owned by other nodes.
 type poller struct {
 	cfg     Config
 	offsets membership
-	files   rdkafka.Files // as the clients have read them
+	files   rdkafka.Files // certificate files as of the clients' creation
 	status  *Status
 	found   chan<- offsetPoll
 	wake    func()
-	ends    map[rdkafka.PartitionKey]int64 // the partitions' ends, as of the last offset poll
+	ends    map[rdkafka.PartitionKey]int64 // end offsets, as of the last offset poll
 
-	standing map[rdkafka.PartitionKey]standing
+	progress map[rdkafka.PartitionKey]progress
 	contact  group.Contact
 }
 
@@ -35,14 +35,15 @@ type backlog struct {
 	settled bool
 }
 
-// run polls the offsets until ctx ends. An error is only shown in the status, because it is no reason to end the membership.
+// run polls the offsets until ctx ends. Errors only appear in the status, because they are no
+// reason to leave the group.
 func (s *poller) run(ctx context.Context) {
 	for more := true; more; more = wait.For(ctx, wait.Aligned(pollInterval)) {
 		s.offsetPoll(ctx)
 	}
 }
 
-// offsetPoll asks once, and passes the result to the status and to the member.
+// offsetPoll polls once, and passes the result to the status and the member.
 func (s *poller) offsetPoll(ctx context.Context) {
 	known, _ := s.cfg.Pairs()
 	pairs := byTopic(known, s.cfg.Delay)
@@ -72,10 +73,10 @@ func (s *poller) offsetPoll(ctx context.Context) {
 		if !p.Leaderless {
 			ends[key] = p.End
 		}
-		if p.Committed < p.End { // End was asked for first, so the group may have passed it by now
+		if p.Committed < p.End { // End was fetched first, so the group may have passed it
 			b.waiting += max(0, p.End-begin(p, pairs[p.Topic], false).offset)
 		}
-		if n, ok := parseNote(p.Note); ok && p.Committed >= 0 && n.id == p.ID && n.next != 0 {
+		if n, ok := parseCommitMeta(p.Note); ok && p.Committed >= 0 && n.id == p.ID && n.next != 0 {
 			if at := time.UnixMilli(n.next); b.next.IsZero() || at.Before(b.next) {
 				b.next = at
 			}
@@ -95,18 +96,19 @@ func (s *poller) offsetPoll(ctx context.Context) {
 	select {
 	case s.found <- offsetPoll{partitions: partitions, unclaimed: unclaimed}:
 		s.wake()
-	default: // the member has not taken the last result yet, and gets the next one
+	default: // the member has not received the last result; it gets the next one
 	}
 }
 
-// waits reports whether the partition's owner holds a message of it, by the committed note.
+// waits reports whether the commit metadata shows that the partition's owner holds a message.
 func waits(p group.Partition) bool {
-	n, ok := parseNote(p.Note)
+	n, ok := parseCommitMeta(p.Note)
 	return ok && n.id == p.ID && n.next != 0
 }
 
-// checkClient tells the member if its clients are of no further use: they were made before the present certificates, or the member's has lost
-// its brokers for good, although Kafka answers the client for offset polls.
+// checkClient stops the member if its clients must be replaced: either the certificates were
+// renewed after the clients were created, or the member's client has permanently lost its brokers
+// although the admin client still reaches Kafka.
 func (s *poller) checkClient(ctx context.Context, err error) {
 	if renewed := s.files.Renewed(s.cfg.explain(err)); renewed != nil {
 		s.endMember(renewed)
@@ -121,40 +123,40 @@ func (s *poller) endMember(why error) {
 	select {
 	case s.found <- offsetPoll{ended: why}:
 		s.wake()
-	default: // the member has not taken the last result yet; the next offset poll fails as well
+	default: // the member has not received the last result; the next poll fails too
 	}
 }
 
-// standing describes a partition as the last offset poll has found it.
-type standing struct {
+// progress is a partition's commit state as of the last offset poll.
+type progress struct {
 	committed int64
-	note      string
-	polls     int // how many in a row have found records after the committed offset, and the same offset and note
+	metadata  string
+	polls     int // consecutive polls with pending records and an unchanged commit
 }
 
-// unclaimed returns the partitions that have stood still for standstillPolls, and that are assigned to no other
-// member.
+// unclaimed returns the partitions that have been stalled for stallPolls polls and are not assigned
+// to another member.
 func (s *poller) unclaimed(ctx context.Context, partitions []group.Partition) []rdkafka.Place {
 	now := s.cfg.Clock.read().broker
-	found := make(map[rdkafka.PartitionKey]standing, len(partitions))
-	var still []rdkafka.Place
+	found := make(map[rdkafka.PartitionKey]progress, len(partitions))
+	var stalled []rdkafka.Place
 	for i := range partitions {
 		p := &partitions[i]
 		key := p.Key()
-		last, one := s.standing[key], standing{committed: p.Committed, note: p.Note}
-		n, _ := parseNote(p.Note)
-		if !p.Leaderless && p.Committed < s.ends[key] && n.next <= now && last.committed == one.committed && last.note == one.note {
+		last, one := s.progress[key], progress{committed: p.Committed, metadata: p.Note}
+		n, _ := parseCommitMeta(p.Note)
+		if !p.Leaderless && p.Committed < s.ends[key] && n.next <= now && last.committed == one.committed && last.metadata == one.metadata {
 			one.polls = last.polls + 1
 		}
-		if found[key] = one; one.polls >= standstillPolls {
-			still = append(still, rdkafka.Place{Topic: p.Topic, Partition: p.Number, Offset: p.Committed})
+		if found[key] = one; one.polls >= stallPolls {
+			stalled = append(stalled, rdkafka.Place{Topic: p.Topic, Partition: p.Number, Offset: p.Committed})
 		}
 	}
-	s.standing = found
-	if len(still) == 0 {
+	s.progress = found
+	if len(stalled) == 0 {
 		return nil
 	}
-	left, err := s.offsets.Unclaimed(ctx, still)
+	left, err := s.offsets.Unclaimed(ctx, stalled)
 	if err != nil {
 		s.cfg.Logger.DebugContext(ctx, "cannot determine which group members own the stalled partitions", "err", err)
 	}

@@ -50,12 +50,12 @@ func runProcess(text string) int {
 		log.Error("reading what to run", "err", err)
 		return 1
 	}
-	cfg := (&stage{topic: s.Topic, brokers: s.Brokers, delay: s.Delay}).settings(s.Name, s.Pairs...)
+	cfg := (&kafkaFixture{topic: s.Topic, brokers: s.Brokers, delay: s.Delay}).settings(s.Name, s.Pairs...)
 	cfg.Logger = log
 	open := cfg.OpenSink
 	cfg.OpenSink = func(ctx context.Context) (sink.Sink, error) {
 		out, err := open(ctx)
-		return &fateful{Sink: out, spec: s}, err
+		return &faultySink{Sink: out, spec: s}, err
 	}
 	if s.Count {
 		cfg.Properties["statistics.interval.ms"] = "200"
@@ -72,15 +72,15 @@ func runProcess(text string) int {
 	return 0
 }
 
-// fateful is a sink whose Publish kills or freezes the process, as the spec says.
-type fateful struct {
+// faultySink is a sink whose Publish kills or freezes the process, as the spec says.
+type faultySink struct {
 	sink.Sink
 
 	spec spec
 	n    int
 }
 
-func (f *fateful) Publish(ctx context.Context, msgs []kafkasync.Message) error {
+func (f *faultySink) Publish(ctx context.Context, msgs []kafkasync.Message) error {
 	f.n++
 	if f.n == f.spec.FreezeBefore {
 		if err := syscall.Kill(os.Getpid(), syscall.SIGSTOP); err != nil {
@@ -98,13 +98,13 @@ func (f *fateful) Publish(ctx context.Context, msgs []kafkasync.Message) error {
 type process struct {
 	name string
 	cmd  *exec.Cmd
-	log  *text // the log of the process
-	out  *text // librdkafka's statistics, if spec.Count is set
+	log  *syncBuffer // the log of the process
+	out  *syncBuffer // librdkafka's statistics, if spec.Count is set
 	done chan struct{}
 }
 
 // process starts a process, which ends with the test.
-func (s *stage) process(t testing.TB, what spec, pair kafkasync.Pair) *process {
+func (s *kafkaFixture) process(t testing.TB, what spec, pair kafkasync.Pair) *process {
 	t.Helper()
 	executable, err := os.Executable()
 	if err != nil {
@@ -113,14 +113,14 @@ func (s *stage) process(t testing.TB, what spec, pair kafkasync.Pair) *process {
 	return s.processOf(t, executable, what, pair)
 }
 
-func (s *stage) processOf(t testing.TB, executable string, what spec, pair kafkasync.Pair) *process {
+func (s *kafkaFixture) processOf(t testing.TB, executable string, what spec, pair kafkasync.Pair) *process {
 	t.Helper()
 	what.Topic, what.Brokers, what.Delay, what.Pairs = s.topic, s.brokers, s.delay, []kafkasync.Pair{pair}
 	encoded, err := json.Marshal(what)
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &process{name: what.Name, log: &text{}, out: &text{}, done: make(chan struct{})}
+	p := &process{name: what.Name, log: &syncBuffer{}, out: &syncBuffer{}, done: make(chan struct{})}
 	p.cmd = exec.CommandContext(context.WithoutCancel(t.Context()), executable)
 	p.cmd.Env = append(os.Environ(), processVariable+"="+string(encoded))
 	p.cmd.Stdout, p.cmd.Stderr = p.out, p.log
@@ -230,7 +230,8 @@ func (p *process) memory(t testing.TB) int {
 	return kb
 }
 
-// fetched returns how many bytes the process's consumer has received from the brokers, by its newest statistics.
+// fetched returns how many bytes the process's consumer has received from the brokers, by its
+// newest statistics.
 func (p *process) fetched(t testing.TB) int64 {
 	t.Helper()
 	lines := strings.Split(p.out.String(), "\n")
@@ -246,7 +247,7 @@ func (p *process) fetched(t testing.TB) int64 {
 	return s.Bytes
 }
 
-// delay messages counts the delay messages in the topic.
+// delayMessages counts the delay messages in the topic.
 func delayMessages(all []entry) (n int) {
 	for _, e := range all {
 		if e.Delayed != 0 {
@@ -256,16 +257,16 @@ func delayMessages(all []entry) (n int) {
 	return n
 }
 
-func TestWhatAKilledProcessHadSentAndNotCommittedComesOnceMore(t *testing.T) {
+func TestKilledProcess_UncommittedMessagesAreRepeated(t *testing.T) {
 	t.Parallel()
-	s := newStage(t, devtest.Kafka(t).Brokers(), 3, 2*time.Second)
+	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 3, 2*time.Second)
 	pair := s.locate(t)
 	a := s.process(t, spec{Name: "a", KillAfter: 2}, pair) // the first is a single message, which shows the brokers' clock
 	s.held(t, "a")
 	s.publish(t, 0, 1000)
 	a.dies(t)
 	committed := s.committed(t)
-	lost := hole{time.Now(), []int32{0, 1, 2}, committed}
+	lost := outage{time.Now(), []int32{0, 1, 2}, committed}
 	all := s.read(t)
 	before := delayMessages(all)
 	uncommitted := 0
@@ -292,9 +293,9 @@ func TestWhatAKilledProcessHadSentAndNotCommittedComesOnceMore(t *testing.T) {
 	}
 }
 
-func TestTheSuccessorOfAKilledProcessGoesOnWithTheSameWait(t *testing.T) {
+func TestKilledProcess_SuccessorKeepsDueTimes(t *testing.T) {
 	t.Parallel()
-	s := newStage(t, devtest.Kafka(t).Brokers(), 3, sessionTimeout+5*time.Second)
+	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 3, sessionTimeout+5*time.Second)
 	pair := s.locate(t)
 	a := s.process(t, spec{Name: "a"}, pair)
 	s.held(t, "a")
@@ -302,7 +303,8 @@ func TestTheSuccessorOfAKilledProcessGoesOnWithTheSameWait(t *testing.T) {
 	written := time.Now()
 	s.waiting(t)
 	a.kill(t)
-	// The successor sees the messages when the session has ended, which began at the last heartbeat. A new wait would make them so late.
+	// The successor sees the messages when the session has ended, which began at the last
+	// heartbeat. A new wait would make them so late.
 	anew := time.Since(written) + sessionTimeout - time.Second
 	s.process(t, spec{Name: "b"}, pair)
 	s.drained(t)
@@ -316,9 +318,9 @@ func TestTheSuccessorOfAKilledProcessGoesOnWithTheSameWait(t *testing.T) {
 	}
 }
 
-func TestAFrozenProcessSendsNoMoreThanItHadInFlightWhenItWakes(t *testing.T) {
+func TestFrozenProcess_RepeatsOnlyBatchInFlight(t *testing.T) {
 	t.Parallel()
-	s := newStage(t, devtest.Kafka(t).Brokers(), 4, time.Second)
+	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 4, time.Second)
 	pair := s.locate(t)
 	a := s.process(t, spec{Name: "a", FreezeBefore: 30}, pair)
 	s.process(t, spec{Name: "b"}, pair)
@@ -326,9 +328,9 @@ func TestAFrozenProcessSendsNoMoreThanItHadInFlightWhenItWakes(t *testing.T) {
 	back := s.monotonic(t)
 	l := startLoad(t, s)
 	a.stopped(t)
-	lost := hole{time.Now(), partitions, s.committed(t)}
+	lost := outage{time.Now(), partitions, s.committed(t)}
 	s.held(t, "b")
-	passes(t, time.Now().Add(s.delay)) // so that messages become due that it must not send
+	sleepUntil(t, time.Now().Add(s.delay)) // so that messages become due that it must not send
 	a.wake(t)
 	s.held(t, "a", "b")
 	l.end(t)
@@ -341,22 +343,23 @@ func TestAFrozenProcessSendsNoMoreThanItHadInFlightWhenItWakes(t *testing.T) {
 	}
 }
 
-func TestAProcessThatIsTerminatedHandsOverAtOnce(t *testing.T) {
+func TestTerminatedProcess_HandsOverImmediately(t *testing.T) {
 	t.Parallel()
-	s := newStage(t, devtest.Kafka(t).Brokers(), 4, 2*time.Second)
+	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 4, 2*time.Second)
 	pair := s.locate(t)
 	s.process(t, spec{Name: "b"}, pair)
-	// A machine that stalls makes one handover slow. A process that waits for something does so every time.
+	// A machine that stalls makes one handover slow. A process that waits for something does so
+	// every time.
 	eventually(t, time.Minute, func() string { return handOver(t, s, s.process(t, spec{Name: "a"}, pair)) })
 }
 
 // handOver terminates a under load, so that process b takes over. It returns "" if that was quick.
-func handOver(t *testing.T, s *stage, a *process) (slow string) {
+func handOver(t *testing.T, s *kafkaFixture, a *process) (slow string) {
 	t.Helper()
 	partitions := s.held(t, "a", "b")["a"]
 	from := s.ends(t)
 	l := startLoad(t, s)
-	passes(t, time.Now().Add(s.delay+time.Second))
+	sleepUntil(t, time.Now().Add(s.delay+time.Second))
 	code, took := a.terminate(t)
 	began := time.Now()
 	s.held(t, "b")
@@ -365,17 +368,17 @@ func handOver(t *testing.T, s *stage, a *process) (slow string) {
 	if code != 0 {
 		t.Errorf("got exit status %d, want 0", code)
 	}
-	var holes []hole // without one, judge allows no repetition
+	var outages []outage // without one, judge allows no repetition
 	switch {
 	case took > 5*time.Second:
 		slow = fmt.Sprintf("got the exit after %s, want it within seconds", took)
-		holes = []hole{{began, partitions, from}} // the process has given up the batch in flight by then
+		outages = []outage{{began, partitions, from}} // the process has given up the batch in flight by then
 	case since >= sessionTimeout:
 		slow = fmt.Sprintf("got the takeover after %s, want no wait for the session's end", since)
 	}
 	l.end(t)
 	s.drained(t)
-	report(t, judge(s.readFrom(t, from), s.delay, holes...))
+	report(t, judge(s.readFrom(t, from), s.delay, outages...))
 	return slow
 }
 
@@ -399,7 +402,7 @@ func plainBinary(t *testing.T) string {
 }
 
 // bytesOf returns the size of the topic's log.
-func (s *stage) bytesOf(t *testing.T, dir string) (sum int64) {
+func (s *kafkaFixture) bytesOf(t *testing.T, dir string) (sum int64) {
 	t.Helper()
 	logs, err := filepath.Glob(filepath.Join(dir, "data", s.topic+"-*", "*.log"))
 	if err != nil {
@@ -415,11 +418,11 @@ func (s *stage) bytesOf(t *testing.T, dir string) (sum int64) {
 	return sum
 }
 
-func TestABacklogIsHeldAndSentInBoundedMemoryAndFetchedOnce(t *testing.T) {
+func TestBacklog_UsesBoundedMemoryAndIsFetchedOnce(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	const messages, maxKB = 600_000, 150_000_000 / 1024
 	server := devtest.Kafka(t)
-	s := newStage(t, server.Brokers(), 12, 30*time.Second)
+	s := newKafkaFixture(t, server.Brokers(), 12, 30*time.Second)
 	pair := s.locate(t)
 	p := s.processOf(t, plainBinary(t), spec{Name: "a", Count: true}, pair)
 	s.held(t, "a")

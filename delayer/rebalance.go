@@ -11,7 +11,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
-// subscribe joins the group for the topics that have the delay now. changed is closed when the pairs change again.
+// subscribe joins the group for the topics that have the delay now. changed is closed when the
+// pairs change again.
 func (m *member) subscribe() (changed <-chan struct{}, err error) {
 	pairs, changed := m.cfg.Pairs()
 	m.pairs = byTopic(pairs, m.cfg.Delay)
@@ -20,7 +21,7 @@ func (m *member) subscribe() (changed <-chan struct{}, err error) {
 	}
 	topics := slices.Sorted(maps.Keys(m.pairs))
 	if len(topics) == 0 {
-		return changed, nil // the node ends a delayer that has no topics
+		return changed, nil // the node stops a delayer that has no topics
 	}
 	if err := m.group.Subscribe(topics); err != nil {
 		return nil, fmt.Errorf("subscribing to %d topics: %w", len(topics), m.cfg.explain(err))
@@ -28,22 +29,22 @@ func (m *member) subscribe() (changed <-chan struct{}, err error) {
 	return changed, nil
 }
 
-// heard handles an error that Kafka has reported.
-func (m *member) heard(ctx context.Context, said error) error {
-	if rdkafka.IsMissing(said) { // nobody has to mend that
-		m.log.DebugContext(ctx, "a table rule with a delay names a topic that does not exist", "err", said)
+// handleError handles an error event from Kafka.
+func (m *member) handleError(ctx context.Context, kafkaErr error) error {
+	if rdkafka.IsMissing(kafkaErr) { // needs no operator action
+		m.log.DebugContext(ctx, "a table rule with a delay names a topic that does not exist", "err", kafkaErr)
 		return nil
 	}
-	err := m.cfg.explain(said)
+	err := m.cfg.explain(kafkaErr)
 	m.status.SetError(err)
 	return m.files.Renewed(err)
 }
 
-// open begins to read a partition.
+// open starts reading a partition.
 func (m *member) open(p *partition, feed group.Feed) {
 	p.feed, m.tookAt = feed, time.Now()
 	m.order = append(m.order, p)
-	delete(m.outOfRange, p.place.Key())
+	delete(m.outOfRange, p.position.Key())
 }
 
 // done returns the offsets to commit. See group.Work.
@@ -51,16 +52,17 @@ func (m *member) done(partitions []*partition) []rdkafka.Place {
 	now := m.clock.read()
 	pairs, _ := m.cfg.Pairs() // m.pairs may be older
 	known := byTopic(pairs, m.cfg.Delay)
-	places := make([]rdkafka.Place, len(partitions))
+	positions := make([]rdkafka.Place, len(partitions))
 	for i, p := range partitions {
-		used := known[p.place.Topic] != nil
-		if places[i] = p.committable(m.delay, now, used); used && p.topicMissing {
-			// librdkafka fails the whole commit because of it, and it takes some seconds until the topic's partitions are revoked. Without
-			// them, the commit can confirm the membership meanwhile.
-			places[i].Offset = -1
+		used := known[p.position.Topic] != nil
+		if positions[i] = p.committable(m.delay, now, used); used && p.topicMissing {
+			// librdkafka fails the whole commit if a topic is missing, and revoking the topic's
+			// partitions takes a few seconds. Omit them, so that commits can still confirm the
+			// membership.
+			positions[i].Offset = -1
 		}
 	}
-	return places
+	return positions
 }
 
 // drop forgets a partition and closes its feed.
@@ -71,19 +73,20 @@ func (m *member) drop(p *partition) {
 
 // divide sets the size of chunks, so that those of all partitions together stay within heldBytes.
 func (m *member) divide() {
-	m.share = min(max(heldBytes/chunksHeld/max(1, len(m.order)), leastShare), maxShare)
+	m.share = min(max(heldBytes/chunksHeld/max(1, len(m.order)), minShare), maxShare)
 	m.maxRecords = max(1, m.share/sizeOfRecord)
 	m.free = slices.DeleteFunc(m.free, func(c *chunk) bool { return c.records.Size() > m.share })
 }
 
-// leave waits for the batch in flight, at most for revokeGrace, commits all offsets, and gives all partitions back.
+// leave waits up to revokeGrace for the in-flight batch, commits all offsets and releases all
+// partitions.
 func (m *member) leave(ctx context.Context) {
 	if m.inFlight && slices.ContainsFunc(m.order, func(p *partition) bool { return p.inFlight }) {
 		timer := time.NewTimer(revokeGrace)
 		defer timer.Stop()
 		select {
 		case b, ok := <-m.acked:
-			if ok { // else publishing has failed
+			if ok { // otherwise publishing failed
 				m.batchAcked(b)
 			}
 		case <-timer.C:
@@ -95,16 +98,17 @@ func (m *member) leave(ctx context.Context) {
 }
 
 const (
-	// commitEvery is the time between two commits. It bounds what is published again after a crash.
+	// commitEvery is the commit interval. It bounds how much is republished after a crash.
 	commitEvery = 500 * time.Millisecond
-	// confirmationLasts is how long an accepted commit proves that this process is a member of the group. It is shorter than the
-	// session, so a process that was frozen for as long as a session needs a new proof before it publishes. The time counts from
-	// the sending of the commit, so nothing is published while the broker takes longer than this to answer.
-	confirmationLasts = sessionTimeout * 2 / 3
+	// confirmationTTL is how long an accepted commit proves that this process is a group member. It
+	// is shorter than the session timeout, so a process that was paused for a whole session must
+	// commit again before it publishes. It counts from when the commit was sent, so nothing is
+	// published while the broker takes longer than this to respond.
+	confirmationTTL = sessionTimeout * 2 / 3
 )
 
 // isConfirmed reports whether the group has recently accepted a commit of this member.
-func (m *member) isConfirmed() bool { return time.Since(m.Confirmed) < confirmationLasts }
+func (m *member) isConfirmed() bool { return time.Since(m.Confirmed) < confirmationTTL }
 
 // due reports whether any message is due.
 func (m *member) due(now reading) bool {
@@ -116,13 +120,13 @@ func (m *member) due(now reading) bool {
 	return false
 }
 
-// confirmMembership reports whether the group has recently accepted a commit of this member. If it has not, the next commit is made
-// soon. The group refuses commits of an older generation, so a process that was frozen does not publish messages of partitions
-// that another member has by now.
+// confirmMembership reports whether the group has recently accepted a commit from this member, and
+// schedules a commit if not. The group rejects commits from an older generation, which keeps a
+// paused process from publishing for partitions that have since been reassigned.
 func (m *member) confirmMembership() bool {
 	if m.isConfirmed() {
 		return true
 	}
-	m.CommitSoon(pollEvery) // while commits are refused, no more often
+	m.CommitSoon(pollEvery) // limits the retry rate while commits are rejected
 	return false
 }

@@ -14,26 +14,29 @@ import (
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
-// note is committed beside each offset. The partition's next owner checks by it that the offset is still valid, and every node shows
-// from it which messages wait.
-type note struct {
-	id   string // the topic's; a topic that was created again has another one
-	end  int64  // the partition's end, when it was last known
-	at   int64  // if the log is cut back, it must be read again from this time on, in milliseconds since 1970
-	next int64  // when the next message is due, in milliseconds since 1970; 0: none is known to wait
+// commitMeta is the metadata committed with each offset. The partition's next owner uses it to
+// check that the offset is still valid, and every node uses it to report the backlog.
+type commitMeta struct {
+	id   string // topic ID, which changes when the topic is recreated
+	end  int64  // last known end offset
+	at   int64  // timestamp to resume from after a log truncation, in Unix milliseconds
+	next int64  // when the next message is due, in Unix milliseconds; 0 if none is known
 
-	// cut is true if the log was cut back under the member. By the time that another member begins, it may have grown past the offset
-	// again, with other records. The text has a negative end then, from which older releases conclude only that nothing is lost.
-	cut bool
+	// truncated is true if the log was truncated while the member was reading it. By the time
+	// another member starts, the log may have grown past the offset again with different records.
+	// It is encoded as a negative end, which older releases only take to mean that nothing was
+	// lost.
+	truncated bool
 
-	// released is true if the topic no longer had this delay when the member gave the partition back, and no message waited. If it ever has
-	// the delay again, the records until then need not be read. The text has a fourth number then. Older releases take it for the note of
-	// another tool, and read on at the offset.
+	// released is true if the topic no longer had this delay, and no message was pending, when the
+	// member gave up the partition. If the delay is configured again, the records in between need
+	// not be read. It is encoded as a fourth number; older releases take that for another tool's
+	// metadata and resume at the offset.
 	released bool
 }
 
-func (n note) String() string {
-	if n.cut {
+func (n commitMeta) String() string {
+	if n.truncated {
 		n.end = ^n.end
 	}
 	if n.released {
@@ -42,52 +45,57 @@ func (n note) String() string {
 	return group.Note(n.id, n.end, n.at, n.next)
 }
 
-// parseNote parses the result of String. It returns false for any other text.
-func parseNote(text string) (n note, ok bool) {
+// parseCommitMeta parses the result of String. It returns false for any other text.
+func parseCommitMeta(text string) (n commitMeta, ok bool) {
 	if n.id, ok = group.ParseNote(text, &n.end, &n.at, &n.next); !ok {
 		var released int64
 		n.id, ok = group.ParseNote(text, &n.end, &n.at, &n.next, &released)
 		n.released = released != 0
 	}
 	if n.end < 0 {
-		n.cut, n.end = true, ^n.end
+		n.truncated, n.end = true, ^n.end
 	}
 	return n, ok
 }
 
-// start says where a partition is read from, and why not at the committed offset.
+// start is where reading a partition starts, and why, if that is not the committed offset.
 type start struct {
 	offset int64
-	since  time.Time // if set, begin at the first record that is not older, instead of at offset
-	lost   int64     // upper bound of the messages that were deleted before they were re-sent
+	since  time.Time // if set, start at the first record at or after this time
+	lost   int64     // upper bound of the messages deleted before they were resent
 	cause  cause
 }
 
-// cause is why a partition does not go on at the committed offset.
+// cause is the reason why a partition does not resume at the committed offset.
 type cause int
 
 const (
-	goesOn    cause = iota
+	resumed   cause = iota
 	deleted         // records were deleted before their messages were due
 	recreated       // the topic was deleted and created again
-	cutBack         // the log ends before what was committed: an unclean election, or a restored broker
-	forgotten       // the group has committed nothing, or its offsets have expired
+	// The log ends before the committed offset: unclean election or broker restore.
+	logTruncated
+	expired // the group has committed nothing, or its offsets have expired
 )
 
-// forgottenAge tells offsets that have expired from a pair that is new: if the group has committed nothing, its offsets are reported as
-// forgotten only if there are records that are older than the delay by this much.
-const forgottenAge = time.Hour
+// expiredAge distinguishes expired offsets from a new pair. If the group has no committed offset,
+// it is reported as expired only if some records are older than the delay plus expiredAge.
+const expiredAge = time.Hour
 
-// begin decides where a partition is read from: at the committed offset; else, or if its pair was released since, where the partition ended
-// when the pair became known; else, for a partition that was added later, at its beginning. outOfRange means that a member has read up to an
-// offset that was not there any more. If the log was cut back, it may have grown past that offset again since.
+// begin decides where reading a partition starts. Normally that is the committed offset. If there
+// is none, or the pair has been released since, it is the end offset recorded when the pair was
+// registered; a partition added later starts at its beginning.
+//
+// outOfRange means that a member hit an offset that no longer existed. A truncated log may have
+// grown past that offset again since.
 func begin(p group.Partition, pair *kafkasync.Pair, outOfRange bool) start {
 	if p.Committed < 0 {
-		return beginAnew(p, pair)
+		return beginUncommitted(p, pair)
 	}
-	n, noted := parseNote(p.Note)
+	n, hasMeta := parseCommitMeta(p.Note)
 	if n.released {
-		// A node that has not heard of the release yet may get the partition for a moment. Its pair has the end from long before.
+		// A node that has not seen the release yet may briefly own the partition. Its pair still
+		// has a much older end offset.
 		p.Committed = max(p.Committed, endOf(&p, pair))
 	}
 	switch {
@@ -95,19 +103,20 @@ func begin(p group.Partition, pair *kafkasync.Pair, outOfRange bool) start {
 		return start{offset: p.Begin, lost: max(0, n.end-p.Committed), cause: recreated}
 	case p.Committed < p.Begin:
 		return start{offset: p.Begin, lost: p.Begin - p.Committed, cause: deleted}
-	case (outOfRange || p.Committed > p.End) && noted:
-		return start{offset: p.Begin, since: time.UnixMilli(n.at), cause: cutBack}
+	case (outOfRange || p.Committed > p.End) && hasMeta:
+		return start{offset: p.Begin, since: time.UnixMilli(n.at), cause: logTruncated}
 	case p.Committed > p.End:
-		return start{offset: p.Begin, cause: cutBack}
+		return start{offset: p.Begin, cause: logTruncated}
 	default:
 		return start{offset: p.Committed}
 	}
 }
 
-// beginAnew is begin for a partition of which the group has committed nothing.
-func beginAnew(p group.Partition, pair *kafkasync.Pair) start {
+// beginUncommitted is begin for a partition without a committed offset.
+func beginUncommitted(p group.Partition, pair *kafkasync.Pair) start {
 	if pair != nil && group.Recreated(pair.ID, p.ID) {
-		return start{offset: p.Begin, cause: recreated} // the brokers have deleted the committed offsets with the old topic
+		// The brokers deleted the committed offsets along with the old topic.
+		return start{offset: p.Begin, cause: recreated}
 	}
 	from := endOf(&p, pair)
 	switch {
@@ -116,13 +125,13 @@ func beginAnew(p group.Partition, pair *kafkasync.Pair) start {
 	case from < p.Begin:
 		return start{offset: p.Begin, lost: p.Begin - from, cause: deleted}
 	case from < p.End:
-		return start{offset: from, cause: forgotten}
+		return start{offset: from, cause: expired}
 	default:
 		return start{offset: from}
 	}
 }
 
-// endOf returns where the partition ended when its pair became known, or -1 if that is not known.
+// endOf returns the partition's end offset when its pair was registered, or -1 if unknown.
 func endOf(p *group.Partition, pair *kafkasync.Pair) int64 {
 	if pair == nil || pair.ID != p.ID || int(p.Number) >= len(pair.Ends) || pair.Ends[p.Number] > p.End {
 		return -1
@@ -130,36 +139,38 @@ func endOf(p *group.Partition, pair *kafkasync.Pair) int64 {
 	return pair.Ends[p.Number]
 }
 
-// resolve sets the offset of a start that is given as a time. at is the offset of the first record that is not older than since.
+// resolve sets the offset of a start given as a time. at is the offset of the first record at or
+// after s.since.
 func (s *start) resolve(at int64) {
 	switch {
-	case s.cause == cutBack:
+	case s.cause == logTruncated:
 		s.offset = max(at, s.offset)
-	case at <= s.offset: // no record is older than since, so the pair is new: see forgottenAge
-		s.cause = goesOn
+	case at <= s.offset: // no record predates since, so the pair is new: see expiredAge
+		s.cause = resumed
 	}
 }
 
 // begin decides where each partition is read from. See group.Work.
-func (m *member) begin(ctx context.Context, found []*group.Partition, _ []group.Partition) (places []rdkafka.Place, partitions []*partition, err error) {
+func (m *member) begin(ctx context.Context, found []*group.Partition, _ []group.Partition) (positions []rdkafka.Place, partitions []*partition, err error) {
 	report := newReport()
 	for _, f := range found {
 		p, err := m.locate(ctx, f, report)
 		if err != nil {
 			return nil, nil, err
 		}
-		places, partitions = append(places, p.place), append(partitions, p)
+		positions, partitions = append(positions, p.position), append(partitions, p)
 	}
 	report.log(ctx, m)
-	return places, partitions, nil
+	return positions, partitions, nil
 }
 
-// locate decides where one partition is read from, and adds what is lost or read again to the report.
+// locate decides where one partition is read from, and adds what is lost or read again to the
+// report.
 func (m *member) locate(ctx context.Context, f *group.Partition, report *report) (*partition, error) {
-	n, noted := parseNote(f.Note)
-	s := begin(*f, m.pairs[f.Topic], n.cut || m.outOfRange[f.Key()])
-	if s.cause == forgotten {
-		s.since = time.Now().Add(-m.cfg.Delay - forgottenAge)
+	n, hasMeta := parseCommitMeta(f.Note)
+	s := begin(*f, m.pairs[f.Topic], n.truncated || m.outOfRange[f.Key()])
+	if s.cause == expired {
+		s.since = time.Now().Add(-m.cfg.Delay - expiredAge)
 	}
 	if !s.since.IsZero() {
 		at, err := m.group.At(ctx, f.Topic, f.Number, s.since)
@@ -170,49 +181,49 @@ func (m *member) locate(ctx context.Context, f *group.Partition, report *report)
 	}
 	report.add(f, s)
 	p := &partition{id: f.ID, end: f.End, taken: s.offset}
-	if noted && s.cause == goesOn {
+	if hasMeta && s.cause == resumed {
 		p.newest = n.at
 	}
-	p.place = rdkafka.Place{Topic: f.Topic, Partition: f.Number, Offset: s.offset}
+	p.position = rdkafka.Place{Topic: f.Topic, Partition: f.Number, Offset: s.offset}
 	p.advance()
 	return p, nil
 }
 
-// report collects the partitions that do not go on at their committed offsets, so that the log has a line for each topic and cause, not
-// for each partition.
+// report collects the partitions that do not resume at their committed offsets, in order to log one
+// line per topic and cause instead of one per partition.
 type report struct {
-	topics map[reported]*sum
+	topics map[reportKey]*reportTotals
 }
 
-type reported struct {
+type reportKey struct {
 	topic string
 	cause cause
 }
 
-type sum struct {
+type reportTotals struct {
 	partitions int
 	lost       int64
-	again      int64 // records that are read again; their messages may have been re-sent before
+	reread     int64 // records read again, which may already have been resent
 }
 
-func newReport() *report { return &report{topics: map[reported]*sum{}} }
+func newReport() *report { return &report{topics: map[reportKey]*reportTotals{}} }
 
 func (r *report) add(f *group.Partition, s start) {
-	if s.cause == goesOn {
+	if s.cause == resumed {
 		return
 	}
-	key := reported{f.Topic, s.cause}
+	key := reportKey{f.Topic, s.cause}
 	if r.topics[key] == nil {
-		r.topics[key] = &sum{}
+		r.topics[key] = &reportTotals{}
 	}
 	r.topics[key].partitions++
 	r.topics[key].lost += s.lost
-	r.topics[key].again += f.End - s.offset
+	r.topics[key].reread += f.End - s.offset
 }
 
 // log counts the lost messages in the status and logs the report.
 func (r *report) log(ctx context.Context, m *member) {
-	order := slices.SortedFunc(maps.Keys(r.topics), func(a, b reported) int {
+	order := slices.SortedFunc(maps.Keys(r.topics), func(a, b reportKey) int {
 		return cmp.Or(strings.Compare(a.topic, b.topic), cmp.Compare(a.cause, b.cause))
 	})
 	for _, key := range order {
@@ -220,24 +231,24 @@ func (r *report) log(ctx context.Context, m *member) {
 		if s.lost > 0 {
 			m.status.lost(key.topic, s.lost)
 		}
-		about := []any{"topic", key.topic, "partitions", s.partitions, "records_read_again_at_most", s.again}
-		if key.cause != recreated || s.lost > 0 { // without the old topic's note their number is unknown
-			about = append(about, "delay_messages_lost_at_most", s.lost)
+		attrs := []any{"topic", key.topic, "partitions", s.partitions, "records_read_again_at_most", s.reread}
+		if key.cause != recreated || s.lost > 0 { // unknown without the old topic's metadata
+			attrs = append(attrs, "delay_messages_lost_at_most", s.lost)
 		}
 		switch key.cause {
 		case deleted:
 			m.log.WarnContext(ctx, "records were deleted before their delay messages were sent: "+
-				"the topic's retention is shorter than the delay plus kafkasync's downtime", about...)
+				"the topic's retention is shorter than the delay plus kafkasync's downtime", attrs...)
 		case recreated:
-			m.log.WarnContext(ctx, "the topic was deleted and created again: the pending delay messages of the old topic are lost", about...)
-		case cutBack:
+			m.log.WarnContext(ctx, "the topic was deleted and created again: the pending delay messages of the old topic are lost", attrs...)
+		case logTruncated:
 			m.log.WarnContext(ctx, "the committed offset for delay messages is beyond the end of the topic, "+
 				"after an unclean leader election or a broker restore. Reading resumes by record timestamp, "+
-				"so some delay messages may be sent twice", about...)
-		case forgotten:
+				"so some delay messages may be sent twice", attrs...)
+		case expired:
 			m.log.WarnContext(ctx, "the consumer group for delay messages has lost its offsets (they expire after offsets.retention.minutes). "+
-				"Messages published since the delay was configured are read again, so some delay messages are sent twice", about...)
-		case goesOn:
+				"Messages published since the delay was configured are read again, so some delay messages are sent twice", attrs...)
+		case resumed:
 		}
 	}
 }

@@ -9,53 +9,53 @@ import (
 	"github.com/kafkasync/kafkasync/internal/group"
 )
 
-func TestANoteIsReadBackAsItWasWritten(t *testing.T) {
+func TestCommitMeta_RoundTrips(t *testing.T) {
 	tests := []struct {
-		note note
-		text string
+		commitMeta commitMeta
+		text       string
 	}{
-		{note{id: "cY8Uxk", end: 7, at: 1_700_000_000_000, next: 1_700_000_300_000}, "1 cY8Uxk 7 1700000000000 1700000300000"},
-		{note{end: 7}, "1 - 7 0 0"},
-		{note{id: "cY8Uxk", end: 7, cut: true}, "1 cY8Uxk -8 0 0"},
-		{note{id: "cY8Uxk", cut: true}, "1 cY8Uxk -1 0 0"},
-		{note{id: "-Y8Uxk", end: 7}, "1 -Y8Uxk 7 0 0"},
-		{note{id: "cY8Uxk", end: 7, released: true}, "1 cY8Uxk 7 0 0 1"},
-		{note{}, "1 - 0 0 0"},
-		{note{id: "x", end: math.MaxInt64, at: math.MinInt64, next: math.MaxInt64}, "1 x 9223372036854775807 -9223372036854775808 9223372036854775807"},
+		{commitMeta{id: "cY8Uxk", end: 7, at: 1_700_000_000_000, next: 1_700_000_300_000}, "1 cY8Uxk 7 1700000000000 1700000300000"},
+		{commitMeta{end: 7}, "1 - 7 0 0"},
+		{commitMeta{id: "cY8Uxk", end: 7, truncated: true}, "1 cY8Uxk -8 0 0"},
+		{commitMeta{id: "cY8Uxk", truncated: true}, "1 cY8Uxk -1 0 0"},
+		{commitMeta{id: "-Y8Uxk", end: 7}, "1 -Y8Uxk 7 0 0"},
+		{commitMeta{id: "cY8Uxk", end: 7, released: true}, "1 cY8Uxk 7 0 0 1"},
+		{commitMeta{}, "1 - 0 0 0"},
+		{commitMeta{id: "x", end: math.MaxInt64, at: math.MinInt64, next: math.MaxInt64}, "1 x 9223372036854775807 -9223372036854775808 9223372036854775807"},
 	}
 	for _, tt := range tests {
-		if got := tt.note.String(); got != tt.text {
+		if got := tt.commitMeta.String(); got != tt.text {
 			t.Errorf("got the text %q, want %q", got, tt.text)
 		}
-		if got, ok := parseNote(tt.text); got != tt.note || !ok {
-			t.Errorf("got %+v, %t from %q, want %+v", got, ok, tt.text, tt.note)
+		if got, ok := parseCommitMeta(tt.text); got != tt.commitMeta || !ok {
+			t.Errorf("got %+v, %t from %q, want %+v", got, ok, tt.text, tt.commitMeta)
 		}
 	}
 }
 
-func TestWhatIsNoNoteOfOursIsNone(t *testing.T) {
+func TestCommitMeta_RejectsForeignMetadata(t *testing.T) {
 	for _, text := range []string{"", "x", "1", "2 id 1 2 3", "1 id 1 2", "1 id one 2 3", "1 id 99999999999999999999 2 3", "1 id 1 2 3 4 5", "\x00"} {
-		if got, ok := parseNote(text); ok || got != (note{}) {
+		if got, ok := parseCommitMeta(text); ok || got != (commitMeta{}) {
 			t.Errorf("got %+v from %q, want nothing", got, text)
 		}
 	}
 }
 
-func FuzzParseNote(f *testing.F) {
+func FuzzParseCommitMeta(f *testing.F) {
 	f.Add("1 id 1 2 3")
 	f.Fuzz(func(t *testing.T, text string) {
-		n, ok := parseNote(text)
-		if again, ok2 := parseNote(n.String()); ok && (again != n || !ok2) {
+		n, ok := parseCommitMeta(text)
+		if again, ok2 := parseCommitMeta(n.String()); ok && (again != n || !ok2) {
 			t.Errorf("got %+v, %t again from %q, want %+v", again, ok2, n, n)
 		}
 	})
 }
 
-func TestWhereAPartitionIsReadFrom(t *testing.T) {
+func TestBegin_ChoosesStartOffset(t *testing.T) {
 	at := time.UnixMilli(1_700_000_000_000)
-	noted := note{id: "a", end: 90, at: at.UnixMilli()}.String()
-	anonymous := note{end: 90, at: at.UnixMilli()}.String() // by brokers without topic ids
-	released := note{id: "a", end: 50, released: true}.String()
+	noted := commitMeta{id: "a", end: 90, at: at.UnixMilli()}.String()
+	anonymous := commitMeta{end: 90, at: at.UnixMilli()}.String() // by brokers without topic ids
+	released := commitMeta{id: "a", end: 50, released: true}.String()
 	pair := &kafkasync.Pair{ID: "a", Ends: []int64{20, 30}}
 	again := &kafkasync.Pair{ID: "a", Ends: []int64{80}}
 	old := &kafkasync.Pair{Ends: []int64{20}}
@@ -80,14 +80,14 @@ func TestWhereAPartitionIsReadFrom(t *testing.T) {
 		{"old brokers", group.Partition{End: 100, Committed: 50, Note: anonymous}, old, start{offset: 50}},
 		{"brokers that were old at the last commit", group.Partition{ID: "a", End: 100, Committed: 50, Note: anonymous}, old, start{offset: 50}},
 		{"brokers that are old again", group.Partition{End: 100, Committed: 50, Note: noted}, pair, start{offset: 50}},
-		{"the log is cut back", group.Partition{ID: "a", Begin: 10, End: 40, Committed: 50, Note: noted}, pair, start{offset: 10, since: at, cause: cutBack}},
-		{"the log is cut back, without a note", group.Partition{ID: "a", Begin: 10, End: 40, Committed: 50}, pair, start{offset: 10, cause: cutBack}},
+		{"the log is cut back", group.Partition{ID: "a", Begin: 10, End: 40, Committed: 50, Note: noted}, pair, start{offset: 10, since: at, cause: logTruncated}},
+		{"the log is cut back, without a note", group.Partition{ID: "a", Begin: 10, End: 40, Committed: 50}, pair, start{offset: 10, cause: logTruncated}},
 
 		{"the pair is new", group.Partition{ID: "a", End: 20, Committed: -1}, pair, start{offset: 20}},
-		{"the pair is new, and messages came", group.Partition{ID: "a", End: 25, Committed: -1}, pair, start{offset: 20, cause: forgotten}},
+		{"the pair is new, and messages came", group.Partition{ID: "a", End: 25, Committed: -1}, pair, start{offset: 20, cause: expired}},
 		{"each partition has its own end", group.Partition{ID: "a", Number: 1, End: 30, Committed: -1}, pair, start{offset: 30}},
 		{"a partition that came later", group.Partition{ID: "a", Number: 2, Begin: 3, End: 25, Committed: -1}, pair, start{offset: 3}},
-		{"a pair of old brokers", group.Partition{End: 25, Committed: -1}, old, start{offset: 20, cause: forgotten}},
+		{"a pair of old brokers", group.Partition{End: 25, Committed: -1}, old, start{offset: 20, cause: expired}},
 		{"a pair that old brokers gave", group.Partition{ID: "a", Begin: 2, End: 25, Committed: -1}, old, start{offset: 2}},
 		{"a pair that is not known any more", group.Partition{ID: "a", Begin: 5, End: 25, Committed: -1}, nil, start{offset: 5}},
 		{"another topic than the pair's", group.Partition{ID: "b", Begin: 5, End: 25, Committed: -1}, pair, start{offset: 5, cause: recreated}},
@@ -103,7 +103,7 @@ func TestWhereAPartitionIsReadFrom(t *testing.T) {
 	}
 }
 
-func TestATimeSettlesWhereAPartitionIsReadFrom(t *testing.T) {
+func TestStart_ResolvesTimeToOffset(t *testing.T) {
 	tests := []struct {
 		name   string
 		start  start
@@ -111,10 +111,10 @@ func TestATimeSettlesWhereAPartitionIsReadFrom(t *testing.T) {
 		offset int64
 		cause  cause
 	}{
-		{"a log that is cut back goes on at the time", start{offset: 10, cause: cutBack}, 30, 30, cutBack},
-		{"but not before its beginning", start{offset: 10, cause: cutBack}, 5, 10, cutBack},
-		{"nothing has waited for long", start{offset: 10, cause: forgotten}, 10, 10, goesOn},
-		{"something has waited for long", start{offset: 10, cause: forgotten}, 11, 10, forgotten},
+		{"a log that is cut back goes on at the time", start{offset: 10, cause: logTruncated}, 30, 30, logTruncated},
+		{"but not before its beginning", start{offset: 10, cause: logTruncated}, 5, 10, logTruncated},
+		{"nothing has waited for long", start{offset: 10, cause: expired}, 10, 10, resumed},
+		{"something has waited for long", start{offset: 10, cause: expired}, 11, 10, expired},
 	}
 	for _, tt := range tests {
 		if tt.start.resolve(tt.at); tt.start.offset != tt.offset || tt.start.cause != tt.cause {

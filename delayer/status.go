@@ -12,35 +12,37 @@ import (
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
-// Counts describes the delay messages of one topic. Waiting, NextDue, Settled and Overdue are those of the whole group, as the
-// last offset poll has found them.
+// Counts describes the delay messages of one topic. Waiting, NextDue, Settled and Overdue cover the
+// whole group, as of the last offset poll.
 type Counts struct {
 	Topic                   string
 	Resent, Collapsed, Lost uint64 // by this process, since it started
-	// Late is how many seconds after they were due messages were acknowledged.
+	// Late is the time from due to acknowledged, in seconds.
 	Late    histogram.Histogram
-	Waiting int64     // the records after the committed offsets, an upper bound; -1: not known yet
-	NextDue time.Time // when the next message is due; zero: none is known to wait
-	// Settled is true if no message waits: the group has committed the topic's end of the offset poll before, and no member holds a
-	// message. Waiting does not show that, because it is hardly ever 0 while other records are written to the topic.
+	Waiting int64     // records after the committed offsets (an upper bound); -1 if unknown
+	NextDue time.Time // when the next message is due; zero if none is known
+	// Settled is true if no message is pending: the group has committed the end offsets of the
+	// previous poll, and no member holds a message. Waiting cannot show this, because it is rarely
+	// 0 while other records are written to the topic.
 	Settled bool
-	// Overdue is how late the next message is. It grows while Kafka does not answer the offset poll.
+	// Overdue is how late the next message is. It keeps growing while offset polls fail.
 	Overdue time.Duration
 }
 
-// Status holds the state of a delayer across its runs. Its methods may be called from any goroutine.
+// Status holds the state of a delayer across its runs. It is safe for concurrent use.
 type Status struct {
 	log *slog.Logger
 
 	mu         sync.Mutex
 	topics     map[string]*Counts
 	err        error
-	stallErr   error                              // why Kafka does not take the messages that are due
-	pollErr    error                              // why the last offset poll failed: the counts are older
-	leaderless error                              // why the messages of some partitions wait, as of the last offset poll
-	fetchErr   error                              // why Kafka gives no records of a partition
-	polledAt   time.Time                          // when an offset poll last succeeded
-	unreadable map[rdkafka.PartitionKey]time.Time // when a partition's undecodable records were last logged
+	stallErr   error     // why publishing is blocked
+	pollErr    error     // why the last offset poll failed; the counts are stale
+	leaderless error     // partitions without a leader, as of the last offset poll
+	fetchErr   error     // why fetching a partition fails
+	polledAt   time.Time // when an offset poll last succeeded
+	// When a partition's undecodable records were last logged.
+	unreadable map[rdkafka.PartitionKey]time.Time
 }
 
 func newStatus(log *slog.Logger) *Status {
@@ -55,7 +57,7 @@ func (s *Status) Snapshot() ([]Counts, error) {
 	for _, name := range slices.Sorted(maps.Keys(s.topics)) {
 		c := *s.topics[name]
 		c.Late = c.Late.Clone()
-		if s.pollErr != nil && !c.NextDue.IsZero() { // no member can re-send messages meanwhile
+		if s.pollErr != nil && !c.NextDue.IsZero() { // no member can resend messages meanwhile
 			c.Overdue += time.Since(s.polledAt)
 		}
 		c.Overdue = max(0, c.Overdue)
@@ -64,21 +66,23 @@ func (s *Status) Snapshot() ([]Counts, error) {
 	return counts, cmp.Or(s.stallErr, s.err, s.pollErr, s.leaderless, s.fetchErr)
 }
 
-// SetError sets the error that Snapshot returns; nil clears it. A timeout does not replace a refused login.
+// SetError sets the error that Snapshot returns; nil clears it. A timeout does not replace an
+// authentication error.
 func (s *Status) SetError(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.err = rdkafka.Latest(s.err, err)
 }
 
-// Stalled sets the error for which publishing waits; nil clears it. Snapshot prefers it to other errors.
+// Stalled sets the error that blocks publishing; nil clears it. Snapshot prefers it to other
+// errors.
 func (s *Status) Stalled(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.stallErr = err
 }
 
-// fetchFailed sets the error for which the records of a partition do not come; nil clears it.
+// fetchFailed sets the current fetch error; nil clears it.
 func (s *Status) fetchFailed(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -112,7 +116,7 @@ func (s *Status) acked(b *batch, now reading) {
 	}
 }
 
-// lost counts messages that will not be re-sent.
+// lost counts messages that will not be resent.
 func (s *Status) lost(topic string, n int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -126,8 +130,8 @@ func (s *Status) pollFailed(err error) {
 	s.pollErr = err
 }
 
-// polled sets the result of an offset poll: the backlog of each topic, and the error for partitions without a leader, or nil. It drops topics
-// that found does not have.
+// polled stores the result of an offset poll: each topic's backlog, and the error for leaderless
+// partitions, if any. It drops the topics that are not in found.
 func (s *Status) polled(found map[string]backlog, leaderless error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -142,20 +146,20 @@ func (s *Status) polled(found map[string]backlog, leaderless error) {
 	})
 }
 
-// unreadableEvery is how often undecodable records of a partition are logged at most.
+// unreadableEvery is the minimum interval between logs of a partition's undecodable records.
 const unreadableEvery = time.Minute
 
-// reportUnreadable logs a record that has the delay and cannot be decoded. There is no message in it that could be re-sent.
+// reportUnreadable logs a record that has the delay but cannot be decoded, and so cannot be resent.
 func (s *Status) reportUnreadable(topic string, partition int32, err error) {
 	s.mu.Lock()
-	place := rdkafka.KeyOf(topic, partition)
-	last, told := s.unreadable[place]
-	tell := !told || time.Since(last) > unreadableEvery
-	if tell {
-		s.unreadable[place] = time.Now()
+	key := rdkafka.KeyOf(topic, partition)
+	last, logged := s.unreadable[key]
+	shouldLog := !logged || time.Since(last) > unreadableEvery
+	if shouldLog {
+		s.unreadable[key] = time.Now()
 	}
 	s.mu.Unlock()
-	if tell {
+	if shouldLog {
 		s.log.Warn("a record was skipped, because it has a \"delay\" header but is not a kafkasync message",
 			"topic", topic, "partition", partition, "err", err)
 	}

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// While Kafka is away, offset polls fail and no message is re-sent, so Overdue grows.
-func TestWhatWaitsBecomesLaterWhileKafkaIsAway(t *testing.T) {
+// During a Kafka outage, offset polls fail and no message is resent, so Overdue grows.
+func TestStatus_OverdueGrowsDuringOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStatus(slog.New(slog.DiscardHandler))
 		overdue := func(want ...time.Duration) {

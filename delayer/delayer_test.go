@@ -12,10 +12,10 @@ import (
 	"github.com/kafkasync/kafkasync/internal/group/grouptest"
 )
 
-func TestEveryMessageComesAgainWhenItsDelayHasPassed(t *testing.T) {
+func TestRun_ResendsEveryMessageAfterDelay(t *testing.T) {
 	for _, delay := range []time.Duration{time.Second, 1001 * time.Millisecond, 5 * time.Minute} {
 		t.Run(delay.String(), func(t *testing.T) {
-			story(t, func(t *testing.T, w *world) {
+			simulate(t, func(t *testing.T, w *simulation) {
 				w.topic("products", 3, delay)
 				r := w.node(nil).run(delay)
 				for row := range 200 {
@@ -34,8 +34,8 @@ func TestEveryMessageComesAgainWhenItsDelayHasPassed(t *testing.T) {
 	}
 }
 
-func TestTwoDelaysOnOneTopicAreEachOnTime(t *testing.T) {
-	story(t, func(t *testing.T, w *world) {
+func TestRun_TwoDelaysOnOneTopicAreOnTime(t *testing.T) {
+	simulate(t, func(t *testing.T, w *simulation) {
 		const short, long = 5 * time.Minute, time.Hour
 		w.topic("products", 1, short, long)
 		w.topic("orders", 1, short)
@@ -57,9 +57,10 @@ func TestTwoDelaysOnOneTopicAreEachOnTime(t *testing.T) {
 	})
 }
 
-// The clock of the node or of the brokers is wrong. Before the first acknowledgement the node knows only its own clock: one
-// message may come too early because of that, and its acknowledgement shows the difference.
-func TestAWrongClockMakesOneMessageEarlyAtTheMost(t *testing.T) {
+// The clock of the node or of the brokers is wrong. Before the first acknowledgement the node knows
+// only its own clock: one message may come too early because of that, and its acknowledgement shows
+// the difference.
+func TestClockSkew_AtMostOneMessageIsEarly(t *testing.T) {
 	const off, delay = 10 * time.Minute, 5 * time.Minute
 	tests := []struct {
 		name         string
@@ -74,7 +75,7 @@ func TestAWrongClockMakesOneMessageEarlyAtTheMost(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			story(t, func(t *testing.T, w *world) {
+			simulate(t, func(t *testing.T, w *simulation) {
 				w.SetClock(tt.broker)
 				w.topic("products", 2, delay)
 				w.send("products", 1, 50, delay)
@@ -97,10 +98,10 @@ func TestAWrongClockMakesOneMessageEarlyAtTheMost(t *testing.T) {
 	}
 }
 
-func TestTheNextDueTimeIsByTheBrokersClock(t *testing.T) {
+func TestStatus_NextDueUsesBrokerClock(t *testing.T) {
 	const off, delay = 10 * time.Minute, 5 * time.Minute
 	for _, by := range []time.Duration{0, off, -off} {
-		story(t, func(t *testing.T, w *world) {
+		simulate(t, func(t *testing.T, w *simulation) {
 			w.topic("products", 1, delay)
 			r := w.node(ahead(by)).run(delay)
 			w.send("products", 1, 1, delay)
@@ -116,10 +117,11 @@ func TestTheNextDueTimeIsByTheBrokersClock(t *testing.T) {
 	}
 }
 
-// The broker sets the timestamps of only one topic. Messages of the other one do not show the brokers' clock.
-func TestAMessageThatShowsNoClockIsNoProbe(t *testing.T) {
+// The broker sets the timestamps of only one topic. Messages of the other one do not show the
+// brokers' clock.
+func TestClockSkew_CreateTimeMessageIsNotAProbe(t *testing.T) {
 	const off, delay = 10 * time.Minute, 5 * time.Minute
-	story(t, func(t *testing.T, w *world) {
+	simulate(t, func(t *testing.T, w *simulation) {
 		w.Create("created", 1, true)
 		w.use("created", delay)
 		w.topic("products", 1, delay)
@@ -142,10 +144,10 @@ func TestAMessageThatShowsNoClockIsNoProbe(t *testing.T) {
 	})
 }
 
-func TestAPartitionMovesToAMemberWithAnotherClock(t *testing.T) {
+func TestClockSkew_PartitionMovesBetweenNodes(t *testing.T) {
 	const delay = 5 * time.Minute
 	for _, by := range []time.Duration{10 * time.Minute, -10 * time.Minute} {
-		story(t, func(t *testing.T, w *world) {
+		simulate(t, func(t *testing.T, w *simulation) {
 			w.topic("products", 2, delay)
 			one := w.node(ahead(-by)).run(delay)
 			for row := range 100 {
@@ -172,9 +174,9 @@ func TestAPartitionMovesToAMemberWithAnotherClock(t *testing.T) {
 }
 
 // The wall clock is set, which must not change how much time has passed.
-func TestAWallClockThatJumpsChangesNothing(t *testing.T) {
+func TestClockSkew_WallClockJumpHasNoEffect(t *testing.T) {
 	const delay = 5 * time.Minute
-	story(t, func(t *testing.T, w *world) {
+	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 1, delay)
 		var jump atomic.Int64
 		r := w.node(func() time.Time { return jumped(time.Now(), time.Duration(jump.Load())) }).run(delay)
@@ -189,10 +191,11 @@ func TestAWallClockThatJumpsChangesNothing(t *testing.T) {
 	})
 }
 
-// The brokers' clock is set back while no records are written. After one message, the old observations must not count any more.
-func TestABrokersClockThatIsSetBackIsFollowed(t *testing.T) {
+// The brokers' clock is set back while no records are written. After one message, the old
+// observations must not count any more.
+func TestClockSkew_FollowsBrokerClockSetBack(t *testing.T) {
 	const delay = 5 * time.Minute
-	story(t, func(t *testing.T, w *world) {
+	simulate(t, func(t *testing.T, w *simulation) {
 		w.SetClock(10 * time.Minute)
 		w.topic("products", 1, delay)
 		r := w.node(nil).run(delay)
@@ -212,10 +215,10 @@ func TestABrokersClockThatIsSetBackIsFollowed(t *testing.T) {
 	})
 }
 
-// T5: neither a timestamp in the future nor a record that cannot be decoded delays the messages behind it.
-func TestRecordsThatAreWrongHoldNobodyUp(t *testing.T) {
+// Neither a future timestamp nor an undecodable record delays the messages after it.
+func TestRun_InvalidRecordsDoNotBlock(t *testing.T) {
 	const delay = 5 * time.Minute
-	story(t, func(t *testing.T, w *world) {
+	simulate(t, func(t *testing.T, w *simulation) {
 		w.Create("products", 1, true)
 		w.use("products", delay)
 		r := w.node(nil).run(delay)
@@ -243,9 +246,9 @@ func TestRecordsThatAreWrongHoldNobodyUp(t *testing.T) {
 	})
 }
 
-func TestSixHundredPartitionsAreOnTime(t *testing.T) {
+func TestRun_SixHundredPartitionsAreOnTime(t *testing.T) {
 	const delay = 10 * time.Second
-	story(t, func(t *testing.T, w *world) {
+	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 600, delay)
 		n := w.node(nil)
 		r := n.run(delay)
@@ -259,9 +262,9 @@ func TestSixHundredPartitionsAreOnTime(t *testing.T) {
 	})
 }
 
-func TestAPartitionFullOfWhatWaitsStarvesNoOther(t *testing.T) {
+func TestRun_FullPartitionDoesNotStarveOthers(t *testing.T) {
 	const delay = 10 * time.Second
-	story(t, func(t *testing.T, w *world) {
+	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("full", 1, delay)
 		w.topic("products", 1, delay)
 		r := w.node(nil).run(delay)
@@ -284,9 +287,9 @@ func TestAPartitionFullOfWhatWaitsStarvesNoOther(t *testing.T) {
 	})
 }
 
-func TestWhatIsHeldIsBounded(t *testing.T) {
+func TestRun_BoundsHeldMemory(t *testing.T) {
 	const delay = 10 * time.Second
-	story(t, func(t *testing.T, w *world) {
+	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 40, delay)
 		m := w.message("products", 0, delay)
 		m.Value = append(append([]byte(`{"id":"`), bytes.Repeat([]byte("x"), 5000)...), `"}`...)
@@ -305,9 +308,9 @@ func TestWhatIsHeldIsBounded(t *testing.T) {
 	})
 }
 
-func TestTruncatesAndForeignRecordsArePassedOver(t *testing.T) {
+func TestRun_SkipsTruncatesAndForeignRecords(t *testing.T) {
 	const delay = 5 * time.Second
-	story(t, func(t *testing.T, w *world) {
+	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 2, delay)
 		r := w.node(nil).run(delay)
 		for row := range 20 {
@@ -334,9 +337,9 @@ func TestTruncatesAndForeignRecordsArePassedOver(t *testing.T) {
 	})
 }
 
-func TestMessagesOfARowThatAreDueTogetherCollapse(t *testing.T) {
+func TestRun_CollapsesDueMessagesOfOneRow(t *testing.T) {
 	const delay = 5 * time.Second
-	story(t, func(t *testing.T, w *world) {
+	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 2, delay)
 		for range 5 {
 			w.send("products", 1, 10, delay)
@@ -359,11 +362,12 @@ func TestMessagesOfARowThatAreDueTogetherCollapse(t *testing.T) {
 	})
 }
 
-// A chunk ends behind a truncate: the messages of the next chunk must still not collapse with those before it.
-func TestATruncateIsAWallAcrossWhatIsTakenAtOnce(t *testing.T) {
+// A chunk ends after a truncate. The next chunk's messages must still not collapse with earlier
+// ones.
+func TestRun_DoesNotCollapseAcrossTruncateBetweenChunks(t *testing.T) {
 	const delay = 5 * time.Second
 	for _, atOnce := range []int{1, 2, 3, 4, 5} {
-		story(t, func(t *testing.T, w *world) {
+		simulate(t, func(t *testing.T, w *simulation) {
 			w.AtOnce = atOnce
 			w.topic("products", 1, delay)
 			w.send("products", 0, 1, delay) // the first one shows the brokers' clock
@@ -381,9 +385,9 @@ func TestATruncateIsAWallAcrossWhatIsTakenAtOnce(t *testing.T) {
 	}
 }
 
-func TestLargeMessagesStarveNoOtherPartition(t *testing.T) {
+func TestRun_LargeMessagesDoNotStarveOthers(t *testing.T) {
 	const delay = 5 * time.Second
-	story(t, func(t *testing.T, w *world) {
+	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("large", 1, delay)
 		w.topic("products", 1, delay)
 		for row := range 6 {
@@ -412,9 +416,9 @@ func TestLargeMessagesStarveNoOtherPartition(t *testing.T) {
 	})
 }
 
-func TestABacklogIsWorkedOffAsFastAsKafkaAcknowledges(t *testing.T) {
+func TestRun_DrainsBacklogAtAcknowledgementRate(t *testing.T) {
 	const delay = 5 * time.Second
-	story(t, func(t *testing.T, w *world) {
+	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 1, delay)
 		w.send("products", 1, 10_000, delay)
 		w.sleep(2 * delay)

@@ -16,8 +16,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
-// What librdkafka was seen to do after an outage of Kafka, without an error: one partition stands still, and all others go on.
-func TestAPartitionThatStandsStillIsReadByANewMember(t *testing.T) {
+// Seen in librdkafka after a Kafka outage: one partition stalls without an error while all others
+// continue.
+func TestStall_RejoinsGroup(t *testing.T) {
 	const delay = 5 * time.Second
 	tests := []struct {
 		name  string
@@ -41,7 +42,7 @@ func TestAPartitionThatStandsStillIsReadByANewMember(t *testing.T) {
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			story(t, func(t *testing.T, w *world) {
+			simulate(t, func(t *testing.T, w *simulation) {
 				w.topic("products", 3, delay)
 				n := w.node(nil)
 				first := true
@@ -82,7 +83,7 @@ func TestAPartitionThatStandsStillIsReadByANewMember(t *testing.T) {
 }
 
 // A client never reads a renewed certificate.
-func TestAMemberWithAnOldCertificateEndsOnceItIsRefused(t *testing.T) {
+func TestRun_EndsWhenOldCertificateIsRejected(t *testing.T) {
 	cert := filepath.Join(t.TempDir(), "cert.pem")
 	write := func(text string) {
 		t.Helper()
@@ -96,14 +97,14 @@ func TestAMemberWithAnOldCertificateEndsOnceItIsRefused(t *testing.T) {
 	m := &member{log: quiet, status: newStatus(quiet), files: files}
 	s := &poller{files: files, found: found, wake: func() {}}
 	refused := ck.NewError(ck.ErrSsl, "certificate expired", false)
-	if err := m.heard(t.Context(), refused); err != nil {
+	if err := m.handleError(t.Context(), refused); err != nil {
 		t.Errorf("with the present certificate: got %v, want it to stay", err)
 	}
 	if s.checkClient(t.Context(), refused); len(found) != 0 {
 		t.Error("with the present certificate: a failed survey ends the member")
 	}
 	write("new")
-	if err := m.heard(t.Context(), refused); !errors.Is(err, refused) {
+	if err := m.handleError(t.Context(), refused); !errors.Is(err, refused) {
 		t.Errorf("after the renewal: got %v, want the refusal", err)
 	}
 	s.checkClient(t.Context(), refused)
@@ -117,12 +118,12 @@ func TestAMemberWithAnOldCertificateEndsOnceItIsRefused(t *testing.T) {
 	}
 }
 
-// After a refused login, librdkafka reports that all brokers are down.
-func TestARefusedLoginStaysInTheStatus(t *testing.T) {
+// After an authentication failure, librdkafka reports that all brokers are down.
+func TestStatus_KeepsAuthenticationError(t *testing.T) {
 	quiet := slog.New(slog.DiscardHandler)
 	m := &member{log: quiet, status: newStatus(quiet)}
 	for _, code := range []ck.ErrorCode{ck.ErrAuthentication, ck.ErrAllBrokersDown} {
-		if err := m.heard(t.Context(), ck.NewError(code, "", false)); err != nil {
+		if err := m.handleError(t.Context(), ck.NewError(code, "", false)); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -19,8 +19,8 @@ import (
 	"github.com/kafkasync/kafkasync/sink"
 )
 
-// world is a Kafka in memory, and the pairs that the cluster of nodes knows.
-type world struct {
+// simulation is an in-memory Kafka and the pairs that the cluster knows.
+type simulation struct {
 	*memory
 
 	t    *testing.T
@@ -32,11 +32,11 @@ type world struct {
 	changes chan struct{}
 }
 
-// story runs a test in a bubble of testing/synctest, with virtual time.
-func story(t *testing.T, tell func(t *testing.T, w *world)) {
+// simulate runs a test in a testing/synctest bubble, with virtual time.
+func simulate(t *testing.T, tell func(t *testing.T, w *simulation)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		w := &world{memory: newMemory(), t: t, logs: &lines{}, changes: make(chan struct{})}
+		w := &simulation{memory: newMemory(), t: t, logs: &lines{}, changes: make(chan struct{})}
 		t.Cleanup(func() {
 			for _, wrong := range w.Wrong() {
 				t.Error(wrong)
@@ -47,13 +47,13 @@ func story(t *testing.T, tell func(t *testing.T, w *world)) {
 }
 
 // topic creates a topic whose messages have these delays.
-func (w *world) topic(name string, partitions int, delays ...time.Duration) {
+func (w *simulation) topic(name string, partitions int, delays ...time.Duration) {
 	w.Create(name, partitions, false)
 	w.use(name, delays...)
 }
 
 // use adds the pairs of a topic and these delays to those that the cluster knows.
-func (w *world) use(topic string, delays ...time.Duration) {
+func (w *simulation) use(topic string, delays ...time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, delay := range delays {
@@ -64,7 +64,7 @@ func (w *world) use(topic string, delays ...time.Duration) {
 }
 
 // release removes a pair.
-func (w *world) release(topic string, delay time.Duration) {
+func (w *simulation) release(topic string, delay time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.pairs = slices.DeleteFunc(w.pairs, func(p kafkasync.Pair) bool { return p.Topic == topic && p.Delay == delay })
@@ -72,14 +72,14 @@ func (w *world) release(topic string, delay time.Duration) {
 	w.changes = make(chan struct{})
 }
 
-func (w *world) known() ([]kafkasync.Pair, <-chan struct{}) {
+func (w *simulation) known() ([]kafkasync.Pair, <-chan struct{}) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return slices.Clone(w.pairs), w.changes
 }
 
 // message returns the pipeline's next message, about a row.
-func (w *world) message(topic string, row int, delay time.Duration) kafkasync.Message {
+func (w *simulation) message(topic string, row int, delay time.Duration) kafkasync.Message {
 	w.seq++
 	return kafkasync.Message{
 		Topic: topic, Key: fmt.Appendf(nil, "%d", row), Value: fmt.Appendf(nil, `{"id":%d}`, row), Op: kafkasync.Updated,
@@ -88,14 +88,14 @@ func (w *world) message(topic string, row int, delay time.Duration) kafkasync.Me
 }
 
 // send publishes the messages of rows from first to last.
-func (w *world) send(topic string, first, last int, delay time.Duration) {
+func (w *simulation) send(topic string, first, last int, delay time.Duration) {
 	w.t.Helper()
 	for row := first; row <= last; row++ {
 		w.publish(w.message(topic, row, delay))
 	}
 }
 
-func (w *world) publish(msgs ...kafkasync.Message) {
+func (w *simulation) publish(msgs ...kafkasync.Message) {
 	w.t.Helper()
 	if _, err := w.write(nil, msgs...); err != nil {
 		w.t.Fatal(err)
@@ -103,7 +103,7 @@ func (w *world) publish(msgs ...kafkasync.Message) {
 }
 
 // sleep lets virtual time pass.
-func (w *world) sleep(d time.Duration) {
+func (w *simulation) sleep(d time.Duration) {
 	<-time.After(d)
 	synctest.Wait()
 }
@@ -112,14 +112,14 @@ func (w *world) sleep(d time.Duration) {
 type node struct {
 	process
 
-	w     *world
+	w     *simulation
 	clock *Clock
 	sized []int // the number of partitions that each membership was opened for
 	seats []*grouptest.Member
 }
 
 // node starts a process that reads its time from now; nil stands for a clock that is right.
-func (w *world) node(now func() time.Time) *node {
+func (w *simulation) node(now func() time.Time) *node {
 	n := &node{w: w}
 	n.now = now
 	n.clock = NewClock(n.wall)
@@ -161,7 +161,7 @@ func (n *node) open(delay time.Duration, partitions int) (membership, error) {
 	defer n.w.mu.Unlock()
 	n.sized = append(n.sized, partitions)
 	n.seats = append(n.seats, x)
-	return &seat{x, &n.process}, nil
+	return &processMember{x, &n.process}, nil
 }
 
 // running is a delayer that a test has started.
@@ -230,7 +230,8 @@ func (l *lines) find(text string) (found []string) {
 	return found
 }
 
-// jumped returns a time whose wall clock was set, while its monotonic clock goes on. A bubble's time has no monotonic clock.
+// jumped returns a time whose wall clock was set, while its monotonic clock goes on. A bubble's
+// time has no monotonic clock.
 func jumped(t time.Time, by time.Duration) time.Time {
 	const both, seconds = 1 << 63, 30 // the bit for a time with both clocks, and the position of the wall clock's seconds
 	var made time.Time
@@ -245,7 +246,7 @@ func jumped(t time.Time, by time.Duration) time.Time {
 	return made
 }
 
-func TestAJumpOfTheWallClockIsOne(t *testing.T) {
+func TestJumped_ChangesOnlyWallClock(t *testing.T) {
 	for _, by := range []time.Duration{0, time.Hour, -time.Hour} {
 		now := time.Now()
 		then := jumped(now, by)

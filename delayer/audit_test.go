@@ -13,8 +13,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/group/grouptest"
 )
 
-// promise is a message with a delay, and its delay messages.
-type promise struct {
+// expectation is a message with a delay, and its delay messages.
+type expectation struct {
 	kafkasync.Message
 
 	r             grouptest.Record
@@ -24,7 +24,7 @@ type promise struct {
 
 // audit is the result of checking the topics for the delay messages that a delayer must have sent.
 type audit struct {
-	promises      []*promise
+	promises      []*expectation
 	early         []string // delay messages that came too soon
 	late          []string // delay messages that came more than a second after they were due
 	broken        []string // messages without a delay message, although it is due
@@ -34,7 +34,7 @@ type audit struct {
 }
 
 // audit compares the delay messages in the topics with those that must be there now.
-func (w *world) audit() *audit {
+func (w *simulation) audit() *audit {
 	w.t.Helper()
 	a := &audit{}
 	w.Look(func(topics map[string]*grouptest.Topic) {
@@ -48,10 +48,11 @@ func (w *world) audit() *audit {
 }
 
 func (a *audit) partition(where string, number int32, records []grouptest.Record) {
-	promised := map[string]*promise{}
-	var ours []*promise
-	// The offset whose delay message came last, for each delay and process: a process that takes over from another one sends some delay messages again, and
-	// may also send delay messages that had collapsed before.
+	promised := map[string]*expectation{}
+	var ours []*expectation
+	// The offset whose delay message came last, for each delay and process: a process that takes
+	// over from another one sends some delay messages again, and may also send delay messages that
+	// had collapsed before.
 	type sender struct {
 		delay time.Duration
 		by    any // a *process
@@ -63,7 +64,7 @@ func (a *audit) partition(where string, number int32, records []grouptest.Record
 		case m == nil || m.Delay == 0 && m.Delayed == 0:
 			continue
 		case m.Delayed == 0:
-			one := &promise{r: r, Message: *m, partition: number}
+			one := &expectation{r: r, Message: *m, partition: number}
 			promised[identity(m, m.Delay)] = one
 			ours = append(ours, one)
 			continue
@@ -92,10 +93,11 @@ func (a *audit) partition(where string, number int32, records []grouptest.Record
 	a.promises = append(a.promises, ours...)
 }
 
-// kept checks that each message that is due has a delay message, or that a newer message of the same row has one.
-func (a *audit) kept(where string, ours []*promise) {
+// kept checks that each message that is due has a delay message, or that a newer message of the
+// same row has one.
+func (a *audit) kept(where string, ours []*expectation) {
 	now := time.Now()
-	rows := map[string][]*promise{}
+	rows := map[string][]*expectation{}
 	for _, one := range ours {
 		rows[one.row()] = append(rows[one.row()], one)
 	}
@@ -123,14 +125,14 @@ func (a *audit) kept(where string, ours []*promise) {
 	}
 }
 
-func (p *promise) row() string {
+func (p *expectation) row() string {
 	return fmt.Sprint(p.Pipeline, " ", p.Table, " ", p.Delay, " ", len(p.Key), " ", string(p.Key), string(p.Value))
 }
 
-func (p *promise) due() time.Time { return p.r.Real.Add(p.Delay) }
+func (p *expectation) due() time.Time { return p.r.Real.Add(p.Delay) }
 
 // expected returns the text of a correct delay message.
-func (a *audit) expected(p *promise) string {
+func (a *audit) expected(p *expectation) string {
 	r := p.r
 	r.Headers = slices.Clone(r.Headers)
 	for i := range r.Headers {
@@ -173,7 +175,8 @@ func (a *audit) flawless(t *testing.T) {
 	}
 }
 
-// promised fails the test unless all delay messages are correct. They may be late or come more than once.
+// promised fails the test unless all delay messages are correct. They may be late or come more than
+// once.
 func (a *audit) promised(t *testing.T) {
 	t.Helper()
 	complain(t, "early", a.early)
@@ -188,40 +191,40 @@ func complain(t *testing.T, what string, found []string) {
 	}
 }
 
-func TestTheAuditSeesWhatIsWrong(t *testing.T) {
+func TestAudit_DetectsViolations(t *testing.T) {
 	const delay = time.Minute
 	tests := []struct {
 		name          string
-		delayMessages func(w *world, msgs []kafkasync.Message)
+		delayMessages func(w *simulation, msgs []kafkasync.Message)
 		flaws         func(a *audit) []string
 		repeat        int
 	}{
-		{name: "a delay message that is missing", delayMessages: func(*world, []kafkasync.Message) {}, flaws: func(a *audit) []string { return a.broken }},
-		{name: "a delay message that comes early", delayMessages: func(w *world, msgs []kafkasync.Message) {
+		{name: "a delay message that is missing", delayMessages: func(*simulation, []kafkasync.Message) {}, flaws: func(a *audit) []string { return a.broken }},
+		{name: "a delay message that comes early", delayMessages: func(w *simulation, msgs []kafkasync.Message) {
 			w.sleep(delay - time.Millisecond)
 			w.publish(msgs...)
 		}, flaws: func(a *audit) []string { return a.early }},
-		{name: "a delay message that comes late", delayMessages: func(w *world, msgs []kafkasync.Message) {
+		{name: "a delay message that comes late", delayMessages: func(w *simulation, msgs []kafkasync.Message) {
 			w.sleep(delay + 2*time.Second)
 			w.publish(msgs...)
 		}, flaws: func(a *audit) []string { return a.late }},
-		{name: "delay messages in another order", delayMessages: func(w *world, msgs []kafkasync.Message) {
+		{name: "delay messages in another order", delayMessages: func(w *simulation, msgs []kafkasync.Message) {
 			w.sleep(delay)
 			w.publish(msgs[1], msgs[0])
 		}, flaws: func(a *audit) []string { return a.odd }},
-		{name: "a delay message with another header", delayMessages: func(w *world, msgs []kafkasync.Message) {
+		{name: "a delay message with another header", delayMessages: func(w *simulation, msgs []kafkasync.Message) {
 			w.sleep(delay)
 			msgs[1].Pos = "0/1"
 			w.publish(msgs...)
 		}, flaws: func(a *audit) []string { return a.odd }},
-		{name: "a delay message that comes again", delayMessages: func(w *world, msgs []kafkasync.Message) {
+		{name: "a delay message that comes again", delayMessages: func(w *simulation, msgs []kafkasync.Message) {
 			w.sleep(delay)
 			w.publish(msgs[0], msgs[1], msgs[0])
 		}, flaws: func(*audit) []string { return nil }, repeat: 1},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			story(t, func(t *testing.T, w *world) {
+			simulate(t, func(t *testing.T, w *simulation) {
 				w.topic("products", 1, delay)
 				msgs := []kafkasync.Message{w.message("products", 1, delay), w.message("products", 2, delay)}
 				w.publish(msgs...)
