@@ -12,96 +12,102 @@ import (
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
-// Work is what a member does in its own way. The goroutine that uses the Assignment calls the functions.
+// Work holds the callbacks and settings that differ between the consumer and the delayer. The
+// callbacks run on the goroutine that owns the Assignment.
 type Work[P any] struct {
-	// Begin decides where partitions are read from. found are those to be read, and all is every partition of their topics. It returns an offset
-	// and a P for each of found.
+	// Begin chooses start offsets. found are the partitions to read, and all is every partition of
+	// their topics. It returns an offset and a P for each element of found.
 	Begin func(ctx context.Context, found []*Partition, all []Partition) ([]rdkafka.Place, []P, error)
-	// Open gives a partition its records, from that offset on.
+	// Open hands a partition the feed that starts at its offset.
 	Open func(p P, feed Feed)
-	// Done returns for each partition the offset before which nothing is left to do, with a note. A negative offset is not committed.
+	// Done returns each partition's offset to commit, with metadata. A negative offset is not
+	// committed.
 	Done func(partitions []P) []rdkafka.Place
-	// Stop has a partition begin nothing more, and reports whether something of it is still under way: a call of a handler, or messages that are
-	// not acknowledged.
+	// Stop keeps a partition from starting new work, and reports whether it is still busy with a
+	// handler call or unacknowledged messages.
 	Stop func(p P) (busy bool)
-	// Drop closes the feed of a partition that is given back.
+	// Drop closes the feed of a partition that is being unassigned.
 	Drop func(p P)
-	// Divide is called when the member has got other partitions.
+	// Divide is called after the set of assigned partitions has changed.
 	Divide func()
 
-	Explain func(error) error // says what to do about an error of Kafka
-	Show    func(error)       // shows in the status why the group does not go on; nil: it does
+	Explain func(error) error // adds advice to a Kafka error
+	Show    func(error)       // sets the status error; nil clears it
 
-	Grace time.Duration // how long a partition that is taken away may be busy
-	Every time.Duration // the time between two commits: it bounds what is done again after a crash
-	// Surveys is how many offset polls in a row must find a partition stalled: a new leader, or a broker that starts, takes a while until
-	// it is asked for records.
+	Grace time.Duration // how long a revocation waits for a busy partition
+	Every time.Duration // commit interval; bounds the work repeated after a crash
+	// Surveys is how many consecutive offset polls must find a partition stalled. It allows for the
+	// time until librdkafka fetches from a new leader or a restarted broker.
 	Surveys int
 }
 
-// RetryError is an error of Work.Begin after which the partitions wait, and Begin is called again, as after a transient error of Kafka.
+// RetryError marks an error of Work.Begin as retriable: the partitions wait and Begin is called
+// again, as after a transient Kafka error.
 type RetryError struct{ Err error }
 
 func (e *RetryError) Error() string { return e.Err.Error() }
 
 func (e *RetryError) Unwrap() error { return e.Err }
 
-// Assignment holds the partitions of a member: it takes over those that the group assigns, commits what is done of them, and gives them back.
-// One goroutine owns it.
+// Assignment manages a member's partitions: it starts those that the group assigns, commits their
+// offsets, and releases those that the group revokes. A single goroutine owns it.
 type Assignment[P any] struct {
 	Partitions map[rdkafka.PartitionKey]P
-	// Last has the last known offset of each partition, with its note, also of partitions that others read. See recall.
+	// Last holds the last known offset and metadata of each partition, including partitions of
+	// other members. See restoreOffsets.
 	Last map[rdkafka.PartitionKey]rdkafka.Place
 
-	Lost       bool      // partitions were lost, as when the session ends, and none was assigned since
-	Committing bool      // a commit has not been answered yet
-	Confirmed  time.Time // when the last commit was sent that the group has accepted from this member
+	Lost       bool      // partitions were lost (session timeout), and none assigned since
+	Committing bool      // a commit is in flight
+	Confirmed  time.Time // when the last accepted commit was sent
 
 	member Client
 	work   Work[P]
 	log    *slog.Logger
 
-	waiting *waiting
-	leaving *leaving[P]
+	waiting *pendingAssign
+	leaving *pendingRevoke[P]
 
 	nextCommit time.Time // when the next commit is due
-	settled    bool      // the last call of Commit has found nothing to commit, so Turn need not return at nextCommit
+	settled    bool      // Commit found nothing to do, so Turn need not wake at nextCommit
 	sentAt     time.Time // when the last commit was sent
-	all        bool      // the next commit sends all offsets, not only those that have changed
+	all        bool      // the next commit includes unchanged offsets
 
-	standing map[rdkafka.PartitionKey]standstill
+	stalls map[rdkafka.PartitionKey]stall
 }
 
-// standstill says how many offset polls in a row have found that records of a partition are not fetched, and when the first did.
-type standstill struct {
-	offset int64 // at which it stands
+// stall counts the consecutive offset polls that found a partition not being fetched, and records
+// when the first one did.
+type stall struct {
+	offset int64 // where the partition is stuck
 	polls  int
 	since  time.Time
 }
 
-// waiting holds partitions that the group has assigned to this member and that are not read yet.
-type waiting struct {
-	places  []rdkafka.Place
-	retryAt time.Time // set when it is not known yet where the partitions begin: when to ask again
-	tries   int
+// pendingAssign holds assigned partitions that are not being read yet.
+type pendingAssign struct {
+	positions []rdkafka.Place
+	retryAt   time.Time // when to retry finding the start offsets
+	tries     int
 }
 
-// leaving holds partitions that are given back once nothing of them is under way any more, or at the deadline.
-type leaving[P any] struct {
-	places     []rdkafka.Place
-	partitions []P // those of places that are being read
+// pendingRevoke holds partitions that are released once they are idle, or at the deadline.
+type pendingRevoke[P any] struct {
+	positions  []rdkafka.Place
+	partitions []P // the ones that are being read
 	deadline   time.Time
-	lost       bool // another member may have the partitions already
+	lost       bool // another member may already own the partitions
 }
 
-// NewAssignment returns the assignment of a new member, without partitions. last is the Last of the process's member before.
+// NewAssignment returns an empty assignment. last is the Last field of this process's previous
+// member.
 func NewAssignment[P any](member Client, work Work[P], last map[rdkafka.PartitionKey]rdkafka.Place, log *slog.Logger) *Assignment[P] {
-	return &Assignment[P]{Partitions: map[rdkafka.PartitionKey]P{}, Last: last, member: member, work: work, log: log, standing: map[rdkafka.PartitionKey]standstill{}}
+	return &Assignment[P]{Partitions: map[rdkafka.PartitionKey]P{}, Last: last, member: member, work: work, log: log, stalls: map[rdkafka.PartitionKey]stall{}}
 }
 
-// Turn waits up to limit for the next event of the group, after it has given back and taken over the partitions for which that is possible
-// now. It returns an error that Kafka has reported and that does not end the membership as said.
-func (a *Assignment[P]) Turn(ctx context.Context, limit time.Duration) (said, err error) {
+// Turn completes any pending revocation and assignment that it can, and then waits up to limit for
+// the next group event. A Kafka error that does not end the membership is returned as nonFatal.
+func (a *Assignment[P]) Turn(ctx context.Context, limit time.Duration) (nonFatal, err error) {
 	if err := a.advance(ctx); err != nil {
 		return nil, err
 	}
@@ -129,29 +135,30 @@ func (a *Assignment[P]) Turn(ctx context.Context, limit time.Duration) (said, er
 	return nil, a.advance(ctx)
 }
 
-// await adds partitions to those that are to be read, and has all of them tried at once. A rebalance may come while one that Restart gave
-// back still waits for Kafka: the group does not assign that one again.
-func (a *Assignment[P]) await(places []rdkafka.Place) {
+// await adds partitions to the pending assignment, and makes all of them due for an immediate
+// attempt. It merges rather than replaces, because a partition released by Restart may still be
+// pending during a rebalance, and the group does not assign that partition again.
+func (a *Assignment[P]) await(positions []rdkafka.Place) {
 	var all []rdkafka.Place
 	if a.waiting != nil {
-		all = without(a.waiting.places, places)
+		all = without(a.waiting.positions, positions)
 	}
-	a.waiting = &waiting{places: append(all, places...)}
+	a.waiting = &pendingAssign{positions: append(all, positions...)}
 }
 
-// without returns the places of partitions that others does not have.
-func without(places, others []rdkafka.Place) []rdkafka.Place {
+// without returns the positions whose partitions are not in others.
+func without(positions, others []rdkafka.Place) []rdkafka.Place {
 	has := make(map[rdkafka.PartitionKey]bool, len(others))
 	for _, o := range others {
 		has[o.Key()] = true
 	}
-	return slices.DeleteFunc(slices.Clone(places), func(p rdkafka.Place) bool { return has[p.Key()] })
+	return slices.DeleteFunc(slices.Clone(positions), func(p rdkafka.Place) bool { return has[p.Key()] })
 }
 
-// leave begins to give partitions back. The others go on.
-func (a *Assignment[P]) leave(places []rdkafka.Place, lost bool) *leaving[P] {
-	g := &leaving[P]{places: places, lost: lost, deadline: time.Now().Add(a.work.Grace)}
-	for _, at := range places {
+// leave prepares the revocation of some partitions. The others keep running.
+func (a *Assignment[P]) leave(positions []rdkafka.Place, lost bool) *pendingRevoke[P] {
+	g := &pendingRevoke[P]{positions: positions, lost: lost, deadline: time.Now().Add(a.work.Grace)}
+	for _, at := range positions {
 		if p, ok := a.Partitions[at.Key()]; ok {
 			g.partitions = append(g.partitions, p)
 		}
@@ -159,7 +166,7 @@ func (a *Assignment[P]) leave(places []rdkafka.Place, lost bool) *leaving[P] {
 	return g
 }
 
-// advance gives revoked partitions back and begins to read assigned ones, as soon as either is possible.
+// advance releases revoked partitions and starts assigned ones, as soon as either is possible.
 func (a *Assignment[P]) advance(ctx context.Context) error {
 	if g := a.leaving; g != nil {
 		busy := false
@@ -170,7 +177,7 @@ func (a *Assignment[P]) advance(ctx context.Context) error {
 			return nil
 		}
 		a.leaving = nil
-		if err := a.giveBack(ctx, g); err != nil {
+		if err := a.release(ctx, g); err != nil {
 			return err
 		}
 	}
@@ -180,8 +187,8 @@ func (a *Assignment[P]) advance(ctx context.Context) error {
 	return nil
 }
 
-// giveBack commits what is done of partitions, unless they are lost, and returns them to the group.
-func (a *Assignment[P]) giveBack(ctx context.Context, g *leaving[P]) error {
+// release commits the partitions' offsets, unless the partitions are lost, and unassigns them.
+func (a *Assignment[P]) release(ctx context.Context, g *pendingRevoke[P]) error {
 	if done := a.done(g.partitions, true); !g.lost {
 		a.commitNow(ctx, done)
 	}
@@ -189,12 +196,12 @@ func (a *Assignment[P]) giveBack(ctx context.Context, g *leaving[P]) error {
 		a.work.Drop(p)
 	}
 	var unread []rdkafka.Place
-	for _, at := range g.places {
+	for _, at := range g.positions {
 		if _, ok := a.Partitions[at.Key()]; !ok {
 			unread = append(unread, at)
 		}
 		delete(a.Partitions, at.Key())
-		delete(a.standing, at.Key())
+		delete(a.stalls, at.Key())
 	}
 	if len(unread) > 0 { // librdkafka can unassign only partitions that Assign was called for
 		feeds, err := a.member.Assign(unread)
@@ -206,20 +213,21 @@ func (a *Assignment[P]) giveBack(ctx context.Context, g *leaving[P]) error {
 		}
 	}
 	if a.waiting != nil {
-		if a.waiting.places = without(a.waiting.places, g.places); len(a.waiting.places) == 0 {
+		if a.waiting.positions = without(a.waiting.positions, g.positions); len(a.waiting.positions) == 0 {
 			a.waiting = nil
 		}
 	}
-	if err := a.member.Unassign(g.places); err != nil {
+	if err := a.member.Unassign(g.positions); err != nil {
 		return a.work.Explain(err)
 	}
 	a.work.Divide()
 	return nil
 }
 
-// takeOver begins to read partitions. Those without a leader go on waiting, and so do all if Kafka does not answer where they begin.
-func (a *Assignment[P]) takeOver(ctx context.Context, w *waiting) error {
-	places, partitions, elsewhere, err := a.begin(ctx, w.places)
+// takeOver starts reading partitions. Leaderless partitions stay pending, and all stay pending if
+// the start offsets cannot be fetched.
+func (a *Assignment[P]) takeOver(ctx context.Context, w *pendingAssign) error {
+	positions, partitions, moved, err := a.begin(ctx, w.positions)
 	if err != nil && (rdkafka.IsTransient(err) || errors.As(err, new(*RetryError))) && ctx.Err() == nil {
 		a.retry(w, err)
 		return nil
@@ -228,34 +236,36 @@ func (a *Assignment[P]) takeOver(ctx context.Context, w *waiting) error {
 	if err != nil {
 		return err
 	}
-	feeds, err := a.member.Assign(places)
+	feeds, err := a.member.Assign(positions)
 	if err != nil {
 		return a.work.Explain(err)
 	}
 	for i, p := range partitions {
-		a.Partitions[places[i].Key()] = p
+		a.Partitions[positions[i].Key()] = p
 		a.work.Open(p, feeds[i])
 	}
 	a.work.Divide()
-	if w.places = without(w.places, places); len(w.places) == 0 {
+	if w.positions = without(w.positions, positions); len(w.positions) == 0 {
 		a.work.Show(nil)
 	} else {
 		a.waiting = w
-		a.retry(w, fmt.Errorf("partition %d of topic %s has no leader; waiting for a leader election", w.places[0].Partition, w.places[0].Topic))
+		a.retry(w, fmt.Errorf("partition %d of topic %s has no leader; waiting for a leader election", w.positions[0].Partition, w.positions[0].Topic))
 	}
-	a.commitNow(ctx, a.done(elsewhere, true)) // before anything is done, so that the partition's next owner begins there too
+	// Commit before processing, so that the partition's next owner starts there too.
+	a.commitNow(ctx, a.done(moved, true))
 	return nil
 }
 
-// retry sets when to ask again where the partitions begin, and shows in the status why it is not known yet.
-func (a *Assignment[P]) retry(w *waiting, why error) {
+// retry schedules the next attempt to find the start offsets, and shows the reason in the status.
+func (a *Assignment[P]) retry(w *pendingAssign, why error) {
 	w.tries++
 	w.retryAt = time.Now().Add(Backoff(w.tries, 100*time.Millisecond, 5*time.Second))
 	a.work.Show(a.work.Explain(why))
 }
 
-// begin decides where each partition is read from that has a leader. elsewhere are those that do not go on at their committed offset.
-func (a *Assignment[P]) begin(ctx context.Context, assigned []rdkafka.Place) (places []rdkafka.Place, partitions, elsewhere []P, err error) {
+// begin chooses the start offset of each partition that has a leader. moved are the partitions that
+// do not start at their committed offset.
+func (a *Assignment[P]) begin(ctx context.Context, assigned []rdkafka.Place) (positions []rdkafka.Place, partitions, moved []P, err error) {
 	if len(assigned) == 0 {
 		return nil, nil, nil, nil
 	}
@@ -264,60 +274,65 @@ func (a *Assignment[P]) begin(ctx context.Context, assigned []rdkafka.Place) (pl
 		return nil, nil, nil, fmt.Errorf("finding the start offsets: %w", a.work.Explain(err))
 	}
 	found = slices.DeleteFunc(found, func(f *Partition) bool { return f.Leaderless })
-	a.recall(ctx, found)
-	places, partitions, err = a.work.Begin(ctx, found, all)
+	a.restoreOffsets(ctx, found)
+	positions, partitions, err = a.work.Begin(ctx, found, all)
 	if err != nil {
 		return nil, nil, nil, err
 	}
 	for i, f := range found {
-		if a.Remember(f); places[i].Offset != f.Committed {
-			elsewhere = append(elsewhere, partitions[i])
+		if a.Remember(f); positions[i].Offset != f.Committed {
+			moved = append(moved, partitions[i])
 		}
 	}
-	return places, partitions, elsewhere, nil
+	return positions, partitions, moved, nil
 }
 
-// Restart gives partitions back and takes them over again, because their offsets are not valid any more. Nothing of them may be under way.
-// While the group waits for others to be given back, it does nothing: librdkafka would take the one answer for the other.
-func (a *Assignment[P]) Restart(ctx context.Context, places []rdkafka.Place) error {
-	if len(places) == 0 || a.leaving != nil {
+// Restart unassigns and reassigns partitions whose offsets are no longer valid. They must be idle.
+// It does nothing while a revocation is pending, because librdkafka would mistake this Unassign for
+// the answer to the revocation.
+func (a *Assignment[P]) Restart(ctx context.Context, positions []rdkafka.Place) error {
+	if len(positions) == 0 || a.leaving != nil {
 		return nil
 	}
-	if err := a.giveBack(ctx, a.leave(places, false)); err != nil {
+	if err := a.release(ctx, a.leave(positions, false)); err != nil {
 		return err
 	}
-	a.await(places)
+	a.await(positions)
 	return nil
 }
 
-// Leave commits what is done, and gives all partitions back.
+// Leave commits the offsets and releases all partitions.
 func (a *Assignment[P]) Leave(ctx context.Context) {
-	var places []rdkafka.Place
+	var positions []rdkafka.Place
 	for at := range a.Partitions {
-		places = append(places, rdkafka.Place{Topic: at.Topic, Partition: at.Number})
+		positions = append(positions, rdkafka.Place{Topic: at.Topic, Partition: at.Number})
 	}
-	if len(places) == 0 {
+	if len(positions) == 0 {
 		return
 	}
-	if err := a.giveBack(ctx, a.leave(places, false)); err != nil {
+	if err := a.release(ctx, a.leave(positions, false)); err != nil {
 		a.log.InfoContext(ctx, "partitions could not be unassigned while leaving the consumer group", "err", err)
 	}
 }
 
-// CheckProgress returns an error if a partition stands still. After outages of Kafka, single ones were seen to do that without an error, while
-// all others went on. A new member, with a new client, reads them. at is the offset after the last record taken, and end the partition's end in
-// the offset poll before this one: since then librdkafka had the time to fetch up to there. reads is false while nothing is to be fetched.
+// CheckProgress returns an error if a partition is stalled. After Kafka outages, single partitions
+// have been seen to stall without an error while the others continued; a new client reads them
+// again.
+//
+// at is the offset after the last record taken. end is the end offset from the previous offset
+// poll, which librdkafka has since had time to fetch up to. reads is false while no fetching is
+// expected.
 func (a *Assignment[P]) CheckProgress(at rdkafka.Place, end int64, reads bool) error {
 	if !reads || at.Offset >= end {
-		delete(a.standing, at.Key())
+		delete(a.stalls, at.Key())
 		return nil
 	}
-	s, known := a.standing[at.Key()]
+	s, known := a.stalls[at.Key()]
 	if !known || s.offset != at.Offset {
-		s = standstill{offset: at.Offset, since: time.Now()}
+		s = stall{offset: at.Offset, since: time.Now()}
 	}
 	s.polls++
-	if a.standing[at.Key()] = s; s.polls < a.work.Surveys {
+	if a.stalls[at.Key()] = s; s.polls < a.work.Surveys {
 		return nil
 	}
 	if a.member.Fetched(at.Topic, at.Partition) >= end { // the broker answers, but without records
@@ -333,8 +348,9 @@ func (a *Assignment[P]) CheckProgress(at rdkafka.Place, end int64, reads bool) e
 		at.Partition, at.Topic, at.Offset, end, time.Since(s.since).Round(time.Second))
 }
 
-// Backoff returns how long to wait after the nth failure in a row. The wait doubles each time, from minWait to maxWait, and is
-// random in its upper half, so that processes that failed together do not come back together.
+// Backoff returns the wait after the nth consecutive failure. It doubles from minWait up to
+// maxWait, with jitter in the upper half so that processes that failed together do not retry
+// together.
 func Backoff(n int, minWait, maxWait time.Duration) time.Duration {
 	d := maxWait
 	if shift := n - 1; shift < 32 && minWait<<shift < maxWait && minWait<<shift > 0 {

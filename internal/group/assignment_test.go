@@ -14,7 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
-// silentMember is a member whose brokers may not answer where partitions begin.
+// silentMember is a member whose brokers may not answer offset requests.
 type silentMember struct {
 	*grouptest.Member
 
@@ -28,7 +28,7 @@ func (m *silentMember) Survey(ctx context.Context, topics []string) ([]group.Par
 	return m.Member.Survey(ctx, topics)
 }
 
-func TestAPartitionThatWaitsForKafkaIsNotForgottenAtARebalance(t *testing.T) {
+func TestAssignment_KeepsPendingPartitionAcrossRebalance(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := grouptest.New()
 		k.Create("t", 2, false)
@@ -42,18 +42,18 @@ func TestAPartitionThatWaitsForKafkaIsNotForgottenAtARebalance(t *testing.T) {
 		feeds := map[int32]group.Feed{}
 		var shown error
 		a := group.NewAssignment(m, group.Work[int32]{
-			Begin: func(_ context.Context, found []*group.Partition, _ []group.Partition) (places []rdkafka.Place, numbers []int32, err error) {
+			Begin: func(_ context.Context, found []*group.Partition, _ []group.Partition) (positions []rdkafka.Place, numbers []int32, err error) {
 				for _, f := range found {
-					places, numbers = append(places, rdkafka.Place{Topic: f.Topic, Partition: f.Number}), append(numbers, f.Number)
+					positions, numbers = append(positions, rdkafka.Place{Topic: f.Topic, Partition: f.Number}), append(numbers, f.Number)
 				}
-				return places, numbers, nil
+				return positions, numbers, nil
 			},
 			Open: func(p int32, feed group.Feed) { feeds[p] = feed },
-			Done: func(partitions []int32) (places []rdkafka.Place) {
+			Done: func(partitions []int32) (positions []rdkafka.Place) {
 				for _, p := range partitions {
-					places = append(places, rdkafka.Place{Topic: "t", Partition: p})
+					positions = append(positions, rdkafka.Place{Topic: "t", Partition: p})
 				}
-				return places
+				return positions
 			},
 			Stop:    func(int32) bool { return false },
 			Drop:    func(p int32) { feeds[p].Close() },

@@ -5,27 +5,28 @@ import (
 	"strings"
 )
 
-// noteVersion is the first word of a note. Other versions of the program read notes, so a new format needs a new word.
-const noteVersion = "1"
+// metadataVersion is the first word of the commit metadata. Other releases read the metadata, so a
+// new format needs a new version.
+const metadataVersion = "1"
 
-// Note returns the text that is committed beside an offset: the id of the partition's topic, and numbers whose meaning the
-// caller knows.
+// Note formats the metadata that is committed with an offset: the topic ID, followed by numbers
+// that the caller defines.
 func Note(id string, numbers ...int64) string {
 	if id == "" {
 		id = "-"
 	}
-	words := []string{noteVersion, id}
+	words := []string{metadataVersion, id}
 	for _, n := range numbers {
 		words = append(words, strconv.FormatInt(n, 10))
 	}
 	return strings.Join(words, " ")
 }
 
-// ParseNote parses a text that Note has returned for as many numbers. It returns false for any other text: other tools that commit
-// offsets for the group write their own, or none.
+// ParseNote parses metadata that Note formatted with the same count of numbers. It returns false
+// for anything else, such as the metadata of other tools that commit offsets for the group.
 func ParseNote(text string, numbers ...*int64) (id string, ok bool) {
 	words := strings.Fields(text)
-	if len(words) != 2+len(numbers) || words[0] != noteVersion {
+	if len(words) != 2+len(numbers) || words[0] != metadataVersion {
 		return "", false
 	}
 	parsed := make([]int64, len(numbers))
@@ -44,14 +45,14 @@ func ParseNote(text string, numbers ...*int64) (id string, ok bool) {
 	return words[1], true
 }
 
-// Recreated reports whether a topic was deleted and created again while its id changed from was to is. Brokers before 2.8 have no
-// ids, only "".
+// Recreated reports whether a change of topic ID from was to is shows that the topic was recreated.
+// Brokers before 2.8 have no topic IDs and report "".
 func Recreated(was, is string) bool { return was != is && was != "" && is != "" }
 
-// idOf returns the id in a note with any numbers, or "" if there is none.
-func idOf(note string) string {
-	words := strings.Fields(note)
-	if len(words) < 2 || words[0] != noteVersion || words[1] == "-" {
+// idOf returns the topic ID in commit metadata, or "" if there is none.
+func idOf(metadata string) string {
+	words := strings.Fields(metadata)
+	if len(words) < 2 || words[0] != metadataVersion || words[1] == "-" {
 		return ""
 	}
 	return words[1]

@@ -7,10 +7,10 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// Decoder reads the headers of records into messages. Messages with the same text in a header share one string.
+// Decoder decodes record headers into messages. It interns header strings.
 type Decoder struct {
 	strings map[string]string
-	// The values of the last message, which the next one mostly has as well.
+	// The previous message's values, which the next message usually repeats.
 	pipeline, table, pos string
 }
 
@@ -24,14 +24,14 @@ const (
 	hasAll = 1<<iota - 1
 )
 
-// ErrForeign is the error for a record of another program.
+// ErrForeign is the error for a record written by another program.
 var ErrForeign = errors.New("the record is not a kafkasync message: it has none of the headers op, pipeline, table, seq and ts")
 
-// Read sets the fields of m that belong to headers, and calls other for the headers that have no field. After an error, m holds what could
-// be read.
+// Read sets the fields of m from headers, and calls other for each header that has no field. After
+// an error, m holds what could be decoded.
 func (d *Decoder) Read(m *kafkasync.Message, headers []Header, other func(name string, value []byte)) error {
 	found := 0
-	var wrong error
+	var errs error
 	for i := range headers {
 		h, is := &headers[i], 0
 		var err error
@@ -57,7 +57,7 @@ func (d *Decoder) Read(m *kafkasync.Message, headers []Header, other func(name s
 		case "for":
 			m.For = d.intern(h.Value)
 		case "pos":
-			if string(h.Value) != d.pos { // all messages of a transaction have the same
+			if string(h.Value) != d.pos { // constant within a transaction
 				d.pos = string(h.Value)
 			}
 			m.Pos = d.pos
@@ -68,7 +68,7 @@ func (d *Decoder) Read(m *kafkasync.Message, headers []Header, other func(name s
 			err = fmt.Errorf("the record has the header %s twice", h.Name)
 		}
 		if err != nil {
-			wrong = errors.Join(wrong, err)
+			errs = errors.Join(errs, err)
 		}
 		found |= is
 	}
@@ -76,12 +76,12 @@ func (d *Decoder) Read(m *kafkasync.Message, headers []Header, other func(name s
 		return ErrForeign
 	}
 	if found != hasAll {
-		wrong = errors.Join(errors.New("the record is not a kafkasync message: it lacks one of the headers op, pipeline, table, seq and ts"), wrong)
+		errs = errors.Join(errors.New("the record is not a kafkasync message: it lacks one of the headers op, pipeline, table, seq and ts"), errs)
 	}
-	return wrong
+	return errs
 }
 
-// reuse returns b as a string. It saves the lookup of intern if b equals the last value, as it mostly does.
+// reuse returns b as a string. It skips intern in the common case that b equals the last value.
 func (d *Decoder) reuse(last *string, b []byte) string {
 	if string(b) != *last {
 		*last = d.intern(b)
@@ -90,9 +90,10 @@ func (d *Decoder) reuse(last *string, b []byte) string {
 }
 
 const (
-	// maxStrings is how many strings a decoder interns. There are few names, unless other programs write to the topic.
+	// maxStrings is how many strings a decoder interns. There are few names, unless other programs
+	// write to the topic.
 	maxStrings = 1000
-	// maxInterned is the length up to which a string is interned: those that recur are short.
+	// maxInterned is the maximum length of an interned string. Recurring strings are short.
 	maxInterned = 256
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-func TestWhatADecoderKeepsIsBounded(t *testing.T) {
+func TestDecoder_BoundsInternedStrings(t *testing.T) {
 	var d Decoder
 	for i := range 3 * maxStrings {
 		table, long := fmt.Sprint(i), strings.Repeat("x", 1000)
@@ -43,7 +43,7 @@ func TestWhatADecoderKeepsIsBounded(t *testing.T) {
 }
 
 // A header that the decoder does not know would be in Extra, and its field empty.
-func TestEveryHeaderOfAMessageIsReadIntoItsField(t *testing.T) {
+func TestDecoder_ReadsEveryHeaderIntoItsField(t *testing.T) {
 	want := kafkasync.Message{
 		Op: kafkasync.Updated, Pipeline: "shop", Table: "public.products", Seq: 7, Committed: time.UnixMilli(1).UTC(), Pos: "0/1",
 		Delay: time.Minute, Sweep: 5, For: "indexer", Xid: 1 << 31,

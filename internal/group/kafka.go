@@ -15,17 +15,17 @@ import (
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
-// Settings are the properties of librdkafka for a member. Of the same property in several fields, the one in the last field wins.
+// Settings are a member's librdkafka properties. Fixed overrides User, which overrides Defaults.
 type Settings struct {
 	Defaults map[string]string
-	User     map[string]string // from the user's configuration; it may also have properties that only a producer needs
+	User     map[string]string // from the user's config; may include producer properties
 	Fixed    map[string]string // those that the caller relies on
 
-	Token rdkafka.TokenFunc // nil: the properties have the login
+	Token rdkafka.TokenFunc // nil if the credentials are in the properties
 }
 
-// The limits of what one fetch brings of a partition, in bytes on the wire. With less, librdkafka asks the broker for every few
-// records; more makes nothing faster.
+// Bounds on the bytes fetched per partition and request. Smaller fetches cost a request for every
+// few records, and larger ones are no faster.
 const (
 	LeastFetch = 16 << 10
 	MaxFetch   = 256 << 10
@@ -35,18 +35,23 @@ const (
 func (s Settings) properties(brokers []string, group string) map[string]string {
 	m := rdkafka.Defaults("kafkasync")
 	maps.Copy(m, map[string]string{
-		"socket.timeout.ms":      "10000", // then a connection that does not answer is opened again, and a commit that waits for it ends
-		"fetch.queue.backoff.ms": "20",    // how long a partition with enough fetched ahead is left out of fetches; the default is a second
-		// How soon a new partition is noticed. The interval must be much longer than brokers take to answer. Before the leader of a group
-		// divides the partitions, it asks for the topics. If the answer to a refresh comes first, librdkafka ignores the leader's answer and
-		// joins again: with refreshes that follow each other closely, no member ever gets a partition.
+		// Reconnect a silent connection after this long, which also ends a commit waiting on it.
+		"socket.timeout.ms": "10000",
+		// How long a partition with a full queue is left out of fetches. The default is a second.
+		"fetch.queue.backoff.ms": "20",
+		// How soon a new partition is noticed. The interval must be much longer than the brokers'
+		// response time. The group leader requests metadata before it assigns partitions, and if
+		// the response to a periodic refresh arrives first, librdkafka ignores the leader's
+		// response and rejoins. With frequent refreshes, no member would ever get a partition.
 		"topic.metadata.refresh.interval.ms": "10000",
-		// The messages of kafkasync are in no transaction, and must not wait for open transactions of other producers.
+		// kafkasync's messages are not transactional, and must not wait for other producers' open
+		// transactions.
 		"isolation.level": "read_uncommitted",
 	})
 	maps.Copy(m, s.Defaults)
 	maps.Copy(m, s.User)
-	delete(m, "group.instance.id") // without it, the partitions of a member that ends move to the others at once
+	// Without static membership, an exiting member's partitions are reassigned immediately.
+	delete(m, "group.instance.id")
 	delete(m, "message.max.bytes") // for producers; librdkafka refuses one above fetch.max.bytes
 	maps.Copy(m, map[string]string{
 		"bootstrap.servers":             strings.Join(brokers, ","),
@@ -55,7 +60,7 @@ func (s Settings) properties(brokers []string, group string) map[string]string {
 		"allow.auto.create.topics":      "false",
 		"enable.auto.commit":            "false",
 		"enable.auto.offset.store":      "false",
-		"auto.offset.reset":             "error", // the member decides where to go on
+		"auto.offset.reset":             "error", // the member chooses where to resume
 		"enable.partition.eof":          "true",  // see rdkafka.Records.End
 	})
 	maps.Copy(m, s.Fixed)
@@ -68,7 +73,7 @@ func (s Settings) properties(brokers []string, group string) map[string]string {
 	return m
 }
 
-// Kafka is the Member of a group of Kafka.
+// Kafka implements Client with librdkafka.
 type Kafka struct {
 	*rdkafka.Consumer
 	*rdkafka.Offsets
@@ -83,7 +88,8 @@ type Kafka struct {
 	backoff    time.Duration // fetch.queue.backoff.ms during a backlog
 }
 
-// Join opens a membership for about size partitions. It does not wait for a broker. The membership closes admin, also if Join fails.
+// Join creates a group member sized for about size partitions. It does not wait for a broker. It
+// takes ownership of admin, and closes it on failure.
 func Join(admin *rdkafka.Admin, brokers []string, group string, size int, s Settings, log *slog.Logger) (*Kafka, error) {
 	properties := s.properties(brokers, group)
 	consumer, err := rdkafka.NewConsumer(properties)
@@ -122,7 +128,7 @@ func (k *Kafka) Poll(limit time.Duration) (event any, err error) {
 		return e, nil
 	case ck.LogEvent:
 		k.log.Debug("librdkafka log message", "text", e.Message)
-		return nil, nil //nolint:nilnil // there was nothing to tell
+		return nil, nil //nolint:nilnil // no event
 	case rdkafka.Assigned, rdkafka.Revoked, rdkafka.Committed:
 		return e, nil
 	default:
@@ -136,8 +142,9 @@ func (k *Kafka) WaitLonger() { k.pace.remoteUntil = time.Now().Add(remoteFor) }
 // Size implements Events.
 func (k *Kafka) Size() int { return k.size }
 
-// Unclaimed implements Claims. It opens a client for the call: the call is rare, and is made when the member's own client is in doubt.
-func (k *Kafka) Unclaimed(ctx context.Context, places []rdkafka.Place) ([]rdkafka.Place, error) {
+// Unclaimed implements Claims. It opens a new client, because calls are rare and are made when the
+// member's own client may be broken.
+func (k *Kafka) Unclaimed(ctx context.Context, positions []rdkafka.Place) ([]rdkafka.Place, error) {
 	admin, err := rdkafka.NewGroupAdmin(k.properties, k.token)
 	if err != nil {
 		return nil, err
@@ -151,7 +158,7 @@ func (k *Kafka) Unclaimed(ctx context.Context, places []rdkafka.Place) ([]rdkafk
 		return nil, nil
 	}
 	self := k.MemberID()
-	return slices.DeleteFunc(slices.Clone(places), func(p rdkafka.Place) bool {
+	return slices.DeleteFunc(slices.Clone(positions), func(p rdkafka.Place) bool {
 		owner, assigned := described.Owners[p.Key()]
 		return assigned && owner != self
 	}), nil
@@ -169,8 +176,8 @@ func (k *Kafka) Close() {
 }
 
 // Assign implements Holder.
-func (k *Kafka) Assign(places []rdkafka.Place) ([]Feed, error) {
-	partitions, err := k.Consumer.Assign(places)
+func (k *Kafka) Assign(positions []rdkafka.Place) ([]Feed, error) {
+	partitions, err := k.Consumer.Assign(positions)
 	if err != nil {
 		return nil, err
 	}
@@ -181,12 +188,12 @@ func (k *Kafka) Assign(places []rdkafka.Place) ([]Feed, error) {
 	return feeds, nil
 }
 
-// kafkaFeed is the Feed for Kafka.
+// kafkaFeed implements Feed with librdkafka.
 type kafkaFeed struct {
 	*rdkafka.Partition
 
 	pace   *pace
-	record Record // the current one; a field, so that its headers are allocated only once
+	record Record // reused, so that its headers are allocated only once
 }
 
 // Take implements Feed.

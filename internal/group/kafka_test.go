@@ -16,8 +16,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
-// A user sets some properties for producers too, or for a shorter session. librdkafka refuses them beside those of a member.
-func TestAMemberStartsWithPropertiesThatSuitAProducer(t *testing.T) {
+// Users may set producer properties, or a shorter poll interval, which librdkafka would reject
+// together with a member's own.
+func TestJoin_AcceptsProducerProperties(t *testing.T) {
 	for name, value := range map[string]string{"message.max.bytes": "20000000", "max.poll.interval.ms": "6000"} {
 		t.Run(name, func(t *testing.T) {
 			brokers := []string{"127.0.0.1:1"}
@@ -36,8 +37,9 @@ func TestAMemberStartsWithPropertiesThatSuitAProducer(t *testing.T) {
 	}
 }
 
-// librdkafka aborts the process if an admin request times out while the coordinator is looked up (confluentinc/librdkafka#4605).
-func TestUnclaimedTimesOutWithoutAborting(t *testing.T) {
+// librdkafka aborts the process if an admin request times out while the coordinator is looked up
+// (confluentinc/librdkafka#4605).
+func TestUnclaimed_TimesOutWithoutAborting(t *testing.T) {
 	cluster, err := kfake.NewCluster(kfake.NumBrokers(3), kfake.SeedTopics(1, "products"))
 	if err != nil {
 		t.Fatal(err)
@@ -61,14 +63,14 @@ func TestUnclaimedTimesOutWithoutAborting(t *testing.T) {
 	}
 	defer m.Close()
 	hurry := devfake.Delay(cluster, 20*time.Millisecond, kmsg.FindCoordinator, kmsg.ConsumerGroupDescribe, kmsg.DescribeGroups)
-	places := []rdkafka.Place{{Topic: "products"}, {Topic: "orders"}}
+	positions := []rdkafka.Place{{Topic: "products"}, {Topic: "orders"}}
 	for timeout := time.Millisecond; timeout < 100*time.Millisecond; timeout += timeout / 2 { // the deadline passes in every phase
 		ctx, cancel := context.WithTimeout(t.Context(), timeout)
-		_, _ = m.Unclaimed(ctx, places)
+		_, _ = m.Unclaimed(ctx, positions)
 		cancel()
 	}
 	hurry()
-	if got, err := m.Unclaimed(t.Context(), places); err != nil || !slices.Equal(got, places[1:]) {
+	if got, err := m.Unclaimed(t.Context(), positions); err != nil || !slices.Equal(got, positions[1:]) {
 		t.Errorf("got %v, %v, want only the partition that the other member does not have", got, err)
 	}
 }

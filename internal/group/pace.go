@@ -6,36 +6,41 @@ import (
 )
 
 const (
-	// idleWait keeps delay messages within a second of being due when a bulk change ends a quiet time.
+	// idleWait keeps delay messages within a second of their due time when a bulk change follows an
+	// idle period.
 	idleWait = 500 * time.Millisecond
-	// idleBackoff is how often librdkafka checks the full queues of an idle member, such as a delayer whose messages are not due.
+	// idleBackoff is how often librdkafka checks the full queues of an idle member, such as a
+	// delayer whose messages are not due.
 	idleBackoff = 200 * time.Millisecond
-	// quietAfter is how long a member must have taken little to count as idle.
+	// quietAfter is how long a member must read little before it counts as idle.
 	quietAfter = 2 * time.Second
-	// recordWeight is what a record counts beside its value. With it, the least that is fetched ahead of a partition, 50 records or
-	// LeastFetch bytes of values, weighs LeastFetch.
+	// recordWeight is added to each record's value size, so that the smallest prefetch, either 50
+	// records or LeastFetch bytes of values, weighs at least LeastFetch.
 	recordWeight = LeastFetch/50 + 1
 
-	// Kafka 3.6 and 3.7 give a read from tiered storage only as long as the fetch waits, and then answer with nothing.
+	// Kafka 3.6 and 3.7 limit a tiered storage read to the fetch wait, and then return no records.
 	remoteWait = 2 * time.Second
 	remoteFor  = 10 * time.Minute
 )
 
-// pace chooses how long a broker may hold a fetch that finds no records (fetch.wait.max.ms). New records end the wait at once.
+// pace chooses how long a broker may hold an empty fetch (fetch.wait.max.ms). New records end the
+// wait immediately.
 //
-// A backlog needs a short wait. librdkafka has one fetch at a time under way to a broker, and leaves out the partitions that have enough
-// fetched ahead. While the broker holds it, those get nothing more. An idle member needs a long wait: each fetch costs CPU time, and each
-// fetch and each answer lists all partitions, which makes megabytes a second for a thousand of them.
+// A backlog needs a short wait. librdkafka has one fetch in flight per broker and omits partitions
+// whose queues are full, so those get nothing more while the broker holds the fetch. An idle member
+// needs a long wait: every fetch costs CPU, and every request and response lists all partitions,
+// which adds up to megabytes per second for a thousand partitions.
 type pace struct {
 	busy, idle time.Duration
-	taken      atomic.Int64 // the weight of the records that were taken since began; the feeds add to it
+	taken      atomic.Int64 // weight of the records taken since began; the feeds add to it
 
-	wait        time.Duration // the present one
+	wait        time.Duration // the current wait
 	began       time.Time
-	remoteUntil time.Time // until when records may have to come from tiered storage
+	remoteUntil time.Time // until then, records may come from tiered storage
 }
 
-// newPace returns the pace of a member that begins with the wait busy. If the user has chosen that, it stays also while the member is idle.
+// newPace returns a pace that starts with the wait busy. If the user configured that wait (chosen),
+// it also applies while the member is idle.
 func newPace(busy time.Duration, chosen bool) *pace {
 	p := &pace{busy: busy, idle: busy, wait: busy, began: time.Now()}
 	if !chosen {
@@ -44,7 +49,7 @@ func newPace(busy time.Duration, chosen bool) *pace {
 	return p
 }
 
-// next returns the wait for the next fetches, and whether it is another one than before.
+// next returns the wait for the next fetches, and whether it has changed.
 func (p *pace) next(now time.Time) (wait time.Duration, changed bool) {
 	switch {
 	case now.Before(p.remoteUntil):
@@ -61,5 +66,5 @@ func (p *pace) next(now time.Time) (wait time.Duration, changed bool) {
 	return wait, changed
 }
 
-// isIdle reports whether the present wait is the longer one of an idle member.
+// isIdle reports whether the longer wait of an idle member is in effect.
 func (p *pace) isIdle() bool { return p.wait == p.idle && p.idle != p.busy }

@@ -7,20 +7,21 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// Rows finds the newest message about a row in a list of messages, since the last Forget. In each step, Find is called with the next
-// message, and then Put if the message is the newest one about its row. A tombstone is about no row.
+// Rows indexes a list of messages by row, to find a row's newest message since the last Forget. For
+// each message, call Find, and then Put if the message is the newest for its row. Tombstones never
+// match.
 type Rows struct {
-	Hash func(*kafkasync.Message) uint64 // of a row; another one only in tests
+	Hash func(*kafkasync.Message) uint64 // hashes a row; tests replace it
 
 	newest map[uint64]int // from a row's hash to the index of its newest message
 	last   uint64         // hash of the last message that Find was called with
-	end    int            // index after the last message of Put
-	from   int            // messages before this index are not found any more
+	end    int            // index after the message of the last Put
+	from   int            // Find ignores messages before this index
 }
 
 // NewRows returns a Rows for an empty list.
 func NewRows() Rows {
-	const spread = 0x9e3779b97f4a7c15 // so that equal parts in different places do not cancel out
+	const spread = 0x9e3779b97f4a7c15 // so that equal values in different fields do not cancel out
 	seed := maphash.MakeSeed()
 	return Rows{newest: map[uint64]int{}, Hash: func(m *kafkasync.Message) uint64 {
 		h := maphash.Bytes(seed, m.Key)
@@ -39,8 +40,8 @@ func (r *Rows) Reset() {
 // Forget makes Find ignore all messages so far, such as those before a truncate.
 func (r *Rows) Forget() { r.from = r.end }
 
-// Find returns the index of the newest message about the row of m. It tells two rows with the same hash apart, but may then miss
-// a message.
+// Find returns the index of the newest message for m's row. On a hash collision it may miss a
+// message, but never returns another row's.
 func (r *Rows) Find(messages []kafkasync.Message, m *kafkasync.Message) (int, bool) {
 	r.last = r.Hash(m)
 	at, ok := r.newest[r.last]

@@ -1,5 +1,5 @@
-// Package broker declares the Kafka interface that package consumer uses. Package consumer implements it with Kafka, and tests
-// implement it in memory, so that they run the same consumer.
+// Package broker declares the Kafka interface that package consumer uses. Package consumer
+// implements it with Kafka, and tests implement it in memory, so that they run the same consumer.
 package broker
 
 import (
@@ -11,7 +11,7 @@ import (
 
 // Broker opens memberships and senders.
 type Broker interface {
-	// Join opens a membership for the consumer's topics, and returns those of them that are not there yet.
+	// Join joins the group for the consumer's topics, and returns the topics that do not exist yet.
 	Join(ctx context.Context) (joined group.Client, missing []string, err error)
 	// OpenSender returns a Sender that writes to a topic. The topic must exist.
 	OpenSender(ctx context.Context, topic string) (Sender, error)
@@ -19,7 +19,8 @@ type Broker interface {
 
 // Sender writes to one topic. Any goroutine may call Send; after Close it returns an error.
 type Sender interface {
-	// Send returns nil once all letters are acknowledged. After an error some of them may be in the topic.
+	// Send returns nil once all letters are acknowledged. After an error some of them may be in the
+	// topic.
 	Send(ctx context.Context, letters []Letter) error
 	Close()
 }

@@ -10,15 +10,15 @@ import (
 // Feed is the group.Feed of a Member.
 type Feed struct {
 	// A test may set these while Member.Change runs.
-	Offset  int64 // after the last record taken
-	Stuck   bool  // nothing is fetched for it any more
-	Refusal error // what the broker answers instead of records
+	Offset  int64 // offset after the last record taken
+	Stuck   bool  // fetching has stalled
+	Refusal error // the broker's fetch error
 
-	x      *Member
-	at     rdkafka.PartitionKey
-	ended  bool // it has returned an error and returns no records any more
-	closed bool
-	told   bool // librdkafka has reported the refusal, if it does that only once
+	x        *Member
+	at       rdkafka.PartitionKey
+	ended    bool // has returned a final error
+	closed   bool
+	reported bool // a one-time Refusal has been reported
 }
 
 // Close implements group.Feed.
@@ -43,21 +43,21 @@ func (f *Feed) Take(buffer *rdkafka.Records, maxRecords, size int, each func(*gr
 	return f.x.pass("Take, after")
 }
 
-// read returns the next records that fit, in the memory of buffer, and moves on behind them.
+// read copies the next records that fit into buffer, and advances past them.
 func (f *Feed) read(buffer *rdkafka.Records, maxRecords, size int) ([]group.Record, error) {
 	k := f.x.k
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	f.x.beat()
+	f.x.heartbeat()
 	t := k.topics[f.at.Topic]
 	switch {
 	case f.closed:
-		k.wrong = append(k.wrong, "records were read from a partition after it was closed")
+		k.violations = append(k.violations, "records were read from a partition after it was closed")
 		return nil, nil
-	case f.ended, f.Stuck, f.told && f.Refusal != nil:
+	case f.ended, f.Stuck, f.reported && f.Refusal != nil:
 		return nil, nil
 	case f.Refusal != nil:
-		f.told = rdkafka.IsCode(f.Refusal, ck.ErrTopicAuthorizationFailed)
+		f.reported = rdkafka.IsCode(f.Refusal, ck.ErrTopicAuthorizationFailed)
 		return nil, f.Refusal
 	case t == nil:
 		return nil, ck.NewError(ck.ErrUnknownTopicOrPart, "", false)
@@ -84,7 +84,8 @@ func (f *Feed) read(buffer *rdkafka.Records, maxRecords, size int) ([]group.Reco
 	return f.x.copyInto(buffer, p.Records[first:first+int64(n)], size), nil
 }
 
-// copyInto returns records whose bytes lie in the memory of a buffer. What was there before is overwritten with garbage. k.mu is held.
+// copyInto returns copies of records that are backed by buffer's memory. It overwrites the previous
+// contents with garbage. k.mu is held.
 func (x *Member) copyInto(buffer *rdkafka.Records, records []Record, size int) []group.Record {
 	b := x.buffers[buffer]
 	for i := range b {

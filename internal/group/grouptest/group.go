@@ -8,25 +8,25 @@ import (
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
-// Group is a consumer group. It balances like cooperative-sticky: a partition that moves is first revoked, and assigned to another member
-// once it has been given back.
+// Group is a consumer group. It balances like cooperative-sticky: a partition that moves is first
+// revoked, and assigned to another member once it has been given back.
 type Group struct {
 	k          *Kafka
 	generation int
 	members    []*Member
 	owner      map[rdkafka.PartitionKey]*Member
 	revoking   map[rdkafka.PartitionKey]bool
-	elsewhere  map[rdkafka.PartitionKey]bool // those of a member that is not simulated: see TakeAway
+	external   map[rdkafka.PartitionKey]bool // owned by an external member: see TakeAway
 	committed  map[rdkafka.PartitionKey]rdkafka.Place
 }
 
-// Group returns the group of that name, which may be new.
+// Group returns the named group, creating it if necessary.
 func (k *Kafka) Group(name string) *Group {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.groups[name] == nil {
 		k.groups[name] = &Group{
-			k: k, owner: map[rdkafka.PartitionKey]*Member{}, revoking: map[rdkafka.PartitionKey]bool{}, elsewhere: map[rdkafka.PartitionKey]bool{},
+			k: k, owner: map[rdkafka.PartitionKey]*Member{}, revoking: map[rdkafka.PartitionKey]bool{}, external: map[rdkafka.PartitionKey]bool{},
 			committed: map[rdkafka.PartitionKey]rdkafka.Place{},
 		}
 	}
@@ -43,7 +43,7 @@ func (g *Group) Committed(topic string, partition int32) int64 {
 	return -1
 }
 
-// SetCommitted stores an offset with its note, as a member does that is not simulated.
+// SetCommitted stores an offset and its metadata, as an external member would.
 func (g *Group) SetCommitted(at rdkafka.Place) {
 	g.k.mu.Lock()
 	defer g.k.mu.Unlock()
@@ -73,12 +73,12 @@ func (g *Group) Owners() (counts []int) {
 	return counts
 }
 
-// TakeAway gives a partition to a member that is not simulated. If lost, that member has it already, as when the session of the present
-// owner has ended.
+// TakeAway reassigns a partition to an external member. If lost is true, that member already owns
+// it, as after the current owner's session timeout.
 func (g *Group) TakeAway(at rdkafka.PartitionKey, lost bool) {
 	g.k.mu.Lock()
 	defer g.k.mu.Unlock()
-	g.elsewhere[at] = true
+	g.external[at] = true
 	x := g.owner[at]
 	if x == nil || g.revoking[at] {
 		return
@@ -89,17 +89,17 @@ func (g *Group) TakeAway(at rdkafka.PartitionKey, lost bool) {
 	x.post(rdkafka.Revoked{Places: []rdkafka.Place{{Topic: at.Topic, Partition: at.Number}}, Lost: lost})
 }
 
-// GiveBack has the group assign a partition again that TakeAway has taken away, if its member has given it back.
+// GiveBack undoes TakeAway, provided that the previous owner has released the partition.
 func (g *Group) GiveBack(at rdkafka.PartitionKey) {
 	g.k.mu.Lock()
 	defer g.k.mu.Unlock()
 	if g.owner[at] == nil {
-		delete(g.elsewhere, at)
+		delete(g.external, at)
 		g.balance()
 	}
 }
 
-// Tell has all members get an event, such as an error of a broker.
+// Tell sends an event, such as a broker error, to all members.
 func (g *Group) Tell(event any) {
 	g.k.mu.Lock()
 	defer g.k.mu.Unlock()
@@ -132,18 +132,18 @@ func (g *Group) balance() {
 		if len(taken[x]) > 0 {
 			x.post(rdkafka.Revoked{Places: taken[x]})
 		}
-		x.post(rdkafka.Assigned{Places: given[x]}) // also without partitions, as Kafka does
+		x.post(rdkafka.Assigned{Places: given[x]}) // even if empty, as Kafka does
 	}
 }
 
-// target chooses a member for every partition: the present owner, if that is fair.
+// target chooses a member for every partition, keeping the current owner where balance allows.
 func (g *Group) target() map[rdkafka.PartitionKey]*Member {
 	target, counts := map[rdkafka.PartitionKey]*Member{}, map[*Member]int{}
 	var free []rdkafka.PartitionKey
 	for name, t := range g.k.topics {
 		for i := range t.Partitions {
 			p := rdkafka.KeyOf(name, int32(i))
-			if owner := g.owner[p]; g.elsewhere[p] {
+			if owner := g.owner[p]; g.external[p] {
 				continue
 			} else if owner != nil && slices.Contains(owner.topics, name) {
 				target[p] = owner

@@ -1,6 +1,6 @@
-// Package grouptest simulates Kafka in memory, as the members of consumer groups see it: topics, their records, and groups that divide
-// the partitions among their members. It works in the virtual time of testing/synctest. The tests of package delayer check that it
-// behaves like Kafka.
+// Package grouptest simulates Kafka in memory, as the members of consumer groups see it: topics,
+// their records, and groups that divide the partitions among their members. It works in the virtual
+// time of testing/synctest. The tests of package delayer check that it behaves like Kafka.
 package grouptest
 
 import (
@@ -17,17 +17,17 @@ import (
 // Kafka holds topics and groups. It outlives the members of its groups.
 type Kafka struct {
 	Session time.Duration // how long a silent member stays in its group
-	Refresh time.Duration // how soon groups notice that a topic has come, gone or grown
-	Trip    time.Duration // of a request and its answer
-	AtOnce  int           // how many records one Take returns at most; 0: as many as fit
+	Refresh time.Duration // how soon groups notice a created, deleted or grown topic
+	Trip    time.Duration // round-trip time of a request
+	AtOnce  int           // maximum records per Take; 0 means no limit
 
-	mu     sync.Mutex
-	skew   time.Duration // how far the brokers' clock is ahead of the true time
-	topics map[string]*Topic
-	groups map[string]*Group
-	waking []*Member // that have called WakeOnRecords
-	serial int
-	wrong  []string
+	mu         sync.Mutex
+	skew       time.Duration // how far the brokers' clock is ahead of the true time
+	topics     map[string]*Topic
+	groups     map[string]*Group
+	waking     []*Member // members that have called WakeOnRecords
+	serial     int
+	violations []string
 }
 
 // Topic is a topic. The brokers set the timestamps of its records, unless CreateTime is true.
@@ -118,7 +118,8 @@ func (k *Kafka) changed() {
 	})
 }
 
-// Append writes a record, and returns it as it is stored. It returns false if there is no such partition.
+// Append writes a record, and returns it as it is stored. It returns false if there is no such
+// partition.
 func (k *Kafka) Append(topic string, partition int, r Record) (Record, bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -148,7 +149,7 @@ func (k *Kafka) partition(topic string, number int) *Partition {
 	return nil
 }
 
-// Purge deletes a partition's records before an offset that it has, as a topic's retention does.
+// Purge deletes a partition's records before an existing offset, as retention does.
 func (k *Kafka) Purge(topic string, partition int32, before int64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -159,7 +160,7 @@ func (k *Kafka) Purge(topic string, partition int32, before int64) {
 	}
 }
 
-// Cut takes the last records from a partition, as an unclean leader election does.
+// Cut truncates a partition's log, as an unclean leader election does.
 func (k *Kafka) Cut(topic string, partition int32, end int64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -168,14 +169,14 @@ func (k *Kafka) Cut(topic string, partition int32, end int64) {
 	k.wakeReaders(topic)
 }
 
-// Unlead takes the leader from a partition, as when the only broker dies that has it.
+// Unlead makes a partition leaderless, as when its only replica's broker dies.
 func (k *Kafka) Unlead(topic string, partition int32) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.topics[topic].Partitions[partition].Led = make(chan struct{})
 }
 
-// Lead gives a partition its leader back.
+// Lead restores a partition's leader.
 func (k *Kafka) Lead(topic string, partition int32) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -199,16 +200,16 @@ func (k *Kafka) Log(topic string, partition int32) []Record {
 	return slices.Clone(k.topics[topic].Partitions[partition].Records)
 }
 
-// Look calls do with all topics, which do may read, but not change or keep. Nothing happens meanwhile.
+// Look calls do with all topics while the simulation is locked. do must not modify or retain them.
 func (k *Kafka) Look(do func(topics map[string]*Topic)) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	do(k.topics)
 }
 
-// Wrong returns what the members have done that Kafka's client forbids.
+// Wrong returns the members' violations of the Kafka client's API contract.
 func (k *Kafka) Wrong() []string {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return slices.Clone(k.wrong)
+	return slices.Clone(k.violations)
 }

@@ -18,7 +18,7 @@ type Member struct {
 	pass  func(point string) error
 	size  int
 
-	// What librdkafka was seen to do after outages. A test may set these while Change runs.
+	// Failures seen in librdkafka after outages. A test may set these inside Change.
 	Ignored bool // its commits are never answered
 	Deaf    bool // its client has lost all brokers
 	Events  []any
@@ -37,8 +37,9 @@ type Member struct {
 	maxHeld int                         // the largest sum so far
 }
 
-// Join opens a membership for about size partitions. Each of its calls to Kafka calls pass before and after it takes effect, with the name of
-// the call, such as "Poll, before", and fails with the error of pass.
+// Join returns a member sized for about size partitions. Each of its Kafka calls invokes pass
+// before and after taking effect, with a name such as "Poll, before", and fails if pass returns an
+// error.
 func (g *Group) Join(size int, pass func(point string) error) *Member {
 	x := &Member{
 		k: g.k, group: g, pass: pass, size: size,
@@ -48,15 +49,15 @@ func (g *Group) Join(size int, pass func(point string) error) *Member {
 	return x
 }
 
-// Change calls do while nothing else happens.
+// Change calls do while the simulation is locked.
 func (x *Member) Change(do func()) {
 	x.k.mu.Lock()
 	defer x.k.mu.Unlock()
 	do()
-	x.ring()
+	x.notify()
 }
 
-// MaxHeld returns how many bytes of records the member has held at most.
+// MaxHeld returns the peak number of record bytes that the member has held.
 func (x *Member) MaxHeld() int {
 	x.k.mu.Lock()
 	defer x.k.mu.Unlock()
@@ -72,7 +73,7 @@ func (x *Member) Close() {
 	defer x.k.mu.Unlock()
 	for _, p := range sorted(x.Feeds) {
 		if !x.Feeds[p].closed {
-			x.k.wrong = append(x.k.wrong, fmt.Sprintf("the member left the group without closing partition %d of %s", p.Number, p.Topic))
+			x.k.violations = append(x.k.violations, fmt.Sprintf("the member left the group without closing partition %d of %s", p.Number, p.Topic))
 		}
 	}
 	x.alive.Stop()
@@ -104,23 +105,23 @@ func (x *Member) expire() {
 	x.leave()
 }
 
-// beat is a heartbeat.
-func (x *Member) beat() { x.alive.Reset(x.k.Session) }
+// heartbeat renews the session.
+func (x *Member) heartbeat() { x.alive.Reset(x.k.Session) }
 
 // post queues an event. k.mu is held.
 func (x *Member) post(event any) {
 	x.Events = append(x.Events, event)
-	x.ring()
+	x.notify()
 }
 
-func (x *Member) ring() {
+func (x *Member) notify() {
 	select {
 	case x.signal <- struct{}{}:
 	default:
 	}
 }
 
-// call does what a call to Kafka does, between two calls of pass.
+// call runs do under the lock, between two calls of pass.
 func (x *Member) call(name string, do func()) error {
 	if err := x.pass(name + ", before"); err != nil {
 		return err
@@ -134,13 +135,13 @@ func (x *Member) call(name string, do func()) error {
 // Subscribe implements group.Events.
 func (x *Member) Subscribe(topics []string) error {
 	return x.call("Subscribe", func() {
-		x.beat()
+		x.heartbeat()
 		x.topics = slices.Clone(topics)
 		x.enter()
 	})
 }
 
-// enter makes x a member. If it is one already, the group balances itself again. k.mu is held.
+// enter adds x to the group if necessary, and rebalances. k.mu is held.
 func (x *Member) enter() {
 	if !x.in {
 		x.in = true
@@ -156,23 +157,24 @@ func (x *Member) Poll(limit time.Duration) (event any, err error) {
 	}
 	timer := time.NewTimer(limit)
 	defer timer.Stop()
-	x.Change(x.hear)
+	x.Change(x.noticeExpulsion)
 	event = x.await(timer.C)
 	if err := x.pass("Poll, after"); err != nil {
 		return nil, err
 	}
-	x.Change(x.beat)
+	x.Change(x.heartbeat)
 	return event, nil
 }
 
-// hear tells a member that it was expelled, by events for its lost partitions. k.mu is held.
-func (x *Member) hear() {
-	x.beat()
+// noticeExpulsion queues the lost-partition event for a member that was expelled. k.mu is held.
+func (x *Member) noticeExpulsion() {
+	x.heartbeat()
 	if !x.expelled {
 		return
 	}
 	x.expelled = false
-	// A Revoked event that was queued before stays, although the member has lost that partition too.
+	// A Revoked event that was queued before stays, although the member has lost that partition
+	// too.
 	asked := map[rdkafka.PartitionKey]bool{}
 	x.Events = slices.DeleteFunc(x.Events, func(e any) bool {
 		if r, ok := e.(rdkafka.Revoked); ok {
@@ -218,12 +220,12 @@ func (x *Member) await(limit <-chan time.Time) any {
 func (x *Member) Wake() { x.Change(func() { x.woken = true }) }
 
 // Assign implements group.Holder.
-func (x *Member) Assign(places []rdkafka.Place) (feeds []group.Feed, err error) {
+func (x *Member) Assign(positions []rdkafka.Place) (feeds []group.Feed, err error) {
 	err = x.call("Assign", func() {
-		x.beat()
-		for _, p := range places {
+		x.heartbeat()
+		for _, p := range positions {
 			if x.Feeds[p.Key()] != nil {
-				x.k.wrong = append(x.k.wrong, fmt.Sprintf("partition %d of %s was assigned twice", p.Partition, p.Topic))
+				x.k.violations = append(x.k.violations, fmt.Sprintf("partition %d of %s was assigned twice", p.Partition, p.Topic))
 			}
 			f := &Feed{x: x, at: p.Key(), Offset: p.Offset}
 			x.Feeds[p.Key()] = f
@@ -240,14 +242,14 @@ func (x *Member) Assign(places []rdkafka.Place) (feeds []group.Feed, err error) 
 }
 
 // Unassign implements group.Holder. A member that was expelled joins again afterwards.
-func (x *Member) Unassign(places []rdkafka.Place) error {
+func (x *Member) Unassign(positions []rdkafka.Place) error {
 	return x.call("Unassign", func() {
-		x.beat()
+		x.heartbeat()
 		g, balance := x.group, false
-		for _, p := range places {
+		for _, p := range positions {
 			at := p.Key()
 			if f := x.Feeds[at]; f != nil && !f.closed {
-				x.k.wrong = append(x.k.wrong, fmt.Sprintf("partition %d of %s was unassigned without being closed", p.Partition, p.Topic))
+				x.k.violations = append(x.k.violations, fmt.Sprintf("partition %d of %s was unassigned without being closed", p.Partition, p.Topic))
 			}
 			delete(x.Feeds, at)
 			if g.owner[at] == x && g.revoking[at] {
@@ -266,25 +268,25 @@ func (x *Member) Unassign(places []rdkafka.Place) error {
 }
 
 // Commit implements group.Holder.
-func (x *Member) Commit(places []rdkafka.Place, wait bool) error {
-	places = slices.Clone(places)
+func (x *Member) Commit(positions []rdkafka.Place, wait bool) error {
+	positions = slices.Clone(positions)
 	generation := 0
 	if err := x.pass("Commit, before"); err != nil {
 		return err
 	}
 	x.Change(func() {
-		x.beat()
+		x.heartbeat()
 		generation = x.generation
 	})
 	if wait {
-		x.travel(nil)
-		if err := x.commit(places, generation); err != nil {
+		x.roundTrip(nil)
+		if err := x.commit(positions, generation); err != nil {
 			return err
 		}
 		return x.pass("Commit, after")
 	}
 	answer := func() {
-		err := x.commit(places, generation)
+		err := x.commit(positions, generation)
 		x.Change(func() {
 			if !x.Ignored {
 				x.post(rdkafka.Committed{Err: err})
@@ -299,28 +301,28 @@ func (x *Member) Commit(places []rdkafka.Place, wait bool) error {
 	return x.pass("Commit, after")
 }
 
-// commit is the coordinator's work on a commit.
-func (x *Member) commit(places []rdkafka.Place, generation int) error {
+// commit is the coordinator's side of a commit.
+func (x *Member) commit(positions []rdkafka.Place, generation int) error {
 	if err := x.pass("Committing, before"); err != nil {
 		return err
 	}
-	if err := x.store(places, generation); err != nil {
+	if err := x.store(positions, generation); err != nil {
 		return err
 	}
 	return x.pass("Committing, after")
 }
 
-func (x *Member) store(places []rdkafka.Place, generation int) error {
+func (x *Member) store(positions []rdkafka.Place, generation int) error {
 	g := x.group
 	x.k.mu.Lock()
 	defer x.k.mu.Unlock()
-	if !x.in || slices.ContainsFunc(places, func(p rdkafka.Place) bool { return g.elsewhere[p.Key()] && g.owner[p.Key()] != x }) {
+	if !x.in || slices.ContainsFunc(positions, func(p rdkafka.Place) bool { return g.external[p.Key()] && g.owner[p.Key()] != x }) {
 		return ck.NewError(ck.ErrUnknownMemberID, "", false)
 	}
 	if generation != g.generation {
 		return ck.NewError(ck.ErrIllegalGeneration, "", false)
 	}
-	for _, p := range places {
+	for _, p := range positions {
 		if x.k.topics[p.Topic] == nil {
 			return ck.NewError(ck.ErrUnknownTopicOrPart, "", false)
 		}

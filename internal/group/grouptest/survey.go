@@ -14,7 +14,7 @@ import (
 
 // Survey implements group.Offsets.
 func (x *Member) Survey(ctx context.Context, topics []string) (found []group.Partition, err error) {
-	if !x.travel(ctx.Done()) {
+	if !x.roundTrip(ctx.Done()) {
 		return nil, context.Cause(ctx)
 	}
 	deaf := false
@@ -45,7 +45,7 @@ func (x *Member) Survey(ctx context.Context, topics []string) (found []group.Par
 
 // At implements group.Offsets.
 func (x *Member) At(ctx context.Context, topic string, partition int32, t time.Time) (at int64, err error) {
-	if !x.travel(ctx.Done()) {
+	if !x.roundTrip(ctx.Done()) {
 		return 0, context.Cause(ctx)
 	}
 	led := true
@@ -83,10 +83,10 @@ func (x *Member) Fetched(topic string, partition int32) int64 {
 func (x *Member) WaitLonger() {}
 
 // Unclaimed implements group.Claims.
-func (x *Member) Unclaimed(_ context.Context, places []rdkafka.Place) (left []rdkafka.Place, err error) {
+func (x *Member) Unclaimed(_ context.Context, positions []rdkafka.Place) (left []rdkafka.Place, err error) {
 	x.k.mu.Lock()
 	defer x.k.mu.Unlock()
-	for _, p := range places {
+	for _, p := range positions {
 		if owner := x.group.owner[p.Key()]; owner == nil || owner == x {
 			left = append(left, p)
 		}
@@ -94,8 +94,8 @@ func (x *Member) Unclaimed(_ context.Context, places []rdkafka.Place) (left []rd
 	return left, nil
 }
 
-// travel waits for as long as a request and its answer take, or until done is closed. It reports whether they have arrived.
-func (x *Member) travel(done <-chan struct{}) bool {
+// roundTrip waits for one round trip. It returns false if done is closed first.
+func (x *Member) roundTrip(done <-chan struct{}) bool {
 	if x.k.Trip == 0 { // a timer would wait until synctest.Wait has returned
 		return true
 	}

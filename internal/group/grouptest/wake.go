@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// WakeOnRecords makes Poll return when a subscribed topic has new records, or has lost some. Without it a consumer polls every few
-// milliseconds, and an hour of virtual time takes seconds.
+// WakeOnRecords makes Poll return when records are added to or deleted from a subscribed topic.
+// Without it a consumer polls every few milliseconds, and an hour of virtual time takes seconds.
 func (x *Member) WakeOnRecords(time.Duration) error {
 	x.Change(func() { x.k.waking = append(x.k.waking, x) })
 	return nil
@@ -17,7 +17,7 @@ func (k *Kafka) wakeReaders(topic string) {
 	for _, x := range k.waking {
 		if x.in && slices.Contains(x.topics, topic) {
 			x.woken = true
-			x.ring()
+			x.notify()
 		}
 	}
 }
