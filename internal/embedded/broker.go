@@ -1,8 +1,10 @@
-// Package embedded runs the Kafka broker of `kafka: embedded`: franz-go's kfake, inside the process of a single node.
+// Package embedded runs the Kafka broker of `kafka: embedded`: franz-go's kfake, inside the process
+// of a single node.
 //
-// kfake is not a durable log, so Open empties its directory and gives the broker a new ID. When the ID changes, the store leader resends
-// all rows of every store. The broker listens on loopback with mutual TLS, because kfake panics on an unknown request before any
-// authentication, and a forged message could empty a store.
+// kfake is not a durable log, so Open empties its directory and gives the broker a new ID. When the
+// ID changes, the store leader resends all rows of every store. The broker listens on loopback with
+// mutual TLS, because kfake panics on an unknown request before any authentication, and a forged
+// message could empty a store.
 package embedded
 
 import (
@@ -30,7 +32,8 @@ import (
 const (
 	// segmentBytes is small because kfake frees disk space by whole segments.
 	segmentBytes = 4 << 20
-	// minFreeBytes keeps a node from starting on a full disk, where the broker's first write would end it again.
+	// minFreeBytes keeps a node from starting on a full disk, where the broker's first write would
+	// stop it again.
 	minFreeBytes = 32 << 20
 	// trimsPerRetention is how often messages are expired within one retention period.
 	trimsPerRetention = 60
@@ -39,7 +42,7 @@ const (
 // Config holds the settings of a broker.
 type Config struct {
 	DataDir   string        // data_dir of the config file
-	Retention time.Duration // how long a message is kept at least
+	Retention time.Duration // minimum time that a message is kept
 	Logger    *slog.Logger
 }
 
@@ -127,8 +130,9 @@ func requireSpace(dir string) error {
 	return nil
 }
 
-// Run expires old messages until ctx ends. It returns an error as soon as the broker has failed. The node must then exit: kfake takes
-// the retry of a batch that it could not write for a duplicate, and acknowledges it.
+// Run expires old messages until ctx ends. It returns an error as soon as the broker fails. The
+// node must then exit, because kfake would mistake the retry of a failed write for a duplicate and
+// acknowledge it.
 func (b *Broker) Run(ctx context.Context) error {
 	tick := time.NewTicker(b.cfg.Retention / trimsPerRetention)
 	defer tick.Stop()
@@ -150,7 +154,8 @@ func (b *Broker) Run(ctx context.Context) error {
 	}
 }
 
-// Close stops the broker, deletes its messages and credentials, and releases the lock. Run must have returned.
+// Close stops the broker, deletes its messages and credentials, and releases the lock. Run must
+// have returned.
 func (b *Broker) Close() {
 	if b.client != nil {
 		b.client.Close()
@@ -158,8 +163,9 @@ func (b *Broker) Close() {
 	if b.cluster != nil {
 		b.cluster.Close()
 	}
-	_ = os.RemoveAll(filepath.Join(filepath.Dir(b.lock.Name()), runDir)) // the next Open reports what cannot be deleted
-	_ = b.lock.Close()                                                   // nothing was written
+	// The next Open reports what cannot be deleted.
+	_ = os.RemoveAll(filepath.Join(filepath.Dir(b.lock.Name()), runDir))
+	_ = b.lock.Close() // nothing was written
 }
 
 func (b *Broker) fail(err error) {
@@ -169,7 +175,8 @@ func (b *Broker) fail(err error) {
 	}
 }
 
-// lock takes the exclusive lock of the broker's directory. It retries briefly, because Find holds a shared lock for a moment.
+// lock takes the exclusive lock of the broker's directory. It retries briefly, because Find holds a
+// shared lock for a moment.
 func lock(ctx context.Context, dir string) (*os.File, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("creating the directory of the embedded broker: %w", err)
@@ -210,7 +217,7 @@ func (l logger) Logf(level kfake.LogLevel, format string, args ...any) {
 	l.broker.cfg.Logger.Debug("embedded broker", "text", strings.TrimSpace(text))
 }
 
-// listener turns an error of Accept into a failure: kfake stops listening without a word.
+// listener turns an Accept error into a failure: kfake would silently stop listening.
 type listener struct {
 	net.Listener
 

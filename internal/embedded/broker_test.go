@@ -34,7 +34,7 @@ func produce(t *testing.T, b *Broker) {
 	}
 }
 
-func TestEveryStartIsEmptyAndHasANewID(t *testing.T) {
+func TestOpen_StartsEmptyWithNewID(t *testing.T) {
 	dataDir, killed := t.TempDir(), t.TempDir()
 	first := open(t, dataDir)
 	produce(t, first)
@@ -49,7 +49,7 @@ func TestEveryStartIsEmptyAndHasANewID(t *testing.T) {
 	}
 }
 
-func TestASecondNodeLeavesTheRunningBrokerAlone(t *testing.T) {
+func TestOpen_SecondNodeLeavesBrokerRunning(t *testing.T) {
 	dataDir := t.TempDir()
 	b := open(t, dataDir)
 	if _, err := Open(t.Context(), Config{DataDir: dataDir}); err == nil || !strings.Contains(err.Error(), "another process") {
@@ -60,7 +60,7 @@ func TestASecondNodeLeavesTheRunningBrokerAlone(t *testing.T) {
 	}
 }
 
-func TestOnlyTheOwnerCanConnect(t *testing.T) {
+func TestBroker_AcceptsOnlyOwner(t *testing.T) {
 	dataDir := t.TempDir()
 	b := open(t, dataDir)
 	if address := b.Endpoint.Brokers[0]; !strings.HasPrefix(address, "127.0.0.1:") {
@@ -92,7 +92,7 @@ func TestOnlyTheOwnerCanConnect(t *testing.T) {
 	produce(t, b)
 }
 
-func TestADiskErrorEndsRun(t *testing.T) {
+func TestRun_EndsOnDiskError(t *testing.T) {
 	dataDir := t.TempDir()
 	b := open(t, dataDir)
 	log := filepath.Join(dataDir, brokerDir, runDir, "log")
@@ -141,7 +141,7 @@ func TestTrim_FailsTheBrokerIfAStalledGroupsMessagesAreUnreadable(t *testing.T) 
 	}
 }
 
-func TestExpiredMessagesLeaveTheDisk(t *testing.T) {
+func TestTrim_FreesDiskSpace(t *testing.T) {
 	dataDir := t.TempDir()
 	b := open(t, dataDir)
 	produce(t, b)

@@ -20,7 +20,8 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// The broker's files, below data_dir. No node ID contains a dot, so brokerDir is never the directory of a node.
+// The broker's files, below data_dir. No node ID contains a dot, so brokerDir is never the
+// directory of a node.
 const (
 	brokerDir   = "kafka.embedded"
 	lockFile    = "lock"
@@ -66,7 +67,8 @@ func Find(dataDir string) (Endpoint, error) {
 		return Endpoint{}, &kafkasync.Fault{
 			What: "only the user that runs the node may connect to its embedded broker", Err: err, Fix: "run the command as that user, or with sudo",
 		}
-	case errors.Is(err, fs.ErrNotExist), err == nil && !locked(dir): // a killed node leaves its files behind
+	// A killed node leaves its files behind.
+	case errors.Is(err, fs.ErrNotExist), err == nil && !locked(dir):
 		return Endpoint{}, &kafkasync.Fault{
 			What: "no embedded broker is running in " + dir,
 			Fix:  "start the node with 'kafkasync run'; if data_dir is relative, run this command in the node's working directory",
@@ -93,14 +95,15 @@ func locked(dir string) bool {
 	return errors.Is(syscall.Flock(int(f.Fd()), syscall.LOCK_SH|syscall.LOCK_NB), syscall.EWOULDBLOCK)
 }
 
-// writeCredentials creates one self-signed certificate, which the broker and its clients both present and trust. It returns the broker's
-// TLS settings.
+// writeCredentials creates one self-signed certificate, which the broker and its clients both
+// present and trust. It returns the broker's TLS settings.
 func writeCredentials(run string) (*tls.Config, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, fmt.Errorf("generating a key: %w", err)
 	}
-	// The key lives as long as the process. The validity is wide so that a step of the clock cannot lock the node out.
+	// The key lives as long as the process. The validity is wide so that a step of the clock cannot
+	// lock the node out.
 	template := &x509.Certificate{
 		Subject: pkix.Name{CommonName: "kafkasync embedded broker"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
 		NotBefore: time.Unix(0, 0), NotAfter: time.Now().AddDate(100, 0, 0),

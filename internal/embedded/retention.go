@@ -11,8 +11,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// maxRetentions bounds the disk space for a slow consumer group: a partition never keeps more messages than it has received in its
-// busiest maxRetentions consecutive periods. The bound is a count and not an age, so that a backfill of any size can be read to its end.
+// maxRetentions bounds the disk space used for a slow consumer group: a partition keeps at most as
+// many messages as it received in its busiest maxRetentions consecutive periods. The bound is a
+// count rather than an age, so that a backfill of any size can be read to the end.
 const maxRetentions = 24
 
 // probeBytes exceeds what a consumer fetches of one partition: an unreadable batch fails the whole
@@ -24,12 +25,14 @@ type partition struct {
 	index int32
 }
 
-// offsets holds an offset for each of some partitions.
+// offsets maps partitions to offsets.
 type offsets map[partition]int64
 
-// retention decides which messages expire. A message expires after one period, unless a group that is still advancing has not read it.
-// Expiring by time alone would loop: a backfill outruns a slow target, the unread rows expire, and the store starts another backfill.
-// A group that has not advanced for a whole period, because its target is down, loses its messages, and its store is reindexed.
+// retention decides which messages expire. A message expires after one period, unless a group that
+// is still advancing has not read it. Expiring by time alone would loop: a backfill outruns a slow
+// target, the unread rows expire, and the store starts another backfill. A group that has not
+// advanced for a whole period, because its target is down, loses its messages, and its store is
+// reindexed.
 type retention struct {
 	period time.Duration
 	ends   []sample // oldest first
@@ -37,7 +40,8 @@ type retention struct {
 	limits map[partition]int64 // in messages: see maxRetentions
 }
 
-// sample holds the end offsets at a time, or the committed offsets of a group and when they last changed.
+// sample holds the end offsets at a time, or the committed offsets of a group and when they last
+// changed.
 type sample struct {
 	at      time.Time
 	offsets offsets
@@ -47,7 +51,8 @@ func newRetention(period time.Duration) *retention {
 	return &retention{period: period, limits: map[partition]int64{}}
 }
 
-// expired records the end offsets and each group's committed offsets, and returns the offsets below which messages can be deleted.
+// expired records the end offsets and each group's committed offsets, and returns the offsets below
+// which messages can be deleted.
 func (r *retention) expired(now time.Time, ends offsets, committed map[string]offsets) offsets {
 	r.ends = append(r.ends, sample{now, ends})
 	for len(r.ends) > 1 && now.Sub(r.ends[1].at) >= maxRetentions*r.period {

@@ -7,7 +7,8 @@ import (
 
 func TestRetention(t *testing.T) {
 	p := partition{"products", 0}
-	// The topic grows by 100 messages a minute. read returns a group's committed offset at a minute.
+	// The topic grows by 100 messages a minute. read returns a group's committed offset at a
+	// minute.
 	for name, tt := range map[string]struct {
 		read   func(minute int64) int64
 		minute int64
@@ -39,8 +40,9 @@ func TestRetention(t *testing.T) {
 	}
 }
 
-// A backfill outruns a slow target by days. If its rows expired, the store would start another backfill, and never be complete.
-func TestABackfillDoesNotExpireWhileItIsRead(t *testing.T) {
+// A backfill outruns a slow target by days. If its rows expired, the store would start another
+// backfill, and never be complete.
+func TestRetention_KeepsBackfillWhileItIsRead(t *testing.T) {
 	const rows, readPerMinute, changesPerMinute = 10_000_000, 3000, 100
 	p, r, start := partition{"products", 0}, newRetention(time.Hour), time.Unix(0, 0)
 	var expired, end int64
