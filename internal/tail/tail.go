@@ -1,8 +1,8 @@
 // Package tail reads a topic to display its messages.
 //
-// It reads every record from its starting offsets on, in the order of each
-// partition. Without a group it changes nothing on the brokers: it joins no group,
-// commits nothing and creates no topic.
+// It reads every record from the start offsets onward, in order within each partition. Without a
+// consumer group it changes nothing on the brokers: it joins no group, commits nothing and creates
+// no topic.
 package tail
 
 import (
@@ -19,29 +19,28 @@ import (
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
-// pollTimeout limits one poll for a record, and so how late Run notices that ctx has ended.
+// pollTimeout limits each poll, and thus how long Run takes to notice that ctx has ended.
 const pollTimeout = 100 * time.Millisecond
 
 // metadataTimeout limits each request for metadata before reading.
 const metadataTimeout = 10 * time.Second
 
-// Options say what Run reads.
+// Options configure Run.
 type Options struct {
 	Brokers       []string
-	Properties    map[string]string // librdkafka's, as in the file under kafka.config
+	Properties    map[string]string // librdkafka properties, as under kafka.config
 	Token         rdkafka.TokenFunc // for SASL/OAUTHBEARER; may be nil
 	Topic         string
-	FromBeginning bool   // else from the end; a group with committed offsets goes on from them in both cases
-	Rewind        int64  // without a group: how many records before the end of each partition to start
-	Group         string // consumer group to join and commit for; "": none
-	Limit         int    // records after which Run returns nil; 0: none
+	FromBeginning bool   // default is the end; committed offsets take precedence
+	Rewind        int64  // without a group, start this many records before each end
+	Group         string // optional consumer group to join and commit for
+	Limit         int    // stop after this many records; 0 means no limit
 }
 
-// Run calls fn with each record. It returns nil after Limit records, ctx's error
-// when ctx ends, or the first other error. Of records that kafkasync has not
-// written, it fills in the fields that it finds; a known header with an invalid value
-// is an error. With a group, a record is committed only after fn has returned nil for
-// it. fn may keep the message.
+// Run calls fn with each record. It returns nil after Limit records, ctx's error when ctx ends, or
+// the first other error. For records from other producers it fills in the fields that it finds; a
+// known header with an invalid value is an error. With a group, a record is committed only after fn
+// has returned nil for it. fn may retain the message.
 func Run(ctx context.Context, opts Options, fn func(kafkasync.Message) error) (err error) {
 	consumer, err := ck.NewConsumer(settings(opts))
 	if err != nil {
@@ -66,8 +65,9 @@ func Run(ctx context.Context, opts Options, fn func(kafkasync.Message) error) (e
 
 func settings(opts Options) *ck.ConfigMap {
 	m := ck.ConfigMap{
-		"client.id":                          "kafkasync-consume",
-		"group.id":                           "kafkasync-consume", // librdkafka requires one, even if no group is joined
+		"client.id": "kafkasync-consume",
+		// Librdkafka requires one, even if no group is joined.
+		"group.id":                           "kafkasync-consume",
 		"enable.auto.commit":                 opts.Group != "",
 		"enable.auto.offset.store":           false,
 		"allow.auto.create.topics":           false,
@@ -77,12 +77,13 @@ func settings(opts Options) *ck.ConfigMap {
 		"topic.metadata.refresh.interval.ms": 10000,
 	}
 	for name, value := range opts.Properties {
-		m[name] = value // properties that only a producer uses do no harm here
+		m[name] = value // producer-only properties are harmless here
 	}
 	maps.Copy(m, ck.ConfigMap{"bootstrap.servers": strings.Join(opts.Brokers, ",")})
 	switch {
 	case opts.Group == "":
-		m["auto.offset.reset"] = "error" // assign sets the offsets; after a reset to others, records would be skipped or repeated silently
+		// Assign sets the offsets. An automatic reset would silently skip or repeat records.
+		m["auto.offset.reset"] = "error"
 	case opts.FromBeginning:
 		m["group.id"], m["auto.offset.reset"] = opts.Group, "earliest"
 	default:
@@ -91,8 +92,8 @@ func settings(opts Options) *ck.ConfigMap {
 	return &m
 }
 
-// assign assigns all partitions with offsets that it reads from the brokers first.
-// So every record that is published after assign has returned is read.
+// assign assigns all partitions at explicit offsets fetched from the brokers, so that every record
+// published after it returns is read.
 func assign(ctx context.Context, consumer *ck.Consumer, opts Options) error {
 	timeout := int(metadataTimeout.Milliseconds())
 	metadata, err := consumer.GetMetadata(&opts.Topic, false, timeout)
@@ -103,7 +104,7 @@ func assign(ctx context.Context, consumer *ck.Consumer, opts Options) error {
 	if topic.Error.Code() != ck.ErrNoError {
 		return topic.Error
 	}
-	var places []ck.TopicPartition
+	var positions []ck.TopicPartition
 	for _, p := range topic.Partitions {
 		low, high, err := offsets(ctx, consumer, opts.Topic, p.ID)
 		if err != nil {
@@ -113,13 +114,13 @@ func assign(ctx context.Context, consumer *ck.Consumer, opts Options) error {
 		if opts.FromBeginning {
 			at = low
 		}
-		places = append(places, ck.TopicPartition{Topic: &opts.Topic, Partition: p.ID, Offset: ck.Offset(at)})
+		positions = append(positions, ck.TopicPartition{Topic: &opts.Topic, Partition: p.ID, Offset: ck.Offset(at)})
 	}
-	return consumer.Assign(places)
+	return consumer.Assign(positions)
 }
 
-// offsets returns the first and the next offset of a partition. The partitions of a new topic have no leader for a moment,
-// so it asks again.
+// offsets returns a partition's start and end offsets. It retries, because the partitions of a new
+// topic are briefly leaderless.
 func offsets(ctx context.Context, consumer *ck.Consumer, topic string, partition int32) (low, high int64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, metadataTimeout)
 	defer cancel()
@@ -171,7 +172,7 @@ func show(consumer *ck.Consumer, opts Options, record *ck.Message, fn func(kafka
 		return nil
 	}
 	if _, err := consumer.StoreMessage(record); err != nil && !isCode(err, ck.ErrState) {
-		// ErrState: another member has got the partition meanwhile.
+		// ErrState means that the partition has been reassigned meanwhile.
 		return fmt.Errorf("storing the consumer offset %s: %w", record.TopicPartition, err)
 	}
 	return nil
@@ -190,7 +191,7 @@ func decode(record *ck.Message) (kafkasync.Message, error) {
 	return m, nil
 }
 
-// isFinal reports whether an error will not pass by itself.
+// isFinal reports whether an error is permanent.
 func isFinal(code ck.ErrorCode) bool {
 	switch code {
 	case ck.ErrUnknownTopicOrPart, ck.ErrUnknownTopic, ck.ErrTopicAuthorizationFailed, ck.ErrGroupAuthorizationFailed,

@@ -52,7 +52,7 @@ func seqs(t *testing.T, opts tail.Options) map[int64]int {
 	return seen
 }
 
-func TestFromTheBeginningEveryMessageIsShownAsItWasPublished(t *testing.T) {
+func TestRun_FromBeginningReturnsMessagesAsPublished(t *testing.T) {
 	opts := options(t)
 	want := sinktest.Messages(opts.Topic, 1, 50)
 	publish(t, opts, want)
@@ -73,7 +73,7 @@ func TestFromTheBeginningEveryMessageIsShownAsItWasPublished(t *testing.T) {
 	}
 }
 
-func TestRewindStartsBeforeTheEndOfEachPartition(t *testing.T) {
+func TestRun_RewindStartsBeforeEachPartitionEnd(t *testing.T) {
 	opts := options(t)
 	msgs := sinktest.Messages(opts.Topic, 1, 50)
 	for i := range msgs {
@@ -86,7 +86,7 @@ func TestRewindStartsBeforeTheEndOfEachPartition(t *testing.T) {
 	}
 }
 
-func TestFromTheEndOnlyWhatComesLaterIsShown(t *testing.T) {
+func TestRun_FromEndReturnsOnlyNewMessages(t *testing.T) {
 	opts := options(t)
 	publish(t, opts, sinktest.Messages(opts.Topic, 1, 50))
 	opts.Limit = 10
@@ -97,7 +97,8 @@ func TestFromTheEndOnlyWhatComesLaterIsShown(t *testing.T) {
 			return nil
 		})
 	}()
-	// The test cannot know when Run has its starting offsets, so it publishes until Run has read ten messages.
+	// The test cannot know when Run has its starting offsets, so it publishes until Run has read
+	// ten messages.
 	for first := int64(51); ; first++ {
 		publish(t, opts, sinktest.Messages(opts.Topic, first, 1))
 		select {
@@ -117,7 +118,7 @@ func TestFromTheEndOnlyWhatComesLaterIsShown(t *testing.T) {
 	}
 }
 
-func TestAGroupGoesOnWhereItWas(t *testing.T) {
+func TestRun_GroupResumesAtCommittedOffset(t *testing.T) {
 	opts := options(t)
 	opts.FromBeginning, opts.Group = true, opts.Topic+"-group"
 	publish(t, opts, sinktest.Messages(opts.Topic, 1, 30))
@@ -134,7 +135,7 @@ func TestAGroupGoesOnWhereItWas(t *testing.T) {
 	}
 }
 
-func TestTheEndOfTheContextAndAnErrorEndIt(t *testing.T) {
+func TestRun_EndsOnCancelOrCallbackError(t *testing.T) {
 	opts := options(t)
 	publish(t, opts, sinktest.Messages(opts.Topic, 1, 5))
 	opts.FromBeginning = true
@@ -153,7 +154,7 @@ func TestTheEndOfTheContextAndAnErrorEndIt(t *testing.T) {
 	}
 }
 
-func TestANewTopicIsReadOnceItHasALeader(t *testing.T) {
+func TestRun_WaitsForLeaderOfNewTopic(t *testing.T) {
 	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "new"))
 	if err != nil {
 		t.Fatal(err)
@@ -183,7 +184,7 @@ func TestANewTopicIsReadOnceItHasALeader(t *testing.T) {
 	}
 }
 
-func TestAMissingTopicIsAnErrorAndStaysMissing(t *testing.T) {
+func TestRun_MissingTopicFailsAndIsNotCreated(t *testing.T) {
 	opts := options(t)
 	for range 2 { // if the first Run created the topic, the second one would find it
 		err := tail.Run(t.Context(), opts, func(kafkasync.Message) error { return nil })
