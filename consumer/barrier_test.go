@@ -11,8 +11,8 @@ import (
 	"github.com/kafkasync/kafkasync/consumer"
 )
 
-func TestABarrierWaitsUntilAllIsDone(t *testing.T) {
-	s := newStage(t, 3) // of which one stays empty
+func TestBarrier_WaitsForAllMessages(t *testing.T) {
+	s := newKafkaFixture(t, 3) // of which one stays empty
 	s.publish(t, 0, 0, 100)
 	s.publish(t, 1, 0, 10)
 	soon := func() error {
@@ -49,7 +49,7 @@ func TestABarrierWaitsUntilAllIsDone(t *testing.T) {
 		if got := s.committed(t, 3)[1]; got != 10 {
 			t.Errorf("the barrier was passed with %d of 10 done", got)
 		}
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		t.Error("the barrier does not open")
 	}
 	cfg := s.config()
@@ -59,9 +59,10 @@ func TestABarrierWaitsUntilAllIsDone(t *testing.T) {
 	}
 }
 
-// T17: a barrier waits for the named consumer only, and for the messages that were in the topic when it was called.
-func TestABarrierIsForOneNameAndForWhatWasThereThen(t *testing.T) {
-	s := newStage(t, 1)
+// A barrier waits only for the named consumer, and only for the messages that were in the topic
+// when it was called.
+func TestBarrier_WaitsOnlyForNamedConsumerAndExistingMessages(t *testing.T) {
+	s := newKafkaFixture(t, 1)
 	s.publish(t, 0, 0, 10)
 	var other recorder
 	cfg := s.config()
@@ -83,16 +84,16 @@ func TestABarrierIsForOneNameAndForWhatWasThereThen(t *testing.T) {
 		return nil
 	}))
 	defer func() { _ = endless.end(t) }() // must end before the test's context, with which it publishes
-	ctx, cancel = context.WithTimeout(t.Context(), patience)
+	ctx, cancel = context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	if err := consumer.Barrier(ctx, s.config()); err != nil {
 		t.Error(err)
 	}
 }
 
-// T17: the barrier goes on waiting when a process has done a part of the messages and ended.
-func TestABarrierOutlivesTheProcessThatItWaitsFor(t *testing.T) {
-	s := newStage(t, 1)
+// The barrier keeps waiting when a process handles some of the messages and exits.
+func TestBarrier_OutlivesConsumerProcess(t *testing.T) {
+	s := newKafkaFixture(t, 1)
 	s.publish(t, 0, 0, 10)
 	cfg := s.config()
 	cfg.Drain = time.Millisecond
@@ -127,13 +128,13 @@ func TestABarrierOutlivesTheProcessThatItWaitsFor(t *testing.T) {
 		if got := len(second.all()); err != nil || got != 10 {
 			t.Errorf("got %v with %d of 10 messages done", err, got)
 		}
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		t.Error("the barrier does not open")
 	}
 }
 
-func TestLagIsShownAndAConsumerThatIsEndedCanBeReset(t *testing.T) {
-	s := newStage(t, 2)
+func TestLag_ReportsOffsetsAndResetMovesThem(t *testing.T) {
+	s := newKafkaFixture(t, 2)
 	s.publish(t, 0, 0, 10)
 	lag := func() (behind int64, begun bool) {
 		t.Helper()

@@ -9,30 +9,30 @@ import (
 	"github.com/kafkasync/kafkasync/internal/group"
 )
 
-// batch holds the messages of one take from a partition that are not done yet.
+// batch holds the unfinished messages of one take from a partition.
 type batch struct {
-	todo   []kafkasync.Message // each row once, in order
-	broken []broken
-	marks  map[int64]mark // by offset: messages that the handler marked with Failed
-	next   int64          // the offset after the last record, and after the markers of transactions that follow it
+	todo   []kafkasync.Message // deduplicated by row, in order
+	broken []undecodable
+	marks  map[int64]mark // failures marked with Failed, by offset
+	next   int64          // offset after the last record and any transaction markers that follow it
 }
 
-// mark says how often a message was marked with Failed, and the error of the last time.
+// mark records how often a message was marked with Failed, and the last error.
 type mark struct {
 	times int
 	err   error
 }
 
-// broken is a record that cannot be decoded. The handler does not get it, but its partition waits until the dead-letter topic
-// has it.
-type broken struct {
+// undecodable is a record that cannot be decoded. The handler never sees it, but it blocks its
+// partition until it is in the dead-letter topic.
+type undecodable struct {
 	message kafkasync.Message
 	headers []kafkasync.Header // unchanged, for the dead letter
 	err     error
 }
 
-// add decodes a record into the batch. It skips a message that is for another consumer already here, because fold could
-// keep that one instead of a message that is for everybody.
+// add decodes a record into the batch. Messages addressed to another consumer are dropped here,
+// before fold could keep one in place of a message for all consumers.
 func (b *batch) add(d *decoder, r *group.Record) {
 	b.next = r.Offset + 1
 	m, err := d.message(r)
@@ -41,13 +41,13 @@ func (b *batch) add(d *decoder, r *group.Record) {
 	case d.skipForeign && errors.Is(err, group.ErrForeign):
 	case err != nil:
 		err = fmt.Errorf("reading the record at offset %d of partition %d of topic %s: %w", r.Offset, d.partition, d.topic, err)
-		b.broken = append(b.broken, broken{m, d.headers(r), err})
+		b.broken = append(b.broken, undecodable{m, d.headers(r), err})
 	default:
 		b.todo = append(b.todo, m)
 	}
 }
 
-// done is the offset before which nothing is left to do.
+// done returns the offset before which all messages are done.
 func (b *batch) done() int64 {
 	done := b.next
 	if len(b.todo) > 0 {
@@ -59,9 +59,11 @@ func (b *batch) done() int64 {
 	return done
 }
 
-// Version returns the version of a message, for a store that stores it with the row. The version increases with every change of the
-// row, and a delay message has a higher version than the message that it repeats. The store must reject a version that is strictly
-// lower than the stored one, and keep the version of a deleted row for longer than a process may be frozen. Versions can be compared only within one pipeline.
+// Version returns a message's version, for stores that keep a version with each row. It increases
+// with every change of the row, and a delay message has a higher version than its original. The
+// store must reject a version strictly lower than the stored one, and must keep a deleted row's
+// version for longer than a process can be paused. Versions are comparable only within one
+// pipeline.
 func Version(m *kafkasync.Message) int64 {
 	if m.Delayed > 0 {
 		return 2*m.Seq + 1
@@ -69,9 +71,9 @@ func Version(m *kafkasync.Message) int64 {
 	return 2 * m.Seq
 }
 
-// fold reduces messages to one for each row: the one with the highest version stays, in its place, and takes over the
-// Sweep of the others. Tombstones and truncates stay as they are, and nothing collapses across a truncate. The result shares the
-// array of messages.
+// fold deduplicates messages by row. The message with the highest version stays at its position and
+// inherits the highest Sweep. Tombstones and truncates are kept, and nothing collapses across a
+// truncate. The result reuses the backing array of messages.
 func fold(rows *group.Rows, messages []kafkasync.Message) []kafkasync.Message {
 	rows.Reset()
 	folded := false
@@ -101,7 +103,7 @@ func fold(rows *group.Rows, messages []kafkasync.Message) []kafkasync.Message {
 	return slices.DeleteFunc(messages, func(m kafkasync.Message) bool { return m.Topic == "" })
 }
 
-// decoder turns the records of a partition into messages, which hold no memory of the records.
+// decoder turns a partition's records into messages that do not alias the records' memory.
 type decoder struct {
 	group.Decoder
 
@@ -109,10 +111,10 @@ type decoder struct {
 	partition   int32
 	consumer    string // Config.Name
 	skipForeign bool   // Config.SkipForeign
-	arena       []byte // the unused rest of the memory for copy
+	arena       []byte // unused remainder of the block that copy allocates from
 }
 
-// message decodes a record. With an error, the message holds what could be decoded.
+// message decodes a record. On error, the message holds what could be decoded.
 func (d *decoder) message(r *group.Record) (kafkasync.Message, error) {
 	m := kafkasync.Message{Topic: d.topic, Partition: d.partition, Offset: r.Offset, Key: d.copy(r.Key), Value: d.copy(r.Value)}
 	err := d.Read(&m, r.Headers, func(name string, value []byte) {
@@ -130,20 +132,21 @@ func (d *decoder) headers(r *group.Record) []kafkasync.Header {
 	return all
 }
 
-// arenaBytes is how much is allocated at once for the bytes of several messages.
+// arenaBytes is the size of the blocks that small keys and values share.
 const arenaBytes = 8 << 10
 
-// copy returns a copy of b. Small ones are cut from an arena, which saves allocations.
+// copy returns a copy of b. Small copies come from an arena, to save allocations.
 func (d *decoder) copy(b []byte) []byte {
 	switch {
 	case b == nil:
 		return nil
-	case len(b) > arenaBytes/8: // in the arena, a small value that is kept would keep this one as well
+	// In the arena, any retained small value would keep this large one alive.
+	case len(b) > arenaBytes/8:
 		return append([]byte{}, b...)
 	case len(b) > len(d.arena):
 		d.arena = make([]byte, arenaBytes)
 	}
-	// The capacity is cut, so that an append to c does not overwrite the next value.
+	// Limit the capacity, so that appending to c cannot overwrite the next value.
 	c := d.arena[:len(b):len(b)]
 	d.arena = d.arena[len(b):]
 	copy(c, b)

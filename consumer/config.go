@@ -17,47 +17,60 @@ import (
 type Config struct {
 	Brokers []string
 	Topics  []string
-	// Name is the consumer group. Processes with the same name share the partitions; each group receives all messages.
+	// Name is the consumer group. Processes with the same name share the partitions; each group
+	// receives all messages.
 	Name string
-	// Instance names this process within the group, for static membership: a process that restarts with the same Instance
-	// within session.timeout.ms (45 s) keeps its partitions. Without Instance they move to other processes at once.
+	// Instance names this process within the group, for static membership: a process that restarts
+	// with the same Instance within session.timeout.ms (45 s) keeps its partitions. Without
+	// Instance they move to other processes at once.
 	Instance string
 	// Kafka holds additional librdkafka properties, such as those for TLS and SASL.
 	Kafka map[string]string
-	// Token returns a token for SASL/OAUTHBEARER, such as an IAM token of Amazon MSK, and the time at which it expires. Each Kafka client of
-	// the consumer calls it when it starts, and again after half of the token's lifetime, so calls may be concurrent. A failed call is
-	// retried. Kafka must set security.protocol to SASL_SSL and sasl.mechanism to OAUTHBEARER. Functions that need Kafka also use Token.
+	// Token returns a token for SASL/OAUTHBEARER, such as an IAM token of Amazon MSK, and the time
+	// at which it expires. Each Kafka client of the consumer calls it when it starts, and again
+	// after half of the token's lifetime, so calls may be concurrent. A failed call is retried.
+	// Kafka must set security.protocol to SASL_SSL and sasl.mechanism to OAUTHBEARER. Functions
+	// that need Kafka also use Token.
 	Token func(context.Context) (token string, expires time.Time, err error)
 
-	// Start is where a consumer group without committed offsets begins; the default is the earliest available message.
+	// Start is where a consumer group without committed offsets begins; the default is the earliest
+	// available message.
 	Start Start
-	// OnGap is called when messages were deleted before this group read them. If OnGap returns nil, the consumer resumes at the earliest
-	// available message; an error ends Run. OnGap may refresh the store before it returns: only the partition waits. It is not called
-	// again for messages that were older than its last call. Its context ends with Run's context, and when the partition moves to
-	// another process, which then calls its own OnGap. Without OnGap, Run ends with an error that describes the gap, if the topic's
-	// retention has deleted the messages. If the topic was recreated or has lost its latest messages, kafkasync resends all rows, and
-	// the consumer automatically resumes at the earliest message.
-	OnGap func(context.Context, Gap) error
-	// LoadOffset makes the application's own database the source of offsets, for effects that must not be repeated. It returns what the
-	// handler has stored for a partition (see Checkpoint), or the zero value if nothing is stored: then the partition begins as without
-	// LoadOffset. It must read the primary. It is called when a partition is assigned and after a handler's error, also concurrently.
+	// OnGap is called when messages were deleted before this group read them. If it returns nil,
+	// the consumer resumes at the earliest available message; an error ends Run. OnGap may refresh
+	// the store before it returns, which blocks only that partition. It is not called again for
+	// lost messages older than its last call. Its context ends with Run's context, or when the
+	// partition moves to another process, which then calls its own OnGap.
 	//
-	// A batch then has every message, not each row once, and may be empty. It succeeds or fails as a whole, so Failed marks nothing, and
-	// DeadLetters must not be set. Offsets are still committed to Kafka, for Lag, Barrier and the status page.
+	// Without OnGap, a gap caused by the topic's retention ends Run with an error that describes
+	// the gap. If the topic was recreated or lost its latest messages, kafkasync resends all rows,
+	// and the consumer automatically resumes at the earliest message.
+	OnGap func(context.Context, Gap) error
+	// LoadOffset makes the application's own database the source of offsets, for effects that must
+	// not be repeated. It returns what the handler has stored for a partition (see Checkpoint). If
+	// nothing is stored, it returns the zero value, and the partition starts as it would without
+	// LoadOffset. It must read from the primary. It is called when a partition is assigned and
+	// after a handler error, possibly concurrently.
+	//
+	// With LoadOffset, batches are not deduplicated and may be empty. A batch succeeds or fails as
+	// a whole, so Failed has no effect and DeadLetters must not be set. Offsets are still committed
+	// to Kafka, for Lag, Barrier and the status page.
 	LoadOffset func(ctx context.Context, topic string, partition int32) (StoredOffset, error)
 
 	BatchSize int           // the maximum number of messages in a batch; default 1000
-	Memory    int           // approximate limit in bytes for fetched, unhandled messages; default 64 MiB
-	RetryMin  time.Duration // the initial backoff, which doubles with each failure; default 100 ms
+	Memory    int           // approximate byte limit for buffered messages; default 64 MiB
+	RetryMin  time.Duration // initial backoff, doubled after each failure; default 100 ms
 	RetryMax  time.Duration // the maximum backoff; default 30 s
-	// Retries is how often a message marked with Failed is retried before it goes to the topic DeadLetters; default 10.
-	// Without DeadLetters the message is retried forever, and so is a batch that fails as a whole.
+	// Retries is how often a message marked with Failed is retried before it goes to the topic
+	// DeadLetters; default 10. Without DeadLetters the message is retried forever, and so is a
+	// batch that fails as a whole.
 	Retries     int
 	DeadLetters string
-	// SkipForeign skips the records of other programs: those with none of the headers op, pipeline, table, seq and ts. Otherwise these
-	// records go to DeadLetters, or block their partition.
+	// SkipForeign skips the records of other programs: those with none of the headers op, pipeline,
+	// table, seq and ts. Otherwise these records go to DeadLetters, or block their partition.
 	SkipForeign bool
-	// Drain is how long a running handler may continue when its partition is revoked or Run is stopping; default 30 s.
+	// Drain is how long a running handler may continue when its partition is revoked or Run is
+	// stopping; default 30 s.
 	Drain time.Duration
 
 	Logger *slog.Logger // default slog.Default(); slog.New(slog.DiscardHandler) logs nothing
@@ -78,26 +91,26 @@ func Latest() Start { return Start{latest: true} }
 // At begins with the first message that was published at t or later.
 func At(t time.Time) Start { return Start{at: t} }
 
-// Gap describes messages of a partition that were deleted before the consumer has read them.
+// Gap describes messages of a partition that were deleted before the consumer read them.
 type Gap struct {
 	Topic     string
 	Partition int32
-	From, To  int64  // offsets: From is the first one, To is after the last; equal if the number is unknown
+	From, To  int64  // the lost offsets [From, To); equal if the count is unknown
 	Cause     string // what happened
 }
 
-// sizeOfMessage is how many bytes of memory a message takes beside its key, value and headers.
+// sizeOfMessage is a message's memory overhead in bytes, excluding its key, value and headers.
 const sizeOfMessage = 320
 
-// The smallest and largest limit of a batch in bytes: less than leastBatch is not worth a call, and more than maxBatch
-// makes nothing faster.
+// Bounds on a batch's byte limit. Smaller batches are not worth a handler call, and larger ones are
+// no faster.
 const (
-	leastBatch = 16 << 10
-	maxBatch   = 1 << 20
+	minBatch = 16 << 10
+	maxBatch = 1 << 20
 )
 
 const (
-	leastMemory   = 1 << 20
+	minMemory     = 1 << 20
 	defaultMemory = 64 << 20
 )
 
@@ -126,8 +139,8 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// reservedProperties returns the properties of librdkafka on which the guarantees of this package rest, which Config.Kafka
-// must not set. Each has the field of Config that sets it, or "".
+// reservedProperties returns the librdkafka properties that this package's guarantees depend on,
+// and that Config.Kafka must not set. Each maps to the Config field that controls it, or to "".
 func reservedProperties() map[string]string {
 	return map[string]string{
 		"bootstrap.servers":             "Brokers",
@@ -148,52 +161,52 @@ func reservedProperties() map[string]string {
 	}
 }
 
-// validate returns all mistakes at once.
+// validate reports all problems at once.
 func (c Config) validate() error {
 	var errs []error
-	wrong := func(format string, args ...any) { errs = append(errs, fmt.Errorf("consumer: "+format, args...)) }
+	addErr := func(format string, args ...any) { errs = append(errs, fmt.Errorf("consumer: "+format, args...)) }
 	if c.Name == "" {
-		wrong("Name is empty: set it to the name of the consumer group")
+		addErr("Name is empty: set it to the name of the consumer group")
 	}
 	if len(c.Topics) == 0 || slices.Contains(c.Topics, "") {
-		wrong("Topics is %q, but must list at least one topic and contain no empty name", c.Topics)
+		addErr("Topics is %q, but must list at least one topic and contain no empty name", c.Topics)
 	}
 	for _, t := range c.Topics {
 		if strings.HasPrefix(t, "^") {
-			wrong("Topics contains the regular expression %q, but only literal topic names are supported", t)
+			addErr("Topics contains the regular expression %q, but only literal topic names are supported", t)
 		}
 	}
 	if c.BatchSize < 1 {
-		wrong("BatchSize is %d, but must be at least 1", c.BatchSize)
+		addErr("BatchSize is %d, but must be at least 1", c.BatchSize)
 	}
-	if c.Memory < leastMemory {
-		wrong("Memory is %d bytes, but must be at least %d bytes", c.Memory, leastMemory)
+	if c.Memory < minMemory {
+		addErr("Memory is %d bytes, but must be at least %d bytes", c.Memory, minMemory)
 	}
 	if c.RetryMin < 0 || c.RetryMax < c.RetryMin {
-		wrong("RetryMin is %s and RetryMax is %s, but RetryMin must be positive and must not exceed RetryMax", c.RetryMin, c.RetryMax)
+		addErr("RetryMin is %s and RetryMax is %s, but RetryMin must be positive and must not exceed RetryMax", c.RetryMin, c.RetryMax)
 	}
 	if c.Retries < 0 {
-		wrong("Retries is %d, but must be at least 1", c.Retries)
+		addErr("Retries is %d, but must be at least 1", c.Retries)
 	}
 	if c.DeadLetters != "" && slices.Contains(c.Topics, c.DeadLetters) {
-		wrong("DeadLetters is %s, which is also in Topics: choose a dead-letter topic that the consumer does not read", c.DeadLetters)
+		addErr("DeadLetters is %s, which is also in Topics: choose a dead-letter topic that the consumer does not read", c.DeadLetters)
 	}
 	if c.DeadLetters != "" && c.LoadOffset != nil {
-		wrong("DeadLetters and LoadOffset cannot both be set, because a dead letter cannot be written in the handler's database transaction")
+		addErr("DeadLetters and LoadOffset cannot both be set, because a dead letter cannot be written in the handler's database transaction")
 	}
 	if c.Drain < 0 {
-		wrong("Drain is %s, but must be positive", c.Drain)
+		addErr("Drain is %s, but must be positive", c.Drain)
 	}
 	if err := rdkafka.CheckTokenProperties(c.Kafka); c.Token != nil && err != nil {
-		wrong("Token is set, but Config.Kafka is not configured for token authentication: %w", err)
+		addErr("Token is set, but Config.Kafka is not configured for token authentication: %w", err)
 	}
 	reserved := reservedProperties()
 	for _, name := range slices.Sorted(maps.Keys(c.Kafka)) {
 		switch field, found := reserved[name]; {
 		case field != "":
-			wrong("Config.Kafka must not set %s: set Config.%s instead", name, field)
+			addErr("Config.Kafka must not set %s: set Config.%s instead", name, field)
 		case found:
-			wrong("Config.Kafka must not set %s, because the consumer's delivery guarantees depend on this property", name)
+			addErr("Config.Kafka must not set %s, because the consumer's delivery guarantees depend on this property", name)
 		}
 	}
 	return errors.Join(errs...)

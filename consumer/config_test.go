@@ -11,7 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
-func TestBadSettingsSayWhatWouldBeRight(t *testing.T) {
+func TestConfig_InvalidSettingsAreExplained(t *testing.T) {
 	tests := []struct {
 		name string
 		cfg  consumer.Config
@@ -45,7 +45,7 @@ func TestBadSettingsSayWhatWouldBeRight(t *testing.T) {
 	}
 }
 
-func TestAPropertyThatLibrdkafkaDoesNotKnowEndsRun(t *testing.T) {
+func TestRun_EndsOnUnknownProperty(t *testing.T) {
 	c, err := consumer.New(consumer.Config{
 		Brokers: []string{"127.0.0.1:1"}, Topics: []string{"b"}, Name: "a", Kafka: map[string]string{"no.such.thing": "1"},
 	})
@@ -58,7 +58,7 @@ func TestAPropertyThatLibrdkafkaDoesNotKnowEndsRun(t *testing.T) {
 }
 
 // The library must not make an application compile packages that it does not need.
-func TestTheLibraryBringsNoRaftAndNoDatabaseDriver(t *testing.T) {
+func TestImports_ExcludeRaftAndDatabaseDrivers(t *testing.T) {
 	// Without consumer/metrics, which only applications with Prometheus import.
 	out, err := exec.CommandContext(t.Context(), "go", "list", "-deps", ".", "./consumertest").Output()
 	if err != nil {
@@ -80,7 +80,7 @@ func TestTheLibraryBringsNoRaftAndNoDatabaseDriver(t *testing.T) {
 	}
 }
 
-func TestKafkaMayBeAwayAtTheStart(t *testing.T) {
+func TestRun_StartsWhileKafkaIsDown(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	cfg := consumer.Config{Brokers: []string{"127.0.0.1:1"}, Topics: []string{"b"}, Name: "a", Kafka: map[string]string{"socket.timeout.ms": "1000"}}
 	c := run(t, cfg, &recorder{})

@@ -1,15 +1,19 @@
-// Package consumer keeps an application's own data store in sync with a database. It consumes kafkasync's topics and passes their
-// messages to a Handler. Sync is a Handler that loads, upserts and deletes the rows of one table.
+// Package consumer keeps an application's own data store in sync with a database. It consumes
+// kafkasync's topics and passes their messages to a Handler. Sync is a Handler that loads, upserts
+// and deletes the rows of one table.
 //
 //	group -> partitions -> batch, each row once -> Handler -> committed offset
 //
 // Delivery is at least once. The batches of a partition arrive in order and one at a time, and an
-// offset is committed only when all messages before it are done. A failing or slow handler delays only its own partition and does not
-// block heartbeats. A panic in a handler ends the process. Config.Memory bounds the buffered messages. Nothing is skipped: a failed
-// batch is retried indefinitely, and Status reports it. Only Config.DeadLetters stops the retries, for individual messages. For side
-// effects that must not be repeated, Config.LoadOffset keeps the offsets in the application's own database.
+// offset is committed only when all messages before it are done. A failing or slow handler delays
+// only its own partition and does not block heartbeats. A panic in a handler ends the process.
+// Config.Memory bounds the buffered messages. Nothing is skipped: a failed batch is retried
+// indefinitely, and Status reports it. Only Config.DeadLetters stops the retries, for individual
+// messages. For side effects that must not be repeated, Config.LoadOffset keeps the offsets in the
+// application's own database.
 //
-// The consumer never moves to another offset silently: see Config.OnGap. The package needs no database driver.
+// The consumer never moves to another offset silently: see Config.OnGap. The package needs no
+// database driver.
 package consumer
 
 import (
@@ -28,9 +32,10 @@ import (
 
 // Handler processes messages for an application.
 type Handler interface {
-	// Handle receives messages of one partition, in order and deduplicated by row. It returns nil when all of them are done; after an
-	// error the same messages are retried with backoff (see Failed for errors of individual messages). ctx ends, with the
-	// cause ErrRevoked, when another member already owns the partition or when Config.Drain has expired. Handle may keep the
+	// Handle receives messages of one partition, in order and deduplicated by row. It returns nil
+	// when all of them are done; after an error the same messages are retried with backoff (see
+	// Failed for errors of individual messages). ctx ends, with the cause ErrRevoked, when another
+	// member already owns the partition or when Config.Drain has expired. Handle may keep the
 	// messages. It is called concurrently for different partitions.
 	Handle(ctx context.Context, batch []kafkasync.Message) error
 }
@@ -43,8 +48,8 @@ func (f HandlerFunc) Handle(ctx context.Context, batch []kafkasync.Message) erro
 	return f(ctx, batch)
 }
 
-// ErrRevoked is the cause of a handler's context that ended because the partition was revoked. The messages of
-// the batch will be handled again by the partition's next owner.
+// ErrRevoked is the cause of a handler's context that ended because the partition was revoked. The
+// messages of the batch will be handled again by the partition's next owner.
 var ErrRevoked = errors.New("the partition was revoked")
 
 // ErrDrain is wrapped in Run's error if a handler did not return within Config.Drain.
@@ -63,11 +68,12 @@ type Consumer struct {
 	active atomic.Bool // a Run has not returned yet
 
 	pollInterval time.Duration
-	// The goroutine of Run uses these, over all of its memberships.
+	// Used by Run's goroutine, across memberships.
 	lastKnown map[rdkafka.PartitionKey]rdkafka.Place // see group.Assignment
-	lastRead  map[rdkafka.PartitionKey]lastRead      // the partitions that this process has given back
-	missing   map[string]bool                        // the topics that were not there when Run joined the group for the first time
-	running   *handlers
+	lastRead  map[rdkafka.PartitionKey]lastRead      // partitions that this process has released
+	// Topics that did not exist when Run first joined the group.
+	missing map[string]bool
+	running *handlers
 }
 
 // New checks cfg and returns its consumer. It starts nothing: Run does.
@@ -82,7 +88,8 @@ func New(cfg Config) (*Consumer, error) {
 	return newOn(cfg, &kafka{cfg}), nil
 }
 
-// NewOn is New with a broker other than Kafka, for package consumertest and the tests of this module.
+// NewOn is New with a broker other than Kafka, for package consumertest and the tests of this
+// module.
 func NewOn(cfg Config, b broker.Broker) (*Consumer, error) {
 	cfg = cfg.withDefaults()
 	if err := cfg.validate(); err != nil {
@@ -104,9 +111,11 @@ const (
 	rejoinMax = 30 * time.Second
 )
 
-// Run passes messages to h until ctx ends or a permanent error occurs, and returns that cause. After a transient error
-// it rejoins the group. Before Run returns, running handlers have Config.Drain to finish, and their offsets are committed. If h has a
-// method Validate() error, Run calls it first and returns its error. While one Run is active, another returns ErrRunning at once.
+// Run passes messages to h until ctx ends or a permanent error occurs, and returns that cause.
+// After a transient error it rejoins the group. Before Run returns, running handlers have
+// Config.Drain to finish, and their offsets are committed. If h has a method Validate() error, Run
+// calls it first and returns its error. While one Run is active, another returns ErrRunning at
+// once.
 func (c *Consumer) Run(ctx context.Context, h Handler) error {
 	if h == nil {
 		return errors.New("consumer: the handler passed to Run is nil")
@@ -126,7 +135,7 @@ func (c *Consumer) Run(ctx context.Context, h Handler) error {
 	return errors.Join(err, c.running.end())
 }
 
-// runMemberships joins the group again and again until ctx ends or a permanent error occurs.
+// runMemberships keeps rejoining the group until ctx ends or a permanent error occurs.
 func (c *Consumer) runMemberships(ctx context.Context, h Handler) error {
 	for n := 1; ; n++ {
 		began := time.Now()
@@ -149,10 +158,11 @@ func (c *Consumer) runMemberships(ctx context.Context, h Handler) error {
 	}
 }
 
-// isRenewing reports whether librdkafka has not accepted properties that it accepted before. So they name files that are being replaced:
-// in the middle of a renewal, a certificate and its key do not fit each other.
+// isRenewing reports whether librdkafka has rejected properties that it accepted earlier. They must
+// then name files that are being replaced: halfway through a renewal, a certificate and its key do
+// not match.
 func (c *Consumer) isRenewing(err error) bool {
-	return c.missing != nil && errors.As(err, new(*unaccepted))
+	return c.missing != nil && errors.As(err, new(*configError))
 }
 
 // runMembership joins the group, reads until the membership ends, and leaves the group.

@@ -19,12 +19,14 @@ type failure struct {
 	err     error
 }
 
-// Failed returns an error that marks one message of a batch as failed. By returning it, or several of them joined with
-// errors.Join, a handler reports that all other messages of the batch succeeded. Only the marked messages are retried,
-// and after Config.Retries they go to Config.DeadLetters, if it is set. The other messages are redelivered only if the process restarts
+// Failed returns an error that marks one message of a batch as failed. By returning it, or several
+// of them joined with errors.Join, a handler reports that all other messages of the batch
+// succeeded. Only the marked messages are retried, and after Config.Retries they go to
+// Config.DeadLetters, if it is set. The other messages are redelivered only if the process restarts
 // or the partition moves before the marked messages are done.
 //
-// If the handler's error also contains an error that does not come from Failed, the whole batch is retried.
+// If the handler's error also contains an error that does not come from Failed, the whole batch is
+// retried.
 func Failed(msg kafkasync.Message, err error) error {
 	if err == nil {
 		err = errors.New("the handler called consumer.Failed with a nil error")
@@ -38,7 +40,8 @@ func (f *failure) Error() string {
 
 func (f *failure) Unwrap() error { return f.err }
 
-// failuresOf returns the marks of Failed in err, by offset. It returns nil if err contains any other error.
+// failuresOf returns the marks of Failed in err, by offset. It returns nil if err contains any
+// other error.
 func failuresOf(err error) map[int64]*failure {
 	found := map[int64]*failure{}
 	if !gather(err, found) {
@@ -47,7 +50,7 @@ func failuresOf(err error) map[int64]*failure {
 	return found
 }
 
-// gather adds the marks in err to found, and reports whether err consists of nothing else.
+// gather adds the marks in err to found, and reports whether err contains nothing else.
 func gather(err error, found map[int64]*failure) bool {
 	switch e := err.(type) { //nolint:errorlint // each layer is looked at by itself
 	case *failure:
@@ -69,8 +72,9 @@ func gather(err error, found map[int64]*failure) bool {
 	}
 }
 
-// keepFailed leaves only those messages in the batch that the handler's error marks as failed, and counts their failures. If
-// err is not made of such marks, all messages stay. It returns the error to report.
+// keepFailed removes all messages from the batch except those that err marks as failed, and counts
+// their failures. If err contains anything but such marks, all messages stay. It returns the error
+// to report.
 func (b *batch) keepFailed(err error) error {
 	failures := failuresOf(err)
 	if failures == nil {
@@ -95,24 +99,24 @@ func (b *batch) keepFailed(err error) error {
 	return err
 }
 
-// The headers that a dead letter has after those of its message.
+// The headers that a dead letter adds to those of its message.
 const (
 	deadPrefix    = "dead-"
 	deadConsumer  = deadPrefix + "consumer"  // Config.Name
 	deadTopic     = deadPrefix + "topic"     // the message's topic
 	deadPartition = deadPrefix + "partition" // the message's partition in that topic
 	deadOffset    = deadPrefix + "offset"    // the message's offset in that partition
-	deadAttempts  = deadPrefix + "attempts"  // how often the handler has failed with it; 0: it could not be decoded
-	deadAt        = deadPrefix + "at"        // when it was given up, in milliseconds since 1970
+	deadAttempts  = deadPrefix + "attempts"  // handler failures; 0 if the record was undecodable
+	deadAt        = deadPrefix + "at"        // when it was dead-lettered, in Unix milliseconds
 	deadError     = deadPrefix + "error"     // the error of the last attempt
 )
 
 // maxError is how many bytes of an error's text are kept.
 const maxError = 2000
 
-// sendDeadLetters sends the messages that have failed more than Config.Retries times, and the records that cannot be decoded, to
-// the dead-letter topic. Once they are acknowledged there, they are done. err is the error of the last attempt;
-// sendDeadLetters returns nil if nothing of the batch is left.
+// sendDeadLetters sends undecodable records, and messages that have failed more than Config.Retries
+// times, to the dead-letter topic. They are done once acknowledged. err is the error of the last
+// attempt. It returns nil if nothing is left of the batch.
 func (w *worker) sendDeadLetters(ctx context.Context, b *batch, err error) error {
 	var letters []broker.Letter
 	for i := range b.broken {
@@ -134,7 +138,7 @@ func (w *worker) sendDeadLetters(ctx context.Context, b *batch, err error) error
 	}
 	w.cfg.Logger.ErrorContext(ctx, "failed messages were sent to the dead-letter topic", "consumer", w.cfg.Name, "dead_letters", w.cfg.DeadLetters,
 		"count", len(letters), "err", err)
-	w.status.buried(len(letters))
+	w.status.addDeadLetters(len(letters))
 	b.broken = nil
 	b.todo = slices.DeleteFunc(b.todo, func(m kafkasync.Message) bool { return b.marks[m.Offset].times > w.cfg.Retries })
 	if len(b.todo) == 0 {
@@ -143,9 +147,10 @@ func (w *worker) sendDeadLetters(ctx context.Context, b *batch, err error) error
 	return err
 }
 
-// letter makes a dead letter of a message.
+// letter builds the dead letter for a message.
 func (w *worker) letter(m *kafkasync.Message, headers []kafkasync.Header, attempts int, cause error) broker.Letter {
-	// A message may have the headers of an earlier dead letter, if a tool copied it from a dead-letter topic: they are dropped.
+	// Drop the headers of an earlier dead letter, which a message has if a tool copied it from a
+	// dead-letter topic.
 	l := broker.Letter{Key: m.Key, Value: m.Value, Headers: slices.DeleteFunc(headers, func(h kafkasync.Header) bool { return strings.HasPrefix(h.Key, deadPrefix) })}
 	text := strings.ToValidUTF8(cause.Error(), "?")
 	if len(text) > maxError {

@@ -16,8 +16,8 @@ import (
 	"github.com/kafkasync/kafkasync/consumer"
 )
 
-// refuse is a handler that fails for the rows with some ids, and counts how often these were tried.
-type refuse struct {
+// reject is a handler that fails for the rows with some ids, and counts how often these were tried.
+type reject struct {
 	recorder
 
 	refused  func(m *kafkasync.Message) bool
@@ -27,7 +27,7 @@ type refuse struct {
 
 var errRefused = errors.New("the mapping does not take it")
 
-func (r *refuse) Handle(ctx context.Context, batch []kafkasync.Message) error {
+func (r *reject) Handle(ctx context.Context, batch []kafkasync.Message) error {
 	var failed []error
 	var done []kafkasync.Message
 	for _, m := range batch {
@@ -48,14 +48,14 @@ func row(id string) func(*kafkasync.Message) bool {
 }
 
 // letters returns the records of a dead-letter topic.
-func (s *stage) letters(t testing.TB, topic string, n int) []*kgo.Record {
+func (s *kafkaFixture) letters(t testing.TB, topic string, n int) []*kgo.Record {
 	t.Helper()
 	client, err := kgo.NewClient(kgo.SeedBrokers(s.brokers), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer client.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	var found []*kgo.Record
 	for len(found) < n {
@@ -76,9 +76,9 @@ func headersOf(r *kgo.Record) map[string]string {
 	return all
 }
 
-// T7: one id of 1000 fails always.
-func TestOneMessageOfAThousandGoesToTheDeadLetterTopic(t *testing.T) {
-	s := newStage(t, 1)
+// One id out of 1000 always fails.
+func TestDeadLetters_ReceiveOnlyTheFailingMessage(t *testing.T) {
+	s := newKafkaFixture(t, 1)
 	dead := s.topic + "-dead"
 	s.create(t, dead, 1)
 	bad := s.change(500)
@@ -91,7 +91,7 @@ func TestOneMessageOfAThousandGoesToTheDeadLetterTopic(t *testing.T) {
 
 	cfg := s.config()
 	cfg.Retries, cfg.DeadLetters = 3, dead
-	h := &refuse{refused: row("500")}
+	h := &reject{refused: row("500")}
 	c := run(t, cfg, h)
 	eventually(t, "all is committed", func() bool { return s.committed(t, 1)[0] == 1002 })
 	if got := h.offsets(0); len(got) != 1000 || slices.Contains(got, 500) || !slices.IsSorted(got) {
@@ -126,13 +126,13 @@ func TestOneMessageOfAThousandGoesToTheDeadLetterTopic(t *testing.T) {
 	}
 }
 
-func TestWithoutADeadLetterTopicItIsTriedForEverAndTheOffsetWaits(t *testing.T) {
-	s := newStage(t, 2)
+func TestFailed_RetriesForeverWithoutDeadLetterTopic(t *testing.T) {
+	s := newKafkaFixture(t, 2)
 	s.publish(t, 0, 0, 10)
 	cfg := s.config()
 	cfg.Retries, cfg.RetryMax = 1, 10*time.Millisecond
 	var heal atomic.Bool
-	h := &refuse{refused: func(m *kafkasync.Message) bool { return string(m.Key) == "4" && m.Partition == 0 && !heal.Load() }}
+	h := &reject{refused: func(m *kafkasync.Message) bool { return string(m.Key) == "4" && m.Partition == 0 && !heal.Load() }}
 	c := run(t, cfg, h)
 	eventually(t, "it is tried again and again", func() bool { return h.tries.Load() > 20 })
 	s.publish(t, 1, 0, 10)
@@ -151,8 +151,8 @@ func TestWithoutADeadLetterTopicItIsTriedForEverAndTheOffsetWaits(t *testing.T) 
 	}
 }
 
-func TestARecordThatCannotBeReadIsNotPassedOver(t *testing.T) {
-	s := newStage(t, 1)
+func TestRun_DoesNotSkipUndecodableRecord(t *testing.T) {
+	s := newKafkaFixture(t, 1)
 	s.publish(t, 0, 0, 2)
 	s.raw(t, &kgo.Record{Topic: s.topic, Value: []byte(`{"id":7}`)})
 	s.publish(t, 0, 2, 2)
@@ -165,8 +165,8 @@ func TestARecordThatCannotBeReadIsNotPassedOver(t *testing.T) {
 	eventually(t, "what lies before it is committed", func() bool { return s.committed(t, 1)[0] == 2 })
 }
 
-func TestAMissingDeadLetterTopicEndsRun(t *testing.T) {
-	s := newStage(t, 1)
+func TestDeadLetters_MissingTopicEndsRun(t *testing.T) {
+	s := newKafkaFixture(t, 1)
 	cfg := s.config()
 	cfg.DeadLetters = s.topic + "-dead"
 	if err := run(t, cfg, &recorder{}).wait(t); err == nil || !strings.Contains(err.Error(), "--create --topic "+cfg.DeadLetters) {

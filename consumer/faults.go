@@ -11,18 +11,19 @@ import (
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
-// isInstanceTaken reports whether another process has joined the group with the same Config.Instance.
+// isInstanceTaken reports whether another process has joined the group with the same
+// Config.Instance.
 func isInstanceTaken(err error) bool { return rdkafka.IsCode(err, ck.ErrFencedInstanceID) }
 
-// isRefused reports whether the brokers refuse the connection: the login, or TLS.
+// isRefused reports whether authentication or the TLS handshake failed.
 func isRefused(err error) bool { return rdkafka.IsLoginRefused(err) || rdkafka.IsCode(err, ck.ErrSsl) }
 
-// grant returns the command that gives this consumer's user the rights to a resource.
+// grant returns the command that grants ACLs to this consumer's principal.
 func (c Config) grant(rights string) string {
 	return rdkafka.Grant(c.Brokers, c.Kafka, rights)
 }
 
-// explainSending is explain for an error of the producer that sends messages to a topic.
+// explainSending is explain for errors of the producer that writes to topic.
 func (c Config) explainSending(topic string, err error) error {
 	switch {
 	case rdkafka.IsCode(err, ck.ErrClusterAuthorizationFailed):
@@ -41,11 +42,12 @@ func (c Config) explainSending(topic string, err error) error {
 	}
 }
 
-// explain wraps an error of Kafka in a Fault that says what to do about it. It returns an error that it does not know as it is.
+// explain wraps a Kafka error in a Fault that says how to fix it. Unknown errors are returned
+// unchanged.
 func (c Config) explain(err error) error {
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, Err: err}
 	switch {
-	case errors.As(err, new(*kafkasync.Fault)): // it is explained already
+	case errors.As(err, new(*kafkasync.Fault)): // already explained
 		return err
 	case rdkafka.IsCode(err, ck.ErrGroupAuthorizationFailed):
 		fault.What, fault.Fix = "Kafka does not allow this consumer to use the group "+c.Name, c.grant("--group "+c.Name+" --operation Read")

@@ -18,9 +18,10 @@ import (
 	"github.com/kafkasync/kafkasync/consumer"
 )
 
-// MirrorMaker copies topics in transactions. The marker that ends one takes an offset, and is no record.
-func TestTheMarkerOfATransactionIsNotLeftToDo(t *testing.T) {
-	s := newStage(t, 1)
+// MirrorMaker copies topics in transactions. A transaction marker takes an offset but is not a
+// record.
+func TestFetch_CommitsPastTransactionMarker(t *testing.T) {
+	s := newKafkaFixture(t, 1)
 	var err error
 	if s.client, err = kgo.NewClient(kgo.SeedBrokers(s.brokers), kgo.TransactionalID(s.topic)); err != nil {
 		t.Fatal(err)
@@ -39,7 +40,7 @@ func TestTheMarkerOfATransactionIsNotLeftToDo(t *testing.T) {
 		}
 		eventually(t, "the marker is passed", func() bool { return s.committed(t, 1)[0] == 4*round+4 })
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	if err := consumer.Barrier(ctx, s.config()); err != nil {
 		t.Errorf("got %v, want that all is done", err)
@@ -49,10 +50,11 @@ func TestTheMarkerOfATransactionIsNotLeftToDo(t *testing.T) {
 	}
 }
 
-// Each fetch lists all partitions. A backlog needs fetches that follow each other closely, an idle consumer does not.
-func TestAConsumerAsksSeldomUnlessItHasMuchToRead(t *testing.T) {
+// Every fetch lists all partitions. A backlog needs frequent fetches, and an idle consumer does
+// not.
+func TestFetch_SlowsDownWhenIdle(t *testing.T) {
 	t.Parallel()
-	s, cluster := newFakeStage(t, 4)
+	s, cluster := newKfakeFixture(t, 4)
 	var wait atomic.Int32
 	cluster.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Fetch}, Observe: true, Count: -1, When: func(r kmsg.Request) bool {
 		wait.Store(r.(*kmsg.FetchRequest).MaxWaitMillis)
@@ -67,10 +69,11 @@ func TestAConsumerAsksSeldomUnlessItHasMuchToRead(t *testing.T) {
 	eventually(t, "fetches wait for 500 ms again", func() bool { return wait.Load() == 500 })
 }
 
-// Kafka 3.6 and 3.7 read from tiered storage only for as long as the fetch waits. Then they answer with the partition's end, and no records.
-func TestRecordsAreReadThatABrokerNeedsLongFor(t *testing.T) {
+// Kafka 3.6 and 3.7 read from tiered storage only for as long as the fetch waits. Then they answer
+// with the partition's end, and no records.
+func TestFetch_WaitsLongerForTieredStorage(t *testing.T) {
 	t.Parallel()
-	s, cluster := newFakeStage(t, 1)
+	s, cluster := newKfakeFixture(t, 1)
 	s.publish(t, 0, 0, 3)
 	cluster.ControlKey(int16(kmsg.Fetch), func(r kmsg.Request) (kmsg.Response, error, bool) {
 		cluster.KeepControl()
@@ -92,9 +95,9 @@ func TestRecordsAreReadThatABrokerNeedsLongFor(t *testing.T) {
 	eventually(t, "the records are handed over", func() bool { return slices.Equal(r.offsets(0), upTo(3)) })
 }
 
-func TestAMissingTopicIsInTheLog(t *testing.T) {
+func TestRun_LogsMissingTopic(t *testing.T) {
 	t.Parallel()
-	s, _ := newFakeStage(t, 1)
+	s, _ := newKfakeFixture(t, 1)
 	cfg := s.config()
 	cfg.Topics = []string{"absent"}
 	c := run(t, cfg, &recorder{})
@@ -103,10 +106,10 @@ func TestAMissingTopicIsInTheLog(t *testing.T) {
 	})
 }
 
-func TestAConsumerWithoutALoggerUsesThatOfTheProgram(t *testing.T) {
-	s, _ := newFakeStage(t, 1)
+func TestConfig_DefaultsToSlogDefault(t *testing.T) {
+	s, _ := newKfakeFixture(t, 1)
 	s.publish(t, 0, 0, 1)
-	var logged text
+	var logged syncBuffer
 	before := slog.Default()
 	slog.SetDefault(slog.New(slog.NewTextHandler(&logged, nil)))
 	c, err := consumer.New(s.config())

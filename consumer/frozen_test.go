@@ -20,8 +20,8 @@ import (
 	"github.com/kafkasync/kafkasync/consumer"
 )
 
-// guarded is a primary and a store beside it, for several processes: the store refuses a version that is strictly lower
-// than its own.
+// guarded is a primary and a store shared by several processes. The store rejects a version
+// strictly lower than the stored one.
 type guarded struct {
 	mu      sync.Mutex
 	primary map[int64]string
@@ -131,13 +131,14 @@ type spec struct {
 	Memory int
 }
 
-// runProcess is the main function of such a process. It freezes itself once, after it has loaded a row and before it writes it.
+// runProcess is the main function of such a process. It freezes itself once, after it has loaded a
+// row and before it writes it.
 func runProcess(text string) error {
 	var s spec
 	if err := json.Unmarshal([]byte(text), &s); err != nil {
 		return err
 	}
-	on := &stage{brokers: s.Brokers, topic: s.Topic}
+	on := &kafkaFixture{brokers: s.Brokers, topic: s.Topic}
 	if s.Hold {
 		cfg := on.config() // a session that ends would start a second handler for each partition
 		cfg.Memory = s.Memory
@@ -195,19 +196,20 @@ func ask(url string, question, answer any) error {
 	return json.NewDecoder(resp.Body).Decode(answer)
 }
 
-// A process loads a row and is frozen for longer than its session. When it wakes up, another process has stored a newer row.
-func TestAProcessThatWakesUpWithAnOldRowMakesNoGuardedStoreStale(t *testing.T) {
+// A process loads a row and is frozen for longer than its session. When it wakes up, another
+// process has stored a newer row.
+func TestVersion_ProtectsStoreFromFrozenProcess(t *testing.T) {
 	tests := []struct {
 		name string
-		next func(s *stage, first kafkasync.Message) kafkasync.Message
+		next func(s *kafkaFixture, first kafkasync.Message) kafkasync.Message
 	}{
-		{"a newer change", func(s *stage, _ kafkasync.Message) kafkasync.Message { return s.change(1) }},
+		{"a newer change", func(s *kafkaFixture, _ kafkasync.Message) kafkasync.Message { return s.change(1) }},
 		// The row was loaded before the change in its message was visible.
-		{"the delay message", func(_ *stage, first kafkasync.Message) kafkasync.Message { return delayMessage(first) }},
+		{"the delay message", func(_ *kafkaFixture, first kafkasync.Message) kafkasync.Message { return delayMessage(first) }},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			s := newStage(t, 1)
+			s := newKafkaFixture(t, 1)
 			g := &guarded{primary: map[int64]string{1: "old"}, rows: map[int64]stored{}, woken: make(chan struct{})}
 			first := s.change(1)
 			s.put(t, 0, first)
@@ -247,7 +249,7 @@ func TestAProcessThatWakesUpWithAnOldRowMakesNoGuardedStoreStale(t *testing.T) {
 }
 
 // process starts a process that runs runProcess. It ends with the test.
-func (s *stage) process(t testing.TB, what spec) *exec.Cmd {
+func (s *kafkaFixture) process(t testing.TB, what spec) *exec.Cmd {
 	t.Helper()
 	executable, err := os.Executable()
 	if err != nil {
@@ -257,7 +259,7 @@ func (s *stage) process(t testing.TB, what spec) *exec.Cmd {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var said text
+	var said syncBuffer
 	cmd := exec.CommandContext(context.WithoutCancel(t.Context()), executable)
 	cmd.Env = append(os.Environ(), processVariable+"="+string(encoded))
 	cmd.Stdout, cmd.Stderr = &said, &said

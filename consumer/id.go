@@ -16,13 +16,13 @@ import (
 
 // ID returns the id of the row that a message is about.
 //
-// T is the type of the id's column: an integer, string, float or bool type, an array of bytes (for columns in
-// hexadecimal, such as a UUID), or a type that implements encoding.TextUnmarshaler. If the payload has several columns, ID
-// reads the one that equals the key.
+// T is the type of the id's column: an integer, string, float or bool type, an array of bytes (for
+// columns in hexadecimal, such as a UUID), or a type that implements encoding.TextUnmarshaler. If
+// the payload has several columns, ID reads the one that equals the key.
 //
-// For a composite id, T is a struct of such fields, each with the name of its column or with a json tag that names it. A
-// tombstone has only a key: its parts are read in the order of the fields. The key of an Avro or Protobuf message is read the same
-// way, so ID needs no schema registry.
+// For a composite id, T is a struct of such fields, each with the name of its column or with a json
+// tag that names it. A tombstone has only a key: its parts are read in the order of the fields. The
+// key of an Avro or Protobuf message is read the same way, so ID needs no schema registry.
 func ID[T comparable](m *kafkasync.Message) (T, error) {
 	plan, err := planOf[T]()
 	if err != nil {
@@ -32,7 +32,8 @@ func ID[T comparable](m *kafkasync.Message) (T, error) {
 	return readID[T](plan, m)
 }
 
-// IDs returns the ids of a batch, deduplicated and in order. T is as for ID. A truncate has no id and is an error: check Op first.
+// IDs returns the ids of a batch, deduplicated and in order. T is as for ID. A truncate has no id
+// and is an error: check Op first.
 func IDs[T comparable](batch []kafkasync.Message) ([]T, error) {
 	plan, err := planOf[T]()
 	if err != nil {
@@ -42,7 +43,7 @@ func IDs[T comparable](batch []kafkasync.Message) ([]T, error) {
 	for i := range batch {
 		id, err := readID[T](plan, &batch[i])
 		if err != nil {
-			// Not marked with Failed: that would say that the handler has done the other messages.
+			// Do not use Failed, which would claim that the other messages succeeded.
 			return nil, fmt.Errorf("message at offset %d of partition %d of topic %s: %w", batch[i].Offset, batch[i].Partition, batch[i].Topic, err)
 		}
 		if !seen[id] {
@@ -53,7 +54,7 @@ func IDs[T comparable](batch []kafkasync.Message) ([]T, error) {
 	return ids, nil
 }
 
-// text returns a column in the form that it has in the key: a string without its quotes.
+// text returns a column as it appears in the key, where strings are unquoted.
 func text(raw json.RawMessage) string {
 	if len(raw) > 0 && raw[0] == '"' {
 		var s string
@@ -100,7 +101,7 @@ func readText(into reflect.Value, raw json.RawMessage) error {
 	case reflect.Array:
 		return readBytes(into, s)
 	case reflect.Uint, reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64:
-		n, err := strconv.ParseUint(s, 10, into.Type().Bits()) // in quotes with `bigint: string`
+		n, err := strconv.ParseUint(s, 10, into.Type().Bits()) // quoted with `bigint: string`
 		into.SetUint(n)
 		return parseCause(err)
 	default:
@@ -110,7 +111,8 @@ func readText(into reflect.Value, raw json.RawMessage) error {
 	}
 }
 
-// parseCause returns the reason in an error of strconv, without the function and the text: readColumn's error has the text.
+// parseCause strips the function name and input from a strconv error. readColumn's error already
+// quotes the input.
 func parseCause(err error) error {
 	var e *strconv.NumError
 	if errors.As(err, &e) {
@@ -228,8 +230,9 @@ type column struct {
 	raw  json.RawMessage
 }
 
-// payloadOf returns the JSON in a value; nil for a tombstone, and for a value in Avro or Protobuf. A value with a schema begins with a
-// zero and four bytes of the schema's id. After them, neither Avro nor Protobuf of kafkasync begins with a brace.
+// payloadOf returns the JSON in a value, or nil for a tombstone, Avro or Protobuf. A value with a
+// schema starts with a zero byte and a four-byte schema ID. kafkasync's Avro and Protobuf never
+// continue with a brace.
 func payloadOf(value []byte) []byte {
 	const header = 5
 	switch {
@@ -256,7 +259,8 @@ func (p *idPlan) fromPayload(into reflect.Value, key, payload []byte) error {
 			if err == nil {
 				return nil
 			}
-			if unfit == nil { // another column may have the same text, and be the key: {"shop_id":12,"code":"12"}
+			// Another column with the same text may be the key: {"shop_id":12,"code":"12"}.
+			if unfit == nil {
 				unfit = err
 			}
 		}
@@ -284,7 +288,7 @@ func (p *idPlan) fromPayload(into reflect.Value, key, payload []byte) error {
 	return nil
 }
 
-// fromKey reads the id of a message that has no payload in JSON.
+// fromKey reads the id of a message that has no JSON payload.
 func (p *idPlan) fromKey(into reflect.Value, key []byte) error {
 	if len(p.fields) == 0 {
 		quoted, err := json.Marshal(string(key))

@@ -35,7 +35,7 @@ func id[T comparable](m *kafkasync.Message) string {
 	return fmt.Sprintf("%v", got)
 }
 
-func TestIDsOfEveryKeyTypeAreRead(t *testing.T) {
+func TestID_ReadsEveryKeyType(t *testing.T) {
 	uuid := "7f9c24e8-3b12-4fef-91e0-4d4bc1a2a3f1"
 	tests := []struct {
 		name, got, want string
@@ -74,7 +74,7 @@ func TestIDsOfEveryKeyTypeAreRead(t *testing.T) {
 	}
 }
 
-func TestWhatIsNoSuchIDSaysSo(t *testing.T) {
+func TestID_ExplainsInvalidIDs(t *testing.T) {
 	truncated := payload("", `{"id":null}`)
 	truncated.Op, truncated.Key = kafkasync.Truncated, nil
 	tests := []struct {
@@ -107,7 +107,7 @@ func TestWhatIsNoSuchIDSaysSo(t *testing.T) {
 	}
 }
 
-func TestIDsOfABatchAreThereOnce(t *testing.T) {
+func TestIDs_Deduplicates(t *testing.T) {
 	batch := []kafkasync.Message{*payload("2", `{"id":2}`), *payload("1", `{"id":1}`), *payload("2", `{"id":2,"x":1}`)}
 	got, err := consumer.IDs[int](batch)
 	if err != nil || fmt.Sprint(got) != "[2 1]" {

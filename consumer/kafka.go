@@ -18,16 +18,17 @@ import (
 )
 
 const (
-	// unpacked is how many times as much memory as bytes on the wire a fetch takes: the records are compressed, and librdkafka
-	// keeps a structure for each of them.
-	unpacked = 8
-	// sizeOfFetched is how many bytes of memory a small record takes that is fetched ahead. librdkafka counts only the bytes of
-	// values, some ten for each message of kafkasync, so a limit in bytes alone would let it fetch the whole topic.
+	// fetchExpansion is the ratio of a fetch's memory use to its wire size: records are compressed,
+	// and librdkafka allocates a struct for each.
+	fetchExpansion = 8
+	// sizeOfFetched is the memory use of a small prefetched record, in bytes. librdkafka counts
+	// only value bytes, about ten per kafkasync message, so a byte limit alone would let it
+	// prefetch the whole topic.
 	sizeOfFetched = 500
-	leastFetched  = 50
+	minFetched    = 50
 )
 
-// kafka is the Broker for Kafka.
+// kafka implements broker.Broker with librdkafka.
 type kafka struct{ cfg Config }
 
 // Join implements broker.Broker. It counts the partitions first, because they share Config.Memory.
@@ -50,11 +51,12 @@ func (k *kafka) Join(ctx context.Context) (joined group.Client, missing []string
 	if err != nil {
 		return nil, nil, err
 	}
-	member.KeepLeaderless = true // all other partitions go on
+	member.KeepLeaderless = true // keep reading the other partitions
 	return member, missing, nil
 }
 
-// cause returns why an admin client got no answer. If the login is refused, its requests only time out, but a consumer is told.
+// cause finds out why an admin request timed out. An admin client sees an authentication failure
+// only as a timeout, whereas a consumer gets an error event.
 func (k *kafka) cause(ctx context.Context, err error) error {
 	if !rdkafka.IsUnreachable(err) {
 		return err
@@ -75,7 +77,7 @@ func (c Config) openAdmin() (*rdkafka.Admin, error) {
 	return admin, nil
 }
 
-// join opens a membership for this many partitions.
+// join creates a group member sized for this many partitions.
 func (c Config) join(admin *rdkafka.Admin, partitions int) (*group.Kafka, error) {
 	joined, err := group.Join(admin, c.Brokers, c.Name, partitions, c.settings(partitions), c.Logger)
 	if err != nil {
@@ -88,61 +90,66 @@ func (c Config) join(admin *rdkafka.Admin, partitions int) (*group.Kafka, error)
 func (c Config) refused(err error) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: "librdkafka rejects the properties in Config.Kafka",
-		Fix: "correct Config.Kafka: the property names are listed in librdkafka's CONFIGURATION.md", Err: &unaccepted{err},
+		Fix: "correct Config.Kafka: the property names are listed in librdkafka's CONFIGURATION.md", Err: &configError{err},
 	}
 }
 
-// unaccepted holds the error of librdkafka for properties with which it makes no client.
-type unaccepted struct{ error }
+// configError wraps librdkafka's error for properties that it rejects.
+type configError struct{ error }
 
-func (u *unaccepted) Unwrap() error { return u.error }
+func (u *configError) Unwrap() error { return u.error }
 
-// settings returns the properties of librdkafka for a consumer of this many partitions.
+// settings returns the librdkafka properties for a consumer of this many partitions.
 func (c Config) settings(partitions int) group.Settings {
-	// Of a partition's share of Config.Memory, half is for records that are fetched ahead, and a quarter for the fetch that adds
-	// to them.
+	// Half of a partition's share of Config.Memory is for prefetched records, and a quarter for the
+	// fetch in progress.
 	share := c.Memory / partitions
-	fetch := min(max(share/4/unpacked, group.LeastFetch), group.MaxFetch)
+	fetch := min(max(share/4/fetchExpansion, group.LeastFetch), group.MaxFetch)
 	s := group.Settings{
 		Defaults: map[string]string{
-			"client.id":             "kafkasync-consumer",
-			"session.timeout.ms":    "10000",
-			"heartbeat.interval.ms": "1000", // the answer tells a member of a rebalance
-			"fetch.wait.max.ms":     "50",   // while there is a backlog; package group waits longer at other times
+			"client.id":          "kafkasync-consumer",
+			"session.timeout.ms": "10000",
+			// Members learn of a rebalance from heartbeat responses.
+			"heartbeat.interval.ms": "1000",
+			// Applies during a backlog; otherwise package group waits longer.
+			"fetch.wait.max.ms": "50",
 		},
 		User:  c.Kafka,
 		Token: c.Token,
 		Fixed: map[string]string{
-			"queued.min.messages":        strconv.Itoa(max(share/2/sizeOfFetched, leastFetched)),
-			"queued.max.messages.kbytes": strconv.Itoa(max(share/2, group.LeastFetch) / 1024), // for large values
+			"queued.min.messages": strconv.Itoa(max(share/2/sizeOfFetched, minFetched)),
+			// For large values.
+			"queued.max.messages.kbytes": strconv.Itoa(max(share/2, group.LeastFetch) / 1024),
 			"fetch.message.max.bytes":    strconv.Itoa(fetch),
-			"fetch.max.bytes":            strconv.Itoa(min(max(c.Memory/4/unpacked, 1<<20), 8<<20)), // at least the default of message.max.bytes, which librdkafka demands
+			// librdkafka requires at least message.max.bytes, whose default is just below 1 MiB.
+			"fetch.max.bytes": strconv.Itoa(min(max(c.Memory/4/fetchExpansion, 1<<20), 8<<20)),
 		},
 	}
 	if c.Instance != "" {
 		s.Fixed["group.instance.id"] = c.Instance
-		s.Defaults["session.timeout.ms"] = "45000" // longer than a restart, so that no partition moves during one
+		s.Defaults["session.timeout.ms"] = "45000" // outlasts a restart, so that no partition moves
 	}
 	return s
 }
 
-// kafkaSender is the Sender for Kafka.
+// kafkaSender implements broker.Sender with librdkafka.
 type kafkaSender struct {
 	cfg   Config
 	topic string
 
-	// A worker whose handler did not end in time may call Send during or after Close. mu makes Close wait for it, and closed
-	// makes Send fail.
+	// A worker whose handler outlived the drain may call Send during or after Close. mu makes Close
+	// wait for a running Send, and closed fails later ones.
 	mu       sync.RWMutex
 	closed   bool
 	producer *producer
 }
 
-// producer is a producer whose events are dropped: delivery reports go to the channel that send passes to Produce.
+// producer is a producer whose events are dropped: delivery reports go to the channel that send
+// passes to Produce.
 type producer struct {
 	*ck.Producer
 
-	files      rdkafka.Files // as it has read them
+	files      rdkafka.Files // certificate files as of the producer's creation
 	drained    chan struct{} // closed after the last event
 	stopTokens func()
 }
@@ -164,10 +171,11 @@ func (c Config) newProducer() (*producer, error) {
 	maps.Copy(m, ck.ConfigMap{
 		"acks":               "all",
 		"enable.idempotence": "true",
-		// With more requests in flight, a new leader may lose the first one: KAFKA-15591, explained in internal/rdkafka/topic.h.
+		// With more requests in flight, a new leader may lose the first one: KAFKA-15591, explained
+		// in internal/rdkafka/topic.h.
 		"max.in.flight.requests.per.connection": "1",
 		"partitioner":                           "murmur2_random",
-		"message.timeout.ms":                    "20000", // then Send fails, and the worker tries again
+		"message.timeout.ms":                    "20000", // then Send fails, and the worker retries
 		"linger.ms":                             "5",
 	})
 	files := rdkafka.FilesOf(c.Kafka)
@@ -204,8 +212,8 @@ func (c Config) exists(ctx context.Context, topic string) error {
 	return nil
 }
 
-// Send implements broker.Sender. After a fatal error of the producer, the next call has another one; so it has after any error if files that
-// the producer has read, such as its certificate, have changed.
+// Send implements broker.Sender. It replaces the producer after a fatal error, and after any Kafka
+// error if the producer's files, such as its certificate, have changed.
 func (s *kafkaSender) Send(ctx context.Context, letters []broker.Letter) error {
 	used, err := s.try(ctx, letters)
 	var e ck.Error
@@ -215,7 +223,7 @@ func (s *kafkaSender) Send(ctx context.Context, letters []broker.Letter) error {
 	return s.cfg.explainSending(s.topic, err)
 }
 
-// try sends letters with the present producer, and returns it.
+// try sends letters with the current producer, and returns that producer.
 func (s *kafkaSender) try(ctx context.Context, letters []broker.Letter) (used *producer, err error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -224,13 +232,13 @@ func (s *kafkaSender) try(ctx context.Context, letters []broker.Letter) (used *p
 	}
 	if err = s.producer.send(ctx, s.topic, letters); err != nil {
 		if fatal := s.producer.GetFatalError(); fatal != nil {
-			err = fatal // the errors of the letters say only that there was one
+			err = fatal // the delivery errors only say that a fatal error occurred
 		}
 	}
 	return s.producer, err
 }
 
-// replace opens another producer in the place of one that cannot be used any more.
+// replace swaps an unusable producer for a new one.
 func (s *kafkaSender) replace(old *producer) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -16,9 +16,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
-func TestEveryMessageIsHandedOverAndARestartGoesOn(t *testing.T) {
+func TestRun_DeliversEveryMessageAndResumesAfterRestart(t *testing.T) {
 	tier.Set(t, tier.Smoke)
-	s := newStage(t, 2)
+	s := newKafkaFixture(t, 2)
 	s.publish(t, 0, 0, 2500)
 	s.publish(t, 1, 0, 10)
 	want := s.change(1)
@@ -58,8 +58,8 @@ func TestEveryMessageIsHandedOverAndARestartGoesOn(t *testing.T) {
 	}
 }
 
-func TestABatchThatFailsHoldsUpItsPartitionAlone(t *testing.T) {
-	s := newStage(t, 2)
+func TestRun_FailingBatchBlocksOnlyItsPartition(t *testing.T) {
+	s := newKafkaFixture(t, 2)
 	s.publish(t, 0, 0, 5)
 	var failing atomic.Bool
 	failing.Store(true)
@@ -96,10 +96,10 @@ func TestABatchThatFailsHoldsUpItsPartitionAlone(t *testing.T) {
 }
 
 // The handler takes longer than a session.
-func TestASlowHandlerStopsNoHeartbeat(t *testing.T) {
+func TestRun_SlowHandlerDoesNotBlockHeartbeats(t *testing.T) {
 	t.Parallel()
 	const session = 15 * time.Second // longer than a stall of a busy machine
-	s := newStage(t, 2)
+	s := newKafkaFixture(t, 2)
 	cfg := s.config()
 	cfg.Kafka["session.timeout.ms"] = strconv.FormatInt(session.Milliseconds(), 10)
 	s.publish(t, 0, 0, 1)
@@ -127,8 +127,8 @@ func TestASlowHandlerStopsNoHeartbeat(t *testing.T) {
 	}
 }
 
-func TestARevokedPartitionIsFinishedFirst(t *testing.T) {
-	s := newStage(t, 2)
+func TestRevoke_FinishesBatchFirst(t *testing.T) {
+	s := newKafkaFixture(t, 2)
 	s.publish(t, 0, 0, 1)
 	s.publish(t, 1, 0, 1)
 	var first, second recorder
@@ -162,17 +162,17 @@ func TestARevokedPartitionIsFinishedFirst(t *testing.T) {
 	}
 }
 
-func (s *stage) describe(t testing.TB) kmsg.DescribeGroupsResponseGroup {
+func (s *kafkaFixture) describe(t testing.TB) kmsg.DescribeGroupsResponseGroup {
 	t.Helper()
 	req := kmsg.NewPtrDescribeGroupsRequest()
 	req.Groups = []string{s.topic}
 	return request[*kmsg.DescribeGroupsResponse](t, s, req).Groups[0]
 }
 
-func (s *stage) groupState(t testing.TB) string { return s.describe(t).State }
+func (s *kafkaFixture) groupState(t testing.TB) string { return s.describe(t).State }
 
 // expel removes all members from the group, as if their sessions had ended.
-func (s *stage) expel(t testing.TB) {
+func (s *kafkaFixture) expel(t testing.TB) {
 	t.Helper()
 	req := kmsg.NewPtrLeaveGroupRequest()
 	req.Group = s.topic
@@ -184,9 +184,9 @@ func (s *stage) expel(t testing.TB) {
 	request[*kmsg.LeaveGroupResponse](t, s, req)
 }
 
-// T13: the partition is lost to another member while its batch is handled.
-func TestALostPartitionIsNotCommittedAndItsHandlerKnows(t *testing.T) {
-	s := newStage(t, 1)
+// The partition is lost to another member while its batch is being handled.
+func TestLostPartition_CancelsHandlerAndIsNotCommitted(t *testing.T) {
+	s := newKafkaFixture(t, 1)
 	s.publish(t, 0, 0, 3)
 	inside := make(chan context.Context, 1)
 	var calls, written atomic.Int32
@@ -208,9 +208,9 @@ func TestALostPartitionIsNotCommittedAndItsHandlerKnows(t *testing.T) {
 	}
 }
 
-// T14: a process that restarts with the same Instance keeps its partitions, and the other processes notice nothing.
-func TestAStaticMemberComesBackUnnoticed(t *testing.T) {
-	s := newStage(t, 2)
+// A process that restarts with the same Instance keeps its partitions, without a rebalance.
+func TestStaticMember_RestartsWithoutRebalance(t *testing.T) {
+	s := newKafkaFixture(t, 2)
 	one, two := s.config(), s.config()
 	one.Instance, two.Instance = "one", "two"
 	var a, b, again recorder
@@ -239,9 +239,9 @@ func TestAStaticMemberComesBackUnnoticed(t *testing.T) {
 	_ = third.end(t)
 }
 
-// generation returns the group's generation. Kafka does not report it, so generation sends heartbeats in a member's name until one is
-// accepted.
-func (s *stage) generation(t testing.TB) int32 {
+// generation returns the group's generation. Kafka does not report it, so generation sends
+// heartbeats in a member's name until one is accepted.
+func (s *kafkaFixture) generation(t testing.TB) int32 {
 	t.Helper()
 	for _, m := range s.describe(t).Members {
 		for generation := int32(1); generation < 100; generation++ {
@@ -256,8 +256,8 @@ func (s *stage) generation(t testing.TB) int32 {
 	return 0
 }
 
-func TestADrainHasALimit(t *testing.T) {
-	s := newStage(t, 1)
+func TestDrain_TimesOut(t *testing.T) {
+	s := newKafkaFixture(t, 1)
 	s.publish(t, 0, 0, 1)
 	cfg := s.config()
 	cfg.Drain = 50 * time.Millisecond

@@ -19,18 +19,20 @@ import (
 type PartitionLag struct {
 	Topic     string
 	Partition int32
-	Begin     int64 // the oldest available offset; -1: unknown, because the partition has no leader
-	End       int64 // the next offset to be written; -1 as for Begin
-	Done      int64 // all messages before this offset are done; -1: the consumer has committed nothing for the partition
+	Begin     int64 // oldest available offset; -1 if the partition has no leader
+	End       int64 // next offset to be written; -1 if the partition has no leader
+	Done      int64 // messages before this offset are done; -1 if nothing is committed
 }
 
 // Behind returns the lag in offsets, or 0 if the lag is unknown.
 func (l PartitionLag) Behind() int64 { return max(0, l.End-max(l.Done, l.Begin)) }
 
-// Lag returns the lag of the consumer cfg.Name in every partition of cfg.Topics, sorted by topic and partition. Any process may
-// call it: it does not join the group. It uses the fields Brokers, Topics, Name and Kafka of cfg.
+// Lag returns the lag of the consumer cfg.Name in every partition of cfg.Topics, sorted by topic
+// and partition. Any process may call it: it does not join the group. It uses the fields Brokers,
+// Topics, Name and Kafka of cfg.
 //
-// If some partitions have no leader, Lag returns all partitions, and an error that names the leaderless partitions.
+// If some partitions have no leader, Lag returns all partitions, and an error that names the
+// leaderless partitions.
 func Lag(ctx context.Context, cfg Config) ([]PartitionLag, error) {
 	o, found, err := cfg.observe(ctx)
 	if err != nil {
@@ -41,14 +43,15 @@ func Lag(ctx context.Context, cfg Config) ([]PartitionLag, error) {
 }
 
 const (
-	// pollTimeout is how long observe asks, also after transient errors.
+	// pollTimeout limits observe, including its retries.
 	pollTimeout = 10 * time.Second
-	// leaderTimeout is how long it waits for partitions to get a leader, which takes a moment when a broker is stopped.
+	// leaderTimeout is how long observe waits for leader elections, which take a moment when a
+	// broker is stopped.
 	leaderTimeout = 500 * time.Millisecond
 )
 
-// observe returns the offsets of the group in every partition of c.Topics, also of those without a leader, and the observer that has
-// asked for them, which the caller closes.
+// observe returns the group's offsets for every partition of c.Topics, including leaderless ones,
+// and the observer that fetched them. The caller closes the observer.
 func (c Config) observe(ctx context.Context) (*observer, []rdkafka.Standing, error) {
 	c = c.withDefaults()
 	if err := errors.Join(c.validate(), c.reachable()); err != nil {
@@ -77,7 +80,7 @@ func (c Config) observe(ctx context.Context) (*observer, []rdkafka.Standing, err
 	return o, found, nil
 }
 
-// leaderless returns an error that names the partitions without a leader, nil if each has one.
+// leaderless returns an error that names the leaderless partitions, or nil if there are none.
 func leaderless(found []rdkafka.Standing) error {
 	var names []string
 	for i := range found {
@@ -113,8 +116,9 @@ func lags(found []rdkafka.Standing) []PartitionLag {
 	return all
 }
 
-// Reset resets the offsets of the consumer cfg.Name in every partition of cfg.Topics, and returns the resulting lag. It fails
-// while a process of that consumer runs. It uses the fields Brokers, Topics, Name and Kafka of cfg.
+// Reset resets the offsets of the consumer cfg.Name in every partition of cfg.Topics, and returns
+// the resulting lag. It fails while a process of that consumer runs. It uses the fields Brokers,
+// Topics, Name and Kafka of cfg.
 func Reset(ctx context.Context, cfg Config, to Start) ([]PartitionLag, error) {
 	o, found, err := cfg.observe(ctx)
 	if err != nil {
@@ -127,12 +131,13 @@ func Reset(ctx context.Context, cfg Config, to Start) ([]PartitionLag, error) {
 	if err := leaderless(found); err != nil {
 		return nil, err
 	}
-	places, err := o.places(ctx, found, to, time.Now())
+	positions, err := o.positions(ctx, found, to, time.Now())
 	if err != nil {
 		return nil, cfg.explain(err)
 	}
-	// The broker accepts a commit from a client outside the group only while the group has no members.
-	if err := o.Commit(places, true); err != nil {
+	// The broker accepts a commit from a client outside the group only while the group has no
+	// members.
+	if err := o.Commit(positions, true); err != nil {
 		if rdkafka.IsFenced(err) {
 			return nil, &kafkasync.Fault{
 				Class: kafkasync.Stop, What: fmt.Sprintf("consumer %s is running, so its offsets cannot be reset", cfg.Name),
@@ -142,21 +147,21 @@ func Reset(ctx context.Context, cfg Config, to Start) ([]PartitionLag, error) {
 		return nil, cfg.explain(err)
 	}
 	for i := range found {
-		found[i].Committed = places[i].Offset
+		found[i].Committed = positions[i].Offset
 	}
 	return lags(found), nil
 }
 
-// places returns the offsets to commit so that the partitions go on at to.
-func (o *observer) places(ctx context.Context, found []rdkafka.Standing, to Start, now time.Time) ([]rdkafka.Place, error) {
+// positions returns the offsets to commit so that the partitions resume at to.
+func (o *observer) positions(ctx context.Context, found []rdkafka.Standing, to Start, now time.Time) ([]rdkafka.Place, error) {
 	counts := map[string]int64{}
 	for i := range found {
 		counts[found[i].Topic]++
 	}
-	places := make([]rdkafka.Place, len(found))
+	positions := make([]rdkafka.Place, len(found))
 	for i := range found {
 		p := &found[i]
-		n := note{id: p.ID, count: counts[p.Topic]}
+		n := commitMeta{id: p.ID, count: counts[p.Topic]}
 		at := p.Begin
 		switch {
 		case to.latest:
@@ -168,19 +173,20 @@ func (o *observer) places(ctx context.Context, found []rdkafka.Standing, to Star
 			}
 			n.from = max(1, to.at.UnixMilli())
 		}
-		places[i] = rdkafka.Place{Topic: p.Topic, Partition: p.Number, Offset: at, Metadata: n.String()}
+		positions[i] = rdkafka.Place{Topic: p.Topic, Partition: p.Number, Offset: at, Metadata: n.String()}
 	}
-	return places, nil
+	return positions, nil
 }
 
-// barrierEvery is how often Barrier asks for the committed offsets; a consumer commits every 200 ms.
+// barrierEvery is how often Barrier polls the committed offsets. A consumer commits every 200 ms.
 const barrierEvery = 100 * time.Millisecond
 
-// Barrier waits until the consumer cfg.Name has handled every message that is in cfg.Topics now, or until ctx ends. Any process
-// may call it: it does not join the group. It uses the fields Brokers, Topics, Name and Kafka of cfg.
+// Barrier waits until the consumer cfg.Name has handled every message that is in cfg.Topics now, or
+// until ctx ends. Any process may call it: it does not join the group. It uses the fields Brokers,
+// Topics, Name and Kafka of cfg.
 //
-// A transaction's messages reach Kafka a moment after its commit, so a Barrier right after the commit may miss them. To wait
-// for a specific change, use BarrierAt.
+// A transaction's messages reach Kafka a moment after its commit, so a Barrier right after the
+// commit may miss them. To wait for a specific change, use BarrierAt.
 func Barrier(ctx context.Context, cfg Config) error {
 	cfg = cfg.withDefaults()
 	if err := errors.Join(cfg.validate(), cfg.reachable()); err != nil {
@@ -191,9 +197,9 @@ func Barrier(ctx context.Context, cfg Config) error {
 		return err
 	}
 	defer o.Close()
-	o.KeepLeaderless = true // to name them
+	o.KeepLeaderless = true // so that the error can name them
 	goal, err := o.offsetPoll(ctx, cfg.Topics)
-	for err == nil && leaderless(goal) != nil { // where they end is not known
+	for err == nil && leaderless(goal) != nil { // their end offsets are unknown
 		if !wait.For(ctx, barrierEvery) {
 			return fmt.Errorf("waiting for consumer %s: %w", cfg.Name, errors.Join(context.Cause(ctx), leaderless(goal)))
 		}
@@ -219,7 +225,8 @@ func Barrier(ctx context.Context, cfg Config) error {
 	}
 }
 
-// reachable returns an error if Brokers is empty. validate does not check that, because consumertest needs no brokers.
+// reachable returns an error if Brokers is empty. validate does not check that, because
+// consumertest needs no brokers.
 func (c Config) reachable() error {
 	if len(c.Brokers) == 0 {
 		return errors.New(`consumer: Brokers is empty: set it to broker addresses such as "kafka1:9092"`)
@@ -227,7 +234,7 @@ func (c Config) reachable() error {
 	return nil
 }
 
-// observer asks for the offsets of a group without being a member.
+// observer reads a group's offsets without joining the group.
 type observer struct{ *group.Kafka }
 
 // newObserver returns an observer of the group c.Name.
@@ -236,7 +243,7 @@ func (c Config) newObserver() (*observer, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.Instance = "" // it belongs to a member of the group
+	c.Instance = "" // the instance ID belongs to a real member
 	joined, err := c.join(admin, 1)
 	if err != nil {
 		return nil, err
@@ -244,22 +251,22 @@ func (c Config) newObserver() (*observer, error) {
 	return &observer{joined}, nil
 }
 
-// loginTimeout is how long the brokers may take to refuse a login.
-const loginTimeout = 2 * time.Second
+// authTimeout is how long to wait for the brokers to report an authentication failure.
+const authTimeout = 2 * time.Second
 
-// cause returns the error with which the brokers have refused the connection of o, or err if they are away.
+// cause returns the brokers' authentication or TLS error, or err if they report none.
 func (o *observer) cause(ctx context.Context, err error) error {
-	for until := time.Now().Add(loginTimeout); ctx.Err() == nil && time.Now().Before(until); {
+	for until := time.Now().Add(authTimeout); ctx.Err() == nil && time.Now().Before(until); {
 		event, _ := o.Poll(barrierEvery)
-		if said, ok := event.(error); ok && isRefused(said) {
-			return &rejoin{said} // the settings of the brokers may be about to change
+		if kafkaErr, ok := event.(error); ok && isRefused(kafkaErr) {
+			return &rejoin{kafkaErr} // retriable: the brokers' settings may be about to change
 		}
 	}
 	return err
 }
 
-// offsetPoll returns the offsets of all partitions of topics. It asks again after transient errors until ctx ends: for a new
-// group, and while a partition's broker restarts, Kafka can answer only a moment later.
+// offsetPoll returns the offsets of all partitions of topics. It retries transient errors until ctx
+// ends, because Kafka briefly cannot answer for a new group or while a broker restarts.
 func (o *observer) offsetPoll(ctx context.Context, topics []string) ([]rdkafka.Standing, error) {
 	for {
 		found, err := o.Survey(ctx, topics)
@@ -276,8 +283,9 @@ func (o *observer) offsetPoll(ctx context.Context, topics []string) ([]rdkafka.S
 func remaining(partitions []rdkafka.Standing) (behind []rdkafka.Standing) {
 	for i := range partitions {
 		p := &partitions[i]
-		n, _ := parseNote(p.Note)
-		if p.Begin < p.End && (p.Committed < p.End || group.Recreated(n.id, p.ID)) { // if recreated, the offset is from the old topic
+		n, _ := parseCommitMeta(p.Note)
+		// The committed offset of a recreated topic belongs to the old topic.
+		if p.Begin < p.End && (p.Committed < p.End || group.Recreated(n.id, p.ID)) {
 			behind = append(behind, *p)
 		}
 	}

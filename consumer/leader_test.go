@@ -13,8 +13,8 @@ import (
 )
 
 // The only broker that has a partition is down while a consumer starts.
-func TestAPartitionWithoutALeaderHoldsUpNoOther(t *testing.T) {
-	s, cluster := newFakeStage(t, 2)
+func TestLeaderless_DoesNotBlockOtherPartitions(t *testing.T) {
+	s, cluster := newKfakeFixture(t, 2)
 	s.publish(t, 0, 0, 3)
 	s.publish(t, 1, 0, 3)
 	lead := devfake.Unlead(t, cluster, s.topic, 0)
@@ -34,8 +34,9 @@ func TestAPartitionWithoutALeaderHoldsUpNoOther(t *testing.T) {
 	eventually(t, "and nothing is wrong any more", func() bool { return c.Status().Err == nil && other.Status().Err == nil })
 }
 
-// checkLeaderless asks how far the consumer is while partition 0 has no leader and partition 1 is done.
-func checkLeaderless(t *testing.T, s *stage) {
+// checkLeaderless asks how far the consumer is while partition 0 has no leader and partition 1 is
+// done.
+func checkLeaderless(t *testing.T, s *kafkaFixture) {
 	t.Helper()
 	eventually(t, "the partition with a leader is done", func() bool {
 		all, err := consumer.Lag(t.Context(), s.config())

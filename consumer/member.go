@@ -17,22 +17,23 @@ import (
 )
 
 const (
-	// checkInterval is how often an idle partition is checked for new records at most.
+	// checkInterval is the minimum interval between checks of an idle partition for new records.
 	checkInterval = 5 * time.Millisecond
-	// commitEvery is the time between two commits. It bounds what is handled again after a crash.
+	// commitEvery is the commit interval. It bounds how much is redelivered after a crash.
 	commitEvery = 200 * time.Millisecond
-	// idleEvery is how often a member wakes up that has nothing to handle or to commit.
+	// idleEvery is how often a member wakes up when it has nothing to handle or commit.
 	idleEvery = time.Second
 )
 
-// member is one membership of the group. One goroutine owns it: it polls, looks for records of idle
-// partitions, and commits. Each partition that has records gets a goroutine, its worker, which calls the handler.
+// member is one session in the consumer group. A single goroutine owns it and polls, checks idle
+// partitions for records, and commits. Each partition with records gets a worker goroutine, which
+// calls the handler.
 type member struct {
 	cfg    *Config
 	log    *slog.Logger
 	status *status
 	group  group.Client
-	files  rdkafka.Files // as the Kafka client has read them
+	files  rdkafka.Files // certificate files as of the client's creation
 
 	*group.Assignment[*partition]
 	*handlers
@@ -47,10 +48,11 @@ type member struct {
 	buffers sync.Pool // of *rdkafka.Records, for take
 
 	pollInterval time.Duration
-	polls        chan offsetPoll                   // the answers for runPolls
+	polls        chan offsetPoll                   // the results of runPolls
 	lastRead     map[rdkafka.PartitionKey]lastRead // see Consumer
 	missing      map[string]bool                   // see Consumer
-	warned       map[string]time.Time              // when heard has last warned of each kind of Fault
+	// When handleError last warned of each kind of Fault.
+	warned map[string]time.Time
 }
 
 func newMember(c *Consumer, joined group.Client, h Handler) *member {
@@ -66,7 +68,7 @@ func newMember(c *Consumer, joined group.Client, h Handler) *member {
 	return m
 }
 
-// wake makes the Poll that is under way return. Any goroutine may call it.
+// wake makes the current Poll return. Any goroutine may call it.
 func (m *member) wake() {
 	m.wakeMu.Lock()
 	defer m.wakeMu.Unlock()
@@ -85,7 +87,8 @@ var _ recordWaker = (*group.Kafka)(nil)
 // run joins the group and calls step until ctx ends or an error occurs.
 func (m *member) run(ctx context.Context) error {
 	m.idleWait = checkInterval
-	if w, ok := m.group.(recordWaker); ok && w.WakeOnRecords(checkInterval) == nil { // without a pipe, idle partitions are polled
+	// Without a pipe, idle partitions are polled.
+	if w, ok := m.group.(recordWaker); ok && w.WakeOnRecords(checkInterval) == nil {
 		m.idleWait = idleEvery
 	}
 	if err := m.group.Subscribe(m.cfg.Topics); err != nil {
@@ -118,14 +121,14 @@ func (m *member) step(ctx context.Context) error {
 	if err := m.Commit(false); err != nil {
 		return err
 	}
-	said, err := m.Turn(ctx, limit)
-	if err != nil || said == nil {
+	kafkaErr, err := m.Turn(ctx, limit)
+	if err != nil || kafkaErr == nil {
 		return err
 	}
-	return m.heard(ctx, said)
+	return m.handleError(ctx, kafkaErr)
 }
 
-// collect takes back the partitions whose workers have ended, and the answer to the last offset poll.
+// collect processes the workers that have exited, and the result of the last offset poll.
 func (m *member) collect(ctx context.Context) error {
 	for {
 		select {
@@ -134,7 +137,7 @@ func (m *member) collect(ctx context.Context) error {
 				return err
 			}
 		case s := <-m.polls:
-			if err := m.polled(s); err != nil {
+			if err := m.handlePoll(s); err != nil {
 				return err
 			}
 		default:
@@ -143,7 +146,7 @@ func (m *member) collect(ctx context.Context) error {
 	}
 }
 
-// workerEnded records that a partition has no worker any more. It returns an error if OnGap has refused to go on.
+// workerEnded records that a partition's worker has exited. It returns OnGap's error, if any.
 func (m *member) workerEnded(ctx context.Context, p *partition) error {
 	p.busy = false
 	p.cancel(nil)
@@ -158,8 +161,8 @@ func (m *member) workerEnded(ctx context.Context, p *partition) error {
 	return m.gapAnswered(ctx, p)
 }
 
-// startWorkers gives a worker to each idle partition that has records, and restarts those whose offset is not there any
-// more. It returns how long Poll may wait before the next look.
+// startWorkers starts a worker for each idle partition that has records, and restarts the
+// partitions whose offset is no longer valid. It returns how long Poll may wait.
 func (m *member) startWorkers(ctx context.Context) (time.Duration, error) {
 	limit := wait.Aligned(idleEvery)
 	var gone []rdkafka.Place
@@ -194,10 +197,12 @@ func (m *member) startWorkers(ctx context.Context) (time.Duration, error) {
 	return limit, m.Restart(ctx, gone)
 }
 
-// fetchErrorLasts is how long no further error must come until a partition counts as fetched again. librdkafka asks twice a second.
-const fetchErrorLasts = 5 * time.Second
+// fetchErrorTTL is how long after its last fetch error a partition counts as healthy again.
+// librdkafka retries twice a second.
+const fetchErrorTTL = 5 * time.Second
 
-// showFetchError shows in the status and in the log that a broker gives an error instead of a partition's records. The other partitions go on.
+// showFetchError reports a partition's fetch error in the status and the log. The other partitions
+// continue.
 func (m *member) showFetchError(ctx context.Context, p *partition, took bool) {
 	err := p.fetchError()
 	switch {
@@ -208,15 +213,18 @@ func (m *member) showFetchError(ctx context.Context, p *partition, took bool) {
 		if p.fetchErrs == 1 {
 			m.log.WarnContext(ctx, "fetching records from a partition failed; retrying", "topic", p.Topic, "partition", p.Number, "err", err)
 		}
-	case p.fetchErrs > 0 && (took || time.Since(p.fetchErrAt) > fetchErrorLasts):
+	case p.fetchErrs > 0 && (took || time.Since(p.fetchErrAt) > fetchErrorTTL):
 		p.fetchErrs = 0
 		m.status.succeeded(p)
 	}
 }
 
-// explain explains an error that ends the membership. A session may end while a commit waits for Kafka to come back. librdkafka then sends it
-// with Config.Instance, but without the id of the member, which it has given up. The brokers refuse that as they refuse a second process
-// with the same Instance, but there is none: a new membership goes on.
+// explain explains an error that ends the membership.
+//
+// The session may expire while a commit waits for Kafka to come back. librdkafka then sends the
+// commit with Config.Instance but without the member ID, which it has discarded. The brokers reject
+// that like a second process with the same Instance. There is no such process, so the member
+// rejoins.
 func (m *member) explain(err error) error {
 	if m.Lost && isInstanceTaken(err) {
 		return &rejoin{fmt.Errorf("the session of instance %s in consumer group %s expired while Kafka was unreachable", m.cfg.Instance, m.cfg.Name)}
@@ -224,16 +232,16 @@ func (m *member) explain(err error) error {
 	return m.cfg.explain(err)
 }
 
-// warnEvery is how often the log warns of the same error of Kafka at most.
+// warnEvery is the minimum interval between warnings about the same Kafka error.
 const warnEvery = 5 * time.Minute
 
-// heard handles an error that Kafka has reported.
-func (m *member) heard(ctx context.Context, said error) error {
-	if isInstanceTaken(said) {
-		return m.explain(said)
+// handleError handles an error event from Kafka.
+func (m *member) handleError(ctx context.Context, kafkaErr error) error {
+	if isInstanceTaken(kafkaErr) {
+		return m.explain(kafkaErr)
 	}
-	err := m.cfg.explain(said)
-	level := slog.LevelDebug // librdkafka reports an outage again and again
+	err := m.cfg.explain(kafkaErr)
+	level := slog.LevelDebug // librdkafka reports an outage repeatedly
 	if gist := wait.Gist(err); errors.As(err, new(*kafkasync.Fault)) && time.Since(m.warned[gist]) > warnEvery {
 		level, m.warned[gist] = slog.LevelWarn, time.Now()
 	}
@@ -245,7 +253,7 @@ func (m *member) heard(ctx context.Context, said error) error {
 	return nil
 }
 
-// open begins to read a partition.
+// open starts reading a partition.
 func (m *member) open(p *partition, feed group.Feed) {
 	p.feed = feed // it has no worker yet
 	m.status.add(p, m.lingering[p.PartitionKey] != nil)
@@ -253,37 +261,37 @@ func (m *member) open(p *partition, feed group.Feed) {
 
 // done returns the offsets to commit. See group.Work.
 func (m *member) done(partitions []*partition) []rdkafka.Place {
-	places := make([]rdkafka.Place, len(partitions))
+	positions := make([]rdkafka.Place, len(partitions))
 	for i, p := range partitions {
-		places[i] = p.committable()
+		positions[i] = p.committable()
 	}
-	return places
+	return positions
 }
 
-// drop forgets a partition and closes its feed. It cancels a handler that still runs and keeps its partition in
-// lingering: if the partition comes back meanwhile, it waits until that handler has ended.
+// drop forgets a partition and closes its feed. If the handler is still running, drop cancels it
+// and keeps the partition in lingering, so that a reassignment waits for that handler to return.
 func (m *member) drop(p *partition) {
 	if p.busy {
 		p.cancel(ErrRevoked)
 		m.lingering[p.PartitionKey] = p
 	}
 	p.close()
-	if p.gap == nil { // else nothing was read
+	if p.gap == nil { // with a gap, nothing was read
 		m.lastRead[p.PartitionKey] = p.lastRead()
 	}
 	m.status.remove(p)
 }
 
-// divide gives each partition its share of Config.Memory: an eighth of all is for the bytes of batches, an eighth for
-// what messages take beside them (sizeOfMessage). The rest is for records that are fetched ahead.
+// divide splits Config.Memory among the partitions. An eighth is for the bytes of batches, an
+// eighth for per-message overhead (sizeOfMessage), and the rest for prefetched records.
 func (m *member) divide() {
-	share := max(m.cfg.Memory/8/max(1, len(m.Partitions)), leastBatch)
+	share := max(m.cfg.Memory/8/max(1, len(m.Partitions)), minBatch)
 	for _, p := range m.Partitions {
 		p.limit(min(m.cfg.BatchSize, max(1, share/sizeOfMessage)), min(share, maxBatch))
 	}
 }
 
-// leave ends the membership: it waits for handlers, at most for Config.Drain, commits what is done, and leaves the group.
+// leave waits up to Config.Drain for the handlers, commits the offsets and leaves the group.
 func (m *member) leave(ctx context.Context) {
 	partitions := slices.Collect(maps.Values(m.Partitions))
 	for _, p := range partitions {
@@ -300,8 +308,8 @@ func (m *member) leave(ctx context.Context) {
 	}
 }
 
-// drain waits until no handler of partitions runs, at most for Config.Drain. It goes on polling, so that the process
-// stays a member of the group meanwhile.
+// drain waits up to Config.Drain for the partitions' handlers to return. It keeps polling, so that
+// the process stays in the group.
 func (m *member) drain(ctx context.Context, partitions []*partition) {
 	for until := time.Now().Add(m.cfg.Drain); time.Now().Before(until); {
 		if !slices.ContainsFunc(partitions, func(p *partition) bool { return p.busy }) {
@@ -322,7 +330,7 @@ func (m *member) drain(ctx context.Context, partitions []*partition) {
 		for more := true; more; {
 			select {
 			case p := <-m.ended:
-				_ = m.workerEnded(ctx, p) // the gap that OnGap has refused is found again
+				_ = m.workerEnded(ctx, p) // a gap that OnGap rejected is detected again later
 			default:
 				more = false
 			}
@@ -330,23 +338,24 @@ func (m *member) drain(ctx context.Context, partitions []*partition) {
 	}
 }
 
-// rejoin holds an error that a new membership does not have. Run joins the group again, also if the error does not look like one
-// that passes.
+// rejoin wraps an error that a new membership resolves. Run rejoins the group even if the wrapped
+// error is not transient.
 type rejoin struct{ error }
 
 func (r *rejoin) Unwrap() error { return r.error }
 
-// isTransient reports whether an error of a membership passes by itself, or with a new membership.
+// isTransient reports whether an error goes away by itself or with a new membership.
 func isTransient(err error) bool {
-	return !errors.As(err, new(*refusal)) && (errors.As(err, new(*rejoin)) || rdkafka.IsTransient(err))
+	return !errors.As(err, new(*onGapError)) && (errors.As(err, new(*rejoin)) || rdkafka.IsTransient(err))
 }
 
-// handlers is what all memberships of one Run share: a handler may outlive its membership, and a partition that comes back waits for the
-// handler that it had before.
+// handlers is shared by all memberships of one Run: a handler may outlive its membership, and a
+// reassigned partition must wait for its previous handler.
 type handlers struct {
-	ended     chan *partition                     // whose workers have ended
-	over      chan struct{}                       // closed at the end of Run: nothing receives from ended any more
-	lingering map[rdkafka.PartitionKey]*partition // taken away while their handlers still run
+	ended chan *partition // partitions whose workers have exited
+	// Closed when Run ends and nothing receives from ended.
+	over      chan struct{}
+	lingering map[rdkafka.PartitionKey]*partition // revoked, but their handlers still run
 }
 
 func newHandlers() *handlers {

@@ -15,12 +15,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// While the handler only waits, librdkafka fetches ahead as much as it may. The broker shows exactly when that has ended. The memory does
-// not: an idle consumer allocates 4 KB a second, which Go collects only every two minutes.
-func TestWhatIsReadAndNotDoneIsBounded(t *testing.T) {
+// While the handler only waits, librdkafka fetches ahead as much as it may. The broker shows
+// exactly when that has ended. The memory does not: an idle consumer allocates 4 KB a second, which
+// Go collects only every two minutes.
+func TestMemory_BoundsPrefetchedRecords(t *testing.T) {
 	t.Parallel()
 	const partitions, records = 4, 150_000
-	s, cluster := newFakeStage(t, partitions)
+	s, cluster := newKfakeFixture(t, partitions)
 	s.publishCopies(t, cluster, partitions, records/10, 10)
 	var (
 		mu       sync.Mutex
@@ -41,7 +42,7 @@ func TestWhatIsReadAndNotDoneIsBounded(t *testing.T) {
 	})
 	p := s.process(t, spec{Brokers: s.brokers, Topic: s.topic, Hold: true, Memory: 8 << 20})
 	eventually(t, "every partition has a handler that waits", func() bool {
-		said, _ := p.Stdout.(*text)
+		said, _ := p.Stdout.(*syncBuffer)
 		return strings.Count(said.String(), "holding") == partitions
 	})
 	var furthest int64
@@ -58,9 +59,10 @@ func TestWhatIsReadAndNotDoneIsBounded(t *testing.T) {
 	}
 }
 
-// publishCopies writes the changes of the same rows to each partition, several times. It encodes and compresses them once, and then repeats
-// the record batches, because encoding is slow under the race detector.
-func (s *stage) publishCopies(t testing.TB, cluster *kfake.Cluster, partitions int32, rows, copies int) {
+// publishCopies writes the changes of the same rows to each partition, several times. It encodes
+// and compresses them once, and then repeats the record batches, because encoding is slow under the
+// race detector.
+func (s *kafkaFixture) publishCopies(t testing.TB, cluster *kfake.Cluster, partitions int32, rows, copies int) {
 	t.Helper()
 	var err error
 	// An idempotent producer numbers its batches, and the broker would drop the copies.

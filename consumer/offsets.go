@@ -12,18 +12,19 @@ import (
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
-// StoredOffset is a partition's offset as the application stores it in its own database. The zero value means that nothing
-// is stored. See Config.LoadOffset.
+// StoredOffset is a partition's offset as the application stores it in its own database. The zero
+// value means that nothing is stored. See Config.LoadOffset.
 type StoredOffset struct {
-	TopicID string // changes when the topic is deleted and created again; "" if the brokers have no topic IDs
+	TopicID string // changes when the topic is recreated; "" if the brokers have no topic IDs
 	Offset  int64  // of the next message to handle
 }
 
-// Checkpoint is the change of a partition's StoredOffset that belongs to one batch.
+// Checkpoint is the change that one batch makes to a partition's StoredOffset.
 //
-// The handler replaces Previous with Next in the transaction that has the batch's effects. If the stored offset is not Previous, the
-// handler must roll back and return an error: another process has handled these messages, or an earlier attempt whose COMMIT only
-// seemed to fail. The partition then resumes at the stored offset.
+// The handler replaces Previous with Next in the same transaction as the batch's effects. If the
+// stored offset is not Previous, the handler must roll back and return an error: the messages were
+// already handled, by another process or by an earlier attempt whose COMMIT only seemed to fail.
+// The partition then resumes at the stored offset.
 type Checkpoint struct {
 	Topic          string
 	Partition      int32
@@ -32,7 +33,8 @@ type Checkpoint struct {
 
 type checkpointKey struct{}
 
-// CheckpointOf returns the Checkpoint of a batch, given the context of its Handle call. ok is false without Config.LoadOffset.
+// CheckpointOf returns the Checkpoint of a batch, given the context of its Handle call. ok is false
+// without Config.LoadOffset.
 func CheckpointOf(ctx context.Context) (c Checkpoint, ok bool) {
 	c, ok = ctx.Value(checkpointKey{}).(Checkpoint)
 	return c, ok
@@ -41,10 +43,11 @@ func CheckpointOf(ctx context.Context) (c Checkpoint, ok bool) {
 // loadTimeout bounds a call of Config.LoadOffset.
 const loadTimeout = 10 * time.Second
 
-// errOffsetMoved is why a partition is restarted: its stored offset is not the one that this process has loaded or stored last.
+// errOffsetMoved restarts a partition whose stored offset differs from the one that this process
+// last loaded or stored.
 var errOffsetMoved = errors.New("the stored offset has changed")
 
-// loadOffset calls LoadOffset.
+// loadOffset calls LoadOffset with a timeout, and validates the result.
 func (c Config) loadOffset(ctx context.Context, at rdkafka.PartitionKey) (StoredOffset, error) {
 	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
 	defer cancel()
@@ -60,7 +63,8 @@ func (c Config) loadOffset(ctx context.Context, at rdkafka.PartitionKey) (Stored
 	return stored, nil
 }
 
-// withStoredOffset returns a copy of f in which the stored offset, if there is one, takes the place of the group's.
+// withStoredOffset returns a copy of f in which the stored offset, if any, replaces the group's
+// committed offset.
 func (m *member) withStoredOffset(ctx context.Context, f *group.Partition) (*group.Partition, StoredOffset, error) {
 	if m.cfg.LoadOffset == nil {
 		return f, StoredOffset{}, nil
@@ -73,7 +77,8 @@ func (m *member) withStoredOffset(ctx context.Context, f *group.Partition) (*gro
 	if stored == (StoredOffset{}) {
 		return f, stored, nil
 	}
-	if stored.Offset > f.End { // f is older than the load: a former owner may have handled newer messages in between
+	// F predates the load, and a former owner may have handled newer messages in between.
+	if stored.Offset > f.End {
 		fresh, _, err := group.SurveyOf(ctx, m.group, []rdkafka.Place{{Topic: f.Topic, Partition: f.Number}})
 		if err != nil {
 			return nil, stored, fmt.Errorf("finding the start offsets: %w", m.cfg.explain(err))
@@ -83,12 +88,13 @@ func (m *member) withStoredOffset(ctx context.Context, f *group.Partition) (*gro
 		}
 	}
 	resumed := *f
-	resumed.Committed, resumed.Note = stored.Offset, note{id: stored.TopicID}.String()
+	resumed.Committed, resumed.Note = stored.Offset, commitMeta{id: stored.TopicID}.String()
 	return &resumed, stored, nil
 }
 
-// storedGapFault is Config.fault for a stored offset, which no command of Kafka moves. It also covers a partition that has lost its
-// end: resuming at the oldest message would repeat the effects of all messages.
+// storedGapFault is Config.fault for a stored offset, which no Kafka tool can reset. It also covers
+// a truncated partition, where resuming at the oldest message would repeat the effects of all
+// messages.
 func (c Config) storedGapFault(g *Gap) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
@@ -99,18 +105,20 @@ func (c Config) storedGapFault(g *Gap) error {
 	}
 }
 
-// attemptWithCheckpoint is attempt with Config.LoadOffset. A batch is one transaction, so it is done or fails as a whole. The handler is
-// also called for a batch without messages: if the stored offset stayed behind skipped records, their expiry would look like a gap.
+// attemptWithCheckpoint is attempt with Config.LoadOffset. A batch is one transaction, so it
+// succeeds or fails as a whole. The handler is called even for an empty batch: if the stored offset
+// stayed before skipped records, their expiry would look like a gap.
 func (w *worker) attemptWithCheckpoint(ctx context.Context, p *partition, b *batch) error {
 	next, broken := b.next, error(nil)
-	if len(b.broken) > 0 { // the partition waits at this record, so the stored offset must not pass it
+	// This record blocks the partition, so the stored offset must not pass it.
+	if len(b.broken) > 0 {
 		next, broken = b.broken[0].message.Offset, b.broken[0].err
 		b.todo = slices.DeleteFunc(b.todo, func(m kafkasync.Message) bool { return m.Offset > next })
 		if len(b.todo) == 0 {
 			return broken
 		}
 	}
-	c := Checkpoint{Topic: p.Topic, Partition: p.Number, Previous: p.stored, Next: StoredOffset{TopicID: p.note.id, Offset: next}}
+	c := Checkpoint{Topic: p.Topic, Partition: p.Number, Previous: p.stored, Next: StoredOffset{TopicID: p.meta.id, Offset: next}}
 	if err := w.handle(context.WithValue(ctx, checkpointKey{}, c), p, b.todo); err != nil {
 		if stored, failed := w.cfg.loadOffset(ctx, p.PartitionKey); failed == nil && stored != p.stored {
 			w.cfg.Logger.InfoContext(ctx, "Config.LoadOffset returned a different offset than expected: resuming at the returned offset",

@@ -15,7 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
-func TestKafkaMayBeAwayForAWhile(t *testing.T) {
+func TestOutage_ConsumerResumes(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
 	devtest.Need(t, devstack.ComponentKafka)
@@ -24,7 +24,7 @@ func TestKafkaMayBeAwayForAWhile(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = k.Close() })
-	s := newStageOn(t, k.Brokers(), 2)
+	s := newKafkaFixtureOn(t, k.Brokers(), 2)
 	s.publish(t, 0, 0, 5)
 	inside, release := make(chan struct{}), make(chan struct{})
 	var r recorder
@@ -67,9 +67,10 @@ func TestKafkaMayBeAwayForAWhile(t *testing.T) {
 	}
 }
 
-// Commits are under way when Kafka stops, and the sessions end before it is back. Before rdkafka.Consumer.seek made librdkafka connect
-// again, sometimes one of twenty members did not come back; four restarts in a row were enough to see it.
-func TestEveryMemberComesBackWhenKafkaDoes(t *testing.T) {
+// Commits are under way when Kafka stops, and the sessions end before it is back. Before
+// rdkafka.Consumer.seek made librdkafka connect again, sometimes one of twenty members did not come
+// back; four restarts in a row were enough to see it.
+func TestOutage_EveryMemberRejoins(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
 	devtest.Need(t, devstack.ComponentKafka)
@@ -78,7 +79,7 @@ func TestEveryMemberComesBackWhenKafkaDoes(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = k.Close() })
-	s := newStageOn(t, k.Brokers(), 6)
+	s := newKafkaFixtureOn(t, k.Brokers(), 6)
 	var all []*running
 	for group := range 10 {
 		for range 2 {

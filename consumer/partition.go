@@ -18,49 +18,50 @@ import (
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
-// partition is an assigned partition. Its worker takes its records, and the member does while there is no worker. mu guards
-// the fields below it. Those between called and mu belong to the member's goroutine, except for stop.
+// partition is an assigned partition. Its worker takes its records, or the member while there is no
+// worker. mu guards the fields below it. The fields between called and mu belong to the member's
+// goroutine, except for stop.
 type partition struct {
 	rdkafka.PartitionKey
 
-	note  note      // committed beside the offsets
-	began time.Time // when it was assigned
+	meta  commitMeta // committed with the offsets
+	began time.Time  // when it was assigned
 
-	unfolded bool         // a batch has every message, not each row once
-	stored   StoredOffset // as loaded or stored last; only the worker uses it
+	unfolded bool         // batches are not deduplicated
+	stored   StoredOffset // as last loaded or stored; only the worker uses it
 
-	done   atomic.Int64              // offset before which nothing is left to do
-	called atomic.Pointer[time.Time] // when the call of the handler began that is under way; nil: there is none
+	done   atomic.Int64              // all messages before this offset are done
+	called atomic.Pointer[time.Time] // start of the running handler call; nil if none
 
-	end int64 // the partition's end, as of the last offset poll; 0 if that is not known
+	end int64 // end offset as of the last offset poll; 0 if unknown
 
 	busy     bool                    // it has a worker
 	cancel   context.CancelCauseFunc // of the handler's context, while it has a worker
-	stop     chan struct{}           // closed when the worker is to end after the current call of the handler
+	stop     chan struct{}           // closed to stop the worker after the current handler call
 	stopping bool                    // stop is closed
 
-	gap     *Gap      // nothing is read before Config.OnGap has accepted it; nil: there is none
-	refused error     // what OnGap has returned; set before the partition is sent to handlers.ended
-	asked   time.Time // when OnGap was asked about the last gap; zero: never
+	gap    *Gap      // blocks reading until Config.OnGap accepts it
+	gapErr error     // OnGap's result; set before the send to handlers.ended
+	asked  time.Time // when OnGap was last called; zero if never
 
-	fetchErrs  int       // how many errors of brokers have come in the place of records since the last record
-	fetchErrAt time.Time // when the last of them came
+	fetchErrs  int       // fetch errors since the last record
+	fetchErrAt time.Time // when the last fetch error occurred
 
 	mu         sync.Mutex
 	feed       group.Feed // nil once it is closed
 	maxRecords int        // of a batch
 	maxBytes   int        // of a batch
-	readErr    error      // why no record can be taken any more
-	fetchErr   error      // what a broker has answered instead of records, until fetchError returns it
-	newest     time.Time  // when the last record was written that was taken
+	readErr    error      // why no more records can be taken
+	fetchErr   error      // latest retriable error, until fetchError returns it
+	newest     time.Time  // timestamp of the last record taken
 	decode     decoder
 	rows       group.Rows
 	buffer     []kafkasync.Message // holds the current batch; the next one reuses it
 	buffers    *sync.Pool          // the member's
 }
 
-// take returns the next batch. It returns nil if no record has arrived, if the worker is to stop, or if the partition cannot be
-// read (readError then returns why).
+// take returns the next batch. It returns nil if no record has arrived, the worker is stopping, or
+// the partition cannot be read (see readError).
 func (p *partition) take() *batch {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -87,13 +88,15 @@ func (p *partition) take() *batch {
 	}
 	switch {
 	case err == nil:
-	case rdkafka.IsFetchedAgain(err) && !rdkafka.IsCode(err, ck.ErrTopicAuthorizationFailed): // a missing right ends Run, with the command that grants it
+	// A missing ACL is excluded: it ends Run, with the command that grants it.
+	case rdkafka.IsFetchedAgain(err) && !rdkafka.IsCode(err, ck.ErrTopicAuthorizationFailed):
 		p.fetchErr = err
 	default:
 		p.readErr = fmt.Errorf("fetching records: %w", err)
 	}
 	if b.next == 0 {
-		if reached { // no batch is under way: the caller asks for the next batch only after it has finished the last
+		// No batch is in progress, because the caller finishes each batch before taking the next.
+		if reached {
 			p.done.Store(max(p.done.Load(), end))
 		}
 		return nil
@@ -108,7 +111,7 @@ func (p *partition) take() *batch {
 	return &b
 }
 
-// fetchError returns what a broker has answered instead of records since the last call, or nil. librdkafka asks it again by itself.
+// fetchError returns and clears the latest fetch error. librdkafka retries by itself.
 func (p *partition) fetchError() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -117,15 +120,15 @@ func (p *partition) fetchError() error {
 	return err
 }
 
-// readError returns why no record can be taken any more, or nil.
+// readError returns why no more records can be taken, or nil.
 func (p *partition) readError() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.readErr
 }
 
-// invalidate makes take return no further record, for the reason that readError returns then. What was taken before is still handled: its
-// records may be nowhere else any more.
+// invalidate stops take from returning more records, and sets the reason for readError. Records
+// already taken are still handled, because they may no longer exist anywhere else.
 func (p *partition) invalidate(why error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -141,7 +144,8 @@ func (p *partition) limit(maxRecords, size int) {
 	p.maxRecords, p.maxBytes, p.buffer = maxRecords, size, nil
 }
 
-// stopWorker makes the worker end after the current call of the handler, and reports whether there is one.
+// stopWorker makes the worker exit after the current handler call, and reports whether a worker is
+// running.
 func (p *partition) stopWorker() (busy bool) {
 	if !p.stopping {
 		p.stopping = true
@@ -150,7 +154,8 @@ func (p *partition) stopWorker() (busy bool) {
 	return p.busy
 }
 
-// close stops the worker and closes the feed. A worker whose handler still runs takes no further batch.
+// close stops the worker and closes the feed. A worker whose handler still runs takes no further
+// batch.
 func (p *partition) close() {
 	p.stopWorker()
 	p.mu.Lock()
@@ -161,17 +166,17 @@ func (p *partition) close() {
 	}
 }
 
-// committable returns the offset to commit, with its note. It is negative if there is none: as long as a gap is not accepted, the
-// partition's next owner must find it too.
+// committable returns the offset to commit, with its metadata. The offset is negative while a gap
+// has not been accepted, so that the partition's next owner detects the gap too.
 func (p *partition) committable() rdkafka.Place {
-	at := rdkafka.Place{Topic: p.Topic, Partition: p.Number, Offset: p.done.Load(), Metadata: p.note.String()}
+	at := rdkafka.Place{Topic: p.Topic, Partition: p.Number, Offset: p.done.Load(), Metadata: p.meta.String()}
 	if p.gap != nil {
 		at.Offset = -1
 	}
 	return at
 }
 
-// lastRead returns what begin has to know if the partition comes back.
+// lastRead returns what begin needs if the partition is assigned to this process again.
 func (p *partition) lastRead() lastRead {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -189,7 +194,7 @@ type worker struct {
 	letters broker.Sender // nil: there is no dead-letter topic
 }
 
-// run handles b and the batches after it, until there is none or the partition is to be left.
+// run handles b and the following batches, until there are none or the worker is stopped.
 func (w *worker) run(ctx context.Context, p *partition, b *batch) {
 	for ; b != nil; b = p.take() {
 		if !w.finish(ctx, p, b) {
@@ -199,7 +204,7 @@ func (w *worker) run(ctx context.Context, p *partition, b *batch) {
 	w.end(p)
 }
 
-// end tells the member that a partition has no worker any more.
+// end tells the member that a partition's worker has exited.
 func (w *worker) end(p *partition) {
 	select {
 	case w.ended <- p:
@@ -208,7 +213,7 @@ func (w *worker) end(p *partition) {
 	}
 }
 
-// finish tries a batch until it is done. It returns false if the partition is to be left before that.
+// finish retries a batch until it is done. It returns false if the worker must stop first.
 func (w *worker) finish(ctx context.Context, p *partition, b *batch) bool {
 	for n := 1; ; n++ {
 		err := w.attempt(ctx, p, b)
@@ -227,7 +232,9 @@ func (w *worker) finish(ctx context.Context, p *partition, b *batch) bool {
 		wait := group.Backoff(n, w.cfg.RetryMin, w.cfg.RetryMax)
 		w.status.failed(p, n, err)
 		level := slog.LevelDebug
-		if bits.OnesCount(uint(n)) == 1 { // attempts 1, 2, 4, 8 and so on: a target that is away fails every partition again and again
+		// Warn only on attempts 1, 2, 4, 8 and so on, because an unavailable target fails every
+		// partition repeatedly.
+		if bits.OnesCount(uint(n)) == 1 {
 			level = slog.LevelWarn
 		}
 		w.cfg.Logger.Log(ctx, level, "handling messages failed", "consumer", w.cfg.Name, "topic", p.Topic, "partition", p.Number,
@@ -240,7 +247,7 @@ func (w *worker) finish(ctx context.Context, p *partition, b *batch) bool {
 	}
 }
 
-// attempt calls the handler with what is left of a batch, and returns an error if something is still left afterwards.
+// attempt calls the handler with the rest of a batch, and returns an error if anything remains.
 func (w *worker) attempt(ctx context.Context, p *partition, b *batch) error {
 	if w.cfg.LoadOffset != nil {
 		return w.attemptWithCheckpoint(ctx, p, b)
@@ -260,10 +267,10 @@ func (w *worker) attempt(ctx context.Context, p *partition, b *batch) error {
 	return err
 }
 
-// stuckAfter is how long a call of the handler may take until the log and the status tell of it.
+// stuckAfter is how long a handler call may run before the log and the status report it.
 const stuckAfter = time.Minute
 
-// handle calls the handler.
+// handle calls the handler, and warns if the call takes longer than stuckAfter.
 func (w *worker) handle(ctx context.Context, p *partition, messages []kafkasync.Message) error {
 	p.called.Store(new(time.Now()))
 	defer p.called.Store(nil)
@@ -276,10 +283,10 @@ func (w *worker) handle(ctx context.Context, p *partition, messages []kafkasync.
 			"consumer", w.cfg.Name, "topic", p.Topic, "partition", p.Number, "offset", offset, "after", stuckAfter.String())
 	})
 	defer warning.Stop()
-	return w.handler.Handle(ctx, handed(messages))
+	return w.handler.Handle(ctx, cloneMessages(messages))
 }
 
-// handed returns a copy of the slice, because the handler may sort and change what it gets.
-func handed(messages []kafkasync.Message) []kafkasync.Message {
+// cloneMessages copies the slice, because the handler may sort or modify its batch.
+func cloneMessages(messages []kafkasync.Message) []kafkasync.Message {
 	return append([]kafkasync.Message{}, messages...)
 }

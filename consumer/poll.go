@@ -13,20 +13,21 @@ import (
 	"github.com/kafkasync/kafkasync/internal/wait"
 )
 
-// pollInterval is how often a member compares what it reads with what the brokers have.
+// pollInterval is how often a member compares its progress with the brokers' offsets.
 const pollInterval = 10 * time.Second
 
-// offsetPoll is what the brokers have of every partition of the topics.
+// offsetPoll holds the brokers' offsets for every partition of the topics.
 type offsetPoll struct {
 	began      time.Time
 	partitions []group.Partition
-	lost       error // why only a new client can go on; partitions is empty then
+	lost       error // why the client must be replaced; if set, partitions is empty
 }
 
-// errRecreated is why a partition is not read on: its next offset is one of a topic that is gone.
+// errRecreated restarts a partition whose next offset belongs to a deleted topic.
 var errRecreated = errors.New("the topic was deleted and created again")
 
-// runPolls asks the brokers every m.pollInterval until ctx ends, and hands the answers to the member's goroutine.
+// runPolls fetches the offsets every m.pollInterval until ctx ends, and sends the results to the
+// member's goroutine.
 func (m *member) runPolls(ctx context.Context) {
 	var contact group.Contact
 	for wait.For(ctx, wait.Aligned(m.pollInterval)) {
@@ -34,18 +35,19 @@ func (m *member) runPolls(ctx context.Context) {
 		var err error
 		s.partitions, err = m.group.Survey(ctx, m.cfg.Topics)
 		if s.lost = contact.Check(ctx, m.group, err); err != nil && s.lost == nil {
-			continue // if Kafka is away, the member's own requests show it
+			continue // the member's own requests will report an outage
 		}
 		select {
 		case m.polls <- s:
 			m.wake()
-		default: // the member has not taken the last one yet
+		default: // the member has not received the last result yet
 		}
 	}
 }
 
-// polled compares the partitions that are being read with those that the brokers have. It returns an error if one stands still.
-func (m *member) polled(s offsetPoll) error {
+// handlePoll compares the assigned partitions with the result of an offset poll. It returns an
+// error if a partition is stalled.
+func (m *member) handlePoll(s offsetPoll) error {
 	if s.lost != nil {
 		return &rejoin{s.lost}
 	}
@@ -59,16 +61,16 @@ func (m *member) polled(s offsetPoll) error {
 			m.Remember(f)
 			continue
 		}
-		if s.began.Before(p.began) { // f may be older than what p has begun with
+		if s.began.Before(p.began) { // f may predate p's start offset
 			continue
 		}
-		// librdkafka does not notice another topic of the same name if that has grown past the offset before the next look at the
-		// metadata. It then reads on in the middle.
-		if group.Recreated(p.note.id, f.ID) {
+		// librdkafka misses the recreation of a topic if the new topic grows past the offset before
+		// the next metadata refresh. It then continues in the middle of the new topic.
+		if group.Recreated(p.meta.id, f.ID) {
 			p.invalidate(errRecreated) // startWorkers restarts it
 			continue
 		}
-		if f.Leaderless { // librdkafka goes on by itself once there is a leader
+		if f.Leaderless { // librdkafka resumes by itself once there is a leader
 			p.end = 0
 			continue
 		}
@@ -81,16 +83,16 @@ func (m *member) polled(s offsetPoll) error {
 	return nil
 }
 
-// disproves reports whether an error in the status cannot be true any more, because the brokers have answered s.
+// disproves reports whether the successful poll s shows that the status error is obsolete.
 func (m *member) disproves(s offsetPoll, err error) bool {
 	if !m.IsIdle() {
-		return false // its requests are tried until they succeed, and then remove the error
+		return false // the pending requests clear the error once they succeed
 	}
 	if rdkafka.IsMissing(err) {
 		return !slices.ContainsFunc(m.cfg.Topics, func(topic string) bool {
 			return !slices.ContainsFunc(s.partitions, func(f group.Partition) bool { return f.Topic == topic })
 		})
 	}
-	// An offset poll needs only the right Describe, and a member needs Read.
+	// An offset poll needs only the Describe ACL, whereas a member needs Read.
 	return !rdkafka.IsCode(err, ck.ErrTopicAuthorizationFailed, ck.ErrGroupAuthorizationFailed)
 }

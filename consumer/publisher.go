@@ -20,23 +20,26 @@ import (
 
 // Publisher names a pipeline of kafkasync and the nodes that report its published position.
 type Publisher struct {
-	Nodes    []string     // HTTP addresses, such as "10.0.0.1:7480" or "https://10.0.0.1:7480": any node that responds is used
+	// Nodes are HTTP addresses, such as "10.0.0.1:7480" or "https://10.0.0.1:7480". Any node that
+	// responds is used.
+	Nodes    []string
 	Pipeline string       // the pipeline's name; may be empty if there is only one
 	Token    string       // http.read_token of the nodes, if they have one
-	Client   *http.Client // such as one that trusts their certificate; by default http.DefaultClient
+	Client   *http.Client // for example to trust a private CA; default http.DefaultClient
 }
 
-// BarrierAt waits until the consumer cfg.Name has handled everything that was committed to the database up to pos, or until ctx
-// ends. It waits for p to publish it, then calls Barrier.
+// BarrierAt waits until the consumer cfg.Name has handled everything that was committed to the
+// database up to pos, or until ctx ends. It waits for p to publish pos, then calls Barrier.
 //
-// pos is the header pos of a message, or the position that the database returns after a commit:
+// pos is a message's pos header, or the position that the database returns after a commit:
 //
 //	Postgres             SELECT (pg_current_wal_insert_lsn() - 1)::text
 //	MySQL with GTIDs     SELECT @@GLOBAL.gtid_executed
 //	MariaDB              SELECT @@GLOBAL.gtid_binlog_pos
 //
-// It does not wait for delay messages that are still pending, nor for changes in a recorded gap, which an operator has skipped, nor
-// for the messages of touched rows that the database has to look up, which come about a second later.
+// It does not wait for pending delay messages, for changes in a gap that an operator has skipped,
+// or for the messages of touched rows that need a database query, which arrive about a second
+// later.
 func BarrierAt(ctx context.Context, cfg Config, p Publisher, pos string) error {
 	if err := p.Await(ctx, pos); err != nil {
 		return err
@@ -44,14 +47,14 @@ func BarrierAt(ctx context.Context, cfg Config, p Publisher, pos string) error {
 	return Barrier(ctx, cfg)
 }
 
-// How long Await waits between two requests. A pipeline commits its position five times a second.
+// The bounds of Await's polling interval. A pipeline commits its position five times a second.
 const (
 	publishedMin = 50 * time.Millisecond
 	publishedMax = 400 * time.Millisecond
 )
 
-// Await waits until everything that was committed to the database up to pos is in Kafka, or until ctx ends. pos is as for
-// BarrierAt.
+// Await waits until everything that was committed to the database up to pos is in Kafka, or until
+// ctx ends. pos is as for BarrierAt.
 func (p Publisher) Await(ctx context.Context, pos string) error {
 	if len(p.Nodes) == 0 || slices.Contains(p.Nodes, "") {
 		return fmt.Errorf(`consumer: Publisher.Nodes is %q, but must list HTTP addresses such as "10.0.0.1:7480"`, p.Nodes)
@@ -67,17 +70,17 @@ func (p Publisher) Await(ctx context.Context, pos string) error {
 	}
 }
 
-// notPublished asks the nodes one after the other, and returns why pos may not be published yet, or nil if it is. err is an
-// error that does not pass by waiting.
+// notPublished queries the nodes in turn, and returns why pos may not be published yet, or nil if
+// it is. err is a permanent error.
 func (p Publisher) notPublished(ctx context.Context, pos string) (why, err error) {
 	for _, node := range p.Nodes {
-		s, missing := p.ask(ctx, node)
+		s, missing := p.fetchStatus(ctx, node)
 		if fault := (*kafkasync.Fault)(nil); errors.As(missing, &fault) {
 			return nil, missing
 		}
 		if missing == nil {
 			missing, err = s.notPublished(p.Pipeline, pos)
-			// A node that hears of no leader knows only an old position, and another one may know the present one.
+			// A node without a leader may have a stale position, so try the next node.
 			if missing == nil || s.Cluster.Leader != "" {
 				return missing, err
 			}
@@ -93,8 +96,8 @@ type nodeStatus struct {
 	Pipelines []struct{ Name, State, Position, Error string }
 }
 
-// notPublished returns why a pipeline has not published everything up to pos, or nil if it has. err is an error that does not
-// pass by waiting.
+// notPublished returns why a pipeline has not published everything up to pos, or nil if it has. err
+// is a permanent error.
 func (s *nodeStatus) notPublished(pipeline, pos string) (why, err error) {
 	var names []string
 	for _, one := range s.Pipelines {
@@ -113,14 +116,16 @@ func (s *nodeStatus) notPublished(pipeline, pos string) (why, err error) {
 	return nil, fmt.Errorf("consumer: Publisher.Pipeline is %q, but must be one of the pipelines that the nodes run: %q", pipeline, names)
 }
 
-// The limits of a node's answer in time and bytes. A node takes a second to answer while another node is frozen.
+// The time and size limits of a status response. A node takes a second to respond while another
+// node is unresponsive.
 const (
 	nodeTimeout = 3 * time.Second
 	maxStatus   = 16 << 20
 )
 
-// ask returns the status of a node. The error is a Fault if the address is invalid or the node refuses to answer.
-func (p Publisher) ask(ctx context.Context, node string) (s nodeStatus, err error) {
+// fetchStatus returns the status of a node. The error is a Fault if the address is invalid or the
+// node rejects the request.
+func (p Publisher) fetchStatus(ctx context.Context, node string) (s nodeStatus, err error) {
 	if !strings.Contains(node, "://") {
 		node = "http://" + node
 	}
@@ -162,7 +167,8 @@ func (p Publisher) ask(ctx context.Context, node string) (s nodeStatus, err erro
 	}
 }
 
-// reached reports whether a pipeline at position has published everything up to pos, which has the form of the header pos.
+// reached reports whether a pipeline at position has published everything up to pos, which has the
+// format of the pos header.
 func reached(position, pos string) (bool, error) {
 	kind, at, _ := strings.Cut(position, ":")
 	var compare func(at, pos string) (passed, ok bool)
@@ -187,7 +193,8 @@ func reached(position, pos string) (bool, error) {
 	return passed, nil
 }
 
-// reachedLSN compares at, the end of a transaction, with pos, the beginning of a commit record: equal is not reached.
+// reachedLSN compares at, the end of a transaction, with pos, the start of a commit record. Equal
+// LSNs therefore mean that pos is not reached yet.
 func reachedLSN(at, pos string) (passed, ok bool) {
 	ours, ok := parseLSN(at)
 	theirs, fits := parseLSN(pos)
@@ -201,7 +208,7 @@ func parseLSN(text string) (uint64, bool) {
 	return h<<32 | l, err == nil && err2 == nil
 }
 
-// reachedFile compares two ends of transactions, given as file and offset in the binlog of one server.
+// reachedFile compares two transaction ends, given as binlog file and offset of one server.
 func reachedFile(at, pos string) (passed, ok bool) {
 	base, ours, ok := parseOffset(at)
 	other, theirs, fits := parseOffset(pos)
@@ -209,25 +216,25 @@ func reachedFile(at, pos string) (passed, ok bool) {
 	return order >= 0, ok && fits && base == other
 }
 
-func parseOffset(text string) (base string, place [2]uint64, ok bool) {
+func parseOffset(text string) (base string, position [2]uint64, ok bool) {
 	colon := strings.LastIndexByte(text, ':')
 	dot := strings.LastIndexByte(text[:max(colon, 0)], '.')
 	if dot <= 0 {
-		return "", place, false
+		return "", position, false
 	}
 	number, err := strconv.ParseUint(text[dot+1:colon], 10, 32)
 	offset, err2 := strconv.ParseUint(text[colon+1:], 10, 64)
 	return text[:dot], [2]uint64{number, offset}, err == nil && err2 == nil
 }
 
-// reachedMariaDB compares positions of MariaDB.
+// reachedMariaDB compares MariaDB GTID positions.
 func reachedMariaDB(at, pos string) (passed, ok bool) {
 	ours, err := gtid.ParseMariaPosition(at)
 	theirs, err2 := gtid.ParseMariaPosition(pos)
 	return ours.Reached(theirs), err == nil && err2 == nil && !theirs.Empty()
 }
 
-// reachedMySQL compares GTID sets of MySQL.
+// reachedMySQL compares MySQL GTID sets.
 func reachedMySQL(at, pos string) (passed, ok bool) {
 	ours, err := gtid.ParseSet(at)
 	theirs, err2 := gtid.ParseSet(pos)

@@ -22,7 +22,7 @@ const (
 	other = "4f22fa47-71ca-11e1-9e33-c80aa9429562"
 )
 
-func TestAPositionIsComparedWithAPlace(t *testing.T) {
+func TestReached_ComparesPositions(t *testing.T) {
 	tests := []struct {
 		position, pos string
 		want          bool
@@ -81,7 +81,7 @@ func TestAPositionIsComparedWithAPlace(t *testing.T) {
 	}
 }
 
-func TestAPlaceOfAnotherDatabaseIsRefused(t *testing.T) {
+func TestReached_RejectsPositionOfOtherDatabase(t *testing.T) {
 	places := map[string]string{
 		"738:1:0/16B3748":                     "0/16B3748",
 		"mysql:" + uuid + ":1-23":             uuid + ":1",
@@ -106,8 +106,8 @@ func TestAPlaceOfAnotherDatabaseIsRefused(t *testing.T) {
 	}
 }
 
-// answering starts an HTTP server in place of a node, with the answers that the test gives.
-func answering(t *testing.T, answer func(w http.ResponseWriter, r *http.Request)) (address string) {
+// startNodeServer starts an HTTP server in place of a node, with the answers that the test gives.
+func startNodeServer(t *testing.T, answer func(w http.ResponseWriter, r *http.Request)) (address string) {
 	t.Helper()
 	server := httptest.NewServer(http.HandlerFunc(answer))
 	t.Cleanup(server.Close)
@@ -124,15 +124,15 @@ func (n nodes) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 // A node that the others do not reach has the position of the time when it was cut off.
-func TestANodeWithoutALeaderIsNotTheOnlyOneThatIsAsked(t *testing.T) {
+func TestAwait_TriesNextNodeIfOneHasNoLeader(t *testing.T) {
 	status := func(leader, position string) http.HandlerFunc {
 		return func(w http.ResponseWriter, _ *http.Request) {
 			_, _ = fmt.Fprintf(w, `{"cluster": {"leader": %q}, "pipelines": [{"name": "shop", "state": "waiting", "position": %q}]}`, leader, position)
 		}
 	}
-	old, fresh := answering(t, status("", "738:1:0/FF")), answering(t, status("b", "738:1:0/200"))
+	old, fresh := startNodeServer(t, status("", "738:1:0/FF")), startNodeServer(t, status("b", "738:1:0/200"))
 	p := consumer.Publisher{Nodes: []string{old, fresh}}
-	soon, cancel := context.WithTimeout(t.Context(), patience)
+	soon, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	if err := p.Await(soon, "0/100"); err != nil {
 		t.Errorf("got %v, want what the node with a leader knows", err)
@@ -143,7 +143,7 @@ func TestANodeWithoutALeaderIsNotTheOnlyOneThatIsAsked(t *testing.T) {
 	}
 }
 
-func TestAPublisherIsAskedUntilItIsFarEnough(t *testing.T) {
+func TestAwait_PollsUntilPositionIsPublished(t *testing.T) {
 	var asked, down atomic.Int64
 	away := func(w http.ResponseWriter, _ *http.Request) {
 		down.Add(1)
@@ -176,7 +176,7 @@ func TestAPublisherIsAskedUntilItIsFarEnough(t *testing.T) {
 		}
 	})
 
-	p := consumer.Publisher{Nodes: []string{answering(t, away), "http://" + answering(t, node) + "/"}, Pipeline: "shop", Token: "secret"}
+	p := consumer.Publisher{Nodes: []string{startNodeServer(t, away), "http://" + startNodeServer(t, node) + "/"}, Pipeline: "shop", Token: "secret"}
 	tests := []struct {
 		name   string
 		change func(*consumer.Publisher)
@@ -194,7 +194,7 @@ func TestAPublisherIsAskedUntilItIsFarEnough(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			p := p
 			tt.change(&p)
-			// Waiting would mend none of these.
+			// These errors are permanent.
 			if err := p.Await(t.Context(), tt.pos); err == nil || !strings.Contains(err.Error(), tt.want) {
 				t.Errorf("got %v, want %q", err, tt.want)
 			}

@@ -28,14 +28,14 @@ type DeadLetter struct {
 	Topic           string    // the message's topic, to which Redrive sends it back
 	SourcePartition int32     // the message's partition in Topic
 	SourceOffset    int64     // the message's offset in Topic
-	Attempts        int       // how often the handler has failed with it; 0: it could not be decoded
+	Attempts        int       // handler failures; 0 if the record was undecodable
 	At              time.Time // when the message was dead-lettered
 	Error           string    // the error of the last attempt
 }
 
-// DeadLetters calls each for every dead letter in topic, until the end of the topic or until each returns an error. The letters of
-// one partition come in order. others is the number of records that are not dead letters: they are skipped. It uses the fields
-// Brokers and Kafka of cfg.
+// DeadLetters calls each for every dead letter in topic, until the end of the topic or until each
+// returns an error. The letters of one partition come in order. Records that are not dead letters
+// are skipped and counted in others. It uses the fields Brokers and Kafka of cfg.
 func DeadLetters(ctx context.Context, cfg Config, topic string, each func(*DeadLetter) error) (others int, err error) {
 	cfg.Name, cfg.Topics = "kafkasync-dead-letters", []string{topic}
 	o, found, err := cfg.observe(ctx)
@@ -52,25 +52,25 @@ func DeadLetters(ctx context.Context, cfg Config, topic string, each func(*DeadL
 	if err := leaderless(found); err != nil {
 		return 0, err
 	}
-	places := make([]rdkafka.Place, len(found))
+	positions := make([]rdkafka.Place, len(found))
 	for i := range found {
-		places[i] = rdkafka.Place{Topic: topic, Partition: found[i].Number, Offset: found[i].Begin}
+		positions[i] = rdkafka.Place{Topic: topic, Partition: found[i].Number, Offset: found[i].Begin}
 	}
-	others, err = o.readAll(ctx, places, each)
+	others, err = o.readAll(ctx, positions, each)
 	if err != nil {
 		return others, cfg.explain(err)
 	}
 	return others, nil
 }
 
-// readAll reads partitions to their ends, one after the other.
-func (o *observer) readAll(ctx context.Context, places []rdkafka.Place, each func(*DeadLetter) error) (others int, err error) {
-	partitions, err := o.Consumer.Assign(places)
+// readAll reads each partition to its end, in turn.
+func (o *observer) readAll(ctx context.Context, positions []rdkafka.Place, each func(*DeadLetter) error) (others int, err error) {
+	partitions, err := o.Consumer.Assign(positions)
 	if err != nil {
 		return 0, err
 	}
 	for i, p := range partitions {
-		n, err := o.readOne(ctx, places[i], p, each)
+		n, err := o.readOne(ctx, positions[i], p, each)
 		others += n
 		if err != nil {
 			return others, err
@@ -79,15 +79,15 @@ func (o *observer) readAll(ctx context.Context, places []rdkafka.Place, each fun
 	return others, nil
 }
 
-func (o *observer) readOne(ctx context.Context, place rdkafka.Place, p *rdkafka.Partition, each func(*DeadLetter) error) (others int, err error) {
+func (o *observer) readOne(ctx context.Context, position rdkafka.Place, p *rdkafka.Partition, each func(*DeadLetter) error) (others int, err error) {
 	defer p.Close()
 	var records rdkafka.Records
 	for {
 		if err := p.Take(&records, 100, maxBatch); err != nil {
-			return others, fmt.Errorf("reading partition %d of topic %s: %w", place.Partition, place.Topic, err)
+			return others, fmt.Errorf("reading partition %d of topic %s: %w", position.Partition, position.Topic, err)
 		}
 		for i := range records.Len() {
-			letter, ok := letterOf(place.Partition, &records, i)
+			letter, ok := letterOf(position.Partition, &records, i)
 			if !ok {
 				others++
 				continue
@@ -103,7 +103,7 @@ func (o *observer) readOne(ctx context.Context, place rdkafka.Place, p *rdkafka.
 			continue
 		}
 		if ctx.Err() != nil {
-			return others, fmt.Errorf("reading topic %s: %w", place.Topic, context.Cause(ctx))
+			return others, fmt.Errorf("reading topic %s: %w", position.Topic, context.Cause(ctx))
 		}
 		if problem, ok := o.Consumer.Poll(20 * time.Millisecond).(ck.Error); ok && problem.IsFatal() {
 			return others, problem
@@ -117,7 +117,7 @@ func letterOf(partition int32, records *rdkafka.Records, i int) (*DeadLetter, bo
 	for name, value := range records.Headers(i) {
 		text := string(value)
 		number := func() int64 {
-			n, _ := strconv.ParseInt(text, 10, 64) // 0 if it is invalid: the number is only shown to people
+			n, _ := strconv.ParseInt(text, 10, 64) // 0 if invalid; the number is only displayed
 			return n
 		}
 		switch string(name) {
@@ -142,9 +142,10 @@ func letterOf(partition int32, records *rdkafka.Records, i int) (*DeadLetter, bo
 	return l, l.Topic != ""
 }
 
-// Redrive sends the messages of letters back to their topics, byte for byte, and returns once all are acknowledged. Every
-// consumer of a topic gets them. The letters stay in the dead-letter topic, so a second call sends the messages again, which
-// costs work but does no harm. It uses the fields Brokers and Kafka of cfg.
+// Redrive sends the messages of letters back to their topics, byte for byte, and returns once all
+// are acknowledged. Every consumer of a topic gets them. The letters stay in the dead-letter topic,
+// so a second call sends the messages again, which costs work but does no harm. It uses the fields
+// Brokers and Kafka of cfg.
 func Redrive(ctx context.Context, cfg Config, letters []DeadLetter) error {
 	byTopic := map[string][]broker.Letter{}
 	var topics []string
@@ -163,8 +164,8 @@ func Redrive(ctx context.Context, cfg Config, letters []DeadLetter) error {
 	return nil
 }
 
-// redrivenAtOnce is how many messages are handed to the producer at once, which keeps a copy of them.
-const redrivenAtOnce = 1000
+// redriveBatchSize limits the messages handed to the producer at once, because it copies them.
+const redriveBatchSize = 1000
 
 func (c Config) redriveTo(ctx context.Context, topic string, letters []broker.Letter) error {
 	c.Name, c.Topics = "kafkasync-dead-letters", []string{topic}
@@ -177,7 +178,7 @@ func (c Config) redriveTo(ctx context.Context, topic string, letters []broker.Le
 		return c.explain(err)
 	}
 	defer sender.Close()
-	for chunk := range slices.Chunk(letters, redrivenAtOnce) {
+	for chunk := range slices.Chunk(letters, redriveBatchSize) {
 		if err := sender.Send(ctx, chunk); err != nil {
 			return c.explain(err)
 		}

@@ -23,8 +23,8 @@ func writeFile(t *testing.T, path, text string) {
 	}
 }
 
-// A Kafka client reads the files of ssl.* only when it is made.
-func TestAMemberWithAnOldCertificateMakesWayForANewOne(t *testing.T) {
+// A Kafka client reads the ssl.* files only when it is created.
+func TestRenewal_ReplacesMemberWithOldCertificate(t *testing.T) {
 	t.Parallel()
 	cert := filepath.Join(t.TempDir(), "cert.pem")
 	writeFile(t, cert, "old")
@@ -33,19 +33,19 @@ func TestAMemberWithAnOldCertificateMakesWayForANewOne(t *testing.T) {
 		files: rdkafka.FilesOf(map[string]string{"ssl.certificate.location": cert}),
 	}
 	refused := ck.NewError(ck.ErrTransport, "Receive failed: SSL routines::tlsv13 alert certificate expired", false)
-	if err := m.heard(t.Context(), refused); err != nil {
+	if err := m.handleError(t.Context(), refused); err != nil {
 		t.Errorf("with the present certificate: got %v, want it to stay", err)
 	}
 	if err := m.status.snapshot().Err; err == nil || !strings.Contains(err.Error(), "if Kafka rejects the client certificate, correct the ssl.* properties in Config.Kafka") {
 		t.Errorf("the status: got %v, want that the certificate may be refused", err)
 	}
 	writeFile(t, cert, "new")
-	if err := m.heard(t.Context(), refused); !errors.As(err, new(*rejoin)) || !isTransient(err) {
+	if err := m.handleError(t.Context(), refused); !errors.As(err, new(*rejoin)) || !isTransient(err) {
 		t.Errorf("after the renewal: got %v, want that it joins anew", err)
 	}
 }
 
-func TestDeadLettersGoOnWithARenewedCertificate(t *testing.T) {
+func TestRenewal_DeadLettersUseNewCertificate(t *testing.T) {
 	t.Parallel()
 	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "dead"))
 	if err != nil {
@@ -75,8 +75,8 @@ func TestDeadLettersGoOnWithARenewedCertificate(t *testing.T) {
 	}
 }
 
-// A certificate does not fit its key in the middle of a renewal.
-func TestFilesThatAreBeingReplacedEndNoRun(t *testing.T) {
+// Halfway through a renewal, a certificate does not match its key.
+func TestRenewal_MismatchedFilesDoNotEndRun(t *testing.T) {
 	t.Parallel()
 	cert := filepath.Join(t.TempDir(), "cert.pem")
 	writeFile(t, cert, "half of it")

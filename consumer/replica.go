@@ -12,18 +12,20 @@ import (
 	"github.com/kafkasync/kafkasync/internal/wait"
 )
 
-// How long AwaitReplica waits between two queries. It begins with a short wait, because most replicas are milliseconds behind.
+// The bounds of AwaitReplica's polling interval. It starts short, because most replicas lag by
+// milliseconds.
 const (
 	askMin = 5 * time.Millisecond
 	askMax = 200 * time.Millisecond
 )
 
-// AwaitReplica waits until the changes of all messages in batch are visible on a database server, or until ctx ends. It is for
-// handlers that read from a replica. On a primary it returns at once, even if synchronous replication delays a commit of
-// Postgres, which is then not visible until the standby has confirmed it.
+// AwaitReplica waits until the changes of all messages in batch are visible on a database server,
+// or until ctx ends. It is for handlers that read from a replica. On a primary it returns at once,
+// even if synchronous replication delays a commit of Postgres, which is then not visible until the
+// standby has confirmed it.
 //
-// Give ctx a timeout, and load from the primary when it expires: a failover may have lost a transaction, which then never becomes
-// visible.
+// Give ctx a timeout, and load from the primary when it expires: a failover may have lost a
+// transaction, which then never becomes visible.
 //
 // ask runs a query on that server, with any driver. The query returns one row with one boolean:
 //
@@ -32,8 +34,9 @@ const (
 //		return seen, err
 //	}
 //
-// MySQL without GTIDs gives binlog file positions, which are meaningless on a replica and cause an error. Messages without a position
-// are not waited for: those of a backfill, including a backfill that looks up the rows that a change touches.
+// MySQL without GTIDs gives binlog file positions, which are meaningless on a replica and cause an
+// error. Messages without a position are not waited for: those of a backfill, including a backfill
+// that looks up the rows that a change touches.
 func AwaitReplica(ctx context.Context, batch []kafkasync.Message, ask func(ctx context.Context, query string) (bool, error)) error {
 	for _, pos := range newestPositions(batch) {
 		query, err := SeenQuery(pos)
@@ -56,18 +59,20 @@ func AwaitReplica(ctx context.Context, batch []kafkasync.Message, ask func(ctx c
 	return nil
 }
 
-// series is a part of a batch in which positions only grow, and which replicas apply in order: the last position includes all others.
+// series identifies messages whose positions increase and that replicas apply in order, so that the
+// last position covers all others.
 type series struct {
-	delay  time.Duration // 0: instant messages
-	domain string        // of MariaDB, whose replicas apply domains side by side; else ""
+	delay  time.Duration // 0 for instant messages
+	domain string        // MariaDB replication domain; domains are applied in parallel
 }
 
-// newestPositions returns the last position of each series in batch, and the GTIDs of MySQL.
+// newestPositions returns the last position of each series in batch, and the MySQL GTID set.
 func newestPositions(batch []kafkasync.Message) (positions []string) {
 	at := map[series]int{} // the index in positions
 	for i := range batch {
 		m := &batch[i]
-		if m.Pos == "" || strings.Contains(m.Pos, ":") { // the message of a backfill, which has read the row from the primary; or MySQL
+		// Backfill messages have no position, and newestGTIDs handles MySQL.
+		if m.Pos == "" || strings.Contains(m.Pos, ":") {
 			continue
 		}
 		one := series{delay: m.Delayed}
@@ -87,11 +92,12 @@ func newestPositions(batch []kafkasync.Message) (positions []string) {
 	return positions
 }
 
-// newestGTIDs returns all GTIDs of MySQL in batch as one set, because a replica may apply transactions in another order
-// (replica_preserve_commit_order=OFF). It leaves out those of an earlier primary: a replica that has the transactions of the next one has
-// them too, unless the failover lost them, and then no server ever shows them.
+// newestGTIDs returns all MySQL GTIDs in batch as one set, because a replica may apply transactions
+// out of order (replica_preserve_commit_order=OFF). It omits the GTIDs of an earlier primary. A
+// replica with the new primary's transactions has those too, unless the failover lost them, in
+// which case they never become visible.
 func newestGTIDs(batch []kafkasync.Message) string {
-	primary := map[time.Duration]string{} // the UUID in the last GTID, by the delay of the messages
+	primary := map[time.Duration]string{} // the server UUID of the last GTID, by message delay
 	for i := range batch {
 		if server, _, found := strings.Cut(batch[i].Pos, ":"); found {
 			primary[batch[i].Delayed] = server
@@ -104,7 +110,7 @@ func newestGTIDs(batch []kafkasync.Message) string {
 			continue
 		}
 		if _, err := gtid.ParseSet(m.Pos); err != nil {
-			return m.Pos // a place in a file of the log, which SeenQuery refuses
+			return m.Pos // a binlog file position, which SeenQuery rejects
 		}
 		if strings.HasPrefix(m.Pos, primary[m.Delayed]+":") {
 			gtids = append(gtids, m.Pos)
@@ -112,23 +118,24 @@ func newestGTIDs(batch []kafkasync.Message) string {
 	}
 	all := strings.Join(gtids, ",")
 	if set, err := gtid.ParseSet(all); err == nil {
-		return set.String() // far shorter, for the error of AwaitReplica
+		return set.String() // much shorter in AwaitReplica's error
 	}
 	return all
 }
 
-// The forms of the header pos that a replica can be asked for, beside the GTIDs of MySQL.
+// The formats of the pos header that a replica can be queried for, besides MySQL GTIDs.
 var (
 	postgresPos = regexp.MustCompile(`^[0-9A-F]{1,8}/[0-9A-F]{1,8}$`)
 	mariaDBPos  = regexp.MustCompile(`^([0-9]+)-[0-9]+-([0-9]+)$`)
 )
 
-// SeenQuery returns a query that tells whether the transaction at pos is visible on the server that runs it, a replica or a
-// primary. The query returns one row with one boolean. The form of pos says whether it is for Postgres, MySQL or MariaDB.
+// SeenQuery returns a query that tells whether the transaction at pos is visible on the server that
+// runs it, a replica or a primary. The query returns one row with one boolean. The form of pos says
+// whether it is for Postgres, MySQL or MariaDB.
 func SeenQuery(pos string) (string, error) {
 	switch {
 	case postgresPos.MatchString(pos):
-		// After a promotion, the server's last replayed LSN stays where it was, so it counts only during recovery.
+		// After a promotion the last replayed LSN stops advancing, so use it only during recovery.
 		return "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() > '" + pos + "'::pg_lsn ELSE true END", nil
 	case mariaDBPos.MatchString(pos):
 		parts := mariaDBPos.FindStringSubmatch(pos)

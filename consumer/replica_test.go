@@ -16,7 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
-func TestAReplicaIsAwaitedUntilItShowsTheChange(t *testing.T) {
+func TestAwaitReplica_WaitsUntilChangeIsVisible(t *testing.T) {
 	primary, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{})
 	if err != nil {
 		t.Fatal(err)
@@ -37,8 +37,8 @@ func TestAReplicaIsAwaitedUntilItShowsTheChange(t *testing.T) {
 		t.Fatal(err)
 	}
 	execute(t, here, "SELECT pg_wal_replay_pause()")
-	// The commit record begins here or later, and ends behind it. The place is taken after the pause: the primary also writes
-	// records by itself, with which the replica may have passed an earlier one.
+	// The commit record starts at or after this position. Read it after the pause: the primary also
+	// writes WAL on its own, so the replica may have passed an earlier position.
 	if err := there.QueryRow(t.Context(), "INSERT INTO products VALUES (1) RETURNING pg_current_wal_insert_lsn()::text").Scan(&before); err != nil {
 		t.Fatal(err)
 	}
@@ -94,14 +94,14 @@ func asking(conn *pgx.Conn) func(context.Context, string) (bool, error) {
 	}
 }
 
-func TestMySQLAndMariaDBSayWhatTheyHave(t *testing.T) {
+func TestSeenQuery_WorksOnMySQLAndMariaDB(t *testing.T) {
 	tests := map[string]struct {
-		server func(testing.TB) *devstack.MySQL
-		place  string // of the last transaction
-		next   func(place string) string
+		server   func(testing.TB) *devstack.MySQL
+		position string // of the last transaction
+		next     func(position string) string
 	}{
-		"MySQL":   {devtest.MySQL, "SELECT REGEXP_REPLACE(REGEXP_SUBSTR(@@GLOBAL.gtid_executed, '^[^,]*'), ':.*-', ':')", func(place string) string { return place + "00" }},
-		"MariaDB": {devtest.MariaDB, "SELECT @@GLOBAL.gtid_current_pos", func(place string) string { return place + "00" }},
+		"MySQL":   {devtest.MySQL, "SELECT REGEXP_REPLACE(REGEXP_SUBSTR(@@GLOBAL.gtid_executed, '^[^,]*'), ':.*-', ':')", func(position string) string { return position + "00" }},
+		"MariaDB": {devtest.MariaDB, "SELECT @@GLOBAL.gtid_current_pos", func(position string) string { return position + "00" }},
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -119,12 +119,12 @@ func TestMySQLAndMariaDBSayWhatTheyHave(t *testing.T) {
 				}
 				return len(rows) == 1 && rows[0][0] == "1", nil
 			}
-			rows, err := server.Query(t.Context(), database, test.place)
+			rows, err := server.Query(t.Context(), database, test.position)
 			if err != nil {
 				t.Fatal(err)
 			}
-			place := rows[0][0]
-			for pos, want := range map[string]bool{place: true, test.next(place): false} {
+			position := rows[0][0]
+			for pos, want := range map[string]bool{position: true, test.next(position): false} {
 				query, err := consumer.SeenQuery(pos)
 				if err != nil {
 					t.Fatal(err)
@@ -137,7 +137,7 @@ func TestMySQLAndMariaDBSayWhatTheyHave(t *testing.T) {
 	}
 }
 
-func TestWhatIsNoPlaceIsRefused(t *testing.T) {
+func TestSeenQuery_RejectsInvalidPosition(t *testing.T) {
 	for _, pos := range []string{"", "binlog.000003:1234", "0/16B3748'; DROP TABLE products", "1-2", "3e11fa47:1"} {
 		if query, err := consumer.SeenQuery(pos); err == nil {
 			t.Errorf("%q: got the query %s, want an error", pos, query)
@@ -150,7 +150,7 @@ func TestWhatIsNoPlaceIsRefused(t *testing.T) {
 	}
 }
 
-func TestOnlyTheNewestPlacesAreAwaited(t *testing.T) {
+func TestAwaitReplica_WaitsOnlyForNewestPositions(t *testing.T) {
 	const source, other = "3e11fa47-71ca-11e1-9e33-c80aa9429562", "4e11fa47-71ca-11e1-9e33-c80aa9429562"
 	tests := []struct {
 		name  string

@@ -6,11 +6,11 @@ import (
 	"testing"
 )
 
-// T14: a deployment restarts one process after the other. Only the partitions of the restarting process wait, and
-// no message is handed over twice.
-func TestARollingRestartOfStaticMembersStopsNobodyElse(t *testing.T) {
+// A deployment restarts one process at a time. Only the restarting process's partitions wait, and
+// no message is delivered twice.
+func TestStaticMember_RollingRestartDoesNotBlockOthers(t *testing.T) {
 	const members, partitions = 5, 10
-	s := newStage(t, partitions)
+	s := newKafkaFixture(t, partitions)
 	var r recorder
 	begin := func(i int) *running {
 		cfg := s.config()

@@ -21,7 +21,7 @@ func (silentBroker) Join(ctx context.Context) (group.Client, []string, error) {
 	return nil, nil, ctx.Err()
 }
 
-func TestASecondRunFailsWhileTheFirstIsActive(t *testing.T) {
+func TestRun_FailsWhileAnotherRunIsActive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := consumer.Config{Name: "indexer", Topics: []string{"products"}, Logger: slog.New(slog.DiscardHandler)}
 		c, err := consumer.NewOn(cfg, silentBroker{})

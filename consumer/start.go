@@ -13,43 +13,45 @@ import (
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
-// skew is how far apart the clocks of the group's processes and of the brokers may be. A process that joins a new
-// group with Latest may therefore get messages that are older than the start by this much.
+// skew is the tolerated clock difference between the group's processes and the brokers. A process
+// that joins a new group with Latest may receive messages from up to this long before the start.
 const skew = time.Second
 
-// note is committed beside each offset. Its id shows whether the topic was deleted and created again since. With count,
-// begin tells a partition that was added to the topic later from one that the group has not begun to read yet.
-type note struct {
-	id    string // the topic's
-	count int64  // how many partitions the topic had when the group began to read it
-	from  int64  // the time at which the group began, in milliseconds since 1970; 0: at the earliest message
+// commitMeta is the metadata committed with each offset. id shows whether the topic has been
+// recreated since. count lets begin distinguish a partition added later from one that the group has
+// not started reading yet.
+type commitMeta struct {
+	id    string // topic ID
+	count int64  // the topic's partition count when the group first read it
+	from  int64  // the group's start time in Unix milliseconds; 0 means earliest
 }
 
-func (n note) String() string { return group.Note(n.id, n.count, n.from) }
+func (n commitMeta) String() string { return group.Note(n.id, n.count, n.from) }
 
-// parseNote parses the result of String. It returns false for any other text.
-func parseNote(text string) (n note, ok bool) {
+// parseCommitMeta parses the result of String. It returns false for any other text.
+func parseCommitMeta(text string) (n commitMeta, ok bool) {
 	n.id, ok = group.ParseNote(text, &n.count, &n.from)
 	return n, ok
 }
 
-// beginning is where a partition is read from.
-type beginning struct {
+// startPoint is where reading a partition starts.
+type startPoint struct {
 	offset int64
-	since  time.Time // if set, begin at the first message that is not older, instead of at offset
+	since  time.Time // if set, start at the first message at or after this time
 	gap    *Gap
-	note   note // committed beside the offsets
+	meta   commitMeta // committed with the offsets
 }
 
-// origins returns, for each topic of which the group has committed any partition, the note about where the group began.
-// A topic without an entry is new to the group. Of several notes, the one with the most partitions counts.
-func origins(found []group.Partition) map[string]note {
-	known := map[string]note{}
+// origins returns the metadata that says where the group started, for each topic with a committed
+// offset. A topic without an entry is new to the group. If partitions disagree, the highest
+// partition count wins.
+func origins(found []group.Partition) map[string]commitMeta {
+	known := map[string]commitMeta{}
 	for i := range found {
 		if found[i].Committed < 0 {
 			continue
 		}
-		n, ok := parseNote(found[i].Note)
+		n, ok := parseCommitMeta(found[i].Note)
 		if old, seen := known[found[i].Topic]; !seen || ok && n.count > old.count {
 			known[found[i].Topic] = n
 		}
@@ -57,12 +59,12 @@ func origins(found []group.Partition) map[string]note {
 	return known
 }
 
-// begin decides where a partition is read from: at the committed offset; for a topic that is new to the group, where start
-// says; and for a partition that was added to the topic later, at its beginning. known comes from origins, and count is the
-// number of partitions that the topic has.
-func begin(p *group.Partition, known map[string]note, count int64, start Start, now time.Time) beginning {
+// begin decides where reading a partition starts: at the committed offset if there is one, at start
+// if the topic is new to the group, and at the beginning if the partition was added later. known
+// comes from origins, and count is the topic's partition count.
+func begin(p *group.Partition, known map[string]commitMeta, count int64, start Start, now time.Time) startPoint {
 	origin, found := known[p.Topic]
-	b := beginning{offset: p.Committed, note: note{id: p.ID, count: origin.count, from: origin.from}}
+	b := startPoint{offset: p.Committed, meta: commitMeta{id: p.ID, count: origin.count, from: origin.from}}
 	if p.Committed >= 0 {
 		b.gap = gapOf(p)
 		if b.gap != nil {
@@ -72,17 +74,17 @@ func begin(p *group.Partition, known map[string]note, count int64, start Start, 
 	}
 	b.offset = p.Begin
 	if !found {
-		b.note.count = count
+		b.meta.count = count
 		switch {
 		case start.latest:
-			b.offset, b.note.from = p.End, now.UnixMilli()
+			b.offset, b.meta.from = p.End, now.UnixMilli()
 		case !start.at.IsZero():
-			b.since, b.note.from = start.at, max(1, start.at.UnixMilli())
+			b.since, b.meta.from = start.at, max(1, start.at.UnixMilli())
 		}
 		return b
 	}
-	// Another process of the group has begun with the topic, and maybe died before it committed this partition. Begin at the
-	// same time as that process: beginning now would skip what was published since.
+	// Another process has started on this topic, and may have died before committing this
+	// partition. Use that process's start time; starting now would skip what was published since.
 	if int64(p.Number) < origin.count && origin.from > 0 {
 		b.since = time.UnixMilli(origin.from)
 		if start.latest {
@@ -92,10 +94,10 @@ func begin(p *group.Partition, known map[string]note, count int64, start Start, 
 	return b
 }
 
-// gapOf returns the gap between the committed offset and the messages that are there, or nil if there is none.
+// gapOf returns the gap between the committed offset and the available messages, or nil.
 func gapOf(p *group.Partition) *Gap {
 	g := &Gap{Topic: p.Topic, Partition: p.Number, From: p.Committed, To: p.Committed}
-	n, _ := parseNote(p.Note)
+	n, _ := parseCommitMeta(p.Note)
 	switch {
 	case group.Recreated(n.id, p.ID):
 		g.Cause = errRecreated.Error()
@@ -109,12 +111,14 @@ func gapOf(p *group.Partition) *Gap {
 	return g
 }
 
-// isSentAgain reports whether kafkasync sends all rows of the topic's tables again by itself: it does so for a topic that was created
-// again, and for one that has lost what Kafka had acknowledged. The messages that a topic's retention deletes do not come again.
-func (g *Gap) isSentAgain() bool { return g.From == g.To }
+// isResent reports whether kafkasync automatically resends all rows of the topic's tables. It does
+// for a recreated topic and for one that lost acknowledged messages, but not for messages deleted
+// by retention.
+func (g *Gap) isResent() bool { return g.From == g.To }
 
-// fault returns the error with which Run reports that messages were deleted before they were read. Its command moves the offsets of all
-// partitions, because mostly all have such a gap. found has every partition of the topics.
+// fault returns Run's error for messages that were deleted before they were read. The suggested
+// command resets all partitions, because usually all of them have a gap. found holds every
+// partition of the topics.
 func (c Config) fault(g *Gap, found []group.Partition) error {
 	var lost int64
 	var topics []string
@@ -136,26 +140,28 @@ func (c Config) fault(g *Gap, found []group.Partition) error {
 	}
 }
 
-// lastRead is what this process knows of a partition that it has given back.
+// lastRead is what this process remembers about a partition that it has released.
 type lastRead struct {
-	offset     int64     // before which nothing was left to do
-	outOfRange bool      // there was no record at the offset to read from
-	newest     time.Time // when the last record was written that was taken; zero if there was none
-	asked      time.Time // when OnGap was asked about the last gap that it has accepted; zero if there was none
+	offset     int64     // all messages before this offset were done
+	outOfRange bool      // the next offset was out of range
+	newest     time.Time // timestamp of the last record taken; zero if none
+	asked      time.Time // when OnGap was called for the last accepted gap; zero if none
 }
 
-// cutBack returns the time from which a partition must be read again, or zero if it can go on at the committed offset. It must be read
-// again if a broker has lost its end (an unclean election). librdkafka then finds no record at the next offset. But until begin looks, the
-// log may have grown past that offset, and the new records before it were never read.
-func (l *lastRead) cutBack(f *group.Partition) time.Time {
-	if !l.outOfRange || l.newest.IsZero() || f.Committed > l.offset { // another process has read on
+// rereadFrom returns the time from which a partition must be reread, or zero if it can resume at
+// the committed offset. After a log truncation (an unclean election), librdkafka finds the next
+// offset out of range. By the time begin runs, the log may have grown past that offset again, with
+// records that were never read (KIP-320).
+func (l *lastRead) rereadFrom(f *group.Partition) time.Time {
+	// In the last case, another process has read further.
+	if !l.outOfRange || l.newest.IsZero() || f.Committed > l.offset {
 		return time.Time{}
 	}
 	return l.newest.Add(-skew)
 }
 
 // begin decides where each partition is read from. See group.Work.
-func (m *member) begin(ctx context.Context, found []*group.Partition, all []group.Partition) (places []rdkafka.Place, partitions []*partition, err error) {
+func (m *member) begin(ctx context.Context, found []*group.Partition, all []group.Partition) (positions []rdkafka.Place, partitions []*partition, err error) {
 	if err := group.CheckSize(m.group, len(m.Partitions)+len(found)); err != nil {
 		return nil, nil, err
 	}
@@ -171,30 +177,31 @@ func (m *member) begin(ctx context.Context, found []*group.Partition, all []grou
 		b := begin(f, known, counts[f.Topic], m.cfg.Start, time.Now())
 		last := m.lastRead[f.Key()]
 		if b.gap == nil && f.Committed >= 0 {
-			b.since = last.cutBack(f)
+			b.since = last.rereadFrom(f)
 		}
-		if f.Committed < 0 && m.cfg.Start.latest && m.missing[f.Topic] { // all of its messages were published after the start
-			b.offset, b.since, b.note.from = f.Begin, time.Time{}, 0
+		// All of its messages were published after the start.
+		if f.Committed < 0 && m.cfg.Start.latest && m.missing[f.Topic] {
+			b.offset, b.since, b.meta.from = f.Begin, time.Time{}, 0
 		}
-		if err := m.judgeGap(ctx, f, all, &b); err != nil {
+		if err := m.resolveGap(ctx, f, all, &b); err != nil {
 			return nil, nil, err
 		}
 		if err := m.locate(ctx, f, &b); err != nil {
 			return nil, nil, err
 		}
 		p := &partition{
-			PartitionKey: f.Key(), note: b.note, began: time.Now(), stop: make(chan struct{}), gap: b.gap, asked: last.asked,
+			PartitionKey: f.Key(), meta: b.meta, began: time.Now(), stop: make(chan struct{}), gap: b.gap, asked: last.asked,
 			decode: decoder{topic: f.Topic, partition: f.Number, consumer: m.cfg.Name, skipForeign: m.cfg.SkipForeign}, rows: group.NewRows(), buffers: &m.buffers,
 			stored: stored, unfolded: m.cfg.LoadOffset != nil,
 		}
 		p.done.Store(b.offset)
-		places, partitions = append(places, rdkafka.Place{Topic: f.Topic, Partition: f.Number, Offset: b.offset}), append(partitions, p)
+		positions, partitions = append(positions, rdkafka.Place{Topic: f.Topic, Partition: f.Number, Offset: b.offset}), append(partitions, p)
 	}
-	return places, partitions, nil
+	return positions, partitions, nil
 }
 
-// judgeGap decides whether to go on after a gap. It leaves those in b that OnGap is to be asked about.
-func (m *member) judgeGap(ctx context.Context, f *group.Partition, all []group.Partition, b *beginning) error {
+// resolveGap decides whether to continue after a gap. It leaves b.gap set if OnGap must be called.
+func (m *member) resolveGap(ctx context.Context, f *group.Partition, all []group.Partition, b *startPoint) error {
 	switch {
 	case b.gap == nil:
 	case m.cfg.OnGap != nil:
@@ -207,7 +214,7 @@ func (m *member) judgeGap(ctx context.Context, f *group.Partition, all []group.P
 		}
 	case m.cfg.LoadOffset != nil && b.gap.Cause != errRecreated.Error():
 		return m.cfg.storedGapFault(b.gap)
-	case !b.gap.isSentAgain():
+	case !b.gap.isResent():
 		return m.cfg.fault(b.gap, all)
 	default:
 		m.log.WarnContext(ctx, "unread messages were lost, and kafkasync resends all rows automatically; resuming at the oldest available message",
@@ -217,8 +224,8 @@ func (m *member) judgeGap(ctx context.Context, f *group.Partition, all []group.P
 	return nil
 }
 
-// locate looks up the offset of a beginning that is given as a time.
-func (m *member) locate(ctx context.Context, f *group.Partition, b *beginning) error {
+// locate resolves a start time to an offset.
+func (m *member) locate(ctx context.Context, f *group.Partition, b *startPoint) error {
 	if b.since.IsZero() {
 		return nil
 	}
@@ -237,8 +244,8 @@ func (m *member) locate(ctx context.Context, f *group.Partition, b *beginning) e
 	return nil
 }
 
-// askOnGap asks Config.OnGap whether to go on after a gap. As with a handler, only the partition waits for the answer: the application may
-// refresh its store before it gives one. OnGap is asked about one gap at a time.
+// askOnGap calls Config.OnGap in a goroutine, for one gap at a time. As with a handler, only the
+// partition waits, so the application may refresh its store before it returns.
 func (m *member) askOnGap(ctx context.Context, p *partition) {
 	all := slices.AppendSeq(slices.Collect(maps.Values(m.Partitions)), maps.Values(m.lingering))
 	if slices.ContainsFunc(all, func(p *partition) bool { return p.busy && p.gap != nil }) {
@@ -250,33 +257,35 @@ func (m *member) askOnGap(ctx context.Context, p *partition) {
 	p.busy, p.cancel, p.asked = true, cancel, time.Now()
 	gap := *p.gap
 	m.working.Go(func() {
-		p.refused = m.cfg.OnGap(asking, gap)
+		p.gapErr = m.cfg.OnGap(asking, gap)
 		m.worker.end(p)
 	})
 }
 
-// gapAnswered has a partition read if OnGap has accepted its gap, else it returns the error of OnGap.
+// gapAnswered resumes a partition if OnGap accepted its gap, and returns OnGap's error otherwise.
 func (m *member) gapAnswered(ctx context.Context, p *partition) error {
-	if p.refused != nil {
-		return &refusal{p.refused}
+	if p.gapErr != nil {
+		return &onGapError{p.gapErr}
 	}
 	p.gap = nil
 	m.log.WarnContext(ctx, "resuming the partition after the lost messages, because Config.OnGap returned nil",
 		"topic", p.Topic, "partition", p.Number, "at", p.done.Load())
-	m.CommitNow(ctx, p) // before the first message is handled, so that the partition's next owner begins there too
+	// Commit before handling any message, so that the partition's next owner starts there too.
+	m.CommitNow(ctx, p)
 	return nil
 }
 
-// isAnswered reports whether the last answer of OnGap also covers a new gap. The topic's retention deletes more messages while OnGap
-// refreshes the store. If all of them are older than the call, the refresh has seen their changes. Without this check, OnGap could be
-// called for ever.
+// isAnswered reports whether the last OnGap call also covers a new gap. Retention keeps deleting
+// messages while OnGap refreshes the store. If all of them predate the call, the refresh has seen
+// their changes. Without this check, OnGap could be called forever.
 func (m *member) isAnswered(ctx context.Context, f *group.Partition, g *Gap) (bool, error) {
 	asked := m.lastRead[f.Key()].asked
-	if asked.IsZero() || g.From == g.To { // the messages were not deleted by the topic's retention
+	if asked.IsZero() || g.From == g.To { // From == To means that retention was not the cause.
 		return false, nil
 	}
 	newer, err := m.group.At(ctx, f.Topic, f.Number, asked.Add(-skew))
-	if err != nil || newer <= f.Begin { // messages from after the call may be among the deleted ones
+	// Messages published after the call may be among the deleted ones.
+	if err != nil || newer <= f.Begin {
 		return false, err
 	}
 	m.log.WarnContext(ctx, "skipping unread messages that the topic's retention deleted while Config.OnGap was running",
@@ -284,7 +293,8 @@ func (m *member) isAnswered(ctx context.Context, f *group.Partition, g *Gap) (bo
 	return true, nil
 }
 
-// refusal holds an error of OnGap. It ends Run, also if it looks like one that passes, such as the end of a context.
-type refusal struct{ error }
+// onGapError wraps an error from OnGap. It ends Run even if it looks transient, such as a context
+// deadline.
+type onGapError struct{ error }
 
-func (r *refusal) Unwrap() error { return r.error }
+func (r *onGapError) Unwrap() error { return r.error }

@@ -17,8 +17,8 @@ import (
 	"github.com/kafkasync/kafkasync/consumer"
 )
 
-func TestANewNameStartsWhereItIsTold(t *testing.T) {
-	s := newStage(t, 2)
+func TestStart_AppliesToNewGroup(t *testing.T) {
+	s := newKafkaFixture(t, 2)
 	s.publish(t, 0, 0, 3)
 	s.publish(t, 1, 0, 2)
 	<-time.After(50 * time.Millisecond) // so that the records get different timestamps
@@ -56,8 +56,8 @@ func TestANewNameStartsWhereItIsTold(t *testing.T) {
 }
 
 // The first change of a table creates its topic.
-func TestLatestHasAllOfATopicThatIsCreatedAfterTheStart(t *testing.T) {
-	s := newStage(t, 1)
+func TestStart_LatestReadsAllOfTopicCreatedLater(t *testing.T) {
+	s := newKafkaFixture(t, 1)
 	later := *s
 	later.topic += "-later"
 	cfg := s.config()
@@ -75,8 +75,8 @@ func TestLatestHasAllOfATopicThatIsCreatedAfterTheStart(t *testing.T) {
 	eventually(t, "all of it is handed over", func() bool { return slices.Equal(r.offsets(0), upTo(3)) })
 }
 
-func TestAPartitionThatIsAddedIsReadFromItsBeginning(t *testing.T) {
-	s := newStage(t, 1)
+func TestStart_ReadsAddedPartitionFromBeginning(t *testing.T) {
+	s := newKafkaFixture(t, 1)
 	s.publish(t, 0, 0, 1)
 	cfg := s.config()
 	cfg.Start = consumer.Latest()
@@ -102,7 +102,7 @@ func TestAPartitionThatIsAddedIsReadFromItsBeginning(t *testing.T) {
 }
 
 // deleteBefore deletes the records before an offset.
-func (s *stage) deleteBefore(t testing.TB, partition int32, offset int64) {
+func (s *kafkaFixture) deleteBefore(t testing.TB, partition int32, offset int64) {
 	t.Helper()
 	req := kmsg.NewPtrDeleteRecordsRequest()
 	req.TimeoutMillis = 10_000
@@ -117,9 +117,9 @@ func (s *stage) deleteBefore(t testing.TB, partition int32, offset int64) {
 	}
 }
 
-// T8: the committed offset lies before the oldest record.
-func TestOutOfRangeIsAnErrorThatSaysHowMuchIsLost(t *testing.T) {
-	s := newStage(t, 1)
+// The committed offset is before the oldest record.
+func TestGap_ErrorCountsLostMessages(t *testing.T) {
+	s := newKafkaFixture(t, 1)
 	s.publish(t, 0, 0, 10)
 	var r recorder
 	c := run(t, s.config(), &r)
@@ -156,9 +156,10 @@ func TestOutOfRangeIsAnErrorThatSaysHowMuchIsLost(t *testing.T) {
 	}
 }
 
-// Records are deleted while a handler works on the batch before them: the gap is found after the handler.
-func TestOutOfRangeWhileReadingIsAnErrorToo(t *testing.T) {
-	s := newStage(t, 1)
+// Records are deleted while a handler works on the batch before them: the gap is found after the
+// handler.
+func TestGap_DetectedWhileReading(t *testing.T) {
+	s := newKafkaFixture(t, 1)
 	big := s.change(1)
 	big.Value = make([]byte, 600<<10)
 	_, _ = rand.Read(big.Value) // random, because it would be compressed to nothing otherwise
@@ -188,8 +189,8 @@ func TestOutOfRangeWhileReadingIsAnErrorToo(t *testing.T) {
 	}
 }
 
-func TestATopicThatWasCreatedAgainIsNoticed(t *testing.T) {
-	s := newStage(t, 1)
+func TestRecreatedTopic_DetectedAtStart(t *testing.T) {
+	s := newKafkaFixture(t, 1)
 	s.publish(t, 0, 0, 3)
 	c := run(t, s.config(), &recorder{})
 	eventually(t, "all is handed over", func() bool { return s.committed(t, 1)[0] == 3 })
@@ -200,7 +201,8 @@ func TestATopicThatWasCreatedAgainIsNoticed(t *testing.T) {
 	s.create(t, s.topic, 1)
 	s.connect(t)
 	s.publish(t, 0, 0, 5)
-	// The brokers delete a topic's committed offsets with the topic. Offsets that a tool had saved and restores belong to the old topic.
+	// The brokers delete a topic's committed offsets with the topic. Offsets that a tool had saved
+	// and restores belong to the old topic.
 	s.commit(t, 3, note)
 	refusing := s.config()
 	refusing.OnGap = func(_ context.Context, g consumer.Gap) error { return errors.New(g.Cause) }
@@ -213,7 +215,7 @@ func TestATopicThatWasCreatedAgainIsNoticed(t *testing.T) {
 }
 
 // The topic is deleted and created again under a consumer that runs.
-func TestATopicThatIsCreatedAgainWhileItIsReadIsNoticed(t *testing.T) {
+func TestRecreatedTopic_DetectedWhileReading(t *testing.T) {
 	tests := map[string]func(t *testing.T, c *running){
 		"at once": func(*testing.T, *running) {},
 		"once the consumer knows that it is gone": func(t *testing.T, c *running) {
@@ -222,7 +224,7 @@ func TestATopicThatIsCreatedAgainWhileItIsReadIsNoticed(t *testing.T) {
 	}
 	for name, meanwhile := range tests {
 		t.Run(name, func(t *testing.T) {
-			s := newStage(t, 1)
+			s := newKafkaFixture(t, 1)
 			cfg := s.config()
 			cfg.Start = consumer.Latest()
 			cfg.Kafka["topic.metadata.refresh.interval.ms"] = "1000"
@@ -246,7 +248,7 @@ func TestATopicThatIsCreatedAgainWhileItIsReadIsNoticed(t *testing.T) {
 }
 
 // remove deletes the topic, which has one partition.
-func (s *stage) remove(t testing.TB) {
+func (s *kafkaFixture) remove(t testing.TB) {
 	t.Helper()
 	del := kmsg.NewPtrDeleteTopicsRequest()
 	del.TimeoutMillis = 10_000
@@ -260,8 +262,8 @@ func (s *stage) remove(t testing.TB) {
 	})
 }
 
-// note returns the text that is committed beside the offset of partition 0.
-func (s *stage) note(t testing.TB) string {
+// note returns the metadata committed with the offset of partition 0.
+func (s *kafkaFixture) note(t testing.TB) string {
 	t.Helper()
 	req := kmsg.NewPtrOffsetFetchRequest()
 	req.Group = s.topic
@@ -273,7 +275,7 @@ func (s *stage) note(t testing.TB) string {
 }
 
 // commit stores an offset of partition 0 as another tool does.
-func (s *stage) commit(t testing.TB, offset int64, note string) {
+func (s *kafkaFixture) commit(t testing.TB, offset int64, note string) {
 	t.Helper()
 	req := kmsg.NewPtrOffsetCommitRequest()
 	req.Group, req.Generation = s.topic, -1

@@ -24,12 +24,14 @@ type PartitionStatus struct {
 	Topic     string
 	Partition int32
 	Done      int64 // all messages before this offset are done
-	// Failing is the last error of the current batch, Attempts is how often the batch has failed, and Since is when it failed first.
-	// They are zero if it has not failed. If the brokers return errors instead of records, the fields describe those errors.
+	// Failing is the current batch's last error, Attempts is how often the batch has failed, and
+	// Since is when it first failed. They are zero if it has not failed. While fetching fails, they
+	// describe the fetch errors.
 	Failing  error
 	Attempts int
 	Since    time.Time
-	// Stuck is true while the partition waits for a handler that has not returned for a minute, or that still runs from an earlier assignment.
+	// Stuck is true while the partition waits for a handler that has not returned for a minute, or
+	// that still runs from an earlier assignment.
 	Stuck bool
 }
 
@@ -37,11 +39,11 @@ type PartitionStatus struct {
 func (c *Consumer) Status() Status { return c.status.snapshot() }
 
 type status struct {
-	mu         sync.Mutex
-	partitions map[*partition]*PartitionStatus
-	burials    int64
-	err        error
-	erred      time.Time // when err was set
+	mu          sync.Mutex
+	partitions  map[*partition]*PartitionStatus
+	deadLetters int64
+	err         error
+	errAt       time.Time // when err was set
 }
 
 func newStatus() *status { return &status{partitions: map[*partition]*PartitionStatus{}} }
@@ -49,7 +51,7 @@ func newStatus() *status { return &status{partitions: map[*partition]*PartitionS
 func (s *status) snapshot() Status {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	all := Status{Buried: s.burials, Err: s.err}
+	all := Status{Buried: s.deadLetters, Err: s.err}
 	for p, one := range s.partitions {
 		one := *one
 		one.Done = p.done.Load()
@@ -67,14 +69,14 @@ func (s *status) snapshot() Status {
 func (s *status) setError(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.err, s.erred = rdkafka.Latest(s.err, err), time.Now()
+	s.err, s.errAt = rdkafka.Latest(s.err, err), time.Now()
 }
 
 // errorBefore returns the error, unless it was set after t.
 func (s *status) errorBefore(t time.Time) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.erred.After(t) {
+	if s.errAt.After(t) {
 		return nil
 	}
 	return s.err
@@ -108,7 +110,7 @@ func (s *status) failed(of *partition, attempts int, err error) {
 	defer s.mu.Unlock()
 	p := s.partitions[of]
 	if p == nil {
-		return // the partition was taken away meanwhile
+		return // the partition was revoked meanwhile
 	}
 	if p.Attempts == 0 {
 		p.Since = time.Now()
@@ -124,8 +126,8 @@ func (s *status) succeeded(of *partition) {
 	}
 }
 
-func (s *status) buried(n int) {
+func (s *status) addDeadLetters(n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.burials += int64(n)
+	s.deadLetters += int64(n)
 }

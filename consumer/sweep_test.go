@@ -22,7 +22,7 @@ type versioned struct {
 	primary map[int64]string
 	rows    map[int64]string
 	version map[int64]int64 // also of deleted rows
-	refuse  error           // the error of every write, if set
+	reject  error           // the error of every write, if set
 	asked   int             // how often Stale was called
 	atOnce  int             // how many ids Stale returns
 }
@@ -37,11 +37,11 @@ func (v *versioned) hold(id, version int64, row string) {
 }
 
 func (v *versioned) write(id, version int64, write func()) error {
-	if version >= v.version[id] && v.refuse == nil {
+	if version >= v.version[id] && v.reject == nil {
 		v.version[id] = version
 		write()
 	}
-	return v.refuse
+	return v.reject
 }
 
 func (v *versioned) sync() consumer.Sync[int64, string] {
@@ -86,7 +86,7 @@ func sweep(id, since int64) kafkasync.Message {
 	return m
 }
 
-func TestASweepRemovesWhatWasDeletedUnseen(t *testing.T) {
+func TestSweep_RemovesRowsDeletedWithoutMessage(t *testing.T) {
 	v := newVersioned()
 	for id := range int64(10) {
 		v.hold(id, 20, "old")
@@ -105,9 +105,9 @@ func TestASweepRemovesWhatWasDeletedUnseen(t *testing.T) {
 	}
 }
 
-// A row has changed since the backfill began, and the message about that waits in another partition. The sweep loads the row from a replica
-// that does not show the change yet.
-func TestASweepIsPutRightByTheMessagesThatItHasOvertaken(t *testing.T) {
+// A row has changed since the backfill began, and the message about that waits in another
+// partition. The sweep loads the row from a replica that does not show the change yet.
+func TestSweep_IsCorrectedByLaterMessages(t *testing.T) {
 	v := newVersioned()
 	v.hold(7, 20, "before")
 	v.primary[7] = "before"
@@ -122,8 +122,9 @@ func TestASweepIsPutRightByTheMessagesThatItHasOvertaken(t *testing.T) {
 	}
 }
 
-// Sync must not loop for ever if Stale is not set, or if the store has no versions and Stale always returns the same ids.
-func TestASweepEndsWithoutVersions(t *testing.T) {
+// Sync must not loop for ever if Stale is not set, or if the store has no versions and Stale always
+// returns the same ids.
+func TestSweep_TerminatesWithoutVersions(t *testing.T) {
 	v := newVersioned()
 	v.hold(1, 0, "old")
 	s := v.sync()
@@ -137,8 +138,8 @@ func TestASweepEndsWithoutVersions(t *testing.T) {
 	}
 }
 
-func TestWithoutStaleTheLogWarnsOnceOfDeletedRows(t *testing.T) {
-	s, log := newVersioned().sync(), &text{}
+func TestSweep_WarnsOnceWithoutStale(t *testing.T) {
+	s, log := newVersioned().sync(), &syncBuffer{}
 	s.Stale = nil
 	cfg := consumer.Config{Topics: []string{"products"}, Logger: slog.New(slog.NewTextHandler(log, nil))}
 	consumertest.Run(t, cfg, s, func(k *consumertest.Kafka) {
@@ -150,7 +151,7 @@ func TestWithoutStaleTheLogWarnsOnceOfDeletedRows(t *testing.T) {
 	}
 }
 
-func TestASweepSurvivesANewerMessageOfItsRow(t *testing.T) {
+func TestFold_KeepsSweepOfOlderMessage(t *testing.T) {
 	v := newVersioned()
 	v.hold(1, 20, "deleted")
 	v.primary[3] = "three"
@@ -160,13 +161,14 @@ func TestASweepSurvivesANewerMessageOfItsRow(t *testing.T) {
 	}
 }
 
-func TestPlantedBugInFoldIsCaught(t *testing.T) {
+func TestFold_PlantedBugIsCaught(t *testing.T) {
 	tier.Set(t, tier.Soak)
-	patch.Breaks(t, "testdata/fold_without_sweep.patch", []string{"."}, "TestASweepSurvivesANewerMessageOfItsRow")
+	patch.Breaks(t, "testdata/fold_without_sweep.patch", []string{"."}, "TestFold_KeepsSweepOfOlderMessage")
 }
 
-// Other consumers skip a message for one consumer, and fold never keeps it instead of a message for them.
-func TestABackfillForOneConsumerIsPassedOverByOthers(t *testing.T) {
+// Other consumers skip a message for one consumer, and fold never keeps it instead of a message for
+// them.
+func TestBackfill_ForOneConsumerIsSkippedByOthers(t *testing.T) {
 	for name, want := range map[string]int64{"indexer": 220, "cache": 200} {
 		t.Run(name, func(t *testing.T) {
 			v := newVersioned()
@@ -191,18 +193,18 @@ func together(t *testing.T, v *versioned, name string, messages ...kafkasync.Mes
 		}
 		before := messages[0]
 		before.Seq, before.Sweep = 1, 0
-		v.refuse = errors.New("the store is away, while the others arrive")
+		v.reject = errors.New("the store is away, while the others arrive")
 		k.Publish(before)
-		k.WantFailing("products", at, v.refuse)
+		k.WantFailing("products", at, v.reject)
 		k.Publish(messages...)
-		v.refuse = nil
+		v.reject = nil
 		k.Pass(time.Minute)
 		k.WantCommitted("products", at, int64(len(messages)+1))
 	})
 }
 
 // One row that the store refuses must not keep the others from being removed.
-func TestASweepGoesOnBehindARowThatTheStoreRefuses(t *testing.T) {
+func TestSweep_ContinuesAfterRejectedRow(t *testing.T) {
 	v := newVersioned()
 	for id := range int64(10) {
 		v.hold(id, 20, "deleted")

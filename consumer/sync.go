@@ -19,27 +19,31 @@ import (
 	"github.com/kafkasync/kafkasync/internal/wait"
 )
 
-// Sync is a Handler that keeps a store in sync with one table: it loads the rows of a batch from the primary, upserts those
-// that exist and deletes those that do not. The current row on the primary decides, not the operation in the message, so duplicate and
-// reordered messages do no harm.
+// Sync is a Handler that keeps a store in sync with one table: it loads the rows of a batch from
+// the primary, upserts those that exist and deletes those that do not. The current row on the
+// primary decides, not the operation in the message, so duplicate and reordered messages do no
+// harm.
 //
-// Each row comes with the version of the message that made Sync load it. A store that rejects lower versions (see Version) never
-// replaces a newer row with a row that a process loaded before it was frozen.
+// Each row comes with the version of the message that made Sync load it. A store that rejects lower
+// versions (see Version) never replaces a newer row with a row that a process loaded before it was
+// frozen.
 type Sync[K comparable, Row any] struct {
-	Table string // as the source names it: "public.products". A message of another table fails
+	Table string // as the source names it, such as "public.products"; other tables' messages fail
 
-	// Load returns the rows of ids that exist, from the primary, by their ids as they are in the messages.
+	// Load reads the rows with these ids from the primary, and returns those that exist. The map
+	// keys must be the ids exactly as requested.
 	Load func(ctx context.Context, ids []K) (map[K]Row, error)
-	// Upsert and Delete write to the store. A row whose version the store rejects counts as done and is not an error: the store has a
-	// newer version.
+	// Upsert and Delete write to the store. A row whose version the store rejects counts as done
+	// and is not an error: the store has a newer version.
 	Upsert func(ctx context.Context, found []Item[K, Row]) error
 	Delete func(ctx context.Context, missing []Ref[K]) error
-	// Truncate deletes the rows that are stored with a lower version. It is called once for each partition of the topic. Without
-	// it, the message of a truncate fails.
+	// Truncate deletes the rows that are stored with a lower version. It is called once for each
+	// partition of the topic. Without it, the message of a truncate fails.
 	Truncate func(ctx context.Context, version int64) error
-	// Stale returns ids that are stored with a lower version, a few thousand at a time. At the end of a backfill, Sync loads
-	// these rows and upserts or deletes them, and calls Stale again until it returns no new id: it must see what Upsert and
-	// Delete have written. This removes rows that were deleted without a message. Without Stale these rows stay, and Sync logs a warning.
+	// Stale returns ids that are stored with a lower version, a few thousand at a time. At the end
+	// of a backfill, Sync loads these rows and upserts or deletes them, and calls Stale again until
+	// it returns no new id: it must see what Upsert and Delete have written. This removes rows that
+	// were deleted without a message. Without Stale these rows stay, and Sync logs a warning.
 	Stale func(ctx context.Context, version int64) ([]K, error)
 }
 
@@ -47,22 +51,25 @@ type Sync[K comparable, Row any] struct {
 type Item[K comparable, Row any] struct {
 	ID      K
 	Row     Row
-	Version int64             // that of Message; for a row from Stale, the one with which the backfill began
-	Message kafkasync.Message // the row's newest message, or the one that ended a backfill; to be passed to Failed
+	Version int64 // Message's version; for a row from Stale, the backfill's start version
+	// Message is the row's newest message, or the one that ended a backfill. Pass it to Failed.
+	Message kafkasync.Message
 }
 
 // Ref is the id of a row that does not exist.
 type Ref[K comparable] struct {
 	ID      K
 	Version int64
-	Message kafkasync.Message // the row's newest message, or the one that ended a backfill; to be passed to Failed
+	// Message is the row's newest message, or the one that ended a backfill. Pass it to Failed.
+	Message kafkasync.Message
 }
 
 const (
-	// reloadAfter is when a row that was not there is loaded once more: databases send a commit to the readers of their log
-	// a moment before other sessions see it.
+	// reloadAfter is the wait before a missing row is loaded a second time. Databases send a commit
+	// to WAL and binlog readers slightly before other sessions can see it.
 	reloadAfter = 100 * time.Millisecond
-	// recentUpdate is how old an update may be for its row to be loaded once more: the same transaction may have created it.
+	// recentUpdate is the maximum age of an update whose missing row is reloaded. The same
+	// transaction may have inserted the row.
 	recentUpdate = time.Minute
 )
 
@@ -84,7 +91,7 @@ func (s Sync[K, Row]) Handle(ctx context.Context, batch []kafkasync.Message) err
 	if err != nil {
 		return err
 	}
-	var failed []error // of single messages
+	var failed []error // failures of individual messages
 	rows := newRows[K]()
 	for i := range batch {
 		m := &batch[i]
@@ -104,7 +111,7 @@ func (s Sync[K, Row]) Handle(ctx context.Context, batch []kafkasync.Message) err
 			failed = append(failed, Failed(*m, fmt.Errorf("table %s was truncated, but Sync.Truncate is not set", m.Table)))
 			continue
 		}
-		// The store gets the messages before the truncate first.
+		// Apply the messages before the truncate first.
 		err := s.apply(ctx, rows)
 		if onlyFailed(err) {
 			err = errors.Join(err, s.Truncate(ctx, Version(m)))
@@ -117,7 +124,8 @@ func (s Sync[K, Row]) Handle(ctx context.Context, batch []kafkasync.Message) err
 	return errors.Join(append(failed, s.apply(ctx, rows))...)
 }
 
-// onlyFailed reports whether err is nil or made only of marks of Failed, so that the other messages can go on.
+// onlyFailed reports whether err is nil or consists only of Failed errors, so that the other
+// messages can proceed.
 func onlyFailed(err error) bool { return err == nil || failuresOf(err) != nil }
 
 // sync loads rows from the primary, and upserts or deletes them in the store.
@@ -147,8 +155,8 @@ func (s Sync[K, Row]) sync(ctx context.Context, rows *rows[K]) error {
 		switch {
 		case ok:
 			found = append(found, Item[K, Row]{id, row, Version(m), *m})
-		case rows.strange != nil: // it may be this row
-			err = errors.Join(err, Failed(*m, fmt.Errorf("no row has the id %v: %w", id, rows.strange)))
+		case rows.unrequested != nil: // the unrequested row may be this one
+			err = errors.Join(err, Failed(*m, fmt.Errorf("no row has the id %v: %w", id, rows.unrequested)))
 		default:
 			missing = append(missing, Ref[K]{id, Version(m), *m})
 		}
@@ -162,17 +170,20 @@ func (s Sync[K, Row]) sync(ctx context.Context, rows *rows[K]) error {
 	return err
 }
 
-// load calls Load. A row with an id that was not asked for is an error, because it would be ignored silently.
+// load calls Load. A returned row whose id was not requested is an error, because it would
+// otherwise be silently ignored.
 //
-// A text may be spelled differently. To many collations Bob and bob are one, so after an update from one to the other Load finds bob for Bob.
-// To Kafka and most stores they are two rows, and a message of its own deletes Bob. Until that one comes, the row is stored under both: if
-// it was Load that changed the spelling, there is no such message, and nothing may get lost.
+// A string id may differ in spelling, though. Many collations treat Bob and bob as equal, so after
+// an update from Bob to bob, Load returns bob for Bob. To Kafka and most stores they are two rows,
+// and a separate message deletes Bob. Until that message arrives, the row is stored under both ids:
+// if Load itself changed the spelling, no such message comes, and the row must not be lost.
 func (s Sync[K, Row]) load(ctx context.Context, rows *rows[K], ids []K) (map[K]Row, error) {
 	loaded, err := s.Load(ctx, ids)
 	if err != nil {
 		return nil, err
 	}
-	all := make(map[K]Row, len(loaded)) // a copy, because sync adds to it and the application may keep its map
+	// A copy, because sync adds to it and the application may keep its map.
+	all := make(map[K]Row, len(loaded))
 	var others []K
 	for id, row := range loaded {
 		if rows.newest[id] != nil {
@@ -198,28 +209,30 @@ func (s Sync[K, Row]) load(ctx context.Context, rows *rows[K], ids []K) (map[K]R
 		if len(spelled) > 0 {
 			continue
 		}
-		rows.strange = fmt.Errorf("consumer: Sync.Load returned a row with the id %v, which was not requested: "+
+		rows.unrequested = fmt.Errorf("consumer: Sync.Load returned a row with the id %v, which was not requested: "+
 			"Load must return the requested ids unchanged", other)
-		if len(textsOf(&other)) == 0 {
-			return nil, rows.strange
+		if len(stringsOf(&other)) == 0 {
+			return nil, rows.unrequested
 		}
 	}
 	return all, nil
 }
 
-// rows holds the ids of a batch, each once, with their newest messages.
+// rows holds the distinct ids of a batch, with their newest messages.
 type rows[K comparable] struct {
 	ids    []K
 	newest map[K]*kafkasync.Message
 	sweep  *kafkasync.Message // the message that ends a backfill, or nil
-	stale  bool               // the ids are from Stale, and no message may come that deletes one of them
+	stale  bool               // the ids are from Stale, so no delete message may follow
 
-	strange error // Load returned a row that is none of these; its text id may be one of them in another form
+	// Set if Load returned an unrequested row, whose string id may be a variant of a requested one.
+	unrequested error
 }
 
 func newRows[K comparable]() *rows[K] { return &rows[K]{newest: map[K]*kafkasync.Message{}} }
 
-// add adds a message. A batch may have several of one row, if their payloads differ in columns beside the id.
+// add adds a message. A batch may have several messages for one row if their payloads differ in
+// non-id columns.
 func (r *rows[K]) add(id K, m *kafkasync.Message) {
 	other := r.newest[id]
 	if other == nil {
@@ -233,7 +246,8 @@ func (r *rows[K]) add(id K, m *kafkasync.Message) {
 	}
 }
 
-// notYetVisible returns the ids that were not loaded although their rows may exist: see reloadAfter.
+// notYetVisible returns the ids that were not loaded although their rows may exist: see
+// reloadAfter.
 func (r *rows[K]) notYetVisible(loaded func(id K) bool) []K {
 	var ids []K
 	for _, id := range r.ids {
@@ -249,7 +263,7 @@ func (r *rows[K]) notYetVisible(loaded func(id K) bool) []K {
 // staleRows is how many stale rows are loaded at once.
 const staleRows = 1000
 
-// apply syncs the rows of messages and, at the end of a backfill, those that the store holds from before it.
+// apply syncs the rows of the messages and, at the end of a backfill, the stale rows.
 func (s Sync[K, Row]) apply(ctx context.Context, rows *rows[K]) error {
 	err := s.sync(ctx, rows)
 	if rows.sweep == nil || !onlyFailed(err) {
@@ -262,17 +276,18 @@ func (s Sync[K, Row]) apply(ctx context.Context, rows *rows[K]) error {
 	return errors.Join(err, s.sweep(ctx, *rows.sweep))
 }
 
-// unswept warns once for each table that its store may keep deleted rows. Sync finds it in the context of Run, because it has no logger.
+// unswept warns once per table that the store may keep deleted rows. Run passes it in the context,
+// because Sync has no logger.
 type unswept struct {
 	log    *slog.Logger
-	tables sync.Map // those that it has warned of
+	tables sync.Map // tables already warned about
 }
 
 type unsweptKey struct{}
 
 func warnUnswept(ctx context.Context, table string) {
 	u, ok := ctx.Value(unsweptKey{}).(*unswept)
-	if !ok { // no consumer has called Sync
+	if !ok { // Sync was not called by a Consumer
 		return
 	}
 	if _, warned := u.tables.LoadOrStore(table, true); !warned {
@@ -281,16 +296,19 @@ func warnUnswept(ctx context.Context, table string) {
 	}
 }
 
-// sweep syncs every row that is stored with a version from before the backfill that m ends. It deletes only rows that the primary
-// does not have, so it may run before the messages of the same backfill in other partitions are handled.
+// sweep syncs every row whose stored version predates the backfill that m ends. It deletes only
+// rows that the primary does not have, so it may safely run before the backfill's messages in other
+// partitions are handled.
 func (s Sync[K, Row]) sweep(ctx context.Context, m kafkasync.Message) error {
-	// fold may have moved the Sweep to a message that created or updated its row: sync would load missing rows twice.
+	// fold may have moved the Sweep to an insert or update, for which sync would load missing rows
+	// twice.
 	m.Op = kafkasync.Refreshed
-	// The rows get the version with which the backfill began. They are stale no more, and every message since then still replaces them:
-	// such a message may wait in another partition, and the row that is loaded now may come from a replica that does not show its change.
+	// The rows get the backfill's start version. That makes them no longer stale, yet lets any
+	// later message replace them. Such a message may be waiting in another partition, and the row
+	// loaded now may come from a replica that lacks its change.
 	m.Seq = m.Sweep
 	before := map[K]bool{}
-	var failed error // marks of Failed: the other rows go on
+	var failed error // Failed errors, which do not stop the other rows
 	for {
 		stale, err := s.Stale(ctx, 2*m.Sweep)
 		if err != nil {
@@ -300,7 +318,8 @@ func (s Sync[K, Row]) sweep(ctx context.Context, m kafkasync.Message) error {
 		if len(fresh) == 0 {
 			return failed
 		}
-		if failed == nil { // rows that were refused stay stale, and are asked for only once more
+		// Rejected rows stay stale. After a failure, remember all ids so that the loop ends.
+		if failed == nil {
 			clear(before)
 		}
 		for _, id := range stale {
@@ -321,24 +340,24 @@ func (s Sync[K, Row]) sweep(ctx context.Context, m kafkasync.Message) error {
 	}
 }
 
-// spellings tells which ids a database may take for the same. To many collations Bob and bob are one text, also with other accents or
-// more blanks at the end.
+// spellings detects ids that a database may treat as equal. Many collations ignore case, accents
+// and trailing spaces.
 type spellings[K comparable] struct{ order *collate.Collator }
 
 func newSpellings[K comparable]() spellings[K] {
 	return spellings[K]{collate.New(language.Und, collate.Loose)}
 }
 
-// of returns an id with the sort keys of its texts in their place, which are equal for equal texts.
+// of returns id with each string replaced by its collation key.
 func (s spellings[K]) of(id K) K {
-	for _, text := range textsOf(&id) {
+	for _, text := range stringsOf(&id) {
 		text.SetString(string(s.order.KeyFromString(&collate.Buffer{}, strings.TrimRight(text.String(), " "))))
 	}
 	return id
 }
 
-// textsOf returns the texts in an id, which may be one itself.
-func textsOf[K comparable](id *K) (texts []reflect.Value) {
+// stringsOf returns the string fields of an id, or the id itself if it is a string.
+func stringsOf[K comparable](id *K) (texts []reflect.Value) {
 	value := reflect.ValueOf(id).Elem()
 	if value.Kind() == reflect.String {
 		return []reflect.Value{value}

@@ -73,7 +73,7 @@ func with(m kafkasync.Message, value string) kafkasync.Message {
 	return m
 }
 
-func TestWhatThePrimaryHasDecides(t *testing.T) {
+func TestSync_FollowsPrimary(t *testing.T) {
 	tests := []struct {
 		name  string
 		batch []kafkasync.Message
@@ -117,7 +117,7 @@ func TestWhatThePrimaryHasDecides(t *testing.T) {
 }
 
 // A message may arrive before its row is visible to other sessions.
-func TestARowThatWasJustCreatedIsLookedUpOnceMore(t *testing.T) {
+func TestSync_ReloadsRecentlyCreatedRow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tb := &table{primary: map[int64]string{1: "one"}, appear: map[int64]string{2: "two", 3: "three"}}
 		old, young := change('u', 4, 13), change('u', 3, 14)
@@ -136,7 +136,7 @@ func TestARowThatWasJustCreatedIsLookedUpOnceMore(t *testing.T) {
 	})
 }
 
-func TestNothingIsPassedOver(t *testing.T) {
+func TestSync_SkipsNoMessage(t *testing.T) {
 	foreign := change('u', 9, 20)
 	foreign.Table = "public.orders"
 	tb := &table{primary: map[int64]string{1: "one"}}
@@ -163,8 +163,9 @@ func TestNothingIsPassedOver(t *testing.T) {
 	}
 }
 
-// The primary key has a collation that ignores case, as those of MySQL do by default. An update has made bob of Bob.
-func TestARowThatIsFoundUnderAnotherSpellingIsDeletedByItsOwnMessage(t *testing.T) {
+// The primary key has a case-insensitive collation, as is the default in MySQL. An update has
+// changed Bob to bob.
+func TestSync_RespelledIDIsDeletedByItsOwnMessage(t *testing.T) {
 	for _, tt := range []struct {
 		message kafkasync.Message
 		want    string
@@ -195,7 +196,7 @@ func TestARowThatIsFoundUnderAnotherSpellingIsDeletedByItsOwnMessage(t *testing.
 }
 
 // database/sql scans a date into a string as a time.
-func TestLoadThatWritesIdsInItsOwnWayDeletesNothing(t *testing.T) {
+func TestSync_ReformattedIDsDeleteNothing(t *testing.T) {
 	type sales struct {
 		Day  string `json:"day"`
 		Shop int64  `json:"shop"`
@@ -212,7 +213,8 @@ func TestLoadThatWritesIdsInItsOwnWayDeletesNothing(t *testing.T) {
 	}
 }
 
-// textSync returns a Sync that keeps the ids in store. find returns the ids that the primary has for one.
+// textSync returns a Sync that keeps the ids in store. find returns the ids that the primary has
+// for one.
 func textSync[K comparable](store map[K]bool, find func(id K) []K) consumer.Sync[K, K] {
 	return consumer.Sync[K, K]{
 		Table: "public.products",
@@ -240,7 +242,7 @@ func textSync[K comparable](store map[K]bool, find func(id K) []K) consumer.Sync
 	}
 }
 
-func TestAfterAnErrorNothingThatFollowsIsDone(t *testing.T) {
+func TestSync_StopsAfterError(t *testing.T) {
 	readOnly := errors.New("the index is read-only")
 	batch := []kafkasync.Message{change('u', 1, 10), change('u', 3, 11), change('t', 0, 12), change('u', 2, 13)}
 	tb := &table{primary: map[int64]string{1: "one", 2: "two"}}
@@ -265,7 +267,7 @@ func TestAfterAnErrorNothingThatFollowsIsDone(t *testing.T) {
 	}
 }
 
-func TestASyncThatLacksSomethingDoesNotRun(t *testing.T) {
+func TestSync_RequiresFields(t *testing.T) {
 	c, err := consumer.New(consumer.Config{Brokers: []string{"127.0.0.1:1"}, Topics: []string{"b"}, Name: "a"})
 	if err != nil {
 		t.Fatal(err)

@@ -1,17 +1,19 @@
-// Package consumertest tests a consumer's handler without a broker and in virtual time: backoffs, delays and drains of any
-// length take no time. It runs the real consumer on an in-memory broker, so batches, retries, commits, dead letters and rebalances
-// behave as on Kafka.
+// Package consumertest tests a consumer's handler without a broker and in virtual time: backoffs,
+// delays and drains of any length take no time. It runs the real consumer on an in-memory broker,
+// so batches, retries, commits, dead letters and rebalances behave as on Kafka.
 //
-//	func TestTheIndexSurvivesAnOutage(t *testing.T) {
-//		consumertest.Run(t, consumer.Config{Topics: []string{"products"}}, handler, func(k *consumertest.Kafka) {
+//	func TestIndex_SurvivesOutage(t *testing.T) {
+//		cfg := consumer.Config{Topics: []string{"products"}}
+//		consumertest.Run(t, cfg, handler, func(k *consumertest.Kafka) {
 //			k.Publish(consumertest.Change("products", "public.products", 42))
 //			k.Pass(time.Minute)
 //			k.WantCommitted("products", 0, 1)
 //		})
 //	}
 //
-// The test's function runs in a bubble of testing/synctest. Everything that the handler waits for must be in the bubble too:
-// virtual time does not advance while the handler waits for a real server.
+// The test's function runs in a bubble of testing/synctest. Everything that the handler waits for
+// must be in the bubble too: virtual time does not advance while the handler waits for a real
+// server.
 package consumertest
 
 import (
@@ -28,8 +30,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/group/broker"
 )
 
-// Run runs a consumer with cfg and h, and calls script, which publishes messages and checks the results. cfg needs neither Name nor
-// Brokers. After script, Run stops the consumer. The test fails if the consumer has already stopped, or does not shut down cleanly.
+// Run runs a consumer with cfg and h, and calls script, which publishes messages and checks the
+// results. cfg needs neither Name nor Brokers. After script, Run stops the consumer. The test fails
+// if the consumer has already stopped, or does not shut down cleanly.
 func Run(t *testing.T, cfg consumer.Config, h consumer.Handler, script func(k *Kafka)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -65,8 +68,9 @@ func (k *Kafka) startOn(b broker.Broker, h consumer.Handler) {
 	synctest.Wait()
 }
 
-// orderedHandler locks order before and after each call of the handler, as the methods of Kafka do that let time pass. So the
-// test's function may read and change the handler's data between the calls, and the race detector sees that they are ordered.
+// orderedHandler locks order before and after each handler call, as do the Kafka methods that
+// advance time. The test can thus access the handler's data between calls without tripping the race
+// detector.
 type orderedHandler struct {
 	consumer.Handler
 
@@ -88,14 +92,14 @@ func (f *orderedHandler) Validate() error {
 	return nil
 }
 
-// synchronize makes what was done before the last unlock of order visible to the caller.
+// synchronize establishes a happens-before edge from the last unlock of order to the caller.
 func synchronize(order *sync.Mutex) {
 	order.Lock()
 	defer order.Unlock()
 }
 
-// Stop ends the consumer as SIGTERM would, and waits for its handlers. It fails the test if the consumer's Run returns
-// anything but the context's error.
+// Stop ends the consumer as SIGTERM would, and waits for its handlers. It fails the test if the
+// consumer's Run returns anything but the context's error.
 func (k *Kafka) Stop() {
 	k.t.Helper()
 	if k.stopped {
@@ -106,8 +110,8 @@ func (k *Kafka) Stop() {
 	}
 }
 
-// WantError ends the consumer, unless it has already stopped, and returns the error of its Run. It fails the test if that is only
-// the context's error.
+// WantError ends the consumer, unless it has already stopped, and returns the error of its Run. It
+// fails the test if that is only the context's error.
 func (k *Kafka) WantError() error {
 	k.t.Helper()
 	err := k.end()
@@ -126,7 +130,8 @@ func (k *Kafka) end() error {
 	return k.err
 }
 
-// Restart stops the consumer and starts a new one with the same handler, which resumes at the committed offsets.
+// Restart stops the consumer and starts a new one with the same handler, which resumes at the
+// committed offsets.
 func (k *Kafka) Restart() {
 	k.t.Helper()
 	k.Stop()
@@ -137,7 +142,8 @@ func (k *Kafka) Restart() {
 // Status returns the consumer's status.
 func (k *Kafka) Status() consumer.Status { return k.consumer.Status() }
 
-// Pass advances virtual time, and returns when the consumer has done everything that is due by then.
+// Pass advances virtual time, and returns when the consumer has done everything that is due by
+// then.
 func (k *Kafka) Pass(d time.Duration) {
 	synchronize(&k.order)
 	defer synchronize(&k.order)
@@ -147,8 +153,8 @@ func (k *Kafka) Pass(d time.Duration) {
 	synctest.Wait()
 }
 
-// WantCommitted fails the test unless offset is committed for the partition, which means that all messages before it are done.
-// -1 means no commit.
+// WantCommitted fails the test unless offset is committed for the partition, which means that all
+// messages before it are done. -1 means no commit.
 func (k *Kafka) WantCommitted(topic string, partition int32, offset int64) {
 	k.t.Helper()
 	if got := k.Committed(topic, partition); got != offset {
@@ -156,7 +162,8 @@ func (k *Kafka) WantCommitted(topic string, partition int32, offset int64) {
 	}
 }
 
-// WantFailing fails the test unless the partition's current batch fails with an error for which errors.Is(err, want) is true.
+// WantFailing fails the test unless the partition's current batch fails with an error for which
+// errors.Is(err, want) is true.
 func (k *Kafka) WantFailing(topic string, partition int32, want error) {
 	k.t.Helper()
 	for _, p := range k.Status().Partitions {
@@ -170,7 +177,8 @@ func (k *Kafka) WantFailing(topic string, partition int32, want error) {
 	k.t.Errorf("partition %d of topic %s is not assigned to the consumer", partition, topic)
 }
 
-// Change returns the message of an update of the row with the primary key id. Publish sets the fields that it leaves out.
+// Change returns an update message for the row with the primary key id. Publish fills in the
+// remaining fields.
 func Change(topic, table string, id any) kafkasync.Message {
 	value := fmt.Sprintf(`{"id":%v}`, id)
 	if s, ok := id.(string); ok {

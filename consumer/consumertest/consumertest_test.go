@@ -30,7 +30,7 @@ func inOne(id int) kafkasync.Message {
 
 var errAway = errors.New("the index is away")
 
-func TestPausesGrowAndEndAndNothingIsHandedOverTwice(t *testing.T) {
+func TestRetry_BacksOffWithoutDuplicates(t *testing.T) {
 	var times []time.Time
 	healthy := false
 	h := consumer.HandlerFunc(func(_ context.Context, batch []kafkasync.Message) error {
@@ -71,7 +71,7 @@ func TestPausesGrowAndEndAndNothingIsHandedOverTwice(t *testing.T) {
 	})
 }
 
-func TestARevocationWaitsAndALossDoesNot(t *testing.T) {
+func TestRevoke_WaitsForHandlerButLossDoesNot(t *testing.T) {
 	type call struct {
 		ended time.Duration
 		cause error
@@ -136,8 +136,9 @@ func TestARevocationWaitsAndALossDoesNot(t *testing.T) {
 	})
 }
 
-// A handler that ignores its context may still run when its partition comes back: the partition then waits for its end.
-func TestOneHandlerAtATimeWorksOnAPartition(t *testing.T) {
+// A handler that ignores its context may still run when its partition comes back: the partition
+// then waits for its end.
+func TestHandler_RunsOneAtATimePerPartition(t *testing.T) {
 	at, maxAtOnce, calls := 0, 0, 0
 	h := consumer.HandlerFunc(func(context.Context, []kafkasync.Message) error {
 		calls++
@@ -169,7 +170,7 @@ func TestOneHandlerAtATimeWorksOnAPartition(t *testing.T) {
 	}
 }
 
-func TestCommitsThatFailAreMadeAgain(t *testing.T) {
+func TestCommit_IsRetried(t *testing.T) {
 	for _, code := range []ck.ErrorCode{ck.ErrNotCoordinator, ck.ErrUnknown} {
 		n := 0
 		h := consumer.HandlerFunc(func(_ context.Context, batch []kafkasync.Message) error {
@@ -194,7 +195,7 @@ func TestCommitsThatFailAreMadeAgain(t *testing.T) {
 	}
 }
 
-func TestDeadLettersWaitForTheirTopic(t *testing.T) {
+func TestDeadLetters_WaitForTheirTopic(t *testing.T) {
 	cfg := config()
 	cfg.DeadLetters, cfg.Retries = "products-dead", 2
 	tries := 0
@@ -238,7 +239,7 @@ func loseTwo(k *consumertest.Kafka) {
 	k.Assign("products", 1)
 }
 
-func TestWhatIsGoneEndsTheConsumer(t *testing.T) {
+func TestGap_EndsRun(t *testing.T) {
 	refusing := config()
 	refusing.OnGap = func(context.Context, consumer.Gap) error { return context.DeadlineExceeded } // which passes, if it comes from Kafka
 	for want, cfg := range map[string]consumer.Config{"2 messages": config(), context.DeadlineExceeded.Error(): refusing} {
@@ -254,7 +255,7 @@ func TestWhatIsGoneEndsTheConsumer(t *testing.T) {
 }
 
 // After a long outage, mostly all partitions have a gap.
-func TestOneCommandPassesTheGapsOfAllPartitions(t *testing.T) {
+func TestGap_FixResetsAllPartitions(t *testing.T) {
 	consumertest.Run(t, config(), consumer.HandlerFunc(accept), func(k *consumertest.Kafka) {
 		k.Publish(kafkasync.Message{Topic: "products", Table: "public.products", Op: kafkasync.Truncated}, inOne(1), inOne(2), inOne(3))
 		k.Pass(time.Second)
@@ -272,7 +273,7 @@ func TestOneCommandPassesTheGapsOfAllPartitions(t *testing.T) {
 }
 
 // OnGap may refresh the store before it returns.
-func TestOnlyThePartitionWithAGapWaitsForOnGap(t *testing.T) {
+func TestOnGap_BlocksOnlyItsPartition(t *testing.T) {
 	asked := 0
 	cfg := config()
 	cfg.OnGap = func(context.Context, consumer.Gap) error {
@@ -295,7 +296,7 @@ func TestOnlyThePartitionWithAGapWaitsForOnGap(t *testing.T) {
 	}
 }
 
-func TestAStoreIsSyncedThroughDelayMessages(t *testing.T) {
+func TestSync_RepairsStoreWithDelayMessages(t *testing.T) {
 	var mu sync.Mutex // partitions are handled at the same time
 	primary, store := map[int64]string{1: "old"}, map[int64]string{}
 	h := consumer.Sync[int64, string]{
@@ -341,7 +342,7 @@ func TestAStoreIsSyncedThroughDelayMessages(t *testing.T) {
 	})
 }
 
-func TestSkipForeignSkipsOnlyTheRecordsOfOtherPrograms(t *testing.T) {
+func TestSkipForeign_SkipsOnlyForeignRecords(t *testing.T) {
 	cfg := config()
 	cfg.SkipForeign = true
 	consumertest.Run(t, cfg, consumer.HandlerFunc(accept), func(k *consumertest.Kafka) {

@@ -15,7 +15,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
-// Kafka is an in-memory broker with one consumer. Each topic in the consumer's Config.Topics has Partitions partitions.
+// Kafka is an in-memory broker with one consumer. Each topic in the consumer's Config.Topics has
+// Partitions partitions.
 type Kafka struct {
 	t   *testing.T
 	cfg consumer.Config
@@ -31,19 +32,21 @@ type Kafka struct {
 	stopped  bool
 }
 
-// Partitions is how many partitions each topic has. All of them are assigned to the consumer at first.
+// Partitions is how many partitions each topic has. All of them are assigned to the consumer at
+// first.
 const Partitions = 2
 
 func newKafka(t *testing.T, cfg consumer.Config) *Kafka {
 	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler) // an hour of retries takes no time, and would fill the test's output
+		// An hour of retries takes no time, and would fill the test's output.
+		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	return &Kafka{t: t, cfg: cfg, log: newMemory(cfg.Topics, cfg.Name)}
 }
 
-// Publish writes messages and returns them as they were written, after the consumer had time to handle them. Each goes to its
-// Message.Partition; if that is 0 and the message has a key, to the partition of the key. Publish sets Seq, Pipeline and
-// Committed where they are missing.
+// Publish writes messages and returns them as written, after giving the consumer time to handle
+// them. Each goes to its Message.Partition or, if that is 0 and the message has a key, to the key's
+// partition. Publish fills in Seq, Pipeline and Committed if they are unset.
 func (k *Kafka) Publish(messages ...kafkasync.Message) []kafkasync.Message {
 	k.t.Helper()
 	for i := range messages {
@@ -73,7 +76,7 @@ func (k *Kafka) Publish(messages ...kafkasync.Message) []kafkasync.Message {
 	return messages
 }
 
-// arrival is how long the consumer may take to notice a new message and hand it over.
+// arrival is how long the consumer may take to pass a new message to the handler.
 const arrival = 10 * time.Millisecond
 
 // PartitionOf returns the partition to which Publish writes a key. Kafka may choose another one.
@@ -92,14 +95,15 @@ func (k *Kafka) PublishRecord(topic string, partition int32, key, value []byte, 
 	k.Pass(arrival)
 }
 
-// Revoke revokes a partition gracefully: the consumer waits for the partition's handler and commits its offsets. Revoke
-// returns before that; call Pass to let it happen.
+// Revoke revokes a partition gracefully: the consumer waits for the partition's handler and commits
+// its offsets. Revoke returns before that; call Pass to let it happen.
 func (k *Kafka) Revoke(topic string, partition int32) {
 	k.log.group().TakeAway(rdkafka.KeyOf(topic, partition), false)
 	synctest.Wait()
 }
 
-// Lose takes a partition away as a session timeout does: another member already owns the partition, and the consumer cannot commit.
+// Lose takes a partition away as a session timeout does: another member already owns the partition,
+// and the consumer cannot commit.
 func (k *Kafka) Lose(topic string, partition int32) {
 	k.log.group().TakeAway(rdkafka.KeyOf(topic, partition), true)
 	synctest.Wait()
@@ -121,7 +125,8 @@ func (k *Kafka) Committed(topic string, partition int32) int64 {
 	return k.log.group().Committed(topic, partition)
 }
 
-// FailCommits makes all commits fail with err, as while a broker restarts, until it is called with nil.
+// FailCommits makes all commits fail with err, as while a broker restarts, until it is called with
+// nil.
 func (k *Kafka) FailCommits(err error) { k.log.failCommits(err) }
 
 // DeleteBefore deletes the records before an offset, as a topic's retention does.
@@ -130,7 +135,8 @@ func (k *Kafka) DeleteBefore(topic string, partition int32, offset int64) {
 	synctest.Wait()
 }
 
-// FailDeadLetters makes the dead-letter topic reject messages with err, until it is called with nil.
+// FailDeadLetters makes the dead-letter topic reject messages with err, until it is called with
+// nil.
 func (k *Kafka) FailDeadLetters(err error) { k.log.failLetters(err) }
 
 // DeadLetter is a record of the dead-letter topic.

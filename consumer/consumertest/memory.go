@@ -12,7 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
-// memory is the broker.Broker: a Kafka in memory, and a dead-letter topic.
+// memory implements broker.Broker with an in-memory Kafka and a dead-letter topic.
 type memory struct {
 	*grouptest.Kafka
 
@@ -20,9 +20,9 @@ type memory struct {
 	name   string // of the group
 
 	mu         sync.Mutex
-	commitErr  error // with which all commits fail, if set
+	commitErr  error // if set, all commits fail with it
 	letters    []broker.Letter
-	lettersErr error // with which the dead-letter topic refuses letters, if set
+	lettersErr error // if set, sending dead letters fails with it
 }
 
 func newMemory(topics []string, name string) *memory {
@@ -35,7 +35,7 @@ func newMemory(topics []string, name string) *memory {
 
 func (m *memory) group() *grouptest.Group { return m.Group(m.name) }
 
-// Join implements broker.Broker. It has all partitions assigned to the new member.
+// Join implements broker.Broker. The new member is assigned all partitions.
 func (m *memory) Join(context.Context) (joined group.Client, missing []string, err error) {
 	for _, topic := range m.topics {
 		for p := range int32(Partitions) {
@@ -45,7 +45,7 @@ func (m *memory) Join(context.Context) (joined group.Client, missing []string, e
 	return m.group().Join(Partitions*len(m.topics), m.pass), nil, nil
 }
 
-// pass is called at each call of the member to Kafka.
+// pass is the hook around each of the member's Kafka calls. It injects commitErr.
 func (m *memory) pass(point string) error {
 	if !strings.HasPrefix(point, "Committing") {
 		return nil

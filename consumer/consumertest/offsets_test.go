@@ -17,13 +17,15 @@ import (
 	"github.com/kafkasync/kafkasync/consumer/consumertest"
 )
 
-// ledger is a database that records the offsets of partition 1 that were handled, in one transaction with the stored offset.
+// ledger is a database that records the offsets of partition 1 that were handled, in one
+// transaction with the stored offset.
 type ledger struct {
 	mu      sync.Mutex
 	stored  consumer.StoredOffset
 	handled []int64
 	down    bool
-	// fault is called before each transaction. It returns how long the process stalls, and the errors before and after the commit.
+	// fault is called before each transaction. It returns how long the process stalls, and the
+	// errors before and after the commit.
 	fault func() (stall time.Duration, before, after error)
 }
 
@@ -74,7 +76,8 @@ func (l *ledger) Handle(ctx context.Context, batch []kafkasync.Message) error {
 	return after
 }
 
-// want fails unless exactly the offsets from and up to were handled, each once and in order, and to is stored.
+// want fails unless exactly the offsets from and up to were handled, each once and in order, and to
+// is stored.
 func (l *ledger) want(t *testing.T, from, to int64) {
 	t.Helper()
 	var want []int64
@@ -88,7 +91,7 @@ func (l *ledger) want(t *testing.T, from, to int64) {
 	})
 }
 
-func TestStoredOffsetsRepeatNothingUnderFaults(t *testing.T) {
+func TestLoadOffset_RepeatsNothingUnderFaults(t *testing.T) {
 	for seed := range uint64(5) {
 		faults, random := rand.New(rand.NewPCG(seed, 1)), rand.New(rand.NewPCG(seed, 2))
 		l := &ledger{fault: func() (stall time.Duration, before, after error) {
@@ -128,7 +131,7 @@ func TestStoredOffsetsRepeatNothingUnderFaults(t *testing.T) {
 	}
 }
 
-func TestAPartitionResumesWhereverTheStoredOffsetIs(t *testing.T) {
+func TestLoadOffset_ResumesAtStoredOffset(t *testing.T) {
 	l := &ledger{}
 	consumertest.Run(t, l.config(), l, func(k *consumertest.Kafka) {
 		k.Publish(inOne(0), inOne(1), inOne(2))
@@ -143,7 +146,7 @@ func TestAPartitionResumesWhereverTheStoredOffsetIs(t *testing.T) {
 	})
 }
 
-func TestAPartitionWaitsWhileItsOffsetCannotBeLoaded(t *testing.T) {
+func TestLoadOffset_ErrorBlocksPartition(t *testing.T) {
 	l := &ledger{down: true}
 	consumertest.Run(t, l.config(), l, func(k *consumertest.Kafka) {
 		k.Publish(inOne(0))
@@ -158,7 +161,7 @@ func TestAPartitionWaitsWhileItsOffsetCannotBeLoaded(t *testing.T) {
 	})
 }
 
-func TestAStoredOffsetOfAnEarlierTopicSkipsNothing(t *testing.T) {
+func TestLoadOffset_OffsetOfOldTopicSkipsNothing(t *testing.T) {
 	l := &ledger{stored: consumer.StoredOffset{TopicID: "deleted", Offset: 1}, down: true}
 	consumertest.Run(t, l.config(), l, func(k *consumertest.Kafka) {
 		k.Publish(inOne(0), inOne(1))
@@ -168,7 +171,7 @@ func TestAStoredOffsetOfAnEarlierTopicSkipsNothing(t *testing.T) {
 	})
 }
 
-func TestAStoredOffsetPassesSkippedRecordsAndStopsAtABrokenOne(t *testing.T) {
+func TestLoadOffset_PassesSkippedRecordsAndStopsAtUndecodable(t *testing.T) {
 	l := &ledger{}
 	consumertest.Run(t, l.config(), l, func(k *consumertest.Kafka) {
 		private := inOne(0)
@@ -189,7 +192,7 @@ func TestAStoredOffsetPassesSkippedRecordsAndStopsAtABrokenOne(t *testing.T) {
 	})
 }
 
-func TestAStoredOffsetOutsideThePartitionEndsRun(t *testing.T) {
+func TestLoadOffset_OutOfRangeEndsRun(t *testing.T) {
 	for _, offset := range []int64{1, 9} { // deleted by the retention; after an end that Kafka has lost
 		l := &ledger{}
 		consumertest.Run(t, l.config(), l, func(k *consumertest.Kafka) {
@@ -205,8 +208,9 @@ func TestAStoredOffsetOutsideThePartitionEndsRun(t *testing.T) {
 	}
 }
 
-// A former owner stores an offset after the new owner has asked for the partition's end, and before it loads the offset.
-func TestAStoredOffsetThatIsNewerThanTheKnownEndIsNoGap(t *testing.T) {
+// A former owner stores an offset after the new owner has asked for the partition's end, and before
+// it loads the offset.
+func TestLoadOffset_NewerThanKnownEndIsNotAGap(t *testing.T) {
 	l, loading := &ledger{}, time.Second
 	cfg := l.config()
 	load := cfg.LoadOffset
@@ -222,7 +226,7 @@ func TestAStoredOffsetThatIsNewerThanTheKnownEndIsNoGap(t *testing.T) {
 	})
 }
 
-func TestStoredOffsetsExcludeDeadLetters(t *testing.T) {
+func TestLoadOffset_ExcludesDeadLetters(t *testing.T) {
 	cfg := new(ledger).config()
 	cfg.Brokers, cfg.Name, cfg.DeadLetters = []string{"127.0.0.1:1"}, "counter", "dead"
 	if _, err := consumer.New(cfg); err == nil || !strings.Contains(err.Error(), "DeadLetters and LoadOffset") {

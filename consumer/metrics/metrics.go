@@ -1,5 +1,5 @@
-// Package metrics exports the state of a consumer to Prometheus. It is separate from package consumer, so that applications
-// that do not need it do not depend on Prometheus' client.
+// Package metrics exports the state of a consumer to Prometheus. It is separate from package
+// consumer, so that applications that do not need it do not depend on Prometheus' client.
 package metrics
 
 import (
@@ -15,24 +15,24 @@ import (
 type collector struct {
 	status func() consumer.Status
 
-	up, buried, done, failing, attempts, stuck *prometheus.Desc
+	up, deadLetters, done, failing, attempts, stuck *prometheus.Desc
 }
 
 // Of returns a collector for c. Register it once:
 //
 //	registry.MustRegister(metrics.Of("indexer", c))
 //
-// name becomes the label "consumer"; it should be Config.Name. The collector has no lag, because a process knows only its own
-// partitions: use consumer.Lag or an exporter for consumer groups.
+// name becomes the label "consumer"; it should be Config.Name. The collector has no lag, because a
+// process knows only its own partitions: use consumer.Lag or an exporter for consumer groups.
 func Of(name string, c *consumer.Consumer) prometheus.Collector {
 	describe := func(what, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc("kafkasync_consumer_"+what, help, labels, prometheus.Labels{"consumer": name})
 	}
 	return &collector{
-		status: c.Status,
-		up:     describe("up", "0 while an error affects the whole consumer, such as Kafka being unreachable; otherwise 1."),
-		buried: describe("dead_letters_total", "Messages that this process has sent to the dead-letter topic."),
-		done:   describe("done_offset", "The offset up to which the consumer has handled all messages of a partition (exclusive).", "topic", "partition"),
+		status:      c.Status,
+		up:          describe("up", "0 while an error affects the whole consumer, such as Kafka being unreachable; otherwise 1."),
+		deadLetters: describe("dead_letters_total", "Messages that this process has sent to the dead-letter topic."),
+		done:        describe("done_offset", "The offset up to which the consumer has handled all messages of a partition (exclusive).", "topic", "partition"),
 		failing: describe("failing_seconds", "How long a partition has been blocked by a batch that keeps failing; 0 if no batch is failing.",
 			"topic", "partition"),
 		attempts: describe("failing_attempts", "How many times the batch that blocks a partition has failed.", "topic", "partition"),
@@ -43,7 +43,7 @@ func Of(name string, c *consumer.Consumer) prometheus.Collector {
 
 // Describe implements prometheus.Collector.
 func (c *collector) Describe(to chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{c.up, c.buried, c.done, c.failing, c.attempts, c.stuck} {
+	for _, d := range []*prometheus.Desc{c.up, c.deadLetters, c.done, c.failing, c.attempts, c.stuck} {
 		to <- d
 	}
 }
@@ -51,8 +51,8 @@ func (c *collector) Describe(to chan<- *prometheus.Desc) {
 // Collect implements prometheus.Collector.
 func (c *collector) Collect(to chan<- prometheus.Metric) {
 	s := c.status()
-	to <- prometheus.MustNewConstMetric(c.up, prometheus.GaugeValue, truth(s.Err == nil))
-	to <- prometheus.MustNewConstMetric(c.buried, prometheus.CounterValue, float64(s.Buried))
+	to <- prometheus.MustNewConstMetric(c.up, prometheus.GaugeValue, boolValue(s.Err == nil))
+	to <- prometheus.MustNewConstMetric(c.deadLetters, prometheus.CounterValue, float64(s.Buried))
 	for i := range s.Partitions {
 		p := &s.Partitions[i]
 		gauge := func(d *prometheus.Desc, value float64) {
@@ -65,11 +65,11 @@ func (c *collector) Collect(to chan<- prometheus.Metric) {
 		}
 		gauge(c.failing, failing)
 		gauge(c.attempts, float64(p.Attempts))
-		gauge(c.stuck, truth(p.Stuck))
+		gauge(c.stuck, boolValue(p.Stuck))
 	}
 }
 
-func truth(is bool) float64 {
+func boolValue(is bool) float64 {
 	if is {
 		return 1
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/consumer/metrics"
 )
 
-func TestMetricsShowWhatIsDoneAndWhatFails(t *testing.T) {
+func TestCollector_ReportsProgressAndFailures(t *testing.T) {
 	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(2, "products"))
 	if err != nil {
 		t.Fatal(err)

@@ -19,7 +19,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
-// recreate puts another topic in the place of one, as if it had been deleted and created again.
+// recreate replaces a topic, as if it had been deleted and created again.
 func (k *Kafka) recreate(topic string) {
 	k.log.Drop(topic)
 	k.log.Create(topic, Partitions, false)
@@ -41,8 +41,9 @@ func changes(n int) []kafkasync.Message {
 	return all
 }
 
-// kafkasync sends all rows again after these, so the consumer goes on with the oldest message, also without OnGap.
-func TestAfterALossInKafkaItGoesOnAtTheOldestMessage(t *testing.T) {
+// kafkasync resends all rows after these losses, so the consumer resumes at the oldest message even
+// without OnGap.
+func TestDataLoss_ResumesAtOldestMessage(t *testing.T) {
 	tests := map[string]struct {
 		loss   func(k *Kafka) // of more than was handled
 		offset int64          // after the messages that are written then
@@ -112,7 +113,7 @@ func (s *shared) Join(ctx context.Context) (group.Client, []string, error) {
 }
 
 // The group divides the partitions of the new topic in another way than those of the old one.
-func TestAnotherTopicIsNoticedByAProcessThatHadAnotherPartition(t *testing.T) {
+func TestRecreatedTopic_DetectedByOwnerOfOtherPartition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		gaps, handled := 0, 0
 		k := newKafka(t, consumer.Config{Topics: []string{"products"}, Name: "test", Start: consumer.Latest(), OnGap: func(context.Context, consumer.Gap) error {
@@ -138,7 +139,7 @@ func TestAnotherTopicIsNoticedByAProcessThatHadAnotherPartition(t *testing.T) {
 	})
 }
 
-func TestAnErrorIsShownUntilKafkaDisprovesIt(t *testing.T) {
+func TestStatus_KeepsErrorUntilKafkaRecovers(t *testing.T) {
 	Run(t, consumer.Config{Topics: []string{"products"}}, consumer.HandlerFunc(func(context.Context, []kafkasync.Message) error { return nil }), func(k *Kafka) {
 		k.say(ck.NewError(ck.ErrAllBrokersDown, "", false))
 		if k.Status().Err == nil {
@@ -183,8 +184,9 @@ func (m *stuckMember) Assign(places []rdkafka.Place) ([]group.Feed, error) {
 	return feeds, err
 }
 
-// What librdkafka was seen to do after an outage of Kafka, without an error: one partition stands still, and all others go on.
-func TestAPartitionThatStandsStillIsReadByANewMember(t *testing.T) {
+// Seen in librdkafka after a Kafka outage: one partition stalls without an error while all others
+// continue.
+func TestStall_RejoinsGroup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := newKafka(t, consumer.Config{Topics: []string{"products"}, Name: "test"})
 		b := &stuck{memory: k.log}
@@ -204,7 +206,7 @@ func TestAPartitionThatStandsStillIsReadByANewMember(t *testing.T) {
 }
 
 // The handler of another partition is at work when the membership ends, and ignores its context.
-func TestANewMemberWaitsForAHandlerThatTheLastOneHasLeft(t *testing.T) {
+func TestRejoin_WaitsForPreviousHandler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		calls, running := 0, 0
 		k := newKafka(t, consumer.Config{Topics: []string{"products"}, Name: "test"})
@@ -234,8 +236,9 @@ func TestANewMemberWaitsForAHandlerThatTheLastOneHasLeft(t *testing.T) {
 	})
 }
 
-// A broker loses the end of a partition. Before the consumer can look where to go on, the partition has grown past its offset again.
-func TestWhatCameAfterALostEndIsHandedOver(t *testing.T) {
+// A broker loses the end of a partition. Before the consumer chooses where to resume, the partition
+// grows past its offset again.
+func TestLogTruncation_RereadsReusedOffsets(t *testing.T) {
 	var got []int64
 	h := consumer.HandlerFunc(func(_ context.Context, batch []kafkasync.Message) error {
 		if batch[0].Partition == 0 {
@@ -254,7 +257,7 @@ func TestWhatCameAfterALostEndIsHandedOver(t *testing.T) {
 		k.Pass(time.Minute)
 		k.WantCommitted("products", 1, 5)
 		got = nil
-		// No partition is read anew while the consumer waits for the handler of one that it is to give back.
+		// No partition is restarted while a revocation waits for a handler.
 		k.Publish(kafkasync.Message{Topic: "products", Table: "public.products", Op: kafkasync.Truncated})
 		k.Revoke("products", 0)
 		k.log.Cut("products", 1, 3)
@@ -268,8 +271,9 @@ func TestWhatCameAfterALostEndIsHandedOver(t *testing.T) {
 	}
 }
 
-// After an outage that was longer than the session, the brokers take a late commit of this process for one of another process.
-func TestOnlyAnotherProcessWithTheSameInstanceEndsRun(t *testing.T) {
+// After an outage longer than the session timeout, the brokers mistake this process's late commit
+// for another process's.
+func TestStaticMember_OnlyDuplicateInstanceEndsRun(t *testing.T) {
 	fenced := ck.NewError(ck.ErrFencedInstanceID, "", true)
 	cfg := consumer.Config{Topics: []string{"products"}, Instance: "pod-1"}
 	n := 0
@@ -294,7 +298,7 @@ func TestOnlyAnotherProcessWithTheSameInstanceEndsRun(t *testing.T) {
 	})
 }
 
-// moved is a broker whose first member goes on asking an address at which the group's coordinator is no more.
+// moved is a broker whose first member keeps using the coordinator's old address.
 type moved struct {
 	*memory
 
@@ -308,7 +312,7 @@ func (m *moved) Join(ctx context.Context) (group.Client, []string, error) {
 	return joined, missing, err
 }
 
-func TestAMemberThatHasLostItsBrokersMakesWayForANewOne(t *testing.T) {
+func TestRejoin_AfterClientLosesBrokers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := newKafka(t, consumer.Config{Topics: []string{"products"}, Name: "test"})
 		k.startOn(&moved{memory: k.log}, consumer.HandlerFunc(func(context.Context, []kafkasync.Message) error { return nil }))
@@ -319,7 +323,7 @@ func TestAMemberThatHasLostItsBrokersMakesWayForANewOne(t *testing.T) {
 	})
 }
 
-func TestAHandlerThatDoesNotReturnIsToldOf(t *testing.T) {
+func TestStatus_ReportsStuckHandler(t *testing.T) {
 	var logged strings.Builder
 	cfg := consumer.Config{Topics: []string{"products"}, Logger: slog.New(slog.NewTextHandler(&logged, nil))}
 	Run(t, cfg, consumer.HandlerFunc(func(context.Context, []kafkasync.Message) error {
@@ -342,8 +346,8 @@ func TestAHandlerThatDoesNotReturnIsToldOf(t *testing.T) {
 	}
 }
 
-// After a refused login, librdkafka reports that all brokers are down.
-func TestARefusedLoginStaysInTheStatus(t *testing.T) {
+// After an authentication failure, librdkafka reports that all brokers are down.
+func TestStatus_KeepsAuthenticationError(t *testing.T) {
 	Run(t, consumer.Config{Topics: []string{"products"}}, consumer.HandlerFunc(func(context.Context, []kafkasync.Message) error { return nil }), func(k *Kafka) {
 		k.say(ck.NewError(ck.ErrAuthentication, "", false))
 		k.say(ck.NewError(ck.ErrAllBrokersDown, "", false))

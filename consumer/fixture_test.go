@@ -19,43 +19,43 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
-// patience is how long a test waits for a condition.
-const patience = time.Minute
+// waitTimeout is how long a test waits for a condition.
+const waitTimeout = time.Minute
 
-// stage is a topic on a real Kafka, with a producer that writes to it.
-type stage struct {
+// kafkaFixture is a topic on a real Kafka, with a producer that writes to it.
+type kafkaFixture struct {
 	brokers string
 	topic   string // also the name of the consumer
 	client  *kgo.Client
 	seq     int64
 }
 
-func newStage(t testing.TB, partitions int) *stage {
+func newKafkaFixture(t testing.TB, partitions int) *kafkaFixture {
 	t.Helper()
-	return newStageOn(t, devtest.Kafka(t).Brokers(), partitions)
+	return newKafkaFixtureOn(t, devtest.Kafka(t).Brokers(), partitions)
 }
 
-func newStageOn(t testing.TB, brokers string, partitions int) *stage {
+func newKafkaFixtureOn(t testing.TB, brokers string, partitions int) *kafkaFixture {
 	t.Helper()
-	s := &stage{brokers: brokers, topic: devtest.Topic(t)}
+	s := &kafkaFixture{brokers: brokers, topic: devtest.Topic(t)}
 	s.connect(t)
 	s.create(t, s.topic, partitions)
 	return s
 }
 
-// newFakeStage is newStage on a fake of Kafka, which can answer with errors.
-func newFakeStage(t testing.TB, partitions int) (*stage, *kfake.Cluster) {
+// newKfakeFixture is newKafkaFixture on kfake, which can inject errors.
+func newKfakeFixture(t testing.TB, partitions int) (*kafkaFixture, *kfake.Cluster) {
 	t.Helper()
 	cluster, err := kfake.NewCluster(kfake.NumBrokers(1))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(cluster.Close)
-	return newStageOn(t, cluster.ListenAddrs()[0], partitions), cluster
+	return newKafkaFixtureOn(t, cluster.ListenAddrs()[0], partitions), cluster
 }
 
 // connect opens a new producer, which asks for the topic's partitions again.
-func (s *stage) connect(t testing.TB) {
+func (s *kafkaFixture) connect(t testing.TB) {
 	t.Helper()
 	var err error
 	s.client, err = kgo.NewClient(kgo.SeedBrokers(s.brokers), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(100*time.Millisecond))
@@ -65,7 +65,7 @@ func (s *stage) connect(t testing.TB) {
 	t.Cleanup(s.client.Close)
 }
 
-func (s *stage) create(t testing.TB, topic string, partitions int) {
+func (s *kafkaFixture) create(t testing.TB, topic string, partitions int) {
 	t.Helper()
 	req := kmsg.NewPtrCreateTopicsRequest()
 	one := kmsg.NewCreateTopicsRequestTopic()
@@ -78,8 +78,9 @@ func (s *stage) create(t testing.TB, topic string, partitions int) {
 	s.awaitPartitions(t, topic, partitions)
 }
 
-// awaitPartitions waits until the broker shows new partitions. Kafka answers the request for them before all of its parts know them.
-func (s *stage) awaitPartitions(t testing.TB, topic string, partitions int) {
+// awaitPartitions waits until the broker shows new partitions. Kafka answers the request for them
+// before all of its parts know them.
+func (s *kafkaFixture) awaitPartitions(t testing.TB, topic string, partitions int) {
 	t.Helper()
 	eventually(t, "the partitions are there", func() bool {
 		found := s.lookUp(t, topic)
@@ -88,7 +89,7 @@ func (s *stage) awaitPartitions(t testing.TB, topic string, partitions int) {
 	})
 }
 
-func (s *stage) lookUp(t testing.TB, topic string) kmsg.MetadataResponseTopic {
+func (s *kafkaFixture) lookUp(t testing.TB, topic string) kmsg.MetadataResponseTopic {
 	t.Helper()
 	meta := kmsg.NewPtrMetadataRequest()
 	asked := kmsg.NewMetadataRequestTopic()
@@ -98,9 +99,9 @@ func (s *stage) lookUp(t testing.TB, topic string) kmsg.MetadataResponseTopic {
 }
 
 // request sends a request to Kafka and returns the response.
-func request[R kmsg.Response](t testing.TB, s *stage, req kmsg.Request) R {
+func request[R kmsg.Response](t testing.TB, s *kafkaFixture, req kmsg.Request) R {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	for {
 		resp, err := s.client.Request(ctx, req)
@@ -115,7 +116,7 @@ func request[R kmsg.Response](t testing.TB, s *stage, req kmsg.Request) R {
 }
 
 // change returns the message of a change of a row.
-func (s *stage) change(id int) kafkasync.Message {
+func (s *kafkaFixture) change(id int) kafkasync.Message {
 	s.seq++
 	return kafkasync.Message{
 		Topic: s.topic, Key: fmt.Append(nil, id), Value: fmt.Appendf(nil, `{"id":%d}`, id), Op: kafkasync.Updated,
@@ -124,7 +125,7 @@ func (s *stage) change(id int) kafkasync.Message {
 }
 
 // publish writes one change for each of n rows, from first on, to a partition.
-func (s *stage) publish(t testing.TB, partition int32, first, n int) {
+func (s *kafkaFixture) publish(t testing.TB, partition int32, first, n int) {
 	t.Helper()
 	var all []kafkasync.Message
 	for id := first; id < first+n; id++ {
@@ -133,7 +134,7 @@ func (s *stage) publish(t testing.TB, partition int32, first, n int) {
 	s.put(t, partition, all...)
 }
 
-func (s *stage) put(t testing.TB, partition int32, all ...kafkasync.Message) {
+func (s *kafkaFixture) put(t testing.TB, partition int32, all ...kafkasync.Message) {
 	t.Helper()
 	var records []*kgo.Record
 	for i := range all {
@@ -147,25 +148,26 @@ func (s *stage) put(t testing.TB, partition int32, all ...kafkasync.Message) {
 	s.raw(t, records...)
 }
 
-func (s *stage) raw(t testing.TB, records ...*kgo.Record) {
+func (s *kafkaFixture) raw(t testing.TB, records ...*kgo.Record) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	if err := s.client.ProduceSync(ctx, records...).FirstErr(); err != nil {
 		t.Fatalf("publishing: %v", err)
 	}
 }
 
-// config returns the configuration that each test varies. Its session outlasts a stall of a busy machine.
-func (s *stage) config() consumer.Config {
+// config returns the configuration that each test varies. Its session outlasts a stall of a busy
+// machine.
+func (s *kafkaFixture) config() consumer.Config {
 	return consumer.Config{
 		Brokers: []string{s.brokers}, Topics: []string{s.topic}, Name: s.topic, RetryMin: 10 * time.Millisecond, RetryMax: 100 * time.Millisecond,
 		Kafka: map[string]string{"session.timeout.ms": "30000", "heartbeat.interval.ms": "200"},
 	}
 }
 
-// brief is config with the shortest session that the brokers allow, for a test in which one is to end.
-func (s *stage) brief() consumer.Config {
+// brief is config with the shortest session timeout that the brokers allow.
+func (s *kafkaFixture) brief() consumer.Config {
 	cfg := s.config()
 	cfg.Kafka["session.timeout.ms"] = "6000"
 	return cfg
@@ -177,13 +179,13 @@ type running struct {
 	cancel context.CancelFunc
 	done   chan struct{}
 	err    error
-	log    *text
+	log    *syncBuffer
 }
 
 // run starts a consumer, after prepare. It ends with the test.
 func run(t testing.TB, cfg consumer.Config, h consumer.Handler, prepare ...func(*consumer.Consumer)) *running {
 	t.Helper()
-	r := &running{done: make(chan struct{}), log: &text{}}
+	r := &running{done: make(chan struct{}), log: &syncBuffer{}}
 	cfg.Logger = slog.New(slog.NewTextHandler(r.log, nil))
 	var err error
 	if r.Consumer, err = consumer.New(cfg); err != nil {
@@ -219,19 +221,19 @@ func (r *running) wait(t testing.TB) error {
 	select {
 	case <-r.done:
 		return r.err
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		t.Error("Run has not returned")
 		return nil
 	}
 }
 
 // committed returns the group's committed offset of each partition, or -1.
-func (s *stage) committed(t testing.TB, partitions int) []int64 {
+func (s *kafkaFixture) committed(t testing.TB, partitions int) []int64 {
 	t.Helper()
 	return s.committedOf(t, s.topic, partitions)
 }
 
-func (s *stage) committedOf(t testing.TB, topic string, partitions int) []int64 {
+func (s *kafkaFixture) committedOf(t testing.TB, topic string, partitions int) []int64 {
 	t.Helper()
 	req := kmsg.NewPtrOffsetFetchRequest()
 	req.Group = s.topic
@@ -261,23 +263,23 @@ func (s *stage) committedOf(t testing.TB, topic string, partitions int) []int64 
 // eventually waits for a condition.
 func eventually(t testing.TB, what string, is func() bool) {
 	t.Helper()
-	devtest.Until(t, patience, what, is)
+	devtest.Until(t, waitTimeout, what, is)
 }
 
-// text is a buffer that several goroutines may write to.
-type text struct {
+// syncBuffer is a buffer that several goroutines may write to.
+type syncBuffer struct {
 	mu sync.Mutex
 	b  []byte
 }
 
-func (w *text) Write(b []byte) (int, error) {
+func (w *syncBuffer) Write(b []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.b = append(w.b, b...)
 	return len(b), nil
 }
 
-func (w *text) String() string {
+func (w *syncBuffer) String() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return string(w.b)

@@ -12,16 +12,17 @@ import (
 	"github.com/kafkasync/kafkasync/consumer"
 )
 
-// Before the brokers of 2.8, an idempotent producer needs a right of its own. librdkafka takes the answer that it is missing for fatal.
-func TestDeadLettersGoOnOnceAMissingRightIsGranted(t *testing.T) {
+// Before Kafka 2.8, an idempotent producer needs its own ACL. librdkafka treats the authorization
+// error as fatal.
+func TestDeadLetters_ResumeOnceACLIsGranted(t *testing.T) {
 	t.Parallel()
-	s, cluster := newFakeStage(t, 1)
+	s, cluster := newKfakeFixture(t, 1)
 	cfg := s.config()
 	cfg.Retries, cfg.DeadLetters = 1, s.topic+"-dead"
 	s.create(t, cfg.DeadLetters, 1)
 	s.publish(t, 0, 0, 3)
 	refusal := cluster.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.InitProducerID}, Err: kerr.ClusterAuthorizationFailed, Count: -1})
-	c := run(t, cfg, &refuse{refused: row("1")})
+	c := run(t, cfg, &reject{refused: row("1")})
 	eventually(t, "the status names the right", func() bool {
 		p := c.Status().Partitions
 		return len(p) == 1 && p[0].Failing != nil && strings.Contains(p[0].Failing.Error(), "--cluster --operation IdempotentWrite")
@@ -33,9 +34,9 @@ func TestDeadLettersGoOnOnceAMissingRightIsGranted(t *testing.T) {
 	}
 }
 
-func TestAMissingRightToTheDeadLetterTopicIsNamed(t *testing.T) {
+func TestDeadLetters_MissingACLIsExplained(t *testing.T) {
 	t.Parallel()
-	s, cluster := newFakeStage(t, 1)
+	s, cluster := newKfakeFixture(t, 1)
 	cfg := s.config()
 	cfg.DeadLetters = s.topic + "-dead"
 	s.create(t, cfg.DeadLetters, 1)
@@ -55,11 +56,11 @@ func TestAMissingRightToTheDeadLetterTopicIsNamed(t *testing.T) {
 	}
 }
 
-func TestAPartitionThatABrokerRefusesHoldsUpNoOther(t *testing.T) {
+func TestFetchError_DoesNotBlockOtherPartitions(t *testing.T) {
 	for _, answer := range []*kerr.Error{kerr.UnknownServerError, kerr.InconsistentTopicID, kerr.CorruptMessage} {
 		t.Run(answer.Message, func(t *testing.T) {
 			t.Parallel()
-			s, cluster := newFakeStage(t, 2)
+			s, cluster := newKfakeFixture(t, 2)
 			s.publish(t, 0, 0, 3)
 			s.publish(t, 1, 0, 3)
 			refusal := cluster.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Fetch}, Topic: s.topic, Partitions: []int32{0}, Err: answer, Count: -1})

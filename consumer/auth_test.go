@@ -15,14 +15,18 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack/devaws"
 )
 
-// hurried is a context that gives each request to Kafka half a second, and does not end.
-type hurried struct {
+// shortDeadlineContext is a context that gives each request to Kafka half a second, and does not
+// end.
+type shortDeadlineContext struct {
 	context.Context //nolint:containedctx // it implements a context
 }
 
-func (hurried) Deadline() (time.Time, bool) { return time.Now().Add(500 * time.Millisecond), true }
+func (shortDeadlineContext) Deadline() (time.Time, bool) {
+	return time.Now().Add(500 * time.Millisecond), true
+}
 
-// untilRefused calls try until its error is a refused login, at most for a minute. On a busy machine a try may be over before the broker has refused.
+// untilRefused calls try for up to a minute, until it returns an authentication error. On a busy
+// machine an attempt may time out before the broker rejects it.
 func untilRefused(try func() error) error {
 	for until := time.Now().Add(time.Minute); ; {
 		if err := try(); err == nil || strings.Contains(err.Error(), "rejects the credentials") || time.Now().After(until) {
@@ -31,8 +35,9 @@ func untilRefused(try func() error) error {
 	}
 }
 
-// An admin client, with which a consumer first asks for its topics, gets no answer if the login is refused.
-func TestARefusedLoginIsNotCalledAnOutage(t *testing.T) {
+// A consumer first fetches its topics with an admin client, which only times out if authentication
+// fails.
+func TestAuthentication_FailureIsNotReportedAsOutage(t *testing.T) {
 	unanswered := ck.NewError(ck.ErrTimedOut, "no broker has responded", false)
 	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.EnableSASL(), kfake.Superuser("PLAIN", "shop", "another"))
 	if err != nil {
@@ -50,7 +55,7 @@ func TestARefusedLoginIsNotCalledAnOutage(t *testing.T) {
 		t.Errorf("got %v, want that the login is refused, and that Run goes on trying", found)
 	}
 	found = untilRefused(func() error {
-		_, err := (&kafka{c.cfg}).OpenSender(hurried{t.Context()}, "dead-letters") // what Run does first with Config.DeadLetters
+		_, err := (&kafka{c.cfg}).OpenSender(shortDeadlineContext{t.Context()}, "dead-letters") // what Run does first with Config.DeadLetters
 		return c.cfg.explain(err)
 	})
 	if !strings.Contains(found.Error(), "rejects the credentials") || !isTransient(found) {
@@ -63,8 +68,9 @@ func TestARefusedLoginIsNotCalledAnOutage(t *testing.T) {
 	}
 }
 
-// Every client of the package must get tokens: the member, the admin clients, the observer and the producer.
-func TestAConsumerLogsInWithTheTokensOfAFunction(t *testing.T) {
+// Every client of the package must get tokens: the member, the admin clients, the observer and the
+// producer.
+func TestToken_AuthenticatesEveryClient(t *testing.T) {
 	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "products", "dead"))
 	if err != nil {
 		t.Fatal(err)
