@@ -23,8 +23,8 @@ func (s *Sink) Recall(topics []sink.Topic) {
 
 // Acknowledged implements sink.Sink.
 func (s *Sink) Acknowledged() []sink.Topic {
-	s.inUse.Lock()
-	defer s.inUse.Unlock()
+	s.topicsMu.Lock()
+	defer s.topicsMu.Unlock()
 	topics := make([]sink.Topic, 0, len(s.topics))
 	for name, t := range s.topics {
 		topics = append(topics, sink.Topic{Name: name, Ends: t.Ends()})
@@ -32,11 +32,13 @@ func (s *Sink) Acknowledged() []sink.Topic {
 	return topics
 }
 
-// Survey implements sink.Sink. The ends of partitions without a leader are not known.
+// Survey implements sink.Sink. The end offset of a leaderless partition is unknown.
 func (s *Sink) Survey(ctx context.Context, names []string) ([]sink.Topic, error) {
 	brokers := rdkafka.Offsets{Admin: s.admin, KeepLeaderless: true}
-	// The ids come before the ends. If a topic is made anew in between, the result is the old id with the new ends, and the next look finds
-	// another id. In the other order it would be the new id with the old ends, and the delayer would skip the new topic's first records.
+	// Fetch the IDs before the end offsets. If a topic is recreated in between, the result has the
+	// old ID with the new offsets, and the next call detects the new ID. The reverse order would
+	// pair the new ID with the old offsets, and the delayer would skip the new topic's first
+	// records.
 	partitions, err := brokers.Partitions(ctx, names)
 	if err != nil {
 		return nil, err
@@ -46,7 +48,7 @@ func (s *Sink) Survey(ctx context.Context, names []string) ([]sink.Topic, error)
 		return nil, fmt.Errorf("fetching the end offsets of topics: %w", err)
 	}
 	var topics []sink.Topic
-	for i, p := range partitions { // those of a topic follow one another, in any order
+	for i, p := range partitions { // grouped by topic, but unordered within a topic
 		if i == 0 || p.Topic != partitions[i-1].Topic {
 			topics = append(topics, sink.Topic{Name: p.Topic, ID: p.ID})
 		}
@@ -91,7 +93,7 @@ func (s *Sink) ends(ctx context.Context, name string) (id string, ends []int64, 
 		if len(found) == 0 {
 			unknown := ck.NewError(ck.ErrUnknownTopicOrPart, "", false)
 			if time.Since(started) < propagationTime {
-				return transientError{unknown} // not every broker knows a new topic at once
+				return transientError{unknown} // a new topic takes time to reach every broker
 			}
 			return unknown
 		}

@@ -17,7 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-func TestLocatingAMissingTopicThatIsNotToBeCreatedWaits(t *testing.T) {
+func TestLocate_WaitsForMissingTopicWithoutCreate(t *testing.T) {
 	topic := devtest.Topic(t)
 	cfg := settings(t)
 	cfg.Topics.Create = false
@@ -35,17 +35,17 @@ func TestLocatingAMissingTopicThatIsNotToBeCreatedWaits(t *testing.T) {
 	}
 }
 
-func TestLocateWaitsWhileKafkaIsAwayAndSaysSo(t *testing.T) {
-	heard, done := make(chan error, 100), make(chan error, 1)
-	s := open(t, kafka.Config{Brokers: []string{silent(t)}}, kafka.Options{Notify: func(err error) { heard <- err }})
+func TestLocate_WaitsAndNotifiesDuringOutage(t *testing.T) {
+	notified, done := make(chan error, 100), make(chan error, 1)
+	s := open(t, kafka.Config{Brokers: []string{silent(t)}}, kafka.Options{Notify: func(err error) { notified <- err }})
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	go func() {
 		_, err := s.Locate(ctx, "products", time.Minute)
 		done <- err
 	}()
-	if told := next(t, heard, "a word about the silence"); kafkasync.ClassOf(told) != kafkasync.Wait {
-		t.Errorf("got told %v, want a fault of class wait", told)
+	if reason := next(t, notified, "a word about the silence"); kafkasync.ClassOf(reason) != kafkasync.Wait {
+		t.Errorf("got told %v, want a fault of class wait", reason)
 	}
 	cancel()
 	if err := next(t, done, "Locate"); !errors.Is(err, context.Canceled) {
@@ -53,7 +53,7 @@ func TestLocateWaitsWhileKafkaIsAwayAndSaysSo(t *testing.T) {
 	}
 }
 
-func TestLocateAsksOnceForAllPartitionsAndAgainWhileALeaderMoves(t *testing.T) {
+func TestLocate_UsesOneRequestAndRetriesLeaderChange(t *testing.T) {
 	cluster, cfg := fake(t, kfake.SeedTopics(3, "products"))
 	var asked atomic.Int32
 	cluster.ControlKey(int16(kmsg.ListOffsets), func(r kmsg.Request) (kmsg.Response, error, bool) {
@@ -89,7 +89,7 @@ func TestLocateAsksOnceForAllPartitionsAndAgainWhileALeaderMoves(t *testing.T) {
 	}
 }
 
-func TestATopicOfBrokersThatKnowNoIDsHasNone(t *testing.T) {
+func TestLocate_ReturnsNoIDForOldBrokers(t *testing.T) {
 	_, cfg := fake(t, kfake.SeedTopics(2, "products"), kfake.MaxVersions(kversion.V2_7_0()))
 	pair, err := open(t, cfg, kafka.Options{}).Locate(t.Context(), "products", time.Minute)
 	if err != nil || pair.ID != "" || len(pair.Ends) != 2 {

@@ -23,13 +23,14 @@ const (
 	refusedReach = time.Second
 )
 
-// Topic holds the demands that the rules make on a topic.
+// Topic holds what the table rules require of a topic.
 type Topic struct {
 	Name       string
-	Delay      time.Duration // the longest of its rules; 0: none
+	Delay      time.Duration // the longest delay of its rules; 0 if none
 	Tombstones bool
 	Truncates  bool
-	// Pipelines are those of the file. The messages of any other one are in the topic by accident. nil: the topic may be shared.
+	// Pipelines are the pipelines in the config file; messages of any other pipeline are in the
+	// topic by accident. It is nil if the topic may be shared.
 	Pipelines []string
 }
 
@@ -47,7 +48,7 @@ func Check(ctx context.Context, cfg Config, topics []Topic) []kafkasync.Finding 
 		for _, t := range topics {
 			findings = append(findings, s.checkTopic(ctx, t, brokers)...)
 		}
-		findings = append(findings, s.checkSum(ctx, topics, brokers)...)
+		findings = append(findings, s.checkTotalPartitions(ctx, topics, brokers)...)
 		findings = append(findings, CheckWriters(ctx, cfg, topics)...)
 	}
 	if err := s.Close(); err != nil {
@@ -56,7 +57,8 @@ func Check(ctx context.Context, cfg Config, topics []Topic) []kafkasync.Finding 
 	return findings
 }
 
-// checkReach returns the number of brokers; 0 unless all have answered: else requests for topics would time out one by one.
+// checkReach returns the number of brokers, or 0 unless all of them responded. Otherwise the topic
+// checks would time out one by one.
 func (s *Sink) checkReach(ctx context.Context) (int, []kafkasync.Finding) {
 	reach := checkReach
 	if refused(ctx, s.cfg.Brokers) {
@@ -72,8 +74,8 @@ func (s *Sink) checkReach(ctx context.Context) (int, []kafkasync.Finding) {
 	}}
 }
 
-// refused reports whether each address refuses the connection or has an unknown
-// host name. An address that does not answer within refusedReach may only be slow.
+// refused reports whether every address refuses the connection or has an unknown host name. An
+// address that is silent for refusedReach may just be slow, and does not count.
 func refused(ctx context.Context, brokers []string) bool {
 	ctx, cancel := context.WithTimeout(ctx, refusedReach)
 	defer cancel()
@@ -135,7 +137,8 @@ func (s *Sink) checkTopic(ctx context.Context, t Topic, brokers int) []kafkasync
 	return append(findings, s.checkSize(t, settings)...)
 }
 
-// forbidden returns what we are not allowed to do with a topic, and the consequence; "" if we know of no missing grant.
+// forbidden returns an operation on the topic whose ACL is missing, and the consequence. It returns
+// "" if none is known to be missing.
 func forbidden(allowed []ck.ACLOperation, t Topic) (what, why string) {
 	// Old brokers, and those without an authorizer, do not list operations.
 	may := func(operation ck.ACLOperation) bool {
@@ -178,11 +181,13 @@ func (s *Sink) checkMissing(ctx context.Context, t Topic, missing error) []kafka
 	return findings
 }
 
-// maxReplicas is how many replicas of partitions a small broker of a hosted Kafka is meant for, such as a kafka.m7g.large of Amazon MSK.
+// maxReplicas is the recommended number of partition replicas for a small hosted broker, such as a
+// kafka.m7g.large on Amazon MSK.
 const maxReplicas = 1000
 
-// checkSum adds up the partitions of the topics that will be created. Hosted Kafkas limit the sum, which a trial of each topic does not show.
-func (s *Sink) checkSum(ctx context.Context, topics []Topic, brokers int) []kafkasync.Finding {
+// checkTotalPartitions adds up the partitions of the topics that will be created. Hosted Kafka
+// services limit the total, which a dry run per topic does not reveal.
+func (s *Sink) checkTotalPartitions(ctx context.Context, topics []Topic, brokers int) []kafkasync.Finding {
 	there, err := (&rdkafka.Offsets{Admin: s.admin}).Partitions(ctx, namesOf(topics))
 	missing := len(topics) - len(slices.CompactFunc(there, func(a, b rdkafka.Standing) bool { return a.Topic == b.Topic }))
 	if err != nil || missing < 2 || !s.cfg.Topics.Create { // checkTopic has reported the error
@@ -215,7 +220,7 @@ func namesOf(topics []Topic) []string {
 	return names
 }
 
-// settings returns a topic's effective settings, the brokers' defaults included.
+// settings returns a topic's effective settings, including the brokers' defaults.
 func (s *Sink) settings(ctx context.Context, name string) (map[string]string, error) {
 	results, err := s.admin.DescribeConfigs(ctx, []ck.ConfigResource{{Type: ck.ResourceTopic, Name: name}}, requestTimeout(ctx))
 	if err != nil {

@@ -26,7 +26,7 @@ func find(findings []kafkasync.Finding, id string) (kafkasync.Finding, bool) {
 	return findings[i], true
 }
 
-func TestEachProblemOfATopicIsCuredByTheCommandThatItPrints(t *testing.T) {
+func TestCheck_PrintedFixResolvesEachProblem(t *testing.T) {
 	const minute = time.Minute
 	const fails, warns = kafkasync.SeverityError, kafkasync.SeverityWarning
 	broker := map[string]string{"message.timestamp.type": "LogAppendTime"}
@@ -101,7 +101,7 @@ func TestEachProblemOfATopicIsCuredByTheCommandThatItPrints(t *testing.T) {
 	}
 }
 
-func TestALogThatWasCutBeforeTheDelayHadPassedIsAnError(t *testing.T) {
+func TestCheck_RecordsDeletedBeforeDelayAreAnError(t *testing.T) {
 	const minute = time.Minute
 	limited := map[string]string{"retention.bytes": "16777216", "message.timestamp.type": "LogAppendTime"} // 16 of the largest batches
 	brief := maps.Clone(limited)
@@ -162,8 +162,7 @@ func TestALogThatWasCutBeforeTheDelayHadPassedIsAnError(t *testing.T) {
 	}
 }
 
-// applyFix does what the command line in a fix does, without Kafka's own tools:
-// each of them would start a Java machine.
+// applyFix emulates the command in a fix, because Kafka's own tools would each start a JVM.
 func applyFix(t *testing.T, fix string) {
 	t.Helper()
 	words := strings.Fields(fix[strings.Index(fix, "kafka-"):])
@@ -195,7 +194,7 @@ func applyFix(t *testing.T, fix string) {
 	}
 }
 
-func TestATopicOfTheOnlyBrokerIsWarnedOf(t *testing.T) {
+func TestCheck_WarnsOfSingleBroker(t *testing.T) {
 	topic := devtest.Topic(t)
 	createTopic(t, topic, 4, nil)
 	got, _ := find(kafka.Check(t.Context(), settings(t), []kafka.Topic{{Name: topic}}), "K03")
@@ -204,7 +203,7 @@ func TestATopicOfTheOnlyBrokerIsWarnedOf(t *testing.T) {
 	}
 }
 
-func TestTombstonesAndADelayOfTwoRulesDoNotShareATopic(t *testing.T) {
+func TestCheck_RejectsTombstonesAndDelayOnOneTopic(t *testing.T) {
 	topic := devtest.Topic(t)
 	createTopic(t, topic, 4, map[string]string{"cleanup.policy": "compact"})
 	got, _ := find(kafka.Check(t.Context(), settings(t), []kafka.Topic{{Name: topic, Delay: time.Minute, Tombstones: true}}), "K04")
@@ -217,10 +216,11 @@ func TestTombstonesAndADelayOfTwoRulesDoNotShareATopic(t *testing.T) {
 	}
 }
 
-func TestARefusalIsKnownAtOnce(t *testing.T) {
+func TestCheck_ReportsRefusedConnectionQuickly(t *testing.T) {
 	for name, brokers := range map[string][]string{"nobody listens": {devtest.Address(t), devtest.Address(t)}, "no such host": {"kafka.invalid:9092"}} {
 		t.Run(name, func(t *testing.T) {
-			// A machine that stalls makes one check slow. A check that waits for an answer does so every time.
+			// A machine that stalls makes one check slow. A check that waits for an answer does so
+			// every time.
 			eventually(t, "a check that takes at most 3 s", func() bool {
 				started := time.Now()
 				findings := kafka.Check(t.Context(), kafka.Config{Brokers: brokers}, []kafka.Topic{{Name: "a"}})
@@ -233,7 +233,7 @@ func TestARefusalIsKnownAtOnce(t *testing.T) {
 	}
 }
 
-func TestCheckOfAMissingTopicDoesNotCreateIt(t *testing.T) {
+func TestCheck_DoesNotCreateMissingTopic(t *testing.T) {
 	topic := devtest.Topic(t)
 	cfg := settings(t)
 	got, _ := find(kafka.Check(t.Context(), cfg, []kafka.Topic{{Name: topic}}), "K02")
@@ -260,7 +260,7 @@ func TestCheckOfAMissingTopicDoesNotCreateIt(t *testing.T) {
 	}
 }
 
-func TestCheckOfAnUnreachableKafkaSaysSoOnce(t *testing.T) {
+func TestCheck_ReportsUnreachableKafkaOnce(t *testing.T) {
 	cfg := kafka.Config{Brokers: []string{silent(t), devtest.Address(t)}} // the first may only be slow
 	started := time.Now()
 	findings := kafka.Check(t.Context(), cfg, []kafka.Topic{{Name: "a"}, {Name: "b"}})
@@ -273,7 +273,7 @@ func TestCheckOfAnUnreachableKafkaSaysSoOnce(t *testing.T) {
 	}
 }
 
-func TestCheckOfManyTopicsAsksForEach(t *testing.T) {
+func TestCheck_CoversEveryTopic(t *testing.T) {
 	a, b := devtest.Topic(t), devtest.Topic(t)
 	createTopic(t, a, 1, map[string]string{"cleanup.policy": "compact"})
 	createTopic(t, b, 1, nil)
@@ -292,7 +292,7 @@ func TestCheckOfManyTopicsAsksForEach(t *testing.T) {
 	}
 }
 
-func TestWhatAnAuthorizerForbidsIsFound(t *testing.T) {
+func TestForbidden_FindsMissingACLs(t *testing.T) {
 	delayed := kafka.Topic{Name: "products", Delay: time.Minute}
 	tests := []struct {
 		name    string
@@ -314,8 +314,8 @@ func TestWhatAnAuthorizerForbidsIsFound(t *testing.T) {
 	}
 }
 
-// Hosted Kafkas limit the sum of the partitions. The trial of each topic alone succeeds.
-func TestThePartitionsThatWillBeCreatedAreAddedUp(t *testing.T) {
+// Hosted Kafka services limit the total partition count, although a dry run of each topic succeeds.
+func TestCheck_SumsPartitionsOfNewTopics(t *testing.T) {
 	_, cfg := fake(t, kfake.SeedTopics(2, "there"))
 	topics := []kafka.Topic{{Name: "a"}, {Name: "there"}, {Name: "b"}, {Name: "c"}}
 	for partitions, want := range map[int]string{12: "ok 3 topics with 36 partitions", 400: "warning 3 topics with 1200 partitions"} {
@@ -333,7 +333,7 @@ func TestThePartitionsThatWillBeCreatedAreAddedUp(t *testing.T) {
 }
 
 // Two files with the default topics, on one Kafka.
-func TestThePipelineOfAnotherFileIsFoundInATopic(t *testing.T) {
+func TestCheckWriters_FindsPipelineOfOtherConfig(t *testing.T) {
 	ours := []string{"shop", "billing"}
 	var topics []kafka.Topic
 	s := open(t, settings(t), kafka.Options{})

@@ -22,7 +22,8 @@ func (s *Sink) checkReplicas(t Topic, described ck.TopicDescription, settings ma
 	for _, p := range described.Partitions {
 		replicas = min(replicas, len(p.Replicas))
 	}
-	inSync, _ := strconv.Atoi(settings["min.insync.replicas"]) // not a number: 0, which the finding then shows
+	// 0 if not a number, which the finding then shows.
+	inSync, _ := strconv.Atoi(settings["min.insync.replicas"])
 	warn := func(what, why, fix string) []kafkasync.Finding {
 		return []kafkasync.Finding{{ID: "K03", Severity: kafkasync.SeverityWarning, What: what, Why: why, Fix: fix}}
 	}
@@ -49,7 +50,7 @@ func (s *Sink) checkReplicas(t Topic, described ck.TopicDescription, settings ma
 	return nil
 }
 
-// checkElection checks that only a broker with all acknowledged messages may lead a partition.
+// checkElection warns if unclean leader election is enabled.
 func (s *Sink) checkElection(t Topic, settings map[string]string) []kafkasync.Finding {
 	const unclean = "unclean.leader.election.enable"
 	if settings[unclean] != "true" {
@@ -63,7 +64,7 @@ func (s *Sink) checkElection(t Topic, settings map[string]string) []kafkasync.Fi
 	}}
 }
 
-// noTruncates is what becomes of truncates for a compacted topic.
+// noTruncates explains the effect of a TRUNCATE on a compacted topic.
 const noTruncates = "the pipeline would stop at the first TRUNCATE, because a truncate message has no key and a compacted topic rejects " +
 	"messages without a key"
 
@@ -107,7 +108,7 @@ func (s *Sink) checkCompaction(t Topic, settings map[string]string) []kafkasync.
 	return append(all, found)
 }
 
-// checkClock checks whether the topic's records have the brokers' time, from which the delayer counts the delay.
+// checkClock checks that the topic uses broker timestamps, from which the delayer counts the delay.
 func (s *Sink) checkClock(t Topic, settings map[string]string) []kafkasync.Finding {
 	if t.Delay == 0 || settings[timestampType] == "LogAppendTime" {
 		return nil
@@ -121,8 +122,8 @@ func (s *Sink) checkClock(t Topic, settings map[string]string) []kafkasync.Findi
 	}}
 }
 
-// checkPartitions compares the topic's partitions with kafka.topics.partitions. A
-// difference does no harm, but may surprise: that setting is only for new topics.
+// checkPartitions compares the topic's partition count with kafka.topics.partitions. A difference
+// is harmless but may surprise, because the setting applies only to new topics.
 func (s *Sink) checkPartitions(t Topic, partitions int) []kafkasync.Finding {
 	wanted := s.cfg.Topics.Partitions
 	if wanted == 0 || wanted == partitions {
@@ -162,8 +163,8 @@ func (s *Sink) alterCommand(name, setting string) string {
 	return fmt.Sprintf("%s --alter --topic %s --add-config %s", s.cfg.command("kafka-configs.sh"), name, setting)
 }
 
-// retentionMargin is how much longer than its delay a topic should keep its
-// records: the outage that the delayer should survive at least.
+// retentionMargin is the minimum by which a topic's retention should exceed its delay. It is the
+// length of an outage that the delayer should survive.
 const retentionMargin = 24 * time.Hour
 
 // checkRetention checks whether the topic still has a record when its delay has passed.
@@ -173,7 +174,8 @@ func (s *Sink) checkRetention(ctx context.Context, t Topic, described ck.TopicDe
 	}
 	found := s.checkTime(t, settings)
 	if found != nil && found.Severity == kafkasync.SeverityError {
-		return []kafkasync.Finding{*found} // it already explains the missing records, so retention.bytes is not checked
+		// It already explains the missing records, so retention.bytes is not checked.
+		return []kafkasync.Finding{*found}
 	}
 	var findings []kafkasync.Finding
 	for _, f := range []*kafkasync.Finding{found, s.checkBytes(ctx, t, described, settings)} {
@@ -187,29 +189,28 @@ func (s *Sink) checkRetention(ctx context.Context, t Topic, described ck.TopicDe
 // checkTime compares retention.ms with the delay.
 func (s *Sink) checkTime(t Topic, settings map[string]string) *kafkasync.Finding {
 	ms, err := strconv.ParseInt(settings[retentionTime], 10, 64)
-	keeps := time.Duration(ms) * time.Millisecond
-	if err != nil || ms < 0 || keeps >= t.Delay+retentionMargin { // less than 0: for ever
+	retention := time.Duration(ms) * time.Millisecond
+	if err != nil || ms < 0 || retention >= t.Delay+retentionMargin { // negative means unlimited
 		return nil
 	}
 	found := &kafkasync.Finding{
 		ID: "K05", Severity: kafkasync.SeverityWarning,
-		What: fmt.Sprintf("the topic %s retains messages for only %s, and its delay messages are sent after %s", t.Name, keeps, t.Delay),
-		Why:  fmt.Sprintf("delay messages are lost if kafkasync is down for more than %s", keeps-t.Delay),
+		What: fmt.Sprintf("the topic %s retains messages for only %s, and its delay messages are sent after %s", t.Name, retention, t.Delay),
+		Why:  fmt.Sprintf("delay messages are lost if kafkasync is down for more than %s", retention-t.Delay),
 		Fix:  s.alterCommand(t.Name, fmt.Sprintf("%s=%d", retentionTime, (t.Delay+retentionMargin).Milliseconds())),
 	}
-	if keeps <= t.Delay {
+	if retention <= t.Delay {
 		found.Severity = kafkasync.SeverityError
 		found.Why = "messages are deleted before their delay messages are sent"
 	}
 	return found
 }
 
-// checkBytes checks whether retention.bytes deletes records before their delay has
-// passed. The number of bytes written during a delay is unknown, so cut looks for
-// partitions in which that has already happened.
+// checkBytes checks whether retention.bytes deletes records before their delay has passed. The
+// write rate is unknown, so it looks for partitions where that has already happened.
 func (s *Sink) checkBytes(ctx context.Context, t Topic, described ck.TopicDescription, settings map[string]string) *kafkasync.Finding {
 	limit, err := strconv.ParseInt(settings[retentionBytes], 10, 64)
-	if err != nil || limit < 0 { // less than 0: no limit
+	if err != nil || limit < 0 { // negative means unlimited
 		return nil
 	}
 	found := &kafkasync.Finding{
@@ -223,10 +224,10 @@ func (s *Sink) checkBytes(ctx context.Context, t Topic, described ck.TopicDescri
 			DefaultInFlight)
 		return found
 	}
-	cut, err := s.cut(ctx, t, described, settings, limit)
-	if cut > 0 {
+	trimmed, err := s.countTrimmed(ctx, t, described, settings, limit)
+	if trimmed > 0 {
 		found.What += fmt.Sprintf(", and %d of %s already retain messages for less than the delay of %s",
-			cut, human.PlainCount(len(described.Partitions), "partition"), t.Delay)
+			trimmed, human.PlainCount(len(described.Partitions), "partition"), t.Delay)
 		found.Why = "messages are deleted before their delay messages are sent"
 		return found
 	}
@@ -238,9 +239,9 @@ func (s *Sink) checkBytes(ctx context.Context, t Topic, described ck.TopicDescri
 	return found
 }
 
-// cut counts the partitions from which retention.bytes has deleted records too
-// early: they no longer begin at offset 0, and their oldest record is younger than the delay.
-func (s *Sink) cut(ctx context.Context, t Topic, described ck.TopicDescription, settings map[string]string, limit int64) (int, error) {
+// countTrimmed counts the partitions where retention.bytes has deleted records too early: their
+// start offset is above 0, and their oldest record is younger than the delay.
+func (s *Sink) countTrimmed(ctx context.Context, t Topic, described ck.TopicDescription, settings map[string]string, limit int64) (int, error) {
 	since := ck.NewOffsetSpecForTimestamp(time.Now().Add(-t.Delay).UnixMilli())
 	var offsets [3][]int64
 	for i, wanted := range []ck.OffsetSpec{ck.EarliestOffsetSpec, since, ck.LatestOffsetSpec} {
@@ -250,9 +251,10 @@ func (s *Sink) cut(ctx context.Context, t Topic, described ck.TopicDescription, 
 		}
 	}
 	begin, young, end := offsets[0], offsets[1], offsets[2]
-	largest, _ := strconv.ParseInt(settings["max.message.bytes"], 10, 64) // not a number: 0, with which hardly any partition counts as cut
-	// retention.bytes leaves at least limit bytes in a partition, so at least full records. A partition with
-	// fewer lost its records to retention.ms, while nothing was written for long, or to a person.
+	// 0 if invalid, so hardly any partition counts.
+	largest, _ := strconv.ParseInt(settings["max.message.bytes"], 10, 64)
+	// retention.bytes leaves at least limit bytes in a partition, which is at least full records. A
+	// partition with fewer was trimmed manually, or by retention.ms during a long idle period.
 	full := (limit-1)/max(1, largest) + 1
 	count := 0
 	for p := range begin {
@@ -263,8 +265,8 @@ func (s *Sink) cut(ctx context.Context, t Topic, described ck.TopicDescription, 
 	return count, nil
 }
 
-// offsets returns the wanted offset of each partition of a topic, by partition number. It is 0 for a partition without a leader: the
-// broker that knows the offset may be down for hours, and the other partitions go on meanwhile.
+// offsets returns the wanted offset of each partition of a topic, by partition number. It returns 0
+// for a leaderless partition instead of waiting, because the broker may be down for hours.
 func (s *Sink) offsets(ctx context.Context, topic ck.TopicDescription, wanted ck.OffsetSpec) ([]int64, error) {
 	if len(topic.Partitions) == 0 {
 		return nil, transientError{fmt.Errorf("topic %s has no partitions yet", topic.Name)}

@@ -17,13 +17,14 @@ import (
 // lastRecords is how many records of a topic CheckWriters reads.
 const lastRecords = 100
 
-// CheckWriters returns a warning K09 for each pipeline of another file that has written some of the last messages of the topics. It looks
-// only at topics with Pipelines. It passes over what it cannot read within 10 s: publishing needs no right to read.
+// CheckWriters returns a K09 warning for each pipeline from another config file that wrote any of
+// the topics' latest messages. It checks only topics with Pipelines. It skips what it cannot read
+// within 10 s, because publishing does not require the Read ACL.
 func CheckWriters(ctx context.Context, cfg Config, topics []Topic) []kafkasync.Finding {
 	ctx, cancel := context.WithTimeout(ctx, checkReach)
 	defer cancel()
 	topics = slices.DeleteFunc(slices.Clone(topics), func(t Topic) bool { return t.Pipelines == nil })
-	writers := lastWriters(ctx, cfg, fullest(ctx, cfg, namesOf(topics)))
+	writers := lastWriters(ctx, cfg, largestPartitions(ctx, cfg, namesOf(topics)))
 	shared := map[string][]string{} // the topics of each other pipeline
 	for _, t := range topics {
 		for pipeline := range writers[t.Name] {
@@ -55,8 +56,8 @@ func CheckWriters(ctx context.Context, cfg Config, topics []Topic) []kafkasync.F
 	return findings
 }
 
-// fullest returns the partition with the most records of each of the topics that has any.
-func fullest(ctx context.Context, cfg Config, topics []string) []rdkafka.Standing {
+// largestPartitions returns the partition with the most records for each non-empty topic.
+func largestPartitions(ctx context.Context, cfg Config, topics []string) []rdkafka.Standing {
 	if len(topics) == 0 {
 		return nil
 	}
@@ -79,7 +80,8 @@ func fullest(ctx context.Context, cfg Config, topics []string) []rdkafka.Standin
 	return slices.Collect(maps.Values(found))
 }
 
-// lastWriters returns, by topic, the pipelines that have written the last records of the partitions.
+// lastWriters returns, by topic, the pipelines that have written the last records of the
+// partitions.
 func lastWriters(ctx context.Context, cfg Config, partitions []rdkafka.Standing) map[string]map[string]bool {
 	if len(partitions) == 0 {
 		return nil
@@ -98,11 +100,11 @@ func lastWriters(ctx context.Context, cfg Config, partitions []rdkafka.Standing)
 	}
 	defer reader.Close()
 	reader.UseTokens(cfg.Token)
-	places := make([]rdkafka.Place, len(partitions))
+	positions := make([]rdkafka.Place, len(partitions))
 	for i, p := range partitions {
-		places[i] = rdkafka.Place{Topic: p.Topic, Partition: p.Number, Offset: max(p.Begin, p.End-lastRecords)}
+		positions[i] = rdkafka.Place{Topic: p.Topic, Partition: p.Number, Offset: max(p.Begin, p.End-lastRecords)}
 	}
-	feeds, err := reader.Assign(places)
+	feeds, err := reader.Assign(positions)
 	if err != nil {
 		return nil
 	}
@@ -110,7 +112,7 @@ func lastWriters(ctx context.Context, cfg Config, partitions []rdkafka.Standing)
 	var records rdkafka.Records
 	for i, feed := range feeds {
 		found := map[string]bool{}
-		for left := partitions[i].End - places[i].Offset; left > 0 && ctx.Err() == nil && feed.Take(&records, lastRecords, 64<<10) == nil; {
+		for left := partitions[i].End - positions[i].Offset; left > 0 && ctx.Err() == nil && feed.Take(&records, lastRecords, 64<<10) == nil; {
 			for r := range records.Len() {
 				for name, value := range records.Headers(r) {
 					if string(name) == "pipeline" {
@@ -127,7 +129,7 @@ func lastWriters(ctx context.Context, cfg Config, partitions []rdkafka.Standing)
 			}
 		}
 		feed.Close()
-		writers[places[i].Topic] = found
+		writers[positions[i].Topic] = found
 	}
 	return writers
 }

@@ -19,18 +19,20 @@ const (
 	DefaultReplication = -1
 )
 
-// Config holds the settings that the file has under kafka.
+// Config holds the settings under kafka in the config file.
 type Config struct {
 	Brokers    []string
-	Properties map[string]string // librdkafka properties, except those on which our guarantees depend: see Refused
+	Properties map[string]string // librdkafka properties; see Refused for those not allowed
 	Topics     Topics
 
-	AWSRegion string // kafka.aws_iam_region; "": no IAM login
-	// Token returns the tokens for SASL/OAUTHBEARER; nil: Properties have the login. All copies of a Config share its credentials.
+	AWSRegion string // kafka.aws_iam_region; "" disables IAM authentication
+	// Token supplies tokens for SASL/OAUTHBEARER, and is nil if the credentials are in Properties.
+	// All copies of a Config share its credentials.
 	Token rdkafka.TokenFunc
 }
 
-// UseIAM makes the clients log in to Amazon MSK with the IAM tokens of a region. It returns an error if Properties ask for another login.
+// UseIAM makes the clients authenticate to Amazon MSK with a region's IAM tokens. It returns an
+// error if Properties specify another kind of authentication.
 func (c *Config) UseIAM(region string, token rdkafka.TokenFunc) error {
 	properties := rdkafka.IAMProperties()
 	maps.Copy(properties, c.Properties)
@@ -41,10 +43,10 @@ func (c *Config) UseIAM(region string, token rdkafka.TokenFunc) error {
 // Topics says how topics are created.
 type Topics struct {
 	Create      bool              // create missing topics; if false, the pipeline waits for them
-	Partitions  int               // of topics that we create; 0: DefaultPartitions
-	Replication int               // of topics that we create; -1 and 0: the broker's default
-	Config      map[string]string // further topic settings of topics that we create
-	Delay       time.Duration     // the longest delay in the file, by which topics that we create keep their messages longer; 0: none
+	Partitions  int               // for new topics; 0 means DefaultPartitions
+	Replication int               // for new topics; -1 and 0 mean the broker's default
+	Config      map[string]string // extra settings for new topics
+	Delay       time.Duration     // the longest configured delay, added to new topics' retention
 }
 
 // Refused returns why a librdkafka property cannot be set, or "" if it can.
@@ -105,10 +107,10 @@ func (c Config) openAdmin() (*rdkafka.Admin, error) {
 
 func (c Config) brokers() string { return strings.Join(c.Brokers, ",") }
 
-// command returns how the command line of one of Kafka's tools begins.
+// command returns the start of a command line for one of Kafka's tools.
 func (c Config) command(tool string) string { return rdkafka.Command(tool, c.Brokers, c.Properties) }
 
-// grant returns the command that gives our user the rights.
+// grant returns the command that grants ACLs to kafkasync's principal.
 func (c Config) grant(rights string) string { return rdkafka.Grant(c.Brokers, c.Properties, rights) }
 
 func (c Config) partitions() int {
@@ -128,13 +130,14 @@ func (c Config) replication() int {
 // producer returns librdkafka's properties for a sink with at most inFlight bytes in flight.
 func (c Config) producer(inFlight int64) map[string]string {
 	m := rdkafka.Defaults("kafkasync")
-	// Publish flushes after its last record, so no record waits for the full time. Without linger.ms the
-	// first records of a batch go out in small requests, and a broker's work grows with the number of requests.
+	// Without linger.ms, a batch's first records would go out in small requests, and a broker's
+	// load grows with the request count. Publish flushes after its last record, so no record waits
+	// the full time.
 	m["linger.ms"] = "5"
-	// A broker may wait for its replicas for request.timeout.ms. The connection must not be given up before that.
+	// A broker may wait request.timeout.ms for its replicas, so the socket timeout must be longer.
 	m["request.timeout.ms"] = "10000"
 	if ms, err := strconv.Atoi(c.Properties["request.timeout.ms"]); err == nil {
-		m["socket.timeout.ms"] = strconv.Itoa(min(ms+5000, 300_000)) // librdkafka takes no more
+		m["socket.timeout.ms"] = strconv.Itoa(min(ms+5000, 300_000)) // librdkafka's maximum
 	}
 	maps.Copy(m, c.Properties)
 	maps.Copy(m, map[string]string{
@@ -143,7 +146,7 @@ func (c Config) producer(inFlight int64) map[string]string {
 		"enable.idempotence":       "true",
 		"message.timeout.ms":       "0", // never give up
 		"allow.auto.create.topics": "false",
-		// A second limit behind that of window, which also counts the overhead and so is reached first.
+		// A backstop for the limit in window, which includes the overhead and so is reached first.
 		"queue.buffering.max.kbytes":   strconv.FormatInt(max(1, 2*inFlight/1024), 10),
 		"queue.buffering.max.messages": strconv.FormatInt(max(1, inFlight/512), 10),
 	})

@@ -8,7 +8,7 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-func TestPropertiesThatCarryOurGuaranteesAreRefused(t *testing.T) {
+func TestConfig_RejectsReservedProperties(t *testing.T) {
 	for _, name := range []string{
 		"acks", "request.required.acks", "enable.idempotence", "message.timeout.ms", "delivery.timeout.ms", "partitioner",
 		"transactional.id", "group.id", "group.instance.id", "enable.auto.commit", "enable.auto.offset.store",
@@ -22,7 +22,7 @@ func TestPropertiesThatCarryOurGuaranteesAreRefused(t *testing.T) {
 	}
 }
 
-func TestPropertiesThatAreTheOperatorsPass(t *testing.T) {
+func TestConfig_AcceptsOtherProperties(t *testing.T) {
 	for _, name := range []string{
 		"linger.ms", "compression.type", "batch.size", "security.protocol", "ssl.ca.location", "sasl.username", "client.id",
 	} {
@@ -32,7 +32,7 @@ func TestPropertiesThatAreTheOperatorsPass(t *testing.T) {
 	}
 }
 
-func TestValidateNamesEverythingAtOnce(t *testing.T) {
+func TestValidate_ReportsAllProblems(t *testing.T) {
 	cfg := kafka.Config{
 		Properties: map[string]string{"acks": "1", "partitioner": "random"},
 		Topics:     kafka.Topics{Partitions: -3, Replication: -2},
@@ -48,7 +48,7 @@ func TestValidateNamesEverythingAtOnce(t *testing.T) {
 	}
 }
 
-func TestMetricsAreNotPushedUnlessTheFileSaysSo(t *testing.T) {
+func TestConfig_DisablesMetricsPushByDefault(t *testing.T) {
 	cfg := kafka.Config{Brokers: []string{"127.0.0.1:9092"}}
 	if got := cfg.Producer()["enable.metrics.push"]; got != "false" {
 		t.Errorf("by default: got %v, want false", got)
@@ -59,14 +59,14 @@ func TestMetricsAreNotPushedUnlessTheFileSaysSo(t *testing.T) {
 	}
 }
 
-func TestAConnectionIsClosedBeforeALoadBalancerForgetsIt(t *testing.T) {
+func TestConfig_IdleTimeoutIsBelowLoadBalancers(t *testing.T) {
 	cfg := kafka.Config{Brokers: []string{"127.0.0.1:9092"}}
 	if got, _ := strconv.Atoi(cfg.Producer()["connections.max.idle.ms"]); got <= 0 || got >= 240_000 {
 		t.Errorf("got %d ms, want less than the four minutes of Azure", got)
 	}
 }
 
-func TestAConnectionOutlastsTheRequestTimeoutOfTheFile(t *testing.T) {
+func TestConfig_SocketTimeoutExceedsRequestTimeout(t *testing.T) {
 	cfg := kafka.Config{Brokers: []string{"127.0.0.1:9092"}, Properties: map[string]string{"request.timeout.ms": "60000"}}
 	if got := cfg.Producer()["socket.timeout.ms"]; got != "65000" {
 		t.Errorf("got socket.timeout.ms %s, want 65000", got)

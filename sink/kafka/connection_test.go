@@ -18,7 +18,8 @@ import (
 	"github.com/kafkasync/kafkasync/sink/sinktest"
 )
 
-// gate is a listener that can be shut: it then closes its connections, and closes and counts each new one.
+// gate is a listener that can be shut. It then closes its connections, and closes and counts each
+// new one.
 type gate struct {
 	net.Listener
 
@@ -26,17 +27,17 @@ type gate struct {
 	refused atomic.Int64 // connections while it was shut
 
 	mu       sync.Mutex
-	accepted []*link
+	accepted []*gateConn
 }
 
-// link is a connection of a gate.
-type link struct {
+// gateConn is a connection of a gate.
+type gateConn struct {
 	net.Conn
 
-	dead atomic.Bool // nothing arrives any more, and nobody is told
+	dead atomic.Bool // drops all traffic silently
 }
 
-func (l *link) Read(b []byte) (int, error) {
+func (l *gateConn) Read(b []byte) (int, error) {
 	for {
 		if n, err := l.Conn.Read(b); err != nil || !l.dead.Load() {
 			return n, err
@@ -63,7 +64,7 @@ func (g *gate) Accept() (net.Conn, error) {
 		}
 		if !g.shut.Load() {
 			g.mu.Lock()
-			l := &link{Conn: conn}
+			l := &gateConn{Conn: conn}
 			g.accepted = append(g.accepted, l)
 			g.mu.Unlock()
 			return l, nil
@@ -83,29 +84,30 @@ func (g *gate) close() {
 	g.accepted = nil
 }
 
-func TestWhoAsksForATopicDoesNotStormABrokerThatIsAwayAndGoesOnWhenItIsBack(t *testing.T) {
+func TestMetadata_BacksOffDuringOutageAndRecovers(t *testing.T) {
 	cfg, gates := gated(t, kfake.SeedTopics(3, "products", "orders"))
 	broker := gates[0]
-	heard, done := make(chan error, 100), make(chan error, 1)
-	s := open(t, cfg, kafka.Options{Notify: func(err error) { heard <- err }})
+	notified, done := make(chan error, 100), make(chan error, 1)
+	s := open(t, cfg, kafka.Options{Notify: func(err error) { notified <- err }})
 	if _, err := s.Locate(t.Context(), "products", time.Minute); err != nil {
 		t.Fatal(err)
 	}
-	for len(heard) > 0 { // on a busy machine that took a second, which was told
-		<-heard
+	for len(notified) > 0 { // on a busy machine that took a second, which was told
+		<-notified
 	}
 	broker.close()
 	go func() {
 		_, err := s.Locate(t.Context(), "orders", time.Minute)
 		done <- err
 	}()
-	if told := next(t, heard, "a word about the outage"); kafkasync.ClassOf(told) != kafkasync.Wait {
-		t.Errorf("got told %v, want a fault of class wait", told)
+	if reason := next(t, notified, "a word about the outage"); kafkasync.ClassOf(reason) != kafkasync.Wait {
+		t.Errorf("got told %v, want a fault of class wait", reason)
 	}
-	// The first request takes a second, and is the only one during which librdkafka reconnects without a pause.
+	// The first request takes a second, and is the only one during which librdkafka reconnects
+	// without a pause.
 	first := broker.refused.Load()
 	for range 2 {
-		if told := next(t, heard, "a word about the outage"); told == nil {
+		if reason := next(t, notified, "a word about the outage"); reason == nil {
 			t.Error("got told that Kafka is back, which is not so")
 		}
 	}
@@ -119,16 +121,16 @@ func TestWhoAsksForATopicDoesNotStormABrokerThatIsAwayAndGoesOnWhenItIsBack(t *t
 	}
 	t.Logf("it went on %s after the return; %d connections in the first second", time.Since(back).Round(time.Millisecond), first)
 	last := error(nil)
-	for len(heard) > 0 {
-		last = <-heard
+	for len(notified) > 0 {
+		last = <-notified
 	}
 	if last != nil {
 		t.Errorf("got told %v in the end, want that it goes on", last)
 	}
 }
 
-// So it is when a broker loses power, or a load balancer forgets a connection.
-func TestADeadConnectionIsGivenUpSoon(t *testing.T) {
+// This happens when a broker loses power, or a load balancer drops a connection.
+func TestPublish_AbandonsDeadConnectionQuickly(t *testing.T) {
 	t.Parallel()
 	cfg, gates := gated(t)
 	s := open(t, cfg, kafka.Options{})
@@ -147,7 +149,7 @@ func TestADeadConnectionIsGivenUpSoon(t *testing.T) {
 	}
 }
 
-func TestABrokerThatThisNodeDoesNotReachIsNamed(t *testing.T) {
+func TestReach_NamesUnreachableBroker(t *testing.T) {
 	t.Parallel()
 	cfg, gates := gated(t, kfake.NumBrokers(3))
 	if got, _ := find(kafka.Check(t.Context(), cfg, nil), "K01"); !strings.HasSuffix(got.What, "responds: 3 brokers") {
@@ -169,12 +171,13 @@ func TestABrokerThatThisNodeDoesNotReachIsNamed(t *testing.T) {
 	}
 }
 
-// The password expires while a sink is open. Its producer has no reason to connect, and its admin client does not say why it cannot.
-func TestAPasswordThatHasExpiredIsNotCalledAnOutage(t *testing.T) {
+// The password expires while a sink is open. The producer has no reason to reconnect, and the admin
+// client does not report why it cannot.
+func TestAuthentication_ExpiredPasswordIsNotReportedAsOutage(t *testing.T) {
 	t.Parallel()
 	cluster, cfg := fake(t, kfake.EnableSASL(), kfake.Superuser("PLAIN", "cdc", secret))
-	heard := make(chan error, 1000)
-	s := open(t, login(cfg), kafka.Options{Notify: func(err error) { heard <- err }})
+	notified := make(chan error, 1000)
+	s := open(t, withCredentials(cfg), kafka.Options{Notify: func(err error) { notified <- err }})
 	if err := s.Publish(t.Context(), sinktest.Messages("products", 1, 1)); err != nil {
 		t.Fatal(err)
 	}
@@ -190,8 +193,8 @@ func TestAPasswordThatHasExpiredIsNotCalledAnOutage(t *testing.T) {
 	done := make(chan error, 1)
 	go func() { done <- s.Publish(ctx, sinktest.Messages("orders", 2, 1)) }()
 	eventually(t, "it is told that the login is refused, and that a new password needs a restart", func() bool {
-		told := next(t, heard, "a word about the login")
-		return told != nil && strings.Contains(told.Error(), "rejects the credentials") && strings.Contains(told.Error(), "restart the process")
+		reason := next(t, notified, "a word about the login")
+		return reason != nil && strings.Contains(reason.Error(), "rejects the credentials") && strings.Contains(reason.Error(), "restart the process")
 	})
 	cancel()
 	<-done

@@ -14,8 +14,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
-// outage is how long the delayer may be down without losing a delay message. The
-// retention of the topics that we create allows for it.
+// outage is how long the delayer may be down without losing a delay message. The retention of new
+// topics allows for it.
 const outage = 7 * 24 * time.Hour
 
 // Settings of topics.
@@ -26,12 +26,12 @@ const (
 	timestampType  = "message.timestamp.type"
 )
 
-// defaultSettings returns the settings of a new topic that the file does not set:
-// records get the brokers' time, so that the delayer has one clock, and are kept
-// longer than the longest delay, however many bytes follow them.
+// defaultSettings returns the settings for a new topic that the config file does not override.
+// Records get broker timestamps, so that the delayer needs only one clock, and are retained for
+// longer than the longest delay regardless of size.
 func (c Config) defaultSettings() map[string]string {
 	defaults := map[string]string{timestampType: "LogAppendTime"}
-	// A compacted topic holds the rows themselves: our retention would decide how long a row is kept.
+	// A compacted topic holds the rows themselves, so a default retention would expire rows.
 	if c.Topics.Delay > 0 && !strings.Contains(c.Topics.Config[cleanupPolicy], "compact") {
 		defaults[retentionTime] = strconv.FormatInt((c.Topics.Delay + outage).Milliseconds(), 10)
 		defaults[retentionBytes] = "-1"
@@ -42,12 +42,12 @@ func (c Config) defaultSettings() map[string]string {
 	return defaults
 }
 
-// leftOut returns, for each attempt to create a topic, the default settings that
-// it omits. Hosted Kafkas refuse some settings and do not say which. The attempts omit
-// as few as possible, and the least important first: without the brokers' time the
-// delayer waits until the delay has passed by both clocks; without a retention of its own a topic has that of
-// the brokers, usually a week and no limit in bytes.
-func leftOut() [][]string {
+// omittedSettings returns the default settings to omit in each attempt to create a topic. Hosted
+// Kafka services reject some settings without saying which. The attempts omit as few as possible,
+// the least important first. Without broker timestamps, the delayer waits until the delay has
+// passed by both clocks. Without its own retention, a topic inherits the brokers', usually a week
+// with no size limit.
+func omittedSettings() [][]string {
 	return [][]string{
 		nil,
 		{timestampType},
@@ -60,11 +60,11 @@ func leftOut() [][]string {
 	}
 }
 
-// create creates the topic. Another node may create it at the same time. Settings
-// from the file are never omitted.
+// create creates the topic, tolerating a concurrent creation by another node. It never omits
+// settings from the config file.
 func (s *Sink) create(ctx context.Context, name string) error {
 	var refused error
-	for _, names := range leftOut() {
+	for _, names := range omittedSettings() {
 		given, left := s.cfg.defaultSettings(), make(map[string]string)
 		for _, setting := range names {
 			if value, ok := given[setting]; ok {
@@ -73,7 +73,7 @@ func (s *Sink) create(ctx context.Context, name string) error {
 			}
 		}
 		if len(left) < len(names) {
-			continue // not all of names are among the defaults here, so an earlier attempt has omitted the same settings
+			continue // some names are not defaults here, so this repeats an earlier attempt
 		}
 		err := s.tryCreate(ctx, s.specification(name, given), false)
 		if rdkafka.IsCode(err, ck.ErrInvalidConfig, ck.ErrPolicyViolation) {
@@ -89,7 +89,8 @@ func (s *Sink) create(ctx context.Context, name string) error {
 	return refused
 }
 
-// specification returns the request for a new topic, with the given default settings and those of the file.
+// specification returns the request for a new topic, with the given defaults and the settings from
+// the config file.
 func (s *Sink) specification(name string, given map[string]string) ck.TopicSpecification {
 	settings := make(map[string]string)
 	maps.Copy(settings, given)
@@ -112,7 +113,7 @@ func (s *Sink) tryCreate(ctx context.Context, spec ck.TopicSpecification, dryRun
 	return nil
 }
 
-// createCommand returns the command with which an operator creates the topic as we would.
+// createCommand returns the command with which an operator can create the topic as kafkasync would.
 func (s *Sink) createCommand(name string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s --create --topic %s --partitions %d", s.cfg.command("kafka-topics.sh"), name, s.cfg.partitions())

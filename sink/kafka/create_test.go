@@ -19,8 +19,8 @@ import (
 	"github.com/kafkasync/kafkasync/sink/sinktest"
 )
 
-// inForce returns the settings that were set for the topic itself.
-func inForce(t *testing.T, topic string) map[string]string {
+// topicOverrides returns the settings that were set for the topic itself.
+func topicOverrides(t *testing.T, topic string) map[string]string {
 	t.Helper()
 	results, err := admin(t).DescribeConfigs(t.Context(), []ck.ConfigResource{{Type: ck.ResourceTopic, Name: topic}})
 	if err != nil || results[0].Error.Code() != ck.ErrNoError {
@@ -35,7 +35,7 @@ func inForce(t *testing.T, topic string) map[string]string {
 	return settings
 }
 
-func TestATopicIsCreatedAsTheFileSays(t *testing.T) {
+func TestCreate_UsesConfiguredSettings(t *testing.T) {
 	const delay = 5 * time.Minute
 	tests := []struct {
 		name  string
@@ -67,7 +67,7 @@ func TestATopicIsCreatedAsTheFileSays(t *testing.T) {
 			if err := open(t, cfg, kafka.Options{}).Prepare(t.Context(), []string{topic}); err != nil {
 				t.Fatal(err)
 			}
-			if got := inForce(t, topic); !maps.Equal(got, test.want) {
+			if got := topicOverrides(t, topic); !maps.Equal(got, test.want) {
 				t.Errorf("got %v, want %v", got, test.want)
 			}
 			metadata, err := admin(t).GetMetadata(&topic, false, 10000)
@@ -94,9 +94,10 @@ func TestATopicIsCreatedAsTheFileSays(t *testing.T) {
 	}
 }
 
-// stubborn starts a Kafka that refuses settings of new topics. The function that it returns counts the refusals. A sink gives a try
-// up after a second and begins again with all settings, so from then on a request that is repeated does not count.
-func stubborn(t *testing.T, code int16, settings ...string) (kafka.Config, func() int) {
+// rejectingCluster starts a Kafka that rejects some settings of new topics, and returns a function
+// that counts the rejections. A sink times out after a second and starts over with all settings, so
+// repeated requests are not counted from then on.
+func rejectingCluster(t *testing.T, code int16, settings ...string) (kafka.Config, func() int) {
 	t.Helper()
 	cluster, cfg := fake(t)
 	cfg.Topics.Delay = 5 * time.Minute
@@ -136,13 +137,13 @@ func stubborn(t *testing.T, code int16, settings ...string) (kafka.Config, func(
 	}
 }
 
-func TestATopicIsCreatedWithoutTheSettingsThatAreRefused(t *testing.T) {
+func TestCreate_OmitsRejectedDefaults(t *testing.T) {
 	const invalid, policy = 40, 44
 	tests := []struct {
 		name    string
 		code    int16
 		refuses []string
-		leftOut string // "": none
+		omitted string // "": none
 		refused int
 	}{
 		{"none", policy, nil, "", 0},
@@ -154,7 +155,7 @@ func TestATopicIsCreatedWithoutTheSettingsThatAreRefused(t *testing.T) {
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			cfg, refused := stubborn(t, test.code, test.refuses...)
+			cfg, refused := rejectingCluster(t, test.code, test.refuses...)
 			var log bytes.Buffer
 			s := open(t, cfg, kafka.Options{Logger: slog.New(slog.NewTextHandler(&log, nil))})
 			if err := s.Publish(t.Context(), sinktest.Messages("products", 1, 10)); err != nil {
@@ -167,27 +168,27 @@ func TestATopicIsCreatedWithoutTheSettingsThatAreRefused(t *testing.T) {
 				t.Errorf("got %d refusals, want %d", got, test.refused)
 			}
 			var want, got int
-			if test.leftOut != "" {
+			if test.omitted != "" {
 				want = 1
 			}
 			for line := range strings.Lines(log.String()) {
-				if strings.Contains(line, "level=WARN") && strings.Contains(line, `left_out="`+test.leftOut+`"`) {
+				if strings.Contains(line, "level=WARN") && strings.Contains(line, `left_out="`+test.omitted+`"`) {
 					got++
 				}
 			}
 			if got != want || strings.Count(log.String(), "level=WARN") != want {
-				t.Errorf("got log %q, want %d warning that names %q", log.String(), want, test.leftOut)
+				t.Errorf("got log %q, want %d warning that names %q", log.String(), want, test.omitted)
 			}
 		})
 	}
 }
 
-func TestASettingOfTheFileIsNeverLeftOut(t *testing.T) {
+func TestCreate_NeverOmitsConfiguredSettings(t *testing.T) {
 	const policy = 44
 	for _, setting := range []string{"message.timestamp.type=LogAppendTime", "retention.ms=86400000"} {
 		t.Run(setting, func(t *testing.T) {
 			name, value, _ := strings.Cut(setting, "=")
-			cfg, refused := stubborn(t, policy, name)
+			cfg, refused := rejectingCluster(t, policy, name)
 			cfg.Topics.Config = map[string]string{name: value}
 			err := open(t, cfg, kafka.Options{}).Publish(t.Context(), sinktest.Messages("orders", 1, 10))
 			if kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "policy") {

@@ -10,13 +10,15 @@ import (
 	"github.com/kafkasync/kafkasync/internal/rdkafka/rdkafkatest"
 )
 
-// InjectFatal makes librdkafka raise the idempotent producer's fatal error for a sequence number out of order.
+// InjectFatal makes librdkafka raise the idempotent producer's fatal error for a sequence number
+// out of order.
 func (s *Sink) InjectFatal(t *testing.T) {
 	t.Helper()
 	rdkafkatest.RaiseFatal(s.producer, ck.ErrOutOfOrderSequenceNumber)
 }
 
-// Forget makes the sink use a topic whose partitions librdkafka does not know, as after an outage of more than metadata.max.age.ms.
+// Forget makes the sink use a topic whose partitions librdkafka does not know, as after an outage
+// of more than metadata.max.age.ms.
 func (s *Sink) Forget(t *testing.T, name string) {
 	t.Helper()
 	topic, err := s.producer.Topic(name)
@@ -26,7 +28,8 @@ func (s *Sink) Forget(t *testing.T, name string) {
 	s.topics[name] = topic
 }
 
-// ReconnectAdmin makes the admin client log in again, as after its connections were idle. The producer keeps its connections.
+// ReconnectAdmin makes the admin client log in again, as after its connections were idle. The
+// producer keeps its connections.
 func (s *Sink) ReconnectAdmin(t *testing.T) {
 	t.Helper()
 	admin, err := s.cfg.openAdmin()
@@ -42,7 +45,7 @@ func (s *Sink) Held() int64 { return s.window.held.Load() }
 
 // Write logs lines of librdkafka as the watcher of one sink does.
 func Write(log *slog.Logger, lines []ck.LogEvent) {
-	j := journal{log: log}
+	j := logForwarder{log: log}
 	for _, line := range lines {
 		j.add(line)
 	}

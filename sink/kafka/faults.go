@@ -14,7 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
-// explain turns an error of librdkafka into a Fault for the operator.
+// explain turns a librdkafka error into a Fault for the operator.
 func (s *Sink) explain(err error, msgs []kafkasync.Message) error {
 	var refused *deliveryError
 	if errors.As(err, &refused) {
@@ -27,11 +27,11 @@ func (s *Sink) explain(err error, msgs []kafkasync.Message) error {
 	return err
 }
 
-// fatalFault describes a fatal error of the idempotent producer. Unless a grant is
-// missing, a new producer, which sends again from the checkpoint, is the remedy.
+// fatalFault describes a fatal error of the idempotent producer. Unless an ACL is missing, the
+// remedy is a new producer that resends from the checkpoint.
 func (s *Sink) fatalFault(err error) error {
 	if cause := s.producer.FatalError(); cause != nil {
-		err = cause // a record's error says only that there was a fatal one
+		err = cause // a record's error only says that a fatal error occurred
 	}
 	if rdkafka.IsCode(err, ck.ErrClusterAuthorizationFailed, ck.ErrTopicAuthorizationFailed) {
 		return &kafkasync.Fault{
@@ -73,9 +73,11 @@ func (s *Sink) deliveryFault(refused *deliveryError, msgs []kafkasync.Message) e
 			Risk: "any of the lost messages that consumers had not read yet", Fix: "no action is needed: the pipeline restarts and records a " +
 				"gap (missed changes), which a backfill repairs",
 		}
-	case rdkafka.IsCode(err, ck.ErrInvalidRecord, ck.ErrInvalidDifferentRecord): // the second is the error of the other records in its batch
+	// ErrInvalidDifferentRecord is the error of the other records in the same batch.
+	case rdkafka.IsCode(err, ck.ErrInvalidRecord, ck.ErrInvalidDifferentRecord):
 		return s.invalidFault(refused.topic, err, msgs)
-	case rdkafka.IsCode(err, ck.ErrPolicyViolation): // the answer of Azure Event Hubs to a producer that it has throttled for too long
+	// Azure Event Hubs returns this to a producer that it has throttled for too long.
+	case rdkafka.IsCode(err, ck.ErrPolicyViolation):
 		return &kafkasync.Fault{
 			Class: kafkasync.Retry, What: fmt.Sprintf("the brokers are temporarily rejecting messages for the topic %s", refused.topic), Err: err,
 			Fix: "lower the pipeline's backfill_rate, or raise the Kafka cluster's throughput limit (on Azure Event Hubs, add throughput units)",
@@ -92,8 +94,8 @@ func (s *Sink) deliveryFault(refused *deliveryError, msgs []kafkasync.Message) e
 	}
 }
 
-// largest returns the largest message of a topic. A delivery report does not say
-// which message it is about; if a broker finds one too large, it is this one.
+// largest returns the largest message of a topic. A delivery report does not identify its message,
+// but if any message is too large, this one is.
 func largest(msgs []kafkasync.Message, topic string) *kafkasync.Message {
 	found := &kafkasync.Message{Topic: topic}
 	for i := range msgs {
@@ -119,7 +121,7 @@ func (s *Sink) tooLargeFault(err error, m *kafkasync.Message) error {
 	}
 }
 
-// invalidFault describes a record that a broker refuses for its content, now and at each retry.
+// invalidFault describes a record that a broker permanently rejects because of its content.
 func (s *Sink) invalidFault(topic string, err error, msgs []kafkasync.Message) error {
 	fault := &kafkasync.Fault{
 		Class: kafkasync.Stop,
@@ -137,7 +139,8 @@ func (s *Sink) invalidFault(topic string, err error, msgs []kafkasync.Message) e
 	return fault
 }
 
-// vanishedFault describes a topic that was deleted while it was in use. The next run creates it, or waits for it.
+// vanishedFault describes a topic that was deleted while it was in use. The next run creates it, or
+// waits for it.
 func (s *Sink) vanishedFault(name string, err error) error {
 	fix := "no action is needed: the pipeline restarts and creates the topic"
 	if !s.cfg.Topics.Create {
@@ -152,7 +155,7 @@ func (s *Sink) vanishedFault(name string, err error) error {
 	}
 }
 
-// missingFault describes a missing topic that kafka.topics.create forbids us to create.
+// missingFault describes a missing topic when kafka.topics.create is false.
 func (s *Sink) missingFault(name string, err error) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait,
@@ -162,7 +165,8 @@ func (s *Sink) missingFault(name string, err error) error {
 	}
 }
 
-// topicFault turns Kafka's error about a topic into a Fault. It adds only the topic's name to an error code that it does not know.
+// topicFault turns a Kafka error about a topic into a Fault. For an unknown error code it only adds
+// the topic's name.
 func (s *Sink) topicFault(name string, err error) error {
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, Err: err}
 	var known *kafkasync.Fault
@@ -201,7 +205,7 @@ func (s *Sink) topicFault(name string, err error) error {
 	return fault
 }
 
-// silenceFault describes why Kafka has not answered for so long.
+// silenceFault explains why Kafka has not responded for the given time.
 func (s *Sink) silenceFault(silent time.Duration) error {
 	err := s.window.getLastError()
 	client := rdkafka.Client{Brokers: s.cfg.Brokers, Properties: s.cfg.Properties, BrokersKey: "kafka.brokers", PropertiesPlace: "under kafka.config"}

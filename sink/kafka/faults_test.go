@@ -26,7 +26,8 @@ import (
 	"github.com/kafkasync/kafkasync/sink/sinktest"
 )
 
-// These tests need failures that a real broker does not have on demand, so they use an embedded fake of Kafka.
+// These tests need failures that a real broker does not have on demand, so they use an embedded
+// fake of Kafka.
 
 const secret = "hunter2-is-secret"
 
@@ -42,17 +43,18 @@ func fake(t *testing.T, opts ...kfake.Opt) (*kfake.Cluster, kafka.Config) {
 	}
 }
 
-func login(cfg kafka.Config) kafka.Config {
+func withCredentials(cfg kafka.Config) kafka.Config {
 	cfg.Properties = map[string]string{
 		"security.protocol": "sasl_plaintext", "sasl.mechanism": "PLAIN", "sasl.username": "cdc", "sasl.password": secret,
 	}
 	return cfg
 }
 
-// publishing runs Publish in a goroutine. One channel gets the arguments of Notify, the other the result of Publish.
-func publishing(t *testing.T, ctx context.Context, cfg kafka.Config, topic string) (heard <-chan error, returned <-chan error) {
+// publishing runs Publish in a goroutine. One channel gets the arguments of Notify, the other the
+// result of Publish.
+func publishing(t *testing.T, ctx context.Context, cfg kafka.Config, topic string) (notified <-chan error, returned <-chan error) {
 	t.Helper()
-	told, done := make(chan error, 100), make(chan error, 1)
+	reason, done := make(chan error, 100), make(chan error, 1)
 	var last error
 	t.Cleanup(func() { // after the sink was closed
 		if last != nil {
@@ -61,10 +63,10 @@ func publishing(t *testing.T, ctx context.Context, cfg kafka.Config, topic strin
 	})
 	s := open(t, cfg, kafka.Options{Notify: func(err error) {
 		last = err
-		told <- err
+		reason <- err
 	}})
 	go func() { done <- s.Publish(ctx, sinktest.Messages(topic, 1, 10)) }()
-	return told, done
+	return reason, done
 }
 
 func next(t *testing.T, from <-chan error, what string) error {
@@ -78,34 +80,35 @@ func next(t *testing.T, from <-chan error, what string) error {
 	}
 }
 
-func TestPublishWaitsWhileKafkaIsUnreachableAndSaysSo(t *testing.T) {
+func TestPublish_WaitsAndNotifiesWhileUnreachable(t *testing.T) {
 	address := devtest.Address(t)
 	cfg := kafka.Config{
 		Brokers:    []string{address},
 		Properties: map[string]string{"reconnect.backoff.max.ms": "500"},
 		Topics:     kafka.Topics{Create: true, Partitions: 1},
 	}
-	heard, returned := publishing(t, t.Context(), cfg, "products")
-	told := next(t, heard, "a word about the silence")
-	if kafkasync.ClassOf(told) != kafkasync.Wait || !strings.Contains(told.Error(), "is unreachable") ||
-		!strings.Contains(told.Error(), "start Kafka, correct kafka.brokers") {
-		t.Errorf("got told %v, want that Kafka is unreachable, and what to look at", told)
+	notified, returned := publishing(t, t.Context(), cfg, "products")
+	reason := next(t, notified, "a word about the silence")
+	if kafkasync.ClassOf(reason) != kafkasync.Wait || !strings.Contains(reason.Error(), "is unreachable") ||
+		!strings.Contains(reason.Error(), "start Kafka, correct kafka.brokers") {
+		t.Errorf("got told %v, want that Kafka is unreachable, and what to look at", reason)
 	}
 	fake(t, kfake.Ports(int(netip.MustParseAddrPort(address).Port())))
 	if err := next(t, returned, "Publish"); err != nil {
 		t.Errorf("once Kafka is there: got %v, want nil", err)
 	}
 	var last error
-	for len(heard) > 0 {
-		last = <-heard
+	for len(notified) > 0 {
+		last = <-notified
 	}
 	if last != nil {
 		t.Errorf("got told %v last, want nil: it is over", last)
 	}
 }
 
-func TestPublishWaitsWhileKafkaDoesNotAcknowledgeAndSaysSo(t *testing.T) {
-	// A machine that stalls makes the first word of one try late. A sink that is late by itself is so in every try.
+func TestPublish_WaitsAndNotifiesWhileUnacknowledged(t *testing.T) {
+	// A stalled machine delays the first notification of one attempt, whereas a slow sink is late
+	// in every attempt.
 	eventually(t, "a first word that nothing is acknowledged for 1s, and where to look", func() bool {
 		cluster, cfg := fake(t)
 		release := make(chan struct{})
@@ -113,38 +116,39 @@ func TestPublishWaitsWhileKafkaDoesNotAcknowledgeAndSaysSo(t *testing.T) {
 			cluster.SleepControl(func() { <-release })
 			return nil, nil, false
 		})
-		heard, returned := publishing(t, t.Context(), cfg, "products")
-		told := next(t, heard, "a word about the silence")
-		t.Logf("got told %v", told)
+		notified, returned := publishing(t, t.Context(), cfg, "products")
+		reason := next(t, notified, "a word about the silence")
+		t.Logf("got told %v", reason)
 		close(release)
 		if err := next(t, returned, "Publish"); err != nil {
 			t.Errorf("once it acknowledges: got %v, want nil", err)
 		}
-		return strings.Contains(told.Error(), "not acknowledged any message for 1s") && strings.Contains(told.Error(), "under-min-isr")
+		return strings.Contains(reason.Error(), "not acknowledged any message for 1s") && strings.Contains(reason.Error(), "under-min-isr")
 	})
 }
 
-func TestARefusedLoginIsShownWithoutThePassword(t *testing.T) {
+func TestAuthentication_FailureHidesPassword(t *testing.T) {
 	_, cfg := fake(t, kfake.EnableSASL(), kfake.Superuser("PLAIN", "cdc", "another"))
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	heard, returned := publishing(t, ctx, login(cfg), "products")
-	told := next(t, heard, "a word about the login")
-	for !strings.Contains(told.Error(), "rejects the credentials") { // after the first second the cause may not be known yet
-		told = next(t, heard, "a word about the login")
+	notified, returned := publishing(t, ctx, withCredentials(cfg), "products")
+	reason := next(t, notified, "a word about the login")
+	for !strings.Contains(reason.Error(), "rejects the credentials") { // after the first second the cause may not be known yet
+		reason = next(t, notified, "a word about the login")
 	}
-	if kafkasync.ClassOf(told) != kafkasync.Wait || !strings.Contains(told.Error(), "sasl.*") {
-		t.Errorf("got told %v, want a fault of class wait that names sasl.*", told)
+	if kafkasync.ClassOf(reason) != kafkasync.Wait || !strings.Contains(reason.Error(), "sasl.*") {
+		t.Errorf("got told %v, want a fault of class wait that names sasl.*", reason)
 	}
 	cancel()
 	err := next(t, returned, "Publish")
-	if strings.Contains(told.Error()+err.Error(), secret) {
+	if strings.Contains(reason.Error()+err.Error(), secret) {
 		t.Error("the password is shown")
 	}
 }
 
-// The broker refuses the first certificate after the handshake, as TLS 1.3 does. A client reads the files of ssl.* only once.
-func TestARenewedCertificateIsReadOnceTheOldOneIsRefused(t *testing.T) {
+// The broker refuses the first certificate after the handshake, as TLS 1.3 does. A client reads the
+// files of ssl.* only once.
+func TestRenewal_ReadsNewCertificateAfterRejection(t *testing.T) {
 	certified := httptest.NewTLSServer(http.NotFoundHandler()) // has a certificate for this machine
 	defer certified.Close()
 	_, cfg := fake(t, kfake.TLS(&tls.Config{
@@ -177,9 +181,9 @@ func TestARenewedCertificateIsReadOnceTheOldOneIsRefused(t *testing.T) {
 		t.Errorf("in the middle of a renewal: got %v, want a fault of class wait", err)
 	}
 	write(keyFile, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}))
-	heard, returned := publishing(t, t.Context(), cfg, "products")
-	for told := next(t, heard, "a word about TLS"); !strings.Contains(told.Error(), "correct the ssl.* properties") || !kafkasync.Unreachable(told); {
-		told = next(t, heard, "a word about TLS") // after the first second the cause may not be known yet
+	notified, returned := publishing(t, t.Context(), cfg, "products")
+	for reason := next(t, notified, "a word about TLS"); !strings.Contains(reason.Error(), "correct the ssl.* properties") || !kafkasync.Unreachable(reason); {
+		reason = next(t, notified, "a word about TLS") // after the first second the cause may not be known yet
 	}
 	write(certFile, append(old, old...))
 	if err := next(t, returned, "Publish"); kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "its certificate or key files have changed") {
@@ -191,7 +195,7 @@ func TestARenewedCertificateIsReadOnceTheOldOneIsRefused(t *testing.T) {
 	}
 }
 
-func TestAMissingGrantWaitsAndNamesTheGrant(t *testing.T) {
+func TestPublish_MissingACLWaitsAndIsNamed(t *testing.T) {
 	grant := func(resource kmsg.ACLResourceType, name string, operation kmsg.ACLOperation) kfake.ACL {
 		return kfake.ACL{
 			Resource: resource, Name: name, Pattern: kmsg.ACLResourcePatternTypeLiteral, Operation: operation, Allow: true,
@@ -213,7 +217,7 @@ func TestAMissingGrantWaitsAndNamesTheGrant(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			_, cfg := fake(t, kfake.EnableSASL(), kfake.EnableACLs(), kfake.SeedTopics(1, "products"),
 				kfake.Superuser("PLAIN", "admin", "admin"), kfake.User("PLAIN", "cdc", secret, test.acls...))
-			_, returned := publishing(t, t.Context(), login(cfg), test.topic)
+			_, returned := publishing(t, t.Context(), withCredentials(cfg), test.topic)
 			err := next(t, returned, "Publish")
 			var fault *kafkasync.Fault
 			if !errors.As(err, &fault) || fault.Class != kafkasync.Wait {
@@ -229,7 +233,7 @@ func TestAMissingGrantWaitsAndNamesTheGrant(t *testing.T) {
 	}
 }
 
-func TestWhyABrokerRefusesMessagesIsSaid(t *testing.T) {
+func TestPublish_ExplainsBrokerRejections(t *testing.T) {
 	for _, tt := range []struct {
 		answer *kerr.Error
 		class  kafkasync.Class
@@ -249,7 +253,7 @@ func TestWhyABrokerRefusesMessagesIsSaid(t *testing.T) {
 	}
 }
 
-func TestBrokersThatAreTooOldAreNamed(t *testing.T) {
+func TestPublish_ExplainsOldBrokers(t *testing.T) {
 	_, cfg := fake(t, kfake.MaxVersions(kversion.V2_3_0()))
 	cfg.Topics.Replication = kafka.DefaultReplication
 	_, returned := publishing(t, t.Context(), cfg, "products")
@@ -258,18 +262,18 @@ func TestBrokersThatAreTooOldAreNamed(t *testing.T) {
 	}
 }
 
-func TestOAuthBearerWithoutASourceOfTokensIsCalledRefused(t *testing.T) {
+func TestAuthentication_OAuthBearerWithoutTokenProviderFails(t *testing.T) {
 	_, cfg := fake(t)
 	cfg.Properties = map[string]string{"security.protocol": "sasl_plaintext", "sasl.mechanism": "OAUTHBEARER"}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	heard, returned := publishing(t, ctx, cfg, "products")
-	told := next(t, heard, "a word about the login")
-	for !strings.Contains(told.Error(), "OAUTHBEARER") { // after the first second the cause may not be known yet
-		told = next(t, heard, "a word about the login")
+	notified, returned := publishing(t, ctx, cfg, "products")
+	reason := next(t, notified, "a word about the login")
+	for !strings.Contains(reason.Error(), "OAUTHBEARER") { // after the first second the cause may not be known yet
+		reason = next(t, notified, "a word about the login")
 	}
-	if !strings.Contains(told.Error(), "kafka.aws_iam_region") || !strings.Contains(told.Error(), "correct the sasl.* properties") {
-		t.Errorf("got told %v, want what works in its place", told)
+	if !strings.Contains(reason.Error(), "kafka.aws_iam_region") || !strings.Contains(reason.Error(), "correct the sasl.* properties") {
+		t.Errorf("got told %v, want what works in its place", reason)
 	}
 	cancel()
 	_ = next(t, returned, "Publish")

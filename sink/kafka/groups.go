@@ -13,44 +13,44 @@ import (
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
-// Group is a consumer group that has begun to read some of the topics that it was looked for in.
+// Group is a consumer group that has committed offsets for some of the requested topics.
 type Group struct {
 	Name    string
 	Running bool // whether it has members
 	Topics  []GroupTopic
 }
 
-// GroupTopic says how far a group is in one topic.
+// GroupTopic is a group's progress in one topic.
 type GroupTopic struct {
 	Topic  string
 	Done   int64 // sum of the committed offsets
-	Behind int64 // messages that are left
-	// Next and Ends hold, by partition, the offset of the next message for the group, and of the next one to be written.
+	Behind int64 // lag in messages
+	// Next and Ends hold, by partition, the group's next offset and the end offset.
 	Next, Ends map[int32]int64
 }
 
 const (
-	maxGroups   = 1000
-	groupsAtOne = 8
+	maxGroups        = 1000
+	groupConcurrency = 8
 )
 
-// Groups looks for consumer groups. Its clients stay open between two looks, until one of them fails. Only one goroutine
-// may use it.
+// Groups inspects consumer groups. Its clients stay open between calls, until a call fails. It is
+// not safe for concurrent use.
 type Groups struct {
 	cfg    Config
-	groups *rdkafka.GroupAdmin // nil: the clients are closed
+	groups *rdkafka.GroupAdmin // nil while the clients are closed
 	admin  *rdkafka.Admin
-	// known holds the bounds of the partitions as the last look has found them. They stay true while a partition has no leader, because
-	// nobody can write to it then.
+	// known holds each partition's last known start and end offsets. They remain valid while a
+	// partition is leaderless, because nothing can be written to it.
 	known map[rdkafka.PartitionKey]rdkafka.Standing
 }
 
-// NewGroups opens nothing.
+// NewGroups returns a Groups that connects on first use.
 func NewGroups(cfg Config) *Groups {
 	return &Groups{cfg: cfg, known: map[rdkafka.PartitionKey]rdkafka.Standing{}}
 }
 
-// Close closes the clients. The next look opens new ones.
+// Close closes the clients. The next call opens new ones.
 func (g *Groups) Close() {
 	if g.groups == nil {
 		return
@@ -80,8 +80,9 @@ func (g *Groups) open() error {
 	return nil
 }
 
-// Find returns the consumer groups that read at least one of the topics, sorted by name. skip excludes groups by their
-// name. Groups that this client may not describe are left out. Of very many groups only the first thousand are asked.
+// Find returns the consumer groups that read at least one of the topics, sorted by name. It omits
+// groups for which skip returns true, and groups that this client may not describe. It inspects at
+// most the first thousand groups.
 func (g *Groups) Find(ctx context.Context, topics map[string]bool, skip func(group string) bool) ([]Group, error) {
 	if err := g.open(); err != nil {
 		return nil, err
@@ -110,7 +111,8 @@ func (g *Groups) Topics(ctx context.Context, group string) ([]string, error) {
 	return slices.Sorted(maps.Keys(topics)), nil
 }
 
-// Delete deletes a group with its offsets. It returns nil if there is none, and an error while the group has members.
+// Delete deletes a group and its offsets. It returns nil if the group does not exist, and an error
+// if the group has members.
 func (g *Groups) Delete(ctx context.Context, group string) error {
 	if err := g.open(); err != nil {
 		return err
@@ -133,18 +135,19 @@ func (g *Groups) find(ctx context.Context, topics map[string]bool, skip func(gro
 	if err != nil {
 		return nil, err
 	}
-	return g.standings(ctx, groups, committed)
+	return g.lags(ctx, groups, committed)
 }
 
-// committedBy returns the offsets that each of the groups has committed for partitions of the topics.
+// committedBy returns the offsets that each of the groups has committed for partitions of the
+// topics.
 func committedBy(ctx context.Context, admin *rdkafka.GroupAdmin, groups []rdkafka.GroupListing, topics map[string]bool) ([]map[rdkafka.PartitionKey]int64, error) {
 	all, errs := make([]map[rdkafka.PartitionKey]int64, len(groups)), make([]error, len(groups))
-	free := make(chan struct{}, groupsAtOne)
-	var asked sync.WaitGroup
+	slots := make(chan struct{}, groupConcurrency)
+	var wg sync.WaitGroup
 	for i := range groups {
-		free <- struct{}{}
-		asked.Go(func() {
-			defer func() { <-free }()
+		slots <- struct{}{}
+		wg.Go(func() {
+			defer func() { <-slots }()
 			all[i], errs[i] = admin.Committed(ctx, groups[i].Name)
 			maps.DeleteFunc(all[i], func(p rdkafka.PartitionKey, _ int64) bool { return !topics[p.Topic] })
 			if rdkafka.IsCode(errs[i], ck.ErrGroupAuthorizationFailed, ck.ErrGroupIDNotFound) {
@@ -152,7 +155,7 @@ func committedBy(ctx context.Context, admin *rdkafka.GroupAdmin, groups []rdkafk
 			}
 		})
 	}
-	asked.Wait()
+	wg.Wait()
 	for i, err := range errs {
 		if err != nil {
 			return nil, fmt.Errorf("fetching the offsets of group %s: %w", groups[i].Name, err)
@@ -161,9 +164,10 @@ func committedBy(ctx context.Context, admin *rdkafka.GroupAdmin, groups []rdkafk
 	return all, nil
 }
 
-// standings compares the committed offsets with those that the topics have. Like `kafkasync consumer lag` it counts every
-// partition of a topic that the group has begun with, from the oldest record that still exists.
-func (g *Groups) standings(ctx context.Context, groups []rdkafka.GroupListing, committed []map[rdkafka.PartitionKey]int64) ([]Group, error) {
+// lags compares the committed offsets with the end offsets. Like `kafkasync consumer lag`, it
+// counts every partition of a topic that the group has started on, from the oldest available
+// record.
+func (g *Groups) lags(ctx context.Context, groups []rdkafka.GroupListing, committed []map[rdkafka.PartitionKey]int64) ([]Group, error) {
 	var names []string
 	for _, of := range committed {
 		for p := range of {
@@ -195,7 +199,7 @@ func (g *Groups) standings(ctx context.Context, groups []rdkafka.GroupListing, c
 		}
 		for _, p := range partitions {
 			if t := topics[p.Topic]; t != nil {
-				done := committed[i][p.Key()] // 0 if the group has not begun with it
+				done := committed[i][p.Key()] // 0 if the group has not committed this partition
 				t.Done += done
 				t.Next[p.Number], t.Ends[p.Number] = max(done, p.Begin), p.End
 				t.Behind += max(0, p.End-t.Next[p.Number])

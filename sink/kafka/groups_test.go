@@ -19,7 +19,7 @@ import (
 	"github.com/kafkasync/kafkasync/sink/sinktest"
 )
 
-func TestGroupsAreFoundWithWhatIsLeftToThem(t *testing.T) {
+func TestGroups_FindReportsLag(t *testing.T) {
 	cfg := settings(t)
 	s := open(t, cfg, kafka.Options{})
 	a, b, other := devtest.Topic(t), devtest.Topic(t), devtest.Topic(t)
@@ -75,7 +75,7 @@ func TestGroupsAreFoundWithWhatIsLeftToThem(t *testing.T) {
 	finds(10)
 }
 
-func TestAPartitionWithoutALeaderHidesNoGroup(t *testing.T) {
+func TestGroups_FindToleratesLeaderlessPartition(t *testing.T) {
 	cluster, cfg := fake(t, kfake.SeedTopics(2, "products"))
 	if err := open(t, cfg, kafka.Options{}).Publish(t.Context(), sinktest.Messages("products", 1, 1)); err != nil {
 		t.Fatal(err)
@@ -127,7 +127,7 @@ func commit(t *testing.T, cfg kafka.Config, group, topic string, offset ck.Offse
 	t.Fatalf("topic %s has no records", topic)
 }
 
-func TestWithoutAKafkaThereAreNoGroups(t *testing.T) {
+func TestGroups_FindFailsWithoutKafka(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
 	groups := kafka.NewGroups(kafka.Config{Brokers: []string{mute(t)}})
@@ -138,7 +138,7 @@ func TestWithoutAKafkaThereAreNoGroups(t *testing.T) {
 	}
 }
 
-func TestAGroupIsDeletedOnceItHasNoMembers(t *testing.T) {
+func TestGroups_DeleteRequiresEmptyGroup(t *testing.T) {
 	name := devtest.Topic(t)
 	if err := open(t, settings(t), kafka.Options{}).Publish(t.Context(), sinktest.Messages(name, 1, 1)); err != nil {
 		t.Fatal(err)

@@ -17,7 +17,8 @@ import (
 	"github.com/kafkasync/kafkasync/sink/sinktest"
 )
 
-// withGroups returns a cluster of three brokers, on which n groups have committed an offset for the topic products.
+// withGroups returns a cluster of three brokers, on which n groups have committed an offset for the
+// topic products.
 func withGroups(t *testing.T, n int) (*kfake.Cluster, kafka.Config) {
 	t.Helper()
 	cluster, cfg := fake(t, kfake.NumBrokers(3), kfake.SeedTopics(1, "products"))
@@ -42,8 +43,9 @@ func withGroups(t *testing.T, n int) (*kfake.Cluster, kafka.Config) {
 	return cluster, cfg
 }
 
-// librdkafka aborts the process if an admin request times out while the coordinator is looked up (confluentinc/librdkafka#4605).
-func TestRequestsForGroupsTimeOutWithoutAborting(t *testing.T) {
+// librdkafka aborts the process if an admin request times out while the coordinator is looked up
+// (confluentinc/librdkafka#4605).
+func TestGroups_TimeOutWithoutAborting(t *testing.T) {
 	const n = 200
 	cluster, cfg := withGroups(t, n)
 	var lookups atomic.Int32
@@ -81,7 +83,7 @@ func TestRequestsForGroupsTimeOutWithoutAborting(t *testing.T) {
 	}
 }
 
-func TestAGroupIsFoundAfterItsCoordinatorHasMoved(t *testing.T) {
+func TestGroups_FindFollowsMovedCoordinator(t *testing.T) {
 	cluster, cfg := withGroups(t, 12)
 	groups := kafka.NewGroups(cfg)
 	defer groups.Close()

@@ -14,7 +14,8 @@ import (
 	"github.com/kafkasync/kafkasync/sink/sinktest"
 )
 
-// msk returns an account, and the settings for a cluster that requires its IAM tokens. The tokens are signed for region.
+// msk returns an account, and the settings for a cluster that requires its IAM tokens. The tokens
+// are signed for region.
 func msk(t *testing.T, lifetime time.Duration, region string) (*devaws.Account, kafka.Config) {
 	t.Helper()
 	account := devaws.NewAccount(t, lifetime)
@@ -28,7 +29,7 @@ func msk(t *testing.T, lifetime time.Duration, region string) (*devaws.Account, 
 	return account, cfg
 }
 
-func TestASinkOutlivesItsIAMCredentials(t *testing.T) {
+func TestIAM_SinkOutlivesCredentials(t *testing.T) {
 	const lifetime = 1500 * time.Millisecond
 	account, cfg := msk(t, lifetime, devaws.Region)
 	s := open(t, cfg, kafka.Options{})
@@ -52,7 +53,7 @@ func TestASinkOutlivesItsIAMCredentials(t *testing.T) {
 	use()
 }
 
-func TestAFailingIAMLoginIsExplained(t *testing.T) {
+func TestIAM_FailureIsExplained(t *testing.T) {
 	for name, c := range map[string]struct {
 		region string
 		down   bool
@@ -66,14 +67,14 @@ func TestAFailingIAMLoginIsExplained(t *testing.T) {
 			account.SetDown(c.down)
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
-			heard, returned := publishing(t, ctx, cfg, "products")
+			notified, returned := publishing(t, ctx, cfg, "products")
 			for until := time.Now().Add(time.Minute); ; { // after the first second the cause may not be known yet
-				told := next(t, heard, "a word about the login")
-				if strings.Contains(told.Error(), c.want) {
+				reason := next(t, notified, "a word about the login")
+				if strings.Contains(reason.Error(), c.want) {
 					break
 				}
 				if time.Now().After(until) {
-					t.Fatalf("got %v, want %q", told, c.want)
+					t.Fatalf("got %v, want %q", reason, c.want)
 				}
 			}
 			if account.SetDown(false); !c.down {

@@ -35,17 +35,17 @@ var errClosed = errors.New("the Kafka producer is closed")
 // Options hold the logger, the callbacks and the memory limit of a Sink.
 type Options struct {
 	Logger *slog.Logger // nil: nothing is logged
-	// Notify, if set, is called in the goroutine of Publish. Once Kafka has acknowledged
-	// nothing for a second although messages wait, and each second from then on, it gets the
-	// reason, a *kafkasync.Fault; when Kafka acknowledges again, or in Close, it gets nil. It must not block.
+	// Notify, if set, is called on Publish's goroutine. When Kafka has acknowledged nothing for a
+	// second although messages are pending, and every second after that, it receives the reason as
+	// a *kafkasync.Fault. It receives nil when acknowledgements resume, or on Close. It must not
+	// block.
 	Notify func(error)
-	// Appended, if set, is called in the watcher's goroutine with the brokers' time
-	// of an acknowledged record whose topic has LogAppendTime: the newest one of each poll.
-	// It must not block. A record that was sent again because the broker's answer got lost has the
-	// time of its first arrival, so a single time may lie in the past.
+	// Appended, if set, is called on the watcher's goroutine with the newest broker timestamp
+	// (LogAppendTime) among each poll's acknowledged records. It must not block. A record that was
+	// resent after a lost response keeps the time of its first arrival, so a timestamp may be old.
 	Appended func(at time.Time)
-	// InFlight limits the bytes that are not acknowledged yet, librdkafka's
-	// overhead included. 0: DefaultInFlight.
+	// InFlight limits the unacknowledged bytes, including librdkafka's overhead. 0 means
+	// DefaultInFlight.
 	InFlight int64
 }
 
@@ -57,22 +57,22 @@ type Sink struct {
 	bound  int64
 
 	producer *rdkafka.Producer
-	admin    *rdkafka.Admin // a separate librdkafka client, which describes and creates topics
-	files    rdkafka.Files  // as both clients have read them
+	admin    *rdkafka.Admin // a separate client that describes and creates topics
+	files    rdkafka.Files  // certificate files as of the clients' creation
 	window   *window
 	watched  chan struct{} // closed when the watcher has ended
 	broken   error         // the first failure; nothing is published after it
 
-	inUse  sync.Mutex                // held while topics changes, and by other goroutines that read it
-	topics map[string]*rdkafka.Topic // known to exist
-	last   *rdkafka.Topic            // the previous message's topic, which saves most look-ups in topics
-	stall  stall
-	batch  batch
+	topicsMu sync.Mutex                // held to modify topics, and by other goroutines to read it
+	topics   map[string]*rdkafka.Topic // known to exist
+	last     *rdkafka.Topic            // the previous message's topic; saves map accesses
+	stall    stall
+	batch    batch
 }
 
-// Open starts a producer. It does not wait for Kafka: Publish does. If librdkafka
-// refuses the settings, Open returns a Fault of class Stop; of class Wait, if they
-// name files: while a certificate is renewed, it does not fit its key.
+// Open starts a producer without waiting for Kafka. If librdkafka rejects the settings, Open
+// returns a Fault of class Stop. The class is Wait if the settings name files, because a
+// certificate and its key do not match halfway through a renewal.
 func Open(_ context.Context, cfg Config, opts Options) (*Sink, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, &kafkasync.Fault{Class: kafkasync.Stop, What: "the Kafka settings are invalid", Fix: "correct the settings under kafka in the config file", Err: err}
@@ -119,7 +119,7 @@ func (s *Sink) Close() error {
 		return nil
 	}
 	s.broken = errClosed
-	s.endStall() // the sink that follows knows nothing of it
+	s.endStall() // the next sink would not clear this sink's stall
 	rdkafka.Release(s.admin.Close)
 	s.window.closed.Store(true)
 	s.producer.Interrupt() // ends the watcher's Poll, so that it sees closed
@@ -128,10 +128,10 @@ func (s *Sink) Close() error {
 	return nil
 }
 
-// stall is the state with which checkStall notices that Kafka has stopped
-// acknowledging. The goroutine of Publish owns it.
+// stall is the state that checkStall uses to detect that acknowledgements have stopped. Publish's
+// goroutine owns it.
 type stall struct {
 	acked    int64     // window.acked when it last changed
 	since    time.Time // when that change was seen
-	notified time.Time // the last call of Notify with a reason; zero: none since Kafka last acknowledged
+	notified time.Time // when Notify last got a reason; zero if not stalled
 }

@@ -26,7 +26,7 @@ import (
 	"github.com/kafkasync/kafkasync/sink/sinktest"
 )
 
-func TestKafkaIsASink(t *testing.T) {
+func TestSinkConformance_Kafka(t *testing.T) {
 	tier.Set(t, tier.Smoke)
 	sinktest.Run(t, sinktest.Harness{
 		Open: func(t *testing.T) sink.Sink {
@@ -51,7 +51,7 @@ func TestKafkaIsASink(t *testing.T) {
 	})
 }
 
-func TestAPlainConsumerSeesTheDocumentedRecord(t *testing.T) {
+func TestPublish_WritesDocumentedRecord(t *testing.T) {
 	topic := devtest.Topic(t)
 	at := time.UnixMilli(1700000000123)
 	msgs := []kafkasync.Message{
@@ -116,7 +116,7 @@ func golden(r record) string {
 	return b.String()
 }
 
-func TestAKeyIsOnThePartitionThatJavaClientsChoose(t *testing.T) {
+func TestPublish_PartitionsLikeJavaClient(t *testing.T) {
 	// Computed with org.apache.kafka.common.utils.Utils.murmur2, positive, modulo 4.
 	want := map[string]int32{"1": 3, "42": 0, "products": 0, `["acme",7]`: 3}
 	topic := devtest.Topic(t)
@@ -136,7 +136,7 @@ func TestAKeyIsOnThePartitionThatJavaClientsChoose(t *testing.T) {
 	}
 }
 
-func TestAFatalProducerIsReplacedByANewOne(t *testing.T) {
+func TestPublish_NewSinkRecoversFromFatalError(t *testing.T) {
 	topic := devtest.Topic(t)
 	s := open(t, settings(t), kafka.Options{})
 	msgs := sinktest.Messages(topic, 1, 1000)
@@ -162,7 +162,7 @@ func TestAFatalProducerIsReplacedByANewOne(t *testing.T) {
 	}
 }
 
-func TestAMessageThatIsTooLargeStopsAndIsNamedWithoutItsContent(t *testing.T) {
+func TestPublish_OversizedMessageStopsWithoutLeakingContent(t *testing.T) {
 	random := make([]byte, 700_000) // does not compress
 	for i := range random {
 		random[i] = byte('a' + rand.IntN(26))
@@ -198,7 +198,7 @@ func TestAMessageThatIsTooLargeStopsAndIsNamedWithoutItsContent(t *testing.T) {
 	}
 }
 
-func TestATruncateForACompactedTopicStopsAndNamesTheWayOut(t *testing.T) {
+func TestPublish_TruncateOnCompactedTopicStopsWithFix(t *testing.T) {
 	topic := devtest.Topic(t)
 	createTopic(t, topic, 2, map[string]string{"cleanup.policy": "compact"})
 	msgs := sinktest.Messages(topic, 1, 5)
@@ -211,7 +211,7 @@ func TestATruncateForACompactedTopicStopsAndNamesTheWayOut(t *testing.T) {
 	}
 }
 
-func TestAMissingTopicIsNeitherCreatedNorPassedOver(t *testing.T) {
+func TestPublish_MissingTopicIsNeitherCreatedNorSkipped(t *testing.T) {
 	// The broker would create it: auto.create.topics.enable is true by default.
 	topic := devtest.Topic(t)
 	cfg := settings(t)
@@ -234,7 +234,7 @@ func TestAMissingTopicIsNeitherCreatedNorPassedOver(t *testing.T) {
 	}
 }
 
-func TestADeletedTopicIsNotCreatedByTheBroker(t *testing.T) {
+func TestPublish_DoesNotAutoCreateDeletedTopic(t *testing.T) {
 	topic := devtest.Topic(t)
 	cfg := settings(t)
 	cfg.Properties = map[string]string{"topic.metadata.propagation.max.ms": "1000"} // by default it waits 30 s for the topic to come back
@@ -255,7 +255,7 @@ func TestADeletedTopicIsNotCreatedByTheBroker(t *testing.T) {
 	}
 }
 
-func TestNothingIsLoggedOrHeldWhileAllIsWell(t *testing.T) {
+func TestPublish_LogsAndHoldsNothingWhenHealthy(t *testing.T) {
 	var log bytes.Buffer
 	var began time.Time // of the Publish that is under way
 	s := open(t, settings(t), kafka.Options{
@@ -284,9 +284,9 @@ func TestNothingIsLoggedOrHeldWhileAllIsWell(t *testing.T) {
 	}
 }
 
-// linger.ms is how long librdkafka waits for further records. None come while Publish itself waits: for the last acknowledgement,
-// for that of a partition's first record, or for room in the window.
-func TestPublishDoesNotWaitForLinger(t *testing.T) {
+// linger.ms is how long librdkafka waits for further records. None come while Publish itself waits:
+// for the last acknowledgement, for that of a partition's first record, or for room in the window.
+func TestPublish_DoesNotWaitForLinger(t *testing.T) {
 	cfg := settings(t)
 	cfg.Properties = map[string]string{"linger.ms": "900000"} // 15 minutes, the maximum
 	topic := devtest.Topic(t)
@@ -302,7 +302,7 @@ func TestPublishDoesNotWaitForLinger(t *testing.T) {
 	}
 }
 
-func TestNothingIsHandedOverAfterTheEndOfTheContext(t *testing.T) {
+func TestPublish_ProducesNothingAfterCancel(t *testing.T) {
 	topic := devtest.Topic(t)
 	s := open(t, settings(t), kafka.Options{})
 	if err := s.Publish(t.Context(), sinktest.Messages(topic, 1, 1)); err != nil {
@@ -318,7 +318,7 @@ func TestNothingIsHandedOverAfterTheEndOfTheContext(t *testing.T) {
 	}
 }
 
-func TestOpenRefusesWhatLibrdkafkaDoesNotKnow(t *testing.T) {
+func TestOpen_RejectsUnknownProperty(t *testing.T) {
 	cfg := settings(t)
 	cfg.Properties = map[string]string{"no.such.property": "1"}
 	_, err := kafka.Open(context.Background(), cfg, kafka.Options{})
@@ -327,9 +327,10 @@ func TestOpenRefusesWhatLibrdkafkaDoesNotKnow(t *testing.T) {
 	}
 }
 
-// A broker that does not know a producer accepts any sequence number from it. If it becomes the partition's leader between
-// the first request and the second, it refuses the first and accepts the second, and librdkafka reports the records of both as delivered: KAFKA-15591.
-func TestWhatALeaderRefusesAtFirstIsNotLost(t *testing.T) {
+// A broker that does not know a producer accepts any sequence number from it. If it becomes the
+// partition's leader between the first request and the second, it refuses the first and accepts the
+// second, and librdkafka reports the records of both as delivered: KAFKA-15591.
+func TestPublish_KeepsFirstBatchRejectedByNewLeader(t *testing.T) {
 	topics := []string{"warm", "t1", "t2", "t3", "t4"}
 	cluster, cfg := fake(t, kfake.SeedTopics(4, topics...), kfake.MaxVersions(kversion.V4_0_0()))
 	s := open(t, cfg, kafka.Options{})

@@ -11,7 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/sink/sinktest"
 )
 
-func TestPublishOutlivesTheDeathOfTheBroker(t *testing.T) {
+func TestPublish_SurvivesBrokerCrash(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
 	devtest.Need(t, devstack.ComponentKafka)
@@ -29,8 +29,8 @@ func TestPublishOutlivesTheDeathOfTheBroker(t *testing.T) {
 		Brokers: []string{broker.Brokers()}, Topics: kafka.Topics{Create: true, Partitions: 3, Replication: 1},
 		Properties: map[string]string{"reconnect.backoff.max.ms": "500"},
 	}
-	heard, acked := make(chan error, 1000), make(chan error, 1)
-	s := open(t, cfg, kafka.Options{Notify: func(err error) { heard <- err }})
+	notified, acked := make(chan error, 1000), make(chan error, 1)
+	s := open(t, cfg, kafka.Options{Notify: func(err error) { notified <- err }})
 	if err := s.Publish(t.Context(), sinktest.Messages("products", 1, 1)); err != nil {
 		t.Fatal(err)
 	}
@@ -42,7 +42,7 @@ func TestPublishOutlivesTheDeathOfTheBroker(t *testing.T) {
 	if err := broker.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	if err := next(t, heard, "a word about the death"); kafkasync.ClassOf(err) != kafkasync.Wait {
+	if err := next(t, notified, "a word about the death"); kafkasync.ClassOf(err) != kafkasync.Wait {
 		t.Errorf("got told %v, want a fault of class wait", err)
 	}
 	if len(acked) > 0 {

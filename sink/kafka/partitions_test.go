@@ -14,11 +14,11 @@ import (
 	"github.com/kafkasync/kafkasync/sink/sinktest"
 )
 
-func TestAPartitionWithoutALeaderHoldsUpOnlyItsOwnRecords(t *testing.T) {
+func TestPublish_LeaderlessPartitionBlocksOnlyItsRecords(t *testing.T) {
 	cluster, cfg := fake(t, kfake.SeedTopics(2, "products"))
 	lead := devfake.Unlead(t, cluster, "products", 1)
-	heard, done := make(chan error, 100), make(chan error, 1)
-	s := open(t, cfg, kafka.Options{Notify: func(err error) { heard <- err }})
+	notified, done := make(chan error, 100), make(chan error, 1)
+	s := open(t, cfg, kafka.Options{Notify: func(err error) { notified <- err }})
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	if err := s.Prepare(ctx, []string{"products"}); err != nil {
@@ -35,8 +35,8 @@ func TestAPartitionWithoutALeaderHoldsUpOnlyItsOwnRecords(t *testing.T) {
 		t.Fatalf("locating: got %+v and %v, want the end 1, and 0 for the partition without a leader", pair, err)
 	}
 	go func() { done <- s.Publish(ctx, msgs[1:]) }()
-	if told := next(t, heard, "a word about the partition without a leader"); told == nil || len(done) > 0 {
-		t.Errorf("got told %v, and Publish ended: %t, want it to wait and to say so", told, len(done) > 0)
+	if reason := next(t, notified, "a word about the partition without a leader"); reason == nil || len(done) > 0 {
+		t.Errorf("got told %v, and Publish ended: %t, want it to wait and to say so", reason, len(done) > 0)
 	}
 	lead()
 	if err := next(t, done, "Publish"); err != nil {
@@ -49,8 +49,9 @@ func TestAPartitionWithoutALeaderHoldsUpOnlyItsOwnRecords(t *testing.T) {
 	}
 }
 
-// While librdkafka does not know the partitions, the first record is counted for another partition than the one that it goes to.
-func TestARecordOnAnUnexpectedPartitionHoldsUpNoOther(t *testing.T) {
+// While librdkafka does not know the partitions, the first record is counted for another partition
+// than the one that it goes to.
+func TestPublish_UnexpectedPartitionDoesNotBlockOthers(t *testing.T) {
 	_, cfg := fake(t, kfake.SeedTopics(4, "products"))
 	s := open(t, cfg, kafka.Options{})
 	s.Forget(t, "products")

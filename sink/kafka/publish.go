@@ -12,17 +12,18 @@ import (
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
-// stallAfter is how long Kafka may acknowledge nothing before Notify is called, and the interval between further calls.
+// stallAfter is how long Kafka may acknowledge nothing before Notify is called, and the interval
+// between further calls.
 const stallAfter = time.Second
 
-// flushFor limits one Flush, which cannot be cancelled. So it is also how late Publish may notice that its context has
-// ended or that the window has room.
+// flushFor limits each Flush, which cannot be canceled. It is thus also how long Publish may take
+// to notice that its context has ended or that the window has room.
 const flushFor = 10 * time.Millisecond
 
-// Publish returns nil once all in-sync replicas have every message. When ctx
-// ends, it returns ctx's error within 10 ms; messages in flight may still arrive.
-// While Kafka is unreachable, it waits: see Options.Notify. It fails if a file that
-// the properties name, such as a certificate, has changed: the next sink reads it.
+// Publish returns nil once all in-sync replicas have every message. When ctx ends, it returns ctx's
+// error within 10 ms; messages in flight may still arrive. While Kafka is unreachable, it waits:
+// see Options.Notify. It fails while stalled if a file named in the properties, such as a
+// certificate, has changed, so that the next sink reads the new file.
 func (s *Sink) Publish(ctx context.Context, msgs []kafkasync.Message) error {
 	if s.broken != nil {
 		return fmt.Errorf("publishing after the Kafka producer has failed: %w", s.broken)
@@ -62,19 +63,19 @@ func (s *Sink) publish(ctx context.Context, msgs []kafkasync.Message) error {
 			return err
 		}
 	}
-	if err := s.handOver(ctx); err != nil {
+	if err := s.produceBatch(ctx); err != nil {
 		return err
 	}
 	return s.wait(ctx, 0)
 }
 
-// sendToAll sends m to every partition that the topic has now. It asks for the
-// partitions each time, because librdkafka may have placed earlier keyed records on a
-// new one, which the truncate must reach as well. librdkafka learns of new partitions
-// from the same answer, before it gets a record for them.
+// sendToAll sends m to every current partition of the topic. It refreshes the partition count each
+// time, because librdkafka may have put earlier keyed records on a new partition, which the
+// truncate must also reach. The same response tells librdkafka about new partitions before it gets
+// a record for them.
 func (s *Sink) sendToAll(ctx context.Context, topic *rdkafka.Topic, m *kafkasync.Message) error {
-	// librdkafka must choose the partitions of the earlier records before we ask, so that the answer contains all of them.
-	if err := s.handOver(ctx); err != nil {
+	// Let librdkafka partition the earlier records first, so that the refreshed count covers them.
+	if err := s.produceBatch(ctx); err != nil {
 		return err
 	}
 	partitions, err := s.partitions(ctx, topic)
@@ -93,24 +94,24 @@ func (s *Sink) sendToAll(ctx context.Context, topic *rdkafka.Topic, m *kafkasync
 func (s *Sink) send(ctx context.Context, topic *rdkafka.Topic, partition int32, m *kafkasync.Message) error {
 	charge := cost(m)
 	if held := s.window.held.Load() + s.batch.cost; held > 0 && held+charge > s.bound {
-		if err := s.handOver(ctx); err != nil {
+		if err := s.produceBatch(ctx); err != nil {
 			return err
 		}
-		// Wait until half the window is free, else we would wake at each report to send one record. A
-		// record that is larger than the bound waits for an empty window.
+		// Wait until half the window is free, to avoid waking at every report to send one record. A
+		// record larger than the bound waits for an empty window.
 		if err := s.wait(ctx, max(0, min(s.bound/2, s.bound-charge))); err != nil {
 			return err
 		}
 	}
 	s.batch.add(topic, partition, m, charge)
 	if s.batch.full() {
-		return s.handOver(ctx)
+		return s.produceBatch(ctx)
 	}
 	return nil
 }
 
-// handOver hands the batch to librdkafka and empties it.
-func (s *Sink) handOver(ctx context.Context) error {
+// produceBatch hands the batch to librdkafka and empties it.
+func (s *Sink) produceBatch(ctx context.Context) error {
 	b := &s.batch
 	defer b.reset()
 	for taken := 0; taken < b.records.Len(); {
@@ -118,7 +119,9 @@ func (s *Sink) handOver(ctx context.Context) error {
 			return fmt.Errorf("publishing: %w", context.Cause(ctx))
 		}
 		alone := s.window.held.Load() == 0
-		s.window.held.Add(b.cost) // before Produce, because the watcher may subtract a record's cost before Produce returns
+		// Add before Produce, because the watcher may subtract a record's cost before Produce
+		// returns.
+		s.window.held.Add(b.cost)
 		n, err := s.producer.Produce(&b.records, taken)
 		taken += n
 		b.cost = b.records.Cost(taken)
@@ -127,7 +130,7 @@ func (s *Sink) handOver(ctx context.Context) error {
 			return nil
 		}
 		if errors.Is(err, rdkafka.ErrAlone) {
-			if held == 0 { // then nothing comes that it could wait for
+			if held == 0 { // nothing is in flight that the record could wait for
 				s.producer.Drained()
 			}
 			if err := s.wait(ctx, max(0, held-1)); err != nil {
@@ -135,23 +138,26 @@ func (s *Sink) handOver(ctx context.Context) error {
 			}
 			continue
 		}
-		// The queue was empty and is full all the same: the record is larger than the queue.
+		// If the queue was empty and still reports full, the record is larger than the queue.
 		if !rdkafka.IsCode(err, ck.ErrQueueFull) || alone && n == 0 {
 			return s.produceFault(err, b.messages[taken])
 		}
-		if err := s.wait(ctx, held/2); err != nil { // librdkafka's queue has limits of its own, see Config.producer
+		// librdkafka's queue has its own limits: see Config.producer.
+		if err := s.wait(ctx, held/2); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// wait returns once at most low bytes are in flight, or on a failure. It flushes the records that librdkafka holds back
-// for linger.ms, because no more records follow until wait has returned.
+// wait returns once at most low bytes are in flight, or on a failure. It flushes the records that
+// librdkafka holds back for linger.ms, because no more records follow until wait has returned.
 func (s *Sink) wait(ctx context.Context, low int64) error {
 	w := s.window
 	for {
-		free := w.held.Load() <= low // before failure: an acknowledgement can be one, if the log was cut back
+		// Read this before the failure: after a log truncation, an acknowledgement is also a
+		// failure.
+		free := w.held.Load() <= low
 		if err := w.failure(); err != nil {
 			return err
 		}
@@ -162,7 +168,9 @@ func (s *Sink) wait(ctx context.Context, low int64) error {
 		if ctx.Err() != nil {
 			return fmt.Errorf("waiting for Kafka's acknowledgements: %w", context.Cause(ctx))
 		}
-		if s.producer.Flush(flushFor) { // true: the watcher has polled all reports, and signals wake when it has counted them
+		// If Flush returns true, the watcher has polled all reports, and signals wake once it has
+		// counted them.
+		if s.producer.Flush(flushFor) {
 			select {
 			case <-w.wake:
 			case <-ctx.Done():
@@ -174,8 +182,8 @@ func (s *Sink) wait(ctx context.Context, low int64) error {
 	}
 }
 
-// checkStall calls Notify with the reason if Kafka has acknowledged nothing for stallAfter. It returns the reason if the files of the client
-// have changed: then a new client may succeed.
+// checkStall calls Notify with the reason if Kafka has acknowledged nothing for stallAfter. It
+// returns an error instead if the client's files have changed, because a new client may succeed.
 func (s *Sink) checkStall(now time.Time) error {
 	if acked := s.window.acked.Load(); acked != s.stall.acked {
 		s.stall.acked, s.stall.since = acked, now

@@ -18,10 +18,11 @@ import (
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
-// Reach returns nil if every broker of the cluster accepts a new connection and answers before ctx ends. Publishing needs all of them,
-// because each may lead a partition. If none answers, Reach returns the Fault that Publish would give to Notify.
+// Reach returns nil if every broker in the cluster accepts a new connection and responds before ctx
+// ends. Publishing needs all of them, because any may lead a partition. If none responds, Reach
+// returns the Fault that Publish would pass to Notify.
 func Reach(ctx context.Context, cfg Config) error {
-	// The producer, whose errors the Fault explains, must connect at once and not when it first needs a broker.
+	// The Fault is built from the producer's errors, so the producer must connect eagerly.
 	properties := map[string]string{"enable.sparse.connections": "false"}
 	maps.Copy(properties, cfg.Properties)
 	cfg.Properties = properties
@@ -29,7 +30,7 @@ func Reach(ctx context.Context, cfg Config) error {
 	if err != nil {
 		return err
 	}
-	// Close may wait for a silent broker, so it runs in a goroutine of its own. It always returns nil.
+	// Close may block on a silent broker, so run it in the background. It always returns nil.
 	defer func() { go func() { _ = s.Close() }() }()
 	limit := metadataTry
 	if until, ok := ctx.Deadline(); ok {
@@ -39,14 +40,17 @@ func Reach(ctx context.Context, cfg Config) error {
 	return err
 }
 
-// reach asks all brokers, and returns how many there are: 0 if none has answered. The error is a Fault.
+// reach contacts all brokers and returns their number, or 0 if none responded. The error is a
+// Fault.
 func (s *Sink) reach(ctx context.Context, limit time.Duration) (brokers int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	var cluster *ck.Metadata
-	if err = s.answered(ctx, limit); err == nil { // first, because GetMetadata cannot be cancelled
+	// first, because GetMetadata cannot be cancelled.
+	if err = s.awaitBroker(ctx, limit); err == nil {
 		until, _ := ctx.Deadline()
-		// Any broker answers this; DescribeCluster would wait for a certain one. Without a topic, it would list all. It need not exist.
+		// Any broker answers a metadata request, whereas DescribeCluster waits for a particular
+		// one. Naming a topic, which need not exist, avoids listing all topics.
 		cluster, err = s.admin.GetMetadata(new("__consumer_offsets"), false, max(1, int(time.Until(until).Milliseconds())))
 	}
 	if err != nil || len(cluster.Brokers) == 0 {
@@ -59,15 +63,15 @@ func (s *Sink) reach(ctx context.Context, limit time.Duration) (brokers int, err
 		return 0, s.silenceFault(limit)
 	}
 	silent := make([]string, len(cluster.Brokers))
-	var asked sync.WaitGroup
+	var wg sync.WaitGroup
 	for i, n := range cluster.Brokers {
-		asked.Go(func() {
-			if !s.answers(ctx, int(n.ID)) {
+		wg.Go(func() {
+			if !s.responds(ctx, int(n.ID)) {
 				silent[i] = fmt.Sprintf("broker %d at %s", n.ID, net.JoinHostPort(n.Host, strconv.Itoa(n.Port)))
 			}
 		})
 	}
-	asked.Wait()
+	wg.Wait()
 	if silent = slices.DeleteFunc(silent, func(name string) bool { return name == "" }); len(silent) == 0 {
 		return len(cluster.Brokers), nil
 	}
@@ -79,17 +83,18 @@ func (s *Sink) reach(ctx context.Context, limit time.Duration) (brokers int, err
 	}
 }
 
-// answers reports whether a certain broker answers. It asks for one of its settings, because only that broker knows them. A refusal is an
-// answer too.
-func (s *Sink) answers(ctx context.Context, broker int) bool {
+// responds reports whether a particular broker responds. It requests one of the broker's settings,
+// which only that broker can answer. An error response counts too.
+func (s *Sink) responds(ctx context.Context, broker int) bool {
 	setting := ck.ConfigResource{Type: ck.ResourceBroker, Name: strconv.Itoa(broker), Config: []ck.ConfigEntry{{Name: "message.max.bytes"}}}
 	_, err := s.admin.DescribeConfigs(ctx, []ck.ConfigResource{setting}, requestTimeout(ctx))
 	return err == nil || ctx.Err() == nil && !isTransient(err)
 }
 
-// tryLogin finds out whether the admin client gets no answer because the password is not valid any more. Its requests only time out
-// then, and the producer reports nothing as long as it has its connections from before.
-func (s *Sink) tryLogin(ctx context.Context) {
+// probeCredentials checks whether the admin client times out because the credentials are no longer
+// valid. The admin client reports nothing but timeouts in that case, and the producer reports
+// nothing while its existing connections last.
+func (s *Sink) probeCredentials(ctx context.Context) {
 	lastError := s.window.getLastError()
 	unanswered := errors.Is(lastError, context.DeadlineExceeded) || rdkafka.IsCode(lastError, ck.ErrTimedOut)
 	if !unanswered || s.window.acked.Load() == 0 || s.cfg.Properties["sasl.username"] == "" && s.cfg.Token == nil {
@@ -103,16 +108,18 @@ func (s *Sink) tryLogin(ctx context.Context) {
 	}
 }
 
-// clusterIDTry is the timeout of one call in answered.
+// clusterIDTry is the timeout of each call in awaitBroker.
 const clusterIDTry = 500 * time.Millisecond
 
-// answered returns nil once a broker has answered the sink's admin client, now or earlier. The client asks each broker that it connects to
-// for the brokers, and for no topic: all topics of a large cluster would take too long.
-func (s *Sink) answered(ctx context.Context, limit time.Duration) error {
+// awaitBroker returns nil once any broker has responded to the admin client, now or earlier. On
+// connecting, the client requests the broker list without topics; listing all topics of a large
+// cluster would take too long.
+func (s *Sink) awaitBroker(ctx context.Context, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	// rd_kafka_clusterid looks for the id, drops its lock, and only then waits for new metadata. If the response arrives in between, the
-	// call sleeps for its whole timeout. So each call gets only a part of the time.
+	// rd_kafka_clusterid checks for the ID, releases its lock, and only then waits for new
+	// metadata. If the response arrives in between, the call sleeps for its whole timeout, so use
+	// several short calls.
 	for {
 		try, end := context.WithTimeout(ctx, clusterIDTry)
 		_, err := s.admin.ClusterID(try)

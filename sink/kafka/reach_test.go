@@ -35,7 +35,7 @@ func mute(t *testing.T) string {
 	return l.Addr().String()
 }
 
-func TestWhetherKafkaIsReached(t *testing.T) {
+func TestReach_ReportsConnectivity(t *testing.T) {
 	_, answers := fake(t)
 	_, refuses := fake(t, kfake.EnableSASL(), kfake.Superuser("PLAIN", "cdc", "another"))
 	silent := mute(t)
@@ -49,7 +49,7 @@ func TestWhetherKafkaIsReached(t *testing.T) {
 		{"a broker answers", answers, time.Minute, "", false},
 		{"nobody listens", kafka.Config{Brokers: []string{"127.0.0.1:1"}}, time.Second, "Kafka at 127.0.0.1:1 is unreachable", true},
 		{"a broker is silent", kafka.Config{Brokers: []string{silent}}, time.Second, "Kafka at " + silent + " is unreachable", true},
-		{"a broker rejects the credentials", login(refuses), 2 * time.Second, "rejects the credentials", false},
+		{"a broker rejects the credentials", withCredentials(refuses), 2 * time.Second, "rejects the credentials", false},
 		{"there are no brokers", kafka.Config{}, time.Second, "correct the settings under kafka in the config file", false},
 	}
 	for _, tt := range tests {
@@ -75,7 +75,7 @@ func TestWhetherKafkaIsReached(t *testing.T) {
 }
 
 // A large cluster has very many topics, and takes longer to list them than an answer may take.
-func TestWhetherKafkaAnswersIsAskedWithoutItsTopics(t *testing.T) {
+func TestReach_DoesNotListTopics(t *testing.T) {
 	cluster, cfg := fake(t, kfake.SeedTopics(1, "of-others"))
 	var asked, all atomic.Int32
 	cluster.ControlKey(int16(kmsg.Metadata), func(r kmsg.Request) (kmsg.Response, error, bool) {

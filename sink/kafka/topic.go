@@ -13,13 +13,13 @@ import (
 )
 
 const (
-	// adminTry limits the first request, so that an unreachable broker is reported
-	// soon; each further request may take twice as long, up to adminTryMax.
+	// adminTry limits the first request, so that an unreachable broker is reported quickly. The
+	// timeout doubles with each retry, up to adminTryMax.
 	adminTry    = time.Second
 	adminTryMax = 16 * time.Second
 	// metadataTry is short because librdkafka's calls cannot be cancelled.
 	metadataTry = 2 * time.Second
-	// propagationTime is how long a topic that exists may be unknown to some broker.
+	// propagationTime is how long a new topic may remain unknown to some brokers.
 	propagationTime = 30 * time.Second
 )
 
@@ -29,7 +29,7 @@ func (s *Sink) Prepare(ctx context.Context, topics []string) error {
 		return fmt.Errorf("preparing topics after the Kafka producer has failed: %w", s.broken)
 	}
 	s.stall = stall{acked: s.window.acked.Load(), since: time.Now()}
-	err := s.retry(ctx, func(ctx context.Context) error { return s.answered(ctx, metadataTry) })
+	err := s.retry(ctx, func(ctx context.Context) error { return s.awaitBroker(ctx, metadataTry) })
 	for _, name := range topics {
 		if err != nil {
 			break
@@ -42,8 +42,7 @@ func (s *Sink) Prepare(ctx context.Context, topics []string) error {
 	return err
 }
 
-// topic returns librdkafka's handle of a topic. When a topic is used for the first
-// time, it makes sure that the topic exists.
+// topic returns librdkafka's handle for a topic. On first use it ensures that the topic exists.
 func (s *Sink) topic(ctx context.Context, name string) (*rdkafka.Topic, error) {
 	if s.last != nil && s.last.Name() == name {
 		return s.last, nil
@@ -54,18 +53,17 @@ func (s *Sink) topic(ctx context.Context, name string) (*rdkafka.Topic, error) {
 		if known, err = s.ensure(ctx, name); err != nil {
 			return nil, err
 		}
-		s.inUse.Lock()
+		s.topicsMu.Lock()
 		s.topics[name] = known
-		s.inUse.Unlock()
+		s.topicsMu.Unlock()
 	}
 	s.last = known
 	return known, nil
 }
 
-// ensure returns once the topic exists and librdkafka knows its partitions.
-// From then on librdkafka chooses a record's partition during the call that
-// produces it, so records with a given partition and records with a key keep their
-// order.
+// ensure returns once the topic exists and librdkafka knows its partitions. From then on,
+// librdkafka partitions each record during the produce call, which keeps keyed records and
+// explicitly partitioned records in order.
 func (s *Sink) ensure(ctx context.Context, name string) (*rdkafka.Topic, error) {
 	err := s.retry(ctx, func(ctx context.Context) error {
 		_, err := s.describe(ctx, name)
@@ -80,7 +78,7 @@ func (s *Sink) ensure(ctx context.Context, name string) (*rdkafka.Topic, error) 
 	if err != nil {
 		return nil, s.topicFault(name, err)
 	}
-	// Not earlier: librdkafka would begin to ask for a topic that does not exist yet.
+	// Create the handle only now, or librdkafka would request metadata for a missing topic.
 	topic, err := s.producer.Topic(name)
 	if err != nil {
 		return nil, s.topicFault(name, err)
@@ -89,7 +87,7 @@ func (s *Sink) ensure(ctx context.Context, name string) (*rdkafka.Topic, error) 
 	return topic, err
 }
 
-// describe asks for the topic in a way that does not make a broker create it.
+// describe describes the topic without triggering automatic topic creation.
 func (s *Sink) describe(ctx context.Context, name string) (ck.TopicDescription, error) {
 	result, err := s.admin.DescribeTopics(ctx, ck.NewTopicCollectionOfTopicNames([]string{name}),
 		ck.SetAdminOptionIncludeAuthorizedOperations(true), requestTimeout(ctx))
@@ -106,7 +104,8 @@ func (s *Sink) describe(ctx context.Context, name string) (ck.TopicDescription, 
 	return topic, nil
 }
 
-// requestTimeout makes librdkafka end a request with ctx too. Otherwise the request would go on for a minute, beside those that follow.
+// requestTimeout applies ctx's deadline to a librdkafka request. Otherwise the request would run
+// for a minute, overlapping its retries.
 func requestTimeout(ctx context.Context) ck.AdminOptionRequestTimeout {
 	limit := adminTryMax
 	if until, ok := ctx.Deadline(); ok {
@@ -115,8 +114,9 @@ func requestTimeout(ctx context.Context) ck.AdminOptionRequestTimeout {
 	return ck.SetAdminRequestTimeout(limit)
 }
 
-// partitions returns how many partitions the topic has, once librdkafka knows them. Some may have no leader: librdkafka
-// holds the records for these until they have one, in order, and all others go on.
+// partitions returns the topic's partition count, once librdkafka knows it. Some partitions may be
+// leaderless; librdkafka queues their records in order until a leader is elected, and the other
+// partitions continue.
 func (s *Sink) partitions(ctx context.Context, topic *rdkafka.Topic) (int32, error) {
 	var count int32
 	started := time.Now()
@@ -124,7 +124,7 @@ func (s *Sink) partitions(ctx context.Context, topic *rdkafka.Topic) (int32, err
 		found, err := s.producer.Partitions(topic, metadataTry)
 		switch {
 		case isUnknownTopic(err) && time.Since(started) < propagationTime:
-			return transientError{err} // not every broker knows a new topic at once
+			return transientError{err} // a new topic takes time to reach every broker
 		case err != nil:
 			return err
 		case found == 0:
@@ -139,7 +139,7 @@ func (s *Sink) partitions(ctx context.Context, topic *rdkafka.Topic) (int32, err
 	return count, nil
 }
 
-// transientError wraps an error that passes without our doing.
+// transientError wraps an error that goes away by itself.
 type transientError struct{ err error }
 
 func (e transientError) Error() string { return e.err.Error() }
@@ -174,7 +174,7 @@ func (s *Sink) retry(ctx context.Context, try func(context.Context) error) error
 		if err := s.checkStall(time.Now()); err != nil {
 			return err
 		}
-		s.tryLogin(ctx)
+		s.probeCredentials(ctx)
 		wait.For(ctx, pause)
 		pause = min(2*pause, stallAfter)
 	}
@@ -192,10 +192,11 @@ func isTransient(err error) bool {
 	}
 	switch e.Code() {
 	case ck.ErrTransport, ck.ErrResolve, ck.ErrAllBrokersDown, ck.ErrTimedOut, ck.ErrTimedOutQueue,
-		ck.ErrAuthentication, ck.ErrSsl, // librdkafka goes on trying: a broker's settings may just be changing
+		ck.ErrAuthentication, ck.ErrSsl, // retriable: a broker's settings may be changing
 		ck.ErrRequestTimedOut, ck.ErrLeaderNotAvailable, ck.ErrNotController, ck.ErrNetworkException,
 		ck.ErrBrokerNotAvailable, ck.ErrCoordinatorNotAvailable, ck.ErrThrottlingQuotaExceeded,
-		ck.ErrNotLeaderForPartition, ck.ErrUnknownLeaderEpoch, ck.ErrFencedLeaderEpoch, ck.ErrOffsetNotAvailable: // a partition gets a new leader
+		// The errors of a leader change.
+		ck.ErrNotLeaderForPartition, ck.ErrUnknownLeaderEpoch, ck.ErrFencedLeaderEpoch, ck.ErrOffsetNotAvailable:
 		return true
 	default:
 		return false

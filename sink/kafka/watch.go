@@ -11,13 +11,15 @@ import (
 
 // watch polls librdkafka for delivery reports, errors and log lines until the window is closed.
 func watch(p *rdkafka.Producer, w *window, log *slog.Logger, appended func(time.Time)) {
-	journal := journal{log: log}
+	forwarder := logForwarder{log: log}
 	for !w.closed.Load() {
 		report := p.Poll()
 		if !report.Appended.IsZero() {
-			appended(report.Appended) // before the window wakes Publish, so that it is called before Publish returns
+			appended(report.Appended) // before the window wakes Publish, which may then return
 		}
-		if report.Refused != nil { // before the window wakes Publish: the records may have been acknowledged, too
+		// Record the failure before waking Publish, because the records may also count as
+		// acknowledged.
+		if report.Refused != nil {
 			w.fail(&deliveryError{topic: report.Topic, err: report.Refused})
 		}
 		if report.Records > 0 {
@@ -26,25 +28,26 @@ func watch(p *rdkafka.Producer, w *window, log *slog.Logger, appended func(time.
 		}
 		switch e := report.Event.(type) {
 		case ck.Error:
-			takeError(w, e)
+			handleError(w, e)
 		case ck.LogEvent:
-			journal.add(e)
+			forwarder.add(e)
 		}
 	}
 }
 
-func takeError(w *window, err ck.Error) {
+func handleError(w *window, err ck.Error) {
 	switch {
 	case err.IsFatal():
 		w.fail(err)
 	case err.Code() == ck.ErrAllBrokersDown && w.getLastError() != nil:
-		// This error follows those of the single brokers, which hold the cause.
+		// Keep the preceding per-broker error, which has the cause.
 	default:
 		w.setLastError(err)
 	}
 }
 
-// deliveryError says that Kafka refused a record. Publish, which has the messages, makes a Fault of it.
+// deliveryError means that Kafka rejected a record. Publish, which has the messages, turns it into
+// a Fault.
 type deliveryError struct {
 	topic string
 	err   error
@@ -54,25 +57,26 @@ func (e *deliveryError) Error() string { return "publishing to " + e.topic + ": 
 func (e *deliveryError) Unwrap() error { return e.err }
 
 const (
-	// cacheTag is the facility of the lines about metadata that librdkafka cannot use yet, such as that of partitions without
-	// a leader. There are several a second then, and checkStall already reports the partitions without a leader.
+	// cacheTag is the log facility for metadata that librdkafka cannot use yet, such as that of
+	// leaderless partitions. It logs several lines a second then, and checkStall already reports
+	// leaderless partitions.
 	cacheTag = "METADATAUPDATE"
-	// pidTag is the facility of the lines about the id of an idempotent producer.
+	// pidTag is the log facility for acquiring the idempotent producer's ID.
 	pidTag = "GETPID"
-	// pidPatience is how long these lines may go on before they are logged as
-	// warnings, and how long they must have stopped for this time to begin again.
-	pidPatience = 10 * time.Second
+	// pidGrace is how long pidTag lines may continue before they are logged as warnings. It is also
+	// the silence after which that period restarts.
+	pidGrace = 10 * time.Second
 )
 
-// journal writes librdkafka's log lines to our log. The watcher owns it.
-type journal struct {
+// logForwarder writes librdkafka's log lines to the logger. The watcher owns it.
+type logForwarder struct {
 	log                 *slog.Logger
 	pidFirst, pidLatest time.Time
 }
 
-// add logs one line. It logs librdkafka's errors as warnings: Publish returns, or
-// gives to Notify, those that need an operator.
-func (j *journal) add(line ck.LogEvent) {
+// add logs one line. librdkafka's errors become warnings, because those that need an operator are
+// returned by Publish or passed to Notify.
+func (j *logForwarder) add(line ck.LogEvent) {
 	const message = "librdkafka"
 	args := []any{"tag", line.Tag, "text", line.Message}
 	switch {
@@ -87,16 +91,15 @@ func (j *journal) add(line ck.LogEvent) {
 	}
 }
 
-// maybeHarmless reports whether a line about the producer's id may still belong to
-// a healthy start. Then librdkafka asks for the id over the connection to a bootstrap
-// address, drops that connection once it knows the broker by its number, and warns
-// "Broker handle destroyed without termination: retrying"; or the broker has just
-// started as well, and librdkafka warns "Coordinator load in progress". It tries twice
-// a second, so a real problem keeps on producing warnings.
-func (j *journal) maybeHarmless(at time.Time) bool {
-	if at.Sub(j.pidLatest) > pidPatience {
+// maybeHarmless reports whether a producer ID line may still be part of a healthy start. librdkafka
+// requests the ID over a bootstrap connection, drops that connection once it knows the broker by
+// ID, and warns "Broker handle destroyed without termination: retrying". If the broker has just
+// started too, it warns "Coordinator load in progress". It retries twice a second, so a real
+// problem keeps producing warnings.
+func (j *logForwarder) maybeHarmless(at time.Time) bool {
+	if at.Sub(j.pidLatest) > pidGrace {
 		j.pidFirst = at
 	}
 	j.pidLatest = at
-	return at.Sub(j.pidFirst) < pidPatience
+	return at.Sub(j.pidFirst) < pidGrace
 }

@@ -14,13 +14,13 @@ import (
 	"github.com/kafkasync/kafkasync/sink/sinktest"
 )
 
-func TestTheBrokersClockIsHeardOfWhereItIsInTheRecords(t *testing.T) {
+func TestAppended_ReportsOnlyLogAppendTime(t *testing.T) {
 	for _, kind := range []string{"LogAppendTime", "CreateTime"} {
 		t.Run(kind, func(t *testing.T) {
 			topic := devtest.Topic(t)
 			createTopic(t, topic, 3, map[string]string{"message.timestamp.type": kind})
-			heard := make(chan time.Time, 1000)
-			s := open(t, settings(t), kafka.Options{Appended: func(at time.Time) { heard <- at }})
+			notified := make(chan time.Time, 1000)
+			s := open(t, settings(t), kafka.Options{Appended: func(at time.Time) { notified <- at }})
 			before := time.Now().Truncate(time.Millisecond) // the test's brokers run on this machine, so they have our clock
 			for i := range 10 {
 				if err := s.Publish(t.Context(), sinktest.Messages(topic, int64(1+100*i), 100)); err != nil {
@@ -31,11 +31,11 @@ func TestTheBrokersClockIsHeardOfWhereItIsInTheRecords(t *testing.T) {
 			if err := s.Close(); err != nil { // ends the watcher, which calls Appended
 				t.Fatal(err)
 			}
-			close(heard)
-			if got := len(heard); (got > 0) != (kind == "LogAppendTime") {
+			close(notified)
+			if got := len(notified); (got > 0) != (kind == "LogAppendTime") {
 				t.Errorf("got told %d times, want it only of LogAppendTime", got)
 			}
-			for at := range heard {
+			for at := range notified {
 				if at.Before(before) || at.After(after) {
 					t.Errorf("got %s, want a time from %s to %s", at, before, after)
 				}
@@ -44,7 +44,7 @@ func TestTheBrokersClockIsHeardOfWhereItIsInTheRecords(t *testing.T) {
 	}
 }
 
-func TestWhatLibrdkafkaSaysIsLoggedByHowMuchItMatters(t *testing.T) {
+func TestLogForwarder_MapsLevels(t *testing.T) {
 	const retrying = "Failed to acquire idempotence PID from broker 127.0.0.1:9092/bootstrap: Broker handle destroyed without termination: retrying"
 	pid := func(after time.Duration) ck.LogEvent {
 		return ck.LogEvent{Tag: "GETPID", Level: 4, Message: retrying, Timestamp: time.Unix(1000, 0).Add(after)}
@@ -88,7 +88,7 @@ func TestWhatLibrdkafkaSaysIsLoggedByHowMuchItMatters(t *testing.T) {
 	}
 }
 
-func TestAHealthyStartIsQuiet(t *testing.T) {
+func TestOpen_HealthyStartLogsNothing(t *testing.T) {
 	var out bytes.Buffer
 	s, err := kafka.Open(t.Context(), settings(t), kafka.Options{Logger: slog.New(slog.NewTextHandler(&out, nil))})
 	if err != nil {

@@ -9,17 +9,16 @@ import (
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
-// recordOverhead is the memory that one record takes besides its own bytes:
-// librdkafka's message and headers, its share of a request, and the allocator's
-// losses. Measured by BenchmarkRecordOverhead.
+// recordOverhead is a record's memory use beyond its own bytes: librdkafka's message and headers,
+// its share of a request, and allocator overhead. BenchmarkRecordOverhead measures it.
 const recordOverhead = 1100
 
 // window counts the bytes in flight to Kafka: Publish adds to them, the watcher subtracts.
 type window struct {
 	held  atomic.Int64 // bytes in flight
 	acked atomic.Int64 // records acknowledged so far
-	// wake has a capacity of 1 and is signalled after each change. So a goroutine that receives from it and only then
-	// reads the fields misses no change.
+	// wake has capacity 1 and is signaled after each change, so a goroutine that receives from it
+	// before reading the fields misses no change.
 	wake chan struct{}
 
 	closed atomic.Bool // tells the watcher to end
@@ -75,8 +74,8 @@ func (w *window) signal() {
 }
 
 const (
-	// batchRecords is how many records go to librdkafka in one call: enough to make
-	// the call cheap, few enough to check the context often.
+	// batchRecords is the number of records per librdkafka call: enough to amortize the call, and
+	// few enough to check the context often.
 	batchRecords = 512
 	batchBytes   = 256 << 10
 )
@@ -103,7 +102,8 @@ func (b *batch) add(topic *rdkafka.Topic, partition int32, m *kafkasync.Message,
 	b.cost += cost
 }
 
-// alike reports whether the headers of two messages differ only in the last one, Seq, as those of a transaction's rows do.
+// alike reports whether two messages' headers differ only in the last one, Seq, as is typical
+// within a transaction.
 func alike(m, before *kafkasync.Message) bool {
 	return m.Op == before.Op && m.Table == before.Table && m.Pos == before.Pos && m.Committed.Equal(before.Committed) &&
 		m.Delay == before.Delay && m.Delayed == before.Delayed && m.Sweep == before.Sweep && m.For == before.For &&

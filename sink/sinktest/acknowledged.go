@@ -11,14 +11,14 @@ import (
 	"github.com/kafkasync/kafkasync/sink"
 )
 
-// ErrCutBack is the error of a Publish whose messages got lower offsets than earlier ones.
+// ErrCutBack reports a log truncation: Publish got lower offsets than earlier messages had.
 var ErrCutBack = errors.New("the log was cut back")
 
-func cutBack(t *testing.T, h Harness) {
+func logTruncated(t *testing.T, h Harness) {
 	topic, partitions := h.Topic(t)
 	s := h.Open(t)
 	publish(t, s, Messages(topic, 1, 100))
-	acknowledged, polled := s.Acknowledged(), describes(t, s, topic)
+	acknowledged, polled := s.Acknowledged(), surveyTopic(t, s, topic)
 	closeSink(t, s)
 	if len(acknowledged) != 1 || acknowledged[0].Name != topic || len(polled.Ends) != int(partitions) || !reflect.DeepEqual(acknowledged[0].Ends, polled.Ends) {
 		t.Fatalf("got %+v acknowledged, want one topic that ends as in %+v", acknowledged, polled)
@@ -29,10 +29,10 @@ func cutBack(t *testing.T, h Harness) {
 	prepare(t, s, topic)
 	s.Recall([]sink.Topic{polled, {Name: "unused", Ends: []int64{1}}})
 	publish(t, s, Messages(topic, 101, 100))
-	polled = describes(t, s, topic)
+	polled = surveyTopic(t, s, topic)
 	closeSink(t, s)
 
-	// One that expects more than there is has found a log that was cut back.
+	// A sink that expects a higher end offset detects a log truncation.
 	s = h.Open(t)
 	prepare(t, s, topic)
 	expected := sink.Topic{Name: topic, Ends: slices.Clone(polled.Ends)}
@@ -55,7 +55,7 @@ func cutBack(t *testing.T, h Harness) {
 	closeSink(t, s)
 }
 
-func describes(t *testing.T, s sink.Sink, topic string) sink.Topic {
+func surveyTopic(t *testing.T, s sink.Sink, topic string) sink.Topic {
 	t.Helper()
 	found, err := s.Survey(t.Context(), []string{topic, topic + "-that-is-not-there"})
 	if err != nil || len(found) == 0 || found[0].Name != topic {
@@ -74,16 +74,16 @@ func prepare(t *testing.T, s sink.Sink, topic string) {
 func (m *Memory) exists(topic string) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.made[topic]
+	return m.created[topic]
 }
 
-// Cut deletes the records of a topic from an offset on, in each partition.
+// Cut truncates each partition of a topic at an offset.
 func (m *Memory) Cut(topic string, end int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.records = slices.DeleteFunc(m.records, func(r Record) bool { return r.Topic == topic && r.Offset >= end })
 	for p := range m.partitions() {
-		at := place{topic, p}
+		at := partitionKey{topic, p}
 		m.next[at] = min(m.next[at], end)
 	}
 }
@@ -97,7 +97,7 @@ func (s *MemorySink) Prepare(ctx context.Context, topics []string) error {
 	return err
 }
 
-// use makes a topic exist, and returns where its partitions end.
+// use creates a topic if necessary, and returns its end offsets.
 func (s *MemorySink) use(topic string) []int64 {
 	_, ends := s.store.locate(topic)
 	s.mu.Lock()
@@ -108,8 +108,8 @@ func (s *MemorySink) use(topic string) []int64 {
 	return ends
 }
 
-// begin notes where the topics of messages end before these are stored. grown must be called afterwards. It returns ErrCutBack if they got
-// lower offsets than earlier ones.
+// begin records the end offsets of the messages' topics before the messages are stored. Call grown
+// afterwards; it returns ErrCutBack if the messages got lower offsets than earlier ones.
 func (s *MemorySink) begin(msgs []kafkasync.Message) (grown func() error) {
 	before := map[string][]int64{}
 	for i := range msgs {
@@ -157,7 +157,7 @@ func (s *MemorySink) Acknowledged() (topics []sink.Topic) {
 	return topics
 }
 
-// Survey implements sink.Sink. Every topic exists that was used since it was dropped.
+// Survey implements sink.Sink. A topic exists if it has been used since it was last dropped.
 func (s *MemorySink) Survey(ctx context.Context, names []string) (topics []sink.Topic, err error) {
 	for _, name := range names {
 		if s.store.exists(name) {

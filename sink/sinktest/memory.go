@@ -38,12 +38,12 @@ type Memory struct {
 	mu      sync.Mutex
 	calls   int
 	records []Record
-	next    map[place]int64
+	next    map[partitionKey]int64
 	dropped map[string]int // how often each topic was dropped
-	made    map[string]bool
+	created map[string]bool
 }
 
-type place struct {
+type partitionKey struct {
 	topic     string
 	partition int32
 }
@@ -64,26 +64,26 @@ func (m *Memory) Open(context.Context) (*MemorySink, error) {
 	return &MemorySink{store: m, seen: map[string][]int64{}}, nil
 }
 
-// Records returns a copy of all durable records in the order of their writing.
+// Records returns a copy of all durable records, in write order.
 func (m *Memory) Records() []Record {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return slices.Clone(m.records)
 }
 
-// Drop deletes a topic with all its records. The next use creates another one of that name.
+// Drop deletes a topic and its records. The next use recreates it.
 func (m *Memory) Drop(topic string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.records = slices.DeleteFunc(m.records, func(r Record) bool { return r.Topic == topic })
 	for p := range m.partitions() {
-		delete(m.next, place{topic, p})
+		delete(m.next, partitionKey{topic, p})
 	}
 	if m.dropped == nil {
 		m.dropped = make(map[string]int)
 	}
 	m.dropped[topic]++
-	delete(m.made, topic)
+	delete(m.created, topic)
 }
 
 // Calls returns how many times Publish has been called, over all sinks.
@@ -120,9 +120,9 @@ func (m *Memory) store(msgs []kafkasync.Message) {
 
 func (m *Memory) append(msg *kafkasync.Message, partition int32) {
 	if m.next == nil {
-		m.next = make(map[place]int64)
+		m.next = make(map[partitionKey]int64)
 	}
-	at := place{msg.Topic, partition}
+	at := partitionKey{msg.Topic, partition}
 	r := *msg
 	// The caller may reuse the message's memory after Publish. Clone keeps nil as nil.
 	r.Key, r.Value = slices.Clone(msg.Key), slices.Clone(msg.Value)
@@ -131,16 +131,16 @@ func (m *Memory) append(msg *kafkasync.Message, partition int32) {
 	m.records = append(m.records, r)
 }
 
-// locate makes the topic if it is not there.
+// locate returns a topic's ID and end offsets, creating the topic if necessary.
 func (m *Memory) locate(topic string) (id string, ends []int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.made == nil {
-		m.made = make(map[string]bool)
+	if m.created == nil {
+		m.created = make(map[string]bool)
 	}
-	m.made[topic] = true
+	m.created[topic] = true
 	for p := range m.partitions() {
-		ends = append(ends, m.next[place{topic, p}])
+		ends = append(ends, m.next[partitionKey{topic, p}])
 	}
 	if m.Anonymous {
 		return "", ends
@@ -152,7 +152,7 @@ func (m *Memory) locate(topic string) (id string, ends []int64) {
 type MemorySink struct {
 	store  *Memory
 	mu     sync.Mutex
-	seen   map[string][]int64 // by topic, the ends of its partitions as in sink.Topic
+	seen   map[string][]int64 // end offsets by topic, as in sink.Topic
 	broken error
 }
 
@@ -178,7 +178,7 @@ func (s *MemorySink) Publish(ctx context.Context, msgs []kafkasync.Message) erro
 	return err
 }
 
-// Partition knows none before a message is published.
+// Partition always returns -1, for unknown.
 func (s *MemorySink) Partition(*kafkasync.Message) int32 { return -1 }
 
 // Locate returns the topic's id and ends in the store; it never waits.

@@ -1,8 +1,8 @@
-// Package sinktest defines what a Sink must do, as a suite that every Sink
-// passes, and holds an in-memory Sink with scripted failures.
+// Package sinktest provides the conformance suite that every Sink must pass, and an in-memory Sink
+// with scripted failures.
 //
-// A Sink that passes Run is fit for a pipeline. Run uses only the Sink's methods
-// and the reader of the Harness.
+// A Sink that passes Run is fit for a pipeline. Run uses only the Sink's methods and the Harness's
+// reader.
 package sinktest
 
 import (
@@ -18,8 +18,8 @@ import (
 	"github.com/kafkasync/kafkasync/sink"
 )
 
-// promptly limits the time in which Publish must return once its context has ended.
-const promptly = 5 * time.Second
+// cancelTimeout is how long Publish may take to return after its context has ended.
+const cancelTimeout = 5 * time.Second
 
 // Harness gives the suite access to one kind of sink.
 type Harness struct {
@@ -36,7 +36,7 @@ type Harness struct {
 	Break func(t *testing.T, s sink.Sink)
 	// Stuck opens a sink whose Publish waits until its context ends.
 	Stuck func(t *testing.T) sink.Sink
-	// Large is a number of bytes above the sink's limit in flight.
+	// Large is a byte count above the sink's in-flight limit.
 	Large int
 }
 
@@ -59,7 +59,7 @@ func Run(t *testing.T, h Harness) {
 		{"a closed sink refuses, and closes twice", closed},
 		{"what is published lies behind where the topic was located", located},
 		{"a topic that was created again is another", recreated},
-		{"a log that was cut back is noticed", cutBack},
+		{"a log that was cut back is noticed", logTruncated},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) { test.run(t, h) })
@@ -228,12 +228,12 @@ func cancelled(t *testing.T, h Harness) {
 		if !errors.Is(err, context.Canceled) {
 			t.Errorf("got %v, want the context's error", err)
 		}
-	case <-time.After(promptly):
-		t.Fatalf("got no return %s after the context ended", promptly)
+	case <-time.After(cancelTimeout):
+		t.Fatalf("got no return %s after the context ended", cancelTimeout)
 	}
 	closeSink(t, s)
-	if took := time.Since(ended); took > promptly {
-		t.Errorf("got %s for return and close, want less than %s", took, promptly)
+	if took := time.Since(ended); took > cancelTimeout {
+		t.Errorf("got %s for return and close, want less than %s", took, cancelTimeout)
 	}
 }
 

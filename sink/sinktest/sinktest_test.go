@@ -11,7 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/sink/sinktest"
 )
 
-func TestMemoryIsASink(t *testing.T) {
+func TestSinkConformance_Memory(t *testing.T) {
 	store := &sinktest.Memory{Partitions: 4}
 	open := func(t *testing.T) sink.Sink {
 		s, err := store.Open(t.Context())
@@ -42,7 +42,7 @@ func TestMemoryIsASink(t *testing.T) {
 	})
 }
 
-func TestFailAtAcceptsAPrefixAndThenFails(t *testing.T) {
+func TestFailAt_AcceptsPrefixThenFails(t *testing.T) {
 	store := &sinktest.Memory{Before: sinktest.FailAt(2, 3)}
 	s, err := store.Open(t.Context())
 	if err != nil {
