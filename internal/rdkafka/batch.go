@@ -15,12 +15,12 @@ import (
 // maxReused is the largest buffer that Reset keeps for reuse, in bytes.
 const maxReused = 1 << 20
 
-// PartitionByKey lets the key choose the partition, as in every Kafka client: see partition_by_key in topic.c. A record
-// without a key goes to any partition.
+// PartitionByKey lets the key choose the partition, as in every Kafka client: see partition_by_key
+// in topic.c. A record without a key goes to any partition.
 const PartitionByKey int32 = -1
 
-// ErrAlone is the error of Produce when a record has to wait, because the first record of its partition is not
-// acknowledged yet (topic.h says why). The caller tries again after the next Report.
+// ErrAlone is the error of Produce when a record must wait because its partition's first record is
+// not acknowledged yet (topic.h explains why). The caller retries after the next Report.
 var ErrAlone = errors.New("waiting for Kafka to acknowledge the producer's first record for this partition")
 
 // Batch holds records for Produce, in the layout that bulk.h describes. The zero
@@ -28,14 +28,15 @@ var ErrAlone = errors.New("waiting for Kafka to acknowledge the producer's first
 type Batch struct {
 	records []C.ks_record
 	bytes   []byte
-	// Of the last record, for AddAlike:
-	headers int // where its headers begin
-	size    int // where the length of the last header's value stands
-	last    int // where that value begins
+	// Byte positions within the last record, for AddAlike:
+	headers int // start of its headers
+	size    int // the length field of its last header's value
+	last    int // start of that value
 }
 
-// Add appends a record. A nil key or value means that the record has none; cost, below 2^32, comes back in the Report. The header whose
-// value differs from record to record should be the last one: the others can then be reused from an acknowledged record.
+// Add appends a record. A nil key or value means that the record has none. cost must be below 2^32,
+// and is returned in the Report. Put the header whose value varies between records last, so that
+// the others can be reused from an acknowledged record.
 func (b *Batch) Add(t *Topic, partition int32, cost int64, key, value []byte, headers []kafkasync.Header) {
 	b.add(t, partition, cost, key, value, len(headers))
 	b.headers = len(b.bytes)
@@ -50,13 +51,13 @@ func (b *Batch) Add(t *Topic, partition int32, cost int64, key, value []byte, he
 	}
 }
 
-// AddAlike appends a record with the headers of the one before it, but with another value of the last header. There must be one with
-// headers. That takes less time than Add with the same headers.
+// AddAlike appends a record with the previous record's headers, except for the value of the last
+// header. The previous record must have headers. AddAlike is faster than Add.
 func (b *Batch) AddAlike(t *Topic, partition int32, cost int64, key, value, last []byte) {
 	b.add(t, partition, cost, key, value, int(b.records[len(b.records)-1].headers))
-	further := len(b.bytes) - b.headers
+	shift := len(b.bytes) - b.headers
 	b.bytes = append(b.bytes, b.bytes[b.headers:b.last]...)
-	b.headers, b.size, b.last = b.headers+further, b.size+further, b.last+further
+	b.headers, b.size, b.last = b.headers+shift, b.size+shift, b.last+shift
 	binary.NativeEndian.PutUint32(b.bytes[b.size:], uint32(len(last)))
 	b.bytes = append(b.bytes, last...)
 }
@@ -83,7 +84,7 @@ func (b *Batch) Len() int { return len(b.records) }
 // Size is how many bytes the records take in the batch.
 func (b *Batch) Size() int { return len(b.bytes) }
 
-// Cost is the sum of the costs from record n on.
+// Cost returns the total cost of the records from index n onward.
 func (b *Batch) Cost(n int) int64 {
 	var sum int64
 	for i := range b.records[n:] {
@@ -100,10 +101,9 @@ func (b *Batch) Reset() {
 	}
 }
 
-// Produce hands the records to librdkafka, in order, beginning with index from, until
-// librdkafka refuses one or one has to wait (ErrAlone). It returns how many records
-// librdkafka took, and the error of the next one. It never waits: librdkafka sends the
-// records in the background, after linger.ms or a Flush.
+// Produce hands records to librdkafka in order, starting at index from, until one is rejected or
+// must wait (ErrAlone). It returns how many records librdkafka took, and the next record's error.
+// It never blocks: librdkafka sends the records in the background, after linger.ms or a Flush.
 func (p *Producer) Produce(b *Batch, from int) (int, error) {
 	if from == len(b.records) {
 		return 0, nil
@@ -115,17 +115,19 @@ func (p *Producer) Produce(b *Batch, from int) (int, error) {
 	return int(done.taken), failure(done.err)
 }
 
-// Drained tells the producer that the reports of all records have been polled, so that none has to wait for another one. Without that, a
-// record could wait for ever (ErrAlone). After an outage of more than metadata.max.age.ms, librdkafka does not know a topic's partitions. If
-// the topic has grown meanwhile, a first record goes to another partition than expected, and its acknowledgement frees only that one.
+// Drained tells the producer that all delivery reports have been polled, so that no record needs to
+// wait for another. Without it, Produce could return ErrAlone forever: after an outage longer than
+// metadata.max.age.ms, librdkafka forgets a topic's partitions. If the topic has grown meanwhile, a
+// first record goes to an unexpected partition, and its acknowledgement unblocks only that
+// partition.
 func (p *Producer) Drained() {
 	for _, t := range p.topics {
 		C.ks_drained(t.handle)
 	}
 }
 
-// Flush makes librdkafka send the records that it holds back for linger.ms. It returns true once Poll has taken the
-// reports of all records, and false after the limit. It cannot be cancelled.
+// Flush makes librdkafka send the records that it holds back for linger.ms. It returns true once
+// Poll has taken the reports of all records, and false after the limit. It cannot be cancelled.
 func (p *Producer) Flush(limit time.Duration) bool {
 	return C.rd_kafka_flush(p.handle, C.int(limit.Milliseconds())) == 0
 }

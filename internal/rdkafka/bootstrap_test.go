@@ -13,9 +13,10 @@ import (
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
-// emptied lets a cluster answer one question for metadata as a broker does that has just started: there are no brokers. The answer
-// has thousands of topics, so that librdkafka is busy with it while it drops its last broker.
-func emptied(cluster *kfake.Cluster) (once func()) {
+// emptyMetadata makes a cluster answer one metadata request like a broker that has just started,
+// with no brokers. The response has thousands of topics, to keep librdkafka busy while it drops its
+// last broker.
+func emptyMetadata(cluster *kfake.Cluster) (once func()) {
 	var armed atomic.Bool
 	cluster.ControlKey(int16(kmsg.Metadata), func(r kmsg.Request) (kmsg.Response, error, bool) {
 		cluster.KeepControl()
@@ -34,10 +35,11 @@ func emptied(cluster *kfake.Cluster) (once func()) {
 	return func() { armed.Store(true) }
 }
 
-// A member loses its brokers in the same way, but less surely: its coordinator often names one in time.
-func TestAClientComesBackAfterABrokerHasNamedNoBrokers(t *testing.T) {
+// A consumer loses its brokers in the same way, but less reliably, because its coordinator often
+// names one in time.
+func TestAddBrokers_RecoversFromEmptyBrokerList(t *testing.T) {
 	cluster := broker(t, 2)
-	forget := emptied(cluster)
+	forget := emptyMetadata(cluster)
 	p := open(t, map[string]string{"bootstrap.servers": strings.Join(cluster.ListenAddrs(), ","), "topic.metadata.refresh.interval.ms": "200"})
 	send(t, p)
 	forget()

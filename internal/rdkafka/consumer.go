@@ -18,24 +18,24 @@ import (
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 )
 
-// Consumer is a member of a consumer group that reads each partition from a queue of its
-// own. While the caller takes no records of a partition, librdkafka fetches no more of it than
-// queued.min.messages and queued.max.messages.kbytes allow, and discards nothing. Only Interrupt and
-// Committed are safe for concurrent use.
+// Consumer is a consumer group member that reads each partition from its own queue. While the
+// caller takes no records from a partition, librdkafka prefetches only what queued.min.messages and
+// queued.max.messages.kbytes allow, and discards nothing. Only Interrupt and Committed are safe for
+// concurrent use.
 type Consumer struct {
-	client // its queue has rebalances, commit results, errors and log lines; no records
+	client // its queue has rebalances, commit results, errors and logs, but no records
 
 	events   *pipe // signals the entries of that queue, and Interrupt
 	arrivals *pipe // signals records; nil without WakeOnRecords
 
-	lost       bool      // the member has lost its assignment and has not got a new one yet
-	nextLookup time.Time // the earliest time of the next lookupBroker
+	lost        bool      // the assignment was lost, and there is no new one yet
+	nextConnect time.Time // the earliest time of the next forceConnect
 
-	parts   int   // of a Commit without wait that are not answered yet
-	refused error // the first error among those that are
+	parts     int   // unanswered requests of an asynchronous Commit
+	commitErr error // the first error among the answered ones
 }
 
-// Place is an offset of a partition, with the metadata that is committed with it.
+// Place is a position: a partition, an offset, and the metadata committed with it.
 type Place struct {
 	Topic     string
 	Partition int32
@@ -43,21 +43,21 @@ type Place struct {
 	Metadata  string
 }
 
-// Key returns the key of the place's partition.
+// Key returns the partition's key.
 func (p Place) Key() PartitionKey { return PartitionKey{p.Topic, p.Partition} }
 
-// Assigned says that the group adds these partitions to this member's. The caller
-// must answer with Assign, for all of them, with the offsets at which to begin.
+// Assigned is the event for partitions that the group adds to this member. The caller must answer
+// with Assign, giving a start offset for each.
 type Assigned struct{ Places []Place }
 
-// Revoked says that the group takes these partitions away. The caller must finish
-// its work on them and answer with Unassign. If Lost is set, another member may have them already.
+// Revoked is the event for partitions that the group takes away. The caller must finish its work on
+// them and answer with Unassign. If Lost is set, another member may already own them.
 type Revoked struct {
 	Places []Place
 	Lost   bool
 }
 
-// Committed is the result of a Commit that did not wait.
+// Committed is the result of an asynchronous Commit.
 type Committed struct{ Err error }
 
 // NewConsumer starts librdkafka with these properties, which must choose a cooperative assignor and
@@ -87,14 +87,16 @@ func NewConsumer(properties map[string]string) (*Consumer, error) {
 	return c, nil
 }
 
-// Close leaves the group and frees the memory, within the limit of Release. All partitions must have been closed.
+// Close leaves the group and frees the memory, within the limit of Release. All partitions must
+// have been closed.
 func (c *Consumer) Close() {
 	c.shutDown()
 	c.arrivals.setDeadline(time.Now()) // ends the goroutine of WakeOnRecords
 	Release(func() {
-		C.rd_kafka_set_log_level(c.handle, 0) // the log queue is not read any more, so the lines would go to stderr
+		// Nothing reads the log queue now, so lines would go to stderr.
+		C.rd_kafka_set_log_level(c.handle, 0)
 		c.calls.Wait()
-		// This waits for the answer to every commit, without a limit for a commit that could not be sent yet.
+		// This waits for every commit's response, indefinitely if a commit could not be sent yet.
 		C.rd_kafka_consumer_close(c.handle) // its error would change nothing
 		C.rd_kafka_queue_destroy(c.queue)
 		C.rd_kafka_destroy(c.handle)
@@ -105,19 +107,19 @@ func (c *Consumer) Close() {
 
 // Subscribe joins the group for these topics, which replace those of an earlier call.
 func (c *Consumer) Subscribe(topics []string) error {
-	places := make([]Place, len(topics))
+	positions := make([]Place, len(topics))
 	for i, t := range topics {
-		places[i] = Place{Topic: t, Partition: C.RD_KAFKA_PARTITION_UA}
+		positions[i] = Place{Topic: t, Partition: C.RD_KAFKA_PARTITION_UA}
 	}
-	list := listOf(places)
+	list := listOf(positions)
 	defer C.rd_kafka_topic_partition_list_destroy(list)
 	return failure(C.rd_kafka_subscribe(c.handle, list))
 }
 
-// Poll waits for the next event, until the limit or until Interrupt is called. It
-// returns an Assigned, Revoked, Committed, Statistics, ck.Error or ck.LogEvent; nil if there was none.
+// Poll waits for the next event, until the limit or until Interrupt is called. It returns an
+// Assigned, Revoked, Committed, Statistics, ck.Error or ck.LogEvent; nil if there was none.
 func (c *Consumer) Poll(limit time.Duration) any {
-	c.lookupBroker()
+	c.forceConnect()
 	event := c.nextEvent(limit)
 	if event == nil {
 		return nil
@@ -125,20 +127,20 @@ func (c *Consumer) Poll(limit time.Duration) any {
 	defer C.rd_kafka_event_destroy(event)
 	switch C.rd_kafka_event_type(event) {
 	case C.RD_KAFKA_EVENT_REBALANCE:
-		places := placesOf(C.rd_kafka_event_topic_partition_list(event))
+		positions := positionsOf(C.rd_kafka_event_topic_partition_list(event))
 		if ck.ErrorCode(C.rd_kafka_event_error(event)) == ck.ErrAssignPartitions {
 			c.lost = false
-			return Assigned{places}
+			return Assigned{positions}
 		}
 		c.lost = C.rd_kafka_assignment_lost(c.handle) != 0
-		return Revoked{places, c.lost}
+		return Revoked{positions, c.lost}
 	case C.RD_KAFKA_EVENT_OFFSET_COMMIT:
-		c.refused = cmp.Or(c.refused, committedError(event))
+		c.commitErr = cmp.Or(c.commitErr, committedError(event))
 		if c.parts--; c.parts > 0 {
 			return nil
 		}
-		answer := Committed{c.refused}
-		c.refused = nil
+		answer := Committed{c.commitErr}
+		c.commitErr = nil
 		return answer
 	case C.RD_KAFKA_EVENT_STATS:
 		return Statistics(C.GoString(C.rd_kafka_event_stats(event)))
@@ -147,15 +149,16 @@ func (c *Consumer) Poll(limit time.Duration) any {
 	}
 }
 
-// Statistics holds librdkafka's statistics as JSON. They come every statistics.interval.ms.
+// Statistics holds librdkafka's statistics as JSON. It is emitted every statistics.interval.ms.
 type Statistics string
 
-// Assign adds partitions, to be read from the offsets in places on. It returns them in the order of places.
-func (c *Consumer) Assign(places []Place) ([]*Partition, error) {
-	partitions := make([]*Partition, 0, len(places))
-	for _, p := range places {
+// Assign adds partitions, to be read from the given offsets, and returns them in the same order.
+func (c *Consumer) Assign(positions []Place) ([]*Partition, error) {
+	partitions := make([]*Partition, 0, len(positions))
+	for _, p := range positions {
 		name := C.CString(p.Topic)
-		// The queue must be opened before the assignment, or librdkafka puts the records into the queue of all partitions.
+		// Open the queue before assigning, or librdkafka puts the records in the shared consumer
+		// queue.
 		queue := C.ks_open(c.handle, name, C.int32_t(p.Partition))
 		C.free(unsafe.Pointer(name))
 		if queue == nil {
@@ -165,7 +168,7 @@ func (c *Consumer) Assign(places []Place) ([]*Partition, error) {
 		c.arrivals.watch(queue.queue)
 		partitions = append(partitions, &Partition{queue: queue})
 	}
-	list := listOf(places)
+	list := listOf(positions)
 	defer C.rd_kafka_topic_partition_list_destroy(list)
 	if err := takeError(C.rd_kafka_incremental_assign(c.handle, list)); err != nil {
 		closeAll(partitions)
@@ -174,9 +177,9 @@ func (c *Consumer) Assign(places []Place) ([]*Partition, error) {
 	return partitions, nil
 }
 
-// Unassign gives partitions back. They must have been closed.
-func (c *Consumer) Unassign(places []Place) error {
-	list := listOf(places)
+// Unassign releases partitions. They must have been closed.
+func (c *Consumer) Unassign(positions []Place) error {
+	list := listOf(positions)
 	defer C.rd_kafka_topic_partition_list_destroy(list)
 	if err := takeError(C.rd_kafka_incremental_unassign(c.handle, list)); err != nil {
 		return fmt.Errorf("unassigning partitions: %w", err)
@@ -184,26 +187,27 @@ func (c *Consumer) Unassign(places []Place) error {
 	return nil
 }
 
-// commitPart is how many partitions one request commits. A broker writes the offsets of a request as one batch, and refuses it if that
-// is larger than message.max.bytes: with the default, at some 7,000 partitions.
+// commitPart is the number of partitions per commit request. A broker writes a request's offsets as
+// one batch, and rejects it above message.max.bytes, which by default is reached at about 7,000
+// partitions.
 const commitPart = 100
 
-// Commit commits offsets and their metadata for the group, as this member of this
-// generation: it fails if the group has a newer generation without the member. With
-// wait, it returns once a broker has answered, or with an error after Patience: then the
-// commit may still take effect later. Without wait it returns at once, and Poll returns a
-// Committed later. After an error, some of the offsets may be committed.
-func (c *Consumer) Commit(places []Place, wait bool) error {
+// Commit commits offsets and their metadata as a member of the current generation, and fails if the
+// group has fenced the member. If wait is true, it returns once a broker has responded, or with an
+// error after Patience, in which case the commit may still take effect. Otherwise it returns
+// immediately, and Poll later returns a Committed. After an error, some offsets may be committed.
+func (c *Consumer) Commit(positions []Place, wait bool) error {
 	if !wait {
-		parts, err := c.sendCommit(places, c.queue)
+		parts, err := c.sendCommit(positions, c.queue)
 		c.parts += parts
 		return err
 	}
-	// rd_kafka_commit would wait without a limit, so the answers go to a queue that is polled with one. To destroy the
-	// queue also disables it: a later answer is dropped, and the memory is freed with the last reference.
+	// rd_kafka_commit has no timeout, so send the responses to a queue that can be polled with one.
+	// Destroying the queue also disables it: a late response is dropped, and the memory is freed
+	// with the last reference.
 	queue := C.rd_kafka_queue_new(c.handle)
 	defer C.rd_kafka_queue_destroy(queue)
-	parts, err := c.sendCommit(places, queue)
+	parts, err := c.sendCommit(positions, queue)
 	for range parts {
 		event := C.rd_kafka_queue_poll(queue, C.int(Patience.Milliseconds()))
 		if event == nil {
@@ -215,9 +219,9 @@ func (c *Consumer) Commit(places []Place, wait bool) error {
 	return err
 }
 
-// sendCommit sends the requests of a commit, and returns how many answers queue will get.
-func (c *Consumer) sendCommit(places []Place, queue *C.rd_kafka_queue_t) (parts int, err error) {
-	for part := range slices.Chunk(places, commitPart) {
+// sendCommit sends the requests of a commit, and returns how many responses queue will receive.
+func (c *Consumer) sendCommit(positions []Place, queue *C.rd_kafka_queue_t) (parts int, err error) {
+	for part := range slices.Chunk(positions, commitPart) {
 		list := listOf(part)
 		err := failure(C.rd_kafka_commit_queue(c.handle, list, queue, nil, nil))
 		C.rd_kafka_topic_partition_list_destroy(list)
@@ -229,15 +233,17 @@ func (c *Consumer) sendCommit(places []Place, queue *C.rd_kafka_queue_t) (parts 
 	return parts, nil
 }
 
-// SetFetchPace changes fetch.wait.max.ms and fetch.queue.backoff.ms, from the next fetch on. librdkafka has no call for that, but it reads
-// the numbers from the client's settings for each fetch, and a write of one int cannot be seen in part.
+// SetFetchPace changes fetch.wait.max.ms and fetch.queue.backoff.ms, starting with the next fetch.
+// librdkafka has no API for this, but it rereads both settings for every fetch, and the write of a
+// single int cannot be torn.
 func (c *Consumer) SetFetchPace(wait, backoff time.Duration) error {
 	conf := C.rd_kafka_conf(c.handle)
 	return errors.Join(set(conf, "fetch.wait.max.ms", strconv.FormatInt(wait.Milliseconds(), 10)),
 		set(conf, "fetch.queue.backoff.ms", strconv.FormatInt(backoff.Milliseconds(), 10)))
 }
 
-// Fetched returns where a partition ended when librdkafka last fetched from it, or -1 if it never has. It asks no broker.
+// Fetched returns a partition's end offset as of the last fetch, or -1 if it was never fetched. It
+// sends no request.
 func (c *Consumer) Fetched(topic string, partition int32) int64 {
 	name := C.CString(topic)
 	defer C.free(unsafe.Pointer(name))
@@ -248,7 +254,8 @@ func (c *Consumer) Fetched(topic string, partition int32) int64 {
 	return max(-1, int64(high))
 }
 
-// MemberID returns the ID that the group's coordinator has given to this member, or "" if this client is no member now.
+// MemberID returns the ID that the coordinator assigned to this member, or "" if the client is not
+// currently a member.
 func (c *Consumer) MemberID() string {
 	id := C.rd_kafka_memberid(c.handle)
 	if id == nil {
@@ -258,10 +265,11 @@ func (c *Consumer) MemberID() string {
 	return C.GoString(id)
 }
 
-// Committed returns the offsets and metadata that the group has committed, in the order of places, with
-// the offset -1 for a partition without a commit. It ends with ctx, or after limit. It is safe for concurrent use.
-func (c *Consumer) Committed(ctx context.Context, places []Place, limit time.Duration) ([]Place, error) {
-	list := listOf(places)
+// Committed returns the group's committed offsets and metadata for the given partitions, in order.
+// The offset is -1 for a partition without a commit. It returns when ctx ends or after limit at the
+// latest, and is safe for concurrent use.
+func (c *Consumer) Committed(ctx context.Context, positions []Place, limit time.Duration) ([]Place, error) {
+	list := listOf(positions)
 	var found []Place
 	answered := make(chan error, 1)
 	c.calls.Go(func() { // in a goroutine, because the call cannot be cancelled
@@ -270,9 +278,10 @@ func (c *Consumer) Committed(ctx context.Context, places []Place, limit time.Dur
 		err := failure(code)
 		switch {
 		case err == nil:
-			found, err = committedPlaces(list)
-		case ck.ErrorCode(code) == ck.ErrGroupIDNotFound: // some brokers answer this for a group without commits
-			found, err = slices.Clone(places), nil
+			found, err = committedPositions(list)
+		// Some brokers return this for a group without commits.
+		case ck.ErrorCode(code) == ck.ErrGroupIDNotFound:
+			found, err = slices.Clone(positions), nil
 			for i := range found {
 				found[i].Offset, found[i].Metadata = -1, ""
 			}
@@ -287,29 +296,30 @@ func (c *Consumer) Committed(ctx context.Context, places []Place, limit time.Dur
 	}
 }
 
-// lookupInterval is how often lookupBroker asks for metadata.
-const lookupInterval = time.Second
+// reconnectInterval is how often forceConnect requests metadata.
+const reconnectInterval = time.Second
 
-// lookupBroker makes librdkafka connect to a broker, if this member has lost its assignment. Without it, a member could wait for ever after an
-// outage of Kafka: it fetches nothing, so it has no other reason to connect; without a connection it does not ask for its coordinator; and without
-// a coordinator its last commit does not end, for which it waits before it joins the group again.
-func (c *Consumer) lookupBroker() {
+// forceConnect makes librdkafka connect to a broker if this member has lost its assignment.
+// Otherwise a member could hang forever after a Kafka outage. It fetches nothing, so it has no
+// reason to connect. Without a connection it does not look for its coordinator, and without a
+// coordinator its last commit never completes, which it waits for before rejoining.
+func (c *Consumer) forceConnect() {
 	now := time.Now()
-	if !c.lost || now.Before(c.nextLookup) {
+	if !c.lost || now.Before(c.nextConnect) {
 		return
 	}
-	c.nextLookup = now.Add(lookupInterval)
+	c.nextConnect = now.Add(reconnectInterval)
 	c.calls.Go(func() { // in a goroutine, because the call blocks
 		var found *C.struct_rd_kafka_metadata
-		if C.rd_kafka_metadata(c.handle, 0, nil, &found, C.int(lookupInterval.Milliseconds())) == 0 {
+		if C.rd_kafka_metadata(c.handle, 0, nil, &found, C.int(reconnectInterval.Milliseconds())) == 0 {
 			C.rd_kafka_metadata_destroy(found)
 		}
 	})
 }
 
-// committedPlaces returns the committed offsets in a list, or the first error of a partition.
-func committedPlaces(list *C.rd_kafka_topic_partition_list_t) ([]Place, error) {
-	found := placesOf(list)
+// committedPositions returns the committed offsets in a list, or the first partition error.
+func committedPositions(list *C.rd_kafka_topic_partition_list_t) ([]Place, error) {
+	found := positionsOf(list)
 	for i := range found {
 		if err := failure(elements(list)[i].err); err != nil {
 			return nil, err
@@ -319,7 +329,7 @@ func committedPlaces(list *C.rd_kafka_topic_partition_list_t) ([]Place, error) {
 	return found, nil
 }
 
-// committedError returns the error of a whole commit, else that of its first partition that failed.
+// committedError returns the error of a whole commit, or else its first partition error.
 func committedError(event *C.rd_kafka_event_t) error {
 	code, list := C.rd_kafka_event_error(event), C.rd_kafka_event_topic_partition_list(event)
 	if ck.ErrorCode(code) == ck.ErrNoOffset {
@@ -336,10 +346,10 @@ func committedError(event *C.rd_kafka_event_t) error {
 	return nil
 }
 
-// listOf returns places as a list of librdkafka, which the caller must destroy.
-func listOf(places []Place) *C.rd_kafka_topic_partition_list_t {
-	list := C.rd_kafka_topic_partition_list_new(C.int(len(places)))
-	for _, p := range places {
+// listOf converts positions to a librdkafka list, which the caller must destroy.
+func listOf(positions []Place) *C.rd_kafka_topic_partition_list_t {
+	list := C.rd_kafka_topic_partition_list_new(C.int(len(positions)))
+	for _, p := range positions {
 		name := C.CString(p.Topic)
 		element := C.rd_kafka_topic_partition_list_add(list, name, C.int32_t(p.Partition))
 		C.free(unsafe.Pointer(name))
@@ -352,26 +362,26 @@ func listOf(places []Place) *C.rd_kafka_topic_partition_list_t {
 	return list
 }
 
-func placesOf(list *C.rd_kafka_topic_partition_list_t) []Place {
+func positionsOf(list *C.rd_kafka_topic_partition_list_t) []Place {
 	if list == nil {
 		return nil
 	}
-	places := make([]Place, 0, int(list.cnt))
+	positions := make([]Place, 0, int(list.cnt))
 	for _, e := range elements(list) {
-		place := Place{Topic: C.GoString(e.topic), Partition: int32(e.partition), Offset: int64(e.offset)}
+		position := Place{Topic: C.GoString(e.topic), Partition: int32(e.partition), Offset: int64(e.offset)}
 		if e.metadata != nil {
-			place.Metadata = string(C.GoBytes(e.metadata, C.int(e.metadata_size)))
+			position.Metadata = string(C.GoBytes(e.metadata, C.int(e.metadata_size)))
 		}
-		places = append(places, place)
+		positions = append(positions, position)
 	}
-	return places
+	return positions
 }
 
 func elements(list *C.rd_kafka_topic_partition_list_t) []C.rd_kafka_topic_partition_t {
 	return unsafe.Slice(list.elems, int(list.cnt))
 }
 
-// takeError converts an error object of librdkafka and destroys it.
+// takeError converts a librdkafka error object and destroys it.
 func takeError(e *C.rd_kafka_error_t) error {
 	if e == nil {
 		return nil
@@ -380,7 +390,7 @@ func takeError(e *C.rd_kafka_error_t) error {
 	return errorOf(e)
 }
 
-// errorOf converts an error object of librdkafka, which may be nil.
+// errorOf converts a librdkafka error object, which may be nil.
 func errorOf(e *C.rd_kafka_error_t) error {
 	if e == nil {
 		return nil

@@ -14,7 +14,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
-// mute is a listener whose connections, once it is silenced, stay open and neither read nor write any more.
+// mute is a listener whose connections, once it is silenced, stay open and neither read nor write
+// any more.
 type mute struct {
 	net.Listener
 
@@ -80,7 +81,7 @@ func mustEnd(t *testing.T, what string, do func()) {
 	}
 }
 
-func TestAMemberEndsWithoutItsBroker(t *testing.T) {
+func TestConsumer_ClosesWithoutBroker(t *testing.T) {
 	for _, how := range []string{"gone", "silent"} {
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()
@@ -104,15 +105,15 @@ func TestAMemberEndsWithoutItsBroker(t *testing.T) {
 			if err := c.Subscribe([]string{"products"}); err != nil {
 				t.Fatal(err)
 			}
-			places := await[rdkafka.Assigned](t, c).Places
-			for i := range places {
-				places[i].Offset = 0
+			positions := await[rdkafka.Assigned](t, c).Places
+			for i := range positions {
+				positions[i].Offset = 0
 			}
-			partitions, err := c.Assign(places)
+			partitions, err := c.Assign(positions)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := c.Commit(places, true); err != nil {
+			if err := c.Commit(positions, true); err != nil {
 				t.Fatal(err)
 			}
 			if how == "gone" {
@@ -121,7 +122,7 @@ func TestAMemberEndsWithoutItsBroker(t *testing.T) {
 				close(silenced)
 			}
 			mustEnd(t, "a commit that waits", func() {
-				if err := c.Commit(places, true); err == nil {
+				if err := c.Commit(positions, true); err == nil {
 					t.Error("got no error from a commit that nobody heard of")
 				}
 			})
@@ -129,7 +130,7 @@ func TestAMemberEndsWithoutItsBroker(t *testing.T) {
 				for _, p := range partitions {
 					p.Close()
 				}
-				if err := c.Unassign(places); err != nil {
+				if err := c.Unassign(positions); err != nil {
 					t.Error(err)
 				}
 				c.Close()
@@ -138,7 +139,7 @@ func TestAMemberEndsWithoutItsBroker(t *testing.T) {
 	}
 }
 
-func TestAQuestionForWhatIsCommittedEndsWithItsContext(t *testing.T) {
+func TestCommitted_EndsWithContext(t *testing.T) {
 	c := join(t, "127.0.0.1:1", nil) // no server listens there
 	ctx, cancel := context.WithCancel(t.Context())
 	mustEnd(t, "the question", func() {

@@ -17,12 +17,14 @@ import (
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
-// filled returns the address of a broker whose topic products has n records in each of two partitions.
+// filled returns the address of a broker whose topic products has n records in each of two
+// partitions.
 func filled(t *testing.T, n int) string {
 	t.Helper()
 	cluster := broker(t, 2)
 	brokers := strings.Join(cluster.ListenAddrs(), ",")
-	// A fetch brings at least one whole batch. Without a limit, their size depends on timing, up to 10,000 records.
+	// A fetch brings at least one whole batch. Without a limit, their size depends on timing, up to
+	// 10,000 records.
 	p := open(t, map[string]string{"bootstrap.servers": brokers, "batch.num.messages": "500"})
 	products := topic(t, p)
 	var batch rdkafka.Batch
@@ -71,14 +73,14 @@ func await[E any](t *testing.T, c *rdkafka.Consumer) E {
 // assigned waits for both partitions of the topic and assigns them from their beginning.
 func assigned(t *testing.T, c *rdkafka.Consumer) []*rdkafka.Partition {
 	t.Helper()
-	places := await[rdkafka.Assigned](t, c).Places
-	if len(places) != 2 {
-		t.Fatalf("got %v assigned, want 2 partitions", places)
+	positions := await[rdkafka.Assigned](t, c).Places
+	if len(positions) != 2 {
+		t.Fatalf("got %v assigned, want 2 partitions", positions)
 	}
-	for i := range places {
-		places[i].Offset = 0
+	for i := range positions {
+		positions[i].Offset = 0
 	}
-	partitions, err := c.Assign(places)
+	partitions, err := c.Assign(positions)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -105,7 +107,7 @@ func take(t *testing.T, c *rdkafka.Consumer, p *rdkafka.Partition, r *rdkafka.Re
 	t.Fatal("no record arrived")
 }
 
-func TestEachPartitionIsReadByItself(t *testing.T) {
+func TestConsumer_ReadsPartitionsIndependently(t *testing.T) {
 	const n = 1000
 	c := join(t, filled(t, n), nil)
 	partitions := assigned(t, c)
@@ -136,7 +138,7 @@ func TestEachPartitionIsReadByItself(t *testing.T) {
 	}
 }
 
-func TestTakeStaysWithinItsRoomButForARecordThatIsLarger(t *testing.T) {
+func TestTake_HonorsSizeExceptForOversizedRecord(t *testing.T) {
 	c := join(t, filled(t, 100), nil)
 	p := assigned(t, c)[0]
 	var r rdkafka.Records
@@ -155,7 +157,7 @@ func TestTakeStaysWithinItsRoomButForARecordThatIsLarger(t *testing.T) {
 	}
 }
 
-func TestWhatNobodyTakesIsNotFetchedWithoutEnd(t *testing.T) {
+func TestConsumer_BoundsPrefetch(t *testing.T) {
 	const n = 20000
 	c := join(t, filled(t, n), map[string]string{
 		"queued.min.messages": "100", "fetch.message.max.bytes": "10000", "statistics.interval.ms": "100",
@@ -175,21 +177,21 @@ func TestWhatNobodyTakesIsNotFetchedWithoutEnd(t *testing.T) {
 	}
 }
 
-func TestACommitIsReadBackWithItsText(t *testing.T) {
+func TestCommit_RoundTripsMetadata(t *testing.T) {
 	brokers := filled(t, 1)
 	c := join(t, brokers, nil)
 	assigned(t, c)
-	places := []rdkafka.Place{{Topic: "products", Partition: 0, Offset: 1, Metadata: "how far"}}
-	if err := c.Commit(places, true); err != nil {
+	positions := []rdkafka.Place{{Topic: "products", Partition: 0, Offset: 1, Metadata: "how far"}}
+	if err := c.Commit(positions, true); err != nil {
 		t.Errorf("a commit that waits: %v", err)
 	}
-	if err := c.Commit(places, false); err != nil {
+	if err := c.Commit(positions, false); err != nil {
 		t.Errorf("a commit that does not wait: %v", err)
 	}
 	if done := await[rdkafka.Committed](t, c); done.Err != nil {
 		t.Errorf("what came of it: %v", done.Err)
 	}
-	want := []rdkafka.Place{places[0], {Topic: "products", Partition: 1, Offset: -1}}
+	want := []rdkafka.Place{positions[0], {Topic: "products", Partition: 1, Offset: -1}}
 	if got, err := c.Committed(t.Context(), []rdkafka.Place{{Topic: "products"}, {Topic: "products", Partition: 1}}, 10*time.Second); err != nil || !slices.Equal(got, want) {
 		t.Errorf("got %v, error %v, want %v", got, err, want)
 	}
@@ -229,7 +231,7 @@ func (m *member) serve(t *testing.T) {
 	}
 }
 
-func TestAPartitionMovesToAMemberThatJoins(t *testing.T) {
+func TestConsumer_RebalancesToNewMember(t *testing.T) {
 	brokers := filled(t, 1)
 	first := member{Consumer: join(t, brokers, nil), has: map[int32]*rdkafka.Partition{}}
 	for len(first.has) < 2 {
@@ -246,8 +248,8 @@ func TestAPartitionMovesToAMemberThatJoins(t *testing.T) {
 	for _, m := range []member{first, second} {
 		for number, p := range m.has {
 			var r rdkafka.Records
-			// The first member may have to answer one more rebalance, which assigns no partitions to
-			// it. librdkafka returns no records before that answer.
+			// The first member may have to answer one more rebalance, which assigns no partitions
+			// to it. librdkafka returns no records before that answer.
 			for deadline := time.Now().Add(30 * time.Second); r.Len() == 0 && time.Now().Before(deadline); m.serve(t) {
 				if err := p.Take(&r, 1, 100); err != nil {
 					t.Fatal(err)
@@ -261,7 +263,7 @@ func TestAPartitionMovesToAMemberThatJoins(t *testing.T) {
 	}
 }
 
-func TestInterruptEndsAPoll(t *testing.T) {
+func TestConsumer_InterruptEndsPoll(t *testing.T) {
 	c := join(t, filled(t, 1), nil)
 	done := make(chan struct{})
 	go func() {
@@ -280,14 +282,14 @@ func TestInterruptEndsAPoll(t *testing.T) {
 }
 
 // A broker takes the offsets of a request only if they fit into one batch, of about a megabyte.
-func TestACommitOfManyPartitionsIsSentInParts(t *testing.T) {
+func TestCommit_SplitsManyPartitions(t *testing.T) {
 	const partitions, fit = 250, 140
 	cluster := broker(t, partitions)
 	tooLarge := func(r kmsg.Request) bool { return len(r.(*kmsg.OffsetCommitRequest).Topics[0].Partitions) > fit }
 	cluster.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.OffsetCommit}, Err: kerr.InvalidCommitOffsetSize, Count: -1, When: tooLarge})
 	c := join(t, cluster.ListenAddrs()[0], nil)
-	places := await[rdkafka.Assigned](t, c).Places
-	feeds, err := c.Assign(places)
+	positions := await[rdkafka.Assigned](t, c).Places
+	feeds, err := c.Assign(positions)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -295,17 +297,17 @@ func TestACommitOfManyPartitionsIsSentInParts(t *testing.T) {
 		f.Close()
 	}
 	commit := func(offset int64, wait bool) error {
-		for i := range places {
-			places[i].Offset = offset
+		for i := range positions {
+			positions[i].Offset = offset
 		}
-		if err := c.Commit(places, wait); err != nil || wait {
+		if err := c.Commit(positions, wait); err != nil || wait {
 			return err
 		}
 		return await[rdkafka.Committed](t, c).Err
 	}
 	for offset, wait := range []bool{true, false} {
 		refusal := cluster.Fault(kfake.Fault{
-			Keys: []kmsg.Key{kmsg.OffsetCommit}, Topic: "products", Partitions: []int32{places[partitions/2].Partition}, Err: kerr.OffsetMetadataTooLarge, Count: -1,
+			Keys: []kmsg.Key{kmsg.OffsetCommit}, Topic: "products", Partitions: []int32{positions[partitions/2].Partition}, Err: kerr.OffsetMetadataTooLarge, Count: -1,
 		})
 		if err := commit(9, wait); err == nil {
 			t.Errorf("wait %t: got nil, want the error of the part in the middle", wait)
@@ -314,7 +316,7 @@ func TestACommitOfManyPartitionsIsSentInParts(t *testing.T) {
 		if err := commit(int64(offset), wait); err != nil {
 			t.Fatalf("wait %t: %v", wait, err)
 		}
-		if got, err := c.Committed(t.Context(), places, time.Minute); err != nil || len(places) != partitions || !slices.Equal(got, places) {
+		if got, err := c.Committed(t.Context(), positions, time.Minute); err != nil || len(positions) != partitions || !slices.Equal(got, positions) {
 			t.Errorf("wait %t: got %v and the error %v, want all at offset %d", wait, got, err, offset)
 		}
 	}

@@ -9,11 +9,12 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// Files remembers what the files held that a client's properties name, such as certificates. librdkafka reads them only when a client is
-// made. So once they have changed, another client may succeed where this one is refused; without that, none does.
-type Files map[string][sha256.Size]byte // by path; zero: it could not be read
+// Files holds the hashes of the files that a client's properties name, such as certificates.
+// librdkafka reads these files only when a client is created, so replacing a rejected client helps
+// only if they have changed.
+type Files map[string][sha256.Size]byte // by path; zero if unreadable
 
-// FilesOf reads the files. Call it before the client is made, so that no later change is missed.
+// FilesOf hashes the files. Call it before creating the client, so that no later change is missed.
 func FilesOf(properties map[string]string) Files {
 	files := Files{}
 	for name, path := range properties {
@@ -21,14 +22,17 @@ func FilesOf(properties map[string]string) Files {
 			continue
 		}
 		files[path] = [sha256.Size]byte{}
-		if text, err := os.ReadFile(path); err == nil { // else it is a folder, in which librdkafka looks whenever it needs it; or librdkafka refuses it
+		// An unreadable path is either a directory, which librdkafka reads on demand, or an error
+		// that librdkafka reports.
+		if text, err := os.ReadFile(path); err == nil {
 			files[path] = sha256.Sum256(text)
 		}
 	}
 	return files
 }
 
-// Changed reports whether the files hold something else now. While one is missing, somebody is replacing it, and they have not changed yet.
+// Changed reports whether the files' contents have changed. It returns false while a file is
+// missing, because the replacement is still in progress.
 func (f Files) Changed() bool {
 	changed := false
 	for path, held := range f {
@@ -43,8 +47,8 @@ func (f Files) Changed() bool {
 	return changed
 }
 
-// Renewed returns the error of a client that makes way for another one, because the files have changed since it was made; nil if they have not.
-// why is the reason for which Kafka does not serve it.
+// Renewed returns an error that asks for a new client if the files have changed, and nil otherwise.
+// why is the error that the current client is failing with.
 func (f Files) Renewed(why error) error {
 	if !f.Changed() {
 		return nil
@@ -52,8 +56,8 @@ func (f Files) Renewed(why error) error {
 	return fmt.Errorf("the Kafka client must restart, because its certificate or key files have changed: %w", why)
 }
 
-// Refused returns the Fault for properties that librdkafka has not accepted. If they name files, it is of class Wait: in the middle of a
-// renewal, a certificate and its key do not fit each other.
+// Refused returns the Fault for properties that librdkafka rejected. If they name files, its class
+// is Wait, because a certificate and its key do not match halfway through a renewal.
 func (f Files) Refused(what string, err error) error {
 	fault := &kafkasync.Fault{Class: kafkasync.Stop, What: what, Fix: "correct the Kafka client properties in the config file", Err: err}
 	if len(f) > 0 {

@@ -8,7 +8,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
-func TestOnlyAFileThatHoldsSomethingElseHasChanged(t *testing.T) {
+func TestFiles_ChangedComparesContents(t *testing.T) {
 	folder := t.TempDir()
 	cert, key := filepath.Join(folder, "cert.pem"), filepath.Join(folder, "key.pem")
 	write := func(name, text string) {

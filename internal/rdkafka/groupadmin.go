@@ -18,18 +18,21 @@ import (
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 )
 
-// GroupAdmin lists, describes and deletes consumer groups. All methods but Close are safe for concurrent use, and take at most answerTimeout.
+// GroupAdmin lists, describes and deletes consumer groups. All methods but Close are safe for
+// concurrent use, and take at most responseTimeout.
 //
-// It replaces those methods of confluent-kafka-go's AdminClient that let librdkafka look up a group's coordinator: DescribeConsumerGroups,
-// DeleteConsumerGroups, ListConsumerGroupOffsets, AlterConsumerGroupOffsets and DeleteConsumerGroupOffsets. If such a request times out
-// before the coordinator is found and connected, rd_kafka_admin_coord_request later frees the request's state and returns an error, and
-// rd_kafka_coord_req_fail passes the freed state to the response handler. The process aborts (confluentinc/librdkafka#4605, #5397).
+// It replaces the methods of confluent-kafka-go's AdminClient that make librdkafka find a group's
+// coordinator: DescribeConsumerGroups, DeleteConsumerGroups, ListConsumerGroupOffsets,
+// AlterConsumerGroupOffsets and DeleteConsumerGroupOffsets. If such a request times out before the
+// coordinator is found and connected, rd_kafka_admin_coord_request later frees the request's state
+// and returns an error, and rd_kafka_coord_req_fail passes the freed state to the response handler.
+// The process aborts (confluentinc/librdkafka#4605, #5397).
 //
-// A request that names its broker never enters that code, and GroupAdmin names the broker of every request. It finds a coordinator by
-// asking all brokers: the others answer NOT_COORDINATOR.
+// A request that names its broker never enters that code, so GroupAdmin names the broker of every
+// request. It finds a coordinator by asking all brokers; the others answer NOT_COORDINATOR.
 type GroupAdmin struct {
-	// A consumer that joins no group. After NOT_COORDINATOR, rd_kafka_handle_OffsetFetch uses the client's group state, which is a
-	// null pointer in a producer.
+	// A consumer that joins no group. After NOT_COORDINATOR, rd_kafka_handle_OffsetFetch uses the
+	// client's group state, which is a null pointer in a producer.
 	client *Consumer
 
 	mu           sync.Mutex
@@ -48,8 +51,8 @@ type GroupDescription struct {
 	Owners map[PartitionKey]string // the member ID for each assigned partition
 }
 
-// NewGroupAdmin starts librdkafka with the properties of a consumer. It does not wait for a broker, and does not join group.id.
-// token may be nil.
+// NewGroupAdmin starts librdkafka with the properties of a consumer. It does not wait for a broker,
+// and does not join group.id. token may be nil.
 func NewGroupAdmin(properties map[string]string, token TokenFunc) (*GroupAdmin, error) {
 	properties = maps.Clone(properties)
 	delete(properties, "group.instance.id")
@@ -63,13 +66,14 @@ func NewGroupAdmin(properties map[string]string, token TokenFunc) (*GroupAdmin, 
 	return &GroupAdmin{client: client}, nil
 }
 
-// Close returns at once. The client is freed when its outstanding requests have ended, such as those to a broker that is down.
+// Close returns at once. The client is freed when its outstanding requests have ended, such as
+// those to a broker that is down.
 func (a *GroupAdmin) Close() { go a.client.Close() }
 
-// List returns the groups that this client may describe, sorted by name. A broker that answers with an error does not hide the groups
-// of the other brokers.
+// List returns the groups that this client may describe, sorted by name. A broker that answers with
+// an error does not hide the groups of the other brokers.
 func (a *GroupAdmin) List(ctx context.Context) (_ []GroupListing, err error) {
-	ctx, end := inTime(ctx, &err)
+	ctx, end := withResponseTimeout(ctx, &err)
 	defer end()
 	brokers, err := a.brokers(ctx)
 	if err != nil {
@@ -91,7 +95,8 @@ func (a *GroupAdmin) List(ctx context.Context) (_ []GroupListing, err error) {
 		}
 		errs = append(errs, err)
 		for _, g := range listed {
-			if _, seen := coordinators[g.Name]; !seen { // two brokers list a group while it moves between them
+			// Two brokers list a group while it moves between them.
+			if _, seen := coordinators[g.Name]; !seen {
 				groups, coordinators[g.Name] = append(groups, g), broker
 			}
 		}
@@ -146,7 +151,7 @@ func parseCommitted(result *C.rd_kafka_event_t) (map[PartitionKey]int64, error) 
 			return nil, err
 		}
 		list := C.rd_kafka_group_result_partitions(g)
-		for i, p := range placesOf(list) {
+		for i, p := range positionsOf(list) {
 			if elements(list)[i].err == 0 && p.Offset >= 0 {
 				committed[p.Key()] = p.Offset
 			}
@@ -179,7 +184,7 @@ func parseDescription(result *C.rd_kafka_event_t) (GroupDescription, error) {
 		for i := range C.rd_kafka_ConsumerGroupDescription_member_count(g) {
 			member := C.rd_kafka_ConsumerGroupDescription_member(g, i)
 			id := C.GoString(C.rd_kafka_MemberDescription_consumer_id(member))
-			for _, p := range placesOf(C.rd_kafka_MemberAssignment_partitions(C.rd_kafka_MemberDescription_assignment(member))) {
+			for _, p := range positionsOf(C.rd_kafka_MemberAssignment_partitions(C.rd_kafka_MemberDescription_assignment(member))) {
 				described.Owners[p.Key()] = id
 			}
 		}
@@ -249,10 +254,10 @@ func (a *GroupAdmin) discardEvents() {
 	}
 }
 
-// askCoordinator returns the answer of a group's coordinator. It asks the broker that has listed the group, then all brokers, again and
-// again while the group has no coordinator.
+// askCoordinator returns the response of a group's coordinator. It tries the broker that listed the
+// group, and then all brokers, retrying while the group has no coordinator.
 func askCoordinator[T any](ctx context.Context, a *GroupAdmin, group string, request adminRequest[T]) (value T, err error) {
-	ctx, end := inTime(ctx, &err)
+	ctx, end := withResponseTimeout(ctx, &err)
 	defer end()
 	a.mu.Lock()
 	coordinator, listed := a.coordinators[group]
@@ -278,10 +283,12 @@ func askCoordinator[T any](ctx context.Context, a *GroupAdmin, group string, req
 	}
 }
 
-// isConclusive reports whether err is a broker's answer that neither another broker nor a retry would change.
+// isConclusive reports whether err is a broker's answer that neither another broker nor a retry
+// would change.
 func isConclusive(err error) bool {
 	var e ck.Error
-	return err == nil || errors.As(err, &e) && e.Code() > 0 && !IsTransient(err) // librdkafka's own codes are negative
+	// librdkafka's own codes are negative.
+	return err == nil || errors.As(err, &e) && e.Code() > 0 && !IsTransient(err)
 }
 
 // adminRequest is a request of librdkafka's admin API.
@@ -295,7 +302,8 @@ type adminResult[T any] struct {
 	err   error
 }
 
-// ask sends the request to each of the brokers. It returns the first conclusive answer, else the last error.
+// ask sends the request to each of the brokers. It returns the first conclusive response, or else
+// the last error.
 func (r adminRequest[T]) ask(ctx context.Context, c *Consumer, brokers []int32) (value T, err error) {
 	if err := context.Cause(ctx); err != nil {
 		return value, err
@@ -315,13 +323,15 @@ func (r adminRequest[T]) ask(ctx context.Context, c *Consumer, brokers []int32) 
 	return value, err
 }
 
-// run sends one result for each broker. It outlives ask, so that Close destroys no client with outstanding requests.
+// run sends one result per broker. It outlives ask, so that Close does not destroy a client with
+// outstanding requests.
 func (r adminRequest[T]) run(c *Consumer, brokers []int32, timeout time.Duration, results chan<- adminResult[T]) {
 	queue := C.rd_kafka_queue_new(c.handle)
 	defer C.rd_kafka_queue_destroy(queue)
 	options := C.rd_kafka_AdminOptions_new(c.handle, C.RD_KAFKA_ADMIN_OP_ANY)
 	defer C.rd_kafka_AdminOptions_destroy(options)
-	C.rd_kafka_AdminOptions_set_request_timeout(options, C.int(timeout.Milliseconds()), nil, 0) // fails only for more than an hour
+	// Fails only for more than an hour.
+	C.rd_kafka_AdminOptions_set_request_timeout(options, C.int(timeout.Milliseconds()), nil, 0)
 	sent := 0
 	for _, broker := range brokers {
 		if err := failure(C.rd_kafka_AdminOptions_set_broker(options, C.int32_t(broker), nil, 0)); err != nil {
@@ -332,7 +342,8 @@ func (r adminRequest[T]) run(c *Consumer, brokers []int32, timeout time.Duration
 		sent++
 	}
 	for range sent {
-		// librdkafka answers every request by its timeout. DescribeConsumerGroups may be two requests, one after the other.
+		// librdkafka answers every request by its timeout. DescribeConsumerGroups may be two
+		// requests, one after the other.
 		result := adminResult[T]{err: ck.NewError(ck.ErrTimedOut, "", false)}
 		if event := C.rd_kafka_queue_poll(queue, C.int((2*timeout + Patience).Milliseconds())); event != nil {
 			if result.err = failure(C.rd_kafka_event_error(event)); result.err == nil {

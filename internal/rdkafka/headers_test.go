@@ -10,8 +10,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
-// shapes returns functions that make the headers of a record: some of the same form, some that differ a little, and none at all.
-// n differs from record to record.
+// shapes returns functions that make the headers of a record: some of the same form, some that
+// differ a little, and none at all. n differs from record to record.
 func shapes() []func(n int) []kafkasync.Header {
 	of := func(pairs ...string) []kafkasync.Header {
 		headers := make([]kafkasync.Header, 0, len(pairs))
@@ -49,7 +49,7 @@ func textOf(headers []kafkasync.Header) []string {
 	return text
 }
 
-func TestNoRecordHasTheHeadersOfAnother(t *testing.T) {
+func TestProduce_NeverMixesUpReusedHeaders(t *testing.T) {
 	cluster := broker(t, 2)
 	brokers := strings.Join(cluster.ListenAddrs(), ",")
 	p := open(t, map[string]string{"bootstrap.servers": brokers, "enable.idempotence": "true"})

@@ -10,25 +10,26 @@ import (
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 )
 
-// answerTimeout is how long the brokers may take for an answer of Offsets.
-const answerTimeout = 10 * time.Second
+// responseTimeout limits each call of Offsets and GroupAdmin.
+const responseTimeout = 10 * time.Second
 
-// minListTimeout is the shortest request timeout that ListOffsets gets; its context may still end the wait earlier.
-// rd_kafka_topic_partition_list_query_leaders_async starts the request's timer, and then works on the request in the calling thread.
-// If the timer fires before that thread is done, librdkafka's main thread frees the request, and the process crashes.
+// minListTimeout is the shortest request timeout that ListOffsets gets; its context may still end
+// the wait earlier. rd_kafka_topic_partition_list_query_leaders_async starts the request's timer,
+// and then works on the request in the calling thread. If the timer fires before that thread is
+// done, librdkafka's main thread frees the request, and the process crashes.
 const minListTimeout = 5 * time.Second
 
-// Standing holds a partition's offsets, and what the group has committed for it.
+// Standing holds a partition's start and end offsets, and the group's committed offset.
 type Standing struct {
 	Topic     string
-	ID        string // the topic's id, as in kafkasync.Pair: a topic that is deleted and created again gets another one; "" if the brokers have no ids
+	ID        string // topic ID, as in kafkasync.Pair; "" if the brokers have no topic IDs
 	Number    int32
 	Begin     int64  // the oldest offset that still exists
 	End       int64  // the offset of the next record to be written
-	Committed int64  // by the group; -1: nothing
-	Note      string // the metadata that the group has committed with the offset
+	Committed int64  // the group's offset; -1 if none
+	Note      string // the metadata committed with the offset
 
-	Leaderless bool // no broker leads the partition, because those that have it are down; Begin and End are not known then
+	Leaderless bool // all replicas are down; Begin and End are unknown
 }
 
 // TopicAdmin is the part of an admin client that Offsets uses.
@@ -37,15 +38,17 @@ type TopicAdmin interface {
 	ListOffsets(context.Context, map[ck.TopicPartition]ck.OffsetSpec, ...ck.ListOffsetsAdminOption) (ck.ListOffsetsResult, error)
 }
 
-// Offsets asks the brokers for partitions and their offsets. Each answer takes at most answerTimeout. It is safe for concurrent use.
+// Offsets fetches partitions and their offsets from the brokers. Each call takes at most
+// responseTimeout. It is safe for concurrent use.
 type Offsets struct {
 	Admin    TopicAdmin
-	Consumer *Consumer // asked for the committed offsets; only Survey needs it
-	// KeepLeaderless lets Survey return partitions without a leader too. Otherwise it fails if there is one.
+	Consumer *Consumer // fetches the committed offsets; only Survey and Refresh need it
+	// KeepLeaderless makes Survey return leaderless partitions instead of failing.
 	KeepLeaderless bool
 }
 
-// Config returns the settings of a client of confluent-kafka-go: Defaults, the user's properties, and those that must not differ, which win.
+// Config returns the settings of a confluent-kafka-go client: Defaults, overridden by the user's
+// properties, overridden by the mandatory ones.
 func Config(clientID string, brokers []string, properties map[string]string) ck.ConfigMap {
 	m := ck.ConfigMap{}
 	for _, more := range []map[string]string{Defaults(clientID), properties} {
@@ -70,15 +73,18 @@ func AdminConfig(clientID string, brokers []string, properties map[string]string
 // adminProperties returns the properties that every client for admin requests needs.
 func adminProperties() map[string]string {
 	return map[string]string{
-		"statistics.interval.ms": "0", // nobody reads the client's events, so reports would fill the memory
-		// false: librdkafka connects to all brokers, not only to those that it has a request for. With true, while a request
-		// waits for an unreachable broker, librdkafka would follow each failed connection with the next one at once, 16,000 a second:
-		// rd_kafka_broker_get_async asks for a connection whenever a broker's state changes, and a failure is such a change.
+		// Nothing reads the client's events, so statistics would pile up in memory.
+		"statistics.interval.ms": "0",
+		// Connect to all brokers eagerly. With sparse connections, while a request waits for an
+		// unreachable broker, librdkafka reconnects without backoff, 16,000 times a second:
+		// rd_kafka_broker_get_async asks for a connection whenever a broker's state changes, and a
+		// failed connection is such a change.
 		"enable.sparse.connections": "false",
 	}
 }
 
-// PartitionKey identifies a partition in a map. confluent-kafka-go's TopicPartition holds a pointer, so equal ones differ.
+// PartitionKey identifies a partition in a map. confluent-kafka-go's TopicPartition cannot, because
+// it holds a pointer.
 type PartitionKey struct {
 	Topic  string
 	Number int32
@@ -90,22 +96,22 @@ func KeyOf(topic string, number int32) PartitionKey { return PartitionKey{topic,
 // Key returns the partition's key.
 func (s *Standing) Key() PartitionKey { return PartitionKey{s.Topic, s.Number} }
 
-// inTime returns a context for one answer, which ends after answerTimeout. end must be called when the answer is there: if
-// the limit has ended it, *err becomes ErrTimedOut.
-func inTime(ctx context.Context, err *error) (asking context.Context, end func()) {
-	asking, cancel := context.WithTimeout(ctx, answerTimeout)
-	return asking, func() {
-		if *err != nil && asking.Err() != nil && ctx.Err() == nil {
-			*err = fmt.Errorf("%w: %w", *err, ck.NewError(ck.ErrTimedOut, fmt.Sprintf("no broker has responded for %s", answerTimeout), false))
+// withResponseTimeout returns a context that ends after responseTimeout. Call end when the request
+// is done; if the timeout expired, it adds ErrTimedOut to *err.
+func withResponseTimeout(ctx context.Context, err *error) (limited context.Context, end func()) {
+	limited, cancel := context.WithTimeout(ctx, responseTimeout)
+	return limited, func() {
+		if *err != nil && limited.Err() != nil && ctx.Err() == nil {
+			*err = fmt.Errorf("%w: %w", *err, ck.NewError(ck.ErrTimedOut, fmt.Sprintf("no broker has responded for %s", responseTimeout), false))
 		}
 		cancel()
 	}
 }
 
-// Survey returns the partitions of those topics that exist, in any order, with all their fields. It reads the ends first, so records that
-// are written meanwhile are not included.
+// Survey returns the partitions of the topics that exist, in any order, with all fields set. It
+// reads the end offsets first, so records written meanwhile are not included.
 func (o *Offsets) Survey(ctx context.Context, topics []string) (_ []Standing, err error) {
-	ctx, end := inTime(ctx, &err)
+	ctx, end := withResponseTimeout(ctx, &err)
 	defer end()
 	partitions, err := o.Partitions(ctx, topics)
 	if err != nil || len(partitions) == 0 {
@@ -133,18 +139,19 @@ func (o *Offsets) Bounds(ctx context.Context, partitions []Standing) error {
 	return nil
 }
 
-// ErrNoCommits is the error of Refresh and Survey if the member's own client got no answer about the committed offsets.
+// ErrNoCommits is the error of Refresh and Survey if the member's own client fails to fetch the
+// committed offsets.
 var ErrNoCommits = errors.New("fetching the consumer group's committed offsets")
 
-// Refresh asks again for what the group has committed for partitions.
+// Refresh updates the committed offsets and metadata of partitions.
 func (o *Offsets) Refresh(ctx context.Context, partitions []Standing) (err error) {
-	ctx, end := inTime(ctx, &err)
+	ctx, end := withResponseTimeout(ctx, &err)
 	defer end()
-	places := make([]Place, len(partitions))
+	positions := make([]Place, len(partitions))
 	for i := range partitions {
-		places[i] = Place{Topic: partitions[i].Topic, Partition: partitions[i].Number}
+		positions[i] = Place{Topic: partitions[i].Topic, Partition: partitions[i].Number}
 	}
-	committed, err := o.Consumer.Committed(ctx, places, remaining(ctx))
+	committed, err := o.Consumer.Committed(ctx, positions, remaining(ctx))
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrNoCommits, err)
 	}
@@ -156,7 +163,7 @@ func (o *Offsets) Refresh(ctx context.Context, partitions []Standing) (err error
 
 // Partitions returns the partitions of those topics that exist, without their offsets.
 func (o *Offsets) Partitions(ctx context.Context, topics []string) (_ []Standing, err error) {
-	ctx, end := inTime(ctx, &err)
+	ctx, end := withResponseTimeout(ctx, &err)
 	defer end()
 	if len(topics) == 0 {
 		return nil, nil
@@ -176,7 +183,8 @@ func (o *Offsets) Partitions(ctx context.Context, topics []string) (_ []Standing
 		}
 		id := ""
 		if t.TopicID.GetMostSignificantBits() != 0 || t.TopicID.GetLeastSignificantBits() != 0 {
-			id = t.TopicID.String() // the zero id: brokers before 2.8 have no topic ids
+			// Brokers before 2.8 have no topic IDs and report zero, which stays "".
+			id = t.TopicID.String()
 		}
 		for _, p := range t.Partitions {
 			found = append(found, Standing{Topic: t.Name, ID: id, Number: int32(p.Partition), Leaderless: p.Leader == nil})
@@ -185,11 +193,12 @@ func (o *Offsets) Partitions(ctx context.Context, topics []string) (_ []Standing
 	return found, nil
 }
 
-// List returns the offset that spec asks for, of each partition, in their order. The partitions must be distinct. With
-// KeepLeaderless, it returns 0 for those without a leader.
+// List returns the offset that spec selects for each partition, in order. The partitions must be
+// distinct. With KeepLeaderless, it returns 0 for leaderless partitions.
 //
-// While a partition gets a leader, as that of a new topic does, its leader may be the last to know. List asks again for a moment: the
-// error would end a membership that has just got the partition.
+// A newly elected leader, as for a new topic, may be the last broker to learn of its election. List
+// retries briefly, because the error would end the membership that has just been assigned the
+// partition.
 func (o *Offsets) List(ctx context.Context, partitions []Standing, spec ck.OffsetSpec) ([]int64, error) {
 	for pause := 50 * time.Millisecond; ; pause *= 2 {
 		found, err := o.list(ctx, partitions, spec)
@@ -219,7 +228,8 @@ func (o *Offsets) list(ctx context.Context, partitions []Standing, spec ck.Offse
 	// Read uncommitted, so that the end includes records of other producers' open transactions.
 	isolation, timeout := ck.SetAdminIsolationLevel(ck.IsolationLevelReadUncommitted), max(remaining(ctx), minListTimeout)
 	answer, err := o.Admin.ListOffsets(ctx, asked, isolation, ck.SetAdminRequestTimeout(timeout))
-	if IsCode(err, ck.ErrNoent) { // librdkafka's code for partitions that all have no leader, as while a broker starts
+	// librdkafka's code when no partition has a leader, as while a broker starts.
+	if IsCode(err, ck.ErrNoent) {
 		return nil, ck.NewError(ck.ErrLeaderNotAvailable, "the partitions have no leader", false)
 	}
 	if err != nil {
@@ -235,15 +245,16 @@ func (o *Offsets) list(ctx context.Context, partitions []Standing, spec ck.Offse
 			answered++
 		}
 	}
-	// A partition whose leader has not answered in time has neither an error nor an offset in the result:
-	// rd_kafka_ListOffsets_response_merge ignores the error of the request to the leader.
+	// A partition whose leader has not answered in time has neither an error nor an offset in the
+	// result: rd_kafka_ListOffsets_response_merge ignores the error of the request to the leader.
 	if answered != len(asked) {
 		return nil, ck.NewError(ck.ErrTimedOut, fmt.Sprintf("the leaders of %d of %d partitions have not responded", len(asked)-answered, len(asked)), false)
 	}
 	return found, nil
 }
 
-// RequestTimeout makes librdkafka end a request with ctx too. Otherwise the request would go on for a minute.
+// RequestTimeout applies ctx's deadline to a librdkafka request, which would otherwise run for a
+// minute.
 func RequestTimeout(ctx context.Context) ck.AdminOptionRequestTimeout {
 	return ck.SetAdminRequestTimeout(remaining(ctx))
 }
@@ -253,12 +264,13 @@ func remaining(ctx context.Context) time.Duration {
 	if until, ok := ctx.Deadline(); ok {
 		return max(time.Millisecond, time.Until(until))
 	}
-	return answerTimeout
+	return responseTimeout
 }
 
-// At returns the offset of the first record with a timestamp of t or later, or the partition's end if there is none.
+// At returns the offset of the first record with a timestamp of t or later, or the partition's end
+// if there is none.
 func (o *Offsets) At(ctx context.Context, topic string, partition int32, t time.Time) (_ int64, err error) {
-	ctx, end := inTime(ctx, &err)
+	ctx, end := withResponseTimeout(ctx, &err)
 	defer end()
 	one := []Standing{{Topic: topic, Number: partition}}
 	found, err := o.List(ctx, one, ck.NewOffsetSpecForTimestamp(t.UnixMilli()))

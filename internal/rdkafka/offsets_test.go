@@ -17,8 +17,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
-// counted returns an admin client, and a function that returns how often the client has tried to connect. It reads that from
-// fresh statistics of librdkafka, because a broker that is down cannot count connections.
+// counted returns an admin client, and a function that returns how often the client has tried to
+// connect. It reads that from fresh statistics of librdkafka, because a broker that is down cannot
+// count connections.
 func counted(t *testing.T, brokers []string) (*ck.AdminClient, func() int) {
 	t.Helper()
 	config := rdkafka.AdminConfig("test", brokers, nil)
@@ -64,14 +65,14 @@ func counted(t *testing.T, brokers []string) (*ck.AdminClient, func() int) {
 }
 
 // A user's interval is meant for the clients whose reports are read.
-func TestAnAdminClientMakesNoReports(t *testing.T) {
+func TestAdminConfig_DisablesStatistics(t *testing.T) {
 	config := rdkafka.AdminConfig("test", nil, map[string]string{"statistics.interval.ms": "1000"})
 	if got := (*config)["statistics.interval.ms"]; got != "0" {
 		t.Errorf("got an interval of %v, want 0", got)
 	}
 }
 
-func TestAQuestionThatWaitsForABrokerDoesNotConnectAgainWithoutAPause(t *testing.T) {
+func TestAdminConfig_BacksOffBetweenReconnects(t *testing.T) {
 	cluster := broker(t, 2)
 	admin, connects := counted(t, cluster.ListenAddrs())
 	o := &rdkafka.Offsets{Admin: admin}
@@ -101,24 +102,25 @@ func TestAQuestionThatWaitsForABrokerDoesNotConnectAgainWithoutAPause(t *testing
 			t.Errorf("asking %s: got no error, and the broker is away", q.name)
 		}
 		cancel()
-		// librdkafka waits 100 ms before the second attempt, then about twice as long each time, up to a second.
+		// librdkafka waits 100 ms before the second attempt, then about twice as long each time, up
+		// to a second.
 		if tried := connects() - before; tried < 1 || tried > 20 {
 			t.Errorf("asking %s: got %d connections tried in 2 s, want about 5", q.name, tried)
 		}
 	}
 }
 
-// late is a context that ends later than its Deadline, so that librdkafka's timeout comes first.
-type late struct {
+// lateContext ends later than its Deadline, so that librdkafka's timeout fires first.
+type lateContext struct {
 	context.Context //nolint:containedctx // it implements a context
 
 	deadline time.Time
 }
 
-func (l late) Deadline() (time.Time, bool) { return l.deadline, true }
+func (l lateContext) Deadline() (time.Time, bool) { return l.deadline, true }
 
 // librdkafka returns the missing offsets as a success, with the value -1001.
-func TestOffsetsThatNoBrokerHasToldAreAnError(t *testing.T) {
+func TestOffsets_MissingResponseIsAnError(t *testing.T) {
 	cluster := broker(t, 2)
 	admin, _ := counted(t, cluster.ListenAddrs())
 	o := &rdkafka.Offsets{Admin: admin}
@@ -128,14 +130,14 @@ func TestOffsetsThatNoBrokerHasToldAreAnError(t *testing.T) {
 	}
 	cluster.Close()
 	var failed ck.Error
-	ends, err := o.List(late{t.Context(), time.Now().Add(200 * time.Millisecond)}, partitions, ck.LatestOffsetSpec)
+	ends, err := o.List(lateContext{t.Context(), time.Now().Add(200 * time.Millisecond)}, partitions, ck.LatestOffsetSpec)
 	if !errors.As(err, &failed) || failed.Code() != ck.ErrTimedOut || !strings.Contains(err.Error(), "have not responded") {
 		t.Errorf("got the ends %d, %v, want that it timed out", ends, err)
 	}
 }
 
 // The leader of a new topic's partition may hear of it later than the other brokers.
-func TestALeaderThatDoesNotKnowItYetIsAskedAgain(t *testing.T) {
+func TestList_RetriesDuringLeaderChange(t *testing.T) {
 	cluster := broker(t, 1)
 	admin, _ := counted(t, cluster.ListenAddrs())
 	cluster.ControlKey(int16(kmsg.ListOffsets), func(r kmsg.Request) (kmsg.Response, error, bool) { // once
@@ -153,7 +155,7 @@ func TestALeaderThatDoesNotKnowItYetIsAskedAgain(t *testing.T) {
 	}
 }
 
-func TestPartitionsWithoutALeaderPass(t *testing.T) {
+func TestOffsets_LeaderlessErrorIsTransient(t *testing.T) {
 	cluster := broker(t, 2)
 	admin, _ := counted(t, cluster.ListenAddrs())
 	devfake.Unlead(t, cluster, "products", 0, 1)
@@ -163,7 +165,7 @@ func TestPartitionsWithoutALeaderPass(t *testing.T) {
 	}
 }
 
-func TestASurveyKeepsPartitionsWithoutALeaderIfItIsTo(t *testing.T) {
+func TestSurvey_KeepLeaderless(t *testing.T) {
 	for _, lost := range [][]int32{{1}, {0, 1}} {
 		cluster := broker(t, 2)
 		admin, _ := counted(t, cluster.ListenAddrs())

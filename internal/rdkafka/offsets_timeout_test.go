@@ -23,7 +23,7 @@ func (r *optionRecorder) ListOffsets(ctx context.Context, _ map[ck.TopicPartitio
 	return ck.ListOffsetsResult{}, ctx.Err()
 }
 
-func TestListOffsetsNeverGetsATimeoutThatCrashesLibrdkafka(t *testing.T) {
+func TestList_EnforcesMinimumTimeout(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 0)
 	defer cancel()
 	admin := &optionRecorder{}

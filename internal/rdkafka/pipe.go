@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// pipe receives a byte from librdkafka when a queue is no longer empty. A callback could not do the same: librdkafka calls it with the
-// queue locked, and forbids it to call librdkafka.
+// pipe receives a byte from librdkafka when a queue becomes non-empty. A callback would not work:
+// librdkafka invokes it with the queue locked, and forbids it to call librdkafka.
 type pipe struct {
 	reader  *os.File
 	writer  int // a file descriptor
@@ -20,7 +20,7 @@ type pipe struct {
 
 func newPipe() (*pipe, error) {
 	var fds [2]int
-	syscall.ForkLock.RLock() // no child process may inherit the pipe; not every system has pipe2
+	syscall.ForkLock.RLock() // keep child processes from inheriting the pipe; pipe2 is not portable
 	defer syscall.ForkLock.RUnlock()
 	if err := syscall.Pipe(fds[:]); err != nil {
 		return nil, fmt.Errorf("creating a pipe: %w", err)
@@ -32,14 +32,16 @@ func newPipe() (*pipe, error) {
 	return &pipe{reader: os.NewFile(uintptr(fds[0]), "librdkafka"), writer: fds[1]}, nil
 }
 
-// watch has librdkafka signal the entries of a queue. Like setDeadline and close, it does nothing if p is nil.
+// watch makes librdkafka signal the pipe when a queue gets entries. Like setDeadline and close, it
+// does nothing if p is nil.
 func (p *pipe) watch(queue *C.rd_kafka_queue_t) {
 	if p != nil {
 		C.ks_signal(queue, C.int(p.writer))
 	}
 }
 
-// await consumes the pending signals, or waits for the next one. It reports false after the deadline.
+// await consumes the pending signals, or waits for the next one. It reports false after the
+// deadline.
 func (p *pipe) await() bool {
 	_, err := p.reader.Read(p.signals[:])
 	return err == nil
@@ -51,15 +53,17 @@ func (p *pipe) setDeadline(deadline time.Time) {
 	}
 }
 
-// close must be called after librdkafka is destroyed, or librdkafka could write to another file with the same descriptor.
+// close must be called after librdkafka is destroyed, or librdkafka could write to another file
+// with the same descriptor.
 func (p *pipe) close() {
 	if p != nil {
 		_, _ = p.reader.Close(), syscall.Close(p.writer)
 	}
 }
 
-// nextEvent returns the next event of the consumer's queue, or nil. It waits in Go's network poller: during the first 10 ms of a
-// blocking C call, the runtime's monitor thread wakes up about 60 times.
+// nextEvent returns the next event of the consumer's queue, or nil. It waits in Go's network
+// poller: during the first 10 ms of a blocking C call, the runtime's monitor thread wakes up about
+// 60 times.
 func (c *Consumer) nextEvent(timeout time.Duration) *C.rd_kafka_event_t {
 	if event := C.rd_kafka_queue_poll(c.queue, 0); event != nil {
 		return event
@@ -75,8 +79,8 @@ func (c *Consumer) Interrupt() {
 	_, _ = syscall.Write(c.events.writer, []byte{0}) // fails only if the pipe is full of signals
 }
 
-// WakeOnRecords makes Poll return when records arrive for a partition that has none waiting, at most once in an interval. It must be
-// called before the first Assign.
+// WakeOnRecords makes Poll return when records arrive in an empty partition queue, at most once per
+// interval. It must be called before the first Assign.
 func (c *Consumer) WakeOnRecords(interval time.Duration) (err error) {
 	if c.arrivals, err = newPipe(); err != nil {
 		return err

@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
-func TestRecordsInterruptPoll(t *testing.T) {
+func TestWakeOnRecords_InterruptsPoll(t *testing.T) {
 	brokers := filled(t, 1)
 	c, p := join(t, brokers, nil), open(t, map[string]string{"bootstrap.servers": brokers})
 	if err := c.WakeOnRecords(time.Millisecond); err != nil {

@@ -53,12 +53,14 @@ func NewProducer(properties map[string]string) (*Producer, error) {
 	return p, nil
 }
 
-// Close discards the records that are not acknowledged, and frees the memory, within the limit of Release. No other call may run meanwhile or follow.
+// Close discards unacknowledged records and frees the producer, within the time limit of Release.
+// No other call may run concurrently or afterwards.
 func (p *Producer) Close() {
 	p.shutDown()
 	Release(func() {
 		p.calls.Wait()
-		// Without a purge, librdkafka would first try to deliver the records. With these flags the purge cannot fail.
+		// Without a purge, librdkafka would first try to deliver the records. With these flags the
+		// purge cannot fail.
 		C.rd_kafka_purge(p.handle, C.RD_KAFKA_PURGE_F_QUEUE|C.RD_KAFKA_PURGE_F_INFLIGHT|C.RD_KAFKA_PURGE_F_NON_BLOCKING)
 		for _, t := range p.topics {
 			C.ks_topic_destroy(t.handle)
@@ -69,8 +71,8 @@ func (p *Producer) Close() {
 	})
 }
 
-// Topic returns the handle of a topic, for Batch.Add and Partitions. It asks no
-// broker: call Partitions before the first record.
+// Topic returns a topic handle for Batch.Add and Partitions. It sends no request, so call
+// Partitions before producing the first record.
 func (p *Producer) Topic(name string) (*Topic, error) {
 	for _, t := range p.topics {
 		if t.name == name {
@@ -88,22 +90,26 @@ func (p *Producer) Topic(name string) (*Topic, error) {
 	return t, nil
 }
 
-// Place returns the partition of a key; -1: the partitions are not known yet. It must not run concurrently with Produce.
+// Place returns the partition of a key, or -1 if the partitions are not known yet. It must not run
+// concurrently with Produce.
 func (t *Topic) Place(key []byte) int32 {
 	return int32(C.ks_place(t.handle, unsafe.Pointer(unsafe.SliceData(key)), C.size_t(len(key))))
 }
 
-// Recall sets the ends of the partitions to those that an earlier producer has seen. It must not run concurrently with Produce.
+// Recall sets the partitions' end offsets to those that an earlier producer saw. It must not run
+// concurrently with Produce.
 func (t *Topic) Recall(ends []int64) {
 	for i, end := range ends {
 		if end > 0 {
-			C.ks_recall(t.handle, C.int32_t(i), C.int64_t(end)) // without memory, no record can be produced either
+			// If this runs out of memory, producing fails as well.
+			C.ks_recall(t.handle, C.int32_t(i), C.int64_t(end))
 		}
 	}
 }
 
-// Ends returns the offset after the last acknowledged record of each partition, 0 for one without. It is the complement of that offset once
-// a later record got a lower one. It may run concurrently with all other methods but Close.
+// Ends returns the offset after each partition's last acknowledged record, or 0 if there is none.
+// Once a later record gets a lower offset, the entry is the complement of that offset. Ends may run
+// concurrently with all methods but Close.
 func (t *Topic) Ends() (ends []int64) {
 	for {
 		end := int64(C.ks_end(t.handle, C.int32_t(len(ends))))
@@ -117,7 +123,8 @@ func (t *Topic) Ends() (ends []int64) {
 // Name is the topic's name.
 func (t *Topic) Name() string { return t.name }
 
-// Partitions asks a broker how many partitions a topic has. librdkafka then knows them as well. It cannot be cancelled.
+// Partitions fetches a topic's partition count, which also updates librdkafka's metadata. It cannot
+// be canceled.
 func (p *Producer) Partitions(t *Topic, limit time.Duration) (int32, error) {
 	found := C.ks_ask(p.handle, t.handle, C.int(limit.Milliseconds()))
 	return int32(found.count), failure(found.err)

@@ -1,17 +1,16 @@
-// Package rdkafka is a Kafka client that talks to librdkafka in batches: one call
-// produces many records, one call returns the delivery reports of many, and one call
-// reads many. Without batching, the cgo calls and an event for each record take most
-// of a record's CPU time.
+// Package rdkafka is a Kafka client that calls librdkafka in batches: a single call produces many
+// records, returns many delivery reports, or reads many records. Without batching, cgo calls and
+// per-record events take most of the CPU time.
 //
-// It uses the librdkafka that confluent-kafka-go contains and links, so there is one
-// librdkafka in the program, and errors are confluent-kafka-go's.
+// It uses the librdkafka that confluent-kafka-go bundles, so the program contains one copy, and
+// errors are confluent-kafka-go's.
 //
-// A Report contains a record's cost once, with its acknowledgement. The records of an
-// assigned partition come in order, from a queue of that partition alone. C code never
-// calls Go and never keeps a pointer to Go memory.
+// A record's cost appears in exactly one Report, with its acknowledgement. The records of an
+// assigned partition arrive in order, from that partition's own queue. C code never calls Go and
+// never keeps a pointer to Go memory.
 //
-// A client, its queue, its topics, its partitions and the headers that it keeps are C memory until
-// Close frees them. An event belongs to the call of Poll that took it.
+// A client and its queue, topics, partitions and cached headers are C memory until Close frees
+// them. An event belongs to the Poll call that took it.
 package rdkafka
 
 // #include <stdlib.h>
@@ -29,7 +28,7 @@ import (
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 )
 
-// errorTextSize is the size of the buffers for librdkafka's error texts, which are cut to it.
+// errorTextSize is the buffer size for librdkafka's error messages. Longer ones are truncated.
 const errorTextSize = 512
 
 // client is an instance of librdkafka.
@@ -37,32 +36,36 @@ type client struct {
 	handle *C.rd_kafka_t
 	queue  *C.rd_kafka_queue_t // polled for events
 
-	brokers   string         // bootstrap.servers
-	calls     sync.WaitGroup // calls of librdkafka in goroutines of their own; Close waits for them
-	closing   chan struct{}  // closed by Close
-	returning atomic.Bool    // addBrokers is under way
+	brokers       string         // bootstrap.servers
+	calls         sync.WaitGroup // background librdkafka calls; Close waits for them
+	closing       chan struct{}  // closed by Close
+	addingBrokers atomic.Bool    // addBrokers is running
 
 	stopTokens func() // nil without UseTokens
 }
 
-// addFor is how many times, once a second, addBrokers tells librdkafka its brokers. It takes librdkafka up to a second to forget the old ones.
-const addFor = 5
+// addBrokersTries is how many times, once a second, addBrokers adds the bootstrap brokers.
+// librdkafka takes up to a second to forget the old ones.
+const addBrokersTries = 5
 
-// addBrokers tells librdkafka the addresses of its brokers again, after it has lost all of them. A broker that has just started answers
-// for a moment that the cluster has no brokers. librdkafka 2.15 then forgets all that it knows, and schedules a look at bootstrap.servers.
-// But if the thread that handles the answer is slower than that of the last broker, it cancels the look (rd_kafka_rebootstrap_tmr_stop in
-// rd_kafka_handle_Metadata), and no later one is ever scheduled: without addBrokers the client would never connect again.
+// addBrokers adds the bootstrap brokers again after librdkafka has lost all brokers.
+//
+// A broker that has just started briefly reports a cluster without brokers. librdkafka 2.15 then
+// forgets all brokers and schedules a re-bootstrap. But if the thread that handles the response is
+// slower than the last broker's thread, it cancels the re-bootstrap (rd_kafka_rebootstrap_tmr_stop
+// in rd_kafka_handle_Metadata) and never schedules another. Without addBrokers the client would
+// never connect again.
 func (c *client) addBrokers() {
-	if c.returning.Swap(true) {
+	if c.addingBrokers.Swap(true) {
 		return
 	}
 	c.calls.Go(func() {
-		defer c.returning.Store(false)
+		defer c.addingBrokers.Store(false)
 		brokers := C.CString(c.brokers)
 		defer C.free(unsafe.Pointer(brokers))
 		tick := time.NewTicker(time.Second)
 		defer tick.Stop()
-		for range addFor {
+		for range addBrokersTries {
 			select {
 			case <-tick.C:
 				C.rd_kafka_brokers_add(c.handle, brokers)
@@ -77,7 +80,8 @@ func (c *client) addBrokers() {
 func start(kind C.rd_kafka_type_t, properties map[string]string, events C.int) (*C.rd_kafka_t, error) {
 	conf := C.rd_kafka_conf_new()
 	names := slices.Sorted(maps.Keys(properties))
-	const plugins = "plugin.library.paths" // set first, because plugins define properties of their own
+	// set first, because plugins define properties of their own.
+	const plugins = "plugin.library.paths"
 	if at, ok := slices.BinarySearch(names, plugins); ok {
 		names = slices.Insert(slices.Delete(names, at, at+1), 0, plugins)
 	}
@@ -98,7 +102,7 @@ func start(kind C.rd_kafka_type_t, properties map[string]string, events C.int) (
 	defer C.free(unsafe.Pointer(text))
 	handle := C.rd_kafka_new(kind, conf, text, errorTextSize)
 	if handle == nil {
-		C.rd_kafka_conf_destroy(conf) // after a success the client owns it
+		C.rd_kafka_conf_destroy(conf) // on success, the client owns conf
 		return nil, ck.NewError(ck.ErrInvalidArg, C.GoString(text), false)
 	}
 	return handle, nil
@@ -116,7 +120,7 @@ func set(conf *C.rd_kafka_conf_t, name, value string) error {
 	return nil
 }
 
-// FatalError returns the fatal error after which the client cannot be used any more, or nil.
+// FatalError returns the error that made the client unusable, or nil.
 func (c *client) FatalError() error {
 	text := (*C.char)(C.malloc(errorTextSize))
 	defer C.free(unsafe.Pointer(text))
@@ -126,7 +130,8 @@ func (c *client) FatalError() error {
 	return nil
 }
 
-// read returns an event as a value of confluent-kafka-go, or nil if its type is not one of those below.
+// read converts a log, error or token event to a confluent-kafka-go value. It returns nil for other
+// events.
 func (c *client) read(event *C.rd_kafka_event_t) any {
 	switch C.rd_kafka_event_type(event) {
 	case C.RD_KAFKA_EVENT_LOG:
@@ -156,7 +161,7 @@ func (c *client) read(event *C.rd_kafka_event_t) any {
 	}
 }
 
-// failure returns the error for a code of librdkafka; nil for 0.
+// failure returns the error for a librdkafka error code, or nil for 0.
 func failure(code C.rd_kafka_resp_err_t) error {
 	if code == 0 {
 		return nil

@@ -36,7 +36,7 @@ func topic(t *testing.T, p *rdkafka.Producer) *rdkafka.Topic {
 }
 
 // Without this test, a wrong declaration would compile and then read the wrong memory.
-func TestOurDeclarationsAreThoseOfLibrdkafka(t *testing.T) {
+func TestDeclarations_MatchLibrdkafka(t *testing.T) {
 	bundled := output(t, "go", "list", "-m", "-f", "{{.Dir}}", "github.com/confluentinc/confluent-kafka-go/v2")
 	real := filepath.Join(bundled, "kafka", "librdkafka_vendor", "rdkafka.h")
 	cc := strings.Fields(output(t, "go", "env", "CC"))
@@ -94,7 +94,7 @@ func broker(t *testing.T, partitions int32) *kfake.Cluster {
 	return cluster
 }
 
-func TestCostsComeBackWithTheAcknowledgements(t *testing.T) {
+func TestReport_ReturnsCostsWithAcknowledgements(t *testing.T) {
 	cluster := broker(t, 3)
 	p := open(t, map[string]string{"bootstrap.servers": strings.Join(cluster.ListenAddrs(), ",")})
 	products := topic(t, p)
@@ -122,7 +122,8 @@ func TestCostsComeBackWithTheAcknowledgements(t *testing.T) {
 	}
 }
 
-// produceAll produces all records of a batch. It returns how often it had to wait, and the number and cost of the records that were acknowledged meanwhile.
+// produceAll produces all records of a batch. It returns how often it had to wait, and the number
+// and cost of the records that were acknowledged meanwhile.
 func produceAll(t *testing.T, p *rdkafka.Producer, batch *rdkafka.Batch) (stops int, records, costs int64) {
 	t.Helper()
 	for taken := 0; ; stops++ {
@@ -148,7 +149,7 @@ func acknowledged(t *testing.T, p *rdkafka.Producer) rdkafka.Report {
 	return r
 }
 
-func TestProduceStopsAtTheRecordThatIsNotTaken(t *testing.T) {
+func TestProduce_StopsAtRejectedRecord(t *testing.T) {
 	p := open(t, map[string]string{"queue.buffering.max.messages": "10", "message.max.bytes": "10000"}) // there is no broker, so the queue fills up
 	products := topic(t, p)
 	var batch rdkafka.Batch
@@ -180,7 +181,7 @@ func TestProduceStopsAtTheRecordThatIsNotTaken(t *testing.T) {
 	}
 }
 
-func TestInterruptEndsThePollThatIsUnderWayOrTheNext(t *testing.T) {
+func TestProducer_InterruptEndsCurrentOrNextPoll(t *testing.T) {
 	p := open(t, nil)
 	p.Interrupt()
 	p.Poll()
@@ -197,7 +198,7 @@ func TestInterruptEndsThePollThatIsUnderWayOrTheNext(t *testing.T) {
 	}
 }
 
-func TestNewSaysWhichPropertyIsWrong(t *testing.T) {
+func TestNew_NamesInvalidProperty(t *testing.T) {
 	for name, value := range map[string]string{"no.such.property": "1", "batch.size": "large"} {
 		_, err := rdkafka.NewProducer(map[string]string{"client.id": "test", name: value})
 		if err == nil || !strings.Contains(err.Error(), name) {

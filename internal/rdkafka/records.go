@@ -33,10 +33,10 @@ type Records struct {
 	ended bool
 }
 
-// Take replaces the records in r with those that have arrived, without waiting. It
-// takes at most maxRecords records, and no more than fit into size bytes, but always the
-// first one, however large. An error is a ck.Error that librdkafka has queued in the
-// place of a record; earlier calls have returned all records before it.
+// Take replaces the contents of r with the records already fetched, without waiting. It takes at
+// most maxRecords records and size bytes, but always takes the first record, however large. An
+// error is a ck.Error that librdkafka queued in place of a record; earlier calls have returned all
+// records before it.
 func (p *Partition) Take(r *Records, maxRecords, size int) error {
 	if len(r.taken) < maxRecords {
 		r.taken = make([]C.ks_taken, maxRecords)
@@ -61,8 +61,9 @@ func (p *Partition) Take(r *Records, maxRecords, size int) error {
 // Len is the number of records.
 func (r *Records) Len() int { return r.count }
 
-// End returns where the partition ended, if Take has got there: all records before that offset have been taken. It may be well above the
-// offset of the last record, because the markers that end transactions take offsets too. It needs enable.partition.eof.
+// End returns the partition's end offset if Take reached it, meaning that all records before it
+// have been taken. It may be well above the last record's offset, because transaction markers take
+// offsets too. It requires enable.partition.eof.
 func (r *Records) End() (offset int64, reached bool) { return r.end, r.ended }
 
 // Size is how many bytes r occupies.
@@ -71,8 +72,8 @@ func (r *Records) Size() int { return len(r.bytes) }
 // Offset is a record's offset.
 func (r *Records) Offset(i int) int64 { return int64(r.taken[i].offset) }
 
-// Timestamp is the time of a record, and whether the broker set it (LogAppendTime) or the producer.
-// It is zero if the record has none.
+// Timestamp returns a record's timestamp, or zero if it has none, and whether the broker set it
+// (LogAppendTime).
 func (r *Records) Timestamp(i int) (at time.Time, appended bool) {
 	t := &r.taken[i]
 	if t.timestamp < 0 {
@@ -92,7 +93,8 @@ func (r *Records) Value(i int) []byte {
 	return part(r.bytes, uint64(t.at)+uint64(max(t.key, 0)), int64(t.value))
 }
 
-// part returns a slice without spare capacity, so that an append to it cannot overwrite the bytes that follow.
+// part returns a slice without spare capacity, so that an append to it cannot overwrite the bytes
+// that follow.
 func part(b []byte, at uint64, length int64) []byte {
 	if length < 0 {
 		return nil

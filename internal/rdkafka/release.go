@@ -2,12 +2,13 @@ package rdkafka
 
 import "time"
 
-// Patience is how long a waiting Commit, and Release, wait for a broker. A shutdown does several of them one after the
-// other, and must end before the service manager kills the process.
+// Patience is how long a synchronous Commit, and Release, wait for a broker. A shutdown makes
+// several such calls in a row, and must finish before the service manager kills the process.
 const Patience = 3 * time.Second
 
-// Release calls free, which frees memory of librdkafka. free may wait without a limit for an unreachable broker or name
-// server: after Patience, Release returns all the same, and free goes on in its goroutine.
+// Release calls free, which destroys librdkafka objects and may block indefinitely on an
+// unreachable broker or DNS server. Release returns after Patience at the latest, and leaves free
+// running in its goroutine.
 func Release(free func()) {
 	freed := make(chan struct{})
 	go func() {

@@ -8,11 +8,12 @@ import "time"
 // Report holds the delivery reports, or the event, that one Poll has taken.
 type Report struct {
 	Records, Bytes int64 // the number of acknowledged records, and the sum of their costs
-	// Appended is the newest LogAppendTime of the acknowledged records; zero if none has one. A
-	// batch that was sent again because the broker's answer got lost has the time of its first arrival.
+	// Appended is the newest LogAppendTime of the acknowledged records, or zero if none has one. A
+	// batch that was resent after a lost response keeps the time of its first arrival.
 	Appended time.Time
-	// Refused is the error of the first record that was not delivered, and Topic that record's topic; nil: there is none. It is
-	// ErrOffsetOutOfRange for a record with a lower offset than an earlier one of its partition: then the log was cut back.
+	// Refused is the error of the first undelivered record, if any, and Topic is that record's
+	// topic. ErrOffsetOutOfRange means that the record got a lower offset than an earlier one in
+	// its partition, so the log was truncated.
 	Refused error
 	Topic   string
 	// Event is a ck.Error, a ck.LogEvent, or nil.

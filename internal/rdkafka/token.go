@@ -23,12 +23,14 @@ type TokenFunc = func(context.Context) (token string, expires time.Time, err err
 const (
 	// tokenTimeout bounds one call of a TokenFunc.
 	tokenTimeout = 30 * time.Second
-	// The pause between two calls is at least minTokenPause. After failures it doubles up to maxTokenRetry.
+	// The pause between two calls is at least minTokenPause. After failures it doubles up to
+	// maxTokenRetry.
 	minTokenPause = 250 * time.Millisecond
 	maxTokenRetry = 10 * time.Second
 )
 
-// CheckTokenProperties returns an error if a client with these properties would not log in with the tokens of a TokenFunc.
+// CheckTokenProperties returns an error if a client with these properties would not authenticate
+// with a TokenFunc's tokens.
 func CheckTokenProperties(properties map[string]string) error {
 	switch {
 	case !strings.HasPrefix(strings.ToLower(properties["security.protocol"]), "sasl_"):
@@ -41,16 +43,18 @@ func CheckTokenProperties(properties map[string]string) error {
 	return nil
 }
 
-// TokenClient is a client that logs in with tokens, such as each of confluent-kafka-go's.
+// TokenClient is a client that authenticates with tokens, such as any confluent-kafka-go client.
 type TokenClient interface {
 	SetOAuthBearerToken(ck.OAuthBearerToken) error
 	SetOAuthBearerTokenFailure(reason string) error
 }
 
-// RenewTokens gives client a token, and a new one whenever half of the token's lifetime has passed. A failure becomes an error event of
-// the client, which keeps its last token. stop must be called before the client is closed. With a nil token, RenewTokens does nothing.
+// RenewTokens gives client a token, and a new one whenever half of the token's lifetime has passed.
+// A failure becomes an error event of the client, which keeps its last token. stop must be called
+// before the client is closed. With a nil token, RenewTokens does nothing.
 //
-// It uses a timer and not librdkafka's refresh event, because nothing reads the events of an admin client.
+// It uses a timer and not librdkafka's refresh event, because nothing reads the events of an admin
+// client.
 //
 //nolint:contextcheck,forbidigo,nolintlint // a client lives until Close; contextcheck reads this line to stay quiet at the callers
 func RenewTokens(client TokenClient, token TokenFunc) (stop func()) {
@@ -70,7 +74,7 @@ func RenewTokens(client TokenClient, token TokenFunc) (stop func()) {
 type renewal struct {
 	client TokenClient
 	token  TokenFunc
-	mu     sync.Mutex // held while client is in use, so that stop waits for that
+	mu     sync.Mutex // held while client is in use, so that stop waits
 }
 
 func (r *renewal) run(ctx context.Context) {
@@ -92,9 +96,9 @@ func (r *renewal) run(ctx context.Context) {
 }
 
 func (r *renewal) renew(ctx context.Context) (time.Time, error) {
-	asking, cancel := context.WithTimeout(ctx, tokenTimeout)
+	limited, cancel := context.WithTimeout(ctx, tokenTimeout)
 	defer cancel()
-	value, expires, err := r.token(asking)
+	value, expires, err := r.token(limited)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if ctx.Err() != nil {
@@ -104,7 +108,8 @@ func (r *renewal) renew(ctx context.Context) (time.Time, error) {
 		err = r.client.SetOAuthBearerToken(ck.OAuthBearerToken{TokenValue: value, Expiration: expires, Principal: "kafkasync"})
 	}
 	if err != nil {
-		_ = r.client.SetOAuthBearerTokenFailure(err.Error()) // fails only with another mechanism: see CheckTokenProperties
+		// Fails only with another mechanism: see CheckTokenProperties.
+		_ = r.client.SetOAuthBearerTokenFailure(err.Error())
 	}
 	return expires, err
 }
@@ -114,7 +119,8 @@ func isTokenMissing(err error) bool {
 	return IsCode(err, ck.ErrAuthentication) && strings.Contains(err.Error(), "Failed to acquire SASL OAUTHBEARER token")
 }
 
-// UseTokens makes the client log in with the tokens of a function, unless that is nil. It must be called before the first Poll.
+// UseTokens makes the client authenticate with tokens from token, unless token is nil. It must be
+// called before the first Poll.
 func (c *client) UseTokens(token TokenFunc) {
 	if token != nil {
 		c.stopTokens = RenewTokens(tokenHandle{c.handle}, token)
@@ -150,7 +156,8 @@ func (h tokenHandle) SetOAuthBearerTokenFailure(reason string) error {
 	return failure(C.rd_kafka_oauthbearer_set_token_failure(h.handle, text))
 }
 
-// Admin is confluent-kafka-go's admin client, with the renewal of its tokens. Requests about consumer groups need GroupAdmin.
+// Admin is confluent-kafka-go's admin client with token renewal. Use GroupAdmin for requests about
+// consumer groups.
 type Admin struct {
 	*ck.AdminClient
 

@@ -36,7 +36,7 @@ func (l *tokenLog) SetOAuthBearerTokenFailure(string) error {
 	return nil
 }
 
-func TestATokenIsRenewedAtHalfItsLifetimeAndAFailureIsRetried(t *testing.T) {
+func TestRenewTokens_RenewsAtHalfLifeAndRetries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &tokenLog{began: time.Now()}
 		stop := rdkafka.RenewTokens(l, func(context.Context) (string, time.Time, error) {
@@ -58,7 +58,7 @@ func TestATokenIsRenewedAtHalfItsLifetimeAndAFailureIsRetried(t *testing.T) {
 }
 
 // A closed client is freed memory.
-func TestATokenThatArrivesAfterStopIsDropped(t *testing.T) {
+func TestRenewTokens_DropsTokenAfterStop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, late := &tokenLog{}, make(chan struct{})
 		stop := rdkafka.RenewTokens(l, func(context.Context) (string, time.Time, error) {
