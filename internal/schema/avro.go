@@ -9,8 +9,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Every field is a union. Its first branch is null, and its second the field's type. Types that cannot hold all values of their column
-// have a third, with the text that JSON would have, unless the format is Nullable.
+// Every field is a union of null and the field's type. A type that cannot hold all values of its
+// column has a third branch with the value's JSON text, unless the format is Nullable.
 const (
 	branchNull = iota
 	branchTyped
@@ -33,8 +33,9 @@ type avroField struct {
 // isLogical reports whether Avro writes a type as a logical type.
 func isLogical(t source.Type) bool { return t.Base > source.TypeText }
 
-// misread returns an error if a reader with the schema s would silently misread the values of latest, or the other way round.
-// Registries compare only the underlying types: they take a decimal of another scale, and days in place of microseconds.
+// misread returns an error if readers of s would silently misread values written with latest, or
+// vice versa. Registries compare only the underlying types, so they accept a decimal with another
+// scale, or days in place of microseconds.
 func (s *Schema) misread(latest *Schema) error {
 	for _, f := range s.fields {
 		at := latest.find(f.name)
@@ -43,7 +44,7 @@ func (s *Schema) misread(latest *Schema) error {
 		}
 		switch was := latest.fields[at].Type; {
 		case was.Base == f.Base && was.Scale == f.Scale, !isLogical(was) && !isLogical(f.Type):
-		case was.Base == source.TypeText && f.textBranch: // the former values are read as that branch
+		case was.Base == source.TypeText && f.textBranch: // old values are read as the text branch
 		default:
 			return fmt.Errorf("consumers would misread the field %s: its logical type has changed, and the registry does not check logical types", f.name)
 		}
@@ -103,10 +104,11 @@ func (s *Schema) parseAvro(text string) bool {
 	for _, f := range record.Fields {
 		var digits struct{ Precision, Scale int }
 		if len(f.Type) > branchTyped {
-			_ = json.Unmarshal([]byte(marshal(f.Type[branchTyped])), &digits) // it fails for types without digits
+			// Fails for types without precision and scale.
+			_ = json.Unmarshal([]byte(marshal(f.Type[branchTyped])), &digits)
 		}
 		textBranch := len(f.Type) > branchText
-		t, ok := typeWritten(marshal(f.Type), source.DecimalType(digits.Precision, digits.Scale), func(t source.Type) string {
+		t, ok := parseType(marshal(f.Type), source.DecimalType(digits.Precision, digits.Scale), func(t source.Type) string {
 			if textBranch {
 				return marshal(avroUnion(t))
 			}

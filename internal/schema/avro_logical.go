@@ -10,8 +10,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// appendDecimal appends a decimal of Avro: its digits without the point, as a big-endian number in two's complement. It reports false
-// for NaN, for a number with other digits than the type has, and for a text such as 007, which is not the number 7.
+// appendDecimal appends an Avro decimal: the unscaled value as a big-endian two's complement
+// number. It returns false for NaN, for a number that does not match the type's precision and
+// scale, and for text such as 007, which is not the number 7.
 func appendDecimal(dst []byte, t source.Type, v *source.Value) ([]byte, bool) {
 	text, negative := bytes.CutPrefix(v.Bytes, []byte("-"))
 	whole, fraction, _ := bytes.Cut(text, []byte("."))
@@ -23,7 +24,7 @@ func appendDecimal(dst []byte, t source.Type, v *source.Value) ([]byte, bool) {
 	}
 	const fitInt64 = 18 // digits
 	if len(digits) > fitInt64 {
-		n, _ := new(big.Int).SetString(string(digits), 10) // they are digits
+		n, _ := new(big.Int).SetString(string(digits), 10) // validated above
 		size := n.BitLen()/8 + 1
 		if negative && n.Sign() != 0 {
 			n.Sub(new(big.Int).Lsh(big.NewInt(1), uint(8*size)), n)
@@ -35,13 +36,13 @@ func appendDecimal(dst []byte, t source.Type, v *source.Value) ([]byte, bool) {
 		n = -n
 	}
 	b := binary.BigEndian.AppendUint64(room[:0], uint64(n))
-	for len(b) > 1 && b[0] == byte(int8(b[1])>>7) { // the first byte only repeats the sign
+	for len(b) > 1 && b[0] == byte(int8(b[1])>>7) { // the first byte is only sign extension
 		b = b[1:]
 	}
 	return appendAvroBytes(dst, b), true
 }
 
-// decimalText returns a decimal of Avro as the database prints it.
+// decimalText formats an Avro decimal as the database prints it.
 func decimalText(b []byte, scale int) []byte {
 	n := new(big.Int).SetBytes(b)
 	if len(b) > 0 && int8(b[0]) < 0 {
@@ -50,9 +51,9 @@ func decimalText(b []byte, scale int) []byte {
 	return []byte(new(big.Rat).SetFrac(n, new(big.Int).Exp(big.NewInt(10), big.NewInt(int64(scale)), nil)).FloatString(scale))
 }
 
-const secondsOfDay = 24 * 60 * 60
+const secondsPerDay = 24 * 60 * 60
 
-// timeLayout returns the spelling of a date or time in docs/messages.md.
+// timeLayout returns the date or time format that docs/messages.md specifies.
 func timeLayout(base source.Base) string {
 	switch base {
 	case source.TypeDate:
@@ -66,17 +67,18 @@ func timeLayout(base source.Base) string {
 	}
 }
 
-// asTime returns a date as days since 1970, a time as microseconds since midnight, and a timestamp as those since 1970. It reports false
-// outside of the years 1 to 9999, and of the hours of a day: the readers of many languages fail there.
+// asTime converts a date to days since 1970, a time to microseconds since midnight, and a timestamp
+// to microseconds since 1970. It returns false outside the years 1 to 9999 or the 24 hours of a
+// day, where many languages' readers fail.
 func asTime(base source.Base, v *source.Value) (int64, bool) {
 	t, err := time.Parse(timeLayout(base), string(v.Bytes))
 	switch {
 	case err != nil || v.Kind != source.Text:
 		return 0, false
 	case base == source.TypeTime:
-		return t.AddDate(1970, 0, 0).UnixMicro(), true // it is parsed as a time of the year 0
+		return t.AddDate(1970, 0, 0).UnixMicro(), true // a time is parsed as being in the year 0
 	case base == source.TypeDate:
-		return t.Unix() / secondsOfDay, t.Year() > 0
+		return t.Unix() / secondsPerDay, t.Year() > 0
 	}
 	return t.UnixMicro(), t.Year() > 0
 }
@@ -85,7 +87,7 @@ func asTime(base source.Base, v *source.Value) (int64, bool) {
 func timeText(base source.Base, n int64) []byte {
 	t := time.UnixMicro(n)
 	if base == source.TypeDate {
-		t = time.Unix(n*secondsOfDay, 0)
+		t = time.Unix(n*secondsPerDay, 0)
 	}
 	return t.UTC().AppendFormat(nil, timeLayout(base))
 }

@@ -10,7 +10,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/route"
 )
 
-// Check asks whether the registry answers, and whether it takes the schemas of the payloads. It registers nothing.
+// Check checks that the registry responds and would accept the payloads' schemas. It registers
+// nothing.
 func (r *Registry) Check(ctx context.Context, payloads []route.Payload) []kafkasync.Finding {
 	if _, err := r.client.api.SupportedTypes(ctx); err != nil {
 		return []kafkasync.Finding{kafkasync.FindingOf("F01", r.client.fault("querying supported formats", err))}
@@ -22,7 +23,8 @@ func (r *Registry) Check(ctx context.Context, payloads []route.Payload) []kafkas
 	return append(found, conflicts(payloads)...)
 }
 
-// conflicts warns of tables that share a subject and cannot share its schema. The registry cannot tell that while the subject is empty.
+// conflicts warns about tables that share a subject but cannot share its schema. The registry
+// cannot detect that while the subject is empty.
 func conflicts(payloads []route.Payload) (found []kafkasync.Finding) {
 	shared := map[string]*Schema{} // by subject, with the fields of the tables so far
 	for i := range payloads {
@@ -65,18 +67,18 @@ func (r *Registry) check(ctx context.Context, p *route.Payload) kafkasync.Findin
 		return kafkasync.FindingOf("F02", err)
 	}
 	what := fmt.Sprintf("the schema of %s is registered under subject %s", p.Table, Subject(p))
-	made, err := r.offer(ctx, p, wanted, func(ctx context.Context, subject string, s *Schema) (id int, refused, err error) {
+	made, err := r.offer(ctx, p, wanted, func(ctx context.Context, subject string, s *Schema) (id int, rejected, err error) {
 		what = fmt.Sprintf("the schema of %[2]s will be registered under subject %[1]s with the table's next message", subject, p.Table)
 		if latest, err := r.client.latest(ctx, subject, s.format); latest == nil {
 			return 0, nil, err
 		}
-		return r.client.try(ctx, subject, s)
+		return r.client.dryRun(ctx, subject, s)
 	})
 	switch {
 	case err != nil:
 		return kafkasync.FindingOf("F02", err)
-	case made.refusal != nil:
-		f := kafkasync.FindingOf("F02", made.refusal)
+	case made.rejection != nil:
+		f := kafkasync.FindingOf("F02", made.rejection)
 		f.Why = "kafkasync keeps encoding rows with the previous schema; the first row that does not fit that schema blocks the " +
 			"whole pipeline"
 		return f

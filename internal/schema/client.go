@@ -18,12 +18,12 @@ import (
 	"github.com/kafkasync/kafkasync/internal/route"
 )
 
-// Config holds the settings under registry.
+// Config holds the settings under registry in the config file.
 type Config struct {
-	URL                string // without a login; "": there is no registry
+	URL                string // without credentials; "" if there is no registry
 	Username, Password string
-	Token              string // a bearer token, in place of a name and a password
-	CA                 string // a file with the certificates to trust; default: those of the system
+	Token              string // a bearer token, instead of Username and Password
+	CA                 string // a file of trusted certificates; defaults to the system's
 }
 
 // String returns the settings without the secrets.
@@ -39,7 +39,7 @@ func (c Config) MarshalText() ([]byte, error) { return []byte(c.String()), nil }
 
 const requestTimeout = 10 * time.Second
 
-// client asks a registry. Its errors are Faults.
+// client is a schema registry client. Its errors are Faults.
 type client struct {
 	url string
 	api *sr.Client
@@ -76,11 +76,12 @@ func newClient(cfg Config) (*client, error) {
 // version is a schema in the registry.
 type version struct {
 	id     int
-	schema *Schema // nil: somebody else has written it, in a way that Parse does not read
-	text   string  // as the registry has it; only of a version that was read from there
+	schema *Schema // nil for a foreign schema that Parse does not support
+	text   string  // the registry's text; set only if schema is nil
 }
 
-// latest returns the latest version of a subject, as a schema of this format; nil if the subject has none.
+// latest returns the latest version of a subject, as a schema of this format; nil if the subject
+// has none.
 func (c *client) latest(ctx context.Context, subject, format string) (*version, error) {
 	found, err := c.api.SchemaByVersion(ctx, subject, -1)
 	if statusOf(err) == http.StatusNotFound {
@@ -97,14 +98,16 @@ func (c *client) latest(ctx context.Context, subject, format string) (*version, 
 			Fix:  "register a schema version without the registry rule; or set a different topic or subject for the table",
 		}
 	}
-	// The type of the answer is not compared: some registries leave it out, and the text of one format is none of another.
+	// Ignore the response's schema type: some registries omit it, and no schema parses in two
+	// formats.
 	if s, ok := Parse(format, found.Schema.Schema); ok {
 		return &version{id: found.ID, schema: s}, nil
 	}
 	return &version{id: found.ID, text: found.Schema.Schema}, nil
 }
 
-// transformOnWrite returns the name of a rule of Confluent's data contracts that changes values before they are written; "" if there is none.
+// transformOnWrite returns the name of a Confluent data contract rule that transforms values on
+// write, or "" if there is none.
 func transformOnWrite(rules *sr.SchemaRuleSet) string {
 	if rules == nil {
 		return ""
@@ -117,10 +120,11 @@ func transformOnWrite(rules *sr.SchemaRuleSet) string {
 	return ""
 }
 
-// takesAnything reports whether the compatibility level of a subject is NONE. A level that the login may not read is not.
-func (c *client) takesAnything(ctx context.Context, subject string) (bool, error) {
+// isCompatibilityNone reports whether a subject's compatibility level is NONE. It returns false if
+// the user may not read the level.
+func (c *client) isCompatibilityNone(ctx context.Context, subject string) (bool, error) {
 	got := c.api.Compatibility(sr.WithParams(ctx, sr.DefaultToGlobal), subject)[0]
-	if statusOf(got.Err) == http.StatusNotFound { // not every registry knows defaultToGlobal
+	if statusOf(got.Err) == http.StatusNotFound { // not every registry supports defaultToGlobal
 		got = c.api.Compatibility(ctx)[0]
 	}
 	if status := statusOf(got.Err); status >= http.StatusBadRequest && status < http.StatusInternalServerError {
@@ -129,14 +133,14 @@ func (c *client) takesAnything(ctx context.Context, subject string) (bool, error
 	return got.Level == sr.CompatNone, c.fault("fetching the compatibility level of subject "+subject, got.Err)
 }
 
-// rejectedError is a registry's reason not to take a schema that has nothing to do with compatibility.
+// rejectedError is a registry's rejection of a schema for a reason other than compatibility.
 type rejectedError struct {
 	error
 	fix string
 }
 
-// refusalOf returns the reason of a registry that does not take a schema; nil for any other error.
-func refusalOf(err error) error {
+// rejectionOf returns the reason if err is the registry's rejection of a schema, and nil otherwise.
+func rejectionOf(err error) error {
 	answer, ok := errors.AsType[*sr.ResponseError](err)
 	if !ok || answer.StatusCode != http.StatusConflict && answer.StatusCode != http.StatusUnprocessableEntity {
 		return nil
@@ -155,26 +159,28 @@ func refusalOf(err error) error {
 	return brief(err)
 }
 
-// register returns the id of a schema, which becomes a version of the subject unless it is one. refused is the registry's reason not to take it.
-func (c *client) register(ctx context.Context, subject string, s *Schema) (id int, refused, err error) {
+// register adds a schema to a subject, unless it is already a version, and returns its ID. rejected
+// is the registry's reason for rejecting it.
+func (c *client) register(ctx context.Context, subject string, s *Schema) (id int, rejected, err error) {
 	id, err = c.api.RegisterSchema(ctx, subject, s.request(), -1, -1)
-	if refused := refusalOf(err); refused != nil {
-		return 0, refused, nil
+	if rejected := rejectionOf(err); rejected != nil {
+		return 0, rejected, nil
 	}
 	return id, nil, c.fault("registering a schema under subject "+subject, err)
 }
 
-// try is register without a change of the registry, for a subject that has a version. The id is 0.
-func (c *client) try(ctx context.Context, subject string, s *Schema) (id int, refused, err error) {
-	const latest, asRegistration = -1, -2 // the second also covers the _TRANSITIVE levels, but not every registry has it
+// dryRun is register without changing the registry, for a subject that has a version. The ID is 0.
+func (c *client) dryRun(ctx context.Context, subject string, s *Schema) (id int, rejected, err error) {
+	// asRegistration also covers the _TRANSITIVE levels, but not every registry supports it.
+	const latest, asRegistration = -1, -2
 	ctx = sr.WithParams(ctx, sr.Verbose)
 	result, err := c.api.CheckCompatibility(ctx, subject, asRegistration, s.request())
-	if statusOf(err) != 0 && refusalOf(err) == nil {
+	if statusOf(err) != 0 && rejectionOf(err) == nil {
 		result, err = c.api.CheckCompatibility(ctx, subject, latest, s.request())
 	}
-	switch refused := refusalOf(err); {
-	case refused != nil:
-		return 0, refused, nil
+	switch rejected := rejectionOf(err); {
+	case rejected != nil:
+		return 0, rejected, nil
 	case err == nil && !result.Is && len(result.Messages) > 0:
 		return 0, fmt.Errorf("the schema is not compatible: %.300q", strings.Join(result.Messages, "; ")), nil
 	case err == nil && !result.Is:
@@ -196,12 +202,12 @@ func statusOf(err error) int {
 	return 0
 }
 
-// brief shortens an answer, which may be the whole page of a proxy.
+// brief shortens an error response, which may be a proxy's whole HTML page.
 func brief(err error) error {
 	return fmt.Errorf("HTTP %d %.300q", statusOf(err), err.Error())
 }
 
-// fault returns the error of a request with its fix; nil for nil.
+// fault wraps a request's error in a Fault with a fix. It returns nil for nil.
 func (c *client) fault(doing string, err error) error {
 	if err == nil {
 		return nil

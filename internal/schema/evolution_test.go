@@ -17,7 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestAChangeThatReadersWouldMisreadIsRefusedUnlessTheLevelIsNone(t *testing.T) {
+func TestVeto_RejectsMisreadChangeUnlessLevelIsNone(t *testing.T) {
 	for name, c := range map[string]struct {
 		from, to source.Type
 		value    string
@@ -30,25 +30,25 @@ func TestAChangeThatReadersWouldMisreadIsRefusedUnlessTheLevelIsNone(t *testing.
 		"text to date":      {words, typed(source.TypeDate), "2026-11-21", false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			g := newGate(t)
+			g := newRegistryProxy(t)
 			topic := devtest.Topic(t)
 			before, after := payloadOf(route.Avro, topic, c.from), payloadOf(route.Avro, topic, c.to)
-			g.through(g.registry(), before, source.Value{Kind: source.Null})
+			g.roundTrip(g.registry(), before, source.Value{Kind: source.Null})
 			g.level(before, sr.CompatBackward)
 			if c.refused {
 				has(t, g.checked(after), "F02 error", "would misread the field a")
-				g.through(g.registry(), after, source.Value{Kind: source.Null})
+				g.roundTrip(g.registry(), after, source.Value{Kind: source.Null})
 				has(t, g.checked(before), "F02 ok", "is registered under subject")
 				g.level(after, sr.CompatNone)
 			}
-			has(t, g.through(g.registry(), after, value(source.Text, c.value)), c.value)
+			has(t, g.roundTrip(g.registry(), after, value(source.Text, c.value)), c.value)
 			has(t, g.checked(after), "F02 ok", "is registered under subject")
 		})
 	}
 }
 
-func TestNullableUnionsHaveTwoBranches(t *testing.T) {
-	g := newGate(t)
+func TestAvro_NullableUnionsHaveTwoBranches(t *testing.T) {
+	g := newRegistryProxy(t)
 	p := payloadOf(route.Avro, devtest.Topic(t), typed(source.TypeDate), source.DecimalType(4, 2), typed(source.TypeUnsigned))
 	p.Format.Nullable = true
 	s, err := Of(p)
@@ -56,26 +56,27 @@ func TestNullableUnionsHaveTwoBranches(t *testing.T) {
 		t.Fatalf("got %s and %v, want no text branch", s.Text(), err)
 	}
 	largest := value(source.BigInt, "18446744073709551615")
-	has(t, g.through(g.registry(), p, value(source.Text, "2026-11-21"), value(source.Text, "9.90"), largest),
+	has(t, g.roundTrip(g.registry(), p, value(source.Text, "2026-11-21"), value(source.Text, "9.90"), largest),
 		`{"a":"2026-11-21","b":"9.90","c":"18446744073709551615"}`)
-	has(t, g.through(g.registry(), p, value(source.Text, "0000-00-00"), value(source.Text, "NaN"), one), `{"a":null,"b":null,"c":"1"}`)
+	has(t, g.roundTrip(g.registry(), p, value(source.Text, "0000-00-00"), value(source.Text, "NaN"), one), `{"a":null,"b":null,"c":"1"}`)
 	g.level(p, sr.CompatBackward)
 	has(t, g.checked(p), "F02 ok", "is registered under subject")
 
 	p.Types[1] = source.DecimalType(6, 4) // a value of the refused type is not one that its own type cannot hold
-	has(t, g.through(g.registry(), p, value(source.Text, "2026-11-21"), value(source.Text, "9.9000"), one), "wait: ", "a value of the field b does not fit")
+	has(t, g.roundTrip(g.registry(), p, value(source.Text, "2026-11-21"), value(source.Text, "9.9000"), one), "wait: ", "a value of the field b does not fit")
 }
 
-// confluent scripts what Confluent's registry answers and Apicurio does not. It has one subject at the level BACKWARD.
-type confluent struct {
-	mu       sync.Mutex
-	latest   string
-	ruleSet  string // JSON; "": none
-	refusal  int    // the error_code for a registration
-	conflict string // with a version before the latest
+// fakeConfluent scripts the responses that Confluent's registry gives and Apicurio does not. It has
+// one subject, at level BACKWARD.
+type fakeConfluent struct {
+	mu        sync.Mutex
+	latest    string
+	ruleSet   string // JSON; "": none
+	rejection int    // the error_code for a registration
+	conflict  string // with a version before the latest
 }
 
-func (c *confluent) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (c *fakeConfluent) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	answer := map[string]any{"id": 1, "compatibilityLevel": "BACKWARD", "is_compatible": true, "schema": c.latest}
@@ -87,9 +88,9 @@ func (c *confluent) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if c.conflict != "" && strings.HasSuffix(path, "/versions") && r.URL.Query().Get("verbose") == "true" {
 			answer["is_compatible"], answer["messages"] = false, []string{c.conflict}
 		}
-	case r.Method == http.MethodPost && c.refusal != 0:
-		w.WriteHeader(c.refusal / 100)
-		answer["error_code"] = c.refusal
+	case r.Method == http.MethodPost && c.rejection != 0:
+		w.WriteHeader(c.rejection / 100)
+		answer["error_code"] = c.rejection
 	case r.Method == http.MethodPost:
 		var posted struct{ Schema string }
 		_ = json.NewDecoder(r.Body).Decode(&posted)
@@ -100,8 +101,9 @@ func (c *confluent) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(answer)
 }
 
-// offered returns the findings for a payload, the bytes of a row without their header or its error, and the subject's latest version then.
-func (c *confluent) offered(t *testing.T, p *route.Payload, row ...source.Value) (findings, written, latest string) {
+// offered returns the findings for a payload, the bytes of a row without their header or its error,
+// and the subject's latest version then.
+func (c *fakeConfluent) offered(t *testing.T, p *route.Payload, row ...source.Value) (findings, written, latest string) {
 	t.Helper()
 	server := httptest.NewServer(c)
 	r, err := New(Config{URL: server.URL}, slog.New(slog.DiscardHandler))
@@ -125,8 +127,8 @@ func (c *confluent) offered(t *testing.T, p *route.Payload, row ...source.Value)
 
 const protoHead = `syntax = "proto3"; package kafkasync; `
 
-func TestProtobufFieldsKeepTheirNumbersInASchemaWithOptions(t *testing.T) {
-	c := &confluent{latest: protoHead + `import "shop/meta.proto"; option java_package = "com.shop;v1"; option (shop.owner) = {team: "a"};
+func TestProtobuf_KeepsFieldNumbersInSchemaWithOptions(t *testing.T) {
+	c := &fakeConfluent{latest: protoHead + `import "shop/meta.proto"; option java_package = "com.shop;v1"; option (shop.owner) = {team: "a"};
 		/* ids; */ message t { option deprecated = true; reserved 5 to 6, 4; reserved "old";
 			optional string gone = 1; optional string a = 3 [(shop.tag) = {names: ["x"]}]; // } }
 		}`}
@@ -140,43 +142,43 @@ func TestProtobufFieldsKeepTheirNumbersInASchemaWithOptions(t *testing.T) {
 	}
 }
 
-func TestProtobufFieldsAreNotRenumberedBesideAVersionOfAnotherShape(t *testing.T) {
+func TestProtobuf_DoesNotRenumberForeignVersion(t *testing.T) {
 	theirs := protoHead + `message t { string gone = 1; repeated string a = 2; }`
-	findings, written, latest := (&confluent{latest: theirs}).offered(t, payloadOf(route.Protobuf, "t", words), two)
+	findings, written, latest := (&fakeConfluent{latest: theirs}).offered(t, payloadOf(route.Protobuf, "t", words), two)
 	has(t, findings, "F02 error", "gone = 1")
 	has(t, written, "cannot be registered")
 	has(t, latest, theirs)
-	_, _, latest = (&confluent{latest: protoHead + `message t { string a = 1; }`}).offered(t, payloadOf(route.Protobuf, "t", words), two)
+	_, _, latest = (&fakeConfluent{latest: protoHead + `message t { string a = 1; }`}).offered(t, payloadOf(route.Protobuf, "t", words), two)
 	has(t, latest, "optional string a = 1;")
 }
 
-func TestProtobufNamesThatClash(t *testing.T) {
+func TestProtobuf_ClashingNames(t *testing.T) {
 	theirs, p := protoHead+`message t { optional string userId = 1; }`, payloadOf(route.Protobuf, "t", words, words)
 	p.Names = []string{"name", "user_id"}
-	findings, written, latest := (&confluent{latest: theirs}).offered(t, p, value(source.Text, "n"), two)
+	findings, written, latest := (&fakeConfluent{latest: theirs}).offered(t, p, value(source.Text, "n"), two)
 	if strings.Contains(findings, "warning") || written != "\x00\x12\x01n\x0a\x03two" || strings.Contains(latest, "user_id") {
 		t.Errorf("got %s and %q in\n%s\nwant the renamed column in its former field", findings, written, latest)
 	}
 	p.Names = []string{"user_id", "userId"}
-	findings, written, _ = (&confluent{latest: theirs}).offered(t, p, value(source.Text, "n"), two)
+	findings, written, _ = (&fakeConfluent{latest: theirs}).offered(t, p, value(source.Text, "n"), two)
 	has(t, findings, "F02 warning", "userId and user_id")
 	has(t, written, "\x12\x01n\x0a\x03two")
 }
 
-func TestTheFixFitsTheReasonOfARefusal(t *testing.T) {
+func TestRejection_FixMatchesReason(t *testing.T) {
 	first, _ := Of(payloadOf(route.Avro, "t", number))
 	p := payloadOf(route.Avro, "t", number, words)
 	for code, fix := range map[int]string{40901: `"NONE"`, 42201: "rename or omit", 42205: "READWRITE", 42209: "fewer columns"} {
-		_, written, _ := (&confluent{latest: first.Text(), refusal: code}).offered(t, p, one, two)
+		_, written, _ := (&fakeConfluent{latest: first.Text(), rejection: code}).offered(t, p, one, two)
 		if has(t, written, fix); code != 40901 && strings.Contains(written, "NONE") {
 			t.Errorf("%d: got %s, want no advice to switch compatibility off", code, written)
 		}
 	}
-	findings, _, _ := (&confluent{latest: first.Text(), conflict: "version 1 had b as an int"}).offered(t, p, one, two)
+	findings, _, _ := (&fakeConfluent{latest: first.Text(), conflict: "version 1 had b as an int"}).offered(t, p, one, two)
 	has(t, findings, "F02 error", "version 1 had b as an int")
 }
 
-func TestNothingIsWrittenUnderASubjectThatWantsEncryption(t *testing.T) {
+func TestRegistry_RejectsSubjectWithEncryptionRule(t *testing.T) {
 	p := payloadOf(route.Avro, "t", words)
 	s, _ := Of(p)
 	for rule, want := range map[string]string{
@@ -184,12 +186,12 @@ func TestNothingIsWrittenUnderASubjectThatWantsEncryption(t *testing.T) {
 		`"kind":"TRANSFORM","mode":"WRITEREAD","disabled":true`: "two",
 		`"kind":"TRANSFORM","mode":"READ"`:                      "two",
 	} {
-		_, written, _ := (&confluent{latest: s.Text(), ruleSet: `{"domainRules":[{"name":"pii","type":"ENCRYPT",` + rule + `}]}`}).offered(t, p, two)
+		_, written, _ := (&fakeConfluent{latest: s.Text(), ruleSet: `{"domainRules":[{"name":"pii","type":"ENCRYPT",` + rule + `}]}`}).offered(t, p, two)
 		has(t, written, want)
 	}
 }
 
-func FuzzAParsedProtobufSchemaCanBeWrittenAndParsedAgain(f *testing.F) {
+func FuzzParseProtobuf_RoundTrips(f *testing.F) {
 	f.Add(protoHead + `option go_package = "a"; message t { reserved 2 to 9; optional bool a = 1 [json_name = "b"]; }`)
 	f.Add(`message t { /* } */ option (a) = { b: "}" }; }} "`)
 	f.Fuzz(func(t *testing.T, text string) {

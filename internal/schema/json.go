@@ -9,8 +9,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// jsonObject is a JSON Schema. It allows no further properties: if it did, a registry would refuse each new one, because older values
-// might have had that name with any type.
+// jsonObject is a JSON Schema. It forbids additional properties. Otherwise a registry would reject
+// every new property, because older values might have used that name with any type.
 type jsonObject struct {
 	Dialect    string                     `json:"$schema"`
 	Title      string                     `json:"title"`
@@ -48,7 +48,7 @@ func (s *Schema) parseJSON(text string) bool {
 		return false
 	}
 	for _, name := range slices.Sorted(maps.Keys(object.Properties)) {
-		t, ok := typeWritten(marshal(object.Properties[name]), source.Type{}, jsonType)
+		t, ok := parseType(marshal(object.Properties[name]), source.Type{}, jsonType)
 		if !ok {
 			return false
 		}
@@ -57,7 +57,7 @@ func (s *Schema) parseJSON(text string) bool {
 	return true
 }
 
-// appendJSON appends a row as a rule without a format does, or returns the slot whose value does not fit.
+// appendJSON appends a row as plain JSON, or returns the slot whose value does not fit.
 func (w *Writer) appendJSON(dst []byte, row []source.Value) ([]byte, *slot) {
 	dst = append(dst, '{')
 	begin := len(dst)
@@ -82,7 +82,7 @@ func appendJSONValue(dst []byte, base source.Base, v source.Value, enc route.Enc
 	switch {
 	case v.Kind == source.Null, base == source.TypeFloat && v.Kind != source.Bool:
 	case base == source.TypeBigInt && v.Kind != source.Binary:
-		v.Kind = source.Int // it is written only if it is one
+		v.Kind = source.Int // AppendJSON fails unless the value is an integer
 	case base == source.TypeBool && v.Kind != source.Binary:
 		v.Kind = source.Bool // as above
 	case base != source.TypeText:
@@ -95,12 +95,13 @@ func appendJSONValue(dst []byte, base source.Base, v source.Value, enc route.Enc
 
 // appendLabel appends the name of a property, with its colon.
 func appendLabel(dst []byte, name string) []byte {
-	dst, _ = route.AppendJSON(dst, &source.Value{Kind: source.Text, Bytes: []byte(name)}, route.Encoding{}) // names are UTF-8
+	// Names are UTF-8.
+	dst, _ = route.AppendJSON(dst, &source.Value{Kind: source.Text, Bytes: []byte(name)}, route.Encoding{})
 	return append(dst, ':')
 }
 
 // marshal returns a part of a schema as compact JSON, with the keys of maps sorted.
 func marshal(part any) string {
-	text, _ := json.Marshal(part) // texts, numbers and what was parsed from JSON cannot fail
+	text, _ := json.Marshal(part) // cannot fail for strings, numbers and parsed JSON
 	return string(text)
 }

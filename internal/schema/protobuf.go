@@ -25,14 +25,14 @@ func protobufType(t source.Type) string {
 	}
 }
 
-// tag returns what stands before the field's value: its number, and how the length of the value is found.
+// tag returns the field's Protobuf tag: its number and wire type.
 func (f *field) tag() uint64 {
-	const varint, fixed64, counted = 0, 1, 2
+	const varint, fixed64, lengthDelimited = 0, 1, 2
 	switch f.Base {
 	case source.TypeFloat:
 		return uint64(f.number)<<3 | fixed64
 	case source.TypeBinary, source.TypeText:
-		return uint64(f.number)<<3 | counted
+		return uint64(f.number)<<3 | lengthDelimited
 	default:
 		return uint64(f.number)<<3 | varint
 	}
@@ -40,7 +40,7 @@ func (f *field) tag() uint64 {
 
 // appendProtobuf appends a row, or returns the slot whose value does not fit.
 func (w *Writer) appendProtobuf(dst []byte, row []source.Value) ([]byte, *slot) {
-	dst = append(dst, 0) // the value is of the first message in the file
+	dst = append(dst, 0) // message index: the first message in the file
 	for i := range w.slots {
 		one := &w.slots[i]
 		if v := &row[one.column]; !isNull(v) {

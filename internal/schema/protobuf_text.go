@@ -10,7 +10,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// protobufText returns a file with one message. Its fields are optional, so that a reader can tell null from 0.
+// protobufText returns a file with one message. Its fields are optional, so that a reader can tell
+// null from 0.
 func (s *Schema) protobufText() string {
 	namespace, name := s.splitName()
 	text := fmt.Appendf(nil, "syntax = \"proto3\";\npackage %s;\n", namespace)
@@ -36,8 +37,8 @@ var (
 	reservedRange  = regexp.MustCompile(` (\d{1,9})(?: to (\d{1,9}))?`)
 )
 
-// protobufStatements splits a file at its semicolons and at the braces of its blocks. Tokens are joined by one space, and comments
-// are dropped. The head of a block ends with " {", and its end is the statement "}".
+// protobufStatements splits a file at semicolons and block braces. It joins tokens with one space
+// and drops comments. A block's header ends with " {", and its end is the statement "}".
 func protobufStatements(text string) (statements []string) {
 	var tokens []string
 	inValue := 0 // open braces of an option's value
@@ -62,14 +63,16 @@ func protobufStatements(text string) (statements []string) {
 	return append(statements, strings.Join(tokens, " "))
 }
 
-// parseProtobuf reads past options, imports and reserved numbers, which teams add who keep the schema in their own repository.
+// parseProtobuf tolerates options, imports and reserved numbers, which teams add when they keep the
+// schema in their own repository.
 func (s *Schema) parseProtobuf(text string) bool {
 	proto3, messages, inMessage := false, 0, false
 	for _, statement := range protobufStatements(text) {
 		switch keyword, _, _ := strings.Cut(statement, " "); {
 		case statement == `syntax = "proto3"`:
 			proto3 = true
-		case keyword == "option" && !inMessage && !strings.HasPrefix(statement, "option ("): // a custom option would need its import
+		// A custom option would need its import.
+		case keyword == "option" && !inMessage && !strings.HasPrefix(statement, "option ("):
 			s.options = append(s.options, statement)
 		case keyword == "", keyword == "package", keyword == "import", keyword == "option":
 		case keyword == "message", statement == "}":
@@ -83,7 +86,7 @@ func (s *Schema) parseProtobuf(text string) bool {
 			if f == nil || !inMessage {
 				return false
 			}
-			t, ok := typeWritten(f[1], source.Type{}, protobufType)
+			t, ok := parseType(f[1], source.Type{}, protobufType)
 			if !ok {
 				return false
 			}
@@ -101,7 +104,7 @@ func (s *Schema) nextNumber() int {
 		next = max(next, f.number+1)
 	}
 	ranges := reservedRange.FindAllStringSubmatch(strings.Join(s.reserved, " "), -1)
-	for range ranges { // they are in any order, so each round may skip one more
+	for range ranges { // the ranges are unordered, so each pass may skip another
 		for _, r := range ranges {
 			from, _ := strconv.Atoi(r[1])
 			to, _ := strconv.Atoi(r[2]) // 0 for a single number
@@ -113,8 +116,9 @@ func (s *Schema) nextNumber() int {
 	return next
 }
 
-// renumbers returns an error if s gives a field's number to another name than a file does that Parse cannot read. Registries take
-// that for a rename, and generated classes would read one column as another.
+// renumbers returns an error if s pairs field names and numbers differently than text, a schema
+// that Parse does not support. Registries treat that as a rename, and generated classes would read
+// one column as another.
 func (s *Schema) renumbers(text string) error {
 	for _, statement := range protobufStatements(text) {
 		theirs := protobufNumber.FindStringSubmatch(statement)
@@ -131,8 +135,8 @@ func (s *Schema) renumbers(text string) error {
 	return nil
 }
 
-// clash reports whether protoc refuses two names in one proto3 message, because of their JSON names. This is the rule of protoc 3.21,
-// which is stricter than later ones.
+// clash reports whether protoc rejects two fields in one proto3 message because their JSON names
+// collide. It uses the rule of protoc 3.21, which is stricter than later versions.
 func clash(a, b string) bool {
 	return strings.EqualFold(strings.ReplaceAll(a, "_", ""), strings.ReplaceAll(b, "_", ""))
 }

@@ -9,25 +9,27 @@ import (
 	"github.com/kafkasync/kafkasync/internal/route"
 )
 
-// Reader shows values with a schema as JSON. It is used by one goroutine.
+// Reader decodes schema-encoded values to JSON. It is not safe for concurrent use.
 type Reader struct {
 	client *client
-	byID   map[uint32]*Schema // nil: the registry does not have it, or Parse does not read it
+	byID   map[uint32]*Schema // nil for an unknown or unsupported schema
 }
 
-// maxRead bounds the schemas that a Reader keeps. In a topic of another program, every value may seem to have an id of its own.
-const maxRead = 1000
+// maxCachedSchemas bounds a Reader's cache. In another program's topic, every value may appear to
+// have a different schema ID.
+const maxCachedSchemas = 1000
 
-// NewReader returns a reader. It connects to nothing.
+// NewReader returns a Reader without connecting to the registry.
 func NewReader(cfg Config) (*Reader, error) {
 	c, err := newClient(cfg)
 	return &Reader{client: c, byID: map[uint32]*Schema{}}, err
 }
 
-// HasID reports whether a value begins with the id of a schema.
+// HasID reports whether a value starts with a schema ID.
 func HasID(value []byte) bool { return len(value) >= headerSize && value[0] == 0 }
 
-// JSON returns a value as JSON. It returns a value as it is if that has no id of a schema, or if kafkasync has not written it.
+// JSON returns a value as JSON. A value without a schema ID, or one that kafkasync did not write,
+// is returned unchanged.
 func (r *Reader) JSON(ctx context.Context, value []byte) ([]byte, error) {
 	if !HasID(value) {
 		return value, nil
@@ -50,7 +52,7 @@ func (r *Reader) schema(ctx context.Context, id uint32) (*Schema, error) {
 	if err != nil && statusOf(err) != http.StatusNotFound {
 		return nil, r.client.fault(fmt.Sprintf("fetching schema %d", id), err)
 	}
-	if len(r.byID) >= maxRead {
+	if len(r.byID) >= maxCachedSchemas {
 		clear(r.byID)
 	}
 	r.byID[id] = nil

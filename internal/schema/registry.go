@@ -16,39 +16,47 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// askAgainAfter is the pause before a refused schema is offered again, and the refusal is logged again.
-const askAgainAfter = time.Minute
+// retryInterval is the wait before a rejected schema is submitted, and its rejection logged, again.
+const retryInterval = time.Minute
 
-// Registry registers schemas, and remembers their ids for as long as the process lives. Its methods may be called concurrently.
+// Registry registers schemas and caches their IDs for the life of the process. It is safe for
+// concurrent use.
 type Registry struct {
-	client   *client
-	log      *slog.Logger
-	askAgain time.Duration
+	client     *client
+	log        *slog.Logger
+	retryAfter time.Duration
 
-	mu    sync.Mutex         // held while the registry is asked, so that the log and a backfill do not both make the next version
-	known map[string]*choice // by subject and the schema that Of gives
+	// Held during registry requests, so that the change stream and a backfill do not both create
+	// the next version.
+	mu    sync.Mutex
+	known map[string]*choice // by subject and the schema from Of
 
-	refusals sync.Map // *kafkasync.Fault by table; apart from mu, because the status must not wait for the registry
+	// A *kafkasync.Fault by table. Not guarded by mu, because the status must not wait for the
+	// registry.
+	rejections sync.Map
 }
 
-// choice is the version in which a payload is written.
+// choice is the schema version that a payload is encoded with.
 type choice struct {
 	version
-	// refusal is set if the registry has refused the schema of the payload. Then version is the latest one of the subject.
-	refusal *kafkasync.Fault
-	asked   time.Time
+	// rejection is set if the registry rejected the payload's schema. version is then the subject's
+	// latest version.
+	rejection *kafkasync.Fault
+	asked     time.Time
 }
 
-// New returns a registry. It connects to nothing.
+// New returns a Registry without connecting to the registry.
 func New(cfg Config, log *slog.Logger) (*Registry, error) {
 	c, err := newClient(cfg)
-	return &Registry{client: c, log: log, askAgain: askAgainAfter, known: map[string]*choice{}}, err
+	return &Registry{client: c, log: log, retryAfter: retryInterval, known: map[string]*choice{}}, err
 }
 
-// Encoder returns the encoder of a payload, whose schema it registers if that is new. The encoder may use ctx for as long as it lives.
+// Encoder returns a payload's encoder, and registers the payload's schema if it is new. The encoder
+// may use ctx for its whole lifetime.
 //
-// If the registry refuses the schema, the rows are written in the latest version of the subject, so that a migration stops nothing
-// while its values still fit that. The first one that does not is a Fault of class Wait.
+// If the registry rejects the schema, rows are encoded with the subject's latest version, so that a
+// migration blocks nothing while its values still fit. The first value that does not fit causes a
+// Fault of class Wait.
 func (r *Registry) Encoder(ctx context.Context, p *route.Payload) (route.Encoder, error) {
 	wanted, err := Of(p)
 	if err != nil {
@@ -56,11 +64,11 @@ func (r *Registry) Encoder(ctx context.Context, p *route.Payload) (route.Encoder
 	}
 	key := Subject(p) + "\n" + wanted.Text()
 	e := &encoder{
-		askAgain: r.askAgain, payload: p,
+		retryAfter: r.retryAfter, payload: p,
 		choose: func() (*choice, error) {
 			chosen, err := r.choose(ctx, key, p, wanted)
 			if err == nil {
-				r.refusals.Store(p.Table, chosen.refusal)
+				r.rejections.Store(p.Table, chosen.rejection)
 			}
 			return chosen, err
 		},
@@ -73,9 +81,10 @@ func (r *Registry) Encoder(ctx context.Context, p *route.Payload) (route.Encoder
 	return e, e.renew()
 }
 
-// Refusals returns why tables are written in a former schema, sorted by what they say. Each may become a wait with the next change.
+// Refusals returns a Fault for each table that is encoded with a previous schema, sorted by
+// message. Any of these tables may block the pipeline at its next change.
 func (r *Registry) Refusals() (all []kafkasync.Fault) {
-	r.refusals.Range(func(_, value any) bool {
+	r.rejections.Range(func(_, value any) bool {
 		if f := value.(*kafkasync.Fault); f != nil {
 			all = append(all, kafkasync.Fault{What: f.Summary(), Risk: "the first value that does not fit the previous schema will " +
 				"block the pipeline", Fix: f.Fix})
@@ -86,33 +95,33 @@ func (r *Registry) Refusals() (all []kafkasync.Fault) {
 	return all
 }
 
-// choose returns what is known about a schema, or else asks the registry.
+// choose returns the cached choice for a schema, or asks the registry.
 func (r *Registry) choose(ctx context.Context, key string, p *route.Payload, wanted *Schema) (*choice, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	known := r.known[key]
-	if known != nil && (known.refusal == nil || time.Since(known.asked) < r.askAgain) {
+	if known != nil && (known.rejection == nil || time.Since(known.asked) < r.retryAfter) {
 		return known, nil
 	}
 	made, err := r.offer(ctx, p, wanted, r.client.register)
 	switch {
 	case err != nil && known == nil:
 		return nil, err
-	case err != nil: // the registry is away, which says nothing against the version in use
-		made = &choice{version: known.version, refusal: known.refusal}
+	case err != nil: // keep the current version while the registry is unavailable
+		made = &choice{version: known.version, rejection: known.rejection}
 	}
-	if made.refusal != nil {
+	if made.rejection != nil {
 		r.log.WarnContext(ctx, "the registry rejected a new schema; rows are encoded with the previous schema as long as "+
-			"they fit it", "table", p.Table, "err", made.refusal)
+			"they fit it", "table", p.Table, "err", made.rejection)
 	}
 	made.asked, r.known[key] = time.Now(), made
 	return made, nil
 }
 
-// offer passes the next version of a payload's subject to register, unless the latest one has all that the payload needs. A refusal is
-// an error only if nothing can be written in the latest version either.
+// offer passes the next version of a payload's subject to register, unless the latest version
+// already covers the payload. A rejection is an error only if the latest version is unusable too.
 func (r *Registry) offer(ctx context.Context, p *route.Payload, wanted *Schema,
-	register func(context.Context, string, *Schema) (id int, refused, err error),
+	register func(context.Context, string, *Schema) (id int, rejected, err error),
 ) (*choice, error) {
 	subject := Subject(p)
 	latest, err := r.client.latest(ctx, subject, p.Format.Name)
@@ -128,48 +137,49 @@ func (r *Registry) offer(ctx context.Context, p *route.Payload, wanted *Schema,
 		wanted = wanted.after(latest.schema)
 	}
 	var id int
-	refused, err := r.veto(ctx, p, wanted, latest)
-	if refused == nil && err == nil {
-		id, refused, err = register(ctx, subject, wanted)
+	rejected, err := r.veto(ctx, p, wanted, latest)
+	if rejected == nil && err == nil {
+		id, rejected, err = register(ctx, subject, wanted)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if refused == nil {
+	if rejected == nil {
 		return &choice{version: version{id: id, schema: wanted}}, nil
 	}
-	fault := r.refusal(p, wanted, changes, refused)
+	fault := r.rejection(p, wanted, changes, rejected)
 	if !usable {
 		return nil, fault
 	}
-	return &choice{version: *latest, refusal: fault}, nil
+	return &choice{version: *latest, rejection: fault}, nil
 }
 
-// veto returns a reason not to register a schema that a registry may take, although it would break consumers.
-func (r *Registry) veto(ctx context.Context, p *route.Payload, wanted *Schema, latest *version) (refused, err error) {
+// veto returns a reason not to register a schema that the registry might accept but that would
+// break consumers.
+func (r *Registry) veto(ctx context.Context, p *route.Payload, wanted *Schema, latest *version) (rejected, err error) {
 	switch {
 	case latest == nil:
 	case p.Format.Bare:
 		return errBare, nil
 	case latest.schema != nil:
-		refused = wanted.misread(latest.schema)
+		rejected = wanted.misread(latest.schema)
 	case p.Format.Name == route.Protobuf:
-		refused = wanted.renumbers(latest.text)
+		rejected = wanted.renumbers(latest.text)
 	}
-	if refused == nil {
+	if rejected == nil {
 		return nil, nil
 	}
-	if anything, err := r.client.takesAnything(ctx, Subject(p)); anything || err != nil {
+	if anything, err := r.client.isCompatibilityNone(ctx, Subject(p)); anything || err != nil {
 		return nil, err
 	}
-	return refused, nil
+	return rejected, nil
 }
 
 var errBare = errors.New("with schema_id: none, consumers decode with the subject's latest version, " +
 	"and would misread messages that were encoded with the previous schema")
 
-// refusal returns the Fault for a schema that cannot become a version of its subject.
-func (r *Registry) refusal(p *route.Payload, wanted *Schema, changes string, why error) *kafkasync.Fault {
+// rejection returns the Fault for a schema that cannot become a version of its subject.
+func (r *Registry) rejection(p *route.Payload, wanted *Schema, changes string, why error) *kafkasync.Fault {
 	subject := Subject(p)
 	f := &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("the schema of %s cannot be registered under subject %s", p.Table, subject), Err: why,
@@ -184,7 +194,8 @@ func (r *Registry) refusal(p *route.Payload, wanted *Schema, changes string, why
 	if rejected, ok := errors.AsType[*rejectedError](why); ok {
 		f.Fix = rejected.fix
 	} else if p.Format.Bare {
-		// Rows from before the migration may be read again. If one came first, the new subject would get the former schema, and refuse as well.
+		// Rows from before the migration may be read again. If one came first, the new subject
+		// would get the previous schema and reject the new one as well.
 		f.Fix = fmt.Sprintf("register the new schema under another name: curl -H 'Content-Type: application/json' -d '%s' %s/subjects/%s_v2/versions; "+
 			"then use %s_v2 as the event name in key_format (the part before the #), and make the consumers handle both event names",
 			marshal(map[string]string{"schema": wanted.Text()}), r.client.url, url.PathEscape(subject), subject)
@@ -192,12 +203,13 @@ func (r *Registry) refusal(p *route.Payload, wanted *Schema, changes string, why
 	return f
 }
 
-// encoder writes the rows of a payload, and changes to their own schema once the registry takes it.
+// encoder encodes a payload's rows, and switches to the payload's own schema once the registry
+// accepts it.
 type encoder struct {
-	payload  *route.Payload
-	choose   func() (*choice, error)
-	forget   func() // makes the next choose ask the registry
-	askAgain time.Duration
+	payload    *route.Payload
+	choose     func() (*choice, error)
+	forget     func() // makes the next choose ask the registry
+	retryAfter time.Duration
 
 	chosen *choice
 	writer *Writer
@@ -213,7 +225,7 @@ func (e *encoder) renew() error {
 
 // Append implements route.Encoder.
 func (e *encoder) Append(dst []byte, row []source.Value) ([]byte, error) {
-	if e.chosen.refusal != nil && time.Since(e.chosen.asked) >= e.askAgain {
+	if e.chosen.rejection != nil && time.Since(e.chosen.asked) >= e.retryAfter {
 		if err := e.renew(); err != nil {
 			return dst, err
 		}
@@ -223,11 +235,11 @@ func (e *encoder) Append(dst []byte, row []source.Value) ([]byte, error) {
 		return out, nil
 	}
 	misfit, ok := errors.AsType[*misfitError](err)
-	if !ok || e.chosen.refusal == nil {
+	if !ok || e.chosen.rejection == nil {
 		return dst, fmt.Errorf("encoding a row of %s: %w", e.payload.Table, err)
 	}
-	e.forget() // so that the next run sees at once that an operator has made way
-	fault := *e.chosen.refusal
+	e.forget() // so that the next run notices an operator's fix immediately
+	fault := *e.chosen.rejection
 	fault.What = fmt.Sprintf("%s, and a value of the field %s does not fit the previous schema", fault.What, misfit.field)
 	return dst, &fault
 }

@@ -25,8 +25,8 @@ import (
 
 func TestMain(m *testing.M) { devtest.Main(m) }
 
-// gate stands before the real registry, with TLS and a login.
-type gate struct {
+// registryProxy fronts the real registry with TLS and authentication.
+type registryProxy struct {
 	t        *testing.T
 	cfg      Config
 	away     atomic.Bool
@@ -34,13 +34,13 @@ type gate struct {
 	log      strings.Builder
 }
 
-func newGate(t *testing.T) *gate {
+func newRegistryProxy(t *testing.T) *registryProxy {
 	t.Helper()
 	behind, err := url.Parse(devtest.Registry(t).URL())
 	if err != nil {
 		t.Fatal(err)
 	}
-	g, proxy := &gate{t: t}, httputil.NewSingleHostReverseProxy(behind)
+	g, proxy := &registryProxy{t: t}, httputil.NewSingleHostReverseProxy(behind)
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		g.requests.Add(1)
 		name, password, _ := r.BasicAuth()
@@ -63,7 +63,7 @@ func newGate(t *testing.T) *gate {
 }
 
 // registry returns the registry of a process that has just started.
-func (g *gate) registry() *Registry {
+func (g *registryProxy) registry() *Registry {
 	g.t.Helper()
 	r, err := New(g.cfg, slog.New(slog.NewTextHandler(&g.log, nil)))
 	if err != nil {
@@ -72,15 +72,16 @@ func (g *gate) registry() *Registry {
 	return r
 }
 
-func (g *gate) level(p *route.Payload, level sr.CompatibilityLevel) {
+func (g *registryProxy) level(p *route.Payload, level sr.CompatibilityLevel) {
 	g.t.Helper()
 	if got := g.registry().client.api.SetCompatibility(g.t.Context(), sr.SetCompatibility{Level: level}, Subject(p)); got[0].Err != nil {
 		g.t.Fatal(got[0].Err)
 	}
 }
 
-// through writes a row and reads it back with the schema that its value names. It returns the JSON, or the error with its class.
-func (g *gate) through(r *Registry, p *route.Payload, row ...source.Value) string {
+// roundTrip encodes a row and decodes it with the schema that its value names. It returns the JSON,
+// or the error with its class.
+func (g *registryProxy) roundTrip(r *Registry, p *route.Payload, row ...source.Value) string {
 	g.t.Helper()
 	e, err := r.Encoder(g.t.Context(), p)
 	if err != nil {
@@ -89,7 +90,7 @@ func (g *gate) through(r *Registry, p *route.Payload, row ...source.Value) strin
 	return g.written(e, row...)
 }
 
-func (g *gate) written(e route.Encoder, row ...source.Value) string {
+func (g *registryProxy) written(e route.Encoder, row ...source.Value) string {
 	g.t.Helper()
 	written, err := e.Append(nil, row)
 	if err != nil {
@@ -106,7 +107,7 @@ func (g *gate) written(e route.Encoder, row ...source.Value) string {
 	return string(text)
 }
 
-func (g *gate) checked(p *route.Payload) (text string) {
+func (g *registryProxy) checked(p *route.Payload) (text string) {
 	for _, f := range g.registry().Check(g.t.Context(), []route.Payload{*p}) {
 		text += fmt.Sprintf("%s %s %s; %s\n", f.ID, f.Severity, f.What, f.Fix)
 	}
@@ -127,13 +128,13 @@ var (
 	one, two      = value(source.BigInt, "1"), value(source.Text, "two")
 )
 
-func TestOrdinaryMigrationsAreBackwardCompatible(t *testing.T) {
+func TestRegistry_OrdinaryMigrationsAreBackwardCompatible(t *testing.T) {
 	for _, format := range formats {
 		t.Run(format, func(t *testing.T) {
-			g, topic := newGate(t), devtest.Topic(t)
+			g, topic := newRegistryProxy(t), devtest.Topic(t)
 			r, p := g.registry(), payloadOf(format, topic, typed(source.TypeInt), words)
 			has(t, g.checked(p), "F01 ok", "F02 ok", "with the table's next message")
-			has(t, g.through(r, p, one, two), `{"a":1,"b":"two"}`)
+			has(t, g.roundTrip(r, p, one, two), `{"a":1,"b":"two"}`)
 			g.level(p, sr.CompatBackward)
 
 			p = payloadOf(format, topic, number, words)
@@ -142,10 +143,10 @@ func TestOrdinaryMigrationsAreBackwardCompatible(t *testing.T) {
 			p.Names, p.Types = []string{"c", "a"}, []source.Type{typed(source.TypeFloat), number} // b has left, and c stands first
 			has(t, g.checked(p), "F02 ok", "with the table's next message")
 			want := map[bool]string{false: `{"a":1,"b":null,"c":0.5}`, true: `{"c":0.5,"a":1}`}[format == route.JSONSchema]
-			has(t, g.through(r, p, value(source.Float, "0.5"), one), want)
+			has(t, g.roundTrip(r, p, value(source.Float, "0.5"), one), want)
 
 			p.Types[0] = source.Type{} // another node reads rows from before c was added
-			has(t, g.through(g.registry(), p, source.Value{}, one), `"a":1`)
+			has(t, g.roundTrip(g.registry(), p, source.Value{}, one), `"a":1`)
 			if versions, err := r.client.api.SubjectVersions(t.Context(), Subject(p)); err != nil || len(versions) != 2 || g.log.Len() > 0 {
 				t.Errorf("got the versions %v, %v and the log %q, want two and no warning", versions, err, g.log.String())
 			}
@@ -153,23 +154,23 @@ func TestOrdinaryMigrationsAreBackwardCompatible(t *testing.T) {
 	}
 }
 
-func TestARefusedMigrationHoldsUpOnlyValuesThatDoNotFit(t *testing.T) {
+func TestRegistry_RejectedMigrationBlocksOnlyMisfitValues(t *testing.T) {
 	for _, format := range formats {
 		t.Run(format, func(t *testing.T) {
-			g, topic := newGate(t), devtest.Topic(t)
+			g, topic := newRegistryProxy(t), devtest.Topic(t)
 			r, before, after := g.registry(), payloadOf(format, topic, number), payloadOf(format, topic, words)
-			has(t, g.through(r, before, one), `{"a":1}`)
+			has(t, g.roundTrip(r, before, one), `{"a":1}`)
 			g.level(before, sr.CompatBackward)
 
 			says := []string{"a changed from an integer to text", `{"compatibility":"NONE"}' ` + g.cfg.URL + "/config/" + topic + "-value"}
 			has(t, g.checked(after), append(says, "F02 error")...)
-			has(t, g.through(r, after, value(source.Text, "2")), `{"a":2}`)
+			has(t, g.roundTrip(r, after, value(source.Text, "2")), `{"a":2}`)
 			has(t, g.log.String(), "WARN", says[0])
 			has(t, fmt.Sprint(r.Refusals()), says...)
-			has(t, g.through(r, after, two), append(says, "wait: ", "a value of the field a does not fit")...)
+			has(t, g.roundTrip(r, after, two), append(says, "wait: ", "a value of the field a does not fit")...)
 
 			patient := g.registry()
-			patient.askAgain = 0
+			patient.retryAfter = 0
 			running, err := patient.Encoder(t.Context(), after)
 			if err != nil {
 				t.Fatal(err)
@@ -179,7 +180,7 @@ func TestARefusedMigrationHoldsUpOnlyValuesThatDoNotFit(t *testing.T) {
 			g.away.Store(false)
 
 			g.level(after, sr.CompatNone)
-			has(t, g.through(r, after, two), `{"a":"two"}`)
+			has(t, g.roundTrip(r, after, two), `{"a":"two"}`)
 			if left := r.Refusals(); len(left) > 0 {
 				t.Errorf("got %v, want no refusal once the schema is taken", left)
 			}
@@ -188,32 +189,32 @@ func TestARefusedMigrationHoldsUpOnlyValuesThatDoNotFit(t *testing.T) {
 	}
 }
 
-func TestTheSchemaOfAnotherProgramIsNotWrittenIn(t *testing.T) {
-	g := newGate(t)
+func TestRegistry_DoesNotEncodeWithForeignSchema(t *testing.T) {
+	g := newRegistryProxy(t)
 	r, p := g.registry(), payloadOf(route.Avro, devtest.Topic(t), number)
 	if _, err := r.client.api.RegisterSchema(t.Context(), Subject(p), sr.Schema{Schema: `{"type":"record","name":"other","fields":[{"name":"a","type":"string"}]}`}, -1, -1); err != nil {
 		t.Fatal(err)
 	}
 	g.level(p, sr.CompatBackward)
-	has(t, g.through(r, p, one), "wait: the schema of "+p.Table+" cannot be registered under subject "+Subject(p), "a different topic or subject")
+	has(t, g.roundTrip(r, p, one), "wait: the schema of "+p.Table+" cannot be registered under subject "+Subject(p), "a different topic or subject")
 }
 
-func TestASubjectWithoutIDsGetsNoSecondVersion(t *testing.T) {
-	g, event := newGate(t), devtest.Topic(t)
+func TestRegistry_BareSubjectGetsNoSecondVersion(t *testing.T) {
+	g, event := newRegistryProxy(t), devtest.Topic(t)
 	bare := func(types ...source.Type) *route.Payload {
 		p := payloadOf(route.Avro, "events", types...)
 		p.Format.Bare, p.Event = true, event
 		return p
 	}
 	r := g.registry()
-	has(t, g.through(r, bare(number), one), "\x02\x02")
-	has(t, g.through(r, bare(number, words), one, two), "wait: ", "b is new", event+"_v2")
-	if got := g.through(r, bare(number, words), one, source.Value{Kind: source.Null}); got != "\x02\x02" {
+	has(t, g.roundTrip(r, bare(number), one), "\x02\x02")
+	has(t, g.roundTrip(r, bare(number, words), one, two), "wait: ", "b is new", event+"_v2")
+	if got := g.roundTrip(r, bare(number, words), one, source.Value{Kind: source.Null}); got != "\x02\x02" {
 		t.Errorf("got %q, want the bytes of the first version", got)
 	}
 
-	// The way past it also works if a row from before the migration is read again.
-	command := regexp.MustCompile(`-d '(.*)' (\S+);`).FindStringSubmatch(g.through(r, bare(number, words), one, two))
+	// The fix also works if a row from before the migration is read again.
+	command := regexp.MustCompile(`-d '(.*)' (\S+);`).FindStringSubmatch(g.roundTrip(r, bare(number, words), one, two))
 	address := strings.Replace(command[2], g.cfg.URL, devtest.Registry(t).URL(), 1)
 	request, err := http.NewRequestWithContext(t.Context(), http.MethodPost, address, strings.NewReader(command[1]))
 	if err != nil {
@@ -225,30 +226,30 @@ func TestASubjectWithoutIDsGetsNoSecondVersion(t *testing.T) {
 		t.Fatalf("registering the schema of the fix: got %v, %v", response, err)
 	}
 	event += "_v2"
-	has(t, g.through(r, bare(number), one), "\x02\x02\x00")
-	has(t, g.through(r, bare(number, words), one, two), "\x02\x02\x02\x06two")
+	has(t, g.roundTrip(r, bare(number), one), "\x02\x02\x00")
+	has(t, g.roundTrip(r, bare(number, words), one, two), "\x02\x02\x02\x06two")
 }
 
-func TestARegistryThatIsAwayHoldsUpOnlyNewSchemas(t *testing.T) {
-	g := newGate(t)
+func TestRegistry_OutageBlocksOnlyNewSchemas(t *testing.T) {
+	g := newRegistryProxy(t)
 	r, p := g.registry(), payloadOf(route.Avro, devtest.Topic(t), number)
 	g.away.Store(true)
 	has(t, g.checked(p), "F01 error", "does not respond")
-	has(t, g.through(r, p, one), "retry: ", "does not respond")
+	has(t, g.roundTrip(r, p, one), "retry: ", "does not respond")
 	g.away.Store(false)
-	has(t, g.through(r, p, one), `{"a":1}`)
+	has(t, g.roundTrip(r, p, one), `{"a":1}`)
 
 	g.away.Store(true)
 	asked := g.requests.Load()
-	has(t, g.through(r, p, one), `{"a":1}`)
+	has(t, g.roundTrip(r, p, one), `{"a":1}`)
 	if got := g.requests.Load() - asked; got != 0 {
 		t.Errorf("got %d requests for a schema that is known, want none", got)
 	}
-	has(t, g.through(r, payloadOf(route.Avro, p.Topic, number, words), one, two), "retry: ", "does not respond")
+	has(t, g.roundTrip(r, payloadOf(route.Avro, p.Topic, number, words), one, two), "retry: ", "does not respond")
 }
 
-func TestAWrongSettingIsNamed(t *testing.T) {
-	g := newGate(t)
+func TestRegistry_NamesWrongSetting(t *testing.T) {
+	g := newRegistryProxy(t)
 	good, p := g.cfg, payloadOf(route.Avro, devtest.Topic(t), number)
 	for want, change := range map[string]func(*Config){
 		"rejects the credentials":     func(c *Config) { c.Password = "wr0ng" },
@@ -257,7 +258,7 @@ func TestAWrongSettingIsNamed(t *testing.T) {
 	} {
 		g.cfg = good
 		change(&g.cfg)
-		got := g.through(g.registry(), p, one)
+		got := g.roundTrip(g.registry(), p, one)
 		has(t, got, "wait: ", want)
 		has(t, g.checked(p), "F01 error", want)
 		if shown := fmt.Sprintf("%s %v %#v", got, g.cfg, g.cfg); strings.Contains(shown, g.cfg.Password) {
@@ -265,5 +266,5 @@ func TestAWrongSettingIsNamed(t *testing.T) {
 		}
 	}
 	g.cfg = Config{URL: good.URL, CA: good.CA, Token: "t0ken"}
-	has(t, g.through(g.registry(), p, one), `{"a":1}`)
+	has(t, g.roundTrip(g.registry(), p, one), `{"a":1}`)
 }

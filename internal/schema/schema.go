@@ -1,9 +1,10 @@
-// Package schema encodes message values as Avro, Protobuf or JSON with a schema, and registers the schemas in a Confluent-compatible
-// schema registry.
+// Package schema encodes message values as Avro, Protobuf or JSON with a schema, and registers the
+// schemas in a Confluent-compatible schema registry.
 //
-// A schema is a flat record whose fields are all nullable. It is built from the columns of the payload and from the latest version
-// of its subject: fields keep their order, and a field that was removed from the payload stays, as null. So only a column
-// whose type changes can produce a version that is incompatible with old readers.
+// A schema is a flat record whose fields are all nullable. It is built from the columns of the
+// payload and from the latest version of its subject: fields keep their order, and a field that was
+// removed from the payload stays, as null. So only a column whose type changes can produce a
+// version that is incompatible with old readers.
 package schema
 
 import (
@@ -22,21 +23,23 @@ type Schema struct {
 	name   string // of the record, with its namespace
 	fields []field
 
-	// What the subject's owner has added to a Protobuf schema, and the next version keeps.
-	options  []string // statements of the file
-	reserved []string // statements of the message
+	// Statements that the subject's owner added to a Protobuf schema. The next version keeps them.
+	options  []string // file-level statements
+	reserved []string // message-level statements
 }
 
 // field is one field of a record.
 type field struct {
 	name   string
 	number int // Protobuf only
-	// Type is the same for all columns that the format does not tell apart: see typeIn.
+	// Type is normalized, so columns that the format does not distinguish have equal types: see
+	// typeIn.
 	source.Type
 	textBranch bool // Avro only: the union has a third branch
 }
 
-// Of returns the schema of a payload for a subject that has no version yet. It leaves out columns whose type is not known.
+// Of returns the schema of a payload for a subject that has no version yet. It leaves out columns
+// whose type is not known.
 func Of(p *route.Payload) (*Schema, error) {
 	s := &Schema{format: p.Format.Name, name: recordName(p)}
 	columns := map[string]string{}
@@ -66,13 +69,14 @@ func (s *Schema) fieldOf(p *route.Payload, column int) field {
 	case s.format != route.Avro:
 	case !p.Format.Nullable:
 		f.textBranch = f.Base == source.TypeUnsigned || isLogical(f.Type)
-	case f.Base == source.TypeUnsigned: // a long would make ids from 2^63 on null
+	case f.Base == source.TypeUnsigned: // with a long, ids of 2^63 and above would become null
 		f.Type = source.DecimalType(len("18446744073709551615"), 0)
 	}
 	return f
 }
 
-// Parse reads a schema as Text writes it. It reports false for any other, such as one with a nested record or a field that cannot be null.
+// Parse parses a schema of the kind that Text writes. It returns false for any other, such as one
+// with a nested record or a non-nullable field.
 func Parse(format, text string) (*Schema, bool) {
 	s := &Schema{format: format}
 	switch format {
@@ -85,7 +89,7 @@ func Parse(format, text string) (*Schema, bool) {
 	}
 }
 
-// Text returns the schema as a registry takes it.
+// Text returns the schema in the registry's text format.
 func (s *Schema) Text() string {
 	switch s.format {
 	case route.Avro:
@@ -118,7 +122,7 @@ func (s *Schema) names() []string {
 	return names
 }
 
-// put adds a field at the end, or gives its type to the field of that name.
+// put appends a field, or updates the type of the field with that name.
 func (s *Schema) put(f field) {
 	if at := s.find(f.name); at >= 0 {
 		s.fields[at].Type, s.fields[at].textBranch = f.Type, f.textBranch
@@ -135,8 +139,9 @@ func (s *Schema) find(name string) int {
 	return slices.IndexFunc(s.fields, func(f field) bool { return f.name == name })
 }
 
-// match returns the index of the field that a column is written to; -1 if there is none. all are the field names of the whole payload.
-// In Protobuf a column that was renamed from userId to user_id keeps its field, because protoc refuses a message with both names.
+// match returns the index of the field that a column is written to, or -1. all holds the field
+// names of the whole payload. In Protobuf, a column renamed from userId to user_id keeps its field,
+// because protoc rejects a message with both names.
 func (s *Schema) match(name string, all []string) int {
 	at := s.find(name)
 	if at >= 0 || s.format != route.Protobuf || slices.ContainsFunc(all, func(other string) bool { return other != name && clash(other, name) }) {
@@ -145,7 +150,7 @@ func (s *Schema) match(name string, all []string) int {
 	return slices.IndexFunc(s.fields, func(f field) bool { return clash(f.name, name) })
 }
 
-// changes says how the fields of s differ from those of latest; "" if they do not.
+// changes describes how the fields of s differ from those of latest, or returns "" if they do not.
 func (s *Schema) changes(latest *Schema) string {
 	var all []string
 	names := s.names()
@@ -162,8 +167,8 @@ func (s *Schema) changes(latest *Schema) string {
 	return strings.Join(all, ", ")
 }
 
-// typeIn returns the type that a column has in a format. All integers have 64 bits, so that the commonest migration of an id, to
-// bigint, needs no new version.
+// typeIn returns the type that a column has in a format. All integers have 64 bits, so that the
+// commonest migration of an id, to bigint, needs no new version.
 func typeIn(format string, t source.Type, enc route.Encoding) source.Type {
 	big := t.Base == source.TypeBigInt || t.Base == source.TypeUnsigned
 	json := format == route.JSONSchema
@@ -191,7 +196,7 @@ func typeName(t source.Type) string {
 // Subject returns the subject under which the schema of a payload is registered.
 func Subject(p *route.Payload) string {
 	switch {
-	case p.Format.Bare: // a reader has only the key to find the schema by
+	case p.Format.Bare: // a reader has only the key to find the schema
 		return p.Event
 	case p.Format.Subject == route.SubjectRecord:
 		return recordName(p)
@@ -201,8 +206,9 @@ func Subject(p *route.Payload) string {
 	return p.Topic + "-value"
 }
 
-// recordName returns the full name of a payload's record. A registry refuses a version with another name. So the name
-// depends on the table only if the subject does: tables can share a topic, and a table can be renamed.
+// recordName returns the full name of a payload's record. A registry rejects a version with a
+// different name, and tables can share a topic or be renamed, so the name depends on the table only
+// if the subject does.
 func recordName(p *route.Payload) string {
 	switch {
 	case p.Format.Bare:
@@ -242,9 +248,9 @@ func identifier(name string) string {
 	return name
 }
 
-// typeWritten returns the type that a format writes as text. decimal is the one decimal that it may be. Text comes first, because some formats write
-// many types as text.
-func typeWritten(text string, decimal source.Type, write func(source.Type) string) (source.Type, bool) {
+// parseType finds the type for which write returns text. decimal is the only decimal type to try.
+// TypeText is tried first, because some formats write many types as text.
+func parseType(text string, decimal source.Type, write func(source.Type) string) (source.Type, bool) {
 	candidates := []source.Type{{Base: source.TypeText}, decimal}
 	for base := source.TypeBigInt; base <= source.TypeTimestamp; base++ {
 		if base != source.TypeDecimal {

@@ -15,27 +15,27 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// headerSize is the length of what stands before a value: a zero, and the id of its schema in four bytes.
+// headerSize is the length of a value's prefix: a zero byte and the four-byte schema ID.
 const headerSize = 5
 
-// Writer writes the rows of a payload in a schema. It implements route.Encoder.
+// Writer encodes a payload's rows with a schema. It implements route.Encoder.
 type Writer struct {
-	format  string
-	table   string
-	enc     route.Encoding
-	header  []byte
-	slots   []slot // in the order in which they are written
-	lacking []slot // columns without a field
+	format   string
+	table    string
+	enc      route.Encoding
+	header   []byte
+	slots    []slot // in the order in which they are written
+	unmapped []slot // columns without a field
 }
 
-// slot is a field with the column that fills it.
+// slot pairs a field with the column that fills it.
 type slot struct {
 	field
-	column int // of the payload; -1: none
-	// orText is set if Avro may write as text what the type cannot hold.
+	column int // index in the payload; -1 if none
+	// orText is set if Avro may fall back to the text branch for a value that the type cannot hold.
 	orText bool
-	orNull bool   // or else as null, because the union has no text branch
-	label  []byte // what stands before its value: the tag of Protobuf, or the name in JSON with its colon
+	orNull bool   // fall back to null, because the union has no text branch
+	label  []byte // the value's prefix: the Protobuf tag, or the JSON name and colon
 }
 
 // misfitError is the error for a value that its field cannot hold, or that has no field.
@@ -45,7 +45,7 @@ func (e *misfitError) Error() string {
 	return "a value of the field " + e.field + " does not fit the schema"
 }
 
-// Writer returns the writer of a payload's rows. id is that of the schema in the registry.
+// Writer returns the writer for a payload's rows. id is the schema's ID in the registry.
 func (s *Schema) Writer(p *route.Payload, id int) *Writer {
 	w := &Writer{format: s.format, table: p.Table, enc: p.Encoding}
 	if !p.Format.Bare {
@@ -61,15 +61,16 @@ func (s *Schema) Writer(p *route.Payload, id int) *Writer {
 	for i, column := range p.Names {
 		if at := s.match(names[i], names); at >= 0 {
 			one := &w.slots[at]
-			// If the type of the column has changed, every value could become text, which KaufmannEx would read as the bytes of a decimal.
+			// If the column's type has changed, every value could fall back to text, which
+			// KaufmannEx would read as the bytes of a decimal.
 			retyped := s.fieldOf(p, i).Type != one.Type
 			one.column, one.orText = i, one.textBranch && (!p.Format.Bare || !retyped)
 			one.orNull = p.Format.Nullable && isLogical(one.Type) && !retyped
 		} else {
-			w.lacking = append(w.lacking, slot{field: field{name: column}, column: i})
+			w.unmapped = append(w.unmapped, slot{field: field{name: column}, column: i})
 		}
 	}
-	if s.format == route.Avro { // it has no labels: every field is written, in its place
+	if s.format == route.Avro { // Avro has no labels: every field is written, in order
 		return w
 	}
 	w.slots = slices.DeleteFunc(w.slots, func(s slot) bool { return s.column < 0 })
@@ -86,8 +87,8 @@ func (s *Schema) Writer(p *route.Payload, id int) *Writer {
 
 // Append appends the value of a message.
 func (w *Writer) Append(dst []byte, row []source.Value) ([]byte, error) {
-	for i := range w.lacking {
-		if one := &w.lacking[i]; !isNull(&row[one.column]) {
+	for i := range w.unmapped {
+		if one := &w.unmapped[i]; !isNull(&row[one.column]) {
 			return dst, &misfitError{one.name}
 		}
 	}
@@ -115,12 +116,13 @@ func (w *Writer) Append(dst []byte, row []source.Value) ([]byte, error) {
 
 func isNull(v *source.Value) bool { return v.Kind == source.Null || v.Kind == source.Absent }
 
-// The following functions report whether a field of their type can hold a value without a loss. The value may be of another type, while
-// the registry refuses the schema that it needs.
+// The following functions report whether a field of their type can hold a value losslessly. The
+// value may have another type while the registry rejects the schema that it needs.
 
 func isText(v *source.Value) bool { return v.Kind != source.Binary && utf8.Valid(v.Bytes) }
 
-// isDigits reports whether a value that parses as an integer is also printed that way: the text 007 is not the number 7.
+// isDigits reports whether an integer is written in canonical form: the text 007 is not the number
+// 7.
 func isDigits(v *source.Value) bool {
 	b := v.Bytes
 	return v.Kind != source.Binary && len(b) > 0 && b[0] != '+' && (len(b) == 1 || b[0] != '0' && (b[0] != '-' || b[1] != '0'))
@@ -148,10 +150,11 @@ func appendBool(dst []byte, v *source.Value) ([]byte, bool) {
 	return append(dst, 0), v.Kind != source.Binary && string(v.Bytes) == "false"
 }
 
-// errDamaged is the error for a value that was not written with its schema.
-var errDamaged = errors.New("the message does not match its schema")
+// errMalformed is the error for a value that does not match its schema.
+var errMalformed = errors.New("the message does not match its schema")
 
-// JSON returns a value, given without its header, as a rule without a format would have written it. Fields that are null or left out are null.
+// JSON converts a value, without its header, to the JSON that a table rule without a format would
+// produce. Omitted fields become null.
 func (s *Schema) JSON(value []byte, enc route.Encoding) ([]byte, error) {
 	if s.format == route.JSONSchema {
 		return value, nil
@@ -164,7 +167,7 @@ func (s *Schema) JSON(value []byte, enc route.Encoding) ([]byte, error) {
 		s.readProtobuf(r, row)
 	}
 	if r.broken || len(r.rest) > 0 {
-		return nil, errDamaged
+		return nil, errMalformed
 	}
 	out := []byte{'{'}
 	for i := range row {
@@ -173,13 +176,13 @@ func (s *Schema) JSON(value []byte, enc route.Encoding) ([]byte, error) {
 		}
 		var ok bool
 		if out, ok = route.AppendJSON(appendLabel(out, s.fields[i].name), &row[i], enc); !ok {
-			return nil, errDamaged
+			return nil, errMalformed
 		}
 	}
 	return append(out, '}'), nil
 }
 
-// reader takes the parts of a value. Once it is broken, it returns zeros.
+// reader consumes an encoded value. After a failure it returns zeros.
 type reader struct {
 	rest   []byte
 	broken bool
@@ -207,7 +210,7 @@ func (r *reader) uvarint() uint64 {
 	return n
 }
 
-// long takes a number in the zigzag encoding of Avro.
+// long reads a number in Avro's zigzag encoding.
 func (r *reader) long() int64 {
 	n := r.uvarint()
 	return int64(n>>1) ^ -int64(n&1)

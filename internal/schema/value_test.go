@@ -38,8 +38,9 @@ func schemaOf(t testing.TB, p *route.Payload) *Schema {
 	return s
 }
 
-// The bytes are worked out from the specifications. Those of Avro begin with the branch: 02 the type, 04 text.
-func TestValuesHaveTheBytesOfTheirFormat(t *testing.T) {
+// The bytes are worked out from the specifications. Those of Avro begin with the branch: 02 the
+// type, 04 text.
+func TestWriter_EncodesPerSpecification(t *testing.T) {
 	text := func(s string) string { return hex.EncodeToString(append([]byte{4, byte(2 * len(s))}, s...)) }
 	money, wide := source.DecimalType(10, 2), source.DecimalType(30, 0)
 	tests := []struct {
@@ -94,7 +95,7 @@ func TestValuesHaveTheBytesOfTheirFormat(t *testing.T) {
 	}
 }
 
-func TestAValueOfAnotherTypeIsWrittenOnlyWithoutALoss(t *testing.T) {
+func TestWriter_ConvertsOtherTypesOnlyLosslessly(t *testing.T) {
 	tests := []struct {
 		field source.Base
 		value source.Value
@@ -123,7 +124,7 @@ func TestAValueOfAnotherTypeIsWrittenOnlyWithoutALoss(t *testing.T) {
 	}
 }
 
-func TestADecimalFieldChangesNoValueOfAMigratedColumn(t *testing.T) {
+func TestWriter_DecimalKeepsValuesOfMigratedColumn(t *testing.T) {
 	former := schemaOf(t, payloadOf(route.Avro, "products", source.DecimalType(5, 0)))
 	p := payloadOf(route.Avro, "products", typed(source.TypeText))
 	got, err := former.Writer(p, 1).Append(nil, []source.Value{value(source.Text, "01234")})
@@ -139,7 +140,7 @@ func TestADecimalFieldChangesNoValueOfAMigratedColumn(t *testing.T) {
 	}
 }
 
-func TestTablesThatCannotShareASchemaAreNamed(t *testing.T) {
+func TestConflicts_NamesTablesThatCannotShareSchema(t *testing.T) {
 	for _, tt := range []struct {
 		first, second []source.Type
 		bare          bool
@@ -159,7 +160,7 @@ func TestTablesThatCannotShareASchemaAreNamed(t *testing.T) {
 	}
 }
 
-func TestWhatNoSchemaCanHoldStopsThePipeline(t *testing.T) {
+func TestSchema_UnencodableDataStopsPipeline(t *testing.T) {
 	for _, format := range formats {
 		p := payloadOf(format, "products", typed(source.TypeText))
 		if _, err := schemaOf(t, p).Writer(p, 1).Append(nil, []source.Value{value(source.Text, "\xff")}); kafkasync.ClassOf(err) != kafkasync.Stop {
@@ -173,7 +174,7 @@ func TestWhatNoSchemaCanHoldStopsThePipeline(t *testing.T) {
 	}
 }
 
-func TestSubjectsAreNamedByTheirStrategy(t *testing.T) {
+func TestSubject_FollowsNamingStrategy(t *testing.T) {
 	for format, want := range map[route.Format]string{
 		{}:                                  "1st.items-value kafkasync._1st_items",
 		{Subject: route.SubjectRecord}:      "shop.public.products shop.public.products",
@@ -188,7 +189,7 @@ func TestSubjectsAreNamedByTheirStrategy(t *testing.T) {
 	}
 }
 
-func TestSchemasOfOthersAreNotTakenForOurs(t *testing.T) {
+func TestParse_RejectsForeignSchemas(t *testing.T) {
 	for text, format := range map[string]string{
 		`{"type":"record","name":"p","fields":[{"name":"id","type":"long"}]}`:           route.Avro,
 		`{"type":"record","name":"p","fields":[{"name":"id","type":["long","null"]}]}`:  route.Avro,
@@ -203,7 +204,8 @@ func TestSchemasOfOthersAreNotTakenForOurs(t *testing.T) {
 	}
 }
 
-// appender returns a function that makes the messages of a batch of rows, with only an id or with columns of the costly types.
+// appender returns a function that makes the messages of a batch of rows, with only an id or with
+// columns of the costly types.
 func appender(t testing.TB, format string, wide bool) (rows int, each func()) {
 	table := &source.Table{
 		Name: "public.products", Columns: []string{"id", "name", "price", "at"}, PrimaryKey: []string{"id"},
@@ -240,7 +242,7 @@ func appender(t testing.TB, format string, wide bool) (rows int, each func()) {
 	}
 }
 
-func TestWritingAllocatesNothingPerRow(t *testing.T) {
+func TestWriter_DoesNotAllocatePerRow(t *testing.T) {
 	for _, format := range formats {
 		rows, each := appender(t, format, true)
 		if got := testing.AllocsPerRun(3, each); got >= float64(rows) {
