@@ -68,8 +68,8 @@ func TestOutage_ConsumerResumes(t *testing.T) {
 }
 
 // Commits are under way when Kafka stops, and the sessions end before it is back. Before
-// rdkafka.Consumer.seek made librdkafka connect again, sometimes one of twenty members did not come
-// back; four restarts in a row were enough to see it.
+// rdkafka.Consumer.forceConnect made librdkafka connect again, sometimes one of twenty members did
+// not come back; four restarts in a row were enough to see it.
 func TestOutage_EveryMemberRejoins(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
