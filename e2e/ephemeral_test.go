@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -92,6 +93,19 @@ func (s *ephemeralFixture) leftovers() int {
 	return len(names)
 }
 
+// interruptAndTerminate stops a node as Ctrl-C in a test run does: the terminal sends SIGINT, and
+// the runner's fixture sends SIGTERM at some moment of the shutdown.
+func interruptAndTerminate(t *testing.T, n *node) (code int) {
+	t.Helper()
+	n.signal(t, syscall.SIGINT)
+	ticker := time.NewTicker(time.Millisecond)
+	defer ticker.Stop()
+	for end := time.Now().Add(time.Second); n.alive() && time.Now().Before(end); <-ticker.C {
+		_ = n.Signal(syscall.SIGTERM) // the node may have just exited
+	}
+	return n.exit(t)
+}
+
 func TestEphemeral_FollowsRecreatedDatabasesAndLeavesNothing(t *testing.T) {
 	t.Parallel()
 	for name, start := range sourceDBs() {
@@ -117,7 +131,7 @@ func TestEphemeral_FollowsRecreatedDatabasesAndLeavesNothing(t *testing.T) {
 				s.recreate(products)
 				s.equals(fmt.Sprintf("recreating the tables with %d rows", products))
 			}
-			if code := n.terminate(t); code != 0 || s.leftovers() != 0 {
+			if code := interruptAndTerminate(t, n); code != 0 || s.leftovers() != 0 {
 				t.Errorf("got exit status %d and %d slots or publications, want none", code, s.leftovers())
 			}
 			dirs, _ := filepath.Glob(filepath.Join(s.tmp, "*"))

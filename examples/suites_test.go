@@ -21,7 +21,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
-func TestDjangoShop_PassesRepeatedlyAndLeavesNothing(t *testing.T) {
+func TestDjangoShop_PassesRepeatedlyAndLeavesNoSlot(t *testing.T) {
 	tier.Set(t, tier.Delivery)
 	requirements := content(t, "django-shop/requirements.txt")
 	python, err := devstack.PythonPackages(t.Context(), t.Output(), "example-django", requirements)
@@ -35,7 +35,7 @@ func TestDjangoShop_PassesRepeatedlyAndLeavesNothing(t *testing.T) {
 	}
 }
 
-func TestRailsShop_PassesRepeatedlyAndLeavesNothing(t *testing.T) {
+func TestRailsShop_PassesRepeatedlyAndLeavesNoSlot(t *testing.T) {
 	tier.Set(t, tier.Delivery)
 	devtest.Need(t, devstack.ComponentRuby)
 	p := newProject(t, "rails-shop")

@@ -5,7 +5,7 @@ class ProductTest < ActiveSupport::TestCase
 
   setup do
     wait_for_store "products"
-    # Rails has deleted all rows and reloaded the fixtures, so the previous test must leave no trace.
+    # Rails has deleted all rows and reloaded the fixtures, which must undo the previous test.
     assert_equal ["teapot"], Product.search("kitchen")
     assert_equal ["teapot"], Product.search("red")
   end
