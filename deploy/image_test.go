@@ -14,8 +14,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
-// one returns what stands in the only place of a text that the pattern fits.
-func one(t *testing.T, pattern, text string) string {
+// onlyMatch returns the first group of a pattern that must match text exactly once.
+func onlyMatch(t *testing.T, pattern, text string) string {
 	t.Helper()
 	found := regexp.MustCompile(`(?m)`+pattern).FindAllStringSubmatch(text, -1)
 	if len(found) != 1 {
@@ -24,8 +24,8 @@ func one(t *testing.T, pattern, text string) string {
 	return found[0][1]
 }
 
-// line reads a command line that is written as JSON.
-func line(t *testing.T, text string) []string {
+// parseExecForm parses a command line in a Dockerfile's JSON form.
+func parseExecForm(t *testing.T, text string) []string {
 	t.Helper()
 	var words []string
 	if err := json.Unmarshal([]byte(text), &words); err != nil {
@@ -34,42 +34,44 @@ func line(t *testing.T, text string) []string {
 	return words
 }
 
-// release is the name with which the program of the image is built.
+// release is the release name that the test builds the binary with.
 const release = "2031-01-05"
 
-// built is the program, by the command of the Dockerfile; but -trimpath would compile all that it is made of once more.
-func built(t *testing.T, dockerfile string) string {
+// buildAsImage builds the binary with the Dockerfile's command, but without -trimpath, which would
+// recompile every dependency.
+func buildAsImage(t *testing.T, dockerfile string) string {
 	t.Helper()
 	program := filepath.Join(t.TempDir(), "kafkasync")
-	command := swap(t, one(t, `^ +(CGO_ENABLED=1 go build .*)$`, dockerfile), "/out/kafkasync", program)
+	command := swap(t, onlyMatch(t, `^ +(CGO_ENABLED=1 go build .*)$`, dockerfile), "/out/kafkasync", program)
 	cmd := exec.CommandContext(t.Context(), "sh", "-ec", swap(t, command, " -trimpath ", " "))
 	cmd.Dir, cmd.Env = root, append(os.Environ(), "RELEASE="+release)
-	if said, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%s: %v\n%s", command, err, said)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v\n%s", command, err, out)
 	}
 	return program
 }
 
-// A flag that is gone would be noticed only where the image runs.
-func TestTheCommandLinesAreUnderstood(t *testing.T) {
+// Otherwise a removed flag would be noticed only in production.
+func TestCommandLines_AreAcceptedByBinary(t *testing.T) {
 	tier.Set(t, tier.Delivery)
 	dockerfile := read(t, "Dockerfile")
-	program := built(t, dockerfile)
-	if said, err := exec.CommandContext(t.Context(), program, "--version").Output(); err != nil || one(t, `^kafkasync +(.*)$`, string(said)) != release {
-		t.Errorf("--version: got %s (%v), want the release %s", said, err, release)
+	program := buildAsImage(t, dockerfile)
+	if out, err := exec.CommandContext(t.Context(), program, "--version").Output(); err != nil || onlyMatch(t, `^kafkasync +(.*)$`, string(out)) != release {
+		t.Errorf("--version: got %s (%v), want the release %s", out, err, release)
 	}
-	entry := line(t, one(t, `^ENTRYPOINT (.*)$`, dockerfile))
+	entry := parseExecForm(t, onlyMatch(t, `^ENTRYPOINT (.*)$`, dockerfile))
 	unit := read(t, "deploy/systemd/kafkasync.service")
 	pod := manifests(t, read(t, "deploy/kubernetes/kafkasync.yaml"))["StatefulSet"].Spec.Template.Spec.Containers[0]
 	tests := map[string][]string{
-		"image":        append(entry[:1:1], line(t, one(t, `^CMD (.*)$`, dockerfile))...),
-		"health check": strings.Fields(one(t, `\|\| (.*)$`, healthCheck(t)[2])),
+		"image":        append(entry[:1:1], parseExecForm(t, onlyMatch(t, `^CMD (.*)$`, dockerfile))...),
+		"health check": strings.Fields(onlyMatch(t, `\|\| (.*)$`, healthCheck(t)[2])),
 		"pod":          append(entry[:1:1], pod.Args...),
-		"unit":         strings.Fields(one(t, `^ExecStart=(.*)$`, unit)),
+		"unit":         strings.Fields(onlyMatch(t, `^ExecStart=(.*)$`, unit)),
 	}
-	// The node may not read the original, so the copy has to be where the command line looks.
+	// The node cannot read the original config file, so the copy must be at the path on the command
+	// line.
 	for _, pattern := range []string{`^AssertPathExists=(.*)$`, `^LoadCredential=kafkasync.yaml:(.*)$`, `^BindReadOnlyPaths=/run/credentials/%n/kafkasync.yaml:(.*)$`} {
-		if file := one(t, pattern, unit); !slices.Contains(tests["unit"], file) {
+		if file := onlyMatch(t, pattern, unit); !slices.Contains(tests["unit"], file) {
 			t.Errorf("unit: got the file %s from %s, want that of the command %q", file, pattern, tests["unit"])
 		}
 	}
@@ -78,23 +80,24 @@ func TestTheCommandLinesAreUnderstood(t *testing.T) {
 			t.Errorf("%s: got %q, want a command of kafkasync", name, words)
 			continue
 		}
-		// The flags before --help are read all the same, and nothing is started.
-		if said, err := exec.CommandContext(t.Context(), program, append(words[1:], "--help")...).CombinedOutput(); err != nil {
-			t.Errorf("%s: %q: %v\n%s", name, words, err, said)
+		// The flags before --help are still parsed, and nothing starts.
+		if out, err := exec.CommandContext(t.Context(), program, append(words[1:], "--help")...).CombinedOutput(); err != nil {
+			t.Errorf("%s: %q: %v\n%s", name, words, err, out)
 		}
-		if said, err := exec.CommandContext(t.Context(), program, append(words[1:], "--no-such-flag", "--help")...).CombinedOutput(); err == nil {
-			t.Errorf("%s: %q: a flag that does not exist is understood:\n%s", name, words, said)
+		if out, err := exec.CommandContext(t.Context(), program, append(words[1:], "--no-such-flag", "--help")...).CombinedOutput(); err == nil {
+			t.Errorf("%s: %q: a flag that does not exist is understood:\n%s", name, words, out)
 		}
 	}
 }
 
 func healthCheck(t *testing.T) []string {
 	t.Helper()
-	return line(t, one(t, `^HEALTHCHECK .*\\\n +CMD (.*)$`, read(t, "Dockerfile")))
+	return parseExecForm(t, onlyMatch(t, `^HEALTHCHECK .*\\\n +CMD (.*)$`, read(t, "Dockerfile")))
 }
 
-// Swarm replaces a container that fails its health check, and no node answers in the container of the stores.
-func TestTheHealthCheckAsksOnlyNodes(t *testing.T) {
+// Swarm replaces a container that fails its health check, and the container of the stores has no
+// node to answer one.
+func TestHealthCheck_SkipsStoreContainers(t *testing.T) {
 	check, cmdline := healthCheck(t), filepath.Join(t.TempDir(), "cmdline")
 	script := "kafkasync() { return 1; }; " + swap(t, check[2], "/proc/1/cmdline", cmdline)
 	for command, healthy := range map[string]bool{
@@ -112,10 +115,11 @@ func TestTheHealthCheckAsksOnlyNodes(t *testing.T) {
 	}
 }
 
-// A crash of a Go program ends with the status 2, which is also that of wrong usage. systemd must not take it for final.
-func TestSystemdStartsTheNodeAgainHoweverItHasEnded(t *testing.T) {
+// A Go panic exits with status 2, as a usage error does, so systemd must not treat that status as
+// final.
+func TestSystemd_RestartsAfterAnyExit(t *testing.T) {
 	unit := read(t, "deploy/systemd/kafkasync.service")
-	if restart, limit := one(t, `^Restart=(.*)$`, unit), one(t, `^StartLimitIntervalSec=(.*)$`, unit); restart != "always" || limit != "0" {
+	if restart, limit := onlyMatch(t, `^Restart=(.*)$`, unit), onlyMatch(t, `^StartLimitIntervalSec=(.*)$`, unit); restart != "always" || limit != "0" {
 		t.Errorf("got Restart=%s and StartLimitIntervalSec=%s, want always and 0", restart, limit)
 	}
 	if except := regexp.MustCompile(`(?m)^RestartPreventExitStatus=.*$`).FindString(unit); except != "" {
@@ -123,7 +127,8 @@ func TestSystemdStartsTheNodeAgainHoweverItHasEnded(t *testing.T) {
 	}
 }
 
-// ignored reports whether the image is built without a file, by the kinds of patterns that .dockerignore has.
+// ignored reports whether .dockerignore excludes a file. It supports only the kinds of pattern that
+// the file uses.
 func ignored(patterns []string, file string) bool {
 	for _, p := range patterns {
 		anywhere, deep := strings.CutPrefix(p, "**/")
@@ -136,7 +141,7 @@ func ignored(patterns []string, file string) bool {
 	return false
 }
 
-func TestTheImageIsBuiltOfAllThatItNeeds(t *testing.T) {
+func TestDockerignore_KeepsSourcesAndExcludesLocalFiles(t *testing.T) {
 	var patterns []string
 	for p := range strings.Lines(read(t, ".dockerignore")) {
 		if p = strings.TrimSpace(p); p != "" && !strings.HasPrefix(p, "#") {
@@ -173,20 +178,20 @@ func TestTheImageIsBuiltOfAllThatItNeeds(t *testing.T) {
 	}
 }
 
-// A program that was linked with a newer glibc does not start.
-func TestTheImageRunsOnTheDebianThatItIsBuiltOn(t *testing.T) {
+// A binary that was linked against a newer glibc does not start.
+func TestDockerfile_BuildsAndRunsOnSameDebian(t *testing.T) {
 	dockerfile := read(t, "Dockerfile")
-	made, runs := one(t, `^FROM golang:[0-9.]+-([a-z]+) AS build$`, dockerfile), one(t, `^FROM debian:([a-z]+)-slim$`, dockerfile)
+	made, runs := onlyMatch(t, `^FROM golang:[0-9.]+-([a-z]+) AS build$`, dockerfile), onlyMatch(t, `^FROM debian:([a-z]+)-slim$`, dockerfile)
 	if made != runs {
 		t.Errorf("built on %s, runs on %s", made, runs)
 	}
-	if image, module := one(t, `^FROM golang:([0-9]+\.[0-9]+)-`, dockerfile), one(t, `^go ([0-9]+\.[0-9]+)`, read(t, "go.mod")); image != module {
+	if image, module := onlyMatch(t, `^FROM golang:([0-9]+\.[0-9]+)-`, dockerfile), onlyMatch(t, `^go ([0-9]+\.[0-9]+)`, read(t, "go.mod")); image != module {
 		t.Errorf("the image is built with Go %s, go.mod says %s", image, module)
 	}
 }
 
-func TestComposeRunsTheKafkaOfTheTests(t *testing.T) {
-	image := composed(t, read(t, "compose.yaml"))["kafka"].Image
+func TestCompose_UsesTestedKafkaVersion(t *testing.T) {
+	image := composeServices(t, read(t, "compose.yaml"))["kafka"].Image
 	_, version, _ := strings.Cut(image, ":")
 	if !strings.Contains(read(t, "internal/devstack/kafka.pom.xml"), "<version>"+version+"</version>") {
 		t.Errorf("got %s, want the version in kafka.pom.xml", image)

@@ -13,20 +13,21 @@ import (
 	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
-// linter is what knows one kind of file.
+// linter is a command that checks one kind of file.
 type linter struct {
-	file string   // below the root
-	also []string // other files of the kind
+	file string   // relative to the repository root
+	also []string // further files of the same kind
 	line []string
 	env  []string
-	// silent linters print only problems. They exit with 0 even after an unknown key, so any output is a failure.
+	// silent linters print only problems. They exit with 0 even after an unknown key, so any output
+	// is a failure.
 	silent bool
 }
 
-// object returns what the linter has against a file with this text, "" if nothing.
-func (l linter) object(t *testing.T, text string) string {
+// lint returns the linter's complaints about a file with this text, or "".
+func (l linter) lint(t *testing.T, text string) string {
 	t.Helper()
-	// The linters of Go look at it from another folder.
+	// The linters that run through "go -C" have another working directory.
 	path, err := filepath.Abs(filepath.Join(t.TempDir(), filepath.Base(l.file)))
 	if err != nil {
 		t.Fatal(err)
@@ -36,11 +37,11 @@ func (l linter) object(t *testing.T, text string) string {
 	}
 	cmd := exec.CommandContext(t.Context(), l.line[0], append(l.line[1:len(l.line):len(l.line)], path)...)
 	cmd.Env = append(os.Environ(), l.env...)
-	said, err := cmd.CombinedOutput()
+	out, err := cmd.CombinedOutput()
 	var exit *exec.ExitError
 	switch {
-	case errors.As(err, &exit) || err == nil && l.silent && len(said) > 0:
-		return string(said) + " "
+	case errors.As(err, &exit) || err == nil && l.silent && len(out) > 0:
+		return string(out) + " "
 	case err != nil:
 		t.Fatal(err)
 	}
@@ -61,7 +62,8 @@ func linters(t *testing.T) map[string]linter {
 	if err != nil {
 		t.Fatal(err)
 	}
-	shellcheck, err := devstack.CondaProgram(t.Context(), t.Output(), "shellcheck", "0.10.0") // for the scripts of the workflow
+	// for the workflows' scripts
+	shellcheck, err := devstack.CondaProgram(t.Context(), t.Output(), "shellcheck", "0.10.0")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,7 +84,8 @@ func linters(t *testing.T) map[string]linter {
 			env: []string{"POSTGRES_PASSWORD=x", "CDC_PASSWORD=y", "KAFKASYNC_TOKEN=z"},
 		},
 		"kubernetes-validate": {file: manifests, also: []string{storesManifests}, line: []string{program("kubernetes-validate"), "--strict", "--quiet"}},
-		// A tag stands for one image, so nothing is pulled again; logs are no reason to end a node.
+		// Tags are immutable, so images need not be pulled again. A storage limit would evict a
+		// node because of its logs.
 		"kube-score": {file: manifests, also: []string{storesManifests}, line: append(tools[:3:3], "tool", "kube-score", "score", "--kubernetes-version", "v1.37",
 			"--ignore-container-cpu-limit", "--ignore-test", "container-image-pull-policy",
 			"--ignore-test", "container-ephemeral-storage-request-and-limit")},
@@ -91,8 +94,8 @@ func linters(t *testing.T) map[string]linter {
 	}
 }
 
-// installed is a unit whose program is on this machine, which systemd insists on.
-func installed(t *testing.T, unit string) string {
+// withLocalBinary points a unit's ExecStart at a file that exists, which systemd-analyze requires.
+func withLocalBinary(t *testing.T, unit string) string {
 	t.Helper()
 	self, err := os.Executable()
 	if err != nil {
@@ -105,26 +108,27 @@ func (l linter) text(t *testing.T) string {
 	t.Helper()
 	text := read(t, l.file)
 	if strings.HasSuffix(l.file, ".service") {
-		return installed(t, text)
+		return withLocalBinary(t, text)
 	}
 	return text
 }
 
-func TestTheLintersHaveNoObjection(t *testing.T) {
+func TestLinters_AcceptDeploymentFiles(t *testing.T) {
 	tier.Set(t, tier.Delivery)
 	for name, l := range linters(t) {
 		t.Run(name, func(t *testing.T) {
 			for _, l.file = range append([]string{l.file}, l.also...) {
-				if said := l.object(t, l.text(t)); said != "" {
-					t.Errorf("%s: got %s", l.file, said)
+				if out := l.lint(t, l.text(t)); out != "" {
+					t.Errorf("%s: got %s", l.file, out)
 				}
 			}
 		})
 	}
 }
 
-// Each linter must reject copies with a mistake. A linter that accepts every file would prove nothing.
-func TestTheLintersSeeMistakes(t *testing.T) {
+// Each linter must reject copies with a mistake. A linter that accepts every file would prove
+// nothing.
+func TestLinters_DetectPlantedMistakes(t *testing.T) {
 	tier.Set(t, tier.Delivery)
 	all := linters(t)
 	tests := []struct{ linter, old, with, want string }{
@@ -159,8 +163,8 @@ func TestTheLintersSeeMistakes(t *testing.T) {
 		asked[tt.linter] = true
 		t.Run(tt.linter+"/"+words(tt.old), func(t *testing.T) {
 			l := all[tt.linter]
-			if said := l.object(t, swap(t, l.text(t), tt.old, tt.with)); !strings.Contains(said, tt.want) {
-				t.Errorf("got %q, want an objection with %q", said, tt.want)
+			if out := l.lint(t, swap(t, l.text(t), tt.old, tt.with)); !strings.Contains(out, tt.want) {
+				t.Errorf("got %q, want an objection with %q", out, tt.want)
 			}
 		})
 	}
@@ -171,7 +175,7 @@ func TestTheLintersSeeMistakes(t *testing.T) {
 	}
 }
 
-// words makes a name for a test of what stands in a file.
+// words turns a piece of a file into a subtest name.
 func words(text string) string {
 	return strings.Trim(regexp.MustCompile(`[^A-Za-z]+`).ReplaceAllString(text, "_"), "_")
 }

@@ -18,16 +18,16 @@ import (
 	"github.com/kafkasync/kafkasync/config"
 )
 
-// where the files are: the root of the repository.
+// root is the root of the repository.
 const root = ".."
 
-// placed is a node as one of the files runs it.
-type placed struct {
-	host  string            // by which the others reach it
+// deployedNode is a node as a deployment file runs it.
+type deployedNode struct {
+	host  string            // the host name that other nodes use
 	file  string            // the text of its kafkasync.yaml
-	env   map[string]string // all that it gets
-	data  []string          // where it may write
-	ports []string          // to which the network lets others connect; nil: all
+	env   map[string]string // its whole environment
+	data  []string          // writable mounts
+	ports []string          // exposed ports; nil for all
 }
 
 func read(t testing.TB, name string) string {
@@ -45,8 +45,8 @@ type service struct {
 	Image       string
 }
 
-// composed returns the services of a compose file.
-func composed(t testing.TB, text string) map[string]service {
+// composeServices returns the services of a compose file.
+func composeServices(t testing.TB, text string) map[string]service {
 	t.Helper()
 	var file struct{ Services map[string]service }
 	if err := yaml.Unmarshal([]byte(text), &file); err != nil {
@@ -56,14 +56,14 @@ func composed(t testing.TB, text string) map[string]service {
 }
 
 // inCompose returns the nodes of a compose file.
-func inCompose(t testing.TB, text string) []placed {
+func inCompose(t testing.TB, text string) []deployedNode {
 	t.Helper()
-	var nodes []placed
-	for host, s := range composed(t, text) {
+	var nodes []deployedNode
+	for host, s := range composeServices(t, text) {
 		if _, ours := s.Environment["KAFKASYNC_NODE"]; !ours {
 			continue
 		}
-		p := placed{host: host, env: map[string]string{}}
+		p := deployedNode{host: host, env: map[string]string{}}
 		for name, value := range s.Environment {
 			p.env[name] = fmt.Sprint(value)
 		}
@@ -82,7 +82,7 @@ func inCompose(t testing.TB, text string) []placed {
 	return nodes
 }
 
-// manifest is the part of a Kubernetes object that is looked at.
+// manifest holds the fields of a Kubernetes object that the tests check.
 type manifest struct {
 	Kind     string
 	Metadata struct{ Name string }
@@ -122,7 +122,7 @@ func manifests(t testing.TB, text string) map[string]manifest {
 		if err != nil {
 			t.Fatal(err)
 		}
-		// JSON is what Kubernetes makes of it, and is read without a tag for each key.
+		// Convert to JSON, as Kubernetes does. JSON also decodes without a tag on each field.
 		asJSON, err := json.Marshal(object)
 		if err != nil {
 			t.Fatal(err)
@@ -136,7 +136,7 @@ func manifests(t testing.TB, text string) map[string]manifest {
 }
 
 // inKubernetes returns the pods of a StatefulSet.
-func inKubernetes(t testing.TB, text string) []placed {
+func inKubernetes(t testing.TB, text string) []deployedNode {
 	t.Helper()
 	objects := manifests(t, text)
 	set := objects["StatefulSet"]
@@ -144,10 +144,10 @@ func inKubernetes(t testing.TB, text string) []placed {
 		t.Fatalf("got %d containers, want one", len(set.Spec.Template.Spec.Containers))
 	}
 	c := set.Spec.Template.Spec.Containers[0]
-	var nodes []placed
+	var nodes []deployedNode
 	for i := range set.Spec.Replicas {
 		pod := fmt.Sprintf("%s-%d", set.Metadata.Name, i)
-		p := placed{
+		p := deployedNode{
 			host: pod + "." + objects["Service"].Metadata.Name, file: objects["ConfigMap"].Data["kafkasync.yaml"],
 			env: map[string]string{}, ports: []string{},
 		}
@@ -168,8 +168,8 @@ func inKubernetes(t testing.TB, text string) []placed {
 	return nodes
 }
 
-// misplaced says what does not fit between the nodes that run and those that their file lists.
-func misplaced(nodes []placed) []string {
+// mismatches compares the deployed nodes with the nodes that their config file lists.
+func mismatches(nodes []deployedNode) []string {
 	var wrong []string
 	wrongf := func(format string, args ...any) { wrong = append(wrong, fmt.Sprintf(format, args...)) }
 	ran := map[string]bool{}
@@ -213,18 +213,18 @@ func misplaced(nodes []placed) []string {
 	return wrong
 }
 
-func TestTheNodesAreThoseOfTheirFile(t *testing.T) {
-	for name, nodes := range map[string][]placed{
+func TestDeployedNodes_MatchConfigFile(t *testing.T) {
+	for name, nodes := range map[string][]deployedNode{
 		"compose":    inCompose(t, read(t, "compose.yaml")),
 		"kubernetes": inKubernetes(t, read(t, "deploy/kubernetes/kafkasync.yaml")),
 	} {
-		for _, wrong := range misplaced(nodes) {
+		for _, wrong := range mismatches(nodes) {
 			t.Errorf("%s: %s", name, wrong)
 		}
 	}
 }
 
-func TestNodesThatAreNotThoseOfTheirFileAreSeen(t *testing.T) {
+func TestDeployedNodes_MismatchesAreDetected(t *testing.T) {
 	compose, kubernetes := read(t, "compose.yaml"), read(t, "deploy/kubernetes/kafkasync.yaml")
 	tests := []struct{ name, compose, kubernetes, want string }{
 		{"a node that the file lacks", swap(t, compose, "KAFKASYNC_NODE: c", "KAFKASYNC_NODE: d"), "", `lists only nodes "a", "b" and "c"`},
@@ -242,9 +242,9 @@ func TestNodesThatAreNotThoseOfTheirFileAreSeen(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			var wrong []string
 			if tt.compose != "" {
-				wrong = misplaced(inCompose(t, tt.compose))
+				wrong = mismatches(inCompose(t, tt.compose))
 			} else {
-				wrong = misplaced(inKubernetes(t, tt.kubernetes))
+				wrong = mismatches(inKubernetes(t, tt.kubernetes))
 			}
 			if !strings.Contains(strings.Join(wrong, "\n"), tt.want) {
 				t.Errorf("got %q, want %q in it", wrong, tt.want)
@@ -253,8 +253,8 @@ func TestNodesThatAreNotThoseOfTheirFileAreSeen(t *testing.T) {
 	}
 }
 
-// The cluster could not form, or not again, and no linter knows.
-func TestThePodsReachOneAnotherBeforeTheyAreReady(t *testing.T) {
+// Otherwise the cluster could not form or recover, and no linter checks this.
+func TestKubernetes_PodsResolveBeforeReady(t *testing.T) {
 	objects := manifests(t, read(t, "deploy/kubernetes/kafkasync.yaml"))
 	set, service := objects["StatefulSet"].Spec, objects["Service"]
 	if set.ServiceName != service.Metadata.Name || service.Spec.ClusterIP != "None" || !service.Spec.PublishNotReadyAddresses {
@@ -265,7 +265,7 @@ func TestThePodsReachOneAnotherBeforeTheyAreReady(t *testing.T) {
 	}
 }
 
-// swap puts another text in the place of one that must be there.
+// swap replaces the first occurrence of old, which must exist.
 func swap(t testing.TB, text, old, with string) string {
 	t.Helper()
 	if !strings.Contains(text, old) {

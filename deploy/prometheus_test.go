@@ -11,7 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
-func TestTheAlertsFireWhenTheyShould(t *testing.T) {
+func TestAlerts_PassPromtoolTests(t *testing.T) {
 	tier.Set(t, tier.Delivery)
 	if err := devstack.Install(t.Context(), t.Output(), devstack.ComponentPrometheus); err != nil {
 		t.Fatal(err)

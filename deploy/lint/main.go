@@ -1,6 +1,7 @@
-// Command lint loads a compose file with the loader of Docker Compose, and fails if the loader refuses it. Variables
-// come from the environment. It is a module of its own, so that programs that import kafkasync do not depend on that
-// loader.
+// Command lint loads a compose file with the loader of Docker Compose, and fails if the loader
+// rejects it. Variables come from the environment.
+//
+// It is a separate module, so that programs that import kafkasync do not depend on that loader.
 package main
 
 import (
