@@ -11,11 +11,12 @@ import (
 	"github.com/kafkasync/kafkasync/internal/api"
 )
 
-// usualRate is the default of backfill_rate.
-const usualRate = 20000
+// defaultBackfillRate is the default of backfill_rate.
+const defaultBackfillRate = 20000
 
-// compareBackfills measures a backfill of the whole table, which reads and publishes it page by page. For comparison it measures the two halves of
-// that work: reading all ids in one statement, and producing the same records without a database.
+// compareBackfills measures a backfill of the whole table, which reads and publishes it page by
+// page. For comparison it measures the two halves of that work: reading all ids in one statement,
+// and producing the same records without a database.
 func (b *bench) compareBackfills(ctx context.Context, round int, r *result) error {
 	name := fmt.Sprintf("all %d rows that exist", b.o.rows)
 	// Otherwise the node would first read what was written while other programs were measured.
@@ -23,14 +24,14 @@ func (b *bench) compareBackfills(ctx context.Context, round int, r *result) erro
 		return err
 	}
 	measure := func(reader, workload string, read func(context.Context) (sample, error)) error {
-		if err := b.rest(ctx); err != nil {
+		if err := b.awaitIdle(ctx); err != nil {
 			return err
 		}
 		s, err := read(ctx)
 		if err != nil {
 			return fmt.Errorf("%s: %w", reader, err)
 		}
-		b.say("round %d: %s: %s", round, reader, s)
+		b.progressf("round %d: %s: %s", round, reader, s)
 		r.add(workload, reader, s)
 		return nil
 	}
@@ -44,12 +45,12 @@ func (b *bench) compareBackfills(ctx context.Context, round int, r *result) erro
 	for _, beside := range []struct {
 		rate   int
 		rounds *[]latency
-	}{{usualRate, &r.beside}, {0, &r.unlimited}} {
-		l, err := b.measureLatency(ctx, b.startOurs, touchOne, func(ctx context.Context, node process) error { return b.keepFilling(ctx, node, beside.rate) })
+	}{{defaultBackfillRate, &r.beside}, {0, &r.unlimited}} {
+		l, err := b.measureLatency(ctx, b.startOurs, updateOneSQL, func(ctx context.Context, node process) error { return b.keepFilling(ctx, node, beside.rate) })
 		if err != nil {
 			return fmt.Errorf("the latency beside backfills: %w", err)
 		}
-		b.say("round %d: beside backfills of %d rows a second (0: all that go): latency: %s", round, beside.rate, l)
+		b.progressf("round %d: beside backfills of %d rows a second (0: all that go): latency: %s", round, beside.rate, l)
 		*beside.rounds = append(*beside.rounds, l)
 	}
 	return nil
@@ -70,7 +71,8 @@ func (b *bench) readIDs(ctx context.Context) (s sample, err error) {
 	return s, err
 }
 
-// backfill makes a node publish the whole table, and measures from the first row to the sweep after the last one.
+// backfill makes a node publish the whole table, and measures from the first row to the sweep after
+// the last one.
 func (b *bench) backfill(ctx context.Context) (s sample, err error) {
 	run, err := b.start(ctx, b.program)
 	if err != nil {
@@ -111,11 +113,13 @@ func (b *bench) keepFilling(ctx context.Context, node process, rate int) error {
 	return nil
 }
 
-// publishTable runs a backfill with at most rate rows per second, 0: no limit, and returns it once it is done.
+// publishTable runs a backfill at up to rate rows per second (0 means unlimited), and returns it
+// once it is done.
 func (b *bench) publishTable(ctx context.Context, node process, rate int) (done api.Backfill, err error) {
 	var started api.Result
-	err = every(ctx, 100*time.Millisecond, func() (bool, error) { // retries until the node knows the table
-		code, err := b.program.ask(ctx, http.MethodPost, "/api/backfills", api.StartBackfill{Pipeline: databaseName, Table: b.db.names().table, Rate: rate}, &started)
+	// retries until the node knows the table
+	err = every(ctx, 100*time.Millisecond, func() (bool, error) {
+		code, err := b.program.call(ctx, http.MethodPost, "/api/backfills", api.StartBackfill{Pipeline: databaseName, Table: b.db.names().table, Rate: rate}, &started)
 		return code == http.StatusOK, errors.Join(node.alive(), err)
 	})
 	if err != nil || len(started.Backfills) != 1 {
@@ -124,7 +128,7 @@ func (b *bench) publishTable(ctx context.Context, node process, rate int) (done 
 	id := started.Backfills[0].ID
 	err = every(ctx, 100*time.Millisecond, func() (bool, error) {
 		var all []api.Backfill
-		if _, err := b.program.ask(ctx, http.MethodGet, "/api/backfills", nil, &all); err != nil {
+		if _, err := b.program.call(ctx, http.MethodGet, "/api/backfills", nil, &all); err != nil {
 			return false, errors.Join(node.alive(), err)
 		}
 		for _, done = range all {
@@ -134,8 +138,8 @@ func (b *bench) publishTable(ctx context.Context, node process, rate int) (done 
 		}
 		return false, fmt.Errorf("backfill %d is gone", id)
 	})
-	if ctx.Err() != nil { // otherwise the next node would go on with it during the next measurement
-		_, canceled := b.program.ask(context.WithoutCancel(ctx), http.MethodPost, fmt.Sprintf("/api/backfills/%d/cancel", id), nil, &started)
+	if ctx.Err() != nil { // otherwise the next node would resume it during the next measurement
+		_, canceled := b.program.call(context.WithoutCancel(ctx), http.MethodPost, fmt.Sprintf("/api/backfills/%d/cancel", id), nil, &started)
 		err = errors.Join(err, canceled)
 	}
 	return done, err

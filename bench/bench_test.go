@@ -17,12 +17,12 @@ import (
 
 func TestMain(m *testing.M) { devtest.Main(m) }
 
-func TestPlaceOfAPosition(t *testing.T) {
+func TestParsePosition_AcceptsLSNsAndGTIDs(t *testing.T) {
 	pg, my := &postgres{}, &mysql{}
 	tests := []struct {
 		of       database
 		position string
-		want     place
+		want     logPosition
 		ok       bool
 	}{
 		{pg, "", 0, true},
@@ -38,14 +38,14 @@ func TestPlaceOfAPosition(t *testing.T) {
 		{my, "mariadb:", 0, false},
 	}
 	for _, tt := range tests {
-		got, err := tt.of.placeOf(tt.position)
+		got, err := tt.of.parsePosition(tt.position)
 		if got != tt.want || (err == nil) != tt.ok {
 			t.Errorf("%T: placeOf(%q): got %d and error %v, want %d and success %t", tt.of, tt.position, got, err, tt.want, tt.ok)
 		}
 	}
 }
 
-func TestProcessorTimeOfANameWithBracketsAndSpaces(t *testing.T) {
+func TestStatTime_HandlesParenthesesInName(t *testing.T) {
 	text := "4711 (post) gres: x) S 1 4711 4711 0 -1 4194304 100 0 0 0 250 50 0 0 20 0 1 0 100 1000 10\n"
 	got, err := statTime([]byte(text))
 	if want := 3 * time.Second; got != want || err != nil {
@@ -56,7 +56,7 @@ func TestProcessorTimeOfANameWithBracketsAndSpaces(t *testing.T) {
 	}
 }
 
-func TestMachineTimeCountsNoIdleness(t *testing.T) {
+func TestBusyTime_ExcludesIdleTime(t *testing.T) {
 	got, err := busyTime("cpu  100 10 30 9000 500 5 5 7 0 0\ncpu0 50 5 15 4500 250 2 3 4 0 0\n")
 	if want := 1500 * time.Millisecond; got != want || err != nil {
 		t.Errorf("got %v, %v, want %v", got, err, want)
@@ -66,7 +66,7 @@ func TestMachineTimeCountsNoIdleness(t *testing.T) {
 	}
 }
 
-func TestProcessorTimeGrowsWithWork(t *testing.T) {
+func TestCPUTime_GrowsWithWork(t *testing.T) {
 	before, err := cpuTime(os.Getpid())
 	if err != nil {
 		t.Fatal(err)
@@ -85,7 +85,7 @@ func TestProcessorTimeGrowsWithWork(t *testing.T) {
 	}
 }
 
-func TestPercentileIsAValueThatWasMeasured(t *testing.T) {
+func TestPercentile_ReturnsMeasuredValue(t *testing.T) {
 	values := make([]int, 1000)
 	for i := range values {
 		values[i] = i + 1
@@ -100,8 +100,9 @@ func TestPercentileIsAValueThatWasMeasured(t *testing.T) {
 	}
 }
 
-// The rounds differ by a factor of ten, the readers within a round by two, so the ratio must be two.
-func TestRatioIsTakenWithinARound(t *testing.T) {
+// The rounds differ by a factor of ten, the readers within a round by two, so the ratio must be
+// two.
+func TestRatio_ComparesWithinRound(t *testing.T) {
 	r := newResult(nil)
 	for _, took := range []time.Duration{time.Second, 10 * time.Second, 3 * time.Second} {
 		r.add("bulk", recvlogical, sample{rows: 1000, took: 2 * took})
@@ -116,8 +117,9 @@ func TestRatioIsTakenWithinARound(t *testing.T) {
 	}
 }
 
-// Rows/s are better when they are higher, all else when it is lower. The rounds differ by a factor of ten.
-func TestOtherProgramsAreComparedWithinARound(t *testing.T) {
+// Rows/s are better when they are higher, all else when it is lower. The rounds differ by a factor
+// of ten.
+func TestReport_ComparesPeersWithinRound(t *testing.T) {
 	r := newResult(nil)
 	r.programs = []string{ours, "peer"}
 	for _, n := range []time.Duration{1, 10, 3} {
@@ -134,7 +136,7 @@ func TestOtherProgramsAreComparedWithinARound(t *testing.T) {
 	}
 }
 
-func TestStoresAreComparedWithinARound(t *testing.T) {
+func TestStoresReport_ComparesWithinRound(t *testing.T) {
 	got := storesReport(10, []side{{name: "ours"}, {name: "limit"}}, [][]figures{
 		{{fillRate: 100, storeMemory: 7}, {fillRate: 900, storeMemory: 9}, {fillRate: 200, storeMemory: 8}},
 		{{fillRate: 200}, {fillRate: 1000}, {fillRate: 800}},
@@ -146,7 +148,7 @@ func TestStoresAreComparedWithinARound(t *testing.T) {
 	}
 }
 
-func TestMedianOfAnEvenNumberOfRounds(t *testing.T) {
+func TestMedian_AveragesEvenCount(t *testing.T) {
 	l := &line{}
 	for _, n := range []int{400, 100, 300, 200} {
 		l.samples = append(l.samples, sample{rows: n, took: time.Second})
@@ -156,7 +158,7 @@ func TestMedianOfAnEvenNumberOfRounds(t *testing.T) {
 	}
 }
 
-func TestSizesThatDoNotFitAreRefused(t *testing.T) {
+func TestParse_RejectsInconsistentFlags(t *testing.T) {
 	for _, args := range []string{
 		"-rows 0", "-rounds 0", "-rows 10 -txs 11", "-rows 1000 -txs 10 -rate 100 -latency 10s", "-latency -1s", "-rest -1s",
 		"-only consume", "-only readers,consume", "-only latency -latency 0", "-only readers -rows 10",
@@ -174,8 +176,9 @@ func TestSizesThatDoNotFitAreRefused(t *testing.T) {
 	}
 }
 
-// This test runs the whole benchmark with small sizes on real servers. It succeeds only if every row was published.
-func TestTheWholeComparison(t *testing.T) {
+// The test runs the whole benchmark with small sizes on real servers. It passes only if every row
+// was published.
+func TestBench_RunsEndToEnd(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	devtest.Need(t, devstack.ComponentPostgres, devstack.ComponentKafka)
 	binary := filepath.Join(t.TempDir(), "kafkasync")
@@ -199,7 +202,8 @@ func TestTheWholeComparison(t *testing.T) {
 			"| | kafkasync | edits | `kafka: embedded` | `delay: 10s` | two joins | `_bulk` alone | the database alone | PGSync 7.3 |",
 			"| " + categoryTime + " | ",
 		}},
-		// Only the readers depend on the kind of log. MariaDB stands for MySQL too, which takes longer to start.
+		// Only the part "readers" depends on the database. MariaDB stands in for MySQL, which takes
+		// longer to start.
 		{"mariadb", "-rest 0 -source mariadb -only readers -rows 3000 -txs 0 -rounds 1", []string{
 			"| MariaDB | 10.", "| one UPDATE of 3000 rows | " + ours + " |",
 		}},

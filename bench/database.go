@@ -8,36 +8,40 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack"
 )
 
-// database is a server that the benchmark has started, with the table products. tidy does
-// the server's background work that would otherwise slow down only one side of a comparison.
+// database is a server that the benchmark has started, with the table "products". Its method tidy
+// runs the server's background maintenance, which would otherwise slow down only one side of a
+// comparison. "Log" here means the WAL or the binlog.
 type database interface {
 	session
 
 	names() names
-	// about returns the version, with the settings that differ from the defaults, and the average size of a row in bytes.
+	// about returns the version, with the settings that differ from the defaults, and the average
+	// size of a row in bytes.
 	about(ctx context.Context) (version string, width float64, err error)
-	source() string   // for kafkasync's configuration
-	debezium() string // the same for that of Debezium
+	source() string   // the source's text in kafkasync's config file
+	debezium() string // the source's properties in Debezium's config
 	create(ctx context.Context, rows int) error
 	connect(ctx context.Context) (session, error)
 
 	tidy(ctx context.Context) error
-	// mark changes one row. Afterwards readers can get all earlier transactions from the log.
+	// mark updates one row, which makes all earlier transactions available to readers of the log.
 	mark(ctx context.Context) error
-	logEnd(ctx context.Context) (place, error)
-	placeOf(position string) (place, error) // "" is the beginning of the log
+	logEnd(ctx context.Context) (logPosition, error)
+	parsePosition(position string) (logPosition, error) // "" is the beginning of the log
 
-	// reader returns the server's process or thread that sends the log to a pipeline; 0: there is none yet.
+	// reader returns the ID of the server process or thread that streams the log to a pipeline, or
+	// 0 if there is none yet.
 	reader(ctx context.Context, pipeline string) (tid int, err error)
-	// endReaders returns once no process or thread of the server sends the log to a node that has ended.
+	// endReaders returns once the server no longer streams to any stopped node.
 	endReaders(ctx context.Context) error
-	// passed reports whether the next node would begin after target, if the checkpoint is already there.
-	passed(ctx context.Context, target place) (bool, error)
-	// cut ends the log that exists so far: no bare reader gets it, and the server may remove it.
+	// passed reports whether the next node would start decoding after target, given that the
+	// checkpoint has reached target.
+	passed(ctx context.Context, target logPosition) (bool, error)
+	// cut discards the existing log: no baseline reader gets it, and the server may remove it.
 	cut(ctx context.Context) error
 	// readIDs reads the id of every row of the table in one statement, and discards it.
 	readIDs(ctx context.Context) error
-	// removePipeline removes the objects on the server that belong to a pipeline.
+	// removePipeline removes a pipeline's objects from the server.
 	removePipeline(ctx context.Context, pipeline string) error
 }
 
@@ -53,8 +57,9 @@ type names struct {
 	table, pos string // the values of the headers
 }
 
-// place is a position in a log as a number: for Postgres the LSN, for a binlog the number of the last transaction.
-type place uint64
+// logPosition is a position as a number: the LSN on Postgres, and the sequence number of the last
+// GTID on MySQL and MariaDB.
+type logPosition uint64
 
 // kind is a database system.
 type kind struct {
@@ -72,9 +77,9 @@ func kinds() map[string]kind {
 
 const sources = "postgres, mysql or mariadb"
 
-// touch returns a statement that changes all rows, or those of a WHERE clause.
-func touch(where string) string {
+// updateSQL returns a statement that updates all rows, or those that match a WHERE clause.
+func updateSQL(where string) string {
 	return strings.TrimSpace("UPDATE products SET featured = NOT featured, updated_at = now() " + where)
 }
 
-func touchOne(id int64) string { return touch(fmt.Sprintf("WHERE id = %d", id)) }
+func updateOneSQL(id int64) string { return updateSQL(fmt.Sprintf("WHERE id = %d", id)) }

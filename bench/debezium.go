@@ -17,7 +17,8 @@ import (
 // peerDebezium is the value of -peer for Debezium.
 const peerDebezium = "debezium"
 
-// debeziumWarmUp is how many rows Debezium publishes before it is measured, because Java compiles the code that is in use.
+// debeziumWarmUp is how many rows Debezium publishes before it is measured, to warm up the JIT
+// compiler.
 const debeziumWarmUp = 200_000
 
 const debeziumWorker = `
@@ -37,7 +38,8 @@ table.include.list=%s
 snapshot.mode=no_data
 `
 
-// debeziumTuned are the settings for small messages, large batches and a short wait for more rows. %s is the table.
+// debeziumTuned holds the settings for small messages, large batches and a short poll interval. %s
+// is the table.
 const debeziumTuned = `
 column.include.list=%s.id
 transforms=unwrap
@@ -77,7 +79,8 @@ schema.history.internal.file.filename=history
 `, host, port)
 }
 
-// debezium returns Debezium in a standalone Kafka Connect, with its defaults or with settings for this workload. Its messages are JSON without schemas.
+// debezium returns Debezium in a standalone Kafka Connect, with its defaults or with settings for
+// this workload. Its messages are JSON without schemas.
 func (b *bench) debezium(tuned bool) publisher {
 	name, heap := "Debezium "+devstack.DebeziumVersion, "2g" // as in connect-standalone.sh
 	if tuned {
@@ -111,7 +114,7 @@ func (b *bench) startDebezium(ctx context.Context, heap string, tuned bool) (*pu
 	return p, nil
 }
 
-// debeziumCommand writes the files of a new Debezium, and returns its command line.
+// debeziumCommand writes the config files of a new Debezium instance, and returns its command.
 func (b *bench) debeziumCommand(ctx context.Context, heap, table string, tuned bool) (*exec.Cmd, error) {
 	dir, err := os.MkdirTemp(b.dir, "debezium-")
 	if err != nil {
@@ -154,7 +157,8 @@ func (b *bench) warmDebezium(ctx context.Context, p *publishing) error {
 		return err
 	}
 	last := before
-	err = every(ctx, time.Second, func() (bool, error) { // until a change arrives, and no more follow for a second
+	// until a change arrives, and no more follow for a second
+	err = every(ctx, time.Second, func() (bool, error) {
 		now, err := b.published(ctx, p.topic)
 		if err == nil && now == before {
 			err = b.db.mark(ctx)
@@ -166,8 +170,8 @@ func (b *bench) warmDebezium(ctx context.Context, p *publishing) error {
 	if err != nil {
 		return fmt.Errorf("waiting for the first message of Debezium: %w", err)
 	}
-	b.say("Debezium was ready after %.1f s", time.Since(began).Seconds())
+	b.progressf("Debezium was ready after %.1f s", time.Since(began).Seconds())
 	n := min(b.o.rows, debeziumWarmUp)
-	_, err = b.follow(ctx, p, n, touch(fmt.Sprintf("WHERE id <= %d", n)))
+	_, err = b.follow(ctx, p, n, updateSQL(fmt.Sprintf("WHERE id <= %d", n)))
 	return err
 }

@@ -13,24 +13,25 @@ import (
 const (
 	// partitions is the number of partitions of a topic that kafkasync creates by default.
 	partitions = 12
-	// patience is how long the benchmark waits without progress before it returns an error.
-	patience = time.Minute
+	// stallTimeout is how long the benchmark waits without progress before it fails.
+	stallTimeout = time.Minute
 )
 
-// createTopic creates a topic with kafkasync's defaults, and returns once all of its partitions have a leader. It may exist already.
+// createTopic creates a topic with kafkasync's defaults unless it exists, and returns once all
+// partitions have a leader.
 func (b *bench) createTopic(ctx context.Context, topic string) error {
 	wanted := kmsg.NewCreateTopicsRequestTopic()
 	wanted.Topic, wanted.NumPartitions, wanted.ReplicationFactor = topic, partitions, 1
 	request := kmsg.NewPtrCreateTopicsRequest()
 	request.Topics = append(request.Topics, wanted)
-	answer, err := request.RequestWith(ctx, b.admin)
+	resp, err := request.RequestWith(ctx, b.admin)
 	if err == nil {
-		err = kerr.ErrorForCode(answer.Topics[0].ErrorCode)
+		err = kerr.ErrorForCode(resp.Topics[0].ErrorCode)
 	}
 	if err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
 		return fmt.Errorf("creating topic %s: %w", topic, err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, stallTimeout)
 	defer cancel()
 	var last error
 	err = every(ctx, 50*time.Millisecond, func() (bool, error) {
@@ -43,8 +44,8 @@ func (b *bench) createTopic(ctx context.Context, topic string) error {
 	return nil
 }
 
-// published returns how many records a topic has. It does not use librdkafka, which, once asked about a topic whose partitions had no
-// leader yet, still reported that a minute later.
+// published returns how many records a topic has. It avoids librdkafka: once asked about partitions
+// that had no leader yet, librdkafka still reported them as leaderless a minute later.
 func (b *bench) published(ctx context.Context, topic string) (sum int64, err error) {
 	asked := kmsg.NewListOffsetsRequestTopic()
 	asked.Topic = topic
@@ -55,11 +56,11 @@ func (b *bench) published(ctx context.Context, topic string) (sum int64, err err
 	}
 	request := kmsg.NewPtrListOffsetsRequest()
 	request.Topics = append(request.Topics, asked)
-	answer, err := request.RequestWith(ctx, b.admin)
+	resp, err := request.RequestWith(ctx, b.admin)
 	if err != nil {
 		return 0, fmt.Errorf("asking Kafka for the ends of topic %s: %w", topic, err)
 	}
-	for _, p := range answer.Topics[0].Partitions {
+	for _, p := range resp.Topics[0].Partitions {
 		if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
 			return 0, fmt.Errorf("asking Kafka for the end of partition %d of topic %s: %w", p.Partition, topic, err)
 		}

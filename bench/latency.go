@@ -18,13 +18,13 @@ import (
 // writers is the number of connections that write while the latency is measured.
 const writers = 8
 
-// latency holds the times from the moment at which a writer got the answer to its
-// commit until a consumer had the message.
+// latency summarizes the times from the acknowledgment of a commit until a consumer had the
+// message.
 type latency struct {
-	rate          float64 // transactions a second that were reached
+	rate          float64 // achieved transactions per second
 	messages      int
 	p50, p99, max time.Duration
-	cpu           float64 // the share of one processor that the program used
+	cpu           float64 // the program's share of one core
 	peak          int64
 }
 
@@ -34,20 +34,21 @@ func (l latency) String() string {
 
 func milliseconds(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
 
-// trip holds, by id, when each row was committed and when its message arrived, in
-// nanoseconds since 1970. Different goroutines write the two, without further synchronization.
-type trip struct {
+// timestamps holds, by row ID, when each row was committed and when its message arrived, in Unix
+// nanoseconds. Different goroutines write the two slices.
+type timestamps struct {
 	committed, seen []atomic.Int64
 	arrived         atomic.Int64
 }
 
-// measureLatency writes at a steady rate and reads the topic of a program meanwhile. change returns a statement that changes a
-// row. Each row changes once, so a message identifies its commit. beside runs during the measurement, until its context ends; it may be nil.
+// measureLatency writes at a steady rate and reads the topic of a program meanwhile. change returns
+// a statement that changes a row. Each row changes once, so a message identifies its commit. beside
+// runs during the measurement, until its context ends; it may be nil.
 func (b *bench) measureLatency(
 	ctx context.Context, start func(context.Context) (*publishing, error), change func(id int64) string, beside func(context.Context, process) error,
 ) (l latency, err error) {
 	n := b.o.updates()
-	t := &trip{committed: make([]atomic.Int64, n+1), seen: make([]atomic.Int64, n+1)}
+	t := &timestamps{committed: make([]atomic.Int64, n+1), seen: make([]atomic.Int64, n+1)}
 	run, err := start(ctx)
 	if err != nil {
 		return l, err
@@ -57,7 +58,7 @@ func (b *bench) measureLatency(
 	read, warm := make(chan error, 1), make(chan struct{}, 1)
 	go func() {
 		failed := b.consume(ctx, run.topic, t, warm)
-		stop(failed) // ends all waits for messages, with the cause
+		stop(failed) // aborts all waits for messages
 		read <- failed
 	}()
 	defer func() {
@@ -93,7 +94,7 @@ func (b *bench) measureLatency(
 	return l, err
 }
 
-// touchedLatency measures the latency of messages about products of which nothing has changed but a row that touches them.
+// touchedLatency measures the latency of product messages that a touch from another table causes.
 func (b *bench) touchedLatency(ctx context.Context, table string) (l latency, err error) {
 	if err := b.db.exec(ctx, "CREATE TABLE "+table+" (id BIGINT PRIMARY KEY, product_id BIGINT NOT NULL)"); err != nil {
 		return l, fmt.Errorf("creating a table: %w", err)
@@ -117,7 +118,8 @@ func (b *bench) touchedLatency(ctx context.Context, table string) (l latency, er
 	return l, errors.Join(err, b.db.removePipeline(ctx, table), b.db.exec(ctx, "DROP TABLE "+table))
 }
 
-// meanwhile runs work in a goroutine until the function that it returns is called. If work returns an error, the measurement ends with it.
+// meanwhile runs work in a goroutine until end is called. An error from work aborts the
+// measurement.
 func (*bench) meanwhile(ctx context.Context, stop context.CancelCauseFunc, run process, work func(context.Context, process) error) (end func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
@@ -134,7 +136,7 @@ func (*bench) meanwhile(ctx context.Context, stop context.CancelCauseFunc, run p
 }
 
 // consume records when each message arrives. It sends to warm for each message of warmUp.
-func (b *bench) consume(ctx context.Context, topic string, t *trip, warm chan<- struct{}) error {
+func (b *bench) consume(ctx context.Context, topic string, t *timestamps, warm chan<- struct{}) error {
 	return tail.Run(ctx, tail.Options{Brokers: []string{b.kafka.Brokers()}, Topic: topic}, func(m kafkasync.Message) error {
 		if m.Op == kafkasync.Refreshed {
 			return nil // a message of a backfill
@@ -158,7 +160,8 @@ func (b *bench) consume(ctx context.Context, topic string, t *trip, warm chan<- 
 	})
 }
 
-// warmUp changes the last row until the consumer gets a message about it, so that the measurement begins with open connections.
+// warmUp changes the last row until the consumer gets a message about it, so that the measurement
+// begins with open connections.
 func (b *bench) warmUp(ctx context.Context, run process, warm <-chan struct{}) error {
 	return every(ctx, 100*time.Millisecond, func() (bool, error) {
 		select {
@@ -166,19 +169,19 @@ func (b *bench) warmUp(ctx context.Context, run process, warm <-chan struct{}) e
 			return true, nil
 		default:
 		}
-		return false, errors.Join(run.alive(), b.db.exec(ctx, touchOne(int64(b.o.rows))))
+		return false, errors.Join(run.alive(), b.db.exec(ctx, updateOneSQL(int64(b.o.rows))))
 	})
 }
 
-// writeSteadily changes one row after the other, each at its scheduled time, even if
-// earlier ones are late. It returns how long that took in all.
-func (b *bench) writeSteadily(ctx context.Context, t *trip, change func(id int64) string) (time.Duration, error) {
+// writeSteadily updates rows on a fixed schedule, which late writes do not shift. It returns the
+// total duration.
+func (b *bench) writeSteadily(ctx context.Context, t *timestamps, change func(id int64) string) (time.Duration, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var conns []session
 	defer func() {
 		for _, conn := range conns {
-			_ = conn.close(ctx) // its error does not matter: all statements were answered
+			_ = conn.close(ctx) // all statements have completed, so the error does not matter
 		}
 	}()
 	for range writers {
@@ -222,7 +225,7 @@ func writeAt(ctx context.Context, conn session, at time.Time, statement string) 
 }
 
 // await waits until the messages of all changes have arrived.
-func (t *trip) await(ctx context.Context) error {
+func (t *timestamps) await(ctx context.Context) error {
 	want := int64(len(t.seen) - 1)
 	ctx, cancel := context.WithTimeoutCause(ctx, 30*time.Second, errors.New("no more messages for 30 s"))
 	defer cancel()
@@ -233,7 +236,7 @@ func (t *trip) await(ctx context.Context) error {
 	return nil
 }
 
-func (t *trip) summary() latency {
+func (t *timestamps) summary() latency {
 	took := make([]time.Duration, 0, len(t.seen))
 	for id := 1; id < len(t.seen); id++ {
 		took = append(took, time.Duration(t.seen[id].Load()-t.committed[id].Load()))
@@ -244,7 +247,8 @@ func (t *trip) summary() latency {
 	}
 }
 
-// percentile returns the smallest of the sorted values that at least p percent of them do not exceed.
+// percentile returns the smallest of the sorted values that at least p percent of them do not
+// exceed.
 func percentile[T any](sorted []T, p int) T {
 	return sorted[max(0, (len(sorted)*p+99)/100-1)]
 }

@@ -106,7 +106,7 @@ func loadAverage() string {
 // tick is the unit of times in /proc. It is the same on every Linux that Go supports.
 const tick = 10 * time.Millisecond
 
-// cpuTime returns the CPU time of a process, with all of its threads, also those that have ended.
+// cpuTime returns the CPU time of a process, including threads that have exited.
 func cpuTime(pid int) (time.Duration, error) {
 	return readStat(fmt.Sprintf("/proc/%d/stat", pid))
 }
@@ -121,7 +121,8 @@ func readStat(path string) (time.Duration, error) {
 
 // statTime returns the sum of utime and stime, the 14th and 15th field of a /proc/PID/stat.
 func statTime(text []byte) (time.Duration, error) {
-	// The second field, the program's name, stands in brackets and may itself contain brackets and blanks.
+	// The second field, the program's name, is in parentheses and may contain parentheses and
+	// spaces.
 	fields := bytes.Fields(text[bytes.LastIndexByte(text, ')')+1:])
 	if len(fields) < 13 {
 		return 0, fmt.Errorf("reading processor times: got %d fields, want more", len(fields))
@@ -146,8 +147,9 @@ func machineTime() (time.Duration, error) {
 	return busyTime(string(text))
 }
 
-// busyTime returns the busy time of all processors, from the first line of /proc/stat. Its
-// fields are user, nice, system, idle, iowait, irq and softirq; the later ones are included in these or belong to other virtual machines.
+// busyTime returns the busy time of all CPUs from the first line of /proc/stat. Its fields are
+// user, nice, system, idle, iowait, irq and softirq; the later ones are included in these or belong
+// to other virtual machines.
 func busyTime(text string) (time.Duration, error) {
 	line, _, _ := strings.Cut(text, "\n")
 	fields := strings.Fields(line)
@@ -176,7 +178,7 @@ func librdkafkaTime(pid int) (time.Duration, error) {
 	for _, task := range tasks {
 		name, err := os.ReadFile(filepath.Join(task, "comm"))
 		if err != nil || !strings.HasPrefix(string(name), "rdk:") {
-			continue // it may have ended
+			continue // the thread may have exited
 		}
 		used, err := readStat(filepath.Join(task, "stat"))
 		if err != nil {
@@ -205,7 +207,7 @@ func peakMemory(pid int) (int64, error) {
 	return 0, fmt.Errorf("reading the memory of process %d: there is no VmHWM", pid)
 }
 
-// senderTime returns the CPU time of the server's process or thread that sends the log; 0 if it has ended.
+// senderTime returns the CPU time of the WAL sender or binlog dump thread, or 0 if it has exited.
 func senderTime(tid int) time.Duration {
 	used, err := readStat(fmt.Sprintf("/proc/%d/task/%[1]d/stat", tid))
 	if err != nil {
@@ -214,7 +216,8 @@ func senderTime(tid int) time.Duration {
 	return used
 }
 
-// usage holds CPU times: of the measured process, of its librdkafka threads, of the server's sender, and of the whole machine.
+// usage holds CPU times: of the measured process, of its librdkafka threads, of the server's
+// sender, and of the whole machine.
 type usage struct{ all, librdkafka, sender, machine time.Duration }
 
 func (s *sample) spent(before, after usage) {
@@ -222,7 +225,8 @@ func (s *sample) spent(before, after usage) {
 	s.others = after.machine - before.machine - s.cpu - s.sender
 }
 
-// usageOf reads the CPU times. server is the server's process or thread that sends the log; 0: there is none.
+// usageOf reads the CPU times. server is the ID of the WAL sender or binlog dump thread, or 0 for
+// none.
 func usageOf(pid, server int) (u usage, err error) {
 	if u.all, err = cpuTime(pid); err != nil {
 		return u, err
@@ -237,31 +241,33 @@ func usageOf(pid, server int) (u usage, err error) {
 	return u, err
 }
 
-// The machine is idle if, for restSpan, it uses less than restShare of one processor.
+// The machine is idle if it uses less than idleShare of one core for idleSpan.
 const (
-	restSpan  = 500 * time.Millisecond
-	restShare = 0.1
+	idleSpan  = 500 * time.Millisecond
+	idleShare = 0.1
 )
 
-// rest waits until the machine is idle. Otherwise the work that a workload leaves behind would slow down the reader that is measured first:
-// MySQL writes pages and purges old rows, Java compiles Kafka's code, the kernel writes files. The wait has a limit, because other programs may run on the machine.
-func (b *bench) rest(ctx context.Context) error {
+// awaitIdle waits until the machine is idle. Otherwise the work that a workload leaves behind would
+// slow down the reader that is measured first: MySQL flushes pages and purges old rows, the JVM
+// compiles Kafka's code, and the kernel writes back files. The wait is limited, because other
+// programs may be running.
+func (b *bench) awaitIdle(ctx context.Context) error {
 	if b.o.rest == 0 {
 		return nil
 	}
 	began := time.Now()
 	last, at := time.Duration(-1), began
-	err := every(ctx, restSpan, func() (bool, error) {
+	err := every(ctx, idleSpan, func() (bool, error) {
 		busy, err := machineTime()
 		now := time.Now()
-		still := last >= 0 && (busy-last).Seconds() < restShare*now.Sub(at).Seconds()
+		still := last >= 0 && (busy-last).Seconds() < idleShare*now.Sub(at).Seconds()
 		last, at = busy, now
 		return still || now.Sub(began) > b.o.rest, err
 	})
 	if waited := time.Since(began); waited > b.o.rest {
-		b.say("the machine does not come to rest: measuring beside what it does")
+		b.progressf("the machine does not come to rest: measuring beside what it does")
 	} else if waited > 2*time.Second {
-		b.say("the machine came to rest after %.1f s", waited.Seconds())
+		b.progressf("the machine came to rest after %.1f s", waited.Seconds())
 	}
 	return err
 }

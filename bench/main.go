@@ -1,11 +1,11 @@
-// Program bench compares kafkasync with programs that do only the necessary minimum:
-// for reading a log, pg_recvlogical, Postgres' own reader, with its output to /dev/null; for
-// Kafka, a bare loop over librdkafka; for a store, finished documents sent to OpenSearch.
-// With -peer, it also compares it with another program for the same purpose. `make bench`.
+// Command bench compares kafkasync with baselines that do the minimum of each task: pg_recvlogical
+// writing to /dev/null for reading the WAL, a bare loop over librdkafka for producing to Kafka, and
+// prebuilt documents sent to OpenSearch for a store. With -peer, it also measures a competing
+// product. Run it with `make bench`.
 //
-// All sides of a comparison are measured in one run, in turns, on the same log of the
-// same real database or on the same topic, and a real Kafka acknowledges every row. A lost
-// row is an error; a slow result is not. The program uses only servers that it has started.
+// All sides of a comparison are measured in one run, in turns, on the same WAL or binlog of the
+// same real database or on the same topic, and a real Kafka acknowledges every row. A lost row is
+// an error; a slow result is not. The program uses only servers that it has started.
 package main
 
 import (
@@ -24,16 +24,16 @@ import (
 	"time"
 )
 
-// options holds the values of the command line; parse explains them.
+// options holds the command-line flags, which parse documents.
 type options struct {
 	rows, txs, rounds, rate int
 	products                int
 	latency, rest           time.Duration
 	source                  string // a key of kinds
-	only                    string // parts, with commas between them; "": all
-	peer                    string // peerDebezium, peerPGSync, or "": none
-	format                  string // of the values, as a rule names it
-	shares                  string // values of background_share, with commas between them
+	only                    string // comma-separated parts; "" for all
+	peer                    string // peerDebezium, peerPGSync, or "" for none
+	format                  string // the message format of the rule
+	shares                  string // comma-separated values of background_share
 	out, binary             string
 	command                 string // the command line, for the report
 }

@@ -19,31 +19,32 @@ import (
 type mysql struct {
 	mysqlSession
 	server *devstack.MySQL
-	called names
-	thread string // the query for the operating system's id of a thread, without its condition
+	labels names
+	thread string // the query for a thread's OS ID, without its condition
 }
 
 func startMySQL(ctx context.Context) (database, error) {
 	return openMySQL(ctx, devstack.StartMySQL, "innodb_redo_log_capacity", &mysql{
-		called: names{server: "MySQL", pos: "3e11fa47-71ca-11e1-9e33-c80aa9429562:23"},
+		labels: names{server: "MySQL", pos: "3e11fa47-71ca-11e1-9e33-c80aa9429562:23"},
 		thread: "SELECT thread_os_id FROM performance_schema.threads WHERE processlist_",
 	})
 }
 
 func startMariaDB(ctx context.Context) (database, error) {
 	return openMySQL(ctx, devstack.StartMariaDB, "innodb_log_file_size", &mysql{
-		called: names{server: "MariaDB", pos: "0-1-100"},
+		labels: names{server: "MariaDB", pos: "0-1-100"},
 		thread: "SELECT tid FROM information_schema.processlist WHERE ",
 	})
 }
 
 func openMySQL(ctx context.Context, start func(context.Context, devstack.MySQLConfig) (*devstack.MySQL, error), redo string, m *mysql) (database, error) {
-	// The buffer pool holds the whole table, and the redo log all changes of a round. With less, the server would still write pages while its log is read.
+	// The buffer pool holds the whole table, and the redo log all changes of a round. With less,
+	// the server would still be flushing pages while its binlog is read.
 	server, err := start(ctx, devstack.MySQLConfig{Settings: map[string]string{"innodb_buffer_pool_size": "1G", redo: "2G"}})
 	if err != nil {
 		return nil, err
 	}
-	m.server, m.called.table = server, databaseName+".products"
+	m.server, m.labels.table = server, databaseName+".products"
 	if err := m.open(ctx); err != nil {
 		return nil, errors.Join(err, m.close(ctx))
 	}
@@ -62,7 +63,7 @@ func (m *mysql) close(ctx context.Context) error {
 	return errors.Join(m.mysqlSession.close(ctx), m.server.Close())
 }
 
-func (m *mysql) names() names { return m.called }
+func (m *mysql) names() names { return m.labels }
 
 func (m *mysql) about(ctx context.Context) (version string, width float64, err error) {
 	if err := m.exec(ctx, "ANALYZE TABLE products"); err != nil {
@@ -71,7 +72,7 @@ func (m *mysql) about(ctx context.Context) (version string, width float64, err e
 	rows, err := m.server.Query(ctx, databaseName,
 		"SELECT @@version, avg_row_length FROM information_schema.tables WHERE table_schema = database() AND table_name = 'products'")
 	if err != nil || len(rows) != 1 {
-		return "", 0, fmt.Errorf("asking %s what it is: got %d rows, want 1: %w", m.called.server, len(rows), err)
+		return "", 0, fmt.Errorf("asking %s what it is: got %d rows, want 1: %w", m.labels.server, len(rows), err)
 	}
 	width, err = strconv.ParseFloat(rows[0][1], 64)
 	return rows[0][0] + ", row images and metadata FULL, GTIDs, sync_binlog 0, a buffer pool and a redo log that hold a round", width, err
@@ -83,7 +84,7 @@ func (m *mysql) source() string {
 
 // create creates the same table as for Postgres.
 func (m *mysql) create(ctx context.Context, rows int) error {
-	statements := []string{mysqlTable, fmt.Sprintf(mysqlProcedure, touch("WHERE id = i")), fmt.Sprintf(mysqlRows, "SELECT 1 n")}
+	statements := []string{mysqlTable, fmt.Sprintf(mysqlProcedure, updateSQL("WHERE id = i")), fmt.Sprintf(mysqlRows, "SELECT 1 n")}
 	for n := 1; n < rows; n *= 2 { // each statement doubles the number of rows
 		statements = append(statements, fmt.Sprintf(mysqlRows, fmt.Sprintf("SELECT id + %d n FROM products WHERE id <= %d", n, rows-n)))
 	}
@@ -145,12 +146,13 @@ func (m *mysql) connect(ctx context.Context) (session, error) {
 	return mysqlSession{conn}, nil
 }
 
-// mysqlSession is a connection to a MySQL or MariaDB.
+// mysqlSession is a connection to MySQL or MariaDB.
 type mysqlSession struct{ conn *client.Conn }
 
 // exec runs a statement. If ctx ends meanwhile, it closes the connection.
 func (s mysqlSession) exec(ctx context.Context, sql string) error {
-	stop := context.AfterFunc(ctx, func() { _ = s.conn.Conn.Conn.Close() }) // makes the statement fail
+	// makes the statement fail
+	stop := context.AfterFunc(ctx, func() { _ = s.conn.Conn.Conn.Close() })
 	_, err := s.conn.Execute(sql)
 	if !stop() {
 		return errors.Join(context.Cause(ctx), err)
@@ -169,7 +171,7 @@ func (s mysqlSession) close(context.Context) error {
 	return err
 }
 
-// tidy begins a new file of the log.
+// tidy rotates the binlog.
 func (m *mysql) tidy(ctx context.Context) error {
 	if err := m.exec(ctx, "FLUSH BINARY LOGS"); err != nil {
 		return fmt.Errorf("beginning a file of the log: %w", err)
@@ -178,22 +180,23 @@ func (m *mysql) tidy(ctx context.Context) error {
 }
 
 func (m *mysql) mark(ctx context.Context) error {
-	if err := m.exec(ctx, touchOne(1)); err != nil {
+	if err := m.exec(ctx, updateOneSQL(1)); err != nil {
 		return fmt.Errorf("marking the end: %w", err)
 	}
 	return nil
 }
 
-func (m *mysql) logEnd(ctx context.Context) (place, error) {
+func (m *mysql) logEnd(ctx context.Context) (logPosition, error) {
 	executed, err := m.server.Executed(ctx)
 	if err != nil {
 		return 0, err
 	}
-	return m.placeOf(executed)
+	return m.parsePosition(executed)
 }
 
-// placeOf returns the last number in a GTID or in a GTID set. The transactions of a single server are numbered in order.
-func (m *mysql) placeOf(position string) (place, error) {
+// parsePosition returns the last number in a GTID or in a GTID set. The transactions of a single
+// server are numbered in order.
+func (m *mysql) parsePosition(position string) (logPosition, error) {
 	if position == "" {
 		return 0, nil
 	}
@@ -201,10 +204,10 @@ func (m *mysql) placeOf(position string) (place, error) {
 	if err != nil {
 		return 0, fmt.Errorf("reading the position %q: want a number at its end", position)
 	}
-	return place(n), nil
+	return logPosition(n), nil
 }
 
-// reader returns the thread that sends the log. There is only one, because only one node runs at a time.
+// reader returns the binlog dump thread. There is only one, because only one node runs at a time.
 func (m *mysql) reader(ctx context.Context, _ string) (tid int, err error) {
 	rows, err := m.server.Query(ctx, "", m.thread+"command LIKE 'Binlog Dump%'")
 	if err != nil || len(rows) == 0 {
@@ -213,14 +216,15 @@ func (m *mysql) reader(ctx context.Context, _ string) (tid int, err error) {
 	return strconv.Atoi(rows[0][0])
 }
 
-// endReaders kills the threads that send the log: a server notices the end of a connection only when it next sends an event.
+// endReaders kills the binlog dump threads: the server notices a closed connection only when it
+// next sends an event.
 func (m *mysql) endReaders(ctx context.Context) error {
 	err := every(ctx, 20*time.Millisecond, func() (bool, error) {
 		rows, err := m.server.Query(ctx, "", "SELECT id FROM information_schema.processlist WHERE command LIKE 'Binlog Dump%'")
 		for _, row := range rows {
 			err = errors.Join(err, m.exec(ctx, "KILL "+row[0]))
-			var answer *protocol.MyError
-			if errors.As(err, &answer) && answer.Code == protocol.ER_NO_SUCH_THREAD {
+			var resp *protocol.MyError
+			if errors.As(err, &resp) && resp.Code == protocol.ER_NO_SUCH_THREAD {
 				err = nil
 			}
 		}
@@ -232,10 +236,10 @@ func (m *mysql) endReaders(ctx context.Context) error {
 	return nil
 }
 
-// passed always returns true, because a node begins at its checkpoint.
-func (m *mysql) passed(context.Context, place) (bool, error) { return true, nil }
+// passed always returns true, because a node starts reading exactly at its checkpoint.
+func (m *mysql) passed(context.Context, logPosition) (bool, error) { return true, nil }
 
-// cut removes the files before the current one, which tidy has begun.
+// cut purges the binlog files before the current one, which tidy has started.
 func (m *mysql) cut(ctx context.Context) error {
 	if err := m.exec(ctx, "PURGE BINARY LOGS BEFORE now()"); err != nil {
 		return fmt.Errorf("removing files of the log: %w", err)

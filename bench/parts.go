@@ -85,7 +85,8 @@ func (b *bench) compare(ctx context.Context) (string, error) {
 	return r.markdown() + stores, err
 }
 
-// measureRounds measures the parts of each round. Each round begins with the bare producer, which the others are compared with.
+// measureRounds measures the parts of each round. Each round begins with the bare producer, which
+// the others are compared with.
 func (b *bench) measureRounds(ctx context.Context, r *result) error {
 	for _, p := range b.publishers() {
 		r.programs = append(r.programs, p.name)
@@ -109,12 +110,13 @@ func (b *bench) measureRounds(ctx context.Context, r *result) error {
 	return nil
 }
 
-// rehearse measures once what follows a log, without counting it. That sends Kafka other requests than records in bulk do, and while Java
-// compiles the code for them, it takes a processor from all others.
+// rehearse runs the parts once as a warm-up. Streaming sends Kafka other requests than bulk
+// producing does, and the JVM takes a core from everything else while it compiles their code.
 func (b *bench) rehearse(ctx context.Context) error {
 	for _, p := range b.o.parts() {
 		if p.name != partCommit {
-			if err := p.measure(b, ctx, 0, newResult(nil)); err != nil { // the rounds that count begin with 1
+			// measured rounds start at 1
+			if err := p.measure(b, ctx, 0, newResult(nil)); err != nil {
 				return fmt.Errorf("rehearsing the %s: %w", p.name, err)
 			}
 		}
@@ -125,14 +127,15 @@ func (b *bench) rehearse(ctx context.Context) error {
 // commitToLast is the workload of the part commit.
 const commitToLast = "one UPDATE, from its COMMIT to the last message"
 
-// compareCommit measures what a user waits for after a bulk UPDATE that a running program follows: from COMMIT to the last message.
+// compareCommit measures what a user waits for after a bulk UPDATE that a running program follows:
+// from COMMIT to the last message.
 func (b *bench) compareCommit(ctx context.Context, round int, r *result) error {
 	return b.inTurns(round, func(p publisher) error {
 		s, err := b.followCommit(ctx, p)
 		if err != nil {
 			return err
 		}
-		b.say("round %d: %s: %s: %s", round, commitToLast, p.name, s)
+		b.progressf("round %d: %s: %s: %s", round, commitToLast, p.name, s)
 		r.add(commitToLast, p.name, s)
 		return nil
 	})
@@ -145,10 +148,10 @@ func (b *bench) followCommit(ctx context.Context, p publisher) (s sample, err er
 		return s, err
 	}
 	defer func() { err = errors.Join(err, run.end(ctx)) }()
-	if err := b.rest(ctx); err != nil {
+	if err := b.awaitIdle(ctx); err != nil {
 		return s, err
 	}
-	return b.follow(ctx, run, b.o.rows, touch(""))
+	return b.follow(ctx, run, b.o.rows, updateSQL(""))
 }
 
 func (b *bench) addLatency(ctx context.Context, round int, r *result) error {
@@ -156,14 +159,14 @@ func (b *bench) addLatency(ctx context.Context, round int, r *result) error {
 	if err != nil {
 		return fmt.Errorf("touched rows: %w", err)
 	}
-	b.say("round %d: latency: of touched rows: %s", round, l)
+	b.progressf("round %d: latency: of touched rows: %s", round, l)
 	r.touched = append(r.touched, l)
 	return b.inTurns(round, func(p publisher) error {
-		l, err := b.measureLatency(ctx, p.start, touchOne, nil)
+		l, err := b.measureLatency(ctx, p.start, updateOneSQL, nil)
 		if err != nil {
 			return err
 		}
-		b.say("round %d: latency: %s: %s", round, p.name, l)
+		b.progressf("round %d: latency: %s: %s", round, p.name, l)
 		r.latencies[p.name] = append(r.latencies[p.name], l)
 		return nil
 	})

@@ -42,7 +42,8 @@ func (p *postgres) open(ctx context.Context) (err error) {
 	if p.conn, err = pgx.Connect(ctx, p.server.URL(databaseName)); err != nil {
 		return fmt.Errorf("connecting to Postgres: %w", err)
 	}
-	// The benchmark does not wait for the flush of its commits. Readers get only flushed parts of the log anyway.
+	// The benchmark does not wait for its commits to be flushed. Readers get only flushed WAL
+	// anyway.
 	return p.exec(ctx, "SET synchronous_commit = off")
 }
 
@@ -66,7 +67,7 @@ func (p *postgres) source() string {
 	return fmt.Sprintf("{postgres: {url: %q}}", p.server.URL(databaseName))
 }
 
-// create creates a table as it is usual for a shop: 11 columns, about 490 bytes a row.
+// create creates a typical shop table: 11 columns, about 490 bytes per row.
 func (p *postgres) create(ctx context.Context, rows int) error {
 	err := p.exec(ctx, fmt.Sprintf(`
 		CREATE TABLE products (
@@ -92,7 +93,7 @@ func (p *postgres) create(ctx context.Context, rows int) error {
 				%s;
 				COMMIT;
 			END LOOP;
-		END $$`, rows, touch("WHERE id = i")))
+		END $$`, rows, updateSQL("WHERE id = i")))
 	if err != nil {
 		return fmt.Errorf("creating table products: %w", err)
 	}
@@ -112,7 +113,7 @@ func (p *postgres) connect(ctx context.Context) (session, error) {
 	return postgresSession{conn}, nil
 }
 
-// postgresSession is a connection to a Postgres.
+// postgresSession is a connection to Postgres.
 type postgresSession struct{ conn *pgx.Conn }
 
 func (s postgresSession) exec(ctx context.Context, sql string) error {
@@ -143,7 +144,7 @@ func (p *postgres) checkpoint(ctx context.Context) error {
 	return nil
 }
 
-func (p *postgres) logEnd(ctx context.Context) (place, error) {
+func (p *postgres) logEnd(ctx context.Context) (logPosition, error) {
 	var text string
 	if err := p.conn.QueryRow(ctx, "SELECT pg_current_wal_insert_lsn()::text").Scan(&text); err != nil {
 		return 0, fmt.Errorf("asking where the log ends: %w", err)
@@ -153,20 +154,20 @@ func (p *postgres) logEnd(ctx context.Context) (place, error) {
 
 // mark commits synchronously, which also flushes all earlier commits.
 func (p *postgres) mark(ctx context.Context) error {
-	if err := p.exec(ctx, "BEGIN; SET LOCAL synchronous_commit = on; "+touchOne(1)+"; COMMIT"); err != nil {
+	if err := p.exec(ctx, "BEGIN; SET LOCAL synchronous_commit = on; "+updateOneSQL(1)+"; COMMIT"); err != nil {
 		return fmt.Errorf("marking the end: %w", err)
 	}
 	return nil
 }
 
-// aloneSlot is the slot of pg_recvlogical.
-const aloneSlot = "alone"
+// recvlogicalSlot is the slot of pg_recvlogical.
+const recvlogicalSlot = "alone"
 
 // slotOf returns the name that kafkasync gives to the slot and to the publication of a pipeline.
 func slotOf(pipeline string) string { return "kafkasync_" + pipeline }
 
-// reader returns the walsender of a pipeline's slot, once the slot has a confirmed position. Before that, the slot is still being created,
-// and may begin after changes that are written now.
+// reader returns the walsender of a pipeline's slot, once the slot has a confirmed position. Before
+// that, the slot is still being created, and may begin after changes that are written now.
 func (p *postgres) reader(ctx context.Context, pipeline string) (tid int, err error) {
 	return p.walsender(ctx, slotOf(pipeline))
 }
@@ -183,11 +184,11 @@ func (p *postgres) walsender(ctx context.Context, slot string) (pid int, err err
 // endReaders does nothing, because a walsender ends with its connection.
 func (p *postgres) endReaders(context.Context) error { return nil }
 
-// passed reports whether the slot's restart_lsn is past target, and makes it advance. The confirmed position is not
-// enough, because the server decodes from restart_lsn on, which may still be before a large transaction that was
-// just confirmed. A checkpoint logs the running transactions, and restart_lsn advances when the reader confirms a later
-// position: that of the mark.
-func (p *postgres) passed(ctx context.Context, target place) (past bool, err error) {
+// passed nudges the slot's restart_lsn forward, and reports whether it is past target. The
+// confirmed position is not enough, because decoding starts at restart_lsn, which may still precede
+// a large transaction that was just confirmed. A CHECKPOINT logs the running transactions, and
+// restart_lsn advances once the reader confirms a later position: that of the mark.
+func (p *postgres) passed(ctx context.Context, target logPosition) (past bool, err error) {
 	if err := p.checkpoint(ctx); err != nil {
 		return false, err
 	}
@@ -203,18 +204,18 @@ func (p *postgres) passed(ctx context.Context, target place) (past bool, err err
 	return past, nil
 }
 
-// cut drops the slot of pg_recvlogical and creates it again, at the end of the log.
+// cut recreates the slot of pg_recvlogical at the end of the WAL.
 func (p *postgres) cut(ctx context.Context) error {
-	if err := p.dropSlot(ctx, aloneSlot); err != nil {
+	if err := p.dropSlot(ctx, recvlogicalSlot); err != nil {
 		return err
 	}
-	if _, err := p.conn.Exec(ctx, "SELECT pg_create_logical_replication_slot($1, 'pgoutput')", aloneSlot); err != nil {
-		return fmt.Errorf("making slot %s anew: %w", aloneSlot, err)
+	if _, err := p.conn.Exec(ctx, "SELECT pg_create_logical_replication_slot($1, 'pgoutput')", recvlogicalSlot); err != nil {
+		return fmt.Errorf("making slot %s anew: %w", recvlogicalSlot, err)
 	}
 	return nil
 }
 
-// dropSlot drops a slot, if it exists, as soon as it is not active any more.
+// dropSlot drops a slot, if it exists, as soon as it is inactive.
 func (p *postgres) dropSlot(ctx context.Context, slot string) error {
 	err := every(ctx, 20*time.Millisecond, func() (bool, error) {
 		var left int
@@ -240,12 +241,13 @@ func (p *postgres) removePipeline(ctx context.Context, pipeline string) error {
 	return nil
 }
 
-// readAlone measures pg_recvlogical. It ends when it reads the first position past end, which is that of the mark.
-func (p *postgres) readAlone(ctx context.Context, end place) (s sample, err error) {
-	cmd := p.server.Command(ctx, "pg_recvlogical", "-d", p.server.URL(databaseName), "--slot", aloneSlot, "--start", "--no-loop",
+// runRecvlogical measures pg_recvlogical, which exits when it reads the first position past end:
+// that of the mark.
+func (p *postgres) runRecvlogical(ctx context.Context, end logPosition) (s sample, err error) {
+	cmd := p.server.Command(ctx, "pg_recvlogical", "-d", p.server.URL(databaseName), "--slot", recvlogicalSlot, "--start", "--no-loop",
 		"--endpos", end.lsn(), "-o", "proto_version=1", "-o", "publication_names="+slotOf(databaseName), "-f", "/dev/null")
-	var said bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &said, &said
+	var output bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &output, &output
 	if err := cmd.Start(); err != nil {
 		return s, fmt.Errorf("starting: %w", err)
 	}
@@ -253,7 +255,7 @@ func (p *postgres) readAlone(ctx context.Context, end place) (s sample, err erro
 	go func() { done <- cmd.Wait() }()
 	var server int
 	err = every(ctx, 2*time.Millisecond, func() (bool, error) {
-		server, err = p.walsender(ctx, aloneSlot)
+		server, err = p.walsender(ctx, recvlogicalSlot)
 		return server != 0, err
 	})
 	if err != nil {
@@ -272,15 +274,15 @@ func (p *postgres) readAlone(ctx context.Context, end place) (s sample, err erro
 		case err := <-done:
 			s.took = time.Since(began)
 			if err != nil {
-				return s, fmt.Errorf("reading: %w: %s", err, said.String())
+				return s, fmt.Errorf("reading: %w: %s", err, output.String())
 			}
 			s.cpu = cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
 			now, err := machineTime()
 			s.others = now - busy - s.cpu - s.sender
 			return s, err
 		case <-tick.C:
-			// Read both values until the processes have ended. The peak that the kernel reports after the end would
-			// include the memory of this process before the exec.
+			// Sample both values while the processes run. The peak that the kernel reports after
+			// the exit would include this process's memory from before the exec.
 			s.sender = max(s.sender, senderTime(server)-before)
 			if peak, err := peakMemory(cmd.Process.Pid); err == nil {
 				s.peak = peak
@@ -290,7 +292,7 @@ func (p *postgres) readAlone(ctx context.Context, end place) (s sample, err erro
 }
 
 // parseLSN parses an LSN such as "0/16B3748".
-func parseLSN(text string) (place, error) {
+func parseLSN(text string) (logPosition, error) {
 	high, low, ok := strings.Cut(text, "/")
 	h, err := strconv.ParseUint(high, 16, 32)
 	if err != nil || !ok {
@@ -300,13 +302,13 @@ func parseLSN(text string) (place, error) {
 	if err != nil {
 		return 0, fmt.Errorf("reading the place %q in the log: want two hexadecimal numbers", text)
 	}
-	return place(h<<32 | l), nil
+	return logPosition(h<<32 | l), nil
 }
 
-func (p place) lsn() string { return fmt.Sprintf("%X/%X", uint64(p)>>32, uint64(p)&0xffffffff) }
+func (p logPosition) lsn() string { return fmt.Sprintf("%X/%X", uint64(p)>>32, uint64(p)&0xffffffff) }
 
-// placeOf returns the LSN of a position, which has the form system:timeline:LSN.
-func (p *postgres) placeOf(position string) (place, error) {
+// parsePosition returns the LSN of a position, which has the form system:timeline:LSN.
+func (p *postgres) parsePosition(position string) (logPosition, error) {
 	if position == "" {
 		return 0, nil
 	}

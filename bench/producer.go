@@ -20,25 +20,26 @@ import (
 // sameRecords is the workload of the bare producer.
 const sameRecords = "same records, no database"
 
-// compareProducer measures how fast Kafka accepts the records of the bulk UPDATE on this machine: with a loop in C over librdkafka.
+// compareProducer measures how fast Kafka accepts the records of the bulk UPDATE on this machine:
+// with a loop in C over librdkafka.
 func (b *bench) compareProducer(ctx context.Context, round int, r *result) error {
-	if err := b.rest(ctx); err != nil {
+	if err := b.awaitIdle(ctx); err != nil {
 		return err
 	}
 	s, err := b.produce(ctx, fmt.Sprint("bare", round))
 	if err != nil {
 		return err
 	}
-	b.say("round %d: %s: %s", round, bareProducer, s)
+	b.progressf("round %d: %s: %s", round, bareProducer, s)
 	r.add(sameRecords, bareProducer, s)
 	return nil
 }
 
-// warmKafka makes Kafka take records before anything is measured. Java compiles the code that is in use, and needs about this many records
-// for it. Otherwise Kafka would be several times as slow for the programs of the first rounds.
+// warmKafka produces records before anything is measured. The JVM needs about this many records to
+// compile Kafka's hot code, and until then Kafka is several times slower.
 func (b *bench) warmKafka(ctx context.Context) error {
 	const enough, maxRounds = 5_000_000, 5
-	b.say("warming Kafka up")
+	b.progressf("warming Kafka up")
 	for i := range min(maxRounds, (enough+b.o.rows-1)/b.o.rows) {
 		if _, err := b.produce(ctx, fmt.Sprint("warm-up", i)); err != nil {
 			return fmt.Errorf("warming Kafka up: %w", err)
@@ -71,11 +72,12 @@ func (b *bench) produce(ctx context.Context, into string) (s sample, err error) 
 	return s, err
 }
 
-// produceAll writes a record for each row of the table, with the same key, value and headers as kafkasync's, and waits until all are acknowledged.
+// produceAll writes a record for each row of the table, with the same key, value and headers as
+// kafkasync's, and waits until all are acknowledged.
 func (b *bench) produceAll(ctx context.Context, p *C.producer) error {
 	headers, free := b.bareHeaders()
 	defer free()
-	const step = 10_000 // between two steps, the loop checks whether ctx has ended
+	const step = 10_000 // ctx is checked between steps
 	seq := time.Now().UnixMicro()
 	for id := 1; id <= b.o.rows && p.failure == 0; id += step {
 		if ctx.Err() != nil {
@@ -90,10 +92,10 @@ func (b *bench) produceAll(ctx context.Context, p *C.producer) error {
 	return nil
 }
 
-// bareHeaders returns the headers that kafkasync writes, in memory of C.
+// bareHeaders returns the headers that kafkasync writes, in C memory.
 func (b *bench) bareHeaders() (headers *[C.MAX_HEADERS]C.header, free func()) {
-	called := b.db.names()
-	m := kafkasync.Message{Op: kafkasync.Updated, Pipeline: databaseName, Table: called.table, Committed: time.Now(), Pos: called.pos, Delay: noDelay}
+	labels := b.db.names()
+	m := kafkasync.Message{Op: kafkasync.Updated, Pipeline: databaseName, Table: labels.table, Committed: time.Now(), Pos: labels.pos, Delay: noDelay}
 	all, _ := m.AppendHeaders(nil, nil)
 	headers = (*[C.MAX_HEADERS]C.header)(C.calloc(C.MAX_HEADERS, C.sizeof_header))
 	for i, h := range all {
@@ -114,8 +116,8 @@ func (b *bench) bareHeaders() (headers *[C.MAX_HEADERS]C.header, free func()) {
 // openProducer starts librdkafka for a topic. Its log goes to stderr.
 func (b *bench) openProducer(topic string) (p *C.producer, free func(), err error) {
 	const size = 512
-	said := (*C.char)(C.calloc(size, 1))
-	defer C.free(unsafe.Pointer(said))
+	output := (*C.char)(C.calloc(size, 1))
+	defer C.free(unsafe.Pointer(output))
 	conf := C.rd_kafka_conf_new()
 	C.rd_kafka_conf_set_events(conf, C.RD_KAFKA_EVENT_DR|C.RD_KAFKA_EVENT_ERROR)
 	for property, text := range map[string]string{
@@ -123,18 +125,18 @@ func (b *bench) openProducer(topic string) (p *C.producer, free func(), err erro
 		"partitioner": "murmur2_random", "linger.ms": "5",
 	} {
 		name, value := C.CString(property), C.CString(text)
-		result := C.rd_kafka_conf_set(conf, name, value, said, size)
+		result := C.rd_kafka_conf_set(conf, name, value, output, size)
 		C.free(unsafe.Pointer(name))
 		C.free(unsafe.Pointer(value))
 		if result != 0 {
 			C.rd_kafka_conf_destroy(conf)
-			return nil, nil, fmt.Errorf("setting %s: %s", property, C.GoString(said))
+			return nil, nil, fmt.Errorf("setting %s: %s", property, C.GoString(output))
 		}
 	}
-	client := C.rd_kafka_new(C.RD_KAFKA_PRODUCER, conf, said, size)
+	client := C.rd_kafka_new(C.RD_KAFKA_PRODUCER, conf, output, size)
 	if client == nil {
-		C.rd_kafka_conf_destroy(conf) // after a success the client owns it
-		return nil, nil, fmt.Errorf("starting librdkafka: %s", C.GoString(said))
+		C.rd_kafka_conf_destroy(conf) // rd_kafka_new takes ownership only on success
+		return nil, nil, fmt.Errorf("starting librdkafka: %s", C.GoString(output))
 	}
 	name := C.CString(topic)
 	defer C.free(unsafe.Pointer(name))

@@ -20,7 +20,8 @@ import (
 // token is the http.token of the measured node, which starting a backfill needs.
 const token = "bench"
 
-// noDelay is the delay of all messages: they have the header that they have by default, but no delay message follows during the run.
+// noDelay is the delay of all messages. They carry the usual delay header, but no delay message is
+// due during the run.
 const noDelay = 6 * time.Hour
 
 const configText = `
@@ -41,7 +42,7 @@ pipelines:
 // program is a built kafkasync with its configuration.
 type program struct {
 	binary, file, address, log string
-	placeOf                    func(position string) (place, error)
+	parsePosition              func(position string) (logPosition, error)
 }
 
 // build builds kafkasync, unless -binary names a program.
@@ -49,7 +50,7 @@ func (b *bench) build(ctx context.Context) (binary string, err error) {
 	if b.o.binary != "" {
 		return b.o.binary, nil
 	}
-	b.say("building kafkasync")
+	b.progressf("building kafkasync")
 	binary = filepath.Join(b.dir, "kafkasync")
 	build := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=auto", "-o", binary, "github.com/kafkasync/kafkasync/cmd/kafkasync")
 	if out, err := build.CombinedOutput(); err != nil {
@@ -58,16 +59,16 @@ func (b *bench) build(ctx context.Context) (binary string, err error) {
 	return binary, nil
 }
 
-// configure writes the configuration file of a node with a data folder and a pipeline of its own. notes is a table whose rows touch products; "": there
-// is none.
+// configure writes the config file of a node with its own data directory and pipeline. notes is a
+// table whose rows touch products, or "" for none.
 func (b *bench) configure(ctx context.Context, pipeline, topic, notes string) (*program, error) {
-	p := &program{binary: b.binary, file: filepath.Join(b.dir, pipeline+".yaml"), log: filepath.Join(b.dir, pipeline+".log"), placeOf: b.db.placeOf}
+	p := &program{binary: b.binary, file: filepath.Join(b.dir, pipeline+".yaml"), log: filepath.Join(b.dir, pipeline+".log"), parsePosition: b.db.parsePosition}
 	var err error
 	if p.address, err = devstack.FreeAddress(ctx); err != nil {
 		return nil, err
 	}
 	table := b.db.names().table
-	var format, registry string // the program of -binary may be older than these keys
+	var format, registry string // the binary of -binary may predate these keys
 	if b.registry != nil {
 		format, registry = ", format: "+b.o.format, fmt.Sprintf("registry: {url: %q}", b.registry.URL())
 	}
@@ -84,7 +85,7 @@ func (b *bench) configure(ctx context.Context, pipeline, topic, notes string) (*
 // process is a program that is measured.
 type process struct{ *devstack.Process }
 
-// start starts a node, once the server sends its log to no earlier one.
+// start starts a node, once the server no longer streams to an earlier one.
 func (b *bench) start(ctx context.Context, p *program) (process, error) {
 	if err := b.db.endReaders(ctx); err != nil {
 		return process{}, err
@@ -93,7 +94,7 @@ func (b *bench) start(ctx context.Context, p *program) (process, error) {
 	return process{started}, err
 }
 
-// alive returns an error with the end of the log if the process has ended.
+// alive returns an error with the tail of the output if the process has exited.
 func (p process) alive() error {
 	select {
 	case <-p.Ended():
@@ -103,7 +104,7 @@ func (p process) alive() error {
 	}
 }
 
-// stop ends a node in order.
+// stop shuts a node down cleanly.
 func (p process) stop() error {
 	if err := p.End(syscall.SIGTERM); err != nil {
 		return err
@@ -114,23 +115,24 @@ func (p process) stop() error {
 	return nil
 }
 
-// reached asks the program for the position of its checkpoint. It returns an error if the pipeline has stopped.
-func (p *program) reached(ctx context.Context) (place, error) {
+// reached asks the program for the position of its checkpoint. It returns an error if the pipeline
+// has stopped.
+func (p *program) reached(ctx context.Context) (logPosition, error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	var status api.Status
-	if _, err := p.ask(ctx, http.MethodGet, "/api/status", nil, &status); err != nil {
+	if _, err := p.call(ctx, http.MethodGet, "/api/status", nil, &status); err != nil {
 		return 0, err
 	}
 	if len(status.Pipelines) != 1 || status.Pipelines[0].State == "stopped" {
 		return 0, fmt.Errorf("the pipeline does not run: %+v", status.Pipelines)
 	}
-	return p.placeOf(status.Pipelines[0].Position)
+	return p.parsePosition(status.Pipelines[0].Position)
 }
 
-// ask sends a request to the node, and decodes the answer.
-func (p *program) ask(ctx context.Context, method, path string, question, answer any) (code int, err error) {
-	body, err := json.Marshal(question)
+// call sends an HTTP request to the node, and decodes the response.
+func (p *program) call(ctx context.Context, method, path string, payload, resp any) (code int, err error) {
+	body, err := json.Marshal(payload)
 	if err != nil {
 		return 0, fmt.Errorf("asking kafkasync: %w", err)
 	}
@@ -149,5 +151,5 @@ func (p *program) ask(ctx context.Context, method, path string, question, answer
 		_, err = io.Copy(io.Discard, got.Body)
 		return got.StatusCode, err
 	}
-	return got.StatusCode, json.NewDecoder(got.Body).Decode(answer)
+	return got.StatusCode, json.NewDecoder(got.Body).Decode(resp)
 }

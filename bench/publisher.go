@@ -7,16 +7,17 @@ import (
 	"time"
 )
 
-// publisher is a program that follows the log and publishes every change: kafkasync, or one of those that -peer names.
+// publisher is a program that streams the WAL or binlog and publishes every change: kafkasync, or a
+// peer.
 type publisher struct {
 	name  string                                     // in the report
-	start func(context.Context) (*publishing, error) // returns once the program has read the log up to its end
+	start func(context.Context) (*publishing, error) // returns once the program has caught up
 }
 
 // publishing is one run of a publisher.
 type publishing struct {
 	process
-	pipeline string // its name in database.reader
+	pipeline string // the name to pass to database.reader
 	topic    string
 	end      func(context.Context) error
 }
@@ -30,7 +31,7 @@ func (b *bench) publishers() []publisher {
 	return all
 }
 
-// inTurns calls measure with each publisher, beginning with another one in each round.
+// inTurns calls measure with each publisher, and rotates their order from round to round.
 func (b *bench) inTurns(round int, measure func(publisher) error) error {
 	all := b.publishers()
 	for i := range all {
@@ -42,7 +43,7 @@ func (b *bench) inTurns(round int, measure func(publisher) error) error {
 	return nil
 }
 
-// startOurs starts a node, which first reads what was written since the last one ended.
+// startOurs starts a node and waits until it has caught up.
 func (b *bench) startOurs(ctx context.Context) (*publishing, error) {
 	if err := b.prepare(ctx); err != nil {
 		return nil, fmt.Errorf("preparing: %w", err)
@@ -61,14 +62,16 @@ func (b *bench) startOurs(ctx context.Context) (*publishing, error) {
 	return &publishing{run, databaseName, topic, func(context.Context) error { return run.stop() }}, nil
 }
 
-// follow changes rows with a statement while a program runs, and measures from the answer to the COMMIT until Kafka has a message for each row.
-// The program's CPU time is that since the first statement, because kafkasync reads a large transaction while it is written.
+// follow runs a statement while a program streams, and measures from the acknowledgment of the
+// COMMIT until Kafka has a message for each row. The program's CPU time counts from the start of
+// the statement, because kafkasync reads a large transaction while it is being written.
 func (b *bench) follow(ctx context.Context, p *publishing, rows int, change string) (s sample, err error) {
 	server, err := b.db.reader(ctx, p.pipeline)
 	if err != nil {
 		return s, err
 	}
-	writer, err := b.db.connect(ctx) // unlike the benchmark's own session, it waits until the commit is on the disk
+	// unlike the benchmark's own session, this one commits synchronously
+	writer, err := b.db.connect(ctx)
 	if err != nil {
 		return s, err
 	}
@@ -99,14 +102,14 @@ func (b *bench) follow(ctx context.Context, p *publishing, rows int, change stri
 	if err != nil {
 		return s, err
 	}
-	b.say("writing took %.1f s, the messages %.1f s more", committed.Sub(began).Seconds(), s.took.Seconds())
-	s.spent(halfway, after) // for the other processes, without the writing
+	b.progressf("writing took %.1f s, the messages %.1f s more", committed.Sub(began).Seconds(), s.took.Seconds())
+	s.spent(halfway, after) // the CPU time of other processes excludes the write
 	s.cpu, s.librdkafka, s.sender = after.all-before.all, after.librdkafka-before.librdkafka, max(0, after.sender-before.sender)
 	s.peak, err = peakMemory(p.PID())
 	return s, err
 }
 
-// awaitMessages waits until the topic of a program has this many messages.
+// awaitMessages waits until the program's topic has want messages.
 func (b *bench) awaitMessages(ctx context.Context, p *publishing, want int64) error {
 	var got int64
 	last := time.Now()
@@ -116,7 +119,7 @@ func (b *bench) awaitMessages(ctx context.Context, p *publishing, want int64) er
 			got, last = now, time.Now()
 		}
 		// On a busy machine, the server needs minutes to decode a transaction of 10 million rows.
-		if limit := 10 * patience; err == nil && time.Since(last) > limit {
+		if limit := 10 * stallTimeout; err == nil && time.Since(last) > limit {
 			err = fmt.Errorf("%d messages are missing, and none came for %s:\n%s", want-got, limit, p.Tail(30))
 		}
 		return got >= want, errors.Join(err, p.alive())

@@ -27,7 +27,7 @@ type workload struct {
 func (b *bench) workloads() []workload {
 	bulk := workload{
 		name: fmt.Sprintf("one UPDATE of %d rows", b.o.rows), rows: b.o.rows,
-		sql: touch(""),
+		sql: updateSQL(""),
 	}
 	if b.o.txs == 0 {
 		return []workload{bulk}
@@ -38,14 +38,15 @@ func (b *bench) workloads() []workload {
 	}}
 }
 
-// write runs a workload and returns the end of the log. It adds a transaction after that
-// end, because a reader may notice that it has reached the end only at the next one.
-func (b *bench) write(ctx context.Context, w workload) (place, error) {
+// write runs a workload and returns the end position of the WAL or binlog. It adds a transaction
+// after that position, because a reader may notice that it has reached the end only at the next
+// transaction.
+func (b *bench) write(ctx context.Context, w workload) (logPosition, error) {
 	began := time.Now()
 	if err := b.db.exec(ctx, w.sql); err != nil {
 		return 0, fmt.Errorf("writing: %w", err)
 	}
-	b.say("%s written in %.1f s", w.name, time.Since(began).Seconds())
+	b.progressf("%s written in %.1f s", w.name, time.Since(began).Seconds())
 	end, err := b.db.logEnd(ctx)
 	if err != nil {
 		return 0, err
@@ -53,8 +54,8 @@ func (b *bench) write(ctx context.Context, w workload) (place, error) {
 	return end, b.db.mark(ctx)
 }
 
-// compareReaders writes each workload once, and measures kafkasync on it. On Postgres, pg_recvlogical reads the same log; the order of the two changes
-// from round to round.
+// compareReaders writes each workload once, and measures kafkasync on it. On Postgres,
+// pg_recvlogical reads the same WAL, and the two alternate in going first.
 func (b *bench) compareReaders(ctx context.Context, round int, r *result) error {
 	for _, w := range b.workloads() {
 		if err := b.prepare(ctx); err != nil {
@@ -76,27 +77,27 @@ func (b *bench) compareReaders(ctx context.Context, round int, r *result) error 
 			if err != nil {
 				return fmt.Errorf("%s: %s: %w", w.name, reader, err)
 			}
-			b.say("round %d: %s: %s: %s", round, w.name, reader, s)
+			b.progressf("round %d: %s: %s: %s", round, w.name, reader, s)
 			r.add(w.name, reader, s)
 		}
 	}
 	return nil
 }
 
-// read measures a reader of the log up to end.
-func (b *bench) read(ctx context.Context, reader string, w workload, end place) (s sample, err error) {
-	if err := b.rest(ctx); err != nil {
+// read measures a reader up to the position end.
+func (b *bench) read(ctx context.Context, reader string, w workload, end logPosition) (s sample, err error) {
+	if err := b.awaitIdle(ctx); err != nil {
 		return s, err
 	}
 	if reader == ours {
 		return b.readAndPublish(ctx, w, end)
 	}
-	s, err = b.db.(*postgres).readAlone(ctx, end)
+	s, err = b.db.(*postgres).runRecvlogical(ctx, end)
 	s.rows = w.rows
 	return s, err
 }
 
-// prepare moves the starting positions of all readers to the end of the log.
+// prepare moves the start positions of all readers to the end of the WAL or binlog.
 func (b *bench) prepare(ctx context.Context) error {
 	if err := b.db.tidy(ctx); err != nil {
 		return err
@@ -116,7 +117,7 @@ func (b *bench) prepare(ctx context.Context) error {
 }
 
 // advance waits until the next node would begin after target.
-func (b *bench) advance(ctx context.Context, run process, target place) error {
+func (b *bench) advance(ctx context.Context, run process, target logPosition) error {
 	if _, err := b.awaitReader(ctx, databaseName, run.alive); err != nil {
 		return err
 	}
@@ -131,7 +132,8 @@ func (b *bench) advance(ctx context.Context, run process, target place) error {
 	})
 }
 
-// awaitReader waits until the server sends its log to a pipeline, and returns the process or thread that does.
+// awaitReader waits until the server streams to a pipeline, and returns the ID of the sending
+// process or thread.
 func (b *bench) awaitReader(ctx context.Context, pipeline string, alive func() error) (tid int, err error) {
 	err = every(ctx, 2*time.Millisecond, func() (bool, error) {
 		if err := alive(); err != nil {
@@ -146,9 +148,9 @@ func (b *bench) awaitReader(ctx context.Context, pipeline string, alive func() e
 	return tid, nil
 }
 
-// readAndPublish measures kafkasync, until its checkpoint has reached end. The checkpoint follows Kafka's
-// acknowledgements with a delay of up to 200 ms.
-func (b *bench) readAndPublish(ctx context.Context, w workload, end place) (sample, error) {
+// readAndPublish measures kafkasync, until its checkpoint has reached end. The checkpoint follows
+// Kafka's acknowledgements with a delay of up to 200 ms.
+func (b *bench) readAndPublish(ctx context.Context, w workload, end logPosition) (sample, error) {
 	before, err := b.published(ctx, topic)
 	if err != nil {
 		return sample{}, err
@@ -172,8 +174,8 @@ func (b *bench) readAndPublish(ctx context.Context, w workload, end place) (samp
 	return s, nil
 }
 
-// watch measures from the moment at which the server has a reader until the checkpoint has reached end.
-func (b *bench) watch(ctx context.Context, run process, end place) (s sample, err error) {
+// watch measures from the moment the node connects until its checkpoint has reached end.
+func (b *bench) watch(ctx context.Context, run process, end logPosition) (s sample, err error) {
 	server, err := b.awaitReader(ctx, databaseName, run.alive)
 	if err != nil {
 		return s, err

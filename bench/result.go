@@ -10,11 +10,14 @@ import (
 
 // sample is one measurement.
 type sample struct {
-	rows                    int
-	took                    time.Duration
-	cpu, librdkafka, sender time.Duration // CPU times: of the process, of its librdkafka threads, which cpu includes, and of the server's sender of the log
-	others                  time.Duration // the CPU time of all other processes: Kafka, this program and unrelated ones
-	peak                    int64         // the peak memory in bytes; 0: unknown
+	rows int
+	took time.Duration
+	// CPU times of the process, of its librdkafka threads (included in cpu), and of the WAL sender
+	// or binlog dump thread.
+	cpu, librdkafka, sender time.Duration
+	// the CPU time of all other processes: Kafka, this program and unrelated ones
+	others time.Duration
+	peak   int64 // peak memory in bytes; 0 if unknown
 }
 
 func (s sample) rate() float64 { return float64(s.rows) / s.took.Seconds() }
@@ -42,9 +45,9 @@ type result struct {
 	about     [][2]string
 	programs  []string // the publishers, kafkasync first
 	lines     []*line
-	latencies map[string][]latency // by program, of each round; empty: not measured
+	latencies map[string][]latency // by program and round; empty if not measured
 	touched   []latency            // of touched rows
-	beside    []latency            // of changed rows, during backfills at the usual rate
+	beside    []latency            // of changed rows, during backfills at the default rate
 	unlimited []latency            // the same, during backfills without a limit
 }
 
@@ -73,9 +76,8 @@ func (r *result) line(workload, reader string) *line {
 // median returns the median of f over the samples.
 func (l *line) median(f func(sample) float64) float64 { return middle(sorted(l.samples, f)) }
 
-// ratio returns the median of the rounds' ratios to a base, not the ratio of the
-// medians, because the rounds differ more from one another than the two measurements
-// within a round.
+// ratio returns the median of the per-round ratios to base. The ratio of the medians would be
+// noisier, because rounds differ more than the two measurements within a round.
 func (l *line) ratio(base *line) float64 { return middle(l.ratios(base)) }
 
 func (l *line) ratios(base *line) []float64 {
@@ -97,13 +99,14 @@ func sorted[T any](all []T, f func(T) float64) []float64 {
 	return values
 }
 
-// middle returns the median of sorted values. If their number is even, it is the mean of the two middle ones.
+// middle returns the median of sorted values. If their number is even, it is the mean of the two
+// middle ones.
 func middle(sorted []float64) float64 {
 	n := len(sorted)
 	return (sorted[(n-1)/2] + sorted[n/2]) / 2
 }
 
-// markdown prints the report.
+// markdown returns the report.
 func (r *result) markdown() string {
 	var text strings.Builder
 	text.WriteString("| | |\n|---|---|\n")
@@ -119,7 +122,7 @@ func (r *result) markdown() string {
 	r.peers(&text)
 	latencyOf(&text, r.latencies[ours], "")
 	latencyOf(&text, r.touched, " about a row that the written one touches")
-	latencyOf(&text, r.beside, fmt.Sprintf(", while backfills of the table went on at %d rows a second, as they do by default", usualRate))
+	latencyOf(&text, r.beside, fmt.Sprintf(", while backfills of the table went on at %d rows a second, as they do by default", defaultBackfillRate))
 	latencyOf(&text, r.unlimited, ", while they went on at full speed")
 	return text.String()
 }
@@ -135,7 +138,7 @@ func (r *result) readers(text *strings.Builder) {
 	}
 }
 
-// base returns the line with which a line is compared; nil: none.
+// base returns the baseline of a line, or nil.
 func (r *result) base(l *line) *line {
 	return cmp.Or(r.line(l.workload, recvlogical), r.line(l.workload, idsAlone))
 }

@@ -15,10 +15,12 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack"
 )
 
-// partStores follows the rounds of the other parts, because its search engine would take the processors from them.
+// partStores runs after the rounds of the other parts, because its search engine would compete with
+// them for CPU.
 const partStores = "stores"
 
-// partEdits is the subset of partStores that makes edits during a bulk change and a reindex. It is quick enough for millions of products.
+// partEdits is the subset of partStores that makes edits during a bulk change and a reindex. It is
+// quick enough for millions of products.
 const partEdits = "edits"
 
 // minProducts gives each category a product, and the latency some samples.
@@ -40,7 +42,8 @@ const shopTables = `
 const shopQuery = `SELECT p.id, p.name, p.price, c.name AS category, (SELECT json_agg(v.sku ORDER BY v.id) FROM variants v WHERE v.product_id = p.id) AS skus ` +
 	`FROM products p LEFT JOIN categories c ON c.id = p.category_id`
 
-// stockTable creates half as many rows as there are products (%d), which belong to the variants of a fifth of the products.
+// stockTable creates half as many rows as there are products (%d), which belong to the variants of
+// a fifth of the products.
 const stockTable = `
 	CREATE TABLE stock (id bigint PRIMARY KEY, variant_id bigint NOT NULL, quantity int NOT NULL DEFAULT 0);
 	INSERT INTO stock SELECT n, n %% (%[1]d / 5) + 1 FROM generate_series(1, %[1]d / 2) n;
@@ -63,7 +66,7 @@ const (
 	otherMemory  = "beside it, that of the node or of Redis, MB"
 )
 
-// figures holds what was measured of one side in one round, by the line of the report.
+// figures holds the measurements of one side in one round, by report line.
 type figures map[string]float64
 
 // side is a column of the report.
@@ -87,8 +90,9 @@ func (b *bench) storeSides() []side {
 	changes := []step{(*shop).variants, (*shop).prices, (*shop).category, (*shop).memory}
 	operations := []step{(*shop).idle, (*shop).waits, (*shop).parent}
 	plain := b.starter(storeSetup{delay: noDelay})
-	// Each bulk change meets a newly loaded index. Otherwise only the second would pay for merging the documents that the first has replaced.
-	edits := side{"edits", b.following(plain, (*shop).bulkWithoutEdits, (*shop).editsBesideRebuild, (*shop).editsBesideBulk)}
+	// Each bulk change starts from a freshly loaded index. Otherwise only the second would pay for
+	// merging away the documents that the first replaced.
+	edits := side{"edits", b.measureIndexer(plain, (*shop).bulkWithoutEdits, (*shop).editsBesideRebuild, (*shop).editsBesideBulk)}
 	if b.o.has(partBackground) {
 		return b.backgroundSides()
 	}
@@ -96,23 +100,24 @@ func (b *bench) storeSides() []side {
 		return []side{edits}
 	}
 	sides := []side{
-		{"kafkasync", b.following(plain, slices.Concat([]step{(*shop).verify}, changes, operations)...)},
+		{"kafkasync", b.measureIndexer(plain, slices.Concat([]step{(*shop).verify}, changes, operations)...)},
 		edits,
-		{"`kafka: embedded`", b.following(b.starter(storeSetup{delay: noDelay, embedded: true}), changes...)},
-		{"`delay: " + shortDelay.String() + "`", b.following(b.starter(storeSetup{delay: shortDelay}), (*shop).unreadColumn, (*shop).delayMessages)},
-		{"two joins", b.following(b.starter(storeSetup{delay: noDelay, stock: true}), (*shop).twoJoinsAway)},
+		{"`kafka: embedded`", b.measureIndexer(b.starter(storeSetup{delay: noDelay, embedded: true}), changes...)},
+		{"`delay: " + shortDelay.String() + "`", b.measureIndexer(b.starter(storeSetup{delay: shortDelay}), (*shop).unreadColumn, (*shop).delayMessages)},
+		{"two joins", b.measureIndexer(b.starter(storeSetup{delay: noDelay, stock: true}), (*shop).twoJoinsAway)},
 		{"`_bulk` alone", b.bulkAlone},
 		{"the database alone", b.databaseAlone},
 	}
 	if b.o.peer == peerPGSync {
-		sides = append(sides, side{"PGSync 7.3", b.following(b.startPGSync, changes...)})
+		sides = append(sides, side{"PGSync 7.3", b.measureIndexer(b.startPGSync, changes...)})
 	}
 	return sides
 }
 
-// compareStores measures all sides in each round, and returns the report. Round 0 does not count: Java compiles the code of Kafka and OpenSearch in it.
+// compareStores measures all sides in each round, and returns the report. Round 0 only warms up the
+// JVMs of Kafka and OpenSearch.
 func (b *bench) compareStores(ctx context.Context) (_ string, err error) {
-	b.say("starting OpenSearch")
+	b.progressf("starting OpenSearch")
 	engine, err := devstack.StartOpenSearchWith(ctx, "-Xms1g -Xmx1g")
 	if err != nil {
 		return "", err
@@ -132,7 +137,7 @@ func (b *bench) compareStores(ctx context.Context) (_ string, err error) {
 			if err != nil {
 				return "", fmt.Errorf("round %d of the %s: %s: %w", round, partStores, sides[i].name, err)
 			}
-			b.say("round %d: %s: %s: %.0f documents/s in the first fill", round, partStores, sides[i].name, f[fillRate])
+			b.progressf("round %d: %s: %s: %.0f documents/s in the first fill", round, partStores, sides[i].name, f[fillRate])
 			if round > 0 {
 				rounds[i] = append(rounds[i], f)
 			}
@@ -158,17 +163,19 @@ func (s *shop) with(ctx context.Context, measure func(context.Context, *shop) (f
 	return measure(ctx, s)
 }
 
-// changePrices changes half of all prices, so that they are above all others, and returns how many seconds that took.
+// changePrices changes half of all prices, so that they are above all others, and returns how many
+// seconds that took.
 func (s *shop) changePrices(ctx context.Context) (float64, error) {
 	began := time.Now()
 	err := s.exec(ctx, fmt.Sprintf("UPDATE products SET price = price + 1000 WHERE id <= %d", s.products/2))
 	return time.Since(began).Seconds(), err
 }
 
-// follower is a program that fills an index and keeps it current.
-type follower struct {
-	began       time.Time // when its first process was started
-	main, other int       // the process that writes the documents (0: not known), and the one that it needs beside it
+// indexer is a program that loads an index and keeps it current.
+type indexer struct {
+	began time.Time // when its first process was started
+	// PIDs of the process that writes the documents (0 if unknown) and of its companion process.
+	main, other int
 	alive       func() error
 	end         func() error
 
@@ -177,11 +184,11 @@ type follower struct {
 	command func(ctx context.Context, args ...string) *exec.Cmd
 }
 
-// step measures something of a follower whose index is complete.
-type step func(*shop, context.Context, *follower, figures) error
+// step takes one measurement of an indexer whose index is complete.
+type step func(*shop, context.Context, *indexer, figures) error
 
-// following returns the measurement of a follower: its fill, and then the steps.
-func (b *bench) following(start func(context.Context, *shop) (*follower, error), steps ...step) func(context.Context, *shop) (figures, error) {
+// measureIndexer returns a function that measures an indexer: its initial load, and then the steps.
+func (b *bench) measureIndexer(start func(context.Context, *shop) (*indexer, error), steps ...step) func(context.Context, *shop) (figures, error) {
 	return func(ctx context.Context, s *shop) (_ figures, err error) {
 		p, err := start(ctx, s)
 		if err != nil {
@@ -193,7 +200,7 @@ func (b *bench) following(start func(context.Context, *shop) (*follower, error),
 		}
 		f := figures{fillRate: float64(s.products) / time.Since(p.began).Seconds()}
 		for _, measure := range steps {
-			if err := b.rest(ctx); err != nil {
+			if err := b.awaitIdle(ctx); err != nil {
 				return nil, err
 			}
 			if err := measure(s, ctx, p, f); err != nil {
@@ -204,7 +211,7 @@ func (b *bench) following(start func(context.Context, *shop) (*follower, error),
 	}
 }
 
-func (s *shop) memory(_ context.Context, p *follower, f figures) error {
+func (s *shop) memory(_ context.Context, p *indexer, f figures) error {
 	for line, pid := range map[string]int{storeMemory: p.main, otherMemory: p.other} {
 		if pid == 0 {
 			continue
@@ -218,11 +225,13 @@ func (s *shop) memory(_ context.Context, p *follower, f figures) error {
 	return nil
 }
 
-// variants changes one variant after the other. The first does not count, since it waits for the work that is left from the fill.
-func (s *shop) variants(ctx context.Context, p *follower, f figures) error {
+// variants updates variants one at a time. The first update is not counted, because it waits for
+// work left over from the initial load.
+func (s *shop) variants(ctx context.Context, p *indexer, f figures) error {
 	var took []time.Duration
 	for n := range min(200, s.products/20) + 1 {
-		// At random, or each change would meet a program that polls at the same point of its pause.
+		// Pause randomly, or every change would hit a polling program at the same point of its
+		// interval.
 		if err := sleep(ctx, rand.N(150*time.Millisecond)); err != nil {
 			return err
 		}
@@ -241,7 +250,7 @@ func (s *shop) variants(ctx context.Context, p *follower, f figures) error {
 	return nil
 }
 
-func (s *shop) prices(ctx context.Context, p *follower, f figures) (err error) {
+func (s *shop) prices(ctx context.Context, p *indexer, f figures) (err error) {
 	c := bulkChange{query: "price:>=1000", documents: s.products / 2}
 	if c.writesBefore, err = s.writes(ctx); err != nil {
 		return err
@@ -254,7 +263,7 @@ func (s *shop) prices(ctx context.Context, p *follower, f figures) (err error) {
 	return err
 }
 
-func (s *shop) category(ctx context.Context, p *follower, f figures) error {
+func (s *shop) category(ctx context.Context, p *indexer, f figures) error {
 	if err := s.exec(ctx, "UPDATE categories SET name = 'renamed' WHERE id = 1"); err != nil {
 		return fmt.Errorf("renaming a category: %w", err)
 	}
@@ -266,7 +275,8 @@ func (s *shop) category(ctx context.Context, p *follower, f figures) error {
 	return nil
 }
 
-// storesReport returns a table with a column for each side. rounds has the figures of each side, round by round.
+// storesReport returns a table with a column for each side. rounds has the figures of each side,
+// round by round.
 func storesReport(products int, sides []side, rounds [][]figures) string {
 	var text strings.Builder
 	fmt.Fprintf(&text, "\nA store of %d products in OpenSearch. In brackets, kafkasync's figure divided by this one: the median of the rounds' ratios.\n\n| |", products)

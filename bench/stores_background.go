@@ -12,7 +12,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/api"
 )
 
-// partBackground times a whole background pass. At 1% that takes long, so -only has to name it.
+// partBackground times a whole background pass. At 1% that is slow, so the part runs only if -only
+// names it.
 const partBackground = "background"
 
 // The lines of its report.
@@ -28,17 +29,17 @@ func (b *bench) backgroundSides() (sides []side) {
 	for share := range strings.SplitSeq(b.o.shares, ",") {
 		sides = append(sides, side{"`background_share: " + share + "`", func(ctx context.Context, s *shop) (figures, error) {
 			setup := storeSetup{delay: noDelay, backgroundShare: share}
-			if s.products < b.o.products { // the round that warms up
+			if s.products < b.o.products { // the warm-up round
 				setup.backgroundShare = "100%"
 			}
-			return b.following(b.starter(setup), (*shop).backgroundPass)(ctx, s)
+			return b.measureIndexer(b.starter(setup), (*shop).backgroundPass)(ctx, s)
 		}})
 	}
 	return sides
 }
 
 // backgroundPass waits for the store's first background pass.
-func (s *shop) backgroundPass(ctx context.Context, p *follower, f figures) error {
+func (s *shop) backgroundPass(ctx context.Context, p *indexer, f figures) error {
 	before, err := s.serverTime(ctx)
 	if err != nil {
 		return err
@@ -46,7 +47,7 @@ func (s *shop) backgroundPass(ctx context.Context, p *follower, f figures) error
 	var pass *api.Reconciliation
 	err = every(ctx, time.Second, func() (bool, error) {
 		var stores []api.Store
-		if _, err := p.node.ask(ctx, http.MethodGet, "/api/stores", nil, &stores); err != nil || len(stores) == 0 {
+		if _, err := p.node.call(ctx, http.MethodGet, "/api/stores", nil, &stores); err != nil || len(stores) == 0 {
 			return false, errors.Join(err, p.alive())
 		}
 		pass = stores[0].Reconciliation
@@ -64,14 +65,15 @@ func (s *shop) backgroundPass(ctx context.Context, p *follower, f figures) error
 	return err
 }
 
-// serverTime returns how long the two servers have been busy with the shop, by their statistics.
+// serverTime returns how long Postgres and OpenSearch have been busy with the shop, according to
+// their statistics.
 func (s *shop) serverTime(ctx context.Context) (time.Duration, error) {
 	const active = "SELECT active_time FROM pg_stat_database WHERE datname = current_database()"
 	var millis float64
 	if err := s.conn.QueryRow(ctx, active).Scan(&millis); err != nil {
 		return 0, fmt.Errorf("reading the statistics of Postgres: %w", err)
 	}
-	answer, err := s.ask(ctx, http.MethodGet, "/_stats/search", nil)
+	resp, err := s.call(ctx, http.MethodGet, "/_stats/search", nil)
 	if err != nil {
 		return 0, err
 	}
@@ -85,7 +87,7 @@ func (s *shop) serverTime(ctx context.Context) (time.Duration, error) {
 			}
 		} `json:"_all"`
 	}
-	err = json.Unmarshal(answer, &stats)
+	err = json.Unmarshal(resp, &stats)
 	search := stats.All.Total.Search
 	return time.Duration((millis + search.Query + search.Fetch) * float64(time.Millisecond)), err
 }

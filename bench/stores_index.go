@@ -15,11 +15,11 @@ import (
 // index is an index of OpenSearch, or an alias.
 type index struct{ engine, name string }
 
-// errNotThere says that an index or a document does not exist.
-var errNotThere = errors.New("404 Not Found")
+// errNotFound means that an index or a document does not exist.
+var errNotFound = errors.New("404 Not Found")
 
-// ask sends a request. path follows the name of the index.
-func (x index) ask(ctx context.Context, method, path string, body []byte) ([]byte, error) {
+// call sends a request to a path below the index.
+func (x index) call(ctx context.Context, method, path string, body []byte) ([]byte, error) {
 	request, err := http.NewRequestWithContext(ctx, method, x.engine+"/"+x.name+path, bytes.NewReader(body))
 	if err != nil {
 		return nil, fmt.Errorf("asking OpenSearch: %w", err)
@@ -29,50 +29,56 @@ func (x index) ask(ctx context.Context, method, path string, body []byte) ([]byt
 	if err != nil {
 		return nil, fmt.Errorf("asking OpenSearch: %w", err)
 	}
-	answer, err := io.ReadAll(response.Body)
+	resp, err := io.ReadAll(response.Body)
 	switch err = errors.Join(err, response.Body.Close()); {
 	case err != nil:
-	case response.StatusCode == http.StatusNotFound || response.StatusCode == http.StatusServiceUnavailable: // the second: it is being created
-		err = errNotThere
+	case response.StatusCode == http.StatusNotFound || response.StatusCode == http.StatusServiceUnavailable:
+		// 503 means that the index is being created
+		err = errNotFound
 	case response.StatusCode != http.StatusOK:
-		err = fmt.Errorf("%s: %.300s", response.Status, answer)
+		err = fmt.Errorf("%s: %.300s", response.Status, resp)
 	default:
-		return answer, nil
+		return resp, nil
 	}
 	return nil, fmt.Errorf("asking OpenSearch for %s %s%s: %w", method, x.name, path, err)
 }
 
 // remove deletes the index, or those behind the alias.
 func (x index) remove(ctx context.Context) error {
-	_, err := x.ask(ctx, http.MethodDelete, "*", nil)
-	if errors.Is(err, errNotThere) { // after a reindex, the store's own DELETE of the previous index ran between matching and deleting
-		_, err = x.ask(ctx, http.MethodDelete, "*", nil)
+	_, err := x.call(ctx, http.MethodDelete, "*", nil)
+	// after a reindex, the store may delete the previous index between the wildcard match and the
+	// deletion
+	if errors.Is(err, errNotFound) {
+		_, err = x.call(ctx, http.MethodDelete, "*", nil)
 	}
 	return err
 }
 
-// count returns how many documents match a query, with those that were just written; 0 if there is no index.
+// count refreshes the index and returns how many documents match a query. It returns 0 if there is
+// no index.
 func (x index) count(ctx context.Context, query string) (int, error) {
-	answer, err := x.ask(ctx, http.MethodPost, "/_refresh", nil)
+	resp, err := x.call(ctx, http.MethodPost, "/_refresh", nil)
 	if err == nil {
-		answer, err = x.ask(ctx, http.MethodGet, "/_count?q="+url.QueryEscape(query), nil)
+		resp, err = x.call(ctx, http.MethodGet, "/_count?q="+url.QueryEscape(query), nil)
 	}
-	if errors.Is(err, errNotThere) {
+	if errors.Is(err, errNotFound) {
 		return 0, nil
 	} else if err != nil {
 		return 0, err
 	}
 	var found struct{ Count int }
-	err = json.Unmarshal(answer, &found)
+	err = json.Unmarshal(resp, &found)
 	return found.Count, err
 }
 
-// storePatience is how long a follower may take for a change, or for its fill, which no search finds before it is complete.
-const storePatience = 20 * time.Minute
+// storeTimeout is how long an indexer may take for a change, or for its initial load, which is not
+// searchable until it is complete.
+const storeTimeout = 20 * time.Minute
 
-// poll calls done until it reports true. Polling takes CPU time from what is measured, so the pauses grow: they are 5% of the time so far.
-func poll(ctx context.Context, p *follower, minPause time.Duration, done func() (bool, error)) error {
-	for began := time.Now(); time.Since(began) < storePatience; {
+// poll calls done until it reports true. Polling takes CPU from what is measured, so each pause is
+// 5% of the elapsed time.
+func poll(ctx context.Context, p *indexer, minPause time.Duration, done func() (bool, error)) error {
+	for began := time.Now(); time.Since(began) < storeTimeout; {
 		if ok, err := done(); ok || err != nil {
 			return err
 		}
@@ -80,11 +86,11 @@ func poll(ctx context.Context, p *follower, minPause time.Duration, done func() 
 			return err
 		}
 	}
-	return fmt.Errorf("no result within %s", storePatience)
+	return fmt.Errorf("no result within %s", storeTimeout)
 }
 
-// await waits until so many documents match a query.
-func (x index) await(ctx context.Context, p *follower, query string, want int) error {
+// await waits until want documents match a query.
+func (x index) await(ctx context.Context, p *indexer, query string, want int) error {
 	return poll(ctx, p, 20*time.Millisecond, func() (bool, error) {
 		got, err := x.count(ctx, query)
 		if err == nil && got > want {
@@ -96,7 +102,7 @@ func (x index) await(ctx context.Context, p *follower, query string, want int) e
 
 // writes returns how many documents the engine has written to the index so far.
 func (x index) writes(ctx context.Context) (int, error) {
-	answer, err := x.ask(ctx, http.MethodGet, "/_stats/indexing", nil)
+	resp, err := x.call(ctx, http.MethodGet, "/_stats/indexing", nil)
 	if err != nil {
 		return 0, err
 	}
@@ -109,11 +115,12 @@ func (x index) writes(ctx context.Context) (int, error) {
 			}
 		} `json:"_all"`
 	}
-	err = json.Unmarshal(answer, &stats)
+	err = json.Unmarshal(resp, &stats)
 	return stats.All.Primaries.Indexing.Total, err
 }
 
-// bulkChange is a committed UPDATE, after which so many documents will match a query.
+// bulkChange is a committed UPDATE, and the number of documents that will match a query once it is
+// indexed.
 type bulkChange struct {
 	query        string
 	documents    int
@@ -121,10 +128,11 @@ type bulkChange struct {
 	committed    time.Time
 }
 
-// awaitBulk returns how many seconds after the commit all documents of a bulk change could be searched. It watches the engine's write
-// counter first, because await forces a refresh for each count, and dozens of refreshes slow down the writes.
-func (x index) awaitBulk(ctx context.Context, p *follower, c bulkChange) (float64, error) {
-	ctx, cancel := context.WithTimeout(ctx, storePatience)
+// awaitBulk returns how many seconds after the commit all documents of a bulk change could be
+// searched. It watches the engine's write counter first, because await forces a refresh for each
+// count, and dozens of refreshes slow down the writes.
+func (x index) awaitBulk(ctx context.Context, p *indexer, c bulkChange) (float64, error) {
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	err := every(ctx, 100*time.Millisecond, func() (bool, error) {
 		writes, err := x.writes(ctx)
@@ -139,11 +147,11 @@ func (x index) awaitBulk(ctx context.Context, p *follower, c bulkChange) (float6
 	return time.Since(c.committed).Seconds(), nil
 }
 
-// awaitText reads a document by its id until it has a text.
-func (x index) awaitText(ctx context.Context, p *follower, id int, text string) error {
+// awaitText polls a document by ID until it contains text.
+func (x index) awaitText(ctx context.Context, p *indexer, id int, text string) error {
 	return poll(ctx, p, 2*time.Millisecond, func() (bool, error) {
-		body, err := x.ask(ctx, http.MethodGet, fmt.Sprint("/_source/", id), nil)
-		if errors.Is(err, errNotThere) { // the row is new
+		body, err := x.call(ctx, http.MethodGet, fmt.Sprint("/_source/", id), nil)
+		if errors.Is(err, errNotFound) { // the row is new
 			return false, nil
 		}
 		return bytes.Contains(body, []byte(text)), err

@@ -44,7 +44,7 @@ func sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-func (s *shop) idle(ctx context.Context, p *follower, f figures) error {
+func (s *shop) idle(ctx context.Context, p *indexer, f figures) error {
 	const span = 30 * time.Second // the kernel counts CPU time in steps of 10 ms
 	used := func() (time.Duration, error) {
 		node, nodeErr := cpuTime(p.other)
@@ -60,7 +60,8 @@ func (s *shop) idle(ctx context.Context, p *follower, f figures) error {
 	return err
 }
 
-// medianAfter runs a statement 21 times, with a new text for its %s, and returns how many milliseconds await took in the median.
+// medianAfter runs a statement 21 times, each time with a new text for its %s, and returns the
+// median duration of await in milliseconds.
 func (s *shop) medianAfter(ctx context.Context, statement string, await func(text string) error) (float64, error) {
 	var took []time.Duration
 	for n := range 21 {
@@ -79,20 +80,20 @@ func (s *shop) medianAfter(ctx context.Context, statement string, await func(tex
 }
 
 // storeCommand sends a command about the store to the node.
-func (p *follower) storeCommand(ctx context.Context, do string) error {
-	code, err := p.node.ask(ctx, http.MethodPost, "/api/stores/search/"+do, struct{}{}, &api.Result{})
+func (p *indexer) storeCommand(ctx context.Context, do string) error {
+	code, err := p.node.call(ctx, http.MethodPost, "/api/stores/search/"+do, struct{}{}, &api.Result{})
 	if err == nil && code != http.StatusOK {
 		err = fmt.Errorf("store %s: got the status %d", do, code)
 	}
 	return err
 }
 
-func (s *shop) waits(ctx context.Context, p *follower, f figures) (err error) {
+func (s *shop) waits(ctx context.Context, p *indexer, f figures) (err error) {
 	f[waitP50], err = s.medianAfter(ctx, "UPDATE products SET name = '%s' WHERE id = 1", func(string) error { return p.storeCommand(ctx, "wait") })
 	return err
 }
 
-func (s *shop) parent(ctx context.Context, p *follower, f figures) (err error) {
+func (s *shop) parent(ctx context.Context, p *indexer, f figures) (err error) {
 	if err := s.exec(ctx, "INSERT INTO categories VALUES (101, 'small'); UPDATE products SET category_id = 101 WHERE id <= 10"); err != nil {
 		return fmt.Errorf("making a small category: %w", err)
 	}
@@ -105,7 +106,7 @@ func (s *shop) parent(ctx context.Context, p *follower, f figures) (err error) {
 	return err
 }
 
-func (s *shop) verify(ctx context.Context, p *follower, f figures) error {
+func (s *shop) verify(ctx context.Context, p *indexer, f figures) error {
 	began := time.Now()
 	if out, err := p.command(ctx, "store", "verify", "search").CombinedOutput(); err != nil {
 		return fmt.Errorf("verifying: %w\n%s", err, out)
@@ -114,8 +115,9 @@ func (s *shop) verify(ctx context.Context, p *follower, f figures) error {
 	return nil
 }
 
-// edit runs a statement that writes a new text (%s) to a product (%d), and returns how many seconds after the commit its document had the text.
-func (s *shop) edit(ctx context.Context, p *follower, statement string, id int) (float64, error) {
+// edit runs a statement that writes a new text (%s) to a product (%d), and returns how many seconds
+// after the commit its document had the text.
+func (s *shop) edit(ctx context.Context, p *indexer, statement string, id int) (float64, error) {
 	text := fmt.Sprintf("edit-%d.", rand.Int())
 	if err := s.exec(ctx, fmt.Sprintf(statement, text, id)); err != nil {
 		return 0, fmt.Errorf("editing a product: %w", err)
@@ -125,8 +127,9 @@ func (s *shop) edit(ctx context.Context, p *follower, statement string, id int) 
 	return time.Since(committed).Seconds(), err
 }
 
-// slowestEdit makes four edits a second, one after the other, until done.
-func (s *shop) slowestEdit(ctx context.Context, p *follower, done func() (bool, error)) (slowest float64, err error) {
+// slowestEdit makes four edits per second until done reports true, and returns the longest latency
+// in seconds.
+func (s *shop) slowestEdit(ctx context.Context, p *indexer, done func() (bool, error)) (slowest float64, err error) {
 	err = every(ctx, 250*time.Millisecond, func() (bool, error) {
 		took, err := s.edit(ctx, p, "UPDATE products SET name = '%s' WHERE id = %d", 1+rand.IntN(s.products))
 		if slowest = max(slowest, took); err != nil {
@@ -150,8 +153,9 @@ func (s *shop) raisePrices(ctx context.Context, floor int) (c bulkChange, err er
 	return c, nil
 }
 
-// bulkWithoutEdits measures the baseline of editsBesideBulk, and removes the dead rows that it leaves.
-func (s *shop) bulkWithoutEdits(ctx context.Context, p *follower, f figures) error {
+// bulkWithoutEdits measures the baseline of editsBesideBulk, and removes the dead rows that it
+// leaves.
+func (s *shop) bulkWithoutEdits(ctx context.Context, p *indexer, f figures) error {
 	change, err := s.raisePrices(ctx, 5000)
 	if err != nil {
 		return err
@@ -160,13 +164,13 @@ func (s *shop) bulkWithoutEdits(ctx context.Context, p *follower, f figures) err
 	return errors.Join(err, s.exec(ctx, "VACUUM products"))
 }
 
-func (s *shop) editsBesideBulk(ctx context.Context, p *follower, f figures) (err error) {
+func (s *shop) editsBesideBulk(ctx context.Context, p *indexer, f figures) (err error) {
 	change, err := s.raisePrices(ctx, 50_000)
 	if err != nil {
 		return err
 	}
-	// The pipeline is serial, so the first edit arrives no sooner than Kafka has the bulk. It is an INSERT, because the bulk's own message
-	// for an existing product could load the edit earlier.
+	// The pipeline is serial, so the first edit arrives no sooner than Kafka has the bulk. It is an
+	// INSERT, because the bulk's own message for an existing product could load the edit earlier.
 	const insert = "INSERT INTO products (name, id, price) VALUES ('%s', %d, 0)"
 	if f[bulkFirstEdit], err = s.edit(ctx, p, insert, s.products+1); err != nil {
 		return err
@@ -174,7 +178,7 @@ func (s *shop) editsBesideBulk(ctx context.Context, p *follower, f figures) (err
 	indexed := make(chan error, 1)
 	counting, cancel := context.WithCancel(ctx)
 	defer cancel()
-	var took float64 // set before indexed receives
+	var took float64 // written before the send on indexed
 	go func() {
 		var err error
 		took, err = s.awaitBulk(counting, p, change)
@@ -192,26 +196,27 @@ func (s *shop) editsBesideBulk(ctx context.Context, p *follower, f figures) (err
 	return err
 }
 
-func (s *shop) editsBesideRebuild(ctx context.Context, p *follower, f figures) (err error) {
+func (s *shop) editsBesideRebuild(ctx context.Context, p *indexer, f figures) (err error) {
 	if err := p.storeCommand(ctx, "rebuild"); err != nil {
 		return err
 	}
 	f[rebuildEdit], err = s.slowestEdit(ctx, p, func() (bool, error) {
 		var stores []api.Store
-		_, err := p.node.ask(ctx, http.MethodGet, "/api/stores", nil, &stores)
+		_, err := p.node.call(ctx, http.MethodGet, "/api/stores", nil, &stores)
 		return len(stores) == 1 && stores[0].Filling == nil, err
 	})
 	return err
 }
 
-// engineWork is what the engine has done so far.
+// engineWork is the cumulative work of the search engine.
 type engineWork struct {
 	writes int
 	cpu    time.Duration
 }
 
-// workAfter pauses, waits for the store, and returns the work of the engine.
-func (s *shop) workAfter(ctx context.Context, p *follower, pause time.Duration) (engineWork, error) {
+// workAfter pauses, waits for the store to catch up, and returns the search engine's cumulative
+// work.
+func (s *shop) workAfter(ctx context.Context, p *indexer, pause time.Duration) (engineWork, error) {
 	if err := errors.Join(sleep(ctx, pause), p.storeCommand(ctx, "wait")); err != nil {
 		return engineWork{}, err
 	}
@@ -220,9 +225,11 @@ func (s *shop) workAfter(ctx context.Context, p *follower, pause time.Duration) 
 	return engineWork{writes, cpu}, errors.Join(err, cpuErr)
 }
 
-// delayMessages changes a quarter of the prices, and measures the work of the engine for the first messages and for the delay messages.
-func (s *shop) delayMessages(ctx context.Context, p *follower, f figures) error {
-	before, err := s.workAfter(ctx, p, shortDelay/2) // the engine merges the segments of the fill
+// delayMessages changes a quarter of the prices, and measures the work of the engine for the first
+// messages and for the delay messages.
+func (s *shop) delayMessages(ctx context.Context, p *indexer, f figures) error {
+	// lets the engine merge the segments of the initial load
+	before, err := s.workAfter(ctx, p, shortDelay/2)
 	if err != nil {
 		return err
 	}
@@ -242,7 +249,7 @@ func (s *shop) delayMessages(ctx context.Context, p *follower, f figures) error 
 	return err
 }
 
-func (s *shop) unreadColumn(ctx context.Context, p *follower, f figures) error {
+func (s *shop) unreadColumn(ctx context.Context, p *indexer, f figures) error {
 	before, err := s.workAfter(ctx, p, 0)
 	if err = errors.Join(err, s.exec(ctx, "UPDATE categories SET visits = visits + 1")); err != nil {
 		return fmt.Errorf("changing an unread column: %w", err)
@@ -252,12 +259,12 @@ func (s *shop) unreadColumn(ctx context.Context, p *follower, f figures) error {
 	return err
 }
 
-func (s *shop) twoJoinsAway(ctx context.Context, p *follower, f figures) error {
+func (s *shop) twoJoinsAway(ctx context.Context, p *indexer, f figures) error {
 	var newest struct {
 		Hits struct{ Hits [1]struct{ Sort [1]int64 } }
 	}
-	answer, err := s.ask(ctx, http.MethodGet, "/_search?size=1&sort=kafkasync.v:desc", nil)
-	if err = errors.Join(err, json.Unmarshal(answer, &newest), s.exec(ctx, "UPDATE stock SET quantity = 1")); err != nil {
+	resp, err := s.call(ctx, http.MethodGet, "/_search?size=1&sort=kafkasync.v:desc", nil)
+	if err = errors.Join(err, json.Unmarshal(resp, &newest), s.exec(ctx, "UPDATE stock SET quantity = 1")); err != nil {
 		return fmt.Errorf("changing the stock: %w", err)
 	}
 	committed, affected := time.Now(), s.products/5

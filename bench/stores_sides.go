@@ -39,16 +39,16 @@ stores:
 
 // storeSetup is a way to run kafkasync.
 type storeSetup struct {
-	embedded bool          // with kafka: embedded, where the node starts the process of the store
+	embedded bool          // use kafka: embedded, where the node starts the store process
 	delay    time.Duration // of the delay messages
 	stock    bool          // with stockTable and stockQuery
 
-	backgroundShare string // "": the default
+	backgroundShare string // "" for the default
 }
 
-// starter returns the function that starts a node, and the process of its store.
-func (b *bench) starter(setup storeSetup) func(context.Context, *shop) (*follower, error) {
-	return func(ctx context.Context, s *shop) (*follower, error) {
+// starter returns a function that starts a node and its store process.
+func (b *bench) starter(setup storeSetup) func(context.Context, *shop) (*indexer, error) {
+	return func(ctx context.Context, s *shop) (*indexer, error) {
 		address, err := devstack.FreeAddress(ctx)
 		if err != nil {
 			return nil, err
@@ -63,13 +63,13 @@ func (b *bench) starter(setup storeSetup) func(context.Context, *shop) (*followe
 		}
 		text := fmt.Sprintf(storeConfig, s.name, file+".data", address, brokers, s.server.URL(s.name), setup.delay, query, s.engine, token,
 			cmp.Or(setup.backgroundShare, "1%"))
-		if err := errors.Join(os.WriteFile(file, []byte(text), 0o600), s.exec(ctx, migration), b.rest(ctx)); err != nil {
+		if err := errors.Join(os.WriteFile(file, []byte(text), 0o600), s.exec(ctx, migration), b.awaitIdle(ctx)); err != nil {
 			return nil, fmt.Errorf("preparing: %w", err)
 		}
 		command := func(ctx context.Context, args ...string) *exec.Cmd {
 			return exec.CommandContext(ctx, b.binary, append(args, "-c", file)...)
 		}
-		p := &follower{began: time.Now(), node: &program{address: address}, command: command}
+		p := &indexer{began: time.Now(), node: &program{address: address}, command: command}
 		node, err := devstack.StartProcess("kafkasync", command(ctx, "run", fmt.Sprint("--stores=", setup.embedded)), file+".node.log")
 		if err != nil {
 			return nil, err
@@ -100,8 +100,9 @@ const pgsyncSchema = `[{"database": %[1]q, "index": %[1]q, "nodes": {"table": "p
   {"table": "categories", "label": "category", "columns": ["name"], "relationship": {"type": "one_to_one", "variant": "scalar"}},
   {"table": "variants", "label": "skus", "columns": ["sku"], "relationship": {"type": "one_to_many", "variant": "scalar"}}]}}]`
 
-// startPGSync lets PGSync create its triggers and its slot, which is not measured, and starts it with a Redis of its own.
-func (b *bench) startPGSync(ctx context.Context, s *shop) (_ *follower, err error) {
+// startPGSync lets PGSync create its triggers and its slot, which is not measured, and starts it
+// with its own Redis.
+func (b *bench) startPGSync(ctx context.Context, s *shop) (_ *indexer, err error) {
 	python, err := devstack.PythonPackages(ctx, b.progress, peerPGSync, pgsyncPackages)
 	if err != nil {
 		return nil, err
@@ -115,7 +116,7 @@ func (b *bench) startPGSync(ctx context.Context, s *shop) (_ *follower, err erro
 			err = errors.Join(err, redis.Close())
 		}
 	}()
-	// With its default timeout of 10 s, the first fill breaks off on a busy machine.
+	// With the default timeout of 10 s, the initial load fails on a busy machine.
 	env := []string{"PG_USER=postgres", "OPENSEARCH=true", "ELASTICSEARCH=false", "ELASTICSEARCH_TIMEOUT=180"}
 	for name, addr := range map[string]string{"PG": s.server.Addr(), "ELASTICSEARCH": strings.TrimPrefix(s.engine, "http://"), "REDIS": redis.Addr()} {
 		host, port, _ := net.SplitHostPort(addr)
@@ -124,7 +125,8 @@ func (b *bench) startPGSync(ctx context.Context, s *shop) (_ *follower, err erro
 	file := filepath.Join(b.dir, s.name+".json")
 	command := func(program string, args ...string) *exec.Cmd {
 		cmd := exec.CommandContext(ctx, filepath.Join(filepath.Dir(python), program), append(args, "--config", file)...)
-		cmd.Dir, cmd.Env = b.dir, env // no variable of the user can lead it to another server
+		// a clean environment, so that no user variable points it at another server
+		cmd.Dir, cmd.Env = b.dir, env
 		return cmd
 	}
 	if err := os.WriteFile(file, fmt.Appendf(nil, pgsyncSchema, s.name), 0o600); err != nil {
@@ -133,7 +135,7 @@ func (b *bench) startPGSync(ctx context.Context, s *shop) (_ *follower, err erro
 	if out, err := command("bootstrap").CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("running bootstrap: %w\n%s", err, out)
 	}
-	if err := b.rest(ctx); err != nil {
+	if err := b.awaitIdle(ctx); err != nil {
 		return nil, err
 	}
 	began := time.Now()
@@ -141,15 +143,16 @@ func (b *bench) startPGSync(ctx context.Context, s *shop) (_ *follower, err erro
 	if err != nil {
 		return nil, err
 	}
-	return &follower{
+	return &indexer{
 		began: began, main: daemon.PID(), other: redis.PID(), alive: process{daemon}.alive,
 		end: func() error { return errors.Join(daemon.End(syscall.SIGKILL), redis.Close()) },
 	}, nil
 }
 
-// bulkAlone sends finished documents: 5,000 in a request, on four connections, to an index that is refreshed only at the end.
+// bulkAlone sends prebuilt documents: 5,000 per request, on four connections, to an index that is
+// refreshed only at the end.
 func (b *bench) bulkAlone(ctx context.Context, s *shop) (figures, error) {
-	if _, err := s.ask(ctx, http.MethodPut, "", []byte(`{"settings": {"refresh_interval": -1}}`)); err != nil {
+	if _, err := s.call(ctx, http.MethodPut, "", []byte(`{"settings": {"refresh_interval": -1}}`)); err != nil {
 		return nil, err
 	}
 	loaded, err := b.sendDocuments(ctx, s, "true", "*", s.products)
@@ -163,7 +166,8 @@ func (b *bench) bulkAlone(ctx context.Context, s *shop) (figures, error) {
 	return figures{fillRate: float64(s.products) / loaded, pricesTime: changed}, err
 }
 
-// sendDocuments indexes the documents that satisfy an SQL condition, and returns the seconds until so many match a search query.
+// sendDocuments indexes the documents that satisfy an SQL condition, and returns the seconds until
+// want documents match a search query.
 func (b *bench) sendDocuments(ctx context.Context, s *shop, condition, query string, want int) (float64, error) {
 	rows, _ := s.conn.Query(ctx, `SELECT string_agg(format(E'{"index":{"_id":"%s"}}\n%s\n', id, to_jsonb(q)), '') FROM (`+shopQuery+`) q `+
 		`WHERE `+condition+` GROUP BY (id - 1) / 5000`)
@@ -171,7 +175,7 @@ func (b *bench) sendDocuments(ctx context.Context, s *shop, condition, query str
 	if err != nil {
 		return 0, fmt.Errorf("making the documents: %w", err)
 	}
-	if err := b.rest(ctx); err != nil {
+	if err := b.awaitIdle(ctx); err != nil {
 		return 0, err
 	}
 	began := time.Now()
@@ -180,7 +184,7 @@ func (b *bench) sendDocuments(ctx context.Context, s *shop, condition, query str
 	for n := range errs {
 		senders.Go(func() {
 			for i := n; i < len(bodies) && errs[n] == nil; i += len(errs) {
-				_, errs[n] = s.ask(ctx, http.MethodPost, "/_bulk?filter_path=errors", bodies[i])
+				_, errs[n] = s.call(ctx, http.MethodPost, "/_bulk?filter_path=errors", bodies[i])
 			}
 		})
 	}
@@ -192,10 +196,11 @@ func (b *bench) sendDocuments(ctx context.Context, s *shop, condition, query str
 	return time.Since(began).Seconds(), err
 }
 
-// databaseAlone reads all documents into nowhere, on one connection and with the statement of a store, and changes the prices while nothing follows them.
+// databaseAlone reads and discards all documents, on one connection and with a store's statement.
+// It then updates the prices with no replication running.
 func (b *bench) databaseAlone(ctx context.Context, s *shop) (f figures, err error) {
 	const load = `SELECT i.n, d.* FROM unnest($1::bigint[]) WITH ORDINALITY i(id, n) CROSS JOIN LATERAL (SELECT * FROM (` + shopQuery + `) q WHERE q.id = i.id OFFSET 0) d`
-	if err := errors.Join(s.exec(ctx, "SET jit = off"), b.rest(ctx)); err != nil {
+	if err := errors.Join(s.exec(ctx, "SET jit = off"), b.awaitIdle(ctx)); err != nil {
 		return nil, err
 	}
 	began := time.Now()

@@ -59,7 +59,7 @@ func (b *bench) open(ctx context.Context) (err error) {
 	if b.dir, err = os.MkdirTemp("", "kafkasync-bench-"); err != nil {
 		return fmt.Errorf("creating a folder: %w", err)
 	}
-	b.say("starting the servers")
+	b.progressf("starting the servers")
 	// Kafka's own script starts Java with the same options.
 	java := []string{"-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35", "-XX:+ExplicitGCInvokesConcurrent"}
 	if b.kafka, err = devstack.StartKafka(ctx, devstack.KafkaConfig{Heap: "1g", Java: java}); err != nil {
@@ -81,9 +81,9 @@ func (b *bench) open(ctx context.Context) (err error) {
 		return err
 	}
 	if len(b.o.parts()) == 0 {
-		b.o.rows = 1 // the stores have tables of their own
+		b.o.rows = 1 // the stores have their own tables
 	}
-	b.say("filling a table with %d rows", b.o.rows)
+	b.progressf("filling a table with %d rows", b.o.rows)
 	if err := b.db.create(ctx, b.o.rows); err != nil {
 		return err
 	}
@@ -103,7 +103,7 @@ func (b *bench) startRegistry(ctx context.Context) (err error) {
 	return err
 }
 
-// close stops the servers and removes the folder, also if ctx has ended.
+// close stops the servers and removes the temporary directory, even if ctx has ended.
 func (b *bench) close(ctx context.Context) error {
 	var errs []error
 	if b.db != nil {
@@ -124,8 +124,9 @@ func (b *bench) close(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// say prints the progress for the user. It ignores errors, because the result does not depend on them.
-func (b *bench) say(format string, args ...any) {
+// progressf prints a progress message. It ignores errors, because the result does not depend on
+// them.
+func (b *bench) progressf(format string, args ...any) {
 	_, _ = fmt.Fprintf(b.progress, time.Now().Format("15:04:05 ")+format+"\n", args...)
 }
 
