@@ -21,9 +21,9 @@ import (
 
 const rows = 20_000
 
-// showing is a demo in a process of its own, with its own folder for temporary files, so
-// that a test sees what it leaves behind.
-type showing struct {
+// demoProcess is a running demo with its own temporary directory, so that a test sees what it
+// leaves behind.
+type demoProcess struct {
 	cmd     *exec.Cmd
 	tmp     string
 	printed *bufio.Reader
@@ -41,9 +41,9 @@ func build(t *testing.T) string {
 }
 
 // begin starts the demo as a user does.
-func begin(t *testing.T, program string, args ...string) *showing {
+func begin(t *testing.T, program string, args ...string) *demoProcess {
 	t.Helper()
-	// Not t.TempDir: user postgres may not enter the folder above it.
+	// Not t.TempDir: the user postgres cannot enter its parent directory.
 	tmp, err := os.MkdirTemp("/tmp", "demo-test-") //nolint:usetesting // see above
 	if err != nil {
 		t.Fatal(err)
@@ -51,7 +51,7 @@ func begin(t *testing.T, program string, args ...string) *showing {
 	if err := os.Chmod(tmp, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	s := &showing{tmp: tmp, stderr: &bytes.Buffer{}}
+	s := &demoProcess{tmp: tmp, stderr: &bytes.Buffer{}}
 	s.cmd = exec.CommandContext(t.Context(), program, append([]string{"demo"}, args...)...)
 	s.cmd.Env = append(os.Environ(), "TMPDIR="+tmp)
 	s.cmd.Stderr = s.stderr
@@ -76,7 +76,7 @@ func begin(t *testing.T, program string, args ...string) *showing {
 }
 
 // until returns the output up to the first line that contains text.
-func (s *showing) until(t *testing.T, text string) string {
+func (s *demoProcess) until(t *testing.T, text string) string {
 	t.Helper()
 	var all strings.Builder
 	for {
@@ -87,14 +87,14 @@ func (s *showing) until(t *testing.T, text string) string {
 			return all.String()
 		case err != nil:
 			_ = s.cmd.Process.Kill()
-			_ = s.cmd.Wait() // until then, stderr is still written
+			_ = s.cmd.Wait() // stderr is written to until Wait returns
 			t.Fatalf("got %q, %v and on stderr %q, want a line with %q", all.String(), err, s.stderr.String(), text)
 		}
 	}
 }
 
 // end sends a signal and returns the exit status and the rest of the output.
-func (s *showing) end(t *testing.T, signal os.Signal) (int, string) {
+func (s *demoProcess) end(t *testing.T, signal os.Signal) (int, string) {
 	t.Helper()
 	if err := s.cmd.Process.Signal(signal); err != nil {
 		t.Fatal(err)
@@ -110,8 +110,9 @@ func (s *showing) end(t *testing.T, signal os.Signal) (int, string) {
 	return s.cmd.ProcessState.ExitCode(), string(rest)
 }
 
-// left lists the demo's files that still exist, and the command lines of its processes that still run.
-func (s *showing) left(t *testing.T) []string {
+// left lists the demo's files that still exist, and the command lines of its processes that still
+// run.
+func (s *demoProcess) left(t *testing.T) []string {
 	t.Helper()
 	var found []string
 	entries, err := os.ReadDir(s.tmp)
@@ -127,7 +128,8 @@ func (s *showing) left(t *testing.T) []string {
 	}
 	for _, path := range lines {
 		line, err := os.ReadFile(path)
-		if err == nil && bytes.Contains(line, []byte(s.tmp)) { // after an error: the process has ended
+		// an error means that the process has exited
+		if err == nil && bytes.Contains(line, []byte(s.tmp)) {
 			found = append(found, strings.ReplaceAll(string(line), "\x00", " "))
 		}
 	}
@@ -165,7 +167,7 @@ func run(t *testing.T, commands, text, more string) string {
 	return ""
 }
 
-func TestTheDemo(t *testing.T) {
+func TestDemo_RunsAndCleansUp(t *testing.T) {
 	tier.Set(t, tier.Delivery)
 	program := build(t)
 	for _, c := range []struct{ source, store, client string }{
@@ -184,7 +186,9 @@ func countsAndStays(t *testing.T, program, source, store, client string) {
 	if strings.Contains(printed, "\x1b") {
 		t.Errorf("got %q, want no colours outside a terminal", printed)
 	}
-	changed := 1 + rows/200 + (rows + 1) + 1 // the inserted row, the example's bulk update, the large one, which includes the inserted row, and the row after the kill
+	// The inserted row, the small bulk update, the large one (which includes the inserted row), and
+	// the row after the kill.
+	changed := 1 + rows/200 + (rows + 1) + 1
 	if !regexp.MustCompile(`other load +\d+%`).MatchString(printed) {
 		t.Errorf("got %s, want the load of other programs in the summary", printed)
 	}
@@ -219,7 +223,8 @@ func countsAndStays(t *testing.T, program, source, store, client string) {
 	}
 }
 
-// expectFailover checks that a node was killed, that another one took over, and that the first one came back.
+// expectFailover checks that a node was killed, that another one took over, and that the first one
+// came back.
 func expectFailover(t *testing.T, printed string) {
 	t.Helper()
 	story := regexp.MustCompile(`(?s)kill -9 ([0-9]+)   node ([abc]), the leader.* node ([abc]) has taken over automatically.*` +
@@ -235,7 +240,7 @@ func expectFailover(t *testing.T, printed string) {
 }
 
 // runsAsPrinted runs the commands that the demo prints.
-func runsAsPrinted(t *testing.T, s *showing, commands, client string) {
+func runsAsPrinted(t *testing.T, s *demoProcess, commands, client string) {
 	t.Helper()
 	client, option, _ := strings.Cut(client, "|")
 	if got := run(t, commands, "consume products", "--from-beginning --limit 1"); !strings.Contains(got, `{"id":`) {
@@ -277,7 +282,8 @@ func interrupted(t *testing.T, program string) {
 func killed(t *testing.T, program string) {
 	s := begin(t, program, "--store", "redis", "--rows", strconv.Itoa(rows))
 	s.until(t, "streams changes from Postgres")
-	if left := s.left(t); len(left) < 4 { // at least two folders and their processes; with fewer, left would not find everything
+	// at least two directories and their processes; fewer means that left misses some
+	if left := s.left(t); len(left) < 4 {
 		t.Fatalf("got %q while it runs, want its folders and processes", left)
 	}
 	s.end(t, syscall.SIGKILL)
@@ -291,7 +297,7 @@ func killed(t *testing.T, program string) {
 	}
 }
 
-func TestAnUnknownSourceIsRefused(t *testing.T) {
+func TestRun_RejectsUnknownSource(t *testing.T) {
 	var out bytes.Buffer
 	err := demo.Run(t.Context(), demo.Config{Rows: demo.MinRows, Source: "oracle", Out: &out})
 	if err == nil || !strings.Contains(err.Error(), "expected postgres, mysql or mariadb") || out.Len() != 0 {
@@ -299,7 +305,7 @@ func TestAnUnknownSourceIsRefused(t *testing.T) {
 	}
 }
 
-func TestAnUnknownStoreIsRefused(t *testing.T) {
+func TestRun_RejectsUnknownStore(t *testing.T) {
 	var out bytes.Buffer
 	err := demo.Run(t.Context(), demo.Config{Rows: demo.MinRows, Store: "solr", Out: &out})
 	if err == nil || !strings.Contains(err.Error(), "expected redis or opensearch") || out.Len() != 0 {
@@ -307,7 +313,7 @@ func TestAnUnknownStoreIsRefused(t *testing.T) {
 	}
 }
 
-func TestTooFewRowsAreRefused(t *testing.T) {
+func TestRun_RejectsTooFewRows(t *testing.T) {
 	var out bytes.Buffer
 	err := demo.Run(t.Context(), demo.Config{Rows: 999, Out: &out})
 	if err == nil || !strings.Contains(err.Error(), "the row count 999 is too low: the minimum is 1000") || out.Len() != 0 {

@@ -10,11 +10,11 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack"
 )
 
-// pause is the time between two attempts to start a node.
-const pause = time.Second
+// restartPause is the time between two attempts to start a node.
+const restartPause = time.Second
 
-// keep keeps everything running until ctx ends, and starts each node again when it
-// ends, as a service manager does.
+// keep keeps everything running until ctx ends, and restarts any node that exits, as a service
+// manager does.
 func (d *demo) keep(ctx context.Context) error {
 	if err := d.showCommands(ctx); err != nil {
 		return interrupted(ctx, err)
@@ -31,34 +31,34 @@ func (d *demo) keep(ctx context.Context) error {
 		close(news)
 	}()
 	for text := range news {
-		if d.say.line("%s", text); d.say.err != nil {
+		if d.screen.line("%s", text); d.screen.err != nil {
 			stop()
 		}
 	}
-	d.say.line("\nstopping the servers and nodes, and deleting their temporary files")
-	return d.say.err
+	d.screen.line("\nstopping the servers and nodes, and deleting their temporary files")
+	return d.screen.err
 }
 
 // showCommands prints commands that the user can try.
 func (d *demo) showCommands(ctx context.Context) error {
-	leader, _, err := d.stack.leading(ctx)
+	leader, _, err := d.stack.awaitLeader(ctx)
 	if err != nil {
 		return err
 	}
-	d.say.title("Everything keeps running until Ctrl-C. In other terminals:")
-	d.say.line("  %s consume %s --brokers %s", d.cfg.Call, topic, d.stack.brokers())
-	d.say.line("  %s", d.stack.db.about().shell)
-	d.say.line("  %s%d", d.stack.target.about().read, onStock)
-	d.say.line("  %s store verify %s -c %s", d.cfg.Call, storeName, d.stack.file)
-	d.say.line("  %s status -c %s   %s", d.cfg.Call, d.stack.file, d.say.dim("# queries the first node that responds"))
-	d.say.line("  kill -9 %d   %s", leader.PID(), d.say.dim("# node "+leader.Name()+", the leader; the demo restarts any node that exits"))
+	d.screen.title("Everything keeps running until Ctrl-C. In other terminals:")
+	d.screen.line("  %s consume %s --brokers %s", d.cfg.Call, topic, d.stack.brokers())
+	d.screen.line("  %s", d.stack.db.about().shell)
+	d.screen.line("  %s%d", d.stack.target.about().read, onStock)
+	d.screen.line("  %s store verify %s -c %s", d.cfg.Call, storeName, d.stack.file)
+	d.screen.line("  %s status -c %s   %s", d.cfg.Call, d.stack.file, d.screen.dim("# queries the first node that responds"))
+	d.screen.line("  kill -9 %d   %s", leader.PID(), d.screen.dim("# node "+leader.Name()+", the leader; the demo restarts any node that exits"))
 	for _, n := range d.stack.nodes.All {
-		d.say.line("Status page of node %s: %s", n.Name(), page(n))
+		d.screen.line("Status page of node %s: %s", n.Name(), page(n))
 	}
-	return d.say.err
+	return d.screen.err
 }
 
-// supervise starts a node again whenever it ends, until ctx ends.
+// supervise restarts a node whenever it exits, until ctx ends.
 func (s *stack) supervise(ctx context.Context, n *devstack.Program, news chan<- string) {
 	for {
 		select {
@@ -72,9 +72,9 @@ func (s *stack) supervise(ctx context.Context, n *devstack.Program, news chan<- 
 			return
 		}
 		text := fmt.Sprintf("node %s is back after %s, as process %d", n.Name(), span(time.Since(ended)), n.PID())
-		// Add the leader if it is known. No node may answer, because the user may have stopped more of them.
-		if answer, ok := s.ask(ctx); ok {
-			if leader := s.node(answer.Cluster.Leader); leader != nil {
+		// Add the leader if it is known. There may be none, if the user has stopped more nodes.
+		if response, ok := s.status(ctx); ok {
+			if leader := s.node(response.Cluster.Leader); leader != nil {
 				text += fmt.Sprintf("; the leader is node %s, process %d", leader.Name(), leader.PID())
 			}
 		}
@@ -82,8 +82,8 @@ func (s *stack) supervise(ctx context.Context, n *devstack.Program, news chan<- 
 	}
 }
 
-// restart tries to start a node until it succeeds, because the user may for example
-// use its port. It returns false if ctx ends first.
+// restart retries starting a node until it succeeds: its port may be in use, for example. It
+// returns false if ctx ends first.
 func (s *stack) restart(ctx context.Context, n *devstack.Program, news chan<- string) bool {
 	for said := false; ; said = true {
 		err := n.Start(ctx)
@@ -99,7 +99,7 @@ func (s *stack) restart(ctx context.Context, n *devstack.Program, news chan<- st
 		select {
 		case <-ctx.Done():
 			return false
-		case <-time.After(pause):
+		case <-time.After(restartPause):
 		}
 	}
 }

@@ -11,27 +11,26 @@ import (
 // shown is how many messages of a transaction are kept for display.
 const shown = 5
 
-// ledger records the messages that have arrived, by the position of their transaction
-// in the log. It cannot compare them with the changed rows at once, because they may
-// arrive before the database has returned these rows. The consumer writes the ledger,
-// the demo reads it.
+// ledger records the messages that have arrived, by the WAL or binlog position of their
+// transaction. It cannot compare them with the changed rows at once, because they may arrive before
+// the database has returned these rows. The consumer writes the ledger, and the demo reads it.
 type ledger struct {
-	place func(pos string) (uint64, error) // returns the number for a message's position in the log
+	parsePosition func(pos string) (uint64, error) // parses a message's position
 
 	mu            sync.Mutex
-	arrivals      map[uint64]*arrival // by the place of the commit
-	messages      int                 // the number of instant messages, without those of a backfill
-	delayMessages int                 // the number of their delay messages
-	newest        map[string]*pair    // by payload
-	behind        int                 // the number of rows whose newest message has no delay message yet
+	arrivals      map[uint64]*arrival // by commit position
+	messages      int                 // instant messages, excluding the backfill's
+	delayMessages int                 // their delay messages
+	newest        map[string]*rowSeqs // by payload
+	behind        int                 // rows whose newest message has no delay message yet
 	existing      existing
 
-	killed   uint64    // the end of the log when a node was killed; 0: none was
-	failover time.Time // when the first message arrived that another node must have sent
+	killed   uint64    // the end position when the leader was killed; 0 before that
+	failover time.Time // arrival of the first message that another node must have sent
 }
 
-// pair holds the seq of a row's newest instant message and of its newest delay message.
-type pair struct{ instant, delayMessage int64 }
+// rowSeqs holds the seq of a row's newest instant message and of its newest delay message.
+type rowSeqs struct{ instant, delayMessage int64 }
 
 // existing holds the messages of a backfill, whose rows were not changed.
 type existing struct {
@@ -45,17 +44,17 @@ type arrival struct {
 	times         map[string]int // how often each payload has arrived
 	first         []received     // the first instant messages
 	delayMessages []received     // the first delay messages
-	last          time.Duration  // from the commit to the first message of the row that arrived last
+	last          time.Duration  // from the commit until every row had a message
 }
 
-// received is a message with the time that it took.
+// received is a message and its latency.
 type received struct {
 	kafkasync.Message
 	after time.Duration // since the commit
 }
 
-func newLedger(place func(pos string) (uint64, error)) *ledger {
-	return &ledger{place: place, arrivals: map[uint64]*arrival{}, newest: map[string]*pair{}, existing: existing{rows: map[string]bool{}}}
+func newLedger(position func(pos string) (uint64, error)) *ledger {
+	return &ledger{parsePosition: position, arrivals: map[uint64]*arrival{}, newest: map[string]*rowSeqs{}, existing: existing{rows: map[string]bool{}}}
 }
 
 func (l *ledger) add(m kafkasync.Message) error {
@@ -64,7 +63,7 @@ func (l *ledger) add(m kafkasync.Message) error {
 		l.addExisting(received{m, after})
 		return nil
 	}
-	pos, err := l.place(m.Pos)
+	pos, err := l.parsePosition(m.Pos)
 	if err != nil {
 		return fmt.Errorf("reading message %s of topic %s: %w", m.Value, m.Topic, err)
 	}
@@ -99,7 +98,8 @@ func (l *ledger) add(m kafkasync.Message) error {
 	return nil
 }
 
-// addExisting records a message of a backfill. It belongs to no transaction, so it does not count as a change.
+// addExisting records a message of a backfill. It belongs to no transaction, so it does not count
+// as a change.
 func (l *ledger) addExisting(m received) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -125,31 +125,32 @@ func (l *ledger) filled() (rows int, first []received, over bool) {
 	return len(l.existing.rows), l.existing.first, l.existing.swept
 }
 
-// expectFailover must be called just before the leader is killed, with the end of the log. From then on,
-// a repeated message, or one of a later commit, must come from another node.
-func (l *ledger) expectFailover(place uint64) {
+// expectFailover must be called just before the leader is killed, with the end position of the WAL
+// or binlog. From then on, a repeated message, or one of a later commit, must come from another
+// node.
+func (l *ledger) expectFailover(position uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.killed = place
+	l.killed = position
 }
 
-// failedOver returns when the first message of another node arrived; zero: none has.
+// failedOver returns when the first message from another node arrived, or the zero time.
 func (l *ledger) failedOver() time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.failover
 }
 
-// updateBehind updates behind, the number of rows whose newest message has no delay message yet. A delay message
-// of an older message does not count. Neither does a message that gets no delay message: when a backfill has
-// lasted for longer than the delay, the rest of its rows needs none.
+// updateBehind updates behind, the number of rows whose newest message has no delay message yet. A
+// delay message of an older message does not count. Neither does a message that gets no delay
+// message: when a backfill has lasted for longer than the delay, the rest of its rows needs none.
 func (l *ledger) updateBehind(m *kafkasync.Message) {
 	if m.Delay == 0 && m.Delayed == 0 {
 		return
 	}
 	p := l.newest[string(m.Value)]
 	if p == nil {
-		p = &pair{}
+		p = &rowSeqs{}
 		l.newest[string(m.Value)] = p
 	}
 	was := p.delayMessage < p.instant
@@ -179,15 +180,15 @@ func (l *ledger) count() int {
 	return l.messages
 }
 
-// latest returns the place of the newest commit of which a message has arrived.
+// latest returns the position of the newest commit for which a message has arrived.
 func (l *ledger) latest() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	place := uint64(0)
+	position := uint64(0)
 	for pos := range l.arrivals {
-		place = max(place, pos)
+		position = max(position, pos)
 	}
-	return place
+	return position
 }
 
 // arrived returns how many different rows of a change have arrived.
@@ -201,7 +202,7 @@ func (l *ledger) arrived(c *change) int {
 	return rows
 }
 
-// of returns the arrivals whose commit is between the change's two places.
+// of returns the arrivals whose commit lies between c.from and c.to.
 func (l *ledger) of(c *change) []*arrival {
 	var found []*arrival
 	for pos, a := range l.arrivals {
@@ -216,7 +217,7 @@ func (l *ledger) of(c *change) []*arrival {
 type account struct {
 	rows       int // the number of changed rows
 	messages   int // the number of instant messages
-	repeated   int // how many of them had arrived before
+	repeated   int // how many of them were duplicates
 	lost       int // the number of rows without a message
 	unexpected int // the number of messages about rows that were not changed
 }

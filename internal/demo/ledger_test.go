@@ -30,7 +30,7 @@ func arrives(t *testing.T, l *ledger, pos string, ids ...int) {
 	}
 }
 
-func TestTheLedgerFindsWhatIsLostRepeatedAndStrange(t *testing.T) {
+func TestLedger_CountsLostRepeatedAndUnexpected(t *testing.T) {
 	first, second := changed(0x10, 0x20, 1, 2), changed(0x20, 0x40, 1, 2, 3)
 	tests := []struct {
 		name    string
@@ -80,7 +80,7 @@ func TestTheLedgerFindsWhatIsLostRepeatedAndStrange(t *testing.T) {
 	}
 }
 
-func TestRowsThatExistAreNoChanges(t *testing.T) {
+func TestLedger_ExcludesBackfillFromChanges(t *testing.T) {
 	l, c := newLedger(parseLSN), changed(0x10, 0x20, 1)
 	add := func(m kafkasync.Message) {
 		t.Helper()
@@ -92,8 +92,9 @@ func TestRowsThatExistAreNoChanges(t *testing.T) {
 	one, two := []byte(`{"id":1}`), []byte(`{"id":2}`)
 	add(kafkasync.Message{Value: one, Seq: 1, Delay: delay})
 	add(kafkasync.Message{Value: two, Seq: 2, Delay: delay})
-	add(kafkasync.Message{Value: two, Seq: 3, Delay: delay})  // repeated after a kill
-	add(kafkasync.Message{Value: []byte(`{"id":3}`), Seq: 4}) // sent when the delay had passed since the backfill began: no delay message follows
+	add(kafkasync.Message{Value: two, Seq: 3, Delay: delay}) // repeated after a kill
+	// sent when the delay had passed since the backfill began: no delay message follows
+	add(kafkasync.Message{Value: []byte(`{"id":3}`), Seq: 4})
 	arrives(t, l, "0/18", 1)
 	if rows, first, over := l.filled(); rows != 3 || len(first) != 4 || over {
 		t.Errorf("got %d rows, %d messages to show, over: %t, want 3 rows, 4 messages, and that more may come", rows, len(first), over)
@@ -115,7 +116,7 @@ func TestRowsThatExistAreNoChanges(t *testing.T) {
 	}
 }
 
-func TestTheLedgerMeasuresToTheLastNewRow(t *testing.T) {
+func TestLedger_LatencyIgnoresDuplicates(t *testing.T) {
 	l, c := newLedger(parseLSN), changed(0x10, 0x20, 1, 2)
 	committed := time.Now().Add(-time.Hour)
 	for _, value := range []string{"1", "2", "1"} {
@@ -135,7 +136,7 @@ func TestTheLedgerMeasuresToTheLastNewRow(t *testing.T) {
 	}
 }
 
-func TestAMessageWithoutAPlaceIsAnError(t *testing.T) {
+func TestLedger_RejectsMessageWithoutPosition(t *testing.T) {
 	err := newLedger(parseLSN).add(kafkasync.Message{Topic: topic, Value: []byte(`{"id":1}`)})
 	if err == nil || !strings.Contains(err.Error(), "reading the LSN") {
 		t.Errorf("got %v, want an error about the log position", err)
@@ -152,7 +153,7 @@ func TestSpan_FormatsDurations(t *testing.T) {
 	}
 }
 
-func TestTheLedgerKnowsWhichRowsWaitForTheirTwin(t *testing.T) {
+func TestLedger_TracksPendingDelayMessages(t *testing.T) {
 	l := newLedger(parseLSN)
 	arrive := func(id int, seq int64, delayed time.Duration) {
 		t.Helper()
@@ -184,7 +185,7 @@ func TestTheLedgerKnowsWhichRowsWaitForTheirTwin(t *testing.T) {
 	}
 }
 
-func TestTheLedgerKnowsTheFirstMessageOfAnotherNode(t *testing.T) {
+func TestLedger_DetectsFirstMessageAfterFailover(t *testing.T) {
 	for name, first := range map[string]func(*testing.T, *ledger){
 		"a message again": func(t *testing.T, l *ledger) { arrives(t, l, "0/18", 1) },
 		"a later change":  func(t *testing.T, l *ledger) { arrives(t, l, "0/20", 9) },

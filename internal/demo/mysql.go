@@ -63,7 +63,8 @@ func (m *mysql) prepare(ctx context.Context, rows int) (err error) {
 	return nil
 }
 
-// numbered returns a query for that many products. It uses no recursion, because the server limits its depth.
+// numbered returns a query that generates rows products. It avoids a recursive CTE, because the
+// server limits recursion depth.
 func numbered(rows int) string {
 	digit := "(SELECT 0 d UNION ALL SELECT 1 UNION ALL SELECT 2 UNION ALL SELECT 3 UNION ALL SELECT 4 UNION ALL SELECT 5" +
 		" UNION ALL SELECT 6 UNION ALL SELECT 7 UNION ALL SELECT 8 UNION ALL SELECT 9)"
@@ -87,14 +88,15 @@ func (m *mysql) close() error {
 	return errors.Join(m.app.Close(), m.server.Close())
 }
 
-func (m *mysql) about() about {
-	return about{
+func (m *mysql) about() dbInfo {
+	return dbInfo{
 		version: m.version, addr: m.server.Addr(), source: []string{m.server.Flavour() + ":", "  url: " + strconv.Quote(m.server.URL(""))},
 		schema: "shop", skus: "JSON_ARRAYAGG(v.sku)", shell: strings.Join(m.shell, " "),
 	}
 }
 
-// do compares the table before and after the statement, because a row does not contain the transaction that wrote it.
+// do compares the table before and after the statement, because MySQL does not expose which
+// transaction wrote a row.
 func (m *mysql) do(ctx context.Context, sql string) (_ *change, err error) {
 	stop := context.AfterFunc(ctx, func() { _ = m.app.Close() }) // makes the current statement fail
 	defer stop()
@@ -175,13 +177,15 @@ func (m *mysql) next(ctx context.Context) (uint64, error) {
 	return n + 1, err
 }
 
-// done returns the number after the checkpoint's newest transaction, because nothing is confirmed to these servers.
+// done returns the number after the checkpoint's last transaction. Unlike Postgres, these servers
+// keep no confirmed position.
 func (m *mysql) done(_ context.Context, position string) (uint64, error) {
 	n, err := parseGTID(position)
 	return n + 1, err
 }
 
-// parseGTID returns the last number in a GTID or in a GTID set. The transactions of a single server are numbered in order.
+// parseGTID returns the last number in a GTID or in a GTID set. The transactions of a single server
+// are numbered in order.
 func parseGTID(text string) (uint64, error) {
 	n, err := strconv.ParseUint(text[strings.LastIndexAny(text, ":-")+1:], 10, 64)
 	if err != nil {

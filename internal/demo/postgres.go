@@ -47,13 +47,13 @@ func (p *postgres) prepare(ctx context.Context, rows int) (err error) {
 // close stops the server, which also closes the connection of the application.
 func (p *postgres) close() error { return p.server.Close() }
 
-func (p *postgres) about() about {
+func (p *postgres) about() dbInfo {
 	psql := "psql"
 	if _, err := exec.LookPath(psql); err != nil {
 		psql = filepath.Join(p.server.BinDir(), psql)
 	}
 	url := p.server.URL("shop")
-	return about{
+	return dbInfo{
 		version: p.version, addr: p.server.Addr(), source: []string{"postgres:", "  url: " + strconv.Quote(url)}, schema: "public",
 		skus: "json_agg(v.sku ORDER BY v.sku)", shell: psql + " " + url,
 	}
@@ -126,7 +126,8 @@ func (c *change) readRows(ctx context.Context, tx pgx.Tx, affected int64) error 
 }
 
 func (p *postgres) query(ctx context.Context, sql string) ([][]string, error) {
-	rows, err := p.app.Query(ctx, sql, pgx.QueryExecModeSimpleProtocol) // whose values are text
+	// returns all values as text
+	rows, err := p.app.Query(ctx, sql, pgx.QueryExecModeSimpleProtocol)
 	if err != nil {
 		return nil, err
 	}
@@ -138,7 +139,7 @@ func (p *postgres) query(ctx context.Context, sql string) ([][]string, error) {
 	})
 }
 
-// end returns the position of the next record in the log.
+// end returns the WAL insert position.
 func end(ctx context.Context, conn *pgx.Conn) (uint64, error) {
 	var lsn string
 	if err := conn.QueryRow(ctx, "SELECT pg_current_wal_insert_lsn()::text").Scan(&lsn); err != nil {
@@ -159,7 +160,7 @@ func (p *postgres) done(ctx context.Context, _ string) (uint64, error) {
 	return parseLSN(lsn)
 }
 
-// parseLSN parses an LSN, as the header pos contains it.
+// parseLSN parses an LSN in the form of the header "pos".
 func parseLSN(text string) (uint64, error) {
 	var high, low uint32
 	if n, err := fmt.Sscanf(text, "%X/%X", &high, &low); err != nil || n != 2 {

@@ -9,93 +9,94 @@ import (
 	"github.com/kafkasync/kafkasync/internal/human"
 )
 
-// fill waits until the rows that existed before kafkasync started are in the store, which is empty at first. It calls consume, which starts
-// the consumer, as soon as the topic exists, so that it is reading before the later scenes measure anything.
-func (d *demo) fill(ctx context.Context, consume func()) error {
-	d.say.title("Initial load of the existing rows")
+// initialLoad waits until the rows that existed before kafkasync started are in the store, which is
+// empty at first. It calls consume, which starts the consumer, as soon as the topic exists, so that
+// the consumer is reading before the later scenes measure anything.
+func (d *demo) initialLoad(ctx context.Context, consume func()) error {
+	d.screen.title("Initial load of the existing rows")
 	ok, err := until(ctx, func() (bool, int) {
-		d.say.waiting("the first message")
+		d.screen.waiting("the first message")
 		return d.stack.published() > 0, 0
 	})
 	if err != nil {
 		return err
 	}
 	if !ok {
-		return fmt.Errorf("waiting for the first message: nothing arrived within %s", patience)
+		return fmt.Errorf("waiting for the first message: nothing arrived within %s", stallTimeout)
 	}
 	consume()
 	ok, err = until(ctx, func() (bool, int) {
 		rows, _, over := d.ledger.filled()
-		d.say.waiting("the existing rows to reach Kafka: %s of %s", human.Grouped(rows), human.Grouped(d.cfg.Rows))
+		d.screen.waiting("the existing rows to reach Kafka: %s of %s", human.Grouped(rows), human.Grouped(d.cfg.Rows))
 		return over && rows >= d.cfg.Rows, rows
 	})
 	rows, first, _ := d.ledger.filled()
 	if err == nil && !ok {
-		err = fmt.Errorf("only %s of %s rows arrived, and no further message arrived for %s", human.Grouped(rows), human.Grouped(d.cfg.Rows), patience)
+		err = fmt.Errorf("only %s of %s rows arrived, and no further message arrived for %s", human.Grouped(rows), human.Grouped(d.cfg.Rows), stallTimeout)
 	}
 	if err != nil {
 		return fmt.Errorf("waiting for the existing rows: %w", err)
 	}
 	d.list(first[:2], false)
-	d.say.line("  ... in total, %s messages with op=r, one for each existing row", human.Grouped(rows))
+	d.screen.line("  ... in total, %s messages with op=r, one for each existing row", human.Grouped(rows))
 	if err := d.storeFilled(ctx); err != nil {
 		return err
 	}
-	return d.healed(ctx) // their delay messages would disturb the next measurements
+	return d.awaitDelayMessages(ctx) // their delay messages would disturb the next measurements
 }
 
 // firstRow inserts one row.
 func (d *demo) firstRow(ctx context.Context) error {
-	d.say.title("One row")
+	d.screen.title("One row")
 	c, err := d.do(ctx, "INSERT INTO products (name) VALUES ('the first change')")
 	if err != nil {
 		return err
 	}
-	if err := d.arrive(ctx, c); err != nil {
+	if err := d.awaitRows(ctx, c); err != nil {
 		return err
 	}
 	d.messages(c, true)
-	return d.say.err
+	return d.screen.err
 }
 
-// seedsExample runs a bulk update, which the callbacks of an application's models do not see.
-func (d *demo) seedsExample(ctx context.Context) error {
-	d.say.title("A bulk update, which ORM callbacks would miss")
+// bulkUpdate runs a bulk update, which an application's ORM callbacks would not see.
+func (d *demo) bulkUpdate(ctx context.Context) error {
+	d.screen.title("A bulk update, which ORM callbacks would miss")
 	c, err := d.do(ctx, "UPDATE products SET featured = true WHERE on_stock")
 	if err != nil {
 		return err
 	}
-	if err := d.arrive(ctx, c); err != nil {
+	if err := d.awaitRows(ctx, c); err != nil {
 		return err
 	}
 	d.messages(c, true)
-	d.say.line("  ... and the rest: all %s rows arrived within %s of the commit",
+	d.screen.line("  ... and the rest: all %s rows arrived within %s of the commit",
 		human.Grouped(len(c.rows)), span(d.ledger.last(c)))
-	return d.say.err
+	return d.screen.err
 }
 
-// delayMessages shows them.
+// delayMessages waits for the delay messages, and prints the first ones.
 func (d *demo) delayMessages(ctx context.Context) error {
-	d.say.title(fmt.Sprintf("Delay messages: each id is sent again after %s, to repair a consumer's missed or stale writes", delay))
-	if err := d.healed(ctx); err != nil {
+	d.screen.title(fmt.Sprintf("Delay messages: each id is sent again after %s, to repair a consumer's missed or stale writes", delay))
+	if err := d.awaitDelayMessages(ctx); err != nil {
 		return err
 	}
 	d.list(d.ledger.delayMessagesOf(d.changes[len(d.changes)-1]), true)
 	delayMessages, _ := d.ledger.resent()
-	d.say.line("  ... in total, %s delay messages for %s original messages", human.Grouped(delayMessages), human.Grouped(d.ledger.count()))
-	return d.say.err
+	d.screen.line("  ... in total, %s delay messages for %s original messages", human.Grouped(delayMessages), human.Grouped(d.ledger.count()))
+	return d.screen.err
 }
 
 // do runs a statement, and prints it and its result as the database's client does.
 func (d *demo) do(ctx context.Context, sql string) (*change, error) {
-	d.say.line("  %s", d.say.prompt(d.stack.kind.prompt, sql+";"))
+	d.screen.line("  %s", d.screen.prompt(d.stack.kind.prompt, sql+";"))
 	c, err := d.stack.db.do(ctx, sql)
 	if err != nil {
 		return nil, err
 	}
 	d.changes = append(d.changes, c)
-	d.say.line("  %s", c.tag)
-	return c, d.say.err
+	d.screen.line("  %s", c.tag)
+	return c, d.screen.err
 }
 
 // messages prints the first messages of a change.
@@ -112,29 +113,29 @@ func (d *demo) list(messages []received, measured bool) {
 		if m.Delayed != 0 {
 			delayMessage = fmt.Sprintf("  delayed=%d", m.Delayed.Milliseconds())
 		}
-		d.say.line("  %s  %-13s op=%s  seq=%d%s%s", d.say.green(m.Topic), m.Value, m.Op, m.Seq, delayMessage, d.say.dim(after))
+		d.screen.line("  %s  %-13s op=%s  seq=%d%s%s", d.screen.green(m.Topic), m.Value, m.Op, m.Seq, delayMessage, d.screen.dim(after))
 	}
 }
 
 // killAt is the fraction of the bulk update that must be in Kafka before the leader is killed.
 const killAt = 0.25
 
-// killedInTheMiddle kills the leader while it publishes a large transaction, and does not start it again.
-func (d *demo) killedInTheMiddle(ctx context.Context) error {
-	d.say.title("kill -9 of the leader, in the middle of a larger update")
-	// The consumer's count would not do: it may lag so far behind that everything is published before the kill. The topic's
-	// count contains no delay messages of the bulk update yet, because none is due.
+// killLeader kills the leader while it publishes a large transaction, and leaves it down.
+func (d *demo) killLeader(ctx context.Context) error {
+	d.screen.title("kill -9 of the leader, in the middle of a larger update")
+	// Count at the broker: the consumer may lag so far behind that everything is published before
+	// the kill. The count includes no delay messages of the bulk update, because none is due yet.
 	before := d.stack.published()
 	bulk, err := d.do(ctx, "UPDATE products SET price = price * 0.9")
 	if err != nil {
 		return err
 	}
 	d.bulk = bulk
-	if err := d.partly(ctx, before); err != nil {
+	if err := d.awaitKillPoint(ctx, before); err != nil {
 		return err
 	}
 	// Ask for the leader only now: on a very busy machine it may change without a kill.
-	leader, held, err := d.stack.leading(ctx)
+	leader, held, err := d.stack.awaitLeader(ctx)
 	if err != nil {
 		return err
 	}
@@ -144,21 +145,21 @@ func (d *demo) killedInTheMiddle(ctx context.Context) error {
 		return err
 	}
 	d.killed = leader
-	d.say.line("  %s   node %s, the leader; %s of %s messages are in Kafka", d.say.prompt("$", fmt.Sprintf("kill -9 %d", pid)),
+	d.screen.line("  %s   node %s, the leader; %s of %s messages are in Kafka", d.screen.prompt("$", fmt.Sprintf("kill -9 %d", pid)),
 		leader.Name(), human.Grouped(inKafka), human.Grouped(len(d.bulk.rows)))
-	return d.takenOver(ctx, killed, held)
+	return d.awaitTakeover(ctx, killed, held)
 }
 
-// partly waits until killAt of the bulk update is in Kafka.
-func (d *demo) partly(ctx context.Context, before int) error {
+// awaitKillPoint waits until the fraction killAt of the bulk update is in Kafka.
+func (d *demo) awaitKillPoint(ctx context.Context, before int) error {
 	ok, err := until(ctx, func() (bool, int) {
 		n := d.stack.published() - before
-		d.say.waiting("part of the update to reach Kafka: %s messages so far", human.Grouped(n))
+		d.screen.waiting("part of the update to reach Kafka: %s messages so far", human.Grouped(n))
 		return float64(n) >= killAt*float64(len(d.bulk.rows)), n
 	})
 	if err == nil && !ok {
 		err = fmt.Errorf("%s of %s messages are in Kafka, and no new message has arrived for %s",
-			human.Grouped(d.stack.published()-before), human.Grouped(len(d.bulk.rows)), patience)
+			human.Grouped(d.stack.published()-before), human.Grouped(len(d.bulk.rows)), stallTimeout)
 	}
 	if err != nil {
 		return fmt.Errorf("waiting for the bulk update: %w", err)
@@ -166,15 +167,17 @@ func (d *demo) partly(ctx context.Context, before int) error {
 	return nil
 }
 
-// takenOver waits until another node has published the rest of the bulk update and one more change. held is the epoch of the killed node's lease.
-func (d *demo) takenOver(ctx context.Context, killed time.Time, held uint64) error {
-	// If the whole bulk update was published before the kill, this change is the first one for the other node.
+// awaitTakeover waits until another node has published the rest of the bulk update and one more
+// change. held is the epoch of the killed node's lease.
+func (d *demo) awaitTakeover(ctx context.Context, killed time.Time, held uint64) error {
+	// If the whole bulk update was published before the kill, this change is the first one for the
+	// other node.
 	meanwhile, err := d.do(ctx, "INSERT INTO products (name) VALUES ('while no node leads')")
 	if err != nil {
 		return err
 	}
 	ok, err := until(ctx, func() (bool, int) {
-		d.say.waiting("another node to take over")
+		d.screen.waiting("another node to take over")
 		first := d.ledger.failedOver()
 		d.failover = first.Sub(killed)
 		return !first.IsZero(), d.ledger.count()
@@ -183,43 +186,44 @@ func (d *demo) takenOver(ctx context.Context, killed time.Time, held uint64) err
 		return fmt.Errorf("waiting for another node to take over: %w", err)
 	}
 	if !ok {
-		return fmt.Errorf("no other node took over within %s after the leader was killed", patience)
+		return fmt.Errorf("no other node took over within %s after the leader was killed", stallTimeout)
 	}
-	leader, epoch, err := d.stack.leading(ctx)
+	leader, epoch, err := d.stack.awaitLeader(ctx)
 	if err != nil {
 		return err
 	}
-	d.say.line("  node %s has taken over automatically: the next message arrived %s after the kill", leader.Name(), span(d.failover))
+	d.screen.line("  node %s has taken over automatically: the next message arrived %s after the kill", leader.Name(), span(d.failover))
 	if epoch != held+1 {
-		d.say.faint("  (leadership has changed hands %d times since the kill: this machine is very busy)", epoch-held)
+		d.screen.faint("  (leadership has changed hands %d times since the kill: this machine is very busy)", epoch-held)
 	}
 	for _, c := range []*change{d.bulk, meanwhile} {
-		if err := d.arrive(ctx, c); err != nil {
+		if err := d.awaitRows(ctx, c); err != nil {
 			return err
 		}
 	}
-	d.say.line("  all %s rows arrived while node %s was down", human.Grouped(len(d.bulk.rows)+len(meanwhile.rows)), d.killed.Name())
-	return d.say.err
+	d.screen.line("  all %s rows arrived while node %s was down", human.Grouped(len(d.bulk.rows)+len(meanwhile.rows)), d.killed.Name())
+	return d.screen.err
 }
 
-// twinsAfterTheKill waits for the delay messages of the large transaction. The killed node was also
-// a member of the delayer's group, and Kafka gives its partitions to the others only when its session has ended.
-func (d *demo) twinsAfterTheKill(ctx context.Context) error {
-	if err := d.healed(ctx); err != nil {
+// delayMessagesAfterKill waits for the delay messages of the large transaction. The killed node was
+// also a member of the delayer's consumer group, and Kafka reassigns its partitions only after its
+// session times out.
+func (d *demo) delayMessagesAfterKill(ctx context.Context) error {
+	if err := d.awaitDelayMessages(ctx); err != nil {
 		return err
 	}
-	d.say.line("  every row also got its delay message. Some took longer than %s, because Kafka reassigns a killed node's", delay)
-	d.say.line("  partitions only after a session timeout of 15s")
-	return d.say.err
+	d.screen.line("  every row also got its delay message. Some took longer than %s, because Kafka reassigns a killed node's", delay)
+	d.screen.line("  partitions only after a session timeout of 15s")
+	return d.screen.err
 }
 
-// comesBack starts the killed node again.
-func (d *demo) comesBack(ctx context.Context) error {
+// restartKilled restarts the killed node.
+func (d *demo) restartKilled(ctx context.Context) error {
 	began := time.Now()
 	if err := d.killed.Start(ctx); err != nil {
 		return err
 	}
-	leader, err := d.joined(ctx, d.killed)
+	leader, err := d.awaitJoined(ctx, d.killed)
 	if err != nil {
 		return err
 	}
@@ -227,23 +231,23 @@ func (d *demo) comesBack(ctx context.Context) error {
 	if leader == d.killed.Name() { // on a very busy machine
 		as = "and is the leader again"
 	}
-	d.say.line("  %s   process %d: up after %s, %s",
-		d.say.prompt("$", "KAFKASYNC_NODE="+d.killed.Name()+" kafkasync run"), d.killed.PID(), span(time.Since(began)), as)
-	return d.say.err
+	d.screen.line("  %s   process %d: up after %s, %s",
+		d.screen.prompt("$", "KAFKASYNC_NODE="+d.killed.Name()+" kafkasync run"), d.killed.PID(), span(time.Since(began)), as)
+	return d.screen.err
 }
 
-// joined waits until a node is a follower or the leader, and returns which node leads.
-func (d *demo) joined(ctx context.Context, node *devstack.Program) (leader string, err error) {
+// awaitJoined waits until a node is a follower or the leader, and returns which node leads.
+func (d *demo) awaitJoined(ctx context.Context, node *devstack.Program) (leader string, err error) {
 	role := ""
 	ok, err := until(ctx, func() (bool, int) {
-		if answer, ok := d.stack.ask(ctx); ok {
-			leader, role = answer.Cluster.Leader, answer.role(node.Name())
+		if response, ok := d.stack.status(ctx); ok {
+			leader, role = response.Cluster.Leader, response.role(node.Name())
 		}
-		d.say.waiting("node %s to come back", node.Name())
+		d.screen.waiting("node %s to come back", node.Name())
 		return role == "follower" || role == "leader", 0
 	})
 	if err == nil && !ok {
-		err = fmt.Errorf("timed out after %s; the node's role is still %q", patience, role)
+		err = fmt.Errorf("timed out after %s; the node's role is still %q", stallTimeout, role)
 	}
 	if err != nil {
 		return "", fmt.Errorf("waiting for node %s to come back: %w", node.Name(), err)

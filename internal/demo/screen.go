@@ -37,12 +37,13 @@ func (s *screen) line(format string, args ...any) {
 	s.last = time.Now()
 }
 
-// silence is how long a wait lasts before the demo says what it waits for.
-const silence = 10 * time.Second
+// quietPeriod is how long a wait lasts before the demo says what it is waiting for.
+const quietPeriod = 10 * time.Second
 
-// waiting says what the demo waits for, unless it has printed something a moment ago. A wait calls it with each look.
+// waiting prints what the demo is waiting for, unless something was printed within quietPeriod.
+// Waits call it on every poll.
 func (s *screen) waiting(format string, args ...any) {
-	if time.Since(s.last) >= silence {
+	if time.Since(s.last) >= quietPeriod {
 		s.faint("  waiting for "+format, args...)
 	}
 }
@@ -80,11 +81,11 @@ func span(d time.Duration) string {
 // summary prints the figures, and returns an error if a row is missing or wrong.
 func (d *demo) summary() error {
 	total := d.ledger.account(d.changes...)
-	d.say.title("Summary")
+	d.screen.title("Summary")
 	plain := func(text string) string { return text }
-	verdict := d.say.green
+	verdict := d.screen.green
 	if total.verdict() != nil {
-		verdict = d.say.red
+		verdict = d.screen.red
 	}
 	d.row("rows changed", human.Grouped(total.rows), plain, "as reported by "+d.stack.kind.name)
 	d.row("instant", human.Grouped(total.messages), plain, "messages sent right after the commit, counted by a Kafka consumer")
@@ -99,9 +100,9 @@ func (d *demo) summary() error {
 	}
 	d.row("lost", human.Grouped(total.lost), verdict, "rows for which no message arrived")
 	if d.stored.rows > 0 {
-		style := d.say.green
+		style := d.screen.green
 		if d.stored.verdict() != nil {
-			style = d.say.red
+			style = d.screen.red
 		}
 		d.row("store", human.Grouped(d.stored.rows-d.stored.wrong), style,
 			fmt.Sprintf("documents in %s match the three-table join, which has %s rows", d.stack.target.about().name, human.Grouped(d.stored.rows)))
@@ -120,16 +121,16 @@ func (d *demo) summary() error {
 	if figure, meaning := usageOf(os.DirFS("/proc"), os.Getpid()).others(d.began); figure != "" {
 		d.row("other load", figure, plain, meaning)
 	}
-	d.say.line("  %-13s%s   %s", "status page", page(d.stack.nodes.All[0]), d.say.dim("shows the whole cluster while the demo runs"))
-	if d.say.err != nil {
-		return d.say.err
+	d.screen.line("  %-13s%s   %s", "status page", page(d.stack.nodes.All[0]), d.screen.dim("shows the whole cluster while the demo runs"))
+	if d.screen.err != nil {
+		return d.screen.err
 	}
 	return cmp.Or(total.verdict(), d.stored.verdict())
 }
 
 // row prints a figure and its meaning.
 func (d *demo) row(name, figure string, style func(string) string, meaning string) {
-	d.say.line("  %-13s%s   %s", name, style(fmt.Sprintf("%9s", figure)), d.say.dim(meaning))
+	d.screen.line("  %-13s%s   %s", name, style(fmt.Sprintf("%9s", figure)), d.screen.dim(meaning))
 }
 
 // verdict returns nil if messages of exactly the changed rows have arrived.

@@ -33,8 +33,8 @@ type stack struct {
 	kafka  *kfake.Cluster
 	target target
 	nodes  *devstack.Programs
-	stores *devstack.Programs // the one process of the store
-	file   string             // the configuration of all processes
+	stores *devstack.Programs // the store process
+	file   string             // the config file of all processes
 }
 
 func startStack(ctx context.Context, cfg Config, k kind, t targetKind) (_ *stack, err error) {
@@ -50,7 +50,8 @@ func startStack(ctx context.Context, cfg Config, k kind, t targetKind) (_ *stack
 	if s.target, err = t.start(ctx); err != nil {
 		return nil, err
 	}
-	// The embedded Kafka runs in this process, so it cannot outlive the demo, and listens only on the loopback interface.
+	// The embedded Kafka runs in this process, so it cannot outlive the demo, and listens only on
+	// the loopback interface.
 	if s.kafka, err = kfake.NewCluster(kfake.NumBrokers(1)); err != nil {
 		return nil, fmt.Errorf("starting the embedded Kafka: %w", err)
 	}
@@ -62,7 +63,8 @@ func startStack(ctx context.Context, cfg Config, k kind, t targetKind) (_ *stack
 		Lines: func(string, [][]int) ([][]string, error) {
 			return [][]string{{cfg.Executable, "stores", "-c", s.file}}, nil
 		},
-		Ready: func(context.Context, []int) bool { return true }, // the nodes say how far the store is
+		// the nodes report the store's progress
+		Ready: func(context.Context, []int) bool { return true },
 	})
 	if err != nil {
 		return nil, err
@@ -146,7 +148,8 @@ func (s *stack) startNodes(ctx context.Context, executable string) (err error) {
 	return err
 }
 
-// configure writes the nodes' configuration file: that of a usual cluster, with the addresses and folders of the demo.
+// configure writes the nodes' config file: that of a typical cluster, with the demo's addresses and
+// directories.
 func (s *stack) configure(dir string, names []string, ports [][]int) error {
 	lines := []string{
 		"data_dir: " + strconv.Quote(filepath.Join(dir, "data")),
@@ -216,7 +219,7 @@ type status struct {
 	Stores []storeStatus
 }
 
-// storeStatus is what the nodes say of the store.
+// storeStatus is the store's part of the status.
 type storeStatus struct {
 	State, Error string
 	Documents    int
@@ -232,9 +235,9 @@ func (s *status) role(node string) string {
 	return ""
 }
 
-// ask asks all nodes for the status and returns the answer with the newest epoch: a node that has just
-// lost the leadership may still take itself for the leader.
-func (s *stack) ask(ctx context.Context) (newest status, ok bool) {
+// status queries all nodes and returns the response with the newest epoch: a node that has just
+// lost leadership may still consider itself the leader.
+func (s *stack) status(ctx context.Context) (newest status, ok bool) {
 	answers := make([]status, len(s.nodes.All))
 	var group sync.WaitGroup
 	for i, n := range s.nodes.All {
@@ -253,13 +256,13 @@ func (s *stack) ask(ctx context.Context) (newest status, ok bool) {
 	return newest, ok
 }
 
-// leading waits until the leader reads the log, and returns the leader and the epoch of its lease.
-func (s *stack) leading(ctx context.Context) (leader *devstack.Program, epoch uint64, err error) {
+// awaitLeader waits until the pipeline streams, and returns the leader and the epoch of its lease.
+func (s *stack) awaitLeader(ctx context.Context) (leader *devstack.Program, epoch uint64, err error) {
 	state, lastError := "no leader", ""
 	ok, err := until(ctx, func() (bool, int) {
-		if answer, ok := s.ask(ctx); ok {
-			p := answer.Pipelines[0]
-			leader, state, lastError, epoch = s.node(answer.Cluster.Leader), p.State, p.Error, p.Epoch
+		if response, ok := s.status(ctx); ok {
+			p := response.Pipelines[0]
+			leader, state, lastError, epoch = s.node(response.Cluster.Leader), p.State, p.Error, p.Epoch
 		}
 		return state == "streaming" && leader != nil && leader.PID() != 0 || state == "stopped", 0
 	})

@@ -13,15 +13,17 @@ import (
 	"github.com/kafkasync/kafkasync/internal/human"
 )
 
-// storeName is the name of the store in the file, and that of its index.
+// storeName is the name of both the store and its index.
 const storeName = "products"
 
-// storeQuery makes the documents. %s collects the SKUs into a JSON array, which each database spells in its own way.
+// storeQuery builds the documents. %s is the database's aggregate that collects the SKUs into a
+// JSON array.
 const storeQuery = `SELECT p.id, p.name, p.price, c.name AS category,
        (SELECT %s FROM variants v WHERE v.product_id = p.id) AS skus
 FROM products p LEFT JOIN categories c ON c.id = p.category_id`
 
-// relatedTables creates the other two tables of the query, in any of the databases. The products that are on stock have variants.
+// relatedTables creates the other two tables of the query, on any of the databases. The products
+// that are in stock have variants.
 const relatedTables = `
 	CREATE TABLE categories (id BIGINT PRIMARY KEY, name VARCHAR(100) NOT NULL);
 	CREATE TABLE variants (sku VARCHAR(40) PRIMARY KEY, product_id BIGINT NOT NULL);
@@ -30,13 +32,14 @@ const relatedTables = `
 	CREATE INDEX by_category ON products (category_id);
 	CREATE INDEX by_product ON variants (product_id);`
 
-// categories is how many categories there are.
+// categories is the number of categories.
 const categories = 100
 
-// storePatience replaces patience while the demo waits for the store, which may first have many messages that change no document.
-const storePatience = 3 * time.Minute
+// storeTimeout replaces stallTimeout while the demo waits for the store, which may first have to
+// handle many messages that change no document.
+const storeTimeout = 3 * time.Minute
 
-// document is what the store has of a product.
+// document is a product as the store holds it.
 type document struct {
 	Name     string
 	Price    float64
@@ -50,11 +53,11 @@ func (d document) is(body []byte) bool {
 	if json.Unmarshal(body, &got) != nil {
 		return false
 	}
-	slices.Sort(got.SKUs) // MySQL collects them in no order
+	slices.Sort(got.SKUs) // MySQL aggregates them in no particular order
 	return got.Name == d.Name && got.Price == d.Price && got.Category == d.Category && slices.Equal(got.SKUs, d.SKUs)
 }
 
-// joined returns the documents by their ids, as they should be. It does not use the query of the store, or any code of the store.
+// joined returns the expected documents by ID. It uses neither the store's query nor its code.
 func joined(ctx context.Context, db database) (map[string]document, error) {
 	rows, err := db.query(ctx, `SELECT p.id, p.name, p.price, c.name, v.sku
 		FROM products p LEFT JOIN categories c ON c.id = p.category_id LEFT JOIN variants v ON v.product_id = p.id`)
@@ -92,11 +95,12 @@ func (c comparison) verdict() error {
 	return nil
 }
 
-// compare waits until the store has each of these documents, or has come no closer for as long as timeout, and says what is left.
-func compare(ctx context.Context, say *screen, t target, want map[string]document, timeout time.Duration) (c comparison, err error) {
+// compare waits until the store has all wanted documents, or has made no progress for timeout, and
+// returns the remaining differences.
+func compare(ctx context.Context, scr *screen, t target, want map[string]document, timeout time.Duration) (c comparison, err error) {
 	left := slices.Collect(maps.Keys(want))
 	for moved := time.Now(); len(left) > 0 && time.Since(moved) <= timeout; {
-		say.waiting("the store to match the tables: %s of %s documents match", human.Grouped(len(want)-len(left)), human.Grouped(len(want)))
+		scr.waiting("the store to match the tables: %s of %s documents match", human.Grouped(len(want)-len(left)), human.Grouped(len(want)))
 		ids := slices.Clone(left[:min(len(left), 1000)])
 		bodies, err := t.get(ctx, ids)
 		if err != nil {
@@ -110,7 +114,7 @@ func compare(ctx context.Context, say *screen, t target, want map[string]documen
 			select {
 			case <-ctx.Done():
 				return c, context.Cause(ctx)
-			case <-time.After(50 * time.Millisecond): // leaves the processor to the store
+			case <-time.After(50 * time.Millisecond): // leaves the CPU to the store
 			}
 		}
 	}
@@ -127,17 +131,18 @@ func (d *demo) compareStore(ctx context.Context) (comparison, error) {
 	if err != nil {
 		return comparison{}, err
 	}
-	return compare(ctx, d.say, d.stack.target, want, storePatience)
+	return compare(ctx, d.screen, d.stack.target, want, storeTimeout)
 }
 
-// storeFilled waits until the nodes say that the store is filled, and compares it.
+// storeFilled waits until the nodes report that the initial load is complete, and compares the
+// store with the tables.
 func (d *demo) storeFilled(ctx context.Context) error {
 	var last storeStatus
-	ok, err := untilWithin(ctx, storePatience, 100*time.Millisecond, func() (bool, int) {
-		if answer, ok := d.stack.ask(ctx); ok && len(answer.Stores) == 1 {
-			last = answer.Stores[0]
+	ok, err := untilWithin(ctx, storeTimeout, 100*time.Millisecond, func() (bool, int) {
+		if response, ok := d.stack.status(ctx); ok && len(response.Stores) == 1 {
+			last = response.Stores[0]
 		}
-		d.say.waiting("the store's initial load: %s of %s documents", human.Grouped(max(0, last.Documents)), human.Grouped(d.cfg.Rows))
+		d.screen.waiting("the store's initial load: %s of %s documents", human.Grouped(max(0, last.Documents)), human.Grouped(d.cfg.Rows))
 		return last.State == "following", last.Documents
 	})
 	if err == nil && !ok {
@@ -153,17 +158,18 @@ func (d *demo) storeFilled(ctx context.Context) error {
 	if err := c.verdict(); err != nil {
 		return err
 	}
-	d.say.line("  %s started empty, and now has all %s documents. This needed no code, only this query in the config file:",
+	d.screen.line("  %s started empty, and now has all %s documents. This needed no code, only this query in the config file:",
 		d.stack.target.about().name, human.Grouped(c.rows))
 	for line := range strings.SplitSeq(d.stack.query(), "\n") {
-		d.say.faint("    %s", line)
+		d.screen.faint("    %s", line)
 	}
-	return d.say.err
+	return d.screen.err
 }
 
-// otherTables changes the two tables that the documents are joined with, shows a document before and after, and compares all of them.
+// otherTables changes the two tables that the documents are joined with, shows a document before
+// and after, and compares all of them.
 func (d *demo) otherTables(ctx context.Context) (err error) {
-	d.say.title("The store stays in sync with all three tables of its query")
+	d.screen.title("The store stays in sync with all three tables of its query")
 	const product, category = onStock, onStock%categories + 1
 	show := func() error {
 		id := strconv.Itoa(product)
@@ -171,10 +177,11 @@ func (d *demo) otherTables(ctx context.Context) (err error) {
 		if err != nil {
 			return fmt.Errorf("reading the store: %w", err)
 		}
-		d.say.line("  %s\n  %s", d.say.prompt("$", d.stack.target.about().read+id), d.say.green(string(bodies[id])))
-		return d.say.err
+		d.screen.line("  %s\n  %s", d.screen.prompt("$", d.stack.target.about().read+id), d.screen.green(string(bodies[id])))
+		return d.screen.err
 	}
-	if d.stored, err = d.compareStore(ctx); err != nil || d.stored.verdict() != nil { // the summary says what is wrong
+	// the summary says what is wrong
+	if d.stored, err = d.compareStore(ctx); err != nil || d.stored.verdict() != nil {
 		return err
 	}
 	if err := show(); err != nil {
@@ -184,7 +191,7 @@ func (d *demo) otherTables(ctx context.Context) (err error) {
 		fmt.Sprintf("UPDATE categories SET name = 'teapots' WHERE id = %d", category),
 		fmt.Sprintf("INSERT INTO variants VALUES ('%d-blue', %[1]d)", product),
 	} {
-		d.say.line("  %s", d.say.prompt(d.stack.kind.prompt, sql+";"))
+		d.screen.line("  %s", d.screen.prompt(d.stack.kind.prompt, sql+";"))
 		if _, err := d.stack.db.query(ctx, sql); err != nil {
 			return fmt.Errorf("running %s: %w", sql, err)
 		}
@@ -195,6 +202,6 @@ func (d *demo) otherTables(ctx context.Context) (err error) {
 	if err := show(); err != nil {
 		return err
 	}
-	d.say.line("  %s matches the join of products, categories and variants: all %s documents were read and compared", d.stack.target.about().name, human.Grouped(d.stored.rows))
-	return d.say.err
+	d.screen.line("  %s matches the join of products, categories and variants: all %s documents were read and compared", d.stack.target.about().name, human.Grouped(d.stored.rows))
+	return d.screen.err
 }

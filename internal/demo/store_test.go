@@ -19,7 +19,7 @@ type fixed struct {
 func (f fixed) get(context.Context, []string) (map[string][]byte, error) { return f.bodies, nil }
 func (f fixed) count(context.Context) (int, error)                       { return len(f.bodies), nil }
 
-func TestOnlyAStoreThatEqualsTheJoinPasses(t *testing.T) {
+func TestCompare_PassesOnlyEqualStore(t *testing.T) {
 	want := map[string]document{"1": {"pot", 9, "tea", []string{"a", "b"}}, "2": {Name: "cup", Price: 1}}
 	right := map[string][]byte{
 		"1": []byte(`{"name":"pot","price":9.00,"category":"tea","skus":["b","a"]}`),
@@ -51,12 +51,12 @@ func TestOnlyAStoreThatEqualsTheJoinPasses(t *testing.T) {
 	}
 }
 
-func TestALongWaitSaysWhatItIsFor(t *testing.T) {
+func TestCompare_PrintsProgressDuringLongWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out strings.Builder
-		say := newScreen(&out)
-		say.line("sent")
-		_, err := compare(t.Context(), say, fixed{}, map[string]document{"1": {Name: "pot"}}, 2*silence+time.Second)
+		scr := newScreen(&out)
+		scr.line("sent")
+		_, err := compare(t.Context(), scr, fixed{}, map[string]document{"1": {Name: "pot"}}, 2*quietPeriod+time.Second)
 		if want := "sent\n" + strings.Repeat("  waiting for the store to match the tables: 0 of 1 documents match\n", 2); err != nil || out.String() != want {
 			t.Errorf("got %q and %v, want %q", out.String(), err, want)
 		}

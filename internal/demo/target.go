@@ -14,20 +14,21 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack"
 )
 
-// target is the server that holds the documents of the store. The demo reads it as an application does.
+// target is the server that holds the documents of the store. The demo reads it as an application
+// does.
 type target interface {
-	about() aboutTarget
+	about() targetInfo
 	// get returns those of these documents that exist.
 	get(ctx context.Context, ids []string) (map[string][]byte, error)
 	count(ctx context.Context) (int, error)
 	Close() error
 }
 
-// aboutTarget describes a target, for the output and for the configuration file.
-type aboutTarget struct {
+// targetInfo describes a target, for the output and for the config file.
+type targetInfo struct {
 	name, addr string
-	line       string // the line of the store that names the target
-	read       string // the command that prints a document, without the id at its end
+	line       string // the store's config line for the target
+	read       string // the command that prints a document, once an ID is appended
 }
 
 // targetKind is a kind of target.
@@ -37,7 +38,8 @@ type targetKind struct {
 	start     func(context.Context) (target, error)
 }
 
-// targetOf returns the kind of that name. For "" it is OpenSearch only if the machine has it, because that is a download of 740 MB.
+// targetOf returns the target kind with the given name. The default is OpenSearch only if it is
+// already installed, because the download is 740 MB.
 func targetOf(name string) (targetKind, error) {
 	switch {
 	case name == "opensearch" || name == "" && devstack.Installed(devstack.ComponentOpenSearch):
@@ -48,7 +50,7 @@ func targetOf(name string) (targetKind, error) {
 	return targetKind{}, fmt.Errorf("starting the demo: unknown store %q: expected redis or opensearch", name)
 }
 
-// prefix begins the keys in Redis.
+// prefix is the prefix of the Redis keys.
 const prefix = storeName + ":"
 
 // redisTarget is a Redis server with the application's client.
@@ -62,13 +64,13 @@ func startRedis(ctx context.Context) (target, error) {
 	if err != nil {
 		return nil, err
 	}
-	return redisTarget{server, redis.NewClient(&redis.Options{Addr: server.Addr(), Protocol: 2, ReadTimeout: patience})}, nil
+	return redisTarget{server, redis.NewClient(&redis.Options{Addr: server.Addr(), Protocol: 2, ReadTimeout: stallTimeout})}, nil
 }
 
 func (r redisTarget) Close() error { return errors.Join(r.client.Close(), r.server.Close()) }
 
-func (r redisTarget) about() aboutTarget {
-	return aboutTarget{
+func (r redisTarget) about() targetInfo {
+	return targetInfo{
 		name: "Redis", addr: r.server.Addr(), line: fmt.Sprintf("redis: {url: %q, prefix: %q}", r.server.URL(), prefix),
 		read: fmt.Sprintf("redis-cli -u %s --raw GET %s", r.server.URL(), prefix),
 	}
@@ -105,23 +107,23 @@ func startOpenSearch(ctx context.Context) (target, error) {
 	return openSearchTarget{server}, nil
 }
 
-func (o openSearchTarget) about() aboutTarget {
-	return aboutTarget{
+func (o openSearchTarget) about() targetInfo {
+	return targetInfo{
 		name: "OpenSearch", addr: strings.TrimPrefix(o.URL(), "http://"), line: fmt.Sprintf("opensearch: {url: %q, index: %s}", o.URL(), storeName),
 		read: fmt.Sprintf("curl %s/%s/_source/", o.URL(), storeName),
 	}
 }
 
 func (o openSearchTarget) get(ctx context.Context, ids []string) (map[string][]byte, error) {
-	var answer struct {
+	var response struct {
 		Docs []struct {
 			ID     string          `json:"_id"`
 			Source json.RawMessage `json:"_source"`
 		}
 	}
-	err := o.post(ctx, "_mget", map[string]any{"ids": ids}, &answer)
+	err := o.post(ctx, "_mget", map[string]any{"ids": ids}, &response)
 	bodies := map[string][]byte{}
-	for _, doc := range answer.Docs {
+	for _, doc := range response.Docs {
 		if doc.Source != nil {
 			bodies[doc.ID] = doc.Source
 		}
@@ -133,20 +135,20 @@ func (o openSearchTarget) count(ctx context.Context) (int, error) {
 	if err := o.post(ctx, "_refresh", nil, nil); err != nil {
 		return 0, err
 	}
-	var answer struct{ Count int }
-	err := o.post(ctx, "_count", nil, &answer)
-	return answer.Count, err
+	var response struct{ Count int }
+	err := o.post(ctx, "_count", nil, &response)
+	return response.Count, err
 }
 
-// post sends a request about the index. question and answer may be nil.
-func (o openSearchTarget) post(ctx context.Context, action string, question, answer any) error {
+// post sends a request to the index. request and response may be nil.
+func (o openSearchTarget) post(ctx context.Context, action string, request, response any) error {
 	var body bytes.Buffer
-	if question != nil {
-		if err := json.NewEncoder(&body).Encode(question); err != nil {
+	if request != nil {
+		if err := json.NewEncoder(&body).Encode(request); err != nil {
 			return err
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, storePatience)
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	return send(ctx, http.MethodPost, o.URL()+"/"+storeName+"/"+action, &body, answer)
+	return send(ctx, http.MethodPost, o.URL()+"/"+storeName+"/"+action, &body, response)
 }

@@ -12,21 +12,21 @@ import (
 	"github.com/kafkasync/kafkasync/internal/human"
 )
 
-// patience is how long the demo waits without any progress before it gives up.
-const patience = 30 * time.Second
+// stallTimeout is how long the demo waits without any progress before it gives up.
+const stallTimeout = 30 * time.Second
 
 // errMissing ends the scenes early; the summary then shows what is missing.
 var errMissing = errors.New("some Kafka messages did not arrive")
 
-// get sends a GET request to a node and decodes the JSON into answer, unless that is nil.
-func get(ctx context.Context, addr, path string, answer any) error {
+// get sends a GET request to a node, and decodes the JSON into response unless that is nil.
+func get(ctx context.Context, addr, path string, response any) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	return send(ctx, http.MethodGet, "http://"+addr+path, http.NoBody, answer)
+	return send(ctx, http.MethodGet, "http://"+addr+path, http.NoBody, response)
 }
 
-// send sends a request with a body of JSON, and decodes the JSON that comes back into answer, unless that is nil.
-func send(ctx context.Context, method, url string, body io.Reader, answer any) (err error) {
+// send sends a request with a JSON body, and decodes the result into response unless that is nil.
+func send(ctx context.Context, method, url string, body io.Reader, response any) (err error) {
 	req, err := http.NewRequestWithContext(ctx, method, url, body)
 	if err != nil {
 		return err
@@ -40,19 +40,19 @@ func send(ctx context.Context, method, url string, body io.Reader, answer any) (
 	if resp.StatusCode != http.StatusOK {
 		return fmt.Errorf("%s %s: unexpected HTTP status %s", method, url, resp.Status)
 	}
-	if answer == nil {
+	if response == nil {
 		return nil
 	}
-	return json.NewDecoder(resp.Body).Decode(answer)
+	return json.NewDecoder(resp.Body).Decode(response)
 }
 
-// until calls ask until it returns done. It returns false if progress does not change
-// for as long as patience.
+// until calls ask until it returns done. It returns false if progress does not change for
+// stallTimeout.
 func until(ctx context.Context, ask func() (done bool, progress int)) (bool, error) {
-	return untilWithin(ctx, patience, 2*time.Millisecond, ask)
+	return untilWithin(ctx, stallTimeout, 2*time.Millisecond, ask)
 }
 
-// untilWithin is like until, with another timeout than patience, and another time between two calls.
+// untilWithin is until with a custom timeout and poll interval.
 func untilWithin(ctx context.Context, timeout, every time.Duration, ask func() (done bool, progress int)) (bool, error) {
 	tick := time.NewTicker(every)
 	defer tick.Stop()
@@ -75,11 +75,11 @@ func untilWithin(ctx context.Context, timeout, every time.Duration, ask func() (
 	}
 }
 
-// healed waits until the delay message of every row's newest message has arrived.
-func (d *demo) healed(ctx context.Context) error {
+// awaitDelayMessages waits until the delay message of every row's newest message has arrived.
+func (d *demo) awaitDelayMessages(ctx context.Context) error {
 	ok, err := until(ctx, func() (bool, int) {
 		_, behind := d.ledger.resent()
-		d.say.waiting("the delay messages of %s more rows", human.Grouped(behind))
+		d.screen.waiting("the delay messages of %s more rows", human.Grouped(behind))
 		return behind == 0, behind
 	})
 	if err != nil {
@@ -87,41 +87,42 @@ func (d *demo) healed(ctx context.Context) error {
 	}
 	if !ok {
 		delayMessages, behind := d.ledger.resent()
-		d.say.line("  %s delay messages arrived, and %s rows still lack their delay message; nothing has arrived for %s",
-			human.Grouped(delayMessages), human.Grouped(behind), patience)
+		d.screen.line("  %s delay messages arrived, and %s rows still lack their delay message; nothing has arrived for %s",
+			human.Grouped(delayMessages), human.Grouped(behind), stallTimeout)
 		return errMissing
 	}
 	return nil
 }
 
-// arrive waits until messages of as many rows have arrived as the change has. The summary compares which rows they are.
-func (d *demo) arrive(ctx context.Context, c *change) error {
+// awaitRows waits until as many distinct rows have arrived as the change has. The summary checks
+// which rows they are.
+func (d *demo) awaitRows(ctx context.Context, c *change) error {
 	ok, err := until(ctx, func() (bool, int) {
 		n := d.ledger.arrived(c)
-		d.say.waiting("the changed rows to reach Kafka: %s of %s", human.Grouped(n), human.Grouped(len(c.rows)))
+		d.screen.waiting("the changed rows to reach Kafka: %s of %s", human.Grouped(n), human.Grouped(len(c.rows)))
 		return n >= len(c.rows), d.ledger.count()
 	})
 	if err != nil {
 		return fmt.Errorf("waiting for the messages: %w", err)
 	}
 	if !ok {
-		d.say.line("  %s of %s rows arrived, then nothing arrived for %s", human.Grouped(d.ledger.arrived(c)), human.Grouped(len(c.rows)), patience)
+		d.screen.line("  %s of %s rows arrived, then nothing arrived for %s", human.Grouped(d.ledger.arrived(c)), human.Grouped(len(c.rows)), stallTimeout)
 		return errMissing
 	}
 	return nil
 }
 
-// awaitPublished waits until the nodes have no changes left: until the position that is confirmed to Postgres, or the pipeline's checkpoint, is
-// behind all messages that have arrived.
+// awaitPublished waits until the nodes have nothing left to publish: until the position confirmed
+// to Postgres, or the pipeline's checkpoint, is past all messages that have arrived.
 func (d *demo) awaitPublished(ctx context.Context) error {
 	var failed error
 	ok, err := until(ctx, func() (bool, int) {
-		d.say.waiting("the nodes to save a checkpoint")
-		answer, ok := d.stack.ask(ctx)
+		d.screen.waiting("the nodes to save a checkpoint")
+		response, ok := d.stack.status(ctx)
 		if !ok {
 			return false, d.ledger.count()
 		}
-		at, err := d.stack.db.done(ctx, answer.Pipelines[0].Position)
+		at, err := d.stack.db.done(ctx, response.Pipelines[0].Position)
 		if err != nil {
 			failed = err
 			return true, 0
@@ -135,7 +136,7 @@ func (d *demo) awaitPublished(ctx context.Context) error {
 	case failed != nil:
 		return fmt.Errorf("waiting for a checkpoint that includes the last change: %w", failed)
 	case !ok:
-		return fmt.Errorf("timed out after %s waiting for the nodes to save a checkpoint that includes the last change", patience)
+		return fmt.Errorf("timed out after %s waiting for the nodes to save a checkpoint that includes the last change", stallTimeout)
 	default:
 		return nil
 	}

@@ -8,28 +8,30 @@ import (
 	"strings"
 )
 
-// usage is how much processor time has been used so far, in the ticks of the kernel.
+// usage is the CPU time used so far, in kernel ticks.
 type usage struct {
 	cores int
-	all   int64 // the time that has passed on all cores together
-	busy  int64 // the part of it in which they were not idle
-	own   int64 // the part of that which went to the demo and the programs that it has started
+	all   int64 // elapsed on all cores together
+	busy  int64 // the part of all that was not idle
+	own   int64 // the part of busy used by the demo and its child processes
 }
 
-// usageOf reads the usage of the machine, and of the process self with its descendants, from /proc. It has no cores if that cannot be read.
+// usageOf reads the CPU usage of the machine, and of the process self and its descendants, from
+// /proc. cores is 0 if /proc cannot be read.
 func usageOf(proc fs.FS, self int) (u usage) {
-	text, _ := fs.ReadFile(proc, "stat") // without it, the summary has a line less
+	text, _ := fs.ReadFile(proc, "stat") // on error, the summary omits this line
 	for line := range strings.Lines(string(text)) {
 		// The name, then user, nice, system, idle, iowait, irq, softirq and steal.
 		if f := strings.Fields(line); len(f) > 8 && strings.HasPrefix(f[0], "cpu") && f[0] != "cpu" {
 			u.cores, u.all, u.busy = u.cores+1, u.all+sum(f[1:9]), u.busy+sum(f[1:4])+sum(f[6:9])
 		}
 	}
-	files, _ := fs.Glob(proc, "[0-9]*/stat") // only a wrong pattern is an error
+	files, _ := fs.Glob(proc, "[0-9]*/stat") // fails only for a malformed pattern
 	children, used := map[string][]string{}, map[string]int64{}
 	for _, file := range files {
-		text, _ := fs.ReadFile(proc, file) // the process may have ended
-		// After the name in brackets: the state, the parent, and from the twelfth on its own times and those of the children that have ended.
+		text, _ := fs.ReadFile(proc, file) // the process may have exited
+		// After the name in parentheses come the state and the parent PID. Fields 12 to 15 are the
+		// CPU times of the process and of its exited children.
 		if f := strings.Fields(string(text[strings.LastIndexByte(string(text), ')')+1:])); len(f) >= 15 {
 			id := path.Dir(file)
 			children[f[1]], used[id] = append(children[f[1]], id), sum(f[11:15])
@@ -49,7 +51,8 @@ func sum(numbers []string) (total int64) {
 	return total
 }
 
-// others returns the share of the machine that other programs have used since before, and its meaning; "" if that is not known.
+// others returns the share of the CPU that other programs have used since before, and its
+// explanation. Both are "" if the share is unknown.
 func (u usage) others(before usage) (figure, meaning string) {
 	if before.cores == 0 || u.all <= before.all {
 		return "", ""

@@ -8,8 +8,8 @@ import (
 	"testing/fstest"
 )
 
-func TestWhatOtherProgramsUsedIsToldApart(t *testing.T) {
-	// The demo is process 10. It has started 11, which has started 12. Process 20 is somebody else's.
+func TestUsage_SeparatesOtherPrograms(t *testing.T) {
+	// The demo is process 10. It has started 11, which has started 12. Process 20 is unrelated.
 	machine := func(busy, idle, each int) usage {
 		proc := fstest.MapFS{"stat": {Data: fmt.Appendf(nil, "cpu  1 1 1 1 1 1 1 1 0 0\ncpu0 %d 0 0 %d 0 0 0 0 0 0\ncpu1 0 0 %[1]d 0 %[2]d 0 0 0 0 0\nctxt 5\n", busy, idle)}}
 		for id, parent := range map[int]int{10: 1, 11: 10, 12: 11, 20: 1} {
