@@ -1,7 +1,8 @@
-// Package patch builds packages of this module with patches applied to their source. Tests plant a bug this way, to
-// prove that other tests find it. The files in the working tree do not change.
+// Package patch builds packages of this module with patches applied to their source. Tests plant a
+// bug this way, to prove that other tests find it. The files in the working tree do not change.
 //
-// A patch is the output of git diff, with a description above it. To look at the bug in an editor, use git apply.
+// A patch is the output of git diff, with a description above it. To look at the bug in an editor,
+// use git apply.
 package patch
 
 import (
@@ -19,8 +20,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
-// Breaks runs tests of the packages with the bug that a patch plants. The test t fails unless each of them fails.
-// Breaks returns their output.
+// Breaks runs the named tests with the bug that a patch plants, and returns their output. It fails
+// t unless each of them fails.
 func Breaks(t testing.TB, patch string, packages []string, tests ...string) (output string) {
 	t.Helper()
 	tier.Default(t, tier.Integration)
@@ -40,8 +41,8 @@ func Breaks(t testing.TB, patch string, packages []string, tests ...string) (out
 	return string(out)
 }
 
-// Overlay applies patches, one after the other, to copies of the source files. It returns the flag with which go build
-// and go test use these copies. The test fails if a patch does not fit the source any more.
+// Overlay applies patches, in order, to copies of the source files. It returns the flag that makes
+// go build and go test use these copies. The test fails if a patch no longer applies.
 func Overlay(t testing.TB, patches ...string) (flag string) {
 	t.Helper()
 	root, err := moduleRoot(t.Context())
@@ -81,7 +82,7 @@ func moduleRoot(ctx context.Context) (string, error) {
 	return filepath.Dir(strings.TrimSpace(string(file))), nil
 }
 
-// apply returns the text of each patched file by its path below root.
+// apply returns the text of each patched file, by its path relative to root.
 func apply(root string, patches []string) (map[string]string, error) {
 	patched := map[string]string{}
 	for _, patch := range patches {
@@ -113,7 +114,7 @@ func apply(root string, patches []string) (map[string]string, error) {
 // hunk replaces some lines of a file.
 type hunk struct {
 	path     string
-	old, new string // with the unchanged lines around them; old is "" if the patch creates the file
+	old, new string // including context lines; old is "" if the patch creates the file
 }
 
 func (h hunk) apply(text string) (string, error) {
@@ -127,8 +128,8 @@ func (h hunk) apply(text string) (string, error) {
 	return strings.Replace("\n"+text, "\n"+h.old, "\n"+h.new, 1)[1:], nil
 }
 
-// parse returns the hunks of a diff. It ignores line numbers, so that a patch still fits when other lines of the file
-// change.
+// parse returns the hunks of a diff. It ignores line numbers, so that a patch still applies when
+// other lines of the file change.
 func parse(diff string) (hunks []hunk) {
 	path, inHunk := "", false
 	for line := range strings.Lines(diff) {

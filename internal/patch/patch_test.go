@@ -22,7 +22,7 @@ func stock() {
 }
 `
 
-func TestAPatchChangesWholeLinesThatStandOnceInTheFile(t *testing.T) {
+func TestApply_MatchesUniqueWholeLines(t *testing.T) {
 	const header = "--- a/shop.go\n+++ b/shop.go\n"
 	for name, tt := range map[string]struct {
 		patches []string
@@ -67,7 +67,7 @@ func TestAPatchChangesWholeLinesThatStandOnceInTheFile(t *testing.T) {
 }
 
 // The program is built with a file that exists only in the patch.
-func TestGoBuildsWithThePatchedFiles(t *testing.T) {
+func TestBreaks_BuildsWithPatchedFiles(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "new.patch")
 	const text = "--- /dev/null\n+++ b/internal/patch/new_test.go\n@@ -0,0 +1,5 @@\n" +
 		"+package patch\n+\n+import \"testing\"\n+\n+func TestPlanted(t *testing.T) { t.Error(\"planted\") }\n"
@@ -79,9 +79,9 @@ func TestGoBuildsWithThePatchedFiles(t *testing.T) {
 	}
 }
 
-// The builds with these patches take long, so make test leaves most of them out. It notices all the same when the source has changed
-// under a patch.
-func TestEveryPatchFits(t *testing.T) {
+// Builds with these patches are slow, so make test skips most of them. This test still catches a
+// patch that no longer applies.
+func TestPatches_AllApply(t *testing.T) {
 	root, err := moduleRoot(t.Context())
 	if err != nil {
 		t.Fatal(err)

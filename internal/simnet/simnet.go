@@ -1,4 +1,5 @@
-// Package simnet is an in-memory network on which servers and clients run in the simulated time of testing/synctest.
+// Package simnet is an in-memory network on which servers and clients run in the simulated time of
+// testing/synctest.
 package simnet
 
 import (
@@ -61,7 +62,8 @@ func (n *Network) Dialer(host string) func(ctx context.Context, address string) 
 	}
 }
 
-// Isolate cuts a host off from the other hosts, and resets its connections to them; or it connects the host again.
+// Isolate cuts a host off from the other hosts and resets its connections to them. If isolated is
+// false, it reconnects the host.
 func (n *Network) Isolate(host string, isolated bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -111,8 +113,9 @@ func (l *listener) Close() error {
 	return nil
 }
 
-// link is a connection: two pipes, with a buffer in each direction between them. A write to a bare net.Pipe waits for the peer's
-// read, so two peers that write at the same time would block each other, which they do not with TCP.
+// link is a connection: two pipes, with a buffer in each direction between them. A write to a bare
+// net.Pipe waits for the peer's read, so two peers that write at the same time would block each
+// other, which they do not with TCP.
 type link struct {
 	from, to string
 	inner    [2]net.Conn
@@ -149,7 +152,8 @@ func forward(from, to net.Conn) {
 	}()
 	go func() {
 		for chunk := range chunks {
-			_, _ = to.Write(chunk) // fails only if the peer has closed; the other direction then closes from
+			// fails only if the peer has closed; the other direction then closes from
+			_, _ = to.Write(chunk)
 		}
 		_ = to.Close() // as above
 	}()

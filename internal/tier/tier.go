@@ -1,12 +1,12 @@
 // Package tier groups tests by cost, so that a run can select some of them.
 //
-// A test that needs no server declares nothing, and is part of every run. A test that gets a server from package devtest is in
-// Integration, unless it declares another tier in its first line:
+// A test that needs no server declares nothing, and is part of every run. A test that gets a server
+// from package devtest is in Integration, unless it declares another tier in its first line:
 //
 //	tier.Set(t, tier.Outage)
 //
-// The environment variable TEST_TIERS selects tiers, for example "smoke,outage". Without the variable, go test runs all tiers;
-// with -short, none.
+// The environment variable TEST_TIERS selects tiers, for example "smoke,outage". Without the
+// variable, go test runs all tiers; with -short, none.
 package tier
 
 import (
@@ -26,16 +26,20 @@ type Tier string
 
 // The tiers. CI runs all but Soak on every change.
 const (
-	// Smoke is the part of the real-server tests that make test runs: conformance suites, type tables, a kill and a store on each
-	// database. Together with the unit tests, the tier has a budget of 600 CPU seconds.
+	// Smoke is the part of the real-server tests that make test runs: conformance suites, type
+	// tables, a kill and a store on each database. Together with the unit tests, the tier has a
+	// budget of 600 CPU seconds.
 	Smoke Tier = "smoke"
-	// Integration holds the other tests against real servers, and the planted bugs that are quick to find.
+	// Integration holds the other tests against real servers, and the planted bugs that are quick
+	// to find.
 	Integration Tier = "integration"
 	// Outage tests kill, silence or replace servers, and mostly wait for timeouts.
 	Outage Tier = "outage"
-	// Delivery tests what is shipped beside the program: packages, manifests, the demo, the examples, the test servers.
+	// Delivery tests what is shipped with the program: packages, manifests, the demo, the examples,
+	// the test servers.
 	Delivery Tier = "delivery"
-	// Soak repeats what other tests do once: many faults, millions of rows, the slower planted bugs. It runs nightly.
+	// Soak repeats what other tests do once: many faults, millions of rows, the slower planted
+	// bugs. It runs nightly.
 	Soak Tier = "soak"
 )
 
@@ -69,7 +73,8 @@ func Default(t testing.TB, tier Tier) {
 	Set(t, tier)
 }
 
-// selects reports whether a value of TEST_TIERS includes a tier. A misspelled name is an error: it would skip tests silently.
+// selects reports whether a value of TEST_TIERS includes a tier. A misspelled name is an error: it
+// would skip tests silently.
 func selects(list string, tier Tier) (bool, error) {
 	if list == "" {
 		return true, nil

@@ -6,12 +6,12 @@ import (
 	"testing"
 )
 
-func TestARunSelectsTestsByTheirTier(t *testing.T) {
+func TestSet_SkipsUnselectedTiers(t *testing.T) {
 	helper := func(t *testing.T) { Default(t, Integration) }
 	tests := []struct {
 		name, list string
 		short      bool
-		declares   Tier // "": only the helper does
+		declares   Tier // "" if only the helper declares a tier
 		runs       bool
 	}{
 		{name: "no selection", declares: Soak, runs: true},
@@ -52,7 +52,7 @@ func setShort(t *testing.T, short bool) {
 	t.Cleanup(func() { set(before) })
 }
 
-func TestAMisspelledTierIsAnError(t *testing.T) {
+func TestSelects_RejectsUnknownTier(t *testing.T) {
 	for _, list := range []string{"outages", "smoke, outage", "smoke,"} {
 		if _, err := selects(list, Smoke); err == nil {
 			t.Errorf("%q: got no error, want one", list)
