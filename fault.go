@@ -38,6 +38,8 @@ type Fault struct { //nolint:errname // a term of the domain: it is data for an 
 	Err   error  `json:"-"`    // the error of the server or the library; may be nil
 	// Unreachable is set if no server has responded, so another node may succeed where this one fails.
 	Unreachable bool `json:"-"`
+	// SQL holds the statements in Fix that are safe to run without a decision: see Finding.SQL.
+	SQL string `json:"-"`
 }
 
 // Summary returns what happened, with the error of the server or the library.

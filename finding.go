@@ -19,10 +19,13 @@ type Finding struct {
 	What     string   `json:"what"`          // "the topic products does not exist"
 	Why      string   `json:"why,omitempty"` // the consequence
 	Fix      string   `json:"fix,omitempty"` // one command, or what to change in the config file
+	// SQL holds the statements in Fix that are safe to run without a decision, each ending in a
+	// semicolon. 'kafkasync init' lists them.
+	SQL string `json:"-"`
 }
 
 // FindingOf returns an error as a finding, whose Why is the risk of a Fault.
 func FindingOf(id string, err error) Finding {
 	doing, fault := FaultOf(err)
-	return Finding{ID: id, Severity: SeverityError, What: doing + fault.Summary(), Why: fault.Risk, Fix: fault.Fix}
+	return Finding{ID: id, Severity: SeverityError, What: doing + fault.Summary(), Why: fault.Risk, Fix: fault.Fix, SQL: fault.SQL}
 }

@@ -52,8 +52,8 @@ func mayImport() map[string][]string {
 		"internal/human": nil,
 
 		// What the databases have in common: the findings of a check, and the faults of their errors.
-		"source/findings": {".", "internal/human", "internal/typo"},
 		"source/faults":   {"."},
+		"source/findings": {".", "source/faults", "internal/human", "internal/typo"},
 
 		// What the databases have in common for stores: loading documents.
 		"source/documents": {".", "source", "internal/wait"},

@@ -114,11 +114,14 @@ func ForgetDropped(covered []Coverage, now time.Time) []Coverage {
 	})
 }
 
-// Existing is the Cause of a gap without missing changes: it stands for the rows that the table had when its pipeline started for the first time.
+// Existing is the Cause of a gap without missing changes: it stands for the rows that the table had
+// when its pipeline first started. The text is frozen: it is stored in Raft and compared like an
+// enum value, so it must never be reworded.
 const Existing = "the rows that were there at the first start"
 
-// Recreated is the beginning of the Cause of a gap whose table was dropped and created again. It may still be being loaded, so the backfill
-// that closes the gap waits before it lets consumers delete what the table does not have.
+// Recreated is the prefix of the Cause of a gap whose table was dropped and created again. The
+// table may still be loading, so the backfill that closes the gap postpones its sweep. The text is
+// frozen, like that of Existing.
 const Recreated = "the table was dropped and created again"
 
 // Gap states that changes of a table may not have been published, so that all its rows have to be sent again.

@@ -90,15 +90,15 @@ func TestEveryTargetsTemplatesMakeAValidStore(t *testing.T) {
 }
 
 func TestTheSQLIsSplitIntoRequiredAndOptional(t *testing.T) {
-	finding := func(severity kafkasync.Severity, fix string) Finding {
-		return Finding{Finding: kafkasync.Finding{Severity: severity, Fix: fix}}
+	finding := func(severity kafkasync.Severity, sql string) Finding {
+		return Finding{Finding: kafkasync.Finding{Severity: severity, SQL: sql}}
 	}
 	got := sqlSteps([]Finding{
 		finding(kafkasync.SeverityWarning, "ALTER TABLE v REPLICA IDENTITY FULL;\nCREATE INDEX ON a (b);"),
-		finding(kafkasync.SeverityWarning, "GRANT SELECT ON v TO cdc; -- or: x; GRANT owner TO cdc;"),
+		finding(kafkasync.SeverityWarning, "GRANT SELECT ON v TO cdc;"),
 		finding(kafkasync.SeverityError, "CREATE INDEX ON a (b);"),
-		finding(kafkasync.SeverityError, "GRANT a TO cdc; GRANT b TO cdc; GRANT SELECT ON ... TO cdc;"),
-		finding(kafkasync.SeverityError, "ALTER TABLE v DROP CONSTRAINT c;"),
+		finding(kafkasync.SeverityError, "GRANT a TO cdc; GRANT b TO cdc;"),
+		{Finding: kafkasync.Finding{Severity: kafkasync.SeverityError, Fix: "GRANT only_in_the_text TO cdc;"}},
 	})
 	required, optional, _ := strings.Cut(got, "  Optional")
 	if want := ":\n    GRANT SELECT ON v TO cdc;\n    CREATE INDEX ON a (b);\n    GRANT a TO cdc;\n    GRANT b TO cdc;\n"; !strings.HasSuffix(required, want) ||
@@ -113,9 +113,10 @@ func TestSQLSteps_GrantsEachObjectOnce(t *testing.T) {
 		`GRANT SELECT ON "s"."a" TO "u"; GRANT SELECT ON "s"."a", "s"."b, c" TO "u";`: `GRANT SELECT ON "s"."a" TO "u";|GRANT SELECT ON "s"."b, c" TO "u";`,
 		`GRANT SELECT ON "s"."a" TO "u"; GRANT SELECT ON "s"."a" TO "v";`:             `GRANT SELECT ON "s"."a" TO "u";|GRANT SELECT ON "s"."a" TO "v";`,
 		"GRANT SELECT ON `d`.`a` TO u; GRANT SELECT ON `d`.* TO u;":                   "GRANT SELECT ON `d`.* TO u;",
+		`BEGIN; A "COMMIT;"; COMMIT; BEGIN; B; COMMIT;`:                               `BEGIN; A "COMMIT;"; COMMIT;|BEGIN; B; COMMIT;`,
 		`GRANT SELECT ON "a; GRANT x TO y; -- " TO "u";`:                              `GRANT SELECT ON "a; GRANT x TO y; -- " TO "u";`,
 	} {
-		steps := strings.Split(strings.TrimSpace(sqlSteps([]Finding{{Finding: kafkasync.Finding{Fix: fix}}})), "\n    ")
+		steps := strings.Split(strings.TrimSpace(sqlSteps([]Finding{{Finding: kafkasync.Finding{SQL: fix}}})), "\n    ")
 		if got := strings.Join(steps[1:], "|"); got != want {
 			t.Errorf("%s: got %s, want %s", fix, got, want)
 		}
@@ -130,7 +131,9 @@ func TestListedSQLIsNotRepeatedInItsFinding(t *testing.T) {
 		"GRANT a TO cdc;\nALTER TABLE v DROP CONSTRAINT c;":              "run the SQL below\nALTER TABLE v DROP CONSTRAINT c;",
 		"GRANT SELECT ON v TO cdc; -- or: REVOKE x; GRANT owner TO cdc;": "run the SQL below -- or: REVOKE x; GRANT owner TO cdc;",
 	} {
-		problems := []Finding{{Finding: kafkasync.Finding{Fix: fix}}}
+		const sql = "ALTER TABLE v REPLICA IDENTITY FULL; GRANT a TO cdc; GRANT b TO cdc; CREATE INDEX ON a (b); " +
+			"ALTER SYSTEM SET wal_level = logical; GRANT SELECT ON v TO cdc;"
+		problems := []Finding{{Finding: kafkasync.Finding{Fix: fix, SQL: sql}}}
 		if got := withoutListedSQL(problems)[0].Fix; got != want || problems[0].Fix != fix {
 			t.Errorf("%q: got %q, want %q", fix, got, want)
 		}

@@ -12,13 +12,8 @@ import (
 const quotedSQL = "\"[^\"]*\"|`[^`]*`|'[^']*'"
 
 var (
-	// nextStatement matches the statement with which a line of a fix continues.
-	nextStatement = regexp.MustCompile(`^\s*([A-Z](?:` + quotedSQL + "|[^;\"`'])*;)")
-	// listedStatement matches the statements that add what a store needs. Others, such as for a
-	// foreign key, take a decision.
-	listedStatement = regexp.MustCompile(`^(CREATE (INDEX|PUBLICATION) |GRANT |ALTER ROLE .* REPLICATION|ALTER SYSTEM SET wal_level|` +
-		`ALTER (TABLE .* (REPLICA IDENTITY|ADD INDEX)|PUBLICATION .* ADD TABLE) |` +
-		`SET (GLOBAL|PERSIST) (binlog_format|binlog_row_image|binlog_row_metadata|enforce_gtid_consistency|gtid_mode) )`)
+	// sqlStatement matches a transaction or a single statement.
+	sqlStatement = regexp.MustCompile(`BEGIN;(?:` + quotedSQL + "|[^\"`'])*?COMMIT;|[A-Z](?:" + quotedSQL + "|[^;\"`'])*;")
 	// readGrant matches a GRANT with a list of objects, of which another GRANT may cover some.
 	readGrant   = regexp.MustCompile(`^(GRANT (?:SELECT ON|USAGE ON SCHEMA) )((?:` + quotedSQL + "|[^\"`'])+?)( TO .+;)$")
 	grantObject = regexp.MustCompile(`(?:` + quotedSQL + `|[^, ])+`)
@@ -33,7 +28,7 @@ const sqlReference = "run the SQL below"
 func sqlSteps(problems []Finding) string {
 	var required, optional []string
 	for _, f := range problems {
-		for _, sql := range statementsOf(f.Fix) {
+		for _, sql := range sqlStatement.FindAllString(f.SQL, -1) {
 			if f.Severity == kafkasync.SeverityError || readGrant.MatchString(sql) {
 				required = append(required, sql)
 			} else {
@@ -97,23 +92,10 @@ func withoutListedSQL(problems []Finding) []Finding {
 	problems = slices.Clone(problems)
 	for i := range problems {
 		f := &problems[i]
-		for _, sql := range statementsOf(f.Fix) {
+		for _, sql := range sqlStatement.FindAllString(f.SQL, -1) {
 			f.Fix = strings.Replace(f.Fix, sql, sqlReference, 1)
 		}
 		f.Fix = repeatedReference.ReplaceAllString(f.Fix, sqlReference)
 	}
 	return problems
-}
-
-// statementsOf returns the statements of a fix that init lists. A line that begins with SQL is SQL
-// up to its comment, which may offer an alternative.
-func statementsOf(fix string) (all []string) {
-	for line := range strings.Lines(fix) {
-		for m := nextStatement.FindStringSubmatch(line); m != nil; m = nextStatement.FindStringSubmatch(line) {
-			if line = line[len(m[0]):]; listedStatement.MatchString(m[1]) && !strings.Contains(m[1], "...") {
-				all = append(all, m[1])
-			}
-		}
-	}
-	return all
 }

@@ -235,7 +235,7 @@ func (s *draftStore) needs(ctx context.Context, cfg config.Config, p config.Pipe
 	cfg.Stores = append(slices.Clone(cfg.Stores), config.Store{Pipeline: p.Name, Table: s.Table, Query: s.Query})
 	ofSource := checkSource(ctx, &cfg, p, &tableRecorder{Router: router}, database.CheckOptions{})
 	var all []Finding
-	for _, f := range append(found, slices.DeleteFunc(ofSource, func(f kafkasync.Finding) bool { return len(statementsOf(f.Fix)) == 0 })...) {
+	for _, f := range append(found, slices.DeleteFunc(ofSource, func(f kafkasync.Finding) bool { return f.SQL == "" })...) {
 		all = append(all, Finding{Finding: f})
 	}
 	return problemsOf(all), nil

@@ -84,3 +84,17 @@ func OtherKind(now, position string) *kafkasync.Fault {
 		Fix: "correct the source in the config file; or, if this server replaces the previous one, run: " + NewSlot,
 	}
 }
+
+// Fix is the text of a fix, with the statements in it that init lists: see kafkasync.Finding.SQL.
+type Fix struct{ Text, SQL string }
+
+// Run returns the Fix that consists of statements, followed by a remark.
+func Run(sql, remark string) Fix { return Fix{Text: sql + remark, SQL: sql} }
+
+// Append returns the Fix with more text at its end.
+func (f Fix) Append(text string) Fix { return Fix{Text: f.Text + text, SQL: f.SQL} }
+
+// Wait returns a Fault of class Wait that has this fix.
+func (f Fix) Wait(what string) *kafkasync.Fault {
+	return &kafkasync.Fault{Class: kafkasync.Wait, What: what, Fix: f.Text, SQL: f.SQL}
+}

@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/human"
 	"github.com/kafkasync/kafkasync/internal/typo"
+	"github.com/kafkasync/kafkasync/source/faults"
 )
 
 // List holds the findings of one run of the checks. The zero List is empty.
@@ -23,18 +24,28 @@ func (l *List) All() []kafkasync.Finding { return append(slices.Clone(l.problems
 
 // Errorf reports a problem that keeps a pipeline from starting, or would lose changes.
 func (l *List) Errorf(id, why, fix, what string, args ...any) {
-	l.report(id, kafkasync.SeverityError, why, fix, fmt.Sprintf(what, args...))
+	l.report(id, kafkasync.SeverityError, why, faults.Fix{Text: fix}, fmt.Sprintf(what, args...))
 }
 
 // Warnf reports a problem that would make the consequences of a failure worse.
 func (l *List) Warnf(id, why, fix, what string, args ...any) {
+	l.report(id, kafkasync.SeverityWarning, why, faults.Fix{Text: fix}, fmt.Sprintf(what, args...))
+}
+
+// ErrorSQLf is Errorf for a fix with SQL.
+func (l *List) ErrorSQLf(id, why string, fix faults.Fix, what string, args ...any) {
+	l.report(id, kafkasync.SeverityError, why, fix, fmt.Sprintf(what, args...))
+}
+
+// WarnSQLf is Warnf for a fix with SQL.
+func (l *List) WarnSQLf(id, why string, fix faults.Fix, what string, args ...any) {
 	l.report(id, kafkasync.SeverityWarning, why, fix, fmt.Sprintf(what, args...))
 }
 
 // report adds a problem, and removes an earlier report that the same check has passed.
-func (l *List) report(id string, severity kafkasync.Severity, why, fix, what string) {
+func (l *List) report(id string, severity kafkasync.Severity, why string, fix faults.Fix, what string) {
 	l.fine = slices.DeleteFunc(l.fine, func(f kafkasync.Finding) bool { return f.ID == id })
-	l.problems = append(l.problems, kafkasync.Finding{ID: id, Severity: severity, What: what, Why: why, Fix: fix})
+	l.problems = append(l.problems, kafkasync.Finding{ID: id, Severity: severity, What: what, Why: why, Fix: fix.Text, SQL: fix.SQL})
 }
 
 // Okf reports that a check has passed, unless a problem or a hint was reported under its id. A hint also means that the check has passed.
@@ -60,7 +71,7 @@ func (l *List) Reported(ids ...string) bool {
 // Failed reports why a check could not be made, or, if err is a Fault of a run, why the pipeline would not start. command completes the fix of
 // a Fault, so that an operator can type it.
 func (l *List) Failed(id string, err error, command func(fix string) string) {
-	what, why, fix := err.Error(), "", "run kafkasync check again"
+	what, why, fix := err.Error(), "", faults.Fix{Text: "run kafkasync check again"}
 	var fault *kafkasync.Fault
 	if errors.As(err, &fault) {
 		what, why = fault.What, cmp.Or(fault.Risk, "the pipeline does not start until this is fixed")
@@ -68,7 +79,7 @@ func (l *List) Failed(id string, err error, command func(fix string) string) {
 			why = fault.Err.Error()
 		}
 		if fault.Fix != "" {
-			fix = command(fault.Fix)
+			fix = faults.Fix{Text: command(fault.Fix), SQL: command(fault.SQL)}
 		}
 	}
 	l.report(id, kafkasync.SeverityError, why, fix, what)

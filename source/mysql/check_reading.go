@@ -12,6 +12,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
 )
 
@@ -28,19 +29,19 @@ func (c *checker) checkRole(ctx context.Context) {
 	})
 	if all {
 		c.Hintf("M32", "the user's password is in the config file, and gives access to the whole server",
-			"CREATE USER 'kafkasync'@'%' IDENTIFIED BY '...'; "+c.grantReplication("'kafkasync'@'%'")+" "+c.grantSelect("'kafkasync'@'%'"), "user %s has all privileges, "+
+			"CREATE USER 'kafkasync'@'%' IDENTIFIED BY '...'; "+c.source.grantReplication("'kafkasync'@'%'").Text+" "+c.grantSelect("'kafkasync'@'%'").Text, "user %s has all privileges, "+
 				"which is more than kafkasync needs", c.server.user)
 	}
 	c.Okf("M32", "user %s does not have all privileges", c.server.user)
 }
 
 // grantReplication returns the statement that lets a user read the binlog.
-func (c *checker) grantReplication(user string) string {
-	return "GRANT REPLICATION SLAVE, " + c.source.clientPrivilege() + " ON *.* TO " + user + ";"
+func (s *Source) grantReplication(user string) faults.Fix {
+	return faults.Run("GRANT REPLICATION SLAVE, "+s.clientPrivilege()+" ON *.* TO "+user+";", "")
 }
 
 // grantSelect returns the narrowest statements that let a user read what the rules capture.
-func (c *checker) grantSelect(user string) string {
+func (c *checker) grantSelect(user string) faults.Fix {
 	wanted := [][2]string{{}}
 	if rules, ok := c.sel.(interface{ Wanted() [][2]string }); ok {
 		wanted = rules.Wanted()
@@ -49,7 +50,7 @@ func (c *checker) grantSelect(user string) string {
 	for _, w := range wanted {
 		switch schema, table := w[0], w[1]; {
 		case schema == "":
-			return "GRANT SELECT ON *.* TO " + user + "; -- or grant SELECT on the captured tables only"
+			return faults.Run("GRANT SELECT ON *.* TO "+user+";", " -- or grant SELECT on the captured tables only")
 		case table == "":
 			grants = append(grants, "GRANT SELECT ON "+quoteName(schema)+".* TO "+user+";")
 		default:
@@ -57,7 +58,7 @@ func (c *checker) grantSelect(user string) string {
 		}
 	}
 	slices.Sort(grants)
-	return strings.Join(slices.Compact(grants), " ")
+	return faults.Run(strings.Join(slices.Compact(grants), " "), "")
 }
 
 // checkReading performs a pipeline's first steps: it queries the end of the binlog, checks that the
@@ -82,7 +83,7 @@ func (c *checker) checkReading(ctx context.Context) {
 	}
 	switch {
 	case isDenied(err):
-		c.Errorf("M19", "the current binlog position cannot be queried", c.grantReplication(c.server.user), "user %s lacks the privilege %s", c.server.user, c.source.clientPrivilege())
+		c.ErrorSQLf("M19", "the current binlog position cannot be queried", c.source.grantReplication(c.server.user), "user %s lacks the privilege %s", c.server.user, c.source.clientPrivilege())
 		return
 	case err != nil:
 		c.failed("M18", err)
@@ -97,7 +98,7 @@ func (c *checker) checkReading(ctx context.Context) {
 	defer cancel()
 	switch err := c.source.seek(limit, from); {
 	case isDenied(err):
-		c.Errorf("M19", "the server sends its binlog only to users with this privilege", c.grantReplication(c.server.user), "user %s lacks the privilege REPLICATION SLAVE", c.server.user)
+		c.ErrorSQLf("M19", "the server sends its binlog only to users with this privilege", c.source.grantReplication(c.server.user), "user %s lacks the privilege REPLICATION SLAVE", c.server.user)
 	case err != nil:
 		c.failed("M18", err)
 	}

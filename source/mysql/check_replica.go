@@ -77,7 +77,7 @@ func (c *checker) checkApplied(f serverFacts) {
 	order, _ := f.firstOf("replica_preserve_commit_order", "slave_preserve_commit_order")
 	if order != "" && err == nil && n > 1 && !f.on(order) {
 		c.Hintf("M12", "transactions that change different rows may be published out of commit order; changes to the same row stay in order",
-			f.set("run this between STOP REPLICA SQL_THREAD and START REPLICA SQL_THREAD", order+" = ON"),
+			f.set("run this between STOP REPLICA SQL_THREAD and START REPLICA SQL_THREAD", order+" = ON").Text,
 			"%s applies transactions in parallel (%s=%d) and does not preserve their commit order", f.name(), workers, n)
 	}
 	c.Okf("M12", "the server does not reorder replicated commits")
@@ -123,7 +123,7 @@ func (c *checker) checkSemiSync(f serverFacts) {
 		return
 	}
 	if f.on(enabled) && !f.is(point, "AFTER_SYNC") {
-		c.Warnf("M33", why, f.set("", point+" = 'AFTER_SYNC'"),
+		c.Warnf("M33", why, f.set("", point+" = 'AFTER_SYNC'").Text,
 			"%s commits each transaction before a replica has acknowledged it: %s is %s", f.name(), point, waits)
 	}
 	if !f.on(enabled) && !f.standby {

@@ -19,21 +19,21 @@ func (c *checker) checkBinlog(f serverFacts) {
 	}
 	c.Okf("M03", "the server writes a binary log")
 	if format := f.variables["binlog_format"]; !f.is("binlog_format", "ROW", "") && format != "" {
-		c.Errorf("M04", "the binlog contains SQL statements instead of row changes. Each such statement either causes "+
+		c.ErrorSQLf("M04", "the binlog contains SQL statements instead of row changes. Each such statement either causes "+
 			"the whole table to be resent or stops the pipeline",
 			f.set("then reconnect all clients, because open sessions keep the old value", "binlog_format = 'ROW'"),
 			"binlog_format of %s is %s", of, format)
 	}
 	c.Okf("M04", "the binlog is in row format")
 	if image := f.variables["binlog_row_metadata"]; !f.is("binlog_row_metadata", "FULL") {
-		c.Warnf(c.byFlavour("M06", "R02"), "the binlog omits column names and keys, so kafkasync uses the current schema. "+
+		c.WarnSQLf(c.byFlavour("M06", "R02"), "the binlog omits column names and keys, so kafkasync uses the current schema. "+
 			"Changes that are still unread when an ALTER TABLE runs are recorded as a gap (missed changes)",
 			f.set("", "binlog_row_metadata = 'FULL'"), "binlog_row_metadata of %s is %s", of, image)
 	}
 	c.Okf(c.byFlavour("M06", "R02"), "the binlog includes column names")
 	if f.is("server_id", "0") {
 		c.Errorf("M09", "a server with server_id 0 refuses to send its binlog",
-			f.set("instead of 1, you can use any positive number that no other server uses", "server_id = 1"), "server_id of %s is 0", of)
+			f.set("instead of 1, you can use any positive number that no other server uses", "server_id = 1").Text, "server_id of %s is 0", of)
 	}
 	c.Okf("M09", "the server has a server_id")
 	flush := "sync_binlog"
@@ -42,7 +42,7 @@ func (c *checker) checkBinlog(f serverFacts) {
 	}
 	if !f.is(flush, "1") {
 		c.Hintf("M35", "if the server's machine crashes, the binlog may lose transactions that were already published. In that case, "+
-			"all tables are resent or the pipeline stops", f.set("with this setting, each commit waits for a disk sync", flush+" = 1"),
+			"all tables are resent or the pipeline stops", f.set("with this setting, each commit waits for a disk sync", flush+" = 1").Text,
 			"%s does not sync its binlog to disk at each commit: %s is %s", of, flush, f.variables[flush])
 	}
 	c.Okf("M35", "the binlog is synced to disk at each commit")
@@ -72,7 +72,7 @@ func (c *checker) checkPositions(f serverFacts) {
 	if c.mariaDB() {
 		if !f.on("gtid_strict_mode") {
 			c.Warnf("R03", "two servers may use the same GTID sequence number, so after a failover the pipeline may resume at the wrong position",
-				f.set("", "gtid_strict_mode = ON"), "gtid_strict_mode of %s is OFF", f.name())
+				f.set("", "gtid_strict_mode = ON").Text, "gtid_strict_mode of %s is OFF", f.name())
 		}
 		c.Okf("R03", "GTID sequence numbers only increase")
 		return
@@ -84,10 +84,10 @@ func (c *checker) checkPositions(f serverFacts) {
 	fix := f.fixGTIDs("raise gtid_mode one step at a time on all servers. A pipeline that has already run stops after this change; " +
 		"resume it with kafkasync recover PIPELINE --new-slot")
 	if len(c.source.address.hosts) > 1 {
-		c.Errorf("M08", why, fix, "gtid_mode of %s is %s", f.name(), f.variables["gtid_mode"])
+		c.ErrorSQLf("M08", why, fix, "gtid_mode of %s is %s", f.name(), f.variables["gtid_mode"])
 		return
 	}
-	c.Warnf("M08", why, fix, "gtid_mode of %s is %s", f.name(), f.variables["gtid_mode"])
+	c.WarnSQLf("M08", why, fix, "gtid_mode of %s is %s", f.name(), f.variables["gtid_mode"])
 }
 
 // serverFacts holds the properties of a server and of the database user.

@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/human"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
 )
 
@@ -33,12 +34,12 @@ func (c *checker) checkRules() {
 	case len(c.captured) > 0:
 		c.Okf("T01", "%s captured", human.PlainCount(len(c.captured), "table"))
 	case len(c.tables) == 0:
-		c.Errorf("T01", "nothing is published until a table matches a rule", c.grantSelect(c.server.user), "no table is visible to user %s: "+
+		c.ErrorSQLf("T01", "nothing is published until a table matches a rule", c.grantSelect(c.server.user), "no table is visible to user %s: "+
 			"either no table exists, or the user lacks the privilege SELECT", c.server.user)
 	case !c.Reported("T01", "M20"): // these findings would have the same cause
-		c.Errorf("T01", "nothing is published until a table matches a rule", "correct tables[].match in the config file, create the tables, "+
-			"or grant access to them:\n"+c.grantSelect(c.server.user),
-			"no rule matches any table that is visible to user %s", c.server.user)
+		fix := c.grantSelect(c.server.user)
+		fix.Text = "correct tables[].match in the config file, create the tables, or grant access to them:\n" + fix.Text
+		c.ErrorSQLf("T01", "nothing is published until a table matches a rule", fix, "no rule matches any table that is visible to user %s", c.server.user)
 	}
 	if len(left) > 0 {
 		c.Okf("T02", "not captured: %s", findings.Names(left))
@@ -54,9 +55,11 @@ func (c *checker) unmatched(name string, all []string) {
 		return
 	}
 	schema, table := source.SplitName(name)
-	grant := grantTable(schema, table, c.server.user) + " -- if the table does not exist, create it, or remove the rule from the config file"
-	c.Errorf("T01", why, findings.MissingTable(name, all, grant), "there is no table %s, or user %s has no privileges on it",
-		name, c.server.user)
+	fix := faults.Run(grantTable(schema, table, c.server.user), " -- if the table does not exist, create it, or remove the rule from the config file")
+	if misspelled := findings.MissingTable(name, all, ""); misspelled != "" {
+		fix = faults.Fix{Text: misspelled}
+	}
+	c.ErrorSQLf("T01", why, fix, "there is no table %s, or user %s has no privileges on it", name, c.server.user)
 }
 
 // checkTables checks for each captured table whether its rule can be applied, and which of its
@@ -81,9 +84,9 @@ func (c *checker) checkTables() {
 				"so they produce no messages. Each such statement is recorded as a gap (missed changes)", "", "%s is partitioned", t.fullName())
 		}
 		if t.hidden && !c.server.is("binlog_row_metadata", "FULL") {
-			c.Warnf("M19", "the binlog does not include column names, so kafkasync reads them from the table definition. "+
+			c.WarnSQLf("M19", "the binlog does not include column names, so kafkasync reads them from the table definition. "+
 				"The table is skipped unless the user has privileges on all of its columns",
-				grantTable(t.schema, t.name, c.server.user),
+				faults.Run(grantTable(t.schema, t.name, c.server.user), ""),
 				"user %s has only column-level privileges on %s", c.server.user, t.fullName())
 		}
 		c.checkColumns(t)
@@ -299,7 +302,7 @@ func (c *checker) checkImages() {
 		lost := slices.DeleteFunc(slices.Clone(lacks), func(name string) bool { return !slices.Contains(key, name) })
 		unknown := slices.DeleteFunc(slices.Clone(lacks), func(name string) bool { return !slices.Contains(touches, name) })
 		if len(unknown) > 0 {
-			c.Errorf("M05", "when a row is updated or deleted, kafkasync cannot identify its related rows, "+
+			c.ErrorSQLf("M05", "when a row is updated or deleted, kafkasync cannot identify its related rows, "+
 				"and resends all rows of the related tables instead",
 				full, "binlog_row_image is %s: the binlog does not contain column %s of %s, "+
 					"which is used under touches: in the table's rule", image, strings.Join(unknown, ", "), t.fullName())
@@ -308,22 +311,22 @@ func (c *checker) checkImages() {
 		lacks = c.checkCompared(t, lacks, full)
 		switch {
 		case len(lost) > 0:
-			c.Errorf("M05", "a change without the key column cannot be published, "+
+			c.ErrorSQLf("M05", "a change without the key column cannot be published, "+
 				"so it either causes the whole table to be resent or stops the pipeline", full, "binlog_row_image "+
 				"is %s: the binlog does not contain key column %s of %s", image, strings.Join(lost, ", "), t.fullName())
 		case len(lacks) > 0:
-			c.Warnf("M05", "the column is missing from the message payload of deletes, and of updates that do not change the column", full,
+			c.WarnSQLf("M05", "the column is missing from the message payload of deletes, and of updates that do not change the column", full,
 				"binlog_row_image is %s: the binlog does not always contain column %s of %s", image, strings.Join(lacks, ", "), t.fullName())
 		}
 		ignored := slices.DeleteFunc(source.IgnoredColumns(c.sel, t.fullName(), t.primary), func(name string) bool { return t.column(name) == nil })
 		if len(ignored) > 0 && (strings.EqualFold(image, "MINIMAL") || strings.EqualFold(image, "NOBLOB")) {
-			c.Warnf("M05", "the rule's ignore list has no effect: updates that change only these columns are still published", full,
+			c.WarnSQLf("M05", "the rule's ignore list has no effect: updates that change only these columns are still published", full,
 				"binlog_row_image is %s: the binlog does not show whether an update of %s changed "+
 					"only the ignored columns (%s)", image, t.fullName(), strings.Join(ignored, ", "))
 		}
 		if partial && len(json) > 0 {
 			c.Errorf("M07", "a partial JSON update cannot be decoded, so it either causes the whole table to be resent or stops the pipeline",
-				c.server.set("", "binlog_row_value_options = ''"), "the "+
+				c.server.set("", "binlog_row_value_options = ''").Text, "the "+
 					"binlog contains only partial updates of column %s of %s: binlog_row_value_options is %s",
 				strings.Join(json, ", "), t.fullName(), c.server.variables["binlog_row_value_options"])
 		}
@@ -334,14 +337,14 @@ func (c *checker) checkImages() {
 
 // checkCompared reports the columns in lacks that a touch lists under changed, because the binlog
 // does not contain their old values. It returns the remaining columns.
-func (c *checker) checkCompared(t *checkedTable, lacks []string, fix string) []string {
+func (c *checker) checkCompared(t *checkedTable, lacks []string, fix faults.Fix) []string {
 	rules, ok := c.sel.(interface{ Compared(table string) []string })
 	if !ok {
 		return lacks
 	}
 	compared := slices.DeleteFunc(rules.Compared(t.fullName()), func(name string) bool { return !slices.Contains(lacks, name) })
 	if len(compared) > 0 {
-		c.Warnf("M05", "each update that writes the column resends the related rows (touches: in the rule), even if the value is unchanged. "+
+		c.WarnSQLf("M05", "each update that writes the column resends the related rows (touches: in the rule), even if the value is unchanged. "+
 			"The column may also be missing from the payload", fix,
 			"binlog_row_image is %s: the binlog does not contain the old value of column %s of %s, "+
 				"which is listed under changed: in the table's rule", c.server.variables["binlog_row_image"], strings.Join(compared, ", "), t.fullName())

@@ -194,10 +194,9 @@ func (s *Source) dumpFault(d *dump, from server, err error) error {
 	}
 	var serverErr *mysql.MyError
 	if errors.As(err, &serverErr) && slices.Contains([]uint16{mysql.ER_ACCESS_DENIED_ERROR, mysql.ER_SPECIFIC_ACCESS_DENIED_ERROR}, serverErr.Code) {
-		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: fmt.Sprintf("user %s is not allowed to read the binlog of %s", s.address.user, from.host), Err: serverErr,
-			Fix: fmt.Sprintf("GRANT REPLICATION SLAVE, %s ON *.* TO %s;", s.clientPrivilege(), from.user),
-		}
+		fault := s.grantReplication(from.user).Wait(fmt.Sprintf("user %s is not allowed to read the binlog of %s", s.address.user, from.host))
+		fault.Err = serverErr
+		return fault
 	}
 	err = classify(err, "reading the binlog of "+from.host)
 	if serverErr != nil && serverErr.Code == mysql.ER_MASTER_FATAL_ERROR_READING_BINLOG {

@@ -40,9 +40,9 @@ func grantTable(schema, table, user string) string {
 
 // columnsFault returns the fault for a table whose required columns are hidden from the user.
 func columnsFault(schema, table, user string) *kafkasync.Fault {
-	return faults.Wait(fmt.Sprintf("user %s has only column-level privileges on %s, "+
-		"which do not include all columns that the primary key and the table rule use", user, source.FullName(schema, table)),
-		grantTable(schema, table, user)+" -- or grant SELECT on each column that the primary key and the rule use")
+	return faults.Run(grantTable(schema, table, user), " -- or grant SELECT on each column that the primary key and the rule use").
+		Wait(fmt.Sprintf("user %s has only column-level privileges on %s, "+
+			"which do not include all columns that the primary key and the table rule use", user, source.FullName(schema, table)))
 }
 
 // explain inserts the pipeline's name into the fix of a Fault, and returns err.
@@ -113,8 +113,10 @@ func binlogFault(text string) (fault *kafkasync.Fault, lost bool) {
 	case has("more GTIDs than", "not in the master's binlog", "impossible position", "position > file size"):
 		return lostFault(nil), true
 	case has("anonymous transaction"):
-		return stop("the binlog contains transactions without a GTID, which a GTID position cannot identify",
-			"the changes of these transactions", fixGTIDs+" then run "+fixNewSlot), false
+		fault = stop("the binlog contains transactions without a GTID, which a GTID position cannot identify",
+			"the changes of these transactions", fixGTIDs+" then run "+fixNewSlot)
+		fault.SQL = fixGTIDs
+		return fault, false
 	case has("same server_uuid/server_id", "same server_uuid", "same server_id"):
 		return faults.Wait("another binlog reader uses the pipeline's server_id",
 			"if a kafkasync node was just replaced, no action is needed; otherwise set server_id to a number that no server or other binlog reader uses"), false

@@ -3,6 +3,8 @@ package mysql
 import (
 	"fmt"
 	"strings"
+
+	"github.com/kafkasync/kafkasync/source/faults"
 )
 
 // orHosted ends a fix that needs administrator privileges or the server's option file. Hosting
@@ -49,19 +51,19 @@ func (p provider) settings() string {
 
 // set returns the fix that sets variables persistently. Each setting is "name = value". remark may
 // be "".
-func (f serverFacts) set(remark string, settings ...string) string {
+func (f serverFacts) set(remark string, settings ...string) faults.Fix {
 	if remark != "" {
 		remark += "; "
 	}
 	if where := f.provider().settings(); where != "" {
 		values := strings.NewReplacer(" = ''", " to an empty value", " = ", "=", "'", "").Replace(strings.Join(settings, ", "))
-		return strings.TrimSuffix(fmt.Sprintf("in %s, set %s; %s", where, values, remark), "; ")
+		return faults.Fix{Text: strings.TrimSuffix(fmt.Sprintf("in %s, set %s; %s", where, values, remark), "; ")}
 	}
 	verb := "SET PERSIST "
 	if strings.Contains(f.version, "MariaDB") { // MariaDB has no SET PERSIST
 		verb, remark = "SET GLOBAL ", "also set this in the server's option file, so that it survives a restart; "+remark
 	}
-	return verb + strings.Join(settings, "; "+verb) + "; -- " + remark + orHosted
+	return faults.Run(verb+strings.Join(settings, "; "+verb)+";", " -- "+remark+orHosted)
 }
 
 // setAtStart returns the fix for variables that cannot be changed while the server runs.
@@ -93,7 +95,7 @@ func (f serverFacts) fixBinlog() string {
 
 // fixGTIDs returns the fix that enables GTIDs on MySQL. gtid_mode can change only one step at a
 // time.
-func (f serverFacts) fixGTIDs(remark string) string {
+func (f serverFacts) fixGTIDs(remark string) faults.Fix {
 	mode := "gtid_mode"
 	if p := f.provider(); p == rds || p == aurora {
 		mode = "gtid-mode" // as their parameter groups spell it

@@ -264,10 +264,8 @@ func (r *reader) pageError(ctx context.Context, p *plan, page source.Page, err e
 		}
 	}
 	if denied {
-		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: fmt.Sprintf("user %s is not allowed to read the rows of %s", r.source.address.user, page.Table),
-			Fix: fmt.Sprintf("GRANT SELECT ON %s TO %s;", p.name, r.session.server.user),
-		}
+		return faults.Run(fmt.Sprintf("GRANT SELECT ON %s TO %s;", p.name, r.session.server.user), "").
+			Wait(fmt.Sprintf("user %s is not allowed to read the rows of %s", r.source.address.user, page.Table))
 	}
 	return classify(serverErr, "reading rows of "+page.Table)
 }
@@ -276,10 +274,8 @@ func (r *reader) pageError(ctx context.Context, p *plan, page source.Page, err e
 // user.
 func (r *reader) invisibleTableFault(table string) error {
 	schema, name := source.SplitName(table)
-	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("there is no table %s, or user %s has no privileges on it", table, r.source.address.user),
-		Fix: grantTable(schema, name, r.session.server.user) + " -- if the table exists",
-	}
+	return faults.Run(grantTable(schema, name, r.session.server.user), " -- if the table exists").
+		Wait(fmt.Sprintf("there is no table %s, or user %s has no privileges on it", table, r.source.address.user))
 }
 
 // ruleFault returns the fault for a table to which its rule cannot be applied.

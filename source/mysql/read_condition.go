@@ -85,6 +85,7 @@ func (r *reader) subqueryFault(page source.Page, serverErr *mysql.MyError) error
 	if named := qualified.FindStringSubmatch(page.Where); named != nil {
 		schema = strings.Trim(named[1], "`")
 	}
-	fault.Fix = grantTable(schema, refused[1], r.session.server.user)
+	fault.SQL = grantTable(schema, refused[1], r.session.server.user)
+	fault.Fix = fault.SQL
 	return fault
 }

@@ -25,7 +25,7 @@ func (s *Source) verifyResume(ctx context.Context, c *session, at position) erro
 		if !c.server.gtid {
 			return &kafkasync.Fault{
 				Class: kafkasync.Stop, What: fmt.Sprintf("the stored position contains GTIDs, but gtid_mode is not ON on the server at %s", c.server.host),
-				Risk: "transactions without a GTID, because a GTID position cannot track them", Fix: fixGTIDs + " or run " + fixNewSlot,
+				Risk: "transactions without a GTID, because a GTID position cannot track them", Fix: fixGTIDs + " or run " + fixNewSlot, SQL: fixGTIDs,
 			}
 		}
 		return verifyResumeMySQL(ctx, c, at)

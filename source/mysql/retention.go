@@ -37,9 +37,9 @@ func (c *checker) checkRetention(f serverFacts) {
 		// Only one of the two can be set.
 		settings = []string{"expire_logs_days = 0", settings[0]}
 	}
-	fix := f.set("this keeps 7 days of binlog; make sure that the disk has room for it", settings...)
+	fix := f.set("this keeps 7 days of binlog; make sure that the disk has room for it", settings...).Text
 	limit := f.sizeLimit()
-	more := f.set("0 means no limit; if you need a limit, choose a size that holds 7 days of binlog", "binlog_space_limit = 0")
+	more := f.set("0 means no limit; if you need a limit, choose a size that holds 7 days of binlog", "binlog_space_limit = 0").Text
 	early := f.oldestBinlogAge > 0 && f.oldestBinlogAge < min(cmp.Or(kept, goodRetention), goodRetention)
 	switch {
 	case f.purgesAtOnce():
@@ -67,7 +67,7 @@ func (c *checker) checkRetention(f serverFacts) {
 func (c *checker) checkPurging(f serverFacts) {
 	if f.purgesOnlyWithReaders() {
 		c.Hintf("M36", "if kafkasync is the server's only replica, the disk fills up while the pipeline is paused, stopped or removed",
-			f.set("", "slave_connections_needed_for_purge = 0"),
+			f.set("", "slave_connections_needed_for_purge = 0").Text,
 			"%s does not purge binlog files while too few replicas are connected: slave_connections_needed_for_purge is %s",
 			f.name(), f.variables["slave_connections_needed_for_purge"])
 	}

@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/sqltree"
 	"github.com/kafkasync/kafkasync/source/trace"
 )
@@ -22,7 +23,7 @@ type traceCatalog struct {
 	schema  string // default schema for unqualified table names
 	dialect trace.Dialect
 
-	imageFix         string // the fix that enables full row images; "" if they are enabled
+	imageFix         faults.Fix // enables full row images; zero if they are enabled
 	unloggedCascades bool
 }
 
@@ -74,7 +75,7 @@ func (c *traceCatalog) Relation(ctx context.Context, path []string) (*trace.Rela
 	case slices.Contains([]string{"FEDERATED", "CONNECT", "SPIDER", "MRG_MYISAM"}, engine):
 		r.Unlogged = "a table with the storage engine " + tables[0][1]
 	}
-	r.WholeRow, r.IdentityFix = c.imageFix == "", c.imageFix
+	r.WholeRow, r.IdentityFix, r.IdentitySQL = c.imageFix.Text == "", c.imageFix.Text, c.imageFix.SQL
 	if err := c.addIndexes(ctx, r, where); err != nil {
 		return nil, err
 	}

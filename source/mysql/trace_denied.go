@@ -38,7 +38,7 @@ func (c *traceCatalog) deniedQuery(ctx context.Context, q source.Query) error {
 		return nil
 	}
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, Err: refusal, Fix: strings.Join(grants, "\n"),
+		Class: kafkasync.Wait, Err: refusal, Fix: strings.Join(grants, "\n"), SQL: strings.Join(grants, "\n"),
 		What: "user " + user + " is not allowed to run the query, or a table of the query does not exist",
 	}
 }

@@ -113,7 +113,7 @@ func (c *checker) checkSynchronizedSlots(replicated bool, physical []physicalSlo
 	}
 	// If no standby is alive, this sets an empty list, so that the server sends changes again.
 	waitFor := func(remark string) string {
-		return c.server.settingFix(setting{name: "synchronized_standby_slots", value: strings.Join(alive, ", "), remark: remark})
+		return c.server.settingFix(setting{name: "synchronized_standby_slots", value: strings.Join(alive, ", "), remark: remark}).Text
 	}
 	for _, name := range listed {
 		state := "is a slot that no standby is reading"
@@ -158,7 +158,7 @@ type standby struct {
 func (c *checker) checkStandby(s standby) {
 	const why = "the standby does not synchronize the slot, so the slot would be missing after a failover"
 	switchOn := func(name string) string {
-		return c.server.settingFix(setting{name: name, value: "on", remark: "do this on the standby " + s.Address})
+		return c.server.settingFix(setting{name: name, value: "on", remark: "do this on the standby " + s.Address}).Text
 	}
 	if s.Err != nil {
 		c.warnOfUninspected("P22", s)

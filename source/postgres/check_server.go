@@ -83,8 +83,8 @@ func (s *serverFacts) requireLogical() *kafkasync.Fault {
 	if s.WALLevel == "logical" {
 		return nil
 	}
-	return faults.Wait(fmt.Sprintf("wal_level is %s, but kafkasync requires wal_level = logical", s.WALLevel),
-		s.settingFix(setting{name: "wal_level", value: "logical", restart: true}))
+	return s.settingFix(setting{name: "wal_level", value: "logical", restart: true}).
+		Wait(fmt.Sprintf("wal_level is %s, but kafkasync requires wal_level = logical", s.WALLevel))
 }
 
 // requireCapacity rejects a server without a free walsender, or without a free slot if the pipeline
@@ -93,10 +93,10 @@ func (s *serverFacts) requireCapacity(slot *slotState) *kafkasync.Fault {
 	switch {
 	case slot == nil && s.Slots >= s.MaxSlots:
 		return faults.Wait(fmt.Sprintf("all %d replication slots are in use", s.MaxSlots),
-			s.settingFix(setting{name: "max_replication_slots", value: strconv.Itoa(s.MaxSlots + 10), restart: true, remark: "or drop an unused slot"}))
+			s.settingFix(setting{name: "max_replication_slots", value: strconv.Itoa(s.MaxSlots + 10), restart: true, remark: "or drop an unused slot"}).Text)
 	case s.Senders >= s.MaxSenders:
 		return faults.Wait(fmt.Sprintf("all %d walsenders are in use", s.MaxSenders),
-			s.settingFix(setting{name: "max_wal_senders", value: strconv.Itoa(s.MaxSenders + 10), restart: true}))
+			s.settingFix(setting{name: "max_wal_senders", value: strconv.Itoa(s.MaxSenders + 10), restart: true}).Text)
 	}
 	return nil
 }
@@ -193,7 +193,7 @@ func (c *checker) checkRetention() {
 	if s.SlotIdle > 0 && s.SlotIdle < minSlotIdle {
 		c.Warnf("P21", "if kafkasync is down for longer than this timeout, the server invalidates the slot, and changes are missed",
 			s.settingFix(setting{name: "idle_replication_slot_timeout", value: "259200", remark: "259200 seconds is three days; or use 0 (no timeout), " +
-				"and rely on max_slot_wal_keep_size"}),
+				"and rely on max_slot_wal_keep_size"}).Text,
 			"idle_replication_slot_timeout is only %v", s.SlotIdle)
 	}
 	c.Okf("P21", "the server keeps an inactive slot for at least a day")
@@ -201,7 +201,7 @@ func (c *checker) checkRetention() {
 
 // retentionFix returns the fix that sets max_slot_wal_keep_size.
 func (s *serverFacts) retentionFix(megabytes int, remark string) string {
-	return s.settingFix(setting{name: "max_slot_wal_keep_size", value: strconv.Itoa(megabytes), remark: "the size is in MB; " + remark})
+	return s.settingFix(setting{name: "max_slot_wal_keep_size", value: strconv.Itoa(megabytes), remark: "the size is in MB; " + remark}).Text
 }
 
 // connectFailed reports a failed connection: as P05 if a connection pooler caused it, otherwise as
@@ -227,7 +227,8 @@ func (c *checker) checkReplication(ctx context.Context) bool {
 	var fault *kafkasync.Fault
 	if isCode(err, "42501") && errors.As(err, &fault) {
 		// The server's facts identify the provider even if the host name does not.
-		fault.Fix = c.server.provider().grantReplication(c.server.Role)
+		fix := c.server.provider().grantReplication(c.server.Role)
+		fault.Fix, fault.SQL = fix.Text, fix.SQL
 	}
 	if err != nil {
 		c.connectFailed(err)
@@ -274,7 +275,7 @@ func (c *checker) checkSynchronous(ctx context.Context, conn *pgx.Conn) {
 	}
 	if strings.Contains(standbys, "*") {
 		c.Errorf("P31", "if this pipeline becomes a synchronous standby, the application's commits block while Kafka is unreachable",
-			"replace * with the application_name of each standby: "+c.server.settingFix(setting{name: "synchronous_standby_names", value: "FIRST 1 (...)"}),
+			"replace * with the application_name of each standby: "+c.server.settingFix(setting{name: "synchronous_standby_names", value: "FIRST 1 (...)"}).Text,
 			"any replication client, including this pipeline, can become a synchronous standby (synchronous_standby_names is %s)", standbys)
 		return
 	}

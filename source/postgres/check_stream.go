@@ -15,6 +15,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/human"
 	"github.com/kafkasync/kafkasync/internal/wait"
+	"github.com/kafkasync/kafkasync/source/faults"
 )
 
 const (
@@ -70,8 +71,8 @@ func (c *checker) checkHeartbeat(ctx context.Context, conn *pgx.Conn) {
 	err := conn.QueryRow(ctx, emitSQL).Scan(&emit)
 	switch {
 	case err == nil:
-		c.Errorf("P26", "without the heartbeat, the slot cannot advance while the captured tables are idle, so WAL accumulates",
-			"GRANT EXECUTE ON FUNCTION pg_catalog."+emit+" TO "+quoteName(c.server.Role)+";",
+		c.ErrorSQLf("P26", "without the heartbeat, the slot cannot advance while the captured tables are idle, so WAL accumulates",
+			faults.Run("GRANT EXECUTE ON FUNCTION pg_catalog."+emit+" TO "+quoteName(c.server.Role)+";", ""),
 			"role %s lacks the privilege to write the heartbeat", c.server.Role)
 		return
 	case !errors.Is(err, pgx.ErrNoRows):

@@ -155,7 +155,7 @@ func (c *checker) checkTouches(t *table) {
 	for _, h := range t.heaps() {
 		missing := slices.DeleteFunc(slices.Clone(columns), h.identifies)
 		if len(missing) > 0 && h.identityProblem() == "" {
-			c.Errorf("P34", "when a row is updated or deleted, kafkasync cannot identify its related rows, "+
+			c.ErrorSQLf("P34", "when a row is updated or deleted, kafkasync cannot identify its related rows, "+
 				"and resends all rows of the related tables instead",
 				h.identityFix(slices.Concat(c.sel.Key(t.Name, t.primaryKey()), columns)),
 				"the replica identity of %s lacks %s, which the touches setting of the table's rule requires", h.Name, strings.Join(missing, ", "))
@@ -172,7 +172,7 @@ func (c *checker) checkIgnored(t *table) {
 	c.Okf("P35", "the WAL contains the old row values that the table rules' ignore lists require")
 	for _, h := range t.heaps() {
 		if h.Identity != 'f' {
-			c.Warnf("P35", "the rule's ignore list has no effect: "+
+			c.WarnSQLf("P35", "the rule's ignore list has no effect: "+
 				"updates that change only these columns are still published", h.oldRowFix("ignore"),
 				"the WAL does not show whether an update of %s changed only the ignored columns (%s)", h.Name, strings.Join(ignored, ", "))
 		}
@@ -188,7 +188,7 @@ func (c *checker) checkCompared(t *table) {
 	c.Okf("P35", "the WAL contains the old row values that the changed settings under touches require")
 	for _, h := range t.heaps() {
 		if h.Identity != 'f' {
-			c.Warnf("P35", "the rule's touches[].changed setting has no effect: every update resends the related rows",
+			c.WarnSQLf("P35", "the rule's touches[].changed setting has no effect: every update resends the related rows",
 				h.oldRowFix("changed"),
 				"the WAL does not show whether an update of %s has changed %s", h.Name, strings.Join(rules.Compared(t.Name), ", "))
 		}

@@ -125,7 +125,7 @@ func TestSettingFix_AvoidsIneffectiveAlterSystem(t *testing.T) {
 		"refused":                         {serverFacts{NoAlterSystem: true}, "set port = 1 in the server's configuration file"},
 		"with the roles of a dump of RDS": {serverFacts{ProviderRoles: []string{"rds_superuser"}, Superuser: true}, "ALTER SYSTEM SET port"},
 	} {
-		if got := c.facts.settingFix(setting{name: "port", value: "1"}); !strings.HasPrefix(got, c.want) {
+		if got := c.facts.settingFix(setting{name: "port", value: "1"}).Text; !strings.HasPrefix(got, c.want) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}

@@ -42,7 +42,7 @@ func iamFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 	if cfg.AfterNetConnect == nil || pg.Code != "28P01" && !strings.Contains(pg.Message, "PAM") {
 		return nil
 	}
-	return faults.Wait("the server rejects the IAM token of role "+cfg.User,
-		"GRANT rds_iam TO "+quoteName(cfg.User)+"; -- also enable IAM authentication on the instance, set rds.iam_auth_for_replication = 1, "+
-			"allow rds-db:connect in the IAM policy, and check aws_iam_region")
+	return faults.Run("GRANT rds_iam TO "+quoteName(cfg.User)+";", " -- also enable IAM authentication on the instance, set rds.iam_auth_for_replication = 1, "+
+		"allow rds-db:connect in the IAM policy, and check aws_iam_region").
+		Wait("the server rejects the IAM token of role " + cfg.User)
 }

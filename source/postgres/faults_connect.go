@@ -66,10 +66,10 @@ func loginFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 		return faults.Wait(fmt.Sprintf("there is no database %s", cfg.Database), "correct the database name in source.postgres.url")
 	case "42501":
 		if strings.Contains(pg.Detail, "CONNECT") {
-			return faults.Wait(fmt.Sprintf("role %s is not allowed to connect to database %s", cfg.User, cfg.Database),
-				fmt.Sprintf("GRANT CONNECT ON DATABASE %s TO %s;", pgx.Identifier{cfg.Database}.Sanitize(), role))
+			return faults.Run(fmt.Sprintf("GRANT CONNECT ON DATABASE %s TO %s;", pgx.Identifier{cfg.Database}.Sanitize(), role), "").
+				Wait(fmt.Sprintf("role %s is not allowed to connect to database %s", cfg.User, cfg.Database))
 		}
-		return faults.Wait(fmt.Sprintf("role %s lacks the replication privilege", cfg.User), providerAt(cfg.Host).grantReplication(cfg.User))
+		return providerAt(cfg.Host).grantReplication(cfg.User).Wait(fmt.Sprintf("role %s lacks the replication privilege", cfg.User))
 	}
 	return nil
 }

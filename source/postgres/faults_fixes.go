@@ -6,13 +6,14 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
 )
 
 // repairIdentityFix returns the cheapest statement that makes UPDATE and DELETE work while the heap
 // is in publication p.
-func (h *heap) repairIdentityFix(p *publication) string {
+func (h *heap) repairIdentityFix(p *publication) faults.Fix {
 	if h.Unsent == 's' && p.OID != 0 {
-		return publishGeneratedFix(p.Name) + otherPublicationsNote
+		return faults.Fix{Text: publishGeneratedFix(p.Name) + otherPublicationsNote}
 	}
 	return h.identityFix(nil)
 }
@@ -27,8 +28,8 @@ func publishGeneratedFix(publication string) string {
 
 // identityFix returns the cheapest statement that adds the columns to the heap's replica identity.
 // If columns is empty, any usable replica identity will do.
-func (h *heap) identityFix(columns []string) string {
-	if fix := h.indexFix(columns); fix != "" {
+func (h *heap) identityFix(columns []string) faults.Fix {
+	if fix := h.indexFix(columns); fix.SQL != "" {
 		return fix
 	}
 	if h.UnsentIfFull {
@@ -36,52 +37,52 @@ func (h *heap) identityFix(columns []string) string {
 		if len(columns) > 0 {
 			with = "a unique index over " + strings.Join(columns, ", ") + " (all NOT NULL), and set REPLICA IDENTITY USING INDEX to that index"
 		}
-		return "give " + h.Name + " " + with + "; do not use REPLICA IDENTITY FULL: " + brokenByFull
+		return faults.Fix{Text: "give " + h.Name + " " + with + "; do not use REPLICA IDENTITY FULL: " + brokenByFull}
 	}
 	if h.primaryKey() != nil {
 		return h.fullFix()
 	}
-	return h.fullFix() + "; adding a primary key instead would generate less WAL"
+	return h.fullFix().Append("; adding a primary key instead would generate less WAL")
 }
 
 // brokenByFull says what REPLICA IDENTITY FULL may do to a heap with UnsentIfFull.
 const brokenByFull = "it makes the application's UPDATE and DELETE fail if a publication of the table has a column list or " +
 	"omits a generated column"
 
-func (h *heap) fullFix() string {
-	return "ALTER TABLE " + h.quoted() + " REPLICA IDENTITY FULL; -- writes the full old row to the WAL"
+func (h *heap) fullFix() faults.Fix {
+	return faults.Run("ALTER TABLE "+h.quoted()+" REPLICA IDENTITY FULL;", " -- writes the full old row to the WAL")
 }
 
-// indexFix returns the identityFix that uses an existing index, or "" if no index is suitable.
-func (h *heap) indexFix(columns []string) string {
+// indexFix returns the identityFix that uses an existing index, or the zero Fix if none fits.
+func (h *heap) indexFix(columns []string) faults.Fix {
 	alter := "ALTER TABLE " + h.quoted() + " REPLICA IDENTITY "
 	fits := func(x index) bool {
 		return x.Usable && containsAll(x.Columns, columns) && (!h.UnsentIfFull || !x.Generated)
 	}
 	for _, x := range h.Indexes {
 		if x.Primary && fits(x) {
-			return alter + "DEFAULT;"
+			return faults.Run(alter+"DEFAULT;", "")
 		}
 	}
 	for _, x := range h.Indexes {
 		if x.NotNull && fits(x) {
-			fix := alter + "USING INDEX " + quoteName(x.Name) + ";"
+			fix := faults.Run(alter+"USING INDEX "+quoteName(x.Name)+";", "")
 			if h.UnsentIfFull {
-				fix += " -- if a publication has a column list, the list must include the replica identity's columns"
+				fix.Text += " -- if a publication has a column list, the list must include the replica identity's columns"
 			}
 			return fix
 		}
 	}
-	return ""
+	return faults.Fix{}
 }
 
 // oldRowFix returns the fix for a rule setting, named by key, that needs full old rows in the WAL.
-func (h *heap) oldRowFix(key string) string {
+func (h *heap) oldRowFix(key string) faults.Fix {
 	or := "remove " + key + " from the rule"
 	if h.UnsentIfFull {
-		return or + "; do not use REPLICA IDENTITY FULL: " + brokenByFull
+		return faults.Fix{Text: or + "; do not use REPLICA IDENTITY FULL: " + brokenByFull}
 	}
-	return h.fullFix() + "; or " + or
+	return h.fullFix().Append("; or " + or)
 }
 
 // missingKeyFix returns the statement that adds the primary key that a table's rule needs. It

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/kafkasync/kafkasync/source/faults"
 )
 
 // hostedPage is the manual page with the settings for each provider.
@@ -106,7 +108,7 @@ type setting struct {
 }
 
 // settingFix returns the fix that changes a setting on this server.
-func (s *serverFacts) settingFix(to setting) string {
+func (s *serverFacts) settingFix(to setting) faults.Fix {
 	p, remarks := s.provider(), []string{to.remark}
 	if to.restart {
 		remarks = []string{"then restart Postgres", to.remark}
@@ -120,19 +122,19 @@ func (s *serverFacts) settingFix(to setting) string {
 	switch {
 	case p.name == patroni && to.name == "synchronized_standby_slots":
 		// With one value for the whole cluster, a promoted standby would wait for itself.
-		return p.advice(join("in each member's Patroni config file, set " + to.name + " (under postgresql.parameters) " +
+		return faults.Fix{Text: p.advice(join("in each member's Patroni config file, set " + to.name + " (under postgresql.parameters) " +
 			"to the slots of the other members (on the primary: " +
-			quoteText(to.value) + "), then run patronictl reload"))
+			quoteText(to.value) + "), then run patronictl reload"))}
 	case p.name == patroni:
-		return fmt.Sprintf("patronictl edit-config --pg %s # %s", quoteText(to.name+"="+to.value), join("see "+hostedPage))
+		return faults.Fix{Text: fmt.Sprintf("patronictl edit-config --pg %s # %s", quoteText(to.name+"="+to.value), join("see "+hostedPage))}
 	case to.name == "wal_level" && p.logical != "":
-		return p.advice(p.logical)
+		return faults.Fix{Text: p.advice(p.logical)}
 	case p.name != "":
-		return p.advice(join("set " + assign + " " + p.settingsLocation))
+		return faults.Fix{Text: p.advice(join("set " + assign + " " + p.settingsLocation))}
 	case slices.Contains(s.Commanded, to.name):
-		return join("set "+assign+" on the command line of Postgres, because the value given there overrides ALTER SYSTEM") + "; " + orHosted
+		return faults.Fix{Text: join("set "+assign+" on the command line of Postgres, because the value given there overrides ALTER SYSTEM") + "; " + orHosted}
 	case s.NoAlterSystem:
-		return join("set "+assign+" in the server's configuration file, because ALTER SYSTEM is disabled") + "; " + orHosted
+		return faults.Fix{Text: join("set "+assign+" in the server's configuration file, because ALTER SYSTEM is disabled") + "; " + orHosted}
 	}
 	// Use a separate line: psql -c runs two statements in one transaction, and ALTER SYSTEM cannot
 	// run in a transaction.
@@ -140,7 +142,7 @@ func (s *serverFacts) settingFix(to setting) string {
 	if to.restart {
 		reload = ""
 	}
-	return fmt.Sprintf("ALTER SYSTEM SET %s;%s -- %s", assign, reload, strings.Join(append(remarks, orHosted), "; "))
+	return faults.Run("ALTER SYSTEM SET "+assign+";", reload+" -- "+strings.Join(append(remarks, orHosted), "; "))
 }
 
 // advice formats a provider-specific fix.
@@ -153,17 +155,17 @@ func (p provider) advice(text string) string {
 func (p provider) grantsReplication() bool { return p.name == rds || p.name == aurora }
 
 // grantReplication returns the statement that lets a role replicate.
-func (p provider) grantReplication(role string) string {
+func (p provider) grantReplication(role string) faults.Fix {
 	if p.grantsReplication() {
-		return fmt.Sprintf("GRANT rds_replication TO %s;", quoteName(role))
+		return faults.Run("GRANT rds_replication TO "+quoteName(role)+";", "")
 	}
-	return fmt.Sprintf("ALTER ROLE %s REPLICATION; -- %s", quoteName(role), orHosted)
+	return faults.Run("ALTER ROLE "+quoteName(role)+" REPLICATION;", " -- "+orHosted)
 }
 
 // createRole returns the statements that create a role that may replicate.
 func (p provider) createRole(role string) string {
 	if p.grantsReplication() {
-		return fmt.Sprintf("CREATE ROLE %s LOGIN PASSWORD '...'; %s", quoteName(role), p.grantReplication(role))
+		return fmt.Sprintf("CREATE ROLE %s LOGIN PASSWORD '...'; %s", quoteName(role), p.grantReplication(role).Text)
 	}
 	return fmt.Sprintf("CREATE ROLE %s LOGIN REPLICATION PASSWORD '...'; -- %s", quoteName(role), orHosted)
 }

@@ -181,10 +181,10 @@ func (s *Source) createIfAllowed(ctx context.Context, conn *pgx.Conn, found []ta
 func (s *Source) requireCreatable(creates bool, found []table) *kafkasync.Fault {
 	what := fmt.Sprintf("publication %s does not exist, and role %s is not allowed to create it: ", s.cfg.Publication, s.conn.User)
 	if foreign := notOwned(found); len(foreign) > 0 {
-		return faults.Wait(what+"the role does not own "+findings.Names(tableNames(foreign)), joinStatements(createPublication(s.cfg.Publication, found))+runAsOwnerNote)
+		return faults.Run(joinStatements(createPublication(s.cfg.Publication, found)), runAsOwnerNote).Wait(what + "the role does not own " + findings.Names(tableNames(foreign)))
 	}
 	if !creates {
-		return faults.Wait(what+"the role lacks CREATE on the database", fmt.Sprintf("GRANT CREATE ON DATABASE %s TO %s;", quoteName(s.conn.Database), quoteName(s.conn.User)))
+		return faults.Run(fmt.Sprintf("GRANT CREATE ON DATABASE %s TO %s;", quoteName(s.conn.Database), quoteName(s.conn.User)), "").Wait(what + "the role lacks CREATE on the database")
 	}
 	return nil
 }
@@ -219,9 +219,9 @@ func (p *publication) requireExtensible(missing []table) *kafkasync.Fault {
 	if p.extensible(missing) {
 		return nil
 	}
-	return faults.Wait(fmt.Sprintf("publication %s lacks %s, and the role is not allowed to add tables: "+
+	return faults.Run(joinStatements(addTables(p.Name, missing)), runAsOwnerNote).Wait(fmt.Sprintf("publication %s lacks %s, and the role is not allowed to add tables: "+
 		"the role must own both the publication and the tables",
-		p.Name, findings.Names(tableNames(missing))), joinStatements(addTables(p.Name, missing))+runAsOwnerNote)
+		p.Name, findings.Names(tableNames(missing))))
 }
 
 // extensible reports whether the role may add the tables.

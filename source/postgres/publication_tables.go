@@ -100,20 +100,20 @@ func (s *Source) requireVisible(p *publication, found []table) error {
 // problems returns why a table's changes cannot be published, regardless of the filters of
 // publication p.
 func (s *Source) problems(p *publication, t *table) (found []problem) {
-	add := func(id string, h *heap, why, fix string) {
+	add := func(id string, h *heap, why string, fix faults.Fix) {
 		what := t.Name + " cannot be published"
 		if h.OID != t.OID {
 			what += " because of its partition " + h.Name
 		}
-		found = append(found, problem{id, faults.Wait(what+": "+why, fix)})
+		found = append(found, problem{id, fix.Wait(what + ": " + why)})
 	}
 	keyFix := missingKeyFix(s.selector, t)
 	heaps := t.heaps()
 	for i := range heaps {
 		h := &heaps[i]
 		if h.Persistence == 'u' {
-			add("P14", h, "it is an unlogged table", fmt.Sprintf("ALTER TABLE %s SET LOGGED; -- writes the whole table to the WAL once; or set skip: "+
-				"true in a rule for the table", h.quoted()))
+			add("P14", h, "it is an unlogged table", faults.Fix{Text: fmt.Sprintf("ALTER TABLE %s SET LOGGED; -- writes the whole table to the WAL once; or set skip: "+
+				"true in a rule for the table", h.quoted())})
 		}
 		// Adding the primary key that the rule needs also fixes the replica identity, and is
 		// reported below.
@@ -159,11 +159,11 @@ func ruleMismatchFault(t *table, err error, keyFix string) *kafkasync.Fault {
 // filterProblems reports rows and columns that the table's rule needs but the publication filters
 // out.
 func (s *Source) filterProblems(p *publication, t *table) (found []problem) {
-	m := p.member(t.OID)
+	m, unfilter := p.member(t.OID), removeFiltersFix(p.Name, t)
 	if m != nil && m.Filter != "" {
 		found = append(found, problem{"P09", &kafkasync.Fault{
 			Class: kafkasync.Wait, What: fmt.Sprintf("publication %s includes only the rows of %s that match %s", p.Name, t.Name, m.Filter),
-			Risk: "changes of other rows are not published", Fix: removeFiltersFix(p.Name, t),
+			Risk: "changes of other rows are not published", Fix: unfilter, SQL: unfilter,
 		}})
 	}
 	hidden := p.omittedColumns(t, t.requiredColumns(s.selector))
@@ -173,14 +173,14 @@ func (s *Source) filterProblems(p *publication, t *table) (found []problem) {
 	columns := strings.Join(hidden, ", ")
 	fault := &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("publication %s omits required columns of %s (%s)", p.Name, t.Name, columns),
-		Risk: "the table's messages lack part of their key or payload", Fix: removeFiltersFix(p.Name, t),
+		Risk: "the table's messages lack part of their key or payload", Fix: unfilter, SQL: unfilter,
 	}
 	if m != nil && m.Columns != nil {
 		return append(found, problem{"P09", fault})
 	}
 	// Without a column list, only generated columns are hidden.
 	fault.What = fmt.Sprintf("logical decoding does not send generated columns of %s (%s)", t.Name, columns)
-	fault.Fix = fmt.Sprintf("remove %s from the key and payload settings in the rule for %s", columns, t.Name)
+	fault.Fix, fault.SQL = fmt.Sprintf("remove %s from the key and payload settings in the rule for %s", columns, t.Name), ""
 	if p.Server >= 180000 && !slices.ContainsFunc(t.Columns, func(a attribute) bool { return a.Generated == 'v' && slices.Contains(hidden, a.Name) }) {
 		fault.Fix = publishGeneratedFix(p.Name)
 	}
@@ -371,12 +371,12 @@ func (s *Source) withdrawFailing(ctx context.Context, conn *pgx.Conn, p *publica
 // published.
 func (s *Source) withdrawalFault(p *publication, t *table) *kafkasync.Fault {
 	h := t.failing()
-	fix := dropTable(p.Name, t.quoted()) + " -- run this as a superuser, or as the owner of the publication"
+	fix := faults.Fix{Text: dropTable(p.Name, t.quoted()) + " -- run this as a superuser, or as the owner of the publication"}
 	if !p.listsOnlyByName(t) {
 		fix = h.repairIdentityFix(p)
 	}
-	return faults.Wait(fmt.Sprintf("the application's UPDATE and DELETE on %s fail, because the table is in publication %s and %s",
-		h.Name, p.Name, h.identityProblem()), fix)
+	return fix.Wait(fmt.Sprintf("the application's UPDATE and DELETE on %s fail, because the table is in publication %s and %s",
+		h.Name, p.Name, h.identityProblem()))
 }
 
 // listsOnlyByName reports whether a table is in the publication by name and not through its schema,

@@ -115,11 +115,12 @@ func privilegesFault(role string, all []table, found []missingPrivilege) *kafkas
 	} else if len(tables) > 0 {
 		add("the role lacks SELECT", "GRANT SELECT ON %s TO %s;", strings.Join(tables, ", "))
 	}
+	grants := strings.Join(fixes, " ") // without BYPASSRLS, which needs a decision
 	if bypass {
 		add("row-level security hides rows from the role", fixBypass)
 	}
-	return faults.Wait(fmt.Sprintf("role %s is not allowed to read %s: %s",
-		role, findings.Names(names), strings.Join(lacks, ", and ")), strings.Join(fixes, " "))
+	return faults.Fix{Text: strings.Join(fixes, " "), SQL: grants}.Wait(fmt.Sprintf("role %s is not allowed to read %s: %s",
+		role, findings.Names(names), strings.Join(lacks, ", and ")))
 }
 
 // fixBypass lets a role read all rows of tables with row-level security.
@@ -149,9 +150,11 @@ func (q *pagePlan) denied(refused *pgconn.PgError, page source.Page, role string
 		fault.Fix = fmt.Sprintf(fixBypass, quoteName(role))
 	case object == nil:
 	case object[1] == "schema":
-		fault.Fix = fmt.Sprintf("GRANT USAGE ON SCHEMA %s TO %s;", quoteName(object[2]), quoteName(role))
+		fault.SQL = fmt.Sprintf("GRANT USAGE ON SCHEMA %s TO %s;", quoteName(object[2]), quoteName(role))
+		fault.Fix = fault.SQL
 	default:
-		fault.Fix = fmt.Sprintf("GRANT SELECT ON %s TO %s; -- add the schema name if the table is not on the search path", quoteName(object[2]), quoteName(role))
+		fault.SQL = fmt.Sprintf("GRANT SELECT ON %s TO %s;", quoteName(object[2]), quoteName(role))
+		fault.Fix = fault.SQL + " -- add the schema name if the table is not on the search path"
 	}
 	return fault
 }

@@ -114,7 +114,8 @@ func (c *traceCatalog) addIdentity(ctx context.Context, r *trace.Relation, schem
 	// Do not advise REPLICA IDENTITY FULL where it could make UPDATE and DELETE fail.
 	if !slices.ContainsFunc(partial, func(h heap) bool { return h.UnsentIfFull }) {
 		for _, h := range partial {
-			r.IdentityFix = strings.TrimSpace(r.IdentityFix + "\n" + h.fullFix())
+			r.IdentityFix = strings.TrimSpace(r.IdentityFix + "\n" + h.fullFix().Text)
+			r.IdentitySQL += h.fullFix().SQL
 		}
 	}
 	return err

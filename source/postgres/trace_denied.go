@@ -9,9 +9,9 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
+	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/sqltree"
 	"github.com/kafkasync/kafkasync/source/trace"
 )
@@ -31,9 +31,9 @@ func (s *Source) deniedQuery(ctx context.Context, catalog *traceCatalog, q sourc
 	for i := range denied.Trace.Tables {
 		denied.Tables = append(denied.Tables, denied.Trace.Tables[i].Table)
 	}
-	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: "role " + s.conn.User + " is not allowed to run the query", Err: denied, Fix: c.grants(s.conn.User),
-	}
+	fault := c.grants(s.conn.User).Wait("role " + s.conn.User + " is not allowed to run the query")
+	fault.Err = denied
+	return fault
 }
 
 // unplannedInput returns the input of the analysis for a query that cannot be prepared.
@@ -122,7 +122,7 @@ func (c *unplannedCatalog) Explain(context.Context, *source.Lookup) ([]trace.Acc
 }
 
 // grants returns the fix that lets a role read the relations.
-func (c *unplannedCatalog) grants(role string) string {
+func (c *unplannedCatalog) grants(role string) faults.Fix {
 	var fixes []string
 	add := func(privilege string, objects []string) {
 		if objects = slices.Compact(slices.Sorted(slices.Values(objects))); len(objects) > 0 {
@@ -132,7 +132,7 @@ func (c *unplannedCatalog) grants(role string) string {
 	add("USAGE ON SCHEMA", c.schemas)
 	add("SELECT ON", c.tables)
 	if len(fixes) == 0 {
-		return fmt.Sprintf("grant role %s the privilege that the server's error names, such as EXECUTE on a function", role)
+		return faults.Fix{Text: fmt.Sprintf("grant role %s the privilege that the server's error names, such as EXECUTE on a function", role)}
 	}
-	return strings.Join(fixes, "\n")
+	return faults.Run(strings.Join(fixes, "\n"), "")
 }

@@ -21,7 +21,7 @@ func advise(d *source.Dependency, advice source.Advice) {
 func (a *analysis) adviseLoad(d *source.Dependency, it *item) {
 	fixes, _ := a.missingIndexes(it, it.guards, expr.bare, isLinked)
 	for _, fix := range fixes {
-		advise(d, source.Advice{Kind: source.AdviceIndex, What: "to load a document, the query scans all of " + d.Table, Fix: fix})
+		advise(d, source.Advice{Kind: source.AdviceIndex, What: "to load a document, the query scans all of " + d.Table, Fix: fix, SQL: fix})
 	}
 }
 
@@ -47,7 +47,7 @@ func (a *analysis) adviseLookup(d *source.Dependency, l *lookup, plan []Access) 
 			for _, fix := range fixes {
 				l.Scans = true
 				advise(d, source.Advice{
-					Kind: source.AdviceIndex, Fix: fix,
+					Kind: source.AdviceIndex, Fix: fix, SQL: fix,
 					What: it.relation.Name + " lacks an index for finding the documents that are affected by a change to " + d.Table,
 				})
 			}

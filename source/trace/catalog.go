@@ -68,6 +68,7 @@ type Relation struct {
 	Identity    []string
 	WholeRow    bool
 	IdentityFix string
+	IdentitySQL string // the statements in IdentityFix
 }
 
 // Column is a column of a relation.

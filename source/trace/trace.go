@@ -205,7 +205,7 @@ func (a *analysis) addLookup(ctx context.Context, catalog Catalog, table *Relati
 	}
 	if l.LacksOld {
 		advise(d, source.Advice{
-			Kind: source.AdviceIdentity, Fix: table.IdentityFix,
+			Kind: source.AdviceIdentity, Fix: table.IdentityFix, SQL: table.IdentitySQL,
 			What: "the WAL or binlog lacks the old row values of " + table.Name + ", so kafkasync cannot determine which documents an " +
 				"update or delete affects",
 		})

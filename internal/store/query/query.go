@@ -22,8 +22,8 @@ const largeTable = 10_000
 // harm the database.
 func Findings(rules *route.Router, q source.Query, trace *source.Trace) []kafkasync.Finding {
 	var found []kafkasync.Finding
-	add := func(id string, severity kafkasync.Severity, what, why, fix string) {
-		found = append(found, kafkasync.Finding{ID: id, Severity: severity, What: what, Why: why, Fix: fix})
+	add := func(id string, severity kafkasync.Severity, what, why, fix string, sql ...string) {
+		found = append(found, kafkasync.Finding{ID: id, Severity: severity, What: what, Why: why, Fix: fix, SQL: strings.Join(sql, " ")})
 	}
 	const ok, warning = kafkasync.SeverityOK, kafkasync.SeverityWarning
 	for i, t := range dependency.Tables(rules, q.Table, trace, func(string) string { return "" }) {
@@ -43,15 +43,15 @@ func Findings(rules *route.Router, q source.Query, trace *source.Trace) []kafkas
 		if d := &trace.Tables[i]; d.Scanned > largeTable {
 			add("S09", kafkasync.SeverityError, fmt.Sprintf("the query scans all rows (about %d) of %s to load one document",
 				d.Scanned, d.Table),
-				"the store is blocked until this is fixed, because every change would repeat that scan", scanFix(q, d, len(trace.Key)))
+				"the store is blocked until this is fixed, because every change would repeat that scan", cmp.Or(indexSQL(d), scanFix(q, d, len(trace.Key))), indexSQL(d))
 		}
 		for _, a := range t.Advice {
 			if a.Kind == source.AdviceIdentity {
 				add("S07", warning, a.What, "each change triggers a reconciliation pass, which reads every document and is slower than looking "+
-					"up the affected documents", a.Fix)
+					"up the affected documents", a.Fix, a.SQL)
 			} else {
 				add("S08", warning, a.What, fmt.Sprintf("without the database index, the queries that find the affected documents are "+
-					"throttled; if loading one document scans more than %d rows, the store stops updating", largeTable), a.Fix)
+					"throttled; if loading one document scans more than %d rows, the store stops updating", largeTable), a.Fix, a.SQL)
 			}
 		}
 	}
@@ -79,18 +79,19 @@ const Misplaced = "S11"
 // ForeignRows is the id of the finding about rows of a query that the store's table lacks.
 const ForeignRows = "S17"
 
-// scanFix returns the fix for a query that scans a table to load one document. key is the number of
-// key columns.
-func scanFix(q source.Query, d *source.Dependency, key int) string {
-	var index string
+// indexSQL returns the first CREATE INDEX statement that is advised for a table, or "".
+func indexSQL(d *source.Dependency) (index string) {
 	for _, a := range d.Advice {
 		if a.Kind == source.AdviceIndex {
 			index = cmp.Or(index, a.Fix)
 		}
 	}
-	if index != "" {
-		return index
-	}
+	return index
+}
+
+// scanFix returns how to rewrite the query so that a load does not scan a table. key is the number
+// of key columns.
+func scanFix(q source.Query, d *source.Dependency, key int) string {
 	// /*ids*/ leaves the result unchanged only where each row belongs to the one document whose key
 	// it holds.
 	at := slices.IndexFunc(d.Lookups, func(l source.Lookup) bool { return l.Direct })
