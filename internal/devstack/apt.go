@@ -10,8 +10,7 @@ import (
 	"strings"
 )
 
-// aptInstall installs Debian packages, as root or through sudo, if sudo needs no
-// password.
+// aptInstall installs Debian packages, as root or through passwordless sudo.
 func aptInstall(ctx context.Context, log io.Writer, packages ...string) error {
 	if !onPath("apt-get") {
 		return fmt.Errorf("this machine has no apt-get: install %s yourself", strings.Join(packages, ", "))
@@ -28,13 +27,13 @@ func aptInstall(ctx context.Context, log io.Writer, packages ...string) error {
 	return aptGet(ctx, install...)
 }
 
-// fromApt installs a package with a program that is on the PATH afterwards.
+// fromApt returns the installer of a package that puts program on the PATH.
 func fromApt(program, name string) installer {
 	return installer{func() bool { return onPath(program) }, func(ctx context.Context, log io.Writer) error { return aptInstall(ctx, log, name) }}
 }
 
-// serverFromApt installs the package of a server. If systemd runs, the package starts a server on the default
-// port, which nothing here needs, so it is disabled.
+// serverFromApt returns the installer of a server package. Under systemd the package starts a
+// service on the default port, which is not needed here and is disabled.
 func serverFromApt(installed func() bool, name string) installer {
 	return installer{installed, func(ctx context.Context, log io.Writer) error {
 		if err := aptInstall(ctx, log, name); err != nil {
@@ -64,8 +63,7 @@ func asRoot(ctx context.Context, line ...string) error {
 	return run(ctx, "", line...)
 }
 
-// run runs a program and waits for its end. If it fails, the error shows the end of
-// its output.
+// run runs a program to completion. If it fails, the error includes the tail of its output.
 func run(ctx context.Context, dir string, line ...string) error {
 	cmd := exec.CommandContext(ctx, line[0], line[1:]...)
 	cmd.Dir = dir
@@ -90,7 +88,7 @@ func lastLines(text string, n int) string {
 	return strings.Join(lines[max(0, len(lines)-n):], "\n")
 }
 
-// rubyPackages are the packages of ComponentRuby. RubyGems is not asked for anything.
+// rubyPackages returns the Debian packages of ComponentRuby. Nothing comes from RubyGems.
 func rubyPackages() []string {
 	return []string{"ruby", "ruby-activerecord", "ruby-railties", "puma", "ruby-pg", "ruby-sqlite3", "ruby-ffi", "librdkafka1"}
 }

@@ -6,7 +6,8 @@ import (
 	"path/filepath"
 )
 
-// CondaProgram installs a package of conda-forge, and returns the path of the program that has its name.
+// CondaProgram installs a package of conda-forge, and returns the path of the program that has its
+// name.
 func CondaProgram(ctx context.Context, log io.Writer, name, version string) (string, error) {
 	cache, err := cacheDir()
 	if err != nil {
@@ -14,7 +15,7 @@ func CondaProgram(ctx context.Context, log io.Writer, name, version string) (str
 	}
 	dir := filepath.Join(cache, name+"-"+version)
 	program := filepath.Join(dir, "bin", name)
-	return program, once(ctx, func() bool { return exists(program) }, func() error {
+	return program, installOnce(ctx, func() bool { return exists(program) }, func() error {
 		announce(log, "%s %s (conda-forge)", name, version)
 		return fromConda(ctx, dir, name+"="+version)
 	})

@@ -12,9 +12,9 @@ import (
 	"strings"
 )
 
-// debianTree is a folder with the unpacked packages of a server, from any release of
-// Debian. Nothing is installed into the system, so it needs no root and conflicts with
-// no package of the machine. It contains its own C library, and so its own loader.
+// debianTree is a directory with the unpacked packages of a server, from any Debian release.
+// Nothing is installed into the system, so it needs no root and conflicts with no installed
+// package. It contains its own C library, and therefore its own dynamic loader.
 type debianTree struct {
 	root string
 }
@@ -32,7 +32,7 @@ func (t debianTree) command(program string, args ...string) ([]string, error) {
 	return append([]string{loader, "--library-path", libs, path}, args...), nil
 }
 
-// loader returns the path of the tree's loader, and the folders of its libraries.
+// loader returns the path of the tree's dynamic loader, and its library search path.
 func (t debianTree) loader() (path, libs string, err error) {
 	if path, err = t.find("usr/lib/*/ld-linux*.so.*", "lib/*/ld-linux*.so.*"); err != nil {
 		return "", "", err
@@ -61,11 +61,12 @@ func (t debianTree) find(patterns ...string) (string, error) {
 type debianPackages struct {
 	release string   // the code name of a Debian release
 	with    []string // packages to unpack with their dependencies
-	alone   []string // packages to unpack without dependencies, because only single files of them are used
+	// packages to unpack without dependencies, because only single files of them are used
+	alone []string
 }
 
-// unpack downloads the packages and unpacks them into root. The files of apt go into
-// work; the apt of the machine and its state do not change.
+// unpack downloads the packages and unpacks them into root. apt keeps its files in work, so the
+// system's apt state does not change.
 func (p debianPackages) unpack(ctx context.Context, work, root string) error {
 	apt, err := newPrivateApt(ctx, work, p.release)
 	if err != nil {
@@ -102,7 +103,7 @@ func (p debianPackages) unpack(ctx context.Context, work, root string) error {
 	return nil
 }
 
-// privateApt is apt with lists, cache and state of its own.
+// privateApt runs apt with its own lists, cache and state.
 type privateApt struct {
 	archives string
 	options  []string
@@ -119,8 +120,8 @@ func newPrivateApt(ctx context.Context, dir, release string) (*privateApt, error
 		return nil, err
 	}
 	a := &privateApt{archives: filepath.Join(dir, "cache/archives")}
-	for _, folder := range []string{filepath.Join(a.archives, "partial"), filepath.Join(dir, "lists/partial")} {
-		if err := os.MkdirAll(folder, 0o755); err != nil {
+	for _, path := range []string{filepath.Join(a.archives, "partial"), filepath.Join(dir, "lists/partial")} {
+		if err := os.MkdirAll(path, 0o755); err != nil {
 			return nil, fmt.Errorf("creating apt's folders: %w", err)
 		}
 	}
@@ -150,8 +151,8 @@ func (a *privateApt) run(ctx context.Context, args ...string) error {
 	return run(ctx, a.archives, append(append([]string{"apt-get", "-q"}, a.options...), args...)...)
 }
 
-// debianMirror returns the address from which this machine gets its own packages,
-// because no other mirror is known to be reachable.
+// debianMirror returns the mirror that this machine uses, because no other is known to be
+// reachable.
 func debianMirror(ctx context.Context) (string, error) {
 	cmd := exec.CommandContext(ctx, "apt-get", "indextargets", "--format", "$(REPO_URI) $(RELEASE) $(COMPONENT)", "Created-By: Packages")
 	out, err := cmd.Output()
@@ -200,7 +201,8 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// prometheusTree has the machine's own package of Prometheus. Its programs need nothing else of Debian.
+// prometheusTree holds the Prometheus package of this machine's Debian release. Its programs need
+// no other package.
 func prometheusTree() (debianTree, error) {
 	cache, err := cacheDir()
 	return debianTree{filepath.Join(cache, "prometheus-debian")}, err
@@ -230,7 +232,7 @@ func installPrometheus(ctx context.Context, log io.Writer) error {
 		return err
 	}
 	announce(log, "Prometheus (19 MB) into %s", tree.root)
-	return complete(tree.root, func(work, whole string) error {
-		return debianPackages{release: release, alone: []string{"prometheus"}}.unpack(ctx, work, whole)
+	return createAtomically(tree.root, func(work, staged string) error {
+		return debianPackages{release: release, alone: []string{"prometheus"}}.unpack(ctx, work, staged)
 	})
 }

@@ -3,9 +3,9 @@
 // MariaDB with their replicas, Apache Kafka, OpenSearch and Redis. They are child
 // processes on free loopback ports, each in its own directory.
 //
-// A function that starts a server returns once the server responds. If the server does not start, the error shows the end of its log.
-// No server and no temporary directory outlives the process that started it, even if that process dies by kill -9: then a guard process
-// cleans up.
+// A function that starts a server returns once the server responds. If the server does not start,
+// the error shows the end of its log. No server and no temporary directory outlives the process
+// that started it, even if that process dies by kill -9: then a guard process cleans up.
 //
 // The package never touches a server that it did not start, and its servers listen
 // only on 127.0.0.1.
@@ -30,24 +30,29 @@ type Component string
 
 // The components.
 const (
-	ComponentPostgres  Component = "postgresql" // Debian's package, or the programs on the PATH; other versions: PostgresVersion
-	ComponentKafka     Component = "kafka"      // Apache Kafka's jars, and a Java runtime
-	ComponentKcat      Component = "kcat"       // a command-line client for Kafka
-	ComponentPgBouncer Component = "pgbouncer"  // the connection pooler
-	ComponentMySQL     Component = "mysql"      // Debian's newest, unpacked into a folder of the cache
-	ComponentMariaDB   Component = "mariadb"    // that of Debian 12 (10.11), unpacked in the same way
-	ComponentSystemd   Component = "systemd"    // for systemd-analyze; no service is started
-	ComponentRedis     Component = "redis"      // Debian's package of the server
-	ComponentRuby      Component = "ruby"       // with Rails, Puma, the drivers of ActiveRecord, and the C library of the gem rdkafka
+	// Debian's package, or the programs on the PATH; other versions: PostgresVersion
+	ComponentPostgres  Component = "postgresql"
+	ComponentKafka     Component = "kafka"     // Apache Kafka's jars, and a Java runtime
+	ComponentKcat      Component = "kcat"      // a command-line client for Kafka
+	ComponentPgBouncer Component = "pgbouncer" // the connection pooler
+	// Debian's newest, unpacked into the cache directory
+	ComponentMySQL   Component = "mysql"
+	ComponentMariaDB Component = "mariadb" // Debian 12's (10.11), unpacked in the same way
+	ComponentSystemd Component = "systemd" // for systemd-analyze; no service is started
+	ComponentRedis   Component = "redis"   // Debian's package of the server
+	// with Rails, Puma, the drivers of ActiveRecord, and the C library of the gem rdkafka
+	ComponentRuby Component = "ruby"
 
-	ComponentOpenSearch Component = "opensearch" // the search engine, from conda-forge; in its place: ElasticsearchVersion
-	ComponentRegistry   Component = "registry"   // Apicurio, a schema registry, from Maven
+	// from conda-forge; ElasticsearchVersion is the alternative
+	ComponentOpenSearch Component = "opensearch"
+	ComponentRegistry   Component = "registry" // Apicurio, a schema registry, from Maven
 
 	ComponentPrometheus Component = "prometheus" // the server and promtool: see PrometheusProgram
-	ComponentDebezium   Component = "debezium"   // its connectors, and Kafka Connect to run them: see DebeziumJars
+	// its connectors, and Kafka Connect to run them: see DebeziumJars
+	ComponentDebezium Component = "debezium"
 )
 
-// installer says how a component is recognized and installed.
+// installer detects and installs a component.
 type installer struct {
 	installed func() bool
 	install   func(ctx context.Context, log io.Writer) error
@@ -79,9 +84,8 @@ func installers() map[Component]installer {
 	return all
 }
 
-// Install installs the components that are missing on this machine. It asks no
-// questions, and writes one line to log for each installation. Processes that install
-// at the same time wait for each other.
+// Install installs the components that are missing on this machine. It never prompts, and writes
+// one line to log for each installation. Concurrent processes wait for each other.
 func Install(ctx context.Context, log io.Writer, what ...Component) error {
 	all := installers()
 	for _, c := range what {
@@ -89,7 +93,7 @@ func Install(ctx context.Context, log io.Writer, what ...Component) error {
 		if !known {
 			return fmt.Errorf("installing %s: unknown component, want one of %s", c, slices.Sorted(maps.Keys(all)))
 		}
-		if err := once(ctx, how.installed, func() error { return how.install(ctx, log) }); err != nil {
+		if err := installOnce(ctx, how.installed, func() error { return how.install(ctx, log) }); err != nil {
 			return fmt.Errorf("installing %s: %w", c, err)
 		}
 	}
@@ -102,8 +106,9 @@ func Installed(what Component) bool {
 	return known && how.installed()
 }
 
-// once calls install unless that has happened. Processes that install at the same time wait for each other.
-func once(ctx context.Context, installed func() bool, install func() error) error {
+// installOnce calls install unless installed reports true. Concurrent processes wait for each
+// other.
+func installOnce(ctx context.Context, installed func() bool, install func() error) error {
 	if installed() {
 		return nil
 	}
@@ -122,29 +127,32 @@ func once(ctx context.Context, installed func() bool, install func() error) erro
 	return install()
 }
 
-// announce writes to log what is installed. Its errors do not matter, since the installation does not depend on the log.
+// announce logs what is being installed. It ignores errors, because the installation does not
+// depend on the log.
 func announce(log io.Writer, format string, args ...any) {
 	_, _ = fmt.Fprintf(log, "installing "+format+"\n", args...)
 }
 
-// complete creates the folder dir, which exists only once it is complete. build creates it as the folder whole; work is a folder for all else that it needs.
-func complete(dir string, build func(work, whole string) error) (err error) {
+// createAtomically creates dir so that it appears only once it is complete. build must create the
+// directory staged, which is then renamed to dir; work is a scratch directory.
+func createAtomically(dir string, build func(work, staged string) error) (err error) {
 	work, err := os.MkdirTemp(filepath.Dir(dir), filepath.Base(dir)+"-")
 	if err != nil {
 		return fmt.Errorf("creating a folder for the download: %w", err)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(work)) }()
-	whole := filepath.Join(work, "whole")
-	if err := build(work, whole); err != nil {
+	staged := filepath.Join(work, "whole")
+	if err := build(work, staged); err != nil {
 		return err
 	}
-	if err := os.Rename(whole, dir); err != nil && !errors.Is(err, fs.ErrExist) { // another process may have been first
+	// another process may have been first
+	if err := os.Rename(staged, dir); err != nil && !errors.Is(err, fs.ErrExist) {
 		return fmt.Errorf("moving the folder into place: %w", err)
 	}
 	return nil
 }
 
-// cacheDir returns the folder for downloads, which all checkouts share.
+// cacheDir returns the directory for downloads, which all checkouts share.
 func cacheDir() (string, error) {
 	base, err := os.UserCacheDir()
 	if err != nil {
@@ -167,19 +175,20 @@ func lockFile(ctx context.Context, path string) (unlock func(), err error) {
 	for {
 		err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 		if err == nil {
-			return func() { _ = f.Close() }, nil // closing releases the lock; its error does not matter, since nothing was written
+			// closing releases the lock; its error does not matter, since nothing was written
+			return func() { _ = f.Close() }, nil
 		}
 		if !errors.Is(err, syscall.EWOULDBLOCK) && !errors.Is(err, syscall.EINTR) {
 			return nil, errors.Join(fmt.Errorf("locking %s: %w", path, err), f.Close())
 		}
-		if err := pause(ctx, 100*time.Millisecond); err != nil {
+		if err := sleep(ctx, 100*time.Millisecond); err != nil {
 			return nil, errors.Join(fmt.Errorf("waiting for another process to free %s: %w", path, err), f.Close())
 		}
 	}
 }
 
-// pause waits for d. If ctx ends earlier, it returns the cause.
-func pause(ctx context.Context, d time.Duration) error {
+// sleep waits for d. If ctx ends earlier, it returns the cause.
+func sleep(ctx context.Context, d time.Duration) error {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {

@@ -58,7 +58,7 @@ func query(t *testing.T, url, sql string) string {
 	return got
 }
 
-func TestInstallOfWhatIsThereSaysNothing(t *testing.T) {
+func TestInstall_IsSilentWhenInstalled(t *testing.T) {
 	all := []devstack.Component{ // those that other tests of make test install as well
 		devstack.ComponentPostgres, devstack.PostgresVersion("18"), devstack.ComponentKafka, devstack.ComponentMySQL, devstack.ComponentMariaDB,
 		devstack.ComponentPgBouncer, devstack.ComponentPrometheus,
@@ -73,7 +73,7 @@ func TestInstallOfWhatIsThereSaysNothing(t *testing.T) {
 	}
 }
 
-func TestInstallRefusesWhatItDoesNotKnow(t *testing.T) {
+func TestInstall_RejectsUnknownComponent(t *testing.T) {
 	err := devstack.Install(t.Context(), os.Stderr, "oracle")
 	if err == nil || !strings.Contains(err.Error(), "oracle") {
 		t.Errorf("got %v, want an error that names the component", err)

@@ -7,7 +7,8 @@ import (
 	"path/filepath"
 )
 
-// elasticsearchJava runs all of the releases: 9 needs at least this version, and 8.15 needs the security manager, which Java 24 has lost.
+// elasticsearchJava is the Java version that runs all releases: 9 needs at least this version, and
+// 8.15 needs the security manager, which Java 24 has disabled.
 const elasticsearchJava = "21"
 
 // elasticsearchReleases returns the full versions by their short names.
@@ -15,18 +16,20 @@ func elasticsearchReleases() map[string]string {
 	return map[string]string{"7.17": "7.17.28", "8.15": "8.15.0", "9.1": "9.1.0"}
 }
 
-// ElasticsearchVersion returns the component of a version of Elasticsearch: "7.17", "8.15" or "9.1".
+// ElasticsearchVersion returns the component of a version of Elasticsearch: "7.17", "8.15" or
+// "9.1".
 func ElasticsearchVersion(version string) Component { return Component("elasticsearch-" + version) }
 
 func elasticsearch(version string) searchEngine {
-	folder := "elasticsearch-" + elasticsearchReleases()[version]
+	dirName := "elasticsearch-" + elasticsearchReleases()[version]
 	return searchEngine{
-		name: "Elasticsearch", prefix: "ES", folder: folder, home: filepath.Join(folder, folder), jvm: "openjdk-" + elasticsearchJava,
+		name: "Elasticsearch", prefix: "ES", dirName: dirName, home: filepath.Join(dirName, dirName), jvm: "openjdk-" + elasticsearchJava,
 		settings: "xpack.security.enabled: false\n",
 	}
 }
 
-// installElasticsearch installs the distribution that Elastic publishes for tests of plugins. It has the whole server, but few modules and no Java.
+// installElasticsearch installs the distribution that Elastic publishes for plugin tests. It has
+// the whole server, but few modules and no Java.
 func installElasticsearch(ctx context.Context, log io.Writer, version string) error {
 	e, release := elasticsearch(version), elasticsearchReleases()[version]
 	cache, err := createSearchCache()
@@ -36,7 +39,7 @@ func installElasticsearch(ctx context.Context, log io.Writer, version string) er
 	if err := installMaven(ctx, log); err != nil {
 		return err
 	}
-	dir, java := filepath.Join(cache, e.folder), filepath.Join(cache, e.jvm)
+	dir, java := filepath.Join(cache, e.dirName), filepath.Join(cache, e.jvm)
 	if !exists(java) {
 		announce(log, "Java %s (conda-forge) into %s", elasticsearchJava, java)
 		if err := fromConda(ctx, java, "openjdk="+elasticsearchJava); err != nil {
@@ -44,12 +47,12 @@ func installElasticsearch(ctx context.Context, log io.Writer, version string) er
 		}
 	}
 	announce(log, "Elasticsearch %s (Maven, up to 96 MB) into %s", release, dir)
-	return complete(dir, func(work, whole string) error {
-		if err := run(ctx, work, "mvn", "-q", "-B", "dependency:unpack", "-DoutputDirectory="+whole,
+	return createAtomically(dir, func(work, staged string) error {
+		if err := run(ctx, work, "mvn", "-q", "-B", "dependency:unpack", "-DoutputDirectory="+staged,
 			fmt.Sprintf("-Dartifact=org.elasticsearch.distribution.integ-test-zip:elasticsearch:%s:zip", release)); err != nil {
 			return err
 		}
-		return forAll(ctx, whole)
+		return makeWorldReadable(ctx, staged)
 	})
 }
 

@@ -8,10 +8,10 @@ import (
 	"syscall"
 )
 
-// guardScript cleans up after its parent. It reads lines from a pipe: the id of the
-// server's process, or an empty line once there is none; the last line counts. The
-// kernel closes the pipe when the parent exits or is killed. Then the script stops the
-// server and removes its temporary folder. SIGCONT is for a server that a test has frozen.
+// guardScript cleans up after its parent. It reads lines from a pipe: the server's PID, or an empty
+// line once the server has exited. The last line counts. The kernel closes the pipe when the parent
+// exits or is killed, and the script then stops the server and removes its temporary directory.
+// SIGCONT is for a server that a test has frozen.
 const guardScript = `
 signal=$1 folder=$2 pid=
 while read -r line; do pid=$line; done
@@ -25,30 +25,30 @@ fi
 [ -z "$folder" ] || rm -rf -- "$folder"
 `
 
-// wrapScript writes its own process id to the guard's pipe and then becomes the
-// server. So the guard knows the process before the server runs.
+// wrapScript writes its own PID to the guard's pipe and then execs the server, so the guard knows
+// the PID before the server runs.
 const wrapScript = `echo $$ >&3; exec 3>&-; exec "$@"`
 
-// guard is a process that outlives this one until it has stopped a server. A parent
-// death signal would not be enough: only Linux has it, it is sent when the parent's
-// thread ends, not its process, and it removes no folder.
+// guard is a process that outlives this one until it has stopped a server. A parent-death signal
+// would not be enough: only Linux has it, it is sent when the parent thread exits rather than the
+// process, and it removes no directory.
 type guard struct {
 	cmd  *exec.Cmd
 	pipe *os.File
 }
 
-// newGuard starts a guard that stops its server with the named signal and then
-// removes folder, unless that is "". waiting are the pipes of guards that must not clean up before this one:
-// it keeps them open until it ends.
-func newGuard(signal, folder string, waiting ...*os.File) (*guard, error) {
+// newGuard starts a guard that stops its server with the named signal and then removes dir, unless
+// dir is "". waiting holds the pipes of guards that must not clean up before this one: the new
+// guard keeps them open until it exits.
+func newGuard(signal, dir string, waiting ...*os.File) (*guard, error) {
 	r, w, err := os.Pipe()
 	if err != nil {
 		return nil, fmt.Errorf("opening the guard's pipe: %w", err)
 	}
-	cmd := exec.Command("/bin/sh", "-c", guardScript, "devstack-guard", signal, folder) //nolint:noctx // it must outlive every context
+	cmd := exec.Command("/bin/sh", "-c", guardScript, "devstack-guard", signal, dir) //nolint:noctx // it must outlive every context
 	cmd.Stdin, cmd.ExtraFiles = r, waiting
 	cmd.Dir = "/"
-	// In a session of its own, neither Ctrl-C nor a signal to our process group reaches it.
+	// In its own session, neither Ctrl-C nor a signal to our process group reaches the guard.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	err = cmd.Start()
 	if closed := r.Close(); err == nil {
@@ -75,7 +75,7 @@ func (g *guard) close() error {
 	} else if err != nil {
 		return fmt.Errorf("closing the guard's pipe: %w", err)
 	}
-	// The exit status does not matter: the folder, for example, may already be removed.
+	// The exit status does not matter: the directory, for example, may already be removed.
 	if err := g.cmd.Wait(); err != nil && !isExit(err) {
 		return fmt.Errorf("waiting for the guard: %w", err)
 	}

@@ -16,7 +16,7 @@ import (
 )
 
 // victim is the main function of a second process of this test binary, which a test
-// kills. It starts a server, prints its folder and address, and waits.
+// kills. It starts a server, prints its directory and address, and waits.
 func victim(what string) int {
 	ctx := context.Background()
 	var dir, addr string
@@ -50,7 +50,7 @@ func victim(what string) int {
 	return 0 // the test has closed stdin; the process ends without Close, as a test binary does
 }
 
-// startVictim returns the running victim, its stdin, and its server's folder and address.
+// startVictim returns the running victim, its stdin, and its server's directory and address.
 func startVictim(t *testing.T, what string) (cmd *exec.Cmd, stdin io.Closer, dir, addr string) {
 	t.Helper()
 	exe, err := os.Executable()
@@ -81,7 +81,7 @@ func startVictim(t *testing.T, what string) (cmd *exec.Cmd, stdin io.Closer, dir
 	return cmd, in, dir, addr
 }
 
-func TestNoServerOutlivesAProcessThatIsKilled(t *testing.T) {
+func TestGuard_StopsServerAfterKill(t *testing.T) {
 	install(t, devstack.ComponentPostgres, devstack.ComponentKafka)
 	for _, what := range []string{"postgres", "kafka", "programs"} {
 		t.Run(what, func(t *testing.T) {
@@ -98,7 +98,7 @@ func TestNoServerOutlivesAProcessThatIsKilled(t *testing.T) {
 	}
 }
 
-func TestNoServerOutlivesAProcessThatForgetsToCloseIt(t *testing.T) {
+func TestGuard_StopsServerAfterExitWithoutClose(t *testing.T) {
 	install(t, devstack.ComponentPostgres)
 	cmd, stdin, dir, addr := startVictim(t, "postgres")
 	if err := stdin.Close(); err != nil {
@@ -110,7 +110,7 @@ func TestNoServerOutlivesAProcessThatForgetsToCloseIt(t *testing.T) {
 	expectNothingLeft(t, dir, addr)
 }
 
-func TestCloseLeavesNothing(t *testing.T) {
+func TestClose_RemovesProcessesAndDir(t *testing.T) {
 	p := startPostgres(t, devstack.PostgresConfig{})
 	if err := p.Close(); err != nil {
 		t.Fatal(err)
@@ -132,7 +132,7 @@ func expectNothingLeft(t *testing.T, dir, addr string) {
 	})
 }
 
-// processesIn lists the processes whose working directory is in a folder. These are the
+// processesIn lists the processes whose working directory is in a directory. These are the
 // server and its children, even if they have changed their names.
 func processesIn(t *testing.T, dir string) []string {
 	t.Helper()

@@ -10,8 +10,7 @@ import (
 	"syscall"
 )
 
-// instance is a server over all of its runs: its folder, its guard, and the process
-// of the current run.
+// instance is a server across restarts: its directory, its guard, and its current process.
 type instance struct {
 	name  string
 	dir   string
@@ -21,7 +20,7 @@ type instance struct {
 	proc *Process   // nil before Start and after a stop
 }
 
-// newInstance prepares the folder of a server. If dir is "", it creates a temporary
+// newInstance prepares the directory of a server. If dir is "", it creates a temporary
 // one, which is removed when the instance is closed or this process ends.
 func newInstance(name, dir, signal string) (*instance, error) {
 	temporary := ""
@@ -62,7 +61,7 @@ func (i *instance) kill() error {
 	return errors.Join(i.end(syscall.SIGKILL), killAll(children))
 }
 
-// close stops the process and the guard, which removes a temporary folder.
+// close stops the process and the guard, which removes a temporary directory.
 func (i *instance) close(sig syscall.Signal) error {
 	if i.guard == nil { // the server belongs to a Share
 		return nil
@@ -90,7 +89,7 @@ func (i *instance) begin(c command) (*Process, error) {
 	return proc, nil
 }
 
-// pid returns the process id of the newest run; 0 after a stop.
+// pid returns the PID of the current process, or 0 after a stop.
 func (i *instance) pid() int {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -100,12 +99,12 @@ func (i *instance) pid() int {
 	return i.proc.PID()
 }
 
-// Dir returns the server's folder.
+// Dir returns the server's directory.
 func (i *instance) Dir() string { return i.dir }
 
 func (i *instance) logFile() string { return filepath.Join(i.dir, "server.log") }
 
-// Log returns the end of the output of the newest run, for the error of a test.
+// Log returns the tail of the output of the latest run, for a test's error message.
 func (i *instance) Log() string {
 	text, err := os.ReadFile(i.logFile())
 	if err != nil {

@@ -15,7 +15,7 @@ const kafkaVersion = "4.3.1" // the same as in kafka.pom.xml, which a test check
 //go:embed kafka.pom.xml
 var kafkaPOM []byte
 
-// kafkaLibs returns the folder of Kafka's jars.
+// kafkaLibs returns the directory of Kafka's jars.
 func kafkaLibs() (string, error) {
 	cache, err := cacheDir()
 	if err != nil {
@@ -24,19 +24,23 @@ func kafkaLibs() (string, error) {
 	return filepath.Join(cache, "kafka-"+kafkaVersion), nil
 }
 
-// The files of a prepared start, in a folder beside the jars. With them, a new server needs half of the processor time.
+// The files of the startup cache, in a directory next to the jars. They halve the CPU time that a
+// new server needs.
 const (
-	kafkaClasses   = "classes.jsa"          // the loaded classes, as Java stored them; Java ignores the file of another version, and some versions write none
-	kafkaBootstrap = "bootstrap.checkpoint" // the first records of a cluster, as Kafka's own tool writes them
+	// The JVM's class data sharing archive. Java ignores an archive of another version, and some
+	// versions write none.
+	kafkaClasses = "classes.jsa"
+	// the cluster's bootstrap records, as Kafka's storage tool writes them
+	kafkaBootstrap = "bootstrap.checkpoint"
 )
 
 func kafkaInstalled() bool {
 	libs, err := kafkaLibs()
-	return err == nil && jarsInstalled(libs) && exists(preparedStart(libs))
+	return err == nil && jarsInstalled(libs) && exists(startupCache(libs))
 }
 
-// preparedStart returns the folder of the prepared start that belongs to the jars.
-func preparedStart(libs string) string { return libs + "-start" }
+// startupCache returns the directory of the startup cache for the jars in libs.
+func startupCache(libs string) string { return libs + "-start" }
 
 func installKafka(ctx context.Context, log io.Writer) error {
 	libs, err := kafkaLibs()
@@ -46,28 +50,28 @@ func installKafka(ctx context.Context, log io.Writer) error {
 	if err := installJars(ctx, log, "Apache Kafka "+kafkaVersion+" (Maven, 54 MB)", libs, kafkaPOM); err != nil {
 		return err
 	}
-	return prepareStart(ctx, libs)
+	return fillStartupCache(ctx, libs)
 }
 
-// prepareStart runs a server once and keeps what makes the next starts cheaper.
-func prepareStart(ctx context.Context, libs string) error {
-	start := preparedStart(libs)
+// fillStartupCache runs a server once and saves the files that make later starts cheaper.
+func fillStartupCache(ctx context.Context, libs string) error {
+	start := startupCache(libs)
 	if exists(start) {
 		return nil
 	}
-	return complete(start, func(_, whole string) error {
-		if err := os.Mkdir(whole, 0o755); err != nil {
+	return createAtomically(start, func(_, staged string) error {
+		if err := os.Mkdir(staged, 0o755); err != nil {
 			return fmt.Errorf("preparing the start of Kafka: %w", err)
 		}
 		k, err := startKafka(ctx, libs, KafkaConfig{
-			Java: append(quickJava(), "-XX:+IgnoreUnrecognizedVMOptions", "-XX:ArchiveClassesAtExit="+filepath.Join(whole, kafkaClasses)),
+			Java: append(quickJava(), "-XX:+IgnoreUnrecognizedVMOptions", "-XX:ArchiveClassesAtExit="+filepath.Join(staged, kafkaClasses)),
 		})
 		if err != nil {
 			return err
 		}
 		first, err := os.ReadFile(filepath.Join(k.file("data"), kafkaBootstrap))
 		if err == nil {
-			err = os.WriteFile(filepath.Join(whole, kafkaBootstrap), first, 0o644)
+			err = os.WriteFile(filepath.Join(staged, kafkaBootstrap), first, 0o644)
 		}
 		return errors.Join(err, k.Stop(), k.Close())
 	})
@@ -79,7 +83,7 @@ const DebeziumVersion = "3.6.1" // the same as in debezium.pom.xml, which a test
 //go:embed debezium.pom.xml
 var debeziumPOM []byte
 
-// DebeziumJars returns the folder of the jars of ComponentDebezium.
+// DebeziumJars returns the directory of the jars of ComponentDebezium.
 func DebeziumJars() (string, error) { return packagesDir("debezium", debeziumPOM) }
 
 func debeziumInstalled() bool {
@@ -97,7 +101,7 @@ func installDebezium(ctx context.Context, log io.Writer) error {
 
 func jarsInstalled(libs string) bool { return exists(libs) && onPath("java") }
 
-// installJars downloads the jars of a pom.xml, with all that they depend on, with Maven.
+// installJars uses Maven to download the jars of a pom.xml and their dependencies.
 func installJars(ctx context.Context, log io.Writer, what, libs string, pom []byte) error {
 	if err := installMaven(ctx, log); err != nil {
 		return err
@@ -106,11 +110,11 @@ func installJars(ctx context.Context, log io.Writer, what, libs string, pom []by
 		return nil // only Java was missing
 	}
 	announce(log, "%s into %s", what, libs)
-	return complete(libs, func(work, whole string) error {
+	return createAtomically(libs, func(work, staged string) error {
 		if err := os.WriteFile(filepath.Join(work, "pom.xml"), pom, 0o644); err != nil {
 			return fmt.Errorf("writing the list of jars: %w", err)
 		}
-		return run(ctx, work, "mvn", "-q", "-B", "dependency:copy-dependencies", "-DoutputDirectory="+whole)
+		return run(ctx, work, "mvn", "-q", "-B", "dependency:copy-dependencies", "-DoutputDirectory="+staged)
 	})
 }
 

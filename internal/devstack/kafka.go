@@ -20,16 +20,19 @@ import (
 
 // KafkaConfig holds the settings of a Kafka.
 type KafkaConfig struct {
-	Dir      string            // "": a temporary folder, removed at Close; else a permanent one, whose data a new server uses again
+	// Dir is a permanent directory whose data a new server reuses, or "" for a temporary one that
+	// Close removes.
+	Dir      string
 	Settings map[string]string // written to server.properties; they override our defaults
-	Heap     string            // of the Java machine, as in -Xmx; default 512m
-	Java     []string          // options of the Java machine; default: those of quickJava
-	Fronts   []string          // addresses of proxies; to a client that connects through one, the broker advertises only that proxy's address
+	Heap     string            // the JVM's -Xmx; default 512m
+	Java     []string          // JVM options; the default favors a quick start
+	// Fronts are addresses of proxies. To a client that connects through one, the broker advertises
+	// only that proxy's address.
+	Fronts []string
 }
 
-// Kafka is an Apache Kafka of one node, which is broker and controller. Its methods
-// are safe for concurrent use, so that a test can kill the server while other code
-// uses it.
+// Kafka is a single Apache Kafka node that is both broker and controller. Its methods are safe for
+// concurrent use, so that a test can kill the server while other code uses it.
 type Kafka struct {
 	*instance
 	cfg        KafkaConfig
@@ -92,16 +95,17 @@ func (k *Kafka) firstStart(ctx context.Context) error {
 
 func (k *Kafka) configure() error {
 	settings := map[string]string{
-		"process.roles":                                    "broker,controller",
-		"node.id":                                          "1",
-		"controller.quorum.voters":                         "1@" + loopback(k.controller),
-		"listeners":                                        "PLAINTEXT://" + loopback(k.port) + ",CONTROLLER://" + loopback(k.controller),
-		"advertised.listeners":                             "PLAINTEXT://" + loopback(k.port),
-		"controller.listener.names":                        "CONTROLLER",
-		"log.dirs":                                         k.file("data"),
-		"num.partitions":                                   "6",
-		"offsets.topic.replication.factor":                 "1",
-		"offsets.topic.num.partitions":                     "4", // the default, 50, takes a second to create, and so many are not needed here
+		"process.roles":                    "broker,controller",
+		"node.id":                          "1",
+		"controller.quorum.voters":         "1@" + loopback(k.controller),
+		"listeners":                        "PLAINTEXT://" + loopback(k.port) + ",CONTROLLER://" + loopback(k.controller),
+		"advertised.listeners":             "PLAINTEXT://" + loopback(k.port),
+		"controller.listener.names":        "CONTROLLER",
+		"log.dirs":                         k.file("data"),
+		"num.partitions":                   "6",
+		"offsets.topic.replication.factor": "1",
+		// the default of 50 takes a second to create
+		"offsets.topic.num.partitions":                     "4",
 		"transaction.state.log.replication.factor":         "1",
 		"transaction.state.log.min.isr":                    "1",
 		"transaction.state.log.num.partitions":             "4",
@@ -123,7 +127,8 @@ func (k *Kafka) configure() error {
 	return nil
 }
 
-// addFronts adds a listener for each front, because the server advertises one address for each listener.
+// addFronts adds a listener for each front, because the server advertises one address for each
+// listener.
 func (k *Kafka) addFronts(settings map[string]string) {
 	if len(k.cfg.Fronts) == 0 {
 		return
@@ -140,16 +145,16 @@ func (k *Kafka) addFronts(settings map[string]string) {
 	settings["listener.security.protocol.map"] = strings.Join(protocols, ",")
 }
 
-// format prepares an empty folder for the server. Kafka's own tool does it the first time: it needs seconds, and writes
-// the same for each cluster but for the ids.
+// format initializes an empty log directory. It runs Kafka's storage tool only if there is no
+// startup cache: the tool takes seconds, and its output differs between clusters only in the IDs.
 func (k *Kafka) format(ctx context.Context) error {
 	properties := filepath.Join(k.file("data"), "meta.properties")
 	if exists(properties) {
 		return nil
 	}
-	first, err := os.ReadFile(filepath.Join(preparedStart(k.libs), kafkaBootstrap))
+	first, err := os.ReadFile(filepath.Join(startupCache(k.libs), kafkaBootstrap))
 	if errors.Is(err, os.ErrNotExist) {
-		// As a single argument, because one of 64 ids begins with "-" and would be taken for an option.
+		// One argument, because 1 in 64 IDs starts with "-" and would be parsed as an option.
 		line := k.java(append(quickJava(), "kafka.tools.StorageTool", "format", "--cluster-id="+kafkaID(), "-c", k.file("server.properties"))...)
 		err = run(ctx, k.dir, line...)
 	} else if err == nil {
@@ -164,7 +169,7 @@ func (k *Kafka) format(ctx context.Context) error {
 	return nil
 }
 
-// kafkaID returns a random id in the form that Kafka gives to clusters and folders.
+// kafkaID returns a random id in the form that Kafka gives to clusters and directories.
 func kafkaID() string {
 	var id [16]byte
 	_, _ = rand.Read(id[:]) // never fails
@@ -184,7 +189,8 @@ func (k *Kafka) Version() string { return kafkaVersion }
 // Brokers returns the address for clients, 127.0.0.1:port; it stays the same after a restart.
 func (k *Kafka) Brokers() string { return loopback(k.port) }
 
-// Behind returns the address to which the proxy at front must connect; it stays the same after a restart.
+// Behind returns the address to which the proxy at front must connect; it stays the same after a
+// restart.
 func (k *Kafka) Behind(front string) string {
 	for i, address := range k.cfg.Fronts {
 		if address == front {
@@ -194,14 +200,14 @@ func (k *Kafka) Behind(front string) string {
 	return ""
 }
 
-// quickJava returns the options with which Java starts a server with the least work. One that runs for long has long pauses with them, and
-// uses more processor time for each record.
+// quickJava returns the JVM options for the cheapest start. In a long run they cause long GC pauses
+// and cost more CPU per record.
 func quickJava() []string { return []string{"-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"} }
 
-// Start starts the server again after Stop or Kill, on the same port and folder.
+// Start starts the server again after Stop or Kill, on the same port and directory.
 func (k *Kafka) Start(ctx context.Context) error {
 	options := append([]string{"-Xmx" + k.cfg.Heap}, k.cfg.Java...)
-	if classes := filepath.Join(preparedStart(k.libs), kafkaClasses); exists(classes) {
+	if classes := filepath.Join(startupCache(k.libs), kafkaClasses); exists(classes) {
 		options = append(options, "-XX:SharedArchiveFile="+classes)
 	}
 	proc, err := k.begin(command{line: k.java(append(options, "kafka.Kafka", k.file("server.properties"))...)})
@@ -227,11 +233,11 @@ func (k *Kafka) answers(ctx context.Context) bool {
 	return client.Ping(ctx) == nil
 }
 
-// Stop shuts the server down cleanly and keeps its folder.
+// Stop shuts the server down cleanly and keeps its directory.
 func (k *Kafka) Stop() error { return k.end(syscall.SIGTERM) }
 
 // Kill ends the server with SIGKILL.
 func (k *Kafka) Kill() error { return k.end(syscall.SIGKILL) }
 
-// Close kills the server and removes its folder, if that is temporary.
+// Close kills the server and removes its directory, if that is temporary.
 func (k *Kafka) Close() error { return k.close(syscall.SIGKILL) }

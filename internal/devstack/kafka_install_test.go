@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestTheVersionsAreThoseOfTheJars(t *testing.T) {
+func TestVersions_MatchPOMs(t *testing.T) {
 	for _, tt := range []struct {
 		name, version string
 		pom           []byte

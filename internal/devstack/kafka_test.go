@@ -9,7 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack"
 )
 
-func TestKafkaKeepsItsRecordsAndAddressOverStopAndKill(t *testing.T) {
+func TestKafka_KeepsRecordsAndAddressAcrossRestarts(t *testing.T) {
 	install(t, devstack.ComponentKafka)
 	k, err := devstack.StartKafka(t.Context(), devstack.KafkaConfig{
 		Settings: map[string]string{"num.partitions": "1"},
@@ -67,7 +67,7 @@ func first(t *testing.T, addr string) string {
 	return string(fetches.Records()[0].Value)
 }
 
-func TestKafkaThatDoesNotStartShowsItsLog(t *testing.T) {
+func TestKafka_StartErrorIncludesLog(t *testing.T) {
 	install(t, devstack.ComponentKafka)
 	_, err := devstack.StartKafka(t.Context(), devstack.KafkaConfig{Settings: map[string]string{"num.partitions": "-1"}})
 	if err == nil || !strings.Contains(err.Error(), "num.partitions") {

@@ -16,13 +16,16 @@ import (
 
 // MySQLConfig holds the settings of a MySQL or MariaDB.
 type MySQLConfig struct {
-	Dir string // "": a temporary folder, removed at Close; else a permanent one, whose data a new server uses again
-	// Settings are written to my.cnf, by names with underscores. They override our defaults: a binary log of rows with GTIDs,
-	// FULL metadata and FULL images, UTC, and no waiting for the disk, so that commits are lost only if the machine itself crashes.
-	// "skip_log_bin": "1" makes a server without a log; "wsrep_on": "ON" makes a MariaDB that is the only node of a Galera cluster.
+	// Dir is a permanent directory whose data a new server reuses, or "" for a temporary one that
+	// Close removes.
+	Dir string
+	// Settings are written to my.cnf; their names use underscores. They override the defaults: a
+	// row-based binlog with GTIDs, FULL metadata and FULL images, UTC, and no fsync, so that
+	// commits are lost only if the machine itself crashes. "skip_log_bin": "1" disables the binlog,
+	// and "wsrep_on": "ON" makes MariaDB the only node of a Galera cluster.
 	Settings map[string]string
-	Password string   // of root; "": root needs none
-	TLS      []string // the names in the server's certificate; nil: no TLS
+	Password string   // root's password; "" for none
+	TLS      []string // the names in the server's certificate; nil means no TLS
 }
 
 // MySQL is a MySQL or MariaDB server. Its methods are safe for concurrent use, so
@@ -72,7 +75,7 @@ func newMySQL(f mysqlFlavour, cfg MySQLConfig) (*MySQL, error) {
 	return &MySQL{instance: inst, cfg: cfg, flavour: f, tree: debianTree{filepath.Join(dir, mysqlTree)}}, nil
 }
 
-// firstStart creates the data folder if it is missing, and starts the server on a free
+// firstStart creates the data directory if it is missing, and starts the server on a free
 // port.
 func (m *MySQL) firstStart(ctx context.Context) error {
 	if exists(m.data()) {
@@ -99,7 +102,7 @@ func (m *MySQL) startOnFreePort(ctx context.Context) error {
 	})
 }
 
-// initialize creates the data folder. It copies the one from the installation, unless
+// initialize creates the data directory. It copies the one from the installation, unless
 // the settings need another layout.
 func (m *MySQL) initialize(ctx context.Context) error {
 	var layout []string
@@ -124,24 +127,30 @@ func (m *MySQL) initialize(ctx context.Context) error {
 // configure writes my.cnf, which also names the port.
 func (m *MySQL) configure() error {
 	settings := map[string]string{
-		"bind_address":                   "127.0.0.1",
-		"port":                           strconv.Itoa(m.port),
-		"server_id":                      strconv.Itoa(m.port), // unique on this machine
-		"socket":                         "mysqld.sock",        // relative to the data folder, because the path of a socket must be short
-		"pid_file":                       "mysqld.pid",
-		"tmpdir":                         m.dir, // in a shared one, a starting MariaDB deletes the temporary tables of other servers
-		"log_bin":                        "binlog",
-		"binlog_format":                  "ROW",
-		"binlog_row_image":               "FULL",
-		"binlog_row_metadata":            "FULL",
-		"sync_binlog":                    "0",
-		"innodb_flush_log_at_trx_commit": "2", // with 0, a kill would lose transactions that the binary log has
+		"bind_address": "127.0.0.1",
+		"port":         strconv.Itoa(m.port),
+		"server_id":    strconv.Itoa(m.port), // unique on this machine
+		// relative to the data directory, because the path of a socket must be short
+		"socket":   "mysqld.sock",
+		"pid_file": "mysqld.pid",
+		// a starting MariaDB deletes the temporary tables of other servers in a shared tmpdir
+		"tmpdir":              m.dir,
+		"log_bin":             "binlog",
+		"binlog_format":       "ROW",
+		"binlog_row_image":    "FULL",
+		"binlog_row_metadata": "FULL",
+		"sync_binlog":         "0",
+		// with 0, a kill would lose transactions that the binlog has
+		"innodb_flush_log_at_trx_commit": "2",
 		"character_set_server":           "utf8mb4",
 		"default_time_zone":              "+00:00",
 		"secure_file_priv":               "",
 		"relay_log":                      "relay",
-		"relay_log_recovery":             "ON",  // the relay log of a killed replica may end within an event
-		"max_connections":                "400", // all tests of a package share the server, and those that kill their clients leave connections behind
+		// the relay log of a killed replica may end within an event
+		"relay_log_recovery": "ON",
+		// All tests of a package share the server, and tests that kill their clients leave
+		// connections behind.
+		"max_connections": "400",
 	}
 	maps.Copy(settings, m.flavour.settings)
 	maps.Copy(settings, m.tlsSettings())
@@ -160,7 +169,8 @@ func (m *MySQL) configure() error {
 	return m.write("my.cnf", conf.String())
 }
 
-// galeraSettings returns the settings for a cluster with this server as its only node. Its port is random, so no other node can join.
+// galeraSettings returns the settings for a cluster with this server as its only node. Its port is
+// random, so no other node can join.
 func (m *MySQL) galeraSettings() map[string]string {
 	return map[string]string{
 		"wsrep_provider":         m.tree.file("usr/lib/galera/libgalera_smm.so"),
@@ -198,7 +208,7 @@ func (m *MySQL) URL(database string) string {
 	return u.String()
 }
 
-// Start starts the server again after Stop or Kill, on the same port and folder.
+// Start starts the server again after Stop or Kill, on the same port and directory.
 func (m *MySQL) Start(ctx context.Context) error {
 	if err := m.configure(); err != nil {
 		return err
@@ -214,9 +224,9 @@ func (m *MySQL) Start(ctx context.Context) error {
 	return proc.ready(ctx, func(context.Context) bool { return m.accepts() })
 }
 
-// accepts reports whether the server executes statements. It reads that from the log, because a connection could reach
-// another process that has taken the port. A server of a Galera cluster logs two lines, one of them for the cluster, and
-// answers with error 1047 before both are there.
+// accepts reports whether the server executes statements. It reads the server's output, because a
+// connection could reach another process that has taken the port. A Galera node logs a second line
+// when it has joined the cluster, and answers with error 1047 until then.
 func (m *MySQL) accepts() bool {
 	m.mu.Lock()
 	galera := m.cfg.Settings["wsrep_on"] == "ON"
@@ -225,7 +235,7 @@ func (m *MySQL) accepts() bool {
 	return strings.Contains(log, ": ready for connections") && (!galera || strings.Contains(log, "Synchronized with group"))
 }
 
-// Stop shuts the server down cleanly and keeps its folder.
+// Stop shuts the server down cleanly and keeps its directory.
 func (m *MySQL) Stop() error { return m.end(syscall.SIGTERM) }
 
 // Restart stops the server cleanly and starts it on the same port.
@@ -236,9 +246,8 @@ func (m *MySQL) Restart(ctx context.Context) error {
 	return m.Start(ctx)
 }
 
-// Kill ends the server with SIGKILL. Committed transactions are there again after
-// Start.
+// Kill ends the server with SIGKILL. Committed transactions survive.
 func (m *MySQL) Kill() error { return m.end(syscall.SIGKILL) }
 
-// Close kills the server and removes its folder, if that is temporary.
+// Close kills the server and removes its directory, if that is temporary.
 func (m *MySQL) Close() error { return m.close(syscall.SIGKILL) }

@@ -143,7 +143,7 @@ func (m *MySQL) DropDatabase(ctx context.Context, name string) error {
 			return fmt.Errorf("dropping database %s: ending its users: %w", name, err)
 		}
 	}
-	// By default it would wait a year for the locks of a prepared transaction.
+	// By default, DROP would wait a year for the locks of a prepared transaction.
 	if err := m.Exec(ctx, "", "SET lock_wait_timeout = 30; DROP DATABASE IF EXISTS "+identifier(name)); err != nil {
 		return fmt.Errorf("dropping database %s: %w", name, err)
 	}
@@ -161,7 +161,7 @@ func (m *MySQL) CreateUser(ctx context.Context, name, plugin, password string) e
 	return nil
 }
 
-// setPassword sets the password of root, without writing that to the binary log.
+// setPassword sets the password of root, without writing that to the binlog.
 func (m *MySQL) setPassword(ctx context.Context) error {
 	if m.cfg.Password == "" {
 		return nil

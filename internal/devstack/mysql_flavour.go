@@ -12,37 +12,39 @@ import (
 
 // mysqlFlavour holds the differences between MySQL and MariaDB.
 type mysqlFlavour struct {
-	name     string // in messages, and in the name of a server's folder
-	key      string // in a configuration, and for go-mysql
-	folder   string // in the cache
+	name     string // in messages, and in the name of a server's directory
+	key      string // in a config file, and for go-mysql
+	dirName  string // the installation's directory in the cache
 	packages debianPackages
 	label    string // in the log line of an installation
 	daemon   string // the server's program
 	settings map[string]string
-	// create creates the data folder, which must not exist, of a server with these settings.
+	// create creates the data directory, which must not exist, of a server with these settings.
 	create  func(ctx context.Context, tree debianTree, data string, settings []string) error
 	dialect mysqlDialect
 }
 
 // mysqlDialect holds the statements and names that differ between MySQL and MariaDB.
 type mysqlDialect struct {
-	executed     string // a query for the GTIDs in the server's log
-	password     string // sets the password of root; takes the password
-	createUser   string // takes a name, a plugin and a password
-	follow       string // makes the server a replica; takes a port, a password and whether to use TLS (0, 1)
-	stop         string // stops the replication
-	forget       string // removes the settings of the replication
-	received     string // the column of SHOW REPLICA STATUS with the GTIDs in the relay log
-	semiSource   string // the prefix of the variables of a semi-synchronous primary
-	semiReplica  string // the prefix of the variables of a semi-synchronous replica
-	semiClients  string // the status variable with the number of semi-synchronous replicas
-	readOnly     string // the variable that makes the server read-only; that of MySQL also applies to root
+	executed   string // a query for the GTIDs in the server's binlog
+	password   string // sets the password of root; takes the password
+	createUser string // takes a name, a plugin and a password
+	// makes the server a replica; takes a port, a password and whether to use TLS (0, 1)
+	follow      string
+	stop        string // stops the replication
+	forget      string // removes the settings of the replication
+	received    string // the column of SHOW REPLICA STATUS with the GTIDs in the relay log
+	semiSource  string // the prefix of the variables of a semi-synchronous primary
+	semiReplica string // the prefix of the variables of a semi-synchronous replica
+	semiClients string // the status variable with the number of semi-synchronous replicas
+	// the variable that makes the server read-only; that of MySQL also applies to root
+	readOnly     string
 	waitExecuted string // a query that returns 1 once the server has executed a set of GTIDs
 }
 
 func flavourMySQL() mysqlFlavour {
 	return mysqlFlavour{
-		name: "MySQL", key: "mysql", folder: "mysql-sid", daemon: "mysqld",
+		name: "MySQL", key: "mysql", dirName: "mysql-sid", daemon: "mysqld",
 		packages: debianPackages{release: "sid", with: []string{"mysql-server-core", "mysql-client-core"}},
 		label:    "MySQL (apt-get, 66 MB, unpacked beside the system)",
 		settings: map[string]string{
@@ -73,17 +75,20 @@ func flavourMySQL() mysqlFlavour {
 
 func flavourMariaDB() mysqlFlavour {
 	return mysqlFlavour{
-		name: "MariaDB", key: "mariadb", folder: "mariadb-bookworm-galera", daemon: "mariadbd",
+		name: "MariaDB", key: "mariadb", dirName: "mariadb-bookworm-galera", daemon: "mariadbd",
 		packages: debianPackages{
 			release: "bookworm", with: []string{"mariadb-server-core", "mariadb-client-core"},
-			alone: []string{"mariadb-server", "mariadb-client", "galera-4"}, // for auth_ed25519, mariadb-binlog and wsrep_on
+			// for auth_ed25519, mariadb-binlog and wsrep_on
+			alone: []string{"mariadb-server", "mariadb-client", "galera-4"},
 		},
 		label: "MariaDB (apt-get, 24 MB, unpacked beside the system)",
 		settings: map[string]string{
-			"gtid_strict_mode":                "ON",
-			"log_slave_updates":               "ON",
-			"plugin_load_add":                 "auth_ed25519",
-			"rpl_semi_sync_master_wait_point": "AFTER_SYNC", // as in MySQL; with AFTER_COMMIT, a failover can lose transactions that readers have already seen
+			"gtid_strict_mode":  "ON",
+			"log_slave_updates": "ON",
+			"plugin_load_add":   "auth_ed25519",
+			// as in MySQL; with AFTER_COMMIT, a failover can lose transactions that readers have
+			// already seen
+			"rpl_semi_sync_master_wait_point": "AFTER_SYNC",
 		},
 		create: createMariaDB,
 		dialect: mysqlDialect{
@@ -104,9 +109,10 @@ func flavourMariaDB() mysqlFlavour {
 	}
 }
 
-// createMySQL creates a data folder of MySQL. It takes two seconds, most of them for the tables of mysql and sys.
+// createMySQL creates a data directory of MySQL. It takes two seconds, most of them for the tables
+// of mysql and sys.
 func createMySQL(ctx context.Context, tree debianTree, data string, settings []string) error {
-	// A small redo log keeps the folder small, because it is copied for every server.
+	// A small redo log keeps the directory cheap to copy for every server.
 	args := append(mysqlPaths(tree, data, "--no-defaults"), "--initialize-insecure", "--innodb-redo-log-capacity=8M", "--auto-generate-certs=OFF", "--mysqlx=OFF")
 	line, err := tree.command("mysqld", append(args, settings...)...)
 	if err != nil {
@@ -115,15 +121,16 @@ func createMySQL(ctx context.Context, tree debianTree, data string, settings []s
 	if err := run(ctx, filepath.Dir(data), line...); err != nil {
 		return err
 	}
-	// The file holds the server's UUID. Each copy of the folder needs another one, which a server without the file creates.
+	// The file holds the server's UUID. Each copy of the directory needs another one, which a
+	// server without the file creates.
 	if err := os.Remove(filepath.Join(data, "auto.cnf")); err != nil {
 		return fmt.Errorf("removing the server's identity: %w", err)
 	}
 	return nil
 }
 
-// createMariaDB creates a data folder of MariaDB. It does the work of mariadb-install-db,
-// which does not find its programs in the tree, without a test database and anonymous users.
+// createMariaDB creates a MariaDB data directory, without a test database or anonymous users. It
+// replaces mariadb-install-db, which does not find its programs in the tree.
 func createMariaDB(ctx context.Context, tree debianTree, data string, settings []string) error {
 	if err := os.Mkdir(data, 0o700); err != nil {
 		return fmt.Errorf("creating the data folder: %w", err)
@@ -164,18 +171,18 @@ func mysqlPaths(tree debianTree, data, defaults string) []string {
 	return args
 }
 
-// The folders of an installation of MySQL or MariaDB in the cache: the unpacked
-// packages, and a data folder that each new server copies. Creating a data folder
+// The directories of an installation of MySQL or MariaDB in the cache: the unpacked
+// packages, and a data directory that each new server copies. Creating a data directory
 // takes seconds, copying it a few hundredths of a second.
 const (
 	mysqlTree = "root"
 	mysqlData = "data"
 )
 
-// dir returns the folder of an installation.
+// dir returns the directory of an installation.
 func (f mysqlFlavour) dir() (string, error) {
 	cache, err := cacheDir()
-	return filepath.Join(cache, f.folder), err
+	return filepath.Join(cache, f.dirName), err
 }
 
 func (f mysqlFlavour) installed() bool {
@@ -190,12 +197,12 @@ func (f mysqlFlavour) install(ctx context.Context, log io.Writer) error {
 		return err
 	}
 	announce(log, "%s into %s", f.label, dir)
-	return complete(dir, func(work, whole string) error {
-		tree := debianTree{filepath.Join(whole, mysqlTree)}
+	return createAtomically(dir, func(work, staged string) error {
+		tree := debianTree{filepath.Join(staged, mysqlTree)}
 		if err := f.packages.unpack(ctx, work, tree.root); err != nil {
 			return err
 		}
-		if err := f.create(ctx, tree, filepath.Join(whole, mysqlData), nil); err != nil {
+		if err := f.create(ctx, tree, filepath.Join(staged, mysqlData), nil); err != nil {
 			return fmt.Errorf("creating a data folder: %w", err)
 		}
 		return nil

@@ -10,11 +10,11 @@ import (
 	"github.com/go-mysql-org/go-mysql/client"
 )
 
-// Replica starts a replica of the running server m, on a port of its own, and
-// returns once it has executed all transactions that m had in its log. It replicates by
-// GTID from the very first transaction, so m must still have its whole log. It is read-only
-// (MariaDB still lets root write), and acknowledges m's semi-synchronous commits
-// (SemiSync). cfg.Settings override those of m; password and certificates are those of m.
+// Replica starts a replica of the running server m on its own port, and returns once the replica
+// has executed all transactions in m's binlog. It replicates by GTID from the very first
+// transaction, so m must not have purged any binlog. It is read-only (MariaDB still lets root
+// write), and acknowledges m's semi-synchronous commits (see SemiSync). cfg.Settings override m's;
+// the password and certificates are m's.
 func (m *MySQL) Replica(ctx context.Context, cfg MySQLConfig) (*MySQL, error) {
 	if cfg.Password != "" || cfg.TLS != nil {
 		return nil, errors.New("starting a replica: password and certificates are those of its primary")
@@ -63,7 +63,7 @@ func (m *MySQL) follow(ctx context.Context, primary *MySQL) error {
 	return m.WaitExecuted(ctx, executed)
 }
 
-// set sets a variable, also for later restarts.
+// set sets a global variable, and keeps the value across restarts.
 func (m *MySQL) set(ctx context.Context, variable, value string) error {
 	if err := m.Exec(ctx, "", "SET GLOBAL "+variable+" = "+value); err != nil {
 		return fmt.Errorf("setting %s: %w", variable, err)
@@ -104,7 +104,7 @@ func (m *MySQL) SemiSync(ctx context.Context, on bool) error {
 	})
 }
 
-// Executed returns the GTIDs in the server's log, in the server's format.
+// Executed returns the GTIDs in the server's binlog, in the server's format.
 func (m *MySQL) Executed(ctx context.Context) (string, error) {
 	gtids, err := m.value(ctx, m.flavour.dialect.executed)
 	if err != nil {
@@ -113,7 +113,8 @@ func (m *MySQL) Executed(ctx context.Context) (string, error) {
 	return gtids, nil
 }
 
-// WaitExecuted waits until a replica has executed the GTIDs. It fails if the replication reports an error.
+// WaitExecuted waits until a replica has executed the GTIDs. It fails if the replication reports an
+// error.
 func (m *MySQL) WaitExecuted(ctx context.Context, gtids string) error {
 	dialect := m.flavour.dialect
 	return m.waitFor(ctx, "waiting for the replica to execute "+gtids, func(conn *client.Conn) (bool, error) {
@@ -133,8 +134,8 @@ func (m *MySQL) WaitExecuted(ctx context.Context, gtids string) error {
 	})
 }
 
-// Promote makes a replica a primary that accepts writes, once it has executed all
-// transactions that it has received; its primary may be down. It keeps its port, so clients must list both servers.
+// Promote makes a replica a primary that accepts writes, once it has executed all transactions that
+// it has received; its primary may be down. It keeps its port, so clients must list both servers.
 func (m *MySQL) Promote(ctx context.Context) error {
 	dialect := m.flavour.dialect
 	if err := m.Exec(ctx, "", dialect.stop+" IO_THREAD"); err != nil {
@@ -177,7 +178,7 @@ func (m *MySQL) waitFor(ctx context.Context, what string, ask func(*client.Conn)
 			if yes, err := ask(conn); yes || err != nil {
 				return err
 			}
-			if err := pause(ctx, 20*time.Millisecond); err != nil {
+			if err := sleep(ctx, 20*time.Millisecond); err != nil {
 				return err
 			}
 		}

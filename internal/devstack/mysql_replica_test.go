@@ -24,7 +24,7 @@ func startReplica(t *testing.T, m *devstack.MySQL, cfg devstack.MySQLConfig) *de
 	return r
 }
 
-func TestAReplicaFollowsIsPromotedAndKeepsItsAddress(t *testing.T) {
+func TestReplica_ReplicatesAndIsPromoted(t *testing.T) {
 	cfg := devstack.MySQLConfig{
 		Password: `it's \ "me"`, TLS: []string{"127.0.0.1"},
 		Settings: map[string]string{"max_allowed_packet": "33554432", "require_secure_transport": "ON"},
@@ -44,7 +44,8 @@ func TestAReplicaFollowsIsPromotedAndKeepsItsAddress(t *testing.T) {
 		if err := firstOf(func() error { return m.SemiSync(ctx, true) }, func() error { return m.Exec(ctx, "shop", "INSERT INTO t VALUES (2)") }); err != nil {
 			t.Fatal(err)
 		}
-		// Kill the primary right after the commit: the transaction is at least in the replica's relay log.
+		// Kill the primary right after the commit: the transaction is at least in the replica's
+		// relay log.
 		addr := r.Addr()
 		err := firstOf(
 			m.Kill,
@@ -62,7 +63,7 @@ func TestAReplicaFollowsIsPromotedAndKeepsItsAddress(t *testing.T) {
 	})
 }
 
-func TestASemiSynchronousCommitWaitsForItsReplica(t *testing.T) {
+func TestSemiSync_CommitWaitsForReplica(t *testing.T) {
 	onBoth(t, devstack.MySQLConfig{}, func(t *testing.T, m *devstack.MySQL) {
 		ctx := t.Context()
 		if err := m.Exec(ctx, "", "CREATE DATABASE shop; CREATE TABLE shop.t (n INT PRIMARY KEY)"); err != nil {
@@ -106,14 +107,14 @@ func TestASemiSynchronousCommitWaitsForItsReplica(t *testing.T) {
 	})
 }
 
-func TestAReplicaOfAPurgedLogSaysWhy(t *testing.T) {
+func TestReplica_ReportsPurgedBinlog(t *testing.T) {
 	onBoth(t, devstack.MySQLConfig{}, func(t *testing.T, m *devstack.MySQL) {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 		defer cancel()
 		if err := m.Exec(ctx, "", "CREATE DATABASE shop; FLUSH BINARY LOGS"); err != nil {
 			t.Fatal(err)
 		}
-		// MariaDB silently keeps a file until its recovery does not need it any more.
+		// MariaDB silently keeps a binlog file until crash recovery no longer needs it.
 		eventually(t, func() bool {
 			if err := m.Exec(ctx, "", "PURGE BINARY LOGS TO 'binlog.000002'"); err != nil {
 				t.Fatal(err)

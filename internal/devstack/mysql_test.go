@@ -69,7 +69,7 @@ func ask(t *testing.T, m *devstack.MySQL, sql string) string {
 	return strings.Join(rows[0], " ")
 }
 
-func TestMySQLKeepsItsDataAndAddressOverEveryWayToStop(t *testing.T) {
+func TestMySQL_KeepsDataAndAddressAcrossRestarts(t *testing.T) {
 	onBoth(t, devstack.MySQLConfig{}, func(t *testing.T, m *devstack.MySQL) {
 		ctx := t.Context()
 		if err := m.CreateDatabase(ctx, "shop"); err != nil {
@@ -107,7 +107,7 @@ func TestMySQLKeepsItsDataAndAddressOverEveryWayToStop(t *testing.T) {
 	})
 }
 
-func TestMySQLTakesSettingsAndChecksEveryPassword(t *testing.T) {
+func TestMySQL_AppliesSettingsAndPasswords(t *testing.T) {
 	cfg := devstack.MySQLConfig{
 		Settings: map[string]string{"binlog_row_image": "MINIMAL", "binlog_row_metadata": "MINIMAL", "init_connect": `SET @said = 'it''s "\ #1"'`},
 		Password: `s3cret/@:'"\`,
@@ -137,7 +137,7 @@ func TestMySQLTakesSettingsAndChecksEveryPassword(t *testing.T) {
 	})
 }
 
-func TestMySQLIsReadByItsOwnTools(t *testing.T) {
+func TestMySQL_CommandRunsBinlogTool(t *testing.T) {
 	onBoth(t, devstack.MySQLConfig{}, func(t *testing.T, m *devstack.MySQL) {
 		if err := m.CreateDatabase(t.Context(), "shop"); err != nil {
 			t.Fatal(err)
@@ -154,7 +154,7 @@ func TestMySQLIsReadByItsOwnTools(t *testing.T) {
 	})
 }
 
-func TestMySQLThatDoesNotStartShowsItsLog(t *testing.T) {
+func TestMySQL_StartErrorIncludesLog(t *testing.T) {
 	for name, flavour := range flavours {
 		install(t, flavour.component)
 		_, err := flavour.start(t, devstack.MySQLConfig{Settings: map[string]string{"binlog_format": "sideways"}})
@@ -164,9 +164,10 @@ func TestMySQLThatDoesNotStartShowsItsLog(t *testing.T) {
 	}
 }
 
-func TestMySQLInAGivenFolderComesBackAfterClose(t *testing.T) {
+func TestMySQL_ReusesPermanentDir(t *testing.T) {
 	for name := range flavours {
-		// These settings need another layout than the data folder that is usually copied, and no binary log.
+		// These settings need another layout than the data directory that is usually copied, and no
+		// binlog.
 		cfg := devstack.MySQLConfig{Dir: t.TempDir(), Password: "x", Settings: map[string]string{"innodb_page_size": "8192", "skip_log_bin": "1"}}
 		first := startMySQL(t, name, cfg)
 		if err := firstOf(func() error { return first.CreateDatabase(t.Context(), "kept") }, first.Close); err != nil {
@@ -179,7 +180,7 @@ func TestMySQLInAGivenFolderComesBackAfterClose(t *testing.T) {
 	}
 }
 
-func TestDropDatabaseEndsWhoUsesIt(t *testing.T) {
+func TestMySQL_DropDatabaseKillsSessions(t *testing.T) {
 	onBoth(t, devstack.MySQLConfig{}, func(t *testing.T, m *devstack.MySQL) {
 		ctx := t.Context()
 		if err := m.CreateDatabase(ctx, "a`b"); err != nil {
@@ -190,7 +191,8 @@ func TestDropDatabaseEndsWhoUsesIt(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer user.Close()
-		for _, sql := range []string{"CREATE TABLE t (n INT PRIMARY KEY)", "BEGIN", "INSERT INTO t VALUES (1)"} { // which locks the table's definition
+		// takes a metadata lock on the table
+		for _, sql := range []string{"CREATE TABLE t (n INT PRIMARY KEY)", "BEGIN", "INSERT INTO t VALUES (1)"} {
 			if _, err := user.Execute(sql); err != nil {
 				t.Fatal(err)
 			}
@@ -204,7 +206,7 @@ func TestDropDatabaseEndsWhoUsesIt(t *testing.T) {
 	})
 }
 
-func TestMySQLWithTLSShowsItsCertificateAndTakesAClients(t *testing.T) {
+func TestMySQL_SupportsMutualTLS(t *testing.T) {
 	cfg := devstack.MySQLConfig{TLS: []string{"127.0.0.1"}, Settings: map[string]string{"require_secure_transport": "ON"}}
 	onBoth(t, cfg, func(t *testing.T, m *devstack.MySQL) {
 		// Query verifies the server's certificate and its name.
@@ -246,7 +248,7 @@ func TestMySQLWithTLSShowsItsCertificateAndTakesAClients(t *testing.T) {
 	})
 }
 
-func TestMySQLWithoutTLSTakesNone(t *testing.T) {
+func TestMySQL_RefusesTLSByDefault(t *testing.T) {
 	onBoth(t, devstack.MySQLConfig{}, func(t *testing.T, m *devstack.MySQL) {
 		_, err := client.Connect(m.Addr(), "root", "", "", func(c *client.Conn) error {
 			c.UseSSL(true)

@@ -14,28 +14,30 @@ import (
 
 const (
 	openSearchVersion = "3.5.0"
-	// nobody is the user of the server, which refuses to run as root.
+	// nobody is the UID that the server runs as, because it refuses to run as root.
 	nobody = 65534
-	// quickSearch has only Java's first compiler: the server starts faster, and tests are too short to gain from the second one.
+	// quickSearch enables only the JVM's C1 compiler: the server starts faster, and tests are too
+	// short to gain from C2.
 	quickSearch = "-Xms512m -Xmx512m -XX:TieredStopAtLevel=1"
 )
 
-// searchEngine is what differs between OpenSearch and Elasticsearch. Its folders are relative to searchCache.
+// searchEngine is what differs between OpenSearch and Elasticsearch. Its directories are relative
+// to searchCache.
 type searchEngine struct {
-	name     string // in lower case, also that of its program and of its file of settings
+	name     string // in lower case, also the name of its program and of its config file
 	prefix   string // of its environment variables
-	folder   string // exists once it is installed
-	home     string // has bin and config
-	jvm      string // has the package of conda-forge with its Java
-	settings string // beside those that both have
+	dirName  string // exists once it is installed
+	home     string // contains bin and config
+	jvm      string // the conda-forge environment that provides its Java
+	settings string // in addition to the common settings
 }
 
 func openSearch() searchEngine {
-	const folder = "opensearch-" + openSearchVersion
-	return searchEngine{name: "OpenSearch", prefix: "OPENSEARCH", folder: folder, home: filepath.Join(folder, "libexec", "opensearch"), jvm: folder}
+	const dirName = "opensearch-" + openSearchVersion
+	return searchEngine{name: "OpenSearch", prefix: "OPENSEARCH", dirName: dirName, home: filepath.Join(dirName, "libexec", "opensearch"), jvm: dirName}
 }
 
-// searchCache returns the folder of the installed programs, which the user nobody can read.
+// searchCache returns the directory of the installed programs, which the user nobody can read.
 func searchCache() (string, error) {
 	if os.Geteuid() == 0 {
 		return "/var/cache/kafkasync", nil
@@ -56,7 +58,7 @@ func createSearchCache() (string, error) {
 
 func (e searchEngine) installed() bool {
 	cache, err := searchCache()
-	return err == nil && exists(filepath.Join(cache, e.folder))
+	return err == nil && exists(filepath.Join(cache, e.dirName))
 }
 
 // installOpenSearch installs the package of conda-forge, which has its own Java.
@@ -65,32 +67,35 @@ func installOpenSearch(ctx context.Context, log io.Writer) error {
 	if err != nil {
 		return err
 	}
-	dir := filepath.Join(cache, openSearch().folder)
+	dir := filepath.Join(cache, openSearch().dirName)
 	announce(log, "OpenSearch %s (740 MB) into %s", openSearchVersion, dir)
 	if err := fromConda(ctx, dir, "opensearch="+openSearchVersion); err != nil {
 		return err
 	}
-	if err := os.MkdirAll(filepath.Join(dir, "libexec", "opensearch", "plugins"), 0o755); err != nil { // the server wants the folder, which is not in the package
+	// the server requires this directory, which the package lacks
+	if err := os.MkdirAll(filepath.Join(dir, "libexec", "opensearch", "plugins"), 0o755); err != nil {
 		return fmt.Errorf("creating the folder of the plugins: %w", err)
 	}
 	return nil
 }
 
-// OpenSearch is a search engine of one node, without a login. StartElasticsearch returns one that is Elasticsearch.
+// OpenSearch is a single-node search engine without authentication. StartElasticsearch returns one
+// that runs Elasticsearch.
 type OpenSearch struct {
 	*instance
 	engine searchEngine
 	cache  string // what searchCache returns
-	java   string // the options of Java
+	java   string // JVM options
 	port   int
 }
 
-// StartOpenSearch starts a server and returns once it answers. ctx limits only the start; the server then runs until Close.
+// StartOpenSearch starts a server and returns once it answers. ctx limits only the start; the
+// server then runs until Close.
 func StartOpenSearch(ctx context.Context) (*OpenSearch, error) {
 	return StartOpenSearchWith(ctx, quickSearch)
 }
 
-// StartOpenSearchWith is like StartOpenSearch, with these options of Java.
+// StartOpenSearchWith is like StartOpenSearch, with the given JVM options.
 func StartOpenSearchWith(ctx context.Context, java string) (*OpenSearch, error) {
 	return openSearch().start(ctx, java)
 }
@@ -117,7 +122,8 @@ func (e searchEngine) start(ctx context.Context, java string) (*OpenSearch, erro
 	return s, nil
 }
 
-// configure copies the settings of the package, and makes the server keep everything in the folder of the instance.
+// configure copies the package's config files, and points all of the server's paths into the
+// instance's directory.
 func (s *OpenSearch) configure(ctx context.Context, transport int) error {
 	file := func(name string) string { return filepath.Join(s.dir, name) }
 	if err := os.RemoveAll(file("config")); err != nil {
@@ -144,12 +150,13 @@ func (s *OpenSearch) configure(ctx context.Context, transport int) error {
 	return run(ctx, "", "chown", "-R", fmt.Sprintf("%d:%[1]d", nobody), s.dir)
 }
 
-// Start starts the server again after Kill, on the same port and folder.
+// Start starts the server again after Kill, on the same port and directory.
 func (s *OpenSearch) Start(ctx context.Context) error {
 	e := s.engine
 	c := command{line: []string{
 		"env", "HOME=" + s.dir, e.prefix + "_PATH_CONF=" + filepath.Join(s.dir, "config"), e.prefix + "_JAVA_OPTS=" + s.java,
-		e.prefix + "_TMPDIR=" + filepath.Join(s.dir, "tmp"), // or each start would leave a folder among the temporary files of the system
+		// otherwise each start leaves a directory in the system's tmp
+		e.prefix + "_TMPDIR=" + filepath.Join(s.dir, "tmp"),
 		e.prefix + "_JAVA_HOME=" + filepath.Join(s.cache, e.jvm, "lib", "jvm"), filepath.Join(s.cache, e.home, "bin", strings.ToLower(e.name)),
 	}}
 	if os.Geteuid() == 0 {
@@ -159,7 +166,8 @@ func (s *OpenSearch) Start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return proc.readyWithin(ctx, 4*startTimeout, s.answers) // it loads classes for half a minute on an idle machine
+	// it loads classes for half a minute on an idle machine
+	return proc.readyWithin(ctx, 4*startTimeout, s.answers)
 }
 
 func (s *OpenSearch) answers(ctx context.Context) bool {
@@ -177,11 +185,11 @@ func (s *OpenSearch) answers(ctx context.Context) bool {
 // URL returns the server's address; it stays the same after a restart.
 func (s *OpenSearch) URL() string { return "http://" + loopback(s.port) }
 
-// Kill ends the server with SIGKILL. From Elasticsearch 8 on, the server is a child of the program. Left alone it would stop cleanly, and write
-// to its folder meanwhile.
+// Kill ends the server with SIGKILL. From Elasticsearch 8 on, the server is a child of the launcher
+// and must be killed too, or it would write to its directory during a clean shutdown.
 func (s *OpenSearch) Kill() error { return s.kill() }
 
-// Close kills the server and removes its folder.
+// Close kills the server and removes its directory.
 func (s *OpenSearch) Close() error { return errors.Join(s.Kill(), s.close(syscall.SIGKILL)) }
 
 // PID returns the id of the engine's process.

@@ -9,7 +9,8 @@ import (
 	"path/filepath"
 )
 
-// packagesDir returns the folder for the packages in a list. It depends on the list's content, so other versions have another folder.
+// packagesDir returns the cache directory for a package list. The name includes a hash of the list,
+// so other versions get another directory.
 func packagesDir(name string, list []byte) (string, error) {
 	cache, err := cacheDir()
 	if err != nil {
@@ -18,38 +19,42 @@ func packagesDir(name string, list []byte) (string, error) {
 	return filepath.Join(cache, fmt.Sprintf("%s-%x", name, sha256.Sum256(list))[:len(name)+9]), nil
 }
 
-// PythonPackages installs the packages of a requirements.txt, which must also list all of their dependencies. It returns
-// the path of a Python that has them. name becomes part of the name of their folder in the cache.
+// PythonPackages installs the packages of a requirements.txt, which must also list all of their
+// dependencies. It returns the path of a Python that has them. name becomes part of the name of
+// their directory in the cache.
 func PythonPackages(ctx context.Context, log io.Writer, name string, requirements []byte) (python string, err error) {
 	dir, err := packagesDir(name, requirements)
 	if err != nil {
 		return "", err
 	}
-	err = once(ctx, func() bool { return pythonInstalled(dir) }, func() error { return installPython(ctx, log, dir, requirements) })
+	err = installOnce(ctx, func() bool { return pythonInstalled(dir) }, func() error { return installPython(ctx, log, dir, requirements) })
 	return filepath.Join(dir, "bin", "python"), err
 }
 
-// NodePackages installs the packages of a package-lock.json, and returns the folder that contains node_modules.
+// NodePackages installs the packages of a package-lock.json, and returns the directory that
+// contains node_modules.
 func NodePackages(ctx context.Context, log io.Writer, name string, manifest, lock []byte) (dir string, err error) {
 	if dir, err = packagesDir(name, append(manifest[:len(manifest):len(manifest)], lock...)); err != nil {
 		return "", err
 	}
-	return dir, once(ctx, func() bool { return exists(dir) && onPath("node") }, func() error { return installNode(ctx, log, dir, manifest, lock) })
+	return dir, installOnce(ctx, func() bool { return exists(dir) && onPath("node") }, func() error { return installNode(ctx, log, dir, manifest, lock) })
 }
 
-// pythonList is the file with the list of installed packages. It is written last, so it marks a complete installation.
+// pythonList is the file with the list of installed packages. It is written last, so it marks a
+// complete installation.
 const pythonList = "requirements.txt"
 
 func pythonInstalled(dir string) bool {
-	// bin/python is a link to the machine's Python, which may have been replaced since.
+	// bin/python is a symlink to the system's Python, which may have been replaced since.
 	return exists(filepath.Join(dir, pythonList)) && exists(filepath.Join(dir, "bin", "python"))
 }
 
-// installPython installs packages with pip. They contain the path of their folder, so it cannot be renamed afterwards.
+// installPython installs packages with pip. They embed the path of their directory, so it cannot be
+// renamed afterwards.
 func installPython(ctx context.Context, log io.Writer, dir string, requirements []byte) error {
 	announce(log, "packages of Python into %s", dir)
 	if err := pythonIn(ctx, dir); err != nil {
-		// Debian has venv and pip in a package of their own.
+		// Debian ships venv and pip in a separate package.
 		if err := aptInstall(ctx, log, "python3-venv"); err != nil {
 			return err
 		}
@@ -89,15 +94,15 @@ func installNode(ctx context.Context, log io.Writer, dir string, manifest, lock 
 		return nil // only node was missing
 	}
 	announce(log, "packages of Node into %s", dir)
-	return complete(dir, func(_, whole string) error {
-		if err := os.Mkdir(whole, 0o755); err != nil {
+	return createAtomically(dir, func(_, staged string) error {
+		if err := os.Mkdir(staged, 0o755); err != nil {
 			return fmt.Errorf("creating a folder for the packages: %w", err)
 		}
 		for name, text := range map[string][]byte{"package.json": manifest, "package-lock.json": lock} {
-			if err := os.WriteFile(filepath.Join(whole, name), text, 0o644); err != nil {
+			if err := os.WriteFile(filepath.Join(staged, name), text, 0o644); err != nil {
 				return fmt.Errorf("writing the list of packages: %w", err)
 			}
 		}
-		return run(ctx, whole, "npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund")
+		return run(ctx, staged, "npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund")
 	})
 }

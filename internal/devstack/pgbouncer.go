@@ -16,7 +16,7 @@ import (
 
 // PgBouncerConfig holds the settings of a PgBouncer.
 type PgBouncerConfig struct {
-	Mode     string            // session, transaction or statement; "": session
+	Mode     string            // session, transaction or statement; "" means session
 	Settings map[string]string // written to pgbouncer.ini; they override our defaults
 }
 
@@ -104,10 +104,11 @@ func (b *PgBouncer) URL(database string) string {
 	return u.String()
 }
 
-// Close ends the pooler and removes its folder.
+// Close ends the pooler and removes its directory.
 func (b *PgBouncer) Close() error { return b.close(syscall.SIGKILL) }
 
-// pgBouncerProgram finds the program. Debian installs it into a folder that only root has on its PATH.
+// pgBouncerProgram finds the program. Debian installs it into a directory that only root has on its
+// PATH.
 func pgBouncerProgram() (string, error) {
 	const debian = "/usr/sbin/pgbouncer"
 	if _, err := os.Stat(debian); err == nil {

@@ -11,22 +11,22 @@ import (
 	"syscall"
 )
 
-// The range of the ports is below the one that systems use for outgoing connections.
-// Otherwise, between the stop and the start of a server, an outgoing connection could
-// get its port.
+// The port range lies below the ephemeral ports. Otherwise an outgoing connection could take a
+// server's port while the server restarts.
 const (
 	firstPort = 20000
 	ports     = 10000
 )
 
-// FreeAddress returns a loopback address at which no process listens, and which no other caller gets, in any process, until this one ends.
+// FreeAddress returns an unused loopback address that no other caller gets, in any process, until
+// this process exits.
 func FreeAddress(ctx context.Context) (string, error) {
 	port, err := freePort(ctx)
 	return loopback(port), err
 }
 
-// freePort returns a claimed port on which no process listens. A program that knows no claims may
-// still take it before the server does: onFreePort tries again then.
+// freePort returns a claimed port on which no process listens. An unrelated program may still take
+// the port before the server does, in which case onFreePort retries.
 func freePort(ctx context.Context) (int, error) {
 	var listener net.ListenConfig
 	var err error
@@ -47,11 +47,12 @@ func freePort(ctx context.Context) (int, error) {
 	return 0, fmt.Errorf("finding a free port in 100 tries: %w", err)
 }
 
-// claim reserves a port until this process ends. Without that, a test stops its server, another test finds the port free and starts its
-// own there, and the first server cannot start again. The claim is a UDP socket with the same number, which is never closed: it does not
-// hinder a TCP listener, only one process can have it, and the system frees it however the process ends.
+// claim reserves a port until this process exits. Otherwise a test could stop its server, another
+// test could find the port free and take it, and the first server could not restart. The claim is a
+// UDP socket with the same port number, which is never closed: it does not block a TCP listener,
+// only one process can hold it, and the kernel frees it however the process exits.
 func claim(port int) error {
-	syscall.ForkLock.RLock() // a child that is started before CloseOnExec would keep the socket
+	syscall.ForkLock.RLock() // a child forked before CloseOnExec would inherit the socket
 	socket, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_DGRAM, 0)
 	if err == nil {
 		syscall.CloseOnExec(socket)
@@ -68,13 +69,15 @@ func claim(port int) error {
 
 func loopback(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
 
-// onFreePort calls start with a free port, and with another one if a process took that port meanwhile.
+// onFreePort calls start with a free port, and with another one if a process took that port
+// meanwhile.
 func onFreePort(ctx context.Context, start func(port int) error) error {
 	return onFreePorts(ctx, 1, func(ports []int) error { return start(ports[0]) })
 }
 
-// onFreePorts calls start with n free ports, and with others if a process took one of them meanwhile.
-// It recognizes that by the text of the error, which contains the server's log. Postgres, Java and Go spell it differently.
+// onFreePorts calls start with n free ports, and retries with others if a process took one of them
+// meanwhile. It detects that from the error text, which contains the server's log. Postgres, Java
+// and Go capitalize the message differently.
 func onFreePorts(ctx context.Context, n int, start func(ports []int) error) error {
 	for try := 1; ; try++ {
 		ports := make([]int, n)

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// By chance alone, 500 ports of 10,000 contain a dozen pairs.
-func TestThePortOfAStoppedServerIsGivenToNobodyElse(t *testing.T) {
+// Without claims, 500 random ports out of 10,000 would contain about a dozen duplicates.
+func TestFreeAddress_NeverRepeats(t *testing.T) {
 	given := map[string]bool{}
 	for range 500 {
 		address, err := FreeAddress(t.Context())
@@ -25,7 +25,7 @@ func TestThePortOfAStoppedServerIsGivenToNobodyElse(t *testing.T) {
 	}
 }
 
-func TestAPortThatAStrangerTookIsReplacedByAnother(t *testing.T) {
+func TestOnFreePort_RetriesWhenPortIsTaken(t *testing.T) {
 	taken := errors.New(`could not bind IPv4 address "127.0.0.1": Address already in use`)
 	for _, test := range []struct {
 		name  string

@@ -16,12 +16,16 @@ import (
 
 // PostgresConfig holds the settings of a Postgres.
 type PostgresConfig struct {
-	Dir      string            // "": a temporary folder, removed at Close; else a permanent one, whose data a new server uses again
-	Settings map[string]string // written to postgresql.conf; they override our defaults: logical WAL, 20 slots and walsenders, UTC
-	HBA      []string          // lines at the beginning of pg_hba.conf
-	Password string            // of the superuser postgres; "": local connections need none
-	Version  string            // "14" to "18", if PostgresVersion is installed; "": Debian's
-	TLS      []string          // the names in the server's certificate; nil: no TLS
+	// Dir is a permanent directory whose data a new server reuses, or "" for a temporary one that
+	// Close removes.
+	Dir string
+	// written to postgresql.conf; they override our defaults: logical WAL, 20 slots and walsenders,
+	// UTC
+	Settings map[string]string
+	HBA      []string // lines at the beginning of pg_hba.conf
+	Password string   // the superuser's password; "" for none
+	Version  string   // "14" to "18", if PostgresVersion is installed; "" means Debian's
+	TLS      []string // the names in the server's certificate; nil means no TLS
 }
 
 // Postgres is a PostgreSQL server. Its methods are safe for concurrent use, so that a
@@ -29,8 +33,8 @@ type PostgresConfig struct {
 type Postgres struct {
 	*instance
 	cfg  PostgresConfig
-	bin  string              // the folder of the server's programs, and of the clients
-	user *syscall.Credential // as which the server runs; nil: as this process
+	bin  string              // the directory of the server's programs, and of the clients
+	user *syscall.Credential // the user that the server runs as; nil for this process's
 	port int
 	slot string // the slot that a standby has on its primary
 }
@@ -46,7 +50,8 @@ func StartPostgres(ctx context.Context, cfg PostgresConfig) (*Postgres, error) {
 	if err != nil {
 		return nil, err
 	}
-	inst, err := newInstance("Postgres", cfg.Dir, "QUIT") // on SIGQUIT it stops its children and then itself, at once
+	// on SIGQUIT it stops its children and then itself, at once
+	inst, err := newInstance("Postgres", cfg.Dir, "QUIT")
 	if err != nil {
 		return nil, err
 	}
@@ -57,7 +62,7 @@ func StartPostgres(ctx context.Context, cfg PostgresConfig) (*Postgres, error) {
 	return p, nil
 }
 
-// firstStart creates the data folder if it is missing, and starts the server on a free
+// firstStart creates the data directory if it is missing, and starts the server on a free
 // port.
 func (p *Postgres) firstStart(ctx context.Context) error {
 	if err := p.initialize(ctx); err != nil {
@@ -134,7 +139,7 @@ func (p *Postgres) write(path, text string) error {
 	return p.chown(path)
 }
 
-// chown makes the server's user the owner of a file or folder.
+// chown makes the server's user the owner of a file or directory.
 func (p *Postgres) chown(path string) error { return chown(path, p.user) }
 
 func chown(path string, user *syscall.Credential) error {
@@ -154,7 +159,7 @@ func (p *Postgres) dataFile(name string) string { return filepath.Join(p.data(),
 // Addr returns the server's address, 127.0.0.1:port; it stays the same after a restart.
 func (p *Postgres) Addr() string { return loopback(p.port) }
 
-// BinDir returns the folder of psql, pg_recvlogical and the other clients.
+// BinDir returns the directory of psql, pg_recvlogical and the other clients.
 func (p *Postgres) BinDir() string { return p.bin }
 
 // URL returns the connection string of a database for the superuser, with the
@@ -167,7 +172,7 @@ func (p *Postgres) URL(database string) string {
 	return u.String()
 }
 
-// Start starts the server again after Stop or Kill, on the same port and folder.
+// Start starts the server again after Stop or Kill, on the same port and directory.
 func (p *Postgres) Start(ctx context.Context) error {
 	proc, err := p.begin(command{
 		line: []string{filepath.Join(p.bin, "postgres"), "-D", p.data(), "-p", strconv.Itoa(p.port)},
@@ -179,9 +184,9 @@ func (p *Postgres) Start(ctx context.Context) error {
 	return proc.ready(ctx, func(context.Context) bool { return p.accepts(proc.PID()) })
 }
 
-// accepts reports whether the server accepts connections. It reads postmaster.pid as
-// pg_ctl does: the first line is the process, the last one the state. A connection
-// could reach another process that has taken the port.
+// accepts reports whether the server accepts connections. Like pg_ctl, it reads postmaster.pid,
+// whose first line is the PID and whose last line is the state. A test connection could reach
+// another process that has taken the port.
 func (p *Postgres) accepts(pid int) bool {
 	text, err := os.ReadFile(p.dataFile("postmaster.pid"))
 	if err != nil {
@@ -200,7 +205,7 @@ const (
 	Immediate = Shutdown(syscall.SIGQUIT) // as in a crash: the next start recovers from the WAL
 )
 
-// Stop shuts the server down cleanly and keeps its folder. Walsenders whose client
+// Stop shuts the server down cleanly and keeps its directory. Walsenders whose client
 // does not confirm can delay that: after a minute Stop kills the server and returns an error.
 func (p *Postgres) Stop() error { return p.end(syscall.Signal(Fast)) }
 
@@ -215,5 +220,5 @@ func (p *Postgres) Restart(ctx context.Context, how Shutdown) error {
 // Kill ends all processes of the server with SIGKILL, as in a crash.
 func (p *Postgres) Kill() error { return p.kill() }
 
-// Close stops the server at once and removes its folder, if that is temporary.
+// Close stops the server at once and removes its directory, if that is temporary.
 func (p *Postgres) Close() error { return p.close(syscall.Signal(Immediate)) }

@@ -48,8 +48,8 @@ func (p *Postgres) DropDatabase(ctx context.Context, name string) error {
 	return nil
 }
 
-// dropSlots drops the slots of a database. It tries until there is none left, because a
-// walsender ends a moment after it was terminated, and its client may connect again.
+// dropSlots drops the slots of a database. It retries until none is left, because a terminated
+// walsender takes a moment to exit, and its client may reconnect.
 func dropSlots(ctx context.Context, conn *pgx.Conn, database string) error {
 	for {
 		_, err := conn.Exec(ctx, `SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots
@@ -69,7 +69,7 @@ func dropSlots(ctx context.Context, conn *pgx.Conn, database string) error {
 		if ctx.Err() != nil || conn.IsClosed() {
 			return fmt.Errorf("dropping its slots: %w", err)
 		}
-		if err := pause(ctx, 20*time.Millisecond); err != nil {
+		if err := sleep(ctx, 20*time.Millisecond); err != nil {
 			return fmt.Errorf("dropping its slots: %w", err)
 		}
 	}

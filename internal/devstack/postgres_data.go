@@ -11,8 +11,8 @@ import (
 	"strings"
 )
 
-// createData creates the data folder. Without a password, that is a copy of the one that the first server created: initdb
-// takes more of the processor's time than all else that happens at the start of a server.
+// createData creates the data directory. Without a password, it copies the cached result of an
+// earlier initdb, which takes more CPU than the rest of a server's start.
 func (p *Postgres) createData(ctx context.Context) error {
 	line := []string{"-U", "postgres", "-E", "UTF8", "--locale=C", "--no-sync"}
 	if p.cfg.Password != "" {
@@ -36,7 +36,8 @@ func (p *Postgres) createData(ctx context.Context) error {
 	return p.keepData(ctx, prepared)
 }
 
-// preparedData returns the folder for the data that this version's initdb creates with the given arguments.
+// preparedData returns the cache directory for the output of this version's initdb with the given
+// arguments.
 func (p *Postgres) preparedData(ctx context.Context, line []string) (string, error) {
 	version, err := p.Command(ctx, "initdb", "--version").Output()
 	if err != nil {
@@ -50,13 +51,14 @@ func (p *Postgres) preparedData(ctx context.Context, line []string) (string, err
 	return filepath.Join(cache, fmt.Sprintf("postgresql-cluster-%x", made[:4])), nil
 }
 
-// keepData copies the new data folder for later servers, without its log: changeIdentity writes another one.
+// keepData caches the new data directory for later servers, without its WAL: changeIdentity writes
+// a new one.
 func (p *Postgres) keepData(ctx context.Context, prepared string) error {
-	return complete(prepared, func(_, whole string) error {
-		if err := run(ctx, "", "cp", "-a", p.data(), whole); err != nil {
+	return createAtomically(prepared, func(_, staged string) error {
+		if err := run(ctx, "", "cp", "-a", p.data(), staged); err != nil {
 			return err
 		}
-		log, err := filepath.Glob(filepath.Join(whole, "pg_wal", "0*"))
+		log, err := filepath.Glob(filepath.Join(staged, "pg_wal", "0*"))
 		for _, file := range log {
 			err = errors.Join(err, os.Remove(file))
 		}
@@ -64,12 +66,13 @@ func (p *Postgres) keepData(ctx context.Context, prepared string) error {
 	})
 }
 
-// changeIdentity gives a copied data folder a system identifier of its own, as each cluster has one. That is the first field of pg_control, whose
-// checksum is wrong afterwards: pg_resetwal corrects that, and writes a new log with the identifier.
+// changeIdentity gives a copied data directory a unique system identifier. The identifier is the
+// first field of pg_control. Overwriting it invalidates the checksum, which pg_resetwal repairs
+// while it writes a new WAL with the identifier.
 func (p *Postgres) changeIdentity(ctx context.Context) error {
 	var id [8]byte
 	_, _ = rand.Read(id[:]) // never fails
-	id[7] &= 0x7f           // some of Postgres' functions return it as a signed number
+	id[7] &= 0x7f           // some Postgres functions return it as a signed number
 	control, err := os.OpenFile(p.dataFile("global/pg_control"), os.O_WRONLY, 0)
 	if err != nil {
 		return fmt.Errorf("opening pg_control: %w", err)

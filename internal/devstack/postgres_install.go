@@ -45,7 +45,7 @@ func postgresInstalled() bool {
 }
 
 // installPostgres installs Debian's newest version. By default the package creates and
-// starts a server on port 5432, which nothing here needs; a configuration file prevents
+// starts a server on port 5432, which nothing here needs; a config file prevents
 // that.
 func installPostgres(ctx context.Context, log io.Writer) error {
 	const dir, file = "/etc/postgresql-common/createcluster.d", "/etc/postgresql-common/createcluster.d/kafkasync.conf"
@@ -65,7 +65,7 @@ func installPostgres(ctx context.Context, log io.Writer) error {
 	return errors.Join(err, os.Remove(file)) // later installations behave as usual
 }
 
-// postgresUser returns the user as which the server runs, because Postgres refuses to run as root.
+// postgresUser returns the user that the server runs as, because Postgres refuses to run as root.
 func postgresUser() (*syscall.Credential, error) {
 	if os.Geteuid() != 0 {
 		return nil, nil //nolint:nilnil // nil: the user of this process
@@ -85,8 +85,8 @@ func postgresUser() (*syscall.Credential, error) {
 	return &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}, nil
 }
 
-// PostgresVersion returns the component for a PostgresConfig.Version: for "14" to
-// "18" that version, unpacked beside the system, for "" ComponentPostgres.
+// PostgresVersion returns the component for a PostgresConfig.Version: that version, unpacked into
+// the cache, for "14" to "18", and ComponentPostgres for "".
 func PostgresVersion(version string) Component {
 	if version == "" {
 		return ComponentPostgres
@@ -94,19 +94,20 @@ func PostgresVersion(version string) Component {
 	return ComponentPostgres + "-" + Component(version)
 }
 
-// postgresRelease is the origin of one version of PostgreSQL.
+// postgresRelease says where a version of PostgreSQL comes from.
 type postgresRelease struct {
 	version string
-	debian  string // the release of Debian that contains it; "": none does, and it comes from conda-forge
+	debian  string // the Debian release that has it; "" if it comes from conda-forge
 }
 
 func postgresReleases() []postgresRelease {
 	return []postgresRelease{{"14", ""}, {"15", "bookworm"}, {"16", ""}, {"17", "trixie"}, {"18", "sid"}}
 }
 
-// dir returns the folder of an installed release.
+// dir returns the directory of an installed release.
 func (r postgresRelease) dir() (string, error) {
-	cache := "/var/cache/kafkasync" // started by root, the server runs as user postgres, who cannot read root's cache
+	// under root, the server runs as the user postgres, who cannot read root's cache
+	cache := "/var/cache/kafkasync"
 	if os.Geteuid() != 0 {
 		var err error
 		if cache, err = cacheDir(); err != nil {
@@ -116,7 +117,7 @@ func (r postgresRelease) dir() (string, error) {
 	return filepath.Join(cache, "postgresql-"+r.version), nil
 }
 
-// bin returns the folder of the programs, relative to dir.
+// bin returns the directory of the programs, relative to dir.
 func (r postgresRelease) bin() string {
 	if r.debian == "" {
 		return "bin"
@@ -132,7 +133,8 @@ func (r postgresRelease) installed() bool {
 	return err == nil && exists(dir)
 }
 
-// versionBinDir returns the folder with the programs of an installed version; "" is that of the system.
+// versionBinDir returns the directory with the programs of an installed version; "" is that of the
+// system.
 func versionBinDir(version string) (string, error) {
 	if version == "" {
 		return postgresBinDir()
@@ -169,26 +171,28 @@ func (r postgresRelease) install(ctx context.Context, log io.Writer) error {
 		return nil // only the user was missing
 	}
 	announce(log, "PostgreSQL %s into %s", r.version, dir)
-	if err := errors.Join(os.MkdirAll(filepath.Dir(dir), 0o755), os.Chmod(filepath.Dir(dir), 0o755)); err != nil { // see forAll
+	// see makeWorldReadable
+	if err := errors.Join(os.MkdirAll(filepath.Dir(dir), 0o755), os.Chmod(filepath.Dir(dir), 0o755)); err != nil {
 		return fmt.Errorf("creating the cache folder: %w", err)
 	}
 	if r.debian == "" {
 		return fromConda(ctx, dir, "postgresql="+r.version)
 	}
-	return complete(dir, func(work, whole string) error {
+	return createAtomically(dir, func(work, staged string) error {
 		packages := debianPackages{release: r.debian, with: []string{"postgresql-" + r.version}}
-		if err := packages.unpack(ctx, work, whole); err != nil {
+		if err := packages.unpack(ctx, work, staged); err != nil {
 			return err
 		}
-		if err := r.wrap(debianTree{whole}, debianTree{dir}); err != nil {
+		if err := r.wrap(debianTree{staged}, debianTree{dir}); err != nil {
 			return err
 		}
-		return forAll(ctx, whole)
+		return makeWorldReadable(ctx, staged)
 	})
 }
 
-// wrap replaces each program of a tree by a script that starts it with the loader and the libraries of the tree, which will be moved to dir.
-// Postgres' programs start each other, and find each other and all their files by the path with which they were started.
+// wrap replaces each program of a tree with a script that runs it with the tree's loader and
+// libraries, at their final location dir. Scripts are needed because Postgres programs start each
+// other, and find their files by the path that they were started with.
 func (r postgresRelease) wrap(tree, dir debianTree) error {
 	loader, libs, err := tree.loader()
 	if err != nil {
@@ -212,8 +216,8 @@ func (r postgresRelease) wrap(tree, dir debianTree) error {
 	return nil
 }
 
-// fromConda installs a package of conda-forge. Its files contain the path of their folder, so that cannot be renamed afterwards: dir becomes a link
-// to it when it is complete.
+// fromConda installs a conda-forge package. Its files embed the path of their directory, so it
+// cannot be renamed afterwards. Instead, dir becomes a symlink to it once it is complete.
 func fromConda(ctx context.Context, dir, name string) error {
 	if !onPath("micromamba") {
 		return fmt.Errorf("%s comes from conda-forge, and this machine has no micromamba: see https://mamba.readthedocs.io", name)
@@ -225,7 +229,7 @@ func fromConda(ctx context.Context, dir, name string) error {
 	if err := run(ctx, "", "micromamba", "create", "--yes", "--quiet", "--no-rc", "--prefix", prefix, "--override-channels", "--channel", "conda-forge", name); err != nil {
 		return err
 	}
-	if err := forAll(ctx, prefix); err != nil {
+	if err := makeWorldReadable(ctx, prefix); err != nil {
 		return err
 	}
 	if err := os.Symlink(prefix, dir); err != nil {
@@ -234,5 +238,8 @@ func fromConda(ctx context.Context, dir, name string) error {
 	return nil
 }
 
-// forAll lets every user read a folder and run its programs. The server runs as another user, whom the umask of this process may have shut out.
-func forAll(ctx context.Context, dir string) error { return run(ctx, "", "chmod", "-R", "a+rX", dir) }
+// makeWorldReadable lets every user read a directory and run its programs. The server runs as
+// another user, whom this process's umask may have shut out.
+func makeWorldReadable(ctx context.Context, dir string) error {
+	return run(ctx, "", "chmod", "-R", "a+rX", dir)
+}

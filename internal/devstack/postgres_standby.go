@@ -12,14 +12,13 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// Standby starts a streaming standby of the running server p, on a port of its
-// own, and returns once it answers queries. It has a physical slot on p
-// (StandbySlot), sends feedback to p and, from version 17 on, synchronizes the logical
-// slots with the option failover. cfg.Settings override those of p; version, password
-// and certificates are those of p.
+// Standby starts a streaming standby of the running server p on its own port, and returns once it
+// answers queries. It has a physical slot on p (StandbySlot), sends hot standby feedback and, from
+// version 17 on, synchronizes the failover slots. cfg.Settings override p's; the version, password
+// and certificates are p's.
 //
-// For a failover under load, p must not send changes to logical clients before the
-// standby has them. The caller must set synchronized_standby_slots for that.
+// For a failover under load, p must not send changes to logical clients before the standby has
+// them. The caller must set synchronized_standby_slots for that.
 func (p *Postgres) Standby(ctx context.Context, cfg PostgresConfig) (*Postgres, error) {
 	if len(cfg.HBA) > 0 || cfg.Version != "" || cfg.Password != "" || cfg.TLS != nil {
 		return nil, errors.New("starting a standby: access rules, version, password and certificates are those of its primary")
@@ -38,17 +37,18 @@ func (p *Postgres) Standby(ctx context.Context, cfg PostgresConfig) (*Postgres, 
 	return s, nil
 }
 
-// follow makes p, whose folder is empty, a copy of primary and starts it.
+// follow makes p, whose directory is empty, a copy of primary and starts it.
 func (p *Postgres) follow(ctx context.Context, primary *Postgres, settings map[string]string) error {
 	if err := p.chown(p.dir); err != nil {
 		return err
 	}
-	// The slot must exist before the copy begins, so that the primary keeps the WAL that the standby will need.
+	// The slot must exist before the copy begins, so that the primary keeps the WAL that the
+	// standby will need.
 	version, err := primary.queryInt(ctx, "SELECT current_setting('server_version_num')::int FROM pg_create_physical_replication_slot($1, true)", p.slot)
 	if err != nil {
 		return fmt.Errorf("creating the slot of a standby: %w", err)
 	}
-	// The standby gets all later changes from the primary's log, and so needs none with the copy.
+	// The standby streams its WAL from the primary, so the backup needs none.
 	backup := p.Command(ctx, "pg_basebackup", "-d", primary.conninfo(p.slot), "-D", p.data(), "--wal-method=none", "--checkpoint=fast", "--no-sync", "--no-manifest")
 	if err := output(backup); err != nil {
 		return fmt.Errorf("copying the primary: %w", err)
@@ -95,7 +95,7 @@ func (p *Postgres) Promote(ctx context.Context) error {
 	return nil
 }
 
-// WaitReplayed waits until a standby has replayed the log up to lsn.
+// WaitReplayed waits until a standby has replayed the WAL up to lsn.
 func (p *Postgres) WaitReplayed(ctx context.Context, lsn string) error {
 	if err := p.waitFor(ctx, "SELECT pg_last_wal_replay_lsn() >= $1::text::pg_lsn", lsn); err != nil {
 		return fmt.Errorf("waiting for the standby to replay %s: %w", lsn, err)
@@ -103,10 +103,9 @@ func (p *Postgres) WaitReplayed(ctx context.Context, lsn string) error {
 	return nil
 }
 
-// WaitSlot waits until a standby of version 17 or later has a copy of a failover slot
-// that would survive a promotion, with a confirmed position of at least lsn. A worker of
-// the standby makes the copy. It checks the slot every 200 ms while the slot advances,
-// and more and more rarely, down to every 30 s, while it does not.
+// WaitSlot waits until a standby of version 17 or later has a copy of a failover slot that would
+// survive a promotion, with a confirmed position of at least lsn. The standby's slot sync worker
+// polls every 200 ms while the slot advances, and backs off to every 30 s while it does not.
 func (p *Postgres) WaitSlot(ctx context.Context, slot, lsn string) error {
 	err := p.waitFor(ctx, `SELECT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = $1 AND synced
 		AND NOT temporary AND invalidation_reason IS NULL AND confirmed_flush_lsn >= $2::text::pg_lsn)`, slot, lsn)
@@ -131,7 +130,7 @@ func (p *Postgres) waitFor(ctx context.Context, sql string, args ...any) error {
 		if yes {
 			return nil
 		}
-		if err := pause(ctx, 20*time.Millisecond); err != nil {
+		if err := sleep(ctx, 20*time.Millisecond); err != nil {
 			return err
 		}
 	}

@@ -25,7 +25,7 @@ func startStandby(t *testing.T, p *devstack.Postgres, cfg devstack.PostgresConfi
 	return s
 }
 
-func TestAStandbyFollowsIsPromotedAndKeepsItsAddress(t *testing.T) {
+func TestStandby_ReplicatesAndIsPromoted(t *testing.T) {
 	p := startPostgres(t, devstack.PostgresConfig{Password: `it's \ "me"`, Settings: map[string]string{"work_mem": "5MB"}})
 	ctx := t.Context()
 	if err := p.Exec(ctx, "postgres", "CREATE TABLE t AS SELECT generate_series(1, 1000) AS n"); err != nil {
@@ -54,7 +54,7 @@ func TestAStandbyFollowsIsPromotedAndKeepsItsAddress(t *testing.T) {
 	}
 }
 
-func TestAFailoverSlotSurvivesItsPrimary(t *testing.T) {
+func TestStandby_KeepsFailoverSlotAfterPromotion(t *testing.T) {
 	install(t, devstack.PostgresVersion("18"))
 	p := startPostgres(t, devstack.PostgresConfig{Version: "18"})
 	if got := query(t, p.URL("postgres"), "SHOW server_version"); !strings.HasPrefix(got, "18.") {
@@ -74,7 +74,7 @@ func TestAFailoverSlotSurvivesItsPrimary(t *testing.T) {
 	}
 }
 
-func TestAServerWithTLSShowsItsCertificateAndTakesAClients(t *testing.T) {
+func TestPostgres_SupportsMutualTLS(t *testing.T) {
 	p := startPostgres(t, devstack.PostgresConfig{
 		TLS: []string{"127.0.0.1"},
 		HBA: []string{"hostssl all cdc 127.0.0.1/32 cert", "host all cdc 127.0.0.1/32 reject"},

@@ -12,7 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack"
 )
 
-func TestPostgresKeepsItsDataAndAddressOverEveryWayToStop(t *testing.T) {
+func TestPostgres_KeepsDataAndAddressAcrossRestarts(t *testing.T) {
 	p := startPostgres(t, devstack.PostgresConfig{})
 	ctx := t.Context()
 	if err := p.CreateDatabase(ctx, "shop"); err != nil {
@@ -50,7 +50,7 @@ func firstOf(steps ...func() error) error {
 	return nil
 }
 
-func TestPostgresTakesSettingsPasswordAndAccessRules(t *testing.T) {
+func TestPostgres_AppliesSettingsPasswordAndHBA(t *testing.T) {
 	p := startPostgres(t, devstack.PostgresConfig{
 		Settings: map[string]string{"wal_level": "replica", "max_replication_slots": "1", "application_name": "it's"},
 		HBA:      []string{"host shop reader 127.0.0.1/32 reject"},
@@ -71,7 +71,7 @@ func TestPostgresTakesSettingsPasswordAndAccessRules(t *testing.T) {
 	}
 }
 
-func TestDropDatabaseEndsTheReaderOfItsSlotFirst(t *testing.T) {
+func TestPostgres_DropDatabaseTerminatesSlotReader(t *testing.T) {
 	p := startPostgres(t, devstack.PostgresConfig{})
 	if err := p.CreateDatabase(t.Context(), "shop"); err != nil {
 		t.Fatal(err)
@@ -91,10 +91,10 @@ func TestDropDatabaseEndsTheReaderOfItsSlotFirst(t *testing.T) {
 	if got := query(t, p.URL("postgres"), "SELECT count(*)::text FROM pg_database WHERE datname = 'shop'"); got != "0" {
 		t.Errorf("databases: got %s, want 0", got)
 	}
-	_ = reader.Process.Kill() // it would connect again and again
+	_ = reader.Process.Kill() // it would keep reconnecting
 }
 
-func TestPostgresThatDoesNotStartShowsItsLog(t *testing.T) {
+func TestPostgres_StartErrorIncludesLog(t *testing.T) {
 	install(t, devstack.ComponentPostgres)
 	_, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{Settings: map[string]string{"wal_level": "sideways"}})
 	if err == nil || !strings.Contains(err.Error(), `invalid value for parameter "wal_level"`) {
@@ -102,11 +102,12 @@ func TestPostgresThatDoesNotStartShowsItsLog(t *testing.T) {
 	}
 }
 
-func TestPostgresInAGivenFolderComesBackAfterClose(t *testing.T) {
+func TestPostgres_ReusesPermanentDir(t *testing.T) {
 	install(t, devstack.ComponentPostgres)
 	parent := t.TempDir()
 	dir := filepath.Join(parent, "pg")
-	// If root runs the test, the server runs as user postgres. That user cannot enter the folder that t.TempDir creates.
+	// If root runs the test, the server runs as user postgres. That user cannot enter the directory
+	// that t.TempDir creates.
 	if err := os.Chmod(filepath.Dir(parent), 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -138,8 +139,8 @@ func eventually(t *testing.T, ok func() bool) {
 	}
 }
 
-// Most data folders are copies, and a source recognises another cluster by this identifier.
-func TestEachClusterHasItsOwnIdentifier(t *testing.T) {
+// Most data directories are copies, and a source recognises another cluster by this identifier.
+func TestPostgres_HasUniqueSystemIdentifier(t *testing.T) {
 	const ask = "SELECT system_identifier::text FROM pg_control_system()"
 	one := query(t, startPostgres(t, devstack.PostgresConfig{}).URL("postgres"), ask)
 	if other := query(t, startPostgres(t, devstack.PostgresConfig{}).URL("postgres"), ask); other == one {

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// The server runs as another user than the one who installs it.
-func TestWhatComesFromCondaCanBeRunByEveryUserWhateverTheUmask(t *testing.T) {
+// The server runs as a different user than the installer.
+func TestFromConda_IsWorldReadableDespiteUmask(t *testing.T) {
 	programs, dir := t.TempDir(), filepath.Join(t.TempDir(), "postgresql-16")
 	const micromamba = `#!/bin/sh
 umask 077

@@ -15,8 +15,8 @@ import (
 	"time"
 )
 
-// startTimeout is how long a server may take to answer. It needs seconds on an idle
-// machine, and many more while a build runs.
+// startTimeout is how long a server may take to respond. A start takes seconds on an idle machine,
+// and much longer during a build.
 const startTimeout = 2 * time.Minute
 
 // Process is a child process: one run of a server, or of another program.
@@ -28,8 +28,8 @@ type Process struct {
 	err  error         // the result of Wait; to be read only after done is closed
 }
 
-// StartProcess starts a command, with its output in the file log. Unless the command says otherwise, the kernel kills the process when this
-// one dies, even after a SIGKILL.
+// StartProcess starts a command, with its output in the file log. Unless the command says
+// otherwise, the kernel kills the process when this one dies, even after a SIGKILL.
 func StartProcess(name string, cmd *exec.Cmd, log string) (*Process, error) {
 	file, err := os.Create(log)
 	if err != nil {
@@ -69,12 +69,14 @@ func launch(g *guard, c command) (*Process, error) {
 	cmd.Dir = c.dir
 	cmd.Env = serverEnv()
 	cmd.ExtraFiles = []*os.File{g.pipe}
-	// In a session of its own, the server does not get Ctrl-C: this process gets it, and stops the server cleanly.
+	// In a session of its own, the server does not get Ctrl-C: this process gets it, and stops the
+	// server cleanly.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Credential: c.user}
 	return StartProcess(c.name, cmd, c.log)
 }
 
-// serverEnv returns the environment of this process without the variables that would change a server's settings.
+// serverEnv returns the environment of this process without the variables that would change a
+// server's settings.
 func serverEnv() []string {
 	env := make([]string, 0, len(os.Environ())+1)
 	foreign := []string{"PG", "MYSQL", "MARIADB", "LC_", "LANG"}
@@ -102,14 +104,14 @@ func (p *Process) readyWithin(ctx context.Context, limit time.Duration, ask func
 			return fmt.Errorf("starting %s: it ended (%v); the end of its log:\n%s", p.name, p.err, p.Tail(30)) //nolint:errorlint // nil if it exited with 0
 		default:
 		}
-		if err := pause(ctx, 20*time.Millisecond); err != nil {
+		if err := sleep(ctx, 20*time.Millisecond); err != nil {
 			return fmt.Errorf("starting %s: %w; the end of its log:\n%s", p.name, err, p.Tail(30))
 		}
 	}
 	return nil
 }
 
-// PID returns the process id.
+// PID returns the PID.
 func (p *Process) PID() int { return p.cmd.Process.Pid }
 
 // Ended returns a channel that is closed when the process has ended.
@@ -141,7 +143,8 @@ func (p *Process) Signal(sig syscall.Signal) error {
 	return nil
 }
 
-// End sends a signal and waits until the process has ended. After a minute it kills the process and returns an error.
+// End sends a signal and waits until the process has ended. After a minute it kills the process and
+// returns an error.
 func (p *Process) End(sig syscall.Signal) error {
 	if err := p.Signal(sig); err != nil {
 		return err
@@ -160,8 +163,8 @@ func (p *Process) End(sig syscall.Signal) error {
 	return fmt.Errorf("stopping %s: still there %s after %s, so it was killed; the end of its log:\n%s", p.name, stopGrace, sig, p.Tail(30))
 }
 
-// childrenOf lists the children of a process. It reads /proc. On systems without it
-// the list is empty, and the children end by themselves once they notice the parent's end.
+// childrenOf lists the children of a process from /proc. On systems without /proc the list is
+// empty, and the children exit by themselves once they notice that the parent is gone.
 func childrenOf(parent int) []int {
 	stats, err := filepath.Glob("/proc/[0-9]*/stat")
 	if err != nil {
@@ -184,7 +187,7 @@ func parentAndState(path string) (ppid int, state byte) {
 	if err != nil {
 		return 0, 0
 	}
-	// The program's name stands in brackets and may itself contain brackets and blanks.
+	// The program's name is in parentheses, and may contain parentheses and spaces.
 	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
 	if len(fields) < 2 {
 		return 0, 0
@@ -196,8 +199,8 @@ func parentAndState(path string) (ppid int, state byte) {
 	return ppid, fields[0][0]
 }
 
-// killAll kills processes that are not our children, so it polls until they have
-// ended: a Postgres does not start while a child of the previous one runs.
+// killAll kills processes and polls until they have exited, because they are not our children to
+// wait for. Postgres does not start while a child of the previous postmaster runs.
 func killAll(pids []int) error {
 	for _, pid := range pids {
 		if err := syscall.Kill(pid, syscall.SIGKILL); err != nil && !errors.Is(err, syscall.ESRCH) {

@@ -13,34 +13,36 @@ import (
 // ProgramsConfig says how to run programs that must know one another's ports before any
 // of them starts.
 type ProgramsConfig struct {
-	Name  string   // part of the name of their common folder
-	Names []string // the programs' names, for errors and for their folders inside the common one
-	Ports int      // how many ports each program needs
-	// Lines writes the programs' files to dir, which has only an empty folder for each program, and returns a command
-	// line for each of them. It is called again with other ports if another process took one.
+	Name string // part of the name of their common directory
+	// the programs' names, for errors and for their directories inside the common one
+	Names []string
+	Ports int // how many ports each program needs
+	// Lines writes the programs' files to dir, which has only an empty directory for each program,
+	// and returns a command line for each of them. It is called again with other ports if another
+	// process took one.
 	Lines func(dir string, ports [][]int) ([][]string, error)
 	// Ready reports whether a program is ready. That may depend on the other programs.
 	Ready func(ctx context.Context, ports []int) bool
 }
 
 // Programs are programs that listen on loopback ports. They and their temporary
-// folder do not outlive the process that started them.
+// directory do not outlive the process that started them.
 type Programs struct {
 	All []*Program // in the order of their names
 
 	cfg   ProgramsConfig
 	dir   string
-	guard *guard // removes the folder after the last program has ended
+	guard *guard // removes the directory after the last program has ended
 }
 
 // StartPrograms starts programs at the same time and returns once all are ready. ctx
 // limits only the start; they then run until Close.
 func StartPrograms(ctx context.Context, cfg ProgramsConfig) (*Programs, error) {
-	folder, err := newInstance(cfg.Name, "", "KILL")
+	root, err := newInstance(cfg.Name, "", "KILL")
 	if err != nil {
 		return nil, err
 	}
-	p := &Programs{cfg: cfg, dir: folder.dir, guard: folder.guard}
+	p := &Programs{cfg: cfg, dir: root.dir, guard: root.guard}
 	for _, name := range cfg.Names {
 		one, err := newProgram(name, filepath.Join(p.dir, name), cfg.Ready, p.guard)
 		if err != nil {
@@ -55,11 +57,11 @@ func StartPrograms(ctx context.Context, cfg ProgramsConfig) (*Programs, error) {
 	return p, nil
 }
 
-// Dir returns the folder that the programs share.
+// Dir returns the directory that the programs share.
 func (p *Programs) Dir() string { return p.dir }
 
-// Close kills all programs and removes the folder. A clean stop would be of no use, since their data is removed, and
-// three nodes that stop cleanly at the same time wait for one another.
+// Close kills all programs and removes the directory. A clean shutdown would be pointless, because
+// the data is removed, and three nodes that shut down together wait for one another.
 func (p *Programs) Close() error {
 	return errors.Join(p.each(func(one *Program) error { return one.close(syscall.SIGKILL) }), p.guard.close())
 }
@@ -134,7 +136,8 @@ type Program struct {
 	ready func(ctx context.Context, ports []int) bool
 }
 
-// Start starts the program again after it has ended, with the same command line, and returns once it is ready.
+// Start starts the program again after it has ended, with the same command line, and returns once
+// it is ready.
 func (p *Program) Start(ctx context.Context) error {
 	proc, err := p.begin(command{line: p.line})
 	if err != nil {
@@ -149,10 +152,11 @@ func (p *Program) Name() string { return p.name }
 // Addr returns the address of its first port, 127.0.0.1:port; it stays the same after a restart.
 func (p *Program) Addr() string { return loopback(p.ports[0]) }
 
-// PID returns the process id of the newest run; 0 after Kill.
+// PID returns the PID of the newest run; 0 after Kill.
 func (p *Program) PID() int { return p.pid() }
 
-// Ended returns a channel that is closed when the newest process of the program exits. After Kill it returns nil.
+// Ended returns a channel that is closed when the newest process of the program exits. After Kill
+// it returns nil.
 func (p *Program) Ended() <-chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -165,10 +169,11 @@ func (p *Program) Ended() <-chan struct{} {
 // Kill ends the program with SIGKILL and waits for its end.
 func (p *Program) Kill() error { return p.end(syscall.SIGKILL) }
 
-// newProgram prepares one of the programs. folder is the guard of the common folder, which must wait for the program's end.
-func newProgram(name, dir string, ready func(context.Context, []int) bool, folder *guard) (*Program, error) {
+// newProgram prepares one of the programs. dirGuard guards the shared directory, and must wait for
+// the program to exit.
+func newProgram(name, dir string, ready func(context.Context, []int) bool, dirGuard *guard) (*Program, error) {
 	// SIGKILL, because a clean stop may need other servers, which end with this process too.
-	g, err := newGuard("KILL", "", folder.pipe)
+	g, err := newGuard("KILL", "", dirGuard.pipe)
 	if err != nil {
 		return nil, fmt.Errorf("preparing %s: %w", name, err)
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack"
 )
 
-// scripts starts two programs, which run the same shell script in the folders left and right. script returns it; it is
-// called for each attempt to start them.
+// scripts starts two programs, which run the same shell script in the directories left and right.
+// script returns it; it is called for each attempt to start them.
 func scripts(ctx context.Context, ready bool, script func(dir string, ports [][]int) string) (*devstack.Programs, error) {
 	return devstack.StartPrograms(ctx, devstack.ProgramsConfig{
 		Name: "Scripts", Names: []string{"left", "right"}, Ports: 2,
@@ -27,14 +27,14 @@ func scripts(ctx context.Context, ready bool, script func(dir string, ports [][]
 	})
 }
 
-// writers starts two programs that write files into their folders without end.
+// writers starts two programs that write files into their directories without end.
 func writers(ctx context.Context) (*devstack.Programs, error) {
 	return scripts(ctx, true, func(string, [][]int) string {
 		return `n=0; while :; do n=$((n + 1)); : >file$n; [ $n -lt 1000 ] || sleep 0.01; done`
 	})
 }
 
-func TestAProgramIsKilledStartedAgainAndGoneWithTheFolder(t *testing.T) {
+func TestPrograms_KillRestartAndClose(t *testing.T) {
 	both, err := writers(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -78,7 +78,7 @@ func TestAProgramIsKilledStartedAgainAndGoneWithTheFolder(t *testing.T) {
 	}
 }
 
-func TestAProgramThatEndsAtOnceEndsTheStartOfAll(t *testing.T) {
+func TestStartPrograms_FailsIfOneExits(t *testing.T) {
 	tmp := t.TempDir()
 	t.Setenv("TMPDIR", tmp)
 	_, err := scripts(t.Context(), false, func(string, [][]int) string {
@@ -92,7 +92,7 @@ func TestAProgramThatEndsAtOnceEndsTheStartOfAll(t *testing.T) {
 	}
 }
 
-func TestProgramsGetOtherPortsAndAnEmptyFolderIfAStrangerWasFaster(t *testing.T) {
+func TestStartPrograms_RetriesWithNewPortsAndEmptyDir(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	var tries [][]int
 	_, err := scripts(t.Context(), false, func(dir string, ports [][]int) string {

@@ -12,20 +12,21 @@ import (
 
 // RedisConfig holds the settings of a Redis.
 type RedisConfig struct {
-	TLS     bool     // it then accepts only TLS, with a certificate for 127.0.0.1
-	Cluster bool     // it is then the only node of a Redis Cluster, and has no slots
-	Options []string // of redis-server, such as "--requirepass", "secret"
+	TLS     bool     // accept only TLS, with a certificate for 127.0.0.1
+	Cluster bool     // run as the only node of a Redis Cluster, with no slots assigned
+	Options []string // arguments of redis-server, such as "--requirepass", "secret"
 }
 
-// Redis is a Redis server. It writes its data to its folder only on SAVE.
+// Redis is a Redis server. It writes its data to its directory only on SAVE.
 type Redis struct {
 	*instance
 	cfg  RedisConfig
 	port int
-	bus  int // the port for the other nodes of a cluster
+	bus  int // the cluster bus port
 }
 
-// StartRedis starts a server and returns once it listens. ctx limits only the start; the server then runs until Close.
+// StartRedis starts a server and returns once it listens. ctx limits only the start; the server
+// then runs until Close.
 func StartRedis(ctx context.Context, cfg RedisConfig) (*Redis, error) {
 	if !Installed(ComponentRedis) {
 		return nil, errors.New("this machine has no Redis: devstack.Install was not called")
@@ -79,7 +80,7 @@ func (r *Redis) Start(ctx context.Context) error {
 // Addr returns the server's address, 127.0.0.1:port; it stays the same after a restart.
 func (r *Redis) Addr() string { return loopback(r.port) }
 
-// URL returns the address as a URL, without a login.
+// URL returns the address as a URL, without credentials.
 func (r *Redis) URL() string {
 	if r.cfg.TLS {
 		return "rediss://" + r.Addr()
@@ -87,14 +88,14 @@ func (r *Redis) URL() string {
 	return "redis://" + r.Addr()
 }
 
-// CA returns the file with the certificate of the authority that has signed the server's. It exists only if the configuration has TLS.
+// CA returns the path of the CA certificate. The file exists only if the config has TLS.
 func (r *Redis) CA() string { return filepath.Join(r.dir, caCertFile) }
 
-// PID returns the process id; 0 after Kill.
+// PID returns the PID; 0 after Kill.
 func (r *Redis) PID() int { return r.pid() }
 
 // Kill ends the server with SIGKILL.
 func (r *Redis) Kill() error { return r.end(syscall.SIGKILL) }
 
-// Close kills the server and removes its folder.
+// Close kills the server and removes its directory.
 func (r *Redis) Close() error { return r.close(syscall.SIGKILL) }

@@ -11,10 +11,11 @@ import (
 	"syscall"
 )
 
-// registryVersion is a version of Apicurio Registry that Maven Central has as a program.
+// registryVersion is a version of Apicurio Registry that Maven Central has as a runnable
+// distribution.
 const registryVersion = "2.3.1.Final"
 
-// registryDir returns the folder of the installed program.
+// registryDir returns the directory of the installed program.
 func registryDir() (string, error) {
 	cache, err := cacheDir()
 	return filepath.Join(cache, "apicurio-"+registryVersion), err
@@ -34,25 +35,26 @@ func installRegistry(ctx context.Context, log io.Writer) error {
 		return err
 	}
 	announce(log, "Apicurio Registry %s (Maven, 101 MB) into %s", registryVersion, dir)
-	return complete(dir, func(work, whole string) error {
-		if err := os.Mkdir(whole, 0o755); err != nil {
+	return createAtomically(dir, func(work, staged string) error {
+		if err := os.Mkdir(staged, 0o755); err != nil {
 			return fmt.Errorf("creating the folder of the registry: %w", err)
 		}
 		if err := run(ctx, work, "mvn", "-q", "-B", "dependency:copy", "-Dartifact=io.apicurio:apicurio-registry-app:"+registryVersion+":tar.gz:all", "-DoutputDirectory="+work); err != nil {
 			return err
 		}
-		return run(ctx, whole, "tar", "xzf", filepath.Join(work, "apicurio-registry-app-"+registryVersion+"-all.tar.gz"))
+		return run(ctx, staged, "tar", "xzf", filepath.Join(work, "apicurio-registry-app-"+registryVersion+"-all.tar.gz"))
 	})
 }
 
-// Registry is a schema registry with Confluent's API, without a login. It keeps its schemas in memory, and takes every
-// version unless its subject was given a level of compatibility.
+// Registry is a schema registry with Confluent's API and no authentication. It keeps schemas in
+// memory, and accepts every schema version unless its subject has a compatibility level.
 type Registry struct {
 	*instance
 	port int
 }
 
-// StartRegistry starts a server and returns once it answers. ctx limits only the start; the server then runs until Close.
+// StartRegistry starts a server and returns once it answers. ctx limits only the start; the server
+// then runs until Close.
 func StartRegistry(ctx context.Context) (*Registry, error) {
 	dir, err := registryDir()
 	if err != nil || !exists(dir) {
@@ -96,5 +98,5 @@ func (r *Registry) answers(ctx context.Context) bool {
 // URL returns the address of Confluent's API.
 func (r *Registry) URL() string { return "http://" + loopback(r.port) + "/apis/ccompat/v6" }
 
-// Close kills the server and removes its folder.
+// Close kills the server and removes its directory.
 func (r *Registry) Close() error { return r.close(syscall.SIGKILL) }

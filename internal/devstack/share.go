@@ -17,8 +17,9 @@ import (
 // ShareVariable is the environment variable with the URL of a Share.
 const ShareVariable = "DEVTEST_SHARE"
 
-// Share starts each server once for all test processes of a run, when the first one asks for it. It knows the servers that run on Java, whose
-// start takes many CPU seconds. Databases are not shared: they start in a moment, and a test would read the binlog or WAL of all others.
+// Share starts each server once for all test processes of a run, when the first process asks for
+// it. It supports the JVM servers, whose start takes many CPU seconds. Databases are not shared:
+// they start quickly, and each test would read the binlog or WAL of all others.
 type Share struct {
 	servers map[Component]*sharedServer
 	http    *http.Server
@@ -33,7 +34,7 @@ type sharedServer struct {
 	err     error
 }
 
-// sharedAddress is the answer of a Share.
+// sharedAddress is the response of a Share.
 type sharedAddress struct {
 	Dir  string
 	Port int
@@ -55,7 +56,8 @@ func StartShare(ctx context.Context, components ...Component) (*Share, error) {
 	ctx, s.cancel = context.WithCancel(ctx)
 	s.url = "http://" + listener.Addr().String()
 	s.http = &http.Server{ReadHeaderTimeout: time.Minute, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		s.answer(ctx, w, Component(strings.TrimPrefix(r.URL.Path, "/"))) // not the request's context: others wait for the same start
+		// not the request's context: others wait for the same start
+		s.answer(ctx, w, Component(strings.TrimPrefix(r.URL.Path, "/")))
 	})}
 	go func() { _ = s.http.Serve(listener) }() // ends with Close
 	return s, nil
@@ -90,7 +92,8 @@ func (s *sharedServer) start(ctx context.Context, c Component) error {
 		}
 		s.address, s.close = sharedAddress{k.dir, k.port}, k.Close
 	case ComponentOpenSearch:
-		o, err := StartOpenSearchWith(ctx, quickSearch+" -Xms1g -Xmx1g") // holds the indexes of all packages
+		// holds the indexes of all packages
+		o, err := StartOpenSearchWith(ctx, quickSearch+" -Xms1g -Xmx1g")
 		if err != nil {
 			return err
 		}
@@ -118,8 +121,8 @@ func (s *Share) Close() error {
 	return err
 }
 
-// askShare returns a server of the Share that the environment names. The instance has no process: stopping it does nothing. It is nil if
-// there is no Share, or the Share does not have the component.
+// askShare returns a server of the Share that the environment names. The instance has no process,
+// so stopping it does nothing. It is nil if there is no Share, or if the Share lacks the component.
 func askShare(ctx context.Context, c Component) (_ *instance, port int, err error) {
 	url := os.Getenv(ShareVariable)
 	if url == "" {

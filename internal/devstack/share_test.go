@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack"
 )
 
-func TestASharedKafkaStartsOnceAndEndsWithItsShare(t *testing.T) {
+func TestSharedKafka_StartsOnceAndStopsWithShare(t *testing.T) {
 	install(t, devstack.ComponentKafka)
 	share, err := devstack.StartShare(t.Context(), devstack.ComponentKafka)
 	if err != nil {

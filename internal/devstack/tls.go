@@ -19,11 +19,11 @@ import (
 
 // certificates holds certificates and keys as PEM.
 type certificates struct {
-	ca, caKey string // of the authority
+	ca, caKey string // of the CA
 	cert, key string // of the server
 }
 
-// certify creates an authority, and a server's certificate for the names in hosts.
+// certify creates a CA, and a server certificate for the names in hosts.
 func certify(name string, hosts []string) (c certificates, err error) {
 	authority, err := newAuthority()
 	if err != nil {
@@ -39,7 +39,7 @@ func certify(name string, hosts []string) (c certificates, err error) {
 	return c, nil
 }
 
-// clientCertificate creates a client's certificate. The two files hold the authority that signs it.
+// clientCertificate creates a client certificate, signed by the CA in the two files.
 func clientCertificate(caFile, caKeyFile, name string) (certPEM, keyPEM string, err error) {
 	authority, err := readAuthority(caFile, caKeyFile)
 	if err == nil {
@@ -51,7 +51,7 @@ func clientCertificate(caFile, caKeyFile, name string) (certPEM, keyPEM string, 
 	return certPEM, keyPEM, nil
 }
 
-// authority signs certificates.
+// authority is a certificate authority.
 type authority struct {
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
@@ -134,8 +134,9 @@ func (a *authority) issue(name string, hosts []string, usage x509.ExtKeyUsage) (
 	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})), keyPEM, err
 }
 
-// certificate returns the fields that all certificates share. They are valid for ten years, because a server in a
-// permanent folder uses its certificate again, and from yesterday on, because clocks differ.
+// certificate returns the fields that all certificates share. They are valid for ten years, because
+// a server in a permanent directory reuses its certificate, and from yesterday, to allow for clock
+// skew.
 func certificate(name string) *x509.Certificate {
 	return &x509.Certificate{
 		SerialNumber: big.NewInt(time.Now().UnixNano()),
@@ -153,7 +154,7 @@ func keyToPEM(key *ecdsa.PrivateKey) (string, error) {
 	return string(pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: der})), nil
 }
 
-// The names of the files in the data folder, as Postgres expects them.
+// The names of the files in the data directory, as Postgres expects them.
 const (
 	caCertFile = "root.crt"
 	caKeyFile  = "root.key"
@@ -161,13 +162,13 @@ const (
 	keyFile    = "server.key"
 )
 
-// CA returns the file with the certificate of the authority that has signed the server's
-// certificate, for sslrootcert. It exists only if the configuration has TLS.
+// CA returns the path of the CA certificate, for sslrootcert. The file exists only if the config
+// has TLS.
 func (p *Postgres) CA() string { return filepath.Join(p.data(), caCertFile) }
 
-// ClientCertificate creates a certificate for a role, as a line "hostssl all <role>
-// 127.0.0.1/32 cert" in pg_hba.conf demands it, and returns the files for sslcert and
-// sslkey, which are in the server's folder.
+// ClientCertificate creates a certificate that satisfies the pg_hba.conf line "hostssl all <role>
+// 127.0.0.1/32 cert". It returns the paths for sslcert and sslkey, which are in the server's
+// directory.
 func (p *Postgres) ClientCertificate(role string) (cert, key string, err error) {
 	certPEM, keyPEM, err := clientCertificate(p.CA(), p.dataFile(caKeyFile), role)
 	if err != nil {
@@ -177,8 +178,8 @@ func (p *Postgres) ClientCertificate(role string) (cert, key string, err error) 
 	return cert, key, errors.Join(p.write(cert, certPEM), p.write(key, keyPEM))
 }
 
-// configureTLS creates an authority and a certificate for the names in the
-// configuration. They are in the data folder, so a standby gets them with its copy.
+// configureTLS creates a CA and a certificate for the configured names. They are in the data
+// directory, so a standby's base backup includes them.
 func (p *Postgres) configureTLS() error {
 	made, err := certify("postgres", p.cfg.TLS)
 	if err != nil {
@@ -192,12 +193,11 @@ func (p *Postgres) configureTLS() error {
 	)
 }
 
-// CA returns the file with the certificate of the authority that has signed the
-// server's certificate. It exists only if the configuration has TLS.
+// CA returns the path of the CA certificate. The file exists only if the config has TLS.
 func (m *MySQL) CA() string { return m.file(caCertFile) }
 
-// ClientCertificate creates a certificate for a user, as "REQUIRE SUBJECT
-// '/CN=<user>'" demands it, and returns its files, which are in the server's folder.
+// ClientCertificate creates a certificate that satisfies "REQUIRE SUBJECT '/CN=<user>'". It returns
+// the paths of its files, which are in the server's directory.
 func (m *MySQL) ClientCertificate(user string) (cert, key string, err error) {
 	certPEM, keyPEM, err := clientCertificate(m.CA(), m.file(caKeyFile), user)
 	if err != nil {
@@ -207,8 +207,8 @@ func (m *MySQL) ClientCertificate(user string) (cert, key string, err error) {
 	return m.file(cert), m.file(key), errors.Join(m.write(cert, certPEM), m.write(key, keyPEM))
 }
 
-// configureTLS creates an authority and a certificate, because those that MySQL creates
-// by itself name no host.
+// configureTLS creates a CA and a certificate, because MySQL's auto-generated certificate names no
+// host.
 func (m *MySQL) configureTLS() error {
 	made, err := certify(m.flavour.key, m.cfg.TLS)
 	if err != nil {
@@ -220,8 +220,8 @@ func (m *MySQL) configureTLS() error {
 	)
 }
 
-// shareTLS copies the authority and certificate of another server to m, for a client
-// that uses one name for both.
+// shareTLS copies another server's CA and certificate to m, for a client that uses one name for
+// both.
 func (m *MySQL) shareTLS(of *MySQL) error {
 	for _, name := range []string{caCertFile, caKeyFile, certFile, keyFile} {
 		text, err := os.ReadFile(of.file(name))
@@ -240,13 +240,15 @@ func (m *MySQL) tlsSettings() map[string]string {
 	case m.cfg.TLS != nil:
 		return map[string]string{"ssl_ca": m.CA(), "ssl_cert": m.file(certFile), "ssl_key": m.file(keyFile)}
 	case m.flavour.key == flavourMySQL().key:
-		return map[string]string{"tls_version": ""} // only for MySQL: without a certificate, MariaDB accepts no TLS anyway
+		// only for MySQL: without a certificate, MariaDB accepts no TLS anyway
+		return map[string]string{"tls_version": ""}
 	default:
 		return nil
 	}
 }
 
-// TLSConfig returns the settings for a client that verifies the server's certificate; nil without TLS.
+// TLSConfig returns the settings for a client that verifies the server's certificate; nil without
+// TLS.
 func (m *MySQL) TLSConfig() (*tls.Config, error) {
 	if m.cfg.TLS == nil {
 		return nil, nil //nolint:nilnil // none, which is no error

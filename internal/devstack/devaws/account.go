@@ -1,6 +1,7 @@
-// Package devaws has local stand-ins for AWS: an endpoint that issues temporary credentials, and authentication for MSK, RDS and
-// OpenSearch Service that verifies signature and expiry. It implements Signature Version 4 itself, so that the SDK does not check its
-// own work.
+// Package devaws provides local stand-ins for AWS: an endpoint that issues temporary credentials,
+// and authentication for MSK, RDS and OpenSearch Service that verifies signature and expiry.
+//
+// It implements Signature Version 4 itself, so that the SDK does not check its own work.
 package devaws
 
 import (
@@ -21,7 +22,8 @@ import (
 // Region is the only region for which the stand-ins accept signatures.
 const Region = "eu-west-1"
 
-// Account issues credentials, as the endpoint of an ECS task and as STS, and verifies what is signed with them.
+// Account issues credentials, acting as an ECS task's credentials endpoint and as STS, and verifies
+// signatures made with them.
 type Account struct {
 	url, dir string
 	lifetime time.Duration
@@ -52,8 +54,9 @@ func NewAccount(t testing.TB, lifetime time.Duration) *Account {
 	return a
 }
 
-// Env returns the variables, as NAME=value, with which the SDK's default chain finds this account and nothing else: the instance
-// metadata lookup is off, all endpoints are local, and the AWS variables and files of this machine are hidden.
+// Env returns the variables, as NAME=value, with which the SDK's default chain finds this account
+// and nothing else: the instance metadata lookup is off, all endpoints are local, and the AWS
+// variables and files of this machine are hidden.
 func (a *Account) Env() []string {
 	var env []string
 	for _, variable := range os.Environ() {
@@ -63,7 +66,8 @@ func (a *Account) Env() []string {
 	}
 	return append(env,
 		"AWS_EC2_METADATA_DISABLED=true", "AWS_EC2_METADATA_SERVICE_ENDPOINT="+a.url, "AWS_ENDPOINT_URL="+a.url,
-		"AWS_ENDPOINT_URL_STS="+a.url, // the chain creates its STS client before the SDK has read AWS_ENDPOINT_URL
+		// the chain creates its STS client before the SDK has read AWS_ENDPOINT_URL
+		"AWS_ENDPOINT_URL_STS="+a.url,
 		"AWS_CONFIG_FILE="+filepath.Join(a.dir, "config"), "AWS_SHARED_CREDENTIALS_FILE="+filepath.Join(a.dir, "credentials"),
 		"AWS_CONTAINER_CREDENTIALS_FULL_URI="+a.url+"/credentials",
 	)
@@ -86,7 +90,8 @@ func (a *Account) issue(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	id, k := "ASIA"+rand.Text()[:16], &key{secret: rand.Text(), expires: time.Now().Add(a.lifetime)}
-	k.session = strings.Repeat(rand.Text()+"+/", 40) + "=" // as long as a real one, and with characters that need escaping
+	// as long as a real one, and with characters that need escaping
+	k.session = strings.Repeat(rand.Text()+"+/", 40) + "="
 	a.keys[id] = k
 	expires := k.expires.UTC().Format(time.RFC3339Nano)
 	if r.FormValue("Action") != "AssumeRoleWithWebIdentity" {
@@ -99,14 +104,14 @@ func (a *Account) issue(w http.ResponseWriter, r *http.Request) {
 </Credentials></AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>`, id, k.secret, k.session, expires)
 }
 
-// SetDown makes the account refuse requests for credentials, or answer them again.
+// SetDown sets whether the account refuses requests for credentials.
 func (a *Account) SetDown(down bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.down = down
 }
 
-// Expire makes all credentials expire that were issued so far.
+// Expire expires all credentials issued so far.
 func (a *Account) Expire() {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -16,21 +16,22 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 )
 
-// Postgres returns the address of a stand-in for RDS in front of a server that asks for no password. The stand-in requires TLS,
-// and an IAM token as the password.
+// Postgres returns the address of an RDS stand-in that proxies a server without passwords. The
+// stand-in requires TLS, and an IAM token as the password.
 func (a *Account) Postgres(t testing.TB, server string) string {
 	t.Helper()
-	return a.front(t, server, (*login).postgres)
+	return a.proxy(t, server, (*handshake).postgres)
 }
 
-// MySQL is Postgres for a MySQL or MariaDB whose user has no password.
+// MySQL is like Postgres, for a MySQL or MariaDB server whose user has no password.
 func (a *Account) MySQL(t testing.TB, server string) string {
 	t.Helper()
-	return a.front(t, server, (*login).mysql)
+	return a.proxy(t, server, (*handshake).mysql)
 }
 
-// DropDatabaseConnections closes all connections to the stand-ins for RDS, as a failover does. From then on, they refuse the
-// credentials that were issued so far. The other stand-ins still accept those: a Kafka client relies on the expiry that it was told.
+// DropDatabaseConnections closes all connections to the RDS stand-ins, as a failover does. From
+// then on, they refuse the credentials issued so far. The other stand-ins still accept those
+// credentials, because a Kafka client relies on the expiry that it was given.
 func (a *Account) DropDatabaseConnections() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -43,19 +44,19 @@ func (a *Account) DropDatabaseConnections() {
 	a.databaseConns = nil
 }
 
-// login is a connection that is logging in.
-type login struct {
+// handshake is a connection that is authenticating.
+type handshake struct {
 	account        *Account
 	tls            *tls.Config
 	client, server net.Conn
 }
 
-func (l *login) verify(token, user string) error {
+func (l *handshake) verify(token, user string) error {
 	return l.account.VerifyDatabaseToken(token, l.client.LocalAddr().String(), user)
 }
 
-// front accepts connections, and forwards those for which authenticate succeeds.
-func (a *Account) front(t testing.TB, server string, authenticate func(*login) error) string {
+// proxy accepts connections, and forwards those for which authenticate succeeds.
+func (a *Account) proxy(t testing.TB, server string, authenticate func(*handshake) error) string {
 	t.Helper()
 	certified := httptest.NewTLSServer(nil) // only for its certificate
 	certified.Close()
@@ -74,7 +75,7 @@ func (a *Account) front(t testing.TB, server string, authenticate func(*login) e
 			if err != nil {
 				return
 			}
-			l := &login{account: a, tls: &tls.Config{Certificates: certified.TLS.Certificates}, client: client}
+			l := &handshake{account: a, tls: &tls.Config{Certificates: certified.TLS.Certificates}, client: client}
 			if l.server, err = new(net.Dialer).DialContext(t.Context(), "tcp", server); err != nil {
 				_ = client.Close()
 				continue
@@ -88,7 +89,7 @@ func (a *Account) front(t testing.TB, server string, authenticate func(*login) e
 	return listener.Addr().String()
 }
 
-func (l *login) forward(authenticate func(*login) error) {
+func (l *handshake) forward(authenticate func(*handshake) error) {
 	if authenticate(l) == nil {
 		go func() {
 			_, _ = io.Copy(l.server, l.client)
@@ -99,7 +100,7 @@ func (l *login) forward(authenticate func(*login) error) {
 	_, _ = l.client.Close(), l.server.Close()
 }
 
-func (l *login) postgres() error {
+func (l *handshake) postgres() error {
 	first, err := pgproto3.NewBackend(l.client, l.client).ReceiveStartupMessage()
 	if _, secure := first.(*pgproto3.SSLRequest); !secure {
 		return errors.Join(err, errors.New("the client has not asked for TLS"))
@@ -114,7 +115,7 @@ func (l *login) postgres() error {
 		return err
 	}
 	server.Send(message)
-	if startup, ok := message.(*pgproto3.StartupMessage); ok { // else a request to cancel a query
+	if startup, ok := message.(*pgproto3.StartupMessage); ok { // otherwise it is a cancel request
 		user := startup.Parameters["user"]
 		client.Send(&pgproto3.AuthenticationCleartextPassword{})
 		if err := client.Flush(); err != nil {
@@ -139,14 +140,16 @@ const (
 	mysqlAuthSwitch = 0xfe
 )
 
-// mysql passes the server's greeting on, has the client switch to mysql_clear_password as RDS does, and logs in without a password.
-func (l *login) mysql() error {
+// mysql forwards the server's greeting, makes the client switch to mysql_clear_password as RDS
+// does, and authenticates to the server without a password.
+func (l *handshake) mysql() error {
 	client, server := &packets{conn: l.client}, &packets{conn: l.server}
 	greeting := server.read()
 	if server.err != nil {
 		return server.err
 	}
-	greeting[bytes.IndexByte(greeting, 0)+15] |= mysqlTLS // after the version, the connection ID, the salt and one byte of capabilities
+	// after the version, the connection ID, the salt and one byte of capabilities
+	greeting[bytes.IndexByte(greeting, 0)+15] |= mysqlTLS
 	client.write(greeting)
 	if len(client.read()) != mysqlHeader {
 		return errors.New("the client has not asked for TLS")
@@ -165,7 +168,8 @@ func (l *login) mysql() error {
 		return err
 	}
 	response[1] &^= mysqlTLS
-	server.write(slices.Concat(response[:mysqlHeader], user, []byte{0, 0}, rest[1+rest[0]:])) // without the scrambled password
+	// without the scrambled password
+	server.write(slices.Concat(response[:mysqlHeader], user, []byte{0, 0}, rest[1+rest[0]:]))
 	result := server.read()
 	if len(result) > 0 && result[0] == mysqlAuthSwitch {
 		server.write(nil)

@@ -29,7 +29,8 @@ type signed struct {
 	validFor                                      time.Duration
 }
 
-// verify checks a signature for a service, and returns when the signature or its credentials expire.
+// verify checks a signature for a service, and returns when the signature or its credentials
+// expire.
 func (a *Account) verify(service string, s *signed) (expires time.Time, err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -92,7 +93,7 @@ func hash(b []byte) string {
 // verifyURL checks a presigned URL against the host and the parameters that the service expects.
 func (a *Account) verifyURL(service, presigned, host string, want map[string]string) (time.Time, error) {
 	_, raw, _ := strings.Cut(presigned, "?")
-	query, _ := url.ParseQuery(raw) // what cannot be parsed has no valid signature
+	query, _ := url.ParseQuery(raw) // an unparsable query fails the signature check
 	seconds, _ := strconv.Atoi(query.Get("X-Amz-Expires"))
 	s := &signed{
 		method: http.MethodGet, host: host, query: query, validFor: min(time.Duration(seconds)*time.Second, 15*time.Minute),
@@ -109,20 +110,22 @@ func (a *Account) verifyURL(service, presigned, host string, want map[string]str
 
 // VerifyKafkaToken checks a token for MSK, and returns when the token expires.
 func (a *Account) VerifyKafkaToken(token string) (time.Time, error) {
-	presigned, _ := base64.RawURLEncoding.DecodeString(token) // what cannot be decoded has no valid signature
+	// an undecodable token fails the signature check
+	presigned, _ := base64.RawURLEncoding.DecodeString(token)
 	return a.verifyURL("kafka-cluster", string(presigned), "kafka."+Region+".amazonaws.com", map[string]string{"Action": "kafka-cluster:Connect"})
 }
 
-// VerifyDatabaseToken checks a token with which user logs in to the RDS endpoint at address.
+// VerifyDatabaseToken checks a token that authenticates user to the RDS endpoint at address.
 func (a *Account) VerifyDatabaseToken(token, address, user string) error {
 	_, err := a.verifyURL("rds-db", token, address, map[string]string{"Action": "connect", "DBUser": user})
 	return err
 }
 
-// OpenSearch returns a handler that passes correctly signed requests on to next, and answers others as OpenSearch Service does.
+// OpenSearch returns a handler that forwards correctly signed requests to next, and rejects others
+// as OpenSearch Service does.
 func (a *Account) OpenSearch(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		body, _ := io.ReadAll(r.Body) // a part of the body has no valid signature
+		body, _ := io.ReadAll(r.Body) // a truncated body fails the signature check
 		fields := map[string]string{}
 		for field := range strings.SplitSeq(strings.TrimPrefix(r.Header.Get("Authorization"), "AWS4-HMAC-SHA256 "), ", ") {
 			name, value, _ := strings.Cut(field, "=")

@@ -14,8 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Unlead makes a cluster of one broker answer that these partitions of a topic have no leader, until lead is called. So it is on a real
-// cluster when the only brokers that have them are down.
+// Unlead makes a single-broker cluster report the given partitions of a topic as leaderless, until
+// lead is called. A real cluster does so when all replicas of a partition are down.
 func Unlead(t testing.TB, cluster *kfake.Cluster, topic string, partitions ...int32) (lead func()) {
 	t.Helper()
 	host, text, err := net.SplitHostPort(cluster.ListenAddrs()[0])
@@ -55,7 +55,8 @@ func Unlead(t testing.TB, cluster *kfake.Cluster, topic string, partitions ...in
 	return func() { led.Store(true) }
 }
 
-// Delay makes a cluster wait before it answers each request of these kinds, as a busy broker does, until hurry is called.
+// Delay makes a cluster delay its responses to the given request types, as a busy broker does,
+// until hurry is called.
 func Delay(cluster *kfake.Cluster, delay time.Duration, keys ...kmsg.Key) (hurry func()) {
 	var hurried atomic.Bool
 	for _, key := range keys {

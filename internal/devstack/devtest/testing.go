@@ -1,9 +1,9 @@
-// Package devtest provides tests with the real servers of package devstack: one of
-// each kind and version per test process, started by the first test that needs it,
-// and stopped with the process. Under make test, processes also share the servers of a devstack.Share.
+// Package devtest provides tests with the real servers of package devstack: one of each kind and
+// version per test process, started by the first test that needs it, and stopped with the process.
+// Under make test, processes also share the servers of a devstack.Share.
 //
-// Tests do not interfere, because each gets its own databases and topics. A test that asks for a server is in tier.Integration,
-// unless it has declared another tier.
+// Tests do not interfere, because each gets its own databases and topics. A test that asks for a
+// server is in tier.Integration, unless it has declared another tier.
 package devtest
 
 import (
@@ -24,8 +24,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
-// shared is a server that the tests of this process share. A failed start is not
-// repeated, since every test would wait for it again.
+// shared is a server that the tests of this process share. A failed start is not retried, because
+// every test would wait for it again.
 type shared[S interface{ Close() error }] struct {
 	once   sync.Once
 	server S
@@ -71,21 +71,22 @@ var (
 	serial   atomic.Int64
 )
 
-// versionVariable is the environment variable with the version of Postgres for tests
-// that ask for no particular one: "14" to "18", by default Debian's.
+// versionVariable is the environment variable that sets the default Postgres version of the tests:
+// "14" to "18". Without it they use Debian's.
 const versionVariable = "DEVTEST_POSTGRES"
 
-// Version returns the version of Postgres for tests that ask for no particular one, as
-// devstack.PostgresConfig needs it.
+// Version returns the tests' default Postgres version, in the form of
+// devstack.PostgresConfig.Version.
 func Version() string { return os.Getenv(versionVariable) }
 
-// limitVariable is the environment variable with the time, such as "10m", after which a test that uses a server counts as hanging. By default only
-// the -timeout of go test ends such a test, which all tests of a package share.
+// limitVariable is the environment variable with a duration, such as "10m", after which a test that
+// uses a server counts as hung. Without it, only the package-wide -timeout of go test applies.
 const limitVariable = "DEVTEST_LIMIT"
 
 var limited sync.Map //nolint:gochecknoglobals // by test, when its limit ends
 
-// limit ends the process if the test takes too long. The error names the test, and shows where it waits.
+// limit panics if the test takes too long. The message names the test and shows where it is
+// blocked.
 func limit(t testing.TB) {
 	longest, err := time.ParseDuration(os.Getenv(limitVariable))
 	if err != nil {
@@ -122,12 +123,13 @@ func stackOf(test string) string {
 	return strings.Join(found, "\n\n")
 }
 
-// Main runs the tests of a package, then stops the servers that they started, and then
-// calls the functions in last:
+// Main runs the tests of a package, stops the servers that they started, and then calls the
+// functions in last:
 //
 //	func TestMain(m *testing.M) { devtest.Main(m) }
 //
-// Without it the guards of package devstack stop the servers, but the test process does not wait for that.
+// Without Main, the guards of package devstack stop the servers, but the test process does not wait
+// for that.
 func Main(m *testing.M, last ...func() error) {
 	code := m.Run()
 	for _, stop := range append([]func() error{closePostgres, mysql.close, mariadb.close, kafka.close, search.close, redis.close, registry.close}, last...) {
@@ -150,7 +152,7 @@ func Need(t testing.TB, components ...devstack.Component) {
 }
 
 // Postgres returns the process's Postgres. A test that stops or configures its server
-// must start its own one with devstack.StartPostgres.
+// must start its own with devstack.StartPostgres.
 func Postgres(t testing.TB) *devstack.Postgres {
 	t.Helper()
 	return PostgresVersion(t, Version())
@@ -164,8 +166,10 @@ func PostgresVersion(t testing.TB, version string) *devstack.Postgres {
 	return one.(*shared[*devstack.Postgres]).get(t, func(ctx context.Context) (*devstack.Postgres, error) {
 		// Without fsync, tests are faster, and data is lost only if the machine itself crashes.
 		return devstack.StartPostgres(ctx, devstack.PostgresConfig{Version: version, Settings: map[string]string{
-			"fsync":           "off",
-			"max_connections": "400", // all tests of a package share the server, and those that kill their clients leave connections behind
+			"fsync": "off",
+			// All tests of a package share the server, and tests that kill their clients leave
+			// connections behind.
+			"max_connections": "400",
 		}})
 	}, devstack.PostgresVersion(version))
 }
@@ -179,8 +183,8 @@ func closePostgres() error {
 	return errors.Join(errs...)
 }
 
-// MySQL returns the process's MySQL. A test that stops or configures its server, or
-// purges its log, must start its own one with devstack.StartMySQL.
+// MySQL returns the process's MySQL. A test that stops or configures its server, or purges its
+// binlog, must start its own with devstack.StartMySQL.
 func MySQL(t testing.TB) *devstack.MySQL {
 	t.Helper()
 	return mysql.get(t, func(ctx context.Context) (*devstack.MySQL, error) {
@@ -196,17 +200,19 @@ func MariaDB(t testing.TB) *devstack.MySQL {
 	}, devstack.ComponentMariaDB)
 }
 
-// Kafka returns the process's Kafka, which creates a topic when a record is written to it. A test that stops its broker must start its
-// own one with devstack.StartKafka.
+// Kafka returns the process's Kafka, which creates a topic when a record is written to it. A test
+// that stops its broker must start its own one with devstack.StartKafka.
 func Kafka(t testing.TB) *devstack.Kafka {
 	t.Helper()
 	return kafka.get(t, devstack.SharedKafka, devstack.ComponentKafka)
 }
 
-// elasticsearchVariable is the environment variable with a version of Elasticsearch that takes the place of OpenSearch: "7.17", "8.15" or "9.1".
+// elasticsearchVariable is the environment variable that replaces OpenSearch with a version of
+// Elasticsearch: "7.17", "8.15" or "9.1".
 const elasticsearchVariable = "DEVTEST_ELASTICSEARCH"
 
-// OpenSearch returns the process's OpenSearch, or the Elasticsearch that DEVTEST_ELASTICSEARCH names.
+// OpenSearch returns the process's OpenSearch, or the Elasticsearch that DEVTEST_ELASTICSEARCH
+// names.
 func OpenSearch(t testing.TB) *devstack.OpenSearch {
 	t.Helper()
 	if version := os.Getenv(elasticsearchVariable); version != "" {
@@ -217,14 +223,15 @@ func OpenSearch(t testing.TB) *devstack.OpenSearch {
 	return search.get(t, devstack.SharedOpenSearch, devstack.ComponentOpenSearch)
 }
 
-// Registry returns the process's schema registry. Each test uses subjects of its own, such as those that begin with Topic.
+// Registry returns the process's schema registry. Each test must use its own subjects, for example
+// by prefixing them with Topic.
 func Registry(t testing.TB) *devstack.Registry {
 	t.Helper()
 	return registry.get(t, devstack.SharedRegistry, devstack.ComponentRegistry)
 }
 
-// Redis returns the process's Redis. Each test uses keys of its own, such as those that begin with Topic. A test that stops, configures or
-// flushes its server must start its own one with OwnRedis.
+// Redis returns the process's Redis. Each test must use its own keys, for example by prefixing them
+// with Topic. A test that stops, configures or flushes its server must use OwnRedis.
 func Redis(t testing.TB) *devstack.Redis {
 	t.Helper()
 	return redis.get(t, func(ctx context.Context) (*devstack.Redis, error) {
@@ -257,9 +264,9 @@ func DatabaseOn(t testing.TB, server *devstack.Postgres) string {
 	return server.URL(create(t, server))
 }
 
-// DatabaseOnMySQL creates a database for the test on a MySQL or MariaDB, which must
-// outlive the test. It returns the name, not a URL, because the server has one log for all of its
-// databases. After the test the database is dropped, even if there are connections to it.
+// DatabaseOnMySQL creates a database for the test on a MySQL or MariaDB server, which must outlive
+// the test. It returns the name, not a URL, because one binlog covers all databases of a server.
+// After the test the database is dropped, even if there are connections to it.
 func DatabaseOnMySQL(t testing.TB, server *devstack.MySQL) string {
 	t.Helper()
 	return create(t, server)
@@ -293,7 +300,7 @@ func Topic(t testing.TB) string {
 	return fmt.Sprintf("t%d-%.90s-%d", serial.Add(1), strings.ReplaceAll(label(t), "_", "-"), os.Getpid())
 }
 
-// Address returns a loopback address at which nothing listens, and which no other test gets, also none of another process.
+// Address returns an unused loopback address that no other test gets, in any process.
 func Address(t testing.TB) string {
 	t.Helper()
 	address, err := devstack.FreeAddress(t.Context())
@@ -303,7 +310,8 @@ func Address(t testing.TB) string {
 	return address
 }
 
-// label returns the test's name in lower case, with an underscore for everything but letters and digits.
+// label returns the test's name in lower case, with an underscore for everything but letters and
+// digits.
 func label(t testing.TB) string {
 	return regexp.MustCompile(`[^a-z0-9]+`).ReplaceAllString(strings.ToLower(t.Name()), "_")
 }

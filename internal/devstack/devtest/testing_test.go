@@ -19,7 +19,7 @@ import (
 
 func TestMain(m *testing.M) { devtest.Main(m) }
 
-func TestADatabaseEndsWithItsTest(t *testing.T) {
+func TestDatabase_IsDroppedAfterTest(t *testing.T) {
 	devtest.Postgres(t) // skips this test under -short
 	var url string
 	t.Run("the test, with a NAME/that needs care", func(t *testing.T) {
@@ -43,7 +43,7 @@ func TestADatabaseEndsWithItsTest(t *testing.T) {
 	}
 }
 
-func TestADatabaseOnMySQLEndsWithItsTest(t *testing.T) {
+func TestDatabaseOnMySQL_IsDroppedAfterTest(t *testing.T) {
 	for flavour, server := range map[string]*devstack.MySQL{"mysql": devtest.MySQL(t), "mariadb": devtest.MariaDB(t)} {
 		if got := server.Flavour(); got != flavour {
 			t.Errorf("got a %s, want a %s", got, flavour)
@@ -51,7 +51,8 @@ func TestADatabaseOnMySQLEndsWithItsTest(t *testing.T) {
 		var name string
 		t.Run("the test, with a NAME/that needs care", func(t *testing.T) {
 			name = devtest.DatabaseOnMySQL(t, server)
-			if _, err := server.Connect(t.Context(), name); err != nil { // stays open, which must not prevent the drop
+			// stays open, which must not prevent the drop
+			if _, err := server.Connect(t.Context(), name); err != nil {
 				t.Fatal(err)
 			}
 			if other := devtest.DatabaseOnMySQL(t, server); other == name {
@@ -66,7 +67,7 @@ func TestADatabaseOnMySQLEndsWithItsTest(t *testing.T) {
 	}
 }
 
-func TestTheServersAreShared(t *testing.T) {
+func TestServers_AreSharedBetweenTests(t *testing.T) {
 	postgres, kafka, mysql, mariadb := devtest.Postgres(t), devtest.Kafka(t), devtest.MySQL(t), devtest.MariaDB(t)
 	t.Run("with another test", func(t *testing.T) {
 		if devtest.Postgres(t) != postgres || devtest.Kafka(t) != kafka || devtest.MySQL(t) != mysql || devtest.MariaDB(t) != mariadb {
@@ -75,15 +76,15 @@ func TestTheServersAreShared(t *testing.T) {
 	})
 }
 
-func TestATopicIsLegalAndOfItsOwn(t *testing.T) {
+func TestTopic_IsValidAndUnique(t *testing.T) {
 	a, b := devtest.Topic(t), devtest.Topic(t)
 	if a == b || !regexp.MustCompile(`^[a-zA-Z0-9-]{1,120}$`).MatchString(a) {
 		t.Errorf("got %q and %q, want two legal names", a, b)
 	}
 }
 
-// The test runs itself as another process, in which it waits for ever.
-func TestATestThatHangsEndsWithItsName(t *testing.T) {
+// The test runs itself in a child process, where it blocks forever.
+func TestLimit_NamesHungTest(t *testing.T) {
 	const child = "DEVTEST_HANGS"
 	devtest.Postgres(t)
 	if os.Getenv(child) != "" {
@@ -101,7 +102,7 @@ func TestATestThatHangsEndsWithItsName(t *testing.T) {
 	}
 }
 
-func TestAWaitSaysWhatIsWrongBeforeTheLimitOfItsTest(t *testing.T) {
+func TestEventually_ReportsProblemBeforeLimit(t *testing.T) {
 	const child = "DEVTEST_WAITS"
 	devtest.Postgres(t)
 	if os.Getenv(child) != "" {

@@ -5,9 +5,10 @@ import (
 	"time"
 )
 
-// Eventually asks until the answer is "", and fails the test with the last answer once the limit has passed. The limit is there for what
-// never happens: choose at least twice the time that the program itself waits. Eventually gives up before DEVTEST_LIMIT ends the process,
-// which would show neither the answer nor the logs.
+// Eventually polls ask until it returns "", and fails the test with the last problem once limit has
+// passed. The limit only catches conditions that never come true: choose at least twice the time
+// that the program itself waits. Eventually gives up before DEVTEST_LIMIT ends the process, which
+// would show neither the problem nor the logs.
 func Eventually(t testing.TB, limit time.Duration, ask func() (problem string)) {
 	t.Helper()
 	for began := time.Now(); ; {
@@ -23,8 +24,8 @@ func Eventually(t testing.TB, limit time.Duration, ask func() (problem string)) 
 	}
 }
 
-// pollPause grows with the wait. A poll often costs a connection and a query, and a test that waits out a one-minute timeout would
-// otherwise keep a core busy.
+// pollPause grows with the wait. A poll often costs a connection and a query, and a test that waits
+// out a one-minute timeout would otherwise keep a core busy.
 func pollPause(waited time.Duration) time.Duration {
 	return min(max(waited/20, 20*time.Millisecond), 250*time.Millisecond)
 }

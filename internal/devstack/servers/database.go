@@ -13,8 +13,8 @@ import (
 type database struct {
 	name   string // as it is printed
 	addr   string
-	source string // the pipeline's source, for the file
-	match  string // the rule's match, for the file
+	source string // the pipeline's source in the config file
+	match  string // the rule's match in the config file
 	shell  string // the command that opens a client
 	run    string // the client's option for running one statement
 	close  func() error
@@ -40,7 +40,8 @@ func kindOf(source string) (kind, error) {
 	return kind{}, fmt.Errorf("-source cannot be %q: want postgres, mysql or mariadb", source)
 }
 
-// startPostgres creates the tables that the programs in examples read, so that they run against it as they are.
+// startPostgres starts a server with the tables that the programs in examples read, so that they
+// run against it unchanged.
 func startPostgres(ctx context.Context) (*database, error) {
 	pg, err := devstack.StartPostgres(ctx, devstack.PostgresConfig{})
 	if err != nil {

@@ -19,7 +19,7 @@ import (
 // mark is the first line of a file that this program has written, and so may overwrite.
 const mark = "# Written by `make servers`, which writes it anew each time; delete this line to keep the file.\n"
 
-// data_dir is in Kafka's folder, so the checkpoints are removed together with the
+// data_dir is in Kafka's directory, so the checkpoints are removed together with the
 // servers: a checkpoint of another database would stop the pipeline.
 const configText = mark + `name: kafkasync
 data_dir: {{.Data}}
@@ -73,7 +73,7 @@ func writeConfig(file, listen string, db *database, kafka *devstack.Kafka) error
 	return nil
 }
 
-// The first port is that of the default of http.listen, which the documentation uses.
+// The first port is the default of http.listen, which the documentation uses.
 const (
 	firstHTTPPort = 7480
 	httpPorts     = 100

@@ -4,7 +4,8 @@
 // It writes a kafkasync.yaml for them, and prints commands to try. It overwrites only
 // files that it has written itself, and leaves no data behind.
 //
-// With -share it runs the tests of `make test` instead, and starts the servers that their processes share.
+// With -share it runs the tests of `make test` instead, and starts the servers that their processes
+// share.
 package main
 
 import (
@@ -55,7 +56,7 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	}
 	file := filepath.Join(*dir, "kafkasync.yaml")
 	if err := mayWrite(file); err != nil {
-		return err // before anything is started
+		return err // fail before anything is started
 	}
 	say := printer{out: out}
 	err = devstack.Install(ctx, out, kind.component, devstack.ComponentKafka, devstack.ComponentKcat)

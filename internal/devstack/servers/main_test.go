@@ -16,7 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
-func TestTheServersRunUntilTheyAreInterrupted(t *testing.T) {
+func TestRun_ServesUntilInterrupted(t *testing.T) {
 	tier.Default(t, tier.Delivery)
 	for source, want := range map[string]string{"postgres": "UPDATE 10", "mysql": "10", "mariadb": "10"} {
 		t.Run(source, func(t *testing.T) { runUntilInterrupted(t, source, want) })
@@ -115,14 +115,14 @@ func shell(t *testing.T, line string) string {
 	return strings.TrimSpace(string(out))
 }
 
-func TestAnUnknownDatabaseIsRefused(t *testing.T) {
+func TestRun_RejectsUnknownDatabase(t *testing.T) {
 	err := run(t.Context(), []string{"-dir", t.TempDir(), "-source", "oracle"}, io.Discard)
 	if err == nil || !strings.Contains(err.Error(), "want postgres, mysql or mariadb") {
 		t.Errorf("got %v, want to hear what there is", err)
 	}
 }
 
-func TestAFileOfSomebodyElseIsNotOverwritten(t *testing.T) {
+func TestRun_KeepsForeignConfigFile(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "kafkasync.yaml")
 	if err := os.WriteFile(file, []byte("name: mine\n"), 0o644); err != nil {

@@ -32,7 +32,8 @@ func runShared(ctx context.Context, list string, line []string, out io.Writer) (
 		return err
 	}
 	defer func() { err = errors.Join(err, share.Close()) }()
-	// The servers are downloaded while the tests compile. After a failure, the first test that needs the server tries again and reports the error.
+	// The servers are downloaded while the tests compile. After a failure, the first test that
+	// needs the server retries and reports the error.
 	var installing sync.WaitGroup
 	defer installing.Wait()
 	installing.Go(func() { _ = installForTests(ctx, os.Stderr) })
