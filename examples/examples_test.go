@@ -1,4 +1,5 @@
-// Package examples_test runs each example as a user would, against real Postgres and Kafka servers and a kafkasync node.
+// Package examples_test runs each example as a user would, against real Postgres and Kafka servers
+// and a kafkasync node.
 package examples_test
 
 import (
@@ -23,21 +24,21 @@ import (
 
 func TestMain(m *testing.M) { devtest.Main(m) }
 
-// follower is an example that keeps a SQLite file equal to the table.
-type follower struct {
+// sqliteExample is an example that keeps a SQLite file equal to the table.
+type sqliteExample struct {
 	name, store string
 	line        []string
 	running     *devstack.Program
 }
 
-func TestEveryExampleFollowsTheTable(t *testing.T) {
+func TestExamples_FollowTable(t *testing.T) {
 	tier.Set(t, tier.Delivery)
-	w := newWorld(t)
+	w := newFixture(t)
 	python, modules := packages(t)
 	dir := t.TempDir()
 	index := filepath.Join(dir, "index")
 	entries := w.redis(t)
-	followers := []*follower{
+	sqliteExamples := []*sqliteExample{
 		{name: "python", line: []string{python, absolute(t, "python/consumer.py")}},
 		{name: "node", line: []string{"node", filepath.Join(modules, "consumer.js")}},
 		{name: "ruby", line: []string{"ruby", "-W0", "-I", absolute(t, "testdata/ruby"), absolute(t, "ruby/consumer.rb")}},
@@ -45,7 +46,7 @@ func TestEveryExampleFollowsTheTable(t *testing.T) {
 
 	w.exec(t, insertSome, 2000)
 	searchindex := w.example(t, "searchindex", 1, index, filepath.Join(w.bin, "searchindex"))
-	for _, f := range followers {
+	for _, f := range sqliteExamples {
 		f.store = filepath.Join(dir, f.name+".db")
 		f.running = w.example(t, f.name, 0, f.store, f.line...)
 	}
@@ -53,36 +54,38 @@ func TestEveryExampleFollowsTheTable(t *testing.T) {
 
 	seed := rand.Uint64()
 	t.Logf("the seed is %d", seed)
-	w.busy(t, seed, "UPDATE products SET price = price * 0.9", "DELETE FROM products WHERE id % 10 = 0", "UPDATE products SET id = id + 1000000 WHERE id % 7 = 0")
+	w.runLoad(t, seed, "UPDATE products SET price = price * 0.9", "DELETE FROM products WHERE id % 10 = 0", "UPDATE products SET id = id + 1000000 WHERE id % 7 = 0")
 	w.read(t, cache)
-	w.passed(t, "searchindex", "python", "node", "ruby", "cache") // so that all hold what the truncate is to take out
+	// so that every store holds rows that the truncate must remove
+	w.awaitConsumed(t, "searchindex", "python", "node", "ruby", "cache")
 	w.exec(t, "TRUNCATE products")
 	w.exec(t, insertSome, 3000)
-	// Not before the truncate is done: it has no delay message that would put right what a reader brought back.
-	w.passed(t, "cache")
+	// Read only after the truncate is handled: it has no delay message to evict a row that a reader
+	// puts back.
+	w.awaitConsumed(t, "cache")
 	reading := make(chan struct{})
 	go func() {
 		defer close(reading)
 		w.read(t, cache)
 	}()
-	w.busy(t, seed+1, "UPDATE products SET name = name || ' new' WHERE id % 2 = 0", "UPDATE products SET price = price + 0.05", "DELETE FROM products WHERE id % 10 = 0")
+	w.runLoad(t, seed+1, "UPDATE products SET name = name || ' new' WHERE id % 2 = 0", "UPDATE products SET price = price + 0.05", "DELETE FROM products WHERE id % 10 = 0")
 	<-reading
 	w.exec(t, "INSERT INTO products (name, price) VALUES ('umbrella', 1)")
-	w.passed(t, "searchindex", "python", "node", "ruby", "cache")
-	w.relate(t)
+	w.awaitConsumed(t, "searchindex", "python", "node", "ruby", "cache")
+	w.changeRelated(t)
 
-	for _, f := range followers {
+	for _, f := range sqliteExamples {
 		w.terminate(t, f.running)
-		forget(t, python, f.store)
+		plantStaleRow(t, python, f.store)
 		f.running = w.example(t, f.name, 0, f.store, f.line...)
 	}
 	w.backfill(t)
 	w.backfill(t, "--for", "somebody")
 	foreign := w.sweep(t, "somebody")
-	w.passed(t, "searchindex", "python", "node", "ruby", "cache")
+	w.awaitConsumed(t, "searchindex", "python", "node", "ruby", "cache")
 
-	w.finds(t, searchindex, "umbrella")
-	w.terminate(t, searchindex) // what is compared is what it leaves
+	w.checkSearch(t, searchindex, "umbrella")
+	w.terminate(t, searchindex) // the test compares the index that it leaves on disk
 	want := w.table(t)
 	if len(want) < 1000 {
 		t.Errorf("the table has %d rows, want enough to compare", len(want))
@@ -90,7 +93,7 @@ func TestEveryExampleFollowsTheTable(t *testing.T) {
 	if wrong := differences(w.documents(t), indexed(t, index)); wrong != "" {
 		t.Errorf("searchindex: %s", wrong)
 	}
-	for _, f := range followers {
+	for _, f := range sqliteExamples {
 		w.terminate(t, f.running)
 		got, newest := stored(t, python, f.store)
 		if wrong := differences(want, got); wrong != "" {
@@ -100,12 +103,13 @@ func TestEveryExampleFollowsTheTable(t *testing.T) {
 			t.Errorf("%s: took what is for another consumer", f.name)
 		}
 	}
-	w.freshens(t, cache, entries)
+	w.checkCacheEviction(t, cache, entries)
 	w.terminate(t, cache)
 }
 
-// relate gives the products categories and variants, changes these, and waits until the search index is done with all of that.
-func (w *world) relate(t *testing.T) {
+// changeRelated gives the products categories and variants, changes these, and waits until the
+// search index has caught up.
+func (w *fixture) changeRelated(t *testing.T) {
 	t.Helper()
 	for _, sql := range []string{
 		"UPDATE products SET category_id = id % 5",
@@ -117,12 +121,13 @@ func (w *world) relate(t *testing.T) {
 	} {
 		w.exec(t, sql)
 	}
-	w.passed(t, "searchindex")
-	w.lookedUp(t)
-	w.passed(t, "searchindex")
+	w.awaitConsumed(t, "searchindex")
+	w.awaitTouches(t)
+	w.awaitConsumed(t, "searchindex")
 }
 
-// packages installs what the examples in other languages need, and returns the Python and the folder of the script for Node.
+// packages installs the dependencies of the examples in other languages. It returns the Python
+// interpreter and the directory of the Node script.
 func packages(t *testing.T) (python, modules string) {
 	t.Helper()
 	if err := devstack.Install(t.Context(), t.Output(), devstack.ComponentRuby); err != nil {
@@ -136,7 +141,7 @@ func packages(t *testing.T) (python, modules string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Node looks for packages beside the script, by its real path.
+	// Node resolves packages relative to the script's real path.
 	modules = t.TempDir()
 	for _, name := range []string{"consumer.js", "package.json"} {
 		if err := os.WriteFile(filepath.Join(modules, name), content(t, "node/"+name), 0o644); err != nil {
@@ -167,8 +172,8 @@ func absolute(t *testing.T, path string) string {
 	return path
 }
 
-// redis starts a Redis and returns a client of it.
-func (w *world) redis(t *testing.T) *redis.Client {
+// redis starts a Redis and returns a client for it.
+func (w *fixture) redis(t *testing.T) *redis.Client {
 	t.Helper()
 	if err := devstack.Install(t.Context(), t.Output(), devstack.ComponentRedis); err != nil {
 		t.Fatal(err)
@@ -189,8 +194,8 @@ func (w *world) redis(t *testing.T) *redis.Client {
 	return client
 }
 
-// read asks the cache for some products, which it has from then on.
-func (w *world) read(t *testing.T, cache *devstack.Program) {
+// read requests some products, which puts them in the cache.
+func (w *fixture) read(t *testing.T, cache *devstack.Program) {
 	t.Helper()
 	var ids []int64
 	if err := w.primary.QueryRow(t.Context(), "SELECT array_agg(id) FROM (SELECT id FROM products LIMIT 500) few").Scan(&ids); err != nil {
@@ -203,8 +208,8 @@ func (w *world) read(t *testing.T, cache *devstack.Program) {
 	}
 }
 
-// finds searches the index as its user does.
-func (w *world) finds(t *testing.T, searchindex *devstack.Program, word string) {
+// checkSearch checks that a search finds the product with the given name.
+func (w *fixture) checkSearch(t *testing.T, searchindex *devstack.Program, word string) {
 	t.Helper()
 	var want string
 	if err := w.primary.QueryRow(t.Context(), "SELECT id FROM products WHERE name = $1", word).Scan(&want); err != nil {
@@ -220,8 +225,9 @@ func (w *world) finds(t *testing.T, searchindex *devstack.Program, word string) 
 	}
 }
 
-// freshens shows that nothing old stays in the cache, even if a reader brings an old row back.
-func (w *world) freshens(t *testing.T, cache *devstack.Program, entries *redis.Client) {
+// checkCacheEviction checks that no stale row stays in the cache, even if a slow reader puts one
+// back.
+func (w *fixture) checkCacheEviction(t *testing.T, cache *devstack.Program, entries *redis.Client) {
 	t.Helper()
 	var id int64
 	if err := w.primary.QueryRow(t.Context(), "SELECT max(id) FROM products").Scan(&id); err != nil {
@@ -240,11 +246,12 @@ func (w *world) freshens(t *testing.T, cache *devstack.Program, entries *redis.C
 			n, err := entries.Exists(t.Context(), key).Result()
 			return problem(err, n == 0, "%s was changed and is still in the cache", key)
 		})
-		// The slow reader: it has loaded the row before the change.
+		// Act as a slow reader that loaded the row before the change.
 		if err := entries.Set(t.Context(), key, old, 0).Err(); err != nil {
 			t.Fatal(err)
 		}
-		// A reader that is slower than the delay, as on a machine that stalls, may come after the delay message. That needs another change.
+		// On a stalled machine the write may come after the delay message. The attempt is then
+		// repeated with another change.
 		took := time.Since(began)
 		return problem(nil, took < delay, "the old row was back %s after the change, want it before the delay message", took)
 	})
@@ -255,7 +262,7 @@ func (w *world) freshens(t *testing.T, cache *devstack.Program, entries *redis.C
 	w.read(t, cache)
 	w.eventually(t, func() string {
 		wrong, count := w.outdated(t.Context(), entries)
-		if count < 400 { // delay messages have just taken the others out
+		if count < 400 { // delay messages have just evicted the others
 			w.read(t, cache)
 			return fmt.Sprintf("the cache has %d entries, want some that can be wrong", count)
 		}

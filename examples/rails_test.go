@@ -20,10 +20,10 @@ import (
 	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
-// received reads the table in which the Rails application keeps its documents. It is a store.Reader.
-type received struct{ db *pgxpool.Pool }
+// railsReader is a store.Reader for the table in which the Rails application keeps its documents.
+type railsReader struct{ db *pgxpool.Pool }
 
-func (r received) Hashes(ctx context.Context, _ string, ids []string) (map[string]uint64, error) {
+func (r railsReader) Hashes(ctx context.Context, _ string, ids []string) (map[string]uint64, error) {
 	rows, _ := r.db.Query(ctx, "SELECT id, document::text FROM product_documents WHERE document IS NOT NULL AND id = ANY($1)", ids)
 	hashes := map[string]uint64{}
 	var id, body string
@@ -31,20 +31,20 @@ func (r received) Hashes(ctx context.Context, _ string, ids []string) (map[strin
 	return hashes, err
 }
 
-func (r received) List(ctx context.Context, _ string, below int64, _ string) ([]string, string, error) {
+func (r railsReader) List(ctx context.Context, _ string, below int64, _ string) ([]string, string, error) {
 	rows, _ := r.db.Query(ctx, "SELECT id FROM product_documents WHERE document IS NOT NULL AND version < $1", below)
 	ids, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	return ids, "", err
 }
 
-func (r received) Count(ctx context.Context, fill string) (int64, error) {
+func (r railsReader) Count(ctx context.Context, fill string) (int64, error) {
 	ids, _, err := r.List(ctx, fill, math.MaxInt64, "")
 	return int64(len(ids)), err
 }
 
-func TestRailsReceivesAStore(t *testing.T) {
+func TestRails_ReceivesStore(t *testing.T) {
 	tier.Set(t, tier.Delivery)
-	w := &world{url: devtest.Database(t)}
+	w := &fixture{url: devtest.Database(t)}
 	if err := devstack.Install(t.Context(), t.Output(), devstack.ComponentRuby); err != nil {
 		t.Fatal(err)
 	}
@@ -65,7 +65,7 @@ func TestRailsReceivesAStore(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		target.Reader = received{w.primary}
+		target.Reader = railsReader{w.primary}
 		return target
 	}
 
@@ -101,12 +101,13 @@ func TestRailsReceivesAStore(t *testing.T) {
 
 	t.Run("it follows the table", func(t *testing.T) {
 		w.exec(t, "TRUNCATE product_documents")
-		w.feeds(t, rails)
+		w.checkStoreSync(t, rails)
 	})
 }
 
-// feeds runs kafkasync with the store of the README, and compares the documents with the table after each kind of change.
-func (w *world) feeds(t *testing.T, rails *devstack.Program) {
+// checkStoreSync runs kafkasync with the README's store, and compares the documents with the table
+// after each kind of change.
+func (w *fixture) checkStoreSync(t *testing.T, rails *devstack.Program) {
 	w.bin, w.brokers, w.topic = t.TempDir(), devtest.Kafka(t).Brokers(), devtest.Topic(t)
 	build(t, "..", w.bin, "./cmd/kafkasync")
 	w.exec(t, string(block(t, "sql")))
@@ -116,7 +117,7 @@ func (w *world) feeds(t *testing.T, rails *devstack.Program) {
 	stores, _, _ = strings.Cut(stores, "```")
 	stores = "stores:" + strings.Replace(stores, "127.0.0.1:3000", rails.Addr(), 1)
 	w.run(t, "kafkasync", 1, func(dir string, ports []int) []string {
-		file := w.file(t, dir, ports[0])
+		file := w.writeConfig(t, dir, ports[0])
 		if err := os.WriteFile(file, append(content(t, file), stores...), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -130,7 +131,7 @@ func (w *world) feeds(t *testing.T, rails *devstack.Program) {
 		return problem(err, wrong == 0, "%d documents are not as in the table", wrong)
 	}
 	w.eventually(t, equal)
-	w.busy(t, 1, "UPDATE products SET price = price * 0.9", "DELETE FROM products WHERE id % 10 = 0")
+	w.runLoad(t, 1, "UPDATE products SET price = price * 0.9", "DELETE FROM products WHERE id % 10 = 0")
 	w.eventually(t, equal)
 	w.exec(t, "TRUNCATE products")
 	w.exec(t, insertSome, 100)

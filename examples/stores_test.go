@@ -16,11 +16,11 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// document is what the search index has of a product.
+// document is a product as the search index holds it.
 type document struct{ name, price, category, variants string }
 
-// documents are what the search index is to have.
-func (w *world) documents(t *testing.T) map[int64]document {
+// documents returns the expected contents of the search index.
+func (w *fixture) documents(t *testing.T) map[int64]document {
 	t.Helper()
 	rows, err := w.primary.Query(t.Context(), `SELECT p.id, p.name, p.price::text, coalesce((SELECT c.name FROM categories c WHERE c.id = p.category_id), ''),
 		coalesce((SELECT string_agg(v.name, ', ' ORDER BY v.id) FROM variants v WHERE v.product_id = p.id), '') FROM products p`)
@@ -36,14 +36,14 @@ func (w *world) documents(t *testing.T) map[int64]document {
 	return all
 }
 
-// product is what each store has of a row beside its id.
+// product is a row as each store holds it, without its ID.
 type product struct {
 	Name  string `json:"name"`
 	Price string `json:"price"`
 }
 
-// table is what Postgres has.
-func (w *world) table(t *testing.T) map[int64]product {
+// table returns the rows in Postgres.
+func (w *fixture) table(t *testing.T) map[int64]product {
 	t.Helper()
 	rows, err := w.primary.Query(t.Context(), "SELECT id, name, price::text FROM products")
 	if err != nil {
@@ -65,7 +65,7 @@ func (w *world) table(t *testing.T) map[int64]product {
 	return all
 }
 
-// indexed is what a search index has that nobody has open.
+// indexed returns the contents of a search index, which no process may have open.
 func indexed(t *testing.T, path string) map[int64]document {
 	t.Helper()
 	index, err := bleve.Open(path)
@@ -85,7 +85,7 @@ func indexed(t *testing.T, path string) map[int64]document {
 	}
 	all := map[int64]document{}
 	for _, hit := range found.Hits {
-		if name, is := hit.Fields["product.name"].(string); is { // else it is deleted
+		if name, is := hit.Fields["product.name"].(string); is { // otherwise it is a tombstone
 			price, _ := hit.Fields["product.price"].(string)
 			category, _ := hit.Fields["product.category"].(string)
 			variants, _ := hit.Fields["product.variants"].(string) // a list if there are several
@@ -98,14 +98,14 @@ func indexed(t *testing.T, path string) map[int64]document {
 	return all
 }
 
-// forget puts a row into a store of which no message tells that it was deleted.
-func forget(t *testing.T, python, path string) {
+// plantStaleRow adds a row to a store that no delete message will remove.
+func plantStaleRow(t *testing.T, python, path string) {
 	t.Helper()
 	sqlite(t, python, path, `db.execute("""INSERT INTO products VALUES (77000000, '{"name": "deleted unseen", "price": "1.00"}', 2)""")
 db.commit()`)
 }
 
-// stored is what a SQLite file has, and its highest version.
+// stored returns the rows of a SQLite file, and their highest version.
 func stored(t *testing.T, python, path string) (all map[int64]product, newest int64) {
 	t.Helper()
 	rows := sqlite(t, python, path, `print(json.dumps({id: json.loads(row) for id, row in db.execute("SELECT id, row FROM products WHERE row IS NOT NULL")}))`)
@@ -116,7 +116,7 @@ func stored(t *testing.T, python, path string) (all map[int64]product, newest in
 	return all, number(t, strings.TrimSpace(string(version)))
 }
 
-// sqlite runs a script over a SQLite file. The Python of the example has SQLite.
+// sqlite runs a Python script on a SQLite file, using the example's interpreter.
 func sqlite(t *testing.T, python, path, script string) []byte {
 	t.Helper()
 	out, err := exec.CommandContext(t.Context(), python, "-c", "import json, sqlite3, sys\ndb = sqlite3.connect(sys.argv[1])\n"+script, path).Output()
@@ -126,7 +126,7 @@ func sqlite(t *testing.T, python, path, script string) []byte {
 	return out
 }
 
-// differences are what a store has otherwise than Postgres; "" if nothing.
+// differences describes how a store differs from Postgres, or returns "".
 func differences[T comparable](want, got map[int64]T) string {
 	var wrong []string
 	for _, id := range slices.Sorted(maps.Keys(want)) {
@@ -145,8 +145,9 @@ func differences[T comparable](want, got map[int64]T) string {
 	return fmt.Sprintf("%d of %d rows are wrong, such as %q", len(wrong), len(want), wrong[:min(3, len(wrong))])
 }
 
-// outdated is an entry of a cache that is not what Postgres has, "" if there is none; and how many entries there are.
-func (w *world) outdated(ctx context.Context, entries *redis.Client) (wrong string, count int) {
+// outdated describes a cache entry that differs from Postgres, or returns "". It also returns the
+// number of entries.
+func (w *fixture) outdated(ctx context.Context, entries *redis.Client) (wrong string, count int) {
 	keys, err := entries.Keys(ctx, "product:*").Result()
 	if err != nil {
 		return err.Error(), 0
@@ -154,7 +155,8 @@ func (w *world) outdated(ctx context.Context, entries *redis.Client) (wrong stri
 	for _, key := range keys {
 		got, err := entries.Get(ctx, key).Result()
 		if err != nil {
-			return fmt.Sprintf("%s: %v", key, err), len(keys) // it was taken out just now: look again
+			// it was taken out just now: look again
+			return fmt.Sprintf("%s: %v", key, err), len(keys)
 		}
 		var want string
 		err = w.primary.QueryRow(ctx, "SELECT coalesce((SELECT to_json(products)::text FROM products WHERE 'product:' || id = $1), 'nothing')", key).Scan(&want)

@@ -84,7 +84,7 @@ func newProject(t *testing.T, name string) *project {
 // run runs a command in the project's dir, and returns its output.
 func (p *project) run(t *testing.T, line ...string) []byte {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 3*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*waitLimit)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, line[0], line[1:]...)
 	cmd.Dir, cmd.Env = p.dir, p.env

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// The words of which names are made.
+// words returns the words that product names are made of.
 func words() []string {
 	return []string{"red", "blue", "small", "large", "teapot", "kettle", "cup", "saucer"}
 }
@@ -17,16 +17,17 @@ func words() []string {
 const insertSome = `INSERT INTO products (name, price)
 	SELECT (ARRAY['red','blue','small','large'])[1 + n % 4] || ' ' || (ARRAY['teapot','kettle','cup'])[1 + n % 3], n % 1000 / 10.0 FROM generate_series(1, $1::int) n`
 
-// busy runs what a busy application does beside what is done in bulk, and returns when both are over.
-func (w *world) busy(t *testing.T, seed uint64, bulk ...string) {
+// runLoad runs small transactions concurrently with the bulk statements, and returns when both are
+// done.
+func (w *fixture) runLoad(t *testing.T, seed uint64, bulk ...string) {
 	t.Helper()
 	const writers, transactions = 3, 150
 	group, ctx := errgroup.WithContext(t.Context())
 	for n := range writers {
 		group.Go(func() error {
-			dice := rand.New(rand.NewPCG(seed, uint64(n)))
+			rng := rand.New(rand.NewPCG(seed, uint64(n)))
 			for range transactions {
-				if err := w.one(ctx, dice); err != nil {
+				if err := w.randomWrite(ctx, rng); err != nil {
 					return err
 				}
 			}
@@ -46,17 +47,17 @@ func (w *world) busy(t *testing.T, seed uint64, bulk ...string) {
 	}
 }
 
-// one is one small transaction.
-func (w *world) one(ctx context.Context, dice *rand.Rand) error {
+// randomWrite runs one small transaction.
+func (w *fixture) randomWrite(ctx context.Context, rng *rand.Rand) error {
 	const some = "(SELECT id FROM products OFFSET $1 LIMIT 1)"
-	n := dice.IntN(2000)
+	n := rng.IntN(2000)
 	var sql string
 	args := []any{n}
-	switch dice.IntN(6) {
+	switch rng.IntN(6) {
 	case 0:
 		all := words()
 		sql = "INSERT INTO products (name, price) VALUES ($2, $1::int)"
-		args = append(args, all[dice.IntN(len(all))]+" "+all[dice.IntN(len(all))])
+		args = append(args, all[rng.IntN(len(all))]+" "+all[rng.IntN(len(all))])
 	case 1:
 		sql = "DELETE FROM products WHERE id = " + some
 	case 2:

@@ -19,7 +19,7 @@ type cache struct {
 	primary *pgxpool.Pool
 }
 
-// keep is how long Redis keeps the entry of a row that does not change. It may be long: a change removes the entry.
+// keep is the TTL of a cache entry. It can be long, because a change evicts the entry.
 const keep = 24 * time.Hour
 
 func (c *cache) get(ctx context.Context, id int64) ([]byte, error) {
@@ -31,17 +31,18 @@ func (c *cache) get(ctx context.Context, id int64) ([]byte, error) {
 	if err := c.primary.QueryRow(ctx, "SELECT to_json(products) FROM products WHERE id = $1", id).Scan(&row); err != nil {
 		return nil, fmt.Errorf("loading product %d: %w", id, err)
 	}
-	// The row may change between the SELECT and this SET, and the message of that change may arrive in between too.
-	// Then an old row is written after its key was removed. No lock is needed against this race: the delay message
-	// removes the key again minutes later, when every reader of the old row has written it.
+	// The row may change between the SELECT and this SET, and the change's message may arrive in
+	// between too. The old row is then written after its key was evicted. This race needs no lock:
+	// the delay message evicts the key again minutes later, after every reader of the old row has
+	// finished.
 	if err := c.redis.Set(ctx, key(id), row, keep).Err(); err != nil {
 		return nil, fmt.Errorf("keeping product %d: %w", id, err)
 	}
 	return row, nil
 }
 
-// invalidate removes the changed rows from the cache: at once, and again with the delay message. It loads no row, so
-// inserts, updates and deletes are handled alike.
+// invalidate removes the changed rows from the cache: at once, and again with the delay message. It
+// loads no row, so inserts, updates and deletes are handled alike.
 func (c *cache) invalidate(ctx context.Context, batch []kafkasync.Message) error {
 	var keys []string
 	for i := range batch {
@@ -63,8 +64,8 @@ func (c *cache) invalidate(ctx context.Context, batch []kafkasync.Message) error
 	return c.redis.Unlink(ctx, keys...).Err()
 }
 
-// clear removes all rows. A truncate has no delay message: if a reader writes an old row after clear, the row stays
-// until its next change, or until keep has passed.
+// clear removes all rows. A truncate has no delay message: if a reader writes an old row after
+// clear, the row stays until its next change, or until keep has passed.
 func (c *cache) clear(ctx context.Context) error {
 	all := c.redis.Scan(ctx, 0, "product:*", 1000).Iterator()
 	for all.Next(ctx) {

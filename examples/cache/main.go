@@ -1,5 +1,5 @@
-// Command cache serves GET /products/7 from Redis, and falls back to Postgres on a cache miss. It consumes kafkasync's
-// messages to evict changed rows from Redis.
+// Command cache serves GET /products/7 from Redis, and falls back to Postgres on a cache miss. It
+// consumes kafkasync's messages to evict changed rows from Redis.
 package main
 
 import (
@@ -56,7 +56,7 @@ func run(ctx context.Context) (err error) {
 	return group.Wait()
 }
 
-// serve answers with products until ctx ends.
+// serve serves products over HTTP until ctx ends.
 func serve(ctx context.Context, address string, products *cache) error {
 	server := &http.Server{Addr: address, ReadHeaderTimeout: time.Second, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		text, _ := strings.CutPrefix(r.URL.Path, "/products/")

@@ -1,5 +1,6 @@
-// Command counter counts each product's changes, and keeps the counts in a Postgres table. It stores its Kafka offsets in the same
-// transaction as the counts, so a message is never counted twice after a crash or a rebalance.
+// Command counter counts each product's changes, and keeps the counts in a Postgres table. It
+// stores its Kafka offsets in the same transaction as the counts, so a message is never counted
+// twice after a crash or a rebalance.
 package main
 
 import (
@@ -62,7 +63,8 @@ func (c *counter) loadOffset(ctx context.Context, topic string, partition int32)
 	return stored, err
 }
 
-// storeOffset changes no row unless the stored offset is the expected one. That fences a process that has lost its partition.
+// storeOffset changes no row unless the stored offset is the expected one. That fences a process
+// that has lost its partition.
 const storeOffset = `
 INSERT INTO consumer_offsets AS o (consumer, topic, partition, topic_id, next_offset) VALUES ($1, $2, $3, $4, $5)
 ON CONFLICT (consumer, topic, partition) DO UPDATE SET topic_id = $4, next_offset = $5
@@ -77,8 +79,10 @@ func (c *counter) Handle(ctx context.Context, batch []kafkasync.Message) error {
 	var ids []int64
 	for i := range batch {
 		m := &batch[i]
-		change := m.Op == kafkasync.Created || m.Op == kafkasync.Updated || m.Op == kafkasync.Deleted // not a backfill's row, or a truncate
-		if !change || m.Delayed > 0 || m.Value == nil {                                               // nor a delay message, or a tombstone
+		// Skip backfill rows and truncates.
+		change := m.Op == kafkasync.Created || m.Op == kafkasync.Updated || m.Op == kafkasync.Deleted
+		// also skip delay messages and tombstones
+		if !change || m.Delayed > 0 || m.Value == nil {
 			continue
 		}
 		id, err := consumer.ID[int64](m)

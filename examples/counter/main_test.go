@@ -29,9 +29,11 @@ var schema string
 
 const (
 	products = 50
-	// session is the shortest session timeout that Kafka accepts by default. It must be well above 1 s, librdkafka's minimum interval between
-	// two JoinGroup requests: unlike Kafka, kfake evicts a member that waits for its JoinGroup response for longer than its session.
-	// The evicted member rejoins, which starts the next rebalance, in which the other member is evicted, and so on.
+	// session is the shortest session timeout that Kafka accepts by default. It must be well above
+	// 1 s, librdkafka's minimum interval between two JoinGroup requests: unlike Kafka, kfake evicts
+	// a member that waits for its JoinGroup response for longer than its session. The evicted
+	// member rejoins, which starts the next rebalance, in which the other member is evicted, and so
+	// on.
 	session = 6 * time.Second
 )
 
@@ -50,7 +52,8 @@ func config(broker string) consumer.Config {
 	}}
 }
 
-// publish writes a change and its delay message for one product after the other, until stop is closed. It returns the changes by product.
+// publish writes a change and its delay message for each product in turn, until stop is closed. It
+// returns the number of changes by product.
 func publish(ctx context.Context, broker string, stop <-chan struct{}) (map[int64]int64, error) {
 	client, err := kgo.NewClient(kgo.SeedBrokers(broker), kgo.ProducerLinger(0))
 	if err != nil {
@@ -82,7 +85,7 @@ func publish(ctx context.Context, broker string, stop <-chan struct{}) (map[int6
 	}
 }
 
-func TestEveryChangeIsCountedOnceThroughKillsAndRebalances(t *testing.T) {
+func TestCounter_CountsOnceAcrossKillsAndRebalances(t *testing.T) {
 	tier.Set(t, tier.Delivery)
 	must := func(err error) {
 		t.Helper()
@@ -125,7 +128,8 @@ func TestEveryChangeIsCountedOnceThroughKillsAndRebalances(t *testing.T) {
 			t.Fatalf("waiting for %d members: %v; the group is %+v", n, err, group)
 		}
 	}
-	// counting returns once more changes are counted, so that the next fault hits between a transaction and the commit to Kafka.
+	// counting returns once more changes are counted, so that the next fault hits between a
+	// transaction and the commit to Kafka.
 	counting := func() {
 		t.Helper()
 		total := func() (n int64) {
@@ -149,7 +153,8 @@ func TestEveryChangeIsCountedOnceThroughKillsAndRebalances(t *testing.T) {
 		members(2)
 		counting()
 		victim := rand.IntN(2)
-		if round%3 == 2 { // a frozen process loses its partitions, and then continues with its old batch
+		// a frozen process loses its partitions, and then continues with its old batch
+		if round%3 == 2 {
 			must(running[victim].Signal(syscall.SIGSTOP))
 			members(1)
 			must(running[victim].Signal(syscall.SIGCONT))

@@ -1,4 +1,5 @@
-// Package deserializers_test reads the messages of a real node with Confluent's deserializers for Go and Python.
+// Package deserializers_test reads the messages of a real node with Confluent's deserializers for
+// Go and Python.
 package deserializers_test
 
 import (
@@ -34,7 +35,8 @@ import (
 
 func TestMain(m *testing.M) { devtest.Main(m) }
 
-// Each format has such a table. Its second row has the values that only text can hold, and nulls.
+// table is created once for each format. Its second row has nulls, and values that only text can
+// represent.
 const table = `CREATE TABLE %[1]s (id bigint PRIMARY KEY, name text, price numeric(10,2), wide numeric(30,0), free numeric, weight real, sold boolean,
 		image bytea, day date, clock time, local timestamp, at timestamptz, xid xid8);
 	INSERT INTO %[1]s VALUES
@@ -61,7 +63,7 @@ const (
 	unusual = "at=-infinity clock=24:00:00 day=infinity id=0 price=NaN xid=18446744073709551615"
 )
 
-func TestConfluentsDeserializersReadEveryFormat(t *testing.T) {
+func TestConfluentDeserializers_ReadEveryFormat(t *testing.T) {
 	tier.Set(t, tier.Delivery)
 	brokers, registry, topic := devtest.Kafka(t).Brokers(), devtest.Registry(t).URL(), devtest.Topic(t)
 	wants := map[string]struct{ inGo, inPython string }{
@@ -157,8 +159,8 @@ func firstTwo(t *testing.T, brokers, topic string) (values [][]byte) {
 	return values
 }
 
-// deserialize reads a value with the deserializer of its format. By default each would first ask for /associations, which only
-// Confluent's own registry has.
+// deserialize reads a value with the deserializer of its format. By default each would first ask
+// for /associations, which only Confluent's own registry has.
 func deserialize(t *testing.T, registry, topic, format string, value []byte) map[string]any {
 	t.Helper()
 	client, err := schemaregistry.NewClient(schemaregistry.NewConfig(registry))
@@ -202,7 +204,7 @@ func deserialize(t *testing.T, registry, topic, format string, value []byte) map
 	return row
 }
 
-// line prints the fields that are not null.
+// line formats the fields that are not null.
 func line(row map[string]any) string {
 	var parts []string
 	for _, name := range slices.Sorted(maps.Keys(row)) {

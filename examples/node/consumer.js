@@ -1,4 +1,5 @@
-// Syncs the Postgres table "products" to a SQLite file. This is the JavaScript equivalent of a KafkaSync::Consumer.
+// Syncs the Postgres table "products" to a SQLite file. This is the JavaScript equivalent of a
+// KafkaSync::Consumer.
 //
 // If a batch fails, its offsets are not committed, and KafkaJS redelivers the batch.
 import { setTimeout } from "node:timers/promises";
@@ -13,32 +14,32 @@ const store = new sqlite.Database(STORE);
 store.exec("CREATE TABLE IF NOT EXISTS products (id INTEGER PRIMARY KEY, row TEXT, version INTEGER NOT NULL)");
 store.exec("CREATE INDEX IF NOT EXISTS versions ON products (version)");
 
-// What a message says: its headers, the row's id, and its version. A delay message repairs what its message was too early for.
-// An id above 2^53 needs `bigint: string` in the file of kafkasync.
+// Parses a message. A delay message gets a higher version than its original, because it repairs a
+// load that came too early. An id above 2^53 needs `bigint: string` in kafkasync's config file.
 function read({ headers, value }) {
   const version = 2n * BigInt(headers.seq.toString()) + (headers.delayed ? 1n : 0n);
   return { op: headers.op.toString(), sweep: headers.sweep?.toString(), id: JSON.parse(value).id, version };
 }
 
-// A tombstone follows its delete, and tells nothing new. A message may be for one consumer alone.
+// Skips tombstones, which only repeat a delete, and messages addressed to another consumer.
 function concernsUs({ headers, value }) {
   return value !== null && (headers.for ?? GROUP).toString() === GROUP;
 }
 
-// The rows that exist, from the primary: what it has counts, not what a message says.
+// Loads the current rows from the primary. A message only says that a row has changed.
 async function load(ids) {
   const { rows } = await primary.query("SELECT id, name, price::text FROM products WHERE id = ANY($1)", [ids]);
   return new Map(rows.map(({ id, name, price }) => [Number(id), { name, price }]));
 }
 
 async function apply(messages) {
-  // Each row once, with its highest version.
+  // Keep only the highest version of each row.
   const newest = new Map();
   for (const m of messages) {
     if (m.op !== "t" && !(newest.get(m.id)?.version > m.version)) newest.set(m.id, m);
   }
   let rows = await load([...newest.keys()]);
-  // Postgres sends a commit to the readers of its log a moment before others see it.
+  // Postgres streams a commit to replication clients just before other sessions can see it.
   const early = [...newest.values()].filter((m) => m.op !== "d" && !rows.has(m.id)).map((m) => m.id);
   if (early.length > 0) {
     await setTimeout(100);
@@ -50,8 +51,8 @@ async function apply(messages) {
   }
 }
 
-// Looks up what is stored from before a backfill that has ended: no message may have told that it was deleted.
-// It is stored as of the beginning of the backfill, so that messages since then, which may still come, replace it.
+// Reloads the rows stored before a finished backfill, which may have been deleted without a
+// message. They get the version of the backfill's start, so that later messages still replace them.
 async function sweep(before) {
   for (;;) {
     const stale = store.all("SELECT id FROM products WHERE version < ? LIMIT 1000", [before]);
@@ -60,7 +61,7 @@ async function sweep(before) {
   }
 }
 
-// One transaction, without an await in it: partitions are handled side by side, over one connection.
+// The transaction must contain no await: partitions are handled concurrently on one connection.
 function write(changed, rows, truncates) {
   store.exec("BEGIN");
   try {
@@ -72,7 +73,7 @@ function write(changed, rows, truncates) {
         [id, row, version],
       );
     }
-    // Afterwards: what was loaded for an older message may be from before the truncate.
+    // Truncate last: a row loaded for an older message may predate the truncate.
     for (const { version } of truncates) {
       store.run("UPDATE products SET row = NULL, version = ? WHERE version < ?", [version, version]);
     }
@@ -91,7 +92,7 @@ await consumer.connect();
 await consumer.subscribe({ topics: [TOPIC], fromBeginning: true });
 await consumer.run({
   partitionsConsumedConcurrently: 3,
-  // The batch is committed when this has returned.
+  // KafkaJS commits the batch's offsets when this returns.
   eachBatch: ({ batch }) => apply(batch.messages.filter(concernsUs).map(read)),
 });
 

@@ -16,7 +16,7 @@ GROUP = os.environ["GROUP"]
 
 
 def read(record):
-    """What a message says: its headers, the row's id, and its version. A delay message repairs what its message was too early for."""
+    """Parses a message. A delay message gets a higher version than its original, because it repairs a load that came too early."""
     if record.error():
         raise KafkaException(record.error())
     headers = {name: value.decode() for name, value in record.headers()}
@@ -26,13 +26,13 @@ def read(record):
 
 
 def load(primary, ids):
-    """The rows that exist, from the primary: what it has counts, not what a message says."""
+    """Loads the current rows from the primary. A message only says that a row has changed."""
     rows = primary.execute("SELECT id, name, price::text FROM products WHERE id = ANY(%s)", [list(ids)])
     return {id: {"name": name, "price": price} for id, name, price in rows}
 
 
 def write(store, versions, rows):
-    """Stores rows, or that they are deleted, unless something newer is there."""
+    """Stores rows and deletions, unless a newer version is stored."""
     for id, version in versions.items():
         row = json.dumps(rows[id]) if id in rows else None  # a deleted row keeps its version
         store.execute(
@@ -44,20 +44,20 @@ def write(store, versions, rows):
 
 def apply(records, primary, store):
     messages = [message for message in map(read, records) if message]
-    # Each row once, with its highest version.
+    # Keep only the highest version of each row.
     versions, gone = {}, set()
     for headers, id, version in messages:
         if headers["op"] != "t" and version >= versions.get(id, 0):
             versions[id] = version
             (gone.add if headers["op"] == "d" else gone.discard)(id)
     rows = load(primary, versions)
-    # Postgres sends a commit to the readers of its log a moment before others see it.
+    # Postgres streams a commit to replication clients just before other sessions can see it.
     if early := versions.keys() - rows.keys() - gone:
         time.sleep(0.1)
         rows |= load(primary, early)
     with store:  # one transaction
         write(store, versions, rows)
-        # Afterwards: what was loaded for an older message may be from before the truncate.
+        # Truncate last: a row loaded for an older message may predate the truncate.
         for headers, _, version in messages:
             if headers["op"] == "t":
                 store.execute("UPDATE products SET row = NULL, version = ? WHERE version < ?", (version, version))
@@ -67,9 +67,9 @@ def apply(records, primary, store):
 
 
 def sweep(before, primary, store):
-    """Looks up what is stored from before a backfill that has ended: no message may have told that it was deleted.
+    """Reloads the rows stored before a finished backfill, which may have been deleted without a message.
 
-    It is stored as of the beginning of the backfill, so that messages since then, which may still come, replace it.
+    They get the version of the backfill's start, so that later messages still replace them.
     """
     while stale := [id for id, in store.execute("SELECT id FROM products WHERE version < ? LIMIT 1000", (before,))]:
         with store:

@@ -1,6 +1,7 @@
 # Consumes the topic with the rdkafka gem, the client that underlies Karafka and racecar.
 #
-# On an error, the program exits without committing its offsets. The batch is redelivered after a restart.
+# On an error, the program exits without committing its offsets. The batch is redelivered after a
+# restart.
 require "rdkafka"
 require_relative "product_store"
 
@@ -17,7 +18,7 @@ consumer.subscribe(ENV.fetch("TOPIC"))
 ended = false
 %w[TERM INT].each { |signal| trap(signal) { ended = true } }
 until ended
-  # Waits for the first message, and takes the others that are there.
+  # Waits for the first message, and then takes those that are already available.
   batch = [consumer.poll(200)]
   batch << consumer.poll(0) while batch.last && batch.size < 1000
   batch.compact!

@@ -1,5 +1,5 @@
-# Syncs the Product model to the table "products" in a SQLite file. This class replaces the block of a KafkaSync::Consumer.
-# It works with any Kafka client; see consumer.rb for an example.
+# Syncs the Product model to the table "products" in a SQLite file. This class replaces the block of
+# a KafkaSync::Consumer. It works with any Kafka client; see consumer.rb for an example.
 require "active_record"
 require "json"
 require "sqlite3"
@@ -19,14 +19,14 @@ class ProductStore
     @db.execute("CREATE INDEX IF NOT EXISTS versions ON products (version)")
   end
 
-  # Handles a batch. Of each message it takes the headers and the value.
+  # Handles a batch of [headers, value] pairs.
   def apply(batch)
     messages = batch.filter_map { |headers, value| read(headers, value) }
     truncates, changes = messages.partition { |m| m.op == "t" }
-    # Each row once, with its highest version.
+    # Keep only the highest version of each row.
     newest = changes.group_by(&:id).transform_values { |same| same.max_by(&:version) }
     rows = find(newest.keys)
-    # Postgres sends a commit to the readers of its log a moment before others see it.
+    # Postgres streams a commit to replication clients just before other sessions can see it.
     early = newest.keys.reject { |id| rows.key?(id) || newest[id].op == "d" }
     if early.any?
       sleep 0.1
@@ -42,20 +42,21 @@ class ProductStore
   def read(headers, value)
     return if value.nil? || headers.fetch("for", @consumer) != @consumer
 
-    # A delay message repairs what its message was too early for, so its version is higher.
+    # A delay message repairs a load that came too early, so its version is higher.
     version = 2 * headers["seq"].to_i + (headers.key?("delayed") ? 1 : 0)
     Message.new(headers["op"], JSON.parse(value)["id"], version, headers["sweep"])
   end
 
-  # The rows that exist. They come from the primary, because a message only says that something changed.
+  # Loads the current rows from the primary. A message only says that a row has changed.
   def find(ids)
-    # Karafka runs consumers with the query cache of Rails, which would answer the second look with the first one.
+    # Karafka runs consumers with the Rails query cache, which would answer the retry with the first
+    # result.
     Product.uncached do
       Product.where(id: ids).to_h { |p| [p.id, { name: p.name, price: format("%.2f", p.price) }.to_json] }
     end
   end
 
-  # Stores rows, or that they are deleted, unless something newer is there.
+  # Stores rows and deletions, unless a newer version is stored.
   def write(versions, rows, truncates = [])
     @db.transaction do
       versions.each do |id, version|
@@ -64,7 +65,7 @@ class ProductStore
           SET row = excluded.row, version = excluded.version WHERE version <= excluded.version
         SQL
       end
-      # Afterwards: what was loaded for an older message may be from before the truncate.
+      # Truncate last: a row loaded for an older message may predate the truncate.
       truncates.each do |m|
         @db.execute("UPDATE products SET row = NULL, version = ? WHERE version < ?", [m.version, m.version])
       end
@@ -74,8 +75,9 @@ class ProductStore
     raise
   end
 
-  # Looks up what is stored from before a backfill that has ended. Some of it may be deleted, and no message said so.
-  # It is stored as of the beginning of the backfill, so that messages since then, which may still come, replace it.
+  # Reloads the rows stored before a finished backfill, which may have been deleted without a
+  # message. They get the version of the backfill's start, so that later messages still replace
+  # them.
   def sweep(before)
     loop do
       stale = @db.execute("SELECT id FROM products WHERE version < ? LIMIT 1000", [before]).flatten

@@ -14,16 +14,17 @@ import (
 	"github.com/kafkasync/kafkasync/consumer"
 )
 
-// index is a bleve index in which an older version of a row never replaces a newer one. A deleted row leaves a document
-// that has only its version, and that no search finds.
+// index is a bleve index in which an older version of a row never replaces a newer one. A deleted
+// row leaves a tombstone that has only a version, and that no search finds.
 type index struct {
 	bleve bleve.Index
-	mu    sync.Mutex // held from reading versions until writing, because partitions are handled concurrently
+	// held from reading versions until writing, because partitions are handled concurrently
+	mu sync.Mutex
 }
 
 // document is a row in the index.
 type document struct {
-	Product *product `json:"product"` // nil: the row was deleted
+	Product *product `json:"product"` // nil if the row was deleted
 	Version float64  `json:"version"` // exact up to 2^53, which a version reaches in the year 2112
 }
 
@@ -40,7 +41,7 @@ func openIndex(path string) (*index, error) {
 
 func fields() mapping.IndexMapping {
 	price := bleve.NewTextFieldMapping()
-	price.Analyzer = keyword.Name // as a whole, not by words
+	price.Analyzer = keyword.Name // index the whole value, without tokenizing
 	price.IncludeInAll = false
 	row := bleve.NewDocumentMapping()
 	row.AddFieldMappingsAt("name", bleve.NewTextFieldMapping())
@@ -104,7 +105,8 @@ func (x *index) stale(ctx context.Context, version int64) ([]int64, error) {
 	return ids, nil
 }
 
-// write stores documents, except those of which the index has a newer version. They are on disk when it returns.
+// write stores documents, except those for which the index has a newer version. They are on disk
+// when it returns.
 func (x *index) write(ctx context.Context, docs map[string]document) error {
 	x.mu.Lock()
 	defer x.mu.Unlock()

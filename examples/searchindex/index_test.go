@@ -8,8 +8,8 @@ import (
 	"github.com/kafkasync/kafkasync/consumer"
 )
 
-// A process that was frozen holds an old row; what it writes when it wakes up changes nothing.
-func TestNothingOlderTakesThePlaceOfSomethingNewer(t *testing.T) {
+// A process that was frozen holds an old row. Its write after resuming must change nothing.
+func TestIndex_RejectsOlderVersions(t *testing.T) {
 	x, err := openIndex(filepath.Join(t.TempDir(), "index"))
 	if err != nil {
 		t.Fatal(err)

@@ -1,6 +1,7 @@
-// Command searchindex maintains a full-text index of products, including their variants and category names, and serves
-// searches such as GET /?q=red+teapot. When a variant or a category changes, kafkasync publishes the ids of the related
-// products, as configured under "touches" in its config file.
+// Command searchindex maintains a full-text index of products, including their variants and
+// category names, and serves searches such as GET /?q=red+teapot. When a variant or a category
+// changes, kafkasync publishes the ids of the related products, as configured under "touches" in
+// its config file.
 package main
 
 import (

@@ -24,27 +24,27 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
-// patience is how long a test waits for what has to happen.
-const patience = time.Minute
+// waitLimit is how long a test waits for a condition.
+const waitLimit = time.Minute
 
-// delay is that of the table products.
+// delay is the delay of the table "products".
 const delay = 8 * time.Second
 
-// world is a Postgres with the table products, a Kafka, and a node of kafkasync between them.
-type world struct {
-	bin      string // where what is built here is
+// fixture is a Postgres with the table "products", a Kafka, and a kafkasync node between them.
+type fixture struct {
+	bin      string // the directory of the built binaries
 	url      string
 	primary  *pgxpool.Pool
 	brokers  string
 	topic    string
-	address  string // of the node
-	config   string // its file
+	address  string // the node's HTTP address
+	config   string // the node's config file
 	programs []*devstack.Program
 }
 
-func newWorld(t *testing.T) *world {
+func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	w := &world{bin: t.TempDir(), url: devtest.Database(t), brokers: devtest.Kafka(t).Brokers(), topic: devtest.Topic(t)}
+	w := &fixture{bin: t.TempDir(), url: devtest.Database(t), brokers: devtest.Kafka(t).Brokers(), topic: devtest.Topic(t)}
 	build(t, "..", w.bin, "./cmd/kafkasync")
 	build(t, ".", w.bin, "./searchindex", "./cache")
 	var err error
@@ -54,7 +54,7 @@ func newWorld(t *testing.T) *world {
 	t.Cleanup(w.primary.Close)
 	w.exec(t, string(block(t, "sql")))
 	w.address = w.run(t, "kafkasync", 1, func(dir string, ports []int) []string {
-		w.config = w.file(t, dir, ports[0])
+		w.config = w.writeConfig(t, dir, ports[0])
 		return []string{filepath.Join(w.bin, "kafkasync"), "run", "-c", w.config}
 	}, answers("/healthz")).Addr()
 	w.eventually(t, func() string {
@@ -73,8 +73,8 @@ func build(t *testing.T, module, dir string, packages ...string) {
 	}
 }
 
-// file writes the file of the node.
-func (w *world) file(t *testing.T, dir string, port int) string {
+// writeConfig writes the node's config file and returns its path.
+func (w *fixture) writeConfig(t *testing.T, dir string, port int) string {
 	t.Helper()
 	path := filepath.Join(dir, "kafkasync.yaml")
 	rules := strings.Replace(string(block(t, "yaml")), "- match: public.products\n", fmt.Sprintf("- {match: public.products, topic: %s, delay: %s}\n", w.topic, delay), 1)
@@ -96,7 +96,7 @@ pipelines:
 	return path
 }
 
-// block returns the first block of code in a language that the README has, so that what it says is tested.
+// block returns the README's first code block in a language, so that the README is tested.
 func block(t *testing.T, language string) []byte {
 	t.Helper()
 	_, after, _ := bytes.Cut(content(t, "README.md"), []byte("```"+language+"\n"))
@@ -108,7 +108,7 @@ func block(t *testing.T, language string) []byte {
 }
 
 // run starts a program, which ends with the test.
-func (w *world) run(t *testing.T, name string, ports int, line func(dir string, ports []int) []string, ready func(context.Context, []int) bool) *devstack.Program {
+func (w *fixture) run(t *testing.T, name string, ports int, line func(dir string, ports []int) []string, ready func(context.Context, []int) bool) *devstack.Program {
 	t.Helper()
 	started, err := devstack.StartPrograms(t.Context(), devstack.ProgramsConfig{
 		Name: name, Names: []string{name}, Ports: ports, Ready: ready,
@@ -131,7 +131,7 @@ func (w *world) run(t *testing.T, name string, ports int, line func(dir string, 
 }
 
 // example starts one of the examples, as its README says.
-func (w *world) example(t *testing.T, name string, ports int, store string, line ...string) *devstack.Program {
+func (w *fixture) example(t *testing.T, name string, ports int, store string, line ...string) *devstack.Program {
 	t.Helper()
 	return w.run(t, name, ports, func(_ string, ports []int) []string {
 		env := []string{"env", "DATABASE_URL=" + w.url, "KAFKA_BROKERS=" + w.brokers, "TOPIC=" + w.topic, "GROUP=" + name, "STORE=" + store}
@@ -144,7 +144,7 @@ func (w *world) example(t *testing.T, name string, ports int, store string, line
 	})
 }
 
-// answers reports whether a program listens.
+// answers returns a readiness check that requests path.
 func answers(path string) func(ctx context.Context, ports []int) bool {
 	return func(ctx context.Context, ports []int) bool {
 		_, _, err := get(ctx, fmt.Sprintf("http://127.0.0.1:%d%s", ports[0], path))
@@ -153,7 +153,7 @@ func answers(path string) func(ctx context.Context, ports []int) bool {
 }
 
 func get(ctx context.Context, url string) (code int, body []byte, err error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, waitLimit)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
@@ -168,8 +168,8 @@ func get(ctx context.Context, url string) (code int, body []byte, err error) {
 	return resp.StatusCode, body, err
 }
 
-// state is that of the pipeline.
-func (w *world) state(ctx context.Context) (string, error) {
+// state returns the state of the pipeline.
+func (w *fixture) state(ctx context.Context) (string, error) {
 	_, body, err := get(ctx, "http://"+w.address+"/api/status")
 	if err != nil {
 		return "", err
@@ -181,8 +181,8 @@ func (w *world) state(ctx context.Context) (string, error) {
 	return status.Pipelines[0].State, nil
 }
 
-// lookedUp waits until all products that a category has touched are published.
-func (w *world) lookedUp(t *testing.T) {
+// awaitTouches waits until all products that a category change has touched are published.
+func (w *fixture) awaitTouches(t *testing.T) {
 	t.Helper()
 	w.eventually(t, func() string {
 		_, body, err := get(t.Context(), "http://"+w.address+"/api/status")
@@ -190,22 +190,22 @@ func (w *world) lookedUp(t *testing.T) {
 	})
 }
 
-// exec changes the table, as whoever writes to it does.
-func (w *world) exec(t *testing.T, sql string, args ...any) {
+// exec runs a statement on the primary.
+func (w *fixture) exec(t *testing.T, sql string, args ...any) {
 	t.Helper()
 	if _, err := w.primary.Exec(t.Context(), sql, args...); err != nil {
 		t.Fatalf("%s: %v", sql, err)
 	}
 }
 
-// passed waits until everybody is done with all that was changed up to now.
-func (w *world) passed(t *testing.T, groups ...string) {
+// awaitConsumed waits until the consumer groups have handled all changes so far.
+func (w *fixture) awaitConsumed(t *testing.T, groups ...string) {
 	t.Helper()
 	var pos string
 	if err := w.primary.QueryRow(t.Context(), "SELECT (pg_current_wal_insert_lsn() - 1)::text").Scan(&pos); err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
 	defer cancel()
 	for _, group := range groups {
 		cfg := consumer.Config{Brokers: []string{w.brokers}, Topics: []string{w.topic}, Name: group}
@@ -215,8 +215,8 @@ func (w *world) passed(t *testing.T, groups ...string) {
 	}
 }
 
-// backfill publishes the rows that exist.
-func (w *world) backfill(t *testing.T, flags ...string) {
+// backfill publishes the existing rows.
+func (w *fixture) backfill(t *testing.T, flags ...string) {
 	t.Helper()
 	args := append([]string{"backfill", "start", "shop", "-c", w.config, "--table", "public.products", "--watch"}, flags...)
 	if out, err := exec.CommandContext(t.Context(), filepath.Join(w.bin, "kafkasync"), args...).CombinedOutput(); err != nil {
@@ -225,13 +225,13 @@ func (w *world) backfill(t *testing.T, flags ...string) {
 }
 
 // sweep returns the message that ended a backfill for one consumer.
-func (w *world) sweep(t *testing.T, name string) kafkasync.Message {
+func (w *fixture) sweep(t *testing.T, name string) kafkasync.Message {
 	t.Helper()
 	c, err := consumer.New(consumer.Config{Brokers: []string{w.brokers}, Topics: []string{w.topic}, Name: name})
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
 	defer cancel()
 	last := make(chan kafkasync.Message, 1)
 	err = c.Run(ctx, consumer.HandlerFunc(func(_ context.Context, batch []kafkasync.Message) error {
@@ -252,7 +252,7 @@ func (w *world) sweep(t *testing.T, name string) kafkasync.Message {
 	}
 }
 
-// problem is an answer for eventually.
+// problem builds the result of a function that eventually polls.
 func problem(err error, good bool, format string, args ...any) string {
 	switch {
 	case err != nil:
@@ -263,10 +263,11 @@ func problem(err error, good bool, format string, args ...any) string {
 	return fmt.Sprintf(format, args...)
 }
 
-// eventually asks until the answer is "", and fails the test if that takes too long or a program ends.
-func (w *world) eventually(t *testing.T, ask func() (problem string)) {
+// eventually polls ask until it returns "". It fails the test after waitLimit, or if a program
+// exits.
+func (w *fixture) eventually(t *testing.T, ask func() (problem string)) {
 	t.Helper()
-	devtest.Eventually(t, patience, func() string {
+	devtest.Eventually(t, waitLimit, func() string {
 		for _, p := range w.programs {
 			select {
 			case <-p.Ended():
@@ -278,8 +279,8 @@ func (w *world) eventually(t *testing.T, ask func() (problem string)) {
 	})
 }
 
-// terminate ends a program as a supervisor does, and waits.
-func (w *world) terminate(t *testing.T, p *devstack.Program) {
+// terminate sends SIGTERM to a program and waits for it to exit.
+func (w *fixture) terminate(t *testing.T, p *devstack.Program) {
 	t.Helper()
 	w.programs = slices.DeleteFunc(w.programs, func(other *devstack.Program) bool { return other == p })
 	ended := p.Ended()
@@ -288,7 +289,7 @@ func (w *world) terminate(t *testing.T, p *devstack.Program) {
 	}
 	select {
 	case <-ended:
-	case <-time.After(patience):
+	case <-time.After(waitLimit):
 		t.Fatalf("%s does not end", p.Name())
 	}
 }
