@@ -8,7 +8,7 @@ static void fail(producer *p, rd_kafka_resp_err_t err) {
     p->failure = err;
 }
 
-// collect counts the delivery reports that are there. It waits only for the first one.
+// collect counts the available delivery reports. It waits only for the first one.
 static void collect(producer *p, int timeout_ms) {
   rd_kafka_event_t *event;
   while ((event = rd_kafka_queue_poll(p->reports, timeout_ms))) {

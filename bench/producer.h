@@ -1,4 +1,4 @@
-// A loop over librdkafka that does only what is necessary to write records: the standard with which kafkasync is compared.
+// A minimal produce loop over librdkafka: the baseline that kafkasync is compared with.
 #ifndef KAFKASYNC_BENCH_PRODUCER_H
 #define KAFKASYNC_BENCH_PRODUCER_H
 
@@ -13,14 +13,15 @@ typedef struct {
   int64_t sent, acked;            // numbers of records
 } producer;
 
-// A header of all records. The value of the header seq is NULL, because it differs from record to record.
+// A header that every record has. The value of the header seq is NULL, because it differs from
+// record to record.
 enum { MAX_HEADERS = 8 };
 typedef struct {
   const char *name, *value;
 } header;
 
-// producer_write writes count records with the key n and the value {"id":n}, from n = first on. It does not
-// wait for the acknowledgements; producer_flush does.
+// producer_write writes count records with the key n and the value {"id":n}, from n = first on. It
+// does not wait for the acknowledgements; producer_flush does.
 void producer_write(producer *p, const header *headers, int64_t first, int count, int64_t seq);
 void producer_flush(producer *p);
 

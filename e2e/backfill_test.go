@@ -263,9 +263,9 @@ func TestBackfill_FillsConsumerAndRepairsLostWALOrBinlog(t *testing.T) {
 	for name, start := range sourceDBs() {
 		t.Run(name, func(t *testing.T) {
 			p := start(t)
-			r := rand.New(rand.NewPCG(seeded(t), 1))
+			r := rand.New(rand.NewPCG(testSeed(t), 1))
 			p.exec("CREATE TABLE items (id BIGINT PRIMARY KEY, name VARCHAR(20))")
-			rows := number(t, "E2E_ROWS", 5000)
+			rows := envInt(t, "E2E_ROWS", 5000)
 			for first := 1; first <= rows; first += 10_000 {
 				p.exec(insertSQL("items", first, min(rows, first+9999)))
 			}

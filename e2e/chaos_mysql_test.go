@@ -32,7 +32,7 @@ func startMySQLDatabase(t testing.TB, flavour string, rows int) *mysqlDatabase {
 	for n := 1; n < rows; n *= 2 {
 		executeMySQL(t, server, chaosName, fmt.Sprintf("INSERT INTO big (id) SELECT id + %d FROM big WHERE id <= %d", n, rows-n))
 	}
-	return &mysqlDatabase{newMySQLLoad(server, chaosName, devtest.Topic(t), seeded(t))}
+	return &mysqlDatabase{newMySQLLoad(server, chaosName, devtest.Topic(t), testSeed(t))}
 }
 
 func (m *mysqlDatabase) writers() *writerPool { return m.writerPool }

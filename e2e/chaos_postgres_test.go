@@ -35,7 +35,7 @@ func startPostgresDatabase(t testing.TB, rows int) *postgresDatabase {
 	if err := server.CreateDatabase(t.Context(), chaosName); err != nil {
 		t.Fatal(err)
 	}
-	p := &postgresDatabase{load: newLoad(server.URL(chaosName), devtest.Topic(t), seeded(t)), server: server, slot: "kafkasync_" + chaosName}
+	p := &postgresDatabase{load: newLoad(server.URL(chaosName), devtest.Topic(t), testSeed(t)), server: server, slot: "kafkasync_" + chaosName}
 	execute(t, p.url, schema, "CREATE TABLE big (id int PRIMARY KEY, n int NOT NULL DEFAULT 0) WITH (fillfactor = 50)",
 		fmt.Sprintf("INSERT INTO big SELECT generate_series(1, %d)", rows))
 	return p

@@ -51,7 +51,7 @@ const (
 // faults.
 func TestChaos(t *testing.T) {
 	tier.Set(t, tier.Soak)
-	minutes := number(t, chaosMinutes, 0)
+	minutes := envInt(t, chaosMinutes, 0)
 	if minutes == 0 {
 		f := chaoticRaced
 		if bug := os.Getenv(plantedBug); bug != "" {

@@ -28,7 +28,7 @@ type loadedCluster struct {
 // newLoadedCluster writes the config files. It starts nothing.
 func newLoadedCluster(t testing.TB, name string) *loadedCluster {
 	t.Helper()
-	seed := seeded(t)
+	seed := testSeed(t)
 	s := &loadedCluster{t: t, rng: rand.New(rand.NewPCG(seed, writers)), brokers: devtest.Kafka(t).Brokers(), slot: "kafkasync_" + name}
 	s.load = newLoad(devtest.Database(t), devtest.Topic(t), seed)
 	s.load.pace = writers / 2 // three nodes and Kafka need the rest of the CPU
@@ -94,7 +94,7 @@ func TestCluster_SurvivesLossOfAnyNode(t *testing.T) {
 	s.begin()
 	s.checkEveryNodeAnswers()
 
-	for range number(t, "E2E_TAKEOVERS", 1) {
+	for range envInt(t, "E2E_TAKEOVERS", 1) {
 		s.takeOver((*testCluster).kill, "kill -9")
 		s.takeOver((*testCluster).terminate, "SIGTERM")
 	}

@@ -54,7 +54,7 @@ const (
 // faults.
 func TestConsumers_MatchTableUnderFaults(t *testing.T) {
 	tier.Set(t, tier.Soak)
-	minutes := number(t, consumersMinutes, 0)
+	minutes := envInt(t, consumersMinutes, 0)
 	if minutes == 0 {
 		newConsumerChaos(t, devtest.Kafka(t), 12*time.Second).fixedSet()
 		return
@@ -70,7 +70,7 @@ func TestConsumers_MatchTableUnderFaults(t *testing.T) {
 
 func newConsumerChaos(t testing.TB, kafka *devstack.Kafka, delay time.Duration) *consumerChaos {
 	t.Helper()
-	seed := seeded(t)
+	seed := testSeed(t)
 	f := &consumerChaos{
 		t: t, rng: rand.New(rand.NewPCG(seed, 1)), url: devtest.Database(t), kafka: kafka, topic: devtest.Topic(t), delay: delay,
 		stats: &consumerStats{times: map[string]int{}}, last: map[string]int64{},

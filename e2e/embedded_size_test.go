@@ -84,7 +84,7 @@ func (n *node) usage(t testing.TB) string {
 func TestEmbeddedBroker_BoundsMemoryAndDisk(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	const rows, steps = 500, 10 // with few rows, a batch of messages needs few loads
-	perStep := max(1, number(t, "E2E_ROWS", 500_000)/rows/steps)
+	perStep := max(1, envInt(t, "E2E_ROWS", 500_000)/rows/steps)
 	rounds := steps*perStep + 1
 	app := &httpReceiver{docs: map[string]map[string]any{}, versions: map[string]int64{}}
 	server := httptest.NewServer(app)
@@ -128,7 +128,7 @@ func TestEmbeddedBroker_BoundsMemoryAndDisk(t *testing.T) {
 // ends after the initial load.
 func TestEmbeddedBroker_ResendsAllRowsAfterRestart(t *testing.T) {
 	tier.Set(t, tier.Soak)
-	rows := number(t, "E2E_RESEND_ROWS", 50_000)
+	rows := envInt(t, "E2E_RESEND_ROWS", 50_000)
 	devtest.Need(t, devstack.ComponentOpenSearch)
 	// as in the benchmarks
 	engine, err := devstack.StartOpenSearchWith(t.Context(), "-Xms1g -Xmx1g")

@@ -37,7 +37,7 @@ type embeddedFixture struct {
 func newEmbeddedFixture(t *testing.T, f flavour) *embeddedFixture {
 	db, topic := newPostgresDB(t), devtest.Topic(t)
 	w := &embeddedFixture{topic: topic, storeCluster: &storeCluster{
-		t: t, db: db, r: rand.New(rand.NewPCG(seeded(t), 7)), search: searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(topic)},
+		t: t, db: db, r: rand.New(rand.NewPCG(testSeed(t), 7)), search: searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(topic)},
 		redis: devtest.OwnRedis(t, devstack.RedisConfig{}), app: &httpReceiver{docs: map[string]map[string]any{}, versions: map[string]int64{}},
 		query: storeQuery,
 	}}
@@ -131,7 +131,7 @@ func TestEmbeddedBroker_StoresSurviveKillsAndMoveToKafka(t *testing.T) {
 	w.restart()
 	w.awaitEqual("a kill with unread deletes")
 
-	for range number(t, "E2E_EMBEDDED_KILLS", 4) {
+	for range envInt(t, "E2E_EMBEDDED_KILLS", 4) {
 		for end := time.Now().Add(time.Duration(w.r.IntN(4000)) * time.Millisecond); time.Now().Before(end); {
 			w.change(10)
 			sleep(t, 50*time.Millisecond)

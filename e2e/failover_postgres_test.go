@@ -73,7 +73,7 @@ func TestPostgresFailover_FollowsPromotedStandby(t *testing.T) {
 	w := newPostgresPair(t, "18")
 	// Otherwise the published WAL could be ahead of the new primary's.
 	execute(t, w.primary.URL("postgres"), fmt.Sprintf("ALTER SYSTEM SET synchronized_standby_slots = '%s'", w.standby.StandbySlot()), "SELECT pg_reload_conf()")
-	l := newLoad(w.url, devtest.Topic(t), seeded(t))
+	l := newLoad(w.url, devtest.Topic(t), testSeed(t))
 	execute(t, l.url, schema)
 	brokers := devtest.Kafka(t).Brokers()
 	s := newSite(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: %d}", brokers, partitions), pipelineText("followed", l.url, l.tables()))

@@ -18,7 +18,7 @@ const maxMySQLMemory = 150_000_000 / 1024
 
 func TestHugeTransaction_MySQLUsesBoundedMemory(t *testing.T) {
 	tier.Set(t, tier.Soak)
-	rows := number(t, "E2E_ROWS", 50_000)
+	rows := envInt(t, "E2E_ROWS", 50_000)
 	for _, c := range []struct {
 		flavour  string
 		compress string // SQL that enables binlog compression

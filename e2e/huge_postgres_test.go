@@ -20,7 +20,7 @@ const maxMemory = 130_000_000 / 1024
 
 func TestHugeTransaction_PostgresUsesBoundedMemory(t *testing.T) {
 	tier.Set(t, tier.Soak)
-	rows := number(t, "E2E_ROWS", 500_000)
+	rows := envInt(t, "E2E_ROWS", 500_000)
 	brokers, url, topic := devtest.Kafka(t).Brokers(), devtest.Database(t), devtest.Topic(t)
 	execute(t, url,
 		"CREATE TABLE big (id bigint PRIMARY KEY, n int NOT NULL DEFAULT 0, filler text NOT NULL) WITH (fillfactor = 50)",

@@ -16,7 +16,7 @@ func TestKill_RepeatedKillsLoseNothing(t *testing.T) {
 	tier.Set(t, tier.Smoke)
 	r := newKillRun(t, raced)
 	r.dba = startSchemaChanger(t, r.load, r.site, killSlot)
-	proved, problems := r.kill(t, number(t, "E2E_KILLS", 10))
+	proved, problems := r.kill(t, envInt(t, "E2E_KILLS", 10))
 	report(t, problems)
 	report(t, r.load.unverified(proved))
 
@@ -75,7 +75,7 @@ type killRun struct {
 
 func newKillRun(t testing.TB, f flavour) *killRun {
 	t.Helper()
-	seed := seeded(t)
+	seed := testSeed(t)
 	r := &killRun{brokers: devtest.Kafka(t).Brokers(), rng: rand.New(rand.NewPCG(seed, writers))}
 	r.load = newLoad(devtest.Database(t), devtest.Topic(t), seed)
 	execute(t, r.load.url, schema)

@@ -29,22 +29,24 @@ func TestMain(m *testing.M) {
 
 // flavour is a way to build the binary. Memory is measured without -race, which multiplies it.
 type flavour struct {
-	race    bool   // if the tests have it
-	hurried bool   // its policy intervals are short and edits overtake every batch
-	patches string // applied to the source, with spaces between them
+	race    bool   // only if the tests run with -race
+	hurried bool   // short policy intervals, and edits overtake every batch
+	patches string // space-separated patch files to apply to the source
 }
 
 var (
 	plain = flavour{}
 	raced = flavour{race: true}
-	// For tests that would wait a minute each time before the node gives up lost WAL or binlog, sweeps a table, or checks its topics.
+	// For tests that would wait a minute each time before the node gives up lost WAL or binlog,
+	// sweeps a table, or checks its topics.
 	hurried = flavour{race: true, hurried: os.Getenv("E2E_REAL_INTERVALS") == ""}
-	// For a test whose real interval no run can wait out, such as the embedded broker's retention of an hour.
+	// For a test whose real interval no run can wait out, such as the embedded broker's retention
+	// of an hour.
 	alwaysHurried = flavour{race: true, hurried: true}
-	// These have a bug each.
+	// Each of these has a planted bug.
 	confirming = flavour{patches: "../internal/pipeline/testdata/confirm_before_ack.patch"}
 	skipping   = flavour{patches: "../internal/pipeline/testdata/skip_first_batch.patch"}
-	// The disk of these can be made to fail: see disk.breakLog.
+	// In these, writes to the Raft log can be made to fail: see disk.breakLog.
 	chaotic      = flavour{patches: "testdata/breakable_disk.patch"}
 	chaoticRaced = flavour{race: true, patches: "testdata/breakable_disk.patch"}
 )
@@ -55,17 +57,18 @@ func (f flavour) with(patches string) flavour {
 	return f
 }
 
-// workshop builds each flavour at most once, into a folder that goes with the test process.
-type workshop struct {
+// binaryCache builds each flavour at most once, into a directory that is removed when the tests
+// end.
+type binaryCache struct {
 	mu    sync.Mutex
 	dir   string
 	built map[flavour]string
 }
 
-var binaries workshop
+var binaries binaryCache
 
-// path returns where a flavour is, or is to be built.
-func (w *workshop) path(f flavour) (path string, built bool, err error) {
+// path returns the path of a flavour's binary, and whether it has been built.
+func (w *binaryCache) path(f flavour) (path string, built bool, err error) {
 	if path, built = w.built[f]; built {
 		return path, true, nil
 	}
@@ -85,7 +88,7 @@ func removeBinaries() error {
 	return os.RemoveAll(binaries.dir)
 }
 
-// binary returns the path of kafkasync.
+// binary builds kafkasync if necessary, and returns its path.
 func binary(t testing.TB, f flavour) string {
 	t.Helper()
 	f.race = f.race && raceEnabled
@@ -114,8 +117,8 @@ func binary(t testing.TB, f flavour) string {
 	return path
 }
 
-// number is a setting of the environment, or what make test takes.
-func number(t testing.TB, name string, otherwise int) int {
+// envInt returns a positive integer from an environment variable, or the default.
+func envInt(t testing.TB, name string, otherwise int) int {
 	t.Helper()
 	text := os.Getenv(name)
 	if text == "" {
@@ -128,8 +131,8 @@ func number(t testing.TB, name string, otherwise int) int {
 	return n
 }
 
-// seeded says how to repeat the random choices of a test.
-func seeded(t testing.TB) uint64 {
+// testSeed returns the seed of a test's random choices, and logs how to repeat them.
+func testSeed(t testing.TB) uint64 {
 	t.Helper()
 	seed := rand.Uint64N(1_000_000)
 	if text := os.Getenv("E2E_SEED"); text != "" {
@@ -142,14 +145,14 @@ func seeded(t testing.TB) uint64 {
 	return seed
 }
 
-// eventually asks until the answer is "", and fails the test with the last answer if that takes too long.
-// The limit is generous: it is there for what never happens.
+// eventually polls ask until it returns "", and fails the test with the last problem after limit.
+// Limits are generous: they only catch conditions that never come true.
 func eventually(t testing.TB, limit time.Duration, ask func() (problem string)) {
 	t.Helper()
 	devtest.Eventually(t, limit, ask)
 }
 
-// contains is an answer for eventually: what of the wanted parts is not in text.
+// contains returns a problem for eventually if text lacks one of the parts.
 func contains(what, text string, parts ...string) string {
 	for _, part := range parts {
 		if !strings.Contains(text, part) {

@@ -74,7 +74,7 @@ func (o *outage) begin(t *testing.T, name string, f flavour) {
 	if err := o.postgres.CreateDatabase(t.Context(), name); err != nil {
 		t.Fatal(err)
 	}
-	o.load = newLoad(o.postgres.URL(name), devtest.Topic(t), seeded(t))
+	o.load = newLoad(o.postgres.URL(name), devtest.Topic(t), testSeed(t))
 	o.load.pace = writers / 2 // most of the load is written while a server starts
 	execute(t, o.load.url, schema)
 	o.site = newSite(t, f, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: %d}", o.kafka.Brokers(), partitions),

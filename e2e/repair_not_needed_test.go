@@ -83,7 +83,7 @@ func TestRepair_NotTriggeredByMigrationsRestartsOrFailovers(t *testing.T) {
 			}
 		}
 		quiet("migrations")
-		for round := range number(t, "E2E_RESTARTS", 4) {
+		for round := range envInt(t, "E2E_RESTARTS", 4) {
 			if round%2 == 0 {
 				n.kill(t)
 			} else if code := n.terminate(t); code != 0 {
@@ -93,7 +93,7 @@ func TestRepair_NotTriggeredByMigrationsRestartsOrFailovers(t *testing.T) {
 			flows()
 		}
 		quiet("restarts")
-		for range number(t, "E2E_FAILOVERS", 2) {
+		for range envInt(t, "E2E_FAILOVERS", 2) {
 			standby := l.standby()
 			standby.catchUp()
 			standby.takeOver()

@@ -135,7 +135,7 @@ type storeCluster struct {
 func newStoreCluster(t *testing.T, db *sourceDB) *storeCluster {
 	topic := devtest.Topic(t)
 	w := &storeCluster{
-		t: t, db: db, r: rand.New(rand.NewPCG(seeded(t), 7)),
+		t: t, db: db, r: rand.New(rand.NewPCG(testSeed(t), 7)),
 		topic: topic, rules: fmt.Sprintf(storeRules, db.schema, topic), query: storeQuery,
 		search: searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(topic)}, redis: devtest.OwnRedis(t, devstack.RedisConfig{}),
 		app: &httpReceiver{docs: map[string]map[string]any{}, versions: map[string]int64{}},
@@ -395,7 +395,7 @@ func TestStores_MatchQueryUnderFaults(t *testing.T) {
 			w.any().awaitFollowing(t)
 			faults := w.faults()
 			for _, i := range w.r.Perm(len(faults)) {
-				w.runFault(faults[i], number(t, "E2E_STORES", 2700)/len(faults))
+				w.runFault(faults[i], envInt(t, "E2E_STORES", 2700)/len(faults))
 				w.showsNoDrift(faults[i].name)
 			}
 			w.awaitHealthy(t)

@@ -156,7 +156,7 @@ func TestStoreWait_MakesChangesSearchable(t *testing.T) {
 			s.awaitStores(t, "that the node leads", func([]api.Store) bool { return true })
 			s.mustRun(t, "store", "wait", "search", "--timeout", "110s") // for the first fill
 			search.must(t, http.MethodPut, "/_settings", `{"index.refresh_interval": "-1"}`)
-			began, rounds := time.Now(), number(t, "E2E_WAITS", 6)
+			began, rounds := time.Now(), envInt(t, "E2E_WAITS", 6)
 			for i := range rounds {
 				word := fmt.Sprintf("word%d", i)
 				if i%2 == 0 {

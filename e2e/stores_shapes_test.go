@@ -157,7 +157,7 @@ func TestStores_FollowAnyQueryShapeWithoutRules(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			postgres := name == "postgres"
-			l := &shapesFixture{site: newSite(t, raced, "", ""), t: t, db: start(t), r: rand.New(rand.NewPCG(seeded(t), 37)), shapes: queryShapes(postgres)}
+			l := &shapesFixture{site: newSite(t, raced, "", ""), t: t, db: start(t), r: rand.New(rand.NewPCG(testSeed(t), 37)), shapes: queryShapes(postgres)}
 			l.cache = goredis.NewClient(&goredis.Options{Addr: devtest.Redis(t).Addr()})
 			t.Cleanup(func() { noError(t, l.cache.Close()) })
 			l.db.exec(shapesSchema)

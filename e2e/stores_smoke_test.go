@@ -27,7 +27,7 @@ func TestStore_SurvivesKillOnEachDatabase(t *testing.T) {
 			app := &httpReceiver{docs: map[string]map[string]any{}, versions: map[string]int64{}}
 			target := httptest.NewServer(app)
 			t.Cleanup(target.Close)
-			w := &storeCluster{t: t, db: db, r: rand.New(rand.NewPCG(seeded(t), 7)), app: app}
+			w := &storeCluster{t: t, db: db, r: rand.New(rand.NewPCG(testSeed(t), 7)), app: app}
 			db.exec(storeSchema)
 			if name == "postgres" {
 				db.exec("ALTER TABLE variants REPLICA IDENTITY FULL; ALTER TABLE categories REPLICA IDENTITY FULL")

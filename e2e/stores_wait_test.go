@@ -34,7 +34,7 @@ const (
 )
 
 func newWaitFixture(t *testing.T, db *sourceDB, flags ...string) *waitFixture {
-	w := &waitFixture{db: db, r: rand.New(rand.NewPCG(seeded(t), 47))}
+	w := &waitFixture{db: db, r: rand.New(rand.NewPCG(testSeed(t), 47))}
 	joined := "SELECT p.id, CONCAT(p.name, ' in ', c.name) AS text FROM products p JOIN categories c ON c.id = p.category_id"
 	w.queries = map[string]string{
 		"traced": joined,
@@ -152,7 +152,7 @@ func TestStoreWait_MeansEqualAfterWritesAndMigrations(t *testing.T) {
 			t.Run(name+"/"+mode, func(t *testing.T) {
 				w, times := newWaitFixture(t, start(t), flags...), map[string][]time.Duration{}
 				names := slices.Sorted(maps.Keys(w.queries))
-				for round := range number(t, "E2E_ROUNDS", 16) {
+				for round := range envInt(t, "E2E_ROUNDS", 16) {
 					change := w.randomWrite(round)
 					if round%8 == 3 {
 						change = w.migration(round, flags != nil)

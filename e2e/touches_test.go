@@ -85,7 +85,7 @@ func TestTouches_KeepMultiTableDocumentsCurrent(t *testing.T) {
 	for name, start := range sourceDBs() {
 		t.Run(name, func(t *testing.T) {
 			p := start(t)
-			r := rand.New(rand.NewPCG(seeded(t), 1))
+			r := rand.New(rand.NewPCG(testSeed(t), 1))
 			p.exec(catalogue)
 			if name == "postgres" {
 				p.exec("ALTER TABLE variants REPLICA IDENTITY FULL; ALTER TABLE images REPLICA IDENTITY FULL; ALTER TABLE bundles REPLICA IDENTITY FULL")
@@ -108,7 +108,7 @@ func TestTouches_KeepMultiTableDocumentsCurrent(t *testing.T) {
 			documents := startMirrorOfView(t, p, "documents", -1, "products", topic)
 			site.awaitMirrors(t, documents)
 
-			changes := number(t, "E2E_TOUCHES", 400)
+			changes := envInt(t, "E2E_TOUCHES", 400)
 			var script []string // one transaction on Postgres, and one for each statement elsewhere
 			for i := range changes {
 				script = append(script, changeCatalogue(r, i))
