@@ -7,7 +7,8 @@ import (
 
 const awsRegionKey = "aws_iam_region"
 
-// awsRegion reads the key that selects a login with AWS IAM. ok is false if the key is missing or wrong.
+// awsRegion reads the key that enables AWS IAM authentication. ok is false if the key is missing or
+// invalid.
 func (o *object) awsRegion() (t text, ok bool) {
 	if t, ok = o.text(awsRegionKey); ok && !awsiam.IsRegion(t.value) {
 		o.cannotBe(awsRegionKey, t, "write the region of the service, such as eu-west-1")
@@ -16,7 +17,8 @@ func (o *object) awsRegion() (t text, ok bool) {
 	return t, ok
 }
 
-// databaseRegion returns the region for IAM tokens of RDS, or "". password is the value of the source's key of that name.
+// databaseRegion returns the region for RDS IAM tokens, or "". password is the value of the
+// source's password key.
 func (o *object) databaseRegion(db database, password string) string {
 	t, ok := o.awsRegion()
 	if ok && (db.password || password != "") {
@@ -26,7 +28,7 @@ func (o *object) databaseRegion(db database, password string) string {
 	return t.value
 }
 
-// kafkaIAM reads the login to MSK. c.Properties must have been read.
+// kafkaIAM reads the IAM authentication for MSK. c.Properties must have been read.
 func (o *object) kafkaIAM(c *kafka.Config) {
 	t, ok := o.awsRegion()
 	if !ok {

@@ -12,7 +12,7 @@ func withIAM(kafka, source string) string {
 	return fmt.Sprintf("kafka: {brokers: [b:9098], %s}\npipelines: [{name: shop, source: {%s}, tables: [{match: shop.products}]}]\n", kafka, source)
 }
 
-func TestTheRegionForIAMReachesKafkaAndTheSources(t *testing.T) {
+func TestParse_AWSRegionAppliesToKafkaAndSources(t *testing.T) {
 	c := mustParse(t, withIAM("aws_iam_region: eu-west-1, config: {client.id: x}", "postgres: {url: 'postgres://cdc@db/shop', aws_iam_region: us-gov-west-1}"))
 	expect(t, "token", c.Kafka.Token != nil, true)
 	for name, want := range map[string]string{"security.protocol": "SASL_SSL", "sasl.mechanism": "OAUTHBEARER", "client.id": "x"} {
@@ -24,7 +24,7 @@ func TestTheRegionForIAMReachesKafkaAndTheSources(t *testing.T) {
 	expect(t, "mariadb", c.Pipelines[0].MySQL.AWSRegion, "cn-north-1")
 }
 
-func TestIAMExcludesOtherLogins(t *testing.T) {
+func TestParse_IAMConflictsWithOtherCredentials(t *testing.T) {
 	const iam, postgres = "aws_iam_region: eu-west-1", "postgres: {url: 'postgres://cdc@db/shop'}"
 	for file, want := range map[string]string{
 		withIAM("aws_iam_region: true", postgres):                                "such as eu-west-1",

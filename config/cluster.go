@@ -11,9 +11,11 @@ import (
 
 // Cluster holds the settings under cluster.
 type Cluster struct {
-	Nodes           []Node        // in the order of the file; the first one forms the cluster; none: there is only this node
-	TLS             ClusterTLS    // for connections between the nodes
-	ElectionTimeout time.Duration // how long the followers wait for the leader before an election; default 500ms
+	// in config order; the first node bootstraps the cluster; empty for a single node
+	Nodes []Node
+	TLS   ClusterTLS // for connections between the nodes
+	// how long the followers wait for the leader before an election; default 500ms
+	ElectionTimeout time.Duration
 }
 
 // Node is one of the nodes that form the cluster.
@@ -32,7 +34,8 @@ type ClusterTLS struct {
 	CA   string
 }
 
-// The bounds of the election timeout. With less than the minimum, the followers would take a busy leader for a dead one.
+// The bounds of the election timeout. Below the minimum, followers would mistake a busy leader for
+// a dead one.
 const (
 	minElectionTimeout     = 50 * time.Millisecond
 	maxElectionTimeout     = time.Minute
@@ -41,12 +44,12 @@ const (
 
 var (
 	names   = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,39}$`)
-	nodeIDs = regexp.MustCompile(`^[A-Za-z0-9_-]{1,40}$`) // an id is also the name of a folder
+	nodeIDs = regexp.MustCompile(`^[A-Za-z0-9_-]{1,40}$`) // an id is also a directory name
 )
 
-func legalName(s string) bool { return names.MatchString(s) }
+func validName(s string) bool { return names.MatchString(s) }
 
-func legalNodeID(s string) bool { return nodeIDs.MatchString(s) }
+func validNodeID(s string) bool { return nodeIDs.MatchString(s) }
 
 func (r *reader) cluster(o *object, c *Config) {
 	f, ok := o.get("cluster")
@@ -86,7 +89,8 @@ func (r *reader) clusterTLS(cluster *object, to *ClusterTLS) {
 	tls.texts(map[string]*string{"cert": &to.Cert, "key": &to.Key, "ca": &to.CA})
 }
 
-// node reads one entry. seen maps the ids and addresses of the earlier nodes, which must be unique, to the paths of their entries.
+// node reads one entry. seen maps the ids and addresses of the earlier nodes, which must be unique,
+// to the paths of their entries.
 func (r *reader) node(f field, several bool, seen map[string]string) Node {
 	n := r.object(f, "id", "raft", "http", "raft_listen", "http_listen")
 	n.need("id", "name the node, such as id: a")
@@ -97,7 +101,7 @@ func (r *reader) node(f field, several bool, seen map[string]string) Node {
 	var node Node
 	if t, ok := n.text("id"); ok {
 		node.ID = t.value
-		if !legalNodeID(t.value) {
+		if !validNodeID(t.value) {
 			r.report(t.at, fmt.Sprintf("the node id %s is invalid", t.quoted), "use 1 to 40 characters from a-z, A-Z, 0-9, _ and -")
 		}
 		r.unique(t, "id", f.path, seen)
@@ -135,7 +139,8 @@ func (r *reader) unique(t text, what, path string, seen map[string]string) {
 	seen[what+t.value] = path
 }
 
-// reachable reports whether other machines can use an address: it needs a host, which is not 0.0.0.0 or ::, and a port.
+// reachable reports whether other machines can use an address: it needs a host, which is not
+// 0.0.0.0 or ::, and a port.
 func reachable(address string) bool {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil || host == "" || port == "0" {

@@ -1,9 +1,10 @@
 // Package config parses and validates a node's YAML config file.
 //
-// It either accepts the whole file or reports all of its problems at once, each with its line and column, an excerpt and a fix. No
-// secret, whether it is written in the file or comes from a reference, appears in a problem or in a printed Config. The package makes
-// no connections, never guesses the meaning of an unknown key, and sets no default that this documentation does not name. Unknown
-// keys are reported in reader.go, with the nearest known key.
+// It either accepts the whole file or reports all of its problems at once, each with its line and
+// column, an excerpt and a fix. No secret, whether it is written in the file or comes from a
+// reference, appears in a problem or in a printed Config. The package makes no connections, never
+// guesses the meaning of an unknown key, and sets no default that this documentation does not name.
+// Unknown keys are reported in reader.go, with the nearest known key.
 //
 // Relative paths in the config file are relative to the working directory of the
 // process, not to the directory of the config file.
@@ -29,21 +30,26 @@ import (
 
 // Config holds the settings of the file, with defaults filled in and references replaced.
 type Config struct {
-	Name        string // prefix of consumer groups and of everything that the program creates; default kafkasync
-	DataDir     string // Raft log and snapshots, in a subfolder per node; default ./data
-	NodeID      string // default: the only node under cluster, or a without cluster; "" if UseNode has to choose
+	// prefix of consumer groups and of everything that the program creates; default kafkasync
+	Name    string
+	DataDir string // Raft log and snapshots, in a subdirectory per node; default ./data
+	// default: the only node under cluster, or a without cluster; "" if UseNode has to choose
+	NodeID      string
 	RaftAddress string // host:port at which the other nodes reach this one; "": there are none
 	RaftListen  string // host:port at which this node listens for them
 	Cluster     Cluster
 	HTTP        HTTP
 	Kafka       kafka.Config
-	Embedded    bool          // kafka: embedded. Kafka has no Brokers until the process has started or found the broker
-	BrokerID    string        // of the embedded broker that this process has started; "" with a real Kafka
-	Ephemeral   bool          // set by run --ephemeral, and by no key of the file
-	Registry    schema.Config // has no URL if the file names none
-	Pipelines   []Pipeline    // at least one
-	Stores      []Store
-	// StoresProblem says what is wrong below stores; nil if nothing is. Then there are no Stores, and the nodes run all the same.
+	// kafka: embedded. Kafka has no Brokers until the process has started or found the broker
+	Embedded bool
+	// of the embedded broker that this process has started; "" with a real Kafka
+	BrokerID  string
+	Ephemeral bool          // set by run --ephemeral; has no config key
+	Registry  schema.Config // has no URL if no registry is configured
+	Pipelines []Pipeline    // at least one
+	Stores    []Store
+	// StoresProblem holds the errors in the stores section, or nil. If it is set, Stores is empty,
+	// but the node still starts.
 	StoresProblem error
 }
 
@@ -65,24 +71,29 @@ type TLS struct {
 type Pipeline struct {
 	Name     string
 	Postgres postgres.Config // has no URL if the source is not Postgres
-	MySQL    mysql.Config    // has no Flavour if the source is Postgres; its ServerID is that of the first node
+	// has no Flavour if the source is Postgres; its ServerID is that of the first node
+	MySQL    mysql.Config
 	Encoding route.Encoding
 	Backfill Backfill
-	// BackgroundShare is the share of time that the background passes of its stores take together; 0: off.
+	// BackgroundShare is the fraction of time that the background passes of all its stores may
+	// take; 0: off.
 	BackgroundShare float64
-	ByHand          bool         // recover: manual; after a loss of log the pipeline waits for an operator's `kafkasync recover`
-	Rules           []route.Rule // at least one that is not skipped
+	// recover: manual; after losing WAL or binlog, wait for `kafkasync recover`
+	ByHand bool
+	Rules  []route.Rule // at least one that is not skipped
 }
 
-// maxFile limits the size of the file, so that a wrong path, such as a database's file, is not read into memory.
-const maxFile = 1 << 20
+// maxFileBytes limits the size of the file, so that a wrong path, such as a database's file, is not
+// read into memory.
+const maxFileBytes = 1 << 20
 
 // Load reads the file at path, with ${NAME} replaced from the environment.
 // The error is Problems if the file could be read.
 func Load(path string) (*Config, error) { return load(path, nil) }
 
-// LoadPart is Load for a program that uses only some keys, such as http.listen or pipelines.name, with all keys below them.
-// It leaves out other values whose ${NAME} or ${file:PATH} cannot be replaced: the status of a node needs no password of its database.
+// LoadPart is like Load, for a command that uses only some keys, such as http.listen or
+// pipelines.name, and the keys below them. It omits other values whose ${NAME} or ${file:PATH}
+// cannot be expanded: querying a node's status does not need the database password.
 func LoadPart(path string, keys ...string) (*Config, error) {
 	return load(path, func(key string) bool {
 		return slices.ContainsFunc(keys, func(used string) bool { return key == used || strings.HasPrefix(key, used+".") })
@@ -98,7 +109,7 @@ func load(path string, used func(key string) bool) (*Config, error) {
 	case errors.Is(err, fs.ErrPermission):
 		return nil, fmt.Errorf("reading the configuration: %w: access to the config file is restricted because it may contain a token; "+
 			"run the command as the file's owner, or with sudo", err)
-	case errors.Is(err, syscall.EISDIR), len(data) > maxFile:
+	case errors.Is(err, syscall.EISDIR), len(data) > maxFileBytes:
 		return nil, fmt.Errorf("reading the configuration: %s is a directory, or is larger than 1 MiB", path)
 	case err != nil:
 		return nil, fmt.Errorf("reading the configuration: %w", err)
@@ -107,14 +118,15 @@ func load(path string, used func(key string) bool) (*Config, error) {
 	return r.read(data)
 }
 
-// readFile reads at most one byte more than maxFile. The size is not known beforehand: path may be a pipe or a device.
+// readFile reads at most one byte more than maxFileBytes. The size is not known beforehand: path
+// may be a pipe or a device.
 func readFile(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = f.Close() }() // only read
-	return io.ReadAll(io.LimitReader(f, maxFile+1))
+	return io.ReadAll(io.LimitReader(f, maxFileBytes+1))
 }
 
 // Parse parses data, the content of the file. It uses the file's name only in
@@ -157,7 +169,7 @@ func (c *Config) UseNode(id string) error {
 	if len(listed) > 0 {
 		return fmt.Errorf("choosing node %q: the config file lists only %s under cluster.nodes", id, c.nodeNames())
 	}
-	if !legalNodeID(id) {
+	if !validNodeID(id) {
 		return fmt.Errorf("choosing node %q: a node id must consist of 1 to 40 characters from a-z, A-Z, 0-9, _ and -", id)
 	}
 	c.NodeID = id
@@ -199,7 +211,7 @@ func (r *reader) config(root field) *Config {
 	}
 	if t, ok := o.text("name"); ok {
 		c.Name = t.value
-		if !legalName(t.value) {
+		if !validName(t.value) {
 			r.report(t.at, fmt.Sprintf("the name %s is invalid", t.quoted),
 				"use 1 to 40 characters from a-z, A-Z, 0-9, ., _ and -, starting with a letter or digit")
 		}

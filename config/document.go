@@ -21,18 +21,18 @@ import (
 // stack of the recursive parser.
 const maxNesting = 100
 
-// document parses the file and returns its root, or reports why it cannot.
+// document parses the file and returns its root, or reports a problem.
 func (r *reader) document(source string) (field, bool) {
-	source = Decode(source) // the lexer miscounts lines with other line ends
+	source = Decode(source) // the lexer miscounts lines unless they end in \n
 	if at := strings.IndexFunc(source, isControl); at >= 0 {
-		r.report(position(source[:at]), "the config file contains a control character or other non-text character here", "save the file as UTF-8 text")
+		r.report(tokenAfter(source[:at]), "the config file contains a control character or other non-text character here", "save the file as UTF-8 text")
 		return field{}, false
 	}
 	r.view = newView(source)
 	if !utf8.ValidString(source) {
 		r.view.revealPlainLines()
 		valid, _, _ := strings.Cut(strings.ToValidUTF8(source, "\x00"), "\x00")
-		r.report(position(valid), "the config file contains invalid UTF-8 here", "save the file as UTF-8 text")
+		r.report(tokenAfter(valid), "the config file contains invalid UTF-8 here", "save the file as UTF-8 text")
 		return field{}, false
 	}
 	tokens := tokenize(source)
@@ -48,7 +48,7 @@ func (r *reader) document(source string) (field, bool) {
 		return field{}, false
 	}
 	// The lexer runs again, because the parser may have changed the tokens.
-	(&shader{view: r.view}).walk(tokenize(source))
+	(&redactor{view: r.view}).walk(tokenize(source))
 	return r.root(file)
 }
 
@@ -64,14 +64,14 @@ func (r *reader) root(file *ast.File) (field, bool) {
 		r.report(nil, "the config file is empty", "add at least kafka.brokers and one entry under pipelines")
 		return field{}, false
 	case len(bodies) > 1:
-		r.report(place(bodies[1]), "a second YAML document starts here", "remove the --- line: a config file must contain only one YAML document")
+		r.report(firstToken(bodies[1]), "a second YAML document starts here", "remove the --- line: a config file must contain only one YAML document")
 		return field{}, false
 	}
 	r.anchors = anchors(bodies[0])
 	return field{path: "", node: bodies[0]}, true
 }
 
-// parse turns a panic of the parser, which is a library, into an error.
+// parse converts a panic in the YAML library to an error.
 func parse(tokens token.Tokens) (file *ast.File, err error) {
 	defer func() {
 		if recover() != nil {
@@ -133,7 +133,8 @@ func (r *reader) syntax(err error) {
 	r.report(at, what, fix)
 }
 
-// Decode returns the content of a text file as UTF-8, without a byte order mark, and with \n as its line end.
+// Decode returns the content of a text file as UTF-8, without a byte order mark, and with \n as its
+// line end.
 func Decode(source string) string {
 	return strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(strings.TrimPrefix(decode(source), "\ufeff"))
 }
@@ -156,8 +157,8 @@ func decode(source string) string {
 	return string(utf16.Decode(units))
 }
 
-// position returns a token at the position that follows text.
-func position(text string) *token.Token {
+// tokenAfter returns a token at the position that follows text.
+func tokenAfter(text string) *token.Token {
 	last := text[strings.LastIndexByte(text, '\n')+1:]
 	return &token.Token{Position: &token.Position{Line: strings.Count(text, "\n") + 1, Column: utf8.RuneCountInString(last) + 1}}
 }
@@ -184,7 +185,7 @@ func nesting(tokens token.Tokens) int {
 }
 
 func isControl(c rune) bool {
-	return c < ' ' && c != '\n' && c != '\t' || c == 0x7f || isStandIn(c)
+	return c < ' ' && c != '\n' && c != '\t' || c == 0x7f || isEscape(c)
 }
 
 // anchors returns the values of the file's anchors, by name.
@@ -198,8 +199,8 @@ func anchors(root ast.Node) map[string]ast.Node {
 	return found
 }
 
-// place returns the first token of a value.
-func place(node ast.Node) *token.Token {
+// firstToken returns the first token of a value.
+func firstToken(node ast.Node) *token.Token {
 	if m, ok := node.(*ast.MappingNode); ok && !m.IsFlowStyle && len(m.Values) > 0 {
 		return m.Values[0].Key.GetToken()
 	}
@@ -212,25 +213,27 @@ func place(node ast.Node) *token.Token {
 	return node.GetToken()
 }
 
-// Users leave out quotes that YAML requires. Where such a text has only one possible meaning, it is accepted:
-// before the lexer runs, the characters that YAML would treat as syntax are replaced by characters that occur
-// in no text, and they are restored in the lexer's tokens. Text inside quotes comes out unchanged.
+// Users omit quotes that YAML requires. Such a value is accepted if it is unambiguous: before
+// lexing, the characters that YAML would treat as syntax are replaced by Unicode noncharacters,
+// which are restored in the tokens. Quoted text comes out unchanged.
 var (
 	// References and placeholders of a topic: [${BROKER}:9092], topic: {schema}.{table}
 	braces = regexp.MustCompile(`\$\{[^{}"'\n]*\}|\{(?:pipeline|schema|table)\}`)
 	// Patterns, which YAML would take for aliases: match: *.products
-	stars   = regexp.MustCompile(`\*[^\s,\[\]{}"'*?.]*[*?.][^\s,\[\]{}"']*`)
-	marks   = regexp.MustCompile(`&[^\s,\[\]{}]+`)
-	percent = regexp.MustCompile(`[^\n\r]%`) // not at the beginning of a line, where % starts a directive
+	stars = regexp.MustCompile(`\*[^\s,\[\]{}"'*?.]*[*?.][^\s,\[\]{}"']*`)
+	marks = regexp.MustCompile(`&[^\s,\[\]{}]+`)
+	// not at the beginning of a line, where % starts a directive
+	percent = regexp.MustCompile(`[^\n\r]%`)
 
 	//nolint:gochecknoglobals // as constant as the patterns
-	disguise = strings.NewReplacer("{", "\ufdd0", "}", "\ufdd1", ":", "\ufdd2", "*", "\ufdd3", "%", "\ufdd4", "@", "\ufdd5")
+	escape = strings.NewReplacer("{", "\ufdd0", "}", "\ufdd1", ":", "\ufdd2", "*", "\ufdd3", "%", "\ufdd4", "@", "\ufdd5")
 	//nolint:gochecknoglobals // as constant as the patterns
-	reveal = strings.NewReplacer("\ufdd0", "{", "\ufdd1", "}", "\ufdd2", ":", "\ufdd3", "*", "\ufdd4", "%", "\ufdd5", "@")
+	unescape = strings.NewReplacer("\ufdd0", "{", "\ufdd1", "}", "\ufdd2", ":", "\ufdd3", "*", "\ufdd4", "%", "\ufdd5", "@")
 )
 
-// isStandIn reports whether a character is in the range of the replacements. Unicode reserves it as noncharacters, so no text contains them.
-func isStandIn(c rune) bool { return c >= '\ufdd0' && c <= '\ufdef' }
+// isEscape reports whether c is in the range of noncharacters that escape uses. Unicode reserves
+// them for internal use, so no valid config contains them.
+func isEscape(c rune) bool { return c >= '\ufdd0' && c <= '\ufdef' }
 
 // tokenize splits the file into YAML's tokens.
 func tokenize(source string) token.Tokens {
@@ -238,24 +241,24 @@ func tokenize(source string) token.Tokens {
 	for _, mark := range marks.FindAllString(source, -1) {
 		anchors[mark[1:]] = true
 	}
-	source = braces.ReplaceAllStringFunc(source, disguise.Replace)
+	source = braces.ReplaceAllStringFunc(source, escape.Replace)
 	source = stars.ReplaceAllStringFunc(source, func(text string) string {
 		if anchors[text[1:]] {
 			return text
 		}
-		return disguise.Replace(text[:1]) + text[1:]
+		return escape.Replace(text[:1]) + text[1:]
 	})
-	source = percent.ReplaceAllStringFunc(source, disguise.Replace)
-	source = strings.ReplaceAll(source, "@", disguise.Replace("@"))
+	source = percent.ReplaceAllStringFunc(source, escape.Replace)
+	source = strings.ReplaceAll(source, "@", escape.Replace("@"))
 	tokens := lexer.Tokenize(source)
 	for _, tk := range tokens {
-		tk.Value, tk.Origin = reveal.Replace(tk.Value), reveal.Replace(tk.Origin)
+		tk.Value, tk.Origin = unescape.Replace(tk.Value), unescape.Replace(tk.Origin)
 	}
 	return endTags(joinAddresses(tokens))
 }
 
-// endTags gives a value to each tag that is all that its key has, as in password: !Secret1. The parser would take the keys that follow for
-// its value, and they would be reported as missing.
+// endTags adds an empty value after a tag that has none, as in password: !Secret1. Otherwise the
+// parser would take the following keys as its value, and they would be reported as missing.
 func endTags(tokens token.Tokens) token.Tokens {
 	var ended token.Tokens
 	for i, tk := range tokens {
@@ -272,8 +275,9 @@ func endTags(tokens token.Tokens) token.Tokens {
 	return ended
 }
 
-// joinAddresses joins the tokens of brokers: [host:9092] to one text, because the lexer takes the colon for the end of a key. It leaves
-// other lists alone, since files have payload: [title:name] and tables: [match:public.products] there.
+// joinAddresses joins the tokens of brokers: [host:9092] to one text, because the lexer takes the
+// colon for the end of a key. It leaves other lists alone, since files have payload: [title:name]
+// and tables: [match:public.products] there.
 func joinAddresses(tokens token.Tokens) token.Tokens {
 	var joined token.Tokens
 	var open []bool // for each open bracket, whether it is a list of addresses
@@ -316,7 +320,8 @@ func keyBefore(tokens token.Tokens) string {
 	return ""
 }
 
-// adjacent reports whether the tokens are plain text, a colon and plain text without a blank between them.
+// adjacent reports whether the tokens are plain text, a colon and plain text without a blank
+// between them.
 func adjacent(before, colon, after *token.Token) bool {
 	return colon.Type == token.MappingValueType &&
 		before.Indicator == token.NotIndicator && after.Indicator == token.NotIndicator &&

@@ -2,7 +2,7 @@ package config_test
 
 import "testing"
 
-func TestIgnoredColumnsAreRead(t *testing.T) {
+func TestParse_IgnoredColumns(t *testing.T) {
 	c := mustParse(t, `kafka: {brokers: ["127.0.0.1:9092"]}
 pipelines:
   - name: shop

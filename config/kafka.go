@@ -45,8 +45,8 @@ func (r *reader) kafka(o *object, c *kafka.Config) {
 	}
 }
 
-// brokers reads a list or a single text. Each text may hold several brokers with commas between them,
-// also in brackets, because the value of an environment variable often looks like that.
+// brokers reads a list or a single text. Each text may hold several brokers with commas between
+// them, also in brackets, because the value of an environment variable often looks like that.
 func (r *reader) brokers(f field) []string {
 	entries := []field{f}
 	if node, _ := r.resolve(f.node); kindOf(node) != "text" {
@@ -92,7 +92,8 @@ func (r *reader) topics(f field, c *kafka.Topics) {
 	}
 }
 
-// properties reads the properties of librdkafka or of a topic. refused returns why a property cannot be set, or "".
+// properties reads the properties of librdkafka or of a topic. refused returns why a property
+// cannot be set, or "".
 func (r *reader) properties(f field, refused func(string) string) map[string]string {
 	pairs, _ := r.pairs(f)
 	if len(pairs) == 0 {

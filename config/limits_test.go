@@ -10,7 +10,7 @@ import (
 )
 
 // Each of these files once took minutes, or would have.
-func TestHostileFilesAreRefused(t *testing.T) {
+func TestParse_RejectsPathologicalFiles(t *testing.T) {
 	var columns, rules strings.Builder
 	for i := range 1100 {
 		fmt.Fprintf(&columns, "c%d,", i)
@@ -33,7 +33,7 @@ func TestHostileFilesAreRefused(t *testing.T) {
 	}
 }
 
-func TestAnEndlessFileIsRefused(t *testing.T) {
+func TestLoad_RejectsEndlessFile(t *testing.T) {
 	if _, err := config.Load("/dev/zero"); err == nil || !strings.Contains(err.Error(), "larger than 1 MiB") {
 		t.Errorf("got %v, want the size limit", err)
 	}

@@ -48,7 +48,8 @@ func mustParse(t *testing.T, text string, pairs ...string) *config.Config {
 	return c
 }
 
-// expect compares one field of a Config. A whole Config cannot be compared, because a test cannot set its unexported fields.
+// expect compares one field of a Config. A whole Config cannot be compared, because a test cannot
+// set its unexported fields.
 func expect(t *testing.T, what string, got, want any) {
 	t.Helper()
 	if !reflect.DeepEqual(got, want) {
@@ -56,7 +57,7 @@ func expect(t *testing.T, what string, got, want any) {
 	}
 }
 
-func TestTheExampleOfTheDesignLoads(t *testing.T) {
+func TestLoad_FullExample(t *testing.T) {
 	t.Setenv("KAFKASYNC_TOKEN", "write-token")
 	t.Setenv("READ_TOKEN", "read-token")
 	t.Setenv("PGPASSWORD", "p@ss/word?")
@@ -101,7 +102,7 @@ func TestTheExampleOfTheDesignLoads(t *testing.T) {
 	})
 }
 
-func TestWhatIsLeftOutHasItsDefault(t *testing.T) {
+func TestParse_AppliesDefaults(t *testing.T) {
 	c := mustParse(t, minimal)
 	expect(t, "name", c.Name, "kafkasync")
 	expect(t, "data_dir", c.DataDir, "./data")
@@ -115,7 +116,7 @@ func TestWhatIsLeftOutHasItsDefault(t *testing.T) {
 	expect(t, "rules", c.Pipelines[0].Rules, []route.Rule{{Match: "public.products", Topic: "{table}", Delay: 5 * time.Minute}})
 }
 
-func TestEveryKeyReachesItsField(t *testing.T) {
+func TestParse_SetsEveryField(t *testing.T) {
 	c := mustParse(t, `
 name: shop-sync
 data_dir: /data
@@ -166,7 +167,7 @@ pipelines:
 	})
 }
 
-func TestTheKeysOfMySQLReachTheirFields(t *testing.T) {
+func TestParse_SetsMySQLFields(t *testing.T) {
 	const file = `
 name: sync
 kafka: {brokers: ["127.0.0.1:9092"]}
@@ -212,7 +213,7 @@ pipelines:
 }
 
 // The configuration must accept exactly those URLs that the source accepts.
-func TestTheFileAndTheSourceReadTheURLOfMySQLAlike(t *testing.T) {
+func TestParse_AgreesWithSourceOnMySQLURLs(t *testing.T) {
 	for url, want := range map[string]bool{
 		"mysql://cdc@db": true,
 		"mariadb://cdc:p%2Fq@db1:1,[::1]:3306,db3/?tls=required": true,
@@ -237,8 +238,9 @@ func TestTheFileAndTheSourceReadTheURLOfMySQLAlike(t *testing.T) {
 	}
 }
 
-// Each file leaves out quotes as users do, and must have the same meaning as the file with all quotes.
-func TestTextThatCanMeanOneThingOnlyNeedsNoQuotes(t *testing.T) {
+// Each file leaves out quotes as users do, and must have the same meaning as the file with all
+// quotes.
+func TestParse_AcceptsUnambiguousUnquotedValues(t *testing.T) {
 	const quoted = `
 http: {token: "T", listen: "127.0.0.1:7480"}
 kafka: {brokers: ["h1:9092", "h2:9093"], config: {"sasl.password": "P"}, topics: {create: true}}
@@ -273,7 +275,7 @@ pipelines:
 	}
 }
 
-func TestAPasswordIsReadAsItIsWritten(t *testing.T) {
+func TestParse_KeepsPasswordVerbatim(t *testing.T) {
 	for _, written := range []string{"@x", "%x", "*.x", "x@y%z*", "0123", "1e3", "1_000", "true", "a{b}c", ".5", "$${x}", "x!", ",x"} {
 		want := strings.ReplaceAll(written, "$$", "$")
 		expect(t, "on a line of its own", mustParse(t, minimal+"http:\n  token: "+written+"\n").HTTP.Token, want)
@@ -283,7 +285,7 @@ func TestAPasswordIsReadAsItIsWritten(t *testing.T) {
 	}
 }
 
-func TestADelayIsWrittenAsPeopleWriteTimes(t *testing.T) {
+func TestParse_DelayDurations(t *testing.T) {
 	for written, want := range map[string]time.Duration{
 		"0": 0, "0s": 0, "1s": time.Second, "1500ms": 1500 * time.Millisecond, "1.5s": 1500 * time.Millisecond,
 		"1h30m": 90 * time.Minute, "7d": 7 * 24 * time.Hour, "1d1s": 24*time.Hour + time.Second,
@@ -301,7 +303,7 @@ func TestADelayIsWrittenAsPeopleWriteTimes(t *testing.T) {
 	}
 }
 
-func TestNewTopicsAreForTheLongestDelayOfAllPipelines(t *testing.T) {
+func TestParse_TopicDelayIsLongestOfAllPipelines(t *testing.T) {
 	const more = `
   - name: crm
     source: {postgres: {url: "postgres://cdc@db/crm"}}
@@ -313,7 +315,7 @@ func TestNewTopicsAreForTheLongestDelayOfAllPipelines(t *testing.T) {
 	expect(t, "longest delay without any", c.Kafka.Topics.Delay, time.Duration(0))
 }
 
-func TestReferencesAreReplacedOnce(t *testing.T) {
+func TestParse_ExpandsReferencesOnce(t *testing.T) {
 	dir := t.TempDir()
 	for name, content := range map[string]string{"unix": "from file\n", "windows": "from file\r\n", "two": "from file\n\n", "bare": "from file", "empty": "\n"} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
@@ -343,7 +345,7 @@ func TestReferencesAreReplacedOnce(t *testing.T) {
 	}
 }
 
-func TestAnchorsAreFollowed(t *testing.T) {
+func TestParse_ResolvesAnchors(t *testing.T) {
 	c := mustParse(t, `
 kafka: {brokers: &b ["127.0.0.1:9092"]}
 pipelines:
@@ -357,7 +359,7 @@ pipelines:
 	expect(t, "url", c.Pipelines[1].Postgres.URL, "postgres://cdc@db/shop")
 }
 
-func TestAFileFromAnotherEditorIsTheSameFile(t *testing.T) {
+func TestParse_AcceptsOtherEncodingsAndLineEndings(t *testing.T) {
 	want := mustParse(t, minimal)
 	expect(t, "without quotes, behind a comment", mustParse(t, strings.Replace(minimal, `["127.0.0.1:9092"]`, "# a comment\n  [127.0.0.1:9092]", 1)), want)
 	expect(t, "with CRLF", mustParse(t, strings.ReplaceAll(minimal, "\n", "\r\n")), want)
@@ -372,7 +374,7 @@ func TestAFileFromAnotherEditorIsTheSameFile(t *testing.T) {
 	expect(t, "with a document start", mustParse(t, "---\n"+minimal+"...\n"), want)
 }
 
-func TestLinesAndColumnsAreCountedFromOne(t *testing.T) {
+func TestProblem_LineAndColumnAreOneBased(t *testing.T) {
 	for _, end := range []string{"\n", "\r\n", "\r"} {
 		_, err := config.Parse("f", []byte(strings.ReplaceAll("# ours\n\nhttp: # of one node\n  listen: ü\n\n"+minimal, "\n", end)), env())
 		var problems config.Problems
@@ -385,7 +387,7 @@ func TestLinesAndColumnsAreCountedFromOne(t *testing.T) {
 	}
 }
 
-func TestANodeIsChosen(t *testing.T) {
+func TestUseNode_SingleNode(t *testing.T) {
 	c := mustParse(t, minimal)
 	if err := c.UseNode("b"); err != nil || c.NodeID != "b" {
 		t.Errorf("without cluster: got %v and node %q, want node b", err, c.NodeID)
@@ -405,7 +407,7 @@ func TestANodeIsChosen(t *testing.T) {
 	}
 }
 
-func TestOneOfSeveralNodesHasToBeChosen(t *testing.T) {
+func TestUseNode_RequiresChoiceInCluster(t *testing.T) {
 	c := mustParse(t, minimal+`cluster:
   nodes:
     - {id: a, raft: "h1:7400", http: "h1:7480"}
@@ -427,7 +429,7 @@ func TestOneOfSeveralNodesHasToBeChosen(t *testing.T) {
 }
 
 // A cluster has two nodes once one of three was removed, and four once one was added.
-func TestAClusterMayHaveAnyNumberOfNodes(t *testing.T) {
+func TestParse_AcceptsAnyNumberOfNodes(t *testing.T) {
 	for n := 1; n <= 5; n++ {
 		var nodes []string
 		for i := range n {
@@ -438,7 +440,7 @@ func TestAClusterMayHaveAnyNumberOfNodes(t *testing.T) {
 	}
 }
 
-func TestAFileThatCannotBeReadIsNamed(t *testing.T) {
+func TestLoad_NamesUnreadableFile(t *testing.T) {
 	missing := filepath.Join(t.TempDir(), "kafkasync.yaml")
 	if _, err := config.Load(missing); err == nil || !strings.Contains(err.Error(), missing) {
 		t.Errorf("no file: got %v, want its path", err)
@@ -448,7 +450,7 @@ func TestAFileThatCannotBeReadIsNamed(t *testing.T) {
 	}
 }
 
-func TestAPartIsReadWithoutTheReferencesElsewhere(t *testing.T) {
+func TestLoadPart_IgnoresUnusedReferences(t *testing.T) {
 	data, err := os.ReadFile("testdata/full.yaml")
 	if err != nil {
 		t.Fatal(err)
@@ -494,10 +496,12 @@ func TestAPartIsReadWithoutTheReferencesElsewhere(t *testing.T) {
 	}
 }
 
-// The release of 2026-11-30 has accepted these files, so an upgrade must not keep a node from starting.
-func TestFilesOfTheFirstReleaseAreAccepted(t *testing.T) {
+// The release of 2026-11-30 has accepted these files, so an upgrade must not keep a node from
+// starting.
+func TestParse_AcceptsFilesOfFirstRelease(t *testing.T) {
 	compacted := strings.Replace(minimal, `["127.0.0.1:9092"]`, `["127.0.0.1:9092"], topics: {config: {cleanup.policy: compact}}`, 1)
-	mustParse(t, strings.Replace(compacted, "match: public.products", "match: public.products, delay: 0, tombstones: true", 1)) // and truncates
+	// and truncates
+	mustParse(t, strings.Replace(compacted, "match: public.products", "match: public.products, delay: 0, tombstones: true", 1))
 	mustParse(t, "data_dir: “data”\n"+minimal)
 
 	const pipeline = `kafka: {brokers: ["k:9092"]}
@@ -511,8 +515,8 @@ pipelines:
 	expect(t, "payload", c.Pipelines[1].Rules[0].Payload, []route.Column{{Name: "id", Source: "id"}, {Name: "title", Source: "name"}})
 }
 
-// With all values, nothing is wrong with this file.
-func TestAPartHasNoConflictsWithWhatIsLeftOut(t *testing.T) {
+// The file is valid once all of its references are expanded.
+func TestLoadPart_ReportsNoConflictsWithOmittedValues(t *testing.T) {
 	const text = `
 kafka: {brokers: ["127.0.0.1:9092"], topics: {config: {cleanup.policy: compact}}}
 pipelines:

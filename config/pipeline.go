@@ -12,11 +12,12 @@ import (
 )
 
 var (
-	pipelineNames = regexp.MustCompile(`^[a-z0-9_]{1,40}$`) // the default name of the slot contains it
+	// the default name of the slot contains it
+	pipelineNames = regexp.MustCompile(`^[a-z0-9_]{1,40}$`)
 	slotNames     = regexp.MustCompile(`^[a-z0-9_]{1,63}$`)
 )
 
-func legalSlot(s string) bool { return slotNames.MatchString(s) }
+func validSlot(s string) bool { return slotNames.MatchString(s) }
 
 func (r *reader) pipelines(o *object, cfg *Config) []Pipeline {
 	topics := &cfg.Kafka.Topics
@@ -47,11 +48,11 @@ func (r *reader) pipelines(o *object, cfg *Config) []Pipeline {
 			p.need("tables", fix)
 		}
 		if f, ok := p.get("tables"); ok {
-			var spares []string
+			var systemSchemas []string
 			if c.Encoding.MySQL {
-				spares = mysql.SystemSchemas()
+				systemSchemas = mysql.SystemSchemas()
 			}
-			c.Rules = r.rules(f, fix, name, spares, routes)
+			c.Rules = r.rules(f, fix, name, systemSchemas, routes)
 			if c.Rules != nil && !hasStores && !slices.ContainsFunc(c.Rules, func(one route.Rule) bool { return !one.Skip }) {
 				r.report(f.key, f.path+" captures no table, because all of its rules have skip: true", "add a rule without skip: true")
 			}
@@ -84,8 +85,10 @@ func (r *reader) pipelineName(p *object, names map[string]bool) text {
 
 // claims holds the slots and server ids of the earlier pipelines, which no other pipeline may use.
 type claims struct {
-	nodes   int               // how many nodes the cluster has
-	slots   map[string]string // the pipeline, by server and slot: if two pipelines read one slot, each misses the changes that the other gets
+	nodes int // how many nodes the cluster has
+	// the pipeline, by server and slot: if two pipelines read one slot, each misses the changes
+	// that the other gets
+	slots   map[string]string
 	readers []mysqlReader
 }
 
@@ -131,13 +134,15 @@ func (r *reader) claimSlot(f field, c *Pipeline, taken *claims) {
 	taken.slots[slot] = c.Name
 }
 
-// Backfill holds a pipeline's settings for publishing rows that exist.
+// Backfill holds a pipeline's settings for publishing existing rows.
 type Backfill struct {
-	Mode string // all: fill gaps, and publish the rows from before the first start; gaps: only fill gaps; off. Default all
-	Rate int    // the maximum of rows per second; 0: no limit; default 20000
+	// all (default): repair gaps and take the initial snapshot; gaps: only repair gaps; off
+	Mode string
+	Rate int // maximum rows per second; 0: no limit; default 20000
 }
 
-// defaultBackfillRate publishes a million rows in under a minute, and does not overload the primary, from which the consumers load each row.
+// defaultBackfillRate publishes a million rows in under a minute, and does not overload the
+// primary, from which the consumers load each row.
 const defaultBackfillRate = 20_000
 
 func (o *object) backfill() Backfill {

@@ -66,10 +66,10 @@ func (r *reader) report(at *token.Token, what, fix string) {
 	}
 }
 
-// conflict adds a problem of values that do not fit together. If any value was left out, they may fit with it, so there is
-// no problem then.
+// conflict adds a problem about values that contradict each other. It does nothing if LoadPart has
+// omitted a value, because that value might resolve the conflict.
 func (r *reader) conflict(at *token.Token, what, fix string) {
-	if !r.leftOut {
+	if !r.omitted {
 		r.report(at, what, fix)
 	}
 }
@@ -81,18 +81,18 @@ func (r *reader) failure() error {
 	return r.problems
 }
 
-// view is the text of the file, with the parts that an excerpt may show. Every character is
-// hidden until reveal finds a harmless text at exactly its place. So after a wrong
-// position, or in a file that is not YAML, an excerpt shows too little and never too much.
+// view is the text of the file, with the parts that an excerpt may show. Every character is hidden
+// until reveal finds harmless text at exactly its position. So if a token's position is wrong, or
+// the file is not YAML, an excerpt shows too little, never too much.
 type view struct {
 	lines [][]rune
-	state [][]shade
+	state [][]visibility
 }
 
-type shade byte
+type visibility byte
 
 const (
-	hidden shade = iota
+	hidden visibility = iota
 	shown
 	comment
 )
@@ -102,7 +102,7 @@ func newView(source string) *view {
 	for line := range strings.SplitSeq(source, "\n") {
 		runes := []rune(line)
 		v.lines = append(v.lines, runes)
-		v.state = append(v.state, make([]shade, len(runes)))
+		v.state = append(v.state, make([]visibility, len(runes)))
 	}
 	return v
 }

@@ -16,7 +16,7 @@ var update = flag.Bool("update", false, "write the golden files anew")
 // secret must not appear in any problem, not even in part.
 const secret = "hunter2-secret"
 
-func TestProblemsReadAsTheirGoldenFiles(t *testing.T) {
+func TestProblems_MatchGoldenFiles(t *testing.T) {
 	files, err := filepath.Glob("testdata/problems/*.yaml")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("got %d files and %v, want the golden files", len(files), err)

@@ -13,21 +13,22 @@ import (
 	"github.com/kafkasync/kafkasync/internal/typo"
 )
 
-// missingBlank matches a key without the blank after its colon.
-var missingBlank = regexp.MustCompile(`^[a-z_]+:[^\s/]`)
+// missingSpace matches a key without the blank after its colon.
+var missingSpace = regexp.MustCompile(`^[a-z_]+:[^\s/]`)
 
 // reader reads the values of the YAML tree and collects their problems.
 type reader struct {
 	hasRegistry bool // the file has the key registry
 
-	file     string
-	env      func(string) (string, bool)
-	used     func(key string) bool // reports whether the program uses a key, such as pipelines.name; nil: it uses all
+	file string
+	env  func(string) (string, bool)
+	// reports whether the program uses a key, such as pipelines.name; nil: it uses all
+	used     func(key string) bool
 	view     *view
 	anchors  map[string]ast.Node
 	problems Problems
 	resolved int  // how many values were read, with aliases expanded
-	leftOut  bool // a value could not be replaced that the program does not use
+	omitted  bool // an unused value was omitted because it could not be expanded
 }
 
 // field is a value of the tree, with its path and its key.
@@ -37,12 +38,13 @@ type field struct {
 	node ast.Node
 }
 
-// at returns the token at which a problem with the value is reported: the key, if there is no value.
+// at returns the token at which a problem with the value is reported: the key, if there is no
+// value.
 func (f field) at() *token.Token {
 	if _, empty := f.node.(*ast.NullNode); (empty || f.node == nil) && f.key != nil {
 		return f.key
 	}
-	return place(f.node)
+	return firstToken(f.node)
 }
 
 // object is a mapping of which the caller knows all allowed keys.
@@ -51,7 +53,7 @@ type object struct {
 	path   string
 	at     *token.Token
 	fields map[string]field
-	bad    bool // the value is not a mapping, which is already reported, so missing keys are not
+	bad    bool // the value is not a mapping; that has been reported, so missing keys are not
 }
 
 // object reads a mapping and reports keys that are not in known. An empty value is an
@@ -74,7 +76,8 @@ func (r *reader) object(f field, known ...string) *object {
 	return o
 }
 
-// pairs returns the entries of a mapping, each key once. If the value is not a mapping, the problem lists the known keys.
+// pairs returns the entries of a mapping, each key once. If the value is not a mapping, the problem
+// lists the known keys.
 func (r *reader) pairs(f field, known ...string) ([]field, bool) {
 	node, _ := r.resolve(f.node)
 	if node == nil {
@@ -91,7 +94,7 @@ func (r *reader) pairs(f field, known ...string) ([]field, bool) {
 		}
 		if text, ok := node.(*ast.StringNode); ok && r.view.revealProperties(text.Value) {
 			fix = "this is the syntax of a .properties file: write each line as \"key: value\""
-		} else if ok && missingBlank.MatchString(text.Value) {
+		} else if ok && missingSpace.MatchString(text.Value) {
 			fix = "put a space after the colon: \"key: value\""
 		} else if ok && strings.Contains(f.path, ".tables[") {
 			fix = "put the key match: before the table name, such as - match: public.*"
@@ -133,8 +136,9 @@ func (r *reader) unknown(path string, key *token.Token, known []string) {
 	r.report(key, fmt.Sprintf("unknown key %q in %s", key.Value, named(path)), fix)
 }
 
-// maxValues bounds the work for a small file whose aliases expand to a huge one. A file without aliases stays below it.
-const maxValues = maxFile
+// maxValues bounds the work for a small file whose aliases expand to a huge one. A file without
+// aliases stays below it.
+const maxValues = maxFileBytes
 
 // resolve follows anchors and aliases. It returns nil if it has reported a problem.
 func (r *reader) resolve(node ast.Node) (target ast.Node, aliased bool) {
@@ -164,7 +168,7 @@ func (r *reader) resolve(node ast.Node) (target ast.Node, aliased bool) {
 			return node, aliased
 		}
 	}
-	r.report(place(node), "the YAML aliases here form a cycle", "replace an alias with its value")
+	r.report(firstToken(node), "the YAML aliases here form a cycle", "replace an alias with its value")
 	return nil, aliased
 }
 

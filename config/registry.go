@@ -38,8 +38,8 @@ func (r *reader) registry(o *object, c *schema.Config) {
 	}
 }
 
-// format reads how a rule writes keys and values. Its key and payload have been read.
-func (r *reader) format(o *object, one *routed) {
+// format reads a rule's key and value formats. The rule's key and payload must have been read.
+func (r *reader) format(o *object, one *parsedRule) {
 	rule := &one.rule
 	r.keyFormat(o, rule)
 	rule.Format.Bare = o.choice("schema_id", "prefix", "none")
@@ -69,7 +69,8 @@ func (r *reader) format(o *object, one *routed) {
 		r.checkBare(o, rule)
 		return
 	}
-	// Consumers of such values take the id from the key. So the key has to be the id, and nothing else.
+	// Consumers of these formats take the row id from the message key, so the key must contain
+	// nothing else.
 	inPayload := func(column string) bool {
 		return slices.ContainsFunc(rule.Payload, func(c route.Column) bool { return c.Source == column })
 	}
@@ -84,7 +85,8 @@ func (r *reader) format(o *object, one *routed) {
 	}
 }
 
-// checkBare checks a rule with schema_id: none. Its readers find the schema by the name that the key begins with.
+// checkBare checks a rule with schema_id: none. Its readers find the schema by the name that the
+// key begins with.
 func (r *reader) checkBare(o *object, rule *route.Rule) {
 	at := o.fields["schema_id"].key
 	event, _, found := strings.Cut(rule.KeyFormat, "#")
@@ -128,7 +130,8 @@ func (o *object) oneOf(key string, words ...string) string {
 	return ""
 }
 
-// storeKeys refuses stores of tables with a key_format: a store takes the key of a message for the id of its row.
+// storeKeys rejects stores of tables with a key_format, because a store uses the message key as the
+// row id.
 func (r *reader) storeKeys(o *object, c *Config) {
 	before := len(r.problems)
 	for _, s := range c.Stores {
@@ -136,19 +139,21 @@ func (r *reader) storeKeys(o *object, c *Config) {
 		if at < 0 {
 			continue
 		}
-		router, _ := route.New(s.Pipeline, c.Pipelines[at].Rules, route.Encoding{}) // its error is about topics
+		// its error is about topics
+		router, _ := route.New(s.Pipeline, c.Pipelines[at].Rules, route.Encoding{})
 		if rule, _ := router.Rule(s.Table); rule.KeyFormat != "" {
 			r.report(o.fields["stores"].key, fmt.Sprintf("store %s cannot use the table %s, whose rule has key_format: "+
 				"a store needs plain row ids as the message keys", s.Name, s.Table),
 				"add a second pipeline that publishes the table to another topic without key_format, and use that pipeline for the store")
 		}
 	}
-	if found := slices.Clone(r.problems[before:]); len(found) > 0 { // as in stores, the nodes run all the same
+	// as in stores, the node still starts
+	if found := slices.Clone(r.problems[before:]); len(found) > 0 {
 		c.Stores, c.StoresProblem, r.problems = nil, found, r.problems[:before]
 	}
 }
 
-// address requires the key url, with one of two schemes.
+// address requires a url key that starts with one of two schemes.
 func (r *reader) address(e *object, example, plain, secure string) {
 	fix := "write the address, such as url: " + example
 	e.need("url", fix)

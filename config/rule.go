@@ -14,8 +14,8 @@ import (
 // maxDelays limits the distinct delays of a file, because each has a consumer group of its own.
 const maxDelays = 8
 
-// routed is a rule of a pipeline, with the data for checking it against the other rules.
-type routed struct {
+// parsedRule is a rule of a pipeline, with the data for checking it against the other rules.
+type parsedRule struct {
 	pipeline text
 	rule     route.Rule
 	match    text
@@ -28,12 +28,13 @@ type routed struct {
 
 // routes holds the rules of all pipelines.
 type routes struct {
-	all    []routed
+	all    []parsedRule
 	delays map[string]bool // the distinct delays
 }
 
-// rules reads the rules of a pipeline. spares are schemas that no pattern matches, only a rule with their exact name.
-func (r *reader) rules(f field, fix string, pipeline text, spares []string, routes *routes) []route.Rule {
+// rules reads the rules of a pipeline. systemSchemas are matched only by their exact name, never by
+// a wildcard.
+func (r *reader) rules(f field, fix string, pipeline text, systemSchemas []string, routes *routes) []route.Rule {
 	entries, ok := r.list(f, fix)
 	if !ok {
 		return nil
@@ -42,7 +43,7 @@ func (r *reader) rules(f field, fix string, pipeline text, spares []string, rout
 	first := len(routes.all)
 	for _, entry := range entries {
 		one := r.rule(entry, pipeline, routes)
-		one.rule.Spares = spares
+		one.rule.Spares = systemSchemas
 		r.checkReached(routes.all[first:], one)
 		routes.all = append(routes.all, one)
 		rules = append(rules, one.rule)
@@ -51,10 +52,10 @@ func (r *reader) rules(f field, fix string, pipeline text, spares []string, rout
 	return rules
 }
 
-func (r *reader) rule(f field, pipeline text, routes *routes) routed {
+func (r *reader) rule(f field, pipeline text, routes *routes) parsedRule {
 	unlessSkipped := []string{"topic", "payload", "key", "delay", "truncate", "tombstones", "refresh", "ignore", "touches", "publish", "format", "subject", "schema_id", "avro_unions", "key_format"}
 	o := r.object(f, append([]string{"match", "skip"}, unlessSkipped...)...)
-	one := routed{pipeline: pipeline, path: f.path, at: o.at}
+	one := parsedRule{pipeline: pipeline, path: f.path, at: o.at}
 	one.rule.Topic = "{table}"
 	one.badMatch = !r.match(o, &one)
 	if skip, _ := o.flag("skip"); skip {
@@ -93,7 +94,7 @@ func (r *reader) rule(f field, pipeline text, routes *routes) routed {
 	return one
 }
 
-func (r *reader) match(o *object, one *routed) bool {
+func (r *reader) match(o *object, one *parsedRule) bool {
 	o.need("match", "name the tables as schema.table, such as match: public.products")
 	if f, ok := o.get("match"); ok && f.node != nil && f.node.Type() == ast.SequenceType {
 		r.report(f.at(), f.path+" must be a single pattern, but is a list", "write a separate rule for each pattern, such as - match: public.*")
@@ -114,7 +115,7 @@ func (r *reader) match(o *object, one *routed) bool {
 
 // delay reads the delay and the tombstones, which exclude each other: in a compacted
 // topic, a delay message after a tombstone would bring the deleted row back.
-func (r *reader) delay(o *object, one *routed, routes *routes) {
+func (r *reader) delay(o *object, one *parsedRule, routes *routes) {
 	delay, ok := defaultDelay, true
 	if _, given := o.get("delay"); given {
 		delay, ok = o.duration("delay", minDelay, maxDelay,
@@ -143,7 +144,7 @@ func (r *reader) delay(o *object, one *routed, routes *routes) {
 	}
 }
 
-// The bounds of a delay and of a refresh. What lies beyond them is more likely a mistake than intended.
+// The bounds of delay and refresh. A value outside them is probably a mistake.
 const (
 	minDelay     = time.Second
 	maxDelay     = 7 * 24 * time.Hour
@@ -153,7 +154,8 @@ const (
 	maxRefresh = 366 * 24 * time.Hour
 )
 
-// payload reads a list of columns. An entry is the name of a column, or a map of new names to columns.
+// payload reads a list of columns. An entry is the name of a column, or a map of new names to
+// columns.
 func (r *reader) payload(f field) []route.Column {
 	const fix = "list columns, such as [id], or [id, {new_name: column}] to rename a column; or omit payload to use the primary key"
 	entries, _ := r.list(f, fix)
@@ -211,8 +213,9 @@ func (r *reader) columns(f field, fix string) []string {
 const touchFix = "name the related table, and map its key columns to columns of the changed table, such as public.products: {id: product_id}, " +
 	`or give a condition, such as public.products: {where: "category_id = $id"}`
 
-// touches reads the touches of a rule. They are checked by checkTouches, when all rules of the pipeline are known.
-func (r *reader) touches(o *object, one *routed) {
+// touches reads the touches of a rule. They are checked by checkTouches, when all rules of the
+// pipeline are known.
+func (r *reader) touches(o *object, one *parsedRule) {
 	f, ok := o.get("touches")
 	if !ok {
 		return
@@ -263,8 +266,9 @@ func (r *reader) touch(f field) route.Touch {
 	return t
 }
 
-// unpublished reads publish: false, which leaves only the messages of the touched rows.
-func (r *reader) unpublished(o *object, one *routed) bool {
+// unpublished reads publish: false, with which a rule publishes only the rows that its table
+// touches.
+func (r *reader) unpublished(o *object, one *parsedRule) bool {
 	publish, ok := o.flag("publish")
 	if !ok || publish {
 		return false
@@ -285,7 +289,7 @@ func (r *reader) unpublished(o *object, one *routed) bool {
 }
 
 // checkTouches reports touches that do not fit the rules of their pipeline.
-func (r *reader) checkTouches(rules []route.Rule, all []routed) {
+func (r *reader) checkTouches(rules []route.Rule, all []parsedRule) {
 	for _, one := range all {
 		for i, t := range one.rule.Touches {
 			if what, fix := route.TouchProblem(rules, t); what != "" {

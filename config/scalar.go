@@ -17,17 +17,18 @@ import (
 // typographic matches text between typographic quotes, as word processors write them.
 var typographic = regexp.MustCompile(`(?s)^[“”„‘’‚].*[“”‘’]$`)
 
-// text is a text of the file.
+// text is a scalar value of the file.
 type text struct {
-	value  string // with its references replaced
-	quoted string // for problems: as the file has it, in quotes, because the value of a reference may be a secret
-	plain  bool   // value is what the file has, without a reference or an alias
+	value string // with its references expanded
+	// the unexpanded value in quotes, for problems: a reference may expand to a secret
+	quoted string
+	plain  bool // the value is literal, without a reference or an alias
 	at     *token.Token
 }
 
-// quotedAddress returns quoted for a text that is to be an address. It hides one that may hold a password.
+// quotedAddress returns t.quoted for an address, or a mask if it may contain a password.
 func (t text) quotedAddress() string {
-	if mayHoldLogin(t.quoted) {
+	if mayHoldCredentials(t.quoted) {
 		return `"***"`
 	}
 	return t.quoted
@@ -42,7 +43,7 @@ func (o *object) text(key string) (text, bool) {
 	return o.r.text(f, classOf(key) == classSecret || classOf(key) == classURL)
 }
 
-// texts stores the texts of several keys, where the file has them.
+// texts stores the values of those keys that are present.
 func (o *object) texts(into map[string]*string) {
 	for key, to := range into {
 		if t, ok := o.text(key); ok {
@@ -51,7 +52,8 @@ func (o *object) texts(into map[string]*string) {
 	}
 }
 
-// text reads a text, which must not be empty. It returns a number, or true and false, as the file has them. If secret is set, no problem contains any part of the text.
+// text reads a non-empty scalar. Numbers and booleans are returned as written. If secret is set, no
+// problem contains any part of the value.
 func (r *reader) text(f field, secret bool) (text, bool) {
 	node, aliased := r.resolve(f.node)
 	var raw string
@@ -76,7 +78,8 @@ func (r *reader) text(f field, secret bool) (text, bool) {
 			"put a value that starts with [ in quotes")
 		return text{}, false
 	}
-	// The first release accepted any name of these two, so the folder or the publication may really be called that.
+	// The first release accepted any value for these two keys, so an existing directory or
+	// publication may have such a name.
 	anyName := f.path == "data_dir" || strings.HasSuffix(f.path, ".publication")
 	if !secret && typographic.MatchString(raw) && !anyName {
 		r.report(f.at(), f.path+" starts with a typographic quote, which YAML treats as part of the value", "type plain quotes, \" or '")
@@ -138,7 +141,8 @@ func (o *object) flag(key string) (value, ok bool) {
 	return false, false
 }
 
-// choice reports whether the value of a key is other; usual is the default, and any third value a problem.
+// choice reports whether the value of a key is other. usual is the default, and any third value is
+// a problem.
 func (o *object) choice(key, usual, other string) bool {
 	t, ok := o.text(key)
 	word := strings.ToLower(t.value)
@@ -148,8 +152,8 @@ func (o *object) choice(key, usual, other string) bool {
 	return ok && word == other
 }
 
-// duration reads a time in whole milliseconds; false if the key is missing or has a problem. 0 switches off what has a time, unless shortest
-// is below a second.
+// duration reads a duration in whole milliseconds; false if the key is missing or has a problem. 0
+// is accepted and means off, unless shortest is below a second.
 func (o *object) duration(key string, shortest, longest time.Duration, fix string) (time.Duration, bool) {
 	t, ok := o.text(key)
 	if !ok {
@@ -163,7 +167,7 @@ func (o *object) duration(key string, shortest, longest time.Duration, fix strin
 	return d, true
 }
 
-// cannotBe reports a value that a key cannot have.
+// cannotBe reports an invalid value.
 func (o *object) cannotBe(key string, t text, fix string) {
 	o.r.report(t.at, fmt.Sprintf("%s cannot be %s", join(o.path, key), t.quoted), fix)
 }
@@ -188,12 +192,12 @@ func parseDuration(s string) (time.Duration, bool) {
 	return days + d, err == nil
 }
 
-// maxSecret limits the size of a file that ${file:PATH} reads.
-const maxSecret = 64 << 10
+// maxSecretBytes limits the size of a file that ${file:PATH} reads.
+const maxSecretBytes = 64 << 10
 
 var envName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
 
-// index matches the place of an entry in the path of a field.
+// index matches a list index in the path of a field.
 var index = regexp.MustCompile(`\[[0-9]+\]`)
 
 // uses reports whether the program uses a value.
@@ -201,10 +205,10 @@ func (r *reader) uses(f field) bool {
 	return r.used == nil || r.used(index.ReplaceAllString(f.path, ""))
 }
 
-// expand replaces ${NAME} and ${file:PATH}; $${ stands for ${ itself. It does not
-// expand references inside the inserted values. If a reference cannot be replaced, it
-// reports a problem, which names the reference unless the name may be part of a secret.
-// It reports none for a value that the program does not use, which is left out then, also if the reference is empty.
+// expand replaces ${NAME} and ${file:PATH}; $${ stands for a literal ${. It does not expand
+// references inside the inserted values. If a reference cannot be expanded, it reports a problem,
+// which names the reference unless the name may be part of a secret. A value that the command does
+// not use is omitted without a problem if one of its references fails or is empty.
 func (r *reader) expand(f field, raw string, secret bool) (string, bool) {
 	var out strings.Builder
 	for rest := raw; rest != ""; {
@@ -222,12 +226,12 @@ func (r *reader) expand(f field, raw string, secret bool) (string, bool) {
 		name, after, closed := strings.Cut(rest[at+2:], "}")
 		var value, what, fix string
 		if closed {
-			value, what, fix = r.lookup(name)
+			value, what, fix = r.dereference(name)
 		} else {
 			what, fix = "a ${ in the value has no closing }", "add the }, or write $${ for a literal ${"
 		}
 		if (what != "" || value == "") && !r.uses(f) {
-			r.leftOut = true
+			r.omitted = true
 			return "", false
 		}
 		if what != "" {
@@ -247,8 +251,8 @@ func (r *reader) expand(f field, raw string, secret bool) (string, bool) {
 	return out.String(), true
 }
 
-// lookup returns the value of one reference, or a problem and its fix.
-func (r *reader) lookup(name string) (value, what, fix string) {
+// dereference returns the value of one reference, or a problem and its fix.
+func (r *reader) dereference(name string) (value, what, fix string) {
 	if path, ok := strings.CutPrefix(name, "file:"); ok {
 		value, err := readSecret(path)
 		if err != nil {
@@ -277,7 +281,7 @@ func readSecret(path string) (string, error) {
 	if !info.Mode().IsRegular() {
 		return "", errors.New("it is not a regular file")
 	}
-	if info.Size() > maxSecret {
+	if info.Size() > maxSecretBytes {
 		return "", errors.New("it is larger than 64 KiB")
 	}
 	data, err := os.ReadFile(path)
@@ -287,7 +291,8 @@ func readSecret(path string) (string, error) {
 	return strings.TrimSuffix(strings.TrimSuffix(string(data), "\n"), "\r"), nil
 }
 
-// withoutPath returns the cause of an error of package os, without the path, which the problem names already.
+// withoutPath returns the cause of an error of package os, without the path, which the problem
+// names already.
 func withoutPath(err error) error {
 	var wrapped interface{ Unwrap() error }
 	if errors.As(err, &wrapped) {

@@ -14,8 +14,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/route"
 )
 
-// Each of these secrets has a place of its own in the file. No part of them occurs in
-// the texts of the problems.
+// Each secret appears in a different kind of position in the file. No part of a secret occurs in
+// the wording of any problem.
 const secrets = `# password: Zc1Zc2Zc3Zc4
 name: kafkasync
 http:
@@ -73,7 +73,7 @@ func leak(text string) string {
 }
 
 // To YAML these are a tag and an anchor, and the parser takes the following lines for their value.
-func TestAPasswordThatBeginsWithASignOfYAMLIsTheOnlyProblem(t *testing.T) {
+func TestProblems_PasswordWithYAMLIndicatorIsReportedAlone(t *testing.T) {
 	for _, password := range []string{"!Za1Za2", "!!Za1Za2", "&Za1Za2", "*Za1Za2"} {
 		text := "kafka: {brokers: [k:9092]}\npipelines:\n  - name: shop\n    source:\n      postgres:\n        url: postgres://cdc@db/shop\n        password: " +
 			password + "\n    tables:\n      - match: public.*\n"
@@ -85,7 +85,7 @@ func TestAPasswordThatBeginsWithASignOfYAMLIsTheOnlyProblem(t *testing.T) {
 	}
 }
 
-func TestNoSecretShowsHoweverTheFileIsBroken(t *testing.T) {
+func TestProblems_NeverLeakSecrets(t *testing.T) {
 	t.Parallel()
 	if _, err := config.Parse("f", []byte(secrets), secretEnv()); err != nil {
 		t.Fatalf("the file is right, but: %v", err)
@@ -130,7 +130,7 @@ func TestNoSecretShowsHoweverTheFileIsBroken(t *testing.T) {
 	}
 }
 
-func TestAnUnknownParameterOfAURLIsNamedUnlessItMayBeAPassword(t *testing.T) {
+func TestProblems_NameUnknownURLParameterUnlessSecret(t *testing.T) {
 	for url, named := range map[string]string{
 		"mysql://cdc@db/?tls=required&charset=utf8":    "charset",
 		"mysql://cdc:one@db/?pool=5&timeout=two":       "pool",
@@ -151,7 +151,7 @@ func TestAnUnknownParameterOfAURLIsNamedUnlessItMayBeAPassword(t *testing.T) {
 	}
 }
 
-func TestAPrintedConfigHoldsNoSecret(t *testing.T) {
+func TestConfig_PrintsNoSecrets(t *testing.T) {
 	c := mustParse(t, secrets, "TOPIC", "orders", "MATCH", "a.b")
 	var log bytes.Buffer
 	logger := slog.New(slog.NewJSONHandler(&log, nil))

@@ -16,23 +16,26 @@ import (
 type Store struct {
 	Name     string
 	Pipeline string
-	Table    string // a document for each of its rows
+	Table    string // the root table: one document per row
 	Query    string // "": the row itself
 	QueryAt  Place  // of the query's first character
 	Target   targets.Config
-	// PassShare is the share of one connection's time that reconciliation takes, up to 1; 0: the default.
+	// PassShare is the fraction of one connection's time that reconciliation may take, up to 1; 0:
+	// the default.
 	PassShare float64
 }
 
-// Place is a place in the file.
+// Place is a position in the config file.
 type Place struct {
 	File         string
 	Line, Column int // from 1
-	// Block is set if the lines of the text stand in the file as they are, each with the same indentation.
+	// Block is set for a literal block scalar, whose lines appear unchanged in the file, all with
+	// the same indentation.
 	Block bool
 }
 
-// stores reads the stores. Their problems are kept apart: a mistake there must not keep a node from reading the log.
+// stores reads the stores. Their problems are kept separate, because a mistake in a store must not
+// keep a node from running its pipelines.
 func (r *reader) stores(o *object, c *Config) {
 	before := len(r.problems)
 	defer func() {
@@ -55,7 +58,7 @@ func (r *reader) stores(o *object, c *Config) {
 		if t, ok := s.text("name"); ok {
 			one.Name = t.value
 			switch {
-			case !legalName(t.value):
+			case !validName(t.value):
 				r.report(t.at, fmt.Sprintf("the name %s is invalid", t.quoted), "use 1 to 40 characters from a-z, A-Z, 0-9, ., _ and -, "+
 					"starting with a letter or digit")
 			case names[t.value]:
@@ -72,7 +75,7 @@ func (r *reader) stores(o *object, c *Config) {
 			}
 		}
 		if t, ok := s.text("query"); ok {
-			one.Query, one.QueryAt = t.value, r.placeOf(t)
+			one.Query, one.QueryAt = t.value, r.positionOf(t)
 		}
 		one.PassShare = s.passShare()
 		r.target(s, &one, c.Embedded)
@@ -134,8 +137,9 @@ func (r *reader) storePipeline(s *object, c *Config) string {
 	return t.value
 }
 
-// placeOf returns where a text begins in the file. That of a block (| or >) begins in the next line.
-func (r *reader) placeOf(t text) Place {
+// positionOf returns where a scalar begins in the file. A block scalar (| or >) begins on the next
+// line.
+func (r *reader) positionOf(t text) Place {
 	at := Place{File: r.file, Line: 1, Column: 1}
 	if t.at == nil || t.at.Position == nil {
 		return at

@@ -17,7 +17,7 @@ stores:
 `
 
 // A node that reads the log must start whatever is wrong with a store.
-func TestAMistakeInAStoreKeepsNoNodeFromStarting(t *testing.T) {
+func TestParse_StoreErrorsAreNotFatal(t *testing.T) {
 	for text, want := range map[string]string{
 		"  - {table: public.products, opensearch: {url: http://s:9200, index: products}}":                              "stores[0]",
 		"  - {name: s, table: products, opensearch: {url: http://s:9200, index: products}}":                            "such as public.products",
@@ -55,14 +55,14 @@ func TestAMistakeInAStoreKeepsNoNodeFromStarting(t *testing.T) {
 	}
 }
 
-func TestTheShareOfReconciliationIsAPercentage(t *testing.T) {
+func TestParse_ReconcileShareIsPercentage(t *testing.T) {
 	cfg, err := config.Parse("f.yaml", []byte(oneTable+"  - {name: s, table: a.b, reconcile_share: 25%, http: {url: http://s}}"), nil)
 	if err != nil || len(cfg.Stores) != 1 || cfg.Stores[0].PassShare != 0.25 {
 		t.Errorf("got %+v, %v, want the share 0.25", cfg, err)
 	}
 }
 
-func TestAQueryKnowsItsPlaceInTheFile(t *testing.T) {
+func TestParse_RecordsQueryPosition(t *testing.T) {
 	const store = "  - name: s\n    table: public.products\n    http: {url: http://s}\n    query: "
 	for text, want := range map[string]config.Place{
 		"SELECT 1":                  {File: "f.yaml", Line: 11, Column: 12},
@@ -77,7 +77,7 @@ func TestAQueryKnowsItsPlaceInTheFile(t *testing.T) {
 	}
 }
 
-func TestEmbeddedKafka(t *testing.T) {
+func TestParse_EmbeddedKafka(t *testing.T) {
 	file := strings.Replace(oneTable, "{brokers: [127.0.0.1:9092]}", "embedded", 1)
 	const store = "  - {name: s, table: a.b, http: {url: http://s}}\n"
 	cfg, err := config.Parse("f.yaml", []byte(file+store), nil)
@@ -94,7 +94,7 @@ func TestEmbeddedKafka(t *testing.T) {
 	}
 }
 
-func TestStoresNeedNoTables(t *testing.T) {
+func TestParse_TablesAreOptionalWithStores(t *testing.T) {
 	const store = "  - {name: s, table: public.products, http: {url: http://r}}\n"
 	const tables = "    tables: [{match: public.products}]\n"
 	for text, legal := range map[string]bool{

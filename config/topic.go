@@ -9,8 +9,9 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-// quotedTopic returns the topic for a problem, without the values of references, which may be secrets.
-func (one routed) quotedTopic() string {
+// quotedTopic returns the topic for a problem, without the values of references, which may be
+// secrets.
+func (one parsedRule) quotedTopic() string {
 	if one.topic.at != nil {
 		return one.topic.quoted
 	}
@@ -21,7 +22,7 @@ func (one routed) quotedTopic() string {
 }
 
 // firstTopic returns the topic of the rule, and whether the file alone determines it.
-func (one routed) firstTopic() (topic string, known bool) {
+func (one parsedRule) firstTopic() (topic string, known bool) {
 	if one.badMatch {
 		one.rule.Match = "*.*"
 	}
@@ -30,7 +31,7 @@ func (one routed) firstTopic() (topic string, known bool) {
 }
 
 // checkTopic reports a topic that cannot exist in Kafka.
-func (r *reader) checkTopic(one *routed) {
+func (r *reader) checkTopic(one *parsedRule) {
 	const fix = "use at most 249 characters from a-z, A-Z, 0-9, ., _ and -, and the placeholders {pipeline}, {schema} and {table}"
 	topic, _ := one.firstTopic()
 	switch {
@@ -50,7 +51,7 @@ func (r *reader) checkTopic(one *routed) {
 // share a topic only if both rules name it, and never with tombstones: a tombstone
 // for row 42 of one table would remove row 42 of the other.
 func (r *reader) checkTopics(routes *routes) {
-	first := map[string]routed{}
+	first := map[string]parsedRule{}
 	for _, one := range routes.all {
 		topic, known := one.firstTopic()
 		if one.rule.Skip || one.rule.Unpublished || !known {
@@ -78,13 +79,14 @@ func (r *reader) checkTopics(routes *routes) {
 	}
 }
 
-// checkCompaction reports a rule with a delay, if kafka.topics.config makes new topics compacted. Truncates do not fit either, but the first
-// release has accepted them, and most tables are never truncated: 'kafkasync check' reports them.
+// checkCompaction reports a rule with a delay if kafka.topics.config makes new topics compacted.
+// Truncate messages are incompatible with compaction too, but the first release accepted them and
+// most tables are never truncated, so only 'kafkasync check' reports them.
 func (r *reader) checkCompaction(topics *kafka.Topics, routes *routes) {
 	if !strings.Contains(topics.Config["cleanup.policy"], "compact") {
 		return
 	}
-	i := slices.IndexFunc(routes.all, func(one routed) bool { return one.rule.Delay != 0 })
+	i := slices.IndexFunc(routes.all, func(one parsedRule) bool { return one.rule.Delay != 0 })
 	if i >= 0 {
 		one := routes.all[i]
 		r.conflict(one.at, fmt.Sprintf("%s has a delay of %s, but kafka.topics.config makes new topics compacted", one.path, one.rule.Delay),
@@ -93,8 +95,9 @@ func (r *reader) checkCompaction(topics *kafka.Topics, routes *routes) {
 	}
 }
 
-// checkReached reports a rule that is never reached, because an earlier rule matches all of its tables.
-func (r *reader) checkReached(earlier []routed, one routed) {
+// checkReached reports a rule that is never reached, because an earlier rule matches all of its
+// tables.
+func (r *reader) checkReached(earlier []parsedRule, one parsedRule) {
 	schema, _, _ := route.ParseMatch(one.rule.Match)
 	for _, before := range earlier {
 		if wide, _, _ := route.ParseMatch(before.rule.Match); wide != schema && slices.Contains(one.rule.Spares, schema) {

@@ -23,10 +23,12 @@ type database struct {
 	query             url.Values
 }
 
-// urlForm is the fix for every wrong URL. The URL itself is never shown, since it may hold a password.
+// urlForm is the fix for every wrong URL. The URL itself is never shown, since it may hold a
+// password.
 const urlForm = "write postgres://USER@HOST:PORT/DATABASE, with commas between multiple hosts, and put the password in the separate password key"
 
-// parseURL parses the URL of a Postgres server as libpq does. The second result is its problem, or "".
+// parseURL parses the URL of a Postgres server as libpq does. The second result is its problem, or
+// "".
 func parseURL(s string) (database, string) {
 	db, fault := splitURL(s, "postgres://", "postgresql://")
 	if fault != "" {
@@ -83,7 +85,7 @@ func (db database) fault() string {
 	switch {
 	case strings.ContainsAny(db.hosts+db.name, "@ \t\r\n"):
 		return "has an extra @ or a space: if the password contains @, /, ? or a space, move it to the password key"
-	case !legalPostgresHosts(db.hosts):
+	case !validPostgresHosts(db.hosts):
 		return "has an invalid host or port"
 	case db.user == "":
 		return "names no user"
@@ -99,13 +101,13 @@ func (db database) fault() string {
 	return ""
 }
 
-// legalPostgresHosts also accepts an empty host and a path, which stand for a local socket.
-func legalPostgresHosts(hosts string) bool {
-	return hosts == "" || strings.HasPrefix(hosts, "/") || strings.HasPrefix(hosts, "%2F") || strings.HasPrefix(hosts, "%2f") || legalHosts(hosts, "5432")
+// validPostgresHosts also accepts an empty host and a path, which stand for a local socket.
+func validPostgresHosts(hosts string) bool {
+	return hosts == "" || strings.HasPrefix(hosts, "/") || strings.HasPrefix(hosts, "%2F") || strings.HasPrefix(hosts, "%2f") || validHosts(hosts, "5432")
 }
 
-// legalHosts reports whether hosts is a list of host[:port] with commas between them.
-func legalHosts(hosts, port string) bool {
+// validHosts reports whether hosts is a list of host[:port] with commas between them.
+func validHosts(hosts, port string) bool {
 	for host := range strings.SplitSeq(hosts, ",") {
 		if strings.HasPrefix(host, "[") && strings.HasSuffix(host, "]") {
 			continue
@@ -162,7 +164,7 @@ func (r *reader) postgres(f field, pipeline text) postgres.Config {
 	c.AWSRegion = p.databaseRegion(db, c.Password)
 	if t, ok := p.text("slot"); ok {
 		c.Slot = t.value
-		if !legalSlot(t.value) {
+		if !validSlot(t.value) {
 			r.report(t.at, t.quoted+" is not a valid replication slot name", "use 1 to 63 characters from a-z, 0-9 and _")
 		}
 	}
@@ -175,7 +177,7 @@ func (r *reader) postgres(f field, pipeline text) postgres.Config {
 	return c
 }
 
-// password reads the password of a source, which stands beside its URL or in it.
+// password reads the password key of a source, and reports a second password in the URL.
 func (o *object) password(db database) string {
 	t, ok := o.text("password")
 	if ok && db.password {
@@ -190,8 +192,8 @@ const mysqlForm = "write mysql://USER@HOST:PORT/?tls=verify-full, with commas be
 // mysqlSettings returns the parameters that a URL may have.
 func mysqlSettings() []string { return []string{"tls", "ssl-ca", "ssl-cert", "ssl-key"} }
 
-// parseMySQLURL parses the URL of a MySQL or MariaDB server. The second result is its
-// problem, or "". Of the URL, which may hold a password, it contains at most the name of a parameter.
+// parseMySQLURL parses the URL of a MySQL or MariaDB server. The second result is its problem, or
+// "". The URL may hold a password, so the problem quotes at most the name of a parameter.
 func parseMySQLURL(s string) (database, string) {
 	db, fault := splitURL(s, "mysql://", "mariadb://")
 	if fault != "" {
@@ -205,7 +207,7 @@ func parseMySQLURL(s string) (database, string) {
 		return db, "contains a #: if the # is part of the password, move the password to the password key"
 	case db.hosts == "":
 		return db, "names no host"
-	case !legalHosts(db.hosts, "3306"):
+	case !validHosts(db.hosts, "3306"):
 		return db, "has an invalid host or port"
 	case db.user == "":
 		return db, "names no user"
@@ -237,8 +239,9 @@ func parseMySQLURL(s string) (database, string) {
 // parameterName matches the names of the parameters that applications put into their URLs.
 var parameterName = regexp.MustCompile(`^[a-zA-Z][a-zA-Z_-]*$`)
 
-// unknownParameter returns the name of the first parameter that a URL may not have. It returns "" if the name could be the
-// rest of a password that holds a ? or an &. After the first unknown parameter, whose value may be a password, any name could.
+// unknownParameter returns the name of the first parameter that a URL may not have. It returns ""
+// if the name could be the rest of a password that holds a ? or an &. After the first unknown
+// parameter, whose value may be a password, any name could.
 func unknownParameter(s string) string {
 	authority, query, _ := strings.Cut(s, "?")
 	if strings.Count(authority, "@") != 1 || strings.Contains(query, "@") {
@@ -257,7 +260,8 @@ func unknownParameter(s string) string {
 	return ""
 }
 
-// mysqlReader holds the servers that a pipeline reads, and the server id of the first node. Each further node has the next id.
+// mysqlReader holds the servers that a pipeline reads, and the server id of the first node. Each
+// further node has the next id.
 type mysqlReader struct {
 	hosts []string
 	first uint32
@@ -299,7 +303,8 @@ func (o *object) serverID(id *uint32, nodes int) {
 	*id = uint32(n)
 }
 
-// claimServerID reports two pipelines that read a server with the same id: the server would close the connection of one when the other connects.
+// claimServerID reports two pipelines that read a server with the same id: the server would close
+// the connection of one when the other connects.
 func (r *reader) claimServerID(f field, db database, first uint32, taken *claims) {
 	one := mysqlReader{first: first}
 	for host := range strings.SplitSeq(strings.ToLower(db.hosts), ",") {
@@ -319,9 +324,9 @@ func (r *reader) claimServerID(f field, db database, first uint32, taken *claims
 	taken.readers = append(taken.readers, one)
 }
 
-// derivedServerID returns the default server id of the first node. It is the same on every node, and the next 15 ids are
-// free for the other nodes. It lies between 2^30 and 2^31, because users choose small ids and some tools derive theirs from
-// an IP address.
+// derivedServerID returns the default server id of the first node. It is the same on every node,
+// and the next 15 ids are free for the other nodes. It lies between 2^30 and 2^31, because users
+// choose small ids and some tools derive theirs from an IP address.
 func derivedServerID(cluster, pipeline string) uint32 {
 	hash := fnv.New32a()
 	_, _ = hash.Write([]byte(cluster + "/" + pipeline)) // never fails

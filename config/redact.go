@@ -43,7 +43,8 @@ func classOf(key string) class {
 	return c
 }
 
-// targetClass returns the class of a target's name or of one of its keys, and whether there is such a target or key.
+// targetClass returns the class of a target's name or of one of its keys, and whether there is such
+// a target or key.
 func targetClass(word string) (_ class, known bool) {
 	for _, kind := range targets.All() {
 		if kind.Name == word {
@@ -62,12 +63,12 @@ func targetClass(word string) (_ class, known bool) {
 	return classSecret, false
 }
 
-// shader walks the tokens of a file that parses, and reveals those that an excerpt may show.
-type shader struct {
+// redactor walks the tokens of a valid YAML file, and reveals those that an excerpt may show.
+type redactor struct {
 	view  *view
 	depth int    // how many { and [ are open
-	owner class  // of the last key
-	scope *scope // nil outside of any
+	owner class  // the class of the last key
+	scope *scope // nil outside a scope
 }
 
 // scope is the part of the file below a key whose whole value is hidden, or shown.
@@ -76,7 +77,7 @@ type scope struct {
 	line, column, depth int
 }
 
-func (s *shader) walk(tokens token.Tokens) {
+func (s *redactor) walk(tokens token.Tokens) {
 	var before *token.Token
 	for i, tk := range tokens {
 		if tk.Position == nil {
@@ -98,7 +99,7 @@ func (s *shader) walk(tokens token.Tokens) {
 	}
 }
 
-func (s *shader) step(before, tk, after *token.Token) {
+func (s *redactor) step(before, tk, after *token.Token) {
 	s.nest(tk)
 	switch {
 	case tk.Type == token.InvalidType:
@@ -122,7 +123,7 @@ func (s *shader) step(before, tk, after *token.Token) {
 }
 
 // nest counts the open brackets, and ends the scope at the end of its value.
-func (s *shader) nest(tk *token.Token) {
+func (s *redactor) nest(tk *token.Token) {
 	if tk.Type == token.MappingEndType || tk.Type == token.SequenceEndType {
 		s.depth--
 	}
@@ -134,7 +135,7 @@ func (s *shader) nest(tk *token.Token) {
 	}
 }
 
-func (s *shader) leaves(tk *token.Token) bool {
+func (s *redactor) leaves(tk *token.Token) bool {
 	if s.scope.depth > 0 {
 		return s.depth < s.scope.depth || tk.Type == token.CollectEntryType && s.depth == s.scope.depth
 	}
@@ -142,12 +143,13 @@ func (s *shader) leaves(tk *token.Token) bool {
 		return false
 	}
 	if tk.Type == token.SequenceEntryType {
-		return tk.Position.Column < s.scope.column // a list may have the same indentation as its key
+		// a list may have the same indentation as its key
+		return tk.Position.Column < s.scope.column
 	}
 	return tk.Position.Column <= s.scope.column
 }
 
-func (s *shader) key(tk *token.Token) {
+func (s *redactor) key(tk *token.Token) {
 	if s.scope != nil && s.scope.class == classSecret {
 		return
 	}
@@ -162,32 +164,32 @@ func (s *shader) key(tk *token.Token) {
 }
 
 // hideValue hides the value of a token that may not be a key of the file.
-func (s *shader) hideValue(tk *token.Token) {
+func (s *redactor) hideValue(tk *token.Token) {
 	if s.scope == nil || s.scope.class != classSecret {
 		s.scope = &scope{classSecret, tk.Position.Line, tk.Position.Column, s.depth}
 	}
 }
 
 // allowed reports whether a plain value may be shown.
-func (s *shader) allowed(tk *token.Token) bool {
+func (s *redactor) allowed(tk *token.Token) bool {
 	switch {
 	case isReference(tk.Value):
 		return true
-	case strings.Contains(tk.Value, "-----BEGIN"): // a private key, where the name of its file belongs
+	case strings.Contains(tk.Value, "-----BEGIN"): // a private key pasted in place of its file name
 		return false
 	case s.scope != nil:
 		return s.scope.class == classColumns
 	case s.owner == classURL:
 		return urlHoldsNoSecret(tk.Value)
 	}
-	return s.owner == classPlain && !mayHoldLogin(tk.Value)
+	return s.owner == classPlain && !mayHoldCredentials(tk.Value)
 }
 
-// mayHoldLogin reports whether a text may be an address with a password in it, such as sasl_ssl://USER:PASSWORD@HOST:PORT
-// where HOST:PORT belongs.
-func mayHoldLogin(text string) bool { return strings.Contains(text, "@") }
+// mayHoldCredentials reports whether text may be an address that includes a password, such as
+// sasl_ssl://USER:PASSWORD@HOST:PORT in place of HOST:PORT.
+func mayHoldCredentials(text string) bool { return strings.Contains(text, "@") }
 
-func (s *shader) show(tk *token.Token) {
+func (s *redactor) show(tk *token.Token) {
 	text := tk.Value
 	switch tk.Type {
 	case token.DoubleQuoteType:
@@ -199,7 +201,8 @@ func (s *shader) show(tk *token.Token) {
 	s.view.reveal(tk.Position.Line, tk.Position.Column, text)
 }
 
-// startsEntry reports whether a token before a colon is a key. It is not if it stands in a text that holds a colon: "password: a: b".
+// startsEntry reports whether a token before a colon is a key. It is not if it stands in a text
+// that holds a colon: "password: a: b".
 func startsEntry(before, tk *token.Token) bool {
 	if before == nil || before.Position.Line != tk.Position.Line {
 		return true
@@ -272,14 +275,15 @@ func (v *view) revealPlainLines() {
 	}
 }
 
-// properties matches lines of a .properties file. propertyOfAuth matches the names of Kafka's settings for
-// connections and logins: only these are certainly names and no part of a secret.
+// properties matches lines of a .properties file. propertyOfAuth matches the names of Kafka's
+// connection and authentication settings: only these are certain not to be part of a secret.
 var (
 	properties     = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_.-]*\s*=`)
 	propertyOfAuth = regexp.MustCompile(`^(bootstrap|security|sasl|ssl)(\.[a-z]+)+`)
 )
 
-// revealProperties reports whether text is written as in a .properties file. If so, it reveals the names in the file that match propertyOfAuth.
+// revealProperties reports whether text is written as in a .properties file. If so, it reveals the
+// names in the file that match propertyOfAuth.
 func (v *view) revealProperties(text string) bool {
 	if !properties.MatchString(text) {
 		return false
