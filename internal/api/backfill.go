@@ -6,26 +6,29 @@ import (
 	"github.com/kafkasync/kafkasync/internal/human"
 )
 
-// Backfill is the publishing of the existing rows of a table.
+// Backfill is the status of a job that publishes the existing rows of a table.
 type Backfill struct {
-	ID        uint64     `json:"id"`
-	Pipeline  string     `json:"pipeline"`
-	Table     string     `json:"table"`
-	Where     string     `json:"where"` // a condition in the database's SQL; "": all rows
-	For       string     `json:"for"`   // the one consumer that it is for; "": all
-	Rate      int        `json:"rate"`  // most rows a second; 0: as the pipeline says
-	Why       string     `json:"why"`   // order: an operator started it; gap: it closes gaps; refresh: the table's rule wants it; touch: changes of another table touch its rows
+	ID       uint64 `json:"id"`
+	Pipeline string `json:"pipeline"`
+	Table    string `json:"table"`
+	Where    string `json:"where"` // a condition in the database's SQL; "": all rows
+	For      string `json:"for"`   // the consumer that it is meant for; "": all
+	Rate     int    `json:"rate"`  // maximum rows per second; 0: the pipeline's setting
+	// order: started by an operator; gap: repairs gaps; refresh: scheduled by the table's rule;
+	// touch: resends rows that changes of another table touched
+	Why       string     `json:"why"`
 	State     string     `json:"state"` // running, paused, canceled, done or failed
 	LastError            // why it waits or has failed
 	Rows      int64      `json:"rows"`  // published since it began
-	Total     int64      `json:"total"` // about how many rows the table has; -1 while that is not known
+	Total     int64      `json:"total"` // estimated number of rows in the table; -1 if unknown
 	Began     *time.Time `json:"began"` // null before its first row
-	Ended     *time.Time `json:"ended"` // null while it may go on
-	// FirstFill is set if it only sends the rows from before the first start. Why is gap then, although no change is missing.
+	Ended     *time.Time `json:"ended"` // null until it has ended
+	// FirstFill is set for the initial snapshot. Why is then gap, although no change is missing.
 	FirstFill bool `json:"first_fill"`
 }
 
-// Shown returns the state for a person: waiting instead of running, if an error keeps it from its rows.
+// Shown returns the state for display: waiting instead of running while an error blocks the
+// backfill.
 func (b *Backfill) Shown() string {
 	if b.State == "running" && b.Error != "" {
 		return "waiting"
@@ -33,7 +36,7 @@ func (b *Backfill) Shown() string {
 	return b.State
 }
 
-// Reason returns Why for a person.
+// Reason returns Why for display.
 func (b *Backfill) Reason() string {
 	if b.FirstFill {
 		return "initial load"
@@ -41,7 +44,7 @@ func (b *Backfill) Reason() string {
 	return b.Why
 }
 
-// Share is the part of the table that was published, from 0 to 1; -1 while that is not known.
+// Share returns the fraction of the table that has been published, from 0 to 1; -1 if unknown.
 func (b *Backfill) Share() float64 {
 	switch {
 	case b.State == "done":
@@ -60,7 +63,8 @@ func (b *Backfill) Progress() string {
 	return human.Grouped(b.Rows) + " rows"
 }
 
-// Pace returns the rows per second so far, and the time that is left at that pace; 0 while they are not known.
+// Pace returns the average rows per second, and the remaining time at that rate; both are 0 if
+// unknown.
 func (b *Backfill) Pace(now time.Time) (perSecond float64, left time.Duration) {
 	if b.State != "running" || b.Why == "refresh" || b.Began == nil || b.Rows == 0 || b.Total <= b.Rows {
 		return 0, 0
@@ -84,21 +88,21 @@ type SteerBackfill struct {
 	Do string `json:"do"` // pause, resume or cancel
 }
 
-// CloseGap deletes the gaps of a table that an operator has dealt with.
+// CloseGap deletes a table's gaps after an operator has resolved them.
 type CloseGap struct {
 	Pipeline string `json:"pipeline"`
 	Table    string `json:"table"`
 	DryRun   bool   `json:"dry_run"`
 }
 
-// Repair is a gap of the last day that a backfill has closed.
+// Repair is a gap that a backfill closed within the last day.
 type Repair struct {
 	Pipeline string    `json:"pipeline"`
 	Table    string    `json:"table"`
-	From     string    `json:"from"` // as of the gap
+	From     string    `json:"from"` // as in Gap
 	To       string    `json:"to"`
 	Cause    string    `json:"cause"`
-	Rows     int64     `json:"rows"` // that were sent again
+	Rows     int64     `json:"rows"` // number of rows resent
 	Began    time.Time `json:"began"`
 	Ended    time.Time `json:"ended"`
 	State    string    `json:"state"` // see SentAgain and Healed
@@ -106,6 +110,6 @@ type Repair struct {
 
 // The states of a repair.
 const (
-	SentAgain = "sent again" // Kafka has all rows of the table, and the sweep
-	Healed    = "healed"     // all consumers that are known have read them, too
+	SentAgain = "sent again" // all rows of the table, and the sweep, are in Kafka
+	Healed    = "healed"     // all known consumers have also read them
 )

@@ -1,122 +1,125 @@
 package api
 
 import (
-	"strconv"
-	"strings"
+	"encoding/json"
+
+	"github.com/kafkasync/kafkasync"
 )
 
-// CommandLine is a command of kafkasync, word by word.
-type CommandLine []string
-
-// With adds a flag and its value, unless that is "".
-func (c CommandLine) With(flag, value string) CommandLine {
-	if value == "" {
-		return c
-	}
-	return append(c, flag, value)
+// Order is an admin command, such as Recover, Pause or StartBackfill.
+type Order interface {
+	// Command returns the equivalent command line, for the log and the status page.
+	Command() string
 }
 
-// When adds a flag if it is set.
-func (c CommandLine) When(set bool, flag string) CommandLine {
-	if !set {
-		return c
-	}
-	return append(c, flag)
+// Recover restarts a stopped pipeline, and records the lost changes as gaps. One of
+// NewSlot, AdoptSlot and SkipTo is set.
+type Recover struct {
+	Pipeline  string `json:"-"`
+	NewSlot   bool   `json:"new_slot"`
+	AdoptSlot bool   `json:"adopt_slot"`
+	SkipTo    string `json:"skip_to"`
+	AcceptGap bool   `json:"accept_gap"`
 }
 
-// String returns the line as a shell takes it.
-func (c CommandLine) String() string {
-	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-.,:/@"
-	var line strings.Builder
-	line.WriteString("kafkasync")
-	for _, word := range c {
-		if word == "" || strings.Trim(word, plain) != "" {
-			word = "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
-		}
-		line.WriteString(" " + word)
-	}
-	return line.String()
+// SetPosition moves the position from which a pipeline reads.
+type SetPosition struct {
+	Pipeline string `json:"-"`
+	Position string `json:"position"`
+	DryRun   bool   `json:"dry_run"`
 }
 
-// Command is described at Order.
-func (o Recover) Command() string {
-	return CommandLine{"recover", o.Pipeline}.When(o.NewSlot, "--new-slot").When(o.AdoptSlot, "--adopt-slot").
-		With("--skip-to", o.SkipTo).When(o.AcceptGap, "--accept-gap").String()
+// Forget ends the coverage of a table that no rule captures any more.
+type Forget struct {
+	Pipeline string `json:"pipeline"`
+	Table    string `json:"table"`
+	DryRun   bool   `json:"dry_run"`
 }
 
-// Command is described at Order.
-func (o SetPosition) Command() string {
-	return CommandLine{"position", "set", o.Pipeline, o.Position}.When(!o.DryRun, "--yes").String()
+// Drop removes the objects that a pipeline created on its server, and its state in the cluster.
+type Drop struct {
+	Pipeline string `json:"-"`
+	DryRun   bool   `json:"dry_run"`
 }
 
-// Command is described at Order.
-func (o Forget) Command() string {
-	return CommandLine{"table", "forget", o.Pipeline, o.Table}.When(!o.DryRun, "--yes").String()
+// Pause stops a pipeline from reading and publishing until Resume.
+type Pause struct {
+	Pipeline string `json:"-"`
 }
 
-// Command is described at Order.
-func (o Drop) Command() string {
-	return CommandLine{"pipeline", "drop", o.Pipeline}.When(!o.DryRun, "--yes").String()
+// Resume ends a pause.
+type Resume struct {
+	Pipeline string `json:"-"`
 }
 
-// Command is described at Order.
-func (o Pause) Command() string { return CommandLine{"pipeline", "pause", o.Pipeline}.String() }
-
-// Command is described at Order.
-func (o Resume) Command() string { return CommandLine{"pipeline", "resume", o.Pipeline}.String() }
-
-// Command is described at Order.
-func (o Members) Command() string {
-	line := CommandLine{"member", "add", o.Add, o.Raft}
-	if o.Add == "" {
-		line = CommandLine{"member", "remove", o.Remove}
-	}
-	return line.When(!o.DryRun, "--yes").String()
+// Members changes which nodes belong to the cluster. One of Add and Remove is set.
+type Members struct {
+	Add    string `json:"add"`    // the id of a node
+	Raft   string `json:"raft"`   // host:port at which the others reach the node that is added
+	Remove string `json:"remove"` // the id of a node
+	DryRun bool   `json:"dry_run"`
 }
 
-// Command is described at Order.
-func (o Transfer) Command() string {
-	return CommandLine{"member", "transfer"}.When(o.To != "", o.To).When(!o.DryRun, "--yes").String()
+// Transfer transfers leadership to another node.
+type Transfer struct {
+	To     string `json:"to"` // the id of a node; "": the most up-to-date one
+	DryRun bool   `json:"dry_run"`
 }
 
-// Command is described at Order.
-func (Acknowledge) Command() string { return CommandLine{"acknowledge"}.String() }
+// Acknowledge clears the warning about the delay messages that have been lost so far.
+type Acknowledge struct{}
 
-// Command is described at Order.
-func (o StartBackfill) Command() string {
-	line := CommandLine{"backfill", "start", o.Pipeline, "--table", o.Table}.With("--where", o.Where).With("--for", o.For)
-	if o.Rate != 0 {
-		line = line.With("--rate", strconv.Itoa(o.Rate))
-	}
-	return line.String()
+// Reload makes the node that receives it read its config file again.
+type Reload struct {
+	SHA256 string `json:"sha256"` // in hex; if set, the node refuses a file with another checksum
 }
 
-// Command is described at Order.
-func (o SteerBackfill) Command() string {
-	return CommandLine{"backfill", o.Do, strconv.FormatUint(o.ID, 10)}.String()
+// Result is the outcome of a command. As for Status, its JSON is a public contract.
+type Result struct {
+	Done bool   `json:"done"` // false: a dry run; nothing was changed
+	Text string `json:"text"` // a description of what was done, or would be
+	// recorded by the command, or to be closed by it in a dry run; an open-ended gap ends at the
+	// pipeline's next position
+	Gaps []Gap    `json:"gaps"`
+	Left []string `json:"left"` // statements that an operator has to run on the server
+	// Backfills are those that the command has started or changed.
+	Backfills []Backfill `json:"backfills,omitempty"`
+	// Verification is the ID of the verification of a store that the command has begun.
+	Verification int `json:"verification,omitempty"`
+	// Except lists what a WaitStore has not waited for.
+	Except []string `json:"except,omitempty"`
+	// Answer is the record.Answer to a ReportStore.
+	Answer json.RawMessage `json:"answer,omitempty"`
 }
 
-// Command is described at Order.
-func (o CloseGap) Command() string {
-	return CommandLine{"gap", "close", o.Pipeline, o.Table}.When(!o.DryRun, "--yes").String()
+// The codes of a Refusal. They are HTTP status codes, also between nodes.
+const (
+	Invalid     = 400
+	NotFound    = 404
+	Conflict    = 409
+	Unavailable = 503
+	TimedOut    = 504
+)
+
+// Refusal is the error of a rejected command. Nothing was changed.
+type Refusal struct { //nolint:errname // a word of the domain, as Fault is
+	Code  int // the HTTP status code
+	Fault kafkasync.Fault
 }
 
-// Command is described at Order.
-func (o SteerStore) Command() string {
-	grave := o.Do == "adopt" || o.Do == "drop"
-	return CommandLine{"store", o.Do, o.Store}.When(o.Repair, "--repair").When(grave && !o.DryRun, "--yes").String()
+func (r *Refusal) Error() string { return r.Fault.Error() }
+
+// Unwrap returns the fault.
+func (r *Refusal) Unwrap() error { return &r.Fault }
+
+// Failure is the JSON body of an error response.
+type Failure struct {
+	Error string `json:"error"`
+	Risk  string `json:"risk"`
+	Fix   string `json:"fix"`
 }
 
-// Command implements Order.
-func (Reload) Command() string { return CommandLine{"reload"}.String() }
-
-// Command returns the command that sends reports.
-func (ReportStore) Command() string { return CommandLine{"stores"}.String() }
-
-// Command implements Order.
-func (ListenStore) Command() string { return CommandLine{"stores"}.String() }
-
-// Command implements Order.
-func (o WaitStore) Command() string {
-	return CommandLine{"store", "wait", o.Store}.When(o.Strict, "--strict").String()
+// Refuse returns a Refusal with one of the codes above.
+func Refuse(code int, what, risk, fix string) error {
+	return &Refusal{Code: code, Fault: kafkasync.Fault{Class: kafkasync.Stop, What: what, Risk: risk, Fix: fix}}
 }

@@ -2,13 +2,14 @@ package api
 
 import "github.com/kafkasync/kafkasync"
 
-// LastError is what is wrong with a part of the cluster, as text and as data.
+// LastError is the current error of a component, as text and in structured form.
 type LastError struct {
-	Error string           `json:"error"` // the problem, the data at risk, and the fix; "" if all is well
-	Fault *kafkasync.Fault `json:"fault"` // the same as data; null if all is well
+	// the problem, the data at risk, and the fix; "" if there is no error
+	Error string           `json:"error"`
+	Fault *kafkasync.Fault `json:"fault"` // the structured form; null if there is no error
 }
 
-// LastErrorOf returns the LastError of an error; none for nil.
+// LastErrorOf converts an error. It returns the zero value for nil.
 func LastErrorOf(err error) LastError {
 	if err == nil {
 		return LastError{}
@@ -17,14 +18,15 @@ func LastErrorOf(err error) LastError {
 	return LastError{Error: err.Error(), Fault: &kafkasync.Fault{What: doing + fault.Summary(), Risk: fault.Risk, Fix: fault.Fix}}
 }
 
-// In returns the error with the place where it was found in front: "node a: ".
-func (t LastError) In(place string) LastError {
+// In returns the error with a prefix that says where it occurred, such as "node a: ".
+func (t LastError) In(prefix string) LastError {
 	fault := t.Known()
-	fault.What = place + fault.What
-	return LastError{Error: place + t.Error, Fault: &fault}
+	fault.What = prefix + fault.What
+	return LastError{Error: prefix + t.Error, Fault: &fault}
 }
 
-// Known returns the data of the error. A node of an earlier release sends only the text, which is then the What.
+// Known returns the error as a Fault. A node of an earlier release sends only the text, which then
+// becomes What.
 func (t LastError) Known() kafkasync.Fault {
 	if t.Fault == nil {
 		return kafkasync.Fault{What: t.Error}

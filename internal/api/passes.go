@@ -6,11 +6,12 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// Reconciliation is the state of a store's passes, which bring the changes that no message announces.
+// Reconciliation is the state of a store's passes, which apply the changes that produce no message.
 type Reconciliation struct {
 	Regular string `json:"regular"` // why passes repeat; "" if they run only on request
 	Pending string `json:"pending"` // why a requested pass is running or due; "" if none is
-	// AgeSeconds is the time since the start of the last complete pass: every older change has arrived. -1 before the first pass has ended.
+	// AgeSeconds is the time since the start of the last complete pass: every older change has
+	// arrived. -1 before the first pass has ended.
 	AgeSeconds      float64 `json:"age_seconds"`
 	DurationSeconds float64 `json:"duration_seconds"` // of that pass
 	WorkSeconds     float64 `json:"work_seconds"`     // its time in the database and the target
@@ -41,11 +42,11 @@ func ReconciliationOf(p *record.Passes, now time.Time) *Reconciliation {
 	return r
 }
 
-// Drift describes the stale documents that no change explained.
+// Drift describes stale documents that no captured change explains.
 type Drift struct {
 	Documents  int64   `json:"documents"`   // since the initial load or the last reindex
 	AgeSeconds float64 `json:"age_seconds"` // of the last finding
-	Recent     bool    `json:"recent"`      // the store has not been clean for an hour yet
+	Recent     bool    `json:"recent"`      // drift was found within the last hour
 
 	// These describe the last pass that found drift.
 	Unrepaired int64    `json:"unrepaired"`

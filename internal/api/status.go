@@ -1,5 +1,6 @@
-// Package api defines the JSON types of the admin API, for servers and clients: the status of the cluster, and the
-// operator's commands with their results. The JSON is a public contract: fields are only ever added.
+// Package api defines the JSON types of the admin API, for servers and clients: the status of the
+// cluster, and the operator's commands with their results. The JSON is a public contract: fields
+// are only ever added.
 package api
 
 import (
@@ -24,7 +25,8 @@ type Status struct {
 	Consumers []Consumer `json:"consumers"`
 	Repairs   []Repair   `json:"repairs"`
 	Stores    []Store    `json:"stores"`
-	// ConsumersKnown is false while Kafka has not answered the leader. Consumers is empty then, although there may be some.
+	// ConsumersKnown is false while Kafka has not answered the leader. Consumers is empty then,
+	// although there may be some.
 	ConsumersKnown bool `json:"consumers_known"`
 }
 
@@ -35,61 +37,67 @@ type Cluster struct {
 	Nodes  []Node `json:"nodes"`
 }
 
-// Troubled reports whether something is wrong with the cluster itself. Only then its id and the entries of Raft are of use to a person.
+// Troubled reports whether the cluster itself has a problem. Only then are its id and Raft details
+// worth showing.
 func (c Cluster) Troubled() bool {
-	const farBehind = 1000 // entries; a node that is well is a few behind at most
+	const farBehind = 1000 // Raft entries; a healthy node lags by a few at most
 	return c.Leader == "" || slices.ContainsFunc(c.Nodes, func(n Node) bool { return n.Error != "" || !n.Reachable || n.Behind >= farBehind })
 }
 
 // Node is a member of the cluster.
 type Node struct {
 	ID      string `json:"id"`
-	Address string `json:"address"` // of its HTTP; "" if that is not known
-	Raft    string `json:"raft"`    // where the other nodes reach it; "" for a node alone
-	// Role is leader, follower, candidate, starting or stopped; learner: receives everything and does not vote yet;
-	// or awaited: was added and has not joined yet.
-	Role      string `json:"role"`
-	Behind    uint64 `json:"behind"` // entries of the Raft log that are committed and that it has not applied; without a leader, at least
+	Address string `json:"address"` // the HTTP address; "" if unknown
+	Raft    string `json:"raft"`    // the Raft address; "" for a single node
+	// Role is leader, follower, candidate, starting, stopped, learner (replicates the Raft log but
+	// does not vote yet) or awaited (was added but has not joined yet).
+	Role string `json:"role"`
+	// committed Raft entries that the node has not applied; a lower bound if there is no leader
+	Behind    uint64 `json:"behind"`
 	Reachable bool   `json:"reachable"`
 	// PendingConfig lists the edits of its config file that wait for a reload or a restart.
 	PendingConfig []kafkasync.Fault `json:"pending_config,omitempty"`
 	LastError
 }
 
-// Pipeline is the publishing of one database to Kafka.
+// Pipeline is the status of a pipeline, which publishes one database to Kafka.
 type Pipeline struct {
 	Name       string  `json:"name"`
 	State      string  `json:"state"`  // streaming, starting, waiting or stopped
 	Holder     string  `json:"holder"` // the node that holds the lease; "" if none
 	Epoch      uint64  `json:"epoch"`  // grants of the lease so far
 	Position   string  `json:"position"`
-	LagBytes   int64   `json:"lag_bytes"`   // of the database's log; -1 while it is not known
+	LagBytes   int64   `json:"lag_bytes"`   // of WAL or binlog; -1 if unknown
 	LagSeconds float64 `json:"lag_seconds"` // -1 while it is not known
 	LastError
-	// PausedSince is when an operator has paused the pipeline; absent if it is not paused. The state is then waiting, so
-	// that no program meets a state that it does not know.
+	// PausedSince is when an operator paused the pipeline; absent if it is not paused. State is
+	// then waiting, so that existing clients see no new state.
 	PausedSince *time.Time `json:"paused_since,omitempty"`
-	Tables      []string   `json:"tables"` // that are covered
-	// Topics has the topic of each covered table, unless its rule says publish: false. TouchesOnly has those tables, with the tables whose
-	// rows their changes touch; with none if the table is captured only as a dependency of stores.
+	Tables      []string   `json:"tables"` // the covered tables
+	// Topics maps each covered table to its topic, unless its rule has publish: false. TouchesOnly
+	// maps those other tables to the tables that their changes touch; the list is empty if a table
+	// is captured only as a dependency of stores.
 	Topics      map[string]string   `json:"topics,omitempty"`
 	TouchesOnly map[string][]string `json:"touches_only,omitempty"`
-	// Uncovered are tables that a rule captures, and whose changes may be missing all the same.
+	// Uncovered lists tables whose changes may be missing although a rule captures them.
 	Uncovered []Uncovered `json:"uncovered"`
-	// RefusedSchemas says which tables are written in a former schema, because the registry refuses the new one; absent if none is.
+	// RefusedSchemas lists the tables that are still encoded with an old schema because the
+	// registry rejects the new one; absent if there are none.
 	RefusedSchemas []kafkasync.Fault `json:"refused_schemas,omitempty"`
-	// MessagesPerSecond is the speed of the last 30 seconds; null while it is not known.
+	// MessagesPerSecond is the rate over the last 30 seconds; null if unknown.
 	MessagesPerSecond *float64 `json:"messages_per_second"`
-	// CatchUpSeconds is when lag_bytes will be gone if it goes on shrinking like in the last 30 seconds; null if it does not shrink.
+	// CatchUpSeconds estimates the time until lag_bytes reaches 0, from the last 30 seconds; null
+	// if the lag is not shrinking.
 	CatchUpSeconds *float64 `json:"catch_up_seconds"`
-	// Transaction is a large one of which a part has been published; null if there is none.
+	// Transaction is a large, partly published transaction; null if there is none.
 	Transaction *Transaction `json:"transaction"`
-	// Removed is set if the file does not name the pipeline any more. The JSON has these pipelines in a list of their own,
-	// because programs count those of the file: the consumer library asks for a name if there are several.
+	// Removed is set if the pipeline is no longer in the config file. The JSON lists these
+	// pipelines separately, because clients count the configured ones: the consumer library
+	// requires a pipeline name if there are several.
 	Removed bool `json:"-"`
 }
 
-// LargeTransaction is the number of changes from which on a transaction is shown.
+// LargeTransaction is the minimum number of changes for a transaction to appear in the status.
 const LargeTransaction = 10_000
 
 // Transaction is a large transaction that is being published.
@@ -98,7 +106,7 @@ type Transaction struct {
 	Committed time.Time `json:"committed"`
 }
 
-// Shown returns the state for a person: paused instead of waiting, if that is why.
+// Shown returns the state for display: paused instead of waiting for a paused pipeline.
 func (p Pipeline) Shown() string {
 	if p.PausedSince != nil && p.State == "waiting" {
 		return "paused"
@@ -110,11 +118,11 @@ func (p Pipeline) Shown() string {
 type Uncovered struct {
 	Table string `json:"table"`
 	Why   string `json:"why"` // the reason, with its fix or with the event that is waited for
-	// Fault is Why as data; null from a node of an earlier release.
+	// Fault is the structured form of Why; null from a node of an earlier release.
 	Fault *kafkasync.Fault `json:"fault"`
 }
 
-// UncoveredOf returns a table with the reason.
+// UncoveredOf returns the Uncovered entry for a table and its error.
 func UncoveredOf(table string, why error) Uncovered {
 	t := LastErrorOf(why)
 	return Uncovered{table, t.Error, t.Fault}
@@ -122,15 +130,18 @@ func UncoveredOf(table string, why error) Uncovered {
 
 // Delay is one delay of one topic.
 type Delay struct {
-	Topic       string     `json:"topic"`
-	DelayMS     int64      `json:"delay_ms"`
-	Waiting     int64      `json:"waiting"`  // an upper bound: the topic's end minus the committed offsets; -1 while it is not known
+	Topic   string `json:"topic"`
+	DelayMS int64  `json:"delay_ms"`
+	// an upper bound: the topic's end minus the committed offsets; -1 while it is not known
+	Waiting     int64      `json:"waiting"`
 	NextDue     *time.Time `json:"next_due"` // null if nothing waits
 	LateSeconds float64    `json:"late_seconds"`
 	LastError              // of the delayer of this delay
-	Lost        int64      `json:"lost"`     // delay messages known not to have been re-sent: the sum over the nodes that answer, each since its start
-	Deserted    bool       `json:"deserted"` // no table is published to the topic any more
-	// Acknowledged is the part of Lost that an operator has dealt with.
+	// delay messages known not to have been re-sent: the sum over the nodes that answer, each since
+	// its start
+	Lost     int64 `json:"lost"`
+	Deserted bool  `json:"deserted"` // no table is published to the topic any more
+	// Acknowledged is the part of Lost that an operator has acknowledged.
 	Acknowledged int64 `json:"acknowledged"`
 }
 
@@ -139,22 +150,25 @@ type Gap struct {
 	Pipeline string `json:"pipeline"`
 	Table    string `json:"table"`
 	From     string `json:"from"` // "": the table's beginning
-	To       string `json:"to"`   // "": it still lasts
+	To       string `json:"to"`   // "": still open-ended
 	Cause    string `json:"cause"`
 	Fix      string `json:"fix"`
-	Closing  bool   `json:"closing"` // a backfill closes it, and nobody needs to do anything
-	// Fault is why the backfill waits or has failed that is to close it; Fix is then the whole text. Null if there is no such backfill.
+	Closing  bool   `json:"closing"` // a backfill will close it without operator action
+	// Fault is the error of the waiting or failed backfill that should close the gap; Fix then
+	// holds its full text. Null if there is no such backfill.
 	Fault *kafkasync.Fault `json:"fault"`
 }
 
-// FirstFill reports whether the gap only stands for the rows from before the first start. No change is missing then, so people are told of no gap.
+// FirstFill reports whether the gap stands only for the initial snapshot. No change is missing, so
+// it is not displayed as a gap.
 func (g *Gap) FirstFill() bool { return g.Cause == source.Existing }
 
-// IsProblem reports whether the gap is among the problems of the verdict, so that no list repeats it. It is if nobody closes it. The rows from
-// before a first start lack no changes, and a backfill with an error is a problem of its own.
+// IsProblem reports whether the health verdict lists the gap as a problem, so that other lists can
+// omit it. That is the case if nothing will close the gap. The initial snapshot misses no changes,
+// and a backfill with an error is reported as a separate problem.
 func (g *Gap) IsProblem() bool { return !g.Closing && !g.FirstFill() && g.Fault == nil }
 
-// Advice returns the fix for a person.
+// Advice returns the fix for display.
 func (g *Gap) Advice() string {
 	if g.Fault != nil && g.Fault.Fix != "" {
 		return g.Fault.Fix
@@ -166,16 +180,17 @@ func (g *Gap) Advice() string {
 type Consumer struct {
 	Group   string          `json:"group"`
 	Running bool            `json:"running"` // whether it has members
-	Behind  int64           `json:"behind"`  // messages in all topics that are left to do
+	Behind  int64           `json:"behind"`  // unprocessed messages in all topics
 	Topics  []ConsumerTopic `json:"topics"`
-	// IdleSeconds is for how long it has been behind in a partition without any progress there; 0 if it moves in all or has nothing to do.
+	// IdleSeconds is how long the group has lagged in some partition without progress; 0 if it is
+	// advancing or caught up in all of them.
 	IdleSeconds float64 `json:"idle_seconds"`
-	// CatchUpSeconds is when it will have caught up if it goes on like this; null if it does not get closer.
+	// CatchUpSeconds estimates the time until the lag reaches 0; null if the lag is not shrinking.
 	CatchUpSeconds *float64 `json:"catch_up_seconds"`
 }
 
-// WorstConsumers returns those that are listed, and how many more there are: all in their order, or of very many the ones
-// with the most messages left.
+// WorstConsumers returns the consumers to display, and the number omitted. If there are too many,
+// it picks those with the largest lag.
 func (s *Status) WorstConsumers() (worst []Consumer, more int) {
 	const maxListed = 30
 	if len(s.Consumers) <= maxListed {
@@ -186,7 +201,7 @@ func (s *Status) WorstConsumers() (worst []Consumer, more int) {
 	return worst[:maxListed], len(worst) - maxListed
 }
 
-// ConsumerTopic says how far a consumer is in one topic.
+// ConsumerTopic is a consumer's lag in one topic.
 type ConsumerTopic struct {
 	Topic  string `json:"topic"`
 	Behind int64  `json:"behind"`
@@ -195,7 +210,7 @@ type ConsumerTopic struct {
 // plainStatus has no methods, so that encoding and decoding it do not call those of Status again.
 type plainStatus Status
 
-// statusJSON is a Status as its JSON has it.
+// statusJSON is the JSON layout of a Status.
 type statusJSON struct {
 	plainStatus
 

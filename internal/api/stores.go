@@ -13,37 +13,41 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Store is an entry under stores of the file, or one that was.
+// Store is the status of a configured or removed store.
 type Store struct {
 	Name      string `json:"name"`
 	Pipeline  string `json:"pipeline"`
 	Table     string `json:"table"`
 	State     string `json:"state"`     // see StoreStarting
-	Processes int    `json:"processes"` // that keep it
+	Processes int    `json:"processes"` // number of processes that run the store
 	Documents int64  `json:"documents"` // in the target; -1 while that is not known
-	// Kind is the key of the target in the config file, Target its index or prefix, and Fill the fill that applications read.
+	// Kind is the key of the target in the config file, Target its index or prefix, and Fill the
+	// fill that applications read.
 	Kind   string `json:"kind,omitempty"`
 	Target string `json:"target,omitempty"`
 	Fill   string `json:"fill,omitempty"`
-	// WritesPerSecond is the rate of written and deleted documents in the last 30 seconds; absent while it is not known.
+	// WritesPerSecond is the rate of written and deleted documents in the last 30 seconds; absent
+	// while it is not known.
 	WritesPerSecond *float64 `json:"writes_per_second,omitempty"`
-	// BehindSeconds is the age of the oldest message that is not carried out; -1 while that is not known.
+	// BehindSeconds is the age of the oldest unapplied message; -1 if unknown.
 	BehindSeconds float64 `json:"behind_seconds"`
 	LastError
 	// Filling is the new fill; null if there is none.
 	Filling *StoreFill `json:"filling"`
-	// Refused lists documents that are missing or old; MoreRefused says whether there are others.
+	// Refused lists rejected documents, which are missing or stale in the target; MoreRefused is
+	// set if the list is incomplete.
 	Refused     []record.Refusal `json:"refused"`
 	MoreRefused bool             `json:"more_refused"`
 	// Warnings say which changes do not reach the documents.
 	Warnings     []kafkasync.Fault    `json:"warnings"`
 	Verification *record.Verification `json:"verification"` // the last one; null if there was none
-	Removed      bool                 `json:"removed"`      // the file does not name it any more
+	Removed      bool                 `json:"removed"`      // no longer in the config file
 	// Drift is absent if background passes have found none in the served fill.
 	Drift *Drift `json:"drift,omitempty"`
 	// Reconciliation is absent until the served fill needs a pass, or has completed one.
 	Reconciliation *Reconciliation `json:"reconciliation,omitempty"`
-	// Tables are those that the query of the newest fill reads; absent until the pipeline follows them.
+	// Tables are those that the query of the newest fill reads; absent until the pipeline follows
+	// them.
 	Tables []StoreTable `json:"tables,omitempty"`
 }
 
@@ -53,16 +57,18 @@ type StoreTable struct {
 	Mode   string          `json:"mode"`   // TableTraced or TableReconciled
 	Reason string          `json:"reason"` // why it is reconciled
 	Advice []source.Advice `json:"advice"` // what would make it faster
-	// DelaySeconds is an age above which every change of the table has reached the documents; absent while it is not known.
+	// DelaySeconds bounds the staleness: every older change of the table has reached the documents.
+	// Absent if unknown.
 	DelaySeconds *float64 `json:"delay_seconds,omitempty"`
 }
 
-// WithDelay returns the name and the delay for a person: "public.products (delay up to 0.2 s)".
+// WithDelay returns the name and the delay for display: "public.products (delay up to 0.2 s)".
 func (t *StoreTable) WithDelay() string {
 	if t.DelaySeconds == nil {
 		return t.Name
 	}
-	if *t.DelaySeconds == 0 && t.Mode == TableReconciled { // none is pending, but the next one will
+	// no change is pending, but the next one will have to wait
+	if *t.DelaySeconds == 0 && t.Mode == TableReconciled {
 		return t.Name + " (changes wait for a reconciliation pass)"
 	}
 	if *t.DelaySeconds == 0 {
@@ -79,24 +85,25 @@ const (
 
 // The states of a store.
 const (
-	StoreStarting  = "starting"  // no process has reported yet
-	StoreFilling   = "filling"   // a new fill gets all rows; a former one stays current meanwhile
-	StoreFollowing = "following" // it is complete, and takes the changes
-	StoreWaiting   = "waiting"   // the error says for what
+	StoreStarting = "starting" // no process has reported yet
+	// a new fill is being loaded; the previous one, if any, stays current
+	StoreFilling   = "filling"
+	StoreFollowing = "following" // fully loaded, and applying changes
+	StoreWaiting   = "waiting"   // blocked by the reported error
 )
 
 // StoreFill is the progress of a new fill.
 type StoreFill struct {
 	Why       string `json:"why"`       // why it replaces another one; "" for the first
 	Documents int64  `json:"documents"` // in the target; -1 while that is not known
-	Total     int64  `json:"total"`     // about how many rows the table has; -1 while that is not known
+	Total     int64  `json:"total"`     // estimated number of rows in the table; -1 if unknown
 }
 
 // SteerStore is an operator's command about a store.
 type SteerStore struct {
 	Store  string `json:"store"`
 	Do     string `json:"do"`     // rebuild, verify, retry, adopt or drop
-	Repair bool   `json:"repair"` // verify puts the differences right
+	Repair bool   `json:"repair"` // verify also repairs the differences
 	DryRun bool   `json:"dry_run"`
 }
 
@@ -112,7 +119,8 @@ type WaitStore struct {
 	SkipPass bool `json:"skip_pass,omitempty"`
 }
 
-// MaxWait is the longest timeout of a WaitStore. It is below the timeout of a command between nodes.
+// MaxWait is the longest timeout of a WaitStore. It is below the timeout of a command between
+// nodes.
 const MaxWait = 20 * time.Second
 
 // Timeout returns the timeout, or refuses it.
@@ -133,21 +141,25 @@ func (o WaitStore) Waited() time.Duration {
 	return time.Duration(o.WaitedSeconds * float64(time.Second))
 }
 
-// ReportStore is the report of a process that keeps a store. It is carried like a command, but is no part of the public contract.
+// ReportStore is the heartbeat of a process that runs a store. It is sent like a command, but is
+// not part of the public contract.
 type ReportStore struct {
-	Store  string          `json:"store"`
-	Report json.RawMessage `json:"report"` // a record.Report, of which a node may not know all fields
+	Store string `json:"store"`
+	// a record.Report, of which a node may not know all fields
+	Report json.RawMessage `json:"report"`
 }
 
-// ListenStore is a long poll between two reports of a process. The leader responds once its record.Answer.News differs from News, or
-// after Timeout. Like ReportStore, it is no part of the public contract.
+// ListenStore is a long poll between two reports of a process. The leader responds once its
+// record.Answer.News differs from News, or after Timeout. Like ReportStore, it is no part of the
+// public contract.
 type ListenStore struct {
 	Store   string        `json:"store"`
 	News    int64         `json:"news"`
 	Timeout time.Duration `json:"timeout"`
 }
 
-// StoresJSON returns stores without a nil list, which would be null.
+// StoresJSON returns a copy of stores in which nil lists are empty, so that JSON does not encode
+// them as null.
 func StoresJSON(stores []Store) []Store {
 	all := make([]Store, len(stores))
 	for i, s := range stores {
@@ -157,7 +169,7 @@ func StoresJSON(stores []Store) []Store {
 	return all
 }
 
-// DocumentsText returns the number of documents for a person.
+// DocumentsText returns the number of documents for display.
 func (s *Store) DocumentsText() string {
 	if s.Documents < 0 {
 		return "not known"
@@ -165,7 +177,7 @@ func (s *Store) DocumentsText() string {
 	return human.Grouped(s.Documents)
 }
 
-// TargetText returns the target for a person: "opensearch index products".
+// TargetText returns the target for display: "opensearch index products".
 func (s *Store) TargetText() string {
 	if strings.HasPrefix(s.Target, s.Kind) {
 		return s.Target
