@@ -4,22 +4,22 @@ import (
 	"time"
 )
 
-// chunk is how much a batch's arenas grow at a time.
-const chunk = 64 << 10
+// minArenaBytes is the minimum size of a batch's arenas.
+const minArenaBytes = 64 << 10
 
-// Batch is a sequence of changes in commit order. If Pos is set, the stream may be
-// opened again at Pos once these changes, and all before them, are durable
-// elsewhere. Pos is the end of the last transaction that is complete in this
-// batch, or of an earlier one as long as the server itself may still lose later ones. The batch may also contain
-// changes after Pos, of an incomplete transaction. A batch without changes moves Pos past log without changes for us.
+// Batch is a sequence of changes in commit order. If Pos is set, the stream may be reopened at Pos
+// once these changes, and all before them, are durable elsewhere. Pos is the end of the last
+// complete transaction in this batch, or of an earlier one while the server itself could still lose
+// the later ones. The batch may also contain changes after Pos, from an incomplete transaction. A
+// batch without changes advances Pos past WAL or binlog that holds no captured changes.
 //
-// A Batch keeps its memory across Reset, so that reading does not allocate per
-// row. The zero Batch is ready to use.
+// A Batch keeps its memory across Reset, so that reading does not allocate per row. The zero Batch
+// is ready to use.
 type Batch struct {
 	Changes []Change
-	Altered []Alteration // the first one of each captured table; Pos covers them like Changes
+	Altered []Alteration // at most one per captured table, the first; Pos covers them like Changes
 	Pos     Position
-	Behind  int64 // bytes of log that are known to follow this batch; 0 when caught up
+	Behind  int64 // bytes of WAL or binlog known to follow this batch; 0 when caught up
 
 	values []Value
 	bytes  []byte
@@ -42,7 +42,7 @@ func (b *Batch) Size() int { return b.size }
 func (b *Batch) Row(n int) []Value {
 	if len(b.values)+n > cap(b.values) {
 		// Rows that were returned before keep the old array alive.
-		b.values = make([]Value, 0, max(n, 2*cap(b.values), chunk/32))
+		b.values = make([]Value, 0, max(n, 2*cap(b.values), minArenaBytes/32))
 	}
 	at := len(b.values)
 	b.values = b.values[:at+n]
@@ -55,7 +55,7 @@ func (b *Batch) Row(n int) []Value {
 // Copy returns a copy of p, which is valid until Reset.
 func (b *Batch) Copy(p []byte) []byte {
 	if len(b.bytes)+len(p) > cap(b.bytes) {
-		b.bytes = make([]byte, 0, max(len(p), 2*cap(b.bytes), chunk))
+		b.bytes = make([]byte, 0, max(len(p), 2*cap(b.bytes), minArenaBytes))
 	}
 	at := len(b.bytes)
 	b.bytes = append(b.bytes, p...)
@@ -63,22 +63,22 @@ func (b *Batch) Copy(p []byte) []byte {
 	return b.bytes[at:len(b.bytes):len(b.bytes)]
 }
 
-// A batch ends at the limit that it reaches first. Kafka takes some 100k messages a
-// second, so publishing a full batch takes well under the 200 ms between two checkpoints.
+// A batch ends at whichever limit it reaches first. Kafka accepts about 100k messages per second,
+// so publishing a full batch takes well under the 200 ms between two checkpoints.
 const (
 	MaxBatchChanges = 8192
 	MaxBatchBytes   = 4 << 20
 )
 
 const (
-	gatherBehind  = 64 << 10 // a stream gathers only if at least so many bytes of log follow
+	gatherBehind  = 64 << 10 // the minimum lag, in bytes, at which a stream gathers
 	gatherChanges = 4096
 	gatherFor     = 5 * time.Millisecond
 )
 
-// Gathering decides how long a stream that is behind waits for more changes before it returns a
-// batch. Small batches do not help such a stream: each costs Kafka a request for every partition.
-// A stream that is not behind does not wait. Use a new zero Gathering for each batch.
+// Gathering decides how long a lagging stream waits for more changes before it returns a batch.
+// Small batches slow down catching up, because each costs a Kafka request per partition. A stream
+// without lag does not wait. Use a new zero Gathering for each batch.
 type Gathering struct{ until time.Time }
 
 // Enough reports whether the batch can be returned now.

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestOnlyWhoIsBehindWaitsForMore(t *testing.T) {
+func TestGathering_WaitsOnlyWhenLagging(t *testing.T) {
 	now := time.Date(2026, 11, 21, 0, 0, 0, 0, time.UTC)
 	some, many := make([]Change, 3), make([]Change, gatherChanges)
 	for _, c := range []struct {

@@ -11,18 +11,20 @@ import (
 // Definition holds a table's columns, and its primary key in key order.
 type Definition struct{ Columns, PrimaryKey []string }
 
-// Choose returns the wanted columns of a table, and the primary key of its rows. logged is the table's
-// definition in the log. The log may be older than the rules, which are written for the present table. So if
-// the rules do not fit logged, Choose calls today, which returns the present definition, or the last one of a dropped table.
+// Choose returns the columns to decode for a table, and the primary key of its rows. logged is the
+// table's definition in the WAL or binlog, which may predate the definition that the rules were
+// written for. If the rules do not fit logged, Choose calls current, which returns the current
+// definition, or the last one of a dropped table.
 //
-// A column that was added or renamed since is among the wanted ones, and Absent in all rows. Rows that were
-// written while a migration had dropped the old primary key and not yet added the new one get the new one.
-func Choose(s Selector, table string, logged Definition, today func() (Definition, error)) (wanted, primaryKey []string, err error) {
+// A column that was added or renamed later is included in wanted, and is Absent in all rows. Rows
+// that were written after a migration dropped the old primary key, and before it added the new one,
+// get the new key.
+func Choose(s Selector, table string, logged Definition, current func() (Definition, error)) (wanted, primaryKey []string, err error) {
 	wanted, err = s.Columns(table, logged.Columns, logged.PrimaryKey)
 	if err == nil {
 		return wanted, logged.PrimaryKey, nil
 	}
-	now, inspectErr := today()
+	now, inspectErr := current()
 	if inspectErr != nil {
 		return nil, nil, fmt.Errorf("inspecting the columns of %s: %w", table, inspectErr)
 	}
@@ -32,7 +34,8 @@ func Choose(s Selector, table string, logged Definition, today func() (Definitio
 	added := without(now.Columns, logged.Columns)
 	wanted, unfit := s.Columns(table, slices.Concat(logged.Columns, added), logged.PrimaryKey)
 	if unfit != nil {
-		// If the rule does not fit the present table either, return that error: the rule must be corrected for the present table.
+		// If the rule does not fit the current table either, return that error, because the user
+		// has to correct the rule for the current table.
 		if _, unfit = s.Columns(table, now.Columns, now.PrimaryKey); unfit != nil && len(now.Columns) > 0 {
 			err = unfit
 		}
@@ -46,7 +49,7 @@ func Choose(s Selector, table string, logged Definition, today func() (Definitio
 	return wanted, logged.PrimaryKey, nil
 }
 
-// olderThanKey returns the Fault for rows from before the table had a column that their message's key needs.
+// olderThanKey returns the Fault for rows that were written before a key column was added.
 func olderThanKey(table, column string, logged, now Definition) *kafkasync.Fault {
 	fix := "remove key: and payload: from the rule for " + table + " until the pipeline has published these older changes; " +
 		"their messages will identify each row by the table's previous primary key: " + strings.Join(logged.PrimaryKey, ", ")

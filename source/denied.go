@@ -6,12 +6,12 @@ type DeniedError struct {
 	// Tables are those that the query reads, as far as they are known.
 	Tables []string
 	// Trace is derived from the catalog alone; nil if the user cannot read the catalog either. It
-	// serves for advice, but no store may use it: the server has not planned its lookups.
+	// is only for advice. A store must not use it, because the server has not planned its lookups.
 	Trace *Trace
 	Err   error
 }
 
-// Error returns the words of the database.
+// Error returns the database's error message.
 func (e *DeniedError) Error() string { return e.Err.Error() }
 
 // Unwrap returns the cause.

@@ -10,7 +10,7 @@ type Notation uint8
 
 // The notations of a field.
 const (
-	Plain   Notation = iota // as docs/messages.md describes a value of its kind
+	Plain   Notation = iota // as docs/messages.md describes for the value's kind
 	Decimal                 // digits, which become a number; NaN and the infinities become null
 	JSON                    // valid JSON already
 )
@@ -25,13 +25,15 @@ type Field struct {
 // ResultColumn is a column of a query's result.
 type ResultColumn struct {
 	Name string
-	// Type is that of the elements for an array. TypeDecimal is any decimal that can have fractions. JSON, and decimals without fractions,
-	// which may have any number of digits, are TypeUnknown.
+	// Type is the element type if the column is an array. TypeDecimal is any decimal that can have
+	// a fractional part. JSON, and decimals without a fractional part, which may have any number of
+	// digits, are TypeUnknown.
 	Type Base
 	Key  bool // part of the document's key
 }
 
-// SessionDifference is a session setting that a Loader sets to another value than a client of the database gets by default.
+// SessionDifference is a session setting whose value in a Loader's session differs from the default
+// for other clients.
 type SessionDifference struct {
 	Setting, Value, Default string
 	// Effect says how the setting changes the result of a query; "" if no change was found.
@@ -39,14 +41,15 @@ type SessionDifference struct {
 	Fix    string
 }
 
-// Commit names a transaction by the headers pos, xid and ts of one of its messages. Each of them may be zero.
+// Commit identifies a transaction by the pos, xid and ts headers of one of its messages. Any of the
+// fields may be zero.
 type Commit struct {
 	Pos string
 	Xid uint32
 	At  time.Time
 }
 
-// Query makes a document of each row of a table.
+// Query defines one document per row of a table.
 type Query struct {
 	Table string // as the source names it: "public.products"
 	SQL   string // "": the document is the row itself
@@ -54,21 +57,21 @@ type Query struct {
 
 // QueryError is in the chain of the Fault for a mistake in a query.
 type QueryError struct {
-	Line, Column int // within Query.SQL, from 1; 0: not known
+	Line, Column int // 1-based, within Query.SQL; 0 if unknown
 	Err          error
 }
 
-// Error returns the words of the database, without the place.
+// Error returns the database's error message, without the line and column.
 func (e *QueryError) Error() string { return e.Err.Error() }
 
 // Unwrap returns the cause.
 func (e *QueryError) Unwrap() error { return e.Err }
 
-// Spelling is implemented by a Selector that knows how the key of a message is written. A Loader needs it.
+// Spelling is implemented by a Selector that can format and parse message keys. A Loader needs it.
 type Spelling interface {
-	// AppendKey appends the key that the values of its columns make.
+	// AppendKey appends the message key for the values of the key columns.
 	AppendKey(dst []byte, values []Value) ([]byte, error)
-	// ParseKey returns the values of a key whose columns are of these kinds. They belong to b.
+	// ParseKey parses a message key whose columns have the given kinds. The values belong to b.
 	ParseKey(b *Batch, key string, kinds []Kind) ([]Value, error)
 }
 
@@ -78,24 +81,27 @@ type Loader interface {
 	Documents(q Query) Documents
 	// Columns returns the columns of a query's result.
 	Columns(ctx context.Context, q Query) ([]ResultColumn, error)
-	// SessionDifferences returns the settings that differ from a client's, with their effects on the documents of a few keys.
+	// SessionDifferences returns the settings that differ from a client's, with their effects on
+	// the documents of a few keys.
 	SessionDifferences(ctx context.Context, q Query, keys []string) ([]SessionDifference, error)
-	// Close ends the connections.
+	// Close closes the connections.
 	Close(ctx context.Context)
 }
 
-// Documents loads what a query returns for rows of one table. Keys are spelled as in the messages of that table. The methods may be
-// called concurrently.
+// Documents loads the results of a query for rows of one table. Keys have the format of that
+// table's message keys. The methods may be called concurrently.
 type Documents interface {
-	// Await returns once other sessions see these transactions: a message can be faster than its row. It holds no connection while it waits.
+	// Await returns once these transactions are visible to other sessions: a message can arrive
+	// before its row is visible. It holds no connection while it waits.
 	Await(ctx context.Context, commits []Commit) error
-	// Load calls each with the index of every key that has a document; fields are valid only during the call. refused says why a key has no
-	// usable document. each may be called again for a key, and the last call counts. An error of each ends Load, which returns it as it
-	// is. each must not block, since the statement holds locks. Without keys, Load only prepares the statement, and so reports a
-	// wrong query.
+	// Load calls each with the index of every key that has a document; fields are valid only during
+	// the call. refused says why a key has no usable document. each may be called more than once
+	// for a key, and the last call wins. If each fails, Load returns that error unchanged. each
+	// must not block, since the statement holds locks. Without keys, Load only prepares the
+	// statement, which validates the query.
 	Load(ctx context.Context, keys []string, each func(i int, fields []Field, refused error) error) error
-	// Keys returns the keys of up to limit rows of the table, with the rows of inheriting tables if
-	// the query reads them. No other key has a document. after is "" at first, and then
-	// the next of the call before. next is "" at the end.
+	// Keys returns the keys of up to limit rows of the table, including the rows of child tables if
+	// the query reads them. No other key has a document. after is "" in the first call, and then
+	// the value of next from the previous call. next is "" at the end.
 	Keys(ctx context.Context, after string, limit int) (keys []string, next string, err error)
 }

@@ -5,8 +5,8 @@ import (
 	"strconv"
 )
 
-// AppendFloat appends the shortest decimal that reads back equal, formatted as in
-// ECMAScript: without exponent from 1e-6 to below 1e21, and zero without a sign.
+// AppendFloat appends the shortest decimal that parses back to f, formatted as in ECMAScript:
+// without an exponent from 1e-6 to below 1e21, and zero without a sign.
 func AppendFloat(dst []byte, f float64, bits int) []byte {
 	switch {
 	case math.IsNaN(f):

@@ -9,7 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestAFloatReadsBackEqual(t *testing.T) {
+func TestAppendFloat_RoundTrips(t *testing.T) {
 	r := rand.New(rand.NewPCG(3, 4))
 	for range 100_000 {
 		f := math.Float64frombits(r.Uint64())
@@ -29,7 +29,7 @@ func TestAFloatReadsBackEqual(t *testing.T) {
 }
 
 // The examples are those of ECMAScript's Number::toString.
-func TestAFloatIsLaidOutAsECMAScriptDoes(t *testing.T) {
+func TestAppendFloat_MatchesECMAScript(t *testing.T) {
 	for want, f := range map[string]float64{
 		"100000000000000000000": 1e20, "1e+21": 1e21, "999999999999999900000": 999999999999999900000,
 		"0.000001": 1e-6, "1e-7": 1e-7, "1.5e-7": 1.5e-7, "-1e-10": -1e-10, "1e+100": 1e100, "5e-324": 5e-324,

@@ -2,14 +2,14 @@ package source
 
 import "fmt"
 
-// Kept is the log that a server keeps for a pipeline that does not read.
+// Kept describes the WAL or binlog that a server retains for a pipeline that is not reading.
 type Kept struct {
-	Bytes  int64  // -1 if the server does not keep its log for the pipeline
-	Data   string // what is at risk if the pipeline does not read for too long
-	Danger string // the harm that is near; "" if none is
+	Bytes  int64  // -1 if the server's retention does not depend on the pipeline
+	Data   string // what is at risk if the pipeline stays idle too long
+	Danger string // an imminent problem; "" if there is none
 }
 
-// Risk returns what is at risk, with the danger.
+// Risk returns Data, followed by Danger if that is set.
 func (k Kept) Risk() string {
 	if k.Danger == "" {
 		return k.Data

@@ -2,13 +2,14 @@ package source
 
 import "errors"
 
-// LostError is the error of a Source that cannot read log which the pipeline still needs, and never will: no later run finds it there.
+// LostError reports that WAL or binlog which the pipeline still needs is permanently unreadable.
 type LostError struct {
 	Err error // the Fault
-	// After is where the log goes on behind the part that cannot be read. It is "" if the server has lost all log from the
-	// pipeline's position on; then Repairable.Renew leads on.
+	// After is the position at which reading can resume after the unreadable part. It is "" if the
+	// server has lost everything from the pipeline's position on; then call Repairable.Renew.
 	After Position
-	// Overflow is set if the server kept so much log for the pipeline that its disk was in danger. A new slot at once could fill it again.
+	// Overflow is set if the server retained so much WAL for the pipeline that its disk was at
+	// risk. Creating a new slot immediately could fill the disk again.
 	Overflow bool
 }
 
@@ -18,7 +19,7 @@ func (e *LostError) Error() string { return e.Err.Error() }
 // Unwrap returns the Fault.
 func (e *LostError) Unwrap() error { return e.Err }
 
-// Lost marks an error: the server has lost all log from the pipeline's position on. It returns nil for nil.
+// Lost wraps err in a LostError without After. It returns nil for nil.
 func Lost(err error) error {
 	if err == nil {
 		return nil
@@ -26,5 +27,5 @@ func Lost(err error) error {
 	return &LostError{Err: err}
 }
 
-// IsLost reports whether err says that log is lost which the pipeline needs.
+// IsLost reports whether err's chain contains a LostError.
 func IsLost(err error) bool { return errors.As(err, new(*LostError)) }

@@ -9,16 +9,16 @@ import (
 	"time"
 )
 
-// Memory is the state that the cluster stores for a source besides its position, and the
-// lease under which the source is used. When a call that stores something returns, a
-// quorum has stored it. The call fails if the lease has been granted to another run.
+// Memory is the state that the cluster stores for a source besides its position, and the lease
+// under which the source runs. A write returns once a quorum has stored it, and fails if the lease
+// has been granted to another run.
 type Memory interface {
 	Intent
 	Register
 	Tenure
 }
 
-// Intent is the stored fact that a run was about to prepare the server. See Source.Head.
+// Intent records that a run was about to prepare the server. See Source.Head.
 type Intent interface {
 	// Declared reports whether an earlier run has declared the intent.
 	Declared() bool
@@ -28,18 +28,20 @@ type Intent interface {
 
 // Register stores which tables are covered, and the gaps in their changes.
 type Register interface {
-	// Covered returns all coverage, also the interrupted one. The slice belongs to the caller.
+	// Covered returns the coverage of all tables, including interrupted coverage. The slice belongs
+	// to the caller.
 	Covered() []Coverage
 	// Cover replaces the coverage and adds gaps, in one atomic step.
 	Cover(ctx context.Context, covered []Coverage, gaps []Gap) error
-	// Intact returns what a run has noted last with SetIntact, "" if nothing: on MySQL the last place in the server's files, on Postgres the
-	// name of the slot. Earlier releases noted a position there.
+	// Intact returns the last value passed to SetIntact, or "": on MySQL the last binlog file
+	// position, on Postgres the name of the slot. Earlier releases stored a position here.
 	Intact() Position
-	// Earlier returns a position that the pipeline had some minutes ago; its position if none is known. A server that has lost the newest
-	// log still has that one, and a forgotten standby or a restored copy has not.
+	// Earlier returns the pipeline's position of a few minutes ago, or its current position if no
+	// older one is known. A server that has lost only its newest WAL or binlog still has that
+	// position in its history; a stale standby or a restored copy does not.
 	Earlier() Position
-	// SetIntact sets the result of Intact, for this run at once. It is stored for later runs only
-	// with the next commit of a position.
+	// SetIntact sets the value that Intact returns. This run sees it immediately; it is persisted
+	// with the next checkpoint.
 	SetIntact(p Position)
 }
 
@@ -49,15 +51,16 @@ type Tenure interface {
 	Cluster() string
 	// Epoch returns the number of this grant of the pipeline's lease.
 	Epoch() uint64
-	// Verify asks a quorum. It returns nil if the lease had not been granted to another run when Verify was called.
+	// Verify asks a quorum. It returns nil if the lease had not been granted to another run when
+	// Verify was called.
 	Verify(ctx context.Context) error
 }
 
 // Coverage states that every change of a table is published, from a position on.
 type Coverage struct {
 	Table string // as the source names it: "public.products"
-	// ID distinguishes the table from another one of the same name. It also changes if the same table is
-	// no longer published for a while. Only the source reads it.
+	// ID distinguishes the table from another table of the same name. It also changes if publishing
+	// of the table is interrupted. Only the source interprets it.
 	ID string
 	// Since is where the coverage began; "": at the pipeline's first position.
 	Since Position
@@ -66,13 +69,15 @@ type Coverage struct {
 	Until Position
 }
 
-// droppedID begins the ID of a table that was dropped. The time follows, in seconds since 1970, then a blank and the ID that the table had.
+// droppedID is the prefix of a dropped table's ID. It is followed by the Unix time of the drop, a
+// space, and the table's previous ID.
 const droppedID = "dropped@"
 
-// Drop returns the entry that a covered table leaves in the register when it is dropped. If a table of that name appears again, consumers
-// may still hold rows of the former one, so it gets a gap even if it is empty. until is a position at which the table was gone.
+// Drop returns the entry that replaces a table's coverage when the table is dropped. If a table of
+// that name appears again, consumers may still hold rows of the old one, so the new table gets a
+// gap even if it is empty. until is a position at which the table no longer existed.
 //
-// Earlier releases take the entry for a table that is left out for now, and record the same gap.
+// Earlier releases read the entry as interrupted coverage, and record the same gap.
 func (c Coverage) Drop(at time.Time, until Position) Coverage {
 	if _, dropped := c.Dropped(); !dropped {
 		c.ID, c.Until = fmt.Sprintf("%s%d %s", droppedID, at.Unix(), c.ID), until
@@ -91,8 +96,8 @@ func (c Coverage) Dropped() (at time.Time, ok bool) {
 	return time.Unix(seconds, 0), err == nil
 }
 
-// ForgetDropped removes the tables from covered that were dropped more than a day ago, and the oldest of more than 1,000: some applications
-// create and drop tables all the time.
+// ForgetDropped removes the entries of tables that were dropped more than a day ago, and keeps at
+// most the newest 1,000 dropped tables: some applications create and drop tables continuously.
 func ForgetDropped(covered []Coverage, now time.Time) []Coverage {
 	const maxEntries, kept = 1000, 24 * time.Hour
 	var times []time.Time
@@ -124,10 +129,12 @@ const Existing = "the rows that were there at the first start"
 // frozen, like that of Existing.
 const Recreated = "the table was dropped and created again"
 
-// Gap states that changes of a table may not have been published, so that all its rows have to be sent again.
+// Gap records that changes of a table may not have been published, so all of its rows must be
+// resent.
 type Gap struct {
 	Table string
 	From  Position // "": the table's beginning
-	To    Position // where it was noticed: this tells it from a later gap of the same table
-	Cause string   // text for an operator
+	// where the gap was detected; distinguishes it from a later gap of the same table
+	To    Position
+	Cause string // text for an operator
 }

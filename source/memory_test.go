@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestADroppedTableIsForgottenAfterADay(t *testing.T) {
+func TestForgetDropped_ExpiresAfterOneDay(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	before := Coverage{Table: "public.items", ID: `t16411.16385@7["id"]`, Since: "5"}
 	gone := before.Drop(now, "9")
@@ -26,7 +26,7 @@ func TestADroppedTableIsForgottenAfterADay(t *testing.T) {
 	}
 }
 
-func TestOnlyTheLastDroppedTablesAreKept(t *testing.T) {
+func TestForgetDropped_KeepsNewestThousand(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	covered := []Coverage{{Table: "items", ID: "t1"}}
 	for i := range 1500 {

@@ -2,8 +2,9 @@ package source
 
 import "strings"
 
-// FullName returns the name of a table for Table.Name, the message header "table" and the status: schema.table. If one of
-// the two contains a dot, that would be ambiguous, so names with dots or quotes are then quoted as in SQL: public."v1.orders".
+// FullName returns the name of a table for Table.Name, the message header "table" and the status:
+// schema.table. If one of the two contains a dot, that would be ambiguous, so names with dots or
+// quotes are then quoted as in SQL: public."v1.orders".
 func FullName(schema, table string) string {
 	if !strings.Contains(schema, ".") && !strings.Contains(table, ".") {
 		return schema + "." + table
@@ -18,7 +19,8 @@ func quoted(name string) string {
 	return `"` + strings.ReplaceAll(name, `"`, `""`) + `"`
 }
 
-// SplitName splits a FullName into schema and table. If the quotes are missing, as after a shell has removed them, the first dot ends the schema.
+// SplitName splits a FullName into schema and table. If the quotes are missing, as after a shell
+// has removed them, the first dot ends the schema.
 func SplitName(name string) (schema, table string) {
 	if strings.Count(name, ".") > 1 { // a quote in a name without a dot is part of it
 		if schema, table, ok := ParseName(name); ok {
@@ -29,8 +31,8 @@ func SplitName(name string) (schema, table string) {
 	return schema, table
 }
 
-// ParseName parses schema.table as people write it. Each of the two may be in double quotes or backticks. ok is
-// false for anything else.
+// ParseName parses schema.table as users write it. Either part may be in double quotes or
+// backticks. ok is false for anything else.
 func ParseName(text string) (schema, table string, ok bool) {
 	schema, rest, ok := parsePart(text)
 	if !ok || !strings.HasPrefix(rest, ".") {
@@ -51,7 +53,8 @@ func parsePart(text string) (name, rest string, ok bool) {
 	}
 	quote := text[:1]
 	var b strings.Builder
-	for rest = text; strings.HasPrefix(rest, quote); { // a doubled quote stands for one quote in the name
+	// a doubled quote stands for one quote in the name
+	for rest = text; strings.HasPrefix(rest, quote); {
 		part, after, closed := strings.Cut(rest[1:], quote)
 		if !closed {
 			return "", "", false

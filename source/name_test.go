@@ -6,7 +6,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestAFullNameTellsTablesApartWhoseNamesHoldDots(t *testing.T) {
+func TestFullName_QuotesNamesWithDots(t *testing.T) {
 	for want, parts := range map[string][2]string{
 		"public.products":          {"public", "products"},
 		`public."v1.orders"`:       {"public", "v1.orders"},
@@ -28,13 +28,13 @@ func TestAFullNameTellsTablesApartWhoseNamesHoldDots(t *testing.T) {
 			t.Errorf("%s: got %q and %q, want %q", want, schema, table, parts)
 		}
 	}
-	// As people type it who do not know that quotes are needed.
+	// Names typed without the quotes that they need.
 	if schema, table := source.SplitName("public.v1.orders"); schema != "public" || table != "v1.orders" {
 		t.Errorf("got %q and %q, want public and v1.orders", schema, table)
 	}
 }
 
-func TestPeopleQuoteNamesAsTheirDatabaseDoes(t *testing.T) {
+func TestParseName_AcceptsQuotesAndBackticks(t *testing.T) {
 	for text, want := range map[string]string{
 		"public.orders":          "public|orders",
 		`public."Order"`:         "public|Order",

@@ -10,40 +10,44 @@ type Selector interface {
 	// Captures reports whether changes of the table are wanted.
 	Captures(table string) bool
 	// Columns returns the columns of a captured table whose values are wanted, given all its
-	// columns and its primary key in key order. It fails if a rule names a column that the table does
-	// not have, or if there is no key.
+	// columns and its primary key in key order. It fails if a rule names a column that the table
+	// does not have, or if there is no key.
 	Columns(table string, columns, primaryKey []string) ([]string, error)
-	// Key returns the columns of the message's key, given the primary key in key
-	// order. A source refuses a table if the log does not hold their old values when a row is deleted or its key changes.
+	// Key returns the columns of the message key, given the primary key in key order. A source
+	// rejects a table if the WAL or binlog lacks their old values when a row is deleted or its key
+	// changes.
 	Key(table string, primaryKey []string) []string
 }
 
-// HasRules reports whether written rules select the tables, and not only the needs of stores.
+// HasRules reports whether tables are selected by configured rules, and not only by what stores
+// need.
 func HasRules(s Selector) bool {
 	r, ok := s.(interface{ HasRules() bool })
 	return !ok || r.HasRules()
 }
 
-// Repeating is implemented by a Selector whose rules let messages come again after a delay.
+// Repeating is implemented by a Selector whose rules can republish messages after a delay.
 type Repeating interface {
-	// Repeats reports whether each message of a captured table comes again. Then it also puts right what consumers have read too early.
+	// Repeats reports whether each message of a captured table is republished after a delay. The
+	// delay message repairs a stale read by a consumer.
 	Repeats(table string) bool
 }
 
-// Repeats reports whether the rules let each message of a table come again.
+// Repeats reports whether each message of a table is republished after a delay.
 func Repeats(s Selector, table string) bool {
 	r, ok := s.(Repeating)
 	return ok && r.Repeats(table)
 }
 
-// Touching is implemented by a Selector whose rules have touches: changes of one table that count as changes of rows of another one.
+// Touching is implemented by a Selector whose rules have touches: changes of one table that count
+// as changes of rows of another one.
 type Touching interface {
-	// Touching returns the columns of a captured table that name rows of other tables. If the log may lack their old values, the
-	// source sets Table.LacksOld.
+	// Touching returns the columns of a captured table that reference rows of other tables. If the
+	// WAL or binlog may lack their old values, the source sets Table.LacksOld.
 	Touching(table string) []string
 }
 
-// TouchColumns returns the columns of a table that name rows of other tables.
+// TouchColumns returns the columns of a table that reference rows of other tables.
 func TouchColumns(s Selector, table string) []string {
 	if t, ok := s.(Touching); ok {
 		return t.Touching(table)
@@ -51,12 +55,14 @@ func TouchColumns(s Selector, table string) []string {
 	return nil
 }
 
-// Observing is implemented by a Selector that wants columns beyond those of the messages, to follow the dependencies of stores. These
-// columns are optional: one that the log lacks or that cannot be decoded is never an error.
+// Observing is implemented by a Selector that needs columns beyond those in the messages, to track
+// the dependencies of stores. These columns are optional: it is never an error if one is missing
+// from the WAL or binlog, or cannot be decoded.
 type Observing interface {
 	// Observed returns those of a captured table's columns that the queries of stores read.
 	Observed(table string, columns []string) []string
-	// OnlyObserved reports whether a table is captured for no other purpose. A gap of it needs no backfill, so it never stops a pipeline.
+	// OnlyObserved reports whether a table is captured only for the dependencies of stores. A gap
+	// in such a table needs no backfill, so it never stops a pipeline.
 	OnlyObserved(table string) bool
 }
 
@@ -74,7 +80,8 @@ func ObservedColumns(s Selector, table string, columns []string) []string {
 	return nil
 }
 
-// WithObserved returns the wanted columns followed by the other observed ones among the logged columns, and how many it has added.
+// WithObserved returns the wanted columns followed by the other observed ones among the logged
+// columns, and how many it has added.
 func WithObserved(s Selector, table string, wanted, logged []string) (all []string, optional int) {
 	added := without(ObservedColumns(s, table, logged), wanted)
 	return append(slices.Clip(wanted), added...), len(added)
@@ -86,29 +93,32 @@ type Describer interface {
 	Describe(ctx context.Context, tables []string) (map[string]Description, error)
 }
 
-// Description is the present definition of a table, with the form in which the values of each column are printed.
+// Description is the current definition of a table, with the text format of each column's values.
 type Description struct {
 	Definition
 
 	Forms map[string]Form // by column
 	Types map[string]Type // by column
-	// Padded are the columns whose values end in blanks that do not count, as those of a CHAR of Postgres do. The same text in
-	// another column has no such blanks.
+	// Padded lists the columns whose values have insignificant trailing spaces, such as a Postgres
+	// CHAR. An equal value in another column has no such spaces.
 	Padded []string
 }
 
-// Form is the form in which the values of a column are printed. If two columns have the same Form, equal values are printed alike.
+// Form identifies the text format of a column's values. If two columns have the same Form, equal
+// values have the same text.
 type Form string
 
-// Forms with a meaning outside of the source. Values of FormInt and FormBigInt differ only in their Kind.
+// Forms with a meaning outside of the source. Values of FormInt and FormBigInt differ only in their
+// Kind.
 const (
-	FormUnknown Form = "" // equal values may be printed differently, even within the column: 1.0 and 1.00, A and a
+	// equal values may differ as text, even within the column: 1.0 and 1.00, A and a
+	FormUnknown Form = ""
 	FormInt     Form = "int"
 	FormBigInt  Form = "bigint"
 	FormUUID    Form = "uuid"
 )
 
-// Printed reports whether a value of a column with the form f is printed like the equal value of a column with the form other.
+// Printed reports whether equal values have the same text in columns of the forms f and other.
 func (f Form) Printed(other Form) bool {
 	integer := func(f Form) bool { return f == FormInt || f == FormBigInt }
 	return f != FormUnknown && f == other || integer(f) && integer(other)
@@ -116,8 +126,9 @@ func (f Form) Printed(other Form) bool {
 
 // Ignoring is implemented by a Selector whose rules ignore the changes of some columns.
 type Ignoring interface {
-	// Ignored returns the columns of a captured table that matter to no message, given its primary key. A source skips an
-	// update that has changed nothing else, if the log holds the whole old row. Most tables have none.
+	// Ignored returns the columns of a captured table that affect no message, given its primary
+	// key. A source skips an update that changes only these columns, if the WAL or binlog holds the
+	// whole old row. Most tables have none.
 	Ignored(table string, primaryKey []string) []string
 }
 

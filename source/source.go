@@ -14,23 +14,24 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// Position is an opaque token for a place in a source's log at which reading can start
-// again. Equal positions are equal strings; the zero Position means that there is none yet.
+// Position is an opaque token for a point in the WAL or binlog at which reading can resume. Equal
+// positions are equal strings; the zero Position means that there is none yet.
 type Position string
 
-// Table is a captured table as the log describes it between two schema changes.
-// It is immutable; a schema change makes a new one.
+// Table is a captured table as the WAL or binlog describes it between two schema changes. It is
+// immutable; a schema change creates a new Table.
 type Table struct {
 	Name       string   // as the source names it: "public.products"
 	Columns    []string // the columns of the rows in a Change, in their order
 	Types      []Type   // by index in Columns
 	PrimaryKey []string // in the order of the key; empty if the table has none
-	// LacksOld is set if the log does not hold all old values of the columns that Touching names. Then one of them may have
-	// changed although Change.Old is nil.
+	// LacksOld is set if the WAL or binlog lacks old values of the columns that Touching returns.
+	// Such a column may then have changed although Change.Old is nil.
 	LacksOld bool
 	// Optional is the number of columns at the end of Columns that only Observing asks for.
 	Optional int
-	// OldUnknown names the observed columns whose old values are not in the log, whatever Change.Old holds for them.
+	// OldUnknown names the observed columns whose old values are not in the WAL or binlog,
+	// regardless of what Change.Old holds for them.
 	OldUnknown []string
 	// Lossy names the columns whose decoded values may differ from the values in the database.
 	Lossy []string
@@ -41,16 +42,17 @@ type Kind uint8
 
 // The kinds of a value.
 const (
-	Absent Kind = iota // the log does not hold it: unchanged TOAST, not part of the replica identity
+	Absent Kind = iota // not in the WAL or binlog: unchanged TOAST, or outside the replica identity
 	Null
 	Int    // decimal digits with sign, fits 32 bits
 	BigInt // decimal digits with sign, 64 bits, signed or unsigned
-	Float  // the shortest decimal that reads back equal, or NaN, Infinity, -Infinity
+	Float  // the shortest decimal that round-trips, or NaN, Infinity, -Infinity
 	Bool   // "true" or "false"
 	Text   // UTF-8
 	Binary // raw bytes
-	// Undecoded is a value of an optional column (Table.Optional) that cannot be decoded. Its bytes are those of the log, so it can
-	// only be compared. Without bytes nothing is known about it.
+	// Undecoded is a value of an optional column (Table.Optional) that cannot be decoded. Its bytes
+	// are the raw ones from the WAL or binlog, so it can only be compared. If it has no bytes,
+	// nothing is known about it.
 	Undecoded
 )
 
@@ -63,79 +65,85 @@ type Value struct {
 // Change is one row that a committed transaction has changed, or a truncated table.
 type Change struct {
 	Table *Table
-	Op    kafkasync.Op // Created, Updated, Deleted or Truncated; of a Reader: Refreshed
+	Op    kafkasync.Op // Created, Updated, Deleted or Truncated; Refreshed from a Reader
 	// Concealed is set if an update has changed more than New and Old show: two different values
 	// decode alike, or an implicit column has changed, such as the end of a system-versioned row.
 	Concealed bool
-	Xid       uint32 // of the transaction on Postgres, else 0; value of the message header "xid"
-	// New is the row after the change, Old before it, each with the values of
-	// Table.Columns. New is nil for Deleted. Old is nil if the log does not hold the old
-	// row, as for an update that does not change the replica identity. Both are nil for Truncated.
+	Xid       uint32 // the Postgres transaction id, or 0; the message header "xid"
+	// New is the row after the change, and Old the row before it, each with the values of
+	// Table.Columns. New is nil for Deleted. Old is nil if the WAL or binlog lacks the old row, as
+	// for an update that does not change the replica identity. Both are nil for Truncated.
 	New, Old  []Value
 	Committed time.Time
-	Place     string // of the transaction in the log; value of the message header "pos"
+	Place     string // the transaction's position; the message header "pos"
 }
 
-// Alteration is DDL after which a query of a table may return other results, although the log has
-// no rows for the difference. Only the binlog has DDL; for Postgres, see Trace.Identity.
+// Alteration is DDL that may change the results of a query of a table without producing row events.
+// Only the binlog has DDL; for Postgres, see Trace.Identity.
 type Alteration struct {
 	Table  string
 	Commit Commit
 }
 
-// Source is a database whose log can be read.
+// Source is a database whose WAL or binlog can be read.
 type Source interface {
-	// Head prepares the server for the first start (Postgres: publication,
-	// then slot) and returns the position at which reading starts. It declares the intent
-	// before it creates anything. If something that it would create exists already, the
-	// intent tells whose it is: with a declared intent it is ours, left by a run that was cut short,
-	// and Head adopts it. Without one it belongs to another program, and Head returns a Fault of class
-	// Stop. Head also registers the covered tables (Postgres: between publication and slot).
+	// Head prepares the server for the first start (Postgres: publication, then slot) and returns
+	// the position at which reading starts. It declares the intent before it creates anything. If
+	// an object that Head would create already exists, the intent decides who owns it. With a
+	// declared intent, an interrupted run left it behind, and Head adopts it. Without one, it
+	// belongs to another program, and Head returns a Fault of class Stop. Head also registers the
+	// covered tables (Postgres: between publication and slot).
 	Head(ctx context.Context, memory Memory) (Position, error)
-	// Open reads the log from a position that was returned by Head or a Batch and is durable.
-	// Open also confirms this position to the server, which may then drop its log before it. That makes up for a run
-	// that was cut short between committing a position and confirming it. The caller does not confirm it,
-	// because only the source knows whether it can be confirmed (not on another timeline). The end of
-	// ctx does not end an open stream. While it is open, the stream registers new and dropped
-	// tables, and the gaps in their changes.
+	// Open starts reading at a durable position that Head or a Batch returned. Open also confirms
+	// this position to the server, which may then discard older WAL. This covers a run that was
+	// interrupted between committing a position and confirming it. The caller does not confirm the
+	// position, because only the source knows whether that is safe (it is not on another timeline).
+	// Canceling ctx does not close an open stream. While it is open, the stream registers new and
+	// dropped tables, and the gaps in their changes.
 	Open(ctx context.Context, from Position, memory Memory) (Stream, error)
 }
 
-// Repairable is a source that can be read on after a loss of log, and supports the orders of an operator, such as recover. Its
-// methods are called under the pipeline's lease, while no run is under way.
+// Repairable is a source that can resume after a loss of WAL or binlog, and supports admin commands
+// such as recover. Its methods are called under the pipeline's lease, while no run is active.
 type Repairable interface {
-	// Renew prepares the server to be read again after a LostError without After, and returns the position at which reading goes on: the
-	// present end of its log, or a later one. The caller then gives up what lies between `from` and that, as a gap of every covered table;
-	// until it has done so, Open fails as before. Renew refuses a server whose history lacks `earlier`, a position that the pipeline had some
-	// minutes before `from`: a forgotten standby, or a copy that was restored beside the server, looks like the server otherwise.
+	// Renew prepares the server for reading after a LostError without After, and returns the
+	// position at which reading resumes: the current end of the WAL or binlog, or a later position.
+	// The caller then records the range since `from` as a gap of every covered table; until it has
+	// done so, Open fails as before. Renew rejects a server whose history lacks `earlier`, a
+	// position that the pipeline had a few minutes before `from`. Otherwise a stale standby or a
+	// restored copy would be mistaken for the original server.
 	Renew(ctx context.Context, from, earlier Position, memory Memory) (Position, error)
 	// Seek returns nil if the server can be read from `to` on, and reports whether
 	// that skips changes which reading from `from` would have published.
 	Seek(ctx context.Context, from, to Position) (skips bool, err error)
-	// Release makes the server drop the log that it keeps for the pipeline (Postgres: the slot). It
-	// is no error if there is none. Release refuses one that another program has created or is reading.
+	// Release makes the server discard the WAL that it retains for the pipeline (Postgres: drops
+	// the slot). A missing slot is not an error. Release refuses to drop a slot that another
+	// program has created or is reading.
 	Release(ctx context.Context) error
-	// Dismantle does the same as Release, and removes everything else that was created on the server. It
-	// returns the statements that it has not run, because the role lacks the privileges or another program may need what they remove.
+	// Dismantle does the same as Release, and removes everything else that was created on the
+	// server. It returns the statements that it has not run, because the role lacks the privileges
+	// or another program may need what they remove.
 	Dismantle(ctx context.Context) (left []string, err error)
 }
 
-// Stream reads an open log. Next and Close must be called by one goroutine; Confirm may be
+// Stream reads the WAL or binlog. Next and Close must be called by one goroutine; Confirm may be
 // called concurrently with Next.
 type Stream interface {
 	// Next resets b and fills it with the changes that have arrived, up to the stream's
 	// limit. It blocks only while there are none. b belongs to the caller.
 	Next(ctx context.Context, b *Batch) error
-	// Confirm lets the server drop its log before p. It may return before the server has been told.
+	// Confirm lets the server discard its WAL or binlog before p. It may return before the server
+	// has been told.
 	Confirm(ctx context.Context, p Position) error
 	// Close sends the last confirmed position to the server, and ends the stream.
 	Close() error
 }
 
-// Watched is a stream that knows how much log it has not returned yet.
+// Watched is a stream that knows its own lag.
 type Watched interface {
-	// Behind returns how many bytes of log are known to follow the last batch of Next, or -1 while that is not known. since is
-	// when the stream was last found to have returned the whole log, or the time of the first check if it never was. Both stay
-	// current while Next is not being called. Behind does not block.
+	// Behind returns how many bytes of WAL or binlog are known to follow the last batch of Next, or
+	// -1 if that is unknown. since is when the stream was last seen to be caught up, or the time of
+	// the first check if it never was. Both stay current while Next is not being called. Behind
+	// does not block.
 	Behind() (bytes int64, since time.Time)
 }

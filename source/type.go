@@ -1,16 +1,17 @@
 package source
 
-// Type is the type of a column, as far as a schema tells types apart. The zero Type belongs to a column that the table did
-// not have yet when the row was written.
+// Type is the type of a column, in as much detail as a registry schema needs. The zero Type is that
+// of a column that did not exist yet when the row was written.
 type Type struct {
 	Base             Base
 	Precision, Scale int // of TypeDecimal
 }
 
-// Base is a Type without its numbers.
+// Base is a Type without its precision and scale.
 type Base uint8
 
-// The bases. The values of those from TypeText on have the Kind Text, spelled as in docs/messages.md.
+// The base types. Values of TypeText and the types after it have the Kind Text, formatted as in
+// docs/messages.md.
 const (
 	TypeUnknown  Base = iota
 	TypeInt           // Kind Int
@@ -27,8 +28,9 @@ const (
 	TypeTimestamp      // in UTC
 )
 
-// DecimalType returns the type of numbers with so many digits, of which scale follow the point. Postgres also has numbers without
-// a precision, and with a scale outside of it. No schema can describe those, so they are text.
+// DecimalType returns the type of a decimal with the given precision and scale. Postgres also
+// allows a numeric without a precision, or with a scale that is negative or exceeds the precision.
+// No schema can describe those, so they are text.
 func DecimalType(precision, scale int) Type {
 	if precision < 1 || scale < 0 || scale > precision {
 		return Type{Base: TypeText}

@@ -1,5 +1,5 @@
-// Package faults converts database errors into kafkasync.Fault values for operators. It contains the parts that Postgres, MySQL and
-// MariaDB share.
+// Package faults converts database errors into kafkasync.Fault values for operators. It contains
+// the parts that Postgres, MySQL and MariaDB share.
 package faults
 
 import (
@@ -11,17 +11,19 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// Pipeline is a placeholder for the pipeline's name in the fix of a Fault. Named and Command replace it.
+// Pipeline is a placeholder for the pipeline's name in the fix of a Fault. Named and Command
+// replace it.
 const Pipeline = "PIPELINE"
 
-// Fixes of several databases.
+// Fixes that apply to all databases.
 const (
 	NewSlot = "kafkasync recover " + Pipeline + " --new-slot # skips the missing changes and resumes at the current position; " +
 		"the affected tables are then resent, unless backfills are disabled"
 	Check = "run kafkasync check, which prints the SQL statement that fixes this"
 )
 
-// Named puts the pipeline's name into the fix of a Fault in err's chain, and into the text of the errors around it, who have a copy of the fix.
+// Named substitutes the pipeline's name into the fix of the Fault in err's chain, and into the text
+// of the wrapping errors, which contains a copy of the fix.
 func Named(err error, pipeline string) error {
 	var fault *kafkasync.Fault
 	if !errors.As(err, &fault) {
@@ -34,7 +36,7 @@ func Named(err error, pipeline string) error {
 	return err
 }
 
-// namedError is an error with another text.
+// namedError overrides the text of an error.
 type namedError struct {
 	error
 
@@ -44,7 +46,7 @@ type namedError struct {
 func (e *namedError) Error() string { return e.text }
 func (e *namedError) Unwrap() error { return e.error }
 
-// Command returns a fix as an operator types it, with the pipeline's name, if that is known.
+// Command substitutes the pipeline's name into a fix, unless the name is empty.
 func Command(fix, pipeline string) string {
 	if pipeline == "" {
 		return fix
@@ -52,9 +54,10 @@ func Command(fix, pipeline string) string {
 	return strings.ReplaceAll(fix, Pipeline, pipeline)
 }
 
-// Classify wraps err with doing, which says what failed. explain returns the Fault of a known error, or nil, and the
-// error to print with it. An unknown error, also a cancelled context, becomes a plain error, which is of class Retry. A
-// Fault in err's chain is kept. Classify returns nil for nil.
+// Classify wraps err with doing, which says what failed. explain returns the Fault of a known
+// error, or nil, and the error to print with it. An unknown error, also a cancelled context,
+// becomes a plain error, which is of class Retry. A Fault in err's chain is kept. Classify returns
+// nil for nil.
 func Classify(err error, doing string, explain func(error) (*kafkasync.Fault, error)) error {
 	if err == nil {
 		return nil
@@ -71,12 +74,13 @@ func Classify(err error, doing string, explain func(error) (*kafkasync.Fault, er
 	return fault
 }
 
-// Wait returns a Fault that ends once something outside changes.
+// Wait returns a Fault of class Wait.
 func Wait(what, fix string) *kafkasync.Fault {
 	return &kafkasync.Fault{Class: kafkasync.Wait, What: what, Fix: fix}
 }
 
-// OtherKind returns the Fault for a pipeline whose position is of another kind of database than the one that the file names now.
+// OtherKind returns the Fault for a pipeline whose stored position is from a different kind of
+// database than the configured source.
 func OtherKind(now, position string) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("the source is now %s, but the stored position is from a different kind of database: %s",

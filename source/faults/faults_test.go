@@ -10,7 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/faults"
 )
 
-func TestAKnownErrorBecomesAFault(t *testing.T) {
+func TestClassify_ConvertsKnownErrorToFault(t *testing.T) {
 	gone, other := errors.New("the slot is gone"), errors.New("something else")
 	faultOf := func(err error) (*kafkasync.Fault, error) {
 		if errors.Is(err, gone) {
@@ -38,7 +38,7 @@ func TestAKnownErrorBecomesAFault(t *testing.T) {
 	}
 }
 
-func TestAFixHoldsThePipelinesName(t *testing.T) {
+func TestNamed_SubstitutesPipelineName(t *testing.T) {
 	fault := faults.Wait("gone", "kafkasync recover "+faults.Pipeline)
 	if err := faults.Named(fault, ""); !errors.Is(err, fault) || fault.Fix != "kafkasync recover PIPELINE" {
 		t.Errorf("got %v, want the placeholder for an unknown name", err)

@@ -10,13 +10,14 @@ import (
 	"time"
 )
 
-// limit is how long the other machine may leave unconfirmed what it was sent. A server that works on its answer for
-// hours confirms all the same, because its kernel does, as long as what it has not read yet fits into its buffer.
-const limit = 30 * time.Second
+// timeout is how long sent data may remain unacknowledged by the peer. A server that is busy with a
+// query for hours does not hit it: its kernel still acknowledges the data, as long as the unread
+// part fits into the receive buffer.
+const timeout = 30 * time.Second
 
-// Watch makes reads and writes of a connection fail once the other machine has been gone for half a minute, although
-// nothing has closed the connection. Otherwise the kernel goes on sending for some 15 minutes. Connections that do not
-// use TCP, and other systems than Linux, stay as they are.
+// Watch makes reads and writes on conn fail once the peer has been unreachable for 30 seconds
+// without closing the connection. By default, the kernel retransmits for about 15 minutes. Watch
+// does nothing for connections other than TCP, or on systems other than Linux.
 func Watch(conn net.Conn) error {
 	if secure, ok := conn.(interface{ NetConn() net.Conn }); ok {
 		conn = secure.NetConn()
@@ -29,10 +30,10 @@ func Watch(conn net.Conn) error {
 	if err != nil {
 		return fmt.Errorf("watching a connection: %w", err)
 	}
-	const userTimeout = 0x12 // TCP_USER_TIMEOUT, which package syscall does not have for every processor
+	const userTimeout = 0x12 // TCP_USER_TIMEOUT, which package syscall lacks on some architectures
 	var refused error
 	err = raw.Control(func(fd uintptr) {
-		refused = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_TCP, userTimeout, int(limit.Milliseconds()))
+		refused = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_TCP, userTimeout, int(timeout.Milliseconds()))
 	})
 	if err = errors.Join(err, refused); err != nil {
 		return fmt.Errorf("watching a connection: %w", err)

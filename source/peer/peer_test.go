@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func TestAConnectionEndsWhenTheOtherMachineIsGone(t *testing.T) {
+func TestWatch_FailsConnectionToDeadPeer(t *testing.T) {
 	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -30,12 +30,14 @@ func TestAConnectionEndsWhenTheOtherMachineIsGone(t *testing.T) {
 		t.Fatal(err)
 	}
 	control(t, conn, func(fd int) error {
-		if ms, err := unix.GetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT); err != nil || ms != int(limit.Milliseconds()) {
-			t.Errorf("got a limit of %d ms and %v, want %s", ms, err, limit)
+		if ms, err := unix.GetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT); err != nil || ms != int(timeout.Milliseconds()) {
+			t.Errorf("got a limit of %d ms and %v, want %s", ms, err, timeout)
 		}
-		return unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, 100) // so that the test does not take that long
+		// so that the test does not take that long
+		return unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, 100)
 	})
-	control(t, other, func(fd int) error { // its system drops all packets before it confirms them
+	// the peer's kernel drops all packets without acknowledging them
+	control(t, other, func(fd int) error {
 		drop := []unix.SockFilter{{Code: unix.BPF_RET | unix.BPF_K, K: 0}}
 		return unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &unix.SockFprog{Len: 1, Filter: &drop[0]})
 	})

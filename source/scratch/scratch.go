@@ -1,5 +1,6 @@
-// Package scratch creates temporary files for data that does not fit in memory. The files have no name, so no other process can open
-// them, and their space is freed when the process exits, even after a crash.
+// Package scratch creates temporary files for data that does not fit in memory. The files have no
+// name, so no other process can open them, and their space is freed when the process exits, even
+// after a crash.
 package scratch
 
 import (
@@ -8,12 +9,13 @@ import (
 	"syscall"
 )
 
-// Reserved is the space that stays free on the disk. A node that cannot write its own log ends.
+// Reserved is the disk space that is kept free, because a node exits if it cannot write its Raft
+// log.
 const Reserved = 256 << 20
 
-// File makes a file in a folder, "" for the system's folder for temporary files, and removes its name.
-func File(folder, name string) (*os.File, error) {
-	file, err := os.CreateTemp(folder, name)
+// File creates a file in dir and unlinks it. An empty dir means the system's temporary directory.
+func File(dir, name string) (*os.File, error) {
+	file, err := os.CreateTemp(dir, name)
 	if err != nil {
 		return nil, err
 	}
@@ -23,11 +25,12 @@ func File(folder, name string) (*os.File, error) {
 	return file, nil
 }
 
-// HasRoom reports whether so many bytes fit on the disk of a folder without the space that is reserved.
-func HasRoom(folder string, size int) bool {
-	if folder == "" {
-		folder = os.TempDir()
+// HasRoom reports whether size bytes fit on the file system of dir without using the reserved
+// space.
+func HasRoom(dir string, size int) bool {
+	if dir == "" {
+		dir = os.TempDir()
 	}
 	var disk syscall.Statfs_t
-	return syscall.Statfs(folder, &disk) == nil && disk.Bavail*uint64(disk.Bsize) >= uint64(size)+Reserved
+	return syscall.Statfs(dir, &disk) == nil && disk.Bavail*uint64(disk.Bsize) >= uint64(size)+Reserved
 }

@@ -30,25 +30,26 @@ func changesInOrder(t *testing.T, h Harness) {
 	w.exec(t, live)
 	f.wants(t, live)
 	f.close(t)
-	places(t, w, txs)
+	checkPositions(t, w, txs)
 }
 
-// places checks that all changes of a transaction have the same place, and no other transaction has it.
-func places(t *testing.T, w world, txs []Tx) {
+// checkPositions checks that all changes of a transaction have the same Place, and that no other
+// transaction has it.
+func checkPositions(t *testing.T, w fixture, txs []Tx) {
 	t.Helper()
 	f := w.follow(t, w.head)
-	used := make(map[string]int) // place to transaction
+	used := make(map[string]int) // position to transaction
 	for n, tx := 0, 0; tx < len(txs); {
 		f.next(t)
 		for i := range f.batch.Changes {
 			if tx == len(txs) {
 				return
 			}
-			place := f.batch.Changes[i].Place
-			if other, ok := used[place]; ok && other != tx {
-				t.Fatalf("transactions %d and %d both have the place %q", other, tx, place)
+			position := f.batch.Changes[i].Place
+			if other, ok := used[position]; ok && other != tx {
+				t.Fatalf("transactions %d and %d both have the place %q", other, tx, position)
 			}
-			used[place] = tx
+			used[position] = tx
 			if n++; n == len(changes(txs[tx])) {
 				n, tx = 0, tx+1
 			}
@@ -92,7 +93,8 @@ func truncate(t *testing.T, h Harness) {
 	w.follow(t, w.head).wants(t, txs...)
 }
 
-// A change has the columns that the table had when the row was written, even if it is read after a schema change.
+// A change has the columns that the table had when the row was written, even if it is read after a
+// schema change.
 func addedColumn(t *testing.T, h Harness) {
 	w := prepared(t, h)
 	txs := []Tx{
@@ -103,7 +105,7 @@ func addedColumn(t *testing.T, h Harness) {
 	w.exec(t, txs...)
 	f := w.follow(t, w.head)
 	var widths []int
-	var got []seen
+	var got []changeText
 	for len(got) < len(changes(txs...)) {
 		got = append(got, f.next(t)...)
 		for i := range f.batch.Changes {
@@ -127,8 +129,9 @@ func largeTransaction(t *testing.T, h Harness) {
 
 	f := w.follow(t, w.head)
 	want := changes(small, large, after)
-	first, last := len(changes(small)), len(changes(small, large)) // indexes of the large transaction's changes
-	var got []seen
+	// indexes of the large transaction's changes
+	first, last := len(changes(small)), len(changes(small, large))
+	var got []changeText
 	var open source.Position // returned while the large transaction was arriving
 	for len(got) < len(want) {
 		earlier := len(got)

@@ -10,13 +10,13 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// seen is a change in the form that the suite compares, one line of text: "items c 7 apple",
+// changeText is a change in the form that the suite compares, one line of text: "items c 7 apple",
 // "order_lines u 1,2->1,3 note", "items d 7", "items t".
-type seen string
+type changeText string
 
 // changes returns the changes that a stream must return for the transactions.
-func changes(txs ...Tx) []seen {
-	var all []seen
+func changes(txs ...Tx) []changeText {
+	var all []changeText
 	for _, tx := range txs {
 		for _, s := range tx {
 			all = append(all, s.changes()...)
@@ -25,21 +25,21 @@ func changes(txs ...Tx) []seen {
 	return all
 }
 
-func (s Step) changes() []seen {
+func (s Step) changes() []changeText {
 	key := strings.Join(texts(s.Row.Key), ",")
 	switch s.Kind {
 	case Insert:
-		return []seen{line(s.Row.Table, kafkasync.Created, key, s.Row.Text)}
+		return []changeText{line(s.Row.Table, kafkasync.Created, key, s.Row.Text)}
 	case Update:
-		return []seen{line(s.Row.Table, kafkasync.Updated, key, s.Row.Text)}
+		return []changeText{line(s.Row.Table, kafkasync.Updated, key, s.Row.Text)}
 	case Delete:
-		return []seen{line(s.Row.Table, kafkasync.Deleted, key, "")}
+		return []changeText{line(s.Row.Table, kafkasync.Deleted, key, "")}
 	case Rekey:
-		return []seen{line(s.Row.Table, kafkasync.Updated, strings.Join(texts(s.From), ",")+"->"+key, s.Row.Text)}
+		return []changeText{line(s.Row.Table, kafkasync.Updated, strings.Join(texts(s.From), ",")+"->"+key, s.Row.Text)}
 	case Truncate:
-		return []seen{line(s.Row.Table, kafkasync.Truncated, "", "")}
+		return []changeText{line(s.Row.Table, kafkasync.Truncated, "", "")}
 	case Fill:
-		var all []seen
+		var all []changeText
 		for i := range s.Count {
 			all = append(all, line(Items, kafkasync.Created, strconv.FormatInt(s.Row.Key[0]+int64(i), 10), s.Row.Text))
 		}
@@ -49,12 +49,13 @@ func (s Step) changes() []seen {
 	}
 }
 
-func line(table string, op kafkasync.Op, key, text string) seen {
-	return seen(strings.TrimRight(table+" "+op.String()+" "+key+" "+text, " "))
+func line(table string, op kafkasync.Op, key, text string) changeText {
+	return changeText(strings.TrimRight(table+" "+op.String()+" "+key+" "+text, " "))
 }
 
-// describe converts a change to seen. It returns an error if the change breaks the rules of source.Change.
-func describe(c *source.Change, prefix string) (seen, error) {
+// describe converts a change to a changeText. It returns an error if the change breaks the rules of
+// source.Change.
+func describe(c *source.Change, prefix string) (changeText, error) {
 	if c.Table == nil {
 		return "", fmt.Errorf("a change without a table: %+v", c)
 	}
@@ -79,7 +80,7 @@ func describe(c *source.Change, prefix string) (seen, error) {
 	return describeRow(c, table)
 }
 
-func describeRow(c *source.Change, table string) (seen, error) {
+func describeRow(c *source.Change, table string) (changeText, error) {
 	key, err := keyText(c.Table, c.New)
 	if err != nil {
 		return "", fmt.Errorf("%s, new row: %w", table, err)

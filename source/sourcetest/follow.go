@@ -11,30 +11,30 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// patience is how long the suite waits for a source before a test fails.
-const patience = 30 * time.Second
+// timeout is how long the suite waits for a source before a test fails.
+const timeout = 30 * time.Second
 
-// world is a database on which Head has run.
-type world struct {
+// fixture is a database on which Head has run.
+type fixture struct {
 	h    Harness
 	db   Database
 	head source.Position
-	// memory is that of the last run. Each stream belongs to a run of its own.
+	// memory is the state of the last run. Each stream gets its own run.
 	memory *Notes
 }
 
 // prepared returns a new database and the position at which its reading starts.
-func prepared(t *testing.T, h Harness) world {
+func prepared(t *testing.T, h Harness) fixture {
 	t.Helper()
-	w := world{h: h, db: h.New(t)}
+	w := fixture{h: h, db: h.New(t)}
 	w.head = w.prepare(t, Fresh())
 	return w
 }
 
-func (w *world) prepare(t *testing.T, memory *Notes) source.Position {
+func (w *fixture) prepare(t *testing.T, memory *Notes) source.Position {
 	t.Helper()
 	w.memory = memory
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
 	head, err := w.db.Source(t).Head(ctx, memory)
 	if err != nil {
@@ -49,7 +49,7 @@ func (w *world) prepare(t *testing.T, memory *Notes) source.Position {
 	return head
 }
 
-func (w world) exec(t *testing.T, txs ...Tx) {
+func (w fixture) exec(t *testing.T, txs ...Tx) {
 	t.Helper()
 	for _, tx := range txs {
 		w.db.Exec(t, tx)
@@ -61,15 +61,15 @@ type follower struct {
 	stream source.Stream
 	prefix string
 	batch  source.Batch
-	pos    source.Position // the newest
-	sizes  []int           // changes of each batch
+	pos    source.Position // the latest position returned
+	sizes  []int           // the number of changes in each batch
 }
 
 // follow opens a stream with a new source, as another process would. It tries again while
 // the server has not yet released the slot of a stream that was just closed.
-func (w *world) follow(t *testing.T, from source.Position) *follower {
+func (w *fixture) follow(t *testing.T, from source.Position) *follower {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
 	again := time.NewTicker(20 * time.Millisecond)
 	defer again.Stop()
@@ -78,7 +78,8 @@ func (w *world) follow(t *testing.T, from source.Position) *follower {
 		stream, err := w.db.Source(t).Open(ctx, from, w.memory)
 		if err == nil {
 			f := &follower{stream: stream, prefix: w.h.Prefix}
-			t.Cleanup(func() { _ = f.stream.Close() }) // most tests have closed it already and checked the error
+			// most tests have closed it already and checked the error
+			t.Cleanup(func() { _ = f.stream.Close() })
 			return f
 		}
 		if kafkasync.ClassOf(err) != kafkasync.Wait {
@@ -87,15 +88,15 @@ func (w *world) follow(t *testing.T, from source.Position) *follower {
 		select {
 		case <-again.C:
 		case <-ctx.Done():
-			t.Fatalf("Open(%q) after %v: %v", from, patience, err)
+			t.Fatalf("Open(%q) after %v: %v", from, timeout, err)
 		}
 	}
 }
 
 // next reads one batch.
-func (f *follower) next(t *testing.T) []seen {
+func (f *follower) next(t *testing.T) []changeText {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
 	if err := f.stream.Next(ctx, &f.batch); err != nil {
 		t.Fatalf("Next: %v", err)
@@ -103,7 +104,7 @@ func (f *follower) next(t *testing.T) []seen {
 	if len(f.batch.Changes) == 0 && f.batch.Pos == "" {
 		t.Fatal("Next: got an empty batch without a position")
 	}
-	var all []seen
+	var all []changeText
 	for i := range f.batch.Changes {
 		one, err := describe(&f.batch.Changes[i], f.prefix)
 		if err != nil {
@@ -119,14 +120,14 @@ func (f *follower) next(t *testing.T) []seen {
 }
 
 // read reads n changes, and continues until a batch has a position at or after the last of them.
-func (f *follower) read(t *testing.T, n int) []seen {
+func (f *follower) read(t *testing.T, n int) []changeText {
 	t.Helper()
-	var all []seen
+	var all []changeText
 	settled := false
 	began := time.Now()
 	for len(all) < n || !settled {
-		if time.Since(began) > patience {
-			t.Fatalf("got %d changes after %v, the last position %q, want %d and a position", len(all), patience, f.pos, n)
+		if time.Since(began) > timeout {
+			t.Fatalf("got %d changes after %v, the last position %q, want %d and a position", len(all), timeout, f.pos, n)
 		}
 		got := f.next(t)
 		all = append(all, got...)
@@ -156,7 +157,7 @@ func (f *follower) confirm(t *testing.T, p source.Position) {
 	}
 }
 
-func same(t *testing.T, got, want []seen) {
+func same(t *testing.T, got, want []changeText) {
 	t.Helper()
 	if slices.Equal(got, want) {
 		return

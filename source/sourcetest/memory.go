@@ -13,7 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Point is a place in Memory at which its hook is called.
+// Point identifies a step at which Memory calls its hook.
 type Point string
 
 // The points, before and after a call has taken effect.
@@ -29,12 +29,12 @@ const (
 	BeforeClose   Point = "Close, before"
 )
 
-// Memory is a database in memory with one replication slot, and also its own source. It keeps its log
-// until that is confirmed, and allows one open stream at a time.
+// Memory is a database in memory with one replication slot, and also its own source. It keeps its
+// log until that is confirmed, and allows one open stream at a time.
 type Memory struct {
 	limit  int
 	hook   func(Point) error
-	prefix string // of the names of the tables
+	prefix string // the schema prefix of table names
 
 	mu        sync.Mutex
 	log       []*transaction // numbered from 1; a stream cannot be opened before the confirmed one
@@ -72,7 +72,8 @@ func NewMemory(limit int, hook func(Point) error) *Memory {
 	return m
 }
 
-// InSchema qualifies the names of the tables, as rules expect. It has to be called before any other method.
+// InSchema qualifies the names of the tables, as rules expect. It has to be called before any other
+// method.
 func (m *Memory) InSchema(schema string) *Memory {
 	m.prefix = schema + "."
 	for name, table := range m.tables {

@@ -14,7 +14,7 @@ import (
 
 var _ source.Readable = (*Memory)(nil)
 
-// Read implements source.Readable. The rows of a table are what the whole log leaves of them.
+// Read implements source.Readable. It computes the rows of a table by replaying the log.
 func (m *Memory) Read(context.Context) (source.Reader, error) { return memoryReader{m}, nil }
 
 type memoryReader struct{ m *Memory }

@@ -39,7 +39,8 @@ func (s *memoryStream) Next(ctx context.Context, b *source.Batch) error {
 	}
 }
 
-// fill adds the available changes to b, up to the limit. It returns a channel that is closed when there may be more.
+// fill adds the available changes to b, up to the limit. It returns a channel that is closed when
+// there may be more.
 func (s *memoryStream) fill(b *source.Batch) (<-chan struct{}, error) {
 	s.m.mu.Lock()
 	defer s.m.mu.Unlock()

@@ -13,11 +13,13 @@ import (
 // database adapts a Memory to sourcetest.Database.
 type database struct{ *sourcetest.Memory }
 
-func (d database) Source(*testing.T) source.Source        { return d.Memory }
-func (d database) Exec(_ *testing.T, tx sourcetest.Tx)    { d.Commit(tx) }
-func (d database) Rollback(_ *testing.T, _ sourcetest.Tx) {} // the log does not contain transactions that were rolled back
+func (d database) Source(*testing.T) source.Source     { return d.Memory }
+func (d database) Exec(_ *testing.T, tx sourcetest.Tx) { d.Commit(tx) }
 
-func TestMemoryIsASource(t *testing.T) {
+// rolled-back transactions are not logged
+func (d database) Rollback(_ *testing.T, _ sourcetest.Tx) {}
+
+func TestMemory_PassesSourceSuite(t *testing.T) {
 	for _, limit := range []int{1, 3, 1000} {
 		t.Run(fmt.Sprint(limit), func(t *testing.T) {
 			sourcetest.Run(t, sourcetest.Harness{
@@ -30,7 +32,7 @@ func TestMemoryIsASource(t *testing.T) {
 	}
 }
 
-func TestMemoryRefusesALogThatWasConfirmed(t *testing.T) {
+func TestMemory_RejectsPositionsOutsideLog(t *testing.T) {
 	m := sourcetest.NewMemory(10, nil)
 	head, err := m.Head(t.Context(), sourcetest.Fresh())
 	if err != nil {
@@ -59,7 +61,7 @@ func TestMemoryRefusesALogThatWasConfirmed(t *testing.T) {
 	}
 }
 
-func TestMemoryHookFailsTheCall(t *testing.T) {
+func TestMemory_HookFailsCall(t *testing.T) {
 	want := errors.New("told to")
 	m := sourcetest.NewMemory(10, func(p sourcetest.Point) error {
 		if p == sourcetest.AfterHead {

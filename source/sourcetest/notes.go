@@ -95,7 +95,8 @@ func (n *Notes) SetEarlier(p source.Position) {
 	n.state.earlier = p
 }
 
-// SetIntact implements source.Register. Later runs see the position at once, because there are no commits here.
+// SetIntact implements source.Register. Later runs see the position at once, because there are no
+// commits here.
 func (n *Notes) SetIntact(p source.Position) {
 	n.state.mu.Lock()
 	defer n.state.mu.Unlock()

@@ -11,7 +11,7 @@ import (
 )
 
 func headIsNow(t *testing.T, h Harness) {
-	w := world{h: h, db: h.New(t)}
+	w := fixture{h: h, db: h.New(t)}
 	w.exec(t, Tx{{Kind: Insert, Row: Item(1, "before")}})
 	w.head = w.prepare(t, Fresh())
 	after := Tx{{Kind: Insert, Row: Item(2, "after")}}
@@ -22,7 +22,7 @@ func headIsNow(t *testing.T, h Harness) {
 // If a run is cut short between Head and the first checkpoint, the next one must adopt
 // the objects that Head has created, and not lose changes that were committed since.
 func headResumedAdopts(t *testing.T, h Harness) {
-	w := world{h: h, db: h.New(t)}
+	w := fixture{h: h, db: h.New(t)}
 	w.head = w.prepare(t, Resumed()) // the earlier run was cut short before it had created anything
 	if !h.Prepares {
 		return
@@ -132,7 +132,7 @@ func confirmBesideNext(t *testing.T, h Harness) {
 	w.exec(t, first)
 	f.wants(t, first)
 
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
 	confirmed := make(chan error, 1)
 	pos := f.pos
@@ -163,8 +163,8 @@ func foreignPosition(t *testing.T, h Harness) {
 	}
 }
 
-// The position must also move past log without captured changes. Otherwise the server would
-// keep all of its log while the captured tables do not change.
+// The position must also advance past transactions without captured changes. Otherwise the server
+// would retain all of its WAL while the captured tables are idle.
 func idle(t *testing.T, h Harness) {
 	w := prepared(t, h)
 	f := w.follow(t, w.head)

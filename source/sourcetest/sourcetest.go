@@ -1,5 +1,5 @@
-// Package sourcetest defines the behaviour of a source.Source by a test suite that every source must
-// pass. Memory is an in-memory database that also passes the suite.
+// Package sourcetest defines the behaviour of a source.Source by a test suite that every source
+// must pass. Memory is an in-memory database that also passes the suite.
 //
 // internal/pipeline loses no change of a source that passes Run. The suite never parses
 // a position, and does not depend on how a source divides its changes into batches.
@@ -14,8 +14,8 @@ import (
 
 // Database is one database that the suite writes to and reads from.
 type Database interface {
-	// Source returns a new source of the database, with Selector as its selector. All sources of one Database share
-	// the objects that Head creates on the server.
+	// Source returns a new source of the database, with Selector as its selector. All sources of
+	// one Database share the objects that Head creates on the server.
 	Source(t *testing.T) source.Source
 	// Exec runs the transaction and commits it. Real databases run Step.SQL.
 	Exec(t *testing.T, tx Tx)

@@ -9,8 +9,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// prompt is how soon a call must return once its context has ended.
-const prompt = 2 * time.Second
+// cancelTimeout is how soon a call must return once its context has ended.
+const cancelTimeout = 2 * time.Second
 
 var errEnded = errors.New("the test has ended the context")
 
@@ -40,8 +40,8 @@ func nextEnds(t *testing.T, h Harness) {
 		if !errors.Is(err, errEnded) && !errors.Is(err, context.Canceled) {
 			t.Fatalf("Next: got the error %v after its context ended, want the context's", err)
 		}
-	case <-time.After(prompt):
-		t.Fatalf("Next has not returned %v after its context ended", prompt)
+	case <-time.After(cancelTimeout):
+		t.Fatalf("Next has not returned %v after its context ended", cancelTimeout)
 	}
 
 	// The last checkpoint is confirmed after reading has ended.
@@ -52,7 +52,8 @@ func nextEnds(t *testing.T, h Harness) {
 	w.follow(t, f.pos).wants(t, second)
 }
 
-// A stream stays open after the context of Open has ended, because the pipeline then still confirms the last checkpoint.
+// A stream stays open after the context of Open has ended, because the pipeline then still confirms
+// the last checkpoint.
 func outlivesOpen(t *testing.T, h Harness) {
 	w := prepared(t, h)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -78,7 +79,7 @@ func closeTwice(t *testing.T, h Harness) {
 	f.wants(t, tx)
 	f.close(t)
 	f.close(t)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
 	if err := f.stream.Next(ctx, &f.batch); err == nil || ctx.Err() != nil {
 		t.Fatalf("Next of a closed stream: got the error %v, want one at once", err)
