@@ -18,7 +18,7 @@ var (
 	notInAnchors = regexp.MustCompile(`[^\p{L}\p{N} _-]`)
 )
 
-func TestTheLinksOfTheManualLeadSomewhere(t *testing.T) {
+func TestDocs_LinksResolve(t *testing.T) {
 	pages := map[string]string{}
 	err := filepath.WalkDir(".", func(path string, entry fs.DirEntry, err error) error {
 		if err != nil {
@@ -80,8 +80,9 @@ func TestTestingPage_ShowsTheExamplesFiles(t *testing.T) {
 	}
 }
 
-// A file name without its directory must be unique, or be in a directory that its section has named before.
-func TestTheArchitectureNamesOnlyFilesThatExist(t *testing.T) {
+// A file name without its directory must be unique, or be in a directory that its section has named
+// before.
+func TestDocs_ArchitectureNamesExistingFiles(t *testing.T) {
 	var paths []string
 	err := filepath.WalkDir(".", func(path string, entry fs.DirEntry, err error) error {
 		if err == nil && entry.IsDir() && (entry.Name() == "node_modules" || len(path) > 1 && entry.Name()[0] == '.') {
@@ -132,7 +133,7 @@ func matching(paths []string, pattern string) (found []string) {
 	return found
 }
 
-func TestTheManualExplainsEveryMetric(t *testing.T) {
+func TestDocs_ListEveryMetric(t *testing.T) {
 	names := func(file, pattern string) []string {
 		text, err := os.ReadFile(file)
 		if err != nil {
@@ -154,8 +155,8 @@ func TestTheManualExplainsEveryMetric(t *testing.T) {
 	}
 }
 
-// The alerts and the dashboard are copied to other servers, so their links are whole addresses.
-func TestTheLinksOfTheAlertsLeadSomewhere(t *testing.T) {
+// The alerts and the dashboard are copied to other servers, so their links are absolute URLs.
+func TestDocs_AlertLinksResolve(t *testing.T) {
 	address := regexp.MustCompile(`https://github\.com/kafkasync/kafkasync/blob/main/([\w./-]+)#?([\w-]*)`)
 	for _, file := range []string{"deploy/prometheus/alerts.yaml", "deploy/grafana/kafkasync.json"} {
 		text, err := os.ReadFile(file)
@@ -175,8 +176,8 @@ func TestTheLinksOfTheAlertsLeadSomewhere(t *testing.T) {
 	}
 }
 
-// hasAnchor reports whether a page has this anchor: one that GitHub derives from a heading, or an explicit one, which
-// keeps the links in released alerts working after a heading is renamed.
+// hasAnchor reports whether a page has this anchor: one that GitHub derives from a heading, or an
+// explicit one, which keeps the links in released alerts working after a heading is renamed.
 func hasAnchor(page, anchor string) bool {
 	if strings.Contains(page, `<a id="`+anchor+`"></a>`) {
 		return true

@@ -12,8 +12,9 @@ type Class int
 // the pipeline starts again from the checkpoint, with backoff, and skips nothing.
 const (
 	Retry Class = iota // transient: a lost connection, a restarting server
-	Wait               // ends once something outside changes: a password, a grant, a slot that is in use
-	Stop               // continuing could lose data or would need a guess; an operator must decide
+	// clears after an external change, such as a new password, a grant or a freed slot
+	Wait
+	Stop // continuing could lose data or would need a guess; an operator must decide
 )
 
 // String returns the class in lower case.
@@ -34,9 +35,11 @@ type Fault struct { //nolint:errname // a term of the domain: it is data for an 
 	Class Class  `json:"-"`
 	What  string `json:"what"` // "the replication slot kafkasync_shop does not exist"
 	Risk  string `json:"risk"` // which data may be lost; "" if none
-	Fix   string `json:"fix"`  // a command, or what to change in the config file; "" if nothing needs to be done
-	Err   error  `json:"-"`    // the error of the server or the library; may be nil
-	// Unreachable is set if no server has responded, so another node may succeed where this one fails.
+	// a command, or what to change in the config file; "" if nothing needs to be done
+	Fix string `json:"fix"`
+	Err error  `json:"-"` // the error of the server or the library; may be nil
+	// Unreachable is set if no server has responded, so another node may succeed where this one
+	// fails.
 	Unreachable bool `json:"-"`
 	// SQL holds the statements in Fix that are safe to run without a decision: see Finding.SQL.
 	SQL string `json:"-"`
@@ -65,8 +68,9 @@ func (f *Fault) Error() string {
 // Unwrap returns the cause.
 func (f *Fault) Unwrap() error { return f.Err }
 
-// FaultOf returns a copy of the Fault that err ends with, and the operation that the wrapping errors name: "opening: ". An error
-// that ends otherwise, such as several joined ones, becomes the What of a Fault as a whole.
+// FaultOf splits err into the prefix that its wrappers added, such as "opening: ", and a copy of
+// the wrapped Fault. If err's text does not end with that of a Fault, as with joined errors, the
+// whole text becomes the What of a new Fault.
 func FaultOf(err error) (doing string, f Fault) {
 	var found *Fault
 	if errors.As(err, &found) {

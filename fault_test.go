@@ -9,7 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-func TestFaultSaysWhatIsAtRiskAndHowToFixIt(t *testing.T) {
+func TestFault_ErrorIncludesRiskAndFix(t *testing.T) {
 	tests := []struct {
 		fault kafkasync.Fault
 		want  string
@@ -29,7 +29,7 @@ func TestFaultSaysWhatIsAtRiskAndHowToFixIt(t *testing.T) {
 	}
 }
 
-func TestClassIsThatOfTheFirstFault(t *testing.T) {
+func TestClassOf_UsesFirstFault(t *testing.T) {
 	stop := &kafkasync.Fault{Class: kafkasync.Stop, What: "gone"}
 	wait := &kafkasync.Fault{Class: kafkasync.Wait, What: "in use", Err: stop}
 	tests := []struct {
@@ -52,14 +52,14 @@ func TestClassIsThatOfTheFirstFault(t *testing.T) {
 	}
 }
 
-func TestFaultUnwrapsToItsCause(t *testing.T) {
+func TestFault_UnwrapsToCause(t *testing.T) {
 	err := fmt.Errorf("reading: %w", &kafkasync.Fault{What: "the server hung up", Err: io.ErrUnexpectedEOF})
 	if !errors.Is(err, io.ErrUnexpectedEOF) {
 		t.Errorf("got %v, want it to be %v", err, io.ErrUnexpectedEOF)
 	}
 }
 
-func TestAnErrorIsTakenApartForAnOperator(t *testing.T) {
+func TestFaultOf_SplitsPrefixFromFault(t *testing.T) {
 	gone := &kafkasync.Fault{Class: kafkasync.Stop, What: "the slot is gone", Risk: "changes", Fix: "make one; to fix: nothing", Err: io.EOF}
 	tests := []struct {
 		name  string

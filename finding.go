@@ -5,9 +5,10 @@ type Severity string
 
 // The severities of a finding.
 const (
-	SeverityError   Severity = "error"   // the pipeline would not start, or would lose data
-	SeverityWarning Severity = "warning" // the pipeline runs, but a failure would do more harm than necessary
-	SeverityOK      Severity = "ok"      // the check passed
+	SeverityError Severity = "error" // the pipeline would not start, or would lose data
+	// the pipeline runs, but a failure would do more harm than necessary
+	SeverityWarning Severity = "warning"
+	SeverityOK      Severity = "ok" // the check passed
 )
 
 // Finding is one result of checking a server before a pipeline starts. A check
@@ -24,7 +25,7 @@ type Finding struct {
 	SQL string `json:"-"`
 }
 
-// FindingOf returns an error as a finding, whose Why is the risk of a Fault.
+// FindingOf converts an error to a Finding. The Risk of a Fault becomes its Why.
 func FindingOf(id string, err error) Finding {
 	doing, fault := FaultOf(err)
 	return Finding{ID: id, Severity: SeverityError, What: doing + fault.Summary(), Why: fault.Risk, Fix: fault.Fix, SQL: fault.SQL}

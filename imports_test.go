@@ -14,12 +14,12 @@ import (
 
 const module = "github.com/kafkasync/kafkasync"
 
-// mayImport says what each package may import beside the standard library:
-// packages of this module by their folder ("." is the root), other modules by
-// their path, which allows all packages below it. All other imports are forbidden,
-// and each package of the module needs a row. Tests may import anything.
+// mayImport lists what each package may import besides the standard library: packages of this
+// module by their directory ("." is the root), and other modules by their path, which allows all
+// packages below it. All other imports are forbidden, and each package of the module needs a row.
+// Tests may import anything.
 //
-// No package imports one that stands below it in the table.
+// No package imports one that is listed below it in the table.
 func mayImport() map[string][]string {
 	const (
 		kafka    = "github.com/confluentinc/confluent-kafka-go/v2"
@@ -39,13 +39,13 @@ func mayImport() map[string][]string {
 		"source": {"."},
 		"sink":   {"."},
 
-		// Pauses that end with a context, and what is tried again and again.
+		// Cancelable sleeps, and backoff for retries.
 		"internal/wait": {"."},
 
-		// Logins with AWS IAM. No other package imports the SDK.
+		// AWS IAM authentication. No other package imports the SDK.
 		"internal/awsiam": {".", "github.com/aws/aws-sdk-go-v2"},
 
-		// Finds the name that somebody meant to write.
+		// "Did you mean" suggestions.
 		"internal/typo": nil,
 
 		// Formats numbers, durations and lists for display.
@@ -62,16 +62,16 @@ func mayImport() map[string][]string {
 		"source/sqltree": nil,
 		"source/trace":   {".", "source", "source/documents", "source/sqltree"},
 
-		// Notices that the machine at the other end of a connection is gone.
+		// Detects a dead TCP peer.
 		"source/peer": nil,
 
 		// Reads files that are replaced while the program runs.
 		"internal/renewed": nil,
 
-		// Files for what memory does not hold.
+		// Temporary files for data that does not fit in memory.
 		"source/scratch": nil,
 
-		// What the cluster remembers of a store, and what its processes report.
+		// The replicated state of a store, and the reports of its processes.
 		"internal/store/record": {".", "source"},
 
 		// The path of a change, independent of the database and of Kafka.
@@ -119,10 +119,10 @@ func mayImport() map[string][]string {
 		"raftstate/internal/codec": nil,
 		"raftstate/state":          {".", "source", "raftstate/internal/codec"},
 
-		// The messages of Postgres' log, decoded.
+		// Decodes the Postgres logical replication messages.
 		"source/postgres/pgoutput": {".", "source", "source/scratch", pgx, "github.com/jackc/pglogrepl"},
 
-		// What the log of MySQL and MariaDB holds: events, statements, rows.
+		// Decodes the binlog of MySQL and MariaDB: events, statements, rows.
 		"source/mysql/events": {"source/scratch", gomysql, "github.com/klauspost/compress/zstd", "golang.org/x/sys/unix"},
 		"source/mysql/ddl":    {"source"},
 		"source/mysql/rows":   {"source", "source/mysql/ddl", gomysql, "golang.org/x/text"},
@@ -171,13 +171,13 @@ func mayImport() map[string][]string {
 		// Which tests a run selects.
 		"internal/tier": nil,
 
-		// Messages of Postgres' log, made by hand.
+		// Hand-built Postgres logical replication messages.
 		"source/postgres/internal/pgoutputtest": nil,
 
-		// Columns of every type of MySQL and MariaDB, for the tests of the log and of backfills.
+		// Columns of every MySQL and MariaDB type, for binlog and backfill tests.
 		"source/mysql/internal/rowstest": {"source"},
 
-		// Compares the messages of a row from the log with those from its table.
+		// Compares a row's streamed messages with those from a backfill.
 		"internal/route/routetest": {"source", "internal/route", "internal/schema"},
 
 		// The control plane of a node.
@@ -210,15 +210,15 @@ func mayImport() map[string][]string {
 	}
 }
 
-// listed holds the fields of `go list -json` for a package.
-type listed struct {
+// listedPackage holds the fields of `go list -json` for a package.
+type listedPackage struct {
 	ImportPath string
 	Imports    []string
 }
 
-func TestImportsRunOneWay(t *testing.T) {
+func TestImports_MatchTable(t *testing.T) {
 	pkgs := listPackages(t)
-	if len(pkgs) < 3 || !slices.ContainsFunc(pkgs, func(p listed) bool { return p.ImportPath == module }) {
+	if len(pkgs) < 3 || !slices.ContainsFunc(pkgs, func(p listedPackage) bool { return p.ImportPath == module }) {
 		t.Fatalf("go list found %d packages, want the whole module", len(pkgs))
 	}
 	for _, broken := range checkImports(pkgs, mayImport()) {
@@ -226,7 +226,7 @@ func TestImportsRunOneWay(t *testing.T) {
 	}
 }
 
-func TestImportCheckSeesAPlantedViolation(t *testing.T) {
+func TestCheckImports_DetectsViolations(t *testing.T) {
 	table := map[string][]string{
 		".":               nil,
 		"source":          {"."},
@@ -250,7 +250,7 @@ func TestImportCheckSeesAPlantedViolation(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			got := checkImports([]listed{{tt.pkg, tt.imports}}, table)
+			got := checkImports([]listedPackage{{tt.pkg, tt.imports}}, table)
 			if tt.want == "" {
 				if len(got) != 0 {
 					t.Errorf("got %q, want no finding", got)
@@ -264,8 +264,9 @@ func TestImportCheckSeesAPlantedViolation(t *testing.T) {
 	}
 }
 
-// A wrong row in the table could allow a violation. This test holds the rules that the table itself must obey.
-func TestImportTableKeepsTheLayers(t *testing.T) {
+// A wrong row in the table could allow a violation. This test holds the rules that the table itself
+// must obey.
+func TestImportTable_KeepsLayers(t *testing.T) {
 	table := mayImport()
 	adapters := []string{"source/postgres", "source/mysql", "sink/kafka", "raftstate"}
 	for pkg, allowed := range table {
@@ -288,10 +289,10 @@ func TestImportTableKeepsTheLayers(t *testing.T) {
 }
 
 // checkImports returns a sentence for every import that the table does not allow.
-func checkImports(pkgs []listed, table map[string][]string) []string {
+func checkImports(pkgs []listedPackage, table map[string][]string) []string {
 	var broken []string
 	for _, p := range pkgs {
-		pkg := folder(p.ImportPath)
+		pkg := packageDir(p.ImportPath)
 		allowed, ok := table[pkg]
 		if !ok {
 			broken = append(broken, pkg+" has no row in mayImport (imports_test.go): add one that says which layer it is")
@@ -299,15 +300,15 @@ func checkImports(pkgs []listed, table map[string][]string) []string {
 		}
 		for _, imp := range p.Imports {
 			if !slices.ContainsFunc(allowed, func(a string) bool { return covers(a, imp) }) && !standard(imp) {
-				broken = append(broken, fmt.Sprintf("%s imports %s; its row in mayImport (imports_test.go) allows %q", pkg, folder(imp), allowed))
+				broken = append(broken, fmt.Sprintf("%s imports %s; its row in mayImport (imports_test.go) allows %q", pkg, packageDir(imp), allowed))
 			}
 		}
 	}
 	return broken
 }
 
-// covers reports whether a row's entry allows an import. An entry for a folder of
-// this module allows only that package; an entry for another module allows all of its packages.
+// covers reports whether a row's entry allows an import. An entry for a directory of this module
+// allows only that package; an entry for another module allows all of its packages.
 func covers(entry, imp string) bool {
 	if own(imp) {
 		return path.Join(module, entry) == imp
@@ -315,7 +316,8 @@ func covers(entry, imp string) bool {
 	return entry == imp || strings.HasPrefix(imp, entry+"/")
 }
 
-// standard reports whether an import is from the standard library, whose paths have no dot in their first element.
+// standard reports whether an import is from the standard library, whose paths have no dot in their
+// first element.
 func standard(imp string) bool {
 	first, _, _ := strings.Cut(imp, "/")
 	return !strings.Contains(first, ".")
@@ -323,7 +325,7 @@ func standard(imp string) bool {
 
 func own(imp string) bool { return imp == module || strings.HasPrefix(imp, module+"/") }
 
-func folder(imp string) string {
+func packageDir(imp string) string {
 	switch {
 	case imp == module:
 		return "."
@@ -363,7 +365,7 @@ func importCycle(table map[string][]string) string {
 
 // listPackages lists the packages of the module. With -e, go list also returns the
 // imports of packages that do not build; the compiler reports those elsewhere.
-func listPackages(t *testing.T) []listed {
+func listPackages(t *testing.T) []listedPackage {
 	t.Helper()
 	out, err := exec.CommandContext(t.Context(), "go", "list", "-e", "-json=ImportPath,Imports", "./...").Output()
 	if err != nil {
@@ -373,9 +375,9 @@ func listPackages(t *testing.T) []listed {
 		}
 		t.Fatalf("go list: %v", err)
 	}
-	var pkgs []listed
+	var pkgs []listedPackage
 	for dec := json.NewDecoder(strings.NewReader(string(out))); ; {
-		var p listed
+		var p listedPackage
 		switch err := dec.Decode(&p); {
 		case errors.Is(err, io.EOF):
 			return pkgs

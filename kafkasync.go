@@ -1,9 +1,10 @@
-// Package kafkasync defines the core types of the change data capture (CDC) connector: the message, its format in
-// Kafka, and the description of a failure for an operator.
+// Package kafkasync defines the core types of the change data capture (CDC) connector: the message,
+// its format in Kafka, and the description of a failure for an operator.
 //
-// kafkasync reads the Postgres WAL or the MySQL or MariaDB binlog, turns every committed row change into a
-// message that holds only the row's key, and publishes it to Kafka. A consumer fetches the row when it handles the message, so
-// duplicate and late messages are harmless; only a lost message would do harm.
+// kafkasync reads the Postgres WAL or the MySQL or MariaDB binlog, turns every committed row change
+// into a message that holds only the row's key, and publishes it to Kafka. A consumer fetches the
+// row when it handles the message, so duplicate and late messages are harmless; only a lost message
+// would do harm.
 //
 //	source -> route -> sink -> checkpoint (Raft) -> confirmed to the database
 //

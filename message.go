@@ -38,24 +38,31 @@ type Message struct {
 	Key   []byte // the primary key as text; nil for Truncated
 	Value []byte // compact JSON; nil for a tombstone
 
-	Op        Op
-	Xid       uint32        // the transaction's id on Postgres, by which a consumer can wait until its rows are visible; 0: none
-	Pipeline  string        // Seq is comparable only within one pipeline
-	Table     string        // as the source names it, "public.products"
-	Seq       int64         // grows with every message of the pipeline, below 2^53
-	Committed time.Time     // commit time, millisecond precision
-	Pos       string        // the transaction's position in the WAL or binlog, for consumers that wait for a replica; "" if unknown
-	Delay     time.Duration // on an instant message: its delay message follows after this time; 0: none follows
-	Delayed   time.Duration // on a delay message: the delay that has passed; else 0
+	Op Op
+	// the Postgres transaction id, which lets a consumer wait until the row is visible; 0 if there
+	// is none
+	Xid       uint32
+	Pipeline  string    // Seq is comparable only within one pipeline
+	Table     string    // as the source names it, "public.products"
+	Seq       int64     // grows with every message of the pipeline, below 2^53
+	Committed time.Time // commit time, millisecond precision
+	// the transaction's position in the WAL or binlog, for consumers that wait for a replica; "" if
+	// unknown
+	Pos string
+	// on an instant message: its delay message follows after this time; 0: none follows
+	Delay   time.Duration
+	Delayed time.Duration // on a delay message: the delay that has passed; else 0
 
-	// Sweep is set only on the message that ends the backfill of a whole table, and 0 on all others. The backfill has sent each
-	// existing row with a Seq above Sweep. So a row that a consumer's store holds with a lower Seq may be deleted, and should be checked.
+	// Sweep is set only on the message that ends the backfill of a whole table, and 0 on all
+	// others. The backfill has sent each existing row with a Seq above Sweep. So a row that a
+	// consumer's store holds with a lower Seq may be deleted, and should be checked.
 	Sweep int64
-	// For names the only consumer that a backfill is meant for; all others skip the message. "": it is meant for all.
+	// For names the consumer that a backfill is meant for; all others skip the message. "" means
+	// all consumers.
 	For string
 
-	// Extra holds headers that this version does not know; they follow the others. Code that publishes a message again
-	// must keep them, because a newer version may have written them.
+	// Extra holds headers that this version does not know; they follow the others. Code that
+	// publishes a message again must keep them, because a newer version may have written them.
 	Extra []Header
 }
 
@@ -66,8 +73,8 @@ type Header struct {
 }
 
 // AppendHeaders appends the message's headers to dst: first those that the messages of one
-// transaction have in common, then seq, then Extra. It appends their values to buf and returns both slices. The headers
-// refer to buf, so the caller must not reuse it while they are in use.
+// transaction have in common, then seq, then Extra. It appends their values to buf and returns both
+// slices. The headers refer to buf, so the caller must not reuse it while they are in use.
 func (m *Message) AppendHeaders(dst []Header, buf []byte) ([]Header, []byte) {
 	add := func(key string, from int) {
 		// The slice has no spare capacity, so that an append to it cannot overwrite the next value.

@@ -30,9 +30,10 @@ func messages() map[string]kafkasync.Message {
 		return m
 	}
 	return map[string]kafkasync.Message{
-		"instant":  instant,
-		"delayed":  with(func(m *kafkasync.Message) { m.Delay, m.Delayed = 0, m.Delay }),
-		"both":     with(func(m *kafkasync.Message) { m.Delayed = m.Delay }), // Delayed wins: no delay message follows another one
+		"instant": instant,
+		"delayed": with(func(m *kafkasync.Message) { m.Delay, m.Delayed = 0, m.Delay }),
+		// Delayed wins: no delay message follows another one
+		"both":     with(func(m *kafkasync.Message) { m.Delayed = m.Delay }),
 		"created":  with(func(m *kafkasync.Message) { m.Op, m.Delay = kafkasync.Created, 0 }),
 		"deleted":  with(func(m *kafkasync.Message) { m.Op, m.Pos, m.Xid = kafkasync.Deleted, gtid, 0 }),
 		"truncate": with(func(m *kafkasync.Message) { m.Op, m.Delay = kafkasync.Truncated, 0 }),
@@ -50,7 +51,7 @@ func messages() map[string]kafkasync.Message {
 // The order of the kinds in the golden file.
 var kinds = []string{"instant", "delayed", "both", "created", "deleted", "truncate", "backfill", "sweep", "limits"}
 
-func TestHeadersAreAsTheContractSays(t *testing.T) {
+func TestAppendHeaders_MatchesGoldenFile(t *testing.T) {
 	var got strings.Builder
 	all := messages()
 	for _, kind := range kinds {
@@ -75,7 +76,7 @@ func TestHeadersAreAsTheContractSays(t *testing.T) {
 	}
 }
 
-func TestHeadersReadBackAreTheMessage(t *testing.T) {
+func TestHeaders_RoundTrip(t *testing.T) {
 	for kind, m := range messages() {
 		if kind == "both" {
 			m.Delay = 0 // a delay message has no header for it
@@ -93,7 +94,7 @@ func TestHeadersReadBackAreTheMessage(t *testing.T) {
 	}
 }
 
-func TestHeadersOfManyMessagesShareOneBuffer(t *testing.T) {
+func TestAppendHeaders_SharesBufferAcrossMessages(t *testing.T) {
 	all := messages()
 	var headers []kafkasync.Header
 	var buf []byte // too small at first, so that it grows in the middle of a message
@@ -119,7 +120,7 @@ func TestHeadersOfManyMessagesShareOneBuffer(t *testing.T) {
 	}
 }
 
-func TestHeadersAllocateNothingOnceTheirMemoryHasGrown(t *testing.T) {
+func TestAppendHeaders_DoesNotAllocateWhenReused(t *testing.T) {
 	m := messages()["instant"]
 	headers, buf := m.AppendHeaders(nil, nil)
 	allocs := testing.AllocsPerRun(100, func() { headers, buf = m.AppendHeaders(headers[:0], buf[:0]) })
@@ -128,7 +129,7 @@ func TestHeadersAllocateNothingOnceTheirMemoryHasGrown(t *testing.T) {
 	}
 }
 
-func TestHeadersThatAreUnknownAreIgnored(t *testing.T) {
+func TestSetHeader_IgnoresUnknownHeaders(t *testing.T) {
 	var m kafkasync.Message
 	for _, key := range []string{"", "OP", "traceparent", "seq "} {
 		if err := m.SetHeader(key, []byte("\xff")); err != nil {
@@ -140,7 +141,7 @@ func TestHeadersThatAreUnknownAreIgnored(t *testing.T) {
 	}
 }
 
-func TestHeadersThatCannotBeReadAreErrors(t *testing.T) {
+func TestSetHeader_RejectsInvalidValues(t *testing.T) {
 	tests := []struct{ key, value, want string }{
 		{"op", "", `header op has the invalid value "": expected one of c, u, d, t, r`},
 		{"op", "x", `header op has the invalid value "x": expected one of c, u, d, t, r`},
@@ -169,7 +170,7 @@ func TestHeadersThatCannotBeReadAreErrors(t *testing.T) {
 	}
 }
 
-func TestHeaderValuesAreCopied(t *testing.T) {
+func TestSetHeader_CopiesValue(t *testing.T) {
 	var m kafkasync.Message
 	value := []byte("shop")
 	if err := m.SetHeader("pipeline", value); err != nil {
@@ -181,7 +182,8 @@ func TestHeaderValuesAreCopied(t *testing.T) {
 	}
 }
 
-// FuzzSetHeader reads arbitrary headers. An accepted header that is written again must read the same.
+// FuzzSetHeader reads arbitrary headers. An accepted header that is written again must read the
+// same.
 func FuzzSetHeader(f *testing.F) {
 	for _, m := range messages() {
 		headers, _ := m.AppendHeaders(nil, nil)
@@ -214,7 +216,7 @@ func FuzzSetHeader(f *testing.F) {
 	})
 }
 
-func TestHeadersThatThisVersionDoesNotKnowFollowTheOthers(t *testing.T) {
+func TestAppendHeaders_PutsExtraLast(t *testing.T) {
 	m := kafkasync.Message{Op: kafkasync.Updated, Seq: 1, Extra: []kafkasync.Header{{Key: "trace", Value: []byte("x")}}}
 	headers, _ := m.AppendHeaders(nil, nil)
 	if last := headers[len(headers)-1]; last.Key != "trace" || string(last.Value) != "x" {

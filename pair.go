@@ -7,10 +7,11 @@ import "time"
 type Pair struct {
 	Topic string
 	Delay time.Duration
-	// ID is Kafka's id of the topic. A topic that is deleted and recreated gets a new id. "" if the brokers have no ids.
+	// ID is Kafka's id of the topic. A topic that is deleted and recreated gets a new id. "" if the
+	// brokers have no ids.
 	ID string
-	// Ends holds the end offset of each partition when the pair became known: no message with the delay has a lower offset.
-	// It is 0 for a partition that had no leader then: its end offset was unknown. A partition beyond the length of Ends was added later,
-	// and is read from its beginning.
+	// Ends holds the end offset of each partition when the pair was recorded: no message with the
+	// delay has a lower offset. It is 0 for a partition that had no leader then. A partition beyond
+	// the length of Ends was added later, and is read from its beginning.
 	Ends []int64
 }

@@ -1,5 +1,5 @@
-// Package awsiam authenticates to Amazon MSK, RDS and OpenSearch Service with the credentials of the AWS SDK's default chain.
-// It is the only package that imports the SDK.
+// Package awsiam authenticates to Amazon MSK, RDS and OpenSearch Service with the credentials of
+// the AWS SDK's default chain. It is the only package that imports the SDK.
 package awsiam
 
 import (
@@ -28,15 +28,17 @@ import (
 )
 
 const (
-	// renewBefore is how long before their expiry temporary credentials are renewed. The SDK's default for a role is 0, and a
-	// request that is signed in the last moment arrives with expired credentials.
+	// renewBefore is how long before their expiry temporary credentials are renewed. The SDK's
+	// default for a role is 0, and a request that is signed in the last moment arrives with expired
+	// credentials.
 	renewBefore = 5 * time.Minute
 	// tokenLifetime is how long a token for MSK is valid, as in the signers that AWS publishes.
 	tokenLifetime = 15 * time.Minute
-	// requestTimeout bounds a request for credentials. The SDK's cache does not pass the caller's deadline on.
+	// requestTimeout bounds a request for credentials. The SDK's cache does not pass the caller's
+	// deadline on.
 	requestTimeout = 10 * time.Second
-	// sessionName replaces the SDK's default, a timestamp. The name is part of the principal, and a Kafka broker refuses a
-	// re-authentication that changes the principal.
+	// sessionName replaces the SDK's default, a timestamp. The name is part of the principal, and a
+	// Kafka broker refuses a re-authentication that changes the principal.
 	sessionName = "kafkasync"
 )
 
@@ -45,8 +47,8 @@ var regionName = regexp.MustCompile(`^[a-z]{2,4}(-[a-z]+)+-[0-9]+$`)
 // IsRegion reports whether name has the form of an AWS region, such as eu-west-1.
 func IsRegion(name string) bool { return regionName.MatchString(name) }
 
-// Signer signs for the services of one region. It caches the credentials, and renews them when they are about to expire.
-// It is safe for concurrent use.
+// Signer signs for the services of one region. It caches the credentials, and renews them when they
+// are about to expire. It is safe for concurrent use.
 type Signer struct {
 	region string
 	v4     *v4.Signer
@@ -58,7 +60,8 @@ type Signer struct {
 // New returns the Signer for a region. It looks for credentials when they are first needed.
 func New(region string) *Signer { return &Signer{region: region, v4: v4.NewSigner()} }
 
-// KafkaToken returns a SASL/OAUTHBEARER token for MSK: a presigned URL for the action kafka-cluster:Connect, in base64.
+// KafkaToken returns a SASL/OAUTHBEARER token for MSK: a presigned URL for the action
+// kafka-cluster:Connect, in base64.
 func (s *Signer) KafkaToken(ctx context.Context) (token string, expires time.Time, err error) {
 	current, err := s.credentials(ctx)
 	if err != nil {
@@ -75,14 +78,16 @@ func (s *Signer) KafkaToken(ctx context.Context) (token string, expires time.Tim
 		return "", time.Time{}, fmt.Errorf("signing a token for MSK: %w", err)
 	}
 	expires = now.Add(tokenLifetime)
-	// A token is valid no longer than its credentials. The SDK's cache reports their expiry early by renewBefore.
+	// A token is valid no longer than its credentials. The SDK's cache reports their expiry early
+	// by renewBefore.
 	if end := current.Expires.Add(renewBefore); current.CanExpire && end.Before(expires) {
 		expires = end
 	}
 	return base64.RawURLEncoding.EncodeToString([]byte(signed + "&User-Agent=kafkasync")), expires, nil
 }
 
-// DatabaseToken returns the password with which user logs in to the RDS endpoint at address, host:port. It is valid for 15 minutes.
+// DatabaseToken returns the password with which user logs in to the RDS endpoint at address,
+// host:port. It is valid for 15 minutes.
 func (s *Signer) DatabaseToken(ctx context.Context, address, user string) (string, error) {
 	current, err := s.credentials(ctx)
 	if err != nil {
@@ -95,7 +100,8 @@ func (s *Signer) DatabaseToken(ctx context.Context, address, user string) (strin
 	return token, nil
 }
 
-// SignSearch adds a Signature Version 4 to a request for a domain of OpenSearch Service. body is the request's body.
+// SignSearch adds a Signature Version 4 to a request for a domain of OpenSearch Service. body is
+// the request's body.
 func (s *Signer) SignSearch(ctx context.Context, request *http.Request, body []byte) error {
 	current, err := s.credentials(ctx)
 	if err != nil {
@@ -120,7 +126,8 @@ func (s *Signer) credentials(ctx context.Context) (current aws.Credentials, err 
 			return current, nil
 		}
 	}
-	if ctx.Err() == nil { // the next call resolves the chain again: a credentials file may have been written meanwhile
+	// the next call resolves the chain again: a credentials file may have been written meanwhile
+	if ctx.Err() == nil {
 		s.mu.Lock()
 		s.provider = nil
 		s.mu.Unlock()
@@ -132,7 +139,8 @@ func (s *Signer) credentials(ctx context.Context) (current aws.Credentials, err 
 	}
 }
 
-// resolve returns the provider that the default chain chooses, with its cache. It reads only the environment and files.
+// resolve returns the provider that the default chain chooses, with its cache. It reads only the
+// environment and files.
 func (s *Signer) resolve(ctx context.Context) (aws.CredentialsProvider, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

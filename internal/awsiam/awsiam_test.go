@@ -44,7 +44,7 @@ func logIn(t *testing.T, a *devaws.Account, s *awsiam.Signer) error {
 	return a.VerifyDatabaseToken(token, "db.example:5432", "cdc user")
 }
 
-func TestCredentialsAreCachedUntilTheyAreAboutToExpire(t *testing.T) {
+func TestSigner_CachesCredentialsUntilNearExpiry(t *testing.T) {
 	for lifetime, want := range map[time.Duration]int{time.Hour: 1, 4 * time.Minute: 3} {
 		a, s := account(t, lifetime), awsiam.New(devaws.Region)
 		for range 3 {
@@ -58,7 +58,7 @@ func TestCredentialsAreCachedUntilTheyAreAboutToExpire(t *testing.T) {
 	}
 }
 
-func TestAKafkaTokenExpiresNoLaterThanItsCredentials(t *testing.T) {
+func TestKafkaToken_ExpiresNoLaterThanCredentials(t *testing.T) {
 	for _, lifetime := range []time.Duration{time.Hour, 10 * time.Minute, 2 * time.Minute} {
 		a := account(t, lifetime)
 		token, got, err := awsiam.New(devaws.Region).KafkaToken(t.Context())
@@ -71,7 +71,7 @@ func TestAKafkaTokenExpiresNoLaterThanItsCredentials(t *testing.T) {
 	}
 }
 
-func TestASearchRequestIsSignedWithItsPathQueryAndBody(t *testing.T) {
+func TestSignSearch_CoversPathQueryAndBody(t *testing.T) {
 	a, s := account(t, time.Hour), awsiam.New(devaws.Region)
 	server := httptest.NewServer(a.OpenSearch(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))
 	defer server.Close()
@@ -97,7 +97,7 @@ func TestASearchRequestIsSignedWithItsPathQueryAndBody(t *testing.T) {
 }
 
 // The other tests prove nothing if the stand-in accepts everything.
-func TestTheStandInRefusesWhatAWSRefuses(t *testing.T) {
+func TestFakeAWS_RejectsInvalidTokens(t *testing.T) {
 	a := account(t, time.Hour)
 	token, err := awsiam.New(devaws.Region).DatabaseToken(t.Context(), "db:5432", "cdc")
 	if err != nil {
@@ -118,7 +118,7 @@ func TestTheStandInRefusesWhatAWSRefuses(t *testing.T) {
 	}
 }
 
-func TestMissingCredentialsAreAFaultUntilTheyAppear(t *testing.T) {
+func TestSigner_ReturnsFaultUntilCredentialsAppear(t *testing.T) {
 	a, s := account(t, time.Hour), awsiam.New(devaws.Region)
 	endpoint := os.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI")
 	t.Setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", "")
@@ -132,7 +132,7 @@ func TestMissingCredentialsAreAFaultUntilTheyAppear(t *testing.T) {
 	}
 }
 
-func TestARoleKeepsItsSessionNameAcrossRenewals(t *testing.T) {
+func TestSigner_KeepsSessionNameAcrossRenewals(t *testing.T) {
 	for configured, want := range map[string]string{"": "kafkasync", "node-1": "node-1"} {
 		a, s := account(t, time.Minute), awsiam.New(devaws.Region)
 		identity := filepath.Join(t.TempDir(), "token")

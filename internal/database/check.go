@@ -13,19 +13,19 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// CheckOptions complements a pipeline's settings in the file.
+// CheckOptions holds the inputs of Check that do not come from the pipeline's config.
 type CheckOptions struct {
-	// Checkpoint asks a running node for the pipeline's position, which is "" before the first one. It is nil
-	// if no node runs: then the position is not known.
+	// Checkpoint asks a running node for the pipeline's position, which is "" before the first
+	// checkpoint. It is nil if no node is running.
 	Checkpoint func(context.Context) (source.Position, error)
 
 	pipeline, application string
 	nodes                 int
-	pipelines, slots      []string // the names of all pipelines in the file, and of their slots
+	pipelines, slots      []string // the names of all configured pipelines, and of their slots
 	backfill              bool     // whether backfills may run
 }
 
-// Check looks over the database of a pipeline, as `kafkasync check` does.
+// Check runs the preflight checks of `kafkasync check` on a pipeline's database.
 func Check(ctx context.Context, cfg *config.Config, p config.Pipeline, sel source.Selector, o CheckOptions) []kafkasync.Finding {
 	o.pipeline, o.application, o.nodes = p.Name, applicationOf(cfg, p.Name), max(1, len(cfg.Cluster.Nodes))
 	o.slots = slotsOf(cfg)
@@ -45,7 +45,7 @@ type touchSelector interface {
 	CheckTouches(described map[string]source.Description) []kafkasync.Finding
 }
 
-// checkTouches checks that the touched tables are as the rules say.
+// checkTouches checks the touches of the rules against the table definitions.
 func checkTouches(ctx context.Context, kind engine, sel source.Selector, o CheckOptions) []kafkasync.Finding {
 	rules, ok := sel.(touchSelector)
 	if !ok || !rules.HasTouches() {
@@ -53,7 +53,7 @@ func checkTouches(ctx context.Context, kind engine, sel source.Selector, o Check
 	}
 	db, err := kind.open(openOptions{Pipeline: o.pipeline, Application: o.application, Selector: sel, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
-		return nil // the checks of the database report it
+		return nil // reported by the database's own checks
 	}
 	described, err := db.Describe(ctx, rules.Related(nil))
 	if err != nil {
@@ -67,7 +67,8 @@ func HasFormats(p config.Pipeline) bool {
 	return slices.ContainsFunc(p.Rules, func(r route.Rule) bool { return r.Format.Name != "" })
 }
 
-// CheckSchemas checks the registry, and the schemas of those tables of a pipeline whose rules have a format.
+// CheckSchemas checks the registry, and the schemas of those tables of a pipeline whose rules have
+// a format.
 func CheckSchemas(ctx context.Context, cfg *config.Config, p config.Pipeline, router *route.Router, tables []string) []kafkasync.Finding {
 	if !HasFormats(p) {
 		return nil

@@ -1,4 +1,5 @@
-// Package database chooses the source adapter for a pipeline of the config file. No other package distinguishes Postgres from MySQL.
+// Package database chooses the source adapter for a pipeline of the config file. No other package
+// distinguishes Postgres from MySQL.
 package database
 
 import (
@@ -13,14 +14,15 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres"
 )
 
-// Source is a source with all that a node and its pipeline need of it.
+// Source combines the source interfaces that a node and its pipeline need.
 type Source interface {
 	source.Tracer
 	source.Source
 	source.Readable
 	source.Describer
 	source.Server
-	// NewLoader returns what loads the documents of stores, from the server that the checkpoint belongs to.
+	// NewLoader returns a loader of store documents that reads from the server that the checkpoint
+	// belongs to.
 	NewLoader(checkpoint func() source.Position) source.Loader
 	// Tables names the tables whose changes are read, as of the last Open; nil before it.
 	Tables() []string
@@ -30,32 +32,32 @@ type Source interface {
 type engine interface {
 	open(o openOptions) (Source, error)
 	check(ctx context.Context, sel source.Selector, o CheckOptions) []kafkasync.Finding
-	slots() bool // whether the server has replication slots, for which it keeps its log
+	slots() bool // whether the server retains WAL through replication slots
 }
 
-// openOptions complements a source's settings in the file.
+// openOptions holds the inputs of a source that do not come from its config.
 type openOptions struct {
 	Pipeline    string
 	Application string // the name under which the server lists our connections
 	Node        string
 	Selector    source.Selector
 	Logger      *slog.Logger
-	Slots       []string // of all pipelines in the file
-	Skips       bool     // what cannot be read is skipped, and a backfill sends its table again; else the pipeline stops there
+	Slots       []string // of all configured pipelines
+	Skips       bool     // skip unreadable changes and backfill their table, instead of stopping
 }
 
-// engineOf returns the engine for the database of a pipeline. It is the only place that tells the kinds of
-// databases apart.
+// engineOf returns the engine for the database of a pipeline. It is the only place that tells the
+// kinds of databases apart.
 func engineOf(cfg *config.Config, p config.Pipeline) engine {
-	folder := filepath.Join(cfg.DataDir, cfg.NodeID)
+	dir := filepath.Join(cfg.DataDir, cfg.NodeID)
 	if p.MySQL.Flavour != "" {
-		return mysqlEngine{p.MySQL, cfg.NodeNumber(), folder}
+		return mysqlEngine{p.MySQL, cfg.NodeNumber(), dir}
 	}
-	return postgresEngine{p.Postgres, folder}
+	return postgresEngine{p.Postgres, dir}
 }
 
-// New returns the source of a pipeline for this node. It connects to nothing. With skips, the source skips what it cannot decode
-// and records a gap; otherwise the pipeline stops there.
+// New returns the source of a pipeline for this node, without connecting. If skips is set, the
+// source skips what it cannot decode and records a gap; otherwise the pipeline stops there.
 func New(cfg *config.Config, p config.Pipeline, sel source.Selector, skips bool, log *slog.Logger) (Source, error) {
 	return engineOf(cfg, p).open(openOptions{
 		Pipeline: p.Name, Application: applicationOf(cfg, p.Name), Node: cfg.NodeID, Selector: sel, Logger: log, Slots: slotsOf(cfg), Skips: skips,
@@ -71,7 +73,7 @@ type Loader struct {
 	source.Tracer
 }
 
-// NewLoader returns the loader of the documents of a pipeline's stores. It connects to nothing.
+// NewLoader returns the document loader for a pipeline's stores, without connecting.
 func NewLoader(cfg *config.Config, p config.Pipeline, sel source.Selector, checkpoint func() source.Position, log *slog.Logger) (Loader, error) {
 	db, err := engineOf(cfg, p).open(openOptions{Pipeline: p.Name, Application: applicationOf(cfg, p.Name) + " stores", Node: "stores", Selector: sel, Logger: log})
 	if err != nil {
@@ -80,7 +82,7 @@ func NewLoader(cfg *config.Config, p config.Pipeline, sel source.Selector, check
 	return Loader{db.NewLoader(checkpoint), db}, nil
 }
 
-// slotsOf returns the names of the slots of all pipelines in the file.
+// slotsOf returns the slot names of all configured pipelines.
 func slotsOf(cfg *config.Config) (slots []string) {
 	for _, p := range cfg.Pipelines {
 		if p.Postgres.Slot != "" {
@@ -96,13 +98,13 @@ func applicationOf(cfg *config.Config, pipeline string) string {
 }
 
 type postgresEngine struct {
-	cfg    postgres.Config
-	folder string // of the node, for temporary files
+	cfg postgres.Config
+	dir string // the node's data directory, for temporary files
 }
 
 func (e postgresEngine) open(o openOptions) (Source, error) {
 	return postgres.New(e.cfg, postgres.Options{
-		Pipeline: o.Pipeline, Application: o.Application, Node: o.Node, Selector: o.Selector, Logger: o.Logger, Folder: e.folder, Slots: o.Slots, Skips: o.Skips,
+		Pipeline: o.Pipeline, Application: o.Application, Node: o.Node, Selector: o.Selector, Logger: o.Logger, Folder: e.dir, Slots: o.Slots, Skips: o.Skips,
 	})
 }
 
@@ -114,22 +116,22 @@ func (e postgresEngine) check(ctx context.Context, sel source.Selector, o CheckO
 
 func (postgresEngine) slots() bool { return true }
 
-// Remains returns the statements that remove the slot and the publication of a pipeline that stood at the
-// position. Only Postgres has them, so there are none for a position of another database.
+// Remains returns the statements that drop the slot and the publication of a pipeline whose last
+// position was at. It returns none unless that is a Postgres position.
 func Remains(pipeline string, at source.Position) []string { return postgres.Remains(pipeline, at) }
 
 type mysqlEngine struct {
 	cfg    mysql.Config
-	number int    // of the node
-	folder string // of the node, for temporary files
+	number int    // the node's index in the cluster
+	dir    string // the node's data directory, for temporary files
 }
 
-// open gives each node a server ID of its own, because two nodes read at the same time while one takes over
-// from the other.
+// open gives each node a server ID of its own, because two nodes read at the same time while one
+// takes over from the other.
 func (e mysqlEngine) open(o openOptions) (Source, error) {
 	e.cfg.ServerID += uint32(e.number)
 	return mysql.New(e.cfg, mysql.Options{
-		Pipeline: o.Pipeline, Application: o.Application, Node: o.Node, Selector: o.Selector, Logger: o.Logger, Folder: e.folder, Skips: o.Skips,
+		Pipeline: o.Pipeline, Application: o.Application, Node: o.Node, Selector: o.Selector, Logger: o.Logger, Folder: e.dir, Skips: o.Skips,
 	})
 }
 
@@ -141,7 +143,7 @@ func (e mysqlEngine) check(ctx context.Context, sel source.Selector, o CheckOpti
 
 func (mysqlEngine) slots() bool { return false }
 
-// PipelineNames returns the names of the file's pipelines.
+// PipelineNames returns the names of the configured pipelines.
 func PipelineNames(cfg *config.Config) []string {
 	names := make([]string, len(cfg.Pipelines))
 	for i := range cfg.Pipelines {

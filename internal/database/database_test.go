@@ -11,7 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres"
 )
 
-func TestThePipelineDecidesTheKindOfItsSource(t *testing.T) {
+func TestEngine_ChosenByPipelineConfig(t *testing.T) {
 	cfg := &config.Config{Name: "sync", NodeID: "c", DataDir: "data", Cluster: config.Cluster{Nodes: []config.Node{{ID: "a"}, {ID: "b"}, {ID: "c"}}}}
 	rules, err := route.New("shop", []route.Rule{{Match: "shop.*", Topic: "{table}"}}, route.Encoding{})
 	if err != nil {
@@ -25,8 +25,8 @@ func TestThePipelineDecidesTheKindOfItsSource(t *testing.T) {
 		t.Errorf("got %T, want a Postgres", s)
 	}
 	kind = engineOf(cfg, config.Pipeline{MySQL: mysql.Config{Flavour: mysql.MariaDB, URL: "mysql://cdc@db/", ServerID: 7400}})
-	if of, _ := kind.(mysqlEngine); of.folder != filepath.Join("data", "c") {
-		t.Errorf("got the folder %q, want that of the node", of.folder)
+	if of, _ := kind.(mysqlEngine); of.dir != filepath.Join("data", "c") {
+		t.Errorf("got the folder %q, want that of the node", of.dir)
 	}
 	if s, err := kind.open(o); err != nil || kind.slots() {
 		t.Errorf("got %v, slots %t, want a MariaDB without slots", err, kind.slots())

@@ -7,7 +7,7 @@ import (
 	"unicode/utf8"
 )
 
-func TestAGlobMatchesTheWholeText(t *testing.T) {
+func TestMatch_MatchesWholeText(t *testing.T) {
 	tests := []struct {
 		pattern, text string
 		want          bool
@@ -36,7 +36,7 @@ func TestAGlobMatchesTheWholeText(t *testing.T) {
 }
 
 // A matcher that backtracks to every star would take exponential time here.
-func TestAGlobOfManyStarsTakesNoTime(t *testing.T) {
+func TestMatch_IsFastWithManyStars(t *testing.T) {
 	if Match(strings.Repeat("*a", 100)+"b", strings.Repeat("a", 10_000)) {
 		t.Error("got a match, want none")
 	}

@@ -10,7 +10,8 @@ import "slices"
 // Histogram counts durations in seconds. New makes one.
 type Histogram struct {
 	Bounds []float64 // upper bounds, inclusive, ascending
-	Counts []uint64  // one for each bound, and one for the durations above the last bound; not cumulative
+	// one for each bound, and one for the durations above the last bound; not cumulative
+	Counts []uint64
 	Sum    float64
 	Count  uint64
 }

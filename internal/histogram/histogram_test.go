@@ -8,7 +8,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/histogram"
 )
 
-func TestAnObservationCountsUpToItsBound(t *testing.T) {
+func TestObserve_BoundsAreInclusive(t *testing.T) {
 	h := histogram.New()
 	for _, seconds := range []float64{0, 0.001, 0.0011, 1800, 1801} {
 		h.Observe(seconds, 2)
@@ -24,7 +24,7 @@ func TestAnObservationCountsUpToItsBound(t *testing.T) {
 	}
 }
 
-func TestBoundsAreOfTheCallersChoice(t *testing.T) {
+func TestNew_CopiesCustomBounds(t *testing.T) {
 	bounds := []float64{1, 60}
 	h := histogram.New(bounds...)
 	bounds[0] = 30 // the histogram must have a copy
@@ -34,7 +34,7 @@ func TestBoundsAreOfTheCallersChoice(t *testing.T) {
 	}
 }
 
-func TestACloneDoesNotChange(t *testing.T) {
+func TestClone_IsIndependent(t *testing.T) {
 	h := histogram.New(1)
 	h.Observe(0.5, 1)
 	c := h.Clone()

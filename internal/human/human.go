@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Size formats a number of bytes for a person. A number below 0 means that it is not known.
+// Size formats a number of bytes. A negative number means unknown.
 func Size(n int64) string {
 	if n < 0 {
 		return "not known"
@@ -25,7 +25,7 @@ func Size(n int64) string {
 	return fmt.Sprintf("%.1f %s", value, units[0])
 }
 
-// Seconds formats a duration for a person. A number below 0 means that it is not known.
+// Seconds formats a duration in seconds. A negative number means unknown.
 func Seconds(s float64) string {
 	switch {
 	case s < 0:
@@ -43,8 +43,9 @@ func Seconds(s float64) string {
 	}
 }
 
-// Due returns how long it is until next, rounded up to a unit that is worth knowing.
-// waiting is the number of waiting messages, or -1 if it is unknown. A new message is counted before its due time has been read.
+// Due formats the time until next, rounded up to seconds, minutes or hours. waiting is the number
+// of waiting messages, or -1 if it is unknown. next may be nil although a message waits, because a
+// new message is counted before its due time has been read.
 func Due(waiting int64, next *time.Time, now time.Time) string {
 	switch {
 	case next == nil && waiting == 0:
@@ -65,7 +66,7 @@ func Due(waiting int64, next *time.Time, now time.Time) string {
 	return "in " + Span((left + unit - 1).Truncate(unit).Milliseconds())
 }
 
-// Span formats a duration as in the file: 30s, 5m, 1h30m, 7d.
+// Span formats a duration as in the config file: 30s, 5m, 1h30m, 7d.
 func Span(ms int64) string {
 	text := ""
 	for _, unit := range []struct {
@@ -128,7 +129,7 @@ func Abridged(names []string, maxListed int) string {
 	return strings.Join(names, ", ")
 }
 
-// Joined lists names as part of a sentence, and only counts those beyond maxListed.
+// Joined formats names as "a, b and c". Names beyond maxListed are replaced by their count.
 func Joined(names []string, maxListed int) string {
 	if more := len(names) - maxListed; more > 0 {
 		names = append(slices.Clone(names[:maxListed]), Grouped(more)+" more")
@@ -140,5 +141,5 @@ func Joined(names []string, maxListed int) string {
 	return strings.Join(names[:last], ", ") + " and " + names[last]
 }
 
-// List lists all names as part of a sentence.
+// List formats all names as "a, b and c".
 func List(names []string) string { return Joined(names, len(names)) }

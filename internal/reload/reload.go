@@ -1,5 +1,5 @@
-// Package reload applies changes of stores: to a running process, on SIGHUP or `kafkasync reload`.
-// It also notices edits of the config file that are not applied.
+// Package reload applies changes in the stores section of the config file to a running process, on
+// SIGHUP or `kafkasync reload`. It also detects edits that have not been applied.
 package reload
 
 import (
@@ -23,14 +23,15 @@ import (
 
 const (
 	pollInterval = time.Second
-	// maxHashedBytes is more than any of the watched files may have.
+	// maxHashedBytes exceeds the largest valid size of any watched file.
 	maxHashedBytes = 16 << 20
 )
 
-// Config holds the parts of a Watcher.
+// Config holds the dependencies of a Watcher.
 type Config struct {
 	Path func() string // of the config file
-	// Apply puts the stores into effect. After an error it must have changed nothing. It is called only if the stores have changed.
+	// Apply puts the stores into effect. After an error it must have changed nothing. It is called
+	// only if the stores have changed.
 	Apply  func(ctx context.Context, stores []config.Store) error
 	Logger *slog.Logger
 }
@@ -39,9 +40,9 @@ type Config struct {
 type Watcher struct {
 	cfg     Config
 	running config.Config // with the stores of the last reload
-	files   string        // the hash of the files that those stores name, as they were then
+	files   string        // the hash of the files that those stores refer to, at the last reload
 	seen    string        // the hash of all files at the last comparison
-	refused error         // why the last reload has failed; nil once a file has changed again
+	refused error         // the error of the last reload; nil once a file has changed again
 	pending atomic.Pointer[[]kafkasync.Fault]
 
 	requests  chan chan<- outcome // from Reload to Run
@@ -90,7 +91,8 @@ func (w *Watcher) reloadAndLog(ctx context.Context) outcome {
 	return o
 }
 
-// edited reports whether a file has changed since the last call. A config from a pipe cannot be read twice, and never changes.
+// edited reports whether a file has changed since the last call. A config from a pipe cannot be
+// read twice, and never changes.
 func (w *Watcher) edited() bool {
 	path := w.cfg.Path()
 	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
@@ -175,7 +177,7 @@ func invalid(err error) kafkasync.Fault {
 func (w *Watcher) storesChanged(loaded *config.Config) bool {
 	return w.running.StoresProblem != nil || hash(filesOf(loaded.Stores)...) != w.files ||
 		!slices.EqualFunc(w.running.Stores, loaded.Stores, func(a, b config.Store) bool {
-			a.QueryAt = b.QueryAt // a comment above the store moves it
+			a.QueryAt = b.QueryAt // changes when a comment is added above the store
 			return reflect.DeepEqual(a, b)
 		})
 }
@@ -183,8 +185,9 @@ func (w *Watcher) storesChanged(loaded *config.Config) bool {
 // changedKeys returns the top-level keys other than stores whose values differ.
 func changedKeys(a, b *config.Config) (keys []string) {
 	kafkaA, kafkaB := a.Kafka, b.Kafka
-	kafkaB.Topics.Delay = kafkaA.Topics.Delay // follows from pipelines
-	kafkaA.Token, kafkaB.Token = nil, nil     // follows from AWSRegion, and functions are never equal
+	kafkaB.Topics.Delay = kafkaA.Topics.Delay // derived from the pipelines
+	// derived from AWSRegion; non-nil functions are never equal
+	kafkaA.Token, kafkaB.Token = nil, nil
 	for _, key := range []struct {
 		name string
 		a, b any
@@ -211,7 +214,8 @@ func filesOf(stores []config.Store) (paths []string) {
 	return paths
 }
 
-// hash hashes the content of files. A file that cannot be read counts as empty: a node of a cluster need not have the files of the stores.
+// hash hashes the content of files. A file that cannot be read counts as empty: a node of a cluster
+// need not have the files of the stores.
 func hash(paths ...string) string {
 	sum := sha256.New()
 	for _, path := range paths {

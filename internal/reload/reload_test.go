@@ -28,7 +28,7 @@ stores:
   - {name: s, table: public.products, query: SELECT 1, opensearch: {url: "http://s", index: p, settings: DIR/s.json}}
 `
 
-func TestWatcher(t *testing.T) {
+func TestWatcher_DetectsAndAppliesEdits(t *testing.T) {
 	const edited, invalid = "the stores: section", "cannot be applied"
 	for name, tt := range map[string]struct {
 		old, instead, settings string

@@ -3,22 +3,24 @@ package renewed
 
 import "sync"
 
-// Files holds what files held when they could be read last. Several goroutines may use it.
+// Files caches the last successfully read content of a set of files. It is safe for concurrent use.
 type Files[T any] struct {
 	read func() (T, error)
 	warn func(error)
 
 	mu     sync.Mutex
 	last   T
-	failed bool // warn was called since they could be read
+	failed bool // warn has been called since the last successful read
 }
 
-// New begins with what the files hold now. read reads them, and warn gets the first error of several in a row.
+// New returns a Files whose initial content is now. read reads the files, and warn receives the
+// first error of each run of failures.
 func New[T any](now T, read func() (T, error), warn func(error)) *Files[T] {
 	return &Files[T]{read: read, warn: warn, last: now}
 }
 
-// Get returns what the files hold. While they cannot be read, such as in the middle of a renewal, it is what they held before.
+// Get rereads the files and returns their content. If that fails, as in the middle of a renewal, it
+// returns the previous content.
 func (f *Files[T]) Get() T {
 	f.mu.Lock()
 	defer f.mu.Unlock()

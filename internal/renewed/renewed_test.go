@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/renewed"
 )
 
-func TestTheLastReadableContentStaysAndEachOutageIsToldOnce(t *testing.T) {
+func TestGet_KeepsLastContentAndWarnsOncePerOutage(t *testing.T) {
 	var now string
 	var unreadable error
 	told := 0

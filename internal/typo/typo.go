@@ -1,8 +1,9 @@
-// Package typo finds the known name that is nearest to a mistyped one. It produces the "did you mean" hints for the config file and
-// the commands.
+// Package typo finds the known name that is nearest to a mistyped one. It produces the "did you
+// mean" hints for the config file and the commands.
 package typo
 
-// Fix asks whether the nearest name was meant. It returns otherwise if no name is similar enough.
+// Fix returns a "did you mean" hint with the nearest name, or otherwise if no name is similar
+// enough.
 func Fix(written string, names []string, otherwise string) string {
 	if near := Nearest(written, names); near != "" {
 		return "did you mean " + near + "?"
@@ -10,17 +11,19 @@ func Fix(written string, names []string, otherwise string) string {
 	return otherwise
 }
 
-// Nearest returns the name that is most similar to written, or "" if none is similar enough for a typing error.
+// Nearest returns the name that is most similar to written, or "" if none is similar enough for a
+// typing error.
 func Nearest(written string, names []string) string {
 	return Within(min(len(written)/2, 2), written, names)
 }
 
-// Within returns the name with the smallest distance to written, or "" if all need more than that many edits.
+// Within returns the name with the smallest distance to written, or "" if all need more than that
+// many edits.
 func Within(edits int, written string, names []string) string {
 	found := ""
 	for _, name := range names {
 		if max(len(name)-len(written), len(written)-len(name)) > edits {
-			continue // also keeps long texts from distance, which takes quadratic time
+			continue // also avoids the quadratic cost of distance on long inputs
 		}
 		if d := distance(written, name); d <= edits {
 			found, edits = name, d-1
@@ -29,7 +32,8 @@ func Within(edits int, written string, names []string) string {
 	return found
 }
 
-// distance counts the bytes to add, remove, change or swap with their neighbour to get from a to b.
+// distance returns the edit distance from a to b: the number of byte insertions, deletions,
+// substitutions and adjacent transpositions.
 func distance(a, b string) int {
 	previous := make([]int, len(b)+1)
 	current := make([]int, len(b)+1)

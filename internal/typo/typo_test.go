@@ -2,7 +2,7 @@ package typo
 
 import "testing"
 
-func TestTheNearestNameIsTheOneWithTheFewestEdits(t *testing.T) {
+func TestNearest_PicksSmallestEditDistance(t *testing.T) {
 	names := []string{"brokers", "broker", "config", "topics", "id"}
 	for written, want := range map[string]string{
 		"brokres":   "brokers", // two neighbours are swapped
@@ -22,7 +22,7 @@ func TestTheNearestNameIsTheOneWithTheFewestEdits(t *testing.T) {
 	}
 }
 
-func TestFixAsksWhetherTheNearestNameWasMeant(t *testing.T) {
+func TestFix_SuggestsNearestName(t *testing.T) {
 	names := []string{"shop", "billing"}
 	for written, want := range map[string]string{"shpo": "did you mean shop?", "other": "there are two"} {
 		if got := Fix(written, names, "there are two"); got != want {

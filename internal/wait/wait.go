@@ -24,15 +24,16 @@ func For(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// Aligned returns a pause of about d that ends on a multiple of d, or on a whole second if d is longer. An idle process spends most
-// of its CPU time on waking up, and periodic tasks with aligned pauses share their wakeups.
+// Aligned returns a pause of about d that ends on a multiple of d, or on a whole second if d is
+// longer. An idle process spends most of its CPU time on waking up, and periodic tasks with aligned
+// pauses share their wakeups.
 func Aligned(d time.Duration) time.Duration {
 	now := time.Now()
 	return now.Add(d).Round(min(d, time.Second)).Sub(now)
 }
 
-// Until polls done until it reports true or fails, or until ctx ends. The pause is an eighth of the time so far, from 1 to 50 ms: a short
-// wait ends promptly, and a long one costs little.
+// Until polls done until it reports true or fails, or until ctx ends. The pause is an eighth of the
+// time so far, from 1 to 50 ms: a short wait ends promptly, and a long one costs little.
 func Until(ctx context.Context, done func() (bool, error)) error {
 	for began := time.Now(); ; {
 		if ok, err := done(); ok || err != nil {
@@ -84,10 +85,10 @@ func Outliving(ctx context.Context, d time.Duration) (late context.Context, canc
 	}
 }
 
-// News tells whether an error has changed, so that one that occurs again and again is logged once.
+// News deduplicates consecutive errors, so that a recurring error is logged once.
 type News struct{ last string }
 
-// Is reports whether err is another one than that of the last call. nil is never news.
+// Is reports whether err differs from the error of the previous call. It returns false for nil.
 func (n *News) Is(err error) bool {
 	before := n.last
 	n.last = ""
@@ -97,8 +98,8 @@ func (n *News) Is(err error) bool {
 	return n.last != before && err != nil
 }
 
-// Gist returns what an error says each time that it occurs. The error of a library, which a Fault contains, may have a port or a duration in
-// it that changes.
+// Gist returns the part of an error's text that stays the same when the error recurs. It omits the
+// library error inside a Fault, which may contain a changing port or duration.
 func Gist(err error) string {
 	var fault *kafkasync.Fault
 	if errors.As(err, &fault) {
@@ -107,37 +108,39 @@ func Gist(err error) string {
 	return err.Error()
 }
 
-// The pauses between attempts.
+// The limits of the backoff between attempts.
 const (
 	FirstPause = 250 * time.Millisecond
 	MaxPause   = 10 * time.Second
-	// Recovered is how long an attempt has to last for the next pause to be FirstPause again.
+	// Recovered is how long an attempt must run for the backoff to reset to FirstPause.
 	Recovered = 30 * time.Second
 )
 
-// Attempts are those at something that is run again whenever it has failed. The zero value is ready for the first one.
+// Attempts computes the exponential backoff for a task that is restarted after each failure. The
+// zero value is ready to use.
 type Attempts struct {
 	pause time.Duration
 	news  News
 }
 
-// Failed takes the error of an attempt, and when that began. It returns how long to wait before the next one, and whether the error is to be
-// logged.
+// Failed records the error and the start time of an attempt. It returns how long to wait before the
+// next attempt, and whether to log the error.
 func (a *Attempts) Failed(err error, began time.Time) (pause time.Duration, news bool) {
 	if time.Since(began) > Recovered {
 		*a = Attempts{}
 	}
 	pause = max(a.pause, FirstPause)
 	a.pause = min(2*pause, MaxPause)
-	// At random, so that nodes and pipelines do not all reconnect to a server at once.
+	// Jitter keeps nodes and pipelines from reconnecting to a server all at once.
 	return pause/2 + rand.N(pause/2+1), a.news.Is(err)
 }
 
-// Share keeps a task that runs again and again, such as the listing of very many tables, to a fiftieth of the time.
+// Share limits a periodic task, such as listing a large number of tables, to about 2% of the time.
 type Share struct{ last time.Duration }
 
-// Pause returns how long to pause after a run. The shorter of the last two runs counts: a single slow one has waited for a lock or for a
-// stalled server, and says nothing about what the task costs.
+// Pause returns how long to pause after a run. It uses the shorter of the last two runs, because a
+// single slow run has probably waited for a lock or a stalled server, and does not reflect the
+// task's cost.
 func (s *Share) Pause(took time.Duration) time.Duration {
 	usual := min(took, s.last)
 	s.last = took

@@ -13,7 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/wait"
 )
 
-func TestAlignedPausesEndTogetherAndKeepTheirPeriod(t *testing.T) {
+func TestAligned_KeepsPeriod(t *testing.T) {
 	for _, period := range []time.Duration{500 * time.Millisecond, time.Second, 5 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
@@ -27,7 +27,7 @@ func TestAlignedPausesEndTogetherAndKeepTheirPeriod(t *testing.T) {
 	}
 }
 
-func TestAPauseEndsWithItsContext(t *testing.T) {
+func TestFor_EndsWithContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
@@ -41,7 +41,7 @@ func TestAPauseEndsWithItsContext(t *testing.T) {
 	})
 }
 
-func TestAContextOutlivesAnother(t *testing.T) {
+func TestOutliving_EndsAfterGracePeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, end := context.WithCancelCause(t.Context())
 		late, cancel := wait.Outliving(ctx, time.Minute)
@@ -60,7 +60,7 @@ func TestAContextOutlivesAnother(t *testing.T) {
 	})
 }
 
-func TestAnErrorIsNewsOnce(t *testing.T) {
+func TestNews_ReportsRepeatedErrorOnce(t *testing.T) {
 	failed := func(port int) error {
 		return fmt.Errorf("asking: %w", &kafkasync.Fault{What: "no answer", Err: fmt.Errorf("port %d", port)})
 	}
@@ -75,7 +75,7 @@ func TestAnErrorIsNewsOnce(t *testing.T) {
 	}
 }
 
-func TestThePausesBetweenAttemptsGrowUntilOneHasLasted(t *testing.T) {
+func TestAttempts_BackoffGrowsAndResets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var attempts wait.Attempts
 		for i := range 10 {
@@ -90,7 +90,7 @@ func TestThePausesBetweenAttemptsGrowUntilOneHasLasted(t *testing.T) {
 	})
 }
 
-func TestOnlyATaskThatStaysSlowPausesForLong(t *testing.T) {
+func TestShare_IgnoresSingleSlowRun(t *testing.T) {
 	var share wait.Share
 	for i, run := range []struct{ took, want time.Duration }{
 		{time.Minute, 0},
