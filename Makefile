@@ -88,7 +88,7 @@ chaos-consumers: ## An index and a cache fed by consumers that are killed, froze
 	E2E_CONSUMERS_MINUTES=$(MINUTES) E2E_SEED=$(SEED) go test -count=1 -v -timeout $$(( $(MINUTES) + 30 ))m -run '^TestConsumers_MatchTableUnderFaults$$' ./e2e
 
 page: ## The status page in Chromium, which has to be installed (apt-get install chromium): checks, and pictures in .cache/page
-	go test -tags browser -count=1 -run '^TestPageInABrowser$$' ./internal/web
+	go test -tags browser -count=1 -run '^TestPage_WorksInBrowser$$' ./internal/web
 
 versions: ## The tests of the Postgres source on each version from 14 to 18, and those of stores on Elasticsearch 7.17, 8.15 and 9.1
 	@# 14 has no publication with row filters, column lists or whole schemas.

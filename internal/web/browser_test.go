@@ -21,13 +21,14 @@ import (
 	"github.com/kafkasync/kafkasync/internal/web"
 )
 
-// pictures is the folder with the screenshots, which `make page` names at its end.
-const pictures = "../../.cache/page"
+// screenshotDir holds the screenshots. `make page` prints its path at the end.
+const screenshotDir = "../../.cache/page"
 
-// TestPageInABrowser shows the pages in Chromium, and checks what only a browser knows: that the script runs under the
-// policy of the page, and that a phone does not have to scroll sideways. It leaves the pictures for people to look at.
-func TestPageInABrowser(t *testing.T) {
-	if err := os.MkdirAll(pictures, 0o750); err != nil {
+// TestPage_WorksInBrowser opens the pages in Chromium, and checks what only a browser can: that the
+// script runs under the page's Content-Security-Policy, and that a phone needs no horizontal
+// scrolling. It keeps the screenshots for manual review.
+func TestPage_WorksInBrowser(t *testing.T) {
+	if err := os.MkdirAll(screenshotDir, 0o750); err != nil {
 		t.Fatal(err)
 	}
 	hour := map[string][]api.Minute{}
@@ -78,7 +79,8 @@ func pressButtons(t *testing.T) {
 	}
 }
 
-// frameScript measures the framed pages. With a token it presses their buttons, and leaves the last dialog open for the picture.
+// frameScript measures the framed pages. With a token it presses their buttons, and leaves the last
+// dialog open for the picture.
 const frameScript = `
 const note = (text) => document.querySelector("pre").append(text + "; ");
 async function press(page, button, token) {
@@ -103,8 +105,8 @@ Promise.all(frames.map((frame) => new Promise((resolve) => Object.assign(frame, 
 }).catch(note).finally(() => fetch("/finished"));
 `
 
-// framed serves a node's pages together with /frame, which shows one of them as wide as a phone and as wide as a desk, and
-// writes down what it measures. Only for that the pages may be framed.
+// framed serves a node's pages together with /frame, which embeds one of them at phone and desktop
+// width and records its measurements. The proxy allows framing for this purpose.
 func framed(t *testing.T, node string) string {
 	t.Helper()
 	to, err := url.Parse(node)
@@ -121,7 +123,8 @@ func framed(t *testing.T, node string) string {
 	}
 	mux := http.NewServeMux()
 	mux.Handle("/", proxy)
-	// Chromium ends once all is loaded, so a picture keeps loading until the script has finished.
+	// Chromium exits once everything has loaded, so an image keeps loading until the script has
+	// finished.
 	finished := make(chan struct{}, 1)
 	mux.HandleFunc("/finished", func(http.ResponseWriter, *http.Request) { finished <- struct{}{} })
 	mux.HandleFunc("/held", func(_ http.ResponseWriter, r *http.Request) {
@@ -139,16 +142,16 @@ func framed(t *testing.T, node string) string {
 	return server.URL
 }
 
-// show opens an address in Chromium, takes a picture, and returns what /frame has written down.
+// show opens a URL in Chromium, takes a screenshot, and returns what /frame has recorded.
 func show(t *testing.T, address, name, scheme string) string {
 	t.Helper()
-	picture, err := filepath.Abs(filepath.Join(pictures, name+"-"+scheme+".png"))
+	picture, err := filepath.Abs(filepath.Join(screenshotDir, name+"-"+scheme+".png"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	preferred := map[string]string{"dark": "0", "light": "1"}[scheme]
 	args := []string{
-		// Chromium asks its maker for updates and the like, unless it is told not to know any other host.
+		// Chromium contacts update servers unless all other host names are made unresolvable.
 		"--disable-background-networking", "--disable-component-update", "--no-first-run", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
 		"--headless", "--disable-gpu", "--hide-scrollbars", "--enable-logging=stderr", "--user-data-dir=" + t.TempDir(),
 		"--blink-settings=preferredColorScheme=" + preferred, "--window-size=1600,1700",

@@ -13,23 +13,23 @@ import (
 type chart struct {
 	Title string // what the chart shows, as a sentence for a screen reader
 	Now   string
-	Most  string // the highest bar
+	Most  string // the value of the highest bar
 	Bars  []bar
 }
 
 // bar is a minute in a chart whose height is chartHeight.
 type bar struct {
 	X, Y, Height float64
-	Text         string // when, and how much
+	Text         string // the minute and its value
 }
 
 const (
-	chartHeight = 30
-	barStep     = 2
-	leastBar    = 0.5 // so that a minute with 0 differs from one that is not known
+	chartHeight  = 30
+	barStep      = 2
+	minBarHeight = 0.5 // keeps a minute with 0 distinct from one without data
 )
 
-// rateChart draws a rate. what says of what, and current is nil while the rate is not known.
+// rateChart draws a rate. what names the quantity, and current is nil while the rate is unknown.
 func rateChart(what string, current *float64, minutes []api.Minute, now time.Time) chart {
 	c := newChart(minutes, now, api.Minute.Rate, human.PerSecond)
 	c.Now = "not known"
@@ -42,7 +42,8 @@ func rateChart(what string, current *float64, minutes []api.Minute, now time.Tim
 
 func lagChart(name string, current float64, minutes []api.Minute, now time.Time) chart {
 	last := len(minutes) - 1
-	if last >= 0 && minutes[last].Start.Equal(now.Truncate(time.Minute)) { // the status is newer than the last measurement
+	// the status is newer than the last measurement
+	if last >= 0 && minutes[last].Start.Equal(now.Truncate(time.Minute)) {
 		minutes = slices.Clone(minutes)
 		minutes[last].Lag = max(minutes[last].Lag, current)
 	}
@@ -52,7 +53,7 @@ func lagChart(name string, current float64, minutes []api.Minute, now time.Time)
 	return c
 }
 
-// newChart draws the minutes of which value is not below 0. The last bar is the present minute.
+// newChart draws the minutes whose value is not negative. The last bar is the current minute.
 func newChart(minutes []api.Minute, now time.Time, value func(api.Minute) float64, text func(float64) string) chart {
 	present := now.Truncate(time.Minute)
 	age := func(m api.Minute) int { return int(present.Sub(m.Start) / time.Minute) }
@@ -67,7 +68,8 @@ func newChart(minutes []api.Minute, now time.Time, value func(api.Minute) float6
 	c := chart{Most: text(peak)}
 	for _, m := range minutes {
 		ago, v := age(m), value(m)
-		height := max(leastBar, chartHeight*v/max(peak, 1)) // a lag of milliseconds is not to fill the chart
+		// keeps a lag of milliseconds from filling the chart
+		height := max(minBarHeight, chartHeight*v/max(peak, 1))
 		when := "this minute"
 		if ago > 0 {
 			when = fmt.Sprintf("%d min ago", ago)

@@ -12,18 +12,18 @@ import (
 	"github.com/kafkasync/kafkasync/internal/api"
 )
 
-// Operator carries out an operator's commands. Its method may be called from many goroutines, and returns
-// within 25 s.
+// Operator executes admin commands. Operate is safe for concurrent use, and returns within 25 s.
 type Operator interface {
-	// Operate carries the order out, or, for a dry run, describes its effect. After a *Refusal nothing was
-	// changed.
+	// Operate executes the command, or describes its effect in a dry run. After a *Refusal, nothing
+	// was changed.
 	Operate(ctx context.Context, command api.Order) (api.Result, error)
 }
 
-// maxCommandBytes bounds the body of a request, and maxReport that of the report of a store, which has its query and up to a hundred refused documents.
-const maxCommandBytes, maxReport = 64 << 10, 1 << 20
+// maxCommandBytes limits a request body. maxReportBytes is the limit for a store's report, which
+// includes its query and up to 100 rejected documents.
+const maxCommandBytes, maxReportBytes = 64 << 10, 1 << 20
 
-// commandRoutes adds the routes for the commands of an operator. guardWrites has already checked the token there.
+// commandRoutes adds the routes of the admin commands. guardWrites checks their token.
 func (h *handlers) commandRoutes(mux *http.ServeMux) {
 	route(h, mux, "pipelines/{name}/recover", func(o *api.Recover, r *http.Request) { o.Pipeline = r.PathValue("name") })
 	route(h, mux, "pipelines/{name}/position", func(o *api.SetPosition, r *http.Request) { o.Pipeline = r.PathValue("name") })
@@ -42,7 +42,7 @@ func (h *handlers) commandRoutes(mux *http.ServeMux) {
 		mux.HandleFunc("POST /api/backfills/{id}/"+do, func(w http.ResponseWriter, r *http.Request) {
 			id, err := strconv.ParseUint(r.PathValue("id"), 10, 64)
 			if err != nil {
-				h.answer(w, http.StatusNotFound, api.Failure{Error: "there is " +
+				h.respond(w, http.StatusNotFound, api.Failure{Error: "there is " +
 					"no backfill " + r.PathValue("id"), Fix: "GET /api/backfills lists the backfills"})
 				return
 			}
@@ -51,12 +51,12 @@ func (h *handlers) commandRoutes(mux *http.ServeMux) {
 	}
 }
 
-// route adds the route of a command. complete adds what the path says.
+// route adds the route of a command. complete sets the fields that come from the path.
 func route[O api.Order](h *handlers, mux *http.ServeMux, path string, complete func(*O, *http.Request)) {
 	mux.HandleFunc("POST /api/"+path, func(w http.ResponseWriter, r *http.Request) { operate(h, w, r, complete) })
 }
 
-// operate reads a command, has it carried out, and answers.
+// operate decodes a command, executes it, and writes the response.
 func operate[O api.Order](h *handlers, w http.ResponseWriter, r *http.Request, complete func(*O, *http.Request)) {
 	var command O
 	if err := readCommand(w, r, &command); err != nil {
@@ -64,25 +64,25 @@ func operate[O api.Order](h *handlers, w http.ResponseWriter, r *http.Request, c
 		if tooLarge := (*http.MaxBytesError)(nil); errors.As(err, &tooLarge) {
 			code = http.StatusRequestEntityTooLarge
 		}
-		h.answer(w, code, api.Failure{Error: "reading the request body: " + err.Error(), Fix: "send one JSON object; see docs/http.md"})
+		h.respond(w, code, api.Failure{Error: "reading the request body: " + err.Error(), Fix: "send one JSON object; see docs/http.md"})
 		return
 	}
 	complete(&command, r)
 	result, err := h.operator.Operate(r.Context(), command)
 	if err != nil {
-		h.answer(w, codeOf(err), failureOf(err))
+		h.respond(w, codeOf(err), failureOf(err))
 		return
 	}
 	result.Gaps, result.Left = api.List(result.Gaps), api.List(result.Left)
-	h.answer(w, http.StatusOK, result)
+	h.respond(w, http.StatusOK, result)
 }
 
-// readCommand decodes the body of a request. It refuses unknown fields: a command that is carried out without
-// one of its fields could do the opposite of its purpose.
+// readCommand decodes a request body. It rejects unknown fields: ignoring one, such as a misspelled
+// dry_run, could do the opposite of what was intended.
 func readCommand(w http.ResponseWriter, r *http.Request, command any) error {
 	limit := int64(maxCommandBytes)
 	if _, report := command.(*api.ReportStore); report {
-		limit = maxReport
+		limit = maxReportBytes
 	}
 	dec := json.NewDecoder(http.MaxBytesReader(w, r.Body, limit))
 	dec.DisallowUnknownFields()
@@ -118,8 +118,8 @@ func failureOf(err error) api.Failure {
 	return api.Failure{Error: doing + fault.Summary(), Risk: fault.Risk, Fix: fault.Fix}
 }
 
-// answer sends an answer to a command.
-func (h *handlers) answer(w http.ResponseWriter, code int, v any) {
+// respond writes the JSON response to a command.
+func (h *handlers) respond(w http.ResponseWriter, code int, v any) {
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	body, err := indented(v)

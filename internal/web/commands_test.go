@@ -27,7 +27,7 @@ func post(t *testing.T, url, body string) answer {
 	return do(t, http.DefaultClient, req)
 }
 
-func TestOrdersArriveAsTheyWereGiven(t *testing.T) {
+func TestCommands_AreDecodedFromPathAndBody(t *testing.T) {
 	r := &reporter{}
 	url := start(t, web.Config{Token: "s3cret"}, r, prometheus.NewRegistry())
 	tests := []struct {
@@ -63,7 +63,7 @@ func TestOrdersArriveAsTheyWereGiven(t *testing.T) {
 	}
 }
 
-func TestAnOrderThatIsNotUnderstoodIsNotCarriedOut(t *testing.T) {
+func TestCommands_RejectMalformedBody(t *testing.T) {
 	r := &reporter{}
 	url := start(t, web.Config{Token: "s3cret"}, r, prometheus.NewRegistry())
 	tests := []struct {
@@ -92,7 +92,7 @@ func TestAnOrderThatIsNotUnderstoodIsNotCarriedOut(t *testing.T) {
 	}
 }
 
-func TestTheAnswerToAnOrderIsTheContract(t *testing.T) {
+func TestCommands_ResultMatchesGoldenFile(t *testing.T) {
 	r := &reporter{result: api.Result{
 		Done: true, Text: "Pipeline shop begins anew.", Left: []string{`DROP PUBLICATION "p";`},
 		Gaps: []api.Gap{{Pipeline: "shop", Table: "public.t", From: "7:1:0/1", Cause: "a lost slot", Fix: "refresh it"}},
@@ -103,7 +103,7 @@ func TestTheAnswerToAnOrderIsTheContract(t *testing.T) {
 	golden(t, "result_dry.json", post(t, url+"/api/pipelines/shop/drop", `{"dry_run": true}`).body)
 }
 
-func TestARefusalSaysWhatAndWhy(t *testing.T) {
+func TestCommands_ErrorResponseHasRiskAndFix(t *testing.T) {
 	fault := kafkasync.Fault{What: "pipeline shop is streaming", Risk: "all of it", Fix: "leave it", Err: errors.New("so it is")}
 	said := api.Failure{Error: "pipeline shop is streaming: so it is", Risk: "all of it", Fix: "leave it"}
 	wrapped := said

@@ -16,7 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/api"
 )
 
-// handlers answers the requests.
+// handlers serves the HTTP requests.
 type handlers struct {
 	cfg      Config
 	report   Reporter
@@ -25,8 +25,8 @@ type handlers struct {
 	log      *slog.Logger
 }
 
-// routes returns the handler of all requests. /healthz and /readyz need no token, because machines without
-// one ask them, and they reveal nothing else.
+// routes returns the root handler. /healthz and /readyz need no token, because probes usually have
+// none, and they reveal only liveness and readiness.
 func (h *handlers) routes(metrics prometheus.Gatherer) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", h.healthz)
@@ -46,8 +46,8 @@ func (h *handlers) routes(metrics prometheus.Gatherer) http.Handler {
 	return h.guardWrites(mux)
 }
 
-// guardWrites requires http.token for every request that is not a read. It checks the token before the path:
-// without the token nobody is to learn which paths exist.
+// guardWrites requires http.token for every request that is not a read. It checks the token before
+// routing, so that an unauthenticated client cannot learn which paths exist.
 func (h *handlers) guardWrites(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
@@ -63,9 +63,10 @@ func (h *handlers) guardWrites(next http.Handler) http.Handler {
 	})
 }
 
-// guardReads requires http.read_token, if one is set, for everything that shows the cluster. http.token is
-// accepted as well. A browser sends no bearer token when it opens a page, so either may also be the password of basic authentication. For
-// changes that is not so: a browser adds the password to the requests of foreign pages too.
+// guardReads requires http.read_token, if one is set, for every route that shows cluster state.
+// http.token is accepted as well. A browser sends no bearer token when it opens a page, so either
+// token may also be the password of basic authentication. Writes do not accept that, because a
+// browser also adds the password to cross-site requests.
 func (h *handlers) guardReads(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, password, _ := r.BasicAuth()
@@ -95,8 +96,8 @@ func hasToken(r *http.Request, token string) bool {
 	return strings.EqualFold(scheme, "Bearer") && isToken(strings.TrimSpace(got), token)
 }
 
-// isToken reports whether got is the token; nothing is if the token is "". It compares hashes, which have one length,
-// so that the time taken reveals nothing about the length of the token.
+// isToken reports whether got equals token; false if token is "". It compares fixed-length hashes,
+// so that the timing does not reveal the token's length.
 func isToken(got, token string) bool {
 	if token == "" {
 		return false
@@ -166,7 +167,8 @@ func (h *handlers) html(w http.ResponseWriter, template string, data any) {
 	h.write(w, "text/html; charset=utf-8", body)
 }
 
-// write sends a complete answer. If that fails the client has gone, which is no error of the node.
+// write sends a complete response. A failure means that the client has disconnected, so it is
+// logged only at debug level.
 func (h *handlers) write(w http.ResponseWriter, contentType string, body []byte) {
 	w.Header().Set("Content-Type", contentType)
 	if _, err := w.Write(body); err != nil {

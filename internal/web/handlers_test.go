@@ -73,7 +73,7 @@ func exampleStatus() api.Status {
 	}
 }
 
-// withRemoved returns the example with a pipeline that the file does not name any more, and with stores.
+// withRemoved returns the example status with a removed pipeline, and with stores.
 func withRemoved() api.Status {
 	s := exampleStatus()
 	s.Pipelines = append(s.Pipelines, api.Pipeline{Name: "store", State: "stopped", Epoch: 1, Tables: []string{"public.products"}, Uncovered: []api.Uncovered{}, Removed: true})
@@ -83,7 +83,7 @@ func withRemoved() api.Status {
 	return s
 }
 
-func TestStatusJSONIsTheContract(t *testing.T) {
+func TestStatusJSON_MatchesGoldenFiles(t *testing.T) {
 	tests := []struct {
 		name   string
 		status api.Status
@@ -103,7 +103,7 @@ func TestStatusJSONIsTheContract(t *testing.T) {
 	}
 }
 
-func TestStatusReadsBackEqual(t *testing.T) {
+func TestStatusJSON_RoundTrips(t *testing.T) {
 	want := withRemoved()
 	text, err := json.Marshal(want)
 	if err != nil {
@@ -116,7 +116,8 @@ func TestStatusReadsBackEqual(t *testing.T) {
 	if err := json.Unmarshal(text, &got); err != nil {
 		t.Fatalf("decoding: %v", err)
 	}
-	want.Pipelines[1].Tables, want.Pipelines[1].Uncovered = []string{}, []api.Uncovered{} // a nil list is written as []
+	// a nil list is written as []
+	want.Pipelines[1].Tables, want.Pipelines[1].Uncovered = []string{}, []api.Uncovered{}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
@@ -127,7 +128,7 @@ func password(text string) string {
 	return "Basic " + base64.StdEncoding.EncodeToString([]byte("me:"+text))
 }
 
-func TestTokensGuardWhatTheySay(t *testing.T) {
+func TestTokens_GuardReadsAndWrites(t *testing.T) {
 	const write, read, wrong = "Bearer write-token", "Bearer read-token", "Bearer other"
 	open := web.Config{}
 	writing := web.Config{Token: "write-token"}
@@ -207,7 +208,7 @@ func TestTokensGuardWhatTheySay(t *testing.T) {
 	}
 }
 
-func TestReadinessSaysWhyNot(t *testing.T) {
+func TestReadyz_ReportsReason(t *testing.T) {
 	url := start(t, web.Config{}, &reporter{ready: errors.New("this node is 12 entries behind the leader")}, prometheus.NewRegistry())
 	got := ask(t, http.MethodGet, url+"/readyz", "")
 	if got.code != http.StatusServiceUnavailable || !strings.Contains(got.body, "12 entries behind") {
@@ -218,7 +219,7 @@ func TestReadinessSaysWhyNot(t *testing.T) {
 	}
 }
 
-func TestStoppedPipelineDoesNotBlockReadiness(t *testing.T) {
+func TestReadyz_IgnoresStoppedPipeline(t *testing.T) {
 	got := ask(t, http.MethodGet, start(t, web.Config{}, &reporter{status: exampleStatus()}, prometheus.NewRegistry())+"/readyz", "")
 	if got.code != http.StatusOK || got.body != "ready\n" {
 		t.Errorf("got %d %q, want 200 ready", got.code, got.body)

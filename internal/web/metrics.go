@@ -12,8 +12,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/pipeline"
 )
 
-// Metrics is a prometheus.Collector for the state of the node, its pipelines and its delayers. The names and
-// labels of the metrics are a public contract. Every collection takes new snapshots.
+// Metrics is a prometheus.Collector for the state of the node, its pipelines and its delayers. The
+// names and labels of the metrics are a public contract. Every collection takes new snapshots.
 type Metrics struct {
 	leads     func() bool
 	pipelines func() []pipeline.Snapshot
@@ -29,9 +29,9 @@ type Metrics struct {
 	delay                                           delayMetrics
 }
 
-// NewMetrics returns the collector; the caller registers it. leads reports whether this node is the leader;
-// pipelines returns those that run, or last ran, on this node; figures returns their other metrics, by name;
-// delays returns the metrics of this node's delayers, each topic and delay once.
+// NewMetrics returns the collector; the caller registers it. leads reports whether this node is the
+// leader; pipelines returns those that run, or last ran, on this node; figures returns their other
+// metrics, by name; delays returns the metrics of this node's delayers, each topic and delay once.
 func NewMetrics(
 	leads func() bool, pipelines func() []pipeline.Snapshot, figures func() map[string]api.Figures, delays func() []api.Delayed,
 ) *Metrics {
@@ -85,7 +85,7 @@ func (m *Metrics) Describe(ch chan<- *prometheus.Desc) {
 	}
 }
 
-// Collect sends every metric as of now.
+// Collect sends the current value of every metric.
 func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 	m.raftCommit.Collect(ch)
 	send(ch, m.leader, prometheus.GaugeValue, oneIf(m.leads()))
@@ -101,7 +101,7 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 		send(ch, m.backfills, prometheus.GaugeValue, float64(f.Backfills.Paused), p.Name, "paused")
 	}
 	for name, f := range figures {
-		if f.Removed { // nobody reads for it, and its slot may fill a disk
+		if f.Removed { // nothing reads its slot, which may fill a disk
 			send(ch, m.streaming, prometheus.GaugeValue, 0, name)
 		}
 	}
@@ -138,8 +138,8 @@ func oneIf(yes bool) float64 {
 	return 0
 }
 
-// send sends a metric. One that cannot be made is sent as invalid, which makes the whole scrape fail: that is
-// noticed, and a missing metric is not.
+// send sends a metric. If the metric cannot be created, it sends an invalid one, which fails the
+// whole scrape: that gets noticed, while a missing metric does not.
 func send(ch chan<- prometheus.Metric, d *prometheus.Desc, kind prometheus.ValueType, value float64, labels ...string) {
 	metric, err := prometheus.NewConstMetric(d, kind, value, labels...)
 	if err != nil {

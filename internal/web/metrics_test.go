@@ -17,7 +17,8 @@ import (
 
 func scrape(t *testing.T, m *web.Metrics) answer {
 	t.Helper()
-	registry := prometheus.NewPedanticRegistry() // refuses metrics that differ from their description
+	// refuses metrics that differ from their description
+	registry := prometheus.NewPedanticRegistry()
 	if err := registry.Register(m); err != nil {
 		t.Fatalf("registering: %v", err)
 	}
@@ -28,7 +29,7 @@ func nothingElse() map[string]api.Figures { return nil }
 
 func noDelays() []api.Delayed { return nil }
 
-func TestMetricsAreTheContract(t *testing.T) {
+func TestMetrics_MatchGoldenFile(t *testing.T) {
 	snapshots := []pipeline.Snapshot{
 		{
 			Name: "shop", State: pipeline.Streaming, LagBytes: 4096, LagSeconds: 0.25,
@@ -42,7 +43,8 @@ func TestMetricsAreTheContract(t *testing.T) {
 			CommitToPublishSeconds: histogram.Histogram{Bounds: []float64{1}, Counts: []uint64{13, 0}, Sum: 1.5, Count: 13},
 		},
 		{
-			Name: "billing", State: pipeline.Stopped, LagBytes: -1, LagSeconds: 3600, // its log is not open
+			// its stream is not open
+			Name: "billing", State: pipeline.Stopped, LagBytes: -1, LagSeconds: 3600,
 			PublishSeconds:         histogram.Histogram{Bounds: []float64{1}, Counts: []uint64{0, 0}},
 			CommitToPublishSeconds: histogram.Histogram{Bounds: []float64{1}, Counts: []uint64{0, 0}},
 		},
@@ -68,7 +70,7 @@ func TestMetricsAreTheContract(t *testing.T) {
 	golden(t, "metrics.txt", got.body)
 }
 
-func TestPipelineThatHasNotRunYetHasMetrics(t *testing.T) {
+func TestMetrics_IncludePipelineBeforeFirstRun(t *testing.T) {
 	fresh := []pipeline.Snapshot{pipeline.NewStatus("shop").Snapshot(time.Now())}
 	got := scrape(t, web.NewMetrics(func() bool { return true }, func() []pipeline.Snapshot { return fresh }, nothingElse, noDelays))
 	if got.code != http.StatusOK || !strings.Contains(got.body, "\nkafkasync_pipeline_streaming{pipeline=\"shop\"} 0\n") ||
@@ -77,7 +79,7 @@ func TestPipelineThatHasNotRunYetHasMetrics(t *testing.T) {
 	}
 }
 
-func TestFollowerWithoutPipelinesShowsThatItDoesNotLead(t *testing.T) {
+func TestMetrics_FollowerReportsLeaderZero(t *testing.T) {
 	got := scrape(t, web.NewMetrics(func() bool { return false }, func() []pipeline.Snapshot { return nil }, nothingElse, noDelays))
 	if got.code != http.StatusOK || !strings.Contains(got.body, "\nkafkasync_leader 0\n") {
 		t.Errorf("got %d %s, want kafkasync_leader 0", got.code, got.body)
@@ -87,7 +89,7 @@ func TestFollowerWithoutPipelinesShowsThatItDoesNotLead(t *testing.T) {
 	}
 }
 
-func TestMetricThatCannotBeMadeFailsTheScrape(t *testing.T) {
+func TestMetrics_InvalidMetricFailsScrape(t *testing.T) {
 	status := pipeline.NewStatus("shop").Snapshot(time.Now())
 	tests := []struct {
 		name   string
@@ -110,7 +112,7 @@ func TestMetricThatCannotBeMadeFailsTheScrape(t *testing.T) {
 	}
 }
 
-func TestDelayThatIsToldTwiceFailsTheScrape(t *testing.T) {
+func TestMetrics_DuplicateDelayFailsScrape(t *testing.T) {
 	twice := func() []api.Delayed {
 		one := api.Delayed{Topic: "products", Delay: time.Minute, Late: histogram.New()}
 		return []api.Delayed{one, one}

@@ -23,11 +23,14 @@ var pageCSS string
 //go:embed page.js
 var pageJS string
 
-// page renders the status page and the page of the tables. They are complete without their script, which only fetches them
-// again and puts the parts that have changed into place. They load nothing from elsewhere, so they also work without the internet.
+// page renders the status page and the tables page. Both work without their script, which only
+// refetches the page and swaps in the parts that changed. They load no external resources, so they
+// work without internet access.
 type page struct {
 	template *template.Template
-	policy   string // Content-Security-Policy: allows this style, this script and requests to this node, and nothing else
+	// Content-Security-Policy: allows this style, this script and requests to this node, and
+	// nothing else
+	policy string
 }
 
 func newPage() (*page, error) {
@@ -50,10 +53,11 @@ func hashSource(text string) string {
 	return "'sha256-" + base64.StdEncoding.EncodeToString(sum[:]) + "'"
 }
 
-// frame is what both pages have around their content.
+// frame is the layout data that both pages share.
 type frame struct {
-	Title   string
-	Live    bool // without its script, the browser loads the page again and again; a search would lose what is being typed
+	Title string
+	// reload periodically if scripts are disabled; off where that would discard search input
+	Live    bool
 	Cluster api.Cluster
 	Verdict health.Verdict
 	CSS     template.CSS

@@ -5,35 +5,36 @@ import (
 	"strings"
 )
 
-// step is a part of a fix on the page: a line of prose, or lines to paste.
+// step is one part of a fix on the page: a line of prose, or a code block to paste.
 type step struct {
-	Paste string // commands, statements or lines for the file; "" for prose
-	Prose []words
+	Paste string // commands, SQL statements or config lines; "" for prose
+	Prose []span
 }
 
-// words are a piece of a sentence.
-type words struct {
+// span is a piece of a sentence.
+type span struct {
 	Text   string
-	Quoted bool // a command that the sentence names
+	Quoted bool // shown as inline code
 }
 
-// fixReader finds in the text of a fix what can be pasted. A fix is written for a terminal, which has one font.
+// fixReader finds the commands and statements in the text of a fix. A fix is plain text for a
+// terminal, without markup.
 type fixReader struct {
 	statement, command, quoted, nextCase *regexp.Regexp
 }
 
 func newFixReader() fixReader {
 	return fixReader{
-		// SQL goes on to the end of the line, which is a semicolon or a comment.
+		// SQL extends to the end of the line, which ends with a semicolon or a comment.
 		statement: regexp.MustCompile(`(^|[:,;] (?:or )?)((?:ALTER|ANALYZE|CALL|CREATE|DROP|FLUSH|GRANT|REVOKE|SELECT|SET) (?:.*?; *-- .*|.*;))$`),
-		// A command begins a clause and ends it, or a remark in brackets follows.
+		// A command fills a whole clause, except for an optional remark in parentheses.
 		command:  regexp.MustCompile(`(^|: )((?:kafkasync|kafka-[a-z-]+\.sh) [^(#]*?(?: # .*)?)( \(.*)?$`),
 		quoted:   regexp.MustCompile("['`](kafkasync [^'`]*)['`]"),
 		nextCase: regexp.MustCompile(`; ((?:or|if|else|otherwise|then)\b)`),
 	}
 }
 
-// steps returns a fix with each of its cases on a line of its own, and with what can be pasted apart from the prose.
+// steps splits a fix into one line per alternative, and separates the code from the prose.
 func (r fixReader) steps(fix string) (all []step) {
 	paste := func(text string) {
 		if last := len(all) - 1; last >= 0 && all[last].Paste != "" {
@@ -44,11 +45,12 @@ func (r fixReader) steps(fix string) (all []step) {
 	}
 	say := func(text string) {
 		if text = strings.TrimSpace(text); text != "" {
-			all = append(all, step{Prose: r.words(text)})
+			all = append(all, step{Prose: r.spans(text)})
 		}
 	}
 	for line := range strings.SplitSeq(fix, "\n") {
-		if strings.HasPrefix(line, " ") || strings.HasPrefix(line, "-") { // YAML, whose blanks count, or a comment of SQL
+		// YAML, whose indentation matters, or an SQL comment
+		if strings.HasPrefix(line, " ") || strings.HasPrefix(line, "-") {
 			paste(line)
 			continue
 		}
@@ -73,17 +75,17 @@ func (r fixReader) steps(fix string) (all []step) {
 	return all
 }
 
-// words cuts a sentence around the commands that it quotes.
-func (r fixReader) words(sentence string) (all []words) {
+// spans splits a sentence at the commands that it quotes.
+func (r fixReader) spans(sentence string) (all []span) {
 	from := 0
 	for _, at := range r.quoted.FindAllStringSubmatchIndex(sentence, -1) {
-		all = append(all, words{Text: sentence[from:at[0]]}, words{Text: sentence[at[2]:at[3]], Quoted: true})
+		all = append(all, span{Text: sentence[from:at[0]]}, span{Text: sentence[at[2]:at[3]], Quoted: true})
 		from = at[1]
 	}
-	return append(all, words{Text: sentence[from:]})
+	return append(all, span{Text: sentence[from:]})
 }
 
-// isSentence tells "kafkasync check prints the statement" from a command.
+// isSentence distinguishes prose such as "kafkasync check prints the statement" from a command.
 func isSentence(text string) bool {
 	text, _, _ = strings.Cut(text, " # ")
 	return strings.Contains(text, " the ") || strings.Contains(text, ", ") || strings.Contains(text, "; ")

@@ -17,8 +17,9 @@ import (
 
 const touchLines = "- match: public.brands\n  publish: false\n  touches:\n    - {table: public.products, where: \"brand_id = $id\", changed: [name]}"
 
-func TestToDoIsProseWithWhatIsPastedApart(t *testing.T) {
-	// A line of prose ends with |, what is pasted stands in «», and a command within a sentence in ‹›.
+func TestPage_SeparatesCodeFromProseInFixes(t *testing.T) {
+	// A line of prose ends with |, what is pasted stands in «», and a command within a sentence in
+	// ‹›.
 	marks := strings.NewReplacer("<pre><code>", "«", "</code></pre>", "»", "<code>", "‹", "</code>", "›", "<p>", "", "</p>", "|")
 	for _, tt := range []struct{ fix, want string }{
 		{"start Kafka, or correct kafka.brokers", "start Kafka, or correct kafka.brokers|"},
@@ -55,7 +56,7 @@ func withButtons() api.Status {
 	return s
 }
 
-func TestEachButtonGivesTheOrderOfItsCommand(t *testing.T) {
+func TestPage_ButtonsSendTheirCommands(t *testing.T) {
 	r := &reporter{status: withButtons()}
 	url := start(t, web.Config{Token: "s3cret"}, r, prometheus.NewRegistry())
 	var shown []string
@@ -93,7 +94,7 @@ func TestEachButtonGivesTheOrderOfItsCommand(t *testing.T) {
 	}
 }
 
-func TestOnlyANodeWithATokenAsksForIt(t *testing.T) {
+func TestPage_AsksForTokenOnlyIfConfigured(t *testing.T) {
 	for token, want := range map[string]string{"": "This node accepts no admin commands", "s3cret": `name="token"`} {
 		body := ask(t, http.MethodGet, start(t, web.Config{Token: token}, &reporter{}, prometheus.NewRegistry())+"/", "").body
 		if !strings.Contains(body, want) || strings.Contains(body, "s3cret") {

@@ -16,7 +16,7 @@ const maxProblems = 10
 // overview is the data of the status page.
 type overview struct {
 	frame
-	Top       *health.Problem  // the gravest problem; nil if there is none
+	Top       *health.Problem  // the most severe problem; nil if there is none
 	More      []health.Problem // the next ones
 	Hidden    int              // how many more there are
 	Pipelines []pipelineView
@@ -48,7 +48,7 @@ type storeView struct {
 type consumerView struct {
 	api.Consumer
 	Note  string
-	Worst string // the topic in which most is left to do; "" if there is only one
+	Worst string // the topic with the largest lag; "" if there is only one topic
 
 	Buttons []health.Button
 }
@@ -143,7 +143,8 @@ func groupGaps(all []api.Gap) (groups []gapView) {
 		if tables[k] == nil {
 			kinds = append(kinds, k)
 		}
-		if !slices.Contains(tables[k][:min(len(tables[k]), 10)], g.Table) { // a table may have several gaps, which follow one another
+		// a table may have several gaps, which follow one another
+		if !slices.Contains(tables[k][:min(len(tables[k]), 10)], g.Table) {
 			tables[k] = append(tables[k], g.Table)
 		}
 	}

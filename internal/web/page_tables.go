@@ -17,26 +17,27 @@ import (
 // tablesPerPage is how many tables one page lists.
 const tablesPerPage = 200
 
-// tablesPage is the data of the page of the tables.
+// tablesPage is the data of the tables page.
 type tablesPage struct {
 	frame
 	Search    string
-	Pipeline  string   // the only one that is shown; "": all
-	Pipelines []string // to choose from
+	Pipeline  string   // the selected pipeline; "": all
+	Pipelines []string // the choices for Pipeline
 	Found     int
 	Rows      []tableRow
-	Range     string // which of them are shown, if that is not all
-	Back, On  string // links to the neighbouring pages; "" if there is none
+	Range     string // the range of rows shown, if the result has several pages
+	Back, On  string // links to the previous and next page; "" if there is none
 }
 
-// tableRow is a table, with the worst that is to say about it.
+// tableRow is a table with its state and its problems.
 type tableRow struct {
 	Pipeline, Table string
 	State           string
 	Bad             bool
 	Notes           []health.Problem
-	Share           float64 // of the rows that a backfill has published; -1: no backfill runs, or its size is not known
-	rank            int     // by which tables with a problem come first
+	// fraction of rows backfilled; -1 without a running backfill of known size
+	Share float64
+	rank  int // sort order; tables with a problem come first
 }
 
 // newTablesPage returns the tables that match the words of the search, those with a problem first.
@@ -141,7 +142,7 @@ func destination(p *api.Pipeline, table string) string {
 	if topic := p.Topics[table]; topic != "" {
 		return "published to " + topic
 	}
-	return "published" // a leader of an earlier release tells no more
+	return "published" // a leader of an earlier release reports no topic
 }
 
 func (r *tableRow) warn(p health.Problem) {

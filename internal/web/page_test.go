@@ -28,7 +28,7 @@ func pageAt(t *testing.T, path string, r *reporter) answer {
 	return got
 }
 
-// between returns what stands between the first start and the next end after it.
+// between returns the text between the first start and the next end after it.
 func between(t *testing.T, text, start, end string) string {
 	t.Helper()
 	_, rest, ok := strings.Cut(text, start)
@@ -42,13 +42,13 @@ func between(t *testing.T, text, start, end string) string {
 	return inner
 }
 
-// textOf returns what a person reads of a piece of HTML.
+// textOf returns the visible text of an HTML fragment.
 func textOf(html string) string {
 	html = regexp.MustCompile(`<[^>]*>`).ReplaceAllString(html, " ")
 	return strings.NewReplacer("&#34;", `"`, "&#39;", "'", "&lt;", "<", "&gt;", ">", "&#43;", "+").Replace(strings.Join(strings.Fields(html), " "))
 }
 
-func TestPageSaysFirstWhatToDo(t *testing.T) {
+func TestPage_ShowsTopProblemFirst(t *testing.T) {
 	body := pageAt(t, "/", &reporter{status: exampleStatus()}).body
 	_, main, _ := strings.Cut(body, "<main>")
 	const want = `Pipeline billing has stopped: the replication slot kafkasync_shop does not exist ERROR: replication slot "kafkasync_shop" does not exist <42704>` +
@@ -71,7 +71,7 @@ func TestPageSaysFirstWhatToDo(t *testing.T) {
 	}
 }
 
-// firstStart is a healthy node alone, which still sends the rows that exist.
+// firstStart is the status of a healthy single node during the initial snapshot.
 func firstStart() api.Status {
 	return api.Status{
 		Cluster: api.Cluster{ID: "6c1e", Leader: "a", Nodes: []api.Node{{ID: "a", Role: "leader", Address: "127.0.0.1:7490", Reachable: true}}},
@@ -89,7 +89,7 @@ func firstStart() api.Status {
 	}
 }
 
-func TestPageSaysWhatIsSoAndNoMore(t *testing.T) {
+func TestPage_ShowsOnlyRelevantDetails(t *testing.T) {
 	silent := firstStart()
 	silent.Cluster.Nodes = append(silent.Cluster.Nodes, api.Node{ID: "b"})
 	for name, tt := range map[string]struct {
@@ -119,7 +119,7 @@ func TestPageSaysWhatIsSoAndNoMore(t *testing.T) {
 	}
 }
 
-func TestPageNeedsNothingFromElsewhere(t *testing.T) {
+func TestPage_LoadsNoExternalResources(t *testing.T) {
 	for _, path := range []string{"/", "/tables"} {
 		body := pageAt(t, path, &reporter{status: exampleStatus()}).body
 		if found := regexp.MustCompile(`(?i)\w+://|src=|@import|(?-i:url)\(|(href|action)="/`).FindString(body); found != "" {
@@ -128,7 +128,7 @@ func TestPageNeedsNothingFromElsewhere(t *testing.T) {
 	}
 }
 
-func TestPagePolicyAllowsItsOwnScriptAndStyleOnly(t *testing.T) {
+func TestPage_PolicyAllowsOnlyOwnScriptAndStyle(t *testing.T) {
 	got := pageAt(t, "/", &reporter{status: exampleStatus()})
 	policy := got.header.Get("Content-Security-Policy")
 	if !strings.HasPrefix(policy, "default-src 'none';") || strings.Contains(policy, "unsafe") {
@@ -147,7 +147,7 @@ func TestPagePolicyAllowsItsOwnScriptAndStyleOnly(t *testing.T) {
 	}
 }
 
-func TestPageShowsMarkupInNamesAsText(t *testing.T) {
+func TestPage_EscapesMarkupInNames(t *testing.T) {
 	const evil = `"></title></script><script>alert(1)</script><!--`
 	s := api.Status{
 		Pipelines: []api.Pipeline{{Name: evil, LastError: lastError(evil, ""), Tables: []string{evil}}},
@@ -161,9 +161,10 @@ func TestPageShowsMarkupInNamesAsText(t *testing.T) {
 	}
 }
 
-func TestChartsShowTheLastHour(t *testing.T) {
+func TestCharts_ShowLastHour(t *testing.T) {
 	var shop string
-	for now := (time.Time{}); !now.Equal(time.Now().UTC().Truncate(time.Minute)); { // again if a minute ended meanwhile
+	// again if a minute ended meanwhile
+	for now := (time.Time{}); !now.Equal(time.Now().UTC().Truncate(time.Minute)); {
 		now = time.Now().UTC().Truncate(time.Minute)
 		minute := func(ago int, messages uint64, lag float64) api.Minute {
 			return api.Minute{Start: now.Add(-time.Duration(ago) * time.Minute), Messages: messages, Seconds: 60, Lag: lag}
@@ -187,14 +188,14 @@ func TestChartsShowTheLastHour(t *testing.T) {
 	}
 }
 
-func TestATinyLagMakesATinyBar(t *testing.T) {
+func TestCharts_SmallLagGetsMinimumBar(t *testing.T) {
 	r := &reporter{status: firstStart(), hours: map[string][]api.Minute{"shop": {{Start: time.Now().Truncate(time.Minute), Lag: 0.01}}}}
 	if got := between(t, pageAt(t, "/", r).body, "<rect", ">"); !strings.HasSuffix(got, `height="0.5"`) {
 		t.Errorf("got the bar %s, want the lowest", got)
 	}
 }
 
-func TestThousandsOfTablesPushNothingAway(t *testing.T) {
+func TestPage_StaysCompactWithThousandsOfTables(t *testing.T) {
 	s := exampleStatus()
 	for i := range 10_000 {
 		s.Pipelines[0].Tables = append(s.Pipelines[0].Tables, fmt.Sprintf("app.t%05d", i))

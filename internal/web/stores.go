@@ -23,7 +23,7 @@ func (h *handlers) stores(w http.ResponseWriter, r *http.Request) {
 	h.json(w, api.StoresJSON(h.report.Status(r.Context()).Stores))
 }
 
-// StoreMetrics is a prometheus.Collector for the stores. Only the leader knows them.
+// StoreMetrics is a prometheus.Collector for the stores. Only the leader reports these metrics.
 type StoreMetrics struct {
 	stores func() []api.Store
 
@@ -61,7 +61,7 @@ func (m *StoreMetrics) Describe(ch chan<- *prometheus.Desc) {
 	}
 }
 
-// Collect sends every metric as of now.
+// Collect sends the current value of every metric.
 func (m *StoreMetrics) Collect(ch chan<- prometheus.Metric) {
 	for _, s := range m.stores() {
 		refused, differences := len(s.Refused), int64(0)

@@ -34,7 +34,7 @@ func exampleStores() []api.Store {
 	}}
 }
 
-func TestThePageAndTheMetricsShowTheStores(t *testing.T) {
+func TestStores_AppearInPageAndMetrics(t *testing.T) {
 	status := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "streaming"}}, Stores: exampleStores()}
 	registry := prometheus.NewPedanticRegistry()
 	registry.MustRegister(web.NewStoreMetrics(exampleStores))
@@ -56,14 +56,14 @@ func TestThePageAndTheMetricsShowTheStores(t *testing.T) {
 	golden(t, "metrics_stores.txt", ask(t, http.MethodGet, url+"/metrics", "").body)
 }
 
-func TestADifferenceIsToldOnce(t *testing.T) {
+func TestPage_ShowsVerificationDifferenceOnce(t *testing.T) {
 	page := pageAt(t, "/", &reporter{status: withButtons()}).body
 	if !strings.Contains(page, "Store search differs from its query") || strings.Count(page, "1 missing") != 1 {
 		t.Errorf("got %s, want the difference as a problem, with its numbers once", textOf(between(t, page, "<main>", "</main>")))
 	}
 }
 
-func TestAllIsNotWellBeforeTheStoresAreFilled(t *testing.T) {
+func TestVerdict_NotHealthyWhileStoreLoads(t *testing.T) {
 	status := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "streaming", Tables: []string{"public.products"}}}, Stores: []api.Store{{Name: "search"}}}
 	for state, want := range map[string]string{api.StoreFilling: "store search is still loading", api.StoreFollowing: "All is well"} {
 		status.Stores[0].State = state
@@ -73,7 +73,7 @@ func TestAllIsNotWellBeforeTheStoresAreFilled(t *testing.T) {
 	}
 }
 
-func TestThePageBeginsWithTheStoresAndChartsThem(t *testing.T) {
+func TestPage_ShowsStoresFirstWithCharts(t *testing.T) {
 	search := api.Store{
 		Name: "search", Table: "public.products", State: api.StoreFollowing, Documents: 7, BehindSeconds: 2,
 		Kind: "opensearch", Target: "index products", Fill: "20261121-103000", WritesPerSecond: new(40.0),

@@ -1,9 +1,10 @@
-// Package web is the HTTP server of a node: the status page, the status as JSON, health and readiness checks, metrics,
-// and the admin API.
+// Package web is the HTTP server of a node: the status page, the status as JSON, health and
+// readiness checks, metrics, and the admin API.
 //
-// A configured token protects every request in its scope, and read requests have no side effects. The package makes no
-// decisions about the cluster, never reveals a token, and never blocks the components that it reports on. The node that
-// receives a request checks the token; nodes do not use HTTP among themselves.
+// A configured token protects every request in its scope, and read requests have no side effects.
+// The package makes no decisions about the cluster, never reveals a token, and never blocks the
+// components that it reports on. The node that receives a request checks the token; nodes do not
+// use HTTP among themselves.
 package web
 
 import (
@@ -24,10 +25,10 @@ import (
 	"github.com/kafkasync/kafkasync/internal/renewed"
 )
 
-// drainTimeout is how long a shutdown waits for answers that are under way.
+// drainTimeout is how long a shutdown waits for requests in flight.
 const drainTimeout = 5 * time.Second
 
-// Config is what the file says under http.
+// Config holds the http section of the config file.
 type Config struct {
 	Listen    string // host:port; port 0 takes a free one
 	Token     string `json:"-"` // for commands; "": all commands are refused
@@ -36,7 +37,7 @@ type Config struct {
 	KeyFile   string
 }
 
-// String shows where the server listens, and no token.
+// String returns the listen address, without the tokens.
 func (c Config) String() string { return "http.listen " + c.Listen }
 
 // GoString keeps the tokens out of %#v as well.
@@ -44,24 +45,25 @@ func (c Config) GoString() string { return c.String() }
 
 // Reporter provides the state of the cluster. Its methods are called from many goroutines.
 type Reporter interface {
-	// Status returns the status of the whole cluster. It asks other nodes and waits a few seconds at most.
-	// Without an answer it returns the status as far as this node knows it.
+	// Status returns the status of the whole cluster. It queries the other nodes, and waits a few
+	// seconds at most. If they do not respond, it returns this node's local view.
 	Status(ctx context.Context) api.Status
-	// History returns what this node knows of the last hour, by pipeline, the oldest minute first. It asks nobody.
+	// History returns this node's data for the last hour, by pipeline, oldest minute first. It does
+	// not query other nodes.
 	History() map[string][]api.Minute
 	// Ready returns nil when the quorum is reachable and this node has caught up with it.
 	Ready() error
 }
 
-// Server answers HTTP on one address.
+// Server serves HTTP on one address.
 type Server struct {
 	cfg     Config
 	handler http.Handler
 	log     *slog.Logger
 }
 
-// New checks the configuration and starts nothing. /metrics shows the collectors that the caller has
-// registered with metrics.
+// New checks the configuration and starts nothing. /metrics shows the collectors that the caller
+// has registered with metrics.
 func New(cfg Config, report Reporter, operator Operator, metrics prometheus.Gatherer, log *slog.Logger) (*Server, error) {
 	if _, _, err := net.SplitHostPort(cfg.Listen); err != nil {
 		return nil, fmt.Errorf("reading http.listen: %w", err)
@@ -77,13 +79,13 @@ func New(cfg Config, report Reporter, operator Operator, metrics prometheus.Gath
 	return &Server{cfg: cfg, handler: h.routes(metrics), log: log}, nil
 }
 
-// Listen opens the configured address. It is separate from Serve so that a caller can know the port, or that
-// the address cannot be used, before it starts anything else.
+// Listen opens the configured address. It is separate from Serve so that a caller can know the
+// port, or that the address cannot be used, before it starts anything else.
 func (s *Server) Listen(ctx context.Context) (net.Listener, error) {
-	var secure *tls.Config
+	var tlsConfig *tls.Config
 	if s.cfg.CertFile != "" {
 		var err error
-		if secure, err = s.cfg.secure(s.log); err != nil {
+		if tlsConfig, err = s.cfg.tlsConfig(s.log); err != nil {
 			return nil, err
 		}
 	}
@@ -92,14 +94,15 @@ func (s *Server) Listen(ctx context.Context) (net.Listener, error) {
 	if err != nil {
 		return nil, listenFault(s.cfg.Listen, err)
 	}
-	if secure != nil {
-		ln = tls.NewListener(ln, secure)
+	if tlsConfig != nil {
+		ln = tls.NewListener(ln, tlsConfig)
 	}
 	return ln, nil
 }
 
-// secure returns the settings for TLS. The certificate is read for each connection, so that a renewed one needs no restart.
-func (c Config) secure(log *slog.Logger) (*tls.Config, error) {
+// tlsConfig returns the TLS settings. The certificate is read for each connection, so that a
+// renewed one needs no restart.
+func (c Config) tlsConfig(log *slog.Logger) (*tls.Config, error) {
 	first, err := tls.LoadX509KeyPair(c.CertFile, c.KeyFile)
 	if err != nil {
 		return nil, &kafkasync.Fault{
@@ -119,7 +122,7 @@ func (c Config) secure(log *slog.Logger) (*tls.Config, error) {
 	return &tls.Config{GetCertificate: present, MinVersion: tls.VersionTLS12, NextProtos: []string{"http/1.1"}}, nil
 }
 
-// Serve answers on ln until ctx ends, and closes it.
+// Serve serves requests on ln until ctx ends, and closes ln.
 func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	srv := &http.Server{
 		Handler:           s.handler,
@@ -128,7 +131,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 		WriteTimeout:      30 * time.Second,
 		IdleTimeout:       2 * time.Minute,
 		MaxHeaderBytes:    64 << 10,
-		// A broken TLS handshake or a request that is no HTTP is an error of the client.
+		// A failed TLS handshake or a malformed request is the client's error.
 		ErrorLog: slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
 	}
 	served := make(chan error, 1)
@@ -139,12 +142,12 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 		return fmt.Errorf("serving HTTP on %s: %w", ln.Addr(), err)
 	case <-ctx.Done():
 	}
-	// ctx has ended already; answers under way get a little more time.
+	// ctx has ended; give the requests in flight a grace period.
 	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainTimeout)
 	defer cancel()
 	err := srv.Shutdown(last)
 	if err != nil {
-		err = srv.Close() // cuts off the answers that take longer, which is no error
+		err = srv.Close() // aborts the slower requests, which is not an error
 	}
 	<-served // http.ErrServerClosed
 	if err != nil {

@@ -141,7 +141,7 @@ func golden(t *testing.T, name, got string) {
 	}
 }
 
-func TestAddressInUseSaysWhichAndWhatToDo(t *testing.T) {
+func TestListen_AddressInUseIsFault(t *testing.T) {
 	var lc net.ListenConfig
 	taken, err := lc.Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
@@ -163,7 +163,7 @@ func TestAddressInUseSaysWhichAndWhatToDo(t *testing.T) {
 	}
 }
 
-func TestForeignAddressIsAFault(t *testing.T) {
+func TestListen_NonLocalAddressIsFault(t *testing.T) {
 	// 192.0.2.0/24 is for documentation: no machine has an address of it.
 	_, err := newServer(t, web.Config{Listen: "192.0.2.1:7480"}, &reporter{}, prometheus.NewRegistry()).Listen(t.Context())
 	if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "not an address of this machine") {
@@ -171,7 +171,7 @@ func TestForeignAddressIsAFault(t *testing.T) {
 	}
 }
 
-func TestWrongConfigIsRefused(t *testing.T) {
+func TestNew_RejectsInvalidConfig(t *testing.T) {
 	tests := []struct {
 		name string
 		cfg  web.Config
@@ -191,7 +191,7 @@ func TestWrongConfigIsRefused(t *testing.T) {
 	}
 }
 
-func TestConfigNeverShowsATokenWhenPrinted(t *testing.T) {
+func TestConfig_PrintsNoTokens(t *testing.T) {
 	cfg := web.Config{Listen: "127.0.0.1:7480", Token: "s3cret-write", ReadToken: "s3cret-read"}
 	var logged strings.Builder
 	slog.New(slog.NewJSONHandler(&logged, nil)).Info("config", "http", cfg)
@@ -205,7 +205,7 @@ func TestConfigNeverShowsATokenWhenPrinted(t *testing.T) {
 	}
 }
 
-func TestShutdownLetsTheAnswerUnderWayFinish(t *testing.T) {
+func TestServe_DrainsRequestsOnShutdown(t *testing.T) {
 	r := &reporter{asked: make(chan struct{}), answer: make(chan struct{})}
 	r.status.Cluster.ID = "shop"
 	server := newServer(t, web.Config{Listen: "127.0.0.1:0"}, r, prometheus.NewRegistry())
@@ -249,7 +249,7 @@ func TestShutdownLetsTheAnswerUnderWayFinish(t *testing.T) {
 	}
 }
 
-// waitRefused returns once the address takes no connections any more.
+// waitRefused returns once the address refuses connections.
 func waitRefused(t *testing.T, addr string) {
 	t.Helper()
 	for t.Context().Err() == nil {
@@ -262,7 +262,7 @@ func waitRefused(t *testing.T, addr string) {
 	}
 }
 
-func TestTLSIsServedWithTheConfiguredCertificate(t *testing.T) {
+func TestServe_UsesConfiguredTLSCertificate(t *testing.T) {
 	cfg := web.Config{Listen: "127.0.0.1:0"}
 	var pool *x509.CertPool
 	cfg.CertFile, cfg.KeyFile, pool = certificate(t)
@@ -306,7 +306,7 @@ func TestTLSIsServedWithTheConfiguredCertificate(t *testing.T) {
 	}
 }
 
-func TestMissingCertificateIsAFaultThatNamesTheFile(t *testing.T) {
+func TestListen_MissingCertificateNamesFile(t *testing.T) {
 	cfg := web.Config{Listen: "127.0.0.1:0", CertFile: "no-such.pem", KeyFile: "no-such.key"}
 	_, err := newServer(t, cfg, &reporter{}, prometheus.NewRegistry()).Listen(t.Context())
 	if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "no-such.pem") || !strings.Contains(err.Error(), "http.tls.cert") {
