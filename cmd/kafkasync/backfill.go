@@ -18,13 +18,13 @@ import (
 )
 
 func newBackfill() *cobra.Command {
-	return family("backfill", "Publish existing rows (snapshot): start, list, pause, resume, cancel", "",
+	return parentCommand("backfill", "Publish existing rows (snapshot): start, list, pause, resume, cancel", "",
 		`  kafkasync backfill start shop --table public.products --watch
   kafkasync backfill list`,
 		newBackfillStart(), newBackfillList(),
-		steering("pause", "Pause a backfill", ""),
-		steering("resume", "Resume a paused backfill", ""),
-		steering("cancel", "Cancel a backfill", "Rows that were already published stay in Kafka. "+
+		newBackfillAction("pause", "Pause a backfill", ""),
+		newBackfillAction("resume", "Resume a paused backfill", ""),
+		newBackfillAction("cancel", "Cancel a backfill", "Rows that were already published stay in Kafka. "+
 			"If the backfill was repairing a gap\n(missed changes), the gap stays open.\nCanceling a failed backfill clears its error "+
 			"from the status."))
 }
@@ -103,7 +103,8 @@ func newBackfillList() *cobra.Command {
 				return err
 			}
 			if r.asJSON {
-				return writeJSON(cmd.OutOrStdout(), append([]api.Backfill{}, status.Backfills...)) // never null
+				// never null
+				return writeJSON(cmd.OutOrStdout(), append([]api.Backfill{}, status.Backfills...))
 			}
 			escapeNewlines(&status)
 			return writeBackfills(cmd.OutOrStdout(), &status, time.Now())
@@ -115,7 +116,7 @@ func newBackfillList() *cobra.Command {
 	return cmd
 }
 
-func steering(do, short, long string) *cobra.Command {
+func newBackfillAction(do, short, long string) *cobra.Command {
 	return adminCommand(&cobra.Command{
 		Use: do + " ID", Short: short, Long: long, Example: "  kafkasync backfill " + do + " 7", Args: needArgs("ID"),
 		PreRunE: func(_ *cobra.Command, args []string) error {
@@ -145,7 +146,7 @@ func progressLine(b *api.Backfill, now time.Time) string {
 	return line
 }
 
-// leftText returns the rate so far, and the time that is left at that rate; "" if that is not known.
+// leftText returns the average rate and the estimated remaining time; "" if they are unknown.
 func leftText(b *api.Backfill, now time.Time) string {
 	pace, left := b.Pace(now)
 	if left == 0 {
@@ -154,13 +155,13 @@ func leftText(b *api.Backfill, now time.Time) string {
 	return fmt.Sprintf("%s rows/s, %s left", human.Grouped(int64(pace)), human.Span(left.Round(time.Second).Milliseconds()))
 }
 
-// writeBackfills prints all backfills, and the tables whose rows none of them sends yet.
+// writeBackfills prints all backfills, and the tables whose backfill has not started yet.
 func writeBackfills(w io.Writer, s *api.Status, now time.Time) error {
 	var text strings.Builder
 	if len(s.Backfills) > 0 {
 		appendTable(&text, backfillRows(s.Backfills, now))
 	}
-	text.WriteString(unsent(s))
+	text.WriteString(pendingBackfills(s))
 	if text.Len() == 0 {
 		text.WriteString("There are no backfills.\n")
 	}
@@ -168,9 +169,10 @@ func writeBackfills(w io.Writer, s *api.Status, now time.Time) error {
 	return err
 }
 
-// unsent returns a line that names the tables whose rows are still to be sent by a backfill that has not begun; "" if there are none. Such a
-// backfill is listed only once it has begun, and an open transaction can delay that for hours.
-func unsent(s *api.Status) string {
+// pendingBackfills returns a line that names the tables whose backfill has not started yet; "" if
+// there are none. A backfill is listed only once it has started, and an open transaction can delay
+// that for hours.
+func pendingBackfills(s *api.Status) string {
 	seen := map[[2]string]bool{}
 	for i := range s.Backfills {
 		if b := &s.Backfills[i]; b.State == "running" && b.Where == "" && b.For == "" && b.Why != "refresh" {
@@ -196,7 +198,7 @@ func backfillRows(all []api.Backfill, now time.Time) [][]string {
 		b := &all[i]
 		note := leftText(b, now)
 		if b.Error != "" {
-			note = fold(b.Error, 72)
+			note = wrapText(b.Error, 72)
 		}
 		table := b.Table
 		if b.For != "" {
@@ -210,9 +212,10 @@ func backfillRows(all []api.Backfill, now time.Time) [][]string {
 // maxBackfills is how many backfills the status lists.
 const maxBackfills = 20
 
-// underWay returns the backfills for the status: those that run, are paused, or have an error. A refresh
-// always runs, so it is listed only with an error. The text of the error is left to the problems.
-func underWay(all []api.Backfill) []api.Backfill {
+// activeBackfills returns the backfills for the status: those that are running, paused, or have an
+// error. A refresh is always running, so it is listed only with an error. The error text is
+// omitted, because the list of problems shows it.
+func activeBackfills(all []api.Backfill) []api.Backfill {
 	var shown []api.Backfill
 	for _, b := range all {
 		if b.Error != "" || b.Why != "refresh" && (b.State == "running" || b.State == "paused") {
@@ -223,17 +226,18 @@ func underWay(all []api.Backfill) []api.Backfill {
 	return shown[:min(len(shown), maxBackfills)]
 }
 
-// followBackfills shows the progress of backfills until they have ended. If ids is nil, it shows all backfills, and also waits for rows that none
-// of them sends yet. It returns an error if one has failed meanwhile.
+// followBackfills shows the progress of backfills until they have ended. If ids is nil, it shows
+// all backfills, and also waits for those that have not started yet. It returns an error if one
+// fails meanwhile.
 func followBackfills(ctx context.Context, node *client.Client, out io.Writer, asJSON bool, ids []uint64) error {
-	f := follower{out: out, asJSON: asJSON, ids: ids, told: map[uint64]string{}}
-	if ids != nil { // they have just begun
+	f := backfillWatcher{out: out, asJSON: asJSON, ids: ids, printed: map[uint64]string{}}
+	if ids != nil { // they have just been started
 		f.seen = outcome{old: map[uint64]bool{}, missed: map[uint64]int{}}
 		for _, id := range ids {
 			f.seen.missed[id] = 0
 		}
 	}
-	tick := time.NewTicker(redraw)
+	tick := time.NewTicker(watchInterval)
 	defer tick.Stop()
 	for {
 		answer, err := node.Status(ctx)
@@ -258,22 +262,23 @@ func followBackfills(ctx context.Context, node *client.Client, out io.Writer, as
 	}
 }
 
-// follower shows one look at the backfills after the other. On a terminal it redraws its lines, elsewhere it prints a line for each step.
-type follower struct {
-	out    io.Writer
-	asJSON bool
-	ids    []uint64 // nil: all backfills
-	drawn  int      // lines of the last look
-	told   map[uint64]string
-	seen   outcome
+// backfillWatcher prints the backfills after each poll. On a terminal it redraws its lines;
+// otherwise it prints a line for each change.
+type backfillWatcher struct {
+	out     io.Writer
+	asJSON  bool
+	ids     []uint64 // nil: all backfills
+	drawn   int      // number of lines printed after the last poll
+	printed map[uint64]string
+	seen    outcome
 }
 
 // inspect shows a status, and reports whether all backfills have ended.
-func (f *follower) inspect(s *api.Status) (ended bool, err error) {
+func (f *backfillWatcher) inspect(s *api.Status) (ended bool, err error) {
 	if s.Cluster.Leader == "" { // a node that has just started may not know of them yet
 		return false, f.show(nil, "The cluster has no leader, and only the leader can list backfills.\n")
 	}
-	all, rest := s.Backfills, unsent(s)
+	all, rest := s.Backfills, pendingBackfills(s)
 	if f.ids != nil {
 		all, rest = slices.DeleteFunc(all, func(b api.Backfill) bool { return !slices.Contains(f.ids, b.ID) }), ""
 	}
@@ -281,9 +286,9 @@ func (f *follower) inspect(s *api.Status) (ended bool, err error) {
 	return ended, f.show(all, rest)
 }
 
-// show prints the backfills, and a line for a person below them.
-func (f *follower) show(all []api.Backfill, below string) error {
-	const ofBelow = 0 // the id of no backfill
+// show prints the backfills, followed by the text in below.
+func (f *backfillWatcher) show(all []api.Backfill, below string) error {
+	const ofBelow = 0 // the key of below in f.printed; no backfill has this id
 	var text strings.Builder
 	redrawn := isTerminal(f.out)
 	if redrawn && f.drawn > 0 {
@@ -295,10 +300,10 @@ func (f *follower) show(all []api.Backfill, below string) error {
 	for i := range all {
 		b := &all[i]
 		now := fmt.Sprint(b.State, b.Rows, b.Error)
-		if !redrawn && f.told[b.ID] == now {
+		if !redrawn && f.printed[b.ID] == now {
 			continue
 		}
-		f.told[b.ID] = now
+		f.printed[b.ID] = now
 		if f.asJSON {
 			line, err := json.Marshal(b)
 			if err != nil {
@@ -310,23 +315,28 @@ func (f *follower) show(all []api.Backfill, below string) error {
 			text.WriteString(progressLine(b, time.Now()) + "\n")
 		}
 	}
-	if !f.asJSON && (redrawn || f.told[ofBelow] != below) {
+	if !f.asJSON && (redrawn || f.printed[ofBelow] != below) {
 		text.WriteString(below)
 		f.drawn += strings.Count(below, "\n")
 	}
-	f.told[ofBelow] = below
+	f.printed[ofBelow] = below
 	_, err := io.WriteString(f.out, text.String())
 	return err
 }
 
-// outcome gathers how the backfills end that somebody watches.
+// outcome tracks how the watched backfills end.
 type outcome struct {
-	old    map[uint64]bool // those that had ended at the first look, whose failures do not count; nil before it
-	missed map[uint64]int  // those that are waited for, each with the number of looks in a row that lacked it
-	err    error           // set once another one has failed, which may not be listed until the end
+	// those that had already ended at the first poll, whose failures do not count; nil before that
+	// poll
+	old map[uint64]bool
+	// the awaited ones, each with the number of consecutive polls that did not list it
+	missed map[uint64]int
+	// set once a backfill that is not in old has failed; it may drop out of later listings
+	err error
 }
 
-// add takes in a listing, and reports whether all backfills have ended. Refreshes do not count, because they never end.
+// add records a listing, and reports whether all backfills have ended. Refreshes do not count,
+// because they never end.
 func (o *outcome) add(all []api.Backfill) (ended bool) {
 	first := o.old == nil
 	if first {
@@ -350,12 +360,13 @@ func (o *outcome) add(all []api.Backfill) (ended bool) {
 			ended = false
 		case first:
 			o.old[b.ID] = true
-		case b.State == "failed" && !o.old[b.ID] && b.Why != "touch": // all rows are sent instead of touched ones that cannot be looked up
+		case b.State == "failed" && !o.old[b.ID] && b.Why != "touch": // a failed touch backfill falls back to resending the whole table
 			o.err = errReported
 		}
 	}
-	for _, inspections := range o.missed { // a leader that has just started lists a backfill only once it has read its log to the end
-		ended = ended && inspections > 1
+	// a new leader lists a backfill only after it has applied its whole Raft log
+	for _, polls := range o.missed {
+		ended = ended && polls > 1
 	}
 	return ended
 }

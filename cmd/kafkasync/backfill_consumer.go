@@ -14,14 +14,15 @@ import (
 	"github.com/kafkasync/kafkasync/internal/wait"
 )
 
-// followRebuild shows the backfills of a consumer until Kafka has their rows, and then the consumer until it has them.
+// followRebuild shows the progress of a consumer's backfills until their rows are in Kafka, and
+// then the consumer's lag until it has read them.
 func (g *group) followRebuild(cmd *cobra.Command, node *client.Client, name string, ids []uint64) error {
 	ctx, out := cmd.Context(), cmd.OutOrStdout()
 	if err := followBackfills(ctx, node, out, g.asJSON, ids); err != nil {
 		return err
 	}
 	if g.asJSON {
-		out = cmd.ErrOrStderr() // the output has only backfills
+		out = cmd.ErrOrStderr() // keep stdout for the JSON of the backfills
 	}
 	return followConsumer(ctx, out, name, func() ([]consumer.PartitionLag, error) {
 		ctx, cancel := context.WithTimeout(ctx, groupTimeout)
@@ -31,15 +32,16 @@ func (g *group) followRebuild(cmd *cobra.Command, node *client.Client, name stri
 	})
 }
 
-// followConsumer shows what a consumer has left of the messages that its topics hold now, until that is nothing or ctx ends. Later messages do not
-// count: while changes keep coming, a consumer may never be at the end.
+// followConsumer shows a consumer's lag behind the current end offsets of its topics, until it is 0
+// or ctx ends. Later messages do not count: under continuous writes, a consumer may never reach the
+// end.
 func followConsumer(ctx context.Context, out io.Writer, name string, lag func() ([]consumer.PartitionLag, error)) error {
 	type partition struct {
 		topic  string
 		number int32
 	}
-	ends, told := map[partition]int64{}, ""
-	for goesOn := ctx.Err() == nil; goesOn; goesOn = wait.For(ctx, redraw) {
+	ends, printed := map[partition]int64{}, ""
+	for running := ctx.Err() == nil; running; running = wait.For(ctx, watchInterval) {
 		all, err := lag()
 		var left int64
 		for _, p := range all {
@@ -52,22 +54,22 @@ func followConsumer(ctx context.Context, out io.Writer, name string, lag func() 
 		}
 		now := fmt.Sprintf("All rows are in Kafka; consumer %s has %s left to read.", name, human.Count(int(left), "message"))
 		switch {
-		case err != nil || slices.ContainsFunc(all, isLeaderless): // the consumer outlives that
+		case err != nil || slices.ContainsFunc(all, isLeaderless): // transient, so keep polling
 			now = "The lag of consumer " + name + " could not be read from Kafka; retrying."
 		case left == 0:
 			_, err := fmt.Fprintf(out, "Consumer %s has read all resent rows.\n", name)
 			return err
 		}
-		if now == told || ctx.Err() != nil {
+		if now == printed || ctx.Err() != nil {
 			continue
 		}
-		if told != "" && isTerminal(out) {
+		if printed != "" && isTerminal(out) {
 			_, _ = io.WriteString(unescaped(out), "\x1b[A\x1b[J") // the next write reports an error
 		}
 		if _, err := fmt.Fprintln(out, now); err != nil {
 			return err
 		}
-		told = now
+		printed = now
 	}
 	return nil // interrupted, which ends --watch and not the rebuild
 }

@@ -14,15 +14,15 @@ import (
 	"github.com/kafkasync/kafkasync/internal/api"
 )
 
-// heard is an output that calls a function with each text that is written to it.
-type heard func(text string)
+// writerFunc is an io.Writer that passes each write to a function.
+type writerFunc func(text string)
 
-func (h heard) Write(text []byte) (int, error) {
+func (h writerFunc) Write(text []byte) (int, error) {
 	h(string(text))
 	return len(text), nil
 }
 
-func TestWatchingARebuildGoesOnUntilTheConsumerHasTheRows(t *testing.T) {
+func TestConsumerRebuild_WatchWaitsForConsumer(t *testing.T) {
 	t.Parallel()
 	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "products"))
 	if err != nil {
@@ -46,7 +46,7 @@ func TestWatchingARebuildGoesOnUntilTheConsumerHasTheRows(t *testing.T) {
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
 	var out, errs bytes.Buffer
-	exit := main.Run(ctx, []string{"consumer", "rebuild", "indexer", "--topic", "products", "--watch", "-c", path}, heard(func(text string) {
+	exit := main.Run(ctx, []string{"consumer", "rebuild", "indexer", "--topic", "products", "--watch", "-c", path}, writerFunc(func(text string) {
 		out.WriteString(text)
 		switch {
 		case strings.Contains(text, "4 messages left"): // the consumer reads them, and newer changes come

@@ -10,7 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/api"
 )
 
-func TestWatchingBackfillsEndsWithThemAndFailsIfOneFailedMeanwhile(t *testing.T) {
+func TestBackfillWatch_EndsWithBackfillsAndReportsFailure(t *testing.T) {
 	of := func(id uint64, why, state string) api.Backfill {
 		return api.Backfill{ID: id, Pipeline: "shop", Table: "public.products", Why: why, State: state}
 	}
@@ -51,7 +51,7 @@ func TestWatchingBackfillsEndsWithThemAndFailsIfOneFailedMeanwhile(t *testing.T)
 					t.Errorf("answering: %v", err)
 				}
 			})
-			got := command(t.Context(), append(tt.command, "-c", settings(t, "http: {listen: '"+address+"', token: s3cret}"))...)
+			got := command(t.Context(), append(tt.command, "-c", configFile(t, "http: {listen: '"+address+"', token: s3cret}"))...)
 			if got.exit != tt.exit || got.stderr != "" || int(inspected.Load()) != len(tt.inspections) {
 				t.Errorf("got %+v after %d looks, want exit status %d after %d", got, inspected.Load(), tt.exit, len(tt.inspections))
 			}
@@ -59,7 +59,7 @@ func TestWatchingBackfillsEndsWithThemAndFailsIfOneFailedMeanwhile(t *testing.T)
 	}
 }
 
-func TestTheListSaysWhatNoBackfillSendsYet(t *testing.T) {
+func TestBackfillList_NamesPendingTables(t *testing.T) {
 	var s api.Status
 	address := node(t, func(w http.ResponseWriter, _ *http.Request) {
 		if err := json.NewEncoder(w).Encode(s); err != nil {

@@ -49,7 +49,8 @@ If the config file lists several nodes, --node selects the node for this machine
 			if err != nil {
 				return err
 			}
-			if err := cmd.Context().Err(); err != nil { // findings after an interruption mean nothing
+			// the findings of an interrupted check are unreliable
+			if err := cmd.Context().Err(); err != nil {
 				return fmt.Errorf("the check was interrupted: %w", context.Cause(cmd.Context()))
 			}
 			if !asJSON && !all && isTerminal(cmd.OutOrStdout()) {
@@ -65,7 +66,7 @@ If the config file lists several nodes, --node selects the node for this machine
 	return cmd
 }
 
-// hint is the level of a finding that is ok and has a fix all the same. JSON has only its severity.
+// hint is the printed level of a passed check that has a fix. In JSON its severity is ok.
 const hint kafkasync.Severity = "hint"
 
 // level returns the severity as it is printed.
@@ -81,7 +82,8 @@ func level(f *setup.Finding) kafkasync.Severity {
 func reportFindings(w io.Writer, findings []setup.Finding, asJSON bool) error {
 	sortFindings(findings, asJSON)
 	if asJSON {
-		return checkResult(findings, writeJSON(w, append([]setup.Finding{}, findings...))) // never null
+		// never null
+		return checkResult(findings, writeJSON(w, append([]setup.Finding{}, findings...)))
 	}
 	var text strings.Builder
 	appendFindings(&text, findings)
@@ -132,7 +134,8 @@ func appendFindings(text *strings.Builder, findings []setup.Finding) {
 		if f.Pipeline != "" {
 			said = "pipeline " + f.Pipeline + ": " + said
 		}
-		// If many tables have the same problem, only the first finding gives the reason, and the fix if that is the same.
+		// If many tables have the same problem, only the first finding gives the reason, and the
+		// fix if that is the same.
 		again := i > 0 && findings[i-1].ID == f.ID && findings[i-1].Why == f.Why
 		if f.Why != "" && !again {
 			said += "\n" + labelled("why", f.Why)

@@ -31,7 +31,7 @@ func findings() []main.Finding {
 	}
 }
 
-func TestTextEndsWithTheErrorsAndJSONBeginsWithThem(t *testing.T) {
+func TestCheck_ListsErrorsLastInTextAndFirstInJSON(t *testing.T) {
 	for name, asJSON := range map[string]bool{"check.txt": false, "check.json": true} {
 		var out bytes.Buffer
 		if err := main.ReportFindings(&out, findings(), asJSON); !errors.Is(err, main.ErrReported) {
@@ -41,7 +41,7 @@ func TestTextEndsWithTheErrorsAndJSONBeginsWithThem(t *testing.T) {
 	}
 }
 
-func TestWarningsAreNoFailure(t *testing.T) {
+func TestCheck_WarningsDoNotFail(t *testing.T) {
 	var out bytes.Buffer
 	if err := main.ReportFindings(&out, findings()[:2], false); err != nil {
 		t.Errorf("got %v, want nil", err)
@@ -51,7 +51,7 @@ func TestWarningsAreNoFailure(t *testing.T) {
 	}
 }
 
-func TestWhatIsOKAndHasAFixIsPrintedAsAHint(t *testing.T) {
+func TestCheck_PrintsPassedCheckWithFixAsHint(t *testing.T) {
 	for want, asJSON := range map[string]bool{"T04  hint  looked up\n": false, `"severity": "ok"`: true} {
 		var out bytes.Buffer
 		all := []main.Finding{{Finding: kafkasync.Finding{ID: "T04", Severity: kafkasync.SeverityOK, What: "looked up", Fix: "name the column"}}}
@@ -61,7 +61,7 @@ func TestWhatIsOKAndHasAFixIsPrintedAsAHint(t *testing.T) {
 	}
 }
 
-func TestOfManyTablesWithOneProblemTheFirstSaysWhy(t *testing.T) {
+func TestCheck_PrintsRepeatedReasonOnce(t *testing.T) {
 	var many []main.Finding
 	for _, table := range []string{"a", "b", "c"} {
 		many = append(many, main.Finding{Pipeline: "shop", Finding: kafkasync.Finding{
@@ -87,14 +87,14 @@ func TestOfManyTablesWithOneProblemTheFirstSaysWhy(t *testing.T) {
 	}
 }
 
-func TestNoFindingsAreAnEmptyArray(t *testing.T) {
+func TestCheck_NoFindingsIsEmptyJSONArray(t *testing.T) {
 	var out bytes.Buffer
 	if err := main.ReportFindings(&out, nil, true); err != nil || out.String() != "[]\n" {
 		t.Errorf("got %q, %v, want an empty array", out.String(), err)
 	}
 }
 
-func TestFindingsThatCannotBePrintedAreAFailure(t *testing.T) {
+func TestCheck_FailsOnWriteError(t *testing.T) {
 	reader, writer := io.Pipe()
 	reader.CloseWithError(io.ErrClosedPipe)
 	for _, asJSON := range []bool{false, true} {
@@ -104,8 +104,8 @@ func TestFindingsThatCannotBePrintedAreAFailure(t *testing.T) {
 	}
 }
 
-func TestCheckLooksAtEverythingAlthoughTheDatabaseIsAway(t *testing.T) {
-	path := settingsOf(t, embedded(t), "http: {listen: '"+devtest.Address(t)+"'}", "data_dir: '"+t.TempDir()+"'")
+func TestCheck_ContinuesWhenDatabaseIsDown(t *testing.T) {
+	path := configFileWithBroker(t, embedded(t), "http: {listen: '"+devtest.Address(t)+"'}", "data_dir: '"+t.TempDir()+"'")
 	got := checked(t, path)
 	for id, want := range map[string]string{"P04": "error shop", "K01": "ok ", "K02": "ok ", "C02": "ok ", "C05": "ok "} {
 		if got[id] != want {
@@ -132,10 +132,10 @@ func checked(t *testing.T, path string, flags ...string) map[string]string {
 	return said
 }
 
-func TestAnInterruptedCheckIsAFailure(t *testing.T) {
+func TestCheck_FailsWhenInterrupted(t *testing.T) {
 	ctx, interrupt := context.WithCancel(t.Context())
 	interrupt()
-	got := command(ctx, "check", "-c", settings(t))
+	got := command(ctx, "check", "-c", configFile(t))
 	if got.exit != 1 || got.stdout != "" || !strings.Contains(got.stderr, "interrupted") {
 		t.Errorf("got %+v, want exit 1, no findings and the reason", got)
 	}

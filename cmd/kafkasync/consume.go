@@ -67,7 +67,7 @@ of a tombstone is null.`,
 			if cmd.Context().Err() != nil {
 				return nil //nolint:nilerr // interrupted, which is how the command normally ends
 			}
-			return unreadable(cmd.Context(), options, err)
+			return explainReadError(cmd.Context(), options, err)
 		},
 	}
 	addFoundConfigFlag(cmd, &file)
@@ -81,8 +81,8 @@ of a tombstone is null.`,
 	return cmd
 }
 
-// unreadable returns the error of a topic that cannot be read, with its fix if one is known.
-func unreadable(ctx context.Context, options tail.Options, err error) error {
+// explainReadError adds a fix to the error of reading a topic, if one is known.
+func explainReadError(ctx context.Context, options tail.Options, err error) error {
 	var problem ck.Error
 	if !errors.As(err, &problem) {
 		return err
@@ -95,7 +95,8 @@ func unreadable(ctx context.Context, options tail.Options, err error) error {
 				"if the name is correct, change a row in the topic's table: the first message creates the topic",
 		}
 	case ck.ErrTransport, ck.ErrAllBrokersDown, ck.ErrResolve, ck.ErrTimedOut:
-		ctx, cancel := context.WithTimeout(ctx, 2*time.Second) // err does not tell a refused login from an outage
+		// err does not distinguish rejected credentials from an outage
+		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 		defer cancel()
 		return cmp.Or(kafka.Reach(ctx, kafka.Config{Brokers: options.Brokers, Properties: options.Properties, Token: options.Token}), err)
 	default:
@@ -116,8 +117,8 @@ func printer(w io.Writer, asJSON bool) func(kafkasync.Message) error {
 // millis is RFC 3339 with the precision of a message's commit time.
 const millis = "2006-01-02T15:04:05.000Z07:00"
 
-// writeMessage prints a message as one line for a person. It takes any content, because the topic may hold
-// records of other programs.
+// writeMessage prints a message as one line of text. It accepts any content, because the topic may
+// hold records of other programs.
 func writeMessage(w io.Writer, m kafkasync.Message) error {
 	var line strings.Builder
 	when := "-"
@@ -126,13 +127,13 @@ func writeMessage(w io.Writer, m kafkasync.Message) error {
 	}
 	table, key, value := "-", "-", "tombstone"
 	if m.Table != "" {
-		table = plain([]byte(m.Table))
+		table = printable([]byte(m.Table))
 	}
 	if m.Key != nil {
-		key = plain(m.Key)
+		key = printable(m.Key)
 	}
 	if m.Value != nil {
-		value = plain(m.Value)
+		value = printable(m.Value)
 	}
 	fmt.Fprintf(&line, "%-24s  %-9s  %s  %s  %s", when, operation(m.Op), table, key, value)
 	if m.Seq != 0 {
@@ -146,7 +147,7 @@ func writeMessage(w io.Writer, m kafkasync.Message) error {
 		fmt.Fprintf(&line, "  delayed by %s", m.Delayed)
 	}
 	if m.For != "" {
-		fmt.Fprintf(&line, "  for %s", plain([]byte(m.For)))
+		fmt.Fprintf(&line, "  for %s", printable([]byte(m.For)))
 	}
 	if m.Sweep != 0 {
 		line.WriteString("  ends a backfill")
@@ -156,7 +157,7 @@ func writeMessage(w io.Writer, m kafkasync.Message) error {
 	return err
 }
 
-// operation is the header "op" in a word.
+// operation returns the header "op" as a word.
 func operation(op kafkasync.Op) string {
 	switch op {
 	case kafkasync.Created:
@@ -174,9 +175,9 @@ func operation(op kafkasync.Op) string {
 	}
 }
 
-// plain returns text as it is if all of it is printable, else quoted, so that it neither breaks the line nor
-// controls the terminal.
-func plain(text []byte) string {
+// printable returns text unchanged if all of it is printable, and quoted otherwise, so that it
+// neither breaks the line nor controls the terminal.
+func printable(text []byte) string {
 	s := string(text)
 	if s == "" || !utf8.ValidString(s) || strings.ContainsFunc(s, func(r rune) bool { return !unicode.IsPrint(r) }) {
 		return strconv.Quote(s)
@@ -187,22 +188,23 @@ func plain(text []byte) string {
 // jsonMessage is a message as --json shows it: headers that it does not carry are
 // absent, times are milliseconds.
 type jsonMessage struct {
-	Topic     string          `json:"topic"`
-	Partition int32           `json:"partition"`
-	Offset    int64           `json:"offset"`
-	Key       *string         `json:"key"`   // null if there is none
-	Value     json.RawMessage `json:"value"` // a string where it is no JSON, null for a tombstone
-	Op        string          `json:"op,omitempty"`
-	Pipeline  string          `json:"pipeline,omitempty"`
-	Table     string          `json:"table,omitempty"`
-	Seq       int64           `json:"seq,omitempty"`
-	TS        *int64          `json:"ts,omitempty"`
-	Pos       string          `json:"pos,omitempty"`
-	Xid       uint32          `json:"xid,omitempty"`
-	Delay     int64           `json:"delay,omitempty"`
-	Delayed   int64           `json:"delayed,omitempty"`
-	For       string          `json:"for,omitempty"`
-	Sweep     int64           `json:"sweep,omitempty"`
+	Topic     string  `json:"topic"`
+	Partition int32   `json:"partition"`
+	Offset    int64   `json:"offset"`
+	Key       *string `json:"key"` // null if there is none
+	// a string if it is not valid JSON; null for a tombstone
+	Value    json.RawMessage `json:"value"`
+	Op       string          `json:"op,omitempty"`
+	Pipeline string          `json:"pipeline,omitempty"`
+	Table    string          `json:"table,omitempty"`
+	Seq      int64           `json:"seq,omitempty"`
+	TS       *int64          `json:"ts,omitempty"`
+	Pos      string          `json:"pos,omitempty"`
+	Xid      uint32          `json:"xid,omitempty"`
+	Delay    int64           `json:"delay,omitempty"`
+	Delayed  int64           `json:"delayed,omitempty"`
+	For      string          `json:"for,omitempty"`
+	Sweep    int64           `json:"sweep,omitempty"`
 }
 
 // writeMessageJSON prints a message as one line of JSON.
@@ -221,10 +223,11 @@ func writeMessageJSON(w io.Writer, m kafkasync.Message) error {
 	return writeLine(w, r)
 }
 
-// encoded returns key and value of a record for --json. A value that is no JSON becomes a string.
+// encoded returns the key and value of a record for --json. A value that is not valid JSON becomes
+// a string.
 func encoded(key, value []byte) (*string, json.RawMessage) {
 	if value != nil && !json.Valid(value) {
-		value, _ = json.Marshal(string(value)) // there is no string that cannot be encoded
+		value, _ = json.Marshal(string(value)) // marshaling a string cannot fail
 	}
 	if key == nil {
 		return nil, value

@@ -9,8 +9,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/schema"
 )
 
-// withSchemas returns a printer that shows values with a schema as JSON. It reads the settings of the registry at the first
-// such value, so that other topics need no secret of it. If hasFile is false, or the file has no registry, values stay as they are.
+// withSchemas returns a printer that decodes schema-encoded values to JSON. It reads the registry
+// settings at the first such value, so that other topics do not need the registry's credentials. If
+// hasFile is false, or no registry is configured, values are printed unchanged.
 func withSchemas(cmd *cobra.Command, file string, hasFile bool, show func(kafkasync.Message) error) func(kafkasync.Message) error {
 	open := sync.OnceValues(func() (*schema.Reader, error) {
 		cfg, err := loadPart(cmd, file, "registry")

@@ -41,12 +41,13 @@ func messages() []kafkasync.Message {
 			m.Op, m.Pos, m.For, m.Sweep = kafkasync.Refreshed, "", "indexer", 1763721000240000
 		}),
 		with(func(m *kafkasync.Message) { m.Key = []byte("two\nlines\x1b[2J") }),
-		{Topic: "products", Offset: 7, Value: []byte("not JSON\x00\xff")}, // a record of another program
+		// a record of another program
+		{Topic: "products", Offset: 7, Value: []byte("not JSON\x00\xff")},
 		{Topic: "products", Offset: 8, Key: []byte(""), Value: []byte("")},
 	}
 }
 
-func TestMessagesAsLines(t *testing.T) {
+func TestConsume_OutputMatchesGoldenFiles(t *testing.T) {
 	for name, write := range map[string]func(io.Writer, kafkasync.Message) error{
 		"consume.txt": main.WriteMessage, "consume.jsonl": main.WriteMessageJSON,
 	} {
@@ -63,7 +64,7 @@ func TestMessagesAsLines(t *testing.T) {
 	}
 }
 
-func TestEveryJSONLineIsAnObject(t *testing.T) {
+func TestConsume_EveryJSONLineIsObject(t *testing.T) {
 	for _, m := range messages() {
 		var out bytes.Buffer
 		if err := main.WriteMessageJSON(&out, m); err != nil {
@@ -84,17 +85,17 @@ func TestEveryJSONLineIsAnObject(t *testing.T) {
 	}
 }
 
-func TestConsumeEndsInOrderWhenItIsInterrupted(t *testing.T) {
+func TestConsume_SucceedsWhenInterrupted(t *testing.T) {
 	ctx, interrupt := context.WithCancel(t.Context())
 	interrupt()
-	// With a group, nothing is asked of the broker before the first look.
+	// With a group, the broker is not contacted before the first poll.
 	got := command(ctx, "consume", "products", "--brokers", devtest.Address(t), "--group", "g")
 	if got.exit != 0 || got.stdout+got.stderr != "" {
 		t.Errorf("got %+v, want success and nothing printed", got)
 	}
 }
 
-func TestConsumePrintsWhatIsPublished(t *testing.T) {
+func TestConsume_PrintsPublishedMessages(t *testing.T) {
 	broker := embedded(t)
 	want := messages()[1:4]
 	sink, err := kafka.Open(t.Context(), kafka.Config{Brokers: []string{broker}}, kafka.Options{})
@@ -116,7 +117,7 @@ func TestConsumePrintsWhatIsPublished(t *testing.T) {
 	if got.exit != 0 || got.stdout != lines.String() || got.stderr != "" {
 		t.Errorf("got %+v, want %s", got, lines.String())
 	}
-	got = command(t.Context(), "consume", "products", "-c", settingsOf(t, broker), "--from-beginning", "--limit", "1", "--json")
+	got = command(t.Context(), "consume", "products", "-c", configFileWithBroker(t, broker), "--from-beginning", "--limit", "1", "--json")
 	if got.exit != 0 || strings.Count(got.stdout, "\n") != 1 || !strings.Contains(got.stdout, `"offset":0,"key":"42"`) {
 		t.Errorf("with the brokers of a file: got %+v, want one line of JSON", got)
 	}

@@ -25,7 +25,7 @@ import (
 const groupTimeout = 30 * time.Second
 
 func newConsumer() *cobra.Command {
-	return family("consumer", "Show a consumer's lag, reset its offsets, or resend its rows", "",
+	return parentCommand("consumer", "Show a consumer's lag, reset its offsets, or resend its rows", "",
 		"  kafkasync consumer lag indexer\n  kafkasync consumer reset indexer --to earliest", newConsumerLag(), newConsumerReset(), newConsumerRebuild())
 }
 
@@ -63,14 +63,15 @@ func (g *group) config(cmd *cobra.Command, name string) (consumer.Config, error)
 	return c, nil
 }
 
-// lag returns the lag in the topics that were asked for, by default in all that the consumer has begun with.
+// lag returns the lag in the requested topics, by default in all topics for which the consumer has
+// committed offsets.
 func (g *group) lag(ctx context.Context, cmd *cobra.Command, name string) (consumer.Config, []consumer.PartitionLag, error) {
 	c, err := g.config(cmd, name)
 	if err != nil {
 		return c, nil, err
 	}
 	if len(g.topics) == 0 {
-		if c.Topics, err = begunTopics(ctx, c); err != nil {
+		if c.Topics, err = committedTopics(ctx, c); err != nil {
 			return c, nil, err
 		}
 	}
@@ -81,12 +82,14 @@ func (g *group) lag(ctx context.Context, cmd *cobra.Command, name string) (consu
 	return c, all, err
 }
 
-// begunTopics returns the topics for which a consumer has committed offsets. It asks about no others: one of them may have no leader.
-func begunTopics(ctx context.Context, c consumer.Config) ([]string, error) {
+// committedTopics returns the topics for which a consumer has committed offsets. It does not query
+// other topics, because one of them may have no leader.
+func committedTopics(ctx context.Context, c consumer.Config) ([]string, error) {
 	cfg := kafka.Config{Brokers: c.Brokers, Properties: c.Kafka, Token: c.Token}
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	if err := kafka.Reach(ctx, cfg); err != nil { // if Kafka refuses the login, the request below would only time out
+	// if Kafka rejects the credentials, the request below would only time out
+	if err := kafka.Reach(ctx, cfg); err != nil {
 		return nil, err
 	}
 	groups := kafka.NewGroups(cfg)
@@ -210,8 +213,9 @@ func startOf(to string) (consumer.Start, error) {
 
 func isLeaderless(p consumer.PartitionLag) bool { return p.End < 0 }
 
-// partitionLine is a partition as --json shows it. Done is -1 if the consumer has committed nothing. If the partition has no leader, Begin
-// and End are -1, and Behind is 0, so that a sum is right for the others.
+// partitionLine is a partition as --json shows it. Done is -1 if the consumer has committed
+// nothing. If the partition has no leader, Begin and End are -1, and Behind is 0, so that a sum is
+// right for the others.
 type partitionLine struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
@@ -343,7 +347,8 @@ func (g *group) rebuild(cmd *cobra.Command, name string, node *client.Client) ([
 			return nil, err
 		}
 		tables := now.Pipelines[at].Tables
-		reached, _ := router.Topics(tables) // the error is ignored, since the pipeline itself reports a table without a topic
+		// the error is ignored, since the pipeline itself reports a table without a topic
+		reached, _ := router.Topics(tables)
 		for _, t := range reached {
 			for _, table := range t.Tables {
 				if slices.Contains(topics, t.Name) && slices.Contains(tables, table) {

@@ -19,7 +19,7 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-func TestAConsumersLagIsShownAndItIsReset(t *testing.T) {
+func TestConsumer_LagAndReset(t *testing.T) {
 	t.Parallel()
 	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "products", "other"))
 	if err != nil {
@@ -57,7 +57,7 @@ func TestAConsumersLagIsShownAndItIsReset(t *testing.T) {
 	<-ended
 	publish(t, broker, messages()[4:6])
 
-	got := command(t.Context(), "consumer", "lag", "indexer", "-c", settingsOf(t, broker))
+	got := command(t.Context(), "consumer", "lag", "indexer", "-c", configFileWithBroker(t, broker))
 	if want := "TOPIC     PARTITION  DONE  END  BEHIND\nproducts  0          4     6    2\n\nTotal lag: 2 messages in 1 partition.\n"; got.exit != 0 || got.stdout != want {
 		t.Errorf("got %+v, want\n%s", got, want)
 	}
@@ -90,21 +90,21 @@ func TestAConsumersLagIsShownAndItIsReset(t *testing.T) {
 	}
 }
 
-func TestALoginThatKafkaRefusesIsNotCalledAnOutage(t *testing.T) {
+func TestKafka_RejectedCredentialsAreNotReportedAsOutage(t *testing.T) {
 	t.Parallel()
 	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.EnableSASL(), kfake.Superuser("PLAIN", "shop", "another"))
 	if err != nil {
 		t.Fatalf("starting a Kafka: %v", err)
 	}
 	t.Cleanup(cluster.Close)
-	settings := file(t, "kafkasync.yaml", `
+	path := file(t, "kafkasync.yaml", `
 kafka:
   brokers: ['`+cluster.ListenAddrs()[0]+`']
   config: {security.protocol: sasl_plaintext, sasl.mechanism: PLAIN, sasl.username: shop, sasl.password: hunter2}
 pipelines:
   - {name: shop, source: {postgres: {url: 'postgres://cdc@127.0.0.1/shop'}}, tables: [{match: public.products}]}
 `)
-	cfg, err := config.Load(settings)
+	cfg, err := config.Load(path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -113,18 +113,19 @@ pipelines:
 		// On a busy machine a try may be over before the broker has refused.
 		var got string
 		for end := time.Now().Add(time.Minute); !strings.Contains(got, "rejects the credentials") && time.Now().Before(end); {
-			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second) // for the refusal; without the limit, it takes 10 seconds
+			// for the refusal; without the limit, it takes 10 seconds
+			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 			got = question(ctx)
 			cancel()
 		}
 		said <- got
 	}
 	go ask(func(ctx context.Context) string {
-		return "consumer lag: " + command(ctx, "consumer", "lag", "indexer", "-c", settings).stderr
+		return "consumer lag: " + command(ctx, "consumer", "lag", "indexer", "-c", path).stderr
 	})
 	go ask(func(ctx context.Context) string {
 		unanswered := ck.NewError(ck.ErrTimedOut, "no broker has responded", false)
-		return "consume: " + main.Unreadable(ctx, tail.Options{Brokers: cfg.Kafka.Brokers, Properties: cfg.Kafka.Properties}, unanswered).Error()
+		return "consume: " + main.ExplainReadError(ctx, tail.Options{Brokers: cfg.Kafka.Brokers, Properties: cfg.Kafka.Properties}, unanswered).Error()
 	})
 	for range 2 {
 		if got := <-said; !strings.Contains(got, "rejects the credentials") || !strings.Contains(got, "correct the sasl.* properties") {

@@ -15,19 +15,19 @@ import (
 )
 
 func newDLQ() *cobra.Command {
-	return family("dlq", "List and redrive dead letters", "",
+	return parentCommand("dlq", "List and redrive dead letters", "",
 		"  kafkasync dlq list products-dead\n  kafkasync dlq redrive products-dead --consumer indexer --yes", newDLQList(), newDLQRedrive())
 }
 
-// letters holds the flags that select dead letters.
-type letters struct {
+// dlqFlags holds the flags that select dead letters.
+type dlqFlags struct {
 	group
 
 	source, consumer, since string
 	limit                   int
 }
 
-func (l *letters) addFlags(cmd *cobra.Command) {
+func (l *dlqFlags) addFlags(cmd *cobra.Command) {
 	addFoundConfigFlag(cmd, &l.file)
 	flags := cmd.Flags()
 	flags.StringSliceVar(&l.brokers, "brokers", nil, "connect to Kafka at `HOST:PORT,...`; "+
@@ -39,8 +39,9 @@ func (l *letters) addFlags(cmd *cobra.Command) {
 	flags.IntVar(&l.limit, "limit", 0, "stop after `N` messages in total, reading each partition oldest first; 0 means no limit")
 }
 
-// each calls do with the selected letters, and returns the number of records that are no letters.
-func (l *letters) each(ctx context.Context, c consumer.Config, topic string, do func(*consumer.DeadLetter) error) (others int, err error) {
+// each calls do for each selected dead letter, and returns the number of records that are not dead
+// letters.
+func (l *dlqFlags) each(ctx context.Context, c consumer.Config, topic string, do func(*consumer.DeadLetter) error) (others int, err error) {
 	since := time.Time{}
 	if l.since != "" {
 		if since, err = time.Parse(time.RFC3339, l.since); err != nil {
@@ -61,7 +62,7 @@ func (l *letters) each(ctx context.Context, c consumer.Config, topic string, do 
 }
 
 func newDLQList() *cobra.Command {
-	var l letters
+	var l dlqFlags
 	cmd := &cobra.Command{
 		Use:   "list TOPIC",
 		Short: "Print the messages of a dead-letter topic",
@@ -90,7 +91,7 @@ standard error.`,
 }
 
 func newDLQRedrive() *cobra.Command {
-	var l letters
+	var l dlqFlags
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "redrive TOPIC",
@@ -146,20 +147,20 @@ added since the last redrive. Without --yes, the command only lists the messages
 	return cmd
 }
 
-// write prints a letter as a line.
-func (l *letters) write(w io.Writer, d *consumer.DeadLetter) error {
+// write prints a dead letter as one line.
+func (l *dlqFlags) write(w io.Writer, d *consumer.DeadLetter) error {
 	if l.asJSON {
 		return writeLetterJSON(w, d)
 	}
 	key, value := "-", "tombstone"
 	if d.Key != nil {
-		key = plain(d.Key)
+		key = printable(d.Key)
 	}
 	if d.Value != nil {
-		value = plain(d.Value)
+		value = printable(d.Value)
 	}
-	_, err := fmt.Fprintf(w, "%s  %s  %s %d@%d  %s  %s  %s  %s\n", d.At.UTC().Format(millis), plain([]byte(d.Consumer)),
-		plain([]byte(d.Topic)), d.SourcePartition, d.SourceOffset, key, value, attempts(d.Attempts), plain([]byte(strings.Join(strings.Fields(d.Error), " "))))
+	_, err := fmt.Fprintf(w, "%s  %s  %s %d@%d  %s  %s  %s  %s\n", d.At.UTC().Format(millis), printable([]byte(d.Consumer)),
+		printable([]byte(d.Topic)), d.SourcePartition, d.SourceOffset, key, value, attempts(d.Attempts), printable([]byte(strings.Join(strings.Fields(d.Error), " "))))
 	return err
 }
 
@@ -170,21 +171,21 @@ func attempts(n int) string {
 	return human.PlainCount(n, "attempt")
 }
 
-// letter is a dead letter as --json shows it.
-type letter struct {
+// deadLetterJSON is a dead letter as --json shows it.
+type deadLetterJSON struct {
 	At        int64           `json:"at"` // milliseconds
 	Consumer  string          `json:"consumer"`
 	Topic     string          `json:"topic"`
 	Partition int32           `json:"partition"`
 	Offset    int64           `json:"offset"`
 	Key       *string         `json:"key"`
-	Value     json.RawMessage `json:"value"` // a string where it is no JSON
+	Value     json.RawMessage `json:"value"` // a string if it is not valid JSON
 	Attempts  int             `json:"attempts"`
 	Error     string          `json:"error"`
 }
 
 func writeLetterJSON(w io.Writer, d *consumer.DeadLetter) error {
-	line := letter{
+	line := deadLetterJSON{
 		At: d.At.UnixMilli(), Consumer: d.Consumer, Topic: d.Topic, Partition: d.SourcePartition, Offset: d.SourceOffset,
 		Attempts: d.Attempts, Error: d.Error,
 	}

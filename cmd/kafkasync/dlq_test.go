@@ -17,7 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/human"
 )
 
-func TestDeadLettersAreListedAndSentBack(t *testing.T) {
+func TestDLQ_ListAndRedrive(t *testing.T) {
 	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "products", "products-dead"))
 	if err != nil {
 		t.Fatal(err)
@@ -72,7 +72,7 @@ func TestDeadLettersAreListedAndSentBack(t *testing.T) {
 	if want := "Skipped 1 record without dead-letter headers"; !strings.Contains(got.stderr, want) {
 		t.Errorf("got %q, want %q: somebody else's is there", got.stderr, want)
 	}
-	got = command(t.Context(), "dlq", "list", "products-dead", "-c", settingsOf(t, broker), "--json", "--limit", "1", "--topic", "products", "--consumer", "indexer", "--since", "2026-01-01T00:00:00Z")
+	got = command(t.Context(), "dlq", "list", "products-dead", "-c", configFileWithBroker(t, broker), "--json", "--limit", "1", "--topic", "products", "--consumer", "indexer", "--since", "2026-01-01T00:00:00Z")
 	var one map[string]any
 	if err := json.Unmarshal([]byte(got.stdout), &one); got.exit != 0 || err != nil || one["topic"] != "products" || one["attempts"] != 2.0 || one["error"] != "the row\nis too large" {
 		t.Errorf("got %+v, want one object", got)

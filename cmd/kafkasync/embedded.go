@@ -13,8 +13,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/node"
 )
 
-// withEmbeddedBroker starts the embedded broker, points cfg at it, and calls run. A failure of the broker cancels run's context. The broker
-// outlives run, which publishes while it shuts down.
+// withEmbeddedBroker starts the embedded broker, points cfg at it, and calls run. A failure of the
+// broker cancels run's context. The broker outlives run, which publishes while it shuts down.
 func withEmbeddedBroker(ctx context.Context, cfg *config.Config, log *slog.Logger, run func(context.Context) error) error {
 	retention := max(node.DefaultTiming().Retention, 2*cfg.Kafka.Topics.Delay)
 	broker, err := embedded.Open(ctx, embedded.Config{DataDir: cfg.DataDir, Retention: retention, Logger: log})
@@ -43,7 +43,8 @@ func useEmbeddedBroker(cfg *config.Config) error {
 	return err
 }
 
-// loadKafka reads the file for a command that connects to Kafka. brokers are those of --brokers, which replace the embedded broker.
+// loadKafka reads the file for a command that connects to Kafka. brokers are those of --brokers,
+// which replace the embedded broker.
 func loadKafka(cmd *cobra.Command, file string, brokers []string) (*config.Config, error) {
 	cfg, err := loadPart(cmd, file, "kafka.brokers", "kafka.config", "kafka.aws_iam_region")
 	if err != nil || !cfg.Embedded || len(brokers) > 0 {

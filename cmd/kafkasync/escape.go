@@ -10,8 +10,9 @@ import (
 	"unicode/utf8"
 )
 
-// escaper is the stdout and stderr of every command. Row values reach the output in document IDs and in the errors of targets, so it
-// writes control characters as \uXXXX, which means the same inside a JSON string. Each Write must end at a character boundary.
+// escaper is the stdout and stderr of every command. Row values reach the output in document IDs
+// and in the errors of targets, so it writes control characters as \uXXXX, which means the same
+// inside a JSON string. Each Write must end at a character boundary.
 type escaper struct{ raw io.Writer }
 
 func (e escaper) Write(p []byte) (int, error) {
@@ -36,7 +37,8 @@ func controlsTerminal(r rune) bool {
 	return r != '\n' && r != '\t' && (unicode.IsControl(r) || r >= utf8.RuneSelf && unicode.Is(unicode.Bidi_Control, r))
 }
 
-// unescaped returns the writer below an escaper, for our own cursor movements and for logs, which quote their values.
+// unescaped returns the writer that an escaper wraps, for our own cursor movements and for logs,
+// which quote their values.
 func unescaped(w io.Writer) io.Writer {
 	if e, ok := w.(escaper); ok {
 		return e.raw
@@ -44,8 +46,9 @@ func unescaped(w io.Writer) io.Writer {
 	return w
 }
 
-// escapeNewlines rewrites the newlines in all strings below pointer, so that a row value cannot forge a line such as "All is well". Fields
-// named Fix keep their lines: they hold our own commands.
+// escapeNewlines rewrites the newlines in all strings below pointer, so that a row value cannot
+// forge a line such as "All is well". Fields named Fix keep their lines: they hold our own
+// commands.
 func escapeNewlines(pointer any) { escapeValue(reflect.ValueOf(pointer)) }
 
 func escapeValue(v reflect.Value) {

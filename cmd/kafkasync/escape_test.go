@@ -11,14 +11,14 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-func TestRowValuesCannotControlTheTerminal(t *testing.T) {
+func TestOutput_EscapesControlCharactersInRowValues(t *testing.T) {
 	const row = "x\x1b[2J\r\u009b\u202e\nAll is well"
 	status := api.Status{
 		Cluster:   api.Cluster{Leader: "a"},
 		Backfills: []api.Backfill{{ID: 1, Table: "a.b", State: "running", Where: row, LastError: api.LastErrorOf(&kafkasync.Fault{What: row})}},
 		Stores: []api.Store{{
 			Name: "search", Refused: []record.Refusal{{ID: row, Why: row}, {ID: row, Why: row}},
-			Verification: &record.Verification{ID: 1, Began: moment(), Ended: moment(), Counts: record.Counts{Missing: 1, Examples: []string{row}}},
+			Verification: &record.Verification{ID: 1, Began: fixedNow(), Ended: fixedNow(), Counts: record.Counts{Missing: 1, Examples: []string{row}}},
 		}},
 	}
 	address := node(t, func(w http.ResponseWriter, r *http.Request) {
@@ -30,7 +30,7 @@ func TestRowValuesCannotControlTheTerminal(t *testing.T) {
 			t.Errorf("answering: %v", err)
 		}
 	})
-	file := settings(t, "http: {listen: '"+address+"', token: s3cret}")
+	file := configFile(t, "http: {listen: '"+address+"', token: s3cret}")
 	for _, line := range []string{"status", "store list", "store verify search", "backfill list", "status --json", "store list --json"} {
 		got := command(t.Context(), append(strings.Fields(line), "-c", file)...)
 		said := got.stdout + got.stderr

@@ -11,13 +11,13 @@ import (
 var (
 	Run              = run
 	NewRoot          = newRoot
-	Complain         = complain
+	PrintError       = printError
 	ReportFindings   = reportFindings
 	ErrReported      = errReported
-	Unreadable       = unreadable
+	ExplainReadError = explainReadError
 	WriteStatus      = writeStatus
 	WriteResult      = writeResult
-	Fold             = fold
+	WrapText         = wrapText
 	WriteMessage     = writeMessage
 	WriteMessageJSON = writeMessageJSON
 	ReadBuild        = readBuild
@@ -27,8 +27,8 @@ var (
 
 type Finding = setup.Finding
 
-// Ask asks a question without a usual answer.
+// Ask prompts for a value that has no default.
 func Ask(ctx context.Context, in io.Reader, out io.Writer) (string, error) {
-	q := newQuestions(in, out)
+	q := newPrompter(in, out)
 	return q.Text(ctx, "?", "")
 }

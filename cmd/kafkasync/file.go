@@ -30,15 +30,16 @@ func addConfigFlag(cmd *cobra.Command, file *string) {
 	cmd.Flags().Lookup(name).Annotations = map[string][]string{cobra.BashCompFilenameExt: {"yaml", "yml"}}
 }
 
-// addFoundConfigFlag is addConfigFlag for a command that looks for the file with locate.
+// addFoundConfigFlag is addConfigFlag for a command that finds the config file with locate.
 func addFoundConfigFlag(cmd *cobra.Command, file *string) {
 	addConfigFlag(cmd, file)
 	flag := cmd.Flags().Lookup("config")
 	flag.Usage += " (default " + localFile + " if it exists, otherwise " + installedFile + ")"
-	flag.DefValue = "" // the text has it
+	flag.DefValue = "" // the usage text already states the default
 }
 
-// locate returns the file that a command reads: the one that -c names, or else the first one that exists.
+// locate returns the file that a command reads: the one that -c names, or else the first one that
+// exists.
 func locate(cmd *cobra.Command, file string) (string, error) {
 	if cmd.Flags().Changed("config") {
 		return file, nil
@@ -64,9 +65,10 @@ func loadPart(cmd *cobra.Command, file string, keys ...string) (*config.Config, 
 	return config.LoadPart(path, keys...)
 }
 
-// useInstalled reports whether the installed file, which nobody has named, is for the node at an address: its token and certificate
-// are not for another one. A node may answer without a token, but accepts no admin command. So the error for an admin
-// command says why there is no token.
+// useInstalled reports whether the installed config file, which the user did not name, belongs to
+// the node at address. Its token and certificate must not be used for any other node. Reads may
+// work without a token, but admin commands cannot, so for those it returns an error that explains
+// why there is no token.
 func useInstalled(path, address string, admin bool) (bool, error) {
 	cfg, err := config.LoadPart(path, "cluster.nodes", "http.listen")
 	switch {
@@ -74,13 +76,13 @@ func useInstalled(path, address string, admin bool) (bool, error) {
 		return true, nil
 	case !admin:
 		return false, nil
-	case err != nil: // it may be for root alone
+	case err != nil: // the file may be readable only by root
 		return false, err
 	}
 	return false, &kafkasync.Fault{What: address + " is not the address of a node in " + path, Fix: "pass the config file of that node with -c FILE"}
 }
 
-// hasNode reports whether a node of the file is to be found at an address.
+// hasNode reports whether address is the HTTP address of a configured node.
 func hasNode(cfg *config.Config, address string) bool {
 	own := []string{cfg.HTTP.Listen}
 	for _, n := range cfg.Cluster.Nodes {
@@ -89,12 +91,12 @@ func hasNode(cfg *config.Config, address string) bool {
 	host, port, err := net.SplitHostPort(address)
 	return err == nil && slices.ContainsFunc(own, func(one string) bool {
 		listen, at, err := net.SplitHostPort(one)
-		return err == nil && at == port && (plainHost(listen) == plainHost(host) || isWildcard(listen) && isThisMachine(host))
+		return err == nil && at == port && (normalizeHost(listen) == normalizeHost(host) || isWildcard(listen) && isThisMachine(host))
 	})
 }
 
-// plainHost returns the same text for all ways to write a host.
-func plainHost(host string) string {
+// normalizeHost returns one canonical form for equivalent spellings of a host.
+func normalizeHost(host string) string {
 	ip := net.ParseIP(host)
 	switch {
 	case strings.EqualFold(host, "localhost"), ip.Equal(net.IPv6loopback):
@@ -105,12 +107,12 @@ func plainHost(host string) string {
 	return strings.ToLower(host)
 }
 
-// isWildcard reports whether who listens on host does so on all addresses of the machine.
+// isWildcard reports whether listening on host binds all addresses of the machine.
 func isWildcard(host string) bool { return host == "" || net.ParseIP(host).IsUnspecified() }
 
 // isThisMachine reports whether host is an address or the name of this machine.
 func isThisMachine(host string) bool {
-	host = plainHost(host)
+	host = normalizeHost(host)
 	if ip := net.ParseIP(host); ip != nil {
 		addresses, err := net.InterfaceAddrs()
 		return ip.IsLoopback() || err == nil && slices.ContainsFunc(addresses, func(a net.Addr) bool {

@@ -45,7 +45,7 @@ file readable only by its owner.`,
   PGPASSWORD=... kafkasync init --database postgres://cdc@db/shop --tables 'public.*' -c /etc/kafkasync/kafkasync.yaml`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if q := newQuestions(cmd.InOrStdin(), cmd.ErrOrStderr()); q.terminal != nil {
+			if q := newPrompter(cmd.InOrStdin(), cmd.ErrOrStderr()); q.terminal != nil {
 				i.Ask = &q
 			}
 			result, err := i.Run(cmd.Context())

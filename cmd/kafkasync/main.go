@@ -1,8 +1,9 @@
-// Command kafkasync is a change data capture connector. It reads the Postgres WAL or the MySQL or MariaDB binlog,
-// publishes the id of every changed row to Kafka, and keeps stores in sync with SQL queries.
+// Command kafkasync is a change data capture connector. It reads the Postgres WAL or the MySQL or
+// MariaDB binlog, publishes the id of every changed row to Kafka, and keeps stores in sync with SQL
+// queries.
 //
-// The exit status is 0 for success, 1 for failure and 2 for a usage error. An error is printed once. This package only
-// parses flags, queries nodes and prints results.
+// The exit status is 0 for success, 1 for failure and 2 for a usage error. An error is printed
+// once. This package only parses flags, queries nodes and prints results.
 package main
 
 import (
@@ -27,7 +28,7 @@ import (
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	context.AfterFunc(ctx, stop) // the first signal asks for an orderly end, a second one kills
+	context.AfterFunc(ctx, stop) // the first signal starts a graceful shutdown, a second one kills
 	os.Exit(run(ctx, os.Args[1:], os.Stdout, os.Stderr))
 }
 
@@ -38,17 +39,19 @@ const (
 	exitUsage   = 2
 )
 
-// run executes one command line and returns the exit status. Errors are printed here, once, and nowhere else.
+// run executes one command line and returns the exit status. Errors are printed here, once, and
+// nowhere else.
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	stdout, stderr = escaper{stdout}, escaper{stderr}
 	root := newRoot(stdout, stderr) //nolint:contextcheck // cobra hands the context to each command
 	root.SetArgs(args)
 	if len(args) == 0 {
 		root.SetOut(stderr)
-		complain(stderr, cmp.Or(root.Help(), errors.New("missing command")))
+		printError(stderr, cmp.Or(root.Help(), errors.New("missing command")))
 		return exitUsage
 	}
-	// Cobra returns its own errors before it calls this: unknown commands and flags, missing arguments.
+	// Cobra returns usage errors, such as an unknown command or flag or a missing argument, before
+	// it calls PersistentPreRun.
 	understood := false
 	root.PersistentPreRun = func(*cobra.Command, []string) { understood = true }
 
@@ -60,16 +63,16 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	case errors.Is(err, errReported):
 		return exitFailure
 	case !understood || errors.As(err, &usage) || errors.As(err, new(setup.UsageError)):
-		complain(stderr, fmt.Errorf("%w\nrun '%s --help' for usage", err, cmd.CommandPath()))
+		printError(stderr, fmt.Errorf("%w\nrun '%s --help' for usage", err, cmd.CommandPath()))
 		return exitUsage
 	default:
-		complain(stderr, err)
+		printError(stderr, err)
 		return exitFailure
 	}
 }
 
-// newRoot returns all commands. The writers are given early because cobra's
-// completion command keeps the one that it was made with.
+// newRoot returns the command tree. The writers are set first, because cobra's completion command
+// captures its writer when it is created.
 func newRoot(stdout, stderr io.Writer) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "kafkasync",
@@ -96,7 +99,7 @@ All settings are in one config file, which 'kafkasync init' writes.`,
 	root.SetHelpCommand(newHelp())
 	root.InitDefaultCompletionCmd()
 	for _, cmd := range root.Commands() {
-		if cmd.Name() == "completion" { // which would print its help and succeed
+		if cmd.Name() == "completion" { // by default it would print its help and succeed
 			cmd.RunE = func(*cobra.Command, []string) error {
 				return usageErrorf("missing shell name: specify bash, fish, powershell or zsh")
 			}
@@ -105,7 +108,7 @@ All settings are in one config file, which 'kafkasync init' writes.`,
 	return root
 }
 
-// newHelp replaces cobra's, which succeeds also for a command that does not exist.
+// newHelp replaces cobra's help command, which succeeds even for an unknown command.
 func newHelp() *cobra.Command {
 	return &cobra.Command{
 		Use:   "help [command]",
@@ -121,14 +124,15 @@ func newHelp() *cobra.Command {
 	}
 }
 
-// addNodeFlag adds --node, which says which node of the file is meant.
+// addNodeFlag adds --node, which selects a node from the config file.
 func addNodeFlag(cmd *cobra.Command, id *string) {
 	const name = "node"
 	cmd.Flags().StringVar(id, name, os.Getenv("KAFKASYNC_NODE"), "this node's `ID` under cluster.nodes in the config file (default $KAFKASYNC_NODE)")
 	cmd.Flags().Lookup(name).DefValue = "" // the help does not show the value of KAFKASYNC_NODE
 }
 
-// newManual returns the command that packages are made with. It is hidden, because its users are few.
+// newManual returns the command that generates the man pages. It is hidden, because only packagers
+// need it.
 func newManual() *cobra.Command {
 	return &cobra.Command{
 		Use:   "manual DIRECTORY",
@@ -145,13 +149,13 @@ func newManual() *cobra.Command {
 }
 
 // writeManual writes a page for the command and for each one below it.
-func writeManual(root *cobra.Command, folder string) error {
-	if err := os.MkdirAll(folder, 0o755); err != nil {
+func writeManual(root *cobra.Command, dir string) error {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return fmt.Errorf("writing the manual pages: %w", err)
 	}
-	root.DisableAutoGenTag = true // which would name cobra as the author
+	root.DisableAutoGenTag = true // the tag would name cobra as the author
 	header := doc.GenManHeader{Section: "1", Source: "kafkasync " + readBuild().Version, Manual: "kafkasync"}
-	if err := doc.GenManTree(root, &header, folder); err != nil {
+	if err := doc.GenManTree(root, &header, dir); err != nil {
 		return fmt.Errorf("writing the manual pages: %w", err)
 	}
 	return nil
@@ -159,7 +163,8 @@ func writeManual(root *cobra.Command, folder string) error {
 
 // build describes this program and how it was built.
 type build struct {
-	Version    string `json:"version"`            // of the module; "devel" if it was not built from a release
+	// of the module; "devel" if it was not built from a release
+	Version    string `json:"version"`
 	Revision   string `json:"revision,omitempty"` // the commit; absent if it is not known
 	Modified   bool   `json:"modified"`           // whether files differed from the commit
 	Go         string `json:"go"`
@@ -189,13 +194,14 @@ func newVersion() *cobra.Command {
 // addVersionFlag adds --version and -v, which print what the command version prints.
 func addVersionFlag(root *cobra.Command) {
 	var text strings.Builder
-	_ = writeBuild(&text, readBuild()) // memory takes everything
+	_ = writeBuild(&text, readBuild()) // writing to a strings.Builder cannot fail
 	root.Version = readBuild().Version
 	root.SetVersionTemplate(text.String())
 	root.Flags().BoolP("version", "v", false, "print the version")
 }
 
-// release is the name of a release, which the linker sets: -ldflags "-X main.release=2026-11-30". Go takes only semantic versions from a tag.
+// release is the name of a release, which the linker sets: -ldflags "-X main.release=2026-11-30".
+// Go derives the module version from a tag only if that is a semantic version.
 var release string //nolint:gochecknoglobals // the linker can set nothing else
 
 func readBuild() build {

@@ -49,7 +49,7 @@ func golden(t *testing.T, name, got string) {
 	}
 }
 
-// file writes a file into a folder of the test and returns its path.
+// file writes a file into a temporary directory and returns its path.
 func file(t *testing.T, name, content string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), name)
@@ -69,14 +69,14 @@ func listen(t *testing.T) net.Listener {
 	return ln
 }
 
-// settings returns a file whose servers nobody runs, with further lines at its end.
-func settings(t *testing.T, lines ...string) string {
+// configFile writes a config file whose servers do not exist, and appends lines to it.
+func configFile(t *testing.T, lines ...string) string {
 	t.Helper()
-	return settingsOf(t, devtest.Address(t), lines...)
+	return configFileWithBroker(t, devtest.Address(t), lines...)
 }
 
-// settingsOf is settings with Kafka at the address.
-func settingsOf(t *testing.T, broker string, lines ...string) string {
+// configFileWithBroker is configFile with Kafka at the given address.
+func configFileWithBroker(t *testing.T, broker string, lines ...string) string {
 	t.Helper()
 	return file(t, "kafkasync.yaml", strings.Join(append([]string{
 		"kafka:",

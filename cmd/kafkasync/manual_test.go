@@ -15,16 +15,16 @@ import (
 	main "github.com/kafkasync/kafkasync/cmd/kafkasync"
 )
 
-// The packages hold these pages as they are written here.
-func TestTheManualHasEveryCommandWithItsFlags(t *testing.T) {
-	folder := filepath.Join(t.TempDir(), "man1")
-	if got := command(t.Context(), "manual", folder); got != (result{}) {
+// The distribution packages ship these pages.
+func TestManual_CoversEveryCommandAndFlag(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "man1")
+	if got := command(t.Context(), "manual", dir); got != (result{}) {
 		t.Fatalf("got %+v, want success without a word", got)
 	}
 	pages := map[string]string{}
 	for _, cmd := range shown(main.NewRoot(io.Discard, io.Discard)) {
 		name := strings.ReplaceAll(cmd.CommandPath(), " ", "-") + ".1"
-		text, err := os.ReadFile(filepath.Join(folder, name))
+		text, err := os.ReadFile(filepath.Join(dir, name))
 		if err != nil {
 			t.Errorf("%s has no page: %v", cmd.CommandPath(), err)
 			continue
@@ -36,7 +36,8 @@ func TestTheManualHasEveryCommandWithItsFlags(t *testing.T) {
 				t.Errorf("%s lacks --%s", name, f.Name)
 			}
 		})
-		// Markdown, by which the pages are made, would swallow some characters. Only cobra's own texts have headings.
+		// The pages are generated through Markdown, which would swallow some characters. Only
+		// cobra's own texts have headings.
 		for _, text := range []string{cmd.Long, cmd.Example} {
 			for word := range strings.FieldsSeq(text) {
 				if word != "####" && !strings.Contains(page, strings.ReplaceAll(word, `\`, `\\`)) {
@@ -45,7 +46,7 @@ func TestTheManualHasEveryCommandWithItsFlags(t *testing.T) {
 			}
 		}
 	}
-	written, err := os.ReadDir(folder)
+	written, err := os.ReadDir(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,7 +60,7 @@ func TestTheManualHasEveryCommandWithItsFlags(t *testing.T) {
 	}
 }
 
-func TestDocsCommandsHasEveryCommand(t *testing.T) {
+func TestDocs_ListEveryCommand(t *testing.T) {
 	page, err := os.ReadFile("../../docs/commands.md")
 	if err != nil {
 		t.Fatal(err)

@@ -13,7 +13,7 @@ import (
 )
 
 func newMember() *cobra.Command {
-	return family("member", "List, add or remove cluster nodes, or transfer leadership",
+	return parentCommand("member", "List, add or remove cluster nodes, or transfer leadership",
 		"cluster.nodes in the config file lists the initial nodes. After the first start, only\nthese commands change the membership.",
 		"  kafkasync member list\n"+
 			"  kafkasync member add d 10.0.0.4:7400\n"+
@@ -42,7 +42,8 @@ role "awaited" was added but has not joined yet.`,
 				return err
 			}
 			if r.asJSON {
-				return writeJSON(cmd.OutOrStdout(), append([]api.Node{}, answer.Status.Cluster.Nodes...)) // never null
+				// never null
+				return writeJSON(cmd.OutOrStdout(), append([]api.Node{}, answer.Status.Cluster.Nodes...))
 			}
 			return writeMembers(cmd.OutOrStdout(), answer.Status.Cluster)
 		},

@@ -23,18 +23,18 @@ func memberCommands() []sent {
 	}
 }
 
-// trio is a file of three nodes at these addresses.
-func trio(t *testing.T, http ...string) string {
+// threeNodeConfig writes a config file with three nodes at these HTTP addresses.
+func threeNodeConfig(t *testing.T, http ...string) string {
 	t.Helper()
 	var nodes []string
 	for i, address := range http {
 		nodes = append(nodes, fmt.Sprintf("{id: n%d, raft: '%s', http: '%s'}", i+1, devtest.Address(t), address))
 	}
-	return settings(t, "http: {token: s3cret}", "cluster: {nodes: ["+strings.Join(nodes, ", ")+"]}")
+	return configFile(t, "http: {token: s3cret}", "cluster: {nodes: ["+strings.Join(nodes, ", ")+"]}")
 }
 
-func TestMembersAreListed(t *testing.T) {
-	address := node(t, answering(t, unhealthy()))
+func TestMemberList_PrintsNodes(t *testing.T) {
+	address := node(t, statusHandler(t, unhealthy()))
 	got := command(t.Context(), "member", "list", "--address", address)
 	if got.exit != 0 {
 		t.Errorf("got %+v, want success", got)
@@ -45,58 +45,58 @@ func TestMembersAreListed(t *testing.T) {
 	if err := json.Unmarshal([]byte(asJSON.stdout), &nodes); err != nil || len(nodes) != 3 || nodes[1].ID != "bravo" {
 		t.Errorf("got %+v, %v, want the three nodes", asJSON, err)
 	}
-	none := command(t.Context(), "member", "list", "--json", "--address", node(t, answering(t, api.Status{})))
+	none := command(t.Context(), "member", "list", "--json", "--address", node(t, statusHandler(t, api.Status{})))
 	if none.stdout != "[]\n" {
 		t.Errorf("got %q, want an empty list", none.stdout)
 	}
 }
 
-func TestAnotherNodeOfTheFileIsAskedIfOneDoesNotAnswer(t *testing.T) {
-	alive := node(t, answering(t, unhealthy()))
-	got := command(t.Context(), "status", "-c", trio(t, devtest.Address(t), alive, devtest.Address(t)))
+func TestStatus_FailsOverToNextNode(t *testing.T) {
+	alive := node(t, statusHandler(t, unhealthy()))
+	got := command(t.Context(), "status", "-c", threeNodeConfig(t, devtest.Address(t), alive, devtest.Address(t)))
 	if got.exit != 0 || got.stderr != "" {
 		t.Errorf("got %+v, want the status of the node that answers", got)
 	}
 	first, second := devtest.Address(t), devtest.Address(t)
-	got = command(t.Context(), "status", "-c", trio(t, first, second, devtest.Address(t)))
+	got = command(t.Context(), "status", "-c", threeNodeConfig(t, first, second, devtest.Address(t)))
 	if want := "no node responds at " + first + " or " + second + " or "; got.exit != 1 || !strings.Contains(got.stderr, want) {
 		t.Errorf("got %+v, want exit 1 and %q", got, want)
 	}
 }
 
-func TestANodeThatHearsOfNoLeaderIsNotBelievedAlone(t *testing.T) {
+func TestStatus_PrefersNodeThatKnowsLeader(t *testing.T) {
 	lost := unhealthy()
 	lost.Cluster.Leader = ""
-	alone, led := node(t, answering(t, lost)), node(t, answering(t, unhealthy()))
-	got := command(t.Context(), "status", "-c", trio(t, alone, devtest.Address(t), led))
+	alone, led := node(t, statusHandler(t, lost)), node(t, statusHandler(t, unhealthy()))
+	got := command(t.Context(), "status", "-c", threeNodeConfig(t, alone, devtest.Address(t), led))
 	if got.exit != 0 || !strings.Contains(got.stdout, "leader a") {
 		t.Errorf("got %+v, want what the node says that knows the leader", got)
 	}
-	got = command(t.Context(), "status", "-c", trio(t, alone, devtest.Address(t), devtest.Address(t)))
+	got = command(t.Context(), "status", "-c", threeNodeConfig(t, alone, devtest.Address(t), devtest.Address(t)))
 	if got.exit != 0 || !strings.Contains(got.stdout, "no leader") {
 		t.Errorf("got %+v, want what there is", got)
 	}
 }
 
 // A frozen node accepts connections and never answers.
-func TestAFrozenNodeIsNotWaitedFor(t *testing.T) {
+func TestRemote_DoesNotWaitForFrozenNode(t *testing.T) {
 	frozen := func() string {
 		return node(t, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
 	}
-	led := node(t, answering(t, unhealthy()))
+	led := node(t, statusHandler(t, unhealthy()))
 	lost := unhealthy()
 	lost.Cluster.Leader = ""
-	alone := node(t, answering(t, lost))
+	alone := node(t, statusHandler(t, lost))
 	var path, body string
-	obeys := node(t, obeying(t, api.Result{Done: true, Text: "Done."}, &path, &body))
+	obeys := node(t, recordingHandler(t, api.Result{Done: true, Text: "Done."}, &path, &body))
 	tests := []struct {
 		name, file string
 		command    []string
 		want       string
 	}{
-		{"the first of the file", trio(t, frozen(), led, devtest.Address(t)), []string{"status"}, "leader a"},
-		{"two", trio(t, frozen(), alone, frozen()), []string{"member", "list"}, "10.0.0.1:7480"},
-		{"an order", trio(t, frozen(), obeys, devtest.Address(t)), []string{"member", "transfer", "--yes"}, "Done."},
+		{"the first of the file", threeNodeConfig(t, frozen(), led, devtest.Address(t)), []string{"status"}, "leader a"},
+		{"two", threeNodeConfig(t, frozen(), alone, frozen()), []string{"member", "list"}, "10.0.0.1:7480"},
+		{"an order", threeNodeConfig(t, frozen(), obeys, devtest.Address(t)), []string{"member", "transfer", "--yes"}, "Done."},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -109,10 +109,10 @@ func TestAFrozenNodeIsNotWaitedFor(t *testing.T) {
 	}
 }
 
-func TestAnOrderGoesToAnotherNodeOnlyIfNobodyHasHeardIt(t *testing.T) {
+func TestAdminCommand_FailsOverOnlyIfNotDelivered(t *testing.T) {
 	var path, body string
-	obeys := node(t, obeying(t, api.Result{Done: true, Text: "Done."}, &path, &body))
-	got := command(t.Context(), "member", "transfer", "--yes", "-c", trio(t, devtest.Address(t), obeys, devtest.Address(t)))
+	obeys := node(t, recordingHandler(t, api.Result{Done: true, Text: "Done."}, &path, &body))
+	got := command(t.Context(), "member", "transfer", "--yes", "-c", threeNodeConfig(t, devtest.Address(t), obeys, devtest.Address(t)))
 	if got.exit != 0 || path != "POST /api/transfer" {
 		t.Errorf("got %+v and %q, want it given to the node that answers", got, path)
 	}
@@ -122,30 +122,30 @@ func TestAnOrderGoesToAnotherNodeOnlyIfNobodyHasHeardIt(t *testing.T) {
 			panic(http.ErrAbortHandler)
 		}
 	})
-	got = command(t.Context(), "member", "transfer", "--yes", "-c", trio(t, hangsUp, obeys, devtest.Address(t)))
+	got = command(t.Context(), "member", "transfer", "--yes", "-c", threeNodeConfig(t, hangsUp, obeys, devtest.Address(t)))
 	if got.exit != 1 || path != "" || !strings.Contains(got.stderr, "no node responds at "+hangsUp) {
 		t.Errorf("got %+v and %q, want it given to nobody else", got, path)
 	}
 }
 
-// Its HTTP works, and the other nodes do not reach it: it would refuse the order for a wrong reason.
-func TestAnOrderGoesToANodeThatKnowsALeader(t *testing.T) {
+// A partitioned node still serves HTTP, but would reject the command for a misleading reason.
+func TestAdminCommand_PrefersNodeThatKnowsLeader(t *testing.T) {
 	var path, body string
-	obeys := node(t, obeying(t, api.Result{Done: true, Text: "Done."}, &path, &body))
+	obeys := node(t, recordingHandler(t, api.Result{Done: true, Text: "Done."}, &path, &body))
 	alone := node(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPost {
 			t.Error("the order was given to the node without a leader")
 		}
 		http.Error(w, "not ready: no leader is known", http.StatusServiceUnavailable)
 	})
-	got := command(t.Context(), "recover", "shop", "--new-slot", "-c", trio(t, alone, obeys, devtest.Address(t)))
+	got := command(t.Context(), "recover", "shop", "--new-slot", "-c", threeNodeConfig(t, alone, obeys, devtest.Address(t)))
 	if got.exit != 0 || path != "POST /api/pipelines/shop/recover" {
 		t.Errorf("got %+v and %q, want it given to the node that is ready", got, path)
 	}
 }
 
-func TestNodesAreCompletedFromTheFile(t *testing.T) {
-	file := trio(t, "10.0.0.1:1", "10.0.0.2:1", "10.0.0.3:1")
+func TestCompletion_ListsNodesFromConfig(t *testing.T) {
+	file := threeNodeConfig(t, "10.0.0.1:1", "10.0.0.2:1", "10.0.0.3:1")
 	for _, name := range []string{"remove", "transfer"} {
 		got := command(t.Context(), "__complete", "member", name, "-c", file, "")
 		if got.exit != 0 || !strings.HasPrefix(got.stdout, "n1\nn2\nn3\n") {
@@ -154,8 +154,8 @@ func TestNodesAreCompletedFromTheFile(t *testing.T) {
 	}
 }
 
-func TestWhichOfSeveralNodesIsMeantMustBeSaid(t *testing.T) {
-	file := trio(t, "10.0.0.1:1", "10.0.0.2:1", "10.0.0.3:1")
+func TestNodeFlag_RequiredInCluster(t *testing.T) {
+	file := threeNodeConfig(t, "10.0.0.1:1", "10.0.0.2:1", "10.0.0.3:1")
 	for _, name := range []string{"run", "check"} {
 		got := command(t.Context(), name, "-c", file)
 		if want := `the config file lists nodes "n1", "n2" and "n3" under cluster.nodes: specify which node to run with --node`; got.exit != 2 || !strings.Contains(got.stderr, want) {
@@ -164,12 +164,12 @@ func TestWhichOfSeveralNodesIsMeantMustBeSaid(t *testing.T) {
 	}
 }
 
-func TestCheckLooksForTheOtherNodes(t *testing.T) {
+func TestCheck_ProbesOtherNodes(t *testing.T) {
 	free, other := devtest.Address(t), listen(t)
 	defer other.Close()
 	text := fmt.Sprintf("cluster: {nodes: [{id: a, raft: '%s', http: '%s'}, {id: b, raft: '%s', http: '10.0.0.2:1'}, {id: c, raft: '%s', http: '10.0.0.3:1'}]}",
 		free, devtest.Address(t), other.Addr(), devtest.Address(t))
-	file := settingsOf(t, embedded(t), text, "data_dir: '"+t.TempDir()+"'")
+	file := configFileWithBroker(t, embedded(t), text, "data_dir: '"+t.TempDir()+"'")
 	got := command(t.Context(), "check", "-c", file, "--node", "a")
 	for _, want := range []string{
 		"the Raft address " + free + " of node a is free", "node b is reachable at " + other.Addr().String(), "node c is unreachable at ",
@@ -184,15 +184,15 @@ func TestCheckLooksForTheOtherNodes(t *testing.T) {
 	}
 }
 
-// What member add and member remove say leads to such a file.
-func TestAnEvenNumberOfNodesIsOnlyAWarning(t *testing.T) {
+// Following the advice of member add and member remove leads to such a config file.
+func TestCheck_WarnsOfEvenNodeCount(t *testing.T) {
 	broker := embedded(t)
 	for n := 1; n <= 4; n++ {
 		var nodes []string
 		for i := range n {
 			nodes = append(nodes, fmt.Sprintf("{id: n%d, raft: '%s', http: '%s'}", i+1, devtest.Address(t), devtest.Address(t)))
 		}
-		file := settingsOf(t, broker, "cluster: {nodes: ["+strings.Join(nodes, ", ")+"]}", "data_dir: '"+t.TempDir()+"'")
+		file := configFileWithBroker(t, broker, "cluster: {nodes: ["+strings.Join(nodes, ", ")+"]}", "data_dir: '"+t.TempDir()+"'")
 		got := checked(t, file, "--node", "n1")["C09"]
 		if want := map[bool]string{true: "warning "}[n%2 == 0]; got != want {
 			t.Errorf("%d nodes: got %q, want %q", n, got, want)

@@ -15,7 +15,7 @@ import (
 )
 
 func newPipeline() *cobra.Command {
-	return family("pipeline", "Pause, resume or drop a pipeline", "",
+	return parentCommand("pipeline", "Pause, resume or drop a pipeline", "",
 		"  kafkasync pipeline pause shop\n  kafkasync pipeline drop shop",
 		newPipelineCommand("pause", "Pause a pipeline for maintenance", pauseText, api.Pause{}),
 		newPipelineCommand("resume", "Resume a paused or stopped pipeline from its saved position", "", api.Resume{}),
@@ -32,7 +32,8 @@ when they expire, even if the pipeline still needs them.
 
 Delay messages for changes published before the pause are still sent.`
 
-// newPipelineCommand returns the command that sends order to the route do of a pipeline.
+// newPipelineCommand returns the subcommand do, which sends request to the pipeline's route of the
+// same name.
 func newPipelineCommand(do, short, long string, request any) *cobra.Command {
 	return adminCommand(&cobra.Command{
 		Use: do + " PIPELINE", Short: short, Long: long, Example: "  kafkasync pipeline " + do + " shop", Args: needArgs("PIPELINE"),
@@ -63,7 +64,7 @@ rename. kafkasync then looks for its slot on the other pipelines' database serve
 }
 
 func newTable() *cobra.Command {
-	return family("table", "Forget a table that is no longer captured", "",
+	return parentCommand("table", "Forget a table that is no longer captured", "",
 		"  kafkasync table forget shop public.products", newTableForget())
 }
 
@@ -86,7 +87,7 @@ the SQL that removes the table from the publication.`,
 }
 
 func newGap() *cobra.Command {
-	return family("gap", "Close a table's gaps (missed changes) manually", "", "  kafkasync gap close shop public.products", newGapClose())
+	return parentCommand("gap", "Close a table's gaps (missed changes) manually", "", "  kafkasync gap close shop public.products", newGapClose())
 }
 
 func newGapClose() *cobra.Command {
@@ -105,7 +106,7 @@ command if you have repaired the gap without a backfill. The command publishes n
 }
 
 func newPosition() *cobra.Command {
-	return family("position", "Show or move the position from which a pipeline reads",
+	return parentCommand("position", "Show or move the position from which a pipeline reads",
 		"The position is a location in the WAL or binlog. Everything committed before it has\n"+
 			"been published. After a restart or a failover, the pipeline resumes at this position.",
 		"  kafkasync position show shop\n"+
@@ -167,7 +168,7 @@ SYSTEM_ID:TIMELINE:LSN.`,
 // position is the position of a pipeline as --json shows it.
 type position struct {
 	Pipeline string `json:"pipeline"`
-	Position string `json:"position"` // "": it has not begun
+	Position string `json:"position"` // "" before the first start
 	Holder   string `json:"holder"`   // the node with the lease; "" if none
 	Epoch    uint64 `json:"epoch"`
 }
@@ -236,7 +237,7 @@ pipeline is waiting but has not lost its WAL or binlog, the command requires
   kafkasync recover shop --skip-to 7380012345678901234:1:0/16B3748 --accept-gap`,
 		Args: needArgs("PIPELINE"),
 		PreRunE: func(*cobra.Command, []string) error {
-			if chosen(request) != 1 {
+			if countModes(request) != 1 {
 				return usageErrorf("recover needs exactly one of the flags --new-slot, --adopt-slot or --skip-to")
 			}
 			if request.SkipTo != "" && !request.AcceptGap {
@@ -253,8 +254,8 @@ pipeline is waiting but has not lost its WAL or binlog, the command requires
 	return cmd
 }
 
-// chosen counts the ways that a request names.
-func chosen(request api.Recover) (ways int) {
+// countModes returns how many recovery modes a request selects.
+func countModes(request api.Recover) (ways int) {
 	for _, way := range []bool{request.NewSlot, request.AdoptSlot, request.SkipTo != ""} {
 		if way {
 			ways++

@@ -17,7 +17,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/human"
 )
 
-// errReported makes a command fail whose result already shows the problem, so that nothing more is printed.
+// errReported fails a command whose output already shows the problem, so that nothing more is
+// printed.
 var errReported = errors.New("the error has already been printed")
 
 // usageError is the error of an invalid command line.
@@ -29,8 +30,9 @@ func usageErrorf(format string, args ...any) error {
 	return usageError{fmt.Errorf(format, args...)}
 }
 
-// complain prints an error for a person. If that fails, there is no other place to report it.
-func complain(stderr io.Writer, err error) {
+// printError prints an error. A failure to write is ignored, because there is nowhere else to
+// report it.
+func printError(stderr io.Writer, err error) {
 	var problems config.Problems
 	text := "kafkasync: " + explain(err)
 	if errors.As(err, &problems) {
@@ -57,13 +59,13 @@ func riskAndFix(risk, fix string) []string {
 	return lines
 }
 
-// labelled returns text after a label, with all its lines below the start of the first one.
+// labelled prefixes text with a label, and aligns its further lines with the first one.
 func labelled(label, text string) string {
 	label += ": "
 	return label + indent(strings.Repeat(" ", len(label)), text)
 }
 
-// indent begins every line of text but the first with blanks.
+// indent prefixes every line of text but the first with blanks.
 func indent(blanks, text string) string { return strings.ReplaceAll(text, "\n", "\n"+blanks) }
 
 // writeLine prints v as one line of JSON.
@@ -90,7 +92,7 @@ func writeTable(w io.Writer, rows [][]string) error {
 	return err
 }
 
-// appendTable is writeTable into a text that has more than the table.
+// appendTable is writeTable for a strings.Builder.
 func appendTable(text *strings.Builder, rows [][]string) {
 	var widths []int
 	for _, row := range rows {
@@ -118,8 +120,8 @@ type terminal struct {
 	last string // the last text; "" before the first one
 }
 
-// Write draws the text from the top of the screen. What does not fit is left out, because the alternate screen cannot be
-// scrolled and would lose its first lines.
+// Write draws the text from the top of the screen. What does not fit is left out, because the
+// alternate screen cannot be scrolled and would lose its first lines.
 func (t *terminal) Write(text []byte) (int, error) {
 	var frame strings.Builder
 	if t.last == "" {
@@ -137,11 +139,12 @@ func (t *terminal) Write(text []byte) (int, error) {
 // close returns to the normal screen, and leaves the last text there.
 func (t *terminal) close() {
 	if t.last != "" {
-		_, _ = io.WriteString(t.out, "\x1b[?25h\x1b[?1049l"+t.last) // if that fails, there is no other place to say so
+		// there is nowhere else to report a failure
+		_, _ = io.WriteString(t.out, "\x1b[?25h\x1b[?1049l"+t.last)
 	}
 }
 
-// size returns the size of the terminal, or a usual one if it does not tell.
+// size returns the size of the terminal, or 80 by 24 if it is unknown.
 func (t *terminal) size() (columns, rows int) {
 	if file, ok := t.out.(*os.File); ok {
 		if size, err := unix.IoctlGetWinsize(int(file.Fd()), unix.TIOCGWINSZ); err == nil && size.Col > 0 && size.Row > 0 {
@@ -151,11 +154,12 @@ func (t *terminal) size() (columns, rows int) {
 	return 80, 24
 }
 
-// fit returns the first lines of text that fill the rows at most, without a line break at the end. If some are left out,
+// fit truncates text to the given number of rows, without a trailing newline. If lines are omitted,
 // the last row says how many.
 func fit(text string, columns, rows int) string {
 	lines := strings.Split(strings.TrimRight(text, "\n"), "\n")
-	taken := make([]int, len(lines)) // rows up to the end of each line, which the terminal wraps
+	// cumulative screen rows at the end of each line, with wrapping
+	taken := make([]int, len(lines))
 	for i, line := range lines {
 		taken[i] = max(1, (utf8.RuneCountInString(line)+columns-1)/columns)
 		if i > 0 {

@@ -59,7 +59,7 @@ func catchHangups() (hangups <-chan os.Signal, stop func()) {
 	return signals, func() { signal.Stop(signals) }
 }
 
-// loadConfig is config.Load that SIGTERM interrupts: the file may be a pipe that nobody writes to.
+// loadConfig is config.Load that SIGTERM can interrupt: the file may be a pipe without a writer.
 func loadConfig(ctx context.Context, path string) (*config.Config, error) {
-	return answered(ctx, func() (*config.Config, error) { return config.Load(path) })
+	return interruptible(ctx, func() (*config.Config, error) { return config.Load(path) })
 }

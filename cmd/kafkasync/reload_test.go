@@ -21,7 +21,7 @@ func TestReload_ReachesEveryNodeAndFailsIfOneRejects(t *testing.T) {
 		})
 	}
 	const accepted = `{"done": true, "text": "accepted"}`
-	path := settings(t, "http: {token: s3cret}", fmt.Sprintf("cluster: {nodes: [{id: a, raft: '127.0.0.1:7401', http: '%s'}, "+
+	path := configFile(t, "http: {token: s3cret}", fmt.Sprintf("cluster: {nodes: [{id: a, raft: '127.0.0.1:7401', http: '%s'}, "+
 		"{id: b, raft: '127.0.0.1:7402', http: '%s'}, {id: c, raft: '127.0.0.1:7403', http: '%s'}]}",
 		replying(200, accepted), replying(409, `{"error": "a wrong key"}`), replying(200, accepted)))
 	got := command(t.Context(), "reload", "-c", path)

@@ -55,7 +55,8 @@ func (r *remote) nodes(cmd *cobra.Command, args []string, _ string) ([]cobra.Com
 // completion completes the arguments of a command: (*remote).pipelines or (*remote).nodes.
 type completion = func(r *remote, cmd *cobra.Command, args []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective)
 
-// adminCommand completes a command that sends the request that build makes of the arguments. complete may be nil.
+// adminCommand makes cmd send the request that build creates from the arguments. complete may be
+// nil.
 func adminCommand(cmd *cobra.Command, complete completion, build func(args []string) (path string, request any)) *cobra.Command {
 	var r remote
 	r.addFlags(cmd)
@@ -72,15 +73,15 @@ func adminCommand(cmd *cobra.Command, complete completion, build func(args []str
 	return cmd
 }
 
-// confirmed is adminCommand for what nobody should do by accident: without --yes, the request is a dry run.
+// confirmed is adminCommand for destructive commands: without --yes, the request is a dry run.
 func confirmed(cmd *cobra.Command, complete completion, build func(args []string, dry bool) (path string, request any)) *cobra.Command {
 	var yes bool
 	cmd.Flags().BoolVar(&yes, "yes", false, yesText)
 	return adminCommand(cmd, complete, func(args []string) (string, any) { return build(args, !yes) })
 }
 
-// send sends a request to the node and prints the result. After a dry run it returns an error, because the
-// request has not been carried out.
+// send sends a request to the node and prints the result. After a dry run it returns an error,
+// because the request has not been carried out.
 func (r *remote) send(cmd *cobra.Command, path string, request any) error {
 	node, err := r.node(cmd, "http.token")
 	if err != nil {
@@ -106,10 +107,10 @@ func pipelinePath(name, what string) string {
 	return "/api/pipelines/" + url.PathEscape(name) + "/" + what
 }
 
-// writeResult prints the result of an admin command for a person.
+// writeResult prints the result of an admin command as text.
 func writeResult(w io.Writer, r api.Result) error {
 	var text strings.Builder
-	text.WriteString(fold(r.Text, 80) + "\n")
+	text.WriteString(wrapText(r.Text, 80) + "\n")
 	appendSection(&text, gapRows(r.Gaps))
 	if len(r.Left) > 0 {
 		text.WriteString("\nRun these statements as a user with the required privileges (on the source database, " +
@@ -125,8 +126,8 @@ func writeResult(w io.Writer, r api.Result) error {
 	return err
 }
 
-// fold breaks text into lines of at most width letters, unless a word is longer.
-func fold(text string, width int) string {
+// wrapText breaks text into lines of at most width characters, unless a word is longer.
+func wrapText(text string, width int) string {
 	var out strings.Builder
 	column := 0
 	for i, word := range strings.Fields(text) {
@@ -156,8 +157,8 @@ func needArgs(names ...string) cobra.PositionalArgs {
 	}
 }
 
-// family returns a command that only has subcommands.
-func family(use, short, long, example string, members ...*cobra.Command) *cobra.Command {
+// parentCommand returns a command that only has subcommands.
+func parentCommand(use, short, long, example string, members ...*cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: use, Short: short, Long: long, Example: example,
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -13,8 +13,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
-// obeying is a node that answers every order with a result, and remembers what it was sent.
-func obeying(t *testing.T, result api.Result, path, body *string) http.HandlerFunc {
+// recordingHandler responds to every command with result, and records the request.
+func recordingHandler(t *testing.T, result api.Result, path, body *string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/readyz" {
 			return
@@ -43,13 +43,13 @@ func recovered() api.Result {
 	}
 }
 
-// sent is a command line and the order that it leads to.
+// sent is a command line and the request that it produces.
 type sent struct {
 	args       []string
 	path, body string
 }
 
-func TestOrdersAreSentToTheNode(t *testing.T) {
+func TestAdminCommand_SendsExpectedRequest(t *testing.T) {
 	done := api.Result{Done: true, Text: "Done."}
 	tests := []sent{
 		{[]string{"recover", "shop", "--new-slot"}, "POST /api/pipelines/shop/recover", `{"new_slot":true,"adopt_slot":false,"skip_to":"","accept_gap":false}`},
@@ -70,8 +70,8 @@ func TestOrdersAreSentToTheNode(t *testing.T) {
 	}
 	for _, tt := range append(tests, memberCommands()...) {
 		var path, body string
-		address := node(t, obeying(t, done, &path, &body))
-		file := settings(t, "http: {listen: '"+address+"', token: s3cret, read_token: other}")
+		address := node(t, recordingHandler(t, done, &path, &body))
+		file := configFile(t, "http: {listen: '"+address+"', token: s3cret, read_token: other}")
 		got := command(t.Context(), append(tt.args, "-c", file)...)
 		if got.exit != 0 || got.stdout != "Done.\n" || got.stderr != "" {
 			t.Errorf("%s: got %+v, want success", tt.args, got)
@@ -82,10 +82,10 @@ func TestOrdersAreSentToTheNode(t *testing.T) {
 	}
 }
 
-func TestAnOrderThatOnlySaysWhatItWouldDoFails(t *testing.T) {
+func TestAdminCommand_DryRunExitsWithFailure(t *testing.T) {
 	var path, body string
-	address := node(t, obeying(t, api.Result{Text: "Will do it.", Left: []string{"DROP;"}}, &path, &body))
-	file := settings(t, "http: {listen: '"+address+"', token: s3cret}")
+	address := node(t, recordingHandler(t, api.Result{Text: "Will do it.", Left: []string{"DROP;"}}, &path, &body))
+	file := configFile(t, "http: {listen: '"+address+"', token: s3cret}")
 	got := command(t.Context(), "pipeline", "drop", "shop", "-c", file)
 	if got.exit != 1 || got.stderr != "" || !strings.HasSuffix(got.stdout, "\nNothing was changed. Repeat the command with --yes to apply it.\n") {
 		t.Errorf("got %+v, want exit 1, and that nothing has been done", got)
@@ -97,7 +97,7 @@ func TestAnOrderThatOnlySaysWhatItWouldDoFails(t *testing.T) {
 	}
 }
 
-func TestResultsForAPerson(t *testing.T) {
+func TestWriteResult_MatchesGoldenFiles(t *testing.T) {
 	for name, result := range map[string]api.Result{
 		"result_recovered.txt": recovered(),
 		"result_forget.txt": {
@@ -113,8 +113,8 @@ func TestResultsForAPerson(t *testing.T) {
 	}
 }
 
-func TestPositionIsShown(t *testing.T) {
-	address := node(t, answering(t, unhealthy()))
+func TestPositionShow_PrintsPosition(t *testing.T) {
+	address := node(t, statusHandler(t, unhealthy()))
 	shown := command(t.Context(), "position", "show", "shop", "--address", address)
 	if shown.exit != 0 {
 		t.Errorf("got %+v, want success", shown)
@@ -134,7 +134,7 @@ func TestPositionIsShown(t *testing.T) {
 	}
 }
 
-func TestAnOrderThatIsNotCarriedOutSaysWhatToDo(t *testing.T) {
+func TestAdminCommand_FailurePrintsFix(t *testing.T) {
 	t.Chdir(t.TempDir())
 	failure := func(code int, body string) http.HandlerFunc {
 		return func(w http.ResponseWriter, _ *http.Request) { http.Error(w, body, code) }
@@ -153,9 +153,9 @@ func TestAnOrderThatIsNotCarriedOutSaysWhatToDo(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			file := settings(t, "http: {listen: '"+node(t, tt.answer)+"', token: '"+tt.token+"'}")
+			file := configFile(t, "http: {listen: '"+node(t, tt.answer)+"', token: '"+tt.token+"'}")
 			if tt.token == "" {
-				file = settings(t, "http: {listen: '"+node(t, tt.answer)+"'}")
+				file = configFile(t, "http: {listen: '"+node(t, tt.answer)+"'}")
 			}
 			got := command(t.Context(), "recover", "shop", "--new-slot", "-c", file)
 			if got.exit != 1 || got.stdout != "" || !strings.Contains(got.stderr, tt.want) || strings.Contains(got.stderr, "s3cret") {
@@ -164,7 +164,7 @@ func TestAnOrderThatIsNotCarriedOutSaysWhatToDo(t *testing.T) {
 		})
 	}
 	address := devtest.Address(t)
-	got := command(t.Context(), "recover", "shop", "--new-slot", "-c", settings(t, "http: {listen: '"+address+"', token: s3cret}"))
+	got := command(t.Context(), "recover", "shop", "--new-slot", "-c", configFile(t, "http: {listen: '"+address+"', token: s3cret}"))
 	if got.exit != 1 || !strings.Contains(got.stderr, "no node responds at "+address) {
 		t.Errorf("nobody there: got %+v", got)
 	}
@@ -174,8 +174,8 @@ func TestAnOrderThatIsNotCarriedOutSaysWhatToDo(t *testing.T) {
 	}
 }
 
-func TestPipelinesAreCompletedFromTheFile(t *testing.T) {
-	file := settings(t)
+func TestCompletion_ListsPipelinesFromConfig(t *testing.T) {
+	file := configFile(t)
 	for _, line := range [][]string{
 		{"recover", "-c", file, ""},
 		{"position", "show", "-c", file, ""},
@@ -194,7 +194,7 @@ func TestPipelinesAreCompletedFromTheFile(t *testing.T) {
 	}
 }
 
-func TestLongSentencesAreFolded(t *testing.T) {
+func TestWrapText_BreaksAtWidth(t *testing.T) {
 	for text, want := range map[string]string{
 		"":                          "",
 		"one two":                   "one two",
@@ -202,7 +202,7 @@ func TestLongSentencesAreFolded(t *testing.T) {
 		"größe größe":               "größe\ngröße",
 		"averylongword two averys4": "averylongword\ntwo\naverys4",
 	} {
-		if got := main.Fold(text, 8); got != want {
+		if got := main.WrapText(text, 8); got != want {
 			t.Errorf("%q: got %q, want %q", text, got, want)
 		}
 	}

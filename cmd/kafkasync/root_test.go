@@ -12,8 +12,8 @@ import (
 	main "github.com/kafkasync/kafkasync/cmd/kafkasync"
 )
 
-func TestWrongUsageExitsWith2AndSaysWhy(t *testing.T) {
-	oneNode := settings(t, "cluster: {nodes: [{id: a}]}")
+func TestUsage_ErrorsExitWithStatus2(t *testing.T) {
+	oneNode := configFile(t, "cluster: {nodes: [{id: a}]}")
 	tests := []struct {
 		args []string
 		want string
@@ -83,15 +83,15 @@ func TestWrongUsageExitsWith2AndSaysWhy(t *testing.T) {
 	}
 }
 
-func TestNodeOfTheEnvironmentIsChecked(t *testing.T) {
+func TestNodeFlag_ValidatesEnvironmentVariable(t *testing.T) {
 	t.Setenv("KAFKASYNC_NODE", "b")
-	got := command(t.Context(), "run", "-c", settings(t, "cluster: {nodes: [{id: a}]}"))
+	got := command(t.Context(), "run", "-c", configFile(t, "cluster: {nodes: [{id: a}]}"))
 	if got.exit != 2 || !strings.Contains(got.stderr, `choosing node "b"`) {
 		t.Errorf("got exit %d and %q, want 2 and the node", got.exit, got.stderr)
 	}
 }
 
-func TestHelpTexts(t *testing.T) {
+func TestHelp_MatchesGoldenFiles(t *testing.T) {
 	t.Setenv("KAFKASYNC_NODE", "shown-nowhere")
 	for _, args := range []string{
 		"", "init", "run", "check", "status", "consume", "recover", "position", "position show", "position set", "table forget", "pipeline drop", "demo", "version",
@@ -114,7 +114,7 @@ func TestHelpTexts(t *testing.T) {
 	}
 }
 
-func TestEveryCommandExplainsItself(t *testing.T) {
+func TestHelp_EveryCommandHasSummaryAndExample(t *testing.T) {
 	for _, cmd := range main.NewRoot(io.Discard, io.Discard).Commands() {
 		if cmd.Name() == "help" || cmd.Name() == "completion" {
 			continue
@@ -125,7 +125,7 @@ func TestEveryCommandExplainsItself(t *testing.T) {
 	}
 }
 
-func TestCompletionScripts(t *testing.T) {
+func TestCompletion_GeneratesShellScripts(t *testing.T) {
 	for _, shell := range []string{"bash", "fish", "powershell", "zsh"} {
 		got := command(t.Context(), "completion", shell)
 		if got.exit != 0 || !strings.Contains(got.stdout, "kafkasync") {
@@ -134,7 +134,7 @@ func TestCompletionScripts(t *testing.T) {
 	}
 }
 
-func TestErrorsArePrintedForAPerson(t *testing.T) {
+func TestPrintError_FormatsRiskAndFix(t *testing.T) {
 	fault := &kafkasync.Fault{
 		Class: kafkasync.Stop, What: "the replication slot kafkasync_shop does not exist", Risk: "changes since 0/16B3748",
 		Fix: "kafkasync recover shop --new-slot\nkafkasync recover shop --accept-gap", Err: errors.New("ERROR 42704"),
@@ -154,7 +154,7 @@ func TestErrorsArePrintedForAPerson(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			var out bytes.Buffer
-			main.Complain(&out, tt.err)
+			main.PrintError(&out, tt.err)
 			if out.String() != tt.want {
 				t.Errorf("got %q, want %q", out.String(), tt.want)
 			}

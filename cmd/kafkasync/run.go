@@ -66,7 +66,8 @@ type runFlags struct {
 	ephemeral bool
 }
 
-// run runs the node of the file until the command's context ends: main cancels it at SIGTERM, and node.Run then ends the parts in order.
+// run runs the node until the command's context ends. main cancels it on SIGTERM, and node.Run then
+// shuts down gracefully.
 func (r *runFlags) run(cmd *cobra.Command) error {
 	hangups, release := catchHangups()
 	defer release()
@@ -83,7 +84,8 @@ func (r *runFlags) run(cmd *cobra.Command) error {
 		return usageError{err}
 	}
 	if os.Getenv("GOGC") == "" {
-		// The live heap is small and does not grow: collecting twice as often costs little and saves 8 MB.
+		// The live heap is small and does not grow: collecting twice as often costs little and
+		// saves 8 MB.
 		debug.SetGCPercent(50)
 	}
 	p := &nodeProcess{cfg: cfg, log: log, hangups: hangups, file: r.file}
@@ -101,7 +103,7 @@ func (r *runFlags) run(cmd *cobra.Command) error {
 	return p.run(cmd.Context())
 }
 
-// nodeProcess is a node with what runs beside it.
+// nodeProcess is a node together with its config watcher and its stores child process.
 type nodeProcess struct {
 	cfg     *config.Config
 	file    string
@@ -128,7 +130,8 @@ func (p *nodeProcess) run(ctx context.Context) (err error) {
 	others.Go(func() { _ = p.watcher.Run(ctx, p.hangups) }) // it ends only with ctx
 	if p.child != nil {
 		others.Go(func() {
-			p.node.AwaitReady(ctx) // else each store would warn that its first report found no leader
+			// else each store would warn that its first report found no leader
+			p.node.AwaitReady(ctx)
 			p.child.run(ctx, len(p.cfg.Stores) > 0)
 		})
 	}
@@ -136,7 +139,7 @@ func (p *nodeProcess) run(ctx context.Context) (err error) {
 	if err := p.node.Run(ctx); err != nil {
 		return err
 	}
-	// Without this line, the log of a node that was asked to end looks like that of one that was killed.
+	// Without this line, the log of a graceful shutdown looks like that of a killed node.
 	p.log.InfoContext(ctx, "stopped", "node", p.cfg.NodeID)
 	return nil
 }

@@ -48,9 +48,11 @@ func makeEphemeral(cfg *config.Config, dir string) {
 	cfg.Pipelines = slices.Clone(cfg.Pipelines) // the reload watcher keeps the file's values
 	for i := range cfg.Pipelines {
 		p := &cfg.Pipelines[i]
-		p.ByHand, p.Backfill.Mode = false, "all" // nobody is there to repair a recreated table
+		// no operator is present to repair a recreated table
+		p.ByHand, p.Backfill.Mode = false, "all"
 		if p.MySQL.Flavour != "" {
-			// The server disconnects a reader whose id another one uses. Default ids are below 2^31.
+			// The server disconnects a reader if another one uses the same id. Default ids are
+			// below 2^31.
 			p.MySQL.ServerID = 1<<31 + rand.Uint32N(1<<30)
 			continue
 		}
@@ -59,11 +61,12 @@ func makeEphemeral(cfg *config.Config, dir string) {
 	}
 }
 
-// ephemeralSlot returns a slot name that the next run derives again. A server has one namespace
-// for the slots of all databases, and parallel test workers have a database each.
+// ephemeralSlot returns a slot name that is stable across runs. It includes the database name,
+// because slot names are unique per server, and parallel test workers have one database each.
 func ephemeralSlot(p *config.Pipeline) string {
 	database := p.Postgres.URL
-	if parsed, err := pgconn.ParseConfig(p.Postgres.URL); err == nil { // the source reports the error
+	// the source reports the error
+	if parsed, err := pgconn.ParseConfig(p.Postgres.URL); err == nil {
 		database = parsed.Database
 	}
 	sum := sha256.Sum256([]byte(p.Postgres.Slot + " " + database))

@@ -13,16 +13,16 @@ import (
 	"github.com/kafkasync/kafkasync/internal/wait"
 )
 
-// storesChild supervises the 'kafkasync stores' of a single node. It is a separate process, so that a document that crashes it, or takes
-// all of its memory, does not reach the node.
+// storesChild supervises the 'kafkasync stores' process of a single node. It is a separate process,
+// so that a document that crashes it or exhausts its memory does not affect the node.
 type storesChild struct {
 	args    []string
 	stderr  io.Writer
 	log     *slog.Logger
-	reloads chan struct{} // buffers one
+	reloads chan struct{} // capacity 1
 }
 
-// reload passes a SIGHUP on, or starts the process if there were no stores so far.
+// reload forwards a SIGHUP, or starts the process if there were no stores so far.
 func (c *storesChild) reload() {
 	select {
 	case c.reloads <- struct{}{}:
@@ -84,7 +84,8 @@ func (c *storesChild) forwardReloads(ctx context.Context, program string) error 
 		case err := <-ended:
 			return err
 		case <-c.reloads:
-			_ = cmd.Process.Signal(syscall.SIGHUP) // if the process has ended, the next one reads the new file
+			// if the process has ended, the next one reads the new file
+			_ = cmd.Process.Signal(syscall.SIGHUP)
 		}
 	}
 }

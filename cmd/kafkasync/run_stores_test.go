@@ -8,8 +8,8 @@ import (
 )
 
 func TestStoresChild_SurvivesAReloadDuringStartup(t *testing.T) {
-	// Like the real process before signal.Notify, the script does not handle SIGHUP. The reload that
-	// is queued while it starts kills it.
+	// Like the real process before signal.Notify, the script does not handle SIGHUP. The reload
+	// that is queued while it starts kills it.
 	program := filepath.Join(t.TempDir(), "stores")
 	if err := os.WriteFile(program, []byte("#!/bin/sh\nsleep 0.5\nexit 7\n"), 0o700); err != nil {
 		t.Fatal(err)

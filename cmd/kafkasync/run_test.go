@@ -19,7 +19,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
-func TestABadFileIsRefusedWithAllItsProblems(t *testing.T) {
+func TestConfigFile_InvalidFileReportsAllProblems(t *testing.T) {
 	bad := file(t, "bad.yaml", "kafak: 1\npipelines: 3\n")
 	_, err := config.Load(bad)
 	var problems config.Problems
@@ -37,7 +37,7 @@ func TestABadFileIsRefusedWithAllItsProblems(t *testing.T) {
 	}
 }
 
-func TestAMissingFileIsAFailure(t *testing.T) {
+func TestConfigFile_MissingFileFails(t *testing.T) {
 	t.Chdir(t.TempDir())
 	const one = "there is no file kafkasync.yaml: create it with kafkasync init"
 	const both = "neither ./kafkasync.yaml nor /etc/kafkasync/kafkasync.yaml exists: create a config file with 'kafkasync init'"
@@ -51,9 +51,9 @@ func TestAMissingFileIsAFailure(t *testing.T) {
 	}
 }
 
-func TestTheInstalledFileIsReadWhereThereIsNoOther(t *testing.T) {
+func TestConfigFile_FallsBackToInstalledFile(t *testing.T) {
 	t.Chdir(t.TempDir())
-	installed := settings(t)
+	installed := configFile(t)
 	if got, err := main.FirstFile("kafkasync.yaml", installed); err != nil || got != installed {
 		t.Errorf("got %q, %v, want %q", got, err, installed)
 	}
@@ -65,14 +65,14 @@ func TestTheInstalledFileIsReadWhereThereIsNoOther(t *testing.T) {
 	}
 }
 
-// Its token and certificate are not for the node of another cluster.
-func TestTheInstalledFileIsForItsOwnNodes(t *testing.T) {
+// Its token and certificate must not be used for a node of another cluster.
+func TestUseInstalled_OnlyForOwnNodes(t *testing.T) {
 	const rest = `
 kafka: {brokers: ["k:9092"]}
 pipelines: [{name: shop, source: {postgres: {url: "${NOT_SET}"}}, tables: [{match: public.products}]}]
 `
 	alone := file(t, "kafkasync.yaml", `http: {listen: "0.0.0.0:7480"}`+rest)
-	trio := file(t, "kafkasync.yaml", `cluster: {nodes: [
+	threeNodes := file(t, "kafkasync.yaml", `cluster: {nodes: [
   {id: a, raft: "10.0.0.1:7400", http: "10.0.0.1:7480", http_listen: "0.0.0.0:7481"},
   {id: b, raft: "10.0.0.2:7400", http: "10.0.0.2:7480"}, {id: c, raft: "10.0.0.3:7400", http: "10.0.0.3:7480"}]}`+rest)
 	everywhere := file(t, "kafkasync.yaml", `http: {listen: ":7480"}`+rest)
@@ -82,7 +82,8 @@ pipelines: [{name: shop, source: {postgres: {url: "${NOT_SET}"}}, tables: [{matc
 		t.Fatal(err)
 	}
 	tests := []struct {
-		path, address, refused string // why a request is; "": it is the file of that node
+		// the expected error of an admin command; "" if the file belongs to that node
+		path, address, refused string
 	}{
 		{alone, "127.0.0.1:7480", ""},
 		{alone, "localhost:7480", ""},
@@ -92,9 +93,9 @@ pipelines: [{name: shop, source: {postgres: {url: "${NOT_SET}"}}, tables: [{matc
 		{local, "127.0.0.1:7480", ""},
 		{alone, "127.0.0.1:7499", "127.0.0.1:7499 is not the address of a node in " + alone},
 		{alone, "192.0.2.1:7480", "192.0.2.1:7480 is not the address of a node in " + alone},
-		{trio, "10.0.0.2:7480", ""},
-		{trio, "localhost:7481", ""},
-		{trio, "10.0.0.4:7480", "10.0.0.4:7480 is not the address of a node in " + trio},
+		{threeNodes, "10.0.0.2:7480", ""},
+		{threeNodes, "localhost:7481", ""},
+		{threeNodes, "10.0.0.4:7480", "10.0.0.4:7480 is not the address of a node in " + threeNodes},
 		{t.TempDir(), "127.0.0.1:7480", "is a directory"},
 	}
 	addresses, err := net.InterfaceAddrs()
@@ -117,8 +118,8 @@ pipelines: [{name: shop, source: {postgres: {url: "${NOT_SET}"}}, tables: [{matc
 	}
 }
 
-// A second terminal rarely has the variables of the node.
-func TestACommandNeedsOnlyTheVariablesThatItUses(t *testing.T) {
+// A second terminal rarely has the node's environment variables.
+func TestConfigFile_CommandNeedsOnlyVariablesItUses(t *testing.T) {
 	address := node(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPost {
 			_, _ = io.WriteString(w, `{"done": true, "text": "done"}`)
@@ -164,11 +165,11 @@ pipelines:
 	}
 }
 
-// A node runs, shows itself and ends in order although neither of its servers answers.
-func TestANodeRunsUntilItIsInterrupted(t *testing.T) {
+// A node runs, serves its status and shuts down gracefully although both of its servers are down.
+func TestRun_ServesUntilInterrupted(t *testing.T) {
 	address := devtest.Address(t)
-	folder := "data_dir: '" + t.TempDir() + "'"
-	path := settings(t, "http: {listen: '"+address+"', read_token: secret}", folder)
+	dir := "data_dir: '" + t.TempDir() + "'"
+	path := configFile(t, "http: {listen: '"+address+"', read_token: secret}", dir)
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
 	var stdout, stderr bytes.Buffer
@@ -187,16 +188,16 @@ func TestANodeRunsUntilItIsInterrupted(t *testing.T) {
 			t.Errorf("status: got %q, want %q in it", status.stdout, want)
 		}
 	}
-	// The findings about this machine depend on the node that the folder belongs to.
+	// The findings about this machine depend on which node owns the data directory.
 	broker := embedded(t)
-	for name, tt := range map[string]struct{ http, dataDir, folder, address string }{
-		"the same file":    {address, folder, "ok ", "ok "},
-		"another address":  {devtest.Address(t), folder, "error ", "ok "},
+	for name, tt := range map[string]struct{ http, dataDir, dir, address string }{
+		"the same file":    {address, dir, "ok ", "ok "},
+		"another address":  {devtest.Address(t), dir, "error ", "ok "},
 		"another data_dir": {address, "data_dir: '" + t.TempDir() + "'", "ok ", "error "},
 	} {
-		got := checked(t, settingsOf(t, broker, "http: {listen: '"+tt.http+"'}", tt.dataDir, "cluster: {nodes: [{id: n1}]}"))
-		if got["C02"] != tt.folder || got["C05"] != tt.address {
-			t.Errorf("check with %s: got %v, want C02 %q and C05 %q", name, got, tt.folder, tt.address)
+		got := checked(t, configFileWithBroker(t, broker, "http: {listen: '"+tt.http+"'}", tt.dataDir, "cluster: {nodes: [{id: n1}]}"))
+		if got["C02"] != tt.dir || got["C05"] != tt.address {
+			t.Errorf("check with %s: got %v, want C02 %q and C05 %q", name, got, tt.dir, tt.address)
 		}
 	}
 	interrupt()
@@ -217,7 +218,7 @@ func TestANodeRunsUntilItIsInterrupted(t *testing.T) {
 	}
 }
 
-// until asks again and again; it fails when the node has ended or a minute has passed.
+// until polls ask. It fails the test if the node exits or a minute passes.
 func until(t *testing.T, exit chan int, ask func() (result, bool)) result {
 	t.Helper()
 	tick := time.NewTicker(50 * time.Millisecond)

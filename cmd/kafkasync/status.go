@@ -13,8 +13,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/api/client"
 )
 
-// redraw is the time between two updates of --watch.
-const redraw = time.Second
+// watchInterval is the time between two updates of --watch.
+const watchInterval = time.Second
 
 func newStatus() *cobra.Command {
 	var r remote
@@ -55,11 +55,12 @@ With --json --watch, each poll prints one line.`,
 	return cmd
 }
 
-// nodeOf returns a client of the nodes in the file, or of the one at the address. With an address the
-// file is read only for its token and certificate, if it is there or was asked for. keys are those that
-// the command uses beyond what reading from a node takes.
+// nodeOf returns a client for the nodes in the config file, or for the node at address. With an
+// address, the file is read only for its token and certificate, and only if it exists or was named
+// with -c. keys are the config keys that the command needs beyond those for read requests.
 //
-// Nobody has named the installed file, so an address that is none of its own is asked as without a file, and gets no order.
+// The installed config file is used without the user naming it. So if address is not one of its
+// nodes, reads are sent without its credentials, and admin commands fail.
 func nodeOf(cmd *cobra.Command, file, address string, keys ...string) (*client.Client, error) {
 	path, err := locate(cmd, file)
 	if err != nil && address != "" {
@@ -102,14 +103,15 @@ func clientOf(cfg *config.Config) (*client.Client, error) {
 	return client.New(cfg.HTTP, addresses...)
 }
 
-// watch shows the status again and again until ctx ends. It also shows when no node answers, and goes on.
+// watch polls and shows the status until ctx ends. If no node responds, it shows the error and
+// keeps polling.
 func watch(ctx context.Context, node *client.Client, s screen) error {
 	if !s.asJSON && isTerminal(s.out) {
 		t := &terminal{out: unescaped(s.out)}
 		defer t.close()
 		s.out = escaper{t}
 	}
-	tick := time.NewTicker(redraw)
+	tick := time.NewTicker(watchInterval)
 	defer tick.Stop()
 	for {
 		answer, err := node.Status(ctx)
@@ -132,7 +134,7 @@ func watch(ctx context.Context, node *client.Client, s screen) error {
 	}
 }
 
-// screen shows a status, once or again and again.
+// screen shows a status, once or repeatedly.
 type screen struct {
 	out            io.Writer
 	asJSON, follow bool
@@ -171,7 +173,7 @@ func (s screen) showError(problem error) error {
 	return err
 }
 
-// top separates the looks that follow one another, unless each replaces the one before it.
+// top returns a timestamp that separates consecutive updates, unless each one replaces the last.
 func (s screen) top() string {
 	if _, redrawn := unescaped(s.out).(*terminal); redrawn || !s.follow {
 		return ""

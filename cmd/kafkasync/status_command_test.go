@@ -13,7 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/web"
 )
 
-// echo is an operator that refuses each order, with the command that it logs as the reason.
+// echo is an operator that rejects each command, with its logged command line as the reason.
 type echo struct{}
 
 func (echo) Operate(_ context.Context, o api.Order) (api.Result, error) {
@@ -22,7 +22,7 @@ func (echo) Operate(_ context.Context, o api.Order) (api.Result, error) {
 	return api.Result{}, refusal
 }
 
-func TestAnOrderIsLoggedAsTheCommandThatWasTyped(t *testing.T) {
+func TestAdminCommand_IsLoggedAsTyped(t *testing.T) {
 	server, err := web.New(web.Config{Listen: "127.0.0.1:0", Token: "s3cret"}, nil, echo{}, prometheus.NewRegistry(), slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
@@ -34,7 +34,7 @@ func TestAnOrderIsLoggedAsTheCommandThatWasTyped(t *testing.T) {
 	served := make(chan error)
 	go func() { served <- server.Serve(t.Context(), ln) }()
 	t.Cleanup(func() { <-served })
-	path := settings(t, "http: {listen: '"+ln.Addr().String()+"', token: s3cret}")
+	path := configFile(t, "http: {listen: '"+ln.Addr().String()+"', token: s3cret}")
 	for _, typed := range []string{
 		"recover shop --new-slot", "recover shop --adopt-slot", "recover shop --skip-to 1:1:0/16B3748 --accept-gap", "position set shop 1:1:0/16B3748 --yes",
 		"table forget shop public.t --yes", "pipeline drop shop", "pipeline pause shop", "pipeline resume shop", "member add d 10.0.0.4:7400 --yes",

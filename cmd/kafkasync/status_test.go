@@ -19,8 +19,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// moment is when the tests look, where it matters.
-func moment() time.Time { return time.Date(2026, 11, 21, 10, 30, 0, 250e6, time.UTC) }
+// fixedNow is the current time for the tests that depend on it.
+func fixedNow() time.Time { return time.Date(2026, 11, 21, 10, 30, 0, 250e6, time.UTC) }
 
 // unhealthy is a status with an example of everything. Its text does not depend on the time.
 func unhealthy() api.Status {
@@ -52,15 +52,15 @@ func unhealthy() api.Status {
 			{Pipeline: "shop", Table: "public.t", From: "0/1", Cause: "covered late"},
 		},
 		Repairs: []api.Repair{
-			{Pipeline: "shop", Table: "public.orders", To: "0/3", Cause: "a lost slot", Rows: 1200, Ended: moment().Add(-time.Hour), State: api.SentAgain},
-			{Pipeline: "shop", Table: "public.orders", To: "0/4", Cause: "a lost slot", Rows: 1200, Ended: moment().Add(-time.Hour), State: api.SentAgain},
-			{Pipeline: "shop", Table: "public.people", To: "0/4", Cause: "a lost slot", Rows: 300, Ended: moment().Add(-time.Minute), State: api.SentAgain},
-			{Pipeline: "shop", Table: "public.prices", To: "0/4", Cause: "a lost slot", Rows: 5, Ended: moment().Add(-time.Minute), State: api.Healed},
+			{Pipeline: "shop", Table: "public.orders", To: "0/3", Cause: "a lost slot", Rows: 1200, Ended: fixedNow().Add(-time.Hour), State: api.SentAgain},
+			{Pipeline: "shop", Table: "public.orders", To: "0/4", Cause: "a lost slot", Rows: 1200, Ended: fixedNow().Add(-time.Hour), State: api.SentAgain},
+			{Pipeline: "shop", Table: "public.people", To: "0/4", Cause: "a lost slot", Rows: 300, Ended: fixedNow().Add(-time.Minute), State: api.SentAgain},
+			{Pipeline: "shop", Table: "public.prices", To: "0/4", Cause: "a lost slot", Rows: 5, Ended: fixedNow().Add(-time.Minute), State: api.Healed},
 		},
 	}
 }
 
-// node starts a server that answers like a node, and returns its address.
+// node starts a fake node, and returns its address.
 func node(t *testing.T, handler http.HandlerFunc) string {
 	t.Helper()
 	server := httptest.NewServer(handler)
@@ -68,7 +68,7 @@ func node(t *testing.T, handler http.HandlerFunc) string {
 	return server.Listener.Addr().String()
 }
 
-func answering(t *testing.T, s api.Status) http.HandlerFunc {
+func statusHandler(t *testing.T, s api.Status) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/api/status" {
 			t.Errorf("got a request for %s, want /api/status", r.URL.Path)
@@ -79,11 +79,11 @@ func answering(t *testing.T, s api.Status) http.HandlerFunc {
 	}
 }
 
-// delayed is a status of several delays: one whose delayer is in trouble, one that
-// has trouble with a topic, one that has just begun.
+// delayed is a status with several delays: one whose delayer fails, one with a failing topic, and
+// one that has just started.
 func delayed() api.Status {
 	in := func(d time.Duration) *time.Time {
-		at := moment().Add(d)
+		at := fixedNow().Add(d)
 		return &at
 	}
 	refused := lastError("the consumer group kafkasync-delayer-3600000 may not be used: Broker: Group authorization failed", "nothing: the topics keep the delay messages for 7d", "allow READ on this group")
@@ -104,7 +104,7 @@ func delayed() api.Status {
 	}
 }
 
-// firstStart is a healthy node alone, which still sends the rows that exist.
+// firstStart is the status of a healthy single node during the initial snapshot.
 func firstStart() api.Status {
 	return api.Status{
 		Cluster:   api.Cluster{ID: "6c1e", Leader: "a", Nodes: []api.Node{{ID: "a", Role: "leader", Address: "127.0.0.1:7480", Reachable: true}}},
@@ -118,7 +118,8 @@ func firstStart() api.Status {
 	}
 }
 
-// kafkaAway is a status in which a pipeline, a delay and a store wait for Kafka. The store also lacks a rule.
+// kafkaAway is a status in which a pipeline, a delay and a store wait for Kafka. The store also
+// lacks a rule.
 func kafkaAway() api.Status {
 	away := func(words string) api.LastError {
 		return lastError("Kafka at k:9092 is unreachable: "+words, "", "start Kafka")
@@ -137,19 +138,19 @@ func kafkaAway() api.Status {
 	return s
 }
 
-func TestStatusText(t *testing.T) {
+func TestStatus_TextMatchesGoldenFiles(t *testing.T) {
 	for name, s := range map[string]api.Status{
 		"status.txt": unhealthy(), "status_delays.txt": delayed(), "status_empty.txt": {}, "status_first.txt": firstStart(), "status_away.txt": kafkaAway(),
 	} {
 		var out bytes.Buffer
-		if err := main.WriteStatus(&out, s, moment()); err != nil {
+		if err := main.WriteStatus(&out, s, fixedNow()); err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
 		golden(t, name, out.String())
 	}
 }
 
-func TestTheHeadlineSaysWhetherThereCanBeALeader(t *testing.T) {
+func TestStatus_HeadlineReportsMajority(t *testing.T) {
 	nodes := func(roles ...string) (all []api.Node) {
 		for i, role := range roles {
 			role, away := strings.CutSuffix(role, " away")
@@ -171,7 +172,7 @@ func TestTheHeadlineSaysWhetherThereCanBeALeader(t *testing.T) {
 		{api.Cluster{Nodes: nodes("follower", "candidate", "follower away")}, "a     follower   not known    not known\n"},
 	} {
 		var out bytes.Buffer
-		if err := main.WriteStatus(&out, api.Status{Cluster: tt.c}, moment()); err != nil {
+		if err := main.WriteStatus(&out, api.Status{Cluster: tt.c}, fixedNow()); err != nil {
 			t.Fatal(err)
 		}
 		if !strings.Contains(out.String(), tt.want) {
@@ -181,8 +182,8 @@ func TestTheHeadlineSaysWhetherThereCanBeALeader(t *testing.T) {
 }
 
 // Every table has a topic and the default delay, unless its rule says otherwise.
-func TestStatusOfThousandsOfDelayedTopicsShowsTheWorst(t *testing.T) {
-	next := moment().Add(time.Minute)
+func TestStatus_ShowsWorstOfManyDelayedTopics(t *testing.T) {
+	next := fixedNow().Add(time.Minute)
 	var s api.Status
 	for i := range 2000 {
 		s.Delays = append(s.Delays, api.Delay{
@@ -191,7 +192,7 @@ func TestStatusOfThousandsOfDelayedTopicsShowsTheWorst(t *testing.T) {
 	}
 	s.Delays[100].Waiting, s.Delays[300].LateSeconds, s.Delays[200].Lost = 500, 2, 7
 	var out bytes.Buffer
-	if err := main.WriteStatus(&out, s, moment()); err != nil {
+	if err := main.WriteStatus(&out, s, fixedNow()); err != nil {
 		t.Fatal(err)
 	}
 	var topics []string
@@ -210,8 +211,8 @@ func TestStatusOfThousandsOfDelayedTopicsShowsTheWorst(t *testing.T) {
 	}
 }
 
-// A recovery records a gap for each table; of thousands, the others could not be read.
-func TestStatusOfThousandsOfTablesIsShort(t *testing.T) {
+// A recovery records a gap for each table; thousands of them would bury the rest of the status.
+func TestStatus_StaysShortWithThousandsOfTables(t *testing.T) {
 	s := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "streaming"}}}
 	for i := range 2000 {
 		table := fmt.Sprintf("public.t%d", i)
@@ -221,7 +222,7 @@ func TestStatusOfThousandsOfTablesIsShort(t *testing.T) {
 	}
 	s.Gaps = append(s.Gaps, api.Gap{Pipeline: "shop", Table: "public.late", To: "0/3", Cause: "covered late"})
 	var out bytes.Buffer
-	if err := main.WriteStatus(&out, s, moment()); err != nil {
+	if err := main.WriteStatus(&out, s, fixedNow()); err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []string{"public.t99 and 1900 more\n", "refresh public.t19\n", "and 1,980 more", "public.late", "public.t19 ", "and 1980 more", "'kafkasync status --json' lists every gap"} {
@@ -234,13 +235,13 @@ func TestStatusOfThousandsOfTablesIsShort(t *testing.T) {
 	}
 }
 
-func TestTheCauseAndTheFixOfAGapAreShownOnce(t *testing.T) {
+func TestStatus_ShowsGapCauseAndFixOnce(t *testing.T) {
 	for _, closing := range []bool{false, true} {
 		s := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "streaming"}}, Gaps: []api.Gap{
 			{Pipeline: "shop", Table: "public.a", From: "0/1", To: "0/2", Cause: "a lost slot", Fix: "send it again", Closing: closing},
 		}}
 		var out bytes.Buffer
-		if err := main.WriteStatus(&out, s, moment()); err != nil {
+		if err := main.WriteStatus(&out, s, fixedNow()); err != nil {
 			t.Fatal(err)
 		}
 		for _, want := range []string{"public.a", "0/1", "0/2", "a lost slot", "send it again"} {
@@ -251,15 +252,15 @@ func TestTheCauseAndTheFixOfAGapAreShownOnce(t *testing.T) {
 	}
 }
 
-func TestStatusAsksTheNode(t *testing.T) {
-	got := command(t.Context(), "status", "--address", node(t, answering(t, unhealthy())))
+func TestStatus_QueriesNode(t *testing.T) {
+	got := command(t.Context(), "status", "--address", node(t, statusHandler(t, unhealthy())))
 	if got.exit != 0 || got.stderr != "" {
 		t.Errorf("got exit %d and %q, want success", got.exit, got.stderr)
 	}
 	golden(t, "status.txt", got.stdout)
 }
 
-func TestStatusJSONIsTheNodesAnswer(t *testing.T) {
+func TestStatus_JSONIsPassedThrough(t *testing.T) {
 	const newer = `{"cluster": {"id": "x"}, "pipelines": [], "delays": [], "gaps": [], "later": 1}`
 	address := node(t, func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte(newer)) })
 	got := command(t.Context(), "status", "--json", "--address", address)
@@ -268,10 +269,10 @@ func TestStatusJSONIsTheNodesAnswer(t *testing.T) {
 	}
 }
 
-func TestStatusWithNobodyThereSaysHowToStartANode(t *testing.T) {
+func TestStatus_WithoutNodeExplainsHowToStartOne(t *testing.T) {
 	t.Chdir(t.TempDir())
 	address := devtest.Address(t)
-	byFile := settings(t, "http: {listen: '"+address+"'}")
+	byFile := configFile(t, "http: {listen: '"+address+"'}")
 	for _, args := range [][]string{{"--address", address}, {"-c", byFile}, {"-c", byFile, "--json"}} {
 		got := command(t.Context(), append([]string{"status"}, args...)...)
 		if got.exit != 1 || got.stdout != "" {
@@ -285,7 +286,7 @@ func TestStatusWithNobodyThereSaysHowToStartANode(t *testing.T) {
 	}
 }
 
-func TestStatusRefusesWhatIsNoStatus(t *testing.T) {
+func TestStatus_RejectsInvalidResponse(t *testing.T) {
 	tests := []struct {
 		name   string
 		answer http.HandlerFunc
@@ -306,20 +307,20 @@ func TestStatusRefusesWhatIsNoStatus(t *testing.T) {
 	}
 }
 
-func TestStatusBearsTheReadTokenOfTheFile(t *testing.T) {
+func TestStatus_SendsReadToken(t *testing.T) {
 	address := node(t, func(w http.ResponseWriter, r *http.Request) {
 		if got := r.Header.Get("Authorization"); got != "Bearer s3cret" {
 			t.Errorf("Authorization: got %q, want the read token", got)
 		}
-		answering(t, unhealthy())(w, r)
+		statusHandler(t, unhealthy())(w, r)
 	})
-	path := settings(t, "http: {listen: '"+address+"', token: other, read_token: s3cret}")
+	path := configFile(t, "http: {listen: '"+address+"', token: other, read_token: s3cret}")
 	if got := command(t.Context(), "status", "-c", path); got.exit != 0 {
 		t.Errorf("got %+v, want success", got)
 	}
 }
 
-func TestWatchGoesOnWhenTheNodeIsAway(t *testing.T) {
+func TestStatusWatch_SurvivesNodeOutage(t *testing.T) {
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
 	var asked atomic.Int32
@@ -328,7 +329,7 @@ func TestWatchGoesOnWhenTheNodeIsAway(t *testing.T) {
 		case 1:
 			http.Error(w, "restarting", http.StatusServiceUnavailable)
 		case 2:
-			answering(t, unhealthy())(w, r)
+			statusHandler(t, unhealthy())(w, r)
 		default:
 			interrupt()
 		}
@@ -343,7 +344,7 @@ func TestWatchGoesOnWhenTheNodeIsAway(t *testing.T) {
 	}
 }
 
-func TestWatchPrintsOneLookBelowTheOther(t *testing.T) {
+func TestStatusWatch_AppendsUpdatesWhenPiped(t *testing.T) {
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
 	var asked atomic.Int32
@@ -352,7 +353,7 @@ func TestWatchPrintsOneLookBelowTheOther(t *testing.T) {
 			interrupt()
 			return
 		}
-		answering(t, unhealthy())(w, r)
+		statusHandler(t, unhealthy())(w, r)
 	})
 	got := command(ctx, "status", "--watch", "--address", address)
 	when, rest, _ := strings.Cut(got.stdout, "\n")

@@ -27,12 +27,12 @@ func newStore() *cobra.Command {
 		cmd.PostRun = warnOfPendingConfig
 		return adminCommand(cmd, (*remote).stores, func(args []string) (string, any) { return storePath(args[0], cmd.Name()), api.SteerStore{} })
 	}
-	grave := func(cmd *cobra.Command) *cobra.Command {
+	destructive := func(cmd *cobra.Command) *cobra.Command {
 		return confirmed(cmd, (*remote).stores, func(args []string, dry bool) (string, any) {
 			return storePath(args[0], cmd.Name()), api.SteerStore{DryRun: dry}
 		})
 	}
-	return family("store", "Manage stores: list, wait, verify, rebuild, retry, adopt, drop", "",
+	return parentCommand("store", "Manage stores: list, wait, verify, rebuild, retry, adopt, drop", "",
 		`  kafkasync store list
   kafkasync store verify search`,
 		newStoreList(), newStoreWait(), newStoreVerify(),
@@ -44,15 +44,16 @@ reindexes automatically when the query changes or the target loses its documents
 			`A rejected document is retried whenever its row changes, and every ten minutes. This
 command retries immediately. If more than 100 documents were rejected,
 all rows are resent to the store.`)),
-		grave(subcommand("adopt", "Confirm the deletes or the index switch that a store is withholding",
+		destructive(subcommand("adopt", "Confirm the deletes or the index switch that a store is withholding",
 			`Lifts the hold that 'kafkasync status' shows for a store, once. A store waits for this
 command before it deletes more than half of its documents, switches to a new index with
 less than half as many documents, or replaces an index, an alias or a Redis prefix
 that belongs to another program or another kafkasync installation.`)),
-		grave(subcommand("drop", "Forget a store that was removed from the config file", "Deletes the store's consumer groups. Its documents are not deleted.")))
+		destructive(subcommand("drop", "Forget a store that was removed from the config file", "Deletes the store's consumer groups. Its documents are not deleted.")))
 }
 
-// warnOfPendingConfig tells the operator that a command has acted on the running config, if the file has changed since.
+// warnOfPendingConfig tells the operator that a command has acted on the running config, if the
+// file has changed since.
 func warnOfPendingConfig(cmd *cobra.Command, _ []string) {
 	node, err := nodeOf(cmd, cmd.Flag("config").Value.String(), cmd.Flag("address").Value.String())
 	if err != nil {
@@ -131,7 +132,8 @@ func appendStores(text *strings.Builder, stores []api.Store) {
 		for _, a := range health.StoreActivities(s) {
 			lines = append(lines, "Store "+s.Name+" "+a.Text)
 		}
-		for _, r := range s.Refused[min(1, len(s.Refused)):min(maxRefused, len(s.Refused))] { // the problem names the first
+		// the problem names the first
+		for _, r := range s.Refused[min(1, len(s.Refused)):min(maxRefused, len(s.Refused))] {
 			lines = append(lines, fmt.Sprintf("Store %s also rejected document %s: %s", s.Name, r.ID, r.Why))
 		}
 		if len(lines) > 0 {
@@ -177,14 +179,15 @@ the result. kafkasync also verifies and repairs each store once a week, at a low
 	return cmd
 }
 
-// awaitVerification returns a verification once it has ended. Meanwhile it tells a person how far that is, and what it waits for.
+// awaitVerification polls until a verification has ended, and returns its store. Meanwhile it
+// prints the progress, and any error that the store is waiting on.
 func awaitVerification(ctx context.Context, node *client.Client, progress io.Writer, name string, id int) (*api.Store, error) {
-	for told := ""; wait.For(ctx, redraw/5); {
+	for printed := ""; wait.For(ctx, watchInterval/5); {
 		now := ""
 		status, err := node.LeaderStatus(ctx)
 		at := slices.IndexFunc(status.Stores, func(s api.Store) bool { return s.Name == name })
 		switch {
-		case err != nil: // the verification outlives a node
+		case err != nil: // the verification survives the loss of a node
 			now = err.Error()
 		case at < 0:
 			return nil, fmt.Errorf("the verification was canceled, because store %s was removed", name)
@@ -200,10 +203,10 @@ func awaitVerification(ctx context.Context, node *client.Client, progress io.Wri
 		case isTerminal(progress):
 			now = human.Count(int(status.Stores[at].Verification.Checked), "document") + " compared"
 		}
-		if now != told && now != "" {
-			_, _ = fmt.Fprintln(progress, now) // the result matters, not this
+		if now != printed && now != "" {
+			_, _ = fmt.Fprintln(progress, now) // progress output is best effort
 		}
-		told = now
+		printed = now
 	}
 	return nil, context.Cause(ctx)
 }

@@ -12,16 +12,16 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-func TestAPassingErrorOfAVerificationSaysWhatToDo(t *testing.T) {
+func TestStoreVerify_PrintsFixOfTransientError(t *testing.T) {
 	var inspections atomic.Int32
 	address := node(t, func(w http.ResponseWriter, r *http.Request) {
-		store := api.Store{Name: "search", Verification: &record.Verification{ID: 1, Began: moment()}}
+		store := api.Store{Name: "search", Verification: &record.Verification{ID: 1, Began: fixedNow()}}
 		var answer any = api.Result{Done: true, Verification: 1}
 		if r.URL.Path == "/api/status" {
 			if inspections.Add(1) <= 2 {
 				store.LastError = api.LastErrorOf(errors.New("verifying: unexpected EOF"))
 			} else {
-				store.Verification.Ended = moment()
+				store.Verification.Ended = fixedNow()
 			}
 			answer = api.Status{Cluster: api.Cluster{Leader: "a"}, Stores: []api.Store{store}}
 		}
@@ -33,26 +33,26 @@ func TestAPassingErrorOfAVerificationSaysWhatToDo(t *testing.T) {
 	if got := command(t.Context(), "status", "--address", address); !strings.Contains(got.stdout, want) {
 		t.Errorf("status: got %+v, want %q", got, want)
 	}
-	file := settings(t, "http: {listen: '"+address+"', token: s3cret}")
+	file := configFile(t, "http: {listen: '"+address+"', token: s3cret}")
 	if got := command(t.Context(), "store", "verify", "search", "-c", file); got.exit != 0 || !strings.Contains(got.stderr, want) {
 		t.Errorf("store verify: got %+v, want success, and %q before it", got, want)
 	}
 }
 
-func TestVerifyAdvisesNoRepairOfRejectedDocuments(t *testing.T) {
+func TestStoreVerify_SuggestsNoRepairForRejectedDocuments(t *testing.T) {
 	address := node(t, func(w http.ResponseWriter, r *http.Request) {
 		var answer any = api.Result{Done: true, Verification: 1}
 		if r.URL.Path == "/api/status" {
 			answer = api.Status{Cluster: api.Cluster{Leader: "a"}, Stores: []api.Store{{
 				Name: "search", Refused: []record.Refusal{{ID: "7", Why: "out of range"}},
-				Verification: &record.Verification{ID: 1, Began: moment(), Ended: moment(), Counts: record.Counts{Checked: 9, Missing: 1, Examples: []string{"7"}}},
+				Verification: &record.Verification{ID: 1, Began: fixedNow(), Ended: fixedNow(), Counts: record.Counts{Checked: 9, Missing: 1, Examples: []string{"7"}}},
 			}}}
 		}
 		if err := json.NewEncoder(w).Encode(answer); err != nil {
 			t.Errorf("answering: %v", err)
 		}
 	})
-	got := command(t.Context(), "store", "verify", "search", "-c", settings(t, "http: {listen: '"+address+"', token: s3cret}"))
+	got := command(t.Context(), "store", "verify", "search", "-c", configFile(t, "http: {listen: '"+address+"', token: s3cret}"))
 	if got.exit != 1 || strings.Contains(got.stdout, "--repair") || !strings.Contains(got.stdout, "rejected") {
 		t.Errorf("got %+v, want a failure that names the rejection, and no repair", got)
 	}

@@ -54,7 +54,8 @@ func runStores(cmd *cobra.Command, flags *processFlags, supervised bool, ephemer
 	if ephemeralDir != "" {
 		makeEphemeral(cfg, ephemeralDir)
 	}
-	if cfg.Embedded && !supervised { // it would keep the broker's old address after a restart of the node
+	// it would keep the broker's old address after a restart of the node
+	if cfg.Embedded && !supervised {
 		return &kafkasync.Fault{
 			What: "'kafkasync stores' cannot be started separately when the config file has kafka: embedded",
 			Fix:  "use 'kafkasync run', which also runs the stores",
@@ -74,11 +75,12 @@ func runStores(cmd *cobra.Command, flags *processFlags, supervised bool, ephemer
 		return err
 	}
 	watcher := reload.New(loaded, reload.Config{Path: flags.path, Apply: process.Reload, Logger: log.With("process", "stores")})
-	if !supervised { // else the node reports the same
+	if !supervised { // otherwise the node already reports them
 		process.Warnings = watcher.Pending
 	}
 	var watching sync.WaitGroup
 	defer watching.Wait()
-	watching.Go(func() { _ = watcher.Run(cmd.Context(), hangups) }) // both end only with the context
+	// both end only with the context
+	watching.Go(func() { _ = watcher.Run(cmd.Context(), hangups) })
 	return process.Run(cmd.Context())
 }

@@ -42,7 +42,7 @@ func openTerminal(t *testing.T, rows uint16) (outer, inner *os.File) {
 	return outer, inner
 }
 
-func TestWatchLeavesTheScrollbackAlone(t *testing.T) {
+func TestStatusWatch_PreservesScrollback(t *testing.T) {
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
 	var asked atomic.Int32
@@ -51,7 +51,7 @@ func TestWatchLeavesTheScrollbackAlone(t *testing.T) {
 			interrupt()
 			return
 		}
-		answering(t, unhealthy())(w, r)
+		statusHandler(t, unhealthy())(w, r)
 	})
 	outer, inner := openTerminal(t, 10)
 	drawn := make(chan string)
@@ -83,7 +83,7 @@ func TestWatchLeavesTheScrollbackAlone(t *testing.T) {
 }
 
 func TestCheck_SummarizesOnlyInATerminal(t *testing.T) {
-	path := settingsOf(t, embedded(t), "http: {listen: '"+devtest.Address(t)+"'}", "data_dir: '"+t.TempDir()+"'")
+	path := configFileWithBroker(t, embedded(t), "http: {listen: '"+devtest.Address(t)+"'}", "data_dir: '"+t.TempDir()+"'")
 	inTerminal := func(flags ...string) string {
 		outer, inner := openTerminal(t, 10)
 		drawn := make(chan string)

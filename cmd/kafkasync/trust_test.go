@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-func TestStatusTrustsTheCertificateOfTheFile(t *testing.T) {
-	server := httptest.NewUnstartedServer(answering(t, unhealthy()))
+func TestStatus_TrustsConfiguredCertificate(t *testing.T) {
+	server := httptest.NewUnstartedServer(statusHandler(t, unhealthy()))
 	server.Config.ErrorLog = log.New(io.Discard, "", 0)
 	server.StartTLS()
 	defer server.Close()
@@ -21,10 +21,11 @@ func TestStatusTrustsTheCertificateOfTheFile(t *testing.T) {
 		t.Fatalf("reading the server's address: %v", err)
 	}
 	// The certificate is for example.com and 127.0.0.1, but not for localhost.
-	path := settings(t, "http: {listen: 'localhost:"+port+"', tls: {cert: '"+cert+"', key: unread.pem}}")
+	path := configFile(t, "http: {listen: 'localhost:"+port+"', tls: {cert: '"+cert+"', key: unread.pem}}")
 	for _, args := range [][]string{
 		{"status", "-c", path},
-		{"status", "-c", path, "--address", "localhost:" + port}, // as the health check of the image asks
+		// as the health check of the image asks
+		{"status", "-c", path, "--address", "localhost:" + port},
 		{"status", "-c", path, "--address", "127.0.0.1:" + port},
 	} {
 		if got := command(t.Context(), args...); got.exit != 0 {
@@ -32,7 +33,7 @@ func TestStatusTrustsTheCertificateOfTheFile(t *testing.T) {
 		}
 	}
 
-	plain := node(t, answering(t, unhealthy()))
+	plain := node(t, statusHandler(t, unhealthy()))
 	got := command(t.Context(), "status", "-c", path, "--address", plain)
 	if want := "a node responds at " + plain + ", but the TLS handshake failed"; got.exit != 1 || !strings.Contains(got.stderr, want) || !strings.Contains(got.stderr, "restart the node") {
 		t.Errorf("a node without TLS: got %+v, want %q and what to do", got, want)

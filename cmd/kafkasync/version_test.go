@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestVersionSaysWhatTheProgramIsMadeOf(t *testing.T) {
+func TestVersion_PrintsBuildInfo(t *testing.T) {
 	text := command(t.Context(), "version")
 	asJSON := command(t.Context(), "version", "--json")
 	if text.exit != 0 || asJSON.exit != 0 || text.stderr+asJSON.stderr != "" {

@@ -14,8 +14,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/status/health"
 )
 
-// writeStatus prints a status as text: first whether all is well or what is wrong, then the pipelines, then the other sections. These do not
-// repeat the problems.
+// writeStatus prints a status as text: the health verdict, then the pipelines, then the other
+// sections, which do not repeat the problems.
 func writeStatus(w io.Writer, s api.Status, now time.Time) error {
 	escapeNewlines(&s)
 	var text strings.Builder
@@ -31,7 +31,7 @@ func writeStatus(w io.Writer, s api.Status, now time.Time) error {
 		text.WriteString("\nconsumers: unknown until the leader has read the consumer groups from Kafka\n")
 	}
 	appendDelays(&text, s.Delays, now)
-	appendSection(&text, backfillRows(underWay(s.Backfills), now))
+	appendSection(&text, backfillRows(activeBackfills(s.Backfills), now))
 	appendSection(&text, gapRows(slices.DeleteFunc(slices.Clone(s.Gaps), func(g api.Gap) bool { return g.FirstFill() || g.IsProblem() })))
 	appendSection(&text, repairRows(s.Repairs))
 	appendCluster(&text, s.Cluster)
@@ -39,7 +39,7 @@ func writeStatus(w io.Writer, s api.Status, now time.Time) error {
 	return err
 }
 
-// appendVerdict prints that all is well, or the problems, the gravest first.
+// appendVerdict prints "All is well", or the problems, the most severe first.
 func appendVerdict(text *strings.Builder, v health.Verdict) {
 	if len(v.Problems) == 0 {
 		text.WriteString(v.Text + "\n")
@@ -52,7 +52,8 @@ func appendVerdict(text *strings.Builder, v health.Verdict) {
 	}
 }
 
-// appendPendingConfig prints the edits of the nodes' config files that wait for a reload or a restart.
+// appendPendingConfig prints the edits of the nodes' config files that wait for a reload or a
+// restart.
 func appendPendingConfig(text *strings.Builder, c api.Cluster) {
 	for _, n := range c.Nodes {
 		for _, f := range n.PendingConfig {
@@ -62,7 +63,7 @@ func appendPendingConfig(text *strings.Builder, c api.Cluster) {
 	}
 }
 
-// appendProblem prints a problem: its sentence, and below it the rest.
+// appendProblem prints a problem's summary, and below it the details, risk and fix.
 func appendProblem(text *strings.Builder, p *health.Problem) {
 	lines := []string{p.What}
 	if p.Detail != "" {
@@ -82,7 +83,8 @@ func appendSection(text *strings.Builder, rows [][]string) {
 	}
 }
 
-// appendCluster prints the nodes. The id of the cluster and the entries of Raft help only while something is wrong with it.
+// appendCluster prints the nodes. It shows the cluster id and the Raft lag only while the cluster
+// has a problem.
 func appendCluster(text *strings.Builder, c api.Cluster) {
 	rows := [][]string{{"NODE", "ROLE", "BEHIND", "ADDRESS"}}
 	for _, n := range c.Nodes {
@@ -107,7 +109,7 @@ func withoutColumns(rows [][]string, headings ...string) [][]string {
 	return rows
 }
 
-// headline names the leader and the nodes that do not answer.
+// headline names the leader and the unreachable nodes.
 func headline(c api.Cluster) string {
 	text, voters := "leader "+c.Leader, 0
 	var silent, lost []string
@@ -163,7 +165,7 @@ func appendPipeline(text *strings.Builder, s *api.Status, p *api.Pipeline, now t
 		}
 		fmt.Fprintf(text, "  %s\n", line)
 	}
-	if len(p.Uncovered) < 2 { // the problem tells of one
+	if len(p.Uncovered) < 2 { // a single table is already named in the list of problems
 		return
 	}
 	for _, u := range p.Uncovered[:min(maxTables, len(p.Uncovered))] {
@@ -232,30 +234,30 @@ func consumerRows(s *api.Status) [][]string {
 	return rows
 }
 
-// maxAlike is how many gaps that differ by the table alone are listed one by one: a recovery
-// records one for each table, of which there may be thousands.
-const maxAlike = 20
+// maxSimilarGaps limits how many gaps that differ only in their table are listed individually: a
+// recovery records one gap per table, and there may be thousands.
+const maxSimilarGaps = 20
 
 func gapRows(gaps []api.Gap) [][]string {
 	rows := [][]string{{"GAP IN", "TABLE", "FROM", "TO", "CAUSE"}}
-	alike := map[[4]string]int{}
+	similar := map[[4]string]int{}
 	for _, g := range gaps {
-		alike[likeness(g)]++
+		similar[gapGroup(g)]++
 	}
 	listed := map[[4]string]int{}
 	for _, g := range gaps {
-		kind := likeness(g)
+		kind := gapGroup(g)
 		listed[kind]++
-		if rest := alike[kind] - maxAlike; rest > 0 && listed[kind] > maxAlike {
-			if listed[kind] == maxAlike+1 {
+		if rest := similar[kind] - maxSimilarGaps; rest > 0 && listed[kind] > maxSimilarGaps {
+			if listed[kind] == maxSimilarGaps+1 {
 				rows = append(rows, []string{
 					g.Pipeline, fmt.Sprintf("and %d more", rest), cmp.Or(g.From, "the beginning"), cmp.Or(g.To, "not ended"),
-					fold(g.Cause, 72) + "\n" + labelled("to fix", "same as for the tables above; 'kafkasync status --json' lists every gap"),
+					wrapText(g.Cause, 72) + "\n" + labelled("to fix", "same as for the tables above; 'kafkasync status --json' lists every gap"),
 				})
 			}
 			continue
 		}
-		cause := fold(g.Cause, 72)
+		cause := wrapText(g.Cause, 72)
 		if fix := g.Advice(); fix != "" {
 			cause += "\n" + labelled("to fix", fix)
 		}
@@ -268,10 +270,10 @@ func gapRows(gaps []api.Gap) [][]string {
 func repairRows(repairs []api.Repair) [][]string {
 	rows := [][]string{{"REPAIRED IN", "TABLES", "ROWS", "STATE", "ENDED", "CAUSE"}}
 	for _, s := range health.SumRepairs(repairs) {
-		rows = append(rows, []string{s.Pipeline, human.Joined(s.Tables, 3), human.Grouped(s.Rows), s.State, s.Ended.UTC().Format("2006-01-02 15:04 UTC"), fold(s.Cause, 72)})
+		rows = append(rows, []string{s.Pipeline, human.Joined(s.Tables, 3), human.Grouped(s.Rows), s.State, s.Ended.UTC().Format("2006-01-02 15:04 UTC"), wrapText(s.Cause, 72)})
 	}
 	return rows
 }
 
-// likeness returns the fields that gaps have in common which were recorded together.
-func likeness(g api.Gap) [4]string { return [4]string{g.Pipeline, g.From, g.To, g.Cause} }
+// gapGroup returns the fields that gaps share if they were recorded together.
+func gapGroup(g api.Gap) [4]string { return [4]string{g.Pipeline, g.From, g.To, g.Cause} }

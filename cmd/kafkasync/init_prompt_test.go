@@ -9,7 +9,7 @@ import (
 	main "github.com/kafkasync/kafkasync/cmd/kafkasync"
 )
 
-func TestAQuestionEndsWithCtrlC(t *testing.T) {
+func TestPrompt_EndsOnInterrupt(t *testing.T) {
 	terminal, nothing := io.Pipe()
 	defer nothing.Close()
 	ctx, cancel := context.WithCancel(t.Context())
