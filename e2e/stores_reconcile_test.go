@@ -104,7 +104,7 @@ func TestStore_FollowsMaterializedViewAndHoldsMassDelete(t *testing.T) {
 }
 
 func TestStore_HoldsShrinkingQueryOnRedisAndHTTP(t *testing.T) {
-	tier.Set(t, tier.Soak) // in simulated time: TestAQueryThatShrinksIsHeldUntilAdopt
+	tier.Set(t, tier.Soak) // in simulated time: TestStore_HoldsShrinkingQueryUntilAdopt
 	t.Parallel()
 	db := newPostgresDB(t)
 	db.exec("CREATE TABLE products (id BIGINT PRIMARY KEY, active BOOL); INSERT INTO products SELECT n, n > 1 FROM generate_series(1, 100) n")

@@ -12,7 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/supervisor"
 )
 
-// answer answers the question of another node.
+// answer handles a request from another node.
 func (n *Node) answer(ctx context.Context, payload []byte) ([]byte, error) {
 	var q cluster.Question
 	if err := json.Unmarshal(payload, &q); err != nil {

@@ -10,8 +10,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// An older node would stop for good at the command of a backfill.
-func TestNoBackfillBeginsBeforeAllNodesKnowThem(t *testing.T) {
+// An older node would halt permanently at a backfill's Raft command.
+func TestBackfill_WaitsUntilAllNodesSupportIt(t *testing.T) {
 	f := newFleet(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
 	store := f.nodes["a"].pipelines[0].Backfills
 	f.older["c"] = true
@@ -36,8 +36,8 @@ func TestNoBackfillBeginsBeforeAllNodesKnowThem(t *testing.T) {
 	}
 }
 
-// An older node would take the backfill for one of the whole table, or drop it, if it led.
-func TestTouchedRowsAreNotLookedUpWhileANodeDoesNotKnowTouches(t *testing.T) {
+// As the leader, an older node would run the backfill on the whole table, or drop it.
+func TestTouchBackfill_WaitsUntilAllNodesSupportIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
 		store := f.nodes["a"].pipelines[0].Backfills
@@ -62,7 +62,7 @@ func TestTouchedRowsAreNotLookedUpWhileANodeDoesNotKnowTouches(t *testing.T) {
 	})
 }
 
-func TestAGapThatWaitsForAnUpgradeSaysSo(t *testing.T) {
+func TestStatus_GapNamesRequiredUpgrade(t *testing.T) {
 	f := newFleet(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
 	f.covered["shop"], f.gaps = []string{"t"}, []source.Gap{{Table: "t", From: "1", To: "2", Cause: "a lost slot"}}
 	f.older["b"], f.older["c"] = true, true

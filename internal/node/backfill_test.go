@@ -16,15 +16,15 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// meeting stores a backfill only once another one is on its way.
-type meeting struct {
+// rendezvousRaft blocks the first StoreBackfill until a second one arrives.
+type rendezvousRaft struct {
 	raftstore.Raft
 
-	first atomic.Bool // has come
+	first atomic.Bool // the first call has arrived
 	both  chan struct{}
 }
 
-func (m *meeting) StoreBackfill(ctx context.Context, pipeline string, f raftstate.Backfill, closed []source.Gap) (raftstate.Backfill, error) {
+func (m *rendezvousRaft) StoreBackfill(ctx context.Context, pipeline string, f raftstate.Backfill, closed []source.Gap) (raftstate.Backfill, error) {
 	if m.first.Swap(true) {
 		close(m.both)
 	}
@@ -36,12 +36,12 @@ func (m *meeting) StoreBackfill(ctx context.Context, pipeline string, f raftstat
 	}
 }
 
-// One after the other, the backfills of thousands of tables would take longer than a command may.
-func TestBackfillsOfManyTablesAreStartedTogetherAndAlsoForAClientThatHasLeft(t *testing.T) {
+// Started sequentially, the backfills of thousands of tables would exceed a command's timeout.
+func TestStartBackfill_IsConcurrentAndOutlivesClient(t *testing.T) {
 	t.Parallel()
 	w := newStreaming(t)
 	m := &w.Pipelines[0]
-	m.Backfills.Raft = &meeting{Raft: w.raft, both: make(chan struct{})}
+	m.Backfills.Raft = &rendezvousRaft{Raft: w.raft, both: make(chan struct{})}
 	left, leave := context.WithCancel(t.Context())
 	leave()
 	tables := []string{sourcetest.Items, sourcetest.Lines}
@@ -58,8 +58,8 @@ func TestBackfillsOfManyTablesAreStartedTogetherAndAlsoForAClientThatHasLeft(t *
 	}
 }
 
-// The status calls a backfill failed that has ended with an error.
-func TestACanceledBackfillHasNoError(t *testing.T) {
+// The status shows a backfill as failed if it has ended with an error.
+func TestCancelBackfill_ClearsError(t *testing.T) {
 	t.Parallel()
 	w := newStreaming(t)
 	id := w.command(t, api.StartBackfill{Pipeline: "shop", Table: sourcetest.Items}).Backfills[0].ID
@@ -74,7 +74,7 @@ func TestACanceledBackfillHasNoError(t *testing.T) {
 	}
 }
 
-func TestCancelingAFailedBackfillEndsItsReportAndLeavesItsGapsToOthers(t *testing.T) {
+func TestCancelBackfill_ReleasesGapsOfFailedBackfill(t *testing.T) {
 	t.Parallel()
 	w := newStreaming(t)
 	store := w.Pipelines[0].Backfills

@@ -10,14 +10,14 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-// openDelayer creates the delayer of one delay. Its sink creates no topics: a topic that was deleted has no
-// messages left to re-send.
+// openDelayer creates the delayer of one delay. Its sink creates no topics: a topic that was
+// deleted has no messages left to re-send.
 func (n *Node) openDelayer(delay time.Duration) (*delayer.Delayer, error) {
 	settings := n.cfg.Kafka
 	settings.Topics.Create = false
 	settings.Properties = map[string]string{
-		// A delay message must go to the partition of its original. That follows from the key and the number
-		// of partitions, so the producer has to learn soon of partitions that were added.
+		// A delay message must go to the same partition as its original. The partition follows from
+		// the key and the partition count, so the producer has to notice added partitions quickly.
 		"topic.metadata.refresh.interval.ms": "10000",
 	}
 	maps.Copy(settings.Properties, n.cfg.Kafka.Properties)
@@ -36,14 +36,15 @@ func (n *Node) openDelayer(delay time.Duration) (*delayer.Delayer, error) {
 }
 
 const (
-	nameEvery       = time.Second
+	registerEvery   = time.Second
 	registerTimeout = 5 * time.Second
 )
 
-// storeNamings stores this node's namings in Raft, as soon as a leader accepts them. Followers do this too: the
-// cluster must not release a delay that only the rules of a follower name.
+// storeNamings registers the topics and delays of this node's rules in Raft, retrying until a
+// leader accepts them. Followers do this too: the cluster must not release a delay that only a
+// follower's rules use.
 func (n *Node) storeNamings(ctx context.Context) {
-	tick := time.NewTicker(nameEvery)
+	tick := time.NewTicker(registerEvery)
 	defer tick.Stop()
 	for {
 		asking, cancel := context.WithTimeout(ctx, registerTimeout)

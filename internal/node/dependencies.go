@@ -19,7 +19,8 @@ func (n *Node) newTracker(name string, router *route.Router, db database.Source,
 	})
 }
 
-// storeRecords implements dependency.Records for one pipeline. Node.stores is set after the pipelines are built, and before they run.
+// storeRecords implements dependency.Records for one pipeline. Node.stores is set after the
+// pipelines are built, and before they run.
 type storeRecords struct {
 	node     *Node
 	pipeline string
@@ -39,8 +40,9 @@ func (r storeRecords) RequestPass(ctx context.Context, f *dependency.Fill, why s
 	return r.node.stores.RequestPass(ctx, f, why, after)
 }
 
-// mentions returns whether this node would know what to do with a covered table if it led. The router of a follower has not heard of the
-// tables that only stores need.
+// mentions returns a function that reports whether this node could handle a covered table as the
+// leader. A follower's router does not know the tables that are captured only for stores, so those
+// are read from Raft.
 func (n *Node) mentions(name string, router *route.Router) func(table string) bool {
 	return func(table string) bool {
 		return router.Mentions(table) || slices.Contains(pipeline.CapturedIn(n.raft.Topics(name)), table)

@@ -7,8 +7,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/pipeline"
 )
 
-// withEmptyBroker returns a run whose first attempt forgets what the previous embedded broker has acknowledged. Otherwise the pipeline
-// would record a gap for every table at each start, and send it beside the backfills that the store leader requests.
+// withEmptyBroker wraps run so that its first attempt clears the offsets that the previous embedded
+// broker acknowledged. Otherwise the pipeline would record a gap for every table at each start, and
+// resend the table in addition to the backfills that the store leader requests.
 func withEmptyBroker(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
 	forgotten := false // the runs of a pipeline never overlap
 	return func(ctx context.Context, lease pipeline.Lease) error {

@@ -24,7 +24,7 @@ type ephemeralSlot struct {
 	owned bool
 }
 
-// around returns a run whose first attempt drops the slot that a killed node has left.
+// around wraps run so that its first attempt drops any slot that a killed node left behind.
 func (s *ephemeralSlot) around(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		if !s.owned {

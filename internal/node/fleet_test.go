@@ -29,30 +29,32 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// fleet is a few nodes without a network. Node a leads unless leader says otherwise.
+// fleet is a set of nodes with a fake Raft and no network. Node a leads unless leader says
+// otherwise.
 type fleet struct {
 	leader     string
-	roles      map[string]string // that differ from leader or follower
+	roles      map[string]string // roles other than leader or follower
 	nodes      map[string]*Node
-	gone       map[string]bool // does not answer
-	older      map[string]bool // is of a release that knew no levels
+	gone       map[string]bool // nodes that do not respond
+	older      map[string]bool // nodes of a release from before feature levels
 	covered    map[string][]string
 	backfilled bool // there has been a backfill
 	gaps       []source.Gap
-	// The last log entry that each node has applied, and the last one that it knows to be committed.
+	// The last log entry that each node has applied, and the last one that it knows to be
+	// committed.
 	applied, committed map[string]uint64
 
-	// Servers that do not answer a node, as "a Kafka" or "a shop".
+	// The servers that a node cannot reach, as "a Kafka" or "a shop".
 	unreached map[string]bool
 
-	mu          sync.Mutex // also of leader, where it changes meanwhile
+	mu          sync.Mutex // also guards leader in tests that change it concurrently
 	transferred []string
-	refuses     error // of a transfer
-	hangsUp     bool  // a node that is gone: its address still takes connections
+	refuses     error // the error of Transfer
+	hangsUp     bool  // a gone node accepts connections and then closes them
 	log         bytes.Buffer
 }
 
-// newFleet makes nodes whose rules mention these tables of the pipeline shop.
+// newFleet creates nodes whose rules mention these tables of the pipeline shop.
 func newFleet(mentioned map[string][]string) *fleet {
 	f := &fleet{leader: "a", roles: map[string]string{}, nodes: map[string]*Node{}, gone: map[string]bool{}, older: map[string]bool{}, covered: map[string][]string{}, applied: map[string]uint64{}, committed: map[string]uint64{}, unreached: map[string]bool{}}
 	for id, tables := range mentioned {
@@ -88,7 +90,7 @@ func (l *lostMessages) Acknowledge() (lost uint64) {
 	return lost
 }
 
-// waiting returns a pipeline of a node that waits.
+// waiting returns a node's pipeline in the waiting state.
 func (f *fleet) waiting(id, name string, tables []string) supervisor.Pipeline {
 	status := pipeline.NewStatus(name)
 	status.SetState(pipeline.Waiting, errors.New("a table is not mentioned"))
@@ -101,7 +103,7 @@ func (f *fleet) waiting(id, name string, tables []string) supervisor.Pipeline {
 	}
 }
 
-// answer is the answer of a server to a node.
+// answer returns the result of a node's probe of a server.
 func (f *fleet) answer(id, server string) error {
 	if f.unreached[id+" "+server] {
 		return &kafkasync.Fault{Class: kafkasync.Wait, What: server + " is unreachable", Unreachable: true}
@@ -201,7 +203,7 @@ func (v view) Transfer(_ context.Context, to string) error {
 	return v.refuses
 }
 
-func TestAFollowerAnswersForTheWholeCluster(t *testing.T) {
+func TestStatus_FollowerReportsWholeCluster(t *testing.T) {
 	f := newFleet(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
 	f.covered["shop"] = []string{"t"}
 	f.gone["c"], f.roles["b"] = true, "follower"
@@ -222,7 +224,7 @@ func TestAFollowerAnswersForTheWholeCluster(t *testing.T) {
 	}
 }
 
-func TestTheStatusNamesTheNodesOfTheFileThatWereNeverAdded(t *testing.T) {
+func TestStatus_NamesConfiguredNodesThatWereNeverAdded(t *testing.T) {
 	f := newFleet(map[string][]string{"a": {"t"}})
 	r := f.nodes["a"].report
 	r.ListedPeers = []raftstate.Peer{{ID: "a", Address: "a:7400"}, {ID: "b", Address: "b:7400"}, {ID: "c", Address: "c:7400"}}
@@ -236,7 +238,7 @@ func TestTheStatusNamesTheNodesOfTheFileThatWereNeverAdded(t *testing.T) {
 	}
 }
 
-func TestTheStatusKeepsTheFixOfANodeThatCanHaveNoLeader(t *testing.T) {
+func TestStatus_KeepsFixOfNodeThatCannotElectLeader(t *testing.T) {
 	f := newFleet(map[string][]string{"a": {"t"}})
 	f.leader = ""
 	r := f.nodes["a"].report
@@ -249,8 +251,8 @@ func TestTheStatusKeepsTheFixOfANodeThatCanHaveNoLeader(t *testing.T) {
 	}
 }
 
-// A node that is cut off does not know of later entries of the log.
-func TestHowFarANodeIsBehindIsToldByTheLeader(t *testing.T) {
+// A partitioned node does not know of later Raft entries.
+func TestStatus_ComputesRaftLagFromLeader(t *testing.T) {
 	tests := []struct {
 		name, leader       string
 		applied, committed map[string]uint64
@@ -303,7 +305,7 @@ func (leased) Epoch() uint64             { return 1 }
 func (leased) Position() source.Position { return "1" }
 
 // Leadership may be lost between two runs, when no run notices it.
-func TestOnlyTheLeaderKnowsTheLag(t *testing.T) {
+func TestSnapshots_OnlyLeaderReportsLag(t *testing.T) {
 	f := newFleet(map[string][]string{"a": {"t"}, "b": {"t"}})
 	for _, leader := range []string{"a", "b"} {
 		f.leader = leader
@@ -316,7 +318,7 @@ func TestOnlyTheLeaderKnowsTheLag(t *testing.T) {
 	}
 }
 
-func TestAnOrderIsCarriedOutByTheLeaderAsIfItHadBeenAsked(t *testing.T) {
+func TestForward_MatchesLocalExecution(t *testing.T) {
 	f := newFleet(map[string][]string{"a": {"t"}, "b": {"t"}})
 	for _, command := range []api.Order{
 		api.Recover{Pipeline: "shop"},
@@ -348,7 +350,7 @@ func TestAnOrderIsCarriedOutByTheLeaderAsIfItHadBeenAsked(t *testing.T) {
 	}
 }
 
-func TestWhatAVersionDoesNotKnowIsRefused(t *testing.T) {
+func TestAnswer_RejectsUnknownRequests(t *testing.T) {
 	f := newFleet(map[string][]string{"a": {"t"}})
 	for _, payload := range []string{
 		`{"kind": "status/9"}`, `nonsense`, `{"kind": "order/1", "body": {"kind": "burn"}}`,

@@ -13,7 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
-func TestWithoutALeaderANodeSaysWhatItKnows(t *testing.T) {
+func TestStatus_WithoutLeaderReportsLocalView(t *testing.T) {
 	tests := []struct {
 		name, leader, role, state string
 		gone                      []string
@@ -55,7 +55,7 @@ func TestWithoutALeaderANodeSaysWhatItKnows(t *testing.T) {
 	}
 }
 
-// frozen is the cluster as node b sees it: a leads and is frozen, until that is noticed and c leads.
+// frozen is the cluster as node b sees it: the leader a is frozen, until c is elected.
 type frozen struct {
 	view
 
@@ -86,7 +86,7 @@ func (f *frozen) Ask(ctx context.Context, payload []byte) ([]byte, error) {
 	return nil, ctx.Err()
 }
 
-func TestWhoIsToAnswerIsAskedAsSoonAsItLeads(t *testing.T) {
+func TestStatus_SwitchesFromFrozenToNewLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
 		f.leader, f.gone["a"] = "c", true

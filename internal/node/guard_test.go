@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/pipeline"
 )
 
-func TestTablesAreKeptWritableWhileThePipelineDoesNotRun(t *testing.T) {
+func TestKeepWritable_RunsWhilePausedOrStopped(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	inspections := func(when string) {

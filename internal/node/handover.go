@@ -16,57 +16,61 @@ import (
 
 const (
 	handoverEvery = 500 * time.Millisecond
-	// handoverAgain is how long a node waits after it has tried to hand over, or has found no node to hand
-	// over to, before it asks the others again.
-	handoverAgain   = 5 * time.Second
-	transferTimeout = 10 * time.Second
-	// unreachedTransferTimeout is shorter: there is no use in waiting for messages in flight to servers that do
-	// not answer.
+	// handoverRetryAfter is how long a node waits before it polls the others again, after it has
+	// attempted a handover or found no candidate.
+	handoverRetryAfter = 5 * time.Second
+	transferTimeout    = 10 * time.Second
+	// unreachedTransferTimeout is shorter, because waiting for messages in flight to unreachable
+	// servers is pointless.
 	unreachedTransferTimeout = 3 * time.Second
 )
 
-// handoverReason says why another node is to lead. The leader sends it to that node.
+// handoverReason says why leadership is being transferred. The leader sends it to its successor.
 type handoverReason struct {
-	From      string         `json:"from"`
-	Lacks     cluster.Tables `json:"lacks"`               // covered tables that the file of From does not mention
-	Unreached string         `json:"unreached,omitempty"` // servers that do not answer From
+	From string `json:"from"`
+	// covered tables that the config file of From omits
+	Lacks     cluster.Tables `json:"lacks"`
+	Unreached string         `json:"unreached,omitempty"` // servers that From cannot reach
 }
 
-// logText returns the parts of a log message about the reason: the fault of this node, the advantage of the
-// other one, and the attributes.
-func (r handoverReason) logText() (wrong, right string, about []any) {
+// logText returns the parts of a log message about the reason: this node's problem, a description
+// of a suitable successor, and the log attributes.
+func (r handoverReason) logText() (problem, successor string, attrs []any) {
 	if r.Unreached != "" {
 		return "the database or Kafka is unreachable from this node", "a node that can connect", []any{"unreached", r.Unreached}
 	}
 	return "this node's config file omits tables that the cluster captures", "a node whose config file is complete", []any{"lacks", r.Lacks.String()}
 }
 
-// handover hands leadership to a node whose file mentions more of the covered tables, if the file of this node
-// does not mention all. The new leader does not hand it back for the same reason: its file lacks fewer, and only
-// the rules of the leader add to the covered tables. Tables that no file mentions, such as those of a pipeline that
-// was removed and not dropped, are no reason. The other reason to hand over is in reach.go.
+// handover transfers leadership if this node's config file omits covered tables and another node's
+// file omits fewer. The new leader does not transfer it back for the same reason, because only the
+// leader's rules add covered tables. Tables that every file omits, such as those of a pipeline that
+// was removed but not dropped, cause no transfer. handover_reach.go has the other reason for a
+// transfer: unreachable servers.
 type handover struct {
 	report   *status.Collector
 	transfer func(ctx context.Context, to string) error
 	log      *slog.Logger
 
-	askAgain       time.Time // when to ask the other nodes again which covered tables their files lack
-	loggedObstacle string    // why no node can take over for its file, as it was logged last
+	// when to poll the other nodes again for the covered tables that their files omit
+	askAgain time.Time
+	// the last logged reason why no node with a more complete config file can take over
+	loggedObstacle string
 	reachState     reachState
 }
 
-// run checks again and again, until ctx ends, whether to hand over.
+// run checks periodically whether to hand over, until ctx ends.
 func (h *handover) run(ctx context.Context) {
 	for pause := handoverEvery; wait.For(ctx, wait.Aligned(pause)); {
 		pause = handoverEvery
 		if h.check(ctx) {
-			pause = handoverAgain
+			pause = handoverRetryAfter
 		}
 	}
 }
 
-// check hands leadership over if there is a reason to. It reports whether it has done that, or servers do not
-// answer this node.
+// check transfers leadership if there is a reason to. It returns true if it has done so, or if this
+// node cannot reach a server.
 func (h *handover) check(ctx context.Context) bool {
 	state := h.report.Peers.Status()
 	if !cluster.Leading(state) {
@@ -76,8 +80,8 @@ func (h *handover) check(ctx context.Context) bool {
 	return h.checkCoverage(ctx, state) || h.checkReach(ctx, state)
 }
 
-// checkCoverage hands over if this node's file does not mention a covered table, and another one mentions more. It
-// reports whether it has.
+// checkCoverage transfers leadership if this node's config file omits a covered table and another
+// node's file omits fewer. It reports whether it has done so.
 func (h *handover) checkCoverage(ctx context.Context, state raftstate.Status) bool {
 	covered, lacks := cluster.CoveredBy(state.Pipelines), cluster.Tables{}
 	if !h.report.Streams(state) {
@@ -90,19 +94,19 @@ func (h *handover) checkCoverage(ctx context.Context, state raftstate.Status) bo
 	if time.Now().Before(h.askAgain) {
 		return false
 	}
-	h.askAgain = time.Now().Add(handoverAgain)
+	h.askAgain = time.Now().Add(handoverRetryAfter)
 	voters := followers(state)
 	replies := cluster.Poll[cluster.Tables](ctx, h.report.Peers, voters, cluster.AskLacks, covered)
 	return h.offer(ctx, voters, handoverReason{From: state.ID, Lacks: lacks}, func(id string) string {
 		theirs := replies[id].Answer
 		if len(theirs.Without(lacks)) == 0 && len(lacks.Without(theirs)) > 0 {
-			theirs = nil // what it lacks, this node lacks as well
+			theirs = nil // it omits only tables that this node omits too
 		}
-		return unfit(id, replies[id].Err, theirs)
+		return objectionTo(id, replies[id].Err, theirs)
 	})
 }
 
-// followers returns the IDs of the nodes that may lead instead of this one.
+// followers returns the IDs of the nodes that are eligible as a successor.
 func followers(state raftstate.Status) (ids []string) {
 	for _, m := range state.Nodes {
 		if m.Role == "follower" {
@@ -112,9 +116,9 @@ func followers(state raftstate.Status) (ids []string) {
 	return ids
 }
 
-// unfit returns why a node cannot lead; "" if it can. lacks are the covered tables that speak against it, because
-// its file lacks them, and err is the error of asking it for them.
-func unfit(id string, err error, lacks cluster.Tables) string {
+// objectionTo returns why a node cannot take over; "" if it can. lacks holds the covered tables
+// whose absence from its config file disqualifies it, and err is the error of polling it.
+func objectionTo(id string, err error, lacks cluster.Tables) string {
 	switch {
 	case err != nil:
 		return fmt.Sprintf("node %s does not respond", id)
@@ -124,19 +128,20 @@ func unfit(id string, err error, lacks cluster.Tables) string {
 	return ""
 }
 
-// offer hands leadership to the first voter that unfit has no objection to and that accepts it, and reports whether
-// there is one. If there is none, it logs the objections, and again only when they change.
-func (h *handover) offer(ctx context.Context, voters []string, why handoverReason, unfit func(id string) string) bool {
+// offer transfers leadership to the first voter that objectionTo allows and that accepts the
+// transfer, and reports whether there was one. If not, it logs the objections, unless they are the
+// same as last time.
+func (h *handover) offer(ctx context.Context, voters []string, why handoverReason, objectionTo func(id string) string) bool {
 	logged := &h.loggedObstacle
 	if why.Unreached != "" {
 		logged = &h.reachState.loggedObstacle
 	}
-	wrong, right, about := why.logText()
+	problem, successor, attrs := why.logText()
 	var objections []string
 	for _, id := range voters {
-		objection := unfit(id)
+		objection := objectionTo(id)
 		if objection == "" {
-			h.log.WarnContext(ctx, wrong+": transferring leadership to "+right, append(about, "to", id)...) //nolint:sloglint // one of two constant texts
+			h.log.WarnContext(ctx, problem+": transferring leadership to "+successor, append(attrs, "to", id)...) //nolint:sloglint // one of two constant texts
 			err := h.handOver(ctx, id, why)
 			if err == nil {
 				*logged = ""
@@ -147,7 +152,7 @@ func (h *handover) offer(ctx context.Context, voters []string, why handoverReaso
 		objections = append(objections, objection)
 	}
 	if text := strings.Join(objections, "; "); text != *logged && ctx.Err() == nil {
-		h.log.WarnContext(ctx, wrong+", and no other node can take over as leader", append(about, "reason", text)...) //nolint:sloglint // one of two constant texts
+		h.log.WarnContext(ctx, problem+", and no other node can take over as leader", append(attrs, "reason", text)...) //nolint:sloglint // one of two constant texts
 		*logged = text
 	}
 	return false
@@ -166,16 +171,16 @@ func (h *handover) handOver(ctx context.Context, to string, why handoverReason) 
 	limited, end := context.WithTimeout(ctx, timeout)
 	defer end()
 	err := h.transfer(limited, to)
-	if errors.Is(err, context.DeadlineExceeded) && h.awaitAnother(ctx) {
+	if errors.Is(err, context.DeadlineExceeded) && h.awaitStepDown(ctx) {
 		return nil
 	}
 	return err
 }
 
-// awaitAnother waits until this node does not lead any more, and reports whether that happened before ctx
-// ended. A transfer that has timed out may still happen: raftstate hands over then without waiting any longer
-// for runs that have not ended.
-func (h *handover) awaitAnother(ctx context.Context) bool {
+// awaitStepDown waits until this node is no longer the leader, and reports whether that happened
+// before ctx ended. A transfer that has timed out may still complete: raftstate then stops waiting
+// for the remaining runs and transfers anyway.
+func (h *handover) awaitStepDown(ctx context.Context) bool {
 	tick := time.NewTicker(cluster.LeaderPollInterval)
 	defer tick.Stop()
 	for cluster.Leading(h.report.Peers.Status()) {
@@ -188,7 +193,7 @@ func (h *handover) awaitAnother(ctx context.Context) bool {
 	return true
 }
 
-// announced notes that another node is about to make this one the leader, and why.
+// announced records that the leader is about to transfer leadership to this node, and why.
 func (h *handover) announced(ctx context.Context, why handoverReason) {
 	if now := time.Now(); why.Unreached != "" {
 		h.reachState.chosen.Store(&now)

@@ -13,27 +13,28 @@ import (
 )
 
 const (
-	// reachCheckAfter is how long a pipeline must have waited before the leader asks its servers whether they
-	// answer. That takes status.ProbeTimeout if they do not.
+	// reachCheckAfter is how long a pipeline must have been waiting before the leader probes its
+	// servers. The probe of an unresponsive server takes status.ProbeTimeout.
 	reachCheckAfter = 3 * time.Second
-	// reachCheckAgain is how long the leader does not ask again if the servers answer. A node that was made
-	// leader because it reached them also leads for at least that long, so that an unstable network does not
-	// move leadership back and forth.
-	reachCheckAgain = 30 * time.Second
+	// reachCheckInterval is the pause after a successful probe. A node that became the leader
+	// because it could reach the servers also stays the leader for at least this long, so that an
+	// unstable network does not make leadership flap.
+	reachCheckInterval = 30 * time.Second
 )
 
-// reachState is the state of a handover that concerns servers which do not answer this node.
+// reachState is the handover's state about unreachable servers.
 type reachState struct {
-	since  map[string]time.Time      // pipelines that do not stream here, and since when that is known
-	next   time.Time                 // when to ask again
-	chosen atomic.Pointer[time.Time] // when this node was made leader because it reached them
+	since  map[string]time.Time      // when each pipeline was first seen not streaming
+	next   time.Time                 // when to probe again
+	chosen atomic.Pointer[time.Time] // when this node was made leader because it could reach them
 
-	loggedObstacle string // why no node can take over for its reach, as it was logged last
+	// the last logged reason why no node that reaches the servers can take over
+	loggedObstacle string
 }
 
-// checkReach hands leadership over if a pipeline waits because servers do not answer this node, to a node
-// that they answer. It reports whether servers do not answer. The new leader does not hand it back for the
-// same reason as long as it reaches the servers.
+// checkReach transfers leadership if a pipeline is waiting for servers that this node cannot reach,
+// to a node that can. It reports whether a server is unreachable. The new leader does not transfer
+// it back for the same reason while it reaches the servers.
 func (h *handover) checkReach(ctx context.Context, state raftstate.Status) bool {
 	waiting := h.waiting()
 	if len(waiting) == 0 {
@@ -49,21 +50,21 @@ func (h *handover) checkReach(ctx context.Context, state raftstate.Status) bool 
 	missing := mine.Unreachable(waiting)
 	if len(missing) == 0 {
 		h.report.SetUnreached(nil)
-		h.reachState.next = time.Now().Add(reachCheckAgain)
+		h.reachState.next = time.Now().Add(reachCheckInterval)
 		return false
 	}
 	h.report.SetUnreached(&mine)
-	if chosen := h.reachState.chosen.Load(); chosen != nil && time.Since(*chosen) < reachCheckAgain {
+	if chosen := h.reachState.chosen.Load(); chosen != nil && time.Since(*chosen) < reachCheckInterval {
 		return true
 	}
 	voters := followers(state)
 	replies := cluster.PollFor[status.Reach](ctx, status.ProbeTimeout+cluster.PollTimeout, h.report.Peers, voters, cluster.AskReach, covered)
-	if len(h.waiting()) == 0 { // the pipelines may stream again after the poll
+	if len(h.waiting()) == 0 { // the pipelines may have recovered during the poll
 		return true
 	}
 	h.offer(ctx, voters, handoverReason{From: state.ID, Unreached: human.List(missing)}, func(id string) string {
 		r := replies[id]
-		if why := unfit(id, r.Err, r.Answer.Lacks.Without(mine.Lacks)); why != "" {
+		if why := objectionTo(id, r.Err, r.Answer.Lacks.Without(mine.Lacks)); why != "" {
 			return why
 		}
 		if lacks := mine.Objections(&r.Answer, waiting); len(lacks) > 0 {
@@ -74,8 +75,8 @@ func (h *handover) checkReach(ctx context.Context, state raftstate.Status) bool 
 	return true
 }
 
-// waiting returns the pipelines that have not streamed for reachCheckAfter although this node leads, without
-// those that have stopped or are paused.
+// waiting returns the pipelines that have not streamed for reachCheckAfter although this node
+// leads, without those that have stopped or are paused.
 func (h *handover) waiting() (names []string) {
 	now, since := time.Now(), map[string]time.Time{}
 	for _, p := range h.report.Snapshots() {
@@ -95,7 +96,7 @@ func (h *handover) waiting() (names []string) {
 	return names
 }
 
-// reset forgets all that matters only while this node leads.
+// reset clears the state that applies only while this node is the leader.
 func (h *handover) reset() {
 	h.askAgain, h.loggedObstacle = time.Time{}, ""
 	h.reachState.since, h.reachState.next, h.reachState.loggedObstacle = nil, time.Time{}, ""

@@ -14,8 +14,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/pipeline"
 )
 
-// strandedFleet is three nodes of which a leads, with the pipelines shop and audit, of which only shop waits.
-func strandedFleet(unreached ...string) *fleet {
+// newPartitionedCluster returns three nodes, led by a, with the pipelines shop (waiting) and audit
+// (streaming).
+func newPartitionedCluster(unreached ...string) *fleet {
 	t := []string{"t"}
 	f := newFleet(map[string][]string{"a": t, "b": t, "c": t})
 	f.covered["shop"], f.covered["audit"] = t, t
@@ -31,21 +32,21 @@ func strandedFleet(unreached ...string) *fleet {
 	return f
 }
 
-// inspect lets a node check as often as it does by itself, for the given time, and reports whether it ever had a
-// reason to hand over.
+// inspect runs a node's handover checks at their normal interval for the given time, and reports
+// whether any found a reason to hand over.
 func (f *fleet) inspect(t *testing.T, id string, long time.Duration) (had bool) {
 	t.Helper()
 	for until := time.Now().Add(long); time.Now().Before(until); {
 		pause := handoverEvery
 		if f.nodes[id].handover.check(t.Context()) {
-			had, pause = true, handoverAgain
+			had, pause = true, handoverRetryAfter
 		}
 		time.Sleep(pause) //nolint:forbidigo // the bubble's time
 	}
 	return had
 }
 
-func TestLeadershipGoesToANodeThatServersAnswer(t *testing.T) {
+func TestHandover_PrefersNodeThatReachesServers(t *testing.T) {
 	tests := []struct {
 		name      string
 		unreached []string
@@ -79,7 +80,7 @@ func TestLeadershipGoesToANodeThatServersAnswer(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f := strandedFleet(tt.unreached...)
+				f := newPartitionedCluster(tt.unreached...)
 				if tt.prepare != nil {
 					tt.prepare(f)
 				}
@@ -106,10 +107,10 @@ func TestLeadershipGoesToANodeThatServersAnswer(t *testing.T) {
 	}
 }
 
-// Runs that have not ended after a while do not keep a leader that servers do not answer.
-func TestATransferThatTakesLongIsWaitedFor(t *testing.T) {
+// Runs that are slow to end must not keep leadership on a node that cannot reach the servers.
+func TestHandover_WaitsForSlowTransfer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := strandedFleet("a Kafka", "a shop")
+		f := newPartitionedCluster("a Kafka", "a shop")
 		f.refuses = context.DeadlineExceeded
 		n := f.nodes["a"]
 		transfer := n.handover.transfer
@@ -129,20 +130,20 @@ func TestATransferThatTakesLongIsWaitedFor(t *testing.T) {
 	})
 }
 
-func TestLeadershipThatCameForItsReachStaysForAWhile(t *testing.T) {
+func TestHandover_DoesNotFlap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := strandedFleet("a Kafka", "c Kafka")
+		f := newPartitionedCluster("a Kafka", "c Kafka")
 		f.inspect(t, "a", reachCheckAfter+time.Second)
-		// Now Kafka answers a and not b, and b asks at once.
+		// Now a can reach Kafka and b cannot, and b checks immediately.
 		f.unreached = map[string]bool{"b Kafka": true, "c Kafka": true}
-		if !f.inspect(t, "b", reachCheckAgain-handoverAgain) || !slices.Equal(f.transferred, []string{"b"}) {
+		if !f.inspect(t, "b", reachCheckInterval-handoverRetryAfter) || !slices.Equal(f.transferred, []string{"b"}) {
 			t.Fatalf("got transfers to %q, want that b notices, and keeps it for a while", f.transferred)
 		}
-		f.inspect(t, "b", 3*handoverAgain)
+		f.inspect(t, "b", 3*handoverRetryAfter)
 		if !slices.Equal(f.transferred, []string{"b", "a"}) {
 			t.Fatalf("got transfers to %q, want that a gets it back, as they answer it", f.transferred)
 		}
-		// While Kafka answers no node, no node has a reason to hand over.
+		// While no node can reach Kafka, no node has a reason to hand over.
 		f.unreached["a Kafka"] = true
 		f.inspect(t, "a", 10*time.Minute)
 		if !slices.Equal(f.transferred, []string{"b", "a"}) {
@@ -151,9 +152,9 @@ func TestLeadershipThatCameForItsReachStaysForAWhile(t *testing.T) {
 	})
 }
 
-func TestTheStatusSaysWhichNodeServersDoNotAnswer(t *testing.T) {
+func TestStatus_NamesNodesThatCannotReachServers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := strandedFleet("a Kafka", "b Kafka", "c Kafka", "a shop")
+		f := newPartitionedCluster("a Kafka", "b Kafka", "c Kafka", "a shop")
 		says := func(want ...string) {
 			t.Helper()
 			for i, p := range f.nodes["b"].report.Status(t.Context()).Pipelines {
@@ -166,7 +167,7 @@ func TestTheStatusSaysWhichNodeServersDoNotAnswer(t *testing.T) {
 		f.inspect(t, "a", reachCheckAfter+time.Second)
 		says("node a: Kafka is unreachable; and shop is unreachable", "")
 		maps.DeleteFunc(f.unreached, func(one string, _ bool) bool { return one != "a shop" })
-		f.inspect(t, "a", handoverAgain)
+		f.inspect(t, "a", handoverRetryAfter)
 		if f.leader != "b" {
 			t.Fatalf("node %s leads, want b", f.leader)
 		}

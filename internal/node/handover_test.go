@@ -11,7 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/pipeline"
 )
 
-func TestLeadershipGoesToANodeWhoseFileHasWhatIsCovered(t *testing.T) {
+func TestHandover_PrefersNodeWithCompleteConfig(t *testing.T) {
 	both, old := []string{"t", "new"}, []string{"t"}
 	tests := []struct {
 		name    string
@@ -52,7 +52,7 @@ func TestLeadershipGoesToANodeWhoseFileHasWhatIsCovered(t *testing.T) {
 			}
 			if f.refuses != nil || len(tt.to) == 0 {
 				s.askAgain = time.Time{}
-				s.check(t.Context()) // as often as it likes
+				s.check(t.Context()) // a repeated check logs nothing new
 				if again := f.log.String(); strings.Count(again, "no other node can take over as leader") != strings.Count(log, "no other node can take over as leader") {
 					t.Errorf("got the log %q, want it said once", again)
 				}
@@ -64,7 +64,7 @@ func TestLeadershipGoesToANodeWhoseFileHasWhatIsCovered(t *testing.T) {
 			if strings.Count(log, ": transferring leadership to") != 1 || strings.Count(log, "takes over leadership") != 1 {
 				t.Errorf("got the log %q, want one line from each side", log)
 			}
-			// The one that leads now keeps it, and the other says why it does not.
+			// The new leader keeps the leadership, and the status says why the old one gave it up.
 			next := f.nodes[tt.to[0]]
 			if next.handover.check(t.Context()) {
 				t.Errorf("node %s hands it back", tt.to[0])
@@ -76,7 +76,7 @@ func TestLeadershipGoesToANodeWhoseFileHasWhatIsCovered(t *testing.T) {
 	}
 }
 
-func TestATableThatAnotherFileCapturesIsNotForgotten(t *testing.T) {
+func TestForget_RejectedIfAnotherNodeCapturesTable(t *testing.T) {
 	f := newFleet(map[string][]string{"a": {}, "b": {"t"}})
 	f.covered["shop"] = []string{"t"}
 	f.leader = "a"

@@ -9,7 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/api"
 )
 
-func TestTheClusterIsChangedOnlyWhereItCanGoOn(t *testing.T) {
+func TestMembership_ValidatesAddRemoveAndTransfer(t *testing.T) {
 	tests := []struct {
 		name    string
 		command api.Order
@@ -38,7 +38,8 @@ func TestTheClusterIsChangedOnlyWhereItCanGoOn(t *testing.T) {
 		{"to transfer alone", api.Transfer{}, func(f *fleet) { delete(f.nodes, "b"); delete(f.nodes, "c") }, http.StatusConflict, "no other node"},
 	}
 	for _, tt := range tests {
-		for _, asked := range []string{"a", "b"} { // whichever is asked does it
+		// the result is the same on the leader and on a follower
+		for _, asked := range []string{"a", "b"} {
 			f := newFleet(map[string][]string{"a": {}, "b": {}, "c": {}})
 			if tt.prepare != nil {
 				tt.prepare(f)

@@ -1,8 +1,8 @@
-// Package node wires up a running node: the Raft state, one supervised pipeline per entry in the config file, the
-// delayers and the HTTP API. No other package connects these components.
+// Package node wires up a running node: the Raft state, one supervised pipeline per entry in the
+// config file, the delayers and the HTTP API. No other package connects these components.
 //
-// Run shuts down gracefully: the pipelines drain and commit their last checkpoint before the Raft state closes. The
-// package has no state of its own that must survive a restart.
+// Run shuts down gracefully: the pipelines drain and commit their last checkpoint before the Raft
+// state closes. The package has no state of its own that must survive a restart.
 package node
 
 import (
@@ -39,11 +39,12 @@ type Node struct {
 	operator  *admin.Operator
 	handover  *handover
 	pipelines supervisor.Pipelines
-	slots     []*ephemeralSlot // dropped at the exit
+	slots     []*ephemeralSlot // dropped at exit
 	delays    *delays.Runner
 	stores    *leader.Leader
-	clock     *delayer.Clock     // the brokers' time, as the acknowledgements to all sinks show it
-	namings   []raftstate.Naming // the topics and delays that the rules of the file name
+	// the brokers' clock, estimated from the acknowledgements to all sinks
+	clock   *delayer.Clock
+	namings []raftstate.Naming // the topics and delays that the configured rules use
 }
 
 // New checks the configuration and connects the parts of the node. It opens nothing.
@@ -94,7 +95,7 @@ func New(cfg *config.Config, parts Parts, log *slog.Logger) (*Node, error) {
 	return n, nil
 }
 
-// SetStores applies a reload of stores: in the config file.
+// SetStores applies a reloaded stores section of the config file.
 func (n *Node) SetStores(stores []config.Store) { n.stores.SetStores(stores) }
 
 // AwaitReady returns once the node knows a leader and has caught up with it, or ctx has ended.
@@ -103,14 +104,15 @@ func (n *Node) AwaitReady(ctx context.Context) {
 	}
 }
 
-// Run runs the node until ctx ends, or until it cannot listen or cannot keep the cluster's state. It returns
-// nil when it ended because ctx did.
+// Run runs the node until ctx ends, or until HTTP or Raft fails. It returns nil if it ended because
+// ctx did.
 //
-// The pipelines end first and commit their last checkpoints. Then the Raft state closes, which hands
-// leadership to another node without waiting for the delayers to leave their consumer groups. HTTP answers
-// until everything else has ended.
+// The pipelines stop first and commit their last checkpoints. Then Raft shuts down, which transfers
+// leadership without waiting for the delayers to leave their consumer groups. HTTP keeps serving
+// until everything else has stopped.
 func (n *Node) Run(ctx context.Context) error {
-	listener, err := n.parts.ListenHTTP(ctx) // first, so that a second process fails before it touches anything
+	// first, so that a second process fails before it touches anything
+	listener, err := n.parts.ListenHTTP(ctx)
 	if err != nil {
 		return err
 	}
@@ -145,7 +147,7 @@ func (n *Node) Run(ctx context.Context) error {
 	http.end()
 	if err == nil {
 		select {
-		case err = <-failed: // failed while it was ending
+		case err = <-failed: // failed during the shutdown
 		default:
 		}
 	}
@@ -176,14 +178,14 @@ func (t *backgroundTask) end() {
 	<-t.done
 }
 
-// removedEvery is how often the leader looks for pipelines that its file does not name.
+// removedEvery is how often the leader checks for pipelines that are no longer in its config file.
 const removedEvery = 10 * time.Second
 
 // warnOfRemoved logs each removed pipeline once, while this node leads.
 func (n *Node) warnOfRemoved(ctx context.Context) {
 	tick := time.NewTicker(removedEvery)
 	defer tick.Stop()
-	said := map[string]bool{}
+	warned := map[string]bool{}
 	for {
 		select {
 		case <-tick.C:
@@ -195,8 +197,8 @@ func (n *Node) warnOfRemoved(ctx context.Context) {
 			continue
 		}
 		for _, p := range n.pipelines.Removed(state.Pipelines) {
-			if !said[p.Name] {
-				said[p.Name] = true
+			if !warned[p.Name] {
+				warned[p.Name] = true
 				n.log.WarnContext(ctx, "the cluster state has a pipeline that is not in the config file", "pipeline", p.Name, "err", supervisor.RemovedFault(p.Name))
 			}
 		}

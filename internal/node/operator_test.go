@@ -19,7 +19,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// gapsOf are the gaps of both tables of the log.
+// gapsOf returns a gap for each of the source's two tables.
 func gapsOf(from, to, cause string) []api.Gap {
 	fix := "wait: a backfill will resend the table"
 	if to == "" {
@@ -32,10 +32,11 @@ func gapsOf(from, to, cause string) []api.Gap {
 	return gaps
 }
 
-// existing are the gaps of a pipeline that has begun at a position.
-func existing(at string) []api.Gap { return gapsOf("", at, source.Existing) }
+// snapshotGaps returns the gaps that stand for the initial snapshot of a pipeline that started at a
+// position.
+func snapshotGaps(at string) []api.Gap { return gapsOf("", at, source.Existing) }
 
-func TestANewSlotGetsAPipelineGoingAndTheGapNamesWhatIsMissing(t *testing.T) {
+func TestRecover_NewSlotResumesAndRecordsGaps(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	w.log.was = []string{"DROP the earlier slot;"}
@@ -69,7 +70,7 @@ func TestANewSlotGetsAPipelineGoingAndTheGapNamesWhatIsMissing(t *testing.T) {
 		t.Errorf("got %v published, want 1 and 3", got)
 	}
 	report := w.report()
-	if got, want := report.Status(t.Context()).Gaps, append(existing("memory:0"), gapsOf("memory:1", "memory:2", "the slot does not exist")...); !reflect.DeepEqual(got, want) {
+	if got, want := report.Status(t.Context()).Gaps, append(snapshotGaps("memory:0"), gapsOf("memory:1", "memory:2", "the slot does not exist")...); !reflect.DeepEqual(got, want) {
 		t.Errorf("got the gaps %+v, want %+v", got, want)
 	}
 	if got := report.Figures()["shop"]; got != (api.Figures{GapsOpen: 2, RetainedBytes: 4096}) {
@@ -80,10 +81,11 @@ func TestANewSlotGetsAPipelineGoingAndTheGapNamesWhatIsMissing(t *testing.T) {
 	}
 }
 
-func TestASlotThatIsThereIsAdopted(t *testing.T) {
+func TestRecover_AdoptsExistingSlot(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	if _, err := w.log.Head(t.Context(), sourcetest.Fresh()); err != nil { // a slot that the pipeline has not made
+	// a slot that the pipeline has not made
+	if _, err := w.log.Head(t.Context(), sourcetest.Fresh()); err != nil {
 		t.Fatal(err)
 	}
 	w.write(t, 1, false)
@@ -104,10 +106,11 @@ func TestASlotThatIsThereIsAdopted(t *testing.T) {
 	}
 }
 
-func TestASlotThatThePipelineHasNotMadeIsNotRemoved(t *testing.T) {
+func TestRecoverAndDrop_KeepForeignSlot(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	if _, err := w.log.Head(t.Context(), sourcetest.Fresh()); err != nil { // a slot that the pipeline has not made
+	// a slot that the pipeline has not made
+	if _, err := w.log.Head(t.Context(), sourcetest.Fresh()); err != nil {
 		t.Fatal(err)
 	}
 	w.start(t)
@@ -124,7 +127,7 @@ func TestASlotThatThePipelineHasNotMadeIsNotRemoved(t *testing.T) {
 	}
 }
 
-func TestWhatCannotBeReadIsSkipped(t *testing.T) {
+func TestRecover_SkipsUnreadableChanges(t *testing.T) {
 	t.Parallel()
 	w := newStreaming(t)
 	at := string(w.breakDown(t, "this change cannot be read"))
@@ -148,7 +151,7 @@ func TestWhatCannotBeReadIsSkipped(t *testing.T) {
 	}
 }
 
-func TestRecoverIsRefusedWhileThePipelineCouldGoOnWithout(t *testing.T) {
+func TestRecover_RejectsUnneededOrInvalidRequests(t *testing.T) {
 	t.Parallel()
 	tests := []struct {
 		name    string
@@ -171,7 +174,7 @@ func TestRecoverIsRefusedWhileThePipelineCouldGoOnWithout(t *testing.T) {
 	w := newWorld(t) // which does not run: a command that is not refused would hang
 	w.start(t)
 	w.stop()
-	w.Peers = alone{w.raft}
+	w.Peers = alwaysLeader{w.raft}
 	for _, tt := range tests {
 		w.Pipelines[0].Status.SetState(tt.state, tt.err)
 		tt.command.Pipeline = "shop"
@@ -181,16 +184,16 @@ func TestRecoverIsRefusedWhileThePipelineCouldGoOnWithout(t *testing.T) {
 	}
 }
 
-// alone is a node that leads, also after its end.
-type alone struct{ cluster.Peers }
+// alwaysLeader reports the node as the leader, even after it has stopped.
+type alwaysLeader struct{ cluster.Peers }
 
-func (a alone) Status() raftstate.Status {
+func (a alwaysLeader) Status() raftstate.Status {
 	s := a.Peers.Status()
 	s.Leader = s.ID
 	return s
 }
 
-func TestAPositionIsSetByHand(t *testing.T) {
+func TestSetPosition_RecordsGapsOnlyWhenSkipping(t *testing.T) {
 	t.Parallel()
 	w := newStreaming(t)
 	w.write(t, 1, true)
@@ -219,7 +222,7 @@ func TestAPositionIsSetByHand(t *testing.T) {
 	}
 }
 
-func TestATableIsForgottenOnceNoRuleCapturesIt(t *testing.T) {
+func TestForget_RequiresThatNoRuleCapturesTable(t *testing.T) {
 	t.Parallel()
 	w := newStreaming(t)
 	command := api.Forget{Pipeline: "shop", Table: sourcetest.Items}
@@ -246,13 +249,13 @@ func TestATableIsForgottenOnceNoRuleCapturesIt(t *testing.T) {
 	if got := w.refused(t, command); got.Fault.Fix != "did you mean order_lines?" {
 		t.Errorf("got %v, want the table that was meant", got)
 	}
-	command.Table = "public.v1.orders" // what a shell leaves of the name
+	command.Table = "public.v1.orders" // the name after a shell has removed its quotes
 	if got := w.refused(t, command); !strings.Contains(got.Fault.What, `does not capture public."v1.orders"`) {
 		t.Errorf("got %v, want the name as it is covered", got)
 	}
 }
 
-func TestADroppedPipelineStaysStoppedAndBeginsAnewWithTheNextStart(t *testing.T) {
+func TestDrop_StopsPipelineUntilNextStart(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	w.log.left, w.log.was = []string{"DROP PUBLICATION p;"}, []string{"DROP the earlier slot;"}
@@ -282,34 +285,34 @@ func TestADroppedPipelineStaysStoppedAndBeginsAnewWithTheNextStart(t *testing.T)
 	w.until(t, pipeline.Streaming)
 	w.write(t, 3, true)
 	report := w.report()
-	if got, gaps := w.published(), report.Status(t.Context()).Gaps; !reflect.DeepEqual(got, []string{"1", "3"}) || !reflect.DeepEqual(gaps, existing("memory:2")) {
+	if got, gaps := w.published(), report.Status(t.Context()).Gaps; !reflect.DeepEqual(got, []string{"1", "3"}) || !reflect.DeepEqual(gaps, snapshotGaps("memory:2")) {
 		t.Errorf("got %v published and gaps %v, want it begun anew at the present", got, gaps)
 	}
 }
 
-// together is the cluster of a world's node and of the nodes of a fleet.
-type together struct {
+// mixedPeers is a cluster of one node with real Raft and the nodes of a fleet.
+type mixedPeers struct {
 	*raftstate.Node
 
 	fleet view
 }
 
-func (c together) Status() raftstate.Status {
+func (c mixedPeers) Status() raftstate.Status {
 	s := c.Node.Status()
 	s.Nodes = append(s.Nodes, c.fleet.Status().Nodes...)
 	return s
 }
 
-func (c together) AskNode(ctx context.Context, id string, payload []byte) ([]byte, error) {
+func (c mixedPeers) AskNode(ctx context.Context, id string, payload []byte) ([]byte, error) {
 	return c.fleet.AskNode(ctx, id, payload)
 }
 
-func TestADroppedPipelineDoesNotBeginAnewWhereItIsStillInTheFile(t *testing.T) {
+func TestDrop_NotifiesOtherNodes(t *testing.T) {
 	t.Parallel()
 	w := newStreaming(t)
 	f := newFleet(map[string][]string{"b": nil, "c": nil})
 	f.gone["c"] = true
-	w.Peers = together{w.raft, view{f, "b"}}
+	w.Peers = mixedPeers{w.raft, view{f, "b"}}
 	if got := w.command(t, api.Drop{Pipeline: "shop"}); !strings.Contains(got.Text, "no response from node c. Remove the pipeline from every config file") {
 		t.Errorf("got %q, want the node that does not answer", got.Text)
 	}
@@ -318,7 +321,7 @@ func TestADroppedPipelineDoesNotBeginAnewWhereItIsStillInTheFile(t *testing.T) {
 	}
 }
 
-func TestAPipelineThatIsNotThereIsNamed(t *testing.T) {
+func TestOperate_SuggestsNameForUnknownPipeline(t *testing.T) {
 	t.Parallel()
 	w := newStreaming(t)
 	for name, want := range map[string]string{"shpo": "did you mean shop?", "other": "the pipelines in this node's config file are: shop"} {
@@ -330,16 +333,16 @@ func TestAPipelineThatIsNotThereIsNamed(t *testing.T) {
 			}
 		}
 	}
-	w.Pipelines[0].Name = "renamed" // in the file, since
+	w.Pipelines[0].Name = "renamed" // renamed in the config file since
 	if got := w.refused(t, api.Recover{Pipeline: "shop", NewSlot: true}); !strings.Contains(got.Fault.What, "no longer in this node's config file") {
 		t.Errorf("got %v, want to hear that the cluster knows it and the file does not", got)
 	}
 }
 
-func TestClosedGapsAreListedOnlyBeforeTheyAreClosed(t *testing.T) {
+func TestCloseGap_ListsGapsOnlyInDryRun(t *testing.T) {
 	t.Parallel()
 	w := newStreaming(t)
-	if got := w.command(t, api.CloseGap{Pipeline: "shop", Table: sourcetest.Items, DryRun: true}); got.Done || !reflect.DeepEqual(got.Gaps, existing("memory:0")[:1]) {
+	if got := w.command(t, api.CloseGap{Pipeline: "shop", Table: sourcetest.Items, DryRun: true}); got.Done || !reflect.DeepEqual(got.Gaps, snapshotGaps("memory:0")[:1]) {
 		t.Errorf("got %+v, want the gap that would be closed", got)
 	}
 	got := w.command(t, api.CloseGap{Pipeline: "shop", Table: sourcetest.Items})
@@ -348,14 +351,15 @@ func TestClosedGapsAreListedOnlyBeforeTheyAreClosed(t *testing.T) {
 	}
 }
 
-func TestAnOrderNeedsTheLeader(t *testing.T) {
+func TestOperate_RequiresLeader(t *testing.T) {
 	t.Parallel()
 	w := newStreaming(t)
 	id := w.command(t, api.StartBackfill{Pipeline: "shop", Table: sourcetest.Items}).Backfills[0].ID
 	w.stop()
 	for _, o := range []api.Order{
 		api.Drop{Pipeline: "shop"},
-		api.Recover{Pipeline: "shop", NewSlot: true}, // although it is not known what is wrong with the pipeline
+		// although it is not known what is wrong with the pipeline
+		api.Recover{Pipeline: "shop", NewSlot: true},
 		api.StartBackfill{Pipeline: "shop", Table: sourcetest.Items},
 		api.SteerBackfill{ID: id, Do: "pause"},
 		api.CloseGap{Pipeline: "shop", Table: sourcetest.Items},
@@ -366,7 +370,7 @@ func TestAnOrderNeedsTheLeader(t *testing.T) {
 	}
 }
 
-func TestADatabaseWithoutSlotsBeginsAnewAtThePresent(t *testing.T) {
+func TestRecover_WithoutSlotsRestartsAtEndOfBinlog(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	w.slotless = true

@@ -18,14 +18,15 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Parts are the outside systems of a node, and its timing. Tests replace them.
+// Parts holds a node's external dependencies and its timing. Tests replace them.
 type Parts struct {
 	// NewSource returns the source of a pipeline, as database.New does.
 	NewSource func(cfg *config.Config, p config.Pipeline, sel source.Selector, skips bool, log *slog.Logger) (database.Source, error)
 	// OpenSink opens the sink of a pipeline.
-	OpenSink     func(ctx context.Context, o kafka.Options, status *pipeline.Status) (sink.Sink, error)
-	ReachKafka   func(ctx context.Context) error
-	CheckWriters func(ctx context.Context, topics []kafka.Topic) []kafkasync.Finding // see kafka.CheckWriters
+	OpenSink   func(ctx context.Context, o kafka.Options, status *pipeline.Status) (sink.Sink, error)
+	ReachKafka func(ctx context.Context) error
+	// see kafka.CheckWriters
+	CheckWriters func(ctx context.Context, topics []kafka.Topic) []kafkasync.Finding
 	// ListenHTTP replaces the listener of http.listen; nil listens there.
 	ListenHTTP  func(ctx context.Context) (net.Listener, error)
 	Groups      status.Groups

@@ -12,7 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/pipeline"
 )
 
-func TestAPausedPipelineRestsAlsoAfterARestartAndLosesNothing(t *testing.T) {
+func TestPause_SurvivesRestartWithoutLoss(t *testing.T) {
 	t.Parallel()
 	w := newStreaming(t)
 	w.write(t, 1, true)
@@ -50,12 +50,12 @@ func TestAPausedPipelineRestsAlsoAfterARestartAndLosesNothing(t *testing.T) {
 	if got := w.published(); !reflect.DeepEqual(got, []string{"1", "2", "3", "4"}) {
 		t.Errorf("got %v published, want all in their order", got)
 	}
-	if got := w.report().Status(t.Context()); got.Pipelines[0].PausedSince != nil || !reflect.DeepEqual(got.Gaps, existing("memory:0")) {
+	if got := w.report().Status(t.Context()); got.Pipelines[0].PausedSince != nil || !reflect.DeepEqual(got.Gaps, snapshotGaps("memory:0")) {
 		t.Errorf("got %+v, want no pause and no gap", got)
 	}
 }
 
-func TestALogThatIsLostDuringAPauseStopsThePipeline(t *testing.T) {
+func TestPause_StopsPipelineIfWALIsLost(t *testing.T) {
 	t.Parallel()
 	w := newStreaming(t)
 	w.log.gone.Store(&kafkasync.Fault{Class: kafkasync.Stop, What: "the slot does not exist", Fix: "recover"})
@@ -70,8 +70,8 @@ func TestALogThatIsLostDuringAPauseStopsThePipeline(t *testing.T) {
 	}
 }
 
-// Something was put right outside the file, such as a setting of Kafka.
-func TestAStoppedPipelineGoesOnWhenItIsResumed(t *testing.T) {
+// The cause was fixed outside the config file, such as in a Kafka setting.
+func TestResume_RestartsStoppedPipeline(t *testing.T) {
 	t.Parallel()
 	w := newStreaming(t)
 	w.write(t, 1, true)
@@ -92,11 +92,11 @@ func TestAStoppedPipelineGoesOnWhenItIsResumed(t *testing.T) {
 	}
 }
 
-func TestAPauseNeedsNodesThatObeyIt(t *testing.T) {
+func TestPause_RequiresSupportOnAllNodes(t *testing.T) {
 	f := newFleet(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
 	f.older["c"], f.gone["b"] = true, true
 	_, err := f.nodes["a"].operator.Operate(t.Context(), api.Pause{Pipeline: "shop"})
-	if err == nil || codeOfRefusal(err) != http.StatusServiceUnavailable || !strings.Contains(err.Error(), "the release on node c does not support pausing") {
+	if err == nil || refusalCode(err) != http.StatusServiceUnavailable || !strings.Contains(err.Error(), "the release on node c does not support pausing") {
 		t.Errorf("got %v, want the older node, which would run the pipeline", err)
 	}
 	f.older["c"], f.gone["b"], f.older["a"] = false, false, true
@@ -105,13 +105,13 @@ func TestAPauseNeedsNodesThatObeyIt(t *testing.T) {
 	}
 	f.gone["b"], f.older["a"] = true, false
 	w := newStreaming(t)
-	w.Peers = together{w.raft, view{f, "c"}}
+	w.Peers = mixedPeers{w.raft, view{f, "c"}}
 	if got := w.command(t, api.Pause{Pipeline: "shop"}); !strings.Contains(got.Text, "no response from node b") {
 		t.Errorf("got %q, want a node that is down to be named, and no reason to refuse", got.Text)
 	}
 }
 
-func codeOfRefusal(err error) int {
+func refusalCode(err error) int {
 	if refusal, ok := errors.AsType[*api.Refusal](err); ok {
 		return refusal.Code
 	}

@@ -19,7 +19,7 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-// withOutlet returns a function that keeps the outlet of a run for as long as beside runs.
+// withOutlet wraps beside so that kept holds the run's outlet while beside runs.
 func withOutlet(kept *atomic.Pointer[pipeline.Outlet], beside func(context.Context, *pipeline.Outlet) error) func(context.Context, *pipeline.Outlet) error {
 	return func(ctx context.Context, out *pipeline.Outlet) error {
 		kept.Store(out)
@@ -28,7 +28,7 @@ func withOutlet(kept *atomic.Pointer[pipeline.Outlet], beside func(context.Conte
 	}
 }
 
-// newPipeline creates a pipeline from its entry in the file.
+// newPipeline creates a pipeline from its config.
 func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 	router, err := route.New(p.Name, p.Rules, p.Encoding)
 	if err != nil {
@@ -42,7 +42,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 	}
 	stored := &raftstore.Store{Pipeline: p.Name, Mode: backfill.Mode(p.Backfill.Mode), Rate: p.Backfill.Rate, Raft: n.raft}
 	wake := make(chan struct{}, 1)
-	beside, err := n.besideOf(p, router, source, stored, wake, log)
+	beside, err := n.newBackfillRunner(p, router, source, stored, wake, log)
 	if err != nil {
 		return supervisor.Pipeline{}, err
 	}
@@ -55,7 +55,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 	}
 	pipe, err = pipeline.New(pipeline.Config{
 		Name: p.Name, Source: source, Router: router, Logger: n.log, Beside: withOutlet(outlet, withDescriptions(beside, router, source, log)),
-		LookUp: lookUp(stored, router, wake), Dependents: tracker,
+		LookUp: touchBackfiller(stored, router, wake), Dependents: tracker,
 		Topics: func(ctx context.Context) ([]string, error) {
 			if err := describeTouched(ctx, router, source); err != nil {
 				return nil, err
@@ -103,8 +103,9 @@ func (n *Node) withLocalState(
 	return run
 }
 
-// withNamings returns a run that first stores this node's namings in Raft. The cluster releases a pair of
-// topic and delay only if no rule names it, so no pair is released between two messages of the run.
+// withNamings wraps run so that it first registers this node's topics and delays in Raft. The
+// cluster releases a pair of topic and delay only if no rule uses it, so no pair is released
+// between two messages of the run.
 func (n *Node) withNamings(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		if err := n.raft.Name(ctx, n.namings); err != nil {
@@ -114,7 +115,7 @@ func (n *Node) withNamings(run func(context.Context, pipeline.Lease) error) func
 	}
 }
 
-// withClaims returns a run that begins without the topics that tables claimed in earlier runs.
+// withClaims wraps run so that it first resets the topic claims that tables made in earlier runs.
 func withClaims(router *route.Router, run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		router.BeginRun(func() []string { return cluster.TableNames(lease.Covered()) })

@@ -13,13 +13,13 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-func TestARenamedPipelineHasAGapFromWhereTheOldOneEndedAndTheOldOneIsNamedUntilItIsDropped(t *testing.T) {
+func TestRenamedPipeline_HasGapAndListsOldNameUntilDrop(t *testing.T) {
 	t.Parallel()
 	w := newStreaming(t)
 	w.write(t, 1, true)
 	w.stop()
 	w.write(t, 2, false)
-	if err := w.log.Release(t.Context()); err != nil { // this log has a single slot, a database as many as it takes
+	if err := w.log.Release(t.Context()); err != nil { // the fake source has only one slot
 		t.Fatal(err)
 	}
 	w.name = "store"
@@ -56,7 +56,7 @@ func TestARenamedPipelineHasAGapFromWhereTheOldOneEndedAndTheOldOneIsNamedUntilI
 	}
 	w.log.left = []string{"DROP PUBLICATION p;"}
 	f := newFleet(map[string][]string{"b": nil}) // its file still has the old pipeline
-	w.Peers = together{w.raft, view{f, "b"}}
+	w.Peers = mixedPeers{w.raft, view{f, "b"}}
 	if got := w.command(t, api.Drop{Pipeline: "shop"}); !got.Done || !reflect.DeepEqual(got.Left, w.log.left) || got.Text != "Pipeline shop was dropped." {
 		t.Errorf("got %+v, want it dropped, and what is left to do", got)
 	}
@@ -74,12 +74,13 @@ func TestARenamedPipelineHasAGapFromWhereTheOldOneEndedAndTheOldOneIsNamedUntilI
 	}
 }
 
-func TestTheSlotOfARemovedPipelineStaysIfARenamedOneReadsIt(t *testing.T) {
+func TestDrop_KeepsSlotThatRenamedPipelineUses(t *testing.T) {
 	t.Parallel()
 	w := newStreaming(t)
 	w.write(t, 1, true)
 	w.stop()
-	if err := w.log.Release(t.Context()); err != nil { // this log does not let another pipeline adopt its slot
+	// the fake source does not let another pipeline adopt its slot
+	if err := w.log.Release(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	w.name, w.log.heir, w.log.left = "store", true, []string{"what only a removal of the slot leaves"}

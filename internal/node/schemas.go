@@ -13,8 +13,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/schema"
 )
 
-// schemas holds the registry of a pipeline from its first run on. The ids of schemas outlive a run, so that a registry that is away holds up only
-// the schemas that are new.
+// schemas holds a pipeline's registry client, which is created in the first run. Its cached schema
+// ids outlive a run, so a registry outage blocks only new schemas.
 type schemas struct {
 	registry atomic.Pointer[schema.Registry]
 }
@@ -39,7 +39,8 @@ func (s *schemas) around(cfg schema.Config, p config.Pipeline, router *route.Rou
 	}
 }
 
-// refusals returns the migrations that the registry has refused, and that hold up nothing yet.
+// refusals returns the schema changes that the registry has rejected, but that do not block the
+// pipeline yet.
 func (s *schemas) refusals() []kafkasync.Fault {
 	if s.registry.Load() == nil {
 		return nil

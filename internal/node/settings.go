@@ -25,7 +25,7 @@ func clusterOf(cfg *config.Config) raftstate.Config {
 	return settings
 }
 
-// addresses returns the HTTP address of each node of the file, by ID.
+// addresses returns the HTTP address of each configured node, by ID.
 func addresses(cfg *config.Config) map[string]string {
 	found := map[string]string{}
 	for _, n := range cfg.Cluster.Nodes {

@@ -19,15 +19,17 @@ import (
 
 // The queries that simDatabase evaluates.
 const (
-	allItems     = "SELECT id, name FROM items"
-	fewItems     = "SELECT id, name FROM items WHERE id < 10"
-	upperItems   = "SELECT id, upper(name) AS name FROM items"
-	fewTitles    = "SELECT id, title AS name FROM items WHERE id < 10" // for after the column was renamed
+	allItems   = "SELECT id, name FROM items"
+	fewItems   = "SELECT id, name FROM items WHERE id < 10"
+	upperItems = "SELECT id, upper(name) AS name FROM items"
+	// for after the column was renamed
+	fewTitles    = "SELECT id, title AS name FROM items WHERE id < 10"
 	viewedItems  = "SELECT id, v.name FROM items JOIN materialized v USING (id)"
 	itemsAndLine = "SELECT id, name || (SELECT note FROM order_lines ORDER BY line DESC LIMIT 1) AS name FROM items"
 )
 
-// simDatabase is a healthy server around a log in memory. No story has a touch or a lookup, so the embedded interfaces are never called.
+// simDatabase is a healthy server around an in-memory source. No scenario has a touch or a lookup,
+// so the embedded interfaces are never called.
 type simDatabase struct {
 	*sourcetest.Memory
 	unused

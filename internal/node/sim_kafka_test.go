@@ -28,7 +28,8 @@ const (
 	simPoll       = 100 * time.Millisecond // as in consumer.Barrier
 )
 
-// simKafka is a Kafka in memory. What the sinks publish is copied to the topics that the consumer groups read.
+// simKafka is a Kafka in memory. What the sinks publish is copied to the topics that the consumer
+// groups read.
 type simKafka struct {
 	sinktest.Memory
 
@@ -191,7 +192,8 @@ func (k *simKafka) tail(ctx context.Context, o tail.Options, each func(kafkasync
 	return context.Cause(ctx)
 }
 
-// simBroker joins one group. A store has no dead-letter topic, so the embedded Broker is never called.
+// simBroker joins one group. A store has no dead-letter topic, so the embedded Broker is never
+// called.
 type simBroker struct {
 	broker.Broker
 
@@ -209,7 +211,8 @@ type simMember struct {
 	alive func() error
 }
 
-// Close leaves the group. The member of a killed process keeps its partitions until its session ends.
+// Close leaves the group. The member of a killed process keeps its partitions until its session
+// ends.
 func (m simMember) Close() {
 	if m.alive() == nil {
 		m.Member.Close()

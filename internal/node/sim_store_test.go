@@ -26,7 +26,8 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// storeSimulation is a simulation with the store search over the table items. The store processes and their consumers are the real ones.
+// storeSimulation is a simulation with the store search over the table items. The store processes
+// and their consumers are the real ones.
 type storeSimulation struct {
 	*simulation
 
@@ -35,21 +36,21 @@ type storeSimulation struct {
 	processes []*storeProcess
 }
 
-// storeSetup is the beginning of a story. The zero value is an index of allItems.
+// storeSetup is the initial state of a scenario. The zero value is an index of allItems.
 type storeSetup struct {
 	kind    targetKind
 	query   string
 	rule    string        // further keys of the rule for items
 	rate    int           // of backfills; 0: the default
 	latency time.Duration // of a write to the target
-	loading bool          // the story begins before the initial load is complete
+	loading bool          // the scenario starts before the initial load is complete
 }
 
 // storeRows is the size of the table at the beginning. It is above record.MinGuarded.
 const storeRows = 200
 
-// simulateStore runs a story on three nodes and one store process.
-func simulateStore(t *testing.T, setup storeSetup, story func(s *storeSimulation)) {
+// simulateStore runs a scenario on three nodes and one store process.
+func simulateStore(t *testing.T, setup storeSetup, scenario func(s *storeSimulation)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		keys := "tables: [{match: public.items, delay: 0" + setup.rule + "}, {match: public.*, delay: 0}]"
@@ -69,15 +70,15 @@ func simulateStore(t *testing.T, setup storeSetup, story func(s *storeSimulation
 		if s.awaitCluster(); !setup.loading {
 			s.follows(time.Minute, query)
 		}
-		story(s)
+		scenario(s)
 	})
 }
 
-// simulateEach runs a story once for each kind of target.
-func simulateEach(t *testing.T, kinds []targetKind, story func(s *storeSimulation)) {
+// simulateEach runs a scenario once for each kind of target.
+func simulateEach(t *testing.T, kinds []targetKind, scenario func(s *storeSimulation)) {
 	t.Helper()
 	for _, kind := range kinds {
-		t.Run(kind.name, func(t *testing.T) { simulateStore(t, storeSetup{kind: kind}, story) })
+		t.Run(kind.name, func(t *testing.T) { simulateStore(t, storeSetup{kind: kind}, scenario) })
 	}
 }
 
@@ -212,7 +213,7 @@ func (s *storeSimulation) documents(query string) map[string]string {
 // until polls a condition that needs no status.
 func (s *storeSimulation) until(timeout time.Duration, what string, met func() bool) {
 	s.t.Helper()
-	for began := time.Now(); !met(); pass(50 * time.Millisecond) {
+	for began := time.Now(); !met(); sleep(50 * time.Millisecond) {
 		if time.Since(began) > timeout {
 			s.t.Fatalf("got %d documents and %+v after %s, want %s", len(s.target.visible(true)), s.status(), timeout, what)
 		}
@@ -266,7 +267,7 @@ func (s *storeSimulation) order(path string, command api.Order) {
 // keeps fails the test unless the visible documents stay as they are for a while.
 func (s *storeSimulation) keeps(want map[string]string, d time.Duration) {
 	s.t.Helper()
-	pass(d)
+	sleep(d)
 	if got := s.target.visible(true); !maps.Equal(got, want) {
 		s.t.Fatalf("got %d documents, want the %d from before, unchanged", len(got), len(want))
 	}
@@ -282,7 +283,8 @@ func (s *storeSimulation) reindexes() {
 	})
 }
 
-// switchesFrom waits until another fill is served, and the index and the consumer group of the former fill are deleted.
+// switchesFrom waits until another fill is served, and the index and the consumer group of the
+// former fill are deleted.
 func (s *storeSimulation) switchesFrom(former string) {
 	s.t.Helper()
 	s.shows(2*time.Minute, "another fill, and nothing left of the former one", func(one api.Store) bool {

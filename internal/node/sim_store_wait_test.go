@@ -13,7 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-func TestASearchAfterStoreWaitFindsEveryEarlierCommit(t *testing.T) {
+func TestStoreWait_MakesEarlierCommitsSearchable(t *testing.T) {
 	simulateStore(t, storeSetup{latency: 2 * time.Second, loading: true}, func(s *storeSimulation) {
 		for round := range int64(6) { // the first one waits for the initial load
 			if round == 3 { // the process in charge no longer has all partitions

@@ -18,9 +18,12 @@ import (
 type targetKind struct{ name, settings string }
 
 var (
-	index    = targetKind{"opensearch", `{url: "http://search", index: items}`} // has a place for each fill, and switches between them
-	cache    = targetKind{"redis", `{url: "redis://cache", prefix: "items:"}`}  // has one place
-	receiver = targetKind{"http", `{url: "http://receiver"}`}                   // has one place, and cannot be read back
+	// has an index for each fill, and switches between them
+	index = targetKind{"opensearch", `{url: "http://search", index: items}`}
+	// has a single index
+	cache = targetKind{"redis", `{url: "redis://cache", prefix: "items:"}`}
+	// has a single index, and cannot be read back
+	receiver = targetKind{"http", `{url: "http://receiver"}`}
 )
 
 // simTarget is the server of a target.
@@ -29,13 +32,13 @@ type simTarget struct {
 	down    atomic.Bool
 	latency time.Duration // of a write
 
-	mu     sync.Mutex
-	places map[string]*simPlace // by fill; only an index has more than the place ""
-	marks  map[string]int64     // by fill
-	served string
+	mu      sync.Mutex
+	indexes map[string]*simIndex // by fill; the other kinds of target have only the key ""
+	marks   map[string]int64     // by fill
+	served  string
 }
 
-type simPlace struct {
+type simIndex struct {
 	docs      map[string]store.Document // a delete leaves its version
 	refreshed map[string]store.Document // docs at the last refresh
 }
@@ -46,7 +49,7 @@ func newSimTarget(kind targetKind) *simTarget {
 	return t
 }
 
-func TestTheSimulatedIndexBehavesLikeARealOne(t *testing.T) {
+func TestSimTarget_PassesTargetSuite(t *testing.T) {
 	storetest.Run(t, func(*testing.T) store.Target { return newSimTarget(index).connect(func() error { return nil }) })
 }
 
@@ -54,9 +57,9 @@ func TestTheSimulatedIndexBehavesLikeARealOne(t *testing.T) {
 func (t *simTarget) wipe() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.places, t.marks, t.served = map[string]*simPlace{}, map[string]int64{}, ""
+	t.indexes, t.marks, t.served = map[string]*simIndex{}, map[string]int64{}, ""
 	if t.kind != index {
-		t.places[""] = &simPlace{docs: map[string]store.Document{}}
+		t.indexes[""] = &simIndex{docs: map[string]store.Document{}}
 	}
 }
 
@@ -64,7 +67,7 @@ func (t *simTarget) wipe() {
 func (t *simTarget) visible(refresh bool) map[string]string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	place := t.places[t.served]
+	place := t.indexes[t.served]
 	switch {
 	case place == nil:
 		return nil
@@ -74,11 +77,11 @@ func (t *simTarget) visible(refresh bool) map[string]string {
 	return bodiesOf(place.refreshed)
 }
 
-// hidden returns the number of documents in each place that applications do not read.
+// hidden returns the number of documents in each index that applications do not read.
 func (t *simTarget) hidden() (counts []int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for name, place := range t.places {
+	for name, place := range t.indexes {
 		if name != t.served {
 			counts = append(counts, len(bodiesOf(place.docs)))
 		}
@@ -90,7 +93,7 @@ func (t *simTarget) hidden() (counts []int) {
 func (t *simTarget) edit(id string, body []byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	docs := t.places[t.served].docs
+	docs := t.indexes[t.served].docs
 	docs[id] = store.Document{ID: id, Version: docs[id].Version, Body: body}
 }
 
@@ -136,15 +139,15 @@ func (c *targetClient) request(do func() error) error {
 	return do()
 }
 
-func (c *targetClient) in(fill string, do func(*simPlace)) error {
+func (c *targetClient) in(fill string, do func(*simIndex)) error {
 	if c.kind != index {
 		fill = ""
 	}
 	return c.request(func() error {
-		if c.places[fill] == nil {
+		if c.indexes[fill] == nil {
 			return store.ErrLost
 		}
-		do(c.places[fill])
+		do(c.indexes[fill])
 		return nil
 	})
 }
@@ -157,7 +160,7 @@ func (c *targetClient) Write(ctx context.Context, fill string, docs []store.Docu
 	if !wait.For(ctx, c.latency) {
 		return nil, context.Cause(ctx)
 	}
-	return map[string]error{}, c.in(fill, func(p *simPlace) {
+	return map[string]error{}, c.in(fill, func(p *simIndex) {
 		for _, d := range docs {
 			if d.Version >= p.docs[d.ID].Version {
 				p.docs[d.ID] = d
@@ -167,7 +170,7 @@ func (c *targetClient) Write(ctx context.Context, fill string, docs []store.Docu
 }
 
 func (c *targetClient) DeleteOlder(_ context.Context, fill string, version int64) error {
-	return c.in(fill, func(p *simPlace) {
+	return c.in(fill, func(p *simIndex) {
 		maps.DeleteFunc(p.docs, func(_ string, d store.Document) bool { return d.Version < version })
 	})
 }
@@ -176,7 +179,7 @@ func (c *targetClient) Create(_ context.Context, fill string, _ store.Owner) err
 	return c.request(func() error {
 		if _, exists := c.marks[fill]; !exists {
 			if c.marks[fill] = 0; c.kind == index {
-				c.places[fill] = &simPlace{docs: map[string]store.Document{}}
+				c.indexes[fill] = &simIndex{docs: map[string]store.Document{}}
 			}
 		}
 		return nil
@@ -195,7 +198,7 @@ func (c *targetClient) Mark(_ context.Context, fill string, least, next int64) e
 
 func (c *targetClient) Hashes(_ context.Context, fill string, ids []string) (map[string]uint64, error) {
 	hashes := map[string]uint64{}
-	return hashes, c.in(fill, func(p *simPlace) {
+	return hashes, c.in(fill, func(p *simIndex) {
 		for _, id := range ids {
 			if body := p.docs[id].Body; body != nil {
 				hashes[id] = store.Hash(body)
@@ -205,7 +208,7 @@ func (c *targetClient) Hashes(_ context.Context, fill string, ids []string) (map
 }
 
 func (c *targetClient) List(_ context.Context, fill string, below int64, after string) (ids []string, next string, err error) {
-	err = c.in(fill, func(p *simPlace) {
+	err = c.in(fill, func(p *simIndex) {
 		for id, d := range p.docs {
 			if d.Body != nil && d.Version < below {
 				ids = append(ids, id)
@@ -217,23 +220,23 @@ func (c *targetClient) List(_ context.Context, fill string, below int64, after s
 }
 
 func (c *targetClient) Count(_ context.Context, fill string) (n int64, err error) {
-	err = c.in(fill, func(p *simPlace) { n = int64(len(bodiesOf(p.docs))) })
+	err = c.in(fill, func(p *simIndex) { n = int64(len(bodiesOf(p.docs))) })
 	return n, err
 }
 
 func (c *targetClient) Refresh(_ context.Context, fill string) error {
-	return c.in(fill, func(p *simPlace) { p.refreshed = maps.Clone(p.docs) })
+	return c.in(fill, func(p *simIndex) { p.refreshed = maps.Clone(p.docs) })
 }
 
 func (c *targetClient) Serve(_ context.Context, fill string, _ bool) error {
-	return c.in(fill, func(p *simPlace) { c.served, p.refreshed = fill, maps.Clone(p.docs) })
+	return c.in(fill, func(p *simIndex) { c.served, p.refreshed = fill, maps.Clone(p.docs) })
 }
 
 func (*targetClient) Watch(context.Context, string, string) error { return nil }
 
 func (c *targetClient) Remove(_ context.Context, fill string) error {
 	return c.request(func() error {
-		delete(c.places, fill)
+		delete(c.indexes, fill)
 		delete(c.marks, fill)
 		return nil
 	})

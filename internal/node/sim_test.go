@@ -31,8 +31,9 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// simulation is a cluster of whole nodes in simulated time, with the intervals of production. Raft, HTTP, the supervisor, the pipeline,
-// the router and backfills are the real ones; the database, Kafka and the network are in memory.
+// simulation is a cluster of whole nodes in simulated time, with the intervals of production. Raft,
+// HTTP, the supervisor, the pipeline, the router and backfills are the real ones; the database,
+// Kafka and the network are in memory.
 type simulation struct {
 	t       *testing.T
 	network simnet.Network
@@ -47,15 +48,16 @@ type simulation struct {
 
 const simToken = "token-of-the-simulation"
 
-// simulate runs a story on three nodes, whose pipeline shop streams. options are further keys of the pipeline.
-func simulate(t *testing.T, options string, story func(s *simulation)) {
+// simulate runs a scenario on three nodes, whose pipeline shop is streaming. options are additional
+// config keys of the pipeline.
+func simulate(t *testing.T, options string, scenario func(s *simulation)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		s := newSimulation(t, "tables: [{match: public.*, delay: 0}]\n    "+options)
 		defer s.close()
 		s.start("a", "b", "c")
 		s.awaitCluster()
-		story(s)
+		scenario(s)
 	})
 }
 
@@ -142,13 +144,13 @@ func (s *simulation) close() {
 			s.t.Errorf("node %s: %v", id, err)
 		}
 	}
-	pass(time.Minute) // the connections of Raft end with their timeouts
+	sleep(time.Minute) // the connections of Raft end with their timeouts
 	if s.t.Failed() {
 		s.t.Log(s.log.String())
 	}
 }
 
-func pass(d time.Duration) {
+func sleep(d time.Duration) {
 	time.Sleep(d) //nolint:forbidigo // the bubble's time
 }
 
@@ -207,7 +209,7 @@ func (s *simulation) command(path string, command api.Order) string {
 // await polls the status until it meets a condition, and returns how long that took.
 func (s *simulation) await(timeout time.Duration, what string, met func(api.Status) bool) time.Duration {
 	s.t.Helper()
-	for began := time.Now(); ; pass(250 * time.Millisecond) {
+	for began := time.Now(); ; sleep(250 * time.Millisecond) {
 		status := s.status()
 		if met(status) {
 			return time.Since(began)

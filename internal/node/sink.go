@@ -9,7 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-// pipelineSink is the sink of a pipeline. It shows and logs when the pipeline waits for Kafka.
+// pipelineSink is the sink of a pipeline. It reports waits for Kafka in the status and the log.
 type pipelineSink struct {
 	*kafka.Sink
 
@@ -26,13 +26,14 @@ func openSink(ctx context.Context, cfg kafka.Config, o kafka.Options, status *pi
 	return pipelineSink{opened, s}, nil
 }
 
-// Close closes the sink. It may still wait for Kafka then, so the end of the wait is not logged.
+// Close closes the sink. The sink may still be waiting for Kafka, so the end of that wait is not
+// logged as a recovery.
 func (p pipelineSink) Close() error {
 	p.stall.closing = true
 	return p.Sink.Close()
 }
 
-// stall is what a sink has said of its wait for Kafka. The goroutine that owns the sink owns it too.
+// stall tracks whether a sink is waiting for Kafka. Only the goroutine that owns the sink uses it.
 type stall struct {
 	status  *pipeline.Status
 	log     *slog.Logger
@@ -40,8 +41,9 @@ type stall struct {
 	closing bool
 }
 
-// notify is called with the error while the sink waits for Kafka, and with nil afterwards, also if it is closed meanwhile. Each call updates
-// the status, but only the beginning and the end of a wait are logged: the error's text changes from second to second.
+// notify is called with the error while the sink waits for Kafka, and with nil afterwards, also if
+// it is closed meanwhile. Each call updates the status, but only the beginning and the end of a
+// wait are logged: the error's text changes from second to second.
 func (s *stall) notify(err error) {
 	s.status.Stalled(err)
 	if s.waiting == (err != nil) {

@@ -11,7 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/pipeline"
 )
 
-func TestAKafkaThatIsAwayIsLoggedOnceAndShownEachTime(t *testing.T) {
+func TestStall_LogsOnceAndUpdatesStatusEachTime(t *testing.T) {
 	var said strings.Builder
 	status := pipeline.NewStatus("shop")
 	status.SetState(pipeline.Streaming, nil)

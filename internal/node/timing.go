@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/backfill"
 )
 
-// Timing holds the intervals that are policy, and no bound on which safety depends.
+// Timing holds the intervals that are a matter of policy. Safety depends on none of them.
 type Timing struct {
 	RecoverAfter      time.Duration // see supervisor.Recovery
 	ReleaseDelayAfter time.Duration // see delays.New

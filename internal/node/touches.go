@@ -16,25 +16,26 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// describeEvery is the pause between two looks at whether a table that takes part in touches was altered.
+// describeEvery is how often to check whether a table that is involved in touches was altered.
 const describeEvery = 10 * time.Second
 
-// lookUp returns the function that stores a backfill of touched rows, and wakes the runner of backfills.
-func lookUp(store backfill.Store, router *route.Router, wake chan<- struct{}) func(context.Context, route.Lookup) error {
+// touchBackfiller returns the function that stores a backfill of touched rows, and wakes the
+// backfill runner.
+func touchBackfiller(store backfill.Store, router *route.Router, wake chan<- struct{}) func(context.Context, route.Lookup) error {
 	return func(ctx context.Context, l route.Lookup) error {
 		if err := backfill.LookUp(ctx, store, router, l); err != nil {
 			return err
 		}
 		select {
 		case wake <- struct{}{}:
-		default: // it has not noticed the one before yet
+		default: // a wakeup is already pending
 		}
 		return nil
 	}
 }
 
-// describeTouched tells the router how the tables that take part in touches are defined. With that it makes the messages of most touched
-// rows without asking the database.
+// describeTouched gives the router the definitions of the tables that are involved in touches. With
+// them it can build the messages of most touched rows without querying the database.
 func describeTouched(ctx context.Context, router *route.Router, db database.Source) error {
 	if !router.HasTouches() {
 		return nil
@@ -47,7 +48,8 @@ func describeTouched(ctx context.Context, router *route.Router, db database.Sour
 	return nil
 }
 
-// withDescriptions returns a function that runs beside, and meanwhile describes tables again that were altered.
+// withDescriptions wraps beside so that the definitions of altered tables are reloaded while it
+// runs.
 func withDescriptions(beside func(context.Context, *pipeline.Outlet) error, router *route.Router, db database.Source, log *slog.Logger,
 ) func(context.Context, *pipeline.Outlet) error {
 	if !router.HasTouches() {
@@ -83,8 +85,9 @@ func withDescriptions(beside func(context.Context, *pipeline.Outlet) error, rout
 	}
 }
 
-// besideOf returns the function that runs the backfills of a pipeline, beside the reading of its log.
-func (n *Node) besideOf(p config.Pipeline, router *route.Router, db source.Readable, store backfill.Store, wake <-chan struct{}, log *slog.Logger) (func(context.Context, *pipeline.Outlet) error, error) {
+// newBackfillRunner returns the function that runs a pipeline's backfills concurrently with its
+// stream.
+func (n *Node) newBackfillRunner(p config.Pipeline, router *route.Router, db source.Readable, store backfill.Store, wake <-chan struct{}, log *slog.Logger) (func(context.Context, *pipeline.Outlet) error, error) {
 	runner, err := backfill.New(backfill.Config{
 		Pipeline: p.Name, Source: db, Router: router, Store: store, Mode: backfill.Mode(p.Backfill.Mode), Rate: p.Backfill.Rate, Wake: wake, Logger: log,
 		Refresh: router.Refresh, Timing: n.parts.Timing.Backfill, Children: storeRecords{n, p.Name}.readsChildren,

@@ -11,8 +11,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/route"
 )
 
-// Only the error of what runs beside ends the run, so it must not wait for that end.
-func TestAnErrorBesideAPipelineWithTouchesIsReturned(t *testing.T) {
+// The error of the wrapped function is what ends the run, so the wrapper must not wait for the run
+// to end.
+func TestWithDescriptions_ReturnsWrappedError(t *testing.T) {
 	router, err := route.New("shop", []route.Rule{
 		{Match: "public.variants", Touches: []route.Touch{{Table: "public.products", Where: "id = $product_id"}}}, {Match: "public.*"},
 	}, route.Encoding{})

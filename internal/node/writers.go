@@ -12,18 +12,18 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-// otherWriters warns, at a pipeline's first run in this process, if a pipeline of another file writes to its topics. Only the goroutine of
-// the runs uses it.
+// otherWriters warns, in a pipeline's first run in this process, if a pipeline from another config
+// file writes to its topics. Only the goroutine that executes the runs uses it.
 type otherWriters struct {
 	cfg   *config.Config
 	check func(context.Context, []kafka.Topic) []kafkasync.Finding
 	log   *slog.Logger
 
-	fresh     bool // the run is the pipeline's very first
+	fresh     bool // the pipeline has never run before
 	inspected bool
 }
 
-// around returns a run that notes whether it is the very first.
+// around wraps run to record whether the pipeline has run before.
 func (o *otherWriters) around(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		o.fresh = lease.Position() == ""
@@ -31,8 +31,9 @@ func (o *otherWriters) around(run func(context.Context, pipeline.Lease) error) f
 	}
 }
 
-// inspect reads the last messages of the topics. The very first run waits for that, because it is about to publish all rows behind them. Any
-// other one does not: it may be a failover.
+// inspect reads the last messages of the topics. A pipeline's very first run waits for that,
+// because its initial snapshot would bury those messages. Later runs do not wait, so that a
+// failover is not delayed.
 func (o *otherWriters) inspect(ctx context.Context, router *route.Router, tables []string) {
 	if o.inspected {
 		return

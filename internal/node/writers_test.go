@@ -13,7 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-func TestTheLogWarnsOnceOfAPipelineOfAnotherFile(t *testing.T) {
+func TestOtherWriters_WarnsOnce(t *testing.T) {
 	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "products", "orders"))
 	if err != nil {
 		t.Fatal(err)

@@ -13,7 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-func TestAStoreLoadsItsTableAndFollowsTheChanges(t *testing.T) {
+func TestStore_LoadsTableAndAppliesChanges(t *testing.T) {
 	simulateEach(t, []targetKind{index, cache, receiver}, func(s *storeSimulation) {
 		s.change(6)
 		s.equals(time.Second, allItems)
@@ -24,8 +24,9 @@ func TestAStoreLoadsItsTableAndFollowsTheChanges(t *testing.T) {
 	})
 }
 
-// At its first start the pipeline sends all rows anyway. A store that requested them again would load each row twice.
-func TestTheInitialLoadNeedsNoBackfillOfItsOwn(t *testing.T) {
+// At its first start the pipeline sends all rows anyway. A store that requested them again would
+// load each row twice.
+func TestStore_InitialLoadReusesInitialSnapshot(t *testing.T) {
 	simulateStore(t, storeSetup{rate: 10, loading: true}, func(s *storeSimulation) {
 		s.shows(time.Minute, "a part of the rows", func(one api.Store) bool { return one.Filling != nil && one.Documents > 0 })
 		s.change(6)
@@ -41,7 +42,7 @@ func TestTheInitialLoadNeedsNoBackfillOfItsOwn(t *testing.T) {
 	})
 }
 
-func TestSearchesUseTheCurrentIndexUntilARebuildIsComplete(t *testing.T) {
+func TestReindex_ServesOldIndexUntilComplete(t *testing.T) {
 	simulateStore(t, storeSetup{rate: 20}, func(s *storeSimulation) {
 		former := s.servedFill()
 		s.reindexes()
@@ -54,12 +55,12 @@ func TestSearchesUseTheCurrentIndexUntilARebuildIsComplete(t *testing.T) {
 	})
 }
 
-func TestAReindexSurvivesAKilledProcessAndAFailover(t *testing.T) {
+func TestReindex_SurvivesKilledProcessAndFailover(t *testing.T) {
 	simulateStore(t, storeSetup{rate: 20, latency: 100 * time.Millisecond}, func(s *storeSimulation) {
 		former := s.servedFill()
 		s.reindexes()
 		s.change(6)
-		pass(50 * time.Millisecond) // the writes are on their way
+		sleep(50 * time.Millisecond) // the writes are on their way
 		s.killProcess()
 		s.crashLeader()
 		s.change(7)
@@ -71,7 +72,7 @@ func TestAReindexSurvivesAKilledProcessAndAFailover(t *testing.T) {
 	})
 }
 
-func TestATargetThatLostItsDocumentsIsReindexed(t *testing.T) {
+func TestStore_ReindexesWipedTarget(t *testing.T) {
 	simulateEach(t, []targetKind{index, cache}, func(s *storeSimulation) {
 		s.target.wipe()
 		s.follows(2*time.Minute, allItems)
@@ -80,13 +81,13 @@ func TestATargetThatLostItsDocumentsIsReindexed(t *testing.T) {
 	})
 }
 
-func TestAStoreCatchesUpAfterItsTargetWasDownForMinutes(t *testing.T) {
+func TestStore_CatchesUpAfterTargetOutage(t *testing.T) {
 	simulateStore(t, storeSetup{}, func(s *storeSimulation) {
 		fill := s.servedFill()
 		s.target.down.Store(true)
 		for minute := range int64(3) {
 			s.change(6 + minute)
-			pass(time.Minute)
+			sleep(time.Minute)
 			s.waitsWith(0, errTargetDown.Error())
 		}
 		s.target.down.Store(false)
@@ -96,7 +97,7 @@ func TestAStoreCatchesUpAfterItsTargetWasDownForMinutes(t *testing.T) {
 	})
 }
 
-func TestALostSlotHealsTheStoreIncludingDeletedRows(t *testing.T) {
+func TestStore_RecoversDeletesAfterLostSlot(t *testing.T) {
 	simulateEach(t, []targetKind{index, receiver}, func(s *storeSimulation) {
 		s.loseSlotBefore(func() { s.change(6) })
 		s.waitsWith(time.Second, "no changes reach the store")
@@ -105,7 +106,7 @@ func TestALostSlotHealsTheStoreIncludingDeletedRows(t *testing.T) {
 }
 
 // A restore that fails leaves empty tables, and no slot.
-func TestAnEmptiedTableEmptiesTheStoreOnlyByOrder(t *testing.T) {
+func TestStore_EmptiedTableRequiresConfirmation(t *testing.T) {
 	for name, tt := range map[string]struct {
 		left    int64
 		resolve func(*storeSimulation)
@@ -113,7 +114,8 @@ func TestAnEmptiedTableEmptiesTheStoreOnlyByOrder(t *testing.T) {
 		"an operator confirms": {0, func(s *storeSimulation) {
 			s.order("backfills", api.StartBackfill{Pipeline: "shop", Table: "public.items"})
 		}},
-		"the rows are restored": {20, func(s *storeSimulation) { // before the last row that the backfill has sent, and without row 1
+		// before the last row that the backfill has sent, and without row 1
+		"the rows are restored": {20, func(s *storeSimulation) {
 			s.db.Commit(steps(sourcetest.Insert, 2, storeRows-20, "restored"))
 		}},
 	} {
@@ -121,7 +123,7 @@ func TestAnEmptiedTableEmptiesTheStoreOnlyByOrder(t *testing.T) {
 			simulateStore(t, storeSetup{kind: cache}, func(s *storeSimulation) {
 				before := s.documents(allItems)
 				s.loseSlotBefore(func() { s.db.Commit(steps(sourcetest.Delete, 1, storeRows-tt.left, "")) })
-				pass(time.Minute)
+				sleep(time.Minute)
 				why := fmt.Sprintf("public.items has shrunk from %d to %d rows; ", storeRows, tt.left)
 				s.await(time.Minute, "a backfill that waits: "+why, func(status api.Status) bool {
 					return slices.ContainsFunc(status.Backfills, func(b api.Backfill) bool { return strings.HasPrefix(b.Error, why) })
@@ -139,7 +141,7 @@ func TestAnEmptiedTableEmptiesTheStoreOnlyByOrder(t *testing.T) {
 	}
 }
 
-func TestARefreshHealsChangesThatAreNotLogged(t *testing.T) {
+func TestRefresh_RepairsUnloggedChanges(t *testing.T) {
 	simulateStore(t, storeSetup{kind: cache, rule: ", refresh: 1m"}, func(s *storeSimulation) {
 		before := s.documents(allItems)
 		s.db.commitUnlogged(slices.Concat(
@@ -149,7 +151,7 @@ func TestARefreshHealsChangesThatAreNotLogged(t *testing.T) {
 	})
 }
 
-func TestVerifyFindsAndRepairsEditsByHand(t *testing.T) {
+func TestVerify_FindsAndRepairsManualEdits(t *testing.T) {
 	simulateStore(t, storeSetup{}, func(s *storeSimulation) {
 		s.target.edit("1", nil)
 		s.target.edit("2", []byte(`{"id":2,"name":"by hand"}`))
@@ -175,7 +177,7 @@ func TestVerifyFindsAndRepairsEditsByHand(t *testing.T) {
 	})
 }
 
-func TestAChangedQueryReindexesTheStoreOnceTheQueryRuns(t *testing.T) {
+func TestStore_ReindexesOnceChangedQueryIsValid(t *testing.T) {
 	simulateStore(t, storeSetup{}, func(s *storeSimulation) {
 		former := s.servedFill()
 		s.deploy(fewTitles) // there is no such column
@@ -188,7 +190,7 @@ func TestAChangedQueryReindexesTheStoreOnceTheQueryRuns(t *testing.T) {
 	})
 }
 
-func TestAQueryThatShrinksIsHeldUntilAdopt(t *testing.T) {
+func TestStore_HoldsShrinkingQueryUntilAdopt(t *testing.T) {
 	simulateEach(t, []targetKind{index, cache, receiver}, func(s *storeSimulation) {
 		before := s.documents(allItems)
 		s.deploy(fewItems)
@@ -206,11 +208,12 @@ func TestAQueryThatShrinksIsHeldUntilAdopt(t *testing.T) {
 	})
 }
 
-func TestTheNewQueryFeedsTheCurrentIndexAfterARename(t *testing.T) {
+func TestStore_NewQueryFeedsOldIndexAfterColumnRename(t *testing.T) {
 	simulateStore(t, storeSetup{}, func(s *storeSimulation) {
 		s.db.renameColumn()
 		s.db.Commit(steps(sourcetest.Update, 1, 1, "teapot"))
-		s.deploy(fewTitles) // the new index is too small to be served, so only the current index can show the change
+		// the new index is too small to be served, so only the current index can show the change
+		s.deploy(fewTitles)
 		s.until(time.Minute, "the change in the current index", func() bool {
 			found := s.target.visible(true)
 			return len(found) == storeRows && found["1"] == s.documents(fewTitles)["1"]
@@ -218,10 +221,11 @@ func TestTheNewQueryFeedsTheCurrentIndexAfterARename(t *testing.T) {
 	})
 }
 
-func TestPassesFollowAMaterializedViewAndSurviveItsEmptying(t *testing.T) {
+func TestPass_FollowsMaterializedViewAndGuardsDeletes(t *testing.T) {
 	simulateStore(t, storeSetup{kind: cache, query: viewedItems}, func(s *storeSimulation) {
 		s.change(6)
-		s.order("stores/search/wait", api.WaitStore{}) // no message is left that could bring the refresh
+		// no message is left that could bring the refresh
+		s.order("stores/search/wait", api.WaitStore{})
 		s.db.refreshView(storeRows - 10)
 		s.equals(20*time.Second, viewedItems)
 
@@ -237,7 +241,7 @@ func TestPassesFollowAMaterializedViewAndSurviveItsEmptying(t *testing.T) {
 		for range 2 { // one adopt lifts one hold
 			s.db.refreshView(storeRows - 10)
 			s.equals(20*time.Second, viewedItems)
-			pass(2 * record.PassGap) // a pass counts the documents
+			sleep(2 * record.PassGap) // a pass counts the documents
 			s.db.refreshView(1)
 			s.keeps(before, 20*time.Second)
 			s.order("stores/search/adopt", api.SteerStore{})
@@ -246,7 +250,7 @@ func TestPassesFollowAMaterializedViewAndSurviveItsEmptying(t *testing.T) {
 	})
 }
 
-func TestAChangeOfAnUntracedTableStartsAPass(t *testing.T) {
+func TestPass_StartsOnChangeOfUntracedTable(t *testing.T) {
 	for _, kind := range []targetKind{index, receiver} {
 		t.Run(kind.name, func(t *testing.T) {
 			simulateStore(t, storeSetup{kind: kind, query: itemsAndLine}, func(s *storeSimulation) {

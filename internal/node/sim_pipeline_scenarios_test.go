@@ -12,7 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/status/health"
 )
 
-func TestALostSlotHealsAfterAMinute(t *testing.T) {
+func TestAutoRecovery_ReplacesLostSlotAfterOneMinute(t *testing.T) {
 	simulate(t, "", func(s *simulation) {
 		s.insert(5)
 		s.converges(time.Minute)
@@ -26,7 +26,7 @@ func TestALostSlotHealsAfterAMinute(t *testing.T) {
 }
 
 // Runbooks from before the automatic recovery give these commands as soon as the alert fires.
-func TestRecoverIsAcceptedWhileTheAutomaticRecoveryWaits(t *testing.T) {
+func TestRecover_AcceptedWhileAutoRecoveryWaits(t *testing.T) {
 	for name, tt := range map[string]struct {
 		options   string
 		wait      time.Duration
@@ -44,7 +44,7 @@ func TestRecoverIsAcceptedWhileTheAutomaticRecoveryWaits(t *testing.T) {
 				s.converges(time.Minute)
 				s.kafka.unreachable.Store(tt.kafkaAway)
 				s.loseSlot()
-				pass(tt.wait)
+				sleep(tt.wait)
 				if refusal := s.command("pipelines/shop/recover", tt.command); refusal != "" {
 					s.t.Fatalf("got %q, want the command accepted", refusal)
 				}
@@ -61,14 +61,14 @@ func TestRecoverIsAcceptedWhileTheAutomaticRecoveryWaits(t *testing.T) {
 	}
 }
 
-func TestTheConfigFileSaysWhetherALossHealsWithoutAnOperator(t *testing.T) {
+func TestAutoRecovery_FollowsConfig(t *testing.T) {
 	for options, want := range map[string]string{
 		"recover: auto": "streaming", "backfill: gaps": "streaming", "recover: manual": "stopped", "backfill: off": "stopped",
 	} {
 		t.Run(options, func(t *testing.T) {
 			simulate(t, options, func(s *simulation) {
 				s.loseSlot()
-				pass(80 * time.Second)
+				sleep(80 * time.Second)
 				if got := s.status().Pipelines[0]; got.State != want {
 					s.t.Errorf("got %s (%s), want %s", got.State, got.Error, want)
 				}
@@ -77,7 +77,7 @@ func TestTheConfigFileSaysWhetherALossHealsWithoutAnOperator(t *testing.T) {
 	}
 }
 
-func TestNothingIsLostWhenLeadersAreCutOff(t *testing.T) {
+func TestFailover_LosesNothingWhenLeadersArePartitioned(t *testing.T) {
 	simulate(t, "", func(s *simulation) {
 		s.converges(time.Minute)
 		for range 5 {
@@ -96,7 +96,7 @@ func TestNothingIsLostWhenLeadersAreCutOff(t *testing.T) {
 	})
 }
 
-func TestAPauseOutlastsItsLeaderAndARestartOfAllNodes(t *testing.T) {
+func TestPause_SurvivesFailoverAndFullRestart(t *testing.T) {
 	simulate(t, "", func(s *simulation) {
 		s.converges(time.Minute)
 		if refusal := s.command("pipelines/shop/pause", api.Pause{}); refusal != "" {
@@ -107,10 +107,10 @@ func TestAPauseOutlastsItsLeaderAndARestartOfAllNodes(t *testing.T) {
 			if err := s.stop(id); err != nil {
 				s.t.Fatal(err)
 			}
-			pass(5 * time.Second)
+			sleep(5 * time.Second)
 		}
 		s.start("a", "b", "c")
-		pass(time.Minute)
+		sleep(time.Minute)
 		if got := s.status().Pipelines[0].Shown(); got != "paused" || len(s.unpublished()) != 3 {
 			s.t.Fatalf("got %s with the rows %v unpublished, want the pause to hold back 3", got, s.unpublished())
 		}
@@ -121,7 +121,7 @@ func TestAPauseOutlastsItsLeaderAndARestartOfAllNodes(t *testing.T) {
 	})
 }
 
-func TestTheSurvivorSaysThatAMajorityOfTheDataDirectoriesIsLost(t *testing.T) {
+func TestStatus_ReportsLossOfMostDataDirectories(t *testing.T) {
 	simulate(t, "", func(s *simulation) {
 		for _, id := range []string{"b", "c"} {
 			s.network.Isolate(id, true)
@@ -132,10 +132,11 @@ func TestTheSurvivorSaysThatAMajorityOfTheDataDirectoriesIsLost(t *testing.T) {
 			}
 			s.network.Isolate(id, false)
 		}
-		pass(10 * time.Second)
+		sleep(10 * time.Second)
 		s.start("b", "c")
-		pass(time.Minute)
-		// The empty node that sees both others first ends. The second one may then see only one lost directory, and keeps waiting.
+		sleep(time.Minute)
+		// The empty node that sees both others first ends. The second one may then see only one
+		// lost directory, and keeps waiting.
 		if err := errors.Join(s.stop("b"), s.stop("c")); err == nil || !strings.Contains(err.Error(), "data directories") {
 			s.t.Errorf("got %v from the empty nodes, want one to refuse to join", err)
 		}
