@@ -206,6 +206,7 @@ func mayImport() map[string][]string {
 		"cmd/kafkasync":             append(everyone, "internal/node", "internal/embedded", "internal/reload", "internal/setup", "internal/store/targets", "internal/store/worker", "internal/demo", "internal/devstack", "internal/tail", "internal/rdkafka", pgx, kafka, embedded, "github.com/spf13/cobra", "golang.org/x/sys/unix", "golang.org/x/term"),
 		"deploy":                    nil,
 		"bench":                     {".", "internal/api", "internal/human", "internal/devstack", "internal/tail", pgx, gomysql, kafka, embedded},
+		"internal/admin/admintest":  {".", "config", "source", "source/sourcetest", "sink", "sink/sinktest", "raftstate", "internal/admin", "internal/api", "internal/backfill", "internal/backfill/raftstore", "internal/cluster", "internal/devstack/devtest", "internal/pipeline", "internal/route", "internal/status", "internal/store/leader", "internal/supervisor"},
 		"e2e":                       append(everyone, "internal/node", "internal/devstack", "internal/tail", pgx, kafka, embedded),
 	}
 }

@@ -4,12 +4,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kafkasync/kafkasync/internal/admin/admintest"
 	"github.com/kafkasync/kafkasync/internal/api"
 )
 
 func TestAcknowledge_IncludesLossesOnFollowers(t *testing.T) {
-	f := newFleet(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
-	f.nodes["b"].operator.Delays, f.gone["c"] = &lostMessages{1}, true
+	f := newFakeCluster(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
+	f.nodes["b"].operator.Delays, f.gone["c"] = &admintest.LostMessages{Unacknowledged: 1}, true
 	for _, want := range []string{"The loss of 1 delay message is acknowledged. Losses on node c will still be reported", "There are no lost delay messages"} {
 		if result, err := f.nodes["b"].operator.Operate(t.Context(), api.Acknowledge{}); err != nil || !strings.HasPrefix(result.Text, want) {
 			t.Errorf("got %q (%v), want %q", result.Text, err, want)

@@ -12,7 +12,7 @@ import (
 
 // An older node would halt permanently at a backfill's Raft command.
 func TestBackfill_WaitsUntilAllNodesSupportIt(t *testing.T) {
-	f := newFleet(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
+	f := newFakeCluster(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
 	store := f.nodes["a"].pipelines[0].Backfills
 	f.older["c"] = true
 	if err := store.Ready(t.Context(), false); err == nil || !strings.Contains(err.Error(), "node c runs a release that does not support backfills") {
@@ -39,7 +39,7 @@ func TestBackfill_WaitsUntilAllNodesSupportIt(t *testing.T) {
 // As the leader, an older node would run the backfill on the whole table, or drop it.
 func TestTouchBackfill_WaitsUntilAllNodesSupportIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
+		f := newFakeCluster(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
 		store := f.nodes["a"].pipelines[0].Backfills
 		f.backfilled, f.older["c"] = true, true
 		if err := store.Ready(t.Context(), true); err == nil || !strings.Contains(err.Error(), "node c runs a release that does not support touches") {
@@ -63,7 +63,7 @@ func TestTouchBackfill_WaitsUntilAllNodesSupportIt(t *testing.T) {
 }
 
 func TestStatus_GapNamesRequiredUpgrade(t *testing.T) {
-	f := newFleet(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
+	f := newFakeCluster(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
 	f.covered["shop"], f.gaps = []string{"t"}, []source.Gap{{Table: "t", From: "1", To: "2", Cause: "a lost slot"}}
 	f.older["b"], f.older["c"] = true, true
 	for _, tt := range []struct {

@@ -35,7 +35,7 @@ func TestStatus_WithoutLeaderReportsLocalView(t *testing.T) {
 		{"it starts", "", "starting", "starting", []string{"a"}, "node b cannot reach a leader: waiting to form the cluster"},
 	}
 	for _, tt := range tests {
-		f := newFleet(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
+		f := newFakeCluster(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
 		f.leader, f.roles["b"], f.hangsUp = tt.leader, tt.role, strings.Contains(tt.name, "hangs up")
 		for _, id := range tt.gone {
 			f.gone[id] = true
@@ -57,14 +57,14 @@ func TestStatus_WithoutLeaderReportsLocalView(t *testing.T) {
 
 // frozen is the cluster as node b sees it: the leader a is frozen, until c is elected.
 type frozen struct {
-	view
+	fakePeers
 
 	asked   atomic.Bool
 	elected chan struct{}
 }
 
 func (f *frozen) Status() raftstate.Status {
-	s := f.view.Status()
+	s := f.fakePeers.Status()
 	s.Leader = "a"
 	if f.asked.Load() {
 		s.Leader = ""
@@ -79,7 +79,7 @@ func (f *frozen) Status() raftstate.Status {
 
 func (f *frozen) Ask(ctx context.Context, payload []byte) ([]byte, error) {
 	if f.Status().Leader == "c" {
-		return f.view.Ask(ctx, payload)
+		return f.fakePeers.Ask(ctx, payload)
 	}
 	f.asked.Store(true)
 	<-ctx.Done()
@@ -88,9 +88,9 @@ func (f *frozen) Ask(ctx context.Context, payload []byte) ([]byte, error) {
 
 func TestStatus_SwitchesFromFrozenToNewLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
+		f := newFakeCluster(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
 		f.leader, f.gone["a"] = "c", true
-		b := &frozen{view: view{f, "b"}, elected: make(chan struct{})}
+		b := &frozen{fakePeers: fakePeers{f, "b"}, elected: make(chan struct{})}
 		f.nodes["b"].report.Peers = b
 		const after = 700 * time.Millisecond
 		time.AfterFunc(after, func() { close(b.elected) })

@@ -16,9 +16,9 @@ import (
 
 // newPartitionedCluster returns three nodes, led by a, with the pipelines shop (waiting) and audit
 // (streaming).
-func newPartitionedCluster(unreached ...string) *fleet {
+func newPartitionedCluster(unreached ...string) *fakeCluster {
 	t := []string{"t"}
-	f := newFleet(map[string][]string{"a": t, "b": t, "c": t})
+	f := newFakeCluster(map[string][]string{"a": t, "b": t, "c": t})
 	f.covered["shop"], f.covered["audit"] = t, t
 	for id, n := range f.nodes {
 		audit := f.waiting(id, "audit", t)
@@ -34,7 +34,7 @@ func newPartitionedCluster(unreached ...string) *fleet {
 
 // inspect runs a node's handover checks at their normal interval for the given time, and reports
 // whether any found a reason to hand over.
-func (f *fleet) inspect(t *testing.T, id string, long time.Duration) (had bool) {
+func (f *fakeCluster) inspect(t *testing.T, id string, long time.Duration) (had bool) {
 	t.Helper()
 	for until := time.Now().Add(long); time.Now().Before(until); {
 		pause := handoverEvery
@@ -50,7 +50,7 @@ func TestHandover_PrefersNodeThatReachesServers(t *testing.T) {
 	tests := []struct {
 		name      string
 		unreached []string
-		prepare   func(f *fleet)
+		prepare   func(f *fakeCluster)
 		to        []string
 		says      string // in the log; "" if nothing
 	}{
@@ -58,24 +58,24 @@ func TestHandover_PrefersNodeThatReachesServers(t *testing.T) {
 		{"the database does not", []string{"a shop"}, nil, []string{"b"}, `the database or Kafka is unreachable from this node: transferring leadership to a node that can connect" node=a unreached="the database of pipeline shop" to=b`},
 		{"Kafka does not", []string{"a Kafka"}, nil, []string{"b"}, "unreached=Kafka to=b"},
 		{"neither does", []string{"a Kafka", "a shop", "a audit"}, nil, []string{"b"}, `unreached="Kafka and the database of pipeline shop" to=b`},
-		{"Kafka does not, and a pipeline was removed and not dropped", []string{"a Kafka"}, func(f *fleet) { f.covered["old"] = []string{"t"} }, []string{"b"}, "unreached=Kafka to=b"},
+		{"Kafka does not, and a pipeline was removed and not dropped", []string{"a Kafka"}, func(f *fakeCluster) { f.covered["old"] = []string{"t"} }, []string{"b"}, "unreached=Kafka to=b"},
 		{"nor do they answer b", []string{"a Kafka", "a shop", "b Kafka"}, nil, []string{"c"}, "to=c"},
 		{"Kafka does not, and b lacks the database", []string{"a Kafka", "b shop"}, nil, []string{"c"}, "to=c"},
 		{"they answer nobody", []string{"a shop", "b shop", "c shop"}, nil, nil, `no other node can take over as leader" node=a unreached="the database of pipeline shop" reason="node b cannot reach the database of pipeline shop; node c cannot reach`},
 		{"part of them answers another", []string{"a Kafka", "a shop", "b Kafka", "c shop"}, nil, nil, "node b cannot reach Kafka; node c cannot reach the database of pipeline shop"},
 		{"another would lose what this one reaches", []string{"a shop", "b audit", "c audit"}, nil, nil, "node b cannot reach the database of pipeline audit; node c cannot reach"},
 		{"another database does not, of a pipeline that streams still", []string{"a audit"}, nil, nil, ""},
-		{"a node does not answer", []string{"a shop"}, func(f *fleet) { f.gone["b"] = true }, []string{"c"}, "to=c"},
-		{"a file lacks what is covered", []string{"a shop"}, func(f *fleet) { f.nodes["b"].pipelines[0].Mentions = func(string) bool { return false } }, []string{"c"}, "to=c"},
-		{"a file has no such pipeline", []string{"a shop"}, func(f *fleet) {
+		{"a node does not answer", []string{"a shop"}, func(f *fakeCluster) { f.gone["b"] = true }, []string{"c"}, "to=c"},
+		{"a file lacks what is covered", []string{"a shop"}, func(f *fakeCluster) { f.nodes["b"].pipelines[0].Mentions = func(string) bool { return false } }, []string{"c"}, "to=c"},
+		{"a file has no such pipeline", []string{"a shop"}, func(f *fakeCluster) {
 			f.covered["shop"] = nil
 			f.nodes["b"].report.Pipelines = f.nodes["b"].pipelines[1:]
 		}, []string{"c"}, "to=c"},
-		{"who is reached does not vote", []string{"a shop", "b shop"}, func(f *fleet) { f.roles["c"] = "learner" }, nil, "no other node can take over as leader"},
-		{"who is reached does not accept leadership", []string{"a shop", "c shop"}, func(f *fleet) { f.refuses = errors.New("too far behind") }, []string{"b"}, "the leadership transfer to node b failed: too far behind; node c cannot reach"},
-		{"another node leads", []string{"a shop"}, func(f *fleet) { f.leader = "b" }, nil, ""},
-		{"its pipeline streams", []string{"a shop"}, func(f *fleet) { f.nodes["a"].pipelines[0].Status.SetState(pipeline.Streaming, nil) }, nil, ""},
-		{"its pipeline has stopped", []string{"a shop"}, func(f *fleet) { f.nodes["a"].pipelines[0].Status.SetState(pipeline.Stopped, errors.New("gone")) }, nil, ""},
+		{"who is reached does not vote", []string{"a shop", "b shop"}, func(f *fakeCluster) { f.roles["c"] = "learner" }, nil, "no other node can take over as leader"},
+		{"who is reached does not accept leadership", []string{"a shop", "c shop"}, func(f *fakeCluster) { f.refuses = errors.New("too far behind") }, []string{"b"}, "the leadership transfer to node b failed: too far behind; node c cannot reach"},
+		{"another node leads", []string{"a shop"}, func(f *fakeCluster) { f.leader = "b" }, nil, ""},
+		{"its pipeline streams", []string{"a shop"}, func(f *fakeCluster) { f.nodes["a"].pipelines[0].Status.SetState(pipeline.Streaming, nil) }, nil, ""},
+		{"its pipeline has stopped", []string{"a shop"}, func(f *fakeCluster) { f.nodes["a"].pipelines[0].Status.SetState(pipeline.Stopped, errors.New("gone")) }, nil, ""},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

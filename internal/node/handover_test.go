@@ -16,26 +16,26 @@ func TestHandover_PrefersNodeWithCompleteConfig(t *testing.T) {
 	tests := []struct {
 		name    string
 		has     map[string][]string
-		prepare func(f *fleet)
+		prepare func(f *fakeCluster)
 		to      []string
 		says    string
 	}{
 		{"its own file has it", map[string][]string{"a": both, "b": both, "c": old}, nil, nil, ""},
-		{"one of the others has it, and nobody has a pipeline that was removed", map[string][]string{"a": old, "b": old, "c": both}, func(f *fleet) { f.covered["zoo"] = []string{"x"} }, []string{"c"}, "lacks=\"new of pipeline shop and x of pipeline zoo\" to=c"},
+		{"one of the others has it, and nobody has a pipeline that was removed", map[string][]string{"a": old, "b": old, "c": both}, func(f *fakeCluster) { f.covered["zoo"] = []string{"x"} }, []string{"c"}, "lacks=\"new of pipeline shop and x of pipeline zoo\" to=c"},
 		{"one of the others has it", map[string][]string{"a": old, "b": old, "c": both}, nil, []string{"c"}, "lacks=\"new of pipeline shop\" to=c"},
 		{"nobody has it", map[string][]string{"a": old, "b": old, "c": {}}, nil, nil, "the config file of node c omits t of pipeline shop and new of pipeline shop"},
-		{"who has it does not respond", map[string][]string{"a": old, "b": old, "c": both}, func(f *fleet) { f.gone["c"] = true }, nil, "node c does not respond"},
-		{"who has it does not vote", map[string][]string{"a": old, "b": old, "c": both}, func(f *fleet) { f.roles["c"] = "learner" }, nil, "no other node can take over as leader"},
-		{"who has it does not accept leadership", map[string][]string{"a": old, "b": both, "c": old}, func(f *fleet) { f.refuses = errors.New("too far behind") }, []string{"b"}, "the leadership transfer to node b failed: too far behind"},
-		{"another node leads", map[string][]string{"a": old, "b": both}, func(f *fleet) { f.leader = "b" }, nil, ""},
-		{"its pipeline streams", map[string][]string{"a": old, "b": both}, func(f *fleet) {
+		{"who has it does not respond", map[string][]string{"a": old, "b": old, "c": both}, func(f *fakeCluster) { f.gone["c"] = true }, nil, "node c does not respond"},
+		{"who has it does not vote", map[string][]string{"a": old, "b": old, "c": both}, func(f *fakeCluster) { f.roles["c"] = "learner" }, nil, "no other node can take over as leader"},
+		{"who has it does not accept leadership", map[string][]string{"a": old, "b": both, "c": old}, func(f *fakeCluster) { f.refuses = errors.New("too far behind") }, []string{"b"}, "the leadership transfer to node b failed: too far behind"},
+		{"another node leads", map[string][]string{"a": old, "b": both}, func(f *fakeCluster) { f.leader = "b" }, nil, ""},
+		{"its pipeline streams", map[string][]string{"a": old, "b": both}, func(f *fakeCluster) {
 			f.nodes["a"].pipelines[0].Status.SetState(pipeline.Streaming, nil)
 		}, nil, ""},
-		{"a pipeline is not in its file", map[string][]string{"a": both, "b": both}, func(f *fleet) { f.covered["audit"] = []string{"x"} }, nil, "x of pipeline audit"},
+		{"a pipeline is not in its file", map[string][]string{"a": both, "b": both}, func(f *fakeCluster) { f.covered["audit"] = []string{"x"} }, nil, "x of pipeline audit"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			f := newFleet(tt.has)
+			f := newFakeCluster(tt.has)
 			f.covered["shop"] = both
 			if tt.prepare != nil {
 				tt.prepare(f)
@@ -77,7 +77,7 @@ func TestHandover_PrefersNodeWithCompleteConfig(t *testing.T) {
 }
 
 func TestForget_RejectedIfAnotherNodeCapturesTable(t *testing.T) {
-	f := newFleet(map[string][]string{"a": {}, "b": {"t"}})
+	f := newFakeCluster(map[string][]string{"a": {}, "b": {"t"}})
 	f.covered["shop"] = []string{"t"}
 	f.leader = "a"
 	_, err := f.nodes["a"].operator.Operate(t.Context(), api.Forget{Pipeline: "shop", Table: "t", DryRun: true})

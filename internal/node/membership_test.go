@@ -13,7 +13,7 @@ func TestMembership_ValidatesAddRemoveAndTransfer(t *testing.T) {
 	tests := []struct {
 		name    string
 		command api.Order
-		prepare func(f *fleet)
+		prepare func(f *fakeCluster)
 		code    int // 0: it is carried out
 		says    string
 	}{
@@ -27,20 +27,20 @@ func TestMembership_ValidatesAddRemoveAndTransfer(t *testing.T) {
 		{"to remove a stranger", api.Members{Remove: "bb"}, nil, http.StatusNotFound, "did you mean b?"},
 		{"to remove a follower", api.Members{Remove: "c"}, nil, 0, "Node c was removed from the cluster"},
 		{"to say what removing the leader does", api.Members{Remove: "a", DryRun: true}, nil, 0, "The node is the leader, and will transfer leadership first"},
-		{"to remove the one that does not answer", api.Members{Remove: "c"}, func(f *fleet) { f.gone["c"] = true }, 0, "Node c was removed"},
-		{"to remove one of the last two that answer", api.Members{Remove: "b"}, func(f *fleet) { f.gone["c"] = true }, http.StatusConflict, "without node b, only 1 of the 2 remaining nodes would be reachable"},
-		{"to remove a learner while one is away", api.Members{Remove: "b"}, func(f *fleet) { f.gone["c"], f.roles["b"] = true, "learner" }, 0, "Node b was removed"},
+		{"to remove the one that does not answer", api.Members{Remove: "c"}, func(f *fakeCluster) { f.gone["c"] = true }, 0, "Node c was removed"},
+		{"to remove one of the last two that answer", api.Members{Remove: "b"}, func(f *fakeCluster) { f.gone["c"] = true }, http.StatusConflict, "without node b, only 1 of the 2 remaining nodes would be reachable"},
+		{"to remove a learner while one is away", api.Members{Remove: "b"}, func(f *fakeCluster) { f.gone["c"], f.roles["b"] = true, "learner" }, 0, "Node b was removed"},
 		{"to transfer to a stranger", api.Transfer{To: "z"}, nil, http.StatusNotFound, "node z is not a member"},
 		{"to transfer to the leader", api.Transfer{To: "a"}, nil, http.StatusConflict, "node a is already the leader"},
-		{"to transfer to a learner", api.Transfer{To: "b"}, func(f *fleet) { f.roles["b"] = "learner" }, http.StatusConflict, "node b is not a voter yet"},
+		{"to transfer to a learner", api.Transfer{To: "b"}, func(f *fakeCluster) { f.roles["b"] = "learner" }, http.StatusConflict, "node b is not a voter yet"},
 		{"to transfer", api.Transfer{To: "b"}, nil, 0, "Leadership was transferred from node a to node b."},
 		{"to say what a transfer does", api.Transfer{DryRun: true}, nil, 0, "Leadership will be transferred from node a to the most up-to-date node"},
-		{"to transfer alone", api.Transfer{}, func(f *fleet) { delete(f.nodes, "b"); delete(f.nodes, "c") }, http.StatusConflict, "no other node"},
+		{"to transfer alone", api.Transfer{}, func(f *fakeCluster) { delete(f.nodes, "b"); delete(f.nodes, "c") }, http.StatusConflict, "no other node"},
 	}
 	for _, tt := range tests {
 		// the result is the same on the leader and on a follower
 		for _, asked := range []string{"a", "b"} {
-			f := newFleet(map[string][]string{"a": {}, "b": {}, "c": {}})
+			f := newFakeCluster(map[string][]string{"a": {}, "b": {}, "c": {}})
 			if tt.prepare != nil {
 				tt.prepare(f)
 			}

@@ -13,7 +13,7 @@ import (
 )
 
 func TestAutoRecovery_ReplacesLostSlotAfterOneMinute(t *testing.T) {
-	simulate(t, "", func(s *simulation) {
+	simulate(t, "", func(s *simCluster) {
 		s.insert(5)
 		s.converges(time.Minute)
 		s.loseSlot()
@@ -40,7 +40,7 @@ func TestRecover_AcceptedWhileAutoRecoveryWaits(t *testing.T) {
 		"recover: manual":            {options: "recover: manual", command: api.Recover{NewSlot: true}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			simulate(t, tt.options, func(s *simulation) {
+			simulate(t, tt.options, func(s *simCluster) {
 				s.converges(time.Minute)
 				s.kafka.unreachable.Store(tt.kafkaAway)
 				s.loseSlot()
@@ -66,7 +66,7 @@ func TestAutoRecovery_FollowsConfig(t *testing.T) {
 		"recover: auto": "streaming", "backfill: gaps": "streaming", "recover: manual": "stopped", "backfill: off": "stopped",
 	} {
 		t.Run(options, func(t *testing.T) {
-			simulate(t, options, func(s *simulation) {
+			simulate(t, options, func(s *simCluster) {
 				s.loseSlot()
 				sleep(80 * time.Second)
 				if got := s.status().Pipelines[0]; got.State != want {
@@ -78,7 +78,7 @@ func TestAutoRecovery_FollowsConfig(t *testing.T) {
 }
 
 func TestFailover_LosesNothingWhenLeadersArePartitioned(t *testing.T) {
-	simulate(t, "", func(s *simulation) {
+	simulate(t, "", func(s *simCluster) {
 		s.converges(time.Minute)
 		for range 5 {
 			deposed := s.status().Cluster.Leader
@@ -97,7 +97,7 @@ func TestFailover_LosesNothingWhenLeadersArePartitioned(t *testing.T) {
 }
 
 func TestPause_SurvivesFailoverAndFullRestart(t *testing.T) {
-	simulate(t, "", func(s *simulation) {
+	simulate(t, "", func(s *simCluster) {
 		s.converges(time.Minute)
 		if refusal := s.command("pipelines/shop/pause", api.Pause{}); refusal != "" {
 			s.t.Fatal(refusal)
@@ -122,7 +122,7 @@ func TestPause_SurvivesFailoverAndFullRestart(t *testing.T) {
 }
 
 func TestStatus_ReportsLossOfMostDataDirectories(t *testing.T) {
-	simulate(t, "", func(s *simulation) {
+	simulate(t, "", func(s *simCluster) {
 		for _, id := range []string{"b", "c"} {
 			s.network.Isolate(id, true)
 		}

@@ -14,7 +14,7 @@ import (
 )
 
 func TestStore_LoadsTableAndAppliesChanges(t *testing.T) {
-	simulateEach(t, []targetKind{index, cache, receiver}, func(s *storeSimulation) {
+	simulateEach(t, []targetKind{index, cache, receiver}, func(s *simStoreCluster) {
 		s.change(6)
 		s.equals(time.Second, allItems)
 		s.db.Commit(sourcetest.Tx{{Kind: sourcetest.Truncate, Row: sourcetest.Row{Table: sourcetest.Items}}})
@@ -27,7 +27,7 @@ func TestStore_LoadsTableAndAppliesChanges(t *testing.T) {
 // At its first start the pipeline sends all rows anyway. A store that requested them again would
 // load each row twice.
 func TestStore_InitialLoadReusesInitialSnapshot(t *testing.T) {
-	simulateStore(t, storeSetup{rate: 10, loading: true}, func(s *storeSimulation) {
+	simulateStore(t, storeSetup{rate: 10, loading: true}, func(s *simStoreCluster) {
 		s.shows(time.Minute, "a part of the rows", func(one api.Store) bool { return one.Filling != nil && one.Documents > 0 })
 		s.change(6)
 		s.killProcess()
@@ -43,7 +43,7 @@ func TestStore_InitialLoadReusesInitialSnapshot(t *testing.T) {
 }
 
 func TestReindex_ServesOldIndexUntilComplete(t *testing.T) {
-	simulateStore(t, storeSetup{rate: 20}, func(s *storeSimulation) {
+	simulateStore(t, storeSetup{rate: 20}, func(s *simStoreCluster) {
 		former := s.servedFill()
 		s.reindexes()
 		s.change(6) // rows that the new index has already
@@ -56,7 +56,7 @@ func TestReindex_ServesOldIndexUntilComplete(t *testing.T) {
 }
 
 func TestReindex_SurvivesKilledProcessAndFailover(t *testing.T) {
-	simulateStore(t, storeSetup{rate: 20, latency: 100 * time.Millisecond}, func(s *storeSimulation) {
+	simulateStore(t, storeSetup{rate: 20, latency: 100 * time.Millisecond}, func(s *simStoreCluster) {
 		former := s.servedFill()
 		s.reindexes()
 		s.change(6)
@@ -73,7 +73,7 @@ func TestReindex_SurvivesKilledProcessAndFailover(t *testing.T) {
 }
 
 func TestStore_ReindexesWipedTarget(t *testing.T) {
-	simulateEach(t, []targetKind{index, cache}, func(s *storeSimulation) {
+	simulateEach(t, []targetKind{index, cache}, func(s *simStoreCluster) {
 		s.target.wipe()
 		s.follows(2*time.Minute, allItems)
 		s.change(6)
@@ -82,7 +82,7 @@ func TestStore_ReindexesWipedTarget(t *testing.T) {
 }
 
 func TestStore_CatchesUpAfterTargetOutage(t *testing.T) {
-	simulateStore(t, storeSetup{}, func(s *storeSimulation) {
+	simulateStore(t, storeSetup{}, func(s *simStoreCluster) {
 		fill := s.servedFill()
 		s.target.down.Store(true)
 		for minute := range int64(3) {
@@ -98,7 +98,7 @@ func TestStore_CatchesUpAfterTargetOutage(t *testing.T) {
 }
 
 func TestStore_RecoversDeletesAfterLostSlot(t *testing.T) {
-	simulateEach(t, []targetKind{index, receiver}, func(s *storeSimulation) {
+	simulateEach(t, []targetKind{index, receiver}, func(s *simStoreCluster) {
 		s.loseSlotBefore(func() { s.change(6) })
 		s.waitsWith(time.Second, "no changes reach the store")
 		s.follows(2*time.Minute, allItems)
@@ -109,18 +109,18 @@ func TestStore_RecoversDeletesAfterLostSlot(t *testing.T) {
 func TestStore_EmptiedTableRequiresConfirmation(t *testing.T) {
 	for name, tt := range map[string]struct {
 		left    int64
-		resolve func(*storeSimulation)
+		resolve func(*simStoreCluster)
 	}{
-		"an operator confirms": {0, func(s *storeSimulation) {
+		"an operator confirms": {0, func(s *simStoreCluster) {
 			s.order("backfills", api.StartBackfill{Pipeline: "shop", Table: "public.items"})
 		}},
 		// before the last row that the backfill has sent, and without row 1
-		"the rows are restored": {20, func(s *storeSimulation) {
+		"the rows are restored": {20, func(s *simStoreCluster) {
 			s.db.Commit(steps(sourcetest.Insert, 2, storeRows-20, "restored"))
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			simulateStore(t, storeSetup{kind: cache}, func(s *storeSimulation) {
+			simulateStore(t, storeSetup{kind: cache}, func(s *simStoreCluster) {
 				before := s.documents(allItems)
 				s.loseSlotBefore(func() { s.db.Commit(steps(sourcetest.Delete, 1, storeRows-tt.left, "")) })
 				sleep(time.Minute)
@@ -142,7 +142,7 @@ func TestStore_EmptiedTableRequiresConfirmation(t *testing.T) {
 }
 
 func TestRefresh_RepairsUnloggedChanges(t *testing.T) {
-	simulateStore(t, storeSetup{kind: cache, rule: ", refresh: 1m"}, func(s *storeSimulation) {
+	simulateStore(t, storeSetup{kind: cache, rule: ", refresh: 1m"}, func(s *simStoreCluster) {
 		before := s.documents(allItems)
 		s.db.commitUnlogged(slices.Concat(
 			steps(sourcetest.Update, 2, 2, "new"), steps(sourcetest.Delete, 101, 103, ""), steps(sourcetest.Insert, 999, 999, "new")))
@@ -152,7 +152,7 @@ func TestRefresh_RepairsUnloggedChanges(t *testing.T) {
 }
 
 func TestVerify_FindsAndRepairsManualEdits(t *testing.T) {
-	simulateStore(t, storeSetup{}, func(s *storeSimulation) {
+	simulateStore(t, storeSetup{}, func(s *simStoreCluster) {
 		s.target.edit("1", nil)
 		s.target.edit("2", []byte(`{"id":2,"name":"by hand"}`))
 		s.target.edit("999", []byte(`{"id":999,"name":"by hand"}`))
@@ -178,7 +178,7 @@ func TestVerify_FindsAndRepairsManualEdits(t *testing.T) {
 }
 
 func TestStore_ReindexesOnceChangedQueryIsValid(t *testing.T) {
-	simulateStore(t, storeSetup{}, func(s *storeSimulation) {
+	simulateStore(t, storeSetup{}, func(s *simStoreCluster) {
 		former := s.servedFill()
 		s.deploy(fewTitles) // there is no such column
 		s.waitsWith(time.Minute, "the query fails")
@@ -191,7 +191,7 @@ func TestStore_ReindexesOnceChangedQueryIsValid(t *testing.T) {
 }
 
 func TestStore_HoldsShrinkingQueryUntilAdopt(t *testing.T) {
-	simulateEach(t, []targetKind{index, cache, receiver}, func(s *storeSimulation) {
+	simulateEach(t, []targetKind{index, cache, receiver}, func(s *simStoreCluster) {
 		before := s.documents(allItems)
 		s.deploy(fewItems)
 		s.waitsWith(time.Minute, "kafkasync store adopt search")
@@ -209,7 +209,7 @@ func TestStore_HoldsShrinkingQueryUntilAdopt(t *testing.T) {
 }
 
 func TestStore_NewQueryFeedsOldIndexAfterColumnRename(t *testing.T) {
-	simulateStore(t, storeSetup{}, func(s *storeSimulation) {
+	simulateStore(t, storeSetup{}, func(s *simStoreCluster) {
 		s.db.renameColumn()
 		s.db.Commit(steps(sourcetest.Update, 1, 1, "teapot"))
 		// the new index is too small to be served, so only the current index can show the change
@@ -222,7 +222,7 @@ func TestStore_NewQueryFeedsOldIndexAfterColumnRename(t *testing.T) {
 }
 
 func TestPass_FollowsMaterializedViewAndGuardsDeletes(t *testing.T) {
-	simulateStore(t, storeSetup{kind: cache, query: viewedItems}, func(s *storeSimulation) {
+	simulateStore(t, storeSetup{kind: cache, query: viewedItems}, func(s *simStoreCluster) {
 		s.change(6)
 		// no message is left that could bring the refresh
 		s.order("stores/search/wait", api.WaitStore{})
@@ -253,7 +253,7 @@ func TestPass_FollowsMaterializedViewAndGuardsDeletes(t *testing.T) {
 func TestPass_StartsOnChangeOfUntracedTable(t *testing.T) {
 	for _, kind := range []targetKind{index, receiver} {
 		t.Run(kind.name, func(t *testing.T) {
-			simulateStore(t, storeSetup{kind: kind, query: itemsAndLine}, func(s *storeSimulation) {
+			simulateStore(t, storeSetup{kind: kind, query: itemsAndLine}, func(s *simStoreCluster) {
 				s.db.Commit(sourcetest.Tx{{Kind: sourcetest.Insert, Row: sourcetest.Line(1, 2, "another line")}})
 				s.follows(30*time.Second, itemsAndLine)
 			})

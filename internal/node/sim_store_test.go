@@ -26,10 +26,10 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// storeSimulation is a simulation with the store search over the table items. The store processes
+// simStoreCluster is a simCluster with the store search over the table items. The store processes
 // and their consumers are the real ones.
-type storeSimulation struct {
-	*simulation
+type simStoreCluster struct {
+	*simCluster
 
 	target    *simTarget
 	plain     string // the config file without stores
@@ -50,14 +50,14 @@ type storeSetup struct {
 const storeRows = 200
 
 // simulateStore runs a scenario on three nodes and one store process.
-func simulateStore(t *testing.T, setup storeSetup, scenario func(s *storeSimulation)) {
+func simulateStore(t *testing.T, setup storeSetup, scenario func(s *simStoreCluster)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		keys := "tables: [{match: public.items, delay: 0" + setup.rule + "}, {match: public.*, delay: 0}]"
 		if setup.rate > 0 {
 			keys += fmt.Sprint("\n    backfill_rate: ", setup.rate)
 		}
-		s := &storeSimulation{simulation: newSimulation(t, keys), target: newSimTarget(cmp.Or(setup.kind, index))}
+		s := &simStoreCluster{simCluster: newSimCluster(t, keys), target: newSimTarget(cmp.Or(setup.kind, index))}
 		query := cmp.Or(setup.query, allItems)
 		s.plain, s.target.latency = s.config, setup.latency
 		s.config = s.configWith(query)
@@ -75,14 +75,14 @@ func simulateStore(t *testing.T, setup storeSetup, scenario func(s *storeSimulat
 }
 
 // simulateEach runs a scenario once for each kind of target.
-func simulateEach(t *testing.T, kinds []targetKind, scenario func(s *storeSimulation)) {
+func simulateEach(t *testing.T, kinds []targetKind, scenario func(s *simStoreCluster)) {
 	t.Helper()
 	for _, kind := range kinds {
 		t.Run(kind.name, func(t *testing.T) { simulateStore(t, storeSetup{kind: kind}, scenario) })
 	}
 }
 
-func (s *storeSimulation) configWith(query string) string {
+func (s *simStoreCluster) configWith(query string) string {
 	kind := s.target.kind
 	return s.plain + fmt.Sprintf("\nstores: [{name: search, table: public.items, query: %q, %s: %s}]", query, kind.name, kind.settings)
 }
@@ -104,7 +104,7 @@ func (p *storeProcess) alive() error {
 
 func processHost(number int) string { return fmt.Sprint("stores", number) }
 
-func (s *storeSimulation) startProcess(query string) {
+func (s *simStoreCluster) startProcess(query string) {
 	s.t.Helper()
 	cfg, err := config.Parse("kafkasync.yaml", []byte("data_dir: "+s.dir+s.configWith(query)), os.LookupEnv)
 	if err != nil {
@@ -149,14 +149,14 @@ func (s *storeSimulation) startProcess(query string) {
 }
 
 // killProcess ends the newest process without a last write, commit or report.
-func (s *storeSimulation) killProcess() {
+func (s *simStoreCluster) killProcess() {
 	newest := len(s.processes) - 1
 	s.processes[newest].killed.Store(true)
 	s.network.Isolate(processHost(newest), true)
 	s.processes[newest].stop()
 }
 
-func (s *storeSimulation) stopProcesses() {
+func (s *simStoreCluster) stopProcesses() {
 	for _, p := range s.processes {
 		p.stop()
 	}
@@ -166,14 +166,14 @@ func (s *storeSimulation) stopProcesses() {
 }
 
 // deploy replaces the process with one that has another query.
-func (s *storeSimulation) deploy(query string) {
+func (s *simStoreCluster) deploy(query string) {
 	s.t.Helper()
 	s.stopProcesses()
 	s.startProcess(query)
 }
 
 // crashLeader ends the leader without a handover.
-func (s *storeSimulation) crashLeader() {
+func (s *simStoreCluster) crashLeader() {
 	s.t.Helper()
 	leader := s.status().Cluster.Leader
 	s.network.Isolate(leader, true)
@@ -191,14 +191,14 @@ func steps(kind sourcetest.Kind, first, last int64, name string) (tx sourcetest.
 }
 
 // change inserts three rows, updates five and deletes the row with an ID above 5.
-func (s *storeSimulation) change(deleted int64) {
+func (s *simStoreCluster) change(deleted int64) {
 	s.insert(3)
 	s.db.Commit(steps(sourcetest.Update, 1, 5, fmt.Sprint("change ", deleted)))
 	s.db.Commit(steps(sourcetest.Delete, deleted, deleted, ""))
 }
 
 // documents returns what a query returns.
-func (s *storeSimulation) documents(query string) map[string]string {
+func (s *simStoreCluster) documents(query string) map[string]string {
 	s.t.Helper()
 	result, err := s.db.evaluate(query)
 	if err != nil {
@@ -211,7 +211,7 @@ func (s *storeSimulation) documents(query string) map[string]string {
 }
 
 // until polls a condition that needs no status.
-func (s *storeSimulation) until(timeout time.Duration, what string, met func() bool) {
+func (s *simStoreCluster) until(timeout time.Duration, what string, met func() bool) {
 	s.t.Helper()
 	for began := time.Now(); !met(); sleep(50 * time.Millisecond) {
 		if time.Since(began) > timeout {
@@ -221,14 +221,14 @@ func (s *storeSimulation) until(timeout time.Duration, what string, met func() b
 }
 
 // equals waits until applications see exactly what a query returns.
-func (s *storeSimulation) equals(timeout time.Duration, query string) {
+func (s *simStoreCluster) equals(timeout time.Duration, query string) {
 	s.t.Helper()
 	want := s.documents(query)
 	s.until(timeout, fmt.Sprintf("the %d documents of %s", len(want), query), func() bool { return maps.Equal(s.target.visible(true), want) })
 }
 
 // follows waits until the target equals a query, and no fill is loading.
-func (s *storeSimulation) follows(timeout time.Duration, query string) {
+func (s *simStoreCluster) follows(timeout time.Duration, query string) {
 	s.t.Helper()
 	s.equals(timeout, query)
 	s.shows(timeout, "a store that follows", func(one api.Store) bool { return one.State == api.StoreFollowing })
@@ -236,7 +236,7 @@ func (s *storeSimulation) follows(timeout time.Duration, query string) {
 }
 
 // shows waits until the status of the store meets a condition.
-func (s *storeSimulation) shows(timeout time.Duration, what string, met func(api.Store) bool) (one api.Store) {
+func (s *simStoreCluster) shows(timeout time.Duration, what string, met func(api.Store) bool) (one api.Store) {
 	s.t.Helper()
 	s.await(timeout, what, func(status api.Status) bool {
 		if len(status.Stores) == 0 {
@@ -249,7 +249,7 @@ func (s *storeSimulation) shows(timeout time.Duration, what string, met func(api
 }
 
 // waitsWith waits until the store's error contains a text.
-func (s *storeSimulation) waitsWith(timeout time.Duration, text string) {
+func (s *simStoreCluster) waitsWith(timeout time.Duration, text string) {
 	s.t.Helper()
 	s.shows(timeout, "a store that waits with "+text, func(one api.Store) bool {
 		return one.State == api.StoreWaiting && strings.Contains(one.Error, text)
@@ -257,7 +257,7 @@ func (s *storeSimulation) waitsWith(timeout time.Duration, text string) {
 }
 
 // order sends a command that must be accepted.
-func (s *storeSimulation) order(path string, command api.Order) {
+func (s *simStoreCluster) order(path string, command api.Order) {
 	s.t.Helper()
 	if refusal := s.command(path, command); refusal != "" {
 		s.t.Fatalf("%s: got %q, want the command accepted", path, refusal)
@@ -265,7 +265,7 @@ func (s *storeSimulation) order(path string, command api.Order) {
 }
 
 // keeps fails the test unless the visible documents stay as they are for a while.
-func (s *storeSimulation) keeps(want map[string]string, d time.Duration) {
+func (s *simStoreCluster) keeps(want map[string]string, d time.Duration) {
 	s.t.Helper()
 	sleep(d)
 	if got := s.target.visible(true); !maps.Equal(got, want) {
@@ -274,7 +274,7 @@ func (s *storeSimulation) keeps(want map[string]string, d time.Duration) {
 }
 
 // reindexes starts a reindex, and waits until the new index has some documents.
-func (s *storeSimulation) reindexes() {
+func (s *simStoreCluster) reindexes() {
 	s.t.Helper()
 	s.order("stores/search/rebuild", api.SteerStore{})
 	s.until(10*time.Second, "a new index that is loading", func() bool {
@@ -285,7 +285,7 @@ func (s *storeSimulation) reindexes() {
 
 // switchesFrom waits until another fill is served, and the index and the consumer group of the
 // former fill are deleted.
-func (s *storeSimulation) switchesFrom(former string) {
+func (s *simStoreCluster) switchesFrom(former string) {
 	s.t.Helper()
 	s.shows(2*time.Minute, "another fill, and nothing left of the former one", func(one api.Store) bool {
 		if found := len(s.target.visible(true)); found < storeRows {
@@ -295,4 +295,4 @@ func (s *storeSimulation) switchesFrom(former string) {
 	})
 }
 
-func (s *storeSimulation) servedFill() string { return s.status().Stores[0].Fill }
+func (s *simStoreCluster) servedFill() string { return s.status().Stores[0].Fill }

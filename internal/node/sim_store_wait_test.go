@@ -14,7 +14,7 @@ import (
 )
 
 func TestStoreWait_MakesEarlierCommitsSearchable(t *testing.T) {
-	simulateStore(t, storeSetup{latency: 2 * time.Second, loading: true}, func(s *storeSimulation) {
+	simulateStore(t, storeSetup{latency: 2 * time.Second, loading: true}, func(s *simStoreCluster) {
 		for round := range int64(6) { // the first one waits for the initial load
 			if round == 3 { // the process in charge no longer has all partitions
 				s.startProcess(allItems)
@@ -38,7 +38,7 @@ func TestStoreWait_MakesEarlierCommitsSearchable(t *testing.T) {
 }
 
 // waits sends a wait that must succeed, and returns its exceptions.
-func (s *storeSimulation) waits(request api.WaitStore) []string {
+func (s *simStoreCluster) waits(request api.WaitStore) []string {
 	s.t.Helper()
 	var result api.Result
 	if s.request("a", http.MethodPost, "/api/stores/search/wait", request, &result); !result.Done {
@@ -49,7 +49,7 @@ func (s *storeSimulation) waits(request api.WaitStore) []string {
 
 func TestStoreWait_IncludesThePassOfAReconciledTable(t *testing.T) {
 	for _, query := range []string{itemsAndLine, viewedItems} {
-		simulateStore(t, storeSetup{query: query}, func(s *storeSimulation) {
+		simulateStore(t, storeSetup{query: query}, func(s *simStoreCluster) {
 			for round := range int64(3) {
 				s.db.Commit(sourcetest.Tx{{Kind: sourcetest.Insert, Row: sourcetest.Line(1, 2+round, fmt.Sprint("line ", round))}})
 				s.db.refreshView(storeRows - 1 - round)
@@ -66,7 +66,7 @@ func TestStoreWait_IncludesThePassOfAReconciledTable(t *testing.T) {
 }
 
 func TestStoreWait_WaitsForAnHTTPStoresPassOnlyIfStrict(t *testing.T) {
-	simulateStore(t, storeSetup{kind: receiver, query: itemsAndLine}, func(s *storeSimulation) {
+	simulateStore(t, storeSetup{kind: receiver, query: itemsAndLine}, func(s *simStoreCluster) {
 		s.db.Commit(sourcetest.Tx{{Kind: sourcetest.Insert, Row: sourcetest.Line(1, 2, "another line")}})
 		if got := s.waits(api.WaitStore{}); len(got) != 1 {
 			s.t.Errorf("got %q, want the pass as an exception", got)
@@ -79,7 +79,7 @@ func TestStoreWait_WaitsForAnHTTPStoresPassOnlyIfStrict(t *testing.T) {
 }
 
 func TestStoreWait_RetryResumesASlowPass(t *testing.T) {
-	simulateStore(t, storeSetup{kind: cache, query: viewedItems, latency: 30 * time.Second, loading: true}, func(s *storeSimulation) {
+	simulateStore(t, storeSetup{kind: cache, query: viewedItems, latency: 30 * time.Second, loading: true}, func(s *simStoreCluster) {
 		s.follows(10*time.Minute, viewedItems)
 		s.db.refreshView(storeRows - 1)
 		began := time.Now()
@@ -95,7 +95,7 @@ func TestStoreWait_RetryResumesASlowPass(t *testing.T) {
 }
 
 func TestStoreWait_IncludesARebuild(t *testing.T) {
-	simulateStore(t, storeSetup{rate: 20}, func(s *storeSimulation) {
+	simulateStore(t, storeSetup{rate: 20}, func(s *simStoreCluster) {
 		former := s.servedFill()
 		s.order("stores/search/rebuild", api.SteerStore{})
 		if s.waits(api.WaitStore{}); s.servedFill() == former {
@@ -105,7 +105,7 @@ func TestStoreWait_IncludesARebuild(t *testing.T) {
 }
 
 func TestStoreWait_FailsWhileDeletesAreWithheld(t *testing.T) {
-	simulateStore(t, storeSetup{kind: cache, query: viewedItems}, func(s *storeSimulation) {
+	simulateStore(t, storeSetup{kind: cache, query: viewedItems}, func(s *simStoreCluster) {
 		s.db.refreshView(1)
 		if got := s.command("stores/search/wait", api.WaitStore{}); !strings.Contains(got, "no longer returns 199 documents") {
 			s.t.Errorf("got %q, want the delete guard's message", got)
@@ -117,7 +117,7 @@ func TestStoreWait_FailsWhileDeletesAreWithheld(t *testing.T) {
 }
 
 func TestStoreWait_BlamesAPausedPipelineDuringTheInitialLoad(t *testing.T) {
-	simulateStore(t, storeSetup{rate: 1, loading: true}, func(s *storeSimulation) {
+	simulateStore(t, storeSetup{rate: 1, loading: true}, func(s *simStoreCluster) {
 		s.order("pipelines/shop/pause", api.Pause{})
 		if got := s.command("stores/search/wait", api.WaitStore{}); !strings.Contains(got, "cannot catch up automatically: pipeline shop is paused") {
 			s.t.Errorf("got %q, want the pipeline named at once", got)
@@ -126,7 +126,7 @@ func TestStoreWait_BlamesAPausedPipelineDuringTheInitialLoad(t *testing.T) {
 }
 
 func TestBackgroundPass_RepairsAChangeThatWasNeverLogged(t *testing.T) {
-	simulateEach(t, []targetKind{index, cache}, func(s *storeSimulation) {
+	simulateEach(t, []targetKind{index, cache}, func(s *simStoreCluster) {
 		s.db.commitUnlogged(steps(sourcetest.Update, 1, 2, "unseen"))
 		s.equals(90*time.Second, allItems)
 		s.shows(time.Second, "drift", func(one api.Store) bool { return one.Drift != nil && one.Drift.Documents == 2 && one.Drift.Recent })

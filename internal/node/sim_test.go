@@ -31,10 +31,10 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// simulation is a cluster of whole nodes in simulated time, with the intervals of production. Raft,
+// simCluster is a cluster of whole nodes in simulated time, with the intervals of production. Raft,
 // HTTP, the supervisor, the pipeline, the router and backfills are the real ones; the database,
 // Kafka and the network are in memory.
-type simulation struct {
+type simCluster struct {
 	t       *testing.T
 	network simnet.Network
 	db      *simDatabase
@@ -50,10 +50,10 @@ const simToken = "token-of-the-simulation"
 
 // simulate runs a scenario on three nodes, whose pipeline shop is streaming. options are additional
 // config keys of the pipeline.
-func simulate(t *testing.T, options string, scenario func(s *simulation)) {
+func simulate(t *testing.T, options string, scenario func(s *simCluster)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		s := newSimulation(t, "tables: [{match: public.*, delay: 0}]\n    "+options)
+		s := newSimCluster(t, "tables: [{match: public.*, delay: 0}]\n    "+options)
 		defer s.close()
 		s.start("a", "b", "c")
 		s.awaitCluster()
@@ -61,9 +61,9 @@ func simulate(t *testing.T, options string, scenario func(s *simulation)) {
 	})
 }
 
-// newSimulation starts nothing. keys are those of the pipeline shop besides its source.
-func newSimulation(t *testing.T, keys string) *simulation {
-	s := &simulation{t: t, dir: t.TempDir(), running: map[string]func() error{}, kafka: newSimKafka(), db: newSimDatabase()}
+// newSimCluster starts nothing. keys are those of the pipeline shop besides its source.
+func newSimCluster(t *testing.T, keys string) *simCluster {
+	s := &simCluster{t: t, dir: t.TempDir(), running: map[string]func() error{}, kafka: newSimKafka(), db: newSimDatabase()}
 	s.config = `
 kafka: {brokers: ["kafka:9092"]}
 http: {token: ` + simToken + `}
@@ -82,7 +82,7 @@ pipelines:
 	return s
 }
 
-func (s *simulation) awaitCluster() {
+func (s *simCluster) awaitCluster() {
 	s.t.Helper()
 	s.await(time.Minute, "three voters and a pipeline that streams", func(status api.Status) bool {
 		votes := func(n api.Node) bool { return n.Role == "leader" || n.Role == "follower" }
@@ -91,7 +91,7 @@ func (s *simulation) awaitCluster() {
 	})
 }
 
-func (s *simulation) start(ids ...string) {
+func (s *simCluster) start(ids ...string) {
 	s.t.Helper()
 	for _, id := range ids {
 		cfg, err := config.Parse("kafkasync.yaml", []byte("data_dir: "+s.dir+s.config), os.LookupEnv)
@@ -116,7 +116,7 @@ func (s *simulation) start(ids ...string) {
 	synctest.Wait()
 }
 
-func (s *simulation) parts(cfg *config.Config) node.Parts {
+func (s *simCluster) parts(cfg *config.Config) node.Parts {
 	parts := node.PartsOf(cfg)
 	parts.NewSource = func(*config.Config, config.Pipeline, source.Selector, bool, *slog.Logger) (database.Source, error) {
 		return s.db, nil
@@ -132,13 +132,13 @@ func (s *simulation) parts(cfg *config.Config) node.Parts {
 }
 
 // stop shuts a node down, and returns the error with which the node has ended.
-func (s *simulation) stop(id string) error {
+func (s *simCluster) stop(id string) error {
 	stop := s.running[id]
 	delete(s.running, id)
 	return stop()
 }
 
-func (s *simulation) close() {
+func (s *simCluster) close() {
 	for id := range s.running {
 		if err := s.stop(id); err != nil {
 			s.t.Errorf("node %s: %v", id, err)
@@ -155,7 +155,7 @@ func sleep(d time.Duration) {
 }
 
 // request sends an HTTP request to a node, and decodes the response into answer.
-func (s *simulation) request(id, method, path string, body, answer any) {
+func (s *simCluster) request(id, method, path string, body, answer any) {
 	s.t.Helper()
 	text, err := json.Marshal(body)
 	if err != nil {
@@ -179,14 +179,14 @@ func (s *simulation) request(id, method, path string, body, answer any) {
 	}
 }
 
-func (s *simulation) statusOf(id string) (status api.Status) {
+func (s *simCluster) statusOf(id string) (status api.Status) {
 	s.t.Helper()
 	s.request(id, http.MethodGet, "/api/status", nil, &status)
 	return status
 }
 
 // status returns the status from the first node that knows a leader, or from the last node.
-func (s *simulation) status() (status api.Status) {
+func (s *simCluster) status() (status api.Status) {
 	s.t.Helper()
 	for _, id := range slices.Sorted(maps.Keys(s.running)) {
 		if status = s.statusOf(id); status.Cluster.Leader != "" {
@@ -197,7 +197,7 @@ func (s *simulation) status() (status api.Status) {
 }
 
 // command sends an operator's command to a follower. It returns the error of a refusal, or "".
-func (s *simulation) command(path string, command api.Order) string {
+func (s *simCluster) command(path string, command api.Order) string {
 	s.t.Helper()
 	leader := s.status().Cluster.Leader
 	followers := slices.DeleteFunc(slices.Sorted(maps.Keys(s.running)), func(id string) bool { return id == leader })
@@ -207,7 +207,7 @@ func (s *simulation) command(path string, command api.Order) string {
 }
 
 // await polls the status until it meets a condition, and returns how long that took.
-func (s *simulation) await(timeout time.Duration, what string, met func(api.Status) bool) time.Duration {
+func (s *simCluster) await(timeout time.Duration, what string, met func(api.Status) bool) time.Duration {
 	s.t.Helper()
 	for began := time.Now(); ; sleep(250 * time.Millisecond) {
 		status := s.status()
@@ -227,7 +227,7 @@ func healthy(status api.Status) bool {
 }
 
 // insert commits rows, one in each transaction.
-func (s *simulation) insert(rows int) {
+func (s *simCluster) insert(rows int) {
 	for range rows {
 		s.lastID++
 		s.db.Commit(sourcetest.Tx{{Kind: sourcetest.Insert, Row: sourcetest.Item(s.lastID, "an item")}})
@@ -235,7 +235,7 @@ func (s *simulation) insert(rows int) {
 }
 
 // unpublished returns the IDs of the rows that have no message.
-func (s *simulation) unpublished() (ids []int64) {
+func (s *simCluster) unpublished() (ids []int64) {
 	published := map[string]bool{}
 	for _, m := range s.kafka.Records() {
 		published[m.Topic+" "+string(m.Key)] = true
@@ -249,18 +249,18 @@ func (s *simulation) unpublished() (ids []int64) {
 }
 
 // converges waits until Kafka has a message for every row.
-func (s *simulation) converges(timeout time.Duration) {
+func (s *simCluster) converges(timeout time.Duration) {
 	s.t.Helper()
 	s.await(timeout, "a message for every row, and no gap", func(status api.Status) bool { return len(s.unpublished()) == 0 && len(status.Gaps) == 0 })
 }
 
 // loseSlot drops the replication slot, and then writes rows that only a backfill can publish.
-func (s *simulation) loseSlot() {
+func (s *simCluster) loseSlot() {
 	s.t.Helper()
 	s.loseSlotBefore(func() { s.insert(3) })
 }
 
-func (s *simulation) loseSlotBefore(write func()) {
+func (s *simCluster) loseSlotBefore(write func()) {
 	s.t.Helper()
 	s.db.Disconnect()
 	if err := s.db.Release(s.t.Context()); err != nil {

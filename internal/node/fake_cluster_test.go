@@ -16,6 +16,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/admin"
+	"github.com/kafkasync/kafkasync/internal/admin/admintest"
 	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/backfill"
 	"github.com/kafkasync/kafkasync/internal/backfill/raftstore"
@@ -29,9 +30,9 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// fleet is a set of nodes with a fake Raft and no network. Node a leads unless leader says
+// fakeCluster is a set of nodes with a fake Raft and no network. Node a leads unless leader says
 // otherwise.
-type fleet struct {
+type fakeCluster struct {
 	leader     string
 	roles      map[string]string // roles other than leader or follower
 	nodes      map[string]*Node
@@ -54,71 +55,56 @@ type fleet struct {
 	log         bytes.Buffer
 }
 
-// newFleet creates nodes whose rules mention these tables of the pipeline shop.
-func newFleet(mentioned map[string][]string) *fleet {
-	f := &fleet{leader: "a", roles: map[string]string{}, nodes: map[string]*Node{}, gone: map[string]bool{}, older: map[string]bool{}, covered: map[string][]string{}, applied: map[string]uint64{}, committed: map[string]uint64{}, unreached: map[string]bool{}}
+// newFakeCluster creates nodes whose rules mention these tables of the pipeline shop.
+func newFakeCluster(mentioned map[string][]string) *fakeCluster {
+	f := &fakeCluster{leader: "a", roles: map[string]string{}, nodes: map[string]*Node{}, gone: map[string]bool{}, older: map[string]bool{}, covered: map[string][]string{}, applied: map[string]uint64{}, committed: map[string]uint64{}, unreached: map[string]bool{}}
 	for id, tables := range mentioned {
 		pipelines := supervisor.Pipelines{f.waiting(id, "shop", tables)}
-		view := view{f, id}
+		peers := fakePeers{f, id}
 		log := slog.New(slog.NewTextHandler(&f.log, nil)).With("node", id)
-		delays := &lostMessages{}
+		delays := &admintest.LostMessages{}
 		report := status.New(status.Config{
-			Peers: view, CheckReady: view.ready, Address: id + ":7480", Pipelines: pipelines, Delays: delays, Stores: noStores{},
+			Peers: peers, CheckReady: peers.ready, Address: id + ":7480", Pipelines: pipelines, Delays: delays, Stores: admintest.NoStores{},
 			ReachKafka: func(context.Context) error { return f.answer(id, "Kafka") },
 		})
 		f.nodes[id] = &Node{
 			log: log, pipelines: pipelines, report: report,
-			operator: &admin.Operator{Peers: view, Membership: view, Pipelines: pipelines, Delays: delays, Logger: log},
-			handover: &handover{report: report, transfer: view.Transfer, log: log},
+			operator: &admin.Operator{Peers: peers, Membership: peers, Pipelines: pipelines, Delays: delays, Logger: log},
+			handover: &handover{report: report, transfer: peers.Transfer, log: log},
 		}
 	}
 	return f
 }
 
-type noStores struct{}
-
-func (noStores) AddTo(*api.Status)                          {}
-func (noStores) Pulses(time.Time) map[string]pipeline.Pulse { return nil }
-
-// lostMessages are delayers that have only lost delay messages.
-type lostMessages struct{ unacknowledged uint64 }
-
-func (*lostMessages) Status() []api.Delay { return nil }
-
-func (l *lostMessages) Acknowledge() (lost uint64) {
-	lost, l.unacknowledged = l.unacknowledged, 0
-	return lost
-}
-
 // waiting returns a node's pipeline in the waiting state.
-func (f *fleet) waiting(id, name string, tables []string) supervisor.Pipeline {
+func (f *fakeCluster) waiting(id, name string, tables []string) supervisor.Pipeline {
 	status := pipeline.NewStatus(name)
 	status.SetState(pipeline.Waiting, errors.New("a table is not mentioned"))
 	mentions := func(table string) bool { return slices.Contains(tables, table) }
-	log := &testLog{Memory: sourcetest.NewMemory(1, func(sourcetest.Point) error { return nil })}
-	log.unreached = func() error { return f.answer(id, name) }
+	log := &admintest.Source{Memory: sourcetest.NewMemory(1, func(sourcetest.Point) error { return nil })}
+	log.ReachError = func() error { return f.answer(id, name) }
 	return supervisor.Pipeline{
 		Name: name, Status: status, Mentions: mentions, Captures: mentions, Source: log, Router: &route.Router{}, Supervisor: &supervisor.Supervisor{},
-		Backfills: &raftstore.Store{Pipeline: name, Mode: backfill.All, Raft: view{f, id}},
+		Backfills: &raftstore.Store{Pipeline: name, Mode: backfill.All, Raft: fakePeers{f, id}},
 	}
 }
 
 // answer returns the result of a node's probe of a server.
-func (f *fleet) answer(id, server string) error {
+func (f *fakeCluster) answer(id, server string) error {
 	if f.unreached[id+" "+server] {
 		return &kafkasync.Fault{Class: kafkasync.Wait, What: server + " is unreachable", Unreachable: true}
 	}
 	return nil
 }
 
-// view is the fleet as seen by one of its nodes.
-type view struct {
-	*fleet
+// fakePeers is the fakeCluster as seen by one of its nodes.
+type fakePeers struct {
+	*fakeCluster
 
 	id string
 }
 
-func (v view) ready() error {
+func (v fakePeers) ready() error {
 	if v.leader == "" && v.hangsUp {
 		return fmt.Errorf("%w, and node a cannot be queried: %w", raftstate.ErrNoLeader, raftstate.ErrHungUp)
 	}
@@ -131,7 +117,7 @@ func (v view) ready() error {
 	return nil
 }
 
-func (v view) role(id string) string {
+func (v fakePeers) role(id string) string {
 	switch role := v.roles[id]; {
 	case role != "":
 		return role
@@ -142,7 +128,7 @@ func (v view) role(id string) string {
 	}
 }
 
-func (v view) Status() raftstate.Status {
+func (v fakePeers) Status() raftstate.Status {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	s := raftstate.Status{ClusterID: "6c1e", ID: v.id, Role: v.role(v.id), Leader: v.leader, Applied: v.applied[v.id], Committed: v.committed[v.id], Backfilled: v.backfilled}
@@ -161,14 +147,14 @@ func (v view) Status() raftstate.Status {
 	return s
 }
 
-func (v view) Ask(ctx context.Context, payload []byte) ([]byte, error) {
+func (v fakePeers) Ask(ctx context.Context, payload []byte) ([]byte, error) {
 	if v.leader == "" {
 		return nil, raftstate.ErrNoLeader
 	}
 	return v.AskNode(ctx, v.leader, payload)
 }
 
-func (v view) AskNode(ctx context.Context, id string, payload []byte) ([]byte, error) {
+func (v fakePeers) AskNode(ctx context.Context, id string, payload []byte) ([]byte, error) {
 	if v.gone[id] {
 		return nil, fmt.Errorf("asking node %q: %w", id, syscall.ECONNREFUSED)
 	}
@@ -179,21 +165,21 @@ func (v view) AskNode(ctx context.Context, id string, payload []byte) ([]byte, e
 	return answer, err
 }
 
-func (v view) AddMember(_ context.Context, p raftstate.Peer) error {
+func (v fakePeers) AddMember(_ context.Context, p raftstate.Peer) error {
 	v.roles[p.ID] = "awaited"
 	return nil
 }
 
-func (v view) RemoveMember(_ context.Context, id string) error {
+func (v fakePeers) RemoveMember(_ context.Context, id string) error {
 	delete(v.nodes, id)
 	return nil
 }
 
-func (view) StoreBackfill(_ context.Context, _ string, f raftstate.Backfill, _ []source.Gap) (raftstate.Backfill, error) {
+func (fakePeers) StoreBackfill(_ context.Context, _ string, f raftstate.Backfill, _ []source.Gap) (raftstate.Backfill, error) {
 	return f, errors.New("this fleet stores no backfills")
 }
 
-func (v view) Transfer(_ context.Context, to string) error {
+func (v fakePeers) Transfer(_ context.Context, to string) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.transferred = append(v.transferred, to)
@@ -204,7 +190,7 @@ func (v view) Transfer(_ context.Context, to string) error {
 }
 
 func TestStatus_FollowerReportsWholeCluster(t *testing.T) {
-	f := newFleet(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
+	f := newFakeCluster(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
 	f.covered["shop"] = []string{"t"}
 	f.gone["c"], f.roles["b"] = true, "follower"
 	f.nodes["a"].pipelines[0].Status.SetState(pipeline.Streaming, nil)
@@ -225,7 +211,7 @@ func TestStatus_FollowerReportsWholeCluster(t *testing.T) {
 }
 
 func TestStatus_NamesConfiguredNodesThatWereNeverAdded(t *testing.T) {
-	f := newFleet(map[string][]string{"a": {"t"}})
+	f := newFakeCluster(map[string][]string{"a": {"t"}})
 	r := f.nodes["a"].report
 	r.ListedPeers = []raftstate.Peer{{ID: "a", Address: "a:7400"}, {ID: "b", Address: "b:7400"}, {ID: "c", Address: "c:7400"}}
 	got := r.Status(t.Context()).Cluster.Nodes[0].Known()
@@ -239,7 +225,7 @@ func TestStatus_NamesConfiguredNodesThatWereNeverAdded(t *testing.T) {
 }
 
 func TestStatus_KeepsFixOfNodeThatCannotElectLeader(t *testing.T) {
-	f := newFleet(map[string][]string{"a": {"t"}})
+	f := newFakeCluster(map[string][]string{"a": {"t"}})
 	f.leader = ""
 	r := f.nodes["a"].report
 	r.CheckReady = func() error {
@@ -284,7 +270,7 @@ func TestStatus_ComputesRaftLagFromLeader(t *testing.T) {
 		},
 	}
 	for _, tt := range tests {
-		f := newFleet(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
+		f := newFakeCluster(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
 		f.leader, f.applied, f.committed = tt.leader, tt.applied, tt.committed
 		for _, id := range []string{"a", "c"} {
 			var got []uint64
@@ -306,7 +292,7 @@ func (leased) Position() source.Position { return "1" }
 
 // Leadership may be lost between two runs, when no run notices it.
 func TestSnapshots_OnlyLeaderReportsLag(t *testing.T) {
-	f := newFleet(map[string][]string{"a": {"t"}, "b": {"t"}})
+	f := newFakeCluster(map[string][]string{"a": {"t"}, "b": {"t"}})
 	for _, leader := range []string{"a", "b"} {
 		f.leader = leader
 		for id, n := range f.nodes {
@@ -319,7 +305,7 @@ func TestSnapshots_OnlyLeaderReportsLag(t *testing.T) {
 }
 
 func TestForward_MatchesLocalExecution(t *testing.T) {
-	f := newFleet(map[string][]string{"a": {"t"}, "b": {"t"}})
+	f := newFakeCluster(map[string][]string{"a": {"t"}, "b": {"t"}})
 	for _, command := range []api.Order{
 		api.Recover{Pipeline: "shop"},
 		api.Recover{Pipeline: "shpo", NewSlot: true},
@@ -351,7 +337,7 @@ func TestForward_MatchesLocalExecution(t *testing.T) {
 }
 
 func TestAnswer_RejectsUnknownRequests(t *testing.T) {
-	f := newFleet(map[string][]string{"a": {"t"}})
+	f := newFakeCluster(map[string][]string{"a": {"t"}})
 	for _, payload := range []string{
 		`{"kind": "status/9"}`, `nonsense`, `{"kind": "order/1", "body": {"kind": "burn"}}`,
 		`{"kind": "order/1", "body": {"kind": "drop", "pipeline": "shop", "order": {"later": true}}}`, `{"kind": "lacks/1", "body": 3}`,

@@ -1,7 +1,6 @@
-package node
+package admin_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -11,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/admin/admintest"
 	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/cluster"
 	"github.com/kafkasync/kafkasync/internal/pipeline"
@@ -38,25 +38,25 @@ func snapshotGaps(at string) []api.Gap { return gapsOf("", at, source.Existing) 
 
 func TestRecover_NewSlotResumesAndRecordsGaps(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
-	w.log.was = []string{"DROP the earlier slot;"}
-	w.start(t)
-	w.until(t, pipeline.Streaming)
-	w.write(t, 1, true)
-	w.lose(t)
-	w.write(t, 2, false)
+	n := admintest.NewNode(t)
+	n.Source.OldSlots = []string{"DROP the earlier slot;"}
+	n.Start(t)
+	n.AwaitState(t, pipeline.Streaming)
+	n.Write(t, 1, true)
+	n.LoseSlot(t)
+	n.Write(t, 2, false)
 
-	w.log.foreign = errors.New("the slot is not of this pipeline")
+	n.Source.ForeignSlot = errors.New("the slot is not of this pipeline")
 	for _, o := range []api.Order{api.Recover{Pipeline: "shop", NewSlot: true}, api.Drop{Pipeline: "shop"}} {
-		if _, err := w.Operate(t.Context(), o); err == nil || !strings.Contains(err.Error(), w.log.foreign.Error()) {
+		if _, err := n.Operate(t.Context(), o); err == nil || !strings.Contains(err.Error(), n.Source.ForeignSlot.Error()) {
 			t.Errorf("%T with somebody else's slot: got %v, want it refused", o, err)
 		}
-		w.until(t, pipeline.Stopped)
+		n.AwaitState(t, pipeline.Stopped)
 	}
-	w.log.foreign = nil
-	result := w.command(t, api.Recover{Pipeline: "shop", NewSlot: true})
-	if !reflect.DeepEqual(result.Left, w.log.was) {
-		t.Errorf("got %q left, want %q", result.Left, w.log.was)
+	n.Source.ForeignSlot = nil
+	result := n.Command(t, api.Recover{Pipeline: "shop", NewSlot: true})
+	if !reflect.DeepEqual(result.Left, n.Source.OldSlots) {
+		t.Errorf("got %q left, want %q", result.Left, n.Source.OldSlots)
 	}
 	if want := gapsOf("memory:1", "", "the slot does not exist"); !result.Done || !reflect.DeepEqual(result.Gaps, want) {
 		t.Errorf("got done %t with gaps %+v, want %+v", result.Done, result.Gaps, want)
@@ -64,12 +64,12 @@ func TestRecover_NewSlotResumesAndRecordsGaps(t *testing.T) {
 	if !strings.Contains(result.Text, "memory:1") || !strings.Contains(result.Text, "Once the pipeline is streaming, backfills resend") {
 		t.Errorf("got %q, want the position in it, and when to refresh", result.Text)
 	}
-	w.until(t, pipeline.Streaming)
-	w.write(t, 3, true)
-	if got := w.published(); !reflect.DeepEqual(got, []string{"1", "3"}) {
+	n.AwaitState(t, pipeline.Streaming)
+	n.Write(t, 3, true)
+	if got := n.Published(); !reflect.DeepEqual(got, []string{"1", "3"}) {
 		t.Errorf("got %v published, want 1 and 3", got)
 	}
-	report := w.report()
+	report := n.Report()
 	if got, want := report.Status(t.Context()).Gaps, append(snapshotGaps("memory:0"), gapsOf("memory:1", "memory:2", "the slot does not exist")...); !reflect.DeepEqual(got, want) {
 		t.Errorf("got the gaps %+v, want %+v", got, want)
 	}
@@ -83,23 +83,23 @@ func TestRecover_NewSlotResumesAndRecordsGaps(t *testing.T) {
 
 func TestRecover_AdoptsExistingSlot(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
+	n := admintest.NewNode(t)
 	// a slot that the pipeline has not made
-	if _, err := w.log.Head(t.Context(), sourcetest.Fresh()); err != nil {
+	if _, err := n.Source.Head(t.Context(), sourcetest.Fresh()); err != nil {
 		t.Fatal(err)
 	}
-	w.write(t, 1, false)
-	w.start(t)
-	w.until(t, pipeline.Stopped)
-	result := w.command(t, api.Recover{Pipeline: "shop", AdoptSlot: true})
+	n.Write(t, 1, false)
+	n.Start(t)
+	n.AwaitState(t, pipeline.Stopped)
+	result := n.Command(t, api.Recover{Pipeline: "shop", AdoptSlot: true})
 	if !result.Done || !strings.Contains(result.Text, "the existing slot") {
 		t.Errorf("got %+v", result)
 	}
-	w.eventually(t, "the slot's log to be read", func() bool { return w.state("shop").Position == "memory:1" })
-	if got := w.published(); !reflect.DeepEqual(got, []string{"1"}) {
+	n.Eventually(t, "the slot's log to be read", func() bool { return n.State("shop").Position == "memory:1" })
+	if got := n.Published(); !reflect.DeepEqual(got, []string{"1"}) {
 		t.Errorf("got %v published, want what the slot held", got)
 	}
-	report := w.report()
+	report := n.Report()
 	want := gapsOf("", "memory:0", "the slot exists already")
 	if got := report.Status(t.Context()).Gaps; !reflect.DeepEqual(got, want) {
 		t.Errorf("got the gaps %+v, want %+v", got, want)
@@ -108,45 +108,45 @@ func TestRecover_AdoptsExistingSlot(t *testing.T) {
 
 func TestRecoverAndDrop_KeepForeignSlot(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
+	n := admintest.NewNode(t)
 	// a slot that the pipeline has not made
-	if _, err := w.log.Head(t.Context(), sourcetest.Fresh()); err != nil {
+	if _, err := n.Source.Head(t.Context(), sourcetest.Fresh()); err != nil {
 		t.Fatal(err)
 	}
-	w.start(t)
-	w.until(t, pipeline.Stopped)
-	if got := w.refused(t, api.Recover{Pipeline: "shop", NewSlot: true}); got.Code != http.StatusConflict || !strings.Contains(got.Fault.What, "an existing slot of the same name may belong to another client") {
+	n.Start(t)
+	n.AwaitState(t, pipeline.Stopped)
+	if got := n.Refused(t, api.Recover{Pipeline: "shop", NewSlot: true}); got.Code != http.StatusConflict || !strings.Contains(got.Fault.What, "an existing slot of the same name may belong to another client") {
 		t.Errorf("got %+v, want it refused, because the slot is somebody else's", got)
 	}
-	w.until(t, pipeline.Stopped)
-	if result := w.command(t, api.Drop{Pipeline: "shop"}); !result.Done || !strings.Contains(result.Text, "there was nothing to remove") {
+	n.AwaitState(t, pipeline.Stopped)
+	if result := n.Command(t, api.Drop{Pipeline: "shop"}); !result.Done || !strings.Contains(result.Text, "there was nothing to remove") {
 		t.Errorf("got %+v, want the pipeline dropped and the server left alone", result)
 	}
-	if _, err := w.log.Head(t.Context(), sourcetest.Fresh()); kafkasync.ClassOf(err) != kafkasync.Stop {
+	if _, err := n.Source.Head(t.Context(), sourcetest.Fresh()); kafkasync.ClassOf(err) != kafkasync.Stop {
 		t.Errorf("got %v, want the slot to be there still", err)
 	}
 }
 
 func TestRecover_SkipsUnreadableChanges(t *testing.T) {
 	t.Parallel()
-	w := newStreaming(t)
-	at := string(w.breakDown(t, "this change cannot be read"))
-	w.write(t, 2, false)
+	n := admintest.NewStreamingNode(t)
+	at := string(n.BreakDown(t, "this change cannot be read"))
+	n.Write(t, 2, false)
 
-	if got := w.refused(t, api.Recover{Pipeline: "shop", SkipTo: at, AcceptGap: true}); !strings.Contains(got.Fault.What, "is not after the pipeline's current position") {
+	if got := n.Refused(t, api.Recover{Pipeline: "shop", SkipTo: at, AcceptGap: true}); !strings.Contains(got.Fault.What, "is not after the pipeline's current position") {
 		t.Errorf("got %v, want it to say that nothing is skipped", got)
 	}
-	w.until(t, pipeline.Stopped)
-	_, err := w.Operate(t.Context(), api.Recover{Pipeline: "shop", SkipTo: "memory:9", AcceptGap: true})
+	n.AwaitState(t, pipeline.Stopped)
+	_, err := n.Operate(t.Context(), api.Recover{Pipeline: "shop", SkipTo: "memory:9", AcceptGap: true})
 	if err == nil || !strings.Contains(err.Error(), "changing the position of pipeline shop: position 9 is not in the log") {
 		t.Errorf("got %v, want the server's refusal", err)
 	}
-	w.until(t, pipeline.Stopped)
-	result := w.command(t, api.Recover{Pipeline: "shop", SkipTo: "memory:2", AcceptGap: true})
+	n.AwaitState(t, pipeline.Stopped)
+	result := n.Command(t, api.Recover{Pipeline: "shop", SkipTo: "memory:2", AcceptGap: true})
 	if want := gapsOf(at, "memory:2", "this change cannot be read"); !reflect.DeepEqual(result.Gaps, want) {
 		t.Errorf("got the gaps %+v, want %+v", result.Gaps, want)
 	}
-	if got := w.state("shop").Position; got != "memory:2" {
+	if got := n.State("shop").Position; got != "memory:2" {
 		t.Errorf("got position %s, want memory:2", got)
 	}
 }
@@ -171,14 +171,14 @@ func TestRecover_RejectsUnneededOrInvalidRequests(t *testing.T) {
 		{"two ways are named", pipeline.Stopped, errors.New("gone"), api.Recover{NewSlot: true, SkipTo: "x"}, "exactly one"},
 		{"a gap is not accepted", pipeline.Stopped, errors.New("gone"), api.Recover{SkipTo: "x"}, "accept_gap"},
 	}
-	w := newWorld(t) // which does not run: a command that is not refused would hang
-	w.start(t)
-	w.stop()
-	w.Peers = alwaysLeader{w.raft}
+	n := admintest.NewNode(t) // which does not run: a command that is not refused would hang
+	n.Start(t)
+	n.Stop()
+	n.Peers = alwaysLeader{n.Raft}
 	for _, tt := range tests {
-		w.Pipelines[0].Status.SetState(tt.state, tt.err)
+		n.Pipelines[0].Status.SetState(tt.state, tt.err)
 		tt.command.Pipeline = "shop"
-		if got := w.refused(t, tt.command); !strings.Contains(got.Fault.What, tt.want) || got.Fault.Fix == "" {
+		if got := n.Refused(t, tt.command); !strings.Contains(got.Fault.What, tt.want) || got.Fault.Fix == "" {
 			t.Errorf("%s: got %v, want %q and a fix", tt.name, got, tt.want)
 		}
 	}
@@ -195,167 +195,136 @@ func (a alwaysLeader) Status() raftstate.Status {
 
 func TestSetPosition_RecordsGapsOnlyWhenSkipping(t *testing.T) {
 	t.Parallel()
-	w := newStreaming(t)
-	w.write(t, 1, true)
-	epoch := w.state("shop").Epoch
-	plan := w.command(t, api.SetPosition{Pipeline: "shop", Position: "memory:2", DryRun: true})
-	if plan.Done || !strings.Contains(plan.Text, "(position: memory:1)") || w.state("shop").Epoch != epoch {
-		t.Errorf("got %+v with epoch %d, want a plan and nothing done", plan, w.state("shop").Epoch)
+	n := admintest.NewStreamingNode(t)
+	n.Write(t, 1, true)
+	epoch := n.State("shop").Epoch
+	plan := n.Command(t, api.SetPosition{Pipeline: "shop", Position: "memory:2", DryRun: true})
+	if plan.Done || !strings.Contains(plan.Text, "(position: memory:1)") || n.State("shop").Epoch != epoch {
+		t.Errorf("got %+v with epoch %d, want a plan and nothing done", plan, n.State("shop").Epoch)
 	}
 	for _, at := range []string{"", "memory:1"} {
-		if got := w.refused(t, api.SetPosition{Pipeline: "shop", Position: at}); w.state("shop").Epoch != epoch {
-			t.Errorf("%q: got %v and epoch %d, want it to be refused before anything is interrupted", at, got, w.state("shop").Epoch)
+		if got := n.Refused(t, api.SetPosition{Pipeline: "shop", Position: at}); n.State("shop").Epoch != epoch {
+			t.Errorf("%q: got %v and epoch %d, want it to be refused before anything is interrupted", at, got, n.State("shop").Epoch)
 		}
 	}
-	from := string(w.breakDown(t, "slow"))
-	w.write(t, 3, false)
-	on := w.command(t, api.SetPosition{Pipeline: "shop", Position: "memory:3"})
+	from := string(n.BreakDown(t, "slow"))
+	n.Write(t, 3, false)
+	on := n.Command(t, api.SetPosition{Pipeline: "shop", Position: "memory:3"})
 	if want := gapsOf(from, "memory:3", "an operator moved the pipeline's position forward"); !on.Done || !reflect.DeepEqual(on.Gaps, want) {
 		t.Errorf("got %+v, want the gaps %+v", on, want)
 	}
-	w.until(t, pipeline.Stopped)
-	w.write(t, 4, false)
-	w.log.back = true
-	back := w.command(t, api.SetPosition{Pipeline: "shop", Position: "memory:4"})
-	if !back.Done || len(back.Gaps) != 0 || !strings.Contains(back.Text, "published again") || w.state("shop").Position != "memory:4" {
-		t.Errorf("got %+v at %s, want no gap", back, w.state("shop").Position)
+	n.AwaitState(t, pipeline.Stopped)
+	n.Write(t, 4, false)
+	n.Source.SeekSkipsNothing = true
+	back := n.Command(t, api.SetPosition{Pipeline: "shop", Position: "memory:4"})
+	if !back.Done || len(back.Gaps) != 0 || !strings.Contains(back.Text, "published again") || n.State("shop").Position != "memory:4" {
+		t.Errorf("got %+v at %s, want no gap", back, n.State("shop").Position)
 	}
 }
 
 func TestForget_RequiresThatNoRuleCapturesTable(t *testing.T) {
 	t.Parallel()
-	w := newStreaming(t)
+	n := admintest.NewStreamingNode(t)
 	command := api.Forget{Pipeline: "shop", Table: sourcetest.Items}
-	if got := w.refused(t, command); got.Code != http.StatusConflict || !strings.Contains(got.Fault.Fix, "{match: items, skip: true}") {
+	if got := n.Refused(t, command); got.Code != http.StatusConflict || !strings.Contains(got.Fault.Fix, "{match: items, skip: true}") {
 		t.Errorf("got %d %v, want 409 and what to write into the file", got.Code, got)
 	}
-	w.captured.Store(false)
+	n.Captured.Store(false)
 	command.DryRun = true
-	if got := w.command(t, command); got.Done || len(w.state("shop").Covered) != 2 {
-		t.Errorf("got %+v, %v covered, want a plan", got, w.state("shop").Covered)
+	if got := n.Command(t, command); got.Done || len(n.State("shop").Covered) != 2 {
+		t.Errorf("got %+v, %v covered, want a plan", got, n.State("shop").Covered)
 	}
 	command.DryRun = false
-	got := w.command(t, command)
+	got := n.Command(t, command)
 	if want := []string{"ALTER PUBLICATION p DROP TABLE items"}; !got.Done || !reflect.DeepEqual(got.Left, want) {
 		t.Errorf("got %+v, want it done and %q left", got, want)
 	}
-	if covered := w.state("shop").Covered; len(covered) != 1 || covered[0].Table != sourcetest.Lines {
+	if covered := n.State("shop").Covered; len(covered) != 1 || covered[0].Table != sourcetest.Lines {
 		t.Errorf("got %v covered, want the other table", covered)
 	}
-	if got := w.refused(t, command); got.Code != http.StatusNotFound || !strings.Contains(got.Fault.Fix, sourcetest.Lines) {
+	if got := n.Refused(t, command); got.Code != http.StatusNotFound || !strings.Contains(got.Fault.Fix, sourcetest.Lines) {
 		t.Errorf("got %d %v, want 404 and what is covered", got.Code, got)
 	}
 	command.Table = "order_linse"
-	if got := w.refused(t, command); got.Fault.Fix != "did you mean order_lines?" {
+	if got := n.Refused(t, command); got.Fault.Fix != "did you mean order_lines?" {
 		t.Errorf("got %v, want the table that was meant", got)
 	}
 	command.Table = "public.v1.orders" // the name after a shell has removed its quotes
-	if got := w.refused(t, command); !strings.Contains(got.Fault.What, `does not capture public."v1.orders"`) {
+	if got := n.Refused(t, command); !strings.Contains(got.Fault.What, `does not capture public."v1.orders"`) {
 		t.Errorf("got %v, want the name as it is covered", got)
 	}
 }
 
 func TestDrop_StopsPipelineUntilNextStart(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
-	w.log.left, w.log.was = []string{"DROP PUBLICATION p;"}, []string{"DROP the earlier slot;"}
-	w.start(t)
-	w.until(t, pipeline.Streaming)
-	w.write(t, 1, true)
-	if got := w.command(t, api.Drop{Pipeline: "shop", DryRun: true}); got.Done || w.log.Confirmed() == "" || !strings.Contains(got.Text, "memory:1") {
+	n := admintest.NewNode(t)
+	n.Source.Left, n.Source.OldSlots = []string{"DROP PUBLICATION p;"}, []string{"DROP the earlier slot;"}
+	n.Start(t)
+	n.AwaitState(t, pipeline.Streaming)
+	n.Write(t, 1, true)
+	if got := n.Command(t, api.Drop{Pipeline: "shop", DryRun: true}); got.Done || n.Source.Confirmed() == "" || !strings.Contains(got.Text, "memory:1") {
 		t.Errorf("got %+v, want a plan", got)
 	}
-	got := w.command(t, api.Drop{Pipeline: "shop"})
-	if !got.Done || !reflect.DeepEqual(got.Left, append(w.log.left, w.log.was...)) || w.log.Confirmed() != "" {
-		t.Errorf("got %+v, confirmed %q, want no slot and what is left to do", got, w.log.Confirmed())
+	got := n.Command(t, api.Drop{Pipeline: "shop"})
+	if !got.Done || !reflect.DeepEqual(got.Left, append(n.Source.Left, n.Source.OldSlots...)) || n.Source.Confirmed() != "" {
+		t.Errorf("got %+v, confirmed %q, want no slot and what is left to do", got, n.Source.Confirmed())
 	}
-	if p := w.state("shop"); p.Position != "" || p.Declared || len(p.Covered)+len(p.Gaps) != 0 {
+	if p := n.State("shop"); p.Position != "" || p.Declared || len(p.Covered)+len(p.Gaps) != 0 {
 		t.Errorf("got %+v, want it forgotten", p)
 	}
-	s := w.Pipelines[0].Status.Snapshot(time.Now())
+	s := n.Pipelines[0].Status.Snapshot(time.Now())
 	if s.State != pipeline.Stopped || !strings.Contains(fmt.Sprint(s.Err), "was dropped; to fix: remove the pipeline from the config file of every node; or restart every node") {
 		t.Errorf("got %s %q, want it stopped and what to do", s.State, fmt.Sprint(s.Err))
 	}
-	if _, err := w.Operate(t.Context(), api.Recover{Pipeline: "shop", NewSlot: true}); err == nil || !strings.Contains(err.Error(), "was dropped") {
+	if _, err := n.Operate(t.Context(), api.Recover{Pipeline: "shop", NewSlot: true}); err == nil || !strings.Contains(err.Error(), "was dropped") {
 		t.Errorf("got %v from another order, want to hear that it was dropped", err)
 	}
-	w.stop()
-	w.write(t, 2, false)
-	w.start(t)
-	w.until(t, pipeline.Streaming)
-	w.write(t, 3, true)
-	report := w.report()
-	if got, gaps := w.published(), report.Status(t.Context()).Gaps; !reflect.DeepEqual(got, []string{"1", "3"}) || !reflect.DeepEqual(gaps, snapshotGaps("memory:2")) {
+	n.Stop()
+	n.Write(t, 2, false)
+	n.Start(t)
+	n.AwaitState(t, pipeline.Streaming)
+	n.Write(t, 3, true)
+	report := n.Report()
+	if got, gaps := n.Published(), report.Status(t.Context()).Gaps; !reflect.DeepEqual(got, []string{"1", "3"}) || !reflect.DeepEqual(gaps, snapshotGaps("memory:2")) {
 		t.Errorf("got %v published and gaps %v, want it begun anew at the present", got, gaps)
-	}
-}
-
-// mixedPeers is a cluster of one node with real Raft and the nodes of a fleet.
-type mixedPeers struct {
-	*raftstate.Node
-
-	fleet view
-}
-
-func (c mixedPeers) Status() raftstate.Status {
-	s := c.Node.Status()
-	s.Nodes = append(s.Nodes, c.fleet.Status().Nodes...)
-	return s
-}
-
-func (c mixedPeers) AskNode(ctx context.Context, id string, payload []byte) ([]byte, error) {
-	return c.fleet.AskNode(ctx, id, payload)
-}
-
-func TestDrop_NotifiesOtherNodes(t *testing.T) {
-	t.Parallel()
-	w := newStreaming(t)
-	f := newFleet(map[string][]string{"b": nil, "c": nil})
-	f.gone["c"] = true
-	w.Peers = mixedPeers{w.raft, view{f, "b"}}
-	if got := w.command(t, api.Drop{Pipeline: "shop"}); !strings.Contains(got.Text, "no response from node c. Remove the pipeline from every config file") {
-		t.Errorf("got %q, want the node that does not answer", got.Text)
-	}
-	if log := f.log.String(); !strings.Contains(log, `the pipeline will not run on this node" node=b`) {
-		t.Errorf("got the log %q, want node b not to run it", log)
 	}
 }
 
 func TestOperate_SuggestsNameForUnknownPipeline(t *testing.T) {
 	t.Parallel()
-	w := newStreaming(t)
+	n := admintest.NewStreamingNode(t)
 	for name, want := range map[string]string{"shpo": "did you mean shop?", "other": "the pipelines in this node's config file are: shop"} {
 		for _, o := range []api.Order{
 			api.Recover{Pipeline: name, NewSlot: true}, api.SetPosition{Pipeline: name, Position: "x"}, api.Forget{Pipeline: name}, api.Drop{Pipeline: name},
 		} {
-			if got := w.refused(t, o); got.Code != http.StatusNotFound || got.Fault.Fix != want {
+			if got := n.Refused(t, o); got.Code != http.StatusNotFound || got.Fault.Fix != want {
 				t.Errorf("%#v: got %d %v, want 404 and %q", o, got.Code, got, want)
 			}
 		}
 	}
-	w.Pipelines[0].Name = "renamed" // renamed in the config file since
-	if got := w.refused(t, api.Recover{Pipeline: "shop", NewSlot: true}); !strings.Contains(got.Fault.What, "no longer in this node's config file") {
+	n.Pipelines[0].Name = "renamed" // renamed in the config file since
+	if got := n.Refused(t, api.Recover{Pipeline: "shop", NewSlot: true}); !strings.Contains(got.Fault.What, "no longer in this node's config file") {
 		t.Errorf("got %v, want to hear that the cluster knows it and the file does not", got)
 	}
 }
 
 func TestCloseGap_ListsGapsOnlyInDryRun(t *testing.T) {
 	t.Parallel()
-	w := newStreaming(t)
-	if got := w.command(t, api.CloseGap{Pipeline: "shop", Table: sourcetest.Items, DryRun: true}); got.Done || !reflect.DeepEqual(got.Gaps, snapshotGaps("memory:0")[:1]) {
+	n := admintest.NewStreamingNode(t)
+	if got := n.Command(t, api.CloseGap{Pipeline: "shop", Table: sourcetest.Items, DryRun: true}); got.Done || !reflect.DeepEqual(got.Gaps, snapshotGaps("memory:0")[:1]) {
 		t.Errorf("got %+v, want the gap that would be closed", got)
 	}
-	got := w.command(t, api.CloseGap{Pipeline: "shop", Table: sourcetest.Items})
-	if left := w.state("shop").Gaps; !got.Done || len(got.Gaps) != 0 || len(left) != 1 || left[0].Table != sourcetest.Lines {
+	got := n.Command(t, api.CloseGap{Pipeline: "shop", Table: sourcetest.Items})
+	if left := n.State("shop").Gaps; !got.Done || len(got.Gaps) != 0 || len(left) != 1 || left[0].Table != sourcetest.Lines {
 		t.Errorf("got %+v with the gaps %+v left, want the gap closed and not listed as if it were open", got, left)
 	}
 }
 
 func TestOperate_RequiresLeader(t *testing.T) {
 	t.Parallel()
-	w := newStreaming(t)
-	id := w.command(t, api.StartBackfill{Pipeline: "shop", Table: sourcetest.Items}).Backfills[0].ID
-	w.stop()
+	n := admintest.NewStreamingNode(t)
+	id := n.Command(t, api.StartBackfill{Pipeline: "shop", Table: sourcetest.Items}).Backfills[0].ID
+	n.Stop()
 	for _, o := range []api.Order{
 		api.Drop{Pipeline: "shop"},
 		// although it is not known what is wrong with the pipeline
@@ -364,7 +333,7 @@ func TestOperate_RequiresLeader(t *testing.T) {
 		api.SteerBackfill{ID: id, Do: "pause"},
 		api.CloseGap{Pipeline: "shop", Table: sourcetest.Items},
 	} {
-		if got := w.refused(t, o); got.Code != http.StatusServiceUnavailable {
+		if got := n.Refused(t, o); got.Code != http.StatusServiceUnavailable {
 			t.Errorf("%#v: got %d %v, want 503", o, got.Code, got)
 		}
 	}
@@ -372,21 +341,44 @@ func TestOperate_RequiresLeader(t *testing.T) {
 
 func TestRecover_WithoutSlotsRestartsAtEndOfBinlog(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
-	w.slotless = true
-	w.start(t)
-	w.until(t, pipeline.Streaming)
-	w.write(t, 1, true)
-	w.lose(t)
-	if got := w.refused(t, api.Recover{Pipeline: "shop", AdoptSlot: true}); got.Code != http.StatusBadRequest || !strings.Contains(got.Fault.Fix, "kafkasync recover shop --new-slot") {
+	n := admintest.NewNode(t)
+	n.Slotless = true
+	n.Start(t)
+	n.AwaitState(t, pipeline.Streaming)
+	n.Write(t, 1, true)
+	n.LoseSlot(t)
+	if got := n.Refused(t, api.Recover{Pipeline: "shop", AdoptSlot: true}); got.Code != http.StatusBadRequest || !strings.Contains(got.Fault.Fix, "kafkasync recover shop --new-slot") {
 		t.Errorf("got %d %v, want to hear that there is no slot, and what to do", got.Code, got)
 	}
-	result := w.command(t, api.Recover{Pipeline: "shop", NewSlot: true})
+	result := n.Command(t, api.Recover{Pipeline: "shop", NewSlot: true})
 	if !result.Done || !strings.Contains(result.Text, "will start from scratch at the end of the binlog") || len(result.Gaps) == 0 {
 		t.Errorf("got %+v, want it done, with gaps", result)
 	}
-	w.until(t, pipeline.Streaming)
-	if got := w.command(t, api.Drop{Pipeline: "shop", DryRun: true}); strings.Contains(got.Text, "slot") || !strings.Contains(got.Text, "nothing to remove") {
+	n.AwaitState(t, pipeline.Streaming)
+	if got := n.Command(t, api.Drop{Pipeline: "shop", DryRun: true}); strings.Contains(got.Text, "slot") || !strings.Contains(got.Text, "nothing to remove") {
 		t.Errorf("got %q, want no word of a slot", got.Text)
+	}
+}
+
+func TestDrop_KeepsSlotThatRenamedPipelineUses(t *testing.T) {
+	t.Parallel()
+	n := admintest.NewStreamingNode(t)
+	n.Write(t, 1, true)
+	n.Stop()
+	// the fake source does not let another pipeline adopt its slot
+	if err := n.Source.Release(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	n.Name, n.Source.HasRemovedSlots, n.Source.Left = "store", true, []string{"what only a removal of the slot leaves"}
+	n.Start(t)
+	n.AwaitState(t, pipeline.Streaming)
+	for _, dry := range []bool{true, false} {
+		got := n.Command(t, api.Drop{Pipeline: "shop", DryRun: dry})
+		if got.Done == dry || got.Left != nil || !strings.Contains(got.Text, "are kept, because pipeline store now uses the slot") {
+			t.Errorf("got %+v, want the slot left alone", got)
+		}
+	}
+	if p := n.State("shop"); p.Position != "" {
+		t.Errorf("got %+v, want it forgotten", p)
 	}
 }

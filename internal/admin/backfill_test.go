@@ -1,4 +1,4 @@
-package node
+package admin_test
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/admin/admintest"
 	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/backfill"
 	"github.com/kafkasync/kafkasync/internal/backfill/raftstore"
@@ -39,19 +40,19 @@ func (m *rendezvousRaft) StoreBackfill(ctx context.Context, pipeline string, f r
 // Started sequentially, the backfills of thousands of tables would exceed a command's timeout.
 func TestStartBackfill_IsConcurrentAndOutlivesClient(t *testing.T) {
 	t.Parallel()
-	w := newStreaming(t)
-	m := &w.Pipelines[0]
-	m.Backfills.Raft = &rendezvousRaft{Raft: w.raft, both: make(chan struct{})}
+	n := admintest.NewStreamingNode(t)
+	m := &n.Pipelines[0]
+	m.Backfills.Raft = &rendezvousRaft{Raft: n.Raft, both: make(chan struct{})}
 	left, leave := context.WithCancel(t.Context())
 	leave()
 	tables := []string{sourcetest.Items, sourcetest.Lines}
 	started, err := m.Backfills.Start(left, tables, api.StartBackfill{Rate: 5})
-	if err != nil || len(started) != 2 || started[0].Table != tables[0] || started[1].Table != tables[1] || len(w.state("shop").Backfills) != 2 {
+	if err != nil || len(started) != 2 || started[0].Table != tables[0] || started[1].Table != tables[1] || len(n.State("shop").Backfills) != 2 {
 		t.Fatalf("got %+v, %v, want a backfill for each table", started, err)
 	}
-	m.Backfills.Raft, m.Backfills.Rate = w.raft, 1000
+	m.Backfills.Raft, m.Backfills.Rate = n.Raft, 1000
 	for rate, told := range map[int]bool{1000: false, 1001: true} {
-		got := w.command(t, api.StartBackfill{Pipeline: "shop", Table: sourcetest.Items, Rate: rate})
+		got := n.Command(t, api.StartBackfill{Pipeline: "shop", Table: sourcetest.Items, Rate: rate})
 		if strings.Contains(got.Text, "capped at 1000 rows per second") != told {
 			t.Errorf("at %d rows a second: got %q", rate, got.Text)
 		}
@@ -61,23 +62,23 @@ func TestStartBackfill_IsConcurrentAndOutlivesClient(t *testing.T) {
 // The status shows a backfill as failed if it has ended with an error.
 func TestCancelBackfill_ClearsError(t *testing.T) {
 	t.Parallel()
-	w := newStreaming(t)
-	id := w.command(t, api.StartBackfill{Pipeline: "shop", Table: sourcetest.Items}).Backfills[0].ID
-	store := w.Pipelines[0].Backfills
+	n := admintest.NewStreamingNode(t)
+	id := n.Command(t, api.StartBackfill{Pipeline: "shop", Table: sourcetest.Items}).Backfills[0].ID
+	store := n.Pipelines[0].Backfills
 	waits := store.View().Backfills[0]
 	waits.Error = "the user may not read items"
 	if _, err := store.Save(t.Context(), waits, nil); err != nil {
 		t.Fatal(err)
 	}
-	if got := w.command(t, api.SteerBackfill{ID: id, Do: "cancel"}).Backfills[0]; got.State != "canceled" || got.Error != "" {
+	if got := n.Command(t, api.SteerBackfill{ID: id, Do: "cancel"}).Backfills[0]; got.State != "canceled" || got.Error != "" {
 		t.Errorf("got %+v, want it canceled, without an error", got)
 	}
 }
 
 func TestCancelBackfill_ReleasesGapsOfFailedBackfill(t *testing.T) {
 	t.Parallel()
-	w := newStreaming(t)
-	store := w.Pipelines[0].Backfills
+	n := admintest.NewStreamingNode(t)
+	store := n.Pipelines[0].Backfills
 	failed := backfill.Backfill{
 		Table: sourcetest.Items, Why: backfill.Ordered, State: backfill.Failed, Ended: time.Now(), Error: "Kafka refuses a row",
 		Gaps: []source.Gap{{Table: sourcetest.Items, From: "1", To: "2", Cause: "a lost slot"}},
@@ -86,10 +87,10 @@ func TestCancelBackfill_ReleasesGapsOfFailedBackfill(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := w.Operate(t.Context(), api.SteerBackfill{ID: failed.ID, Do: "resume"}); err == nil {
+	if _, err := n.Operate(t.Context(), api.SteerBackfill{ID: failed.ID, Do: "resume"}); err == nil {
 		t.Error("got it resumed, want a refusal")
 	}
-	shown := api.Status{Backfills: w.command(t, api.SteerBackfill{ID: failed.ID, Do: "cancel"}).Backfills}
+	shown := api.Status{Backfills: n.Command(t, api.SteerBackfill{ID: failed.ID, Do: "cancel"}).Backfills}
 	if got := health.Judge(&shown, time.Now()).Problems; len(got) != 0 {
 		t.Errorf("got %+v, want no problem", got)
 	}

@@ -1,0 +1,85 @@
+package admintest
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/sourcetest"
+)
+
+// Source is an in-memory source that also implements source.Server. Its fields script the results.
+type Source struct {
+	*sourcetest.Memory
+
+	// statements that Dismantle leaves to the operator
+	Left              []string
+	OldSlots          []string                        // the result of Outdated
+	GuardFault        atomic.Pointer[kafkasync.Fault] // the error of Guard
+	SeekSkipsNothing  bool
+	HasRemovedSlots   bool  // it reads the slot of every removed pipeline
+	ForeignSlot       error // the result of RequireOwnSlot
+	KeepWritableCalls atomic.Int32
+	ReachError        func() error // the result of Reach; may be nil
+}
+
+// Reach implements source.Server.
+func (l *Source) Reach(context.Context) error {
+	if l.ReachError == nil {
+		return nil
+	}
+	return l.ReachError()
+}
+
+// Guard implements source.Server.
+func (l *Source) Guard(_ context.Context, at source.Position, _ time.Time) (source.Kept, error) {
+	if gone := l.GuardFault.Load(); gone != nil {
+		return source.Kept{}, gone
+	}
+	return source.Kept{Bytes: 4096, Data: "log behind " + string(at)}, nil
+}
+
+// KeepWritable implements source.Server.
+func (l *Source) KeepWritable(context.Context, source.Position) error {
+	l.KeepWritableCalls.Add(1)
+	return nil
+}
+
+// Uncovered implements source.Server.
+func (l *Source) Uncovered() map[string]error { return nil }
+
+// RetainedBytes implements source.Server.
+func (l *Source) RetainedBytes() int64 { return 4096 }
+
+// Withdraw implements source.Server.
+func (l *Source) Withdraw(table string) string { return "ALTER PUBLICATION p DROP TABLE " + table }
+
+// RequireOwnSlot implements source.Server.
+func (l *Source) RequireOwnSlot(context.Context, source.Position) error { return l.ForeignSlot }
+
+// Outdated implements source.Server.
+func (l *Source) Outdated(context.Context) ([]string, error) { return l.OldSlots, nil }
+
+// Dismantle implements source.Server.
+func (l *Source) Dismantle(ctx context.Context) ([]string, error) {
+	_, err := l.Memory.Dismantle(ctx)
+	return l.Left, err
+}
+
+// HasSlotOf implements source.Server. It needs the positions of both pipelines.
+func (l *Source) HasSlotOf(_ string, at, own source.Position) bool {
+	return l.HasRemovedSlots && at != "" && own != ""
+}
+
+// DismantleRemoved implements source.Server. It finds only the slot of pipeline shop.
+func (l *Source) DismantleRemoved(_ context.Context, pipeline string, at source.Position, covered []source.Coverage) (bool, []string, error) {
+	return pipeline == "shop" && at != "" && len(covered) > 0, l.Left, nil
+}
+
+// Seek implements source.Server.
+func (l *Source) Seek(ctx context.Context, from, to source.Position) (bool, error) {
+	skips, err := l.Memory.Seek(ctx, from, to)
+	return skips && !l.SeekSkipsNothing, err
+}
