@@ -15,16 +15,17 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// addBackfills adds the backfills to the status, and the gaps, each with the command or the backfill that
-// closes it.
+// addBackfills adds the backfills to the status, and the gaps, each with the command or the
+// backfill that closes it.
 func (r *Collector) addBackfills(status *api.Status, state raftstate.Status) {
 	for _, p := range state.Pipelines {
 		closedBy, mode := map[source.Gap]backfill.Backfill{}, r.Pipelines.BackfillMode(p.Name)
-		rested := map[string]time.Time{} // by table, when the next backfill may begin that closes gaps
+		// by table: the earliest start of the next backfill that closes gaps
+		notBefore := map[string]time.Time{}
 		for _, one := range r.backfillsOf(p) {
 			if one.Recorded() {
 				if one.Repairs() {
-					rested[one.Table] = one.Rested()
+					notBefore[one.Table] = one.Rested()
 				}
 				status.Repairs = append(status.Repairs, r.repairsOf(p.Name, &one)...)
 				continue
@@ -43,7 +44,7 @@ func (r *Collector) addBackfills(status *api.Status, state raftstate.Status) {
 			if one, known := closedBy[g]; known {
 				shown.Fix, shown.Closing = cmp.Or(gapFix(p.Name, &one), shown.Fix), one.State == backfill.Running && one.Error == ""
 				shown.Fault = one.Fault
-			} else if left := time.Until(rested[g.Table]); shown.Closing && left > 0 {
+			} else if left := time.Until(notBefore[g.Table]); shown.Closing && left > 0 {
 				shown.Fix = fmt.Sprintf("wait: a backfill will resend the table in %s; "+
 					"the start is delayed because the previous backfill has just ended",
 					human.Seconds(left.Seconds()))
@@ -54,7 +55,7 @@ func (r *Collector) addBackfills(status *api.Status, state raftstate.Status) {
 	slices.SortStableFunc(status.Backfills, func(a, b api.Backfill) int { return cmp.Compare(a.ID, b.ID) })
 }
 
-// repairsOf returns the gaps that a backfill has closed, unless that is long ago.
+// repairsOf returns the gaps that a backfill has closed, if it ended within the last day.
 func (r *Collector) repairsOf(pipeline string, one *backfill.Backfill) (all []api.Repair) {
 	const shownFor = 24 * time.Hour
 	if !one.Repairs() || time.Since(one.Ended) > shownFor {
@@ -75,7 +76,8 @@ func (r *Collector) repairsOf(pipeline string, one *backfill.Backfill) (all []ap
 	return all
 }
 
-// backfillsOf returns the stored backfills of a pipeline, also of one that the file does not name any more.
+// backfillsOf returns the stored backfills of a pipeline, even if it is no longer in the config
+// file.
 func (r *Collector) backfillsOf(p raftstate.Pipeline) []backfill.Backfill {
 	if m := r.Pipelines.Find(p.Name); m != nil {
 		return m.Backfills.Decode(p.Backfills)
@@ -83,8 +85,8 @@ func (r *Collector) backfillsOf(p raftstate.Pipeline) []backfill.Backfill {
 	return (&raftstore.Store{}).Decode(p.Backfills)
 }
 
-// countBackfills counts the backfills that have not ended, by state. A refresh never ends, so one that runs
-// without an error is not counted.
+// countBackfills counts the backfills that have not ended, by state. A refresh never ends, so one
+// that runs without an error is not counted.
 func countBackfills(all []backfill.Backfill) (n api.BackfillCounts) {
 	for i := range all {
 		switch one := &all[i]; {
@@ -99,7 +101,7 @@ func countBackfills(all []backfill.Backfill) (n api.BackfillCounts) {
 	return n
 }
 
-// GapOf returns a gap for the status, with the fix for as long as no backfill closes it.
+// GapOf returns a gap for the status, with the fix that applies until a backfill is assigned to it.
 func GapOf(pipeline string, g source.Gap, mode backfill.Mode) api.Gap {
 	fix, closing := "wait: a backfill will resend the table", true
 	switch {
@@ -114,11 +116,12 @@ func GapOf(pipeline string, g source.Gap, mode backfill.Mode) api.Gap {
 	return api.Gap{Pipeline: pipeline, Table: g.Table, From: string(g.From), To: string(g.To), Cause: g.Cause, Fix: fix, Closing: closing}
 }
 
-// delayClosing gives the gaps that a backfill would close the reason why none begins; nil if nothing is in its way.
-func delayClosing(gaps []api.Gap, unread *kafkasync.Fault) {
+// markBlocked gives the gaps that a backfill would close the reason why none can start. It does
+// nothing if reason is nil.
+func markBlocked(gaps []api.Gap, reason *kafkasync.Fault) {
 	for i := range gaps {
-		if g := &gaps[i]; unread != nil && g.Closing {
-			g.Fix, g.Closing = unread.Fix+": "+unread.What, false
+		if g := &gaps[i]; reason != nil && g.Closing {
+			g.Fix, g.Closing = reason.Fix+": "+reason.What, false
 		}
 	}
 }
@@ -127,7 +130,8 @@ func startText(pipeline, table string) string {
 	return fmt.Sprintf("kafkasync backfill start %s --table %s", pipeline, table)
 }
 
-// gapFix returns the fix for the gaps that a backfill is to close; "" if the backfill has none to offer.
+// gapFix returns the fix for the gaps that are assigned to a backfill; "" if the backfill's state
+// suggests none.
 func gapFix(pipeline string, one *backfill.Backfill) string {
 	switch {
 	case one.State == backfill.Canceled: // no other backfill begins automatically

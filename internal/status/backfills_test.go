@@ -13,7 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestBackfillsAreCountedByWhatBecomesOfThem(t *testing.T) {
+func TestCountBackfills_GroupsByState(t *testing.T) {
 	var fills []raftstate.Backfill
 	for i, data := range []string{
 		`{"why":"gap","state":"running"}`, `{"why":"order","state":"running"}`, `{"why":"refresh","state":"running"}`,
@@ -27,7 +27,7 @@ func TestBackfillsAreCountedByWhatBecomesOfThem(t *testing.T) {
 	}
 }
 
-func TestAGapWhoseBackfillWasCanceledNamesTheCommandThatClosesIt(t *testing.T) {
+func TestGaps_CanceledBackfillSuggestsStartCommand(t *testing.T) {
 	gap := source.Gap{Table: "public.items", From: "1", To: "2", Cause: "a lost slot"}
 	for state, want := range map[backfill.State]string{backfill.Canceled: "kafkasync backfill start shop --table public.items", backfill.Running: "wait: backfill 7 is resending the table (0 rows so far)"} {
 		data, err := json.Marshal(backfill.Backfill{Table: gap.Table, Why: backfill.Closing, State: state, Gaps: []source.Gap{gap}})
@@ -43,7 +43,7 @@ func TestAGapWhoseBackfillWasCanceledNamesTheCommandThatClosesIt(t *testing.T) {
 	}
 }
 
-func TestWhatWasRepairedIsShownForADay(t *testing.T) {
+func TestRepairs_AreShownForOneDay(t *testing.T) {
 	began := time.Now().Add(-time.Hour)
 	gaps := []source.Gap{{Table: "public.items", To: "1", Cause: source.Existing}, {Table: "public.items", To: "2", Cause: "a lost slot"}}
 	for name, tt := range map[string]struct {

@@ -19,8 +19,8 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
-// Status returns the status of the whole cluster, as its leader sees it. If no leader answers, it is the
-// status as far as this node knows it, and the errors of the pipelines say so.
+// Status returns the status of the whole cluster, as its leader sees it. If no leader responds, it
+// returns this node's local view, and the errors of the pipelines say so.
 func (r *Collector) Status(ctx context.Context) api.Status {
 	asking, cancel := context.WithTimeout(ctx, cluster.LeaderTimeout)
 	defer cancel()
@@ -51,8 +51,9 @@ func (r *Collector) ClusterStatus(ctx context.Context) api.Status {
 	return status
 }
 
-// leaderlessStatus returns the status of the cluster when this node does not lead and no leader answers. Such
-// a node does not know whether the pipelines run, so it shows all of them as waiting or starting.
+// leaderlessStatus returns the status of the cluster when this node does not lead and no leader
+// answers. Such a node does not know whether the pipelines run, so it shows all of them as waiting
+// or starting.
 func (r *Collector) leaderlessStatus(ctx context.Context, asked string, cause error) api.Status {
 	state := r.Peers.Status()
 	state.Leader = ""
@@ -111,11 +112,11 @@ func noLeader(id, asked string, nodes []api.Node, cause error) *kafkasync.Fault 
 	return fault
 }
 
-// addNodes asks the nodes for their state, and adds it and their delays to the status.
+// addNodes polls the nodes, and adds their state and their delays to the status.
 func (r *Collector) addNodes(ctx context.Context, status *api.Status, state raftstate.Status) {
 	replies := cluster.Poll[cluster.SelfReport](ctx, r.Peers, cluster.Others(state), cluster.AskSelf, nil)
 	if cluster.Leading(state) && !state.Backfilled {
-		delayClosing(status.Gaps, raftstore.Unsupported(replies))
+		markBlocked(status.Gaps, raftstore.Unsupported(replies))
 	}
 	replies[state.ID] = cluster.Reply[cluster.SelfReport]{Answer: r.Self()}
 	if len(state.Nodes) == 0 { // this node has not joined the cluster yet
@@ -125,7 +126,7 @@ func (r *Collector) addNodes(ctx context.Context, status *api.Status, state raft
 	var delays []nodeDelays
 	for _, m := range state.Nodes {
 		if m.Role == "leader" && m.ID != state.Leader {
-			m.Role = "follower" // it was the leader, and does not answer
+			m.Role = "follower" // the former leader, which does not respond
 		}
 		reply, asked := replies[m.ID]
 		node := api.Node{ID: m.ID, Address: cmp.Or(reply.Answer.Address, r.Addresses[m.ID]), Raft: m.Address, Role: m.Role}
@@ -133,11 +134,12 @@ func (r *Collector) addNodes(ctx context.Context, status *api.Status, state raft
 		case !asked:
 			node.LastError = api.LastErrorOf(notJoined(m.ID))
 		case reply.Err != nil:
-			node.LastError = api.LastErrorOf(silent(m, reply.Err))
+			node.LastError = api.LastErrorOf(unresponsiveFault(m, reply.Err))
 		default:
 			node.Reachable, node.Behind = true, committed-min(committed, reply.Answer.Applied)
 			node.PendingConfig = reply.Answer.PendingConfig
-			if lacks := reply.Answer.Lacks; len(lacks) > 0 && len(state.Nodes) > 1 { // the errors of its pipelines say it if the node is alone
+			// on a single node, the pipelines' errors already say this
+			if lacks := reply.Answer.Lacks; len(lacks) > 0 && len(state.Nodes) > 1 {
 				node.LastError = api.LastErrorOf(&kafkasync.Fault{
 					What: fmt.Sprintf("the node's config file omits %s, which the cluster captures: if the node is elected, "+
 						"it will transfer leadership to a node whose config file is complete", lacks),
@@ -159,10 +161,10 @@ func (r *Collector) addNodes(ctx context.Context, status *api.Status, state raft
 	r.markDeserted(status.Delays, state)
 }
 
-// committedBy returns the index up to which a node must have applied the log not to be behind. On the leader
-// it is the commit index from before the others were asked, so that entries committed meanwhile do not count.
-// Without a leader it is the highest index that any node reports: a node that is cut off does not know of
-// later entries.
+// committedBy returns the Raft index that a node must have applied to count as caught up. On the
+// leader it is the commit index from before the poll, so that entries committed meanwhile do not
+// count. Without a leader it is the highest index that any node reports, because a partitioned node
+// does not know of later entries.
 func committedBy(state raftstate.Status, replies map[string]cluster.Reply[cluster.SelfReport]) uint64 {
 	committed := state.Committed
 	if cluster.Leading(state) {
@@ -174,8 +176,8 @@ func committedBy(state raftstate.Status, replies map[string]cluster.Reply[cluste
 	return committed
 }
 
-// silent returns the error of a node that does not answer.
-func silent(m raftstate.Member, err error) *kafkasync.Fault {
+// unresponsiveFault returns the error for a node that does not respond.
+func unresponsiveFault(m raftstate.Member, err error) *kafkasync.Fault {
 	start := "kafkasync run --node " + m.ID
 	fault := &kafkasync.Fault{
 		What: "it does not respond", Err: err,
@@ -196,7 +198,8 @@ func notJoined(id string) *kafkasync.Fault {
 	return &kafkasync.Fault{What: "it was added to the cluster, but has not joined yet", Fix: "start the node: kafkasync run --node " + id}
 }
 
-// notAdded returns an error if the cluster has fewer members than this node's file lists: a node is not let in just because it is listed.
+// notAdded returns an error if the cluster has fewer members than this node's config file lists:
+// listing a node does not add it to the cluster.
 func (r *Collector) notAdded(members []raftstate.Member) error {
 	if len(members) >= len(r.ListedPeers) {
 		return nil

@@ -1,5 +1,5 @@
-// Package status collects the status of the cluster, from the Raft state, the pipelines of this node, the other nodes and Kafka.
-// Package health decides what the status means.
+// Package status collects the status of the cluster, from the Raft state, the pipelines of this
+// node, the other nodes and Kafka. Package health decides what the status means.
 package status
 
 import (
@@ -23,7 +23,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Config names the parts of a node that have a status.
+// Config holds the components of a node that contribute to the status.
 type Config struct {
 	Name        string // of the deployment
 	Peers       cluster.Peers
@@ -75,16 +75,17 @@ func New(cfg Config) *Collector {
 	return r
 }
 
-// Run keeps the history and the lag of the consumers current, and logs deserted topics, until ctx ends.
+// Run keeps the history and the consumer lag current, and logs unused topics, until ctx ends.
 func (r *Collector) Run(ctx context.Context) {
 	var tasks sync.WaitGroup
 	tasks.Go(func() { r.history.run(ctx) })
 	tasks.Go(func() { r.consumers.run(ctx) })
-	tasks.Go(func() { (&deserted{report: r, pairs: r.Pairs, log: r.Logger}).run(ctx) })
+	tasks.Go(func() { (&unusedTopics{report: r, pairs: r.Pairs, log: r.Logger}).run(ctx) })
 	tasks.Wait()
 }
 
-// SetUnreached records which servers the leader reaches while a pipeline waits for an unreachable server. nil clears the record.
+// SetUnreached records which servers the leader reaches while a pipeline waits for an unreachable
+// server. nil clears the record.
 func (r *Collector) SetUnreached(found *Reach) { r.unreached.Store(found) }
 
 // Ready returns nil when the quorum is reachable and this node has caught up with it.
@@ -93,8 +94,9 @@ func (r *Collector) Ready() error { return r.CheckReady() }
 // History returns what this node knows of the last hour, by pipeline, the oldest minute first.
 func (r *Collector) History() map[string][]api.Minute { return r.history.lastHour() }
 
-// Snapshots returns the state of each pipeline, in the order of r.pipelines. The lag is not known unless this node leads: one that lost
-// leadership between two runs would report what it measured until then, as if the pipeline had stood still since.
+// Snapshots returns the state of each pipeline, in the order of r.Pipelines. The lag is unknown
+// unless this node is the leader: a node that lost leadership between two runs would report its
+// last measurement, as if the pipeline had been stalled since.
 func (r *Collector) Snapshots() []pipeline.Snapshot {
 	now, leads := time.Now(), r.Leads()
 	all := make([]pipeline.Snapshot, len(r.Pipelines))
@@ -123,8 +125,8 @@ func (r *Collector) Self() cluster.SelfReport {
 	return self
 }
 
-// local returns the status as this node knows it without asking others: the Raft state as far as it has
-// applied it, and the state of its own runs.
+// local returns the status as this node knows it without asking others: the Raft state as far as it
+// has applied it, and the state of its own runs.
 func (r *Collector) local(state raftstate.Status) api.Status {
 	status := api.Status{Cluster: api.Cluster{ID: state.ClusterID, Leader: state.Leader}}
 	remembered := make(map[string]raftstate.Pipeline)
@@ -137,7 +139,7 @@ func (r *Collector) local(state raftstate.Status) api.Status {
 		s.Err = cmp.Or(r.unreachedFault(state, s), s.Err)
 		state := s.State
 		if state == pipeline.Paused {
-			state = pipeline.Waiting // see web.Pipeline.PausedSince
+			state = pipeline.Waiting // see api.Pipeline.PausedSince
 		}
 		shown := api.Pipeline{
 			Name: s.Name, State: string(state), PausedSince: timeOrNil(p.Paused), Holder: p.Holder, Epoch: p.Epoch,
@@ -183,7 +185,7 @@ func (r *Collector) Figures() map[string]api.Figures {
 	all := make(map[string]api.Figures)
 	state := r.Peers.Status()
 	for _, m := range r.Pipelines {
-		// A node that does not lead any more has only an old value.
+		// A former leader has only a stale value.
 		if cluster.Leading(state) {
 			all[m.Name] = api.Figures{RetainedBytes: m.Source.RetainedBytes()}
 		}
@@ -207,8 +209,8 @@ func (r *Collector) Figures() map[string]api.Figures {
 	return all
 }
 
-// Streams reports whether this node streams every pipeline that has covered tables. Its file then lacks none
-// of them.
+// Streams reports whether this node streams every pipeline that has covered tables. If so, its
+// config file omits none of those tables.
 func (r *Collector) Streams(state raftstate.Status) bool {
 	streaming := map[string]bool{}
 	for _, s := range r.Snapshots() {
@@ -222,7 +224,8 @@ func (r *Collector) Streams(state raftstate.Status) bool {
 	return true
 }
 
-// destinations returns the topic of each of the tables that has one, and what the others touch.
+// destinations returns the topic of each published table, and the tables that each unpublished one
+// touches.
 func destinations(router *route.Router, tables []string) (topics map[string]string, touchesOnly map[string][]string) {
 	topics, touchesOnly = make(map[string]string, len(tables)), map[string][]string{}
 	for _, table := range tables {
@@ -241,7 +244,7 @@ func destinations(router *route.Router, tables []string) (topics map[string]stri
 	return topics, touchesOnly
 }
 
-// uncovered lists the tables of which the source says that changes may be missing, with the reason.
+// uncovered lists the tables whose changes may be missing according to the source, with the reason.
 func uncovered(s source.Server) []api.Uncovered {
 	var list []api.Uncovered
 	why := s.Uncovered()

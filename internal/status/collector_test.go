@@ -23,7 +23,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestTheStatusSaysWhereTheChangesOfEachTableGo(t *testing.T) {
+func TestStatus_ListsDestinationOfEachTable(t *testing.T) {
 	r, _ := newLeader("public.products", "public.categories")
 	router, err := route.New("shop", []route.Rule{
 		{Match: "public.categories", Unpublished: true, Touches: []route.Touch{{Table: "public.products", Where: "category_id = $id"}}},
@@ -40,7 +40,7 @@ func TestTheStatusSaysWhereTheChangesOfEachTableGo(t *testing.T) {
 	}
 }
 
-func TestNoConsumersAndNoAnswerOfKafkaAreToldApart(t *testing.T) {
+func TestStatus_DistinguishesNoConsumersFromUnknown(t *testing.T) {
 	r, _ := newLeader("t")
 	r.consumers.topics = func() map[string]bool { return map[string]bool{"t": true} }
 	for _, away := range []error{nil, errors.New("Kafka is away")} {
@@ -54,8 +54,9 @@ func TestNoConsumersAndNoAnswerOfKafkaAreToldApart(t *testing.T) {
 	}
 }
 
-// alone is a cluster of one node, whose pipeline shop covers some tables. It has no stores and no delays.
-type alone struct {
+// singleNode is a cluster of one node, whose pipeline shop covers some tables. It has no stores and
+// no delays.
+type singleNode struct {
 	cluster.Peers
 	source.Server
 
@@ -63,7 +64,7 @@ type alone struct {
 	log     bytes.Buffer
 }
 
-func (a *alone) Status() raftstate.Status {
+func (a *singleNode) Status() raftstate.Status {
 	shop := raftstate.Pipeline{Name: "shop"}
 	for _, table := range a.covered {
 		shop.Covered = append(shop.Covered, source.Coverage{Table: table})
@@ -71,11 +72,11 @@ func (a *alone) Status() raftstate.Status {
 	return raftstate.Status{ID: "a", Leader: "a", Role: "leader", Pipelines: []raftstate.Pipeline{shop}}
 }
 
-func (*alone) Uncovered() map[string]error { return nil }
-func (*alone) AddTo(*api.Status)           {}
+func (*singleNode) Uncovered() map[string]error { return nil }
+func (*singleNode) AddTo(*api.Status)           {}
 
-func newLeader(covered ...string) (*Collector, *alone) {
-	a := &alone{covered: covered}
+func newLeader(covered ...string) (*Collector, *singleNode) {
+	a := &singleNode{covered: covered}
 	shop := supervisor.Pipeline{
 		Name: "shop", Status: pipeline.NewStatus("shop"), Source: a, Router: &route.Router{}, Backfills: &raftstore.Store{},
 		Mentions: func(string) bool { return true },
@@ -89,4 +90,4 @@ func lastError(what, risk, fix string) api.LastError {
 	return api.LastErrorOf(&kafkasync.Fault{What: what, Risk: risk, Fix: fix})
 }
 
-func (*alone) Pulses(time.Time) map[string]pipeline.Pulse { return nil }
+func (*singleNode) Pulses(time.Time) map[string]pipeline.Pulse { return nil }

@@ -17,17 +17,18 @@ import (
 const (
 	consumersEvery   = 10 * time.Second
 	consumersTimeout = 10 * time.Second
-	// consumersFactor bounds the load on a Kafka with very many groups: the pause is as many times as long as the asking.
+	// consumersFactor limits the load on a Kafka cluster with many groups: the pause is this
+	// multiple of the time that a poll took.
 	consumersFactor   = 10
-	consumersMaxPause = time.Minute // the numbers are no older than that
+	consumersMaxPause = time.Minute // bounds the staleness of the lag
 )
 
-// consumers asks Kafka how far the consumers of the published topics are. Only the leader does.
+// consumers polls Kafka for the lag of the published topics' consumers. Only the leader polls.
 type consumers struct {
 	leads  func() bool
 	topics func() map[string]bool // the topics to which tables are published
 	ask    func(ctx context.Context, topics map[string]bool) ([]kafka.Group, error)
-	pause  func() // releases what ask keeps between two questions
+	pause  func() // releases the client that ask keeps between polls
 	log    *slog.Logger
 
 	found atomic.Pointer[[]api.Consumer] // nil while nothing is known
@@ -35,21 +36,22 @@ type consumers struct {
 	read  atomic.Pointer[readByAll]      // nil while nothing is known
 }
 
-// groupSeen is the state of a group when it was last looked at.
+// groupSeen is the state of a group at the last poll.
 type groupSeen struct {
-	behind  int64
-	at      time.Time
-	waiting map[position]time.Time // the partitions in which messages are left, and since when the group is at that offset
+	behind int64
+	at     time.Time
+	// the lagging partitions, each with the time since which the group has been at that offset
+	waiting map[position]time.Time
 }
 
-// position is where a group is in a partition.
+// position is a group's offset in a partition.
 type position struct {
 	topic     string
 	partition int32
 	offset    int64
 }
 
-// run asks until ctx ends.
+// run polls until ctx ends.
 func (c *consumers) run(ctx context.Context) {
 	next, failed := time.Now(), wait.News{}
 	defer c.pause()
@@ -72,7 +74,8 @@ func (c *consumers) run(ctx context.Context) {
 	}
 }
 
-// inspect asks once. After an error nothing is known: old numbers would look like a consumer that stands still.
+// inspect polls once. After an error it discards the old numbers, which would look like a stalled
+// consumer.
 func (c *consumers) inspect(ctx context.Context) error {
 	topics := c.topics()
 	if len(topics) == 0 {
@@ -104,7 +107,8 @@ func (c *consumers) update(groups []kafka.Group, now time.Time) {
 		for _, t := range g.Topics {
 			one.Topics = append(one.Topics, api.ConsumerTopic{Topic: t.Topic, Behind: t.Behind})
 			one.Behind += t.Behind
-			// Each partition counts by itself: a message that always fails holds up one, while the others go on.
+			// Track each partition separately: a poison message blocks one partition while the
+			// others advance.
 			for p, next := range t.Next {
 				if at := (position{t.Topic, p, next}); next < t.Ends[p] {
 					state.waiting[at] = cmp.Or(before.waiting[at], now)
@@ -122,7 +126,8 @@ func (c *consumers) update(groups []kafka.Group, now time.Time) {
 	c.found.Store(&all)
 }
 
-// readAll returns until when every consumer of a topic has read what was published to it; zero if that is not known.
+// readAll returns a time such that every consumer of a topic has read all messages published before
+// it; zero if unknown.
 func (c *consumers) readAll(topic string) time.Time {
 	if known := c.read.Load(); known != nil {
 		return (*known)[topic].read
@@ -138,15 +143,16 @@ func (c *consumers) status() []api.Consumer {
 	return nil
 }
 
-// newConsumers returns the consumers of the topics to which the covered tables are published. The delayers are left
-// out: their groups are always behind by their delay.
+// newConsumers returns the consumers of the topics to which the covered tables are published. The
+// delayers are left out: their groups are always behind by their delay.
 func newConsumers(r *Collector) *consumers {
 	return &consumers{
 		leads: r.Leads, pause: func() { r.Groups.Close() }, log: r.Logger,
 		topics: func() map[string]bool {
 			covered, topics := cluster.CoveredBy(r.Peers.Status().Pipelines), map[string]bool{}
 			for _, m := range r.Pipelines {
-				found, _ := m.Topics(covered[m.Name]) // the pipeline itself fails if a table has no topic
+				// the pipeline itself fails if a table has no topic
+				found, _ := m.Topics(covered[m.Name])
 				for _, t := range found {
 					topics[t.Name] = true
 				}
@@ -159,17 +165,18 @@ func newConsumers(r *Collector) *consumers {
 	}
 }
 
-// readByAll knows how far all consumers of a topic have read together. Their offsets tell that for one set of ends at a time: the next one is
-// noted once every consumer is past the last.
+// readByAll tracks how far all consumers of each topic have read. It follows one set of end offsets
+// at a time, and records the next set once every consumer is past the current one.
 type readByAll map[string]topicMark
 
 type topicMark struct {
 	ends  map[int32]int64 // by partition
-	asked time.Time       // everything that was published before lies before the ends
-	read  time.Time       // every consumer has read everything that was published before; zero: not known
+	asked time.Time       // every message published before this time is below ends
+	// every consumer has read all messages published before this time; zero if unknown
+	read time.Time
 }
 
-// update returns what is known after another look, which began at asked. It changes nothing.
+// update returns the state after a poll that began at asked. It does not modify r.
 func (r readByAll) update(groups []kafka.Group, asked time.Time) readByAll {
 	next := readByAll{}
 	for _, g := range groups {

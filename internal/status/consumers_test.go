@@ -7,8 +7,8 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-// Partition 1 goes on all the time.
-func TestAConsumerThatStandsStillInOnePartitionIsTold(t *testing.T) {
+// Partition 1 keeps advancing throughout.
+func TestConsumers_DetectStallInOnePartition(t *testing.T) {
 	c, start := &consumers{}, time.Date(2026, 11, 21, 10, 0, 0, 0, time.UTC)
 	for _, tt := range []struct {
 		name         string
@@ -40,7 +40,7 @@ func TestAConsumerThatStandsStillInOnePartitionIsTold(t *testing.T) {
 }
 
 // A partition that is ahead must not make up for another one that is behind.
-func TestAllHaveReadATopicOnceEachIsPastEveryEnd(t *testing.T) {
+func TestReadByAll_RequiresEveryConsumerPastEveryEnd(t *testing.T) {
 	start := time.Date(2026, 11, 21, 10, 0, 0, 0, time.UTC)
 	at := func(minute int) time.Time { return start.Add(time.Duration(minute) * time.Minute) }
 	var known readByAll

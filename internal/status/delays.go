@@ -13,10 +13,10 @@ type nodeDelays struct {
 	delays []api.Delay
 }
 
-// mergeDelays merges the reports of the nodes into one entry for each topic and delay. Waiting and NextDue
-// come from the consumer group, so they are the same on every node; the report of the node with the ID first
-// is preferred, unless it lacks them. Lost messages are counted by each node for itself, and added up. An
-// error may concern a single node, so it names the node.
+// mergeDelays merges the reports of the nodes into one entry per topic and delay. Waiting and
+// NextDue come from the consumer group, so they are the same on every node; they are taken from the
+// node named by first, unless it lacks them. Each node counts its own lost messages, so those are
+// summed. An error may concern a single node, so it is prefixed with the node's ID.
 func mergeDelays(first string, all []nodeDelays) []api.Delay {
 	type key struct {
 		topic string
@@ -43,7 +43,8 @@ func mergeDelays(first string, all []nodeDelays) []api.Delay {
 			if m.Waiting < 0 {
 				m.Waiting, m.NextDue, m.LateSeconds = d.Waiting, d.NextDue, d.LateSeconds
 			}
-			m.LastError = cmp.Or(m.LastError, d.LastError) // only the first error is shown; that of another node follows once it is fixed
+			// only the first error is shown; that of another node follows once it is fixed
+			m.LastError = cmp.Or(m.LastError, d.LastError)
 		}
 	}
 	return merged

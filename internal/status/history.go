@@ -16,20 +16,24 @@ import (
 const (
 	pulseEvery = 2 * time.Second
 	copyEvery  = 10 * time.Second
-	recentSpan = 30 * time.Second // over which the speed of a pipeline is measured
+	recentSpan = 30 * time.Second // the window over which a pipeline's rate is measured
 )
 
-// history remembers the last hour of every pipeline and store for the charts of the status page. The leader measures, and the
-// other nodes copy its measurements: so the charts of a new leader go on where those of the old one ended. Nothing is
-// stored on disk. The memory is bounded, because minutes that the charts do not show are dropped.
+// history keeps the last hour of every pipeline and store for the charts of the status page. The
+// leader measures, and the followers copy its measurements, so a new leader's charts continue those
+// of the old one. Nothing is stored on disk. Memory is bounded, because minutes that the charts do
+// not show are dropped.
 type history struct {
-	leads  func() bool
-	pulses func(now time.Time) map[string]pipeline.Pulse              // of this node's pipelines, by name
-	fetch  func(ctx context.Context) (map[string][]api.Minute, error) // asks the leader for its minutes
+	leads func() bool
+	// of this node's pipelines, by name
+	pulses func(now time.Time) map[string]pipeline.Pulse
+	// asks the leader for its minutes
+	fetch func(ctx context.Context) (map[string][]api.Minute, error)
 
 	mu      sync.Mutex
 	minutes map[string][]api.Minute // by pipeline, the oldest first
-	recent  map[string][]pulseAt    // the pulses of the last recentSpan, by pipeline; only on the leader
+	// the pulses of the last recentSpan, by pipeline; only on the leader
+	recent map[string][]pulseAt
 }
 
 type pulseAt struct {
@@ -59,7 +63,7 @@ func newHistory(r *Collector) *history {
 	}
 }
 
-// run measures or copies until ctx ends.
+// run measures on the leader, and copies on a follower, until ctx ends.
 func (h *history) run(ctx context.Context) {
 	var copied time.Time
 	for {
@@ -68,7 +72,8 @@ func (h *history) run(ctx context.Context) {
 		case h.leads():
 			h.measure(now)
 		case now.Sub(copied) >= copyEvery:
-			// Without an answer there is no leader, or one of a release without charts: the old minutes stay.
+			// The fetch fails if there is no leader, or its release has no charts. The old minutes
+			// are then kept.
 			minutes, err := h.fetch(ctx)
 			if err == nil {
 				copied = now
@@ -91,7 +96,8 @@ func (h *history) measure(now time.Time) {
 			continue
 		}
 		recent := h.recent[name]
-		if n := len(recent); n > 0 && pulse.Messages < recent[n-1].Messages { // a store counts from 0 in each term of the leader
+		// a store counts from 0 in each term of the leader
+		if n := len(recent); n > 0 && pulse.Messages < recent[n-1].Messages {
 			recent = nil
 		}
 		minutes := h.minutes[name]
@@ -111,7 +117,7 @@ func (h *history) measure(now time.Time) {
 	}
 }
 
-// adopt takes the minutes of the leader, and keeps older ones that it does not have.
+// adopt copies the leader's minutes, and keeps older local ones that the leader lacks.
 func (h *history) adopt(leaders map[string][]api.Minute, now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -146,8 +152,8 @@ func (h *history) lastHour() map[string][]api.Minute {
 	return all
 }
 
-// speed returns how many messages a second a pipeline publishes now, and in how many seconds it will have caught up
-// if it goes on like this. Each is nil while it is not known; left also while the pipeline does not catch up.
+// speed returns a pipeline's current messages per second, and the estimated seconds until it has
+// caught up. Each is nil while unknown; left is also nil while the lag is not shrinking.
 func (h *history) speed(name string) (rate, left *float64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -164,8 +170,8 @@ func (h *history) speed(name string) (rate, left *float64) {
 	return rate, left
 }
 
-// timeLeft returns in how many seconds a backlog that shrank from one size to another within some seconds is gone. It
-// returns nil if it did not shrink.
+// timeLeft extrapolates the seconds until a backlog is gone, given that it shrank from one size to
+// another in the given time. It returns nil if it did not shrink.
 func timeLeft(from, to int64, seconds float64) *float64 {
 	if to >= from || seconds <= 0 {
 		return nil

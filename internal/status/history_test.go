@@ -8,7 +8,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/pipeline"
 )
 
-func TestTheChartsOfANewLeaderGoOn(t *testing.T) {
+func TestHistory_ContinuesOnNewLeader(t *testing.T) {
 	start := time.Date(2026, 11, 21, 10, 0, 0, 0, time.UTC)
 	pulse := pipeline.Pulse{LagSeconds: -1}
 	node := func() *history {
@@ -23,7 +23,8 @@ func TestTheChartsOfANewLeaderGoOn(t *testing.T) {
 	if rate, left := old.speed("shop"); rate != nil || left != nil || len(old.lastHour()) != 0 {
 		t.Errorf("got %v, %v and %v, want nothing before the first run", rate, left, old.lastHour())
 	}
-	for s := range 120 { // 100 messages a second for two minutes, while a backlog shrinks by 10 bytes a second
+	// 100 messages a second for two minutes, while a backlog shrinks by 10 bytes a second
+	for s := range 120 {
 		pulse = pipeline.Pulse{Messages: uint64(100 * s), LagBytes: int64(10_000 - 10*s), LagSeconds: float64(s % 60)}
 		old.measure(start.Add(time.Duration(s) * time.Second))
 	}
@@ -53,7 +54,8 @@ func TestTheChartsOfANewLeaderGoOn(t *testing.T) {
 		}
 	}
 
-	// A leader that knows less does not take away what this node knows, and an hour later nothing is left.
+	// A leader with less history does not erase this node's, and an hour later everything has
+	// expired.
 	next.adopt(map[string][]api.Minute{"shop": {{Start: end, Messages: 60, Seconds: 2}}}, end)
 	if got := next.lastHour()["shop"]; len(got) != 3 || got[2].Messages != 60 {
 		t.Errorf("got %v, want the two older minutes, and the last one as the leader has it", got)
@@ -64,7 +66,7 @@ func TestTheChartsOfANewLeaderGoOn(t *testing.T) {
 	}
 }
 
-func TestTheHistoryIsBounded(t *testing.T) {
+func TestHistory_IsBounded(t *testing.T) {
 	h := &history{minutes: map[string][]api.Minute{}, recent: map[string][]pulseAt{}}
 	h.pulses = func(time.Time) map[string]pipeline.Pulse { return map[string]pipeline.Pulse{"shop": {}} }
 	start := time.Date(2026, 11, 21, 10, 0, 0, 0, time.UTC)

@@ -18,21 +18,21 @@ import (
 // ProbeTimeout is how long a server may take to answer.
 const ProbeTimeout = 2 * time.Second
 
-// ServerAnswer is the result of asking a server whether it answers.
+// ServerAnswer is the result of probing a server.
 type ServerAnswer struct {
-	api.LastError      // none: it answers and accepts this node
+	api.LastError      // empty if the server responds and accepts this node
 	Unreachable   bool `json:"unreachable,omitempty"` // it does not answer at all
 }
 
-// Reach says which servers a node reaches now, and which covered tables its file lacks: a node must not lead
-// in place of one whose file has them.
+// Reach says which servers a node can reach now, and which covered tables its config file omits: a
+// node must not replace a leader whose file has those tables.
 type Reach struct {
 	Kafka     ServerAnswer            `json:"kafka"`
 	Databases map[string]ServerAnswer `json:"databases"` // by pipeline
 	Lacks     cluster.Tables          `json:"lacks,omitempty"`
 }
 
-// Probe asks all servers of this node's file.
+// Probe probes all servers in this node's config.
 func (r *Collector) Probe(ctx context.Context, covered cluster.Tables) Reach {
 	ctx, cancel := context.WithTimeout(ctx, ProbeTimeout)
 	defer cancel()
@@ -56,8 +56,8 @@ func outcome(err error) ServerAnswer {
 	return ServerAnswer{LastError: api.LastErrorOf(err), Unreachable: kafkasync.Unreachable(err)}
 }
 
-// database returns the answer of a pipeline's database. It counts as unreachable if the node's file does not
-// have the pipeline.
+// database returns the answer of a pipeline's database. It counts as unreachable if the node's file
+// does not have the pipeline.
 func (r *Reach) database(pipeline string) ServerAnswer {
 	if found, ok := r.Databases[pipeline]; ok {
 		return found
@@ -65,7 +65,7 @@ func (r *Reach) database(pipeline string) ServerAnswer {
 	return ServerAnswer{api.LastError{Error: "the node's config file has no pipeline " + pipeline}, true}
 }
 
-// Unreachable names those of the servers of these pipelines that do not answer.
+// Unreachable returns the names of these pipelines' servers that do not respond.
 func (r *Reach) Unreachable(pipelines []string) (names []string) {
 	if r.Kafka.Unreachable {
 		names = append(names, "Kafka")
@@ -78,10 +78,10 @@ func (r *Reach) Unreachable(pipelines []string) (names []string) {
 	return names
 }
 
-// Objections returns nil if the node with the reach other is the better leader. That node must reach every
-// server that this node reaches, so that no pipeline suffers for another, and both servers of a waiting
-// pipeline of which this node does not reach one. Otherwise objections names the servers that the other node
-// does not reach.
+// Objections returns nil if the node that other describes would be a better leader. That node must
+// reach every server that this node reaches, so that no pipeline gets worse off. It must also reach
+// both Kafka and the database of a waiting pipeline for which this node cannot reach one of them.
+// Otherwise Objections returns the servers that the other node cannot reach.
 func (r *Reach) Objections(other *Reach, waiting []string) (lacks []string) {
 	worse := func(name string, mine, others ServerAnswer) {
 		if mine.Error == "" && others.Error != "" || !mine.Unreachable && others.Unreachable {
@@ -103,7 +103,7 @@ func (r *Reach) Objections(other *Reach, waiting []string) (lacks []string) {
 	return other.refused(waiting)
 }
 
-// refused names those of the servers of these pipelines that do not answer or do not accept the node.
+// refused returns the names of these pipelines' servers that do not respond or reject the node.
 func (r *Reach) refused(pipelines []string) (names []string) {
 	if r.Kafka.Error != "" {
 		names = append(names, "Kafka")
@@ -118,10 +118,11 @@ func (r *Reach) refused(pipelines []string) (names []string) {
 
 func databaseOf(pipeline string) string { return "the database of pipeline " + pipeline }
 
-// NeedsServers reports whether a pipeline in this state may be held up by servers that do not answer.
+// NeedsServers reports whether a pipeline in this state may be blocked by an unreachable server.
 func NeedsServers(s pipeline.State) bool { return s == pipeline.Starting || s == pipeline.Waiting }
 
-// unreachedFault says which servers of a pipeline do not answer this node; nil if it does not lead, or if that is not why the pipeline waits.
+// unreachedFault returns a Fault that names the servers of a pipeline that this node cannot reach;
+// nil if it is not the leader, or if the pipeline waits for another reason.
 func (r *Collector) unreachedFault(state raftstate.Status, s pipeline.Snapshot) error {
 	found := r.unreached.Load()
 	if found == nil || !cluster.Leading(state) || !NeedsServers(s.State) {

@@ -14,28 +14,28 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
-// desertedEvery is how often a node looks for deserted topics.
-const desertedEvery = 5 * time.Second
+// unusedTopicsEvery is how often a node checks for unused topics.
+const unusedTopicsEvery = 5 * time.Second
 
-// deserted logs the topics to which no table is published any more: the table was renamed or dropped, or its
-// rule has another topic now. Without the warning nothing would explain why a consumer of such a topic gets
-// no more messages.
-type deserted struct {
+// unusedTopics logs the topics to which no table is published any more, because the table was
+// renamed or dropped, or its rule now has another topic. Without the warning, nothing would explain
+// why a consumer of such a topic gets no more messages.
+type unusedTopics struct {
 	report *Collector
 	pairs  func() (pairs []kafkasync.Pair, changed <-chan struct{})
 	log    *slog.Logger
 	logged []string // the topics that were logged and are still without a table
 }
 
-func (d *deserted) run(ctx context.Context) {
-	for wait.For(ctx, wait.Aligned(desertedEvery)) {
+func (d *unusedTopics) run(ctx context.Context) {
+	for wait.For(ctx, wait.Aligned(unusedTopicsEvery)) {
 		d.check(ctx)
 	}
 }
 
-// check logs each deserted topic once. It finds only topics with a delay, because the cluster remembers no
-// others.
-func (d *deserted) check(ctx context.Context) {
+// check logs each unused topic once. It finds only topics with a delay, because the cluster stores
+// no others.
+func (d *unusedTopics) check(ctx context.Context) {
 	reached, known := d.report.publishedTopics(d.report.Peers.Status())
 	if !known {
 		return
@@ -59,7 +59,7 @@ func (d *deserted) check(ctx context.Context) {
 	}
 }
 
-// markDeserted marks the deserted topics in the delays of a status.
+// markDeserted sets Deserted on the delays whose topic is unused.
 func (r *Collector) markDeserted(all []api.Delay, state raftstate.Status) {
 	if len(all) == 0 {
 		return
@@ -70,8 +70,8 @@ func (r *Collector) markDeserted(all []api.Delay, state raftstate.Status) {
 	}
 }
 
-// publishedTopics returns the topics to which tables are published now. They are known only on the leader,
-// and only while it streams every pipeline.
+// publishedTopics returns the topics to which tables are published now. They are known only on the
+// leader, and only while it streams every pipeline.
 func (r *Collector) publishedTopics(state raftstate.Status) (topics map[string]bool, known bool) {
 	if !cluster.Leading(state) || !r.Streams(state) {
 		return nil, false
@@ -80,16 +80,18 @@ func (r *Collector) publishedTopics(state raftstate.Status) (topics map[string]b
 	topics = map[string]bool{}
 	for _, m := range r.Pipelines {
 		tables := covered[m.Name]
-		for _, u := range uncovered(m.Source) { // such a table may be published all the same
+		for _, u := range uncovered(m.Source) { // an uncovered table may still be published
 			tables = append(tables, u.Table)
 		}
-		published := make(map[string]bool, len(tables)) // a map, because there may be thousands of tables
+		// a map, because there may be thousands of tables
+		published := make(map[string]bool, len(tables))
 		for _, table := range tables {
 			published[table] = true
 		}
 		found, _ := m.Topics(tables) // the pipeline itself fails if a table has no topic
 		for _, t := range found {
-			// Topics also returns the topics of tables that rules name in full, whether these exist or not.
+			// Topics also returns the topics of tables that rules name in full, whether these exist
+			// or not.
 			if slices.ContainsFunc(t.Tables, func(name string) bool { return published[name] }) {
 				topics[t.Name] = true
 			}

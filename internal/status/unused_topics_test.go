@@ -11,13 +11,13 @@ import (
 	"github.com/kafkasync/kafkasync/internal/route"
 )
 
-func TestATopicThatItsTableHasLeftIsLoggedOnceAndShown(t *testing.T) {
+func TestUnusedTopics_AreLoggedOnceAndMarked(t *testing.T) {
 	r, f := newLeader("public.lines", "public.products")
 	shop := &r.Pipelines[0]
-	d := deserted{report: r, log: r.Logger, pairs: func() ([]kafkasync.Pair, <-chan struct{}) {
+	d := unusedTopics{report: r, log: r.Logger, pairs: func() ([]kafkasync.Pair, <-chan struct{}) {
 		return []kafkasync.Pair{{Topic: "lines", Delay: time.Minute}, {Topic: "products", Delay: time.Minute}, {Topic: "products", Delay: time.Hour}}, nil
 	}}
-	// inspections returns what the node logs at two looks, and the topics that its status marks.
+	// inspections returns what the node logs in two checks, and the topics that its status marks.
 	inspections := func(rules ...route.Rule) (logged, shown string) {
 		t.Helper()
 		router, err := route.New("shop", rules, route.Encoding{})
