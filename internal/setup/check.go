@@ -1,4 +1,5 @@
-// Package setup holds the logic of `kafkasync init` and `kafkasync check`. It changes nothing on the servers, and prints nothing.
+// Package setup holds the logic of `kafkasync init` and `kafkasync check`. It changes nothing on
+// the servers, and prints nothing.
 package setup
 
 import (
@@ -17,14 +18,15 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Finding is a kafkasync.Finding and the pipeline that it is about; "" if it is about all.
+// Finding is a kafkasync.Finding with the pipeline that it concerns; "" if it concerns no single
+// pipeline.
 type Finding struct {
 	kafkasync.Finding
 
 	Pipeline string `json:"pipeline,omitempty"`
 }
 
-// Check checks everything that the file names.
+// Check checks this machine and every server in the config.
 func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
 	var findings []Finding
 	machine, answers := checkMachine(ctx, cfg)
@@ -33,7 +35,8 @@ func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
 	}
 	running := &api.Status{}
 	if answers {
-		if status, err := statusOf(ctx, cfg.HTTP); err == nil { // else the check of the checkpoint reports the error
+		// otherwise the checkpoint check reports the error
+		if status, err := statusOf(ctx, cfg.HTTP); err == nil {
 			running = status
 		}
 	}
@@ -49,15 +52,15 @@ func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
 		if answers {
 			opts.Checkpoint = checkpointOf(cfg.HTTP, p.Name)
 		}
-		for _, f := range slotInData(checkSource(ctx, cfg, p, seen, opts), p, cfg.DataDir, others) {
+		for _, f := range checkSlotOwner(checkSource(ctx, cfg, p, seen, opts), p, cfg.DataDir, others) {
 			findings = append(findings, Finding{f, p.Name})
 		}
 		for _, f := range database.CheckSchemas(ctx, cfg, p, router, seen.tables) {
 			findings = append(findings, Finding{f, p.Name})
 		}
-		findings = append(findings, missing(running, p.Name)...)
+		findings = append(findings, gapFindings(running, p.Name)...)
 		found, err := router.Topics(seen.tables)
-		for _, problem := range separate(err) {
+		for _, problem := range splitErrors(err) {
 			findings = append(findings, Finding{kafkasync.FindingOf("K02", problem), p.Name})
 		}
 		wanted.add(p.Name, found)
@@ -68,7 +71,8 @@ func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
 	return slices.Concat(findings, checkStores(ctx, cfg, running), measuredDelays(running)), nil
 }
 
-// checkKafka checks the brokers and topics. The embedded broker has nothing to configure, and runs only with the node.
+// checkKafka checks the brokers and topics. The embedded broker has nothing to configure, and runs
+// only with the node.
 func checkKafka(ctx context.Context, cfg *config.Config, topics []kafka.Topic) []kafkasync.Finding {
 	if !cfg.Embedded {
 		return kafka.Check(ctx, cfg.Kafka, topics)
@@ -82,7 +86,7 @@ func checkKafka(ctx context.Context, cfg *config.Config, topics []kafka.Topic) [
 	return []kafkasync.Finding{f}
 }
 
-// statusOf asks the node at the file's address for its status.
+// statusOf returns the status from the node at the configured address.
 func statusOf(ctx context.Context, cfg config.HTTP) (*api.Status, error) {
 	node, err := client.New(cfg)
 	if err != nil {
@@ -95,14 +99,16 @@ func statusOf(ctx context.Context, cfg config.HTTP) (*api.Status, error) {
 	return &a.Status, nil
 }
 
-// checkpointOf returns a function that asks the node at the file's address for the position of a pipeline.
+// checkpointOf returns a function that fetches a pipeline's position from the node at the
+// configured address.
 func checkpointOf(cfg config.HTTP, pipeline string) func(context.Context) (source.Position, error) {
 	return func(ctx context.Context) (source.Position, error) {
 		node, err := client.New(cfg)
 		if err != nil {
 			return "", err
 		}
-		status, err := node.LeaderStatus(ctx) // the position that another node knows may be older than the confirmed one
+		// a follower's position may be older than the confirmed one
+		status, err := node.LeaderStatus(ctx)
 		if err != nil {
 			return "", err
 		}
@@ -114,8 +120,8 @@ func checkpointOf(cfg config.HTTP, pipeline string) func(context.Context) (sourc
 	}
 }
 
-// tableRecorder is a Router that records the captured tables of the database, because only they tell which
-// topics a rule such as public.* needs.
+// tableRecorder is a Router that records the captured tables of the database, because only they
+// tell which topics a rule such as public.* needs.
 type tableRecorder struct {
 	*route.Router
 
@@ -131,12 +137,12 @@ func (w *tableRecorder) Captures(table string) bool {
 	return captured
 }
 
-// separate returns the errors that were joined.
-func separate(err error) []error {
+// splitErrors returns the errors that were joined into err.
+func splitErrors(err error) []error {
 	if err == nil {
 		return nil
 	}
-	joined, ok := err.(interface{ Unwrap() []error }) // this very error, not one that it wraps
+	joined, ok := err.(interface{ Unwrap() []error }) // only err itself, not an error that it wraps
 	if !ok {
 		return []error{err}
 	}

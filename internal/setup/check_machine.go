@@ -53,29 +53,29 @@ func checkDataDir(dir string) kafkasync.Finding {
 	}
 }
 
-// stateFile is the file that a node locks in its folder. It is there from the first start of the node on.
+// stateFile is the file that a node locks in its directory. It exists from the node's first start.
 const stateFile = "raft.db"
 
-// checkMachine checks whether a node could keep its state and listen on the addresses of the file, or already
-// does, and reports whether our node answers there. Only a lock below data_dir tells our node from another
-// one at the same address.
+// checkMachine checks whether a node could store its state and listen on the configured addresses,
+// or already does, and reports whether our node responds there. Only a lock under data_dir
+// distinguishes our node from another one at the same address.
 func checkMachine(ctx context.Context, cfg *config.Config) (_ []kafkasync.Finding, answers bool) {
 	dir := filepath.Join(cfg.DataDir, cfg.NodeID)
-	used, _ := folders(cfg.DataDir) // checkDataDir reports the error
+	used, _ := nodeDirs(cfg.DataDir) // checkDataDir reports the error
 	address, answers := checkHTTP(ctx, cfg.HTTP, slices.ContainsFunc(used, locked))
-	folder := checkDataDir(dir)
+	dirFinding := checkDataDir(dir)
 	if locked(dir) && !answers {
-		folder = kafkasync.Finding{
+		dirFinding = kafkasync.Finding{
 			ID: "C02", Severity: kafkasync.SeverityError, What: fmt.Sprintf("data_dir %s: another process is using the directory", dir),
 			Why: "the node would fail to start", Fix: "stop that process, or set data_dir to an unused directory",
 		}
 	}
-	return append([]kafkasync.Finding{folder, address}, checkCluster(ctx, cfg, answers)...), answers
+	return append([]kafkasync.Finding{dirFinding, address}, checkCluster(ctx, cfg, answers)...), answers
 }
 
-// folders returns the folders of all nodes that have run with this data_dir. Any of them counts, because
-// check need not be told the ID of the node.
-func folders(dataDir string) ([]string, error) {
+// nodeDirs returns the directories of all nodes that have run with this data_dir. Any of them
+// counts, because check may be run without the node's ID.
+func nodeDirs(dataDir string) ([]string, error) {
 	entries, err := os.ReadDir(dataDir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("searching data_dir for the state of earlier nodes: %w", err)
@@ -83,26 +83,28 @@ func folders(dataDir string) ([]string, error) {
 	var found []string
 	for _, e := range entries {
 		dir := filepath.Join(dataDir, e.Name())
-		if _, err := os.Stat(filepath.Join(dir, stateFile)); err == nil || errors.Is(err, fs.ErrPermission) { // a node's folder may be its user's alone
+		// only the node's user may be able to read it
+		if _, err := os.Stat(filepath.Join(dir, stateFile)); err == nil || errors.Is(err, fs.ErrPermission) {
 			found = append(found, dir)
 		}
 	}
 	return found, nil
 }
 
-// locked reports whether a running node holds the folder.
+// locked reports whether a running node holds the lock on dir.
 func locked(dir string) bool {
 	f, err := os.Open(filepath.Join(dir, stateFile))
 	if err != nil {
-		return false // no node has used the folder; checkDataDir reports other errors
+		return false // no node has used dir; checkDataDir reports other errors
 	}
 	taken := errors.Is(syscall.Flock(int(f.Fd()), syscall.LOCK_SH|syscall.LOCK_NB), syscall.EWOULDBLOCK)
 	_ = f.Close() // releases our lock; nothing was written
 	return taken
 }
 
-// checkHTTP checks whether a node could listen on the HTTP address of the file, or already does. held says
-// that a node runs on our data_dir, and answers reports whether that node answers.
+// checkHTTP checks whether a node could listen on the configured HTTP address, or already does.
+// held means that a node is running on our data_dir, and answers reports whether that node
+// responds.
 func checkHTTP(ctx context.Context, cfg config.HTTP, held bool) (_ kafkasync.Finding, answers bool) {
 	server, err := web.New(web.Config{Listen: cfg.Listen, CertFile: cfg.TLS.Cert, KeyFile: cfg.TLS.Key},
 		nil, nil, nil, slog.New(slog.DiscardHandler)) // it only listens
@@ -116,14 +118,14 @@ func checkHTTP(ctx context.Context, cfg config.HTTP, held bool) (_ kafkasync.Fin
 	switch {
 	case err == nil:
 		return kafkasync.Finding{ID: "C05", Severity: kafkasync.SeverityOK, What: fmt.Sprintf("the HTTP address %s is free", cfg.Listen)}, false
-	case errors.Is(err, syscall.EADDRINUSE) && held && lives(ctx, cfg):
+	case errors.Is(err, syscall.EADDRINUSE) && held && isAlive(ctx, cfg):
 		return kafkasync.Finding{ID: "C05", Severity: kafkasync.SeverityOK, What: fmt.Sprintf("the node is running at %s", cfg.Listen)}, true
 	default:
 		return badHTTP(err), false
 	}
 }
 
-func lives(ctx context.Context, cfg config.HTTP) bool {
+func isAlive(ctx context.Context, cfg config.HTTP) bool {
 	c, err := client.New(cfg)
 	if err != nil {
 		return false
@@ -141,8 +143,8 @@ func badHTTP(err error) kafkasync.Finding {
 // peerTimeout is how long check waits for another node.
 const peerTimeout = 2 * time.Second
 
-// checkCluster checks whether this node could listen for the others and reaches them. If runs is set, the
-// node is running, and the one that listens there is itself.
+// checkCluster checks whether this node could listen for its peers, and can reach them. If runs is
+// set, the node is already running, so its Raft address is expected to be in use.
 func checkCluster(ctx context.Context, cfg *config.Config, runs bool) []kafkasync.Finding {
 	if cfg.RaftAddress == "" {
 		return nil
@@ -151,7 +153,8 @@ func checkCluster(ctx context.Context, cfg *config.Config, runs bool) []kafkasyn
 	if cfg.Cluster.TLS.Cert != "" {
 		findings = append(findings, checkClusterTLS(cfg.Cluster.TLS))
 	}
-	if n := len(cfg.Cluster.Nodes); n%2 == 0 { // as after the removal of one of three, which must not keep the others from starting
+	// only a warning: after one of three nodes is removed, the other two must still start
+	if n := len(cfg.Cluster.Nodes); n%2 == 0 {
 		findings = append(findings, kafkasync.Finding{
 			ID: "C09", Severity: kafkasync.SeverityWarning, What: fmt.Sprintf("cluster.nodes lists an even number of nodes (%d)", n),
 			Why: fmt.Sprintf("a cluster of %d nodes tolerates no more failures than a cluster of %d", n, n-1),
@@ -196,7 +199,7 @@ func checkClusterTLS(files config.ClusterTLS) kafkasync.Finding {
 	return f
 }
 
-// verify reports whether the others would accept the certificate.
+// verify returns an error if the other nodes would reject the certificate.
 func verify(files config.ClusterTLS) error {
 	pair, err := tls.LoadX509KeyPair(files.Cert, files.Key)
 	if err != nil {
@@ -210,22 +213,22 @@ func verify(files config.ClusterTLS) error {
 	if !roots.AppendCertsFromPEM(text) {
 		return fmt.Errorf("%s contains no PEM certificate", files.CA)
 	}
-	between := x509.NewCertPool()
+	intermediates := x509.NewCertPool()
 	for _, der := range pair.Certificate[1:] {
 		if cert, err := x509.ParseCertificate(der); err == nil {
-			between.AddCert(cert)
+			intermediates.AddCert(cert)
 		}
 	}
 	for _, use := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
-		if _, err := pair.Leaf.Verify(x509.VerifyOptions{Roots: roots, Intermediates: between, KeyUsages: []x509.ExtKeyUsage{use}}); err != nil {
+		if _, err := pair.Leaf.Verify(x509.VerifyOptions{Roots: roots, Intermediates: intermediates, KeyUsages: []x509.ExtKeyUsage{use}}); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// checkPeers connects to the addresses of the other nodes. They may not have been started yet, so a failure
-// is only a warning.
+// checkPeers connects to the addresses of the other nodes. They may not have been started yet, so a
+// failure is only a warning.
 func checkPeers(ctx context.Context, cfg *config.Config) []kafkasync.Finding {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()

@@ -14,8 +14,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// checkSource checks the database of a pipeline for the tables that it captures: those of its rules, and those that its stores need.
-// A problem of a table that is only a dependency is a warning, because passes stand in for that table.
+// checkSource checks a pipeline's database for the tables that it captures: those of its rules, and
+// those that its stores need. A problem with a table that is only a dependency is a warning,
+// because reconciliation passes can cover that table.
 func checkSource(ctx context.Context, cfg *config.Config, p config.Pipeline, seen *tableRecorder, opts database.CheckOptions) []kafkasync.Finding {
 	needs := dependency.Needs(cfg.Name, seen.Router, fillsOf(ctx, cfg, p))
 	seen.SetNeeds(needs)
@@ -37,7 +38,8 @@ func checkSource(ctx context.Context, cfg *config.Config, p config.Pipeline, see
 	return found
 }
 
-// fillsOf returns the fills that the stores of a pipeline would have. The checks of the stores report why one has no dependencies.
+// fillsOf returns the fills that the stores of a pipeline would have. It ignores tracing errors,
+// which the store checks report.
 func fillsOf(ctx context.Context, cfg *config.Config, p config.Pipeline) (fills []dependency.Fill) {
 	for _, s := range cfg.Stores {
 		if s.Pipeline == p.Name {
@@ -48,8 +50,9 @@ func fillsOf(ctx context.Context, cfg *config.Config, p config.Pipeline) (fills 
 	return fills
 }
 
-// traceOf derives the dependencies of a query. It also returns the rules of the pipeline, as its stores see them.
-// With a source.DeniedError it returns the dependencies that the catalog shows, if any.
+// traceOf derives the dependencies of a query. It also returns the rules of the pipeline, as its
+// stores see them. With a source.DeniedError it returns the dependencies that the catalog shows, if
+// any.
 func traceOf(ctx context.Context, cfg *config.Config, p config.Pipeline, q source.Query) (*source.Trace, *route.Router, error) {
 	rules, err := route.NewForStores(cfg.Name, p.Name, p.Rules, p.Encoding)
 	if err != nil {

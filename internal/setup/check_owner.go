@@ -22,7 +22,7 @@ func checkOwner(ctx context.Context, cfg *config.Config, one *worker.Store, runn
 	if at < 0 {
 		return nil
 	}
-	nodes, err := folders(cfg.DataDir)
+	nodes, err := nodeDirs(cfg.DataDir)
 	isNew := err == nil && len(nodes) == 0 && len(cfg.Cluster.Nodes) < 2 && running.Cluster.Leader == ""
 	waits := slices.ContainsFunc(running.Stores, func(s api.Store) bool {
 		return s.Name == one.Name && s.State == api.StoreWaiting && s.Filling != nil && s.Fill != claims[at].Fill

@@ -16,23 +16,25 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// slotInData corrects the finding about the slot, because the server does not know whose slot it is. If the slot
-// exists and no node has ever used data_dir, only the other nodes can tell: see slotWithoutData. A node would also
-// stop if it has a checkpoint and the slot is missing.
-func slotInData(found []kafkasync.Finding, p config.Pipeline, dataDir string, others func() (*api.Status, error)) []kafkasync.Finding {
+// checkSlotOwner refines the finding about the slot with the state in data_dir, because the server
+// does not know who owns a slot. If the slot exists and no node has ever used data_dir, only the
+// other nodes can tell: see slotWithoutData. A node would also stop if it has a checkpoint and the
+// slot is missing.
+func checkSlotOwner(found []kafkasync.Finding, p config.Pipeline, dataDir string, others func() (*api.Status, error)) []kafkasync.Finding {
 	at := slices.IndexFunc(found, func(f kafkasync.Finding) bool { return f.ID == "P15" && f.Severity == kafkasync.SeverityOK })
 	if at < 0 {
 		return found
 	}
-	nodes, err := folders(dataDir)
+	nodes, err := nodeDirs(dataDir)
 	if err != nil {
-		return found // this user may not see whether a node has used it, which C02 reports
+		return found // data_dir is unreadable for this user, which C02 reports
 	}
-	exists := slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.ID == "P16" }) // the health of the slot
+	// P16 is about the health of an existing slot
+	exists := slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.ID == "P16" })
 	switch used := len(nodes) > 0; {
 	case exists && !used:
 		found[at] = slotWithoutData(p, dataDir, others)
-	case !exists && used && !slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.ID == "P18" }): // found only if a node was asked
+	case !exists && used && !slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.ID == "P18" }): // P18 is reported only if a running node was queried
 		found[at] = kafkasync.Finding{
 			ID: "P15", Severity: kafkasync.SeverityWarning,
 			What: fmt.Sprintf("slot %s does not exist, but data_dir %s contains state from an earlier run", p.Postgres.Slot, dataDir),
@@ -46,9 +48,10 @@ func slotInData(found []kafkasync.Finding, p config.Pipeline, dataDir string, ot
 	return found
 }
 
-// slotWithoutData returns the finding about a slot that exists although no node has ever used data_dir. The slot is
-// that of the cluster if the other nodes have a checkpoint of the pipeline: this node is new, or has lost its folder,
-// and receives their state. Dropping the slot would then lose changes, so that is advised only if they have none.
+// slotWithoutData returns the finding for a slot that exists although no node has ever used
+// data_dir. The slot belongs to the cluster if the other nodes have a checkpoint of the pipeline:
+// this node is new or has lost its data directory, and will receive their state. Dropping the slot
+// would then lose changes, so that is suggested only if they have no checkpoint.
 func slotWithoutData(p config.Pipeline, dataDir string, others func() (*api.Status, error)) kafkasync.Finding {
 	f := kafkasync.Finding{ID: "P15", Severity: kafkasync.SeverityError}
 	slot := p.Postgres.Slot
@@ -81,7 +84,8 @@ func slotWithoutData(p config.Pipeline, dataDir string, others func() (*api.Stat
 	return f
 }
 
-// statusOfOthers asks the other nodes of the file for the status of the cluster. It is empty if there are none.
+// statusOfOthers fetches the cluster status from the other configured nodes. It is empty if there
+// are none.
 func statusOfOthers(ctx context.Context, cfg *config.Config) (*api.Status, error) {
 	var addresses []string
 	for _, n := range cfg.Cluster.Nodes {
@@ -96,7 +100,8 @@ func statusOfOthers(ctx context.Context, cfg *config.Config) (*api.Status, error
 	if err != nil {
 		return nil, err
 	}
-	status, err := node.LeaderStatus(ctx) // a node that does not know the leader may have no state yet
+	// a node that does not know the leader may have no state yet
+	status, err := node.LeaderStatus(ctx)
 	return &status, err
 }
 
@@ -104,19 +109,19 @@ func statusOfOthers(ctx context.Context, cfg *config.Config) (*api.Status, error
 type topics struct {
 	all []kafka.Topic
 	at  map[string]int // by name
-	by  []reached
+	by  []pipelineTopics
 
-	pipelines []string // all of the file
+	pipelines []string // all configured pipelines
 }
 
-// reached are the topics of one pipeline, sorted by name.
-type reached struct {
+// pipelineTopics holds the topics of one pipeline, sorted by name.
+type pipelineTopics struct {
 	pipeline string
 	topics   []route.Topic
 }
 
 func (t *topics) add(pipeline string, found []route.Topic) {
-	t.by = append(t.by, reached{pipeline, found})
+	t.by = append(t.by, pipelineTopics{pipeline, found})
 	for _, f := range found {
 		i, known := t.at[f.Name]
 		if !known {
@@ -124,7 +129,7 @@ func (t *topics) add(pipeline string, found []route.Topic) {
 			t.at[f.Name] = i
 			t.all = append(t.all, kafka.Topic{Name: f.Name})
 		}
-		if !f.Named { // else it may be shared with another file on purpose
+		if !f.Named { // a named topic may be shared with another config file on purpose
 			t.all[i].Pipelines = t.pipelines
 		}
 		t.all[i].Delay = max(t.all[i].Delay, f.Delay)
@@ -133,8 +138,9 @@ func (t *topics) add(pipeline string, found []route.Topic) {
 	}
 }
 
-// shared returns a warning for every two pipelines that publish to the same topic, unless the rules of both name it.
-// With wildcards in the rules, only the tables of the databases show that, so it is no error of the file.
+// shared returns a warning for each pair of pipelines that publish to the same topic, unless the
+// rules of both name it. With wildcard rules, this depends on the tables in the databases, so
+// package config cannot detect it.
 func (t *topics) shared() []kafkasync.Finding {
 	var found []kafkasync.Finding
 	for i, one := range t.by {
@@ -146,7 +152,7 @@ func (t *topics) shared() []kafkasync.Finding {
 			found = append(found, kafkasync.Finding{
 				ID: "K09", Severity: kafkasync.SeverityWarning,
 				What: fmt.Sprintf("pipelines %s and %s share %s, probably by accident: %s",
-					one.pipeline, other.pipeline, human.Count(len(both), "topic"), say(both)),
+					one.pipeline, other.pipeline, human.Count(len(both), "topic"), shortList(both)),
 				Why: "consumers cannot tell the two databases apart, so a TRUNCATE in one database could remove the rows of both; " +
 					"with tombstones, a delete also removes the other database's row with the same key from the topic",
 				Fix: `in one pipeline's table rules, set the topic to "{pipeline}.{table}", and switch that pipeline's consumers to the new topics; ` +
@@ -157,22 +163,23 @@ func (t *topics) shared() []kafkasync.Finding {
 	return found
 }
 
-// sharedWith returns the topics that another pipeline reaches as well, each with the tables of both.
-func (r reached) sharedWith(other reached) []string {
+// sharedWith returns the topics that another pipeline also publishes to, each with the tables of
+// both.
+func (r pipelineTopics) sharedWith(other pipelineTopics) []string {
 	var both []string
 	for _, t := range r.topics {
 		at, is := slices.BinarySearchFunc(other.topics, t.Name, func(o route.Topic, name string) int { return strings.Compare(o.Name, name) })
 		if is && (!t.Named || !other.topics[at].Named) {
 			both = append(both, fmt.Sprintf("%s (from %s in pipeline %s, and %s in pipeline %s)",
-				t.Name, say(t.Tables), r.pipeline, say(other.topics[at].Tables), other.pipeline))
+				t.Name, shortList(t.Tables), r.pipeline, shortList(other.topics[at].Tables), other.pipeline))
 		}
 	}
 	return both
 }
 
-// missing returns the findings about the gaps of a pipeline that no backfill closes by itself. Rows from
-// before a first start, which an operator has chosen not to send, are kept apart from changes that were lost.
-func missing(status *api.Status, pipeline string) []Finding {
+// gapFindings returns the findings for a pipeline's gaps that no backfill will close automatically.
+// An initial snapshot that the operator has turned off is reported separately from lost changes.
+func gapFindings(status *api.Status, pipeline string) []Finding {
 	var unsent, lost []api.Gap
 	for _, g := range status.Gaps {
 		switch {

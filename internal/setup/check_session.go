@@ -11,7 +11,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// checkSession reports the session settings under which the query of a store returns other documents than in the database's own client.
+// checkSession reports the session settings that make a store's query return different documents
+// than in the database's own client.
 func checkSession(ctx context.Context, one *worker.Store) []kafkasync.Finding {
 	if one.Query == "" { // the row itself has a documented format
 		return nil
@@ -49,11 +50,13 @@ func checkSession(ctx context.Context, one *worker.Store) []kafkasync.Finding {
 	return found
 }
 
-// checkMapping reports the served fields whose type does not hold the values of their column.
+// checkMapping reports the fields of the served index whose type cannot hold the values of their
+// column.
 func checkMapping(ctx context.Context, one *worker.Store) []kafkasync.Finding {
 	if one.Target.Mapper == nil {
 		return nil
 	}
-	found, _ := one.Target.Mapper.CheckMapping(ctx) // S02 and S03 report a query or a target that fails
+	// S02 and S03 report a query or a target that fails
+	found, _ := one.Target.Mapper.CheckMapping(ctx)
 	return found
 }

@@ -23,7 +23,8 @@ import (
 // sampleRows is how many documents check loads.
 const sampleRows = 100
 
-// checkStores examines the stores of the file: their settings, their queries, some of their documents, and their targets.
+// checkStores checks the configured stores: their settings, their queries, sample documents, and
+// their targets.
 func checkStores(ctx context.Context, cfg *config.Config, running *api.Status) []Finding {
 	var found []kafkasync.Finding
 	var problems config.Problems
@@ -38,7 +39,7 @@ func checkStores(ctx context.Context, cfg *config.Config, running *api.Status) [
 		found = append(found, kafkasync.FindingOf("S01", worker.ErrNoToken()))
 	}
 	opened, err := worker.Open(cfg, slog.New(slog.DiscardHandler))
-	for _, err := range separate(err) {
+	for _, err := range splitErrors(err) {
 		found = append(found, kafkasync.FindingOf("S01", err))
 	}
 	defer opened.Close(ctx)
@@ -73,7 +74,8 @@ func measuredDelays(running *api.Status) (found []Finding) {
 	return found
 }
 
-// checkStore tries the target also if the query is wrong, or if the store has none.
+// checkStore checks a store's query and its target. It tests the target even if the query is
+// invalid or absent.
 func checkStore(ctx context.Context, one *worker.Store) (found []kafkasync.Finding) {
 	var trial store.Document
 	if !one.Definition.Queue {
@@ -88,7 +90,8 @@ func checkStore(ctx context.Context, one *worker.Store) (found []kafkasync.Findi
 	return append(found, passed("S03", "the "+one.Store.Target.Kind+" target responds, and accepts the sample document "+trial.ID))
 }
 
-// checkQuery loads documents only if the query is right and does the database no harm. trial is one of them.
+// checkQuery checks a store's query. It loads sample documents only if the query is valid and safe
+// for the database. trial is one of them.
 func checkQuery(ctx context.Context, one *worker.Store) (found []kafkasync.Finding, trial store.Document) {
 	if err := one.Prepare(ctx); err != nil {
 		found = append(found, queryFinding(err, one.QueryAt))
@@ -120,7 +123,8 @@ func passed(id, what string) kafkasync.Finding {
 	return kafkasync.Finding{ID: id, Severity: kafkasync.SeverityOK, What: what}
 }
 
-// queryFinding returns why documents cannot be loaded, with the place of a mistake in the file whose query begins at a place.
+// queryFinding returns the finding for a query that cannot be loaded. at is where the query begins
+// in its file, and is used to locate the mistake.
 func queryFinding(err error, at config.Place) kafkasync.Finding {
 	f := kafkasync.FindingOf("S02", err)
 	var mistake *source.QueryError
@@ -137,7 +141,8 @@ func queryFinding(err error, at config.Place) kafkasync.Finding {
 	return f
 }
 
-// examineQuery returns what the database tells about a query that it takes. The store runs also if it tells nothing.
+// examineQuery returns the findings from analyzing a valid query. A failed analysis is only a
+// warning, because the store can run without one.
 func examineQuery(ctx context.Context, one *worker.Store) []kafkasync.Finding {
 	found, err := one.Findings(ctx)
 	if err != nil {
@@ -149,10 +154,11 @@ func examineQuery(ctx context.Context, one *worker.Store) []kafkasync.Finding {
 	return found
 }
 
-// checkDocuments loads the first documents of a store, and returns the largest of them for a trial of the target.
+// checkDocuments loads the first documents of a store, and returns the largest one for testing the
+// target.
 func checkDocuments(ctx context.Context, one *worker.Store) (kafkasync.Finding, store.Document) {
 	keys, _, err := one.Documents.Keys(ctx, "", sampleRows)
-	var loads [3][][]byte // a row that the application changes meanwhile differs only between two of them
+	var loads [3][][]byte // three loads, because a concurrent update changes a document only once
 	for i := 0; i < len(loads) && err == nil; i++ {
 		loads[i], err = loadSample(ctx, one, keys)
 	}
@@ -190,7 +196,8 @@ func checkDocuments(ctx context.Context, one *worker.Store) (kafkasync.Finding, 
 	return f, trial
 }
 
-// loadSample returns the document of each key; nil where the query returns none. A row of which no document can be made is an error.
+// loadSample returns the document of each key; nil where the query returns none. It fails if a row
+// cannot be converted to a document.
 func loadSample(ctx context.Context, one *worker.Store, keys []string) ([][]byte, error) {
 	bodies, refused := make([][]byte, len(keys)), make([]error, len(keys))
 	err := one.Documents.Load(ctx, keys, func(i int, fields []source.Field, why error) error {

@@ -19,7 +19,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres"
 )
 
-func TestDataDirIsLookedAt(t *testing.T) {
+func TestCheckDataDir_RequiresWritableDirectory(t *testing.T) {
 	dir := t.TempDir()
 	regular := file(t, "regular", "")
 	tests := []struct {
@@ -48,7 +48,7 @@ func TestDataDirIsLookedAt(t *testing.T) {
 	}
 }
 
-func TestHTTPAddressIsLookedAt(t *testing.T) {
+func TestCheckHTTP_RequiresFreeAddressOrOwnNode(t *testing.T) {
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/healthz" {
 			http.NotFound(w, r)
@@ -88,8 +88,8 @@ func TestHTTPAddressIsLookedAt(t *testing.T) {
 	}
 }
 
-// Only data_dir and the other nodes tell whose slot it is, and whether the node was here.
-func TestTheSlotIsJudgedByWhatTheNodesKnow(t *testing.T) {
+// Only data_dir and the other nodes show who owns the slot, and whether the node has run before.
+func TestCheckSlotOwner_UsesDataDirAndOtherNodes(t *testing.T) {
 	there := []kafkasync.Finding{
 		{ID: "P15", Severity: kafkasync.SeverityOK, What: "slot kafkasync_shop is ours"},
 		{ID: "P16", Severity: kafkasync.SeverityOK, What: "slot kafkasync_shop is healthy"},
@@ -130,7 +130,7 @@ func TestTheSlotIsJudgedByWhatTheNodesKnow(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			got := setup.SlotInData(slices.Clone(tt.found), shop, tt.dataDir, tt.others)[0]
+			got := setup.CheckSlotOwner(slices.Clone(tt.found), shop, tt.dataDir, tt.others)[0]
 			if strings.Contains(got.Fix, drop) != (tt.fix == drop) {
 				t.Errorf("got the fix %q, want it to offer %s: %t", got.Fix, drop, tt.fix == drop)
 			}
@@ -144,26 +144,26 @@ func TestTheSlotIsJudgedByWhatTheNodesKnow(t *testing.T) {
 	}
 }
 
-func TestOnlyTheOtherNodesAreAskedForTheCluster(t *testing.T) {
+func TestStatusOfOthers_SkipsOwnNode(t *testing.T) {
 	own := node(t, func(http.ResponseWriter, *http.Request) { t.Error("the node that is checked was asked") })
 	cfg := &config.Config{NodeID: "a"}
 	if got, err := setup.StatusOfOthers(t.Context(), cfg); err != nil || len(got.Pipelines) != 0 {
 		t.Errorf("a node alone: got %+v, %v, want an empty status", got, err)
 	}
-	cfg.Cluster.Nodes = []config.Node{{ID: "a", HTTP: own}, {ID: "b", HTTP: devtest.Address(t)}, {ID: "c", HTTP: node(t, answering(t, api.Status{Cluster: api.Cluster{Leader: "c"}, Pipelines: make([]api.Pipeline, 3)}))}}
+	cfg.Cluster.Nodes = []config.Node{{ID: "a", HTTP: own}, {ID: "b", HTTP: devtest.Address(t)}, {ID: "c", HTTP: node(t, statusHandler(t, api.Status{Cluster: api.Cluster{Leader: "c"}, Pipelines: make([]api.Pipeline, 3)}))}}
 	if got, err := setup.StatusOfOthers(t.Context(), cfg); err != nil || len(got.Pipelines) != 3 {
 		t.Errorf("got %+v, %v, want the status of node c", got, err)
 	}
-	cfg.Cluster.Nodes[2].HTTP = node(t, answering(t, api.Status{}))
+	cfg.Cluster.Nodes[2].HTTP = node(t, statusHandler(t, api.Status{}))
 	if got, err := setup.StatusOfOthers(t.Context(), cfg); err == nil {
 		t.Errorf("got %+v of a node without a leader, which may know nothing yet", got)
 	}
 }
 
-func TestTheNodeIsAskedForTheCheckpoint(t *testing.T) {
+func TestCheckpointOf_RequiresLeaderStatus(t *testing.T) {
 	const at = "7380012345678901234:1:0/16B3748"
 	status := api.Status{Cluster: api.Cluster{Leader: "a"}, Pipelines: []api.Pipeline{{Name: "other"}, {Name: "shop", Position: at}}}
-	address := node(t, answering(t, status))
+	address := node(t, statusHandler(t, status))
 	cfg := config.HTTP{Listen: address}
 	if got, err := setup.CheckpointOf(cfg, "shop")(t.Context()); err != nil || got != at {
 		t.Errorf("got %q, %v, want %q", got, err, at)
@@ -176,7 +176,7 @@ func TestTheNodeIsAskedForTheCheckpoint(t *testing.T) {
 	}
 	// It would look as if another program had read the slot beyond the checkpoint.
 	status.Cluster.Leader = ""
-	if got, err := setup.CheckpointOf(config.HTTP{Listen: node(t, answering(t, status))}, "shop")(t.Context()); err == nil || !strings.Contains(err.Error(), "has no leader") {
+	if got, err := setup.CheckpointOf(config.HTTP{Listen: node(t, statusHandler(t, status))}, "shop")(t.Context()); err == nil || !strings.Contains(err.Error(), "has no leader") {
 		t.Errorf("got %q, %v, want nothing of a node that may not know the newest one", got, err)
 	}
 	if _, err := setup.CheckpointOf(config.HTTP{Listen: devtest.Address(t)}, "shop")(t.Context()); err == nil {
@@ -184,11 +184,11 @@ func TestTheNodeIsAskedForTheCheckpoint(t *testing.T) {
 	}
 }
 
-func TestWhatNoBackfillSendsByItselfIsTold(t *testing.T) {
+func TestGapFindings_ReportGapsThatNeedOperator(t *testing.T) {
 	gap := func(pipeline, table, cause, fix string) api.Gap {
 		return api.Gap{Pipeline: pipeline, Table: table, To: "2", Cause: cause, Fix: fix}
 	}
-	got := setup.Missing(&api.Status{Gaps: []api.Gap{
+	got := setup.GapFindings(&api.Status{Gaps: []api.Gap{
 		gap("shop", "public.a", source.Existing, "kafkasync backfill start shop --table public.a"),
 		gap("shop", "public.b", "a lost slot", "kafkasync backfill start shop --table public.b"),
 		gap("shop", "public.b", "a lost slot", "kafkasync backfill start shop --table public.b"),
@@ -227,7 +227,7 @@ func node(t *testing.T, handler http.HandlerFunc) string {
 	return server.Listener.Addr().String()
 }
 
-func answering(t *testing.T, s api.Status) http.HandlerFunc {
+func statusHandler(t *testing.T, s api.Status) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/api/status" {
 			t.Errorf("got a request for %s, want /api/status", r.URL.Path)

@@ -25,7 +25,7 @@ type fractionChecker interface {
 // checkValues reports values in the first documents that searches would not find.
 func checkValues(ctx context.Context, one *worker.Store) []kafkasync.Finding {
 	keys, _, err := one.Documents.Keys(ctx, "", sampleRows)
-	votes := map[string]int{} // by field: its binary values that are text, less those that are not
+	votes := map[string]int{} // by field: binary values that are text, minus those that are not
 	if err == nil {
 		err = one.Documents.Load(ctx, keys, func(_ int, fields []source.Field, _ error) error {
 			for i := range fields {
@@ -55,7 +55,7 @@ func checkValues(ctx context.Context, one *worker.Store) []kafkasync.Finding {
 // encodedText returns the finding for fields with text in a binary column. It is only a hint if the
 // target is not searched, because the application that reads the documents can decode them.
 func encodedText(fields []string, searched bool) kafkasync.Finding {
-	f := passed("S20", "these fields come from binary columns, but contain text: "+say(fields))
+	f := passed("S20", "these fields come from binary columns, but contain text: "+shortList(fields))
 	f.Why = "documents hold binary values encoded, usually as hex digits, so a search for a word does not find the text"
 	f.Fix = "decode the columns in the store's query: CONVERT(column USING utf8mb4) on MySQL and MariaDB, " +
 		"convert_from(column, 'UTF8') on Postgres; for a key column, add the decoded text as another column"

@@ -12,19 +12,19 @@ import (
 var (
 	CheckDataDir   = checkDataDir
 	CheckHTTP      = checkHTTP
-	SlotInData     = slotInData
+	CheckSlotOwner = checkSlotOwner
 	StatusOfOthers = statusOfOthers
 	CheckpointOf   = checkpointOf
-	Missing        = missing
+	GapFindings    = gapFindings
 	Scalar         = scalar
 	PipelineName   = pipelineName
 	NextCommands   = nextCommands
 )
 
-// StateFile is in every folder that a node has used.
+// StateFile exists in every directory that a node has used.
 const StateFile = stateFile
 
-// WriteInitialFile writes what init does for a server without tables.
+// WriteInitialFile writes the file that init would write for a server without tables.
 func WriteInitialFile(file string) error {
 	d := draft{
 		DataDir: "./data", Listen: "127.0.0.1:7480", Brokers: []string{"127.0.0.1:9092"}, Pipeline: "shop",
@@ -38,14 +38,16 @@ func WriteInitialFile(file string) error {
 	return create(file, text, d.mode())
 }
 
-// InitialURL returns the URL that init writes for the one of an application, and the password that was in it, or a reference to it.
+// InitialURL returns the URL that init writes for an application's URL, and the password or
+// password reference that it contained.
 func InitialURL(address string) (written, password string, err error) {
 	var d draft
 	err = d.setDatabase(address)
 	return d.URL, cmp.Or(d.typed, d.Password), err
 }
 
-// SharedTopics returns what check finds about topics of several pipelines, given the tables of their databases.
+// SharedTopics returns what check finds about topics of several pipelines, given the tables of
+// their databases.
 func SharedTopics(cfg *config.Config, tables map[string][]string) ([]kafkasync.Finding, error) {
 	all := topics{at: map[string]int{}}
 	for _, p := range cfg.Pipelines {

@@ -17,10 +17,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// The usual places of the config file.
+// The default paths of the config file.
 const (
 	LocalFile     = "kafkasync.yaml"                // in the working directory
-	InstalledFile = "/etc/kafkasync/kafkasync.yaml" // of the node that a package has installed
+	InstalledFile = "/etc/kafkasync/kafkasync.yaml" // used by the distribution packages
 )
 
 // DefaultListen is the default of --listen.
@@ -35,15 +35,15 @@ type Init struct {
 	Ask                                       Asker // nil without a terminal
 }
 
-// Asker asks the user for what no flag says.
+// Asker prompts the user for the values that no flag provides.
 type Asker interface {
-	// Text asks for a line. An empty line stands for usual.
-	Text(ctx context.Context, question, usual string) (string, error)
+	// Text prompts for a line. An empty line selects defaultValue.
+	Text(ctx context.Context, question, defaultValue string) (string, error)
 	// Secret asks for a line that is not echoed. It may be empty.
 	Secret(ctx context.Context, question string) (string, error)
 }
 
-// Result is what init has to tell the user.
+// Result is the output of init.
 type Result struct {
 	Summary  string // what was written, or what an existing file needs
 	Heading  string // of Problems
@@ -51,15 +51,15 @@ type Result struct {
 	Next     string // the next steps
 }
 
-// UsageError is the error of a wrong flag or answer.
+// UsageError is the error for an invalid flag or answer.
 type UsageError struct{ error }
 
 func (e UsageError) Unwrap() error { return e.error }
 
 func usageErrorf(format string, args ...any) error { return UsageError{fmt.Errorf(format, args...)} }
 
-// Run writes the config file. If that exists, Run completes what an earlier run has left open, or
-// returns what to add for a store.
+// Run writes the config file. If the file exists, Run finishes what an earlier run left incomplete,
+// or returns the lines to add for a store.
 func (i *Init) Run(ctx context.Context) (*Result, error) {
 	flags := *i
 	result, err := i.run(ctx)
@@ -80,7 +80,7 @@ func (i *Init) run(ctx context.Context) (*Result, error) {
 	if _, err := os.Lstat(i.File); err == nil && store != nil {
 		return i.addition(ctx, store)
 	}
-	if err := vacant(i.File); err != nil {
+	if err := requireNewFile(i.File); err != nil {
 		return nil, err
 	}
 	d, err := i.draft(ctx, store)
@@ -117,7 +117,7 @@ func (i *Init) run(ctx context.Context) (*Result, error) {
 	return d.report(i.File, findings), nil
 }
 
-// chooseTables asks the database for its tables, and makes the rules. store may be nil.
+// chooseTables lists the database's tables, and creates the rules. store may be nil.
 func (i *Init) chooseTables(ctx context.Context, d *draft, store *draftStore) error {
 	found, err := d.inspect(ctx)
 	if err != nil {
@@ -144,13 +144,13 @@ func (i *Init) chooseTables(ctx context.Context, d *draft, store *draftStore) er
 	return d.addStore(ctx, store, i.File, found)
 }
 
-// patterns returns those of the tables to capture.
+// patterns returns the patterns of the tables to capture.
 func (i *Init) patterns(ctx context.Context, d *draft, found catalog) ([]string, error) {
 	patterns := i.Tables
-	switch all := d.everything(found.tables); {
+	switch all := d.allPatterns(found.tables); {
 	case len(patterns) > 0:
 	case len(found.tables) > 0 && i.Ask != nil:
-		question := fmt.Sprintf("The database has %s: %s\nTables to capture", human.Count(len(found.tables), "table"), say(found.tables))
+		question := fmt.Sprintf("The database has %s: %s\nTables to capture", human.Count(len(found.tables), "table"), shortList(found.tables))
 		answer, err := i.Ask.Text(ctx, question, strings.Join(all, ","))
 		if err != nil {
 			return nil, err
@@ -168,8 +168,9 @@ func (i *Init) patterns(ctx context.Context, d *draft, found catalog) ([]string,
 	return patterns, nil
 }
 
-// vacant returns an error if the file exists, or cannot be created because its folder is missing.
-func vacant(file string) error {
+// requireNewFile returns an error if the file exists, or cannot be created because its directory is
+// missing.
+func requireNewFile(file string) error {
 	if _, err := os.Lstat(file); err == nil {
 		return fmt.Errorf("%s already exists, and init never overwrites a file: move the file away, or choose another path with -c FILE", file)
 	} else if !errors.Is(err, fs.ErrNotExist) {
@@ -193,7 +194,7 @@ func create(file, text string, mode fs.FileMode) error {
 	return nil
 }
 
-// notWritten is the error for a server that cannot be looked at.
+// notWritten returns the error for a server that cannot be inspected.
 func notWritten(f kafkasync.Finding) error {
 	fault := &kafkasync.Fault{Class: kafkasync.Stop, What: f.What, Fix: f.Fix}
 	if f.Why != "" {
@@ -214,13 +215,13 @@ func (d *draft) report(file string, findings []Finding) *Result {
 	}
 	fmt.Fprintf(&text, "wrote %s: the pipeline %s %s\n", file, d.Pipeline, publishes)
 	if d.store != nil {
-		fmt.Fprintf(&text, "the store %s will be updated whenever rows change in %s\n", d.store.Name, say(append([]string{d.store.Table}, d.dependencies...)))
+		fmt.Fprintf(&text, "the store %s will be updated whenever rows change in %s\n", d.store.Name, shortList(append([]string{d.store.Table}, d.dependencies...)))
 	}
 	if d.store != nil && d.store.Settings != "" {
 		fmt.Fprintf(&text, "wrote %s: the index mapping, which you can edit\n", d.store.Settings)
 	}
 	if len(d.left) > 0 {
-		fmt.Fprintf(&text, "skipped tables (the config file says why): %s\n", say(d.left))
+		fmt.Fprintf(&text, "skipped tables (the config file says why): %s\n", shortList(d.left))
 	}
 	problems := problemsOf(findings)
 	result := &Result{Summary: text.String(), Heading: serverProblems, Problems: problems}
@@ -258,14 +259,14 @@ func nextCommands(file string) string {
 	switch file {
 	case LocalFile:
 		return "  kafkasync check\n  kafkasync run\n"
-	case InstalledFile: // that of the unit for systemd
+	case InstalledFile: // the path that the systemd unit uses
 		return "  kafkasync check -c " + file + "\n  systemctl enable --now kafkasync   # the service reads passwords from " +
 			"/etc/kafkasync/environment\n"
 	}
 	return fmt.Sprintf("  kafkasync check -c %s\n  kafkasync run -c %[1]s\n", file)
 }
 
-// draft makes the draft of everything that can be said before the servers are asked.
+// draft returns a draft with the settings that need no inspection of the servers.
 func (i *Init) draft(ctx context.Context, store *draftStore) (*draft, error) {
 	var err error
 	if i.URL == "" {
@@ -295,14 +296,14 @@ func (i *Init) draft(ctx context.Context, store *draftStore) (*draft, error) {
 	if d.DataDir == "" {
 		d.DataDir = "./data"
 		if path, err := filepath.Abs(i.File); err == nil && strings.HasPrefix(path, "/etc/") {
-			d.DataDir = "/var/lib/kafkasync" // that of the unit for systemd
+			d.DataDir = "/var/lib/kafkasync" // the path that the systemd unit uses
 		}
 	}
 	d.setToken()
 	return d, nil
 }
 
-// setPassword finds out where the file is to say that the password is.
+// setPassword chooses the variable or file from which the config file will read the password.
 func (i *Init) setPassword(ctx context.Context, d *draft) error {
 	d.variable = i.passwordVariable(d)
 	_, set := os.LookupEnv(d.variable)

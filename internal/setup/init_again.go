@@ -75,7 +75,7 @@ func (i *Init) existing(cfg *config.Config, s *draftStore) *config.Store {
 	for n := range cfg.Stores {
 		known := &cfg.Stores[n]
 		_, table := source.SplitName(known.Table)
-		// An address with a reference is compared as the config file resolves it.
+		// A URL with a reference is compared after expansion.
 		url := known.Target.Text("url")
 		if (known.Table == s.Table || table == s.Table) && cmp.Or(i.Pipeline, known.Pipeline) == known.Pipeline &&
 			known.Target.Kind == s.Target && (url == s.URL || url == os.ExpandEnv(s.URL)) &&
@@ -111,7 +111,7 @@ func (i *Init) complete(ctx context.Context, cfg *config.Config, stores []*confi
 			continue
 		}
 		summary += fmt.Sprintf("wrote %s: the index mapping, which you can edit\n", path)
-		if err := nameSettings(i.File, s, path); err != nil {
+		if err := setSettingsPath(i.File, s, path); err != nil {
 			summary += fmt.Sprintf("%s was not changed (%v): add 'settings: %s' to the %s section of the store %s\n",
 				i.File, err, path, s.Target.Kind, s.Name)
 		} else {
@@ -135,21 +135,21 @@ func againCommand(file string) string {
 	return "  " + command + "   # again, after the SQL: writes the index mapping\n"
 }
 
-// nameSettings replaces the store's placeholder in the config file, and changes nothing else.
-func nameSettings(file string, s *config.Store, path string) error {
+// setSettingsPath replaces the store's placeholder in the config file, and changes nothing else.
+func setSettingsPath(file string, s *config.Store, path string) error {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return err
 	}
-	places := placeholderOf(s).FindAllSubmatchIndex(text, 2)
-	if len(places) != 1 {
+	matches := placeholderOf(s).FindAllSubmatchIndex(text, 2)
+	if len(matches) != 1 {
 		return errors.New("the file has been edited")
 	}
 	value, err := scalar(path)
 	if err != nil {
 		return err
 	}
-	edited := slices.Concat(text[:places[0][3]], []byte("settings: "+value), text[places[0][1]:])
+	edited := slices.Concat(text[:matches[0][3]], []byte("settings: "+value), text[matches[0][1]:])
 	// After edits around it, the comment may no longer be inside the store's section.
 	cfg, err := config.Parse(file, edited, func(name string) (string, bool) { return cmp.Or(os.Getenv(name), "unset"), true })
 	if err != nil || !slices.ContainsFunc(cfg.Stores, func(other config.Store) bool {

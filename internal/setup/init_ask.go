@@ -25,8 +25,9 @@ const (
 	noQuery = "none"
 )
 
-// askForStore asks what the user wants, and what the flags leave open about a store. It asks nothing if --tables alone says that the
-// user wants topics, or if --store and --table are both given.
+// askForStore asks whether the user wants a store, and for the store settings that the flags leave
+// open. It asks nothing if --tables is given without store flags, or if --store and --table are
+// both given.
 func (i *Init) askForStore(ctx context.Context) (err error) {
 	wantsStore := i.Store != "" || i.Table != "" || i.QueryFile != "" || i.Index != ""
 	if i.Ask == nil || !wantsStore && len(i.Tables) > 0 || i.Store != "" && i.Table != "" {
@@ -74,18 +75,19 @@ func (i *Init) askForTarget(ctx context.Context) (string, error) {
 	}
 }
 
-// chooseKafka completes Brokers. A store gets the embedded broker, unless a Kafka listens at local or the flags are meant for one.
+// chooseKafka sets Brokers if it is empty. A store gets the embedded broker by default, unless
+// Kafka is listening at local or the flags imply a real Kafka.
 func (i *Init) chooseKafka(ctx context.Context, store *draftStore, local string) (err error) {
 	if i.Brokers == "" {
-		usual, question := local, "Kafka broker (HOST:PORT)"
+		defaultValue, question := local, "Kafka broker (HOST:PORT)"
 		if kind, _ := targets.Find(cmp.Or(store, &draftStore{}).Target); store != nil && !kind.IDsOnly && len(i.Properties) == 0 {
 			question = "Kafka: a broker's HOST:PORT, or 'embedded' for the built-in broker (single node only)"
 			if !listens(ctx, local) {
-				usual = embeddedKafka
+				defaultValue = embeddedKafka
 			}
 		}
-		if i.Brokers = usual; i.Ask != nil {
-			i.Brokers, err = i.Ask.Text(ctx, question, usual)
+		if i.Brokers = defaultValue; i.Ask != nil {
+			i.Brokers, err = i.Ask.Text(ctx, question, defaultValue)
 		}
 	}
 	if i.Brokers == embeddedKafka && len(i.Properties) > 0 {
@@ -99,7 +101,8 @@ func listens(ctx context.Context, address string) bool {
 	return err == nil && conn.Close() == nil
 }
 
-// withAnswers adds to an error the command that repeats init with the answers so far. before holds the flags without the answers.
+// withAnswers adds to an error the command that repeats init with the answers so far. before holds
+// the flags without the answers.
 func (i *Init) withAnswers(err error, before *Init) error {
 	if err == nil || i.Ask == nil || errors.Is(err, context.Canceled) || i.command() == before.command() {
 		return err
@@ -120,7 +123,7 @@ func (e *AnswersError) Unwrap() error { return e.Err }
 func (i *Init) command() string {
 	var database draft
 	if database.setDatabase(i.URL) != nil {
-		database.URL = "" // it may hold a password in an unknown place
+		database.URL = "" // it may hold a password at an unknown position
 	} else if database.Kind != "postgres" && !strings.HasPrefix(database.URL, "${") {
 		address, parameters, _ := strings.Cut(database.URL, "?")
 		database.URL = strings.TrimSuffix(address+database.database+"?"+parameters, "?")
@@ -144,7 +147,7 @@ func (i *Init) command() string {
 		{"listen", i.Listen},
 		{"config", i.File},
 	}
-	if _, err := properties(i.Properties); err == nil { // else one of them is a secret
+	if _, err := properties(i.Properties); err == nil { // otherwise one of them may be a secret
 		for _, p := range i.Properties {
 			flags = append(flags, [2]string{"kafka-config", p})
 		}

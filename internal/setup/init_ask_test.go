@@ -15,26 +15,26 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/targets"
 )
 
-// script answers questions in order. "" accepts the usual answer.
-type script struct{ answers, asked []string }
+// scriptedAsker answers prompts in order. "" accepts the default.
+type scriptedAsker struct{ answers, asked []string }
 
-func (s *script) Text(_ context.Context, question, usual string) (string, error) {
+func (s *scriptedAsker) Text(_ context.Context, question, defaultValue string) (string, error) {
 	if len(s.answers) == 0 {
 		return "", io.EOF
 	}
 	answer := s.answers[0]
 	s.answers, s.asked = s.answers[1:], append(s.asked, question)
-	return cmp.Or(answer, usual), nil
+	return cmp.Or(answer, defaultValue), nil
 }
 
-func (s *script) Secret(ctx context.Context, question string) (string, error) {
+func (s *scriptedAsker) Secret(ctx context.Context, question string) (string, error) {
 	return s.Text(ctx, question, "")
 }
 
-func TestInitAsksForTheStoreFirstAndKeepsTheAnswers(t *testing.T) {
+func TestInit_PromptsForStoreFirstAndKeepsAnswers(t *testing.T) {
 	nobody, file := devtest.Address(t), filepath.Join(t.TempDir(), "my file.yaml")
 	t.Setenv("MYSQL_PASSWORD", "hunter2")
-	ask := &script{answers: []string{"solr", "redis", "redis://" + nobody, "products", "", "mysql://cdc:hunter2@" + nobody + "/shop"}}
+	ask := &scriptedAsker{answers: []string{"solr", "redis", "redis://" + nobody, "products", "", "mysql://cdc:hunter2@" + nobody + "/shop"}}
 	i := Init{File: file, Listen: DefaultListen, Brokers: embeddedKafka, Ask: ask}
 	_, err := i.Run(t.Context())
 	want := "kafkasync init --store redis=redis://" + nobody + " --table products --database mysql://cdc@" + nobody +
@@ -47,7 +47,7 @@ func TestInitAsksForTheStoreFirstAndKeepsTheAnswers(t *testing.T) {
 	}
 }
 
-func TestAStoreGetsTheEmbeddedBrokerUnlessKafkaListens(t *testing.T) {
+func TestChooseKafka_DefaultsToEmbeddedUnlessKafkaListens(t *testing.T) {
 	kafka, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -60,7 +60,7 @@ func TestAStoreGetsTheEmbeddedBrokerUnlessKafkaListens(t *testing.T) {
 		local, want string
 	}{
 		"a store":              {Init{}, cache, nobody, embeddedKafka},
-		"on a terminal":        {Init{Ask: &script{answers: []string{""}}}, cache, nobody, embeddedKafka},
+		"on a terminal":        {Init{Ask: &scriptedAsker{answers: []string{""}}}, cache, nobody, embeddedKafka},
 		"beside a local Kafka": {Init{}, cache, there, there},
 		"only topics":          {Init{}, nil, nobody, nobody},
 		"redstream":            {Init{}, &draftStore{Target: "redstream"}, nobody, nobody},
@@ -72,7 +72,7 @@ func TestAStoreGetsTheEmbeddedBrokerUnlessKafkaListens(t *testing.T) {
 	}
 }
 
-func TestEveryTargetsTemplatesMakeAValidStore(t *testing.T) {
+func TestInit_TemplatesOfAllTargetsAreValid(t *testing.T) {
 	for _, kind := range targets.All() {
 		s := &draftStore{Name: "products", Table: "public.products", Target: kind.Name, URL: cmp.Or(kind.LocalURL, "http://shop/documents")}
 		d := draft{DataDir: "d", Listen: DefaultListen, Token: "t", Brokers: []string{localKafka}, Pipeline: "p", Kind: "postgres", URL: "postgres://cdc@db/shop"}
@@ -83,7 +83,7 @@ func TestEveryTargetsTemplatesMakeAValidStore(t *testing.T) {
 		if _, err := d.parse("f"); err != nil {
 			t.Errorf("%s: %v", kind.Name, err)
 		}
-		if where, err := fill(kind.Destination, s); err != nil || where == "" || kind.Purpose == "" {
+		if where, err := renderTemplate(kind.Destination, s); err != nil || where == "" || kind.Purpose == "" {
 			t.Errorf("%s: got the destination %q, %v, and the purpose %q", kind.Name, where, err, kind.Purpose)
 		}
 	}
@@ -123,7 +123,7 @@ func TestSQLSteps_GrantsEachObjectOnce(t *testing.T) {
 	}
 }
 
-func TestListedSQLIsNotRepeatedInItsFinding(t *testing.T) {
+func TestWithoutListedSQL_ReplacesStatementsWithReference(t *testing.T) {
 	for fix, want := range map[string]string{
 		"ALTER TABLE v REPLICA IDENTITY FULL; -- writes more WAL":        "run the SQL below -- writes more WAL",
 		"GRANT a TO cdc; GRANT b TO cdc;\nCREATE INDEX ON a (b);":        "run the SQL below",
@@ -140,7 +140,7 @@ func TestListedSQLIsNotRepeatedInItsFinding(t *testing.T) {
 	}
 }
 
-func TestIndexNamesOnlyAnIndex(t *testing.T) {
+func TestInit_IndexFlagRequiresIndexTarget(t *testing.T) {
 	s, err := (&Init{Store: "opensearch=http://search", Table: "public.products", Index: "catalog"}).draftStore()
 	if err != nil {
 		t.Fatal(err)

@@ -18,7 +18,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/human"
 )
 
-// tokenVariable is the variable that the file names for http.token if it is set. Otherwise the file has a random token.
+// tokenVariable is the environment variable that the config file refers to for http.token, if it is
+// set. Otherwise the file gets a random token.
 const tokenVariable = "KAFKASYNC_TOKEN"
 
 // draft holds what init writes.
@@ -34,13 +35,13 @@ type draft struct {
 	Rules           []draftRule
 	Store           string // its entry below stores:, or ""
 
-	database     string   // that the URL of a MySQL named
-	variable     string   // that Password refers to
+	database     string   // the database named in a MySQL URL
+	variable     string   // the environment variable that Password refers to
 	typed        string   // the password, if no variable or file has it yet
 	captured     int      // how many tables the rules publish
 	left         []string // tables that cannot be published
 	store        *draftStore
-	dependencies []string // the other tables of its query
+	dependencies []string // the other tables that the store's query reads
 	unmapped     bool     // the mapping is missing, because the role may not run the query yet
 }
 
@@ -105,7 +106,8 @@ pipelines:
 stores:
 {{.Store}}{{end}}`
 
-// setToken creates the token, so that recover works in the first incident, or refers to the one in the environment.
+// setToken creates the token, so that recover works in the first incident, or refers to the one in
+// the environment.
 func (d *draft) setToken() {
 	d.Token = rand.Text()
 	if os.Getenv(tokenVariable) != "" {
@@ -121,10 +123,10 @@ func (d *draft) mode() fs.FileMode {
 	return 0o600
 }
 
-func (d *draft) text() (string, error) { return fill(draftText, d) }
+func (d *draft) text() (string, error) { return renderTemplate(draftText, d) }
 
-// fill fills a template for the file.
-func fill(form string, values any) (string, error) {
+// renderTemplate executes a template for the config file.
+func renderTemplate(form string, values any) (string, error) {
 	var text strings.Builder
 	parsed := template.Must(template.New("").Funcs(template.FuncMap{"yaml": scalar}).Parse(form))
 	if err := parsed.Execute(&text, values); err != nil {
@@ -134,9 +136,10 @@ func fill(form string, values any) (string, error) {
 }
 
 var (
-	// plainScalar matches texts that YAML reads as themselves, also between [ and ]: references, names and addresses.
+	// plainScalar matches values that need no quotes in YAML, even inside [ ]: references, names
+	// and addresses.
 	plainScalar = regexp.MustCompile(`^(\$\{[A-Za-z0-9_:/.-]+\}|(\./|/|[A-Za-z])[A-Za-z0-9_./@?=&%+*-]*(:[A-Za-z0-9_./@?=&%+*-]+)*|[0-9]+(\.[0-9]+){3}:[0-9]+)$`)
-	// yamlWord matches words that YAML reads as something else.
+	// yamlWord matches words that YAML reads as a boolean or null.
 	yamlWord = regexp.MustCompile(`(?i)^(true|false|yes|no|on|off|null|y|n)$`)
 )
 
@@ -145,11 +148,11 @@ func scalar(text string) (string, error) {
 	if plainScalar.MatchString(text) && !yamlWord.MatchString(text) {
 		return text, nil
 	}
-	quoted, err := json.Marshal(text) // which YAML reads in the same way
+	quoted, err := json.Marshal(text) // a JSON string is valid YAML
 	return string(quoted), err
 }
 
-// parse reads the draft as run would read it, with the password that nobody has put into a variable yet.
+// parse parses the draft as run would, using the typed password if it is not in a variable yet.
 func (d *draft) parse(file string) (*config.Config, error) {
 	text, err := d.text()
 	if err != nil {
@@ -157,7 +160,8 @@ func (d *draft) parse(file string) (*config.Config, error) {
 	}
 	cfg, err := config.Parse(file, []byte(text), d.lookupEnv)
 	var problems config.Problems
-	if errors.As(err, &problems) || err == nil && errors.As(cfg.StoresProblem, &problems) { // their places are of no use: there is no file yet
+	// omit the positions: the file does not exist yet
+	if errors.As(err, &problems) || err == nil && errors.As(cfg.StoresProblem, &problems) {
 		return nil, UsageError{&kafkasync.Fault{Class: kafkasync.Stop, What: problems[0].What, Fix: problems[0].Fix}}
 	}
 	return cfg, err
@@ -170,8 +174,8 @@ func (d *draft) lookupEnv(name string) (string, bool) {
 	return os.LookupEnv(name)
 }
 
-// setDatabase takes apart a URL as applications have them: its password does not belong into the file, and the URL of a
-// MySQL has no database there.
+// setDatabase converts an application's database URL for the config file: it removes the password,
+// and the database name of a MySQL URL.
 func (d *draft) setDatabase(address string) error {
 	known := address
 	if name, ok := strings.CutPrefix(address, "${"); ok {
@@ -207,7 +211,7 @@ func (d *draft) setDatabase(address string) error {
 	return nil
 }
 
-// setPassword takes the password of a URL, which may be a reference.
+// setPassword stores the password from a URL, which may be a reference.
 func (d *draft) setPassword(text string, unescape func(string) (string, error)) {
 	if strings.HasPrefix(text, "${") {
 		d.Password = text
@@ -219,7 +223,7 @@ func (d *draft) setPassword(text string, unescape func(string) (string, error)) 
 	}
 }
 
-// takePassword returns the parameters of a URL without the password, which may stand there as well.
+// takePassword stores a password parameter, and returns the URL's other parameters.
 func (d *draft) takePassword(query string) (string, error) {
 	var left []string
 	for one := range strings.SplitSeq(query, "&") {
@@ -260,13 +264,13 @@ func properties(texts []string) ([]property, error) {
 
 var notInNames = regexp.MustCompile(`[^a-z0-9]+`)
 
-// pipelineName makes a legal name of that of a database.
+// pipelineName derives a valid pipeline name from a database name.
 func pipelineName(database string) string {
 	name := strings.Trim(notInNames.ReplaceAllString(strings.ToLower(database), "_"), "_")
 	return cmp.Or(name[:min(len(name), 40)], "main")
 }
 
-// databaseOf returns the database that a parsed URL of a Postgres names.
+// databaseOf returns the database name of a valid Postgres URL.
 func databaseOf(address string) string {
 	address, _, _ = strings.Cut(address, "?")
 	_, address, _ = strings.Cut(address, "://")
@@ -277,5 +281,5 @@ func databaseOf(address string) string {
 // say joins at most a few names for a comment.
 func say(names []string) string { return human.Abridged(names, 8) }
 
-// indent begins every line of text but the first with blanks.
+// indent prefixes every line of text but the first with blanks.
 func indent(blanks, text string) string { return strings.ReplaceAll(text, "\n", "\n"+blanks) }

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestQueryFiles(t *testing.T) {
+func TestReadQuery_DecodesAndValidatesFile(t *testing.T) {
 	for name, tt := range map[string]struct{ content, query, problem string }{
 		"BOM and CRLF":       {content: "\ufeff-- é\r\nSELECT 1\r\n", query: "-- é\nSELECT 1\n"},
 		"UTF-16":             {content: "\xff\xfeS\x00\xe9\x00\r\x00\n\x00", query: "Sé\n"},

@@ -52,7 +52,7 @@ func writeSettings(ctx context.Context, cfg *config.Config, s *config.Store, con
 	return path, create(path, kind.Settings(columns), readable)
 }
 
-// columnsOf returns the columns of a store; none if the database does not take its query.
+// columnsOf returns the columns of a store; none if the database rejects its query.
 func columnsOf(ctx context.Context, cfg config.Config, s *config.Store) []source.ResultColumn {
 	cfg.Stores = []config.Store{*s}
 	stores, _ := worker.Open(&cfg, slog.New(slog.DiscardHandler))

@@ -8,7 +8,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// quotedSQL matches a quoted name or a string, in which ; and , separate nothing.
+// quotedSQL matches a quoted identifier or a string, inside which ; and , are not separators.
 const quotedSQL = "\"[^\"]*\"|`[^`]*`|'[^']*'"
 
 var (

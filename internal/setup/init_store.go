@@ -26,13 +26,13 @@ type draftStore struct {
 	Pipeline    string // "" if the file has only one
 	Index       string // the value of --index, or ""
 	Query       string
-	Target, URL string // the name of the target, and its address
+	Target, URL string // the kind of target, and its address
 	Settings    string // the path of the settings file that init has written; "": none
 
 	queryFile string
 }
 
-// urlPassword matches a URL with a password that is no reference.
+// urlPassword matches a URL with a literal password, as opposed to a reference.
 var urlPassword = regexp.MustCompile(`^[a-z]+://[^/@:]*:([^$/@]|\$[^{])[^/]*@`)
 
 // draftStore reads the flags for a store; it returns nil without them.
@@ -65,7 +65,8 @@ func (i *Init) draftStore() (*draftStore, error) {
 	return s, nil
 }
 
-// setTable completes the name of the table, and names the store after it. tables are those of the database, if they are known.
+// setTable qualifies the table name with its schema, and names the store after the table. tables
+// lists the database's tables, if they are known.
 func (s *draftStore) setTable(schema string, tables []string) error {
 	if !strings.Contains(s.Table, ".") {
 		named := slices.DeleteFunc(slices.Clone(tables), func(full string) bool { _, name := source.SplitName(full); return name != s.Table })
@@ -93,7 +94,7 @@ func (s *draftStore) text() (string, error) {
 	for line := range strings.Lines(kind.Template) {
 		form.WriteString("      " + strings.TrimSuffix(line, "\n") + "\n")
 	}
-	return fill(form.String(), s)
+	return renderTemplate(form.String(), s)
 }
 
 const draftStoreText = `  - name: {{yaml .Name}}
@@ -109,7 +110,8 @@ const draftStoreText = `  - name: {{yaml .Name}}
       url: {{yaml .URL}}
 `
 
-// Block returns the query as the lines of a block of YAML, whose first line sets the indentation.
+// Block returns the query as the lines of a YAML block scalar, whose first line sets the
+// indentation.
 func (s *draftStore) Block() string {
 	const margin = "      "
 	return margin + indent(margin, strings.ReplaceAll(strings.TrimSpace(s.Query), "${", "$${"))
@@ -125,7 +127,7 @@ func (s *draftStore) trace(ctx context.Context, cfg *config.Config, p config.Pip
 	return trace, rules, err
 }
 
-// addStore gives a draft its store, if the database takes its query.
+// addStore adds a store to the draft, if the database accepts its query.
 func (d *draft) addStore(ctx context.Context, s *draftStore, file string, found catalog) (err error) {
 	tables := found.tables
 	if d.Store, err = s.text(); err != nil {
@@ -155,7 +157,7 @@ func (d *draft) addStore(ctx context.Context, s *draftStore, file string, found 
 
 // missingTable returns the error for a root table that is not among the visible tables.
 func missingTable(table string, tables []string, cause error) error {
-	fix := typo.Fix(table, tables, "the tables are "+cmp.Or(say(tables), "all hidden, or the database is empty"))
+	fix := typo.Fix(table, tables, "the tables are "+cmp.Or(shortList(tables), "all hidden, or the database is empty"))
 	if errors.As(cause, new(*source.DeniedError)) {
 		_, fault := kafkasync.FaultOf(cause)
 		fix += "\nif the table exists:\n" + fault.Fix
@@ -163,10 +165,10 @@ func missingTable(table string, tables []string, cause error) error {
 	return usageErrorf("table %s does not exist, or is not visible to the database user: %s", table, fix)
 }
 
-// next returns the steps from the file to the documents.
+// next returns the steps that remain until the store has its documents.
 func (s *draftStore) next(file string, problems []Finding, unmapped bool) string {
 	kind, _ := targets.Find(s.Target)
-	where, _ := fill(kind.Destination, s) // a test executes every template of the table
+	where, _ := renderTemplate(kind.Destination, s) // a test executes the templates of all targets
 	steps := sqlSteps(problems)
 	if unmapped {
 		steps += againCommand(file)
@@ -215,7 +217,7 @@ func (i *Init) addition(ctx context.Context, s *draftStore) (*Result, error) {
 	}, nil
 }
 
-// needs returns the problems of a store's query, and those of its database that SQL fixes.
+// needs returns the problems of a store's query, and the database problems that SQL can fix.
 func (s *draftStore) needs(ctx context.Context, cfg config.Config, p config.Pipeline) ([]Finding, error) {
 	q := source.Query{Table: s.Table, SQL: s.Query}
 	var found []kafkasync.Finding
@@ -241,12 +243,13 @@ func (s *draftStore) needs(ctx context.Context, cfg config.Config, p config.Pipe
 	return problemsOf(all), nil
 }
 
-// publish changes a rule that keeps the table of a store from being published, and says how; "" if no rule does.
+// publish changes the rule that keeps a store's table from being published, and returns
+// instructions for the same edit; "" if there is no such rule.
 func publish(p *config.Pipeline, table string) string {
 	at := slices.IndexFunc(p.Rules, func(r route.Rule) bool { return route.Covers(r.Match, table) })
 	how := "add this as the first rule under tables:\n      - match: " + table
 	switch {
-	case at >= 0 && p.Rules[at].Unpublished: // its touches have to stay
+	case at >= 0 && p.Rules[at].Unpublished: // keep the rule's touches
 		p.Rules = slices.Clone(p.Rules)
 		p.Rules[at].Unpublished, how = false, "remove 'publish: false' from the rule for "+p.Rules[at].Match
 	case at >= 0 && p.Rules[at].Skip:
@@ -257,7 +260,8 @@ func publish(p *config.Pipeline, table string) string {
 	return fmt.Sprintf("\n# To publish %s in pipeline %s, %s\n", table, p.Name, how)
 }
 
-// pipelineOf returns the pipeline of an existing file to which a new store belongs, and completes the names of the store.
+// pipelineOf returns the pipeline of an existing file to which a new store belongs, and completes
+// the names of the store.
 func (i *Init) pipelineOf(cfg *config.Config, s *draftStore) (config.Pipeline, error) {
 	var names []string
 	for _, p := range cfg.Pipelines {

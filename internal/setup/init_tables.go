@@ -17,8 +17,8 @@ import (
 
 // catalog holds the tables of a database.
 type catalog struct {
-	tables []string                     // sorted
-	unfit  map[string]kafkasync.Finding // why a table cannot be published as it is
+	tables        []string                     // sorted
+	unpublishable map[string]kafkasync.Finding // why a table cannot be published as it is
 }
 
 // inspect asks the database for its tables.
@@ -34,7 +34,7 @@ func (d *draft) inspect(ctx context.Context) (catalog, error) {
 	return found, err
 }
 
-// flavourError is the error for a MariaDB that is read as a MySQL, or the other way round.
+// flavourError is the error for a MariaDB server that is configured as MySQL, or the reverse.
 type flavourError struct{ error }
 
 func (d *draft) inspectAs(ctx context.Context) (catalog, error) {
@@ -57,17 +57,18 @@ func (d *draft) inspectAs(ctx context.Context) (catalog, error) {
 	if err := ctx.Err(); err != nil {
 		return catalog{}, fmt.Errorf("inspecting the database: interrupted: %w", context.Cause(ctx))
 	}
-	if !slices.ContainsFunc(findings, func(f kafkasync.Finding) bool { return f.ID == "T01" }) { // the tables were not reached
-		return catalog{}, unreachable(findings)
+	// the check ended before it listed the tables
+	if !slices.ContainsFunc(findings, func(f kafkasync.Finding) bool { return f.ID == "T01" }) {
+		return catalog{}, inspectionError(findings)
 	}
 	slices.Sort(seen.tables)
-	c := catalog{tables: slices.Compact(seen.tables), unfit: map[string]kafkasync.Finding{}}
-	c.judge(findings, router)
+	c := catalog{tables: slices.Compact(seen.tables), unpublishable: map[string]kafkasync.Finding{}}
+	c.markUnpublishable(findings, router)
 	return c, nil
 }
 
-// unreachable returns the finding that ended a check of a database.
-func unreachable(findings []kafkasync.Finding) error {
+// inspectionError returns the error for the finding that ended a database check.
+func inspectionError(findings []kafkasync.Finding) error {
 	var last kafkasync.Finding
 	for _, f := range findings {
 		if f.Severity == kafkasync.SeverityError {
@@ -81,9 +82,10 @@ func unreachable(findings []kafkasync.Finding) error {
 	return err
 }
 
-// judge finds the tables that cannot be published, by the errors that name them.
-func (c *catalog) judge(findings []kafkasync.Finding, router *route.Router) {
-	// Other errors that name tables, such as a missing privilege, are mended on the server, not by leaving tables out.
+// markUnpublishable records the tables that cannot be published, from the errors that name them.
+func (c *catalog) markUnpublishable(findings []kafkasync.Finding, router *route.Router) {
+	// Other errors that name tables, such as a missing privilege, are fixed on the server, not by
+	// skipping tables.
 	ofTables := []string{"T03", "P11", "P12", "P13", "P14", "M20", "M21", "M22", "R05"}
 	for _, f := range findings {
 		if f.Severity != kafkasync.SeverityError || !slices.Contains(ofTables, f.ID) {
@@ -91,22 +93,22 @@ func (c *catalog) judge(findings []kafkasync.Finding, router *route.Router) {
 		}
 		for word := range strings.FieldsSeq(f.What) {
 			table := strings.TrimRight(word, ",:;")
-			if _, is := slices.BinarySearch(c.tables, table); is && c.unfit[table].ID == "" {
-				// The rule of the draft is none of the user's.
+			if _, is := slices.BinarySearch(c.tables, table); is && c.unpublishable[table].ID == "" {
+				// Omit the part about the rule, which init made up for the inspection.
 				f.What, _, _ = strings.Cut(f.What, ", and its rule")
-				c.unfit[table] = f
+				c.unpublishable[table] = f
 			}
 		}
 	}
 	for _, table := range c.tables {
-		if _, err := router.Topics([]string{table}); err != nil && c.unfit[table].ID == "" {
-			c.unfit[table] = kafkasync.FindingOf("K02", err)
+		if _, err := router.Topics([]string{table}); err != nil && c.unpublishable[table].ID == "" {
+			c.unpublishable[table] = kafkasync.FindingOf("K02", err)
 		}
 	}
 }
 
-// everything returns the patterns for all tables: one for each schema.
-func (d *draft) everything(tables []string) []string {
+// allPatterns returns the patterns for all tables: one for each schema.
+func (d *draft) allPatterns(tables []string) []string {
 	var patterns []string
 	for _, table := range tables {
 		schema, _ := source.SplitName(table)
@@ -121,19 +123,20 @@ func (d *draft) everything(tables []string) []string {
 	return slices.Compact(patterns)
 }
 
-// choose makes the rules for the tables that the patterns match. Those that cannot be published get a
-// rule that leaves them out and says why, because check would refuse the file without it.
+// choose creates the rules for the tables that the patterns match. A table that cannot be published
+// gets a skip rule with the reason, because check would otherwise reject the file.
 func (d *draft) choose(c catalog, patterns []string) {
 	matched := map[string][]string{}
 	names := map[string]bool{}
-	topic := "" // that of the table's name
+	topic := "" // the default: the table's name
 	var rules []draftRule
 	for _, table := range c.tables {
 		at := slices.IndexFunc(patterns, func(p string) bool { return route.Covers(p, table) })
 		if at < 0 {
 			continue
 		}
-		if why, unfit := c.unfit[table]; unfit && patterns[at] != table { // check says what keeps a table back that was asked for
+		// for a table that was named explicitly, check reports the problem
+		if why, unpublishable := c.unpublishable[table]; unpublishable && patterns[at] != table {
 			rules = append(rules, draftRule{Match: table, Skip: true, Comments: []string{"left out: " + oneLine(why.What), "to publish it: " + oneLine(why.Fix)}})
 			d.left = append(d.left, table)
 			continue
@@ -149,7 +152,7 @@ func (d *draft) choose(c catalog, patterns []string) {
 	for _, p := range patterns {
 		comment := "matches no table yet"
 		if names := matched[p]; len(names) > 0 {
-			comment = human.Count(len(names), "table") + ": " + oneLine(say(names))
+			comment = human.Count(len(names), "table") + ": " + oneLine(shortList(names))
 		}
 		rules = append(rules, draftRule{Match: p, Topic: topic, Comments: []string{comment}})
 	}
@@ -160,5 +163,5 @@ func (d *draft) choose(c catalog, patterns []string) {
 	}
 }
 
-// oneLine makes a comment of a text that may have any character.
+// oneLine collapses whitespace, so that any text fits in a comment.
 func oneLine(text string) string { return strings.Join(strings.Fields(text), " ") }

@@ -14,7 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/setup"
 )
 
-func TestAnyTextCanStandInTheFile(t *testing.T) {
+func TestScalar_RoundTripsAnyText(t *testing.T) {
 	for _, text := range []string{
 		"", "public.*", "*.*", `public."v1.orders"`, "public.größe", "a b.c: d", "x # y", "- x", "yes", "NULL", "1.5", ".5", "2024", "0x10", "@x", "a,b", "{schema}.{table}",
 		"127.0.0.1:9092", "[::1]:9092", "${PGPASSWORD}", "${file:/run/a b}", "postgres://cdc@db1,db2/shop?sslmode=verify-full", "./data", "/var/lib", "line\nline", "C:\\x", "a:",
@@ -39,7 +39,7 @@ func TestAnyTextCanStandInTheFile(t *testing.T) {
 	}
 }
 
-func TestAPipelineIsNamedAfterItsDatabase(t *testing.T) {
+func TestPipelineName_DerivedFromDatabase(t *testing.T) {
 	legal := regexp.MustCompile(`^[a-z0-9_]{1,40}$`)
 	for database, want := range map[string]string{
 		"shop": "shop", "Shop-Production": "shop_production", "": "main", "größe": "gr_e", "*": "main",
@@ -51,7 +51,7 @@ func TestAPipelineIsNamedAfterItsDatabase(t *testing.T) {
 	}
 }
 
-func TestTheFileHasATokenThatOnlyItsOwnerReads(t *testing.T) {
+func TestInit_FileWithTokenIsPrivate(t *testing.T) {
 	written := func(variable string) (token string, mode fs.FileMode) {
 		t.Setenv("KAFKASYNC_TOKEN", variable)
 		file := filepath.Join(t.TempDir(), "kafkasync.yaml")
@@ -78,7 +78,7 @@ func TestTheFileHasATokenThatOnlyItsOwnerReads(t *testing.T) {
 	}
 }
 
-func TestThePasswordOfAURLIsNotWritten(t *testing.T) {
+func TestInit_RemovesPasswordFromURL(t *testing.T) {
 	for address, want := range map[string][2]string{
 		"postgres://cdc@db/shop":                                      {"postgres://cdc@db/shop", ""},
 		"postgresql://cdc:hun%40ter2@db/shop?sslmode=require":         {"postgres://cdc@db/shop?sslmode=require", "hun@ter2"},
@@ -99,7 +99,7 @@ func TestThePasswordOfAURLIsNotWritten(t *testing.T) {
 	}
 }
 
-func TestInitSaysWhatToTypeNext(t *testing.T) {
+func TestNextCommands_DependOnConfigPath(t *testing.T) {
 	for file, want := range map[string]string{
 		"kafkasync.yaml":                "  kafkasync check\n  kafkasync run\n",
 		"b.yaml":                        "  kafkasync check -c b.yaml\n  kafkasync run -c b.yaml\n",

@@ -9,7 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/setup"
 )
 
-func TestTopicsThatTwoPipelinesShareByAccidentAreAWarning(t *testing.T) {
+func TestCheck_WarnsOfAccidentallySharedTopics(t *testing.T) {
 	tables := map[string][]string{"eu": {"public.orders", "public.products"}, "us": {"public.products", "public.staff"}}
 	for name, tt := range map[string]struct{ eu, us, want string }{
 		"wildcards":               {"match: public.*", "match: public.*", "share 1 topic, probably by accident: products (from public.products in pipeline eu, and public.products in pipeline us)"},

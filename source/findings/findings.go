@@ -17,10 +17,10 @@ import (
 )
 
 // List holds the findings of one run of the checks. The zero List is empty.
-type List struct{ problems, fine []kafkasync.Finding }
+type List struct{ problems, passed []kafkasync.Finding }
 
 // All returns the problems in the order in which they were found, then the passed checks.
-func (l *List) All() []kafkasync.Finding { return append(slices.Clone(l.problems), l.fine...) }
+func (l *List) All() []kafkasync.Finding { return append(slices.Clone(l.problems), l.passed...) }
 
 // Errorf reports a problem that keeps a pipeline from starting, or would lose changes.
 func (l *List) Errorf(id, why, fix, what string, args ...any) {
@@ -48,18 +48,20 @@ func (l *List) report(id string, severity kafkasync.Severity, why string, fix fa
 	l.problems = append(l.problems, kafkasync.Finding{ID: id, Severity: severity, What: what, Why: why, Fix: fix.Text, SQL: fix.SQL})
 }
 
-// Okf reports that a check has passed, unless a problem or a hint was reported under its id. A hint also means that the check has passed.
+// Okf reports that a check has passed, unless a problem or a hint was reported under its id. A hint
+// also means that the check has passed.
 func (l *List) Okf(id, what string, args ...any) {
 	hinted := func(f kafkasync.Finding) bool { return f.ID == id && f.Why != "" }
-	if !slices.ContainsFunc(l.fine, hinted) {
+	if !slices.ContainsFunc(l.passed, hinted) {
 		l.Hintf(id, "", "", what, args...)
 	}
 }
 
-// Hintf reports that a check has passed, with a suggestion for an improvement, unless a problem was reported under its id.
+// Hintf reports that a check has passed, with a suggestion for an improvement, unless a problem was
+// reported under its id.
 func (l *List) Hintf(id, why, fix, what string, args ...any) {
 	if !l.Reported(id) {
-		l.fine = append(l.fine, kafkasync.Finding{ID: id, Severity: kafkasync.SeverityOK, What: fmt.Sprintf(what, args...), Why: why, Fix: fix})
+		l.passed = append(l.passed, kafkasync.Finding{ID: id, Severity: kafkasync.SeverityOK, What: fmt.Sprintf(what, args...), Why: why, Fix: fix})
 	}
 }
 
@@ -68,8 +70,8 @@ func (l *List) Reported(ids ...string) bool {
 	return slices.ContainsFunc(l.problems, func(f kafkasync.Finding) bool { return slices.Contains(ids, f.ID) })
 }
 
-// Failed reports why a check could not be made, or, if err is a Fault of a run, why the pipeline would not start. command completes the fix of
-// a Fault, so that an operator can type it.
+// Failed reports why a check could not be made, or, if err is a Fault of a run, why the pipeline
+// would not start. command substitutes the placeholders in the Fault's fix.
 func (l *List) Failed(id string, err error, command func(fix string) string) {
 	what, why, fix := err.Error(), "", faults.Fix{Text: "run kafkasync check again"}
 	var fault *kafkasync.Fault
@@ -91,20 +93,22 @@ const Unfilled = "backfills cannot read the table, so its gaps (missed changes) 
 
 // Rules contains optional methods of a source.Selector.
 type Rules interface {
-	// Unmatched returns the tables that rules capture by their full name, and that are not in tables.
+	// Unmatched returns the tables that rules capture by their full name, and that are not in
+	// tables.
 	Unmatched(tables []string) []string
-	// Mentions reports whether a rule matches the table, also one that skips it.
+	// Mentions reports whether any rule matches the table, including a skip rule.
 	Mentions(table string) bool
 }
 
-// Rereads reports whether the rules of a source.Selector have the rows of a table published again that have not changed, because of its
-// refresh or of touches. Then they are read although the pipeline has backfill: off.
+// Rereads reports whether the rules of a source.Selector republish unchanged rows of a table,
+// because of refresh or touches. The table is then queried even if the pipeline has backfill: off.
 func Rereads(sel any, table string) bool {
 	rules, ok := sel.(interface{ Rereads(table string) bool })
 	return ok && rules.Rereads(table)
 }
 
-// Publishes reports whether the changes of a captured table become messages under the rules of a source.Selector.
+// Publishes reports whether the changes of a captured table become messages under the rules of a
+// source.Selector.
 func Publishes(sel any, table string) bool {
 	rules, ok := sel.(interface{ Unpublished(table string) bool })
 	return !ok || !rules.Unpublished(table)
@@ -113,7 +117,8 @@ func Publishes(sel any, table string) bool {
 // Names joins the names for a single line. It shortens a long list.
 func Names(all []string) string { return human.Abridged(all, 50) }
 
-// MissingTable returns the fix for a rule that names a table that is not in all: the nearest name, or otherwise.
+// MissingTable returns the fix for a rule that names a table that is not in all: the nearest name,
+// or otherwise.
 func MissingTable(name string, all []string, otherwise string) string {
 	if near := Nearest(name, all); near != "" {
 		return fmt.Sprintf("set match: %s in the table rule, or create the table %s", near, name)
@@ -121,6 +126,6 @@ func MissingTable(name string, all []string, otherwise string) string {
 	return otherwise
 }
 
-// Nearest returns the name with the smallest edit distance, or "" if none is similar. It allows an edit for every
-// three bytes, since the names of tables are long.
+// Nearest returns the name with the smallest edit distance, or "" if none is similar. It allows one
+// edit per three bytes, since table names are long.
 func Nearest(name string, all []string) string { return typo.Within(len(name)/3, name, all) }

@@ -10,7 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/findings"
 )
 
-func TestTheNearestNameIsTheOneWithTheFewestEdits(t *testing.T) {
+func TestNearest_PicksSmallestEditDistance(t *testing.T) {
 	names := []string{"public.products", "public.product_tags", "sales.orders"}
 	for name, want := range map[string]string{
 		"public.prodcuts": "public.products",
@@ -25,7 +25,7 @@ func TestTheNearestNameIsTheOneWithTheFewestEdits(t *testing.T) {
 	}
 }
 
-func TestAProblemTakesBackThatItsCheckHadPassed(t *testing.T) {
+func TestList_ProblemOverridesPass(t *testing.T) {
 	var l findings.List
 	l.Okf("A1", "all is well")
 	l.Okf("A2", "%s is well", "this")
@@ -47,7 +47,7 @@ func TestAProblemTakesBackThatItsCheckHadPassed(t *testing.T) {
 	}
 }
 
-func TestWhoCouldNotLookSaysWhatTheFaultSays(t *testing.T) {
+func TestFailed_UsesFieldsOfFault(t *testing.T) {
 	var l findings.List
 	command := func(fix string) string { return strings.ReplaceAll(fix, "PIPELINE", "shop") }
 	l.Failed("A1", errors.New("no route"), command)
@@ -62,7 +62,7 @@ func TestWhoCouldNotLookSaysWhatTheFaultSays(t *testing.T) {
 	}
 }
 
-func TestALongListIsCut(t *testing.T) {
+func TestNames_TruncatesLongList(t *testing.T) {
 	long := strings.Split(strings.Repeat("t,", 52)+"t", ",")
 	if got := findings.Names(long); !strings.HasSuffix(got, "t, t and 3 more") {
 		t.Errorf("got %q, want 3 more", got)
