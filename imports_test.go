@@ -51,7 +51,8 @@ func mayImport() map[string][]string {
 		// Formats numbers, durations and lists for display.
 		"internal/human": nil,
 
-		// What the databases have in common: the findings of a check, and the faults of their errors.
+		// What the databases have in common: the findings of a check, and the faults of their
+		// errors.
 		"source/faults":   {"."},
 		"source/findings": {".", "source/faults", "internal/human", "internal/typo"},
 

@@ -21,7 +21,7 @@ func TestBackfill_HoldsSweepOfEmptiedTable(t *testing.T) {
 	for name, start := range sourceDBs() {
 		t.Run(name, func(t *testing.T) {
 			if name == "mariadb" { // its row estimate is queried like that of MySQL
-				// in simulated time: TestAnEmptiedTableEmptiesTheStoreOnlyByOrder
+				// in simulated time: TestStore_EmptiedTableRequiresConfirmation
 				tier.Set(t, tier.Soak)
 			}
 			// each subtest waits for the slot to be recreated, and for the next check of the table

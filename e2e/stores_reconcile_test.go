@@ -67,7 +67,7 @@ func ownCache(t *testing.T) (cache *goredis.Client, target string) {
 const productsRule = "- {match: %s.products, topic: '%s', delay: 0}"
 
 func TestStore_FollowsMaterializedViewAndHoldsMassDelete(t *testing.T) {
-	// in simulated time: TestPassesFollowAMaterializedViewAndSurviveItsEmptying
+	// in simulated time: TestPass_FollowsMaterializedViewAndGuardsDeletes
 	tier.Set(t, tier.Soak)
 	t.Parallel()
 	db := newPostgresDB(t)
@@ -220,7 +220,7 @@ func TestStore_NewQueryUpdatesLiveIndexAfterColumnRename(t *testing.T) {
 	for name, start := range sourceDBs() {
 		t.Run(name, func(t *testing.T) {
 			if name != "postgres" {
-				// in simulated time: TestTheNewQueryFeedsTheCurrentIndexAfterARename
+				// in simulated time: TestStore_NewQueryFeedsOldIndexAfterColumnRename
 				tier.Set(t, tier.Soak)
 			}
 			db := start(t)

@@ -134,8 +134,9 @@ const (
 type Advice struct {
 	Kind AdviceKind `json:"kind"`
 	What string     `json:"what"`
-	Fix  string     `json:"fix,omitempty"` // for AdviceIndex and AdviceIdentity, SQL that runs as printed; "" if none is known
-	SQL  string     `json:"-"`             // the statements in Fix; not stored
+	// for AdviceIndex and AdviceIdentity, SQL that runs as printed; "" if none is known
+	Fix string `json:"fix,omitempty"`
+	SQL string `json:"-"` // the statements in Fix; not stored
 }
 
 // ErrLookupFailed is in the chain of the error for a lookup that the server refuses, or that times

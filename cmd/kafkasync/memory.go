@@ -5,8 +5,9 @@ package main
 #ifdef __GLIBC__
 #include <malloc.h>
 
-// By default glibc has an arena for each thread, up to eight for each processor. Memory that librdkafka frees
-// in one arena cannot be used for a record that is made in another, which costs 30 MB where rows come fast.
+// By default glibc has an arena for each thread, up to eight for each processor. Memory that
+// librdkafka frees in one arena cannot be reused for a record that is allocated in another, which
+// costs 30 MB under high throughput.
 // Threads create arenas, so the limit is set before Go starts its threads.
 __attribute__((constructor)) static void share_arenas(void) {
   if (!getenv("MALLOC_ARENA_MAX"))

@@ -113,8 +113,8 @@ func appendTable(text *strings.Builder, rows [][]string) {
 	}
 }
 
-// terminal shows each text that is written to it in the place of the one before. It uses the alternate screen, so that
-// the output of earlier commands stays in the scrollback.
+// terminal replaces the screen's content with each text that is written to it. It uses the
+// alternate screen, so that the output of earlier commands stays in the scrollback.
 type terminal struct {
 	out  io.Writer
 	last string // the last text; "" before the first one

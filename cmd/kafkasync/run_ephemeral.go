@@ -80,8 +80,8 @@ func runEphemeral(ctx context.Context, p *nodeProcess, run func(context.Context)
 		return err
 	}
 	defer func() { _ = os.RemoveAll(dir) }() // nothing reads the dir again
-	// After Ctrl-C in a test run, the terminal sends SIGINT and the test fixture sends SIGTERM. As a
-	// second signal, SIGTERM would kill the node before the slot is dropped.
+	// After Ctrl-C in a test run, the terminal sends SIGINT and the test fixture sends SIGTERM. As
+	// a second signal, SIGTERM would kill the node before the slot is dropped.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGTERM)
 	makeEphemeral(p.cfg, dir)
 	if p.child != nil {

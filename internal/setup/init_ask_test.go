@@ -89,7 +89,7 @@ func TestInit_TemplatesOfAllTargetsAreValid(t *testing.T) {
 	}
 }
 
-func TestTheSQLIsSplitIntoRequiredAndOptional(t *testing.T) {
+func TestSQLSteps_SeparatesRequiredFromOptional(t *testing.T) {
 	finding := func(severity kafkasync.Severity, sql string) Finding {
 		return Finding{Finding: kafkasync.Finding{Severity: severity, SQL: sql}}
 	}

@@ -278,8 +278,8 @@ func databaseOf(address string) string {
 	return name
 }
 
-// say joins at most a few names for a comment.
-func say(names []string) string { return human.Abridged(names, 8) }
+// shortList joins the first few names, and counts the rest.
+func shortList(names []string) string { return human.Abridged(names, 8) }
 
 // indent prefixes every line of text but the first with blanks.
 func indent(blanks, text string) string { return strings.ReplaceAll(text, "\n", "\n"+blanks) }

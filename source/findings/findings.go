@@ -44,7 +44,7 @@ func (l *List) WarnSQLf(id, why string, fix faults.Fix, what string, args ...any
 
 // report adds a problem, and removes an earlier report that the same check has passed.
 func (l *List) report(id string, severity kafkasync.Severity, why string, fix faults.Fix, what string) {
-	l.fine = slices.DeleteFunc(l.fine, func(f kafkasync.Finding) bool { return f.ID == id })
+	l.passed = slices.DeleteFunc(l.passed, func(f kafkasync.Finding) bool { return f.ID == id })
 	l.problems = append(l.problems, kafkasync.Finding{ID: id, Severity: severity, What: what, Why: why, Fix: fix.Text, SQL: fix.SQL})
 }
 
