@@ -1,11 +1,13 @@
 package documents_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -163,6 +165,32 @@ func TestLoad_TimesOutOnALockedTable(t *testing.T) {
 			}
 		}
 	})
+}
+
+// The load holds a and waits for b, and then for c. The application holds c and waits for a.
+// Postgres aborts the session whose deadlock_timeout expires while the cycle exists.
+func TestLoad_YieldsBeforeTheApplicationIsAbortedForADeadlock(t *testing.T) {
+	t.Parallel()
+	db := newDatabase(t, pg)
+	db.run(t, "CREATE TABLE a (id int PRIMARY KEY)", "CREATE TABLE b (id int)", "CREATE TABLE c (id int)")
+	d := db.documents(t, "a", "SELECT id FROM a LEFT JOIN b USING (id) LEFT JOIN c USING (id)")
+	wantDocuments(t, d, "1", "none")
+	lock := func(table string) *pgx.Conn {
+		conn, err := pgx.Connect(t.Context(), db.server.URL(db.name))
+		must(t, err)
+		t.Cleanup(func() { _ = conn.Close(context.Background()) })
+		_, err = conn.Exec(t.Context(), "BEGIN; LOCK "+table)
+		must(t, err)
+		return conn
+	}
+	other, application := lock("b"), lock("c")
+	var sessions sync.WaitGroup
+	defer sessions.Wait()
+	sessions.Go(func() { _, _ = load(t.Context(), d, "1") })
+	sessions.Go(func() { _, _ = other.Exec(t.Context(), "SELECT pg_sleep(0.5); COMMIT") })
+	if _, err := application.Exec(t.Context(), "SELECT pg_sleep(0.1); LOCK a; COMMIT"); err != nil {
+		t.Errorf("got %v, want that the application's statement succeeds", err)
+	}
 }
 
 func TestLoad_ReportsQueryErrorWithPosition(t *testing.T) {

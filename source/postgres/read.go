@@ -22,8 +22,9 @@ const (
 	// pageTimeout bounds the query for one page.
 	pageTimeout = time.Minute
 	// pageLockTimeout is how long a page waits for a table that is locked. Other tables can be read
-	// meanwhile.
-	pageLockTimeout = time.Second
+	// meanwhile. It is far below the default deadlock_timeout of 1s, so in a deadlock with a
+	// TRUNCATE or a migration the reader gives up before Postgres aborts the application.
+	pageLockTimeout = 200 * time.Millisecond
 	// syntaxOrAccess is the SQLSTATE class "syntax error or access rule violation", which includes
 	// undefined columns.
 	syntaxOrAccess = "42"
