@@ -44,7 +44,7 @@ func newWaitFixture(t *testing.T, db *sourceDB, flags ...string) *waitFixture {
 		"children":   "SELECT p.id, CONCAT(p.name, (SELECT COUNT(*) FROM variants v WHERE v.product_id = p.id)) AS text FROM products p",
 		"star":       "SELECT * FROM notes",
 		"view":       "SELECT id, text FROM listed",
-		"reconciled": "SELECT id, CONCAT(name, (SELECT MAX(name) FROM categories)) AS text FROM products",
+		"reconciled": "SELECT id, CONCAT(name, (SELECT MAX(name) FROM categories WHERE id <= 50)) AS text FROM products",
 		"unlogged":   "SELECT p.id, CONCAT('n', (SELECT stars FROM ratings r WHERE r.id = p.category_id)) AS text FROM products p",
 	}
 	db.exec(strings.Join([]string{

@@ -27,7 +27,7 @@ func (s *Store) checkQuery(ctx context.Context) error {
 	defer s.mu.Unlock()
 	switch {
 	case err == nil:
-	case !errors.Is(err, ErrUnknownTables):
+	case !errors.Is(err, ErrUnknownTables), ctx.Err() != nil:
 		return err
 	case s.queryErr != nil && !errors.Is(s.queryErr, errNotAnalyzed):
 		// Stay blocked: the query itself may be why the database does not respond.

@@ -225,7 +225,7 @@ func (w *waiter) timedOut(timeout time.Duration) error {
 	shown := api.Store{Name: w.name}
 	w.addStoreStatus(&shown, &known, err)
 	if m := w.pipelineOf(&known); m != nil {
-		if now := m.Status.Snapshot(time.Now()); now.State == pipeline.Waiting && now.Err != nil {
+		if now := m.Status.Snapshot(time.Now()); now.State != pipeline.Streaming && (now.Err != nil || shown.Fault == nil) {
 			shown.Fault = pipelineFault(&now)
 		}
 	}
