@@ -259,7 +259,7 @@ func (l *Lease) Drop(ctx context.Context) error {
 	commands := []state.Command{state.Drop{Pipeline: l.pipeline, Epoch: l.epoch}}
 	// A later pipeline with the same name must not start paused.
 	for _, note := range state.Forget(l.pipeline) {
-		if len(l.node.machine.namings(note.Member)) > 0 {
+		if len(l.node.machine.delayRules(note.Member)) > 0 {
 			commands = append(commands, note)
 		}
 	}

@@ -55,7 +55,7 @@ func (m *machine) Apply(entry *raft.Log) any {
 	revision := m.state.Revision()
 	r, err := m.state.Apply(c)
 	// Apart from Name, only a change of the pairs increments the revision.
-	if _, naming := c.(state.Name); !naming && m.state.Revision() != revision {
+	if _, registers := c.(state.Name); !registers && m.state.Revision() != revision {
 		m.announce()
 	}
 	out := outcome{record: r, err: err}
@@ -143,20 +143,20 @@ func (m *machine) pairs() ([]kafkasync.Pair, <-chan struct{}) {
 	return slices.Clone(m.state.Pairs()), m.pairsChanged
 }
 
-// namings returns the delay patterns that a member has registered. The state never modifies the
+// delay rules returns the delay patterns that a member has registered. The state never modifies the
 // returned slice.
-func (m *machine) namings(member string) []Naming {
+func (m *machine) delayRules(member string) []DelayRule {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	return m.state.Namings()[member]
+	return m.state.DelayRules()[member]
 }
 
 // delayState returns a consistent view of the pairs in use, the delay patterns registered by all
 // members, and the revision that covers both.
-func (m *machine) delayState() ([]kafkasync.Pair, []Naming, uint64) {
+func (m *machine) delayState() ([]kafkasync.Pair, []DelayRule, uint64) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	return m.state.Pairs(), slices.Concat(slices.Collect(maps.Values(m.state.Namings()))...), m.state.Revision()
+	return m.state.Pairs(), slices.Concat(slices.Collect(maps.Values(m.state.DelayRules()))...), m.state.Revision()
 }
 
 // status returns the part of Status that the replicated state holds.

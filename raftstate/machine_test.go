@@ -89,7 +89,7 @@ func TestMachine_NotifiesOnlyWhenPairsChange(t *testing.T) {
 		{"the same pair", using(testPair("t", time.Second)), false},
 		{"a pair that is refused", using(testPair("t", 0)), false},
 		{"a pair of a recreated topic", using(kafkasync.Pair{Topic: "t", Delay: time.Second, ID: "2"}), true},
-		{"a naming", state.Name{Member: "a", Namings: []Naming{{Topics: "t", Delay: time.Second}}}, false},
+		{"a naming", state.Name{Member: "a", DelayRules: []DelayRule{{Topics: "t", Delay: time.Second}}}, false},
 		{"a commit", state.Commit{Pipeline: "shop", Epoch: 1, N: 1, Position: "p1"}, false},
 		{"a release that is refused", state.Release{Topic: "t", Delay: time.Second, Revision: 2}, false},
 		{"a release", state.Release{Topic: "t", Delay: time.Second, Revision: 3}, true},
@@ -139,7 +139,7 @@ func TestMachine_RestoreReplacesWholeState(t *testing.T) {
 	replayed, restored := newMachine(), newMachine()
 	applyCommand(t, restored, state.Grant{Pipeline: "old", Holder: "z", Micros: 1})
 	applyCommand(t, restored, state.Use{Pipeline: "old", Epoch: 1, Pair: testPair("old", time.Second)})
-	applyCommand(t, restored, state.Name{Member: "z", Namings: []Naming{{Topics: "old", Delay: time.Second}}})
+	applyCommand(t, restored, state.Name{Member: "z", DelayRules: []DelayRule{{Topics: "old", Delay: time.Second}}})
 	applyCommand(t, replayed, granted)
 	applyCommand(t, replayed, using(testPair("t", time.Second)))
 	if err := restored.Restore(persist(t, replayed)); err != nil {
@@ -157,7 +157,7 @@ func TestMachine_DamagedSnapshotKeepsState(t *testing.T) {
 	m := newMachine()
 	applyCommand(t, m, granted)
 	applyCommand(t, m, using(testPair("t", time.Second)))
-	applyCommand(t, m, state.Name{Member: "a", Namings: []Naming{{Topics: "t", Delay: time.Second}}})
+	applyCommand(t, m, state.Name{Member: "a", DelayRules: []DelayRule{{Topics: "t", Delay: time.Second}}})
 	want := state.EncodeSnapshot(m.state)
 	_, changed := m.pairs()
 	for name, data := range map[string][]byte{

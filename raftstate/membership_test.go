@@ -46,7 +46,7 @@ func TestMembership_AddAndRemove(t *testing.T) {
 		if gone == "d" {
 			gone = first.node
 		}
-		if err := c.nodes[gone].Name(t.Context(), []raftstate.Naming{{Topics: "x", Delay: time.Second}}); err != nil {
+		if err := c.nodes[gone].Name(t.Context(), []raftstate.DelayRule{{Topics: "x", Delay: time.Second}}); err != nil {
 			t.Fatal(err)
 		}
 		_, revision := c.nodes[first.node].Unnamed()

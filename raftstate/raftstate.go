@@ -5,7 +5,7 @@
 // its sequence numbers (ceiling), whether its database setup has started (declaration), its
 // captured tables (coverage), gaps and backfills. For the whole cluster, it holds the combinations
 // of topic and delay that are in use (pairs), and the delay patterns of each member's rules
-// (namings).
+// (delay rules).
 //
 // It guarantees:
 //   - A Commit, Raise, Declare or Use that returned nil is on the disks of a quorum, and survives
@@ -41,8 +41,8 @@ type (
 	Pipeline = state.Pipeline
 	// Backfill is the stored state of a backfill.
 	Backfill = state.Backfill
-	// Naming is a delay pattern: it matches the pairs that have its delay and a matching topic.
-	Naming = state.Naming
+	// DelayRule is a delay pattern: it matches the pairs that have its delay and a matching topic.
+	DelayRule = state.DelayRule
 )
 
 const (

@@ -58,7 +58,7 @@ The backfill resumes automatically after an outage of nodes, the database or Kaf
 			if err != nil {
 				return err
 			}
-			result, err := node.Order(cmd.Context(), "/api/backfills", request)
+			result, err := node.Execute(cmd.Context(), "/api/backfills", request)
 			if err != nil {
 				return err
 			}

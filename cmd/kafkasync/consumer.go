@@ -289,7 +289,7 @@ library. The consumer receives a message for every row. If the consumer sets Syn
 			var ids []uint64
 			for _, request := range requests {
 				request.Rate = rate
-				result, err := node.Order(cmd.Context(), "/api/backfills", request)
+				result, err := node.Execute(cmd.Context(), "/api/backfills", request)
 				if err != nil {
 					return err
 				}

@@ -82,7 +82,7 @@ func reloadNode(ctx context.Context, cfg config.HTTP, request api.Reload, addres
 	if err != nil {
 		return "", err
 	}
-	result, err := node.Order(ctx, reloadPath, request)
+	result, err := node.Execute(ctx, reloadPath, request)
 	return result.Text, err
 }
 

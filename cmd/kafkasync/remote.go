@@ -87,7 +87,7 @@ func (r *remote) send(cmd *cobra.Command, path string, request any) error {
 	if err != nil {
 		return err
 	}
-	result, err := node.Order(cmd.Context(), path, request)
+	result, err := node.Execute(cmd.Context(), path, request)
 	if err != nil {
 		return err
 	}

@@ -16,9 +16,9 @@ import (
 // echo is an operator that rejects each command, with its logged command line as the reason.
 type echo struct{}
 
-func (echo) Operate(_ context.Context, o api.Order) (api.Result, error) {
+func (echo) Operate(_ context.Context, o api.Command) (api.Result, error) {
 	refusal := &api.Refusal{Code: 409}
-	refusal.Fault.What = o.Command()
+	refusal.Fault.What = o.CommandLine()
 	return api.Result{}, refusal
 }
 

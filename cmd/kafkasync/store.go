@@ -162,7 +162,7 @@ the result. kafkasync also verifies and repairs each store once a week, at a low
 			if err != nil {
 				return err
 			}
-			result, err := node.Order(cmd.Context(), storePath(args[0], "verify"), request)
+			result, err := node.Execute(cmd.Context(), storePath(args[0], "verify"), request)
 			if err != nil {
 				return err
 			}

@@ -22,10 +22,10 @@ const forwardTimeout = cluster.CommandTimeout + 3*time.Second
 type Forwarded struct {
 	Kind     string          `json:"kind"` // see commandKinds
 	Pipeline string          `json:"pipeline"`
-	Order    json.RawMessage `json:"order"`
+	Command  json.RawMessage `json:"order"`
 }
 
-func forwardedOf(cmd api.Order) (Forwarded, error) {
+func forwardedOf(cmd api.Command) (Forwarded, error) {
 	kind, err := kindOfCommand(cmd)
 	if err == nil && kind.name == "" {
 		err = fmt.Errorf("a command of type %T cannot be forwarded to the leader", cmd)
@@ -37,7 +37,7 @@ func forwardedOf(cmd api.Order) (Forwarded, error) {
 }
 
 // command decodes the forwarded command.
-func (f Forwarded) command() (api.Order, error) {
+func (f Forwarded) command() (api.Command, error) {
 	kinds := commandKinds()
 	at := slices.IndexFunc(kinds, func(k commandKind) bool { return k.name == f.Kind && f.Kind != "" })
 	if at < 0 {
@@ -89,7 +89,7 @@ func (r Outcome) failure() error {
 }
 
 // forward sends a command to the leader and returns the outcome.
-func (op *Operator) forward(ctx context.Context, cmd api.Order) (api.Result, error) {
+func (op *Operator) forward(ctx context.Context, cmd api.Command) (api.Result, error) {
 	d, err := forwardedOf(cmd)
 	if err != nil {
 		return api.Result{}, err

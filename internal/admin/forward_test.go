@@ -14,7 +14,7 @@ import (
 // Nodes of other releases send and decode the same JSON.
 func TestForwarded_FormatIsStable(t *testing.T) {
 	for _, tt := range []struct {
-		command api.Order
+		command api.Command
 		text    string
 	}{
 		{api.Recover{Pipeline: "shop", NewSlot: true}, `{"kind":"recover","pipeline":"shop","order":{"new_slot":true,"adopt_slot":false,"skip_to":"","accept_gap":false}}`},
@@ -38,7 +38,7 @@ func TestForwarded_FormatIsStable(t *testing.T) {
 			t.Errorf("got %#v, %v; want %#v", got, err, tt.command)
 		}
 	}
-	for _, cmd := range []api.Order{api.Members{Add: "d"}, api.Transfer{To: "b"}} {
+	for _, cmd := range []api.Command{api.Members{Add: "d"}, api.Transfer{To: "b"}} {
 		if f, err := forwardedOf(cmd); err == nil {
 			t.Errorf("got %+v, want an error: raftstate asks the leader", f)
 		}

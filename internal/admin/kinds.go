@@ -15,10 +15,10 @@ type commandKind struct {
 	// name identifies the kind between nodes, including those of other releases, so it must never
 	// change. It is empty for commands that are not forwarded.
 	name    string
-	matches func(cmd api.Order) bool
-	forward func(cmd api.Order) (Forwarded, error)
-	decode  func(f Forwarded) (api.Order, error)
-	execute func(op *Operator, ctx context.Context, cmd api.Order) (api.Result, error)
+	matches func(cmd api.Command) bool
+	forward func(cmd api.Command) (Forwarded, error)
+	decode  func(f Forwarded) (api.Command, error)
+	execute func(op *Operator, ctx context.Context, cmd api.Command) (api.Result, error)
 }
 
 // commandKinds lists all kinds. A new one also needs a route in package web.
@@ -47,27 +47,27 @@ func commandKinds() []commandKind {
 // kindOf returns the kind of command that do executes. pipelineField points to the pipeline of a
 // command whose JSON omits it, because the HTTP API takes it from the path. For other commands it
 // is nil.
-func kindOf[O api.Order](name string, do func(*Operator, context.Context, O) (api.Result, error), pipelineField func(*O) *string) commandKind {
+func kindOf[O api.Command](name string, do func(*Operator, context.Context, O) (api.Result, error), pipelineField func(*O) *string) commandKind {
 	return commandKind{
 		name: name,
-		matches: func(cmd api.Order) bool {
+		matches: func(cmd api.Command) bool {
 			_, ok := cmd.(O)
 			return ok
 		},
-		forward: func(cmd api.Order) (f Forwarded, err error) {
+		forward: func(cmd api.Command) (f Forwarded, err error) {
 			command := cmd.(O)
 			f.Kind = name
 			if pipelineField != nil {
 				f.Pipeline = *pipelineField(&command)
 			}
-			f.Order, err = json.Marshal(command)
+			f.Command, err = json.Marshal(command)
 			return f, err
 		},
 		// Reject unknown fields, as the HTTP API does. Executing a command without one of its
 		// fields could do the opposite of what was intended.
-		decode: func(f Forwarded) (api.Order, error) {
+		decode: func(f Forwarded) (api.Command, error) {
 			var command O
-			dec := json.NewDecoder(strings.NewReader(string(f.Order)))
+			dec := json.NewDecoder(strings.NewReader(string(f.Command)))
 			dec.DisallowUnknownFields()
 			if err := dec.Decode(&command); err != nil {
 				return nil, fmt.Errorf("reading a command of kind %s: %w", name, err)
@@ -77,13 +77,13 @@ func kindOf[O api.Order](name string, do func(*Operator, context.Context, O) (ap
 			}
 			return command, nil
 		},
-		execute: func(op *Operator, ctx context.Context, cmd api.Order) (api.Result, error) {
+		execute: func(op *Operator, ctx context.Context, cmd api.Command) (api.Result, error) {
 			return do(op, ctx, cmd.(O))
 		},
 	}
 }
 
-func kindOfCommand(cmd api.Order) (commandKind, error) {
+func kindOfCommand(cmd api.Command) (commandKind, error) {
 	kinds := commandKinds()
 	at := slices.IndexFunc(kinds, func(k commandKind) bool { return k.matches(cmd) })
 	if at < 0 {

@@ -50,7 +50,7 @@ type Delays interface {
 
 // Operate executes a command, or describes its effect for a dry run. After an *api.Refusal nothing
 // was changed.
-func (op *Operator) Operate(ctx context.Context, cmd api.Order) (api.Result, error) {
+func (op *Operator) Operate(ctx context.Context, cmd api.Command) (api.Result, error) {
 	if request, ok := cmd.(api.WaitStore); ok {
 		cmd = op.awaitLeader(ctx, request)
 	}
@@ -75,7 +75,7 @@ func (op *Operator) Operate(ctx context.Context, cmd api.Order) (api.Result, err
 
 // checkReleases rejects a pause or a backfill command while a node of an earlier release may be the
 // leader. That node would not recognize the command, and could not give a useful error.
-func (op *Operator) checkReleases(ctx context.Context, cmd api.Order) error {
+func (op *Operator) checkReleases(ctx context.Context, cmd api.Command) error {
 	var pipeline string
 	switch o := cmd.(type) {
 	case api.StartBackfill:
@@ -96,7 +96,7 @@ func (op *Operator) checkReleases(ctx context.Context, cmd api.Order) error {
 }
 
 // execute executes a command on this node, and logs the outcome.
-func (op *Operator) execute(ctx context.Context, cmd api.Order) (api.Result, error) {
+func (op *Operator) execute(ctx context.Context, cmd api.Command) (api.Result, error) {
 	var result api.Result
 	kind, err := kindOfCommand(cmd)
 	if err == nil {
@@ -109,9 +109,9 @@ func (op *Operator) execute(ctx context.Context, cmd api.Order) (api.Result, err
 	}
 	switch {
 	case err != nil:
-		op.Logger.InfoContext(ctx, "admin command not executed", "order", cmd.Command(), "err", err)
+		op.Logger.InfoContext(ctx, "admin command not executed", "order", cmd.CommandLine(), "err", err)
 	case result.Done:
-		op.Logger.InfoContext(ctx, "admin command executed", "order", cmd.Command(), "result", result.Text)
+		op.Logger.InfoContext(ctx, "admin command executed", "order", cmd.CommandLine(), "result", result.Text)
 	}
 	return result, err
 }

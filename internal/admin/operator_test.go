@@ -47,7 +47,7 @@ func TestRecover_NewSlotResumesAndRecordsGaps(t *testing.T) {
 	n.Write(t, 2, false)
 
 	n.Source.ForeignSlot = errors.New("the slot is not of this pipeline")
-	for _, o := range []api.Order{api.Recover{Pipeline: "shop", NewSlot: true}, api.Drop{Pipeline: "shop"}} {
+	for _, o := range []api.Command{api.Recover{Pipeline: "shop", NewSlot: true}, api.Drop{Pipeline: "shop"}} {
 		if _, err := n.Operate(t.Context(), o); err == nil || !strings.Contains(err.Error(), n.Source.ForeignSlot.Error()) {
 			t.Errorf("%T with somebody else's slot: got %v, want it refused", o, err)
 		}
@@ -294,7 +294,7 @@ func TestOperate_SuggestsNameForUnknownPipeline(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewStreamingNode(t)
 	for name, want := range map[string]string{"shpo": "did you mean shop?", "other": "the pipelines in this node's config file are: shop"} {
-		for _, o := range []api.Order{
+		for _, o := range []api.Command{
 			api.Recover{Pipeline: name, NewSlot: true}, api.SetPosition{Pipeline: name, Position: "x"}, api.Forget{Pipeline: name}, api.Drop{Pipeline: name},
 		} {
 			if got := n.Refused(t, o); got.Code != http.StatusNotFound || got.Fault.Fix != want {
@@ -325,7 +325,7 @@ func TestOperate_RequiresLeader(t *testing.T) {
 	n := admintest.NewStreamingNode(t)
 	id := n.Command(t, api.StartBackfill{Pipeline: "shop", Table: sourcetest.Items}).Backfills[0].ID
 	n.Stop()
-	for _, o := range []api.Order{
+	for _, o := range []api.Command{
 		api.Drop{Pipeline: "shop"},
 		// although it is not known what is wrong with the pipeline
 		api.Recover{Pipeline: "shop", NewSlot: true},

@@ -38,35 +38,35 @@ func (c CommandLine) String() string {
 	return line.String()
 }
 
-// Command implements Order.
-func (o Recover) Command() string {
+// CommandLine implements Command.
+func (o Recover) CommandLine() string {
 	return CommandLine{"recover", o.Pipeline}.When(o.NewSlot, "--new-slot").When(o.AdoptSlot, "--adopt-slot").
 		With("--skip-to", o.SkipTo).When(o.AcceptGap, "--accept-gap").String()
 }
 
-// Command implements Order.
-func (o SetPosition) Command() string {
+// CommandLine implements Command.
+func (o SetPosition) CommandLine() string {
 	return CommandLine{"position", "set", o.Pipeline, o.Position}.When(!o.DryRun, "--yes").String()
 }
 
-// Command implements Order.
-func (o Forget) Command() string {
+// CommandLine implements Command.
+func (o Forget) CommandLine() string {
 	return CommandLine{"table", "forget", o.Pipeline, o.Table}.When(!o.DryRun, "--yes").String()
 }
 
-// Command implements Order.
-func (o Drop) Command() string {
+// CommandLine implements Command.
+func (o Drop) CommandLine() string {
 	return CommandLine{"pipeline", "drop", o.Pipeline}.When(!o.DryRun, "--yes").String()
 }
 
-// Command implements Order.
-func (o Pause) Command() string { return CommandLine{"pipeline", "pause", o.Pipeline}.String() }
+// CommandLine implements Command.
+func (o Pause) CommandLine() string { return CommandLine{"pipeline", "pause", o.Pipeline}.String() }
 
-// Command implements Order.
-func (o Resume) Command() string { return CommandLine{"pipeline", "resume", o.Pipeline}.String() }
+// CommandLine implements Command.
+func (o Resume) CommandLine() string { return CommandLine{"pipeline", "resume", o.Pipeline}.String() }
 
-// Command implements Order.
-func (o Members) Command() string {
+// CommandLine implements Command.
+func (o Members) CommandLine() string {
 	line := CommandLine{"member", "add", o.Add, o.Raft}
 	if o.Add == "" {
 		line = CommandLine{"member", "remove", o.Remove}
@@ -74,16 +74,16 @@ func (o Members) Command() string {
 	return line.When(!o.DryRun, "--yes").String()
 }
 
-// Command implements Order.
-func (o Transfer) Command() string {
+// CommandLine implements Command.
+func (o Transfer) CommandLine() string {
 	return CommandLine{"member", "transfer"}.When(o.To != "", o.To).When(!o.DryRun, "--yes").String()
 }
 
-// Command implements Order.
-func (Acknowledge) Command() string { return CommandLine{"acknowledge"}.String() }
+// CommandLine implements Command.
+func (Acknowledge) CommandLine() string { return CommandLine{"acknowledge"}.String() }
 
-// Command implements Order.
-func (o StartBackfill) Command() string {
+// CommandLine implements Command.
+func (o StartBackfill) CommandLine() string {
 	line := CommandLine{"backfill", "start", o.Pipeline, "--table", o.Table}.With("--where", o.Where).With("--for", o.For)
 	if o.Rate != 0 {
 		line = line.With("--rate", strconv.Itoa(o.Rate))
@@ -91,32 +91,32 @@ func (o StartBackfill) Command() string {
 	return line.String()
 }
 
-// Command implements Order.
-func (o SteerBackfill) Command() string {
+// CommandLine implements Command.
+func (o SteerBackfill) CommandLine() string {
 	return CommandLine{"backfill", o.Do, strconv.FormatUint(o.ID, 10)}.String()
 }
 
-// Command implements Order.
-func (o CloseGap) Command() string {
+// CommandLine implements Command.
+func (o CloseGap) CommandLine() string {
 	return CommandLine{"gap", "close", o.Pipeline, o.Table}.When(!o.DryRun, "--yes").String()
 }
 
-// Command implements Order.
-func (o SteerStore) Command() string {
+// CommandLine implements Command.
+func (o SteerStore) CommandLine() string {
 	destructive := o.Do == "adopt" || o.Do == "drop"
 	return CommandLine{"store", o.Do, o.Store}.When(o.Repair, "--repair").When(destructive && !o.DryRun, "--yes").String()
 }
 
-// Command implements Order.
-func (Reload) Command() string { return CommandLine{"reload"}.String() }
+// CommandLine implements Command.
+func (Reload) CommandLine() string { return CommandLine{"reload"}.String() }
 
-// Command returns the command that sends reports.
-func (ReportStore) Command() string { return CommandLine{"stores"}.String() }
+// CommandLine returns the command that sends reports.
+func (ReportStore) CommandLine() string { return CommandLine{"stores"}.String() }
 
-// Command implements Order.
-func (ListenStore) Command() string { return CommandLine{"stores"}.String() }
+// CommandLine implements Command.
+func (ListenStore) CommandLine() string { return CommandLine{"stores"}.String() }
 
-// Command implements Order.
-func (o WaitStore) Command() string {
+// CommandLine implements Command.
+func (o WaitStore) CommandLine() string {
 	return CommandLine{"store", "wait", o.Store}.When(o.Strict, "--strict").String()
 }

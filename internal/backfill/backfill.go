@@ -62,7 +62,7 @@ type Router interface {
 	// AppendTouched appends only the messages of the rows that a change touches.
 	AppendTouched(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error)
 	// Needed returns the queries for the touched rows that only the database can identify.
-	Needed(l *route.Lookups) []route.Lookup
+	Needed(l *route.TouchQueries) []route.TouchQuery
 	// Unpublished reports whether the rows of a table have no messages.
 	Unpublished(table string) bool
 }
@@ -70,12 +70,12 @@ type Router interface {
 // Config holds the dependencies and settings of a Runner. Rate, Again, Children, Wake and Timing
 // are optional.
 type Config struct {
-	Pipeline string // the pipeline's name, for the commands that error messages suggest
-	Source   source.Readable
-	Router   Router
-	Store    Store
-	Mode     Mode
-	Rate     int // maximum rows per second of the whole pipeline; 0: no limit
+	Pipeline   string // the pipeline's name, for the commands that error messages suggest
+	Source     source.Readable
+	Router     Router
+	Repository Repository
+	Mode       Mode
+	Rate       int // maximum rows per second of the whole pipeline; 0: no limit
 	// Refresh returns the interval at which all rows of a table are republished; 0: never.
 	Refresh func(table string) time.Duration
 	// Again reports whether an error from Publish means that the rows must be read again.
@@ -104,7 +104,7 @@ type Runner struct{ cfg Config }
 
 // New validates the configuration; it starts nothing.
 func New(cfg Config) (*Runner, error) {
-	if cfg.Pipeline == "" || cfg.Source == nil || cfg.Router == nil || cfg.Store == nil || cfg.Refresh == nil || cfg.Logger == nil || cfg.Mode == "" {
+	if cfg.Pipeline == "" || cfg.Source == nil || cfg.Router == nil || cfg.Repository == nil || cfg.Refresh == nil || cfg.Logger == nil || cfg.Mode == "" {
 		return nil, errors.New("backfill: pipeline, source, router, store, mode, refresh and logger must be set")
 	}
 	if cfg.Again == nil {
@@ -160,7 +160,7 @@ func (r *Runner) Run(ctx context.Context, out Outlet) error {
 func (r *Runner) awaitReady(ctx context.Context) bool {
 	logged := false
 	for {
-		err := r.cfg.Store.Ready(ctx, false)
+		err := r.cfg.Repository.Ready(ctx, false)
 		if err == nil || ctx.Err() != nil {
 			return ctx.Err() == nil
 		}

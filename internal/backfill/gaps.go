@@ -95,7 +95,7 @@ func (s *schedule) beginClosing(tables gapsByTable) {
 // why their gaps stay open. The backfill claims the gaps. Otherwise another backfill would start
 // for them if an operator paused or canceled this one.
 func (s *schedule) reportUnsettled(ctx context.Context, tables gapsByTable) {
-	if s.unsettled == nil || len(tables) == 0 || s.Store.Ready(ctx, false) != nil {
+	if s.unsettled == nil || len(tables) == 0 || s.Repository.Ready(ctx, false) != nil {
 		return
 	}
 	for table, gaps := range tables {

@@ -67,7 +67,7 @@ func key(bf *Backfill) string {
 // poll updates the schedule from the backfills and gaps that the cluster has stored.
 func (s *schedule) poll(ctx context.Context) {
 	s.lastPoll = time.Now()
-	view := s.Store.View()
+	view := s.Repository.View()
 	s.covered = map[string]bool{}
 	for _, c := range view.Covered {
 		if _, dropped := c.Dropped(); !dropped {
@@ -159,7 +159,7 @@ func (s *schedule) pick(now time.Time) *active {
 }
 
 // waitsToMerge reports whether a backfill of touched rows must wait for a running one of the same
-// table. While it waits, LookUp can merge further touches into it, instead of storing a backfill
+// table. While it waits, QueueTouchQuery can merge further touches into it, instead of storing a backfill
 // for each touch.
 func (s *schedule) waitsToMerge(bf *Backfill) bool {
 	if bf.Why != Touched || bf.Since != 0 {
@@ -178,7 +178,7 @@ func (s *schedule) waitsToMerge(bf *Backfill) bool {
 // save stores the progress of a backfill.
 func (s *schedule) save(ctx context.Context, b *active, closed []source.Gap) error {
 	before := key(&b.Backfill)
-	stored, err := s.Store.Save(ctx, b.Backfill, closed)
+	stored, err := s.Repository.Save(ctx, b.Backfill, closed)
 	if err != nil {
 		return err
 	}
@@ -200,7 +200,7 @@ func (s *schedule) beginRefreshes(ctx context.Context, begun map[string]bool) {
 		if every == 0 || begun[table] || !s.covered[table] {
 			continue
 		}
-		if err := s.Store.Ready(ctx, false); err != nil {
+		if err := s.Repository.Ready(ctx, false); err != nil {
 			s.Logger.DebugContext(ctx, "a recurring backfill (refresh) could not be started", "err", err)
 			return
 		}
@@ -212,7 +212,7 @@ func (s *schedule) beginRefreshes(ctx context.Context, begun map[string]bool) {
 			s.Logger.DebugContext(ctx, "counting the rows of a table failed", "table", table, "err", err)
 			continue
 		}
-		bf, err := s.Store.Save(ctx, Backfill{Table: table, Why: Refresh, State: Running, Began: now, Total: total}, nil)
+		bf, err := s.Repository.Save(ctx, Backfill{Table: table, Why: Refresh, State: Running, Began: now, Total: total}, nil)
 		if err != nil {
 			s.Logger.DebugContext(ctx, "a recurring backfill (refresh) could not be saved", "table", table, "err", err)
 			return

@@ -92,7 +92,7 @@ func (w *simulation) run(t *testing.T, change func(*backfill.Config)) (end func(
 		t.Fatal(err)
 	}
 	cfg := backfill.Config{
-		Pipeline: "shop", Source: w, Router: router, Store: w, Mode: backfill.All, Logger: slog.New(slog.DiscardHandler),
+		Pipeline: "shop", Source: w, Router: router, Repository: w, Mode: backfill.All, Logger: slog.New(slog.DiscardHandler),
 		Refresh: func(string) time.Duration { return 0 },
 		Again:   func(err error) bool { return errors.Is(err, errAgain) },
 	}
@@ -331,7 +331,7 @@ func (w *simulation) reads() int {
 // touch stores a backfill of the touched items that match a condition.
 func (w *simulation) touch(t *testing.T, where string) {
 	t.Helper()
-	if err := backfill.LookUp(t.Context(), w, new(route.Router), route.Lookup{Table: items, Where: where}); err != nil {
+	if err := backfill.QueueTouchQuery(t.Context(), w, new(route.Router), route.TouchQuery{Table: items, Where: where}); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -126,8 +126,8 @@ type View struct {
 // ErrChanged is returned by Save for a backfill that was changed in the store since it was read.
 var ErrChanged = errors.New("the backfill was changed concurrently")
 
-// Store holds the backfills of one pipeline in the cluster.
-type Store interface {
+// Repository holds the backfills of one pipeline in the cluster.
+type Repository interface {
 	// Ready returns nil once every node can read the backfills that Save writes. If touched is set,
 	// that includes backfills of touched rows.
 	Ready(ctx context.Context, touched bool) error
@@ -235,7 +235,7 @@ func (s *schedule) pruneRecords(ctx context.Context, view *View) {
 
 // replace stores a backfill's record, or deletes the backfill if its State is empty.
 func (s *schedule) replace(ctx context.Context, bf Backfill) {
-	if _, err := s.Store.Save(ctx, bf, nil); err != nil && !errors.Is(err, ErrChanged) {
+	if _, err := s.Repository.Save(ctx, bf, nil); err != nil && !errors.Is(err, ErrChanged) {
 		s.Logger.DebugContext(ctx, "removing a backfill record failed", "table", bf.Table, "err", err)
 		return
 	}

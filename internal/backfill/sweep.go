@@ -46,7 +46,7 @@ func (w *worker) complete(ctx context.Context, b *active) error {
 		// The refresh continues with the next round, so its record is stored separately.
 		record := b.record(time.Now())
 		record.ID, record.Revision = 0, 0
-		if _, err := w.Store.Save(ctx, record, nil); err != nil {
+		if _, err := w.Repository.Save(ctx, record, nil); err != nil {
 			return fmt.Errorf("saving the result of a recurring backfill of %s: %w", b.Table, err)
 		}
 		b.restart()
@@ -202,7 +202,7 @@ func (w *worker) outdated(b *active) bool {
 	}
 	// A backfill that has found no rows reads from the start at each check anyway. Restarting it
 	// would also reset the hour for which its sweep is postponed.
-	return b.Why == Closing && b.Rows > 0 && slices.ContainsFunc(w.Store.View().Gaps, func(g source.Gap) bool {
+	return b.Why == Closing && b.Rows > 0 && slices.ContainsFunc(w.Repository.View().Gaps, func(g source.Gap) bool {
 		return g.Table == b.Table && w.schedule.closable[g] && !slices.Contains(b.Gaps, g)
 	})
 }

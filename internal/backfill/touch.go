@@ -23,10 +23,10 @@ const (
 	scanPerRow, minSearchTime = 4 * time.Microsecond, 10 * time.Second
 )
 
-// LookUp stores a backfill of touched rows. If one for the same table has not started yet, the two
+// QueueTouchQuery stores a backfill of touched rows. If one for the same table has not started yet, the two
 // are merged, so that any number of changes needs only a few backfills. If there are still too
-// many, LookUp stores a backfill of all rows instead.
-func LookUp(ctx context.Context, s Store, r Router, l route.Lookup) error {
+// many, QueueTouchQuery stores a backfill of all rows instead.
+func QueueTouchQuery(ctx context.Context, s Repository, r Router, l route.TouchQuery) error {
 	if err := s.Ready(ctx, true); err != nil {
 		return err
 	}
@@ -47,11 +47,11 @@ func LookUp(ctx context.Context, s Store, r Router, l route.Lookup) error {
 
 // queueAllRows stores backfills of all rows of l's table, and of all tables that it touches in
 // turn.
-func queueAllRows(ctx context.Context, s Store, r Router, l route.Lookup) error {
-	var all route.Lookups
-	all.Add(route.Lookup{Table: l.Table, Through: l.Through})
+func queueAllRows(ctx context.Context, s Repository, r Router, l route.TouchQuery) error {
+	var all route.TouchQueries
+	all.Add(route.TouchQuery{Table: l.Table, Through: l.Through})
 	for _, bf := range r.Needed(&all) {
-		if err := LookUp(ctx, s, r, bf); err != nil {
+		if err := QueueTouchQuery(ctx, s, r, bf); err != nil {
 			return fmt.Errorf("queuing a backfill of all rows of %s: %w", bf.Table, err)
 		}
 	}
@@ -62,7 +62,7 @@ func queueAllRows(ctx context.Context, s Store, r Router, l route.Lookup) error 
 // false if there are too many. The caller must save the result even if its condition is unchanged,
 // because a worker may be starting that backfill and read rows from before the change. One of the
 // two saves then gets ErrChanged.
-func mergeTouch(all []Backfill, l route.Lookup) (Backfill, bool) {
+func mergeTouch(all []Backfill, l route.TouchQuery) (Backfill, bool) {
 	count, added := 0, Backfill{Table: l.Table, Where: l.Where, Through: l.Through, Why: Touched, State: Running}
 	for _, bf := range all {
 		if !bf.mergesWith(&added) || bf.ended() {
@@ -113,7 +113,7 @@ func (w *worker) fallBackToAllRows(ctx context.Context, b *active, why error, fi
 		What: fmt.Sprintf("all rows of the table are resent, "+
 			"because the query for the related rows (touches setting, WHERE %s) failed", excerpt(b.Where)), Err: why, Fix: fix,
 	}
-	err := queueAllRows(ctx, w.Store, w.Router, route.Lookup{Table: b.Table, Through: b.Through})
+	err := queueAllRows(ctx, w.Repository, w.Router, route.TouchQuery{Table: b.Table, Through: b.Through})
 	if err == nil {
 		level := slog.LevelWarn
 		if w.schedule.hasFallenBack(b.Table) { // there may be several a second
@@ -166,8 +166,8 @@ func (c *copier) routeTouched(ctx context.Context, bf *Backfill, p *pageBuffer) 
 			return err
 		}
 	}
-	for _, l := range c.Router.Needed(&p.buf.Lookups) {
-		if err := LookUp(ctx, c.Store, c.Router, l); err != nil {
+	for _, l := range c.Router.Needed(&p.buf.TouchQueries) {
+		if err := QueueTouchQuery(ctx, c.Repository, c.Router, l); err != nil {
 			return fmt.Errorf("queuing a backfill of the related rows (touches setting) in %s: %w", l.Table, err)
 		}
 	}

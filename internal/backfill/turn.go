@@ -186,7 +186,7 @@ func (w *worker) turn(ctx context.Context, b *active) error {
 func (w *worker) begin(ctx context.Context, b *active) error {
 	var gaps []source.Gap
 	if b.closesGaps() && b.Why != Refresh {
-		for _, g := range w.Store.View().Gaps {
+		for _, g := range w.Repository.View().Gaps {
 			if g.Table == b.Table && w.schedule.closable[g] {
 				gaps = append(gaps, g)
 			}
@@ -201,7 +201,7 @@ func (w *worker) begin(ctx context.Context, b *active) error {
 		b.Began = time.Now()
 	}
 	if b.Why == Touched {
-		// Save now, so that LookUp merges no more touches into this backfill. Each merge would
+		// Save now, so that QueueTouchQuery merges no more touches into this backfill. Each merge would
 		// restart it, so it might never finish.
 		return w.schedule.save(ctx, b, nil)
 	}

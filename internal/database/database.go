@@ -104,7 +104,7 @@ type postgresEngine struct {
 
 func (e postgresEngine) open(o openOptions) (Source, error) {
 	return postgres.New(e.cfg, postgres.Options{
-		Pipeline: o.Pipeline, Application: o.Application, Node: o.Node, Selector: o.Selector, Logger: o.Logger, Folder: e.dir, Slots: o.Slots, Skips: o.Skips,
+		Pipeline: o.Pipeline, Application: o.Application, Node: o.Node, Selector: o.Selector, Logger: o.Logger, TempDir: e.dir, Slots: o.Slots, Skips: o.Skips,
 	})
 }
 
@@ -131,7 +131,7 @@ type mysqlEngine struct {
 func (e mysqlEngine) open(o openOptions) (Source, error) {
 	e.cfg.ServerID += uint32(e.number)
 	return mysql.New(e.cfg, mysql.Options{
-		Pipeline: o.Pipeline, Application: o.Application, Node: o.Node, Selector: o.Selector, Logger: o.Logger, Folder: e.dir, Skips: o.Skips,
+		Pipeline: o.Pipeline, Application: o.Application, Node: o.Node, Selector: o.Selector, Logger: o.Logger, TempDir: e.dir, Skips: o.Skips,
 	})
 }
 

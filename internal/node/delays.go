@@ -48,7 +48,7 @@ func (n *Node) storeNamings(ctx context.Context) {
 	defer tick.Stop()
 	for {
 		asking, cancel := context.WithTimeout(ctx, registerTimeout)
-		err := n.raft.Name(asking, n.namings)
+		err := n.raft.Name(asking, n.delayRules)
 		cancel()
 		if err == nil {
 			return

@@ -85,7 +85,7 @@ func (f *fakeCluster) waiting(id, name string, tables []string) supervisor.Pipel
 	log.ReachError = func() error { return f.answer(id, name) }
 	return supervisor.Pipeline{
 		Name: name, Status: status, Mentions: mentions, Captures: mentions, Source: log, Router: &route.Router{}, Supervisor: &supervisor.Supervisor{},
-		Backfills: &raftstore.Store{Pipeline: name, Mode: backfill.All, Raft: fakePeers{f, id}},
+		Backfills: &raftstore.Repository{Pipeline: name, Mode: backfill.All, Raft: fakePeers{f, id}},
 	}
 }
 
@@ -306,7 +306,7 @@ func TestSnapshots_OnlyLeaderReportsLag(t *testing.T) {
 
 func TestForward_MatchesLocalExecution(t *testing.T) {
 	f := newFakeCluster(map[string][]string{"a": {"t"}, "b": {"t"}})
-	for _, command := range []api.Order{
+	for _, command := range []api.Command{
 		api.Recover{Pipeline: "shop"},
 		api.Recover{Pipeline: "shpo", NewSlot: true},
 		api.SetPosition{Pipeline: "shop"},

@@ -12,7 +12,7 @@ import (
 func TestMembership_ValidatesAddRemoveAndTransfer(t *testing.T) {
 	tests := []struct {
 		name    string
-		command api.Order
+		command api.Command
 		prepare func(f *fakeCluster)
 		code    int // 0: it is carried out
 		says    string

@@ -43,8 +43,8 @@ type Node struct {
 	delays    *delays.Runner
 	stores    *leader.Leader
 	// the brokers' clock, estimated from the acknowledgements to all sinks
-	clock   *delayer.Clock
-	namings []raftstate.Naming // the topics and delays that the configured rules use
+	clock      *delayer.Clock
+	delayRules []raftstate.DelayRule // the topics and delays that the configured rules use
 }
 
 // New checks the configuration and connects the parts of the node. It opens nothing.

@@ -40,7 +40,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 	if err != nil {
 		return supervisor.Pipeline{}, err
 	}
-	stored := &raftstore.Store{Pipeline: p.Name, Mode: backfill.Mode(p.Backfill.Mode), Rate: p.Backfill.Rate, Raft: n.raft}
+	stored := &raftstore.Repository{Pipeline: p.Name, Mode: backfill.Mode(p.Backfill.Mode), Rate: p.Backfill.Rate, Raft: n.raft}
 	wake := make(chan struct{}, 1)
 	beside, err := n.newBackfillRunner(p, router, source, stored, wake, log)
 	if err != nil {
@@ -50,12 +50,12 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 	writers := &otherWriters{cfg: n.cfg, check: n.parts.CheckWriters, log: log}
 	outlet := &atomic.Pointer[pipeline.Outlet]{}
 	tracker := n.newTracker(p.Name, router, source, log)
-	for _, one := range append(router.Namings(), route.StoreNaming(n.cfg.Name)) {
-		n.namings = append(n.namings, raftstate.Naming(one))
+	for _, one := range append(router.DelayRules(), route.StoreDelayRule(n.cfg.Name)) {
+		n.delayRules = append(n.delayRules, raftstate.DelayRule(one))
 	}
 	pipe, err = pipeline.New(pipeline.Config{
-		Name: p.Name, Source: source, Router: router, Logger: n.log, Beside: withOutlet(outlet, withDescriptions(beside, router, source, log)),
-		LookUp: touchBackfiller(stored, router, wake), Dependents: tracker,
+		Name: p.Name, Source: source, Router: router, Logger: n.log, RunBackfills: withOutlet(outlet, withDescriptions(beside, router, source, log)),
+		QueueTouchQuery: touchBackfiller(stored, router, wake), Dependents: tracker,
 		Topics: func(ctx context.Context) ([]string, error) {
 			if err := describeTouched(ctx, router, source); err != nil {
 				return nil, err
@@ -108,7 +108,7 @@ func (n *Node) withLocalState(
 // between two messages of the run.
 func (n *Node) withNamings(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
 	return func(ctx context.Context, lease pipeline.Lease) error {
-		if err := n.raft.Name(ctx, n.namings); err != nil {
+		if err := n.raft.Name(ctx, n.delayRules); err != nil {
 			return fmt.Errorf("registering the topics that use delay messages: %w", err)
 		}
 		return run(ctx, lease)

@@ -257,7 +257,7 @@ func (s *simStoreCluster) waitsWith(timeout time.Duration, text string) {
 }
 
 // order sends a command that must be accepted.
-func (s *simStoreCluster) order(path string, command api.Order) {
+func (s *simStoreCluster) order(path string, command api.Command) {
 	s.t.Helper()
 	if refusal := s.command(path, command); refusal != "" {
 		s.t.Fatalf("%s: got %q, want the command accepted", path, refusal)

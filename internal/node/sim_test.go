@@ -197,7 +197,7 @@ func (s *simCluster) status() (status api.Status) {
 }
 
 // command sends an operator's command to a follower. It returns the error of a refusal, or "".
-func (s *simCluster) command(path string, command api.Order) string {
+func (s *simCluster) command(path string, command api.Command) string {
 	s.t.Helper()
 	leader := s.status().Cluster.Leader
 	followers := slices.DeleteFunc(slices.Sorted(maps.Keys(s.running)), func(id string) bool { return id == leader })

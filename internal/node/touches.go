@@ -21,9 +21,9 @@ const describeEvery = 10 * time.Second
 
 // touchBackfiller returns the function that stores a backfill of touched rows, and wakes the
 // backfill runner.
-func touchBackfiller(store backfill.Store, router *route.Router, wake chan<- struct{}) func(context.Context, route.Lookup) error {
-	return func(ctx context.Context, l route.Lookup) error {
-		if err := backfill.LookUp(ctx, store, router, l); err != nil {
+func touchBackfiller(store backfill.Repository, router *route.Router, wake chan<- struct{}) func(context.Context, route.TouchQuery) error {
+	return func(ctx context.Context, l route.TouchQuery) error {
+		if err := backfill.QueueTouchQuery(ctx, store, router, l); err != nil {
 			return err
 		}
 		select {
@@ -87,9 +87,9 @@ func withDescriptions(beside func(context.Context, *pipeline.Outlet) error, rout
 
 // newBackfillRunner returns the function that runs a pipeline's backfills concurrently with its
 // stream.
-func (n *Node) newBackfillRunner(p config.Pipeline, router *route.Router, db source.Readable, store backfill.Store, wake <-chan struct{}, log *slog.Logger) (func(context.Context, *pipeline.Outlet) error, error) {
+func (n *Node) newBackfillRunner(p config.Pipeline, router *route.Router, db source.Readable, store backfill.Repository, wake <-chan struct{}, log *slog.Logger) (func(context.Context, *pipeline.Outlet) error, error) {
 	runner, err := backfill.New(backfill.Config{
-		Pipeline: p.Name, Source: db, Router: router, Store: store, Mode: backfill.Mode(p.Backfill.Mode), Rate: p.Backfill.Rate, Wake: wake, Logger: log,
+		Pipeline: p.Name, Source: db, Router: router, Repository: store, Mode: backfill.Mode(p.Backfill.Mode), Rate: p.Backfill.Rate, Wake: wake, Logger: log,
 		Refresh: router.Refresh, Timing: n.parts.Timing.Backfill, Children: storeRecords{n, p.Name}.readsChildren,
 		Again: func(err error) bool { return errors.Is(err, pipeline.ErrReadAgain) },
 	})

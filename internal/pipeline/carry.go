@@ -23,7 +23,7 @@ func (p *Pipeline) carry(ctx context.Context, lease *runLease, from source.Posit
 	defer endPublish()
 
 	acked := &progress{moved: make(chan struct{}, 1)}
-	touched := &touchedRows{queueBackfill: p.cfg.LookUp, lease: lease, log: p.log}
+	touched := &touchedRows{queueBackfill: p.cfg.QueueTouchQuery, lease: lease, log: p.log}
 	read := &reader{stream: stream, status: p.status}
 	publish := &publisher{
 		router: p.cfg.Router, dependents: p.cfg.Dependents, sink: out, lease: lease, acked: acked, status: p.status,
@@ -62,8 +62,8 @@ func (p *Pipeline) carry(ctx context.Context, lease *runLease, from source.Posit
 	defer p.close("Kafka producer for backfills", backfills)
 	defer p.close("Kafka producer for changes to joined tables", lookups)
 	start(func() error { return p.cfg.Dependents.Run(ctx, lookups) })
-	if p.cfg.Beside != nil {
-		start(func() error { return p.cfg.Beside(ctx, backfills) })
+	if p.cfg.RunBackfills != nil {
+		start(func() error { return p.cfg.RunBackfills(ctx, backfills) })
 	}
 	all.Wait()
 
@@ -175,7 +175,7 @@ func (p *publisher) publish(ctx, publishCtx context.Context, b *source.Batch) er
 	if err := p.route(b); err != nil {
 		return err
 	}
-	p.touched.add(&p.buf.Lookups)
+	p.touched.add(&p.buf.TouchQueries)
 	began := time.Now()
 	if err := p.pairs.ensure(ctx, p.msgs); err != nil {
 		return err

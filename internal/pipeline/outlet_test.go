@@ -66,7 +66,7 @@ func withOutletOn(t *testing.T, open func() sink.Sink, do func(db *sourcetest.Me
 			}
 			return nil, errOpenSink
 		},
-		Beside: func(ctx context.Context, out *pipeline.Outlet) error {
+		RunBackfills: func(ctx context.Context, out *pipeline.Outlet) error {
 			do(db, out)
 			close(done)
 			<-ctx.Done()
@@ -215,7 +215,7 @@ func TestOutlet_FailedPageEndsRun(t *testing.T) {
 		p, err := pipeline.New(pipeline.Config{
 			Name: "shop", Source: sourcetest.NewMemory(1, nil), Router: router{}, Logger: discardLogger(),
 			OpenSink: sinkFunc(func(context.Context, []kafkasync.Message) error { return refused }).open,
-			Beside: func(ctx context.Context, out *pipeline.Outlet) error {
+			RunBackfills: func(ctx context.Context, out *pipeline.Outlet) error {
 				if err := out.Publish(ctx, rowsOf(1, "1"), 0); !errors.Is(err, refused) {
 					t.Errorf("got %v, want %v", err, refused)
 				}

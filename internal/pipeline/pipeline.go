@@ -54,15 +54,15 @@ type Config struct {
 	// Carried groups the given tables by topic. If it is nil, the loss of acknowledged messages in
 	// Kafka goes undetected.
 	Carried func(tables []string) map[string][]string
-	// Beside, if set, runs concurrently with streaming. Backfills publish existing rows through
+	// RunBackfills, if set, runs concurrently with streaming. Backfills publish existing rows through
 	// out. An error ends the run.
-	Beside func(ctx context.Context, out *Outlet) error
-	// LookUp queues a backfill of the related rows that a touch selects; Beside executes it. If
-	// LookUp fails, a gap is recorded for the table instead. A Fault means that no such backfill
+	RunBackfills func(ctx context.Context, out *Outlet) error
+	// QueueTouchQuery queues a backfill of the related rows that a touch selects; RunBackfills executes it. If
+	// QueueTouchQuery fails, a gap is recorded for the table instead. A Fault means that no such backfill
 	// can be queued at the moment.
-	LookUp      func(ctx context.Context, l route.Lookup) error
-	Dependents  Dependents
-	CommitEvery time.Duration // checkpoint interval; default 200 ms
+	QueueTouchQuery func(ctx context.Context, l route.TouchQuery) error
+	Dependents      Dependents
+	CommitEvery     time.Duration // checkpoint interval; default 200 ms
 	// CheckTopicsEvery is the interval between checks for messages that Kafka has lost; default 1
 	// minute. A loss in a topic that is being written to is detected at once.
 	CheckTopicsEvery time.Duration

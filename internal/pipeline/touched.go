@@ -19,23 +19,23 @@ type touches interface {
 	HasTouches() bool
 	Touched(table string) []string
 	Unpublished(table string) bool
-	Needed(l *route.Lookups) []route.Lookup
+	Needed(l *route.TouchQueries) []route.TouchQuery
 }
 
 // touchedRows collects the conditions that select touched rows, and queues backfills for them at
 // each checkpoint. That happens before the position is committed, so a crash cannot lose them. It
 // does not happen for every batch, because many changes touch the same rows.
 type touchedRows struct {
-	queueBackfill func(context.Context, route.Lookup) error
+	queueBackfill func(context.Context, route.TouchQuery) error
 	lease         *runLease
 	log           *slog.Logger
 	failed        wait.News // deduplicates errors of queueBackfill; used only by flush
 
 	mu         sync.Mutex
-	conditions route.Lookups
+	conditions route.TouchQueries
 }
 
-func (t *touchedRows) add(more *route.Lookups) {
+func (t *touchedRows) add(more *route.TouchQueries) {
 	if more.Empty() {
 		return
 	}
@@ -50,7 +50,7 @@ func (t *touchedRows) add(more *route.Lookups) {
 func (t *touchedRows) flush(ctx context.Context, at source.Position) error {
 	t.mu.Lock()
 	taken := t.conditions
-	t.conditions = route.Lookups{}
+	t.conditions = route.TouchQueries{}
 	t.mu.Unlock()
 	if taken.Empty() {
 		return nil

@@ -24,7 +24,7 @@ type touchingRouter struct{ router }
 
 func (r touchingRouter) Append(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error) {
 	if c.New != nil {
-		buf.Lookups.Add(route.Lookup{Table: sourcetest.Lines, Where: fmt.Sprintf("(order_id = %s)", c.New[0].Bytes)})
+		buf.TouchQueries.Add(route.TouchQuery{Table: sourcetest.Lines, Where: fmt.Sprintf("(order_id = %s)", c.New[0].Bytes)})
 	}
 	return r.router.Append(dst, buf, c)
 }
@@ -39,7 +39,9 @@ func (touchingRouter) Touched(table string) []string {
 	return nil
 }
 
-func (touchingRouter) Needed(l *route.Lookups) []route.Lookup { return new(route.Router).Needed(l) }
+func (touchingRouter) Needed(l *route.TouchQueries) []route.TouchQuery {
+	return new(route.Router).Needed(l)
+}
 
 func TestTouches_QueuedBeforeCheckpoint(t *testing.T) {
 	for name, refused := range map[string]error{"as backfills": nil, "as gaps, while an older node is in the cluster": errors.New("upgrade all nodes")} {
@@ -50,7 +52,7 @@ func TestTouches_QueuedBeforeCheckpoint(t *testing.T) {
 				var stored []string
 				p, err := pipeline.New(pipeline.Config{
 					Name: "shop", Source: db, OpenSink: sinkFunc(accept).open, Router: touchingRouter{}, Logger: discardLogger(),
-					LookUp: func(_ context.Context, l route.Lookup) error {
+					QueueTouchQuery: func(_ context.Context, l route.TouchQuery) error {
 						if refused == nil {
 							stored = append(stored, l.Table+" "+l.Where)
 						}
@@ -130,7 +132,7 @@ func TestTouches_GapExtendsToTouchedTables(t *testing.T) {
 type manyTouches struct{ touchingRouter }
 
 func (r manyTouches) Append(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error) {
-	buf.Lookups.Add(route.Lookup{Table: sourcetest.Items, Where: "(id = 1)"})
+	buf.TouchQueries.Add(route.TouchQuery{Table: sourcetest.Items, Where: "(id = 1)"})
 	return r.touchingRouter.Append(dst, buf, c)
 }
 
@@ -142,7 +144,7 @@ func TestTouches_StopQueueingAfterFault(t *testing.T) {
 		asked := 0
 		p, err := pipeline.New(pipeline.Config{
 			Name: "shop", Source: db, OpenSink: sinkFunc(accept).open, Router: manyTouches{}, Logger: discardLogger(),
-			LookUp: func(context.Context, route.Lookup) error {
+			QueueTouchQuery: func(context.Context, route.TouchQuery) error {
 				asked++
 				return &kafkasync.Fault{Class: kafkasync.Wait, What: "node b does not answer"}
 			},

@@ -15,7 +15,7 @@ import (
 // Value) the Seq of the preceding message.
 //
 // The messages of the rows that the change touches follow. Queries for the touched rows that only
-// the database can identify are added to buf.Lookups.
+// the database can identify are added to buf.TouchQueries.
 //
 // The bytes of the messages belong to buf, and are valid until its Reset. On an error, dst is
 // returned unchanged. A *kafkasync.Fault of class Stop means that the rule does not fit the table.
@@ -195,12 +195,12 @@ type Buffer struct {
 	plans map[string]*plan // by table name; a schema change replaces the plan
 
 	recent recentRows
-	// Lookups holds the queries for touched rows that were collected since the last Reset.
-	Lookups Lookups
+	// TouchQueries holds the queries for touched rows that were collected since the last Reset.
+	TouchQueries TouchQueries
 }
 
 // Reset lets the Buffer reuse the bytes of all messages.
-func (b *Buffer) Reset() { b.bytes, b.Lookups = b.bytes[:0], Lookups{} }
+func (b *Buffer) Reset() { b.bytes, b.TouchQueries = b.bytes[:0], TouchQueries{} }
 
 // since returns the bytes from offset at to the end. Their capacity is clipped, so that appending
 // to them cannot overwrite the next message. When b.bytes grows, earlier messages keep the old

@@ -21,9 +21,9 @@ func StoreRule(cluster string) Rule {
 	return Rule{Match: "*.*", Topic: cluster + ".store.{schema}.{table}", Delay: DefaultDelay}
 }
 
-// StoreNaming returns the topics and the delay of StoreRule.
-func StoreNaming(cluster string) Naming {
-	return Naming{Topics: cluster + ".store.*", Delay: DefaultDelay}
+// StoreDelayRule returns the topics and the delay of StoreRule.
+func StoreDelayRule(cluster string) DelayRule {
+	return DelayRule{Topics: cluster + ".store.*", Delay: DefaultDelay}
 }
 
 // NewForStores returns a router for loading documents, which applies StoreRule to every table

@@ -159,21 +159,21 @@ func (r *rule) missing(table string, columns, key []string, payload []Column) er
 	}
 }
 
-// Naming is a topic pattern with a delay that messages on these topics may have.
-type Naming struct {
+// DelayRule is a topic pattern with a delay that messages on these topics may have.
+type DelayRule struct {
 	Topics string // a glob: * matches any text, and ? one character
 	Delay  time.Duration
 }
 
-// Namings returns the topic patterns and delays of the rules, whether or not matching tables exist.
+// DelayRules returns the topic patterns and delays of the rules, whether or not matching tables exist.
 // The rules produce no other combination of topic and delay.
-func (r *Router) Namings() []Naming {
-	var all []Naming
+func (r *Router) DelayRules() []DelayRule {
+	var all []DelayRule
 	for _, rule := range r.rules {
 		if rule.Skip || rule.Unpublished || rule.Delay == 0 {
 			continue
 		}
-		all = append(all, Naming{Topics: expand(rule.Topic, r.pipeline, rule.match.schema, rule.match.table), Delay: rule.Delay})
+		all = append(all, DelayRule{Topics: expand(rule.Topic, r.pipeline, rule.match.schema, rule.match.table), Delay: rule.Delay})
 	}
 	return all
 }

@@ -71,7 +71,7 @@ func (p *plan) appendTouched(dst []kafkasync.Message, buf *Buffer, c *source.Cha
 		switch c.Op {
 		case kafkasync.Created, kafkasync.Updated:
 			if c.Op == kafkasync.Updated && c.Old == nil && p.table.LacksOld {
-				buf.Lookups.Add(Lookup{Table: t.table})
+				buf.TouchQueries.Add(TouchQuery{Table: t.table})
 			}
 			dst, err = t.append(dst, buf, c, c.New, c.Old)
 			if err == nil && c.Old != nil && differ(c, t.columns) {
@@ -80,7 +80,7 @@ func (p *plan) appendTouched(dst []kafkasync.Message, buf *Buffer, c *source.Cha
 		case kafkasync.Deleted:
 			dst, err = t.append(dst, buf, c, c.Old, nil)
 		case kafkasync.Truncated:
-			buf.Lookups.Add(Lookup{Table: t.table})
+			buf.TouchQueries.Add(TouchQuery{Table: t.table})
 		default: // the row has not changed
 		}
 		if err != nil {
@@ -99,7 +99,7 @@ func differ(c *source.Change, columns []int) bool {
 	})
 }
 
-// append appends the message of the touched row, or adds a Lookup for it. Columns that are absent
+// append appends the message of the touched row, or adds a TouchQuery for it. Columns that are absent
 // in row are taken from rest.
 func (t *touch) append(dst []kafkasync.Message, buf *Buffer, c *source.Change, row, rest []source.Value) ([]kafkasync.Message, error) {
 	for _, i := range t.columns {
@@ -111,7 +111,7 @@ func (t *touch) append(dst []kafkasync.Message, buf *Buffer, c *source.Change, r
 				return dst, nil
 			}
 		case source.Absent: // the touched rows are unknown, so select all
-			buf.Lookups.Add(Lookup{Table: t.table})
+			buf.TouchQueries.Add(TouchQuery{Table: t.table})
 			return dst, nil
 		default:
 		}
@@ -141,10 +141,10 @@ func (t *touch) append(dst []kafkasync.Message, buf *Buffer, c *source.Change, r
 	return dst, nil
 }
 
-// addQuery adds a Lookup for the rows that a row touches, unless no row can match.
+// addQuery adds a TouchQuery for the rows that a row touches, unless no row can match.
 func (t *touch) addQuery(buf *Buffer, row, rest []source.Value, through bool) {
 	if where, possible := t.where.render(row, rest); possible {
-		buf.Lookups.Add(Lookup{Table: t.table, Where: where, Through: through})
+		buf.TouchQueries.Add(TouchQuery{Table: t.table, Where: where, Through: through})
 	}
 }
 

@@ -17,9 +17,9 @@ const (
 	maxConditionBytes = 24 << 10
 )
 
-// Lookup is a query for rows that a change touches and that only the database can identify. It is
+// TouchQuery is a query for rows that a change touches and that only the database can identify. It is
 // unrelated to source.Lookup, the reverse join of a store.
-type Lookup struct {
+type TouchQuery struct {
 	Table string
 	Where string // a condition in the database's SQL; "": all rows
 	// Through is set if the selected rows already have their messages, and only the messages of the
@@ -27,8 +27,8 @@ type Lookup struct {
 	Through bool
 }
 
-// Lookups is a bounded set of Lookup values. The zero value is an empty set.
-type Lookups struct{ conditions map[target]*conditions }
+// TouchQueries is a bounded set of TouchQuery values. The zero value is an empty set.
+type TouchQueries struct{ conditions map[target]*conditions }
 
 type target struct {
 	table   string
@@ -41,8 +41,8 @@ type conditions struct {
 	bytes int
 }
 
-// Add adds a Lookup to the set.
-func (l *Lookups) Add(one Lookup) {
+// Add adds a TouchQuery to the set.
+func (l *TouchQueries) Add(one TouchQuery) {
 	at := target{one.Table, one.Through}
 	c := l.conditions[at]
 	if c == nil {
@@ -63,24 +63,24 @@ func (l *Lookups) Add(one Lookup) {
 }
 
 // Merge adds all elements of another set.
-func (l *Lookups) Merge(other *Lookups) {
+func (l *TouchQueries) Merge(other *TouchQueries) {
 	for at, c := range other.conditions {
 		if c.texts == nil {
-			l.Add(Lookup{Table: at.table, Through: at.through})
+			l.Add(TouchQuery{Table: at.table, Through: at.through})
 		}
 		for where := range c.texts {
-			l.Add(Lookup{at.table, where, at.through})
+			l.Add(TouchQuery{at.table, where, at.through})
 		}
 	}
 }
 
 // Empty reports whether the set is empty.
-func (l *Lookups) Empty() bool { return len(l.conditions) == 0 }
+func (l *TouchQueries) Empty() bool { return len(l.conditions) == 0 }
 
 // Needed returns the queries for a set, sorted, with the conditions for each table combined by OR.
 // If all rows of a table are selected, so are all rows of the tables that it touches, so that
 // touches need not be followed row by row.
-func (r *Router) Needed(l *Lookups) []Lookup {
+func (r *Router) Needed(l *TouchQueries) []TouchQuery {
 	whole := map[string]bool{}
 	for at, c := range l.conditions {
 		if c.texts != nil {
@@ -91,18 +91,18 @@ func (r *Router) Needed(l *Lookups) []Lookup {
 			whole[table] = true
 		}
 	}
-	var all []Lookup
+	var all []TouchQuery
 	for table, is := range whole {
 		if is {
-			all = append(all, Lookup{Table: table})
+			all = append(all, TouchQuery{Table: table})
 		}
 	}
 	for at, c := range l.conditions {
 		if c.texts != nil && (at.through || !whole[at.table]) {
-			all = append(all, Lookup{at.table, strings.Join(slices.Sorted(maps.Keys(c.texts)), " OR "), at.through})
+			all = append(all, TouchQuery{at.table, strings.Join(slices.Sorted(maps.Keys(c.texts)), " OR "), at.through})
 		}
 	}
-	slices.SortFunc(all, func(a, b Lookup) int { return strings.Compare(a.Table+a.Where, b.Table+b.Where) })
+	slices.SortFunc(all, func(a, b TouchQuery) int { return strings.Compare(a.Table+a.Where, b.Table+b.Where) })
 	return all
 }
 

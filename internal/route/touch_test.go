@@ -44,7 +44,7 @@ func touchedBy(t *testing.T, r *route.Router, changes ...*source.Change) []strin
 			}
 		}
 	}
-	for _, l := range r.Needed(&buf.Lookups) {
+	for _, l := range r.Needed(&buf.TouchQueries) {
 		through := ""
 		if l.Through {
 			through = " (through)"
@@ -266,15 +266,15 @@ func TestTouch_ChainContinuesFromPublishedRow(t *testing.T) {
 
 func TestLookups_CollapseToAllRowsAtTheLimit(t *testing.T) {
 	r := router(t, route.Rule{Match: "public.*"})
-	var all route.Lookups
+	var all route.TouchQueries
 	for i := range 500 {
-		all.Add(route.Lookup{Table: "public.products", Where: fmt.Sprintf("(id = %d)", i%250)})
+		all.Add(route.TouchQuery{Table: "public.products", Where: fmt.Sprintf("(id = %d)", i%250)})
 	}
 	if got := r.Needed(&all); len(got) != 1 || strings.Count(got[0].Where, " OR ") != 249 {
 		t.Errorf("got %+v, want one condition of 250 parts", got)
 	}
 	for i := range 1000 {
-		all.Add(route.Lookup{Table: "public.products", Where: fmt.Sprintf("(id = %d)", i)})
+		all.Add(route.TouchQuery{Table: "public.products", Where: fmt.Sprintf("(id = %d)", i)})
 	}
 	if got := r.Needed(&all); len(got) != 1 || got[0].Where != "" {
 		t.Errorf("got %+v, want all rows", got)

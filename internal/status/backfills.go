@@ -82,7 +82,7 @@ func (r *Collector) backfillsOf(p raftstate.Pipeline) []backfill.Backfill {
 	if m := r.Pipelines.Find(p.Name); m != nil {
 		return m.Backfills.Decode(p.Backfills)
 	}
-	return (&raftstore.Store{}).Decode(p.Backfills)
+	return (&raftstore.Repository{}).Decode(p.Backfills)
 }
 
 // countBackfills counts the backfills that have not ended, by state. A refresh never ends, so one

@@ -22,7 +22,7 @@ func TestCountBackfills_GroupsByState(t *testing.T) {
 	} {
 		fills = append(fills, raftstate.Backfill{ID: uint64(i + 1), Revision: 1, Data: data})
 	}
-	if got, want := countBackfills((&raftstore.Store{}).Decode(fills)), (api.BackfillCounts{Running: 2, Waiting: 2, Paused: 1}); got != want {
+	if got, want := countBackfills((&raftstore.Repository{}).Decode(fills)), (api.BackfillCounts{Running: 2, Waiting: 2, Paused: 1}); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
@@ -35,7 +35,7 @@ func TestGaps_CanceledBackfillSuggestsStartCommand(t *testing.T) {
 			t.Fatal(err)
 		}
 		var status api.Status
-		r := New(Config{Pipelines: supervisor.Pipelines{{Name: "shop", Backfills: &raftstore.Store{Mode: backfill.All}}}})
+		r := New(Config{Pipelines: supervisor.Pipelines{{Name: "shop", Backfills: &raftstore.Repository{Mode: backfill.All}}}})
 		r.addBackfills(&status, raftstate.Status{Pipelines: []raftstate.Pipeline{{Name: "shop", Gaps: []source.Gap{gap}, Backfills: []raftstate.Backfill{{ID: 7, Revision: 1, Data: string(data)}}}}})
 		if len(status.Gaps) != 1 || status.Gaps[0].Fix != want {
 			t.Errorf("%s: got the gaps %+v, want one with %q", state, status.Gaps, want)

@@ -78,7 +78,7 @@ func (*singleNode) AddTo(*api.Status)           {}
 func newLeader(covered ...string) (*Collector, *singleNode) {
 	a := &singleNode{covered: covered}
 	shop := supervisor.Pipeline{
-		Name: "shop", Status: pipeline.NewStatus("shop"), Source: a, Router: &route.Router{}, Backfills: &raftstore.Store{},
+		Name: "shop", Status: pipeline.NewStatus("shop"), Source: a, Router: &route.Router{}, Backfills: &raftstore.Repository{},
 		Mentions: func(string) bool { return true },
 	}
 	return New(Config{

@@ -27,7 +27,7 @@ type Pipeline struct {
 	Source     source.Server
 	Slotless   bool // the database has no replication slots
 	Supervisor *Supervisor
-	Backfills  *raftstore.Store
+	Backfills  *raftstore.Repository
 	// Outlet points to the outlet of the current run, or to nil between runs.
 	Outlet *atomic.Pointer[pipeline.Outlet]
 	// Dependencies follows the tables that the queries of its stores read.

@@ -16,7 +16,7 @@ import (
 type Operator interface {
 	// Operate executes the command, or describes its effect in a dry run. After a *Refusal, nothing
 	// was changed.
-	Operate(ctx context.Context, command api.Order) (api.Result, error)
+	Operate(ctx context.Context, command api.Command) (api.Result, error)
 }
 
 // maxCommandBytes limits a request body. maxReportBytes is the limit for a store's report, which
@@ -52,12 +52,12 @@ func (h *handlers) commandRoutes(mux *http.ServeMux) {
 }
 
 // route adds the route of a command. complete sets the fields that come from the path.
-func route[O api.Order](h *handlers, mux *http.ServeMux, path string, complete func(*O, *http.Request)) {
+func route[O api.Command](h *handlers, mux *http.ServeMux, path string, complete func(*O, *http.Request)) {
 	mux.HandleFunc("POST /api/"+path, func(w http.ResponseWriter, r *http.Request) { operate(h, w, r, complete) })
 }
 
 // operate decodes a command, executes it, and writes the response.
-func operate[O api.Order](h *handlers, w http.ResponseWriter, r *http.Request, complete func(*O, *http.Request)) {
+func operate[O api.Command](h *handlers, w http.ResponseWriter, r *http.Request, complete func(*O, *http.Request)) {
 	var command O
 	if err := readCommand(w, r, &command); err != nil {
 		code := http.StatusBadRequest

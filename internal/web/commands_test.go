@@ -32,7 +32,7 @@ func TestCommands_AreDecodedFromPathAndBody(t *testing.T) {
 	url := start(t, web.Config{Token: "s3cret"}, r, prometheus.NewRegistry())
 	tests := []struct {
 		path, body string
-		want       api.Order
+		want       api.Command
 	}{
 		{"/api/pipelines/shop/recover", `{"new_slot": true}`, api.Recover{Pipeline: "shop", NewSlot: true}},
 		{"/api/pipelines/a%2Fb/recover", `{"adopt_slot": true, "accept_gap": true}`, api.Recover{Pipeline: "a/b", AdoptSlot: true, AcceptGap: true}},
@@ -57,7 +57,7 @@ func TestCommands_AreDecodedFromPathAndBody(t *testing.T) {
 		if got := post(t, url+tt.path, tt.body); got.code != http.StatusOK {
 			t.Errorf("%s %s: got %d %s, want 200", tt.path, tt.body, got.code, got.body)
 		}
-		if !reflect.DeepEqual(r.commands, []api.Order{tt.want}) {
+		if !reflect.DeepEqual(r.commands, []api.Command{tt.want}) {
 			t.Errorf("%s %s: got %#v, want %#v", tt.path, tt.body, r.commands, tt.want)
 		}
 	}

@@ -87,7 +87,7 @@ func TestPage_ButtonsSendTheirCommands(t *testing.T) {
 	}
 	var given []string
 	for _, o := range r.commands {
-		given = append(given, strings.TrimPrefix(o.Command(), "kafkasync "))
+		given = append(given, strings.TrimPrefix(o.CommandLine(), "kafkasync "))
 	}
 	if want[len(want)-1] = "backfill start shop --table public.products --for indexer"; !slices.Equal(given, want) {
 		t.Errorf("got the orders %q, want %q", given, want)

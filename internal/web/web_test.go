@@ -39,12 +39,12 @@ type reporter struct {
 	asked  chan struct{} // if set: receives a value when Status is called
 	answer chan struct{} // if set: Status waits until it is closed
 
-	commands []api.Order // the commands received
+	commands []api.Command // the commands received
 	result   api.Result
 	refuse   error
 }
 
-func (r *reporter) Operate(_ context.Context, o api.Order) (api.Result, error) {
+func (r *reporter) Operate(_ context.Context, o api.Command) (api.Result, error) {
 	r.commands = append(r.commands, o)
 	return r.result, r.refuse
 }

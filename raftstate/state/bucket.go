@@ -18,19 +18,19 @@ const PausesSince = 2
 // Only this file depends on that encoding.
 type Bucket[T any] struct {
 	prefix string
-	encode func(T) []Naming // returns nil for the zero value
-	decode func([]Naming) T // never called with an empty slice
+	encode func(T) []DelayRule // returns nil for the zero value
+	decode func([]DelayRule) T // never called with an empty slice
 }
 
 // Put returns the command that stores a value. The zero value deletes the key.
 func (b Bucket[T]) Put(key string, value T) Name {
-	return Name{Member: b.prefix + key, Namings: b.encode(value)}
+	return Name{Member: b.prefix + key, DelayRules: b.encode(value)}
 }
 
 // Get returns the value of a key, or the zero value.
 func (b Bucket[T]) Get(s *State, key string) (value T) {
-	if namings := s.named[b.prefix+key]; len(namings) > 0 {
-		value = b.decode(namings)
+	if delayRules := s.named[b.prefix+key]; len(delayRules) > 0 {
+		value = b.decode(delayRules)
 	}
 	return value
 }
@@ -38,9 +38,9 @@ func (b Bucket[T]) Get(s *State, key string) (value T) {
 // All returns all keys of the bucket with their values.
 func (b Bucket[T]) All(s *State) map[string]T {
 	all := map[string]T{}
-	for member, namings := range s.named {
+	for member, delayRules := range s.named {
 		if key, ok := strings.CutPrefix(member, b.prefix); ok {
-			all[key] = b.decode(namings)
+			all[key] = b.decode(delayRules)
 		}
 	}
 	return all
@@ -50,13 +50,13 @@ func (b Bucket[T]) All(s *State) map[string]T {
 func Pauses() Bucket[time.Time] {
 	return Bucket[time.Time]{
 		prefix: "paused/",
-		encode: func(since time.Time) []Naming {
+		encode: func(since time.Time) []DelayRule {
 			if since.IsZero() {
 				return nil
 			}
-			return []Naming{encodeTime(since)}
+			return []DelayRule{encodeTime(since)}
 		},
-		decode: func(namings []Naming) time.Time { return decodeTime(namings[0]) },
+		decode: func(delayRules []DelayRule) time.Time { return decodeTime(delayRules[0]) },
 	}
 }
 
@@ -67,7 +67,7 @@ func Overflows() Bucket[[]time.Time] { return listBucket("overflows/", encodeTim
 // Topics holds, for each pipeline, the offsets that Kafka has acknowledged: sorted strings in the
 // format of package pipeline, each containing a space.
 func Topics() Bucket[[]string] {
-	return listBucket("topics/", func(text string) Naming { return Naming{Topics: text} }, func(n Naming) string { return n.Topics })
+	return listBucket("topics/", func(text string) DelayRule { return DelayRule{Topics: text} }, func(n DelayRule) string { return n.Topics })
 }
 
 // Stores holds the record of each store.
@@ -79,13 +79,13 @@ func Ownership() Bucket[string] { return textBucket("ownership/") }
 func textBucket(prefix string) Bucket[string] {
 	return Bucket[string]{
 		prefix: prefix,
-		encode: func(record string) []Naming {
+		encode: func(record string) []DelayRule {
 			if record == "" {
 				return nil
 			}
-			return []Naming{{Topics: " " + record}}
+			return []DelayRule{{Topics: " " + record}}
 		},
-		decode: func(namings []Naming) string { return strings.TrimPrefix(namings[0].Topics, " ") },
+		decode: func(delayRules []DelayRule) string { return strings.TrimPrefix(delayRules[0].Topics, " ") },
 	}
 }
 
@@ -94,12 +94,12 @@ func Forget(pipeline string) []Name {
 	return []Name{Pauses().Put(pipeline, time.Time{}), Topics().Put(pipeline, nil), Overflows().Put(pipeline, nil)}
 }
 
-// listBucket returns a bucket of slices that stores one Naming per element.
-func listBucket[E any](prefix string, encode func(E) Naming, decode func(Naming) E) Bucket[[]E] {
+// listBucket returns a bucket of slices that stores one DelayRule per element.
+func listBucket[E any](prefix string, encode func(E) DelayRule, decode func(DelayRule) E) Bucket[[]E] {
 	return Bucket[[]E]{
 		prefix: prefix,
-		encode: func(list []E) []Naming { return mapped(list, encode) },
-		decode: func(namings []Naming) []E { return mapped(namings, decode) },
+		encode: func(list []E) []DelayRule { return mapped(list, encode) },
+		decode: func(delayRules []DelayRule) []E { return mapped(delayRules, decode) },
 	}
 }
 
@@ -111,6 +111,6 @@ func mapped[From, To any](list []From, convert func(From) To) (converted []To) {
 }
 
 // encodeTime stores a time as a delay: the nanoseconds since 1970.
-func encodeTime(at time.Time) Naming { return Naming{Delay: time.Duration(at.UnixNano())} }
+func encodeTime(at time.Time) DelayRule { return DelayRule{Delay: time.Duration(at.UnixNano())} }
 
-func decodeTime(n Naming) time.Time { return time.Unix(0, int64(n.Delay)).UTC() }
+func decodeTime(n DelayRule) time.Time { return time.Unix(0, int64(n.Delay)).UTC() }

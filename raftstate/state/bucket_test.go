@@ -37,13 +37,13 @@ func TestPauses_EncodingIsBackwardCompatible(t *testing.T) {
 			t.Errorf("pipeline %s: got paused since %v, want only shop, since %v", p.Name, p.Paused, since)
 		}
 	}
-	for _, n := range restored.Namings()["paused/shop"] {
+	for _, n := range restored.DelayRules()["paused/shop"] {
 		if glob.Match(n.Topics, "products") {
 			t.Errorf("%+v names a topic", n)
 		}
 	}
-	if _, err := restored.Apply(Pauses().Put("shop", time.Time{})); err != nil || len(restored.Namings()) != 0 {
-		t.Errorf("got %v and %v, want nothing left of the pause", err, restored.Namings())
+	if _, err := restored.Apply(Pauses().Put("shop", time.Time{})); err != nil || len(restored.DelayRules()) != 0 {
+		t.Errorf("got %v and %v, want nothing left of the pause", err, restored.DelayRules())
 	}
 }
 
@@ -66,7 +66,7 @@ func TestTopics_EncodingIsBackwardCompatible(t *testing.T) {
 	if got := Topics().Get(&restored, "shop"); !slices.Equal(got, texts) || Topics().Get(&restored, "other") != nil {
 		t.Errorf("got %q, want %q, and nothing of another pipeline", got, texts)
 	}
-	for _, n := range restored.Namings()["topics/shop"] {
+	for _, n := range restored.DelayRules()["topics/shop"] {
 		if glob.Match(n.Topics, "products") || glob.Match(n.Topics, "variants") {
 			t.Errorf("%+v names a topic", n)
 		}
@@ -76,8 +76,8 @@ func TestTopics_EncodingIsBackwardCompatible(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if len(restored.Namings()) != 0 {
-		t.Errorf("got %v, want nothing left of a pipeline that is forgotten", restored.Namings())
+	if len(restored.DelayRules()) != 0 {
+		t.Errorf("got %v, want nothing left of a pipeline that is forgotten", restored.DelayRules())
 	}
 }
 
@@ -96,14 +96,14 @@ func TestOverflows_SurviveSnapshot(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if left := restored.Namings(); len(left) != 0 {
+	if left := restored.DelayRules(); len(left) != 0 {
 		t.Errorf("got %v after the pipeline was dropped, want nothing", left)
 	}
 }
 
 func TestStores_EncodingIsBackwardCompatible(t *testing.T) {
 	put := Stores().Put("search", `{"rows":3}`)
-	if want := []Naming{{Topics: ` {"rows":3}`}}; put.Member != "stores/search" || !slices.Equal(put.Namings, want) {
+	if want := []DelayRule{{Topics: ` {"rows":3}`}}; put.Member != "stores/search" || !slices.Equal(put.DelayRules, want) {
 		t.Errorf("got %+v, want the namings %+v of stores/search", put, want)
 	}
 	s := New()

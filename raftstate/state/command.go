@@ -107,8 +107,8 @@ type Use struct {
 
 // Name replaces a member's registered delay patterns. An empty list deletes the member's entry.
 type Name struct {
-	Member  string
-	Namings []Naming // sorted, without duplicates
+	Member     string
+	DelayRules []DelayRule // sorted, without duplicates
 }
 
 // Release removes a pair that is not in use any more. It fails if the state has changed since the
@@ -162,7 +162,7 @@ func (c Use) put(b []byte) []byte {
 	return putPair(codec.PutUint(codec.PutString(b, c.Pipeline), c.Epoch), c.Pair)
 }
 
-func (c Name) put(b []byte) []byte { return putNamings(codec.PutString(b, c.Member), c.Namings) }
+func (c Name) put(b []byte) []byte { return putNamings(codec.PutString(b, c.Member), c.DelayRules) }
 
 func (c Release) put(b []byte) []byte {
 	return codec.PutUint(codec.PutInt(codec.PutString(b, c.Topic), int64(c.Delay)), c.Revision)
@@ -206,7 +206,7 @@ func Decode(data []byte) (Command, error) {
 	case kindUse:
 		c = Use{Pipeline: r.Text(), Epoch: r.Uint(), Pair: r.pair()}
 	case kindName:
-		c = Name{Member: r.Text(), Namings: r.namings()}
+		c = Name{Member: r.Text(), DelayRules: r.delayRules()}
 	case kindRelease:
 		c = Release{Topic: r.Text(), Delay: time.Duration(r.Int()), Revision: r.Uint()}
 	case kindBackfill:

@@ -47,7 +47,7 @@ func TestEncode_BytesAreStable(t *testing.T) {
 			"0901" + "0000000473686f70" + "0000000000000003" + "0000000174" + "00000000000f4240" + "00000000" + "0000000000000000",
 		},
 		{
-			Name{Member: "a", Namings: []Naming{{Topics: "shop.*", Delay: time.Second}, {Topics: "t", Delay: 5 * time.Minute}}},
+			Name{Member: "a", DelayRules: []DelayRule{{Topics: "shop.*", Delay: time.Second}, {Topics: "t", Delay: 5 * time.Minute}}},
 			"0a01" + "0000000161" + "0000000000000002" + "0000000673686f702e2a" + "000000003b9aca00" + "0000000174" + "00000045d964b800",
 		},
 		{Name{Member: "a"}, "0a01" + "0000000161" + "0000000000000000"},
@@ -106,10 +106,10 @@ func TestDecode_RejectsMalformedCommands(t *testing.T) {
 		"a count beyond it":    append(Encode(Declare{Pipeline: "shop"}), 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff),
 	}
 	tests["a count beyond it"][0] = byte(kindCover)
-	ends, namings := Encode(Use{Pipeline: "shop", Epoch: 3, Pair: testPair("t", time.Second)}), Encode(Name{Member: "a"})
+	ends, delayRules := Encode(Use{Pipeline: "shop", Epoch: 3, Pair: testPair("t", time.Second)}), Encode(Name{Member: "a"})
 	tests["one end too few"] = ends[:len(ends)-8]
 	tests["a newer use"] = append([]byte{byte(kindUse), 2}, ends[2:]...)
-	tests["namings beyond it"] = append(namings[:len(namings)-1], 1)
+	tests["namings beyond it"] = append(delayRules[:len(delayRules)-1], 1)
 	tests["a newer release"] = append([]byte{byte(kindRelease), 2}, Encode(Release{Topic: "t"})[2:]...)
 	for i := range whole {
 		tests["the first bytes of one, "+hex.EncodeToString(whole[:i])] = whole[:i]
@@ -135,7 +135,7 @@ func FuzzDecodeCommand(f *testing.F) {
 		Skip{Pipeline: "shop", Epoch: 3, Position: "0/16", Cause: "x"},
 		Drop{Pipeline: "shop", Epoch: 3},
 		Use{Pipeline: "shop", Epoch: 3, Pair: testPair("t", time.Second)},
-		Name{Member: "a", Namings: []Naming{{Topics: "t*", Delay: time.Second}}},
+		Name{Member: "a", DelayRules: []DelayRule{{Topics: "t*", Delay: time.Second}}},
 		Name{Member: "a"},
 		Release{Topic: "t", Delay: time.Second, Revision: 4},
 		StoreBackfill{Pipeline: "shop", ID: 2, Revision: 3, Data: "x", Closed: []source.Gap{{Table: "t", To: "0/3", Cause: "x"}}},
@@ -180,7 +180,7 @@ func FuzzEncodeCommand(f *testing.F) {
 			Use{Pipeline: pipeline, Epoch: epoch, Pair: kafkasync.Pair{
 				Topic: text, Delay: time.Duration(number), ID: pipeline, Ends: []int64{number, -number},
 			}},
-			Name{Member: text, Namings: []Naming{{Topics: pipeline, Delay: time.Duration(number)}, {Topics: text}}},
+			Name{Member: text, DelayRules: []DelayRule{{Topics: pipeline, Delay: time.Duration(number)}, {Topics: text}}},
 			Release{Topic: text, Delay: time.Duration(number), Revision: n},
 			StoreBackfill{Pipeline: pipeline, ID: epoch, Revision: n, Data: text, Closed: []source.Gap{{Table: pipeline, To: source.Position(text)}}},
 		} {

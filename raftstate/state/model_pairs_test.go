@@ -18,8 +18,8 @@ type pairKey struct {
 
 // pairs replays all accepted commands. The revision grows with each command that changes the
 // result.
-func (m *model) pairs() (pairs map[pairKey]kafkasync.Pair, named map[string][]Naming, revision uint64) {
-	pairs, named = map[pairKey]kafkasync.Pair{}, map[string][]Naming{}
+func (m *model) pairs() (pairs map[pairKey]kafkasync.Pair, named map[string][]DelayRule, revision uint64) {
+	pairs, named = map[pairKey]kafkasync.Pair{}, map[string][]DelayRule{}
 	for _, c := range m.accepted {
 		pairsBefore, namedBefore := maps.Clone(pairs), maps.Clone(named)
 		switch c := c.(type) {
@@ -27,8 +27,8 @@ func (m *model) pairs() (pairs map[pairKey]kafkasync.Pair, named map[string][]Na
 			k := pairKey{c.Pair.Topic, c.Pair.Delay}
 			pairs[k] = mergeUse(pairs[k], c.Pair)
 		case Name:
-			named[c.Member] = c.Namings
-			maps.DeleteFunc(named, func(_ string, namings []Naming) bool { return namings == nil })
+			named[c.Member] = c.DelayRules
+			maps.DeleteFunc(named, func(_ string, delayRules []DelayRule) bool { return delayRules == nil })
 		case Release:
 			delete(pairs, pairKey{c.Topic, c.Delay})
 		default:
@@ -103,7 +103,7 @@ func randomPair(rng *rand.Rand) kafkasync.Pair {
 func randomName(rng *rand.Rand) Name {
 	c := Name{Member: []string{"a", "b"}[rng.IntN(2)]}
 	for i := range rng.IntN(3) {
-		c.Namings = append(c.Namings, Naming{Topics: []string{"s", "t*"}[i], Delay: time.Second})
+		c.DelayRules = append(c.DelayRules, DelayRule{Topics: []string{"s", "t*"}[i], Delay: time.Second})
 	}
 	return c
 }

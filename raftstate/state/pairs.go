@@ -17,8 +17,8 @@ import (
 // rejects a command, it must be the same in every release.
 const maxPartitions = 100_000
 
-// Naming is a delay pattern: it matches the pairs that have its delay and a matching topic.
-type Naming struct {
+// DelayRule is a delay pattern: it matches the pairs that have its delay and a matching topic.
+type DelayRule struct {
 	Topics string // glob: * matches any text, ? one character
 	Delay  time.Duration
 }
@@ -69,13 +69,13 @@ func checkPair(p kafkasync.Pair) error {
 
 // name replaces one member's delay patterns.
 func (s *State) name(c Name) (Record, error) {
-	if slices.Equal(s.named[c.Member], c.Namings) {
+	if slices.Equal(s.named[c.Member], c.DelayRules) {
 		return Record{}, nil
 	}
-	if len(c.Namings) == 0 {
+	if len(c.DelayRules) == 0 {
 		delete(s.named, c.Member)
 	} else {
-		s.named[c.Member] = c.Namings
+		s.named[c.Member] = c.DelayRules
 	}
 	s.revision++
 	return Record{}, nil
@@ -151,23 +151,23 @@ func (r *reader) pairs() []kafkasync.Pair {
 	return pairs
 }
 
-func putNamings(b []byte, namings []Naming) []byte {
-	b = codec.PutUint(b, uint64(len(namings)))
-	for _, n := range namings {
+func putNamings(b []byte, delayRules []DelayRule) []byte {
+	b = codec.PutUint(b, uint64(len(delayRules)))
+	for _, n := range delayRules {
 		b = codec.PutInt(codec.PutString(b, n.Topics), int64(n.Delay))
 	}
 	return b
 }
 
-func (r *reader) namings() []Naming {
-	var namings []Naming
+func (r *reader) delayRules() []DelayRule {
+	var delayRules []DelayRule
 	for i, n := uint64(0), r.Uint(); i < n && !r.Failed; i++ {
-		namings = append(namings, Naming{Topics: r.Text(), Delay: time.Duration(r.Int())})
+		delayRules = append(delayRules, DelayRule{Topics: r.Text(), Delay: time.Duration(r.Int())})
 	}
-	return namings
+	return delayRules
 }
 
-func putNamed(b []byte, named map[string][]Naming) []byte {
+func putNamed(b []byte, named map[string][]DelayRule) []byte {
 	b = codec.PutUint(b, uint64(len(named)))
 	for _, member := range slices.Sorted(maps.Keys(named)) {
 		b = putNamings(codec.PutString(b, member), named[member])
@@ -175,15 +175,15 @@ func putNamed(b []byte, named map[string][]Naming) []byte {
 	return b
 }
 
-func (r *reader) named() map[string][]Naming {
-	named, last := map[string][]Naming{}, ""
+func (r *reader) named() map[string][]DelayRule {
+	named, last := map[string][]DelayRule{}, ""
 	for i, n := uint64(0), r.Uint(); i < n && !r.Failed; i++ {
 		member := r.Text()
 		if i > 0 && member <= last {
 			r.Failed = true
 		}
 		last = member
-		named[member] = r.namings()
+		named[member] = r.delayRules()
 	}
 	return named
 }

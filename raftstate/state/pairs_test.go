@@ -66,7 +66,7 @@ func TestRelease_RejectsStaleRevision(t *testing.T) {
 	changes := map[string]Command{
 		"a pair was added":     Use{"shop", 1, testPair("u", time.Second)},
 		"a topic was replaced": Use{"shop", 1, kafkasync.Pair{Topic: "t", Delay: time.Second, ID: "2"}},
-		"a rule was added":     Name{"b", []Naming{{"t", time.Second}}},
+		"a rule was added":     Name{"b", []DelayRule{{"t", time.Second}}},
 		"a rule was removed":   Name{"a", nil},
 		"a pair was released":  Release{"s", time.Second, 3},
 	}
@@ -74,7 +74,7 @@ func TestRelease_RejectsStaleRevision(t *testing.T) {
 		s := granted(t)
 		mustApply(t, &s, Use{"shop", 1, testPair("s", time.Second)})
 		mustApply(t, &s, Use{"shop", 1, testPair("t", time.Second)})
-		mustApply(t, &s, Name{"a", []Naming{{"u", time.Second}}})
+		mustApply(t, &s, Name{"a", []DelayRule{{"u", time.Second}}})
 		inspected := s.revision
 		mustApply(t, &s, change)
 		if _, err := s.Apply(Release{"t", time.Second, inspected}); !errors.Is(err, ErrChanged) {
@@ -103,8 +103,8 @@ func TestRelease_IsIdempotent(t *testing.T) {
 func TestRevision_UnchangedByNoOps(t *testing.T) {
 	s := granted(t)
 	mustApply(t, &s, Name{"a", nil})
-	mustApply(t, &s, Name{"a", []Naming{{"t", time.Second}}})
-	mustApply(t, &s, Name{"a", []Naming{{"t", time.Second}}})
+	mustApply(t, &s, Name{"a", []DelayRule{{"t", time.Second}}})
+	mustApply(t, &s, Name{"a", []DelayRule{{"t", time.Second}}})
 	mustApply(t, &s, Grant{"shop", "b", 1})
 	mustApply(t, &s, Commit{"shop", 2, 1, "p1", ""})
 	wantPairs(t, s, 1)
@@ -119,7 +119,7 @@ func TestRevision_UnchangedByNoOps(t *testing.T) {
 func TestDrop_KeepsPairs(t *testing.T) {
 	s := granted(t)
 	mustApply(t, &s, Use{"shop", 1, testPair("t", time.Second)})
-	mustApply(t, &s, Name{"a", []Naming{{"t", time.Second}}})
+	mustApply(t, &s, Name{"a", []DelayRule{{"t", time.Second}}})
 	mustApply(t, &s, Drop{"shop", 1})
 	wantPairs(t, s, 2, testPair("t", time.Second))
 	if len(s.named["a"]) != 1 {

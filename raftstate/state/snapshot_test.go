@@ -25,7 +25,7 @@ func TestEncodeSnapshot_BytesAreStable(t *testing.T) {
 		"crm": {Epoch: 1, holder: "bc", Ceiling: 5},
 	}, pairs: []kafkasync.Pair{
 		{Topic: "t", Delay: time.Second, ID: "x", Ends: []int64{7, 0}}, {Topic: "t", Delay: 5 * time.Minute}, {Topic: "u", Delay: time.Second},
-	}, named: map[string][]Naming{
+	}, named: map[string][]DelayRule{
 		"b": {{Topics: "*", Delay: time.Second}}, "a": {{Topics: "shop.*", Delay: time.Second}, {Topics: "t", Delay: 5 * time.Minute}},
 	}, revision: 6}
 	want := "03" + "000000026331" + "0000000000000002" +
@@ -55,7 +55,7 @@ func TestDecodeSnapshot_ReadsVersion1(t *testing.T) {
 		"0000000473686f70" + "0000000000000003" + "0000000161" + "0000000000000007" + "00000004302f3136" + "00060a24181e4000" + "01"
 	want := State{clusterID: "c1", pipelines: map[string]Record{
 		"shop": {Epoch: 3, holder: "a", N: 7, Position: "0/16", Ceiling: 1_700_000_000_000_000, Declared: true},
-	}, named: map[string][]Naming{}}
+	}, named: map[string][]DelayRule{}}
 	if got := restored(t, old); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
@@ -75,7 +75,7 @@ func TestDecodeSnapshot_ReadsVersion2(t *testing.T) {
 			lost:    &loss{from: "0/4", cause: "y"},
 			Intact:  "0/15",
 		},
-	}, named: map[string][]Naming{}}
+	}, named: map[string][]DelayRule{}}
 	if got := restored(t, old); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
@@ -122,7 +122,7 @@ func TestSnapshot_RestoreEqualsReplay(t *testing.T) {
 func TestDecodeSnapshot_RejectsDamage(t *testing.T) {
 	s := granted(t)
 	mustApply(t, &s, Use{"shop", 1, testPair("t", time.Second)})
-	mustApply(t, &s, Name{"a", []Naming{{"t", time.Second}}})
+	mustApply(t, &s, Name{"a", []DelayRule{{"t", time.Second}}})
 	whole := EncodeSnapshot(s)
 	twice := New()
 	twice.pairs = []kafkasync.Pair{testPair("t", time.Second), testPair("t", time.Second)}
@@ -154,7 +154,7 @@ func FuzzDecodeSnapshot(f *testing.F) {
 			Covered: []source.Coverage{{Table: "t", ID: "9", Since: "0/1", Until: "0/2"}},
 			gaps:    []source.Gap{{Table: "t", To: "0/3", Cause: "x"}}, lost: &loss{from: "0/4", cause: "y"}, Intact: "0/15",
 		},
-	}, pairs: []kafkasync.Pair{testPair("t", time.Second), {Topic: "u", Delay: time.Minute}}, named: map[string][]Naming{
+	}, pairs: []kafkasync.Pair{testPair("t", time.Second), {Topic: "u", Delay: time.Minute}}, named: map[string][]DelayRule{
 		"a": {{Topics: "t*", Delay: time.Second}}, "b": {{Topics: "u", Delay: time.Minute}},
 	}, revision: 4}))
 	// Version 1.

@@ -43,10 +43,10 @@ var (
 type State struct {
 	clusterID    string
 	pipelines    map[string]Record
-	pairs        []kafkasync.Pair    // in use, by topic and delay
-	named        map[string][]Naming // delay patterns by member; never an empty list
-	revision     uint64              // incremented by every change of pairs or named
-	lastBackfill uint64              // ID of the newest backfill of any pipeline
+	pairs        []kafkasync.Pair       // in use, by topic and delay
+	named        map[string][]DelayRule // delay patterns by member; never an empty list
+	revision     uint64                 // incremented by every change of pairs or named
+	lastBackfill uint64                 // ID of the newest backfill of any pipeline
 }
 
 // Record is the state of one pipeline. Its zero value is a pipeline whose lease was never granted.
@@ -73,7 +73,7 @@ type loss struct {
 
 // New returns the state before the first command.
 func New() State {
-	return State{pipelines: map[string]Record{}, named: map[string][]Naming{}}
+	return State{pipelines: map[string]Record{}, named: map[string][]DelayRule{}}
 }
 
 // Apply applies a command and returns the new record of its pipeline, if it has one. After an error
@@ -124,9 +124,9 @@ func (s *State) ClusterID() string { return s.clusterID }
 // Pairs returns the pairs in use, sorted by topic and delay. The caller must not modify the slice.
 func (s *State) Pairs() []kafkasync.Pair { return s.pairs }
 
-// Namings returns each member's delay patterns. The caller must not modify the map, which Apply
+// DelayRules returns each member's delay patterns. The caller must not modify the map, which Apply
 // updates in place.
-func (s *State) Namings() map[string][]Naming { return s.named }
+func (s *State) DelayRules() map[string][]DelayRule { return s.named }
 
 // Revision returns a counter that every change of the pairs or delay patterns increments.
 func (s *State) Revision() uint64 { return s.revision }

@@ -90,7 +90,7 @@ func TestApply_RejectedCommandChangesNothing(t *testing.T) {
 		mustApply(t, &s, Grant{"shop", "a", 100})
 		mustApply(t, &s, Commit{"shop", 2, 5, "p5", ""})
 		mustApply(t, &s, Use{"shop", 2, testPair("t", time.Second)})
-		mustApply(t, &s, Name{"a", []Naming{{"t", time.Second}}})
+		mustApply(t, &s, Name{"a", []DelayRule{{"t", time.Second}}})
 		before := EncodeSnapshot(s)
 		if _, err := s.Apply(tt.command); !errors.Is(err, tt.want) {
 			t.Errorf("%s: got error %v, want %v", tt.name, err, tt.want)

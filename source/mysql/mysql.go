@@ -35,9 +35,9 @@ type Options struct {
 	Node        string // this node's name; "" for a single node
 	Selector    source.Selector
 	Logger      *slog.Logger
-	// Folder is an existing directory for temporary files, which never outlive the process. "" uses
+	// TempDir is an existing directory for temporary files, which never outlive the process. "" uses
 	// the system default.
-	Folder string
+	TempDir string
 	// Skips makes the stream skip unreadable events and record a gap for a backfill to close.
 	// Otherwise the stream ends with a Fault of class Stop.
 	Skips bool
@@ -81,7 +81,7 @@ func New(cfg Config, o Options) (*Source, error) {
 	}
 	return &Source{
 		cfg: cfg, address: to, tls: reloadingTLS(to.tls, cfg, o.Logger), pipeline: o.Pipeline, application: o.Application, warned: warnings{}, former: map[string]string{}, node: o.Node,
-		writeTimeout: netWriteTimeout, catchUp: catchUpTimer{limit: catchUpTimeout}, tempDir: o.Folder, skips: o.Skips, selector: o.Selector, log: o.Logger,
+		writeTimeout: netWriteTimeout, catchUp: catchUpTimer{limit: catchUpTimeout}, tempDir: o.TempDir, skips: o.Skips, selector: o.Selector, log: o.Logger,
 	}, nil
 }
 

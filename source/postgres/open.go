@@ -152,7 +152,7 @@ func (s *Source) newStream(conn *pgconn.PgConn, ct *coverageTracker, at walPosit
 	st := &stream{
 		source: s, conn: conn, skipped: ct.skipped, at: at, reported: at.lsn, reportedAt: now, receivedAt: now, opened: now,
 		decoder: pgoutput.Decoder{
-			Selector: s.selector, Catalog: catalog, Transactions: catalog, Skipped: ct.skipped, Folder: s.tempDir, End: at.lsn,
+			Selector: s.selector, Catalog: catalog, Transactions: catalog, Skipped: ct.skipped, TempDir: s.tempDir, End: at.lsn,
 		},
 		monitor: &monitor{
 			conn: sameServer, log: s.log, tracker: ct, slot: &slotWatch{source: s, log: s.log, retained: &s.retained}, done: make(chan struct{}),

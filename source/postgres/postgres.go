@@ -56,10 +56,10 @@ type Options struct {
 	Node        string // id of this node; "" outside of a cluster
 	Selector    source.Selector
 	Logger      *slog.Logger
-	// Folder is an existing directory for temporary files, which are gone when the process exits.
+	// TempDir is an existing directory for temporary files, which are gone when the process exits.
 	// If empty, the system's default is used.
-	Folder string
-	Slots  []string // of all pipelines in the config file
+	TempDir string
+	Slots   []string // of all pipelines in the config file
 	// Skips makes the stream skip unreadable rows and record a gap for a backfill to close.
 	// Otherwise the stream ends with a Fault of class Stop.
 	Skips bool
@@ -114,7 +114,7 @@ func New(cfg Config, o Options) (*Source, error) {
 		return nil, err
 	}
 	return &Source{
-		cfg: cfg, pipeline: o.Pipeline, application: o.Application, node: o.Node, selector: o.Selector, log: o.Logger, conn: conn, tempDir: o.Folder, slots: o.Slots, skips: o.Skips,
+		cfg: cfg, pipeline: o.Pipeline, application: o.Application, node: o.Node, selector: o.Selector, log: o.Logger, conn: conn, tempDir: o.TempDir, slots: o.Slots, skips: o.Skips,
 		reconnectAt: map[string]pglogrepl.LSN{}, originalNames: map[uint32]string{},
 	}, nil
 }

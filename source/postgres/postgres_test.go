@@ -83,7 +83,7 @@ func (db *database) openIn(t *testing.T, selector source.Selector, dir string) *
 	// All databases of a server share the names of slots, so the slot is named after the database.
 	name := db.conn.Config().Database
 	s, err := postgres.New(postgres.Config{URL: db.url, Slot: name, Publication: name}, postgres.Options{
-		Pipeline: "shop", Application: "kafkasync test", Selector: selector, Logger: slog.New(slog.DiscardHandler), Folder: dir,
+		Pipeline: "shop", Application: "kafkasync test", Selector: selector, Logger: slog.New(slog.DiscardHandler), TempDir: dir,
 	})
 	if err != nil {
 		t.Fatal(err)

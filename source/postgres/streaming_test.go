@@ -98,7 +98,7 @@ func (db *database) follow(t *testing.T, name, setting string) *slotReader {
 	f.slot = f.slot[max(0, len(f.slot)-60):]
 	var err error
 	f.source, err = postgres.New(postgres.Config{URL: db.url + "?" + setting, Slot: f.slot, Publication: f.slot}, postgres.Options{
-		Pipeline: "shop", Application: "kafkasync test", Logger: slog.New(slog.DiscardHandler), Folder: t.TempDir(),
+		Pipeline: "shop", Application: "kafkasync test", Logger: slog.New(slog.DiscardHandler), TempDir: t.TempDir(),
 		Selector: columns{"public.own0": {"id"}, "public.own1": {"id", "note"}, "public.own2": nil, "public.shared": nil, "public.parts": nil},
 	})
 	if err != nil {

@@ -93,7 +93,7 @@ func (n *Node) Start(t *testing.T) {
 	n.Raft = raft
 	n.Operator = &admin.Operator{Peers: raft, Membership: raft, Logger: quiet, Hold: raft.Hold, Pipelines: supervisor.Pipelines{{
 		Name: n.Name, Status: pipe.Status(), Source: n.Source, Router: &route.Router{}, Supervisor: s, Slotless: n.Slotless,
-		Backfills: &raftstore.Store{Pipeline: n.Name, Mode: backfill.All, Raft: raft},
+		Backfills: &raftstore.Repository{Pipeline: n.Name, Mode: backfill.All, Raft: raft},
 		Captures:  func(string) bool { return n.Captured.Load() }, Mentions: func(string) bool { return n.Captured.Load() },
 	}}}
 	n.Stores = leader.New(&config.Config{}, raft, nil, n.Pipelines, quiet)
@@ -173,7 +173,7 @@ func (n *Node) Published() (ids []string) {
 }
 
 // Command executes an admin command that must succeed.
-func (n *Node) Command(t *testing.T, o api.Order) api.Result {
+func (n *Node) Command(t *testing.T, o api.Command) api.Result {
 	t.Helper()
 	result, err := n.Operate(t.Context(), o)
 	if err != nil {
@@ -183,7 +183,7 @@ func (n *Node) Command(t *testing.T, o api.Order) api.Result {
 }
 
 // Refused executes an admin command that must be rejected, and returns the refusal.
-func (n *Node) Refused(t *testing.T, o api.Order) *api.Refusal {
+func (n *Node) Refused(t *testing.T, o api.Command) *api.Refusal {
 	t.Helper()
 	_, err := n.Operate(t.Context(), o)
 	var refusal *api.Refusal

@@ -150,8 +150,8 @@ func (c *Client) noAnswerFault(err error) error {
 	return fault
 }
 
-// Order sends a command and returns its result, or why it was not carried out.
-func (c *Client) Order(ctx context.Context, path string, command any) (api.Result, error) {
+// Execute sends a command and returns its result, or why it was not carried out.
+func (c *Client) Execute(ctx context.Context, path string, command any) (api.Result, error) {
 	if c.writeToken == "" {
 		return api.Result{}, &kafkasync.Fault{
 			What: "admin commands need http.token, which the config file does not set",

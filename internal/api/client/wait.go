@@ -23,7 +23,7 @@ func (c *Client) Wait(ctx context.Context, request api.WaitStore, timeout time.D
 		if request.WaitedSeconds = 0; resumes {
 			request.WaitedSeconds = waited.Seconds()
 		}
-		result, err := c.Order(ctx, path, request)
+		result, err := c.Execute(ctx, path, request)
 		refusal, refused := errors.AsType[*api.Refusal](err)
 		switch {
 		case err == nil, time.Since(began) >= timeout:

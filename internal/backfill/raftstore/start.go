@@ -14,7 +14,7 @@ import (
 )
 
 // RequireReady returns an error until every node can read backfills from the Raft log.
-func (b *Store) RequireReady(ctx context.Context) error {
+func (b *Repository) RequireReady(ctx context.Context) error {
 	err := b.Ready(ctx, false)
 	var fault *kafkasync.Fault
 	if errors.As(err, &fault) {
@@ -29,7 +29,7 @@ const maxConcurrentStarts = 64
 
 // Start stores a requested backfill for each of the tables. It continues if ctx is canceled, so
 // that a client that disconnects does not leave only some of them started.
-func (b *Store) Start(ctx context.Context, tables []string, o api.StartBackfill) ([]backfill.Backfill, error) {
+func (b *Repository) Start(ctx context.Context, tables []string, o api.StartBackfill) ([]backfill.Backfill, error) {
 	ctx, cancel := context.WithTimeoutCause(context.WithoutCancel(ctx), cluster.CommandTimeout, cluster.ErrTimeout)
 	defer cancel()
 	started, errs := make([]backfill.Backfill, len(tables)), make([]error, len(tables))

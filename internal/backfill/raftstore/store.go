@@ -25,8 +25,8 @@ type Raft interface {
 	StoreBackfill(ctx context.Context, pipeline string, f raftstate.Backfill, closed []source.Gap) (raftstate.Backfill, error)
 }
 
-// Store stores the backfills of one pipeline in the Raft state. It implements backfill.Store.
-type Store struct {
+// Repository stores the backfills of one pipeline in the Raft state. It implements backfill.Repository.
+type Repository struct {
 	Pipeline string
 	Mode     backfill.Mode // says which gaps are closed automatically
 	Rate     int           // maximum rows per second; 0: no limit
@@ -54,7 +54,7 @@ const (
 // release stops permanently at the first one. It asks the other nodes only until the cluster has
 // stored a backfill. For touched rows it keeps asking after that, but does not wait for an
 // unreachable node.
-func (b *Store) Ready(ctx context.Context, touched bool) error {
+func (b *Repository) Ready(ctx context.Context, touched bool) error {
 	state := b.Raft.Status()
 	b.mu.Lock()
 	known := !touched || b.allSupportTouches || time.Since(b.touchesChecked) < recheckInterval
@@ -96,8 +96,8 @@ func Unsupported(replies map[string]cluster.Reply[cluster.SelfReport]) *kafkasyn
 	return cluster.OlderThan(raftstate.BackfillsSince, "backfills", replies)
 }
 
-// View implements backfill.Store.
-func (b *Store) View() backfill.View {
+// View implements backfill.Repository.
+func (b *Repository) View() backfill.View {
 	for _, p := range b.Raft.Status().Pipelines {
 		if p.Name == b.Pipeline {
 			return backfill.View{Backfills: b.Decode(p.Backfills), Gaps: p.Gaps, Covered: p.Covered}
@@ -107,7 +107,7 @@ func (b *Store) View() backfill.View {
 }
 
 // Decode returns the stored backfills. It decodes only those that have changed since the last call.
-func (b *Store) Decode(stored []raftstate.Backfill) []backfill.Backfill {
+func (b *Repository) Decode(stored []raftstate.Backfill) []backfill.Backfill {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	decoded := make(map[uint64]backfill.Backfill, len(stored))
@@ -137,8 +137,8 @@ func decodeBackfill(s raftstate.Backfill) backfill.Backfill {
 	return bf
 }
 
-// Save implements backfill.Store.
-func (b *Store) Save(ctx context.Context, bf backfill.Backfill, closed []source.Gap) (backfill.Backfill, error) {
+// Save implements backfill.Repository.
+func (b *Repository) Save(ctx context.Context, bf backfill.Backfill, closed []source.Gap) (backfill.Backfill, error) {
 	changed := raftstate.Backfill{ID: bf.ID, Revision: bf.Revision}
 	if bf.State != "" {
 		data, err := json.Marshal(bf)

@@ -14,11 +14,11 @@ type Button struct {
 	Effect  string // what the order does, as whole sentences
 	Command string // that does the same
 	Path    string // relative to the page
-	Orders  []api.Order
+	Orders  []api.Command
 }
 
-func newButton(label, effect, path string, o api.Order) Button {
-	return Button{Label: label, Effect: effect, Command: o.Command(), Path: "api/" + path, Orders: []api.Order{o}}
+func newButton(label, effect, path string, o api.Command) Button {
+	return Button{Label: label, Effect: effect, Command: o.CommandLine(), Path: "api/" + path, Orders: []api.Command{o}}
 }
 
 // Bodies returns a JSON array with the body of each request.

@@ -235,7 +235,7 @@ func delayProblems(s *api.Status) (found []Problem) {
 					"because Kafka had already deleted the original messages",
 				Detail: "affected topics: " + human.Joined(d.lossy(), 3),
 				Fix: "resend the rows with 'kafkasync backfill start', unless they were already resent or no consumer needs them\nthen " +
-					"clear this warning: " + api.Acknowledge{}.Command(),
+					"clear this warning: " + api.Acknowledge{}.CommandLine(),
 				Buttons: []Button{acknowledgeButton()},
 			})
 		}

@@ -146,7 +146,7 @@ func dismissal(all []*api.Backfill) string {
 	var commands []string
 	for _, b := range all {
 		if b.State == "failed" && b.Table != "" { // without a table, it is one that only a later release can read
-			commands = append(commands, api.SteerBackfill{ID: b.ID, Do: "cancel"}.Command())
+			commands = append(commands, api.SteerBackfill{ID: b.ID, Do: "cancel"}.CommandLine())
 		}
 	}
 	if len(commands) == 0 {

@@ -66,7 +66,7 @@ func (w *leaderFixture) lead() {
 	devtest.Until(w.t, 20*time.Second, "the node to be ready", func() bool { return raft.Ready() == nil })
 	shop := supervisor.Pipeline{
 		Name: "shop", Status: pipeline.NewStatus("shop"), Outlet: &atomic.Pointer[pipeline.Outlet]{},
-		Backfills: &raftstore.Store{Pipeline: "shop", Mode: backfill.All, Raft: raft},
+		Backfills: &raftstore.Repository{Pipeline: "shop", Mode: backfill.All, Raft: raft},
 	}
 	w.Leader = New(&config.Config{Name: "k", Stores: []config.Store{{Name: "search"}}}, raft, KafkaGroups{}, supervisor.Pipelines{shop}, quiet)
 	w.since = time.Now()

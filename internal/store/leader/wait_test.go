@@ -41,7 +41,7 @@ func TestWait_SuggestsCommandThatClosesGap(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	shop := &supervisor.Pipeline{Name: "shop", Backfills: &raftstore.Store{Pipeline: "shop", Mode: backfill.Off, Raft: w.raft}}
+	shop := &supervisor.Pipeline{Name: "shop", Backfills: &raftstore.Repository{Pipeline: "shop", Mode: backfill.Off, Raft: w.raft}}
 	err = (&waiter{Leader: w.Leader, name: "search", state: &waits{}}).awaitBackfills(t.Context(), shop, table)
 	if want := "kafkasync backfill start shop --table " + table; err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("got %v, want %q", err, want)

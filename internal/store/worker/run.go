@@ -49,11 +49,11 @@ func (p *Process) runStores(ctx context.Context, cfg *config.Config) {
 			},
 			CatchUp: func(ctx context.Context) error {
 				node := waiter // the fills of a store may call concurrently
-				_, err := node.Order(ctx, "/api/stores/"+url.PathEscape(one.Name)+"/wait", api.WaitStore{SkipPass: true})
+				_, err := node.Execute(ctx, "/api/stores/"+url.PathEscape(one.Name)+"/wait", api.WaitStore{SkipPass: true})
 				return err
 			},
 			Listen: func(ctx context.Context, news int64, timeout time.Duration) error {
-				_, err := listener.Order(ctx, "/api/stores/"+url.PathEscape(one.Name)+"/listen", api.ListenStore{News: news, Timeout: timeout})
+				_, err := listener.Execute(ctx, "/api/stores/"+url.PathEscape(one.Name)+"/listen", api.ListenStore{News: news, Timeout: timeout})
 				return err
 			},
 		})
@@ -89,7 +89,7 @@ func (o *Store) report(ctx context.Context, node *client.Client, r *record.Repor
 	if err != nil {
 		return answer, fmt.Errorf("encoding the store's status report: %w", err)
 	}
-	result, err := node.Order(ctx, "/api/stores/"+url.PathEscape(o.Name)+"/report", api.ReportStore{Report: text})
+	result, err := node.Execute(ctx, "/api/stores/"+url.PathEscape(o.Name)+"/report", api.ReportStore{Report: text})
 	if err != nil {
 		return answer, err
 	}

@@ -66,7 +66,7 @@ type Decoder struct {
 	// TextOnly is set if a column has no binary decoder, so the next stream must use text. It may
 	// be nil.
 	TextOnly *atomic.Bool
-	Folder   string // for files with the changes of streamed transactions; "": the system's
+	TempDir  string // for files with the changes of streamed transactions; "": the system's
 	// Unstreamed is set to the end LSN of a streamed transaction whose changes could not be
 	// buffered. A connection that starts before that LSN must not enable streaming. It may be nil.
 	Unstreamed *atomic.Uint64

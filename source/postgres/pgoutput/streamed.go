@@ -250,7 +250,7 @@ func (d *Decoder) limitMemory() {
 		if held <= limit {
 			return
 		}
-		if err := largest.spool.moveToFile(d.Folder); err != nil {
+		if err := largest.spool.moveToFile(d.TempDir); err != nil {
 			largest.abandon(fmt.Errorf("writing the transaction's changes to a spool file: %w", err))
 		}
 	}

@@ -103,7 +103,7 @@ func TestStreamed_ReplaysOnCommit(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			d := newDecoder(primaryKeySelector{}, "id")
-			d.streams.limit, d.Folder = 1, t.TempDir() // all blocks but the last one are in a file
+			d.streams.limit, d.TempDir = 1, t.TempDir() // all blocks but the last one are in a file
 			defer d.Close()
 			var b source.Batch
 			if err := read(t, d, &b, c.messages...); err != nil {
@@ -165,7 +165,7 @@ func TestStreamed_UnbufferedTransactionIsReadAgain(t *testing.T) {
 			wanted = []string{"id"}
 			var again atomic.Uint64
 			d := newDecoder(changingSelector{primaryKeySelector{}, &wanted}, "id")
-			d.Folder, d.Unstreamed, d.streams.limit = c.folder, &again, 1
+			d.TempDir, d.Unstreamed, d.streams.limit = c.folder, &again, 1
 			defer d.Close()
 			var b source.Batch
 			piece := func(id uint32) error {
@@ -192,7 +192,7 @@ func TestStreamed_UnbufferedTransactionIsReadAgain(t *testing.T) {
 
 func TestStreamed_BoundsMemory(t *testing.T) {
 	d := newDecoder(primaryKeySelector{}, "id")
-	d.Folder, d.streams.limit = t.TempDir(), blockSize
+	d.TempDir, d.streams.limit = t.TempDir(), blockSize
 	defer d.Close()
 	var b source.Batch
 	row := in(10, message('U', uint32(7), 'N', tuple(message(uint64(1234567890)), strings.Repeat("x", 300), "1.5")))

@@ -83,7 +83,7 @@ func TestRelease_RemovesUnmatchedPair(t *testing.T) {
 	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
 	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
 		return errors.Join(
-			n.Name(ctx, []raftstate.Naming{{Topics: "shop.pro*", Delay: 5 * time.Minute}, {Topics: "shop.p?????", Delay: 5 * time.Minute}}),
+			n.Name(ctx, []raftstate.DelayRule{{Topics: "shop.pro*", Delay: 5 * time.Minute}, {Topics: "shop.p?????", Delay: 5 * time.Minute}}),
 			l.Use(ctx, products), l.Use(ctx, prices), l.Use(ctx, soon),
 		)
 	})
@@ -91,7 +91,7 @@ func TestRelease_RemovesUnmatchedPair(t *testing.T) {
 	if !reflect.DeepEqual(unnamed, []kafkasync.Pair{soon}) {
 		t.Fatalf("got %v, want the pair with a delay that no rule has", unnamed)
 	}
-	if err := n.Name(t.Context(), []raftstate.Naming{{Topics: "*", Delay: time.Second}}); err != nil {
+	if err := n.Name(t.Context(), []raftstate.DelayRule{{Topics: "*", Delay: time.Second}}); err != nil {
 		t.Fatal(err)
 	}
 	if err := n.Release(t.Context(), soon.Topic, soon.Delay, revision); !errors.Is(err, raftstate.ErrChanged) {
@@ -117,20 +117,20 @@ func TestRelease_RemovesUnmatchedPair(t *testing.T) {
 func TestName_IgnoresOrder(t *testing.T) {
 	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
 	hold(t, n, "shop", func(context.Context, *raftstate.Lease) error { return nil })
-	given := []raftstate.Naming{{Topics: "b", Delay: time.Second}, {Topics: "a", Delay: time.Minute}, {Topics: "a", Delay: time.Second}}
-	turned := []raftstate.Naming{given[2], given[1], given[0], given[2]}
-	for _, namings := range [][]raftstate.Naming{given, turned} {
-		if err := n.Name(t.Context(), namings); err != nil {
+	given := []raftstate.DelayRule{{Topics: "b", Delay: time.Second}, {Topics: "a", Delay: time.Minute}, {Topics: "a", Delay: time.Second}}
+	turned := []raftstate.DelayRule{given[2], given[1], given[0], given[2]}
+	for _, delayRules := range [][]raftstate.DelayRule{given, turned} {
+		if err := n.Name(t.Context(), delayRules); err != nil {
 			t.Fatal(err)
 		}
 		if _, revision := n.Unnamed(); revision != 1 {
-			t.Errorf("got revision %d after %v, want 1", revision, namings)
+			t.Errorf("got revision %d after %v, want 1", revision, delayRules)
 		}
 	}
 	if given[0].Topics != "b" {
 		t.Errorf("got %v, want the caller's list as it was", given)
 	}
-	for _, none := range [][]raftstate.Naming{nil, {}} {
+	for _, none := range [][]raftstate.DelayRule{nil, {}} {
 		if err := n.Name(t.Context(), none); err != nil {
 			t.Fatal(err)
 		}
@@ -144,10 +144,10 @@ func TestName_IgnoresOrder(t *testing.T) {
 // the snapshot, while the log holds newer ones that are not applied yet.
 func TestName_ComparesWithStoredPatterns(t *testing.T) {
 	dir := t.TempDir()
-	before, between := []raftstate.Naming{{Topics: "a", Delay: time.Second}}, []raftstate.Naming{{Topics: "b", Delay: time.Second}}
-	for i, namings := range [][]raftstate.Naming{nil, before, between, nil, before} {
+	before, between := []raftstate.DelayRule{{Topics: "a", Delay: time.Second}}, []raftstate.DelayRule{{Topics: "b", Delay: time.Second}}
+	for i, delayRules := range [][]raftstate.DelayRule{nil, before, between, nil, before} {
 		n, stop := run(t, raftstate.Config{ID: "a", Dir: dir})
-		eventually(t, "the node to name its pairs", func() bool { return n.Name(t.Context(), namings) == nil })
+		eventually(t, "the node to name its pairs", func() bool { return n.Name(t.Context(), delayRules) == nil })
 		if _, revision := n.Unnamed(); revision != uint64(i) {
 			t.Errorf("got revision %d at start %d, want %d", revision, i, i)
 		}
@@ -175,7 +175,7 @@ func TestName_WorksOnEveryNode(t *testing.T) {
 			}
 		}
 		for id, n := range c.nodes {
-			if err := n.Name(t.Context(), []raftstate.Naming{{Topics: "of-" + id, Delay: time.Second}}); err != nil {
+			if err := n.Name(t.Context(), []raftstate.DelayRule{{Topics: "of-" + id, Delay: time.Second}}); err != nil {
 				t.Errorf("naming what node %s names: %v", id, err)
 			}
 		}
@@ -186,7 +186,7 @@ func TestName_WorksOnEveryNode(t *testing.T) {
 			})
 		}
 		follower := c.nodes[c.follower()]
-		if err := follower.Name(t.Context(), []raftstate.Naming{{Topics: products.Topic, Delay: products.Delay}}); err != nil {
+		if err := follower.Name(t.Context(), []raftstate.DelayRule{{Topics: products.Topic, Delay: products.Delay}}); err != nil {
 			t.Fatal(err)
 		}
 		eventually(t, "the pair to be named", func() bool {

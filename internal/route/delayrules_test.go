@@ -19,8 +19,8 @@ func TestNamings_ListsTopicPatternsAndDelays(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := []route.Naming{{"products", time.Minute}, {"shop.public.order_*", time.Hour}, {"all", time.Hour}}
-	if got := r.Namings(); !reflect.DeepEqual(got, want) {
+	want := []route.DelayRule{{"products", time.Minute}, {"shop.public.order_*", time.Hour}, {"all", time.Hour}}
+	if got := r.DelayRules(); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }

@@ -6,10 +6,10 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// Order is an admin command, such as Recover, Pause or StartBackfill.
-type Order interface {
-	// Command returns the equivalent command line, for the log and the status page.
-	Command() string
+// Command is an admin command, such as Recover, Pause or StartBackfill.
+type Command interface {
+	// CommandLine returns the equivalent command line, for the log and the status page.
+	CommandLine() string
 }
 
 // Recover restarts a stopped pipeline, and records the lost changes as gaps. One of

@@ -17,7 +17,7 @@ import (
 
 // matchesPair reports whether a delay pattern matches a pair. This must stay outside the state
 // machine, or a later release could never change how globs match.
-func matchesPair(n Naming, p kafkasync.Pair) bool {
+func matchesPair(n DelayRule, p kafkasync.Pair) bool {
 	return n.Delay == p.Delay && glob.Match(n.Topics, p.Topic)
 }
 
@@ -31,12 +31,12 @@ func (n *Node) Pairs() (pairs []kafkasync.Pair, changed <-chan struct{}) {
 
 // Name registers the delay patterns of this node's rules, replacing those registered before. It
 // returns once a quorum has stored them. A follower forwards the call to the leader.
-func (n *Node) Name(ctx context.Context, namings []Naming) error {
-	namings = slices.Clone(namings)
-	slices.SortFunc(namings, func(a, b Naming) int {
+func (n *Node) Name(ctx context.Context, delayRules []DelayRule) error {
+	delayRules = slices.Clone(delayRules)
+	slices.SortFunc(delayRules, func(a, b DelayRule) int {
 		return cmp.Or(strings.Compare(a.Topics, b.Topics), cmp.Compare(a.Delay, b.Delay))
 	})
-	c := state.Name{Member: n.cfg.ID, Namings: slices.Compact(namings)}
+	c := state.Name{Member: n.cfg.ID, DelayRules: slices.Compact(delayRules)}
 	_, err := n.toLeader(ctx, askName, state.Encode(c), func(*raft.Raft) ([]byte, error) { return nil, n.storeNamings(ctx, c) })
 	if err != nil {
 		return fmt.Errorf("registering the delay settings of node %q with the cluster: %w", n.cfg.ID, err)
@@ -63,7 +63,7 @@ func (n *Node) storeNamings(ctx context.Context, c state.Name) error {
 	if err := n.barrier(ctx); err != nil {
 		return err
 	}
-	if slices.Equal(n.machine.namings(c.Member), c.Namings) {
+	if slices.Equal(n.machine.delayRules(c.Member), c.DelayRules) {
 		return nil
 	}
 	_, err := n.propose(ctx, c)
@@ -75,7 +75,7 @@ func (n *Node) storeNamings(ctx context.Context, c state.Name) error {
 func (n *Node) Unnamed() (pairs []kafkasync.Pair, revision uint64) {
 	all, named, revision := n.machine.delayState()
 	for _, p := range all {
-		if !slices.ContainsFunc(named, func(of Naming) bool { return matchesPair(of, p) }) {
+		if !slices.ContainsFunc(named, func(of DelayRule) bool { return matchesPair(of, p) }) {
 			pairs = append(pairs, p)
 		}
 	}
