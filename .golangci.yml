@@ -92,26 +92,26 @@ linters:
           allow: ["$gostd", "github.com/kafkasync/kafkasync$"]
         inner:
           list-mode: strict
-          files: ["${config-path}/sink/*.go", "${config-path}/internal/route/*.go", "${config-path}/internal/pipeline/*.go", "!$test"]
+          files: ["${config-path}/sink/*.go", "${config-path}/internal/datapath/route/*.go", "${config-path}/internal/datapath/pipeline/*.go", "!$test"]
           allow:
             - $gostd
             - github.com/kafkasync/kafkasync$
             - github.com/kafkasync/kafkasync/source$
             - github.com/kafkasync/kafkasync/sink$
-            - github.com/kafkasync/kafkasync/internal/route$
-            - github.com/kafkasync/kafkasync/internal/histogram$
-            - github.com/kafkasync/kafkasync/internal/glob$
-            - github.com/kafkasync/kafkasync/internal/wait$
+            - github.com/kafkasync/kafkasync/internal/datapath/route$
+            - github.com/kafkasync/kafkasync/internal/lib/histogram$
+            - github.com/kafkasync/kafkasync/internal/lib/glob$
+            - github.com/kafkasync/kafkasync/internal/lib/wait$
         source-adapters:
           files: ["${config-path}/source/*/**", "!$test"]
           list-mode: lax
           allow:
-            - github.com/kafkasync/kafkasync/internal/awsiam
-            - github.com/kafkasync/kafkasync/internal/gtid # what a position of MySQL is, consumer says as well
-            - github.com/kafkasync/kafkasync/internal/human
-            - github.com/kafkasync/kafkasync/internal/renewed
-            - github.com/kafkasync/kafkasync/internal/typo
-            - github.com/kafkasync/kafkasync/internal/wait
+            - github.com/kafkasync/kafkasync/internal/lib/awsiam
+            - github.com/kafkasync/kafkasync/internal/lib/gtid # what a position of MySQL is, consumer says as well
+            - github.com/kafkasync/kafkasync/internal/lib/human
+            - github.com/kafkasync/kafkasync/internal/lib/renewed
+            - github.com/kafkasync/kafkasync/internal/lib/typo
+            - github.com/kafkasync/kafkasync/internal/lib/wait
           deny:
             - {pkg: github.com/kafkasync/kafkasync/internal, desc: "an adapter knows its own interface only"}
             - {pkg: github.com/kafkasync/kafkasync/config, desc: "config imports the adapters"}
@@ -120,9 +120,9 @@ linters:
         sink-adapters:
           files: ["${config-path}/sink/*/*.go", "${config-path}/delayer/*.go", "!$test"]
           deny:
-            - {pkg: github.com/kafkasync/kafkasync/internal/route, desc: "an adapter knows its own interface only"}
-            - {pkg: github.com/kafkasync/kafkasync/internal/pipeline, desc: "an adapter knows its own interface only"}
-            - {pkg: github.com/kafkasync/kafkasync/internal/web, desc: "an adapter knows its own interface only"}
+            - {pkg: github.com/kafkasync/kafkasync/internal/datapath/route, desc: "an adapter knows its own interface only"}
+            - {pkg: github.com/kafkasync/kafkasync/internal/datapath/pipeline, desc: "an adapter knows its own interface only"}
+            - {pkg: github.com/kafkasync/kafkasync/internal/control/web, desc: "an adapter knows its own interface only"}
             - {pkg: github.com/kafkasync/kafkasync/config, desc: "config imports the adapters"}
             - {pkg: github.com/kafkasync/kafkasync/raftstate, desc: "an adapter knows nothing of the cluster"}
             - {pkg: github.com/kafkasync/kafkasync/source, desc: "a sink knows nothing of the way in"}
@@ -130,7 +130,7 @@ linters:
           files: ["${config-path}/consumer/**", "!$test"]
           deny:
             - {pkg: github.com/aws, desc: "an application that imports consumer stays free of the AWS SDK"}
-            - {pkg: github.com/kafkasync/kafkasync/internal/awsiam, desc: "an application that imports consumer stays free of the AWS SDK"}
+            - {pkg: github.com/kafkasync/kafkasync/internal/lib/awsiam, desc: "an application that imports consumer stays free of the AWS SDK"}
             - {pkg: github.com/hashicorp, desc: "an application that imports consumer stays free of Raft"}
             - {pkg: github.com/jackc, desc: "an application that imports consumer stays free of database drivers"}
             - {pkg: github.com/go-mysql-org, desc: "an application that imports consumer stays free of database drivers"}
@@ -139,13 +139,13 @@ linters:
             - {pkg: github.com/kafkasync/kafkasync/sink, desc: "consumer reads"}
             - {pkg: github.com/kafkasync/kafkasync/delayer, desc: "consumer reads for an application"}
             - {pkg: github.com/kafkasync/kafkasync/config, desc: "an application has no file of ours"}
-            - {pkg: github.com/kafkasync/kafkasync/internal/pipeline, desc: "of internal, consumer knows librdkafka and positions only"}
-            - {pkg: github.com/kafkasync/kafkasync/internal/route, desc: "of internal, consumer knows librdkafka and positions only"}
-            - {pkg: github.com/kafkasync/kafkasync/internal/web, desc: "of internal, consumer knows librdkafka and positions only"}
+            - {pkg: github.com/kafkasync/kafkasync/internal/datapath/pipeline, desc: "of internal, consumer knows librdkafka and positions only"}
+            - {pkg: github.com/kafkasync/kafkasync/internal/datapath/route, desc: "of internal, consumer knows librdkafka and positions only"}
+            - {pkg: github.com/kafkasync/kafkasync/internal/control/web, desc: "of internal, consumer knows librdkafka and positions only"}
         root-of-composition:
           files: ["$all", "!${config-path}/cmd/**", "!${config-path}/e2e/**", "!$test"]
           deny:
-            - {pkg: github.com/kafkasync/kafkasync/internal/node, desc: "only cmd starts a node"}
+            - {pkg: github.com/kafkasync/kafkasync/internal/control/node, desc: "only cmd starts a node"}
             - {pkg: gopkg.in/yaml.v3, desc: "no longer maintained; use github.com/goccy/go-yaml"}
             - {pkg: math/rand$, desc: "use math/rand/v2"}
             - {pkg: github.com/pkg/errors, desc: "use errors and fmt.Errorf"}
@@ -179,11 +179,11 @@ linters:
         linters: [errcheck]
         source: (defer .*|^\s*)\w[\w.()]*\.Close\(\)
       # main starts the context of the program.
-      - path: ^(cmd|bench|examples|deploy/lint|internal/devstack/servers)/
+      - path: ^(cmd|bench|examples|deploy/lint|internal/dev/devstack/servers)/
         linters: [forbidigo, contextcheck]
         text: context\.(Background|TODO)
       # Programs for people at a terminal, with nothing but main to hand them a writer.
-      - path: ^(bench|examples|internal/devstack/servers)/
+      - path: ^(bench|examples|internal/dev/devstack/servers)/
         linters: [forbidigo]
         text: fmt\.Print
 

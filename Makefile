@@ -13,13 +13,13 @@ SEED        ?=
 RACE        ?=
 # A single test that takes longer hangs: it ends the run with its name.
 LIMIT       := 15m
-# The tiers of internal/tier that make test runs beside the unit tests.
+# The tiers of internal/dev/tier that make test runs beside the unit tests.
 TIERS       ?= smoke
 ifndef PACKAGES
 # These packages start no goroutine, so the race detector can find nothing in them, and makes their parsers ten times slower.
 SEQUENTIAL  := $(if $(RACE),./source/mysql/rows ./source/trace ./config ./source/mysql/ddl ./source/sqltree .)
 # The longest packages first, or they would run alone at the end.
-PACKAGES     = ./e2e ./source/mysql ./source/postgres ./delayer ./consumer ./sink/kafka ./deploy ./internal/demo ./internal/devstack \
+PACKAGES     = ./e2e ./source/mysql ./source/postgres ./delayer ./consumer ./sink/kafka ./deploy ./internal/dev/demo ./internal/dev/devstack \
 	$(filter-out $(SEQUENTIAL),$(patsubst github.com/kafkasync/kafkasync%,.%,$(shell go list -e ./...)))
 endif
 OTHERS       = $(filter-out ./e2e,$(PACKAGES))
@@ -55,7 +55,7 @@ demo: build ## The whole system on this machine, in a minute or two
 	bin/kafkasync demo
 
 test: ## The unit tests and a smoke test of each real server; TIERS=integration,outage,delivery selects others, RACE=-race adds the race detector
-	go build $(RACE) -ldflags='-s -w' -o bin/servers ./internal/devstack/servers
+	go build $(RACE) -ldflags='-s -w' -o bin/servers ./internal/dev/devstack/servers
 	TEST_TIERS=$(TIERS) DEVTEST_LIMIT=$(LIMIT) bin/servers -share $(SHARED) $(MAKE) --no-print-directory -k -j 2 test-e2e test-others
 
 # Most tests wait for much of their time. With more than four packages at once, nodes on two cores miss their election timeout.
@@ -88,7 +88,7 @@ chaos-consumers: ## An index and a cache fed by consumers that are killed, froze
 	E2E_CONSUMERS_MINUTES=$(MINUTES) E2E_SEED=$(SEED) go test -count=1 -v -timeout $$(( $(MINUTES) + 30 ))m -run '^TestConsumers_MatchTableUnderFaults$$' ./e2e
 
 page: ## The status page in Chromium, which has to be installed (apt-get install chromium): checks, and pictures in .cache/page
-	go test -tags browser -count=1 -run '^TestPage_WorksInBrowser$$' ./internal/web
+	go test -tags browser -count=1 -run '^TestPage_WorksInBrowser$$' ./internal/control/web
 
 versions: ## The tests of the Postgres source on each version from 14 to 18, and those of stores on Elasticsearch 7.17, 8.15 and 9.1
 	@# 14 has no publication with row filters, column lists or whole schemas.
@@ -115,7 +115,7 @@ bench: ## The comparison benchmarks; results in bench/out; SOURCE=mysql, SOURCE=
 	go run ./bench -source $(or $(SOURCE),postgres) -peer '$(PEER)'
 
 servers: ## Real Postgres and Kafka on this machine, to play with, until Ctrl-C; SOURCE=mysql, SOURCE=mariadb
-	go build -o bin/servers ./internal/devstack/servers
+	go build -o bin/servers ./internal/dev/devstack/servers
 	@# Not by go run, which leaves its program behind when it is terminated.
 	bin/servers -source $(or $(SOURCE),postgres)
 

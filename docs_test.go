@@ -148,7 +148,7 @@ func TestDocs_ListEveryMetric(t *testing.T) {
 	}
 	// Tests of package web compare these files with what a node exports.
 	for file, page := range map[string]string{"metrics.txt": "docs/operations.md", "metrics_stores.txt": "docs/stores.md"} {
-		want := names("internal/web/testdata/"+file, `(?m)^# TYPE (\w+)`)
+		want := names("internal/control/web/testdata/"+file, `(?m)^# TYPE (\w+)`)
 		if got := names(page, "(?m)^\\| `(kafkasync_\\w+)`"); !slices.Equal(got, want) {
 			t.Errorf("the table in %s has\n%q\nwant\n%q", page, got, want)
 		}

@@ -30,8 +30,8 @@ func mayImport() map[string][]string {
 	)
 	everyone := []string{
 		".", "config", "source", "source/postgres", "source/mysql", "sink", "sink/kafka", "raftstate", "delayer", "consumer",
-		"internal/route", "internal/pipeline", "internal/backfill", "internal/web", "internal/store/record", "internal/histogram", "internal/typo", "internal/wait",
-		"internal/schema", "internal/api", "internal/api/client", "internal/status/health", "internal/human", "internal/database",
+		"internal/datapath/route", "internal/datapath/pipeline", "internal/datapath/backfill", "internal/control/web", "internal/store/record", "internal/lib/histogram", "internal/lib/typo", "internal/lib/wait",
+		"internal/datapath/schema", "internal/control/api", "internal/control/api/client", "internal/control/status/health", "internal/lib/human", "internal/control/database",
 	}
 	return map[string][]string{
 		// The terms and interfaces.
@@ -40,24 +40,24 @@ func mayImport() map[string][]string {
 		"sink":   {"."},
 
 		// Cancelable sleeps, and backoff for retries.
-		"internal/wait": {"."},
+		"internal/lib/wait": {"."},
 
 		// AWS IAM authentication. No other package imports the SDK.
-		"internal/awsiam": {".", "github.com/aws/aws-sdk-go-v2"},
+		"internal/lib/awsiam": {".", "github.com/aws/aws-sdk-go-v2"},
 
 		// "Did you mean" suggestions.
-		"internal/typo": nil,
+		"internal/lib/typo": nil,
 
 		// Formats numbers, durations and lists for display.
-		"internal/human": nil,
+		"internal/lib/human": nil,
 
 		// What the databases have in common: the findings of a check, and the faults of their
 		// errors.
 		"source/faults":   {"."},
-		"source/findings": {".", "source/faults", "internal/human", "internal/typo"},
+		"source/findings": {".", "source/faults", "internal/lib/human", "internal/lib/typo"},
 
 		// What the databases have in common for stores: loading documents.
-		"source/documents": {".", "source", "internal/wait"},
+		"source/documents": {".", "source", "internal/lib/wait"},
 
 		// Which documents of a query a changed row affects, and the parser for that.
 		"source/sqltree": nil,
@@ -67,7 +67,7 @@ func mayImport() map[string][]string {
 		"source/peer": nil,
 
 		// Reads files that are replaced while the program runs.
-		"internal/renewed": nil,
+		"internal/lib/renewed": nil,
 
 		// Temporary files for data that does not fit in memory.
 		"source/scratch": nil,
@@ -76,45 +76,45 @@ func mayImport() map[string][]string {
 		"internal/store/record": {".", "source"},
 
 		// The path of a change, independent of the database and of Kafka.
-		"internal/route":    {".", "source", "internal/glob"},
-		"internal/pipeline": {".", "source", "sink", "internal/route", "internal/histogram", "internal/wait"},
-		"internal/backfill": {".", "internal/human", "source", "internal/route", "internal/wait"},
+		"internal/datapath/route":    {".", "source", "internal/lib/glob"},
+		"internal/datapath/pipeline": {".", "source", "sink", "internal/datapath/route", "internal/lib/histogram", "internal/lib/wait"},
+		"internal/datapath/backfill": {".", "internal/lib/human", "source", "internal/datapath/route", "internal/lib/wait"},
 
 		// Carries the changes of the tables that stores read to their documents.
-		"internal/dependency": {".", "source", "internal/pipeline", "internal/route", "internal/wait"},
+		"internal/datapath/dependency": {".", "source", "internal/datapath/pipeline", "internal/datapath/route", "internal/lib/wait"},
 
 		// The admin API: its JSON, the verdict on a status, the server and the client.
-		"internal/api":           {".", "source", "internal/store/record", "internal/histogram", "internal/human"},
-		"internal/status/health": {".", "internal/api", "internal/store/record", "internal/human"},
-		"internal/api/client":    {".", "config", "internal/api", "internal/wait"},
-		"internal/web":           {".", "internal/api", "internal/status/health", "internal/human", "internal/pipeline", "internal/store/record", "internal/histogram", "internal/renewed", "github.com/prometheus"},
+		"internal/control/api":           {".", "source", "internal/store/record", "internal/lib/histogram", "internal/lib/human"},
+		"internal/control/status/health": {".", "internal/control/api", "internal/store/record", "internal/lib/human"},
+		"internal/control/api/client":    {".", "config", "internal/control/api", "internal/lib/wait"},
+		"internal/control/web":           {".", "internal/control/api", "internal/control/status/health", "internal/lib/human", "internal/datapath/pipeline", "internal/store/record", "internal/lib/histogram", "internal/lib/renewed", "github.com/prometheus"},
 
 		// Values with a schema, and the registry of the schemas.
-		"internal/schema": {".", "source", "internal/route", "github.com/twmb/franz-go/pkg/sr"},
+		"internal/datapath/schema": {".", "source", "internal/datapath/route", "github.com/twmb/franz-go/pkg/sr"},
 
 		// The client for librdkafka.
-		"internal/rdkafka": {".", kafka},
+		"internal/kafka/rdkafka": {".", kafka},
 
 		// Injects errors into librdkafka, for tests.
-		"internal/rdkafka/rdkafkatest": {"internal/rdkafka", kafka},
+		"internal/kafka/rdkafka/rdkafkatest": {"internal/kafka/rdkafka", kafka},
 
 		// What the consumer groups of consumer and delayer have in common.
-		"internal/group": {".", "internal/rdkafka", kafka},
+		"internal/kafka/group": {".", "internal/kafka/rdkafka", kafka},
 
 		// The interface through which consumer uses Kafka.
-		"internal/group/broker": {".", "internal/group"},
+		"internal/kafka/group/broker": {".", "internal/kafka/group"},
 
 		// Kafka in memory, as the members of groups see it, for tests.
-		"internal/group/grouptest": {".", "internal/group", "internal/rdkafka", kafka},
+		"internal/kafka/group/grouptest": {".", "internal/kafka/group", "internal/kafka/rdkafka", kafka},
 
 		// Sets of GTIDs, the positions of MySQL and MariaDB.
-		"internal/gtid": nil,
+		"internal/lib/gtid": nil,
 
 		// Histograms, for status and metrics.
-		"internal/histogram": nil,
+		"internal/lib/histogram": nil,
 
 		// Names and patterns.
-		"internal/glob": nil,
+		"internal/lib/glob": nil,
 
 		// What the nodes of a cluster agree on, and its bytes: no Raft, no clock, no disk.
 		"raftstate/internal/codec": nil,
@@ -129,23 +129,23 @@ func mayImport() map[string][]string {
 		"source/mysql/rows":   {"source", "source/mysql/ddl", gomysql, "golang.org/x/text"},
 
 		// Adapters: one outside system each, and never one another.
-		"source/postgres": {".", "internal/human", "internal/awsiam", "source", "internal/wait", "source/findings", "source/faults", "source/documents", "source/peer", "source/sqltree", "source/trace", "source/postgres/pgoutput", pgx, "github.com/jackc/pglogrepl"},
-		"source/mysql":    {".", "internal/human", "internal/awsiam", "source", "internal/wait", "source/findings", "source/faults", "source/documents", "source/peer", "source/sqltree", "source/trace", "source/mysql/events", "source/mysql/ddl", "source/mysql/rows", "internal/gtid", "internal/renewed", gomysql},
-		"sink/kafka":      {".", "internal/human", "sink", "internal/rdkafka", "internal/wait", kafka},
-		"raftstate":       {".", "source", "raftstate/state", "raftstate/internal/codec", "internal/glob", "internal/wait", raft, "go.etcd.io/bbolt"},
+		"source/postgres": {".", "internal/lib/human", "internal/lib/awsiam", "source", "internal/lib/wait", "source/findings", "source/faults", "source/documents", "source/peer", "source/sqltree", "source/trace", "source/postgres/pgoutput", pgx, "github.com/jackc/pglogrepl"},
+		"source/mysql":    {".", "internal/lib/human", "internal/lib/awsiam", "source", "internal/lib/wait", "source/findings", "source/faults", "source/documents", "source/peer", "source/sqltree", "source/trace", "source/mysql/events", "source/mysql/ddl", "source/mysql/rows", "internal/lib/gtid", "internal/lib/renewed", gomysql},
+		"sink/kafka":      {".", "internal/lib/human", "sink", "internal/kafka/rdkafka", "internal/lib/wait", kafka},
+		"raftstate":       {".", "source", "raftstate/state", "raftstate/internal/codec", "internal/lib/glob", "internal/lib/wait", raft, "go.etcd.io/bbolt"},
 
 		// The delayer, which publishes messages again after their delay.
-		"delayer": {".", "sink", "internal/group", "internal/rdkafka", "internal/histogram", "internal/wait", kafka},
+		"delayer": {".", "sink", "internal/kafka/group", "internal/kafka/rdkafka", "internal/lib/histogram", "internal/lib/wait", kafka},
 
 		// The library for consumers: no Raft, no database driver.
-		"consumer":              {".", "internal/group/broker", "internal/group", "internal/rdkafka", "internal/gtid", "internal/wait", kafka, "golang.org/x/text"},
+		"consumer":              {".", "internal/kafka/group/broker", "internal/kafka/group", "internal/kafka/rdkafka", "internal/lib/gtid", "internal/lib/wait", kafka, "golang.org/x/text"},
 		"consumer/metrics":      {"consumer", "github.com/prometheus"},
-		"consumer/consumertest": {".", "consumer", "internal/group/broker", "internal/group", "internal/group/grouptest", "internal/rdkafka"},
+		"consumer/consumertest": {".", "consumer", "internal/kafka/group/broker", "internal/kafka/group", "internal/kafka/group/grouptest", "internal/kafka/rdkafka"},
 
 		// Keeps the documents of a store equal to a query, and the search engines that hold them.
-		"internal/store/query":      {".", "source", "internal/dependency", "internal/route"},
-		"internal/store":            {".", "source", "internal/rdkafka", "internal/route", "internal/tail", "internal/wait", "internal/store/record", "consumer", "github.com/cespare/xxhash/v2"},
-		"internal/store/opensearch": {".", "internal/awsiam", "source", "internal/store"},
+		"internal/store/query":      {".", "source", "internal/datapath/dependency", "internal/datapath/route"},
+		"internal/store":            {".", "source", "internal/kafka/rdkafka", "internal/datapath/route", "internal/kafka/tail", "internal/lib/wait", "internal/store/record", "consumer", "github.com/cespare/xxhash/v2"},
+		"internal/store/opensearch": {".", "internal/lib/awsiam", "source", "internal/store"},
 
 		// The other targets of a store, and the test suite that all must pass.
 		"internal/store/redis":     {".", "internal/store", "github.com/redis/go-redis/v9"},
@@ -154,23 +154,23 @@ func mayImport() map[string][]string {
 		"internal/store/storetest": {"internal/store"},
 
 		// The table of all targets.
-		"internal/store/targets": {"internal/awsiam", "source", "internal/store", "internal/store/opensearch", "internal/store/redis", "internal/store/redstream", "internal/store/webhook"},
+		"internal/store/targets": {"internal/lib/awsiam", "source", "internal/store", "internal/store/opensearch", "internal/store/redis", "internal/store/redstream", "internal/store/webhook"},
 
 		// Shows a topic in the terminal.
-		"internal/tail": {".", "internal/rdkafka", kafka},
+		"internal/kafka/tail": {".", "internal/kafka/rdkafka", kafka},
 
 		// The test suites that every adapter must pass.
 		"source/sourcetest": {".", "source"},
 		"sink/sinktest":     {".", "sink"},
 
 		// A network in memory, for tests in simulated time.
-		"internal/simnet": nil,
+		"internal/dev/simnet": nil,
 
 		// Builds packages with the bugs that tests plant in them.
-		"internal/patch": {"internal/tier"},
+		"internal/dev/patch": {"internal/dev/tier"},
 
 		// Which tests a run selects.
-		"internal/tier": nil,
+		"internal/dev/tier": nil,
 
 		// Hand-built Postgres logical replication messages.
 		"source/postgres/internal/pgoutputtest": nil,
@@ -179,36 +179,36 @@ func mayImport() map[string][]string {
 		"source/mysql/internal/rowstest": {"source"},
 
 		// Compares a row's streamed messages with those from a backfill.
-		"internal/route/routetest": {"source", "internal/route", "internal/schema"},
+		"internal/datapath/route/routetest": {"source", "internal/datapath/route", "internal/datapath/schema"},
 
 		// The control plane of a node.
-		"internal/cluster":            {".", "source", "raftstate", "internal/api", "internal/human", "internal/typo"},
-		"internal/backfill/raftstore": {".", "source", "raftstate", "internal/api", "internal/backfill", "internal/cluster"},
-		"internal/supervisor":         {".", "source", "raftstate", "internal/api", "internal/backfill", "internal/backfill/raftstore", "internal/cluster", "internal/dependency", "internal/pipeline", "internal/route", "internal/typo", "internal/wait"},
-		"internal/delays":             {".", "delayer", "raftstate", "internal/api", "internal/wait"},
-		"internal/database":           {".", "config", "source", "source/mysql", "source/postgres", "internal/backfill", "internal/route", "internal/schema"},
-		"internal/status":             {".", "source", "sink/kafka", "raftstate", "internal/api", "internal/backfill", "internal/backfill/raftstore", "internal/cluster", "internal/human", "internal/pipeline", "internal/route", "internal/supervisor", "internal/wait"},
-		"internal/admin":              {".", "source", "raftstate", "internal/api", "internal/backfill", "internal/cluster", "internal/database", "internal/human", "internal/pipeline", "internal/route", "internal/status", "internal/supervisor", "internal/typo", "internal/wait"},
-		"internal/store/leader":       {".", "config", "consumer", "source", "sink/kafka", "internal/api", "internal/backfill", "internal/cluster", "raftstate", "internal/dependency", "internal/human", "internal/pipeline", "internal/store/record", "internal/supervisor", "internal/typo", "internal/wait"},
+		"internal/control/cluster":             {".", "source", "raftstate", "internal/control/api", "internal/lib/human", "internal/lib/typo"},
+		"internal/datapath/backfill/raftstore": {".", "source", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/control/cluster"},
+		"internal/control/supervisor":          {".", "source", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/datapath/dependency", "internal/datapath/pipeline", "internal/datapath/route", "internal/lib/typo", "internal/lib/wait"},
+		"internal/control/delays":              {".", "delayer", "raftstate", "internal/control/api", "internal/lib/wait"},
+		"internal/control/database":            {".", "config", "source", "source/mysql", "source/postgres", "internal/datapath/backfill", "internal/datapath/route", "internal/datapath/schema"},
+		"internal/control/status":              {".", "source", "sink/kafka", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/lib/human", "internal/datapath/pipeline", "internal/datapath/route", "internal/control/supervisor", "internal/lib/wait"},
+		"internal/control/admin":               {".", "source", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/control/cluster", "internal/control/database", "internal/lib/human", "internal/datapath/pipeline", "internal/datapath/route", "internal/control/status", "internal/control/supervisor", "internal/lib/typo", "internal/lib/wait"},
+		"internal/store/leader":                {".", "config", "consumer", "source", "sink/kafka", "internal/control/api", "internal/datapath/backfill", "internal/control/cluster", "raftstate", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/pipeline", "internal/store/record", "internal/control/supervisor", "internal/lib/typo", "internal/lib/wait"},
 
 		// The configuration, the node that connects all parts, and the programs.
-		"config":                    {".", "internal/awsiam", "source/mysql", "source/postgres", "sink/kafka", "internal/route", "internal/schema", "internal/store/targets", "internal/typo", "github.com/goccy/go-yaml"},
-		"internal/node":             append(everyone, "internal/admin", "internal/backfill/raftstore", "internal/cluster", "internal/delays", "internal/dependency", "internal/status", "internal/store/leader", "internal/supervisor", "github.com/prometheus"),
-		"internal/store/worker":     {".", "config", "source", "internal/api", "internal/api/client", "internal/database", "internal/route", "internal/store", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/wait"},
-		"internal/embedded":         {".", "internal/wait", embedded},
-		"internal/reload":           {".", "config", "internal/api", "internal/wait"},
-		"internal/setup":            {".", "config", "source", "sink/kafka", "internal/api", "internal/api/client", "internal/database", "internal/dependency", "internal/human", "internal/route", "internal/store", "internal/store/query", "internal/store/targets", "internal/store/worker", "internal/typo", "internal/web"},
-		"internal/devstack":         {pgx, gomysql, kafka, embedded},
-		"internal/devstack/devtest": {"internal/devstack", "internal/tier", pgx, kafka},
-		"internal/devstack/devaws":  {pgx, embedded},
-		"internal/devstack/devfake": {embedded},
-		"internal/devstack/servers": {"internal/devstack"},
-		"internal/demo":             {".", "internal/human", "internal/devstack", "internal/tail", pgx, gomysql, embedded, "github.com/redis/go-redis/v9", "golang.org/x/term"},
-		"cmd/kafkasync":             append(everyone, "internal/node", "internal/embedded", "internal/reload", "internal/setup", "internal/store/targets", "internal/store/worker", "internal/demo", "internal/devstack", "internal/tail", "internal/rdkafka", pgx, kafka, embedded, "github.com/spf13/cobra", "golang.org/x/sys/unix", "golang.org/x/term"),
-		"deploy":                    nil,
-		"bench":                     {".", "internal/api", "internal/human", "internal/devstack", "internal/tail", pgx, gomysql, kafka, embedded},
-		"internal/admin/admintest":  {".", "config", "source", "source/sourcetest", "sink", "sink/sinktest", "raftstate", "internal/admin", "internal/api", "internal/backfill", "internal/backfill/raftstore", "internal/cluster", "internal/devstack/devtest", "internal/pipeline", "internal/route", "internal/status", "internal/store/leader", "internal/supervisor"},
-		"e2e":                       append(everyone, "internal/node", "internal/devstack", "internal/tail", pgx, kafka, embedded),
+		"config":                           {".", "internal/lib/awsiam", "source/mysql", "source/postgres", "sink/kafka", "internal/datapath/route", "internal/datapath/schema", "internal/store/targets", "internal/lib/typo", "github.com/goccy/go-yaml"},
+		"internal/control/node":            append(everyone, "internal/control/admin", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/control/delays", "internal/datapath/dependency", "internal/control/status", "internal/store/leader", "internal/control/supervisor", "github.com/prometheus"),
+		"internal/store/worker":            {".", "config", "source", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/route", "internal/store", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/lib/wait"},
+		"internal/kafka/embedded":          {".", "internal/lib/wait", embedded},
+		"internal/control/reload":          {".", "config", "internal/control/api", "internal/lib/wait"},
+		"internal/control/setup":           {".", "config", "source", "sink/kafka", "internal/control/api", "internal/control/api/client", "internal/control/database", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/route", "internal/store", "internal/store/query", "internal/store/targets", "internal/store/worker", "internal/lib/typo", "internal/control/web"},
+		"internal/dev/devstack":            {pgx, gomysql, kafka, embedded},
+		"internal/dev/devstack/devtest":    {"internal/dev/devstack", "internal/dev/tier", pgx, kafka},
+		"internal/dev/devstack/devaws":     {pgx, embedded},
+		"internal/dev/devstack/devfake":    {embedded},
+		"internal/dev/devstack/servers":    {"internal/dev/devstack"},
+		"internal/dev/demo":                {".", "internal/lib/human", "internal/dev/devstack", "internal/kafka/tail", pgx, gomysql, embedded, "github.com/redis/go-redis/v9", "golang.org/x/term"},
+		"cmd/kafkasync":                    append(everyone, "internal/control/node", "internal/kafka/embedded", "internal/control/reload", "internal/control/setup", "internal/store/targets", "internal/store/worker", "internal/dev/demo", "internal/dev/devstack", "internal/kafka/tail", "internal/kafka/rdkafka", pgx, kafka, embedded, "github.com/spf13/cobra", "golang.org/x/sys/unix", "golang.org/x/term"),
+		"deploy":                           nil,
+		"bench":                            {".", "internal/control/api", "internal/lib/human", "internal/dev/devstack", "internal/kafka/tail", pgx, gomysql, kafka, embedded},
+		"internal/control/admin/admintest": {".", "config", "source", "source/sourcetest", "sink", "sink/sinktest", "raftstate", "internal/control/admin", "internal/control/api", "internal/datapath/backfill", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/dev/devstack/devtest", "internal/datapath/pipeline", "internal/datapath/route", "internal/control/status", "internal/store/leader", "internal/control/supervisor"},
+		"e2e":                              append(everyone, "internal/control/node", "internal/dev/devstack", "internal/kafka/tail", pgx, kafka, embedded),
 	}
 }
 
@@ -278,8 +278,8 @@ func TestImportTable_KeepsLayers(t *testing.T) {
 				t.Errorf("%s may import %s, want the standard library and, from source, the root", pkg, a)
 			case slices.Contains(adapters, pkg) && slices.Contains(adapters, a):
 				t.Errorf("the adapter %s may import the adapter %s", pkg, a)
-			case a == "internal/node" && !slices.Contains([]string{"cmd/kafkasync", "e2e"}, pkg):
-				t.Errorf("%s may import internal/node, want only programs to know everyone", pkg)
+			case a == "internal/control/node" && !slices.Contains([]string{"cmd/kafkasync", "e2e"}, pkg):
+				t.Errorf("%s may import internal/control/node, want only programs to know everyone", pkg)
 			case strings.HasPrefix(pkg, "consumer") && (strings.Contains(a, "raft") || strings.Contains(a, "hashicorp") || strings.Contains(a, "jackc") || strings.Contains(a, "mysql")):
 				t.Errorf("consumer may import %s, want no Raft and no database driver in an application", a)
 			}

@@ -8,7 +8,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/control/api"
 )
 
 // defaultBackfillRate is the default of backfill_rate.

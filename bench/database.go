@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/kafkasync/kafkasync/internal/devstack"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 )
 
 // database is a server that the benchmark has started, with the table "products". Its method tidy

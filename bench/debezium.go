@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/devstack"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 )
 
 // peerDebezium is the value of -peer for Debezium.

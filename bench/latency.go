@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/tail"
+	"github.com/kafkasync/kafkasync/internal/kafka/tail"
 )
 
 // writers is the number of connections that write while the latency is measured.

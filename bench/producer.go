@@ -1,6 +1,6 @@
 package main
 
-// #cgo CFLAGS: -I${SRCDIR}/../internal/rdkafka
+// #cgo CFLAGS: -I${SRCDIR}/../internal/kafka/rdkafka
 // #include <stdlib.h>
 // #include "producer.h"
 import "C"

@@ -13,8 +13,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/api"
-	"github.com/kafkasync/kafkasync/internal/devstack"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 )
 
 // token is the http.token of the measured node, which starting a backfill needs.

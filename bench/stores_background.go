@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/control/api"
 )
 
 // partBackground times a whole background pass. At 1% that is slow, so the part runs only if -only

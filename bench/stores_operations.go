@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/control/api"
 )
 
 // The lines of the report that only kafkasync has.

@@ -1,7 +1,7 @@
 package config
 
 import (
-	"github.com/kafkasync/kafkasync/internal/awsiam"
+	"github.com/kafkasync/kafkasync/internal/lib/awsiam"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/goccy/go-yaml/ast"
 	"github.com/goccy/go-yaml/token"
 
-	"github.com/kafkasync/kafkasync/internal/typo"
+	"github.com/kafkasync/kafkasync/internal/lib/typo"
 )
 
 // missingSpace matches a key without the blank after its colon.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/goccy/go-yaml/token"
 
-	"github.com/kafkasync/kafkasync/internal/route"
-	"github.com/kafkasync/kafkasync/internal/schema"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/datapath/schema"
 )
 
 // registry reads the settings of the schema registry.

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync/config"
-	"github.com/kafkasync/kafkasync/internal/route"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
 )
 
 // Each secret appears in a different kind of position in the file. No part of a secret occurs in

@@ -8,8 +8,8 @@ import (
 
 	"github.com/goccy/go-yaml/token"
 
+	"github.com/kafkasync/kafkasync/internal/lib/typo"
 	"github.com/kafkasync/kafkasync/internal/store/targets"
-	"github.com/kafkasync/kafkasync/internal/typo"
 )
 
 // Store is one entry under stores: documents that kafkasync keeps equal to a query.

@@ -3,7 +3,7 @@ package config_test
 import (
 	"testing"
 
-	"github.com/kafkasync/kafkasync/internal/route"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
 )
 
 func TestParse_Touches(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/devstack/devaws"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devaws"
 )
 
 // shortDeadlineContext is a context that gives each request to Kafka half a second, and does not

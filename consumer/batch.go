@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/group"
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
 )
 
 // batch holds the unfinished messages of one take from a partition.

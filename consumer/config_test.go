@@ -8,7 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
-	"github.com/kafkasync/kafkasync/internal/tier"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 func TestConfig_InvalidSettingsAreExplained(t *testing.T) {
@@ -71,7 +71,7 @@ func TestImports_ExcludeRaftAndDatabaseDrivers(t *testing.T) {
 	for _, d := range deps {
 		for _, bad := range []string{
 			"hashicorp", "bbolt", "jackc", "go-mysql", "database/sql", "prometheus", "spf13", "franz-go", "goccy",
-			"kafkasync/kafkasync/raftstate", "kafkasync/kafkasync/source", "kafkasync/kafkasync/internal/node", "kafkasync/kafkasync/internal/devstack",
+			"kafkasync/kafkasync/raftstate", "kafkasync/kafkasync/source", "kafkasync/kafkasync/internal/control/node", "kafkasync/kafkasync/internal/dev/devstack",
 		} {
 			if strings.Contains(d, bad) {
 				t.Errorf("an application that imports consumer compiles %s", d)

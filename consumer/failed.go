@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/group/broker"
+	"github.com/kafkasync/kafkasync/internal/kafka/group/broker"
 )
 
 // failure is the error that Failed returns.

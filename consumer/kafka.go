@@ -12,9 +12,9 @@ import (
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/group"
-	"github.com/kafkasync/kafkasync/internal/group/broker"
-	"github.com/kafkasync/kafkasync/internal/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
+	"github.com/kafkasync/kafkasync/internal/kafka/group/broker"
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
 const (
@@ -172,7 +172,7 @@ func (c Config) newProducer() (*producer, error) {
 		"acks":               "all",
 		"enable.idempotence": "true",
 		// With more requests in flight, a new leader may lose the first one: KAFKA-15591, explained
-		// in internal/rdkafka/topic.h.
+		// in internal/kafka/rdkafka/topic.h.
 		"max.in.flight.requests.per.connection": "1",
 		"partitioner":                           "murmur2_random",
 		"message.timeout.ms":                    "20000", // then Send fails, and the worker retries

@@ -13,7 +13,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
-	"github.com/kafkasync/kafkasync/internal/tier"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 func TestRun_DeliversEveryMessageAndResumesAfterRestart(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/consumer"
-	"github.com/kafkasync/kafkasync/internal/devstack/devfake"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devfake"
 )
 
 // The only broker that has a partition is down while a consumer starts.

@@ -5,7 +5,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 )
 
 func TestMain(m *testing.M) {

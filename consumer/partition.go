@@ -13,9 +13,9 @@ import (
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/group"
-	"github.com/kafkasync/kafkasync/internal/group/broker"
-	"github.com/kafkasync/kafkasync/internal/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
+	"github.com/kafkasync/kafkasync/internal/kafka/group/broker"
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
 // partition is an assigned partition. Its worker takes its records, or the member while there is no

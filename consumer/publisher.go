@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/gtid"
-	"github.com/kafkasync/kafkasync/internal/wait"
+	"github.com/kafkasync/kafkasync/internal/lib/gtid"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // Publisher names a pipeline of kafkasync and the nodes that report its published position.

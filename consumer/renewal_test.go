@@ -12,8 +12,8 @@ import (
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 	"github.com/twmb/franz-go/pkg/kfake"
 
-	"github.com/kafkasync/kafkasync/internal/group/broker"
-	"github.com/kafkasync/kafkasync/internal/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/kafka/group/broker"
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
 func writeFile(t *testing.T, path, text string) {

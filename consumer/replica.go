@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/gtid"
-	"github.com/kafkasync/kafkasync/internal/wait"
+	"github.com/kafkasync/kafkasync/internal/lib/gtid"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // The bounds of AwaitReplica's polling interval. It starts short, because most replicas lag by

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
 // Status describes the state of a consumer in this process.

@@ -13,8 +13,8 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/consumer/consumertest"
-	"github.com/kafkasync/kafkasync/internal/patch"
-	"github.com/kafkasync/kafkasync/internal/tier"
+	"github.com/kafkasync/kafkasync/internal/dev/patch"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // versioned is a primary and a store that refuses lower versions.

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/text/language"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/wait"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // Sync is a Handler that keeps a store in sync with one table: it loads the rows of a batch from

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/group/grouptest"
+	"github.com/kafkasync/kafkasync/internal/kafka/group/grouptest"
 )
 
 // expectation is a message with a delay, and its delay messages.

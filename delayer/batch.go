@@ -2,7 +2,7 @@ package delayer
 
 import (
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/group"
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
 )
 
 const (

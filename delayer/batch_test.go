@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/group"
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
 )
 
 // partitionOf builds a partition from message descriptions. Each is "row seq" followed by optional

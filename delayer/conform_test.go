@@ -13,11 +13,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
-	"github.com/kafkasync/kafkasync/internal/group"
-	"github.com/kafkasync/kafkasync/internal/group/grouptest"
-	"github.com/kafkasync/kafkasync/internal/rdkafka"
-	"github.com/kafkasync/kafkasync/internal/tier"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
+	"github.com/kafkasync/kafkasync/internal/kafka/group/grouptest"
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
 // conformDelay is the delay of the suite's groups.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/group"
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
 )
 
 // decoder turns records into messages.

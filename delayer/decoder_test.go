@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/group"
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
 )
 
 const decodeDelay = 5 * time.Minute

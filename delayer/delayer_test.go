@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/group/grouptest"
+	"github.com/kafkasync/kafkasync/internal/kafka/group/grouptest"
 )
 
 func TestRun_ResendsEveryMessageAfterDelay(t *testing.T) {

@@ -3,8 +3,8 @@ package delayer
 import (
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/group"
-	"github.com/kafkasync/kafkasync/internal/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
 // Fetched makes a delayer pass librdkafka's statistics to tell. The program itself does not use

@@ -7,8 +7,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kfake"
 
-	"github.com/kafkasync/kafkasync/internal/devstack/devfake"
-	"github.com/kafkasync/kafkasync/internal/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devfake"
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
 // The only broker that has a partition dies, so the partition has no leader until the broker is

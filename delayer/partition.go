@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/group"
-	"github.com/kafkasync/kafkasync/internal/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
 // partition is an assigned partition and its unacknowledged messages, in order. It holds at most

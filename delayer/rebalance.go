@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/group"
-	"github.com/kafkasync/kafkasync/internal/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
 // subscribe joins the group for the topics that have the delay now. changed is closed when the

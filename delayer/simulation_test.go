@@ -15,7 +15,7 @@ import (
 	"unsafe"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/group/grouptest"
+	"github.com/kafkasync/kafkasync/internal/kafka/group/grouptest"
 	"github.com/kafkasync/kafkasync/sink"
 )
 

@@ -12,8 +12,8 @@ import (
 
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 
-	"github.com/kafkasync/kafkasync/internal/group/grouptest"
-	"github.com/kafkasync/kafkasync/internal/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/kafka/group/grouptest"
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
 // Seen in librdkafka after a Kafka outage: one partition stalls without an error while all others

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/group"
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
 )
 
 func TestCommitMeta_RoundTrips(t *testing.T) {

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/histogram"
-	"github.com/kafkasync/kafkasync/internal/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/lib/histogram"
 )
 
 // Counts describes the delay messages of one topic. Waiting, NextDue, Settled and Overdue cover the

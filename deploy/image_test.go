@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kafkasync/kafkasync/internal/tier"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // onlyMatch returns the first group of a pattern that must match text exactly once.
@@ -193,7 +193,7 @@ func TestDockerfile_BuildsAndRunsOnSameDebian(t *testing.T) {
 func TestCompose_UsesTestedKafkaVersion(t *testing.T) {
 	image := composeServices(t, read(t, "compose.yaml"))["kafka"].Image
 	_, version, _ := strings.Cut(image, ":")
-	if !strings.Contains(read(t, "internal/devstack/kafka.pom.xml"), "<version>"+version+"</version>") {
+	if !strings.Contains(read(t, "internal/dev/devstack/kafka.pom.xml"), "<version>"+version+"</version>") {
 		t.Errorf("got %s, want the version in kafka.pom.xml", image)
 	}
 }

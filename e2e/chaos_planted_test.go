@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/kafkasync/kafkasync/internal/tier"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // TestChaos must fail when the nodes have a planted bug. Otherwise it would prove nothing.
@@ -25,7 +25,7 @@ func TestChaos_DetectsPlantedBugs(t *testing.T) {
 		folder + "deposed_commits.patch",
 		// without the first patch, no deposed leader tries to commit
 		folder + "deposed_commits.patch " + folder + "ignore_epoch.patch",
-		"../internal/backfill/testdata/close_without_sweep.patch",
+		"../internal/datapath/backfill/testdata/close_without_sweep.patch",
 	}
 	if os.Getenv(chaosMinutes) == "" {
 		// a short run tries only the first; the tests of raftstate cover all of its bugs

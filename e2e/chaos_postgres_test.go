@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/devstack"
-	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 )
 
 // postgresDatabase is a Postgres with a load.

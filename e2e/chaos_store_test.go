@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/consumer"
-	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/control/api"
 )
 
 // storeRows is the maximum number of rows in the mirrored table.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/tier"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // chaos injects faults into a cluster, in rounds. After each round it ends all faults, stops the

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/control/api"
 )
 
 // span is a half-open range of WAL positions.

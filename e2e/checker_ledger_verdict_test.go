@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/control/api"
 )
 
 // A checker that never finds anything would let every run pass.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/control/api"
 )
 
 // checkPauseSurvivesKills pauses the pipeline through one node, kills the leader and then all

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/api"
-	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 )
 
 func TestRecover_AfterLostDataDir(t *testing.T) {

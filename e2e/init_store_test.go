@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 )
 
 func TestInit_ConfiguresStoreOverThreeTables(t *testing.T) {

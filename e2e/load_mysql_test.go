@@ -13,7 +13,7 @@ import (
 	gomysql "github.com/go-mysql-org/go-mysql/mysql"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/devstack"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 )
 
 // mysqlSchema has the ledger table, a table whose rows each belong to one writer, and a table with

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
-	"github.com/kafkasync/kafkasync/internal/patch"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/patch"
 )
 
 func TestMain(m *testing.M) {
@@ -44,8 +44,8 @@ var (
 	// of an hour.
 	alwaysHurried = flavour{race: true, hurried: true}
 	// Each of these has a planted bug.
-	confirming = flavour{patches: "../internal/pipeline/testdata/confirm_before_ack.patch"}
-	skipping   = flavour{patches: "../internal/pipeline/testdata/skip_first_batch.patch"}
+	confirming = flavour{patches: "../internal/datapath/pipeline/testdata/confirm_before_ack.patch"}
+	skipping   = flavour{patches: "../internal/datapath/pipeline/testdata/skip_first_batch.patch"}
 	// In these, writes to the Raft log can be made to fail: see disk.breakLog.
 	chaotic      = flavour{patches: "testdata/breakable_disk.patch"}
 	chaoticRaced = flavour{race: true, patches: "testdata/breakable_disk.patch"}

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 )
 
 // A network that lost or duplicated bytes would inject faults that TCP never shows.

@@ -19,8 +19,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/api"
-	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/source"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/devstack"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 )
 
 // process is a program that a test has started.

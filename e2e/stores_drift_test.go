@@ -11,8 +11,8 @@ import (
 
 	goredis "github.com/redis/go-redis/v9"
 
-	"github.com/kafkasync/kafkasync/internal/api"
-	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 )
 
 // withoutBackgroundPasses is for a test of tracing, whose mistakes those passes would hide.
@@ -89,7 +89,7 @@ func TestBackgroundPass_RepairsWhatTracingMisses(t *testing.T) {
 			cache, inCache := ownCache(t)
 			index := searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(devtest.Topic(t))}
 			s := newStoreSiteOn(t, "embedded", db, productsRule)
-			s.binary = binary(t, plain.with("../internal/dependency/testdata/drop_lookups.patch"))
+			s.binary = binary(t, plain.with("../internal/datapath/dependency/testdata/drop_lookups.patch"))
 			targets := map[string]string{"cache": inCache}
 			read := func() map[int64]string { return cachedTexts(t, cache, "p:", 1000) }
 			if name != "mysql" {

@@ -1,7 +1,7 @@
 package raftstate_test
 
 import (
-	"github.com/kafkasync/kafkasync/internal/pipeline"
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 

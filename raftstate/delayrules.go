@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/glob"
+	"github.com/kafkasync/kafkasync/internal/lib/glob"
 	"github.com/kafkasync/kafkasync/raftstate/state"
 )
 

@@ -8,7 +8,7 @@ import (
 	"net"
 	"sync"
 
-	"github.com/kafkasync/kafkasync/internal/simnet"
+	"github.com/kafkasync/kafkasync/internal/dev/simnet"
 )
 
 // network simulates the network between a test's nodes. Blocking a link closes its connections and

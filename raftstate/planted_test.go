@@ -3,8 +3,8 @@ package raftstate_test
 import (
 	"testing"
 
-	"github.com/kafkasync/kafkasync/internal/patch"
-	"github.com/kafkasync/kafkasync/internal/tier"
+	"github.com/kafkasync/kafkasync/internal/dev/patch"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // TestPlantedBugsAreCaught builds this package and package state with a bug, and expects the tests

@@ -9,9 +9,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kafkasync/kafkasync/consumer"
-	"github.com/kafkasync/kafkasync/internal/api/client"
-	"github.com/kafkasync/kafkasync/internal/human"
-	"github.com/kafkasync/kafkasync/internal/wait"
+	"github.com/kafkasync/kafkasync/internal/control/api/client"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // followRebuild shows the progress of a consumer's backfills until their rows are in Kafka, and

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 
 	main "github.com/kafkasync/kafkasync/cmd/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/control/api"
 )
 
 // writerFunc is an io.Writer that passes each write to a function.

@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/human"
-	"github.com/kafkasync/kafkasync/internal/setup"
+	"github.com/kafkasync/kafkasync/internal/control/setup"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
 
 func newCheck() *cobra.Command {

@@ -17,8 +17,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/human"
-	"github.com/kafkasync/kafkasync/internal/tail"
+	"github.com/kafkasync/kafkasync/internal/kafka/tail"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 

@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/schema"
+	"github.com/kafkasync/kafkasync/internal/datapath/schema"
 )
 
 // withSchemas returns a printer that decodes schema-encoded values to JSON. It reads the registry

@@ -14,8 +14,8 @@ import (
 	main "github.com/kafkasync/kafkasync/cmd/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/consumer"
-	"github.com/kafkasync/kafkasync/internal/devstack/devfake"
-	"github.com/kafkasync/kafkasync/internal/tail"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devfake"
+	"github.com/kafkasync/kafkasync/internal/kafka/tail"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/kafkasync/kafkasync/internal/demo"
+	"github.com/kafkasync/kafkasync/internal/dev/demo"
 )
 
 func newDemo() *cobra.Command {

@@ -14,7 +14,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
-	"github.com/kafkasync/kafkasync/internal/human"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
 
 func TestDLQ_ListAndRedrive(t *testing.T) {

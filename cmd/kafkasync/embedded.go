@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kafkasync/kafkasync/config"
-	"github.com/kafkasync/kafkasync/internal/embedded"
-	"github.com/kafkasync/kafkasync/internal/node"
+	"github.com/kafkasync/kafkasync/internal/control/node"
+	"github.com/kafkasync/kafkasync/internal/kafka/embedded"
 )
 
 // withEmbeddedBroker starts the embedded broker, points cfg at it, and calls run. A failure of the

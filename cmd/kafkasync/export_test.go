@@ -4,7 +4,7 @@ import (
 	"context"
 	"io"
 
-	"github.com/kafkasync/kafkasync/internal/setup"
+	"github.com/kafkasync/kafkasync/internal/control/setup"
 )
 
 // The functions and values that the tests of this program use.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
-	"github.com/kafkasync/kafkasync/internal/setup"
+	"github.com/kafkasync/kafkasync/internal/control/setup"
 )
 
 const (

@@ -23,7 +23,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/cobra/doc"
 
-	"github.com/kafkasync/kafkasync/internal/setup"
+	"github.com/kafkasync/kafkasync/internal/control/setup"
 )
 
 func main() {

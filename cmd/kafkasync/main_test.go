@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 
 	main "github.com/kafkasync/kafkasync/cmd/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 )
 
 var update = flag.Bool("update", false, "write the golden files anew")

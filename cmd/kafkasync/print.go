@@ -14,7 +14,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
-	"github.com/kafkasync/kafkasync/internal/human"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
 
 // errReported fails a command whose output already shows the problem, so that nothing more is

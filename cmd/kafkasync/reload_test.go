@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kafkasync/kafkasync/internal/reload"
+	"github.com/kafkasync/kafkasync/internal/control/reload"
 )
 
 func TestReload_ReachesEveryNodeAndFailsIfOneRejects(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kafkasync/kafkasync/config"
-	"github.com/kafkasync/kafkasync/internal/node"
-	"github.com/kafkasync/kafkasync/internal/reload"
+	"github.com/kafkasync/kafkasync/internal/control/node"
+	"github.com/kafkasync/kafkasync/internal/control/reload"
 	"github.com/kafkasync/kafkasync/internal/store/worker"
 )
 

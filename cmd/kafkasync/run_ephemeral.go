@@ -15,7 +15,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
-	"github.com/kafkasync/kafkasync/internal/embedded"
+	"github.com/kafkasync/kafkasync/internal/kafka/embedded"
 )
 
 // ephemeralDirs is the name pattern of the temporary data dirs of 'run --ephemeral'.

@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/wait"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // storesChild supervises the 'kafkasync stores' process of a single node. It is a separate process,

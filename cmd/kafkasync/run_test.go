@@ -16,7 +16,7 @@ import (
 
 	main "github.com/kafkasync/kafkasync/cmd/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
-	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 )
 
 func TestConfigFile_InvalidFileReportsAllProblems(t *testing.T) {

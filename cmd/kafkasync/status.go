@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kafkasync/kafkasync/config"
-	"github.com/kafkasync/kafkasync/internal/api/client"
+	"github.com/kafkasync/kafkasync/internal/control/api/client"
 )
 
 // watchInterval is the time between two updates of --watch.

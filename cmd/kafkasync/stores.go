@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/reload"
+	"github.com/kafkasync/kafkasync/internal/control/reload"
 	"github.com/kafkasync/kafkasync/internal/store/worker"
 )
 

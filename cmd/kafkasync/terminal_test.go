@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	main "github.com/kafkasync/kafkasync/cmd/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 )
 
 // openTerminal returns the two ends of a terminal of 80 columns and the rows.

@@ -27,7 +27,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
-	"github.com/kafkasync/kafkasync/internal/group/broker"
+	"github.com/kafkasync/kafkasync/internal/kafka/group/broker"
 )
 
 // Run runs a consumer with cfg and h, and calls script, which publishes messages and checks the

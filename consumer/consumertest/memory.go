@@ -6,10 +6,10 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/kafkasync/kafkasync/internal/group"
-	"github.com/kafkasync/kafkasync/internal/group/broker"
-	"github.com/kafkasync/kafkasync/internal/group/grouptest"
-	"github.com/kafkasync/kafkasync/internal/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
+	"github.com/kafkasync/kafkasync/internal/kafka/group/broker"
+	"github.com/kafkasync/kafkasync/internal/kafka/group/grouptest"
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
 // memory implements broker.Broker with an in-memory Kafka and a dead-letter topic.

@@ -14,9 +14,9 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
-	"github.com/kafkasync/kafkasync/internal/group"
-	"github.com/kafkasync/kafkasync/internal/group/grouptest"
-	"github.com/kafkasync/kafkasync/internal/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
+	"github.com/kafkasync/kafkasync/internal/kafka/group/grouptest"
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
 // recreate replaces a topic, as if it had been deleted and created again.

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync/consumer"
-	"github.com/kafkasync/kafkasync/internal/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
 func TestPendingPartitions_ReportsLaggingAndForeignPartitions(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
-	"github.com/kafkasync/kafkasync/internal/wait"
 )
 
 // fakeSearchEngine adds a Switch, a Mapper and a ListEnder to a passFixture.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/tail"
-	"github.com/kafkasync/kafkasync/internal/wait"
+	"github.com/kafkasync/kafkasync/internal/kafka/tail"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 func TestOvertake_WritesEditAheadOfBacklog(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/wait"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // Budgets limit the passes of all stores that read from one pipeline's database.

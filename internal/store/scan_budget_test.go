@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/wait"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // keepBusy runs steps of each duration, one pacer for each, and returns the work of each pacer.

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
-	"github.com/kafkasync/kafkasync/internal/wait"
 )
 
 func (r *passFixture) verifyWeekly() record.Counts {

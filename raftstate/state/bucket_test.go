@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/glob"
+	"github.com/kafkasync/kafkasync/internal/lib/glob"
 )
 
 // The first release decodes a pause as a member's delay patterns. It must neither stop at the pause

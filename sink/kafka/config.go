@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
 // The defaults of Topics.

@@ -7,7 +7,7 @@ import (
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/rdkafka/rdkafkatest"
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka/rdkafkatest"
 )
 
 // InjectFatal makes librdkafka raise the idempotent producer's fatal error for a sequence number

@@ -12,9 +12,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/devstack/devfake"
-	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
-	"github.com/kafkasync/kafkasync/internal/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devfake"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/sink/sinktest"
 )

@@ -15,7 +15,7 @@ import (
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
 // Reach returns nil if every broker in the cluster accepts a new connection and responds before ctx

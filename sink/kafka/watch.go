@@ -6,7 +6,7 @@ import (
 
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 
-	"github.com/kafkasync/kafkasync/internal/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
 // watch polls librdkafka for delivery reports, errors and log lines until the window is closed.

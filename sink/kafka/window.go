@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
 // recordOverhead is a record's memory use beyond its own bytes: librdkafka's message and headers,

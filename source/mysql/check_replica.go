@@ -8,7 +8,7 @@ import (
 
 	"github.com/go-mysql-org/go-mysql/mysql"
 
-	"github.com/kafkasync/kafkasync/internal/human"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
 
 // checkReplica checks that the server, if it is a replica, logs the changes of its primary.

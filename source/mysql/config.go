@@ -15,8 +15,8 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/awsiam"
-	"github.com/kafkasync/kafkasync/internal/renewed"
+	"github.com/kafkasync/kafkasync/internal/lib/awsiam"
+	"github.com/kafkasync/kafkasync/internal/lib/renewed"
 )
 
 // Values of Config.Flavour.

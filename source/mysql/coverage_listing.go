@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/kafkasync/kafkasync/internal/gtid"
+	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 )
 
 // listing holds the captured tables that the server showed. If the binlog has the CREATE TABLE of

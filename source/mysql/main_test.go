@@ -3,7 +3,7 @@ package mysql
 import (
 	"testing"
 
-	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 )
 
 func TestMain(m *testing.M) { devtest.Main(m) }

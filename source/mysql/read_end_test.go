@@ -3,7 +3,7 @@ package mysql_test
 import (
 	"testing"
 
-	"github.com/kafkasync/kafkasync/internal/devstack"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/source"
 )
 

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/gtid"
+	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 )
 
 // semiSync holds a position back until the server has committed all transactions up to it. With

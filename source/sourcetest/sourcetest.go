@@ -1,7 +1,7 @@
 // Package sourcetest defines the behaviour of a source.Source by a test suite that every source
 // must pass. Memory is an in-memory database that also passes the suite.
 //
-// internal/pipeline loses no change of a source that passes Run. The suite never parses
+// internal/datapath/pipeline loses no change of a source that passes Run. The suite never parses
 // a position, and does not depend on how a source divides its changes into batches.
 package sourcetest
 

@@ -3,7 +3,7 @@ package leader
 import (
 	"testing"
 
-	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 

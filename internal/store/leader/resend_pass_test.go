@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/api"
-	"github.com/kafkasync/kafkasync/internal/backfill"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/source"
 )

@@ -10,13 +10,13 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/api"
-	"github.com/kafkasync/kafkasync/internal/cluster"
-	"github.com/kafkasync/kafkasync/internal/pipeline"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/control/supervisor"
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/lib/typo"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
-	"github.com/kafkasync/kafkasync/internal/supervisor"
-	"github.com/kafkasync/kafkasync/internal/typo"
-	"github.com/kafkasync/kafkasync/internal/wait"
 )
 
 // waits is the state that the waits for one store share. Leader.mu guards all but turn.

@@ -8,11 +8,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/backfill"
-	"github.com/kafkasync/kafkasync/internal/cluster"
-	"github.com/kafkasync/kafkasync/internal/pipeline"
+	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/control/supervisor"
+	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/store/record"
-	"github.com/kafkasync/kafkasync/internal/supervisor"
 	"github.com/kafkasync/kafkasync/source"
 )
 

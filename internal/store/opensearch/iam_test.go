@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/devstack/devaws"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devaws"
 )
 
 func TestIAM_SignsWithRenewedCredentials(t *testing.T) {

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store"
-	"github.com/kafkasync/kafkasync/internal/wait"
 )
 
 // scriptedEngine simulates engines and failures that the test server cannot. It receives each

@@ -9,7 +9,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
-	"github.com/kafkasync/kafkasync/internal/api/client"
+	"github.com/kafkasync/kafkasync/internal/control/api/client"
 )
 
 // Process runs the stores of a config, and replaces them at a reload.

@@ -1,0 +1,31 @@
+package admin
+
+import (
+	"context"
+	"slices"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+)
+
+// acknowledge marks the delay messages lost so far as handled. Each node counts its own losses in
+// memory, so the command is sent to every node.
+func (op *Operator) acknowledge(ctx context.Context, _ api.Acknowledge) (api.Result, error) {
+	lost := op.Delays.Acknowledge()
+	var unreachable []string
+	for id, r := range cluster.Poll[uint64](ctx, op.Peers, cluster.Others(op.Peers.Status()), cluster.AskAcknowledge, nil) {
+		if lost += r.Answer; r.Err != nil {
+			unreachable = append(unreachable, id)
+		}
+	}
+	result := api.Result{Done: true, Text: "There are no lost delay messages to acknowledge."}
+	if lost > 0 {
+		result.Text = "The loss of " + human.Count(int(lost), "delay message") + " is acknowledged."
+	}
+	if slices.Sort(unreachable); len(unreachable) > 0 {
+		result.Text += " Losses on " + nodesText(unreachable) + " will still be reported: " +
+			"a node that is unreachable or runs an older release cannot acknowledge its losses."
+	}
+	return result, nil
+}

@@ -1,0 +1,236 @@
+// Package admintest provides a single node for tests of admin commands: real Raft, supervisor and
+// pipeline, between an in-memory source and sink.
+package admintest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/control/admin"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/control/status"
+	"github.com/kafkasync/kafkasync/internal/control/supervisor"
+	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
+	"github.com/kafkasync/kafkasync/internal/datapath/backfill/raftstore"
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/store/leader"
+	"github.com/kafkasync/kafkasync/raftstate"
+	"github.com/kafkasync/kafkasync/sink"
+	"github.com/kafkasync/kafkasync/sink/sinktest"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/sourcetest"
+)
+
+const timeout = 20 * time.Second
+
+// Node is a single node with real Raft and one pipeline, from an in-memory source to an in-memory
+// sink. Its Operator is set by Start.
+type Node struct {
+	*admin.Operator
+
+	Raft      *raftstate.Node
+	Source    *Source
+	NextFault atomic.Pointer[kafkasync.Fault] // if set, the error of every call of Stream.Next
+	Captured  atomic.Bool                     // whether the rules capture the tables
+	Name      string                          // of the pipeline; "shop" by default
+	Slotless  bool                            // the database has no replication slots
+	Stop      func()
+
+	sink sinktest.Memory
+	dir  string
+}
+
+// NewNode returns a node that has not been started.
+func NewNode(t *testing.T) *Node {
+	t.Helper()
+	n := &Node{dir: t.TempDir(), Name: "shop", Stop: func() {}}
+	n.Source = &Source{Memory: sourcetest.NewMemory(100, n.failNext)}
+	n.Captured.Store(true)
+	t.Cleanup(func() { n.Stop() })
+	return n
+}
+
+// NewStreamingNode returns a node whose pipeline is streaming.
+func NewStreamingNode(t *testing.T) *Node {
+	t.Helper()
+	n := NewNode(t)
+	n.Start(t)
+	n.AwaitState(t, pipeline.Streaming)
+	return n
+}
+
+// Start runs the node. It may be called again after Stop.
+func (n *Node) Start(t *testing.T) {
+	t.Helper()
+	quiet := slog.New(slog.DiscardHandler)
+	raft, err := raftstate.New(raftstate.Config{ID: "a", Dir: n.dir, Logger: quiet})
+	if err != nil {
+		t.Fatal(err)
+	}
+	pipe, err := pipeline.New(pipeline.Config{
+		Name: n.Name, Source: n.Source, Router: idRouter{}, Logger: quiet, CommitEvery: time.Millisecond,
+		OpenSink: func(ctx context.Context) (sink.Sink, error) { return n.sink.Open(ctx) },
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := supervisor.New(supervisor.Config{
+		Name: n.Name, Raft: raft, Run: pipe.Run, Source: n.Source, Status: pipe.Status(), Logger: quiet,
+		Siblings: func() supervisor.Pipelines { return n.Pipelines },
+	})
+	n.Raft = raft
+	n.Operator = &admin.Operator{Peers: raft, Membership: raft, Logger: quiet, Hold: raft.Hold, Pipelines: supervisor.Pipelines{{
+		Name: n.Name, Status: pipe.Status(), Source: n.Source, Router: &route.Router{}, Supervisor: s, Slotless: n.Slotless,
+		Backfills: &raftstore.Repository{Pipeline: n.Name, Mode: backfill.All, Raft: raft},
+		Captures:  func(string) bool { return n.Captured.Load() }, Mentions: func(string) bool { return n.Captured.Load() },
+	}}}
+	n.Stores = leader.New(&config.Config{}, raft, nil, n.Pipelines, quiet)
+	late, closeRaft := context.WithCancel(context.WithoutCancel(t.Context()))
+	ctx, cancel := context.WithCancel(late)
+	var pipelines, state sync.WaitGroup
+	state.Go(func() {
+		if err := raft.Run(late); err != nil {
+			t.Errorf("keeping the state: %v", err)
+		}
+	})
+	pipelines.Go(func() { s.Run(ctx) })
+	n.Stop = sync.OnceFunc(func() {
+		cancel()
+		pipelines.Wait()
+		closeRaft()
+		state.Wait()
+	})
+}
+
+// Report returns a status collector for the node.
+func (n *Node) Report() *status.Collector {
+	return status.New(status.Config{Peers: n.Raft, CheckReady: n.Raft.Ready, Delays: &LostMessages{}, Pipelines: n.Pipelines, Stores: NoStores{}})
+}
+
+// AwaitState waits for a state of the pipeline.
+func (n *Node) AwaitState(t *testing.T, want pipeline.State) {
+	t.Helper()
+	n.Eventually(t, "the pipeline to be "+string(want), func() bool { return n.Pipelines[0].Status.Snapshot(time.Now()).State == want })
+}
+
+// Eventually waits until a condition holds.
+func (n *Node) Eventually(t *testing.T, what string, is func() bool) {
+	t.Helper()
+	devtest.Eventually(t, timeout, func() string {
+		if is() {
+			return ""
+		}
+		return fmt.Sprintf("waited in vain for %s; the pipeline is %+v", what, n.Pipelines[0].Status.Snapshot(time.Now()))
+	})
+}
+
+// Write commits a row. If runs is set, it waits until the checkpoint is past the row.
+func (n *Node) Write(t *testing.T, id int64, runs bool) {
+	t.Helper()
+	n.Source.Commit(sourcetest.Tx{{Kind: sourcetest.Insert, Row: sourcetest.Item(id, "an item")}})
+	if runs {
+		n.Eventually(t, "the position to move", func() bool { return n.State(n.Name).Position == n.Source.End() })
+	}
+}
+
+// LoseSlot drops the slot, and waits until the pipeline has stopped.
+func (n *Node) LoseSlot(t *testing.T) {
+	t.Helper()
+	n.Source.Disconnect()
+	if err := n.Source.Release(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	n.AwaitState(t, pipeline.Stopped)
+}
+
+// BreakDown makes this run and every later run of the pipeline stop. It returns the position.
+func (n *Node) BreakDown(t *testing.T, what string) source.Position {
+	t.Helper()
+	n.NextFault.Store(&kafkasync.Fault{Class: kafkasync.Stop, What: what, Risk: "it", Fix: "skip it"})
+	n.Write(t, 100, false) // ends the blocked call of Next; the next call fails
+	n.AwaitState(t, pipeline.Stopped)
+	return n.State("shop").Position // may be before or after that row
+}
+
+// Published returns the keys of the published messages.
+func (n *Node) Published() (ids []string) {
+	for _, m := range n.sink.Records() {
+		ids = append(ids, string(m.Key))
+	}
+	return ids
+}
+
+// Command executes an admin command that must succeed.
+func (n *Node) Command(t *testing.T, o api.Command) api.Result {
+	t.Helper()
+	result, err := n.Operate(t.Context(), o)
+	if err != nil {
+		t.Fatalf("%#v: %v", o, err)
+	}
+	return result
+}
+
+// Refused executes an admin command that must be rejected, and returns the refusal.
+func (n *Node) Refused(t *testing.T, o api.Command) *api.Refusal {
+	t.Helper()
+	_, err := n.Operate(t.Context(), o)
+	var refusal *api.Refusal
+	if !errors.As(err, &refusal) {
+		t.Fatalf("%#v: got %v, want a refusal", o, err)
+	}
+	return refusal
+}
+
+// idRouter turns each change into one message, whose key is the row's id.
+type idRouter struct{ pipeline.Router }
+
+func (idRouter) HasTouches() bool { return false }
+
+func (idRouter) Append(dst []kafkasync.Message, _ *route.Buffer, c *source.Change) ([]kafkasync.Message, error) {
+	id, err := strconv.Atoi(string(c.New[0].Bytes))
+	return append(dst, kafkasync.Message{Topic: c.Table.Name, Op: c.Op, Table: c.Table.Name, Key: strconv.AppendInt(nil, int64(id), 10)}), err
+}
+
+// State returns a pipeline's Raft state.
+func (n *Node) State(name string) raftstate.Pipeline { return cluster.StateOf(n.Peers, name) }
+
+// NoStores implements status.Stores for a node without stores.
+type NoStores struct{}
+
+// AddTo adds nothing.
+func (NoStores) AddTo(*api.Status) {}
+
+// Pulses returns nil.
+func (NoStores) Pulses(time.Time) map[string]pipeline.Pulse { return nil }
+
+// LostMessages stands in for delayers that only count lost delay messages.
+type LostMessages struct{ Unacknowledged uint64 }
+
+// Status returns nil.
+func (*LostMessages) Status() []api.Delay { return nil }
+
+// Acknowledge returns the count and resets it.
+func (l *LostMessages) Acknowledge() (lost uint64) {
+	lost, l.Unacknowledged = l.Unacknowledged, 0
+	return lost
+}
+
+// failNext is the source's hook.
+func (n *Node) failNext(p sourcetest.Point) error {
+	if fault := n.NextFault.Load(); fault != nil && p == sourcetest.BeforeNext {
+		return fault
+	}
+	return nil
+}

@@ -1,0 +1,160 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/control/status"
+	"github.com/kafkasync/kafkasync/internal/control/supervisor"
+	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// startBackfill stores a backfill for each table that the command matches. The running pipeline
+// picks them up from the Raft state.
+func (op *Operator) startBackfill(ctx context.Context, cmd api.StartBackfill) (api.Result, error) {
+	if err := cluster.RequireLeading(op.Peers); err != nil {
+		return api.Result{}, err
+	}
+	m, err := op.Pipelines.Require(op.Peers, cmd.Pipeline)
+	if err != nil {
+		return api.Result{}, err
+	}
+	if err := m.Backfills.RequireReady(ctx); err != nil {
+		return api.Result{}, err
+	}
+	cmd.Table = fullName(cmd.Table)
+	view := m.Backfills.View()
+	var names []string
+	for _, c := range view.Covered {
+		if cmd.Table == c.Table || route.Covers(cmd.Table, c.Table) {
+			names = append(names, c.Table)
+		}
+	}
+	if len(names) == 0 {
+		return api.Result{}, api.Refuse(api.NotFound, fmt.Sprintf("pipeline %s does not publish a table "+
+			"that matches %s", m.Name, cmd.Table), "", cluster.UnknownTableFix(cmd.Table, view.Covered))
+	}
+	if cmd.Rate < 0 {
+		return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("invalid rate of %d rows per second", cmd.Rate), "", "give a number above 0, or omit the rate to use the pipeline's backfill_rate")
+	}
+	started, err := m.Backfills.Start(ctx, names, cmd)
+	if err != nil {
+		return api.Result{}, err
+	}
+	text := fmt.Sprintf("The rows of %s will be published. 'kafkasync backfill list' shows the progress.", cluster.TableList(names))
+	if maxRate := m.Backfills.Rate; maxRate > 0 && cmd.Rate > maxRate {
+		text += fmt.Sprintf(" The rate is capped at %d rows per second by the pipeline's backfill_rate.", maxRate)
+	}
+	result := api.Result{Done: true, Text: text}
+	for i := range started {
+		result.Backfills = append(result.Backfills, status.BackfillOf(m.Name, &started[i]))
+	}
+	return result, nil
+}
+
+// steerBackfill pauses, resumes or cancels a backfill. Canceling a failed backfill acknowledges its
+// failure.
+func (op *Operator) steerBackfill(ctx context.Context, cmd api.SteerBackfill) (api.Result, error) {
+	if err := cluster.RequireLeading(op.Peers); err != nil {
+		return api.Result{}, err
+	}
+	for tries := 0; ; tries++ {
+		m, bf := op.findBackfill(cmd.ID)
+		if m == nil {
+			return api.Result{}, api.Refuse(api.NotFound, fmt.Sprintf("there is no backfill %d", cmd.ID), "", "'kafkasync backfill list' shows the IDs")
+		}
+		// A backfill without a table is in a format that only a later release can read.
+		failed := bf.State == backfill.Failed && bf.Table != ""
+		if bf.State != backfill.Running && bf.State != backfill.Paused && (!failed || cmd.Do != "cancel") {
+			return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("backfill %d has already ended (state: %s)", cmd.ID, bf.State), "", "start a new backfill: 'kafkasync backfill start'")
+		}
+		result := api.Result{Done: true, Text: fmt.Sprintf("Backfill %d of %s was resumed.", cmd.ID, bf.Table)}
+		switch cmd.Do {
+		case "pause":
+			bf.State = backfill.Paused
+			result.Text = fmt.Sprintf("Backfill %d of %s is paused. To resume it, run 'kafkasync backfill resume %d'.", cmd.ID, bf.Table, cmd.ID)
+		case "resume":
+			bf.State = backfill.Running
+			bf.SetFault(nil)
+		case "cancel":
+			if failed {
+				// The gaps of a canceled backfill are not backfilled automatically, but these still
+				// should be.
+				bf.Gaps = nil
+			}
+			bf.State, bf.Ended = backfill.Canceled, time.Now()
+			bf.SetFault(nil) // or it would be shown as failed
+			result.Text = fmt.Sprintf("Backfill %d of %s was canceled. If the backfill was repairing a gap (missed changes), "+
+				"the gap stays open.",
+				cmd.ID, bf.Table)
+			if failed {
+				result.Text = fmt.Sprintf("Failed backfill %d of %s was canceled, and its error is no longer reported. Canceling resends no rows, "+
+					"and any gaps (missed changes) stay open.", cmd.ID, bf.Table)
+			}
+			if bf.Why == backfill.Refresh {
+				result.Text = fmt.Sprintf("This run of the recurring backfill of %s was canceled. The next run starts on schedule, "+
+					"unless you remove the table's refresh setting from the config file.", bf.Table)
+			}
+		default:
+			return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("unknown backfill action %q", cmd.Do), "", "use pause, resume or cancel")
+		}
+		stored, err := m.Backfills.Save(ctx, bf, nil)
+		// Conflicts are common, because a backfill saves its progress every second.
+		if errors.Is(err, backfill.ErrChanged) && tries < 10 {
+			continue
+		}
+		result.Backfills = []api.Backfill{status.BackfillOf(m.Name, &stored)}
+		return result, cluster.LeaderError(err)
+	}
+}
+
+func (op *Operator) findBackfill(id uint64) (*supervisor.Pipeline, backfill.Backfill) {
+	for i := range op.Pipelines {
+		for _, bf := range op.Pipelines[i].Backfills.View().Backfills {
+			if bf.ID == id {
+				return &op.Pipelines[i], bf
+			}
+		}
+	}
+	return nil, backfill.Backfill{}
+}
+
+// closeGap deletes the gaps of a table that an operator has handled. Gaps that have no end yet
+// remain.
+func (op *Operator) closeGap(ctx context.Context, cmd api.CloseGap) (api.Result, error) {
+	m, err := op.Pipelines.Require(op.Peers, cmd.Pipeline)
+	if err != nil {
+		return api.Result{}, err
+	}
+	cmd.Table = fullName(cmd.Table)
+	var closed []source.Gap
+	var shown []api.Gap
+	for _, g := range m.Backfills.View().Gaps {
+		if g.Table == cmd.Table && g.To != "" {
+			closed, shown = append(closed, g), append(shown, status.GapOf(m.Name, g, m.Backfills.Mode))
+		}
+	}
+	if len(closed) == 0 {
+		return api.Result{}, api.Refuse(api.NotFound, fmt.Sprintf("table %s of pipeline %s has no gap (missed changes) that can be closed",
+			cmd.Table, m.Name), "", "'kafkasync status' shows the gaps; a gap can be closed only after the pipeline has resumed capturing its table")
+	}
+	if cmd.DryRun {
+		return api.Result{Gaps: shown, Text: fmt.Sprintf("The gaps (missed changes) of %s will be marked as closed. "+
+			"The missed changes will not be resent. To resend the rows instead: "+
+			"kafkasync backfill start %s --table %s", cmd.Table, m.Name, cmd.Table)}, nil
+	}
+	if err := cluster.RequireLeading(op.Peers); err != nil {
+		return api.Result{}, err
+	}
+	if err := m.Backfills.RequireReady(ctx); err != nil {
+		return api.Result{}, err
+	}
+	_, err = m.Backfills.Save(ctx, backfill.Backfill{}, closed)
+	return api.Result{Done: true, Text: fmt.Sprintf("The gaps of %s are closed.", cmd.Table)}, cluster.LeaderError(err)
+}

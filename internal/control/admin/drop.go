@@ -1,0 +1,180 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/control/database"
+	"github.com/kafkasync/kafkasync/internal/control/supervisor"
+	"github.com/kafkasync/kafkasync/raftstate"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// dropRemoved drops a pipeline that is no longer in the config file. The Raft state does not hold
+// the address of its server, so the slot is searched for on all configured servers.
+func (op *Operator) dropRemoved(ctx context.Context, cmd api.Drop, p raftstate.Pipeline) (api.Result, error) {
+	for _, c := range p.Covered {
+		if err := op.checkOtherNodes(ctx, api.Forget{Pipeline: p.Name, Table: c.Table}); err != nil {
+			return api.Result{}, err
+		}
+	}
+	successor := op.slotSuccessor(p)
+	if cmd.DryRun {
+		removed := "The pipeline's slot and publication will be removed if their database server is still in the " +
+			"config file. The publication is kept if another program may be using it."
+		if successor != "" {
+			removed = fmt.Sprintf("The slot and the publication are kept, because pipeline %s now uses the slot.", successor)
+		}
+		return api.Result{Text: fmt.Sprintf("Pipeline %s is no longer in the config file. "+
+			"The pipeline's state and its position (%s) will be deleted from the cluster. "+
+			"%s Topics and consumers are not affected.", p.Name, positionText(p.Position), removed)}, nil
+	}
+	if err := cluster.RequireLeading(op.Peers); err != nil {
+		return api.Result{}, err
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, cluster.CommandTimeout, cluster.ErrTimeout)
+	defer cancel()
+	result := api.Result{Done: true}
+	err := op.Hold(ctx, p.Name, func(ctx context.Context, l *raftstate.Lease) error {
+		if successor != "" {
+			result.Text = fmt.Sprintf("Pipeline %s was dropped. The slot and the publication are kept, because pipeline %s now uses the slot.",
+				p.Name, successor)
+			return op.dropState(ctx, p.Name, l, &result)
+		}
+		found, left, err := op.dismantle(ctx, p.Name, l)
+		if err != nil {
+			return fmt.Errorf("removing the slot and the publication of pipeline %s: %w", p.Name, err)
+		}
+		result.Left = left
+		result.Text = fmt.Sprintf("Pipeline %s was dropped.", p.Name)
+		if !found && len(left) > 0 {
+			result.Text += " The pipeline's slot was not found on the servers in the config file. " +
+				"If the pipeline's server still exists, drop the slot on that server. The slot retains WAL until it is dropped."
+		}
+		return op.dropState(ctx, p.Name, l, &result)
+	})
+	if errors.Is(err, raftstate.ErrHeld) {
+		return api.Result{}, api.Refuse(api.Conflict, supervisor.ErrBusy.Error(), "", "retry in a moment")
+	}
+	return result, err
+}
+
+// slotSuccessor returns the configured pipeline that now uses the slot of a removed pipeline, or ""
+// if there is none.
+func (op *Operator) slotSuccessor(p raftstate.Pipeline) string {
+	for _, m := range op.Pipelines {
+		if m.Source.HasSlotOf(p.Name, p.Position, cluster.StateOf(op.Peers, m.Name).Position) {
+			return m.Name
+		}
+	}
+	return ""
+}
+
+// dismantle drops the slot and publication of a removed pipeline if they are on a configured
+// server. Otherwise found is false, and left holds the SQL statements that drop them.
+func (op *Operator) dismantle(ctx context.Context, name string, l *raftstate.Lease) (found bool, left []string, err error) {
+	var errs []error
+	for _, m := range op.Pipelines {
+		if found, left, err = m.Source.DismantleRemoved(ctx, name, l.Position(), l.Covered()); found {
+			return true, left, err
+		}
+		errs = append(errs, err) // the slot may be on the server that failed
+	}
+	return false, database.Remains(name, l.Position()), errors.Join(errs...)
+}
+
+// MarkDropped records that a pipeline is being dropped, and reports whether it is in this node's
+// config file.
+func (op *Operator) MarkDropped(pipeline string) bool {
+	m := op.Pipelines.Find(pipeline)
+	if m != nil {
+		m.Supervisor.MarkDropped()
+	}
+	return m != nil
+}
+
+// dropState deletes a pipeline from the Raft state. It first notifies all nodes, so that none
+// restarts the pipeline from scratch even if this node crashes in between. Nodes that could not be
+// notified are listed in the result.
+func (op *Operator) dropState(ctx context.Context, pipeline string, l *raftstate.Lease, result *api.Result) error {
+	op.MarkDropped(pipeline)
+	var unreachable []string
+	for id, r := range cluster.Poll[bool](ctx, op.Peers, cluster.Others(op.Peers.Status()), cluster.AskDropped, pipeline) {
+		if r.Err != nil {
+			unreachable = append(unreachable, id)
+		}
+	}
+	if len(unreachable) > 0 {
+		slices.Sort(unreachable)
+		result.Text += fmt.Sprintf(" There was no response from %s. Remove the pipeline from every config file; "+
+			"otherwise a node that missed the drop starts the pipeline from scratch when it becomes the leader.", nodesText(unreachable))
+	}
+	return l.Drop(ctx)
+}
+
+// drop removes a pipeline from its server and then from the Raft state. A crash in between leaves a
+// position without a slot, which stops the pipeline, and the command can be repeated. In the
+// reverse order, a crash would leave an orphaned slot that retains WAL forever.
+func (op *Operator) drop(ctx context.Context, cmd api.Drop) (api.Result, error) {
+	m, err := op.Pipelines.Require(op.Peers, cmd.Pipeline)
+	if err != nil {
+		for _, p := range op.Pipelines.Removed(op.Peers.Status().Pipelines) {
+			if p.Name == cmd.Pipeline {
+				return op.dropRemoved(ctx, cmd, p)
+			}
+		}
+		return api.Result{}, err
+	}
+	if cmd.DryRun {
+		removed := "The slot and the publication will be removed from the server. The publication is kept if another program may be using it. "
+		if m.Slotless {
+			removed = "There is nothing to remove from the server. "
+		}
+		return api.Result{Text: fmt.Sprintf("Pipeline %s (position: %s) will be stopped. "+removed+
+			"The cluster will delete the pipeline's position, its list of captured tables, and its gaps (missed changes). "+
+			"Topics and consumers are not affected.",
+			m.Name, positionText(cluster.StateOf(op.Peers, m.Name).Position))}, nil
+	}
+	result := api.Result{Done: true}
+	err = op.submit(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {
+		result.Text = fmt.Sprintf("Pipeline %s was dropped. Remove the pipeline from the config file of every node. "+
+			"Or, to start the pipeline from scratch at the database's current position, keep it in the config files and restart every node.", m.Name)
+		if l.Declared() {
+			if err := m.Source.RequireOwnSlot(ctx, l.Position()); err != nil {
+				return err
+			}
+			left, err := m.Source.Dismantle(ctx)
+			if err != nil {
+				return fmt.Errorf("removing the slot and the publication of pipeline %s: %w", m.Name, err)
+			}
+			behind, err := leftBehind(ctx, m, l.Position())
+			if err != nil {
+				return err
+			}
+			result.Left = append(left, behind...)
+		} else {
+			result.Text = fmt.Sprintf("Pipeline %s was dropped. The pipeline had not created anything on the database server, "+
+				"so there was nothing to remove. Remove the pipeline from the config file.", m.Name)
+		}
+		return op.dropState(ctx, m.Name, l, &result)
+	})
+	return result, err
+}
+
+// leftBehind returns the SQL statements that drop what the pipeline may have created under an
+// earlier configuration: a previous slot, or all its Postgres objects if it now reads another kind
+// of database. at is the pipeline's position.
+func leftBehind(ctx context.Context, m *supervisor.Pipeline, at source.Position) ([]string, error) {
+	if m.Slotless {
+		return database.Remains(m.Name, at), nil
+	}
+	statements, err := m.Source.Outdated(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("looking for a replication slot previously used by pipeline %s: %w", m.Name, err)
+	}
+	return statements, nil
+}

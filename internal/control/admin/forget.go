@@ -1,0 +1,94 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/control/supervisor"
+	"github.com/kafkasync/kafkasync/internal/lib/typo"
+	"github.com/kafkasync/kafkasync/raftstate"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// forget removes a table from a pipeline's coverage, and deletes the table's gaps.
+func (op *Operator) forget(ctx context.Context, cmd api.Forget) (api.Result, error) {
+	m, err := op.Pipelines.Require(op.Peers, cmd.Pipeline)
+	if err != nil {
+		return api.Result{}, err
+	}
+	cmd.Table = fullName(cmd.Table)
+	if err := op.checkForgettable(m, cmd.Table); err != nil {
+		return api.Result{}, err
+	}
+	if err := op.checkOtherNodes(ctx, cmd); err != nil {
+		return api.Result{}, err
+	}
+	result := api.Result{Done: !cmd.DryRun, Left: withdraw(m, cmd.Table)}
+	if cmd.DryRun {
+		result.Text = fmt.Sprintf("Pipeline %s will remove %s from its list of captured tables, "+
+			"together with the table's gaps (missed changes). If the table is captured again later, "+
+			"the changes in between are recorded as a gap.", m.Name, cmd.Table)
+		return result, nil
+	}
+	result.Text = fmt.Sprintf("Pipeline %s has removed %s from its list of captured tables.", m.Name, cmd.Table)
+	return result, op.submit(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {
+		return l.Cover(ctx, slices.DeleteFunc(l.Covered(), func(c source.Coverage) bool { return c.Table == cmd.Table }), nil)
+	})
+}
+
+// checkForgettable rejects a table that is not covered, or that this node's rules would immediately
+// cover again.
+func (op *Operator) checkForgettable(m *supervisor.Pipeline, table string) error {
+	covered := cluster.StateOf(op.Peers, m.Name).Covered
+	names := make([]string, len(covered))
+	for i, c := range covered {
+		names[i] = c.Table
+	}
+	if !slices.Contains(names, table) {
+		fix := "the pipeline captures no tables"
+		if len(names) > 0 {
+			fix = typo.Fix(table, names, "the pipeline captures: "+strings.Join(names, ", "))
+		}
+		return api.Refuse(api.NotFound, fmt.Sprintf("pipeline %s does not capture %s", m.Name, table), "", fix)
+	}
+	if m.Captures(table) {
+		return api.Refuse(api.Conflict, fmt.Sprintf("a table rule of pipeline %s still captures %s", m.Name, table), "",
+			fmt.Sprintf("remove the rule from the config file, or add {match: %s, skip: true} as the first rule; "+
+				"then restart the node and repeat the command", table))
+	}
+	return nil
+}
+
+// checkOtherNodes rejects a table that another node's rules capture, because that node would cover
+// the table again on becoming the leader.
+func (op *Operator) checkOtherNodes(ctx context.Context, cmd api.Forget) error {
+	for id, r := range cluster.Poll[bool](ctx, op.Peers, cluster.Others(op.Peers.Status()), cluster.AskForget, cmd) {
+		if r.Err == nil && r.Answer {
+			return api.Refuse(api.Conflict, fmt.Sprintf("in the config file of node %s, "+
+				"a table rule of pipeline %s still captures %s", id, cmd.Pipeline, cmd.Table), "",
+				"remove or skip the table in that node's config file too; then restart that node and repeat the command")
+		}
+	}
+	return nil
+}
+
+// fullName restores the quotes that a shell has stripped from a table name.
+func fullName(table string) string {
+	if strings.Count(table, ".") > 1 {
+		return source.FullName(source.SplitName(table))
+	}
+	return table
+}
+
+// withdraw returns the SQL statements that remove a forgotten table from the publication. The
+// operator has to run them; forget does not.
+func withdraw(m *supervisor.Pipeline, table string) []string {
+	if statement := m.Source.Withdraw(table); statement != "" {
+		return []string{statement}
+	}
+	return nil
+}

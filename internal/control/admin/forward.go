@@ -1,0 +1,118 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/raftstate"
+)
+
+// forwardTimeout is longer than the command timeout, and shorter than the HTTP timeout.
+const forwardTimeout = cluster.CommandTimeout + 3*time.Second
+
+// Forwarded is a command sent to the leader. Pipeline is set for commands whose JSON omits the
+// pipeline.
+type Forwarded struct {
+	Kind     string          `json:"kind"` // see commandKinds
+	Pipeline string          `json:"pipeline"`
+	Command  json.RawMessage `json:"order"`
+}
+
+func forwardedOf(cmd api.Command) (Forwarded, error) {
+	kind, err := kindOfCommand(cmd)
+	if err == nil && kind.name == "" {
+		err = fmt.Errorf("a command of type %T cannot be forwarded to the leader", cmd)
+	}
+	if err != nil {
+		return Forwarded{}, err
+	}
+	return kind.forward(cmd)
+}
+
+// command decodes the forwarded command.
+func (f Forwarded) command() (api.Command, error) {
+	kinds := commandKinds()
+	at := slices.IndexFunc(kinds, func(k commandKind) bool { return k.name == f.Kind && f.Kind != "" })
+	if at < 0 {
+		return nil, fmt.Errorf("this release does not support commands of kind %q", f.Kind)
+	}
+	return kinds[at].decode(f)
+}
+
+// Outcome is the leader's response to a forwarded command.
+type Outcome struct {
+	Result api.Result       `json:"result"`
+	Error  string           `json:"error"` // "" on success
+	Code   int              `json:"code"`  // HTTP status of a refusal, otherwise 0
+	Fault  *kafkasync.Fault `json:"fault"` // the structured error, if it is a Fault
+}
+
+func outcomeOf(result api.Result, err error) Outcome {
+	v := Outcome{Result: result}
+	if err == nil {
+		return v
+	}
+	v.Error = err.Error()
+	var refused *api.Refusal
+	if errors.As(err, &refused) {
+		v.Code = refused.Code
+	}
+	if found := (*kafkasync.Fault)(nil); errors.As(err, &found) {
+		v.Fault = api.LastErrorOf(err).Fault
+	}
+	return v
+}
+
+// failure reconstructs the leader's error, with everything that callers inspect: the text, the
+// Fault, and the status code of a refusal.
+func (r Outcome) failure() error {
+	switch {
+	case r.Error == "":
+		return nil
+	case r.Fault == nil:
+		return errors.New(r.Error)
+	// Earlier releases omit the operation and the cause from the Fault.
+	case r.Fault.Error() != r.Error:
+		r.Fault = &kafkasync.Fault{What: r.Error}
+	}
+	if r.Code != 0 {
+		return &api.Refusal{Code: r.Code, Fault: *r.Fault}
+	}
+	return r.Fault
+}
+
+// forward sends a command to the leader and returns the outcome.
+func (op *Operator) forward(ctx context.Context, cmd api.Command) (api.Result, error) {
+	d, err := forwardedOf(cmd)
+	if err != nil {
+		return api.Result{}, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, forwardTimeout)
+	defer cancel()
+	v, err := cluster.Ask[Outcome](ctx, op.Peers.Ask, cluster.AskCommand, d)
+	switch {
+	case errors.Is(err, raftstate.ErrNoLeader), errors.Is(err, raftstate.ErrLeadershipLost), errors.Is(err, raftstate.ErrStopped):
+		return api.Result{}, api.Refuse(api.Unavailable, fmt.Sprintf("node %s reports that the cluster "+
+			"has no leader", op.Peers.Status().ID), "",
+			"retry after the election; 'kafkasync status' shows the leader")
+	case err != nil:
+		return api.Result{}, fmt.Errorf("the leader did not confirm the command, but may have executed it (check 'kafkasync status'): %w", err)
+	}
+	return v.Result, v.failure()
+}
+
+// ExecuteForwarded executes a command that another node has forwarded to this one.
+func (op *Operator) ExecuteForwarded(ctx context.Context, f Forwarded) (Outcome, error) {
+	command, err := f.command()
+	if err != nil {
+		return Outcome{}, err
+	}
+	return outcomeOf(op.execute(ctx, command)), nil
+}

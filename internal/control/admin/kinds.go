@@ -1,0 +1,116 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+)
+
+// commandKind defines how a node decodes, forwards and executes one kind of command.
+type commandKind struct {
+	// name identifies the kind between nodes, including those of other releases, so it must never
+	// change. It is empty for commands that are not forwarded.
+	name    string
+	matches func(cmd api.Command) bool
+	forward func(cmd api.Command) (Forwarded, error)
+	decode  func(f Forwarded) (api.Command, error)
+	execute func(op *Operator, ctx context.Context, cmd api.Command) (api.Result, error)
+}
+
+// commandKinds lists all kinds. A new one also needs a route in package web.
+func commandKinds() []commandKind {
+	return []commandKind{
+		kindOf("recover", (*Operator).recover, func(cmd *api.Recover) *string { return &cmd.Pipeline }),
+		kindOf("position", (*Operator).setPosition, func(cmd *api.SetPosition) *string { return &cmd.Pipeline }),
+		kindOf("forget", (*Operator).forget, nil),
+		kindOf("drop", (*Operator).drop, func(cmd *api.Drop) *string { return &cmd.Pipeline }),
+		kindOf("pause", (*Operator).pause, func(cmd *api.Pause) *string { return &cmd.Pipeline }),
+		kindOf("resume", (*Operator).resume, func(cmd *api.Resume) *string { return &cmd.Pipeline }),
+		kindOf("backfill", (*Operator).startBackfill, nil),
+		kindOf("backfill/steer", (*Operator).steerBackfill, nil),
+		kindOf("gap/close", (*Operator).closeGap, nil),
+		kindOf("acknowledge", (*Operator).acknowledge, nil),
+		kindOf("store/steer", (*Operator).steerStore, nil),
+		kindOf("store/wait", (*Operator).waitStore, nil),
+		kindOf("store/report", (*Operator).reportStore, nil),
+		kindOf("store/listen", (*Operator).listenStore, nil),
+		kindOf("", (*Operator).reload, nil),
+		kindOf("", (*Operator).changeMembers, nil), // raftstate forwards these two
+		kindOf("", (*Operator).transfer, nil),
+	}
+}
+
+// kindOf returns the kind of command that do executes. pipelineField points to the pipeline of a
+// command whose JSON omits it, because the HTTP API takes it from the path. For other commands it
+// is nil.
+func kindOf[O api.Command](name string, do func(*Operator, context.Context, O) (api.Result, error), pipelineField func(*O) *string) commandKind {
+	return commandKind{
+		name: name,
+		matches: func(cmd api.Command) bool {
+			_, ok := cmd.(O)
+			return ok
+		},
+		forward: func(cmd api.Command) (f Forwarded, err error) {
+			command := cmd.(O)
+			f.Kind = name
+			if pipelineField != nil {
+				f.Pipeline = *pipelineField(&command)
+			}
+			f.Command, err = json.Marshal(command)
+			return f, err
+		},
+		// Reject unknown fields, as the HTTP API does. Executing a command without one of its
+		// fields could do the opposite of what was intended.
+		decode: func(f Forwarded) (api.Command, error) {
+			var command O
+			dec := json.NewDecoder(strings.NewReader(string(f.Command)))
+			dec.DisallowUnknownFields()
+			if err := dec.Decode(&command); err != nil {
+				return nil, fmt.Errorf("reading a command of kind %s: %w", name, err)
+			}
+			if pipelineField != nil {
+				*pipelineField(&command) = f.Pipeline
+			}
+			return command, nil
+		},
+		execute: func(op *Operator, ctx context.Context, cmd api.Command) (api.Result, error) {
+			return do(op, ctx, cmd.(O))
+		},
+	}
+}
+
+func kindOfCommand(cmd api.Command) (commandKind, error) {
+	kinds := commandKinds()
+	at := slices.IndexFunc(kinds, func(k commandKind) bool { return k.matches(cmd) })
+	if at < 0 {
+		return commandKind{}, fmt.Errorf("unknown command type %T", cmd)
+	}
+	return kinds[at], nil
+}
+
+func (op *Operator) reload(ctx context.Context, cmd api.Reload) (api.Result, error) {
+	if op.Reload == nil {
+		return api.Result{}, api.Refuse(api.Conflict, "this node has no config file to reload", "", "")
+	}
+	return op.Reload(ctx, cmd)
+}
+
+func (op *Operator) steerStore(ctx context.Context, cmd api.SteerStore) (api.Result, error) {
+	return op.Stores.Steer(ctx, cmd)
+}
+
+func (op *Operator) reportStore(ctx context.Context, cmd api.ReportStore) (api.Result, error) {
+	return op.Stores.Report(ctx, cmd)
+}
+
+func (op *Operator) listenStore(ctx context.Context, cmd api.ListenStore) (api.Result, error) {
+	return op.Stores.Listen(ctx, cmd)
+}
+
+func (op *Operator) waitStore(ctx context.Context, cmd api.WaitStore) (api.Result, error) {
+	return op.Stores.Wait(ctx, cmd)
+}

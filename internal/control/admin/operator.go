@@ -1,0 +1,184 @@
+// Package admin executes admin commands on the leader, and forwards them there from other nodes. It
+// does not depend on HTTP.
+package admin
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/control/status"
+	"github.com/kafkasync/kafkasync/internal/control/supervisor"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/raftstate"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// Operator executes admin commands, or forwards them to the leader. Where possible, it validates a
+// command before interrupting the pipeline.
+type Operator struct {
+	Peers      cluster.Peers
+	Membership Membership
+	Pipelines  supervisor.Pipelines
+	Hold       func(ctx context.Context, pipeline string, fn func(context.Context, *raftstate.Lease) error) error
+	Stores     Stores
+	Delays     Delays
+	Reload     func(context.Context, api.Reload) (api.Result, error) // nil without a config file
+	Logger     *slog.Logger
+}
+
+// Stores executes the commands about stores. It is implemented by *leader.Leader.
+type Stores interface {
+	Steer(ctx context.Context, cmd api.SteerStore) (api.Result, error)
+	Wait(ctx context.Context, cmd api.WaitStore) (api.Result, error)
+	Report(ctx context.Context, cmd api.ReportStore) (api.Result, error)
+	Listen(ctx context.Context, cmd api.ListenStore) (api.Result, error)
+	AdoptTargets(ctx context.Context, pipeline string) error
+}
+
+// Delays are the delayers of this node.
+type Delays interface {
+	// Acknowledge acknowledges the delay messages lost so far, and returns how many were not
+	// acknowledged before.
+	Acknowledge() uint64
+}
+
+// Operate executes a command, or describes its effect for a dry run. After an *api.Refusal nothing
+// was changed.
+func (op *Operator) Operate(ctx context.Context, cmd api.Command) (api.Result, error) {
+	if request, ok := cmd.(api.WaitStore); ok {
+		cmd = op.awaitLeader(ctx, request)
+	}
+	switch cmd.(type) {
+	case api.Members, api.Transfer: // raftstate forwards these to the leader
+	case api.Reload: // each node has its own config file
+	default:
+		switch s := op.Peers.Status(); {
+		case cluster.Leading(s):
+		// This node's state may be stale, so any more specific refusal could be wrong.
+		case s.Leader == "":
+			return api.Result{}, cluster.RequireLeading(op.Peers)
+		default:
+			if err := op.checkReleases(ctx, cmd); err != nil {
+				return api.Result{}, err
+			}
+			return op.forward(ctx, cmd)
+		}
+	}
+	return op.execute(ctx, cmd)
+}
+
+// checkReleases rejects a pause or a backfill command while a node of an earlier release may be the
+// leader. That node would not recognize the command, and could not give a useful error.
+func (op *Operator) checkReleases(ctx context.Context, cmd api.Command) error {
+	var pipeline string
+	switch o := cmd.(type) {
+	case api.StartBackfill:
+		pipeline = o.Pipeline
+	case api.CloseGap:
+		pipeline = o.Pipeline
+	case api.Pause:
+		_, err := op.checkPauseSupport(ctx)
+		return err
+	default:
+		return nil
+	}
+	m, err := op.Pipelines.Require(op.Peers, pipeline)
+	if err != nil {
+		return nil //nolint:nilerr // the leader's file may have the pipeline although this node's has not
+	}
+	return m.Backfills.RequireReady(ctx)
+}
+
+// execute executes a command on this node, and logs the outcome.
+func (op *Operator) execute(ctx context.Context, cmd api.Command) (api.Result, error) {
+	var result api.Result
+	kind, err := kindOfCommand(cmd)
+	if err == nil {
+		result, err = kind.execute(op, ctx, cmd)
+	}
+	switch cmd.(type) {
+	// These are too frequent to log, and their senders see the errors.
+	case api.ReportStore, api.ListenStore, api.WaitStore:
+		return result, err
+	}
+	switch {
+	case err != nil:
+		op.Logger.InfoContext(ctx, "admin command not executed", "order", cmd.CommandLine(), "err", err)
+	case result.Done:
+		op.Logger.InfoContext(ctx, "admin command executed", "order", cmd.CommandLine(), "result", result.Text)
+	}
+	return result, err
+}
+
+// submit interrupts a pipeline, calls do under its lease, and returns the outcome.
+func (op *Operator) submit(ctx context.Context, m *supervisor.Pipeline, do func(context.Context, *raftstate.Lease) error) error {
+	if err := cluster.RequireLeading(op.Peers); err != nil {
+		return err
+	}
+	err := m.Supervisor.Submit(ctx, do)
+	switch {
+	case errors.Is(err, supervisor.ErrBusy):
+		return api.Refuse(api.Conflict, supervisor.ErrBusy.Error(), "", "retry in a moment")
+	case errors.Is(err, raftstate.ErrStopped):
+		return api.Refuse(api.Unavailable, "this node is stopping", "", "retry once the node has restarted")
+	}
+	return err
+}
+
+// newGaps returns the pipeline's gaps that are not in before or that have no end yet.
+func (op *Operator) newGaps(name string, before []source.Gap) []api.Gap {
+	var gaps []api.Gap
+	for _, g := range cluster.StateOf(op.Peers, name).Gaps {
+		if g.To == "" || !slices.Contains(before, g) {
+			gaps = append(gaps, status.GapOf(name, g, op.Pipelines.BackfillMode(name)))
+		}
+	}
+	return gaps
+}
+
+// positionText formats a position for a message.
+func positionText(p source.Position) string {
+	if p == "" {
+		return "the initial position"
+	}
+	return string(p)
+}
+
+// afterText formats the start of a range for a message that then names its end. It returns "" for
+// an empty position.
+func afterText(p source.Position) string {
+	if p == "" {
+		return ""
+	}
+	return " after " + string(p) + " and"
+}
+
+// nodesText formats node IDs for a message: "node a", or "nodes a and b".
+func nodesText(ids []string) string {
+	if len(ids) == 1 {
+		return "node " + ids[0]
+	}
+	return "nodes " + human.List(ids)
+}
+
+// awaitLeader waits for a leader to be elected, so that "store wait" does not fail on a node that
+// has just started. It returns the request with its remaining timeout.
+func (op *Operator) awaitLeader(ctx context.Context, request api.WaitStore) api.WaitStore {
+	timeout, err := request.Timeout()
+	if err != nil || op.Peers.Status().Leader != "" {
+		return request
+	}
+	began := time.Now()
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	// Without a leader, Operate refuses the request.
+	_ = wait.Until(ctx, func() (bool, error) { return op.Peers.Status().Leader != "", nil })
+	request.TimeoutSeconds = max(timeout-time.Since(began), time.Millisecond).Seconds()
+	return request
+}

@@ -1,0 +1,384 @@
+package admin_test
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/control/admin/admintest"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/raftstate"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/sourcetest"
+)
+
+// gapsOf returns a gap for each of the source's two tables.
+func gapsOf(from, to, cause string) []api.Gap {
+	fix := "wait: a backfill will resend the table"
+	if to == "" {
+		fix = "wait until the pipeline captures the table's changes again: a backfill will then resend the table"
+	}
+	var gaps []api.Gap
+	for _, table := range []string{sourcetest.Items, sourcetest.Lines} {
+		gaps = append(gaps, api.Gap{Pipeline: "shop", Table: table, From: from, To: to, Cause: cause, Fix: fix, Closing: strings.HasPrefix(fix, "wait")})
+	}
+	return gaps
+}
+
+// snapshotGaps returns the gaps that stand for the initial snapshot of a pipeline that started at a
+// position.
+func snapshotGaps(at string) []api.Gap { return gapsOf("", at, source.Existing) }
+
+func TestRecover_NewSlotResumesAndRecordsGaps(t *testing.T) {
+	t.Parallel()
+	n := admintest.NewNode(t)
+	n.Source.OldSlots = []string{"DROP the earlier slot;"}
+	n.Start(t)
+	n.AwaitState(t, pipeline.Streaming)
+	n.Write(t, 1, true)
+	n.LoseSlot(t)
+	n.Write(t, 2, false)
+
+	n.Source.ForeignSlot = errors.New("the slot is not of this pipeline")
+	for _, o := range []api.Command{api.Recover{Pipeline: "shop", NewSlot: true}, api.Drop{Pipeline: "shop"}} {
+		if _, err := n.Operate(t.Context(), o); err == nil || !strings.Contains(err.Error(), n.Source.ForeignSlot.Error()) {
+			t.Errorf("%T with somebody else's slot: got %v, want it refused", o, err)
+		}
+		n.AwaitState(t, pipeline.Stopped)
+	}
+	n.Source.ForeignSlot = nil
+	result := n.Command(t, api.Recover{Pipeline: "shop", NewSlot: true})
+	if !reflect.DeepEqual(result.Left, n.Source.OldSlots) {
+		t.Errorf("got %q left, want %q", result.Left, n.Source.OldSlots)
+	}
+	if want := gapsOf("memory:1", "", "the slot does not exist"); !result.Done || !reflect.DeepEqual(result.Gaps, want) {
+		t.Errorf("got done %t with gaps %+v, want %+v", result.Done, result.Gaps, want)
+	}
+	if !strings.Contains(result.Text, "memory:1") || !strings.Contains(result.Text, "Once the pipeline is streaming, backfills resend") {
+		t.Errorf("got %q, want the position in it, and when to refresh", result.Text)
+	}
+	n.AwaitState(t, pipeline.Streaming)
+	n.Write(t, 3, true)
+	if got := n.Published(); !reflect.DeepEqual(got, []string{"1", "3"}) {
+		t.Errorf("got %v published, want 1 and 3", got)
+	}
+	report := n.Report()
+	if got, want := report.Status(t.Context()).Gaps, append(snapshotGaps("memory:0"), gapsOf("memory:1", "memory:2", "the slot does not exist")...); !reflect.DeepEqual(got, want) {
+		t.Errorf("got the gaps %+v, want %+v", got, want)
+	}
+	if got := report.Figures()["shop"]; got != (api.Figures{GapsOpen: 2, RetainedBytes: 4096}) {
+		t.Errorf("got %+v, want 2 gaps and what the log says that it keeps", got)
+	}
+	if got := report.Status(t.Context()).Pipelines[0]; !reflect.DeepEqual(got.Tables, []string{sourcetest.Items, sourcetest.Lines}) || got.Position != "memory:3" {
+		t.Errorf("got %+v, want the covered tables and the position", got)
+	}
+}
+
+func TestRecover_AdoptsExistingSlot(t *testing.T) {
+	t.Parallel()
+	n := admintest.NewNode(t)
+	// a slot that the pipeline has not made
+	if _, err := n.Source.Head(t.Context(), sourcetest.Fresh()); err != nil {
+		t.Fatal(err)
+	}
+	n.Write(t, 1, false)
+	n.Start(t)
+	n.AwaitState(t, pipeline.Stopped)
+	result := n.Command(t, api.Recover{Pipeline: "shop", AdoptSlot: true})
+	if !result.Done || !strings.Contains(result.Text, "the existing slot") {
+		t.Errorf("got %+v", result)
+	}
+	n.Eventually(t, "the slot's log to be read", func() bool { return n.State("shop").Position == "memory:1" })
+	if got := n.Published(); !reflect.DeepEqual(got, []string{"1"}) {
+		t.Errorf("got %v published, want what the slot held", got)
+	}
+	report := n.Report()
+	want := gapsOf("", "memory:0", "the slot exists already")
+	if got := report.Status(t.Context()).Gaps; !reflect.DeepEqual(got, want) {
+		t.Errorf("got the gaps %+v, want %+v", got, want)
+	}
+}
+
+func TestRecoverAndDrop_KeepForeignSlot(t *testing.T) {
+	t.Parallel()
+	n := admintest.NewNode(t)
+	// a slot that the pipeline has not made
+	if _, err := n.Source.Head(t.Context(), sourcetest.Fresh()); err != nil {
+		t.Fatal(err)
+	}
+	n.Start(t)
+	n.AwaitState(t, pipeline.Stopped)
+	if got := n.Refused(t, api.Recover{Pipeline: "shop", NewSlot: true}); got.Code != http.StatusConflict || !strings.Contains(got.Fault.What, "an existing slot of the same name may belong to another client") {
+		t.Errorf("got %+v, want it refused, because the slot is somebody else's", got)
+	}
+	n.AwaitState(t, pipeline.Stopped)
+	if result := n.Command(t, api.Drop{Pipeline: "shop"}); !result.Done || !strings.Contains(result.Text, "there was nothing to remove") {
+		t.Errorf("got %+v, want the pipeline dropped and the server left alone", result)
+	}
+	if _, err := n.Source.Head(t.Context(), sourcetest.Fresh()); kafkasync.ClassOf(err) != kafkasync.Stop {
+		t.Errorf("got %v, want the slot to be there still", err)
+	}
+}
+
+func TestRecover_SkipsUnreadableChanges(t *testing.T) {
+	t.Parallel()
+	n := admintest.NewStreamingNode(t)
+	at := string(n.BreakDown(t, "this change cannot be read"))
+	n.Write(t, 2, false)
+
+	if got := n.Refused(t, api.Recover{Pipeline: "shop", SkipTo: at, AcceptGap: true}); !strings.Contains(got.Fault.What, "is not after the pipeline's current position") {
+		t.Errorf("got %v, want it to say that nothing is skipped", got)
+	}
+	n.AwaitState(t, pipeline.Stopped)
+	_, err := n.Operate(t.Context(), api.Recover{Pipeline: "shop", SkipTo: "memory:9", AcceptGap: true})
+	if err == nil || !strings.Contains(err.Error(), "changing the position of pipeline shop: position 9 is not in the log") {
+		t.Errorf("got %v, want the server's refusal", err)
+	}
+	n.AwaitState(t, pipeline.Stopped)
+	result := n.Command(t, api.Recover{Pipeline: "shop", SkipTo: "memory:2", AcceptGap: true})
+	if want := gapsOf(at, "memory:2", "this change cannot be read"); !reflect.DeepEqual(result.Gaps, want) {
+		t.Errorf("got the gaps %+v, want %+v", result.Gaps, want)
+	}
+	if got := n.State("shop").Position; got != "memory:2" {
+		t.Errorf("got position %s, want memory:2", got)
+	}
+}
+
+func TestRecover_RejectsUnneededOrInvalidRequests(t *testing.T) {
+	t.Parallel()
+	tests := []struct {
+		name    string
+		state   pipeline.State
+		err     error
+		command api.Recover
+		want    string
+	}{
+		{"it streams", pipeline.Streaming, nil, api.Recover{NewSlot: true, AcceptGap: true}, "nothing to recover"},
+		{"it starts", pipeline.Starting, nil, api.Recover{NewSlot: true, AcceptGap: true}, "is starting"},
+		{
+			"it waits", pipeline.Waiting, &kafkasync.Fault{What: "Kafka is away", Risk: "none", Fix: "start it"},
+			api.Recover{AdoptSlot: true},
+			"once this error is resolved: Kafka is away",
+		},
+		{"no way is named", pipeline.Stopped, errors.New("gone"), api.Recover{}, "exactly one"},
+		{"two ways are named", pipeline.Stopped, errors.New("gone"), api.Recover{NewSlot: true, SkipTo: "x"}, "exactly one"},
+		{"a gap is not accepted", pipeline.Stopped, errors.New("gone"), api.Recover{SkipTo: "x"}, "accept_gap"},
+	}
+	n := admintest.NewNode(t) // which does not run: a command that is not refused would hang
+	n.Start(t)
+	n.Stop()
+	n.Peers = alwaysLeader{n.Raft}
+	for _, tt := range tests {
+		n.Pipelines[0].Status.SetState(tt.state, tt.err)
+		tt.command.Pipeline = "shop"
+		if got := n.Refused(t, tt.command); !strings.Contains(got.Fault.What, tt.want) || got.Fault.Fix == "" {
+			t.Errorf("%s: got %v, want %q and a fix", tt.name, got, tt.want)
+		}
+	}
+}
+
+// alwaysLeader reports the node as the leader, even after it has stopped.
+type alwaysLeader struct{ cluster.Peers }
+
+func (a alwaysLeader) Status() raftstate.Status {
+	s := a.Peers.Status()
+	s.Leader = s.ID
+	return s
+}
+
+func TestSetPosition_RecordsGapsOnlyWhenSkipping(t *testing.T) {
+	t.Parallel()
+	n := admintest.NewStreamingNode(t)
+	n.Write(t, 1, true)
+	epoch := n.State("shop").Epoch
+	plan := n.Command(t, api.SetPosition{Pipeline: "shop", Position: "memory:2", DryRun: true})
+	if plan.Done || !strings.Contains(plan.Text, "(position: memory:1)") || n.State("shop").Epoch != epoch {
+		t.Errorf("got %+v with epoch %d, want a plan and nothing done", plan, n.State("shop").Epoch)
+	}
+	for _, at := range []string{"", "memory:1"} {
+		if got := n.Refused(t, api.SetPosition{Pipeline: "shop", Position: at}); n.State("shop").Epoch != epoch {
+			t.Errorf("%q: got %v and epoch %d, want it to be refused before anything is interrupted", at, got, n.State("shop").Epoch)
+		}
+	}
+	from := string(n.BreakDown(t, "slow"))
+	n.Write(t, 3, false)
+	on := n.Command(t, api.SetPosition{Pipeline: "shop", Position: "memory:3"})
+	if want := gapsOf(from, "memory:3", "an operator moved the pipeline's position forward"); !on.Done || !reflect.DeepEqual(on.Gaps, want) {
+		t.Errorf("got %+v, want the gaps %+v", on, want)
+	}
+	n.AwaitState(t, pipeline.Stopped)
+	n.Write(t, 4, false)
+	n.Source.SeekSkipsNothing = true
+	back := n.Command(t, api.SetPosition{Pipeline: "shop", Position: "memory:4"})
+	if !back.Done || len(back.Gaps) != 0 || !strings.Contains(back.Text, "published again") || n.State("shop").Position != "memory:4" {
+		t.Errorf("got %+v at %s, want no gap", back, n.State("shop").Position)
+	}
+}
+
+func TestForget_RequiresThatNoRuleCapturesTable(t *testing.T) {
+	t.Parallel()
+	n := admintest.NewStreamingNode(t)
+	command := api.Forget{Pipeline: "shop", Table: sourcetest.Items}
+	if got := n.Refused(t, command); got.Code != http.StatusConflict || !strings.Contains(got.Fault.Fix, "{match: items, skip: true}") {
+		t.Errorf("got %d %v, want 409 and what to write into the file", got.Code, got)
+	}
+	n.Captured.Store(false)
+	command.DryRun = true
+	if got := n.Command(t, command); got.Done || len(n.State("shop").Covered) != 2 {
+		t.Errorf("got %+v, %v covered, want a plan", got, n.State("shop").Covered)
+	}
+	command.DryRun = false
+	got := n.Command(t, command)
+	if want := []string{"ALTER PUBLICATION p DROP TABLE items"}; !got.Done || !reflect.DeepEqual(got.Left, want) {
+		t.Errorf("got %+v, want it done and %q left", got, want)
+	}
+	if covered := n.State("shop").Covered; len(covered) != 1 || covered[0].Table != sourcetest.Lines {
+		t.Errorf("got %v covered, want the other table", covered)
+	}
+	if got := n.Refused(t, command); got.Code != http.StatusNotFound || !strings.Contains(got.Fault.Fix, sourcetest.Lines) {
+		t.Errorf("got %d %v, want 404 and what is covered", got.Code, got)
+	}
+	command.Table = "order_linse"
+	if got := n.Refused(t, command); got.Fault.Fix != "did you mean order_lines?" {
+		t.Errorf("got %v, want the table that was meant", got)
+	}
+	command.Table = "public.v1.orders" // the name after a shell has removed its quotes
+	if got := n.Refused(t, command); !strings.Contains(got.Fault.What, `does not capture public."v1.orders"`) {
+		t.Errorf("got %v, want the name as it is covered", got)
+	}
+}
+
+func TestDrop_StopsPipelineUntilNextStart(t *testing.T) {
+	t.Parallel()
+	n := admintest.NewNode(t)
+	n.Source.Left, n.Source.OldSlots = []string{"DROP PUBLICATION p;"}, []string{"DROP the earlier slot;"}
+	n.Start(t)
+	n.AwaitState(t, pipeline.Streaming)
+	n.Write(t, 1, true)
+	if got := n.Command(t, api.Drop{Pipeline: "shop", DryRun: true}); got.Done || n.Source.Confirmed() == "" || !strings.Contains(got.Text, "memory:1") {
+		t.Errorf("got %+v, want a plan", got)
+	}
+	got := n.Command(t, api.Drop{Pipeline: "shop"})
+	if !got.Done || !reflect.DeepEqual(got.Left, append(n.Source.Left, n.Source.OldSlots...)) || n.Source.Confirmed() != "" {
+		t.Errorf("got %+v, confirmed %q, want no slot and what is left to do", got, n.Source.Confirmed())
+	}
+	if p := n.State("shop"); p.Position != "" || p.Declared || len(p.Covered)+len(p.Gaps) != 0 {
+		t.Errorf("got %+v, want it forgotten", p)
+	}
+	s := n.Pipelines[0].Status.Snapshot(time.Now())
+	if s.State != pipeline.Stopped || !strings.Contains(fmt.Sprint(s.Err), "was dropped; to fix: remove the pipeline from the config file of every node; or restart every node") {
+		t.Errorf("got %s %q, want it stopped and what to do", s.State, fmt.Sprint(s.Err))
+	}
+	if _, err := n.Operate(t.Context(), api.Recover{Pipeline: "shop", NewSlot: true}); err == nil || !strings.Contains(err.Error(), "was dropped") {
+		t.Errorf("got %v from another order, want to hear that it was dropped", err)
+	}
+	n.Stop()
+	n.Write(t, 2, false)
+	n.Start(t)
+	n.AwaitState(t, pipeline.Streaming)
+	n.Write(t, 3, true)
+	report := n.Report()
+	if got, gaps := n.Published(), report.Status(t.Context()).Gaps; !reflect.DeepEqual(got, []string{"1", "3"}) || !reflect.DeepEqual(gaps, snapshotGaps("memory:2")) {
+		t.Errorf("got %v published and gaps %v, want it begun anew at the present", got, gaps)
+	}
+}
+
+func TestOperate_SuggestsNameForUnknownPipeline(t *testing.T) {
+	t.Parallel()
+	n := admintest.NewStreamingNode(t)
+	for name, want := range map[string]string{"shpo": "did you mean shop?", "other": "the pipelines in this node's config file are: shop"} {
+		for _, o := range []api.Command{
+			api.Recover{Pipeline: name, NewSlot: true}, api.SetPosition{Pipeline: name, Position: "x"}, api.Forget{Pipeline: name}, api.Drop{Pipeline: name},
+		} {
+			if got := n.Refused(t, o); got.Code != http.StatusNotFound || got.Fault.Fix != want {
+				t.Errorf("%#v: got %d %v, want 404 and %q", o, got.Code, got, want)
+			}
+		}
+	}
+	n.Pipelines[0].Name = "renamed" // renamed in the config file since
+	if got := n.Refused(t, api.Recover{Pipeline: "shop", NewSlot: true}); !strings.Contains(got.Fault.What, "no longer in this node's config file") {
+		t.Errorf("got %v, want to hear that the cluster knows it and the file does not", got)
+	}
+}
+
+func TestCloseGap_ListsGapsOnlyInDryRun(t *testing.T) {
+	t.Parallel()
+	n := admintest.NewStreamingNode(t)
+	if got := n.Command(t, api.CloseGap{Pipeline: "shop", Table: sourcetest.Items, DryRun: true}); got.Done || !reflect.DeepEqual(got.Gaps, snapshotGaps("memory:0")[:1]) {
+		t.Errorf("got %+v, want the gap that would be closed", got)
+	}
+	got := n.Command(t, api.CloseGap{Pipeline: "shop", Table: sourcetest.Items})
+	if left := n.State("shop").Gaps; !got.Done || len(got.Gaps) != 0 || len(left) != 1 || left[0].Table != sourcetest.Lines {
+		t.Errorf("got %+v with the gaps %+v left, want the gap closed and not listed as if it were open", got, left)
+	}
+}
+
+func TestOperate_RequiresLeader(t *testing.T) {
+	t.Parallel()
+	n := admintest.NewStreamingNode(t)
+	id := n.Command(t, api.StartBackfill{Pipeline: "shop", Table: sourcetest.Items}).Backfills[0].ID
+	n.Stop()
+	for _, o := range []api.Command{
+		api.Drop{Pipeline: "shop"},
+		// although it is not known what is wrong with the pipeline
+		api.Recover{Pipeline: "shop", NewSlot: true},
+		api.StartBackfill{Pipeline: "shop", Table: sourcetest.Items},
+		api.SteerBackfill{ID: id, Do: "pause"},
+		api.CloseGap{Pipeline: "shop", Table: sourcetest.Items},
+	} {
+		if got := n.Refused(t, o); got.Code != http.StatusServiceUnavailable {
+			t.Errorf("%#v: got %d %v, want 503", o, got.Code, got)
+		}
+	}
+}
+
+func TestRecover_WithoutSlotsRestartsAtEndOfBinlog(t *testing.T) {
+	t.Parallel()
+	n := admintest.NewNode(t)
+	n.Slotless = true
+	n.Start(t)
+	n.AwaitState(t, pipeline.Streaming)
+	n.Write(t, 1, true)
+	n.LoseSlot(t)
+	if got := n.Refused(t, api.Recover{Pipeline: "shop", AdoptSlot: true}); got.Code != http.StatusBadRequest || !strings.Contains(got.Fault.Fix, "kafkasync recover shop --new-slot") {
+		t.Errorf("got %d %v, want to hear that there is no slot, and what to do", got.Code, got)
+	}
+	result := n.Command(t, api.Recover{Pipeline: "shop", NewSlot: true})
+	if !result.Done || !strings.Contains(result.Text, "will start from scratch at the end of the binlog") || len(result.Gaps) == 0 {
+		t.Errorf("got %+v, want it done, with gaps", result)
+	}
+	n.AwaitState(t, pipeline.Streaming)
+	if got := n.Command(t, api.Drop{Pipeline: "shop", DryRun: true}); strings.Contains(got.Text, "slot") || !strings.Contains(got.Text, "nothing to remove") {
+		t.Errorf("got %q, want no word of a slot", got.Text)
+	}
+}
+
+func TestDrop_KeepsSlotThatRenamedPipelineUses(t *testing.T) {
+	t.Parallel()
+	n := admintest.NewStreamingNode(t)
+	n.Write(t, 1, true)
+	n.Stop()
+	// the fake source does not let another pipeline adopt its slot
+	if err := n.Source.Release(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	n.Name, n.Source.HasRemovedSlots, n.Source.Left = "store", true, []string{"what only a removal of the slot leaves"}
+	n.Start(t)
+	n.AwaitState(t, pipeline.Streaming)
+	for _, dry := range []bool{true, false} {
+		got := n.Command(t, api.Drop{Pipeline: "shop", DryRun: dry})
+		if got.Done == dry || got.Left != nil || !strings.Contains(got.Text, "are kept, because pipeline store now uses the slot") {
+			t.Errorf("got %+v, want the slot left alone", got)
+		}
+	}
+	if p := n.State("shop"); p.Position != "" {
+		t.Errorf("got %+v, want it forgotten", p)
+	}
+}

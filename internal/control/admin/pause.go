@@ -1,0 +1,84 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/control/supervisor"
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/raftstate"
+)
+
+func (op *Operator) pause(ctx context.Context, cmd api.Pause) (api.Result, error) {
+	return op.setPaused(ctx, cmd.Pipeline, true)
+}
+
+func (op *Operator) resume(ctx context.Context, cmd api.Resume) (api.Result, error) {
+	return op.setPaused(ctx, cmd.Pipeline, false)
+}
+
+// setPaused pauses or resumes a pipeline. The command interrupts the current run, and the next run
+// reads the new state. Resuming also restarts a stopped pipeline.
+func (op *Operator) setPaused(ctx context.Context, name string, pause bool) (api.Result, error) {
+	m, err := op.Pipelines.Require(op.Peers, name)
+	if err != nil {
+		return api.Result{}, err
+	}
+	since, stopped := cluster.StateOf(op.Peers, name).Paused, m.Status.Snapshot(time.Now()).State == pipeline.Stopped
+	result := api.Result{Done: true}
+	text := "Pipeline %s resumes at %s."
+	switch {
+	case pause && !since.IsZero():
+		result.Text = fmt.Sprintf("Pipeline %s has been paused since %s.", name, since.Format(time.DateTime+" MST"))
+		return result, cluster.RequireLeading(op.Peers)
+	case !pause && since.IsZero() && !stopped:
+		result.Text = fmt.Sprintf("Pipeline %s is not paused.", name)
+		return result, cluster.RequireLeading(op.Peers)
+	case pause:
+		unreachable, err := op.checkPauseSupport(ctx)
+		if err != nil {
+			return api.Result{}, err
+		}
+		text = "Pipeline %s is paused at %s. The pause survives restarts. " +
+			"To resume, run '" + supervisor.ResumeCommand(name) + "'. Nothing is lost as long as the server retains the WAL or binlog. " +
+			"'kafkasync status' shows whether the WAL or binlog is at risk."
+		if len(unreachable) > 0 {
+			text += " There was no response from " + nodesText(unreachable) + ". Older releases ignore the pause, " +
+				"so do not let a node that runs an older release become the leader."
+		}
+		since = time.Now()
+	default:
+		since = time.Time{}
+	}
+	err = op.submit(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {
+		result.Text = fmt.Sprintf(text, name, positionText(l.Position()))
+		return l.Pause(ctx, since)
+	})
+	return result, err
+}
+
+// checkPauseSupport rejects a pause if any node runs an earlier release, which would run the
+// pipeline if it became the leader. It returns the unreachable nodes. They do not block the pause,
+// because they may be down for the same maintenance.
+func (op *Operator) checkPauseSupport(ctx context.Context) (unreachable []string, err error) {
+	var older []string
+	for id, r := range cluster.Poll[cluster.SelfReport](ctx, op.Peers, cluster.Others(op.Peers.Status()), cluster.AskSelf, nil) {
+		switch {
+		case r.Err != nil:
+			unreachable = append(unreachable, id)
+		case r.Answer.Level < raftstate.PausesSince:
+			older = append(older, id)
+		}
+	}
+	slices.Sort(unreachable)
+	slices.Sort(older)
+	if len(older) > 0 {
+		return nil, api.Refuse(api.Unavailable, "the release on "+nodesText(older)+" does not support pausing", "",
+			"upgrade "+nodesText(older)+", so that all nodes run the same release")
+	}
+	return unreachable, nil
+}

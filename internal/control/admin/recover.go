@@ -1,0 +1,216 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/control/supervisor"
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/raftstate"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// refreshLater is appended to a result whose gap has no end yet. Changes are missed until the
+// pipeline is streaming again, so an earlier resend would not include them.
+const refreshLater = "Once the pipeline is streaming, backfills resend the rows of the affected tables, unless backfills are off. " +
+	"'kafkasync status' shows the progress."
+
+// recover skips changes so that a pipeline can resume. It refuses while the pipeline could still
+// resume without loss.
+func (op *Operator) recover(ctx context.Context, cmd api.Recover) (api.Result, error) {
+	m, err := op.Pipelines.Require(op.Peers, cmd.Pipeline)
+	if err != nil {
+		return api.Result{}, err
+	}
+	if err := checkRecover(cmd); err != nil {
+		return api.Result{}, err
+	}
+	if cmd.AdoptSlot && m.Slotless {
+		return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("the database of pipeline %s has no replication slots, "+
+			"so --adopt-slot does not apply", m.Name), "",
+			"to start from scratch at the current position: kafkasync recover "+m.Name+" --new-slot; or, to resume at a known position, "+
+				"use --skip-to POSITION --accept-gap")
+	}
+	cause, err := recoveryCause(m.Status.Snapshot(time.Now()), cmd.AcceptGap)
+	if err != nil {
+		return api.Result{}, err
+	}
+	result := api.Result{Done: true}
+	err = op.submit(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {
+		before := cluster.StateOf(op.Peers, m.Name).Gaps
+		var err error
+		switch {
+		case cmd.NewSlot:
+			result.Text, result.Left, err = newSlot(ctx, m, l, cause)
+		case cmd.AdoptSlot:
+			// Adopt the targets first: once the slot is adopted, the command cannot be repeated.
+			if err = op.Stores.AdoptTargets(ctx, m.Name); err == nil {
+				result.Text, err = adoptSlot(ctx, m, l, cause)
+			}
+		default:
+			result.Text, err = skipTo(ctx, m, l, source.Position(cmd.SkipTo), cause)
+		}
+		result.Gaps = op.newGaps(m.Name, before)
+		return err
+	})
+	return result, err
+}
+
+func checkRecover(cmd api.Recover) error {
+	modes := 0
+	for _, chosen := range []bool{cmd.NewSlot, cmd.AdoptSlot, cmd.SkipTo != ""} {
+		if chosen {
+			modes++
+		}
+	}
+	switch {
+	case modes != 1:
+		return api.Refuse(api.Invalid, "recover needs exactly one of new_slot, adopt_slot and skip_to", "", "set exactly one of these fields")
+	case cmd.SkipTo != "" && !cmd.AcceptGap:
+		return api.Refuse(api.Invalid, "skip_to requires accept_gap, because it skips changes",
+			"unpublished changes before "+cmd.SkipTo+" would be skipped", "set accept_gap to true")
+	}
+	return nil
+}
+
+// recoveryCause returns why a pipeline is not running, in the form stored with its gaps. It refuses
+// if the pipeline is running or, unless accept is set, may still resume without loss.
+func recoveryCause(s pipeline.Snapshot, accept bool) (cause string, err error) {
+	if s.Err != nil {
+		_, fault := kafkasync.FaultOf(s.Err)
+		cause = fault.What
+	}
+	switch {
+	case s.State == pipeline.Streaming:
+		return "", api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s is streaming: there is nothing to recover", s.Name), "",
+			"to move its position manually: kafkasync position set "+s.Name+" POSITION")
+	case s.State == pipeline.Paused:
+		return "", api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s is paused and has reported no error, so there is nothing to recover",
+			s.Name), "", supervisor.ResumeCommand(s.Name))
+	case s.Err == nil:
+		return "", api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s is starting and has reported no error, "+
+			"so there is nothing to recover", s.Name), "",
+			"check again in a moment: kafkasync status")
+	// The pipeline is only waiting for automatic recovery, which would skip the same changes.
+	case s.Loss != "":
+		cause = s.Loss
+	case s.State != pipeline.Stopped && !accept:
+		return "", api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s has not stopped, and will resume without loss once this error is "+
+			"resolved: %s",
+			s.Name, cause),
+			"recovering now would skip all changes since the pipeline's position",
+			"fix the cause; or, if that is impossible, skip the changes by adding --accept-gap")
+	}
+	return supervisor.ShortCause(cause), nil
+}
+
+// newSlot makes the next run start from scratch at the database's current position. The old slot,
+// if any, is dropped before the position is cleared. A crash in between leaves a position without a
+// slot, which keeps the pipeline stopped, and the command can be repeated. In the reverse order,
+// the run after a crash would adopt the slot that was to be discarded.
+//
+// left holds the SQL statements that drop what the pipeline may have created under an earlier
+// configuration.
+func newSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, cause string) (text string, left []string, err error) {
+	if !l.Declared() && m.Slotless {
+		return "", nil, api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s has never started, so there is nothing to recover", m.Name), "", "fix the pipeline's error: "+cause)
+	}
+	if !l.Declared() {
+		return "", nil, api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s has not created a replication slot yet, "+
+			"so there is nothing to recover; an existing slot of the same name may belong to another client", m.Name), "",
+			"fix the pipeline's error: "+cause)
+	}
+	from := l.Position()
+	if err := m.Source.RequireOwnSlot(ctx, from); err != nil {
+		return "", nil, err
+	}
+	if err := m.Source.Release(ctx); err != nil {
+		return "", nil, fmt.Errorf("dropping the old replication slot: %w", err)
+	}
+	if left, err = leftBehind(ctx, m, from); err != nil {
+		return "", nil, err
+	}
+	if err := l.Skip(ctx, "", cause); err != nil {
+		return "", nil, err
+	}
+	if m.Slotless {
+		return fmt.Sprintf("Pipeline %s will start from scratch at the end of the binlog. "+
+			"Unpublished changes%s before that position are skipped. %s",
+			m.Name, afterText(from), refreshLater), left, nil
+	}
+	return fmt.Sprintf("Pipeline %s starts from scratch with a new slot, once all currently open transactions have ended. "+
+		"Unpublished changes%s before the start of that slot are skipped. %s", m.Name, afterText(from), refreshLater), left, nil
+}
+
+// adoptSlot makes the next run resume at the position of the existing slot. It is a single Raft
+// command, and therefore atomic.
+func adoptSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, cause string) (string, error) {
+	from := l.Position()
+	if err := l.Skip(ctx, "", cause); err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("Pipeline %s resumes from the position of the existing slot. "+
+		"Changes%s before that position are skipped, and recorded as a gap (missed changes). %s",
+		m.Name, afterText(from), refreshLater), nil
+}
+
+func skipTo(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, to source.Position, cause string) (string, error) {
+	from := l.Position()
+	skips, err := m.Source.Seek(ctx, from, to)
+	if err != nil {
+		return "", fmt.Errorf("changing the position of pipeline %s: %w", m.Name, err)
+	}
+	if !skips {
+		return "", api.Refuse(api.Conflict, fmt.Sprintf("cannot skip to %s, because it is not after the pipeline's current position (%s)",
+			to, positionText(from)), "",
+			"to move the pipeline back to that position: kafkasync position set "+m.Name+" "+string(to))
+	}
+	if err := l.Skip(ctx, to, cause); err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("Pipeline %s resumes at %s. Changes%s before that position are not published.", m.Name, to, afterText(from)), nil
+}
+
+// setPosition moves a pipeline backward or forward in the WAL or binlog.
+func (op *Operator) setPosition(ctx context.Context, cmd api.SetPosition) (api.Result, error) {
+	m, err := op.Pipelines.Require(op.Peers, cmd.Pipeline)
+	if err != nil {
+		return api.Result{}, err
+	}
+	now, to := cluster.StateOf(op.Peers, m.Name).Position, source.Position(cmd.Position)
+	switch {
+	case to == "":
+		return api.Result{}, api.Refuse(api.Invalid, "the request has no position", "", "see 'kafkasync "+
+			"position show "+m.Name+"' for the format")
+	case to == now:
+		return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s is already at %s", m.Name, to), "", "")
+	case cmd.DryRun:
+		return api.Result{Text: fmt.Sprintf("Pipeline %s (position: %s) will be interrupted and resume at %s. "+
+			"Moving backward publishes the changes in between again. Moving forward skips these changes, "+
+			"and records a gap for each captured table. The server must still retain the WAL or binlog from "+
+			"the new position on.", m.Name, positionText(now), to)}, nil
+	}
+	result := api.Result{Done: true}
+	err = op.submit(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {
+		from, before := l.Position(), cluster.StateOf(op.Peers, m.Name).Gaps
+		skips, err := m.Source.Seek(ctx, from, to)
+		if err != nil {
+			return fmt.Errorf("changing the position of pipeline %s: %w", m.Name, err)
+		}
+		if !skips {
+			result.Text = fmt.Sprintf("Pipeline %s resumes at %s. Changes between that position and %s are published again.", m.Name, to, positionText(from))
+			return l.Commit(ctx, to)
+		}
+		result.Text = fmt.Sprintf("Pipeline %s resumes at %s. Changes%s before that position are not published.", m.Name, to, afterText(from))
+		if err := l.Skip(ctx, to, "an operator moved the pipeline's position forward"); err != nil {
+			return err
+		}
+		result.Gaps = op.newGaps(m.Name, before)
+		return nil
+	})
+	return result, err
+}

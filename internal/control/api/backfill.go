@@ -1,0 +1,115 @@
+package api
+
+import (
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+)
+
+// Backfill is the status of a job that publishes the existing rows of a table.
+type Backfill struct {
+	ID       uint64 `json:"id"`
+	Pipeline string `json:"pipeline"`
+	Table    string `json:"table"`
+	Where    string `json:"where"` // a condition in the database's SQL; "": all rows
+	For      string `json:"for"`   // the consumer that it is meant for; "": all
+	Rate     int    `json:"rate"`  // maximum rows per second; 0: the pipeline's setting
+	// order: started by an operator; gap: repairs gaps; refresh: scheduled by the table's rule;
+	// touch: resends rows that changes of another table touched
+	Why       string     `json:"why"`
+	State     string     `json:"state"` // running, paused, canceled, done or failed
+	LastError            // why it waits or has failed
+	Rows      int64      `json:"rows"`  // published since it began
+	Total     int64      `json:"total"` // estimated number of rows in the table; -1 if unknown
+	Began     *time.Time `json:"began"` // null before its first row
+	Ended     *time.Time `json:"ended"` // null until it has ended
+	// FirstFill is set for the initial snapshot. Why is then gap, although no change is missing.
+	FirstFill bool `json:"first_fill"`
+}
+
+// Shown returns the state for display: waiting instead of running while an error blocks the
+// backfill.
+func (b *Backfill) Shown() string {
+	if b.State == "running" && b.Error != "" {
+		return "waiting"
+	}
+	return b.State
+}
+
+// Reason returns Why for display.
+func (b *Backfill) Reason() string {
+	if b.FirstFill {
+		return "initial load"
+	}
+	return b.Why
+}
+
+// Share returns the fraction of the table that has been published, from 0 to 1; -1 if unknown.
+func (b *Backfill) Share() float64 {
+	switch {
+	case b.State == "done":
+		return 1
+	case b.Total <= 0:
+		return -1
+	}
+	return min(1, float64(b.Rows)/float64(b.Total))
+}
+
+// Progress says how many rows were published, and of how many.
+func (b *Backfill) Progress() string {
+	if b.Total > b.Rows {
+		return human.Grouped(b.Rows) + " of about " + human.Grouped(b.Total) + " rows"
+	}
+	return human.Grouped(b.Rows) + " rows"
+}
+
+// Pace returns the average rows per second, and the remaining time at that rate; both are 0 if
+// unknown.
+func (b *Backfill) Pace(now time.Time) (perSecond float64, left time.Duration) {
+	if b.State != "running" || b.Why == "refresh" || b.Began == nil || b.Rows == 0 || b.Total <= b.Rows {
+		return 0, 0
+	}
+	took := now.Sub(*b.Began)
+	return float64(b.Rows) / max(took.Seconds(), 1), time.Duration(float64(took) * float64(b.Total-b.Rows) / float64(b.Rows))
+}
+
+// StartBackfill starts a backfill of each table that matches.
+type StartBackfill struct {
+	Pipeline string `json:"pipeline"`
+	Table    string `json:"table"` // schema.table; * and ? as in a rule
+	Where    string `json:"where"`
+	For      string `json:"for"`
+	Rate     int    `json:"rate"`
+}
+
+// SteerBackfill pauses, resumes or cancels a backfill.
+type SteerBackfill struct {
+	ID uint64 `json:"id"`
+	Do string `json:"do"` // pause, resume or cancel
+}
+
+// CloseGap deletes a table's gaps after an operator has resolved them.
+type CloseGap struct {
+	Pipeline string `json:"pipeline"`
+	Table    string `json:"table"`
+	DryRun   bool   `json:"dry_run"`
+}
+
+// Repair is a gap that a backfill closed within the last day.
+type Repair struct {
+	Pipeline string    `json:"pipeline"`
+	Table    string    `json:"table"`
+	From     string    `json:"from"` // as in Gap
+	To       string    `json:"to"`
+	Cause    string    `json:"cause"`
+	Rows     int64     `json:"rows"` // number of rows resent
+	Began    time.Time `json:"began"`
+	Ended    time.Time `json:"ended"`
+	State    string    `json:"state"` // see SentAgain and Healed
+}
+
+// The states of a repair.
+const (
+	SentAgain = "sent again" // all rows of the table, and the sweep, are in Kafka
+	Healed    = "healed"     // all known consumers have also read them
+)

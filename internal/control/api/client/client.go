@@ -1,0 +1,201 @@
+// Package client is the HTTP client of the admin API. It fails over between the nodes of a cluster.
+package client
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+)
+
+const (
+	answerTimeout = 10 * time.Second
+	// nextTimeout is the timeout if there are other nodes to ask. It is longer than a node waits for its
+	// leader.
+	nextTimeout    = 5 * time.Second
+	commandTimeout = 35 * time.Second // the node answers a command within 30 s
+	maxAnswer      = 64 << 20
+)
+
+// Client asks one node of a cluster over HTTP. Every node answers for the whole cluster.
+type Client struct {
+	HTTP *http.Client // sends the requests
+
+	scheme     string
+	address    string   // host:port of the node that is asked
+	others     []string // nodes that are asked if that one does not answer: see firstOf
+	readToken  string   // for reading
+	writeToken string   // for commands
+}
+
+// New returns a client of the node at http.listen of the file, or, if there are any, of
+// those at the addresses, with the same tokens and certificates.
+func New(cfg config.HTTP, addresses ...string) (*Client, error) {
+	c := &Client{scheme: "http", readToken: cfg.ReadToken, writeToken: cfg.Token, address: reachable(cfg.Listen)}
+	timeout := answerTimeout
+	if len(addresses) > 0 {
+		c.address, c.others = addresses[0], addresses[1:]
+	}
+	if len(c.others) > 0 {
+		timeout = nextTimeout
+	}
+	dialer := &net.Dialer{Timeout: timeout}
+	transport := &http.Transport{DialContext: dialer.DialContext} // no proxy: nodes are near, and a proxy would see the token
+	if cfg.TLS.Cert != "" {
+		c.scheme = "https"
+		t, err := newTrust(cfg.TLS.Cert, len(addresses) == 0)
+		if err != nil {
+			return nil, err
+		}
+		transport.DialTLSContext = t.dial(dialer)
+	}
+	c.HTTP = &http.Client{Transport: transport, Timeout: timeout, CheckRedirect: func(*http.Request, []*http.Request) error {
+		return http.ErrUseLastResponse // nodes do not redirect, and any other server must not get the token
+	}}
+	return c, nil
+}
+
+// reachable turns an address to listen on into one to connect to.
+func reachable(listen string) string {
+	host, port, err := net.SplitHostPort(listen)
+	switch {
+	case err != nil:
+		return listen
+	case host == "" || host == "0.0.0.0":
+		host = "127.0.0.1"
+	case host == "::":
+		host = "::1"
+	}
+	return net.JoinHostPort(host, port)
+}
+
+// Get returns the body of an answer with the status 200.
+func (c *Client) Get(ctx context.Context, path string) ([]byte, error) {
+	code, body, err := c.send(ctx, http.MethodGet, path, nil)
+	switch {
+	case err != nil:
+		return nil, err
+	case code == http.StatusOK:
+		return body, nil
+	case code == http.StatusUnauthorized:
+		return nil, &kafkasync.Fault{
+			What: fmt.Sprintf("the node at %s rejected the read token (http.read_token)", c.address),
+			Fix:  "set http.read_token in the config file to the node's token, and pass that file with -c FILE",
+		}
+	default:
+		return nil, c.unexpected(code, path, body)
+	}
+}
+
+// send sends a request and returns the answer of the node. path is escaped, and body is JSON. If the node
+// does not answer, the error is a Fault.
+func (c *Client) send(ctx context.Context, method, path string, body []byte) (code int, answer []byte, err error) {
+	plain, err := url.PathUnescape(path)
+	if err != nil {
+		return 0, nil, fmt.Errorf("querying the node at %s: %w", c.address, err)
+	}
+	target := url.URL{Scheme: c.scheme, Host: c.address, Path: plain, RawPath: path}
+	req, err := http.NewRequestWithContext(ctx, method, target.String(), bytes.NewReader(body))
+	if err != nil {
+		return 0, nil, fmt.Errorf("querying the node at %s: %w", c.address, err)
+	}
+	token, asking := c.readToken, *c.HTTP
+	if method != http.MethodGet {
+		token, asking.Timeout = c.writeToken, commandTimeout
+		req.Header.Set("Content-Type", "application/json")
+	}
+	if token != "" {
+		req.Header.Set("Authorization", "Bearer "+token)
+	}
+	resp, err := asking.Do(req)
+	if err != nil {
+		return 0, nil, c.noAnswerFault(err)
+	}
+	answer, err = io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
+	if err := errors.Join(err, resp.Body.Close()); err != nil {
+		return 0, nil, fmt.Errorf("reading the response of the node at %s: %w", c.address, err)
+	}
+	return resp.StatusCode, answer, nil
+}
+
+func (c *Client) unexpected(code int, path string, body []byte) error {
+	return fmt.Errorf("the node at %s responded to %s with HTTP %d %s: %.200s",
+		c.address, path, code, http.StatusText(code), strings.TrimSpace(string(body)))
+}
+
+// noAnswerFault returns the error of a request that got no answer.
+func (c *Client) noAnswerFault(err error) error {
+	var failed *url.Error
+	if errors.As(err, &failed) {
+		err = failed.Err // the rest is the URL, and the address is in the Fault
+	}
+	fault := &kafkasync.Fault{
+		What: noAnswer + c.address, Err: err, Unreachable: true,
+		Fix: "start a node with 'kafkasync run', or select another node with --address HOST:PORT",
+	}
+	if fix := trustFix(err); fix != "" {
+		fault.What, fault.Fix = "a node responds at "+c.address+", but the TLS handshake failed", fix
+	}
+	return fault
+}
+
+// Execute sends a command and returns its result, or why it was not carried out.
+func (c *Client) Execute(ctx context.Context, path string, command any) (api.Result, error) {
+	if c.writeToken == "" {
+		return api.Result{}, &kafkasync.Fault{
+			What: "admin commands need http.token, which the config file does not set",
+			Fix:  "set http.token in the node's config file, restart the node, and pass that file with -c FILE",
+		}
+	}
+	body, err := json.Marshal(command)
+	if err != nil {
+		return api.Result{}, fmt.Errorf("encoding the command: %w", err)
+	}
+	if err := c.findReady(ctx); err != nil {
+		return api.Result{}, err
+	}
+	code, answer, err := c.send(ctx, http.MethodPost, path, body)
+	if err != nil {
+		return api.Result{}, err
+	}
+	var result api.Result
+	if code == http.StatusOK {
+		if err := json.Unmarshal(answer, &result); err != nil {
+			return result, fmt.Errorf("reading the result: the server at %s is not a kafkasync node: %w", c.address, err)
+		}
+		return result, nil
+	}
+	return result, c.refused(code, path, answer)
+}
+
+// refused returns why a node has not carried a command out.
+func (c *Client) refused(code int, path string, answer []byte) error {
+	var failure api.Failure
+	switch err := json.Unmarshal(answer, &failure); {
+	case err == nil && failure.Error != "":
+		return &api.Refusal{Code: code, Fault: kafkasync.Fault{What: failure.Error, Risk: failure.Risk, Fix: failure.Fix}}
+	case code == http.StatusForbidden:
+		return &kafkasync.Fault{
+			What: fmt.Sprintf("the node at %s was started without http.token, so it accepts no admin commands", c.address),
+			Fix:  "set http.token in the node's config file, and restart the node",
+		}
+	case code == http.StatusUnauthorized:
+		return &kafkasync.Fault{
+			What: fmt.Sprintf("the node at %s rejected the token (http.token)", c.address),
+			Fix:  "set http.token in the config file to the node's token, and pass that file with -c FILE",
+		}
+	default:
+		return c.unexpected(code, path, answer)
+	}
+}

@@ -1,0 +1,41 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"net/url"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+)
+
+// retryEvery is the pause between two attempts to reach a node that is starting.
+const retryEvery = 50 * time.Millisecond
+
+// Wait sends a WaitStore, and repeats it until the timeout. One request lasts api.MaxWait at most,
+// and the node may be starting or electing a leader.
+func (c *Client) Wait(ctx context.Context, request api.WaitStore, timeout time.Duration) (api.Result, error) {
+	path, resumes := "/api/stores/"+url.PathEscape(request.Store)+"/wait", true
+	for began, waited := time.Now(), time.Duration(0); ; waited = time.Since(began) {
+		request.TimeoutSeconds = min(max(timeout-waited, time.Millisecond), api.MaxWait).Seconds()
+		if request.WaitedSeconds = 0; resumes {
+			request.WaitedSeconds = waited.Seconds()
+		}
+		result, err := c.Execute(ctx, path, request)
+		refusal, refused := errors.AsType[*api.Refusal](err)
+		switch {
+		case err == nil, time.Since(began) >= timeout:
+			return result, err
+		case kafkasync.Unreachable(err) && trustFix(err) == "", refused && (refusal.Code == api.Unavailable || refusal.Code == api.TimedOut):
+		case refused && refusal.Code != api.Conflict && request.WaitedSeconds > 0:
+			resumes = false // a node of an earlier release refuses the field
+		default:
+			return result, err
+		}
+		if !wait.For(ctx, retryEvery) {
+			return result, context.Cause(ctx)
+		}
+	}
+}

@@ -1,0 +1,59 @@
+package api
+
+import (
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/lib/histogram"
+)
+
+// ChartMinutes is how many minutes the charts show.
+const ChartMinutes = 60
+
+// Minute is what a pipeline did in one minute. Nodes send it to one another as JSON: fields are
+// only ever added.
+type Minute struct {
+	Start    time.Time `json:"start"`
+	Messages uint64    `json:"messages"` // published
+	Seconds  float64   `json:"seconds"`  // how much of the minute the count covers
+	Lag      float64   `json:"lag"`      // the maximum, in seconds
+}
+
+// Rate returns the messages published per second; -1 if none were counted.
+func (m Minute) Rate() float64 {
+	if m.Seconds <= 0 {
+		return -1
+	}
+	return float64(m.Messages) / m.Seconds
+}
+
+// Figures holds the metrics of a pipeline that do not come from its runs.
+type Figures struct {
+	GapsOpen      int
+	RetainedBytes int64 // WAL that the server retains for the pipeline
+	Backfills     BackfillCounts
+	Paused        bool
+	Removed       bool // removed from the config file, but not dropped
+}
+
+// BackfillCounts counts the backfills that have not ended.
+type BackfillCounts struct {
+	Running int // without refreshes, which have no end
+	Waiting int // blocked until an operator makes the table readable
+	Paused  int
+}
+
+// Delayed holds this node's metrics of one delay of one topic. It is declared here so that this
+// package does not import the delayer.
+type Delayed struct {
+	Topic                   string
+	Delay                   time.Duration
+	Resent, Collapsed, Lost uint64 // delay messages, since the process started
+	// one observation for each delay message that was re-sent
+	Late histogram.Histogram
+	// upper bound; -1: not known yet, and then the gauge is left out
+	Waiting int64
+}
+
+// StoreSeries returns a store's key in the chart history, whose other keys are pipeline names. For
+// a store, Minute.Messages counts documents.
+func StoreSeries(store string) string { return "stores/" + store }

@@ -1,0 +1,186 @@
+package api
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// Store is the status of a configured or removed store.
+type Store struct {
+	Name      string `json:"name"`
+	Pipeline  string `json:"pipeline"`
+	Table     string `json:"table"`
+	State     string `json:"state"`     // see StoreStarting
+	Processes int    `json:"processes"` // number of processes that run the store
+	Documents int64  `json:"documents"` // in the target; -1 while that is not known
+	// Kind is the key of the target in the config file, Target its index or prefix, and Fill the
+	// fill that applications read.
+	Kind   string `json:"kind,omitempty"`
+	Target string `json:"target,omitempty"`
+	Fill   string `json:"fill,omitempty"`
+	// WritesPerSecond is the rate of written and deleted documents in the last 30 seconds; absent
+	// while it is not known.
+	WritesPerSecond *float64 `json:"writes_per_second,omitempty"`
+	// BehindSeconds is the age of the oldest unapplied message; -1 if unknown.
+	BehindSeconds float64 `json:"behind_seconds"`
+	LastError
+	// Filling is the new fill; null if there is none.
+	Filling *StoreFill `json:"filling"`
+	// Refused lists rejected documents, which are missing or stale in the target; MoreRefused is
+	// set if the list is incomplete.
+	Refused     []record.Refusal `json:"refused"`
+	MoreRefused bool             `json:"more_refused"`
+	// Warnings say which changes do not reach the documents.
+	Warnings     []kafkasync.Fault    `json:"warnings"`
+	Verification *record.Verification `json:"verification"` // the last one; null if there was none
+	Removed      bool                 `json:"removed"`      // no longer in the config file
+	// Drift is absent if background passes have found none in the served fill.
+	Drift *Drift `json:"drift,omitempty"`
+	// Reconciliation is absent until the served fill needs a pass, or has completed one.
+	Reconciliation *Reconciliation `json:"reconciliation,omitempty"`
+	// Tables are those that the query of the newest fill reads; absent until the pipeline follows
+	// them.
+	Tables []StoreTable `json:"tables,omitempty"`
+}
+
+// StoreTable says how the changes of a table reach the documents of a store.
+type StoreTable struct {
+	Name   string          `json:"name"`
+	Mode   string          `json:"mode"`   // TableTraced or TableReconciled
+	Reason string          `json:"reason"` // why it is reconciled
+	Advice []source.Advice `json:"advice"` // what would make it faster
+	// DelaySeconds bounds the staleness: every older change of the table has reached the documents.
+	// Absent if unknown.
+	DelaySeconds *float64 `json:"delay_seconds,omitempty"`
+}
+
+// WithDelay returns the name and the delay for display: "public.products (delay up to 0.2 s)".
+func (t *StoreTable) WithDelay() string {
+	if t.DelaySeconds == nil {
+		return t.Name
+	}
+	// no change is pending, but the next one will have to wait
+	if *t.DelaySeconds == 0 && t.Mode == TableReconciled {
+		return t.Name + " (changes wait for a reconciliation pass)"
+	}
+	if *t.DelaySeconds == 0 {
+		return t.Name + " (no delay)"
+	}
+	return t.Name + " (delay up to " + human.Seconds(max(*t.DelaySeconds, 0.1)) + ")"
+}
+
+// The modes of a StoreTable.
+const (
+	TableTraced     = "traced"     // a change sends the documents that it affects
+	TableReconciled = "reconciled" // some or all changes reach them through passes
+)
+
+// The states of a store.
+const (
+	StoreStarting = "starting" // no process has reported yet
+	// a new fill is being loaded; the previous one, if any, stays current
+	StoreFilling   = "filling"
+	StoreFollowing = "following" // fully loaded, and applying changes
+	StoreWaiting   = "waiting"   // blocked by the reported error
+)
+
+// StoreFill is the progress of a new fill.
+type StoreFill struct {
+	Why       string `json:"why"`       // why it replaces another one; "" for the first
+	Documents int64  `json:"documents"` // in the target; -1 while that is not known
+	Total     int64  `json:"total"`     // estimated number of rows in the table; -1 if unknown
+}
+
+// SteerStore is an operator's command about a store.
+type SteerStore struct {
+	Store  string `json:"store"`
+	Do     string `json:"do"`     // rebuild, verify, retry, adopt or drop
+	Repair bool   `json:"repair"` // verify also repairs the differences
+	DryRun bool   `json:"dry_run"`
+}
+
+// WaitStore waits until everything that was committed before it can be searched in a store.
+type WaitStore struct {
+	Store          string  `json:"store"`
+	TimeoutSeconds float64 `json:"timeout_seconds"` // 0: MaxWait
+	// Strict waits for every reconciliation pass, and fails if documents are rejected.
+	Strict bool `json:"strict,omitempty"`
+	// WaitedSeconds is the time since the first attempt. A retry then needs no further pass.
+	WaitedSeconds float64 `json:"waited_seconds,omitempty"`
+	// SkipPass is for the pass that looks for drift, and is no part of the public contract.
+	SkipPass bool `json:"skip_pass,omitempty"`
+}
+
+// MaxWait is the longest timeout of a WaitStore. It is below the timeout of a command between
+// nodes.
+const MaxWait = 20 * time.Second
+
+// Timeout returns the timeout, or refuses it.
+func (o WaitStore) Timeout() (time.Duration, error) {
+	if o.TimeoutSeconds < 0 || o.TimeoutSeconds > MaxWait.Seconds() {
+		what := fmt.Sprintf("timeout_seconds is %g, but must be between 0 and %g", o.TimeoutSeconds, MaxWait.Seconds())
+		return 0, Refuse(Invalid, what, "", "to wait longer, repeat the request")
+	}
+	if o.WaitedSeconds < 0 || o.WaitedSeconds > (365*24*time.Hour).Seconds() {
+		what := fmt.Sprintf("waited_seconds cannot be %g", o.WaitedSeconds)
+		return 0, Refuse(Invalid, what, "", "send the seconds since the first attempt, or leave the field out")
+	}
+	return cmp.Or(time.Duration(o.TimeoutSeconds*float64(time.Second)), MaxWait), nil
+}
+
+// Waited returns WaitedSeconds.
+func (o WaitStore) Waited() time.Duration {
+	return time.Duration(o.WaitedSeconds * float64(time.Second))
+}
+
+// ReportStore is the heartbeat of a process that runs a store. It is sent like a command, but is
+// not part of the public contract.
+type ReportStore struct {
+	Store string `json:"store"`
+	// a record.Report, of which a node may not know all fields
+	Report json.RawMessage `json:"report"`
+}
+
+// ListenStore is a long poll between two reports of a process. The leader responds once its
+// record.Answer.News differs from News, or after Timeout. Like ReportStore, it is no part of the
+// public contract.
+type ListenStore struct {
+	Store   string        `json:"store"`
+	News    int64         `json:"news"`
+	Timeout time.Duration `json:"timeout"`
+}
+
+// StoresJSON returns a copy of stores in which nil lists are empty, so that JSON does not encode
+// them as null.
+func StoresJSON(stores []Store) []Store {
+	all := make([]Store, len(stores))
+	for i, s := range stores {
+		s.Refused, s.Warnings = List(s.Refused), List(s.Warnings)
+		all[i] = s
+	}
+	return all
+}
+
+// DocumentsText returns the number of documents for display.
+func (s *Store) DocumentsText() string {
+	if s.Documents < 0 {
+		return "not known"
+	}
+	return human.Grouped(s.Documents)
+}
+
+// TargetText returns the target for display: "opensearch index products".
+func (s *Store) TargetText() string {
+	if strings.HasPrefix(s.Target, s.Kind) {
+		return s.Target
+	}
+	return strings.TrimSpace(s.Kind + " " + s.Target)
+}

@@ -1,0 +1,173 @@
+// Package cluster is the protocol in which nodes query one another, and the helpers that read the
+// Raft state of the cluster.
+package cluster
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+)
+
+// Kinds of requests between nodes. They are sent as JSON over the connections of raftstate, which
+// rejects requests from other clusters. Each kind ends with a version, and a node responds to an
+// unknown kind with an error.
+const (
+	// AskStatus asks the leader for the status of the whole cluster.
+	AskStatus = "status/1"
+	// AskCommand asks the leader to execute a forwarded command. It returns an admin.Outcome.
+	AskCommand = "order/1"
+	// AskHistory asks the leader for its per-minute history of each pipeline.
+	AskHistory = "history/1"
+	// AskSelf asks any node for its SelfReport.
+	AskSelf = "self/1"
+	// AskLacks asks any node which of the given tables its config file does not mention.
+	AskLacks = "lacks/1"
+	// AskForget asks any node whether its rules capture the table of an api.Forget.
+	AskForget = "forget/1"
+	// AskReach asks any node for its connectivity, and which of the given tables its config file
+	// does not mention.
+	AskReach = "reach/1"
+	// AskLead tells the next leader why leadership is being transferred to it. It returns true.
+	AskLead = "lead/1"
+	// AskDropped tells any node that a pipeline is being dropped. It returns whether the pipeline
+	// is in the node's config file.
+	AskDropped = "dropped/1"
+
+	// AskAcknowledge tells any node that an operator has handled its lost delay messages. It
+	// returns their number.
+	AskAcknowledge = "acknowledge/1"
+)
+
+// Question is a request from one node to another.
+type Question struct {
+	Kind string          `json:"kind"`
+	Body json.RawMessage `json:"body,omitempty"`
+}
+
+// Ask sends a request through via and decodes the response.
+func Ask[T any](ctx context.Context, via func(context.Context, []byte) ([]byte, error), kind string, body any) (answer T, err error) {
+	q := Question{Kind: kind}
+	if body != nil {
+		if q.Body, err = json.Marshal(body); err != nil {
+			return answer, fmt.Errorf("encoding a request of kind %s: %w", kind, err)
+		}
+	}
+	text, err := json.Marshal(q)
+	if err != nil {
+		return answer, fmt.Errorf("encoding a request of kind %s: %w", kind, err)
+	}
+	data, err := via(ctx, text)
+	if err != nil {
+		return answer, err
+	}
+	if err := json.Unmarshal(data, &answer); err != nil {
+		return answer, fmt.Errorf("reading the response to a request of kind %s: %w", kind, err)
+	}
+	return answer, nil
+}
+
+// Answer decodes the body of a request, calls do with it, and encodes the response.
+func Answer[Q, A any](q Question, do func(Q) (A, error)) ([]byte, error) {
+	var body Q
+	if err := json.Unmarshal(q.Body, &body); err != nil {
+		return nil, fmt.Errorf("reading a request of kind %s: %w", q.Kind, err)
+	}
+	answer, err := do(body)
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(answer)
+}
+
+const (
+	// LeaderTimeout is how long a node waits for the status of the cluster from the leader.
+	LeaderTimeout = 3 * time.Second
+	// PollTimeout is how long a node waits for the other nodes to respond. It is shorter than
+	// LeaderTimeout, or one unresponsive node would keep a follower from getting any status.
+	PollTimeout = time.Second
+)
+
+// To returns a function that sends a request to one node, for use with Ask.
+func To(p Peers, id string) func(context.Context, []byte) ([]byte, error) {
+	return func(ctx context.Context, payload []byte) ([]byte, error) { return p.AskNode(ctx, id, payload) }
+}
+
+// SelfReport is the state of a node that only the node itself knows.
+type SelfReport struct {
+	Address   string      `json:"address"` // its HTTP address
+	Role      string      `json:"role"`
+	Applied   uint64      `json:"applied"`   // index of its last applied Raft entry
+	Committed uint64      `json:"committed"` // its commit index
+	Lacks     Tables      `json:"lacks"`     // covered tables missing from its config file
+	Delays    []api.Delay `json:"delays"`
+	Level     int         `json:"level"` // see raftstate.Level
+
+	PendingConfig []kafkasync.Fault `json:"pending_config,omitempty"`
+}
+
+// Reply is a node's response, or the error of the request.
+type Reply[T any] struct {
+	Answer T
+	Err    error
+}
+
+// Poll sends a request to the given nodes concurrently, and waits at most PollTimeout.
+func Poll[T any](ctx context.Context, p Peers, nodes []string, kind string, body any) map[string]Reply[T] {
+	return PollFor[T](ctx, PollTimeout, p, nodes, kind, body)
+}
+
+// PollFor is like Poll, with a custom timeout.
+func PollFor[T any](ctx context.Context, timeout time.Duration, p Peers, nodes []string, kind string, body any) map[string]Reply[T] {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	var mu sync.Mutex
+	var group sync.WaitGroup
+	replies := make(map[string]Reply[T], len(nodes))
+	for _, id := range nodes {
+		group.Go(func() {
+			answer, err := Ask[T](ctx, To(p, id), kind, body)
+			mu.Lock()
+			defer mu.Unlock()
+			replies[id] = Reply[T]{Answer: answer, Err: err}
+		})
+	}
+	group.Wait()
+	return replies
+}
+
+// OlderThan returns a Fault that names the responding nodes below the given feature level, or nil
+// if there are none. what describes the feature that they lack.
+func OlderThan(level int, what string, replies map[string]Reply[SelfReport]) *kafkasync.Fault {
+	var older []string
+	for _, id := range slices.Sorted(maps.Keys(replies)) {
+		if r := replies[id]; r.Err == nil && r.Answer.Level < level {
+			older = append(older, id)
+		}
+	}
+	if len(older) == 0 {
+		return nil
+	}
+	who := "node " + older[0] + " runs"
+	if len(older) > 1 {
+		who = "nodes " + human.List(older) + " run"
+	}
+	return &kafkasync.Fault{
+		Class: kafkasync.Wait, What: who + " a release that does not support " + what,
+		Fix: "upgrade the older nodes, so that all nodes run the same release",
+	}
+}
+
+// CommandTimeout bounds a command from its arrival to its response. The interrupted run may take 7
+// s of that to stop, and the HTTP server times out at 30 s.
+const CommandTimeout = 25 * time.Second
+
+// ErrTimeout is the cause of a context that exceeded CommandTimeout.
+var ErrTimeout = fmt.Errorf("the command timed out after %s; check its progress with 'kafkasync status'", CommandTimeout)

@@ -1,0 +1,87 @@
+package cluster
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/typo"
+	"github.com/kafkasync/kafkasync/raftstate"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// Tables maps pipeline names to table names.
+type Tables map[string][]string
+
+// CoveredBy returns the covered tables in the Raft state, including those whose coverage is
+// interrupted.
+func CoveredBy(pipelines []raftstate.Pipeline) Tables {
+	covered := Tables{}
+	for _, p := range pipelines {
+		for _, c := range p.Covered {
+			covered[p.Name] = append(covered[p.Name], c.Table)
+		}
+	}
+	return covered
+}
+
+// Without returns the tables of c that other does not have.
+func (c Tables) Without(other Tables) Tables {
+	rest := Tables{}
+	for pipeline, tables := range c {
+		// Use a set, because there may be thousands of tables.
+		has := make(map[string]bool, len(other[pipeline]))
+		for _, table := range other[pipeline] {
+			has[table] = true
+		}
+		for _, table := range tables {
+			if !has[table] {
+				rest[pipeline] = append(rest[pipeline], table)
+			}
+		}
+	}
+	return rest
+}
+
+// maxListedTables is how many tables a message lists by name. The rest are only counted.
+const maxListedTables = 5
+
+// String lists the tables as part of a sentence.
+func (c Tables) String() string {
+	var all []string
+	for _, pipeline := range slices.Sorted(maps.Keys(c)) {
+		for _, table := range c[pipeline] {
+			all = append(all, fmt.Sprintf("%s of pipeline %s", table, pipeline))
+		}
+	}
+	return human.Joined(all, maxListedTables)
+}
+
+// TableNames returns the names of the covered tables, without those whose coverage is interrupted.
+func TableNames(covered []source.Coverage) []string {
+	var names []string
+	for _, c := range covered {
+		if c.Until == "" {
+			names = append(names, c.Table)
+		}
+	}
+	return names
+}
+
+// UnknownTableFix returns the suggested fix for a table that a pipeline does not publish.
+func UnknownTableFix(table string, covered []source.Coverage) string {
+	names := TableNames(covered)
+	if len(names) == 0 {
+		return "wait until the pipeline has started: 'kafkasync status' shows its tables"
+	}
+	return typo.Fix(table, names, "the pipeline's tables are "+TableList(names))
+}
+
+// TableList lists tables as part of a sentence, and only counts those beyond the first few.
+func TableList(names []string) string {
+	if more := len(names) - maxListedTables; more > 0 {
+		names = append(slices.Clone(names[:maxListedTables]), fmt.Sprintf("%d more tables", more))
+	}
+	return human.List(names)
+}

@@ -1,0 +1,96 @@
+package database
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/datapath/schema"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// CheckOptions holds the inputs of Check that do not come from the pipeline's config.
+type CheckOptions struct {
+	// Checkpoint asks a running node for the pipeline's position, which is "" before the first
+	// checkpoint. It is nil if no node is running.
+	Checkpoint func(context.Context) (source.Position, error)
+
+	pipeline, application string
+	nodes                 int
+	pipelines, slots      []string // the names of all configured pipelines, and of their slots
+	backfill              bool     // whether backfills may run
+}
+
+// Check runs the preflight checks of `kafkasync check` on a pipeline's database.
+func Check(ctx context.Context, cfg *config.Config, p config.Pipeline, sel source.Selector, o CheckOptions) []kafkasync.Finding {
+	o.pipeline, o.application, o.nodes = p.Name, applicationOf(cfg, p.Name), max(1, len(cfg.Cluster.Nodes))
+	o.slots = slotsOf(cfg)
+	for _, p := range cfg.Pipelines {
+		o.pipelines = append(o.pipelines, p.Name)
+	}
+	o.backfill = backfill.Mode(p.Backfill.Mode) != backfill.Off
+	kind := engineOf(cfg, p)
+	return append(kind.check(ctx, sel, o), checkTouches(ctx, kind, sel, o)...)
+}
+
+// touchSelector is a selector whose rules may have touches. *route.Router is one.
+type touchSelector interface {
+	source.Selector
+	HasTouches() bool
+	Related(tables []string) []string
+	CheckTouches(described map[string]source.Description) []kafkasync.Finding
+}
+
+// checkTouches checks the touches of the rules against the table definitions.
+func checkTouches(ctx context.Context, kind engine, sel source.Selector, o CheckOptions) []kafkasync.Finding {
+	rules, ok := sel.(touchSelector)
+	if !ok || !rules.HasTouches() {
+		return nil
+	}
+	db, err := kind.open(openOptions{Pipeline: o.pipeline, Application: o.application, Selector: sel, Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		return nil // reported by the database's own checks
+	}
+	described, err := db.Describe(ctx, rules.Related(nil))
+	if err != nil {
+		return nil // as above
+	}
+	return rules.CheckTouches(described)
+}
+
+// HasFormats reports whether a rule of the pipeline needs the schema registry.
+func HasFormats(p config.Pipeline) bool {
+	return slices.ContainsFunc(p.Rules, func(r route.Rule) bool { return r.Format.Name != "" })
+}
+
+// CheckSchemas checks the registry, and the schemas of those tables of a pipeline whose rules have
+// a format.
+func CheckSchemas(ctx context.Context, cfg *config.Config, p config.Pipeline, router *route.Router, tables []string) []kafkasync.Finding {
+	if !HasFormats(p) {
+		return nil
+	}
+	quiet := slog.New(slog.DiscardHandler)
+	registry, err := schema.New(cfg.Registry, quiet)
+	if err != nil {
+		return []kafkasync.Finding{kafkasync.FindingOf("F01", err)}
+	}
+	tables = slices.Compact(slices.Sorted(slices.Values(tables)))
+	tables = slices.DeleteFunc(tables, func(table string) bool { return !router.Formatted(table) })
+	// The checks of the database report all errors from here on.
+	db, err := engineOf(cfg, p).open(openOptions{Pipeline: p.Name, Application: applicationOf(cfg, p.Name), Selector: router, Logger: quiet})
+	if err != nil || len(tables) == 0 {
+		return registry.Check(ctx, nil)
+	}
+	described, _ := db.Describe(ctx, tables)
+	var payloads []route.Payload
+	for _, table := range tables {
+		if payload, err := router.PayloadOf(table, described[table]); err == nil {
+			payloads = append(payloads, payload)
+		}
+	}
+	return registry.Check(ctx, payloads)
+}

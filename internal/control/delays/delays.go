@@ -1,0 +1,208 @@
+// Package delays runs a node's delayers, one for each delay that is registered in the cluster.
+package delays
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/delayer"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+)
+
+// Registry holds the pairs of topic and delay that are registered in the cluster. It is implemented
+// by *raftstate.Node.
+type Registry interface {
+	Pairs() (pairs []kafkasync.Pair, changed <-chan struct{})
+	Unnamed() (pairs []kafkasync.Pair, revision uint64)
+	Release(ctx context.Context, topic string, delay time.Duration, revision uint64) error
+}
+
+// Runner runs a delayer for each distinct delay registered in the cluster, even if this node's
+// config file does not mention it. Delay messages scheduled under an older config file are thus
+// still sent.
+type Runner struct {
+	registry     Registry
+	open         func(delay time.Duration) (*delayer.Delayer, error)
+	releaseAfter time.Duration
+	log          *slog.Logger
+
+	mu      sync.Mutex
+	running map[time.Duration]*runningDelayer
+}
+
+// New returns a runner that creates its delayers with open. A pair of topic and delay is released
+// once no node's rules have matched it for releaseAfter. By then every run with older rules has
+// ended, and its in-flight messages are in Kafka.
+func New(registry Registry, open func(delay time.Duration) (*delayer.Delayer, error), releaseAfter time.Duration, log *slog.Logger) *Runner {
+	return &Runner{registry: registry, open: open, releaseAfter: releaseAfter, log: log, running: map[time.Duration]*runningDelayer{}}
+}
+
+// Run runs the delayers and releases unused delays until ctx ends. It returns when all delayers
+// have ended.
+func (d *Runner) Run(ctx context.Context) {
+	var releasing sync.WaitGroup
+	releasing.Go(func() { d.release(ctx) })
+	d.runDelayers(ctx)
+	releasing.Wait()
+}
+
+type runningDelayer struct {
+	delayer *delayer.Delayer
+	stop    context.CancelFunc
+	stopped chan struct{}
+	// acknowledged counts, per topic, the lost messages that an operator has handled. The map is
+	// replaced under Runner.mu and never modified.
+	acknowledged map[string]uint64
+}
+
+// runDelayers starts and ends delayers as the pairs change, until ctx ends. It returns when all
+// delayers have ended.
+func (d *Runner) runDelayers(ctx context.Context) {
+	defer d.syncDelayers(ctx, nil)
+	for ctx.Err() == nil {
+		pairs, changed := d.registry.Pairs()
+		d.syncDelayers(ctx, pairs)
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// syncDelayers starts the missing delayers for the pairs, and stops those that no pair needs.
+func (d *Runner) syncDelayers(ctx context.Context, pairs []kafkasync.Pair) {
+	wanted := map[time.Duration]bool{}
+	for _, p := range pairs {
+		wanted[p.Delay] = true
+	}
+	d.mu.Lock()
+	var stopping []*runningDelayer
+	for delay, entry := range d.running {
+		if !wanted[delay] {
+			entry.stop()
+			stopping = append(stopping, entry)
+			delete(d.running, delay)
+		}
+	}
+	for delay := range wanted {
+		if d.running[delay] == nil {
+			d.start(ctx, delay)
+		}
+	}
+	d.mu.Unlock()
+	for _, entry := range stopping { // unlocked, so that Status does not block
+		<-entry.stopped
+	}
+}
+
+// start runs a delayer. The caller holds d.mu.
+func (d *Runner) start(ctx context.Context, delay time.Duration) {
+	instance, err := d.open(delay)
+	if err != nil {
+		d.log.ErrorContext(ctx, "the sender of delay messages (delayer) "+
+			// A bug, because the config was validated.
+			"cannot be created", "delay", delay.String(), "err", err)
+		return
+	}
+	ctx, stop := context.WithCancel(ctx)
+	entry := &runningDelayer{delayer: instance, stop: stop, stopped: make(chan struct{})}
+	d.running[delay] = entry
+	go func() {
+		defer close(entry.stopped)
+		d.supervise(ctx, delay, instance)
+	}()
+}
+
+// supervise restarts a delayer with backoff until ctx is canceled.
+func (d *Runner) supervise(ctx context.Context, delay time.Duration, instance *delayer.Delayer) {
+	attempts := wait.Attempts{}
+	for ctx.Err() == nil {
+		began := time.Now()
+		err := instance.Run(ctx)
+		if ctx.Err() != nil {
+			return
+		}
+		instance.Status().SetError(err)
+		pause, isNew := attempts.Failed(err, began)
+		if isNew {
+			d.log.WarnContext(ctx, "restarting the sender of delay "+
+				"messages (delayer)", "delay", delay.String(), "class", kafkasync.ClassOf(err).String(), "err", err)
+		}
+		wait.For(ctx, pause)
+	}
+}
+
+// snapshot is the state of one delayer.
+type snapshot struct {
+	delay  time.Duration
+	counts []delayer.Counts
+	err    error
+
+	acknowledged map[string]uint64
+}
+
+// snapshots returns the state of each delayer, the shortest delay first.
+func (d *Runner) snapshots() (found []snapshot) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, delay := range slices.Sorted(maps.Keys(d.running)) {
+		entry := snapshot{delay: delay, acknowledged: d.running[delay].acknowledged}
+		entry.counts, entry.err = d.running[delay].delayer.Status().Snapshot()
+		found = append(found, entry)
+	}
+	return found
+}
+
+// Status returns the state of each pair for the status API.
+func (d *Runner) Status() (all []api.Delay) {
+	for _, s := range d.snapshots() {
+		for _, c := range s.counts {
+			entry := api.Delay{
+				Topic: c.Topic, DelayMS: s.delay.Milliseconds(), Waiting: c.Waiting, Lost: int64(c.Lost), LastError: api.LastErrorOf(s.err),
+				Acknowledged: int64(min(c.Lost, s.acknowledged[c.Topic])),
+			}
+			if !c.NextDue.IsZero() {
+				due := c.NextDue.UTC()
+				entry.NextDue, entry.LateSeconds = &due, c.Overdue.Seconds()
+			}
+			all = append(all, entry)
+		}
+	}
+	return all
+}
+
+// Metrics returns the metrics of each pair.
+func (d *Runner) Metrics() (all []api.Delayed) {
+	for _, s := range d.snapshots() {
+		for _, c := range s.counts {
+			all = append(all, api.Delayed{
+				Topic: c.Topic, Delay: s.delay, Resent: c.Resent, Collapsed: c.Collapsed, Lost: c.Lost, Late: c.Late, Waiting: c.Waiting,
+			})
+		}
+	}
+	return all
+}
+
+// Acknowledge marks the messages lost so far as handled, and returns how many were not marked
+// before. It does not reset the loss counts, which are monotonic metrics.
+func (d *Runner) Acknowledge() (lost uint64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, entry := range d.running {
+		// The counts are valid even while the delayer reports an error.
+		counts, _ := entry.delayer.Status().Snapshot()
+		acknowledged := make(map[string]uint64, len(counts))
+		for _, c := range counts {
+			acknowledged[c.Topic] = c.Lost
+			lost += c.Lost - min(c.Lost, entry.acknowledged[c.Topic])
+		}
+		entry.acknowledged = acknowledged
+	}
+	return lost
+}

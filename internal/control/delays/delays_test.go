@@ -1,0 +1,290 @@
+package delays
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kfake"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/delayer"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/raftstate"
+	"github.com/kafkasync/kafkasync/sink"
+	"github.com/kafkasync/kafkasync/sink/kafka"
+)
+
+const unnamedFor = time.Minute
+
+// memoryRegistry is an in-memory Registry.
+type memoryRegistry struct {
+	mu       sync.Mutex
+	pairs    []kafkasync.Pair
+	changed  chan struct{}
+	unnamed  bool // no pair is matched by a rule
+	revision uint64
+	refuse   error // returned by Release
+}
+
+func (b *memoryRegistry) Pairs() ([]kafkasync.Pair, <-chan struct{}) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.pairs, b.changed
+}
+
+func (b *memoryRegistry) set(pairs ...kafkasync.Pair) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.pairs = pairs
+	b.revision++
+	close(b.changed)
+	b.changed = make(chan struct{})
+}
+
+func (b *memoryRegistry) Unnamed() ([]kafkasync.Pair, uint64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if !b.unnamed {
+		return nil, b.revision
+	}
+	return b.pairs, b.revision
+}
+
+func (b *memoryRegistry) Release(_ context.Context, topic string, delay time.Duration, revision uint64) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.refuse != nil {
+		return b.refuse
+	}
+	if revision != b.revision {
+		return raftstate.ErrChanged
+	}
+	for i, p := range b.pairs {
+		if p.Topic == topic && p.Delay == delay {
+			b.pairs = append(b.pairs[:i:i], b.pairs[i+1:]...)
+			b.revision++
+			close(b.changed)
+			b.changed = make(chan struct{})
+			return nil
+		}
+	}
+	return fmt.Errorf("there is no pair %s %s", topic, delay)
+}
+
+// runnerFixture is an in-process Kafka and the delayers of one node.
+type runnerFixture struct {
+	t      *testing.T
+	cfg    kafka.Config
+	kafka  *kfake.Cluster
+	book   *memoryRegistry
+	delays *Runner
+	out    sink.Sink
+	seq    int64
+}
+
+func newRunnerFixture(t *testing.T) *runnerFixture {
+	t.Helper()
+	cluster, err := kfake.NewCluster(kfake.NumBrokers(1))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(cluster.Close)
+	w := &runnerFixture{t: t, kafka: cluster, book: &memoryRegistry{changed: make(chan struct{})}}
+	w.cfg = kafka.Config{Brokers: []string{strings.Join(cluster.ListenAddrs(), ",")}, Topics: kafka.Topics{Create: true, Partitions: 2}}
+	log, clock := slog.New(slog.DiscardHandler), delayer.NewClock(time.Now)
+	open := func(ctx context.Context) (sink.Sink, error) {
+		return kafka.Open(ctx, w.cfg, kafka.Options{Appended: clock.Appended})
+	}
+	if w.out, err = open(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := w.out.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	w.delays = &Runner{releaseAfter: unnamedFor, registry: w.book, log: log, running: map[time.Duration]*runningDelayer{}, open: func(delay time.Duration) (*delayer.Delayer, error) {
+		return delayer.New(delayer.Config{
+			Name: "test", Delay: delay, Brokers: w.cfg.Brokers, Pairs: w.book.Pairs, Clock: clock, Logger: log, OpenSink: open,
+		})
+	}}
+	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context()))
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		w.delays.runDelayers(ctx)
+	}()
+	t.Cleanup(func() {
+		cancel()
+		<-ended
+	})
+	return w
+}
+
+// pair creates a topic and returns its pair with the delay.
+func (w *runnerFixture) pair(topic string, delay time.Duration) kafkasync.Pair {
+	w.t.Helper()
+	pair, err := w.out.Locate(w.t.Context(), topic, delay)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	return pair
+}
+
+func (w *runnerFixture) publish(topic string, delay time.Duration) {
+	w.t.Helper()
+	w.seq++
+	m := kafkasync.Message{
+		Topic: topic, Key: []byte("1"), Value: []byte(`{"id":1}`), Op: kafkasync.Updated, Pipeline: "shop", Table: "public.t",
+		Seq: w.seq, Committed: time.Now(), Delay: delay,
+	}
+	if err := w.out.Publish(w.t.Context(), []kafkasync.Message{m}); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+// awaitStatus waits until a pair has the expected status.
+func (w *runnerFixture) awaitStatus(topic string, delay time.Duration, what string, is func(api.Delay) bool) {
+	w.t.Helper()
+	devtest.Eventually(w.t, 30*time.Second, func() string {
+		all := w.delays.Status()
+		for _, d := range all {
+			if d.Topic == topic && d.DelayMS == delay.Milliseconds() && is(d) {
+				return ""
+			}
+		}
+		return fmt.Sprintf("got %+v, want %s with %s: %s", all, topic, delay, what)
+	})
+}
+
+// awaitOnlyDelayer waits until only the delayer of the given delay is running.
+func (w *runnerFixture) awaitOnlyDelayer(delay time.Duration) {
+	w.t.Helper()
+	devtest.Eventually(w.t, 30*time.Second, func() string {
+		if left := w.delays.snapshots(); len(left) != 1 || left[0].delay != delay {
+			return fmt.Sprintf("got %+v, want the delayer of %s alone", left, delay)
+		}
+		return ""
+	})
+}
+
+// awaitSettled waits until the pair is known to have no pending messages.
+func (w *runnerFixture) awaitSettled(p kafkasync.Pair) {
+	w.t.Helper()
+	devtest.Eventually(w.t, 30*time.Second, func() string {
+		if !w.delays.empty(p) {
+			return fmt.Sprintf("got %+v, want nothing of %+v to wait", w.delays.snapshots(), p)
+		}
+		return ""
+	})
+}
+
+func nothingWaits(d api.Delay) bool { return d.Waiting == 0 && d.NextDue == nil && d.Error == "" }
+
+func TestRelease_RemovesUnmatchedEmptyPair(t *testing.T) {
+	w := newRunnerFixture(t)
+	w.book.set(w.pair("done", time.Second), w.pair("waits", time.Hour))
+	w.publish("done", time.Second)
+	w.publish("waits", time.Hour)
+	w.awaitStatus("done", time.Second, "nothing waits", func(d api.Delay) bool {
+		for _, m := range w.delays.Metrics() {
+			if m.Topic == "done" && m.Resent == 1 {
+				return nothingWaits(d)
+			}
+		}
+		return false
+	})
+	w.awaitStatus("waits", time.Hour, "one waits", func(d api.Delay) bool { return d.Waiting == 1 && d.NextDue != nil })
+
+	w.awaitSettled(kafkasync.Pair{Topic: "done", Delay: time.Second})
+
+	since, now := map[pairKey]time.Time{}, time.Now()
+	inspect := func(after time.Duration) []kafkasync.Pair {
+		w.delays.releaseNow(t.Context(), since, now.Add(after))
+		pairs, _ := w.book.Pairs()
+		return pairs
+	}
+	if got := inspect(0); len(got) != 2 {
+		t.Fatalf("got %d pairs while the rules name both, want 2", len(got))
+	}
+	w.book.mu.Lock()
+	w.book.unnamed = true
+	w.book.mu.Unlock()
+	if got := inspect(time.Hour); len(got) != 2 {
+		t.Errorf("got %d pairs when nobody has named them only just, want 2", len(got))
+	}
+	w.book.mu.Lock()
+	w.book.refuse = raftstate.ErrChanged
+	w.book.mu.Unlock()
+	if got := inspect(2 * time.Hour); len(got) != 2 {
+		t.Errorf("got %d pairs after a release that was refused, want 2", len(got))
+	}
+	w.book.mu.Lock()
+	w.book.refuse = nil
+	w.book.mu.Unlock()
+	if got := inspect(3 * time.Hour); len(got) != 1 || got[0].Topic != "waits" {
+		t.Errorf("got %+v, want only the pair of which a message waits", got)
+	}
+	w.awaitStatus("waits", time.Hour, "still seen to", func(d api.Delay) bool { return d.Waiting == 1 })
+	w.awaitOnlyDelayer(time.Hour)
+}
+
+func TestRelease_RemovesPairOfDeletedTopic(t *testing.T) {
+	w := newRunnerFixture(t)
+	w.book.set(kafkasync.Pair{Topic: "gone", Delay: time.Second, ID: "x", Ends: []int64{5}})
+	w.book.unnamed = true
+	w.awaitSettled(kafkasync.Pair{Topic: "gone", Delay: time.Second})
+	since := map[pairKey]time.Time{{"gone", time.Second}: time.Now().Add(-time.Hour)}
+	w.delays.releaseNow(t.Context(), since, time.Now())
+	if pairs, _ := w.book.Pairs(); len(pairs) != 0 {
+		t.Errorf("got %+v, want none", pairs)
+	}
+}
+
+func TestRunner_StartsAndStopsDelayersWithPairs(t *testing.T) {
+	w := newRunnerFixture(t)
+	if got := w.delays.Status(); len(got) != 0 {
+		t.Fatalf("got %+v before anything is known, want nothing", got)
+	}
+	entry := w.pair("t", time.Second)
+	w.book.set(entry)
+	w.publish("t", time.Second)
+	w.awaitStatus("t", time.Second, "re-sent", func(api.Delay) bool {
+		all := w.delays.Metrics()
+		return len(all) == 1 && all[0].Resent == 1
+	})
+	w.book.set(entry, w.pair("t", 2*time.Second))
+	w.publish("t", 2*time.Second)
+	w.awaitStatus("t", 2*time.Second, "re-sent", func(api.Delay) bool {
+		all := w.delays.Metrics()
+		return len(all) == 2 && all[1].Resent == 1
+	})
+	w.book.set(w.pair("t", 2*time.Second))
+	w.awaitOnlyDelayer(2 * time.Second)
+}
+
+func TestAcknowledge_KeepsLossCount(t *testing.T) {
+	w := newRunnerFixture(t)
+	pair := w.pair("t", time.Hour)
+	w.publish("t", time.Hour)
+	for partition := range int32(2) {
+		if err := w.kafka.DeleteRecords("t", partition, -1); err != nil {
+			t.Fatal(err)
+		}
+	}
+	w.book.set(pair)
+	w.awaitStatus("t", time.Hour, "a lost message", func(d api.Delay) bool { return d.Lost == 1 && d.Acknowledged == 0 })
+
+	if first, second := w.delays.Acknowledge(), w.delays.Acknowledge(); first != 1 || second != 0 {
+		t.Errorf("got %d and then %d losses acknowledged, want 1 and 0", first, second)
+	}
+	if got := w.delays.Status(); len(got) != 1 || got[0].Lost != 1 || got[0].Acknowledged != 1 {
+		t.Errorf("got %+v, want the loss still counted, and acknowledged", got)
+	}
+}

@@ -1,0 +1,22 @@
+package node
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/kafkasync/kafkasync/internal/control/admin/admintest"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+)
+
+func TestAcknowledge_IncludesLossesOnFollowers(t *testing.T) {
+	f := newFakeCluster(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
+	f.nodes["b"].operator.Delays, f.gone["c"] = &admintest.LostMessages{Unacknowledged: 1}, true
+	for _, want := range []string{"The loss of 1 delay message is acknowledged. Losses on node c will still be reported", "There are no lost delay messages"} {
+		if result, err := f.nodes["b"].operator.Operate(t.Context(), api.Acknowledge{}); err != nil || !strings.HasPrefix(result.Text, want) {
+			t.Errorf("got %q (%v), want %q", result.Text, err, want)
+		}
+	}
+	if want := `level=INFO msg="admin command executed" node=a order="kafkasync acknowledge"`; !strings.Contains(f.log.String(), want) {
+		t.Errorf("got the log %s, want %s", &f.log, want)
+	}
+}

@@ -1,0 +1,58 @@
+package node
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+
+	"github.com/kafkasync/kafkasync/internal/control/admin"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/control/status"
+	"github.com/kafkasync/kafkasync/internal/control/supervisor"
+)
+
+// answer handles a request from another node.
+func (n *Node) answer(ctx context.Context, payload []byte) ([]byte, error) {
+	var q cluster.Question
+	if err := json.Unmarshal(payload, &q); err != nil {
+		return nil, fmt.Errorf("reading a request: %w", err)
+	}
+	switch q.Kind {
+	case cluster.AskStatus:
+		return json.Marshal(n.report.ClusterStatus(ctx))
+	case cluster.AskSelf:
+		return json.Marshal(n.report.Self())
+	case cluster.AskHistory:
+		return json.Marshal(n.report.History())
+	case cluster.AskAcknowledge:
+		return json.Marshal(n.operator.Delays.Acknowledge())
+	case cluster.AskCommand:
+		return cluster.Answer(q, func(f admin.Forwarded) (admin.Outcome, error) { return n.operator.ExecuteForwarded(ctx, f) })
+	case cluster.AskLacks:
+		return cluster.Answer(q, func(c cluster.Tables) (cluster.Tables, error) { return n.report.Pipelines.Lacking(c), nil })
+	case cluster.AskForget:
+		return cluster.Answer(q, func(o api.Forget) (bool, error) {
+			p := n.pipelines.Find(o.Pipeline)
+			return p != nil && p.Captures(o.Table), nil
+		})
+	case cluster.AskReach:
+		return cluster.Answer(q, func(c cluster.Tables) (status.Reach, error) { return n.report.Probe(ctx, c), nil })
+	case cluster.AskLead:
+		return cluster.Answer(q, func(s handoverReason) (bool, error) {
+			n.handover.announced(ctx, s)
+			return true, nil
+		})
+	case cluster.AskDropped:
+		return cluster.Answer(q, func(pipeline string) (bool, error) {
+			has := n.operator.MarkDropped(pipeline)
+			if has {
+				n.log.WarnContext(ctx, "an operator is dropping a pipeline that is in this node's config file; the pipeline will not run on this node",
+					"err", supervisor.DroppedFault(pipeline))
+			}
+			return has, nil
+		})
+	default:
+		return nil, fmt.Errorf("this release does not support requests of kind %q", q.Kind)
+	}
+}

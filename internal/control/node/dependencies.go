@@ -1,0 +1,50 @@
+package node
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+
+	"github.com/kafkasync/kafkasync/internal/control/database"
+	"github.com/kafkasync/kafkasync/internal/datapath/dependency"
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// newTracker returns the tracker of the dependencies of a pipeline's stores.
+func (n *Node) newTracker(name string, router *route.Router, db database.Source, log *slog.Logger) *dependency.Tracker {
+	return dependency.New(dependency.Config{
+		Cluster: n.cfg.Name, Router: router, Records: storeRecords{n, name}, Database: db, Logger: log,
+	})
+}
+
+// storeRecords implements dependency.Records for one pipeline. Node.stores is set after the
+// pipelines are built, and before they run.
+type storeRecords struct {
+	node     *Node
+	pipeline string
+}
+
+func (r storeRecords) Fills() []dependency.Fill { return r.node.stores.Fills(r.pipeline) }
+
+// readsChildren reports whether a consumer group belongs to a fill that has documents for the rows
+// of inheriting tables.
+func (r storeRecords) readsChildren(group string) bool {
+	return slices.ContainsFunc(r.Fills(), func(f dependency.Fill) bool { return f.Group == group && f.Trace != nil && f.Trace.Children })
+}
+
+func (r storeRecords) Changed() <-chan struct{} { return r.node.stores.Changed() }
+
+func (r storeRecords) RequestPass(ctx context.Context, f *dependency.Fill, why string, after source.Commit) error {
+	return r.node.stores.RequestPass(ctx, f, why, after)
+}
+
+// mentions returns a function that reports whether this node could handle a covered table as the
+// leader. A follower's router does not know the tables that are captured only for stores, so those
+// are read from Raft.
+func (n *Node) mentions(name string, router *route.Router) func(table string) bool {
+	return func(table string) bool {
+		return router.Mentions(table) || slices.Contains(pipeline.CapturedIn(n.raft.Topics(name)), table)
+	}
+}

@@ -1,0 +1,60 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// dropTimeout bounds how long an ephemeral node tries to drop a slot when it exits.
+const dropTimeout = 5 * time.Second
+
+// ephemeralSlot is the replication slot of a pipeline under 'run --ephemeral'. Postgres's temporary
+// slots do not fit: they end with their connection, and the pipeline reconnects.
+type ephemeralSlot struct {
+	source source.Repairable
+	log    *slog.Logger
+	// owned is set once the slot of an earlier run is gone. Until then the name may be in use by
+	// another ephemeral node. The runs of a pipeline never overlap, and drop follows the last one.
+	owned bool
+}
+
+// around wraps run so that its first attempt drops any slot that a killed node left behind.
+func (s *ephemeralSlot) around(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
+	return func(ctx context.Context, lease pipeline.Lease) error {
+		if !s.owned {
+			if err := s.source.Release(ctx); err != nil {
+				return fmt.Errorf("dropping the slot of an earlier ephemeral run: %w", err)
+			}
+			s.owned = true
+		}
+		return run(ctx, lease)
+	}
+}
+
+// drop removes the slot and the publication. It retries, because the server marks the slot as
+// inactive only a moment after the pipeline has disconnected.
+func (s *ephemeralSlot) drop(ctx context.Context) {
+	if !s.owned {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), dropTimeout)
+	defer cancel()
+	for pause := 10 * time.Millisecond; ; pause *= 2 {
+		left, err := s.source.Dismantle(ctx)
+		if err != nil && wait.For(ctx, pause) {
+			continue
+		}
+		if err != nil {
+			s.log.WarnContext(ctx, "the ephemeral slot or publication could not be dropped; the next ephemeral run drops it", "err", err)
+		} else if len(left) > 0 {
+			s.log.InfoContext(ctx, "the ephemeral publication was kept", "sql", left)
+		}
+		return
+	}
+}

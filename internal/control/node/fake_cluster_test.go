@@ -1,0 +1,353 @@
+package node
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"reflect"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/control/admin"
+	"github.com/kafkasync/kafkasync/internal/control/admin/admintest"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/status"
+	"github.com/kafkasync/kafkasync/internal/control/status/health"
+	"github.com/kafkasync/kafkasync/internal/control/supervisor"
+	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
+	"github.com/kafkasync/kafkasync/internal/datapath/backfill/raftstore"
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/raftstate"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/sourcetest"
+)
+
+// fakeCluster is a set of nodes with a fake Raft and no network. Node a leads unless leader says
+// otherwise.
+type fakeCluster struct {
+	leader     string
+	roles      map[string]string // roles other than leader or follower
+	nodes      map[string]*Node
+	gone       map[string]bool // nodes that do not respond
+	older      map[string]bool // nodes of a release from before feature levels
+	covered    map[string][]string
+	backfilled bool // there has been a backfill
+	gaps       []source.Gap
+	// The last log entry that each node has applied, and the last one that it knows to be
+	// committed.
+	applied, committed map[string]uint64
+
+	// The servers that a node cannot reach, as "a Kafka" or "a shop".
+	unreached map[string]bool
+
+	mu          sync.Mutex // also guards leader in tests that change it concurrently
+	transferred []string
+	refuses     error // the error of Transfer
+	hangsUp     bool  // a gone node accepts connections and then closes them
+	log         bytes.Buffer
+}
+
+// newFakeCluster creates nodes whose rules mention these tables of the pipeline shop.
+func newFakeCluster(mentioned map[string][]string) *fakeCluster {
+	f := &fakeCluster{leader: "a", roles: map[string]string{}, nodes: map[string]*Node{}, gone: map[string]bool{}, older: map[string]bool{}, covered: map[string][]string{}, applied: map[string]uint64{}, committed: map[string]uint64{}, unreached: map[string]bool{}}
+	for id, tables := range mentioned {
+		pipelines := supervisor.Pipelines{f.waiting(id, "shop", tables)}
+		peers := fakePeers{f, id}
+		log := slog.New(slog.NewTextHandler(&f.log, nil)).With("node", id)
+		delays := &admintest.LostMessages{}
+		report := status.New(status.Config{
+			Peers: peers, CheckReady: peers.ready, Address: id + ":7480", Pipelines: pipelines, Delays: delays, Stores: admintest.NoStores{},
+			ReachKafka: func(context.Context) error { return f.answer(id, "Kafka") },
+		})
+		f.nodes[id] = &Node{
+			log: log, pipelines: pipelines, report: report,
+			operator: &admin.Operator{Peers: peers, Membership: peers, Pipelines: pipelines, Delays: delays, Logger: log},
+			handover: &handover{report: report, transfer: peers.Transfer, log: log},
+		}
+	}
+	return f
+}
+
+// waiting returns a node's pipeline in the waiting state.
+func (f *fakeCluster) waiting(id, name string, tables []string) supervisor.Pipeline {
+	status := pipeline.NewStatus(name)
+	status.SetState(pipeline.Waiting, errors.New("a table is not mentioned"))
+	mentions := func(table string) bool { return slices.Contains(tables, table) }
+	log := &admintest.Source{Memory: sourcetest.NewMemory(1, func(sourcetest.Point) error { return nil })}
+	log.ReachError = func() error { return f.answer(id, name) }
+	return supervisor.Pipeline{
+		Name: name, Status: status, Mentions: mentions, Captures: mentions, Source: log, Router: &route.Router{}, Supervisor: &supervisor.Supervisor{},
+		Backfills: &raftstore.Repository{Pipeline: name, Mode: backfill.All, Raft: fakePeers{f, id}},
+	}
+}
+
+// answer returns the result of a node's probe of a server.
+func (f *fakeCluster) answer(id, server string) error {
+	if f.unreached[id+" "+server] {
+		return &kafkasync.Fault{Class: kafkasync.Wait, What: server + " is unreachable", Unreachable: true}
+	}
+	return nil
+}
+
+// fakePeers is the fakeCluster as seen by one of its nodes.
+type fakePeers struct {
+	*fakeCluster
+
+	id string
+}
+
+func (v fakePeers) ready() error {
+	if v.leader == "" && v.hangsUp {
+		return fmt.Errorf("%w, and node a cannot be queried: %w", raftstate.ErrNoLeader, raftstate.ErrHungUp)
+	}
+	if v.leader == "" && v.role(v.id) != "starting" {
+		return fmt.Errorf("%w: a majority cannot be reached, or they vote", raftstate.ErrNoLeader)
+	}
+	if v.role(v.id) == "starting" {
+		return errors.New("waiting to form the cluster")
+	}
+	return nil
+}
+
+func (v fakePeers) role(id string) string {
+	switch role := v.roles[id]; {
+	case role != "":
+		return role
+	case id == v.leader:
+		return "leader"
+	default:
+		return "follower"
+	}
+}
+
+func (v fakePeers) Status() raftstate.Status {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	s := raftstate.Status{ClusterID: "6c1e", ID: v.id, Role: v.role(v.id), Leader: v.leader, Applied: v.applied[v.id], Committed: v.committed[v.id], Backfilled: v.backfilled}
+	for _, id := range []string{"a", "b", "c"} {
+		if v.nodes[id] != nil || v.roles[id] != "" {
+			s.Nodes = append(s.Nodes, raftstate.Member{ID: id, Address: id + ":7400", Role: v.role(id)})
+		}
+	}
+	for name, tables := range v.covered {
+		p := raftstate.Pipeline{Name: name, Holder: v.leader, Gaps: v.gaps}
+		for _, table := range tables {
+			p.Covered = append(p.Covered, source.Coverage{Table: table})
+		}
+		s.Pipelines = append(s.Pipelines, p)
+	}
+	return s
+}
+
+func (v fakePeers) Ask(ctx context.Context, payload []byte) ([]byte, error) {
+	if v.leader == "" {
+		return nil, raftstate.ErrNoLeader
+	}
+	return v.AskNode(ctx, v.leader, payload)
+}
+
+func (v fakePeers) AskNode(ctx context.Context, id string, payload []byte) ([]byte, error) {
+	if v.gone[id] {
+		return nil, fmt.Errorf("asking node %q: %w", id, syscall.ECONNREFUSED)
+	}
+	answer, err := v.nodes[id].answer(ctx, payload)
+	if v.older[id] {
+		answer = bytes.Replace(answer, []byte(`"level":`), []byte(`"none":`), 1)
+	}
+	return answer, err
+}
+
+func (v fakePeers) AddMember(_ context.Context, p raftstate.Peer) error {
+	v.roles[p.ID] = "awaited"
+	return nil
+}
+
+func (v fakePeers) RemoveMember(_ context.Context, id string) error {
+	delete(v.nodes, id)
+	return nil
+}
+
+func (fakePeers) StoreBackfill(_ context.Context, _ string, f raftstate.Backfill, _ []source.Gap) (raftstate.Backfill, error) {
+	return f, errors.New("this fleet stores no backfills")
+}
+
+func (v fakePeers) Transfer(_ context.Context, to string) error {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.transferred = append(v.transferred, to)
+	if v.refuses == nil {
+		v.leader = to
+	}
+	return v.refuses
+}
+
+func TestStatus_FollowerReportsWholeCluster(t *testing.T) {
+	f := newFakeCluster(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
+	f.covered["shop"] = []string{"t"}
+	f.gone["c"], f.roles["b"] = true, "follower"
+	f.nodes["a"].pipelines[0].Status.SetState(pipeline.Streaming, nil)
+	for _, id := range []string{"a", "b"} {
+		got := f.nodes[id].report.Status(t.Context())
+		if got.Cluster.Leader != "a" || len(got.Cluster.Nodes) != 3 || got.Pipelines[0].State != "streaming" {
+			t.Fatalf("node %s: got %+v, want the leader's view", id, got)
+		}
+		want := []api.Node{
+			{ID: "a", Address: "a:7480", Raft: "a:7400", Role: "leader", Reachable: true},
+			{ID: "b", Address: "b:7480", Raft: "b:7400", Role: "follower", Reachable: true},
+			{ID: "c", Raft: "c:7400", Role: "follower", LastError: lastError("it does not respond: nothing is listening at c:7400", "", "start the node: kafkasync run --node c; if the node is running, check why it is unreachable at c:7400")},
+		}
+		if !reflect.DeepEqual(got.Cluster.Nodes, want) {
+			t.Errorf("node %s: got the nodes %+v, want %+v", id, got.Cluster.Nodes, want)
+		}
+	}
+}
+
+func TestStatus_NamesConfiguredNodesThatWereNeverAdded(t *testing.T) {
+	f := newFakeCluster(map[string][]string{"a": {"t"}})
+	r := f.nodes["a"].report
+	r.ListedPeers = []raftstate.Peer{{ID: "a", Address: "a:7400"}, {ID: "b", Address: "b:7400"}, {ID: "c", Address: "c:7400"}}
+	got := r.Status(t.Context()).Cluster.Nodes[0].Known()
+	if !strings.HasSuffix(got.What, "the cluster does not include b and c") || !strings.HasPrefix(got.Fix, "kafkasync member add b b:7400 --yes && kafkasync member add c c:7400 --yes;") {
+		t.Errorf("got %+v, want the commands that add b and c", got)
+	}
+	f.roles["b"], f.roles["c"] = "awaited", "awaited"
+	if got := r.Status(t.Context()).Cluster.Nodes[0]; got.Error != "" {
+		t.Errorf("got %s after they were added, want no error", got.Error)
+	}
+}
+
+func TestStatus_KeepsFixOfNodeThatCannotElectLeader(t *testing.T) {
+	f := newFakeCluster(map[string][]string{"a": {"t"}})
+	f.leader = ""
+	r := f.nodes["a"].report
+	r.CheckReady = func() error {
+		return &kafkasync.Fault{Class: kafkasync.Stop, What: "two folders are lost", Fix: "recover by force"}
+	}
+	status := r.Status(t.Context())
+	if got := health.Judge(&status, time.Now()).Problems[0]; got.Detail != "two folders are lost" || got.Fix != "recover by force" {
+		t.Errorf("got %+v, want the fix of the node", got)
+	}
+}
+
+// A partitioned node does not know of later Raft entries.
+func TestStatus_ComputesRaftLagFromLeader(t *testing.T) {
+	tests := []struct {
+		name, leader       string
+		applied, committed map[string]uint64
+		want               []uint64
+	}{
+		{
+			"all is well", "a",
+			map[string]uint64{"a": 7, "b": 7, "c": 7},
+			map[string]uint64{"a": 7, "b": 7, "c": 7},
+			[]uint64{0, 0, 0},
+		},
+		{
+			"c gets nothing, b is about to apply what it has", "a",
+			map[string]uint64{"a": 100, "b": 97, "c": 40},
+			map[string]uint64{"a": 100, "b": 100, "c": 40},
+			[]uint64{0, 3, 60},
+		},
+		{
+			"b answered later, and was further by then", "a",
+			map[string]uint64{"a": 100, "b": 102, "c": 100},
+			map[string]uint64{"a": 100, "b": 102, "c": 100},
+			[]uint64{0, 0, 0},
+		},
+		{
+			"nobody leads", "",
+			map[string]uint64{"a": 40, "b": 90, "c": 90},
+			map[string]uint64{"a": 40, "b": 90, "c": 95},
+			[]uint64{55, 5, 5},
+		},
+	}
+	for _, tt := range tests {
+		f := newFakeCluster(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
+		f.leader, f.applied, f.committed = tt.leader, tt.applied, tt.committed
+		for _, id := range []string{"a", "c"} {
+			var got []uint64
+			for _, n := range f.nodes[id].report.Status(t.Context()).Cluster.Nodes {
+				got = append(got, n.Behind)
+			}
+			if !slices.Equal(got, tt.want) {
+				t.Errorf("%s: node %s says that they are behind by %v, want %v", tt.name, id, got, tt.want)
+			}
+		}
+	}
+}
+
+// leased is the lease of a run that has read nothing yet.
+type leased struct{ pipeline.Lease }
+
+func (leased) Epoch() uint64             { return 1 }
+func (leased) Position() source.Position { return "1" }
+
+// Leadership may be lost between two runs, when no run notices it.
+func TestSnapshots_OnlyLeaderReportsLag(t *testing.T) {
+	f := newFakeCluster(map[string][]string{"a": {"t"}, "b": {"t"}})
+	for _, leader := range []string{"a", "b"} {
+		f.leader = leader
+		for id, n := range f.nodes {
+			n.pipelines[0].Status.Rest(leased{}, time.Now().Add(-time.Hour), errors.New("the database does not answer"))
+			if got := n.report.Snapshots()[0]; (got.LagSeconds >= 3600) != (id == leader) || (got.LagSeconds == -1) == (id == leader) || got.LagBytes != -1 {
+				t.Errorf("%s leads, and node %s says %v s and %d bytes", leader, id, got.LagSeconds, got.LagBytes)
+			}
+		}
+	}
+}
+
+func TestForward_MatchesLocalExecution(t *testing.T) {
+	f := newFakeCluster(map[string][]string{"a": {"t"}, "b": {"t"}})
+	for _, command := range []api.Command{
+		api.Recover{Pipeline: "shop"},
+		api.Recover{Pipeline: "shpo", NewSlot: true},
+		api.SetPosition{Pipeline: "shop"},
+		api.SetPosition{Pipeline: "shop", Position: "memory:1", DryRun: true},
+		api.Forget{Pipeline: "shop", Table: "t"},
+		api.Drop{Pipeline: "shop", DryRun: true},
+	} {
+		want, wantErr := f.nodes["a"].operator.Operate(t.Context(), command)
+		got, err := f.nodes["b"].operator.Operate(t.Context(), command)
+		if got.Text != want.Text || got.Done != want.Done || fmt.Sprint(err) != fmt.Sprint(wantErr) {
+			t.Errorf("%#v: got %+v, %v, want %+v, %v", command, got, err, want, wantErr)
+		}
+		var refusal, wantRefusal *api.Refusal
+		if errors.As(wantErr, &wantRefusal) != errors.As(err, &refusal) || refusal != nil && refusal.Code != wantRefusal.Code {
+			t.Errorf("%#v: got %#v, want %#v", command, err, wantErr)
+		}
+	}
+	f.gone["a"] = true
+	_, err := f.nodes["b"].operator.Operate(t.Context(), api.Drop{Pipeline: "shop"})
+	if err == nil || !strings.Contains(err.Error(), "may have executed it") {
+		t.Errorf("got %v, want that nobody knows", err)
+	}
+	f.leader = ""
+	_, err = f.nodes["b"].operator.Operate(t.Context(), api.Drop{Pipeline: "shop"})
+	if refusal := (*api.Refusal)(nil); !errors.As(err, &refusal) || refusal.Code != 503 {
+		t.Errorf("got %v, want a refusal", err)
+	}
+}
+
+func TestAnswer_RejectsUnknownRequests(t *testing.T) {
+	f := newFakeCluster(map[string][]string{"a": {"t"}})
+	for _, payload := range []string{
+		`{"kind": "status/9"}`, `nonsense`, `{"kind": "order/1", "body": {"kind": "burn"}}`,
+		`{"kind": "order/1", "body": {"kind": "drop", "pipeline": "shop", "order": {"later": true}}}`, `{"kind": "lacks/1", "body": 3}`,
+	} {
+		if answer, err := f.nodes["a"].answer(t.Context(), []byte(payload)); err == nil {
+			t.Errorf("%s: got %s, want an error", payload, answer)
+		}
+	}
+}
+
+func lastError(what, risk, fix string) api.LastError {
+	return api.LastErrorOf(&kafkasync.Fault{What: what, Risk: risk, Fix: fix})
+}

@@ -1,0 +1,205 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/control/status"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/raftstate"
+)
+
+const (
+	handoverEvery = 500 * time.Millisecond
+	// handoverRetryAfter is how long a node waits before it polls the others again, after it has
+	// attempted a handover or found no candidate.
+	handoverRetryAfter = 5 * time.Second
+	transferTimeout    = 10 * time.Second
+	// unreachedTransferTimeout is shorter, because waiting for messages in flight to unreachable
+	// servers is pointless.
+	unreachedTransferTimeout = 3 * time.Second
+)
+
+// handoverReason says why leadership is being transferred. The leader sends it to its successor.
+type handoverReason struct {
+	From string `json:"from"`
+	// covered tables that the config file of From omits
+	Lacks     cluster.Tables `json:"lacks"`
+	Unreached string         `json:"unreached,omitempty"` // servers that From cannot reach
+}
+
+// logText returns the parts of a log message about the reason: this node's problem, a description
+// of a suitable successor, and the log attributes.
+func (r handoverReason) logText() (problem, successor string, attrs []any) {
+	if r.Unreached != "" {
+		return "the database or Kafka is unreachable from this node", "a node that can connect", []any{"unreached", r.Unreached}
+	}
+	return "this node's config file omits tables that the cluster captures", "a node whose config file is complete", []any{"lacks", r.Lacks.String()}
+}
+
+// handover transfers leadership if this node's config file omits covered tables and another node's
+// file omits fewer. The new leader does not transfer it back for the same reason, because only the
+// leader's rules add covered tables. Tables that every file omits, such as those of a pipeline that
+// was removed but not dropped, cause no transfer. handover_reach.go has the other reason for a
+// transfer: unreachable servers.
+type handover struct {
+	report   *status.Collector
+	transfer func(ctx context.Context, to string) error
+	log      *slog.Logger
+
+	// when to poll the other nodes again for the covered tables that their files omit
+	askAgain time.Time
+	// the last logged reason why no node with a more complete config file can take over
+	loggedObstacle string
+	reachState     reachState
+}
+
+// run checks periodically whether to hand over, until ctx ends.
+func (h *handover) run(ctx context.Context) {
+	for pause := handoverEvery; wait.For(ctx, wait.Aligned(pause)); {
+		pause = handoverEvery
+		if h.check(ctx) {
+			pause = handoverRetryAfter
+		}
+	}
+}
+
+// check transfers leadership if there is a reason to. It returns true if it has done so, or if this
+// node cannot reach a server.
+func (h *handover) check(ctx context.Context) bool {
+	state := h.report.Peers.Status()
+	if !cluster.Leading(state) {
+		h.reset()
+		return false
+	}
+	return h.checkCoverage(ctx, state) || h.checkReach(ctx, state)
+}
+
+// checkCoverage transfers leadership if this node's config file omits a covered table and another
+// node's file omits fewer. It reports whether it has done so.
+func (h *handover) checkCoverage(ctx context.Context, state raftstate.Status) bool {
+	covered, lacks := cluster.CoveredBy(state.Pipelines), cluster.Tables{}
+	if !h.report.Streams(state) {
+		lacks = h.report.Pipelines.Lacking(covered)
+	}
+	if len(lacks) == 0 {
+		h.loggedObstacle = ""
+		return false
+	}
+	if time.Now().Before(h.askAgain) {
+		return false
+	}
+	h.askAgain = time.Now().Add(handoverRetryAfter)
+	voters := followers(state)
+	replies := cluster.Poll[cluster.Tables](ctx, h.report.Peers, voters, cluster.AskLacks, covered)
+	return h.offer(ctx, voters, handoverReason{From: state.ID, Lacks: lacks}, func(id string) string {
+		theirs := replies[id].Answer
+		if len(theirs.Without(lacks)) == 0 && len(lacks.Without(theirs)) > 0 {
+			theirs = nil // it omits only tables that this node omits too
+		}
+		return objectionTo(id, replies[id].Err, theirs)
+	})
+}
+
+// followers returns the IDs of the nodes that are eligible as a successor.
+func followers(state raftstate.Status) (ids []string) {
+	for _, m := range state.Nodes {
+		if m.Role == "follower" {
+			ids = append(ids, m.ID)
+		}
+	}
+	return ids
+}
+
+// objectionTo returns why a node cannot take over; "" if it can. lacks holds the covered tables
+// whose absence from its config file disqualifies it, and err is the error of polling it.
+func objectionTo(id string, err error, lacks cluster.Tables) string {
+	switch {
+	case err != nil:
+		return fmt.Sprintf("node %s does not respond", id)
+	case len(lacks) > 0:
+		return fmt.Sprintf("the config file of node %s omits %s", id, lacks)
+	}
+	return ""
+}
+
+// offer transfers leadership to the first voter that objectionTo allows and that accepts the
+// transfer, and reports whether there was one. If not, it logs the objections, unless they are the
+// same as last time.
+func (h *handover) offer(ctx context.Context, voters []string, why handoverReason, objectionTo func(id string) string) bool {
+	logged := &h.loggedObstacle
+	if why.Unreached != "" {
+		logged = &h.reachState.loggedObstacle
+	}
+	problem, successor, attrs := why.logText()
+	var objections []string
+	for _, id := range voters {
+		objection := objectionTo(id)
+		if objection == "" {
+			h.log.WarnContext(ctx, problem+": transferring leadership to "+successor, append(attrs, "to", id)...) //nolint:sloglint // one of two constant texts
+			err := h.handOver(ctx, id, why)
+			if err == nil {
+				*logged = ""
+				return true
+			}
+			objection = fmt.Sprintf("the leadership transfer to node %s failed: %v", id, err)
+		}
+		objections = append(objections, objection)
+	}
+	if text := strings.Join(objections, "; "); text != *logged && ctx.Err() == nil {
+		h.log.WarnContext(ctx, problem+", and no other node can take over as leader", append(attrs, "reason", text)...) //nolint:sloglint // one of two constant texts
+		*logged = text
+	}
+	return false
+}
+
+func (h *handover) handOver(ctx context.Context, to string, why handoverReason) error {
+	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
+	defer cancel()
+	if _, err := cluster.Ask[bool](ctx, cluster.To(h.report.Peers, to), cluster.AskLead, why); err != nil {
+		return err
+	}
+	timeout := transferTimeout
+	if why.Unreached != "" {
+		timeout = unreachedTransferTimeout
+	}
+	limited, end := context.WithTimeout(ctx, timeout)
+	defer end()
+	err := h.transfer(limited, to)
+	if errors.Is(err, context.DeadlineExceeded) && h.awaitStepDown(ctx) {
+		return nil
+	}
+	return err
+}
+
+// awaitStepDown waits until this node is no longer the leader, and reports whether that happened
+// before ctx ended. A transfer that has timed out may still complete: raftstate then stops waiting
+// for the remaining runs and transfers anyway.
+func (h *handover) awaitStepDown(ctx context.Context) bool {
+	tick := time.NewTicker(cluster.LeaderPollInterval)
+	defer tick.Stop()
+	for cluster.Leading(h.report.Peers.Status()) {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return false
+		}
+	}
+	return true
+}
+
+// announced records that the leader is about to transfer leadership to this node, and why.
+func (h *handover) announced(ctx context.Context, why handoverReason) {
+	if now := time.Now(); why.Unreached != "" {
+		h.reachState.chosen.Store(&now)
+		h.log.InfoContext(ctx, "this node takes over leadership from a node that cannot reach the database or Kafka",
+			"instead_of", why.From, "unreached", why.Unreached)
+		return
+	}
+	h.log.InfoContext(ctx, "this node takes over leadership from a node whose config file omits captured tables", "instead_of", why.From, "lacks", why.Lacks.String())
+}

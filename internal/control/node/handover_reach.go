@@ -1,0 +1,104 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/control/status"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/raftstate"
+)
+
+const (
+	// reachCheckAfter is how long a pipeline must have been waiting before the leader probes its
+	// servers. The probe of an unresponsive server takes status.ProbeTimeout.
+	reachCheckAfter = 3 * time.Second
+	// reachCheckInterval is the pause after a successful probe. A node that became the leader
+	// because it could reach the servers also stays the leader for at least this long, so that an
+	// unstable network does not make leadership flap.
+	reachCheckInterval = 30 * time.Second
+)
+
+// reachState is the handover's state about unreachable servers.
+type reachState struct {
+	since  map[string]time.Time      // when each pipeline was first seen not streaming
+	next   time.Time                 // when to probe again
+	chosen atomic.Pointer[time.Time] // when this node was made leader because it could reach them
+
+	// the last logged reason why no node that reaches the servers can take over
+	loggedObstacle string
+}
+
+// checkReach transfers leadership if a pipeline is waiting for servers that this node cannot reach,
+// to a node that can. It reports whether a server is unreachable. The new leader does not transfer
+// it back for the same reason while it reaches the servers.
+func (h *handover) checkReach(ctx context.Context, state raftstate.Status) bool {
+	waiting := h.waiting()
+	if len(waiting) == 0 {
+		h.report.SetUnreached(nil)
+		h.reachState.loggedObstacle = ""
+		return false
+	}
+	if time.Now().Before(h.reachState.next) {
+		return false
+	}
+	covered := cluster.CoveredBy(state.Pipelines)
+	mine := h.report.Probe(ctx, covered)
+	missing := mine.Unreachable(waiting)
+	if len(missing) == 0 {
+		h.report.SetUnreached(nil)
+		h.reachState.next = time.Now().Add(reachCheckInterval)
+		return false
+	}
+	h.report.SetUnreached(&mine)
+	if chosen := h.reachState.chosen.Load(); chosen != nil && time.Since(*chosen) < reachCheckInterval {
+		return true
+	}
+	voters := followers(state)
+	replies := cluster.PollFor[status.Reach](ctx, status.ProbeTimeout+cluster.PollTimeout, h.report.Peers, voters, cluster.AskReach, covered)
+	if len(h.waiting()) == 0 { // the pipelines may have recovered during the poll
+		return true
+	}
+	h.offer(ctx, voters, handoverReason{From: state.ID, Unreached: human.List(missing)}, func(id string) string {
+		r := replies[id]
+		if why := objectionTo(id, r.Err, r.Answer.Lacks.Without(mine.Lacks)); why != "" {
+			return why
+		}
+		if lacks := mine.Objections(&r.Answer, waiting); len(lacks) > 0 {
+			return fmt.Sprintf("node %s cannot reach %s", id, human.List(lacks))
+		}
+		return ""
+	})
+	return true
+}
+
+// waiting returns the pipelines that have not streamed for reachCheckAfter although this node
+// leads, without those that have stopped or are paused.
+func (h *handover) waiting() (names []string) {
+	now, since := time.Now(), map[string]time.Time{}
+	for _, p := range h.report.Snapshots() {
+		if !status.NeedsServers(p.State) {
+			continue
+		}
+		first, known := h.reachState.since[p.Name]
+		if !known {
+			first = now
+		}
+		since[p.Name] = first
+		if now.Sub(first) >= reachCheckAfter {
+			names = append(names, p.Name)
+		}
+	}
+	h.reachState.since = since
+	return names
+}
+
+// reset clears the state that applies only while this node is the leader.
+func (h *handover) reset() {
+	h.askAgain, h.loggedObstacle = time.Time{}, ""
+	h.reachState.since, h.reachState.next, h.reachState.loggedObstacle = nil, time.Time{}, ""
+	h.report.SetUnreached(nil)
+}

@@ -1,0 +1,91 @@
+package node
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+)
+
+func TestHandover_PrefersNodeWithCompleteConfig(t *testing.T) {
+	both, old := []string{"t", "new"}, []string{"t"}
+	tests := []struct {
+		name    string
+		has     map[string][]string
+		prepare func(f *fakeCluster)
+		to      []string
+		says    string
+	}{
+		{"its own file has it", map[string][]string{"a": both, "b": both, "c": old}, nil, nil, ""},
+		{"one of the others has it, and nobody has a pipeline that was removed", map[string][]string{"a": old, "b": old, "c": both}, func(f *fakeCluster) { f.covered["zoo"] = []string{"x"} }, []string{"c"}, "lacks=\"new of pipeline shop and x of pipeline zoo\" to=c"},
+		{"one of the others has it", map[string][]string{"a": old, "b": old, "c": both}, nil, []string{"c"}, "lacks=\"new of pipeline shop\" to=c"},
+		{"nobody has it", map[string][]string{"a": old, "b": old, "c": {}}, nil, nil, "the config file of node c omits t of pipeline shop and new of pipeline shop"},
+		{"who has it does not respond", map[string][]string{"a": old, "b": old, "c": both}, func(f *fakeCluster) { f.gone["c"] = true }, nil, "node c does not respond"},
+		{"who has it does not vote", map[string][]string{"a": old, "b": old, "c": both}, func(f *fakeCluster) { f.roles["c"] = "learner" }, nil, "no other node can take over as leader"},
+		{"who has it does not accept leadership", map[string][]string{"a": old, "b": both, "c": old}, func(f *fakeCluster) { f.refuses = errors.New("too far behind") }, []string{"b"}, "the leadership transfer to node b failed: too far behind"},
+		{"another node leads", map[string][]string{"a": old, "b": both}, func(f *fakeCluster) { f.leader = "b" }, nil, ""},
+		{"its pipeline streams", map[string][]string{"a": old, "b": both}, func(f *fakeCluster) {
+			f.nodes["a"].pipelines[0].Status.SetState(pipeline.Streaming, nil)
+		}, nil, ""},
+		{"a pipeline is not in its file", map[string][]string{"a": both, "b": both}, func(f *fakeCluster) { f.covered["audit"] = []string{"x"} }, nil, "x of pipeline audit"},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			f := newFakeCluster(tt.has)
+			f.covered["shop"] = both
+			if tt.prepare != nil {
+				tt.prepare(f)
+			}
+			n := f.nodes["a"]
+			s := n.handover
+			had := s.check(t.Context())
+			if handsOver := len(tt.to) > 0 && f.refuses == nil; had != handsOver || !slices.Equal(f.transferred, tt.to) {
+				t.Errorf("got %t and transfers to %q, want %t and %q", had, f.transferred, handsOver, tt.to)
+			}
+			log := f.log.String()
+			if !strings.Contains(log, tt.says) || (tt.says == "") != (log == "") {
+				t.Errorf("got the log %q, want %q in it", log, tt.says)
+			}
+			if f.refuses != nil || len(tt.to) == 0 {
+				s.askAgain = time.Time{}
+				s.check(t.Context()) // a repeated check logs nothing new
+				if again := f.log.String(); strings.Count(again, "no other node can take over as leader") != strings.Count(log, "no other node can take over as leader") {
+					t.Errorf("got the log %q, want it said once", again)
+				}
+				return
+			}
+			if !strings.Contains(log, "node="+tt.to[0]) || !strings.Contains(log, "instead_of=a") {
+				t.Errorf("got the log %q, want that node %s says it as well", log, tt.to[0])
+			}
+			if strings.Count(log, ": transferring leadership to") != 1 || strings.Count(log, "takes over leadership") != 1 {
+				t.Errorf("got the log %q, want one line from each side", log)
+			}
+			// The new leader keeps the leadership, and the status says why the old one gave it up.
+			next := f.nodes[tt.to[0]]
+			if next.handover.check(t.Context()) {
+				t.Errorf("node %s hands it back", tt.to[0])
+			}
+			if got := next.report.Status(t.Context()).Cluster.Nodes[0].Error; !strings.Contains(got, "the node's config file omits new of pipeline shop") {
+				t.Errorf("got %q of node a, want what its file lacks", got)
+			}
+		})
+	}
+}
+
+func TestForget_RejectedIfAnotherNodeCapturesTable(t *testing.T) {
+	f := newFakeCluster(map[string][]string{"a": {}, "b": {"t"}})
+	f.covered["shop"] = []string{"t"}
+	f.leader = "a"
+	_, err := f.nodes["a"].operator.Operate(t.Context(), api.Forget{Pipeline: "shop", Table: "t", DryRun: true})
+	if err == nil || !strings.Contains(err.Error(), "in the config file of node b, a table rule of pipeline shop still captures t") {
+		t.Errorf("got %v, want a refusal that names node b", err)
+	}
+	f.gone["b"] = true
+	if result, err := f.nodes["a"].operator.Operate(t.Context(), api.Forget{Pipeline: "shop", Table: "t", DryRun: true}); err != nil || result.Done {
+		t.Errorf("got %+v, %v, want it to be possible", result, err)
+	}
+}

@@ -1,0 +1,206 @@
+// Package node wires up a running node: the Raft state, one supervised pipeline per entry in the
+// config file, the delayers and the HTTP API. No other package connects these components.
+//
+// Run shuts down gracefully: the pipelines drain and commit their last checkpoint before the Raft
+// state closes. The package has no state of its own that must survive a restart.
+package node
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/delayer"
+	"github.com/kafkasync/kafkasync/internal/control/admin"
+	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/control/delays"
+	"github.com/kafkasync/kafkasync/internal/control/status"
+	"github.com/kafkasync/kafkasync/internal/control/supervisor"
+	"github.com/kafkasync/kafkasync/internal/control/web"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/internal/store/leader"
+	"github.com/kafkasync/kafkasync/raftstate"
+)
+
+// Node is one kafkasync process of the cluster.
+type Node struct {
+	cfg       *config.Config
+	parts     Parts
+	log       *slog.Logger
+	raft      *raftstate.Node
+	web       *web.Server
+	report    *status.Collector
+	operator  *admin.Operator
+	handover  *handover
+	pipelines supervisor.Pipelines
+	slots     []*ephemeralSlot // dropped at exit
+	delays    *delays.Runner
+	stores    *leader.Leader
+	// the brokers' clock, estimated from the acknowledgements to all sinks
+	clock      *delayer.Clock
+	delayRules []raftstate.DelayRule // the topics and delays that the configured rules use
+}
+
+// New checks the configuration and connects the parts of the node. It opens nothing.
+func New(cfg *config.Config, parts Parts, log *slog.Logger) (*Node, error) {
+	n := &Node{cfg: cfg, parts: parts, log: log, clock: delayer.NewClock(time.Now)}
+	var metrics *web.Metrics
+	settings := parts.Raft
+	settings.Logger, settings.Answer = log, n.answer
+	settings.Observe = func(took time.Duration) { metrics.ObserveRaftCommit(took) }
+	var err error
+	if n.raft, err = raftstate.New(settings); err != nil {
+		return nil, fmt.Errorf("setting up the cluster: %w", err)
+	}
+	for _, p := range cfg.Pipelines {
+		managed, err := n.newPipeline(p)
+		if err != nil {
+			return nil, fmt.Errorf("setting up pipeline %s: %w", p.Name, err)
+		}
+		n.pipelines = append(n.pipelines, managed)
+	}
+	n.delays = delays.New(n.raft, n.openDelayer, parts.Timing.ReleaseDelayAfter, log)
+	n.stores = leader.New(cfg, n.raft, parts.StoreGroups, n.pipelines, log)
+	n.report = status.New(status.Config{
+		Name: cfg.Name, Peers: n.raft, CheckReady: n.raft.Ready, Pairs: n.raft.Pairs,
+		Address: addressOf(cfg), Addresses: addresses(cfg), ListedPeers: settings.Peers,
+		Pipelines: n.pipelines, Delays: n.delays, Stores: n.stores, Groups: parts.Groups, ReachKafka: parts.ReachKafka, Logger: log,
+		PendingConfig: parts.PendingConfig,
+	})
+	n.operator = &admin.Operator{
+		Peers: n.raft, Membership: n.raft, Hold: n.raft.Hold, Pipelines: n.pipelines, Stores: n.stores, Delays: n.delays, Logger: log,
+		Reload: parts.Reload,
+	}
+	n.handover = &handover{report: n.report, transfer: n.raft.Transfer, log: log}
+	metrics = web.NewMetrics(n.report.Leads, n.report.Snapshots, n.report.Figures, n.delays.Metrics)
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(metrics, web.NewStoreMetrics(n.report.StoreFigures), collectors.NewGoCollector(),
+		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	n.web, err = web.New(web.Config{
+		Listen: cfg.HTTP.Listen, Token: cfg.HTTP.Token, ReadToken: cfg.HTTP.ReadToken,
+		CertFile: cfg.HTTP.TLS.Cert, KeyFile: cfg.HTTP.TLS.Key,
+	}, n.report, n.operator, registry, log)
+	if err != nil {
+		return nil, fmt.Errorf("setting up HTTP: %w", err)
+	}
+	if parts.ListenHTTP == nil {
+		n.parts.ListenHTTP = n.web.Listen
+	}
+	return n, nil
+}
+
+// SetStores applies a reloaded stores section of the config file.
+func (n *Node) SetStores(stores []config.Store) { n.stores.SetStores(stores) }
+
+// AwaitReady returns once the node knows a leader and has caught up with it, or ctx has ended.
+func (n *Node) AwaitReady(ctx context.Context) {
+	for n.raft.Ready() != nil && wait.For(ctx, cluster.LeaderPollInterval) {
+	}
+}
+
+// Run runs the node until ctx ends, or until HTTP or Raft fails. It returns nil if it ended because
+// ctx did.
+//
+// The pipelines stop first and commit their last checkpoints. Then Raft shuts down, which transfers
+// leadership without waiting for the delayers to leave their consumer groups. HTTP keeps serving
+// until everything else has stopped.
+func (n *Node) Run(ctx context.Context) error {
+	// first, so that a second process fails before it touches anything
+	listener, err := n.parts.ListenHTTP(ctx)
+	if err != nil {
+		return err
+	}
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	failed := make(chan error, 2)
+	state := background(ctx, failed, "running Raft", n.raft.Run)
+	defer state.end()
+	http := background(ctx, failed, "serving HTTP", func(ctx context.Context) error { return n.web.Serve(ctx, listener) })
+	defer http.end()
+
+	var pipelines, services sync.WaitGroup
+	for _, m := range n.pipelines {
+		pipelines.Go(func() { m.Supervisor.Run(ctx) })
+	}
+	for _, run := range []func(context.Context){n.delays.Run, n.storeNamings, n.handover.run, n.warnOfRemoved, n.report.Run, n.stores.Run} {
+		services.Go(func() { run(ctx) })
+	}
+	n.log.InfoContext(ctx, "running", "node", n.cfg.NodeID, "http", listener.Addr().String())
+
+	select {
+	case <-ctx.Done():
+	case err = <-failed:
+	}
+	stop()
+	pipelines.Wait()
+	for _, slot := range n.slots {
+		services.Go(func() { slot.drop(ctx) })
+	}
+	state.end()
+	services.Wait()
+	http.end()
+	if err == nil {
+		select {
+		case err = <-failed: // failed during the shutdown
+		default:
+		}
+	}
+	return err
+}
+
+// backgroundTask is a goroutine that does not end with the node's context, but when end is called.
+type backgroundTask struct {
+	cancel context.CancelFunc
+	done   chan struct{}
+}
+
+func background(ctx context.Context, failed chan<- error, what string, run func(context.Context) error) *backgroundTask {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	o := &backgroundTask{cancel: cancel, done: make(chan struct{})}
+	go func() {
+		defer close(o.done)
+		if err := run(ctx); err != nil {
+			failed <- fmt.Errorf("%s: %w", what, err)
+		}
+	}()
+	return o
+}
+
+// end cancels the task and waits until it has returned.
+func (t *backgroundTask) end() {
+	t.cancel()
+	<-t.done
+}
+
+// removedEvery is how often the leader checks for pipelines that are no longer in its config file.
+const removedEvery = 10 * time.Second
+
+// warnOfRemoved logs each removed pipeline once, while this node leads.
+func (n *Node) warnOfRemoved(ctx context.Context) {
+	tick := time.NewTicker(removedEvery)
+	defer tick.Stop()
+	warned := map[string]bool{}
+	for {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+		state := n.raft.Status()
+		if !cluster.Leading(state) {
+			continue
+		}
+		for _, p := range n.pipelines.Removed(state.Pipelines) {
+			if !warned[p.Name] {
+				warned[p.Name] = true
+				n.log.WarnContext(ctx, "the cluster state has a pipeline that is not in the config file", "pipeline", p.Name, "err", supervisor.RemovedFault(p.Name))
+			}
+		}
+	}
+}

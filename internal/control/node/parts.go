@@ -1,0 +1,58 @@
+package node
+
+import (
+	"context"
+	"log/slog"
+	"net"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/database"
+	"github.com/kafkasync/kafkasync/internal/control/status"
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/store/leader"
+	"github.com/kafkasync/kafkasync/raftstate"
+	"github.com/kafkasync/kafkasync/sink"
+	"github.com/kafkasync/kafkasync/sink/kafka"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// Parts holds a node's external dependencies and its timing. Tests replace them.
+type Parts struct {
+	// NewSource returns the source of a pipeline, as database.New does.
+	NewSource func(cfg *config.Config, p config.Pipeline, sel source.Selector, skips bool, log *slog.Logger) (database.Source, error)
+	// OpenSink opens the sink of a pipeline.
+	OpenSink   func(ctx context.Context, o kafka.Options, status *pipeline.Status) (sink.Sink, error)
+	ReachKafka func(ctx context.Context) error
+	// see kafka.CheckWriters
+	CheckWriters func(ctx context.Context, topics []kafka.Topic) []kafkasync.Finding
+	// ListenHTTP replaces the listener of http.listen; nil listens there.
+	ListenHTTP  func(ctx context.Context) (net.Listener, error)
+	Groups      status.Groups
+	StoreGroups leader.Groups
+	Raft        raftstate.Config
+	Timing      Timing
+	// PendingConfig returns the edits of the config file that are not in effect. It may be nil.
+	PendingConfig func() []kafkasync.Fault
+	// Reload reads the config file again. It may be nil.
+	Reload func(context.Context, api.Reload) (api.Result, error)
+}
+
+// PartsOf returns the real parts of the node that cfg describes.
+func PartsOf(cfg *config.Config) Parts {
+	return Parts{
+		NewSource: database.New,
+		OpenSink: func(ctx context.Context, o kafka.Options, status *pipeline.Status) (sink.Sink, error) {
+			return openSink(ctx, cfg.Kafka, o, status)
+		},
+		ReachKafka: func(ctx context.Context) error { return kafka.Reach(ctx, cfg.Kafka) },
+		CheckWriters: func(ctx context.Context, topics []kafka.Topic) []kafkasync.Finding {
+			return kafka.CheckWriters(ctx, cfg.Kafka, topics)
+		},
+		Groups:      kafka.NewGroups(cfg.Kafka),
+		StoreGroups: leader.KafkaGroups(cfg.Kafka),
+		Raft:        clusterOf(cfg),
+		Timing:      timingOf(cfg),
+	}
+}

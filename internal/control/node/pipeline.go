@@ -1,0 +1,144 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"sync/atomic"
+
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/control/database"
+	"github.com/kafkasync/kafkasync/internal/control/supervisor"
+	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
+	"github.com/kafkasync/kafkasync/internal/datapath/backfill/raftstore"
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/raftstate"
+	"github.com/kafkasync/kafkasync/sink"
+	"github.com/kafkasync/kafkasync/sink/kafka"
+)
+
+// withOutlet wraps beside so that kept holds the run's outlet while beside runs.
+func withOutlet(kept *atomic.Pointer[pipeline.Outlet], beside func(context.Context, *pipeline.Outlet) error) func(context.Context, *pipeline.Outlet) error {
+	return func(ctx context.Context, out *pipeline.Outlet) error {
+		kept.Store(out)
+		defer kept.Store(nil)
+		return beside(ctx, out)
+	}
+}
+
+// newPipeline creates a pipeline from its config.
+func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
+	router, err := route.New(p.Name, p.Rules, p.Encoding)
+	if err != nil {
+		return supervisor.Pipeline{}, err
+	}
+	log := n.log.With("pipeline", p.Name)
+	heals := !p.ByHand && backfill.Mode(p.Backfill.Mode) != backfill.Off
+	source, err := n.parts.NewSource(n.cfg, p, router, heals, log)
+	if err != nil {
+		return supervisor.Pipeline{}, err
+	}
+	stored := &raftstore.Repository{Pipeline: p.Name, Mode: backfill.Mode(p.Backfill.Mode), Rate: p.Backfill.Rate, Raft: n.raft}
+	wake := make(chan struct{}, 1)
+	beside, err := n.newBackfillRunner(p, router, source, stored, wake, log)
+	if err != nil {
+		return supervisor.Pipeline{}, err
+	}
+	var pipe *pipeline.Pipeline
+	writers := &otherWriters{cfg: n.cfg, check: n.parts.CheckWriters, log: log}
+	outlet := &atomic.Pointer[pipeline.Outlet]{}
+	tracker := n.newTracker(p.Name, router, source, log)
+	for _, one := range append(router.DelayRules(), route.StoreDelayRule(n.cfg.Name)) {
+		n.delayRules = append(n.delayRules, raftstate.DelayRule(one))
+	}
+	pipe, err = pipeline.New(pipeline.Config{
+		Name: p.Name, Source: source, Router: router, Logger: n.log, RunBackfills: withOutlet(outlet, withDescriptions(beside, router, source, log)),
+		QueueTouchQuery: touchBackfiller(stored, router, wake), Dependents: tracker,
+		Topics: func(ctx context.Context) ([]string, error) {
+			if err := describeTouched(ctx, router, source); err != nil {
+				return nil, err
+			}
+			writers.inspect(ctx, router, source.Tables())
+			return topicsOf(router, source.Tables())
+		},
+		Carried: func(tables []string) map[string][]string { return carriedBy(router, tables) },
+		OpenSink: func(ctx context.Context) (sink.Sink, error) {
+			return n.parts.OpenSink(ctx, kafka.Options{Logger: log, Appended: n.clock.Appended}, pipe.Status())
+		},
+		CheckTopicsEvery: n.parts.Timing.CheckTopicsEvery,
+	})
+	if err != nil {
+		return supervisor.Pipeline{}, err
+	}
+	formats := &schemas{}
+	run := formats.around(n.cfg.Registry, p, router, log, withClaims(router, writers.around(pipe.Run)))
+	run = n.withLocalState(run, p, source, log)
+	supervised := supervisor.Config{
+		Name: p.Name, Raft: n.raft, Run: n.withNamings(run), Source: source, Status: pipe.Status(), Logger: n.log,
+		Siblings: func() supervisor.Pipelines { return n.pipelines },
+	}
+	if heals {
+		supervised.Recovery = &supervisor.Recovery{After: n.parts.Timing.RecoverAfter, ReachKafka: n.parts.ReachKafka}
+	}
+	return supervisor.Pipeline{
+		Name: p.Name, Status: pipe.Status(), Source: source, Slotless: !database.HasSlots(n.cfg, p), Backfills: stored, Outlet: outlet,
+		Router: router, Topics: router.Topics, Captures: router.Captures, Mentions: n.mentions(p.Name, router), RefusedSchemas: formats.refusals,
+		Supervisor: supervisor.New(supervised), Dependencies: tracker, Hurry: func() { tracker.Hurry(); pipe.Hurry() },
+	}, nil
+}
+
+// withLocalState adapts a run to the embedded broker and to an ephemeral node.
+func (n *Node) withLocalState(
+	run func(context.Context, pipeline.Lease) error, p config.Pipeline, db database.Source, log *slog.Logger,
+) func(context.Context, pipeline.Lease) error {
+	if n.cfg.Embedded {
+		run = withEmptyBroker(run)
+	}
+	if n.cfg.Ephemeral && database.HasSlots(n.cfg, p) {
+		slot := &ephemeralSlot{source: db, log: log}
+		n.slots, run = append(n.slots, slot), slot.around(run)
+	}
+	return run
+}
+
+// withNamings wraps run so that it first registers this node's topics and delays in Raft. The
+// cluster releases a pair of topic and delay only if no rule uses it, so no pair is released
+// between two messages of the run.
+func (n *Node) withNamings(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
+	return func(ctx context.Context, lease pipeline.Lease) error {
+		if err := n.raft.Name(ctx, n.delayRules); err != nil {
+			return fmt.Errorf("registering the topics that use delay messages: %w", err)
+		}
+		return run(ctx, lease)
+	}
+}
+
+// withClaims wraps run so that it first resets the topic claims that tables made in earlier runs.
+func withClaims(router *route.Router, run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
+	return func(ctx context.Context, lease pipeline.Lease) error {
+		router.BeginRun(func() []string { return cluster.TableNames(lease.Covered()) })
+		return run(ctx, lease)
+	}
+}
+
+// topicsOf returns the names of the topics of the covered tables.
+func topicsOf(router *route.Router, tables []string) ([]string, error) {
+	topics, err := router.Topics(tables)
+	names := make([]string, len(topics))
+	for i, t := range topics {
+		names[i] = t.Name
+	}
+	return names, err
+}
+
+// carriedBy returns which of the tables each topic carries.
+func carriedBy(router *route.Router, tables []string) map[string][]string {
+	carried := map[string][]string{}
+	topics, _ := router.Topics(tables) // topicsOf reports the error
+	for _, t := range topics {
+		carried[t.Name] = t.Tables
+	}
+	return carried
+}

@@ -1,0 +1,49 @@
+package node
+
+import (
+	"context"
+	"log/slog"
+	"sync/atomic"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/control/database"
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/datapath/schema"
+)
+
+// schemas holds a pipeline's registry client, which is created in the first run. Its cached schema
+// ids outlive a run, so a registry outage blocks only new schemas.
+type schemas struct {
+	registry atomic.Pointer[schema.Registry]
+}
+
+// around returns a run whose router gets its encoders from the registry.
+func (s *schemas) around(cfg schema.Config, p config.Pipeline, router *route.Router, log *slog.Logger, run func(context.Context, pipeline.Lease) error,
+) func(context.Context, pipeline.Lease) error {
+	if !database.HasFormats(p) {
+		return run
+	}
+	return func(ctx context.Context, lease pipeline.Lease) error {
+		registry := s.registry.Load()
+		if registry == nil {
+			var err error
+			if registry, err = schema.New(cfg, log); err != nil {
+				return err
+			}
+			s.registry.Store(registry)
+		}
+		router.UseSchemas(func(p route.Payload) (route.Encoder, error) { return registry.Encoder(ctx, &p) })
+		return run(ctx, lease)
+	}
+}
+
+// refusals returns the schema changes that the registry has rejected, but that do not block the
+// pipeline yet.
+func (s *schemas) refusals() []kafkasync.Fault {
+	if s.registry.Load() == nil {
+		return nil
+	}
+	return s.registry.Load().Refusals()
+}

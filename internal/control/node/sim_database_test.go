@@ -1,0 +1,239 @@
+package node_test
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/control/database"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/sourcetest"
+)
+
+// The queries that simDatabase evaluates.
+const (
+	allItems   = "SELECT id, name FROM items"
+	fewItems   = "SELECT id, name FROM items WHERE id < 10"
+	upperItems = "SELECT id, upper(name) AS name FROM items"
+	// for after the column was renamed
+	fewTitles    = "SELECT id, title AS name FROM items WHERE id < 10"
+	viewedItems  = "SELECT id, v.name FROM items JOIN materialized v USING (id)"
+	itemsAndLine = "SELECT id, name || (SELECT note FROM order_lines ORDER BY line DESC LIMIT 1) AS name FROM items"
+)
+
+// simDatabase is a healthy server around an in-memory source. No scenario has a touch or a lookup,
+// so the embedded interfaces are never called.
+type simDatabase struct {
+	*sourcetest.Memory
+	unused
+
+	tables *sourcetest.Memory // for backfills; it also has the changes that are not logged
+
+	mu      sync.Mutex
+	items   map[int64]string
+	view    map[int64]string // a materialized view of items
+	note    string           // of the last order line
+	renamed bool             // items.name is now items.title
+}
+
+type unused struct {
+	database.Source
+	source.Loader
+}
+
+func newSimDatabase() *simDatabase {
+	log, tables := sourcetest.NewMemory(100, nil).InSchema("public"), sourcetest.NewMemory(100, nil).InSchema("public")
+	return &simDatabase{Memory: log, tables: tables, items: map[int64]string{}}
+}
+
+func (*simDatabase) Tables() []string                                      { return []string{"public.items", "public.order_lines"} }
+func (*simDatabase) Reach(context.Context) error                           { return nil }
+func (*simDatabase) Uncovered() map[string]error                           { return nil }
+func (*simDatabase) RetainedBytes() int64                                  { return 0 }
+func (*simDatabase) KeepWritable(context.Context, source.Position) error   { return nil }
+func (*simDatabase) RequireOwnSlot(context.Context, source.Position) error { return nil }
+func (*simDatabase) Outdated(context.Context) ([]string, error)            { return nil, nil }
+func (*simDatabase) Close(context.Context)                                 {}
+func (d *simDatabase) Read(ctx context.Context) (source.Reader, error)     { return d.tables.Read(ctx) }
+func (d *simDatabase) Documents(q source.Query) source.Documents           { return simDocuments{d, q.SQL} }
+
+func (*simDatabase) Guard(context.Context, source.Position, time.Time) (source.Kept, error) {
+	return source.Kept{Bytes: -1}, nil
+}
+
+func (d *simDatabase) Open(ctx context.Context, from source.Position, memory source.Memory) (source.Stream, error) {
+	stream, err := d.Memory.Open(ctx, from, memory)
+	if err != nil {
+		return nil, err
+	}
+	return &watchedStream{Stream: stream, db: d, read: from, caughtUp: time.Now()}, nil
+}
+
+// watchedStream implements source.Watched. Without that, the lag of an idle pipeline grows.
+type watchedStream struct {
+	source.Stream
+
+	db       *simDatabase
+	mu       sync.Mutex
+	read     source.Position
+	caughtUp time.Time
+}
+
+func (w *watchedStream) Next(ctx context.Context, b *source.Batch) error {
+	err := w.Stream.Next(ctx, b)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.read = cmp.Or(b.Pos, w.read)
+	return err
+}
+
+func (w *watchedStream) Behind() (bytes int64, since time.Time) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.read != w.db.End() {
+		return 1, w.caughtUp
+	}
+	w.caughtUp = time.Now()
+	return 0, w.caughtUp
+}
+
+func (d *simDatabase) Commit(tx sourcetest.Tx) {
+	d.commitUnlogged(tx)
+	d.Memory.Commit(tx)
+}
+
+func (d *simDatabase) commitUnlogged(tx sourcetest.Tx) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.tables.Commit(tx)
+	for _, step := range tx {
+		switch row := step.Row; {
+		case row.Table == sourcetest.Lines:
+			d.note = row.Text
+		case step.Kind == sourcetest.Truncate:
+			clear(d.items)
+		case step.Kind == sourcetest.Delete:
+			delete(d.items, row.Key[0])
+		default:
+			d.items[row.Key[0]] = row.Text
+		}
+	}
+}
+
+// refreshView fills the materialized view with the items up to an ID. The log does not show that.
+func (d *simDatabase) refreshView(last int64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.view = maps.Clone(d.items)
+	maps.DeleteFunc(d.view, func(id int64, _ string) bool { return id > last })
+}
+
+func (d *simDatabase) renameColumn() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.renamed = true
+}
+
+// evaluate returns the names that a query returns, by ID.
+func (d *simDatabase) evaluate(query string) (map[string]string, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.renamed != (query == fewTitles) {
+		return nil, &kafkasync.Fault{Class: kafkasync.Wait, What: "the query fails", Err: &source.QueryError{Err: errors.New("no such column")}}
+	}
+	result := map[string]string{}
+	for id, name := range d.items {
+		returned := true
+		switch query {
+		case fewItems, fewTitles:
+			returned = id < 10
+		case upperItems:
+			name = strings.ToUpper(name)
+		case viewedItems:
+			name, returned = d.view[id]
+		case itemsAndLine:
+			name += d.note
+		}
+		if returned {
+			result[strconv.FormatInt(id, 10)] = name
+		}
+	}
+	return result, nil
+}
+
+func (d *simDatabase) Columns(_ context.Context, q source.Query) ([]source.ResultColumn, error) {
+	if _, err := d.evaluate(q.SQL); err != nil {
+		return nil, err
+	}
+	return []source.ResultColumn{{Name: "id", Key: true}, {Name: "name"}}, nil
+}
+
+func (d *simDatabase) Trace(_ context.Context, q source.Query) (*source.Trace, error) {
+	if _, err := d.evaluate(q.SQL); err != nil {
+		return nil, err
+	}
+	all := source.Reads{All: true}
+	trace := &source.Trace{Key: []string{"id"}, Tables: []source.Dependency{{Table: "public.items", Reads: all}}}
+	switch q.SQL {
+	case viewedItems:
+		const why = "the query reads a materialized view"
+		trace.Volatile = []string{why}
+		trace.Tables = append(trace.Tables, source.Dependency{Table: "public.materialized", Untraced: why, Unlogged: true})
+	case itemsAndLine:
+		trace.Tables = append(trace.Tables, source.Dependency{Table: "public.order_lines", Reads: all, Untraced: "the subquery has a LIMIT"})
+	}
+	return trace, nil
+}
+
+func (d *simDatabase) Bookmark(context.Context, source.Position) (func(source.Position) bool, error) {
+	committed, err := d.Changes(d.End())
+	return func(p source.Position) bool {
+		read, err := d.Changes(p)
+		return err == nil && read >= committed
+	}, err
+}
+
+type simDocuments struct {
+	db    *simDatabase
+	query string
+}
+
+func (simDocuments) Await(context.Context, []source.Commit) error { return nil }
+
+func (d simDocuments) Load(_ context.Context, keys []string, each func(int, []source.Field, error) error) error {
+	result, err := d.db.evaluate(d.query)
+	for i, key := range keys {
+		if name, ok := result[key]; ok && err == nil {
+			err = each(i, []source.Field{
+				{Name: "id", Value: source.Value{Kind: source.Int, Bytes: []byte(key)}},
+				{Name: "name", Value: source.Value{Kind: source.Text, Bytes: []byte(name)}},
+			}, nil)
+		}
+	}
+	return err
+}
+
+func (d simDocuments) Keys(_ context.Context, after string, limit int) (keys []string, next string, err error) {
+	d.db.mu.Lock()
+	defer d.db.mu.Unlock()
+	for id := range d.db.items {
+		keys = append(keys, strconv.FormatInt(id, 10))
+	}
+	keys, next = pageOf(keys, after, limit)
+	return keys, next, nil
+}
+
+func pageOf(ids []string, after string, limit int) (page []string, next string) {
+	ids = slices.DeleteFunc(ids, func(id string) bool { return id <= after })
+	if slices.Sort(ids); len(ids) > limit {
+		return ids[:limit], ids[limit-1]
+	}
+	return ids, ""
+}

@@ -1,0 +1,298 @@
+package node_test
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net"
+	"net/http"
+	"os"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/api/client"
+	"github.com/kafkasync/kafkasync/internal/control/database"
+	"github.com/kafkasync/kafkasync/internal/store/targets"
+	"github.com/kafkasync/kafkasync/internal/store/worker"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/sourcetest"
+)
+
+// simStoreCluster is a simCluster with the store search over the table items. The store processes
+// and their consumers are the real ones.
+type simStoreCluster struct {
+	*simCluster
+
+	target    *simTarget
+	plain     string // the config file without stores
+	processes []*storeProcess
+}
+
+// storeSetup is the initial state of a scenario. The zero value is an index of allItems.
+type storeSetup struct {
+	kind    targetKind
+	query   string
+	rule    string        // further keys of the rule for items
+	rate    int           // of backfills; 0: the default
+	latency time.Duration // of a write to the target
+	loading bool          // the scenario starts before the initial load is complete
+}
+
+// storeRows is the size of the table at the beginning. It is above record.MinGuarded.
+const storeRows = 200
+
+// simulateStore runs a scenario on three nodes and one store process.
+func simulateStore(t *testing.T, setup storeSetup, scenario func(s *simStoreCluster)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		keys := "tables: [{match: public.items, delay: 0" + setup.rule + "}, {match: public.*, delay: 0}]"
+		if setup.rate > 0 {
+			keys += fmt.Sprint("\n    backfill_rate: ", setup.rate)
+		}
+		s := &simStoreCluster{simCluster: newSimCluster(t, keys), target: newSimTarget(cmp.Or(setup.kind, index))}
+		query := cmp.Or(setup.query, allItems)
+		s.plain, s.target.latency = s.config, setup.latency
+		s.config = s.configWith(query)
+		s.insert(storeRows - 1)
+		s.db.refreshView(storeRows)
+		defer s.close()
+		defer s.stopProcesses()
+		s.start("a", "b", "c")
+		s.startProcess(query)
+		if s.awaitCluster(); !setup.loading {
+			s.follows(time.Minute, query)
+		}
+		scenario(s)
+	})
+}
+
+// simulateEach runs a scenario once for each kind of target.
+func simulateEach(t *testing.T, kinds []targetKind, scenario func(s *simStoreCluster)) {
+	t.Helper()
+	for _, kind := range kinds {
+		t.Run(kind.name, func(t *testing.T) { simulateStore(t, storeSetup{kind: kind}, scenario) })
+	}
+}
+
+func (s *simStoreCluster) configWith(query string) string {
+	kind := s.target.kind
+	return s.plain + fmt.Sprintf("\nstores: [{name: search, table: public.items, query: %q, %s: %s}]", query, kind.name, kind.settings)
+}
+
+// storeProcess is a running 'kafkasync stores'.
+type storeProcess struct {
+	killed atomic.Bool
+	stop   func()
+}
+
+var errKilled = errors.New("the process was killed")
+
+func (p *storeProcess) alive() error {
+	if p.killed.Load() {
+		return errKilled
+	}
+	return nil
+}
+
+func processHost(number int) string { return fmt.Sprint("stores", number) }
+
+func (s *simStoreCluster) startProcess(query string) {
+	s.t.Helper()
+	cfg, err := config.Parse("kafkasync.yaml", []byte("data_dir: "+s.dir+s.configWith(query)), os.LookupEnv)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	nodes, err := client.New(cfg.HTTP, "a:7480", "b:7480", "c:7480")
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	p, host := &storeProcess{}, processHost(len(s.processes))
+	transport := &http.Transport{DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
+		return s.network.Dialer(host)(ctx, address)
+	}}
+	nodes.HTTP.Transport = transport
+	process, err := worker.NewProcess(cfg, nodes, slog.New(slog.NewTextHandler(&s.log, nil)).With("on", host))
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	process.Parts = worker.Parts{
+		NewLoader: func(*config.Config, config.Pipeline, source.Selector, func() source.Position, *slog.Logger) (database.Loader, error) {
+			return database.Loader{Loader: s.db, Tracer: s.db}, nil
+		},
+		OpenTarget: func(kind targets.Kind, _ targets.Config, _ string) (targets.Opened, error) {
+			return targets.Opened{Target: s.target.connect(p.alive), Place: kind.Name}, nil
+		},
+		Kafka: s.kafka.client(p.alive),
+	}
+	ctx, cancel := context.WithCancel(s.t.Context())
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		if err := process.Run(ctx); err != nil {
+			s.t.Errorf("process %s: %v", host, err)
+		}
+	}()
+	p.stop = func() {
+		cancel()
+		<-ended
+		transport.CloseIdleConnections()
+	}
+	s.processes = append(s.processes, p)
+}
+
+// killProcess ends the newest process without a last write, commit or report.
+func (s *simStoreCluster) killProcess() {
+	newest := len(s.processes) - 1
+	s.processes[newest].killed.Store(true)
+	s.network.Isolate(processHost(newest), true)
+	s.processes[newest].stop()
+}
+
+func (s *simStoreCluster) stopProcesses() {
+	for _, p := range s.processes {
+		p.stop()
+	}
+	for _, wrong := range s.kafka.topics.Wrong() {
+		s.t.Error(wrong)
+	}
+}
+
+// deploy replaces the process with one that has another query.
+func (s *simStoreCluster) deploy(query string) {
+	s.t.Helper()
+	s.stopProcesses()
+	s.startProcess(query)
+}
+
+// crashLeader ends the leader without a handover.
+func (s *simStoreCluster) crashLeader() {
+	s.t.Helper()
+	leader := s.status().Cluster.Leader
+	s.network.Isolate(leader, true)
+	if err := s.stop(leader); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+// steps returns a step for each item from first to last.
+func steps(kind sourcetest.Kind, first, last int64, name string) (tx sourcetest.Tx) {
+	for id := first; id <= last; id++ {
+		tx = append(tx, sourcetest.Step{Kind: kind, Row: sourcetest.Item(id, name)})
+	}
+	return tx
+}
+
+// change inserts three rows, updates five and deletes the row with an ID above 5.
+func (s *simStoreCluster) change(deleted int64) {
+	s.insert(3)
+	s.db.Commit(steps(sourcetest.Update, 1, 5, fmt.Sprint("change ", deleted)))
+	s.db.Commit(steps(sourcetest.Delete, deleted, deleted, ""))
+}
+
+// documents returns what a query returns.
+func (s *simStoreCluster) documents(query string) map[string]string {
+	s.t.Helper()
+	result, err := s.db.evaluate(query)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	for id, name := range result {
+		result[id] = fmt.Sprintf(`{"id":%s,"name":%q}`, id, name)
+	}
+	return result
+}
+
+// until polls a condition that needs no status.
+func (s *simStoreCluster) until(timeout time.Duration, what string, met func() bool) {
+	s.t.Helper()
+	for began := time.Now(); !met(); sleep(50 * time.Millisecond) {
+		if time.Since(began) > timeout {
+			s.t.Fatalf("got %d documents and %+v after %s, want %s", len(s.target.visible(true)), s.status(), timeout, what)
+		}
+	}
+}
+
+// equals waits until applications see exactly what a query returns.
+func (s *simStoreCluster) equals(timeout time.Duration, query string) {
+	s.t.Helper()
+	want := s.documents(query)
+	s.until(timeout, fmt.Sprintf("the %d documents of %s", len(want), query), func() bool { return maps.Equal(s.target.visible(true), want) })
+}
+
+// follows waits until the target equals a query, and no fill is loading.
+func (s *simStoreCluster) follows(timeout time.Duration, query string) {
+	s.t.Helper()
+	s.equals(timeout, query)
+	s.shows(timeout, "a store that follows", func(one api.Store) bool { return one.State == api.StoreFollowing })
+	s.equals(0, query)
+}
+
+// shows waits until the status of the store meets a condition.
+func (s *simStoreCluster) shows(timeout time.Duration, what string, met func(api.Store) bool) (one api.Store) {
+	s.t.Helper()
+	s.await(timeout, what, func(status api.Status) bool {
+		if len(status.Stores) == 0 {
+			return false
+		}
+		one = status.Stores[0]
+		return met(one)
+	})
+	return one
+}
+
+// waitsWith waits until the store's error contains a text.
+func (s *simStoreCluster) waitsWith(timeout time.Duration, text string) {
+	s.t.Helper()
+	s.shows(timeout, "a store that waits with "+text, func(one api.Store) bool {
+		return one.State == api.StoreWaiting && strings.Contains(one.Error, text)
+	})
+}
+
+// order sends a command that must be accepted.
+func (s *simStoreCluster) order(path string, command api.Command) {
+	s.t.Helper()
+	if refusal := s.command(path, command); refusal != "" {
+		s.t.Fatalf("%s: got %q, want the command accepted", path, refusal)
+	}
+}
+
+// keeps fails the test unless the visible documents stay as they are for a while.
+func (s *simStoreCluster) keeps(want map[string]string, d time.Duration) {
+	s.t.Helper()
+	sleep(d)
+	if got := s.target.visible(true); !maps.Equal(got, want) {
+		s.t.Fatalf("got %d documents, want the %d from before, unchanged", len(got), len(want))
+	}
+}
+
+// reindexes starts a reindex, and waits until the new index has some documents.
+func (s *simStoreCluster) reindexes() {
+	s.t.Helper()
+	s.order("stores/search/rebuild", api.SteerStore{})
+	s.until(10*time.Second, "a new index that is loading", func() bool {
+		hidden := s.target.hidden()
+		return len(hidden) == 1 && hidden[0] > 0 && hidden[0] < storeRows/2
+	})
+}
+
+// switchesFrom waits until another fill is served, and the index and the consumer group of the
+// former fill are deleted.
+func (s *simStoreCluster) switchesFrom(former string) {
+	s.t.Helper()
+	s.shows(2*time.Minute, "another fill, and nothing left of the former one", func(one api.Store) bool {
+		if found := len(s.target.visible(true)); found < storeRows {
+			s.t.Fatalf("got %d documents during the reindex, want at least %d", found, storeRows)
+		}
+		return one.Fill != former && one.State == api.StoreFollowing && len(s.target.hidden()) == 0 && len(s.kafka.groupNames()) == 1
+	})
+}
+
+func (s *simStoreCluster) servedFill() string { return s.status().Stores[0].Fill }

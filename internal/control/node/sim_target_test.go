@@ -1,0 +1,243 @@
+package node_test
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/storetest"
+)
+
+// targetKind is a target in the config file. Its address is never used.
+type targetKind struct{ name, settings string }
+
+var (
+	// has an index for each fill, and switches between them
+	index = targetKind{"opensearch", `{url: "http://search", index: items}`}
+	// has a single index
+	cache = targetKind{"redis", `{url: "redis://cache", prefix: "items:"}`}
+	// has a single index, and cannot be read back
+	receiver = targetKind{"http", `{url: "http://receiver"}`}
+)
+
+// simTarget is the server of a target.
+type simTarget struct {
+	kind    targetKind
+	down    atomic.Bool
+	latency time.Duration // of a write
+
+	mu      sync.Mutex
+	indexes map[string]*simIndex // by fill; the other kinds of target have only the key ""
+	marks   map[string]int64     // by fill
+	served  string
+}
+
+type simIndex struct {
+	docs      map[string]store.Document // a delete leaves its version
+	refreshed map[string]store.Document // docs at the last refresh
+}
+
+func newSimTarget(kind targetKind) *simTarget {
+	t := &simTarget{kind: kind}
+	t.wipe()
+	return t
+}
+
+func TestSimTarget_PassesTargetSuite(t *testing.T) {
+	storetest.Run(t, func(*testing.T) store.Target { return newSimTarget(index).connect(func() error { return nil }) })
+}
+
+// wipe deletes everything.
+func (t *simTarget) wipe() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.indexes, t.marks, t.served = map[string]*simIndex{}, map[string]int64{}, ""
+	if t.kind != index {
+		t.indexes[""] = &simIndex{docs: map[string]store.Document{}}
+	}
+}
+
+// visible returns the documents that an application finds after a refresh, or without one.
+func (t *simTarget) visible(refresh bool) map[string]string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	place := t.indexes[t.served]
+	switch {
+	case place == nil:
+		return nil
+	case refresh:
+		return bodiesOf(place.docs)
+	}
+	return bodiesOf(place.refreshed)
+}
+
+// hidden returns the number of documents in each index that applications do not read.
+func (t *simTarget) hidden() (counts []int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for name, place := range t.indexes {
+		if name != t.served {
+			counts = append(counts, len(bodiesOf(place.docs)))
+		}
+	}
+	return counts
+}
+
+// edit changes a served document as another program would. A nil body deletes the document.
+func (t *simTarget) edit(id string, body []byte) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	docs := t.indexes[t.served].docs
+	docs[id] = store.Document{ID: id, Version: docs[id].Version, Body: body}
+}
+
+func bodiesOf(docs map[string]store.Document) map[string]string {
+	bodies := map[string]string{}
+	for id, d := range docs {
+		if d.Body != nil {
+			bodies[id] = string(d.Body)
+		}
+	}
+	return bodies
+}
+
+// connect returns the target for a process. alive returns an error once the process is killed.
+func (t *simTarget) connect(alive func() error) store.Target {
+	c := &targetClient{t, alive}
+	switch t.kind {
+	case index:
+		return store.Target{Writer: c, Marker: c, Reader: c, Switch: c}
+	case cache:
+		return store.Target{Writer: c, Marker: c, Reader: c}
+	}
+	return store.Target{Writer: c}
+}
+
+type targetClient struct {
+	*simTarget
+
+	alive func() error
+}
+
+var errTargetDown = errors.New("the target is down")
+
+func (c *targetClient) request(do func() error) error {
+	if c.down.Load() {
+		return errTargetDown
+	}
+	if err := c.alive(); err != nil {
+		return err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return do()
+}
+
+func (c *targetClient) in(fill string, do func(*simIndex)) error {
+	if c.kind != index {
+		fill = ""
+	}
+	return c.request(func() error {
+		if c.indexes[fill] == nil {
+			return store.ErrLost
+		}
+		do(c.indexes[fill])
+		return nil
+	})
+}
+
+func (c *targetClient) Try(context.Context, store.Document) error {
+	return c.request(func() error { return nil })
+}
+
+func (c *targetClient) Write(ctx context.Context, fill string, docs []store.Document) (refused map[string]error, err error) {
+	if !wait.For(ctx, c.latency) {
+		return nil, context.Cause(ctx)
+	}
+	return map[string]error{}, c.in(fill, func(p *simIndex) {
+		for _, d := range docs {
+			if d.Version >= p.docs[d.ID].Version {
+				p.docs[d.ID] = d
+			}
+		}
+	})
+}
+
+func (c *targetClient) DeleteOlder(_ context.Context, fill string, version int64) error {
+	return c.in(fill, func(p *simIndex) {
+		maps.DeleteFunc(p.docs, func(_ string, d store.Document) bool { return d.Version < version })
+	})
+}
+
+func (c *targetClient) Create(_ context.Context, fill string, _ store.Owner) error {
+	return c.request(func() error {
+		if _, exists := c.marks[fill]; !exists {
+			if c.marks[fill] = 0; c.kind == index {
+				c.indexes[fill] = &simIndex{docs: map[string]store.Document{}}
+			}
+		}
+		return nil
+	})
+}
+
+func (c *targetClient) Mark(_ context.Context, fill string, least, next int64) error {
+	return c.request(func() error {
+		if mark, exists := c.marks[fill]; !exists || mark < least {
+			return store.ErrLost
+		}
+		c.marks[fill] = max(c.marks[fill], next)
+		return nil
+	})
+}
+
+func (c *targetClient) Hashes(_ context.Context, fill string, ids []string) (map[string]uint64, error) {
+	hashes := map[string]uint64{}
+	return hashes, c.in(fill, func(p *simIndex) {
+		for _, id := range ids {
+			if body := p.docs[id].Body; body != nil {
+				hashes[id] = store.Hash(body)
+			}
+		}
+	})
+}
+
+func (c *targetClient) List(_ context.Context, fill string, below int64, after string) (ids []string, next string, err error) {
+	err = c.in(fill, func(p *simIndex) {
+		for id, d := range p.docs {
+			if d.Body != nil && d.Version < below {
+				ids = append(ids, id)
+			}
+		}
+	})
+	ids, next = pageOf(ids, after, 1000)
+	return ids, next, err
+}
+
+func (c *targetClient) Count(_ context.Context, fill string) (n int64, err error) {
+	err = c.in(fill, func(p *simIndex) { n = int64(len(bodiesOf(p.docs))) })
+	return n, err
+}
+
+func (c *targetClient) Refresh(_ context.Context, fill string) error {
+	return c.in(fill, func(p *simIndex) { p.refreshed = maps.Clone(p.docs) })
+}
+
+func (c *targetClient) Serve(_ context.Context, fill string, _ bool) error {
+	return c.in(fill, func(p *simIndex) { c.served, p.refreshed = fill, maps.Clone(p.docs) })
+}
+
+func (*targetClient) Watch(context.Context, string, string) error { return nil }
+
+func (c *targetClient) Remove(_ context.Context, fill string) error {
+	return c.request(func() error {
+		delete(c.indexes, fill)
+		delete(c.marks, fill)
+		return nil
+	})
+}

@@ -1,0 +1,290 @@
+package node_test
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net"
+	"net/http"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/database"
+	"github.com/kafkasync/kafkasync/internal/control/node"
+	"github.com/kafkasync/kafkasync/internal/control/status/health"
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/dev/simnet"
+	"github.com/kafkasync/kafkasync/sink"
+	"github.com/kafkasync/kafkasync/sink/kafka"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/sourcetest"
+)
+
+// simCluster is a cluster of whole nodes in simulated time, with the intervals of production. Raft,
+// HTTP, the supervisor, the pipeline, the router and backfills are the real ones; the database,
+// Kafka and the network are in memory.
+type simCluster struct {
+	t       *testing.T
+	network simnet.Network
+	db      *simDatabase
+	kafka   *simKafka
+	config  string
+	dir     string
+	running map[string]func() error // by ID: stops the node, and returns the error of Run
+	log     lockedBuffer
+	lastID  int64 // of the rows written
+}
+
+const simToken = "token-of-the-simulation"
+
+// simulate runs a scenario on three nodes, whose pipeline shop is streaming. options are additional
+// config keys of the pipeline.
+func simulate(t *testing.T, options string, scenario func(s *simCluster)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		s := newSimCluster(t, "tables: [{match: public.*, delay: 0}]\n    "+options)
+		defer s.close()
+		s.start("a", "b", "c")
+		s.awaitCluster()
+		scenario(s)
+	})
+}
+
+// newSimCluster starts nothing. keys are those of the pipeline shop besides its source.
+func newSimCluster(t *testing.T, keys string) *simCluster {
+	s := &simCluster{t: t, dir: t.TempDir(), running: map[string]func() error{}, kafka: newSimKafka(), db: newSimDatabase()}
+	s.config = `
+kafka: {brokers: ["kafka:9092"]}
+http: {token: ` + simToken + `}
+cluster:
+  nodes:
+    - {id: a, raft: "a:7400", http: "a:7480"}
+    - {id: b, raft: "b:7400", http: "b:7480"}
+    - {id: c, raft: "c:7400", http: "c:7480"}
+pipelines:
+  - name: shop
+    source: {postgres: {url: "postgres://cdc@db/shop"}}
+    ` + keys
+	// The sweep of a table that is empty after a loss waits for an hour.
+	s.insert(1)
+	s.db.Commit(sourcetest.Tx{{Kind: sourcetest.Insert, Row: sourcetest.Line(1, 1, "a line")}})
+	return s
+}
+
+func (s *simCluster) awaitCluster() {
+	s.t.Helper()
+	s.await(time.Minute, "three voters and a pipeline that streams", func(status api.Status) bool {
+		votes := func(n api.Node) bool { return n.Role == "leader" || n.Role == "follower" }
+		nodes := status.Cluster.Nodes
+		return streams(status) && len(nodes) == 3 && votes(nodes[0]) && votes(nodes[1]) && votes(nodes[2])
+	})
+}
+
+func (s *simCluster) start(ids ...string) {
+	s.t.Helper()
+	for _, id := range ids {
+		cfg, err := config.Parse("kafkasync.yaml", []byte("data_dir: "+s.dir+s.config), os.LookupEnv)
+		if err == nil {
+			err = cfg.UseNode(id)
+		}
+		if err != nil {
+			s.t.Fatal(err)
+		}
+		n, err := node.New(cfg, s.parts(cfg), slog.New(slog.NewTextHandler(&s.log, nil)).With("on", id))
+		if err != nil {
+			s.t.Fatal(err)
+		}
+		ctx, cancel := context.WithCancel(s.t.Context())
+		ended := make(chan error, 1)
+		go func() { ended <- n.Run(ctx) }()
+		s.running[id] = func() error {
+			cancel()
+			return <-ended
+		}
+	}
+	synctest.Wait()
+}
+
+func (s *simCluster) parts(cfg *config.Config) node.Parts {
+	parts := node.PartsOf(cfg)
+	parts.NewSource = func(*config.Config, config.Pipeline, source.Selector, bool, *slog.Logger) (database.Source, error) {
+		return s.db, nil
+	}
+	parts.OpenSink = func(ctx context.Context, _ kafka.Options, _ *pipeline.Status) (sink.Sink, error) {
+		return s.kafka.openSink(ctx)
+	}
+	parts.ReachKafka, parts.Groups, parts.StoreGroups = s.kafka.reach, s.kafka, s.kafka
+	parts.CheckWriters = func(context.Context, []kafka.Topic) []kafkasync.Finding { return nil }
+	parts.ListenHTTP = func(ctx context.Context) (net.Listener, error) { return s.network.Listen(ctx, cfg.NodeID+":7480") }
+	parts.Raft.NewListener, parts.Raft.Dial = s.network.Listen, s.network.Dialer(cfg.NodeID)
+	return parts
+}
+
+// stop shuts a node down, and returns the error with which the node has ended.
+func (s *simCluster) stop(id string) error {
+	stop := s.running[id]
+	delete(s.running, id)
+	return stop()
+}
+
+func (s *simCluster) close() {
+	for id := range s.running {
+		if err := s.stop(id); err != nil {
+			s.t.Errorf("node %s: %v", id, err)
+		}
+	}
+	sleep(time.Minute) // the connections of Raft end with their timeouts
+	if s.t.Failed() {
+		s.t.Log(s.log.String())
+	}
+}
+
+func sleep(d time.Duration) {
+	time.Sleep(d) //nolint:forbidigo // the bubble's time
+}
+
+// request sends an HTTP request to a node, and decodes the response into answer.
+func (s *simCluster) request(id, method, path string, body, answer any) {
+	s.t.Helper()
+	text, err := json.Marshal(body)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	req, err := http.NewRequestWithContext(s.t.Context(), method, "http://"+id+":7480"+path, bytes.NewReader(text))
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	req.Header.Set("Authorization", "Bearer "+simToken)
+	dial := func(ctx context.Context, _, address string) (net.Conn, error) {
+		return s.network.Dialer("")(ctx, address)
+	}
+	resp, err := (&http.Transport{DialContext: dial, DisableKeepAlives: true}).RoundTrip(req)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	if err := json.NewDecoder(resp.Body).Decode(answer); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+func (s *simCluster) statusOf(id string) (status api.Status) {
+	s.t.Helper()
+	s.request(id, http.MethodGet, "/api/status", nil, &status)
+	return status
+}
+
+// status returns the status from the first node that knows a leader, or from the last node.
+func (s *simCluster) status() (status api.Status) {
+	s.t.Helper()
+	for _, id := range slices.Sorted(maps.Keys(s.running)) {
+		if status = s.statusOf(id); status.Cluster.Leader != "" {
+			break
+		}
+	}
+	return status
+}
+
+// command sends an operator's command to a follower. It returns the error of a refusal, or "".
+func (s *simCluster) command(path string, command api.Command) string {
+	s.t.Helper()
+	leader := s.status().Cluster.Leader
+	followers := slices.DeleteFunc(slices.Sorted(maps.Keys(s.running)), func(id string) bool { return id == leader })
+	var failure api.Failure
+	s.request(followers[0], http.MethodPost, "/api/"+path, command, &failure)
+	return failure.Error
+}
+
+// await polls the status until it meets a condition, and returns how long that took.
+func (s *simCluster) await(timeout time.Duration, what string, met func(api.Status) bool) time.Duration {
+	s.t.Helper()
+	for began := time.Now(); ; sleep(250 * time.Millisecond) {
+		status := s.status()
+		if met(status) {
+			return time.Since(began)
+		}
+		if time.Since(began) > timeout {
+			s.t.Fatalf("got %+v after %s, want %s", status, timeout, what)
+		}
+	}
+}
+
+func streams(status api.Status) bool { return status.Pipelines[0].State == "streaming" }
+
+func healthy(status api.Status) bool {
+	return strings.HasPrefix(health.Judge(&status, time.Now()).Text, "All is well")
+}
+
+// insert commits rows, one in each transaction.
+func (s *simCluster) insert(rows int) {
+	for range rows {
+		s.lastID++
+		s.db.Commit(sourcetest.Tx{{Kind: sourcetest.Insert, Row: sourcetest.Item(s.lastID, "an item")}})
+	}
+}
+
+// unpublished returns the IDs of the rows that have no message.
+func (s *simCluster) unpublished() (ids []int64) {
+	published := map[string]bool{}
+	for _, m := range s.kafka.Records() {
+		published[m.Topic+" "+string(m.Key)] = true
+	}
+	for id := int64(1); id <= s.lastID; id++ {
+		if !published[fmt.Sprint("items ", id)] {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+// converges waits until Kafka has a message for every row.
+func (s *simCluster) converges(timeout time.Duration) {
+	s.t.Helper()
+	s.await(timeout, "a message for every row, and no gap", func(status api.Status) bool { return len(s.unpublished()) == 0 && len(status.Gaps) == 0 })
+}
+
+// loseSlot drops the replication slot, and then writes rows that only a backfill can publish.
+func (s *simCluster) loseSlot() {
+	s.t.Helper()
+	s.loseSlotBefore(func() { s.insert(3) })
+}
+
+func (s *simCluster) loseSlotBefore(write func()) {
+	s.t.Helper()
+	s.db.Disconnect()
+	if err := s.db.Release(s.t.Context()); err != nil {
+		s.t.Fatal(err)
+	}
+	write()
+	s.await(10*time.Second, "the loss", func(status api.Status) bool {
+		return strings.Contains(status.Pipelines[0].Error, "the slot does not exist")
+	})
+}
+
+type lockedBuffer struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (b *lockedBuffer) Write(p []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.text.Write(p)
+}
+
+func (b *lockedBuffer) String() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.text.String()
+}

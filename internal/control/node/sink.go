@@ -1,0 +1,59 @@
+package node
+
+import (
+	"context"
+	"log/slog"
+
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/sink"
+	"github.com/kafkasync/kafkasync/sink/kafka"
+)
+
+// pipelineSink is the sink of a pipeline. It reports waits for Kafka in the status and the log.
+type pipelineSink struct {
+	*kafka.Sink
+
+	stall *stall
+}
+
+func openSink(ctx context.Context, cfg kafka.Config, o kafka.Options, status *pipeline.Status) (sink.Sink, error) {
+	s := &stall{status: status, log: o.Logger}
+	o.Notify = s.notify
+	opened, err := kafka.Open(ctx, cfg, o)
+	if err != nil {
+		return nil, err
+	}
+	return pipelineSink{opened, s}, nil
+}
+
+// Close closes the sink. The sink may still be waiting for Kafka, so the end of that wait is not
+// logged as a recovery.
+func (p pipelineSink) Close() error {
+	p.stall.closing = true
+	return p.Sink.Close()
+}
+
+// stall tracks whether a sink is waiting for Kafka. Only the goroutine that owns the sink uses it.
+type stall struct {
+	status  *pipeline.Status
+	log     *slog.Logger
+	waiting bool
+	closing bool
+}
+
+// notify is called with the error while the sink waits for Kafka, and with nil afterwards, also if
+// it is closed meanwhile. Each call updates the status, but only the beginning and the end of a
+// wait are logged: the error's text changes from second to second.
+func (s *stall) notify(err error) {
+	s.status.Stalled(err)
+	if s.waiting == (err != nil) {
+		return
+	}
+	s.waiting = err != nil
+	switch {
+	case s.waiting:
+		s.log.Warn("the pipeline is waiting for Kafka", "err", err)
+	case !s.closing:
+		s.log.Info("the pipeline is no longer waiting for Kafka")
+	}
+}

@@ -1,0 +1,35 @@
+package node
+
+import (
+	"time"
+
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
+)
+
+// Timing holds the intervals that are a matter of policy. Safety depends on none of them.
+type Timing struct {
+	RecoverAfter      time.Duration // see supervisor.Recovery
+	ReleaseDelayAfter time.Duration // see delays.New
+	CheckTopicsEvery  time.Duration // see pipeline.Config
+	Retention         time.Duration // see embedded.Config
+	Backfill          backfill.Timing
+}
+
+// DefaultTiming returns the default intervals.
+func DefaultTiming() Timing {
+	const interval, retention = time.Minute, time.Hour
+	return Timing{
+		RecoverAfter: interval, ReleaseDelayAfter: interval, CheckTopicsEvery: interval, Retention: retention,
+		Backfill: backfill.Timing{QuietFor: interval, RetryRefusedAfter: interval},
+	}
+}
+
+// timingOf returns the intervals of a node. An ephemeral node has no production data to protect.
+func timingOf(cfg *config.Config) Timing {
+	t := DefaultTiming()
+	if cfg.Ephemeral {
+		t.RecoverAfter, t.Backfill = 0, backfill.Timing{RetryRefusedAfter: time.Second, Unguarded: true}
+	}
+	return t
+}

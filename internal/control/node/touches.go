@@ -1,0 +1,100 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/control/database"
+	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// describeEvery is how often to check whether a table that is involved in touches was altered.
+const describeEvery = 10 * time.Second
+
+// touchBackfiller returns the function that stores a backfill of touched rows, and wakes the
+// backfill runner.
+func touchBackfiller(store backfill.Repository, router *route.Router, wake chan<- struct{}) func(context.Context, route.TouchQuery) error {
+	return func(ctx context.Context, l route.TouchQuery) error {
+		if err := backfill.QueueTouchQuery(ctx, store, router, l); err != nil {
+			return err
+		}
+		select {
+		case wake <- struct{}{}:
+		default: // a wakeup is already pending
+		}
+		return nil
+	}
+}
+
+// describeTouched gives the router the definitions of the tables that are involved in touches. With
+// them it can build the messages of most touched rows without querying the database.
+func describeTouched(ctx context.Context, router *route.Router, db database.Source) error {
+	if !router.HasTouches() {
+		return nil
+	}
+	described, err := db.Describe(ctx, router.Related(db.Tables()))
+	if err != nil {
+		return fmt.Errorf("reading the table definitions for the touches setting: %w", err)
+	}
+	router.Describe(described)
+	return nil
+}
+
+// withDescriptions wraps beside so that the definitions of altered tables are reloaded while it
+// runs.
+func withDescriptions(beside func(context.Context, *pipeline.Outlet) error, router *route.Router, db database.Source, log *slog.Logger,
+) func(context.Context, *pipeline.Outlet) error {
+	if !router.HasTouches() {
+		return beside
+	}
+	return func(ctx context.Context, out *pipeline.Outlet) error {
+		ctx, cancel := context.WithCancel(ctx)
+		var describing sync.WaitGroup
+		defer describing.Wait()
+		defer cancel()
+		describing.Go(func() {
+			tick := time.NewTicker(describeEvery)
+			defer tick.Stop()
+			for outdated := false; ; {
+				select {
+				case <-tick.C:
+				case <-ctx.Done():
+					return
+				}
+				if outdated = router.Outdated() || outdated; !outdated {
+					continue
+				}
+				err := describeTouched(ctx, router, db)
+				outdated = err != nil
+				if outdated && ctx.Err() == nil {
+					log.WarnContext(ctx, "the table definitions for the touches setting could not be reloaded; "+
+						"the previous definitions stay in use",
+						"err", err)
+				}
+			}
+		})
+		return beside(ctx, out)
+	}
+}
+
+// newBackfillRunner returns the function that runs a pipeline's backfills concurrently with its
+// stream.
+func (n *Node) newBackfillRunner(p config.Pipeline, router *route.Router, db source.Readable, store backfill.Repository, wake <-chan struct{}, log *slog.Logger) (func(context.Context, *pipeline.Outlet) error, error) {
+	runner, err := backfill.New(backfill.Config{
+		Pipeline: p.Name, Source: db, Router: router, Repository: store, Mode: backfill.Mode(p.Backfill.Mode), Rate: p.Backfill.Rate, Wake: wake, Logger: log,
+		Refresh: router.Refresh, Timing: n.parts.Timing.Backfill, Children: storeRecords{n, p.Name}.readsChildren,
+		Again: func(err error) bool { return errors.Is(err, pipeline.ErrReadAgain) },
+	})
+	if err != nil {
+		return nil, err
+	}
+	return func(ctx context.Context, out *pipeline.Outlet) error { return runner.Run(ctx, out) }, nil
+}

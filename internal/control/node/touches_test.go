@@ -1,0 +1,39 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"testing"
+	"testing/synctest"
+
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+)
+
+// The error of the wrapped function is what ends the run, so the wrapper must not wait for the run
+// to end.
+func TestWithDescriptions_ReturnsWrappedError(t *testing.T) {
+	router, err := route.New("shop", []route.Rule{
+		{Match: "public.variants", Touches: []route.Touch{{Table: "public.products", Where: "id = $product_id"}}}, {Match: "public.*"},
+	}, route.Encoding{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		ctx, end := context.WithCancel(t.Context())
+		defer end()
+		broken, got := errors.New("broken"), make(chan error, 1)
+		run := withDescriptions(func(context.Context, *pipeline.Outlet) error { return broken }, router, nil, slog.New(slog.DiscardHandler))
+		go func() { got <- run(ctx, nil) }()
+		synctest.Wait()
+		select {
+		case err := <-got:
+			if !errors.Is(err, broken) {
+				t.Errorf("got %v, want %v", err, broken)
+			}
+		default:
+			t.Error("it has not returned")
+		}
+	})
+}

@@ -1,0 +1,60 @@
+package node
+
+import (
+	"context"
+	"log/slog"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/control/database"
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/sink/kafka"
+)
+
+// otherWriters warns, in a pipeline's first run in this process, if a pipeline from another config
+// file writes to its topics. Only the goroutine that executes the runs uses it.
+type otherWriters struct {
+	cfg   *config.Config
+	check func(context.Context, []kafka.Topic) []kafkasync.Finding
+	log   *slog.Logger
+
+	fresh     bool // the pipeline has never run before
+	inspected bool
+}
+
+// around wraps run to record whether the pipeline has run before.
+func (o *otherWriters) around(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
+	return func(ctx context.Context, lease pipeline.Lease) error {
+		o.fresh = lease.Position() == ""
+		return run(ctx, lease)
+	}
+}
+
+// inspect reads the last messages of the topics. A pipeline's very first run waits for that,
+// because its initial snapshot would bury those messages. Later runs do not wait, so that a
+// failover is not delayed.
+func (o *otherWriters) inspect(ctx context.Context, router *route.Router, tables []string) {
+	if o.inspected {
+		return
+	}
+	o.inspected = true
+	found, _ := router.Topics(tables) // the run reports the error
+	var topics []kafka.Topic
+	for _, t := range found {
+		if !t.Named {
+			topics = append(topics, kafka.Topic{Name: t.Name, Pipelines: database.PipelineNames(o.cfg)})
+		}
+	}
+	warn := func() {
+		for _, f := range o.check(ctx, topics) {
+			o.log.WarnContext(ctx, "a pipeline from another config file has also published to these topics",
+				"what", f.What, "why", f.Why, "fix", f.Fix)
+		}
+	}
+	if o.fresh {
+		warn()
+	} else {
+		go warn() // it ends with the run, or after 10 s
+	}
+}

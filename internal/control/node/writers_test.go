@@ -1,0 +1,45 @@
+package node
+
+import (
+	"log/slog"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/sink/kafka"
+)
+
+func TestOtherWriters_WarnsOnce(t *testing.T) {
+	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "products", "orders"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cluster.Close()
+	other, err := kgo.NewClient(kgo.SeedBrokers(cluster.ListenAddrs()...))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer other.Close()
+	for _, topic := range []string{"products", "orders"} {
+		if err := other.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Headers: []kgo.RecordHeader{{Key: "pipeline", Value: []byte("staging")}}}).FirstErr(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	router, err := route.New("shop", []route.Rule{{Match: "public.orders", Topic: "orders"}, {Match: "public.*", Topic: "{table}"}}, route.Encoding{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var logged strings.Builder
+	cfg := &config.Config{Kafka: kafka.Config{Brokers: cluster.ListenAddrs()}, Pipelines: []config.Pipeline{{Name: "shop"}}}
+	o := &otherWriters{cfg: cfg, check: PartsOf(cfg).CheckWriters, log: slog.New(slog.NewTextHandler(&logged, nil)), fresh: true}
+	for range 2 {
+		o.inspect(t.Context(), router, []string{"public.products", "public.orders"})
+	}
+	if got := logged.String(); strings.Count(got, "level=WARN") != 1 || !strings.Contains(got, "pipeline staging") || !strings.Contains(got, "1 topic: products") {
+		t.Errorf("got the log %q, want one warning of the topic that no rule names", got)
+	}
+}

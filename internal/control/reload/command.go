@@ -1,0 +1,82 @@
+package reload
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+)
+
+// outcome is the result of one reload.
+type outcome struct {
+	storesChanged bool
+	needsRestart  []string // top-level keys
+	err           error
+}
+
+// Reload does what SIGHUP does, and returns whether the config file was accepted. Run must be
+// running.
+func (w *Watcher) Reload(ctx context.Context, request api.Reload) (api.Result, error) {
+	if path := w.cfg.Path(); request.SHA256 != "" && request.SHA256 != Checksum(path) {
+		return api.Result{}, api.Refuse(api.Conflict,
+			"the node's config file "+path+" differs from the one given to this command", "",
+			"under systemd, run 'systemctl reload kafkasync', which updates the node's copy of the file; "+
+				"otherwise copy the file to the node, or pass the node's file with -c FILE")
+	}
+	reply := make(chan outcome, 1)
+	select {
+	case w.requests <- reply:
+	case <-ctx.Done():
+		return api.Result{}, fmt.Errorf("waiting for the previous reload: %w", context.Cause(ctx))
+	}
+	o := <-reply
+	if o.err != nil {
+		return api.Result{}, rejection(o.err)
+	}
+	text := "The config file was accepted. The stores are unchanged."
+	if o.storesChanged {
+		text = "The config file was accepted. The stores have changed; 'kafkasync status' shows their progress."
+	}
+	if o.storesChanged && w.clustered {
+		text += " Also send SIGHUP to each 'kafkasync stores' process."
+	}
+	if len(o.needsRestart) > 0 {
+		text += " The changes in " + strings.Join(o.needsRestart, ", ") + " take effect only after a restart."
+	}
+	return api.Result{Done: true, Text: text}, nil
+}
+
+func rejection(err error) error {
+	doing, fault := kafkasync.FaultOf(err)
+	what, fix := doing+fault.Summary(), fault.Fix
+	if problems, ok := errors.AsType[config.Problems](err); ok {
+		p := problems[0]
+		what, fix = fmt.Sprintf("%s:%d:%d: %s", p.File, p.Line, p.Column, p.What), p.Fix
+	}
+	return api.Refuse(api.Conflict, "the config file was rejected, and the previous config stays in effect: "+what, "", fix)
+}
+
+// Checksum returns the SHA-256 of a config file in hex; "" unless it is a readable, regular file.
+func Checksum(path string) string {
+	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
+		return ""
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return ""
+	}
+	defer func() { _ = f.Close() }() // only read
+	sum := sha256.New()
+	if _, err := io.Copy(sum, io.LimitReader(f, maxHashedBytes)); err != nil {
+		return ""
+	}
+	return hex.EncodeToString(sum.Sum(nil))
+}

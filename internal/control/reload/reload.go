@@ -1,0 +1,232 @@
+// Package reload applies changes in the stores section of the config file to a running process, on
+// SIGHUP or `kafkasync reload`. It also detects edits that have not been applied.
+package reload
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"reflect"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+)
+
+const (
+	pollInterval = time.Second
+	// maxHashedBytes exceeds the largest valid size of any watched file.
+	maxHashedBytes = 16 << 20
+)
+
+// Config holds the dependencies of a Watcher.
+type Config struct {
+	Path func() string // of the config file
+	// Apply puts the stores into effect. After an error it must have changed nothing. It is called
+	// only if the stores have changed.
+	Apply  func(ctx context.Context, stores []config.Store) error
+	Logger *slog.Logger
+}
+
+// Watcher compares the config file with the config that a process runs.
+type Watcher struct {
+	cfg     Config
+	running config.Config // with the stores of the last reload
+	files   string        // the hash of the files that those stores refer to, at the last reload
+	seen    string        // the hash of all files at the last comparison
+	refused error         // the error of the last reload; nil once a file has changed again
+	pending atomic.Pointer[[]kafkasync.Fault]
+
+	requests  chan chan<- outcome // from Reload to Run
+	clustered bool                // the stores run in processes that the node does not reload
+}
+
+// New returns a Watcher. loaded is the config as config.Load has returned it.
+func New(loaded config.Config, cfg Config) *Watcher {
+	w := &Watcher{cfg: cfg, running: loaded, files: hash(filesOf(loaded.Stores)...)}
+	w.requests, w.clustered = make(chan chan<- outcome), len(loaded.Cluster.Nodes) > 1
+	w.pending.Store(new([]kafkasync.Fault))
+	return w
+}
+
+// Pending returns the changes that wait for a reload or a restart.
+func (w *Watcher) Pending() []kafkasync.Fault { return slices.Clone(*w.pending.Load()) }
+
+// Run reloads at each signal and each call of Reload, until ctx ends.
+func (w *Watcher) Run(ctx context.Context, hangups <-chan os.Signal) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(wait.Aligned(pollInterval)):
+			if w.edited() {
+				w.refused = nil
+				w.compare()
+			}
+		case <-hangups:
+			w.reloadAndLog(ctx)
+		case reply := <-w.requests:
+			reply <- w.reloadAndLog(ctx)
+		}
+	}
+}
+
+func (w *Watcher) reloadAndLog(ctx context.Context) outcome {
+	w.edited()
+	o := w.reload(ctx)
+	if w.refused = o.err; o.err != nil {
+		w.cfg.Logger.ErrorContext(ctx, "reload failed; the previous config stays in effect", "err", o.err)
+	} else {
+		w.cfg.Logger.InfoContext(ctx, "config reloaded", "stores_changed", o.storesChanged, "needs_restart", o.needsRestart)
+	}
+	w.compare()
+	return o
+}
+
+// edited reports whether a file has changed since the last call. A config from a pipe cannot be
+// read twice, and never changes.
+func (w *Watcher) edited() bool {
+	path := w.cfg.Path()
+	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
+		return false
+	}
+	before := w.seen
+	w.seen = hash(append(filesOf(w.running.Stores), path)...)
+	return w.seen != before
+}
+
+func (w *Watcher) load() (*config.Config, error) {
+	path := w.cfg.Path()
+	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
+		return nil, fmt.Errorf("%s is not a regular file", path)
+	}
+	loaded, err := config.Load(path)
+	if err != nil {
+		return nil, err
+	}
+	return loaded, loaded.StoresProblem
+}
+
+func (w *Watcher) reload(ctx context.Context) outcome {
+	loaded, err := w.load()
+	if err != nil {
+		return outcome{err: err}
+	}
+	for _, s := range loaded.Stores {
+		if !slices.ContainsFunc(w.running.Pipelines, func(p config.Pipeline) bool { return p.Name == s.Pipeline }) {
+			return outcome{err: fmt.Errorf("store %s uses the new pipeline %s, and adding a pipeline requires a restart of the node", s.Name, s.Pipeline)}
+		}
+	}
+	changed, files := w.storesChanged(loaded), hash(filesOf(loaded.Stores)...)
+	if changed {
+		if err := w.cfg.Apply(ctx, loaded.Stores); err != nil {
+			return outcome{err: err}
+		}
+		w.running.Stores, w.running.StoresProblem, w.files = loaded.Stores, nil, files
+	}
+	return outcome{storesChanged: changed, needsRestart: changedKeys(&w.running, loaded)}
+}
+
+// compare updates what Pending returns.
+func (w *Watcher) compare() {
+	var pending []kafkasync.Fault
+	defer func() { w.pending.Store(&pending) }()
+	loaded, err := w.load()
+	var problems config.Problems
+	switch {
+	case errors.As(err, &problems) && w.refused == nil && w.running.StoresProblem != nil && err.Error() == w.running.StoresProblem.Error():
+		// The process has started with these problems, and the status of the stores reports them.
+	case err != nil:
+		pending = append(pending, invalid(err))
+		return
+	case w.refused != nil:
+		pending = append(pending, invalid(w.refused))
+	case w.storesChanged(loaded):
+		pending = append(pending, kafkasync.Fault{
+			What: "the stores: section of the config file, or a file that a store refers to, has changed; " +
+				"the stores still run with the previous config",
+			Fix: "kafkasync reload # under systemd: systemctl reload kafkasync; a separate 'kafkasync stores' process needs SIGHUP",
+		})
+	}
+	if keys := changedKeys(&w.running, loaded); len(keys) > 0 {
+		pending = append(pending, kafkasync.Fault{
+			What: "the config file has changes in " + strings.Join(keys, ", ") + ", which take effect only after a restart",
+			Fix:  "restart the process",
+		})
+	}
+}
+
+func invalid(err error) kafkasync.Fault {
+	text := err.Error()
+	if problems := (config.Problems{}); errors.As(err, &problems) {
+		text = fmt.Sprintf("line %d: %s", problems[0].Line, problems[0].What)
+	}
+	return kafkasync.Fault{
+		What: "the config file has changed and cannot be applied: " + text, Fix: "kafkasync check # lists the problems; fix them, then run 'kafkasync reload'",
+	}
+}
+
+func (w *Watcher) storesChanged(loaded *config.Config) bool {
+	return w.running.StoresProblem != nil || hash(filesOf(loaded.Stores)...) != w.files ||
+		!slices.EqualFunc(w.running.Stores, loaded.Stores, func(a, b config.Store) bool {
+			a.QueryAt = b.QueryAt // changes when a comment is added above the store
+			return reflect.DeepEqual(a, b)
+		})
+}
+
+// changedKeys returns the top-level keys other than stores whose values differ.
+func changedKeys(a, b *config.Config) (keys []string) {
+	kafkaA, kafkaB := a.Kafka, b.Kafka
+	kafkaB.Topics.Delay = kafkaA.Topics.Delay // derived from the pipelines
+	// derived from AWSRegion; non-nil functions are never equal
+	kafkaA.Token, kafkaB.Token = nil, nil
+	for _, key := range []struct {
+		name string
+		a, b any
+	}{
+		{"name", a.Name, b.Name},
+		{"data_dir", a.DataDir, b.DataDir},
+		{"cluster", a.Cluster, b.Cluster},
+		{"http", a.HTTP, b.HTTP},
+		{"kafka", kafkaA, kafkaB},
+		{"registry", a.Registry, b.Registry},
+		{"pipelines", a.Pipelines, b.Pipelines},
+	} {
+		if !reflect.DeepEqual(key.a, key.b) {
+			keys = append(keys, key.name)
+		}
+	}
+	return keys
+}
+
+func filesOf(stores []config.Store) (paths []string) {
+	for _, s := range stores {
+		paths = append(paths, s.Target.Files()...)
+	}
+	return paths
+}
+
+// hash hashes the content of files. A file that cannot be read counts as empty: a node of a cluster
+// need not have the files of the stores.
+func hash(paths ...string) string {
+	sum := sha256.New()
+	for _, path := range paths {
+		_, _ = sum.Write([]byte{0})
+		if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
+			continue
+		}
+		if f, err := os.Open(path); err == nil {
+			_, _ = io.Copy(sum, io.LimitReader(f, maxHashedBytes))
+			_ = f.Close() // only read
+		}
+	}
+	return string(sum.Sum(nil))
+}

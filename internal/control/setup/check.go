@@ -1,0 +1,150 @@
+// Package setup holds the logic of `kafkasync init` and `kafkasync check`. It changes nothing on
+// the servers, and prints nothing.
+package setup
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/api/client"
+	"github.com/kafkasync/kafkasync/internal/control/database"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/sink/kafka"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// Finding is a kafkasync.Finding with the pipeline that it concerns; "" if it concerns no single
+// pipeline.
+type Finding struct {
+	kafkasync.Finding
+
+	Pipeline string `json:"pipeline,omitempty"`
+}
+
+// Check checks this machine and every server in the config.
+func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
+	var findings []Finding
+	machine, answers := checkMachine(ctx, cfg)
+	for _, f := range machine {
+		findings = append(findings, Finding{Finding: f})
+	}
+	running := &api.Status{}
+	if answers {
+		// otherwise the checkpoint check reports the error
+		if status, err := statusOf(ctx, cfg.HTTP); err == nil {
+			running = status
+		}
+	}
+	others := sync.OnceValues(func() (*api.Status, error) { return statusOfOthers(ctx, cfg) })
+	wanted := topics{at: map[string]int{}, pipelines: database.PipelineNames(cfg)}
+	for _, p := range cfg.Pipelines {
+		router, err := route.New(p.Name, p.Rules, p.Encoding)
+		if err != nil {
+			return nil, fmt.Errorf("reading the table rules of pipeline %s: %w", p.Name, err)
+		}
+		seen := &tableRecorder{Router: router}
+		var opts database.CheckOptions
+		if answers {
+			opts.Checkpoint = checkpointOf(cfg.HTTP, p.Name)
+		}
+		for _, f := range checkSlotOwner(checkSource(ctx, cfg, p, seen, opts), p, cfg.DataDir, others) {
+			findings = append(findings, Finding{f, p.Name})
+		}
+		for _, f := range database.CheckSchemas(ctx, cfg, p, router, seen.tables) {
+			findings = append(findings, Finding{f, p.Name})
+		}
+		findings = append(findings, gapFindings(running, p.Name)...)
+		found, err := router.Topics(seen.tables)
+		for _, problem := range splitErrors(err) {
+			findings = append(findings, Finding{kafkasync.FindingOf("K02", problem), p.Name})
+		}
+		wanted.add(p.Name, found)
+	}
+	for _, f := range append(wanted.shared(), checkKafka(ctx, cfg, wanted.all)...) {
+		findings = append(findings, Finding{Finding: f})
+	}
+	return slices.Concat(findings, checkStores(ctx, cfg, running), measuredDelays(running)), nil
+}
+
+// checkKafka checks the brokers and topics. The embedded broker has nothing to configure, and runs
+// only with the node.
+func checkKafka(ctx context.Context, cfg *config.Config, topics []kafka.Topic) []kafkasync.Finding {
+	if !cfg.Embedded {
+		return kafka.Check(ctx, cfg.Kafka, topics)
+	}
+	f := passed("K01", "the node uses the embedded broker, so it resends all rows to the stores each time it starts")
+	if len(cfg.Stores) == 0 && cfg.StoresProblem == nil {
+		f.Severity, f.What = kafkasync.SeverityWarning, "the node uses the embedded broker, but the config file defines no stores"
+		f.Why, f.Fix = "the messages go unused, because no consumer outside the node can read the topics",
+			"add a store, or replace 'kafka: embedded' with 'kafka: {brokers: [HOST:PORT]}'"
+	}
+	return []kafkasync.Finding{f}
+}
+
+// statusOf returns the status from the node at the configured address.
+func statusOf(ctx context.Context, cfg config.HTTP) (*api.Status, error) {
+	node, err := client.New(cfg)
+	if err != nil {
+		return nil, err
+	}
+	a, err := node.Status(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return &a.Status, nil
+}
+
+// checkpointOf returns a function that fetches a pipeline's position from the node at the
+// configured address.
+func checkpointOf(cfg config.HTTP, pipeline string) func(context.Context) (source.Position, error) {
+	return func(ctx context.Context) (source.Position, error) {
+		node, err := client.New(cfg)
+		if err != nil {
+			return "", err
+		}
+		// a follower's position may be older than the confirmed one
+		status, err := node.LeaderStatus(ctx)
+		if err != nil {
+			return "", err
+		}
+		at := slices.IndexFunc(status.Pipelines, func(p api.Pipeline) bool { return p.Name == pipeline })
+		if at < 0 {
+			return "", fmt.Errorf("the running node was started with a different config file, which has no pipeline %s", pipeline)
+		}
+		return source.Position(status.Pipelines[at].Position), nil
+	}
+}
+
+// tableRecorder is a Router that records the captured tables of the database, because only they
+// tell which topics a rule such as public.* needs.
+type tableRecorder struct {
+	*route.Router
+
+	tables []string
+}
+
+// Captures reports whether changes of the table are wanted.
+func (w *tableRecorder) Captures(table string) bool {
+	captured := w.Router.Captures(table)
+	if captured {
+		w.tables = append(w.tables, table)
+	}
+	return captured
+}
+
+// splitErrors returns the errors that were joined into err.
+func splitErrors(err error) []error {
+	if err == nil {
+		return nil
+	}
+	joined, ok := err.(interface{ Unwrap() []error }) // only err itself, not an error that it wraps
+	if !ok {
+		return []error{err}
+	}
+	return joined.Unwrap()
+}

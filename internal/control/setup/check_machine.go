@@ -1,0 +1,263 @@
+package setup
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/control/api/client"
+	"github.com/kafkasync/kafkasync/internal/control/web"
+)
+
+// checkDataDir checks whether the node could keep its state in dir. It writes nothing.
+func checkDataDir(dir string) kafkasync.Finding {
+	bad := func(what string, err error) kafkasync.Finding {
+		return kafkasync.Finding{
+			ID: "C02", Severity: kafkasync.SeverityError, What: fmt.Sprintf("data_dir %s: %s: %v", dir, what, err),
+			Why: "the node would fail to start", Fix: "set data_dir to a directory that is writable by the user who runs the node",
+		}
+	}
+	const readWriteEnter = 4 | 2 | 1
+	at := filepath.Clean(dir)
+	for {
+		info, err := os.Stat(at)
+		switch {
+		case err == nil && !info.IsDir():
+			return bad(at, syscall.ENOTDIR)
+		case err == nil:
+			if err := syscall.Access(at, readWriteEnter); err != nil {
+				return bad("the current user cannot write to "+at, err)
+			}
+			what := "data_dir " + dir + " is writable"
+			if at != filepath.Clean(dir) {
+				what = "data_dir " + dir + " does not exist yet and can be created"
+			}
+			return kafkasync.Finding{ID: "C02", Severity: kafkasync.SeverityOK, What: what}
+		case !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR):
+			return bad("the directory cannot be accessed", err)
+		}
+		at = filepath.Dir(at) // ends at the working directory or the root
+	}
+}
+
+// stateFile is the file that a node locks in its directory. It exists from the node's first start.
+const stateFile = "raft.db"
+
+// checkMachine checks whether a node could store its state and listen on the configured addresses,
+// or already does, and reports whether our node responds there. Only a lock under data_dir
+// distinguishes our node from another one at the same address.
+func checkMachine(ctx context.Context, cfg *config.Config) (_ []kafkasync.Finding, answers bool) {
+	dir := filepath.Join(cfg.DataDir, cfg.NodeID)
+	used, _ := nodeDirs(cfg.DataDir) // checkDataDir reports the error
+	address, answers := checkHTTP(ctx, cfg.HTTP, slices.ContainsFunc(used, locked))
+	dirFinding := checkDataDir(dir)
+	if locked(dir) && !answers {
+		dirFinding = kafkasync.Finding{
+			ID: "C02", Severity: kafkasync.SeverityError, What: fmt.Sprintf("data_dir %s: another process is using the directory", dir),
+			Why: "the node would fail to start", Fix: "stop that process, or set data_dir to an unused directory",
+		}
+	}
+	return append([]kafkasync.Finding{dirFinding, address}, checkCluster(ctx, cfg, answers)...), answers
+}
+
+// nodeDirs returns the directories of all nodes that have run with this data_dir. Any of them
+// counts, because check may be run without the node's ID.
+func nodeDirs(dataDir string) ([]string, error) {
+	entries, err := os.ReadDir(dataDir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("searching data_dir for the state of earlier nodes: %w", err)
+	}
+	var found []string
+	for _, e := range entries {
+		dir := filepath.Join(dataDir, e.Name())
+		// only the node's user may be able to read it
+		if _, err := os.Stat(filepath.Join(dir, stateFile)); err == nil || errors.Is(err, fs.ErrPermission) {
+			found = append(found, dir)
+		}
+	}
+	return found, nil
+}
+
+// locked reports whether a running node holds the lock on dir.
+func locked(dir string) bool {
+	f, err := os.Open(filepath.Join(dir, stateFile))
+	if err != nil {
+		return false // no node has used dir; checkDataDir reports other errors
+	}
+	taken := errors.Is(syscall.Flock(int(f.Fd()), syscall.LOCK_SH|syscall.LOCK_NB), syscall.EWOULDBLOCK)
+	_ = f.Close() // releases our lock; nothing was written
+	return taken
+}
+
+// checkHTTP checks whether a node could listen on the configured HTTP address, or already does.
+// held means that a node is running on our data_dir, and answers reports whether that node
+// responds.
+func checkHTTP(ctx context.Context, cfg config.HTTP, held bool) (_ kafkasync.Finding, answers bool) {
+	server, err := web.New(web.Config{Listen: cfg.Listen, CertFile: cfg.TLS.Cert, KeyFile: cfg.TLS.Key},
+		nil, nil, nil, slog.New(slog.DiscardHandler)) // it only listens
+	if err != nil {
+		return badHTTP(err), false
+	}
+	listener, err := server.Listen(ctx)
+	if err == nil {
+		err = listener.Close()
+	}
+	switch {
+	case err == nil:
+		return kafkasync.Finding{ID: "C05", Severity: kafkasync.SeverityOK, What: fmt.Sprintf("the HTTP address %s is free", cfg.Listen)}, false
+	case errors.Is(err, syscall.EADDRINUSE) && held && isAlive(ctx, cfg):
+		return kafkasync.Finding{ID: "C05", Severity: kafkasync.SeverityOK, What: fmt.Sprintf("the node is running at %s", cfg.Listen)}, true
+	default:
+		return badHTTP(err), false
+	}
+}
+
+func isAlive(ctx context.Context, cfg config.HTTP) bool {
+	c, err := client.New(cfg)
+	if err != nil {
+		return false
+	}
+	_, err = c.Get(ctx, "/healthz")
+	return err == nil
+}
+
+func badHTTP(err error) kafkasync.Finding {
+	f := kafkasync.FindingOf("C05", err)
+	f.Why = "the node would fail to start"
+	return f
+}
+
+// peerTimeout is how long check waits for another node.
+const peerTimeout = 2 * time.Second
+
+// checkCluster checks whether this node could listen for its peers, and can reach them. If runs is
+// set, the node is already running, so its Raft address is expected to be in use.
+func checkCluster(ctx context.Context, cfg *config.Config, runs bool) []kafkasync.Finding {
+	if cfg.RaftAddress == "" {
+		return nil
+	}
+	findings := []kafkasync.Finding{checkRaft(ctx, cfg, runs)}
+	if cfg.Cluster.TLS.Cert != "" {
+		findings = append(findings, checkClusterTLS(cfg.Cluster.TLS))
+	}
+	// only a warning: after one of three nodes is removed, the other two must still start
+	if n := len(cfg.Cluster.Nodes); n%2 == 0 {
+		findings = append(findings, kafkasync.Finding{
+			ID: "C09", Severity: kafkasync.SeverityWarning, What: fmt.Sprintf("cluster.nodes lists an even number of nodes (%d)", n),
+			Why: fmt.Sprintf("a cluster of %d nodes tolerates no more failures than a cluster of %d", n, n-1),
+			Fix: "before the first start, list an odd number of nodes, such as 3; in a running cluster, " +
+				"use 'kafkasync member add' or 'kafkasync member remove', and then update cluster.nodes",
+		})
+	}
+	return append(findings, checkPeers(ctx, cfg)...)
+}
+
+func checkRaft(ctx context.Context, cfg *config.Config, runs bool) kafkasync.Finding {
+	var lc net.ListenConfig
+	listener, err := lc.Listen(ctx, "tcp", cfg.RaftListen)
+	if err == nil {
+		err = listener.Close()
+	}
+	ok := func(what string) kafkasync.Finding {
+		return kafkasync.Finding{ID: "C06", Severity: kafkasync.SeverityOK, What: what}
+	}
+	switch {
+	case err == nil:
+		return ok(fmt.Sprintf("the Raft address %s of node %s is free", cfg.RaftListen, cfg.NodeID))
+	case runs && errors.Is(err, syscall.EADDRINUSE):
+		return ok(fmt.Sprintf("node %s listens for its peers at %s", cfg.NodeID, cfg.RaftListen))
+	default:
+		return kafkasync.Finding{
+			ID: "C06", Severity: kafkasync.SeverityError, What: fmt.Sprintf("node %s cannot listen for its peers at %s: %v", cfg.NodeID, cfg.RaftListen, err),
+			Why: "the node would fail to start",
+			Fix: "in cluster.nodes, set the node's raft or raft_listen to a free address of this machine; " +
+				"if this machine should run a different node, select that node with --node",
+		}
+	}
+}
+
+func checkClusterTLS(files config.ClusterTLS) kafkasync.Finding {
+	f := kafkasync.Finding{ID: "C07", Severity: kafkasync.SeverityOK, What: "the node certificate is signed by the CA in the config file"}
+	if err := verify(files); err != nil {
+		f.Severity, f.What = kafkasync.SeverityError, "cluster.tls cannot be used: "+err.Error()
+		f.Why, f.Fix = "the other nodes would reject this node", "set cluster.tls to this node's certificate, its key, "+
+			"and the CA certificate; the current user must be able to read the files"
+	}
+	return f
+}
+
+// verify returns an error if the other nodes would reject the certificate.
+func verify(files config.ClusterTLS) error {
+	pair, err := tls.LoadX509KeyPair(files.Cert, files.Key)
+	if err != nil {
+		return err
+	}
+	text, err := os.ReadFile(files.CA)
+	if err != nil {
+		return err
+	}
+	roots := x509.NewCertPool()
+	if !roots.AppendCertsFromPEM(text) {
+		return fmt.Errorf("%s contains no PEM certificate", files.CA)
+	}
+	intermediates := x509.NewCertPool()
+	for _, der := range pair.Certificate[1:] {
+		if cert, err := x509.ParseCertificate(der); err == nil {
+			intermediates.AddCert(cert)
+		}
+	}
+	for _, use := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
+		if _, err := pair.Leaf.Verify(x509.VerifyOptions{Roots: roots, Intermediates: intermediates, KeyUsages: []x509.ExtKeyUsage{use}}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkPeers connects to the addresses of the other nodes. They may not have been started yet, so a
+// failure is only a warning.
+func checkPeers(ctx context.Context, cfg *config.Config) []kafkasync.Finding {
+	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	defer cancel()
+	var others []config.Node
+	for _, n := range cfg.Cluster.Nodes {
+		if n.ID != cfg.NodeID {
+			others = append(others, n)
+		}
+	}
+	findings := make([]kafkasync.Finding, len(others))
+	var group sync.WaitGroup
+	for i, n := range others {
+		group.Go(func() { findings[i] = checkPeer(ctx, n) })
+	}
+	group.Wait()
+	return findings
+}
+
+func checkPeer(ctx context.Context, n config.Node) kafkasync.Finding {
+	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", n.Raft)
+	if err == nil {
+		err = conn.Close()
+	}
+	if err != nil {
+		return kafkasync.Finding{
+			ID: "C01", Severity: kafkasync.SeverityWarning, What: fmt.Sprintf("node %s is unreachable at %s: %v", n.ID, n.Raft, err),
+			Why: "a new cluster forms only when all of its nodes can reach each other", Fix: "start the node; or, if the node is running, " +
+				"allow connections from this machine",
+		}
+	}
+	return kafkasync.Finding{ID: "C01", Severity: kafkasync.SeverityOK, What: fmt.Sprintf("node %s is reachable at %s", n.ID, n.Raft)}
+}

@@ -1,0 +1,71 @@
+package setup
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/control/database"
+	"github.com/kafkasync/kafkasync/internal/datapath/dependency"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// checkSource checks a pipeline's database for the tables that it captures: those of its rules, and
+// those that its stores need. A problem with a table that is only a dependency is a warning,
+// because reconciliation passes can cover that table.
+func checkSource(ctx context.Context, cfg *config.Config, p config.Pipeline, seen *tableRecorder, opts database.CheckOptions) []kafkasync.Finding {
+	needs := dependency.Needs(cfg.Name, seen.Router, fillsOf(ctx, cfg, p))
+	seen.SetNeeds(needs)
+	found := database.Check(ctx, cfg, p, seen, opts)
+	failed := func(f kafkasync.Finding) bool { return f.Severity == kafkasync.SeverityError }
+	if len(needs.Reads) == 0 || !slices.ContainsFunc(found, failed) {
+		return found
+	}
+	needs.Reads = nil
+	seen.SetNeeds(needs)
+	without := database.Check(ctx, cfg, p, seen.Router, opts)
+	for i := range found {
+		f := &found[i]
+		if failed(*f) && !slices.ContainsFunc(without, func(other kafkasync.Finding) bool { return failed(other) && other.ID == f.ID }) {
+			f.Severity, f.Why = kafkasync.SeverityWarning, "only a store's query reads this table; until the problem is fixed, "+
+				"the store picks up the table's changes only by periodic reconciliation"
+		}
+	}
+	return found
+}
+
+// fillsOf returns the fills that the stores of a pipeline would have. It ignores tracing errors,
+// which the store checks report.
+func fillsOf(ctx context.Context, cfg *config.Config, p config.Pipeline) (fills []dependency.Fill) {
+	for _, s := range cfg.Stores {
+		if s.Pipeline == p.Name {
+			trace, _, _ := traceOf(ctx, cfg, p, source.Query{Table: s.Table, SQL: s.Query})
+			fills = append(fills, dependency.Fill{Table: s.Table, Trace: trace})
+		}
+	}
+	return fills
+}
+
+// traceOf derives the dependencies of a query. It also returns the rules of the pipeline, as its
+// stores see them. With a source.DeniedError it returns the dependencies that the catalog shows, if
+// any.
+func traceOf(ctx context.Context, cfg *config.Config, p config.Pipeline, q source.Query) (*source.Trace, *route.Router, error) {
+	rules, err := route.NewForStores(cfg.Name, p.Name, p.Rules, p.Encoding)
+	if err != nil {
+		return nil, nil, err
+	}
+	db, err := database.NewLoader(cfg, p, rules, func() source.Position { return "" }, slog.New(slog.DiscardHandler))
+	if err != nil {
+		return nil, nil, err
+	}
+	defer db.Close(ctx)
+	trace, err := db.Trace(ctx, q)
+	if denied, ok := errors.AsType[*source.DeniedError](err); ok {
+		trace = denied.Trace
+	}
+	return trace, rules, err
+}

@@ -1,0 +1,36 @@
+package setup
+
+import (
+	"context"
+	"slices"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/worker"
+)
+
+// checkOwner warns if a store's target has another owner. The installation's id is in the Raft
+// state, so check can tell only if there is no state yet, or from the status of a running node.
+func checkOwner(ctx context.Context, cfg *config.Config, one *worker.Store, running *api.Status) []kafkasync.Finding {
+	if one.Target.Owners == nil {
+		return nil
+	}
+	claims, _ := one.Target.Owners.Claims(ctx) // S03 reports a target that fails
+	at := slices.IndexFunc(claims, func(c store.Claim) bool { return c.Served && !c.Owner.Ephemeral })
+	if at < 0 {
+		return nil
+	}
+	nodes, err := nodeDirs(cfg.DataDir)
+	isNew := err == nil && len(nodes) == 0 && len(cfg.Cluster.Nodes) < 2 && running.Cluster.Leader == ""
+	waits := slices.ContainsFunc(running.Stores, func(s api.Store) bool {
+		return s.Name == one.Name && s.State == api.StoreWaiting && s.Filling != nil && s.Fill != claims[at].Fill
+	})
+	if !isNew && !waits {
+		return nil
+	}
+	f := kafkasync.FindingOf("S03", claims[at].Fault(one.Definition.Place, store.Owner{Store: one.Name}))
+	f.Severity = kafkasync.SeverityWarning
+	return []kafkasync.Finding{f}
+}

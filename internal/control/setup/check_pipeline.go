@@ -1,0 +1,222 @@
+package setup
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/api/client"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/sink/kafka"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// checkSlotOwner refines the finding about the slot with the state in data_dir, because the server
+// does not know who owns a slot. If the slot exists and no node has ever used data_dir, only the
+// other nodes can tell: see slotWithoutData. A node would also stop if it has a checkpoint and the
+// slot is missing.
+func checkSlotOwner(found []kafkasync.Finding, p config.Pipeline, dataDir string, others func() (*api.Status, error)) []kafkasync.Finding {
+	at := slices.IndexFunc(found, func(f kafkasync.Finding) bool { return f.ID == "P15" && f.Severity == kafkasync.SeverityOK })
+	if at < 0 {
+		return found
+	}
+	nodes, err := nodeDirs(dataDir)
+	if err != nil {
+		return found // data_dir is unreadable for this user, which C02 reports
+	}
+	// P16 is about the health of an existing slot
+	exists := slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.ID == "P16" })
+	switch used := len(nodes) > 0; {
+	case exists && !used:
+		found[at] = slotWithoutData(p, dataDir, others)
+	case !exists && used && !slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.ID == "P18" }): // P18 is reported only if a running node was queried
+		found[at] = kafkasync.Finding{
+			ID: "P15", Severity: kafkasync.SeverityWarning,
+			What: fmt.Sprintf("slot %s does not exist, but data_dir %s contains state from an earlier run", p.Postgres.Slot, dataDir),
+			Why: "if this pipeline has run before, its unread changes were lost with the slot, and the tables have to be resent; " +
+				"if the pipeline is new, 'kafkasync run' creates the slot",
+			Fix: fmt.Sprintf("if source.postgres.url or source.postgres.slot was changed by mistake, restore the old value\n"+
+				"otherwise start kafkasync; if the pipeline does not recover automatically, run 'kafkasync recover %s --new-slot'; "+
+				"the missed changes are recorded as gaps", p.Name),
+		}
+	}
+	return found
+}
+
+// slotWithoutData returns the finding for a slot that exists although no node has ever used
+// data_dir. The slot belongs to the cluster if the other nodes have a checkpoint of the pipeline:
+// this node is new or has lost its data directory, and will receive their state. Dropping the slot
+// would then lose changes, so that is suggested only if they have no checkpoint.
+func slotWithoutData(p config.Pipeline, dataDir string, others func() (*api.Status, error)) kafkasync.Finding {
+	f := kafkasync.Finding{ID: "P15", Severity: kafkasync.SeverityError}
+	slot := p.Postgres.Slot
+	status, err := others()
+	if err != nil {
+		f.What = fmt.Sprintf("slot %s exists, but may belong to another client: data_dir %s contains no state, "+
+			"and no other node could be asked whether the cluster owns the slot",
+			slot, dataDir)
+		_, fault := kafkasync.FaultOf(err)
+		f.Why = fault.What
+		f.Fix = fmt.Sprintf("start the other nodes, and run 'kafkasync check' again\n"+
+			"if the cluster is new, set source.postgres.slot and source.postgres.publication to unused names\n"+
+			"to take over the slot instead, start kafkasync and run 'kafkasync recover %s --adopt-slot', "+
+			"which records a gap (missed changes) for each table", p.Name)
+		return f
+	}
+	if slices.ContainsFunc(status.Pipelines, func(other api.Pipeline) bool { return other.Name == p.Name && other.Position != "" }) {
+		f.Severity, f.What = kafkasync.SeverityOK, fmt.Sprintf("slot %s belongs to the cluster; this node receives the cluster's "+
+			"state when it starts", slot)
+		return f
+	}
+	f.What = fmt.Sprintf("slot %s exists, but data_dir %s has no record that kafkasync created it", slot, dataDir)
+	f.Why = "the node will not use this slot: another client or an earlier installation may have consumed changes, " +
+		"which would then be missing"
+	f.Fix = fmt.Sprintf("set data_dir to the data directory of the node that created the slot\n"+
+		"or set source.postgres.slot and source.postgres.publication to unused names\n"+
+		"or, if nobody needs the slot: SELECT pg_drop_replication_slot('%s');\n"+
+		"or, if the slot belongs to this pipeline, start kafkasync and run 'kafkasync recover %s --adopt-slot', "+
+		"which records a gap (missed changes) for each table", slot, p.Name)
+	return f
+}
+
+// statusOfOthers fetches the cluster status from the other configured nodes. It is empty if there
+// are none.
+func statusOfOthers(ctx context.Context, cfg *config.Config) (*api.Status, error) {
+	var addresses []string
+	for _, n := range cfg.Cluster.Nodes {
+		if n.ID != cfg.NodeID {
+			addresses = append(addresses, n.HTTP)
+		}
+	}
+	if len(addresses) == 0 {
+		return &api.Status{}, nil
+	}
+	node, err := client.New(cfg.HTTP, addresses...)
+	if err != nil {
+		return nil, err
+	}
+	// a node that does not know the leader may have no state yet
+	status, err := node.LeaderStatus(ctx)
+	return &status, err
+}
+
+// topics merges the topics of the pipelines, which may share one.
+type topics struct {
+	all []kafka.Topic
+	at  map[string]int // by name
+	by  []pipelineTopics
+
+	pipelines []string // all configured pipelines
+}
+
+// pipelineTopics holds the topics of one pipeline, sorted by name.
+type pipelineTopics struct {
+	pipeline string
+	topics   []route.Topic
+}
+
+func (t *topics) add(pipeline string, found []route.Topic) {
+	t.by = append(t.by, pipelineTopics{pipeline, found})
+	for _, f := range found {
+		i, known := t.at[f.Name]
+		if !known {
+			i = len(t.all)
+			t.at[f.Name] = i
+			t.all = append(t.all, kafka.Topic{Name: f.Name})
+		}
+		if !f.Named { // a named topic may be shared with another config file on purpose
+			t.all[i].Pipelines = t.pipelines
+		}
+		t.all[i].Delay = max(t.all[i].Delay, f.Delay)
+		t.all[i].Tombstones = t.all[i].Tombstones || f.Tombstones
+		t.all[i].Truncates = t.all[i].Truncates || f.Truncates
+	}
+}
+
+// shared returns a warning for each pair of pipelines that publish to the same topic, unless the
+// rules of both name it. With wildcard rules, this depends on the tables in the databases, so
+// package config cannot detect it.
+func (t *topics) shared() []kafkasync.Finding {
+	var found []kafkasync.Finding
+	for i, one := range t.by {
+		for _, other := range t.by[i+1:] {
+			both := one.sharedWith(other)
+			if len(both) == 0 {
+				continue
+			}
+			found = append(found, kafkasync.Finding{
+				ID: "K09", Severity: kafkasync.SeverityWarning,
+				What: fmt.Sprintf("pipelines %s and %s share %s, probably by accident: %s",
+					one.pipeline, other.pipeline, human.Count(len(both), "topic"), shortList(both)),
+				Why: "consumers cannot tell the two databases apart, so a TRUNCATE in one database could remove the rows of both; " +
+					"with tombstones, a delete also removes the other database's row with the same key from the topic",
+				Fix: `in one pipeline's table rules, set the topic to "{pipeline}.{table}", and switch that pipeline's consumers to the new topics; ` +
+					`or, to share a topic on purpose, name it explicitly in both pipelines, as in {match: public.products, topic: products}`,
+			})
+		}
+	}
+	return found
+}
+
+// sharedWith returns the topics that another pipeline also publishes to, each with the tables of
+// both.
+func (r pipelineTopics) sharedWith(other pipelineTopics) []string {
+	var both []string
+	for _, t := range r.topics {
+		at, is := slices.BinarySearchFunc(other.topics, t.Name, func(o route.Topic, name string) int { return strings.Compare(o.Name, name) })
+		if is && (!t.Named || !other.topics[at].Named) {
+			both = append(both, fmt.Sprintf("%s (from %s in pipeline %s, and %s in pipeline %s)",
+				t.Name, shortList(t.Tables), r.pipeline, shortList(other.topics[at].Tables), other.pipeline))
+		}
+	}
+	return both
+}
+
+// gapFindings returns the findings for a pipeline's gaps that no backfill will close automatically.
+// An initial snapshot that the operator has turned off is reported separately from lost changes.
+func gapFindings(status *api.Status, pipeline string) []Finding {
+	var unsent, lost []api.Gap
+	for _, g := range status.Gaps {
+		switch {
+		case g.Pipeline != pipeline || !strings.HasPrefix(g.Fix, "kafkasync "): // a backfill closes it, or says what it waits for
+		case g.Cause == source.Existing:
+			unsent = append(unsent, g)
+		default:
+			lost = append(lost, g)
+		}
+	}
+	var found []Finding
+	add := func(severity kafkasync.Severity, what, why string, gaps []api.Gap) {
+		if len(gaps) == 0 {
+			return
+		}
+		tables, fixes := distinct(gaps)
+		found = append(found, Finding{kafkasync.Finding{ID: "C08", Severity: severity, What: what + tables, Why: why, Fix: fixes}, pipeline})
+	}
+	add(kafkasync.SeverityWarning, "changes to these tables were missed, and will not be backfilled automatically: ", "consumers lack "+
+		"these changes until the table is resent", lost)
+	add(kafkasync.SeverityOK, "the rows that existed in these tables before the pipeline first started were never "+
+		"published: ", "consumers have only the rows that have changed since the pipeline first started", unsent)
+	return found
+}
+
+// distinct lists the tables of gaps, and the commands that close them, each once.
+func distinct(gaps []api.Gap) (tables, fixes string) {
+	const maxListed = 20
+	var names, commands []string
+	for _, g := range gaps {
+		if !slices.Contains(names, g.Table) {
+			names, commands = append(names, g.Table), append(commands, g.Fix)
+		}
+	}
+	if more := len(names) - maxListed; more > 0 {
+		names = append(names[:maxListed], fmt.Sprintf("and %d more", more))
+		commands = append(commands[:maxListed], "kafkasync status # lists the remaining tables")
+	}
+	return strings.Join(names, ", "), strings.Join(commands, "\n")
+}

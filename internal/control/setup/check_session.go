@@ -1,0 +1,62 @@
+package setup
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/store/worker"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// checkSession reports the session settings that make a store's query return different documents
+// than in the database's own client.
+func checkSession(ctx context.Context, one *worker.Store) []kafkasync.Finding {
+	if one.Query == "" { // the row itself has a documented format
+		return nil
+	}
+	keys, _, err := one.Documents.Keys(ctx, "", sampleRows)
+	var differences []source.SessionDifference
+	if err == nil {
+		differences, err = one.Loader.SessionDifferences(ctx, source.Query{Table: one.Table, SQL: one.Query}, keys)
+	}
+	if err != nil {
+		f := kafkasync.FindingOf("S15", err)
+		f.Severity, f.Why = kafkasync.SeverityWarning, "check could not test whether the query returns the same results "+
+			"in kafkasync's session (UTC) as in a SQL client"
+		return []kafkasync.Finding{f}
+	}
+	var found []kafkasync.Finding
+	var harmless []string
+	for _, d := range differences {
+		if d.Effect == "" {
+			harmless = append(harmless, d.Setting)
+			continue
+		}
+		found = append(found, kafkasync.Finding{
+			ID: "S15", Severity: kafkasync.SeverityWarning, Fix: d.Fix,
+			What: fmt.Sprintf("the query depends on %s, which is %q for kafkasync and %q for a SQL client: %s",
+				d.Setting, d.Value, d.Default, d.Effect),
+			Why: "documents can differ from what the query returns in a SQL client, because kafkasync runs the query in UTC, with fixed formats",
+		})
+	}
+	if len(harmless) > 0 {
+		found = append(found, passed("S15", fmt.Sprintf("kafkasync runs the query in UTC, "+
+			"with different session settings than a SQL client (%s); this made no difference in the first %s",
+			strings.Join(harmless, ", "), human.Count(len(keys), "row"))))
+	}
+	return found
+}
+
+// checkMapping reports the fields of the served index whose type cannot hold the values of their
+// column.
+func checkMapping(ctx context.Context, one *worker.Store) []kafkasync.Finding {
+	if one.Target.Mapper == nil {
+		return nil
+	}
+	// S02 and S03 report a query or a target that fails
+	found, _ := one.Target.Mapper.CheckMapping(ctx)
+	return found
+}

@@ -1,0 +1,214 @@
+package setup
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/query"
+	"github.com/kafkasync/kafkasync/internal/store/worker"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// sampleRows is how many documents check loads.
+const sampleRows = 100
+
+// checkStores checks the configured stores: their settings, their queries, sample documents, and
+// their targets.
+func checkStores(ctx context.Context, cfg *config.Config, running *api.Status) []Finding {
+	var found []kafkasync.Finding
+	var problems config.Problems
+	errors.As(cfg.StoresProblem, &problems)
+	for _, p := range problems {
+		found = append(found, kafkasync.Finding{
+			ID: "S01", Severity: kafkasync.SeverityError, What: fmt.Sprintf("%s:%d:%d: %s", p.File, p.Line, p.Column, p.What),
+			Why: "no store runs until this is fixed", Fix: p.Fix,
+		})
+	}
+	if len(cfg.Stores) > 0 && cfg.HTTP.Token == "" {
+		found = append(found, kafkasync.FindingOf("S01", worker.ErrNoToken()))
+	}
+	opened, err := worker.Open(cfg, slog.New(slog.DiscardHandler))
+	for _, err := range splitErrors(err) {
+		found = append(found, kafkasync.FindingOf("S01", err))
+	}
+	defer opened.Close(ctx)
+	for i := range opened.All {
+		for _, f := range append(checkStore(ctx, &opened.All[i]), checkOwner(ctx, cfg, &opened.All[i], running)...) {
+			f.What = "store " + opened.All[i].Name + ": " + f.What
+			found = append(found, f)
+		}
+	}
+	all := make([]Finding, len(found))
+	for i, f := range found {
+		all[i].Finding = f
+	}
+	return all
+}
+
+// measuredDelays lists the delay of each table of the running stores.
+func measuredDelays(running *api.Status) (found []Finding) {
+	for i := range running.Stores {
+		s := &running.Stores[i]
+		var tables []string
+		for _, t := range s.Tables {
+			if t.DelaySeconds != nil {
+				tables = append(tables, t.WithDelay())
+			}
+		}
+		if len(tables) > 0 {
+			found = append(found, Finding{Finding: passed("S05", "store "+s.Name+": measured delay from a table change to the store: "+
+				strings.Join(tables, ", "))})
+		}
+	}
+	return found
+}
+
+// checkStore checks a store's query and its target. It tests the target even if the query is
+// invalid or absent.
+func checkStore(ctx context.Context, one *worker.Store) (found []kafkasync.Finding) {
+	var trial store.Document
+	if !one.Definition.Queue {
+		found, trial = checkQuery(ctx, one)
+	}
+	switch err := one.Target.Writer.Try(ctx, trial); {
+	case err != nil:
+		return append(found, kafkasync.FindingOf("S03", err))
+	case trial.Body == nil:
+		return append(found, passed("S03", "the "+one.Store.Target.Kind+" target responds"))
+	}
+	return append(found, passed("S03", "the "+one.Store.Target.Kind+" target responds, and accepts the sample document "+trial.ID))
+}
+
+// checkQuery checks a store's query. It loads sample documents only if the query is valid and safe
+// for the database. trial is one of them.
+func checkQuery(ctx context.Context, one *worker.Store) (found []kafkasync.Finding, trial store.Document) {
+	if err := one.Prepare(ctx); err != nil {
+		found = append(found, queryFinding(err, one.QueryAt))
+		found = append(found, deniedAdvice(err, one.Router, source.Query{Table: one.Table, SQL: one.Query})...)
+	} else {
+		found = append(examineQuery(ctx, one), passed("S02", "the database accepts the query"))
+	}
+	if !slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.Severity == kafkasync.SeverityError }) {
+		var f kafkasync.Finding
+		f, trial = checkDocuments(ctx, one)
+		if found = append(found, f); f.Severity != kafkasync.SeverityError {
+			found = slices.Concat(found, checkSession(ctx, one), checkMapping(ctx, one), checkValues(ctx, one))
+		}
+	}
+	return found, trial
+}
+
+// deniedAdvice returns the warnings about a query that the database user may not run yet, so that
+// the administrator can apply them together with the grants.
+func deniedAdvice(err error, rules *route.Router, q source.Query) []kafkasync.Finding {
+	denied, ok := errors.AsType[*source.DeniedError](err)
+	if !ok || denied.Trace == nil {
+		return nil
+	}
+	return slices.DeleteFunc(query.Findings(rules, q, denied.Trace), func(f kafkasync.Finding) bool { return f.Severity == kafkasync.SeverityOK })
+}
+
+func passed(id, what string) kafkasync.Finding {
+	return kafkasync.Finding{ID: id, Severity: kafkasync.SeverityOK, What: what}
+}
+
+// queryFinding returns the finding for a query that cannot be loaded. at is where the query begins
+// in its file, and is used to locate the mistake.
+func queryFinding(err error, at config.Place) kafkasync.Finding {
+	f := kafkasync.FindingOf("S02", err)
+	var mistake *source.QueryError
+	if !errors.As(err, &mistake) || at.File == "" {
+		return f
+	}
+	switch {
+	case mistake.Line > 0 && at.Block:
+		at.Line, at.Column = at.Line+mistake.Line-1, at.Column+max(mistake.Column, 1)-1
+	case mistake.Line > 0: // YAML may have joined its lines
+		f.What += fmt.Sprintf(" (line %d, column %d of the query)", mistake.Line, max(mistake.Column, 1))
+	}
+	f.What = fmt.Sprintf("%s:%d:%d: %s", at.File, at.Line, at.Column, f.What)
+	return f
+}
+
+// examineQuery returns the findings from analyzing a valid query. A failed analysis is only a
+// warning, because the store can run without one.
+func examineQuery(ctx context.Context, one *worker.Store) []kafkasync.Finding {
+	found, err := one.Findings(ctx)
+	if err != nil {
+		f := kafkasync.FindingOf("S05", err)
+		f.Severity, f.Why = kafkasync.SeverityWarning, "the store picks up changes to the query's joined tables only by periodic "+
+			"reconciliation"
+		return []kafkasync.Finding{f}
+	}
+	return found
+}
+
+// checkDocuments loads the first documents of a store, and returns the largest one for testing the
+// target.
+func checkDocuments(ctx context.Context, one *worker.Store) (kafkasync.Finding, store.Document) {
+	keys, _, err := one.Documents.Keys(ctx, "", sampleRows)
+	var loads [3][][]byte // three loads, because a concurrent update changes a document only once
+	for i := 0; i < len(loads) && err == nil; i++ {
+		loads[i], err = loadSample(ctx, one, keys)
+	}
+	if err != nil {
+		return kafkasync.FindingOf("S04", err), store.Document{}
+	}
+	f, trial := kafkasync.Finding{ID: "S04"}, store.Document{Version: 1}
+	documents := 0
+	for i, body := range loads[0] {
+		if body != nil {
+			documents++
+		}
+		if len(body) > len(trial.Body) {
+			trial.ID, trial.Body = keys[i], body
+		}
+		if f.What == "" && !bytes.Equal(body, loads[1][i]) && !bytes.Equal(loads[1][i], loads[2][i]) {
+			f.Severity, f.What = kafkasync.SeverityWarning, "the query returns a different document each time for the row "+keys[i]
+			f.Why = "if the query is not deterministic, 'kafkasync store verify' will always report differences; " +
+				"if the application changed the row during this check, ignore this warning"
+			f.Fix = "remove the current time and random values from the query, and add an ORDER BY to its aggregates"
+		}
+	}
+	switch {
+	case f.What != "":
+	case len(keys) > 0 && documents == 0:
+		f.Severity, f.What = kafkasync.SeverityWarning, "the query returns no documents for the first "+human.Count(len(keys), "row")
+		f.Why, f.Fix = "rows that the query does not return will be missing from the store", "check the WHERE clause and the joins "+
+			"of the query"
+	case len(keys) == 0:
+		f = passed("S04", one.Table+" has no rows yet, so the query's documents were not tested")
+	default:
+		f = passed("S04", fmt.Sprintf("the query returns %s for the first %s, with the same result each time",
+			human.Count(documents, "document"), human.Count(len(keys), "row")))
+	}
+	return f, trial
+}
+
+// loadSample returns the document of each key; nil where the query returns none. It fails if a row
+// cannot be converted to a document.
+func loadSample(ctx context.Context, one *worker.Store, keys []string) ([][]byte, error) {
+	bodies, refused := make([][]byte, len(keys)), make([]error, len(keys))
+	err := one.Documents.Load(ctx, keys, func(i int, fields []source.Field, why error) error {
+		if refused[i] = why; why == nil {
+			bodies[i], refused[i] = route.AppendDocument(nil, fields, one.Encoding, one.Definition.Booleans)
+		}
+		return nil
+	})
+	if at := slices.IndexFunc(refused, func(why error) bool { return why != nil }); at >= 0 && err == nil {
+		err = &kafkasync.Fault{What: "no valid document can be built " +
+			"for the row " + keys[at] + " of " + one.Table, Err: refused[at], Risk: "such rows will be missing from the store"}
+	}
+	return bodies, err
+}

@@ -1,0 +1,336 @@
+package setup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// The default paths of the config file.
+const (
+	LocalFile     = "kafkasync.yaml"                // in the working directory
+	InstalledFile = "/etc/kafkasync/kafkasync.yaml" // used by the distribution packages
+)
+
+// DefaultListen is the default of --listen.
+const DefaultListen = "127.0.0.1:7480"
+
+// Init holds the flags of init.
+type Init struct {
+	File, URL, PasswordVariable, PasswordFile string
+	Brokers, Pipeline, DataDir, Listen        string
+	Store, Table, QueryFile, Index            string
+	Properties, Tables                        []string
+	Ask                                       Asker // nil without a terminal
+}
+
+// Asker prompts the user for the values that no flag provides.
+type Asker interface {
+	// Text prompts for a line. An empty line selects defaultValue.
+	Text(ctx context.Context, question, defaultValue string) (string, error)
+	// Secret asks for a line that is not echoed. It may be empty.
+	Secret(ctx context.Context, question string) (string, error)
+}
+
+// Result is the output of init.
+type Result struct {
+	Summary  string // what was written, or what an existing file needs
+	Heading  string // of Problems
+	Problems []Finding
+	Next     string // the next steps
+}
+
+// UsageError is the error for an invalid flag or answer.
+type UsageError struct{ error }
+
+func (e UsageError) Unwrap() error { return e.error }
+
+func usageErrorf(format string, args ...any) error { return UsageError{fmt.Errorf(format, args...)} }
+
+// Run writes the config file. If the file exists, Run finishes what an earlier run left incomplete,
+// or returns the lines to add for a store.
+func (i *Init) Run(ctx context.Context) (*Result, error) {
+	flags := *i
+	result, err := i.run(ctx)
+	return result, i.withAnswers(err, &flags)
+}
+
+func (i *Init) run(ctx context.Context) (*Result, error) {
+	if result, err := i.resume(ctx); result != nil || err != nil {
+		return result, err
+	}
+	if err := i.askForStore(ctx); err != nil {
+		return nil, err
+	}
+	store, err := i.draftStore()
+	if err != nil {
+		return nil, err
+	}
+	if _, err := os.Lstat(i.File); err == nil && store != nil {
+		return i.addition(ctx, store)
+	}
+	if err := requireNewFile(i.File); err != nil {
+		return nil, err
+	}
+	d, err := i.draft(ctx, store)
+	if err != nil {
+		return nil, err
+	}
+	if err := i.chooseTables(ctx, d, store); err != nil {
+		return nil, err
+	}
+	cfg, err := d.parse(i.File)
+	if err != nil {
+		return nil, err
+	}
+	findings, err := Check(ctx, cfg)
+	if err != nil {
+		return nil, err
+	}
+	if err := ctx.Err(); err != nil {
+		return nil, fmt.Errorf("inspecting the servers: interrupted: %w", context.Cause(ctx))
+	}
+	if at := slices.IndexFunc(findings, func(f Finding) bool { return f.ID == "K01" && f.Severity == kafkasync.SeverityError }); at >= 0 {
+		return nil, notWritten(findings[at].Finding)
+	}
+	if err := d.writeSettings(ctx, cfg, i.File); err != nil {
+		return nil, err
+	}
+	text, err := d.text()
+	if err != nil {
+		return nil, err
+	}
+	if err := create(i.File, text, d.mode()); err != nil {
+		return nil, err
+	}
+	return d.report(i.File, findings), nil
+}
+
+// chooseTables lists the database's tables, and creates the rules. store may be nil.
+func (i *Init) chooseTables(ctx context.Context, d *draft, store *draftStore) error {
+	found, err := d.inspect(ctx)
+	if err != nil {
+		return err
+	}
+	if store != nil {
+		if err := store.setTable(cmp.Or(map[string]string{"postgres": "public"}[d.Kind], d.database), found.tables); err != nil {
+			return err
+		}
+		if len(i.Tables) == 0 { // the store needs no rules
+			schema, _ := source.SplitName(store.Table)
+			d.Pipeline = cmp.Or(d.Pipeline, pipelineName(schema))
+			return d.addStore(ctx, store, i.File, found)
+		}
+	}
+	patterns, err := i.patterns(ctx, d, found)
+	if err != nil {
+		return err
+	}
+	d.choose(found, patterns)
+	if store == nil {
+		return nil
+	}
+	return d.addStore(ctx, store, i.File, found)
+}
+
+// patterns returns the patterns of the tables to capture.
+func (i *Init) patterns(ctx context.Context, d *draft, found catalog) ([]string, error) {
+	patterns := i.Tables
+	switch all := d.allPatterns(found.tables); {
+	case len(patterns) > 0:
+	case len(found.tables) > 0 && i.Ask != nil:
+		question := fmt.Sprintf("The database has %s: %s\nTables to capture", human.Count(len(found.tables), "table"), shortList(found.tables))
+		answer, err := i.Ask.Text(ctx, question, strings.Join(all, ","))
+		if err != nil {
+			return nil, err
+		}
+		patterns = strings.FieldsFunc(answer, func(r rune) bool { return r == ',' || r == ' ' })
+		i.Tables = patterns
+	default:
+		return all, nil
+	}
+	for _, pattern := range patterns {
+		if err := route.ValidMatch(pattern); err != nil {
+			return nil, usageErrorf("invalid table pattern %q: %w; use the form SCHEMA.TABLE, such as public.*", pattern, err)
+		}
+	}
+	return patterns, nil
+}
+
+// requireNewFile returns an error if the file exists, or cannot be created because its directory is
+// missing.
+func requireNewFile(file string) error {
+	if _, err := os.Lstat(file); err == nil {
+		return fmt.Errorf("%s already exists, and init never overwrites a file: move the file away, or choose another path with -c FILE", file)
+	} else if !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("looking for %s: %w", file, err)
+	}
+	if _, err := os.Stat(filepath.Dir(file)); err != nil {
+		return fmt.Errorf("checking the directory of %s: %w", file, err)
+	}
+	return nil
+}
+
+func create(file, text string, mode fs.FileMode) error {
+	f, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
+	if err != nil {
+		return fmt.Errorf("writing the config file: %w", err)
+	}
+	_, err = f.WriteString(text)
+	if err := errors.Join(err, f.Close()); err != nil {
+		return fmt.Errorf("writing the config file: %w", err)
+	}
+	return nil
+}
+
+// notWritten returns the error for a server that cannot be inspected.
+func notWritten(f kafkasync.Finding) error {
+	fault := &kafkasync.Fault{Class: kafkasync.Stop, What: f.What, Fix: f.Fix}
+	if f.Why != "" {
+		fault.Err = errors.New(f.Why)
+	}
+	return fmt.Errorf("the config file was not written: %w", fault)
+}
+
+// report returns what has been written, what is left to fix, and the next commands.
+func (d *draft) report(file string, findings []Finding) *Result {
+	var text strings.Builder
+	publishes := "publishes " + human.Count(d.captured, "table")
+	switch {
+	case len(d.Rules) == 0:
+		publishes = "captures the tables that the store reads"
+	case d.captured == 0:
+		publishes = "publishes no tables yet: the matching tables do not exist, are not visible to the database user, or were skipped"
+	}
+	fmt.Fprintf(&text, "wrote %s: the pipeline %s %s\n", file, d.Pipeline, publishes)
+	if d.store != nil {
+		fmt.Fprintf(&text, "the store %s will be updated whenever rows change in %s\n", d.store.Name, shortList(append([]string{d.store.Table}, d.dependencies...)))
+	}
+	if d.store != nil && d.store.Settings != "" {
+		fmt.Fprintf(&text, "wrote %s: the index mapping, which you can edit\n", d.store.Settings)
+	}
+	if len(d.left) > 0 {
+		fmt.Fprintf(&text, "skipped tables (the config file says why): %s\n", shortList(d.left))
+	}
+	problems := problemsOf(findings)
+	result := &Result{Summary: text.String(), Heading: serverProblems, Problems: problems}
+	text.Reset()
+	text.WriteString("Next:\n")
+	if d.typed != "" {
+		fmt.Fprintf(&text, "  read -rs %s && export %[1]s   # type the database password; it is not in the config file\n", d.variable)
+	}
+	if d.store == nil {
+		text.WriteString(nextCommands(file))
+	} else {
+		result.Problems = withoutListedSQL(problems)
+		text.WriteString(d.store.next(file, problems, d.unmapped))
+	}
+	result.Next = text.String()
+	return result
+}
+
+const serverProblems = "Problems found on the servers:"
+
+// problemsOf returns the errors, then the warnings.
+func problemsOf(findings []Finding) (problems []Finding) {
+	for _, severity := range []kafkasync.Severity{kafkasync.SeverityError, kafkasync.SeverityWarning} {
+		for _, f := range findings {
+			if f.Severity == severity {
+				problems = append(problems, f)
+			}
+		}
+	}
+	return problems
+}
+
+// nextCommands returns what to type once the file is written.
+func nextCommands(file string) string {
+	switch file {
+	case LocalFile:
+		return "  kafkasync check\n  kafkasync run\n"
+	case InstalledFile: // the path that the systemd unit uses
+		return "  kafkasync check -c " + file + "\n  systemctl enable --now kafkasync   # the service reads passwords from " +
+			"/etc/kafkasync/environment\n"
+	}
+	return fmt.Sprintf("  kafkasync check -c %s\n  kafkasync run -c %[1]s\n", file)
+}
+
+// draft returns a draft with the settings that need no inspection of the servers.
+func (i *Init) draft(ctx context.Context, store *draftStore) (*draft, error) {
+	var err error
+	if i.URL == "" {
+		if i.Ask == nil {
+			return nil, usageErrorf("no database given, and no terminal to prompt on: use --database URL")
+		}
+		if i.URL, err = i.Ask.Text(ctx, "Database URL, such as postgres://cdc@127.0.0.1:5432/shop or mysql://cdc@127.0.0.1:3306", ""); err != nil {
+			return nil, err
+		}
+	}
+	d := &draft{DataDir: i.DataDir, Listen: i.Listen, Pipeline: i.Pipeline}
+	if err := d.setDatabase(i.URL); err != nil {
+		return nil, err
+	}
+	if err := i.setPassword(ctx, d); err != nil {
+		return nil, err
+	}
+	if err := i.chooseKafka(ctx, store, localKafka); err != nil {
+		return nil, err
+	}
+	if i.Brokers != embeddedKafka {
+		d.Brokers = strings.Split(i.Brokers, ",")
+	}
+	if d.Properties, err = properties(i.Properties); err != nil {
+		return nil, err
+	}
+	if d.DataDir == "" {
+		d.DataDir = "./data"
+		if path, err := filepath.Abs(i.File); err == nil && strings.HasPrefix(path, "/etc/") {
+			d.DataDir = "/var/lib/kafkasync" // the path that the systemd unit uses
+		}
+	}
+	d.setToken()
+	return d, nil
+}
+
+// setPassword chooses the variable or file from which the config file will read the password.
+func (i *Init) setPassword(ctx context.Context, d *draft) error {
+	d.variable = i.passwordVariable(d)
+	_, set := os.LookupEnv(d.variable)
+	switch {
+	case i.PasswordFile != "":
+		path, err := filepath.Abs(i.PasswordFile)
+		if err != nil {
+			return fmt.Errorf("locating the password file: %w", err)
+		}
+		d.Password, d.typed = "${file:"+path+"}", ""
+		return nil
+	case d.Password != "" && i.PasswordVariable == "": // the URL has a reference
+		return nil
+	case !set && i.PasswordVariable != "":
+		return usageErrorf("the environment variable %s (from --password-env) is not set", i.PasswordVariable)
+	case !set && d.typed == "" && !strings.HasPrefix(d.URL, "${") && i.Ask != nil:
+		var err error
+		if d.typed, err = i.Ask.Secret(ctx, "Database password, if any"); err != nil {
+			return err
+		}
+	}
+	if set || d.typed != "" {
+		d.Password = "${" + d.variable + "}"
+	}
+	return nil
+}
+
+func (i *Init) passwordVariable(d *draft) string {
+	return cmp.Or(i.PasswordVariable, map[string]string{"postgres": "PGPASSWORD"}[d.Kind], "MYSQL_PASSWORD")
+}

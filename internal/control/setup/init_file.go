@@ -1,0 +1,285 @@
+package setup
+
+import (
+	"cmp"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/url"
+	"os"
+	"regexp"
+	"strings"
+	"text/template"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+)
+
+// tokenVariable is the environment variable that the config file refers to for http.token, if it is
+// set. Otherwise the file gets a random token.
+const tokenVariable = "KAFKASYNC_TOKEN"
+
+// draft holds what init writes.
+type draft struct {
+	DataDir, Listen string
+	Token           string   // a reference, or a random token
+	Brokers         []string // none: the embedded broker
+	Properties      []property
+	Pipeline        string
+	Kind            string // postgres, mysql or mariadb
+	URL             string // without a password
+	Password        string // a reference, or ""
+	Rules           []draftRule
+	Store           string // its entry below stores:, or ""
+
+	database     string   // the database named in a MySQL URL
+	variable     string   // the environment variable that Password refers to
+	typed        string   // the password, if no variable or file has it yet
+	captured     int      // how many tables the rules publish
+	left         []string // tables that cannot be published
+	store        *draftStore
+	dependencies []string // the other tables that the store's query reads
+	unmapped     bool     // the mapping is missing, because the role may not run the query yet
+}
+
+type property struct{ Key, Value string }
+
+// draftRule is a rule with its comment.
+type draftRule struct {
+	Match, Topic string
+	Skip         bool
+	Comments     []string
+}
+
+const draftText = `# kafkasync config file. All keys: https://github.com/kafkasync/kafkasync/blob/main/docs/configuration.md
+# ${NAME} stands for an environment variable, ${file:/path} for the content of a file.
+
+# The node's state, including its WAL or binlog position. Keep this directory between restarts.
+data_dir: {{yaml .DataDir}}
+
+http:
+  listen: {{yaml .Listen}}   # the status page
+  token: {{yaml .Token}}   # keep it secret; required by admin commands such as 'kafkasync recover'
+
+{{if not .Brokers -}}
+kafka: embedded   # single node only; each start resends all rows. For a Kafka cluster: {brokers: [HOST:PORT]}
+{{- else -}}
+kafka:
+  brokers: [{{range $n, $b := .Brokers}}{{if $n}}, {{end}}{{yaml $b}}{{end}}]
+{{- if .Properties}}
+  config:
+{{- range .Properties}}
+    {{yaml .Key}}: {{yaml .Value}}
+{{- end}}
+{{- end}}
+  # topics: {partitions: 12, replication: -1}   # for topics that kafkasync creates; -1 is the broker default
+{{- end}}
+
+pipelines:
+  - name: {{yaml .Pipeline}}
+    source:
+      {{.Kind}}:
+        url: {{yaml .URL}}
+{{- if .Password}}
+        password: {{yaml .Password}}
+{{- end}}
+{{- if .Rules}}
+    # When to publish existing rows. all: at the first start and after missed changes; gaps: only after missed changes; off: never.
+    # backfill: all
+    tables:   # the first matching rule applies
+{{- range .Rules}}{{range .Comments}}
+      # {{.}}
+{{- end}}
+      - match: {{yaml .Match}}
+{{- if .Skip}}
+        skip: true
+{{- end}}
+{{- if .Topic}}
+        topic: {{yaml .Topic}}
+{{- end}}
+{{- end}}
+{{- end}}
+{{if .Store}}
+stores:
+{{.Store}}{{end}}`
+
+// setToken creates the token, so that recover works in the first incident, or refers to the one in
+// the environment.
+func (d *draft) setToken() {
+	d.Token = rand.Text()
+	if os.Getenv(tokenVariable) != "" {
+		d.Token = "${" + tokenVariable + "}"
+	}
+}
+
+// mode returns who may read the file: only its owner, if it holds a token.
+func (d *draft) mode() fs.FileMode {
+	if strings.HasPrefix(d.Token, "${") {
+		return 0o644
+	}
+	return 0o600
+}
+
+func (d *draft) text() (string, error) { return renderTemplate(draftText, d) }
+
+// renderTemplate executes a template for the config file.
+func renderTemplate(form string, values any) (string, error) {
+	var text strings.Builder
+	parsed := template.Must(template.New("").Funcs(template.FuncMap{"yaml": scalar}).Parse(form))
+	if err := parsed.Execute(&text, values); err != nil {
+		return "", fmt.Errorf("writing the config file: %w", err)
+	}
+	return text.String(), nil
+}
+
+var (
+	// plainScalar matches values that need no quotes in YAML, even inside [ ]: references, names
+	// and addresses.
+	plainScalar = regexp.MustCompile(`^(\$\{[A-Za-z0-9_:/.-]+\}|(\./|/|[A-Za-z])[A-Za-z0-9_./@?=&%+*-]*(:[A-Za-z0-9_./@?=&%+*-]+)*|[0-9]+(\.[0-9]+){3}:[0-9]+)$`)
+	// yamlWord matches words that YAML reads as a boolean or null.
+	yamlWord = regexp.MustCompile(`(?i)^(true|false|yes|no|on|off|null|y|n)$`)
+)
+
+// scalar returns a text as YAML, in quotes if it needs them.
+func scalar(text string) (string, error) {
+	if plainScalar.MatchString(text) && !yamlWord.MatchString(text) {
+		return text, nil
+	}
+	quoted, err := json.Marshal(text) // a JSON string is valid YAML
+	return string(quoted), err
+}
+
+// parse parses the draft as run would, using the typed password if it is not in a variable yet.
+func (d *draft) parse(file string) (*config.Config, error) {
+	text, err := d.text()
+	if err != nil {
+		return nil, err
+	}
+	cfg, err := config.Parse(file, []byte(text), d.lookupEnv)
+	var problems config.Problems
+	// omit the positions: the file does not exist yet
+	if errors.As(err, &problems) || err == nil && errors.As(cfg.StoresProblem, &problems) {
+		return nil, UsageError{&kafkasync.Fault{Class: kafkasync.Stop, What: problems[0].What, Fix: problems[0].Fix}}
+	}
+	return cfg, err
+}
+
+func (d *draft) lookupEnv(name string) (string, bool) {
+	if name == d.variable && d.typed != "" {
+		return d.typed, true
+	}
+	return os.LookupEnv(name)
+}
+
+// setDatabase converts an application's database URL for the config file: it removes the password,
+// and the database name of a MySQL URL.
+func (d *draft) setDatabase(address string) error {
+	known := address
+	if name, ok := strings.CutPrefix(address, "${"); ok {
+		known = os.Getenv(strings.TrimSuffix(name, "}"))
+	}
+	scheme, rest, _ := strings.Cut(known, "://")
+	kinds := map[string]string{"postgres": "postgres", "postgresql": "postgres", "mysql": "mysql", "mysql2": "mysql", "mariadb": "mariadb"}
+	if d.Kind = kinds[scheme]; d.Kind == "" {
+		return usageErrorf("--database needs a URL that starts with postgres://, mysql:// or mariadb://")
+	}
+	if known != address {
+		d.URL = address
+		return nil
+	}
+	rest, query, _ := strings.Cut(rest, "?")
+	if at := strings.LastIndex(rest, "@"); at >= 0 {
+		user, password, _ := strings.Cut(rest[:at], ":")
+		d.setPassword(password, url.PathUnescape)
+		rest = user + rest[at:]
+	}
+	if d.Kind != "postgres" {
+		rest, d.database, _ = strings.Cut(rest, "/")
+		rest += "/"
+	}
+	query, err := d.takePassword(query)
+	if err != nil {
+		return err
+	}
+	if query != "" {
+		rest += "?" + query
+	}
+	d.URL = d.Kind + "://" + rest
+	return nil
+}
+
+// setPassword stores the password from a URL, which may be a reference.
+func (d *draft) setPassword(text string, unescape func(string) (string, error)) {
+	if strings.HasPrefix(text, "${") {
+		d.Password = text
+		return
+	}
+	d.typed = text
+	if plain, err := unescape(text); err == nil {
+		d.typed = plain
+	}
+}
+
+// takePassword stores a password parameter, and returns the URL's other parameters.
+func (d *draft) takePassword(query string) (string, error) {
+	var left []string
+	for one := range strings.SplitSeq(query, "&") {
+		name, value, _ := strings.Cut(one, "=")
+		if plain, err := url.QueryUnescape(name); err == nil {
+			name = plain
+		}
+		switch {
+		case name == "password":
+			d.setPassword(value, url.QueryUnescape)
+		case name == "sslpassword" && !strings.HasPrefix(value, "${"):
+			return "", usageErrorf("--database contains an sslpassword, which would be written to the config file: " +
+				"put the password into an environment variable, and refer to it with 'sslpassword=${SSL_PASSWORD}'")
+		default:
+			left = append(left, one)
+		}
+	}
+	return strings.Join(left, "&"), nil
+}
+
+// properties reads the values of --kafka-config.
+func properties(texts []string) ([]property, error) {
+	var all []property
+	for _, text := range texts {
+		key, value, ok := strings.Cut(text, "=")
+		secret := strings.Contains(key, "password") || strings.Contains(key, "secret") || strings.HasSuffix(key, ".pem")
+		switch {
+		case !ok || key == "":
+			return nil, usageErrorf("--kafka-config %q is invalid: expected KEY=VALUE", key)
+		case secret && !strings.HasPrefix(value, "${"):
+			return nil, usageErrorf("--kafka-config %s would put a secret into the config file: put the secret into an environment variable, "+
+				"and refer to it with '%[1]s=${KAFKA_PASSWORD}'", key)
+		}
+		all = append(all, property{key, value})
+	}
+	return all, nil
+}
+
+var notInNames = regexp.MustCompile(`[^a-z0-9]+`)
+
+// pipelineName derives a valid pipeline name from a database name.
+func pipelineName(database string) string {
+	name := strings.Trim(notInNames.ReplaceAllString(strings.ToLower(database), "_"), "_")
+	return cmp.Or(name[:min(len(name), 40)], "main")
+}
+
+// databaseOf returns the database name of a valid Postgres URL.
+func databaseOf(address string) string {
+	address, _, _ = strings.Cut(address, "?")
+	_, address, _ = strings.Cut(address, "://")
+	_, name, _ := strings.Cut(address, "/")
+	return name
+}
+
+// shortList joins the first few names, and counts the rest.
+func shortList(names []string) string { return human.Abridged(names, 8) }
+
+// indent prefixes every line of text but the first with blanks.
+func indent(blanks, text string) string { return strings.ReplaceAll(text, "\n", "\n"+blanks) }

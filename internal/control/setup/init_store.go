@@ -1,0 +1,289 @@
+package setup
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/control/database"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/typo"
+	"github.com/kafkasync/kafkasync/internal/store/query"
+	"github.com/kafkasync/kafkasync/internal/store/targets"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// draftStore is the store that init writes.
+type draftStore struct {
+	Name, Table string
+	Pipeline    string // "" if the file has only one
+	Index       string // the value of --index, or ""
+	Query       string
+	Target, URL string // the kind of target, and its address
+	Settings    string // the path of the settings file that init has written; "": none
+
+	queryFile string
+}
+
+// urlPassword matches a URL with a literal password, as opposed to a reference.
+var urlPassword = regexp.MustCompile(`^[a-z]+://[^/@:]*:([^$/@]|\$[^{])[^/]*@`)
+
+// draftStore reads the flags for a store; it returns nil without them.
+func (i *Init) draftStore() (*draftStore, error) {
+	if i.Store == "" && i.Table == "" && i.QueryFile == "" && i.Index == "" {
+		return nil, nil
+	}
+	s := &draftStore{Table: route.TableName(i.Table), Index: i.Index, queryFile: i.QueryFile}
+	s.Target, s.URL, _ = strings.Cut(i.Store, "=")
+	kind, known := targets.Find(s.Target)
+	switch {
+	case !known || s.URL == "":
+		return nil, usageErrorf("--store is missing or invalid: expected one of %s=URL", strings.Join(targets.Names(), "=URL, "))
+	case urlPassword.MatchString(s.URL):
+		return nil, usageErrorf("--store contains a password, which would be written to the config file: "+
+			"put the password into an environment variable, and refer to it with '%s=SCHEME://USER:${STORE_PASSWORD}@HOST'", s.Target)
+	case s.Table == "":
+		return nil, usageErrorf("the store's root table is missing: use --table TABLE to name the table that has one row per document")
+	case i.Index != "" && !slices.Contains(kind.KeyNames(), "index"):
+		return nil, usageErrorf("--index does not apply to the target %s", s.Target)
+	case kind.IDsOnly && i.QueryFile != "":
+		return nil, usageErrorf("--query does not apply to the target %s, which receives only ids", s.Target)
+	}
+	if i.QueryFile != "" {
+		var err error
+		if s.Query, err = readQuery(i.QueryFile); err != nil {
+			return nil, err
+		}
+	}
+	return s, nil
+}
+
+// setTable qualifies the table name with its schema, and names the store after the table. tables
+// lists the database's tables, if they are known.
+func (s *draftStore) setTable(schema string, tables []string) error {
+	if !strings.Contains(s.Table, ".") {
+		named := slices.DeleteFunc(slices.Clone(tables), func(full string) bool { _, name := source.SplitName(full); return name != s.Table })
+		if len(named) == 1 {
+			schema, _ = source.SplitName(named[0])
+		}
+		if schema == "" {
+			return usageErrorf("the table name must include its database: use --table DATABASE.%s", s.Table)
+		}
+		s.Table = source.FullName(schema, s.Table)
+	}
+	_, name := source.SplitName(s.Table)
+	s.Name = pipelineName(name)
+	if kind, _ := targets.Find(s.Target); kind.Rename != nil {
+		s.Name = kind.Rename(s.Name)
+	}
+	return nil
+}
+
+// text returns the store as an entry below stores:.
+func (s *draftStore) text() (string, error) {
+	kind, _ := targets.Find(s.Target)
+	var form strings.Builder
+	form.WriteString(draftStoreText)
+	for line := range strings.Lines(kind.Template) {
+		form.WriteString("      " + strings.TrimSuffix(line, "\n") + "\n")
+	}
+	return renderTemplate(form.String(), s)
+}
+
+const draftStoreText = `  - name: {{yaml .Name}}
+{{- if .Pipeline}}
+    pipeline: {{yaml .Pipeline}}
+{{- end}}
+    table: {{yaml .Table}}   # one document per row
+{{- if .Query}}
+    query: |
+{{.Block}}
+{{- end}}
+    {{.Target}}:
+      url: {{yaml .URL}}
+`
+
+// Block returns the query as the lines of a YAML block scalar, whose first line sets the
+// indentation.
+func (s *draftStore) Block() string {
+	const margin = "      "
+	return margin + indent(margin, strings.ReplaceAll(strings.TrimSpace(s.Query), "${", "$${"))
+}
+
+// trace derives the dependencies of the query. It returns the rules of the pipeline, too.
+func (s *draftStore) trace(ctx context.Context, cfg *config.Config, p config.Pipeline) (*source.Trace, *route.Router, error) {
+	trace, rules, err := traceOf(ctx, cfg, p, source.Query{Table: s.Table, SQL: s.Query})
+	if errors.As(err, new(*source.QueryError)) {
+		f := queryFinding(err, config.Place{File: s.queryFile, Line: 1, Column: 1, Block: true})
+		err = &kafkasync.Fault{Class: kafkasync.Stop, What: f.What, Fix: f.Fix}
+	}
+	return trace, rules, err
+}
+
+// addStore adds a store to the draft, if the database accepts its query.
+func (d *draft) addStore(ctx context.Context, s *draftStore, file string, found catalog) (err error) {
+	tables := found.tables
+	if d.Store, err = s.text(); err != nil {
+		return err
+	}
+	cfg, err := d.parse(file)
+	if err != nil {
+		return err
+	}
+	trace, _, err := s.trace(ctx, cfg, cfg.Pipelines[0])
+	denied, isDenied := errors.AsType[*source.DeniedError](err)
+	switch {
+	case isDenied && (slices.Contains(tables, s.Table) || typo.Nearest(s.Table, tables) == ""): // MySQL hides unreadable tables
+		d.dependencies = denied.Tables
+	case !slices.Contains(tables, s.Table) && !strings.Contains(fmt.Sprint(err), s.Table+" is a view"):
+		return missingTable(s.Table, tables, err)
+	case err != nil:
+		return fmt.Errorf("the config file was not written: %w", err)
+	default:
+		for i := range trace.Tables {
+			d.dependencies = append(d.dependencies, trace.Tables[i].Table)
+		}
+	}
+	d.store, d.dependencies = s, slices.DeleteFunc(d.dependencies, func(table string) bool { return table == s.Table })
+	return nil
+}
+
+// missingTable returns the error for a root table that is not among the visible tables.
+func missingTable(table string, tables []string, cause error) error {
+	fix := typo.Fix(table, tables, "the tables are "+cmp.Or(shortList(tables), "all hidden, or the database is empty"))
+	if errors.As(cause, new(*source.DeniedError)) {
+		_, fault := kafkasync.FaultOf(cause)
+		fix += "\nif the table exists:\n" + fault.Fix
+	}
+	return usageErrorf("table %s does not exist, or is not visible to the database user: %s", table, fix)
+}
+
+// next returns the steps that remain until the store has its documents.
+func (s *draftStore) next(file string, problems []Finding, unmapped bool) string {
+	kind, _ := targets.Find(s.Target)
+	where, _ := renderTemplate(kind.Destination, s) // a test executes the templates of all targets
+	steps := sqlSteps(problems)
+	if unmapped {
+		steps += againCommand(file)
+	}
+	return steps + nextCommands(file) +
+		fmt.Sprintf("\n'kafkasync run' loads the store, and keeps it in sync. The documents appear %s; "+
+			"'kafkasync status' shows the progress.\n", where)
+}
+
+// addition returns what an existing file needs for a store, and what the database needs.
+func (i *Init) addition(ctx context.Context, s *draftStore) (*Result, error) {
+	cfg, err := i.loadExisting()
+	if err != nil {
+		return nil, err
+	}
+	if known := i.existing(cfg, s); known != nil {
+		return i.complete(ctx, cfg, []*config.Store{known})
+	}
+	p, err := i.pipelineOf(cfg, s)
+	if err != nil {
+		return nil, err
+	}
+	var text strings.Builder
+	fmt.Fprintf(&text, "# %s already exists and was not changed. The store needs the following additions.\n", i.File)
+	if cfg.HTTP.Token == "" {
+		fmt.Fprintf(&text, "\n# Add to the http section, and restart the nodes:\n  token: %s\n", rand.Text())
+	}
+	text.WriteString(publish(&p, s.Table))
+	problems, err := s.needs(ctx, *cfg, p)
+	if err != nil {
+		return nil, err
+	}
+	entry, err := s.text()
+	if err != nil {
+		return nil, err
+	}
+	if len(cfg.Stores) > 0 || cfg.StoresProblem != nil {
+		text.WriteString("\n# Add to the stores section:\n" + entry)
+	} else {
+		text.WriteString("\n# Add at the end of the file:\nstores:\n" + entry)
+	}
+	return &Result{
+		Summary: text.String(), Heading: "Problems found with the query:", Problems: withoutListedSQL(problems),
+		Next: "If the node is running, run 'kafkasync reload' after you edit the stores section, " +
+			"or restart it if you also edit other sections. Next:\n" + s.next(i.File, problems, false),
+	}, nil
+}
+
+// needs returns the problems of a store's query, and the database problems that SQL can fix.
+func (s *draftStore) needs(ctx context.Context, cfg config.Config, p config.Pipeline) ([]Finding, error) {
+	q := source.Query{Table: s.Table, SQL: s.Query}
+	var found []kafkasync.Finding
+	trace, rules, err := s.trace(ctx, &cfg, p)
+	switch {
+	case errors.As(err, new(*source.DeniedError)):
+		found = append(deniedAdvice(err, rules, q), kafkasync.FindingOf("S02", err))
+	case err != nil:
+		return nil, err
+	default:
+		found = query.Findings(rules, q, trace)
+	}
+	router, err := route.New(p.Name, p.Rules, p.Encoding)
+	if err != nil {
+		return nil, fmt.Errorf("reading the table rules of pipeline %s: %w", p.Name, err)
+	}
+	cfg.Stores = append(slices.Clone(cfg.Stores), config.Store{Pipeline: p.Name, Table: s.Table, Query: s.Query})
+	ofSource := checkSource(ctx, &cfg, p, &tableRecorder{Router: router}, database.CheckOptions{})
+	var all []Finding
+	for _, f := range append(found, slices.DeleteFunc(ofSource, func(f kafkasync.Finding) bool { return f.SQL == "" })...) {
+		all = append(all, Finding{Finding: f})
+	}
+	return problemsOf(all), nil
+}
+
+// publish changes the rule that keeps a store's table from being published, and returns
+// instructions for the same edit; "" if there is no such rule.
+func publish(p *config.Pipeline, table string) string {
+	at := slices.IndexFunc(p.Rules, func(r route.Rule) bool { return route.Covers(r.Match, table) })
+	how := "add this as the first rule under tables:\n      - match: " + table
+	switch {
+	case at >= 0 && p.Rules[at].Unpublished: // keep the rule's touches
+		p.Rules = slices.Clone(p.Rules)
+		p.Rules[at].Unpublished, how = false, "remove 'publish: false' from the rule for "+p.Rules[at].Match
+	case at >= 0 && p.Rules[at].Skip:
+		p.Rules = append([]route.Rule{{Match: table}}, p.Rules...)
+	default:
+		return ""
+	}
+	return fmt.Sprintf("\n# To publish %s in pipeline %s, %s\n", table, p.Name, how)
+}
+
+// pipelineOf returns the pipeline of an existing file to which a new store belongs, and completes
+// the names of the store.
+func (i *Init) pipelineOf(cfg *config.Config, s *draftStore) (config.Pipeline, error) {
+	var names []string
+	for _, p := range cfg.Pipelines {
+		names = append(names, p.Name)
+	}
+	at := slices.Index(names, cmp.Or(i.Pipeline, names[0]))
+	if at < 0 || i.Pipeline == "" && len(names) > 1 {
+		return config.Pipeline{}, usageErrorf("cannot tell which pipeline in %s the store belongs to: use --pipeline %s",
+			i.File, strings.Join(names, " or "))
+	}
+	p, schema := cfg.Pipelines[at], ""
+	if len(names) > 1 {
+		s.Pipeline = p.Name
+	}
+	if p.Postgres.URL != "" {
+		schema = "public"
+	}
+	if err := s.setTable(schema, nil); err != nil {
+		return p, err
+	}
+	for n, name := 2, s.Name; slices.ContainsFunc(cfg.Stores, func(other config.Store) bool { return other.Name == s.Name }); n++ {
+		s.Name = fmt.Sprintf("%.36s_%d", name, n)
+	}
+	return p, nil
+}

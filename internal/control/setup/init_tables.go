@@ -1,0 +1,167 @@
+package setup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/control/database"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// catalog holds the tables of a database.
+type catalog struct {
+	tables        []string                     // sorted
+	unpublishable map[string]kafkasync.Finding // why a table cannot be published as it is
+}
+
+// inspect asks the database for its tables.
+func (d *draft) inspect(ctx context.Context) (catalog, error) {
+	found, err := d.inspectAs(ctx)
+	var wrong *flavourError
+	if errors.As(err, &wrong) { // a URL that starts with mysql:// is usual for MariaDB too
+		other := map[string]string{"mysql": "mariadb", "mariadb": "mysql"}[d.Kind]
+		d.URL = strings.Replace(d.URL, d.Kind+"://", other+"://", 1)
+		d.Kind = other
+		found, err = d.inspectAs(ctx)
+	}
+	return found, err
+}
+
+// flavourError is the error for a MariaDB server that is configured as MySQL, or the reverse.
+type flavourError struct{ error }
+
+func (d *draft) inspectAs(ctx context.Context) (catalog, error) {
+	all := *d
+	all.Pipeline, all.Rules = "init", []draftRule{{Match: "*.*"}}
+	cfg, err := all.parse("")
+	if err != nil {
+		return catalog{}, err
+	}
+	p := cfg.Pipelines[0]
+	if d.Pipeline == "" && d.Kind == "postgres" {
+		d.Pipeline = pipelineName(databaseOf(p.Postgres.URL))
+	}
+	router, err := route.New(p.Name, p.Rules, p.Encoding)
+	if err != nil {
+		return catalog{}, fmt.Errorf("reading the table rules: %w", err)
+	}
+	seen := &tableRecorder{Router: router}
+	findings := database.Check(ctx, cfg, p, seen, database.CheckOptions{})
+	if err := ctx.Err(); err != nil {
+		return catalog{}, fmt.Errorf("inspecting the database: interrupted: %w", context.Cause(ctx))
+	}
+	// the check ended before it listed the tables
+	if !slices.ContainsFunc(findings, func(f kafkasync.Finding) bool { return f.ID == "T01" }) {
+		return catalog{}, inspectionError(findings)
+	}
+	slices.Sort(seen.tables)
+	c := catalog{tables: slices.Compact(seen.tables), unpublishable: map[string]kafkasync.Finding{}}
+	c.markUnpublishable(findings, router)
+	return c, nil
+}
+
+// inspectionError returns the error for the finding that ended a database check.
+func inspectionError(findings []kafkasync.Finding) error {
+	var last kafkasync.Finding
+	for _, f := range findings {
+		if f.Severity == kafkasync.SeverityError {
+			last = f
+		}
+	}
+	err := notWritten(last)
+	if last.ID == "M02" {
+		return &flavourError{err}
+	}
+	return err
+}
+
+// markUnpublishable records the tables that cannot be published, from the errors that name them.
+func (c *catalog) markUnpublishable(findings []kafkasync.Finding, router *route.Router) {
+	// Other errors that name tables, such as a missing privilege, are fixed on the server, not by
+	// skipping tables.
+	ofTables := []string{"T03", "P11", "P12", "P13", "P14", "M20", "M21", "M22", "R05"}
+	for _, f := range findings {
+		if f.Severity != kafkasync.SeverityError || !slices.Contains(ofTables, f.ID) {
+			continue
+		}
+		for word := range strings.FieldsSeq(f.What) {
+			table := strings.TrimRight(word, ",:;")
+			if _, is := slices.BinarySearch(c.tables, table); is && c.unpublishable[table].ID == "" {
+				// Omit the part about the rule, which init made up for the inspection.
+				f.What, _, _ = strings.Cut(f.What, ", and its rule")
+				c.unpublishable[table] = f
+			}
+		}
+	}
+	for _, table := range c.tables {
+		if _, err := router.Topics([]string{table}); err != nil && c.unpublishable[table].ID == "" {
+			c.unpublishable[table] = kafkasync.FindingOf("K02", err)
+		}
+	}
+}
+
+// allPatterns returns the patterns for all tables: one for each schema.
+func (d *draft) allPatterns(tables []string) []string {
+	var patterns []string
+	for _, table := range tables {
+		schema, _ := source.SplitName(table)
+		if d.database == "" || schema == d.database {
+			patterns = append(patterns, source.FullName(schema, "*"))
+		}
+	}
+	if len(patterns) == 0 { // no tables yet
+		return []string{cmp.Or(map[string]string{"postgres": "public"}[d.Kind], d.database, "*") + ".*"}
+	}
+	slices.Sort(patterns)
+	return slices.Compact(patterns)
+}
+
+// choose creates the rules for the tables that the patterns match. A table that cannot be published
+// gets a skip rule with the reason, because check would otherwise reject the file.
+func (d *draft) choose(c catalog, patterns []string) {
+	matched := map[string][]string{}
+	names := map[string]bool{}
+	topic := "" // the default: the table's name
+	var rules []draftRule
+	for _, table := range c.tables {
+		at := slices.IndexFunc(patterns, func(p string) bool { return route.Covers(p, table) })
+		if at < 0 {
+			continue
+		}
+		// for a table that was named explicitly, check reports the problem
+		if why, unpublishable := c.unpublishable[table]; unpublishable && patterns[at] != table {
+			rules = append(rules, draftRule{Match: table, Skip: true, Comments: []string{"left out: " + oneLine(why.What), "to publish it: " + oneLine(why.Fix)}})
+			d.left = append(d.left, table)
+			continue
+		}
+		_, name := source.SplitName(table)
+		if names[name] { // two schemas have a table of that name, and would share a topic
+			topic = "{schema}.{table}"
+		}
+		names[name] = true
+		matched[patterns[at]] = append(matched[patterns[at]], name)
+		d.captured++
+	}
+	for _, p := range patterns {
+		comment := "matches no table yet"
+		if names := matched[p]; len(names) > 0 {
+			comment = human.Count(len(names), "table") + ": " + oneLine(shortList(names))
+		}
+		rules = append(rules, draftRule{Match: p, Topic: topic, Comments: []string{comment}})
+	}
+	d.Rules = rules
+	if d.Pipeline == "" {
+		schema, _ := source.SplitName(patterns[0])
+		d.Pipeline = pipelineName(schema)
+	}
+}
+
+// oneLine collapses whitespace, so that any text fits in a comment.
+func oneLine(text string) string { return strings.Join(strings.Fields(text), " ") }

@@ -1,0 +1,169 @@
+package status
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
+	"github.com/kafkasync/kafkasync/internal/datapath/backfill/raftstore"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/raftstate"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// addBackfills adds the backfills to the status, and the gaps, each with the command or the
+// backfill that closes it.
+func (r *Collector) addBackfills(status *api.Status, state raftstate.Status) {
+	for _, p := range state.Pipelines {
+		closedBy, mode := map[source.Gap]backfill.Backfill{}, r.Pipelines.BackfillMode(p.Name)
+		// by table: the earliest start of the next backfill that closes gaps
+		notBefore := map[string]time.Time{}
+		for _, one := range r.backfillsOf(p) {
+			if one.Recorded() {
+				if one.Repairs() {
+					notBefore[one.Table] = one.Rested()
+				}
+				status.Repairs = append(status.Repairs, r.repairsOf(p.Name, &one)...)
+				continue
+			}
+			status.Backfills = append(status.Backfills, BackfillOf(p.Name, &one))
+			if one.State == backfill.Done { // the same gap may have been recorded again
+				status.Repairs = append(status.Repairs, r.repairsOf(p.Name, &one)...)
+				continue
+			}
+			for _, g := range one.Gaps {
+				closedBy[g] = one
+			}
+		}
+		for _, g := range p.Gaps {
+			shown := GapOf(p.Name, g, mode)
+			if one, known := closedBy[g]; known {
+				shown.Fix, shown.Closing = cmp.Or(gapFix(p.Name, &one), shown.Fix), one.State == backfill.Running && one.Error == ""
+				shown.Fault = one.Fault
+			} else if left := time.Until(notBefore[g.Table]); shown.Closing && left > 0 {
+				shown.Fix = fmt.Sprintf("wait: a backfill will resend the table in %s; "+
+					"the start is delayed because the previous backfill has just ended",
+					human.Seconds(left.Seconds()))
+			}
+			status.Gaps = append(status.Gaps, shown)
+		}
+	}
+	slices.SortStableFunc(status.Backfills, func(a, b api.Backfill) int { return cmp.Compare(a.ID, b.ID) })
+}
+
+// repairsOf returns the gaps that a backfill has closed, if it ended within the last day.
+func (r *Collector) repairsOf(pipeline string, one *backfill.Backfill) (all []api.Repair) {
+	const shownFor = 24 * time.Hour
+	if !one.Repairs() || time.Since(one.Ended) > shownFor {
+		return nil
+	}
+	state := api.SentAgain
+	if one.Ended.Before(r.consumers.readAll(one.Topic)) {
+		state = api.Healed
+	}
+	for _, g := range one.Gaps {
+		if g.Cause != source.Existing {
+			all = append(all, api.Repair{
+				Pipeline: pipeline, Table: g.Table, From: string(g.From), To: string(g.To), Cause: g.Cause, State: state, Rows: one.Rows,
+				Began: one.Began.UTC().Truncate(time.Millisecond), Ended: one.Ended.UTC().Truncate(time.Millisecond),
+			})
+		}
+	}
+	return all
+}
+
+// backfillsOf returns the stored backfills of a pipeline, even if it is no longer in the config
+// file.
+func (r *Collector) backfillsOf(p raftstate.Pipeline) []backfill.Backfill {
+	if m := r.Pipelines.Find(p.Name); m != nil {
+		return m.Backfills.Decode(p.Backfills)
+	}
+	return (&raftstore.Repository{}).Decode(p.Backfills)
+}
+
+// countBackfills counts the backfills that have not ended, by state. A refresh never ends, so one
+// that runs without an error is not counted.
+func countBackfills(all []backfill.Backfill) (n api.BackfillCounts) {
+	for i := range all {
+		switch one := &all[i]; {
+		case one.State == backfill.Paused:
+			n.Paused++
+		case one.State == backfill.Running && one.Error != "":
+			n.Waiting++
+		case one.State == backfill.Running && one.Why != backfill.Refresh:
+			n.Running++
+		}
+	}
+	return n
+}
+
+// GapOf returns a gap for the status, with the fix that applies until a backfill is assigned to it.
+func GapOf(pipeline string, g source.Gap, mode backfill.Mode) api.Gap {
+	fix, closing := "wait: a backfill will resend the table", true
+	switch {
+	case g.To == "":
+		fix = "wait until the pipeline captures the table's changes again: a backfill will then resend the table"
+		if mode == backfill.Off {
+			fix, closing = "once the pipeline captures the table's changes again: "+startText(pipeline, g.Table), false
+		}
+	case !mode.Closes(g):
+		fix, closing = startText(pipeline, g.Table), false
+	}
+	return api.Gap{Pipeline: pipeline, Table: g.Table, From: string(g.From), To: string(g.To), Cause: g.Cause, Fix: fix, Closing: closing}
+}
+
+// markBlocked gives the gaps that a backfill would close the reason why none can start. It does
+// nothing if reason is nil.
+func markBlocked(gaps []api.Gap, reason *kafkasync.Fault) {
+	for i := range gaps {
+		if g := &gaps[i]; reason != nil && g.Closing {
+			g.Fix, g.Closing = reason.Fix+": "+reason.What, false
+		}
+	}
+}
+
+func startText(pipeline, table string) string {
+	return fmt.Sprintf("kafkasync backfill start %s --table %s", pipeline, table)
+}
+
+// gapFix returns the fix for the gaps that are assigned to a backfill; "" if the backfill's state
+// suggests none.
+func gapFix(pipeline string, one *backfill.Backfill) string {
+	switch {
+	case one.State == backfill.Canceled: // no other backfill begins automatically
+		return startText(pipeline, one.Table)
+	case one.Error != "":
+		return one.Error
+	case one.State == backfill.Running && !one.Sent.IsZero():
+		return fmt.Sprintf("wait: backfill %d has resent %d rows. The table is empty or may still be loading, "+
+			"so the purge of stale rows is postponed for up to an hour", one.ID, one.Rows)
+	case one.State == backfill.Running && one.Total > 0:
+		return fmt.Sprintf("wait: backfill %d is resending the table (%d of about %d "+
+			"rows so far)", one.ID, one.Rows, max(one.Total, one.Rows))
+	case one.State == backfill.Running:
+		return fmt.Sprintf("wait: backfill %d is resending the table (%d rows so far)", one.ID, one.Rows)
+	case one.State == backfill.Paused:
+		return fmt.Sprintf("kafkasync backfill resume %d", one.ID)
+	}
+	return ""
+}
+
+// BackfillOf returns a backfill as the API shows it.
+func BackfillOf(pipeline string, one *backfill.Backfill) api.Backfill {
+	b := api.Backfill{
+		ID: one.ID, Pipeline: pipeline, Table: one.Table, Where: one.Where, For: one.For, Rate: one.Rate, Why: string(one.Why),
+		State: string(one.State), LastError: api.LastError{Error: one.Error, Fault: one.Fault}, Rows: one.Rows, Total: max(one.Total, -1),
+		FirstFill: one.FirstFill(),
+	}
+	if !one.Began.IsZero() && one.Since != 0 {
+		b.Began = new(one.Began.UTC().Truncate(time.Millisecond))
+	}
+	if !one.Ended.IsZero() {
+		b.Ended = new(one.Ended.UTC().Truncate(time.Millisecond))
+	}
+	return b
+}

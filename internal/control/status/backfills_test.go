@@ -1,0 +1,74 @@
+package status
+
+import (
+	"encoding/json"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/supervisor"
+	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
+	"github.com/kafkasync/kafkasync/internal/datapath/backfill/raftstore"
+	"github.com/kafkasync/kafkasync/raftstate"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+func TestCountBackfills_GroupsByState(t *testing.T) {
+	var fills []raftstate.Backfill
+	for i, data := range []string{
+		`{"why":"gap","state":"running"}`, `{"why":"order","state":"running"}`, `{"why":"refresh","state":"running"}`,
+		`{"why":"gap","state":"running","error":"GRANT"}`, `{"why":"refresh","state":"running","error":"GRANT"}`,
+		`{"why":"order","state":"paused","error":"GRANT"}`, `{"why":"order","state":"done"}`, `{"why":"order","state":"failed","error":"syntax"}`, `{"why":"gap","state":"canceled"}`,
+	} {
+		fills = append(fills, raftstate.Backfill{ID: uint64(i + 1), Revision: 1, Data: data})
+	}
+	if got, want := countBackfills((&raftstore.Repository{}).Decode(fills)), (api.BackfillCounts{Running: 2, Waiting: 2, Paused: 1}); got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
+func TestGaps_CanceledBackfillSuggestsStartCommand(t *testing.T) {
+	gap := source.Gap{Table: "public.items", From: "1", To: "2", Cause: "a lost slot"}
+	for state, want := range map[backfill.State]string{backfill.Canceled: "kafkasync backfill start shop --table public.items", backfill.Running: "wait: backfill 7 is resending the table (0 rows so far)"} {
+		data, err := json.Marshal(backfill.Backfill{Table: gap.Table, Why: backfill.Closing, State: state, Gaps: []source.Gap{gap}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		var status api.Status
+		r := New(Config{Pipelines: supervisor.Pipelines{{Name: "shop", Backfills: &raftstore.Repository{Mode: backfill.All}}}})
+		r.addBackfills(&status, raftstate.Status{Pipelines: []raftstate.Pipeline{{Name: "shop", Gaps: []source.Gap{gap}, Backfills: []raftstate.Backfill{{ID: 7, Revision: 1, Data: string(data)}}}}})
+		if len(status.Gaps) != 1 || status.Gaps[0].Fix != want {
+			t.Errorf("%s: got the gaps %+v, want one with %q", state, status.Gaps, want)
+		}
+	}
+}
+
+func TestRepairs_AreShownForOneDay(t *testing.T) {
+	began := time.Now().Add(-time.Hour)
+	gaps := []source.Gap{{Table: "public.items", To: "1", Cause: source.Existing}, {Table: "public.items", To: "2", Cause: "a lost slot"}}
+	for name, tt := range map[string]struct {
+		ended, read time.Time
+		want        string
+	}{
+		"no consumer is known to have read it": {began.Add(time.Minute), time.Time{}, api.SentAgain},
+		"a consumer has not read it all":       {began.Add(time.Minute), began.Add(30 * time.Second), api.SentAgain},
+		"all have read it":                     {began.Add(time.Minute), began.Add(2 * time.Minute), api.Healed},
+		"two days ago":                         {began.Add(-48 * time.Hour), began, ""},
+	} {
+		data, err := json.Marshal(backfill.Backfill{Table: "public.items", Why: backfill.Closing, State: backfill.Done, Topic: "items", Gaps: gaps, Rows: 7, Began: began, Ended: tt.ended})
+		if err != nil {
+			t.Fatal(err)
+		}
+		r := &Collector{consumers: &consumers{}}
+		r.consumers.read.Store(&readByAll{"items": {read: tt.read}})
+		var status api.Status
+		r.addBackfills(&status, raftstate.Status{Pipelines: []raftstate.Pipeline{{Name: "shop", Backfills: []raftstate.Backfill{{ID: 7, Revision: 1, Data: string(data)}}}}})
+		got := ""
+		if len(status.Repairs) > 0 {
+			got = status.Repairs[0].State
+		}
+		if got != tt.want || len(status.Repairs) > 1 || len(status.Backfills) != 0 {
+			t.Errorf("%s: got %+v and the backfills %+v, want %q", name, status.Repairs, status.Backfills, tt.want)
+		}
+	}
+}

@@ -1,0 +1,218 @@
+package status
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/datapath/backfill/raftstore"
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/raftstate"
+)
+
+// Status returns the status of the whole cluster, as its leader sees it. If no leader responds, it
+// returns this node's local view, and the errors of the pipelines say so.
+func (r *Collector) Status(ctx context.Context) api.Status {
+	asking, cancel := context.WithTimeout(ctx, cluster.LeaderTimeout)
+	defer cancel()
+	for {
+		state := r.Peers.Status()
+		if cluster.Leading(state) {
+			return r.ClusterStatus(ctx)
+		}
+		status, err := r.askLeader(asking, state.Leader)
+		switch {
+		case err == nil:
+			return status
+		case !errors.Is(err, errDeposed) || !r.awaitLeader(asking):
+			return r.leaderlessStatus(ctx, state.Leader, err)
+		}
+	}
+}
+
+// ClusterStatus returns the status of the cluster. It is called on the leader.
+func (r *Collector) ClusterStatus(ctx context.Context) api.Status {
+	state := r.Peers.Status()
+	status := r.local(state)
+	r.Stores.AddTo(&status)
+	for i := range status.Stores {
+		status.Stores[i].WritesPerSecond, _ = r.history.speed(api.StoreSeries(status.Stores[i].Name))
+	}
+	r.addNodes(ctx, &status, state)
+	return status
+}
+
+// leaderlessStatus returns the status of the cluster when this node does not lead and no leader
+// answers. Such a node does not know whether the pipelines run, so it shows all of them as waiting
+// or starting.
+func (r *Collector) leaderlessStatus(ctx context.Context, asked string, cause error) api.Status {
+	state := r.Peers.Status()
+	state.Leader = ""
+	status := r.local(state)
+	r.addNodes(ctx, &status, state)
+	shows, fault := pipeline.Waiting, noLeader(state.ID, asked, status.Cluster.Nodes, cause)
+	switch err := r.CheckReady(); {
+	case errors.Is(err, raftstate.ErrHungUp) && errors.Is(err, raftstate.ErrNoLeader):
+		fault.Err = err
+	case err != nil && !errors.Is(err, raftstate.ErrNoLeader): // the node is not ready for another reason, which may have a fix
+		doing, why := kafkasync.FaultOf(err)
+		why.What = fmt.Sprintf("node %s cannot reach a leader: %s%s", state.ID, doing, why.What)
+		fault = &why
+	}
+	if state.Role == "starting" {
+		shows = pipeline.Starting
+	}
+	for i := range status.Pipelines {
+		p := &status.Pipelines[i]
+		p.State, p.LastError, p.LagBytes, p.LagSeconds = string(shows), api.LastErrorOf(fault), -1, -1
+	}
+	return status
+}
+
+// noLeader returns an error that says whether the nodes that answer can elect a leader, with a fix.
+func noLeader(id, asked string, nodes []api.Node, cause error) *kafkasync.Fault {
+	var answer, silent []string
+	for _, n := range nodes {
+		switch {
+		case n.Role == "learner" || n.Role == "awaited":
+		case n.Reachable:
+			answer = append(answer, n.ID)
+		default:
+			silent = append(silent, n.ID)
+		}
+	}
+	voters := len(answer) + len(silent)
+	fault := &kafkasync.Fault{Class: kafkasync.Wait, Err: raftstate.ErrNoLeader}
+	switch majority := voters/2 + 1; {
+	case len(answer) < majority:
+		reached := "no other node"
+		if others := slices.DeleteFunc(slices.Clone(answer), func(one string) bool { return one == id }); len(others) > 0 {
+			reached = "only " + human.List(others)
+		}
+		fault.What = fmt.Sprintf("no leader can be elected: an election needs %d of the %d voting nodes, but node %s reaches %s",
+			majority, voters, id, reached)
+		fault.Fix = "start or reconnect node " + strings.Join(silent, " or node ")
+	case asked != "":
+		fault.What, fault.Err = fmt.Sprintf("the last known leader, node %s, does not respond to node %s", asked, id), cause
+		fault.Fix = "wait a few seconds: a majority is reachable, so another node should take over; if none does, check the node logs"
+	default:
+		fault.What = fmt.Sprintf("no leader has been elected yet, "+
+			"although a majority of the nodes (%s) is reachable", human.List(answer))
+		fault.Fix = "wait a few seconds for the election; if no leader is elected, check the network between the nodes, and their logs"
+	}
+	return fault
+}
+
+// addNodes polls the nodes, and adds their state and their delays to the status.
+func (r *Collector) addNodes(ctx context.Context, status *api.Status, state raftstate.Status) {
+	replies := cluster.Poll[cluster.SelfReport](ctx, r.Peers, cluster.Others(state), cluster.AskSelf, nil)
+	if cluster.Leading(state) && !state.Backfilled {
+		markBlocked(status.Gaps, raftstore.Unsupported(replies))
+	}
+	replies[state.ID] = cluster.Reply[cluster.SelfReport]{Answer: r.Self()}
+	if len(state.Nodes) == 0 { // this node has not joined the cluster yet
+		state.Nodes = []raftstate.Member{{ID: state.ID, Role: state.Role}}
+	}
+	committed := committedBy(state, replies)
+	var delays []nodeDelays
+	for _, m := range state.Nodes {
+		if m.Role == "leader" && m.ID != state.Leader {
+			m.Role = "follower" // the former leader, which does not respond
+		}
+		reply, asked := replies[m.ID]
+		node := api.Node{ID: m.ID, Address: cmp.Or(reply.Answer.Address, r.Addresses[m.ID]), Raft: m.Address, Role: m.Role}
+		switch {
+		case !asked:
+			node.LastError = api.LastErrorOf(notJoined(m.ID))
+		case reply.Err != nil:
+			node.LastError = api.LastErrorOf(unresponsiveFault(m, reply.Err))
+		default:
+			node.Reachable, node.Behind = true, committed-min(committed, reply.Answer.Applied)
+			node.PendingConfig = reply.Answer.PendingConfig
+			// on a single node, the pipelines' errors already say this
+			if lacks := reply.Answer.Lacks; len(lacks) > 0 && len(state.Nodes) > 1 {
+				node.LastError = api.LastErrorOf(&kafkasync.Fault{
+					What: fmt.Sprintf("the node's config file omits %s, which the cluster captures: if the node is elected, "+
+						"it will transfer leadership to a node whose config file is complete", lacks),
+					Fix: "restart the node with the config file of the other nodes; or, if the omission is intended, " +
+						"see 'kafkasync table forget --help' and 'kafkasync pipeline drop --help'",
+				})
+			}
+			if m.ID == state.ID && cluster.Leading(state) && node.Error == "" {
+				node.LastError = api.LastErrorOf(r.notAdded(state.Nodes))
+			}
+			if m.Role == "follower" && reply.Answer.Role != "leader" {
+				node.Role = reply.Answer.Role
+			}
+			delays = append(delays, nodeDelays{m.ID, reply.Answer.Delays})
+		}
+		status.Cluster.Nodes = append(status.Cluster.Nodes, node)
+	}
+	status.Delays = mergeDelays(state.ID, delays)
+	r.markDeserted(status.Delays, state)
+}
+
+// committedBy returns the Raft index that a node must have applied to count as caught up. On the
+// leader it is the commit index from before the poll, so that entries committed meanwhile do not
+// count. Without a leader it is the highest index that any node reports, because a partitioned node
+// does not know of later entries.
+func committedBy(state raftstate.Status, replies map[string]cluster.Reply[cluster.SelfReport]) uint64 {
+	committed := state.Committed
+	if cluster.Leading(state) {
+		return committed
+	}
+	for _, r := range replies {
+		committed = max(committed, r.Answer.Committed)
+	}
+	return committed
+}
+
+// unresponsiveFault returns the error for a node that does not respond.
+func unresponsiveFault(m raftstate.Member, err error) *kafkasync.Fault {
+	start := "kafkasync run --node " + m.ID
+	fault := &kafkasync.Fault{
+		What: "it does not respond", Err: err,
+		Fix: fmt.Sprintf("start the node: %s; if the node is running, check why it is unreachable at %s", start, m.Address),
+	}
+	switch {
+	case errors.Is(err, context.DeadlineExceeded): // the library's text would not help
+		fault.Err = fmt.Errorf("timed out after %s", cluster.PollTimeout/time.Second*time.Second)
+		fault.Fix = fmt.Sprintf("check whether the node's machine is down, the process hangs, or the network drops traffic to %s; "+
+			"a restart is safe: %s", m.Address, start)
+	case errors.Is(err, syscall.ECONNREFUSED):
+		fault.Err = fmt.Errorf("nothing is listening at %s", m.Address)
+	}
+	return fault
+}
+
+func notJoined(id string) *kafkasync.Fault {
+	return &kafkasync.Fault{What: "it was added to the cluster, but has not joined yet", Fix: "start the node: kafkasync run --node " + id}
+}
+
+// notAdded returns an error if the cluster has fewer members than this node's config file lists:
+// listing a node does not add it to the cluster.
+func (r *Collector) notAdded(members []raftstate.Member) error {
+	if len(members) >= len(r.ListedPeers) {
+		return nil
+	}
+	var ids, commands []string
+	for _, p := range r.ListedPeers {
+		if !slices.ContainsFunc(members, func(m raftstate.Member) bool { return m.ID == p.ID }) {
+			ids, commands = append(ids, p.ID), append(commands, p.AddCommand())
+		}
+	}
+	return &kafkasync.Fault{
+		What: fmt.Sprintf("the node's config file lists %d nodes, but the cluster has %d: the cluster does not include %s",
+			len(r.ListedPeers), len(members), human.Joined(ids, len(ids))),
+		Fix: strings.Join(commands, " && ") + "; or remove the unwanted nodes from cluster.nodes, and restart this node",
+	}
+}

@@ -1,0 +1,266 @@
+// Package status collects the status of the cluster, from the Raft state, the pipelines of this
+// node, the other nodes and Kafka. Package health decides what the status means.
+package status
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/control/supervisor"
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/raftstate"
+	"github.com/kafkasync/kafkasync/sink/kafka"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// Config holds the components of a node that contribute to the status.
+type Config struct {
+	Name        string // of the deployment
+	Peers       cluster.Peers
+	CheckReady  func() error
+	Pairs       func() (pairs []kafkasync.Pair, changed <-chan struct{})
+	Address     string            // HTTP address of this node
+	Addresses   map[string]string // HTTP address of each node in the config file, by ID
+	ListedPeers []raftstate.Peer  // Raft address of each node in the config file
+	Pipelines   supervisor.Pipelines
+	Delays      Delays
+	Stores      Stores
+	Groups      Groups
+	ReachKafka  func(context.Context) error // returns nil if Kafka answers
+	Logger      *slog.Logger
+	// PendingConfig returns the edits of the config file that are not in effect. It may be nil.
+	PendingConfig func() []kafkasync.Fault
+}
+
+// Delays reports on the delayers of this node.
+type Delays interface {
+	Status() []api.Delay
+}
+
+// Stores reports on the stores, which only the leader knows.
+type Stores interface {
+	AddTo(status *api.Status)
+	Pulses(now time.Time) map[string]pipeline.Pulse
+}
+
+// Groups lists the consumer groups of topics. It is implemented by *kafka.Groups.
+type Groups interface {
+	Find(ctx context.Context, topics map[string]bool, skip func(group string) bool) ([]kafka.Group, error)
+	Close()
+}
+
+// Collector knows the state of this node, and asks the other nodes for the state of the cluster.
+type Collector struct {
+	Config
+
+	history   *history
+	consumers *consumers
+	unreached atomic.Pointer[Reach] // see SetUnreached
+}
+
+// New returns the collector of a node.
+func New(cfg Config) *Collector {
+	r := &Collector{Config: cfg}
+	r.history, r.consumers = newHistory(r), newConsumers(r)
+	return r
+}
+
+// Run keeps the history and the consumer lag current, and logs unused topics, until ctx ends.
+func (r *Collector) Run(ctx context.Context) {
+	var tasks sync.WaitGroup
+	tasks.Go(func() { r.history.run(ctx) })
+	tasks.Go(func() { r.consumers.run(ctx) })
+	tasks.Go(func() { (&unusedTopics{report: r, pairs: r.Pairs, log: r.Logger}).run(ctx) })
+	tasks.Wait()
+}
+
+// SetUnreached records which servers the leader reaches while a pipeline waits for an unreachable
+// server. nil clears the record.
+func (r *Collector) SetUnreached(found *Reach) { r.unreached.Store(found) }
+
+// Ready returns nil when the quorum is reachable and this node has caught up with it.
+func (r *Collector) Ready() error { return r.CheckReady() }
+
+// History returns what this node knows of the last hour, by pipeline, the oldest minute first.
+func (r *Collector) History() map[string][]api.Minute { return r.history.lastHour() }
+
+// Snapshots returns the state of each pipeline, in the order of r.Pipelines. The lag is unknown
+// unless this node is the leader: a node that lost leadership between two runs would report its
+// last measurement, as if the pipeline had been stalled since.
+func (r *Collector) Snapshots() []pipeline.Snapshot {
+	now, leads := time.Now(), r.Leads()
+	all := make([]pipeline.Snapshot, len(r.Pipelines))
+	for i, m := range r.Pipelines {
+		all[i] = m.Status.Snapshot(now)
+		if !leads {
+			all[i].LagBytes, all[i].LagSeconds = -1, -1
+		}
+	}
+	return all
+}
+
+// Leads reports whether this node is the leader.
+func (r *Collector) Leads() bool { return cluster.Leading(r.Peers.Status()) }
+
+// Self returns the state of this node for the other nodes.
+func (r *Collector) Self() cluster.SelfReport {
+	s := r.Peers.Status()
+	self := cluster.SelfReport{
+		Address: r.Address, Role: s.Role, Applied: s.Applied, Committed: s.Committed,
+		Delays: r.Delays.Status(), Lacks: r.Pipelines.Lacking(cluster.CoveredBy(s.Pipelines)), Level: raftstate.Level,
+	}
+	if r.PendingConfig != nil {
+		self.PendingConfig = r.PendingConfig()
+	}
+	return self
+}
+
+// local returns the status as this node knows it without asking others: the Raft state as far as it
+// has applied it, and the state of its own runs.
+func (r *Collector) local(state raftstate.Status) api.Status {
+	status := api.Status{Cluster: api.Cluster{ID: state.ClusterID, Leader: state.Leader}}
+	remembered := make(map[string]raftstate.Pipeline)
+	for _, p := range state.Pipelines {
+		remembered[p.Name] = p
+	}
+	r.addBackfills(&status, state)
+	for i, s := range r.Snapshots() {
+		p := remembered[s.Name]
+		s.Err = cmp.Or(r.unreachedFault(state, s), s.Err)
+		state := s.State
+		if state == pipeline.Paused {
+			state = pipeline.Waiting // see api.Pipeline.PausedSince
+		}
+		shown := api.Pipeline{
+			Name: s.Name, State: string(state), PausedSince: timeOrNil(p.Paused), Holder: p.Holder, Epoch: p.Epoch,
+			Position: string(p.Position), LagBytes: s.LagBytes, LagSeconds: s.LagSeconds,
+			LastError: api.LastErrorOf(s.Err), Tables: cluster.TableNames(p.Covered), Uncovered: uncovered(r.Pipelines[i].Source),
+		}
+		if t := s.Transaction; t.Rows >= api.LargeTransaction && s.LagBytes != 0 {
+			shown.Transaction = &api.Transaction{Rows: t.Rows, Committed: t.Committed.UTC()}
+		}
+		shown.Topics, shown.TouchesOnly = destinations(r.Pipelines[i].Router, shown.Tables)
+		if refused := r.Pipelines[i].RefusedSchemas; refused != nil {
+			shown.RefusedSchemas = refused()
+		}
+		shown.MessagesPerSecond, shown.CatchUpSeconds = r.history.speed(s.Name)
+		status.Pipelines = append(status.Pipelines, shown)
+	}
+	status.Consumers = r.consumers.status()
+	status.ConsumersKnown = status.Consumers != nil
+	status.Pipelines = append(status.Pipelines, showRemoved(r.Pipelines.Removed(state.Pipelines))...)
+	return status
+}
+
+func timeOrNil(t time.Time) *time.Time {
+	if t.IsZero() {
+		return nil
+	}
+	return new(t.Truncate(time.Millisecond))
+}
+
+// StoreFigures returns the stores for the metrics; none unless this node leads.
+func (r *Collector) StoreFigures() []api.Store {
+	state := r.Peers.Status()
+	if !cluster.Leading(state) {
+		return nil
+	}
+	status := r.local(state)
+	r.Stores.AddTo(&status)
+	return status.Stores
+}
+
+// Figures returns, by pipeline, the metrics that do not come from its runs.
+func (r *Collector) Figures() map[string]api.Figures {
+	all := make(map[string]api.Figures)
+	state := r.Peers.Status()
+	for _, m := range r.Pipelines {
+		// A former leader has only a stale value.
+		if cluster.Leading(state) {
+			all[m.Name] = api.Figures{RetainedBytes: m.Source.RetainedBytes()}
+		}
+	}
+	for _, p := range state.Pipelines {
+		f := all[p.Name]
+		for _, g := range p.Gaps {
+			if supervisor.LacksChanges(g) {
+				f.GapsOpen++
+			}
+		}
+		f.Backfills = countBackfills(r.backfillsOf(p))
+		f.Paused = !p.Paused.IsZero()
+		all[p.Name] = f
+	}
+	for _, p := range r.Pipelines.Removed(state.Pipelines) {
+		f := all[p.Name]
+		f.Removed = true
+		all[p.Name] = f
+	}
+	return all
+}
+
+// Streams reports whether this node streams every pipeline that has covered tables. If so, its
+// config file omits none of those tables.
+func (r *Collector) Streams(state raftstate.Status) bool {
+	streaming := map[string]bool{}
+	for _, s := range r.Snapshots() {
+		streaming[s.Name] = s.State == pipeline.Streaming
+	}
+	for _, p := range state.Pipelines {
+		if len(p.Covered) > 0 && !streaming[p.Name] {
+			return false
+		}
+	}
+	return true
+}
+
+// destinations returns the topic of each published table, and the tables that each unpublished one
+// touches.
+func destinations(router *route.Router, tables []string) (topics map[string]string, touchesOnly map[string][]string) {
+	topics, touchesOnly = make(map[string]string, len(tables)), map[string][]string{}
+	for _, table := range tables {
+		if router.Unpublished(table) {
+			touchesOnly[table] = api.List(router.Touched(table))
+		}
+	}
+	found, _ := router.Topics(tables) // the pipeline itself fails if a table has no topic
+	for _, t := range found {
+		for _, table := range t.Tables {
+			if touchesOnly[table] == nil {
+				topics[table] = t.Name
+			}
+		}
+	}
+	return topics, touchesOnly
+}
+
+// uncovered lists the tables whose changes may be missing according to the source, with the reason.
+func uncovered(s source.Server) []api.Uncovered {
+	var list []api.Uncovered
+	why := s.Uncovered()
+	for _, table := range slices.Sorted(maps.Keys(why)) {
+		list = append(list, api.UncoveredOf(table, why[table]))
+	}
+	return list
+}
+
+// showRemoved returns removed pipelines as the status shows them.
+func showRemoved(removed []raftstate.Pipeline) (shown []api.Pipeline) {
+	for _, p := range removed {
+		shown = append(shown, api.Pipeline{
+			Name: p.Name, State: string(pipeline.Stopped), Holder: p.Holder, Epoch: p.Epoch, Position: string(p.Position),
+			LagBytes: -1, LagSeconds: -1, LastError: api.LastErrorOf(supervisor.RemovedFault(p.Name)), Tables: cluster.TableNames(p.Covered), Removed: true,
+		})
+	}
+	return shown
+}

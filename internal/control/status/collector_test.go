@@ -1,0 +1,93 @@
+package status
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"log/slog"
+	"maps"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/control/delays"
+	"github.com/kafkasync/kafkasync/internal/control/supervisor"
+	"github.com/kafkasync/kafkasync/internal/datapath/backfill/raftstore"
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/raftstate"
+	"github.com/kafkasync/kafkasync/sink/kafka"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+func TestStatus_ListsDestinationOfEachTable(t *testing.T) {
+	r, _ := newLeader("public.products", "public.categories")
+	router, err := route.New("shop", []route.Rule{
+		{Match: "public.categories", Unpublished: true, Touches: []route.Touch{{Table: "public.products", Where: "category_id = $id"}}},
+		{Match: "public.*", Topic: "goods"},
+	}, route.Encoding{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.Pipelines[0].Router = router
+	got := r.Status(t.Context()).Pipelines[0]
+	if !maps.Equal(got.Topics, map[string]string{"public.products": "goods"}) ||
+		!maps.EqualFunc(got.TouchesOnly, map[string][]string{"public.categories": {"public.products"}}, slices.Equal) {
+		t.Errorf("got the topics %v and the touches %v, want products published to goods, and touched by categories", got.Topics, got.TouchesOnly)
+	}
+}
+
+func TestStatus_DistinguishesNoConsumersFromUnknown(t *testing.T) {
+	r, _ := newLeader("t")
+	r.consumers.topics = func() map[string]bool { return map[string]bool{"t": true} }
+	for _, away := range []error{nil, errors.New("Kafka is away")} {
+		r.consumers.ask = func(context.Context, map[string]bool) ([]kafka.Group, error) { return nil, away }
+		if err := r.consumers.inspect(t.Context()); !errors.Is(err, away) {
+			t.Fatalf("got %v, want %v", err, away)
+		}
+		if got := r.Status(t.Context()).ConsumersKnown; got != (away == nil) {
+			t.Errorf("after the error %v: got consumers_known %t", away, got)
+		}
+	}
+}
+
+// singleNode is a cluster of one node, whose pipeline shop covers some tables. It has no stores and
+// no delays.
+type singleNode struct {
+	cluster.Peers
+	source.Server
+
+	covered []string
+	log     bytes.Buffer
+}
+
+func (a *singleNode) Status() raftstate.Status {
+	shop := raftstate.Pipeline{Name: "shop"}
+	for _, table := range a.covered {
+		shop.Covered = append(shop.Covered, source.Coverage{Table: table})
+	}
+	return raftstate.Status{ID: "a", Leader: "a", Role: "leader", Pipelines: []raftstate.Pipeline{shop}}
+}
+
+func (*singleNode) Uncovered() map[string]error { return nil }
+func (*singleNode) AddTo(*api.Status)           {}
+
+func newLeader(covered ...string) (*Collector, *singleNode) {
+	a := &singleNode{covered: covered}
+	shop := supervisor.Pipeline{
+		Name: "shop", Status: pipeline.NewStatus("shop"), Source: a, Router: &route.Router{}, Backfills: &raftstore.Repository{},
+		Mentions: func(string) bool { return true },
+	}
+	return New(Config{
+		Peers: a, Pipelines: supervisor.Pipelines{shop}, Stores: a, Delays: &delays.Runner{}, Logger: slog.New(slog.NewTextHandler(&a.log, nil)),
+	}), a
+}
+
+func lastError(what, risk, fix string) api.LastError {
+	return api.LastErrorOf(&kafkasync.Fault{What: what, Risk: risk, Fix: fix})
+}
+
+func (*singleNode) Pulses(time.Time) map[string]pipeline.Pulse { return nil }

@@ -1,0 +1,195 @@
+package status
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/sink/kafka"
+)
+
+const (
+	consumersEvery   = 10 * time.Second
+	consumersTimeout = 10 * time.Second
+	// consumersFactor limits the load on a Kafka cluster with many groups: the pause is this
+	// multiple of the time that a poll took.
+	consumersFactor   = 10
+	consumersMaxPause = time.Minute // bounds the staleness of the lag
+)
+
+// consumers polls Kafka for the lag of the published topics' consumers. Only the leader polls.
+type consumers struct {
+	leads  func() bool
+	topics func() map[string]bool // the topics to which tables are published
+	ask    func(ctx context.Context, topics map[string]bool) ([]kafka.Group, error)
+	pause  func() // releases the client that ask keeps between polls
+	log    *slog.Logger
+
+	found atomic.Pointer[[]api.Consumer] // nil while nothing is known
+	seen  map[string]groupSeen           // by group; only run uses it
+	read  atomic.Pointer[readByAll]      // nil while nothing is known
+}
+
+// groupSeen is the state of a group at the last poll.
+type groupSeen struct {
+	behind int64
+	at     time.Time
+	// the lagging partitions, each with the time since which the group has been at that offset
+	waiting map[position]time.Time
+}
+
+// position is a group's offset in a partition.
+type position struct {
+	topic     string
+	partition int32
+	offset    int64
+}
+
+// run polls until ctx ends.
+func (c *consumers) run(ctx context.Context) {
+	next, failed := time.Now(), wait.News{}
+	defer c.pause()
+	for {
+		switch began := time.Now(); {
+		case !c.leads():
+			c.pause()
+			c.found.Store(nil)
+			c.read.Store(nil)
+			c.seen, next = nil, began
+		case !began.Before(next):
+			if err := c.inspect(ctx); failed.Is(err) && ctx.Err() == nil {
+				c.log.InfoContext(ctx, "the consumer groups of the topics cannot be listed, so the status omits them", "err", err)
+			}
+			next = time.Now().Add(min(consumersMaxPause, max(consumersEvery, consumersFactor*time.Since(began))))
+		}
+		if !wait.For(ctx, wait.Aligned(time.Second)) {
+			return
+		}
+	}
+}
+
+// inspect polls once. After an error it discards the old numbers, which would look like a stalled
+// consumer.
+func (c *consumers) inspect(ctx context.Context) error {
+	topics := c.topics()
+	if len(topics) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, consumersTimeout)
+	defer cancel()
+	asked := time.Now()
+	groups, err := c.ask(ctx, topics)
+	if err != nil {
+		c.found.Store(nil)
+		return err
+	}
+	var before readByAll
+	if known := c.read.Load(); known != nil {
+		before = *known
+	}
+	c.read.Store(new(before.update(groups, asked)))
+	c.update(groups, time.Now())
+	return nil
+}
+
+// update compares the groups with what was seen before.
+func (c *consumers) update(groups []kafka.Group, now time.Time) {
+	all, seen := make([]api.Consumer, 0, len(groups)), make(map[string]groupSeen, len(groups))
+	for _, g := range groups {
+		one, state := api.Consumer{Group: g.Name, Running: g.Running}, groupSeen{at: now, waiting: map[position]time.Time{}}
+		before, known := c.seen[g.Name]
+		for _, t := range g.Topics {
+			one.Topics = append(one.Topics, api.ConsumerTopic{Topic: t.Topic, Behind: t.Behind})
+			one.Behind += t.Behind
+			// Track each partition separately: a poison message blocks one partition while the
+			// others advance.
+			for p, next := range t.Next {
+				if at := (position{t.Topic, p, next}); next < t.Ends[p] {
+					state.waiting[at] = cmp.Or(before.waiting[at], now)
+					one.IdleSeconds = max(one.IdleSeconds, now.Sub(state.waiting[at]).Seconds())
+				}
+			}
+		}
+		state.behind = one.Behind
+		if known && one.Behind > 0 {
+			one.CatchUpSeconds = timeLeft(before.behind, one.Behind, now.Sub(before.at).Seconds())
+		}
+		all, seen[g.Name] = append(all, one), state
+	}
+	c.seen = seen
+	c.found.Store(&all)
+}
+
+// readAll returns a time such that every consumer of a topic has read all messages published before
+// it; zero if unknown.
+func (c *consumers) readAll(topic string) time.Time {
+	if known := c.read.Load(); known != nil {
+		return (*known)[topic].read
+	}
+	return time.Time{}
+}
+
+// status returns the consumers; nil while they are not known, and an empty list if there are none.
+func (c *consumers) status() []api.Consumer {
+	if found := c.found.Load(); found != nil {
+		return *found
+	}
+	return nil
+}
+
+// newConsumers returns the consumers of the topics to which the covered tables are published. The
+// delayers are left out: their groups are always behind by their delay.
+func newConsumers(r *Collector) *consumers {
+	return &consumers{
+		leads: r.Leads, pause: func() { r.Groups.Close() }, log: r.Logger,
+		topics: func() map[string]bool {
+			covered, topics := cluster.CoveredBy(r.Peers.Status().Pipelines), map[string]bool{}
+			for _, m := range r.Pipelines {
+				// the pipeline itself fails if a table has no topic
+				found, _ := m.Topics(covered[m.Name])
+				for _, t := range found {
+					topics[t.Name] = true
+				}
+			}
+			return topics
+		},
+		ask: func(ctx context.Context, topics map[string]bool) ([]kafka.Group, error) {
+			return r.Groups.Find(ctx, topics, func(group string) bool { return strings.HasPrefix(group, r.Name+"-delayer-") })
+		},
+	}
+}
+
+// readByAll tracks how far all consumers of each topic have read. It follows one set of end offsets
+// at a time, and records the next set once every consumer is past the current one.
+type readByAll map[string]topicMark
+
+type topicMark struct {
+	ends  map[int32]int64 // by partition
+	asked time.Time       // every message published before this time is below ends
+	// every consumer has read all messages published before this time; zero if unknown
+	read time.Time
+}
+
+// update returns the state after a poll that began at asked. It does not modify r.
+func (r readByAll) update(groups []kafka.Group, asked time.Time) readByAll {
+	next := readByAll{}
+	for _, g := range groups {
+		for _, t := range g.Topics {
+			if _, seen := next[t.Topic]; !seen {
+				next[t.Topic] = topicMark{ends: t.Ends, asked: asked, read: r[t.Topic].asked}
+			}
+			for partition, end := range r[t.Topic].ends {
+				if t.Next[partition] < end {
+					next[t.Topic] = r[t.Topic]
+				}
+			}
+		}
+	}
+	return next
+}

@@ -1,0 +1,58 @@
+package status
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+)
+
+// nodeDelays holds the delays as one node reports them.
+type nodeDelays struct {
+	node   string
+	delays []api.Delay
+}
+
+// mergeDelays merges the reports of the nodes into one entry per topic and delay. Waiting and
+// NextDue come from the consumer group, so they are the same on every node; they are taken from the
+// node named by first, unless it lacks them. Each node counts its own lost messages, so those are
+// summed. An error may concern a single node, so it is prefixed with the node's ID.
+func mergeDelays(first string, all []nodeDelays) []api.Delay {
+	type key struct {
+		topic string
+		delay int64
+	}
+	slices.SortStableFunc(all, func(a, b nodeDelays) int {
+		return cmp.Compare(rank(a.node == first), rank(b.node == first))
+	})
+	var merged []api.Delay
+	at := map[key]int{}
+	for _, of := range all {
+		for _, d := range of.delays {
+			if d.Error != "" && len(all) > 1 {
+				d.LastError = d.In("node " + of.node + ": ")
+			}
+			i, known := at[key{d.Topic, d.DelayMS}]
+			if !known {
+				at[key{d.Topic, d.DelayMS}] = len(merged)
+				merged = append(merged, d)
+				continue
+			}
+			m := &merged[i]
+			m.Lost, m.Acknowledged = m.Lost+d.Lost, m.Acknowledged+d.Acknowledged
+			if m.Waiting < 0 {
+				m.Waiting, m.NextDue, m.LateSeconds = d.Waiting, d.NextDue, d.LateSeconds
+			}
+			// only the first error is shown; that of another node follows once it is fixed
+			m.LastError = cmp.Or(m.LastError, d.LastError)
+		}
+	}
+	return merged
+}
+
+func rank(first bool) int {
+	if first {
+		return 0
+	}
+	return 1
+}

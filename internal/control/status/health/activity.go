@@ -1,0 +1,134 @@
+package health
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+)
+
+// Activity is something that a pipeline does beside following the log.
+type Activity struct {
+	Text  string
+	Share float64 // the part that is done, from 0 to 1; -1 while that is not known
+	Left  string  // the time that is left; "" while that is not known
+
+	Buttons []Button
+}
+
+const (
+	// catchUpLag is the lag from which on a pipeline catches up, instead of only following the log.
+	catchUpLag = 10 // seconds
+	// maxListedBackfills is how many backfills of a pipeline are listed one by one.
+	maxListedBackfills = 3
+)
+
+// Activities returns what a pipeline is doing, with how much is left.
+func Activities(s *api.Status, p *api.Pipeline, now time.Time) (all []Activity) {
+	if p.State == "streaming" {
+		left := ""
+		if p.CatchUpSeconds != nil {
+			left = "about " + human.Seconds(*p.CatchUpSeconds)
+		}
+		switch {
+		case p.Transaction != nil:
+			text := fmt.Sprintf("is publishing a large transaction: %s rows so far", human.Grouped(int64(p.Transaction.Rows)))
+			if p.LagBytes > 0 {
+				text += ", " + human.Size(p.LagBytes) + " of WAL or binlog left"
+			}
+			all = append(all, Activity{Text: text, Share: -1, Left: left})
+		case p.LagSeconds >= catchUpLag && p.LagBytes > 0:
+			all = append(all, Activity{Text: fmt.Sprintf("is catching up: %s of WAL or binlog left", human.Size(p.LagBytes)), Share: -1, Left: left})
+		}
+	}
+	var begun, waiting []*api.Backfill
+	for i := range s.Backfills {
+		b := &s.Backfills[i]
+		switch {
+		case b.Pipeline != p.Name || b.Why == "refresh" || b.State != "running" && b.State != "paused":
+		case b.Rows > 0 || b.State == "paused":
+			begun = append(begun, b)
+		default:
+			waiting = append(waiting, b)
+		}
+	}
+	begun = append(begun, waiting...)
+	for _, b := range begun[:min(len(begun), maxListedBackfills)] {
+		all = append(all, backfillActivity(b, now))
+	}
+	if more := len(begun) - maxListedBackfills; more > 0 {
+		all = append(all, Activity{Text: "will then publish the rows of " + human.Count(more, "more table"), Share: -1})
+	}
+	return append(all, firstFills(s, p, begun)...)
+}
+
+// firstFills tells of the tables whose rows from before the first start none of the backfills sends.
+func firstFills(s *api.Status, p *api.Pipeline, backfills []*api.Backfill) (all []Activity) {
+	sent := make(map[string]bool, len(backfills))
+	for _, b := range backfills {
+		sent[b.Table] = true
+	}
+	for _, gaps := range alike(s.Gaps, func(g *api.Gap) (closing, has bool) {
+		return g.Closing, g.Pipeline == p.Name && g.FirstFill() && !sent[g.Table]
+	}) {
+		tables := make([]string, len(gaps))
+		for i, g := range gaps {
+			tables[i] = g.Table
+		}
+		text := "will publish the rows of " + human.Joined(tables, 3)
+		if !gaps[0].Closing {
+			text = fmt.Sprintf("has not published the rows that existed in %s before the pipeline first started (%s)",
+				human.Joined(tables, 3), gaps[0].Advice())
+		}
+		all = append(all, Activity{Text: text, Share: -1})
+	}
+	return all
+}
+
+func backfillActivity(b *api.Backfill, now time.Time) Activity {
+	a := Activity{Text: "is publishing the rows of " + b.Table, Share: b.Share()}
+	switch b.Shown() {
+	case "waiting":
+		a.Text = "cannot publish the rows of " + b.Table + " yet"
+	case "paused":
+		a.Text = fmt.Sprintf("has paused the backfill of %s (kafkasync backfill resume %d)", b.Table, b.ID)
+		a.Buttons = []Button{resumeBackfillButton(b.ID)}
+	}
+	a.Text += ": " + b.Progress()
+	if _, rest := b.Pace(now); rest > 0 {
+		a.Left = "about " + human.Seconds(rest.Seconds())
+	}
+	return a
+}
+
+// ConsumerState says in a few words how a consumer gets on.
+func ConsumerState(c *api.Consumer) string {
+	switch {
+	case !c.Running:
+		return "is not running"
+	case c.Behind == 0:
+		return "is caught up"
+	case c.IdleSeconds >= maxIdle:
+		return "has made no progress for " + human.Seconds(c.IdleSeconds) + " in at least one partition"
+	case c.CatchUpSeconds != nil && *c.CatchUpSeconds >= catchUpLag:
+		return "is catching up, about " + human.Seconds(*c.CatchUpSeconds) + " left"
+	default:
+		return "is consuming"
+	}
+}
+
+// EntriesBehind says how many entries of the Raft log a node has not applied. Without a leader only the node itself is asked,
+// so it may be more.
+func EntriesBehind(n api.Node, leader string) string {
+	switch {
+	case !n.Reachable:
+		return "unreachable"
+	case leader != "":
+		return fmt.Sprint(n.Behind)
+	case n.Behind > 0:
+		return fmt.Sprintf("at least %d", n.Behind)
+	default:
+		return "not known"
+	}
+}

@@ -1,0 +1,109 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+)
+
+// DelaySum is one delay with all of its topics.
+type DelaySum struct {
+	DelayMS     int64
+	Topics      []api.Delay
+	Waiting     int64 // upper bound; -1 if it is not known of some topic
+	NextDue     *time.Time
+	LateSeconds float64 // of the latest topic
+	Lost        int64   // and not acknowledged
+	Errors      []DelayError
+}
+
+// DelayError is an error of a delay, with the topics that it concerns. A delay has one delayer for all of its topics, so
+// most errors concern all of them.
+type DelayError struct {
+	api.LastError
+	Topics []string
+}
+
+// SumDelays groups the delays, the shortest first.
+func SumDelays(all []api.Delay) (sums []DelaySum) {
+	all = slices.Clone(all)
+	slices.SortStableFunc(all, func(a, b api.Delay) int { return cmp.Compare(a.DelayMS, b.DelayMS) })
+	for _, d := range all {
+		d.Lost, d.Acknowledged = d.Lost-d.Acknowledged, 0 // people are shown only what is left to deal with
+		if n := len(sums); n == 0 || sums[n-1].DelayMS != d.DelayMS {
+			sums = append(sums, DelaySum{DelayMS: d.DelayMS})
+		}
+		sum := &sums[len(sums)-1]
+		sum.Topics = append(sum.Topics, d)
+		sum.add(&d)
+	}
+	return sums
+}
+
+func (sum *DelaySum) add(d *api.Delay) {
+	sum.Lost += d.Lost
+	sum.LateSeconds = max(sum.LateSeconds, d.LateSeconds)
+	if d.Waiting < 0 || sum.Waiting < 0 {
+		sum.Waiting = -1 // a sum without one of its parts is no upper bound
+	} else {
+		sum.Waiting += d.Waiting
+	}
+	if d.NextDue != nil && (sum.NextDue == nil || d.NextDue.Before(*sum.NextDue)) {
+		sum.NextDue = d.NextDue
+	}
+	if d.Error == "" {
+		return
+	}
+	at := slices.IndexFunc(sum.Errors, func(e DelayError) bool { return e.Error == d.Error })
+	if at < 0 {
+		at, sum.Errors = len(sum.Errors), append(sum.Errors, DelayError{LastError: d.LastError})
+	}
+	sum.Errors[at].Topics = append(sum.Errors[at].Topics, d.Topic)
+}
+
+// lossy returns the topics that have lost messages.
+func (sum *DelaySum) lossy() (topics []string) {
+	for i := range sum.Topics {
+		if sum.Topics[i].Lost > 0 {
+			topics = append(topics, sum.Topics[i].Topic)
+		}
+	}
+	return topics
+}
+
+// maxListedTopics is how many topics of one delay are listed one by one: thousands of
+// tables may have a topic each, and by default all have the same delay.
+const maxListedTopics = 20
+
+// Worst returns the topics of the delay. Of very many it keeps the worst, in their order, so that a display that is
+// drawn again and again does not jump; a last one sums up the others.
+func (sum *DelaySum) Worst() []api.Delay {
+	more := len(sum.Topics) - maxListedTopics
+	if more <= 0 {
+		return sum.Topics
+	}
+	worst := slices.Clone(sum.Topics)
+	slices.SortStableFunc(worst, func(a, b api.Delay) int {
+		return cmp.Or(cmp.Compare(b.Lost, a.Lost), cmp.Compare(b.LateSeconds, a.LateSeconds), cmp.Compare(b.Waiting, a.Waiting))
+	})
+	kept := make(map[string]bool, maxListedTopics)
+	for _, d := range worst[:maxListedTopics] {
+		kept[d.Topic] = true
+	}
+	shown := make([]api.Delay, 0, maxListedTopics+1)
+	var rest DelaySum
+	for _, d := range sum.Topics {
+		if kept[d.Topic] {
+			shown = append(shown, d)
+		} else {
+			rest.add(&d)
+		}
+	}
+	return append(shown, api.Delay{
+		Topic: fmt.Sprintf("and %d more", more), DelayMS: sum.DelayMS,
+		Waiting: rest.Waiting, NextDue: rest.NextDue, LateSeconds: rest.LateSeconds, Lost: rest.Lost,
+	})
+}

@@ -1,0 +1,80 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+)
+
+// maxShownAdvice is how many statements a line of the status spells out.
+const maxShownAdvice = 2
+
+// tableActivities lists the tables of a store's query: the traced ones in one line, and the
+// reconciled ones in one line per reason. A query that reads only its own table needs no line.
+func tableActivities(tables []api.StoreTable) (all []Activity) {
+	groups := [][]api.StoreTable{nil} // the traced tables come first
+	for _, t := range tables {
+		at := 0
+		if t.Mode != api.TableTraced {
+			at = slices.IndexFunc(groups, func(g []api.StoreTable) bool { return len(g) > 0 && g[0].Reason == t.Reason })
+		}
+		if at < 0 {
+			at, groups = len(groups), append(groups, nil)
+		}
+		groups[at] = append(groups[at], t)
+	}
+	for i, group := range groups {
+		if len(group) == 0 || i == 0 && len(tables) == 1 && len(group[0].Advice) == 0 {
+			continue
+		}
+		text := "tracks changes to " + withDelay(group) + ", and updates only the affected documents"
+		if i > 0 {
+			text = "reconciles all documents to pick up changes to " + withDelay(group) + ": " + group[0].Reason
+		}
+		all = append(all, Activity{Text: text + adviceOf(group), Share: -1})
+	}
+	return all
+}
+
+// withDelay returns the names of tables of one mode, followed by the longest of their delays.
+func withDelay(group []api.StoreTable) string {
+	joint := group[0]
+	for _, t := range group[1:] {
+		joint.Name += ", " + t.Name
+		if t.DelaySeconds == nil || joint.DelaySeconds != nil && *t.DelaySeconds > *joint.DelaySeconds {
+			joint.DelaySeconds = t.DelaySeconds
+		}
+	}
+	return joint.WithDelay()
+}
+
+// adviceOf returns what would make changes to the tables reach the store faster, or "".
+func adviceOf(group []api.StoreTable) string {
+	var remarks, statements []string
+	for _, t := range group {
+		for _, a := range t.Advice {
+			if a.Fix == "" && !slices.Contains(remarks, "; "+a.What) {
+				remarks = append(remarks, "; "+a.What)
+			}
+			for line := range strings.Lines(a.Fix) {
+				// On one line, a comment would swallow the next statement.
+				if end := strings.LastIndex(line, "; -- "); end >= 0 {
+					line = line[:end+1]
+				}
+				if line = strings.TrimSpace(line); !slices.Contains(statements, line) {
+					statements = append(statements, line)
+				}
+			}
+		}
+	}
+	text := strings.Join(remarks, "")
+	switch n := len(statements); {
+	case n > maxShownAdvice:
+		text += fmt.Sprintf("; to make updates faster: %s and %d more statements, which 'kafkasync check' prints", statements[0], n-1)
+	case n > 0:
+		text += "; to make updates faster: " + strings.Join(statements, " ")
+	}
+	return text
+}

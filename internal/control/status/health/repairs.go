@@ -1,0 +1,37 @@
+package health
+
+import (
+	"slices"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+)
+
+// RepairSum joins the repairs of one cause that are in the same state.
+type RepairSum struct {
+	Pipeline, Cause, State string
+
+	Tables []string
+	Rows   int64
+	Ended  time.Time // when the last one had ended
+}
+
+// SumRepairs joins repairs, in their order. A table with several gaps was sent once for all of them, so its rows count once.
+func SumRepairs(all []api.Repair) (sums []RepairSum) {
+	for _, r := range all {
+		at := slices.IndexFunc(sums, func(s RepairSum) bool { return s.Pipeline == r.Pipeline && s.Cause == r.Cause && s.State == r.State })
+		if at < 0 {
+			at = len(sums)
+			sums = append(sums, RepairSum{Pipeline: r.Pipeline, Cause: r.Cause, State: r.State})
+		}
+		s := &sums[at]
+		if last := len(s.Tables) - 1; last >= 0 && s.Tables[last] == r.Table {
+			continue
+		}
+		s.Tables, s.Rows = append(s.Tables, r.Table), s.Rows+r.Rows
+		if r.Ended.After(s.Ended) {
+			s.Ended = r.Ended
+		}
+	}
+	return sums
+}

@@ -1,0 +1,148 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+// StoreActivities returns what a store does beside following its table, and the result of its last verification.
+func StoreActivities(s *api.Store) (all []Activity) {
+	if f := s.Filling; f != nil {
+		a := Activity{Text: "is running its initial load", Share: -1}
+		if f.Why != "" {
+			a.Text = "is being reindexed, because " + f.Why
+		}
+		if f.Documents >= 0 {
+			a.Text += ": " + human.Count(int(f.Documents), "document")
+		}
+		if f.Documents >= 0 && f.Total > f.Documents {
+			a.Text, a.Share = a.Text+" of about "+human.Grouped(f.Total), float64(f.Documents)/float64(f.Total)
+		}
+		all = append(all, a)
+	}
+	switch v := s.Verification; {
+	case v.Runs():
+		a := Activity{Text: "is being verified: " + human.Count(int(v.Checked), "document") + " so far", Share: -1}
+		if s.Documents > 0 {
+			a.Share = min(1, float64(v.Checked)/float64(s.Documents))
+		}
+		all = append(all, a)
+	case v != nil:
+		a := Activity{Text: "was verified " + v.Ended.UTC().Format("2006-01-02 15:04 UTC"), Share: -1}
+		if !Differs(s) { // else a problem has the numbers
+			a.Text += ": " + Verified(&v.Counts)
+		}
+		all = append(all, a)
+	}
+	return slices.Concat(all, tableActivities(s.Tables), passActivities(s.Reconciliation))
+}
+
+// ProblemsOf returns what is wrong with a store.
+func ProblemsOf(s *api.Store) (found []Problem) {
+	about := "Store " + s.Name
+	switch {
+	case s.Name == "":
+		found = append(found, problemOf(s.LastError, "the stores", "No store is running: "))
+	case s.Error != "":
+		found = append(found, WaitingProblem(s))
+	case s.BehindSeconds >= maxLag && s.Filling == nil:
+		found = append(found, Problem{
+			What: about + " is " + human.Seconds(s.BehindSeconds) + " behind its topic",
+			Fix:  "if the lag persists, check the load on the target and the database, or run more 'kafkasync stores' processes",
+		})
+	}
+	if len(s.Refused) > 0 || s.MoreRefused {
+		found = append(found, refusals(s))
+	}
+	if Differs(s) {
+		found = append(found, difference(s))
+	}
+	found = slices.Concat(found, passProblems(s), driftProblems(s))
+	for _, w := range s.Warnings {
+		found = append(found, problemOf(api.LastError{Fault: &w}, "store "+s.Name, about+": "))
+	}
+	return found
+}
+
+// WaitingProblem returns the problem of a store that has an error.
+func WaitingProblem(s *api.Store) Problem {
+	p := problemOf(s.LastError, "store "+s.Name, "Store "+s.Name+" is waiting: ")
+	p.Fix = cmp.Or(p.Fix, fixWait)
+	return p
+}
+
+func refusals(s *api.Store) Problem {
+	b := storeButton("Retry", "The rejected documents will be reloaded from the database and written again.", api.SteerStore{Store: s.Name, Do: "retry"})
+	p := Problem{
+		What: "Store " + s.Name + " has rejected " + human.Count(len(s.Refused), "document"), Risk: "these documents are missing or stale",
+		Fix: "correct the table rows, the store's query or the index mapping\nthen: " + b.Command, Buttons: []Button{b},
+	}
+	if s.MoreRefused {
+		p.What = "Store " + s.Name + " has rejected more than " + human.Count(len(s.Refused), "document")
+	}
+	if len(s.Refused) > 0 {
+		p.Detail = "for example, document " + s.Refused[0].ID + ": " + s.Refused[0].Why
+	}
+	return p
+}
+
+func difference(s *api.Store) Problem {
+	b := storeButton("Repair", "The store is compared with its query again. Wrong documents are rewritten, and extra documents are deleted.",
+		api.SteerStore{Store: s.Name, Do: "verify", Repair: true})
+	p := Problem{What: "Store " + s.Name + " differs from its query", Detail: Verified(&s.Verification.Counts), Fix: b.Command, Buttons: []Button{b}}
+	if v := s.Verification; record.Withholds(v.Checked+v.Extra, v.Checked, 0) {
+		p.Fix = "check whether the store's table was emptied by mistake\nonly if the rows were deleted on purpose: " + p.Fix
+	}
+	return p
+}
+
+// Differs reports whether the last verification has left documents wrong, other than the refused ones: a repair would not help those.
+func Differs(s *api.Store) bool {
+	v := s.Verification
+	if v == nil || v.Wrong() <= v.Repaired {
+		return false
+	}
+	return v.Wrong()-v.Repaired > int64(len(s.Refused)) || slices.ContainsFunc(v.Examples, func(id string) bool {
+		return !slices.ContainsFunc(s.Refused, func(r record.Refusal) bool { return r.ID == id })
+	})
+}
+
+// Verified returns the result of a verification for a person.
+func Verified(c *record.Counts) string {
+	if c.Wrong() == 0 {
+		return "it matches its query (" + human.Count(int(c.Checked), "document") + " checked)"
+	}
+	text := fmt.Sprintf("%s checked: %s missing, %s different, %s extra",
+		human.Count(int(c.Checked), "document"), human.Grouped(c.Missing), human.Grouped(c.Different), human.Grouped(c.Extra))
+	if c.Repaired > 0 {
+		text += ", " + human.Grouped(c.Repaired) + " repaired"
+	}
+	return text + " (examples: " + human.Joined(c.Examples, len(c.Examples)) + ")"
+}
+
+// StoreProblems returns what is wrong with the stores, each cause once.
+func StoreProblems(stores []api.Store) []Problem {
+	return once(storeProblems(&api.Status{Stores: stores}))
+}
+
+func storeProblems(s *api.Status) (found []Problem) {
+	for i := range s.Stores {
+		found = append(found, ProblemsOf(&s.Stores[i])...)
+	}
+	return found
+}
+
+// unfilled returns the names of the stores that are not complete yet.
+func unfilled(s *api.Status) (names []string) {
+	for i := range s.Stores {
+		if s.Stores[i].State != api.StoreFollowing {
+			names = append(names, s.Stores[i].Name)
+		}
+	}
+	return names
+}

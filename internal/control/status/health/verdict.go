@@ -1,0 +1,287 @@
+// Package health decides from a status what is healthy. It lists the problems, each with its cause, risk and fix, and the
+// work in progress. The status page and the CLI show the same verdict, since both get it here.
+package health
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+)
+
+const (
+	// maxLag is the lag of a pipeline, and the lateness of a delay, from which on it is a problem.
+	maxLag = 60 // seconds
+	// maxIdle is how long a consumer may stand still: long enough for a restart and a rebalance.
+	maxIdle = 120 // seconds
+	// failedShownFor is how long a failed backfill is a problem, unless another one of the table follows.
+	failedShownFor = 24 * time.Hour
+	// failedTouchShownFor is the same for one of touched rows. All rows of the table are sent in its place, and if the cause lasts, the
+	// next one fails as well.
+	failedTouchShownFor = time.Hour
+)
+
+// fixWait is the fix of an error that has none of its own, and that may pass.
+const fixWait = "wait: kafkasync retries automatically\nif the problem persists, run 'kafkasync check', which tests the config file and the servers"
+
+// Verdict says whether all is well.
+type Verdict struct {
+	Text     string    // one sentence, without a full stop
+	Problems []Problem // the gravest first; none if all is well
+}
+
+// Judge looks for everything in the status that somebody should know of.
+func Judge(s *api.Status, now time.Time) Verdict {
+	found := slices.Concat(
+		brokenPipelines(s), silentNodes(s), slowPipelines(s), missingTables(s), refusedSchemas(s), failedBackfills(s, now),
+		storeProblems(s), openGaps(s), delayProblems(s), desertedTopics(s), idleConsumers(s),
+	)
+	slices.SortStableFunc(found, func(a, b Problem) int {
+		switch {
+		case a.Grave == b.Grave:
+			return 0
+		case a.Grave:
+			return -1
+		}
+		return 1
+	})
+	v := Verdict{Problems: once(found)}
+	if len(found) > 0 {
+		v.Text = found[0].What
+		return v
+	}
+	var starting []string
+	for _, p := range s.Pipelines {
+		if p.State != "streaming" {
+			starting = append(starting, p.Name)
+		}
+	}
+	switch {
+	case len(s.Pipelines) == 0:
+		v.Text = "No pipeline status is available yet"
+	case len(starting) > 0:
+		v.Text = pipelinesText(starting, "is starting", "are starting")
+	case len(unfilled(s)) > 1:
+		v.Text = "New changes are being published, but stores " + human.Joined(unfilled(s), 3) + " are still loading"
+	case len(unfilled(s)) > 0:
+		v.Text = "New changes are being published, but store " + human.Joined(unfilled(s), 3) + " is still loading"
+	case sending(s) != "":
+		v.Text = "New changes are being published, but " + sending(s)
+	case len(s.Pipelines) == 1:
+		v.Text = "All is well: pipeline " + s.Pipelines[0].Name + " publishes every change" + following(s.Stores)
+	default:
+		v.Text = fmt.Sprintf("All is well: %s publish every change", human.Count(len(s.Pipelines), "pipeline")) + following(s.Stores)
+	}
+	return v
+}
+
+// following ends the verdict with the stores, all of which are complete.
+func following(stores []api.Store) string {
+	switch len(stores) {
+	case 0:
+		return ""
+	case 1:
+		return ", and store " + stores[0].Name + " is in sync"
+	}
+	return ", and " + human.Count(len(stores), "store") + " are in sync"
+}
+
+// sending says what backfills still send to close gaps, "" if they close none. Until then, consumers lack rows.
+func sending(s *api.Status) string {
+	text := ""
+	for _, g := range s.Gaps {
+		switch {
+		case !g.Closing:
+		case g.FirstFill():
+			return "the existing rows are still being sent"
+		default:
+			text = "tables with missed changes are still being resent"
+		}
+	}
+	return text
+}
+
+// cutLast is strings.Cut around the last sep.
+func cutLast(s, sep string) (before, after string) {
+	at := strings.LastIndex(s, sep)
+	if at < 0 {
+		return s, ""
+	}
+	return s[:at], s[at+len(sep):]
+}
+
+// alike groups those elements that have a kind, in the order of the first ones of each kind.
+func alike[T any, K comparable](all []T, kindOf func(*T) (kind K, has bool)) (groups [][]*T) {
+	at := map[K]int{}
+	for i := range all {
+		kind, has := kindOf(&all[i])
+		if !has {
+			continue
+		}
+		group, known := at[kind]
+		if !known {
+			group, groups = len(groups), append(groups, nil)
+			at[kind] = group
+		}
+		groups[group] = append(groups[group], &all[i])
+	}
+	return groups
+}
+
+// brokenPipelines returns the errors of the pipelines. Pipelines often share their error, such as a Kafka that does not
+// answer or a cluster without a leader.
+func brokenPipelines(s *api.Status) (found []Problem) {
+	for _, group := range alike(s.Pipelines, func(p *api.Pipeline) ([2]string, bool) { return [2]string{p.Shown(), p.Error}, p.Error != "" }) {
+		var names []string
+		grave := false
+		for _, p := range group {
+			names = append(names, p.Name)
+			// A wait of seconds, such as for a busy Kafka, mostly ends by itself.
+			grave = grave || p.State == "stopped" || p.LagSeconds < 0 || p.LagSeconds >= catchUpLag
+		}
+		var about string
+		state := group[0].Shown()
+		switch state {
+		case "stopped":
+			about = pipelinesText(names, "has stopped: ", "have stopped: ")
+		case "starting":
+			about = pipelinesText(names, "has not started yet: ", "have not started yet: ")
+		case "paused": // the error goes on with "paused by"
+			about = pipelinesText(names, "has been ", "have been ")
+		default:
+			about = pipelinesText(names, "is waiting: ", "are waiting: ")
+		}
+		p := problemOf(group[0].LastError, "pipeline "+human.Joined(names, 5), about)
+		for _, name := range names {
+			if b := resumeButton(name); strings.HasSuffix(p.Fix, b.Command) {
+				p.Buttons = append(p.Buttons, b)
+			}
+		}
+		if p.Fix == "" && state != "stopped" {
+			p.Fix = fixWait
+		}
+		p.Grave = grave
+		found = append(found, p)
+	}
+	return found
+}
+
+func pipelinesText(names []string, one, several string) string {
+	if len(names) == 1 {
+		return "Pipeline " + names[0] + " " + one
+	}
+	return "Pipelines " + human.Joined(names, 5) + " " + several
+}
+
+func silentNodes(s *api.Status) (found []Problem) {
+	for _, n := range s.Cluster.Nodes {
+		if n.Error == "" {
+			continue
+		}
+		one := problemOf(n.LastError, "", "")
+		one.cause = ""                                          // "it" is another node each time
+		if does, ok := strings.CutPrefix(one.What, "it "); ok { // "it does not respond"
+			one.What = "Node " + n.ID + " " + does
+		} else {
+			one.What = "Node " + n.ID + ": " + one.What
+		}
+		found = append(found, one)
+	}
+	return found
+}
+
+func slowPipelines(s *api.Status) (found []Problem) {
+	for i := range s.Pipelines {
+		p := &s.Pipelines[i]
+		if p.Error != "" || p.LagSeconds < maxLag {
+			continue
+		}
+		one := Problem{What: fmt.Sprintf("Pipeline %s is %s behind its database", p.Name, human.Seconds(p.LagSeconds))}
+		switch {
+		case p.CatchUpSeconds != nil:
+			one.Fix = "wait: the pipeline will catch up in about " + human.Seconds(*p.CatchUpSeconds)
+		case p.Transaction != nil:
+			one.Fix = "wait: the pipeline is publishing a large transaction"
+		default:
+			one.Fix = "if the lag persists, run 'kafkasync check', which tests the database and Kafka"
+		}
+		found = append(found, one)
+	}
+	return found
+}
+
+func delayProblems(s *api.Status) (found []Problem) {
+	for _, d := range SumDelays(s.Delays) {
+		due := "(due " + human.Span(d.DelayMS) + " after each change)"
+		for _, e := range d.Errors {
+			which := due
+			if len(e.Topics) < len(d.Topics) {
+				which = "of " + human.Joined(e.Topics, 3) + " " + which
+			}
+			found = append(found, problemOf(e.LastError, "the delay messages "+which, "The delay messages "+which+" are blocked: "))
+		}
+		if d.LateSeconds >= maxLag && len(d.Errors) == 0 {
+			found = append(found, Problem{
+				What: fmt.Sprintf("The delay messages %s are being sent %s late", due, human.Seconds(d.LateSeconds)),
+				Fix:  "if the lag persists, check the node logs and the load on Kafka",
+			})
+		}
+		if d.Lost > 0 {
+			found = append(found, Problem{
+				What: human.Count(int(d.Lost), "delay message") + " " + due + " could not be sent, " +
+					"because Kafka had already deleted the original messages",
+				Detail: "affected topics: " + human.Joined(d.lossy(), 3),
+				Fix: "resend the rows with 'kafkasync backfill start', unless they were already resent or no consumer needs them\nthen " +
+					"clear this warning: " + api.Acknowledge{}.CommandLine(),
+				Buttons: []Button{acknowledgeButton()},
+			})
+		}
+	}
+	return found
+}
+
+// desertedTopics names the topics that their tables have left, as long as delay messages from before that wait: the
+// topics of dropped tables stay in the status.
+func desertedTopics(s *api.Status) (found []Problem) {
+	var topics []string
+	for _, d := range s.Delays {
+		if d.Deserted && d.Waiting > 0 && !slices.Contains(topics, d.Topic) {
+			topics = append(topics, d.Topic)
+		}
+	}
+	if len(topics) == 0 {
+		return nil
+	}
+	which := "topic " + topics[0]
+	if len(topics) > 1 {
+		which = "the topics " + human.Joined(topics, 3)
+	}
+	return []Problem{{
+		What: "Consumers of " + which + " get no new messages", Detail: "the table was renamed, dropped or routed to a different topic",
+		Fix: "if the table was renamed, switch the consumers to the table's new topic, or set 'topic: " + topics[0] + "' in the table's " +
+			"rule\nif the table was dropped, no action is needed",
+	}}
+}
+
+func idleConsumers(s *api.Status) (found []Problem) {
+	for i := range s.Consumers {
+		c := &s.Consumers[i]
+		if c.Behind == 0 || c.IdleSeconds < maxIdle {
+			continue
+		}
+		one := Problem{
+			What: fmt.Sprintf("Consumer %s has made no progress for %s in at least one partition, and is %s behind",
+				c.Group, human.Seconds(c.IdleSeconds), human.Count(int(c.Behind), "message")),
+			Fix: "check the consumer's logs: the consumer is running but commits no offsets in the stalled partitions\nto see the partitions: " + api.CommandLine{"consumer", "lag", c.Group}.String(),
+		}
+		if !c.Running {
+			one.What = fmt.Sprintf("Consumer %s is not running, and is %s behind", c.Group, human.Count(int(c.Behind), "message"))
+			one.Fix = "start the consumer\nif the consumer is no longer needed, delete its consumer group"
+		}
+		found = append(found, one)
+	}
+	return found
+}

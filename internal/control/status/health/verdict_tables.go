@@ -1,0 +1,199 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+)
+
+// maxFixes is how many fixes of one problem are listed.
+const maxFixes = 20
+
+func missingTables(s *api.Status) (found []Problem) {
+	for _, p := range s.Pipelines {
+		if p.State == "streaming" && len(p.Tables)+len(p.Uncovered) == 0 {
+			found = append(found, Problem{
+				What: "Pipeline " + p.Name + " publishes nothing", Detail: "no table matches the pipeline's table rules, " +
+					"or the database user lacks the privileges to see the tables",
+				Fix: "kafkasync check",
+			})
+		}
+		if len(p.Uncovered) == 0 {
+			continue
+		}
+		all := make([]Problem, len(p.Uncovered))
+		for i, u := range p.Uncovered {
+			all[i] = UncoveredProblem(u)
+			all[i].Detail = extended(all[i].What, ": ", all[i].Detail)
+			if len(all) > 1 && !strings.Contains(all[i].Detail, u.Table) {
+				all[i].Detail = u.Table + ": " + all[i].Detail
+			}
+		}
+		one := merged(all)
+		one.What = fmt.Sprintf("Table %s of pipeline %s is not fully published", p.Uncovered[0].Table, p.Name)
+		if len(all) > 1 {
+			one.What = fmt.Sprintf("%s of pipeline %s are not fully published", human.Count(len(all), "table"), p.Name)
+			one.Detail, one.cause = "for example: "+one.Detail, "" // the others may have other causes
+		}
+		found = append(found, one)
+	}
+	return found
+}
+
+// refusedSchemas tells of migrations before they make their pipeline wait. Then its error does.
+func refusedSchemas(s *api.Status) (found []Problem) {
+	for i := range s.Pipelines {
+		p := &s.Pipelines[i]
+		for _, f := range p.RefusedSchemas {
+			if p.Error == "" {
+				found = append(found, Problem{What: "The schema registry rejects a schema change in pipeline " + p.Name, Detail: f.What, Risk: f.Risk, Fix: f.Fix})
+			}
+		}
+	}
+	return found
+}
+
+// merged makes one problem of several of a kind: the first one that somebody has to fix, with the fixes of all.
+func merged(all []Problem) Problem {
+	one := all[max(0, slices.IndexFunc(all, func(p Problem) bool { return p.Fix != "" }))]
+	fixes := make([]string, len(all))
+	for i := range all {
+		fixes[i] = all[i].Fix
+	}
+	one.Fix = joinedFixes(fixes)
+	return one
+}
+
+// joinedFixes lists different fixes, one a line, so that statements can be run all at once. A remark that ends all of
+// them stands only after the last one.
+func joinedFixes(fixes []string) string {
+	const remark = " -- "
+	var different []string
+	seen := map[string]bool{"": true}
+	for _, fix := range fixes {
+		if !seen[fix] {
+			seen[fix], different = true, append(different, fix)
+		}
+	}
+	if len(different) == 0 {
+		return ""
+	}
+	listed := different[:min(len(different), maxFixes)]
+	before := listed[:len(listed)-1]
+	_, last := cutLast(listed[len(before)], remark)
+	if !slices.ContainsFunc(before, func(fix string) bool { return !strings.HasSuffix(fix, remark+last) }) {
+		for i := range before {
+			before[i] = strings.TrimSuffix(before[i], remark+last)
+		}
+	}
+	text := strings.Join(listed, "\n")
+	if more := len(different) - len(listed); more > 0 {
+		text += fmt.Sprintf("\n-- and %s more, which will be listed once you have run the statements above", human.Grouped(int64(more)))
+	}
+	return text
+}
+
+// failedBackfills returns the errors of the backfills, without those that a newer one of the same table has replaced.
+// Several of a pipeline are one problem: mostly they lack the same.
+func failedBackfills(s *api.Status, now time.Time) (found []Problem) {
+	type kind struct {
+		pipeline string
+		ended    bool
+	}
+	newer, replaced := map[[3]string]bool{}, map[uint64]bool{}
+	for _, b := range slices.Backward(s.Backfills) { // by ID, so the newest first
+		key := [3]string{b.Pipeline, b.Table, b.For}
+		replaced[b.ID], newer[key] = newer[key], true
+	}
+	for _, of := range alike(s.Backfills, func(b *api.Backfill) (kind, bool) {
+		shownFor := failedShownFor
+		if b.Why == "touch" {
+			shownFor = failedTouchShownFor
+		}
+		return kind{b.Pipeline, b.Ended != nil}, b.Error != "" && !replaced[b.ID] && (b.Ended == nil || now.Sub(*b.Ended) <= shownFor)
+	}) {
+		all := make([]Problem, len(of))
+		for i, b := range of {
+			all[i] = problemOf(b.LastError, human.Count(len(of), "backfill"), "the backfill of "+b.Table+": ")
+		}
+		does, do := "is waiting", "are waiting"
+		if of[0].Ended != nil {
+			does, do = "has failed", "have failed"
+		}
+		one := merged(all)
+		if len(of) > 1 {
+			one.Detail = "for example, " + extended(one.What, ": ", one.Detail)
+			one.What = fmt.Sprintf("%s of pipeline %s %s", one.who, of[0].Pipeline, do)
+			if slices.ContainsFunc(all, func(p Problem) bool { return p.cause != one.cause }) {
+				one.cause = ""
+			}
+		} else {
+			one = problemOf(of[0].LastError, "the backfill of "+of[0].Table, fmt.Sprintf("Backfill %d of %s %s: ", of[0].ID, of[0].Table, does))
+		}
+		one.Fix = extended(one.Fix, "\n", dismissal(of))
+		found = append(found, one)
+	}
+	return found
+}
+
+// dismissal says how the report of failed backfills is ended; "" if they only wait.
+func dismissal(all []*api.Backfill) string {
+	var commands []string
+	for _, b := range all {
+		if b.State == "failed" && b.Table != "" { // without a table, it is one that only a later release can read
+			commands = append(commands, api.SteerBackfill{ID: b.ID, Do: "cancel"}.CommandLine())
+		}
+	}
+	if len(commands) == 0 {
+		return ""
+	}
+	return "to acknowledge the failure: " + joinedFixes(commands)
+}
+
+// openGaps returns the gaps that nobody closes, as one problem for each cause.
+func openGaps(s *api.Status) (found []Problem) {
+	for _, gaps := range alike(s.Gaps, func(g *api.Gap) ([2]string, bool) { return [2]string{g.Pipeline, g.Cause}, g.IsProblem() }) {
+		first, tables := gaps[0], map[string]bool{}
+		var fixes []string
+		var all []api.Gap
+		for _, g := range gaps {
+			tables[g.Table], fixes, all = true, append(fixes, g.Fix), append(all, *g)
+		}
+		what := first.Table
+		if len(tables) > 1 {
+			what = human.Count(len(tables), "table") + " of pipeline " + first.Pipeline
+		}
+		found = append(found, Problem{
+			What: "Changes to " + what + " were not published", Detail: first.Cause + " (" + ranges(all, len(tables) > 1) + ")", Fix: joinedFixes(fixes),
+		})
+	}
+	return found
+}
+
+// ranges says from where to where gaps reach; with named, also in which tables.
+func ranges(gaps []api.Gap, named bool) string {
+	const maxListed = 10
+	var texts []string
+	all := alike(gaps, func(g *api.Gap) ([2]string, bool) { return [2]string{g.From, g.To}, true })
+	for _, same := range all[:min(len(all), maxListed)] {
+		first := same[0]
+		text := "from " + cmp.Or(first.From, "the beginning") + " to " + cmp.Or(first.To, "now")
+		if named {
+			tables := make([]string, len(same))
+			for i, g := range same {
+				tables[i] = g.Table
+			}
+			text = human.Joined(tables, 3) + " " + text
+		}
+		texts = append(texts, text)
+	}
+	if len(all) > maxListed {
+		texts = append(texts, "kafkasync status --json lists the other gaps")
+	}
+	return strings.Join(texts, "; ")
+}

@@ -1,0 +1,180 @@
+package status
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+)
+
+const (
+	pulseEvery = 2 * time.Second
+	copyEvery  = 10 * time.Second
+	recentSpan = 30 * time.Second // the window over which a pipeline's rate is measured
+)
+
+// history keeps the last hour of every pipeline and store for the charts of the status page. The
+// leader measures, and the followers copy its measurements, so a new leader's charts continue those
+// of the old one. Nothing is stored on disk. Memory is bounded, because minutes that the charts do
+// not show are dropped.
+type history struct {
+	leads func() bool
+	// of this node's pipelines, by name
+	pulses func(now time.Time) map[string]pipeline.Pulse
+	// asks the leader for its minutes
+	fetch func(ctx context.Context) (map[string][]api.Minute, error)
+
+	mu      sync.Mutex
+	minutes map[string][]api.Minute // by pipeline, the oldest first
+	// the pulses of the last recentSpan, by pipeline; only on the leader
+	recent map[string][]pulseAt
+}
+
+type pulseAt struct {
+	pipeline.Pulse
+	at time.Time
+}
+
+func newHistory(r *Collector) *history {
+	return &history{
+		leads: r.Leads,
+		pulses: func(now time.Time) map[string]pipeline.Pulse {
+			all := make(map[string]pipeline.Pulse, len(r.Pipelines))
+			for _, m := range r.Pipelines {
+				all[m.Name] = m.Status.Pulse(now)
+			}
+			for name, pulse := range r.Stores.Pulses(now) {
+				all[api.StoreSeries(name)] = pulse
+			}
+			return all
+		},
+		fetch: func(ctx context.Context) (map[string][]api.Minute, error) {
+			ctx, cancel := context.WithTimeout(ctx, cluster.LeaderTimeout)
+			defer cancel()
+			return cluster.Ask[map[string][]api.Minute](ctx, r.Peers.Ask, cluster.AskHistory, nil)
+		},
+		minutes: map[string][]api.Minute{}, recent: map[string][]pulseAt{},
+	}
+}
+
+// run measures on the leader, and copies on a follower, until ctx ends.
+func (h *history) run(ctx context.Context) {
+	var copied time.Time
+	for {
+		now := time.Now()
+		switch {
+		case h.leads():
+			h.measure(now)
+		case now.Sub(copied) >= copyEvery:
+			// The fetch fails if there is no leader, or its release has no charts. The old minutes
+			// are then kept.
+			minutes, err := h.fetch(ctx)
+			if err == nil {
+				copied = now
+			}
+			h.adopt(minutes, now)
+		}
+		if !wait.For(ctx, wait.Aligned(pulseEvery)) {
+			return
+		}
+	}
+}
+
+// measure adds the present state of the pipelines that this node runs.
+func (h *history) measure(now time.Time) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for name, pulse := range h.pulses(now) {
+		if pulse.LagSeconds < 0 { // another node runs it
+			delete(h.recent, name)
+			continue
+		}
+		recent := h.recent[name]
+		// a store counts from 0 in each term of the leader
+		if n := len(recent); n > 0 && pulse.Messages < recent[n-1].Messages {
+			recent = nil
+		}
+		minutes := h.minutes[name]
+		start := now.Truncate(time.Minute)
+		if n := len(minutes); n == 0 || minutes[n-1].Start.Before(start) {
+			minutes = append(minutes, api.Minute{Start: start.UTC()})
+		}
+		minute := &minutes[len(minutes)-1]
+		minute.Lag = max(minute.Lag, pulse.LagSeconds)
+		if n := len(recent); n > 0 {
+			minute.Messages += pulse.Messages - recent[n-1].Messages
+			minute.Seconds += now.Sub(recent[n-1].at).Seconds()
+		}
+		h.minutes[name] = charted(minutes, now)
+		recent = append(recent, pulseAt{pulse, now})
+		h.recent[name] = slices.DeleteFunc(recent, func(p pulseAt) bool { return now.Sub(p.at) > recentSpan })
+	}
+}
+
+// adopt copies the leader's minutes, and keeps older local ones that the leader lacks.
+func (h *history) adopt(leaders map[string][]api.Minute, now time.Time) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	clear(h.recent)
+	for name, minutes := range leaders {
+		if len(minutes) > 0 {
+			older := slices.DeleteFunc(h.minutes[name], func(m api.Minute) bool { return !m.Start.Before(minutes[0].Start) })
+			h.minutes[name] = append(older, minutes...)
+		}
+	}
+	for name, minutes := range h.minutes {
+		if h.minutes[name] = charted(minutes, now); len(h.minutes[name]) == 0 {
+			delete(h.minutes, name) // of a pipeline that was removed
+		}
+	}
+}
+
+// charted drops the minutes that are too old for the charts.
+func charted(minutes []api.Minute, now time.Time) []api.Minute {
+	minutes = slices.DeleteFunc(minutes, func(m api.Minute) bool { return now.Sub(m.Start) >= (api.ChartMinutes+1)*time.Minute })
+	return minutes[max(0, len(minutes)-api.ChartMinutes-1):]
+}
+
+// lastHour returns a copy of the minutes of every pipeline.
+func (h *history) lastHour() map[string][]api.Minute {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	all := maps.Clone(h.minutes)
+	for name := range all {
+		all[name] = slices.Clone(all[name])
+	}
+	return all
+}
+
+// speed returns a pipeline's current messages per second, and the estimated seconds until it has
+// caught up. Each is nil while unknown; left is also nil while the lag is not shrinking.
+func (h *history) speed(name string) (rate, left *float64) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	recent := h.recent[name]
+	if len(recent) < 2 {
+		return nil, nil
+	}
+	first, last := recent[0], recent[len(recent)-1]
+	took := last.at.Sub(first.at).Seconds()
+	rate = new(float64(last.Messages-first.Messages) / took)
+	if first.LagBytes >= 0 && last.LagBytes > 0 {
+		left = timeLeft(first.LagBytes, last.LagBytes, took)
+	}
+	return rate, left
+}
+
+// timeLeft extrapolates the seconds until a backlog is gone, given that it shrank from one size to
+// another in the given time. It returns nil if it did not shrink.
+func timeLeft(from, to int64, seconds float64) *float64 {
+	if to >= from || seconds <= 0 {
+		return nil
+	}
+	return new(float64(to) / (float64(from-to) / seconds))
+}

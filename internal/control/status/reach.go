@@ -1,0 +1,145 @@
+package status
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/raftstate"
+)
+
+// ProbeTimeout is how long a server may take to answer.
+const ProbeTimeout = 2 * time.Second
+
+// ServerAnswer is the result of probing a server.
+type ServerAnswer struct {
+	api.LastError      // empty if the server responds and accepts this node
+	Unreachable   bool `json:"unreachable,omitempty"` // it does not answer at all
+}
+
+// Reach says which servers a node can reach now, and which covered tables its config file omits: a
+// node must not replace a leader whose file has those tables.
+type Reach struct {
+	Kafka     ServerAnswer            `json:"kafka"`
+	Databases map[string]ServerAnswer `json:"databases"` // by pipeline
+	Lacks     cluster.Tables          `json:"lacks,omitempty"`
+}
+
+// Probe probes all servers in this node's config.
+func (r *Collector) Probe(ctx context.Context, covered cluster.Tables) Reach {
+	ctx, cancel := context.WithTimeout(ctx, ProbeTimeout)
+	defer cancel()
+	found := Reach{Databases: map[string]ServerAnswer{}, Lacks: r.Pipelines.Lacking(covered)}
+	var mu sync.Mutex
+	var group sync.WaitGroup
+	group.Go(func() { found.Kafka = outcome(r.ReachKafka(ctx)) })
+	for _, m := range r.Pipelines {
+		group.Go(func() {
+			answer := outcome(m.Source.Reach(ctx))
+			mu.Lock()
+			defer mu.Unlock()
+			found.Databases[m.Name] = answer
+		})
+	}
+	group.Wait()
+	return found
+}
+
+func outcome(err error) ServerAnswer {
+	return ServerAnswer{LastError: api.LastErrorOf(err), Unreachable: kafkasync.Unreachable(err)}
+}
+
+// database returns the answer of a pipeline's database. It counts as unreachable if the node's file
+// does not have the pipeline.
+func (r *Reach) database(pipeline string) ServerAnswer {
+	if found, ok := r.Databases[pipeline]; ok {
+		return found
+	}
+	return ServerAnswer{api.LastError{Error: "the node's config file has no pipeline " + pipeline}, true}
+}
+
+// Unreachable returns the names of these pipelines' servers that do not respond.
+func (r *Reach) Unreachable(pipelines []string) (names []string) {
+	if r.Kafka.Unreachable {
+		names = append(names, "Kafka")
+	}
+	for _, p := range pipelines {
+		if r.database(p).Unreachable {
+			names = append(names, databaseOf(p))
+		}
+	}
+	return names
+}
+
+// Objections returns nil if the node that other describes would be a better leader. That node must
+// reach every server that this node reaches, so that no pipeline gets worse off. It must also reach
+// both Kafka and the database of a waiting pipeline for which this node cannot reach one of them.
+// Otherwise Objections returns the servers that the other node cannot reach.
+func (r *Reach) Objections(other *Reach, waiting []string) (lacks []string) {
+	worse := func(name string, mine, others ServerAnswer) {
+		if mine.Error == "" && others.Error != "" || !mine.Unreachable && others.Unreachable {
+			lacks = append(lacks, name)
+		}
+	}
+	worse("Kafka", r.Kafka, other.Kafka)
+	for p, mine := range r.Databases {
+		worse(databaseOf(p), mine, other.database(p))
+	}
+	if len(lacks) > 0 {
+		return lacks
+	}
+	for _, p := range waiting {
+		if (r.Kafka.Unreachable || r.database(p).Unreachable) && other.Kafka.Error == "" && other.database(p).Error == "" {
+			return nil
+		}
+	}
+	return other.refused(waiting)
+}
+
+// refused returns the names of these pipelines' servers that do not respond or reject the node.
+func (r *Reach) refused(pipelines []string) (names []string) {
+	if r.Kafka.Error != "" {
+		names = append(names, "Kafka")
+	}
+	for _, p := range pipelines {
+		if r.database(p).Error != "" {
+			names = append(names, databaseOf(p))
+		}
+	}
+	return names
+}
+
+func databaseOf(pipeline string) string { return "the database of pipeline " + pipeline }
+
+// NeedsServers reports whether a pipeline in this state may be blocked by an unreachable server.
+func NeedsServers(s pipeline.State) bool { return s == pipeline.Starting || s == pipeline.Waiting }
+
+// unreachedFault returns a Fault that names the servers of a pipeline that this node cannot reach;
+// nil if it is not the leader, or if the pipeline waits for another reason.
+func (r *Collector) unreachedFault(state raftstate.Status, s pipeline.Snapshot) error {
+	found := r.unreached.Load()
+	if found == nil || !cluster.Leading(state) || !NeedsServers(s.State) {
+		return nil
+	}
+	var whats, fixes []string
+	for _, server := range []ServerAnswer{found.Kafka, found.database(s.Name)} {
+		if fault := server.Known(); server.Unreachable {
+			whats, fixes = append(whats, fault.What), append(fixes, fault.Fix)
+		}
+	}
+	if len(whats) == 0 {
+		return nil
+	}
+	fault := &kafkasync.Fault{What: strings.Join(whats, "; and "), Fix: strings.Join(slices.DeleteFunc(fixes, func(fix string) bool { return fix == "" }), "; and ")}
+	if len(state.Nodes) > 1 {
+		fault.What = fmt.Sprintf("node %s: %s", state.ID, fault.What)
+	}
+	return fault
+}

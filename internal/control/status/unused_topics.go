@@ -1,0 +1,101 @@
+package status
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/raftstate"
+)
+
+// unusedTopicsEvery is how often a node checks for unused topics.
+const unusedTopicsEvery = 5 * time.Second
+
+// unusedTopics logs the topics to which no table is published any more, because the table was
+// renamed or dropped, or its rule now has another topic. Without the warning, nothing would explain
+// why a consumer of such a topic gets no more messages.
+type unusedTopics struct {
+	report *Collector
+	pairs  func() (pairs []kafkasync.Pair, changed <-chan struct{})
+	log    *slog.Logger
+	logged []string // the topics that were logged and are still without a table
+}
+
+func (d *unusedTopics) run(ctx context.Context) {
+	for wait.For(ctx, wait.Aligned(unusedTopicsEvery)) {
+		d.check(ctx)
+	}
+}
+
+// check logs each unused topic once. It finds only topics with a delay, because the cluster stores
+// no others.
+func (d *unusedTopics) check(ctx context.Context) {
+	reached, known := d.report.publishedTopics(d.report.Peers.Status())
+	if !known {
+		return
+	}
+	pairs, _ := d.pairs()
+	var all, fresh []string
+	for _, p := range pairs {
+		if reached[p.Topic] || slices.Contains(all, p.Topic) {
+			continue
+		}
+		all = append(all, p.Topic)
+		if !slices.Contains(d.logged, p.Topic) {
+			fresh = append(fresh, p.Topic)
+		}
+	}
+	d.logged = all
+	if len(fresh) > 0 {
+		d.log.WarnContext(ctx, "these topics no longer receive messages, because their table was renamed, "+
+			"dropped or routed to a different topic",
+			"topics", strings.Join(fresh, ", "))
+	}
+}
+
+// markDeserted sets Deserted on the delays whose topic is unused.
+func (r *Collector) markDeserted(all []api.Delay, state raftstate.Status) {
+	if len(all) == 0 {
+		return
+	}
+	reached, known := r.publishedTopics(state)
+	for i := range all {
+		all[i].Deserted = known && !reached[all[i].Topic]
+	}
+}
+
+// publishedTopics returns the topics to which tables are published now. They are known only on the
+// leader, and only while it streams every pipeline.
+func (r *Collector) publishedTopics(state raftstate.Status) (topics map[string]bool, known bool) {
+	if !cluster.Leading(state) || !r.Streams(state) {
+		return nil, false
+	}
+	covered := cluster.CoveredBy(state.Pipelines)
+	topics = map[string]bool{}
+	for _, m := range r.Pipelines {
+		tables := covered[m.Name]
+		for _, u := range uncovered(m.Source) { // an uncovered table may still be published
+			tables = append(tables, u.Table)
+		}
+		// a map, because there may be thousands of tables
+		published := make(map[string]bool, len(tables))
+		for _, table := range tables {
+			published[table] = true
+		}
+		found, _ := m.Topics(tables) // the pipeline itself fails if a table has no topic
+		for _, t := range found {
+			// Topics also returns the topics of tables that rules name in full, whether these exist
+			// or not.
+			if slices.ContainsFunc(t.Tables, func(name string) bool { return published[name] }) {
+				topics[t.Name] = true
+			}
+		}
+	}
+	return topics, true
+}

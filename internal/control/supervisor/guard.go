@@ -1,0 +1,97 @@
+package supervisor
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// guardInterval is the interval between checks of an idle pipeline's retained WAL or binlog.
+const guardInterval = time.Minute
+
+// retentionGuard monitors the server of a paused or stopped pipeline whose lease this node holds.
+// The server still retains WAL or binlog for the next run, and the tables are still published.
+type retentionGuard struct {
+	source source.Server
+	log    *slog.Logger
+	fix    string // the CLI command to suggest in log messages
+
+	bytes  int64     // retained bytes, as last logged
+	danger string    // as last logged
+	failed wait.News // deduplicates errors of the check
+}
+
+// watch checks the retained WAL or binlog periodically, and passes each result to handle until
+// handle returns an error or ctx is canceled. It returns that error or the cause of ctx. since is
+// when reading stopped. A check error of class Stop means that required WAL or binlog is gone.
+func (g *retentionGuard) watch(ctx context.Context, lease pipeline.Lease, since time.Time, handle func(source.Kept, error) error) error {
+	background, stop := context.WithCancel(ctx)
+	var tables sync.WaitGroup
+	tables.Go(func() { keepWritable(background, g.source, lease, g.log) })
+	defer tables.Wait()
+	defer stop()
+	tick := time.NewTicker(guardInterval)
+	defer tick.Stop()
+	for {
+		kept, err := g.source.Guard(ctx, lease.Position(), since)
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		g.report(ctx, kept, err)
+		if err := handle(kept, err); err != nil {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-tick.C:
+		}
+	}
+}
+
+// report logs every change of the danger, and the retained size whenever it has doubled. Errors of
+// class Stop are left to the caller.
+func (g *retentionGuard) report(ctx context.Context, kept source.Kept, err error) {
+	if isNew := g.failed.Is(err); err != nil {
+		// Only warn: the server may be down for the maintenance that caused the pause.
+		if isNew && kafkasync.ClassOf(err) != kafkasync.Stop {
+			g.log.WarnContext(ctx, "cannot check whether the server still retains the WAL or binlog that the pipeline needs; retrying", "err", err)
+		}
+		return
+	}
+	attrs := []any{"retained_bytes", kept.Bytes, "fix", g.fix}
+	switch {
+	case kept.Danger != g.danger && kept.Danger != "":
+		g.log.WarnContext(ctx, "the WAL or binlog that the pipeline needs may be deleted, or may fill the server's disk",
+			append(attrs, "danger", kept.Danger)...)
+	case kept.Danger != g.danger:
+		g.log.InfoContext(ctx, "the WAL or binlog that the pipeline needs is no longer at risk", attrs...)
+	case kept.Bytes > 0 && kept.Bytes >= 2*g.bytes:
+		g.log.InfoContext(ctx, "the server is retaining WAL or binlog, because the pipeline is not streaming", attrs...)
+	default:
+		return
+	}
+	g.bytes, g.danger = kept.Bytes, kept.Danger
+}
+
+const keepWritableInterval = 5 * time.Second
+
+// keepWritable calls KeepWritable periodically for a paused or stopped pipeline, until ctx is
+// canceled.
+func keepWritable(ctx context.Context, db source.Server, l pipeline.Lease, log *slog.Logger) {
+	failed := wait.News{}
+	for ctx.Err() == nil {
+		began := time.Now()
+		if err := db.KeepWritable(ctx, l.Position()); failed.Is(err) && ctx.Err() == nil {
+			log.WarnContext(ctx, "cannot check whether published tables have lost their primary key; retrying", "err", err)
+		}
+		// Scale the interval with the check's duration, to spare a server with many tables.
+		wait.For(ctx, wait.Aligned(max(keepWritableInterval, 10*time.Since(began))))
+	}
+}

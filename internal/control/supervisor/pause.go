@@ -1,0 +1,63 @@
+package supervisor
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// pausedRun replaces the normal run while the pipeline is paused. It holds the lease, neither reads
+// nor publishes, and checks that the server retains the WAL or binlog for the next run.
+type pausedRun struct {
+	name   string
+	source source.Server
+	status *pipeline.Status
+	log    *slog.Logger
+}
+
+// withPauses wraps run so that r runs instead while the pipeline is paused. No node misses a pause,
+// because a lease is granted only after all earlier Raft entries are applied. The resume command
+// interrupts r.
+func withPauses(r pausedRun, pausedSince func(pipeline string) time.Time, run func(context.Context, pipeline.Lease) error,
+) func(context.Context, pipeline.Lease) error {
+	return func(ctx context.Context, lease pipeline.Lease) error {
+		since := pausedSince(r.name)
+		if since.IsZero() {
+			return run(ctx, lease)
+		}
+		return r.run(ctx, lease, since)
+	}
+}
+
+// run returns the cause of ctx once ctx is canceled, or an error of class Stop once required WAL or
+// binlog is gone.
+func (r *pausedRun) run(ctx context.Context, lease pipeline.Lease, since time.Time) error {
+	r.status.Rest(lease, time.Now(), pausedFault(r.name, since, ""))
+	r.log.InfoContext(ctx, "the pipeline is paused", "since", since, "fix", ResumeCommand(r.name))
+	guard := retentionGuard{source: r.source, log: r.log, fix: ResumeCommand(r.name)}
+	return guard.watch(ctx, lease, since, func(kept source.Kept, err error) error {
+		risk := kept.Risk()
+		switch {
+		case kafkasync.ClassOf(err) == kafkasync.Stop:
+			return fmt.Errorf("checking the WAL or binlog of the paused pipeline: %w", err)
+		case err != nil:
+			risk = "unknown, because the pipeline's database cannot be queried: " + err.Error()
+		}
+		r.status.SetState(pipeline.Paused, pausedFault(r.name, since, risk))
+		return nil
+	})
+}
+
+// ResumeCommand returns the command that resumes a pipeline.
+func ResumeCommand(name string) string { return "kafkasync pipeline resume " + name }
+
+func pausedFault(name string, since time.Time, risk string) *kafkasync.Fault {
+	return &kafkasync.Fault{
+		Class: kafkasync.Wait, What: "paused by an operator since " + since.Format("2006-01-02 15:04:05 MST"), Risk: risk, Fix: ResumeCommand(name),
+	}
+}

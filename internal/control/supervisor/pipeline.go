@@ -1,0 +1,110 @@
+package supervisor
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
+	"github.com/kafkasync/kafkasync/internal/datapath/backfill/raftstore"
+	"github.com/kafkasync/kafkasync/internal/datapath/dependency"
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/typo"
+	"github.com/kafkasync/kafkasync/raftstate"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// Pipeline is a pipeline in this node's config file, as seen by admin commands and the status.
+type Pipeline struct {
+	Name       string
+	Status     *pipeline.Status
+	Router     *route.Router
+	Source     source.Server
+	Slotless   bool // the database has no replication slots
+	Supervisor *Supervisor
+	Backfills  *raftstore.Repository
+	// Outlet points to the outlet of the current run, or to nil between runs.
+	Outlet *atomic.Pointer[pipeline.Outlet]
+	// Dependencies follows the tables that the queries of its stores read.
+	Dependencies *dependency.Tracker
+
+	// Hurry asks for a checkpoint ahead of the next regular one.
+	Hurry func()
+
+	Topics   func(tables []string) ([]route.Topic, error)
+	Captures func(table string) bool
+	// Mentions reports whether any rule matches the table, including a skip rule.
+	Mentions func(table string) bool
+	// RefusedSchemas returns the migrations that the schema registry has rejected. It is nil for a
+	// pipeline without schemas.
+	RefusedSchemas func() []kafkasync.Fault
+}
+
+// Pipelines are all pipelines of this node's config file.
+type Pipelines []Pipeline
+
+// Find returns the pipeline with a name, or nil.
+func (all Pipelines) Find(name string) *Pipeline {
+	if i := slices.IndexFunc(all, func(p Pipeline) bool { return p.Name == name }); i >= 0 {
+		return &all[i]
+	}
+	return nil
+}
+
+// Removed returns the pipelines that are in the Raft state but not in the config file, because they
+// were renamed or deleted. Postgres still retains WAL for their slots.
+func (all Pipelines) Removed(stored []raftstate.Pipeline) (removed []raftstate.Pipeline) {
+	for _, p := range stored {
+		if all.Find(p.Name) == nil && (p.Declared || p.Position != "") {
+			removed = append(removed, p)
+		}
+	}
+	return removed
+}
+
+// BackfillMode returns which gaps of a pipeline are closed automatically: none if the config file
+// lacks the pipeline.
+func (all Pipelines) BackfillMode(name string) backfill.Mode {
+	if p := all.Find(name); p != nil {
+		return p.Backfills.Mode
+	}
+	return backfill.Off
+}
+
+// Lacking returns the covered tables that no rule in the config file mentions. If this node became
+// the leader, their pipelines would wait or not run at all.
+func (all Pipelines) Lacking(covered cluster.Tables) cluster.Tables {
+	lacks := cluster.Tables{}
+	for name, tables := range covered {
+		p := all.Find(name)
+		for _, table := range tables {
+			if p == nil || !p.Mentions(table) {
+				lacks[name] = append(lacks[name], table)
+			}
+		}
+	}
+	return lacks
+}
+
+// Require is like Find, but returns a refusal with a suggestion if there is no such pipeline.
+func (all Pipelines) Require(peers cluster.Peers, name string) (*Pipeline, error) {
+	if p := all.Find(name); p != nil {
+		return p, nil
+	}
+	if cluster.StateOf(peers, name).Name != "" {
+		return nil, api.Refuse(api.NotFound, fmt.Sprintf("pipeline %s is no longer in this node's config file", name), "",
+			"add the pipeline back to the config file and restart the node, so that the node can reach the pipeline's database; or, "+
+				"if the pipeline is no longer needed: kafkasync pipeline drop "+name)
+	}
+	names := make([]string, len(all))
+	for i := range all {
+		names[i] = all[i].Name
+	}
+	fix := typo.Fix(name, names, "the pipelines in this node's config file are: "+strings.Join(names, ", "))
+	return nil, api.Refuse(api.NotFound, "there is no pipeline "+name, "", fix)
+}

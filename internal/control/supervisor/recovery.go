@@ -1,0 +1,169 @@
+package supervisor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// Recovery configures the automatic recovery after a loss of WAL or binlog.
+type Recovery struct {
+	// After is how long the loss must persist before the pipeline skips the changes. During a
+	// failover, a server may receive its slot or catch up a moment later.
+	After time.Duration
+	// ReachKafka returns nil if Kafka is reachable.
+	ReachKafka func(ctx context.Context) error
+}
+
+// errRecovered ends a run after an automatic recovery, and resets the restart backoff.
+var errRecovered = errors.New("the pipeline resumes from the WAL or binlog that is still available")
+
+// autoRecovery resumes a pipeline after its server has lost unread WAL or binlog. Every covered
+// table gets a gap, which a backfill then closes by resending the table.
+type autoRecovery struct {
+	source source.Repairable
+	kafka  func(ctx context.Context) error // see Recovery.ReachKafka
+	grace  time.Duration                   // see Recovery.After
+	status *pipeline.Status
+	log    *slog.Logger
+
+	loss  string    // the loss that ended the last run, or ""
+	since time.Time // when that loss was first seen
+}
+
+// lossyLease is a lease under which changes can be skipped. *raftstate.Lease implements it.
+type lossyLease interface {
+	pipeline.Lease
+	Earlier() source.Position
+	Skip(ctx context.Context, p source.Position, cause string) error
+	Overflows() []time.Time
+	KeepOverflows(ctx context.Context, times []time.Time) error
+}
+
+// afterRun maps the error that ended a run to the error that the supervisor acts on. A loss of WAL
+// or binlog becomes a Fault of class Wait at first, and errRecovered once the loss has outlasted
+// the grace period and the pipeline has been recovered. A loss with a known end (LostError.After)
+// is skipped at once, because no server will ever send those changes.
+func (r *autoRecovery) afterRun(ctx context.Context, lease lossyLease, err error) error {
+	var lost *source.LostError
+	switch {
+	case r == nil:
+		return err
+	case !errors.As(err, &lost) || ctx.Err() != nil:
+		r.loss = ""
+		return err
+	}
+	if what := wait.Gist(err); what != r.loss {
+		r.loss, r.since = what, time.Now()
+	}
+	due := r.since.Add(r.grace)
+	if backoffEnd := overflowBackoffEnd(lease.Overflows(), time.Now()); lost.Overflow && backoffEnd.After(due) {
+		due = backoffEnd
+	}
+	if lost.After == "" && time.Now().Before(due) {
+		return pendingLoss{graceFault(err, due), lost}
+	}
+	return r.skipLoss(ctx, lease, lost)
+}
+
+// overflowBackoffEnd returns the earliest time at which the pipeline may resume after its slot
+// exceeded the WAL retention limit, given the times of earlier resumptions. The first resumption
+// within a day is immediate, the second waits an hour, and each further one twice as long.
+func overflowBackoffEnd(overflows []time.Time, now time.Time) time.Time {
+	recent := recentOverflows(overflows, now)
+	if len(recent) == 0 {
+		return now
+	}
+	return recent[len(recent)-1].Add(time.Hour << (len(recent) - 1))
+}
+
+// recentOverflows returns the latest overflows of the past day, up to maxRecent.
+func recentOverflows(overflows []time.Time, now time.Time) []time.Time {
+	const day, maxRecent = 24 * time.Hour, 5
+	recent := slices.DeleteFunc(slices.Clone(overflows), func(at time.Time) bool { return now.Sub(at) > day })
+	return recent[max(0, len(recent)-maxRecent):]
+}
+
+// failed reports whether the pipeline stopped because a loss could not be recovered from.
+func (r *autoRecovery) failed() bool { return r != nil && r.loss != "" }
+
+// pendingLoss explains why the recovery from a loss is waiting. It has the text and class of the
+// embedded error, but errors.As also finds the loss, so that an operator can recover the pipeline
+// manually in the meantime.
+type pendingLoss struct { //nolint:errname // it only annotates an error
+	error
+
+	lost *source.LostError
+}
+
+func (e pendingLoss) Unwrap() error { return e.error }
+
+func (e pendingLoss) As(target any) bool {
+	lost, ok := target.(**source.LostError)
+	if ok {
+		*lost = e.lost
+	}
+	return ok
+}
+
+// graceFault returns the Fault for a loss that may still turn out to be temporary.
+func graceFault(err error, until time.Time) error {
+	_, fault := kafkasync.FaultOf(err)
+	fault.Class = kafkasync.Wait
+	fault.Fix = "wait: if the WAL or binlog is still missing at " + until.UTC().Format("15:04:05 MST") + ", the pipeline will resume " +
+		"at the current position and resend all tables"
+	return &fault
+}
+
+// skipLoss skips the lost WAL or binlog, and returns errRecovered.
+func (r *autoRecovery) skipLoss(ctx context.Context, lease lossyLease, lost *source.LostError) error {
+	const doing = "resuming after a loss of WAL or binlog"
+	from, to := lease.Position(), lost.After
+	if to == "" {
+		// Check Kafka first. Otherwise a new slot would retain WAL that nothing can consume.
+		if err := r.kafka(ctx); err != nil {
+			return pendingLoss{fmt.Errorf("%s: %w", doing, err), lost}
+		}
+		var err error
+		if to, err = r.source.Renew(ctx, from, lease.Earlier(), lease); err != nil {
+			return pendingLoss{fmt.Errorf("%s: %w", doing, err), lost}
+		}
+	}
+	if lost.Overflow {
+		if err := lease.KeepOverflows(ctx, append(recentOverflows(lease.Overflows(), time.Now()), time.Now())); err != nil {
+			return err
+		}
+	}
+	now := time.Now().UTC()
+	began := "an unknown time" // the loss may have happened while no node was running
+	if intact := r.status.PublishedUntil(now); !intact.IsZero() {
+		began = intact.Format(time.DateTime)
+	}
+	cause := fmt.Sprintf("%s (changes from %s to %s)", ShortCause(wait.Gist(lost)), began, now.Format(time.DateTime+" MST"))
+	if err := lease.Skip(ctx, to, cause); err != nil {
+		return err
+	}
+	r.loss = ""
+	r.log.WarnContext(ctx, "resuming the pipeline after a loss of WAL or binlog; "+
+		"its tables will be resent", "cause", cause, "from", string(from), "to", string(to))
+	return errRecovered
+}
+
+// maxCause is the number of characters of the cause that are stored with each gap.
+const maxCause = 300
+
+// ShortCause truncates a cause to the length that is stored with each gap.
+func ShortCause(cause string) string {
+	if runes := []rune(cause); len(runes) > maxCause {
+		return string(runes[:maxCause]) + "..."
+	}
+	return cause
+}

@@ -1,0 +1,114 @@
+package supervisor
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync/atomic"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/raftstate"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// RemovedFault is the error of a pipeline that was removed from the config file without being
+// dropped.
+func RemovedFault(name string) *kafkasync.Fault {
+	return &kafkasync.Fault{
+		Class: kafkasync.Stop, What: fmt.Sprintf("pipeline %s is no longer in the config file, so no node runs it", name),
+		Risk: "on Postgres, the pipeline's replication slot retains WAL, which can fill the database's disk",
+		Fix:  fmt.Sprintf("kafkasync pipeline drop %s --yes; or add the pipeline back to the config file", name),
+	}
+}
+
+// withReplacementGaps wraps run to record gaps if the pipeline replaces a removed one. Changes
+// between the removed pipeline's last position and the new pipeline's first were published by
+// neither. The gap is stored before that first position is committed, so that a crash cannot hide
+// it.
+func withReplacementGaps(name string, managed func() Pipelines, status func() raftstate.Status, run func(context.Context, pipeline.Lease) error,
+) func(context.Context, pipeline.Lease) error {
+	return func(ctx context.Context, lease pipeline.Lease) error {
+		state := status().Pipelines
+		begun := slices.ContainsFunc(state, func(p raftstate.Pipeline) bool { return p.Name == name && slices.ContainsFunc(p.Gaps, LacksChanges) })
+		removed := managed().Removed(state)
+		if lease.Position() != "" || begun || len(removed) == 0 {
+			return run(ctx, lease)
+		}
+		return run(ctx, &replacementLease{Lease: lease, removed: removed})
+	}
+}
+
+// replacementLease is the lease of a pipeline that has no position yet and may be replacing a
+// removed one.
+type replacementLease struct {
+	pipeline.Lease
+
+	removed []raftstate.Pipeline
+}
+
+func (l *replacementLease) Commit(ctx context.Context, p source.Position) error {
+	if l.Position() == "" {
+		if gaps := l.missed(p); len(gaps) > 0 {
+			if err := l.Cover(ctx, l.Covered(), gaps); err != nil {
+				return err
+			}
+		}
+	}
+	return l.Lease.Commit(ctx, p)
+}
+
+// missed returns the gaps between the last positions of the removed pipelines and the first
+// position of this one.
+func (l *replacementLease) missed(to source.Position) (gaps []source.Gap) {
+	for _, c := range l.Covered() {
+		for _, p := range l.removed {
+			if p.Position != "" && p.Position != to && slices.Contains(cluster.TableNames(p.Covered), c.Table) {
+				gaps = append(gaps, source.Gap{
+					Table: c.Table, From: p.Position, To: to,
+					Cause: fmt.Sprintf("the table's previous pipeline, %s, was renamed or removed from the config file", p.Name),
+				})
+			}
+		}
+	}
+	return gaps
+}
+
+// dropMarker records that an operator has dropped a pipeline that is still in this node's config
+// file. Without it, this node would restart the pipeline from scratch on becoming the leader, and
+// create an unexpected slot that retains WAL. The marker does not survive a restart of the node.
+type dropMarker struct{ marked atomic.Bool }
+
+// storedState is a pipeline's replicated state. *raftstate.Lease implements it.
+type storedState interface {
+	Position() source.Position
+	Declared() bool
+}
+
+// check returns an error if the pipeline was dropped and must not run. If the pipeline has
+// replicated state, either the drop failed or a restarted node has started the pipeline from
+// scratch. The marker is then cleared, and the pipeline may run here too.
+func (d *dropMarker) check(pipeline string, r storedState) error {
+	if !d.marked.Load() {
+		return nil
+	}
+	if r.Position() != "" || r.Declared() {
+		d.marked.Store(false)
+		return nil
+	}
+	return DroppedFault(pipeline)
+}
+
+// DroppedFault is the error of a pipeline that was dropped and is still in the config file.
+func DroppedFault(pipeline string) *kafkasync.Fault {
+	return &kafkasync.Fault{
+		Class: kafkasync.Stop, What: fmt.Sprintf("pipeline %s was dropped", pipeline),
+		Fix: "remove the pipeline from the config file of every node; or restart every node to start the pipeline from scratch at " +
+			"the current position in the WAL or binlog",
+	}
+}
+
+// LacksChanges reports whether a gap stands for missed changes, rather than for the rows that
+// existed before the pipeline's first start.
+func LacksChanges(g source.Gap) bool { return g.Cause != source.Existing }

@@ -1,0 +1,248 @@
+// Package supervisor runs a pipeline under its lease, restarts it after errors, and recovers it
+// automatically after a loss of WAL or binlog.
+package supervisor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/raftstate"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// Supervisor runs one pipeline repeatedly, each time under a new lease. Nothing else retries a run.
+// A retry skips nothing, because every run starts at the checkpoint.
+type Supervisor struct {
+	name string
+	hold func(ctx context.Context, pipeline string, fn func(context.Context, *raftstate.Lease) error) error
+	run  func(ctx context.Context, lease pipeline.Lease) error
+	// recovery is nil if an operator must recover the pipeline after a loss of WAL or binlog.
+	recovery     *autoRecovery
+	source       source.Server
+	status       *pipeline.Status
+	log          *slog.Logger
+	commandQueue *commandQueue
+
+	dropped dropMarker
+}
+
+// Raft grants leases, and has the state of all pipelines. It is implemented by *raftstate.Node.
+type Raft interface {
+	Hold(ctx context.Context, pipeline string, fn func(context.Context, *raftstate.Lease) error) error
+	Status() raftstate.Status
+	PausedSince(pipeline string) time.Time
+}
+
+// Config holds a supervisor's dependencies.
+type Config struct {
+	Name     string
+	Raft     Raft
+	Run      func(ctx context.Context, lease pipeline.Lease) error // one run of the pipeline
+	Source   source.Server
+	Status   *pipeline.Status
+	Siblings func() Pipelines // all pipelines of the config file
+	Recovery *Recovery        // nil disables automatic recovery
+	Logger   *slog.Logger
+}
+
+// New returns the supervisor of a pipeline.
+func New(cfg Config) *Supervisor {
+	log := cfg.Logger.With("pipeline", cfg.Name)
+	run := withReplacementGaps(cfg.Name, cfg.Siblings, cfg.Raft.Status, cfg.Run)
+	run = withPauses(pausedRun{name: cfg.Name, source: cfg.Source, status: cfg.Status, log: log}, cfg.Raft.PausedSince, run)
+	s := &Supervisor{name: cfg.Name, hold: cfg.Raft.Hold, run: run, source: cfg.Source, status: cfg.Status, log: cfg.Logger, commandQueue: newCommandQueue()}
+	if cfg.Recovery != nil {
+		s.recovery = &autoRecovery{source: cfg.Source, kafka: cfg.Recovery.ReachKafka, grace: cfg.Recovery.After, status: cfg.Status, log: log}
+	}
+	return s
+}
+
+// Submit interrupts the pipeline, calls do under a separate lease, and returns the result. It
+// returns ErrBusy while another command is running.
+func (s *Supervisor) Submit(ctx context.Context, do func(context.Context, *raftstate.Lease) error) error {
+	return s.commandQueue.submit(ctx, do)
+}
+
+// MarkDropped keeps the pipeline from starting from scratch on this node after an operator has
+// dropped it.
+func (s *Supervisor) MarkDropped() { s.dropped.marked.Store(true) }
+
+// Run runs the pipeline until ctx ends.
+func (s *Supervisor) Run(ctx context.Context) {
+	defer s.commandQueue.close()
+	attempts := wait.Attempts{}
+	for ctx.Err() == nil {
+		began := time.Now()
+		cmd, err := s.runUntilInterrupted(ctx)
+		if cmd == nil && ctx.Err() == nil && !errors.Is(err, pipeline.ErrRestart) {
+			if errors.Is(err, errRecovered) {
+				attempts = wait.Attempts{}
+			}
+			pause, isNew := attempts.Failed(err, began)
+			if isNew {
+				s.report(ctx, err)
+			}
+			cmd = s.awaitNext(ctx, err, pause)
+		}
+		if cmd != nil {
+			s.execute(ctx, cmd)
+			attempts = wait.Attempts{}
+		}
+	}
+}
+
+// runUntilInterrupted runs the pipeline until it fails, ctx is canceled, or a command arrives. It
+// returns that command, if any.
+func (s *Supervisor) runUntilInterrupted(ctx context.Context) (*command, error) {
+	ctx, interrupt := context.WithCancelCause(ctx)
+	received := make(chan *command, 1)
+	go func() {
+		defer close(received)
+		if cmd := s.commandQueue.next(ctx, nil); cmd != nil {
+			received <- cmd
+			interrupt(errInterruptedByCommand)
+		}
+	}()
+	err := s.hold(ctx, s.name, func(ctx context.Context, l *raftstate.Lease) error {
+		if why := s.dropped.check(s.name, l); why != nil {
+			s.status.SetState(pipeline.Stopped, why)
+			<-ctx.Done()
+			return context.Cause(ctx)
+		}
+		err := s.run(ctx, l)
+		err = s.recovery.afterRun(ctx, l, err)
+		if kafkasync.ClassOf(err) != kafkasync.Stop || ctx.Err() != nil {
+			return err
+		}
+		err = withResume(s.name, err)
+		s.report(ctx, err)
+		s.status.SetState(pipeline.Stopped, err)
+		return s.holdStopped(ctx, l, err)
+	})
+	interrupt(nil)
+	return <-received, err
+}
+
+// withResume appends instructions for resuming to the fix of a stopped pipeline. They are needed
+// because a node does not detect that the cause was fixed. A fix that runs "kafkasync recover"
+// needs none, because that command resumes the pipeline.
+func withResume(name string, err error) error {
+	doing, fault := kafkasync.FaultOf(err)
+	if fault.Fix == "" || strings.HasPrefix(fault.Fix, "kafkasync recover ") {
+		return err
+	}
+	fault.Fix += "\nafterwards, restart the nodes if you changed the config file\n" +
+		"otherwise, if the pipeline stays stopped: " + ResumeCommand(name)
+	return fmt.Errorf("%s%w", doing, &fault)
+}
+
+// holdStopped keeps the lease of a stopped pipeline until a command arrives or leadership changes.
+// If this node becomes the leader again, it starts a new run, because an operator may have fixed
+// the pipeline on the other node.
+//
+// Meanwhile the WAL or binlog for the next run may be lost. If an earlier check found it intact,
+// the loss is more serious than the original error and replaces that error in the status. The
+// original error returns if a later check succeeds: during a switchover, a server may not have the
+// slot yet.
+func (s *Supervisor) holdStopped(ctx context.Context, l pipeline.Lease, why error) error {
+	guard := retentionGuard{source: s.source, log: s.log.With("pipeline", s.name), fix: "kafkasync status"}
+	intact, shown := false, why.Error() // intact: a check has found the WAL or binlog
+	return guard.watch(ctx, l, time.Now(), func(_ source.Kept, err error) error {
+		switch {
+		case err == nil && s.recovery.failed():
+			return errLossResolved
+		case err == nil:
+			intact, err = true, why
+		case !intact || kafkasync.ClassOf(err) != kafkasync.Stop:
+			return nil
+		}
+		if text := err.Error(); text != shown {
+			s.report(ctx, err)
+			s.status.SetState(pipeline.Stopped, err)
+			shown = text
+		}
+		return nil
+	})
+}
+
+// errLossResolved restarts a stopped pipeline whose missing WAL or binlog has reappeared. Its URL
+// may have pointed to another server for a while.
+var errLossResolved = errors.New("the missing WAL or binlog is available again")
+
+// awaitNext shows in the status why a run ended, and waits until the next one is due. A command
+// ends the wait early and is returned.
+func (s *Supervisor) awaitNext(ctx context.Context, err error, pause time.Duration) *command {
+	class := kafkasync.ClassOf(err)
+	// The new leader reports the pipeline's state.
+	if errors.Is(err, raftstate.ErrLeadershipLost) {
+		s.status.Left()
+	} else {
+		s.status.SetState(pipeline.Waiting, err)
+	}
+	s.status.Restarted(restartCause(class, err))
+	timer := time.NewTimer(pause)
+	defer timer.Stop()
+	return s.commandQueue.next(ctx, timer.C)
+}
+
+// execute runs a command under its own lease, so that no run can be in progress.
+func (s *Supervisor) execute(ctx context.Context, cmd *command) {
+	err := cmd.run(ctx, s.name, s.holdUnlessDropped)
+	if err != nil && ctx.Err() != nil {
+		err = fmt.Errorf("%w: %w", raftstate.ErrStopped, err)
+	}
+	switch {
+	case err == nil && s.dropped.marked.Load(): // dropped by this command
+		s.status.SetState(pipeline.Stopped, DroppedFault(s.name))
+	// Clear the error. It may be obsolete, and the next command must not record it as the cause of
+	// a gap.
+	case err == nil:
+		s.status.SetState(pipeline.Starting, nil)
+	}
+	cmd.done <- err
+}
+
+// holdUnlessDropped acquires the lease for a command. A dropped pipeline accepts no commands.
+func (s *Supervisor) holdUnlessDropped(ctx context.Context, name string, fn func(context.Context, *raftstate.Lease) error) error {
+	return s.hold(ctx, name, func(ctx context.Context, l *raftstate.Lease) error {
+		if why := s.dropped.check(name, l); why != nil {
+			return why
+		}
+		return fn(ctx, l)
+	})
+}
+
+func (s *Supervisor) report(ctx context.Context, err error) {
+	class := kafkasync.ClassOf(err)
+	attrs := []any{"pipeline", s.name, "class", class.String(), "err", err}
+	switch {
+	case errors.Is(err, raftstate.ErrStopped): // the node is stopping, and its Run reports why
+		return
+	case errors.Is(err, raftstate.ErrLeadershipLost):
+		s.log.InfoContext(ctx, "this node is no longer the leader; the pipeline continues on the new leader", "pipeline", s.name)
+		return
+	}
+	switch class {
+	case kafkasync.Stop:
+		s.log.ErrorContext(ctx, "the pipeline has stopped", attrs...)
+	case kafkasync.Wait:
+		s.log.WarnContext(ctx, "the pipeline is waiting", attrs...)
+	default:
+		s.log.WarnContext(ctx, "the pipeline is restarting", attrs...)
+	}
+}
+
+// restartCause returns the metric label for a restart.
+func restartCause(class kafkasync.Class, err error) string {
+	if errors.Is(err, raftstate.ErrLeadershipLost) || errors.Is(err, raftstate.ErrFenced) {
+		return "lease"
+	}
+	return class.String()
+}

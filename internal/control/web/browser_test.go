@@ -1,0 +1,176 @@
+//go:build browser
+
+package web_test
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/web"
+)
+
+// screenshotDir holds the screenshots. `make page` prints its path at the end.
+const screenshotDir = "../../../.cache/page"
+
+// TestPage_WorksInBrowser opens the pages in Chromium, and checks what only a browser can: that the
+// script runs under the page's Content-Security-Policy, and that a phone needs no horizontal
+// scrolling. It keeps the screenshots for manual review.
+func TestPage_WorksInBrowser(t *testing.T) {
+	if err := os.MkdirAll(screenshotDir, 0o750); err != nil {
+		t.Fatal(err)
+	}
+	hour := map[string][]api.Minute{}
+	for ago := 59; ago >= 0; ago-- {
+		at := time.Now().UTC().Truncate(time.Minute).Add(-time.Duration(ago) * time.Minute)
+		for _, name := range []string{"shop", "billing"} {
+			hour[name] = append(hour[name], api.Minute{Start: at, Messages: uint64(6000 * (60 + ago%17*ago%23)), Seconds: 60, Lag: float64(ago * ago % 90)})
+		}
+	}
+	well := exampleStatus()
+	well.Pipelines = well.Pipelines[:1]
+	well.Pipelines[0].Uncovered, well.Gaps, well.Backfills, well.Consumers = nil, nil, well.Backfills[:1], well.Consumers[:1]
+	well.Delays, well.Cluster.Nodes = well.Delays[:2], well.Cluster.Nodes[:2]
+	well.Stores = withButtons().Stores[:1]
+	well.Stores[0].Refused, well.Stores[0].Warnings, well.Stores[0].Verification.Missing = nil, nil, 0
+	well.Pipelines[0].Topics = map[string]string{"public.order_lines": "orders"}
+	many := exampleStatus()
+	for i := range 10_000 {
+		many.Pipelines[0].Tables = append(many.Pipelines[0].Tables, fmt.Sprintf("a_schema_with_a_long_name.and_a_table_with_a_longer_one_%05d", i))
+		many.Delays = append(many.Delays, api.Delay{Topic: fmt.Sprintf("and_a_table_with_a_longer_one_%05d", i), DelayMS: 300000})
+	}
+	for _, view := range []struct {
+		name, path string
+		status     api.Status
+	}{{"well", "/", well}, {"first", "/", firstStart()}, {"away", "/", kafkaAway()}, {"trouble", "/", withButtons()}, {"many", "/", many}, {"tables", "/tables", many}} {
+		site := framed(t, start(t, web.Config{}, &reporter{status: view.status, hours: hour}, prometheus.NewRegistry()))
+		for _, scheme := range []string{"dark", "light"} {
+			t.Run(view.name+"-"+scheme, func(t *testing.T) {
+				got := show(t, site+"/frame?path="+url.QueryEscape(view.path), view.name, scheme)
+				if want := "width 390, As of; width 1200, As of; "; got != want {
+					t.Errorf("got %q, want %q: the page is no wider than the screen, and its script runs", got, want)
+				}
+			})
+		}
+	}
+	t.Run("buttons", pressButtons)
+}
+
+// pressButtons presses every button on a phone, the first one also with a wrong token.
+func pressButtons(t *testing.T) {
+	r := &reporter{status: withButtons(), result: api.Result{Done: true, Text: "Done."}}
+	site := framed(t, start(t, web.Config{Token: "s3cret"}, r, prometheus.NewRegistry()))
+	got := show(t, site+"/frame?path=/&token=s3cret", "buttons", "light")
+	want := "width 390, As of; width 1200, As of; Resume billing: Invalid token.; Resume billing: Done.; Retry: Done.; Repair: Done.; " +
+		"Acknowledge: Done.; Resume: Done.; Verify: Done.; Rebuild: Done.; Rebuild: Done.; "
+	if got != want || len(r.commands) != 8 {
+		t.Errorf("got %q and the orders %v, want %q and one order for each button", got, r.commands, want)
+	}
+}
+
+// frameScript measures the framed pages. With a token it presses their buttons, and leaves the last
+// dialog open for the picture.
+const frameScript = `
+const note = (text) => document.querySelector("pre").append(text + "; ");
+async function press(page, button, token) {
+  page.getElementById("order").close();
+  button.click();
+  const form = page.querySelector("dialog[open] form"), outcome = page.getElementById("order-outcome");
+  const answered = new Promise((resolve) => new MutationObserver(resolve).observe(outcome, { childList: true }));
+  form.elements.token.value = token;
+  form.elements.give.click();
+  await answered;
+  note(button.textContent + ": " + outcome.textContent);
+}
+const frames = [...document.querySelectorAll("iframe")], query = new URLSearchParams(location.search);
+Promise.all(frames.map((frame) => new Promise((resolve) => Object.assign(frame, { onload: resolve, src: query.get("path") })))).then(async () => {
+  for (const { contentDocument: page } of frames) {
+    note("width " + page.documentElement.scrollWidth + ", " + page.getElementById("updated").textContent.slice(0, 5));
+  }
+  const page = frames[0].contentDocument, buttons = () => page.querySelectorAll("button[data-path]");
+  if (!query.has("token")) return;
+  await press(page, buttons()[0], "wrong");
+  for (let i = 0; i < buttons().length; i++) await press(page, buttons()[i], query.get("token"));
+}).catch(note).finally(() => fetch("/finished"));
+`
+
+// framed serves a node's pages together with /frame, which embeds one of them at phone and desktop
+// width and records its measurements. The proxy allows framing for this purpose.
+func framed(t *testing.T, node string) string {
+	t.Helper()
+	to, err := url.Parse(node)
+	if err != nil {
+		t.Fatal(err)
+	}
+	proxy := &httputil.ReverseProxy{
+		Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(to) },
+		ModifyResponse: func(r *http.Response) error {
+			policy := r.Header.Get("Content-Security-Policy")
+			r.Header.Set("Content-Security-Policy", strings.Replace(policy, "frame-ancestors 'none'", "frame-ancestors 'self'", 1))
+			return nil
+		},
+	}
+	mux := http.NewServeMux()
+	mux.Handle("/", proxy)
+	// Chromium exits once everything has loaded, so an image keeps loading until the script has
+	// finished.
+	finished := make(chan struct{}, 1)
+	mux.HandleFunc("/finished", func(http.ResponseWriter, *http.Request) { finished <- struct{}{} })
+	mux.HandleFunc("/held", func(_ http.ResponseWriter, r *http.Request) {
+		select {
+		case <-finished:
+		case <-r.Context().Done():
+		}
+	})
+	mux.HandleFunc("/frame", func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprintf(w, `<!doctype html><style>body { margin: 0 } iframe { border: 0 }</style><link rel="icon" href="data:,">
+<iframe width="390" height="1700"></iframe><iframe width="1200" height="1700"></iframe><pre></pre><img src="/held"><script>%s</script>`, frameScript)
+	})
+	server := httptest.NewServer(mux)
+	t.Cleanup(server.Close)
+	return server.URL
+}
+
+// show opens a URL in Chromium, takes a screenshot, and returns what /frame has recorded.
+func show(t *testing.T, address, name, scheme string) string {
+	t.Helper()
+	picture, err := filepath.Abs(filepath.Join(screenshotDir, name+"-"+scheme+".png"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	preferred := map[string]string{"dark": "0", "light": "1"}[scheme]
+	args := []string{
+		// Chromium contacts update servers unless all other host names are made unresolvable.
+		"--disable-background-networking", "--disable-component-update", "--no-first-run", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+		"--headless", "--disable-gpu", "--hide-scrollbars", "--enable-logging=stderr", "--user-data-dir=" + t.TempDir(),
+		"--blink-settings=preferredColorScheme=" + preferred, "--window-size=1600,1700",
+		"--screenshot=" + picture, "--dump-dom", address,
+	}
+	if os.Getuid() == 0 {
+		args = append([]string{"--no-sandbox"}, args...)
+	}
+	var said strings.Builder
+	browser := exec.CommandContext(t.Context(), "chromium", args...)
+	browser.Stderr = &said
+	dom, err := browser.Output()
+	if err != nil {
+		t.Fatalf("running chromium, which Debian has as a package: %v\n%s", err, said.String())
+	}
+	for line := range strings.Lines(said.String()) {
+		if strings.Contains(line, "CONSOLE") {
+			t.Errorf("the browser complains: %s", line)
+		}
+	}
+	return between(t, string(dom), "<pre>", "</pre>")
+}

@@ -1,0 +1,81 @@
+package web
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+)
+
+// chart is a small bar chart of the last hour, with one bar for each minute.
+type chart struct {
+	Title string // what the chart shows, as a sentence for a screen reader
+	Now   string
+	Most  string // the value of the highest bar
+	Bars  []bar
+}
+
+// bar is a minute in a chart whose height is chartHeight.
+type bar struct {
+	X, Y, Height float64
+	Text         string // the minute and its value
+}
+
+const (
+	chartHeight  = 30
+	barStep      = 2
+	minBarHeight = 0.5 // keeps a minute with 0 distinct from one without data
+)
+
+// rateChart draws a rate. what names the quantity, and current is nil while the rate is unknown.
+func rateChart(what string, current *float64, minutes []api.Minute, now time.Time) chart {
+	c := newChart(minutes, now, api.Minute.Rate, human.PerSecond)
+	c.Now = "not known"
+	if current != nil {
+		c.Now = human.PerSecond(*current)
+	}
+	c.Title = fmt.Sprintf("%s in the last hour: now %s, peak %s", what, c.Now, c.Most)
+	return c
+}
+
+func lagChart(name string, current float64, minutes []api.Minute, now time.Time) chart {
+	last := len(minutes) - 1
+	// the status is newer than the last measurement
+	if last >= 0 && minutes[last].Start.Equal(now.Truncate(time.Minute)) {
+		minutes = slices.Clone(minutes)
+		minutes[last].Lag = max(minutes[last].Lag, current)
+	}
+	c := newChart(minutes, now, func(m api.Minute) float64 { return m.Lag }, human.Seconds)
+	c.Now = human.Seconds(current)
+	c.Title = fmt.Sprintf("Lag of %s in the last hour: now %s, peak %s", name, c.Now, c.Most)
+	return c
+}
+
+// newChart draws the minutes whose value is not negative. The last bar is the current minute.
+func newChart(minutes []api.Minute, now time.Time, value func(api.Minute) float64, text func(float64) string) chart {
+	present := now.Truncate(time.Minute)
+	age := func(m api.Minute) int { return int(present.Sub(m.Start) / time.Minute) }
+	minutes = slices.DeleteFunc(slices.Clone(minutes), func(m api.Minute) bool { return age(m) < 0 || age(m) >= api.ChartMinutes || value(m) < 0 })
+	if len(minutes) == 0 {
+		return chart{Most: "not known"}
+	}
+	peak := 0.0
+	for _, m := range minutes {
+		peak = max(peak, value(m))
+	}
+	c := chart{Most: text(peak)}
+	for _, m := range minutes {
+		ago, v := age(m), value(m)
+		// keeps a lag of milliseconds from filling the chart
+		height := max(minBarHeight, chartHeight*v/max(peak, 1))
+		when := "this minute"
+		if ago > 0 {
+			when = fmt.Sprintf("%d min ago", ago)
+		}
+		at := api.ChartMinutes - 1 - ago
+		c.Bars = append(c.Bars, bar{X: float64(at * barStep), Y: chartHeight - height, Height: height, Text: when + ": " + text(v)})
+	}
+	return c
+}

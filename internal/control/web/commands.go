@@ -1,0 +1,135 @@
+package web
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"strconv"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+)
+
+// Operator executes admin commands. Operate is safe for concurrent use, and returns within 25 s.
+type Operator interface {
+	// Operate executes the command, or describes its effect in a dry run. After a *Refusal, nothing
+	// was changed.
+	Operate(ctx context.Context, command api.Command) (api.Result, error)
+}
+
+// maxCommandBytes limits a request body. maxReportBytes is the limit for a store's report, which
+// includes its query and up to 100 rejected documents.
+const maxCommandBytes, maxReportBytes = 64 << 10, 1 << 20
+
+// commandRoutes adds the routes of the admin commands. guardWrites checks their token.
+func (h *handlers) commandRoutes(mux *http.ServeMux) {
+	route(h, mux, "pipelines/{name}/recover", func(o *api.Recover, r *http.Request) { o.Pipeline = r.PathValue("name") })
+	route(h, mux, "pipelines/{name}/position", func(o *api.SetPosition, r *http.Request) { o.Pipeline = r.PathValue("name") })
+	route(h, mux, "pipelines/{name}/drop", func(o *api.Drop, r *http.Request) { o.Pipeline = r.PathValue("name") })
+	route(h, mux, "pipelines/{name}/pause", func(o *api.Pause, r *http.Request) { o.Pipeline = r.PathValue("name") })
+	route(h, mux, "pipelines/{name}/resume", func(o *api.Resume, r *http.Request) { o.Pipeline = r.PathValue("name") })
+	route(h, mux, "tables/forget", func(*api.Forget, *http.Request) {})
+	route(h, mux, "gaps/close", func(*api.CloseGap, *http.Request) {})
+	route(h, mux, "backfills", func(*api.StartBackfill, *http.Request) {})
+	route(h, mux, "members", func(*api.Members, *http.Request) {})
+	route(h, mux, "acknowledge", func(*api.Acknowledge, *http.Request) {})
+	route(h, mux, "reload", func(*api.Reload, *http.Request) {})
+	h.storeRoutes(mux)
+	route(h, mux, "transfer", func(*api.Transfer, *http.Request) {})
+	for _, do := range []string{"pause", "resume", "cancel"} {
+		mux.HandleFunc("POST /api/backfills/{id}/"+do, func(w http.ResponseWriter, r *http.Request) {
+			id, err := strconv.ParseUint(r.PathValue("id"), 10, 64)
+			if err != nil {
+				h.respond(w, http.StatusNotFound, api.Failure{Error: "there is " +
+					"no backfill " + r.PathValue("id"), Fix: "GET /api/backfills lists the backfills"})
+				return
+			}
+			operate(h, w, r, func(o *api.SteerBackfill, _ *http.Request) { o.ID, o.Do = id, do })
+		})
+	}
+}
+
+// route adds the route of a command. complete sets the fields that come from the path.
+func route[O api.Command](h *handlers, mux *http.ServeMux, path string, complete func(*O, *http.Request)) {
+	mux.HandleFunc("POST /api/"+path, func(w http.ResponseWriter, r *http.Request) { operate(h, w, r, complete) })
+}
+
+// operate decodes a command, executes it, and writes the response.
+func operate[O api.Command](h *handlers, w http.ResponseWriter, r *http.Request, complete func(*O, *http.Request)) {
+	var command O
+	if err := readCommand(w, r, &command); err != nil {
+		code := http.StatusBadRequest
+		if tooLarge := (*http.MaxBytesError)(nil); errors.As(err, &tooLarge) {
+			code = http.StatusRequestEntityTooLarge
+		}
+		h.respond(w, code, api.Failure{Error: "reading the request body: " + err.Error(), Fix: "send one JSON object; see docs/http.md"})
+		return
+	}
+	complete(&command, r)
+	result, err := h.operator.Operate(r.Context(), command)
+	if err != nil {
+		h.respond(w, codeOf(err), failureOf(err))
+		return
+	}
+	result.Gaps, result.Left = api.List(result.Gaps), api.List(result.Left)
+	h.respond(w, http.StatusOK, result)
+}
+
+// readCommand decodes a request body. It rejects unknown fields: ignoring one, such as a misspelled
+// dry_run, could do the opposite of what was intended.
+func readCommand(w http.ResponseWriter, r *http.Request, command any) error {
+	limit := int64(maxCommandBytes)
+	if _, report := command.(*api.ReportStore); report {
+		limit = maxReportBytes
+	}
+	dec := json.NewDecoder(http.MaxBytesReader(w, r.Body, limit))
+	dec.DisallowUnknownFields()
+	err := dec.Decode(command)
+	if errors.Is(err, io.EOF) {
+		return errors.New("the body is empty")
+	}
+	if err != nil {
+		return err
+	}
+	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
+		return errors.New("unexpected data after the JSON object")
+	}
+	return nil
+}
+
+func codeOf(err error) int {
+	var refused *api.Refusal
+	var fault *kafkasync.Fault
+	switch {
+	case errors.As(err, &refused):
+		return refused.Code
+	case errors.As(err, &fault):
+		return http.StatusConflict // the database does not allow it
+	default:
+		return http.StatusInternalServerError
+	}
+}
+
+// failureOf returns an error as JSON, with the risk and the fix of a Fault in fields of their own.
+func failureOf(err error) api.Failure {
+	doing, fault := kafkasync.FaultOf(err)
+	return api.Failure{Error: doing + fault.Summary(), Risk: fault.Risk, Fix: fault.Fix}
+}
+
+// respond writes the JSON response to a command.
+func (h *handlers) respond(w http.ResponseWriter, code int, v any) {
+	w.Header().Set("Cache-Control", "no-store")
+	w.Header().Set("X-Content-Type-Options", "nosniff")
+	body, err := indented(v)
+	if err != nil {
+		h.fail(w, "encoding the response", err)
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(code)
+	if _, err := w.Write(body); err != nil {
+		h.log.Debug("could not respond to an HTTP request", "err", err)
+	}
+}

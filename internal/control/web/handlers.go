@@ -1,0 +1,182 @@
+package web
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"crypto/subtle"
+	"encoding/json"
+	"log/slog"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+)
+
+// handlers serves the HTTP requests.
+type handlers struct {
+	cfg      Config
+	report   Reporter
+	operator Operator
+	page     *page
+	log      *slog.Logger
+}
+
+// routes returns the root handler. /healthz and /readyz need no token, because probes usually have
+// none, and they reveal only liveness and readiness.
+func (h *handlers) routes(metrics prometheus.Gatherer) http.Handler {
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /healthz", h.healthz)
+	mux.HandleFunc("GET /readyz", h.readyz)
+	h.commandRoutes(mux)
+
+	read := http.NewServeMux()
+	read.HandleFunc("GET /{$}", h.overview)
+	read.HandleFunc("GET /tables", h.tables)
+	read.HandleFunc("GET /api/status", h.status)
+	read.HandleFunc("GET /api/backfills", h.backfills)
+	read.HandleFunc("GET /api/stores", h.stores)
+	read.Handle("GET /metrics", promhttp.HandlerFor(metrics, promhttp.HandlerOpts{
+		ErrorLog: slog.NewLogLogger(h.log.Handler(), slog.LevelWarn),
+	}))
+	mux.Handle("/", h.guardReads(read))
+	return h.guardWrites(mux)
+}
+
+// guardWrites requires http.token for every request that is not a read. It checks the token before
+// routing, so that an unauthenticated client cannot learn which paths exist.
+func (h *handlers) guardWrites(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case r.Method == http.MethodGet || r.Method == http.MethodHead:
+			next.ServeHTTP(w, r)
+		case h.cfg.Token == "":
+			http.Error(w, "the admin API is disabled: http.token is not set in this node's config file", http.StatusForbidden)
+		case !hasToken(r, h.cfg.Token):
+			unauthorized(w, "this endpoint requires the value of http.token as a bearer token")
+		default:
+			next.ServeHTTP(w, r)
+		}
+	})
+}
+
+// guardReads requires http.read_token, if one is set, for every route that shows cluster state.
+// http.token is accepted as well. A browser sends no bearer token when it opens a page, so either
+// token may also be the password of basic authentication. Writes do not accept that, because a
+// browser also adds the password to cross-site requests.
+func (h *handlers) guardReads(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_, password, _ := r.BasicAuth()
+		if h.cfg.ReadToken != "" && !hasToken(r, h.cfg.ReadToken) && !hasToken(r, h.cfg.Token) &&
+			!isToken(password, h.cfg.ReadToken) && !isToken(password, h.cfg.Token) {
+			w.Header().Add("WWW-Authenticate", `Bearer realm="kafkasync"`)
+			w.Header().Add("WWW-Authenticate", `Basic realm="kafkasync: enter any user name, and http.read_token as the password"`)
+			http.Error(w, "this endpoint requires the value of http.read_token as a bearer token, "+
+				"or as the Basic authentication password with any user name",
+				http.StatusUnauthorized)
+			return
+		}
+		w.Header().Set("Cache-Control", "no-store")
+		w.Header().Set("X-Content-Type-Options", "nosniff")
+		next.ServeHTTP(w, r)
+	})
+}
+
+func unauthorized(w http.ResponseWriter, text string) {
+	w.Header().Set("WWW-Authenticate", `Bearer realm="kafkasync"`)
+	http.Error(w, text, http.StatusUnauthorized)
+}
+
+// hasToken reports whether the request carries the token as a bearer token.
+func hasToken(r *http.Request, token string) bool {
+	scheme, got, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	return strings.EqualFold(scheme, "Bearer") && isToken(strings.TrimSpace(got), token)
+}
+
+// isToken reports whether got equals token; false if token is "". It compares fixed-length hashes,
+// so that the timing does not reveal the token's length.
+func isToken(got, token string) bool {
+	if token == "" {
+		return false
+	}
+	a, b := sha256.Sum256([]byte(got)), sha256.Sum256([]byte(token))
+	return subtle.ConstantTimeCompare(a[:], b[:]) == 1
+}
+
+func (h *handlers) healthz(w http.ResponseWriter, _ *http.Request) {
+	h.write(w, "text/plain; charset=utf-8", []byte("ok\n"))
+}
+
+func (h *handlers) readyz(w http.ResponseWriter, _ *http.Request) {
+	if err := h.report.Ready(); err != nil {
+		http.Error(w, "not ready: "+err.Error(), http.StatusServiceUnavailable)
+		return
+	}
+	h.write(w, "text/plain; charset=utf-8", []byte("ready\n"))
+}
+
+func (h *handlers) status(w http.ResponseWriter, r *http.Request) {
+	h.json(w, h.report.Status(r.Context()))
+}
+
+func (h *handlers) backfills(w http.ResponseWriter, r *http.Request) {
+	h.json(w, api.List(h.report.Status(r.Context()).Backfills))
+}
+
+func (h *handlers) json(w http.ResponseWriter, v any) {
+	body, err := indented(v)
+	if err != nil {
+		h.fail(w, "encoding the response", err)
+		return
+	}
+	h.write(w, "application/json", body)
+}
+
+func indented(v any) ([]byte, error) {
+	var body bytes.Buffer
+	enc := json.NewEncoder(&body)
+	enc.SetEscapeHTML(false) // read by people and jq, not inside HTML
+	enc.SetIndent("", "  ")
+	err := enc.Encode(v)
+	return body.Bytes(), err
+}
+
+func (h *handlers) overview(w http.ResponseWriter, r *http.Request) {
+	status := h.report.Status(r.Context())
+	o := newOverview(&status, h.report.History(), time.Now())
+	o.TakesOrders = h.cfg.Token != ""
+	h.html(w, "overview", o)
+}
+
+func (h *handlers) tables(w http.ResponseWriter, r *http.Request) {
+	status := h.report.Status(r.Context())
+	h.html(w, "tables", newTablesPage(&status, r.URL.Query(), time.Now()))
+}
+
+func (h *handlers) html(w http.ResponseWriter, template string, data any) {
+	body, err := h.page.render(template, data)
+	if err != nil {
+		h.fail(w, "rendering the status page", err)
+		return
+	}
+	w.Header().Set("Content-Security-Policy", h.page.policy)
+	w.Header().Set("Referrer-Policy", "no-referrer")
+	h.write(w, "text/html; charset=utf-8", body)
+}
+
+// write sends a complete response. A failure means that the client has disconnected, so it is
+// logged only at debug level.
+func (h *handlers) write(w http.ResponseWriter, contentType string, body []byte) {
+	w.Header().Set("Content-Type", contentType)
+	if _, err := w.Write(body); err != nil {
+		h.log.Debug("could not respond to an HTTP request", "err", err)
+	}
+}
+
+func (h *handlers) fail(w http.ResponseWriter, doing string, err error) {
+	h.log.Error("could not respond to an HTTP request", "doing", doing, "err", err)
+	http.Error(w, doing+" failed; see this node's log", http.StatusInternalServerError)
+}

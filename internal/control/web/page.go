@@ -1,0 +1,80 @@
+package web
+
+import (
+	"bytes"
+	"crypto/sha256"
+	_ "embed"
+	"encoding/base64"
+	"fmt"
+	"html/template"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/status/health"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+)
+
+//go:embed page.html
+var pageHTML string
+
+//go:embed page.css
+var pageCSS string
+
+//go:embed page.js
+var pageJS string
+
+// page renders the status page and the tables page. Both work without their script, which only
+// refetches the page and swaps in the parts that changed. They load no external resources, so they
+// work without internet access.
+type page struct {
+	template *template.Template
+	// Content-Security-Policy: allows this style, this script and requests to this node, and
+	// nothing else
+	policy string
+}
+
+func newPage() (*page, error) {
+	t, err := template.New("page").Funcs(template.FuncMap{
+		"size": human.Size, "seconds": human.Seconds, "span": human.Span, "grouped": human.Grouped[int64], "count": human.Count, "joined": human.Joined,
+		"steps": newFixReader().steps,
+	}).Parse(pageHTML)
+	if err != nil {
+		return nil, fmt.Errorf("parsing the status page: %w", err)
+	}
+	return &page{
+		template: t,
+		policy: fmt.Sprintf("default-src 'none'; img-src data:; style-src %s; script-src %s; connect-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'",
+			hashSource(pageCSS), hashSource(pageJS)),
+	}, nil
+}
+
+func hashSource(text string) string {
+	sum := sha256.Sum256([]byte(text))
+	return "'sha256-" + base64.StdEncoding.EncodeToString(sum[:]) + "'"
+}
+
+// frame is the layout data that both pages share.
+type frame struct {
+	Title string
+	// reload periodically if scripts are disabled; off where that would discard search input
+	Live    bool
+	Cluster api.Cluster
+	Verdict health.Verdict
+	CSS     template.CSS
+	JS      template.JS
+}
+
+func newFrame(s *api.Status, now time.Time) frame {
+	f := frame{Cluster: s.Cluster, Verdict: health.Judge(s, now), CSS: template.CSS(pageCSS), JS: template.JS(pageJS)}
+	f.Title = f.Verdict.Text + " · kafkasync"
+	return f
+}
+
+// render executes one of the templates: "overview" or "tables".
+func (p *page) render(name string, data any) ([]byte, error) {
+	var out bytes.Buffer
+	if err := p.template.ExecuteTemplate(&out, name, data); err != nil {
+		return nil, fmt.Errorf("executing the template %s: %w", name, err)
+	}
+	return out.Bytes(), nil
+}

@@ -1,0 +1,155 @@
+package web
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/status/health"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+)
+
+const maxProblems = 10
+
+// overview is the data of the status page.
+type overview struct {
+	frame
+	Top       *health.Problem  // the most severe problem; nil if there is none
+	More      []health.Problem // the next ones
+	Hidden    int              // how many more there are
+	Pipelines []pipelineView
+	Stores    []storeView
+	Consumers []consumerView
+	Idle      int // consumers that are not listed
+	Delays    []delayView
+	Nodes     []nodeView
+	Gaps      []gapView
+	Repairs   []health.RepairSum
+
+	ConsumersKnown bool
+	TakesOrders    bool // this node has http.token
+}
+
+type pipelineView struct {
+	api.Pipeline
+	Activities []health.Activity
+	Rate, Lag  chart
+}
+
+type storeView struct {
+	api.Store
+	Rate, Lag  chart
+	Activities []health.Activity
+	Buttons    []health.Button
+}
+
+type consumerView struct {
+	api.Consumer
+	Note  string
+	Worst string // the topic with the largest lag; "" if there is only one topic
+
+	Buttons []health.Button
+}
+
+type delayView struct {
+	health.DelaySum
+	Due    string
+	Topics []topicView
+}
+
+type topicView struct {
+	api.Delay
+	Due string
+}
+
+type nodeView struct {
+	api.Node
+	Behind string
+}
+
+// gapView is a group of gaps that were recorded together.
+type gapView struct {
+	Pipeline, Cause, Tables string
+	Closing                 bool
+}
+
+func newOverview(s *api.Status, history map[string][]api.Minute, now time.Time) *overview {
+	o := &overview{frame: newFrame(s, now), ConsumersKnown: s.ConsumersKnown}
+	o.Live = true
+	if problems := o.Verdict.Problems; len(problems) > 0 {
+		o.Top = &problems[0]
+		o.More = problems[1:min(len(problems), maxProblems)]
+		o.Hidden = max(0, len(problems)-maxProblems)
+	}
+	for i := range s.Pipelines {
+		p := &s.Pipelines[i]
+		o.Pipelines = append(o.Pipelines, pipelineView{
+			Pipeline: *p, Activities: health.Activities(s, p, now),
+			Rate: rateChart("Messages published by "+p.Name, p.MessagesPerSecond, history[p.Name], now),
+			Lag:  lagChart(p.Name, p.LagSeconds, history[p.Name], now),
+		})
+	}
+	for i := range s.Stores {
+		store := &s.Stores[i]
+		minutes := history[api.StoreSeries(store.Name)]
+		o.Stores = append(o.Stores, storeView{
+			Store: *store, Activities: health.StoreActivities(store), Buttons: health.StoreButtons(store),
+			Rate: rateChart("Documents written by "+store.Name, store.WritesPerSecond, minutes, now),
+			Lag:  lagChart(store.Name, store.BehindSeconds, minutes, now),
+		})
+	}
+	o.addConsumers(s)
+	for _, d := range health.SumDelays(s.Delays) {
+		shown := delayView{DelaySum: d, Due: human.Due(d.Waiting, d.NextDue, now)}
+		for _, topic := range d.Worst() {
+			shown.Topics = append(shown.Topics, topicView{topic, human.Due(topic.Waiting, topic.NextDue, now)})
+		}
+		o.Delays = append(o.Delays, shown)
+	}
+	for _, n := range s.Cluster.Nodes {
+		o.Nodes = append(o.Nodes, nodeView{n, health.EntriesBehind(n, s.Cluster.Leader)})
+	}
+	o.Gaps, o.Repairs = groupGaps(s.Gaps), health.SumRepairs(s.Repairs)
+	return o
+}
+
+func (o *overview) addConsumers(s *api.Status) {
+	var worst []api.Consumer
+	worst, o.Idle = s.WorstConsumers()
+	for _, c := range worst {
+		shown := consumerView{Consumer: c, Note: health.ConsumerState(&c), Buttons: health.RebuildButtons(s, &c)}
+		if len(c.Topics) > 1 && c.Behind > 0 {
+			worst := slices.MaxFunc(c.Topics, func(a, b api.ConsumerTopic) int { return cmp.Compare(a.Behind, b.Behind) })
+			shown.Worst = fmt.Sprintf("largest lag: %s in topic %s", human.Grouped(worst.Behind), worst.Topic)
+		}
+		o.Consumers = append(o.Consumers, shown)
+	}
+}
+
+func groupGaps(all []api.Gap) (groups []gapView) {
+	type kind struct {
+		pipeline, cause string
+		closing         bool
+	}
+	tables := map[kind][]string{}
+	var kinds []kind
+	for _, g := range all {
+		if g.FirstFill() || g.IsProblem() {
+			continue
+		}
+		k := kind{g.Pipeline, g.Cause, g.Closing}
+		if tables[k] == nil {
+			kinds = append(kinds, k)
+		}
+		// a table may have several gaps, which follow one another
+		if !slices.Contains(tables[k][:min(len(tables[k]), 10)], g.Table) {
+			tables[k] = append(tables[k], g.Table)
+		}
+	}
+	for _, k := range kinds {
+		groups = append(groups, gapView{k.pipeline, k.cause, human.Joined(tables[k], 3), k.closing})
+	}
+	return groups
+}

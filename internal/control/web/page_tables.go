@@ -1,0 +1,150 @@
+package web
+
+import (
+	"cmp"
+	"fmt"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/status/health"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+)
+
+// tablesPerPage is how many tables one page lists.
+const tablesPerPage = 200
+
+// tablesPage is the data of the tables page.
+type tablesPage struct {
+	frame
+	Search    string
+	Pipeline  string   // the selected pipeline; "": all
+	Pipelines []string // the choices for Pipeline
+	Found     int
+	Rows      []tableRow
+	Range     string // the range of rows shown, if the result has several pages
+	Back, On  string // links to the previous and next page; "" if there is none
+}
+
+// tableRow is a table with its state and its problems.
+type tableRow struct {
+	Pipeline, Table string
+	State           string
+	Bad             bool
+	Notes           []health.Problem
+	// fraction of rows backfilled; -1 without a running backfill of known size
+	Share float64
+	rank  int // sort order; tables with a problem come first
+}
+
+// newTablesPage returns the tables that match the words of the search, those with a problem first.
+func newTablesPage(s *api.Status, query url.Values, now time.Time) *tablesPage {
+	t := &tablesPage{frame: newFrame(s, now), Search: strings.TrimSpace(query.Get("q")), Pipeline: query.Get("pipeline")}
+	t.Title = "Tables · kafkasync"
+	for _, p := range s.Pipelines {
+		t.Pipelines = append(t.Pipelines, p.Name)
+	}
+	words := strings.Fields(strings.ToLower(t.Search))
+	rows := slices.DeleteFunc(tableRows(s), func(r tableRow) bool {
+		return t.Pipeline != "" && r.Pipeline != t.Pipeline ||
+			slices.ContainsFunc(words, func(word string) bool { return !strings.Contains(strings.ToLower(r.Table), word) })
+	})
+	t.Found = len(rows)
+	number, err := strconv.Atoi(query.Get("page"))
+	if err != nil {
+		number = 1
+	}
+	number = min(max(number, 1), max(1, (len(rows)+tablesPerPage-1)/tablesPerPage))
+	first := (number - 1) * tablesPerPage
+	last := min(len(rows), first+tablesPerPage)
+	t.Rows = rows[first:last]
+	if len(t.Rows) < len(rows) {
+		t.Range = fmt.Sprintf("%s to %s", human.Grouped(int64(first+1)), human.Grouped(int64(last)))
+	}
+	if first > 0 {
+		t.Back = t.link(number - 1)
+	}
+	if last < len(rows) {
+		t.On = t.link(number + 1)
+	}
+	return t
+}
+
+func (t *tablesPage) link(page int) string {
+	query := url.Values{"page": {strconv.Itoa(page)}}
+	if t.Search != "" {
+		query.Set("q", t.Search)
+	}
+	if t.Pipeline != "" {
+		query.Set("pipeline", t.Pipeline)
+	}
+	return "tables?" + query.Encode()
+}
+
+// tableRows returns every table of the status, sorted by its problems, then by its name.
+func tableRows(s *api.Status) []tableRow {
+	type key struct{ pipeline, table string }
+	rows := map[key]*tableRow{}
+	at := func(pipeline, table string) *tableRow {
+		k := key{pipeline, table}
+		if rows[k] == nil {
+			rows[k] = &tableRow{Pipeline: pipeline, Table: table, State: "not published", Share: -1, rank: 1}
+		}
+		return rows[k]
+	}
+	for _, p := range s.Pipelines {
+		for _, table := range p.Tables {
+			r := at(p.Name, table)
+			r.State, r.rank = destination(&p, table), 3
+		}
+		for _, u := range p.Uncovered {
+			at(p.Name, u.Table).warn(health.UncoveredProblem(u))
+		}
+	}
+	for _, b := range s.Backfills {
+		if b.State == "running" && b.Why != "refresh" {
+			r := at(b.Pipeline, b.Table)
+			r.State, r.Share, r.rank = r.State+"; its rows are being sent: "+b.Progress(), b.Share(), min(r.rank, 2)
+		}
+	}
+	for _, g := range s.Gaps {
+		from, to := cmp.Or(g.From, "the beginning"), cmp.Or(g.To, "now")
+		note := health.Problem{What: "changes from " + from + " to " + to + " were not published: " + g.Cause, Fix: g.Advice()}
+		if g.FirstFill() {
+			note.What = "the initial backfill of the existing rows is not complete yet"
+		}
+		if r := at(g.Pipeline, g.Table); g.Closing || g.FirstFill() {
+			r.Notes, r.rank = append(r.Notes, note), min(r.rank, 2)
+		} else {
+			r.warn(note)
+		}
+	}
+	all := make([]tableRow, 0, len(rows))
+	for _, r := range rows {
+		all = append(all, *r)
+	}
+	slices.SortFunc(all, func(a, b tableRow) int {
+		return cmp.Or(cmp.Compare(a.rank, b.rank), cmp.Compare(a.Table, b.Table), cmp.Compare(a.Pipeline, b.Pipeline))
+	})
+	return all
+}
+
+// destination says where the changes of a covered table go.
+func destination(p *api.Pipeline, table string) string {
+	if touched, only := p.TouchesOnly[table]; only && len(touched) == 0 {
+		return "captured only for stores"
+	} else if only {
+		return "each change publishes the ids of related rows in " + human.Joined(touched, 3)
+	}
+	if topic := p.Topics[table]; topic != "" {
+		return "published to " + topic
+	}
+	return "published" // a leader of an earlier release reports no topic
+}
+
+func (r *tableRow) warn(p health.Problem) {
+	r.Notes, r.Bad, r.rank = append(r.Notes, p), true, 0
+}

@@ -1,0 +1,86 @@
+package web
+
+import (
+	"cmp"
+	"net/http"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+func (h *handlers) storeRoutes(mux *http.ServeMux) {
+	route(h, mux, "stores/{name}/report", func(o *api.ReportStore, r *http.Request) { o.Store = r.PathValue("name") })
+	route(h, mux, "stores/{name}/listen", func(o *api.ListenStore, r *http.Request) { o.Store = r.PathValue("name") })
+	route(h, mux, "stores/{name}/wait", func(o *api.WaitStore, r *http.Request) { o.Store = r.PathValue("name") })
+	for _, do := range []string{"rebuild", "verify", "retry", "adopt", "drop"} {
+		route(h, mux, "stores/{name}/"+do, func(o *api.SteerStore, r *http.Request) { o.Store, o.Do = r.PathValue("name"), do })
+	}
+}
+
+func (h *handlers) stores(w http.ResponseWriter, r *http.Request) {
+	h.json(w, api.StoresJSON(h.report.Status(r.Context()).Stores))
+}
+
+// StoreMetrics is a prometheus.Collector for the stores. Only the leader reports these metrics.
+type StoreMetrics struct {
+	stores func() []api.Store
+
+	waiting, filling, processes, documents, behind, refused, differences *prometheus.Desc
+	drift, drifting, passAge                                             *prometheus.Desc
+}
+
+// NewStoreMetrics returns the collector; the caller registers it.
+func NewStoreMetrics(stores func() []api.Store) *StoreMetrics {
+	desc := func(name, help string) *prometheus.Desc {
+		return prometheus.NewDesc("kafkasync_store_"+name, help, []string{"store"}, nil)
+	}
+	return &StoreMetrics{
+		stores:    stores,
+		waiting:   desc("waiting", "1 if the store is waiting for its target, the database, a store process or an operator, otherwise 0."),
+		filling:   desc("filling", "1 during the store's initial load or a reindex, otherwise 0."),
+		processes: desc("processes", "Number of 'kafkasync stores' processes that are running the store."),
+		documents: desc("documents", "Documents in the target; absent while unknown."),
+		behind: desc("behind_seconds", "Age of the oldest Kafka message that the store has not applied, "+
+			"or the pipeline's lag if greater; absent while unknown."),
+		refused:     desc("refused", "Documents that the query cannot build or the target rejects. The count is capped at 101."),
+		differences: desc("differences", "Documents that the last verification found wrong and did not repair."),
+		drift:       desc("drift_total", "Stale documents that background passes found and no change explains, since the last reindex."),
+		drifting:    desc("drifting", "1 from a finding of drift until the store has been clean for an hour, otherwise 0."),
+		passAge:     desc("pass_age_seconds", "Time since the start of the last complete reconciliation pass; absent before the first."),
+	}
+}
+
+// Describe sends the description of every metric.
+func (m *StoreMetrics) Describe(ch chan<- *prometheus.Desc) {
+	for _, d := range []*prometheus.Desc{
+		m.waiting, m.filling, m.processes, m.documents, m.behind, m.refused, m.differences, m.drift, m.drifting, m.passAge,
+	} {
+		ch <- d
+	}
+}
+
+// Collect sends the current value of every metric.
+func (m *StoreMetrics) Collect(ch chan<- prometheus.Metric) {
+	for _, s := range m.stores() {
+		refused, differences := len(s.Refused), int64(0)
+		if s.MoreRefused {
+			refused = record.MaxRefused + 1
+		}
+		if v := s.Verification; v != nil {
+			differences = v.Wrong() - v.Repaired
+		}
+		drift, passes := cmp.Or(s.Drift, &api.Drift{}), cmp.Or(s.Reconciliation, &api.Reconciliation{AgeSeconds: -1})
+		send(ch, m.drift, prometheus.CounterValue, float64(drift.Documents), s.Name)
+		for d, value := range map[*prometheus.Desc]float64{
+			m.waiting: oneIf(s.State == api.StoreWaiting), m.filling: oneIf(s.Filling != nil), m.processes: float64(s.Processes),
+			m.documents: float64(s.Documents), m.behind: s.BehindSeconds, m.refused: float64(refused), m.differences: float64(differences),
+			m.drifting: oneIf(drift.Recent), m.passAge: passes.AgeSeconds,
+		} {
+			if value >= 0 {
+				send(ch, d, prometheus.GaugeValue, value, s.Name)
+			}
+		}
+	}
+}

@@ -1,0 +1,97 @@
+package web_test
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/status/health"
+	"github.com/kafkasync/kafkasync/internal/control/web"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+func exampleStores() []api.Store {
+	began := time.Date(2026, 11, 21, 10, 30, 0, 0, time.UTC)
+	return []api.Store{{
+		Name: "search", Pipeline: "shop", Table: "public.products", State: api.StoreFilling, Processes: 2, Documents: 19998, BehindSeconds: 0.25,
+		Filling:        &api.StoreFill{Why: "an operator has ordered it", Documents: 5000, Total: 20000},
+		Refused:        []record.Refusal{{ID: "7", Why: "<price> is out of range"}},
+		Warnings:       []kafkasync.Fault{{What: "changes of public.brands do not reach its documents", Fix: "add a rule with touches"}},
+		Reconciliation: &api.Reconciliation{AgeSeconds: 42},
+		Drift:          &api.Drift{Documents: 3, Examples: []string{"7"}, Fields: []string{"price"}},
+		Verification: &record.Verification{
+			ID: 2, Began: began, Ended: began.Add(time.Second), Counts: record.Counts{Checked: 19999, Missing: 1, Examples: []string{"7"}},
+		},
+	}, {
+		Name: "cache", Pipeline: "shop", Table: "public.products", State: api.StoreWaiting, Documents: -1, BehindSeconds: -1,
+		LastError: lastError("no process keeps it", "start one with 'kafkasync stores'"), Refused: []record.Refusal{}, Warnings: []kafkasync.Fault{},
+	}}
+}
+
+func TestStores_AppearInPageAndMetrics(t *testing.T) {
+	status := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "streaming"}}, Stores: exampleStores()}
+	registry := prometheus.NewPedanticRegistry()
+	registry.MustRegister(web.NewStoreMetrics(exampleStores))
+	url := start(t, web.Config{}, &reporter{status: status}, registry)
+	page := ask(t, http.MethodGet, url+"/", "").body
+	for _, want := range []string{
+		"Store search has rejected 1 document", "for example, document 7: &lt;price&gt; is out of range", "kafkasync store retry search", "19,998", "0.2 s",
+		"is being reindexed, because an operator has ordered it: 5,000 documents of about 20,000", `value="0.250"`,
+		"UTC: 19,999 documents checked: 1 missing, 0 different, 0 extra (examples: 7)",
+		"Store search: changes of public.brands do not reach its documents", "Store cache is waiting: no process keeps it",
+	} {
+		if !strings.Contains(page, want) {
+			t.Errorf("the page lacks %q", want)
+		}
+	}
+	if strings.Contains(page, "differs from its query") {
+		t.Error("the refused document is told again, as a difference that a repair would mend")
+	}
+	golden(t, "metrics_stores.txt", ask(t, http.MethodGet, url+"/metrics", "").body)
+}
+
+func TestPage_ShowsVerificationDifferenceOnce(t *testing.T) {
+	page := pageAt(t, "/", &reporter{status: withButtons()}).body
+	if !strings.Contains(page, "Store search differs from its query") || strings.Count(page, "1 missing") != 1 {
+		t.Errorf("got %s, want the difference as a problem, with its numbers once", textOf(between(t, page, "<main>", "</main>")))
+	}
+}
+
+func TestVerdict_NotHealthyWhileStoreLoads(t *testing.T) {
+	status := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "streaming", Tables: []string{"public.products"}}}, Stores: []api.Store{{Name: "search"}}}
+	for state, want := range map[string]string{api.StoreFilling: "store search is still loading", api.StoreFollowing: "All is well"} {
+		status.Stores[0].State = state
+		if got := health.Judge(&status, time.Now()).Text; !strings.Contains(got, want) {
+			t.Errorf("%s: got %q, want %q", state, got, want)
+		}
+	}
+}
+
+func TestPage_ShowsStoresFirstWithCharts(t *testing.T) {
+	search := api.Store{
+		Name: "search", Table: "public.products", State: api.StoreFollowing, Documents: 7, BehindSeconds: 2,
+		Kind: "opensearch", Target: "index products", Fill: "20261121-103000", WritesPerSecond: new(40.0),
+	}
+	r := &reporter{
+		status: api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "streaming", Tables: []string{"public.products"}}}, Stores: []api.Store{search}},
+		hours: map[string][]api.Minute{
+			api.StoreSeries("search"): {{Start: time.Now().Add(-5 * time.Minute).Truncate(time.Minute), Messages: 6000, Seconds: 60, Lag: 9}},
+		},
+	}
+	page := pageAt(t, "/", r).body
+	got := textOf(between(t, page, "<main>", `<section id="pipelines">`))
+	for _, want := range []string{
+		"store search is in sync", "opensearch index products", "fill (index generation) 20261121-103000",
+		"Written " + human.PerSecond(40) + " peak " + human.PerSecond(100), "Lag " + human.Seconds(2) + " peak " + human.Seconds(9),
+	} {
+		if !strings.Contains(got, want) {
+			t.Errorf("got %q, want %q in it", got, want)
+		}
+	}
+}

@@ -1,0 +1,173 @@
+// Package backfill publishes the ids of existing rows, as a snapshot does: for an initial load or a
+// reindex, to close a gap, or to repair a consumer's data where the WAL or binlog cannot.
+//
+// It gives three guarantees. Every row that exists from the beginning of a backfill to its end is
+// published, even if nodes fail. The sequence number of each row is reserved before the row is
+// read, so a later change has a higher one. Gaps are closed only when all rows are durable,
+// followed by the sweep: the message that tells consumers to check the rows that the backfill did
+// not send. Changes from the WAL or binlog have priority: a backfill pauses while they wait to be
+// published.
+//
+// Backfills take turns of about a second, in which they read and publish pages of rows. A backfill
+// of touched rows publishes the rows that a change to another table affects, according to the
+// touches setting.
+//
+// The package never writes to the database, and never holds a transaction longer than one page.
+// Only a Kafka error ends the pipeline's run, because it affects streamed changes too; an error
+// about the content of a row does not.
+package backfill
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// Mode selects which backfills start automatically.
+type Mode string
+
+// The modes.
+const (
+	All  Mode = "all"  // gaps, and the rows that exist when a pipeline first starts
+	Gaps Mode = "gaps" // gaps only
+	Off  Mode = "off"
+)
+
+// Closes reports whether a backfill starts automatically to close the gap.
+func (m Mode) Closes(g source.Gap) bool {
+	return m == All || m == Gaps && g.Cause != source.Existing
+}
+
+// Outlet publishes rows. It is implemented by *pipeline.Outlet.
+type Outlet interface {
+	Number(ctx context.Context, n int64) (int64, error)
+	Publish(ctx context.Context, messages []kafkasync.Message, over time.Duration) error
+	Behind() time.Duration
+	Changed(m *kafkasync.Message) bool
+	// Created returns the number of inserts into a table that this process has published.
+	Created(table string) uint64
+}
+
+// Router turns a row into its messages. It is implemented by *route.Router.
+type Router interface {
+	Append(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error)
+	// AppendTouched appends only the messages of the rows that a change touches.
+	AppendTouched(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error)
+	// Needed returns the queries for the touched rows that only the database can identify.
+	Needed(l *route.TouchQueries) []route.TouchQuery
+	// Unpublished reports whether the rows of a table have no messages.
+	Unpublished(table string) bool
+}
+
+// Config holds the dependencies and settings of a Runner. Rate, Again, Children, Wake and Timing
+// are optional.
+type Config struct {
+	Pipeline   string // the pipeline's name, for the commands that error messages suggest
+	Source     source.Readable
+	Router     Router
+	Repository Repository
+	Mode       Mode
+	Rate       int // maximum rows per second of the whole pipeline; 0: no limit
+	// Refresh returns the interval at which all rows of a table are republished; 0: never.
+	Refresh func(table string) time.Duration
+	// Again reports whether an error from Publish means that the rows must be read again.
+	Again func(error) bool
+	// Children reports whether a backfill for a consumer includes the rows of inheriting tables.
+	Children func(consumer string) bool
+	// Wake signals that a backfill was stored and can start immediately. If Wake is nil, the
+	// backfill starts at the next poll.
+	Wake   <-chan struct{}
+	Logger *slog.Logger
+	Timing Timing
+}
+
+// Timing holds the policy intervals of a Runner. Zero means one minute.
+type Timing struct {
+	// QuietFor is how long a table that is being loaded must have had no inserts before its sweep.
+	QuietFor time.Duration
+	// RetryRefusedAfter is the delay before retrying a backfill that needs an operator's action.
+	RetryRefusedAfter time.Duration
+	// Unguarded disables the postponing of sweeps, and the cooldown between two repairs of a table.
+	Unguarded bool
+}
+
+// Runner runs the backfills of one pipeline.
+type Runner struct{ cfg Config }
+
+// New validates the configuration; it starts nothing.
+func New(cfg Config) (*Runner, error) {
+	if cfg.Pipeline == "" || cfg.Source == nil || cfg.Router == nil || cfg.Repository == nil || cfg.Refresh == nil || cfg.Logger == nil || cfg.Mode == "" {
+		return nil, errors.New("backfill: pipeline, source, router, store, mode, refresh and logger must be set")
+	}
+	if cfg.Again == nil {
+		cfg.Again = func(error) bool { return false }
+	}
+	cfg.Timing.QuietFor, cfg.Timing.RetryRefusedAfter = cmp.Or(cfg.Timing.QuietFor, time.Minute), cmp.Or(cfg.Timing.RetryRefusedAfter, time.Minute)
+	return &Runner{cfg: cfg}, nil
+}
+
+const (
+	// pollInterval is the interval for reading the stored backfills and gaps.
+	pollInterval = 500 * time.Millisecond
+	// idleTimeout is how long an unused connection stays open.
+	idleTimeout = 10 * time.Second
+	// readyInterval is the interval for checking whether all nodes have been upgraded.
+	readyInterval = 5 * time.Second
+)
+
+// Run runs backfills until ctx ends, and returns its cause.
+func (r *Runner) Run(ctx context.Context, out Outlet) error {
+	c := &copier{Config: r.cfg, out: out}
+	defer c.disconnect()
+	s := &schedule{Config: r.cfg, count: c.total, backfills: map[string]*active{}, settler: newSettler(r.cfg.Source, r.cfg.Logger), closable: map[source.Gap]bool{}, backoffs: map[string]backoff{}}
+	w := &worker{Config: r.cfg, schedule: s, copier: c, unindexed: map[string]time.Time{}}
+	var settling sync.WaitGroup
+	defer settling.Wait()
+	settling.Go(func() { s.settler.run(ctx) })
+	ready, lastTurn := false, time.Time{}
+	for ctx.Err() == nil {
+		if time.Since(s.lastPoll) >= pollInterval {
+			s.poll(ctx)
+		}
+		b := s.pick(time.Now())
+		if b == nil {
+			if time.Since(lastTurn) > idleTimeout {
+				c.disconnect()
+			}
+			s.awaitWork(ctx)
+			continue
+		}
+		if !ready {
+			ready = r.awaitReady(ctx)
+			continue // the backfill may have changed during the wait
+		}
+		w.serve(ctx, b)
+		lastTurn = time.Now()
+	}
+	return context.Cause(ctx)
+}
+
+// awaitReady waits until every node of the cluster can read the stored state of backfills; it
+// returns false if ctx ends first.
+func (r *Runner) awaitReady(ctx context.Context) bool {
+	logged := false
+	for {
+		err := r.cfg.Repository.Ready(ctx, false)
+		if err == nil || ctx.Err() != nil {
+			return ctx.Err() == nil
+		}
+		if !logged {
+			r.cfg.Logger.InfoContext(ctx, "backfills cannot start yet", "err", err)
+			logged = true
+		}
+		wait.For(ctx, readyInterval)
+	}
+}

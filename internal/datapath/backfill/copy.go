@@ -1,0 +1,202 @@
+package backfill
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// copier reads rows from the database and publishes them. Its buffers and its connection last for
+// one run of the pipeline.
+type copier struct {
+	Config
+
+	out    Outlet
+	reader source.Reader // nil: not connected
+	pages  [2]pageBuffer // one is read while the other is published
+}
+
+// pageBuffer holds one page on its way from the database to the outlet. Its memory is reused.
+type pageBuffer struct {
+	batch     source.Batch
+	buf       route.Buffer
+	messages  []kafkasync.Message
+	progress  source.Progress
+	full      bool       // more rows may follow
+	published chan error // receives the result of publishing
+}
+
+// readError wraps an error from reading a page.
+type readError struct{ error }
+
+func (e readError) Unwrap() error { return e.error }
+
+// read fills p with the rows that follow the key after. It yields to streamed changes before
+// reading, not afterwards, because a row that is held back might be deleted before it is published.
+func (c *copier) read(ctx context.Context, b *active, after string, p *pageBuffer) error {
+	p.progress = source.Progress{} // the previous page may be from another table
+	c.yield(ctx)
+	limit := c.limit(b)
+	page := source.Page{Table: b.Table, Where: b.Where, Indexed: b.searches(), Local: b.Why != Touched, After: after, Limit: limit}
+	err := c.fetch(ctx, &b.Backfill, page, p)
+	if err != nil {
+		return fmt.Errorf("reading rows of %s: %w", b.Table, err)
+	}
+	p.full = p.progress.More || p.progress.Read >= limit
+	b.Total, b.slow, b.failures = p.progress.Total, backoff{}, 0
+	if page.Indexed {
+		b.searched += p.progress.Took
+	}
+	b.fits = rowsPerPage(p)
+	b.resize(&p.progress, page.Indexed)
+	return nil
+}
+
+// fetch reads a page and builds its messages. It reserves their sequence numbers first, so that any
+// change that the page does not reflect has a higher number.
+func (c *copier) fetch(ctx context.Context, bf *Backfill, page source.Page, p *pageBuffer) error {
+	page.Children = bf.For != "" && c.Children != nil && c.Children(bf.For)
+	count := int64(page.Limit)
+	if bf.selects() {
+		count *= 1 + route.MaxTouches // a touched row may touch other rows
+	}
+	first, err := c.out.Number(ctx, count)
+	if err != nil {
+		return err
+	}
+	reader, err := c.connected(ctx)
+	if err != nil {
+		return err
+	}
+	if p.progress, err = reader.Next(ctx, page, &p.batch); err != nil {
+		return readError{err}
+	}
+	return c.route(ctx, bf, first, p)
+}
+
+// total returns the approximate number of rows of a table.
+func (c *copier) total(ctx context.Context, table string) (int64, error) {
+	reader, err := c.connected(ctx)
+	if err != nil {
+		return 0, err
+	}
+	progress, err := reader.Next(ctx, source.Page{Table: table, Limit: 1}, &c.pages[0].batch)
+	return progress.Total, err
+}
+
+// tableEnd is the last key of a table at some time after a backfill started. See source.Ending.
+type tableEnd struct {
+	where, shape string
+	notBefore    time.Time // of the next query, which on a busy server takes as long as a page
+}
+
+// passedEnd reports whether all unread rows were inserted after the backfill started. Those rows
+// have their own messages, and a table may grow faster than the rate limit lets a backfill read.
+// After an error it returns false, and the next page reports the problem.
+func (c *copier) passedEnd(ctx context.Context, b *active) bool {
+	reader, ok := c.reader.(source.Ending)
+	began := time.Now()
+	if !ok || b.selects() || began.Before(b.end.notBefore) {
+		return false
+	}
+	var err error
+	var next source.Progress
+	met := &c.pages[0].batch
+	if b.end.where == "" || b.end.shape != b.Shape {
+		b.end.where, b.end.shape, err = reader.End(ctx, b.Table)
+	} else {
+		next, err = c.reader.Next(ctx, source.Page{Table: b.Table, Where: b.end.where, After: b.After, Limit: 1}, met)
+	}
+	b.end.notBefore = time.Now().Add(50 * time.Since(began))
+	if err != nil {
+		c.Logger.DebugContext(ctx, "querying the last key of a table failed", "table", b.Table, "err", err)
+		b.end.where = ""
+		c.disconnect()
+		return false
+	}
+	return next.Shape == b.Shape && next.Read == 1 && len(met.Changes) == 0
+}
+
+func (c *copier) route(ctx context.Context, bf *Backfill, first int64, p *pageBuffer) (err error) {
+	p.buf.Reset()
+	p.messages = p.messages[:0]
+	if bf.selects() {
+		err = c.routeTouched(ctx, bf, p)
+	} else {
+		for i := 0; i < len(p.batch.Changes) && err == nil; i++ {
+			p.messages, err = c.Router.Append(p.messages, &p.buf, &p.batch.Changes[i])
+		}
+	}
+	if err != nil {
+		return err
+	}
+	for i := range p.messages {
+		m := &p.messages[i]
+		m.Seq, m.For = first+int64(i), bf.For
+		// The changes in a gap may not have reached the replica from which a consumer loads its
+		// rows. So messages keep their delay until that much time has passed since the start of the
+		// backfill, which was after the end of the gap. A recently changed row keeps its delay for
+		// the same reason.
+		if (len(bf.Gaps) == 0 && bf.Why != Touched || time.Since(bf.Began) > m.Delay) && !c.out.Changed(m) {
+			m.Delay = 0
+		}
+	}
+	return nil
+}
+
+// startPublish starts publishing a page in the background.
+func (c *copier) startPublish(ctx context.Context, b *active, p *pageBuffer) {
+	p.published = make(chan error, 1)
+	if len(p.messages) == 0 {
+		p.published <- nil
+		return
+	}
+	var over time.Duration
+	if rate := c.rate(&b.Backfill); rate > 0 && b.Why != Refresh {
+		// Finish before the rate limit allows the next page, so that publishing does not delay
+		// reading.
+		over = min(time.Second, time.Duration(p.progress.Read)*time.Second/time.Duration(rate)*3/4)
+	}
+	go func() { p.published <- c.out.Publish(ctx, p.messages, over) }()
+}
+
+// awaitPublish waits until a page is durable, and adds it to the progress of its backfill.
+func (c *copier) awaitPublish(b *active, p *pageBuffer) error {
+	if p == nil {
+		return nil
+	}
+	count := int64(len(p.messages))
+	if err := <-p.published; err != nil {
+		// The result arrives at the latest when ctx is canceled.
+		return fmt.Errorf("publishing rows of %s: %w", b.Table, err)
+	}
+	b.After = p.progress.Last
+	b.SetFault(nil)
+	b.Rows += count
+	return nil
+}
+
+// connected returns the connection to the database, and opens it if necessary.
+func (c *copier) connected(ctx context.Context) (source.Reader, error) {
+	if c.reader == nil {
+		reader, err := c.Source.Read(ctx)
+		if err != nil {
+			return nil, err
+		}
+		c.reader = reader
+	}
+	return c.reader, nil
+}
+
+// disconnect closes the connection. The error is ignored, because the connection was only read
+// from.
+func (c *copier) disconnect() {
+	if c.reader != nil {
+		_ = c.reader.Close()
+		c.reader = nil
+	}
+}

@@ -1,0 +1,173 @@
+package backfill
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"maps"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// longOpen is how long a gap waits for open transactions before the status reports the wait.
+const longOpen = 10 * time.Minute
+
+// gapsByTable holds gaps by table name.
+type gapsByTable map[string][]source.Gap
+
+// unclosed returns the gaps that need an automatic backfill and have none yet. Those in now can be
+// closed immediately, and those in later are waiting for the settler.
+func (s *schedule) unclosed(gaps []source.Gap, taken map[source.Gap]bool) (now, later gapsByTable) {
+	s.receiveClosable()
+	var open []source.Gap
+	now, later = gapsByTable{}, gapsByTable{}
+	still := map[source.Gap]bool{}
+	s.early = map[string]bool{}
+	for _, g := range gaps {
+		if g.To == "" || !s.covered[g.Table] {
+			continue // the gap is still growing
+		}
+		tables := now
+		if s.closable[g] {
+			still[g] = true
+		} else {
+			open, tables = append(open, g), later
+			s.early[g.Table] = true
+		}
+		if s.Mode.Closes(g) && !taken[g] {
+			tables[g.Table] = append(tables[g.Table], g)
+		}
+	}
+	s.closable = still
+	if len(open) == 0 {
+		s.unsettled = nil // it would be stale by the next gap
+	} else if s.asked.IsZero() {
+		s.settler.requests <- open // never blocks: there is only one request at a time
+		s.asked = time.Now()
+	}
+	return now, later
+}
+
+// receiveClosable receives the settler's answer, if there is one, and records why the settler is
+// blocked.
+func (s *schedule) receiveClosable() {
+	select {
+	case answer := <-s.settler.answers:
+		s.asked, s.unsettled = time.Time{}, nil
+		if fault := (*kafkasync.Fault)(nil); errors.As(answer.err, &fault) && !fault.Unreachable && fault.Class != kafkasync.Retry {
+			s.unsettled = fault
+		}
+		for _, g := range answer.gaps {
+			s.closable[g] = true
+		}
+	default:
+		if !s.asked.IsZero() && time.Since(s.asked) > longOpen {
+			s.unsettled = &kafkasync.Fault{
+				Class: kafkasync.Wait, What: "the backfill is waiting for a long-running transaction to end: " +
+					"if the backfill started now, it could miss rows that the transaction has changed",
+				Fix: "wait until the oldest open transaction in the database has ended, or terminate that transaction",
+			}
+		}
+	}
+}
+
+// beginClosing schedules a backfill for each of the tables, and drops the unsaved backfills whose
+// gaps were closed in another way. If a table was repaired only recently, the cause probably
+// recurs, so the new backfill waits for a cooldown, during which more gaps can accumulate.
+func (s *schedule) beginClosing(tables gapsByTable) {
+	maps.DeleteFunc(s.backfills, func(_ string, b *active) bool { return b.ID == 0 && tables[b.Table] == nil })
+	for table := range tables {
+		bf := Backfill{Table: table, Why: Closing, State: Running}
+		if s.backfills[key(&bf)] == nil {
+			b := &active{Backfill: bf}
+			if last := s.complete[table]; last.Repairs() && !s.Timing.Unguarded {
+				b.notBefore = last.Rested()
+			}
+			s.backfills[key(&bf)] = b
+		}
+	}
+}
+
+// reportUnsettled stores a waiting backfill for each of the tables, so that status and metrics show
+// why their gaps stay open. The backfill claims the gaps. Otherwise another backfill would start
+// for them if an operator paused or canceled this one.
+func (s *schedule) reportUnsettled(ctx context.Context, tables gapsByTable) {
+	if s.unsettled == nil || len(tables) == 0 || s.Repository.Ready(ctx, false) != nil {
+		return
+	}
+	for table, gaps := range tables {
+		b := &active{Backfill: Backfill{Table: table, Why: Closing, State: Running, Total: -1, Gaps: gaps}}
+		b.SetFault(s.unsettled)
+		if err := s.save(ctx, b, nil); err != nil {
+			s.Logger.DebugContext(ctx, "could not save the reason why a backfill is waiting", "table", table, "err", err)
+			return
+		}
+	}
+}
+
+// tooEarly reports whether a backfill must wait for the settler, because it closes only the gaps
+// that are closable when it starts. The wait is short unless a transaction stays open, and a
+// backfill that an operator requested waits for at most maxWait.
+func (s *schedule) tooEarly(b *active, now time.Time) bool {
+	const maxWait = 10 * time.Second
+	if b.Since != 0 || !b.closesGaps() || !s.early[b.Table] {
+		return false
+	}
+	return b.Why == Closing && b.ID != 0 || b.Why == Ordered && now.Sub(b.adopted) < maxWait
+}
+
+// settler waits for the end of all transactions that were open when a gap ended. Such a transaction
+// may have written rows that are neither in the WAL or binlog stream, nor visible to a page that is
+// read before the commit. The settler has its own connection, because a transaction may stay open
+// for hours, and backfills of other tables must not wait for it.
+type settler struct {
+	source   source.Readable
+	logger   *slog.Logger
+	requests chan []source.Gap // buffers one request
+	answers  chan settled      // buffers one answer
+}
+
+// settled holds the gaps whose open transactions have ended, or the error from checking that.
+type settled struct {
+	gaps []source.Gap
+	err  error
+}
+
+func newSettler(s source.Readable, logger *slog.Logger) *settler {
+	return &settler{source: s, logger: logger, requests: make(chan []source.Gap, 1), answers: make(chan settled, 1)}
+}
+
+// run answers the requests until ctx ends.
+func (s *settler) run(ctx context.Context) {
+	var failed wait.News
+	for {
+		select {
+		case gaps := <-s.requests:
+			err := s.settle(ctx)
+			if failed.Is(err) && ctx.Err() == nil {
+				s.logger.WarnContext(ctx, "missed changes cannot be backfilled, "+
+					"because the query for the database's open transactions failed", "err", err)
+			}
+			if err != nil {
+				wait.For(ctx, retryAfter)
+				gaps = nil
+			}
+			// Never blocks, because the next request is sent only after this answer is received.
+			s.answers <- settled{gaps, err}
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (s *settler) settle(ctx context.Context) error {
+	reader, err := s.source.Read(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = reader.Close() }() // the connection was only read from
+	return reader.Settle(ctx)
+}

@@ -1,0 +1,215 @@
+package backfill_test
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+func TestGap_ClosesAfterAllRowsAndTheSweep(t *testing.T) {
+	for name, rows := range map[string]int{
+		"one page":                        3,
+		"a last page that is just full":   500 + 1000 + 2000,
+		"many pages":                      30_000,
+		"no row: the sweep needs a blank": 0,
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := newSimulation(rows)
+				w.view.Gaps = []source.Gap{gap(items), {Table: items, From: "10", Cause: "it still lasts"}}
+				end := w.run(t, nil)
+				defer end()
+				limit := time.Minute
+				if rows == 0 { // the sweep is postponed
+					limit = 2 * time.Hour
+				}
+				w.until(t, limit, "the gap is closed", func() bool { return len(w.closed) > 0 })
+				if err := w.complete(0); err != nil {
+					t.Error(err)
+				}
+				if view := w.View(); len(view.Gaps) != 1 || view.Gaps[0].To != "" || len(view.Backfills) != 1 || !view.Backfills[0].Recorded() || view.Backfills[0].Rows != int64(rows) {
+					t.Errorf("got %+v, want the gap that lasts, and the record of %d rows", view, rows)
+				}
+				if want := max(rows, 1) + 1; w.publishedCount() > want {
+					t.Errorf("got %d messages, want each row once and the sweep: %d", w.publishedCount(), want)
+				}
+			})
+		})
+	}
+}
+
+func TestGap_WaitsForOpenTransactions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newSimulation(10)
+		w.view.Gaps = []source.Gap{gap(items)}
+		w.unsettle = time.Hour
+		end := w.run(t, nil)
+		defer end()
+		advance(59 * time.Minute)
+		if w.publishedCount() != 0 {
+			t.Errorf("got %d messages while a transaction was open that may belong to the gap", w.publishedCount())
+		}
+		if all := w.View().Backfills; len(all) != 1 || !strings.Contains(all[0].Error, "the backfill is waiting for a long-running transaction to end") {
+			t.Errorf("got %+v, want a backfill that says what it waits for", all)
+		}
+		w.until(t, 2*time.Minute, "the gap is closed", func() bool { return len(w.closed) == 1 })
+	})
+}
+
+// The replication connection stays open after a password change, so nothing else fails.
+func TestGap_ReportsRejectedCredentials(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newSimulation(10)
+		w.view.Gaps = []source.Gap{gap(items)}
+		w.connectErr = &kafkasync.Fault{Class: kafkasync.Wait, What: "the password is refused", Fix: "correct it"}
+		end := w.run(t, nil)
+		advance(time.Minute)
+		if all := w.View().Backfills; len(all) != 1 || all[0].Error != w.connectErr.Error() {
+			t.Errorf("got %+v, want one backfill that waits for the password", all)
+		}
+		end()
+
+		w.connectErr, w.unsettle = nil, time.Minute // a node that has the new password
+		defer w.run(t, nil)()
+		w.until(t, 2*time.Minute, "the gap is closed", func() bool { return len(w.closed) == 1 })
+		if err := w.complete(0); err != nil || w.publishedCount() != 10+1 {
+			t.Errorf("got %d messages and %v, want each row once and the sweep", w.publishedCount(), err)
+		}
+	})
+}
+
+// Lost WAL or binlog is a gap in every table, including a join table without a key.
+func TestGap_OfUnpublishedTableClosesWithoutReading(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newSimulation(10)
+		w.view.Gaps, w.unread = []source.Gap{gap(items)}, &kafkasync.Fault{Class: kafkasync.Wait, What: "it has no key"}
+		router, err := route.New("shop", []route.Rule{{Match: items, Unpublished: true}}, route.Encoding{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer w.run(t, func(c *backfill.Config) { c.Router = router })()
+		w.until(t, 5*time.Second, "the gap is closed", w.healed)
+	})
+}
+
+func TestMode_SelectsTheGapsToClose(t *testing.T) {
+	existing := source.Gap{Table: lines, To: "1", Cause: source.Existing}
+	for mode, left := range map[backfill.Mode]int{backfill.All: 0, backfill.Gaps: 1, backfill.Off: 2} {
+		t.Run(string(mode), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := newSimulation(10)
+				w.view.Gaps = []source.Gap{gap(items), existing}
+				end := w.run(t, func(c *backfill.Config) { c.Mode = mode })
+				defer end()
+				advance(time.Minute)
+				if got := w.View().Gaps; len(got) != left {
+					t.Errorf("got the gaps %+v, want %d", got, left)
+				}
+				for _, table := range []string{items, lines} {
+					// In every mode, a backfill that an operator requests closes the gaps.
+					if _, err := w.Save(t.Context(), backfill.Backfill{Table: table, Why: backfill.Ordered, State: backfill.Running}, nil); err != nil {
+						t.Fatal(err)
+					}
+				}
+				advance(time.Minute)
+				if got := w.View(); len(got.Gaps) != 0 || got.Backfills[0].State != backfill.Done || got.Backfills[1].State != backfill.Done {
+					t.Errorf("got %+v, want no gap and two backfills that are done", got)
+				}
+			})
+		})
+	}
+}
+
+func TestMode_RemovesBackfillsThatItExcludes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newSimulation(20_000)
+		w.view.Gaps = []source.Gap{gap(items)}
+		run := func(mode backfill.Mode) (end func()) {
+			return w.run(t, func(c *backfill.Config) { c.Mode, c.Rate = mode, 1000 })
+		}
+		end := run(backfill.Gaps)
+		w.until(t, time.Minute, "it has begun", func() bool { return len(w.view.Backfills) == 1 })
+		end()
+		before := w.publishedCount()
+		end = run(backfill.Off)
+		defer end()
+		advance(time.Minute)
+		if got := w.View(); w.publishedCount() != before || len(got.Backfills) != 0 || len(got.Gaps) != 1 {
+			t.Errorf("got %d more messages and %+v, want no backfill and the gap", w.publishedCount()-before, got)
+		}
+	})
+}
+
+// A backfill of some rows, or for one consumer, does not close the gap for all consumers.
+func TestGap_StaysOpenAfterPartialBackfill(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newSimulation(10)
+		w.view.Gaps = []source.Gap{gap(items)}
+		w.view.Backfills = []backfill.Backfill{
+			{ID: 1, Revision: 1, Table: items, Why: backfill.Ordered, State: backfill.Running, Where: "id < 5"},
+			{ID: 2, Revision: 1, Table: items, Why: backfill.Ordered, State: backfill.Running, For: "search"},
+		}
+		w.lastID = 2
+		end := w.run(t, func(c *backfill.Config) { c.Mode = backfill.Off })
+		defer end()
+		w.until(t, time.Minute, "both are done", func() bool {
+			return w.view.Backfills[0].State == backfill.Done && w.view.Backfills[1].State == backfill.Done
+		})
+		if len(w.View().Gaps) != 1 {
+			t.Error("the gap was closed")
+		}
+		sweeps := map[string]int{}
+		for _, m := range w.messages {
+			if m.Sweep > 0 {
+				sweeps[m.For]++
+			}
+		}
+		if len(sweeps) != 1 || sweeps["search"] != 1 {
+			t.Errorf("got the sweeps %v, want one for search, and none for a part of the table", sweeps)
+		}
+	})
+}
+
+func TestGap_StaysOpenAndReportsMissingPrivilege(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newSimulation(10)
+		w.view.Gaps = []source.Gap{gap(items)}
+		w.unread = &kafkasync.Fault{Class: kafkasync.Wait, What: "public.items may not be read", Fix: "GRANT SELECT ON public.items TO cdc"}
+		end := w.run(t, nil)
+		defer end()
+		w.until(t, time.Minute, "the reason is stored", func() bool { return len(w.view.Backfills) == 1 })
+		if got := w.View().Backfills[0]; got.Error != w.unread.Error() || got.State != backfill.Running {
+			t.Errorf("got %+v, want the fault", got)
+		}
+		w.mu.Lock()
+		w.unread = nil
+		w.mu.Unlock()
+		w.until(t, time.Minute, "the gap is closed after the GRANT", func() bool { return len(w.view.Gaps) == 0 && w.view.Backfills[0].Recorded() })
+	})
+}
+
+// A page that is read too early may miss the rows of transactions that were open when the gap
+// ended.
+func TestGap_IsClosedByBackfillStoredBeforeTheRun(t *testing.T) {
+	for open, left := range map[time.Duration]int{time.Second: 0, time.Hour: 1} {
+		t.Run(open.String(), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := newSimulation(10)
+				w.view.Gaps, w.unsettle = []source.Gap{gap(items)}, open
+				w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Why: backfill.Ordered, State: backfill.Running}}, 1
+				end := w.run(t, func(c *backfill.Config) { c.Mode = backfill.Off })
+				defer end()
+				w.until(t, time.Minute, "it is done", func() bool { return w.view.Backfills[0].State == backfill.Done })
+				if got := w.View().Gaps; len(got) != left {
+					t.Errorf("got the gaps %+v with a transaction that stays open for %s, want %d", got, open, left)
+				}
+			})
+		})
+	}
+}

@@ -1,0 +1,195 @@
+package backfill
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+const (
+	// slowPage is the time budget for the rows of a page; see resize.
+	slowPage             = 20 * time.Millisecond
+	minRows, initialRows = 50, 500
+	maxRows              = 8192
+	// maxPageTime is half of the server's timeout for a page. After a slower page, the page size
+	// does not grow.
+	maxPageTime = 30 * time.Second
+	// maxRoundTrip is the longest network round trip that pace allows for.
+	maxRoundTrip = 200 * time.Millisecond
+	// pagesPerSecond limits the page size under a rate limit. A page has at most
+	// rate/pagesPerSecond rows, so that the rows are spread evenly over each second.
+	pagesPerSecond = 4
+	// Reading pauses while streamed changes lag by more than maxBehind. After maxYield, one page is
+	// read anyway, so that the backfill makes progress.
+	maxBehind = time.Second
+	maxYield  = 5 * time.Second
+)
+
+// limit returns the size of a backfill's next page, in rows.
+func (c *copier) limit(b *active) int {
+	pageRows, first := maxRows, initialRows
+	if b.Why == Refresh {
+		pageRows, first = refreshRows, refreshRows
+	}
+	if rate := c.rate(&b.Backfill); rate > 0 {
+		pageRows = min(pageRows, max(minRows, rate/pagesPerSecond))
+	}
+	b.limit = max(minRows, min(cmp.Or(b.limit, first), pageRows))
+	b.limit = min(b.limit, cmp.Or(b.fits, b.limit))
+	return b.limit
+}
+
+// rowsPerPage returns how many rows of the same average size as those in p fit into a page. The
+// server would send any further rows only to have them discarded.
+func rowsPerPage(p *pageBuffer) int {
+	if p.progress.Read == 0 || p.batch.Size() == 0 {
+		return 0
+	}
+	return (p.progress.Read*source.MaxBatchBytes + p.batch.Size() - 1) / p.batch.Size()
+}
+
+// rate returns the maximum number of rows per second; 0: no limit.
+func (c *copier) rate(bf *Backfill) int {
+	if c.Rate > 0 && bf.Rate > 0 {
+		return min(c.Rate, bf.Rate)
+	}
+	return max(c.Rate, bf.Rate)
+}
+
+// resize adapts the page size to the time that the rows of the last page took. It halves the size
+// above slowPage, and doubles it below half of slowPage. The time of the smallest page is
+// subtracted first, because every page has that overhead: the round trip, or planning for thousands
+// of partitions. An index search takes equally long for any page size, so its pages only grow.
+func (b *active) resize(page *source.Progress, searched bool) {
+	if searched {
+		b.limit *= 2
+		return
+	}
+	// A page that is small only because its rows are large does not show the overhead.
+	small := b.limit <= minRows && (b.fits == 0 || b.fits > minRows)
+	if small || page.Took < b.overhead {
+		b.overhead = page.Took
+	}
+	// A long round trip has more jitter.
+	rowsTook, maxTook := page.Took-b.overhead, max(slowPage, b.overhead/4)
+	switch {
+	case rowsTook > maxTook:
+		b.limit /= 2
+	case rowsTook < maxTook/2 && page.Took < maxPageTime:
+		b.limit *= 2
+	}
+}
+
+// pace sets the earliest time for the next page, according to the rate limits. If a page took
+// longer than farthest, pace also pauses for as long as the excess, to leave the server time for
+// other work. The pause applies to the table and not just the backfill, because touches may start a
+// backfill every second. Other tables pause for at most turnTime, because they may have touched
+// rows to publish.
+func (s *schedule) pace(b *active, page *source.Progress) {
+	now := time.Now()
+	s.next, b.next = nextPageAt(s.next, now, page.Read, s.Rate), nextPageAt(b.next, now, page.Read, b.Rate)
+	delete(s.backoffs, b.Table)
+	if busy := page.Took - maxRoundTrip; busy > 0 {
+		s.next, s.backoffs[b.Table] = later(s.next, now.Add(min(busy, turnTime))), backoff{until: now.Add(busy)}
+	}
+}
+
+// nextPageAt returns when a rate limit allows the next page. previous is when it allowed the last
+// page, which had the given number of rows.
+func nextPageAt(previous, now time.Time, rows, rate int) time.Time {
+	if rate == 0 {
+		return previous
+	}
+	return later(previous, now.Add(-time.Second/pagesPerSecond)).Add(time.Duration(rows) * time.Second / time.Duration(rate))
+}
+
+// allowed returns when the next page of a backfill may be read.
+func (s *schedule) allowed(b *active) time.Time {
+	return later(later(s.next, b.next), s.backoffs[b.Table].until)
+}
+
+// yield waits while streamed changes lag by more than maxBehind, but for at most maxYield.
+func (c *copier) yield(ctx context.Context) {
+	const step = 50 * time.Millisecond
+	for waited := time.Duration(0); waited < maxYield && ctx.Err() == nil && c.out.Behind() > maxBehind; waited += step {
+		wait.For(ctx, step)
+	}
+}
+
+func later(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
+}
+
+const (
+	// A page that overloaded the database is retried after minBackoff, which doubles each time up
+	// to maxBackoff.
+	minBackoff, maxBackoff = time.Minute, time.Hour
+	// unindexedFor is how long after such a page the touched rows of a table are not queried. All
+	// rows of the table are sent instead.
+	unindexedFor = 10 * time.Minute
+)
+
+// errSlow is the error for a query of touched rows that times out for lack of an index.
+var errSlow = errors.New("the query is too slow")
+
+// isSlow reports whether reading a page timed out.
+func isSlow(err error) bool {
+	var readErr readError
+	return errors.As(err, &readErr) && errors.Is(err, context.DeadlineExceeded) && !kafkasync.Unreachable(err)
+}
+
+// slowDown handles a page that timed out. The next page has the minimum size. If that times out
+// too, the status reports it. A backfill of touched rows then falls back to all rows, because no
+// index supports its condition, whereas an unfiltered page is cheap.
+func (w *worker) slowDown(ctx context.Context, b *active, err error) {
+	w.copier.disconnect() // the connection is unusable after the timeout
+	rows := b.limit
+	b.limit = minRows
+	b.slow = b.slow.longer()
+	switch {
+	case rows > minRows:
+		w.Logger.WarnContext(ctx, "a backfill page took too long; retrying with a smaller page", "table", b.Table, "err", err)
+	case w.conditionFailed(ctx, &b.Backfill, err):
+		w.unindexed[b.Table] = time.Now().Add(unindexedFor)
+		w.fallBackToAllRows(ctx, b, errSlow, indexFix(b.Table))
+	default:
+		fix := "check the load on the database server"
+		if b.Where != "" {
+			fix = fmt.Sprintf("run 'kafkasync backfill cancel %d', and start a new backfill with a cheaper --where condition", b.ID)
+		}
+		w.storeFault(ctx, b, &kafkasync.Fault{Class: kafkasync.Wait, What: fmt.Sprintf("the backfill's query for %d rows of %s "+
+			"is too slow", rows, b.Table), Fix: fix})
+	}
+	b.notBefore = b.slow.until
+}
+
+// backoff is a pause after a page that overloaded the database.
+type backoff struct {
+	duration time.Duration
+	until    time.Time
+}
+
+// longer returns the backoff after one more such page.
+func (r backoff) longer() backoff {
+	duration := min(max(minBackoff, 2*r.duration), maxBackoff)
+	return backoff{duration: duration, until: time.Now().Add(duration)}
+}
+
+// lacksIndex reports whether a backfill selects touched rows from a table for which such a query
+// recently timed out.
+func (w *worker) lacksIndex(bf *Backfill) bool {
+	return bf.selects() && time.Now().Before(w.unindexed[bf.Table])
+}
+
+func indexFix(table string) string {
+	return "create an index on " + table + " that supports the WHERE condition"
+}

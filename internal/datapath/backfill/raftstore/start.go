@@ -1,0 +1,55 @@
+package raftstore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
+)
+
+// RequireReady returns an error until every node can read backfills from the Raft log.
+func (b *Repository) RequireReady(ctx context.Context) error {
+	err := b.Ready(ctx, false)
+	var fault *kafkasync.Fault
+	if errors.As(err, &fault) {
+		return &api.Refusal{Code: api.Unavailable, Fault: *fault}
+	}
+	return err
+}
+
+// maxConcurrentStarts is how many backfills are stored concurrently. Raft commits concurrent
+// entries in one batch, so thousands take only a second or two.
+const maxConcurrentStarts = 64
+
+// Start stores a requested backfill for each of the tables. It continues if ctx is canceled, so
+// that a client that disconnects does not leave only some of them started.
+func (b *Repository) Start(ctx context.Context, tables []string, o api.StartBackfill) ([]backfill.Backfill, error) {
+	ctx, cancel := context.WithTimeoutCause(context.WithoutCancel(ctx), cluster.CommandTimeout, cluster.ErrTimeout)
+	defer cancel()
+	started, errs := make([]backfill.Backfill, len(tables)), make([]error, len(tables))
+	free := make(chan struct{}, maxConcurrentStarts)
+	var storing sync.WaitGroup
+	for i, table := range tables {
+		free <- struct{}{}
+		storing.Go(func() {
+			defer func() { <-free }()
+			started[i], errs[i] = b.Save(ctx, backfill.Backfill{Table: table, Where: o.Where, For: o.For, Rate: o.Rate, Why: backfill.Ordered, State: backfill.Running}, nil)
+		})
+	}
+	storing.Wait()
+	failed := slices.DeleteFunc(errs, func(err error) bool { return err == nil })
+	switch {
+	case len(failed) == 0:
+		return started, nil
+	case len(failed) == len(tables):
+		return nil, cluster.LeaderError(failed[0])
+	default:
+		return nil, fmt.Errorf("%d of %d backfills could not be started (the others are running): %w", len(failed), len(tables), failed[0])
+	}
+}

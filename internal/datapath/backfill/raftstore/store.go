@@ -1,0 +1,159 @@
+// Package raftstore stores the backfills of a pipeline in the Raft state, once every node can read
+// them.
+package raftstore
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
+	"github.com/kafkasync/kafkasync/raftstate"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// Raft stores backfills in the Raft state. It is implemented by *raftstate.Node.
+type Raft interface {
+	cluster.Peers
+	StoreBackfill(ctx context.Context, pipeline string, f raftstate.Backfill, closed []source.Gap) (raftstate.Backfill, error)
+}
+
+// Repository stores the backfills of one pipeline in the Raft state. It implements backfill.Repository.
+type Repository struct {
+	Pipeline string
+	Mode     backfill.Mode // says which gaps are closed automatically
+	Rate     int           // maximum rows per second; 0: no limit
+	Raft     Raft
+
+	mu      sync.Mutex
+	decoded map[uint64]backfill.Backfill // cache of decoded backfills, by ID
+	// touchesChecked is when the other nodes were last asked whether they support touches, and none
+	// said no.
+	touchesChecked time.Time
+	// allSupportTouches is set once all nodes have said yes. They are not asked again, because a
+	// completed upgrade is not undone.
+	allSupportTouches bool
+}
+
+const (
+	// touchesSince is the first feature level that supports touches. An older node can read a
+	// backfill of touched rows, but would drop the rows if it became the leader.
+	touchesSince = raftstate.PausesSince
+	// recheckInterval is the interval for asking the other nodes whether they support touches.
+	recheckInterval = time.Minute
+)
+
+// Ready returns nil once every node is known to read backfill commands, because a node of an older
+// release stops permanently at the first one. It asks the other nodes only until the cluster has
+// stored a backfill. For touched rows it keeps asking after that, but does not wait for an
+// unreachable node.
+func (b *Repository) Ready(ctx context.Context, touched bool) error {
+	state := b.Raft.Status()
+	b.mu.Lock()
+	known := !touched || b.allSupportTouches || time.Since(b.touchesChecked) < recheckInterval
+	b.mu.Unlock()
+	if state.Backfilled && known {
+		return nil
+	}
+	replies := cluster.Poll[cluster.SelfReport](ctx, b.Raft, cluster.Others(state), cluster.AskSelf, nil)
+	if fault := Unsupported(replies); fault != nil && !state.Backfilled {
+		return fault
+	}
+	if !touched {
+		return nil
+	}
+	if fault := cluster.OlderThan(touchesSince, "touches", replies); fault != nil {
+		return fault
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.touchesChecked, b.allSupportTouches = time.Now(), true
+	for _, r := range replies {
+		b.allSupportTouches = b.allSupportTouches && r.Err == nil
+	}
+	return nil
+}
+
+// Unsupported returns a fault if a node cannot read backfill commands or did not reply, and
+// otherwise nil.
+func Unsupported(replies map[string]cluster.Reply[cluster.SelfReport]) *kafkasync.Fault {
+	for _, id := range slices.Sorted(maps.Keys(replies)) {
+		if r := replies[id]; r.Err != nil {
+			return &kafkasync.Fault{
+				Class: kafkasync.Wait, What: fmt.Sprintf("cannot verify that all nodes support backfills, "+
+					"because node %s does not respond: %v", id, r.Err),
+				Fix: "start node " + id + ", or remove it from the cluster",
+			}
+		}
+	}
+	return cluster.OlderThan(raftstate.BackfillsSince, "backfills", replies)
+}
+
+// View implements backfill.Repository.
+func (b *Repository) View() backfill.View {
+	for _, p := range b.Raft.Status().Pipelines {
+		if p.Name == b.Pipeline {
+			return backfill.View{Backfills: b.Decode(p.Backfills), Gaps: p.Gaps, Covered: p.Covered}
+		}
+	}
+	return backfill.View{}
+}
+
+// Decode returns the stored backfills. It decodes only those that have changed since the last call.
+func (b *Repository) Decode(stored []raftstate.Backfill) []backfill.Backfill {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	decoded := make(map[uint64]backfill.Backfill, len(stored))
+	all := make([]backfill.Backfill, len(stored))
+	for i, s := range stored {
+		bf, known := b.decoded[s.ID]
+		if !known || bf.Revision != s.Revision {
+			bf = decodeBackfill(s)
+		}
+		decoded[s.ID], all[i] = bf, bf
+	}
+	b.decoded = decoded
+	return all
+}
+
+func decodeBackfill(s raftstate.Backfill) backfill.Backfill {
+	bf := backfill.Backfill{}
+	if err := json.Unmarshal([]byte(s.Data), &bf); err != nil {
+		// Stored by a newer release that has changed a field.
+		bf = backfill.Backfill{State: backfill.Failed}
+		bf.SetFault(&kafkasync.Fault{What: "the backfill was stored in a format that this release cannot read", Err: err})
+	}
+	if bf.Error != "" && bf.Fault == nil { // stored by an earlier release
+		bf.Fault = &kafkasync.Fault{What: bf.Error}
+	}
+	bf.ID, bf.Revision = s.ID, s.Revision
+	return bf
+}
+
+// Save implements backfill.Repository.
+func (b *Repository) Save(ctx context.Context, bf backfill.Backfill, closed []source.Gap) (backfill.Backfill, error) {
+	changed := raftstate.Backfill{ID: bf.ID, Revision: bf.Revision}
+	if bf.State != "" {
+		data, err := json.Marshal(bf)
+		if err != nil {
+			return bf, fmt.Errorf("storing the backfill of %s: %w", bf.Table, err)
+		}
+		changed.Data = string(data)
+	}
+	if changed.ID == 0 && changed.Data == "" && len(closed) == 0 {
+		return bf, nil
+	}
+	stored, err := b.Raft.StoreBackfill(ctx, b.Pipeline, changed, closed)
+	if errors.Is(err, raftstate.ErrBackfillChanged) {
+		return bf, fmt.Errorf("%w: %w", backfill.ErrChanged, err)
+	}
+	bf.ID, bf.Revision = stored.ID, stored.Revision
+	return bf, err
+}

@@ -1,0 +1,213 @@
+package backfill
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// finish ends a backfill. After a backfill of the whole table it publishes the sweep, unless the
+// sweep must be postponed.
+func (w *worker) finish(ctx context.Context, b *active) error {
+	if b.sweeps() {
+		if held, err := w.hold(ctx, b); held || err != nil {
+			return err
+		}
+		if err := w.copier.sweep(ctx, &b.Backfill); err != nil {
+			return fmt.Errorf("finishing the backfill of %s: %w", b.Table, err)
+		}
+	}
+	return w.complete(ctx, b)
+}
+
+// complete stores that a backfill has sent everything, and closes its gaps atomically.
+func (w *worker) complete(ctx context.Context, b *active) error {
+	closed := b.Gaps
+	level := slog.LevelInfo
+	if b.selects() { // there may be several a second
+		level = slog.LevelDebug
+	}
+	if b.FirstFill() { // "gap" would read as if changes had been lost
+		w.Logger.InfoContext(ctx, "the initial load is complete", "table", b.Table, "rows", b.Rows)
+	} else {
+		w.Logger.Log(ctx, level, "a backfill is complete", "table", b.Table, "rows", b.Rows, "why", string(b.Why), "gaps", len(closed))
+	}
+	switch {
+	case b.Why == Ordered:
+		b.State, b.Ended = Done, time.Now()
+	case b.Why == Refresh:
+		// The refresh continues with the next round, so its record is stored separately.
+		record := b.record(time.Now())
+		record.ID, record.Revision = 0, 0
+		if _, err := w.Repository.Save(ctx, record, nil); err != nil {
+			return fmt.Errorf("saving the result of a recurring backfill of %s: %w", b.Table, err)
+		}
+		b.restart()
+		b.Began = w.schedule.nextRound(&b.Backfill, time.Now())
+	case b.closesGaps():
+		b.Backfill = b.record(time.Now())
+	default:
+		b.State = ""
+	}
+	return w.schedule.save(ctx, b, closed)
+}
+
+// sweep publishes the message that ends a backfill of a whole table. Consumers of earlier releases
+// treat it like any other message, so it refers to an existing row, unless the table is empty.
+func (c *copier) sweep(ctx context.Context, bf *Backfill) error {
+	p, first := &c.pages[0], source.Page{Table: bf.Table, Limit: 1}
+	if err := c.fetch(ctx, bf, first, p); err != nil {
+		return err
+	}
+	if len(p.messages) == 0 {
+		if err := c.blank(ctx, bf, p); err != nil {
+			return err
+		}
+	}
+	if len(p.messages) == 0 { // the table has no messages of its own
+		return nil
+	}
+	delayed := p.messages[0].Delay > 0
+	for i := range p.messages {
+		// Of several delayed messages for a row only the newest is published, so a delayed sweep
+		// could be lost.
+		p.messages[i].Delay = 0
+	}
+	p.messages[0].Sweep = bf.Since
+	bf.Topic = p.messages[0].Topic
+	if err := c.out.Publish(ctx, p.messages, 0); err != nil || !delayed {
+		return err
+	}
+	// Publish the row again with its delay. Stores with versions now reject the delayed copies of
+	// its earlier messages, because the sweep has a higher sequence number.
+	if err := c.fetch(ctx, bf, first, p); err != nil {
+		return err
+	}
+	return c.out.Publish(ctx, p.messages, 0)
+}
+
+// blank builds a message for a row that does not exist. It is routed as a delete, so that a
+// compacted topic also gets the tombstone that removes the message again.
+func (c *copier) blank(ctx context.Context, bf *Backfill, p *pageBuffer) error {
+	first, err := c.out.Number(ctx, 1)
+	if err != nil {
+		return err
+	}
+	if err := c.reader.Blank(ctx, bf.Table, &p.batch); err != nil {
+		return err
+	}
+	for i := range p.batch.Changes {
+		row := &p.batch.Changes[i]
+		row.Op, row.Old, row.New = kafkasync.Deleted, row.New, nil
+	}
+	if err := c.route(ctx, bf, first, p); err != nil {
+		return err
+	}
+	for i := range p.messages {
+		p.messages[i].Op, p.messages[i].Seq = kafkasync.Refreshed, first
+	}
+	return nil
+}
+
+// A sweep is the only thing that makes consumers delete rows without a delete in the WAL or binlog.
+// So it is postponed if the table may have been emptied by mistake, or is still being loaded.
+// Meanwhile the backfill's gaps stay open, and it keeps sending the rows that appear after its last
+// key. A backfill that an operator requested is never postponed, and closes the same gaps.
+
+// maxHeld is how long a sweep is postponed for a reason that may resolve itself.
+const maxHeld = time.Hour
+
+// hold reports whether the sweep of a backfill must be postponed. If so, it stores the reason and
+// schedules the next check.
+func (w *worker) hold(ctx context.Context, b *active) (bool, error) {
+	first := b.Sent.IsZero()
+	if first {
+		b.Sent = time.Now()
+	}
+	why := w.whyHeld(b)
+	if why == nil {
+		return false, nil
+	}
+	if w.outdated(b) {
+		b.restart()
+		return true, nil
+	}
+	b.notBefore = time.Now().Add(retryAfter)
+	if why.Class == kafkasync.Wait {
+		b.notBefore = time.Now().Add(w.Timing.RetryRefusedAfter)
+		b.SetFault(why)
+	}
+	if b.held == "" {
+		w.Logger.WarnContext(ctx, "a backfill has postponed its final step, the purge of stale rows (sweep)", "table", b.Table, "err", why)
+	}
+	if !first && b.held == why.What {
+		return true, nil
+	}
+	b.held = why.What
+	return true, w.schedule.save(ctx, b, nil)
+}
+
+// whyHeld returns why the sweep of a backfill must be postponed, or nil. The class is Wait if only
+// an operator can decide. The answer survives a restart, because its inputs are either stored or
+// measured again.
+func (w *worker) whyHeld(b *active) *kafkasync.Fault {
+	before, known := w.schedule.complete[b.Table]
+	mayResolve := time.Since(b.Sent) < maxHeld
+	switch {
+	case b.Why == Ordered, w.Timing.Unguarded:
+	case mayResolve && b.closes(source.Recreated) && w.grows(b):
+		return &kafkasync.Fault{What: b.Table + " was dropped and created again, and rows are still being loaded into the new table"}
+	case known && 2*b.Rows < before.Rows:
+		return &kafkasync.Fault{
+			Class: kafkasync.Wait, What: fmt.Sprintf("%s has shrunk from %s to %s rows; as a precaution, "+
+				"the missing rows are not yet purged from stores and consumers",
+				b.Table, human.Grouped(before.Rows), human.Grouped(b.Rows)),
+			Fix: fmt.Sprintf("if the rows were deleted on purpose: kafkasync backfill start %s --table %s; "+
+				"if not, restore the rows", w.Pipeline, b.Table),
+		}
+	// A table that was empty at its last backfill, as at an application's first start, may have had
+	// any number of rows since then.
+	case mayResolve && b.Rows == 0 && (!known || b.Why == Closing) && !b.closes(source.Existing):
+		return &kafkasync.Fault{What: b.Table + " is empty, and kafkasync cannot tell whether its rows were deleted by mistake"}
+	}
+	return nil
+}
+
+// grows reports whether rows were recently inserted into the table. It assumes so if the run has
+// only just started, or if the pipeline lags.
+func (w *worker) grows(b *active) bool {
+	created := w.copier.out.Created(b.Table)
+	if b.quietSince.IsZero() || created != b.created || w.copier.out.Behind() > maxBehind {
+		b.created, b.quietSince = created, time.Now()
+	}
+	return time.Since(b.quietSince) < w.Timing.QuietFor
+}
+
+// outdated reports whether a backfill with a postponed sweep must resend the whole table. That is
+// so if more changes were lost since it started, or if the server's row estimate shows that rows
+// have returned, possibly before the last key that was sent.
+func (w *worker) outdated(b *active) bool {
+	if time.Now().Before(b.Rested()) {
+		return false
+	}
+	if before := w.schedule.complete[b.Table].Rows; 2*b.Rows < before && 2*b.Total >= before {
+		return true
+	}
+	// A backfill that has found no rows reads from the start at each check anyway. Restarting it
+	// would also reset the hour for which its sweep is postponed.
+	return b.Why == Closing && b.Rows > 0 && slices.ContainsFunc(w.Repository.View().Gaps, func(g source.Gap) bool {
+		return g.Table == b.Table && w.schedule.closable[g] && !slices.Contains(b.Gaps, g)
+	})
+}
+
+// closes reports whether the backfill closes a gap whose cause has the given prefix.
+func (b *Backfill) closes(cause string) bool {
+	return slices.ContainsFunc(b.Gaps, func(g source.Gap) bool { return strings.HasPrefix(g.Cause, cause) })
+}

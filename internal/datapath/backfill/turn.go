@@ -1,0 +1,209 @@
+package backfill
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+const (
+	// turnTime is how long a backfill runs before the next one gets its turn. Progress is stored at
+	// the end of each turn, so this is also how much work a crash repeats.
+	turnTime = time.Second
+	// maxTurn is the most that a turn adds to Backfill.Took, apart from reading its last page. A
+	// longer turn was blocked by a Kafka outage, and counting it would postpone the table's next
+	// repair by ten times the outage; see Backfill.Rested.
+	maxTurn = 5 * time.Second
+	// retryAfter is the delay before retrying a table that could not be read.
+	retryAfter = 10 * time.Second
+)
+
+// worker runs the backfills in turns of a fixed length, so that a small table does not wait for a
+// large one.
+type worker struct {
+	Config
+
+	schedule *schedule
+	copier   *copier
+	// unindexed holds, by table, until when touched rows are not queried; see slowDown.
+	unindexed map[string]time.Time
+}
+
+// serve gives a backfill its turn, and handles the error.
+func (w *worker) serve(ctx context.Context, b *active) {
+	if w.lacksIndex(&b.Backfill) {
+		w.fallBackToAllRows(ctx, b, errSlow, indexFix(b.Table))
+		return
+	}
+	err := w.turn(ctx, b)
+	b.lastServed = time.Now()
+	var fault *kafkasync.Fault
+	switch {
+	case err == nil || ctx.Err() != nil:
+	case errors.Is(err, ErrChanged): // an operator changed the backfill, or it was deleted
+		b.notBefore, w.schedule.lastPoll = b.lastServed.Add(pollInterval), time.Time{}
+	case w.Again(err):
+		b.notBefore = b.lastServed.Add(retryAfter)
+	case isSlow(err):
+		w.slowDown(ctx, b, err)
+	case errors.As(err, &fault) && !fault.Unreachable && fault.Class != kafkasync.Retry:
+		if w.conditionFailed(ctx, &b.Backfill, err) {
+			why, fix := fault.Err, "correct the where condition under touches in the config file; "+
+				"the condition must be valid SQL for every value that replaces a $column placeholder"
+			if fault.Class == kafkasync.Wait {
+				// The condition is valid, but reads a table for which the role lacks a privilege.
+				why, fix = errors.New(fault.Summary()), fault.Fix
+			}
+			w.fallBackToAllRows(ctx, b, why, fix)
+			return
+		}
+		w.storeFault(ctx, b, fault)
+	default:
+		w.interrupted(ctx, b, err)
+	}
+}
+
+// interrupted handles an error that may be transient. If the server is unreachable, all backfills
+// wait, and otherwise only this one. If its page keeps failing, as on a corrupt block, the status
+// reports that and the backoff grows. A backfill of touched rows then falls back to all rows,
+// because its condition may be the cause.
+func (w *worker) interrupted(ctx context.Context, b *active, err error) {
+	const maxFailures = 5
+	var readErr readError
+	w.copier.disconnect()
+	if _, connectErr := w.copier.connected(ctx); connectErr != nil || !errors.As(err, &readErr) {
+		w.Logger.WarnContext(ctx, "a backfill was interrupted; resuming in a second", "table", b.Table, "err", err)
+		wait.For(ctx, time.Second)
+		return
+	}
+	b.limit = minRows // so that an unreadable row blocks fewer other rows
+	if b.failures++; b.failures < maxFailures {
+		w.Logger.WarnContext(ctx, "a backfill page could not be read; retrying in a second", "table", b.Table, "err", err)
+		b.notBefore = time.Now().Add(time.Second)
+		return
+	}
+	const fix = "check the database server's log for the cause"
+	if w.conditionFailed(ctx, &b.Backfill, err) {
+		w.fallBackToAllRows(ctx, b, readErr.error, fix)
+		return
+	}
+	b.slow = b.slow.longer()
+	what := "the backfill cannot read the first rows of " + b.Table
+	if b.After != "" {
+		what = fmt.Sprintf("the backfill cannot read the rows of %s after the key %s", b.Table, b.After)
+	}
+	w.storeFault(ctx, b, &kafkasync.Fault{Class: kafkasync.Wait, What: what, Err: readErr.error, Fix: fix})
+	b.notBefore = b.slow.until
+}
+
+// storeFault stores why a table cannot be read, and delays its next turn, because an operator must
+// act first.
+func (w *worker) storeFault(ctx context.Context, b *active, fault *kafkasync.Fault) {
+	after := retryAfter
+	switch {
+	case errors.Is(fault, source.ErrExhausted):
+		w.schedule.backoffs[b.Table] = w.schedule.backoffs[b.Table].longer()
+	case fault.Class == kafkasync.Stop:
+		// Kafka may reject a single row, and each retry republishes its page up to that row.
+		after, b.limit = w.Timing.RetryRefusedAfter, minRows
+	}
+	b.notBefore = time.Now().Add(after)
+	if b.Error == fault.Error() || errors.Is(fault, source.ErrLocked) && b.selects() {
+		// Do not store the fault: waitsToMerge holds back later touches only behind a backfill
+		// without an error.
+		return
+	}
+	w.Logger.WarnContext(ctx, "a backfill is waiting", "table", b.Table, "err", fault)
+	b.SetFault(fault)
+	if fault.Class == kafkasync.Stop && b.Why == Ordered {
+		b.State, b.Ended = Failed, time.Now()
+	}
+	if err := w.schedule.save(ctx, b, nil); err != nil {
+		w.Logger.DebugContext(ctx, "could not save the reason why a backfill is waiting", "table", b.Table, "err", err)
+	}
+}
+
+// turn publishes pages for turnTime. It reads each page while the previous one is being published.
+func (w *worker) turn(ctx context.Context, b *active) error {
+	if b.Since == 0 {
+		if err := w.begin(ctx, b); err != nil {
+			return err
+		}
+	}
+	if w.Router.Unpublished(b.Table) {
+		// There is nothing to send, and the table may have no key to read it by.
+		return w.complete(ctx, b)
+	}
+	var before *pageBuffer
+	began := time.Now()
+	after, until := b.After, began.Add(turnTime)
+	for i := 0; ; i++ {
+		p := &w.copier.pages[i%2]
+		wait.For(ctx, time.Until(w.schedule.allowed(b)))
+		err := w.copier.read(ctx, b, after, p)
+		if err == nil {
+			w.schedule.pace(b, &p.progress)
+		}
+		if publishErr := w.copier.awaitPublish(b, before); publishErr != nil {
+			return publishErr
+		}
+		reshaped := b.reshaped(p)
+		if err != nil && !reshaped {
+			// If the table's shape changed, the error may only mean that the last key no longer
+			// fits.
+			return err
+		}
+		if reshaped || b.changed(p) {
+			w.Logger.InfoContext(ctx, "restarting a backfill from scratch, because the table, "+
+				"its key or its topic has changed", "table", b.Table)
+			b.restart()
+			return nil
+		}
+		before, after = p, p.progress.Last
+		w.copier.startPublish(ctx, b, p)
+		if p.full && later(time.Now(), w.schedule.allowed(b)).Before(until) && b.Why != Refresh {
+			continue
+		}
+		if err := w.copier.awaitPublish(b, before); err != nil {
+			return err
+		}
+		b.Took += min(time.Since(began), maxTurn+p.progress.Took)
+		if p.full && !w.copier.passedEnd(ctx, b) {
+			return w.schedule.save(ctx, b, nil)
+		}
+		b.end = tableEnd{} // if the sweep is postponed, also send the rows inserted meanwhile
+		return w.finish(ctx, b)
+	}
+}
+
+// begin reserves the sequence number that precedes the first row, and records the gaps that the
+// backfill will close.
+func (w *worker) begin(ctx context.Context, b *active) error {
+	var gaps []source.Gap
+	if b.closesGaps() && b.Why != Refresh {
+		for _, g := range w.Repository.View().Gaps {
+			if g.Table == b.Table && w.schedule.closable[g] {
+				gaps = append(gaps, g)
+			}
+		}
+	}
+	since, err := w.copier.out.Number(ctx, 1)
+	if err != nil {
+		return fmt.Errorf("starting a backfill of %s: %w", b.Table, err)
+	}
+	b.Since, b.Gaps, b.end = since, gaps, tableEnd{}
+	if b.Why != Refresh { // each round of a refresh begins when it is due
+		b.Began = time.Now()
+	}
+	if b.Why == Touched {
+		// Save now, so that QueueTouchQuery merges no more touches into this backfill. Each merge would
+		// restart it, so it might never finish.
+		return w.schedule.save(ctx, b, nil)
+	}
+	return nil
+}

@@ -1,0 +1,196 @@
+package dependency_test
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/datapath/dependency"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+const (
+	products   = "public.products"
+	variants   = "public.variants"
+	categories = "public.categories"
+	settings   = "public.settings"
+)
+
+// shopTrace has a direct lookup for variants, a lookup with SQL for categories, and untraced
+// settings.
+func shopTrace() *source.Trace {
+	reads := func(columns ...string) source.Reads { return source.Reads{Columns: columns} }
+	return &source.Trace{Fingerprint: "1", Key: []string{"id"}, Tables: []source.Dependency{
+		{Table: categories, Reads: reads("id", "name"), Lookups: []source.Lookup{{Reads: reads("id", "name"), Inputs: []string{"id"}, Equals: []string{"category"}}}},
+		{Table: products, Reads: reads("id", "name")},
+		{Table: settings, Reads: reads("name"), Untraced: "no condition joins it"},
+		{Table: variants, Reads: reads("name", "parent"), Lookups: []source.Lookup{{Reads: reads("name", "parent"), Inputs: []string{"parent"}, Direct: true}}},
+	}}
+}
+
+// trackerFixture is a tracker with a fake cluster, database and Kafka. A lookup finds the product
+// "10" + id for a row.
+type trackerFixture struct {
+	*dependency.Tracker
+	t       *testing.T
+	router  *route.Router
+	buf     route.Buffer
+	ended   chan error
+	changed wait.Signal
+
+	mu       sync.Mutex
+	fills    []dependency.Fill
+	covered  []source.Coverage
+	captured []string
+	gaveUp   bool
+	passes   []string // the reason and the commit of each request
+	sent     []string // the key and the consumer of each message of a lookup
+	batches  []int    // the rows of each lookup
+	visible  time.Time
+	takes    time.Duration // the duration of a lookup
+	fails    error
+
+	described int // calls of Describe
+}
+
+func newTrackerFixture(t *testing.T, rules ...route.Rule) *trackerFixture {
+	router, err := route.New("shop", rules, route.Encoding{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := &trackerFixture{t: t, router: router}
+	r.fills = []dependency.Fill{{Store: "search", Name: "a", Group: "a", Table: products, Started: true, Trace: shopTrace()}}
+	r.Tracker = dependency.New(dependency.Config{Cluster: "ks", Router: router, Records: r, Database: r, Logger: slog.New(slog.DiscardHandler)})
+	return r
+}
+
+// start begins a run, which ends with the test.
+func (r *trackerFixture) start() {
+	ctx := r.t.Context()
+	if err := r.Prepare(ctx, r); err != nil {
+		r.t.Fatal(err)
+	}
+	r.Begin(ctx)
+	ended := make(chan error, 1)
+	r.ended = ended
+	go func() { ended <- r.Run(ctx, r) }()
+}
+
+// with runs do under the lock of the rig.
+func (r *trackerFixture) with(do func()) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	do()
+}
+
+func (r *trackerFixture) pass(d time.Duration) {
+	r.changed.Broadcast() // the test may have edited the fills
+	wait.For(r.t.Context(), d)
+	synctest.Wait()
+}
+
+// row parses space-separated values: - is absent, ~ is NULL, and ? cannot be decoded.
+func row(text string) (values []source.Value) {
+	for word := range strings.FieldsSeq(text) {
+		v := source.Value{Kind: source.Int, Bytes: []byte(word)}
+		if kind, special := map[string]source.Kind{"-": source.Absent, "~": source.Null, "?": source.Undecoded}[word]; special {
+			v = source.Value{Kind: kind}
+		}
+		values = append(values, v)
+	}
+	return values
+}
+
+func tableOf(name string, oldUnknown ...string) *source.Table {
+	return &source.Table{Name: name, Columns: []string{"id", "parent", "name", "counter"}, OldUnknown: oldUnknown}
+}
+
+// change passes a change to the tracker, and returns the keys and consumers of its direct messages.
+func (r *trackerFixture) change(table *source.Table, op kafkasync.Op, old, now, commit string) (direct []string) {
+	r.buf.Reset()
+	for _, m := range r.Append(nil, &r.buf, &source.Change{Table: table, Op: op, Old: row(old), New: row(now), Place: commit}) {
+		direct = append(direct, string(m.Key)+" for "+m.For)
+	}
+	return direct
+}
+
+func (r *trackerFixture) Fills() (fills []dependency.Fill) {
+	r.with(func() { fills = slices.Clone(r.fills) })
+	return fills
+}
+
+func (r *trackerFixture) RequestPass(_ context.Context, _ *dependency.Fill, why string, after source.Commit) error {
+	r.with(func() { r.passes = append(r.passes, why+" @"+after.Pos) })
+	return nil
+}
+
+func (r *trackerFixture) Describe(_ context.Context, tables []string) (map[string]source.Description, error) {
+	r.with(func() { r.described++ })
+	return map[string]source.Description{tables[0]: {Definition: source.Definition{Columns: []string{"id", "name"}, PrimaryKey: []string{"id"}}}}, nil
+}
+
+func (r *trackerFixture) Await(ctx context.Context, _ []source.Commit) error {
+	var visible time.Time
+	r.with(func() { visible = r.visible })
+	wait.For(ctx, time.Until(visible))
+	return context.Cause(ctx)
+}
+
+func (r *trackerFixture) Find(ctx context.Context, _ string, _ *source.Lookup, rows [][]source.Value, found func([][]source.Value) error) (err error) {
+	var takes time.Duration
+	r.with(func() { r.batches, takes, err = append(r.batches, len(rows)), r.takes, r.fails })
+	if !wait.For(ctx, takes) {
+		return context.Cause(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	var keys [][]source.Value
+	for _, one := range rows {
+		keys = append(keys, row("10"+string(one[0].Bytes)))
+	}
+	return found(keys)
+}
+
+func (r *trackerFixture) Send(_ context.Context, messages []kafkasync.Message) error {
+	r.with(func() {
+		for _, m := range messages {
+			r.sent = append(r.sent, string(m.Key)+" for "+m.For)
+		}
+	})
+	return nil
+}
+
+func (r *trackerFixture) NewFinder(func() source.Position) source.Finder { return r }
+
+func (r *trackerFixture) Changed() <-chan struct{}                      { return r.changed.Next() }
+func (r *trackerFixture) Close(context.Context)                         {}
+func (r *trackerFixture) Position() source.Position                     { return "1" }
+func (r *trackerFixture) GaveUp() bool                                  { return r.gaveUp }
+func (r *trackerFixture) Epoch() uint64                                 { return 1 }
+func (r *trackerFixture) Commit(context.Context, source.Position) error { return nil }
+func (r *trackerFixture) Covered() []source.Coverage                    { return r.covered }
+func (r *trackerFixture) Captured() []string                            { return r.captured }
+
+func (r *trackerFixture) KeepCaptured(_ context.Context, tables []string) error {
+	r.captured = tables
+	return nil
+}
+
+// has compares one of the fixture's lists with want.
+func (r *trackerFixture) has(what string, list *[]string, want ...string) {
+	r.t.Helper()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !slices.Equal(*list, want) {
+		r.t.Errorf("got the %s %q, want %q", what, *list, want)
+	}
+}

@@ -1,0 +1,266 @@
+package dependency
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// followers is the set of fills that a pipeline run tracks. It is immutable once published.
+type followers struct {
+	fills   []Fill
+	byGroup map[string]*follower
+	byTable map[string][]*edge
+	made    time.Time
+	// describeFailed is set if a root table could not be described. Until that succeeds, every
+	// change requests a pass.
+	describeFailed bool
+	partial        bool // the run has ended, or lacks a table or column that the fills need
+}
+
+// follower is one fill, with the state that its edges share.
+type follower struct {
+	Fill
+
+	passes lane
+	// Each goroutine has its own writer: the publisher uses direct for direct lookups, and the
+	// worker uses found for the others. Both are nil if the root table could not be described.
+	direct, found *route.KeyWriter
+}
+
+// edge maps the changes of one table to the documents of a fill.
+type edge struct {
+	table  string
+	reads  source.Reads
+	lookup *source.Lookup // nil: a change requests a pass
+	to     *follower
+	lane   lane
+
+	// Only the publisher uses these.
+	layout   layout
+	now, old []source.Value
+}
+
+func (e *edge) inputs() []string {
+	if e.lookup == nil {
+		return nil
+	}
+	return e.lookup.Inputs
+}
+
+// edgesOf returns the edges of a fill, without their follower. A table that cannot be captured has
+// no edge; it gets regular passes instead.
+func edgesOf(rules *route.Router, f *Fill) (all []*edge) {
+	if f.Trace == nil {
+		return nil
+	}
+	root, _ := rules.Rule(f.Table)
+	for i := range f.Trace.Tables {
+		d := &f.Trace.Tables[i]
+		if rule, _ := rules.Rule(d.Table); d.Unlogged || rule.Skip {
+			continue
+		}
+		if d.Untraced != "" {
+			all = append(all, &edge{table: d.Table, reads: d.Watched(d.Reads)})
+		}
+		for j := range d.Lookups {
+			switch l := &d.Lookups[j]; {
+			case root.Tombstones:
+				// A message after a tombstone would bring the row back in a compacted topic.
+				all = append(all, &edge{table: d.Table, reads: d.Watched(l.Reads)})
+			case !rules.Touches(d.Table, f.Table, f.Trace.Key, l):
+				all = append(all, &edge{table: d.Table, reads: d.Watched(l.Reads), lookup: l})
+			}
+		}
+	}
+	return all
+}
+
+func (t *Tracker) newFollowers(ctx context.Context, fills []Fill) *followers {
+	made := &followers{fills: fills, byGroup: map[string]*follower{}, byTable: map[string][]*edge{}}
+	// Each description costs a connection, and stores share tables.
+	described := map[string]source.Description{}
+	for i := range fills {
+		f, edges := &follower{Fill: fills[i]}, edgesOf(t.cfg.Router, &fills[i])
+		f.passes, made.byGroup[f.Group] = lane{to: f}, f
+		if slices.ContainsFunc(edges, func(e *edge) bool { return e.lookup != nil }) {
+			if err := t.addWriters(ctx, f, described); err != nil && ctx.Err() == nil {
+				t.cfg.Logger.WarnContext(ctx, "cannot map changes in a store's joined tables to the affected documents; "+
+					"each change to those tables triggers a full reconciliation of the store instead", "store", f.Store, "err", err)
+				made.describeFailed = true
+			}
+		}
+		for _, e := range edges {
+			e.to, e.lane = f, lane{to: f, table: e.table, lookup: e.lookup}
+			e.now, e.old = make([]source.Value, len(e.inputs())), make([]source.Value, len(e.inputs()))
+			made.byTable[e.table] = append(made.byTable[e.table], e)
+		}
+	}
+	made.made = time.Now()
+	return made
+}
+
+func (t *Tracker) addWriters(ctx context.Context, f *follower, described map[string]source.Description) error {
+	if _, known := described[f.Table]; !known {
+		found, err := t.cfg.Database.Describe(ctx, []string{f.Table})
+		if err != nil {
+			return err
+		}
+		described[f.Table] = found[f.Table]
+	}
+	direct, errDirect := t.cfg.Router.NewKeyWriter(f.Table, described[f.Table], f.Group)
+	found, errFound := t.cfg.Router.NewKeyWriter(f.Table, described[f.Table], f.Group)
+	if errDirect != nil || errFound != nil {
+		return errors.Join(errDirect, errFound)
+	}
+	f.direct, f.found = direct, found
+	return nil
+}
+
+// Alter implements pipeline.Dependents. A change in the same batch may replace the request's commit
+// with an earlier commit. That is safe, because the server locks a table until its DDL is visible.
+func (t *Tracker) Alter(tables []source.Alteration) {
+	followed := t.followed.Load()
+	for _, f := range t.cfg.Records.Fills() { // not followed.fills, whose Started may be stale
+		to := followed.byGroup[f.Group]
+		if to == nil || !f.Started {
+			continue
+		}
+		for _, a := range tables {
+			if f.reads(a.Table) {
+				t.queue.requestPass(to, a.Commit, a.Table, "was altered or replaced")
+			}
+		}
+	}
+}
+
+// reads reports whether the fill's query is known to read a table.
+func (f *Fill) reads(table string) bool {
+	named := func(d source.Dependency) bool { return d.Table == table }
+	return table == f.Table || f.Trace != nil && slices.ContainsFunc(f.Trace.Tables, named)
+}
+
+// Append implements pipeline.Dependents.
+func (t *Tracker) Append(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) []kafkasync.Message {
+	for _, e := range t.followed.Load().byTable[c.Table.Name] {
+		if e.layout.table != c.Table {
+			e.layout = newLayout(c.Table, e)
+		}
+		switch {
+		case c.Op == kafkasync.Updated && !e.layout.changed(c):
+		case c.Op == kafkasync.Truncated:
+			t.queue.requestPass(e.to, commitOf(c), e.table, "was truncated")
+		case e.lookup == nil || e.to.direct == nil:
+			t.queue.requestPass(e.to, commitOf(c), e.table, "has changed")
+		default:
+			dst = t.follow(dst, buf, e, c)
+		}
+	}
+	return dst
+}
+
+// follow finds the documents of the new and of the old version of a row.
+func (t *Tracker) follow(dst []kafkasync.Message, buf *route.Buffer, e *edge, c *source.Change) []kafkasync.Message {
+	for i, column := range e.layout.inputs {
+		e.now[i], e.old[i] = e.layout.values(c, column)
+	}
+	if c.Op != kafkasync.Deleted {
+		dst = t.find(dst, buf, e, c, e.now)
+	}
+	if c.Op == kafkasync.Deleted || c.Op == kafkasync.Updated && !slices.EqualFunc(e.now, e.old, equal) {
+		dst = t.find(dst, buf, e, c, e.old)
+	}
+	return dst
+}
+
+func (t *Tracker) find(dst []kafkasync.Message, buf *route.Buffer, e *edge, c *source.Change, inputs []source.Value) []kafkasync.Message {
+	switch {
+	case e.layout.lossy, slices.ContainsFunc(inputs, func(v source.Value) bool { return v.Kind == source.Absent || v.Kind == source.Undecoded }):
+		t.queue.requestPass(e.to, commitOf(c), e.table, "has changed, and the WAL or binlog lacks a value that is needed to find the "+
+			"affected documents")
+	case !e.lookup.Direct:
+		t.queue.add(&e.lane, commitOf(c), inputs)
+	case slices.ContainsFunc(inputs, func(v source.Value) bool { return v.Kind == source.Null }):
+		// No key is NULL.
+	default:
+		var err error
+		if dst, err = e.to.direct.Append(dst, buf, c, inputs); err != nil {
+			t.queue.requestPass(e.to, commitOf(c), e.table, "has changed, and a changed row refers to a key that cannot be encoded as a message key")
+		}
+	}
+	return dst
+}
+
+func commitOf(c *source.Change) source.Commit {
+	return source.Commit{Pos: c.Place, Xid: c.Xid, At: c.Committed}
+}
+
+// layout locates the columns of an edge in the rows of one version of a table. An index is -1 for a
+// column that the WAL or binlog lacks.
+type layout struct {
+	table         *source.Table
+	reads, inputs []int
+	oldUnknown    []bool // by column of the table
+	lossy         bool   // the decoded value of an input may be wrong
+}
+
+func newLayout(table *source.Table, e *edge) layout {
+	l := layout{table: table}
+	reads := e.reads.Columns
+	if e.reads.All {
+		reads = table.Columns
+	}
+	for _, name := range slices.Concat(reads, e.inputs()) {
+		l.reads = append(l.reads, slices.Index(table.Columns, name))
+	}
+	l.inputs = l.reads[len(reads):]
+	l.lossy = slices.ContainsFunc(e.inputs(), func(name string) bool { return slices.Contains(table.Lossy, name) })
+	for _, name := range table.Columns {
+		l.oldUnknown = append(l.oldUnknown, slices.Contains(table.OldUnknown, name))
+	}
+	return l
+}
+
+// values returns a column's value after and before a change. A value that the WAL or binlog lacks
+// is Absent.
+func (l *layout) values(c *source.Change, column int) (now, old source.Value) {
+	if column < 0 {
+		return now, old
+	}
+	if c.New != nil {
+		now = c.New[column]
+	}
+	switch {
+	case l.oldUnknown[column]:
+	case c.Old == nil: // Postgres logs no old row if the replica identity is unchanged
+		old = now
+	default:
+		old = c.Old[column]
+	}
+	if now.Kind == source.Absent { // unchanged TOAST
+		now = old
+	}
+	return now, old
+}
+
+// changed reports whether an update may have changed a column that the edge reads.
+func (l *layout) changed(c *source.Change) bool {
+	for _, column := range l.reads {
+		if !equal(l.values(c, column)) {
+			return true
+		}
+	}
+	return c.Concealed
+}
+
+// equal reports whether two values are known to be equal.
+func equal(a, b source.Value) bool {
+	known := a.Kind != source.Absent && (a.Kind != source.Undecoded || len(a.Bytes) > 0)
+	return known && a.Kind == b.Kind && bytes.Equal(a.Bytes, b.Bytes)
+}

@@ -1,0 +1,76 @@
+package dependency_test
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+func TestAlter_RequestsAPassForTheTablesOfAStartedFill(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newTrackerFixture(t)
+		r.fills[0].Started = false
+		r.start()
+		alter := func(table, commit string) {
+			r.Alter([]source.Alteration{{Table: table, Commit: source.Commit{Pos: commit}}})
+		}
+		alter(products, "before the start")
+		r.with(func() { r.fills[0].Started = true })
+		alter("public.other", "unread")
+		r.pass(0)
+		alter(products, "x")
+		r.pass(0)
+		alter(variants, "y")
+		if r.pass(0); r.Done(r.Queued()) {
+			t.Error("the checkpoint may pass DDL whose request is not stored")
+		}
+		r.pass(2 * time.Second)
+		r.has("passes", &r.passes, products+" was altered or replaced @x", variants+" was altered or replaced @y")
+	})
+}
+
+func TestAppend_DoesNotTrustValuesThatHideAChange(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		touch := route.Touch{Table: products, Columns: []route.Column{{Name: "id", Source: "parent"}}, Changed: []string{"name"}}
+		update := &source.Change{Table: tableOf(variants), Op: kafkasync.Updated, Old: row("1 7 0 0"), New: row("1 7 0 0"), Concealed: true}
+		update.Table.PrimaryKey = []string{"id"}
+		touching := newTrackerFixture(t, route.Rule{Match: products}, route.Rule{Match: variants, Touches: []route.Touch{touch}})
+		if _, err := touching.router.AppendTouched(nil, &touching.buf, update); err != nil || len(touching.router.Needed(&touching.buf.Lookups)) != 1 {
+			t.Errorf("got %v, want that a touch in place of the lookup follows a concealed update", err)
+		}
+
+		r := newTrackerFixture(t)
+		r.start()
+		if got := r.Append(nil, &r.buf, update); len(got) != 1 {
+			t.Errorf("got %d messages for a concealed update, want 1", len(got))
+		}
+		lossy := tableOf(variants)
+		lossy.Lossy = []string{"parent"}
+		direct := r.change(lossy, kafkasync.Created, "", "1 8 0 0", "x")
+		r.pass(0)
+		r.with(func() {
+			if len(direct) > 0 || len(r.passes) != 1 {
+				t.Errorf("got the messages %q and the passes %q for a lossy input, want only a pass", direct, r.passes)
+			}
+		})
+	})
+}
+
+func TestAppend_FollowsAnUpdateOfAMentionedColumn(t *testing.T) {
+	for want, mentioned := range [][]string{nil, {"counter"}} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newTrackerFixture(t)
+			for i := range r.fills[0].Trace.Tables {
+				r.fills[0].Trace.Tables[i].Mentioned = mentioned
+			}
+			r.start()
+			if got := r.change(tableOf(variants), kafkasync.Updated, "1 7 0 0", "1 7 0 1", "x"); len(got) != want {
+				t.Errorf("with the mentioned columns %q: got the messages %q, want %d", mentioned, got, want)
+			}
+		})
+	}
+}

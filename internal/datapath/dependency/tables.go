@@ -1,0 +1,85 @@
+package dependency
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// Table describes how the changes of a table reach the documents of a query.
+type Table struct {
+	Name string
+	// Reason is why some changes reach the documents only through a pass; "" if the table is
+	// traced.
+	Reason string
+	// Unseen is set if the pipeline does not see these changes, so that passes have to run
+	// regularly.
+	Unseen bool
+	// Ignored are the columns that the query reads and that the table's rule ignores.
+	Ignored []string
+	Advice  []source.Advice
+}
+
+// Tables applies the configured table rules to the dependencies of a query. uncovered returns why
+// the pipeline does not capture a table, or "".
+func Tables(rules *route.Router, root string, trace *source.Trace, uncovered func(table string) string) []Table {
+	rootRule, _ := rules.Rule(root)
+	all := make([]Table, len(trace.Tables))
+	for i := range trace.Tables {
+		d := &trace.Tables[i]
+		t := Table{Name: d.Table, Unseen: true, Advice: d.Advice}
+		t.Ignored = slices.DeleteFunc(rules.Ignored(d.Table, keyOf(d.Table, root, trace)), func(column string) bool {
+			return !d.Reads.All && !slices.Contains(d.Reads.Columns, column)
+		})
+		switch rule, _ := rules.Rule(d.Table); {
+		case d.Unlogged:
+			t.Reason = d.Untraced
+		case rule.Skip:
+			t.Reason = "the table's rule has skip: true"
+		case uncovered(d.Table) != "":
+			t.Reason = uncovered(d.Table)
+		case len(t.Ignored) > 0:
+			t.Reason = "the table's rule ignores " + strings.Join(t.Ignored, ", ") + ", which the query reads"
+		default:
+			t.Unseen, t.Reason = false, whyReconciled(d, rootRule.Tombstones)
+		}
+		all[i] = t
+	}
+	return all
+}
+
+// keyOf returns a table's key columns. A trace knows only those of the root table.
+func keyOf(table, root string, trace *source.Trace) []string {
+	if table == root {
+		return trace.Key
+	}
+	return nil
+}
+
+// whyReconciled returns why changes of a captured table request a pass; "" if none does.
+func whyReconciled(d *source.Dependency, tombstones bool) string {
+	switch {
+	case d.Untraced != "":
+		return d.Untraced
+	case tombstones && len(d.Lookups) > 0:
+		return "the rule for the store's root table sets tombstones: true, " +
+			"and republishing the affected rows could bring a deleted key back in the compacted topic"
+	case slices.ContainsFunc(d.Lookups, func(l source.Lookup) bool { return l.LacksOld }):
+		return "the WAL or binlog does not contain the old values of updated and deleted rows"
+	}
+	return ""
+}
+
+// Regular returns why a query needs continuous passes; "" if the WAL or binlog shows every change
+// to its documents.
+func Regular(trace *source.Trace, tables []Table) string {
+	if len(trace.Volatile) > 0 {
+		return trace.Volatile[0]
+	}
+	if at := slices.IndexFunc(tables, func(t Table) bool { return t.Unseen }); at >= 0 {
+		return tables[at].Name + ": " + tables[at].Reason
+	}
+	return ""
+}

@@ -1,0 +1,291 @@
+// Package dependency propagates changes in the tables that a store's query reads to the store's
+// documents. It runs inside a pipeline:
+//
+//	tracker.go   decides which tables a run captures for the active fills, and when it restarts
+//	follower.go  turns a changed row or DDL into messages, lookups and pass requests
+//	queue.go     holds the pending lookups and pass requests
+//	worker.go    runs the queued jobs
+//	tables.go    reports whether each table is traced or reconciled, for check and status
+//
+// Messages are private to a fill and never cause further lookups, so dependencies may form cycles.
+// The queue is in memory: the pipeline's checkpoint waits until the queue is drained. A lookup that
+// cannot finish in time becomes a stored request for a reconciliation pass, so no dependency stops
+// a pipeline.
+package dependency
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"reflect"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// Fill is an active fill of a store.
+type Fill struct {
+	Store, Name string
+	Group       string        // the consumer group that its private messages address
+	Table       string        // the root table
+	Started     bool          // it may have loaded documents
+	Trace       *source.Trace // nil until a process of the store has derived it
+}
+
+// Records gives access to the stores' Raft state.
+type Records interface {
+	// Fills returns the pipeline's active fills, in a fixed order.
+	Fills() []Fill
+	// Changed returns a channel that is closed at the next change of a store's record.
+	Changed() <-chan struct{}
+	// RequestPass requests a pass for a fill after the commit, and returns once the request is
+	// stored in Raft. A fill that has ended is not an error.
+	RequestPass(ctx context.Context, f *Fill, why string, after source.Commit) error
+}
+
+// Database describes the root tables, and runs the lookups.
+type Database interface {
+	source.Describer
+	NewFinder(checkpoint func() source.Position) source.Finder
+}
+
+// Config holds the dependencies of a Tracker. All fields are required.
+type Config struct {
+	Cluster  string // the name in the config file
+	Router   *route.Router
+	Records  Records
+	Database Database
+	Logger   *slog.Logger
+}
+
+// Tracker implements pipeline.Dependents for all runs of one pipeline.
+type Tracker struct {
+	cfg      Config
+	queue    *queue
+	followed atomic.Pointer[followers] // nil before the first run
+
+	// Prepare sets these for a run.
+	checkpoint func() source.Position
+	captured   route.Needs
+}
+
+const (
+	// pollInterval is the minimum time between two reads of the active fills.
+	pollInterval = 200 * time.Millisecond
+	// describeInterval is the pause between two attempts to describe a root table.
+	describeInterval = 10 * time.Second
+)
+
+// New returns a tracker; it starts nothing.
+func New(cfg Config) *Tracker { return &Tracker{cfg: cfg, queue: newQueue()} }
+
+// Prepare implements pipeline.Dependents.
+func (t *Tracker) Prepare(ctx context.Context, run pipeline.Capture) error {
+	fills := t.cfg.Records.Fills()
+	// Without rules there is nothing to capture yet, and an unread replication slot would retain
+	// WAL.
+	for run.Position() == "" && !t.cfg.Router.HasRules() && !slices.ContainsFunc(fills, func(f Fill) bool { return f.Trace != nil }) {
+		if !wait.For(ctx, pollInterval) {
+			return context.Cause(ctx)
+		}
+		fills = t.cfg.Records.Fills()
+	}
+	needs := Needs(t.cfg.Cluster, t.cfg.Router, fills)
+	implied := slices.Concat(needs.Roots, slices.Collect(maps.Keys(needs.Reads)))
+	implied = slices.DeleteFunc(implied, t.hasRule)
+	for _, table := range run.Captured() {
+		if covers(run.Covered(), table) && !t.hasRule(table) && !slices.Contains(implied, table) {
+			needs.Released = append(needs.Released, table)
+		}
+	}
+	if err := run.KeepCaptured(ctx, slices.Compact(slices.Sorted(slices.Values(slices.Concat(implied, needs.Released))))); err != nil {
+		return err
+	}
+	t.cfg.Router.SetNeeds(needs)
+	t.captured, t.checkpoint = needs, run.Position
+	t.queue.reset()
+	if !run.GaveUp() {
+		return nil
+	}
+	// The Raft state machine itself records lost changes as gaps, so Gaps never sees them.
+	for i := range fills {
+		if f := &fills[i]; len(edgesOf(t.cfg.Router, f)) > 0 {
+			if err := t.cfg.Records.RequestPass(ctx, f, "changes in the WAL or binlog were lost", source.Commit{}); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// hasRule reports whether a rule in the config file matches a table.
+func (t *Tracker) hasRule(table string) bool {
+	_, ok := t.cfg.Router.Rule(table)
+	return ok
+}
+
+func covers(covered []source.Coverage, table string) bool {
+	return slices.ContainsFunc(covered, func(c source.Coverage) bool { return c.Table == table })
+}
+
+// Needs returns the tables and columns that fills need besides those of the configured rules.
+// cluster is the name in the config file.
+func Needs(cluster string, rules *route.Router, fills []Fill) route.Needs {
+	needs := route.Needs{Rule: route.StoreRule(cluster), Reads: map[string]source.Reads{}}
+	for i := range fills {
+		f := &fills[i]
+		if _, hasRule := rules.Rule(f.Table); !hasRule && !slices.Contains(needs.Roots, f.Table) {
+			needs.Roots = append(needs.Roots, f.Table)
+		}
+		for _, e := range edgesOf(rules, f) {
+			reads := needs.Reads[e.table]
+			reads.All = reads.All || e.reads.All
+			reads.Columns = slices.Compact(slices.Sorted(slices.Values(slices.Concat(reads.Columns, e.reads.Columns, e.inputs()))))
+			needs.Reads[e.table] = reads
+		}
+	}
+	return needs
+}
+
+// needsRestart reports whether the run must restart to capture the tables of these fills. It
+// releases a table only once all fills have their dependencies, because a new fill usually needs
+// the tables of the fill that it replaces.
+func (t *Tracker) needsRestart(fills []Fill) bool {
+	has, wants := &t.captured, Needs(t.cfg.Cluster, t.cfg.Router, fills)
+	if !subset(wants.Roots, has.Roots) {
+		return true
+	}
+	for table, want := range wants.Reads {
+		if reads, ok := has.Reads[table]; !ok || !reads.All && (want.All || !subset(want.Columns, reads.Columns)) {
+			return true
+		}
+	}
+	if slices.ContainsFunc(fills, func(f Fill) bool { return f.Trace == nil }) {
+		return false
+	}
+	for table := range has.Reads {
+		if _, needed := wants.Reads[table]; !needed && !t.hasRule(table) {
+			return true
+		}
+	}
+	return !subset(has.Roots, wants.Roots)
+}
+
+func subset(some, all []string) bool {
+	return !slices.ContainsFunc(some, func(name string) bool { return !slices.Contains(all, name) })
+}
+
+// Gaps implements pipeline.Dependents. It drops the gaps that a pass alone repairs.
+func (t *Tracker) Gaps(ctx context.Context, before []source.Coverage, gaps []source.Gap) (kept []source.Gap, err error) {
+	fills := t.cfg.Records.Fills()
+	requested := map[string]bool{} // by group
+	for _, g := range gaps {
+		// A fill that starts later loads the rows from before the table was captured anyway.
+		first, keep := g.Cause == source.Existing || !covers(before, g.Table), t.hasRule(g.Table)
+		for i := range fills {
+			f := &fills[i]
+			if first && !f.Started {
+				continue
+			}
+			keep = keep || f.Table == g.Table
+			if requested[f.Group] || !slices.ContainsFunc(edgesOf(t.cfg.Router, f), func(e *edge) bool { return e.table == g.Table }) {
+				continue
+			}
+			requested[f.Group] = true
+			if err := t.cfg.Records.RequestPass(ctx, f, "changes to "+g.Table+" may have been missed", source.Commit{}); err != nil {
+				return nil, err
+			}
+		}
+		if keep {
+			kept = append(kept, g)
+		}
+	}
+	return kept, nil
+}
+
+// Begin implements pipeline.Dependents. If the run no longer captures everything that the fills
+// need, it restarts at once, but until then it must track the tables that it has.
+func (t *Tracker) Begin(ctx context.Context) {
+	fills := t.cfg.Records.Fills()
+	next := t.newFollowers(ctx, fills)
+	next.partial = t.needsRestart(fills)
+	t.followed.Store(next)
+}
+
+// Run implements pipeline.Dependents.
+func (t *Tracker) Run(ctx context.Context, out pipeline.Sender) error {
+	ctx, end := context.WithCancelCause(ctx)
+	defer end(nil)
+	w := &worker{queue: t.queue, records: t.cfg.Records, out: out, log: t.cfg.Logger}
+	w.newFinder = func() source.Finder { return t.cfg.Database.NewFinder(t.checkpoint) }
+	var working sync.WaitGroup
+	working.Go(func() { end(w.run(ctx)) })
+	end(t.watch(ctx))
+	working.Wait()
+	// The publisher may still route a batch, so keep the followers. Mark them as partial, so that
+	// the leader does not mistake them for those of a running pipeline.
+	last := *t.followed.Load()
+	last.partial = true
+	t.followed.Store(&last)
+	return context.Cause(ctx)
+}
+
+// watch replaces the followers whenever the active fills change, until the run must restart or ctx
+// ends.
+func (t *Tracker) watch(ctx context.Context) error {
+	for wait.For(ctx, pollInterval) {
+		changed := t.cfg.Records.Changed() // before the fills are read, so that no change is missed
+		fills, current := t.cfg.Records.Fills(), t.followed.Load()
+		switch {
+		case !current.partial && sameFills(fills, current.fills) && (!current.describeFailed || time.Since(current.made) < describeInterval):
+			select {
+			case <-changed:
+			case <-time.After(describeInterval):
+			case <-ctx.Done():
+			}
+		case t.needsRestart(fills):
+			t.cfg.Logger.InfoContext(ctx, "restarting the pipeline, because the tables or columns that its stores read have changed")
+			return pipeline.ErrRestart
+		default:
+			t.followed.Store(t.newFollowers(ctx, fills))
+		}
+	}
+	return context.Cause(ctx)
+}
+
+func sameFills(a, b []Fill) bool {
+	return slices.EqualFunc(a, b, func(a, b Fill) bool { return a.Group == b.Group && reflect.DeepEqual(a.Trace, b.Trace) })
+}
+
+// Follows returns the dependencies that the running pipeline tracks for a fill, and since when; nil
+// if it tracks none.
+func (t *Tracker) Follows(group string) (*source.Trace, time.Time) {
+	current := t.followed.Load()
+	if current == nil || current.partial {
+		return nil, time.Time{}
+	}
+	for i := range current.fills {
+		if f := &current.fills[i]; f.Group == group {
+			return f.Trace, current.made
+		}
+	}
+	return nil, time.Time{}
+}
+
+// Queued implements pipeline.Dependents.
+func (t *Tracker) Queued() uint64 { return t.queue.mark() }
+
+// Done implements pipeline.Dependents.
+func (t *Tracker) Done(mark uint64) bool { return t.queue.done(mark) }
+
+// Behind returns how long the oldest lookup or request has been waiting; 0 if none is.
+func (t *Tracker) Behind() time.Duration { return t.queue.age() }
+
+// Hurry stores the queued requests for a pass at once, because they hold back the checkpoint.
+func (t *Tracker) Hurry() { t.queue.hurry() }

@@ -1,0 +1,297 @@
+package dependency_test
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/datapath/dependency"
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+func TestAppend_EmitsMessagesOrRequestsPass(t *testing.T) {
+	const c, u, d = kafkasync.Created, kafkasync.Updated, kafkasync.Deleted
+	touch := func(changed ...string) []route.Rule {
+		to := route.Touch{Table: products, Columns: []route.Column{{Name: "id", Source: "parent"}}, Changed: changed}
+		return []route.Rule{{Match: products}, {Match: variants, Touches: []route.Touch{to}}}
+	}
+	where := func(condition string) []route.Rule {
+		return []route.Rule{{Match: products}, {Match: categories, Touches: []route.Touch{{Table: products, Where: condition, Changed: []string{"name"}}}}}
+	}
+	for _, tt := range []struct {
+		name     string
+		rules    []route.Rule
+		table    *source.Table
+		op       kafkasync.Op
+		old, now string // id, parent, name, counter
+		want     string // the keys of the messages, and whether a pass is requested
+	}{
+		{"a new child", nil, tableOf(variants), c, "", "1 7 0 0", "7"},
+		{"a child that moves", nil, tableOf(variants), u, "1 7 0 0", "1 8 0 0", "8 7"},
+		{"a deleted child", nil, tableOf(variants), d, "1 7 0 0", "", "7"},
+		{"a child without a parent", nil, tableOf(variants), c, "", "1 ~ 0 0", ""},
+		{"a column that the query does not read", nil, tableOf(variants), u, "1 7 0 0", "1 7 0 1", ""},
+		{"unchanged TOAST", nil, tableOf(variants), u, "1 7 0 0", "1 - 1 0", "7"},
+		{"unchanged TOAST and nothing else", nil, tableOf(variants), u, "1 7 0 0", "1 7 - 1", ""},
+		{"no old parent", nil, tableOf(variants, "parent", "name"), u, "", "1 7 0 0", "7 pass"},
+		{"a partition that sends NULL for it", nil, tableOf(variants, "parent", "name"), d, "1 ~ ~ ~", "", "pass"},
+		{"a parent that cannot be decoded", nil, tableOf(variants), c, "", "1 ? 0 0", "pass"},
+		{"a name that cannot be compared", nil, tableOf(variants), u, "1 7 ? 0", "1 7 ? 0", "7"},
+		{"a table without the column", nil, &source.Table{Name: variants, Columns: []string{"id"}}, c, "", "1", "pass"},
+		{"a renamed parent", nil, tableOf(categories), u, "1 0 0 0", "1 0 1 0", "101"},
+		{"a parent with only its key in the log", nil, tableOf(categories, "name"), u, "", "1 0 0 0", "101"},
+		{"a parent with another key", nil, tableOf(categories, "name"), u, "1 - - -", "2 0 0 0", "101 102"},
+		{"a truncate", nil, tableOf(categories), kafkasync.Truncated, "", "", "pass"},
+		{"an untraced table", nil, tableOf(settings), u, "1 0 0 0", "1 0 1 0", "pass"},
+		{"an unread column of it", nil, tableOf(settings), u, "1 0 0 0", "1 0 0 1", ""},
+		{"the root table", nil, tableOf(products), c, "", "1 0 0 0", ""},
+		{"an equal touch", touch(), tableOf(variants), c, "", "1 7 0 0", ""},
+		{"a touch that compares too little", touch("counter"), tableOf(variants), u, "1 7 0 0", "1 7 1 0", "7"},
+		{"an equal condition", where(`"category" = $id`), tableOf(categories), c, "", "1 0 0 0", ""},
+		{"a narrower one", where("category = $id AND listed"), tableOf(categories), c, "", "1 0 0 0", "101"},
+		{"tombstones", []route.Rule{{Match: products, Tombstones: true}}, tableOf(variants), c, "", "1 7 0 0", "pass"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := newTrackerFixture(t, tt.rules...)
+				r.start()
+				got := r.change(tt.table, tt.op, tt.old, tt.now, "x")
+				synctest.Wait()
+				r.with(func() { got = slices.Concat(got, r.sent, slices.Repeat([]string{"pass"}, len(r.passes))) })
+				if text := strings.ReplaceAll(strings.Join(got, " "), " for a", ""); text != tt.want || !r.Done(r.Queued()) {
+					t.Errorf("got %q and done %t, want %q", text, r.Done(r.Queued()), tt.want)
+				}
+			})
+		})
+	}
+}
+
+func TestTracker_AddsFillWithoutRestart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newTrackerFixture(t)
+		r.start()
+		r.with(func() { r.fills = append(r.fills, dependency.Fill{Group: "b", Table: products, Trace: shopTrace()}) })
+		if trace, _ := r.Follows("b"); trace != nil {
+			t.Error("the new fill is followed before the tracker has seen it")
+		}
+		r.pass(time.Second)
+		direct := slices.Concat(r.change(tableOf(variants), kafkasync.Created, "", "1 7 0 0", "x"), r.change(tableOf(variants), kafkasync.Created, "", "2 7 0 0", "x"))
+		r.has("messages of a transaction", &direct, "7 for a", "7 for b")
+		if trace, _ := r.Follows("b"); trace == nil || len(r.ended) > 0 {
+			t.Errorf("got the trace %v and %d ended runs, want that the same run follows the new fill", trace, len(r.ended))
+		}
+	})
+}
+
+func TestQueue_SingleEditOvertakesBulkChange(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, table := newTrackerFixture(t), tableOf(categories)
+		r.takes, r.visible = time.Second, time.Now().Add(time.Second)
+		r.start()
+		for id := range 20_000 {
+			r.change(table, kafkasync.Created, "", fmt.Sprint(id/2+1, " 0 0 0"), "bulk")
+		}
+		bulk := r.Queued()
+		r.pass(2500 * time.Millisecond)
+		r.change(table, kafkasync.Created, "", "0 0 0 0", "edit")
+		r.pass(3 * time.Second)
+		r.with(func() {
+			if !slices.Contains(r.sent, "100 for a") || r.Done(bulk) {
+				t.Errorf("got %d messages and done %t, want that of the edit while the bulk change still holds the checkpoint", len(r.sent), r.Done(bulk))
+			}
+		})
+		r.pass(20 * time.Second)
+		r.with(func() {
+			if keys := slices.Compact(slices.Sorted(slices.Values(r.sent))); len(keys) != 10_001 || len(r.batches) > 12 || len(r.passes) > 0 || !r.Done(r.Queued()) {
+				t.Errorf("got %d keys from the batches %v and the passes %q, want 10001 from full batches and no pass", len(keys), r.batches, r.passes)
+			}
+		})
+	})
+}
+
+func TestLookup_HoldsCheckpointUntilPublishedOrPassIsStored(t *testing.T) {
+	const late = "finding the documents affected by a change to public.categories took longer than 1m0s @y"
+	for _, tt := range []struct {
+		name         string
+		lastError    func(r *trackerFixture)
+		mended       bool
+		sent, passes []string
+	}{
+		{"a commit becomes visible", func(r *trackerFixture) { r.visible = time.Now().Add(30 * time.Second) }, false, []string{"101 for a", "102 for a"}, nil},
+		{"a commit stays invisible", func(r *trackerFixture) { r.visible = time.Now().Add(time.Hour) }, false, nil, []string{late}},
+		{"the database returns", func(r *trackerFixture) { r.fails = errors.New("connection refused") }, true, []string{"101 for a", "102 for a"}, nil},
+		{"the database stays away", func(r *trackerFixture) { r.fails = errors.New("connection refused") }, false, nil, []string{late}},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := newTrackerFixture(t)
+				tt.lastError(r)
+				r.start()
+				r.change(tableOf(categories), kafkasync.Created, "", "1 0 0 0", "x")
+				first := r.Queued()
+				r.pass(10 * time.Second)
+				r.change(tableOf(categories), kafkasync.Created, "", "2 0 0 0", "y")
+				if r.Done(first) || r.Behind() != 10*time.Second {
+					t.Errorf("got done %t and a lag of %s, want that the lookup has waited for 10s", r.Done(first), r.Behind())
+				}
+				if tt.mended {
+					r.with(func() { r.fails = nil })
+				}
+				r.pass(65 * time.Second)
+				r.with(func() { slices.Sort(r.sent) })
+				r.has("messages", &r.sent, tt.sent...)
+				r.has("passes", &r.passes, tt.passes...)
+				if !r.Done(r.Queued()) {
+					t.Error("the checkpoint is still held")
+				}
+			})
+		})
+	}
+}
+
+func TestLookup_IsSuspendedAfterFailure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newTrackerFixture(t)
+		r.fails = source.ErrLookupFailed
+		r.start()
+		for n := range 30 {
+			r.change(tableOf(categories), kafkasync.Created, "", "1 0 0 0", fmt.Sprint(n))
+			r.pass(100 * time.Millisecond)
+		}
+		r.pass(time.Minute)
+		r.with(func() {
+			if len(r.batches) != 1 || len(r.passes) > 5 || !strings.HasSuffix(r.passes[len(r.passes)-1], "@29") {
+				t.Errorf("got %d lookups and the passes %q, want one lookup, and a request a second up to the last commit", len(r.batches), r.passes)
+			}
+			r.fails = nil
+		})
+		r.change(tableOf(categories), kafkasync.Created, "", "1 0 0 0", "z")
+		synctest.Wait()
+		r.has("messages", &r.sent, "101 for a")
+	})
+}
+
+func TestLookup_IsThrottledIfItScans(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newTrackerFixture(t)
+		r.fills[0].Trace.Tables[0].Lookups[0].Scans, r.takes = true, 100*time.Millisecond
+		r.start()
+		for n := range 100 {
+			r.change(tableOf(categories), kafkasync.Created, "", fmt.Sprint(n, " 0 0 0"), "x")
+			r.pass(100 * time.Millisecond)
+		}
+		r.pass(3 * time.Second)
+		r.with(func() {
+			if len(r.batches) > 7 || len(r.sent) != 100 {
+				t.Errorf("got %d messages from the batches %v, want 100 from one batch every 2s", len(r.sent), r.batches)
+			}
+		})
+	})
+}
+
+func TestQueue_RequestsPassWhenFull(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, table, large := newTrackerFixture(t), tableOf(categories), strings.Repeat("1", 1<<20)
+		r.fails = errors.New("connection refused")
+		r.start()
+		for n := range 66 {
+			r.Append(nil, &r.buf, &source.Change{Table: table, Op: kafkasync.Created, New: []source.Value{{Kind: source.Text, Bytes: fmt.Append(nil, n, large)}}})
+		}
+		synctest.Wait()
+		r.with(func() {
+			if len(r.passes) == 0 || !strings.Contains(r.passes[0], "has changed faster than") {
+				t.Errorf("got the passes %q, want one for the changes that the queue does not hold", r.passes)
+			}
+		})
+	})
+}
+
+func TestTracker_CapturesTableWhileFillNeedsIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newTrackerFixture(t, route.Rule{Match: settings, Skip: true})
+		without := shopTrace()
+		without.Tables = without.Tables[1:]
+		step := func(trace *source.Trace, restarts bool) {
+			t.Helper()
+			r.with(func() { r.fills[0].Trace = trace })
+			r.pass(time.Second)
+			if got := len(r.ended) > 0; got != restarts || got && !errors.Is(<-r.ended, pipeline.ErrRestart) {
+				t.Fatalf("got an ended run: %t, want a restart: %t", got, restarts)
+			}
+			if followed, _ := r.Follows("a"); restarts && followed != nil {
+				t.Error("the fill is followed between two runs")
+			}
+			if restarts {
+				r.start()
+			}
+		}
+		r.fills[0].Trace = without
+		r.start()
+		topics, _ := r.router.Topics([]string{products, variants, categories, settings})
+		if len(topics) != 1 || topics[0].Name != "ks.store.public.products" || r.router.Captures(settings) || r.router.Captures(categories) {
+			t.Errorf("got the topics %v, want one for the root table, and neither the skipped table nor the unread one", topics)
+		}
+		step(shopTrace(), true)
+		observed := r.router.Observed(categories, tableOf(categories).Columns)
+		r.has("observed columns", &observed, "id", "name")
+		r.covered = []source.Coverage{{Table: products}, {Table: variants}, {Table: categories}}
+		step(nil, false) // a new fill is about to need the same tables
+		step(without, true)
+		if r.router.Captures(categories) || !r.router.Mentions(categories) || !r.router.Releases(categories) {
+			t.Error("the table that the query has lost is not released")
+		}
+		r.has("remembered tables", &r.captured, categories, products, variants)
+		r.covered = r.covered[:2]
+		step(&source.Trace{}, true)
+		r.has("remembered tables", &r.captured, products, variants)
+	})
+}
+
+func TestGaps_RequestPassesForDependencies(t *testing.T) {
+	before := []source.Coverage{{Table: products}, {Table: variants}}
+	for _, tt := range []struct {
+		name       string
+		gap        source.Gap
+		started    bool
+		kept, pass bool
+	}{
+		{"a dependency", source.Gap{Table: variants}, false, false, true},
+		{"a dependency that is covered late", source.Gap{Table: settings}, true, false, true},
+		{"the same before the fill starts", source.Gap{Table: settings}, false, false, false},
+		{"a dependency with a rule", source.Gap{Table: categories}, true, true, true},
+		{"the root table", source.Gap{Table: products}, false, true, false},
+		{"its existing rows, which the fill orders itself", source.Gap{Table: products, Cause: source.Existing}, false, false, false},
+	} {
+		r := newTrackerFixture(t, route.Rule{Match: categories})
+		r.fills[0].Started = tt.started
+		kept, err := r.Gaps(t.Context(), before, []source.Gap{tt.gap})
+		if err != nil || len(kept) > 0 != tt.kept || len(r.passes) > 0 != tt.pass {
+			t.Errorf("%s: got the gaps %v, the passes %q and %v, want a gap: %t, and a pass: %t", tt.name, kept, r.passes, err, tt.kept, tt.pass)
+		}
+	}
+	r := newTrackerFixture(t)
+	r.gaveUp = true
+	if err := r.Prepare(t.Context(), r); err != nil {
+		t.Fatal(err)
+	}
+	r.has("passes", &r.passes, "changes in the WAL or binlog were lost @")
+}
+
+func TestNewFollowers_DescribesSharedTableOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newTrackerFixture(t)
+		r.fills = append(r.fills, dependency.Fill{Store: "cache", Name: "b", Group: "b", Table: products, Trace: shopTrace()})
+		r.start()
+		got := r.change(tableOf(variants), kafkasync.Created, "", "1 7 0 0", "1")
+		if want := []string{"7 for a", "7 for b"}; !slices.Equal(got, want) || r.described != 1 {
+			t.Errorf("got %v after %d descriptions, want %v after one", got, r.described, want)
+		}
+	})
+}

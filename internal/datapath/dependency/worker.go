@@ -1,0 +1,158 @@
+package dependency
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+const (
+	// requestInterval is the minimum time between two pass requests of one fill. Each is a write to
+	// the Raft log.
+	requestInterval = time.Second
+	// retryAfter is a lookup's delay after a transient error, such as a lost connection.
+	retryAfter = time.Second
+	// suspendFor is how long passes replace a lookup that the server has rejected, or that has
+	// timed out.
+	suspendFor = time.Minute
+	// After a lookup that scans a table, its lane pauses for scanDelayFactor times the lookup's
+	// duration. Such lookups thus use 5% of a connection, like passes.
+	scanDelayFactor = 19
+)
+
+// worker runs the jobs of a queue, one at a time.
+type worker struct {
+	queue   *queue
+	records Records
+	out     pipeline.Sender
+	log     *slog.Logger
+
+	newFinder func() source.Finder
+	finder    source.Finder // nil until the first lookup
+
+	failed   wait.News
+	buf      route.Buffer
+	messages []kafkasync.Message
+}
+
+// run runs jobs until ctx ends, or until a pass request cannot be stored.
+func (w *worker) run(ctx context.Context) error {
+	defer func() {
+		if w.finder != nil {
+			w.finder.Close(ctx)
+		}
+	}()
+	for ctx.Err() == nil {
+		j, next := w.queue.take()
+		var err error
+		switch {
+		case j == nil:
+			w.await(ctx, next)
+		case j.lane.lookup == nil:
+			err = w.requestPass(ctx, j, j.why)
+			w.queue.delay(j.lane, requestInterval)
+		default:
+			err = w.lookUp(ctx, j)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return context.Cause(ctx)
+}
+
+// await blocks until a job is added, or until the given time if that is not zero.
+func (w *worker) await(ctx context.Context, until time.Time) {
+	var due <-chan time.Time
+	if !until.IsZero() {
+		timer := time.NewTimer(time.Until(until))
+		defer timer.Stop()
+		due = timer.C
+	}
+	select {
+	case <-w.queue.wake:
+	case <-due:
+	case <-ctx.Done():
+	}
+}
+
+// requestPass stores a request for a pass in place of a job, and of the earlier jobs of its lane.
+func (w *worker) requestPass(ctx context.Context, j *job, why string) error {
+	f := &j.lane.to.Fill
+	if err := w.records.RequestPass(ctx, f, why, j.commits[len(j.commits)-1]); err != nil {
+		return fmt.Errorf("requesting a reconciliation pass for store %s: %w", f.Store, err)
+	}
+	w.queue.replace(j)
+	return nil
+}
+
+// lookUp runs a lookup. After an error, the job stays in the queue for a retry, or a pass replaces
+// all jobs of the lane.
+func (w *worker) lookUp(ctx context.Context, j *job) error {
+	l := j.lane
+	if !time.Now().Before(j.expires()) {
+		return w.requestPass(ctx, w.queue.seal(l),
+			"finding the documents affected by a change to "+l.table+" took longer than "+maxWait.String())
+	}
+	took, err := w.find(ctx, j)
+	switch {
+	case err == nil:
+		if l.lookup.Scans {
+			w.queue.delay(l, scanDelayFactor*took)
+		}
+		w.queue.finish(j)
+		return nil
+	case ctx.Err() != nil:
+		return context.Cause(ctx)
+	case w.failed.Is(err):
+		w.log.WarnContext(ctx, "the query for the documents affected by a change failed; "+
+			"kafkasync will retry the query or reconcile the whole store",
+			"store", l.to.Store, "table", l.table, "err", err)
+	}
+	if !errors.Is(err, source.ErrLookupFailed) && kafkasync.ClassOf(err) != kafkasync.Stop {
+		w.queue.delay(l, retryAfter)
+		return nil
+	}
+	w.queue.suspend(l)
+	return w.requestPass(ctx, w.queue.seal(l), "the query that finds the documents affected by a change to "+l.table+" failed")
+}
+
+// find runs a job's lookup, and publishes a message for each affected document. took is the time
+// spent in the database.
+func (w *worker) find(ctx context.Context, j *job) (took time.Duration, err error) {
+	if w.finder == nil {
+		w.finder = w.newFinder()
+	}
+	// The deadline does not apply to Kafka, because a canceled publish ends the run.
+	limited, cancel := context.WithDeadline(ctx, j.expires())
+	defer cancel()
+	if err := w.finder.Await(limited, j.commits); err != nil {
+		return 0, fmt.Errorf("waiting for committed transactions to become visible: %w", err)
+	}
+	to, began := j.lane.to, time.Now()
+	cause := &source.Change{Committed: j.commits[0].At}
+	var sending time.Duration
+	err = w.finder.Find(limited, to.Table, j.lane.lookup, j.unpack(), func(keys [][]source.Value) (err error) {
+		defer func(since time.Time) { sending += time.Since(since) }(time.Now())
+		w.buf.Reset()
+		w.messages = w.messages[:0]
+		for _, key := range keys {
+			if w.messages, err = to.found.Append(w.messages, &w.buf, cause, key); err != nil {
+				return fmt.Errorf("%w: %w", source.ErrLookupFailed, err)
+			}
+		}
+		if len(w.messages) == 0 {
+			return nil
+		}
+		return w.out.Send(ctx, w.messages)
+	})
+	return time.Since(began) - sending, err
+}

@@ -1,0 +1,317 @@
+package pipeline
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/sink"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// carry runs the reader, publisher and committer until one fails or ctx is canceled. It then waits
+// for them and commits the last acknowledged position.
+func (p *Pipeline) carry(ctx context.Context, lease *runLease, from source.Position, stream source.Stream, out sink.Sink, topics *topicMonitor) error {
+	ctx, end := context.WithCancelCause(ctx) // the first cause wins
+	defer end(nil)
+	publishCtx, endPublish := wait.Outliving(ctx, flightGrace)
+	defer endPublish()
+
+	acked := &progress{moved: make(chan struct{}, 1)}
+	touched := &touchedRows{queueBackfill: p.cfg.QueueTouchQuery, lease: lease, log: p.log}
+	read := &reader{stream: stream, status: p.status}
+	publish := &publisher{
+		router: p.cfg.Router, dependents: p.cfg.Dependents, sink: out, lease: lease, acked: acked, status: p.status,
+		seq: newSequence(lease.Floor()), pairs: newPairRegistry(out, lease), tombstones: newRecentTombstones(), changed: newChangedRows(), touched: touched,
+	}
+	commit := &committer{
+		every: p.cfg.CommitEvery, hurry: p.hurry, lease: lease, stream: stream, acked: acked, status: p.status, touched: touched,
+		// Opening the stream confirmed it.
+		dependents: p.cfg.Dependents, committed: from, confirmed: from,
+	}
+
+	// A run has only these two batches, so the reader is at most one batch ahead of the publisher.
+	free, full := make(chan *source.Batch, 2), make(chan *source.Batch, 2)
+	free <- &source.Batch{}
+	free <- &source.Batch{}
+
+	var all sync.WaitGroup
+	start := func(part func() error) {
+		all.Go(func() {
+			if err := part(); err != nil {
+				end(err)
+			}
+		})
+	}
+	start(func() error { return read.run(ctx, free, full) })
+	start(func() error {
+		if err := publish.run(ctx, publishCtx, full, free); err != nil {
+			return err
+		}
+		return read.stopped
+	})
+	start(func() error { return commit.run(ctx) })
+	start(func() error { return topics.watch(ctx, p.cfg.CheckTopicsEvery) })
+	// Lookups have an outlet of their own, so that they do not wait behind the pages of a backfill.
+	backfills, lookups := p.newOutlet(lease, publish, end), p.newOutlet(lease, publish, end)
+	defer p.close("Kafka producer for backfills", backfills)
+	defer p.close("Kafka producer for changes to joined tables", lookups)
+	start(func() error { return p.cfg.Dependents.Run(ctx, lookups) })
+	if p.cfg.RunBackfills != nil {
+		start(func() error { return p.cfg.RunBackfills(ctx, backfills) })
+	}
+	all.Wait()
+
+	if err := p.commitLast(ctx, commit, topics, backfills, lookups); err != nil {
+		// This is expected if the lease was lost. The next run republishes from the last
+		// checkpoint.
+		p.log.Info("the final checkpoint could not be saved; the next run resends the changes since the previous checkpoint", "err", err)
+	}
+	return context.Cause(ctx)
+}
+
+// commitLast commits and confirms the position acknowledged since the last tick, and stores the
+// acknowledged topic offsets.
+func (p *Pipeline) commitLast(ctx context.Context, c *committer, topics *topicMonitor, outlets ...*Outlet) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastCommitTimeout)
+	defer cancel()
+	return errors.Join(c.checkpoint(ctx), topics.end(ctx, outlets))
+}
+
+// progress holds the newest position up to which all changes are acknowledged.
+type progress struct {
+	mu  sync.Mutex
+	pos source.Position
+
+	moved chan struct{} // signals the committer that pos was set
+}
+
+func (p *progress) set(pos source.Position) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.pos = pos
+	select {
+	case p.moved <- struct{}{}:
+	default:
+	}
+}
+
+// newest returns the position, or "" if none has been acknowledged yet.
+func (p *progress) newest() source.Position {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.pos
+}
+
+// reader fills batches from the stream. Only its goroutine calls Next, and it exits before the
+// stream is closed.
+type reader struct {
+	stream source.Stream
+	status *Status
+	// stopped holds a stream error of class Stop. The run returns it only after every batch read
+	// before it has been published, because the operator's recovery may skip the unpublished
+	// changes.
+	stopped error
+}
+
+// run sends batches on full, in commit order, until ctx is canceled or the stream fails.
+func (r *reader) run(ctx context.Context, free <-chan *source.Batch, full chan<- *source.Batch) error {
+	defer close(full)
+	for {
+		var b *source.Batch
+		select {
+		case b = <-free:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+		if err := r.stream.Next(ctx, b); err != nil { // the error already names the operation
+			if kafkasync.ClassOf(err) == kafkasync.Stop {
+				r.stopped = err
+				return nil
+			}
+			return err
+		}
+		r.status.reading(b)
+		full <- b // never blocks: the channel has room for all batches
+	}
+}
+
+// publisher publishes batches one after the other.
+type publisher struct {
+	router     Router
+	dependents Dependents
+	sink       sink.Sink
+	lease      Ceiling
+	acked      *progress
+	status     *Status
+	seq        *sequence
+	pairs      *pairRegistry
+	tombstones *recentTombstones
+	changed    *changedRows
+	touched    *touchedRows
+
+	msgs []kafkasync.Message
+	buf  route.Buffer
+}
+
+// run publishes until full is closed, ctx is canceled, or an error occurs. After ctx is canceled no
+// new batch starts, but the one in flight may continue until publishCtx is canceled.
+func (p *publisher) run(ctx, publishCtx context.Context, full <-chan *source.Batch, free chan<- *source.Batch) error {
+	for b := range full {
+		if err := p.publish(ctx, publishCtx, b); err != nil {
+			return err
+		}
+		free <- b // never blocks: the channel has room for all batches
+	}
+	return nil
+}
+
+func (p *publisher) publish(ctx, publishCtx context.Context, b *source.Batch) error {
+	if err := p.route(b); err != nil {
+		return err
+	}
+	p.touched.add(&p.buf.TouchQueries)
+	began := time.Now()
+	if err := p.pairs.ensure(ctx, p.msgs); err != nil {
+		return err
+	}
+	if len(p.msgs) > 0 {
+		// Record the rows before numbering them, so that any backfill message with a higher
+		// sequence number sees them.
+		p.changed.add(p.msgs, began)
+		if err := p.seq.stamp(ctx, p.lease, p.msgs, began); err != nil {
+			return err
+		}
+	}
+	if ctx.Err() != nil { // the lease has ended, so do not start a publish
+		return context.Cause(ctx)
+	}
+	if len(p.msgs) > 0 {
+		if err := p.tombstones.remember(ctx, p.msgs, began); err != nil {
+			return err
+		}
+		if err := p.sink.Publish(publishCtx, p.msgs); err != nil {
+			return fmt.Errorf("publishing: %w", err)
+		}
+	}
+	// A batch without messages also goes through the publisher, because acknowledging its position
+	// implies that all earlier changes are durable.
+	if b.Pos != "" {
+		p.acked.set(b.Pos)
+	}
+	now := time.Now()
+	p.status.publishedBatch(b, p.msgs, now.Sub(began), now)
+	return nil
+}
+
+func (p *publisher) route(b *source.Batch) error {
+	p.buf.Reset()
+	p.msgs = p.msgs[:0]
+	if len(b.Altered) > 0 {
+		p.dependents.Alter(b.Altered)
+	}
+	var err error
+	for i := range b.Changes {
+		c := &b.Changes[i]
+		if p.msgs, err = p.router.Append(p.msgs, &p.buf, c); err != nil {
+			return fmt.Errorf("building the messages for a change to %s at %s: %w", c.Table.Name, c.Place, err)
+		}
+		p.msgs = p.dependents.Append(p.msgs, &p.buf, c)
+	}
+	return nil
+}
+
+// committer commits the newest acknowledged position to Raft, and then confirms it to the database,
+// which may discard its WAL up to there. Positions are opaque, so "newest" means the last to
+// arrive.
+type committer struct {
+	every   time.Duration
+	hurry   <-chan struct{}
+	lease   Checkpoint
+	stream  source.Stream
+	acked   *progress
+	status  *Status
+	touched *touchedRows
+
+	dependents Dependents
+	held       heldPosition
+
+	committed, confirmed source.Position
+}
+
+// heldPosition is an acknowledged position that cannot be committed until the lookups for its
+// changes are done. The lookups are queued only in memory, so after a crash those changes must be
+// read again.
+type heldPosition struct {
+	pos  source.Position // "" if no position is held
+	mark uint64
+}
+
+// settled returns the newest acknowledged position whose lookups are done, or "" if that position
+// is still held.
+func (c *committer) settled() (pos source.Position) {
+	if c.held.pos != "" {
+		if !c.dependents.Done(c.held.mark) {
+			return ""
+		}
+		pos = c.held.pos
+	}
+	// Read the position before the mark: a batch's lookups are queued before its position is
+	// acknowledged, so the mark covers them.
+	c.held.pos = c.acked.newest()
+	if c.held.mark = c.dependents.Queued(); c.dependents.Done(c.held.mark) {
+		pos, c.held.pos = c.held.pos, ""
+	}
+	return pos
+}
+
+// run commits until ctx ends or a commit fails.
+func (c *committer) run(ctx context.Context) error {
+	tick := time.NewTicker(c.every)
+	defer tick.Stop()
+	for {
+		if c.held.pos == "" { // an idle pipeline needs no ticks
+			select {
+			case <-c.acked.moved:
+			case <-ctx.Done():
+				return context.Cause(ctx)
+			}
+		}
+		select {
+		case <-tick.C:
+		case <-c.hurry:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+		if err := c.checkpoint(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+// checkpoint commits the newest acknowledged position, if it is a new one, and confirms the
+// committed position to the source.
+func (c *committer) checkpoint(ctx context.Context) error {
+	if newest := c.settled(); newest != "" && newest != c.committed {
+		if err := c.touched.flush(ctx, newest); err != nil {
+			return err
+		}
+		if err := c.lease.Commit(ctx, newest); err != nil {
+			return fmt.Errorf("saving the WAL or binlog position: %w", err)
+		}
+		c.committed = newest
+		c.status.committed(newest)
+	}
+	if c.confirmed != c.committed {
+		if err := c.stream.Confirm(ctx, c.committed); err != nil {
+			return fmt.Errorf("confirming the WAL or binlog position to the database: %w", err)
+		}
+		c.confirmed = c.committed
+	}
+	return nil
+}

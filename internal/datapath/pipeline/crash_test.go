@@ -1,0 +1,269 @@
+package pipeline_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/dev/patch"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
+	"github.com/kafkasync/kafkasync/sink"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/sourcetest"
+)
+
+var (
+	errCrash = errors.New("the test has crashed the run")
+	errDone  = errors.New("the test is content")
+)
+
+// crashMode is how a run is crashed at a crash point.
+type crashMode string
+
+const (
+	failing crashMode = "failing" // the call fails, the process lives
+	ending  crashMode = "ending"  // the lease ends, the call succeeds
+	killing crashMode = "killing" // from here on nothing that the process does has any effect
+)
+
+// crash ends a run when it reaches a crash point for the n-th time. Counting each point separately
+// makes the crash independent of how goroutines interleave.
+type crash struct {
+	mode crashMode
+	at   string
+	nth  int
+
+	mu   sync.Mutex
+	n    int
+	hit  bool
+	dead bool
+	end  context.CancelCauseFunc // of the present run
+}
+
+func (c *crash) point(name string) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.dead {
+		return errCrash
+	}
+	if name != c.at {
+		return nil
+	}
+	if c.n++; c.n != c.nth {
+		return nil
+	}
+	c.hit = true
+	switch c.mode {
+	case failing:
+		return errCrash
+	case killing:
+		c.dead = true
+		c.end(errCrash)
+		return errCrash
+	default:
+		c.end(errCrash)
+		return nil
+	}
+}
+
+func (c *crash) begin(end context.CancelCauseFunc) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.dead, c.end = false, end
+}
+
+func scenario() []sourcetest.Tx {
+	step := func(kind sourcetest.Kind, id int64) sourcetest.Step {
+		return sourcetest.Step{Kind: kind, Row: sourcetest.Item(id, "text")}
+	}
+	return []sourcetest.Tx{
+		{step(sourcetest.Insert, 1)},
+		{step(sourcetest.Insert, 2), step(sourcetest.Update, 1)},
+		{step(sourcetest.Delete, 1)},
+		{{Kind: sourcetest.Other, Row: sourcetest.Item(1, "")}},
+		// Larger than a batch.
+		{{Kind: sourcetest.Fill, Row: sourcetest.Item(100, "many"), Count: 8}},
+		{step(sourcetest.Update, 2), step(sourcetest.Insert, 1)},
+		{{Kind: sourcetest.Other, Row: sourcetest.Item(2, "")}},
+		{step(sourcetest.Delete, 2), step(sourcetest.Delete, 1)},
+		{step(sourcetest.Insert, 3)},
+	}
+}
+
+// crashFixture holds everything outside the process: database, Kafka and cluster.
+type crashFixture struct {
+	crash   *crash
+	db      *sourcetest.Memory
+	cluster *fakeCluster
+	ledger  *ledger
+	written chan struct{} // closed when all of the scenario is committed
+}
+
+func newCrashFixture(t *testing.T, c *crash) *crashFixture {
+	txs := scenario()
+	w := &crashFixture{crash: c, ledger: newLedger(t, txs), cluster: newFakeCluster(c.point), written: make(chan struct{})}
+	var first sync.Once
+	w.db = sourcetest.NewMemory(3, func(p sourcetest.Point) error {
+		switch p {
+		case sourcetest.AfterHead:
+			// The first transactions come between Head and the first checkpoint, whether or not the
+			// run survives.
+			first.Do(func() { go w.write(t.Context(), txs) })
+			synctest.Wait()
+		case sourcetest.AfterConfirm:
+			w.ledger.covers("confirming", w.db, w.db.Confirmed())
+			w.checkConfirmed()
+		default:
+		}
+		return c.point(string(p))
+	})
+	w.cluster.onCommits = func(p source.Position) { w.ledger.covers("committing", w.db, p) }
+	return w
+}
+
+// write commits the scenario's transactions, as the application does.
+func (w *crashFixture) write(ctx context.Context, txs []sourcetest.Tx) {
+	defer close(w.written)
+	for i, tx := range txs {
+		w.db.Commit(tx)
+		if i >= 2 && after(ctx, 90*time.Millisecond) != nil {
+			return
+		}
+	}
+}
+
+// checkConfirmed checks that no position is confirmed before the cluster has committed it.
+func (w *crashFixture) checkConfirmed() {
+	w.cluster.mu.Lock()
+	committed := w.cluster.position
+	w.cluster.mu.Unlock()
+	confirmed := w.db.Confirmed()
+	have, err := w.db.Changes(committed)
+	want, err2 := w.db.Changes(confirmed)
+	if err != nil || err2 != nil || want > have {
+		w.ledger.mu.Lock()
+		defer w.ledger.mu.Unlock()
+		w.ledger.fault("confirmed %q while only %q is committed", confirmed, committed)
+	}
+}
+
+func (w *crashFixture) openSink(context.Context) (sink.Sink, error) {
+	if err := w.crash.point("Opening the sink, before"); err != nil {
+		return nil, err
+	}
+	if err := w.crash.point("Opening the sink, after"); err != nil {
+		return nil, err
+	}
+	return &ledgerSink{
+		ledger:  w.ledger,
+		ceiling: (&fakeLease{c: w.cluster}).Ceiling,
+		knows:   w.cluster.knows,
+		point:   w.crash.point,
+		latency: func(ctx context.Context) error { return after(ctx, 70*time.Millisecond) },
+	}, nil
+}
+
+// finished reports whether everything is written, published, committed and confirmed.
+func (w *crashFixture) finished() bool {
+	select {
+	case <-w.written:
+		return w.ledger.complete() && w.db.Confirmed() == w.db.End()
+	default:
+		return false
+	}
+}
+
+// runOnce is one run under one lease; it ends by the crash, or when all is finished.
+func (w *crashFixture) runOnce(t *testing.T) error {
+	ctx, cancel := context.WithCancelCause(t.Context())
+	defer cancel(nil)
+	w.crash.begin(cancel)
+	w.db.Disconnect() // closes the connections of a killed process
+	p := newPipeline(t, w.db, w.openSink)
+	ended := make(chan error, 1)
+	go func() { ended <- p.Run(ctx, w.cluster.grant()) }()
+	tick := time.NewTicker(20 * time.Millisecond)
+	defer tick.Stop()
+	for range 1000 { // 20 s in the bubble
+		select {
+		case err := <-ended:
+			return err
+		case <-tick.C:
+			if w.finished() {
+				cancel(errDone)
+			}
+		}
+	}
+	cancel(errDone)
+	return fmt.Errorf("still running after 20 s: %w", <-ended)
+}
+
+// crashAt crashes a run at the point, and starts new runs until everything is published. It reports
+// whether the point was reached n times.
+func crashAt(t *testing.T, m crashMode, point string, nth int) (hit bool) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &crash{mode: m, at: point, nth: nth}
+		w := newCrashFixture(t, c)
+		var err error
+		for runs := 0; runs < 3 && !w.finished(); runs++ {
+			if err = w.runOnce(t); !errors.Is(err, errCrash) && !errors.Is(err, errDone) {
+				t.Errorf("run %d: got the error %v, want that of the crash", runs+1, err)
+			}
+		}
+		if verdict := w.ledger.verdict(); verdict != "" {
+			t.Errorf("%s at %q, time %d: %s", m, point, nth, verdict)
+		} else if !w.finished() {
+			t.Errorf("%s at %q, time %d: got %q confirmed and the last error %v, want all up to %q",
+				m, point, nth, w.db.Confirmed(), err, w.db.End())
+		}
+		hit = c.hit
+	})
+	return hit
+}
+
+// TestRun_SurvivesEveryCrashPoint brings a run down at each of its calls to the outside, before
+// and after the call has taken effect, in three ways. In each case, all
+// changes are published in the end, in order, and no position is ever ahead of Kafka.
+func TestRun_SurvivesEveryCrashPoint(t *testing.T) {
+	if crashAt(t, failing, "nowhere", 1) {
+		t.Error("the run without a crash has crashed")
+	}
+	points := []string{"Publish, half"}
+	for _, call := range []string{
+		"Opening the sink", "Declare", "Cover", "Head", "Commit", "Open", "Next", "Use", "Raise", "Publish", "Confirm",
+	} {
+		points = append(points, call+", before", call+", after")
+	}
+	for _, m := range []crashMode{failing, ending, killing} {
+		for _, point := range points {
+			nth := 1
+			for !t.Failed() && crashAt(t, m, point, nth) {
+				nth++
+			}
+			if nth == 1 && !t.Failed() {
+				t.Errorf("%s: no run came to %q, want every call to be crashed", m, point)
+			}
+		}
+	}
+}
+
+// TestCrashPoints_CatchPlantedBugs builds the loop with a committer that runs ahead of Kafka, then
+// with a run that skips its first batch, and expects the crash points to fail: a test that cannot
+// fail proves nothing.
+func TestCrashPoints_CatchPlantedBugs(t *testing.T) {
+	tier.Set(t, tier.Soak)
+	for bug, want := range map[string]string{
+		"confirm_before_ack": "ledger: committing",
+		"skip_first_batch":   "was published before",
+	} {
+		out := patch.Breaks(t, "testdata/"+bug+".patch", []string{"."}, "TestRun_SurvivesEveryCrashPoint")
+		if !strings.Contains(out, want) {
+			t.Errorf("%s: got\n%s\nwant TestRun_SurvivesEveryCrashPoint to fail with %q", bug, out, want)
+		}
+	}
+}

@@ -1,0 +1,113 @@
+package pipeline
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// ErrRestart ends a run because the set of captured tables or columns must change. It is not a
+// failure, and the next run can start at once.
+var ErrRestart = errors.New("the tables or columns that the stores read have changed")
+
+// Dependents follows the changes that the documents of stores depend on. *dependency.Tracker
+// implements it.
+type Dependents interface {
+	// Prepare tells the router what to capture, before the source is opened.
+	Prepare(ctx context.Context, run Capture) error
+	// Gaps is called before gaps are stored. It requests passes for the gaps in tables that stores
+	// depend on, and returns the gaps that still need to be stored.
+	Gaps(ctx context.Context, before []source.Coverage, gaps []source.Gap) ([]source.Gap, error)
+	// Begin is called once the source is open, before the first call of Append.
+	Begin(ctx context.Context)
+	// Append appends the messages that can be derived from the change without a query, and queues
+	// the lookups and passes that the change requires.
+	Append(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) []kafkasync.Message
+	// Alter queues the passes that the DDL of a batch needs. It is called before Append.
+	Alter(tables []source.Alteration)
+	// Run processes the queue until ctx is canceled, or returns ErrRestart.
+	Run(ctx context.Context, out Sender) error
+	// Queued returns a mark that covers everything Append and Alter have queued so far. Done
+	// reports whether all work up to a mark has been published or stored.
+	Queued() uint64
+	Done(mark uint64) bool
+}
+
+// Sender numbers and publishes messages outside the change stream.
+type Sender interface {
+	Send(ctx context.Context, messages []kafkasync.Message) error
+}
+
+// Capture is the stored state from which a run learns what to capture for stores.
+type Capture interface {
+	Checkpoint
+	Covered() []source.Coverage
+	// Captured returns the tables that were captured only for stores, and KeepCaptured replaces
+	// that list. Without it, a table that a query no longer reads would look like a table whose
+	// rule was deleted by mistake.
+	Captured() []string
+	KeepCaptured(ctx context.Context, tables []string) error
+}
+
+// capturedPrefix marks an entry of Topics that names a table captured only for stores.
+const capturedPrefix = "+ "
+
+func isCaptured(text string) bool { return strings.HasPrefix(text, capturedPrefix) }
+
+// WithoutAcknowledged returns only the entries of Topics that name tables captured for stores. It
+// drops the acknowledged offsets and the tables' topics.
+func WithoutAcknowledged(entries []string) []string {
+	return slices.DeleteFunc(slices.Clone(entries), func(text string) bool { return !isCaptured(text) })
+}
+
+// Captured implements Capture.
+func (l *runLease) Captured() []string { return CapturedIn(l.Topics()) }
+
+// CapturedIn returns the tables captured only for stores, given the entries of Topics.
+func CapturedIn(entries []string) (tables []string) {
+	for _, text := range entries {
+		if table, is := strings.CutPrefix(text, capturedPrefix); is {
+			tables = append(tables, table)
+		}
+	}
+	return tables
+}
+
+// KeepCaptured implements Capture.
+func (l *runLease) KeepCaptured(ctx context.Context, tables []string) error {
+	if slices.Equal(tables, l.Captured()) {
+		return nil
+	}
+	entries := slices.DeleteFunc(slices.Clone(l.Topics()), isCaptured)
+	for _, table := range tables {
+		entries = append(entries, capturedPrefix+table)
+	}
+	if err := l.KeepTopics(ctx, entries); err != nil {
+		return fmt.Errorf("saving the list of tables that are captured for stores: %w", err)
+	}
+	return nil
+}
+
+// noDependents is the Dependents of a pipeline without stores.
+type noDependents struct{}
+
+func (noDependents) Prepare(context.Context, Capture) error { return nil }
+func (noDependents) Alter([]source.Alteration)              {}
+func (noDependents) Begin(context.Context)                  {}
+func (noDependents) Run(context.Context, Sender) error      { return nil }
+func (noDependents) Queued() uint64                         { return 0 }
+func (noDependents) Done(uint64) bool                       { return true }
+
+func (noDependents) Gaps(_ context.Context, _ []source.Coverage, gaps []source.Gap) ([]source.Gap, error) {
+	return gaps, nil
+}
+
+func (noDependents) Append(dst []kafkasync.Message, _ *route.Buffer, _ *source.Change) []kafkasync.Message {
+	return dst
+}

@@ -1,0 +1,178 @@
+package pipeline
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/sink"
+)
+
+// ErrReadAgain means that some rows were not published, because they may have been deleted since
+// they were read. Either they were read too long ago, or too many rows were deleted in the meantime
+// to track them all.
+var ErrReadAgain = errors.New("the backfill must reread some rows, because they may have been deleted since they were read")
+
+const (
+	// A page is published in up to maxParts parts. It is not split if it has fewer than
+	// minSplitSize messages and no changes are pending.
+	maxParts, minSplitSize = 16, 250
+	// While changes are pending, the outlet pauses after each part for pauseFactor times as long as
+	// the part took to publish.
+	pauseFactor = 2
+	// maxTotalPause limits the sum of a page's pauses, because an old page has to be read again:
+	// see maxPageAge.
+	maxTotalPause = 2 * time.Second
+)
+
+// Outlet publishes existing rows alongside the change stream, under the same lease. It has its own
+// sink, because Kafka handles the requests of a connection in order and changes would queue behind
+// the rows. Its methods may be called until the run ends. Publish must not be called concurrently.
+type Outlet struct {
+	open       func(context.Context) (sink.Sink, error)
+	lease      Lease
+	seq        *sequence
+	tombstones *recentTombstones
+	changed    *changedRows
+	status     *Status
+	fail       func(error) // ends the run
+
+	sink  sink.Sink                     // opened for the first page
+	pairs *pairRegistry                 // uses sink
+	parts [maxParts][]kafkasync.Message // reused
+}
+
+func (p *Pipeline) newOutlet(lease Lease, of *publisher, fail func(error)) *Outlet {
+	return &Outlet{open: p.cfg.OpenSink, lease: lease, seq: of.seq, tombstones: of.tombstones, changed: of.changed, status: p.status, fail: fail}
+}
+
+// Send numbers messages and returns once they are durable. It does not yield to the change stream,
+// and must not be used for a topic with tombstones. Its errors end the run like those of Publish.
+func (o *Outlet) Send(ctx context.Context, messages []kafkasync.Message) error {
+	if err := o.seq.stamp(ctx, o.lease, messages, time.Now()); err != nil {
+		return err
+	}
+	return o.deliver(ctx, messages)
+}
+
+// Number reserves n sequence numbers and returns the first. If they are reserved before a row is
+// read, each later change of the row is published with a higher number.
+func (o *Outlet) Number(ctx context.Context, n int64) (int64, error) {
+	return o.seq.reserve(ctx, o.lease, n, time.Now())
+}
+
+// Publish returns once the messages are durable, and takes at least the duration over. Each message
+// must have its Seq set, and Committed must be the time at which its row was read. In a topic with
+// tombstones, rows deleted since they were read are omitted.
+//
+// Any error ends the run, except ErrReadAgain, a failure to open the sink, and an error of class
+// Stop, which means that Kafka rejected a row for its size or content.
+//
+// Each partition costs Kafka a request, and changes wait while Kafka handles those requests. A
+// large page is therefore sent in parts of a few partitions each. On a busy machine this takes no
+// longer, and it interferes less with reading the next page, which would otherwise shrink.
+func (o *Outlet) Publish(ctx context.Context, messages []kafkasync.Message, over time.Duration) error {
+	if over == 0 && len(messages) < minSplitSize && o.Behind() == 0 {
+		return o.publishPart(ctx, messages)
+	}
+	began := time.Now()
+	parts := o.split(messages)
+	for i, part := range parts {
+		partBegan := time.Now()
+		if partBegan.Sub(began) > over+maxTotalPause {
+			return o.publishPart(ctx, slices.Concat(parts[i:]...))
+		}
+		if err := o.publishPart(ctx, part); err != nil {
+			return err
+		}
+		took, passed := time.Since(partBegan), time.Since(began)
+		pause := over*time.Duration(i+1)/time.Duration(len(parts)) - passed
+		if i+1 < len(parts) && o.Behind() > 0 {
+			pause = max(pause, min(pauseFactor*took, over+maxTotalPause-passed))
+		}
+		if !wait.For(ctx, pause) {
+			return context.Cause(ctx)
+		}
+	}
+	return nil
+}
+
+// split returns the messages in parts. All messages of a partition are in the same part, in their
+// order.
+func (o *Outlet) split(messages []kafkasync.Message) [][]kafkasync.Message {
+	if o.sink == nil { // the first page opens it
+		return [][]kafkasync.Message{messages}
+	}
+	for i := range o.parts {
+		o.parts[i] = o.parts[i][:0]
+	}
+	for i := range messages {
+		p := int(o.sink.Partition(&messages[i])+1) % maxParts
+		o.parts[p] = append(o.parts[p], messages[i])
+	}
+	return slices.DeleteFunc(slices.Clone(o.parts[:]), func(part []kafkasync.Message) bool { return len(part) == 0 })
+}
+
+func (o *Outlet) publishPart(ctx context.Context, messages []kafkasync.Message) error {
+	if err := o.tombstones.lock(ctx); err != nil {
+		return err
+	}
+	defer o.tombstones.unlock()
+	messages, err := o.tombstones.withoutDeleted(messages, time.Now())
+	if err != nil || len(messages) == 0 {
+		return err
+	}
+	return o.deliver(ctx, messages)
+}
+
+func (o *Outlet) deliver(ctx context.Context, messages []kafkasync.Message) error {
+	if err := o.publish(ctx, messages); err != nil {
+		err = fmt.Errorf("publishing existing rows: %w", err)
+		// A sink that fails to open does not end the run. During a certificate rotation, new
+		// connections may fail while the sink for changes still works with the old certificate.
+		if o.sink != nil && kafkasync.ClassOf(err) != kafkasync.Stop {
+			o.fail(err)
+			return err
+		}
+		closed := o.Close() // a sink is unusable after an error
+		o.sink = nil
+		return errors.Join(err, closed)
+	}
+	o.status.publishedRows(messages)
+	return nil
+}
+
+func (o *Outlet) publish(ctx context.Context, messages []kafkasync.Message) error {
+	if o.sink == nil {
+		opened, err := o.open(ctx)
+		if err != nil {
+			return err
+		}
+		o.sink, o.pairs = opened, newPairRegistry(opened, o.lease)
+	}
+	if err := o.pairs.ensure(ctx, messages); err != nil {
+		return err
+	}
+	return o.sink.Publish(ctx, messages)
+}
+
+// Close closes the sink. The run calls it after publishing has stopped.
+func (o *Outlet) Close() error {
+	if o.sink == nil {
+		return nil
+	}
+	return o.sink.Close()
+}
+
+// Changed reports whether the message's row may have a change with a pending delay message.
+func (o *Outlet) Changed(m *kafkasync.Message) bool { return o.changed.has(m) }
+
+// Created returns the number of inserts into a table that this process has published.
+func (o *Outlet) Created(table string) uint64 { return o.status.created(table) }
+
+// Behind returns the age of the oldest change that is not published; 0 if there is none.
+func (o *Outlet) Behind() time.Duration { return o.status.behind(time.Now()) }

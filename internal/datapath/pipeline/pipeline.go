@@ -1,0 +1,271 @@
+// Package pipeline streams changes from a source to a sink and checkpoints its position:
+//
+//	reader:    stream.Next -> one of two batches
+//	publisher: batch -> route -> pairs known -> seq -> sink.Publish -> acked position
+//	committer: acked position -> lease.Commit (Raft) -> stream.Confirm (database)
+//
+// It guarantees that at all times, even after a failure, confirmed <= committed <= acknowledged <=
+// read; that a batch is published only while the lease is held when its publishing begins; and that
+// memory is bounded by two batches. It never skips a change, never retries (the caller restarts it
+// from the checkpoint), and never uses a sink for a second run.
+package pipeline
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/sink"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+const (
+	defaultCommitInterval = 200 * time.Millisecond
+	// flightGrace is how long the batch in flight may take to become durable after the lease has
+	// ended. Otherwise the next run republishes it.
+	flightGrace = 5 * time.Second
+	// lastCommitTimeout is ample for a commit with a quorum, and bounds the wait without one.
+	lastCommitTimeout = 2 * time.Second
+)
+
+// Router turns a change into its messages. *route.Router implements it.
+type Router interface {
+	// Append appends the change's messages to dst, without setting Seq. The messages share memory
+	// with the change's batch and with buf, and are valid until buf is reset.
+	Append(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error)
+	touches
+}
+
+// Config holds the parts of a pipeline. Name, Source, OpenSink, Router and Logger must be set.
+type Config struct {
+	Name   string
+	Source source.Source
+	// OpenSink is called once for each run, and once more for each Outlet that publishes.
+	OpenSink func(context.Context) (sink.Sink, error)
+	Router   Router
+	// Topics returns the topics of the covered tables. It is called after the source has been
+	// opened. By default, a topic is not known until its first message.
+	Topics func(ctx context.Context) ([]string, error)
+	// Carried groups the given tables by topic. If it is nil, the loss of acknowledged messages in
+	// Kafka goes undetected.
+	Carried func(tables []string) map[string][]string
+	// RunBackfills, if set, runs concurrently with streaming. Backfills publish existing rows through
+	// out. An error ends the run.
+	RunBackfills func(ctx context.Context, out *Outlet) error
+	// QueueTouchQuery queues a backfill of the related rows that a touch selects; RunBackfills executes it. If
+	// QueueTouchQuery fails, a gap is recorded for the table instead. A Fault means that no such backfill
+	// can be queued at the moment.
+	QueueTouchQuery func(ctx context.Context, l route.TouchQuery) error
+	Dependents      Dependents
+	CommitEvery     time.Duration // checkpoint interval; default 200 ms
+	// CheckTopicsEvery is the interval between checks for messages that Kafka has lost; default 1
+	// minute. A loss in a topic that is being written to is detected at once.
+	CheckTopicsEvery time.Duration
+	Logger           *slog.Logger
+}
+
+// Pipeline is one source, its tables and its checkpoint.
+type Pipeline struct {
+	cfg    Config
+	log    *slog.Logger
+	status *Status
+	hurry  chan struct{} // see Hurry
+}
+
+// New validates the configuration; it starts nothing.
+func New(cfg Config) (*Pipeline, error) {
+	switch {
+	case cfg.Name == "":
+		return nil, errors.New("pipeline: the name must be set")
+	case cfg.Source == nil || cfg.OpenSink == nil || cfg.Router == nil || cfg.Logger == nil:
+		return nil, fmt.Errorf("pipeline %s: source, sink, router and logger must be set", cfg.Name)
+	case cfg.CommitEvery < 0:
+		return nil, fmt.Errorf("pipeline %s: the checkpoint interval must be positive, but is %v", cfg.Name, cfg.CommitEvery)
+	case cfg.CommitEvery == 0:
+		cfg.CommitEvery = defaultCommitInterval
+	}
+	if cfg.CheckTopicsEvery <= 0 {
+		cfg.CheckTopicsEvery = time.Minute
+	}
+	if cfg.Topics == nil {
+		cfg.Topics = func(context.Context) ([]string, error) { return nil, nil }
+	}
+	if cfg.Carried == nil {
+		cfg.Carried = func([]string) map[string][]string { return nil }
+	}
+	if cfg.Dependents == nil {
+		cfg.Dependents = noDependents{}
+	}
+	return &Pipeline{cfg: cfg, log: cfg.Logger.With("pipeline", cfg.Name), status: NewStatus(cfg.Name), hurry: make(chan struct{}, 1)}, nil
+}
+
+// Hurry asks for a checkpoint ahead of the next regular one. It does not block.
+func (p *Pipeline) Hurry() {
+	select {
+	case p.hurry <- struct{}{}:
+	default:
+	}
+}
+
+// Status returns the pipeline's status, which covers all of its runs.
+func (p *Pipeline) Status() *Status { return p.status }
+
+// Run streams changes under one lease, starting at the lease's position, until ctx is canceled or
+// an error occurs. It returns the cause of ctx, or the first error. ctx must be canceled when the
+// lease ends. Reading then stops at once, the batch in flight gets 5 s to become durable, and the
+// final checkpoint another 2 s. Run must not be called concurrently.
+func (p *Pipeline) Run(ctx context.Context, lease Lease) error {
+	p.status.begin(lease.Epoch(), lease.Position(), time.Now())
+	p.status.starting()
+	err := p.run(ctx, lease)
+	if ctx.Err() != nil && errors.Is(err, ctx.Err()) {
+		// Libraries return "context canceled", which hides the real reason.
+		err = context.Cause(ctx)
+	}
+	if errors.Is(err, ErrRestart) {
+		p.status.SetState(Starting, nil)
+		return err
+	}
+	shown := err
+	if ctx.Err() != nil && errors.Is(err, context.Cause(ctx)) {
+		shown = nil // the caller ended the run, so this is no failure
+	}
+	p.status.SetState(Waiting, shown)
+	return err
+}
+
+func (p *Pipeline) run(ctx context.Context, held Lease) error {
+	lease, fresh := &runLease{Lease: held, router: p.cfg.Router, dependents: p.cfg.Dependents}, held.Position() == ""
+	if err := p.cfg.Dependents.Prepare(ctx, lease); err != nil {
+		return err
+	}
+	out, err := p.cfg.OpenSink(ctx)
+	if err != nil {
+		return fmt.Errorf("opening the sink: %w", err)
+	}
+	defer p.close("sink", out)
+	if fresh {
+		// Check Kafka before creating a slot. If Kafka is down, the unused slot would retain WAL.
+		if err := out.Prepare(ctx, nil); err != nil {
+			return fmt.Errorf("preparing the topics: %w", err)
+		}
+	}
+	from, err := p.start(ctx, lease)
+	if err != nil {
+		return err
+	}
+	stream, err := p.cfg.Source.Open(ctx, from, lease)
+	if err != nil {
+		return fmt.Errorf("opening the source: %w", err)
+	}
+	defer p.close("source", stream)
+	p.status.watch(stream, time.Now())
+	defer func() { p.status.watch(nil, time.Now()) }()
+	topics, err := p.cfg.Topics(ctx)
+	if err != nil {
+		return fmt.Errorf("resolving the topic names: %w", err)
+	}
+	if err := out.Prepare(ctx, topics); err != nil {
+		return fmt.Errorf("preparing the topics: %w", err)
+	}
+	known := p.newTopicMonitor(lease, out, fresh)
+	if err := known.begin(ctx); err != nil {
+		return err
+	}
+	p.cfg.Dependents.Begin(ctx)
+	p.status.SetState(Streaming, nil)
+	return p.carry(ctx, lease, from, stream, out, known)
+}
+
+// start returns the position to read from. On the first run, it prepares the source and commits the
+// initial position. Otherwise a run after a crash would start at a later position, and the changes
+// in between would be lost.
+func (p *Pipeline) start(ctx context.Context, lease Lease) (source.Position, error) {
+	if from := lease.Position(); from != "" {
+		return from, nil
+	}
+	head, err := p.cfg.Source.Head(ctx, lease)
+	if err != nil {
+		return "", fmt.Errorf("preparing the source: %w", err)
+	}
+	if head == "" {
+		return "", errors.New("preparing the source: the database reports no WAL or binlog position")
+	}
+	// Record the gaps before committing the position, and in the same run. Otherwise a crash in
+	// between would lose the fact that the existing rows were never published.
+	if !lease.GaveUp() {
+		if err := registerExisting(ctx, lease, head); err != nil {
+			return "", err
+		}
+	}
+	if err := lease.Commit(ctx, head); err != nil {
+		return "", fmt.Errorf("saving the initial WAL or binlog position: %w", err)
+	}
+	p.status.committed(head)
+	return head, nil
+}
+
+// registerExisting records a gap for each covered table, which stands for the rows that exist at
+// the initial position.
+func registerExisting(ctx context.Context, lease Lease, head source.Position) error {
+	covered := lease.Covered()
+	gaps := make([]source.Gap, len(covered))
+	for i, c := range covered {
+		gaps[i] = source.Gap{Table: c.Table, To: head, Cause: source.Existing}
+	}
+	if len(gaps) == 0 {
+		return nil
+	}
+	if err := lease.Cover(ctx, covered, gaps); err != nil {
+		return fmt.Errorf("recording which tables need an initial backfill: %w", err)
+	}
+	return nil
+}
+
+// close closes a part at the end of a run, and only logs an error, because the run's result is
+// known already.
+func (p *Pipeline) close(what string, c io.Closer) {
+	if err := c.Close(); err != nil {
+		p.log.Warn("a pipeline component could not be closed", "part", what, "err", err)
+	}
+}
+
+// Checkpoint is a pipeline's position in its source, stored in the cluster. Only the holder of the
+// pipeline's lease has one.
+type Checkpoint interface {
+	// Position returns the position that was committed last, by any node; "" before the first
+	// commit.
+	Position() source.Position
+	// GaveUp reports whether there are skipped changes that have not been recorded as gaps yet.
+	// Committing the next position records them.
+	GaveUp() bool
+	// Epoch returns the number of this grant of the pipeline's lease.
+	Epoch() uint64
+	// Commit returns once a quorum has stored p. Committing the same position twice is harmless. It
+	// fails if another lease has been granted since.
+	Commit(ctx context.Context, p source.Position) error
+}
+
+// Ceiling bounds the sequence numbers that this lease may use.
+type Ceiling interface {
+	// Floor returns the first number that this lease may use.
+	Floor() int64
+	// Ceiling returns the first number that may not be used yet.
+	Ceiling() int64
+	// Raise returns once a quorum has stored the new ceiling.
+	Raise(ctx context.Context, ceiling int64) error
+}
+
+// Lease is the part of the cluster's state that a run uses. *raftstate.Lease implements it.
+type Lease interface {
+	Checkpoint
+	source.Memory
+	Ceiling
+	Pairs
+	Topics
+}

@@ -1,0 +1,337 @@
+package pipeline
+
+import (
+	"errors"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/histogram"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// State is the activity of a pipeline.
+type State string
+
+// The states of a pipeline.
+const (
+	Streaming State = "streaming" // reading the WAL or binlog, even if idle
+	Starting  State = "starting"  // preparing the server, opening the stream
+	Waiting   State = "waiting"   // between two runs; Snapshot.Err says why
+	Paused    State = "paused"    // until an operator's command; Snapshot.Err says since when
+	Stopped   State = "stopped"   // needs an operator; Snapshot.Err says why
+)
+
+// TableOp is the key by which changes are counted.
+type TableOp struct {
+	Table string
+	Op    kafkasync.Op
+}
+
+// Snapshot is the status of a pipeline at one moment. It shares no memory with the pipeline.
+type Snapshot struct {
+	Name  string
+	State State
+	Epoch uint64 // of the current or most recent lease
+	// Position is the last committed position.
+	Position source.Position
+	// LagBytes is the approximate size of the unpublished WAL or binlog: the changes that were read
+	// but not published, plus what the server has after them. It is -1 if unknown, because another
+	// node runs the pipeline or the stream is not open.
+	LagBytes int64
+	// LagSeconds is the time since the commit of the oldest change that was read but not published.
+	// If there is no such change, but the server has more WAL or binlog or the stream is not open,
+	// it is the time since the pipeline was last caught up, or since this node acquired the lease.
+	// Otherwise it is 0. Changes read by an interrupted run count until the next run reads, so that
+	// an outage is visible. It is -1 while another node runs the pipeline.
+	LagSeconds float64
+	Err        error              // why the last run ended or this run waits; may be nil
+	Changes    map[TableOp]uint64 // published changes, since the process started
+	Published  map[string]uint64  // published messages by topic, since the process started
+	Restarts   map[string]uint64  // by cause, since the process started
+	// Loss says which WAL or binlog the server has lost, if Err is due to a source.LostError; ""
+	// otherwise.
+	Loss string
+	// Transaction is the transaction that is partly published, or zero if there is none.
+	Transaction Transaction
+	// PublishSeconds has one observation for each batch, CommitToPublishSeconds one for each
+	// change.
+	PublishSeconds, CommitToPublishSeconds histogram.Histogram
+}
+
+// Transaction is a transaction of the database that is being published.
+type Transaction struct {
+	Rows      uint64 // changes published so far
+	Committed time.Time
+
+	place string // where the transaction is in the WAL or binlog
+}
+
+// Pulse holds the fields of a Snapshot that the charts sample every few seconds. It avoids copying
+// the per-table counters.
+type Pulse struct {
+	Messages   uint64 // published, since the process started
+	LagBytes   int64
+	LagSeconds float64
+}
+
+// Status collects the data of a Snapshot. It is updated once for each batch, never for each row.
+// Its methods may be called from any goroutine. Counters grow as long as the Status lives; a new
+// run does not reset them.
+type Status struct {
+	mu        sync.Mutex
+	name      string
+	state     State
+	err       error
+	loss      string // see Snapshot.Loss
+	stall     error  // why the run waits for its sink; nil while it does not
+	epoch     uint64
+	position  source.Position
+	changes   map[TableOp]uint64
+	published map[string]uint64
+	messages  uint64 // the sum of published
+	restarts  map[string]uint64
+	publish   histogram.Histogram
+	age       histogram.Histogram // from commit to publish
+	lag       lag
+	open      Transaction // the last transaction published; zero once its end was read
+}
+
+// NewStatus returns the status of a pipeline that has not run yet.
+func NewStatus(name string) *Status {
+	return &Status{
+		name:      name,
+		state:     Starting,
+		changes:   make(map[TableOp]uint64),
+		published: make(map[string]uint64),
+		restarts:  make(map[string]uint64),
+		publish:   histogram.New(),
+		age:       histogram.New(),
+	}
+}
+
+// SetState sets the state and the error that caused it; nil clears the error. A run sets Starting,
+// Streaming and, when it ends, Waiting; only its caller knows when the pipeline is Stopped.
+func (s *Status) SetState(state State, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.state, s.err, s.loss, s.stall = state, nil, "", nil
+	if err != nil {
+		// Drop the wrapping context, which the log already shows.
+		_, fault := kafkasync.FaultOf(err)
+		s.err = &fault
+	}
+	if lost, ok := errors.AsType[*source.LostError](err); ok {
+		_, fault := kafkasync.FaultOf(lost)
+		s.loss = fault.What
+	}
+}
+
+// Stalled reports the state as Waiting, with the given error, while a run is blocked on its sink.
+// nil restores the run's own state. That may be Starting, because Streaming promises that the
+// stream is open and that no change committed from then on is missed.
+func (s *Status) Stalled(err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.stall = err
+}
+
+// starting sets the state to Starting but keeps the last error. Otherwise the error of a run that
+// keeps failing would rarely be visible.
+func (s *Status) starting() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.state, s.stall = Starting, nil
+}
+
+// Restarted counts a run that ended and will be followed by another one. The cause becomes the
+// label of a metric, so it must be one of a few words, never an error's text.
+func (s *Status) Restarted(cause string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.restarts[cause]++
+}
+
+// Snapshot returns the status at the time now.
+func (s *Status) Snapshot(now time.Time) Snapshot {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	state, err := s.state, s.err
+	if s.stall != nil {
+		state, err = Waiting, s.stall
+	}
+	return Snapshot{
+		Name:                   s.name,
+		State:                  state,
+		Epoch:                  s.epoch,
+		Position:               s.position,
+		LagBytes:               s.lag.bytes(),
+		LagSeconds:             s.lag.seconds(now),
+		Err:                    err,
+		Loss:                   s.loss,
+		Changes:                maps.Clone(s.changes),
+		Published:              maps.Clone(s.published),
+		Restarts:               maps.Clone(s.restarts),
+		Transaction:            s.open,
+		PublishSeconds:         s.publish.Clone(),
+		CommitToPublishSeconds: s.age.Clone(),
+	}
+}
+
+// Pulse returns the pulse at the time now.
+func (s *Status) Pulse(now time.Time) Pulse {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return Pulse{Messages: s.messages, LagBytes: s.lag.bytes(), LagSeconds: s.lag.seconds(now)}
+}
+
+// Left records that another node will run the pipeline. The lag is no longer known, and the last
+// error is cleared.
+func (s *Status) Left() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.state, s.err, s.stall = Starting, nil, nil
+	s.lag, s.open = lag{}, Transaction{}
+}
+
+// begin records the start of a run.
+func (s *Status) begin(epoch uint64, at source.Position, now time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.lag.begin(epoch == s.epoch+1, now)
+	s.epoch, s.position, s.open = epoch, at, Transaction{}
+}
+
+// Rest records that the pipeline is paused: it holds its lease without reading, and its lag grows.
+func (s *Status) Rest(l Lease, now time.Time, why error) {
+	s.begin(l.Epoch(), l.Position(), now)
+	s.SetState(Paused, why)
+}
+
+// PublishedUntil returns a time before which all changes are published; the zero time if this node
+// knows none.
+func (s *Status) PublishedUntil(now time.Time) time.Time {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.lag.leased || !s.lag.measured() {
+		return time.Time{}
+	}
+	return now.Add(-time.Duration(s.lag.seconds(now) * float64(time.Second)))
+}
+
+// watch sets the stream that reports the remaining WAL or binlog, if the stream supports that.
+// stream is nil if none is open.
+func (s *Status) watch(stream source.Stream, now time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	watched, _ := stream.(source.Watched)
+	s.lag.watch(watched, now)
+}
+
+// committed records a checkpoint.
+func (s *Status) committed(p source.Position) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.position = p
+}
+
+// reading records a batch that was read.
+func (s *Status) reading(b *source.Batch) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.lag.read(b)
+}
+
+// publishedBatch records that the oldest pending batch was published: its changes, their messages,
+// and how long publishing took.
+func (s *Status) publishedBatch(b *source.Batch, msgs []kafkasync.Message, took time.Duration, now time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.lag.published(now)
+	if len(msgs) > 0 {
+		s.publish.Observe(took.Seconds(), 1)
+	}
+	s.open = s.open.after(b)
+	s.messages += uint64(len(msgs))
+	// Consecutive changes usually share table, operation and transaction. Counting them in groups
+	// saves a map access and a histogram update per row.
+	for rest := b.Changes; len(rest) > 0; {
+		first, n := &rest[0], runLength(rest, sameKind)
+		s.changes[TableOp{first.Table.Name, first.Op}] += uint64(n)
+		s.age.Observe(max(0, now.Sub(first.Committed).Seconds()), uint64(n))
+		rest = rest[n:]
+	}
+	for rest := msgs; len(rest) > 0; {
+		topic, n := rest[0].Topic, runLength(rest, sameTopic)
+		s.published[topic] += uint64(n)
+		rest = rest[n:]
+	}
+}
+
+// publishedRows counts rows that an Outlet has published.
+func (s *Status) publishedRows(msgs []kafkasync.Message) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for rest := msgs; len(rest) > 0; { // touched rows may span several tables
+		first, n := &rest[0], runLength(rest, sameTable)
+		s.changes[TableOp{first.Table, first.Op}] += uint64(n)
+		s.published[first.Topic] += uint64(n)
+		rest = rest[n:]
+	}
+	s.messages += uint64(len(msgs))
+}
+
+// after returns the open transaction after a batch was published. A batch without changes only
+// moves the position, so no transaction is open after it.
+func (t Transaction) after(b *source.Batch) Transaction {
+	if len(b.Changes) == 0 {
+		if b.Pos != "" {
+			return Transaction{}
+		}
+		return t
+	}
+	last, rows := &b.Changes[len(b.Changes)-1], uint64(len(b.Changes))
+	// Changes are in commit order, so the batch spans several transactions only if its first and
+	// last change differ.
+	if b.Changes[0].Place != last.Place {
+		rows = 0
+		for i := len(b.Changes) - 1; b.Changes[i].Place == last.Place; i-- {
+			rows++
+		}
+	}
+	if t.place == last.Place {
+		rows += t.Rows
+	}
+	return Transaction{Rows: rows, Committed: last.Committed, place: last.Place}
+}
+
+func (s *Status) created(table string) uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.changes[TableOp{table, kafkasync.Created}]
+}
+
+// behind returns the age of the oldest change that is not published.
+func (s *Status) behind(now time.Time) time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return time.Duration(s.lag.seconds(now) * float64(time.Second))
+}
+
+// runLength counts the elements at the start of s that are like the first one; s is not empty.
+func runLength[T any](s []T, alike func(a, b *T) bool) int {
+	n := 1
+	for n < len(s) && alike(&s[0], &s[n]) {
+		n++
+	}
+	return n
+}
+
+func sameKind(a, b *source.Change) bool {
+	return a.Table == b.Table && a.Op == b.Op && a.Committed.Equal(b.Committed)
+}
+
+func sameTopic(a, b *kafkasync.Message) bool { return a.Topic == b.Topic }
+
+func sameTable(a, b *kafkasync.Message) bool { return a.Table == b.Table && a.Op == b.Op }

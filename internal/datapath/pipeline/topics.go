@@ -1,0 +1,332 @@
+package pipeline
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/sink"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+const (
+	pollTimeout = 10 * time.Second
+	// firstPollTimeout is short because publishing waits for the first check, and a broker may
+	// hang.
+	firstPollTimeout = 2 * time.Second
+	// routePrefix marks an entry of Topics that holds a table's topic, a space, and the table. A
+	// topic name cannot contain this character.
+	routePrefix = ">"
+)
+
+// errTopicsLost ends a run whose topics were deleted, recreated or truncated, so that the next run
+// creates and registers them.
+var errTopicsLost = errors.New("the Kafka cluster has lost messages that it had acknowledged")
+
+// Topics stores in the cluster what Kafka has acknowledged to the pipeline.
+type Topics interface {
+	// Topics returns the entries that were last stored, under any lease.
+	Topics() []string
+	// KeepTopics replaces the entries, one for each topic and each table. It returns once a quorum
+	// has stored them.
+	KeepTopics(ctx context.Context, entries []string) error
+}
+
+// topicMonitor detects that Kafka has lost acknowledged messages or that a table's topic has
+// changed, and records a gap for the affected tables. The previous state stays in Raft until the
+// gap is stored, so a crash cannot hide the loss. A topic without stored state counts as intact.
+type topicMonitor struct {
+	sink    sink.Sink
+	lease   *runLease
+	carried func(tables []string) map[string][]string
+	log     *slog.Logger
+
+	known  map[string]sink.Topic // expected ID and end offsets, by topic
+	routes map[string]string     // each table's topic in the previous run, or ""
+	stored []string              // known and routes as stored in Raft
+}
+
+// newTopicMonitor returns the monitor for a run. If the pipeline starts from scratch (fresh), the
+// stored state is ignored, because all rows are published anyway.
+func (p *Pipeline) newTopicMonitor(lease *runLease, out sink.Sink, fresh bool) *topicMonitor {
+	m := &topicMonitor{sink: out, lease: lease, carried: p.cfg.Carried, log: p.log, known: map[string]sink.Topic{}, routes: map[string]string{}, stored: lease.Topics()}
+	if fresh {
+		return m
+	}
+	for _, text := range m.stored {
+		if route, is := strings.CutPrefix(text, routePrefix); is {
+			topic, table, _ := strings.Cut(route, " ")
+			m.routes[table] = topic
+		} else if t, ok := parseTopic(text); ok {
+			m.known[t.Name] = t
+		}
+	}
+	return m
+}
+
+// begin checks the topics before the first message. If Kafka does not respond in time, the sink
+// still compares offsets, and watch repeats the check.
+func (m *topicMonitor) begin(ctx context.Context) error {
+	if err := m.compareRoutes(ctx); err != nil {
+		return err
+	}
+	if err := m.inspect(ctx, firstPollTimeout); err != nil && !errors.Is(err, errTopicsLost) {
+		return err
+	}
+	m.sink.Recall(slices.Collect(maps.Values(m.known)))
+	return nil
+}
+
+// compareRoutes records a gap for each table whose topic has changed, because the new topic lacks
+// the existing rows. Once per run is enough: rules do not change during a run.
+func (m *topicMonitor) compareRoutes(ctx context.Context) error {
+	var gaps []source.Gap
+	routes := m.currentRoutes()
+	for _, table := range slices.Sorted(maps.Keys(routes)) {
+		if was, known := m.routes[table]; known && routes[table] != was && routes[table] != "" {
+			m.log.InfoContext(ctx, "a table's topic has changed; recording a gap (missed changes), "+
+				"because the new topic lacks the table's existing rows",
+				"table", table, "topic", routes[table], "before", was)
+			gaps = append(gaps, source.Gap{
+				Table: table, To: m.lease.Position(), Cause: "the table's new topic " + routes[table] + " lacks the existing rows",
+			})
+		}
+	}
+	if len(gaps) == 0 {
+		return nil
+	}
+	if err := m.lease.addGaps(ctx, gaps); err != nil {
+		return fmt.Errorf("recording the tables whose topic has changed: %w", err)
+	}
+	return m.save(ctx)
+}
+
+// currentRoutes returns the topic of each captured table, or "" if it has none. A table whose
+// capture is interrupted is omitted; it gets a gap anyway when capture resumes.
+func (m *topicMonitor) currentRoutes() map[string]string {
+	routes := map[string]string{}
+	for _, c := range m.lease.Covered() {
+		if c.Until == "" {
+			routes[c.Table] = ""
+		}
+	}
+	for topic, tables := range m.carried(slices.Collect(maps.Keys(routes))) {
+		for _, table := range tables {
+			if _, read := routes[table]; read {
+				routes[table] = topic
+			}
+		}
+	}
+	return routes
+}
+
+// watch checks the topics periodically until ctx is canceled or a loss is found.
+func (m *topicMonitor) watch(ctx context.Context, every time.Duration) error {
+	tick := time.NewTicker(every)
+	defer tick.Stop()
+	for {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+		if err := m.inspect(ctx, pollTimeout); err != nil {
+			if errors.Is(err, errTopicsLost) {
+				// The offsets acknowledged to this sink are lost, and the next run must not expect
+				// them.
+				m.sink = nil
+			}
+			return err
+		}
+	}
+}
+
+// inspect compares the topics in Kafka with the expected state. It stores gaps for any loss, and
+// only then the new expected state.
+func (m *topicMonitor) inspect(ctx context.Context, timeout time.Duration) error {
+	var covered []string
+	for _, c := range m.lease.Covered() {
+		covered = append(covered, c.Table)
+	}
+	tables := m.carried(covered)
+	// Do this before polling, so that an intact topic ends at or after the expected offsets.
+	m.addAcknowledged(m.sink)
+	pollCtx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	found, err := m.poll(pollCtx, slices.Sorted(maps.Keys(tables)))
+	if err != nil {
+		m.log.DebugContext(ctx, "cannot verify that Kafka still has the acknowledged messages", "err", err)
+		return nil
+	}
+	known, gaps, lost := map[string]sink.Topic{}, []source.Gap(nil), error(nil)
+	for _, is := range found {
+		was := m.known[is.Name]
+		if to, cause := lossOf(was, is); cause != "" {
+			m.log.WarnContext(ctx, "Kafka has lost acknowledged messages; recording a gap (missed changes) for the affected tables",
+				"cause", cause, "tables", tables[is.Name])
+			for _, table := range tables[is.Name] {
+				gaps = append(gaps, source.Gap{Table: table, To: to, Cause: cause})
+			}
+			lost = fmt.Errorf("%w: %s", errTopicsLost, cause)
+		}
+		known[is.Name] = nextExpected(was, is)
+	}
+	for name := range tables {
+		if was, expected := m.known[name]; expected && known[name].Name == "" {
+			// The loss is recorded once the topic exists again, with a new ID.
+			known[name] = was
+			lost = fmt.Errorf("%w: the topic %s does not exist", errTopicsLost, name)
+		}
+	}
+	if len(gaps) > 0 {
+		if err := m.lease.addGaps(ctx, gaps); err != nil {
+			return fmt.Errorf("recording a gap (missed changes) for the messages that Kafka has lost: %w", err)
+		}
+	}
+	m.known = known
+	return cmp.Or(m.save(ctx), lost)
+}
+
+// poll fetches the topics' state from Kafka. While a topic appears truncated, it retries for about
+// a second, because a newly elected partition leader may briefly report a lower end offset.
+func (m *topicMonitor) poll(ctx context.Context, names []string) ([]sink.Topic, error) {
+	truncated := func(is sink.Topic) bool {
+		_, cause := lossOf(m.known[is.Name], is)
+		return cause != "" && !recreated(m.known[is.Name], is)
+	}
+	for pause := 100 * time.Millisecond; ; pause *= 2 {
+		found, err := m.sink.Survey(ctx, names)
+		if err != nil || !slices.ContainsFunc(found, truncated) || pause > time.Second || !wait.For(ctx, pause) {
+			return found, err
+		}
+	}
+}
+
+// end stores the offsets that Kafka has acknowledged to the run's sinks, for the next run.
+func (m *topicMonitor) end(ctx context.Context, outlets []*Outlet) error {
+	if m.sink == nil {
+		return nil
+	}
+	m.addAcknowledged(m.sink)
+	for _, one := range outlets {
+		if one.sink != nil {
+			m.addAcknowledged(one.sink)
+		}
+	}
+	return m.save(ctx)
+}
+
+// addAcknowledged raises the expected end offsets to those that Kafka has acknowledged to a sink.
+func (m *topicMonitor) addAcknowledged(by sink.Sink) {
+	for _, t := range by.Acknowledged() {
+		was := m.known[t.Name]
+		ends := slices.Clone(was.Ends)
+		for p, end := range t.Ends {
+			switch {
+			case p >= len(ends):
+				ends = append(ends, end)
+			case end < 0 || ends[p] < 0: // the partition was truncated: see sink.Topic.Ends
+				ends[p] = min(end, ends[p])
+			default:
+				ends[p] = max(end, ends[p])
+			}
+		}
+		m.known[t.Name] = sink.Topic{Name: t.Name, ID: was.ID, Ends: ends}
+	}
+}
+
+// save stores the expected state of the topics, and the topic of each table.
+func (m *topicMonitor) save(ctx context.Context) error {
+	entries := make([]string, 0, len(m.known))
+	for _, name := range slices.Sorted(maps.Keys(m.known)) {
+		entries = append(entries, formatTopic(m.known[name]))
+	}
+	routes := m.currentRoutes()
+	for _, table := range slices.Sorted(maps.Keys(routes)) {
+		entries = append(entries, routePrefix+routes[table]+" "+table)
+	}
+	entries = append(entries, WithoutAcknowledged(m.stored)...)
+	if slices.Equal(entries, m.stored) {
+		return nil
+	}
+	if err := m.lease.KeepTopics(ctx, entries); err != nil {
+		return err
+	}
+	m.stored = entries
+	return nil
+}
+
+// lossOf returns the end and the cause of the gap for what a topic has lost, or "" if it is intact.
+// Retention does not count as a loss, because it moves only the start offset.
+func lossOf(was, is sink.Topic) (to source.Position, cause string) {
+	if recreated(was, is) {
+		return source.Position(is.ID), fmt.Sprintf("topic %s was deleted and recreated, so its earlier messages are lost", is.Name)
+	}
+	for p, end := range was.Ends {
+		now := int64(0) // if the partition no longer exists
+		if p < len(is.Ends) {
+			now = is.Ends[p]
+		}
+		if truncated := end < 0; truncated || now >= 0 && now < end {
+			if truncated {
+				end = ^end
+			}
+			return source.Position(fmt.Sprintf("%d@%d/%d", p, now, end)),
+				fmt.Sprintf("Kafka lost the newest messages in partition %d of topic %s, after acknowledging them up to offset %d", p, is.Name, end)
+		}
+	}
+	return "", ""
+}
+
+// recreated reports whether a topic was deleted and created again. Brokers before Kafka 2.8, and
+// some during an upgrade, report no topic IDs.
+func recreated(was, is sink.Topic) bool { return was.ID != "" && is.ID != "" && was.ID != is.ID }
+
+// nextExpected returns the expected state of a topic after its losses have been recorded.
+func nextExpected(was, is sink.Topic) sink.Topic {
+	if recreated(was, is) {
+		was = sink.Topic{}
+	}
+	ends := slices.Clone(is.Ends)
+	for p := range ends {
+		if ends[p] < 0 && p < len(was.Ends) { // the partition has no leader now
+			ends[p] = was.Ends[p]
+		}
+		ends[p] = max(0, ends[p])
+	}
+	return sink.Topic{Name: is.Name, ID: cmp.Or(is.ID, was.ID), Ends: ends}
+}
+
+// formatTopic returns the stored form of a topic: name, ID and end offsets, separated by spaces.
+func formatTopic(t sink.Topic) string {
+	ends := make([]string, len(t.Ends))
+	for p, end := range t.Ends {
+		ends[p] = strconv.FormatInt(end, 10)
+	}
+	return t.Name + " " + t.ID + " " + strings.Join(ends, ",")
+}
+
+// parseTopic parses the result of formatTopic. It returns false for any other text.
+func parseTopic(text string) (t sink.Topic, ok bool) {
+	fields := strings.Split(text, " ")
+	if len(fields) != 3 {
+		return t, false
+	}
+	t.Name, t.ID = fields[0], fields[1]
+	for end := range strings.SplitSeq(fields[2], ",") {
+		n, err := strconv.ParseInt(end, 10, 64)
+		if err != nil {
+			return t, false
+		}
+		t.Ends = append(t.Ends, n)
+	}
+	return t, true
+}

@@ -1,0 +1,262 @@
+package pipeline_test
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/dev/patch"
+	"github.com/kafkasync/kafkasync/sink"
+	"github.com/kafkasync/kafkasync/sink/sinktest"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/sourcetest"
+)
+
+// topicLossFixture is a cluster, a database, and a Kafka that can lose acknowledged messages.
+type topicLossFixture struct {
+	db      *sourcetest.Memory
+	kafka   *sinktest.Memory
+	cluster *fakeCluster
+	crash   *crash
+	carried func([]string) map[string][]string
+	stores  pipeline.Dependents
+	written int64
+}
+
+func newTopicLossFixture(c *crash) *topicLossFixture {
+	return &topicLossFixture{db: sourcetest.NewMemory(10, nil), kafka: &sinktest.Memory{Partitions: 2}, cluster: newFakeCluster(c.point), crash: c, carried: carried}
+}
+
+// run runs the pipeline until during has returned, or until it fails, and returns its error.
+func (w *topicLossFixture) run(t *testing.T, during func()) error {
+	t.Helper()
+	ctx, cancel := context.WithCancelCause(t.Context())
+	defer cancel(nil)
+	w.crash.begin(cancel)
+	w.db.Disconnect()
+	p, err := pipeline.New(pipeline.Config{
+		Name: "shop", Source: w.db, Router: router{}, Carried: w.carried, Dependents: w.stores, Logger: discardLogger(),
+		Topics: func(context.Context) ([]string, error) {
+			return slices.Sorted(maps.Keys(w.carried([]string{sourcetest.Items, sourcetest.Lines}))), nil
+		},
+		OpenSink: func(ctx context.Context) (sink.Sink, error) { return w.kafka.Open(ctx) },
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ended := make(chan error, 1)
+	go func() { ended <- p.Run(ctx, w.cluster.grant()) }()
+	w.wait(t, 5*time.Second) // it has checked its topics
+	during()
+	synctest.Wait()
+	select {
+	case err := <-ended:
+		return err
+	default:
+		cancel(errDone)
+		return <-ended
+	}
+}
+
+// write commits n items and waits until they are published, or the run has failed.
+func (w *topicLossFixture) write(t *testing.T, n int) {
+	t.Helper()
+	for range n {
+		w.written++
+		w.db.Commit(insert(w.written))
+	}
+	if err := after(t.Context(), time.Second); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// lost returns the gaps caused by losses in Kafka.
+func (w *topicLossFixture) lost() (gaps []source.Gap) {
+	for _, g := range w.cluster.gaps {
+		if g.Cause != source.Existing {
+			gaps = append(gaps, g)
+		}
+	}
+	return gaps
+}
+
+func TestTopicMonitor_RecordsGapForLostMessages(t *testing.T) {
+	const items = sourcetest.Items
+	for name, tt := range map[string]struct {
+		lose  func(w *topicLossFixture, t *testing.T) // is called between two runs, or
+		while func(w *topicLossFixture, t *testing.T) // during the second one
+		to    string
+	}{
+		"a topic is made anew between two runs": {
+			lose: func(w *topicLossFixture, _ *testing.T) { w.kafka.Drop(items) }, to: "items-2",
+		},
+		"while nobody writes": {
+			while: func(w *topicLossFixture, t *testing.T) { w.kafka.Drop(items); w.wait(t, 2*time.Minute) }, to: "items-2",
+		},
+		"while rows are published": {
+			while: func(w *topicLossFixture, t *testing.T) { w.kafka.Drop(items); w.write(t, 1) }, to: "items-2",
+		},
+		"a log is cut back between two runs": {
+			lose: func(w *topicLossFixture, _ *testing.T) { w.kafka.Cut(items, 3) }, to: "0@3/",
+		},
+		"a log is cut back while nobody writes": {
+			while: func(w *topicLossFixture, t *testing.T) { w.kafka.Cut(items, 3); w.wait(t, 2*time.Minute) }, to: "0@3/",
+		},
+		"a log is cut back and grows again at once": {
+			while: func(w *topicLossFixture, t *testing.T) { w.kafka.Cut(items, 3); w.write(t, 100) }, to: "0@",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := newTopicLossFixture(&crash{})
+				runs := []func(){func() { w.write(t, 20) }, func() {}, func() { w.write(t, 1) }, func() { w.write(t, 1) }}
+				if tt.while != nil {
+					runs[1] = func() { tt.while(w, t) }
+				}
+				for i, during := range runs {
+					if i == 1 && tt.lose != nil {
+						tt.lose(w, t)
+					}
+					// The run may have ended by itself, and the next one goes on.
+					_ = w.run(t, during)
+				}
+				gaps := w.lost()
+				if len(gaps) != 1 || gaps[0].Table != items || gaps[0].From != "" || !strings.HasPrefix(string(gaps[0].To), tt.to) {
+					t.Errorf("got %+v, want one gap of %s up to %s", gaps, items, tt.to)
+				}
+			})
+		})
+	}
+}
+
+func (w *topicLossFixture) wait(t *testing.T, d time.Duration) {
+	t.Helper()
+	if err := after(t.Context(), d); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestTopicMonitor_NoGapWithoutLoss(t *testing.T) {
+	for name, between := range map[string]func(w *topicLossFixture, run int){
+		"restarts": func(*topicLossFixture, int) {},
+		"a node that has stored nothing": func(w *topicLossFixture, run int) {
+			if run == 50 {
+				w.cluster.topics = nil
+				w.kafka.Drop(sourcetest.Items)
+			}
+		},
+		"a text of another release": func(w *topicLossFixture, run int) {
+			if run == 50 {
+				w.cluster.topics = []string{"items new form of 2030", "lines id x,y", ""}
+			}
+		},
+		"brokers that tell no ids": func(w *topicLossFixture, run int) { w.kafka.Anonymous = run%10 < 5 },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := newTopicLossFixture(&crash{})
+				for run := range 100 {
+					between(w, run)
+					if err := w.run(t, func() { w.write(t, run%3) }); !errors.Is(err, errDone) {
+						t.Fatalf("run %d: %v", run, err)
+					}
+				}
+				if gaps := w.lost(); len(gaps) > 0 {
+					t.Errorf("got %+v, want no gap", gaps)
+				}
+			})
+		})
+	}
+}
+
+func TestTopicMonitor_RecordsGapForChangedTopic(t *testing.T) {
+	const items, lines = sourcetest.Items, sourcetest.Lines
+	for name, tt := range map[string]struct {
+		before, after map[string][]string
+		gap           bool
+	}{
+		"a new topic":               {map[string][]string{items: {items}, lines: {lines}}, map[string][]string{"new": {items}, lines: {lines}}, true},
+		"the topic of another one":  {map[string][]string{items: {items}, lines: {lines}}, map[string][]string{lines: {items, lines}}, true},
+		"it was not published":      {map[string][]string{lines: {lines}}, map[string][]string{items: {items}, lines: {lines}}, true},
+		"it is published no longer": {map[string][]string{items: {items}, lines: {lines}}, map[string][]string{lines: {lines}}, false},
+	} {
+		for _, point := range []string{"nowhere", "Cover, before", "Cover, after", "KeepTopics, before", "KeepTopics, after"} {
+			t.Run(name+"/"+point, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					c := &crash{mode: killing, at: "later"}
+					w := newTopicLossFixture(c)
+					w.carried = func([]string) map[string][]string { return tt.before }
+					_ = w.run(t, func() {})
+					w.carried = func([]string) map[string][]string { return tt.after }
+					c.mu.Lock()
+					c.at, c.n, c.nth = point, 0, 1
+					c.mu.Unlock()
+					for range 2 {
+						_ = w.run(t, func() {})
+					}
+					gaps := slices.Compact(w.lost())
+					if tt.gap != (len(gaps) == 1 && gaps[0].Table == items && gaps[0].To != "") || !tt.gap && len(gaps) > 0 {
+						t.Errorf("got %+v, want a gap of %s: %t", gaps, items, tt.gap)
+					}
+					w.cluster.gaps = nil // a backfill has closed it
+					if _ = w.run(t, func() {}); len(w.lost()) > 0 {
+						t.Errorf("got %+v once more", w.lost())
+					}
+				})
+			})
+		}
+	}
+}
+
+// A store for a table that other stores only join gives that table a topic. The other stores have
+// missed nothing, and need no pass.
+func TestTopicMonitor_GapDoesNotReachDependents(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTopicLossFixture(&crash{mode: killing, at: "nowhere"})
+		w.stores = &slowLookups{} // it takes every gap that it is told of
+		w.carried = func([]string) map[string][]string { return map[string][]string{sourcetest.Lines: {sourcetest.Lines}} }
+		_ = w.run(t, func() {})
+		w.carried = carried
+		_ = w.run(t, func() {})
+		if gaps := w.lost(); len(gaps) != 1 || gaps[0].Table != sourcetest.Items {
+			t.Errorf("got %+v, want the gap of the new topic stored", gaps)
+		}
+	})
+}
+
+// The run that detects a loss is crashed at each of its calls to the cluster.
+func TestTopicMonitor_CrashDoesNotHideLoss(t *testing.T) {
+	for _, m := range []crashMode{failing, ending, killing} {
+		for _, point := range []string{"nowhere", "Cover, before", "Cover, after", "KeepTopics, before", "KeepTopics, after"} {
+			synctest.Test(t, func(t *testing.T) {
+				c := &crash{mode: m, at: "later"}
+				w := newTopicLossFixture(c)
+				_ = w.run(t, func() { w.write(t, 10) })
+				w.kafka.Drop(sourcetest.Items)
+				c.mu.Lock()
+				c.at, c.n, c.nth = point, 0, 1
+				c.mu.Unlock()
+				for range 3 {
+					_ = w.run(t, func() { w.write(t, 1) })
+				}
+				hidden := !slices.ContainsFunc(w.lost(), func(g source.Gap) bool { return g.Table == sourcetest.Items && g.To == "items-2" })
+				if hidden || c.hit != (point != "nowhere") {
+					t.Errorf("%s at %q (hit: %t): got the gaps %+v, want one of the topic that was made anew", m, point, c.hit, w.lost())
+				}
+			})
+		}
+	}
+}
+
+func TestTopicMonitor_CatchesPlantedBug(t *testing.T) {
+	out := patch.Breaks(t, "testdata/topic_before_gap.patch", []string{"."}, "TestTopicMonitor_CrashDoesNotHideLoss")
+	if !strings.Contains(out, "want one of the topic that was made anew") {
+		t.Errorf("got\n%s\nwant the test to miss the gap", out)
+	}
+}

@@ -1,0 +1,160 @@
+package pipeline
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"sync"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// touches are the rules under which a change to one row also counts as a change to related rows in
+// other tables.
+type touches interface {
+	HasTouches() bool
+	Touched(table string) []string
+	Unpublished(table string) bool
+	Needed(l *route.TouchQueries) []route.TouchQuery
+}
+
+// touchedRows collects the conditions that select touched rows, and queues backfills for them at
+// each checkpoint. That happens before the position is committed, so a crash cannot lose them. It
+// does not happen for every batch, because many changes touch the same rows.
+type touchedRows struct {
+	queueBackfill func(context.Context, route.TouchQuery) error
+	lease         *runLease
+	log           *slog.Logger
+	failed        wait.News // deduplicates errors of queueBackfill; used only by flush
+
+	mu         sync.Mutex
+	conditions route.TouchQueries
+}
+
+func (t *touchedRows) add(more *route.TouchQueries) {
+	if more.Empty() {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.conditions.Merge(more)
+}
+
+// flush queues backfills for the rows touched by the changes before position at. If a backfill
+// cannot be queued, for example while a node of an older release is in the cluster, the table gets
+// a gap instead. Every release can read a gap, and a later backfill closes it.
+func (t *touchedRows) flush(ctx context.Context, at source.Position) error {
+	t.mu.Lock()
+	taken := t.conditions
+	t.conditions = route.TouchQueries{}
+	t.mu.Unlock()
+	if taken.Empty() {
+		return nil
+	}
+	var missed []source.Gap
+	// After a Fault, skip the remaining calls: each would take just as long to fail.
+	var refused *kafkasync.Fault
+	for _, l := range t.lease.router.Needed(&taken) {
+		if t.queueBackfill != nil && refused == nil {
+			err := t.queueBackfill(ctx, l)
+			if err == nil {
+				continue
+			}
+			errors.As(err, &refused)
+			if t.failed.Is(err) && ctx.Err() == nil { // it may fail again with each checkpoint
+				t.log.WarnContext(ctx, "cannot queue a backfill of the related rows (touches setting); "+
+					"recording a gap (missed changes) for the whole related table",
+					"table", l.Table, "err", err)
+			}
+		}
+		tables := t.lease.router.Touched(l.Table)
+		if !l.Through {
+			tables = append(tables, l.Table)
+		}
+		for _, table := range tables {
+			missed = append(missed, source.Gap{
+				Table: table, To: at, Cause: "a related table changed, and the affected rows could not be looked up (touches)",
+			})
+		}
+	}
+	if len(missed) == 0 {
+		return nil
+	}
+	err := t.lease.addGaps(ctx, missed)
+	// Keep the conditions, because the run's final checkpoint may still follow.
+	if err != nil {
+		t.add(&taken)
+	}
+	return err
+}
+
+// runLease wraps a run's lease, and extends each gap to the tables that the gap's table touches.
+type runLease struct {
+	Lease
+
+	router     touches
+	dependents Dependents
+	// mu is held while the coverage is stored, so that addGaps cannot restore an older coverage.
+	mu sync.Mutex
+}
+
+// Cover implements source.Register.
+func (l *runLease) Cover(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(gaps) > 0 {
+		var err error
+		if gaps, err = l.dependents.Gaps(ctx, l.Covered(), gaps); err != nil {
+			return err
+		}
+	}
+	return l.cover(ctx, covered, gaps)
+}
+
+// addGaps records that the topics of covered tables lack messages, and leaves the coverage
+// unchanged. The dependents are not notified: they have seen every change to these tables, and
+// their own messages go to the topics of the stores' tables.
+func (l *runLease) addGaps(ctx context.Context, gaps []source.Gap) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	covered := l.Covered()
+	return l.cover(ctx, covered, slices.DeleteFunc(gaps, func(g source.Gap) bool { return !covers(covered, g.Table) }))
+}
+
+func covers(covered []source.Coverage, table string) bool {
+	return slices.ContainsFunc(covered, func(c source.Coverage) bool { return c.Table == table })
+}
+
+func (l *runLease) cover(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
+	if !l.router.HasTouches() {
+		return l.Lease.Cover(ctx, covered, gaps)
+	}
+	var all []source.Gap
+	add := func(g source.Gap) {
+		known := slices.ContainsFunc(all, func(other source.Gap) bool { return other.Table == g.Table && other.From == g.From && other.To == g.To })
+		if !known && !l.router.Unpublished(g.Table) {
+			all = append(all, g)
+		}
+	}
+	for _, g := range gaps {
+		add(g)
+	}
+	for _, g := range gaps {
+		// The touched tables get an initial backfill of their own.
+		if g.Cause == source.Existing {
+			continue
+		}
+		for _, table := range l.router.Touched(g.Table) {
+			if covers(covered, table) {
+				add(source.Gap{
+					Table: table, From: g.From, To: g.To, Cause: "changes to the related table " + g.Table + " were missed (touches)",
+				})
+			}
+		}
+	}
+	return l.Lease.Cover(ctx, covered, all)
+}

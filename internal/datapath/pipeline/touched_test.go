@@ -1,0 +1,169 @@
+package pipeline_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/sourcetest"
+)
+
+// pipelineTick is longer than the time between two checkpoints.
+const pipelineTick = time.Second
+
+// touchingRouter makes a change to an item touch its lines, which only a query can identify.
+type touchingRouter struct{ router }
+
+func (r touchingRouter) Append(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error) {
+	if c.New != nil {
+		buf.TouchQueries.Add(route.TouchQuery{Table: sourcetest.Lines, Where: fmt.Sprintf("(order_id = %s)", c.New[0].Bytes)})
+	}
+	return r.router.Append(dst, buf, c)
+}
+
+func (touchingRouter) HasTouches() bool        { return true }
+func (touchingRouter) Unpublished(string) bool { return false }
+
+func (touchingRouter) Touched(table string) []string {
+	if table == sourcetest.Items {
+		return []string{sourcetest.Lines}
+	}
+	return nil
+}
+
+func (touchingRouter) Needed(l *route.TouchQueries) []route.TouchQuery {
+	return new(route.Router).Needed(l)
+}
+
+func TestTouches_QueuedBeforeCheckpoint(t *testing.T) {
+	for name, refused := range map[string]error{"as backfills": nil, "as gaps, while an older node is in the cluster": errors.New("upgrade all nodes")} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				db, c := sourcetest.NewMemory(1, nil), newFakeCluster(noCrash)
+				c.covered = []source.Coverage{{Table: sourcetest.Items}, {Table: sourcetest.Lines}}
+				var stored []string
+				p, err := pipeline.New(pipeline.Config{
+					Name: "shop", Source: db, OpenSink: sinkFunc(accept).open, Router: touchingRouter{}, Logger: discardLogger(),
+					QueueTouchQuery: func(_ context.Context, l route.TouchQuery) error {
+						if refused == nil {
+							stored = append(stored, l.Table+" "+l.Where)
+						}
+						return refused
+					},
+				})
+				if err != nil {
+					t.Fatal(err)
+				}
+				r := &backgroundRun{db: db, cluster: c}
+				r.run(t, p)
+				synctest.Wait()
+				last := db.End()
+				c.gaps = nil // those of the rows that exist at the first start
+				c.onCommits = func(at source.Position) {
+					if at != last && len(stored)+len(c.gaps) == 0 {
+						t.Errorf("position %s is committed, and nothing is stored of the rows that its change touches", at)
+					}
+				}
+				db.Commit(insert(7))
+				sleep(pipelineTick)
+				db.Commit(insert(8))
+				sleep(pipelineTick)
+				if r.position() != db.End() {
+					t.Errorf("got the position %s, want %s", r.position(), db.End())
+				}
+				want := []string{sourcetest.Lines + " (order_id = 7)", sourcetest.Lines + " (order_id = 8)"}
+				if refused == nil && !slices.Equal(stored, want) {
+					t.Errorf("got the lookups %q, want %q", stored, want)
+				}
+				if refused != nil && (len(c.gaps) != 2 || c.gaps[1].Table != sourcetest.Lines || c.gaps[1].To != db.End()) {
+					t.Errorf("got the gaps %+v, want one of the lines for each of the two changes", c.gaps)
+				}
+				if _, err := r.stop(); !errors.Is(err, errDone) {
+					t.Error(err)
+				}
+			})
+		})
+	}
+}
+
+// gapSource is a source that finds a gap whenever it is opened.
+type gapSource struct{ *sourcetest.Memory }
+
+func (l gapSource) Open(ctx context.Context, from source.Position, memory source.Memory) (source.Stream, error) {
+	if err := memory.Cover(ctx, memory.Covered(), []source.Gap{{Table: sourcetest.Items, From: "1", To: "2", Cause: "lost"}}); err != nil {
+		return nil, err
+	}
+	return l.Memory.Open(ctx, from, memory)
+}
+
+func TestTouches_GapExtendsToTouchedTables(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db, c := sourcetest.NewMemory(1, nil), newFakeCluster(noCrash)
+		c.covered = []source.Coverage{{Table: sourcetest.Items}, {Table: sourcetest.Lines}}
+		c.position = db.End()
+		if _, err := db.Head(t.Context(), c.grant()); err != nil {
+			t.Fatal(err)
+		}
+		p, err := pipeline.New(pipeline.Config{Name: "shop", Source: gapSource{db}, OpenSink: sinkFunc(accept).open, Router: touchingRouter{}, Logger: discardLogger()})
+		if err != nil {
+			t.Fatal(err)
+		}
+		r := &backgroundRun{db: db, cluster: c}
+		r.run(t, p)
+		synctest.Wait()
+		if len(c.gaps) != 2 || c.gaps[0].Table != sourcetest.Items || c.gaps[1].Table != sourcetest.Lines || c.gaps[1].From != "1" || c.gaps[1].To != "2" {
+			t.Errorf("got the gaps %+v, want that of the items, and the same of their lines", c.gaps)
+		}
+		if _, err := r.stop(); !errors.Is(err, errDone) {
+			t.Error(err)
+		}
+	})
+}
+
+// manyTouches is a router for which each change touches rows of both tables.
+type manyTouches struct{ touchingRouter }
+
+func (r manyTouches) Append(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error) {
+	buf.TouchQueries.Add(route.TouchQuery{Table: sourcetest.Items, Where: "(id = 1)"})
+	return r.touchingRouter.Append(dst, buf, c)
+}
+
+// Each request would wait for an unresponsive node again.
+func TestTouches_StopQueueingAfterFault(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db, c := sourcetest.NewMemory(1, nil), newFakeCluster(noCrash)
+		c.covered = []source.Coverage{{Table: sourcetest.Items}, {Table: sourcetest.Lines}}
+		asked := 0
+		p, err := pipeline.New(pipeline.Config{
+			Name: "shop", Source: db, OpenSink: sinkFunc(accept).open, Router: manyTouches{}, Logger: discardLogger(),
+			QueueTouchQuery: func(context.Context, route.TouchQuery) error {
+				asked++
+				return &kafkasync.Fault{Class: kafkasync.Wait, What: "node b does not answer"}
+			},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		r := &backgroundRun{db: db, cluster: c}
+		r.run(t, p)
+		synctest.Wait()
+		c.gaps = nil
+		db.Commit(insert(7))
+		sleep(pipelineTick)
+		synctest.Wait()
+		if asked != 1 || len(c.gaps) != 2 {
+			t.Errorf("asked %d times, and got the gaps %+v; want once, and a gap of each table", asked, c.gaps)
+		}
+		if _, err := r.stop(); !errors.Is(err, errDone) {
+			t.Error(err)
+		}
+	})
+}

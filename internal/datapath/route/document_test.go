@@ -1,0 +1,67 @@
+package route_test
+
+import (
+	"testing"
+
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+func TestAppendDocument_WritesOneLineOfJSON(t *testing.T) {
+	for _, c := range []struct {
+		kind    source.Kind
+		as      source.Notation
+		text    string
+		boolean bool
+		want    string
+	}{
+		{source.Text, source.JSON, "[1, \r\n 2,\n\"a\\n\"]", false, `[1,    2, "a\n"]`},
+		{source.Text, source.Decimal, "9.90", false, `9.90`},
+		{source.Text, source.Decimal, "NaN", false, `null`},
+		{source.Float, source.Plain, "-Infinity", false, `null`},
+		{source.BigInt, source.Plain, "7", false, `"7"`},
+		{source.Int, source.Plain, "-10", true, `true`},
+		{source.BigInt, source.Plain, "0", true, `false`},
+		{source.Text, source.Decimal, "0.00", true, `false`},
+		{source.Text, source.Plain, "1", true, `"1"`},
+		{source.Null, source.Plain, "", true, `null`},
+	} {
+		var booleans []string
+		if c.boolean {
+			booleans = []string{"other", "v"}
+		}
+		fields := []source.Field{{Name: "v", As: c.as, Value: source.Value{Kind: c.kind, Bytes: []byte(c.text)}}}
+		got, err := route.AppendDocument([]byte("\n"), fields, route.Encoding{BigintAsString: true}, booleans)
+		if want := "\n" + `{"v":` + c.want + `}`; err != nil || string(got) != want {
+			t.Errorf("%q: got %q and %v, want %q", c.text, got, err, want)
+		}
+	}
+}
+
+func TestParseKey_InvertsAppendKey(t *testing.T) {
+	router, err := route.New("shop", nil, route.Encoding{BigintAsString: true, BinaryAsBase64: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	kinds := []source.Kind{source.Text, source.BigInt, source.Binary, source.Int}
+	for key, readable := range map[string]bool{
+		`["a,\"]\\\u0001","-7","AP8=",1]`: true,
+		`["","0","",0]`:                   true,
+		`["a","7","AP8="]`:                false,
+		`["a","7","AP8=",1,2]`:            false,
+		`["a","7","AP8=",1]x`:             false,
+		`["a","x","AP8=",1]`:              false,
+		`["a","7","?",1]`:                 false,
+		`["a\`:                            false,
+		`7`:                               false,
+		``:                                false,
+	} {
+		values, err := router.ParseKey(new(source.Batch), key, kinds)
+		if (err == nil) != readable {
+			t.Errorf("%s: got %v, want that it can be read: %v", key, err, readable)
+		}
+		if again, _ := router.AppendKey(nil, values); readable && string(again) != key {
+			t.Errorf("got %s, want %s", again, key)
+		}
+	}
+}

@@ -1,0 +1,88 @@
+package route
+
+import (
+	"errors"
+	"strings"
+
+	"github.com/kafkasync/kafkasync/internal/lib/glob"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// ValidMatch returns an error if a pattern cannot match any table. A pattern has the form
+// schema.table. In each part, * matches any text and ? matches one character. A part that contains
+// a dot needs double quotes or backticks: public."v1.orders". Matching is case-sensitive, with or
+// without quotes.
+func ValidMatch(pattern string) error {
+	if strings.TrimSpace(pattern) != pattern {
+		return errors.New("the pattern starts or ends with a space")
+	}
+	if _, _, ok := source.ParseName(pattern); ok {
+		return nil
+	}
+	schema, table, dot := strings.Cut(pattern, ".")
+	switch {
+	case !dot:
+		return errors.New("the pattern has no dot between the schema and the table")
+	case schema == "":
+		return errors.New("there is no schema before the dot")
+	case table == "":
+		return errors.New("there is no table after the dot")
+	case strings.Contains(table, "."):
+		return errors.New("the pattern has more than one dot")
+	}
+	return nil
+}
+
+// pattern is a valid Rule.Match.
+type pattern struct {
+	written       string
+	schema, table string // without the quotes
+}
+
+func newPattern(match string) pattern {
+	schema, table, ok := source.ParseName(match)
+	if !ok { // an unclosed quote is part of the name
+		schema, table, _ = strings.Cut(match, ".")
+	}
+	return pattern{match, schema, table}
+}
+
+// covers reports whether the pattern matches a table's full name. A pattern that equals the full
+// name always does, so the names that the program prints can be copied into a rule.
+func (p pattern) covers(name string) bool {
+	schema, table := source.SplitName(name)
+	return table != "" && (name == p.written || glob.Match(p.schema, schema) && glob.Match(p.table, table))
+}
+
+// literal reports whether the pattern is the name of one table.
+func (p pattern) literal() bool { return !strings.ContainsAny(p.schema+p.table, "*?") }
+
+// name is the full name of the table that a literal pattern matches.
+func (p pattern) name() string { return source.FullName(p.schema, p.table) }
+
+// ParseMatch returns the two patterns of a valid Rule.Match, without quotes, and whether they are
+// the name of one table.
+func ParseMatch(match string) (schema, table string, literal bool) {
+	p := newPattern(match)
+	return p.schema, p.table, p.literal()
+}
+
+// TableName returns the full name of a table from the name that a user wrote, possibly with quotes:
+// public.Product for public."Product". It returns any other text unchanged.
+func TableName(written string) string {
+	schema, table, ok := source.ParseName(written)
+	if !ok {
+		return written
+	}
+	return source.FullName(schema, table)
+}
+
+// Covers reports whether the pattern wide matches every table that narrow matches. If both have
+// wildcards, it may return a false negative. Both patterns must be valid.
+func Covers(wide, narrow string) bool {
+	w, n := newPattern(wide), newPattern(narrow)
+	if n.literal() {
+		return w.covers(n.name())
+	}
+	return (w.schema == "*" || w.schema == n.schema) && (w.table == "*" || w.table == n.table)
+}

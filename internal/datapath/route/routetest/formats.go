@@ -1,0 +1,100 @@
+package routetest
+
+import (
+	"bytes"
+	"encoding/json"
+	"slices"
+	"testing"
+
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/datapath/schema"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// surviveFormats fails the test unless the WAL or binlog, the pages and the description of a table
+// agree on its column types, and each value survives a round trip through each format, compared
+// with plain JSON.
+func surviveFormats(t *testing.T, s source.Readable, rules []route.Rule, logged, read []source.Change) {
+	t.Helper()
+	table := logged[0].Table
+	describer, ok := s.(source.Describer)
+	if !ok || len(read) == 0 {
+		t.Fatalf("%s: got a source that describes no tables, or no rows", table.Name)
+	}
+	described, err := describer.Describe(t.Context(), []string{table.Name})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, column := range table.Columns {
+		if want, paged, now := table.Types[i], read[0].Table.Types[i], described[table.Name].Types[column]; paged != want || now != want {
+			t.Errorf("%s.%s: got type %v from its rows and %v from its description, want %v as in the log", table.Name, column, paged, now, want)
+		}
+	}
+	plain := values(t, rules, "", logged)
+	for _, format := range []string{route.Avro, route.Protobuf, route.JSONSchema} {
+		for i, got := range values(t, rules, format, logged) {
+			if !slices.Equal(got, plain[i]) {
+				t.Errorf("%s: got %.300q back from %s, want %.300q", table.Name, got, format, plain[i])
+			}
+		}
+	}
+}
+
+// values returns the payload values of each change, after encoding them in a format and decoding
+// them with the format's schema text.
+func values(t *testing.T, rules []route.Rule, format string, changes []source.Change) (all [][]string) {
+	t.Helper()
+	rules = slices.Clone(rules)
+	for i := range rules {
+		rules[i].Format = route.Format{Name: format, Bare: true}
+	}
+	router, err := route.New("shop", rules, route.Encoding{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	read := func(value []byte, _ route.Encoding) ([]byte, error) { return value, nil }
+	router.UseSchemas(func(p route.Payload) (route.Encoder, error) {
+		made, err := schema.Of(&p)
+		if err != nil {
+			return nil, err
+		}
+		parsed, ok := schema.Parse(format, made.Text())
+		if !ok {
+			t.Fatalf("%s: its schema does not parse: %s", p.Table, made.Text())
+		}
+		read = parsed.JSON
+		return made.Writer(&p, 0), nil
+	})
+	var buf route.Buffer
+	for i := range changes {
+		made, err := router.Append(nil, &buf, &changes[i])
+		if err != nil {
+			t.Fatalf("%s in %s: %v", changes[i].Table.Name, format, err)
+		}
+		text, err := read(made[0].Value, route.Encoding{})
+		if err != nil {
+			t.Fatalf("%s: reading %.300q as %s: %v", changes[i].Table.Name, made[0].Value, format, err)
+		}
+		all = append(all, properties(t, text))
+	}
+	return all
+}
+
+// properties returns the values of a JSON object in order. It omits the names, which a format may
+// change.
+func properties(t *testing.T, object []byte) (all []string) {
+	t.Helper()
+	d := json.NewDecoder(bytes.NewReader(object))
+	_, err := d.Token()
+	for err == nil && d.More() {
+		var value json.RawMessage
+		if _, err = d.Token(); err == nil {
+			err = d.Decode(&value)
+		}
+		all = append(all, string(value))
+	}
+	if err != nil {
+		t.Fatalf("reading %.300q: %v", object, err)
+	}
+	return all
+}

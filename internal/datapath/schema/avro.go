@@ -1,0 +1,208 @@
+package schema
+
+import (
+	"encoding/binary"
+	"encoding/json"
+	"fmt"
+
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// Every field is a union of null and the field's type. A type that cannot hold all values of its
+// column has a third branch with the value's JSON text, unless the format is Nullable.
+const (
+	branchNull = iota
+	branchTyped
+	branchText
+)
+
+type avroRecord struct {
+	Type      string      `json:"type"`
+	Name      string      `json:"name"`
+	Namespace string      `json:"namespace"`
+	Fields    []avroField `json:"fields"`
+}
+
+type avroField struct {
+	Name    string `json:"name"`
+	Type    []any  `json:"type"`
+	Default any    `json:"default"`
+}
+
+// isLogical reports whether Avro writes a type as a logical type.
+func isLogical(t source.Type) bool { return t.Base > source.TypeText }
+
+// misread returns an error if readers of s would silently misread values written with latest, or
+// vice versa. Registries compare only the underlying types, so they accept a decimal with another
+// scale, or days in place of microseconds.
+func (s *Schema) misread(latest *Schema) error {
+	for _, f := range s.fields {
+		at := latest.find(f.name)
+		if at < 0 || s.format != route.Avro {
+			continue
+		}
+		switch was := latest.fields[at].Type; {
+		case was.Base == f.Base && was.Scale == f.Scale, !isLogical(was) && !isLogical(f.Type):
+		case was.Base == source.TypeText && f.textBranch: // old values are read as the text branch
+		default:
+			return fmt.Errorf("consumers would misread the field %s: its logical type has changed, and the registry does not check logical types", f.name)
+		}
+	}
+	return nil
+}
+
+// avroUnion returns the type of a field, with its text branch if it can have one.
+func avroUnion(t source.Type) []any {
+	logical := func(base, name string) []any {
+		return []any{"null", map[string]any{"type": base, "logicalType": name}, "string"}
+	}
+	switch t.Base {
+	case source.TypeBigInt:
+		return []any{"null", "long"}
+	case source.TypeUnsigned:
+		return []any{"null", "long", "string"}
+	case source.TypeFloat:
+		return []any{"null", "double"}
+	case source.TypeBool:
+		return []any{"null", "boolean"}
+	case source.TypeBinary:
+		return []any{"null", "bytes"}
+	case source.TypeDecimal:
+		return []any{"null", map[string]any{"type": "bytes", "logicalType": "decimal", "precision": t.Precision, "scale": t.Scale}, "string"}
+	case source.TypeDate:
+		return logical("int", "date")
+	case source.TypeTime:
+		return logical("long", "time-micros")
+	case source.TypeLocalTimestamp:
+		return logical("long", "local-timestamp-micros")
+	case source.TypeTimestamp:
+		return logical("long", "timestamp-micros")
+	default:
+		return []any{"null", "string"}
+	}
+}
+
+func (s *Schema) avroText() string {
+	record := avroRecord{Type: "record", Fields: []avroField{}}
+	record.Namespace, record.Name = s.splitName()
+	for _, f := range s.fields {
+		union := avroUnion(f.Type)
+		if !f.textBranch {
+			union = union[:branchText]
+		}
+		record.Fields = append(record.Fields, avroField{Name: f.name, Type: union})
+	}
+	return marshal(record)
+}
+
+func (s *Schema) parseAvro(text string) bool {
+	var record avroRecord
+	if json.Unmarshal([]byte(text), &record) != nil || record.Type != "record" {
+		return false
+	}
+	for _, f := range record.Fields {
+		var digits struct{ Precision, Scale int }
+		if len(f.Type) > branchTyped {
+			// Fails for types without precision and scale.
+			_ = json.Unmarshal([]byte(marshal(f.Type[branchTyped])), &digits)
+		}
+		textBranch := len(f.Type) > branchText
+		t, ok := parseType(marshal(f.Type), source.DecimalType(digits.Precision, digits.Scale), func(t source.Type) string {
+			if textBranch {
+				return marshal(avroUnion(t))
+			}
+			return marshal(avroUnion(t)[:branchText])
+		})
+		if !ok {
+			return false
+		}
+		s.fields = append(s.fields, field{name: f.Name, Type: t, textBranch: textBranch})
+	}
+	return true
+}
+
+// appendAvro appends a row, or returns the slot whose value does not fit.
+func (w *Writer) appendAvro(dst []byte, row []source.Value) ([]byte, *slot) {
+	for i := range w.slots {
+		one := &w.slots[i]
+		if one.column < 0 || isNull(&row[one.column]) {
+			dst = binary.AppendVarint(dst, branchNull)
+			continue
+		}
+		v := &row[one.column]
+		out, ok := appendAvroTyped(binary.AppendVarint(dst, branchTyped), one.Type, v)
+		switch {
+		case ok:
+			dst = out
+		case one.orText && isText(v):
+			dst = appendAvroBytes(binary.AppendVarint(dst, branchText), v.Bytes)
+		case one.orNull:
+			dst = binary.AppendVarint(dst, branchNull)
+		default:
+			return dst, one
+		}
+	}
+	return dst, nil
+}
+
+func appendAvroTyped(dst []byte, t source.Type, v *source.Value) ([]byte, bool) {
+	switch t.Base {
+	case source.TypeBigInt, source.TypeUnsigned:
+		n, ok := asInt(v)
+		return binary.AppendVarint(dst, n), ok
+	case source.TypeFloat:
+		return appendDouble(dst, v)
+	case source.TypeBool:
+		return appendBool(dst, v)
+	case source.TypeBinary:
+		return appendAvroBytes(dst, v.Bytes), v.Kind == source.Binary
+	case source.TypeText:
+		return appendAvroBytes(dst, v.Bytes), isText(v)
+	case source.TypeDecimal:
+		return appendDecimal(dst, t, v)
+	default:
+		n, ok := asTime(t.Base, v)
+		return binary.AppendVarint(dst, n), ok
+	}
+}
+
+func appendAvroBytes(dst, b []byte) []byte {
+	return append(binary.AppendVarint(dst, int64(len(b))), b...)
+}
+
+func (s *Schema) readAvro(r *reader, row []source.Value) {
+	for i, f := range s.fields {
+		switch r.long() {
+		case branchNull:
+		case branchTyped:
+			row[i] = r.avroTyped(f.Type)
+		case branchText:
+			row[i] = source.Value{Kind: source.Text, Bytes: r.take(uint64(r.long()))}
+			if _, ok := asUnsigned(&row[i]); ok && f.Base == source.TypeUnsigned {
+				row[i].Kind = source.BigInt
+			}
+		default:
+			r.fail()
+		}
+	}
+}
+
+func (r *reader) avroTyped(t source.Type) source.Value {
+	switch t.Base {
+	case source.TypeBigInt, source.TypeUnsigned:
+		return integer(r.long())
+	case source.TypeFloat:
+		return r.double()
+	case source.TypeBool:
+		return r.bool()
+	case source.TypeBinary:
+		return source.Value{Kind: source.Binary, Bytes: r.take(uint64(r.long()))}
+	case source.TypeText:
+		return source.Value{Kind: source.Text, Bytes: r.take(uint64(r.long()))}
+	case source.TypeDecimal:
+		return source.Value{Kind: source.Text, Bytes: decimalText(r.take(uint64(r.long())), t.Scale)}
+	default:
+		return source.Value{Kind: source.Text, Bytes: timeText(t.Base, r.long())}
+	}
+}

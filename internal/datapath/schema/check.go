@@ -1,0 +1,100 @@
+package schema
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+)
+
+// Check checks that the registry responds and would accept the payloads' schemas. It registers
+// nothing.
+func (r *Registry) Check(ctx context.Context, payloads []route.Payload) []kafkasync.Finding {
+	if _, err := r.client.api.SupportedTypes(ctx); err != nil {
+		return []kafkasync.Finding{kafkasync.FindingOf("F01", r.client.fault("querying supported formats", err))}
+	}
+	found := []kafkasync.Finding{{ID: "F01", Severity: kafkasync.SeverityOK, What: "the schema registry at " + r.client.url + " responds"}}
+	for i := range payloads {
+		found = append(found, r.check(ctx, &payloads[i]))
+	}
+	return append(found, conflicts(payloads)...)
+}
+
+// conflicts warns about tables that share a subject but cannot share its schema. The registry
+// cannot detect that while the subject is empty.
+func conflicts(payloads []route.Payload) (found []kafkasync.Finding) {
+	shared := map[string]*Schema{} // by subject, with the fields of the tables so far
+	for i := range payloads {
+		p := &payloads[i]
+		own, err := Of(p)
+		if err != nil { // check has reported it
+			continue
+		}
+		subject := Subject(p)
+		others := cmp.Or(shared[subject], own)
+		if !p.Format.Bare { // a new field only makes a new version
+			others = others.after(own)
+		}
+		shared[subject] = others
+		changes := own.changes(others)
+		if changes == "" && p.Format.Bare {
+			changes = others.changes(own)
+		}
+		if changes == "" {
+			continue
+		}
+		f := kafkasync.Finding{
+			ID: "F02", Severity: kafkasync.SeverityWarning, What: fmt.Sprintf("%s shares the subject %s with a table that needs a "+
+				"different schema (%s)", p.Table, subject, changes),
+			Why: "the table that publishes first sets the subject's schema; if the registry rejects the second table's schema, " +
+				"the first row that does not fit the registered schema blocks the whole pipeline",
+			Fix: "in the table rule, set a different topic, or set subject: topic_record",
+		}
+		if p.Format.Bare {
+			f.Fix = "in the table rule's key_format, change the event name (the part before the #), for example to {table}"
+		}
+		found = append(found, f)
+	}
+	return found
+}
+
+func (r *Registry) check(ctx context.Context, p *route.Payload) kafkasync.Finding {
+	wanted, err := Of(p)
+	if err != nil {
+		return kafkasync.FindingOf("F02", err)
+	}
+	what := fmt.Sprintf("the schema of %s is registered under subject %s", p.Table, Subject(p))
+	made, err := r.offer(ctx, p, wanted, func(ctx context.Context, subject string, s *Schema) (id int, rejected, err error) {
+		what = fmt.Sprintf("the schema of %[2]s will be registered under subject %[1]s with the table's next message", subject, p.Table)
+		if latest, err := r.client.latest(ctx, subject, s.format); latest == nil {
+			return 0, nil, err
+		}
+		return r.client.dryRun(ctx, subject, s)
+	})
+	switch {
+	case err != nil:
+		return kafkasync.FindingOf("F02", err)
+	case made.rejection != nil:
+		f := kafkasync.FindingOf("F02", made.rejection)
+		f.Why = "kafkasync keeps encoding rows with the previous schema; the first row that does not fit that schema blocks the " +
+			"whole pipeline"
+		return f
+	case p.Format.Name == route.Protobuf:
+		names := made.schema.names()
+		for i, name := range names {
+			if at := slices.IndexFunc(names[:i], func(other string) bool { return clash(other, name) }); at >= 0 {
+				return kafkasync.Finding{
+					ID: "F02", Severity: kafkasync.SeverityWarning,
+					What: fmt.Sprintf("the schema of %s has the fields %s and %s, whose JSON names clash", p.Table, names[at], name),
+					Why:  "protoc rejects the schema, and so do consumers that use protoc to load it",
+					Fix: "if both fields are columns of the table, rename one under payload: in the table rule; " +
+						"if the subject already has both fields, set a different topic",
+				}
+			}
+		}
+	}
+	return kafkasync.Finding{ID: "F02", Severity: kafkasync.SeverityOK, What: what}
+}

@@ -1,0 +1,237 @@
+package schema
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/sr"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+)
+
+// Config holds the settings under registry in the config file.
+type Config struct {
+	URL                string // without credentials; "" if there is no registry
+	Username, Password string
+	Token              string // a bearer token, instead of Username and Password
+	CA                 string // a file of trusted certificates; defaults to the system's
+}
+
+// String returns the settings without the secrets.
+func (c Config) String() string {
+	return fmt.Sprintf("{URL:%s Username:%s CA:%s}", c.URL, c.Username, c.CA)
+}
+
+// GoString returns String, so that %#v shows no secret either.
+func (c Config) GoString() string { return c.String() }
+
+// MarshalText returns String, so that no encoder shows a secret either.
+func (c Config) MarshalText() ([]byte, error) { return []byte(c.String()), nil }
+
+const requestTimeout = 10 * time.Second
+
+// client is a schema registry client. Its errors are Faults.
+type client struct {
+	url string
+	api *sr.Client
+}
+
+func newClient(cfg Config) (*client, error) {
+	if cfg.URL == "" {
+		return nil, errors.New("setting up the schema registry: registry.url is not set")
+	}
+	options := []sr.ClientOpt{sr.URLs(cfg.URL), sr.UserAgent("kafkasync"), sr.HTTPClient(&http.Client{Timeout: requestTimeout})}
+	switch {
+	case cfg.Token != "":
+		options = append(options, sr.BearerToken(cfg.Token))
+	case cfg.Username != "":
+		options = append(options, sr.BasicAuth(cfg.Username, cfg.Password))
+	}
+	if cfg.CA != "" {
+		pem, err := os.ReadFile(cfg.CA)
+		trusted := x509.NewCertPool()
+		if err != nil || !trusted.AppendCertsFromPEM(pem) {
+			return nil, &kafkasync.Fault{
+				Class: kafkasync.Wait, What: "no certificate can be read from " + cfg.CA, Err: err, Fix: "set registry.ca to a file with certificates in PEM format",
+			}
+		}
+		options = append(options, sr.DialTLSConfig(&tls.Config{RootCAs: trusted, MinVersion: tls.VersionTLS12}))
+	}
+	api, err := sr.NewClient(options...)
+	if err != nil {
+		return nil, fmt.Errorf("setting up the schema registry: %w", err)
+	}
+	return &client{url: cfg.URL, api: api}, nil
+}
+
+// version is a schema in the registry.
+type version struct {
+	id     int
+	schema *Schema // nil for a foreign schema that Parse does not support
+	text   string  // the registry's text; set only if schema is nil
+}
+
+// latest returns the latest version of a subject, as a schema of this format; nil if the subject
+// has none.
+func (c *client) latest(ctx context.Context, subject, format string) (*version, error) {
+	found, err := c.api.SchemaByVersion(ctx, subject, -1)
+	if statusOf(err) == http.StatusNotFound {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, c.fault("fetching subject "+subject, err)
+	}
+	if rule := transformOnWrite(found.SchemaRuleSet); rule != "" {
+		return nil, &kafkasync.Fault{
+			Class: kafkasync.Wait, What: fmt.Sprintf("subject %s requires producers to execute the schema registry rule %q, "+
+				"but kafkasync does not support registry rules", subject, rule),
+			Risk: "fields that the registry rule should encrypt would be published in plain text",
+			Fix:  "register a schema version without the registry rule; or set a different topic or subject for the table",
+		}
+	}
+	// Ignore the response's schema type: some registries omit it, and no schema parses in two
+	// formats.
+	if s, ok := Parse(format, found.Schema.Schema); ok {
+		return &version{id: found.ID, schema: s}, nil
+	}
+	return &version{id: found.ID, text: found.Schema.Schema}, nil
+}
+
+// transformOnWrite returns the name of a Confluent data contract rule that transforms values on
+// write, or "" if there is none.
+func transformOnWrite(rules *sr.SchemaRuleSet) string {
+	if rules == nil {
+		return ""
+	}
+	for _, rule := range rules.DomainRules {
+		if !rule.Disabled && rule.Kind == sr.SchemaRuleKindTransform && (rule.Mode == sr.SchemaRuleModeWrite || rule.Mode == sr.SchemaRuleModeWriteRead) {
+			return cmp.Or(rule.Name, rule.Type)
+		}
+	}
+	return ""
+}
+
+// isCompatibilityNone reports whether a subject's compatibility level is NONE. It returns false if
+// the user may not read the level.
+func (c *client) isCompatibilityNone(ctx context.Context, subject string) (bool, error) {
+	got := c.api.Compatibility(sr.WithParams(ctx, sr.DefaultToGlobal), subject)[0]
+	if statusOf(got.Err) == http.StatusNotFound { // not every registry supports defaultToGlobal
+		got = c.api.Compatibility(ctx)[0]
+	}
+	if status := statusOf(got.Err); status >= http.StatusBadRequest && status < http.StatusInternalServerError {
+		return false, nil
+	}
+	return got.Level == sr.CompatNone, c.fault("fetching the compatibility level of subject "+subject, got.Err)
+}
+
+// rejectedError is a registry's rejection of a schema for a reason other than compatibility.
+type rejectedError struct {
+	error
+	fix string
+}
+
+// rejectionOf returns the reason if err is the registry's rejection of a schema, and nil otherwise.
+func rejectionOf(err error) error {
+	answer, ok := errors.AsType[*sr.ResponseError](err)
+	if !ok || answer.StatusCode != http.StatusConflict && answer.StatusCode != http.StatusUnprocessableEntity {
+		return nil
+	}
+	const invalid, notPermitted, tooLarge = 42201, 42205, 42209
+	switch answer.ErrorCode {
+	case invalid:
+		return &rejectedError{brief(err), "find the column in the registry's error, and rename or omit it under payload: in the table rule"}
+	case notPermitted:
+		return &rejectedError{brief(err), "set the mode of the subject or the registry back to READWRITE; or, if the registry has moved, " +
+			"set registry.url to the new address"}
+	case tooLarge:
+		return &rejectedError{brief(err), "in the table rule, list fewer columns under payload to make the schema smaller, " +
+			"and set a different topic or subject"}
+	}
+	return brief(err)
+}
+
+// register adds a schema to a subject, unless it is already a version, and returns its ID. rejected
+// is the registry's reason for rejecting it.
+func (c *client) register(ctx context.Context, subject string, s *Schema) (id int, rejected, err error) {
+	id, err = c.api.RegisterSchema(ctx, subject, s.request(), -1, -1)
+	if rejected := rejectionOf(err); rejected != nil {
+		return 0, rejected, nil
+	}
+	return id, nil, c.fault("registering a schema under subject "+subject, err)
+}
+
+// dryRun is register without changing the registry, for a subject that has a version. The ID is 0.
+func (c *client) dryRun(ctx context.Context, subject string, s *Schema) (id int, rejected, err error) {
+	// asRegistration also covers the _TRANSITIVE levels, but not every registry supports it.
+	const latest, asRegistration = -1, -2
+	ctx = sr.WithParams(ctx, sr.Verbose)
+	result, err := c.api.CheckCompatibility(ctx, subject, asRegistration, s.request())
+	if statusOf(err) != 0 && rejectionOf(err) == nil {
+		result, err = c.api.CheckCompatibility(ctx, subject, latest, s.request())
+	}
+	switch rejected := rejectionOf(err); {
+	case rejected != nil:
+		return 0, rejected, nil
+	case err == nil && !result.Is && len(result.Messages) > 0:
+		return 0, fmt.Errorf("the schema is not compatible: %.300q", strings.Join(result.Messages, "; ")), nil
+	case err == nil && !result.Is:
+		return 0, errors.New("the schema is not compatible with the subject's versions"), nil
+	}
+	return 0, nil, c.fault("checking a schema's compatibility under subject "+subject, err)
+}
+
+func (s *Schema) request() sr.Schema {
+	kinds := map[string]sr.SchemaType{route.Avro: sr.TypeAvro, route.Protobuf: sr.TypeProtobuf, route.JSONSchema: sr.TypeJSON}
+	return sr.Schema{Schema: s.Text(), Type: kinds[s.format]}
+}
+
+// statusOf returns the HTTP status of an error; 0 if it has none.
+func statusOf(err error) int {
+	if answer, ok := errors.AsType[*sr.ResponseError](err); ok {
+		return answer.StatusCode
+	}
+	return 0
+}
+
+// brief shortens an error response, which may be a proxy's whole HTML page.
+func brief(err error) error {
+	return fmt.Errorf("HTTP %d %.300q", statusOf(err), err.Error())
+}
+
+// fault wraps a request's error in a Fault with a fix. It returns nil for nil.
+func (c *client) fault(doing string, err error) error {
+	if err == nil {
+		return nil
+	}
+	f := &kafkasync.Fault{
+		Class: kafkasync.Retry, What: fmt.Sprintf("%s: the schema registry at %s does not respond", doing, c.url), Err: err,
+		Fix: "start the registry, or correct registry.url; the changes stay in the WAL or binlog until the registry responds",
+	}
+	if _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); untrusted {
+		f.Class, f.What = kafkasync.Wait, fmt.Sprintf("%s: the certificate of the schema registry at %s is not trusted", doing, c.url)
+		f.Fix = "set registry.ca to a file with the CA certificate, and use the certificate's host name in registry.url"
+	}
+	switch status := statusOf(err); status {
+	case 0:
+		return f
+	case http.StatusUnauthorized, http.StatusForbidden:
+		f.Class, f.What = kafkasync.Wait, fmt.Sprintf("%s: the schema registry at %s rejects the credentials", doing, c.url)
+		f.Fix = "correct registry.username and registry.password, or registry.token; the user must be allowed to read and write the subject"
+	case http.StatusNotFound, http.StatusMethodNotAllowed:
+		f.Class, f.What = kafkasync.Wait, fmt.Sprintf("%s: there is no schema registry at %s", doing, c.url)
+		f.Fix = "correct registry.url; Apicurio's URL ends with /apis/ccompat/v7 or /apis/ccompat/v6"
+	default:
+		f.What, f.Fix = fmt.Sprintf("%s: the schema registry at %s returned an error", doing, c.url), "check the schema registry's log"
+	}
+	f.Err = brief(err)
+	return f
+}

@@ -1,0 +1,245 @@
+package schema
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// retryInterval is the wait before a rejected schema is submitted, and its rejection logged, again.
+const retryInterval = time.Minute
+
+// Registry registers schemas and caches their IDs for the life of the process. It is safe for
+// concurrent use.
+type Registry struct {
+	client     *client
+	log        *slog.Logger
+	retryAfter time.Duration
+
+	// Held during registry requests, so that the change stream and a backfill do not both create
+	// the next version.
+	mu    sync.Mutex
+	known map[string]*choice // by subject and the schema from Of
+
+	// A *kafkasync.Fault by table. Not guarded by mu, because the status must not wait for the
+	// registry.
+	rejections sync.Map
+}
+
+// choice is the schema version that a payload is encoded with.
+type choice struct {
+	version
+	// rejection is set if the registry rejected the payload's schema. version is then the subject's
+	// latest version.
+	rejection *kafkasync.Fault
+	asked     time.Time
+}
+
+// New returns a Registry without connecting to the registry.
+func New(cfg Config, log *slog.Logger) (*Registry, error) {
+	c, err := newClient(cfg)
+	return &Registry{client: c, log: log, retryAfter: retryInterval, known: map[string]*choice{}}, err
+}
+
+// Encoder returns a payload's encoder, and registers the payload's schema if it is new. The encoder
+// may use ctx for its whole lifetime.
+//
+// If the registry rejects the schema, rows are encoded with the subject's latest version, so that a
+// migration blocks nothing while its values still fit. The first value that does not fit causes a
+// Fault of class Wait.
+func (r *Registry) Encoder(ctx context.Context, p *route.Payload) (route.Encoder, error) {
+	wanted, err := Of(p)
+	if err != nil {
+		return nil, err
+	}
+	key := Subject(p) + "\n" + wanted.Text()
+	e := &encoder{
+		retryAfter: r.retryAfter, payload: p,
+		choose: func() (*choice, error) {
+			chosen, err := r.choose(ctx, key, p, wanted)
+			if err == nil {
+				r.rejections.Store(p.Table, chosen.rejection)
+			}
+			return chosen, err
+		},
+		forget: func() {
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			delete(r.known, key)
+		},
+	}
+	return e, e.renew()
+}
+
+// Refusals returns a Fault for each table that is encoded with a previous schema, sorted by
+// message. Any of these tables may block the pipeline at its next change.
+func (r *Registry) Refusals() (all []kafkasync.Fault) {
+	r.rejections.Range(func(_, value any) bool {
+		if f := value.(*kafkasync.Fault); f != nil {
+			all = append(all, kafkasync.Fault{What: f.Summary(), Risk: "the first value that does not fit the previous schema will " +
+				"block the pipeline", Fix: f.Fix})
+		}
+		return true
+	})
+	slices.SortFunc(all, func(a, b kafkasync.Fault) int { return strings.Compare(a.What, b.What) })
+	return all
+}
+
+// choose returns the cached choice for a schema, or asks the registry.
+func (r *Registry) choose(ctx context.Context, key string, p *route.Payload, wanted *Schema) (*choice, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	known := r.known[key]
+	if known != nil && (known.rejection == nil || time.Since(known.asked) < r.retryAfter) {
+		return known, nil
+	}
+	made, err := r.offer(ctx, p, wanted, r.client.register)
+	switch {
+	case err != nil && known == nil:
+		return nil, err
+	case err != nil: // keep the current version while the registry is unavailable
+		made = &choice{version: known.version, rejection: known.rejection}
+	}
+	if made.rejection != nil {
+		r.log.WarnContext(ctx, "the registry rejected a new schema; rows are encoded with the previous schema as long as "+
+			"they fit it", "table", p.Table, "err", made.rejection)
+	}
+	made.asked, r.known[key] = time.Now(), made
+	return made, nil
+}
+
+// offer passes the next version of a payload's subject to register, unless the latest version
+// already covers the payload. A rejection is an error only if the latest version is unusable too.
+func (r *Registry) offer(ctx context.Context, p *route.Payload, wanted *Schema,
+	register func(context.Context, string, *Schema) (id int, rejected, err error),
+) (*choice, error) {
+	subject := Subject(p)
+	latest, err := r.client.latest(ctx, subject, p.Format.Name)
+	if err != nil {
+		return nil, err
+	}
+	usable := latest != nil && latest.schema != nil
+	changes := ""
+	if usable {
+		if changes = wanted.changes(latest.schema); changes == "" {
+			return &choice{version: *latest}, nil
+		}
+		wanted = wanted.after(latest.schema)
+	}
+	var id int
+	rejected, err := r.veto(ctx, p, wanted, latest)
+	if rejected == nil && err == nil {
+		id, rejected, err = register(ctx, subject, wanted)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if rejected == nil {
+		return &choice{version: version{id: id, schema: wanted}}, nil
+	}
+	fault := r.rejection(p, wanted, changes, rejected)
+	if !usable {
+		return nil, fault
+	}
+	return &choice{version: *latest, rejection: fault}, nil
+}
+
+// veto returns a reason not to register a schema that the registry might accept but that would
+// break consumers.
+func (r *Registry) veto(ctx context.Context, p *route.Payload, wanted *Schema, latest *version) (rejected, err error) {
+	switch {
+	case latest == nil:
+	case p.Format.Bare:
+		return errBare, nil
+	case latest.schema != nil:
+		rejected = wanted.misread(latest.schema)
+	case p.Format.Name == route.Protobuf:
+		rejected = wanted.renumbers(latest.text)
+	}
+	if rejected == nil {
+		return nil, nil
+	}
+	if anything, err := r.client.isCompatibilityNone(ctx, Subject(p)); anything || err != nil {
+		return nil, err
+	}
+	return rejected, nil
+}
+
+var errBare = errors.New("with schema_id: none, consumers decode with the subject's latest version, " +
+	"and would misread messages that were encoded with the previous schema")
+
+// rejection returns the Fault for a schema that cannot become a version of its subject.
+func (r *Registry) rejection(p *route.Payload, wanted *Schema, changes string, why error) *kafkasync.Fault {
+	subject := Subject(p)
+	f := &kafkasync.Fault{
+		Class: kafkasync.Wait, What: fmt.Sprintf("the schema of %s cannot be registered under subject %s", p.Table, subject), Err: why,
+		Fix: fmt.Sprintf("once all consumers can read the new schema, turn off the subject's compatibility check: "+
+			`curl -X PUT -H 'Content-Type: application/json' -d '{"compatibility":"NONE"}' %s/config/%s `+
+			"(restore the compatibility level when 'kafkasync check' reports that the new schema is registered); "+
+			"or set a different topic or subject in the table rule", r.client.url, url.PathEscape(subject)),
+	}
+	if changes != "" {
+		f.What += " (" + changes + ")"
+	}
+	if rejected, ok := errors.AsType[*rejectedError](why); ok {
+		f.Fix = rejected.fix
+	} else if p.Format.Bare {
+		// Rows from before the migration may be read again. If one came first, the new subject
+		// would get the previous schema and reject the new one as well.
+		f.Fix = fmt.Sprintf("register the new schema under another name: curl -H 'Content-Type: application/json' -d '%s' %s/subjects/%s_v2/versions; "+
+			"then use %s_v2 as the event name in key_format (the part before the #), and make the consumers handle both event names",
+			marshal(map[string]string{"schema": wanted.Text()}), r.client.url, url.PathEscape(subject), subject)
+	}
+	return f
+}
+
+// encoder encodes a payload's rows, and switches to the payload's own schema once the registry
+// accepts it.
+type encoder struct {
+	payload    *route.Payload
+	choose     func() (*choice, error)
+	forget     func() // makes the next choose ask the registry
+	retryAfter time.Duration
+
+	chosen *choice
+	writer *Writer
+}
+
+func (e *encoder) renew() error {
+	chosen, err := e.choose()
+	if err == nil {
+		e.chosen, e.writer = chosen, chosen.schema.Writer(e.payload, chosen.id)
+	}
+	return err
+}
+
+// Append implements route.Encoder.
+func (e *encoder) Append(dst []byte, row []source.Value) ([]byte, error) {
+	if e.chosen.rejection != nil && time.Since(e.chosen.asked) >= e.retryAfter {
+		if err := e.renew(); err != nil {
+			return dst, err
+		}
+	}
+	out, err := e.writer.Append(dst, row)
+	if err == nil {
+		return out, nil
+	}
+	misfit, ok := errors.AsType[*misfitError](err)
+	if !ok || e.chosen.rejection == nil {
+		return dst, fmt.Errorf("encoding a row of %s: %w", e.payload.Table, err)
+	}
+	e.forget() // so that the next run notices an operator's fix immediately
+	fault := *e.chosen.rejection
+	fault.What = fmt.Sprintf("%s, and a value of the field %s does not fit the previous schema", fault.What, misfit.field)
+	return dst, &fault
+}

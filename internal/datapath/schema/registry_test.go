@@ -1,0 +1,270 @@
+package schema
+
+import (
+	"encoding/pem"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/sr"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+func TestMain(m *testing.M) { devtest.Main(m) }
+
+// registryProxy fronts the real registry with TLS and authentication.
+type registryProxy struct {
+	t        *testing.T
+	cfg      Config
+	away     atomic.Bool
+	requests atomic.Int64
+	log      strings.Builder
+}
+
+func newRegistryProxy(t *testing.T) *registryProxy {
+	t.Helper()
+	behind, err := url.Parse(devtest.Registry(t).URL())
+	if err != nil {
+		t.Fatal(err)
+	}
+	g, proxy := &registryProxy{t: t}, httputil.NewSingleHostReverseProxy(behind)
+	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		g.requests.Add(1)
+		name, password, _ := r.BasicAuth()
+		switch {
+		case g.away.Load():
+			panic(http.ErrAbortHandler)
+		case name+":"+password != "cdc:s3cret" && r.Header.Get("Authorization") != "Bearer t0ken":
+			http.Error(w, "who is there?", http.StatusUnauthorized)
+		default:
+			r.Header.Del("Authorization")
+			proxy.ServeHTTP(w, r)
+		}
+	}))
+	t.Cleanup(server.Close)
+	g.cfg = Config{URL: server.URL, Username: "cdc", Password: "s3cret", CA: filepath.Join(t.TempDir(), "ca.pem")}
+	if err := os.WriteFile(g.cfg.CA, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return g
+}
+
+// registry returns the registry of a process that has just started.
+func (g *registryProxy) registry() *Registry {
+	g.t.Helper()
+	r, err := New(g.cfg, slog.New(slog.NewTextHandler(&g.log, nil)))
+	if err != nil {
+		g.t.Fatal(err)
+	}
+	return r
+}
+
+func (g *registryProxy) level(p *route.Payload, level sr.CompatibilityLevel) {
+	g.t.Helper()
+	if got := g.registry().client.api.SetCompatibility(g.t.Context(), sr.SetCompatibility{Level: level}, Subject(p)); got[0].Err != nil {
+		g.t.Fatal(got[0].Err)
+	}
+}
+
+// roundTrip encodes a row and decodes it with the schema that its value names. It returns the JSON,
+// or the error with its class.
+func (g *registryProxy) roundTrip(r *Registry, p *route.Payload, row ...source.Value) string {
+	g.t.Helper()
+	e, err := r.Encoder(g.t.Context(), p)
+	if err != nil {
+		return fmt.Sprintf("%s: %v", kafkasync.ClassOf(err), err)
+	}
+	return g.written(e, row...)
+}
+
+func (g *registryProxy) written(e route.Encoder, row ...source.Value) string {
+	g.t.Helper()
+	written, err := e.Append(nil, row)
+	if err != nil {
+		return fmt.Sprintf("%s: %v", kafkasync.ClassOf(err), err)
+	}
+	reader, err := NewReader(Config{URL: devtest.Registry(g.t).URL()})
+	if err != nil {
+		g.t.Fatal(err)
+	}
+	text, err := reader.JSON(g.t.Context(), written)
+	if err != nil {
+		g.t.Fatal(err)
+	}
+	return string(text)
+}
+
+func (g *registryProxy) checked(p *route.Payload) (text string) {
+	for _, f := range g.registry().Check(g.t.Context(), []route.Payload{*p}) {
+		text += fmt.Sprintf("%s %s %s; %s\n", f.ID, f.Severity, f.What, f.Fix)
+	}
+	return text
+}
+
+func has(t *testing.T, got string, parts ...string) {
+	t.Helper()
+	for _, part := range parts {
+		if !strings.Contains(got, part) {
+			t.Errorf("got %q, want %q in it", got, part)
+		}
+	}
+}
+
+var (
+	number, words = typed(source.TypeBigInt), typed(source.TypeText)
+	one, two      = value(source.BigInt, "1"), value(source.Text, "two")
+)
+
+func TestRegistry_OrdinaryMigrationsAreBackwardCompatible(t *testing.T) {
+	for _, format := range formats {
+		t.Run(format, func(t *testing.T) {
+			g, topic := newRegistryProxy(t), devtest.Topic(t)
+			r, p := g.registry(), payloadOf(format, topic, typed(source.TypeInt), words)
+			has(t, g.checked(p), "F01 ok", "F02 ok", "with the table's next message")
+			has(t, g.roundTrip(r, p, one, two), `{"a":1,"b":"two"}`)
+			g.level(p, sr.CompatBackward)
+
+			p = payloadOf(format, topic, number, words)
+			has(t, g.checked(p), "F02 ok", "is registered under subject")
+
+			p.Names, p.Types = []string{"c", "a"}, []source.Type{typed(source.TypeFloat), number} // b has left, and c stands first
+			has(t, g.checked(p), "F02 ok", "with the table's next message")
+			want := map[bool]string{false: `{"a":1,"b":null,"c":0.5}`, true: `{"c":0.5,"a":1}`}[format == route.JSONSchema]
+			has(t, g.roundTrip(r, p, value(source.Float, "0.5"), one), want)
+
+			p.Types[0] = source.Type{} // another node reads rows from before c was added
+			has(t, g.roundTrip(g.registry(), p, source.Value{}, one), `"a":1`)
+			if versions, err := r.client.api.SubjectVersions(t.Context(), Subject(p)); err != nil || len(versions) != 2 || g.log.Len() > 0 {
+				t.Errorf("got the versions %v, %v and the log %q, want two and no warning", versions, err, g.log.String())
+			}
+		})
+	}
+}
+
+func TestRegistry_RejectedMigrationBlocksOnlyMisfitValues(t *testing.T) {
+	for _, format := range formats {
+		t.Run(format, func(t *testing.T) {
+			g, topic := newRegistryProxy(t), devtest.Topic(t)
+			r, before, after := g.registry(), payloadOf(format, topic, number), payloadOf(format, topic, words)
+			has(t, g.roundTrip(r, before, one), `{"a":1}`)
+			g.level(before, sr.CompatBackward)
+
+			says := []string{"a changed from an integer to text", `{"compatibility":"NONE"}' ` + g.cfg.URL + "/config/" + topic + "-value"}
+			has(t, g.checked(after), append(says, "F02 error")...)
+			has(t, g.roundTrip(r, after, value(source.Text, "2")), `{"a":2}`)
+			has(t, g.log.String(), "WARN", says[0])
+			has(t, fmt.Sprint(r.Refusals()), says...)
+			has(t, g.roundTrip(r, after, two), append(says, "wait: ", "a value of the field a does not fit")...)
+
+			patient := g.registry()
+			patient.retryAfter = 0
+			running, err := patient.Encoder(t.Context(), after)
+			if err != nil {
+				t.Fatal(err)
+			}
+			g.away.Store(true)
+			has(t, g.written(running, value(source.Text, "3")), `{"a":3}`)
+			g.away.Store(false)
+
+			g.level(after, sr.CompatNone)
+			has(t, g.roundTrip(r, after, two), `{"a":"two"}`)
+			if left := r.Refusals(); len(left) > 0 {
+				t.Errorf("got %v, want no refusal once the schema is taken", left)
+			}
+			has(t, g.written(running, value(source.Text, "4")), `{"a":"4"}`)
+		})
+	}
+}
+
+func TestRegistry_DoesNotEncodeWithForeignSchema(t *testing.T) {
+	g := newRegistryProxy(t)
+	r, p := g.registry(), payloadOf(route.Avro, devtest.Topic(t), number)
+	if _, err := r.client.api.RegisterSchema(t.Context(), Subject(p), sr.Schema{Schema: `{"type":"record","name":"other","fields":[{"name":"a","type":"string"}]}`}, -1, -1); err != nil {
+		t.Fatal(err)
+	}
+	g.level(p, sr.CompatBackward)
+	has(t, g.roundTrip(r, p, one), "wait: the schema of "+p.Table+" cannot be registered under subject "+Subject(p), "a different topic or subject")
+}
+
+func TestRegistry_BareSubjectGetsNoSecondVersion(t *testing.T) {
+	g, event := newRegistryProxy(t), devtest.Topic(t)
+	bare := func(types ...source.Type) *route.Payload {
+		p := payloadOf(route.Avro, "events", types...)
+		p.Format.Bare, p.Event = true, event
+		return p
+	}
+	r := g.registry()
+	has(t, g.roundTrip(r, bare(number), one), "\x02\x02")
+	has(t, g.roundTrip(r, bare(number, words), one, two), "wait: ", "b is new", event+"_v2")
+	if got := g.roundTrip(r, bare(number, words), one, source.Value{Kind: source.Null}); got != "\x02\x02" {
+		t.Errorf("got %q, want the bytes of the first version", got)
+	}
+
+	// The fix also works if a row from before the migration is read again.
+	command := regexp.MustCompile(`-d '(.*)' (\S+);`).FindStringSubmatch(g.roundTrip(r, bare(number, words), one, two))
+	address := strings.Replace(command[2], g.cfg.URL, devtest.Registry(t).URL(), 1)
+	request, err := http.NewRequestWithContext(t.Context(), http.MethodPost, address, strings.NewReader(command[1]))
+	if err != nil {
+		t.Fatal(err)
+	}
+	request.Header.Set("Content-Type", "application/json")
+	response, err := http.DefaultClient.Do(request)
+	if err != nil || response.Body.Close() != nil || response.StatusCode != http.StatusOK {
+		t.Fatalf("registering the schema of the fix: got %v, %v", response, err)
+	}
+	event += "_v2"
+	has(t, g.roundTrip(r, bare(number), one), "\x02\x02\x00")
+	has(t, g.roundTrip(r, bare(number, words), one, two), "\x02\x02\x02\x06two")
+}
+
+func TestRegistry_OutageBlocksOnlyNewSchemas(t *testing.T) {
+	g := newRegistryProxy(t)
+	r, p := g.registry(), payloadOf(route.Avro, devtest.Topic(t), number)
+	g.away.Store(true)
+	has(t, g.checked(p), "F01 error", "does not respond")
+	has(t, g.roundTrip(r, p, one), "retry: ", "does not respond")
+	g.away.Store(false)
+	has(t, g.roundTrip(r, p, one), `{"a":1}`)
+
+	g.away.Store(true)
+	asked := g.requests.Load()
+	has(t, g.roundTrip(r, p, one), `{"a":1}`)
+	if got := g.requests.Load() - asked; got != 0 {
+		t.Errorf("got %d requests for a schema that is known, want none", got)
+	}
+	has(t, g.roundTrip(r, payloadOf(route.Avro, p.Topic, number, words), one, two), "retry: ", "does not respond")
+}
+
+func TestRegistry_NamesWrongSetting(t *testing.T) {
+	g := newRegistryProxy(t)
+	good, p := g.cfg, payloadOf(route.Avro, devtest.Topic(t), number)
+	for want, change := range map[string]func(*Config){
+		"rejects the credentials":     func(c *Config) { c.Password = "wr0ng" },
+		"is not trusted":              func(c *Config) { c.CA = "" },
+		"there is no schema registry": func(c *Config) { c.URL += "/elsewhere" },
+	} {
+		g.cfg = good
+		change(&g.cfg)
+		got := g.roundTrip(g.registry(), p, one)
+		has(t, got, "wait: ", want)
+		has(t, g.checked(p), "F01 error", want)
+		if shown := fmt.Sprintf("%s %v %#v", got, g.cfg, g.cfg); strings.Contains(shown, g.cfg.Password) {
+			t.Errorf("got the password in %s", shown)
+		}
+	}
+	g.cfg = Config{URL: good.URL, CA: good.CA, Token: "t0ken"}
+	has(t, g.roundTrip(g.registry(), p, one), `{"a":1}`)
+}

@@ -1,0 +1,262 @@
+// Package schema encodes message values as Avro, Protobuf or JSON with a schema, and registers the
+// schemas in a Confluent-compatible schema registry.
+//
+// A schema is a flat record whose fields are all nullable. It is built from the columns of the
+// payload and from the latest version of its subject: fields keep their order, and a field that was
+// removed from the payload stays, as null. So only a column whose type changes can produce a
+// version that is incompatible with old readers.
+package schema
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// Schema is a record in one of the formats. It is immutable.
+type Schema struct {
+	format string // route.Avro, route.Protobuf or route.JSONSchema
+	name   string // of the record, with its namespace
+	fields []field
+
+	// Statements that the subject's owner added to a Protobuf schema. The next version keeps them.
+	options  []string // file-level statements
+	reserved []string // message-level statements
+}
+
+// field is one field of a record.
+type field struct {
+	name   string
+	number int // Protobuf only
+	// Type is normalized, so columns that the format does not distinguish have equal types: see
+	// typeIn.
+	source.Type
+	textBranch bool // Avro only: the union has a third branch
+}
+
+// Of returns the schema of a payload for a subject that has no version yet. It leaves out columns
+// whose type is not known.
+func Of(p *route.Payload) (*Schema, error) {
+	s := &Schema{format: p.Format.Name, name: recordName(p)}
+	columns := map[string]string{}
+	for i, column := range p.Names {
+		name := s.fieldName(column)
+		if other, taken := columns[name]; taken {
+			return nil, &kafkasync.Fault{
+				Class: kafkasync.Stop,
+				What: fmt.Sprintf("the columns %q and %q of %s would both map to the field %s, "+
+					"because a name in %s may contain only A-Z, a-z, 0-9 and _", other, column, p.Table, name, s.format),
+				Fix: fmt.Sprintf("rename one of the columns under payload: in the table rule for %s, "+
+					"for example {new_name: %q}", p.Table, column),
+			}
+		}
+		columns[name] = column
+		if p.Types[i].Base != source.TypeUnknown {
+			s.put(s.fieldOf(p, i))
+		}
+	}
+	return s, nil
+}
+
+// fieldOf returns the field that a column of a payload needs, without a number.
+func (s *Schema) fieldOf(p *route.Payload, column int) field {
+	f := field{name: s.fieldName(p.Names[column]), Type: typeIn(s.format, p.Types[column], p.Encoding)}
+	switch {
+	case s.format != route.Avro:
+	case !p.Format.Nullable:
+		f.textBranch = f.Base == source.TypeUnsigned || isLogical(f.Type)
+	case f.Base == source.TypeUnsigned: // with a long, ids of 2^63 and above would become null
+		f.Type = source.DecimalType(len("18446744073709551615"), 0)
+	}
+	return f
+}
+
+// Parse parses a schema of the kind that Text writes. It returns false for any other, such as one
+// with a nested record or a non-nullable field.
+func Parse(format, text string) (*Schema, bool) {
+	s := &Schema{format: format}
+	switch format {
+	case route.Avro:
+		return s, s.parseAvro(text)
+	case route.Protobuf:
+		return s, s.parseProtobuf(text)
+	default:
+		return s, s.parseJSON(text)
+	}
+}
+
+// Text returns the schema in the registry's text format.
+func (s *Schema) Text() string {
+	switch s.format {
+	case route.Avro:
+		return s.avroText()
+	case route.Protobuf:
+		return s.protobufText()
+	default:
+		return s.jsonText()
+	}
+}
+
+// after returns s as the version that follows latest.
+func (s *Schema) after(latest *Schema) *Schema {
+	next := &Schema{format: s.format, name: s.name, fields: slices.Clone(latest.fields), options: latest.options, reserved: latest.reserved}
+	names := s.names()
+	for _, f := range s.fields {
+		if at := latest.match(f.name, names); at >= 0 {
+			f.name = latest.fields[at].name
+		}
+		next.put(f)
+	}
+	return next
+}
+
+func (s *Schema) names() []string {
+	names := make([]string, len(s.fields))
+	for i, f := range s.fields {
+		names[i] = f.name
+	}
+	return names
+}
+
+// put appends a field, or updates the type of the field with that name.
+func (s *Schema) put(f field) {
+	if at := s.find(f.name); at >= 0 {
+		s.fields[at].Type, s.fields[at].textBranch = f.Type, f.textBranch
+		return
+	}
+	if f.number = 0; s.format == route.Protobuf {
+		f.number = s.nextNumber()
+	}
+	s.fields = append(s.fields, f)
+}
+
+// find returns the index of a field; -1 if there is none.
+func (s *Schema) find(name string) int {
+	return slices.IndexFunc(s.fields, func(f field) bool { return f.name == name })
+}
+
+// match returns the index of the field that a column is written to, or -1. all holds the field
+// names of the whole payload. In Protobuf, a column renamed from userId to user_id keeps its field,
+// because protoc rejects a message with both names.
+func (s *Schema) match(name string, all []string) int {
+	at := s.find(name)
+	if at >= 0 || s.format != route.Protobuf || slices.ContainsFunc(all, func(other string) bool { return other != name && clash(other, name) }) {
+		return at
+	}
+	return slices.IndexFunc(s.fields, func(f field) bool { return clash(f.name, name) })
+}
+
+// changes describes how the fields of s differ from those of latest, or returns "" if they do not.
+func (s *Schema) changes(latest *Schema) string {
+	var all []string
+	names := s.names()
+	for _, f := range s.fields {
+		switch at := latest.match(f.name, names); {
+		case at < 0:
+			all = append(all, f.name+" is new")
+		case latest.fields[at].Type != f.Type:
+			all = append(all, fmt.Sprintf("%s changed from %s to %s", f.name, typeName(latest.fields[at].Type), typeName(f.Type)))
+		case latest.fields[at].textBranch != f.textBranch:
+			all = append(all, f.name+" has a different union type")
+		}
+	}
+	return strings.Join(all, ", ")
+}
+
+// typeIn returns the type that a column has in a format. All integers have 64 bits, so that the
+// commonest migration of an id, to bigint, needs no new version.
+func typeIn(format string, t source.Type, enc route.Encoding) source.Type {
+	big := t.Base == source.TypeBigInt || t.Base == source.TypeUnsigned
+	json := format == route.JSONSchema
+	switch {
+	case json && (big && enc.BigintAsString || t.Base == source.TypeBinary), format != route.Avro && t.Base > source.TypeText:
+		return source.Type{Base: source.TypeText}
+	case t.Base == source.TypeInt, json && big:
+		return source.Type{Base: source.TypeBigInt}
+	}
+	return t
+}
+
+// typeName names a type for an operator.
+func typeName(t source.Type) string {
+	if t.Base == source.TypeDecimal {
+		return fmt.Sprintf("decimal(%d,%d)", t.Precision, t.Scale)
+	}
+	return map[source.Base]string{
+		source.TypeBigInt: "an integer", source.TypeUnsigned: "an unsigned integer", source.TypeFloat: "a float", source.TypeBool: "a boolean",
+		source.TypeBinary: "bytes", source.TypeText: "text", source.TypeDate: "a date", source.TypeTime: "a time",
+		source.TypeLocalTimestamp: "a timestamp without a zone", source.TypeTimestamp: "a timestamp",
+	}[t.Base]
+}
+
+// Subject returns the subject under which the schema of a payload is registered.
+func Subject(p *route.Payload) string {
+	switch {
+	case p.Format.Bare: // a reader has only the key to find the schema
+		return p.Event
+	case p.Format.Subject == route.SubjectRecord:
+		return recordName(p)
+	case p.Format.Subject == route.SubjectTopicRecord:
+		return p.Topic + "-" + recordName(p)
+	}
+	return p.Topic + "-value"
+}
+
+// recordName returns the full name of a payload's record. A registry rejects a version with a
+// different name, and tables can share a topic or be renamed, so the name depends on the table only
+// if the subject does.
+func recordName(p *route.Payload) string {
+	switch {
+	case p.Format.Bare:
+		return "kafkasync." + identifier(p.Event)
+	case p.Format.Subject == route.SubjectRecord, p.Format.Subject == route.SubjectTopicRecord:
+		schema, table := source.SplitName(p.Table)
+		return identifier(p.Pipeline) + "." + identifier(schema) + "." + identifier(table)
+	}
+	return "kafkasync." + identifier(p.Topic)
+}
+
+// splitName returns the namespace of the record, and its name within it.
+func (s *Schema) splitName() (namespace, name string) {
+	at := strings.LastIndexByte(s.name, '.')
+	return s.name[:at], s.name[at+1:]
+}
+
+// fieldName returns the name of a column's field.
+func (s *Schema) fieldName(column string) string {
+	if s.format == route.JSONSchema {
+		return column
+	}
+	return identifier(column)
+}
+
+// identifier returns a name that Avro and Protobuf allow.
+func identifier(name string) string {
+	name = strings.Map(func(r rune) rune {
+		if r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' {
+			return r
+		}
+		return '_'
+	}, name)
+	if name == "" || name[0] <= '9' {
+		return "_" + name
+	}
+	return name
+}
+
+// parseType finds the type for which write returns text. decimal is the only decimal type to try.
+// TypeText is tried first, because some formats write many types as text.
+func parseType(text string, decimal source.Type, write func(source.Type) string) (source.Type, bool) {
+	candidates := []source.Type{{Base: source.TypeText}, decimal}
+	for base := source.TypeBigInt; base <= source.TypeTimestamp; base++ {
+		if base != source.TypeDecimal {
+			candidates = append(candidates, source.Type{Base: base})
+		}
+	}
+	at := slices.IndexFunc(candidates, func(t source.Type) bool { return write(t) == text })
+	return candidates[max(at, 0)], at >= 0
+}

@@ -1,0 +1,231 @@
+package schema
+
+import (
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"unicode/utf8"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// headerSize is the length of a value's prefix: a zero byte and the four-byte schema ID.
+const headerSize = 5
+
+// Writer encodes a payload's rows with a schema. It implements route.Encoder.
+type Writer struct {
+	format   string
+	table    string
+	enc      route.Encoding
+	header   []byte
+	slots    []slot // in the order in which they are written
+	unmapped []slot // columns without a field
+}
+
+// slot pairs a field with the column that fills it.
+type slot struct {
+	field
+	column int // index in the payload; -1 if none
+	// orText is set if Avro may fall back to the text branch for a value that the type cannot hold.
+	orText bool
+	orNull bool   // fall back to null, because the union has no text branch
+	label  []byte // the value's prefix: the Protobuf tag, or the JSON name and colon
+}
+
+// misfitError is the error for a value that its field cannot hold, or that has no field.
+type misfitError struct{ field string }
+
+func (e *misfitError) Error() string {
+	return "a value of the field " + e.field + " does not fit the schema"
+}
+
+// Writer returns the writer for a payload's rows. id is the schema's ID in the registry.
+func (s *Schema) Writer(p *route.Payload, id int) *Writer {
+	w := &Writer{format: s.format, table: p.Table, enc: p.Encoding}
+	if !p.Format.Bare {
+		w.header = binary.BigEndian.AppendUint32([]byte{0}, uint32(id))
+	}
+	for _, f := range s.fields {
+		w.slots = append(w.slots, slot{field: f, column: -1})
+	}
+	names := make([]string, len(p.Names))
+	for i, column := range p.Names {
+		names[i] = s.fieldName(column)
+	}
+	for i, column := range p.Names {
+		if at := s.match(names[i], names); at >= 0 {
+			one := &w.slots[at]
+			// If the column's type has changed, every value could fall back to text, which
+			// KaufmannEx would read as the bytes of a decimal.
+			retyped := s.fieldOf(p, i).Type != one.Type
+			one.column, one.orText = i, one.textBranch && (!p.Format.Bare || !retyped)
+			one.orNull = p.Format.Nullable && isLogical(one.Type) && !retyped
+		} else {
+			w.unmapped = append(w.unmapped, slot{field: field{name: column}, column: i})
+		}
+	}
+	if s.format == route.Avro { // Avro has no labels: every field is written, in order
+		return w
+	}
+	w.slots = slices.DeleteFunc(w.slots, func(s slot) bool { return s.column < 0 })
+	slices.SortFunc(w.slots, func(a, b slot) int { return cmp.Compare(a.column, b.column) })
+	for i := range w.slots {
+		if one := &w.slots[i]; s.format == route.Protobuf {
+			one.label = binary.AppendUvarint(nil, one.tag())
+		} else {
+			one.label = appendLabel(nil, one.name)
+		}
+	}
+	return w
+}
+
+// Append appends the value of a message.
+func (w *Writer) Append(dst []byte, row []source.Value) ([]byte, error) {
+	for i := range w.unmapped {
+		if one := &w.unmapped[i]; !isNull(&row[one.column]) {
+			return dst, &misfitError{one.name}
+		}
+	}
+	dst = append(dst, w.header...)
+	var failed *slot
+	switch w.format {
+	case route.Avro:
+		dst, failed = w.appendAvro(dst, row)
+	case route.Protobuf:
+		dst, failed = w.appendProtobuf(dst, row)
+	default:
+		dst, failed = w.appendJSON(dst, row)
+	}
+	if failed == nil {
+		return dst, nil
+	}
+	if v := &row[failed.column]; v.Kind == source.Text && !utf8.Valid(v.Bytes) {
+		return dst, &kafkasync.Fault{
+			Class: kafkasync.Stop, What: fmt.Sprintf("field %q of a changed row of %s contains text that is not UTF-8", failed.name, w.table),
+			Risk: "the row's change cannot be published", Fix: "remove the column from the payload setting of the table rule for " + w.table,
+		}
+	}
+	return dst, &misfitError{failed.name}
+}
+
+func isNull(v *source.Value) bool { return v.Kind == source.Null || v.Kind == source.Absent }
+
+// The following functions report whether a field of their type can hold a value losslessly. The
+// value may have another type while the registry rejects the schema that it needs.
+
+func isText(v *source.Value) bool { return v.Kind != source.Binary && utf8.Valid(v.Bytes) }
+
+// isDigits reports whether an integer is written in canonical form: the text 007 is not the number
+// 7.
+func isDigits(v *source.Value) bool {
+	b := v.Bytes
+	return v.Kind != source.Binary && len(b) > 0 && b[0] != '+' && (len(b) == 1 || b[0] != '0' && (b[0] != '-' || b[1] != '0'))
+}
+
+func asInt(v *source.Value) (int64, bool) {
+	n, err := strconv.ParseInt(string(v.Bytes), 10, 64)
+	return n, err == nil && isDigits(v)
+}
+
+func asUnsigned(v *source.Value) (uint64, bool) {
+	n, err := strconv.ParseUint(string(v.Bytes), 10, 64)
+	return n, err == nil && isDigits(v)
+}
+
+func appendDouble(dst []byte, v *source.Value) ([]byte, bool) {
+	f, err := strconv.ParseFloat(string(v.Bytes), 64)
+	return binary.LittleEndian.AppendUint64(dst, math.Float64bits(f)), err == nil && (v.Kind == source.Float || v.Kind == source.Int)
+}
+
+func appendBool(dst []byte, v *source.Value) ([]byte, bool) {
+	if string(v.Bytes) == "true" {
+		return append(dst, 1), v.Kind != source.Binary
+	}
+	return append(dst, 0), v.Kind != source.Binary && string(v.Bytes) == "false"
+}
+
+// errMalformed is the error for a value that does not match its schema.
+var errMalformed = errors.New("the message does not match its schema")
+
+// JSON converts a value, without its header, to the JSON that a table rule without a format would
+// produce. Omitted fields become null.
+func (s *Schema) JSON(value []byte, enc route.Encoding) ([]byte, error) {
+	if s.format == route.JSONSchema {
+		return value, nil
+	}
+	r := &reader{rest: value}
+	row := slices.Repeat([]source.Value{{Kind: source.Null}}, len(s.fields))
+	if s.format == route.Avro {
+		s.readAvro(r, row)
+	} else {
+		s.readProtobuf(r, row)
+	}
+	if r.broken || len(r.rest) > 0 {
+		return nil, errMalformed
+	}
+	out := []byte{'{'}
+	for i := range row {
+		if i > 0 {
+			out = append(out, ',')
+		}
+		var ok bool
+		if out, ok = route.AppendJSON(appendLabel(out, s.fields[i].name), &row[i], enc); !ok {
+			return nil, errMalformed
+		}
+	}
+	return append(out, '}'), nil
+}
+
+// reader consumes an encoded value. After a failure it returns zeros.
+type reader struct {
+	rest   []byte
+	broken bool
+}
+
+func (r *reader) fail() { r.rest, r.broken = nil, true }
+
+func (r *reader) take(n uint64) []byte {
+	if n > uint64(len(r.rest)) {
+		r.fail()
+		return nil
+	}
+	taken := r.rest[:n]
+	r.rest = r.rest[n:]
+	return taken
+}
+
+func (r *reader) uvarint() uint64 {
+	n, size := binary.Uvarint(r.rest)
+	if size <= 0 {
+		r.fail()
+		return 0
+	}
+	r.take(uint64(size))
+	return n
+}
+
+// long reads a number in Avro's zigzag encoding.
+func (r *reader) long() int64 {
+	n := r.uvarint()
+	return int64(n>>1) ^ -int64(n&1)
+}
+
+func (r *reader) double() source.Value {
+	var bits [8]byte
+	copy(bits[:], r.take(8))
+	return source.Value{Kind: source.Float, Bytes: source.AppendFloat(nil, math.Float64frombits(binary.LittleEndian.Uint64(bits[:])), 64)}
+}
+
+func (r *reader) bool() source.Value {
+	return source.Value{Kind: source.Bool, Bytes: strconv.AppendBool(nil, r.uvarint() != 0)}
+}
+
+func integer(n int64) source.Value {
+	return source.Value{Kind: source.BigInt, Bytes: strconv.AppendInt(nil, n, 10)}
+}

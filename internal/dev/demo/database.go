@@ -1,0 +1,69 @@
+package demo
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/kafkasync/kafkasync/internal/dev/devstack"
+)
+
+// One in onStock products is in stock.
+const onStock = 200
+
+// database is the server with the tables that the demo changes: products, categories and variants
+// in the database shop.
+type database interface {
+	about() dbInfo
+	// do runs a statement that inserts or updates rows of products, as one transaction. It reads
+	// from the table which rows have changed.
+	do(ctx context.Context, sql string) (*change, error)
+	// query runs a statement, and returns its rows as text. NULL is "".
+	query(ctx context.Context, sql string) ([][]string, error)
+	// done returns the WAL or binlog position up to which the pipeline has published everything.
+	// position is the pipeline's checkpoint.
+	done(ctx context.Context, position string) (uint64, error)
+	close() error
+}
+
+// dbInfo describes a database, for the output and for the nodes' config file.
+type dbInfo struct {
+	version, addr string
+	source        []string // the lines below source:
+	schema        string   // the tables' schema in the config file
+	skus          string   // the aggregate that collects v.sku into a JSON array
+	shell         string   // the command that opens a client
+}
+
+// kind is a database system.
+type kind struct {
+	name          string
+	component     devstack.Component
+	prompt        string // the prompt of its client
+	parsePosition func(pos string) (uint64, error)
+	start         func(ctx context.Context, rows int) (database, error)
+	seconds       bool // its binlog has commit times in whole seconds
+}
+
+// kindOf returns the kind of that name.
+func kindOf(source string) (kind, error) {
+	switch source {
+	case "", "postgres":
+		return kind{name: "Postgres", component: devstack.ComponentPostgres, prompt: "shop=#", parsePosition: parseLSN, start: startPostgres}, nil
+	case "mysql":
+		return kind{name: "MySQL", component: devstack.ComponentMySQL, prompt: "mysql>", parsePosition: parseGTID, start: mysqlStarter(devstack.StartMySQL)}, nil
+	case "mariadb":
+		return kind{
+			name: "MariaDB", component: devstack.ComponentMariaDB, prompt: "MariaDB [shop]>", parsePosition: parseGTID, start: mysqlStarter(devstack.StartMariaDB), seconds: true,
+		}, nil
+	}
+	return kind{}, fmt.Errorf("starting the demo: unknown source %q: expected postgres, mysql or mariadb", source)
+}
+
+// change is one transaction of the application.
+type change struct {
+	sql  string
+	tag  string          // the client's response, such as "UPDATE 1000"
+	rows map[string]bool // the payloads of the changed rows
+	// the end positions of the WAL or binlog before and after the transaction
+	from, to uint64
+}

@@ -1,0 +1,187 @@
+// Package demo shows the whole system on this machine: a real Postgres, MySQL or MariaDB, an
+// embedded Kafka, three nodes in separate processes, a consumer that counts messages, and a store
+// in a real Redis or OpenSearch.
+//
+// All figures that it prints are measured, or counted from the messages that have arrived. It fails
+// if the message of a single changed row is missing or if the store differs from the tables. No
+// server or node that it has started outlives it, even if it is killed, and it never touches other
+// servers.
+package demo
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/dev/devstack"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+)
+
+// DefaultRows is the number of rows of the bulk update.
+const DefaultRows = 200_000
+
+// MinRows keeps the bulk update large enough to kill the leader halfway through.
+const MinRows = 1000
+
+// Config holds the settings of the demo.
+type Config struct {
+	// Executable is the binary that runs a node with `run -c FILE`, and the store with `stores -c
+	// FILE`.
+	Executable string
+	Source     string // Source is postgres (the default), mysql or mariadb.
+	// Store is redis or opensearch. The default is OpenSearch if it is installed, and otherwise
+	// Redis.
+	Store string
+	Call  string // Call is how the user invokes the binary, for the commands that are printed.
+	Rows  int    // Rows is the size of the bulk update, at least MinRows.
+	Keep  bool   // Keep leaves everything running after the demo, until ctx ends.
+	Out   io.Writer
+}
+
+// demo is one run of the demo.
+type demo struct {
+	cfg     Config
+	screen  *screen
+	stack   *stack
+	ledger  *ledger
+	changes []*change // all changes of the table so far
+
+	began    usage // CPU usage before the first scene
+	bulk     *change
+	killed   *devstack.Program // the leader that was killed
+	failover time.Duration     // from the kill until the first message from another node
+	stored   comparison        // the store at the end
+}
+
+// Run runs the demo. It returns nil if the messages of all changed rows arrived; with
+// Keep, it then waits until ctx ends. If ctx ends earlier, it returns an error.
+func Run(ctx context.Context, cfg Config) (err error) {
+	if cfg.Rows < MinRows {
+		return fmt.Errorf("starting the demo: the row count %d is too low: the minimum is %d", cfg.Rows, MinRows)
+	}
+	k, err := kindOf(cfg.Source)
+	if err != nil {
+		return err
+	}
+	t, err := targetOf(cfg.Store)
+	if err != nil {
+		return err
+	}
+	d := &demo{cfg: cfg, screen: newScreen(cfg.Out), ledger: newLedger(k.parsePosition)}
+	d.screen.line("%s: a real %s, an embedded Kafka, three kafkasync nodes and a real %s,", d.screen.bold("kafkasync demo"), k.name, t.name)
+	d.screen.line("in temporary directories. All of them stop when the demo exits.")
+	if err := devstack.Install(ctx, cfg.Out, k.component, t.component); err != nil {
+		return interrupted(ctx, err)
+	}
+	d.stack, err = d.start(ctx, k, t)
+	if err != nil {
+		return interrupted(ctx, err)
+	}
+	defer func() { err = errors.Join(err, d.stack.close()) }()
+	d.began = usageOf(os.DirFS("/proc"), os.Getpid())
+	shown := d.show(ctx)
+	if shown == nil {
+		// The consumer has stopped by now, because the ledger tracks only changes of products.
+		shown = d.otherTables(ctx)
+	}
+	if shown != nil && !errors.Is(shown, errMissing) {
+		return interrupted(ctx, d.stack.explain(shown))
+	}
+	if err := cmp.Or(d.summary(), shown); err != nil {
+		return d.stack.explain(err)
+	}
+	if cfg.Keep {
+		return d.keep(ctx)
+	}
+	d.screen.line("")
+	d.screen.line("%s keeps the servers and nodes running so that you can experiment.", d.screen.bold(cfg.Call+" demo --keep"))
+	return d.screen.err
+}
+
+// show runs the scenes, while a consumer counts messages.
+func (d *demo) show(ctx context.Context) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	var consumer sync.WaitGroup
+	var failed error
+	err := d.scenes(ctx, func() {
+		consumer.Go(func() {
+			failed = d.stack.consume(ctx, d.ledger)
+			cancel(failed) // aborts the scene that is waiting for messages
+		})
+	})
+	if err != nil && ctx.Err() != nil {
+		err = context.Cause(ctx)
+	}
+	cancel(errDone)
+	consumer.Wait()
+	if err == nil && !errors.Is(failed, errDone) {
+		return failed
+	}
+	return err
+}
+
+// errDone is the cause with which the consumer ends after the last scene.
+var errDone = errors.New("the demo is over")
+
+func (d *demo) scenes(ctx context.Context, consume func()) error {
+	for _, scene := range []func(context.Context) error{
+		func(ctx context.Context) error { return d.initialLoad(ctx, consume) },
+		d.firstRow,
+		d.bulkUpdate,
+		d.delayMessages,
+		d.killLeader,
+		d.delayMessagesAfterKill,
+		d.restartKilled,
+	} {
+		if err := scene(ctx); err != nil {
+			return err
+		}
+	}
+	return d.awaitPublished(ctx)
+}
+
+// start starts the servers and the nodes, and prints their addresses.
+func (d *demo) start(ctx context.Context, k kind, t targetKind) (*stack, error) {
+	d.screen.title("Starting")
+	d.screen.faint("  waiting for %s with %s rows, for %s and for the nodes", k.name, human.Grouped(d.cfg.Rows), t.name)
+	began := time.Now()
+	s, err := startStack(ctx, d.cfg, k, t)
+	if err != nil {
+		return nil, err
+	}
+	leader, _, err := s.awaitLeader(ctx)
+	if err != nil {
+		return nil, errors.Join(s.explain(err), s.close())
+	}
+	db := s.db.about()
+	d.screen.line("  %-16s %-26s database shop: %s products, their categories and variants", k.name+" "+db.version, db.addr, human.Grouped(d.cfg.Rows))
+	d.screen.line("  Kafka            %-26s embedded in this program, empty", s.brokers())
+	d.screen.line("  %-16s %-26s empty", t.name, s.target.about().addr)
+	for _, n := range s.nodes.All {
+		role := "follower"
+		if n == leader {
+			role = "leader: streams changes from " + k.name
+		}
+		d.screen.line("  kafkasync %s      %-26s process %d, %s", n.Name(), page(n), n.PID(), role)
+	}
+	d.screen.line("  %-43s process %d, loads %s and keeps it in sync", "kafkasync stores", s.stores.All[0].PID(), t.name)
+	d.screen.faint("  up after %s; each node's URL serves a status page of the whole cluster", span(time.Since(began)))
+	if k.seconds {
+		d.screen.faint("  %s records commit times in whole seconds, so the latencies below may be up to a second too high", k.name)
+	}
+	return s, d.screen.err
+}
+
+// interrupted returns err, or, if ctx has ended, an error that says that the user has interrupted
+// the demo.
+func interrupted(ctx context.Context, err error) error {
+	if ctx.Err() != nil {
+		return errors.New("the demo was interrupted, and has stopped its servers and nodes")
+	}
+	return err
+}

@@ -1,0 +1,111 @@
+package demo
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/dev/devstack"
+)
+
+// restartPause is the time between two attempts to start a node.
+const restartPause = time.Second
+
+// keep keeps everything running until ctx ends, and restarts any node that exits, as a service
+// manager does.
+func (d *demo) keep(ctx context.Context) error {
+	if err := d.showCommands(ctx); err != nil {
+		return interrupted(ctx, err)
+	}
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	news := make(chan string)
+	var nodes sync.WaitGroup
+	for _, n := range d.stack.nodes.All {
+		nodes.Go(func() { d.stack.supervise(ctx, n, news) })
+	}
+	go func() {
+		nodes.Wait()
+		close(news)
+	}()
+	for text := range news {
+		if d.screen.line("%s", text); d.screen.err != nil {
+			stop()
+		}
+	}
+	d.screen.line("\nstopping the servers and nodes, and deleting their temporary files")
+	return d.screen.err
+}
+
+// showCommands prints commands that the user can try.
+func (d *demo) showCommands(ctx context.Context) error {
+	leader, _, err := d.stack.awaitLeader(ctx)
+	if err != nil {
+		return err
+	}
+	d.screen.title("Everything keeps running until Ctrl-C. In other terminals:")
+	d.screen.line("  %s consume %s --brokers %s", d.cfg.Call, topic, d.stack.brokers())
+	d.screen.line("  %s", d.stack.db.about().shell)
+	d.screen.line("  %s%d", d.stack.target.about().read, onStock)
+	d.screen.line("  %s store verify %s -c %s", d.cfg.Call, storeName, d.stack.file)
+	d.screen.line("  %s status -c %s   %s", d.cfg.Call, d.stack.file, d.screen.dim("# queries the first node that responds"))
+	d.screen.line("  kill -9 %d   %s", leader.PID(), d.screen.dim("# node "+leader.Name()+", the leader; the demo restarts any node that exits"))
+	for _, n := range d.stack.nodes.All {
+		d.screen.line("Status page of node %s: %s", n.Name(), page(n))
+	}
+	return d.screen.err
+}
+
+// supervise restarts a node whenever it exits, until ctx ends.
+func (s *stack) supervise(ctx context.Context, n *devstack.Program, news chan<- string) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-n.Ended():
+		}
+		ended := time.Now()
+		news <- fmt.Sprintf("node %s, process %d, has exited and is being restarted", n.Name(), n.PID())
+		if !s.restart(ctx, n, news) {
+			return
+		}
+		text := fmt.Sprintf("node %s is back after %s, as process %d", n.Name(), span(time.Since(ended)), n.PID())
+		// Add the leader if it is known. There may be none, if the user has stopped more nodes.
+		if response, ok := s.status(ctx); ok {
+			if leader := s.node(response.Cluster.Leader); leader != nil {
+				text += fmt.Sprintf("; the leader is node %s, process %d", leader.Name(), leader.PID())
+			}
+		}
+		news <- text
+	}
+}
+
+// restart retries starting a node until it succeeds: its port may be in use, for example. It
+// returns false if ctx ends first.
+func (s *stack) restart(ctx context.Context, n *devstack.Program, news chan<- string) bool {
+	for said := false; ; said = true {
+		err := n.Start(ctx)
+		if err == nil {
+			return true
+		}
+		if ctx.Err() != nil {
+			return false
+		}
+		if !said {
+			news <- fmt.Sprintf("node %s failed to start; retrying every second. The end of its log:\n  %s", n.Name(), lastLines(n, 3))
+		}
+		select {
+		case <-ctx.Done():
+			return false
+		case <-time.After(restartPause):
+		}
+	}
+}
+
+// lastLines returns the end of a node's log, indented.
+func lastLines(n *devstack.Program, count int) string {
+	lines := strings.Split(strings.TrimSpace(n.Log()), "\n")
+	return strings.Join(lines[max(0, len(lines)-count):], "\n  ")
+}

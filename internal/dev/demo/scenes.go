@@ -1,0 +1,256 @@
+package demo
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/dev/devstack"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+)
+
+// initialLoad waits until the rows that existed before kafkasync started are in the store, which is
+// empty at first. It calls consume, which starts the consumer, as soon as the topic exists, so that
+// the consumer is reading before the later scenes measure anything.
+func (d *demo) initialLoad(ctx context.Context, consume func()) error {
+	d.screen.title("Initial load of the existing rows")
+	ok, err := until(ctx, func() (bool, int) {
+		d.screen.waiting("the first message")
+		return d.stack.published() > 0, 0
+	})
+	if err != nil {
+		return err
+	}
+	if !ok {
+		return fmt.Errorf("waiting for the first message: nothing arrived within %s", stallTimeout)
+	}
+	consume()
+	ok, err = until(ctx, func() (bool, int) {
+		rows, _, over := d.ledger.filled()
+		d.screen.waiting("the existing rows to reach Kafka: %s of %s", human.Grouped(rows), human.Grouped(d.cfg.Rows))
+		return over && rows >= d.cfg.Rows, rows
+	})
+	rows, first, _ := d.ledger.filled()
+	if err == nil && !ok {
+		err = fmt.Errorf("only %s of %s rows arrived, and no further message arrived for %s", human.Grouped(rows), human.Grouped(d.cfg.Rows), stallTimeout)
+	}
+	if err != nil {
+		return fmt.Errorf("waiting for the existing rows: %w", err)
+	}
+	d.list(first[:2], false)
+	d.screen.line("  ... in total, %s messages with op=r, one for each existing row", human.Grouped(rows))
+	if err := d.storeFilled(ctx); err != nil {
+		return err
+	}
+	return d.awaitDelayMessages(ctx) // their delay messages would disturb the next measurements
+}
+
+// firstRow inserts one row.
+func (d *demo) firstRow(ctx context.Context) error {
+	d.screen.title("One row")
+	c, err := d.do(ctx, "INSERT INTO products (name) VALUES ('the first change')")
+	if err != nil {
+		return err
+	}
+	if err := d.awaitRows(ctx, c); err != nil {
+		return err
+	}
+	d.messages(c, true)
+	return d.screen.err
+}
+
+// bulkUpdate runs a bulk update, which an application's ORM callbacks would not see.
+func (d *demo) bulkUpdate(ctx context.Context) error {
+	d.screen.title("A bulk update, which ORM callbacks would miss")
+	c, err := d.do(ctx, "UPDATE products SET featured = true WHERE on_stock")
+	if err != nil {
+		return err
+	}
+	if err := d.awaitRows(ctx, c); err != nil {
+		return err
+	}
+	d.messages(c, true)
+	d.screen.line("  ... and the rest: all %s rows arrived within %s of the commit",
+		human.Grouped(len(c.rows)), span(d.ledger.last(c)))
+	return d.screen.err
+}
+
+// delayMessages waits for the delay messages, and prints the first ones.
+func (d *demo) delayMessages(ctx context.Context) error {
+	d.screen.title(fmt.Sprintf("Delay messages: each id is sent again after %s, to repair a consumer's missed or stale writes", delay))
+	if err := d.awaitDelayMessages(ctx); err != nil {
+		return err
+	}
+	d.list(d.ledger.delayMessagesOf(d.changes[len(d.changes)-1]), true)
+	delayMessages, _ := d.ledger.resent()
+	d.screen.line("  ... in total, %s delay messages for %s original messages", human.Grouped(delayMessages), human.Grouped(d.ledger.count()))
+	return d.screen.err
+}
+
+// do runs a statement, and prints it and its result as the database's client does.
+func (d *demo) do(ctx context.Context, sql string) (*change, error) {
+	d.screen.line("  %s", d.screen.prompt(d.stack.kind.prompt, sql+";"))
+	c, err := d.stack.db.do(ctx, sql)
+	if err != nil {
+		return nil, err
+	}
+	d.changes = append(d.changes, c)
+	d.screen.line("  %s", c.tag)
+	return c, d.screen.err
+}
+
+// messages prints the first messages of a change.
+func (d *demo) messages(c *change, measured bool) {
+	d.list(d.ledger.first(c), measured)
+}
+
+func (d *demo) list(messages []received, measured bool) {
+	for _, m := range messages {
+		after, delayMessage := "", ""
+		if measured {
+			after = "   " + span(m.after) + " after commit"
+		}
+		if m.Delayed != 0 {
+			delayMessage = fmt.Sprintf("  delayed=%d", m.Delayed.Milliseconds())
+		}
+		d.screen.line("  %s  %-13s op=%s  seq=%d%s%s", d.screen.green(m.Topic), m.Value, m.Op, m.Seq, delayMessage, d.screen.dim(after))
+	}
+}
+
+// killAt is the fraction of the bulk update that must be in Kafka before the leader is killed.
+const killAt = 0.25
+
+// killLeader kills the leader while it publishes a large transaction, and leaves it down.
+func (d *demo) killLeader(ctx context.Context) error {
+	d.screen.title("kill -9 of the leader, in the middle of a larger update")
+	// Count at the broker: the consumer may lag so far behind that everything is published before
+	// the kill. The count includes no delay messages of the bulk update, because none is due yet.
+	before := d.stack.published()
+	bulk, err := d.do(ctx, "UPDATE products SET price = price * 0.9")
+	if err != nil {
+		return err
+	}
+	d.bulk = bulk
+	if err := d.awaitKillPoint(ctx, before); err != nil {
+		return err
+	}
+	// Ask for the leader only now: on a very busy machine it may change without a kill.
+	leader, held, err := d.stack.awaitLeader(ctx)
+	if err != nil {
+		return err
+	}
+	d.ledger.expectFailover(d.bulk.to)
+	inKafka, pid, killed := d.stack.published()-before, leader.PID(), time.Now()
+	if err := leader.Kill(); err != nil {
+		return err
+	}
+	d.killed = leader
+	d.screen.line("  %s   node %s, the leader; %s of %s messages are in Kafka", d.screen.prompt("$", fmt.Sprintf("kill -9 %d", pid)),
+		leader.Name(), human.Grouped(inKafka), human.Grouped(len(d.bulk.rows)))
+	return d.awaitTakeover(ctx, killed, held)
+}
+
+// awaitKillPoint waits until the fraction killAt of the bulk update is in Kafka.
+func (d *demo) awaitKillPoint(ctx context.Context, before int) error {
+	ok, err := until(ctx, func() (bool, int) {
+		n := d.stack.published() - before
+		d.screen.waiting("part of the update to reach Kafka: %s messages so far", human.Grouped(n))
+		return float64(n) >= killAt*float64(len(d.bulk.rows)), n
+	})
+	if err == nil && !ok {
+		err = fmt.Errorf("%s of %s messages are in Kafka, and no new message has arrived for %s",
+			human.Grouped(d.stack.published()-before), human.Grouped(len(d.bulk.rows)), stallTimeout)
+	}
+	if err != nil {
+		return fmt.Errorf("waiting for the bulk update: %w", err)
+	}
+	return nil
+}
+
+// awaitTakeover waits until another node has published the rest of the bulk update and one more
+// change. held is the epoch of the killed node's lease.
+func (d *demo) awaitTakeover(ctx context.Context, killed time.Time, held uint64) error {
+	// If the whole bulk update was published before the kill, this change is the first one for the
+	// other node.
+	meanwhile, err := d.do(ctx, "INSERT INTO products (name) VALUES ('while no node leads')")
+	if err != nil {
+		return err
+	}
+	ok, err := until(ctx, func() (bool, int) {
+		d.screen.waiting("another node to take over")
+		first := d.ledger.failedOver()
+		d.failover = first.Sub(killed)
+		return !first.IsZero(), d.ledger.count()
+	})
+	if err != nil {
+		return fmt.Errorf("waiting for another node to take over: %w", err)
+	}
+	if !ok {
+		return fmt.Errorf("no other node took over within %s after the leader was killed", stallTimeout)
+	}
+	leader, epoch, err := d.stack.awaitLeader(ctx)
+	if err != nil {
+		return err
+	}
+	d.screen.line("  node %s has taken over automatically: the next message arrived %s after the kill", leader.Name(), span(d.failover))
+	if epoch != held+1 {
+		d.screen.faint("  (leadership has changed hands %d times since the kill: this machine is very busy)", epoch-held)
+	}
+	for _, c := range []*change{d.bulk, meanwhile} {
+		if err := d.awaitRows(ctx, c); err != nil {
+			return err
+		}
+	}
+	d.screen.line("  all %s rows arrived while node %s was down", human.Grouped(len(d.bulk.rows)+len(meanwhile.rows)), d.killed.Name())
+	return d.screen.err
+}
+
+// delayMessagesAfterKill waits for the delay messages of the large transaction. The killed node was
+// also a member of the delayer's consumer group, and Kafka reassigns its partitions only after its
+// session times out.
+func (d *demo) delayMessagesAfterKill(ctx context.Context) error {
+	if err := d.awaitDelayMessages(ctx); err != nil {
+		return err
+	}
+	d.screen.line("  every row also got its delay message. Some took longer than %s, because Kafka reassigns a killed node's", delay)
+	d.screen.line("  partitions only after a session timeout of 15s")
+	return d.screen.err
+}
+
+// restartKilled restarts the killed node.
+func (d *demo) restartKilled(ctx context.Context) error {
+	began := time.Now()
+	if err := d.killed.Start(ctx); err != nil {
+		return err
+	}
+	leader, err := d.awaitJoined(ctx, d.killed)
+	if err != nil {
+		return err
+	}
+	as := "as a follower of node " + leader
+	if leader == d.killed.Name() { // on a very busy machine
+		as = "and is the leader again"
+	}
+	d.screen.line("  %s   process %d: up after %s, %s",
+		d.screen.prompt("$", "KAFKASYNC_NODE="+d.killed.Name()+" kafkasync run"), d.killed.PID(), span(time.Since(began)), as)
+	return d.screen.err
+}
+
+// awaitJoined waits until a node is a follower or the leader, and returns which node leads.
+func (d *demo) awaitJoined(ctx context.Context, node *devstack.Program) (leader string, err error) {
+	role := ""
+	ok, err := until(ctx, func() (bool, int) {
+		if response, ok := d.stack.status(ctx); ok {
+			leader, role = response.Cluster.Leader, response.role(node.Name())
+		}
+		d.screen.waiting("node %s to come back", node.Name())
+		return role == "follower" || role == "leader", 0
+	})
+	if err == nil && !ok {
+		err = fmt.Errorf("timed out after %s; the node's role is still %q", stallTimeout, role)
+	}
+	if err != nil {
+		return "", fmt.Errorf("waiting for node %s to come back: %w", node.Name(), err)
+	}
+	return leader, nil
+}

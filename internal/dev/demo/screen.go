@@ -1,0 +1,146 @@
+package demo
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"golang.org/x/term"
+
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+)
+
+// screen prints lines until the first error, which it keeps. It uses colours only on a
+// terminal, and only if NO_COLOR is not set.
+type screen struct {
+	out    io.Writer
+	colour bool
+	err    error
+	last   time.Time // when the last line was printed
+}
+
+func newScreen(out io.Writer) *screen {
+	return &screen{out: out, colour: isTerminal(out) && os.Getenv("NO_COLOR") == "" && os.Getenv("TERM") != "dumb"}
+}
+
+func isTerminal(out io.Writer) bool {
+	file, ok := out.(*os.File)
+	return ok && term.IsTerminal(int(file.Fd()))
+}
+
+func (s *screen) line(format string, args ...any) {
+	if s.err == nil {
+		_, s.err = fmt.Fprintf(s.out, format+"\n", args...)
+	}
+	s.last = time.Now()
+}
+
+// quietPeriod is how long a wait lasts before the demo says what it is waiting for.
+const quietPeriod = 10 * time.Second
+
+// waiting prints what the demo is waiting for, unless something was printed within quietPeriod.
+// Waits call it on every poll.
+func (s *screen) waiting(format string, args ...any) {
+	if time.Since(s.last) >= quietPeriod {
+		s.faint("  waiting for "+format, args...)
+	}
+}
+
+// title prints the title of a scene.
+func (s *screen) title(text string) { s.line("\n%s", s.bold(text)) }
+
+// faint prints a remark.
+func (s *screen) faint(format string, args ...any) { s.line("%s", s.dim(fmt.Sprintf(format, args...))) }
+
+// prompt returns a command with its prompt, as a terminal shows it.
+func (s *screen) prompt(prompt, command string) string { return s.dim(prompt) + " " + s.bold(command) }
+
+func (s *screen) bold(text string) string  { return s.style("1", text) }
+func (s *screen) dim(text string) string   { return s.style("2", text) }
+func (s *screen) red(text string) string   { return s.style("31", text) }
+func (s *screen) green(text string) string { return s.style("32", text) }
+
+func (s *screen) style(code, text string) string {
+	if !s.colour || text == "" {
+		return text
+	}
+	return "\x1b[" + code + "m" + text + "\x1b[0m"
+}
+
+// span returns a duration for display. Commit times have a precision of a millisecond,
+// so shorter durations are shown as 1 ms.
+func span(d time.Duration) string {
+	if d < time.Second {
+		return fmt.Sprintf("%d ms", max(1, d.Milliseconds()))
+	}
+	return fmt.Sprintf("%.1f s", d.Seconds())
+}
+
+// summary prints the figures, and returns an error if a row is missing or wrong.
+func (d *demo) summary() error {
+	total := d.ledger.account(d.changes...)
+	d.screen.title("Summary")
+	plain := func(text string) string { return text }
+	verdict := d.screen.green
+	if total.verdict() != nil {
+		verdict = d.screen.red
+	}
+	d.row("rows changed", human.Grouped(total.rows), plain, "as reported by "+d.stack.kind.name)
+	d.row("instant", human.Grouped(total.messages), plain, "messages sent right after the commit, counted by a Kafka consumer")
+	delayMessages, behind := d.ledger.resent()
+	d.row("delayed", human.Grouped(delayMessages), plain, "delay messages, sent "+delay.String()+" later; changes to the same row may share one")
+	if behind > 0 {
+		d.row("not delayed", human.Grouped(behind), verdict, "rows whose delay message did not arrive")
+	}
+	d.row("repeated", human.Grouped(total.repeated), plain, "duplicates sent after the failover; a repeated id is harmless")
+	if total.unexpected > 0 {
+		d.row("unexpected", human.Grouped(total.unexpected), verdict, "messages for rows that were not changed")
+	}
+	d.row("lost", human.Grouped(total.lost), verdict, "rows for which no message arrived")
+	if d.stored.rows > 0 {
+		style := d.screen.green
+		if d.stored.verdict() != nil {
+			style = d.screen.red
+		}
+		d.row("store", human.Grouped(d.stored.rows-d.stored.wrong), style,
+			fmt.Sprintf("documents in %s match the three-table join, which has %s rows", d.stack.target.about().name, human.Grouped(d.stored.rows)))
+	}
+	if d.failover > 0 {
+		d.row("failover time", span(d.failover), plain, "from kill -9 of the leader until the new leader's first message")
+	}
+	if d.bulk != nil {
+		last := d.ledger.last(d.bulk)
+		meaning := fmt.Sprintf("from the bulk update's commit until all %s rows had arrived", human.Grouped(len(d.bulk.rows)))
+		if last > d.failover { // otherwise the whole update was published before the kill
+			meaning += ", including the failover"
+		}
+		d.row("bulk update", span(last), plain, meaning)
+	}
+	if figure, meaning := usageOf(os.DirFS("/proc"), os.Getpid()).others(d.began); figure != "" {
+		d.row("other load", figure, plain, meaning)
+	}
+	d.screen.line("  %-13s%s   %s", "status page", page(d.stack.nodes.All[0]), d.screen.dim("shows the whole cluster while the demo runs"))
+	if d.screen.err != nil {
+		return d.screen.err
+	}
+	return cmp.Or(total.verdict(), d.stored.verdict())
+}
+
+// row prints a figure and its meaning.
+func (d *demo) row(name, figure string, style func(string) string, meaning string) {
+	d.screen.line("  %-13s%s   %s", name, style(fmt.Sprintf("%9s", figure)), d.screen.dim(meaning))
+}
+
+// verdict returns nil if messages of exactly the changed rows have arrived.
+func (a account) verdict() error {
+	switch {
+	case a.lost > 0:
+		return fmt.Errorf("%s of %s changed rows did not arrive", human.Grouped(a.lost), human.Grouped(a.rows))
+	case a.unexpected > 0:
+		return fmt.Errorf("%s messages arrived for rows that were not changed", human.Grouped(a.unexpected))
+	default:
+		return nil
+	}
+}

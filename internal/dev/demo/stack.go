@@ -1,0 +1,286 @@
+package demo
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kfake"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack"
+	"github.com/kafkasync/kafkasync/internal/kafka/tail"
+)
+
+const (
+	topic = "products"
+	// delay is the time between a message and its delay message.
+	delay = 5 * time.Second
+)
+
+// stack holds the servers and the nodes.
+type stack struct {
+	kind   kind
+	db     database // the server, and the connection of the application
+	kafka  *kfake.Cluster
+	target target
+	nodes  *devstack.Programs
+	stores *devstack.Programs // the store process
+	file   string             // the config file of all processes
+}
+
+func startStack(ctx context.Context, cfg Config, k kind, t targetKind) (_ *stack, err error) {
+	s := &stack{kind: k}
+	defer func() {
+		if err != nil {
+			err = errors.Join(s.explain(err), s.close())
+		}
+	}()
+	if s.db, err = k.start(ctx, cfg.Rows); err != nil {
+		return nil, err
+	}
+	if s.target, err = t.start(ctx); err != nil {
+		return nil, err
+	}
+	// The embedded Kafka runs in this process, so it cannot outlive the demo, and listens only on
+	// the loopback interface.
+	if s.kafka, err = kfake.NewCluster(kfake.NumBrokers(1)); err != nil {
+		return nil, fmt.Errorf("starting the embedded Kafka: %w", err)
+	}
+	if err := s.startNodes(ctx, cfg.Executable); err != nil {
+		return nil, err
+	}
+	s.stores, err = devstack.StartPrograms(ctx, devstack.ProgramsConfig{
+		Name: "Stores", Names: []string{"stores"},
+		Lines: func(string, [][]int) ([][]string, error) {
+			return [][]string{{cfg.Executable, "stores", "-c", s.file}}, nil
+		},
+		// the nodes report the store's progress
+		Ready: func(context.Context, []int) bool { return true },
+	})
+	if err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+// query returns the query of the store.
+func (s *stack) query() string { return fmt.Sprintf(storeQuery, s.db.about().skus) }
+
+func (s *stack) brokers() string { return strings.Join(s.kafka.ListenAddrs(), ",") }
+
+// page returns the address of a node's status page.
+func page(n *devstack.Program) string { return "http://" + n.Addr() + "/" }
+
+// published returns how many records the topic has, according to Kafka.
+func (s *stack) published() int {
+	total := 0
+	for _, p := range s.kafka.PartitionInfos(topic) {
+		total += int(p.HighWatermark)
+	}
+	return total
+}
+
+// consume reads the topic from its beginning and adds all messages to the ledger until
+// ctx ends. Its error then wraps the cause.
+func (s *stack) consume(ctx context.Context, l *ledger) error {
+	return tail.Run(ctx, tail.Options{Brokers: s.kafka.ListenAddrs(), Topic: topic, FromBeginning: true},
+		func(m kafkasync.Message) error { return l.add(m) })
+}
+
+// explain adds the end of the processes' logs to an error that they may have caused.
+func (s *stack) explain(err error) error {
+	if s.nodes == nil {
+		return err // if the nodes did not start, the error already contains their log
+	}
+	for _, n := range s.nodes.All {
+		err = fmt.Errorf("%w\nthe end of the log of node %s:\n  %s", err, n.Name(), lastLines(n, 5))
+	}
+	if s.stores != nil {
+		err = fmt.Errorf("%w\nthe end of the store process's log:\n  %s", err, lastLines(s.stores.All[0], 5))
+	}
+	return err
+}
+
+// close stops everything, the processes of kafkasync first.
+func (s *stack) close() error {
+	var errs []error
+	for _, programs := range []*devstack.Programs{s.stores, s.nodes} {
+		if programs != nil {
+			errs = append(errs, programs.Close())
+		}
+	}
+	if s.target != nil {
+		errs = append(errs, s.target.Close())
+	}
+	if s.kafka != nil {
+		s.kafka.Close()
+	}
+	if s.db != nil {
+		errs = append(errs, s.db.close())
+	}
+	return errors.Join(errs...)
+}
+
+// startNodes starts a cluster: a process for each node, all with the same configuration file.
+func (s *stack) startNodes(ctx context.Context, executable string) (err error) {
+	names := []string{"a", "b", "c"}
+	s.nodes, err = devstack.StartPrograms(ctx, devstack.ProgramsConfig{
+		Name: "Nodes", Names: names, Ports: 2,
+		Lines: func(dir string, ports [][]int) ([][]string, error) {
+			s.file = filepath.Join(dir, "kafkasync.yaml")
+			var lines [][]string
+			for _, name := range names {
+				lines = append(lines, []string{"/usr/bin/env", "KAFKASYNC_NODE=" + name, executable, "run", "-c", s.file})
+			}
+			return lines, s.configure(dir, names, ports)
+		},
+		Ready: ready,
+	})
+	return err
+}
+
+// configure writes the nodes' config file: that of a typical cluster, with the demo's addresses and
+// directories.
+func (s *stack) configure(dir string, names []string, ports [][]int) error {
+	lines := []string{
+		"data_dir: " + strconv.Quote(filepath.Join(dir, "data")),
+		"http: {token: " + rand.Text() + "}   # the store process needs the token to report to the nodes",
+		"cluster:",
+		"  nodes:",
+	}
+	for i, p := range ports {
+		lines = append(lines, fmt.Sprintf("    - {id: %s, raft: %q, http: %q}", names[i], loopback(p[1]), loopback(p[0])))
+	}
+	db := s.db.about()
+	lines = append(lines,
+		"kafka:",
+		"  brokers: ["+strconv.Quote(s.brokers())+"]",
+		"pipelines:",
+		"  - name: shop",
+		"    source:",
+	)
+	for _, line := range db.source {
+		lines = append(lines, "      "+line)
+	}
+	lines = append(lines,
+		"    backfill_rate: max   # instead of 20000 rows a second, to keep the demo short",
+		"    tables:",
+		"      - match: "+db.schema+".variants",
+		"        publish: false",
+		"        touches: [{"+db.schema+".products: {id: product_id}}]",
+		"      - match: "+db.schema+".categories",
+		"        publish: false",
+		"        touches: [{"+db.schema+`.products: {where: "category_id = $id", changed: [name]}}]`,
+		"      - match: "+db.schema+".*",
+		"        delay: "+delay.String()+"   # instead of 5m, so that delay messages arrive during the demo",
+		"stores:",
+		"  - name: "+storeName,
+		"    table: "+db.schema+".products",
+		"    query: |",
+		"      "+strings.ReplaceAll(s.query(), "\n", "\n      "),
+		"    "+s.target.about().line,
+		"",
+	)
+	if err := os.WriteFile(s.file, []byte(strings.Join(lines, "\n")), 0o600); err != nil {
+		return fmt.Errorf("writing the nodes' configuration: %w", err)
+	}
+	return nil
+}
+
+func loopback(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
+
+// ready reports whether a node is part of the cluster. The pipeline may not run yet.
+func ready(ctx context.Context, ports []int) bool {
+	return get(ctx, loopback(ports[0]), "/readyz", nil) == nil
+}
+
+// status is the part of a node's answer to /api/status that the demo needs.
+type status struct {
+	Cluster struct {
+		Leader string
+		Nodes  []struct {
+			ID, Role  string
+			Reachable bool
+		}
+	}
+	Pipelines []struct {
+		State, Error, Position string
+		Epoch                  uint64
+	}
+	Stores []storeStatus
+}
+
+// storeStatus is the store's part of the status.
+type storeStatus struct {
+	State, Error string
+	Documents    int
+}
+
+// role returns a node's role; "" if the node does not answer.
+func (s *status) role(node string) string {
+	for _, n := range s.Cluster.Nodes {
+		if n.ID == node && n.Reachable {
+			return n.Role
+		}
+	}
+	return ""
+}
+
+// status queries all nodes and returns the response with the newest epoch: a node that has just
+// lost leadership may still consider itself the leader.
+func (s *stack) status(ctx context.Context) (newest status, ok bool) {
+	answers := make([]status, len(s.nodes.All))
+	var group sync.WaitGroup
+	for i, n := range s.nodes.All {
+		group.Go(func() {
+			if get(ctx, n.Addr(), "/api/status", &answers[i]) != nil {
+				answers[i] = status{}
+			}
+		})
+	}
+	group.Wait()
+	for _, a := range answers {
+		if a.Cluster.Leader != "" && len(a.Pipelines) == 1 && (!ok || a.Pipelines[0].Epoch > newest.Pipelines[0].Epoch) {
+			newest, ok = a, true
+		}
+	}
+	return newest, ok
+}
+
+// awaitLeader waits until the pipeline streams, and returns the leader and the epoch of its lease.
+func (s *stack) awaitLeader(ctx context.Context) (leader *devstack.Program, epoch uint64, err error) {
+	state, lastError := "no leader", ""
+	ok, err := until(ctx, func() (bool, int) {
+		if response, ok := s.status(ctx); ok {
+			p := response.Pipelines[0]
+			leader, state, lastError, epoch = s.node(response.Cluster.Leader), p.State, p.Error, p.Epoch
+		}
+		return state == "streaming" && leader != nil && leader.PID() != 0 || state == "stopped", 0
+	})
+	if err == nil && (!ok || state == "stopped") {
+		err = fmt.Errorf("the pipeline is not streaming (state %q, last error %q)", state, lastError)
+	}
+	if err != nil {
+		return nil, 0, fmt.Errorf("waiting for a node to stream changes from %s: %w", s.kind.name, err)
+	}
+	return leader, epoch, nil
+}
+
+// node returns the node of that name; nil if there is none.
+func (s *stack) node(name string) *devstack.Program {
+	for _, n := range s.nodes.All {
+		if n.Name() == name {
+			return n
+		}
+	}
+	return nil
+}

@@ -1,0 +1,207 @@
+package demo
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+)
+
+// storeName is the name of both the store and its index.
+const storeName = "products"
+
+// storeQuery builds the documents. %s is the database's aggregate that collects the SKUs into a
+// JSON array.
+const storeQuery = `SELECT p.id, p.name, p.price, c.name AS category,
+       (SELECT %s FROM variants v WHERE v.product_id = p.id) AS skus
+FROM products p LEFT JOIN categories c ON c.id = p.category_id`
+
+// relatedTables creates the other two tables of the query, on any of the databases. The products
+// that are in stock have variants.
+const relatedTables = `
+	CREATE TABLE categories (id BIGINT PRIMARY KEY, name VARCHAR(100) NOT NULL);
+	CREATE TABLE variants (sku VARCHAR(40) PRIMARY KEY, product_id BIGINT NOT NULL);
+	INSERT INTO categories SELECT DISTINCT category_id, CONCAT('category ', category_id) FROM products;
+	INSERT INTO variants SELECT CONCAT(id, '-red'), id FROM products WHERE on_stock;
+	CREATE INDEX by_category ON products (category_id);
+	CREATE INDEX by_product ON variants (product_id);`
+
+// categories is the number of categories.
+const categories = 100
+
+// storeTimeout replaces stallTimeout while the demo waits for the store, which may first have to
+// handle many messages that change no document.
+const storeTimeout = 3 * time.Minute
+
+// document is a product as the store holds it.
+type document struct {
+	Name     string
+	Price    float64
+	Category string
+	SKUs     []string
+}
+
+// is reports whether a body is this document.
+func (d document) is(body []byte) bool {
+	var got document
+	if json.Unmarshal(body, &got) != nil {
+		return false
+	}
+	slices.Sort(got.SKUs) // MySQL aggregates them in no particular order
+	return got.Name == d.Name && got.Price == d.Price && got.Category == d.Category && slices.Equal(got.SKUs, d.SKUs)
+}
+
+// joined returns the expected documents by ID. It uses neither the store's query nor its code.
+func joined(ctx context.Context, db database) (map[string]document, error) {
+	rows, err := db.query(ctx, `SELECT p.id, p.name, p.price, c.name, v.sku
+		FROM products p LEFT JOIN categories c ON c.id = p.category_id LEFT JOIN variants v ON v.product_id = p.id`)
+	if err != nil {
+		return nil, fmt.Errorf("joining the tables: %w", err)
+	}
+	all := make(map[string]document, len(rows))
+	for _, row := range rows {
+		d := document{Name: row[1], Category: row[3], SKUs: all[row[0]].SKUs}
+		if d.Price, err = strconv.ParseFloat(row[2], 64); err != nil {
+			return nil, fmt.Errorf("joining the tables: %w", err)
+		}
+		if row[4] != "" {
+			d.SKUs = append(d.SKUs, row[4])
+			slices.Sort(d.SKUs)
+		}
+		all[row[0]] = d
+	}
+	return all, nil
+}
+
+// comparison is the result of comparing the store with the join.
+type comparison struct {
+	rows  int // the number of products
+	wrong int // the number of products whose document is missing or differs
+	held  int // the number of documents in the store
+}
+
+// verdict returns nil if the store equals the join.
+func (c comparison) verdict() error {
+	if c.wrong > 0 || c.held != c.rows {
+		return fmt.Errorf("the store has %s documents for %s products, and %s are missing or differ from the tables",
+			human.Grouped(c.held), human.Grouped(c.rows), human.Grouped(c.wrong))
+	}
+	return nil
+}
+
+// compare waits until the store has all wanted documents, or has made no progress for timeout, and
+// returns the remaining differences.
+func compare(ctx context.Context, scr *screen, t target, want map[string]document, timeout time.Duration) (c comparison, err error) {
+	left := slices.Collect(maps.Keys(want))
+	for moved := time.Now(); len(left) > 0 && time.Since(moved) <= timeout; {
+		scr.waiting("the store to match the tables: %s of %s documents match", human.Grouped(len(want)-len(left)), human.Grouped(len(want)))
+		ids := slices.Clone(left[:min(len(left), 1000)])
+		bodies, err := t.get(ctx, ids)
+		if err != nil {
+			return c, fmt.Errorf("reading the store: %w", err)
+		}
+		wrong := slices.DeleteFunc(ids, func(id string) bool { return want[id].is(bodies[id]) })
+		if left = append(left[len(ids):], wrong...); len(wrong) < len(ids) {
+			moved = time.Now()
+		}
+		if len(wrong) > 0 {
+			select {
+			case <-ctx.Done():
+				return c, context.Cause(ctx)
+			case <-time.After(50 * time.Millisecond): // leaves the CPU to the store
+			}
+		}
+	}
+	c.rows, c.wrong = len(want), len(left)
+	if c.held, err = t.count(ctx); err != nil {
+		return c, fmt.Errorf("counting the documents of the store: %w", err)
+	}
+	return c, nil
+}
+
+// compareStore compares the store with the tables as they are now.
+func (d *demo) compareStore(ctx context.Context) (comparison, error) {
+	want, err := joined(ctx, d.stack.db)
+	if err != nil {
+		return comparison{}, err
+	}
+	return compare(ctx, d.screen, d.stack.target, want, storeTimeout)
+}
+
+// storeFilled waits until the nodes report that the initial load is complete, and compares the
+// store with the tables.
+func (d *demo) storeFilled(ctx context.Context) error {
+	var last storeStatus
+	ok, err := untilWithin(ctx, storeTimeout, 100*time.Millisecond, func() (bool, int) {
+		if response, ok := d.stack.status(ctx); ok && len(response.Stores) == 1 {
+			last = response.Stores[0]
+		}
+		d.screen.waiting("the store's initial load: %s of %s documents", human.Grouped(max(0, last.Documents)), human.Grouped(d.cfg.Rows))
+		return last.State == "following", last.Documents
+	})
+	if err == nil && !ok {
+		err = fmt.Errorf("the initial load did not finish (state %q, last error %q)", last.State, last.Error)
+	}
+	if err != nil {
+		return fmt.Errorf("waiting for the store: %w", err)
+	}
+	c, err := d.compareStore(ctx)
+	if err != nil {
+		return err
+	}
+	if err := c.verdict(); err != nil {
+		return err
+	}
+	d.screen.line("  %s started empty, and now has all %s documents. This needed no code, only this query in the config file:",
+		d.stack.target.about().name, human.Grouped(c.rows))
+	for line := range strings.SplitSeq(d.stack.query(), "\n") {
+		d.screen.faint("    %s", line)
+	}
+	return d.screen.err
+}
+
+// otherTables changes the two tables that the documents are joined with, shows a document before
+// and after, and compares all of them.
+func (d *demo) otherTables(ctx context.Context) (err error) {
+	d.screen.title("The store stays in sync with all three tables of its query")
+	const product, category = onStock, onStock%categories + 1
+	show := func() error {
+		id := strconv.Itoa(product)
+		bodies, err := d.stack.target.get(ctx, []string{id})
+		if err != nil {
+			return fmt.Errorf("reading the store: %w", err)
+		}
+		d.screen.line("  %s\n  %s", d.screen.prompt("$", d.stack.target.about().read+id), d.screen.green(string(bodies[id])))
+		return d.screen.err
+	}
+	// the summary says what is wrong
+	if d.stored, err = d.compareStore(ctx); err != nil || d.stored.verdict() != nil {
+		return err
+	}
+	if err := show(); err != nil {
+		return err
+	}
+	for _, sql := range []string{
+		fmt.Sprintf("UPDATE categories SET name = 'teapots' WHERE id = %d", category),
+		fmt.Sprintf("INSERT INTO variants VALUES ('%d-blue', %[1]d)", product),
+	} {
+		d.screen.line("  %s", d.screen.prompt(d.stack.kind.prompt, sql+";"))
+		if _, err := d.stack.db.query(ctx, sql); err != nil {
+			return fmt.Errorf("running %s: %w", sql, err)
+		}
+	}
+	if d.stored, err = d.compareStore(ctx); err != nil || d.stored.verdict() != nil {
+		return err
+	}
+	if err := show(); err != nil {
+		return err
+	}
+	d.screen.line("  %s matches the join of products, categories and variants: all %s documents were read and compared", d.stack.target.about().name, human.Grouped(d.stored.rows))
+	return d.screen.err
+}

@@ -1,0 +1,143 @@
+package demo
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+)
+
+// stallTimeout is how long the demo waits without any progress before it gives up.
+const stallTimeout = 30 * time.Second
+
+// errMissing ends the scenes early; the summary then shows what is missing.
+var errMissing = errors.New("some Kafka messages did not arrive")
+
+// get sends a GET request to a node, and decodes the JSON into response unless that is nil.
+func get(ctx context.Context, addr, path string, response any) error {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	return send(ctx, http.MethodGet, "http://"+addr+path, http.NoBody, response)
+}
+
+// send sends a request with a JSON body, and decodes the result into response unless that is nil.
+func send(ctx context.Context, method, url string, body io.Reader, response any) (err error) {
+	req, err := http.NewRequestWithContext(ctx, method, url, body)
+	if err != nil {
+		return err
+	}
+	req.Header.Set("Content-Type", "application/json")
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, resp.Body.Close()) }()
+	if resp.StatusCode != http.StatusOK {
+		return fmt.Errorf("%s %s: unexpected HTTP status %s", method, url, resp.Status)
+	}
+	if response == nil {
+		return nil
+	}
+	return json.NewDecoder(resp.Body).Decode(response)
+}
+
+// until calls ask until it returns done. It returns false if progress does not change for
+// stallTimeout.
+func until(ctx context.Context, ask func() (done bool, progress int)) (bool, error) {
+	return untilWithin(ctx, stallTimeout, 2*time.Millisecond, ask)
+}
+
+// untilWithin is until with a custom timeout and poll interval.
+func untilWithin(ctx context.Context, timeout, every time.Duration, ask func() (done bool, progress int)) (bool, error) {
+	tick := time.NewTicker(every)
+	defer tick.Stop()
+	last, moved := 0, time.Now()
+	for {
+		done, progress := ask()
+		if done {
+			return true, nil
+		}
+		if progress != last {
+			last, moved = progress, time.Now()
+		} else if time.Since(moved) > timeout {
+			return false, nil
+		}
+		select {
+		case <-ctx.Done():
+			return false, context.Cause(ctx)
+		case <-tick.C:
+		}
+	}
+}
+
+// awaitDelayMessages waits until the delay message of every row's newest message has arrived.
+func (d *demo) awaitDelayMessages(ctx context.Context) error {
+	ok, err := until(ctx, func() (bool, int) {
+		_, behind := d.ledger.resent()
+		d.screen.waiting("the delay messages of %s more rows", human.Grouped(behind))
+		return behind == 0, behind
+	})
+	if err != nil {
+		return fmt.Errorf("waiting for the delay messages: %w", err)
+	}
+	if !ok {
+		delayMessages, behind := d.ledger.resent()
+		d.screen.line("  %s delay messages arrived, and %s rows still lack their delay message; nothing has arrived for %s",
+			human.Grouped(delayMessages), human.Grouped(behind), stallTimeout)
+		return errMissing
+	}
+	return nil
+}
+
+// awaitRows waits until as many distinct rows have arrived as the change has. The summary checks
+// which rows they are.
+func (d *demo) awaitRows(ctx context.Context, c *change) error {
+	ok, err := until(ctx, func() (bool, int) {
+		n := d.ledger.arrived(c)
+		d.screen.waiting("the changed rows to reach Kafka: %s of %s", human.Grouped(n), human.Grouped(len(c.rows)))
+		return n >= len(c.rows), d.ledger.count()
+	})
+	if err != nil {
+		return fmt.Errorf("waiting for the messages: %w", err)
+	}
+	if !ok {
+		d.screen.line("  %s of %s rows arrived, then nothing arrived for %s", human.Grouped(d.ledger.arrived(c)), human.Grouped(len(c.rows)), stallTimeout)
+		return errMissing
+	}
+	return nil
+}
+
+// awaitPublished waits until the nodes have nothing left to publish: until the position confirmed
+// to Postgres, or the pipeline's checkpoint, is past all messages that have arrived.
+func (d *demo) awaitPublished(ctx context.Context) error {
+	var failed error
+	ok, err := until(ctx, func() (bool, int) {
+		d.screen.waiting("the nodes to save a checkpoint")
+		response, ok := d.stack.status(ctx)
+		if !ok {
+			return false, d.ledger.count()
+		}
+		at, err := d.stack.db.done(ctx, response.Pipelines[0].Position)
+		if err != nil {
+			failed = err
+			return true, 0
+		}
+		n := d.ledger.count()
+		return at > d.ledger.latest(), n
+	})
+	switch {
+	case err != nil:
+		return fmt.Errorf("waiting for a checkpoint that includes the last change: %w", err)
+	case failed != nil:
+		return fmt.Errorf("waiting for a checkpoint that includes the last change: %w", failed)
+	case !ok:
+		return fmt.Errorf("timed out after %s waiting for the nodes to save a checkpoint that includes the last change", stallTimeout)
+	default:
+		return nil
+	}
+}

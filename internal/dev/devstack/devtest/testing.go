@@ -1,0 +1,317 @@
+// Package devtest provides tests with the real servers of package devstack: one of each kind and
+// version per test process, started by the first test that needs it, and stopped with the process.
+// Under make test, processes also share the servers of a devstack.Share.
+//
+// Tests do not interfere, because each gets its own databases and topics. A test that asks for a
+// server is in tier.Integration, unless it has declared another tier.
+package devtest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"regexp"
+	"runtime"
+	"runtime/debug"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/dev/devstack"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
+)
+
+// shared is a server that the tests of this process share. A failed start is not retried, because
+// every test would wait for it again.
+type shared[S interface{ Close() error }] struct {
+	once   sync.Once
+	server S
+	err    error
+	up     bool
+}
+
+func (s *shared[S]) get(t testing.TB, start func(context.Context) (S, error), need ...devstack.Component) S {
+	t.Helper()
+	tier.Default(t, tier.Integration)
+	s.once.Do(func() {
+		// The server must outlive the test that starts it.
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), 10*time.Minute)
+		defer cancel()
+		if s.err = devstack.Install(ctx, os.Stderr, need...); s.err == nil {
+			s.server, s.err = start(ctx)
+		}
+		s.up = s.err == nil
+	})
+	if s.err != nil {
+		t.Fatal(s.err)
+	}
+	limit(t)
+	return s.server
+}
+
+func (s *shared[S]) close() error {
+	if !s.up {
+		return nil
+	}
+	return s.server.Close()
+}
+
+//nolint:gochecknoglobals // one server per test process is what this package is for
+var (
+	postgres sync.Map // version: *shared[*devstack.Postgres]
+	mysql    shared[*devstack.MySQL]
+	mariadb  shared[*devstack.MySQL]
+	kafka    shared[*devstack.Kafka]
+	search   shared[*devstack.OpenSearch]
+	redis    shared[*devstack.Redis]
+	registry shared[*devstack.Registry]
+	serial   atomic.Int64
+)
+
+// versionVariable is the environment variable that sets the default Postgres version of the tests:
+// "14" to "18". Without it they use Debian's.
+const versionVariable = "DEVTEST_POSTGRES"
+
+// Version returns the tests' default Postgres version, in the form of
+// devstack.PostgresConfig.Version.
+func Version() string { return os.Getenv(versionVariable) }
+
+// limitVariable is the environment variable with a duration, such as "10m", after which a test that
+// uses a server counts as hung. Without it, only the package-wide -timeout of go test applies.
+const limitVariable = "DEVTEST_LIMIT"
+
+var limited sync.Map //nolint:gochecknoglobals // by test, when its limit ends
+
+// limit panics if the test takes too long. The message names the test and shows where it is
+// blocked.
+func limit(t testing.TB) {
+	longest, err := time.ParseDuration(os.Getenv(limitVariable))
+	if err != nil {
+		return
+	}
+	if _, has := limited.LoadOrStore(t, time.Now().Add(longest)); has {
+		return
+	}
+	timer := time.AfterFunc(longest, func() {
+		debug.SetTraceback("all")
+		//nolint:forbidigo // as go test does: nothing else ends a test that waits
+		panic(fmt.Sprintf("%s still runs after %s. It waits here:\n\n%s\n\nall goroutines:", t.Name(), longest, stackOf(t.Name())))
+	})
+	t.Cleanup(func() { timer.Stop() })
+}
+
+// nearLimit reports whether limit will end the process within a minute.
+func nearLimit(t testing.TB) bool {
+	end, has := limited.Load(t)
+	return has && time.Until(end.(time.Time)) < time.Minute
+}
+
+// stackOf returns the stacks of the goroutines that run a test or its subtests.
+func stackOf(test string) string {
+	all := make([]byte, 16<<20)
+	all = all[:runtime.Stack(all, true)]
+	test, _, _ = strings.Cut(test, "/")
+	var found []string
+	for one := range strings.SplitSeq(string(all), "\n\n") {
+		if strings.Contains(one, "."+test+"(") || strings.Contains(one, "."+test+".") {
+			found = append(found, one)
+		}
+	}
+	return strings.Join(found, "\n\n")
+}
+
+// Main runs the tests of a package, stops the servers that they started, and then calls the
+// functions in last:
+//
+//	func TestMain(m *testing.M) { devtest.Main(m) }
+//
+// Without Main, the guards of package devstack stop the servers, but the test process does not wait
+// for that.
+func Main(m *testing.M, last ...func() error) {
+	code := m.Run()
+	for _, stop := range append([]func() error{closePostgres, mysql.close, mariadb.close, kafka.close, search.close, redis.close, registry.close}, last...) {
+		if err := stop(); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			code = max(code, 1)
+		}
+	}
+	os.Exit(code)
+}
+
+// Need installs components for a test that starts its own servers. It starts no shared server.
+func Need(t testing.TB, components ...devstack.Component) {
+	t.Helper()
+	tier.Default(t, tier.Integration)
+	if err := devstack.Install(t.Context(), os.Stderr, components...); err != nil {
+		t.Fatal(err)
+	}
+	limit(t)
+}
+
+// Postgres returns the process's Postgres. A test that stops or configures its server
+// must start its own with devstack.StartPostgres.
+func Postgres(t testing.TB) *devstack.Postgres {
+	t.Helper()
+	return PostgresVersion(t, Version())
+}
+
+// PostgresVersion returns the process's Postgres of a version, as
+// devstack.PostgresConfig names it.
+func PostgresVersion(t testing.TB, version string) *devstack.Postgres {
+	t.Helper()
+	one, _ := postgres.LoadOrStore(version, new(shared[*devstack.Postgres]))
+	return one.(*shared[*devstack.Postgres]).get(t, func(ctx context.Context) (*devstack.Postgres, error) {
+		// Without fsync, tests are faster, and data is lost only if the machine itself crashes.
+		return devstack.StartPostgres(ctx, devstack.PostgresConfig{Version: version, Settings: map[string]string{
+			"fsync": "off",
+			// All tests of a package share the server, and tests that kill their clients leave
+			// connections behind.
+			"max_connections": "400",
+		}})
+	}, devstack.PostgresVersion(version))
+}
+
+func closePostgres() error {
+	var errs []error
+	postgres.Range(func(_, one any) bool {
+		errs = append(errs, one.(*shared[*devstack.Postgres]).close())
+		return true
+	})
+	return errors.Join(errs...)
+}
+
+// MySQL returns the process's MySQL. A test that stops or configures its server, or purges its
+// binlog, must start its own with devstack.StartMySQL.
+func MySQL(t testing.TB) *devstack.MySQL {
+	t.Helper()
+	return mysql.get(t, func(ctx context.Context) (*devstack.MySQL, error) {
+		return devstack.StartMySQL(ctx, devstack.MySQLConfig{})
+	}, devstack.ComponentMySQL)
+}
+
+// MariaDB returns the process's MariaDB, under the same conditions as MySQL.
+func MariaDB(t testing.TB) *devstack.MySQL {
+	t.Helper()
+	return mariadb.get(t, func(ctx context.Context) (*devstack.MySQL, error) {
+		return devstack.StartMariaDB(ctx, devstack.MySQLConfig{})
+	}, devstack.ComponentMariaDB)
+}
+
+// Kafka returns the process's Kafka, which creates a topic when a record is written to it. A test
+// that stops its broker must start its own one with devstack.StartKafka.
+func Kafka(t testing.TB) *devstack.Kafka {
+	t.Helper()
+	return kafka.get(t, devstack.SharedKafka, devstack.ComponentKafka)
+}
+
+// elasticsearchVariable is the environment variable that replaces OpenSearch with a version of
+// Elasticsearch: "7.17", "8.15" or "9.1".
+const elasticsearchVariable = "DEVTEST_ELASTICSEARCH"
+
+// OpenSearch returns the process's OpenSearch, or the Elasticsearch that DEVTEST_ELASTICSEARCH
+// names.
+func OpenSearch(t testing.TB) *devstack.OpenSearch {
+	t.Helper()
+	if version := os.Getenv(elasticsearchVariable); version != "" {
+		return search.get(t, func(ctx context.Context) (*devstack.OpenSearch, error) {
+			return devstack.StartElasticsearch(ctx, version)
+		}, devstack.ElasticsearchVersion(version))
+	}
+	return search.get(t, devstack.SharedOpenSearch, devstack.ComponentOpenSearch)
+}
+
+// Registry returns the process's schema registry. Each test must use its own subjects, for example
+// by prefixing them with Topic.
+func Registry(t testing.TB) *devstack.Registry {
+	t.Helper()
+	return registry.get(t, devstack.SharedRegistry, devstack.ComponentRegistry)
+}
+
+// Redis returns the process's Redis. Each test must use its own keys, for example by prefixing them
+// with Topic. A test that stops, configures or flushes its server must use OwnRedis.
+func Redis(t testing.TB) *devstack.Redis {
+	t.Helper()
+	return redis.get(t, func(ctx context.Context) (*devstack.Redis, error) {
+		return devstack.StartRedis(ctx, devstack.RedisConfig{})
+	}, devstack.ComponentRedis)
+}
+
+// OwnRedis starts a Redis that ends with the test.
+func OwnRedis(t testing.TB, cfg devstack.RedisConfig) *devstack.Redis {
+	t.Helper()
+	var own shared[*devstack.Redis]
+	t.Cleanup(func() {
+		if err := own.close(); err != nil {
+			t.Error(err)
+		}
+	})
+	return own.get(t, func(ctx context.Context) (*devstack.Redis, error) { return devstack.StartRedis(ctx, cfg) }, devstack.ComponentRedis)
+}
+
+// Database creates a database for the test on the process's Postgres and returns its
+// URL. After the test it is dropped with its slots, even if there are connections to it.
+func Database(t testing.TB) string {
+	t.Helper()
+	return DatabaseOn(t, Postgres(t))
+}
+
+// DatabaseOn is like Database, on a server that must outlive the test.
+func DatabaseOn(t testing.TB, server *devstack.Postgres) string {
+	t.Helper()
+	return server.URL(create(t, server))
+}
+
+// DatabaseOnMySQL creates a database for the test on a MySQL or MariaDB server, which must outlive
+// the test. It returns the name, not a URL, because one binlog covers all databases of a server.
+// After the test the database is dropped, even if there are connections to it.
+func DatabaseOnMySQL(t testing.TB, server *devstack.MySQL) string {
+	t.Helper()
+	return create(t, server)
+}
+
+// create creates a database that is dropped after the test.
+func create(t testing.TB, server interface {
+	CreateDatabase(ctx context.Context, name string) error
+	DropDatabase(ctx context.Context, name string) error
+},
+) string {
+	t.Helper()
+	name := fmt.Sprintf("t%d_%.40s", serial.Add(1), label(t))
+	if err := server.CreateDatabase(t.Context(), name); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), time.Minute)
+		defer cancel()
+		if err := server.DropDatabase(ctx, name); err != nil {
+			t.Error(err)
+		}
+	})
+	return name
+}
+
+// Topic returns a name for a topic, or a prefix for several, that no other test uses,
+// in any process. It does not create the topic.
+func Topic(t testing.TB) string {
+	t.Helper()
+	return fmt.Sprintf("t%d-%.90s-%d", serial.Add(1), strings.ReplaceAll(label(t), "_", "-"), os.Getpid())
+}
+
+// Address returns an unused loopback address that no other test gets, in any process.
+func Address(t testing.TB) string {
+	t.Helper()
+	address, err := devstack.FreeAddress(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return address
+}
+
+// label returns the test's name in lower case, with an underscore for everything but letters and
+// digits.
+func label(t testing.TB) string {
+	return regexp.MustCompile(`[^a-z0-9]+`).ReplaceAllString(strings.ToLower(t.Name()), "_")
+}

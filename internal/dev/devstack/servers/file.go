@@ -1,0 +1,100 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"strconv"
+	"text/template"
+
+	"github.com/kafkasync/kafkasync/internal/dev/devstack"
+)
+
+// mark is the first line of a file that this program has written, and so may overwrite.
+const mark = "# Written by `make servers`, which writes it anew each time; delete this line to keep the file.\n"
+
+// data_dir is in Kafka's directory, so the checkpoints are removed together with the
+// servers: a checkpoint of another database would stop the pipeline.
+const configText = mark + `name: kafkasync
+data_dir: {{.Data}}
+
+http:
+  listen: {{.Listen}}
+  token: {{.Token}}   # for commands that change something, such as backfill start
+
+kafka:
+  brokers: [{{.Brokers}}]
+
+pipelines:
+  - name: shop
+    source:
+      {{.Source}}
+    tables:
+      - match: {{.Match}}
+`
+
+// mayWrite returns an error if the file exists and this program has not written it.
+func mayWrite(file string) error {
+	text, err := os.ReadFile(file)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	case err != nil:
+		return fmt.Errorf("looking at what is there: %w", err)
+	case !bytes.HasPrefix(text, []byte(mark)):
+		return fmt.Errorf("%s is there and was not written by this program: move it away, or choose another folder with -dir", file)
+	default:
+		return nil
+	}
+}
+
+func writeConfig(file, listen string, db *database, kafka *devstack.Kafka) error {
+	var text bytes.Buffer
+	err := template.Must(template.New("config").Parse(configText)).Execute(&text, map[string]string{
+		"Data":    filepath.Join(kafka.Dir(), "kafkasync"),
+		"Listen":  listen,
+		"Token":   rand.Text(),
+		"Brokers": kafka.Brokers(),
+		"Source":  db.source,
+		"Match":   db.match,
+	})
+	if err != nil {
+		return fmt.Errorf("writing the configuration: %w", err)
+	}
+	if err := os.WriteFile(file, text.Bytes(), 0o600); err != nil {
+		return fmt.Errorf("writing the configuration: %w", err)
+	}
+	return nil
+}
+
+// The first port is the default of http.listen, which the documentation uses.
+const (
+	firstHTTPPort = 7480
+	httpPorts     = 100
+)
+
+// freeHTTP returns a free address for http.listen in the file, because another
+// kafkasync may already use the default one.
+func freeHTTP(ctx context.Context) (string, error) {
+	var listener net.ListenConfig
+	var last error
+	for port := firstHTTPPort; port < firstHTTPPort+httpPorts; port++ {
+		address := net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
+		l, err := listener.Listen(ctx, "tcp", address)
+		if err != nil {
+			last = err
+			continue
+		}
+		if err := l.Close(); err != nil {
+			return "", fmt.Errorf("freeing %s: %w", address, err)
+		}
+		return address, nil
+	}
+	return "", fmt.Errorf("looking for a free address for http.listen: %w", last)
+}

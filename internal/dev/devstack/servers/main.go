@@ -1,0 +1,130 @@
+// Program servers runs a real Postgres, MySQL or MariaDB and a real Kafka on this machine, to
+// try kafkasync with, until Ctrl-C: `make servers`.
+//
+// It writes a kafkasync.yaml for them, and prints commands to try. It overwrites only
+// files that it has written itself, and leaves no data behind.
+//
+// With -share it runs the tests of `make test` instead, and starts the servers that their processes
+// share.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"syscall"
+
+	"github.com/kafkasync/kafkasync/internal/dev/devstack"
+)
+
+func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	defer stop()
+	err := run(ctx, os.Args[1:], os.Stdout)
+	switch {
+	case errors.Is(err, flag.ErrHelp):
+	case err != nil:
+		fmt.Fprintln(os.Stderr, "servers:", err)
+		os.Exit(1)
+	}
+}
+
+// run starts the servers and stops them when ctx ends.
+func run(ctx context.Context, args []string, out io.Writer) (err error) {
+	flags := flag.NewFlagSet("servers", flag.ContinueOnError)
+	dir := flags.String("dir", ".", "write kafkasync.yaml into this `folder`")
+	source := flags.String("source", "postgres", "start this kind of `database`: postgres, mysql or mariadb")
+	install := flags.Bool("install", false, "only install the servers of the tests")
+	share := flags.String("share", "", "run the command after the flags; its test processes share these `servers`: kafka,opensearch,registry")
+	if err := flags.Parse(args); err != nil {
+		return err
+	}
+	if *install {
+		return installForTests(ctx, out)
+	}
+	if *share != "" {
+		return runShared(ctx, *share, flags.Args(), out)
+	}
+	kind, err := kindOf(*source)
+	if err != nil {
+		return err
+	}
+	file := filepath.Join(*dir, "kafkasync.yaml")
+	if err := mayWrite(file); err != nil {
+		return err // fail before anything is started
+	}
+	say := printer{out: out}
+	err = devstack.Install(ctx, out, kind.component, devstack.ComponentKafka, devstack.ComponentKcat)
+	if err != nil {
+		return err
+	}
+	say.line("starting %s and Kafka ...", kind.name)
+	db, err := kind.start(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, db.close()) }()
+	kafka, err := devstack.StartKafka(ctx, devstack.KafkaConfig{})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, kafka.Close()) }()
+	listen, err := freeHTTP(ctx)
+	if err != nil {
+		return err
+	}
+	if err := writeConfig(file, listen, db, kafka); err != nil {
+		return err
+	}
+	say.welcome(file, listen, db, kafka)
+	if say.err == nil {
+		<-ctx.Done()
+	}
+	say.line("\nstopping %s and Kafka; their data goes with them, %s stays", kind.name, file)
+	return say.err
+}
+
+// printer prints lines until the first error, which it keeps.
+type printer struct {
+	out io.Writer
+	err error
+}
+
+func (p *printer) line(format string, args ...any) {
+	if p.err == nil {
+		_, p.err = fmt.Fprintf(p.out, format+"\n", args...)
+	}
+}
+
+// welcome prints the addresses of the servers and commands to try.
+func (p *printer) welcome(file, listen string, db *database, kafka *devstack.Kafka) {
+	option := ""
+	if file != "kafkasync.yaml" {
+		option = " -c " + file
+	}
+	p.line("")
+	p.line("  %-14s %s   database shop, table products", db.name, db.addr)
+	p.line("  Kafka          %s", kafka.Brokers())
+	p.line("  configuration  %s", file)
+	p.line("")
+	p.line("Build, then run a node:")
+	p.line("  make build")
+	p.line("  bin/kafkasync check%s", option)
+	p.line("  bin/kafkasync run%s", option)
+	p.line("  http://%s/ is a page of how far it is", listen)
+	p.line("")
+	p.line("In a second terminal, change rows:")
+	p.line("  %s %s 'UPDATE products SET featured = true WHERE on_stock'", db.shell, db.run)
+	p.line("  %s", db.shell)
+	p.line("")
+	p.line("And look at the messages, in either way:")
+	p.line("  bin/kafkasync consume products --from-beginning%s", option)
+	p.line("  kcat -b %s -C -t products -f '%%k %%s %%h\\n'", kafka.Brokers())
+	p.line("")
+	p.line("Ctrl-C stops both.")
+}

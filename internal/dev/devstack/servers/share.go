@@ -1,0 +1,45 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"io"
+	"os"
+	"os/exec"
+	"strings"
+	"sync"
+
+	"github.com/kafkasync/kafkasync/internal/dev/devstack"
+)
+
+// installForTests installs the servers that most tests need, in the order in which they need them.
+func installForTests(ctx context.Context, out io.Writer) error {
+	return devstack.Install(ctx, out, devstack.ComponentPostgres, devstack.ComponentKafka, devstack.ComponentMySQL, devstack.ComponentMariaDB,
+		devstack.ComponentRedis, devstack.ComponentOpenSearch)
+}
+
+// runShared runs a command, such as go test, whose processes share the listed servers.
+func runShared(ctx context.Context, list string, line []string, out io.Writer) (err error) {
+	if len(line) == 0 {
+		return errors.New("-share needs a command, as in: servers -share kafka,opensearch go test ./e2e")
+	}
+	var components []devstack.Component
+	for name := range strings.SplitSeq(list, ",") {
+		components = append(components, devstack.Component(name))
+	}
+	share, err := devstack.StartShare(ctx, components...)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, share.Close()) }()
+	// The servers are downloaded while the tests compile. After a failure, the first test that
+	// needs the server retries and reports the error.
+	var installing sync.WaitGroup
+	defer installing.Wait()
+	installing.Go(func() { _ = installForTests(ctx, os.Stderr) })
+	cmd := exec.CommandContext(ctx, line[0], line[1:]...)
+	cmd.Env = append(os.Environ(), devstack.ShareVariable+"="+share.URL())
+	cmd.Stdout, cmd.Stderr = out, os.Stderr
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
+	return cmd.Run()
+}

@@ -1,0 +1,158 @@
+// Package patch builds packages of this module with patches applied to their source. Tests plant a
+// bug this way, to prove that other tests find it. The files in the working tree do not change.
+//
+// A patch is the output of git diff, with a description above it. To look at the bug in an editor,
+// use git apply.
+package patch
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
+)
+
+// Breaks runs the named tests with the bug that a patch plants, and returns their output. It fails
+// t unless each of them fails.
+func Breaks(t testing.TB, patch string, packages []string, tests ...string) (output string) {
+	t.Helper()
+	tier.Default(t, tier.Integration)
+	args := append([]string{"test", "-vet=off", Overlay(t, patch), "-count", "1", "-run", "^(" + strings.Join(tests, "|") + ")$"}, packages...)
+	cmd := exec.CommandContext(t.Context(), "go", args...)
+	cmd.Env = append(os.Environ(), tier.Variable+"=") // the named tests run whatever their tier is
+	out, err := cmd.CombinedOutput()
+	var exit *exec.ExitError
+	if !errors.As(err, &exit) {
+		t.Fatalf("go test with %s: got the error %v, want failing tests\n%s", patch, err, out)
+	}
+	for _, test := range tests {
+		if !strings.Contains(string(out), "--- FAIL: "+test) {
+			t.Errorf("go test with %s: want %s to fail, got\n%s", patch, test, out)
+		}
+	}
+	return string(out)
+}
+
+// Overlay applies patches, in order, to copies of the source files. It returns the flag that makes
+// go build and go test use these copies. The test fails if a patch no longer applies.
+func Overlay(t testing.TB, patches ...string) (flag string) {
+	t.Helper()
+	root, err := moduleRoot(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	patched, err := apply(root, patches)
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := t.TempDir()
+	var overlay struct{ Replace map[string]string } // the format of -overlay
+	overlay.Replace = map[string]string{}
+	for path, text := range patched {
+		file := filepath.Join(dir, fmt.Sprintf("%d.go", len(overlay.Replace)))
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		overlay.Replace[filepath.Join(root, path)] = file
+	}
+	list, err := json.Marshal(overlay)
+	if err != nil {
+		t.Fatal(err)
+	}
+	file := filepath.Join(dir, "overlay.json")
+	if err := os.WriteFile(file, list, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return "-overlay=" + file
+}
+
+func moduleRoot(ctx context.Context) (string, error) {
+	file, err := exec.CommandContext(ctx, "go", "env", "GOMOD").Output()
+	if err != nil {
+		return "", fmt.Errorf("looking for the root of the module: %w", err)
+	}
+	return filepath.Dir(strings.TrimSpace(string(file))), nil
+}
+
+// apply returns the text of each patched file, by its path relative to root.
+func apply(root string, patches []string) (map[string]string, error) {
+	patched := map[string]string{}
+	for _, patch := range patches {
+		diff, err := os.ReadFile(patch)
+		if err != nil {
+			return nil, err
+		}
+		hunks := parse(string(diff))
+		if len(hunks) == 0 {
+			return nil, fmt.Errorf("%s changes nothing, want the output of git diff", patch)
+		}
+		for _, h := range hunks {
+			text, ok := patched[h.path]
+			if !ok {
+				file, err := os.ReadFile(filepath.Join(root, h.path))
+				if err != nil && (h.old != "" || !errors.Is(err, fs.ErrNotExist)) {
+					return nil, fmt.Errorf("%s does not fit any more: %w", patch, err)
+				}
+				text = string(file)
+			}
+			if patched[h.path], err = h.apply(text); err != nil {
+				return nil, fmt.Errorf("%s does not fit any more: %w", patch, err)
+			}
+		}
+	}
+	return patched, nil
+}
+
+// hunk replaces some lines of a file.
+type hunk struct {
+	path     string
+	old, new string // including context lines; old is "" if the patch creates the file
+}
+
+func (h hunk) apply(text string) (string, error) {
+	if h.old == "" && text != "" {
+		return "", fmt.Errorf("%s exists, and the patch creates it", h.path)
+	}
+	// The newline in front lets old match whole lines only.
+	if n := strings.Count("\n"+text, "\n"+h.old); n != 1 {
+		return "", fmt.Errorf("%s has changed; these lines stand in it %d times, want once:\n%s", h.path, n, h.old)
+	}
+	return strings.Replace("\n"+text, "\n"+h.old, "\n"+h.new, 1)[1:], nil
+}
+
+// parse returns the hunks of a diff. It ignores line numbers, so that a patch still applies when
+// other lines of the file change.
+func parse(diff string) (hunks []hunk) {
+	path, inHunk := "", false
+	for line := range strings.Lines(diff) {
+		switch {
+		case strings.HasPrefix(line, "--- "), strings.HasPrefix(line, "diff "):
+			inHunk = false
+		case strings.HasPrefix(line, "+++ b/"):
+			path = strings.TrimSpace(strings.TrimPrefix(line, "+++ b/"))
+		case strings.HasPrefix(line, "@@ "):
+			hunks, inHunk = append(hunks, hunk{path: path}), true
+		case inHunk:
+			h := &hunks[len(hunks)-1]
+			kind, text := line[0], line[1:]
+			if kind == '\n' { // an empty line whose space an editor has removed
+				text = line
+			}
+			if kind != '+' {
+				h.old += text
+			}
+			if kind != '-' {
+				h.new += text
+			}
+		}
+	}
+	return hunks
+}

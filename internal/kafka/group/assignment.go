@@ -1,0 +1,360 @@
+package group
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+)
+
+// Work holds the callbacks and settings that differ between the consumer and the delayer. The
+// callbacks run on the goroutine that owns the Assignment.
+type Work[P any] struct {
+	// Begin chooses start offsets. found are the partitions to read, and all is every partition of
+	// their topics. It returns an offset and a P for each element of found.
+	Begin func(ctx context.Context, found []*Partition, all []Partition) ([]rdkafka.Place, []P, error)
+	// Open hands a partition the feed that starts at its offset.
+	Open func(p P, feed Feed)
+	// Done returns each partition's offset to commit, with metadata. A negative offset is not
+	// committed.
+	Done func(partitions []P) []rdkafka.Place
+	// Stop keeps a partition from starting new work, and reports whether it is still busy with a
+	// handler call or unacknowledged messages.
+	Stop func(p P) (busy bool)
+	// Drop closes the feed of a partition that is being unassigned.
+	Drop func(p P)
+	// Divide is called after the set of assigned partitions has changed.
+	Divide func()
+
+	Explain func(error) error // adds advice to a Kafka error
+	Show    func(error)       // sets the status error; nil clears it
+
+	Grace time.Duration // how long a revocation waits for a busy partition
+	Every time.Duration // commit interval; bounds the work repeated after a crash
+	// Surveys is how many consecutive offset polls must find a partition stalled. It allows for the
+	// time until librdkafka fetches from a new leader or a restarted broker.
+	Surveys int
+}
+
+// RetryError marks an error of Work.Begin as retriable: the partitions wait and Begin is called
+// again, as after a transient Kafka error.
+type RetryError struct{ Err error }
+
+func (e *RetryError) Error() string { return e.Err.Error() }
+
+func (e *RetryError) Unwrap() error { return e.Err }
+
+// Assignment manages a member's partitions: it starts those that the group assigns, commits their
+// offsets, and releases those that the group revokes. A single goroutine owns it.
+type Assignment[P any] struct {
+	Partitions map[rdkafka.PartitionKey]P
+	// Last holds the last known offset and metadata of each partition, including partitions of
+	// other members. See restoreOffsets.
+	Last map[rdkafka.PartitionKey]rdkafka.Place
+
+	Lost       bool      // partitions were lost (session timeout), and none assigned since
+	Committing bool      // a commit is in flight
+	Confirmed  time.Time // when the last accepted commit was sent
+
+	member Client
+	work   Work[P]
+	log    *slog.Logger
+
+	waiting *pendingAssign
+	leaving *pendingRevoke[P]
+
+	nextCommit time.Time // when the next commit is due
+	settled    bool      // Commit found nothing to do, so Turn need not wake at nextCommit
+	sentAt     time.Time // when the last commit was sent
+	all        bool      // the next commit includes unchanged offsets
+
+	stalls map[rdkafka.PartitionKey]stall
+}
+
+// stall counts the consecutive offset polls that found a partition not being fetched, and records
+// when the first one did.
+type stall struct {
+	offset int64 // where the partition is stuck
+	polls  int
+	since  time.Time
+}
+
+// pendingAssign holds assigned partitions that are not being read yet.
+type pendingAssign struct {
+	positions []rdkafka.Place
+	retryAt   time.Time // when to retry finding the start offsets
+	tries     int
+}
+
+// pendingRevoke holds partitions that are released once they are idle, or at the deadline.
+type pendingRevoke[P any] struct {
+	positions  []rdkafka.Place
+	partitions []P // the ones that are being read
+	deadline   time.Time
+	lost       bool // another member may already own the partitions
+}
+
+// NewAssignment returns an empty assignment. last is the Last field of this process's previous
+// member.
+func NewAssignment[P any](member Client, work Work[P], last map[rdkafka.PartitionKey]rdkafka.Place, log *slog.Logger) *Assignment[P] {
+	return &Assignment[P]{Partitions: map[rdkafka.PartitionKey]P{}, Last: last, member: member, work: work, log: log, stalls: map[rdkafka.PartitionKey]stall{}}
+}
+
+// Turn completes any pending revocation and assignment that it can, and then waits up to limit for
+// the next group event. A Kafka error that does not end the membership is returned as nonFatal.
+func (a *Assignment[P]) Turn(ctx context.Context, limit time.Duration) (nonFatal, err error) {
+	if err := a.advance(ctx); err != nil {
+		return nil, err
+	}
+	if !a.settled {
+		limit = min(limit, max(0, time.Until(a.nextCommit)))
+	}
+	event, err := a.member.Poll(limit)
+	if err != nil {
+		return nil, fmt.Errorf("polling the consumer group: %w", a.work.Explain(err))
+	}
+	switch e := event.(type) {
+	case rdkafka.Assigned:
+		a.Lost = false
+		a.await(e.Places)
+	case rdkafka.Revoked:
+		a.Lost = a.Lost || e.Lost
+		a.leaving = a.leave(e.Places, e.Lost)
+	case rdkafka.Committed:
+		return nil, a.committed(e.Err)
+	case error:
+		return e, nil
+	default:
+		return nil, nil
+	}
+	return nil, a.advance(ctx)
+}
+
+// await adds partitions to the pending assignment, and makes all of them due for an immediate
+// attempt. It merges rather than replaces, because a partition released by Restart may still be
+// pending during a rebalance, and the group does not assign that partition again.
+func (a *Assignment[P]) await(positions []rdkafka.Place) {
+	var all []rdkafka.Place
+	if a.waiting != nil {
+		all = without(a.waiting.positions, positions)
+	}
+	a.waiting = &pendingAssign{positions: append(all, positions...)}
+}
+
+// without returns the positions whose partitions are not in others.
+func without(positions, others []rdkafka.Place) []rdkafka.Place {
+	has := make(map[rdkafka.PartitionKey]bool, len(others))
+	for _, o := range others {
+		has[o.Key()] = true
+	}
+	return slices.DeleteFunc(slices.Clone(positions), func(p rdkafka.Place) bool { return has[p.Key()] })
+}
+
+// leave prepares the revocation of some partitions. The others keep running.
+func (a *Assignment[P]) leave(positions []rdkafka.Place, lost bool) *pendingRevoke[P] {
+	g := &pendingRevoke[P]{positions: positions, lost: lost, deadline: time.Now().Add(a.work.Grace)}
+	for _, at := range positions {
+		if p, ok := a.Partitions[at.Key()]; ok {
+			g.partitions = append(g.partitions, p)
+		}
+	}
+	return g
+}
+
+// advance releases revoked partitions and starts assigned ones, as soon as either is possible.
+func (a *Assignment[P]) advance(ctx context.Context) error {
+	if g := a.leaving; g != nil {
+		busy := false
+		for _, p := range g.partitions {
+			busy = a.work.Stop(p) || busy
+		}
+		if busy && !g.lost && time.Now().Before(g.deadline) {
+			return nil
+		}
+		a.leaving = nil
+		if err := a.release(ctx, g); err != nil {
+			return err
+		}
+	}
+	if w := a.waiting; w != nil && !time.Now().Before(w.retryAt) {
+		return a.takeOver(ctx, w)
+	}
+	return nil
+}
+
+// release commits the partitions' offsets, unless the partitions are lost, and unassigns them.
+func (a *Assignment[P]) release(ctx context.Context, g *pendingRevoke[P]) error {
+	if done := a.done(g.partitions, true); !g.lost {
+		a.commitNow(ctx, done)
+	}
+	for _, p := range g.partitions {
+		a.work.Drop(p)
+	}
+	var unread []rdkafka.Place
+	for _, at := range g.positions {
+		if _, ok := a.Partitions[at.Key()]; !ok {
+			unread = append(unread, at)
+		}
+		delete(a.Partitions, at.Key())
+		delete(a.stalls, at.Key())
+	}
+	if len(unread) > 0 { // librdkafka can unassign only partitions that Assign was called for
+		feeds, err := a.member.Assign(unread)
+		if err != nil {
+			return a.work.Explain(err)
+		}
+		for _, f := range feeds {
+			f.Close()
+		}
+	}
+	if a.waiting != nil {
+		if a.waiting.positions = without(a.waiting.positions, g.positions); len(a.waiting.positions) == 0 {
+			a.waiting = nil
+		}
+	}
+	if err := a.member.Unassign(g.positions); err != nil {
+		return a.work.Explain(err)
+	}
+	a.work.Divide()
+	return nil
+}
+
+// takeOver starts reading partitions. Leaderless partitions stay pending, and all stay pending if
+// the start offsets cannot be fetched.
+func (a *Assignment[P]) takeOver(ctx context.Context, w *pendingAssign) error {
+	positions, partitions, moved, err := a.begin(ctx, w.positions)
+	if err != nil && (rdkafka.IsTransient(err) || errors.As(err, new(*RetryError))) && ctx.Err() == nil {
+		a.retry(w, err)
+		return nil
+	}
+	a.waiting = nil
+	if err != nil {
+		return err
+	}
+	feeds, err := a.member.Assign(positions)
+	if err != nil {
+		return a.work.Explain(err)
+	}
+	for i, p := range partitions {
+		a.Partitions[positions[i].Key()] = p
+		a.work.Open(p, feeds[i])
+	}
+	a.work.Divide()
+	if w.positions = without(w.positions, positions); len(w.positions) == 0 {
+		a.work.Show(nil)
+	} else {
+		a.waiting = w
+		a.retry(w, fmt.Errorf("partition %d of topic %s has no leader; waiting for a leader election", w.positions[0].Partition, w.positions[0].Topic))
+	}
+	// Commit before processing, so that the partition's next owner starts there too.
+	a.commitNow(ctx, a.done(moved, true))
+	return nil
+}
+
+// retry schedules the next attempt to find the start offsets, and shows the reason in the status.
+func (a *Assignment[P]) retry(w *pendingAssign, why error) {
+	w.tries++
+	w.retryAt = time.Now().Add(Backoff(w.tries, 100*time.Millisecond, 5*time.Second))
+	a.work.Show(a.work.Explain(why))
+}
+
+// begin chooses the start offset of each partition that has a leader. moved are the partitions that
+// do not start at their committed offset.
+func (a *Assignment[P]) begin(ctx context.Context, assigned []rdkafka.Place) (positions []rdkafka.Place, partitions, moved []P, err error) {
+	if len(assigned) == 0 {
+		return nil, nil, nil, nil
+	}
+	found, all, err := SurveyOf(ctx, a.member, assigned)
+	if err != nil {
+		return nil, nil, nil, fmt.Errorf("finding the start offsets: %w", a.work.Explain(err))
+	}
+	found = slices.DeleteFunc(found, func(f *Partition) bool { return f.Leaderless })
+	a.restoreOffsets(ctx, found)
+	positions, partitions, err = a.work.Begin(ctx, found, all)
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	for i, f := range found {
+		if a.Remember(f); positions[i].Offset != f.Committed {
+			moved = append(moved, partitions[i])
+		}
+	}
+	return positions, partitions, moved, nil
+}
+
+// Restart unassigns and reassigns partitions whose offsets are no longer valid. They must be idle.
+// It does nothing while a revocation is pending, because librdkafka would mistake this Unassign for
+// the answer to the revocation.
+func (a *Assignment[P]) Restart(ctx context.Context, positions []rdkafka.Place) error {
+	if len(positions) == 0 || a.leaving != nil {
+		return nil
+	}
+	if err := a.release(ctx, a.leave(positions, false)); err != nil {
+		return err
+	}
+	a.await(positions)
+	return nil
+}
+
+// Leave commits the offsets and releases all partitions.
+func (a *Assignment[P]) Leave(ctx context.Context) {
+	var positions []rdkafka.Place
+	for at := range a.Partitions {
+		positions = append(positions, rdkafka.Place{Topic: at.Topic, Partition: at.Number})
+	}
+	if len(positions) == 0 {
+		return
+	}
+	if err := a.release(ctx, a.leave(positions, false)); err != nil {
+		a.log.InfoContext(ctx, "partitions could not be unassigned while leaving the consumer group", "err", err)
+	}
+}
+
+// CheckProgress returns an error if a partition is stalled. After Kafka outages, single partitions
+// have been seen to stall without an error while the others continued; a new client reads them
+// again.
+//
+// at is the offset after the last record taken. end is the end offset from the previous offset
+// poll, which librdkafka has since had time to fetch up to. reads is false while no fetching is
+// expected.
+func (a *Assignment[P]) CheckProgress(at rdkafka.Place, end int64, reads bool) error {
+	if !reads || at.Offset >= end {
+		delete(a.stalls, at.Key())
+		return nil
+	}
+	s, known := a.stalls[at.Key()]
+	if !known || s.offset != at.Offset {
+		s = stall{offset: at.Offset, since: time.Now()}
+	}
+	s.polls++
+	if a.stalls[at.Key()] = s; s.polls < a.work.Surveys {
+		return nil
+	}
+	if a.member.Fetched(at.Topic, at.Partition) >= end { // the broker answers, but without records
+		if s.polls == a.work.Surveys {
+			a.log.Warn("a broker has returned no records for a partition; waiting longer, in case the broker is reading from tiered storage",
+				"topic", at.Topic, "partition", at.Partition, "offset", at.Offset, "end", end)
+		}
+		a.member.WaitLonger()
+		return nil
+	}
+	return fmt.Errorf("partition %d of topic %s is stalled at offset %d, although its end offset is %d: "+
+		"the Kafka client has fetched no record for %s, so the consumer will rejoin its group",
+		at.Partition, at.Topic, at.Offset, end, time.Since(s.since).Round(time.Second))
+}
+
+// Backoff returns the wait after the nth consecutive failure. It doubles from minWait up to
+// maxWait, with jitter in the upper half so that processes that failed together do not retry
+// together.
+func Backoff(n int, minWait, maxWait time.Duration) time.Duration {
+	d := maxWait
+	if shift := n - 1; shift < 32 && minWait<<shift < maxWait && minWait<<shift > 0 {
+		d = minWait << shift
+	}
+	return d/2 + rand.N(d/2+1)
+}

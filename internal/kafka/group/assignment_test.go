@@ -1,0 +1,88 @@
+package group_test
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
+	"github.com/kafkasync/kafkasync/internal/kafka/group/grouptest"
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+)
+
+// silentMember is a member whose brokers may not answer offset requests.
+type silentMember struct {
+	*grouptest.Member
+
+	silent bool
+}
+
+func (m *silentMember) Survey(ctx context.Context, topics []string) ([]group.Partition, error) {
+	if m.silent {
+		return nil, context.DeadlineExceeded
+	}
+	return m.Member.Survey(ctx, topics)
+}
+
+func TestAssignment_KeepsPendingPartitionAcrossRebalance(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := grouptest.New()
+		k.Create("t", 2, false)
+		g := k.Group("g")
+		g.TakeAway(rdkafka.KeyOf("t", 1), false)
+		m := &silentMember{g.Join(2, func(string) error { return nil }), true}
+		defer m.Close()
+		if err := m.Subscribe([]string{"t"}); err != nil {
+			t.Fatal(err)
+		}
+		feeds := map[int32]group.Feed{}
+		var shown error
+		a := group.NewAssignment(m, group.Work[int32]{
+			Begin: func(_ context.Context, found []*group.Partition, _ []group.Partition) (positions []rdkafka.Place, numbers []int32, err error) {
+				for _, f := range found {
+					positions, numbers = append(positions, rdkafka.Place{Topic: f.Topic, Partition: f.Number}), append(numbers, f.Number)
+				}
+				return positions, numbers, nil
+			},
+			Open: func(p int32, feed group.Feed) { feeds[p] = feed },
+			Done: func(partitions []int32) (positions []rdkafka.Place) {
+				for _, p := range partitions {
+					positions = append(positions, rdkafka.Place{Topic: "t", Partition: p})
+				}
+				return positions
+			},
+			Stop:    func(int32) bool { return false },
+			Drop:    func(p int32) { feeds[p].Close() },
+			Divide:  func() {},
+			Explain: func(err error) error { return err },
+			Show:    func(err error) { shown = err },
+			Every:   time.Second,
+		}, map[rdkafka.PartitionKey]rdkafka.Place{}, slog.New(slog.DiscardHandler))
+		defer a.Leave(t.Context())
+		turn := func(limit time.Duration) {
+			for until := time.Now().Add(limit); time.Now().Before(until); {
+				if _, err := a.Turn(t.Context(), 100*time.Millisecond); err != nil {
+					t.Fatal(err)
+				}
+				if err := a.Commit(false); err != nil {
+					t.Fatal(err)
+				}
+			}
+		}
+		turn(time.Minute)
+		g.GiveBack(rdkafka.KeyOf("t", 1))
+		turn(time.Minute)
+		if len(a.Partitions) > 0 || shown == nil {
+			t.Fatalf("got %v and the error %v, want none before Kafka answers, and why", a.Partitions, shown)
+		}
+		m.silent = false
+		turn(time.Minute)
+		if got := slices.Sorted(maps.Values(a.Partitions)); !slices.Equal(got, []int32{0, 1}) || shown != nil {
+			t.Errorf("got %v and the error %v, want both partitions and none", got, shown)
+		}
+	})
+}

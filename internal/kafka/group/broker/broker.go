@@ -1,0 +1,32 @@
+// Package broker declares the Kafka interface that package consumer uses. Package consumer
+// implements it with Kafka, and tests implement it in memory, so that they run the same consumer.
+package broker
+
+import (
+	"context"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
+)
+
+// Broker opens memberships and senders.
+type Broker interface {
+	// Join joins the group for the consumer's topics, and returns the topics that do not exist yet.
+	Join(ctx context.Context) (joined group.Client, missing []string, err error)
+	// OpenSender returns a Sender that writes to a topic. The topic must exist.
+	OpenSender(ctx context.Context, topic string) (Sender, error)
+}
+
+// Sender writes to one topic. Any goroutine may call Send; after Close it returns an error.
+type Sender interface {
+	// Send returns nil once all letters are acknowledged. After an error some of them may be in the
+	// topic.
+	Send(ctx context.Context, letters []Letter) error
+	Close()
+}
+
+// Letter is a record to send.
+type Letter struct {
+	Key, Value []byte
+	Headers    []kafkasync.Header
+}

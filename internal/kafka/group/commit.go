@@ -1,0 +1,117 @@
+package group
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+)
+
+// IsIdle reports whether all assigned partitions are being read and no commit is pending.
+func (a *Assignment[P]) IsIdle() bool { return a.waiting == nil && !a.Committing && !a.all }
+
+// Commit asynchronously commits the changed offsets, if Work.Every has elapsed and no commit is in
+// flight. If all is true, it includes the unchanged offsets.
+func (a *Assignment[P]) Commit(all bool) error {
+	now := time.Now()
+	if a.settled = false; now.Before(a.nextCommit) {
+		return nil
+	}
+	a.nextCommit = now.Add(a.work.Every)
+	if a.Committing {
+		return nil
+	}
+	positions := a.done(slices.Collect(maps.Values(a.Partitions)), all || a.all)
+	if a.all = false; len(positions) == 0 {
+		a.settled = a.waiting == nil && a.leaving == nil
+		return nil
+	}
+	a.Committing, a.sentAt = true, now
+	if err := a.member.Commit(positions, false); err != nil {
+		return a.committed(err)
+	}
+	return nil
+}
+
+// CommitSoon moves the next commit forward to pause after the previous one was sent.
+func (a *Assignment[P]) CommitSoon(pause time.Duration) {
+	if soon := a.sentAt.Add(pause); !a.Committing && soon.Before(a.nextCommit) {
+		a.nextCommit = soon
+	}
+}
+
+// done returns the offsets to commit for partitions: all, or only those that have changed since the
+// last call.
+func (a *Assignment[P]) done(partitions []P, all bool) []rdkafka.Place {
+	return slices.DeleteFunc(a.work.Done(partitions), func(at rdkafka.Place) bool {
+		if at.Offset < 0 || !all && a.Last[at.Key()] == at {
+			return true
+		}
+		a.Last[at.Key()] = at
+		return false
+	})
+}
+
+// committed handles the result of a commit. It returns nil for errors that a later commit or a
+// rebalance resolves.
+func (a *Assignment[P]) committed(err error) error {
+	a.Committing = false
+	switch {
+	case err == nil:
+		a.Confirmed = a.sentAt
+		if a.waiting == nil { // otherwise keep the error that says why partitions wait
+			a.work.Show(nil)
+		}
+		return nil
+	// The group has rebalanced or is about to; a Revoked event will name the lost partitions.
+	case rdkafka.IsFenced(err):
+	case rdkafka.IsTransient(err):
+		a.work.Show(a.work.Explain(err))
+	default:
+		return fmt.Errorf("committing offsets: %w", a.work.Explain(err))
+	}
+	a.all = true
+	return nil
+}
+
+// CommitNow commits a partition's offset synchronously.
+func (a *Assignment[P]) CommitNow(ctx context.Context, p P) { a.commitNow(ctx, a.done([]P{p}, true)) }
+
+// commitNow commits offsets synchronously.
+func (a *Assignment[P]) commitNow(ctx context.Context, positions []rdkafka.Place) {
+	if len(positions) == 0 {
+		return
+	}
+	if err := a.member.Commit(positions, true); err != nil {
+		// The next owner repeats the work since the last commit. If the partitions stay here,
+		// Commit retries.
+		a.log.InfoContext(ctx, "an offset commit failed, so some messages may be processed again", "err", err)
+		a.all = true
+	}
+}
+
+// restoreOffsets handles a recreated topic, whose committed offsets the brokers deleted with the
+// old topic. It substitutes the last offset and metadata that this process knows, so that
+// Work.Begin can detect the lost messages.
+func (a *Assignment[P]) restoreOffsets(ctx context.Context, assigned []*Partition) {
+	var restored []rdkafka.Place
+	for _, f := range assigned {
+		if last := a.Last[f.Key()]; f.Committed < 0 && Recreated(idOf(last.Metadata), f.ID) {
+			f.Committed, f.Note = last.Offset, last.Metadata
+			restored = append(restored, last)
+		}
+	}
+	// Commit them, so that the next process also detects the loss if this one exits first.
+	a.commitNow(ctx, restored)
+}
+
+// Remember records the committed offset of another member's partition for restoreOffsets: this
+// process may be assigned the partition after its topic is recreated.
+func (a *Assignment[P]) Remember(f *Partition) {
+	if f.Committed >= 0 {
+		a.Last[f.Key()] = rdkafka.Place{Topic: f.Topic, Partition: f.Number, Offset: f.Committed, Metadata: f.Note}
+	}
+}

@@ -1,0 +1,180 @@
+// Package group contains the consumer group code that packages consumer and delayer share:
+// membership, fetched records, librdkafka settings, offset commit metadata, and deduplication of
+// messages for the same row. Each of the two packages handles rebalances itself.
+//
+// The calls to librdkafka, and the meaning of its errors, are in internal/kafka/rdkafka.
+package group
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
+
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+)
+
+// Member is a membership in a consumer group. Only one goroutine may use it, except for Wake and
+// the methods of Offsets.
+type Member interface {
+	Events
+	Holder
+	Offsets
+	// Wake makes the current Poll return, or the next one if none is running.
+	Wake()
+	// Close leaves the group. All feeds must have been closed.
+	Close()
+}
+
+// Events subscribes a member and delivers the events of its group.
+type Events interface {
+	// Subscribe sets the topics. It replaces those of an earlier call.
+	Subscribe(topics []string) error
+	// Poll waits up to limit for the next event, and returns nil if there is none. An event is an
+	// rdkafka.Assigned (answer it with Assign), an rdkafka.Revoked (answer it with Unassign), an
+	// rdkafka.Committed, or an error to show in the status. A non-nil err ends the membership.
+	Poll(limit time.Duration) (event any, err error)
+	// Size returns the number of partitions that the member's prefetch buffers were sized for.
+	Size() int
+}
+
+// Holder assigns and unassigns partitions, and commits their offsets.
+type Holder interface {
+	// Assign answers an rdkafka.Assigned. It returns one Feed per position, in order, each starting
+	// at that position's offset.
+	Assign(positions []rdkafka.Place) ([]Feed, error)
+	// Unassign answers an rdkafka.Revoked. The partitions' feeds must have been closed.
+	Unassign(positions []rdkafka.Place) error
+	// Commit stores offsets with their metadata. It fails if the group has fenced this member. If
+	// wait is false it returns immediately, and Poll later returns an rdkafka.Committed.
+	Commit(positions []rdkafka.Place, wait bool) error
+}
+
+// Feed delivers the records of one partition, in order. One goroutine at a time may use it, which
+// need not be the Member's goroutine.
+type Feed interface {
+	// Take calls each for the records already fetched, without waiting, up to maxRecords records
+	// and about size bytes. The first record always fits. The records' bytes are stored in buffer
+	// and are valid until its next use; a Record is valid only during the call. If the partition
+	// ends in something other than a record, such as a transaction marker, buffer.End reports how
+	// far it has been read.
+	//
+	// After an error that satisfies rdkafka.IsOutOfRange, Take returns no more records. After one
+	// that satisfies rdkafka.IsFetchedAgain, it may return more.
+	Take(buffer *rdkafka.Records, maxRecords, size int, each func(*Record)) error
+	Close()
+}
+
+// Record is a record of a partition.
+type Record struct {
+	Offset     int64
+	Written    time.Time // the timestamp; zero if the record has none
+	Appended   bool      // the broker has set Written (LogAppendTime), not the producer
+	Key, Value []byte    // nil if the record has none
+	Headers    []Header
+}
+
+// Header is a header of a record.
+type Header struct{ Name, Value []byte }
+
+// Offsets asks the brokers for the offsets of partitions.
+type Offsets interface {
+	// Survey returns every partition of the topics that exist.
+	Survey(ctx context.Context, topics []string) ([]Partition, error)
+	// At returns the offset of the partition's first record whose timestamp is not before t, or the
+	// partition's end.
+	At(ctx context.Context, topic string, partition int32, t time.Time) (int64, error)
+}
+
+// Client is a Member that can also diagnose stalled partitions.
+type Client interface {
+	Member
+	Claims
+	// WaitLonger raises the fetch wait for some minutes, so that brokers have time to read from
+	// tiered storage.
+	WaitLonger()
+	// Fetched returns a partition's end offset as of the last fetch, or -1 if it was never fetched.
+	// Any goroutine may call it.
+	Fetched(topic string, partition int32) int64
+}
+
+// Claims finds partitions that no other member owns. Any goroutine may use it.
+type Claims interface {
+	// Unclaimed returns the positions whose partitions are not assigned to another member. It
+	// returns none while the group is rebalancing.
+	Unclaimed(ctx context.Context, positions []rdkafka.Place) ([]rdkafka.Place, error)
+}
+
+// Partition holds a partition's start, end and committed offsets.
+type Partition = rdkafka.Standing
+
+// SurveyOf returns the offsets of the given partitions, in order, and of all partitions of their
+// topics.
+func SurveyOf(ctx context.Context, o Offsets, positions []rdkafka.Place) (of []*Partition, all []Partition, err error) {
+	topics := map[string]bool{}
+	for _, p := range positions {
+		topics[p.Topic] = true
+	}
+	if all, err = o.Survey(ctx, slices.Sorted(maps.Keys(topics))); err != nil {
+		return nil, nil, err
+	}
+	index := make(map[rdkafka.PartitionKey]int, len(all))
+	for i := range all {
+		index[all[i].Key()] = i
+	}
+	for _, p := range positions {
+		at, known := index[p.Key()]
+		if !known { // not every broker knows the partition yet
+			return nil, nil, ck.NewError(ck.ErrUnknownPartition, fmt.Sprintf("partition %d of topic %s is assigned to this consumer, "+
+				"but is missing from the broker's metadata", p.Partition, p.Topic), false)
+		}
+		of = append(of, &all[at])
+	}
+	return of, all, nil
+}
+
+// Contact detects that a member's client has permanently lost its brokers. librdkafka may keep
+// using the old address of a coordinator that has moved, and only a new client finds the new
+// address.
+type Contact struct{ unanswered int }
+
+// unansweredPolls is how many consecutive offset polls must go unanswered on the member's client.
+// Each takes up to ten seconds.
+const unansweredPolls = 3
+
+// Check takes the result of an offset poll, and returns an error if the member must be replaced.
+func (c *Contact) Check(ctx context.Context, member Claims, polled error) error {
+	if !errors.Is(polled, rdkafka.ErrNoCommits) {
+		c.unanswered = 0
+		return nil
+	}
+	if c.unanswered++; c.unanswered < unansweredPolls {
+		return nil
+	}
+	// Ask through a new client. If that fails too, Kafka or the coordinator is down.
+	if _, err := member.Unclaimed(ctx, nil); err == nil {
+		return errors.New("this consumer's Kafka client has lost its broker connections, " +
+			"although Kafka responds to other clients; the consumer will rejoin its group")
+	}
+	return nil
+}
+
+// ErrOutgrown ends a membership so that a new one can start. librdkafka's prefetch size per
+// partition is fixed when the client is created, so many more partitions would take too much
+// memory.
+var ErrOutgrown = errors.New("the consumer has been assigned many more partitions, and will rejoin its group to resize its fetch buffers")
+
+// outgrown is the factor by which the partition count may exceed the member's Size.
+const outgrown = 4
+
+// CheckSize returns ErrOutgrown if m was sized for far fewer partitions.
+func CheckSize(m Events, partitions int) error {
+	if partitions > outgrown*m.Size() {
+		return ErrOutgrown
+	}
+	return nil
+}

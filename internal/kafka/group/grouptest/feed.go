@@ -1,0 +1,118 @@
+package grouptest
+
+import (
+	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
+
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+)
+
+// Feed is the group.Feed of a Member.
+type Feed struct {
+	// A test may set these while Member.Change runs.
+	Offset  int64 // offset after the last record taken
+	Stuck   bool  // fetching has stalled
+	Refusal error // the broker's fetch error
+
+	x        *Member
+	at       rdkafka.PartitionKey
+	ended    bool // has returned a final error
+	closed   bool
+	reported bool // a one-time Refusal has been reported
+}
+
+// Close implements group.Feed.
+func (f *Feed) Close() {
+	f.x.k.mu.Lock()
+	defer f.x.k.mu.Unlock()
+	f.closed = true
+}
+
+// Take implements group.Feed. It overwrites the buffer's memory, as the Feed for Kafka does.
+func (f *Feed) Take(buffer *rdkafka.Records, maxRecords, size int, each func(*group.Record)) error {
+	if err := f.x.pass("Take, before"); err != nil {
+		return err
+	}
+	records, err := f.read(buffer, maxRecords, size)
+	if err != nil {
+		return err
+	}
+	for i := range records {
+		each(&records[i])
+	}
+	return f.x.pass("Take, after")
+}
+
+// read copies the next records that fit into buffer, and advances past them.
+func (f *Feed) read(buffer *rdkafka.Records, maxRecords, size int) ([]group.Record, error) {
+	k := f.x.k
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	f.x.heartbeat()
+	t := k.topics[f.at.Topic]
+	switch {
+	case f.closed:
+		k.violations = append(k.violations, "records were read from a partition after it was closed")
+		return nil, nil
+	case f.ended, f.Stuck, f.reported && f.Refusal != nil:
+		return nil, nil
+	case f.Refusal != nil:
+		f.reported = rdkafka.IsCode(f.Refusal, ck.ErrTopicAuthorizationFailed)
+		return nil, f.Refusal
+	case t == nil:
+		return nil, ck.NewError(ck.ErrUnknownTopicOrPart, "", false)
+	}
+	p := t.Partitions[f.at.Number]
+	if p.Led != nil {
+		return nil, nil
+	}
+	if f.Offset < p.Begin || f.Offset > p.End() {
+		f.ended = true
+		return nil, ck.NewError(ck.ErrAutoOffsetReset, "", false)
+	}
+	n, sum := 0, 0
+	for left := p.Records[f.Offset-p.Begin:]; n < min(maxRecords, len(left)) && (k.AtOnce == 0 || n < k.AtOnce); n++ {
+		if sum += left[n].size(); n > 0 && sum > size {
+			break
+		}
+	}
+	if n == 0 {
+		return nil, nil
+	}
+	first := f.Offset - p.Begin
+	f.Offset += int64(n)
+	return f.x.copyInto(buffer, p.Records[first:first+int64(n)], size), nil
+}
+
+// copyInto returns copies of records that are backed by buffer's memory. It overwrites the previous
+// contents with garbage. k.mu is held.
+func (x *Member) copyInto(buffer *rdkafka.Records, records []Record, size int) []group.Record {
+	b := x.buffers[buffer]
+	for i := range b {
+		b[i] = 0xff
+	}
+	if size = max(size, records[0].size()); cap(b) < size {
+		x.held += size - cap(b)
+		x.maxHeld = max(x.maxHeld, x.held)
+		b = make([]byte, 0, size)
+	}
+	b = b[:0]
+	own := func(bytes []byte) []byte {
+		if bytes == nil {
+			return nil
+		}
+		at := len(b)
+		b = append(b, bytes...)
+		return b[at:len(b):len(b)]
+	}
+	copies := make([]group.Record, len(records))
+	for i := range records {
+		r := &records[i]
+		copies[i] = group.Record{Offset: r.Offset, Written: r.Written, Appended: r.Appended, Key: own(r.Key), Value: own(r.Value)}
+		for _, h := range r.Headers {
+			copies[i].Headers = append(copies[i].Headers, group.Header{Name: own([]byte(h.Key)), Value: own(h.Value)})
+		}
+	}
+	x.buffers[buffer] = b
+	return copies
+}

@@ -1,0 +1,187 @@
+package grouptest
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+)
+
+// Group is a consumer group. It balances like cooperative-sticky: a partition that moves is first
+// revoked, and assigned to another member once it has been given back.
+type Group struct {
+	k          *Kafka
+	generation int
+	members    []*Member
+	owner      map[rdkafka.PartitionKey]*Member
+	revoking   map[rdkafka.PartitionKey]bool
+	external   map[rdkafka.PartitionKey]bool // owned by an external member: see TakeAway
+	committed  map[rdkafka.PartitionKey]rdkafka.Place
+}
+
+// Group returns the named group, creating it if necessary.
+func (k *Kafka) Group(name string) *Group {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.groups[name] == nil {
+		k.groups[name] = &Group{
+			k: k, owner: map[rdkafka.PartitionKey]*Member{}, revoking: map[rdkafka.PartitionKey]bool{}, external: map[rdkafka.PartitionKey]bool{},
+			committed: map[rdkafka.PartitionKey]rdkafka.Place{},
+		}
+	}
+	return k.groups[name]
+}
+
+// Committed returns the offset that the group has committed, or -1.
+func (g *Group) Committed(topic string, partition int32) int64 {
+	g.k.mu.Lock()
+	defer g.k.mu.Unlock()
+	if at, ok := g.committed[rdkafka.KeyOf(topic, partition)]; ok {
+		return at.Offset
+	}
+	return -1
+}
+
+// SetCommitted stores an offset and its metadata, as an external member would.
+func (g *Group) SetCommitted(at rdkafka.Place) {
+	g.k.mu.Lock()
+	defer g.k.mu.Unlock()
+	g.committed[at.Key()] = at
+}
+
+// Forget deletes all committed offsets, as if they had expired.
+func (g *Group) Forget() {
+	g.k.mu.Lock()
+	defer g.k.mu.Unlock()
+	clear(g.committed)
+}
+
+// Owners returns how many partitions each member has.
+func (g *Group) Owners() (counts []int) {
+	g.k.mu.Lock()
+	defer g.k.mu.Unlock()
+	for _, x := range g.members {
+		n := 0
+		for _, owner := range g.owner {
+			if owner == x {
+				n++
+			}
+		}
+		counts = append(counts, n)
+	}
+	return counts
+}
+
+// TakeAway reassigns a partition to an external member. If lost is true, that member already owns
+// it, as after the current owner's session timeout.
+func (g *Group) TakeAway(at rdkafka.PartitionKey, lost bool) {
+	g.k.mu.Lock()
+	defer g.k.mu.Unlock()
+	g.external[at] = true
+	x := g.owner[at]
+	if x == nil || g.revoking[at] {
+		return
+	}
+	if g.revoking[at] = !lost; lost {
+		delete(g.owner, at)
+	}
+	x.post(rdkafka.Revoked{Places: []rdkafka.Place{{Topic: at.Topic, Partition: at.Number}}, Lost: lost})
+}
+
+// GiveBack undoes TakeAway, provided that the previous owner has released the partition.
+func (g *Group) GiveBack(at rdkafka.PartitionKey) {
+	g.k.mu.Lock()
+	defer g.k.mu.Unlock()
+	if g.owner[at] == nil {
+		delete(g.external, at)
+		g.balance()
+	}
+}
+
+// Tell sends an event, such as a broker error, to all members.
+func (g *Group) Tell(event any) {
+	g.k.mu.Lock()
+	defer g.k.mu.Unlock()
+	for _, x := range g.members {
+		x.post(event)
+	}
+}
+
+// balance assigns the partitions to the members, and queues the events for that. k.mu is held.
+func (g *Group) balance() {
+	g.generation++
+	for _, x := range g.members {
+		x.generation = g.generation // members learn it from their heartbeats
+	}
+	target := g.target()
+	taken, given := map[*Member][]rdkafka.Place{}, map[*Member][]rdkafka.Place{}
+	for _, p := range sorted(g.owner) {
+		if owner := g.owner[p]; target[p] != owner && !g.revoking[p] {
+			g.revoking[p] = true
+			taken[owner] = append(taken[owner], rdkafka.Place{Topic: p.Topic, Partition: p.Number})
+		}
+	}
+	for _, p := range sorted(target) {
+		if g.owner[p] == nil {
+			g.owner[p] = target[p]
+			given[target[p]] = append(given[target[p]], rdkafka.Place{Topic: p.Topic, Partition: p.Number, Offset: -1001})
+		}
+	}
+	for _, x := range g.members {
+		if len(taken[x]) > 0 {
+			x.post(rdkafka.Revoked{Places: taken[x]})
+		}
+		x.post(rdkafka.Assigned{Places: given[x]}) // even if empty, as Kafka does
+	}
+}
+
+// target chooses a member for every partition, keeping the current owner where balance allows.
+func (g *Group) target() map[rdkafka.PartitionKey]*Member {
+	target, counts := map[rdkafka.PartitionKey]*Member{}, map[*Member]int{}
+	var free []rdkafka.PartitionKey
+	for name, t := range g.k.topics {
+		for i := range t.Partitions {
+			p := rdkafka.KeyOf(name, int32(i))
+			if owner := g.owner[p]; g.external[p] {
+				continue
+			} else if owner != nil && slices.Contains(owner.topics, name) {
+				target[p] = owner
+				counts[owner]++
+			} else {
+				free = append(free, p)
+			}
+		}
+	}
+	least := func(topic string) (best *Member) {
+		for _, x := range g.members {
+			if slices.Contains(x.topics, topic) && (best == nil || counts[x] < counts[best]) {
+				best = x
+			}
+		}
+		return best
+	}
+	slices.SortFunc(free, compare)
+	for _, p := range free {
+		if x := least(p.Topic); x != nil {
+			target[p] = x
+			counts[x]++
+		}
+	}
+	for _, p := range sorted(target) {
+		if x := least(p.Topic); counts[target[p]] > counts[x]+1 {
+			counts[target[p]]--
+			counts[x]++
+			target[p] = x
+		}
+	}
+	return target
+}
+
+func compare(a, b rdkafka.PartitionKey) int {
+	return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Number, b.Number))
+}
+
+func sorted[V any](m map[rdkafka.PartitionKey]V) []rdkafka.PartitionKey {
+	return slices.SortedFunc(maps.Keys(m), compare)
+}

@@ -1,0 +1,332 @@
+package grouptest
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
+
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+)
+
+// Member is a group.Client.
+type Member struct {
+	k     *Kafka
+	group *Group
+	pass  func(point string) error
+	size  int
+
+	// Failures seen in librdkafka after outages. A test may set these inside Change.
+	Ignored bool // its commits are never answered
+	Deaf    bool // its client has lost all brokers
+	Events  []any
+	Feeds   map[rdkafka.PartitionKey]*Feed
+
+	topics     []string
+	in         bool // the group counts it as a member
+	expelled   bool // the group has removed it, and it does not know yet
+	generation int
+	alive      *time.Timer
+	signal     chan struct{}
+	woken      bool
+
+	buffers map[*rdkafka.Records][]byte // the memory of records
+	held    int                         // sum of their sizes
+	maxHeld int                         // the largest sum so far
+}
+
+// Join returns a member sized for about size partitions. Each of its Kafka calls invokes pass
+// before and after taking effect, with a name such as "Poll, before", and fails if pass returns an
+// error.
+func (g *Group) Join(size int, pass func(point string) error) *Member {
+	x := &Member{
+		k: g.k, group: g, pass: pass, size: size,
+		Feeds: map[rdkafka.PartitionKey]*Feed{}, signal: make(chan struct{}, 1), buffers: map[*rdkafka.Records][]byte{},
+	}
+	x.alive = time.AfterFunc(g.k.Session, x.expire)
+	return x
+}
+
+// Change calls do while the simulation is locked.
+func (x *Member) Change(do func()) {
+	x.k.mu.Lock()
+	defer x.k.mu.Unlock()
+	do()
+	x.notify()
+}
+
+// MaxHeld returns the peak number of record bytes that the member has held.
+func (x *Member) MaxHeld() int {
+	x.k.mu.Lock()
+	defer x.k.mu.Unlock()
+	return x.maxHeld
+}
+
+// Size implements group.Events.
+func (x *Member) Size() int { return x.size }
+
+// Close implements group.Member.
+func (x *Member) Close() {
+	x.k.mu.Lock()
+	defer x.k.mu.Unlock()
+	for _, p := range sorted(x.Feeds) {
+		if !x.Feeds[p].closed {
+			x.k.violations = append(x.k.violations, fmt.Sprintf("the member left the group without closing partition %d of %s", p.Number, p.Topic))
+		}
+	}
+	x.alive.Stop()
+	x.leave()
+}
+
+// leave takes the member out of the group. k.mu is held.
+func (x *Member) leave() {
+	g := x.group
+	if !x.in {
+		return
+	}
+	x.in = false
+	g.members = slices.DeleteFunc(g.members, func(o *Member) bool { return o == x })
+	for p, owner := range g.owner {
+		if owner == x {
+			delete(g.owner, p)
+			delete(g.revoking, p)
+		}
+	}
+	g.balance()
+}
+
+// expire ends the membership of a silent member.
+func (x *Member) expire() {
+	x.k.mu.Lock()
+	defer x.k.mu.Unlock()
+	x.expelled = x.in
+	x.leave()
+}
+
+// heartbeat renews the session.
+func (x *Member) heartbeat() { x.alive.Reset(x.k.Session) }
+
+// post queues an event. k.mu is held.
+func (x *Member) post(event any) {
+	x.Events = append(x.Events, event)
+	x.notify()
+}
+
+func (x *Member) notify() {
+	select {
+	case x.signal <- struct{}{}:
+	default:
+	}
+}
+
+// call runs do under the lock, between two calls of pass.
+func (x *Member) call(name string, do func()) error {
+	if err := x.pass(name + ", before"); err != nil {
+		return err
+	}
+	x.k.mu.Lock()
+	do()
+	x.k.mu.Unlock()
+	return x.pass(name + ", after")
+}
+
+// Subscribe implements group.Events.
+func (x *Member) Subscribe(topics []string) error {
+	return x.call("Subscribe", func() {
+		x.heartbeat()
+		x.topics = slices.Clone(topics)
+		x.enter()
+	})
+}
+
+// enter adds x to the group if necessary, and rebalances. k.mu is held.
+func (x *Member) enter() {
+	if !x.in {
+		x.in = true
+		x.group.members = append(x.group.members, x)
+	}
+	x.group.balance()
+}
+
+// Poll implements group.Events.
+func (x *Member) Poll(limit time.Duration) (event any, err error) {
+	if err := x.pass("Poll, before"); err != nil {
+		return nil, err
+	}
+	timer := time.NewTimer(limit)
+	defer timer.Stop()
+	x.Change(x.noticeExpulsion)
+	event = x.await(timer.C)
+	if err := x.pass("Poll, after"); err != nil {
+		return nil, err
+	}
+	x.Change(x.heartbeat)
+	return event, nil
+}
+
+// noticeExpulsion queues the lost-partition event for a member that was expelled. k.mu is held.
+func (x *Member) noticeExpulsion() {
+	x.heartbeat()
+	if !x.expelled {
+		return
+	}
+	x.expelled = false
+	// A Revoked event that was queued before stays, although the member has lost that partition
+	// too.
+	asked := map[rdkafka.PartitionKey]bool{}
+	x.Events = slices.DeleteFunc(x.Events, func(e any) bool {
+		if r, ok := e.(rdkafka.Revoked); ok {
+			for _, p := range r.Places {
+				asked[p.Key()] = true
+			}
+		}
+		_, ok := e.(rdkafka.Assigned)
+		return ok
+	})
+	var lost []rdkafka.Place
+	for _, p := range sorted(x.Feeds) {
+		if !asked[p] {
+			lost = append(lost, rdkafka.Place{Topic: p.Topic, Partition: p.Number})
+		}
+	}
+	x.post(rdkafka.Revoked{Places: lost, Lost: true})
+}
+
+func (x *Member) await(limit <-chan time.Time) any {
+	for {
+		x.k.mu.Lock()
+		var event any
+		woken := x.woken
+		if len(x.Events) > 0 {
+			event, x.Events = x.Events[0], x.Events[1:]
+		} else {
+			x.woken = false
+		}
+		x.k.mu.Unlock()
+		if event != nil || woken {
+			return event
+		}
+		select {
+		case <-x.signal:
+		case <-limit:
+			return nil
+		}
+	}
+}
+
+// Wake implements group.Member.
+func (x *Member) Wake() { x.Change(func() { x.woken = true }) }
+
+// Assign implements group.Holder.
+func (x *Member) Assign(positions []rdkafka.Place) (feeds []group.Feed, err error) {
+	err = x.call("Assign", func() {
+		x.heartbeat()
+		for _, p := range positions {
+			if x.Feeds[p.Key()] != nil {
+				x.k.violations = append(x.k.violations, fmt.Sprintf("partition %d of %s was assigned twice", p.Partition, p.Topic))
+			}
+			f := &Feed{x: x, at: p.Key(), Offset: p.Offset}
+			x.Feeds[p.Key()] = f
+			feeds = append(feeds, f)
+		}
+	})
+	if err != nil {
+		for _, f := range feeds {
+			f.Close()
+		}
+		return nil, err
+	}
+	return feeds, nil
+}
+
+// Unassign implements group.Holder. A member that was expelled joins again afterwards.
+func (x *Member) Unassign(positions []rdkafka.Place) error {
+	return x.call("Unassign", func() {
+		x.heartbeat()
+		g, balance := x.group, false
+		for _, p := range positions {
+			at := p.Key()
+			if f := x.Feeds[at]; f != nil && !f.closed {
+				x.k.violations = append(x.k.violations, fmt.Sprintf("partition %d of %s was unassigned without being closed", p.Partition, p.Topic))
+			}
+			delete(x.Feeds, at)
+			if g.owner[at] == x && g.revoking[at] {
+				delete(g.owner, at)
+				delete(g.revoking, at)
+				balance = true
+			}
+		}
+		switch {
+		case !x.in && len(x.Feeds) == 0:
+			x.enter()
+		case x.in && balance:
+			g.balance()
+		}
+	})
+}
+
+// Commit implements group.Holder.
+func (x *Member) Commit(positions []rdkafka.Place, wait bool) error {
+	positions = slices.Clone(positions)
+	generation := 0
+	if err := x.pass("Commit, before"); err != nil {
+		return err
+	}
+	x.Change(func() {
+		x.heartbeat()
+		generation = x.generation
+	})
+	if wait {
+		x.roundTrip(nil)
+		if err := x.commit(positions, generation); err != nil {
+			return err
+		}
+		return x.pass("Commit, after")
+	}
+	answer := func() {
+		err := x.commit(positions, generation)
+		x.Change(func() {
+			if !x.Ignored {
+				x.post(rdkafka.Committed{Err: err})
+			}
+		})
+	}
+	if x.k.Trip == 0 {
+		answer()
+	} else {
+		time.AfterFunc(x.k.Trip, answer)
+	}
+	return x.pass("Commit, after")
+}
+
+// commit is the coordinator's side of a commit.
+func (x *Member) commit(positions []rdkafka.Place, generation int) error {
+	if err := x.pass("Committing, before"); err != nil {
+		return err
+	}
+	if err := x.store(positions, generation); err != nil {
+		return err
+	}
+	return x.pass("Committing, after")
+}
+
+func (x *Member) store(positions []rdkafka.Place, generation int) error {
+	g := x.group
+	x.k.mu.Lock()
+	defer x.k.mu.Unlock()
+	if !x.in || slices.ContainsFunc(positions, func(p rdkafka.Place) bool { return g.external[p.Key()] && g.owner[p.Key()] != x }) {
+		return ck.NewError(ck.ErrUnknownMemberID, "", false)
+	}
+	if generation != g.generation {
+		return ck.NewError(ck.ErrIllegalGeneration, "", false)
+	}
+	for _, p := range positions {
+		if x.k.topics[p.Topic] == nil {
+			return ck.NewError(ck.ErrUnknownTopicOrPart, "", false)
+		}
+		g.committed[p.Key()] = p
+	}
+	return nil
+}

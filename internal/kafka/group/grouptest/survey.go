@@ -1,0 +1,108 @@
+package grouptest
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
+
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+)
+
+// Survey implements group.Offsets.
+func (x *Member) Survey(ctx context.Context, topics []string) (found []group.Partition, err error) {
+	if !x.roundTrip(ctx.Done()) {
+		return nil, context.Cause(ctx)
+	}
+	deaf := false
+	err = x.call("Survey", func() {
+		deaf = x.Deaf
+		for _, name := range topics {
+			t := x.k.topics[name]
+			if t == nil {
+				continue
+			}
+			for i, p := range t.Partitions {
+				one := group.Partition{Topic: name, ID: t.ID, Number: int32(i), Begin: p.Begin, End: p.End(), Committed: -1}
+				if p.Led != nil {
+					one.Begin, one.End, one.Leaderless = 0, 0, true
+				}
+				if at, ok := x.group.committed[one.Key()]; ok {
+					one.Committed, one.Note = at.Offset, at.Metadata
+				}
+				found = append(found, one)
+			}
+		}
+	})
+	if deaf {
+		return nil, fmt.Errorf("%w: %w", rdkafka.ErrNoCommits, ck.NewError(ck.ErrTimedOut, "", false))
+	}
+	return found, err
+}
+
+// At implements group.Offsets.
+func (x *Member) At(ctx context.Context, topic string, partition int32, t time.Time) (at int64, err error) {
+	if !x.roundTrip(ctx.Done()) {
+		return 0, context.Cause(ctx)
+	}
+	led := true
+	err = x.call("At", func() {
+		p := x.k.topics[topic].Partitions[partition]
+		at, led = p.End(), p.Led == nil
+		if i := slices.IndexFunc(p.Records, func(r Record) bool { return r.Written.UnixMilli() >= t.UnixMilli() }); i >= 0 {
+			at = p.Records[i].Offset
+		}
+	})
+	if !led {
+		return 0, ck.NewError(ck.ErrLeaderNotAvailable, "", false)
+	}
+	return at, err
+}
+
+// Fetched implements group.Client.
+func (x *Member) Fetched(topic string, partition int32) int64 {
+	x.k.mu.Lock()
+	defer x.k.mu.Unlock()
+	f, t := x.Feeds[rdkafka.KeyOf(topic, partition)], x.k.topics[topic]
+	switch {
+	case f == nil || t == nil:
+		return -1
+	case f.Stuck:
+		return f.Offset
+	case f.Refusal != nil:
+		return -1
+	default:
+		return t.Partitions[partition].End()
+	}
+}
+
+// WaitLonger implements group.Client. There is no tiered storage.
+func (x *Member) WaitLonger() {}
+
+// Unclaimed implements group.Claims.
+func (x *Member) Unclaimed(_ context.Context, positions []rdkafka.Place) (left []rdkafka.Place, err error) {
+	x.k.mu.Lock()
+	defer x.k.mu.Unlock()
+	for _, p := range positions {
+		if owner := x.group.owner[p.Key()]; owner == nil || owner == x {
+			left = append(left, p)
+		}
+	}
+	return left, nil
+}
+
+// roundTrip waits for one round trip. It returns false if done is closed first.
+func (x *Member) roundTrip(done <-chan struct{}) bool {
+	if x.k.Trip == 0 { // a timer would wait until synctest.Wait has returned
+		return true
+	}
+	select {
+	case <-done:
+		return false
+	case <-time.After(x.k.Trip):
+		return true
+	}
+}

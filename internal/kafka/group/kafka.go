@@ -1,0 +1,218 @@
+package group
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
+
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+)
+
+// Settings are a member's librdkafka properties. Fixed overrides User, which overrides Defaults.
+type Settings struct {
+	Defaults map[string]string
+	User     map[string]string // from the user's config; may include producer properties
+	Fixed    map[string]string // those that the caller relies on
+
+	Token rdkafka.TokenFunc // nil if the credentials are in the properties
+}
+
+// Bounds on the bytes fetched per partition and request. Smaller fetches cost a request for every
+// few records, and larger ones are no faster.
+const (
+	LeastFetch = 16 << 10
+	MaxFetch   = 256 << 10
+)
+
+// properties returns the properties for the member of a group.
+func (s Settings) properties(brokers []string, group string) map[string]string {
+	m := rdkafka.Defaults("kafkasync")
+	maps.Copy(m, map[string]string{
+		// Reconnect a silent connection after this long, which also ends a commit waiting on it.
+		"socket.timeout.ms": "10000",
+		// How long a partition with a full queue is left out of fetches. The default is a second.
+		"fetch.queue.backoff.ms": "20",
+		// How soon a new partition is noticed. The interval must be much longer than the brokers'
+		// response time. The group leader requests metadata before it assigns partitions, and if
+		// the response to a periodic refresh arrives first, librdkafka ignores the leader's
+		// response and rejoins. With frequent refreshes, no member would ever get a partition.
+		"topic.metadata.refresh.interval.ms": "10000",
+		// kafkasync's messages are not transactional, and must not wait for other producers' open
+		// transactions.
+		"isolation.level": "read_uncommitted",
+	})
+	maps.Copy(m, s.Defaults)
+	maps.Copy(m, s.User)
+	// Without static membership, an exiting member's partitions are reassigned immediately.
+	delete(m, "group.instance.id")
+	delete(m, "message.max.bytes") // for producers; librdkafka refuses one above fetch.max.bytes
+	maps.Copy(m, map[string]string{
+		"bootstrap.servers":             strings.Join(brokers, ","),
+		"group.id":                      group,
+		"partition.assignment.strategy": "cooperative-sticky",
+		"allow.auto.create.topics":      "false",
+		"enable.auto.commit":            "false",
+		"enable.auto.offset.store":      "false",
+		"auto.offset.reset":             "error", // the member chooses where to resume
+		"enable.partition.eof":          "true",  // see rdkafka.Records.End
+	})
+	maps.Copy(m, s.Fixed)
+	// librdkafka refuses a max.poll.interval.ms that is shorter than the session.
+	poll, err := strconv.Atoi(m["max.poll.interval.ms"])
+	session, err2 := strconv.Atoi(m["session.timeout.ms"])
+	if err == nil && err2 == nil && poll < session {
+		m["max.poll.interval.ms"] = m["session.timeout.ms"]
+	}
+	return m
+}
+
+// Kafka implements Client with librdkafka.
+type Kafka struct {
+	*rdkafka.Consumer
+	*rdkafka.Offsets
+
+	admin      *rdkafka.Admin
+	token      rdkafka.TokenFunc
+	log        *slog.Logger
+	name       string
+	properties map[string]string
+	size       int
+	pace       *pace
+	backoff    time.Duration // fetch.queue.backoff.ms during a backlog
+}
+
+// Join creates a group member sized for about size partitions. It does not wait for a broker. It
+// takes ownership of admin, and closes it on failure.
+func Join(admin *rdkafka.Admin, brokers []string, group string, size int, s Settings, log *slog.Logger) (*Kafka, error) {
+	properties := s.properties(brokers, group)
+	consumer, err := rdkafka.NewConsumer(properties)
+	if err != nil {
+		rdkafka.Release(admin.Close)
+		return nil, err
+	}
+	consumer.UseTokens(s.Token)
+	const wait = "fetch.wait.max.ms"
+	ms, _ := strconv.Atoi(properties[wait]) // librdkafka has accepted it
+	backoff, _ := strconv.Atoi(properties["fetch.queue.backoff.ms"])
+	chosen := s.User[wait] != "" && s.Fixed[wait] == ""
+	return &Kafka{
+		Consumer: consumer, Offsets: &rdkafka.Offsets{Admin: admin, Consumer: consumer}, log: log, name: group, size: size,
+		admin: admin, token: s.Token, properties: properties, pace: newPace(time.Duration(ms)*time.Millisecond, chosen),
+		backoff: time.Duration(backoff) * time.Millisecond,
+	}, nil
+}
+
+// Poll implements Events. It drops the events of librdkafka that do not concern a member.
+func (k *Kafka) Poll(limit time.Duration) (event any, err error) {
+	if wait, changed := k.pace.next(time.Now()); changed {
+		backoff := k.backoff
+		if k.pace.isIdle() {
+			backoff = max(backoff, idleBackoff)
+		}
+		if err := k.SetFetchPace(wait, backoff); err != nil {
+			return nil, err
+		}
+	}
+	switch e := k.Consumer.Poll(limit).(type) {
+	case ck.Error:
+		if e.IsFatal() {
+			return nil, e
+		}
+		return e, nil
+	case ck.LogEvent:
+		k.log.Debug("librdkafka log message", "text", e.Message)
+		return nil, nil //nolint:nilnil // no event
+	case rdkafka.Assigned, rdkafka.Revoked, rdkafka.Committed:
+		return e, nil
+	default:
+		return nil, nil //nolint:nilnil // as above
+	}
+}
+
+// WaitLonger implements Client.
+func (k *Kafka) WaitLonger() { k.pace.remoteUntil = time.Now().Add(remoteFor) }
+
+// Size implements Events.
+func (k *Kafka) Size() int { return k.size }
+
+// Unclaimed implements Claims. It opens a new client, because calls are rare and are made when the
+// member's own client may be broken.
+func (k *Kafka) Unclaimed(ctx context.Context, positions []rdkafka.Place) ([]rdkafka.Place, error) {
+	admin, err := rdkafka.NewGroupAdmin(k.properties, k.token)
+	if err != nil {
+		return nil, err
+	}
+	defer admin.Close()
+	described, err := admin.Describe(ctx, k.name)
+	if err != nil {
+		return nil, fmt.Errorf("listing the members of group %s: %w", k.name, err)
+	}
+	if !described.Stable {
+		return nil, nil
+	}
+	self := k.MemberID()
+	return slices.DeleteFunc(slices.Clone(positions), func(p rdkafka.Place) bool {
+		owner, assigned := described.Owners[p.Key()]
+		return assigned && owner != self
+	}), nil
+}
+
+// Wake implements Member.
+func (k *Kafka) Wake() { k.Interrupt() }
+
+// Close implements Member.
+func (k *Kafka) Close() {
+	rdkafka.Release(func() {
+		k.admin.Close()
+		k.Consumer.Close()
+	})
+}
+
+// Assign implements Holder.
+func (k *Kafka) Assign(positions []rdkafka.Place) ([]Feed, error) {
+	partitions, err := k.Consumer.Assign(positions)
+	if err != nil {
+		return nil, err
+	}
+	feeds := make([]Feed, len(partitions))
+	for i, p := range partitions {
+		feeds[i] = &kafkaFeed{Partition: p, pace: k.pace}
+	}
+	return feeds, nil
+}
+
+// kafkaFeed implements Feed with librdkafka.
+type kafkaFeed struct {
+	*rdkafka.Partition
+
+	pace   *pace
+	record Record // reused, so that its headers are allocated only once
+}
+
+// Take implements Feed.
+func (f *kafkaFeed) Take(buffer *rdkafka.Records, maxRecords, size int, each func(*Record)) error {
+	if err := f.Partition.Take(buffer, maxRecords, size); err != nil {
+		return err
+	}
+	r, taken := &f.record, 0
+	for i := range buffer.Len() {
+		r.Offset, r.Key, r.Value, r.Headers = buffer.Offset(i), buffer.Key(i), buffer.Value(i), r.Headers[:0]
+		r.Written, r.Appended = buffer.Timestamp(i)
+		for name, value := range buffer.Headers(i) {
+			r.Headers = append(r.Headers, Header{name, value})
+		}
+		taken += recordWeight + len(r.Value)
+		each(r)
+	}
+	if taken > 0 {
+		f.pace.taken.Add(int64(taken))
+	}
+	return nil
+}

@@ -1,0 +1,188 @@
+package rdkafka_test
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devfake"
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+)
+
+// counted returns an admin client, and a function that returns how often the client has tried to
+// connect. It reads that from fresh statistics of librdkafka, because a broker that is down cannot
+// count connections.
+func counted(t *testing.T, brokers []string) (*ck.AdminClient, func() int) {
+	t.Helper()
+	config := rdkafka.AdminConfig("test", brokers, nil)
+	(*config)["statistics.interval.ms"] = 50
+	producer, err := ck.NewProducer(config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	admin, err := ck.NewAdminClientFromProducer(producer)
+	if err != nil {
+		t.Fatal(err)
+	}
+	inspections := make(chan string)
+	go func() {
+		defer close(inspections)
+		for event := range producer.Events() {
+			if stats, ok := event.(*ck.Stats); ok {
+				select {
+				case inspections <- stats.String():
+				default: // the function is not waiting
+				}
+			}
+		}
+	}()
+	t.Cleanup(func() {
+		rdkafka.Release(admin.Close)
+		producer.Close()
+		<-inspections
+	})
+	return admin, func() (sum int) {
+		t.Helper()
+		var inspect struct {
+			Brokers map[string]struct{ Connects int }
+		}
+		if err := json.Unmarshal([]byte(<-inspections), &inspect); err != nil {
+			t.Fatal(err)
+		}
+		for _, b := range inspect.Brokers {
+			sum += b.Connects
+		}
+		return sum
+	}
+}
+
+// A user's interval is meant for the clients whose reports are read.
+func TestAdminConfig_DisablesStatistics(t *testing.T) {
+	config := rdkafka.AdminConfig("test", nil, map[string]string{"statistics.interval.ms": "1000"})
+	if got := (*config)["statistics.interval.ms"]; got != "0" {
+		t.Errorf("got an interval of %v, want 0", got)
+	}
+}
+
+func TestAdminConfig_BacksOffBetweenReconnects(t *testing.T) {
+	cluster := broker(t, 2)
+	admin, connects := counted(t, cluster.ListenAddrs())
+	o := &rdkafka.Offsets{Admin: admin}
+	questions := []struct {
+		name string
+		ask  func(context.Context) error
+	}{
+		{"which partitions there are", func(ctx context.Context) error {
+			_, err := o.Partitions(ctx, []string{"products"})
+			return err
+		}},
+		{"which offset a time has", func(ctx context.Context) error {
+			_, err := o.At(ctx, "products", 0, time.Now())
+			return err
+		}},
+	}
+	for _, q := range questions {
+		if err := q.ask(t.Context()); err != nil {
+			t.Fatalf("asking %s: %v", q.name, err)
+		}
+	}
+	cluster.Close()
+	for _, q := range questions {
+		before := connects()
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		if err := q.ask(ctx); err == nil {
+			t.Errorf("asking %s: got no error, and the broker is away", q.name)
+		}
+		cancel()
+		// librdkafka waits 100 ms before the second attempt, then about twice as long each time, up
+		// to a second.
+		if tried := connects() - before; tried < 1 || tried > 20 {
+			t.Errorf("asking %s: got %d connections tried in 2 s, want about 5", q.name, tried)
+		}
+	}
+}
+
+// lateContext ends later than its Deadline, so that librdkafka's timeout fires first.
+type lateContext struct {
+	context.Context //nolint:containedctx // it implements a context
+
+	deadline time.Time
+}
+
+func (l lateContext) Deadline() (time.Time, bool) { return l.deadline, true }
+
+// librdkafka returns the missing offsets as a success, with the value -1001.
+func TestOffsets_MissingResponseIsAnError(t *testing.T) {
+	cluster := broker(t, 2)
+	admin, _ := counted(t, cluster.ListenAddrs())
+	o := &rdkafka.Offsets{Admin: admin}
+	partitions := []rdkafka.Standing{{Topic: "products", Number: 1}, {Topic: "products", Number: 0}}
+	if ends, err := o.List(t.Context(), partitions, ck.LatestOffsetSpec); err != nil || !slices.Equal(ends, []int64{0, 0}) {
+		t.Fatalf("got the ends %d, %v, want 0 and 0", ends, err)
+	}
+	cluster.Close()
+	var failed ck.Error
+	ends, err := o.List(lateContext{t.Context(), time.Now().Add(200 * time.Millisecond)}, partitions, ck.LatestOffsetSpec)
+	if !errors.As(err, &failed) || failed.Code() != ck.ErrTimedOut || !strings.Contains(err.Error(), "have not responded") {
+		t.Errorf("got the ends %d, %v, want that it timed out", ends, err)
+	}
+}
+
+// The leader of a new topic's partition may hear of it later than the other brokers.
+func TestList_RetriesDuringLeaderChange(t *testing.T) {
+	cluster := broker(t, 1)
+	admin, _ := counted(t, cluster.ListenAddrs())
+	cluster.ControlKey(int16(kmsg.ListOffsets), func(r kmsg.Request) (kmsg.Response, error, bool) { // once
+		partition := kmsg.NewListOffsetsResponseTopicPartition()
+		partition.ErrorCode = kerr.NotLeaderForPartition.Code
+		topic := kmsg.NewListOffsetsResponseTopic()
+		topic.Topic, topic.Partitions = "products", []kmsg.ListOffsetsResponseTopicPartition{partition}
+		response := r.(*kmsg.ListOffsetsRequest).ResponseKind().(*kmsg.ListOffsetsResponse)
+		response.Topics = []kmsg.ListOffsetsResponseTopic{topic}
+		return response, nil, true
+	})
+	partitions := []rdkafka.Standing{{Topic: "products"}}
+	if err := (&rdkafka.Offsets{Admin: admin}).Bounds(t.Context(), partitions); err != nil {
+		t.Errorf("got %v, want the offsets", err)
+	}
+}
+
+func TestOffsets_LeaderlessErrorIsTransient(t *testing.T) {
+	cluster := broker(t, 2)
+	admin, _ := counted(t, cluster.ListenAddrs())
+	devfake.Unlead(t, cluster, "products", 0, 1)
+	_, err := (&rdkafka.Offsets{Admin: admin}).List(t.Context(), []rdkafka.Standing{{Topic: "products"}, {Topic: "products", Number: 1}}, ck.LatestOffsetSpec)
+	if err == nil || !rdkafka.IsTransient(err) {
+		t.Errorf("got %v, want an error that passes", err)
+	}
+}
+
+func TestSurvey_KeepLeaderless(t *testing.T) {
+	for _, lost := range [][]int32{{1}, {0, 1}} {
+		cluster := broker(t, 2)
+		admin, _ := counted(t, cluster.ListenAddrs())
+		o := &rdkafka.Offsets{Admin: admin, Consumer: join(t, cluster.ListenAddrs()[0], nil)}
+		devfake.Unlead(t, cluster, "products", lost...)
+		if found, err := o.Survey(t.Context(), []string{"products"}); err == nil || !rdkafka.IsTransient(err) {
+			t.Errorf("partitions %d without a leader: got %+v, error %v, want an error that passes", lost, found, err)
+		}
+		o.KeepLeaderless = true
+		found, err := o.Survey(t.Context(), []string{"products"})
+		if err != nil || len(found) != 2 {
+			t.Fatalf("partitions %d without a leader: got %+v, error %v, want both partitions", lost, found, err)
+		}
+		for _, p := range found {
+			if p.Leaderless != slices.Contains(lost, p.Number) || p.Committed != -1 {
+				t.Errorf("partitions %d without a leader: got %+v", lost, p)
+			}
+		}
+	}
+}

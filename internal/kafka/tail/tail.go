@@ -1,0 +1,208 @@
+// Package tail reads a topic to display its messages.
+//
+// It reads every record from the start offsets onward, in order within each partition. Without a
+// consumer group it changes nothing on the brokers: it joins no group, commits nothing and creates
+// no topic.
+package tail
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"strings"
+	"time"
+
+	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+)
+
+// pollTimeout limits each poll, and thus how long Run takes to notice that ctx has ended.
+const pollTimeout = 100 * time.Millisecond
+
+// metadataTimeout limits each request for metadata before reading.
+const metadataTimeout = 10 * time.Second
+
+// Options configure Run.
+type Options struct {
+	Brokers       []string
+	Properties    map[string]string // librdkafka properties, as under kafka.config
+	Token         rdkafka.TokenFunc // for SASL/OAUTHBEARER; may be nil
+	Topic         string
+	FromBeginning bool   // default is the end; committed offsets take precedence
+	Rewind        int64  // without a group, start this many records before each end
+	Group         string // optional consumer group to join and commit for
+	Limit         int    // stop after this many records; 0 means no limit
+}
+
+// Run calls fn with each record. It returns nil after Limit records, ctx's error when ctx ends, or
+// the first other error. For records from other producers it fills in the fields that it finds; a
+// known header with an invalid value is an error. With a group, a record is committed only after fn
+// has returned nil for it. fn may retain the message.
+func Run(ctx context.Context, opts Options, fn func(kafkasync.Message) error) (err error) {
+	consumer, err := ck.NewConsumer(settings(opts))
+	if err != nil {
+		return fmt.Errorf("opening a consumer: %w", err)
+	}
+	defer func() {
+		if closing := consumer.Close(); closing != nil && err == nil {
+			err = fmt.Errorf("closing the consumer: %w", closing)
+		}
+	}()
+	defer rdkafka.RenewTokens(consumer, opts.Token)()
+	if opts.Group != "" {
+		err = consumer.Subscribe(opts.Topic, nil)
+	} else {
+		err = assign(ctx, consumer, opts)
+	}
+	if err != nil {
+		return fmt.Errorf("starting to read topic %s: %w", opts.Topic, err)
+	}
+	return follow(ctx, consumer, opts, fn)
+}
+
+func settings(opts Options) *ck.ConfigMap {
+	m := ck.ConfigMap{
+		"client.id": "kafkasync-consume",
+		// Librdkafka requires one, even if no group is joined.
+		"group.id":                           "kafkasync-consume",
+		"enable.auto.commit":                 opts.Group != "",
+		"enable.auto.offset.store":           false,
+		"allow.auto.create.topics":           false,
+		"log.connection.close":               false,
+		"go.logs.channel.enable":             false,
+		"log_level":                          0, // the calls return the errors that matter
+		"topic.metadata.refresh.interval.ms": 10000,
+	}
+	for name, value := range opts.Properties {
+		m[name] = value // producer-only properties are harmless here
+	}
+	maps.Copy(m, ck.ConfigMap{"bootstrap.servers": strings.Join(opts.Brokers, ",")})
+	switch {
+	case opts.Group == "":
+		// Assign sets the offsets. An automatic reset would silently skip or repeat records.
+		m["auto.offset.reset"] = "error"
+	case opts.FromBeginning:
+		m["group.id"], m["auto.offset.reset"] = opts.Group, "earliest"
+	default:
+		m["group.id"], m["auto.offset.reset"] = opts.Group, "latest"
+	}
+	return &m
+}
+
+// assign assigns all partitions at explicit offsets fetched from the brokers, so that every record
+// published after it returns is read.
+func assign(ctx context.Context, consumer *ck.Consumer, opts Options) error {
+	timeout := int(metadataTimeout.Milliseconds())
+	metadata, err := consumer.GetMetadata(&opts.Topic, false, timeout)
+	if err != nil {
+		return fmt.Errorf("fetching the topic's partitions from Kafka at %s: %w", strings.Join(opts.Brokers, ","), err)
+	}
+	topic := metadata.Topics[opts.Topic]
+	if topic.Error.Code() != ck.ErrNoError {
+		return topic.Error
+	}
+	var positions []ck.TopicPartition
+	for _, p := range topic.Partitions {
+		low, high, err := offsets(ctx, consumer, opts.Topic, p.ID)
+		if err != nil {
+			return fmt.Errorf("fetching the end offset of partition %d: %w", p.ID, err)
+		}
+		at := max(low, high-opts.Rewind)
+		if opts.FromBeginning {
+			at = low
+		}
+		positions = append(positions, ck.TopicPartition{Topic: &opts.Topic, Partition: p.ID, Offset: ck.Offset(at)})
+	}
+	return consumer.Assign(positions)
+}
+
+// offsets returns a partition's start and end offsets. It retries, because the partitions of a new
+// topic are briefly leaderless.
+func offsets(ctx context.Context, consumer *ck.Consumer, topic string, partition int32) (low, high int64, err error) {
+	ctx, cancel := context.WithTimeout(ctx, metadataTimeout)
+	defer cancel()
+	for {
+		low, high, err = consumer.QueryWatermarkOffsets(topic, partition, int(metadataTimeout.Milliseconds()))
+		if !isCode(err, ck.ErrNotLeaderForPartition) && !isCode(err, ck.ErrLeaderNotAvailable) {
+			return low, high, err
+		}
+		select {
+		case <-time.After(pollTimeout):
+		case <-ctx.Done():
+			return low, high, err
+		}
+	}
+}
+
+func follow(ctx context.Context, consumer *ck.Consumer, opts Options, fn func(kafkasync.Message) error) error {
+	for seen := 0; opts.Limit == 0 || seen < opts.Limit; {
+		if ctx.Err() != nil {
+			return fmt.Errorf("reading topic %s: %w", opts.Topic, context.Cause(ctx))
+		}
+		switch e := consumer.Poll(int(pollTimeout.Milliseconds())).(type) {
+		case *ck.Message:
+			if err := show(consumer, opts, e, fn); err != nil {
+				return err
+			}
+			seen++
+		case ck.Error:
+			if e.IsFatal() || isFinal(e.Code()) {
+				return fmt.Errorf("reading topic %s: %w", opts.Topic, e)
+			}
+		}
+	}
+	return nil
+}
+
+func show(consumer *ck.Consumer, opts Options, record *ck.Message, fn func(kafkasync.Message) error) error {
+	if record.TopicPartition.Error != nil {
+		return fmt.Errorf("reading topic %s: %w", opts.Topic, record.TopicPartition.Error)
+	}
+	message, err := decode(record)
+	if err != nil {
+		return fmt.Errorf("reading %s: %w", record.TopicPartition, err)
+	}
+	if err := fn(message); err != nil {
+		return err
+	}
+	if opts.Group == "" {
+		return nil
+	}
+	if _, err := consumer.StoreMessage(record); err != nil && !isCode(err, ck.ErrState) {
+		// ErrState means that the partition has been reassigned meanwhile.
+		return fmt.Errorf("storing the consumer offset %s: %w", record.TopicPartition, err)
+	}
+	return nil
+}
+
+func decode(record *ck.Message) (kafkasync.Message, error) {
+	m := kafkasync.Message{
+		Topic: *record.TopicPartition.Topic, Partition: record.TopicPartition.Partition,
+		Offset: int64(record.TopicPartition.Offset), Key: record.Key, Value: record.Value,
+	}
+	for _, h := range record.Headers {
+		if err := m.SetHeader(h.Key, h.Value); err != nil {
+			return m, err
+		}
+	}
+	return m, nil
+}
+
+// isFinal reports whether an error is permanent.
+func isFinal(code ck.ErrorCode) bool {
+	switch code {
+	case ck.ErrUnknownTopicOrPart, ck.ErrUnknownTopic, ck.ErrTopicAuthorizationFailed, ck.ErrGroupAuthorizationFailed,
+		ck.ErrAuthentication, ck.ErrAllBrokersDown:
+		return true
+	default:
+		return false
+	}
+}
+
+func isCode(err error, code ck.ErrorCode) bool {
+	var e ck.Error
+	return errors.As(err, &e) && e.Code() == code
+}

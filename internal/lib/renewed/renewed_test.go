@@ -1,0 +1,32 @@
+package renewed_test
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/kafkasync/kafkasync/internal/lib/renewed"
+)
+
+func TestGet_KeepsLastContentAndWarnsOncePerOutage(t *testing.T) {
+	var now string
+	var unreadable error
+	told := 0
+	files := renewed.New("start", func() (string, error) { return now, unreadable }, func(error) { told++ })
+	for _, step := range []struct {
+		now  string
+		err  error
+		want string
+		told int
+	}{
+		{"", errors.New("no such file"), "start", 1},
+		{"second", nil, "second", 1},
+		{"", errors.New("no such file"), "second", 2},
+		{"", errors.New("no such file"), "second", 2},
+		{"third", nil, "third", 2},
+	} {
+		now, unreadable = step.now, step.err
+		if got := files.Get(); got != step.want || told != step.told {
+			t.Errorf("got %q and %d warnings, want %q and %d", got, told, step.want, step.told)
+		}
+	}
+}

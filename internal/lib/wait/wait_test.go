@@ -1,0 +1,106 @@
+package wait_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+)
+
+func TestAligned_KeepsPeriod(t *testing.T) {
+	for _, period := range []time.Duration{500 * time.Millisecond, time.Second, 5 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			for round := range time.Duration(3) {
+				wait.For(t.Context(), 70*time.Millisecond) // the task's work
+				if wait.For(t.Context(), wait.Aligned(period)); time.Since(began) != (round+1)*period {
+					t.Errorf("got the end of pause %d after %s, want a period of %s", round+1, time.Since(began), period)
+				}
+			}
+		})
+	}
+}
+
+func TestFor_EndsWithContext(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		began := time.Now()
+		if !wait.For(ctx, time.Second) || time.Since(began) != time.Second {
+			t.Errorf("got back after %v, want after a second, with the context alive", time.Since(began))
+		}
+		if wait.For(ctx, time.Hour) || time.Since(began) != time.Minute {
+			t.Errorf("got back after %v, want at the end of the context", time.Since(began))
+		}
+	})
+}
+
+func TestOutliving_EndsAfterGracePeriod(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, end := context.WithCancelCause(t.Context())
+		late, cancel := wait.Outliving(ctx, time.Minute)
+		defer cancel()
+		early, cancelEarly := wait.Outliving(ctx, time.Minute)
+		end(io.EOF)
+		began := time.Now()
+		cancelEarly()
+		if err := context.Cause(early); !errors.Is(err, context.Canceled) {
+			t.Errorf("got %v, want it canceled at once", err)
+		}
+		<-late.Done()
+		if took := time.Since(began); took != time.Minute || !errors.Is(context.Cause(late), io.EOF) {
+			t.Errorf("it ended after %v with %v, want a minute and the cause", took, context.Cause(late))
+		}
+	})
+}
+
+func TestNews_ReportsRepeatedErrorOnce(t *testing.T) {
+	failed := func(port int) error {
+		return fmt.Errorf("asking: %w", &kafkasync.Fault{What: "no answer", Err: fmt.Errorf("port %d", port)})
+	}
+	var news wait.News
+	for i, step := range []struct {
+		err  error
+		want bool
+	}{{failed(1), true}, {failed(2), false}, {io.EOF, true}, {io.EOF, false}, {nil, false}, {io.EOF, true}} {
+		if got := news.Is(step.err); got != step.want {
+			t.Errorf("step %d, %v: got %v, want %v", i, step.err, got, step.want)
+		}
+	}
+}
+
+func TestAttempts_BackoffGrowsAndResets(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var attempts wait.Attempts
+		for i := range 10 {
+			limit := min(wait.FirstPause<<i, wait.MaxPause)
+			if pause, news := attempts.Failed(io.EOF, time.Now()); pause < limit/2 || pause > limit || news != (i == 0) {
+				t.Errorf("attempt %d: got a pause of %v, and news %v, want %v to %v, and news once", i, pause, news, limit/2, limit)
+			}
+		}
+		if pause, news := attempts.Failed(io.EOF, time.Now().Add(-wait.Recovered-1)); pause > wait.FirstPause || !news {
+			t.Errorf("got a pause of %v, and news %v, want it to begin anew", pause, news)
+		}
+	})
+}
+
+func TestShare_IgnoresSingleSlowRun(t *testing.T) {
+	var share wait.Share
+	for i, run := range []struct{ took, want time.Duration }{
+		{time.Minute, 0},
+		{time.Millisecond, 50 * time.Millisecond},
+		{10 * time.Second, 50 * time.Millisecond},
+		{time.Second, 50 * time.Second},
+		{2 * time.Second, 50 * time.Second},
+	} {
+		if got := share.Pause(run.took); got != run.want {
+			t.Errorf("run %d, of %s: got a pause of %s, want %s", i, run.took, got, run.want)
+		}
+	}
+}
