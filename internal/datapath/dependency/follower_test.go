@@ -39,7 +39,7 @@ func TestAppend_DoesNotTrustValuesThatHideAChange(t *testing.T) {
 		update := &source.Change{Table: tableOf(variants), Op: kafkasync.Updated, Old: row("1 7 0 0"), New: row("1 7 0 0"), Concealed: true}
 		update.Table.PrimaryKey = []string{"id"}
 		touching := newTrackerFixture(t, route.Rule{Match: products}, route.Rule{Match: variants, Touches: []route.Touch{touch}})
-		if _, err := touching.router.AppendTouched(nil, &touching.buf, update); err != nil || len(touching.router.Needed(&touching.buf.Lookups)) != 1 {
+		if _, err := touching.router.AppendTouched(nil, &touching.buf, update); err != nil || len(touching.router.Needed(&touching.buf.TouchQueries)) != 1 {
 			t.Errorf("got %v, want that a touch in place of the lookup follows a concealed update", err)
 		}
 
