@@ -77,7 +77,7 @@ test-all: ## What a change has to pass, beside make lint: all tiers but soak
 
 soak: ## The tier soak, and the long variants of other tests: 100 kills, 5 million rows in one transaction, 100 restarts, 20 failovers, Kafka away for long
 	TEST_TIERS=soak go test -race -count=1 -timeout 90m ./...
-	E2E_KILLS=100 E2E_ROWS=5000000 E2E_TOUCHES=100000 E2E_STORES=100000 E2E_RESTARTS=100 E2E_FAILOVERS=20 E2E_SOAK=1 E2E_REAL_INTERVALS=1 go test -count=1 -v -timeout 150m ./e2e
+	E2E_KILLS=100 E2E_ROWS=5000000 E2E_TOUCHES=100000 E2E_STORES=100000 E2E_RESTARTS=100 E2E_FAILOVERS=20 E2E_ROUNDS=1000 E2E_SOAK=1 E2E_REAL_INTERVALS=1 go test -count=1 -v -timeout 210m ./e2e
 	E2E_SOAK=1 go test -count=1 -v -timeout 20m -run TestLoad_ ./delayer
 
 chaos: ## Three nodes under load and faults of every kind, MINUTES=30 of them, at random: SEED=... repeats the choices; SOURCE=mysql, SOURCE=mariadb

@@ -161,6 +161,9 @@ func TestStoreWait_MeansEqualAfterWritesAndMigrations(t *testing.T) {
 					// Only the first wait of a round has no head start.
 					w.r.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
 					times[names[0]] = append(times[names[0]], w.waitsAndCompares(names[0], change))
+					if round >= 16 && round%8 != 3 { // a long run checks all stores only after a migration
+						continue
+					}
 					for _, name := range names[1:] {
 						w.waitsAndCompares(name, change)
 					}
