@@ -1,4 +1,4 @@
-# The house style, as far as a machine can see it. golangci-lint v2.12.2 (see Makefile).
+# The style rules that can be checked automatically. golangci-lint v2.12.2 (see Makefile).
 # The list is explicit: a new release of the linter must not change what passes.
 version: "2"
 
@@ -9,7 +9,7 @@ run:
 linters:
   default: none
   enable:
-    # Mistakes.
+    # Bugs.
     - errcheck
     - govet
     - staticcheck
@@ -23,13 +23,13 @@ linters:
     - errorlint
     - errname
     - nilerr
-    # A context is handed down, never stored, never invented.
+    # Contexts are passed as arguments, never stored, and created only in main.
     - contextcheck
     - containedctx
     - fatcontext
     - noctx
     - bodyclose
-    # Shape.
+    # Structure.
     - depguard
     - forbidigo
     - gochecknoglobals
@@ -45,12 +45,12 @@ linters:
 
   settings:
     exhaustive:
-      # A default says on purpose what happens to the rest, as Class.String does.
+      # A default case handles the remaining values deliberately.
       default-signifies-exhaustive: true
     funlen:
       lines: 60
-      statements: 60 # lines are what a reader sees; statements only catch lines with three of them
-      ignore-comments: true # a comment makes a function easier to see whole
+      statements: 60 # lines is the real limit; this only catches several statements per line
+      ignore-comments: true # comments do not make a function harder to read
     revive:
       rules:
         - name: file-length-limit
@@ -60,7 +60,7 @@ linters:
         - name: early-return
         - name: receiver-naming
     sloglint:
-      no-global: all # a logger is handed in
+      no-global: all # loggers are injected
       static-msg: true
       key-naming-case: snake
     nolintlint:
@@ -82,8 +82,8 @@ linters:
           msg: librdkafka aborts the process if this request times out; use rdkafka.GroupAdmin
         - pattern: ^context\.(Background|TODO)$
           msg: only cmd and tests start a context; everyone else is handed one
-    # imports_test.go is the import rule, package by package. What stands here is the part of it that an
-    # editor should show at once: who may not know which library, and that nobody imports the composition root.
+    # imports_test.go has the complete import rules. This is the subset that an editor should flag
+    # immediately: forbidden dependencies, and imports of the composition root.
     depguard:
       rules:
         core:
@@ -107,7 +107,7 @@ linters:
           list-mode: lax
           allow:
             - github.com/kafkasync/kafkasync/internal/lib/awsiam
-            - github.com/kafkasync/kafkasync/internal/lib/gtid # what a position of MySQL is, consumer says as well
+            - github.com/kafkasync/kafkasync/internal/lib/gtid # MySQL positions, shared with consumer
             - github.com/kafkasync/kafkasync/internal/lib/human
             - github.com/kafkasync/kafkasync/internal/lib/renewed
             - github.com/kafkasync/kafkasync/internal/lib/typo
@@ -152,37 +152,37 @@ linters:
 
   exclusions:
     generated: strict
-    warn-unused: false # not every exclusion below has a file yet in every branch
+    warn-unused: false # an exclusion may match no file on some branches
     rules:
-      # A table of cases, or the story of a failure, is read from top to bottom; it is data, not logic.
+      # Test tables and failure scenarios are long but linear.
       - path: _test\.go$
         linters: [funlen]
-      # Where a test file is about one thing, its length is the number of its cases.
+      # A test file on one subject grows with the number of its cases.
       - path: _test\.go$
         linters: [revive]
         text: file-length-limit
-      # Flags such as -update, tables shared by tests: nothing in the program sees them.
+      # Flags such as -update and shared test tables are not visible to the program.
       - path: _test\.go$
         linters: [gochecknoglobals]
-      # A test may start its own contexts (t.Context is canceled before Cleanup runs) and panic in a fake.
+      # Tests may create contexts (t.Context is canceled before Cleanup runs) and panic in fakes.
       - path: _test\.go$
         linters: [forbidigo]
         text: (context\.(Background|TODO)|panic)
-      # A test may inspect a healthy broker with a client that is independent of rdkafka.GroupAdmin.
+      # Tests may inspect a healthy broker with a client other than rdkafka.GroupAdmin.
       - path: _test\.go$
         linters: [forbidigo]
         text: use rdkafka\.GroupAdmin
       - path: _test\.go$
         linters: [contextcheck]
-      # A test's verdict never hangs on closing what the test only read.
+      # A test's result does not depend on closing something that it only read.
       - path: _test\.go$
         linters: [errcheck]
         source: (defer .*|^\s*)\w[\w.()]*\.Close\(\)
-      # main starts the context of the program.
+      # main creates the root context.
       - path: ^(cmd|bench|examples|deploy/lint|internal/dev/devstack/servers)/
         linters: [forbidigo, contextcheck]
         text: context\.(Background|TODO)
-      # Programs for people at a terminal, with nothing but main to hand them a writer.
+      # Small command-line programs that print directly to stdout.
       - path: ^(bench|examples|internal/dev/devstack/servers)/
         linters: [forbidigo]
         text: fmt\.Print

@@ -1,30 +1,33 @@
-# kafkasync: `make` shows what there is. Needs Go, gcc (librdkafka is linked with
-# cgo), a JDK with Maven for the servers of the tests; the rest installs itself.
+# kafkasync: `make` lists the targets. Needs Go, gcc (librdkafka is linked with cgo), and a JDK
+# with Maven for the test servers. Everything else is installed on first use.
 SHELL       := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 CACHE       := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/kafkasync
-# The exact version: another one knows other rules, and `make lint` would depend on the machine.
+# Pinned: other versions have other rules, so `make lint` would depend on the machine.
 LINT        := $(CACHE)/bin/golangci-lint-v2.12.2/golangci-lint
-# A cache of this checkout alone: found in that of another one, an issue keeps the other's path and slips past the exclusions by path.
+# One cache per checkout: an issue cached by another checkout keeps that checkout's path, and so
+# escapes the path exclusions.
 export GOLANGCI_LINT_CACHE := $(CURDIR)/.cache/golangci-lint
 T           ?= 30s
 MINUTES     ?= 30
 SEED        ?=
 RACE        ?=
-# A single test that takes longer hangs: it ends the run with its name.
+# The timeout of a single test. A test that exceeds it aborts the run, which prints the test's name.
 LIMIT       := 15m
 # The tiers of internal/dev/tier that make test runs beside the unit tests.
 TIERS       ?= smoke
 ifndef PACKAGES
-# These packages start no goroutine, so the race detector can find nothing in them, and makes their parsers ten times slower.
+# These packages start no goroutine, so the race detector can find nothing in them, and makes their
+# parsers ten times slower.
 SEQUENTIAL  := $(if $(RACE),./source/mysql/rows ./source/trace ./config ./source/mysql/ddl ./source/sqltree .)
 # The longest packages first, or they would run alone at the end.
 PACKAGES     = ./e2e ./source/mysql ./source/postgres ./delayer ./consumer ./sink/kafka ./deploy ./internal/dev/demo ./internal/dev/devstack \
 	$(filter-out $(SEQUENTIAL),$(patsubst github.com/kafkasync/kafkasync%,.%,$(shell go list -e ./...)))
 endif
 OTHERS       = $(filter-out ./e2e,$(PACKAGES))
-# With autogroups (see sched(7)), Linux divides CPU time among sessions, and each test server has its own. Without a session of their own,
-# all test processes and the compilers would share the time of one server. Ctrl-C reaches no other session, so not in a terminal.
+# With autogroups (see sched(7)), Linux divides CPU time among sessions, and each test server has
+# its own. Without their own sessions, all test processes and compilers together would get the CPU
+# share of one server. Disabled in a terminal, because Ctrl-C does not reach other sessions.
 SESSION     := $(shell [ -t 0 ] || echo "-exec 'setpriv --pdeathsig KILL setsid'")
 # go vet is part of make lint. TESTFLAGS adds flags, such as -json.
 GOTEST       = go test $(SESSION) -vet=off -shuffle=on -parallel 4 -timeout 60m $(TESTFLAGS)
@@ -32,12 +35,13 @@ GOTEST       = go test $(SESSION) -vet=off -shuffle=on -parallel 4 -timeout 60m 
 SHARED      ?= kafka,opensearch,registry
 ARCHS       ?= amd64 arm64
 export CGO_ENABLED := 1
-# By default a program built with -race sleeps for a second before it exits, and the tests run hundreds of commands.
+# By default a program built with -race sleeps for a second before it exits, and the tests run
+# hundreds of commands.
 export GORACE := atexit_sleep_ms=0
 .DEFAULT_GOAL := help
 .PHONY: help all build package try-packages demo page test test-e2e test-others test-all soak chaos chaos-consumers short lint fmt bench servers fuzz versions
 
-help: ## What there is
+help: ## Lists the targets
 	@sed -n 's/^\([a-z-]*\):.*## /  make \1	/p' Makefile | expand -t 24
 
 all: lint test-all build ## Everything a change has to pass, and the binary
@@ -48,7 +52,7 @@ build: ## bin/kafkasync
 package: build ## dist/: a tarball, a .deb and an .rpm for amd64 and arm64; ARCHS=amd64 for one of them
 	deploy/package/build.sh $(ARCHS)
 
-try-packages: ## Unpacks what is in dist/ and runs it, also that for another processor
+try-packages: ## Unpacks what is in dist/ and runs it, also the packages for other architectures
 	deploy/package/try.sh
 
 demo: build ## The whole system on this machine, in a minute or two
@@ -58,8 +62,8 @@ test: ## The unit tests and a smoke test of each real server; TIERS=integration,
 	go build $(RACE) -ldflags='-s -w' -o bin/servers ./internal/dev/devstack/servers
 	TEST_TIERS=$(TIERS) DEVTEST_LIMIT=$(LIMIT) bin/servers -share $(SHARED) $(MAKE) --no-print-directory -k -j 2 test-e2e test-others
 
-# Most tests wait for much of their time. With more than four packages at once, nodes on two cores miss their election timeout.
-# e2e takes longest, so everything else runs beside it.
+# Most tests spend much of their time waiting, but with more than four packages at once, nodes on
+# two cores miss their election timeout. e2e takes longest, so the rest runs in parallel with it.
 test-e2e:
 	$(if $(filter ./e2e,$(PACKAGES)),$(GOTEST) $(RACE) ./e2e,@true)
 
@@ -71,30 +75,30 @@ test-others:
 	exit $$status
 
 test-all: ## What a change has to pass, beside make lint: all tiers but soak
-	@# A Kafka for each package: a node polls all consumer groups of its broker, and a full run leaves hundreds.
-	@# The limit of a test includes the time in which its parallel subtests queue behind those of all other tests.
+	@# One Kafka per package: a node polls all consumer groups, and a full run leaves hundreds.
+	@# A test's timeout includes the time that its parallel subtests queue behind other tests.
 	$(MAKE) test TIERS=smoke,integration,outage,delivery SHARED=opensearch,registry LIMIT=30m
 
-soak: ## The tier soak, and the long variants of other tests: 100 kills, 5 million rows in one transaction, 100 restarts, 20 failovers, Kafka away for long
+soak: ## The soak tier, and the long variants of other tests: 100 kills, 5 million rows in one transaction, 100 restarts, 20 failovers, a long Kafka outage
 	TEST_TIERS=soak go test -race -count=1 -timeout 90m ./...
 	E2E_KILLS=100 E2E_ROWS=5000000 E2E_TOUCHES=100000 E2E_STORES=100000 E2E_RESTARTS=100 E2E_FAILOVERS=20 E2E_ROUNDS=1000 E2E_SOAK=1 E2E_REAL_INTERVALS=1 go test -count=1 -v -timeout 210m ./e2e
 	E2E_SOAK=1 go test -count=1 -v -timeout 20m -run TestLoad_ ./delayer
 
-chaos: ## Three nodes under load and faults of every kind, MINUTES=30 of them, at random: SEED=... repeats the choices; SOURCE=mysql, SOURCE=mariadb
-	@# First, that builds with a bug that somebody planted do not survive it.
+chaos: ## Three nodes under load and random faults for MINUTES=30; SEED=... reproduces a run; SOURCE=mysql, SOURCE=mariadb
+	@# Also checks that the chaos test fails on builds with planted bugs.
 	E2E_CHAOS_SOURCE=$(SOURCE) E2E_CHAOS_MINUTES=$(MINUTES) E2E_SEED=$(SEED) go test -count=1 -v -timeout $$(( $(MINUTES) + 180 ))m -run '^TestChaos_DetectsPlantedBugs$$|^TestChaos$$' ./e2e
 
-chaos-consumers: ## An index and a cache fed by consumers that are killed, frozen and moved about, MINUTES=30 of that; SEED=... repeats the choices
+chaos-consumers: ## An index and a cache fed by consumers that are killed, frozen and rebalanced for MINUTES=30; SEED=... reproduces a run
 	E2E_CONSUMERS_MINUTES=$(MINUTES) E2E_SEED=$(SEED) go test -count=1 -v -timeout $$(( $(MINUTES) + 30 ))m -run '^TestConsumers_MatchTableUnderFaults$$' ./e2e
 
-page: ## The status page in Chromium, which has to be installed (apt-get install chromium): checks, and pictures in .cache/page
+page: ## The status page in Chromium, which has to be installed (apt-get install chromium): checks, and screenshots in .cache/page
 	go test -tags browser -count=1 -run '^TestPage_WorksInBrowser$$' ./internal/control/web
 
 versions: ## The tests of the Postgres source on each version from 14 to 18, and those of stores on Elasticsearch 7.17, 8.15 and 9.1
 	@# 14 has no publication with row filters, column lists or whole schemas.
 	DEVTEST_POSTGRES=14 go test -count=1 ./source/postgres -skip 'TestFindPublication_ReadsFiltersAndColumnLists|TestCoverage_TableInPublishedSchemaJoins|/a_column_list|/a_row_filter|/a_publication_with_a_filter|/its_schema_is_published'
 	for v in 15 16; do DEVTEST_POSTGRES=$$v go test -count=1 ./source/postgres; done
-	@# From 17 on a physical slot, in the place of ours, is taken for that of a standby as well.
+	@# On 17 and later, a physical slot with our slot's name is also taken for a standby's slot.
 	for v in 17 18; do DEVTEST_POSTGRES=$$v go test -count=1 ./source/postgres -skip '/a_physical_slot'; done
 	@# Elastic's test distribution lacks the token filters of the manual's settings file.
 	for v in 7.17 8.15 9.1; do export DEVTEST_ELASTICSEARCH=$$v; go test -count=1 ./internal/store/opensearch -skip TestSettings_ExampleInManualWorks; \
@@ -108,7 +112,7 @@ lint: $(LINT) ## golangci-lint, with the import rules
 	cd deploy/lint && $(LINT) run ./...
 	cd examples && $(LINT) run ./...
 
-fmt: $(LINT) ## Formats the code and fixes what can be fixed by itself
+fmt: $(LINT) ## Formats the code and applies the linters' automatic fixes
 	$(LINT) run --fix ./...
 
 bench: ## The comparison benchmarks; results in bench/out; SOURCE=mysql, SOURCE=mariadb; PEER=debezium or PEER=pgsync measures that too
@@ -116,7 +120,7 @@ bench: ## The comparison benchmarks; results in bench/out; SOURCE=mysql, SOURCE=
 
 servers: ## Real Postgres and Kafka on this machine, to play with, until Ctrl-C; SOURCE=mysql, SOURCE=mariadb
 	go build -o bin/servers ./internal/dev/devstack/servers
-	@# Not by go run, which leaves its program behind when it is terminated.
+	@# Not go run, which leaves its child process running when it is terminated.
 	bin/servers -source $(or $(SOURCE),postgres)
 
 fuzz: ## Every fuzz target in turn, T=30s each

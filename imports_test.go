@@ -34,7 +34,7 @@ func mayImport() map[string][]string {
 		"internal/datapath/schema", "internal/control/api", "internal/control/api/client", "internal/control/status/health", "internal/lib/human", "internal/control/database",
 	}
 	return map[string][]string{
-		// The terms and interfaces.
+		// The core types and interfaces.
 		".":      nil,
 		"source": {"."},
 		"sink":   {"."},
@@ -51,15 +51,14 @@ func mayImport() map[string][]string {
 		// Formats numbers, durations and lists for display.
 		"internal/lib/human": nil,
 
-		// What the databases have in common: the findings of a check, and the faults of their
-		// errors.
+		// Shared by the sources: preflight findings, and the mapping of errors to faults.
 		"source/faults":   {"."},
 		"source/findings": {".", "source/faults", "internal/lib/human", "internal/lib/typo"},
 
-		// What the databases have in common for stores: loading documents.
+		// Shared by the sources: loading the documents of stores.
 		"source/documents": {".", "source", "internal/lib/wait"},
 
-		// Which documents of a query a changed row affects, and the parser for that.
+		// Traces a changed row to the documents that it affects, and the SQL parser for that.
 		"source/sqltree": nil,
 		"source/trace":   {".", "source", "source/documents", "source/sqltree"},
 
@@ -75,12 +74,12 @@ func mayImport() map[string][]string {
 		// The replicated state of a store, and the reports of its processes.
 		"internal/store/record": {".", "source"},
 
-		// The path of a change, independent of the database and of Kafka.
+		// The data path, independent of the database and of Kafka.
 		"internal/datapath/route":    {".", "source", "internal/lib/glob"},
 		"internal/datapath/pipeline": {".", "source", "sink", "internal/datapath/route", "internal/lib/histogram", "internal/lib/wait"},
 		"internal/datapath/backfill": {".", "internal/lib/human", "source", "internal/datapath/route", "internal/lib/wait"},
 
-		// Carries the changes of the tables that stores read to their documents.
+		// Propagates changes in the tables of a store's query to the affected documents.
 		"internal/datapath/dependency": {".", "source", "internal/datapath/pipeline", "internal/datapath/route", "internal/lib/wait"},
 
 		// The admin API: its JSON, the verdict on a status, the server and the client.
@@ -89,7 +88,7 @@ func mayImport() map[string][]string {
 		"internal/control/api/client":    {".", "config", "internal/control/api", "internal/lib/wait"},
 		"internal/control/web":           {".", "internal/control/api", "internal/control/status/health", "internal/lib/human", "internal/datapath/pipeline", "internal/store/record", "internal/lib/histogram", "internal/lib/renewed", "github.com/prometheus"},
 
-		// Values with a schema, and the registry of the schemas.
+		// Schema-encoded values, and the schema registry client.
 		"internal/datapath/schema": {".", "source", "internal/datapath/route", "github.com/twmb/franz-go/pkg/sr"},
 
 		// The client for librdkafka.
@@ -98,13 +97,13 @@ func mayImport() map[string][]string {
 		// Injects errors into librdkafka, for tests.
 		"internal/kafka/rdkafka/rdkafkatest": {"internal/kafka/rdkafka", kafka},
 
-		// What the consumer groups of consumer and delayer have in common.
+		// Consumer group code shared by consumer and delayer.
 		"internal/kafka/group": {".", "internal/kafka/rdkafka", kafka},
 
 		// The interface through which consumer uses Kafka.
 		"internal/kafka/group/broker": {".", "internal/kafka/group"},
 
-		// Kafka in memory, as the members of groups see it, for tests.
+		// An in-memory Kafka for tests of consumer group members.
 		"internal/kafka/group/grouptest": {".", "internal/kafka/group", "internal/kafka/rdkafka", kafka},
 
 		// Sets of GTIDs, the positions of MySQL and MariaDB.
@@ -113,10 +112,10 @@ func mayImport() map[string][]string {
 		// Histograms, for status and metrics.
 		"internal/lib/histogram": nil,
 
-		// Names and patterns.
+		// Glob patterns.
 		"internal/lib/glob": nil,
 
-		// What the nodes of a cluster agree on, and its bytes: no Raft, no clock, no disk.
+		// The replicated state and its encoding: no Raft, no clock, no disk.
 		"raftstate/internal/codec": nil,
 		"raftstate/state":          {".", "source", "raftstate/internal/codec"},
 
@@ -128,7 +127,7 @@ func mayImport() map[string][]string {
 		"source/mysql/ddl":    {"source"},
 		"source/mysql/rows":   {"source", "source/mysql/ddl", gomysql, "golang.org/x/text"},
 
-		// Adapters: one outside system each, and never one another.
+		// Adapters: one external system each. They never import each other.
 		"source/postgres": {".", "internal/lib/human", "internal/lib/awsiam", "source", "internal/lib/wait", "source/findings", "source/faults", "source/documents", "source/peer", "source/sqltree", "source/trace", "source/postgres/pgoutput", pgx, "github.com/jackc/pglogrepl"},
 		"source/mysql":    {".", "internal/lib/human", "internal/lib/awsiam", "source", "internal/lib/wait", "source/findings", "source/faults", "source/documents", "source/peer", "source/sqltree", "source/trace", "source/mysql/events", "source/mysql/ddl", "source/mysql/rows", "internal/lib/gtid", "internal/lib/renewed", gomysql},
 		"sink/kafka":      {".", "internal/lib/human", "sink", "internal/kafka/rdkafka", "internal/lib/wait", kafka},
@@ -163,10 +162,10 @@ func mayImport() map[string][]string {
 		"source/sourcetest": {".", "source"},
 		"sink/sinktest":     {".", "sink"},
 
-		// A network in memory, for tests in simulated time.
+		// An in-memory network, for tests in simulated time.
 		"internal/dev/simnet": nil,
 
-		// Builds packages with the bugs that tests plant in them.
+		// Builds packages with planted bugs, for mutation tests.
 		"internal/dev/patch": {"internal/dev/tier"},
 
 		// Which tests a run selects.
@@ -290,7 +289,7 @@ func TestImportTable_KeepsLayers(t *testing.T) {
 	}
 }
 
-// checkImports returns a sentence for every import that the table does not allow.
+// checkImports returns a message for every import that the table does not allow.
 func checkImports(pkgs []listedPackage, table map[string][]string) []string {
 	var broken []string
 	for _, p := range pkgs {

@@ -10,7 +10,8 @@
 //
 // At all times, even after a crash:
 //
-//	confirmed to the database <= committed in Raft <= acknowledged by Kafka <= read from the WAL or binlog
+//	confirmed to the database <= committed in Raft <= acknowledged by Kafka
+//	<= read from the WAL or binlog
 //
 // The message format changes only together with its golden tests. The package
 // imports only the standard library and does no I/O.

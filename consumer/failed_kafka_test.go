@@ -16,7 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/consumer"
 )
 
-// reject is a handler that fails for the rows with some ids, and counts how often these were tried.
+// reject is a handler that fails for the rows with the given ids, and counts their attempts.
 type reject struct {
 	recorder
 

@@ -54,7 +54,7 @@ func newKfakeFixture(t testing.TB, partitions int) (*kafkaFixture, *kfake.Cluste
 	return newKafkaFixtureOn(t, cluster.ListenAddrs()[0], partitions), cluster
 }
 
-// connect opens a new producer, which asks for the topic's partitions again.
+// connect opens a new producer, which fetches the topic's metadata again.
 func (s *kafkaFixture) connect(t testing.TB) {
 	t.Helper()
 	var err error
@@ -78,8 +78,8 @@ func (s *kafkaFixture) create(t testing.TB, topic string, partitions int) {
 	s.awaitPartitions(t, topic, partitions)
 }
 
-// awaitPartitions waits until the broker shows new partitions. Kafka answers the request for them
-// before all of its parts know them.
+// awaitPartitions waits until the broker reports new partitions. Kafka acknowledges their creation
+// before the metadata has propagated.
 func (s *kafkaFixture) awaitPartitions(t testing.TB, topic string, partitions int) {
 	t.Helper()
 	eventually(t, "the partitions are there", func() bool {
@@ -124,7 +124,7 @@ func (s *kafkaFixture) change(id int) kafkasync.Message {
 	}
 }
 
-// publish writes one change for each of n rows, from first on, to a partition.
+// publish writes one change for each of n rows, starting at row first, to a partition.
 func (s *kafkaFixture) publish(t testing.TB, partition int32, first, n int) {
 	t.Helper()
 	var all []kafkasync.Message
@@ -182,7 +182,7 @@ type running struct {
 	log    *syncBuffer
 }
 
-// run starts a consumer, after prepare. It ends with the test.
+// run creates a consumer, calls prepare, and runs the consumer until the test ends.
 func run(t testing.TB, cfg consumer.Config, h consumer.Handler, prepare ...func(*consumer.Consumer)) *running {
 	t.Helper()
 	r := &running{done: make(chan struct{}), log: &syncBuffer{}}
@@ -209,7 +209,7 @@ func run(t testing.TB, cfg consumer.Config, h consumer.Handler, prepare ...func(
 	return r
 }
 
-// end ends the consumer and returns what Run has returned.
+// end stops the consumer and returns the result of Run.
 func (r *running) end(t testing.TB) error {
 	t.Helper()
 	r.cancel()
@@ -305,7 +305,7 @@ func (r *recorder) all() []kafkasync.Message {
 	return slices.Clone(r.messages)
 }
 
-// offsets returns the offsets of the messages that were handed over from a partition, in order.
+// offsets returns the offsets of the messages delivered from a partition, in order.
 func (r *recorder) offsets(partition int32) []int64 {
 	var found []int64
 	for _, m := range r.all() {

@@ -154,7 +154,7 @@ func runProcess(text string) error {
 		return found, err
 	}, func(rows map[int64]stored) error {
 		if !frozen.Swap(true) {
-			// The signal may take a moment to arrive, and the process must not go on before it.
+			// Signal delivery is asynchronous, and the process must not continue before it.
 			if err := errors.Join(syscall.Kill(os.Getpid(), syscall.SIGSTOP), ask(s.Store+"/woken", nil, nil)); err != nil {
 				return err
 			}

@@ -95,7 +95,7 @@ func TestRun_FailingBatchBlocksOnlyItsPartition(t *testing.T) {
 	}
 }
 
-// The handler takes longer than a session.
+// The handler takes longer than the session timeout.
 func TestRun_SlowHandlerDoesNotBlockHeartbeats(t *testing.T) {
 	t.Parallel()
 	const session = 15 * time.Second // longer than a stall of a busy machine

@@ -26,7 +26,7 @@ func TestLeaderless_DoesNotBlockOtherPartitions(t *testing.T) {
 		return err != nil && strings.Contains(err.Error(), "partition 0 of topic "+s.topic)
 	})
 	checkLeaderless(t, s)
-	// The group gives one of the two partitions to another process. It may be the one that waits.
+	// The group assigns one of the two partitions to another process, possibly the waiting one.
 	other := run(t, s.config(), &r)
 	eventually(t, "the other process has a partition", func() bool { return len(held(other)) == 1 || other.Status().Err != nil })
 	lead()
@@ -34,8 +34,8 @@ func TestLeaderless_DoesNotBlockOtherPartitions(t *testing.T) {
 	eventually(t, "and nothing is wrong any more", func() bool { return c.Status().Err == nil && other.Status().Err == nil })
 }
 
-// checkLeaderless asks how far the consumer is while partition 0 has no leader and partition 1 is
-// done.
+// checkLeaderless checks the consumer's progress while partition 0 has no leader and partition 1 is
+// fully consumed.
 func checkLeaderless(t *testing.T, s *kafkaFixture) {
 	t.Helper()
 	eventually(t, "the partition with a leader is done", func() bool {

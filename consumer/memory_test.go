@@ -15,9 +15,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// While the handler only waits, librdkafka fetches ahead as much as it may. The broker shows
-// exactly when that has ended. The memory does not: an idle consumer allocates 4 KB a second, which
-// Go collects only every two minutes.
+// While the handler blocks, librdkafka prefetches up to its limit. The broker shows exactly when
+// prefetching has stopped. Memory use does not: an idle consumer allocates 4 KB a second, which Go
+// collects only every two minutes.
 func TestMemory_BoundsPrefetchedRecords(t *testing.T) {
 	t.Parallel()
 	const partitions, records = 4, 150_000
@@ -98,7 +98,7 @@ func (s *kafkaFixture) publishCopies(t testing.TB, cluster *kfake.Cluster, parti
 	}
 }
 
-// highWater returns the most memory that the process ever had, in bytes.
+// highWater returns the process's peak memory use, in bytes.
 func highWater(t testing.TB, pid int) int {
 	t.Helper()
 	status, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/status")

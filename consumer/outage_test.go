@@ -47,7 +47,7 @@ func TestOutage_ConsumerResumes(t *testing.T) {
 	})
 	close(release)
 	eventually(t, "the handler has ended meanwhile", func() bool { return len(r.all()) == 5 })
-	// Longer than the session: the group has forgotten the member when it comes back.
+	// Longer than the session timeout: the group has removed the member when it reconnects.
 	<-time.After(7 * time.Second)
 	if err := k.Start(t.Context()); err != nil {
 		t.Fatal(err)
@@ -67,9 +67,9 @@ func TestOutage_ConsumerResumes(t *testing.T) {
 	}
 }
 
-// Commits are under way when Kafka stops, and the sessions end before it is back. Before
-// rdkafka.Consumer.forceConnect made librdkafka connect again, sometimes one of twenty members did
-// not come back; four restarts in a row were enough to see it.
+// Commits are in flight when Kafka stops, and the sessions expire before it restarts. Without
+// rdkafka.Consumer.forceConnect, one of twenty members sometimes never rejoins; four restarts in a
+// row reproduce that.
 func TestOutage_EveryMemberRejoins(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()

@@ -62,7 +62,7 @@ func TestReached_ComparesPositions(t *testing.T) {
 		if err != nil || got != tt.want {
 			t.Errorf("a pipeline at %s has published %s: got %t (%v), want %t", tt.position, tt.pos, got, err, tt.want)
 		}
-		// The source must come to the same result.
+		// The source's own comparison must agree.
 		kind, at, _ := strings.Cut(tt.position, ":")
 		switch kind {
 		case "mysql":
@@ -106,7 +106,7 @@ func TestReached_RejectsPositionOfOtherDatabase(t *testing.T) {
 	}
 }
 
-// startNodeServer starts an HTTP server in place of a node, with the answers that the test gives.
+// startNodeServer starts a fake node that serves the given responses.
 func startNodeServer(t *testing.T, answer func(w http.ResponseWriter, r *http.Request)) (address string) {
 	t.Helper()
 	server := httptest.NewServer(http.HandlerFunc(answer))
@@ -114,7 +114,7 @@ func startNodeServer(t *testing.T, answer func(w http.ResponseWriter, r *http.Re
 	return strings.TrimPrefix(server.URL, "http://")
 }
 
-// nodes answers requests by their host without a network, so that the time can be simulated.
+// nodes routes requests by host without a network, so that tests can use simulated time.
 type nodes map[string]http.HandlerFunc
 
 func (n nodes) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -123,7 +123,7 @@ func (n nodes) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), nil
 }
 
-// A node that the others do not reach has the position of the time when it was cut off.
+// A partitioned node reports the position that it had when it was cut off.
 func TestAwait_TriesNextNodeIfOneHasNoLeader(t *testing.T) {
 	status := func(leader, position string) http.HandlerFunc {
 		return func(w http.ResponseWriter, _ *http.Request) {

@@ -137,7 +137,7 @@ func TestGap_ErrorCountsLostMessages(t *testing.T) {
 	if got := s.committed(t, 1)[0]; got != 10 {
 		t.Errorf("got offset %d committed, want 10: nothing was skipped", got)
 	}
-	// With OnGap, an application can go on.
+	// With OnGap, an application can continue.
 	var gaps []consumer.Gap
 	cfg := s.config()
 	cfg.OnGap = func(_ context.Context, g consumer.Gap) error {
@@ -214,7 +214,7 @@ func TestRecreatedTopic_DetectedAtStart(t *testing.T) {
 	eventually(t, "all of the new topic is handed over", func() bool { return slices.Equal(r.offsets(0), upTo(5)) })
 }
 
-// The topic is deleted and created again under a consumer that runs.
+// The topic is deleted and recreated under a running consumer.
 func TestRecreatedTopic_DetectedWhileReading(t *testing.T) {
 	tests := map[string]func(t *testing.T, c *running){
 		"at once": func(*testing.T, *running) {},

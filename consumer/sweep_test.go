@@ -166,8 +166,8 @@ func TestFold_PlantedBugIsCaught(t *testing.T) {
 	patch.Breaks(t, "testdata/fold_without_sweep.patch", []string{"."}, "TestFold_KeepsSweepOfOlderMessage")
 }
 
-// Other consumers skip a message for one consumer, and fold never keeps it instead of a message for
-// them.
+// Other consumers skip a message addressed to one consumer, so fold must never let it replace a
+// message that they need.
 func TestBackfill_ForOneConsumerIsSkippedByOthers(t *testing.T) {
 	for name, want := range map[string]int64{"indexer": 220, "cache": 200} {
 		t.Run(name, func(t *testing.T) {

@@ -254,7 +254,7 @@ func TestSync_StopsAfterError(t *testing.T) {
 	if got := strings.Join(tb.calls, ", "); got != "load [1 3]" {
 		t.Errorf("got %s, want nothing more", got)
 	}
-	// A message marked with Failed does not keep the others from being done.
+	// A message marked with Failed does not block the others.
 	tb.calls = nil
 	s.Upsert = func(_ context.Context, found []consumer.Item[int64, string]) error {
 		return consumer.Failed(found[0].Message, readOnly)

@@ -50,9 +50,8 @@ func (w *simulation) audit() *audit {
 func (a *audit) partition(where string, number int32, records []grouptest.Record) {
 	promised := map[string]*expectation{}
 	var ours []*expectation
-	// The offset whose delay message came last, for each delay and process: a process that takes
-	// over from another one sends some delay messages again, and may also send delay messages that
-	// had collapsed before.
+	// The offset of the last delay message, by delay and process: after a takeover, the new process
+	// repeats some delay messages, and may also send ones that had been collapsed.
 	type sender struct {
 		delay time.Duration
 		by    any // a *process
@@ -144,7 +143,7 @@ func (a *audit) expected(p *expectation) string {
 	return text
 }
 
-// parse returns a record as a message, nil if it is none, and as a text.
+// parse returns a record as a message and as text. The message is nil if the record is not one.
 func parse(r *grouptest.Record) (*kafkasync.Message, string) {
 	m := &kafkasync.Message{Key: r.Key, Value: r.Value}
 	var text strings.Builder
@@ -165,7 +164,7 @@ func identity(m *kafkasync.Message, delay time.Duration) string {
 	return m.Pipeline + " " + strconv.FormatInt(m.Seq, 10) + " " + delay.String()
 }
 
-// flawless fails the test unless all delay messages are correct and on time, and none came twice.
+// flawless fails the test unless all delay messages are correct, on time and not duplicated.
 func (a *audit) flawless(t *testing.T) {
 	t.Helper()
 	a.promised(t)
@@ -175,8 +174,7 @@ func (a *audit) flawless(t *testing.T) {
 	}
 }
 
-// promised fails the test unless all delay messages are correct. They may be late or come more than
-// once.
+// promised fails the test unless all delay messages are correct. They may be late or duplicated.
 func (a *audit) promised(t *testing.T) {
 	t.Helper()
 	complain(t, "early", a.early)

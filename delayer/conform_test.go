@@ -73,7 +73,7 @@ func TestGroupConformance_Kafka(t *testing.T) {
 	})
 }
 
-// kfake is a broker in this process that understands librdkafka and starts at once.
+// kfake is an in-process broker that works with librdkafka and starts instantly.
 func TestGroupConformance_Kfake(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	t.Parallel()
@@ -110,8 +110,8 @@ func kafkaHarness(t *testing.T, brokers string, name func() string) harness {
 			if err != nil || made[0].Error.Code() != ck.ErrNoError {
 				t.Fatal(made, err)
 			}
-			// The controller answers before the broker knows the topic, and the broker shows the
-			// partitions before it leads them.
+			// The controller responds before the broker has the topic's metadata, and the broker
+			// lists the partitions before it leads them.
 			devtest.Eventually(t, time.Minute, func() string {
 				offsets := rdkafka.Offsets{Admin: admin}
 				found, err := offsets.Partitions(t.Context(), []string{topic})
@@ -226,7 +226,7 @@ func enroll(t *testing.T, h harness, topic string) *testMember {
 	return x
 }
 
-// until polls and answers the events until the condition holds.
+// until polls and handles events until the condition holds.
 func (x *testMember) until(what string, ok func() bool, others ...*testMember) {
 	x.t.Helper()
 	for deadline := time.Now().Add(40 * time.Second); !ok(); {
@@ -528,8 +528,8 @@ func woken(t *testing.T, h harness) {
 		x.turn(20 * time.Second)
 		return time.Since(began)
 	}
-	// The limit must be short, because other events end a poll too. So a stall of the machine needs
-	// a second try.
+	// The timeout must be short, because other events also end a poll. A stall of the machine
+	// therefore needs a retry.
 	const limit = 5 * time.Second
 	took := wake()
 	if took > limit {

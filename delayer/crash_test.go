@@ -61,7 +61,7 @@ func (c *crash) point(name string) error {
 
 const crashDelay = 400 * time.Millisecond
 
-// scenario sends the application's messages, from the beginning of the first run on.
+// scenario sends the application's messages, starting with the first run.
 func (w *simulation) scenario() {
 	for i := range 6 {
 		w.send("products", 1, 4, crashDelay)
@@ -114,8 +114,8 @@ func (w *crashRuns) runOnce(t *testing.T) error {
 	return fmt.Errorf("still running after 20 s: %w", <-ended)
 }
 
-// uncommitted returns how many delay messages the next run may send again: those of messages at or
-// behind the committed offsets.
+// uncommitted returns how many delay messages the next run may repeat: those of messages at or
+// after the committed offsets.
 func (w *crashRuns) uncommitted() (n int) {
 	for _, p := range w.audit().promises {
 		at := w.Group(GroupOf("kafkasync", crashDelay)).Committed("products", p.partition)

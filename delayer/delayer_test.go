@@ -57,9 +57,9 @@ func TestRun_TwoDelaysOnOneTopicAreOnTime(t *testing.T) {
 	})
 }
 
-// The clock of the node or of the brokers is wrong. Before the first acknowledgement the node knows
-// only its own clock: one message may come too early because of that, and its acknowledgement shows
-// the difference.
+// The node's clock and the brokers' clock are skewed. Before the first acknowledgement the node has
+// only its own clock, so one message may be sent too early. That message's acknowledgement reveals
+// the skew.
 func TestClockSkew_AtMostOneMessageIsEarly(t *testing.T) {
 	const off, delay = 10 * time.Minute, 5 * time.Minute
 	tests := []struct {
@@ -173,7 +173,7 @@ func TestClockSkew_PartitionMovesBetweenNodes(t *testing.T) {
 	}
 }
 
-// The wall clock is set, which must not change how much time has passed.
+// A step of the wall clock must not affect elapsed time.
 func TestClockSkew_WallClockJumpHasNoEffect(t *testing.T) {
 	const delay = 5 * time.Minute
 	simulate(t, func(t *testing.T, w *simulation) {
@@ -350,7 +350,7 @@ func TestRun_CollapsesDueMessagesOfOneRow(t *testing.T) {
 		r.stop()
 		a := w.audit()
 		a.promised(t)
-		// The first one alone shows the brokers' clock.
+		// The first message is sent alone, to measure the brokers' clock.
 		if c := r.counts("products"); a.delayMessages != 11 || c.Resent != 11 || c.Collapsed != 39 {
 			t.Errorf("got %d delay messages, %d re-sent, %d collapsed, want 11 and 39", a.delayMessages, c.Resent, c.Collapsed)
 		}

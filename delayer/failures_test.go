@@ -409,7 +409,7 @@ func TestLogTruncation_NextOwnerResumesByTimestamp(t *testing.T) {
 	})
 }
 
-// Records are deleted, also some that a member holds: it re-sends these all the same.
+// Records are deleted, including some that a member has prefetched: the member still resends those.
 func TestDeletedRecords_HeldMessagesAreStillResent(t *testing.T) {
 	const delay = 10 * time.Second
 	simulate(t, func(t *testing.T, w *simulation) {
@@ -647,8 +647,8 @@ func TestCommit_RateLimitedWhileRejected(t *testing.T) {
 	})
 }
 
-// A busy broker answers commits late, and the confirmation counts from the sending of the commit.
-// Delay messages must be sent all the same.
+// A busy broker acknowledges commits late, and the confirmation counts from when the commit was
+// sent. Delay messages must still be sent.
 func TestCommit_SlowResponsesDoNotBlockPublishing(t *testing.T) {
 	const delay = 20 * time.Second
 	simulate(t, func(t *testing.T, w *simulation) {

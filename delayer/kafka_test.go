@@ -102,8 +102,8 @@ func closed(t testing.TB, err error) {
 	}
 }
 
-// reopen opens a new sink, which asks for the topic's partitions again, as after the topic was
-// created again.
+// reopen opens a new sink, which fetches the topic's metadata again, as is needed after the topic
+// was recreated.
 func (s *kafkaFixture) reopen(t testing.TB) {
 	t.Helper()
 	s.mu.Lock()
@@ -120,7 +120,7 @@ func (s *kafkaFixture) reopen(t testing.TB) {
 	}
 }
 
-// locate returns the pair as the cluster would know it from now on.
+// locate returns the pair that the cluster would record now.
 func (s *kafkaFixture) locate(t testing.TB) kafkasync.Pair {
 	t.Helper()
 	s.mu.Lock()
@@ -143,8 +143,8 @@ func (s *kafkaFixture) change(id int) kafkasync.Message {
 	}
 }
 
-// publish writes a change of each row from first on, n of them, and returns once they are
-// acknowledged.
+// publish writes one change for each of n rows, starting at row first, and waits for the
+// acknowledgements.
 func (s *kafkaFixture) publish(t testing.TB, first, n int) {
 	t.Helper()
 	if err := s.write(t.Context(), func() (all []kafkasync.Message) {
@@ -188,7 +188,7 @@ func (p offsetMap) sum() (sum int64) {
 	return sum
 }
 
-// ends returns where the partitions end.
+// ends returns the end offsets of the partitions.
 func (s *kafkaFixture) ends(t testing.TB) offsetMap {
 	t.Helper()
 	return ask(t, s.endsNow)
@@ -217,7 +217,7 @@ func (s *kafkaFixture) endsNow(ctx context.Context) (offsetMap, error) {
 	return found, nil
 }
 
-// committed returns what the group has committed.
+// committed returns the group's committed offsets.
 func (s *kafkaFixture) committed(t testing.TB) offsetMap {
 	t.Helper()
 	return ask(t, func(ctx context.Context) (offsetMap, error) { return s.committedNow(ctx, map[int32]string{}) })
@@ -271,7 +271,7 @@ func (s *kafkaFixture) holdersNow(ctx context.Context) (map[string][]int32, erro
 	return found, nil
 }
 
-// held waits until exactly these members have all partitions between them, and each of them some.
+// held waits until all partitions are assigned to exactly these members, at least one to each.
 func (s *kafkaFixture) held(t testing.TB, names ...string) map[string][]int32 {
 	t.Helper()
 	var found map[string][]int32
@@ -299,8 +299,8 @@ func (s *kafkaFixture) held(t testing.TB, names ...string) map[string][]int32 {
 	return found
 }
 
-// drained waits until the group has committed the ends of all partitions, so that no message waits
-// any more.
+// drained waits until the group has committed the end offsets of all partitions, so that no message
+// is pending.
 func (s *kafkaFixture) drained(t testing.TB) {
 	t.Helper()
 	eventually(t, 2*time.Minute, func() string {
@@ -494,8 +494,7 @@ func (r *running) counts(s *kafkaFixture) delayer.Counts {
 	return delayer.Counts{}
 }
 
-// eventually asks until the answer is "", and fails the test with the last answer if that takes too
-// long.
+// eventually polls a check until it returns "". On timeout it fails the test with the last result.
 func eventually(t testing.TB, limit time.Duration, problem func() string) {
 	t.Helper()
 	devtest.Eventually(t, limit, problem)

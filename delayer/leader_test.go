@@ -75,8 +75,8 @@ func TestLeaderless_DoesNotBlockOtherPartitions(t *testing.T) {
 	}
 }
 
-// Without a leader, nobody knows whether the committed offset is still there: records may be gone
-// when the leader is back.
+// Without a partition leader, it is unknown whether the committed offset still exists: records may
+// be gone when the leader returns.
 func TestLeaderless_OffsetIsValidatedAfterElection(t *testing.T) {
 	const delay = 5 * time.Minute
 	simulate(t, func(t *testing.T, w *simulation) {

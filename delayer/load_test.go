@@ -26,8 +26,8 @@ const (
 	// takeover is how late the partitions of a lost process may be.
 	takeover = sessionTimeout + 3*time.Second
 	onTime   = time.Second
-	// uncommitted is how long the work of a process may take to be committed: commits are half a
-	// second apart, and each takes a moment, or longer on a machine that is busy with other tests.
+	// uncommitted is the maximum time until a process's work is committed: commits are half a
+	// second apart, and each takes longer on a busy machine.
 	uncommitted = 3 * time.Second
 )
 
@@ -76,8 +76,8 @@ type row struct {
 	walls                         []int64 // offsets of truncates
 }
 
-// judge compares every message that has the delay with the delay messages. The records come in
-// the order of each partition, and were written in the order of seq.
+// judge compares every message that has the delay with the delay messages. The records are in
+// offset order within each partition, and were written in seq order.
 func judge(all []entry, delay time.Duration, outages ...outage) *verdict {
 	v := &verdict{delay: delay, outages: outages}
 	rows, walls := map[string]*row{}, map[string][]int64{}
@@ -123,8 +123,8 @@ func judge(all []entry, delay time.Duration, outages ...outage) *verdict {
 	return v
 }
 
-// delayMessage checks the delay message of i. done holds the earlier delay messages of the
-// partition. It reports whether it is no repetition of those.
+// delayMessage checks the delay message of i, and reports whether it is not a duplicate. done holds
+// the partition's earlier delay messages.
 func (v *verdict) delayMessage(delayMessage, i *entry, done []*entry) bool {
 	if i == nil {
 		v.complain("%s is no message's delay message", show(delayMessage))
@@ -139,8 +139,8 @@ func (v *verdict) delayMessage(delayMessage, i *entry, done []*entry) bool {
 	if delayMessage.at.Before(due) {
 		v.complain("%s came %s EARLY", show(delayMessage), due.Sub(delayMessage.at))
 	}
-	// done[n] shows when the partition had first come this far. A process that catches up comes
-	// there later than the delay message was due.
+	// done[n] shows when the partition first reached this seq. For a process that is catching up,
+	// that is later than the delay message was due.
 	n := sort.Search(len(done), func(n int) bool { return done[n].Seq >= delayMessage.Seq })
 	if n == len(done) {
 		return true
@@ -182,7 +182,7 @@ func (v *verdict) covered(r *row, key string, i *entry, of map[string]*entry) {
 	}
 	due := i.at.Add(v.delay)
 	for _, h := range v.outages {
-		// A message that was due just before the hole, and not late yet, is also excused.
+		// A message that was due just before the outage, and not late yet, is also excused.
 		if h.covers(i.Partition, due, onTime, takeover) {
 			v.excused++
 			return
@@ -223,7 +223,7 @@ func (v *verdict) percentile(p float64) time.Duration {
 	return v.late[min(len(v.late)-1, int(float64(len(v.late))*p/100))]
 }
 
-// punctual returns how many percent of the delay messages came in time.
+// punctual returns the percentage of delay messages that were on time.
 func (v *verdict) punctual() float64 {
 	in, _ := slices.BinarySearch(v.late, onTime+time.Millisecond)
 	return 100 * float64(in) / float64(max(1, len(v.late)))
@@ -369,7 +369,7 @@ func startLoad(t testing.TB, s *kafkaFixture) *load {
 		for n := 1; l.failed == nil; n++ {
 			select {
 			case <-tick.C:
-				// A write that is under way at the end of the load is finished.
+				// A write that is in flight when the load stops is completed.
 				l.failed = l.write(context.WithoutCancel(ctx), n)
 			case <-ctx.Done():
 				return
@@ -430,8 +430,8 @@ func (l *load) write(ctx context.Context, tick int) error {
 	return l.alien.ProduceSync(ctx, foreign).FirstErr()
 }
 
-// monotonic watches the group's offsets until verdict is called, which fails the test if one of
-// them has ever gone back.
+// monotonic watches the group's offsets until verdict is called, which fails the test if any of
+// them has decreased.
 func (s *kafkaFixture) monotonic(t testing.TB) (verdict func()) {
 	t.Helper()
 	ctx, stop := context.WithCancel(t.Context())

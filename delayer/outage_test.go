@@ -19,7 +19,8 @@ func TestKafka_SendsOverdueMessagesAfterOutage(t *testing.T) {
 	t.Parallel()
 	devtest.Need(t, devstack.ComponentKafka)
 	server, err := devstack.StartKafka(t.Context(), devstack.KafkaConfig{
-		// A killed broker may join again only when the controller has given up its earlier session.
+		// A killed broker can register again only after the controller has expired its previous
+		// session.
 		Settings: map[string]string{"broker.session.timeout.ms": "3000", "broker.heartbeat.interval.ms": "500"},
 	})
 	if err != nil {
@@ -42,8 +43,8 @@ func TestKafka_SendsOverdueMessagesAfterOutage(t *testing.T) {
 		}
 		resume()
 		allDue := time.Now().Add(s.delay + time.Second)
-		// When the broker is back, the member's session has ended. The batch that was
-		// published when it became due is written but not committed, and comes once more.
+		// When the broker is back, the member's session has expired. The batch that was published
+		// when it became due is written but not committed, so it is repeated.
 		outages = append(outages, outage{written.Add(s.delay), []int32{0, 1, 2}, committed})
 		eventually(t, time.Minute, func() string {
 			if _, problem := r.Status().Snapshot(); problem == nil || !strings.Contains(problem.Error(), "Kafka at "+server.Brokers()+" is unreachable") {
@@ -70,8 +71,8 @@ func TestKafka_SendsOverdueMessagesAfterOutage(t *testing.T) {
 		t.Errorf("got %d messages, want 1010", v.instants)
 	}
 
-	// A run that is ended while Kafka is away does not wait for Kafka. Its uncommitted delay
-	// messages come again.
+	// A run that is canceled during a Kafka outage does not wait for Kafka. Its uncommitted delay
+	// messages are repeated.
 	resume := s.watch.stop()
 	s.publish(t, 5000, 100)
 	s.waiting(t)
@@ -201,8 +202,8 @@ func (s *kafkaFixture) drop(t testing.TB) {
 	}
 }
 
-// create creates the topic again as soon as possible. The broker knows the new topic a moment
-// before it closes the old one, and loses the records that it accepts until then.
+// create recreates the topic as soon as possible. The broker lists the new topic shortly before it
+// closes the old one, and loses the records that it accepts in between.
 func (s *kafkaFixture) create(t testing.TB) {
 	t.Helper()
 	eventually(t, time.Minute, func() string {

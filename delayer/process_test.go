@@ -169,7 +169,7 @@ func (p *process) dies(t testing.TB) {
 	}
 }
 
-// terminate asks the process to end in order, and returns its exit status and how long that took.
+// terminate shuts the process down gracefully, and returns its exit status and the time taken.
 func (p *process) terminate(t testing.TB) (code int, took time.Duration) {
 	t.Helper()
 	began := time.Now()
@@ -215,7 +215,7 @@ func (p *process) signal(t testing.TB, s syscall.Signal) {
 	}
 }
 
-// memory returns the most memory that the process ever had, in kB.
+// memory returns the process's peak memory use, in kB.
 func (p *process) memory(t testing.TB) int {
 	t.Helper()
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.cmd.Process.Pid))
@@ -303,8 +303,8 @@ func TestKilledProcess_SuccessorKeepsDueTimes(t *testing.T) {
 	written := time.Now()
 	s.waiting(t)
 	a.kill(t)
-	// The successor sees the messages when the session has ended, which began at the last
-	// heartbeat. A new wait would make them so late.
+	// The successor gets the messages when the session expires, counted from the last heartbeat. If
+	// it restarted the delay, they would be this late.
 	anew := time.Since(written) + sessionTimeout - time.Second
 	s.process(t, spec{Name: "b"}, pair)
 	s.drained(t)
@@ -348,8 +348,8 @@ func TestTerminatedProcess_HandsOverImmediately(t *testing.T) {
 	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 4, 2*time.Second)
 	pair := s.locate(t)
 	s.process(t, spec{Name: "b"}, pair)
-	// A machine that stalls makes one handover slow. A process that waits for something does so
-	// every time.
+	// A stalled machine slows down one handover, whereas a process that blocks slows down every
+	// one.
 	eventually(t, time.Minute, func() string { return handOver(t, s, s.process(t, spec{Name: "a"}, pair)) })
 }
 
@@ -382,7 +382,7 @@ func handOver(t *testing.T, s *kafkaFixture, a *process) (slow string) {
 	return slow
 }
 
-// A test binary that detects races needs several times the memory.
+// The race detector multiplies memory use.
 func plainBinary(t *testing.T) string {
 	t.Helper()
 	info, ok := debug.ReadBuildInfo()

@@ -118,7 +118,7 @@ type node struct {
 	seats []*grouptest.Member
 }
 
-// node starts a process that reads its time from now; nil stands for a clock that is right.
+// node starts a process that reads its time from now; nil means an accurate clock.
 func (w *simulation) node(now func() time.Time) *node {
 	n := &node{w: w}
 	n.now = now
@@ -230,8 +230,8 @@ func (l *lines) find(text string) (found []string) {
 	return found
 }
 
-// jumped returns a time whose wall clock was set, while its monotonic clock goes on. A bubble's
-// time has no monotonic clock.
+// jumped returns a time whose wall clock was stepped while its monotonic clock was not. Times in a
+// synctest bubble have no monotonic reading.
 func jumped(t time.Time, by time.Duration) time.Time {
 	const both, seconds = 1 << 63, 30 // the bit for a time with both clocks, and the position of the wall clock's seconds
 	var made time.Time

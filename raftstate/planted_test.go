@@ -7,9 +7,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
-// TestPlantedBugsAreCaught builds this package and package state with a bug, and expects the tests
-// that should find it to fail: tests that cannot fail prove nothing.
-func TestPlantedBugsAreCaught(t *testing.T) {
+// TestSuite_DetectsPlantedBugs builds this package and package state with a bug, and expects the
+// tests that should find it to fail: tests that cannot fail prove nothing.
+func TestSuite_DetectsPlantedBugs(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	t.Parallel()
 	for bug, finders := range map[string][]string{

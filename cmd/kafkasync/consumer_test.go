@@ -110,10 +110,10 @@ pipelines:
 	}
 	said := make(chan string, 2)
 	ask := func(question func(context.Context) string) {
-		// On a busy machine a try may be over before the broker has refused.
+		// On a busy machine, an attempt may time out before the broker rejects it.
 		var got string
 		for end := time.Now().Add(time.Minute); !strings.Contains(got, "rejects the credentials") && time.Now().Before(end); {
-			// for the refusal; without the limit, it takes 10 seconds
+			// Long enough for the rejection. Without a timeout, the call takes 10 seconds.
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 			got = question(ctx)
 			cancel()

@@ -31,7 +31,7 @@ func command(ctx context.Context, args ...string) result {
 	return result{exit, stdout.String(), stderr.String()}
 }
 
-// golden compares with a file of testdata, which -update writes.
+// golden compares output with a golden file in testdata, which -update rewrites.
 func golden(t *testing.T, name, got string) {
 	t.Helper()
 	file := filepath.Join("testdata", name)
@@ -90,7 +90,7 @@ func configFileWithBroker(t *testing.T, broker string, lines ...string) string {
 	}, lines...), "\n")+"\n")
 }
 
-// embedded starts a Kafka in this process with the topic products, of one partition.
+// embedded starts an in-process Kafka with the single-partition topic products.
 func embedded(t *testing.T) string {
 	t.Helper()
 	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "products"))

@@ -78,7 +78,7 @@ func TestDocs_ListEveryCommand(t *testing.T) {
 	}
 }
 
-// shown returns the command and all below it that the help lists.
+// shown returns the command and all subcommands that the help lists.
 func shown(cmd *cobra.Command) []*cobra.Command {
 	all := []*cobra.Command{cmd}
 	for _, below := range cmd.Commands() {

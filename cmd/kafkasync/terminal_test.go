@@ -16,7 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 )
 
-// openTerminal returns the two ends of a terminal of 80 columns and the rows.
+// openTerminal returns both ends of a pseudo-terminal with 80 columns and the given rows.
 func openTerminal(t *testing.T, rows uint16) (outer, inner *os.File) {
 	t.Helper()
 	outer, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)

@@ -24,7 +24,7 @@ func TestStatus_TrustsConfiguredCertificate(t *testing.T) {
 	path := configFile(t, "http: {listen: 'localhost:"+port+"', tls: {cert: '"+cert+"', key: unread.pem}}")
 	for _, args := range [][]string{
 		{"status", "-c", path},
-		// as the health check of the image asks
+		// as the container image's health check does
 		{"status", "-c", path, "--address", "localhost:" + port},
 		{"status", "-c", path, "--address", "127.0.0.1:" + port},
 	} {

@@ -49,7 +49,7 @@ func TestRetry_BacksOffWithoutDuplicates(t *testing.T) {
 		k.WantCommitted("products", 1, 0)
 		want := 100 * time.Millisecond
 		for i := 1; i < len(times); i++ {
-			// Pauses are random in their upper half, and the consumer looks for records every 5 ms.
+			// Jitter picks from the upper half of each backoff, and the consumer polls every 5 ms.
 			if d := times[i].Sub(times[i-1]); d < want/2 || d > want+10*time.Millisecond {
 				t.Errorf("pause %d: got %s, want %s to %s", i, d, want/2, want)
 			}
@@ -136,8 +136,8 @@ func TestRevoke_WaitsForHandlerButLossDoesNot(t *testing.T) {
 	})
 }
 
-// A handler that ignores its context may still run when its partition comes back: the partition
-// then waits for its end.
+// A handler that ignores its context may still be running when its partition is reassigned to the
+// same member. The partition then waits for the handler to return.
 func TestHandler_RunsOneAtATimePerPartition(t *testing.T) {
 	at, maxAtOnce, calls := 0, 0, 0
 	h := consumer.HandlerFunc(func(context.Context, []kafkasync.Message) error {
@@ -254,7 +254,7 @@ func TestGap_EndsRun(t *testing.T) {
 	}
 }
 
-// After a long outage, mostly all partitions have a gap.
+// After a long outage, usually all partitions have a gap.
 func TestGap_FixResetsAllPartitions(t *testing.T) {
 	consumertest.Run(t, config(), consumer.HandlerFunc(accept), func(k *consumertest.Kafka) {
 		k.Publish(kafkasync.Message{Topic: "products", Table: "public.products", Op: kafkasync.Truncated}, inOne(1), inOne(2), inOne(3))

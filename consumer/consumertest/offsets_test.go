@@ -76,8 +76,8 @@ func (l *ledger) Handle(ctx context.Context, batch []kafkasync.Message) error {
 	return after
 }
 
-// want fails unless exactly the offsets from and up to were handled, each once and in order, and to
-// is stored.
+// want fails the test unless exactly the offsets in [from, to) were handled, each once and in
+// order, and the stored offset is to.
 func (l *ledger) want(t *testing.T, from, to int64) {
 	t.Helper()
 	var want []int64
@@ -208,8 +208,8 @@ func TestLoadOffset_OutOfRangeEndsRun(t *testing.T) {
 	}
 }
 
-// A former owner stores an offset after the new owner has asked for the partition's end, and before
-// it loads the offset.
+// A former owner stores an offset after the new owner has fetched the partition's end offset, but
+// before it loads the stored offset.
 func TestLoadOffset_NewerThanKnownEndIsNotAGap(t *testing.T) {
 	l, loading := &ledger{}, time.Second
 	cfg := l.config()

@@ -112,7 +112,7 @@ func (s *shared) Join(ctx context.Context) (group.Client, []string, error) {
 	return joined, missing, err
 }
 
-// The group divides the partitions of the new topic in another way than those of the old one.
+// The group assigns the new topic's partitions differently from the old topic's.
 func TestRecreatedTopic_DetectedByOwnerOfOtherPartition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		gaps, handled := 0, 0
@@ -205,7 +205,7 @@ func TestStall_RejoinsGroup(t *testing.T) {
 	})
 }
 
-// The handler of another partition is at work when the membership ends, and ignores its context.
+// The handler of another partition is running when the membership ends, and ignores its context.
 func TestRejoin_WaitsForPreviousHandler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		calls, running := 0, 0
@@ -236,8 +236,8 @@ func TestRejoin_WaitsForPreviousHandler(t *testing.T) {
 	})
 }
 
-// A broker loses the end of a partition. Before the consumer chooses where to resume, the partition
-// grows past its offset again.
+// A broker truncates a partition. Before the consumer chooses where to resume, the partition grows
+// past its offset again.
 func TestLogTruncation_RereadsReusedOffsets(t *testing.T) {
 	var got []int64
 	h := consumer.HandlerFunc(func(_ context.Context, batch []kafkasync.Message) error {

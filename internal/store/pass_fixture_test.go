@@ -91,7 +91,7 @@ func (r *passFixture) report(_ context.Context, report *record.Report) (answer r
 	return answer, json.Unmarshal(data, &answer)
 }
 
-// run calls a task of the fill once, with a fresh answer.
+// run calls a task of the fill once, with the leader's response to a new report.
 func (r *passFixture) run(ctx context.Context, do step) error {
 	answer, err := r.fill.store.report(ctx, record.Report{})
 	if err != nil {

@@ -35,8 +35,8 @@ type Options struct {
 	Node        string // this node's name; "" for a single node
 	Selector    source.Selector
 	Logger      *slog.Logger
-	// TempDir is an existing directory for temporary files, which never outlive the process. "" uses
-	// the system default.
+	// TempDir is an existing directory for temporary files, which never outlive the process. ""
+	// uses the system default.
 	TempDir string
 	// Skips makes the stream skip unreadable events and record a gap for a backfill to close.
 	// Otherwise the stream ends with a Fault of class Stop.

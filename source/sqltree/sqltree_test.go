@@ -45,7 +45,7 @@ var lexCases = []struct {
 	{sqltree.Syntax{MySQL: true, ANSIQuotes: true}, `"a"."b"`, "a/b"},
 }
 
-func TestLex(t *testing.T) {
+func TestLex_ReturnsTokensOrError(t *testing.T) {
 	for _, c := range lexCases {
 		tokens, err := sqltree.Lex(c.sql, c.syntax)
 		got := formatTokens(tokens)
@@ -125,7 +125,7 @@ var parseCases = []struct {
 	{mysql, "SELECT 1 FROM t FOR SYSTEM_TIME ALL", `unsupported syntax at "FOR"`},
 }
 
-func TestParse(t *testing.T) {
+func TestParse_ReturnsTreeOrError(t *testing.T) {
 	for _, c := range parseCases {
 		tokens, err := sqltree.Lex(c.sql, c.syntax)
 		if err != nil {

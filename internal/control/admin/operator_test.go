@@ -84,7 +84,7 @@ func TestRecover_NewSlotResumesAndRecordsGaps(t *testing.T) {
 func TestRecover_AdoptsExistingSlot(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewNode(t)
-	// a slot that the pipeline has not made
+	// a slot that the pipeline did not create
 	if _, err := n.Source.Head(t.Context(), sourcetest.Fresh()); err != nil {
 		t.Fatal(err)
 	}
@@ -109,7 +109,7 @@ func TestRecover_AdoptsExistingSlot(t *testing.T) {
 func TestRecoverAndDrop_KeepForeignSlot(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewNode(t)
-	// a slot that the pipeline has not made
+	// a slot that the pipeline did not create
 	if _, err := n.Source.Head(t.Context(), sourcetest.Fresh()); err != nil {
 		t.Fatal(err)
 	}
@@ -327,7 +327,7 @@ func TestOperate_RequiresLeader(t *testing.T) {
 	n.Stop()
 	for _, o := range []api.Command{
 		api.Drop{Pipeline: "shop"},
-		// although it is not known what is wrong with the pipeline
+		// even though the pipeline's fault is unknown
 		api.Recover{Pipeline: "shop", NewSlot: true},
 		api.StartBackfill{Pipeline: "shop", Table: sourcetest.Items},
 		api.SteerBackfill{ID: id, Do: "pause"},

@@ -127,7 +127,8 @@ func (d *simDatabase) commitUnlogged(tx sourcetest.Tx) {
 	}
 }
 
-// refreshView fills the materialized view with the items up to an ID. The log does not show that.
+// refreshView fills the materialized view with the items up to an ID. The refresh does not appear
+// in the change stream.
 func (d *simDatabase) refreshView(last int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

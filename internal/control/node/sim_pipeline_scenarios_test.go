@@ -135,8 +135,8 @@ func TestStatus_ReportsLossOfMostDataDirectories(t *testing.T) {
 		sleep(10 * time.Second)
 		s.start("b", "c")
 		sleep(time.Minute)
-		// The empty node that sees both others first ends. The second one may then see only one
-		// lost directory, and keeps waiting.
+		// The first empty node to see both peers exits. The second may then see only one lost data
+		// directory, and keeps waiting.
 		if err := errors.Join(s.stop("b"), s.stop("c")); err == nil || !strings.Contains(err.Error(), "data directories") {
 			s.t.Errorf("got %v from the empty nodes, want one to refuse to join", err)
 		}

@@ -224,7 +224,7 @@ func TestStore_NewQueryFeedsOldIndexAfterColumnRename(t *testing.T) {
 func TestPass_FollowsMaterializedViewAndGuardsDeletes(t *testing.T) {
 	simulateStore(t, storeSetup{kind: cache, query: viewedItems}, func(s *simStoreCluster) {
 		s.change(6)
-		// no message is left that could bring the refresh
+		// Drain the topic, so that no pending message can pick up the refresh.
 		s.order("stores/search/wait", api.WaitStore{})
 		s.db.refreshView(storeRows - 10)
 		s.equals(20*time.Second, viewedItems)

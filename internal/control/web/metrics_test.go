@@ -54,7 +54,8 @@ func TestMetrics_MatchGoldenFile(t *testing.T) {
 			Topic: "products", Delay: 5 * time.Minute, Resent: 40, Collapsed: 3, Lost: 2, Waiting: 12,
 			Late: histogram.Histogram{Bounds: []float64{1, 60}, Counts: []uint64{38, 1, 1}, Sum: 99.5, Count: 40},
 		},
-		// One topic with two delays. Of this one the number of waiting messages is not known yet.
+		// One topic with two delays. For this delay, the number of pending messages is not known
+		// yet.
 		{Topic: "products", Delay: 1500 * time.Millisecond, Waiting: -1, Late: histogram.New(1)},
 	}
 	m := web.NewMetrics(func() bool { return true }, func() []pipeline.Snapshot { return snapshots },

@@ -18,8 +18,8 @@ import (
 const touchLines = "- match: public.brands\n  publish: false\n  touches:\n    - {table: public.products, where: \"brand_id = $id\", changed: [name]}"
 
 func TestPage_SeparatesCodeFromProseInFixes(t *testing.T) {
-	// A line of prose ends with |, what is pasted stands in «», and a command within a sentence in
-	// ‹›.
+	// In the expected text, | ends a line of prose, «» enclose a block to paste, and ‹› an inline
+	// command.
 	marks := strings.NewReplacer("<pre><code>", "«", "</code></pre>", "»", "<code>", "‹", "</code>", "›", "<p>", "", "</p>", "|")
 	for _, tt := range []struct{ fix, want string }{
 		{"start Kafka, or correct kafka.brokers", "start Kafka, or correct kafka.brokers|"},

@@ -123,7 +123,7 @@ func do(t *testing.T, client *http.Client, req *http.Request) answer {
 	return answer{resp.StatusCode, resp.Header, string(body)}
 }
 
-// golden compares with a file of testdata, which -update writes.
+// golden compares output with a golden file in testdata, which -update rewrites.
 func golden(t *testing.T, name, got string) {
 	t.Helper()
 	file := filepath.Join("testdata", name)
@@ -164,7 +164,7 @@ func TestListen_AddressInUseIsFault(t *testing.T) {
 }
 
 func TestListen_NonLocalAddressIsFault(t *testing.T) {
-	// 192.0.2.0/24 is for documentation: no machine has an address of it.
+	// 192.0.2.0/24 is reserved for documentation, so no machine has this address.
 	_, err := newServer(t, web.Config{Listen: "192.0.2.1:7480"}, &reporter{}, prometheus.NewRegistry()).Listen(t.Context())
 	if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "not an address of this machine") {
 		t.Errorf("got %v (class %s), want a stop that says whose address it is not", err, kafkasync.ClassOf(err))

@@ -159,8 +159,8 @@ func (s *schedule) pick(now time.Time) *active {
 }
 
 // waitsToMerge reports whether a backfill of touched rows must wait for a running one of the same
-// table. While it waits, QueueTouchQuery can merge further touches into it, instead of storing a backfill
-// for each touch.
+// table. While it waits, QueueTouchQuery can merge further touches into it, instead of storing a
+// backfill for each touch.
 func (s *schedule) waitsToMerge(bf *Backfill) bool {
 	if bf.Why != Touched || bf.Since != 0 {
 		return false

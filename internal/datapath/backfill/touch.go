@@ -23,9 +23,9 @@ const (
 	scanPerRow, minSearchTime = 4 * time.Microsecond, 10 * time.Second
 )
 
-// QueueTouchQuery stores a backfill of touched rows. If one for the same table has not started yet, the two
-// are merged, so that any number of changes needs only a few backfills. If there are still too
-// many, QueueTouchQuery stores a backfill of all rows instead.
+// QueueTouchQuery stores a backfill of touched rows. If one for the same table has not started yet,
+// the two are merged, so that any number of changes needs only a few backfills. If there are still
+// too many, QueueTouchQuery stores a backfill of all rows instead.
 func QueueTouchQuery(ctx context.Context, s Repository, r Router, l route.TouchQuery) error {
 	if err := s.Ready(ctx, true); err != nil {
 		return err

@@ -201,8 +201,8 @@ func (w *worker) begin(ctx context.Context, b *active) error {
 		b.Began = time.Now()
 	}
 	if b.Why == Touched {
-		// Save now, so that QueueTouchQuery merges no more touches into this backfill. Each merge would
-		// restart it, so it might never finish.
+		// Save now, so that QueueTouchQuery merges no more touches into this backfill. Each merge
+		// would restart it, so it might never finish.
 		return w.schedule.save(ctx, b, nil)
 	}
 	return nil

@@ -54,12 +54,12 @@ type Config struct {
 	// Carried groups the given tables by topic. If it is nil, the loss of acknowledged messages in
 	// Kafka goes undetected.
 	Carried func(tables []string) map[string][]string
-	// RunBackfills, if set, runs concurrently with streaming. Backfills publish existing rows through
-	// out. An error ends the run.
+	// RunBackfills, if set, runs concurrently with streaming. Backfills publish existing rows
+	// through out. An error ends the run.
 	RunBackfills func(ctx context.Context, out *Outlet) error
-	// QueueTouchQuery queues a backfill of the related rows that a touch selects; RunBackfills executes it. If
-	// QueueTouchQuery fails, a gap is recorded for the table instead. A Fault means that no such backfill
-	// can be queued at the moment.
+	// QueueTouchQuery queues a backfill of the related rows that a touch selects; RunBackfills
+	// executes it. If QueueTouchQuery fails, a gap is recorded for the table instead. A Fault means
+	// that no such backfill can be queued at the moment.
 	QueueTouchQuery func(ctx context.Context, l route.TouchQuery) error
 	Dependents      Dependents
 	CommitEvery     time.Duration // checkpoint interval; default 200 ms

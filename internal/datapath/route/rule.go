@@ -165,8 +165,8 @@ type DelayRule struct {
 	Delay  time.Duration
 }
 
-// DelayRules returns the topic patterns and delays of the rules, whether or not matching tables exist.
-// The rules produce no other combination of topic and delay.
+// DelayRules returns the topic patterns and delays of the rules, whether or not matching tables
+// exist. The rules produce no other combination of topic and delay.
 func (r *Router) DelayRules() []DelayRule {
 	var all []DelayRule
 	for _, rule := range r.rules {

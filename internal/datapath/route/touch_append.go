@@ -99,8 +99,8 @@ func differ(c *source.Change, columns []int) bool {
 	})
 }
 
-// append appends the message of the touched row, or adds a TouchQuery for it. Columns that are absent
-// in row are taken from rest.
+// append appends the message of the touched row, or adds a TouchQuery for it. Columns that are
+// absent in row are taken from rest.
 func (t *touch) append(dst []kafkasync.Message, buf *Buffer, c *source.Change, row, rest []source.Value) ([]kafkasync.Message, error) {
 	for _, i := range t.columns {
 		switch pick(i, row, rest).Kind {

@@ -17,8 +17,8 @@ const (
 	maxConditionBytes = 24 << 10
 )
 
-// TouchQuery is a query for rows that a change touches and that only the database can identify. It is
-// unrelated to source.Lookup, the reverse join of a store.
+// TouchQuery is a query for rows that a change touches and that only the database can identify. It
+// is unrelated to source.Lookup, the reverse join of a store.
 type TouchQuery struct {
 	Table string
 	Where string // a condition in the database's SQL; "": all rows

@@ -65,7 +65,7 @@ func requireContains(t *testing.T, err error, parts ...string) {
 	}
 }
 
-// ask sends a request as another program would.
+// rawRequest sends a request as another program would.
 func (e indexFixture) rawRequest(t *testing.T, method, path, body string) string {
 	t.Helper()
 	request, err := http.NewRequestWithContext(t.Context(), method, e.url+"/"+strings.ReplaceAll(path, "ALIAS", e.alias), strings.NewReader(strings.ReplaceAll(body, "ALIAS", e.alias)))
@@ -93,7 +93,7 @@ func doc(id string) store.Document {
 	return store.Document{ID: id, Version: 10, Body: []byte(`{"name":"teapot"}`)}
 }
 
-// finds checks which documents a search of the alias finds.
+// requireHits checks which documents a search of the alias finds.
 func (e indexFixture) requireHits(t *testing.T, want ...string) {
 	t.Helper()
 	var answer struct {
@@ -113,7 +113,7 @@ func (e indexFixture) requireHits(t *testing.T, want ...string) {
 	}
 }
 
-// follow sends the request that the fix of an error names.
+// applyFix sends the request that an error's fix suggests.
 func (e indexFixture) applyFix(t *testing.T, err error) {
 	t.Helper()
 	request := regexp.MustCompile(`to fix: .*?(PUT|POST|DELETE) /([^ ,]+)( \{.*\})?`).FindStringSubmatch(fmt.Sprint(err))

@@ -12,7 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/storetest"
 )
 
-// around is a hook that wraps each command, to make Redis behave like a compatible server.
+// commandHook is a hook that wraps each command, to make Redis behave like a compatible server.
 type commandHook func(cmd goredis.Cmder, run func() error) error
 
 func (commandHook) DialHook(next goredis.DialHook) goredis.DialHook { return next }

@@ -39,7 +39,7 @@ func open(t *testing.T, cfg webhook.Config) store.Target {
 	return target
 }
 
-// to returns a target whose requests go to a handler.
+// targetFor returns a target whose requests go to a handler.
 func targetFor(t *testing.T, handler http.HandlerFunc) store.Target {
 	t.Helper()
 	server := httptest.NewServer(handler)

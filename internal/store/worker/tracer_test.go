@@ -44,7 +44,7 @@ func TestSerialTracer_AnalyzesOneQueryAtATime(t *testing.T) {
 	})
 }
 
-// sessions counts the sessions that were opened and closed.
+// countingSessionTracer counts the sessions that were opened and closed.
 type countingSessionTracer struct {
 	source.Tracer
 

@@ -21,26 +21,26 @@ import (
 
 const (
 	answerTimeout = 10 * time.Second
-	// nextTimeout is the timeout if there are other nodes to ask. It is longer than a node waits for its
-	// leader.
+	// nextTimeout is the request timeout if there are other nodes to try. It is longer than the
+	// time that a node waits for its leader.
 	nextTimeout    = 5 * time.Second
 	commandTimeout = 35 * time.Second // the node answers a command within 30 s
 	maxAnswer      = 64 << 20
 )
 
-// Client asks one node of a cluster over HTTP. Every node answers for the whole cluster.
+// Client sends HTTP requests to one node of a cluster. Any node responds for the whole cluster.
 type Client struct {
 	HTTP *http.Client // sends the requests
 
 	scheme     string
-	address    string   // host:port of the node that is asked
-	others     []string // nodes that are asked if that one does not answer: see firstOf
+	address    string   // host:port of the current node
+	others     []string // nodes to try if the current one does not respond; see firstOf
 	readToken  string   // for reading
 	writeToken string   // for commands
 }
 
-// New returns a client of the node at http.listen of the file, or, if there are any, of
-// those at the addresses, with the same tokens and certificates.
+// New returns a client for the nodes at addresses or, if there are none, for the node at
+// http.listen. It uses the tokens and the certificate of cfg for all nodes.
 func New(cfg config.HTTP, addresses ...string) (*Client, error) {
 	c := &Client{scheme: "http", readToken: cfg.ReadToken, writeToken: cfg.Token, address: reachable(cfg.Listen)}
 	timeout := answerTimeout
@@ -51,7 +51,7 @@ func New(cfg config.HTTP, addresses ...string) (*Client, error) {
 		timeout = nextTimeout
 	}
 	dialer := &net.Dialer{Timeout: timeout}
-	transport := &http.Transport{DialContext: dialer.DialContext} // no proxy: nodes are near, and a proxy would see the token
+	transport := &http.Transport{DialContext: dialer.DialContext} // no proxy: nodes are on the local network, and a proxy would see the token
 	if cfg.TLS.Cert != "" {
 		c.scheme = "https"
 		t, err := newTrust(cfg.TLS.Cert, len(addresses) == 0)
@@ -66,7 +66,7 @@ func New(cfg config.HTTP, addresses ...string) (*Client, error) {
 	return c, nil
 }
 
-// reachable turns an address to listen on into one to connect to.
+// reachable converts a listen address to a dial address: a wildcard host becomes loopback.
 func reachable(listen string) string {
 	host, port, err := net.SplitHostPort(listen)
 	switch {
@@ -80,7 +80,7 @@ func reachable(listen string) string {
 	return net.JoinHostPort(host, port)
 }
 
-// Get returns the body of an answer with the status 200.
+// Get requests path and returns the response body. Any status other than 200 is an error.
 func (c *Client) Get(ctx context.Context, path string) ([]byte, error) {
 	code, body, err := c.send(ctx, http.MethodGet, path, nil)
 	switch {
@@ -98,8 +98,8 @@ func (c *Client) Get(ctx context.Context, path string) ([]byte, error) {
 	}
 }
 
-// send sends a request and returns the answer of the node. path is escaped, and body is JSON. If the node
-// does not answer, the error is a Fault.
+// send sends a request and returns the response. path is already escaped, and body is JSON. If the
+// node does not respond, the error is a Fault.
 func (c *Client) send(ctx context.Context, method, path string, body []byte) (code int, answer []byte, err error) {
 	plain, err := url.PathUnescape(path)
 	if err != nil {
@@ -134,11 +134,11 @@ func (c *Client) unexpected(code int, path string, body []byte) error {
 		c.address, path, code, http.StatusText(code), strings.TrimSpace(string(body)))
 }
 
-// noAnswerFault returns the error of a request that got no answer.
+// noAnswerFault returns the error for a request that got no response.
 func (c *Client) noAnswerFault(err error) error {
 	var failed *url.Error
 	if errors.As(err, &failed) {
-		err = failed.Err // the rest is the URL, and the address is in the Fault
+		err = failed.Err // drop the URL: the Fault has the address
 	}
 	fault := &kafkasync.Fault{
 		What: noAnswer + c.address, Err: err, Unreachable: true,
@@ -150,7 +150,7 @@ func (c *Client) noAnswerFault(err error) error {
 	return fault
 }
 
-// Execute sends a command and returns its result, or why it was not carried out.
+// Execute sends an admin command and returns its result.
 func (c *Client) Execute(ctx context.Context, path string, command any) (api.Result, error) {
 	if c.writeToken == "" {
 		return api.Result{}, &kafkasync.Fault{
@@ -179,7 +179,7 @@ func (c *Client) Execute(ctx context.Context, path string, command any) (api.Res
 	return result, c.refused(code, path, answer)
 }
 
-// refused returns why a node has not carried a command out.
+// refused converts the response to a rejected command into an error.
 func (c *Client) refused(code int, path string, answer []byte) error {
 	var failure api.Failure
 	switch err := json.Unmarshal(answer, &failure); {

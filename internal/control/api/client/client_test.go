@@ -10,7 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 )
 
-func TestAnAddressToListenOnIsReachable(t *testing.T) {
+func TestReachable_ReplacesWildcardWithLoopback(t *testing.T) {
 	for listen, want := range map[string]string{
 		"127.0.0.1:7480": "127.0.0.1:7480", ":7480": "127.0.0.1:7480", "0.0.0.0:1": "127.0.0.1:1", "[::]:1": "[::1]:1",
 		"node.example:7480": "node.example:7480", "nonsense": "nonsense",
@@ -21,8 +21,9 @@ func TestAnAddressToListenOnIsReachable(t *testing.T) {
 	}
 }
 
-// After two of three nodes were replaced by empty ones, only the survivor knows that waiting will not help.
-func TestWithoutALeaderTheAnswerOfAMemberIsPreferred(t *testing.T) {
+// After two of three nodes were replaced with empty ones, only the surviving member can report that
+// no leader will be elected.
+func TestStatus_PrefersMemberWithoutLeader(t *testing.T) {
 	serve := func(clusterID string) string {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			if err := json.NewEncoder(w).Encode(api.Status{Cluster: api.Cluster{ID: clusterID}}); err != nil {

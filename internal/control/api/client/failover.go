@@ -14,18 +14,19 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 )
 
-// askNext is how long to wait for a node before another one is asked as well: a frozen node accepts
-// connections and never answers. A node answers a little earlier than that while another one is frozen.
+// askNext is how long to wait for a node before trying the next one in parallel: a frozen node
+// accepts connections but never responds. A healthy node responds within askNext even if one of its
+// peers is frozen.
 const askNext = 1500 * time.Millisecond
 
-// Answer is the status of the cluster as a node has returned it.
+// Answer is the cluster status as returned by one node.
 type Answer struct {
 	Status api.Status
-	Raw    []byte // as received: a newer node may send fields that status lacks
+	Raw    []byte // as received: a newer node may send fields that Status lacks
 }
 
-// Status asks the nodes for the status until one answers that knows a leader. If none does, it returns the
-// answer of a node without a leader, preferably of a member of the cluster.
+// Status queries the nodes until one that knows the leader responds. If none knows a leader, Status
+// returns the response of another node, preferably a cluster member.
 func (c *Client) Status(ctx context.Context) (Answer, error) {
 	return firstOf(ctx, c, askOne, func(a Answer) rank {
 		switch {
@@ -38,7 +39,8 @@ func (c *Client) Status(ctx context.Context) (Answer, error) {
 	})
 }
 
-// LeaderStatus is Status for what only a leader is sure to know: a node that has just started answers as if there were nothing.
+// LeaderStatus is like Status, but fails if the cluster has no leader. Without a leader the status
+// may be incomplete: a node that has just started reports an empty state.
 func (c *Client) LeaderStatus(ctx context.Context) (api.Status, error) {
 	a, err := c.Status(ctx)
 	if err == nil && a.Status.Cluster.Leader == "" {
@@ -59,8 +61,9 @@ func askOne(ctx context.Context, node *Client) (Answer, error) {
 	return a, nil
 }
 
-// findReady makes a node that is ready the one that is asked, or one that answers if none is ready. A node without a leader
-// answers, too, and cannot carry a command out. A command is sent to this node only: another one could carry it out a second time.
+// findReady makes a ready node the current node or, if none is ready, any node that responds. A
+// node without a leader responds, but cannot execute commands. Commands do not fail over, because a
+// second node could execute the command again.
 func (c *Client) findReady(ctx context.Context) error {
 	if len(c.others) == 0 {
 		return nil
@@ -77,25 +80,25 @@ func (c *Client) findReady(ctx context.Context) error {
 	return err
 }
 
-// rank says how useful an answer is.
+// rank orders responses by usefulness.
 type rank int
 
 const (
 	fallback rank = iota
 	better
-	enough // no further node is asked
+	enough // ends the search
 )
 
-// reply is the result of asking one node.
+// reply is the result of a request to one node.
 type reply[T any] struct {
 	address string
 	answer  T
 	err     error
 }
 
-// firstOf asks one node after the other, and returns the first answer that is enough, else the best one. The
-// next node is asked once the one before has failed, has not answered enough, or has been silent for askNext.
-// The node that gave the answer is asked first the next time.
+// firstOf queries the nodes in turn, and returns the first response ranked enough, or else the best
+// one. It tries the next node when the previous one fails, responds with a lower rank, or has not
+// responded within askNext. The node whose response is returned becomes the current node.
 func firstOf[T any](ctx context.Context, node *Client, one func(context.Context, *Client) (T, error), rankOf func(T) rank) (T, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -115,7 +118,7 @@ func firstOf[T any](ctx context.Context, node *Client, one func(context.Context,
 	timer := time.NewTimer(askNext)
 	defer timer.Stop()
 	var best *reply[T]
-	var failed *kafkasync.Fault // why a node could not be asked
+	var failed *kafkasync.Fault // why a node was unreachable
 	for waiting := 1; waiting > 0; {
 		select {
 		case l := <-replies:
@@ -129,12 +132,12 @@ func firstOf[T any](ctx context.Context, node *Client, one func(context.Context,
 					best = &l
 				}
 			case !kafkasync.Unreachable(l.err):
-				return l.answer, l.err // the node does answer, and another one would answer the same
-			case failed == nil || strings.HasPrefix(failed.What, noAnswer): // that TLS fails says more than that nobody listens
+				return l.answer, l.err // the node is reachable, and the others would return the same error
+			case failed == nil || strings.HasPrefix(failed.What, noAnswer): // a TLS error is more informative than a refused connection
 				errors.As(l.err, &failed)
 			}
 		case <-timer.C:
-			if best != nil && len(left) == 0 { // a node that is silent for so long hardly knows more
+			if best != nil && len(left) == 0 { // a node this slow is unlikely to have a better response
 				node.prefer(best.address)
 				return best.answer, nil
 			}
@@ -156,19 +159,19 @@ func firstOf[T any](ctx context.Context, node *Client, one func(context.Context,
 	return none, failed
 }
 
-// only returns a client that asks a single node.
+// only returns a client for a single node, without failover.
 func (c *Client) only(address string) *Client {
 	alone := *c
 	alone.address, alone.others = address, nil
 	return &alone
 }
 
-// prefer makes a node the one that is asked first.
+// prefer makes the node at address the current node, which is tried first.
 func (c *Client) prefer(address string) {
 	all := append([]string{c.address}, c.others...)
 	at := slices.Index(all, address)
 	c.address, c.others = address, slices.Concat(all[at+1:], all[:at])
 }
 
-// noAnswer is the beginning of the error that names the nodes that do not answer.
+// noAnswer is the prefix of the error message that lists the unreachable nodes.
 const noAnswer = "no node responds at "

@@ -12,12 +12,12 @@ import (
 	"os"
 )
 
-// trust decides which certificates of nodes are accepted: those that an authority of this machine has signed, and the one under
-// http.tls of the file, which no authority may have signed.
+// trust decides which server certificates are accepted: those signed by a system CA, and the one in
+// http.tls.cert, which may be self-signed.
 type trust struct {
 	roots *x509.CertPool
-	name  string // the first name in the file's certificate; "" if it has none
-	own   bool   // the node of the file is asked, and not one at another address
+	name  string // the first name in http.tls.cert; "" if it has none
+	own   bool   // the client connects to http.listen, not to an explicit address
 }
 
 func newTrust(file string, own bool) (trust, error) {
@@ -27,7 +27,7 @@ func newTrust(file string, own bool) (trust, error) {
 	}
 	t := trust{own: own}
 	if t.roots, err = x509.SystemCertPool(); err != nil {
-		t.roots = x509.NewCertPool() // a machine without authorities
+		t.roots = x509.NewCertPool() // no system CAs
 	}
 	if !t.roots.AppendCertsFromPEM(text) {
 		return trust{}, fmt.Errorf("reading http.tls.cert: %s contains no PEM certificate", file)
@@ -36,8 +36,9 @@ func newTrust(file string, own bool) (trust, error) {
 	return t, err
 }
 
-// dial returns a function that connects to a node over TLS. The address at which this machine reaches its own node, such as 127.0.0.1, is
-// rarely a name in the certificate. There the name in the file's certificate is accepted as well.
+// dial returns a function that connects to a node over TLS. The address of the local node, such as
+// 127.0.0.1, is rarely in its certificate, so for that node the name in http.tls.cert is accepted
+// as well.
 func (t trust) dial(dialer *net.Dialer) func(ctx context.Context, network, address string) (net.Conn, error) {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		as := func(name string) (net.Conn, error) {
@@ -50,18 +51,18 @@ func (t trust) dial(dialer *net.Dialer) func(ctx context.Context, network, addre
 				return conn, err
 			}
 		}
-		return as("") // for the address
+		return as("") // verify against the host of address
 	}
 }
 
-// isLocal reports whether an address is one at which only this machine can be reached.
+// isLocal reports whether address is a loopback address.
 func isLocal(address string) bool {
 	host, _, err := net.SplitHostPort(address)
 	ip := net.ParseIP(host)
 	return err == nil && (host == "localhost" || ip != nil && ip.IsLoopback())
 }
 
-// trustFix returns what helps against an error of TLS; "" for any other error.
+// trustFix returns the fix for a TLS error, or "" for any other error.
 func trustFix(err error) string {
 	var refused *tls.CertificateVerificationError
 	var expired x509.CertificateInvalidError
@@ -79,7 +80,7 @@ func trustFix(err error) string {
 	return ""
 }
 
-// nameIn returns the first name that a PEM certificate is for.
+// nameIn returns the first DNS name of a PEM certificate, or else its first IP address.
 func nameIn(text []byte) (string, error) {
 	block, _ := pem.Decode(text)
 	if block == nil {

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestEachErrorOfTLSHasItsFix(t *testing.T) {
+func TestTrustFix_MatchesTLSError(t *testing.T) {
 	refused := func(err error) error { return &tls.CertificateVerificationError{Err: err} }
 	for want, err := range map[string]error{
 		"":                  errors.New("connection refused"),
@@ -24,8 +24,8 @@ func TestEachErrorOfTLSHasItsFix(t *testing.T) {
 	}
 }
 
-// Anywhere else, the certificate has to be for the address.
-func TestOnlyOnThisMachineTheNameInTheCertificateIsEnough(t *testing.T) {
+// For any other address, the certificate must match the host.
+func TestIsLocal_AcceptsOnlyLoopback(t *testing.T) {
 	for address, want := range map[string]bool{
 		"localhost:1": true, "127.0.0.2:1": true, "[::1]:1": true, "10.0.0.1:1": false, "node.example:1": false, "localhost.example:1": false, "nonsense": false,
 	} {

@@ -14,8 +14,8 @@ import (
 // retryEvery is the pause between two attempts to reach a node that is starting.
 const retryEvery = 50 * time.Millisecond
 
-// Wait sends a WaitStore, and repeats it until the timeout. One request lasts api.MaxWait at most,
-// and the node may be starting or electing a leader.
+// Wait sends a WaitStore request, and repeats it until the timeout: one request lasts at most
+// api.MaxWait, and the node may be starting or electing a leader.
 func (c *Client) Wait(ctx context.Context, request api.WaitStore, timeout time.Duration) (api.Result, error) {
 	path, resumes := "/api/stores/"+url.PathEscape(request.Store)+"/wait", true
 	for began, waited := time.Now(), time.Duration(0); ; waited = time.Since(began) {
@@ -30,7 +30,7 @@ func (c *Client) Wait(ctx context.Context, request api.WaitStore, timeout time.D
 			return result, err
 		case kafkasync.Unreachable(err) && trustFix(err) == "", refused && (refusal.Code == api.Unavailable || refusal.Code == api.TimedOut):
 		case refused && refusal.Code != api.Conflict && request.WaitedSeconds > 0:
-			resumes = false // a node of an earlier release refuses the field
+			resumes = false // a node of an earlier release rejects WaitedSeconds
 		default:
 			return result, err
 		}

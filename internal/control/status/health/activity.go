@@ -8,23 +8,23 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
 
-// Activity is something that a pipeline does beside following the log.
+// Activity is a status line about the work of a pipeline or store other than plain streaming.
 type Activity struct {
 	Text  string
-	Share float64 // the part that is done, from 0 to 1; -1 while that is not known
-	Left  string  // the time that is left; "" while that is not known
+	Share float64 // the fraction done, from 0 to 1; -1 if unknown
+	Left  string  // the estimated time left; "" if unknown
 
 	Buttons []Button
 }
 
 const (
-	// catchUpLag is the lag from which on a pipeline catches up, instead of only following the log.
+	// catchUpLag is the lag at which a pipeline is reported as catching up.
 	catchUpLag = 10 // seconds
-	// maxListedBackfills is how many backfills of a pipeline are listed one by one.
+	// maxListedBackfills is how many backfills of a pipeline are listed individually.
 	maxListedBackfills = 3
 )
 
-// Activities returns what a pipeline is doing, with how much is left.
+// Activities returns a pipeline's work in progress.
 func Activities(s *api.Status, p *api.Pipeline, now time.Time) (all []Activity) {
 	if p.State == "streaming" {
 		left := ""
@@ -63,7 +63,8 @@ func Activities(s *api.Status, p *api.Pipeline, now time.Time) (all []Activity) 
 	return append(all, firstFills(s, p, begun)...)
 }
 
-// firstFills tells of the tables whose rows from before the first start none of the backfills sends.
+// firstFills reports the tables whose rows from before the pipeline's first start are unpublished,
+// except the tables of the given backfills.
 func firstFills(s *api.Status, p *api.Pipeline, backfills []*api.Backfill) (all []Activity) {
 	sent := make(map[string]bool, len(backfills))
 	for _, b := range backfills {
@@ -102,7 +103,7 @@ func backfillActivity(b *api.Backfill, now time.Time) Activity {
 	return a
 }
 
-// ConsumerState says in a few words how a consumer gets on.
+// ConsumerState describes a consumer's progress in a few words.
 func ConsumerState(c *api.Consumer) string {
 	switch {
 	case !c.Running:
@@ -118,8 +119,8 @@ func ConsumerState(c *api.Consumer) string {
 	}
 }
 
-// EntriesBehind says how many entries of the Raft log a node has not applied. Without a leader only the node itself is asked,
-// so it may be more.
+// EntriesBehind formats the number of Raft log entries that a node has not applied. Without a
+// leader the number comes from the node itself, so it is a lower bound.
 func EntriesBehind(n api.Node, leader string) string {
 	switch {
 	case !n.Reachable:

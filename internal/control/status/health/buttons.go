@@ -8,11 +8,12 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 )
 
-// Button sends a command from the page, over the same route as the CLI. The page asks first, and has the token typed in.
+// Button sends an admin command from the status page, to the same endpoint as the CLI. The page
+// asks for confirmation and for the token first.
 type Button struct {
 	Label   string
-	Effect  string // what the order does, as whole sentences
-	Command string // that does the same
+	Effect  string // what the command does, in full sentences
+	Command string // the equivalent command line
 	Path    string // relative to the page
 	Orders  []api.Command
 }
@@ -44,7 +45,7 @@ func storeButton(label, effect string, o api.SteerStore) Button {
 	return newButton(label, effect, "stores/"+url.PathEscape(o.Store)+"/"+o.Do, o)
 }
 
-// StoreButtons returns the commands that a store takes at any time, once it is complete.
+// StoreButtons returns the buttons that are always available for a fully loaded, running store.
 func StoreButtons(s *api.Store) []Button {
 	if s.Removed || s.State == api.StoreStarting || s.Filling != nil || s.Processes == 0 {
 		return nil
@@ -55,10 +56,12 @@ func StoreButtons(s *api.Store) []Button {
 	}
 }
 
-// maxRebuilt is how many tables a button sends to a consumer. The page holds a request for each, so more are left to the command.
+// maxRebuilt is the maximum number of tables for a consumer's Rebuild button, because the page
+// embeds one request per table. More tables need the CLI.
 const maxRebuilt = 20
 
-// RebuildButtons returns the button that sends a consumer all rows of its topics; none if the tables are not known, or too many.
+// RebuildButtons returns the button that resends all rows of a consumer's topics. It returns nil if
+// the tables are unknown or too many.
 func RebuildButtons(s *api.Status, c *api.Consumer) []Button {
 	b := Button{
 		Label: "Rebuild", Command: api.CommandLine{"consumer", "rebuild", c.Group}.String(), Path: "api/backfills",

@@ -9,30 +9,30 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 )
 
-// DelaySum is one delay with all of its topics.
+// DelaySum aggregates all topics that have the same delay.
 type DelaySum struct {
 	DelayMS     int64
 	Topics      []api.Delay
-	Waiting     int64 // upper bound; -1 if it is not known of some topic
+	Waiting     int64 // upper bound; -1 if unknown for any topic
 	NextDue     *time.Time
-	LateSeconds float64 // of the latest topic
-	Lost        int64   // and not acknowledged
+	LateSeconds float64 // the maximum over the topics
+	Lost        int64   // unacknowledged losses only
 	Errors      []DelayError
 }
 
-// DelayError is an error of a delay, with the topics that it concerns. A delay has one delayer for all of its topics, so
-// most errors concern all of them.
+// DelayError is an error of a delay, with the affected topics. One delayer serves all topics of a
+// delay, so most errors affect all of them.
 type DelayError struct {
 	api.LastError
 	Topics []string
 }
 
-// SumDelays groups the delays, the shortest first.
+// SumDelays groups the topics by delay, shortest delay first.
 func SumDelays(all []api.Delay) (sums []DelaySum) {
 	all = slices.Clone(all)
 	slices.SortStableFunc(all, func(a, b api.Delay) int { return cmp.Compare(a.DelayMS, b.DelayMS) })
 	for _, d := range all {
-		d.Lost, d.Acknowledged = d.Lost-d.Acknowledged, 0 // people are shown only what is left to deal with
+		d.Lost, d.Acknowledged = d.Lost-d.Acknowledged, 0 // show only unacknowledged losses
 		if n := len(sums); n == 0 || sums[n-1].DelayMS != d.DelayMS {
 			sums = append(sums, DelaySum{DelayMS: d.DelayMS})
 		}
@@ -47,7 +47,7 @@ func (sum *DelaySum) add(d *api.Delay) {
 	sum.Lost += d.Lost
 	sum.LateSeconds = max(sum.LateSeconds, d.LateSeconds)
 	if d.Waiting < 0 || sum.Waiting < 0 {
-		sum.Waiting = -1 // a sum without one of its parts is no upper bound
+		sum.Waiting = -1 // a partial sum is not an upper bound
 	} else {
 		sum.Waiting += d.Waiting
 	}
@@ -74,12 +74,13 @@ func (sum *DelaySum) lossy() (topics []string) {
 	return topics
 }
 
-// maxListedTopics is how many topics of one delay are listed one by one: thousands of
-// tables may have a topic each, and by default all have the same delay.
+// maxListedTopics is how many topics of one delay are listed individually: thousands of tables may
+// have a topic each, and by default all have the same delay.
 const maxListedTopics = 20
 
-// Worst returns the topics of the delay. Of very many it keeps the worst, in their order, so that a display that is
-// drawn again and again does not jump; a last one sums up the others.
+// Worst returns the topics of the delay. If there are more than maxListedTopics, it returns the
+// worst ones, followed by one entry that sums up the rest. The topics keep their order, so that
+// rows do not move when a display refreshes.
 func (sum *DelaySum) Worst() []api.Delay {
 	more := len(sum.Topics) - maxListedTopics
 	if more <= 0 {

@@ -8,7 +8,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 )
 
-// maxShownAdvice is how many statements a line of the status spells out.
+// maxShownAdvice is how many SQL statements a status line shows in full.
 const maxShownAdvice = 2
 
 // tableActivities lists the tables of a store's query: the traced ones in one line, and the

@@ -9,7 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// passActivities says how old a stale document can be.
+// passActivities reports the last reconciliation, which bounds how stale a document can be.
 func passActivities(r *api.Reconciliation) []Activity {
 	switch {
 	case r == nil:
@@ -43,7 +43,7 @@ func passProblems(s *api.Store) (found []Problem) {
 		p.Buttons = []Button{storeButton("Delete", "All documents that the query does not return are deleted.", api.SteerStore{Store: s.Name, Do: "adopt"})}
 		found = append(found, p)
 	}
-	// A few rows that the application updates all the time look the same.
+	// The thresholds ignore a few frequently updated rows, which also look unstable.
 	if r.Unstable >= 100 || r.Unstable > 0 && 10*r.Unstable >= r.Checked {
 		found = append(found, Problem{
 			What: "Store " + s.Name + ": the field " + cmp.Or(r.UnstableField, "(unknown)") + " has a different value each time the query runs, in " +

@@ -11,7 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-func TestTheStatusSaysWhatPassesHaveFound(t *testing.T) {
+func TestReconciliation_ResultsAppearInStatus(t *testing.T) {
 	const compared = "was last compared with its query 30 s ago"
 	now := time.Now()
 	last := func(p record.PassProgress) *record.Pass {

@@ -8,32 +8,33 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 )
 
-// Problem is something that is wrong, in the words of an operator.
+// Problem describes a fault for an operator.
 type Problem struct {
-	Grave   bool     // changes are not published because of it
+	Grave   bool     // the problem keeps changes from being published
 	What    string   // one short sentence, without a full stop
-	Detail  string   // the small print, such as the words of a driver; "" if there is none
-	Also    []string // the other parts of the cluster that have the same cause: "store search"
+	Detail  string   // details, such as a driver's error message; "" if none
+	Also    []string // other components with the same cause, such as "store search"
 	Risk    string   // which data may be lost; "" if none
-	Fix     string   // what to do; "" if it is not known
-	Buttons []Button // the commands of Fix that the page can give
+	Fix     string   // what to do; "" if unknown
+	Buttons []Button // the commands of Fix that the status page can send
 
-	who   string // the part that has the problem, as Also names it
-	cause string // What without who; "" if no other part can have the same
+	who   string // the affected component, as listed in Also
+	cause string // What without who; "" if no other component can share the cause
 }
 
-// problemOf makes a problem of the last error of a part, after an introduction.
+// problemOf converts a component's last error to a Problem whose What starts with about.
 func problemOf(t api.LastError, who, about string) Problem {
 	fault := t.Known()
 	cause, detail := brief(fault.What, fault.Fix != "" || fault.Risk != "")
 	return Problem{What: about + cause, Detail: detail, Risk: fault.Risk, Fix: fault.Fix, who: who, cause: cause}
 }
 
-// brief cuts the text of an error into its cause and the small print. Such a text is a chain: where it was found ("node a: "), what was being
-// done ("opening the log: "), the sentence of a Fault, and the words of a library. It is cut as text, because earlier releases, stored backfills
-// and the processes of stores pass it on in one piece.
+// brief splits an error message into its cause and the details. The message is a chain: the node
+// ("node a: "), the operation ("opening the log: "), the sentence of a Fault, and a library's
+// error. brief parses text because earlier releases, stored backfills and store processes pass
+// errors on as one string.
 //
-// An error that is not explained has no such sentence. Then the cause is that what was being done fails.
+// If explained is false, the message has no Fault sentence, and the cause is "<operation> failed".
 func brief(text string, explained bool) (cause, detail string) {
 	parts := chain(text)
 	from := 0
@@ -45,17 +46,18 @@ func brief(text string, explained bool) (cause, detail string) {
 		cause = parts[from] + " failed"
 		return cause, strings.Join(slices.Delete(parts, from, to), link)
 	}
-	for to < len(parts) && len(strings.Fields(strings.Join(parts[from:to], link))) < 3 { // "ERROR" or "dial tcp" is no sentence
+	for to < len(parts) && len(strings.Fields(strings.Join(parts[from:to], link))) < 3 { // "ERROR" or "dial tcp" is too short for a cause
 		to++
 	}
 	cause = strings.Join(parts[from:to], link)
 	return cause, strings.Join(slices.Delete(parts, from, to), link)
 }
 
-// link joins the parts of the text of an error.
+// link separates the parts of an error message.
 const link = ": "
 
-// chain cuts the text of an error into its parts. A colon ends none within brackets or quotes, nor after a key of the file that a sentence names.
+// chain splits an error message at its colons, except those in parentheses or quotes and those that
+// follow a config key.
 func chain(text string) (parts []string) {
 	goesOn := func(part string) bool {
 		last := part[strings.LastIndexByte(part, ' ')+1:]
@@ -76,7 +78,8 @@ func isPlace(part string) bool {
 	return strings.HasPrefix(part, "node ") && strings.Count(part, " ") == 1
 }
 
-// isDoing reports whether a part of an error names an operation. A table may also be called "billing", but a verb follows it then.
+// isDoing reports whether a part of an error message names an operation, that is, starts with an
+// -ing word. A table name such as "billing" is recognized by the verb that follows it.
 func isDoing(part string) bool {
 	first, rest, _ := strings.Cut(part, " ")
 	second, _, _ := strings.Cut(rest, " ")
@@ -84,7 +87,8 @@ func isDoing(part string) bool {
 		!slices.Contains([]string{"is", "has", "was", "does", "cannot"}, second)
 }
 
-// once joins the problems that have the same cause into the first of them. A Kafka that is away holds up pipelines, delay messages and stores.
+// once merges problems with the same cause into the first of them. For example, a Kafka outage
+// blocks pipelines, delay messages and stores.
 func once(all []Problem) (joined []Problem) {
 	for _, p := range all {
 		at := slices.IndexFunc(joined, func(first Problem) bool { return p.cause != "" && first.cause == p.cause })
@@ -102,7 +106,8 @@ func once(all []Problem) (joined []Problem) {
 	return joined
 }
 
-// extended adds more to a text, unless the text has it already, as a whole part or as its first case.
+// extended appends more to text with the separator between, unless text already contains more as a
+// whole element or as its first clause.
 func extended(text, between, more string) string {
 	if more == "" || strings.Contains(between+text+between, between+more+between) || strings.HasPrefix(text, more+"; ") {
 		return text
@@ -110,7 +115,7 @@ func extended(text, between, more string) string {
 	return strings.TrimPrefix(text+between, between) + more
 }
 
-// UncoveredProblem returns why the table is not covered.
+// UncoveredProblem returns the problem of a table that is not fully published.
 func UncoveredProblem(u api.Uncovered) Problem {
 	return problemOf(api.LastError{Error: u.Why, Fault: u.Fault}, "table "+u.Table, "")
 }

@@ -21,7 +21,8 @@ func unreachable(risk, words string) error {
 	}
 }
 
-// kafkaAway is a status in which everything waits for Kafka, each part with words of its own.
+// kafkaAway returns a status in which every component waits for Kafka, each with a different error
+// message.
 func kafkaAway() api.Status {
 	late := api.LastErrorOf(unreachable("delay messages come late", "2/2 brokers are down")).In("node b: ")
 	return api.Status{
@@ -35,7 +36,7 @@ func kafkaAway() api.Status {
 	}
 }
 
-func TestTheHeadlineIsTheCauseAndTheRestIsSmallPrint(t *testing.T) {
+func TestProblem_SplitsCauseFromDetail(t *testing.T) {
 	for _, tt := range []struct{ what, fix, headline, detail string }{
 		{"Kafka at k:9092 is unreachable: " + driversWords, "start it", "Kafka at k:9092 is unreachable", driversWords},
 		{
@@ -58,7 +59,7 @@ func TestTheHeadlineIsTheCauseAndTheRestIsSmallPrint(t *testing.T) {
 	}
 }
 
-func TestTheSameCauseStandsOnce(t *testing.T) {
+func TestJudge_MergesProblemsWithSameCause(t *testing.T) {
 	s := kafkaAway()
 	all := health.Judge(&s, time.Now()).Problems
 	if len(all) != 1 {
@@ -70,7 +71,7 @@ func TestTheSameCauseStandsOnce(t *testing.T) {
 	}
 }
 
-func TestAColumnThatStopsAPipelineIsOneProblem(t *testing.T) {
+func TestJudge_MissingColumnIsOneProblem(t *testing.T) {
 	const what, fix = `t has no column "a", which its rule (match: t) needs`, "correct the rule; or wait\nthen: kafkasync pipeline resume shop"
 	s := api.Status{Pipelines: []api.Pipeline{{
 		Name: "shop", State: "stopped", LastError: lastError("choosing the columns of t: "+what, "", fix),
@@ -81,7 +82,7 @@ func TestAColumnThatStopsAPipelineIsOneProblem(t *testing.T) {
 	}
 }
 
-func TestJoinedProblemsLoseNoFix(t *testing.T) {
+func TestProblem_MergeKeepsAllFixes(t *testing.T) {
 	warned := func(name, fix string) api.Store {
 		return api.Store{Name: name, Warnings: []kafkasync.Fault{{What: "changes of public.brands do not reach its documents", Fix: fix}}}
 	}
@@ -96,7 +97,7 @@ func TestJoinedProblemsLoseNoFix(t *testing.T) {
 	}
 }
 
-func TestOnlyLossesThatAreNotAcknowledgedAreAProblem(t *testing.T) {
+func TestJudge_ReportsOnlyUnacknowledgedLosses(t *testing.T) {
 	for acknowledged, want := range map[int64]string{
 		0:  "12 delay messages (due 5m after each change) could not be sent, because Kafka had already deleted the original messages",
 		9:  "3 delay messages (due 5m after each change) could not be sent, because Kafka had already deleted the original messages",

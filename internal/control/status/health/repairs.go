@@ -7,16 +7,17 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 )
 
-// RepairSum joins the repairs of one cause that are in the same state.
+// RepairSum aggregates a pipeline's repairs that have the same cause and state.
 type RepairSum struct {
 	Pipeline, Cause, State string
 
 	Tables []string
 	Rows   int64
-	Ended  time.Time // when the last one had ended
+	Ended  time.Time // when the last repair ended
 }
 
-// SumRepairs joins repairs, in their order. A table with several gaps was sent once for all of them, so its rows count once.
+// SumRepairs groups repairs, keeping their order. One backfill closes all gaps of a table, so the
+// table's rows count once.
 func SumRepairs(all []api.Repair) (sums []RepairSum) {
 	for _, r := range all {
 		at := slices.IndexFunc(sums, func(s RepairSum) bool { return s.Pipeline == r.Pipeline && s.Cause == r.Cause && s.State == r.State })

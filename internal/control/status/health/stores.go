@@ -10,7 +10,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// StoreActivities returns what a store does beside following its table, and the result of its last verification.
+// StoreActivities returns a store's work in progress, how its tables are tracked, and the results
+// of its last verification and reconciliation.
 func StoreActivities(s *api.Store) (all []Activity) {
 	if f := s.Filling; f != nil {
 		a := Activity{Text: "is running its initial load", Share: -1}
@@ -34,7 +35,7 @@ func StoreActivities(s *api.Store) (all []Activity) {
 		all = append(all, a)
 	case v != nil:
 		a := Activity{Text: "was verified " + v.Ended.UTC().Format("2006-01-02 15:04 UTC"), Share: -1}
-		if !Differs(s) { // else a problem has the numbers
+		if !Differs(s) { // otherwise a Problem shows the counts
 			a.Text += ": " + Verified(&v.Counts)
 		}
 		all = append(all, a)
@@ -42,7 +43,7 @@ func StoreActivities(s *api.Store) (all []Activity) {
 	return slices.Concat(all, tableActivities(s.Tables), passActivities(s.Reconciliation))
 }
 
-// ProblemsOf returns what is wrong with a store.
+// ProblemsOf returns the problems of a store.
 func ProblemsOf(s *api.Store) (found []Problem) {
 	about := "Store " + s.Name
 	switch {
@@ -101,7 +102,8 @@ func difference(s *api.Store) Problem {
 	return p
 }
 
-// Differs reports whether the last verification has left documents wrong, other than the refused ones: a repair would not help those.
+// Differs reports whether the last verification left wrong documents unrepaired. Documents that the
+// target rejected do not count, because a repair would not fix them.
 func Differs(s *api.Store) bool {
 	v := s.Verification
 	if v == nil || v.Wrong() <= v.Repaired {
@@ -112,7 +114,7 @@ func Differs(s *api.Store) bool {
 	})
 }
 
-// Verified returns the result of a verification for a person.
+// Verified formats the result of a verification.
 func Verified(c *record.Counts) string {
 	if c.Wrong() == 0 {
 		return "it matches its query (" + human.Count(int(c.Checked), "document") + " checked)"
@@ -125,7 +127,7 @@ func Verified(c *record.Counts) string {
 	return text + " (examples: " + human.Joined(c.Examples, len(c.Examples)) + ")"
 }
 
-// StoreProblems returns what is wrong with the stores, each cause once.
+// StoreProblems returns the problems of the stores, merged by cause.
 func StoreProblems(stores []api.Store) []Problem {
 	return once(storeProblems(&api.Status{Stores: stores}))
 }
@@ -137,7 +139,7 @@ func storeProblems(s *api.Status) (found []Problem) {
 	return found
 }
 
-// unfilled returns the names of the stores that are not complete yet.
+// unfilled returns the names of the stores that are not fully loaded yet.
 func unfilled(s *api.Status) (names []string) {
 	for i := range s.Stores {
 		if s.Stores[i].State != api.StoreFollowing {

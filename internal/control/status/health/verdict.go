@@ -1,5 +1,6 @@
-// Package health decides from a status what is healthy. It lists the problems, each with its cause, risk and fix, and the
-// work in progress. The status page and the CLI show the same verdict, since both get it here.
+// Package health evaluates a cluster status. It lists the problems, each with its cause, risk and
+// fix, and the work in progress. The status page and the CLI both use it, so they show the same
+// verdict.
 package health
 
 import (
@@ -13,27 +14,28 @@ import (
 )
 
 const (
-	// maxLag is the lag of a pipeline, and the lateness of a delay, from which on it is a problem.
+	// maxLag is the pipeline lag, store lag or lateness of delay messages that counts as a problem.
 	maxLag = 60 // seconds
-	// maxIdle is how long a consumer may stand still: long enough for a restart and a rebalance.
+	// maxIdle is how long a consumer may make no progress: enough for a restart and a rebalance.
 	maxIdle = 120 // seconds
-	// failedShownFor is how long a failed backfill is a problem, unless another one of the table follows.
+	// failedShownFor is how long a failed backfill is reported, unless a newer backfill of the
+	// table replaces it.
 	failedShownFor = 24 * time.Hour
-	// failedTouchShownFor is the same for one of touched rows. All rows of the table are sent in its place, and if the cause lasts, the
-	// next one fails as well.
+	// failedTouchShownFor is failedShownFor for a backfill of touched rows. A backfill of the whole
+	// table replaces it, and if the cause persists, the next one fails as well.
 	failedTouchShownFor = time.Hour
 )
 
-// fixWait is the fix of an error that has none of its own, and that may pass.
+// fixWait is the default fix for an error that may be transient.
 const fixWait = "wait: kafkasync retries automatically\nif the problem persists, run 'kafkasync check', which tests the config file and the servers"
 
-// Verdict says whether all is well.
+// Verdict summarizes the health of a cluster.
 type Verdict struct {
 	Text     string    // one sentence, without a full stop
-	Problems []Problem // the gravest first; none if all is well
+	Problems []Problem // grave problems first; empty if healthy
 }
 
-// Judge looks for everything in the status that somebody should know of.
+// Judge returns the verdict on a status, with every problem that needs an operator's attention.
 func Judge(s *api.Status, now time.Time) Verdict {
 	found := slices.Concat(
 		brokenPipelines(s), silentNodes(s), slowPipelines(s), missingTables(s), refusedSchemas(s), failedBackfills(s, now),
@@ -78,7 +80,7 @@ func Judge(s *api.Status, now time.Time) Verdict {
 	return v
 }
 
-// following ends the verdict with the stores, all of which are complete.
+// following returns the clause about stores that ends a healthy verdict.
 func following(stores []api.Store) string {
 	switch len(stores) {
 	case 0:
@@ -89,7 +91,8 @@ func following(stores []api.Store) string {
 	return ", and " + human.Count(len(stores), "store") + " are in sync"
 }
 
-// sending says what backfills still send to close gaps, "" if they close none. Until then, consumers lack rows.
+// sending describes the backfills that are still closing gaps, or returns "" if there are none.
+// Consumers lack rows until those backfills finish.
 func sending(s *api.Status) string {
 	text := ""
 	for _, g := range s.Gaps {
@@ -113,7 +116,7 @@ func cutLast(s, sep string) (before, after string) {
 	return s[:at], s[at+len(sep):]
 }
 
-// alike groups those elements that have a kind, in the order of the first ones of each kind.
+// alike groups elements by kind, in order of first appearance. It skips elements that have no kind.
 func alike[T any, K comparable](all []T, kindOf func(*T) (kind K, has bool)) (groups [][]*T) {
 	at := map[K]int{}
 	for i := range all {
@@ -131,15 +134,15 @@ func alike[T any, K comparable](all []T, kindOf func(*T) (kind K, has bool)) (gr
 	return groups
 }
 
-// brokenPipelines returns the errors of the pipelines. Pipelines often share their error, such as a Kafka that does not
-// answer or a cluster without a leader.
+// brokenPipelines returns the errors of the pipelines, grouped because pipelines often share an
+// error, such as an unreachable Kafka or a cluster without a leader.
 func brokenPipelines(s *api.Status) (found []Problem) {
 	for _, group := range alike(s.Pipelines, func(p *api.Pipeline) ([2]string, bool) { return [2]string{p.Shown(), p.Error}, p.Error != "" }) {
 		var names []string
 		grave := false
 		for _, p := range group {
 			names = append(names, p.Name)
-			// A wait of seconds, such as for a busy Kafka, mostly ends by itself.
+			// A stall of a few seconds, such as on a busy broker, usually resolves itself.
 			grave = grave || p.State == "stopped" || p.LagSeconds < 0 || p.LagSeconds >= catchUpLag
 		}
 		var about string
@@ -149,7 +152,7 @@ func brokenPipelines(s *api.Status) (found []Problem) {
 			about = pipelinesText(names, "has stopped: ", "have stopped: ")
 		case "starting":
 			about = pipelinesText(names, "has not started yet: ", "have not started yet: ")
-		case "paused": // the error goes on with "paused by"
+		case "paused": // the error message starts with "paused by"
 			about = pipelinesText(names, "has been ", "have been ")
 		default:
 			about = pipelinesText(names, "is waiting: ", "are waiting: ")
@@ -182,7 +185,7 @@ func silentNodes(s *api.Status) (found []Problem) {
 			continue
 		}
 		one := problemOf(n.LastError, "", "")
-		one.cause = ""                                          // "it" is another node each time
+		one.cause = ""                                          // do not merge: "it" is a different node each time
 		if does, ok := strings.CutPrefix(one.What, "it "); ok { // "it does not respond"
 			one.What = "Node " + n.ID + " " + does
 		} else {
@@ -243,8 +246,8 @@ func delayProblems(s *api.Status) (found []Problem) {
 	return found
 }
 
-// desertedTopics names the topics that their tables have left, as long as delay messages from before that wait: the
-// topics of dropped tables stay in the status.
+// desertedTopics reports the topics that no table is routed to any more. It does so only while
+// delay messages are pending, because the topics of dropped tables stay in the status.
 func desertedTopics(s *api.Status) (found []Problem) {
 	var topics []string
 	for _, d := range s.Delays {

@@ -45,7 +45,8 @@ func missingTables(s *api.Status) (found []Problem) {
 	return found
 }
 
-// refusedSchemas tells of migrations before they make their pipeline wait. Then its error does.
+// refusedSchemas warns of rejected schema changes before they block their pipeline. After that, the
+// pipeline's error reports them.
 func refusedSchemas(s *api.Status) (found []Problem) {
 	for i := range s.Pipelines {
 		p := &s.Pipelines[i]
@@ -58,7 +59,8 @@ func refusedSchemas(s *api.Status) (found []Problem) {
 	return found
 }
 
-// merged makes one problem of several of a kind: the first one that somebody has to fix, with the fixes of all.
+// merged combines problems of one kind: it returns the first one that has a fix, with the fixes of
+// all.
 func merged(all []Problem) Problem {
 	one := all[max(0, slices.IndexFunc(all, func(p Problem) bool { return p.Fix != "" }))]
 	fixes := make([]string, len(all))
@@ -69,8 +71,8 @@ func merged(all []Problem) Problem {
 	return one
 }
 
-// joinedFixes lists different fixes, one a line, so that statements can be run all at once. A remark that ends all of
-// them stands only after the last one.
+// joinedFixes lists the distinct fixes, one per line, so that the statements can be run as a
+// script. A trailing SQL comment that all fixes share is kept only on the last one.
 func joinedFixes(fixes []string) string {
 	const remark = " -- "
 	var different []string
@@ -98,15 +100,15 @@ func joinedFixes(fixes []string) string {
 	return text
 }
 
-// failedBackfills returns the errors of the backfills, without those that a newer one of the same table has replaced.
-// Several of a pipeline are one problem: mostly they lack the same.
+// failedBackfills returns the errors of backfills, except those replaced by a newer backfill of the
+// same table. The errors of one pipeline are merged, because they usually have the same cause.
 func failedBackfills(s *api.Status, now time.Time) (found []Problem) {
 	type kind struct {
 		pipeline string
 		ended    bool
 	}
 	newer, replaced := map[[3]string]bool{}, map[uint64]bool{}
-	for _, b := range slices.Backward(s.Backfills) { // by ID, so the newest first
+	for _, b := range slices.Backward(s.Backfills) { // sorted by ID, so newest first
 		key := [3]string{b.Pipeline, b.Table, b.For}
 		replaced[b.ID], newer[key] = newer[key], true
 	}
@@ -141,11 +143,11 @@ func failedBackfills(s *api.Status, now time.Time) (found []Problem) {
 	return found
 }
 
-// dismissal says how the report of failed backfills is ended; "" if they only wait.
+// dismissal returns the commands that acknowledge failed backfills, or "" if all are only waiting.
 func dismissal(all []*api.Backfill) string {
 	var commands []string
 	for _, b := range all {
-		if b.State == "failed" && b.Table != "" { // without a table, it is one that only a later release can read
+		if b.State == "failed" && b.Table != "" { // a backfill without a table was stored by a later release
 			commands = append(commands, api.SteerBackfill{ID: b.ID, Do: "cancel"}.CommandLine())
 		}
 	}
@@ -155,7 +157,7 @@ func dismissal(all []*api.Backfill) string {
 	return "to acknowledge the failure: " + joinedFixes(commands)
 }
 
-// openGaps returns the gaps that nobody closes, as one problem for each cause.
+// openGaps returns the gaps that no backfill is closing, as one problem per pipeline and cause.
 func openGaps(s *api.Status) (found []Problem) {
 	for _, gaps := range alike(s.Gaps, func(g *api.Gap) ([2]string, bool) { return [2]string{g.Pipeline, g.Cause}, g.IsProblem() }) {
 		first, tables := gaps[0], map[string]bool{}
@@ -175,7 +177,7 @@ func openGaps(s *api.Status) (found []Problem) {
 	return found
 }
 
-// ranges says from where to where gaps reach; with named, also in which tables.
+// ranges formats the start and end positions of gaps and, if named is true, their tables.
 func ranges(gaps []api.Gap, named bool) string {
 	const maxListed = 10
 	var texts []string

@@ -13,7 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestVerdict(t *testing.T) {
+func TestJudge_ReturnsVerdict(t *testing.T) {
 	now := time.Date(2026, 11, 21, 10, 30, 0, 0, time.UTC)
 	yesterday := now.Add(-25 * time.Hour)
 	earlier := now.Add(-2 * time.Hour)
@@ -28,7 +28,7 @@ func TestVerdict(t *testing.T) {
 	tests := []struct {
 		name     string
 		status   api.Status
-		want     string // text, and the small print and the fix of the first problem
+		want     string // the verdict's text, and the detail and fix of the first problem
 		problems int
 		grave    bool
 	}{
@@ -179,7 +179,7 @@ func lastError(what, risk, fix string) api.LastError {
 	return api.LastErrorOf(&kafkasync.Fault{What: what, Risk: risk, Fix: fix})
 }
 
-func TestARefusedSchemaIsToldBeforeItsPipelineWaits(t *testing.T) {
+func TestJudge_ReportsRejectedSchemaBeforePipelineWaits(t *testing.T) {
 	refused := kafkasync.Fault{What: "subject products-value does not take the schema", Fix: "give the rule another topic"}
 	status := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "streaming", Tables: []string{"public.products"}, RefusedSchemas: []kafkasync.Fault{refused}}}}
 	if got := health.Judge(&status, time.Now()).Problems; len(got) != 1 || got[0].Detail != refused.What || got[0].Fix != refused.Fix {

@@ -25,7 +25,8 @@ type Raft interface {
 	StoreBackfill(ctx context.Context, pipeline string, f raftstate.Backfill, closed []source.Gap) (raftstate.Backfill, error)
 }
 
-// Repository stores the backfills of one pipeline in the Raft state. It implements backfill.Repository.
+// Repository stores the backfills of one pipeline in the Raft state. It implements
+// backfill.Repository.
 type Repository struct {
 	Pipeline string
 	Mode     backfill.Mode // says which gaps are closed automatically

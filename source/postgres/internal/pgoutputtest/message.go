@@ -3,7 +3,8 @@ package pgoutputtest
 
 import "encoding/binary"
 
-// Message builds one protocol message. Strings are terminated by a zero byte; the size of an integer is that of its Go type.
+// Message builds one protocol message. Strings are terminated by a zero byte; the size of an
+// integer is that of its Go type.
 func Message(parts ...any) []byte {
 	var m []byte
 	for _, part := range parts {
