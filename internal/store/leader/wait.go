@@ -46,7 +46,8 @@ func (s *Leader) Wait(ctx context.Context, o api.WaitStore) (api.Result, error) 
 	}
 	h, _ := s.stateOf(o.Store, nil)
 	w := &waiter{Leader: s, request: o, name: o.Store, state: &h.waits, called: time.Now().Add(-o.Waited())}
-	limited, cancel := context.WithTimeout(ctx, timeout)
+	deadline := time.Now().Add(timeout)
+	limited, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 	for err = errReplaced; errors.Is(err, errReplaced); {
 		err = w.run(limited)
@@ -54,7 +55,8 @@ func (s *Leader) Wait(ctx context.Context, o api.WaitStore) (api.Result, error) 
 	switch {
 	case err == nil:
 		return w.result()
-	case limited.Err() != nil && ctx.Err() == nil:
+	// A dial can fail with the deadline before the context reports it.
+	case !time.Now().Before(deadline) && ctx.Err() == nil:
 		return api.Result{}, w.timedOut((timeout + o.Waited()).Round(min(timeout, time.Second)))
 	}
 	return api.Result{}, err
