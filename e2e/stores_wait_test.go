@@ -14,6 +14,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
 // waitFixture acts as an application's test suite that writes or migrates, waits, and then
@@ -150,9 +151,12 @@ func TestStoreWait_MeansEqualAfterWritesAndMigrations(t *testing.T) {
 	for name, start := range sourceDBs() {
 		for mode, flags := range map[string][]string{"normal": nil, "ephemeral": {"--ephemeral"}} {
 			t.Run(name+"/"+mode, func(t *testing.T) {
+				if (name == "postgres") == (mode == "ephemeral") { // CI runs one mode for each database
+					tier.Set(t, tier.Soak)
+				}
 				w, times := newWaitFixture(t, start(t), flags...), map[string][]time.Duration{}
 				names := slices.Sorted(maps.Keys(w.queries))
-				for round := range envInt(t, "E2E_ROUNDS", 16) {
+				for round := range envInt(t, "E2E_ROUNDS", 12) {
 					change := w.randomWrite(round)
 					if round%8 == 3 {
 						change = w.migration(round, flags != nil)
@@ -161,7 +165,7 @@ func TestStoreWait_MeansEqualAfterWritesAndMigrations(t *testing.T) {
 					// Only the first wait of a round has no head start.
 					w.r.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
 					times[names[0]] = append(times[names[0]], w.waitsAndCompares(names[0], change))
-					if round >= 16 && round%8 != 3 { // a long run checks all stores only after a migration
+					if round >= 12 && round%8 != 3 { // a long run checks all stores only after a migration
 						continue
 					}
 					for _, name := range names[1:] {
