@@ -153,7 +153,7 @@ func TestLinters_DetectPlantedMistakes(t *testing.T) {
 		{"kube-score", "limits: {memory: 512Mi}", "limits: {}", "Memory limit"},
 		{"kube-score", "maxUnavailable: 1\n  selector:\n    matchLabels: {app.kubernetes.io/name: ", "maxUnavailable: 1\n  selector:\n    matchLabels: {app: ", "PodDisruptionBudget"},
 		{"systemd-analyze verify", "ProtectHome=yes", "ProtectHomes=yes", "ProtectHomes"},
-		{"systemd-analyze verify", "TimeoutStopSec=60", "TimeoutStopSec=a minute", "TimeoutStopSec"},
+		{"systemd-analyze verify", "TimeoutStopSec=60", "TimeoutStopSec=a minute", "ignoring: a minute"},
 		{"systemd-analyze verify", "~@privileged", "~@privilege", "@privilege"},
 		{"systemd-analyze security", "CapabilityBoundingSet=\n", "", "Overall exposure level"},
 		{"systemd-analyze security", "SystemCallFilter=@system-service\nSystemCallFilter=~@privileged @resources\n", "", "Overall exposure level"},
