@@ -335,6 +335,9 @@ func storeLines() []storeLine {
 		{unreadWrites, " %.0f"},
 		{stockTime, " %.1f"},
 		{stockWrites, " %.2f"},
-		{passTime, " %.0f"}, {passWork, " %.1f"}, {passShare, " %.2f"}, {serverShare, " %.2f"},
+		{passTime, " %.0f"},
+		{passWork, " %.1f"},
+		{passShare, " %.2f"},
+		{serverShare, " %.2f"},
 	}
 }

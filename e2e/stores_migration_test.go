@@ -45,7 +45,8 @@ func storeMigrations() map[string]storeMigration {
 		},
 		"versioned": {
 			"mariadb", "CREATE TABLE prices (id INT, amount INT, KEY (id)) WITH SYSTEM VERSIONING; INSERT INTO prices VALUES (1, 5), (1, 9)",
-			"DELETE FROM prices WHERE amount = 5", queryShape{"items", joined("prices", "COUNT(*)"), false},
+			"DELETE FROM prices WHERE amount = 5",
+			queryShape{"items", joined("prices", "COUNT(*)"), false},
 		},
 		"history": {
 			"mariadb", "CREATE TABLE offers (id INT PRIMARY KEY, name VARCHAR(9)) WITH SYSTEM VERSIONING; INSERT INTO offers VALUES (1, 'a'), (2, 'b')",

@@ -60,7 +60,7 @@ func newWaitFixture(t *testing.T, db *sourceDB, flags ...string) *waitFixture {
 	w.index = searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(devtest.Topic(t))}
 	w.storeSite = newStoreSiteOn(t, "embedded", db, productsRule+"\n- {match: %[1]s.ratings, skip: true}")
 	w.binary = binary(t, plain) // the log has the times of the waits
-	text := withoutBackgroundPasses(w.plain) + "stores:\n"
+	var stores strings.Builder
 	for name, query := range w.queries {
 		table, target := w.table, strings.Replace(inCache, "p:", name+":", 1)
 		switch name {
@@ -69,9 +69,9 @@ func newWaitFixture(t *testing.T, db *sourceDB, flags ...string) *waitFixture {
 		case "index":
 			target = fmt.Sprintf("opensearch: {url: %q, index: %s}", w.index.url, w.index.alias)
 		}
-		text += fmt.Sprintf("- {name: %s, table: %s, query: %q, %s}\n", name, table, query, target)
+		fmt.Fprintf(&stores, "- {name: %s, table: %s, query: %q, %s}\n", name, table, query, target)
 	}
-	w.write(t, text)
+	w.write(t, withoutBackgroundPasses(w.plain)+"stores:\n"+stores.String())
 	launch(t, "kafkasync", w.prepare(context.WithoutCancel(t.Context()), append([]string{"run"}, flags...)...))
 	for name := range w.queries { // the node does not listen yet
 		w.mustRun(t, "store", "wait", name, "--strict", "--timeout", "110s")

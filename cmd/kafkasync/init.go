@@ -58,6 +58,11 @@ file readable only by its owner.`,
 			return writeInitResult(cmd.OutOrStdout(), result)
 		},
 	}
+	addInitFlags(cmd, &i)
+	return cmd
+}
+
+func addInitFlags(cmd *cobra.Command, i *setup.Init) {
 	flags := cmd.Flags()
 	addConfigFlag(cmd, &i.File)
 	flags.StringVar(&i.URL, "database", "", "connect to the database at `URL`: postgres://USER@HOST/DATABASE, mysql://USER@HOST or mariadb://USER@HOST")
@@ -75,7 +80,6 @@ file readable only by its owner.`,
 	flags.StringVar(&i.Pipeline, "pipeline", "", "the `NAME` of the pipeline (default: the database name)")
 	flags.StringVar(&i.DataDir, "data-dir", "", "keep the node's state in `DIRECTORY` (default ./data; /var/lib/kafkasync for a config file under /etc)")
 	flags.StringVar(&i.Listen, "listen", setup.DefaultListen, "serve the status page at `HOST:PORT`")
-	return cmd
 }
 
 // writeInitResult prints what init has done, the problems that it has found, and the next steps.

@@ -20,15 +20,15 @@ func onMySQLs(t *testing.T, test func(*testing.T, *database)) {
 	}
 }
 
-// findsRow1 checks that the query has the document 1, and that the rows of a table lead to it.
-func (db *database) findsRow1(t *testing.T, table, sql string) {
+// findsRow1 checks that the query has the document 1, and that the rows of p lead to it.
+func (db *database) findsRow1(t *testing.T, sql string) {
 	t.Helper()
 	if rows, err := db.query(sql); err != nil || len(rows) != 1 || rows[0][0] != "1" {
 		t.Fatalf("%s: got the rows %v and %v, want the document 1", sql, rows, err)
 	}
 	tr := db.trace(t, sql)
-	l := db.onlyLookup(t, tr, table)
-	keys := db.find(t, "r", l, db.logged(t, table, l.Inputs))
+	l := db.onlyLookup(t, tr, "p")
+	keys := db.find(t, l, db.logged(t, "p", l.Inputs))
 	if !slices.Equal(slices.Compact(keys), []string{"1"}) {
 		t.Errorf("%s: got the keys %v, want 1%s", sql, keys, describe(tr))
 	}
@@ -61,7 +61,7 @@ func TestLookup_KeepsTheLiteralsOfAView(t *testing.T) {
 		const sql = "SELECT n AS id FROM `a VIEW ``b`` AS c`"
 		for _, term := range []string{"city = _binary 'Köln'", "sign = '👍' WITH CHECK OPTION"} {
 			db.run(t, view+term)
-			db.findsRow1(t, "p", sql)
+			db.findsRow1(t, sql)
 		}
 		before := db.trace(t, sql).Fingerprint
 		if db.run(t, view+"sign = '👎'"); db.trace(t, sql).Fingerprint == before {
@@ -76,7 +76,7 @@ func TestLookup_FindsAZeroDateThatIsNull(t *testing.T) {
 			"CREATE TABLE p (id int PRIMARY KEY, day date NOT NULL, at datetime NOT NULL);"+
 			"INSERT INTO p VALUES (7, '0000-00-00', '0000-00-00')")
 		for _, term := range []string{"day IS NULL", "isnull(at)", "(p.at) IS NULL"} {
-			db.findsRow1(t, "p", "SELECT r.id FROM r JOIN p ON p.id = r.x WHERE "+term)
+			db.findsRow1(t, "SELECT r.id FROM r JOIN p ON p.id = r.x WHERE "+term)
 		}
 	})
 }
@@ -85,8 +85,8 @@ func TestLookup_NaturalJoinOmitsInvisibleColumns(t *testing.T) {
 	onMySQLs(t, func(t *testing.T, db *database) {
 		db.script(t, "CREATE TABLE r (id int PRIMARY KEY, x int, note int);INSERT INTO r VALUES (1, 7, 1);"+
 			"CREATE TABLE p (x int PRIMARY KEY, note int INVISIBLE);INSERT INTO p (x, note) VALUES (7, 2)")
-		db.findsRow1(t, "p", "SELECT id FROM r NATURAL JOIN p")
-		db.findsRow1(t, "p", "SELECT id FROM p NATURAL JOIN r")
+		db.findsRow1(t, "SELECT id FROM r NATURAL JOIN p")
+		db.findsRow1(t, "SELECT id FROM p NATURAL JOIN r")
 	})
 }
 
@@ -95,7 +95,7 @@ func TestLookup_ExpandsAJSONArray(t *testing.T) {
 		db.script(t, "CREATE TABLE r (id int PRIMARY KEY);INSERT INTO r VALUES (1), (2);"+
 			"CREATE TABLE p (id int PRIMARY KEY, ids json);"+
 			"INSERT INTO p VALUES (5, '[8]'), (6, NULL), (7, '[9, 1]')")
-		db.findsRow1(t, "p", "SELECT id FROM r WHERE 0 < (SELECT count(*) FROM p, "+db.either(
+		db.findsRow1(t, "SELECT id FROM r WHERE 0 < (SELECT count(*) FROM p, "+db.either(
 			"json_array_elements_text(p.ids) j (n) WHERE j.n::int = r.id)",
 			"JSON_TABLE(p.ids, '$[*]' COLUMNS (n int PATH '$')) j WHERE j.n = r.id)"))
 	})
@@ -113,7 +113,7 @@ func TestLookup_TellsTablesApartBySchema(t *testing.T) {
 		if at < 0 || len(tr.Tables[at].Lookups) != 1 {
 			t.Fatalf("want one lookup for the inner table%s", describe(tr))
 		}
-		if keys := db.find(t, "r", &tr.Tables[at].Lookups[0], numbers(7, 7)); !slices.Equal(keys, []string{"1"}) {
+		if keys := db.find(t, &tr.Tables[at].Lookups[0], numbers(7, 7)); !slices.Equal(keys, []string{"1"}) {
 			t.Errorf("got the keys %v, want 1%s", keys, describe(tr))
 		}
 	})

@@ -128,7 +128,7 @@ func TestLookup_ComparesValuesByColumnType(t *testing.T) {
 			t.Fatalf("got %d lookups, want %d%s", len(d.Lookups), len(cases), describe(tr))
 		}
 		for i, l := range d.Lookups {
-			if keys := db.find(t, "r", &l, db.logged(t, "p", l.Inputs)); !slices.Equal(keys, []string{"1"}) {
+			if keys := db.find(t, &l, db.logged(t, "p", l.Inputs)); !slices.Equal(keys, []string{"1"}) {
 				t.Errorf("%v: got the keys %v, want 1", cases[i], keys)
 			}
 		}

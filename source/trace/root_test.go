@@ -43,12 +43,12 @@ func TestTrace_FindsTheDocumentsOfInheritingTables(t *testing.T) {
 	db.script(t, "CREATE TABLE r (id numeric PRIMARY KEY, x int);CREATE TABLE child (PRIMARY KEY (id)) INHERITS (r);"+
 		"CREATE TABLE p (id int PRIMARY KEY, name text);INSERT INTO child VALUES (5, 7)")
 	tr := db.trace(t, "SELECT r.id, p.name FROM r JOIN p ON p.id = r.x")
-	if keys := db.find(t, "r", db.onlyLookup(t, tr, "p"), numbers(7, 7)); !tr.Children || !slices.Equal(keys, []string{"5"}) {
+	if keys := db.find(t, db.onlyLookup(t, tr, "p"), numbers(7, 7)); !tr.Children || !slices.Equal(keys, []string{"5"}) {
 		t.Errorf("a joined row: got the keys %v, want 5%s", keys, describe(tr))
 	}
 	var keys []string
 	for _, l := range db.dependency(tr, "child").Lookups {
-		keys = append(keys, db.find(t, "r", &l, numbers(6, 6))...)
+		keys = append(keys, db.find(t, &l, numbers(6, 6))...)
 	}
 	if !slices.Equal(keys, []string{"6"}) {
 		t.Errorf("a deleted row: got the keys %v, want 6%s", keys, describe(tr))

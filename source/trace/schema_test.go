@@ -162,7 +162,7 @@ func (w *testSchema) affected(t *testing.T, trace *source.Trace, changes []chang
 					}
 				}
 			}
-			keys = append(keys, w.find(t, "r", &l, rows)...)
+			keys = append(keys, w.find(t, &l, rows)...)
 		}
 	}
 	return slices.Compact(slices.Sorted(slices.Values(keys)))

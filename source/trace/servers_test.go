@@ -190,8 +190,8 @@ func untraced(trace *source.Trace) string {
 	return strings.Join(names, " ")
 }
 
-// find runs a lookup, and returns each key as a comma-separated list of values.
-func (db *database) find(t testing.TB, table string, l *source.Lookup, rows [][]source.Value) (keys []string) {
+// find runs a lookup for the table r, and returns each key as a comma-separated list of values.
+func (db *database) find(t testing.TB, l *source.Lookup, rows [][]source.Value) (keys []string) {
 	t.Helper()
 	add := func(found [][]source.Value) error {
 		for _, key := range found {
@@ -203,7 +203,7 @@ func (db *database) find(t testing.TB, table string, l *source.Lookup, rows [][]
 		must(t, add(rows))
 		return slices.DeleteFunc(keys, func(key string) bool { return strings.Contains(key, "NULL") })
 	}
-	if err := db.finder.Find(t.Context(), db.table(table), l, rows, add); err != nil {
+	if err := db.finder.Find(t.Context(), db.table("r"), l, rows, add); err != nil {
 		t.Fatalf("%s: %v", l.SQL, err)
 	}
 	return keys

@@ -232,7 +232,7 @@ func TestTrace_NamesTablesAndColumnsAsInTheWAL(t *testing.T) {
 		}
 	}
 	l := db.onlyLookup(t, db.trace(t, `SELECT id FROM r JOIN "Odd ""one""" o ON o.twice = r.x`), `Odd "one"`)
-	if got := fmt.Sprint(l.Reads.Columns, l.Inputs, db.find(t, "r", l, numbers(3, 3))); got != "[from] [from] [1]" {
+	if got := fmt.Sprint(l.Reads.Columns, l.Inputs, db.find(t, l, numbers(3, 3))); got != "[from] [from] [1]" {
 		t.Errorf("a generated column: got the reads, inputs and keys %s", got)
 	}
 }

@@ -23,6 +23,7 @@ type endlessSource struct {
 func (e *endlessSource) Head(context.Context, source.Memory) (source.Position, error) {
 	return "0", nil
 }
+
 func (e *endlessSource) Open(context.Context, source.Position, source.Memory) (source.Stream, error) {
 	return e, nil
 }

@@ -26,7 +26,8 @@ func (w *waiter) awaitLoaded(ctx context.Context) error {
 	w.served = nil
 	return w.until(ctx, "the initial load or reindex to complete", func(known *record.Record) (bool, error) {
 		_, live := w.stateOf(w.name, nil)
-		if w.records.Ready() != nil || !complete(known.Served) || known.Next != nil || len(live) == 0 || w.reloading(&live[0]) ||
+		ready := w.records.Ready() == nil
+		if !ready || !complete(known.Served) || known.Next != nil || len(live) == 0 || w.reloading(&live[0]) ||
 			configsDiffer(live) || live[0].Definition.Hash != known.Served.Definition.Hash {
 			return false, nil
 		}
