@@ -45,7 +45,8 @@ type pass struct {
 // reconcile starts the pass that is due, or resumes the current one. The leader does that for a
 // target that cannot be read back.
 func (f *fill) reconcile(ctx context.Context, answer *record.Answer, known *record.Fill) error {
-	if known != answer.Record.Served || f.target.Reader == nil || known.Lost() {
+	mayRun := f.store.queryBlocked(f.def.Query) == nil // checkQuery reports why not
+	if known != answer.Record.Served || f.target.Reader == nil || known.Lost() || !mayRun {
 		return nil
 	}
 	passes := &known.Passes
@@ -66,7 +67,7 @@ func (f *fill) reconcile(ctx context.Context, answer *record.Answer, known *reco
 // store's turn.
 func (f *fill) awaitBackground(ctx context.Context, answer *record.Answer) bool {
 	pace := f.store.backgroundPacer
-	if pace == nil || !answer.Background || !answer.Record.BackgroundDue(answer.Now) || f.store.queryBlocked(f.def.Query) != nil {
+	if pace == nil || !answer.Background || !answer.Record.BackgroundDue(answer.Now) {
 		return false
 	}
 	return answer.Record.Served.Distrusted(answer.Now) || pace.budget.pauseFor(pace, 0) == 0 && pace.budget.awaitStart(ctx)
@@ -159,6 +160,10 @@ func (p *pass) runUntilReplaced(ctx context.Context) error {
 }
 
 func (p *pass) run(ctx context.Context) error {
+	// A retry can rest for hours, and status must not show the last attempt's error meanwhile.
+	if p.stored.Background() {
+		p.fill.store.setLastError("reconcile "+p.fill.name, nil)
+	}
 	if err := p.fill.documents.Await(ctx, p.stored.Commits()); err != nil {
 		return err
 	}

@@ -184,3 +184,21 @@ func TestBackgroundPass_DeletesNothingAheadOfALaggingPipeline(t *testing.T) {
 		}
 	})
 }
+
+func TestBackgroundPass_ShowsNoErrorOfAnEarlierAttempt(t *testing.T) {
+	withBackground(t, 10, func(t *testing.T, r *passFixture) {
+		s := r.fill.store
+		r.record.Served.Passes.Current, s.queryErr = &record.Pass{ID: 1}, errNotAnalyzed
+		if err := r.run(t.Context(), r.fill.reconcile); err != nil {
+			t.Errorf("got %v right after a restart, want that the pass waits for the analysis", err)
+		}
+		s.queryErr = nil
+		s.setLastError("reconcile "+r.fill.name, errors.New("the database was down"))
+		r.afterLoad = func() {
+			if len(s.lastErrors) > 0 {
+				t.Errorf("got %v during the retry, want no error", s.lastErrors)
+			}
+		}
+		r.nextPass()
+	})
+}
