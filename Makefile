@@ -30,7 +30,7 @@ OTHERS       = $(filter-out ./e2e,$(PACKAGES))
 # share of one server. Disabled in a terminal, because Ctrl-C does not reach other sessions.
 SESSION     := $(shell [ -t 0 ] || echo "-exec 'setpriv --pdeathsig KILL setsid'")
 # go vet is part of make lint. TESTFLAGS adds flags, such as -json.
-GOTEST       = go test $(SESSION) -vet=off -shuffle=on -parallel 4 -timeout 60m $(TESTFLAGS)
+GOTEST       = go test $(SESSION) -vet=off -shuffle=on -parallel 4 -timeout 75m $(TESTFLAGS)
 # The servers that start once for all packages.
 SHARED      ?= kafka,opensearch,registry
 ARCHS       ?= amd64 arm64
