@@ -126,6 +126,9 @@ func (b *bench) compareStores(ctx context.Context) (_ string, err error) {
 	sides := b.storeSides()
 	rounds := make([][]figures, len(sides))
 	for round := range b.o.rounds + 1 {
+		if round == 0 && b.o.has(partBackground) { // a pass follows a whole initial load anyway
+			continue
+		}
 		for turn := range sides {
 			i := (turn + round) % len(sides)
 			s := &shop{index: index{engine.URL(), fmt.Sprintf("shop%d%d", round, i)}, server: b.db.(*postgres).server, products: b.o.products}

@@ -27,13 +27,8 @@ const (
 // backgroundSides returns a column for each value of -shares.
 func (b *bench) backgroundSides() (sides []side) {
 	for share := range strings.SplitSeq(b.o.shares, ",") {
-		sides = append(sides, side{"`background_share: " + share + "`", func(ctx context.Context, s *shop) (figures, error) {
-			setup := storeSetup{delay: noDelay, backgroundShare: share}
-			if s.products < b.o.products { // the warm-up round
-				setup.backgroundShare = "100%"
-			}
-			return b.measureIndexer(b.starter(setup), (*shop).backgroundPass)(ctx, s)
-		}})
+		setup := storeSetup{delay: noDelay, backgroundShare: share}
+		sides = append(sides, side{"`background_share: " + share + "`", b.measureIndexer(b.starter(setup), (*shop).backgroundPass)})
 	}
 	return sides
 }
