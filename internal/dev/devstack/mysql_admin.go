@@ -132,12 +132,16 @@ func (m *MySQL) CreateDatabase(ctx context.Context, name string) error {
 
 // DropDatabase closes all connections that use a database, and drops it.
 func (m *MySQL) DropDatabase(ctx context.Context, name string) error {
-	users, err := m.Query(ctx, "", "SELECT id FROM information_schema.processlist WHERE db = "+literal(name))
+	// MySQL's information_schema.processlist fails while any running statement has an emoji.
+	users, err := m.Query(ctx, "", "SHOW PROCESSLIST")
 	if err != nil {
 		return fmt.Errorf("dropping database %s: %w", name, err)
 	}
 	for _, user := range users {
-		const gone = 1094
+		const database, gone = 3, 1094
+		if user[database] != name {
+			continue
+		}
 		var answer *mysql.MyError
 		if err := m.Exec(ctx, "", "KILL "+user[0]); err != nil && (!errors.As(err, &answer) || answer.Code != gone) {
 			return fmt.Errorf("dropping database %s: ending its users: %w", name, err)
