@@ -1,6 +1,7 @@
 package config_test
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -46,10 +47,16 @@ func TestParse_AcceptsExamplesInDocs(t *testing.T) {
 		t.Errorf("got %d files, want those of README.md, configuration.md (two) and mysql.md", len(files))
 	}
 	for name, file := range files {
-		if cfg, err := config.Parse(name, []byte(file), func(string) (string, bool) { return "secret", true }); err != nil {
+		if cfg, err := config.Parse(name, []byte(file), exampleVariable); err != nil {
 			t.Error(err)
 		} else if cfg.StoresProblem != nil {
 			t.Error(cfg.StoresProblem)
 		}
 	}
+}
+
+// exampleVariable gives every environment variable of the manual a plausible value.
+func exampleVariable(name string) (string, bool) {
+	values := map[string]string{"KAFKASYNC_LISTEN": "127.0.0.1:7480", "SEARCH_URL": "http://127.0.0.1:9200"}
+	return cmp.Or(values[name], "secret"), true
 }

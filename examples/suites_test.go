@@ -126,7 +126,7 @@ func (p *project) wantNone(t *testing.T, what, query string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer conn.Close(t.Context())
+	defer func() { _ = conn.Close(t.Context()) }()
 	rows, _ := conn.Query(t.Context(), query, p.database) // CollectRows returns the error
 	if names, err := pgx.CollectRows(rows, pgx.RowTo[string]); err != nil || len(names) > 0 {
 		t.Errorf("got the %s %q (%v), want none", what, names, err)
