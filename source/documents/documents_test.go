@@ -122,8 +122,13 @@ func TestLoad_RejectsOnlyTheBadKeyOrRow(t *testing.T) {
 
 func TestLoad_RejectsASlowRow(t *testing.T) {
 	onAll(t, func(t *testing.T, db database) {
-		db.run(t, "CREATE TABLE t (id int PRIMARY KEY, pause int)", "INSERT INTO t VALUES (1, 0), (2, 60)")
-		d := db.documents(t, "t", "SELECT id, (SELECT count(*) FROM t u WHERE u.id = t.id AND "+db.either("pg_sleep(pause)::text = ''", "SLEEP(pause) = 0")+") AS n FROM t")
+		// Each sleep is shorter than 5 s. MySQL's SLEEP wakes every 5 s, which is also the statement
+		// timeout, and misses a timeout that fires while it is awake (Interruptible_wait::wait).
+		db.run(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1), (2)",
+			"CREATE TABLE pauses (t int, seconds int)", "CREATE INDEX pauses_t ON pauses (t)",
+			"INSERT INTO pauses VALUES (1, 0)"+strings.Repeat(", (2, 3)", 20))
+		sleep := db.either("length(pg_sleep(seconds)::text)", "SLEEP(seconds)")
+		d := db.documents(t, "t", "SELECT id, (SELECT count("+sleep+") FROM pauses p WHERE p.t = t.id) AS n FROM t")
 		wantDocuments(t, d, "2", "refused: takes more than 5s")
 		wantDocuments(t, d, "1", `{"id":1,"n":1}`)
 	})
