@@ -163,13 +163,14 @@ func TestParse_RejectsInconsistentFlags(t *testing.T) {
 		"-rows 0", "-rounds 0", "-rows 10 -txs 11", "-rows 1000 -txs 10 -rate 100 -latency 10s", "-latency -1s", "-rest -1s",
 		"-only consume", "-only readers,consume", "-only latency -latency 0", "-only readers -rows 10",
 		"-source oracle", "-peer maxwell", "-peer debezium -only readers",
+		"-many 40", "-many 0x5", "-restarts 4x", "-brokers redpanda", "-only many -source mysql",
 		"-products 199", "-only stores,background", "-only stores -products 0", "-only stores -source mysql", "-peer pgsync -only commit", "-peer pgsync -only edits",
 	} {
 		if o, err := parse(strings.Fields(args), io.Discard); err == nil {
 			t.Errorf("got %+v for %s, want an error", o, args)
 		}
 	}
-	for _, args := range []string{"", "-only latency", "-only commit -peer debezium", "-rows 20001 -txs 0", "-only commit -rows 10", "-source mariadb", "-only stores -peer pgsync", "-only edits", "-only background"} {
+	for _, args := range []string{"", "-only latency", "-only commit -peer debezium", "-rows 20001 -txs 0", "-only commit -rows 10", "-source mariadb", "-only stores -peer pgsync", "-only edits", "-only background", "-only many,restarts -many 3x5,4x1 -brokers embedded"} {
 		if _, err := parse(strings.Fields(args), io.Discard); err != nil {
 			t.Errorf("got %v for %q", err, args)
 		}
@@ -201,6 +202,9 @@ func TestBench_RunsEndToEnd(t *testing.T) {
 		{"stores", "-rest 0 -peer pgsync -only stores -products 2000 -rounds 1", []string{
 			"| | kafkasync | edits | `kafka: embedded` | `delay: 10s` | two joins | `_bulk` alone | the database alone | PGSync 7.3 |",
 			"| " + categoryTime + " | ",
+		}},
+		{"many", "-rest 0 -only many,restarts -many 3x20 -restarts 3x20 -brokers embedded -rounds 1", []string{
+			"| | 3 stores of 20 rows, embedded |", "| " + manySharedEdit + " | ", "| SIGKILL" + restartWrites + " | ",
 		}},
 		// Only the part "readers" depends on the database. MariaDB stands in for MySQL, which takes
 		// longer to start.

@@ -34,6 +34,8 @@ type options struct {
 	peer                    string // peerDebezium, peerPGSync, or "" for none
 	format                  string // the message format of the rule
 	shares                  string // comma-separated values of background_share
+	manySizes, restartSizes string // comma-separated STORESxROWS
+	brokers                 string // comma-separated: kafka, embedded
 	out, binary             string
 	command                 string // the command line, for the report
 }
@@ -59,7 +61,7 @@ func parse(args []string, out io.Writer) (options, error) {
 	flags.SetOutput(out)
 	flags.IntVar(&o.rows, "rows", 1_000_000, "`rows` of the table, all changed by the bulk UPDATE, and messages of a topic")
 	flags.IntVar(&o.txs, "txs", 200_000, "`transactions` of one row each; 0: leave this part out")
-	flags.IntVar(&o.products, "products", 200_000, "`documents` of the store, which is measured on Postgres; 0: leave this part out")
+	flags.IntVar(&o.products, "products", 200_000, "`documents` of the store, which is measured on Postgres; 0: leave out all parts with stores")
 	flags.IntVar(&o.rounds, "rounds", 3, "how `often` all is measured; the median counts")
 	flags.IntVar(&o.rate, "rate", 1000, "transactions a second while the latency is measured")
 	flags.DurationVar(&o.latency, "latency", 20*time.Second, "how long the latency is measured in each round; 0: leave this part out")
@@ -68,6 +70,9 @@ func parse(args []string, out io.Writer) (options, error) {
 	flags.StringVar(&o.format, "format", "json", "the `format` of the values, in all parts but stores: json, avro, protobuf or json_schema")
 	flags.StringVar(&o.only, "only", "", "measure these `parts` alone, with commas between: "+strings.Join(partNames(), ", "))
 	flags.StringVar(&o.shares, "shares", "100%,1%", "the `values` of background_share in the part "+partBackground+", which runs only alone")
+	flags.StringVar(&o.manySizes, "many", "40x2000,200x20", "the `sizes` of the part "+partMany+", as STORESxROWS with commas between")
+	flags.StringVar(&o.restartSizes, "restarts", "40x2000", "the `sizes` of the part "+partRestarts+", like -many")
+	flags.StringVar(&o.brokers, "brokers", "kafka,embedded", "the `brokers` of the parts "+partMany+" and "+partRestarts)
 	flags.StringVar(&o.peer, "peer", "", "measure another `program` too: "+peerDebezium+" in the parts commit and latency, "+peerPGSync+" in stores")
 	flags.StringVar(&o.out, "out", "bench/out/result.md", "write the result into this `file` as well; \"\": nowhere")
 	flags.StringVar(&o.binary, "binary", "", "measure this kafkasync `program` instead of one built now")
@@ -81,7 +86,7 @@ func parse(args []string, out io.Writer) (options, error) {
 		}
 		o.command += " " + a
 	}
-	return o, o.check()
+	return o, errors.Join(o.check(), o.checkFleets())
 }
 
 func (o options) check() error {

@@ -114,15 +114,32 @@ func (b *bench) storeSides() []side {
 	return sides
 }
 
-// compareStores measures all sides in each round, and returns the report. Round 0 only warms up the
-// JVMs of Kafka and OpenSearch.
-func (b *bench) compareStores(ctx context.Context) (_ string, err error) {
+// compareStores measures the parts that need OpenSearch, and returns their report.
+func (b *bench) compareStores(ctx context.Context) (report string, err error) {
 	b.progressf("starting OpenSearch")
 	engine, err := devstack.StartOpenSearchWith(ctx, "-Xms1g -Xmx1g")
 	if err != nil {
 		return "", err
 	}
 	defer func() { err = errors.Join(err, engine.Close()) }()
+	if b.o.hasShop() {
+		if report, err = b.compareShops(ctx, engine); err != nil {
+			return "", err
+		}
+	}
+	for _, p := range b.o.fleetParts() {
+		text, err := b.compareFleets(ctx, engine, p)
+		if err != nil {
+			return "", err
+		}
+		report += text
+	}
+	return report, nil
+}
+
+// compareShops measures all sides in each round, and returns the report. Round 0 only warms up the
+// JVMs of Kafka and OpenSearch.
+func (b *bench) compareShops(ctx context.Context, engine *devstack.OpenSearch) (string, error) {
 	sides := b.storeSides()
 	rounds := make([][]figures, len(sides))
 	for round := range b.o.rounds + 1 {

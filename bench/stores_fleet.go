@@ -1,0 +1,236 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack"
+)
+
+const fleetUsers = `
+	CREATE TABLE users (id int PRIMARY KEY, name text);
+	INSERT INTO users SELECT n, 'User ' || n FROM generate_series(1, 1000) n;
+	ALTER TABLE users REPLICA IDENTITY FULL`
+
+const fleetTable = `
+	CREATE TABLE t%[1]d (id int PRIMARY KEY, title text, user_id int);
+	INSERT INTO t%[1]d SELECT n, 'Title ' || n, 1 + n %% 1000 FROM generate_series(1, %[2]d) n;
+	CREATE INDEX ON t%[1]d (user_id)`
+
+const fleetConfig = `
+name: %[1]s
+data_dir: %[2]s
+http: {listen: %[3]q, token: %[4]s}
+kafka: %[5]s
+pipelines:
+  - name: %[1]s
+    source: {postgres: {url: %[6]q}}
+%[7]s
+stores:
+`
+
+const fleetStore = `  - name: s%[1]d
+    table: public.t%[1]d
+    query: SELECT t.id, t.title, u.name AS author FROM t%[1]d t LEFT JOIN users u ON u.id = t.user_id
+    opensearch: {url: %[2]q, index: %[3]s, settings: %[4]q}
+`
+
+// fleet is a database and a node with many stores, for one round.
+type fleet struct {
+	shop
+	fleetSize
+	*indexer
+	bench        *bench
+	embedded     bool
+	backfillRate string // "" for the default
+
+	file    string // the config file
+	process *devstack.Process
+}
+
+// with creates the database, loads the stores, measures, and removes the database and the indexes.
+func (f *fleet) with(ctx context.Context, measure func(*fleet, context.Context, figures) error) (_ figures, err error) {
+	f.server = f.bench.db.(*postgres).server
+	if err := f.server.CreateDatabase(ctx, f.name); err != nil {
+		return nil, err
+	}
+	if f.conn, err = pgx.Connect(ctx, f.server.URL(f.name)); err != nil {
+		return nil, fmt.Errorf("connecting to Postgres: %w", err)
+	}
+	defer func() { err = errors.Join(err, f.close(ctx), f.server.DropDatabase(ctx, f.name), f.remove(ctx)) }()
+	if err := errors.Join(f.createTables(ctx), f.configure(ctx), f.bench.awaitIdle(ctx)); err != nil {
+		return nil, err
+	}
+	if err := f.start(ctx); err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, f.process.End(syscall.SIGKILL)) }()
+	if err := f.awaitLoaded(ctx); err != nil {
+		return nil, fmt.Errorf("loading the stores: %w", err)
+	}
+	got := figures{loadTime: time.Since(f.began).Seconds()}
+	used, err := f.usage()
+	if err != nil {
+		return nil, err
+	}
+	got[loadCPU] = used.cpu.Seconds()
+	return got, measure(f, ctx, got)
+}
+
+func (f *fleet) createTables(ctx context.Context) error {
+	statements := []string{fleetUsers}
+	for i := range f.stores {
+		statements = append(statements, fmt.Sprintf(fleetTable, i, f.rows))
+	}
+	for _, sql := range append(statements, "VACUUM ANALYZE", "CHECKPOINT") {
+		if err := f.exec(ctx, sql); err != nil {
+			return fmt.Errorf("creating the tables: %w", err)
+		}
+	}
+	return nil
+}
+
+// storeIndex returns the alias of a store. No alias is a prefix of another store's indexes.
+func (f *fleet) storeIndex(i int) index { return index{f.engine, fmt.Sprintf("%s-s%dx", f.name, i)} }
+
+func (f *fleet) configure(ctx context.Context) error {
+	address, err := devstack.FreeAddress(ctx)
+	if err != nil {
+		return err
+	}
+	f.file, f.indexer = filepath.Join(f.bench.dir, f.name+".yaml"), &indexer{node: &program{address: address}}
+	brokers, rate := fmt.Sprintf("{brokers: [%q]}", f.bench.kafka.Brokers()), ""
+	if f.embedded {
+		brokers = "embedded"
+	}
+	if f.backfillRate != "" {
+		rate = "    backfill_rate: " + f.backfillRate
+	}
+	text := fmt.Appendf(nil, fleetConfig, f.name, f.file+".data", address, token, brokers, f.server.URL(f.name), rate)
+	for i := range f.stores {
+		text = fmt.Appendf(text, fleetStore, i, f.engine, f.storeIndex(i).name, f.file+".json")
+	}
+	settings := []byte(`{"settings": {"number_of_replicas": 0}}`)
+	if err := errors.Join(os.WriteFile(f.file, text, 0o600), os.WriteFile(f.file+".json", settings, 0o600)); err != nil {
+		return fmt.Errorf("writing the config file: %w", err)
+	}
+	return nil
+}
+
+// start starts the node, which also runs the stores.
+func (f *fleet) start(ctx context.Context) error {
+	f.began = time.Now()
+	started, err := devstack.StartProcess("kafkasync", exec.CommandContext(ctx, f.bench.binary, "run", "-c", f.file), f.file+".log")
+	if err == nil {
+		f.process, f.alive = started, process{started}.alive
+	}
+	return err
+}
+
+// awaitLoaded waits until every store has its alias, and checks the number of documents.
+func (f *fleet) awaitLoaded(ctx context.Context) error {
+	all := index{f.engine, f.name + "-*x"}
+	err := poll(ctx, f.indexer, 100*time.Millisecond, func() (bool, error) {
+		aliases, err := index{f.engine, "_cat"}.call(ctx, http.MethodGet, "/aliases/"+all.name+"?h=alias", nil)
+		return len(bytes.Fields(aliases)) == f.stores, err
+	})
+	if err != nil {
+		return err
+	}
+	return all.await(ctx, f.indexer, "*", f.stores*f.rows)
+}
+
+// awaitAll polls one document of every store until each contains text.
+func (f *fleet) awaitAll(ctx context.Context, id int, text string) error {
+	var pending []string
+	for i := range f.stores {
+		pending = append(pending, fmt.Sprintf(`{"_index": %q, "_id": "%d"}`, f.storeIndex(i).name, id))
+	}
+	return poll(ctx, f.indexer, 10*time.Millisecond, func() (bool, error) {
+		body, err := index{f.engine, "_mget"}.call(ctx, http.MethodPost, "", []byte(`{"docs": [`+strings.Join(pending, ",")+`]}`))
+		var found struct{ Docs []json.RawMessage }
+		if err = errors.Join(err, json.Unmarshal(body, &found)); err != nil || len(found.Docs) != len(pending) {
+			return false, errors.Join(err, fmt.Errorf("got %d documents, want %d", len(found.Docs), len(pending)))
+		}
+		var stale []string
+		for i, doc := range found.Docs {
+			if !bytes.Contains(doc, []byte(text)) {
+				stale = append(stale, pending[i])
+			}
+		}
+		pending = stale
+		return len(pending) == 0, nil
+	})
+}
+
+// waitFor repeats `store wait` for one store until the wait succeeds.
+func (f *fleet) waitFor(ctx context.Context, store int) error {
+	return poll(ctx, f.indexer, 20*time.Millisecond, func() (bool, error) {
+		code, err := f.node.call(ctx, http.MethodPost, fmt.Sprintf("/api/stores/s%d/wait", store), struct{}{}, &api.Result{})
+		if err == nil && code != http.StatusOK && code < http.StatusInternalServerError {
+			err = fmt.Errorf("waiting for store s%d: got the status %d", store, code)
+		}
+		return code == http.StatusOK, err
+	})
+}
+
+func (f *fleet) waitForAll(ctx context.Context) error {
+	const concurrent = 8
+	errs := make(chan error)
+	for first := range concurrent {
+		go func() {
+			var err error
+			for i := first; i < f.stores && err == nil; i += concurrent {
+				err = f.waitFor(ctx, i)
+			}
+			errs <- err
+		}()
+	}
+	var err error
+	for range concurrent {
+		err = errors.Join(err, <-errs)
+	}
+	return err
+}
+
+// fleetUsage is what the node and its child processes use together.
+type fleetUsage struct {
+	cpu     time.Duration
+	threads int
+	peak    int64 // bytes
+}
+
+func (f *fleet) usage() (u fleetUsage, err error) {
+	for pids := []int{f.process.PID()}; len(pids) > 0; pids = pids[1:] {
+		cpu, cpuErr := cpuTime(pids[0])
+		peak, peakErr := peakMemory(pids[0])
+		threads, globErr := filepath.Glob(fmt.Sprintf("/proc/%d/task/[0-9]*", pids[0]))
+		if err := errors.Join(cpuErr, peakErr, globErr); err != nil {
+			return u, err
+		}
+		u.cpu, u.peak, u.threads = u.cpu+cpu, u.peak+peak, u.threads+len(threads)
+		for _, thread := range threads {
+			children, _ := os.ReadFile(filepath.Join(thread, "children")) // the thread may have exited
+			for child := range strings.FieldsSeq(string(children)) {
+				if pid, err := strconv.Atoi(child); err == nil {
+					pids = append(pids, pid)
+				}
+			}
+		}
+	}
+	return u, nil
+}

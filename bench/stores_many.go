@@ -1,0 +1,243 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/dev/devstack"
+)
+
+// These parts run one node with many stores, whose queries all join the same table.
+const (
+	partMany     = "many"
+	partRestarts = "restarts"
+)
+
+// The lines of the report of partMany.
+const (
+	loadTime       = "from the start until all stores are loaded, s"
+	loadCPU        = "kafkasync's CPU time until then, s"
+	manyIdleCPU    = "idle, % of a core"
+	manyThreads    = "threads"
+	manySessions   = "database connections"
+	manyEdit       = "one edit, p50 ms"
+	manySharedEdit = "a changed row that all stores read, p50 ms"
+	manyWait       = "`store wait` for one store after one edit, p50 ms"
+)
+
+// The lines of the report of partRestarts, after the name of the signal.
+const (
+	restartStop    = ": until the process has exited, s"
+	restartArrived = ": from the start until one change per store has arrived, s"
+	restartCurrent = ": from the start until `store wait` has succeeded for all stores, s"
+	restartWrites  = ": documents written"
+)
+
+// settleTime is how long the work that follows a start may go on before the stores count as idle.
+const settleTime = 15 * time.Second
+
+// fleetSize is a number of stores, and the number of rows of each.
+type fleetSize struct{ stores, rows int }
+
+// parseSizes parses a list such as "40x2000,200x20".
+func parseSizes(list string) (sizes []fleetSize, err error) {
+	for text := range strings.SplitSeq(list, ",") {
+		left, right, _ := strings.Cut(text, "x")
+		stores, storesErr := strconv.Atoi(left)
+		rows, rowsErr := strconv.Atoi(right)
+		if storesErr != nil || rowsErr != nil || stores < 1 || rows < 1 {
+			return nil, fmt.Errorf("the size %q: want STORESxROWS, such as 40x2000", text)
+		}
+		sizes = append(sizes, fleetSize{stores, rows})
+	}
+	return sizes, nil
+}
+
+// checkFleets validates the flags of partMany and partRestarts.
+func (o options) checkFleets() error {
+	for broker := range strings.SplitSeq(o.brokers, ",") {
+		if broker != "kafka" && broker != "embedded" {
+			return fmt.Errorf("-brokers is %q: want kafka, embedded or both", o.brokers)
+		}
+	}
+	_, manyErr := parseSizes(o.manySizes)
+	_, restartErr := parseSizes(o.restartSizes)
+	return errors.Join(manyErr, restartErr)
+}
+
+// fleetPart is partMany or partRestarts.
+type fleetPart struct {
+	name, title, sizes string
+	backfillRate       string // "" for the default
+	lines              []storeLine
+	measure            func(*fleet, context.Context, figures) error
+}
+
+func (o options) fleetParts() []fleetPart {
+	restarts := []storeLine{{loadTime, " %.1f"}}
+	for _, signal := range []string{"SIGTERM", "SIGKILL"} {
+		restarts = append(restarts, storeLine{signal + restartStop, " %.1f"}, storeLine{signal + restartArrived, " %.1f"},
+			storeLine{signal + restartCurrent, " %.1f"}, storeLine{signal + restartWrites, " %.0f"})
+	}
+	many := []storeLine{
+		{loadTime, " %.1f"},
+		{loadCPU, " %.1f"},
+		{manyIdleCPU, " %.1f"},
+		{manyThreads, " %.0f"},
+		{manySessions, " %.0f"},
+		{storeMemory, " %.0f"},
+		{manyEdit, " %.0f"},
+		{manySharedEdit, " %.0f"},
+		{manyWait, " %.0f"},
+	}
+	return slices.DeleteFunc([]fleetPart{
+		{partMany, "Many stores on one node", o.manySizes, "", many, (*fleet).steadyState},
+		{partRestarts, "Restarts, with `backfill_rate: max`", o.restartSizes, "max", restarts, (*fleet).restarts},
+	}, func(p fleetPart) bool { return !o.has(p.name) })
+}
+
+// compareFleets measures a part for each size and broker, and returns the report.
+func (b *bench) compareFleets(ctx context.Context, engine *devstack.OpenSearch, p fleetPart) (string, error) {
+	sizes, err := parseSizes(p.sizes)
+	if err != nil {
+		return "", err
+	}
+	var columns []string
+	var results [][]figures // by column and round
+	for _, size := range sizes {
+		for broker := range strings.SplitSeq(b.o.brokers, ",") {
+			column := fmt.Sprintf("%d stores of %d rows, %s", size.stores, size.rows, broker)
+			var rounds []figures
+			for round := 1; round <= b.o.rounds; round++ {
+				f := &fleet{bench: b, fleetSize: size, embedded: broker == "embedded", backfillRate: p.backfillRate}
+				f.engine, f.name = engine.URL(), fmt.Sprintf("%s%dr%d", p.name, len(columns), round)
+				got, err := f.with(ctx, p.measure)
+				if err != nil {
+					return "", fmt.Errorf("round %d of the %s: %s: %w", round, p.name, column, err)
+				}
+				for _, line := range slices.Sorted(maps.Keys(got)) {
+					b.progressf("round %d: %s: %s: %.1f", round, column, line, got[line])
+				}
+				rounds = append(rounds, got)
+			}
+			columns, results = append(columns, column), append(results, rounds)
+		}
+	}
+	return fleetReport(p, columns, results), nil
+}
+
+// fleetReport returns a table with the medians of the rounds.
+func fleetReport(p fleetPart, columns []string, results [][]figures) string {
+	var text strings.Builder
+	fmt.Fprintf(&text, "\n%s:\n\n| | %s |\n|---%s|\n", p.title, strings.Join(columns, " | "), strings.Repeat("|---", len(columns)))
+	for _, line := range p.lines {
+		text.WriteString("| " + line.name + " |")
+		for _, rounds := range results {
+			fmt.Fprintf(&text, line.format+" |", middle(sorted(rounds, func(f figures) float64 { return f[line.name] })))
+		}
+		text.WriteString("\n")
+	}
+	return text.String()
+}
+
+// steadyState measures the idle stores, and then single changes.
+func (f *fleet) steadyState(ctx context.Context, got figures) error {
+	const span = 30 * time.Second
+	if err := sleep(ctx, settleTime); err != nil {
+		return err
+	}
+	before, err := f.usage()
+	if err = errors.Join(err, sleep(ctx, span)); err != nil {
+		return err
+	}
+	after, err := f.usage()
+	var sessions float64
+	const count = "SELECT count(*) - 1 FROM pg_stat_activity WHERE datname = current_database()"
+	if err = errors.Join(err, f.conn.QueryRow(ctx, count).Scan(&sessions)); err != nil {
+		return fmt.Errorf("measuring the idle stores: %w", err)
+	}
+	got[manyIdleCPU] = 100 * (after.cpu - before.cpu).Seconds() / span.Seconds()
+	got[manyThreads], got[manySessions] = float64(after.threads), sessions
+	if err := f.edits(ctx, got); err != nil {
+		return err
+	}
+	after, err = f.usage()
+	got[storeMemory] = megabytes(after.peak)
+	return err
+}
+
+func (f *fleet) edits(ctx context.Context, got figures) (err error) {
+	const edit = "UPDATE t0 SET title = '%s' WHERE id = 1"
+	got[manyEdit], err = f.medianAfter(ctx, edit, func(text string) error {
+		return f.storeIndex(0).awaitText(ctx, f.indexer, 1, text)
+	})
+	if err != nil {
+		return fmt.Errorf("editing a row: %w", err)
+	}
+	// Row 1 of every table belongs to user 2.
+	got[manySharedEdit], err = f.medianAfter(ctx, "UPDATE users SET name = 'user %s' WHERE id = 2", func(text string) error {
+		return f.awaitAll(ctx, 1, "user "+text)
+	})
+	if err != nil {
+		return fmt.Errorf("editing a row that all stores read: %w", err)
+	}
+	got[manyWait], err = f.medianAfter(ctx, edit, func(string) error { return f.waitFor(ctx, 0) })
+	return err
+}
+
+// restarts ends the node with each signal, changes one row of each store, and starts the node
+// again.
+func (f *fleet) restarts(ctx context.Context, got figures) error {
+	if err := errors.Join(f.waitForAll(ctx), sleep(ctx, settleTime)); err != nil {
+		return err
+	}
+	if err := f.restart(ctx, "SIGTERM", syscall.SIGTERM, got); err != nil {
+		return fmt.Errorf("restarting after SIGTERM: %w", err)
+	}
+	if err := f.restart(ctx, "SIGKILL", syscall.SIGKILL, got); err != nil {
+		return fmt.Errorf("restarting after SIGKILL: %w", err)
+	}
+	return nil
+}
+
+func (f *fleet) restart(ctx context.Context, name string, signal syscall.Signal, got figures) error {
+	all := index{f.engine, f.name + "-*"}
+	before, err := all.writes(ctx)
+	if err != nil {
+		return err
+	}
+	began := time.Now()
+	if err := f.process.End(signal); err != nil {
+		return err
+	}
+	got[name+restartStop] = time.Since(began).Seconds()
+	for i := range f.stores {
+		if err := f.exec(ctx, fmt.Sprintf("UPDATE t%d SET title = 'after %s' WHERE id = %d", i, name, f.rows)); err != nil {
+			return err
+		}
+	}
+	if err := f.start(ctx); err != nil {
+		return err
+	}
+	if err := f.awaitAll(ctx, f.rows, "after "+name); err != nil {
+		return err
+	}
+	got[name+restartArrived] = time.Since(f.began).Seconds()
+	if err := f.waitForAll(ctx); err != nil {
+		return err
+	}
+	got[name+restartCurrent] = time.Since(f.began).Seconds()
+	if err := sleep(ctx, settleTime); err != nil {
+		return err
+	}
+	after, err := all.writes(ctx)
+	got[name+restartWrites] = float64(after - before)
+	return err
+}
