@@ -129,7 +129,7 @@ func TestReport_ComparesPeersWithinRound(t *testing.T) {
 		r.latencies[ours] = append(r.latencies[ours], latency{p50: n * time.Millisecond, p99: 2 * n * time.Millisecond})
 	}
 	got := r.markdown()
-	for _, want := range []string{"| " + ours + " | 333 | 3.0 | 50 | 3.0 | 6.0 |\n", "| peer | 83 (4.0) | 15.0 (5.0) | 100 (2.0) | 18.0 (6.0) | 42.0 (7.0) |\n"} {
+	for _, want := range []string{"| " + ours + " | 333 | 3.0 | 50 | 3.0 | 6.0 | | |\n", "| peer | 83 (4.0) | 15.0 (5.0) | 100 (2.0) | 18.0 (6.0) | 42.0 (7.0) | | |\n"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("got\n%s\nwant %q in it", got, want)
 		}

@@ -4,11 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os/exec"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
@@ -133,6 +136,21 @@ func (*bench) meanwhile(ctx context.Context, stop context.CancelCauseFunc, run p
 		cancel()
 		<-done
 	}
+}
+
+// occupyCores runs a busy loop for each core until ctx ends. The loops are processes, because
+// goroutines would delay the writers and the consumer of this process more than the program.
+func occupyCores(ctx context.Context, _ process) error {
+	for range runtime.NumCPU() {
+		loop := exec.CommandContext(ctx, "sh", "-c", "while :; do :; done")
+		loop.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+		if err := loop.Start(); err != nil {
+			return fmt.Errorf("starting a busy loop: %w", err)
+		}
+		defer loop.Wait() //nolint:errcheck // the loop is killed when ctx ends
+	}
+	<-ctx.Done()
+	return nil
 }
 
 // consume records when each message arrives. It sends to warm for each message of warmUp.

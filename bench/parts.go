@@ -171,6 +171,11 @@ func (b *bench) addLatency(ctx context.Context, round int, r *result) error {
 		}
 		b.progressf("round %d: latency: %s: %s", round, p.name, l)
 		r.latencies[p.name] = append(r.latencies[p.name], l)
+		if l, err = b.measureLatency(ctx, p.start, updateOneSQL, occupyCores); err != nil {
+			return err
+		}
+		b.progressf("round %d: latency with busy cores: %s: %s", round, p.name, l)
+		r.busy[p.name] = append(r.busy[p.name], l)
 		return nil
 	})
 }

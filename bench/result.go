@@ -46,13 +46,14 @@ type result struct {
 	programs  []string // the publishers, kafkasync first
 	lines     []*line
 	latencies map[string][]latency // by program and round; empty if not measured
+	busy      map[string][]latency // the same, while other processes keep all cores busy
 	touched   []latency            // of touched rows
 	beside    []latency            // of changed rows, during backfills at the default rate
 	unlimited []latency            // the same, during backfills without a limit
 }
 
 func newResult(about [][2]string) *result {
-	return &result{about: about, latencies: map[string][]latency{}}
+	return &result{about: about, latencies: map[string][]latency{}, busy: map[string][]latency{}}
 }
 
 func (r *result) add(workload, reader string, s sample) {
@@ -121,6 +122,7 @@ func (r *result) markdown() string {
 	r.readers(&text)
 	r.peers(&text)
 	latencyOf(&text, r.latencies[ours], "")
+	latencyOf(&text, r.busy[ours], ", while other processes kept all cores busy")
 	latencyOf(&text, r.touched, " about a row that the written one touches")
 	latencyOf(&text, r.beside, fmt.Sprintf(", while backfills of the table went on at %d rows a second, as they do by default", defaultBackfillRate))
 	latencyOf(&text, r.unlimited, ", while they went on at full speed")
@@ -215,12 +217,17 @@ func measures() []measure {
 	trip := func(f func(latency) float64) func(*result, string) []float64 {
 		return func(r *result, program string) []float64 { return each(r.latencies[program], f) }
 	}
+	busy := func(f func(latency) float64) func(*result, string) []float64 {
+		return func(r *result, program string) []float64 { return each(r.busy[program], f) }
+	}
 	return []measure{
 		{"rows/s after COMMIT", "%.0f", commit(sample.rate), true},
 		{"CPU us/row", "%.1f", commit(func(s sample) float64 { return s.perRow(s.cpu) }), false},
 		{"peak memory MB", "%.0f", commit(func(s sample) float64 { return megabytes(s.peak) }), false},
 		{"p50 ms", "%.1f", trip(func(l latency) float64 { return milliseconds(l.p50) }), false},
 		{"p99 ms", "%.1f", trip(func(l latency) float64 { return milliseconds(l.p99) }), false},
+		{"p50 ms, cores busy", "%.1f", busy(func(l latency) float64 { return milliseconds(l.p50) }), false},
+		{"p99 ms, cores busy", "%.1f", busy(func(l latency) float64 { return milliseconds(l.p99) }), false},
 	}
 }
 

@@ -10,7 +10,7 @@
 // A Sink has two goroutines. The caller's goroutine, inside Publish, owns the Sink and hands
 // records to librdkafka, several hundred per call. The watcher runs from Open to
 // Close and polls librdkafka for delivery reports, many in one call, errors and log
-// lines. They share only the window.
+// lines. They share only the window. Each additional producer (see lanes.go) has a watcher too.
 package kafka
 
 import (
@@ -40,7 +40,7 @@ type Options struct {
 	// a *kafkasync.Fault. It receives nil when acknowledgements resume, or on Close. It must not
 	// block.
 	Notify func(error)
-	// Appended, if set, is called on the watcher's goroutine with the newest broker timestamp
+	// Appended, if set, is called on a watcher's goroutine with the newest broker timestamp
 	// (LogAppendTime) among each poll's acknowledged records. It must not block. A record that was
 	// resent after a lost response keeps the time of its first arrival, so a timestamp may be old.
 	Appended func(at time.Time)
@@ -51,16 +51,18 @@ type Options struct {
 
 // Sink publishes to Kafka. It is not safe for concurrent use.
 type Sink struct {
-	cfg    Config
-	log    *slog.Logger
-	notify func(error)
-	bound  int64
+	cfg      Config
+	log      *slog.Logger
+	notify   func(error)
+	appended func(time.Time)
+	bound    int64
 
 	producer *rdkafka.Producer
 	admin    *rdkafka.Admin // a separate client that describes and creates topics
 	files    rdkafka.Files  // certificate files as of the clients' creation
 	window   *window
 	watched  chan struct{} // closed when the watcher has ended
+	lanes    chan *lanes   // holds the lanes, except while they connect
 	broken   error         // the first failure; nothing is published after it
 
 	topicsMu sync.Mutex                // held to modify topics, and by other goroutines to read it
@@ -101,10 +103,11 @@ func Open(_ context.Context, cfg Config, opts Options) (*Sink, error) {
 		return nil, err
 	}
 	s := &Sink{
-		cfg: cfg, log: opts.Logger, notify: opts.Notify, bound: opts.InFlight,
+		cfg: cfg, log: opts.Logger, notify: opts.Notify, appended: opts.Appended, bound: opts.InFlight,
 		producer: producer, admin: admin, files: files, window: newWindow(), watched: make(chan struct{}),
-		topics: make(map[string]*rdkafka.Topic),
+		topics: make(map[string]*rdkafka.Topic), lanes: make(chan *lanes, 1),
 	}
+	s.lanes <- &lanes{topics: map[string]laneTopic{}}
 	go func() {
 		defer close(s.watched)
 		watch(producer, s.window, s.log, opts.Appended)
@@ -124,7 +127,10 @@ func (s *Sink) Close() error {
 	s.window.closed.Store(true)
 	s.producer.Interrupt() // ends the watcher's Poll, so that it sees closed
 	<-s.watched
-	s.producer.Close()
+	var closing sync.WaitGroup
+	closing.Go(s.producer.Close)
+	rdkafka.Release(func() { (<-s.lanes).close() })
+	closing.Wait()
 	return nil
 }
 

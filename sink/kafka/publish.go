@@ -48,6 +48,11 @@ func (s *Sink) Partition(m *kafkasync.Message) int32 {
 func (s *Sink) publish(ctx context.Context, msgs []kafkasync.Message) error {
 	s.stall = stall{acked: s.window.acked.Load(), since: time.Now()}
 	s.batch.reset() // a failed call may have left records in it
+	partitions := s.partitionsToSpread(msgs)
+	if l := s.readyLanes(partitions); l != nil {
+		return s.spread(ctx, l, partitions)
+	}
+	s.batch.producer = s.producer
 	for i := range msgs {
 		m := &msgs[i]
 		topic, err := s.topic(ctx, m.Topic)
@@ -122,7 +127,7 @@ func (s *Sink) produceBatch(ctx context.Context) error {
 		// Add before Produce, because the watcher may subtract a record's cost before Produce
 		// returns.
 		s.window.held.Add(b.cost)
-		n, err := s.producer.Produce(&b.records, taken)
+		n, err := b.producer.Produce(&b.records, taken)
 		taken += n
 		b.cost = b.records.Cost(taken)
 		held := s.window.held.Add(-b.cost)
@@ -131,7 +136,7 @@ func (s *Sink) produceBatch(ctx context.Context) error {
 		}
 		if errors.Is(err, rdkafka.ErrAlone) {
 			if held == 0 { // nothing is in flight that the record could wait for
-				s.producer.Drained()
+				b.producer.Drained()
 			}
 			if err := s.wait(ctx, max(0, held-1)); err != nil {
 				return err
@@ -169,10 +174,11 @@ func (s *Sink) wait(ctx context.Context, low int64) error {
 			return fmt.Errorf("waiting for Kafka's acknowledgements: %w", context.Cause(ctx))
 		}
 		// If Flush returns true, the watcher has polled all reports, and signals wake once it has
-		// counted them.
+		// counted them. But a lane may still be waiting for Kafka.
 		if s.producer.Flush(flushFor) {
 			select {
 			case <-w.wake:
+			case <-time.After(flushFor):
 			case <-ctx.Done():
 			}
 		}

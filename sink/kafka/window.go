@@ -82,6 +82,7 @@ const (
 
 // batch holds the records of the next call to librdkafka.
 type batch struct {
+	producer *rdkafka.Producer // the owner of the records' topic handles
 	records  rdkafka.Batch
 	messages []*kafkasync.Message // the message of each record
 	cost     int64                // of the records that librdkafka has not taken yet

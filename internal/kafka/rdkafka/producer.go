@@ -120,6 +120,12 @@ func (t *Topic) Ends() (ends []int64) {
 	}
 }
 
+// MergeEnd raises a partition's end offset to that of another producer's handle of the topic, or
+// adopts its mark of a truncated log. It must not run concurrently with Produce.
+func (t *Topic) MergeEnd(from *Topic, partition int32) {
+	C.ks_merge_end(t.handle, from.handle, C.int32_t(partition))
+}
+
 // Name is the topic's name.
 func (t *Topic) Name() string { return t.name }
 

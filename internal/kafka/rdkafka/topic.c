@@ -113,6 +113,17 @@ int ks_recall(ks_topic *t, int32_t partition, int64_t end) {
   return s != NULL;
 }
 
+void ks_merge_end(ks_topic *t, ks_topic *from, int32_t partition) {
+  int64_t end = ks_end(from, partition);
+  if (end == INT64_MIN)
+    return;
+  pthread_mutex_lock(&t->lock);
+  ks_partition_state *s = ks_state(t, partition);
+  if (s && s->end >= 0 && (end < 0 || end > s->end))
+    s->end = end;
+  pthread_mutex_unlock(&t->lock);
+}
+
 void ks_drained(ks_topic *t) {
   pthread_mutex_lock(&t->lock);
   for (int32_t i = 0; i < t->known; i++)

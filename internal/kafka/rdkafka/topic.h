@@ -58,6 +58,9 @@ int ks_acked(ks_topic *t, int32_t partition, int64_t first, int64_t last);
 int64_t ks_end(ks_topic *t, int32_t partition);
 int ks_recall(ks_topic *t, int32_t partition, int64_t end);
 
+// ks_merge_end implements Topic.MergeEnd.
+void ks_merge_end(ks_topic *t, ks_topic *from, int32_t partition);
+
 // ks_drained notes that no record is in flight, so that none has to wait any more.
 void ks_drained(ks_topic *t);
 

@@ -1,0 +1,184 @@
+package kafka
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+)
+
+// librdkafka sends one produce request per partition (confluentinc/librdkafka#1700), and a broker
+// handles the requests of a connection one at a time. A batch of a few changes for each of 12
+// partitions therefore takes 12 round trips. Lanes are additional producers that send such a batch
+// over parallel connections.
+//
+// The order within a partition holds, because all of a batch's records for a partition use one
+// producer, and Publish returns only after all producers have their acknowledgements.
+const (
+	laneCount = 5
+	// minSpreadPartitions is the number of partitions from which a batch is worth spreading.
+	minSpreadPartitions = 3
+	// maxSpreadMessages keeps bulk changes on the main producer, where they cost less CPU.
+	maxSpreadMessages = 256
+	// laneRetryDelay is the pause after a lane has failed to connect.
+	laneRetryDelay = time.Minute
+)
+
+// lanes holds the additional producers of a Sink. They open in the background when a batch first
+// needs them. Until they are connected, batches use the main producer: during a credential
+// rotation, new connections may fail while the existing ones still work.
+type lanes struct {
+	producers []*rdkafka.Producer
+	topics    map[string]laneTopic
+	watchers  sync.WaitGroup
+}
+
+// laneTopic holds each lane's handle of a topic.
+type laneTopic struct {
+	handles    []*rdkafka.Topic
+	partitions int32 // known to all lanes
+}
+
+// spreadPartition is a partition with its share of a batch.
+type spreadPartition struct {
+	topic    *rdkafka.Topic // the main producer's handle
+	number   int32
+	messages []*kafkasync.Message
+}
+
+// partitionsToSpread groups a batch by partition, or returns nil if the batch is not to be spread.
+// Only changes are spread: the latency of backfill and delay messages does not matter.
+func (s *Sink) partitionsToSpread(msgs []kafkasync.Message) (partitions []spreadPartition) {
+	if len(msgs) < minSpreadPartitions || len(msgs) > maxSpreadMessages {
+		return nil
+	}
+	for i := range msgs {
+		m := &msgs[i]
+		number := s.Partition(m)
+		if number < 0 || m.Delayed > 0 || m.Op == kafkasync.Refreshed || m.Op == kafkasync.Truncated {
+			return nil
+		}
+		topic := s.topics[m.Topic]
+		n := slices.IndexFunc(partitions, func(p spreadPartition) bool { return p.topic == topic && p.number == number })
+		if n < 0 {
+			n, partitions = len(partitions), append(partitions, spreadPartition{topic: topic, number: number})
+		}
+		partitions[n].messages = append(partitions[n].messages, m)
+	}
+	if len(partitions) < minSpreadPartitions {
+		return nil
+	}
+	return partitions
+}
+
+// readyLanes returns the lanes if they know all the partitions. Otherwise it starts connecting
+// them, and returns nil.
+func (s *Sink) readyLanes(partitions []spreadPartition) *lanes {
+	if len(partitions) == 0 {
+		return nil
+	}
+	var l *lanes
+	select {
+	case l = <-s.lanes:
+	default:
+		return nil // still connecting
+	}
+	var unknown []string
+	for _, p := range partitions {
+		if name := p.topic.Name(); p.number >= l.topics[name].partitions && !slices.Contains(unknown, name) {
+			unknown = append(unknown, name)
+		}
+	}
+	if len(unknown) == 0 {
+		s.lanes <- l
+		return l
+	}
+	go func() {
+		if err := s.connectLanes(l, unknown); err != nil {
+			s.log.Debug("additional Kafka producers could not connect", "err", err)
+			select {
+			case <-time.After(laneRetryDelay):
+			case <-s.watched: // the sink is closing
+			}
+		}
+		s.lanes <- l
+	}()
+	return nil
+}
+
+// connectLanes opens the missing producers, and fetches the partitions of the topics.
+func (s *Sink) connectLanes(l *lanes, topics []string) error {
+	for len(l.producers) < laneCount {
+		properties := s.cfg.producer(s.bound)
+		properties["linger.ms"] = "1" // Flush blocks, so Publish can flush only the main producer
+		p, err := rdkafka.NewProducer(properties)
+		if err != nil {
+			return err
+		}
+		p.UseTokens(s.cfg.Token)
+		l.producers = append(l.producers, p)
+		l.watchers.Go(func() { watch(p, s.window, s.log, s.appended) })
+	}
+	for _, name := range topics {
+		var known laneTopic
+		for i, p := range l.producers {
+			if s.window.closed.Load() {
+				return errClosed
+			}
+			handle, err := p.Topic(name)
+			if err != nil {
+				return err
+			}
+			count, err := p.Partitions(handle, metadataTry)
+			if err != nil {
+				return err
+			}
+			if known.handles = append(known.handles, handle); i == 0 || count < known.partitions {
+				known.partitions = count
+			}
+		}
+		l.topics[name] = known
+	}
+	return nil
+}
+
+// spread publishes the partitions of a batch, which take turns among the main producer and the
+// lanes.
+func (s *Sink) spread(ctx context.Context, l *lanes, partitions []spreadPartition) error {
+	for i, p := range partitions {
+		// The main producer partitions its records itself, and so notices added partitions.
+		producer, topic, number := s.producer, p.topic, rdkafka.PartitionByKey
+		if lane := i%(laneCount+1) - 1; lane >= 0 {
+			producer, topic, number = l.producers[lane], l.topics[p.topic.Name()].handles[lane], p.number
+			// Detecting a truncated log needs the partition's last offset from any producer.
+			topic.MergeEnd(p.topic, number)
+			defer p.topic.MergeEnd(topic, number)
+		}
+		s.batch.producer = producer
+		for _, m := range p.messages {
+			if err := s.send(ctx, topic, number, m); err != nil {
+				return err
+			}
+		}
+		if err := s.produceBatch(ctx); err != nil {
+			return err
+		}
+	}
+	return s.wait(ctx, 0)
+}
+
+// close frees the producers. The window must be closed.
+func (l *lanes) close() {
+	for _, p := range l.producers {
+		p.Interrupt()
+	}
+	l.watchers.Wait()
+	var closing sync.WaitGroup
+	for _, p := range l.producers {
+		closing.Go(p.Close)
+	}
+	closing.Wait()
+}
