@@ -143,7 +143,7 @@ func mayImport() map[string][]string {
 
 		// Keeps the documents of a store equal to a query, and the search engines that hold them.
 		"internal/store/query":      {".", "source", "internal/datapath/dependency", "internal/datapath/route"},
-		"internal/store":            {".", "source", "internal/kafka/rdkafka", "internal/datapath/route", "internal/kafka/tail", "internal/lib/wait", "internal/store/record", "consumer", "github.com/cespare/xxhash/v2"},
+		"internal/store":            {".", "source", "internal/kafka/group", "internal/kafka/rdkafka", "internal/datapath/route", "internal/kafka/tail", "internal/lib/wait", "internal/store/record", "consumer", "github.com/cespare/xxhash/v2"},
 		"internal/store/opensearch": {".", "internal/lib/awsiam", "source", "internal/store"},
 
 		// The other targets of a store, and the test suite that all must pass.
@@ -188,7 +188,7 @@ func mayImport() map[string][]string {
 		"internal/control/database":            {".", "config", "source", "source/mysql", "source/postgres", "internal/datapath/backfill", "internal/datapath/route", "internal/datapath/schema"},
 		"internal/control/status":              {".", "source", "sink/kafka", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/datapath/backfill/raftstore", "internal/control/cluster", "internal/lib/human", "internal/datapath/pipeline", "internal/datapath/route", "internal/control/supervisor", "internal/lib/wait"},
 		"internal/control/admin":               {".", "source", "raftstate", "internal/control/api", "internal/datapath/backfill", "internal/control/cluster", "internal/control/database", "internal/lib/human", "internal/datapath/pipeline", "internal/datapath/route", "internal/control/status", "internal/control/supervisor", "internal/lib/typo", "internal/lib/wait"},
-		"internal/store/leader":                {".", "config", "consumer", "source", "sink/kafka", "internal/control/api", "internal/datapath/backfill", "internal/control/cluster", "raftstate", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/pipeline", "internal/store/record", "internal/control/supervisor", "internal/lib/typo", "internal/lib/wait"},
+		"internal/store/leader":                {".", "config", "consumer", "source", "sink/kafka", "internal/kafka/group", "internal/control/api", "internal/datapath/backfill", "internal/control/cluster", "raftstate", "internal/datapath/dependency", "internal/lib/human", "internal/datapath/pipeline", "internal/store/record", "internal/control/supervisor", "internal/lib/typo", "internal/lib/wait"},
 
 		// The configuration, the node that connects all parts, and the programs.
 		"config":                           {".", "internal/lib/awsiam", "source/mysql", "source/postgres", "sink/kafka", "internal/datapath/route", "internal/datapath/schema", "internal/store/targets", "internal/lib/typo", "github.com/goccy/go-yaml"},

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
 )
 
 func TestBarrier_WaitsForAllMessages(t *testing.T) {
@@ -134,11 +135,16 @@ func TestBarrier_OutlivesConsumerProcess(t *testing.T) {
 }
 
 func TestLag_ReportsOffsetsAndResetMovesThem(t *testing.T) {
+	t.Run("own clients", func(t *testing.T) { testLagAndReset(t, nil) })
+	t.Run("pool", func(t *testing.T) { testLagAndReset(t, group.NewPool()) })
+}
+
+func testLagAndReset(t *testing.T, pool *group.Pool) {
 	s := newKafkaFixture(t, 2)
 	s.publish(t, 0, 0, 10)
 	lag := func() (behind int64, begun bool) {
 		t.Helper()
-		all, err := consumer.Lag(t.Context(), s.config())
+		all, err := consumer.Lag(t.Context(), s.config().WithPool(pool))
 		if err != nil || len(all) != 2 || all[0].Partition != 0 || all[0].Topic != s.topic {
 			t.Fatalf("got %+v (%v), want both partitions", all, err)
 		}
@@ -148,37 +154,37 @@ func TestLag_ReportsOffsetsAndResetMovesThem(t *testing.T) {
 		t.Errorf("before it began: got %d behind, begun %t, want 10, false", behind, begun)
 	}
 	var first recorder
-	c := run(t, s.config(), &first)
+	c := run(t, s.config().WithPool(pool), &first)
 	eventually(t, "all is done", func() bool { return s.committed(t, 2)[0] == 10 })
 	if behind, begun := lag(); behind != 0 || !begun {
 		t.Errorf("afterwards: got %d behind, begun %t, want 0, true", behind, begun)
 	}
-	if _, err := consumer.Reset(t.Context(), s.config(), consumer.Earliest()); err == nil || !strings.Contains(err.Error(), "stop all of the consumer's processes") {
+	if _, err := consumer.Reset(t.Context(), s.config().WithPool(pool), consumer.Earliest()); err == nil || !strings.Contains(err.Error(), "stop all of the consumer's processes") {
 		t.Errorf("got %v while it runs, want that it has to be stopped", err)
 	}
 	_ = c.end(t)
 
-	after, err := consumer.Reset(t.Context(), s.config(), consumer.Earliest())
+	after, err := consumer.Reset(t.Context(), s.config().WithPool(pool), consumer.Earliest())
 	if err != nil || len(after) != 2 || after[0].Behind() != 10 {
 		t.Fatalf("got %+v (%v), want 10 behind", after, err)
 	}
 	var second recorder
-	c = run(t, s.config(), &second)
+	c = run(t, s.config().WithPool(pool), &second)
 	eventually(t, "all is handed over again", func() bool { return len(second.all()) == 10 })
 	_ = c.end(t)
 
 	<-time.After(2 * time.Millisecond) // the records' timestamps are in milliseconds
 	now := time.Now()
 	s.publish(t, 0, 50, 3)
-	if after, err = consumer.Reset(t.Context(), s.config(), consumer.At(now)); err != nil || after[0].Done != 10 {
+	if after, err = consumer.Reset(t.Context(), s.config().WithPool(pool), consumer.At(now)); err != nil || after[0].Done != 10 {
 		t.Errorf("at a time: got %+v (%v), want offset 10", after, err)
 	}
-	if after, err = consumer.Reset(t.Context(), s.config(), consumer.Latest()); err != nil || after[0].Done != 13 || after[0].Behind() != 0 {
+	if after, err = consumer.Reset(t.Context(), s.config().WithPool(pool), consumer.Latest()); err != nil || after[0].Done != 13 || after[0].Behind() != 0 {
 		t.Errorf("latest: got %+v (%v), want offset 13", after, err)
 	}
 	s.publish(t, 0, 60, 1)
 	var third recorder
-	run(t, s.config(), &third)
+	run(t, s.config().WithPool(pool), &third)
 	eventually(t, "what is new is handed over", func() bool { return len(third.all()) > 0 })
 	if got := third.all(); len(got) != 1 || string(got[0].Key) != "60" {
 		t.Errorf("got %+v, want row 60 alone", got)

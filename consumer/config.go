@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
@@ -74,6 +75,14 @@ type Config struct {
 	Drain time.Duration
 
 	Logger *slog.Logger // default slog.Default(); slog.New(slog.DiscardHandler) logs nothing
+
+	pool *group.Pool // nil if the consumer has its own admin clients
+}
+
+// WithPool returns c with the admin clients of a pool, for the stores of this module.
+func (c Config) WithPool(pool *group.Pool) Config {
+	c.pool = pool
+	return c
 }
 
 // Start is where a consumer group without committed offsets begins.

@@ -61,15 +61,18 @@ func (k *kafka) cause(ctx context.Context, err error) error {
 	if !rdkafka.IsUnreachable(err) {
 		return err
 	}
-	o, failed := k.cfg.newObserver()
+	client, failed := k.cfg.openClient()
 	if failed != nil {
 		return failed
 	}
-	defer o.Close()
-	return o.cause(ctx, err)
+	defer client.Close()
+	return refusal(ctx, client, err)
 }
 
-func (c Config) openAdmin() (*rdkafka.Admin, error) {
+func (c Config) openAdmin() (group.Admin, error) {
+	if c.pool != nil {
+		return c.poolAdmin(), nil
+	}
 	admin, err := rdkafka.NewAdmin("kafkasync-consumer", c.Brokers, c.Kafka, c.Token)
 	if err != nil {
 		return nil, c.refused(err)
@@ -77,8 +80,10 @@ func (c Config) openAdmin() (*rdkafka.Admin, error) {
 	return admin, nil
 }
 
+func (c Config) poolAdmin() *group.PoolAdmin { return c.pool.Admin(c.Brokers, c.Name, c.settings(1)) }
+
 // join creates a group member sized for this many partitions.
-func (c Config) join(admin *rdkafka.Admin, partitions int) (*group.Kafka, error) {
+func (c Config) join(admin group.Admin, partitions int) (*group.Kafka, error) {
 	joined, err := group.Join(admin, c.Brokers, c.Name, partitions, c.settings(partitions), c.Logger)
 	if err != nil {
 		return nil, c.refused(err)

@@ -135,9 +135,7 @@ func Reset(ctx context.Context, cfg Config, to Start) ([]PartitionLag, error) {
 	if err != nil {
 		return nil, cfg.explain(err)
 	}
-	// The broker accepts a commit from a client outside the group only while the group has no
-	// members.
-	if err := o.Commit(positions, true); err != nil {
+	if err := o.commit(ctx, positions); err != nil {
 		if rdkafka.IsFenced(err) {
 			return nil, &kafkasync.Fault{
 				Class: kafkasync.Stop, What: fmt.Sprintf("consumer %s is running, so its offsets cannot be reset", cfg.Name),
@@ -234,30 +232,67 @@ func (c Config) reachable() error {
 	return nil
 }
 
-// observer reads a group's offsets without joining the group.
-type observer struct{ *group.Kafka }
+// observer reads and sets a group's offsets without joining the group.
+type observer struct {
+	*rdkafka.Offsets
+
+	cfg    Config
+	client *group.Kafka // nil with a pool
+}
 
 // newObserver returns an observer of the group c.Name.
 func (c Config) newObserver() (*observer, error) {
+	if c.pool != nil {
+		admin := c.poolAdmin()
+		return &observer{Offsets: &rdkafka.Offsets{Admin: admin, Consumer: admin}, cfg: c}, nil
+	}
+	client, err := c.openClient()
+	if err != nil {
+		return nil, err
+	}
+	return &observer{Offsets: client.Offsets, cfg: c, client: client}, nil
+}
+
+// openClient opens a consumer for the group c.Name that does not join the group.
+func (c Config) openClient() (*group.Kafka, error) {
 	admin, err := c.openAdmin()
 	if err != nil {
 		return nil, err
 	}
 	c.Instance = "" // the instance ID belongs to a real member
-	joined, err := c.join(admin, 1)
-	if err != nil {
-		return nil, err
+	return c.join(admin, 1)
+}
+
+func (o *observer) Close() {
+	if o.client != nil {
+		o.client.Close()
 	}
-	return &observer{joined}, nil
+}
+
+// commit commits offsets from outside the group, which a broker accepts only while the group has no
+// members.
+func (o *observer) commit(ctx context.Context, positions []rdkafka.Place) error {
+	if o.client == nil {
+		return o.cfg.poolAdmin().Commit(ctx, positions)
+	}
+	return o.client.Commit(positions, true)
+}
+
+// cause returns the brokers' authentication or TLS error, or err if they report none.
+func (o *observer) cause(ctx context.Context, err error) error {
+	if o.client == nil {
+		return (&kafka{o.cfg}).cause(ctx, err)
+	}
+	return refusal(ctx, o.client, err)
 }
 
 // authTimeout is how long to wait for the brokers to report an authentication failure.
 const authTimeout = 2 * time.Second
 
-// cause returns the brokers' authentication or TLS error, or err if they report none.
-func (o *observer) cause(ctx context.Context, err error) error {
+// refusal returns the authentication or TLS error that client reports, or else err.
+func refusal(ctx context.Context, client *group.Kafka, err error) error {
 	for until := time.Now().Add(authTimeout); ctx.Err() == nil && time.Now().Before(until); {
-		event, _ := o.Poll(barrierEvery)
+		event, _ := client.Poll(barrierEvery)
 		if kafkaErr, ok := event.(error); ok && isRefused(kafkaErr) {
 			return &rejoin{kafkaErr} // retriable: the brokers' settings may be about to change
 		}

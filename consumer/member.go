@@ -45,7 +45,7 @@ type member struct {
 
 	idleWait time.Duration // how long Poll may wait while a partition is idle
 
-	buffers sync.Pool // of *rdkafka.Records, for take
+	buffers *sync.Pool // of *rdkafka.Records, for take
 
 	pollInterval time.Duration
 	polls        chan offsetPoll                   // the results of runPolls
@@ -59,6 +59,9 @@ func newMember(c *Consumer, joined group.Client, h Handler) *member {
 	m := &member{
 		cfg: &c.cfg, log: c.log, status: c.status, group: joined, handlers: c.running,
 		pollInterval: c.pollInterval, polls: make(chan offsetPoll, 1), lastRead: c.lastRead, missing: c.missing, warned: map[string]time.Time{},
+	}
+	if m.buffers = new(sync.Pool); c.cfg.pool != nil {
+		m.buffers = &c.cfg.pool.Buffers
 	}
 	m.Assignment = group.NewAssignment(joined, group.Work[*partition]{
 		Begin: m.begin, Open: m.open, Done: m.done, Stop: (*partition).stopWorker, Drop: m.drop, Divide: m.divide,

@@ -38,6 +38,7 @@ type DeadLetter struct {
 // are skipped and counted in others. It uses the fields Brokers and Kafka of cfg.
 func DeadLetters(ctx context.Context, cfg Config, topic string, each func(*DeadLetter) error) (others int, err error) {
 	cfg.Name, cfg.Topics = "kafkasync-dead-letters", []string{topic}
+	cfg.pool = nil // reading needs the observer's own client
 	o, found, err := cfg.observe(ctx)
 	if err != nil {
 		return 0, err
@@ -65,7 +66,7 @@ func DeadLetters(ctx context.Context, cfg Config, topic string, each func(*DeadL
 
 // readAll reads each partition to its end, in turn.
 func (o *observer) readAll(ctx context.Context, positions []rdkafka.Place, each func(*DeadLetter) error) (others int, err error) {
-	partitions, err := o.Consumer.Assign(positions)
+	partitions, err := o.client.Consumer.Assign(positions)
 	if err != nil {
 		return 0, err
 	}
@@ -105,7 +106,7 @@ func (o *observer) readOne(ctx context.Context, position rdkafka.Place, p *rdkaf
 		if ctx.Err() != nil {
 			return others, fmt.Errorf("reading topic %s: %w", position.Topic, context.Cause(ctx))
 		}
-		if problem, ok := o.Consumer.Poll(20 * time.Millisecond).(ck.Error); ok && problem.IsFatal() {
+		if problem, ok := o.client.Consumer.Poll(20 * time.Millisecond).(ck.Error); ok && problem.IsFatal() {
 			return others, problem
 		}
 	}

@@ -191,7 +191,7 @@ func (m *member) begin(ctx context.Context, found []*group.Partition, all []grou
 		}
 		p := &partition{
 			PartitionKey: f.Key(), meta: b.meta, began: time.Now(), stop: make(chan struct{}), gap: b.gap, asked: last.asked,
-			decode: decoder{topic: f.Topic, partition: f.Number, consumer: m.cfg.Name, skipForeign: m.cfg.SkipForeign}, rows: group.NewRows(), buffers: &m.buffers,
+			decode: decoder{topic: f.Topic, partition: f.Number, consumer: m.cfg.Name, skipForeign: m.cfg.SkipForeign}, rows: group.NewRows(), buffers: m.buffers,
 			stored: stored, unfolded: m.cfg.LoadOffset != nil,
 		}
 		p.done.Store(b.offset)

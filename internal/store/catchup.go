@@ -30,7 +30,7 @@ func (f *fill) catchUpForWait(ctx context.Context, answer *record.Answer, known 
 // awaitHandled is like consumer.Barrier, but does not wait for the next offset commit of this
 // process's own partitions.
 func (f *fill) awaitHandled(ctx context.Context) error {
-	endOffsets, err := f.ends.Of(ctx, &f.group)
+	endOffsets, err := f.store.cfg.Client.Ends(ctx, f.group)
 	if err != nil || len(endOffsets) == 0 {
 		return f.barrier(ctx) // the barrier retries, or returns a better error
 	}

@@ -43,7 +43,6 @@ type fill struct {
 	derived  time.Time // when the dependencies were last derived; only derive uses it
 	// pass is the pass that this process runs, or nil. Only its task uses it.
 	pass *pass
-	ends Ends
 
 	foreign error // the ownership conflict that blocks createAsOwner; only that step uses it
 	claimed bool  // only the step claim uses it
@@ -87,8 +86,6 @@ func (f *fill) tasks() []task {
 }
 
 func (f *fill) run(ctx context.Context) {
-	f.ends = f.store.cfg.Client.NewEnds()
-	defer f.ends.Close()
 	var running sync.WaitGroup
 	defer running.Wait()
 	for _, t := range f.tasks() {

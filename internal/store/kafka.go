@@ -2,10 +2,10 @@ package store
 
 import (
 	"context"
-	"sync"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/internal/kafka/tail"
 )
@@ -16,23 +16,30 @@ type Client struct {
 	Lag         func(context.Context, consumer.Config) ([]consumer.PartitionLag, error)
 	Barrier     func(context.Context, consumer.Config) error
 	Tail        func(ctx context.Context, o tail.Options, each func(kafkasync.Message) error) error
-	NewEnds     func() Ends
+	// Ends returns the partitions of a group's topics, with their first and last offsets.
+	Ends func(context.Context, consumer.Config) ([]rdkafka.Standing, error)
 }
 
-// KafkaClient returns the Client for real brokers.
+// KafkaClient returns the Client for real brokers. Its stores share their admin clients, so they
+// must all use the same brokers and credentials.
 func KafkaClient() Client {
+	pool := group.NewPool()
 	return Client{
-		NewConsumer: consumer.New, Lag: consumer.Lag, Barrier: consumer.Barrier, Tail: tail.Run,
-		NewEnds: func() Ends { return &topicEnds{} },
+		NewConsumer: func(cfg consumer.Config) (*consumer.Consumer, error) { return consumer.New(cfg.WithPool(pool)) },
+		Lag: func(ctx context.Context, cfg consumer.Config) ([]consumer.PartitionLag, error) {
+			return consumer.Lag(ctx, cfg.WithPool(pool))
+		},
+		Barrier: func(ctx context.Context, cfg consumer.Config) error { return consumer.Barrier(ctx, cfg.WithPool(pool)) },
+		Tail:    tail.Run,
+		Ends: func(ctx context.Context, cfg consumer.Config) ([]rdkafka.Standing, error) {
+			offsets := rdkafka.Offsets{Admin: pool.Admin(cfg.Brokers, cfg.Name, group.Settings{User: cfg.Kafka, Token: cfg.Token})}
+			partitions, err := offsets.Partitions(ctx, cfg.Topics)
+			if err != nil {
+				return nil, err
+			}
+			return partitions, offsets.Bounds(ctx, partitions)
+		},
 	}
-}
-
-// Ends queries the first and last offsets of partitions.
-type Ends interface {
-	// Of returns the partitions of a group's topics.
-	Of(ctx context.Context, group *consumer.Config) ([]rdkafka.Standing, error)
-	// Close must not be called during Of.
-	Close()
 }
 
 // barrier returns once the fill has handled every message that its topic contains now.
@@ -43,36 +50,4 @@ func (f *fill) barrier(ctx context.Context) error { return f.store.cfg.Client.Ba
 func (s *Store) tail(ctx context.Context, topic string, each func(kafkasync.Message) error) error {
 	options := tail.Options{Brokers: s.cfg.Brokers, Properties: s.cfg.Kafka, Token: s.cfg.Token, Topic: topic, Rewind: maxEdits}
 	return s.cfg.Client.Tail(ctx, options, each)
-}
-
-// topicEnds implements Ends. It reuses its client, because connecting takes longer than the rest of
-// a 'store wait'.
-type topicEnds struct {
-	mu    sync.Mutex
-	admin *rdkafka.Admin
-}
-
-func (e *topicEnds) Of(ctx context.Context, group *consumer.Config) (partitions []rdkafka.Standing, err error) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if e.admin == nil {
-		if e.admin, err = rdkafka.NewAdmin("kafkasync-store", group.Brokers, group.Kafka, group.Token); err != nil {
-			return nil, err
-		}
-	}
-	offsets := rdkafka.Offsets{Admin: e.admin}
-	if partitions, err = offsets.Partitions(ctx, group.Topics); err == nil {
-		err = offsets.Bounds(ctx, partitions)
-	}
-	if err != nil { // a new client reads renewed certificates
-		e.Close()
-	}
-	return partitions, err
-}
-
-func (e *topicEnds) Close() {
-	if e.admin != nil {
-		rdkafka.Release(e.admin.Close)
-		e.admin = nil
-	}
 }

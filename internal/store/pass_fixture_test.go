@@ -68,14 +68,9 @@ func (r *passFixture) restart() {
 	})
 	s.queryErr, s.cfg.Client.Barrier = nil, func(context.Context, consumer.Config) error { r.barrier(); return nil }
 	r.fill = newFill(s, r.record.Served, func() {})
-	r.fill.ends = noEnds{}
+	// Without partitions, a fill falls back to the barrier.
+	s.cfg.Client.Ends = func(context.Context, consumer.Config) ([]rdkafka.Standing, error) { return nil, nil }
 }
-
-// noEnds knows no partitions, so a fill falls back to the barrier.
-type noEnds struct{}
-
-func (noEnds) Of(context.Context, *consumer.Config) ([]rdkafka.Standing, error) { return nil, nil }
-func (noEnds) Close()                                                           {}
 
 func (r *passFixture) report(_ context.Context, report *record.Report) (answer record.Answer, err error) {
 	r.mu.Lock()

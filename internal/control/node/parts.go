@@ -51,7 +51,7 @@ func PartsOf(cfg *config.Config) Parts {
 			return kafka.CheckWriters(ctx, cfg.Kafka, topics)
 		},
 		Groups:      kafka.NewGroups(cfg.Kafka),
-		StoreGroups: leader.KafkaGroups(cfg.Kafka),
+		StoreGroups: leader.NewKafkaGroups(cfg.Kafka),
 		Raft:        clusterOf(cfg),
 		Timing:      timingOf(cfg),
 	}

@@ -143,8 +143,7 @@ func (k *simKafka) Find(_ context.Context, _ map[string]bool, skip func(string) 
 	return found, nil
 }
 
-// Of implements store.Ends.
-func (k *simKafka) Of(_ context.Context, cfg *consumer.Config) (partitions []rdkafka.Standing, err error) {
+func (k *simKafka) ends(_ context.Context, cfg consumer.Config) (partitions []rdkafka.Standing, err error) {
 	for _, p := range k.lag(cfg.Name, cfg.Topics[0]) {
 		partitions = append(partitions, rdkafka.Standing{Topic: p.Topic, Number: p.Partition, Begin: p.Begin, End: p.End})
 	}
@@ -162,7 +161,7 @@ func (k *simKafka) client(alive func() error) store.Client {
 		Lag: func(_ context.Context, cfg consumer.Config) ([]consumer.PartitionLag, error) {
 			return k.lag(cfg.Name, cfg.Topics[0]), nil
 		},
-		Barrier: k.barrier, Tail: k.tail, NewEnds: func() store.Ends { return k },
+		Barrier: k.barrier, Tail: k.tail, Ends: k.ends,
 	}
 }
 

@@ -73,12 +73,18 @@ func (s Settings) properties(brokers []string, group string) map[string]string {
 	return m
 }
 
+// Admin is the admin client of a member: an *rdkafka.Admin or a *PoolAdmin.
+type Admin interface {
+	rdkafka.TopicAdmin
+	Close()
+}
+
 // Kafka implements Client with librdkafka.
 type Kafka struct {
 	*rdkafka.Consumer
 	*rdkafka.Offsets
 
-	admin      *rdkafka.Admin
+	admin      Admin
 	token      rdkafka.TokenFunc
 	log        *slog.Logger
 	name       string
@@ -90,7 +96,7 @@ type Kafka struct {
 
 // Join creates a group member sized for about size partitions. It does not wait for a broker. It
 // takes ownership of admin, and closes it on failure.
-func Join(admin *rdkafka.Admin, brokers []string, group string, size int, s Settings, log *slog.Logger) (*Kafka, error) {
+func Join(admin Admin, brokers []string, group string, size int, s Settings, log *slog.Logger) (*Kafka, error) {
 	properties := s.properties(brokers, group)
 	consumer, err := rdkafka.NewConsumer(properties)
 	if err != nil {

@@ -12,14 +12,11 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"time"
 	"unsafe"
-
-	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 )
 
-// GroupAdmin lists, describes and deletes consumer groups. All methods but Close are safe for
-// concurrent use, and take at most responseTimeout.
+// GroupAdmin lists, describes and deletes consumer groups, and reads and sets their offsets. All
+// methods but Close are safe for concurrent use. Each request takes at most responseTimeout.
 //
 // It replaces the methods of confluent-kafka-go's AdminClient that make librdkafka find a group's
 // coordinator: DescribeConsumerGroups, DeleteConsumerGroups, ListConsumerGroupOffsets,
@@ -36,7 +33,7 @@ type GroupAdmin struct {
 	client *Consumer
 
 	mu           sync.Mutex
-	coordinators map[string]int32 // by group, as of the last List
+	coordinators map[string]int32 // by group, as of its last response or the last List
 }
 
 // GroupListing is a consumer group that a broker has listed.
@@ -63,7 +60,7 @@ func NewGroupAdmin(properties map[string]string, token TokenFunc) (*GroupAdmin, 
 		return nil, fmt.Errorf("opening a Kafka client: %w", err)
 	}
 	client.UseTokens(token)
-	return &GroupAdmin{client: client}, nil
+	return &GroupAdmin{client: client, coordinators: map[string]int32{}}, nil
 }
 
 // Close returns at once. The client is freed when its outstanding requests have ended, such as
@@ -89,7 +86,7 @@ func (a *GroupAdmin) List(ctx context.Context) (_ []GroupListing, err error) {
 	var errs []error
 	coordinators := map[string]int32{}
 	for _, broker := range brokers {
-		listed, err := request.ask(ctx, a.client, []int32{broker})
+		listed, _, err := request.ask(ctx, a.client, []int32{broker})
 		if err != nil && ctx.Err() != nil {
 			return nil, err
 		}
@@ -130,7 +127,20 @@ func parseListing(result *C.rd_kafka_event_t) ([]GroupListing, error) {
 
 // Committed returns all offsets that a group has committed.
 func (a *GroupAdmin) Committed(ctx context.Context, group string) (map[PartitionKey]int64, error) {
-	return askCoordinator(ctx, a, group, adminRequest[map[PartitionKey]int64]{
+	commits, err := a.Commits(ctx, group)
+	if err != nil {
+		return nil, err
+	}
+	offsets := make(map[PartitionKey]int64, len(commits))
+	for key, at := range commits {
+		offsets[key] = at.Offset
+	}
+	return offsets, nil
+}
+
+// Commits is like Committed, but includes the metadata.
+func (a *GroupAdmin) Commits(ctx context.Context, group string) (map[PartitionKey]Place, error) {
+	return askCoordinator(ctx, a, group, adminRequest[map[PartitionKey]Place]{
 		send: func(options *C.rd_kafka_AdminOptions_t, queue *C.rd_kafka_queue_t) {
 			name := C.CString(group)
 			defer C.free(unsafe.Pointer(name))
@@ -142,22 +152,62 @@ func (a *GroupAdmin) Committed(ctx context.Context, group string) (map[Partition
 	})
 }
 
-func parseCommitted(result *C.rd_kafka_event_t) (map[PartitionKey]int64, error) {
+func parseCommitted(result *C.rd_kafka_event_t) (map[PartitionKey]Place, error) {
 	var count C.size_t
 	groups := C.rd_kafka_ListConsumerGroupOffsets_result_groups(result, &count)
-	committed := map[PartitionKey]int64{}
+	committed := map[PartitionKey]Place{}
 	for _, g := range unsafe.Slice(groups, count) {
 		if err := errorOf(C.rd_kafka_group_result_error(g)); err != nil {
 			return nil, err
 		}
 		list := C.rd_kafka_group_result_partitions(g)
 		for i, p := range positionsOf(list) {
+			// Omitting such a partition would make the group seem to have lost its offset.
+			if err := failure(elements(list)[i].err); IsTransient(err) && !IsMissing(err) {
+				return nil, err
+			}
 			if elements(list)[i].err == 0 && p.Offset >= 0 {
-				committed[p.Key()] = p.Offset
+				committed[p.Key()] = p
 			}
 		}
 	}
 	return committed, nil
+}
+
+// Commit commits offsets and their metadata for a group. If the group has members, the error
+// satisfies IsFenced. After an error, some offsets may be committed.
+func (a *GroupAdmin) Commit(ctx context.Context, group string, positions []Place) error {
+	for part := range slices.Chunk(positions, commitPart) {
+		_, err := askCoordinator(ctx, a, group, adminRequest[struct{}]{
+			send: func(options *C.rd_kafka_AdminOptions_t, queue *C.rd_kafka_queue_t) {
+				name, list := C.CString(group), listOf(part)
+				defer C.free(unsafe.Pointer(name))
+				defer C.rd_kafka_topic_partition_list_destroy(list)
+				request := C.rd_kafka_AlterConsumerGroupOffsets_new(name, list)
+				defer C.rd_kafka_AlterConsumerGroupOffsets_destroy(request)
+				C.rd_kafka_AlterConsumerGroupOffsets(a.client.handle, &request, 1, options, queue)
+			},
+			parse: parseCommit,
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func parseCommit(result *C.rd_kafka_event_t) (struct{}, error) {
+	var count C.size_t
+	groups := C.rd_kafka_AlterConsumerGroupOffsets_result_groups(result, &count)
+	for _, g := range unsafe.Slice(groups, count) {
+		if err := errorOf(C.rd_kafka_group_result_error(g)); err != nil {
+			return struct{}{}, err
+		}
+		if _, err := committedPositions(C.rd_kafka_group_result_partitions(g)); err != nil {
+			return struct{}{}, err
+		}
+	}
+	return struct{}{}, nil
 }
 
 // Describe returns the state and the assignment of a group.
@@ -211,146 +261,4 @@ func (a *GroupAdmin) Delete(ctx context.Context, group string) error {
 		},
 	})
 	return err
-}
-
-// brokers returns the IDs of the cluster's brokers.
-func (a *GroupAdmin) brokers(ctx context.Context) ([]int32, error) {
-	if err := context.Cause(ctx); err != nil {
-		return nil, err
-	}
-	a.discardEvents()
-	answered := make(chan adminResult[[]int32], 1)
-	a.client.calls.Go(func() { // in a goroutine, because the call cannot be cancelled
-		var metadata *C.struct_rd_kafka_metadata
-		var r adminResult[[]int32]
-		if r.err = failure(C.rd_kafka_metadata(a.client.handle, 0, nil, &metadata, C.int(remaining(ctx).Milliseconds()))); r.err == nil {
-			for _, b := range unsafe.Slice(metadata.brokers, metadata.broker_cnt) {
-				r.value = append(r.value, int32(b.id))
-			}
-			C.rd_kafka_metadata_destroy(metadata)
-			if len(r.value) == 0 { // from a broker that has just started
-				r.err = ck.NewError(ck.ErrBrokerNotAvailable, "the cluster lists no brokers", false)
-			}
-		}
-		answered <- r
-	})
-	select {
-	case r := <-answered:
-		return r.value, r.err
-	case <-ctx.Done():
-		return nil, context.Cause(ctx)
-	}
-}
-
-// discardEvents empties the client's queue, which would grow with every connection error.
-func (a *GroupAdmin) discardEvents() {
-	for {
-		event := C.rd_kafka_queue_poll(a.client.queue, 0)
-		if event == nil {
-			return
-		}
-		a.client.read(event) // adds the bootstrap brokers again if all brokers are down
-		C.rd_kafka_event_destroy(event)
-	}
-}
-
-// askCoordinator returns the response of a group's coordinator. It tries the broker that listed the
-// group, and then all brokers, retrying while the group has no coordinator.
-func askCoordinator[T any](ctx context.Context, a *GroupAdmin, group string, request adminRequest[T]) (value T, err error) {
-	ctx, end := withResponseTimeout(ctx, &err)
-	defer end()
-	a.mu.Lock()
-	coordinator, listed := a.coordinators[group]
-	a.mu.Unlock()
-	if listed {
-		if value, err = request.ask(ctx, a.client, []int32{coordinator}); isConclusive(err) {
-			return value, err
-		}
-	}
-	for pause := 50 * time.Millisecond; ; pause = min(2*pause, time.Second) {
-		var brokers []int32
-		if brokers, err = a.brokers(ctx); err == nil {
-			value, err = request.ask(ctx, a.client, brokers)
-		}
-		if isConclusive(err) {
-			return value, err
-		}
-		select {
-		case <-ctx.Done():
-			return value, err
-		case <-time.After(pause):
-		}
-	}
-}
-
-// isConclusive reports whether err is a broker's answer that neither another broker nor a retry
-// would change.
-func isConclusive(err error) bool {
-	var e ck.Error
-	// librdkafka's own codes are negative.
-	return err == nil || errors.As(err, &e) && e.Code() > 0 && !IsTransient(err)
-}
-
-// adminRequest is a request of librdkafka's admin API.
-type adminRequest[T any] struct {
-	send  func(*C.rd_kafka_AdminOptions_t, *C.rd_kafka_queue_t)
-	parse func(result *C.rd_kafka_event_t) (T, error)
-}
-
-type adminResult[T any] struct {
-	value T
-	err   error
-}
-
-// ask sends the request to each of the brokers. It returns the first conclusive response, or else
-// the last error.
-func (r adminRequest[T]) ask(ctx context.Context, c *Consumer, brokers []int32) (value T, err error) {
-	if err := context.Cause(ctx); err != nil {
-		return value, err
-	}
-	results := make(chan adminResult[T], len(brokers))
-	c.calls.Go(func() { r.run(c, brokers, remaining(ctx), results) })
-	for range brokers {
-		select {
-		case result := <-results:
-			if err = result.err; isConclusive(err) {
-				return result.value, err
-			}
-		case <-ctx.Done():
-			return value, errors.Join(context.Cause(ctx), err)
-		}
-	}
-	return value, err
-}
-
-// run sends one result per broker. It outlives ask, so that Close does not destroy a client with
-// outstanding requests.
-func (r adminRequest[T]) run(c *Consumer, brokers []int32, timeout time.Duration, results chan<- adminResult[T]) {
-	queue := C.rd_kafka_queue_new(c.handle)
-	defer C.rd_kafka_queue_destroy(queue)
-	options := C.rd_kafka_AdminOptions_new(c.handle, C.RD_KAFKA_ADMIN_OP_ANY)
-	defer C.rd_kafka_AdminOptions_destroy(options)
-	// Fails only for more than an hour.
-	C.rd_kafka_AdminOptions_set_request_timeout(options, C.int(timeout.Milliseconds()), nil, 0)
-	sent := 0
-	for _, broker := range brokers {
-		if err := failure(C.rd_kafka_AdminOptions_set_broker(options, C.int32_t(broker), nil, 0)); err != nil {
-			results <- adminResult[T]{err: fmt.Errorf("directing an admin request to broker %d: %w", broker, err)}
-			continue
-		}
-		r.send(options, queue) // copies the options
-		sent++
-	}
-	for range sent {
-		// librdkafka answers every request by its timeout. DescribeConsumerGroups may be two
-		// requests, one after the other.
-		result := adminResult[T]{err: ck.NewError(ck.ErrTimedOut, "", false)}
-		if event := C.rd_kafka_queue_poll(queue, C.int((2*timeout + Patience).Milliseconds())); event != nil {
-			if result.err = failure(C.rd_kafka_event_error(event)); result.err == nil {
-				result.value, result.err = r.parse(event)
-			}
-			C.rd_kafka_event_destroy(event)
-		}
-		results <- result
-	}
 }

@@ -38,11 +38,16 @@ type TopicAdmin interface {
 	ListOffsets(context.Context, map[ck.TopicPartition]ck.OffsetSpec, ...ck.ListOffsetsAdminOption) (ck.ListOffsetsResult, error)
 }
 
+// CommitReader fetches the committed offsets of a group, as Consumer.Committed does.
+type CommitReader interface {
+	Committed(ctx context.Context, positions []Place, limit time.Duration) ([]Place, error)
+}
+
 // Offsets fetches partitions and their offsets from the brokers. Each call takes at most
 // responseTimeout. It is safe for concurrent use.
 type Offsets struct {
 	Admin    TopicAdmin
-	Consumer *Consumer // fetches the committed offsets; only Survey and Refresh need it
+	Consumer CommitReader // only Survey and Refresh need it
 	// KeepLeaderless makes Survey return leaderless partitions instead of failing.
 	KeepLeaderless bool
 }

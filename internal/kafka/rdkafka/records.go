@@ -46,7 +46,7 @@ func (p *Partition) Take(r *Records, maxRecords, size int) error {
 	}
 	r.ended = false
 	for {
-		done := C.ks_take(p.queue, &r.taken[0], C.int(maxRecords), (*C.char)(unsafe.Pointer(&r.bytes[0])), C.uint64_t(len(r.bytes)))
+		done := C.ks_take(p.queue, &r.taken[0], C.int(maxRecords), (*C.char)(unsafe.Pointer(&r.bytes[0])), C.uint64_t(size))
 		r.count = int(done.records)
 		if done.end >= 0 {
 			r.end, r.ended = int64(done.end), true
@@ -54,7 +54,9 @@ func (p *Partition) Take(r *Records, maxRecords, size int) error {
 		if r.count > 0 || done.need == 0 {
 			return failure(done.err)
 		}
-		r.bytes = make([]byte, int(done.need)) // the first record alone is larger than the buffer
+		if size = int(done.need); len(r.bytes) < size { // the first record alone is larger
+			r.bytes = make([]byte, size)
+		}
 	}
 }
 

@@ -2,8 +2,10 @@ package leader
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
@@ -17,19 +19,28 @@ type Groups interface {
 }
 
 // KafkaGroups implements Groups for real brokers.
-type KafkaGroups kafka.Config
+type KafkaGroups struct {
+	cfg  kafka.Config
+	pool *group.Pool
+}
+
+// NewKafkaGroups returns a KafkaGroups that connects on first use, and disconnects when idle.
+func NewKafkaGroups(cfg kafka.Config) KafkaGroups {
+	return KafkaGroups{cfg: cfg, pool: group.NewPool()}
+}
 
 // Reset implements Groups.
-func (k KafkaGroups) Reset(ctx context.Context, group, topic string, to consumer.Start) ([]consumer.PartitionLag, error) {
-	cfg := consumer.Config{Brokers: k.Brokers, Kafka: k.Properties, Token: k.Token, Topics: []string{topic}, Name: group}
-	return consumer.Reset(ctx, cfg, to)
+func (k KafkaGroups) Reset(ctx context.Context, name, topic string, to consumer.Start) ([]consumer.PartitionLag, error) {
+	cfg := consumer.Config{Brokers: k.cfg.Brokers, Kafka: k.cfg.Properties, Token: k.cfg.Token, Topics: []string{topic}, Name: name}
+	return consumer.Reset(ctx, cfg.WithPool(k.pool), to)
 }
 
 // Delete implements Groups.
-func (k KafkaGroups) Delete(ctx context.Context, group string) error {
-	groups := kafka.NewGroups(kafka.Config(k))
-	defer groups.Close()
-	return groups.Delete(ctx, group)
+func (k KafkaGroups) Delete(ctx context.Context, name string) error {
+	if err := k.pool.Admin(k.cfg.Brokers, name, group.Settings{User: k.cfg.Properties, Token: k.cfg.Token}).Delete(ctx); err != nil {
+		return fmt.Errorf("deleting group %s: %w", name, err)
+	}
+	return nil
 }
 
 // removeGroup deletes the consumer group of a retired fill, and reports whether it has succeeded or

@@ -1,0 +1,234 @@
+package group
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
+
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+)
+
+const (
+	// poolLinger is how long an unused client stays open. It exceeds the interval of a member's
+	// offset polls.
+	poolLinger = 30 * time.Second
+	// minClientAge keeps callers that retry quickly from opening a client for each attempt.
+	minClientAge = time.Second
+	// A request blocks an OS thread, and Go never ends idle threads. So only maxRequests run at a
+	// time.
+	maxRequests = 4
+	// An unresponsive broker must not block the requests to other brokers. A request stops counting
+	// toward maxRequests after slowRequest, and waits at most maxQueueTime for its turn.
+	slowRequest, maxQueueTime = 250 * time.Millisecond, 2 * time.Second
+)
+
+// Pool shares two admin clients among any number of consumer groups: one for topics and one for
+// groups. Each librdkafka client has two threads, plus a thread and a connection per broker.
+//
+// A client is opened on first use, and closed once it has been unused for poolLinger, so a Pool
+// needs no Close. A Pool is safe for concurrent use.
+type Pool struct {
+	// Buffers holds the *rdkafka.Records that the members read into.
+	Buffers sync.Pool
+
+	topics   shared[*rdkafka.Admin]
+	groups   shared[*rdkafka.GroupAdmin]
+	requests chan struct{} // a semaphore
+}
+
+// NewPool returns a Pool without open clients.
+func NewPool() *Pool { return &Pool{requests: make(chan struct{}, maxRequests)} }
+
+// Admin returns the PoolAdmin of a group. All calls on one Pool must have the same brokers and
+// credentials.
+func (p *Pool) Admin(brokers []string, group string, s Settings) *PoolAdmin {
+	return &PoolAdmin{pool: p, brokers: brokers, group: group, settings: s}
+}
+
+// enqueue waits for a request's turn. The caller calls done after the request.
+func (p *Pool) enqueue(ctx context.Context) (done func()) {
+	select {
+	case p.requests <- struct{}{}:
+		release := sync.OnceFunc(func() { <-p.requests })
+		slow := time.AfterFunc(slowRequest, release)
+		return func() {
+			slow.Stop()
+			release()
+		}
+	case <-time.After(maxQueueTime):
+	case <-ctx.Done():
+	}
+	return func() {}
+}
+
+// PoolAdmin sends the admin requests of one group through a Pool. It implements Admin and
+// rdkafka.CommitReader.
+type PoolAdmin struct {
+	pool     *Pool
+	brokers  []string
+	group    string
+	settings Settings
+}
+
+func (a *PoolAdmin) withTopics(ctx context.Context, request func(*rdkafka.Admin) error) error {
+	defer a.pool.enqueue(ctx)()
+	if err := context.Cause(ctx); err != nil {
+		return err
+	}
+	return a.pool.topics.use(request, func() (*rdkafka.Admin, error) {
+		return rdkafka.NewAdmin("kafkasync", a.brokers, a.settings.User, a.settings.Token)
+	})
+}
+
+func (a *PoolAdmin) withGroups(ctx context.Context, request func(*rdkafka.GroupAdmin) error) error {
+	defer a.pool.enqueue(ctx)()
+	if err := context.Cause(ctx); err != nil {
+		return err
+	}
+	return a.pool.groups.use(request, func() (*rdkafka.GroupAdmin, error) {
+		return rdkafka.NewGroupAdmin(a.settings.properties(a.brokers, a.group), a.settings.Token)
+	})
+}
+
+// DescribeTopics implements rdkafka.TopicAdmin.
+func (a *PoolAdmin) DescribeTopics(
+	ctx context.Context, topics ck.TopicCollection, options ...ck.DescribeTopicsAdminOption,
+) (result ck.DescribeTopicsResult, err error) {
+	err = a.withTopics(ctx, func(admin *rdkafka.Admin) (err error) {
+		result, err = admin.DescribeTopics(ctx, topics, options...)
+		return err
+	})
+	return result, err
+}
+
+// ListOffsets implements rdkafka.TopicAdmin. It also returns the error of a single partition,
+// because the client's cached leaders may be the cause.
+func (a *PoolAdmin) ListOffsets(
+	ctx context.Context, partitions map[ck.TopicPartition]ck.OffsetSpec, options ...ck.ListOffsetsAdminOption,
+) (result ck.ListOffsetsResult, err error) {
+	err = a.withTopics(ctx, func(admin *rdkafka.Admin) (err error) {
+		result, err = admin.ListOffsets(ctx, partitions, options...)
+		for _, one := range result.ResultInfos {
+			if one.Error.Code() != ck.ErrNoError {
+				return one.Error
+			}
+		}
+		return err
+	})
+	return result, err
+}
+
+// Committed implements rdkafka.CommitReader.
+func (a *PoolAdmin) Committed(ctx context.Context, positions []rdkafka.Place, _ time.Duration) ([]rdkafka.Place, error) {
+	var committed map[rdkafka.PartitionKey]rdkafka.Place
+	err := a.withGroups(ctx, func(admin *rdkafka.GroupAdmin) (err error) {
+		committed, err = admin.Commits(ctx, a.group)
+		return err
+	})
+	// Some brokers return ErrGroupIDNotFound for a group without commits.
+	if err != nil && !rdkafka.IsCode(err, ck.ErrGroupIDNotFound) {
+		return nil, err
+	}
+	found := slices.Clone(positions)
+	for i := range found {
+		found[i].Offset, found[i].Metadata = -1, ""
+		if at, ok := committed[found[i].Key()]; ok {
+			found[i] = at
+		}
+	}
+	return found, nil
+}
+
+// Commit commits offsets for the group. It fails if the group has members.
+func (a *PoolAdmin) Commit(ctx context.Context, positions []rdkafka.Place) error {
+	return a.withGroups(ctx, func(admin *rdkafka.GroupAdmin) error { return admin.Commit(ctx, a.group, positions) })
+}
+
+// Delete deletes the group. It fails if the group has members. A missing group is not an error.
+func (a *PoolAdmin) Delete(ctx context.Context) error {
+	err := a.withGroups(ctx, func(admin *rdkafka.GroupAdmin) error { return admin.Delete(ctx, a.group) })
+	if rdkafka.IsCode(err, ck.ErrGroupIDNotFound) {
+		return nil
+	}
+	return err
+}
+
+// Close implements Admin. The clients belong to the Pool, and stay open.
+func (a *PoolAdmin) Close() {}
+
+// shared holds the current client of one type. The zero value is ready.
+type shared[C interface{ Close() }] struct {
+	mu      sync.Mutex
+	current *sharedClient[C] // nil while no client is open
+}
+
+type sharedClient[C any] struct {
+	client C
+	opened time.Time
+
+	// Guarded by shared.mu.
+	users  int
+	expiry *time.Timer // set while the current client has no users
+}
+
+// use calls request with the current client, which it opens if necessary. After a transient error,
+// later calls get a new client. Only a new client reads renewed certificates, and is certain to
+// find brokers that have moved.
+func (s *shared[C]) use(request func(C) error, open func() (C, error)) error {
+	c, err := s.acquire(open)
+	if err != nil {
+		return err
+	}
+	err = request(c.client)
+	failed := !errors.Is(err, context.Canceled) && (rdkafka.IsTransient(err) || rdkafka.IsCode(err, ck.ErrNoent))
+	s.release(c, failed && time.Since(c.opened) >= minClientAge)
+	return err
+}
+
+func (s *shared[C]) acquire(open func() (C, error)) (*sharedClient[C], error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.current == nil {
+		client, err := open()
+		if err != nil {
+			return nil, err
+		}
+		s.current = &sharedClient[C]{client: client, opened: time.Now()}
+	}
+	c := s.current
+	if c.users++; c.expiry != nil {
+		c.expiry.Stop()
+		c.expiry = nil
+	}
+	return c, nil
+}
+
+// release ends a use of c. A replaced client is closed by its last user.
+func (s *shared[C]) release(c *sharedClient[C], replace bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if replace && s.current == c {
+		s.current = nil
+	}
+	switch c.users--; {
+	case c.users > 0:
+	case s.current != c:
+		go c.client.Close() // may wait for an unreachable broker
+	default:
+		c.expiry = time.AfterFunc(poolLinger, func() { s.expire(c) })
+	}
+}
+
+// expire closes c, unless a caller has acquired c since the timer fired.
+func (s *shared[C]) expire(c *sharedClient[C]) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.current == c && c.users == 0 {
+		s.current = nil
+		go c.client.Close()
+	}
+}

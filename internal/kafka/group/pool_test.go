@@ -1,0 +1,97 @@
+package group
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
+)
+
+type closable struct{ closed atomic.Bool }
+
+func (c *closable) Close() { c.closed.Store(true) }
+
+// useOnce returns the client that s provides for a request that ends with err.
+func useOnce(s *shared[*closable], err error) (used *closable) {
+	_ = s.use(func(c *closable) error {
+		used = c
+		return err
+	}, func() (*closable, error) { return &closable{}, nil })
+	synctest.Wait()
+	return used
+}
+
+func TestPool_ReplacesClientOnlyAfterTransientError(t *testing.T) {
+	timedOut := ck.NewError(ck.ErrTimedOut, "", false)
+	for _, c := range []struct {
+		name     string
+		age      time.Duration
+		err      error
+		replaced bool
+	}{
+		{"success", minClientAge, nil, false},
+		{"timeout", minClientAge, timedOut, true},
+		{"deadline", minClientAge, context.DeadlineExceeded, true},
+		{"new client", 0, timedOut, false},
+		{"canceled caller", minClientAge, errors.Join(context.Canceled, timedOut), false},
+		{"missing ACL", minClientAge, ck.NewError(ck.ErrGroupAuthorizationFailed, "", false), false},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var s shared[*closable]
+				first := useOnce(&s, nil)
+				<-time.After(c.age)
+				useOnce(&s, c.err)
+				if replaced := useOnce(&s, nil) != first; replaced != c.replaced || first.closed.Load() != c.replaced {
+					t.Errorf("got replaced %t and closed %t, want %t", replaced, first.closed.Load(), c.replaced)
+				}
+			})
+		})
+	}
+}
+
+func TestPool_ClosesClientOnlyWhenUnused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var s shared[*closable]
+		first := useOnce(&s, nil)
+		_ = s.use(func(*closable) error {
+			<-time.After(2 * poolLinger)
+			if useOnce(&s, context.DeadlineExceeded); first.closed.Load() {
+				t.Error("got a closed client during a request, want it open")
+			}
+			return nil
+		}, nil)
+		second := useOnce(&s, nil)
+		if !first.closed.Load() || second.closed.Load() {
+			t.Error("got the replaced client open or the new client closed, want the opposite")
+		}
+		<-time.After(poolLinger)
+		if synctest.Wait(); !second.closed.Load() {
+			t.Error("got an idle client open, want it closed")
+		}
+	})
+}
+
+func TestPool_StuckRequestsDoNotBlockOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, began := NewPool(), time.Now()
+		for range maxRequests + 1 {
+			p.enqueue(t.Context()) // never done
+		}
+		if got := time.Since(began); got != slowRequest {
+			t.Errorf("got a wait of %s, want %s", got, slowRequest)
+		}
+		for range 1000 {
+			go p.enqueue(t.Context())
+		}
+		synctest.Wait()
+		began = time.Now()
+		if p.enqueue(t.Context()); time.Since(began) != maxQueueTime {
+			t.Errorf("behind many requests: got a wait of %s, want %s", time.Since(began), maxQueueTime)
+		}
+	})
+}

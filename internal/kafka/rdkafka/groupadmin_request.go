@@ -1,0 +1,168 @@
+package rdkafka
+
+// #include "librdkafka.h"
+import "C"
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+	"unsafe"
+
+	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
+)
+
+// coordinatorTimeout limits a request to a group's last known coordinator, which may be down.
+const coordinatorTimeout = 2 * time.Second
+
+// brokers returns the IDs of the cluster's brokers.
+func (a *GroupAdmin) brokers(ctx context.Context) ([]int32, error) {
+	if err := context.Cause(ctx); err != nil {
+		return nil, err
+	}
+	a.discardEvents()
+	answered := make(chan adminResult[[]int32], 1)
+	a.client.calls.Go(func() { // in a goroutine, because the call cannot be cancelled
+		var metadata *C.struct_rd_kafka_metadata
+		var r adminResult[[]int32]
+		if r.err = failure(C.rd_kafka_metadata(a.client.handle, 0, nil, &metadata, C.int(remaining(ctx).Milliseconds()))); r.err == nil {
+			for _, b := range unsafe.Slice(metadata.brokers, metadata.broker_cnt) {
+				r.value = append(r.value, int32(b.id))
+			}
+			C.rd_kafka_metadata_destroy(metadata)
+			if len(r.value) == 0 { // from a broker that has just started
+				r.err = ck.NewError(ck.ErrBrokerNotAvailable, "the cluster lists no brokers", false)
+			}
+		}
+		answered <- r
+	})
+	select {
+	case r := <-answered:
+		return r.value, r.err
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+}
+
+// discardEvents empties the client's queue, which would grow with every connection error.
+func (a *GroupAdmin) discardEvents() {
+	for {
+		event := C.rd_kafka_queue_poll(a.client.queue, 0)
+		if event == nil {
+			return
+		}
+		a.client.read(event) // adds the bootstrap brokers again if all brokers are down
+		C.rd_kafka_event_destroy(event)
+	}
+}
+
+// askCoordinator returns the response of a group's coordinator. It tries the last known
+// coordinator, and then all brokers, retrying while the group has no coordinator.
+func askCoordinator[T any](ctx context.Context, a *GroupAdmin, group string, request adminRequest[T]) (value T, err error) {
+	ctx, end := withResponseTimeout(ctx, &err)
+	defer end()
+	a.discardEvents()
+	a.mu.Lock()
+	coordinator, known := a.coordinators[group]
+	a.mu.Unlock()
+	if known {
+		limited, cancel := context.WithTimeout(ctx, coordinatorTimeout)
+		value, _, err = request.ask(limited, a.client, []int32{coordinator})
+		if cancel(); isConclusive(err) {
+			return value, err
+		}
+	}
+	for pause := 50 * time.Millisecond; ; pause = min(2*pause, time.Second) {
+		var brokers []int32
+		if brokers, err = a.brokers(ctx); err == nil {
+			value, coordinator, err = request.ask(ctx, a.client, brokers)
+		}
+		if err == nil {
+			a.mu.Lock()
+			a.coordinators[group] = coordinator
+			a.mu.Unlock()
+		}
+		if isConclusive(err) {
+			return value, err
+		}
+		select {
+		case <-ctx.Done():
+			return value, err
+		case <-time.After(pause):
+		}
+	}
+}
+
+// isConclusive reports whether err is a broker's answer that neither another broker nor a retry
+// would change.
+func isConclusive(err error) bool {
+	var e ck.Error
+	// librdkafka's own codes are negative.
+	return err == nil || errors.As(err, &e) && e.Code() > 0 && !IsTransient(err)
+}
+
+// adminRequest is a request of librdkafka's admin API.
+type adminRequest[T any] struct {
+	send  func(*C.rd_kafka_AdminOptions_t, *C.rd_kafka_queue_t)
+	parse func(result *C.rd_kafka_event_t) (T, error)
+}
+
+type adminResult[T any] struct {
+	value  T
+	broker int32 // the broker that responded
+	err    error
+}
+
+// ask sends the request to each of the brokers. It returns the first conclusive response and its
+// broker, or else the last error.
+func (r adminRequest[T]) ask(ctx context.Context, c *Consumer, brokers []int32) (value T, broker int32, err error) {
+	if err := context.Cause(ctx); err != nil {
+		return value, 0, err
+	}
+	results := make(chan adminResult[T], len(brokers))
+	for _, broker := range brokers {
+		// The goroutine outlives ask, so that Close does not destroy a client with outstanding
+		// requests.
+		c.calls.Go(func() {
+			value, err := r.run(c, broker, remaining(ctx))
+			results <- adminResult[T]{value, broker, err}
+		})
+	}
+	for range brokers {
+		select {
+		case result := <-results:
+			if err = result.err; isConclusive(err) {
+				return result.value, result.broker, err
+			}
+		case <-ctx.Done():
+			return value, 0, errors.Join(context.Cause(ctx), err)
+		}
+	}
+	return value, 0, err
+}
+
+// run sends the request to one broker, and waits for the response.
+func (r adminRequest[T]) run(c *Consumer, broker int32, timeout time.Duration) (value T, err error) {
+	queue := C.rd_kafka_queue_new(c.handle)
+	defer C.rd_kafka_queue_destroy(queue)
+	options := C.rd_kafka_AdminOptions_new(c.handle, C.RD_KAFKA_ADMIN_OP_ANY)
+	defer C.rd_kafka_AdminOptions_destroy(options)
+	// Fails only for more than an hour.
+	C.rd_kafka_AdminOptions_set_request_timeout(options, C.int(timeout.Milliseconds()), nil, 0)
+	if err := failure(C.rd_kafka_AdminOptions_set_broker(options, C.int32_t(broker), nil, 0)); err != nil {
+		return value, fmt.Errorf("directing an admin request to broker %d: %w", broker, err)
+	}
+	r.send(options, queue)
+	// librdkafka answers every request by its timeout. DescribeConsumerGroups may be two requests,
+	// one after the other.
+	event := C.rd_kafka_queue_poll(queue, C.int((2*timeout + Patience).Milliseconds()))
+	if event == nil {
+		return value, ck.NewError(ck.ErrTimedOut, "", false)
+	}
+	defer C.rd_kafka_event_destroy(event)
+	if err := failure(C.rd_kafka_event_error(event)); err != nil {
+		return value, err
+	}
+	return r.parse(event)
+}
