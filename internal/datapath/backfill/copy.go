@@ -156,7 +156,7 @@ func (c *copier) startPublish(ctx context.Context, b *active, p *pageBuffer) {
 		return
 	}
 	var over time.Duration
-	if rate := c.rate(&b.Backfill); rate > 0 && b.Why != Refresh {
+	if rate := c.rate(&b.Backfill); rate > 0 && b.Why != Refresh && p.progress.Read >= minRows {
 		// Finish before the rate limit allows the next page, so that publishing does not delay
 		// reading.
 		over = min(time.Second, time.Duration(p.progress.Read)*time.Second/time.Duration(rate)*3/4)

@@ -58,7 +58,11 @@ type trackerFixture struct {
 	takes    time.Duration // the duration of a lookup
 	fails    error
 
-	described int // calls of Describe
+	described       int // calls of Describe
+	describedTables []string
+	sends           int // calls of Send
+	sendTakes       time.Duration
+	rejected        string // the consumer whose messages Kafka rejects
 }
 
 func newTrackerFixture(t *testing.T, rules ...route.Rule) *trackerFixture {
@@ -134,7 +138,12 @@ func (r *trackerFixture) RequestPass(_ context.Context, _ *dependency.Fill, why 
 
 func (r *trackerFixture) Describe(_ context.Context, tables []string) (map[string]source.Description, error) {
 	r.with(func() { r.described++ })
-	return map[string]source.Description{tables[0]: {Definition: source.Definition{Columns: []string{"id", "name"}, PrimaryKey: []string{"id"}}}}, nil
+	found := map[string]source.Description{}
+	for _, table := range tables {
+		r.with(func() { r.describedTables = append(r.describedTables, table) })
+		found[table] = source.Description{Definition: source.Definition{Columns: []string{"id", "name"}, PrimaryKey: []string{"id"}}}
+	}
+	return found, nil
 }
 
 func (r *trackerFixture) Await(ctx context.Context, _ []source.Commit) error {
@@ -160,8 +169,15 @@ func (r *trackerFixture) Find(ctx context.Context, _ string, _ *source.Lookup, r
 	return found(keys)
 }
 
-func (r *trackerFixture) Send(_ context.Context, messages []kafkasync.Message) error {
+func (r *trackerFixture) Send(ctx context.Context, messages []kafkasync.Message) error {
+	if !wait.For(ctx, r.sendTakes) {
+		return context.Cause(ctx)
+	}
+	if slices.ContainsFunc(messages, func(m kafkasync.Message) bool { return m.For == r.rejected }) {
+		return &kafkasync.Fault{Class: kafkasync.Stop, What: "Kafka rejects the message"}
+	}
 	r.with(func() {
+		r.sends++
 		for _, m := range messages {
 			r.sent = append(r.sent, string(m.Key)+" for "+m.For)
 		}

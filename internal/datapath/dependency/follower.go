@@ -14,10 +14,11 @@ import (
 
 // followers is the set of fills that a pipeline run tracks. It is immutable once published.
 type followers struct {
-	fills   []Fill
-	byGroup map[string]*follower
-	byTable map[string][]*edge
-	made    time.Time
+	fills     []Fill
+	byGroup   map[string]*follower
+	byTable   map[string][]*edge
+	made      time.Time
+	described map[string]source.Description // the root tables
 	// describeFailed is set if a root table could not be described. Until that succeeds, every
 	// change requests a pass.
 	describeFailed bool
@@ -82,15 +83,15 @@ func edgesOf(rules *route.Router, f *Fill) (all []*edge) {
 	return all
 }
 
-func (t *Tracker) newFollowers(ctx context.Context, fills []Fill) *followers {
+// newFollowers builds the followers of fills. before holds the run's previous followers, or is nil.
+func (t *Tracker) newFollowers(ctx context.Context, fills []Fill, before *followers) *followers {
 	made := &followers{fills: fills, byGroup: map[string]*follower{}, byTable: map[string][]*edge{}}
-	// Each description costs a connection, and stores share tables.
-	described := map[string]source.Description{}
+	made.described = t.describeRoots(ctx, fills, before)
 	for i := range fills {
 		f, edges := &follower{Fill: fills[i]}, edgesOf(t.cfg.Router, &fills[i])
 		f.passes, made.byGroup[f.Group] = lane{to: f}, f
-		if slices.ContainsFunc(edges, func(e *edge) bool { return e.lookup != nil }) {
-			if err := t.addWriters(ctx, f, described); err != nil && ctx.Err() == nil {
+		if hasLookup(edges) {
+			if err := t.addWriters(ctx, f, made.described); err != nil && ctx.Err() == nil {
 				t.cfg.Logger.WarnContext(ctx, "cannot map changes in a store's joined tables to the affected documents; "+
 					"each change to those tables triggers a full reconciliation of the store instead", "store", f.Store, "err", err)
 				made.describeFailed = true
@@ -104,6 +105,42 @@ func (t *Tracker) newFollowers(ctx context.Context, fills []Fill) *followers {
 	}
 	made.made = time.Now()
 	return made
+}
+
+func hasLookup(edges []*edge) bool {
+	return slices.ContainsFunc(edges, func(e *edge) bool { return e.lookup != nil })
+}
+
+// describeRoots describes the root tables of new and changed fills in one call, because each call
+// costs a connection. The other tables keep their descriptions from before.
+func (t *Tracker) describeRoots(ctx context.Context, fills []Fill, before *followers) map[string]source.Description {
+	described := map[string]source.Description{}
+	var changed []string
+	for i := range fills {
+		f := &fills[i]
+		if !hasLookup(edgesOf(t.cfg.Router, f)) {
+			continue
+		}
+		if before != nil {
+			if same := before.byGroup[f.Group]; same != nil && same.direct != nil && sameFill(same.Fill, *f) {
+				described[f.Table] = before.described[f.Table]
+				continue
+			}
+		}
+		if !slices.Contains(changed, f.Table) {
+			changed = append(changed, f.Table)
+		}
+	}
+	if len(changed) == 0 {
+		return described
+	}
+	found, err := t.cfg.Database.Describe(ctx, changed)
+	for _, table := range changed {
+		if described[table] = found[table]; err != nil {
+			delete(described, table) // addWriters tries each table alone, and reports the error
+		}
+	}
+	return described
 }
 
 func (t *Tracker) addWriters(ctx context.Context, f *follower, described map[string]source.Description) error {

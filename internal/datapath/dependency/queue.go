@@ -45,6 +45,10 @@ type job struct {
 	rows    map[string]struct{} // encoded by pack
 	commits []source.Commit     // a pass request keeps only the last one
 	why     string              // the reason for a pass request
+
+	// queue.mu guards these while the sender has the job.
+	sending bool // the lookup is done, and the sender has its messages
+	alone   bool // the sender has failed, so the worker must publish the messages itself
 }
 
 func (j *job) expires() time.Time { return j.created.Add(maxWait) }
@@ -150,6 +154,9 @@ func (q *queue) take() (_ *job, next time.Time) {
 		order = slices.Backward(q.jobs)
 	}
 	for _, j := range order {
+		if j.sending {
+			continue
+		}
 		at := j.lane.readyAt
 		if at.After(j.expires()) {
 			at = j.expires()
@@ -181,12 +188,38 @@ func (q *queue) suspend(l *lane) {
 	l.suspendedUntil = time.Now().Add(suspendFor)
 }
 
-// finish removes a job that is done.
-func (q *queue) finish(j *job) {
+// handOver keeps take from returning a job until finish or retryAlone.
+func (q *queue) handOver(j *job) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.jobs = slices.DeleteFunc(q.jobs, func(other *job) bool { return other == j })
-	q.bytes -= j.bytes
+	j.sending = true
+}
+
+// retryAlone makes jobs run again, after publishing their messages together has failed.
+func (q *queue) retryAlone(jobs []*job) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, j := range jobs {
+		j.sending, j.alone = false, true
+	}
+	q.wakeWorker()
+}
+
+// finish removes jobs that are done, unless replace has removed them.
+func (q *queue) finish(done ...*job) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.remove(func(j *job) bool { return slices.Contains(done, j) })
+}
+
+func (q *queue) remove(selected func(*job) bool) {
+	q.jobs = slices.DeleteFunc(q.jobs, func(j *job) bool {
+		removed := selected(j)
+		if removed {
+			q.bytes -= j.bytes
+		}
+		return removed
+	})
 }
 
 // replace removes last and the earlier jobs of its lane, once a stored pass request covers last's
@@ -194,13 +227,7 @@ func (q *queue) finish(j *job) {
 func (q *queue) replace(last *job) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.jobs = slices.DeleteFunc(q.jobs, func(j *job) bool {
-		replaced := j.lane == last.lane && j.id <= last.id
-		if replaced {
-			q.bytes -= j.bytes
-		}
-		return replaced
-	})
+	q.remove(func(j *job) bool { return j.lane == last.lane && j.id <= last.id })
 }
 
 // seal closes a lane's open job to further rows, and returns the lane's newest job.

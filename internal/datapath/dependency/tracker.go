@@ -5,6 +5,7 @@
 //	follower.go  turns a changed row or DDL into messages, lookups and pass requests
 //	queue.go     holds the pending lookups and pass requests
 //	worker.go    runs the queued jobs
+//	sender.go    publishes the results of several lookups together
 //	tables.go    reports whether each table is traced or reconciled, for check and status
 //
 // Messages are private to a fill and never cause further lookups, so dependencies may form cycles.
@@ -80,6 +81,9 @@ const (
 	pollInterval = 200 * time.Millisecond
 	// describeInterval is the pause between two attempts to describe a root table.
 	describeInterval = 10 * time.Second
+	// A restart waits for the dependencies of new fills until none has arrived for traceGap, but
+	// for at most maxTraceWait.
+	traceGap, maxTraceWait = 2 * time.Second, 10 * time.Second
 )
 
 // New returns a tracker; it starts nothing.
@@ -94,7 +98,7 @@ func (t *Tracker) Prepare(ctx context.Context, run pipeline.Capture) error {
 		if !wait.For(ctx, pollInterval) {
 			return context.Cause(ctx)
 		}
-		fills = t.cfg.Records.Fills()
+		fills = t.awaitTraces(ctx, t.cfg.Records.Fills())
 	}
 	needs := Needs(t.cfg.Cluster, t.cfg.Router, fills)
 	implied := slices.Concat(needs.Roots, slices.Collect(maps.Keys(needs.Reads)))
@@ -213,7 +217,7 @@ func (t *Tracker) Gaps(ctx context.Context, before []source.Coverage, gaps []sou
 // need, it restarts at once, but until then it must track the tables that it has.
 func (t *Tracker) Begin(ctx context.Context) {
 	fills := t.cfg.Records.Fills()
-	next := t.newFollowers(ctx, fills)
+	next := t.newFollowers(ctx, fills, nil)
 	next.partial = t.needsRestart(fills)
 	t.followed.Store(next)
 }
@@ -222,10 +226,11 @@ func (t *Tracker) Begin(ctx context.Context) {
 func (t *Tracker) Run(ctx context.Context, out pipeline.Sender) error {
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
-	w := &worker{queue: t.queue, records: t.cfg.Records, out: out, log: t.cfg.Logger}
+	w := &worker{queue: t.queue, records: t.cfg.Records, sender: newSender(t.queue, out), log: t.cfg.Logger}
 	w.newFinder = func() source.Finder { return t.cfg.Database.NewFinder(t.checkpoint) }
 	var working sync.WaitGroup
 	working.Go(func() { end(w.run(ctx)) })
+	working.Go(func() { w.sender.run(ctx) })
 	end(t.watch(ctx))
 	working.Wait()
 	// The publisher may still route a batch, so keep the followers. Mark them as partial, so that
@@ -243,24 +248,41 @@ func (t *Tracker) watch(ctx context.Context) error {
 		changed := t.cfg.Records.Changed() // before the fills are read, so that no change is missed
 		fills, current := t.cfg.Records.Fills(), t.followed.Load()
 		switch {
-		case !current.partial && sameFills(fills, current.fills) && (!current.describeFailed || time.Since(current.made) < describeInterval):
+		case !current.partial && slices.EqualFunc(fills, current.fills, sameFill) && (!current.describeFailed || time.Since(current.made) < describeInterval):
 			select {
 			case <-changed:
 			case <-time.After(describeInterval):
 			case <-ctx.Done():
 			}
 		case t.needsRestart(fills):
+			if !t.needsRestart(t.awaitTraces(ctx, fills)) || ctx.Err() != nil {
+				continue
+			}
 			t.cfg.Logger.InfoContext(ctx, "restarting the pipeline, because the tables or columns that its stores read have changed")
 			return pipeline.ErrRestart
 		default:
-			t.followed.Store(t.newFollowers(ctx, fills))
+			t.followed.Store(t.newFollowers(ctx, fills, current))
 		}
 	}
 	return context.Cause(ctx)
 }
 
-func sameFills(a, b []Fill) bool {
-	return slices.EqualFunc(a, b, func(a, b Fill) bool { return a.Group == b.Group && reflect.DeepEqual(a.Trace, b.Trace) })
+func sameFill(a, b Fill) bool { return a.Group == b.Group && reflect.DeepEqual(a.Trace, b.Trace) }
+
+// awaitTraces waits while the dependencies of new fills keep arriving, so that one start of the
+// pipeline covers them all. It returns the active fills.
+func (t *Tracker) awaitTraces(ctx context.Context, fills []Fill) []Fill {
+	untraced := func(f Fill) bool { return f.Trace == nil && !f.Started }
+	began := time.Now()
+	for changed := began; slices.ContainsFunc(fills, untraced) && time.Since(changed) < traceGap && time.Since(began) < maxTraceWait; {
+		if !wait.For(ctx, pollInterval/4) {
+			break
+		}
+		if now := t.cfg.Records.Fills(); !slices.EqualFunc(now, fills, sameFill) {
+			fills, changed = now, time.Now()
+		}
+	}
+	return fills
 }
 
 // Follows returns the dependencies that the running pipeline tracks for a fill, and since when; nil

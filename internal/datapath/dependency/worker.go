@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
@@ -32,7 +31,7 @@ const (
 type worker struct {
 	queue   *queue
 	records Records
-	out     pipeline.Sender
+	sender  *sender
 	log     *slog.Logger
 
 	newFinder func() source.Finder
@@ -40,7 +39,7 @@ type worker struct {
 
 	failed   wait.News
 	buf      route.Buffer
-	messages []kafkasync.Message
+	messages []kafkasync.Message // found by the running lookup, and not published yet
 }
 
 // run runs jobs until ctx ends, or until a pass request cannot be stored.
@@ -102,13 +101,20 @@ func (w *worker) lookUp(ctx context.Context, j *job) error {
 		return w.requestPass(ctx, w.queue.seal(l),
 			"finding the documents affected by a change to "+l.table+" took longer than "+maxWait.String())
 	}
+	w.buf.Reset()
+	w.messages = w.messages[:0]
 	took, err := w.find(ctx, j)
 	switch {
 	case err == nil:
 		if l.lookup.Scans {
 			w.queue.delay(l, scanDelayFactor*took)
 		}
-		w.queue.finish(j)
+		if len(w.messages) == 0 {
+			w.queue.finish(j)
+			return nil
+		}
+		w.sender.add(ctx, j, w.messages)
+		w.buf, w.messages = route.Buffer{}, nil // the sender owns their memory now
 		return nil
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
@@ -142,17 +148,18 @@ func (w *worker) find(ctx context.Context, j *job) (took time.Duration, err erro
 	var sending time.Duration
 	err = w.finder.Find(limited, to.Table, j.lane.lookup, j.unpack(), func(keys [][]source.Value) (err error) {
 		defer func(since time.Time) { sending += time.Since(since) }(time.Now())
-		w.buf.Reset()
-		w.messages = w.messages[:0]
 		for _, key := range keys {
 			if w.messages, err = to.found.Append(w.messages, &w.buf, cause, key); err != nil {
 				return fmt.Errorf("%w: %w", source.ErrLookupFailed, err)
 			}
 		}
-		if len(w.messages) == 0 {
-			return nil
+		if len(w.messages) == 0 || len(w.messages) <= smallResult && !j.alone {
+			return nil // lookUp passes them to the sender
 		}
-		return w.out.Send(ctx, w.messages)
+		err = w.sender.send(ctx, w.messages)
+		w.buf.Reset()
+		w.messages = w.messages[:0]
+		return err
 	})
 	return time.Since(began) - sending, err
 }

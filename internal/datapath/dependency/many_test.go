@@ -1,0 +1,96 @@
+package dependency_test
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/datapath/dependency"
+)
+
+// addFills adds traced fills, each with its own root table.
+func (r *trackerFixture) addFills(n int) {
+	r.with(func() {
+		for range n {
+			name := fmt.Sprint("t", len(r.fills))
+			r.fills = append(r.fills, dependency.Fill{Store: name, Group: name, Table: "public." + name, Trace: shopTrace()})
+		}
+	})
+}
+
+func TestTracker_DescribesOnlyNewRootsInOneCall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newTrackerFixture(t)
+		r.addFills(2)
+		r.start()
+		r.with(func() { r.fills = append(r.fills, dependency.Fill{Group: "b", Table: "public.t1", Trace: shopTrace()}) })
+		r.pass(time.Second)
+		r.has("described tables", &r.describedTables, products, "public.t1", "public.t2", "public.t1")
+		if r.described != 2 {
+			t.Errorf("got %d calls of Describe, want one at the start and one for the new fill", r.described)
+		}
+	})
+}
+
+func TestTracker_RestartsOnceForFillsThatArriveTogether(t *testing.T) {
+	for name, test := range map[string]struct{ traced, seconds int }{
+		"all are traced":           {traced: 5, seconds: 5},
+		"the last is never traced": {traced: 4, seconds: 7},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := newTrackerFixture(t)
+				r.start()
+				r.with(func() {
+					for i := range 5 {
+						r.fills = append(r.fills, dependency.Fill{Group: fmt.Sprint(i), Table: fmt.Sprint("public.t", i)})
+					}
+				})
+				for i := range test.traced {
+					if r.pass(time.Second); len(r.ended) > 0 {
+						t.Fatalf("got a restart with %d of 5 traces, want none while traces arrive", i)
+					}
+					r.with(func() { r.fills[1+i].Trace = shopTrace() })
+				}
+				if r.pass(time.Duration(test.seconds-test.traced)*time.Second + 100*time.Millisecond); len(r.ended) == 0 {
+					t.Errorf("got no restart after %d s", test.seconds)
+				}
+			})
+		})
+	}
+}
+
+func TestLookup_SharesPublishWithOtherStores(t *testing.T) {
+	for name, test := range map[string]struct {
+		rejected     string
+		sent, passes int
+	}{
+		"Kafka accepts all":      {sent: 40},
+		"Kafka rejects one fill": {rejected: "t7", sent: 39, passes: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := newTrackerFixture(t)
+				r.addFills(39)
+				r.sendTakes, r.rejected = 10*time.Millisecond, test.rejected
+				r.start()
+				r.change(tableOf(categories), kafkasync.Created, "", "1 0 0 0", "x")
+				mark := r.Queued()
+				if r.pass(time.Millisecond); r.Done(mark) {
+					t.Error("the checkpoint may advance before the messages are durable")
+				}
+				r.pass(time.Second)
+				sent := slices.Compact(slices.Sorted(slices.Values(r.sent)))
+				if !r.Done(mark) || len(sent) != test.sent || len(r.passes) != test.passes {
+					t.Errorf("got done %t, %d messages and the passes %q, want done, %d and %d", r.Done(mark), len(sent), r.passes, test.sent, test.passes)
+				}
+				if test.rejected == "" && r.sends > 2 {
+					t.Errorf("got %d publishes, want at most 2", r.sends)
+				}
+			})
+		})
+	}
+}
