@@ -14,6 +14,10 @@ func (n *Node) Stores() map[string]string {
 	return state.Stores().All(&n.machine.state)
 }
 
+// Store returns the record of one store, as far as this node has applied the log; "" if it has
+// none.
+func (n *Node) Store(name string) string { return get(n.machine, state.Stores(), name) }
+
 // ChangeStore replaces a store's record with the result of change, and returns once a quorum has
 // stored it. "" means no record. Only the leader may call it, and calls for the same store must not
 // overlap.
@@ -23,7 +27,7 @@ func (n *Node) ChangeStore(ctx context.Context, name string, change func(record 
 	if err := n.barrier(ctx); err != nil {
 		return fmt.Errorf("reading the replicated state of store %s: %w", name, err)
 	}
-	changed, err := change(n.Stores()[name])
+	changed, err := change(n.Store(name))
 	if err != nil {
 		return err
 	}

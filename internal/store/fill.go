@@ -72,17 +72,20 @@ type task struct {
 
 // tasks lists what runs concurrently. A step that can block for long has a task of its own.
 func (f *fill) tasks() []task {
-	return []task{
+	tasks := []task{
 		{"load", afterReport, false, []step{f.create, f.retryRejected, f.finish}},
 		{"consume", afterReport, true, []step{f.consume}},
 		{"read ahead", afterReport, true, []step{f.readAhead}},
 		{"monitor", checkInterval, true, []step{f.checkTarget, f.claim, f.checkAlias, f.checkMapping}},
-		{"trim", time.Second, true, []step{f.trim}},
 		{"analyze", afterReport, false, []step{f.derive, f.takeOverQuery}},
 		{"reconcile", afterReport, false, []step{f.reconcile}},
 		{"verify", afterReport, false, []step{f.verify}},
 		{"catch up", afterReport, false, []step{f.catchUpForWait}},
 	}
+	if f.target.Queue != nil {
+		tasks = append(tasks, task{"trim", time.Second, true, []step{f.trim}})
+	}
+	return tasks
 }
 
 func (f *fill) run(ctx context.Context) {

@@ -51,7 +51,7 @@ func (s *Store) foreignClaims(ctx context.Context, answer *record.Answer) ([]Cla
 func (s *Store) checkTakeOver(answer *record.Answer, foreign []Claim) error {
 	for _, c := range foreign {
 		sibling := c.Owner.Installation == answer.Installation
-		renamed := sibling && !slices.Contains(s.cfg.Siblings, c.Owner.Store)
+		renamed := sibling && !slices.Contains(s.loaded.Load().siblings, c.Owner.Store)
 		if !c.Owner.Ephemeral && !renamed && !answer.TakeOver {
 			return foreignError{c.Fault(s.cfg.Definition.Place, s.owner(answer))}
 		}

@@ -82,6 +82,7 @@ func (f *fill) derive(ctx context.Context, answer *record.Answer, known *record.
 		return nil
 	}
 	f.derived = time.Now()
+	s.analysisDue.Store(f.derived.Add(deriveInterval).UnixNano())
 	trace, err := &source.Trace{}, error(nil)
 	if !f.def.Queue { // its consumers load the rows
 		trace, err = s.cfg.Trace(ctx, source.Query{Table: f.def.Table, SQL: f.def.Query})

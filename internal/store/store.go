@@ -49,8 +49,11 @@ type Config struct {
 	// Report sends a report to the leader. Calls never overlap.
 	Report func(ctx context.Context, r *record.Report) (record.Answer, error)
 	// Listen long-polls the leader until its record.Answer.News differs from the given value, or
-	// until the timeout: see api.ListenStore.
-	Listen func(ctx context.Context, changed int64, timeout time.Duration) error
+	// until the timeout. renewed is set if there is no news, and the leader keeps the store's last
+	// report alive without a new report: see api.ListenStores.
+	Listen func(ctx context.Context, news int64, timeout time.Duration) (renewed bool, err error)
+	// Warnings returns the warnings about the whole process. It may be nil.
+	Warnings func() []kafkasync.Fault
 	// CatchUp returns nil once the store has applied the messages of all earlier commits, and has
 	// noticed all earlier DDL: see api.WaitStore.
 	CatchUp func(ctx context.Context) error
@@ -59,20 +62,22 @@ type Config struct {
 
 // Store runs one entry of the config file's stores section.
 type Store struct {
-	cfg     Config
-	started time.Time
+	cfg    Config
+	loaded atomic.Pointer[loadedConfig]
 	// writers is a semaphore with one token for each batch that is being loaded or written.
 	writers         chan struct{}
 	editWriter      chan struct{} // an extra token for edits that overtake a backlog
 	pacer           *pacer        // paces requested and regular passes
 	backgroundPacer *pacer        // nil if background passes are off
 
-	reporting wait.Mutex                    // serializes reports, so answers stay in order
-	answer    atomic.Pointer[record.Answer] // the leader's latest answer; read-only
-	written   atomic.Uint64                 // see record.Report.Written
-	caughtUp  atomic.Int64                  // see record.Report.CaughtUp
-	analyzed  atomic.Int64                  // see record.Report.Analyzed
-	step      wait.Signal                   // wakes the tasks that run afterReport
+	reporting   wait.Mutex                    // serializes reports, so answers stay in order
+	answer      atomic.Pointer[record.Answer] // the leader's latest answer; read-only
+	written     atomic.Uint64                 // see record.Report.Written
+	caughtUp    atomic.Int64                  // see record.Report.CaughtUp
+	analyzed    atomic.Int64                  // see record.Report.Analyzed
+	reported    atomic.Pointer[record.Report] // the status in the last successful report
+	analysisDue atomic.Int64                  // when derive must run next, in Unix nanoseconds
+	step        wait.Signal                   // wakes the tasks that run afterReport
 
 	mu            sync.Mutex
 	fills         map[string]*fill  // the running fills, by name
@@ -90,9 +95,6 @@ const (
 	maxWriters = 4
 	// reportTimeout is how long the leader may take to answer.
 	reportTimeout = 15 * time.Second
-	// fillReportInterval replaces record.ReportEvery during a fill, because the leader advances a
-	// fill only when it receives a report.
-	fillReportInterval = 200 * time.Millisecond
 	// afterReport is the interval of a task that only acts on the leader's latest answer. Such a
 	// task runs after each report attempt.
 	afterReport time.Duration = 0
@@ -108,7 +110,8 @@ func New(cfg Config) *Store {
 	if cfg.Budgets != nil && cfg.Budgets.background != nil {
 		s.backgroundPacer = &pacer{budget: cfg.Budgets.background, burst: backgroundBurst, background: true}
 	}
-	s.editWriter, s.started = make(chan struct{}, 1), time.Now()
+	s.editWriter = make(chan struct{}, 1)
+	s.Reloaded(cfg.Siblings)
 	s.answer.Store(&record.Answer{})
 	return s
 }
@@ -122,38 +125,21 @@ func (s *Store) Run(ctx context.Context) error {
 	tasks.Go(func() { s.repeat(ctx, "examine query", checkQueryInterval, s.checkQuery) })
 	tasks.Go(func() { s.repeat(ctx, "delete old fills", afterReport, s.removeRetiredFills) })
 	tasks.Go(func() { s.repeat(ctx, "count new query", afterReport, s.guardQueryChange) })
-	var reported time.Time
+	var reported time.Time // when the leader last counted this process as alive
 	s.repeat(ctx, "report", time.Millisecond, func(ctx context.Context) error {
 		answer, err := s.report(ctx, record.Report{})
-		switch {
-		case err == nil:
-			reported = time.Now()
-		case s.cfg.Target.Marker == nil && time.Since(reported) > record.ProcessTimeout:
+		if err != nil && s.cfg.Target.Marker == nil && time.Since(reported) > record.ProcessTimeout {
 			// The leader considers this process dead, and may start a fill with another query. A
 			// target without a Marker would accept the writes of both fills, so stop all fills.
 			s.answer.Store(&record.Answer{})
 		}
 		s.syncFills(ctx, &tasks) // also after an error: sendEvent may have updated the answer
 		if s.step.Broadcast(); err == nil {
-			s.awaitNextReport(ctx, answer)
+			reported = s.awaitNextReport(ctx, answer)
 		}
 		return err
 	})
 	return context.Cause(ctx)
-}
-
-// awaitNextReport blocks until the next report is due, or the leader's state changes.
-func (s *Store) awaitNextReport(ctx context.Context, last *record.Answer) {
-	pause, began := record.ReportEvery, time.Now()
-	if last.Record.Served == nil || last.Record.Next != nil {
-		pause = fillReportInterval
-	}
-	limited, cancel := context.WithTimeout(ctx, pause+record.ReportEvery)
-	defer cancel()
-	// If the error persists, the next report returns it.
-	if last.News == 0 || s.cfg.Listen(limited, last.News, pause) != nil {
-		wait.For(ctx, pause-time.Since(began))
-	}
 }
 
 // repeat runs a task at the given interval until ctx ends, and backs off after errors. The store
@@ -223,6 +209,8 @@ func (s *Store) report(ctx context.Context, r record.Report) (*record.Answer, er
 	if err != nil {
 		return nil, fmt.Errorf("reporting the store's status to the nodes: %w", err)
 	}
+	r.Event, r.Number = nil, false
+	s.reported.Store(&r)
 	s.answer.Store(&answer)
 	return &answer, nil
 }
@@ -234,7 +222,7 @@ func (s *Store) addStatus(r *record.Report) {
 	r.Ready, r.Warnings, r.Fills = s.targetOK && s.queryErr == nil, slices.Concat(s.warnings, s.queueWarnings), map[string]record.Progress{}
 	may, held := s.mayReplace()
 	r.Ready, r.Shrinks, r.PassShare = r.Ready && may, held, s.cfg.PassShare
-	r.Analyzed, r.Started = new(s.analyzed.Load()), s.started
+	r.Analyzed, r.Started = new(s.analyzed.Load()), s.loaded.Load().at
 	r.Written, r.CaughtUp, r.Derives = s.written.Load(), s.caughtUp.Load(), s.cfg.Trace != nil
 	var lastError error
 	for _, name := range slices.Sorted(maps.Keys(s.fills)) {
@@ -255,6 +243,9 @@ func (s *Store) addStatus(r *record.Report) {
 		default:
 			lastError = err
 		}
+	}
+	if s.cfg.Warnings != nil {
+		r.Warnings = append(r.Warnings, s.cfg.Warnings()...)
 	}
 	for _, task := range slices.Sorted(maps.Keys(s.lastErrors)) {
 		if task != "report" { // if this report arrives, that error is obsolete

@@ -38,6 +38,7 @@ func commandKinds() []commandKind {
 		kindOf("store/wait", (*Operator).waitStore, nil),
 		kindOf("store/report", (*Operator).reportStore, nil),
 		kindOf("store/listen", (*Operator).listenStore, nil),
+		kindOf("stores/listen", (*Operator).listenStores, nil),
 		kindOf("", (*Operator).reload, nil),
 		kindOf("", (*Operator).changeMembers, nil), // raftstate forwards these two
 		kindOf("", (*Operator).transfer, nil),
@@ -109,6 +110,10 @@ func (op *Operator) reportStore(ctx context.Context, cmd api.ReportStore) (api.R
 
 func (op *Operator) listenStore(ctx context.Context, cmd api.ListenStore) (api.Result, error) {
 	return op.Stores.Listen(ctx, cmd)
+}
+
+func (op *Operator) listenStores(ctx context.Context, cmd api.ListenStores) (api.Result, error) {
+	return op.Stores.ListenAll(ctx, cmd)
 }
 
 func (op *Operator) waitStore(ctx context.Context, cmd api.WaitStore) (api.Result, error) {

@@ -38,6 +38,7 @@ type Stores interface {
 	Wait(ctx context.Context, cmd api.WaitStore) (api.Result, error)
 	Report(ctx context.Context, cmd api.ReportStore) (api.Result, error)
 	Listen(ctx context.Context, cmd api.ListenStore) (api.Result, error)
+	ListenAll(ctx context.Context, cmd api.ListenStores) (api.Result, error)
 	AdoptTargets(ctx context.Context, pipeline string) error
 }
 
@@ -104,7 +105,7 @@ func (op *Operator) execute(ctx context.Context, cmd api.Command) (api.Result, e
 	}
 	switch cmd.(type) {
 	// These are too frequent to log, and their senders see the errors.
-	case api.ReportStore, api.ListenStore, api.WaitStore:
+	case api.ReportStore, api.ListenStore, api.ListenStores, api.WaitStore:
 		return result, err
 	}
 	switch {

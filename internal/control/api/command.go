@@ -88,7 +88,7 @@ type Result struct {
 	Verification int `json:"verification,omitempty"`
 	// Except lists what a WaitStore has not waited for.
 	Except []string `json:"except,omitempty"`
-	// Answer is the record.Answer to a ReportStore.
+	// Answer is the record.Answer to a ReportStore, or the record.Bulletin to a ListenStores.
 	Answer json.RawMessage `json:"answer,omitempty"`
 }
 

@@ -117,6 +117,9 @@ func (ReportStore) CommandLine() string { return CommandLine{"stores"}.String() 
 func (ListenStore) CommandLine() string { return CommandLine{"stores"}.String() }
 
 // CommandLine implements Command.
+func (ListenStores) CommandLine() string { return CommandLine{"stores"}.String() }
+
+// CommandLine implements Command.
 func (o WaitStore) CommandLine() string {
 	return CommandLine{"store", "wait", o.Store}.When(o.Strict, "--strict").String()
 }

@@ -158,6 +158,29 @@ type ListenStore struct {
 	Timeout time.Duration `json:"timeout"`
 }
 
+// ListenStores is ListenStore for all stores of a process, and the process's sign of life. The
+// leader responds with a record.Bulletin once any store's news differs from News, or after a
+// second. It is no part of the public contract.
+type ListenStores struct {
+	Process string           `json:"process"`
+	News    map[string]int64 `json:"news"` // by store
+}
+
+// MeasuredStores is the largest number of stores with which kafkasync has been measured.
+const MeasuredStores = 200
+
+// TooManyStores returns a warning if there are more than MeasuredStores stores, and otherwise nil.
+func TooManyStores(stores int) *kafkasync.Fault {
+	if stores <= MeasuredStores {
+		return nil
+	}
+	return &kafkasync.Fault{
+		What: fmt.Sprintf("there are %d stores, and kafkasync has been measured with at most %d", stores, MeasuredStores),
+		Risk: "starts, initial loads and changes may be slow",
+		Fix:  "split the stores among several kafkasync installations, or merge stores that read the same table",
+	}
+}
+
 // StoresJSON returns a copy of stores in which nil lists are empty, so that JSON does not encode
 // them as null.
 func StoresJSON(stores []Store) []Store {

@@ -34,6 +34,9 @@ type simStoreCluster struct {
 	target    *simTarget
 	plain     string // the config file without stores
 	processes []*storeProcess
+
+	others   map[string]*simTarget // the targets of the stores besides search
+	requests requestLog            // of all processes
 }
 
 // storeSetup is the initial state of a scenario. The zero value is an index of allItems.
@@ -89,7 +92,10 @@ func (s *simStoreCluster) configWith(query string) string {
 
 // storeProcess is a running 'kafkasync stores'.
 type storeProcess struct {
+	*worker.Process
+
 	killed atomic.Bool
+	opened atomic.Int64 // how often the target of search was opened
 	stop   func()
 }
 
@@ -118,16 +124,21 @@ func (s *simStoreCluster) startProcess(query string) {
 	transport := &http.Transport{DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
 		return s.network.Dialer(host)(ctx, address)
 	}}
-	nodes.HTTP.Transport = transport
+	nodes.HTTP.Transport = loggedTransport{transport, &s.requests}
 	process, err := worker.NewProcess(cfg, nodes, slog.New(slog.NewTextHandler(&s.log, nil)).With("on", host))
 	if err != nil {
 		s.t.Fatal(err)
 	}
+	p.Process = process
 	process.Parts = worker.Parts{
 		NewLoader: func(*config.Config, config.Pipeline, source.Selector, func() source.Position, *slog.Logger) (database.Loader, error) {
 			return database.Loader{Loader: s.db, Tracer: s.db}, nil
 		},
-		OpenTarget: func(kind targets.Kind, _ targets.Config, _ string) (targets.Opened, error) {
+		OpenTarget: func(kind targets.Kind, _ targets.Config, name string) (targets.Opened, error) {
+			if other := s.others[name]; other != nil {
+				return targets.Opened{Target: other.connect(p.alive), Place: name}, nil
+			}
+			p.opened.Add(1)
 			return targets.Opened{Target: s.target.connect(p.alive), Place: kind.Name}, nil
 		},
 		Kafka: s.kafka.client(p.alive),

@@ -38,6 +38,9 @@ func checkStores(ctx context.Context, cfg *config.Config, running *api.Status) [
 	if len(cfg.Stores) > 0 && cfg.HTTP.Token == "" {
 		found = append(found, kafkasync.FindingOf("S01", worker.ErrNoToken()))
 	}
+	if many := api.TooManyStores(len(cfg.Stores)); many != nil {
+		found = append(found, kafkasync.Finding{ID: "S01", Severity: kafkasync.SeverityWarning, What: many.What, Why: many.Risk, Fix: many.Fix})
+	}
 	opened, err := worker.Open(cfg, slog.New(slog.DiscardHandler))
 	for _, err := range splitErrors(err) {
 		found = append(found, kafkasync.FindingOf("S01", err))

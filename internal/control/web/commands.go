@@ -81,7 +81,8 @@ func operate[O api.Command](h *handlers, w http.ResponseWriter, r *http.Request,
 // dry_run, could do the opposite of what was intended.
 func readCommand(w http.ResponseWriter, r *http.Request, command any) error {
 	limit := int64(maxCommandBytes)
-	if _, report := command.(*api.ReportStore); report {
+	switch command.(type) {
+	case *api.ReportStore, *api.ListenStores:
 		limit = maxReportBytes
 	}
 	dec := json.NewDecoder(http.MaxBytesReader(w, r.Body, limit))

@@ -47,6 +47,7 @@ func TestCommands_AreDecodedFromPathAndBody(t *testing.T) {
 		{"/api/members", `{"remove": "d"}`, api.Members{Remove: "d"}},
 		{"/api/stores/search/verify", `{"repair": true}`, api.SteerStore{Store: "search", Do: "verify", Repair: true}},
 		{"/api/stores/search/rebuild", `{"store": "other", "do": "drop"}`, api.SteerStore{Store: "search", Do: "rebuild"}},
+		{"/api/stores/listen", `{"process":"p","news":{"search":7}}`, api.ListenStores{Process: "p", News: map[string]int64{"search": 7}}},
 		{"/api/stores/search/listen", `{"news":7}`, api.ListenStore{Store: "search", News: 7}},
 		{"/api/stores/search/report", `{"report":{}` + strings.Repeat(" ", 1<<17) + "}", api.ReportStore{Store: "search", Report: []byte("{}")}},
 		{"/api/transfer", `{}`, api.Transfer{}},

@@ -13,6 +13,7 @@ import (
 func (h *handlers) storeRoutes(mux *http.ServeMux) {
 	route(h, mux, "stores/{name}/report", func(o *api.ReportStore, r *http.Request) { o.Store = r.PathValue("name") })
 	route(h, mux, "stores/{name}/listen", func(o *api.ListenStore, r *http.Request) { o.Store = r.PathValue("name") })
+	route(h, mux, "stores/listen", func(*api.ListenStores, *http.Request) {})
 	route(h, mux, "stores/{name}/wait", func(o *api.WaitStore, r *http.Request) { o.Store = r.PathValue("name") })
 	for _, do := range []string{"rebuild", "verify", "retry", "adopt", "drop"} {
 		route(h, mux, "stores/{name}/"+do, func(o *api.SteerStore, r *http.Request) { o.Store, o.Do = r.PathValue("name"), do })

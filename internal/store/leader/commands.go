@@ -39,7 +39,7 @@ func (s *Leader) Steer(ctx context.Context, o api.SteerStore) (api.Result, error
 	h, live := s.stateOf(o.Store, nil)
 	h.recordMu.Lock()
 	defer h.recordMu.Unlock()
-	known, err := decodeRecord(s.records.Stores()[o.Store])
+	known, err := decodeRecord(s.records.Store(o.Store))
 	if err != nil || known.Newest() == nil {
 		return api.Result{}, cmp.Or(err, api.Refuse(api.NotFound, "store "+o.Store+" was dropped", "", ""))
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
@@ -20,11 +21,35 @@ import (
 // query. A fill that starts without one of those tables needs a pass afterwards.
 const coverTimeout = 10 * time.Second
 
-// Fills returns the active fills of a pipeline, sorted by store.
+// decodedRecords caches the stores' records for readers that do not change them. The pipeline reads
+// all records after each change of any.
+type decodedRecords struct {
+	mu     sync.Mutex
+	byText map[string]*record.Record
+}
+
+// of returns the decoded records, by store. An invalid record is empty; the status shows its error.
+func (d *decodedRecords) of(texts map[string]string) map[string]*record.Record {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	byName, byText := make(map[string]*record.Record, len(texts)), make(map[string]*record.Record, len(texts))
+	for name, text := range texts {
+		known := d.byText[text]
+		if known == nil {
+			decoded, _ := decodeRecord(text)
+			known = &decoded
+		}
+		byName[name], byText[text] = known, known
+	}
+	d.byText = byText
+	return byName
+}
+
+// Fills returns the active fills of a pipeline, sorted by store. Their traces are read-only.
 func (s *Leader) Fills(pipeline string) (all []dependency.Fill) {
-	records := s.records.Stores()
+	records := s.decoded.of(s.records.Stores())
 	for _, name := range slices.Sorted(maps.Keys(records)) {
-		known, _ := decodeRecord(records[name]) // the status shows the error
+		known := records[name]
 		for _, f := range known.Fills() {
 			if f.Definition.Pipeline == pipeline {
 				all = append(all, dependency.Fill{
@@ -60,7 +85,7 @@ func (s *Leader) gateDependencies(ctx context.Context, name string, e *record.Ev
 	if e == nil || e.Trace == nil {
 		return
 	}
-	known, _ := decodeRecord(s.records.Stores()[name])
+	known, _ := decodeRecord(s.records.Store(name))
 	f := known.Fill(e.Fill)
 	if f == nil || f.Trace != nil {
 		return

@@ -64,8 +64,12 @@ func (d *driver) advance(ctx context.Context, f *record.Fill) error {
 	return nil
 }
 
-// stepTimeout bounds a step that calls Kafka, because a process's report waits for that step.
-const stepTimeout = 5 * time.Second
+const (
+	// stepTimeout bounds a step that calls Kafka, because a process's report waits for that step.
+	stepTimeout = 5 * time.Second
+	// maxStarting is how many fills set their offsets at once. Hundreds would all time out.
+	maxStarting = 16
+)
 
 // begin sets the offsets of a fill's consumer group, and then starts the backfill. In the opposite
 // order, the messages in between would be lost.
@@ -77,6 +81,12 @@ func (d *driver) begin(ctx context.Context, f *record.Fill) error {
 			Class: kafkasync.Wait, What: fmt.Sprintf("pipeline %s does not publish %s", m.Name, table),
 			Fix: cluster.UnknownTableFix(table, view.Covered),
 		}
+	}
+	select {
+	case d.starting <- struct{}{}:
+		defer func() { <-d.starting }()
+	case <-time.After(record.ReportEvery):
+		return nil // the next report tries again
 	}
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()

@@ -32,6 +32,7 @@ type Records interface {
 	// Ready returns nil once this node has applied the Raft log.
 	Ready() error
 	Stores() map[string]string
+	Store(name string) string
 	ChangeStore(ctx context.Context, name string, change func(record string) (string, error)) error
 }
 
@@ -48,7 +49,10 @@ type Leader struct {
 	log            *slog.Logger
 	started        time.Time
 	changed        wait.Signal // see Changed
-	installationMu wait.Mutex  // held while the installation's id is created
+	announced      wait.Signal // signaled when the news of any store changes
+	decoded        decodedRecords
+	starting       chan struct{} // a semaphore for driver.begin
+	installationMu wait.Mutex    // held while the installation's id is created
 
 	mu         sync.Mutex
 	since      time.Time              // when this node became leader; zero on a follower
@@ -61,6 +65,7 @@ func New(cfg *config.Config, records Records, groups Groups, pipelines superviso
 	return &Leader{
 		cfg: cfg, records: records, groups: groups, pipelines: pipelines, log: log,
 		started: time.Now().UTC().Truncate(time.Millisecond), stores: map[string]*storeState{},
+		starting: make(chan struct{}, maxStarting),
 	}
 }
 
@@ -81,7 +86,8 @@ type storeState struct {
 
 type receivedReport struct {
 	record.Report
-	at time.Time
+	received time.Time
+	at       time.Time // of the report, or of the process's last sign of life since then
 }
 
 // Run tracks since when this node has been the leader, and discards the in-memory state while it is
@@ -112,12 +118,17 @@ func (s *Leader) stateOf(name string, latest *record.Report) (*storeState, []rec
 		s.stores[name] = h
 	}
 	if latest != nil {
-		if before, known := h.reports[latest.Process]; known && latest.Written > before.Written {
+		before, known := h.reports[latest.Process]
+		if known && latest.Written > before.Written {
 			h.written += latest.Written - before.Written
 		}
-		h.reports[latest.Process] = receivedReport{*latest, time.Now()}
+		// Another process may be in charge now, and an idle process would not ask.
+		if len(h.reports) > 0 && (!known || before.Ready != latest.Ready || before.Definition.Hash != latest.Definition.Hash) {
+			s.announceLocked(h)
+		}
+		h.reports[latest.Process] = receivedReport{*latest, time.Now(), time.Now()}
 	}
-	maps.DeleteFunc(h.reports, func(_ string, r receivedReport) bool { return time.Since(r.at) > record.ProcessTimeout })
+	s.expireReports(h)
 	var live []record.Report
 	for _, process := range slices.Sorted(maps.Keys(h.reports)) {
 		live = append(live, h.reports[process].Report)
@@ -158,7 +169,7 @@ func (s *Leader) change(ctx context.Context, name string, edit func(*record.Reco
 		return string(data), err
 	}
 	// Most reports change nothing, and must not cause a Raft write.
-	before := s.records.Stores()[name]
+	before := s.records.Store(name)
 	if after, err := edited(before); err != nil || after == before {
 		return r, err
 	}
@@ -207,7 +218,7 @@ func (s *Leader) answer(ctx context.Context, name string, r *record.Report, m *s
 	// During a deployment, processes with the old and the new config file would keep replacing each
 	// other's fills. A new leader therefore waits for reports from all processes, unless there is
 	// no fill to replace.
-	agreed := !configsDiffer(live) && (s.allProcessesKnown() || s.cfg.Ephemeral || s.records.Stores()[name] == "")
+	agreed := !configsDiffer(live) && (s.allProcessesKnown() || s.cfg.Ephemeral || s.records.Store(name) == "")
 	var err error
 	answer.Record, err = s.change(ctx, name, func(known *record.Record) {
 		known.UseBroker(s.cfg.BrokerID, s.started)

@@ -1,17 +1,20 @@
 package leader
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/source"
 )
 
-// Listen is a long poll: it returns once the answer to a report would differ, or after the timeout.
-// A process thus sees a command at once, while an idle process reports only once a second.
+// Listen is a long poll for one store: it returns once the answer to a report would differ, or
+// after the timeout. Processes of earlier releases use it, and so do others while ListenAll fails.
 func (s *Leader) Listen(ctx context.Context, o api.ListenStore) (api.Result, error) {
 	if err := cluster.RequireLeading(s.records); err != nil {
 		return api.Result{}, err
@@ -34,11 +37,78 @@ func (s *Leader) Listen(ctx context.Context, o api.ListenStore) (api.Result, err
 	return api.Result{}, nil
 }
 
-// announce wakes the Listen calls for a store.
+// ListenAll is a long poll for all stores of a process: it returns once the news of any of them
+// differs, or after record.ReportEvery. It also keeps the process's reports from expiring, so that
+// an idle store need not repeat its report.
+func (s *Leader) ListenAll(ctx context.Context, o api.ListenStores) (result api.Result, err error) {
+	if err := cmp.Or(cluster.RequireLeading(s.records), s.records.Ready()); err != nil {
+		return result, err
+	}
+	timeout := time.NewTimer(wait.Aligned(record.ReportEvery))
+	defer timeout.Stop()
+	announced := s.announced.Next()
+	answer := record.Bulletin{News: s.renew(o), Positions: map[string]source.Position{}}
+	for waiting := true; waiting && len(answer.News) == 0; {
+		select {
+		case <-announced:
+			announced = s.announced.Next()
+			answer.News = s.renew(o)
+		case <-timeout.C:
+			waiting = false
+		case <-ctx.Done():
+			return result, context.Cause(ctx)
+		}
+	}
+	for _, p := range s.records.Status().Pipelines {
+		answer.Positions[p.Name] = p.Position
+	}
+	result.Answer, err = json.Marshal(answer)
+	return result, err
+}
+
+// renew counts a long poll as a sign of life for the process's reports, and returns
+// record.Bulletin.News.
+func (s *Leader) renew(o api.ListenStores) map[string]int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	differing, now := map[string]int64{}, time.Now()
+	for name, known := range o.News {
+		var news int64
+		if h := s.stores[name]; h != nil {
+			s.expireReports(h)
+			// A store whose reports keep failing must not look alive forever.
+			if r, live := h.reports[o.Process]; live && now.Sub(r.received) < 2*record.IdleReportEvery {
+				r.at, news = now, h.news
+				h.reports[o.Process] = r
+			}
+		}
+		if news != known {
+			differing[name] = news
+		}
+	}
+	return differing
+}
+
+// expireReports forgets the processes that count as dead. The caller holds s.mu.
+func (s *Leader) expireReports(h *storeState) {
+	for process, r := range h.reports {
+		if time.Since(r.at) > record.ProcessTimeout {
+			delete(h.reports, process)
+			s.announceLocked(h) // another process may be in charge now
+		}
+	}
+}
+
+// announce wakes the long polls for a store.
 func (s *Leader) announce(name string) {
 	h, _ := s.stateOf(name, nil)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.announceLocked(h)
+}
+
+func (s *Leader) announceLocked(h *storeState) {
 	h.news++
 	h.announced.Broadcast()
+	s.announced.Broadcast()
 }

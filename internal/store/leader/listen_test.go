@@ -1,7 +1,10 @@
 package leader
 
 import (
+	"encoding/json"
+	"errors"
 	"log/slog"
+	"maps"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -39,5 +42,43 @@ func TestListen_ReturnsOnChangeOrTimeout(t *testing.T) {
 		time.AfterFunc(2*time.Millisecond, func() { s.announce("search") })
 		takes("news", api.ListenStore{Store: "search", News: news, Timeout: time.Second}, 2*time.Millisecond)
 		takes("news before the call", api.ListenStore{Store: "search", News: news, Timeout: time.Second}, 0)
+	})
+}
+
+func (leading) Ready() error { return nil }
+
+func TestListenAll_RenewsReportsAndAnnouncesProcesses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := New(&config.Config{}, leading{}, nil, nil, slog.New(slog.DiscardHandler))
+		s.stateOf("search", &record.Report{Process: "dead"})
+		h, _ := s.stateOf("search", &record.Report{Process: "idle"})
+		known := map[string]int64{"search": h.news, "unreported": 0}
+		// listen polls until there is news, and returns the news of search.
+		listen := func(what string, want time.Duration) int64 {
+			t.Helper()
+			var bulletin record.Bulletin
+			began := time.Now()
+			for len(bulletin.News) == 0 && time.Since(began) < time.Hour {
+				result, err := s.ListenAll(t.Context(), api.ListenStores{Process: "idle", News: known})
+				if err := errors.Join(err, json.Unmarshal(result.Answer, &bulletin)); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if took := time.Since(began); took != want || len(bulletin.News) != 1 {
+				t.Errorf("%s: got %v after %v, want news of search after %v", what, bulletin.News, took, want)
+			}
+			maps.Copy(known, bulletin.News)
+			return known["search"]
+		}
+		listen("the other process expires", record.ProcessTimeout+record.ReportEvery)
+		if _, live := s.stateOf("search", nil); len(live) != 1 || live[0].Process != "idle" {
+			t.Errorf("got the processes %+v, want only the one that polls", live)
+		}
+		time.AfterFunc(time.Millisecond, func() { s.announce("other") })
+		time.AfterFunc(time.Second, func() { s.stateOf("search", &record.Report{Process: "new"}) })
+		listen("a process joins", time.Second)
+		if news := listen("the own report is too old", 8*time.Second); news != 0 {
+			t.Errorf("got the news %d, want 0, which asks for a report", news)
+		}
 	})
 }

@@ -40,8 +40,8 @@ func (s *Leader) Wait(ctx context.Context, o api.WaitStore) (api.Result, error) 
 	if err := cmp.Or(err, cluster.RequireLeading(s.records)); err != nil {
 		return api.Result{}, err
 	}
-	if all := s.records.Stores(); all[o.Store] == "" && !s.inConfig(o.Store) && s.records.Ready() == nil {
-		fix := typo.Fix(o.Store, slices.Sorted(maps.Keys(all)), "'kafkasync store list' shows the stores")
+	if s.records.Store(o.Store) == "" && !s.inConfig(o.Store) && s.records.Ready() == nil {
+		fix := typo.Fix(o.Store, slices.Sorted(maps.Keys(s.records.Stores())), "'kafkasync store list' shows the stores")
 		return api.Result{}, api.Refuse(api.NotFound, "there is no store "+o.Store, "", fix)
 	}
 	h, _ := s.stateOf(o.Store, nil)
@@ -134,7 +134,7 @@ func (w *waiter) until(ctx context.Context, step string, done func(*record.Recor
 	var text string
 	var known record.Record
 	return wait.Until(ctx, func() (_ bool, err error) {
-		if now := w.records.Stores()[w.name]; now != text {
+		if now := w.records.Store(w.name); now != text {
 			text = now
 			known, err = decodeRecord(text)
 		}
@@ -195,7 +195,7 @@ func (w *waiter) needsOperator(what, fix string) error {
 // result returns the result of a completed wait, which lists what the wait does not cover.
 func (w *waiter) result() (api.Result, error) {
 	result := api.Result{Done: true, Text: "Store " + w.name + " has applied all changes that were committed before this command."}
-	known, err := decodeRecord(w.records.Stores()[w.name])
+	known, err := decodeRecord(w.records.Store(w.name))
 	f := known.Served
 	if err != nil || f == nil {
 		return result, err
@@ -223,7 +223,7 @@ func (w *waiter) result() (api.Result, error) {
 }
 
 func (w *waiter) timedOut(timeout time.Duration) error {
-	known, err := decodeRecord(w.records.Stores()[w.name])
+	known, err := decodeRecord(w.records.Store(w.name))
 	shown := api.Store{Name: w.name}
 	w.addStoreStatus(&shown, &known, err)
 	if m := w.pipelineOf(&known); m != nil {

@@ -195,7 +195,7 @@ func (w *waiter) makeSearchable(ctx context.Context) error {
 			return err
 		}
 		// The consumers may have read a sweep meanwhile, whose deletes need another refresh.
-		known, err := decodeRecord(w.records.Stores()[w.name])
+		known, err := decodeRecord(w.records.Store(w.name))
 		if err != nil || known.Served == nil {
 			return cmp.Or(err, errReplaced)
 		}

@@ -7,8 +7,12 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// ReportEvery is how often a process reports while no fill is loading.
+// ReportEvery is how often a process reports a busy store while no fill is loading.
 const ReportEvery = time.Second
+
+// IdleReportEvery is how often a process reports an idle store whose status does not change.
+// Between two reports, the process's long poll keeps the store alive: see api.ListenStores.
+const IdleReportEvery = 10 * time.Second
 
 // ProcessTimeout is how long a process may go without reporting before the leader considers it
 // dead.
@@ -139,4 +143,26 @@ type Answer struct {
 	// Seq is higher than the sequence number of every message so far, and lower than that of every
 	// later change; 0 while the pipeline is not streaming.
 	Seq int64 `json:"seq,omitempty"`
+}
+
+// Bulletin is the leader's response to api.ListenStores.
+type Bulletin struct {
+	// News holds Answer.News, for the stores where it differs from the request. It is 0 if the
+	// leader has no recent report of the store from this process.
+	News      map[string]int64           `json:"news,omitempty"`
+	Positions map[string]source.Position `json:"positions"` // Answer.Position, by pipeline
+}
+
+// Idle reports whether the store only follows its table, so that nothing depends on the leader
+// receiving a report within seconds. A background pass does not count, because it can rest for
+// hours.
+func (a *Answer) Idle() bool {
+	r, f := &a.Record, a.Record.Served
+	if f == nil || r.Next != nil || len(r.Retired) > 0 || r.Verification.Runs() {
+		return false
+	}
+	p := &f.Passes
+	loaded := f.Stage == Sent && f.Sweep == f.Swept && !f.Resending && f.Outdated == "" && !f.MoreRefused
+	traced := f.Trace != nil && !f.Unfollowed() && p.Regular == "" && !f.Distrusted(a.Now)
+	return loaded && traced && p.Requested == nil && (p.Current == nil || p.Current.Background())
 }

@@ -46,9 +46,8 @@ type Source struct {
 
 // Set holds the stores of a config file.
 type Set struct {
-	All         []Store
-	setupErrors map[int]error      // of the stores not in All, by config file index
-	sources     map[string]*Source // by pipeline
+	All     []Store
+	sources map[string]*Source // by pipeline
 }
 
 // Parts are the external systems that stores use. Tests replace them.
@@ -70,19 +69,20 @@ func realParts() Parts {
 
 // Open builds the stores without connecting to any server. If some stores fail, Open returns the
 // others together with the error.
-func Open(cfg *config.Config, log *slog.Logger) (*Set, error) { return open(cfg, realParts(), log) }
-
-func open(cfg *config.Config, parts Parts, log *slog.Logger) (*Set, error) {
-	o := &Set{setupErrors: map[int]error{}, sources: map[string]*Source{}}
+func Open(cfg *config.Config, log *slog.Logger) (*Set, error) {
+	o := newSet()
 	var errs []error
-	for i, one := range cfg.Stores {
-		if err := o.add(cfg, one, parts, log); err != nil {
-			o.setupErrors[i] = err
-			errs = append(errs, fmt.Errorf("setting up store %s: %w", one.Name, err))
+	for _, entry := range cfg.Stores {
+		if one, err := o.build(cfg, entry, realParts(), log); err != nil {
+			errs = append(errs, fmt.Errorf("setting up store %s: %w", entry.Name, err))
+		} else {
+			o.All = append(o.All, *one)
 		}
 	}
 	return o, errors.Join(errs...)
 }
+
+func newSet() *Set { return &Set{sources: map[string]*Source{}} }
 
 // Close closes the connections of the stores.
 func (o *Set) Close(ctx context.Context) {
@@ -91,35 +91,40 @@ func (o *Set) Close(ctx context.Context) {
 		s.tracer.closeSession(ctx)
 	}
 	for i := range o.All {
-		if c, ok := o.All[i].Target.Writer.(io.Closer); ok {
-			_ = c.Close() // nothing can be done about an error at shutdown
-		}
+		o.All[i].close()
 	}
 }
 
-func (o *Set) add(cfg *config.Config, entry config.Store, parts Parts, log *slog.Logger) error {
+// close closes the connections that the store does not share.
+func (o *Store) close() {
+	if c, ok := o.Target.Writer.(io.Closer); ok {
+		_ = c.Close() // nothing can be done about an error at shutdown
+	}
+}
+
+// build builds a store on the set's connections to its database.
+func (o *Set) build(cfg *config.Config, entry config.Store, parts Parts, log *slog.Logger) (*Store, error) {
 	p := cfg.Pipelines[slices.IndexFunc(cfg.Pipelines, func(p config.Pipeline) bool { return p.Name == entry.Pipeline })]
 	if o.sources[p.Name] == nil {
 		s := &Source{Encoding: p.Encoding, budgets: store.NewBudgets(p.BackgroundShare)}
 		s.checkpoint.Store(new(source.Position))
 		var err error
 		if s.Router, err = route.NewForStores(cfg.Name, p.Name, p.Rules, p.Encoding); err != nil {
-			return err
+			return nil, err
 		}
 		if s.Loader, err = parts.NewLoader(cfg, p, s.Router, func() source.Position { return *s.checkpoint.Load() }, log); err != nil {
-			return err
+			return nil, err
 		}
 		s.tracer = newSerialTracer(s.Loader.Tracer)
 		s.Loader.Tracer = s.tracer
 		o.sources[p.Name] = s
 	}
-	one := Store{Store: entry, Source: o.sources[p.Name]}
+	one := &Store{Store: entry, Source: o.sources[p.Name]}
 	one.Documents = one.Loader.Documents(source.Query{Table: one.Table, SQL: one.Query})
 	if err := one.define(parts); err != nil {
-		return err
+		return nil, err
 	}
-	o.All = append(o.All, one)
-	return nil
+	return one, nil
 }
 
 // checkQuery returns the problems of a store's query. It omits the findings that the status shows

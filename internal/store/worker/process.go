@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"sync"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
@@ -47,25 +48,25 @@ func NewProcess(cfg *config.Config, node *client.Client, log *slog.Logger) (*Pro
 
 // Run runs the stores until ctx ends.
 func (p *Process) Run(ctx context.Context) error {
-	for cfg := p.cfg; ctx.Err() == nil; {
-		running, stop := context.WithCancel(ctx)
-		stopped := make(chan struct{})
-		go func(cfg config.Config) {
-			defer close(stopped)
-			p.runStores(running, &cfg)
-		}(cfg)
+	r := &runner{Process: p, set: newSet(), running: map[string]*runningStore{}, listener: newListener(p.name, p.node)}
+	defer r.set.Close(ctx)
+	defer r.stopExcept(nil)
+	var listening sync.WaitGroup
+	defer listening.Wait()
+	r.apply(ctx, p.cfg.Stores)
+	listening.Go(func() { r.listener.run(ctx) })
+	for {
 		select {
-		case cfg.Stores = <-p.reloads:
+		case stores := <-p.reloads:
+			r.apply(ctx, stores)
 		case <-ctx.Done():
+			return nil
 		}
-		stop()
-		<-stopped
 	}
-	return nil
 }
 
-// Reload restarts the stores with new settings, unless one of them is invalid. They resume from
-// their committed offsets.
+// Reload applies new settings, unless one of the stores is invalid. It restarts only the stores
+// that have changed, and they resume from their committed offsets.
 func (p *Process) Reload(ctx context.Context, stores []config.Store) error {
 	if err := Validate(ctx, p.cfg, stores); err != nil {
 		return err

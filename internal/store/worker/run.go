@@ -5,10 +5,10 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/url"
-	"slices"
+	"os"
+	"reflect"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
@@ -17,53 +17,114 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/targets"
 )
 
-// runStores runs all stores of cfg until ctx ends.
-func (p *Process) runStores(ctx context.Context, cfg *config.Config) {
-	node, log, process := p.node, p.log, p.name
-	opened, err := open(cfg, p.Parts, log)
-	if err != nil {
-		log.ErrorContext(ctx, "some stores cannot be started", "err", err)
+// runner keeps the running stores of a process equal to those of its config file.
+type runner struct {
+	*Process
+
+	set      *Set // holds only the shared connections
+	listener *listener
+	running  map[string]*runningStore
+}
+
+// runningStore is a store, or the task that reports why the store cannot be set up.
+type runningStore struct {
+	settings settings
+	store    *store.Store // nil after a setup error
+	stop     func()
+}
+
+// settings holds everything that a store was built from.
+type settings struct {
+	entry config.Store
+	files []string // the contents of the files that entry names
+}
+
+func settingsOf(entry config.Store) settings {
+	s := settings{entry: entry}
+	s.entry.QueryAt = config.Place{} // an edit of another store moves the query
+	kind, _ := targets.Find(entry.Target.Kind)
+	for _, key := range kind.Keys {
+		if key.Type == targets.File {
+			content, _ := os.ReadFile(entry.Target.Text(key.Name)) // opening the target reports errors
+			s.files = append(s.files, string(content))
+		}
 	}
-	defer opened.Close(ctx)
-	var running sync.WaitGroup
+	return s
+}
+
+// apply starts, stops and restarts the stores that differ from entries. The others keep running.
+func (r *runner) apply(ctx context.Context, entries []config.Store) {
 	var names []string
-	for _, one := range cfg.Stores {
-		names = append(names, one.Name)
+	wanted := map[string]settings{}
+	for _, entry := range entries {
+		names, wanted[entry.Name] = append(names, entry.Name), settingsOf(entry)
 	}
-	for i := range opened.All {
-		// Copy the client: it remembers which node answered, so goroutines must not share one.
-		one, node := &opened.All[i], *node
-		listener, waiter := node, node
-		instance := store.New(store.Config{
-			Cluster: cfg.Name, Name: one.Name, Process: process, Definition: one.Definition, Siblings: names,
-			Brokers: cfg.Kafka.Brokers, Kafka: cfg.Kafka.Properties, Token: cfg.Kafka.Token, Client: p.Parts.Kafka,
-			Documents: one.Loader.Documents, Encoding: one.Encoding, Target: one.Target, CheckQuery: one.checkQuery, Logger: log.With("store", one.Name),
-			Trace: one.Loader.Trace, Columns: one.Loader.Columns, PassShare: one.PassShare, Budgets: one.budgets,
-			Report: func(ctx context.Context, r *record.Report) (record.Answer, error) {
-				if p.Warnings != nil {
-					r.Warnings = slices.Concat(r.Warnings, p.Warnings())
-				}
-				return one.report(ctx, &node, r)
-			},
-			CatchUp: func(ctx context.Context) error {
-				node := waiter // the fills of a store may call concurrently
-				_, err := node.Execute(ctx, "/api/stores/"+url.PathEscape(one.Name)+"/wait", api.WaitStore{SkipPass: true})
-				return err
-			},
-			Listen: func(ctx context.Context, news int64, timeout time.Duration) error {
-				_, err := listener.Execute(ctx, "/api/stores/"+url.PathEscape(one.Name)+"/listen", api.ListenStore{News: news, Timeout: timeout})
-				return err
-			},
-		})
-		running.Go(func() { _ = instance.Run(ctx) }) // returns only when ctx ends
+	r.stopExcept(wanted)
+	for _, entry := range entries {
+		if one := r.running[entry.Name]; one != nil {
+			one.store.Reloaded(names)
+			continue
+		}
+		r.running[entry.Name] = r.start(ctx, entry, names)
+		r.running[entry.Name].settings = wanted[entry.Name]
 	}
-	for i, err := range opened.setupErrors {
-		one, node := &Store{Store: cfg.Stores[i]}, *node
-		running.Go(func() { one.reportSetupError(ctx, &node, process, err) })
+}
+
+// stopExcept stops all stores but those that run with the wanted settings.
+func (r *runner) stopExcept(wanted map[string]settings) {
+	var stopping sync.WaitGroup
+	defer stopping.Wait()
+	for name, one := range r.running {
+		if one.store == nil || !reflect.DeepEqual(one.settings, wanted[name]) {
+			delete(r.running, name)
+			stopping.Go(one.stop)
+		}
 	}
-	running.Wait()
+}
+
+func (r *runner) start(ctx context.Context, entry config.Store, siblings []string) *runningStore {
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	started := &runningStore{stop: func() {
+		cancel()
+		running.Wait()
+	}}
+	one, err := r.set.build(&r.cfg, entry, r.Parts, r.log)
+	if err != nil {
+		r.log.ErrorContext(ctx, "a store cannot be started", "store", entry.Name, "err", err)
+		failed, node := &Store{Store: entry}, *r.node
+		running.Go(func() { failed.reportSetupError(ctx, &node, r.name, err) })
+		return started
+	}
+	subscription := r.listener.subscribe(one)
+	started.store = store.New(r.storeConfig(one, siblings, subscription))
+	running.Go(func() {
+		defer one.close()
+		defer subscription.close()
+		_ = started.store.Run(ctx) // returns only when ctx ends
+	})
+	return started
+}
+
+func (r *runner) storeConfig(one *Store, siblings []string, subscription *subscription) store.Config {
+	// Copy the client: it remembers which node answered, so goroutines must not share one.
+	cfg, node, waiter := &r.cfg, *r.node, *r.node
+	return store.Config{
+		Cluster: cfg.Name, Name: one.Name, Process: r.name, Definition: one.Definition, Siblings: siblings,
+		Brokers: cfg.Kafka.Brokers, Kafka: cfg.Kafka.Properties, Token: cfg.Kafka.Token, Client: r.Parts.Kafka,
+		Documents: one.Loader.Documents, Encoding: one.Encoding, Target: one.Target, CheckQuery: one.checkQuery, Logger: r.log.With("store", one.Name),
+		Trace: one.Loader.Trace, Columns: one.Loader.Columns, PassShare: one.PassShare, Budgets: one.budgets,
+		Listen: subscription.listen, Warnings: r.Warnings,
+		Report: func(ctx context.Context, r *record.Report) (record.Answer, error) { return one.report(ctx, &node, r) },
+		CatchUp: func(ctx context.Context) error {
+			node := waiter // the fills of a store may call concurrently
+			_, err := node.Execute(ctx, "/api/stores/"+url.PathEscape(one.Name)+"/wait", api.WaitStore{SkipPass: true})
+			return err
+		},
+	}
 }
 
 // reportSetupError reports why a store cannot be set up until ctx ends, so that the status shows

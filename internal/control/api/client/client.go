@@ -25,6 +25,7 @@ const (
 	// time that a node waits for its leader.
 	nextTimeout    = 5 * time.Second
 	commandTimeout = 35 * time.Second // the node answers a command within 30 s
+	maxIdleConns   = 32               // the stores of a process report concurrently
 	maxAnswer      = 64 << 20
 )
 
@@ -51,7 +52,8 @@ func New(cfg config.HTTP, addresses ...string) (*Client, error) {
 		timeout = nextTimeout
 	}
 	dialer := &net.Dialer{Timeout: timeout}
-	transport := &http.Transport{DialContext: dialer.DialContext} // no proxy: nodes are on the local network, and a proxy would see the token
+	// No proxy: nodes are on the local network, and a proxy would see the token.
+	transport := &http.Transport{DialContext: dialer.DialContext, MaxIdleConnsPerHost: maxIdleConns}
 	if cfg.TLS.Cert != "" {
 		c.scheme = "https"
 		t, err := newTrust(cfg.TLS.Cert, len(addresses) == 0)

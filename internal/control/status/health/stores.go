@@ -136,6 +136,9 @@ func storeProblems(s *api.Status) (found []Problem) {
 	for i := range s.Stores {
 		found = append(found, ProblemsOf(&s.Stores[i])...)
 	}
+	if many := api.TooManyStores(len(s.Stores)); many != nil {
+		found = append(found, Problem{What: "The cluster has too many stores", Detail: many.What, Risk: many.Risk, Fix: many.Fix})
+	}
 	return found
 }
 

@@ -2,6 +2,7 @@ package health_test
 
 import (
 	"errors"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -184,5 +185,14 @@ func TestJudge_ReportsRejectedSchemaBeforePipelineWaits(t *testing.T) {
 	status := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "streaming", Tables: []string{"public.products"}, RefusedSchemas: []kafkasync.Fault{refused}}}}
 	if got := health.Judge(&status, time.Now()).Problems; len(got) != 1 || got[0].Detail != refused.What || got[0].Fix != refused.Fix {
 		t.Errorf("got %+v, want the refusal with its fix", got)
+	}
+}
+
+func TestStoreProblems_WarnsAboveMeasuredStores(t *testing.T) {
+	for stores, want := range map[int]int{api.MeasuredStores: 0, api.MeasuredStores + 1: 1} {
+		all := slices.Repeat([]api.Store{{Name: "search", State: api.StoreFollowing}}, stores)
+		if got := health.StoreProblems(all); len(got) != want {
+			t.Errorf("got %+v for %d stores, want %d problems", got, stores, want)
+		}
 	}
 }

@@ -1,0 +1,136 @@
+package node_test
+
+import (
+	"fmt"
+	"maps"
+	"net/http"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+// requestLog counts the commands that store processes send.
+type requestLog struct {
+	// released makes the nodes look like those of a release without the shared long poll.
+	released atomic.Bool
+
+	mu     sync.Mutex
+	counts map[string]int // by the end of the path
+}
+
+// take returns and resets the counts.
+func (l *requestLog) take() (counts map[string]int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	counts, l.counts = l.counts, map[string]int{}
+	return counts
+}
+
+type loggedTransport struct {
+	http.RoundTripper
+	log *requestLog
+}
+
+func (t loggedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	kind := r.URL.Path[strings.LastIndex(r.URL.Path, "/")+1:]
+	if r.URL.Path == "/api/stores/listen" {
+		if kind = "shared"; t.log.released.Load() {
+			r = r.Clone(r.Context())
+			r.URL.Path, r.URL.RawPath = "/api/no-such-route", ""
+		}
+	}
+	t.log.mu.Lock()
+	if t.log.counts != nil {
+		t.log.counts[kind]++
+	}
+	t.log.mu.Unlock()
+	return t.RoundTripper.RoundTrip(r)
+}
+
+// reloadWith reloads the first process with the store search, and with one more store for each
+// query. It waits until those stores are loaded.
+func (s *simStoreCluster) reloadWith(queries ...string) {
+	s.t.Helper()
+	text, others := s.plain+"\nstores:\n", map[string]*simTarget{}
+	const entry = "  - {name: %s, table: public.items, query: %q, opensearch: {url: \"http://search\", index: %s}}\n"
+	for i, query := range queries { // before search, whose query thus moves in the file
+		name := fmt.Sprint("store", i)
+		if text += fmt.Sprintf(entry, name, query, name); s.others[name] == nil {
+			others[name] = newSimTarget(index)
+		}
+	}
+	maps.Copy(others, s.others)
+	s.others = others
+	cfg, err := config.Parse("kafkasync.yaml", []byte("data_dir: "+s.dir+text+fmt.Sprintf(entry, "search", allItems, "items")), os.LookupEnv)
+	if err == nil {
+		err = s.processes[0].Reload(s.t.Context(), cfg.Stores)
+	}
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	for i, query := range queries {
+		want, target := s.documents(query), s.others[fmt.Sprint("store", i)]
+		s.until(time.Minute, "the documents of "+query, func() bool { return maps.Equal(target.visible(true), want) })
+	}
+}
+
+// waitsPromptly checks that a wait for a change is exact, and does not depend on any timer.
+func (s *simStoreCluster) waitsPromptly(deleted int64) {
+	s.t.Helper()
+	s.change(deleted)
+	began := time.Now()
+	s.waits(api.WaitStore{})
+	if took := time.Since(began); !maps.Equal(s.target.visible(false), s.documents(allItems)) || took > 300*time.Millisecond {
+		s.t.Errorf("got stale documents, or a wait of %s", took)
+	}
+}
+
+func TestReload_KeepsUnchangedStoresRunning(t *testing.T) {
+	simulateStore(t, storeSetup{}, func(s *simStoreCluster) {
+		epoch := s.status().Pipelines[0].Epoch
+		s.reloadWith(allItems)
+		s.reloadWith(viewedItems, allItems)
+		s.waitsPromptly(6)
+		if opened, now := s.processes[0].opened.Load(), s.status().Pipelines[0].Epoch; opened != 1 || now != epoch {
+			s.t.Errorf("got %d starts of search and %d restarts of the pipeline, want 1 and 0", opened, now-epoch)
+		}
+	})
+}
+
+func TestIdleStores_ShareOneLongPoll(t *testing.T) {
+	simulateStore(t, storeSetup{}, func(s *simStoreCluster) {
+		const stores, seconds = 5, 30
+		s.reloadWith(slices.Repeat([]string{allItems}, stores-1)...)
+		expectRunning := func() {
+			s.t.Helper()
+			for _, one := range s.status().Stores {
+				if one.Processes != 1 || one.State != api.StoreFollowing {
+					s.t.Errorf("got %d processes and the state %s for %s, want one that follows", one.Processes, one.State, one.Name)
+				}
+			}
+		}
+		sleep(record.ProcessTimeout)
+		s.requests.take()
+		for range seconds {
+			sleep(time.Second)
+			expectRunning()
+		}
+		if got := s.requests.take(); got["listen"] > 0 || got["shared"] > seconds+stores || got["report"] > stores*seconds/6 {
+			s.t.Errorf("got the requests %v in %d s, want one long poll a second and few reports", got, seconds)
+		}
+		s.waitsPromptly(6)
+
+		s.requests.released.Store(true)
+		sleep(2 * record.ProcessTimeout)
+		expectRunning()
+		s.waitsPromptly(7)
+	})
+}

@@ -1,0 +1,73 @@
+package store
+
+import (
+	"context"
+	"reflect"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+const (
+	// fillReportInterval replaces record.ReportEvery during a fill, because the leader advances a
+	// fill only when it receives a report.
+	fillReportInterval = 200 * time.Millisecond
+	// fillReportCost lengthens that interval for each store of the process, because all may be
+	// loading.
+	fillReportCost = 10 * time.Millisecond
+)
+
+// loadedConfig describes the process's latest config file.
+type loadedConfig struct {
+	at       time.Time // see record.Report.Started
+	siblings []string  // see Config.Siblings
+}
+
+// Reloaded tells the store that the process has loaded a config file in which the store is
+// unchanged. siblings replaces Config.Siblings.
+func (s *Store) Reloaded(siblings []string) { s.loaded.Store(&loadedConfig{time.Now(), siblings}) }
+
+// awaitNextReport blocks until the next report is due, or the leader's state changes. It returns
+// when the leader last counted the process as alive.
+func (s *Store) awaitNextReport(ctx context.Context, last *record.Answer) (alive time.Time) {
+	pause, alive := record.ReportEvery, time.Now()
+	if last.Record.Served == nil || last.Record.Next != nil {
+		perStore := time.Duration(len(s.loaded.Load().siblings)) * fillReportCost
+		pause = min(max(fillReportInterval, perStore), record.ReportEvery)
+	}
+	due := alive.Add(record.IdleReportEvery - record.ReportEvery/2) // pauses end on whole seconds
+	if analysis := time.Unix(0, s.analysisDue.Load()); analysis.After(alive) && analysis.Before(due.Add(pause)) {
+		due = analysis
+	}
+	for s.listen(ctx, last.News, pause) {
+		if alive = time.Now(); !alive.Before(due) || !s.idle(last) {
+			break
+		}
+	}
+	return alive
+}
+
+// listen waits for news or for the pause, and reports whether the leader has renewed the last
+// report.
+func (s *Store) listen(ctx context.Context, news int64, pause time.Duration) bool {
+	began := time.Now()
+	if news != 0 {
+		// If an error persists, the next report returns it.
+		if renewed, err := s.cfg.Listen(ctx, news, pause); err == nil {
+			return renewed
+		}
+	}
+	wait.For(ctx, pause-time.Since(began))
+	return false
+}
+
+// idle reports whether another report would neither tell the leader anything nor advance any work.
+func (s *Store) idle(last *record.Answer) bool {
+	if !last.Idle() || last.Record.Served.Definition.Hash != s.cfg.Definition.Hash {
+		return false
+	}
+	var now record.Report
+	s.addStatus(&now)
+	return now.Ready && now.LastError == nil && reflect.DeepEqual(&now, s.reported.Load())
+}

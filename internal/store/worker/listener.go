@@ -1,0 +1,140 @@
+package worker
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/url"
+	"sync"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/api/client"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+// pollTimeout bounds a long poll, which the leader answers within record.ReportEvery.
+const pollTimeout = 2*record.ReportEvery + record.ReportEvery/2
+
+// listener runs one long poll for all stores of a process. While that fails, as it does with a node
+// or leader of an earlier release, each store polls by itself and reports every second.
+type listener struct {
+	process string
+	node    *client.Client // a template for copies
+
+	mu     sync.Mutex
+	stores map[string]*subscription
+	failed bool // the last poll has failed
+}
+
+// subscription is one store's part of a listener.
+type subscription struct {
+	listener *listener
+	store    *Store
+	node     client.Client // for the store's own polls
+	changed  wait.Signal   // signaled when news changes, or the shared poll fails
+
+	news      int64 // see record.Bulletin.News; guarded by listener.mu
+	delivered int64 // the last value of news that ended a call of listen
+}
+
+func newListener(process string, node *client.Client) *listener {
+	return &listener{process: process, node: node, stores: map[string]*subscription{}}
+}
+
+// subscribe adds a store to the polls, starting with the next poll.
+func (l *listener) subscribe(store *Store) *subscription {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.stores[store.Name] = &subscription{listener: l, store: store, node: *l.node}
+	return l.stores[store.Name]
+}
+
+func (s *subscription) close() {
+	s.listener.mu.Lock()
+	defer s.listener.mu.Unlock()
+	delete(s.listener.stores, s.store.Name)
+}
+
+// run polls until ctx ends.
+func (l *listener) run(ctx context.Context) {
+	for node := *l.node; ctx.Err() == nil; {
+		bulletin, err := l.poll(ctx, &node)
+		if l.deliver(&bulletin, err != nil); err != nil { // the stores' reports show a lasting error
+			wait.For(ctx, record.ReportEvery)
+		}
+	}
+}
+
+func (l *listener) poll(ctx context.Context, node *client.Client) (bulletin record.Bulletin, err error) {
+	request := api.ListenStores{Process: l.process, News: map[string]int64{}}
+	l.mu.Lock()
+	for name, s := range l.stores {
+		request.News[name] = s.news
+	}
+	l.mu.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
+	defer cancel()
+	result, err := node.Execute(ctx, "/api/stores/listen", request)
+	if err != nil {
+		return bulletin, err
+	}
+	if err := json.Unmarshal(result.Answer, &bulletin); err != nil {
+		return bulletin, fmt.Errorf("decoding the leader's response: %w", err)
+	}
+	return bulletin, nil
+}
+
+// deliver passes the result of a poll to the stores.
+func (l *listener) deliver(bulletin *record.Bulletin, failed bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for name, s := range l.stores {
+		if news, differs := bulletin.News[name]; differs || failed && !l.failed {
+			s.news = news
+			s.changed.Broadcast()
+		}
+		if position := bulletin.Positions[s.store.Pipeline]; position != "" && position != *s.store.checkpoint.Load() {
+			s.store.checkpoint.Store(&position)
+		}
+	}
+	l.failed = failed
+}
+
+// listen implements store.Config.Listen.
+func (s *subscription) listen(ctx context.Context, news int64, timeout time.Duration) (renewed bool, err error) {
+	timer := time.NewTimer(wait.Aligned(timeout))
+	defer timer.Stop()
+	for timedOut := false; ; {
+		changed := s.changed.Next()
+		s.listener.mu.Lock()
+		polled, failed := s.news, s.listener.failed
+		s.listener.mu.Unlock()
+		switch {
+		case timedOut:
+			return polled == news && !failed, nil
+		// A lower value means that the poll has not caught up with the store's last answer. Values
+		// of different leaders have no order, so each value causes at most one early report.
+		case polled > news && polled != s.delivered:
+			s.delivered = polled
+			return false, nil
+		case failed:
+			return false, s.listenAlone(ctx, news, timeout)
+		}
+		select {
+		case <-changed:
+		case <-timer.C:
+			timedOut = true
+		case <-ctx.Done():
+			return false, context.Cause(ctx)
+		}
+	}
+}
+
+func (s *subscription) listenAlone(ctx context.Context, news int64, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout+record.ReportEvery)
+	defer cancel()
+	_, err := s.node.Execute(ctx, "/api/stores/"+url.PathEscape(s.store.Name)+"/listen", api.ListenStore{News: news, Timeout: timeout})
+	return err
+}
