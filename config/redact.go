@@ -2,6 +2,7 @@ package config
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/goccy/go-yaml/token"
@@ -23,7 +24,7 @@ const (
 
 func classOf(key string) class {
 	switch key {
-	case "cluster", "nodes", "tls", "kafka", "registry", "config", "topics", "pipelines", "source", "postgres", "mysql", "mariadb", "tables", "stores":
+	case "cluster", "nodes", "tls", "kafka", "registry", "config", "topics", "pipelines", "source", "postgres", "mysql", "mariadb", "tables", "stores", "embed":
 		return classGroup
 	case "name", "data_dir", "id", "raft", "http", "raft_listen", "http_listen", "cert", "key", "ca",
 		"election_timeout", "listen", "brokers", "create", "partitions", "replication", "slot", "publication", "server_id",
@@ -36,7 +37,7 @@ func classOf(key string) class {
 	case "payload", "ignore", "touches":
 		return classColumns
 	}
-	if kafka.Refused(key) != "" {
+	if kafka.Refused(key) != "" || key != "api_key" && slices.Contains(embedKeys(), key) {
 		return classPlain
 	}
 	c, _ := targetClass(key)

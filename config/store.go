@@ -9,6 +9,7 @@ import (
 	"github.com/goccy/go-yaml/token"
 
 	"github.com/kafkasync/kafkasync/internal/lib/typo"
+	"github.com/kafkasync/kafkasync/internal/store/embedding"
 	"github.com/kafkasync/kafkasync/internal/store/targets"
 )
 
@@ -20,6 +21,7 @@ type Store struct {
 	Query    string // "": the row itself
 	QueryAt  Place  // of the query's first character
 	Target   targets.Config
+	Embed    []embedding.Config
 	// PassShare is the fraction of one connection's time that reconciliation may take, up to 1; 0:
 	// the default.
 	PassShare float64
@@ -52,7 +54,7 @@ func (r *reader) stores(o *object, c *Config) {
 	entries, _ := r.list(f, fix)
 	names := map[string]bool{}
 	for _, entry := range entries {
-		s := r.object(entry, append([]string{"name", "pipeline", "table", "query", "reconcile_share"}, targets.Names()...)...)
+		s := r.object(entry, append([]string{"name", "pipeline", "table", "query", "embed", "reconcile_share"}, targets.Names()...)...)
 		var one Store
 		s.need("name", "name the store, such as name: search")
 		if t, ok := s.text("name"); ok {
@@ -79,6 +81,7 @@ func (r *reader) stores(o *object, c *Config) {
 		}
 		one.PassShare = s.passShare()
 		r.target(s, &one, c.Embedded)
+		r.embeds(s, &one)
 		if at := slices.IndexFunc(c.Stores, func(other Store) bool { return other.Target.Overlaps(one.Target) }); at >= 0 {
 			r.report(s.at, fmt.Sprintf("the stores %s and %s write to the "+
 				"same destination", c.Stores[at].Name, one.Name), "give each store its own index, prefix or stream")

@@ -21,6 +21,10 @@ func (f *fill) catchUpForWait(ctx context.Context, answer *record.Answer, known 
 	if err := f.refresh(ctx); err != nil {
 		return err
 	}
+	// While the provider is unavailable, the wait ends, and lists the pending vectors as excepted.
+	if waiting, err := f.awaitsVectors(ctx); err != nil || waiting && f.canEmbed() {
+		return err
+	}
 	f.store.caughtUp.Store(answer.CatchUp)
 	// After an error, the next regular report tells the leader.
 	_, _ = f.store.report(ctx, record.Report{})

@@ -32,6 +32,8 @@ type fill struct {
 	docsPerLoad   atomic.Int64                      // estimate of how many fit into maxBytes
 	loadWork      atomic.Int64                      // see record.Fill.LoadWork
 	mapping       atomic.Pointer[mappingCheck]      // the latest result; nil before the first
+	// pendingVectors is the last count of the documents with VectorsPending.
+	pendingVectors atomic.Int64
 	// inFlight maps each partition to the publish time of its oldest unfinished message.
 	inFlight sync.Map
 	// truncating serializes truncates. Every partition delivers the same truncate, and only the
@@ -85,7 +87,7 @@ func (f *fill) tasks() []task {
 	if f.target.Queue != nil {
 		tasks = append(tasks, task{"trim", time.Second, true, []step{f.trim}})
 	}
-	return tasks
+	return append(tasks, f.vectorTasks()...)
 }
 
 func (f *fill) run(ctx context.Context) {
@@ -166,7 +168,7 @@ func (f *fill) consume(ctx context.Context, _ *record.Answer, known *record.Fill
 
 // progress returns the fill's progress, and the error that blocks its consumer.
 func (f *fill) progress() (record.Progress, error) {
-	p := record.Progress{Documents: f.documentCount.Load(), Checked: f.checked.Load()}
+	p := record.Progress{Documents: f.documentCount.Load(), Checked: f.checked.Load(), PendingVectors: f.pendingVectors.Load()}
 	c := f.consumer.Load()
 	if c == nil {
 		return p, nil

@@ -106,6 +106,10 @@ func (f *fill) serve(ctx context.Context, answer *record.Answer) error {
 		if err := f.checkSwitch(ctx, next, former); err != nil {
 			return err
 		}
+		// A search by meaning would miss documents. The task maintainEmbedder reports an outage.
+		if waiting, err := f.awaitsVectors(ctx); err != nil || waiting && !next.Adopt {
+			return err
+		}
 		if err := f.serveAsOwner(ctx, answer); err != nil {
 			return err
 		}

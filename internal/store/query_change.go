@@ -38,6 +38,9 @@ func (s *Store) mayReplace() (may, held bool) {
 	if s.cfg.Definition.InPlace && answer.Now.IsZero() { // the record is not known yet
 		return false, false
 	}
+	if s.mixedModels(&answer.Record) != nil {
+		return false, false
+	}
 	former := s.fillToOverwrite(&answer.Record)
 	if former == nil {
 		return true, false
@@ -51,6 +54,9 @@ func (s *Store) mayReplace() (may, held bool) {
 // the fill starts. Meanwhile the previous query keeps the target up to date.
 func (s *Store) guardQueryChange(ctx context.Context) error {
 	known := &s.answer.Load().Record
+	if err := s.mixedModels(known); err != nil {
+		return err
+	}
 	former := s.fillToOverwrite(known)
 	// If the query is blocked, checkQuery reports why.
 	if mayRun := s.queryBlocked(s.cfg.Definition.Query) == nil; former == nil || !mayRun {

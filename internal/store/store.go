@@ -224,6 +224,9 @@ func (s *Store) addStatus(r *record.Report) {
 	r.Ready, r.Shrinks, r.PassShare = r.Ready && may, held, s.cfg.PassShare
 	r.Analyzed, r.Started = new(s.analyzed.Load()), s.loaded.Load().at
 	r.Written, r.CaughtUp, r.Derives = s.written.Load(), s.caughtUp.Load(), s.cfg.Trace != nil
+	if embedder := s.cfg.Target.Embedder; embedder != nil {
+		r.Embedded = embedder.Counts()
+	}
 	var lastError error
 	for _, name := range slices.Sorted(maps.Keys(s.fills)) {
 		progress, err := s.fills[name].progress()

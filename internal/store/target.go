@@ -31,6 +31,8 @@ type Target struct {
 	Queue Queue
 	// Mapper is nil if the target's fields are untyped.
 	Mapper Mapper
+	// Embedder is nil if the store has no embed setting. Otherwise Reader is a VectorReader.
+	Embedder Embedder
 }
 
 // Writer changes the documents of a target.
@@ -165,6 +167,10 @@ type Document struct {
 	ID      string // the key of the row's messages
 	Version int64  // above 0 and below 2^54
 	Body    []byte // a single-line JSON object; nil deletes the document
+
+	// Vectors has an entry for each field under embed. Only an Embedder sets these two fields.
+	Vectors     []Vector
+	VectorState VectorState
 }
 
 // Hash returns the hash of a document's body. It is never 0.

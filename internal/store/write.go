@@ -182,7 +182,7 @@ func (f *fill) writeLoaded(ctx context.Context, loaded []Document, rejected map[
 		return err
 	}
 	if len(toWrite) > 0 {
-		rejectedByTarget, err := f.target.Writer.Write(ctx, f.name, toWrite)
+		rejectedByTarget, err := f.writeToTarget(ctx, toWrite)
 		if err != nil {
 			return err
 		}

@@ -44,11 +44,19 @@ type Store struct {
 	Removed      bool                 `json:"removed"`      // no longer in the config file
 	// Drift is absent if background passes have found none in the served fill.
 	Drift *Drift `json:"drift,omitempty"`
+	// Embeddings is absent if the store has no embed setting.
+	Embeddings *Embeddings `json:"embeddings,omitempty"`
 	// Reconciliation is absent until the served fill needs a pass, or has completed one.
 	Reconciliation *Reconciliation `json:"reconciliation,omitempty"`
 	// Tables are those that the query of the newest fill reads; absent until the pipeline follows
 	// them.
 	Tables []StoreTable `json:"tables,omitempty"`
+}
+
+// Embeddings is the status of a store's vectors. The counters start at 0 on a new leader.
+type Embeddings struct {
+	record.EmbedCounts
+	Pending int64 `json:"pending"` // documents whose vector is missing or outdated
 }
 
 // StoreTable says how the changes of a table reach the documents of a store.

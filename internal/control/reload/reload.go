@@ -210,6 +210,9 @@ func changedKeys(a, b *config.Config) (keys []string) {
 func filesOf(stores []config.Store) (paths []string) {
 	for _, s := range stores {
 		paths = append(paths, s.Target.Files()...)
+		for _, e := range s.Embed {
+			paths = append(paths, e.CA)
+		}
 	}
 	return paths
 }

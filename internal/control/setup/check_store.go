@@ -47,7 +47,7 @@ func checkStores(ctx context.Context, cfg *config.Config, running *api.Status) [
 	}
 	defer opened.Close(ctx)
 	for i := range opened.All {
-		for _, f := range append(checkStore(ctx, &opened.All[i]), checkOwner(ctx, cfg, &opened.All[i], running)...) {
+		for _, f := range append(checkStore(ctx, cfg, &opened.All[i]), checkOwner(ctx, cfg, &opened.All[i], running)...) {
 			f.What = "store " + opened.All[i].Name + ": " + f.What
 			found = append(found, f)
 		}
@@ -79,11 +79,12 @@ func measuredDelays(running *api.Status) (found []Finding) {
 
 // checkStore checks a store's query and its target. It tests the target even if the query is
 // invalid or absent.
-func checkStore(ctx context.Context, one *worker.Store) (found []kafkasync.Finding) {
+func checkStore(ctx context.Context, cfg *config.Config, one *worker.Store) (found []kafkasync.Finding) {
 	var trial store.Document
 	if !one.Definition.Queue {
 		found, trial = checkQuery(ctx, one)
 	}
+	found = append(found, checkEmbed(ctx, cfg, one, &trial)...)
 	switch err := one.Target.Writer.Try(ctx, trial); {
 	case err != nil:
 		return append(found, kafkasync.FindingOf("S03", err))

@@ -31,6 +31,7 @@ type Init struct {
 	File, URL, PasswordVariable, PasswordFile string
 	Brokers, Pipeline, DataDir, Listen        string
 	Store, Table, QueryFile, Index            string
+	Embed, EmbedModel                         string
 	Properties, Tables                        []string
 	Ask                                       Asker // nil without a terminal
 }

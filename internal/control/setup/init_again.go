@@ -79,7 +79,7 @@ func (i *Init) existing(cfg *config.Config, s *draftStore) *config.Store {
 		url := known.Target.Text("url")
 		if (known.Table == s.Table || table == s.Table) && cmp.Or(i.Pipeline, known.Pipeline) == known.Pipeline &&
 			known.Target.Kind == s.Target && (url == s.URL || url == os.ExpandEnv(s.URL)) &&
-			(s.Index == "" || s.Index == known.Target.Text("index")) &&
+			(s.Embed == nil || len(known.Embed) > 0) && (s.Index == "" || s.Index == known.Target.Text("index")) &&
 			slices.Equal(strings.Fields(known.Query), strings.Fields(s.Query)) {
 			return known
 		}

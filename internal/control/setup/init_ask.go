@@ -132,11 +132,17 @@ func (i *Init) command() string {
 	if _, url, _ := strings.Cut(store, "="); urlPassword.MatchString(url) {
 		store = ""
 	}
+	embed := i.Embed
+	if _, url, _ := strings.Cut(embed, "="); urlPassword.MatchString(url) {
+		embed = ""
+	}
 	flags := [][2]string{
 		{"store", store},
 		{"index", i.Index},
 		{"table", i.Table},
 		{"query", i.QueryFile},
+		{"embed", embed},
+		{"embed-model", i.EmbedModel},
 		{"database", database.URL},
 		{"password-env", i.PasswordVariable},
 		{"password-file", i.PasswordFile},

@@ -43,23 +43,28 @@ func writeSettings(ctx context.Context, cfg *config.Config, s *config.Store, con
 	if path == "" {
 		return "", nil
 	}
-	columns := columnsOf(ctx, *cfg, s)
+	columns, vectors := columnsOf(ctx, *cfg, s)
 	if len(columns) == 0 {
 		return "", nil
 	}
 	kind, _ := targets.Find(s.Target.Kind)
 	const readable = 0o644 // it holds no secret
-	return path, create(path, kind.Settings(columns), readable)
+	return path, create(path, kind.Settings(columns, vectors), readable)
 }
 
-// columnsOf returns the columns of a store; none if the database rejects its query.
-func columnsOf(ctx context.Context, cfg config.Config, s *config.Store) []source.ResultColumn {
+// columnsOf returns the columns and vectors of a store; none if the database rejects its query, or
+// an embedding provider fails.
+func columnsOf(ctx context.Context, cfg config.Config, s *config.Store) ([]source.ResultColumn, []targets.Vector) {
 	cfg.Stores = []config.Store{*s}
 	stores, _ := worker.Open(&cfg, slog.New(slog.DiscardHandler))
 	defer stores.Close(ctx)
 	if len(stores.All) == 0 {
-		return nil
+		return nil, nil
+	}
+	vectors, ok := vectorsOf(ctx, &stores.All[0])
+	if !ok {
+		return nil, nil
 	}
 	columns, _ := stores.All[0].Columns(ctx)
-	return columns
+	return columns, vectors
 }

@@ -26,8 +26,9 @@ type draftStore struct {
 	Pipeline    string // "" if the file has only one
 	Index       string // the value of --index, or ""
 	Query       string
-	Target, URL string // the kind of target, and its address
-	Settings    string // the path of the settings file that init has written; "": none
+	Target, URL string      // the kind of target, and its address
+	Settings    string      // the path of the settings file that init has written; "": none
+	Embed       *draftEmbed // nil: none
 
 	queryFile string
 }
@@ -37,7 +38,7 @@ var urlPassword = regexp.MustCompile(`^[a-z]+://[^/@:]*:([^$/@]|\$[^{])[^/]*@`)
 
 // draftStore reads the flags for a store; it returns nil without them.
 func (i *Init) draftStore() (*draftStore, error) {
-	if i.Store == "" && i.Table == "" && i.QueryFile == "" && i.Index == "" {
+	if i.Store == "" && i.Table == "" && i.QueryFile == "" && i.Index == "" && i.Embed+i.EmbedModel == "" {
 		return nil, nil
 	}
 	s := &draftStore{Table: route.TableName(i.Table), Index: i.Index, queryFile: i.QueryFile}
@@ -56,8 +57,11 @@ func (i *Init) draftStore() (*draftStore, error) {
 	case kind.IDsOnly && i.QueryFile != "":
 		return nil, usageErrorf("--query does not apply to the target %s, which receives only ids", s.Target)
 	}
+	var err error
+	if s.Embed, err = i.draftEmbed(kind); err != nil {
+		return nil, err
+	}
 	if i.QueryFile != "" {
-		var err error
 		if s.Query, err = readQuery(i.QueryFile); err != nil {
 			return nil, err
 		}
@@ -94,7 +98,7 @@ func (s *draftStore) text() (string, error) {
 	for line := range strings.Lines(kind.Template) {
 		form.WriteString("      " + strings.TrimSuffix(line, "\n") + "\n")
 	}
-	return renderTemplate(form.String(), s)
+	return renderTemplate(form.String()+draftEmbedText, s)
 }
 
 const draftStoreText = `  - name: {{yaml .Name}}

@@ -30,6 +30,7 @@ type StoreMetrics struct {
 
 	waiting, filling, processes, documents, behind, refused, differences *prometheus.Desc
 	drift, drifting, passAge                                             *prometheus.Desc
+	tokens, embedded, cut, reused, pending                               *prometheus.Desc
 }
 
 // NewStoreMetrics returns the collector; the caller registers it.
@@ -50,6 +51,11 @@ func NewStoreMetrics(stores func() []api.Store) *StoreMetrics {
 		drift:       desc("drift_total", "Stale documents that background passes found and no change explains, since the last reindex."),
 		drifting:    desc("drifting", "1 from a finding of drift until the store has been clean for an hour, otherwise 0."),
 		passAge:     desc("pass_age_seconds", "Time since the start of the last complete reconciliation pass; absent before the first."),
+		tokens:      desc("embedding_tokens_total", "Tokens that the embedding provider has processed."),
+		embedded:    desc("embedded_texts_total", "Texts that the embedding provider has turned into vectors."),
+		cut:         desc("cut_texts_total", "Embedded texts that were cut at max_bytes."),
+		reused:      desc("reused_vectors_total", "Vectors that were written without a request to the embedding provider."),
+		pending:     desc("pending_vectors", "Documents whose vector is missing or outdated until the embedding provider catches up."),
 	}
 }
 
@@ -57,6 +63,7 @@ func NewStoreMetrics(stores func() []api.Store) *StoreMetrics {
 func (m *StoreMetrics) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		m.waiting, m.filling, m.processes, m.documents, m.behind, m.refused, m.differences, m.drift, m.drifting, m.passAge,
+		m.tokens, m.embedded, m.cut, m.reused, m.pending,
 	} {
 		ch <- d
 	}
@@ -74,6 +81,12 @@ func (m *StoreMetrics) Collect(ch chan<- prometheus.Metric) {
 		}
 		drift, passes := cmp.Or(s.Drift, &api.Drift{}), cmp.Or(s.Reconciliation, &api.Reconciliation{AgeSeconds: -1})
 		send(ch, m.drift, prometheus.CounterValue, float64(drift.Documents), s.Name)
+		if e := s.Embeddings; e != nil {
+			for d, n := range map[*prometheus.Desc]uint64{m.tokens: e.Tokens, m.embedded: e.Embedded, m.cut: e.Cut, m.reused: e.Reused} {
+				send(ch, d, prometheus.CounterValue, float64(n), s.Name)
+			}
+			send(ch, m.pending, prometheus.GaugeValue, float64(e.Pending), s.Name)
+		}
 		for d, value := range map[*prometheus.Desc]float64{
 			m.waiting: oneIf(s.State == api.StoreWaiting), m.filling: oneIf(s.Filling != nil), m.processes: float64(s.Processes),
 			m.documents: float64(s.Documents), m.behind: s.BehindSeconds, m.refused: float64(refused), m.differences: float64(differences),

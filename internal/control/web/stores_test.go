@@ -25,6 +25,7 @@ func exampleStores() []api.Store {
 		Warnings:       []kafkasync.Fault{{What: "changes of public.brands do not reach its documents", Fix: "add a rule with touches"}},
 		Reconciliation: &api.Reconciliation{AgeSeconds: 42},
 		Drift:          &api.Drift{Documents: 3, Examples: []string{"7"}, Fields: []string{"price"}},
+		Embeddings:     &api.Embeddings{EmbedCounts: record.EmbedCounts{Tokens: 9000, Embedded: 300, Reused: 20, Cut: 1}, Pending: 4},
 		Verification: &record.Verification{
 			ID: 2, Began: began, Ended: began.Add(time.Second), Counts: record.Counts{Checked: 19999, Missing: 1, Examples: []string{"7"}},
 		},
@@ -44,6 +45,7 @@ func TestStores_AppearInPageAndMetrics(t *testing.T) {
 		"Store search has rejected 1 document", "for example, document 7: &lt;price&gt; is out of range", "kafkasync store retry search", "19,998", "0.2 s",
 		"is being reindexed, because an operator has ordered it: 5,000 documents of about 20,000", `value="0.250"`,
 		"UTC: 19,999 documents checked: 1 missing, 0 different, 0 extra (examples: 7)",
+		"has embedded 300 texts with 9,000 tokens (1 cut), and reused 20 vectors; 4 pending",
 		"Store search: changes of public.brands do not reach its documents", "Store cache is waiting: no process keeps it",
 	} {
 		if !strings.Contains(page, want) {

@@ -69,12 +69,13 @@ func New(cfg *config.Config, records Records, groups Groups, pipelines superviso
 	}
 }
 
-// storeState is the leader's in-memory state of a store. Leader.mu guards reports, lastError and
-// written.
+// storeState is the leader's in-memory state of a store. Leader.mu guards reports, lastError,
+// written and embedded.
 type storeState struct {
 	reports   map[string]receivedReport // the latest report of each process
 	lastError error                     // the error of the leader's last step
 	written   uint64                    // documents written since this node became leader
+	embedded  record.EmbedCounts        // likewise
 	waits     waits
 	news      int64       // see record.Answer.News
 	announced wait.Signal // signaled when news changes
@@ -121,6 +122,9 @@ func (s *Leader) stateOf(name string, latest *record.Report) (*storeState, []rec
 		before, known := h.reports[latest.Process]
 		if known && latest.Written > before.Written {
 			h.written += latest.Written - before.Written
+		}
+		if known {
+			h.embedded.AddIncrease(before.Embedded, latest.Embedded)
 		}
 		// Another process may be in charge now, and an idle process would not ask.
 		if len(h.reports) > 0 && (!known || before.Ready != latest.Ready || before.Definition.Hash != latest.Definition.Hash) {
@@ -210,7 +214,7 @@ func (s *Leader) answer(ctx context.Context, name string, r *record.Report, m *s
 	h, live := s.stateOf(name, r)
 	h.recordMu.Lock()
 	defer h.recordMu.Unlock()
-	answer := record.Answer{Now: time.Now().UTC().Truncate(time.Millisecond), Unpublished: -1, Background: true}
+	answer := record.Answer{Now: time.Now().UTC().Truncate(time.Millisecond), Unpublished: -1, Background: true, Processes: len(live)}
 	if e := r.Event; e != nil && e.Removed {
 		e.Removed = s.removeGroup(ctx, h, name, e.Fill)
 	}

@@ -104,7 +104,9 @@ func (s *Leader) addStoreStatus(one *api.Store, known *record.Record, decodeErr 
 	h, live := s.stateOf(one.Name, nil)
 	s.mu.Lock()
 	lastError := cmp.Or(decodeErr, h.lastError)
+	embedded := h.embedded
 	s.mu.Unlock()
+	one.Embeddings = embeddingsOf(embedded, known, live)
 	one.Processes, one.Documents, one.BehindSeconds = len(live), -1, -1
 	addFillStatus(one, known, live)
 	for i := range live {
@@ -206,7 +208,7 @@ func progressOf(fill string, known *record.Record, live []record.Report) record.
 		all.Behind = max(all.Behind, p.Behind)
 		// A process that is no longer in charge reports stale counts.
 		if has && live[i].Process == inCharge(live, known) {
-			all.Documents, all.Checked = p.Documents, p.Checked
+			all.Documents, all.Checked, all.PendingVectors = p.Documents, p.Checked, p.PendingVectors
 		}
 	}
 	return all

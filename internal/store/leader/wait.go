@@ -207,6 +207,7 @@ func (w *waiter) result() (api.Result, error) {
 		}
 		result.Except = append(result.Except, fmt.Sprintf("rejected documents, such as %q", ids))
 	}
+	result.Except = append(result.Except, w.pendingVectors(&known)...)
 	if w.skipped != "" {
 		result.Except = append(result.Except, "changes that are left to a later reconciliation pass: "+w.skipped)
 	}

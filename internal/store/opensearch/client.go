@@ -35,6 +35,8 @@ type Config struct {
 
 	AWSRegion string // if set, requests are signed with AWS IAM credentials
 
+	Vectors []string // the fields under embed
+
 	// Columns returns the columns of the store's query, from which the mapping is derived. nil: the
 	// engine guesses all types.
 	Columns func(ctx context.Context) ([]source.ResultColumn, error) `json:"-"`

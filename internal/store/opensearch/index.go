@@ -80,8 +80,7 @@ func (x *Index) Create(ctx context.Context, fill string, owner store.Owner) erro
 	body := x.userBody()
 	mappings := child(body, "mappings")
 	addDerived(mappings, columns)
-	// The engine's own _version cannot be searched, so v repeats it.
-	child(mappings, "properties")["kafkasync"] = json.RawMessage(`{"properties": {"v": {"type": "long"}, "h": {"type": "keyword", "index": false}}}`)
+	child(mappings, "properties")["kafkasync"] = x.ownMapping()
 	child(mappings, "_meta")["kafkasync"] = meta{}
 	child(mappings, "_meta")[ownerKey] = owner
 	plan := aliasPlan{Aliases: aliases{}, Unchecked: true}
@@ -251,5 +250,8 @@ func (x *Index) Try(ctx context.Context, doc store.Document) (err error) {
 			Fix: "change the query or the index mapping so that the field types match",
 		}
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return x.tryVectors(ctx, fill, &doc)
 }

@@ -80,22 +80,31 @@ func isDerived(template any) bool {
 }
 
 // StarterSettings returns a settings file to edit, with a line for each column whose type is known.
-func StarterSettings(columns []source.ResultColumn) string {
+func StarterSettings(columns []source.ResultColumn, vectors ...VectorField) string {
 	var lines []string
+	settings := "{}"
 	for _, c := range columns {
 		if mapping := fieldMapping(c.Type); mapping != "" {
 			lines = append(lines, fmt.Sprintf("\n      %s: %s", quote(c.Name), mapping))
 		}
 	}
-	return "{\n  \"settings\": {},\n  \"mappings\": {\n    \"properties\": {" + strings.Join(lines, ",") + "\n    }\n  }\n}\n"
+	for _, v := range vectors {
+		if lines = append(lines, fmt.Sprintf("\n      %s: %s", quote(v.Name), v.mapping())); !v.Elasticsearch {
+			settings = `{"index.knn": true}`
+		}
+	}
+	return "{\n  \"settings\": " + settings + ",\n  \"mappings\": {\n    \"properties\": {" + strings.Join(lines, ",") + "\n    }\n  }\n}\n"
 }
 
 // CheckMapping implements store.Mapper. It looks at the index that searches use, if kafkasync has
 // created that index.
 func (x *Index) CheckMapping(ctx context.Context) ([]kafkasync.Finding, error) {
 	served, err := x.served(ctx)
-	if len(served) == 0 {
+	if err != nil {
 		return nil, err
+	}
+	if len(served) == 0 {
+		return x.unmappedVectors(), nil
 	}
 	columns, err := x.columns(ctx)
 	if err != nil {
@@ -104,6 +113,7 @@ func (x *Index) CheckMapping(ctx context.Context) ([]kafkasync.Finding, error) {
 	var found []kafkasync.Finding
 	inFile := child(child(x.userBody(), "mappings"), "properties")
 	for _, index := range served {
+		found = append(found, x.unsearchableVectors(index)...)
 		for _, c := range columns {
 			declared, _ := inFile[c.Name].(map[string]any)
 			mapped := index.Mappings.Properties[c.Name].Type

@@ -37,7 +37,8 @@ type searchResult struct {
 	Shards   struct{ Total, Successful, Failed int } `json:"_shards"`
 	Count    int64                                   `json:"count"`
 	Hits     struct {
-		Hits []hit `json:"hits"`
+		Total struct{ Value int64 } `json:"total"`
+		Hits  []hit                 `json:"hits"`
 	} `json:"hits"`
 }
 

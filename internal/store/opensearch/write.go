@@ -55,6 +55,9 @@ func (x *Index) write(ctx context.Context, fill string, docs []store.Document, r
 	size := 0
 	for i := range docs {
 		size += overhead + len(docs[i].ID) + len(docs[i].Body)
+		for _, v := range docs[i].Vectors {
+			size += overhead + len(v.Values)
+		}
 	}
 	body := make([]byte, 0, size)
 	for i := range docs {
@@ -119,8 +122,9 @@ func appendDocument(body []byte, doc *store.Document) []byte {
 	if len(doc.Body) > len("{}") {
 		body = append(body, ',')
 	}
-	body = strconv.AppendInt(append(body, `"kafkasync":{"v":`...), doc.Version, 10)
-	return append(strconv.AppendUint(append(body, `,"h":"`...), store.Hash(doc.Body), hashBase), "\"}}\n"...)
+	body = strconv.AppendInt(append(doc.AppendVectors(body), `"kafkasync":{"v":`...), doc.Version, 10)
+	body = append(strconv.AppendUint(append(body, `,"h":"`...), doc.StoredHash(), hashBase), '"')
+	return append(appendVectorState(body, doc), "}}\n"...)
 }
 
 const hashBase = 36

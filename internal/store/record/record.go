@@ -30,6 +30,8 @@ type Record struct {
 	// Adopted is the hash of a definition that an operator has allowed to delete most documents in
 	// place. It is cleared when that definition's fill starts.
 	Adopted string `json:"adopted,omitempty"`
+
+	Embedding Embedding `json:"embedding,omitzero"`
 }
 
 // Definition describes the documents of a store. Each fill keeps a copy, so that the fill stays up
@@ -51,6 +53,8 @@ type Definition struct {
 	InPlace bool `json:"in_place,omitempty"`
 	// Queue is set if the target gets the messages themselves, and its own consumers load the rows.
 	Queue bool `json:"queue,omitempty"`
+	// Embeds are the vectors of the documents.
+	Embeds []Embed `json:"embeds,omitempty"`
 }
 
 // Stage is the state of a fill's initial load or resend.
@@ -243,10 +247,13 @@ func (r *Record) retire(f *Fill) {
 }
 
 // Apply updates the record with an event. An event of a replaced fill has no effect, except for
-// Event.Removed.
+// Event.Removed and Event.Embedding.
 func (r *Record) Apply(e *Event, now time.Time) {
 	if e.Removed {
 		r.Retired = slices.DeleteFunc(r.Retired, func(name string) bool { return name == e.Fill })
+	}
+	if e.Embedding != nil {
+		r.applyEmbedding(e.Embedding, now)
 	}
 	f := r.Fill(e.Fill)
 	if f == nil {

@@ -49,6 +49,8 @@ type Report struct {
 	Warnings []kafkasync.Fault `json:"warnings,omitempty"`
 	// Written counts the documents that the process has written or deleted since its start.
 	Written uint64 `json:"written,omitempty"`
+	// Embedded counts since the process last loaded its config file.
+	Embedded EmbedCounts `json:"embedded,omitzero"`
 	// Fills holds the progress of each fill, by name.
 	Fills map[string]Progress `json:"fills,omitempty"`
 
@@ -68,6 +70,8 @@ type Progress struct {
 	Behind    time.Duration `json:"behind"`    // age of the oldest unfinished message
 	Documents int64         `json:"documents"` // in the target; -1 if not counted
 	Checked   int64         `json:"checked"`   // documents checked by the running verification
+	// PendingVectors counts the documents whose vectors are missing or outdated.
+	PendingVectors int64 `json:"pending_vectors,omitempty"`
 }
 
 // Event is a change to a fill's state. Events are idempotent.
@@ -102,6 +106,8 @@ type Event struct {
 	Pass        *PassEvent    `json:"pass,omitempty"`
 	Drift       *Drift        `json:"drift,omitempty"`
 	LoadWork    time.Duration `json:"load_work,omitempty"` // with Served: see Fill.LoadWork
+
+	Embedding *Embedding `json:"embedding,omitempty"` // new probes, and tokens to add
 }
 
 // Answer is the leader's response to a report.
@@ -111,6 +117,8 @@ type Answer struct {
 	// InCharge is set for the one process that runs the store's singleton tasks. If two processes
 	// briefly run them, that only wastes work.
 	InCharge bool `json:"in_charge"`
+	// Processes is the number of live processes; 0 from a leader of an earlier release.
+	Processes int `json:"processes,omitempty"`
 
 	// Installation is the random id that marks the targets; "" from a leader of an earlier release.
 	Installation string `json:"installation,omitempty"`

@@ -27,7 +27,8 @@ func (t *target) Hashes(ctx context.Context, _ string, ids []string) (map[string
 		case score == nil:
 			hashes[id] = 0
 		default:
-			hashes[id] = store.Hash(body)
+			doc, _ := documentOf(body)
+			hashes[id] = doc.StoredHash()
 		}
 	})
 }

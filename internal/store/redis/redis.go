@@ -8,6 +8,7 @@
 //	                            and the floor, below which all versions were deleted
 //	PREFIXkafkasync:versions    sorted set: each document's ID, with its version as the score
 //	PREFIXkafkasync:deleted:ID  the version of a document that was deleted within the last hour
+//	PREFIXkafkasync:pending     set: the IDs of the documents whose vectors are pending
 //
 // One script updates a document and these keys atomically. Redis Cluster cannot run it, because the
 // keys are in different slots.

@@ -48,10 +48,13 @@ if below(mark, ARGV[3]) then redis.call('HSET', KEYS[1], 'mark', ARGV[3]) end
 return 1`
 
 // writeScript takes the tombstone TTL in seconds, followed by the ID, score and body of each
-// document; an empty body deletes the document. KEYS has each document's key and tombstone key. The
-// script returns the new write count.
+// document; an empty body deletes the document. Then comes a string with a 'p' at the position of
+// each document whose vectors are pending. KEYS has each document's key and tombstone key, and then
+// the set of pending IDs. The script returns the new write count.
 const writeScript = fillPrelude + `
-for n = 1, #KEYS / 2 - 1 do
+local states, pending = ARGV[#ARGV - 1], KEYS[#KEYS]
+local tracked = string.find(states, 'p') or redis.call('EXISTS', pending) == 1
+for n = 1, #states do
 	local key, deleted = KEYS[2 * n + 1], KEYS[2 * n + 2]
 	local id, score, body = ARGV[3 * n], ARGV[3 * n + 1], ARGV[3 * n + 2]
 	local stored = redis.call('ZSCORE', KEYS[2], id) or redis.call('GET', deleted)
@@ -64,6 +67,7 @@ for n = 1, #KEYS / 2 - 1 do
 			redis.call('ZADD', KEYS[2], score, id)
 			redis.call('SET', key, body)
 		end
+		if tracked then redis.call(string.sub(states, n, n) == 'p' and 'SADD' or 'SREM', pending, id) end
 	end
 end
 return redis.call('HINCRBY', KEYS[1], 'writes', 1)`
@@ -179,18 +183,23 @@ func (t *target) Write(ctx context.Context, fill string, docs []store.Document) 
 	rejected := map[string]error{}
 	for len(docs) > 0 {
 		var keys []string
+		var states []byte
 		args := []any{int(tombstoneTTL.Seconds())}
 		for n, size := 0, 0; len(docs) > 0 && n < maxDocuments && size < maxBytes; n, docs = n+1, docs[1:] {
 			doc := docs[0]
 			if err := checkID(doc.ID); err == nil {
 				keys = append(keys, t.prefix+doc.ID, t.prefix+reserved+"deleted:"+doc.ID)
-				args = append(args, doc.ID, score(doc.Version), doc.Body)
-				size += len(doc.Body)
+				value, state := valueOf(&doc), byte('-')
+				if doc.VectorState == store.VectorsPending {
+					state = 'p'
+				}
+				args, states = append(args, doc.ID, score(doc.Version), value), append(states, state)
+				size += len(value)
 			} else if doc.Body != nil {
 				rejected[doc.ID] = err
 			}
 		}
-		number, err := t.run(ctx, "writing documents to", writeScript, fill, keys, args...)
+		number, err := t.run(ctx, "writing documents to", writeScript, fill, append(keys, t.pendingKey()), append(args, states)...)
 		if err != nil {
 			return nil, err
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/redis"
 	"github.com/kafkasync/kafkasync/internal/store/redstream"
 	"github.com/kafkasync/kafkasync/internal/store/webhook"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // All returns all kinds of targets.
@@ -30,7 +31,7 @@ func urlKey(example, plain, secure string) Key {
 
 func searchEngine(name string) Kind {
 	return Kind{
-		Name: name, Purpose: "a search index", LocalURL: "http://127.0.0.1:9200",
+		Name: name, Purpose: "a search index", LocalURL: "http://127.0.0.1:9200", Vectors: true,
 		Keys: []Key{
 			urlKey("https://search:9200", "http://", "https://"),
 			{Name: "index", Required: true, Fix: "name the index that your application searches, such as index: products", Check: checkIndexName},
@@ -44,14 +45,20 @@ func searchEngine(name string) Kind {
 		Namespace: []string{"index"},
 		Template: `index: {{yaml (or .Index .Name)}}
 {{if .Settings}}settings: {{yaml .Settings}}{{else}}# settings: {{.Name}}.json{{end}}   # mappings and analyzers; a change starts a reindex`,
-		Settings:    opensearch.StarterSettings,
+		Settings: func(columns []source.ResultColumn, vectors []Vector) string {
+			var fields []opensearch.VectorField
+			for _, v := range vectors {
+				fields = append(fields, opensearch.VectorField{Name: v.Name, Dimensions: v.Dimensions, Elasticsearch: name == "elasticsearch"})
+			}
+			return opensearch.StarterSettings(columns, fields...)
+		},
 		Rename:      opensearch.UsableName,
 		Destination: "as the index {{or .Index .Name}}",
 		Open: func(c Config, storeName string) (Opened, error) {
 			index, err := opensearch.New(opensearch.Config{
 				URL: c.Text("url"), Index: c.Text("index"), Settings: c.Text("settings"), Columns: c.Columns,
 				Username: c.Text("username"), Password: c.Text("password"), APIKey: c.Text("api_key"), CA: c.Text("ca"),
-				AWSRegion: c.Text("aws_iam_region"),
+				AWSRegion: c.Text("aws_iam_region"), Vectors: c.Vectors,
 			}, storeName)
 			if err != nil {
 				return Opened{}, err
@@ -80,7 +87,7 @@ func checkRegion(path, name, quoted string) (what, fix string) {
 
 func redisCache() Kind {
 	return Kind{
-		Name: "redis", Purpose: "a cache", LocalURL: "redis://127.0.0.1:6379",
+		Name: "redis", Purpose: "a cache", LocalURL: "redis://127.0.0.1:6379", Vectors: true,
 		Keys: []Key{
 			urlKey("redis://cache:6379", "redis://", "rediss://"),
 			{Name: "prefix", Required: true, Fix: `set the prefix of the Redis keys, such as prefix: "products:"`},

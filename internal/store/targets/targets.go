@@ -22,6 +22,8 @@ type Kind struct {
 	Purpose, LocalURL string
 	// IDsOnly is set if the target receives messages instead of documents. Its store has no query.
 	IDsOnly bool
+	// Vectors is set if the target's Reader is a store.VectorReader, which embed needs.
+	Vectors bool
 	// Namespace lists the keys that identify the documents on the server at url. Two stores must
 	// differ in url or in one of these keys. It is empty if stores may share a url.
 	Namespace []string
@@ -32,12 +34,18 @@ type Kind struct {
 	Destination string
 	// Settings returns the text of the settings file that init writes. It is nil if the target has
 	// no such file.
-	Settings func(columns []source.ResultColumn) string
+	Settings func(columns []source.ResultColumn, vectors []Vector) string
 	// Rename adapts a store name that init derives from a table, so that the target accepts the
 	// name. It is nil if the target accepts any name.
 	Rename func(name string) string
 	// Open builds the target. It may read files, and connects to nothing.
 	Open func(cfg Config, storeName string) (Opened, error)
+}
+
+// Vector is a field under embed, with the dimensions that its provider returns.
+type Vector struct {
+	Name       string
+	Dimensions int
 }
 
 // Type is the type of a key's value.
@@ -107,6 +115,8 @@ type Config struct {
 
 	// Columns returns the columns of the store's query. The worker sets it for Kind.Open.
 	Columns func(ctx context.Context) ([]source.ResultColumn, error) `json:"-"`
+	// Vectors are the fields under embed. The worker sets them too.
+	Vectors []string `json:"-"`
 }
 
 // Set stores the value of a key.

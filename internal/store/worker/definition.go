@@ -11,6 +11,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/store/embedding"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/targets"
 	"github.com/kafkasync/kafkasync/source"
@@ -32,6 +33,9 @@ func (o *Store) define(parts Parts) (err error) {
 	}
 	target := o.Store.Target
 	target.Columns = o.Columns
+	for _, e := range o.Embed {
+		target.Vectors, d.Embeds = append(target.Vectors, e.To), append(d.Embeds, e.Embed())
+	}
 	opened, err := parts.OpenTarget(kind, target, o.Name)
 	if err != nil {
 		return err
@@ -43,8 +47,44 @@ func (o *Store) define(parts Parts) (err error) {
 	// after an upgrade.
 	hash := sha256.Sum256(fmt.Appendf(nil, "%q %q %t %t", []string{d.Pipeline, d.Table, d.Topic, d.Query, d.Place, opened.Settings}, rule.Key,
 		o.Encoding.BigintAsString, o.Encoding.BinaryAsBase64))
+	for _, e := range d.Embeds {
+		hash = sha256.Sum256(fmt.Appendf(hash[:], "%q %d", []string{e.From, e.To, e.Model}, e.MaxBytes))
+	}
 	d.Hash = hex.EncodeToString(hash[:8])
 	o.Definition = d
+	if len(o.Embed) > 0 {
+		o.Target.Embedder, err = embedding.New(o.Target, o.Embed)
+	}
+	return err
+}
+
+// CheckEmbedColumns returns an error if the query's columns do not fit the store's embed setting.
+func (o *Store) CheckEmbedColumns(ctx context.Context) error {
+	if len(o.Embed) == 0 {
+		return nil
+	}
+	columns, err := o.Columns(ctx)
+	if err != nil {
+		return err
+	}
+	var names []string
+	for _, c := range columns {
+		names = append(names, c.Name)
+	}
+	for _, e := range o.Embed {
+		switch {
+		case !slices.Contains(names, e.From):
+			return &kafkasync.Fault{
+				Class: kafkasync.Wait, What: fmt.Sprintf("embed reads the column %q, which the query does not return", e.From),
+				Fix: "set from to one of the query's columns: " + strings.Join(names, ", "),
+			}
+		case slices.Contains(names, e.To):
+			return &kafkasync.Fault{
+				Class: kafkasync.Wait, What: fmt.Sprintf("embed writes the field %q, which is also a column of the query", e.To),
+				Fix: "remove the column from the query, or choose another name in to",
+			}
+		}
+	}
 	return nil
 }
 

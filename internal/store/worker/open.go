@@ -145,10 +145,13 @@ func (o *Store) checkQuery(ctx context.Context) ([]kafkasync.Finding, error) {
 	}), nil
 }
 
-// Prepare returns an error if the database rejects the query.
+// Prepare returns an error if the database rejects the query, or embed does not fit its columns.
 func (o *Store) Prepare(ctx context.Context) error {
 	err := o.Documents.Load(ctx, nil, nil)
-	if err == nil || kafkasync.ClassOf(err) == kafkasync.Retry {
+	if err == nil {
+		return o.CheckEmbedColumns(ctx)
+	}
+	if kafkasync.ClassOf(err) == kafkasync.Retry {
 		return err
 	}
 	// The analysis can explain more causes, such as a view in place of the table.

@@ -40,6 +40,11 @@ func StoreActivities(s *api.Store) (all []Activity) {
 		}
 		all = append(all, a)
 	}
+	if e := s.Embeddings; e != nil {
+		all = append(all, Activity{Share: -1, Text: fmt.Sprintf("has embedded %s with %s (%s cut), and reused %s; %s pending",
+			human.Count(int(e.Embedded), "text"), human.Count(int(e.Tokens), "token"), human.Grouped(int64(e.Cut)),
+			human.Count(int(e.Reused), "vector"), human.Grouped(e.Pending))})
+	}
 	return slices.Concat(all, tableActivities(s.Tables), passActivities(s.Reconciliation))
 }
 

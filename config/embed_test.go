@@ -1,0 +1,52 @@
+package config_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/store/embedding"
+)
+
+func parseEmbed(t *testing.T, target, entries string) *config.Config {
+	t.Helper()
+	cfg, err := config.Parse("f.yaml", []byte(oneTable+"  - {name: s, table: a.b, "+target+", embed: ["+entries+"]}"), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return cfg
+}
+
+const (
+	cacheTarget = "redis: {url: redis://r, prefix: p}"
+	embedStart  = "{api_key: hunter2, from: text, url: http://e/v1, model: m, "
+)
+
+func TestParse_ReadsEmbed(t *testing.T) {
+	cfg := parseEmbed(t, cacheTarget, embedStart+"to: v, ca: c, dimensions: 3, revision: 2, max_bytes: 99, batch_size: 8, concurrency: 1, "+
+		"tokens_per_minute: 5, tokens_per_day: 6}")
+	want := embedding.Config{
+		From: "text", To: "v", URL: "http://e/v1", APIKey: "hunter2", CA: "c", Model: "m", Dimensions: 3, Revision: "2",
+		MaxBytes: 99, BatchSize: 8, Concurrency: 1, TokensPerMinute: 5, TokensPerDay: 6,
+	}
+	if cfg.StoresProblem != nil || cfg.Stores[0].Embed[0] != want || strings.Contains(fmt.Sprint(cfg, cfg.Stores), "hunter2") {
+		t.Errorf("got %v and %v, want all keys, and the API key hidden", cfg.Stores, cfg.StoresProblem)
+	}
+}
+
+func TestParse_RefusesBadEmbed(t *testing.T) {
+	for want, c := range map[string][2]string{
+		"cannot be read back":           {"http: {url: http://s}", embedStart + "to: v}"},
+		`missing the required key "to"`: {cacheTarget, embedStart + "dimensions: 3}"},
+		"name a new field":              {cacheTarget, embedStart + `to: 'a"b'}`},
+		`to cannot be "text"`:           {cacheTarget, embedStart + "to: text}"},
+		"from 2 to 2048":                {cacheTarget, embedStart + "to: v, batch_size: 1}"},
+		"write to the same field":       {cacheTarget, embedStart + "to: v}, " + embedStart + "to: v}"},
+		"must begin with http://":       {cacheTarget, "{from: t, to: v, url: e, model: m}"},
+	} {
+		if got := fmt.Sprint(parseEmbed(t, c[0], c[1]).StoresProblem); !strings.Contains(got, want) || strings.Contains(got, "hunter2") {
+			t.Errorf("got %s, want %q, and the API key hidden", got, want)
+		}
+	}
+}

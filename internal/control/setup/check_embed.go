@@ -1,0 +1,115 @@
+package setup
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/control/database"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/embedding"
+	"github.com/kafkasync/kafkasync/internal/store/worker"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// checkEmbed checks the entries under embed, with one request to each provider. It adds the vectors
+// to trial, so that the test of the target includes their dimensions.
+func checkEmbed(ctx context.Context, cfg *config.Config, one *worker.Store, trial *store.Document) (found []kafkasync.Finding) {
+	step, ok := one.Target.Embedder.(*embedding.Step)
+	if !ok {
+		return nil
+	}
+	dimensions, err := step.Try(ctx, trial)
+	if err != nil {
+		found, trial.Vectors = append(found, kafkasync.FindingOf("S30", err)), nil
+	}
+	for i, n := range dimensions {
+		e := &one.Embed[i]
+		found = append(found, passed("S30", fmt.Sprintf("the model %s returns %s for the field %s", e.Model, human.Count(n, "dimension"), e.To)))
+	}
+	if trial.Body == nil { // S02 or S04 says why
+		return found
+	}
+	keys, next, err := one.Documents.Keys(ctx, "", sampleRows)
+	var loads [3][][]byte // see checkDocuments
+	for i := 0; i < len(loads) && err == nil; i++ {
+		loads[i], err = loadSample(ctx, one, keys)
+	}
+	if err != nil {
+		return append(found, kafkasync.FindingOf("S31", err))
+	}
+	rows := int64(len(keys))
+	if next != "" {
+		rows = estimateRows(ctx, cfg, one)
+	}
+	for _, e := range one.Embed {
+		found = append(append(found, unstableText(e, keys, loads)...), estimateTokens(e, loads[0], rows))
+	}
+	return found
+}
+
+// unstableText returns an error if the text of a document differs on every load.
+func unstableText(e embedding.Config, keys []string, loads [3][][]byte) []kafkasync.Finding {
+	for i, key := range keys {
+		var texts [len(loads)]string
+		for n := range loads {
+			texts[n], _ = embedding.TextOf(loads[n][i], e.Embed())
+		}
+		if texts[0] != texts[1] && texts[1] != texts[2] {
+			return []kafkasync.Finding{{
+				ID: "S31", Severity: kafkasync.SeverityError,
+				What: fmt.Sprintf("the column %s has a different text on every load of the row %s", e.From, key),
+				Why:  "every write would send the text to the embedding provider again",
+				Fix:  "remove the current time and random values from the text, and add an ORDER BY to its aggregates",
+			}}
+		}
+	}
+	return nil
+}
+
+// estimateTokens extrapolates from sample documents to a table. rows is 0 if it is not known.
+func estimateTokens(e embedding.Config, sample [][]byte, rows int64) kafkasync.Finding {
+	var tokens int64
+	cut := 0
+	for _, body := range sample {
+		text, wasCut := embedding.TextOf(body, e.Embed())
+		if tokens += embedding.EstimateTokens(text); wasCut {
+			cut++
+		}
+	}
+	perRow := float64(tokens) / float64(max(len(sample), 1))
+	f := passed("S32", fmt.Sprintf("a full load of %s needs about %s per 1,000 rows", e.To, human.Count(int(1000*perRow), "token")))
+	if total := int(perRow * float64(rows)); rows > 0 {
+		f.What = fmt.Sprintf("a full load of %s needs about %s for %s", e.To, human.Count(total, "token"), human.Count(int(rows), "row"))
+		if e.TokensPerDay > 0 && total > e.TokensPerDay {
+			f.What += fmt.Sprintf(", which takes %d days at tokens_per_day", (total+e.TokensPerDay-1)/e.TokensPerDay)
+		}
+	}
+	if cut > 0 {
+		f.What += fmt.Sprintf("; %d of the first %d texts are cut at %s bytes", cut, len(sample), human.Grouped(e.Embed().MaxBytes))
+	}
+	return f
+}
+
+// estimateRows returns the size of a store's table from the database's statistics; 0 without them.
+func estimateRows(ctx context.Context, cfg *config.Config, one *worker.Store) int64 {
+	p := cfg.Pipelines[slices.IndexFunc(cfg.Pipelines, func(p config.Pipeline) bool { return p.Name == one.Pipeline })]
+	db, err := database.New(cfg, p, one.Router, false, slog.New(slog.DiscardHandler))
+	if err != nil {
+		return 0
+	}
+	reader, err := db.Read(ctx)
+	if err != nil {
+		return 0
+	}
+	defer func() { _ = reader.Close() }() // it has only read
+	progress, err := reader.Next(ctx, source.Page{Table: one.Table, Limit: 1}, &source.Batch{})
+	if err != nil || progress.Total < sampleRows {
+		return 0
+	}
+	return progress.Total
+}

@@ -1,0 +1,144 @@
+// Package devembed is a stand-in for an embedding provider. It follows the reference of OpenAI's
+// POST /v1/embeddings, counts the texts, and fails on demand.
+package devembed
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/json"
+	"math"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+)
+
+// Fault is a way in which a provider fails.
+type Fault string
+
+// The faults. All but Reordered make every request fail.
+const (
+	None            Fault = ""
+	RateLimited     Fault = "status 429" // with Retry-After: RetryAfter
+	Broken          Fault = "status 500"
+	Silent          Fault = "a timeout"
+	Short           Fault = "a short answer"
+	Reordered       Fault = "a reordered answer"
+	WrongDimensions Fault = "wrong dimensions"
+	OtherModel      Fault = "another model behind the name"
+)
+
+const (
+	// RetryAfter is the delay, in seconds, of RateLimited.
+	RetryAfter = 7
+	// Poison in any text fails the request with status 500, as a long text does in llama.cpp.
+	Poison = "POISON"
+	// probe is embedding.Probe, which is not counted.
+	probe = "kafkasync probe"
+)
+
+// Provider is an http.Handler.
+type Provider struct {
+	Dimensions int
+	APIKey     string // required unless ""
+
+	mu              sync.Mutex
+	fault           Fault
+	texts, requests int
+}
+
+// Fail sets the fault of the following requests.
+func (p *Provider) Fail(fault Fault) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.fault = fault
+}
+
+// Take returns the number of texts, other than the probe, that were answered since the last call,
+// and the number of requests.
+func (p *Provider) Take() (texts, requests int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	texts, requests, p.texts, p.requests = p.texts, p.requests, 0, 0
+	return texts, requests
+}
+
+// Vector returns the vector of a text, which is unrelated to every other vector.
+func Vector(model, text string, dimensions int) []float32 {
+	random := rand.New(rand.NewChaCha8(sha256.Sum256([]byte(model + "\x00" + text))))
+	vector, scale := make([]float32, dimensions), float32(math.Sqrt(12/float64(dimensions)))
+	for i := range vector {
+		vector[i] = (random.Float32() - 0.5) * scale
+	}
+	return vector
+}
+
+type request struct {
+	Model    string   `json:"model"`
+	Input    []string `json:"input"`
+	Encoding string   `json:"encoding_format"`
+}
+
+func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	var in request
+	err := json.NewDecoder(r.Body).Decode(&in)
+	p.mu.Lock()
+	fault := p.fault
+	p.requests++
+	p.mu.Unlock()
+	switch key := strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer "); {
+	case r.Method != http.MethodPost || r.URL.Path != "/v1/embeddings":
+		refuse(w, http.StatusNotFound, "no such route, with the key "+key)
+	case key != p.APIKey:
+		refuse(w, http.StatusUnauthorized, "wrong key: "+key)
+	case err != nil || len(in.Input) == 0 || len(in.Input) > 2048 || slices.Contains(in.Input, ""):
+		refuse(w, http.StatusBadRequest, "invalid input")
+	case fault == RateLimited:
+		w.Header().Set("Retry-After", strconv.Itoa(RetryAfter))
+		refuse(w, http.StatusTooManyRequests, "rate limit reached")
+	case fault == Broken || strings.Contains(strings.Join(in.Input, " "), Poison):
+		refuse(w, http.StatusInternalServerError, "cannot process the input")
+	case fault == Silent:
+		<-r.Context().Done()
+	default:
+		p.answer(w, &in, fault)
+	}
+}
+
+func refuse(w http.ResponseWriter, status int, message string) {
+	w.WriteHeader(status)
+	_ = json.NewEncoder(w).Encode(map[string]any{"error": map[string]any{"message": message}}) // the client may be gone
+}
+
+func (p *Provider) answer(w http.ResponseWriter, in *request, fault Fault) {
+	model, dimensions, tokens := in.Model, p.Dimensions, 0
+	if fault == OtherModel {
+		model = "other"
+	}
+	if fault == WrongDimensions {
+		dimensions++
+	}
+	var data []map[string]any
+	for i, text := range in.Input {
+		vector := Vector(model, text, dimensions)
+		item := map[string]any{"object": "embedding", "index": i, "embedding": vector}
+		if in.Encoding == "base64" {
+			item["embedding"], _ = binary.Append(nil, binary.LittleEndian, vector) // never fails for floats
+		}
+		data, tokens = append(data, item), tokens+(len(text)+3)/4
+	}
+	if fault == Short {
+		data = data[:len(data)-1]
+	}
+	if fault == Reordered {
+		slices.Reverse(data)
+	}
+	p.mu.Lock()
+	p.texts += len(slices.DeleteFunc(in.Input, func(text string) bool { return text == probe }))
+	p.mu.Unlock()
+	_ = json.NewEncoder(w).Encode(map[string]any{ // the client may be gone
+		"object": "list", "model": in.Model, "data": data, "usage": map[string]int{"prompt_tokens": tokens, "total_tokens": tokens},
+	})
+}

@@ -1,0 +1,71 @@
+package embedding
+
+import "sync"
+
+const (
+	// cacheBytes is the size of each of the cache's two generations. One generation holds the
+	// vectors of all parts in flight, so a write that the target fails is retried for free.
+	cacheBytes    = 16 << 20
+	entryOverhead = 128
+)
+
+// cache holds the recent vectors by source. It also knows the texts in flight, so that concurrent
+// writes of one text, as to both fills of a reindex, pay once.
+type cache struct {
+	mu           sync.Mutex
+	fresh, stale map[string][]byte
+	size         int // of fresh
+	inFlight     map[string]flight
+}
+
+// flight is a text that some write is embedding. Its results may be read once done is closed.
+type flight struct {
+	*text
+	done <-chan struct{}
+}
+
+func (c *cache) get(source string) []byte {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.getLocked(source)
+}
+
+func (c *cache) getLocked(source string) []byte {
+	if values := c.fresh[source]; values != nil {
+		return values
+	}
+	return c.stale[source]
+}
+
+// claim returns the flight that embeds t's content. If own is set, that is t itself: the caller
+// embeds it, calls finish, and closes done.
+func (c *cache) claim(t *text, done <-chan struct{}) (f flight, own bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if t.values = c.getLocked(t.source); t.values != nil {
+		return flight{t, done}, false
+	}
+	if f, ok := c.inFlight[t.source]; ok {
+		return f, false
+	}
+	if c.inFlight == nil {
+		c.inFlight = map[string]flight{}
+	}
+	c.inFlight[t.source] = flight{t, done}
+	return flight{t, done}, true
+}
+
+func (c *cache) finish(texts []*text) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, t := range texts {
+		delete(c.inFlight, t.source)
+		if t.values == nil {
+			continue
+		}
+		if c.fresh == nil || c.size >= cacheBytes {
+			c.stale, c.fresh, c.size = c.fresh, map[string][]byte{}, 0
+		}
+		c.fresh[t.source], c.size = t.values, c.size+cap(t.values)+entryOverhead
+	}
+}

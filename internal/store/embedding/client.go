@@ -1,0 +1,237 @@
+package embedding
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/store"
+)
+
+const (
+	requestTimeout = 30 * time.Second
+	// maxBytesPerVector bounds a response. It fits 8,192 dimensions as indented JSON numbers.
+	maxBytesPerVector = 256 << 10
+	maxRetryAfter     = time.Hour
+	maxMessageBytes   = 200
+)
+
+// client sends requests to one provider.
+type client struct {
+	cfg      Config
+	endpoint *url.URL
+	http     *http.Client
+}
+
+func newClient(cfg Config) (*client, error) {
+	base, err := url.Parse(cfg.URL)
+	if err != nil || base.Host == "" { // err repeats the URL, which may contain a password
+		return nil, errors.New("the url under embed is invalid: expected an address such as https://api.openai.com/v1")
+	}
+	trusted, err := store.ClientTLSConfig(cfg.CA)
+	if err != nil {
+		return nil, err
+	}
+	base.Path = strings.TrimSuffix(strings.TrimRight(base.Path, "/"), "/embeddings") + "/embeddings"
+	return &client{cfg: cfg, endpoint: base, http: &http.Client{
+		Transport: &http.Transport{
+			Proxy: http.ProxyFromEnvironment, TLSClientConfig: trusted, IdleConnTimeout: time.Minute,
+			MaxIdleConnsPerHost: cmp.Or(cfg.Concurrency, DefaultConcurrency) + 1,
+		},
+		// A redirect would send the texts to a server that the config file does not name.
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}}, nil
+}
+
+// statusError is a response with a status other than 200.
+type statusError struct {
+	status     int
+	message    string
+	retryAfter time.Duration
+}
+
+func (e *statusError) Error() string {
+	return strings.TrimSuffix(fmt.Sprintf("status %d: %s", e.status, e.message), ": ")
+}
+
+// statusOf returns 0 unless err is a statusError.
+func statusOf(err error) (status int, retryAfter time.Duration) {
+	if e, ok := errors.AsType[*statusError](err); ok {
+		return e.status, e.retryAfter
+	}
+	return 0, 0
+}
+
+// mayBlameText reports whether one text of a request can have caused err. llama.cpp answers a text
+// that is too long with 500.
+func mayBlameText(err error) bool {
+	status, _ := statusOf(err)
+	return slices.Contains([]int{
+		http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity, http.StatusInternalServerError,
+	}, status)
+}
+
+// embed returns the vectors of texts, in order. tokens is 0 if the provider reports no usage.
+func (c *client) embed(ctx context.Context, texts []string) (vectors [][]float32, tokens int64, err error) {
+	body, err := c.post(ctx, texts)
+	if err != nil {
+		return nil, 0, err
+	}
+	var answer struct {
+		Data []struct {
+			Index     int    `json:"index"`
+			Embedding floats `json:"embedding"`
+		} `json:"data"`
+		Usage struct {
+			Total int64 `json:"total_tokens"`
+		} `json:"usage"`
+	}
+	if json.Unmarshal(body, &answer) != nil {
+		return nil, 0, errors.New("the response is not a list of embeddings")
+	}
+	if len(answer.Data) != len(texts) {
+		return nil, 0, fmt.Errorf("the response has %d vectors for %d texts", len(answer.Data), len(texts))
+	}
+	vectors = make([][]float32, len(texts))
+	for _, one := range answer.Data {
+		switch want := cmp.Or(c.cfg.Dimensions, len(answer.Data[0].Embedding)); {
+		case one.Index < 0 || one.Index >= len(texts) || vectors[one.Index] != nil:
+			return nil, 0, fmt.Errorf("the response has an invalid or repeated index %d", one.Index)
+		case len(one.Embedding) != want || want == 0:
+			return nil, 0, fmt.Errorf("the response has a vector with %d dimensions instead of %d", len(one.Embedding), want)
+		}
+		vectors[one.Index] = one.Embedding
+	}
+	return vectors, max(answer.Usage.Total, 0), nil
+}
+
+func (c *client) post(ctx context.Context, texts []string) ([]byte, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, requestTimeout, fmt.Errorf("no response within %s", requestTimeout))
+	defer cancel()
+	fields := map[string]any{"model": c.cfg.Model, "input": texts, "encoding_format": "base64"}
+	if c.cfg.Dimensions > 0 {
+		fields["dimensions"] = c.cfg.Dimensions
+	}
+	body, err := json.Marshal(fields)
+	if err != nil {
+		return nil, fmt.Errorf("encoding the request: %w", err)
+	}
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, c.endpoint.String(), bytes.NewReader(body))
+	if err != nil {
+		return nil, errors.New("the url is invalid")
+	}
+	request.Header.Set("Content-Type", "application/json")
+	if c.cfg.APIKey != "" {
+		request.Header.Set("Authorization", "Bearer "+c.cfg.APIKey)
+	}
+	response, err := c.http.Do(request)
+	if err != nil {
+		return nil, cmp.Or(context.Cause(ctx), errors.Unwrap(err), err) // a url.Error repeats the URL
+	}
+	body, err = io.ReadAll(io.LimitReader(response.Body, int64(len(texts))*maxBytesPerVector))
+	if err := errors.Join(err, response.Body.Close()); err != nil {
+		return nil, cmp.Or(context.Cause(ctx), fmt.Errorf("reading the response: %w", err))
+	}
+	if response.StatusCode != http.StatusOK {
+		return nil, &statusError{response.StatusCode, c.messageOf(response.StatusCode, body), retryAfter(response.Header)}
+	}
+	return body, nil
+}
+
+// messageOf returns the message of an error response, without the API key.
+func (c *client) messageOf(status int, body []byte) string {
+	if status == http.StatusUnauthorized || status == http.StatusForbidden { // may quote part of it
+		return ""
+	}
+	var answer struct {
+		Error struct{ Message string }
+	}
+	_ = json.Unmarshal(body, &answer) // any other format is shown as it is
+	message := cmp.Or(answer.Error.Message, string(body))
+	if c.cfg.APIKey != "" {
+		message = strings.ReplaceAll(message, c.cfg.APIKey, "***")
+	}
+	return fmt.Sprintf("%q", cut(strings.TrimSpace(message), maxMessageBytes))
+}
+
+func retryAfter(header http.Header) time.Duration {
+	value := header.Get("Retry-After")
+	if at, err := http.ParseTime(value); err == nil {
+		return min(time.Until(at), maxRetryAfter)
+	}
+	if seconds, err := strconv.ParseFloat(value, 64); err == nil && seconds > 0 {
+		return time.Duration(min(seconds, maxRetryAfter.Seconds()) * float64(time.Second))
+	}
+	return 0
+}
+
+// explain adds the provider's address and a fix to the error of a request.
+func (c *client) explain(err error) error {
+	fault := &kafkasync.Fault{
+		Class: kafkasync.Wait, What: fmt.Sprintf("the embedding provider at %s fails for the field %s", c.endpoint.Host, c.cfg.To), Err: err,
+		Risk: "new and changed texts wait for their vectors; deletes and other fields still arrive",
+		Fix:  "wait if the provider has an outage; otherwise check url, model and dimensions under embed",
+	}
+	switch status, _ := statusOf(err); {
+	case status == http.StatusUnauthorized, status == http.StatusForbidden:
+		fault.Fix = "correct api_key under embed"
+	case status == http.StatusTooManyRequests:
+		fault.Fix = "check the account's quota, and set tokens_per_minute under embed below the provider's rate limit"
+	case errors.Is(err, errModelChanged):
+		fault.Fix = "restore the previous model; or, to embed all texts again with the new model, set a new revision under embed"
+	}
+	return fault
+}
+
+// floats is a vector in a response: base64 as requested, or an array from a server that ignores
+// encoding_format.
+type floats []float32
+
+func (f *floats) UnmarshalJSON(text []byte) error {
+	if text[0] != '"' {
+		return json.Unmarshal(text, (*[]float32)(f))
+	}
+	var packed []byte
+	if err := json.Unmarshal(text, &packed); err != nil {
+		return err
+	}
+	*f = make(floats, 0, len(packed)/4)
+	for ; len(packed) >= 4; packed = packed[4:] {
+		value := math.Float32frombits(binary.LittleEndian.Uint32(packed))
+		if math.IsNaN(float64(value)) || math.IsInf(float64(value), 0) {
+			return errors.New("a vector contains NaN or infinity")
+		}
+		*f = append(*f, value)
+	}
+	return nil
+}
+
+// bytesPerValue is about the size of one dimension in JSON.
+const bytesPerValue = 13
+
+// encode returns a vector as a JSON array. Every number has a fraction or an exponent, so that a
+// search engine does not map the field as an integer.
+func encode(vector []float32) []byte {
+	out := append(make([]byte, 0, bytesPerValue*len(vector)), '[')
+	for _, value := range vector {
+		if out = strconv.AppendFloat(out, float64(value), 'g', -1, 32); value == float32(int32(value)) && math.Abs(float64(value)) < 1e6 {
+			out = append(out, ".0"...)
+		}
+		out = append(out, ',')
+	}
+	out[len(out)-1] = ']'
+	return out
+}

@@ -1,0 +1,59 @@
+// Package embedding adds vectors to the documents of a store, between loading and writing. It
+// speaks OpenAI's /embeddings protocol.
+//
+// Each vector is stored with its source, a hash of the model and the text. A text reaches the
+// provider only if no vector with its source is in the memory cache, in the fill's document, or in
+// the served fill's document.
+//
+// A write waits for the provider only briefly. A document whose text is not embedded by then is
+// written with its previous vector, and marked as pending; the store rewrites it later.
+package embedding
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"io"
+
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+// The defaults of Config.
+const (
+	// DefaultMaxBytes fits into the 8,192 tokens of OpenAI's models, whatever the language.
+	DefaultMaxBytes    = 8000
+	DefaultBatchSize   = 128
+	DefaultConcurrency = 4
+)
+
+// Config is one entry under stores[].embed in the config file. A zero number means the default, or
+// no limit.
+type Config struct {
+	From string // the column with the text
+	To   string // the field for the vector; letters, digits and _ only
+
+	URL    string `json:"-"` // without /embeddings
+	APIKey string `json:"-"`
+	CA     string // file with additional trusted CA certificates; optional
+
+	Model      string
+	Dimensions int
+	Revision   string // distinguishes models that have the same name
+
+	MaxBytes        int
+	BatchSize       int // texts per request, including the probe
+	Concurrency     int
+	TokensPerMinute int
+	TokensPerDay    int
+}
+
+// Format omits the URL and the API key.
+func (c Config) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, c.From+" to "+c.To) }
+
+// Embed returns the entry's part of the store's definition. The model's hash is stored with every
+// vector, so a change of its format would embed all texts again.
+func (c Config) Embed() record.Embed {
+	hash := sha256.Sum256(fmt.Appendf(nil, "%q %d %q", c.Model, c.Dimensions, c.Revision))
+	return record.Embed{From: c.From, To: c.To, Model: hex.EncodeToString(hash[:4]), MaxBytes: cmp.Or(c.MaxBytes, DefaultMaxBytes)}
+}

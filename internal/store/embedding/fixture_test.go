@@ -1,0 +1,224 @@
+package embedding
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strconv"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devembed"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+const (
+	dimensions = 32
+	apiKey     = "sk-very-secret"
+)
+
+// fixture is a step with an in-memory target, leader and connection to the provider.
+type fixture struct {
+	store.Reader // only VectorReader is used
+	store.Writer // only Write is used
+
+	t        *testing.T
+	cfg      Config
+	step     *Step
+	provider *devembed.Provider
+	latency  func(texts int) time.Duration
+
+	mu        sync.Mutex
+	record    record.Record
+	processes int
+	fills     map[string]map[string]store.Document
+	writeErr  error
+	largest   int // bytes of vectors in one write
+}
+
+func newFixture(t *testing.T, cfg Config) *fixture {
+	cfg.From, cfg.To, cfg.URL, cfg.APIKey, cfg.Model = "text", "embedding", "http://provider/v1", apiKey, "small"
+	f := &fixture{t: t, cfg: cfg, provider: &devembed.Provider{Dimensions: dimensions, APIKey: apiKey}, fills: map[string]map[string]store.Document{}}
+	f.latency = func(int) time.Duration { return 0 }
+	f.record.EnsureFill(record.Definition{Embeds: []record.Embed{cfg.Embed()}}, time.Now())
+	f.restart()
+	return f
+}
+
+// restart replaces the process, and keeps the target and the record.
+func (f *fixture) restart() {
+	var err error
+	if f.step, err = New(store.Target{Writer: f, Reader: f}, []Config{f.cfg}); err != nil {
+		f.t.Fatal(err)
+	}
+	f.step.providers[0].client.http.Transport = f
+}
+
+// reindex serves the newest fill, and starts another with the current config.
+func (f *fixture) reindex() (served *record.Fill) {
+	f.record.Apply(&record.Event{Fill: f.record.Next.Name, Served: true}, time.Now())
+	f.record.EnsureFill(record.Definition{Hash: "new", Embeds: []record.Embed{f.cfg.Embed()}}, time.Now())
+	f.restart()
+	return f.record.Served
+}
+
+func (f *fixture) RoundTrip(r *http.Request) (*http.Response, error) {
+	var in struct{ Input []string }
+	body, _ := r.GetBody()
+	if err := json.NewDecoder(body).Decode(&in); err != nil {
+		return nil, err
+	}
+	w := httptest.NewRecorder()
+	if wait.For(r.Context(), f.latency(len(in.Input))) {
+		f.provider.ServeHTTP(w, r)
+	}
+	if err := r.Context().Err(); err != nil {
+		return nil, err
+	}
+	return w.Result(), nil
+}
+
+func (f *fixture) Answer() *record.Answer {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	answer := &record.Answer{Now: time.Now(), Processes: f.processes}
+	if text, err := json.Marshal(f.record); err != nil || json.Unmarshal(text, &answer.Record) != nil {
+		f.t.Error("the record does not survive JSON")
+	}
+	return answer
+}
+
+func (f *fixture) Send(_ context.Context, e record.Event) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.record.Apply(&e, time.Now())
+	return nil
+}
+
+func (f *fixture) Write(_ context.Context, fill string, docs []store.Document) (map[string]error, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.writeErr != nil {
+		return nil, f.writeErr
+	}
+	if f.fills[fill] == nil {
+		f.fills[fill] = map[string]store.Document{}
+	}
+	size := 0
+	for _, d := range docs {
+		f.fills[fill][d.ID], size = d, size+len(d.AppendVectors(nil))
+	}
+	f.largest = max(f.largest, size)
+	return nil, nil
+}
+
+func (f *fixture) Vectors(_ context.Context, fill string, ids, _ []string) (map[string][]store.Vector, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	found := map[string][]store.Vector{}
+	for _, id := range ids {
+		found[id] = slices.DeleteFunc(slices.Clone(f.fills[fill][id].Vectors), func(v store.Vector) bool { return v.Values == nil })
+	}
+	return found, nil
+}
+
+func (f *fixture) Pending(_ context.Context, fill string, _ int) (ids []string, total int64, err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for id, d := range f.fills[fill] {
+		if d.VectorState == store.VectorsPending {
+			ids = append(ids, id)
+		}
+	}
+	return ids, int64(len(ids)), nil
+}
+
+func document(id int, text string, price int) store.Document {
+	body, _ := json.Marshal(map[string]any{"id": id, "text": text, "price": price})
+	return store.Document{ID: strconv.Itoa(id), Version: 2, Body: body}
+}
+
+// documents returns n documents whose texts have 10 tokens.
+func documents(n int, name string, price int) (docs []store.Document) {
+	for id := range n {
+		docs = append(docs, document(id, fmt.Sprintf("%-30s%10d", name, id), price))
+	}
+	return docs
+}
+
+func (f *fixture) writeTo(fill *record.Fill, docs ...store.Document) map[string]error {
+	f.t.Helper()
+	refused, err := f.step.Write(f.t.Context(), f, fill.Name, fill.Definition.Embeds, docs)
+	if err != nil {
+		f.t.Error(err)
+	}
+	return refused
+}
+
+func (f *fixture) write(docs ...store.Document) map[string]error {
+	f.t.Helper()
+	return f.writeTo(f.Answer().Record.Newest(), docs...)
+}
+
+func (f *fixture) stored(id int) store.Document {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.fills[f.record.Newest().Name][strconv.Itoa(id)]
+}
+
+func (f *fixture) pending() int {
+	ids, _, _ := f.Pending(f.t.Context(), f.Answer().Record.Newest().Name, 0)
+	return len(ids)
+}
+
+// finish does what a store does until no vector is pending.
+func (f *fixture) finish(docs []store.Document) {
+	f.t.Helper()
+	for began := time.Now(); f.pending() > 0; wait.For(f.t.Context(), 5*time.Second) {
+		if time.Since(began) > 48*time.Hour {
+			f.t.Fatalf("got %d pending vectors, want none", f.pending())
+		}
+		if f.step.Maintain(f.t.Context(), f) == nil {
+			f.write(docs...)
+		}
+	}
+}
+
+// wantVector checks that a document has the configured model's vector of a text.
+func (f *fixture) wantVector(d store.Document, text string) {
+	f.t.Helper()
+	var got []float32
+	if err := json.Unmarshal(d.Vectors[0].Values, &got); err != nil || !slices.Equal(got, devembed.Vector(f.cfg.Model, text, f.provider.Dimensions)) {
+		f.t.Fatalf("document %s: got the vector %.40s and %v, want that of %q", d.ID, d.Vectors[0].Values, err, text)
+	}
+}
+
+// wantCurrent checks that the target has the documents with the vectors of their texts.
+func (f *fixture) wantCurrent(docs ...store.Document) {
+	f.t.Helper()
+	for _, d := range docs {
+		var row struct {
+			ID   int
+			Text string
+		}
+		_ = json.Unmarshal(d.Body, &row)
+		got := f.stored(row.ID)
+		if got.VectorState != store.VectorsCurrent || got.StoredHash() != store.Hash(d.Body) {
+			f.t.Fatalf("got %s in the state %d, want %s with a current vector", got.Body, got.VectorState, d.Body)
+		}
+		f.wantVector(got, row.Text)
+	}
+}
+
+func (f *fixture) wantPaid(after string, want int) {
+	f.t.Helper()
+	if got, _ := f.provider.Take(); got != want {
+		f.t.Errorf("after %s: got %d texts embedded, want %d", after, got, want)
+	}
+}

@@ -1,0 +1,174 @@
+package embedding
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+const (
+	// requestsPerMinute is the least number of requests over which tokens_per_minute is spread.
+	requestsPerMinute = 20
+	// editLead is how far an edit may run ahead of the rate limit. It exceeds the share of one bulk
+	// request, so an edit never waits for the bulk.
+	editLead = 2 * time.Minute / requestsPerMinute
+	// maxRequestTokens is a third of OpenAI's limit, because tokens are only estimated.
+	maxRequestTokens = 100_000
+	maxBackoff       = 30 * time.Second
+)
+
+// EstimateTokens returns about how many tokens a text has, if it is English.
+func EstimateTokens(text string) int64 { return int64(len(text)+3) / 4 }
+
+// limits decides when this process may send a request to a provider.
+type limits struct {
+	cfg Config
+
+	mu         sync.Mutex
+	paidUntil  time.Time // when the rate limit has caught up with the tokens used
+	unreported int64     // tokens that record.Embedding.Spent does not include yet
+	pausedTo   time.Time // no request starts earlier
+	backoff    time.Duration
+	outage     error // if set, only the probe is sent, until it succeeds
+}
+
+// perMinute returns this process's share of tokens_per_minute; 0 if there is no limit.
+func (l *limits) perMinute(leader store.Leader) float64 {
+	return float64(l.cfg.TokensPerMinute) / float64(max(leader.Answer().Processes, 1))
+}
+
+// requestTokens returns how many tokens one request may have.
+func (l *limits) requestTokens(leader store.Leader) int64 {
+	tokens := int64(maxRequestTokens)
+	for _, limit := range []float64{l.perMinute(leader), float64(l.cfg.TokensPerDay)} {
+		if limit > 0 {
+			tokens = min(tokens, int64(limit/requestsPerMinute))
+		}
+	}
+	return tokens
+}
+
+// admit waits for a request's turn, and charges its tokens. It returns false if the provider is
+// unavailable, or if the turn comes after the deadline.
+func (l *limits) admit(ctx context.Context, leader store.Leader, tokens int64, edit bool, deadline time.Time) bool {
+	for {
+		l.mu.Lock()
+		now, turn := time.Now(), l.paidUntil
+		if edit {
+			turn = turn.Add(-editLead)
+		}
+		if turn.Before(l.pausedTo) {
+			turn = l.pausedTo
+		}
+		refused := l.blockedLocked(leader) != nil || turn.After(deadline) || now.After(deadline)
+		admitted := !refused && !turn.After(now)
+		if admitted {
+			l.chargeLocked(leader, tokens)
+		}
+		l.mu.Unlock()
+		if refused || admitted || !wait.For(ctx, turn.Sub(now)) {
+			return admitted
+		}
+	}
+}
+
+// charge corrects the estimate of a request; tokens may be negative.
+func (l *limits) charge(leader store.Leader, tokens int64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.chargeLocked(leader, tokens)
+}
+
+func (l *limits) chargeLocked(leader store.Leader, tokens int64) {
+	l.unreported += tokens
+	if rate := l.perMinute(leader); rate > 0 {
+		if now := time.Now(); l.paidUntil.Before(now) {
+			l.paidUntil = now
+		}
+		l.paidUntil = l.paidUntil.Add(time.Duration(float64(tokens) / rate * float64(time.Minute)))
+	}
+}
+
+// report stores the spent tokens in Raft, so that the daily limit covers all processes and survives
+// a restart.
+func (l *limits) report(ctx context.Context, leader store.Leader) error {
+	l.mu.Lock()
+	tokens := l.unreported
+	l.mu.Unlock()
+	if tokens == 0 || l.cfg.TokensPerDay == 0 {
+		return nil
+	}
+	if err := leader.Send(ctx, record.Event{Embedding: &record.Embedding{Spent: map[string]int64{l.cfg.To: tokens}}}); err != nil {
+		return err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.unreported -= tokens
+	return nil
+}
+
+// blocked returns why no text can be embedded now, or nil.
+func (l *limits) blocked(leader store.Leader) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.blockedLocked(leader)
+}
+
+func (l *limits) blockedLocked(leader store.Leader) error {
+	answer, spent := leader.Answer(), l.unreported
+	if state := &answer.Record.Embedding; state.Day == record.DayOf(answer.Now) {
+		spent += state.Spent[l.cfg.To]
+	}
+	if l.outage != nil || l.cfg.TokensPerDay == 0 || spent < int64(l.cfg.TokensPerDay) {
+		return l.outage
+	}
+	return &kafkasync.Fault{
+		Class: kafkasync.Wait,
+		What:  fmt.Sprintf("the field %s has used its daily limit of %s tokens", l.cfg.To, human.Grouped(l.cfg.TokensPerDay)),
+		Risk:  "new and changed texts wait for their vectors; deletes and other fields still arrive",
+		Fix:   "wait until 00:00 UTC; or raise tokens_per_day under embed, and run 'kafkasync reload'",
+	}
+}
+
+// pause delays all requests after a failure, and returns the end of the delay.
+func (l *limits) pause(retryAfter time.Duration) time.Time {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	now := time.Now()
+	if !now.Before(l.pausedTo) { // concurrent requests count as one failure
+		l.backoff = min(max(2*l.backoff, time.Second), maxBackoff)
+	}
+	if retryAfter <= 0 {
+		retryAfter = l.backoff
+	}
+	if until := now.Add(retryAfter); until.After(l.pausedTo) {
+		l.pausedTo = until
+	}
+	return l.pausedTo
+}
+
+func (l *limits) resetBackoff() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.backoff = 0
+}
+
+// setOutage starts an outage; nil ends it.
+func (l *limits) setOutage(err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.outage = err
+}
+
+func (l *limits) probeDue() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.outage != nil && !time.Now().Before(l.pausedTo)
+}

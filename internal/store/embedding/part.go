@@ -1,0 +1,204 @@
+package embedding
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+// part is the share of a write whose vectors are in memory together.
+type part struct {
+	step    *Step
+	call    call
+	fill    string
+	embeds  []record.Embed
+	docs    []store.Document
+	refused map[string]error
+
+	missing []gap
+}
+
+// gap is a vector of a document that does not belong to its text yet. Meanwhile the vector holds
+// the previous values, if any.
+type gap struct {
+	doc   *store.Document
+	embed int // index into part.embeds and Document.Vectors
+	text  *text
+}
+
+func (g gap) vector() *store.Vector { return &g.doc.Vectors[g.embed] }
+
+func (g gap) fill(values []byte) { g.vector().Values, g.vector().Source = values, g.text.source }
+
+// write adds the vectors, and writes the documents, which were loaded at the time loaded.
+func (p *part) write(ctx context.Context, loaded time.Time) error {
+	p.findGaps()
+	if err := p.reuse(ctx, p.fill); err != nil {
+		return err
+	}
+	known := &p.call.leader.Answer().Record
+	if served, next := known.Served, known.Next; served != nil && next != nil && next.Name == p.fill && !served.Lost() &&
+		served.Definition.Place == next.Definition.Place {
+		if err := p.reuse(ctx, served.Name); err != nil && !errors.Is(err, store.ErrLost) {
+			return err
+		}
+	}
+	for i := range p.embeds {
+		p.embed(ctx, i)
+	}
+	if err := context.Cause(ctx); err != nil {
+		return err
+	}
+	// Use the wall clock: the monotonic clock stops while the machine is suspended.
+	if age := time.Now().Round(0).Sub(loaded); age > maxAge {
+		return fmt.Errorf("documents have waited %s for their vectors and may be stale, so they will be reloaded", age.Round(time.Second))
+	}
+	refused, err := p.step.writer.Write(ctx, p.fill, p.docs)
+	maps.Copy(p.refused, refused)
+	return err
+}
+
+// findGaps extracts the texts, and takes their vectors from the cache where it can.
+func (p *part) findGaps() {
+	for i := range p.docs {
+		doc := &p.docs[i]
+		if doc.Body == nil {
+			continue
+		}
+		doc.Vectors = make([]store.Vector, len(p.embeds))
+		for n, t := range textsOf(doc.Body, p.embeds) {
+			if doc.Vectors[n].Field = p.embeds[n].To; t == nil {
+				continue
+			}
+			g := gap{doc, n, t}
+			if values := p.step.cache.get(t.source); values != nil {
+				g.fill(values)
+				p.step.counts.reused.Add(1)
+			} else {
+				p.missing = append(p.missing, g)
+			}
+		}
+	}
+}
+
+// reuse fills the gaps whose vectors a fill already has.
+func (p *part) reuse(ctx context.Context, fill string) error {
+	if len(p.missing) == 0 {
+		return nil
+	}
+	var ids, fields []string
+	for _, g := range p.missing {
+		ids = append(ids, g.doc.ID)
+	}
+	for _, e := range p.embeds {
+		fields = append(fields, e.To)
+	}
+	stored, err := p.step.reader.Vectors(ctx, fill, slices.Compact(ids), fields)
+	if err != nil {
+		return fmt.Errorf("reading the stored vectors: %w", err)
+	}
+	p.missing = slices.DeleteFunc(p.missing, func(g gap) bool {
+		for _, v := range stored[g.doc.ID] {
+			if v.Source == g.text.source {
+				g.fill(v.Values)
+				p.step.counts.reused.Add(1)
+				return true
+			}
+			if e := p.embeds[g.embed]; v.Field == e.To && strings.HasPrefix(v.Source, e.Model) && g.vector().Values == nil {
+				*g.vector() = v
+			}
+		}
+		return false
+	})
+	return nil
+}
+
+// embed asks the provider for the missing vectors of one field.
+func (p *part) embed(ctx context.Context, embed int) {
+	gaps := slices.DeleteFunc(slices.Clone(p.missing), func(g gap) bool { return g.embed != embed })
+	flights, done := make([]flight, len(gaps)), make(chan struct{})
+	var own []*text
+	for i, g := range gaps {
+		var isOwn bool
+		if flights[i], isOwn = p.step.cache.claim(g.text, done); isOwn {
+			own = append(own, g.text)
+		}
+	}
+	if provider := p.step.providerOf(p.embeds[embed]); provider != nil {
+		provider.embed(ctx, p.call, own)
+	}
+	p.step.cache.finish(own)
+	close(done) // before waiting for other writes, which may be waiting for this one
+	for i, g := range gaps {
+		select {
+		case <-flights[i].done:
+		case <-ctx.Done():
+			return
+		}
+		switch result := flights[i].text; {
+		case result.values != nil:
+			if g.fill(result.values); !slices.Contains(own, g.text) {
+				p.step.counts.reused.Add(1)
+			}
+		case result.refusal != nil:
+			*g.vector() = store.Vector{Field: g.vector().Field}
+			g.doc.VectorState, p.refused[g.doc.ID] = store.VectorsRefused, result.refusal
+		default:
+			g.doc.VectorState = max(g.doc.VectorState, store.VectorsPending)
+		}
+	}
+}
+
+// textsOf returns a document's text for each embed; nil where the text is NULL or blank. A value
+// other than a string is embedded as JSON.
+func textsOf(body []byte, embeds []record.Embed) []*text {
+	var fields map[string]json.RawMessage
+	_ = json.Unmarshal(body, &fields) // a body is an object, or nil
+	texts := make([]*text, len(embeds))
+	for i, e := range embeds {
+		var whole string
+		if json.Unmarshal(fields[e.From], &whole) != nil {
+			whole = string(fields[e.From])
+		}
+		if content := cut(whole, e.MaxBytes); strings.TrimSpace(content) != "" {
+			texts[i] = &text{source: sourceOf(e, content), content: content, wasCut: len(content) < len(whole)}
+		}
+	}
+	return texts
+}
+
+// TextOf returns the text that a document sends to the provider, and whether it was cut.
+func TextOf(body []byte, e record.Embed) (content string, wasCut bool) {
+	if t := textsOf(body, []record.Embed{e})[0]; t != nil {
+		return t.content, t.wasCut
+	}
+	return "", false
+}
+
+// sourceOf returns store.Vector.Source, which begins with the model's hash.
+func sourceOf(e record.Embed, content string) string {
+	hash := sha256.Sum256([]byte(content))
+	return e.Model + hex.EncodeToString(hash[:16])
+}
+
+// cut returns at most limit bytes of s, and splits no character.
+func cut(s string, limit int) string {
+	if len(s) <= limit {
+		return s
+	}
+	for limit > 0 && !utf8.RuneStart(s[limit]) {
+		limit--
+	}
+	return s[:limit]
+}

@@ -1,0 +1,75 @@
+package embedding
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"math"
+
+	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+// Probe is the first text of every request. Its vector shows which model has answered: servers
+// accept any model name, and providers replace the model behind a name. The text is frozen, because
+// the fingerprint of its vector is stored.
+const Probe = "kafkasync probe"
+
+const (
+	// minSimilarity allows for rounding: a text's vector differs slightly from batch to batch.
+	minSimilarity = 0.99
+	// fingerprintValues is how many dimensions a fingerprint keeps.
+	fingerprintValues = 256
+)
+
+var errModelChanged = errors.New("the vectors are from another model than the stored vectors")
+
+// fingerprint returns the length of a vector, followed by its first values scaled to one byte each.
+func fingerprint(vector []float32) []byte {
+	out := binary.BigEndian.AppendUint32(nil, uint32(len(vector)))
+	vector = vector[:min(len(vector), fingerprintValues)]
+	largest := math.SmallestNonzeroFloat64
+	for _, value := range vector {
+		largest = max(largest, math.Abs(float64(value)))
+	}
+	for _, value := range vector {
+		out = append(out, byte(int8(math.Round(float64(value)/largest*math.MaxInt8))))
+	}
+	return out
+}
+
+// sameModel compares two fingerprints by cosine similarity.
+func sameModel(a, b []byte) bool {
+	if len(a) != len(b) || [4]byte(a) != [4]byte(b) {
+		return false
+	}
+	var ab, aa, bb float64
+	for i := 4; i < len(a); i++ {
+		x, y := float64(int8(a[i])), float64(int8(b[i]))
+		ab, aa, bb = ab+x*y, aa+x*x, bb+y*y
+	}
+	return ab >= minSimilarity*math.Sqrt(aa*bb)
+}
+
+// checkModel compares the probe's vector with the first one that any process has recorded.
+func (p *provider) checkModel(ctx context.Context, leader store.Leader, vector []float32) error {
+	seen := fingerprint(vector)
+	first := p.firstProbe.Load()
+	if first == nil {
+		if leader.Answer().Record.Embedding.Probes[p.model] == nil {
+			if err := leader.Send(ctx, record.Event{Embedding: &record.Embedding{Probes: map[string][]byte{p.model: seen}}}); err != nil {
+				return err
+			}
+		}
+		recorded := leader.Answer().Record.Embedding.Probes[p.model]
+		if recorded == nil { // the leader runs an earlier release
+			recorded = seen
+		}
+		first = &recorded
+		p.firstProbe.Store(first)
+	}
+	if !sameModel(*first, seen) {
+		return errModelChanged
+	}
+	return nil
+}

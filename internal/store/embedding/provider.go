@@ -1,0 +1,202 @@
+package embedding
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"sync/atomic"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/store"
+)
+
+// maxAttempts is how often a single text must fail with status 500, while the probe succeeds,
+// before it counts as refused.
+const maxAttempts = 3
+
+var errNoTurn = errors.New("the request was not sent before its deadline")
+
+// provider embeds texts with one model, within the limits.
+type provider struct {
+	client *client
+	limits limits
+	model  string // see record.Embed.Model
+	counts *counts
+
+	// slots is a semaphore for the requests in flight, and editSlot is an extra one for edits.
+	slots, editSlot chan struct{}
+	// batchSize is halved after a failure, because a slow server may need smaller requests.
+	batchSize  atomic.Int64
+	dimensions atomic.Int64 // 0 until they are known
+	firstProbe atomic.Pointer[[]byte]
+}
+
+func newProvider(cfg Config, counts *counts) (*provider, error) {
+	c, err := newClient(cfg)
+	if err != nil {
+		return nil, err
+	}
+	p := &provider{
+		client: c, limits: limits{cfg: cfg}, model: cfg.Embed().Model, counts: counts,
+		slots: make(chan struct{}, cmp.Or(cfg.Concurrency, DefaultConcurrency)), editSlot: make(chan struct{}, 1),
+	}
+	p.batchSize.Store(p.maxBatchSize())
+	p.dimensions.Store(int64(cfg.Dimensions))
+	return p, nil
+}
+
+// maxBatchSize leaves room for the probe.
+func (p *provider) maxBatchSize() int64 {
+	return int64(max(cmp.Or(p.client.cfg.BatchSize, DefaultBatchSize)-1, 1))
+}
+
+// text is a text that needs a vector. If the provider is unavailable, neither result is set.
+type text struct {
+	source, content string
+	wasCut          bool
+
+	values  []byte
+	refusal error
+}
+
+// call is the context of one write.
+type call struct {
+	leader   store.Leader
+	edit     bool      // the write is small, and goes before any bulk
+	deadline time.Time // no request starts later
+}
+
+// embed sets the results of texts, in as many requests as the limits require.
+func (p *provider) embed(ctx context.Context, c call, texts []*text) {
+	for len(texts) > 0 {
+		n, tokens := 1, EstimateTokens(texts[0].content)
+		for limit := p.limits.requestTokens(c.leader); n < min(len(texts), int(p.batchSize.Load())); n++ {
+			if tokens += EstimateTokens(texts[n].content); tokens > limit {
+				break
+			}
+		}
+		p.embedBatch(ctx, c, texts[:n])
+		texts = texts[n:]
+	}
+}
+
+// embedBatch sends texts in one request. If the request fails while the probe alone succeeds, it
+// halves the batch to find the text that the provider refuses.
+func (p *provider) embedBatch(ctx context.Context, c call, texts []*text) {
+	for attempt := 1; ; attempt++ {
+		err := p.request(ctx, c, texts)
+		if err == nil {
+			p.limits.resetBackoff()
+			if size := p.batchSize.Load(); len(texts) == int(size) {
+				p.batchSize.CompareAndSwap(size, min(size+size/8+1, p.maxBatchSize()))
+			}
+			return
+		}
+		outage := err
+		if mayBlameText(err) {
+			outage = p.request(ctx, c, nil)
+		}
+		switch status, _ := statusOf(err); {
+		case errors.Is(outage, errNoTurn) || ctx.Err() != nil:
+		case outage != nil:
+			p.fail(outage)
+			if status == 0 {
+				p.batchSize.Store(min(p.batchSize.Load(), int64(len(texts)+1)/2))
+			}
+		case len(texts) > 1:
+			p.embedBatch(ctx, c, texts[:len(texts)/2])
+			p.embedBatch(ctx, c, texts[len(texts)/2:])
+		case status == http.StatusInternalServerError && attempt < maxAttempts:
+			continue
+		default:
+			texts[0].refusal = fmt.Errorf("the embedding provider refuses the text for %s: %w", p.client.cfg.To, err)
+		}
+		return
+	}
+}
+
+// fail starts or prolongs an outage.
+func (p *provider) fail(err error) {
+	_, retryAfter := statusOf(err)
+	p.limits.pause(retryAfter)
+	p.limits.setOutage(p.client.explain(err))
+}
+
+// request sends texts when their turn has come, and repeats them after status 429.
+func (p *provider) request(ctx context.Context, c call, texts []*text) error {
+	tokens := EstimateTokens(Probe)
+	for _, t := range texts {
+		tokens += EstimateTokens(t.content)
+	}
+	release, ok := acquire(ctx, p.slots, p.editSlot, c.edit)
+	if !ok {
+		return errNoTurn
+	}
+	defer release()
+	for p.limits.admit(ctx, c.leader, tokens, c.edit, c.deadline) {
+		err := p.send(ctx, c.leader, texts, tokens)
+		status, retryAfter := statusOf(err)
+		if status != http.StatusTooManyRequests || p.limits.pause(retryAfter).After(c.deadline) {
+			return err
+		}
+	}
+	return errNoTurn
+}
+
+// send makes one request. estimate is what the caller has charged for it.
+func (p *provider) send(ctx context.Context, leader store.Leader, texts []*text, estimate int64) error {
+	input := append(make([]string, 0, len(texts)+1), Probe)
+	for _, t := range texts {
+		input = append(input, t.content)
+	}
+	vectors, tokens, err := p.client.embed(ctx, input)
+	if status, _ := statusOf(err); status != 0 { // after other errors, the provider may still bill
+		p.limits.charge(leader, -estimate)
+	}
+	if err != nil {
+		return err
+	}
+	tokens = cmp.Or(tokens, estimate)
+	p.limits.charge(leader, tokens-estimate)
+	p.counts.tokens.Add(uint64(tokens))
+	if err := p.checkModel(ctx, leader, vectors[0]); err != nil {
+		return err
+	}
+	p.dimensions.Store(int64(len(vectors[0])))
+	for i, t := range texts {
+		if t.values = encode(vectors[i+1]); t.wasCut {
+			p.counts.cut.Add(1)
+		}
+	}
+	p.counts.embedded.Add(uint64(len(texts)))
+	return nil
+}
+
+// maintain ends an outage once the probe succeeds, and returns why the provider is unavailable.
+func (p *provider) maintain(ctx context.Context, leader store.Leader) error {
+	if p.limits.probeDue() {
+		if err := p.send(ctx, leader, nil, 0); err != nil {
+			p.fail(err)
+		} else {
+			p.limits.setOutage(nil)
+		}
+	}
+	return cmp.Or(p.limits.report(ctx, leader), p.limits.blocked(leader))
+}
+
+// acquire takes a token from a semaphore. An edit may take the extra token instead.
+func acquire(ctx context.Context, tokens, extra chan struct{}, edit bool) (release func(), ok bool) {
+	if !edit {
+		extra = nil
+	}
+	select {
+	case tokens <- struct{}{}:
+		return func() { <-tokens }, true
+	case extra <- struct{}{}:
+		return func() { <-extra }, true
+	case <-ctx.Done():
+		return nil, false
+	}
+}

@@ -1,0 +1,171 @@
+package embedding
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+const (
+	// patience is how long a write starts requests. With requestTimeout, it stays below maxAge.
+	patience = 20 * time.Second
+	// maxAge is the longest allowed time between loading and writing a document, as in the store.
+	maxAge = time.Minute
+	// editDocuments is the size of the largest write that counts as an edit.
+	editDocuments = 10
+	// partBytes bounds the vectors of one part.
+	partBytes = 2 << 20
+	// assumedDimensions sizes the parts until the provider has answered.
+	assumedDimensions = 1536
+)
+
+// Step implements store.Embedder.
+type Step struct {
+	writer    store.Writer
+	reader    store.VectorReader
+	providers []*provider
+	cache     cache
+	counts    counts
+	// parts is a semaphore that bounds the vectors in memory, and editPart is an extra token.
+	parts, editPart chan struct{}
+	maintaining     atomic.Bool
+}
+
+type counts struct{ tokens, embedded, reused, cut atomic.Uint64 }
+
+// New returns the step for a target, without connecting.
+func New(target store.Target, configs []Config) (*Step, error) {
+	reader, ok := target.Reader.(store.VectorReader)
+	if !ok {
+		return nil, errors.New("the target cannot store vectors and read them back")
+	}
+	s := &Step{writer: target.Writer, reader: reader, editPart: make(chan struct{}, 1)}
+	concurrency := 0
+	for _, cfg := range configs {
+		p, err := newProvider(cfg, &s.counts)
+		if err != nil {
+			return nil, err
+		}
+		s.providers, concurrency = append(s.providers, p), max(concurrency, cap(p.slots))
+	}
+	s.parts = make(chan struct{}, concurrency)
+	return s, nil
+}
+
+// providerOf returns nil if the config file no longer has the model, as for the served fill during
+// a reindex with a new model.
+func (s *Step) providerOf(e record.Embed) (found *provider) {
+	for _, p := range s.providers {
+		if p.model == e.Model && (found == nil || p.client.cfg.To == e.To) {
+			found = p
+		}
+	}
+	return found
+}
+
+// Available implements store.Embedder.
+func (s *Step) Available(leader store.Leader, embeds []record.Embed) bool {
+	return !slices.ContainsFunc(embeds, func(e record.Embed) bool {
+		p := s.providerOf(e)
+		return p == nil || p.limits.blocked(leader) != nil
+	})
+}
+
+// Maintain implements store.Embedder.
+func (s *Step) Maintain(ctx context.Context, leader store.Leader) (err error) {
+	if !s.maintaining.CompareAndSwap(false, true) { // the task of a replaced fill is still running
+		return nil
+	}
+	defer s.maintaining.Store(false)
+	for _, p := range s.providers {
+		err = cmp.Or(err, p.maintain(ctx, leader))
+	}
+	return err
+}
+
+// Counts implements store.Embedder.
+func (s *Step) Counts() record.EmbedCounts {
+	c := &s.counts
+	return record.EmbedCounts{Tokens: c.tokens.Load(), Embedded: c.embedded.Load(), Reused: c.reused.Load(), Cut: c.cut.Load()}
+}
+
+// Write implements store.Embedder. It writes parts concurrently, each as soon as it has its
+// vectors. After an error, the parts in flight still complete, because they are paid for.
+func (s *Step) Write(ctx context.Context, leader store.Leader, fill string, embeds []record.Embed, docs []store.Document) (map[string]error, error) {
+	began := time.Now()
+	c := call{leader: leader, edit: len(docs) <= editDocuments, deadline: began.Add(patience)}
+	var (
+		running  sync.WaitGroup
+		mu       sync.Mutex
+		firstErr atomic.Pointer[error]
+	)
+	refused := map[string]error{}
+	for len(docs) > 0 {
+		release, ok := acquire(ctx, s.parts, s.editPart, c.edit)
+		if !ok {
+			break
+		}
+		if firstErr.Load() != nil {
+			release()
+			break
+		}
+		n := min(len(docs), s.partSize(embeds))
+		p := &part{step: s, call: c, fill: fill, embeds: embeds, docs: slices.Clone(docs[:n]), refused: map[string]error{}}
+		docs = docs[n:]
+		running.Go(func() {
+			defer release()
+			if err := p.write(ctx, began); err != nil {
+				firstErr.CompareAndSwap(nil, &err)
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			maps.Copy(refused, p.refused)
+		})
+	}
+	running.Wait()
+	if err := firstErr.Load(); err != nil {
+		return nil, *err
+	}
+	return refused, context.Cause(ctx)
+}
+
+// partSize returns how many documents are embedded and written together.
+func (s *Step) partSize(embeds []record.Embed) int {
+	var dimensions, batch int64 = 0, DefaultBatchSize - 1
+	for _, e := range embeds {
+		if p := s.providerOf(e); p != nil {
+			dimensions, batch = dimensions+cmp.Or(p.dimensions.Load(), assumedDimensions), max(batch, p.maxBatchSize())
+		} else {
+			dimensions += assumedDimensions
+		}
+	}
+	return int(max(min(batch, partBytes/(bytesPerValue*dimensions)), 1))
+}
+
+// Try adds vectors to a sample document, with one request to each provider. It returns the
+// dimensions of each vector. A document without a text gets the probe's vector.
+func (s *Step) Try(ctx context.Context, doc *store.Document) (dimensions []int, err error) {
+	for _, p := range s.providers {
+		e, input := p.client.cfg.Embed(), []string{Probe}
+		if texts := textsOf(doc.Body, []record.Embed{e}); texts[0] != nil {
+			input = append(input, texts[0].content)
+		}
+		vectors, _, err := p.client.embed(ctx, input)
+		if err != nil {
+			return nil, fmt.Errorf("embedding a sample text: %w", p.client.explain(err))
+		}
+		last := len(input) - 1
+		doc.Vectors = append(doc.Vectors, store.Vector{Field: e.To, Values: encode(vectors[last]), Source: sourceOf(e, input[last])})
+		dimensions = append(dimensions, len(vectors[last]))
+	}
+	return dimensions, nil
+}

@@ -1,0 +1,279 @@
+package embedding
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devembed"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+func simulate(t *testing.T, cfg Config, test func(*testing.T, *fixture)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) { test(t, newFixture(t, cfg)) })
+}
+
+func TestWrite_PaysForEachTextOnce(t *testing.T) {
+	simulate(t, Config{}, func(t *testing.T, f *fixture) {
+		f.provider.Fail(devembed.Reordered)
+		docs := documents(500, "cup", 1)
+		f.writeErr = errors.New("the target is down")
+		if _, err := f.step.Write(t.Context(), f, f.record.Next.Name, f.record.Next.Definition.Embeds, docs); !errors.Is(err, f.writeErr) {
+			t.Fatalf("got %v, want the target's error", err)
+		}
+		f.writeErr = nil
+		f.write(docs...)
+		f.wantPaid("a retried load", 500)
+		f.wantCurrent(docs...)
+
+		f.restart()
+		docs = documents(500, "cup", 2)
+		f.write(docs...)
+		f.wantPaid("a restart and new prices", 0)
+		f.wantCurrent(docs...)
+
+		served := f.reindex()
+		f.write(docs...)
+		f.wantPaid("a rebuild", 0)
+
+		f.latency = func(int) time.Duration { return time.Second }
+		copy(docs, documents(5, "mug", 2))
+		var both sync.WaitGroup
+		both.Go(func() { f.writeTo(served, docs...) })
+		f.write(docs...)
+		both.Wait()
+		f.wantPaid("a change of 1% in both fills", 5)
+		f.wantCurrent(docs...)
+		if got, want := f.step.Counts(), (record.EmbedCounts{Tokens: 54, Embedded: 5, Reused: 1495}); got != want {
+			t.Errorf("got %+v, want %+v", got, want)
+		}
+	})
+}
+
+func TestWrite_CutsLongTextsAndSkipsEmptyOnes(t *testing.T) {
+	simulate(t, Config{MaxBytes: 16}, func(t *testing.T, f *fixture) {
+		f.write(document(0, "was here", 1))
+		f.write(document(0, " ", 1), document(1, "茶茶茶茶茶茶", 1), document(2, "茶茶茶茶茶杯", 1),
+			store.Document{ID: "3", Body: []byte(`{"text":null}`)}, store.Document{ID: "4", Body: []byte(`{"text":["a", 1]}`)})
+		f.wantPaid("equal, empty and other texts", 3)
+		f.wantVector(f.stored(1), "茶茶茶茶茶")
+		f.wantVector(f.stored(2), "茶茶茶茶茶")
+		f.wantVector(f.stored(4), `["a", 1]`)
+		if f.stored(0).Vectors[0].Values != nil || f.stored(3).Vectors[0].Values != nil || f.pending() > 0 || f.step.Counts().Cut != 1 {
+			t.Errorf("got %+v, %+v and %+v, want no vectors, and one cut text", f.stored(0), f.stored(3), f.step.Counts())
+		}
+	})
+}
+
+func TestWrite_RefusedTextBlocksNoOther(t *testing.T) {
+	simulate(t, Config{}, func(t *testing.T, f *fixture) {
+		docs := documents(100, "cup", 1)
+		f.write(docs[37])
+		docs[37] = document(37, devembed.Poison, 2)
+		refused, got := f.write(docs...), f.stored(37)
+		if len(refused) != 1 || !strings.Contains(fmt.Sprint(refused["37"]), "cannot process the input") || f.step.Maintain(t.Context(), f) != nil {
+			t.Errorf("got the refusals %v, want one for document 37, and no outage", refused)
+		}
+		if got.Vectors[0].Values != nil || string(got.Body) != string(docs[37].Body) || got.StoredHash() == store.Hash(got.Body) {
+			t.Errorf("got %+v, want the new price, no vector, and a hash that differs", got)
+		}
+		f.wantCurrent(slices.Delete(docs, 37, 38)...)
+		f.wantPaid("one refusal", 100)
+	})
+}
+
+func TestWrite_OutageDelaysOnlyVectors(t *testing.T) {
+	for fault, want := range map[devembed.Fault]string{
+		devembed.RateLimited: "status 429", devembed.Broken: "status 500", devembed.Silent: "no response within 30s",
+		devembed.Short: "vectors for", devembed.WrongDimensions: "another model", devembed.OtherModel: "another model",
+	} {
+		t.Run(string(fault), func(t *testing.T) {
+			simulate(t, Config{}, func(t *testing.T, f *fixture) {
+				f.write(documents(300, "cup", 1)...)
+				f.restart()
+				f.provider.Fail(fault)
+				docs, began := documents(400, "mug", 2), time.Now()
+				if refused := f.write(docs...); len(refused) > 0 || f.pending() != 400 || time.Since(began) > requestTimeout {
+					t.Fatalf("got %d refused and %d pending after %s, want all pending within 30s", len(refused), f.pending(), time.Since(began))
+				}
+				f.wantVector(f.stored(7), fmt.Sprintf("%-30s%10d", "cup", 7))
+				if err := f.step.Maintain(t.Context(), f); !strings.Contains(fmt.Sprint(err), want) {
+					t.Errorf("got %v, want %q", err, want)
+				}
+
+				f.provider.Take()
+				began, docs = time.Now(), documents(400, "mug", 3)
+				f.write(docs[7], store.Document{ID: "400", Version: 4})
+				if _, requests := f.provider.Take(); requests > 0 || time.Since(began) > 0 || string(f.stored(7).Body) != string(docs[7].Body) || f.stored(400).Version != 4 {
+					t.Errorf("got %d requests and %s after %s, want the price and the delete at once", requests, f.stored(7).Body, time.Since(began))
+				}
+
+				f.provider.Fail(devembed.None)
+				f.finish(docs)
+				f.wantCurrent(docs...)
+				f.wantPaid("the outage", 400)
+			})
+		})
+	}
+}
+
+func TestWrite_HonorsRetryAfter(t *testing.T) {
+	simulate(t, Config{}, func(t *testing.T, f *fixture) {
+		f.provider.Fail(devembed.RateLimited)
+		time.AfterFunc(time.Second, func() { f.provider.Fail(devembed.None) })
+		began := time.Now()
+		f.write(document(1, "cup", 1))
+		if _, requests := f.provider.Take(); requests != 2 || time.Since(began) != devembed.RetryAfter*time.Second {
+			t.Errorf("got %d requests in %s, want 2 in %d s", requests, time.Since(began), devembed.RetryAfter)
+		}
+		f.wantCurrent(document(1, "cup", 1))
+		for value, want := range map[string]time.Duration{
+			"1.5": 1500 * time.Millisecond, "1e99": time.Hour, "NaN": 0, "": 0, time.Now().Add(time.Minute).UTC().Format(http.TimeFormat): time.Minute,
+		} {
+			if got := retryAfter(http.Header{"Retry-After": {value}}); got != want {
+				t.Errorf("%q: got %s, want %s", value, got, want)
+			}
+		}
+	})
+}
+
+func TestWrite_ShrinksBatchesForSlowProvider(t *testing.T) {
+	simulate(t, Config{}, func(_ *testing.T, f *fixture) {
+		f.latency = func(texts int) time.Duration { return time.Duration(texts) * time.Second }
+		docs := documents(300, "cup", 1)
+		f.write(docs...)
+		f.finish(docs)
+		f.wantCurrent(docs...)
+	})
+}
+
+func TestWrite_SharesRateLimitAndPutsEditsFirst(t *testing.T) {
+	simulate(t, Config{TokensPerMinute: 8000}, func(t *testing.T, f *fixture) {
+		f.processes = 2
+		docs, began := documents(1000, "cup", 1), time.Now()
+		var bulk sync.WaitGroup
+		bulk.Go(func() {
+			f.write(docs...)
+			f.finish(docs)
+		})
+		wait.For(t.Context(), 10*time.Second)
+		edit := document(2000, "an edit", 1)
+		if f.write(edit); time.Since(began) != 10*time.Second {
+			t.Errorf("got the edit after %s, want no wait", time.Since(began)-10*time.Second)
+		}
+		bulk.Wait()
+		f.wantCurrent(append(docs, edit)...)
+		if rate := float64(f.step.Counts().Tokens) / time.Since(began).Minutes(); rate > 4000 || rate < 3000 {
+			t.Errorf("got %.0f tokens per minute, want almost half of 8,000", rate)
+		}
+	})
+}
+
+func TestWrite_DailyLimitSurvivesRestart(t *testing.T) {
+	simulate(t, Config{TokensPerDay: 2000}, func(t *testing.T, f *fixture) {
+		docs := documents(300, "cup", 1)
+		for range 2 {
+			f.write(docs...)
+			if err := f.step.Maintain(t.Context(), f); !strings.Contains(fmt.Sprint(err), "daily limit of 2,000 tokens") {
+				t.Errorf("got %v, want the daily limit", err)
+			}
+			f.restart()
+		}
+		if texts, _ := f.provider.Take(); texts < 180 || texts > 210 || f.pending() != 300-texts {
+			t.Errorf("got %d texts of 10 tokens and %d pending, want about 200 and the rest", texts, f.pending())
+		}
+		wait.For(t.Context(), 24*time.Hour)
+		f.finish(docs)
+		f.wantCurrent(docs...)
+	})
+}
+
+func TestWrite_NeverMixesModels(t *testing.T) {
+	simulate(t, Config{}, func(t *testing.T, f *fixture) {
+		f.write(document(1, "cup", 1), document(2, "pot", 1))
+		f.cfg.Model = "large"
+		served := f.reindex()
+		docs := []store.Document{document(1, "mug", 2), document(2, "pot", 2)}
+		f.write(docs...)
+		f.wantCurrent(docs...)
+		f.writeTo(served, docs...)
+		f.wantPaid("a new model", 4)
+		f.cfg.Model = "small"
+		f.wantVector(f.fills[served.Name]["1"], "cup")
+		f.wantVector(f.fills[served.Name]["2"], "pot")
+		if f.step.Available(f, served.Definition.Embeds) {
+			t.Error("the previous model counts as available")
+		}
+	})
+}
+
+func TestWrite_BoundsVectorsInMemory(t *testing.T) {
+	simulate(t, Config{Dimensions: 3072, BatchSize: 2048}, func(t *testing.T, f *fixture) {
+		f.provider.Dimensions = 3072
+		f.write(documents(120, "cup", 1)...)
+		if f.largest > partBytes || f.largest < partBytes/2 {
+			t.Errorf("got %d bytes of vectors in one write, want almost %d", f.largest, partBytes)
+		}
+		var c cache
+		for i := range 100 {
+			c.finish([]*text{{source: fmt.Sprint(i), values: make([]byte, 0, 1<<20)}})
+		}
+		if n := len(c.fresh) + len(c.stale); n > 2*cacheBytes>>20 || c.get("85") == nil {
+			t.Errorf("got %d MiB in the cache, want the last 16 to 32", n)
+		}
+	})
+}
+
+func TestWrite_RefusesStaleDocuments(t *testing.T) {
+	simulate(t, Config{Concurrency: 1}, func(t *testing.T, f *fixture) {
+		f.step.parts <- struct{}{}
+		time.AfterFunc(2*maxAge, func() { <-f.step.parts })
+		if _, err := f.step.Write(t.Context(), f, "", f.record.Next.Definition.Embeds, documents(20, "cup", 1)); err == nil || len(f.fills) > 0 {
+			t.Errorf("got %v and %d fills, want an error and no write", err, len(f.fills))
+		}
+	})
+}
+
+func TestTry_ExplainsFailuresWithoutSecrets(t *testing.T) {
+	for want, change := range map[string]func(*fixture){
+		"correct api_key":                  func(f *fixture) { f.provider.APIKey = "another" },
+		"no such route, with the key ***":  func(f *fixture) { f.cfg.URL = "http://user:" + apiKey + "@provider/v2?key=" + apiKey },
+		"with 32 dimensions instead of 64": func(f *fixture) { f.cfg.Dimensions = 64 },
+		"no response":                      func(f *fixture) { f.cfg.URL += "?key=" + apiKey; f.provider.Fail(devembed.Silent) },
+	} {
+		simulate(t, Config{}, func(t *testing.T, f *fixture) {
+			change(f)
+			f.restart()
+			_, err := f.step.Try(t.Context(), &store.Document{})
+			if got := fmt.Sprintf("%v %+v %#v", err, f.cfg, f.cfg); !strings.Contains(got, want) || strings.Contains(got, apiKey) {
+				t.Errorf("got %s, want %q and no key", got, want)
+			}
+		})
+	}
+}
+
+func TestEncode_KeepsFractions(t *testing.T) {
+	var got floats
+	if err := got.UnmarshalJSON([]byte(`[0, -1, 0.25, 1e-9, 2000000]`)); err != nil || string(encode(got)) != "[0.0,-1.0,0.25,1e-09,2e+06]" {
+		t.Errorf("got %s and %v", encode(got), err)
+	}
+	if err := got.UnmarshalJSON([]byte(`"AADAfw=="`)); err == nil {
+		t.Error("got no error for NaN")
+	}
+}
+
+// A change of these values would make every installation pay for all of its texts again.
+func TestSource_IsFrozen(t *testing.T) {
+	if got := sourceOf(Config{Model: "text-embedding-3-small"}.Embed(), Probe); got != "79277a9870c7e5b0222016f76f18a16c3fc2310a" {
+		t.Errorf("got %s", got)
+	}
+}

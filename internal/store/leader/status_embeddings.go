@@ -1,0 +1,29 @@
+package leader
+
+import (
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+// embeddingsOf returns the status of a store's vectors; nil if it has none.
+func embeddingsOf(counts record.EmbedCounts, known *record.Record, live []record.Report) *api.Embeddings {
+	if newest := known.Newest(); newest == nil || len(newest.Definition.Embeds) == 0 {
+		return nil
+	}
+	status := &api.Embeddings{EmbedCounts: counts}
+	for _, f := range known.Fills() {
+		status.Pending += progressOf(f.Name, known, live).PendingVectors
+	}
+	return status
+}
+
+// pendingVectors returns the exception of a completed wait for the vectors that the served fill
+// lacks, if any.
+func (w *waiter) pendingVectors(known *record.Record) []string {
+	_, live := w.stateOf(w.name, nil)
+	if n := progressOf(known.Served.Name, known, live).PendingVectors; n > 0 {
+		return []string{"the pending vectors of " + human.Count(int(n), "document")}
+	}
+	return nil
+}

@@ -1,0 +1,129 @@
+package opensearch
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/store"
+)
+
+// VectorField is a field for vector search.
+type VectorField struct {
+	Name          string
+	Dimensions    int
+	Elasticsearch bool // the engines name the type differently
+}
+
+func (v VectorField) mapping() string {
+	if v.Elasticsearch {
+		return fmt.Sprintf(`{"type": "dense_vector", "dims": %d, "index": true, "similarity": "cosine"}`, v.Dimensions)
+	}
+	return fmt.Sprintf(`{"type": "knn_vector", "dimension": %d, "method": {"name": "hnsw", "engine": "lucene", "space_type": "cosinesimil"}}`, v.Dimensions)
+}
+
+// ownMapping returns the mapping of the field kafkasync. The engine's own _version cannot be
+// searched, so v repeats it. e holds the source of each vector, and p marks pending vectors.
+func (x *Index) ownMapping() json.RawMessage {
+	fields := `"v": {"type": "long"}, "h": {"type": "keyword", "index": false}`
+	if len(x.client.cfg.Vectors) > 0 {
+		fields += `, "e": {"type": "object", "enabled": false}, "p": {"type": "boolean"}`
+	}
+	return json.RawMessage(`{"properties": {` + fields + `}}`)
+}
+
+// appendVectorState appends the keys e and p of the field kafkasync.
+func appendVectorState(body []byte, doc *store.Document) []byte {
+	if len(doc.Vectors) > 0 {
+		body = doc.AppendSources(append(body, `,"e":`...))
+	}
+	if doc.VectorState == store.VectorsPending {
+		body = append(body, `,"p":true`...)
+	}
+	return body
+}
+
+// Vectors implements store.VectorReader. It names the fields, because Elasticsearch 9.2 otherwise
+// omits vectors from _source. It skips documents that another program has changed.
+func (x *Index) Vectors(ctx context.Context, fill string, ids, fields []string) (map[string][]store.Vector, error) {
+	vectors := make(map[string][]store.Vector, len(ids))
+	query := "?_source_includes=kafkasync," + url.QueryEscape(strings.Join(fields, ","))
+	return vectors, x.multiGet(ctx, fill, ids, query, func(id string, version int64, source json.RawMessage) {
+		var values map[string]json.RawMessage
+		var own struct {
+			V int64             `json:"v"`
+			E map[string]string `json:"e"`
+		}
+		if json.Unmarshal(source, &values) != nil || json.Unmarshal(values["kafkasync"], &own) != nil || own.V != version {
+			return
+		}
+		for _, field := range fields {
+			if own.E[field] != "" && values[field] != nil {
+				vectors[id] = append(vectors[id], store.Vector{Field: field, Values: values[field], Source: own.E[field]})
+			}
+		}
+	})
+}
+
+// Pending implements store.VectorReader.
+func (x *Index) Pending(ctx context.Context, fill string, limit int) (ids []string, total int64, err error) {
+	var result searchResult
+	body := fmt.Appendf(nil, `{"size":%d,"_source":false,"sort":["_doc"],"track_total_hits":true,"query":{"term":{"kafkasync.p":true}}}`, limit)
+	if err := x.search(ctx, fill, "/_search?allow_partial_search_results=false", body, &result); err != nil {
+		return nil, 0, err
+	}
+	for i := range result.Hits.Hits {
+		ids = append(ids, result.Hits.Hits[i].ID)
+	}
+	return ids, result.Hits.Total.Value, nil
+}
+
+// tryVectors checks that the vectors of a written document can be read back.
+func (x *Index) tryVectors(ctx context.Context, fill string, doc *store.Document) error {
+	for _, v := range doc.Vectors {
+		stored, err := x.Vectors(ctx, fill, []string{doc.ID}, []string{v.Field})
+		if err != nil {
+			return err
+		}
+		if len(stored[doc.ID]) == 0 {
+			return &kafkasync.Fault{
+				Class: kafkasync.Wait, What: "the search engine does not return the stored vector in the field " + v.Field,
+				Risk: "every write would embed its text again", Fix: "keep the fields " + v.Field + " and kafkasync in _source",
+			}
+		}
+	}
+	return nil
+}
+
+const fixVectorMapping = "map the field as knn_vector (OpenSearch) or dense_vector (Elasticsearch) in the settings file"
+
+// unmappedVectors returns a warning for each vector that the settings file does not map.
+func (x *Index) unmappedVectors() (found []kafkasync.Finding) {
+	for _, field := range x.client.cfg.Vectors {
+		if child(child(x.userBody(), "mappings"), "properties")[field] == nil {
+			found = append(found, kafkasync.Finding{
+				ID: "S16", Severity: kafkasync.SeverityWarning, What: fmt.Sprintf("the settings file does not map the vector %q", field),
+				Why: "vector searches may fail on this field, unless an index template maps it", Fix: fixVectorMapping,
+			})
+		}
+	}
+	return found
+}
+
+// unsearchableVectors returns a warning for each vector that an index maps as plain numbers.
+func (x *Index) unsearchableVectors(index *indexInfo) (found []kafkasync.Finding) {
+	for _, field := range x.client.cfg.Vectors {
+		if mapped := index.Mappings.Properties[field].Type; index.isOurs() && slices.Contains([]string{"float", "double"}, mapped) {
+			found = append(found, kafkasync.Finding{
+				ID: "S16", Severity: kafkasync.SeverityWarning,
+				What: fmt.Sprintf("the index %s maps the vector %q as %s", index.name, field, mapped), Why: "vector searches fail on this field",
+				Fix: fixVectorMapping + ", and run 'kafkasync reload'",
+			})
+		}
+	}
+	return found
+}

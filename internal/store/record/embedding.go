@@ -1,0 +1,90 @@
+package record
+
+import (
+	"maps"
+	"slices"
+	"time"
+)
+
+// Embed says how one vector of a document is computed.
+type Embed struct {
+	From string `json:"from"` // the column with the text
+	To   string `json:"to"`   // the field for the vector
+	// Model is a hash of the model's name, dimensions and revision.
+	Model    string `json:"model"`
+	MaxBytes int    `json:"max_bytes"` // longer texts are cut
+}
+
+// Embedding is the replicated state of a store's embeddings. It outlives the fills, because a new
+// fill reuses the vectors of the previous fill.
+type Embedding struct {
+	// Probes holds, by Embed.Model, a fingerprint of the model's first vector for a fixed text.
+	Probes map[string][]byte `json:"probes,omitempty"`
+	// Spent holds, by Embed.To, the tokens used on Day. Only daily limits are tracked.
+	Spent map[string]int64 `json:"spent,omitempty"`
+	Day   string           `json:"day,omitempty"`
+}
+
+// DayOf returns the value of Embedding.Day for a time.
+func DayOf(t time.Time) string { return t.UTC().Format(time.DateOnly) }
+
+// applyEmbedding records new probes, and adds spent tokens. A repeated event counts its tokens
+// twice, which only makes a daily limit stricter.
+func (r *Record) applyEmbedding(e *Embedding, now time.Time) {
+	state := &r.Embedding
+	if len(e.Probes) > 0 {
+		maps.DeleteFunc(state.Probes, func(model string, _ []byte) bool { return e.Probes[model] == nil && !r.usesModel(model) })
+		probes := maps.Clone(e.Probes)
+		maps.Copy(probes, state.Probes) // the first probe of a model stays
+		state.Probes = probes
+	}
+	for field, tokens := range e.Spent {
+		if day := DayOf(now); state.Day != day || state.Spent == nil {
+			state.Day, state.Spent = day, map[string]int64{}
+		}
+		state.Spent[field] += tokens
+	}
+}
+
+func (r *Record) usesModel(model string) bool {
+	return slices.ContainsFunc(r.Fills(), func(f *Fill) bool {
+		return slices.ContainsFunc(f.Definition.Embeds, func(e Embed) bool { return e.Model == model })
+	})
+}
+
+// MixedField returns a field in which a fill with the definition d would overwrite the vectors of
+// another model while applications search them, or "".
+func (r *Record) MixedField(d *Definition) string {
+	newest := r.Newest()
+	if newest == nil || !d.InPlace || newest.Definition.Place != d.Place {
+		return ""
+	}
+	for _, old := range newest.Definition.Embeds {
+		replaced := slices.ContainsFunc(d.Embeds, func(e Embed) bool { return e.To == old.To && e.Model != old.Model })
+		// A model without a probe has never answered, as after a typo in its name.
+		if replaced && r.Embedding.Probes[old.Model] != nil {
+			return old.To
+		}
+	}
+	return ""
+}
+
+// EmbedCounts are the counters of a store's embedding step.
+type EmbedCounts struct {
+	Tokens   uint64 `json:"tokens"`   // as reported by the provider, or else estimated
+	Embedded uint64 `json:"embedded"` // texts that the provider has embedded
+	Reused   uint64 `json:"reused"`   // vectors written without a request
+	Cut      uint64 `json:"cut"`      // embedded texts that were longer than max_bytes
+}
+
+// AddIncrease adds the growth of a process's counters between two reports. The counters restart
+// from 0 at a reload.
+func (c *EmbedCounts) AddIncrease(before, now EmbedCounts) {
+	if now.Tokens < before.Tokens || now.Embedded < before.Embedded || now.Reused < before.Reused || now.Cut < before.Cut {
+		before = EmbedCounts{}
+	}
+	c.Tokens += now.Tokens - before.Tokens
+	c.Embedded += now.Embedded - before.Embedded
+	c.Reused += now.Reused - before.Reused
+	c.Cut += now.Cut - before.Cut
+}

@@ -1,0 +1,85 @@
+package redis
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"slices"
+	"strconv"
+
+	"github.com/kafkasync/kafkasync/internal/store"
+)
+
+// A document with vectors is stored as the query's fields, the vectors, and the field kafkasync:
+//
+//	{"id":1,"embedding":[0.5,...],"kafkasync":{"e":{"embedding":"SOURCE"},"query_bytes":7}}
+//
+// query_bytes is the length of the query's part, so that it is hashed without parsing the value.
+const (
+	lengthKey  = `,"query_bytes":`
+	refusedKey = `,"refused":true`
+)
+
+func (t *target) pendingKey() string { return t.prefix + reserved + "pending" }
+
+// valueOf returns what is stored for a document.
+func valueOf(doc *store.Document) []byte {
+	if len(doc.Vectors) == 0 || doc.Body == nil {
+		return doc.Body
+	}
+	length := len(doc.Body) - len("}")
+	value := doc.AppendVectors(append(slices.Clip(doc.Body[:length]), ','))
+	value = doc.AppendSources(append(value, `"kafkasync":{"e":`...))
+	if doc.VectorState == store.VectorsRefused {
+		value = append(value, refusedKey...)
+	}
+	return append(strconv.AppendInt(append(value, lengthKey...), int64(length), 10), "}}"...)
+}
+
+// documentOf is the inverse of valueOf. The vectors remain JSON: an object with their fields and
+// the field kafkasync, or nil if the value has none.
+func documentOf(value []byte) (doc store.Document, vectors []byte) {
+	digits := bytes.TrimSuffix(value, []byte("}}"))
+	rest := bytes.TrimRight(digits, "0123456789")
+	head, marked := bytes.CutSuffix(rest, []byte(lengthKey))
+	if !marked {
+		return store.Document{Body: value}, nil
+	}
+	length, err := strconv.Atoi(string(digits[len(rest):]))
+	if err != nil || length >= len(head) || value[length] != ',' || !bytes.Contains(head[length:], []byte(`"kafkasync":{"e":`)) {
+		return store.Document{Body: value}, nil
+	}
+	doc.Body = append(slices.Clip(value[:length]), '}')
+	if bytes.HasSuffix(head, []byte(refusedKey)) {
+		doc.VectorState = store.VectorsRefused
+	}
+	return doc, append([]byte("{"), value[length+1:]...)
+}
+
+// Vectors implements store.VectorReader.
+func (t *target) Vectors(ctx context.Context, _ string, ids, fields []string) (map[string][]store.Vector, error) {
+	vectors := make(map[string][]store.Vector, len(ids))
+	return vectors, t.read(ctx, ids, func(id string, value []byte, _ any) {
+		var values map[string]json.RawMessage
+		var own struct {
+			E map[string]string `json:"e"`
+		}
+		if _, object := documentOf(value); json.Unmarshal(object, &values) != nil || json.Unmarshal(values["kafkasync"], &own) != nil {
+			return
+		}
+		for _, field := range fields {
+			if own.E[field] != "" && values[field] != nil {
+				vectors[id] = append(vectors[id], store.Vector{Field: field, Values: values[field], Source: own.E[field]})
+			}
+		}
+	})
+}
+
+// Pending implements store.VectorReader.
+func (t *target) Pending(ctx context.Context, _ string, limit int) (ids []string, total int64, err error) {
+	total, err = t.client.SCard(ctx, t.pendingKey()).Result()
+	if err == nil && total > 0 && limit > 0 {
+		ids, err = t.client.SRandMemberN(ctx, t.pendingKey(), int64(limit)).Result()
+	}
+	return ids, total, t.explain("listing the pending vectors in", err)
+}
