@@ -120,9 +120,12 @@ func (w *waiter) alreadyRequestedPass() int {
 // requestPass returns the ID of a pass that applies the published changes, and lifts its throttle.
 func (w *waiter) requestPass(ctx context.Context, always bool) (id int, err error) {
 	var covers time.Time
+	hurried := -1
 	err = w.edit(ctx, func(f *record.Fill) {
 		w.mu.Lock()
-		hurried := w.state.hurry(f)
+		if hurried < 0 { // edit calls this function twice, and the first call hurries the pass
+			hurried = w.state.hurry(f)
+		}
 		covers = w.state.published
 		w.mu.Unlock()
 		p := &f.Passes

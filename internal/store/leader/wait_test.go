@@ -93,3 +93,26 @@ func TestWait_IncludesOnlyAQuickPass(t *testing.T) {
 		}
 	}
 }
+
+func TestWait_AbortsAThrottledPassOnce(t *testing.T) {
+	w := newLeaderFixture(t)
+	w.newest("1", "query")
+	startPass := func(r *record.Record) { r.Served.Passes.Apply(&record.PassEvent{ID: 1}, time.Now()) }
+	w.edit(func(r *record.Record) {
+		r.Served, r.Next = r.Next, nil
+		r.Served.Stage = record.Sent
+		r.Served.RequestPass("a table was altered", source.Commit{})
+		startPass(r)
+	})
+	report := record.Report{Process: "1", Definition: definitionWith("query"), Ready: true, Verifiable: true}
+	h, _ := w.stateOf("search", nil)
+	one := &waiter{Leader: w.Leader, name: "search", state: &h.waits, served: w.sendReport(report).Record.Served}
+	for _, hurried := range []bool{false, true} {
+		id, err := one.requestPass(t.Context(), false)
+		answer := w.sendReport(report)
+		if running := answer.Record.Served.Passes.Current != nil; err != nil || id != 1 || answer.Hurry != 1 || running != hurried {
+			t.Fatalf("hurried before: %t: got pass %d, hurry %d, running %t and %v", hurried, id, answer.Hurry, running, err)
+		}
+		w.edit(startPass)
+	}
+}
