@@ -32,7 +32,7 @@ func classOf(key string) class {
 		"pipeline", "table", "backfill", "backfill_rate", "background_share", "recover", "refresh", "publish",
 		"format", "subject", "schema_id", "avro_unions", "key_format":
 		return classPlain
-	case "url":
+	case "url", "read_url":
 		return classURL
 	case "payload", "ignore", "touches":
 		return classColumns

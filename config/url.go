@@ -20,6 +20,7 @@ import (
 type database struct {
 	user, name, hosts string
 	password          bool
+	secret            string // the password
 	query             url.Values
 }
 
@@ -37,7 +38,8 @@ func parseURL(s string) (database, string) {
 	db.user = cmp.Or(db.query.Get("user"), db.user)
 	db.name = cmp.Or(db.query.Get("dbname"), db.name)
 	db.hosts = cmp.Or(db.query.Get("host"), db.hosts)
-	db.password = db.password || db.query.Get("password") != ""
+	db.secret = cmp.Or(db.query.Get("password"), db.secret)
+	db.password = db.secret != ""
 	return db, db.fault()
 }
 
@@ -68,7 +70,7 @@ func splitURL(s string, schemes ...string) (db database, fault string) {
 		if db.user, err = url.PathUnescape(user); err != nil {
 			return db, "has an invalid % escape in the user name"
 		}
-		if _, err := url.PathUnescape(password); err != nil {
+		if db.secret, err = url.PathUnescape(password); err != nil {
 			return db, "has an invalid % escape in the password"
 		}
 		db.password, authority = password != "", hosts
@@ -148,7 +150,7 @@ func urlHoldsNoSecret(s string) bool {
 }
 
 func (r *reader) postgres(f field, pipeline text) postgres.Config {
-	p := r.object(f, "url", "password", "slot", "publication", awsRegionKey)
+	p := r.object(f, "url", "read_url", "password", "slot", "publication", awsRegionKey)
 	c := postgres.Config{Slot: "kafkasync_" + pipeline.value, Publication: "kafkasync_" + pipeline.value}
 	p.need("url", urlForm)
 	t, given := p.text("url")
@@ -162,6 +164,7 @@ func (r *reader) postgres(f field, pipeline text) postgres.Config {
 	}
 	c.Password = p.password(db)
 	c.AWSRegion = p.databaseRegion(db, c.Password)
+	c.ReadURL, c.ReadPassword = p.readURL(db, c.Password, c.AWSRegion, urlForm, parseURL)
 	if t, ok := p.text("slot"); ok {
 		c.Slot = t.value
 		if !validSlot(t.value) {
@@ -269,7 +272,7 @@ type mysqlReader struct {
 
 // mysql reads the settings of a MySQL or MariaDB source. The name of the key is the flavour.
 func (r *reader) mysql(f field, cluster string, c *Pipeline, taken *claims) {
-	m := r.object(f, "url", "password", "server_id", awsRegionKey)
+	m := r.object(f, "url", "read_url", "password", "server_id", awsRegionKey)
 	c.MySQL = mysql.Config{Flavour: f.key.Value, ServerID: derivedServerID(cluster, c.Name)}
 	m.need("url", mysqlForm)
 	var db database
@@ -282,6 +285,7 @@ func (r *reader) mysql(f field, cluster string, c *Pipeline, taken *claims) {
 	}
 	c.MySQL.Password = m.password(db)
 	c.MySQL.AWSRegion = m.databaseRegion(db, c.MySQL.Password)
+	c.MySQL.ReadURL, c.MySQL.ReadPassword = m.readURL(db, c.MySQL.Password, c.MySQL.AWSRegion, mysqlForm, parseMySQLURL)
 	m.serverID(&c.MySQL.ServerID, taken.nodes)
 	r.claimServerID(f, db, c.MySQL.ServerID, taken)
 }

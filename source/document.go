@@ -105,3 +105,11 @@ type Documents interface {
 	// the value of next from the previous call. next is "" at the end.
 	Keys(ctx context.Context, after string, limit int) (keys []string, next string, err error)
 }
+
+// Replicated is implemented by the Documents of a source that has a read replica.
+type Replicated interface {
+	// OnReplica reads the primary's position, and waits up to timeout for the replica to replay it.
+	// Each statement of the result sees at least the commits that were visible before the call, or
+	// fails. Later commits may be missing, so the result is for comparisons and never for writes.
+	OnReplica(ctx context.Context, timeout time.Duration) (Documents, error)
+}

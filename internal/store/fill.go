@@ -46,6 +46,8 @@ type fill struct {
 	// pass is the pass that this process runs, or nil. Only its task uses it.
 	pass *pass
 
+	replicaFailure atomic.Pointer[replicaFailure] // nil while the read replica works
+
 	foreign error // the ownership conflict that blocks createAsOwner; only that step uses it
 	claimed bool  // only the step claim uses it
 }

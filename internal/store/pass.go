@@ -115,6 +115,7 @@ func newPass(f *fill, passes *record.Passes, count int64) *pass {
 	}
 	p.pacer, p.guard.Peak = p.pace, max(p.guard.Peak, count)
 	p.work.Store(int64(current.Work))
+	p.replica.mayWait = p.mayWaitForReplica
 	return p
 }
 

@@ -46,6 +46,9 @@ func (p *pass) repairSuspects(ctx context.Context) error {
 	if err := p.recount(ctx); err != nil {
 		return err
 	}
+	if err := p.confirmShrinking(ctx); err != nil {
+		return err
+	}
 	for ids := range slices.Chunk(slices.Sorted(maps.Keys(p.suspects)), maxKeys) {
 		if err := p.querySuspects(ctx, func() (int, error) { return len(ids), p.repair(ctx, withVersion(ids, version)) }); err != nil {
 			return err

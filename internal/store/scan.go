@@ -23,6 +23,8 @@ type scan struct {
 	walked bool
 	seen   idSums  // of the documents that both the query and the target have
 	listed *idSums // of the documents in the target, once they are listed
+
+	replica replicaScan
 }
 
 // pacedQuery runs a database step at the scan's pace.
@@ -144,14 +146,17 @@ func (s *scan) loadPages(ctx context.Context, cursor string, pages chan<- tableP
 }
 
 func (s *scan) loadPage(ctx context.Context, cursor string) (page tablePage) {
-	page.err = s.pacedQuery(ctx, func() (rows int, err error) {
-		var keys []string
-		if keys, page.next, err = s.fill.documents.Keys(ctx, cursor, maxKeys); err == nil {
-			page.pairs, err = s.fill.loadHashes(ctx, keys)
-		}
-		return len(keys), err
-	})
+	page.err = s.compareOn(ctx, func(from *fill) (int, error) { return page.load(ctx, from, cursor) })
 	return page
+}
+
+// load reads the page after the cursor, and returns its number of rows.
+func (page *tablePage) load(ctx context.Context, from *fill, cursor string) (rows int, err error) {
+	var keys []string
+	if keys, page.next, err = from.documents.Keys(ctx, cursor, maxKeys); err == nil {
+		page.pairs, err = from.loadHashes(ctx, keys)
+	}
+	return len(keys), err
 }
 
 // listAll calls each for all IDs in the target.
@@ -200,12 +205,20 @@ func (s *scan) listUnseen(ctx context.Context, each func(map[string]pair) error)
 			return nil
 		}
 		var pairs map[string]pair
-		err := s.pacedQuery(ctx, func() (_ int, err error) {
-			pairs, err = s.fill.compare(ctx, ids)
+		err := s.compareOn(ctx, func(from *fill) (_ int, err error) {
+			pairs, err = from.loadHashes(ctx, ids)
 			return len(ids), err
 		})
 		if err != nil {
 			return err
+		}
+		began := time.Now()
+		stored, err := s.fill.stored(ctx, ids)
+		if s.chargeTargetTime(began); err != nil {
+			return err
+		}
+		for id, got := range stored {
+			pairs[id] = pair{want: pairs[id].want, got: got}
 		}
 		return each(pairs)
 	})

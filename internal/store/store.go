@@ -231,6 +231,7 @@ func (s *Store) addStatus(r *record.Report) {
 	for _, name := range slices.Sorted(maps.Keys(s.fills)) {
 		progress, err := s.fills[name].progress()
 		r.Fills[name] = progress
+		r.Warnings = append(r.Warnings, s.fills[name].replicaWarnings()...)
 		if check := s.fills[name].mapping.Load(); check != nil {
 			r.Warnings = append(r.Warnings, check.warnings...)
 		}

@@ -54,6 +54,7 @@ func (f *fill) verify(ctx context.Context, answer *record.Answer, known *record.
 			pace.rate = automaticRate
 		}
 		f.verifier.scan.fill, f.verifier.scan.pacer = f, func() *pacer { return pace }
+		f.verifier.scan.replica.mayWait = f.verifier.mayWaitForReplica
 		f.checked.Store(0)
 	}
 	v := f.verifier
@@ -89,9 +90,18 @@ func (v *verifier) run(ctx context.Context) (err error) {
 	return v.confirm(ctx)
 }
 
+// replaced reports whether a newer verification is requested, or another process is in charge.
+func (v *verifier) replaced() bool {
+	a := v.store.answer.Load()
+	return !a.InCharge || !a.Record.Verification.Runs() || a.Record.Verification.ID != v.result.ID
+}
+
+// mayWaitForReplica reports whether nobody waits for the verification, or for its end.
+func (v *verifier) mayWaitForReplica() bool { return v.result.Automatic && !v.replaced() }
+
 // collectSuspects collects the suspects of a page, whose IDs come from the table or the target.
 func (v *verifier) collectSuspects(ctx context.Context, pairs map[string]pair, fromTable bool) error {
-	if a := v.store.answer.Load(); !a.InCharge || !a.Record.Verification.Runs() || a.Record.Verification.ID != v.result.ID {
+	if v.replaced() {
 		return errReplaced
 	}
 	if len(v.suspects) >= maxSuspects {

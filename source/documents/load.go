@@ -87,12 +87,17 @@ type documents[C Conn] struct {
 
 	query    source.Query
 	maxBatch atomic.Int64 // keys per statement; less than maxKeys after a timeout
+	// admit checks a connection to the read replica. It is nil on the primary.
+	admit func(context.Context, C) error
 }
 
 // Documents implements source.Loader.
 func (l *Loader[C]) Documents(q source.Query) source.Documents {
 	d := &documents[C]{Loader: l, query: q}
 	d.maxBatch.Store(maxKeys)
+	if l.replica != nil {
+		return replicated[C]{d}
+	}
 	return d
 }
 

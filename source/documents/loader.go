@@ -1,10 +1,10 @@
 // Package documents is the part of a source.Loader that Postgres, MySQL and MariaDB share: the pool
 // of two connections (loader.go), isolating the keys that make a statement fail (load.go), waiting
-// for commits (await.go), the query text (text.go), and the effect of session settings
-// (session.go).
+// for commits (await.go), the query text (text.go), the effect of session settings (session.go),
+// and the read replica (replica.go).
 //
-// A loader connects only to the server whose WAL or binlog is being read. Every call to the server
-// has a timeout.
+// Except through source.Replicated, a loader connects only to the server whose WAL or binlog is
+// being read. Every call to a server has a timeout.
 package documents
 
 import (
@@ -55,6 +55,7 @@ type Database[C Conn] struct {
 	// Explain adds the context that an operator needs to an error.
 	Explain  func(error) error
 	Selector source.Selector
+	Replica  *Replica[C] // nil without a read replica
 }
 
 // Loader implements source.Loader.
@@ -63,6 +64,7 @@ type Loader[C Conn] struct {
 	checkpoint func() source.Position
 	slots      chan struct{} // semaphore for the connections in use
 	bulkSlots  chan struct{} // semaphore for large statements that use or await a connection
+	replica    *Loader[C]    // nil without a read replica
 
 	mu         sync.Mutex
 	idle       []*pooledConn[C]
@@ -80,11 +82,18 @@ type pooledConn[C Conn] struct {
 
 // New returns a loader without connecting. checkpoint returns the pipeline's committed position.
 func New[C Conn](db Database[C], checkpoint func() source.Position) *Loader[C] {
-	return &Loader[C]{db: db, checkpoint: checkpoint, slots: make(chan struct{}, maxConns), bulkSlots: make(chan struct{}, maxConns)}
+	l := &Loader[C]{db: db, checkpoint: checkpoint, slots: make(chan struct{}, maxConns), bulkSlots: make(chan struct{}, maxConns)}
+	if db.Replica != nil {
+		l.replica = newReplicaLoader(db)
+	}
+	return l
 }
 
 // Close implements source.Loader. A connection that is in use is closed when that use ends.
-func (l *Loader[C]) Close(context.Context) {
+func (l *Loader[C]) Close(ctx context.Context) {
+	if l.replica != nil {
+		l.replica.Close(ctx)
+	}
 	l.mu.Lock()
 	idle := l.idle
 	l.idle, l.closed = nil, true

@@ -33,6 +33,9 @@ type Config struct {
 	ServerID uint32 // of this node; unique among all servers and binlog readers
 
 	AWSRegion string // if set, authenticate with IAM tokens for this region instead of a password
+
+	// ReadURL is the URL of a read replica, or "". ReadPassword is its Password.
+	ReadURL, ReadPassword string
 }
 
 // Validate checks the settings without connecting to a server. It reads the files that the URL

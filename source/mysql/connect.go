@@ -99,7 +99,7 @@ func (s *Source) tryHost(ctx context.Context, host string) (*session, error) {
 	if err != nil {
 		return nil, err
 	}
-	if len(s.address.hosts) > 1 && c.server.readOnly {
+	if len(s.address.hosts) > 1 && c.server.readOnly && !s.isReadReplica {
 		c.close()
 		return nil, &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "no server in the URL accepts writes",

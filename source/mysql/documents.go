@@ -23,7 +23,7 @@ func (s *Source) NewLoader(checkpoint func() source.Position) source.Loader {
 }
 
 func (s *Source) newLoader(checkpoint func() source.Position) *documents.Loader[*documentConn] {
-	return documents.New(documents.Database[*documentConn]{Connect: s.connectToLoad, Watch: s.watchCommits, Explain: s.explain, Selector: s.selector}, checkpoint)
+	return documents.New(documents.Database[*documentConn]{Connect: s.connectToLoad, Watch: s.watchCommits, Explain: s.explain, Selector: s.selector, Replica: s.readReplica()}, checkpoint)
 }
 
 // connectToLoad connects to the first server of the URL that accepts writes and has all

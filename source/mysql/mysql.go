@@ -68,6 +68,8 @@ type Source struct {
 	warned       warnings              // about gaps
 	former       map[string]string     // original names of renamed tables, by current name
 	lostAt       source.Position       // the last position for which recordLoss recorded a gap
+
+	isReadReplica bool // the server only loads documents, so it may be read-only and have no binlog
 }
 
 // New validates the settings and returns a Source. It does not connect.

@@ -47,7 +47,7 @@ func (s *Source) identify(ctx context.Context, conn *client.Conn, host string) (
 	}
 	row := rows[0]
 	found.identity, found.readOnly, found.gtid, found.lowerCaseNames, found.user = row[0], isReadOnly(row[1]), row[2] == "ON", row[3] != "0", quoteUser(row[5])
-	if row[4] != "1" {
+	if row[4] != "1" && !s.isReadReplica {
 		return server{}, &kafkasync.Fault{
 			Class: kafkasync.Wait, What: fmt.Sprintf("the server at %s writes no binary log", host),
 			Fix: fixNoBinlog,

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/jackc/pglogrepl"
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/kafkasync/kafkasync"
@@ -32,11 +33,10 @@ func (s *Source) NewLoader(checkpoint func() source.Position) source.Loader {
 }
 
 func (s *Source) newLoader(checkpoint func() source.Position) *documents.Loader[*documentConn] {
-	return documents.New(documents.Database[*documentConn]{Connect: s.connectLoader, Watch: watchCommits, Explain: s.explain, Selector: s.selector}, checkpoint)
+	return documents.New(documents.Database[*documentConn]{Connect: s.connectLoader, Watch: watchCommits, Explain: s.explain, Selector: s.selector, Replica: s.readReplica()}, checkpoint)
 }
 
-// connectLoader opens a connection like a backfill's, with a statement timeout and planner settings
-// for short queries.
+// connectLoader connects to the primary that the checkpoint refers to.
 func (s *Source) connectLoader(ctx context.Context, checkpoint source.Position) (c *documentConn, err error) {
 	c = &documentConn{}
 	settings := s.conn.Copy()
@@ -47,15 +47,7 @@ func (s *Source) connectLoader(ctx context.Context, checkpoint source.Position) 
 		}
 		settings = onSameServer(settings, c.server)
 	}
-	maps.Copy(settings.RuntimeParams, map[string]string{
-		"statement_timeout": strconv.FormatInt(documents.Timeout.Milliseconds(), 10),
-		// The plan is the same for all keys.
-		"plan_cache_mode": "force_generic_plan",
-		// JIT compilation takes longer than the statement itself.
-		"jit":                             "off",
-		"max_parallel_workers_per_gather": "0",
-	})
-	reader, err := (&Source{conn: settings, selector: documents.KeyColumns{Selector: s.selector}}).Read(ctx)
+	c.pageReader, err = s.readDocuments(ctx, settings)
 	if errors.Is(err, errOtherServer) || errors.Is(err, pgconn.ErrStandbyConnection) {
 		_, found := kafkasync.FaultOf(err)
 		return nil, &kafkasync.Fault{
@@ -65,8 +57,23 @@ func (s *Source) connectLoader(ctx context.Context, checkpoint source.Position) 
 	} else if err != nil {
 		return nil, err
 	}
-	c.pageReader, _ = reader.(*pageReader)
 	return c, nil
+}
+
+// readDocuments opens a connection like a backfill's, with a statement timeout and planner settings
+// for short queries. It modifies settings.
+func (s *Source) readDocuments(ctx context.Context, settings *pgx.ConnConfig) (*pageReader, error) {
+	maps.Copy(settings.RuntimeParams, map[string]string{
+		"statement_timeout": strconv.FormatInt(documents.Timeout.Milliseconds(), 10),
+		// The plan is the same for all keys.
+		"plan_cache_mode": "force_generic_plan",
+		// JIT compilation takes longer than the statement itself.
+		"jit":                             "off",
+		"max_parallel_workers_per_gather": "0",
+	})
+	reader, err := (&Source{conn: settings, selector: documents.KeyColumns{Selector: s.selector}}).Read(ctx)
+	pages, _ := reader.(*pageReader)
+	return pages, err
 }
 
 // Belongs implements documents.Conn. It needs no query, because a primary keeps its timeline until

@@ -46,6 +46,9 @@ type Config struct {
 	AWSRegion   string // if set, authenticate with IAM tokens for this region
 	Slot        string // default: kafkasync_<pipeline>
 	Publication string // default: kafkasync_<pipeline>
+
+	// ReadURL is the URL of a read replica, or "". ReadPassword is its Password.
+	ReadURL, ReadPassword string
 }
 
 // Options holds the settings of a Source that are not in its section of the config file.

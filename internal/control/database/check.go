@@ -34,7 +34,7 @@ func Check(ctx context.Context, cfg *config.Config, p config.Pipeline, sel sourc
 	}
 	o.backfill = backfill.Mode(p.Backfill.Mode) != backfill.Off
 	kind := engineOf(cfg, p)
-	return append(kind.check(ctx, sel, o), checkTouches(ctx, kind, sel, o)...)
+	return slices.Concat(kind.check(ctx, sel, o), checkTouches(ctx, kind, sel, o), checkReplica(ctx, cfg, p))
 }
 
 // touchSelector is a selector whose rules may have touches. *route.Router is one.

@@ -1,0 +1,40 @@
+package config
+
+import (
+	"cmp"
+	"net/url"
+	"slices"
+	"strings"
+)
+
+// readURL reads the URL of a source's read replica, and returns it with its password. The replica
+// inherits the password and the parameters of the primary, so it never gets weaker TLS by omission.
+// password is the value of the source's password key.
+func (o *object) readURL(primary database, password, region, form string, parse func(string) (database, string)) (readURL, readPassword string) {
+	t, ok := o.text("read_url")
+	if !ok {
+		return "", ""
+	}
+	replica, fault := parse(t.value)
+	switch {
+	case fault != "":
+		o.r.report(t.at, "the URL "+fault, form)
+	case replica.password && region != "":
+		o.r.report(t.at, "read_url has a password, but "+awsRegionKey+" is set", "remove the password: IAM authentication uses a generated token instead")
+	}
+	inherited := url.Values{}
+	for name, values := range primary.query {
+		own := []string{"host", "port", "user", "password", "dbname", "target_session_attrs"}
+		if !replica.query.Has(name) && !slices.Contains(own, name) {
+			inherited[name] = values
+		}
+	}
+	base, query, _ := strings.Cut(t.value, "?")
+	// libpq does not decode + as a space.
+	query = strings.Trim(query+"&"+strings.ReplaceAll(inherited.Encode(), "+", "%20"), "&")
+	readURL = strings.TrimSuffix(base+"?"+query, "?")
+	if _, conflict := parse(readURL); conflict != "" { // such as the primary's ssl-ca with tls=required
+		readURL = t.value
+	}
+	return readURL, cmp.Or(replica.secret, password, primary.secret)
+}

@@ -1,0 +1,73 @@
+package database
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+const (
+	replicaFinding = "S40"
+	// replicaTimeout is how long the check waits for the replica to replay the primary's position.
+	replicaTimeout = 5 * time.Second
+)
+
+// checkReplica checks a pipeline's read replica the way a pass uses it. A problem is a warning,
+// because the stores also work without the replica.
+func checkReplica(ctx context.Context, cfg *config.Config, p config.Pipeline) []kafkasync.Finding {
+	if p.Postgres.ReadURL == "" && p.MySQL.ReadURL == "" {
+		return nil
+	}
+	if err := tryReplica(ctx, cfg, p); err != nil {
+		found := kafkasync.FindingOf(replicaFinding, err)
+		found.Severity, found.Why = kafkasync.SeverityWarning, "background passes wait for the replica, and other passes read the primary"
+		return []kafkasync.Finding{found}
+	}
+	return []kafkasync.Finding{{ID: replicaFinding, Severity: kafkasync.SeverityOK, What: "the replica at read_url follows the primary, and runs the stores' queries"}}
+}
+
+func tryReplica(ctx context.Context, cfg *config.Config, p config.Pipeline) error {
+	rules, err := route.NewForStores(cfg.Name, p.Name, p.Rules, p.Encoding)
+	if err != nil {
+		return err
+	}
+	loader, err := NewLoader(cfg, p, rules, func() source.Position { return "" }, slog.New(slog.DiscardHandler))
+	if err != nil {
+		return err
+	}
+	defer loader.Close(ctx)
+	onReplica := func(q source.Query) (source.Documents, error) {
+		return loader.Documents(q).(source.Replicated).OnReplica(ctx, replicaTimeout)
+	}
+	if _, err := onReplica(source.Query{}); err != nil {
+		return err
+	}
+	for _, s := range cfg.Stores {
+		if s.Pipeline != p.Name {
+			continue
+		}
+		documents, err := onReplica(source.Query{Table: s.Table, SQL: s.Query})
+		if err == nil {
+			err = loadFirst(ctx, documents)
+		}
+		if err != nil {
+			return fmt.Errorf("store %s: %w", s.Name, err)
+		}
+	}
+	return nil
+}
+
+// loadFirst loads the document of the table's first row.
+func loadFirst(ctx context.Context, documents source.Documents) error {
+	keys, _, err := documents.Keys(ctx, "", 1)
+	if err != nil {
+		return err
+	}
+	return documents.Load(ctx, keys, func(int, []source.Field, error) error { return nil })
+}

@@ -1,0 +1,142 @@
+package store
+
+import (
+	"context"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+const (
+	// replicaRenewal is how often a scan requires a newer position of its replica, and how often a
+	// scan that reads the primary tries the replica again.
+	replicaRenewal = 30 * time.Second
+	// How long the replica may take to reach that position, for a scan that waits for the replica
+	// and for a scan that can read the primary.
+	maxReplicaLag, maxUrgentReplicaLag = 30 * time.Second, 5 * time.Second
+	// replicaRetry is the pause after a failure, for a scan that waits for the replica.
+	replicaRetry = 5 * time.Second
+	// replicaWarningTTL is how long status shows a failure that no scan has seen again.
+	replicaWarningTTL = 2 * time.Minute
+)
+
+// replicaScan is a scan's use of the read replica. The replica only nominates suspects: they are
+// loaded from the primary before they are counted, written or deleted.
+type replicaScan struct {
+	// mayWait reports whether the scan waits for an unusable replica, instead of reading the
+	// primary.
+	mayWait func() bool
+	reader  *fill // a copy of the fill that loads from the replica; nil after a failure
+	renewAt time.Time
+	used    bool // the scan's count of documents comes partly from the replica
+}
+
+// replicaFailure is the latest failure of a fill's read replica.
+type replicaFailure struct {
+	err error
+	at  time.Time
+}
+
+// compareOn runs a step of the comparison at the scan's pace, on the replica if possible. The step
+// may run several times, and must not write.
+func (s *scan) compareOn(ctx context.Context, step func(from *fill) (rows int, err error)) error {
+	r := &s.replica
+	for replicated, ok := s.fill.documents.(source.Replicated); ok; {
+		waits := r.mayWait()
+		if r.reader == nil && !waits && time.Now().Before(r.renewAt) {
+			break
+		}
+		err := s.renewReplica(ctx, replicated, waits)
+		if err == nil {
+			err = s.pacedQuery(ctx, func() (int, error) { return step(r.reader) })
+		}
+		switch {
+		case ctx.Err() != nil:
+			return context.Cause(ctx)
+		case err == nil:
+			r.used = true
+			s.fill.replicaFailure.Store(nil)
+			return nil
+		}
+		r.reader, r.renewAt = nil, time.Now().Add(replicaRenewal)
+		if s.fill.replicaFailure.Swap(&replicaFailure{err, time.Now()}) == nil {
+			s.fill.store.cfg.Logger.WarnContext(ctx, "the read replica cannot be used", "err", err)
+		}
+		if waits && !wait.For(ctx, replicaRetry) {
+			return context.Cause(ctx)
+		}
+	}
+	return s.pacedQuery(ctx, func() (int, error) { return step(s.fill) })
+}
+
+// renewReplica waits until the replica has replayed the primary's current position, unless the scan
+// has a recent one. A scan's first position is read after the scan began, so the replica cannot
+// hide a change that the scan has to find.
+func (s *scan) renewReplica(ctx context.Context, replicated source.Replicated, waits bool) error {
+	r, f := &s.replica, s.fill
+	if r.reader != nil && time.Now().Before(r.renewAt) {
+		return nil
+	}
+	timeout := maxUrgentReplicaLag
+	if waits {
+		timeout = maxReplicaLag
+	}
+	documents, err := replicated.OnReplica(ctx, timeout)
+	if err != nil {
+		return err
+	}
+	r.reader, r.renewAt = newFill(f.store, &record.Fill{Name: f.name, Definition: f.def}, f.end), time.Now().Add(replicaRenewal)
+	r.reader.documents = documents
+	r.reader.docsPerLoad.Store(f.docsPerLoad.Load())
+	return nil
+}
+
+// replicaWarnings returns the warning for status while the read replica cannot be used.
+func (f *fill) replicaWarnings() []kafkasync.Fault {
+	failure := f.replicaFailure.Load()
+	if failure == nil || time.Since(failure.at) > replicaWarningTTL {
+		return nil
+	}
+	doing, fault := kafkasync.FaultOf(failure.err)
+	what := "background passes are waiting for the read replica, and other passes read the primary: " + doing + fault.Summary()
+	return []kafkasync.Fault{{What: truncateText(what, maxErrorBytes), Fix: fault.Fix}}
+}
+
+// mayWaitForReplica reports whether nothing depends on the pass.
+func (p *pass) mayWaitForReplica() bool {
+	return p.stored.Background() && p.fill.known().Passes.Regular == "" && p.fill.store.answer.Load().Hurry < p.stored.ID
+}
+
+// confirmShrinking counts the documents on the primary before the delete guard withholds a delete.
+// The guard takes each document that the walk has not seen for a pending delete, but the replica
+// may only have lacked the latest inserts.
+func (p *pass) confirmShrinking(ctx context.Context) error {
+	if !p.walked || !p.replica.used {
+		return nil
+	}
+	var deletes, count int64
+	for _, one := range p.suspects {
+		if !one.want.exists {
+			deletes++
+		}
+	}
+	if deletes == 0 || p.mayDelete(deletes, 0) {
+		return nil
+	}
+	for page, first := (tablePage{}), true; first || page.next != ""; first = false {
+		cursor := page.next
+		if err := p.pacedQuery(ctx, func() (int, error) { return page.load(ctx, p.fill, cursor) }); err != nil {
+			return err
+		}
+		for _, one := range page.pairs {
+			if one.want.exists {
+				count++
+			}
+		}
+	}
+	p.progress.Checked, p.replica.used = count, false
+	return nil
+}

@@ -1,0 +1,174 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// replicaFixture adds a read replica to a passFixture. The replica replays only when a scan
+// requires it, so it lags as much as source.Replicated allows.
+type replicaFixture struct {
+	*passFixture
+	replica     *passFixture
+	upAt        time.Time
+	replays     int
+	afterReplay func()
+}
+
+func withReplica(t *testing.T, rows int, test func(*testing.T, *replicaFixture)) {
+	t.Helper()
+	withBackground(t, rows, func(t *testing.T, primary *passFixture) {
+		r := &replicaFixture{passFixture: primary, replica: &passFixture{afterLoad: func() {}}, afterReplay: func() {}}
+		r.fill.documents = r
+		r.fill.store.fills[r.fill.name] = r.fill
+		test(t, r)
+	})
+}
+
+func (r *replicaFixture) OnReplica(context.Context, time.Duration) (source.Documents, error) {
+	if time.Now().Before(r.upAt) {
+		return nil, errors.New("the replica is down")
+	}
+	r.mu.Lock()
+	r.replica.rows, r.replays = maps.Clone(r.rows), r.replays+1
+	r.mu.Unlock()
+	r.afterReplay()
+	return flakyReplica{r.replica, r}, nil
+}
+
+// flakyReplica fails once its fixture's replica is down.
+type flakyReplica struct {
+	source.Documents
+	of *replicaFixture
+}
+
+func (f flakyReplica) Load(ctx context.Context, keys []string, each func(int, []source.Field, error) error) error {
+	if time.Now().Before(f.of.upAt) {
+		return errors.New("the replica is down")
+	}
+	return f.Documents.Load(ctx, keys, each)
+}
+
+func (r *replicaFixture) requestedPass() record.Pass {
+	r.record.Served.RequestPass("a test", source.Commit{})
+	return r.reconcile()
+}
+
+func (r *replicaFixture) warnings() (all string) {
+	var report record.Report
+	r.fill.store.addStatus(&report)
+	for _, w := range report.Warnings {
+		all += w.What
+	}
+	return all
+}
+
+// scans returns each kind of scan, by name.
+func (r *replicaFixture) scans() map[string]func() {
+	return map[string]func(){
+		"background pass":        func() { r.nextPass() },
+		"weekly verification":    func() { r.verifyWeekly() },
+		"requested pass":         func() { r.requestedPass() },
+		"requested verification": func() { r.verify(true) },
+		"regular pass":           func() { r.record.Served.Passes.Regular = "the clock"; r.reconcile() },
+	}
+}
+
+func forEachScan(t *testing.T, test func(t *testing.T, r *replicaFixture, waits bool, scan func())) {
+	for name := range new(replicaFixture).scans() {
+		t.Run(name, func(t *testing.T) {
+			withReplica(t, 3000, func(t *testing.T, r *replicaFixture) {
+				test(t, r, name == "background pass" || name == "weekly verification", r.scans()[name])
+			})
+		})
+	}
+}
+
+func TestReplica_ServesComparisonsAndPrimaryServesRepairs(t *testing.T) {
+	forEachScan(t, func(t *testing.T, r *replicaFixture, _ bool, scan func()) {
+		r.set(0, 1, "new")
+		r.set(1, 2, "")
+		if scan(); r.differences() != 0 || r.replica.loads < 2999 || r.loads == 0 || r.loads > 20 {
+			t.Errorf("got %d differences, %d loads from the replica and %d from the primary, want only the suspects from the primary",
+				r.differences(), r.replica.loads, r.loads)
+		}
+	})
+}
+
+func TestReplica_LagCausesNoWriteAndNoDrift(t *testing.T) {
+	forEachScan(t, func(t *testing.T, r *replicaFixture, _ bool, scan func()) {
+		r.afterReplay = func() {
+			r.set(0, 10, "new")
+			r.set(10, 20, "")
+			r.set(3000, 3010, "inserted")
+			for i := range 20 {
+				r.deliver(i)
+				r.deliver(3000 + i/2)
+			}
+			r.afterReplay, r.writes = func() {}, 0
+		}
+		scan()
+		if v := r.record.Verification; r.writes != 0 || r.record.Served.Drift.Documents != 0 || v != nil && v.Missing+v.Different+v.Extra != 0 {
+			t.Errorf("got %d writes, the drift %+v and the verification %+v, want no finding", r.writes, r.record.Served.Drift, v)
+		}
+	})
+}
+
+func TestReplica_OutageDelaysOnlyScansThatNobodyAwaits(t *testing.T) {
+	forEachScan(t, func(t *testing.T, r *replicaFixture, waits bool, scan func()) {
+		r.set(2999, 3000, "new")
+		warned := make(chan string, 1)
+		r.replica.afterLoad = func() { // after the first page
+			r.upAt, r.replica.afterLoad = time.Now().Add(time.Hour), func() {}
+			time.AfterFunc(time.Minute, func() { warned <- r.warnings() })
+		}
+		scan()
+		if waited := !time.Now().Before(r.upAt); waited != waits || (r.loads < 20) != waits || r.differences() != 0 {
+			t.Errorf("got a wait: %t, %d loads from the primary and %d differences, want a wait: %t", waited, r.loads, r.differences(), waits)
+		}
+		if got := <-warned; !strings.Contains(got, "the replica is down") {
+			t.Errorf("got the warnings %q during the outage, want the replica's error", got)
+		}
+		if wait.For(t.Context(), replicaWarningTTL); r.warnings() != "" {
+			t.Errorf("got the warnings %q after the scan, want none", r.warnings())
+		}
+	})
+}
+
+func TestReplica_LongScanRequiresNewerPositions(t *testing.T) {
+	withReplica(t, 3000, func(t *testing.T, r *replicaFixture) {
+		r.replica.loading = 5 * time.Second
+		if r.requestedPass(); r.replays < 2 {
+			t.Errorf("got %d positions for a pass of several minutes, want more", r.replays)
+		}
+	})
+}
+
+func TestReplica_LagDoesNotTripDeleteGuard(t *testing.T) {
+	withReplica(t, 200, func(t *testing.T, r *replicaFixture) {
+		r.record.Served.Passes.Guard = record.DeleteGuard{Since: time.Now(), Peak: 1000}
+		r.set(0, 1, "")
+		r.afterReplay = func() {
+			r.set(200, 1000, "inserted")
+			for i := 200; i < 1000; i++ {
+				r.deliver(i)
+			}
+		}
+		if got := r.requestedPass(); got.Held != 0 || got.Deleted != 1 {
+			t.Errorf("got %+v, want one delete and no hold", got)
+		}
+		r.afterReplay = func() {}
+		r.set(0, 1000, "")
+		if got := r.requestedPass(); got.Held != 999 {
+			t.Errorf("got %+v for an emptied table, want all deletes withheld", got)
+		}
+	})
+}

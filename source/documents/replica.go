@@ -1,0 +1,161 @@
+package documents
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// replayTimeout is how long one connection may wait for its replica. The connection is then closed,
+// so that a load balancer can choose another replica.
+const replayTimeout = time.Second
+
+// Replica holds the database-specific functions for a read replica.
+type Replica[C Conn] struct {
+	Connect func(ctx context.Context) (C, error)
+	// Mark returns a position of the primary that includes every visible commit, and that a healthy
+	// replica reaches without further writes by the application.
+	Mark func(primary C, ctx context.Context) (source.Position, error)
+	// Replayed returns the position up to which a replica's sessions see all commits, and whether
+	// that position includes the mark.
+	Replayed func(replica C, ctx context.Context, mark source.Position) (at source.Position, reached bool, err error)
+	// Contains reports whether a replica's position is in the primary's history.
+	Contains func(primary C, ctx context.Context, at source.Position) (bool, error)
+	// DivergedFix is the fix for a replica whose position is not in the primary's history.
+	DivergedFix string
+}
+
+var (
+	errBehind   = errors.New("the replica is too far behind the primary")
+	errDiverged = errors.New("the replica is not in the primary's history: the server was promoted, " +
+		"has writes of its own, or replicates another primary")
+)
+
+// newReplicaLoader returns the pool of connections to the read replica.
+func newReplicaLoader[C Conn](db Database[C]) *Loader[C] {
+	return New(Database[C]{
+		Connect:  func(ctx context.Context, _ source.Position) (C, error) { return db.Replica.Connect(ctx) },
+		Explain:  func(err error) error { return db.Replica.explain(db.Explain(err)) },
+		Selector: db.Selector,
+	}, func() source.Position { return "" })
+}
+
+// explain attributes an error to the replica. The sources word their errors for the key url.
+func (r *Replica[C]) explain(err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, errBehind):
+		return &kafkasync.Fault{What: "read_url", Err: errBehind, Fix: "check that replication is running, and reduce its lag"}
+	case errors.Is(err, errDiverged):
+		return &kafkasync.Fault{What: "read_url", Err: errDiverged, Fix: r.DivergedFix}
+	}
+	doing, fault := kafkasync.FaultOf(err)
+	rename := strings.NewReplacer(".url", ".read_url")
+	fault.What, fault.Fix = "read_url: "+rename.Replace(doing+fault.What), rename.Replace(fault.Fix)
+	return &fault
+}
+
+// replicated implements source.Replicated.
+type replicated[C Conn] struct{ *documents[C] }
+
+// OnReplica implements source.Replicated.
+func (d replicated[C]) OnReplica(ctx context.Context, timeout time.Duration) (source.Documents, error) {
+	var mark source.Position
+	err := d.Use(ctx, func(ctx context.Context, primary C) (err error) {
+		mark, err = d.db.Replica.Mark(primary, ctx)
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("reading the primary's position for read_url: %w", err)
+	}
+	admit := func(ctx context.Context, replica C) error { return d.awaitReplayed(ctx, replica, mark) }
+	limited, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("the replica has not responded within %s", timeout))
+	defer cancel()
+	var refusal error // says more than the timeout
+	for {
+		err := d.replica.Use(limited, func(ctx context.Context, replica C) error {
+			err := admit(ctx, replica)
+			if isRefusal(err) {
+				refusal = err
+			}
+			return err
+		})
+		switch {
+		case err == nil:
+			onReplica := &documents[C]{Loader: d.replica, query: d.query, admit: admit}
+			onReplica.maxBatch.Store(maxKeys)
+			return onReplica, nil
+		case refusal != nil && limited.Err() != nil:
+			return nil, d.replica.db.Explain(refusal)
+		case !isRefusal(err):
+			return nil, err
+		}
+	}
+}
+
+// isRefusal reports whether err rejects a replica's position, which a later attempt may accept.
+func isRefusal(err error) bool { return errors.Is(err, errBehind) || errors.Is(err, errDiverged) }
+
+// awaitReplayed returns nil once a replica's position lies between the mark and the primary's
+// current position. A replica can also be ahead for a moment, because MySQL sends a transaction
+// before it commits.
+func (l *Loader[C]) awaitReplayed(ctx context.Context, replica C, mark source.Position) error {
+	for pause, began := 10*minPollInterval, time.Now(); ; pause = min(2*pause, maxPollInterval) {
+		at, reached, err := l.db.Replica.Replayed(replica, ctx, mark)
+		if err != nil {
+			return err
+		}
+		last := time.Since(began) >= replayTimeout
+		if reached || last {
+			var contained bool
+			err := l.Use(ctx, func(ctx context.Context, primary C) (err error) {
+				contained, err = l.db.Replica.Contains(primary, ctx, at)
+				return err
+			})
+			switch {
+			case err != nil:
+				return fmt.Errorf("comparing the replica's position with the primary: %w", err)
+			case contained && reached:
+				return nil
+			case contained:
+				return errBehind
+			case last:
+				return errDiverged
+			}
+		}
+		if !wait.For(ctx, pause) {
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// admitted returns do, preceded by the check of a replica's connection. The check precedes every
+// statement: a new connection may reach another replica, and a promotion keeps connections open.
+func (d *documents[C]) admitted(do func(context.Context, *pooledConn[C]) error) func(context.Context, *pooledConn[C]) error {
+	if d.admit == nil {
+		return do
+	}
+	return func(ctx context.Context, k *pooledConn[C]) error {
+		if err := d.admit(ctx, k.conn); err != nil {
+			return err
+		}
+		return do(ctx, k)
+	}
+}
+
+// use is Loader.use with the check of a replica.
+func (d *documents[C]) use(ctx context.Context, do func(context.Context, *pooledConn[C]) error) error {
+	return d.Loader.use(ctx, d.admitted(do))
+}
+
+// useFor is Loader.useFor with the check of a replica.
+func (d *documents[C]) useFor(ctx context.Context, keys int, do func(context.Context, *pooledConn[C]) error) error {
+	return d.Loader.useFor(ctx, keys, d.admitted(do))
+}

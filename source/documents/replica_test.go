@@ -1,0 +1,213 @@
+package documents_test
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql"
+	"github.com/kafkasync/kafkasync/source/postgres"
+)
+
+// balancer is a TCP load balancer, which sends each new connection to the next of its servers.
+type balancer struct {
+	addr string
+
+	mu      sync.Mutex
+	servers []string
+	clients []net.Conn
+}
+
+func startBalancer(t *testing.T, servers ...string) *balancer {
+	t.Helper()
+	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	must(t, err)
+	b := &balancer{addr: listener.Addr().String(), servers: servers}
+	var all sync.WaitGroup
+	t.Cleanup(func() { _ = listener.Close(); b.route(); all.Wait() })
+	all.Go(func() {
+		for client, err := listener.Accept(); err == nil; client, err = listener.Accept() {
+			conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", b.next(client))
+			if err != nil {
+				_ = client.Close()
+				continue
+			}
+			all.Go(func() { _, _ = io.Copy(conn, client); _ = conn.Close() })
+			all.Go(func() { _, _ = io.Copy(client, conn); _ = client.Close() })
+		}
+	})
+	return b
+}
+
+// next returns "" if there is no server.
+func (b *balancer) next(client net.Conn) string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.clients = append(b.clients, client); len(b.servers) == 0 {
+		return ""
+	}
+	b.servers = append(b.servers[1:], b.servers[0])
+	return b.servers[len(b.servers)-1]
+}
+
+// route replaces the servers, and closes all connections.
+func (b *balancer) route(servers ...string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, client := range b.clients {
+		_ = client.Close()
+	}
+	b.servers, b.clients = servers, nil
+}
+
+// withReadURL returns the documents of a query on table t, for a source with a read replica.
+func (db database) withReadURL(t *testing.T, readURL, sql string) source.Replicated {
+	t.Helper()
+	router, err := route.New("shop", []route.Rule{{Match: db.table("*")}}, route.Encoding{})
+	must(t, err)
+	var s loadable
+	if log := slog.New(slog.DiscardHandler); db.kind == pg {
+		s, err = postgres.New(postgres.Config{URL: db.url(), ReadURL: readURL, Slot: "s", Publication: "p"}, postgres.Options{Selector: router, Logger: log})
+	} else {
+		s, err = mysql.New(mysql.Config{Flavour: db.kind, URL: db.url(), ReadURL: readURL, ServerID: 9000}, mysql.Options{Selector: router, Logger: log})
+	}
+	must(t, err)
+	l := s.NewLoader(func() source.Position { return "" })
+	t.Cleanup(func() { l.Close(context.Background()) })
+	return l.Documents(source.Query{Table: db.table("t"), SQL: sql}).(source.Replicated)
+}
+
+func (db database) url() string { return db.server.URL(db.either(db.name, "")) }
+
+// pauseReplay stops a replica from applying changes.
+func (db database) pauseReplay(t *testing.T) {
+	t.Helper()
+	db.run(t, db.either("SELECT pg_wal_replay_pause(); DO $$ BEGIN WHILE pg_get_wal_replay_pause_state() <> 'paused' LOOP END LOOP; END $$",
+		"STOP REPLICA SQL_THREAD"))
+}
+
+func onReplica(t *testing.T, d source.Replicated) source.Documents {
+	t.Helper()
+	replica, err := d.OnReplica(t.Context(), time.Minute)
+	must(t, err)
+	return replica
+}
+
+// wantRefused checks that neither statement of a scan runs.
+func wantRefused(t *testing.T, d source.Documents, why string) {
+	t.Helper()
+	if got, err := load(t.Context(), d, "1"); err == nil || !strings.Contains(err.Error(), why) || got[0] != "none" {
+		t.Errorf("got %s and %v, want the error %q", got, err, why)
+	}
+	if got, _, err := d.Keys(t.Context(), "", 1); err == nil || !strings.Contains(err.Error(), why) {
+		t.Errorf("got the keys %s and %v, want the error %q", got, err, why)
+	}
+}
+
+func wantUnusable(t *testing.T, d source.Replicated, why string) {
+	t.Helper()
+	devtest.Until(t, time.Minute, "a response of the replica", func() bool {
+		_, err := d.OnReplica(t.Context(), 1500*time.Millisecond)
+		if err != nil && strings.Contains(err.Error(), "has not responded") {
+			return false
+		}
+		if err == nil || !strings.Contains(err.Error(), why) {
+			t.Errorf("got %v, want the error %q", err, why)
+		}
+		return true
+	})
+}
+
+const behind, diverged = "too far behind", "not in the primary's history"
+
+func TestOnReplica_ReadsOnlyFromCurrentReplicaOfPrimary(t *testing.T) {
+	onAll(t, func(t *testing.T, unrelated database) {
+		p := newReplicaPair(t, unrelated.kind, nil)
+		server, promote := p.replica()
+		replica, front := database{p.kind, server, p.name}, startBalancer(t, server.Addr())
+		d := p.withReadURL(t, strings.Replace(replica.url(), server.Addr(), front.addr, 1),
+			"SELECT id, v, "+p.either("inet_server_port()", "@@port")+" AS port FROM "+p.table("t"))
+		document := func(v string, from database) string {
+			_, port, _ := net.SplitHostPort(from.server.Addr())
+			return fmt.Sprintf(`{"id":1,"v":%q,"port":%s}`, v, port)
+		}
+		p.run(t, p.either("SET synchronous_commit = off; ", "")+"UPDATE t SET v = 'new'")
+		wantDocuments(t, onReplica(t, d), "1", document("new", replica))
+		wantDocuments(t, d.(source.Documents), "1", document("new", p.database))
+		listed := p.withReadURL(t, strings.Replace(replica.url(), server.Addr(), server.Addr()+","+p.server.Addr(), 1), "SELECT id, v, "+
+			p.either("inet_server_port()", "@@port")+" AS port FROM "+p.table("t"))
+		wantDocuments(t, onReplica(t, listed), "1", document("new", replica))
+		wantUnusable(t, p.withReadURL(t, unrelated.url(), ""), diverged)
+
+		replica.pauseReplay(t)
+		p.run(t, "UPDATE t SET v = 'newer'")
+		wantUnusable(t, d, behind)
+		// The primary stands in for a second, current replica.
+		front.route(server.Addr(), p.server.Addr())
+		scan := onReplica(t, d)
+		wantDocuments(t, scan, "1", document("newer", p.database))
+		front.route(server.Addr())
+		wantRefused(t, scan, behind)
+		front.route()
+		wantUnusable(t, d, "read_url")
+
+		front.route(server.Addr())
+		replica.run(t, p.either("SELECT pg_wal_replay_resume()", "START REPLICA SQL_THREAD"))
+		scan = onReplica(t, d)
+		wantDocuments(t, scan, "1", document("newer", replica))
+		must(t, promote(t.Context()))
+		replica.run(t, "UPDATE t SET v = 'promoted'")
+		wantRefused(t, scan, diverged)
+		wantUnusable(t, d, diverged)
+	})
+}
+
+// An idle server does not send the WAL of an open transaction by itself.
+func TestOnReplica_DoesNotWaitForUnflushedWAL(t *testing.T) {
+	t.Parallel()
+	p := newReplicaPair(t, pg, nil)
+	server, _ := p.replica()
+	d := p.withReadURL(t, server.URL(p.name), "")
+	open, err := pgx.Connect(t.Context(), p.url())
+	must(t, err)
+	defer func() { _ = open.Close(t.Context()) }()
+	onReplica(t, d)
+	for id := range 3 { // the background writer flushes the WAL every 15 seconds
+		_, err = open.Exec(t.Context(), fmt.Sprintf("BEGIN; INSERT INTO t VALUES (%d, 'uncommitted')", id+2))
+		must(t, err)
+		_, err = d.OnReplica(t.Context(), 10*time.Second)
+		must(t, err)
+	}
+}
+
+func TestOnReplica_RecoveryConflictRejectsNoDocument(t *testing.T) {
+	t.Parallel()
+	p := newReplicaPair(t, pg, nil)
+	server, _ := p.replica()
+	replica := database{pg, server, p.name}
+	replica.run(t, "ALTER SYSTEM SET max_standby_streaming_delay = 0", "SELECT pg_reload_conf()")
+	scan := onReplica(t, p.withReadURL(t, replica.url(), "SELECT id, v FROM t WHERE v = 'new' OR pg_sleep(4)::text = ''"))
+	var loading sync.WaitGroup
+	defer loading.Wait()
+	loading.Go(func() {
+		// The retry on a new connection may still find the table locked.
+		if got, err := load(t.Context(), scan, "1"); err == nil && got[0] != `{"id":1,"v":"new"}` || strings.HasPrefix(got[0], "refused") {
+			t.Errorf("got %s and %v, want the new row or an error", got, err)
+		}
+	})
+	devtest.Until(t, time.Minute, "the query on the standby", func() bool {
+		return server.Exec(t.Context(), p.name, "SELECT 1 / count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'") == nil
+	})
+	p.run(t, "BEGIN; LOCK t; UPDATE t SET v = 'new'; COMMIT")
+}

@@ -1,0 +1,79 @@
+package mysql
+
+import (
+	"context"
+	"sync"
+
+	"github.com/kafkasync/kafkasync/internal/lib/gtid"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/documents"
+	"github.com/kafkasync/kafkasync/source/faults"
+)
+
+// readReplica returns the functions for Config.ReadURL, or nil if it is not set.
+func (s *Source) readReplica() *documents.Replica[*documentConn] {
+	if s.cfg.ReadURL == "" {
+		return nil
+	}
+	open := sync.OnceValues(func() (*Source, error) {
+		cfg := s.cfg
+		cfg.URL, cfg.Password = cfg.ReadURL, cfg.ReadPassword
+		replica, err := New(cfg, Options{Pipeline: s.pipeline, Application: s.application, Selector: s.selector, Logger: s.log})
+		if err == nil {
+			replica.isReadReplica = true
+		}
+		return replica, err
+	})
+	return &documents.Replica[*documentConn]{
+		Connect: func(ctx context.Context) (*documentConn, error) {
+			replica, err := open()
+			if err != nil {
+				return nil, err
+			}
+			return replica.connectToLoad(ctx, "")
+		},
+		Mark: (*documentConn).mark, Replayed: (*documentConn).replayed, Contains: (*documentConn).contains,
+		DivergedFix: "point read_url at a replica of the primary that has no errant transactions (GTIDs that the primary lacks)",
+	}
+}
+
+// mark implements documents.Replica.Mark.
+func (c *documentConn) mark(ctx context.Context) (source.Position, error) {
+	if !c.session.server.gtid {
+		return "", faults.Wait("the primary assigns no GTIDs, so a replica's position cannot be checked", "set gtid_mode to ON, or remove read_url")
+	}
+	at, err := c.session.currentPosition(ctx, c.source.mariaDB())
+	return at.encode(), err
+}
+
+// replayed implements documents.Replica.Replayed. MariaDB's gtid_current_pos includes the replica's
+// own writes, and needs no binlog.
+func (c *documentConn) replayed(ctx context.Context, mark source.Position) (source.Position, bool, error) {
+	at, err := parsePosition(mark)
+	if err != nil {
+		return "", false, err
+	}
+	own, variable := position{kind: at.kind}, "gtid_executed"
+	if c.source.mariaDB() {
+		variable = "gtid_current_pos"
+	}
+	rows, err := c.session.queryStrings(ctx, "reading the replica's GTIDs", "SELECT @@global."+variable)
+	switch {
+	case err != nil:
+		return "", false, err
+	case c.source.mariaDB():
+		own.maria, err = gtid.ParseMariaPosition(rows[0][0])
+	default:
+		own.set, err = gtid.ParseSet(rows[0][0])
+	}
+	return own.encode(), own.reached(at), classify(err, "parsing "+variable)
+}
+
+// contains implements documents.Replica.Contains.
+func (c *documentConn) contains(ctx context.Context, replayed source.Position) (bool, error) {
+	at, err := parsePosition(replayed)
+	if err != nil {
+		return false, err
+	}
+	return c.session.contains(ctx, c.source.mariaDB(), at)
+}

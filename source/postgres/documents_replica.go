@@ -1,0 +1,104 @@
+package postgres
+
+import (
+	"context"
+	"sync"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/documents"
+)
+
+// readReplica returns the functions for Config.ReadURL, or nil if it is not set.
+func (s *Source) readReplica() *documents.Replica[*documentConn] {
+	if s.cfg.ReadURL == "" {
+		return nil
+	}
+	settings := sync.OnceValues(s.replicaConfig)
+	return &documents.Replica[*documentConn]{
+		Connect: func(ctx context.Context) (*documentConn, error) {
+			conn, err := settings()
+			if err != nil {
+				return nil, err
+			}
+			reader, err := s.readDocuments(ctx, conn.Copy())
+			return &documentConn{pageReader: reader}, err
+		},
+		Mark: (*documentConn).mark, Replayed: (*documentConn).replayed, Contains: (*documentConn).contains,
+		DivergedFix: "point read_url at the same database on a physical standby of the primary; after a failover, " +
+			"wait for the standby's next restartpoint, or grant pg_read_all_stats to the role",
+	}
+}
+
+func (s *Source) replicaConfig() (*pgx.ConnConfig, error) {
+	conn, err := connConfig(Config{URL: s.cfg.ReadURL, Password: s.cfg.ReadPassword, AWSRegion: s.cfg.AWSRegion}, s.application)
+	if err != nil {
+		return nil, err
+	}
+	// Of several hosts, connConfig would choose the primary.
+	asWritten, err := pgconn.ParseConfig(s.cfg.ReadURL)
+	if err != nil {
+		return nil, classify(err, "reading source.postgres.url")
+	}
+	conn.ValidateConnect = withSessionSettings(asWritten.ValidateConnect)
+	return conn, nil
+}
+
+// visiblePositionSQL returns a walPosition that includes all visible commits. Its system also
+// identifies the database.
+//
+// No function returns a standby's timeline. The WAL receiver shows it only to pg_read_all_stats,
+// and the control file can lag until the next restartpoint.
+const visiblePositionSQL = `SELECT (SELECT system_identifier FROM pg_control_system()) || '-' ||
+	(SELECT oid FROM pg_database WHERE datname = current_database()) || ':' ||
+	CASE WHEN pg_is_in_recovery() THEN greatest((SELECT received_tli FROM pg_stat_wal_receiver),
+			(SELECT timeline_id FROM pg_control_checkpoint()), (SELECT min_recovery_end_timeline FROM pg_control_recovery()))
+		|| ':' || pg_last_wal_replay_lsn()
+	ELSE ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int || ':' || pg_current_wal_insert_lsn() END`
+
+func (c *documentConn) visiblePosition(ctx context.Context) (walPosition, error) {
+	row, err := queryRow(ctx, c.conn.PgConn(), visiblePositionSQL, 1)
+	if err != nil {
+		return walPosition{}, classify(err, "reading the server's WAL position")
+	}
+	return parsePosition(source.Position(row[0]))
+}
+
+// mark implements documents.Replica.Mark. The flush LSN would omit asynchronous commits. But an
+// idle server sends WAL up to its insert LSN only with the next commit, so mark allocates a
+// transaction ID, whose commit waits for neither the disk nor a standby.
+func (c *documentConn) mark(ctx context.Context) (source.Position, error) {
+	at, err := c.visiblePosition(ctx)
+	if err != nil {
+		return "", err
+	}
+	_, err = c.conn.Exec(ctx, "SELECT pg_current_xact_id() WHERE pg_current_wal_flush_lsn() < pg_current_wal_insert_lsn()")
+	return at.position(), classify(err, "flushing the WAL")
+}
+
+// replayed implements documents.Replica.Replayed.
+func (c *documentConn) replayed(ctx context.Context, mark source.Position) (source.Position, bool, error) {
+	wanted, err := parsePosition(mark)
+	if err != nil {
+		return "", false, err
+	}
+	at, err := c.visiblePosition(ctx)
+	return at.position(), at.includes(wanted), err
+}
+
+// contains implements documents.Replica.Contains.
+func (c *documentConn) contains(ctx context.Context, replayed source.Position) (bool, error) {
+	at, err := parsePosition(replayed)
+	if err != nil {
+		return false, err
+	}
+	own, err := c.visiblePosition(ctx)
+	return own.includes(at), err
+}
+
+// includes reports whether other is at or before p, on the same timeline.
+func (p walPosition) includes(other walPosition) bool {
+	return p.system == other.system && p.timeline == other.timeline && p.lsn >= other.lsn
+}
