@@ -25,6 +25,8 @@ type standbyServer struct {
 	catchUp  func() // waits until it has caught up, including the slot on Postgres 17 and later
 	promote  func() // stops replication and accepts writes
 	takeOver func() // kills the primary and points the address at this server
+	url      string
+	exec     func(sql string)
 }
 
 // onEachDatabase runs a test in parallel on the given Postgres version, MySQL and MariaDB.
@@ -88,6 +90,8 @@ func newPostgresFailoverDB(t *testing.T, version string) *failoverDB {
 				must(t, standby.WaitReplayed(t.Context(), query[string](t, old.URL("shop"), "SELECT pg_current_wal_flush_lsn()::text")))
 			},
 			promote: func() { must(t, standby.Promote(t.Context())) },
+			url:     standby.URL("shop"),
+			exec:    func(sql string) { execute(t, standby.URL("shop"), sql) },
 			takeOver: func() {
 				must(t, old.Kill())
 				primary.Store(standby)
@@ -125,6 +129,8 @@ func newMySQLFailoverDB(t *testing.T, flavour string) *failoverDB {
 			},
 			promote:  func() { must(t, replica.Promote(t.Context())) },
 			takeOver: func() { must(t, old.Kill()); primary.Store(replica) },
+			url:      replica.URL(""),
+			exec:     func(sql string) { executeMySQL(t, replica, "shop", sql) },
 		}
 	}
 	return l

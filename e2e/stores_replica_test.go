@@ -1,0 +1,108 @@
+package e2e_test
+
+import (
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+
+	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+)
+
+const replicaQuery = "SELECT id, name AS text FROM products"
+
+// replicaSite is a Redis store whose pipeline has a read replica.
+type replicaSite struct {
+	*storeSite
+	db      *failoverDB
+	flavour string
+	replica *standbyServer
+	cache   *goredis.Client
+}
+
+// An unrelated server and a load balancer: TestOnReplica_ReadsOnlyFromCurrentReplicaOfPrimary.
+func TestReadURL_TakesScansAndCausesNoWrongWrite(t *testing.T) {
+	t.Parallel()
+	onEachDatabase(t, devtest.Version(), func(t *testing.T, flavour string, db *failoverDB) {
+		db.exec("CREATE TABLE products (id BIGINT PRIMARY KEY, name TEXT); INSERT INTO products VALUES " +
+			thousandRows(func(int) string { return "repeat('x', 2000)" }))
+		s := &replicaSite{storeSite: newStoreSiteOn(t, "embedded", db.sourceDB, productsRule), db: db, flavour: flavour, replica: db.standby()}
+		s.plain = regexp.MustCompile(`\b(postgres|mysql|mariadb): \{`).ReplaceAllString(s.plain, fmt.Sprintf("${0}read_url: %q, ", s.replica.url))
+		var target string
+		s.cache, target = ownCache(t)
+		s.run(replicaQuery, map[string]string{"cache": target})
+		s.mustRun(t, "store", "wait", "cache", "--timeout", "110s")
+		s.wantCheck("the replica at read_url follows the primary")
+		s.verifiesOnReplica()
+
+		s.replica.exec(s.either("SELECT pg_wal_replay_pause()", "STOP REPLICA SQL_THREAD"))
+		s.repairsWhatReplicaLacks(1, "too far behind")
+
+		s.replica.exec(s.either("SELECT pg_wal_replay_resume()", "START REPLICA SQL_THREAD"))
+		s.replica.promote()
+		s.replica.exec("DELETE FROM products WHERE id > 100; UPDATE products SET name = 'promoted' WHERE id > 10")
+		s.repairsWhatReplicaLacks(2, "not in the primary's history")
+		s.wantCheck("not in the primary's history")
+	})
+}
+
+func (s *replicaSite) either(postgres, others string) string {
+	if s.flavour == "postgres" {
+		return postgres
+	}
+	return others
+}
+
+func (s *replicaSite) wantCheck(text string) {
+	s.t.Helper()
+	if out, _, _ := s.command(s.t, "check"); contains("check", oneLine(out), "S30", text) != "" {
+		s.t.Errorf("got this result of check, want %q:\n%s", text, out)
+	}
+}
+
+// rowsRead estimates how many products the primary has read.
+func (s *replicaSite) rowsRead() int {
+	status := map[string]string{"mysql": "performance_schema", "mariadb": "information_schema"}[s.flavour] + ".global_status"
+	if s.flavour == "postgres" { // a session reports its statistics when it ends
+		s.db.exec("SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE application_name LIKE '% stores'")
+	}
+	rows, err := s.db.rows(s.t.Context(), s.either("SELECT 1::bigint, (idx_tup_fetch + seq_tup_read)::text FROM pg_stat_user_tables WHERE relname = 'products'",
+		"SELECT 1, CAST(VARIABLE_VALUE DIV 2000 AS CHAR) FROM "+status+" WHERE VARIABLE_NAME = 'BYTES_SENT'"))
+	must(s.t, err)
+	n, err := strconv.Atoi(rows[1])
+	must(s.t, err)
+	return n
+}
+
+func (s *replicaSite) verifiesOnReplica() {
+	before := s.rowsRead()
+	s.replica.catchUp()
+	s.mustRun(s.t, "store", "verify", "cache")
+	if read := s.rowsRead() - before; read > 500 {
+		s.t.Errorf("got %d rows from the primary for a verification of 1000 documents, want them from the replica", read)
+	}
+}
+
+// repairsWhatReplicaLacks makes a document stale, and equal to the replica's row.
+func (s *replicaSite) repairsWhatReplicaLacks(id int, why string) {
+	t, key := s.t, "p:"+strconv.Itoa(id)
+	old, err := s.cache.Get(t.Context(), key).Result()
+	must(t, err)
+	s.db.exec(fmt.Sprintf("UPDATE products SET name = 'new' WHERE id = %d; INSERT INTO products (id, name) VALUES (%d, 'new')", id, 1000+id))
+	s.mustRun(t, "store", "wait", "cache")
+	must(t, s.cache.Set(t.Context(), key, old, 0).Err())
+	s.db.exec(fmt.Sprintf("ALTER TABLE products ADD COLUMN unused%d INT", id)) // requests a pass
+	s.mustRun(t, "store", "wait", "cache", "--strict", "--timeout", "110s")
+	want, err := s.db.rows(t.Context(), replicaQuery)
+	must(t, err)
+	if problem := firstDifference(cachedTexts(t, s.cache, "p:", 1010), want); problem != "" {
+		t.Errorf("with a replica that is %s: %.200s", why, problem)
+	}
+	s.awaitStores(t, "a warning that the replica is "+why, func(all []api.Store) bool {
+		return all[0].Drift == nil && strings.Contains(fmt.Sprint(all[0].Warnings), why)
+	})
+}
