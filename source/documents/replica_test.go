@@ -14,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
@@ -210,4 +211,15 @@ func TestOnReplica_RecoveryConflictRejectsNoDocument(t *testing.T) {
 		return server.Exec(t.Context(), p.name, "SELECT 1 / count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'") == nil
 	})
 	p.run(t, "BEGIN; LOCK t; UPDATE t SET v = 'new'; COMMIT")
+}
+
+func TestOnReplica_NeedsNoBinlogOnReplica(t *testing.T) {
+	t.Parallel()
+	p := newReplicaPair(t, mysql.MariaDB, nil)
+	server, err := p.server.(*devstack.MySQL).Replica(t.Context(), devstack.MySQLConfig{Settings: map[string]string{"skip_log_bin": "1"}})
+	must(t, err)
+	t.Cleanup(func() { _ = server.Close() })
+	p.run(t, "UPDATE t SET v = 'new'")
+	d := p.withReadURL(t, server.URL(""), "SELECT id, v, @@log_bin + 0 AS binlog FROM "+p.table("t"))
+	wantDocuments(t, onReplica(t, d), "1", `{"id":1,"v":"new","binlog":0}`)
 }
