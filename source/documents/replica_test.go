@@ -223,3 +223,25 @@ func TestOnReplica_NeedsNoBinlogOnReplica(t *testing.T) {
 	d := p.withReadURL(t, server.URL(""), "SELECT id, v, @@log_bin + 0 AS binlog FROM "+p.table("t"))
 	wantDocuments(t, onReplica(t, d), "1", `{"id":1,"v":"new","binlog":0}`)
 }
+
+func TestOnReplica_RefusesStandbyOnAnotherTimeline(t *testing.T) {
+	t.Parallel()
+	p := newReplicaPair(t, pg, nil)
+	p.run(t, "CREATE ROLE reader LOGIN", "GRANT SELECT ON t TO reader")
+	sibling, promote := p.replica()
+	cascaded, err := sibling.(*devstack.Postgres).Standby(t.Context(), devstack.PostgresConfig{})
+	must(t, err)
+	t.Cleanup(func() { _ = cascaded.Close() })
+	d := p.withReadURL(t, strings.Replace(cascaded.URL(p.name), "//postgres@", "//reader@", 1), "SELECT id, current_user::text AS role FROM t")
+	wantDocuments(t, onReplica(t, d), "1", `{"id":1,"role":"reader"}`)
+
+	p.run(t, "GRANT pg_read_all_stats TO reader")
+	scan := onReplica(t, d)
+	must(t, promote(t.Context()))
+	must(t, sibling.Exec(t.Context(), p.name, "UPDATE t SET v = 'promoted'"))
+	devtest.Until(t, time.Minute, "the new timeline", func() bool {
+		return cascaded.Exec(t.Context(), p.name, "SELECT 1 / count(*) FROM t WHERE v = 'promoted'") == nil
+	})
+	p.run(t, "INSERT INTO t SELECT n, 'passes the LSN of the standby' FROM generate_series(2, 10000) n")
+	wantRefused(t, scan, diverged)
+}
