@@ -59,7 +59,7 @@ func (s *replicaSite) either(postgres, others string) string {
 
 func (s *replicaSite) wantCheck(text string) {
 	s.t.Helper()
-	if out, _, _ := s.command(s.t, "check"); contains("check", oneLine(out), "S30", text) != "" {
+	if out, _, _ := s.command(s.t, "check"); contains("check", oneLine(out), "S40", text) != "" {
 		s.t.Errorf("got this result of check, want %q:\n%s", text, out)
 	}
 }
