@@ -126,9 +126,9 @@ func TestEmbeddedBroker_BoundsMemoryAndDisk(t *testing.T) {
 
 // The test prints the times of docs/embedded.md, and asserts none of them. With -run NAME/load it
 // ends after the initial load.
-func TestEmbeddedBroker_ResendsAllRowsAfterRestart(t *testing.T) {
+func TestEmbeddedBroker_RepairsLargeStoreAfterKill(t *testing.T) {
 	tier.Set(t, tier.Soak)
-	rows := envInt(t, "E2E_RESEND_ROWS", 50_000)
+	rows := envInt(t, "E2E_REPAIR_ROWS", 50_000)
 	devtest.Need(t, devstack.ComponentOpenSearch)
 	// as in the benchmarks
 	engine, err := devstack.StartOpenSearchWith(t.Context(), "-Xms1g -Xmx1g")
@@ -140,7 +140,7 @@ func TestEmbeddedBroker_ResendsAllRowsAfterRestart(t *testing.T) {
 	s, _ := newNarrowTableSite(t, rows, fmt.Sprintf("opensearch: {url: %q, index: %s}", search.url, search.alias))
 	began, n := time.Now(), s.start(t)
 	// A load is complete once the index has had the given number of writes and the store has
-	// finished its sweep.
+	// finished its sweep or its pass.
 	await := func(t *testing.T, writes int) {
 		eventually(t, time.Hour, func() string {
 			sleep(t, 250*time.Millisecond)
@@ -158,14 +158,17 @@ func TestEmbeddedBroker_ResendsAllRowsAfterRestart(t *testing.T) {
 		t.Logf("%d rows in %.1f s, %.0f rows/s: %s", rows, took.Seconds(), float64(rows)/took.Seconds(), n.usage(t))
 	}
 	t.Run("load", func(t *testing.T) { await(t, rows) })
-	t.Run("resend", func(t *testing.T) {
+	t.Run("repair", func(t *testing.T) {
 		loaded, err := search.writes(t.Context())
 		if err != nil {
-			t.Fatalf("the resend needs the subtest load: %v", err)
+			t.Fatalf("the repair needs the subtest load: %v", err)
 		}
 		n.kill(t)
 		began, n = time.Now(), s.start(t)
-		await(t, loaded+rows)
+		await(t, loaded)
+		if got, err := search.writes(t.Context()); err != nil || got != loaded {
+			t.Errorf("got %d writes, %v, want none", got-loaded, err)
+		}
 	})
 }
 

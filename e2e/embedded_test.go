@@ -18,6 +18,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/status/health"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
@@ -47,7 +48,7 @@ func newEmbeddedFixture(t *testing.T, f flavour) *embeddedFixture {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The pipeline has backfill: off, which must not keep a restart from resending the rows.
+	// The pipeline has backfill: off, which must not keep a restart from repairing the stores.
 	w.site = newSite(t, f, "embedded", db.pipeline(fmt.Sprintf(storeRules, db.schema, topic)))
 	w.site.addToken(t)
 	var stores strings.Builder
@@ -150,9 +151,10 @@ func TestEmbeddedBroker_StoresSurviveKillsAndMoveToKafka(t *testing.T) {
 	// deletes, does not wait for an operator.
 	w.lose("id >= 1000")
 	w.restart()
-	w.site.awaitStores(t, "that the sweeps wait", func(stores []api.Store) bool {
+	w.site.awaitStores(t, "that the deletes are withheld", func(stores []api.Store) bool {
 		return len(stores) == 3 && !slices.ContainsFunc(stores, func(s api.Store) bool {
-			return s.Name == "cache" && s.State != api.StoreFollowing || s.Name != "cache" && !strings.Contains(s.Error, "not deleted yet")
+			held := strings.Contains(fmt.Sprint(health.ProblemsOf(&s)), "not deleted yet")
+			return held != (s.Name != "cache") || s.Name != "app" && s.State != api.StoreFollowing
 		})
 	})
 	if docs, err := w.search.all(t.Context()); err != nil || docs["2999"] == nil {

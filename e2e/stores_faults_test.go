@@ -224,25 +224,33 @@ func (w *storeCluster) awaitEqual(after string) {
 	w.t.Helper()
 	eventually(w.t, 5*time.Minute, func() string {
 		sleep(w.t, 200*time.Millisecond)
-		rows, err := w.db.rows(w.t.Context(), w.query)
-		if err != nil {
-			return err.Error()
-		}
-		want := map[string]map[string]any{}
-		for id, text := range rows {
-			want[strconv.FormatInt(id, 10)] = map[string]any{"id": float64(id), "text": text}
-		}
-		for name, all := range map[string]func(context.Context) (map[string]map[string]any, error){"search": w.search.all, "cache": w.cached, "app": w.received} {
-			got, err := all(w.t.Context())
-			if err != nil {
-				return err.Error()
-			}
-			if problem := differenceOf(got, want); problem != "" {
-				return fmt.Sprintf("after %s, store %s: %s", after, name, problem)
-			}
+		if problem := w.difference(); problem != "" {
+			return "after " + after + ", " + problem
 		}
 		return ""
 	})
+}
+
+// difference returns a difference between a target and the query's result; "" if there is none.
+func (w *storeCluster) difference() string {
+	rows, err := w.db.rows(w.t.Context(), w.query)
+	if err != nil {
+		return err.Error()
+	}
+	want := map[string]map[string]any{}
+	for id, text := range rows {
+		want[strconv.FormatInt(id, 10)] = map[string]any{"id": float64(id), "text": text}
+	}
+	for name, all := range map[string]func(context.Context) (map[string]map[string]any, error){"search": w.search.all, "cache": w.cached, "app": w.received} {
+		got, err := all(w.t.Context())
+		if err != nil {
+			return err.Error()
+		}
+		if problem := differenceOf(got, want); problem != "" {
+			return fmt.Sprintf("store %s: %s", name, problem)
+		}
+	}
+	return ""
 }
 
 func (w *storeCluster) cached(ctx context.Context) (map[string]map[string]any, error) {

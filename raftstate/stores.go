@@ -54,3 +54,6 @@ func (n *Node) ChangeOwnership(ctx context.Context, key string, change func(valu
 // Topics returns the value last stored by Lease.KeepTopics for a pipeline, as far as this node has
 // applied the log.
 func (n *Node) Topics(pipeline string) []string { return get(n.machine, state.Topics(), pipeline) }
+
+// Barrier returns once this node has applied all committed entries. Only the leader may call it.
+func (n *Node) Barrier(ctx context.Context) error { return n.barrier(ctx) }

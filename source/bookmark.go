@@ -19,3 +19,9 @@ type CoveragePoller interface {
 	// CoverageReadAt returns when the catalog was last read for the registered coverage.
 	CoverageReadAt() time.Time
 }
+
+// EarlyLoader is a Source whose Documents.Await can return just before a commit is visible.
+type EarlyLoader interface {
+	// LoadsEarly reports whether that applies to the server that checkpoint belongs to.
+	LoadsEarly(checkpoint Position) bool
+}

@@ -15,7 +15,7 @@ import (
 
 // withEmbeddedBroker starts the embedded broker, points cfg at it, and calls run. A failure of the
 // broker cancels run's context. The broker outlives run, which publishes while it shuts down.
-func withEmbeddedBroker(ctx context.Context, cfg *config.Config, log *slog.Logger, run func(context.Context) error) error {
+func withEmbeddedBroker(ctx context.Context, cfg *config.Config, log *slog.Logger, run func(context.Context, node.Broker) error) error {
 	retention := max(node.DefaultTiming().Retention, 2*cfg.Kafka.Topics.Delay)
 	broker, err := embedded.Open(ctx, embedded.Config{DataDir: cfg.DataDir, Retention: retention, Logger: log})
 	if err != nil {
@@ -30,7 +30,7 @@ func withEmbeddedBroker(ctx context.Context, cfg *config.Config, log *slog.Logge
 		failure = broker.Run(ctx)
 		stop()
 	})
-	err = run(ctx)
+	err = run(ctx, broker)
 	stop()
 	watching.Wait()
 	return cmp.Or(failure, err)

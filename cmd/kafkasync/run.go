@@ -100,7 +100,7 @@ func (r *runFlags) run(cmd *cobra.Command) error {
 	case cfg.Embedded:
 		return withBroker(cmd.Context())
 	}
-	return p.run(cmd.Context())
+	return p.run(cmd.Context(), nil)
 }
 
 // nodeProcess is a node together with its config watcher and its stores child process.
@@ -114,8 +114,18 @@ type nodeProcess struct {
 	node    *node.Node
 }
 
-func (p *nodeProcess) run(ctx context.Context) (err error) {
-	parts := node.PartsOf(p.cfg)
+// run runs the node. broker is nil with Kafka.
+func (p *nodeProcess) run(ctx context.Context, broker node.Broker) (err error) {
+	parts, childCtx := node.PartsOf(p.cfg), ctx
+	drains := broker != nil && p.child != nil && !p.cfg.Ephemeral
+	if drains {
+		childCtx, p.child.drains = context.WithoutCancel(ctx), true
+	}
+	childCtx, stopChild := context.WithCancel(childCtx)
+	defer stopChild()
+	if drains {
+		parts.Broker, parts.Drained = broker, stopChild
+	}
 	parts.PendingConfig, parts.Reload = p.watcher.Pending, p.watcher.Reload
 	if p.node, err = node.New(p.cfg, parts, p.log); err != nil {
 		return err
@@ -127,12 +137,14 @@ func (p *nodeProcess) run(ctx context.Context) (err error) {
 	var others sync.WaitGroup
 	defer others.Wait()
 	defer stop()
+	defer stopChild()
 	others.Go(func() { _ = p.watcher.Run(ctx, p.hangups) }) // it ends only with ctx
 	if p.child != nil {
 		others.Go(func() {
 			// else each store would warn that its first report found no leader
-			p.node.AwaitReady(ctx)
-			p.child.run(ctx, len(p.cfg.Stores) > 0)
+			if p.node.AwaitReady(ctx); ctx.Err() == nil {
+				p.child.run(childCtx, len(p.cfg.Stores) > 0)
+			}
 		})
 	}
 	p.log.InfoContext(ctx, "starting", "version", readBuild().Version, "node", p.cfg.NodeID, "config", p.file)

@@ -20,6 +20,8 @@ type storesChild struct {
 	stderr  io.Writer
 	log     *slog.Logger
 	reloads chan struct{} // capacity 1
+	// drains is set if the process must outlive the node's pipelines: see untilNodeHasDrained.
+	drains bool
 }
 
 // reload forwards a SIGHUP, or starts the process if there were no stores so far.
@@ -73,6 +75,13 @@ func (c *storesChild) forwardReloads(ctx context.Context, program string) error 
 	cmd.Stdout, cmd.Stderr = c.stderr, c.stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
+	if c.drains {
+		stdin, err := cmd.StdinPipe()
+		if err != nil {
+			return err
+		}
+		cmd.Cancel = stdin.Close
+	}
 	cmd.WaitDelay = 30 * time.Second
 	if err := cmd.Start(); err != nil {
 		return err
@@ -88,4 +97,22 @@ func (c *storesChild) forwardReloads(ctx context.Context, program string) error 
 			_ = cmd.Process.Signal(syscall.SIGHUP)
 		}
 	}
+}
+
+// shutdownTimeout exceeds the time that a node needs to stop its pipelines and drain its stores.
+const shutdownTimeout = 15 * time.Second
+
+// untilNodeHasDrained returns the context of a supervised store process. Ctrl-C and systemd signal
+// the node and this process at once, but with the embedded broker the node still needs the stores.
+// Such a node provides a pipe as stdin, and closes it to stop this process.
+func untilNodeHasDrained(signaled context.Context, stdin *os.File) (context.Context, context.CancelFunc) {
+	if info, err := stdin.Stat(); err != nil || info.Mode()&os.ModeNamedPipe == 0 {
+		return context.WithCancel(signaled)
+	}
+	ctx, stop := wait.Outliving(signaled, shutdownTimeout)
+	go func() {
+		_, _ = io.Copy(io.Discard, stdin) // an error also means that the node is gone
+		stop()
+	}()
+	return ctx, stop
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"os"
 	"sync"
 
 	"github.com/spf13/cobra"
@@ -42,6 +43,11 @@ refer to.`,
 func runStores(cmd *cobra.Command, flags *processFlags, supervised bool, ephemeralDir string) error {
 	hangups, release := catchHangups()
 	defer release()
+	if supervised {
+		ctx, stop := untilNodeHasDrained(cmd.Context(), os.Stdin)
+		defer stop()
+		cmd.SetContext(ctx)
+	}
 	log, err := flags.logger(cmd)
 	if err != nil {
 		return err

@@ -32,7 +32,7 @@ func (s *Store) Reloaded(siblings []string) { s.loaded.Store(&loadedConfig{time.
 // when the leader last counted the process as alive.
 func (s *Store) awaitNextReport(ctx context.Context, last *record.Answer) (alive time.Time) {
 	pause, alive := record.ReportEvery, time.Now()
-	if last.Record.Served == nil || last.Record.Next != nil {
+	if r := &last.Record; r.Served == nil || r.Next != nil || r.Served.Stage == record.Created {
 		perStore := time.Duration(len(s.loaded.Load().siblings)) * fillReportCost
 		pause = min(max(fillReportInterval, perStore), record.ReportEvery)
 	}

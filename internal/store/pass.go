@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,6 +26,7 @@ const (
 //	regular     while Passes.Regular is set         the store's reconcile_share
 //	background  otherwise, every 1 to 10 minutes    the pipeline's background_share
 //	            for an hour after drift             the store's reconcile_share
+//	repair      after an unclean restart            the pipeline's backfill_rate
 //	hurried     for 'store wait' (Answer.Hurry)     unthrottled, up to the pipeline's cap
 type pass struct {
 	scan
@@ -40,17 +42,22 @@ type pass struct {
 	// a document.
 	held           map[string]bool
 	flushed, saved time.Time
+	unthrottled    *pacer
 }
 
 // reconcile starts the pass that is due, or resumes the current one. The leader does that for a
 // target that cannot be read back.
 func (f *fill) reconcile(ctx context.Context, answer *record.Answer, known *record.Fill) error {
 	mayRun := f.store.queryBlocked(f.def.Query) == nil // checkQuery reports why not
-	if known != answer.Record.Served || f.target.Reader == nil || known.Lost() || !mayRun {
+	if known != answer.Record.Served || f.target.Reader == nil || known.Lost() || known.Resending || !mayRun {
 		return nil
 	}
 	passes := &known.Passes
 	hurried := passes.Requested != nil && answer.Hurry >= passes.NextID()
+	// After a start, the changes of the downtime have the database and the target to themselves.
+	if answer.Now.Sub(answer.Record.BrokerSince).Abs() < record.PassGap && !passes.Repair && answer.Hurry < passes.NextID() {
+		return nil
+	}
 	if passes.Current == nil && !hurried && !passes.Due(answer.Now) && !f.awaitBackground(ctx, answer) {
 		return nil
 	}
@@ -107,11 +114,19 @@ func (f *fill) runPass(ctx context.Context, passes *record.Passes) error {
 	return nil
 }
 
+// LimitRepairs limits the passes that follow an unclean restart to a total of rows per second. 0
+// means no limit. It must be called before the stores run.
+func (b *Budgets) LimitRepairs(rows int) {
+	if rows > 0 {
+		b.repairs = atRate(rows)
+	}
+}
+
 func newPass(f *fill, passes *record.Passes, count int64) *pass {
 	current, now := passes.Current, time.Now()
 	p := &pass{
 		scan: scan{fill: f, cursor: current.Cursor}, stored: *current, progress: current.PassProgress, guard: passes.Guard,
-		suspects: map[string]pair{}, held: map[string]bool{}, flushed: now, saved: now,
+		suspects: map[string]pair{}, held: map[string]bool{}, flushed: now, saved: now, unthrottled: newPacer(1),
 	}
 	p.pacer, p.guard.Peak = p.pace, max(p.guard.Peak, count)
 	p.work.Store(int64(current.Work))
@@ -122,6 +137,8 @@ func newPass(f *fill, passes *record.Passes, count int64) *pass {
 func (p *pass) pace() *pacer {
 	s := p.fill.store
 	switch answer, known := s.answer.Load(), p.fill.known(); {
+	case known.Passes.Repair:
+		return cmp.Or(s.cfg.Budgets.repairs, p.unthrottled)
 	case answer.Hurry >= p.stored.ID:
 		return s.cfg.Budgets.waits
 	case p.stored.Background() && known.Passes.Regular == "" && !known.Distrusted(answer.Now):

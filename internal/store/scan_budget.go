@@ -15,6 +15,7 @@ import (
 type Budgets struct {
 	background *budget // nil if background passes are off
 	waits      *pacer  // for the passes that 'store wait' needs
+	repairs    *pacer  // nil if their rate is not limited
 }
 
 // NewBudgets returns the budgets of a pipeline. backgroundShare is the fraction of time for
@@ -145,13 +146,14 @@ func (p *pacer) doNow(step func() (rows int, err error)) (time.Duration, error) 
 	p.budget.charge(p, 0) // idle time must not pay for the step
 	began := time.Now()
 	rows, err := step()
-	took, quota := min(time.Since(began), maxStep), time.Duration(0)
+	took := min(time.Since(began), maxStep)
 	if err != nil {
 		took = min(took, maxFailedStep)
 	}
+	cost := took
 	if p.rate > 0 {
-		quota = time.Duration(rows) * time.Second / time.Duration(p.rate)
+		cost = time.Duration(rows) * time.Second / time.Duration(p.rate)
 	}
-	p.budget.charge(p, max(took, quota))
+	p.budget.charge(p, cost)
 	return took, err
 }

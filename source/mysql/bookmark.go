@@ -23,3 +23,10 @@ func (s *Source) Bookmark(ctx context.Context, checkpoint source.Position) (func
 		return err == nil && at.reached(end)
 	}, nil
 }
+
+// LoadsEarly implements source.EarlyLoader: without GTIDs, MySQL does not show whether a given
+// transaction is visible.
+func (*Source) LoadsEarly(checkpoint source.Position) bool {
+	at, err := parsePosition(checkpoint)
+	return err != nil || at.kind == kindFile
+}

@@ -3,13 +3,68 @@ package node
 import (
 	"context"
 	"fmt"
+	"slices"
+	"time"
 
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/delayer"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
+
+// drainTimeout leaves time for the rest of the shutdown within Docker's default of ten seconds.
+const drainTimeout = 4 * time.Second
+
+// Broker is the embedded broker. It is implemented by *embedded.Broker.
+type Broker interface {
+	// Unread reports whether a topic has messages after a consumer group's committed offsets.
+	Unread(group, topic string) bool
+	// Err returns an error if the broker may have lost messages that it has acknowledged.
+	Err() error
+}
+
+// useBroker returns once Raft has cleared the stores' clean marks, or ctx has ended. A mark that
+// outlived the first checkpoint would hide the loss of the messages before that checkpoint.
+func (n *Node) useBroker(ctx context.Context) {
+	if n.parts.Broker == nil {
+		return
+	}
+	n.AwaitReady(ctx)
+	err := n.raft.Barrier(ctx)
+	if err == nil {
+		err = n.stores.UseBroker(ctx)
+	}
+	// The pipelines may start anyway, because their new epochs invalidate the remaining marks.
+	if err != nil && ctx.Err() == nil {
+		n.log.WarnContext(ctx, "some stores cannot resume, and reconcile all of their documents instead", "err", err)
+	}
+}
+
+// drain lets the stores apply the remaining messages. The pipelines and the delayers must have
+// stopped.
+func (n *Node) drain(ctx context.Context) {
+	ctx, cancel := wait.Outliving(ctx, drainTimeout)
+	defer cancel()
+	n.stores.Drain(ctx, stoppedBroker{n.parts.Broker, n})
+}
+
+// stoppedBroker implements leader.StoppedBroker.
+type stoppedBroker struct {
+	Broker
+
+	node *Node
+}
+
+func (b stoppedBroker) Delayed(topic string) bool {
+	pairs, _ := b.node.raft.Pairs()
+	return slices.ContainsFunc(pairs, func(p kafkasync.Pair) bool {
+		return p.Topic == topic && b.Unread(delayer.GroupOf(b.node.cfg.Name, p.Delay), topic)
+	})
+}
 
 // withEmptyBroker wraps run so that its first attempt clears the offsets that the previous embedded
 // broker acknowledged. Otherwise the pipeline would record a gap for every table at each start, and
-// resend the table in addition to the backfills that the store leader requests.
+// resend the table to stores that have resumed.
 func withEmptyBroker(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
 	forgotten := false // the runs of a pipeline never overlap
 	return func(ctx context.Context, lease pipeline.Lease) error {

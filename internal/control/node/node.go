@@ -107,9 +107,9 @@ func (n *Node) AwaitReady(ctx context.Context) {
 // Run runs the node until ctx ends, or until HTTP or Raft fails. It returns nil if it ended because
 // ctx did.
 //
-// The pipelines stop first and commit their last checkpoints. Then Raft shuts down, which transfers
-// leadership without waiting for the delayers to leave their consumer groups. HTTP keeps serving
-// until everything else has stopped.
+// The pipelines stop first and commit their last checkpoints. With the embedded broker, the stores
+// then drain. Then Raft shuts down, which transfers leadership without waiting for the delayers to
+// leave their consumer groups. HTTP keeps serving until everything else has stopped.
 func (n *Node) Run(ctx context.Context) error {
 	// first, so that a second process fails before it touches anything
 	listener, err := n.parts.ListenHTTP(ctx)
@@ -125,9 +125,12 @@ func (n *Node) Run(ctx context.Context) error {
 	defer http.end()
 
 	var pipelines, services sync.WaitGroup
-	for _, m := range n.pipelines {
-		pipelines.Go(func() { m.Supervisor.Run(ctx) })
-	}
+	pipelines.Go(func() {
+		n.useBroker(ctx)
+		for _, m := range n.pipelines {
+			pipelines.Go(func() { m.Supervisor.Run(ctx) })
+		}
+	})
 	for _, run := range []func(context.Context){n.delays.Run, n.storeNamings, n.handover.run, n.warnOfRemoved, n.report.Run, n.stores.Run} {
 		services.Go(func() { run(ctx) })
 	}
@@ -139,6 +142,11 @@ func (n *Node) Run(ctx context.Context) error {
 	}
 	stop()
 	pipelines.Wait()
+	if n.parts.Broker != nil && err == nil {
+		services.Wait()
+		n.drain(ctx)
+		n.parts.Drained()
+	}
 	for _, slot := range n.slots {
 		services.Go(func() { slot.drop(ctx) })
 	}

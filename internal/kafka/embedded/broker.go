@@ -2,9 +2,9 @@
 // of a single node.
 //
 // kfake is not a durable log, so Open empties its directory and gives the broker a new ID. When the
-// ID changes, the store leader resends all rows of every store. The broker listens on loopback with
-// mutual TLS, because kfake panics on an unknown request before any authentication, and a forged
-// message could empty a store.
+// ID changes, the store leader resumes the stores that had handled all messages, and repairs the
+// others. The broker listens on loopback with mutual TLS, because kfake panics on an unknown
+// request before any authentication, and a forged message could empty a store.
 package embedded
 
 import (
@@ -19,6 +19,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -55,7 +56,8 @@ type Broker struct {
 	lock    *os.File
 	cluster *kfake.Cluster
 	client  *kgo.Client
-	failed  chan error // buffers the first fatal error
+	failed  chan struct{} // closed after failure is set
+	failure atomic.Pointer[error]
 }
 
 // Open locks and empties the broker's directory, and starts listening.
@@ -64,7 +66,7 @@ func Open(ctx context.Context, cfg Config) (*Broker, error) {
 	if err != nil {
 		return nil, err
 	}
-	b := &Broker{ID: rand.Text(), cfg: cfg, failed: make(chan error, 1)}
+	b := &Broker{ID: rand.Text(), cfg: cfg, failed: make(chan struct{})}
 	if b.lock, err = lock(ctx, dir); err != nil {
 		return nil, err
 	}
@@ -141,10 +143,10 @@ func (b *Broker) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case err := <-b.failed:
+		case <-b.failed:
 			return &kafkasync.Fault{
-				Class: kafkasync.Stop, What: "the embedded broker has failed", Err: err,
-				Fix: "check the disk that holds data_dir, and restart the node; the restart resends all rows",
+				Class: kafkasync.Stop, What: "the embedded broker has failed", Err: b.Err(),
+				Fix: "check the disk that holds data_dir, and restart the node; the restart repairs the stores",
 			}
 		case now := <-tick.C:
 			if err := b.trim(ctx, r, now); err != nil && ctx.Err() == nil {
@@ -169,10 +171,28 @@ func (b *Broker) Close() {
 }
 
 func (b *Broker) fail(err error) {
-	select {
-	case b.failed <- err:
-	default:
+	if b.failure.CompareAndSwap(nil, &err) {
+		close(b.failed)
 	}
+}
+
+// Err returns the broker's first fatal error, or nil.
+func (b *Broker) Err() error {
+	if err := b.failure.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// Unread reports whether a topic has messages after a consumer group's committed offsets.
+func (b *Broker) Unread(group, topic string) bool {
+	committed := b.committed(group)
+	for _, info := range b.cluster.PartitionInfos(topic) {
+		if committed[partition{topic, info.Partition}] < info.HighWatermark {
+			return true
+		}
+	}
+	return false
 }
 
 // lock takes the exclusive lock of the broker's directory. It retries briefly, because Find holds a

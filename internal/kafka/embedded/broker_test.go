@@ -123,8 +123,8 @@ func TestTrim_FailsTheBrokerIfAStalledGroupsMessagesAreUnreadable(t *testing.T) 
 	}
 	r, now := newRetention(time.Hour), time.Now()
 	for minute := range 3 {
-		if len(b.failed) > 0 {
-			t.Fatalf("got %v while the segment is intact", <-b.failed)
+		if err := b.Err(); err != nil {
+			t.Fatalf("got %v while the segment is intact", err)
 		}
 		if minute == 2 {
 			segments, _ := filepath.Glob(filepath.Join(dataDir, brokerDir, runDir, "log", "*", "products*", "*.dat"))
@@ -136,7 +136,7 @@ func TestTrim_FailsTheBrokerIfAStalledGroupsMessagesAreUnreadable(t *testing.T) 
 			t.Fatal(err)
 		}
 	}
-	if len(b.failed) == 0 {
+	if b.Err() == nil {
 		t.Error("got no failure, want one for the truncated segment")
 	}
 }

@@ -90,6 +90,9 @@ func (d *driver) begin(ctx context.Context, f *record.Fill) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
+	if f.Resending {
+		return d.rejoin(ctx, f)
+	}
 	group, topic := record.Group(d.cfg.Name, d.name, f.Name), f.Definition.Topic
 	// At its first start, a pipeline publishes an initial snapshot. If the topic still has all of
 	// its messages, a second backfill would only make the store load each row twice.
@@ -98,7 +101,7 @@ func (d *driver) begin(ctx context.Context, f *record.Fill) error {
 		if err != nil {
 			return err
 		}
-		if !slices.ContainsFunc(lags, func(l consumer.PartitionLag) bool { return l.Begin > 0 }) {
+		if !expired(lags) {
 			return d.edit(ctx, f.Name, func(_ *record.Record, f *record.Fill) { f.Stage = record.Filling })
 		}
 	}
@@ -109,10 +112,8 @@ func (d *driver) begin(ctx context.Context, f *record.Fill) error {
 	if err := d.cancelBackfills(ctx, d.name, []string{f.Name}, m); err != nil {
 		return err
 	}
-	return d.resend(ctx, f, setFilling)
+	return d.resend(ctx, f, (*record.Fill).Resend)
 }
-
-func setFilling(f *record.Fill, backfillID uint64) { f.Stage, f.Backfill = record.Filling, backfillID }
 
 // finish moves a fill to the stage Sent once Kafka has all of its rows.
 func (d *driver) finish(ctx context.Context, f *record.Fill) error {
@@ -128,7 +129,7 @@ func (d *driver) finish(ctx context.Context, f *record.Fill) error {
 			id = view.Backfills[at].ID
 		}
 	}
-	b, err := d.awaitResend(ctx, f, id, setFilling)
+	b, err := d.awaitResend(ctx, f, id, (*record.Fill).Resend)
 	if b == nil {
 		return err
 	}
@@ -146,10 +147,6 @@ func (d *driver) maySweep(f *record.Fill, rows int64) (bool, error) {
 	p, runs := d.report.Fills[f.Name]
 	counted := runs && p.Documents >= 0
 	switch {
-	case f.Resending && d.report.Verifiable:
-		if had, minimum = p.Documents, record.MinGuarded; !counted {
-			return false, nil
-		}
 	case f.Resending:
 		minimum = record.MinGuarded
 	case !f.Definition.InPlace || f.Definition.Queue:

@@ -225,7 +225,7 @@ func (s *Leader) answer(ctx context.Context, name string, r *record.Report, m *s
 	agreed := !configsDiffer(live) && (s.allProcessesKnown() || s.cfg.Ephemeral || s.records.Store(name) == "")
 	var err error
 	answer.Record, err = s.change(ctx, name, func(known *record.Record) {
-		known.UseBroker(s.cfg.BrokerID, s.started)
+		s.useBroker(known)
 		if r.Event != nil {
 			known.Apply(r.Event, answer.Now)
 		}

@@ -16,7 +16,7 @@ import (
 )
 
 // resend sends all rows to one fill, using a backfill addressed to the fill's consumer group. A
-// reindex, a broker restart, too many rejected documents and the pass of an HTTP store all use
+// reindex, too many rejected documents, and the pass or repair of an HTTP store all use
 // resend. recordBackfill stores the backfill's ID in the fill.
 func (d *driver) resend(ctx context.Context, f *record.Fill, recordBackfill func(*record.Fill, uint64)) error {
 	if err := d.pipeline.Backfills.RequireReady(ctx); err != nil {

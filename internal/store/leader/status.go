@@ -190,8 +190,10 @@ func addFillStatus(one *api.Store, known *record.Record, live []record.Report) {
 		}
 		one.State, one.Reconciliation = api.StoreFollowing, api.ReconciliationOf(&f.Passes, time.Now())
 		one.Drift = api.DriftOf(f, time.Now())
-		if f.Resending {
-			one.State, one.Filling = api.StoreFilling, &api.StoreFill{Why: "the embedded broker was restarted or replaced and has lost its messages", Documents: -1, Total: -1}
+		if f.Passes.Repair || f.Resending && !f.Resuming {
+			one.State, one.Filling = api.StoreFilling, &api.StoreFill{Why: record.WhyRepair, Documents: -1, Total: -1}
+		} else if f.Resuming {
+			one.State = api.StoreStarting
 		}
 		if v := known.Verification; v != nil && !v.Began.IsZero() {
 			one.Verification = v

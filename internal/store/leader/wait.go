@@ -149,7 +149,7 @@ func (w *waiter) until(ctx context.Context, step string, done func(*record.Recor
 }
 
 func complete(f *record.Fill) bool {
-	return f != nil && f.Stage == record.Sent && !f.Lost() && !f.Resending
+	return f != nil && f.Stage == record.Sent && !f.Lost() && !f.Resending && !f.Passes.Repair
 }
 
 // blocked returns an error if the store cannot catch up without an operator.

@@ -20,7 +20,7 @@ import (
 // load some touch backfill is always running.
 const maxTouchDepth = 5
 
-// awaitLoaded waits until any reindex is over, and the served fill is complete and has the
+// awaitLoaded waits until any reindex or repair is over, and the served fill is complete and has the
 // processes' definition.
 func (w *waiter) awaitLoaded(ctx context.Context) error {
 	w.served = nil

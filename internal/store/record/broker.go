@@ -1,12 +1,34 @@
 package record
 
-import "time"
+import (
+	"time"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// CleanStop records that a served fill had handled all messages of the embedded broker after the
+// node had stopped its pipeline.
+type CleanStop struct {
+	// Epoch is that of the pipeline's last lease. Every run of the pipeline raises the epoch, so
+	// the mark expires even under a release that does not clear it.
+	Epoch uint64 `json:"epoch"`
+	// Delayed is set if the fill needs a pass in place of the delay messages that were pending.
+	Delayed bool `json:"delayed,omitempty"`
+}
+
+// The reasons for a pass after a restart.
+const (
+	whyDelayed = "delay messages were pending when the node stopped"
+	// WhyRepair is also shown while a target that cannot be read back gets all rows.
+	WhyRepair = "the embedded broker was restarted or replaced before the store had applied all messages"
+)
 
 // UseBroker records the ID of the embedded broker, or "" for external Kafka, and the node's start
 // time. If the ID has changed, the unread messages and the offsets of all fills are gone. Each fill
-// then returns to the stage Created, where no process consumes, and the leader resets its group and
-// resends its rows. The documents stay, and applications keep reading them.
-func (r *Record) UseBroker(id string, since time.Time) {
+// then returns to the stage Created, where no process consumes, and the leader resets its group.
+// The documents stay, and applications keep reading them. epoch returns the epoch of a pipeline's
+// last lease.
+func (r *Record) UseBroker(id string, since time.Time, epoch func(pipeline string) uint64) {
 	if r.Broker == id {
 		return
 	}
@@ -16,14 +38,39 @@ func (r *Record) UseBroker(id string, since time.Time) {
 			f.Stage, f.Backfill = Created, 0
 		}
 	}
-	if f := r.Served; f != nil {
-		f.Resending, f.Adopt = true, false
-		// The resend and its guard replace the passes that are backfills.
-		if pass := f.Passes.Current; pass != nil && pass.Backfill != 0 {
-			f.Passes.Current = nil
-		}
-		if pass := f.Passes.Last; pass != nil && pass.Backfill != 0 {
-			pass.Held = 0
-		}
+	f := r.Served
+	if f == nil {
+		return
+	}
+	stop := f.CleanStop
+	f.Resending, f.Adopt, f.CleanStop = true, false, nil
+	f.Resuming = stop != nil && id != "" && stop.Epoch == epoch(f.Definition.Pipeline)
+	if f.Resuming && stop.Delayed {
+		f.RequestPass(whyDelayed, source.Commit{})
+	}
+}
+
+// Resume ends Resending for a fill whose group starts at the broker's first offset.
+func (f *Fill) Resume() { f.Stage, f.Resending, f.Resuming = Sent, false, false }
+
+// Repair ends Resending for a fill that can be read back: a pass replaces the lost messages.
+func (f *Fill) Repair() {
+	f.Resume()
+	if f.Passes.Current != nil { // it may have passed the rows of the lost messages
+		f.Passes.Abort()
+	}
+	f.RequestPass(WhyRepair, source.Commit{})
+	f.Passes.Repair, f.Retried = true, time.Time{} // a pass skips the rejected documents
+}
+
+// Resend records the backfill that sends all rows to a fill. After a restart, that backfill and its
+// guard replace the passes that are backfills.
+func (f *Fill) Resend(backfill uint64) {
+	f.Stage, f.Backfill, f.Resuming = Filling, backfill, false
+	if pass := f.Passes.Current; pass != nil && pass.Backfill != 0 {
+		f.Passes.Current = nil
+	}
+	if pass := f.Passes.Last; pass != nil && pass.Backfill != 0 {
+		pass.Held = 0
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Started reports whether processes may have loaded documents for the fill.
-func (f *Fill) Started() bool { return f.Stage != Planned && f.Stage != Created }
+// Started reports whether processes may have loaded documents that the fill will not load again.
+func (f *Fill) Started() bool { return f.Stage != Planned && f.Stage != Created || f.Resuming }
 
 // Follow records that the running pipeline tracks the dependencies in f.Trace. regular is the new
 // value of Passes.Regular. Documents that were loaded under other dependencies may have missed

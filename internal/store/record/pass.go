@@ -15,6 +15,8 @@ type Passes struct {
 	// Requested is the request for one more pass; nil if there is none. A pass that is already
 	// running does not satisfy it.
 	Requested *Request `json:"requested,omitempty"`
+	// Repair is set until a complete pass has replaced the lost messages of the embedded broker.
+	Repair bool `json:"repair,omitempty"`
 
 	Current *Pass `json:"current,omitempty"` // nil between passes
 	Last    *Pass `json:"last,omitempty"`    // the last complete pass
@@ -136,7 +138,7 @@ func (p *Passes) Pending() string {
 // rows may come back.
 func (p *Passes) Due(now time.Time) bool {
 	wanted := p.Requested != nil || p.Regular != "" || p.Held() > 0
-	return wanted && p.Current == nil && (p.Last == nil || now.Sub(p.Last.Ended) >= PassGap)
+	return wanted && p.Current == nil && (p.Last == nil || p.Repair || now.Sub(p.Last.Ended) >= PassGap)
 }
 
 // NextID returns the ID of the pass that starts next.
@@ -178,7 +180,7 @@ func (p *Passes) Apply(e *PassEvent, now time.Time) {
 		if p.Current = &pass; !e.Ended {
 			return
 		}
-		pass.Ended, pass.Cursor = now, ""
+		pass.Ended, pass.Cursor, p.Repair = now, "", false
 		if p.Current, p.Last = nil, &pass; pass.Rewrite {
 			p.Rewritten = pass.Began
 		}

@@ -82,8 +82,12 @@ type Fill struct {
 	// Adopt is set once an operator has allowed this fill to replace the documents that the
 	// applications see.
 	Adopt bool `json:"adopt,omitempty"`
-	// Resending is set on the served fill from UseBroker until its rows are resent and swept.
+	// Resending is set on the served fill from UseBroker until Resume or Repair, or else until its
+	// rows are resent and swept. Resuming is set with it if the fill has lost no messages.
 	Resending bool `json:"resending,omitempty"`
+	Resuming  bool `json:"resuming,omitempty"`
+	// CleanStop is set on the served fill from a clean stop until the next UseBroker.
+	CleanStop *CleanStop `json:"clean_stop,omitempty"`
 	// Outdated is why the fill must be replaced; "" if it need not be.
 	Outdated string `json:"outdated,omitempty"`
 	// Losses counts the consecutive earlier fills that lost data within an hour of their start.

@@ -107,6 +107,7 @@ func (o *Set) build(cfg *config.Config, entry config.Store, parts Parts, log *sl
 	p := cfg.Pipelines[slices.IndexFunc(cfg.Pipelines, func(p config.Pipeline) bool { return p.Name == entry.Pipeline })]
 	if o.sources[p.Name] == nil {
 		s := &Source{Encoding: p.Encoding, budgets: store.NewBudgets(p.BackgroundShare)}
+		s.budgets.LimitRepairs(p.Backfill.Rate)
 		s.checkpoint.Store(new(source.Position))
 		var err error
 		if s.Router, err = route.NewForStores(cfg.Name, p.Name, p.Rules, p.Encoding); err != nil {

@@ -15,7 +15,9 @@ import (
 func StoreActivities(s *api.Store) (all []Activity) {
 	if f := s.Filling; f != nil {
 		a := Activity{Text: "is running its initial load", Share: -1}
-		if f.Why != "" {
+		if f.Why == record.WhyRepair {
+			a.Text = "is being repaired, because " + f.Why
+		} else if f.Why != "" {
 			a.Text = "is being reindexed, because " + f.Why
 		}
 		if f.Documents >= 0 {

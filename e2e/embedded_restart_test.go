@@ -1,0 +1,194 @@
+package e2e_test
+
+import (
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
+)
+
+// uncleanStop is the warning about a store that could not drain.
+const uncleanStop = "the next start reconciles"
+
+// stop sends SIGTERM to the node and its store process at once, as systemd does.
+func (w *embeddedFixture) stop() {
+	w.t.Helper()
+	noError(w.t, syscall.Kill(-w.node.PID(), syscall.SIGTERM))
+	if code := w.node.exit(w.t); code != 0 || strings.Contains(w.node.Log(), uncleanStop) {
+		w.t.Fatalf("got exit status %d, want 0 and stores that have drained:\n%s", code, w.node.Tail(20))
+	}
+}
+
+// resume starts the node, and returns once its HTTP API responds.
+func (w *embeddedFixture) resume() {
+	w.node = w.site.start(w.t)
+	w.site.awaitStores(w.t, "a status", func([]api.Store) bool { return true })
+}
+
+// waitsEqual compares the targets once, right after 'store wait'.
+func (w *embeddedFixture) waitsEqual(after string) {
+	w.t.Helper()
+	for _, name := range []string{"search", "cache", "app"} {
+		w.site.mustRun(w.t, "store", "wait", name)
+	}
+	if problem := w.difference(); problem != "" {
+		w.t.Fatalf("after %s, %s", after, problem)
+	}
+}
+
+// writesDuring returns how many documents the index and the HTTP receiver get during do.
+func (w *embeddedFixture) writesDuring(do func()) (index, app int) {
+	w.t.Helper()
+	count := func() (int, map[string]int64) {
+		n, err := w.search.writes(w.t.Context())
+		noError(w.t, err)
+		w.app.mu.Lock()
+		defer w.app.mu.Unlock()
+		return n, maps.Clone(w.app.versions)
+	}
+	indexBefore, before := count()
+	do()
+	index, after := count()
+	maps.DeleteFunc(after, func(id string, version int64) bool { return before[id] == version })
+	return index - indexBefore, len(after)
+}
+
+// E2E_RESTARTS sets the number of restarts. Neither delay messages nor background passes can hide a
+// lost change.
+func TestEmbeddedBroker_StoresSurviveMixedRestarts(t *testing.T) {
+	t.Parallel()
+	w := newEmbeddedFixture(t, raced)
+	w.site.write(t, withoutBackgroundPasses(w.site.text(t)))
+	w.db.exec("DELETE FROM products WHERE id >= 1200")
+	w.load()
+	underLoad := func(d time.Duration) {
+		for end := time.Now().Add(d); time.Now().Before(end) && w.node.alive(); sleep(t, 50*time.Millisecond) {
+			w.change(5)
+		}
+	}
+	upTo := func(ms int) time.Duration { return time.Duration(w.r.IntN(ms)) * time.Millisecond }
+	targetDown := func() {
+		w.refusing.Store(http.StatusServiceUnavailable)
+		underLoad(500 * time.Millisecond)
+	}
+	terminate := func(within time.Duration) {
+		w.node.signal(t, syscall.SIGTERM)
+		underLoad(within)
+	}
+	stops := []struct {
+		name string
+		do   func()
+	}{
+		{"SIGTERM", func() { terminate(time.Minute) }},
+		{"kill -9 with a target down", targetDown},
+		{"SIGTERM with a target down", func() { targetDown(); terminate(time.Minute) }},
+		{"kill -9", func() {}},
+		{"a kill during the drain of a target that is down", func() { targetDown(); terminate(upTo(3000)) }},
+		{"a kill during the drain", func() { terminate(upTo(200)) }},
+	}
+	restarts := envInt(t, "E2E_RESTARTS", len(stops))
+	for round := range restarts {
+		stop := stops[round%len(stops)]
+		if round >= len(stops) {
+			stop = stops[w.r.IntN(len(stops))]
+		}
+		underLoad(upTo(1000))
+		stop.do()
+		w.node.kill(t)
+		w.refusing.Store(0)
+		w.change(5)
+		w.resume()
+		underLoad(upTo(1000))
+		t.Logf("restart %d: %s", round+1, stop.name)
+		// Otherwise the next stop interrupts the recovery from this one.
+		if round < len(stops) || round == restarts-1 || w.r.IntN(3) > 0 {
+			w.waitsEqual(stop.name)
+		}
+	}
+}
+
+func TestEmbeddedBroker_RestartWritesOnlyChanges(t *testing.T) {
+	t.Parallel()
+	w := newEmbeddedFixture(t, raced)
+	w.load()
+	restart := func(after string) func() {
+		return func() {
+			w.resume()
+			w.waitsEqual(after)
+		}
+	}
+	w.waitsEqual("the initial load")
+	w.stop()
+	w.db.exec("UPDATE products SET name = 'during the downtime' WHERE id BETWEEN 1000 AND 1039")
+	if index, app := w.writesDuring(restart("a clean stop")); index != 40 || app != 40 {
+		t.Errorf("after a clean stop: got %d writes to the index and %d to the receiver, want 40 each", index, app)
+	}
+
+	w.refusing.Store(http.StatusServiceUnavailable)
+	w.db.exec("UPDATE products SET name = 'lost' WHERE id BETWEEN 1000 AND 1029")
+	w.lose("id = 2999")
+	if index, app := w.writesDuring(restart("a kill")); index != 30 || app < 2000 {
+		t.Errorf("after a kill: got %d writes to the index and %d to the receiver, want 30 and all rows", index, app)
+	}
+}
+
+func TestEmbeddedBroker_PassReplacesPendingDelayMessages(t *testing.T) {
+	t.Parallel()
+	w := newEmbeddedFixture(t, raced)
+	w.site.write(t, withoutBackgroundPasses(strings.ReplaceAll(w.site.text(t), "delay: 0", "delay: 10m")))
+	w.load()
+	w.db.exec("UPDATE products SET name = 'delayed' WHERE id = 1000")
+	w.waitsEqual("a change")
+	w.stop()
+	index, app := w.writesDuring(func() {
+		w.resume()
+		w.site.awaitStores(t, "a pass of the stores that can be read back", func(all []api.Store) bool {
+			return len(all) == 3 && !slices.ContainsFunc(all, func(s api.Store) bool {
+				passed := s.Reconciliation != nil && s.Reconciliation.AgeSeconds >= 0
+				return s.State != api.StoreFollowing || passed != (s.Name != "app")
+			})
+		})
+		w.waitsEqual("the pass")
+	})
+	if index != 0 || app != 0 {
+		t.Errorf("got %d writes to the index and %d to the receiver, want none", index, app)
+	}
+}
+
+func TestUpgrade_WithEmbeddedBrokerRebuildsNoIndex(t *testing.T) {
+	tier.Set(t, tier.Soak)
+	t.Parallel()
+	w := newEmbeddedFixture(t, raced)
+	old, current := release(t, "445db8a8"), w.site.binary
+	w.site.binary = old
+	w.load()
+	name := w.indexName()
+	for round := range 2 { // the second upgrade follows a downgrade after a clean stop
+		w.refusing.Store(http.StatusServiceUnavailable)
+		w.db.exec(fmt.Sprintf("UPDATE products SET name = 'lost %d' WHERE id = 1000", round))
+		w.withhold(fmt.Sprint("DELETE FROM products WHERE id = ", 2000+round))
+		w.node.terminate(t)
+		w.refusing.Store(0)
+		w.site.binary = current
+		writes, _ := w.writesDuring(func() {
+			w.resume()
+			w.waitsEqual("the upgrade")
+		})
+		if got := w.indexName(); got != name || writes != 1 {
+			t.Fatalf("got %d writes and the index %s, want one write to %s", writes, got, name)
+		}
+		w.stop()
+		w.site.binary = old
+		w.resume()
+		devtest.Until(t, time.Minute, "the resend", func() bool { return strings.Contains(w.node.Log(), "a backfill is complete") })
+		w.waitsEqual("the downgrade")
+	}
+}

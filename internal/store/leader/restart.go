@@ -1,0 +1,162 @@
+package leader
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// The embedded broker starts empty. What a served fill does then depends on how the node stopped:
+//
+//	stop                         target        start
+//	clean (record.CleanStop)     any           resumes at the first offset
+//	any other                    readable      one pass writes what differs
+//	any other                    write-only    a backfill resends all rows
+
+// UseBroker makes all records refer to the node's new embedded broker, which clears their clean
+// marks. It must return before a pipeline acquires its lease, or no store resumes.
+func (s *Leader) UseBroker(ctx context.Context) error {
+	return s.eachStore(func(name string) error { return s.changeLocked(ctx, name, s.useBroker) })
+}
+
+func (s *Leader) useBroker(known *record.Record) {
+	known.UseBroker(s.cfg.BrokerID, s.started, s.epochOf)
+}
+
+func (s *Leader) epochOf(pipeline string) uint64 { return cluster.StateOf(s.records, pipeline).Epoch }
+
+// eachStore calls do for all stores concurrently, so that Raft batches their writes.
+func (s *Leader) eachStore(do func(name string) error) error {
+	records := s.records.Stores()
+	var running sync.WaitGroup
+	errs := make([]error, len(records))
+	i := 0
+	for name := range records {
+		err := &errs[i]
+		running.Go(func() { *err = do(name) })
+		i++
+	}
+	running.Wait()
+	return errors.Join(errs...)
+}
+
+// changeLocked is change for a caller that does not hold storeState.recordMu.
+func (s *Leader) changeLocked(ctx context.Context, name string, edit func(*record.Record)) error {
+	h, _ := s.stateOf(name, nil)
+	h.recordMu.Lock()
+	defer h.recordMu.Unlock()
+	_, err := s.change(ctx, name, edit)
+	return err
+}
+
+// rejoin sets the offsets of the served fill's group on a new broker, and resumes or repairs the
+// fill.
+func (d *driver) rejoin(ctx context.Context, f *record.Fill) error {
+	// Only a process that runs the fill can tell whether its target can be read back.
+	if d.report.Definition.Place != f.Definition.Place {
+		return nil
+	}
+	group, topic := record.Group(d.cfg.Name, d.name, f.Name), f.Definition.Topic
+	// The pipeline has already published the changes of the downtime. A pass would find them too,
+	// but its delete guard would withhold a mass delete that the WAL or binlog confirms.
+	replays := d.cfg.BrokerID != "" && (f.Resuming || d.report.Verifiable)
+	if replays {
+		lags, err := d.groups.Reset(ctx, group, topic, consumer.Earliest())
+		if err != nil {
+			return err
+		}
+		replays = !expired(lags)
+	}
+	if replays && f.Resuming {
+		return d.edit(ctx, f.Name, func(_ *record.Record, f *record.Fill) { f.Resume() })
+	}
+	if !replays {
+		if _, err := d.groups.Reset(ctx, group, topic, consumer.Latest()); err != nil {
+			return err
+		}
+	}
+	if err := d.cancelBackfills(ctx, d.name, []string{f.Name}, d.pipeline); err != nil {
+		return err
+	}
+	if d.report.Verifiable {
+		return d.edit(ctx, f.Name, func(_ *record.Record, f *record.Fill) { f.Repair() })
+	}
+	return d.resend(ctx, f, (*record.Fill).Resend)
+}
+
+// expired reports whether a topic has lost its first messages.
+func expired(lags []consumer.PartitionLag) bool {
+	return slices.ContainsFunc(lags, func(l consumer.PartitionLag) bool { return l.Begin > 0 })
+}
+
+// StoppedBroker is the embedded broker after the pipelines and the delayers have stopped.
+type StoppedBroker interface {
+	// Delayed reports whether a topic has delay messages that were not sent.
+	Delayed(topic string) bool
+	// Err returns an error if the broker may have lost messages that it has acknowledged.
+	Err() error
+}
+
+// Drain waits until the stores have handled all messages, and marks each store that has, so that
+// the next start resumes it. Nothing may publish any more.
+func (s *Leader) Drain(ctx context.Context, broker StoppedBroker) {
+	_ = s.eachStore(func(name string) error { // it returns only nil
+		if err := s.drain(ctx, name, broker); err != nil {
+			s.log.WarnContext(ctx, "the store has not applied all changes, so the next start reconciles all of its documents",
+				"store", name, "err", err)
+		}
+		return nil
+	})
+}
+
+func (s *Leader) drain(ctx context.Context, name string, broker StoppedBroker) error {
+	known, err := decodeRecord(s.records.Store(name))
+	f := known.Served
+	if err != nil || f == nil || !s.inConfig(name) { // an initial load restarts anyway
+		return err
+	}
+	h, live := s.stateOf(name, nil)
+	if len(live) == 0 || f.Resending || known.Broker != s.cfg.BrokerID {
+		return errors.New("the store is not following its table yet")
+	}
+	stop := record.CleanStop{Epoch: s.epochOf(f.Definition.Pipeline), Delayed: broker.Delayed(f.Definition.Topic)}
+	if stop.Delayed && !live[0].Verifiable { // its pass would resend all rows
+		if s.loadsEarly(f) {
+			return errors.New("delay messages are pending, and the store relies on them to repair stale reads")
+		}
+		stop.Delayed = false
+	}
+	token := (&waiter{Leader: s, name: name, state: &h.waits}).issueToken(&h.waits.catchUp)
+	err = wait.Until(ctx, func() (bool, error) {
+		_, live := s.stateOf(name, nil)
+		// A concurrent wait may have replaced the token with a later one.
+		return slices.ContainsFunc(live, func(r record.Report) bool { return r.CaughtUp >= token }), broker.Err()
+	})
+	if err != nil {
+		return fmt.Errorf("applying the remaining messages: %w", err)
+	}
+	return s.changeLocked(ctx, name, func(stored *record.Record) {
+		if served := stored.Served; served != nil && served.Name == f.Name {
+			served.CleanStop = &stop
+		}
+	})
+}
+
+// loadsEarly reports whether a fill may load a row before its change is visible, so that only the
+// delay message repairs the document. The query of a touch does not wait for the commit.
+func (s *Leader) loadsEarly(f *record.Fill) bool {
+	m := s.pipelines.Find(f.Definition.Pipeline)
+	if m == nil || m.Router.HasTouches() && m.Router.Rereads(f.Definition.Table) {
+		return true
+	}
+	db, ok := m.Source.(source.EarlyLoader)
+	return ok && db.LoadsEarly(cluster.StateOf(s.records, m.Name).Position)
+}
