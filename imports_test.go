@@ -151,10 +151,11 @@ func mayImport() map[string][]string {
 		"internal/store/redis":     {".", "internal/store", "github.com/redis/go-redis/v9"},
 		"internal/store/redstream": {".", "internal/store", "internal/store/redis", "github.com/redis/go-redis/v9"},
 		"internal/store/webhook":   {".", "internal/store"},
+		"internal/store/pgtable":   {".", "source", "source/postgres", "source/postgres/pgoutput", "internal/datapath/route", "internal/store", "internal/store/record", "github.com/cespare/xxhash/v2", pgx},
 		"internal/store/storetest": {"internal/store"},
 
 		// The table of all targets.
-		"internal/store/targets": {"internal/lib/awsiam", "source", "internal/store", "internal/store/opensearch", "internal/store/redis", "internal/store/redstream", "internal/store/webhook"},
+		"internal/store/targets": {"internal/lib/awsiam", "source", "internal/store", "internal/store/opensearch", "internal/store/pgtable", "internal/store/redis", "internal/store/redstream", "internal/store/webhook"},
 
 		// Shows a topic in the terminal.
 		"internal/kafka/tail": {".", "internal/kafka/rdkafka", kafka},

@@ -30,6 +30,13 @@ type ResultColumn struct {
 	// digits, are TypeUnknown.
 	Type Base
 	Key  bool // part of the document's key
+
+	// The remaining fields are set only for Query.Exact.
+
+	// SQLType is the Postgres type that holds the column's values, such as "numeric(10,2)". A type
+	// that is not built in has its schema.
+	SQLType  string
+	KeyOrder int // the 1-based position in the key; 0 for other columns
 }
 
 // SessionDifference is a session setting whose value in a Loader's session differs from the default
@@ -53,6 +60,9 @@ type Commit struct {
 type Query struct {
 	Table string // as the source names it: "public.products"
 	SQL   string // "": the document is the row itself
+	// Exact makes each field NULL, or Text in the Postgres input format of ResultColumn.SQLType.
+	// The usual JSON forms lose values such as NaN, and the bounds of an array.
+	Exact bool
 }
 
 // QueryError is in the chain of the Fault for a mistake in a query.

@@ -28,6 +28,7 @@ type fill struct {
 
 	consumer      atomic.Pointer[consumer.Consumer] // nil while not consuming
 	documentCount atomic.Int64                      // documents in the target; -1 if unknown
+	nextCount     atomic.Pointer[time.Time]         // see checkTarget
 	checked       atomic.Int64                      // documents checked by the running verification
 	docsPerLoad   atomic.Int64                      // estimate of how many fit into maxBytes
 	loadWork      atomic.Int64                      // see record.Fill.LoadWork
@@ -80,7 +81,7 @@ func (f *fill) tasks() []task {
 		{"load", afterReport, false, []step{f.create, f.retryRejected, f.finish}},
 		{"consume", afterReport, true, []step{f.consume}},
 		{"read ahead", afterReport, true, []step{f.readAhead}},
-		{"monitor", checkInterval, true, []step{f.checkTarget, f.claim, f.checkAlias, f.checkMapping}},
+		{"monitor", checkInterval, true, []step{f.checkTarget, f.watchTarget, f.claim, f.checkAlias, f.checkMapping}},
 		{"analyze", afterReport, false, []step{f.derive, f.takeOverQuery}},
 		{"reconcile", afterReport, false, []step{f.reconcile}},
 		{"verify", afterReport, false, []step{f.verify}},

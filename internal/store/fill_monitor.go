@@ -14,6 +14,8 @@ const (
 	checkInterval = 5 * time.Second
 	// markInterval is how often the mark is raised. A restored backup is assumed to be older.
 	markInterval = time.Minute
+	// countPause is the minimum time between two counts of a table, as a multiple of their duration.
+	countPause = 50
 )
 
 // checkTarget detects data loss in the target. The process in charge also raises the mark, and
@@ -39,11 +41,27 @@ func (f *fill) checkTarget(ctx context.Context, answer *record.Answer, known *re
 	if f.target.Reader == nil || !answer.InCharge {
 		return nil
 	}
+	// A table is counted by a scan, which must not keep its database busy.
+	began := time.Now()
+	if next := f.nextCount.Load(); f.target.Watcher != nil && next != nil && began.Before(*next) {
+		return nil
+	}
 	n, err := f.target.Reader.Count(ctx, f.name)
 	if err == nil || errors.Is(err, ErrLost) {
 		f.documentCount.Store(n)
+		f.nextCount.Store(new(began.Add(countPause * time.Since(began))))
 	}
 	return err
+}
+
+// watchTarget requests a pass after a change to the target that the mark does not reveal.
+func (f *fill) watchTarget(ctx context.Context, answer *record.Answer, known *record.Fill) error {
+	if f.target.Watcher == nil || !answer.InCharge || known.Stage == record.Planned || known.Outdated != "" {
+		return nil
+	}
+	return f.target.Watcher.Watch(ctx, f.name, func(why string) error {
+		return f.store.sendEvent(ctx, record.Event{Fill: f.name, RequestPass: why})
+	})
 }
 
 // checkAlias detects that applications no longer see the served fill, such as after its alias was

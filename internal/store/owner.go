@@ -40,6 +40,9 @@ func (s *Store) foreignClaims(ctx context.Context, answer *record.Answer) ([]Cla
 	// Otherwise the index that a takeover leaves behind would block every later reindex.
 	established := known.Served != nil || slices.ContainsFunc(claims, func(c Claim) bool { return c.Served })
 	return slices.DeleteFunc(claims, func(c Claim) bool {
+		if c.Fill == "" { // after the first fill, these are the store's own rows without their state
+			return known.Served != nil
+		}
 		if c.Owner == (Owner{}) {
 			return !c.Served || known.Fill(c.Fill) != nil || slices.Contains(known.Retired, c.Fill)
 		}
@@ -72,10 +75,15 @@ func (c Claim) Fault(place string, to Owner) *kafkasync.Fault {
 		Class: kafkasync.Wait,
 		What:  fmt.Sprintf("the target (%s) belongs to %s (fill %s), so this store does not write to the target", place, whose, c.Fill),
 		Risk:  "applications get the other owner's documents",
-		Fix: "give the store its own index, prefix or stream in the config file\n" +
+		Fix: "give the store its own index, table, prefix or stream in the config file\n" +
 			"only if this store should replace the other owner, as after losing data_dir: kafkasync store adopt " + to.Store,
 	}
-	if to.Ephemeral {
+	if c.Fill == "" {
+		fault.What = fmt.Sprintf("the target (%s) has rows that kafkasync has not written, so this store does not write to the target", place)
+		fault.Risk = "the store would overwrite or delete all of these rows"
+		fault.Fix = "empty the table, or set the store's postgres.table to another table\n" +
+			"only if the store should replace these rows: kafkasync store adopt " + to.Store
+	} else if to.Ephemeral {
 		fault.Fix = "an ephemeral run never replaces a normal run's documents: give the store its own index or prefix; " +
 			"or delete the other owner's indexes or keys, and restart"
 	}

@@ -32,8 +32,10 @@ func (p *pass) findDrift(ctx context.Context) (found drift, err error) {
 	}
 	for id, one := range found.documents {
 		if p.suspects[id] = one; one.want == one.got || one.foreign() {
-			delete(p.suspects, id)
 			delete(found.documents, id)
+			if one.want == one.got || p.fill.target.Watcher == nil {
+				delete(p.suspects, id)
+			}
 		}
 	}
 	var versions map[string]int64
@@ -78,8 +80,9 @@ func (p *pass) versions(ctx context.Context, documents map[string]pair) (map[str
 	versions := map[string]int64{}
 	return versions, p.get(ctx, slices.Collect(maps.Keys(documents)), func(d Document) {
 		if versions[d.ID] = d.Version; d.Body == nil {
-			delete(documents, d.ID)
-			delete(p.suspects, d.ID)
+			if delete(documents, d.ID); p.fill.target.Watcher == nil {
+				delete(p.suspects, d.ID)
+			}
 		}
 	})
 }

@@ -33,6 +33,9 @@ type Target struct {
 	Mapper Mapper
 	// Embedder is nil if the store has no embed setting. Otherwise Reader is a VectorReader.
 	Embedder Embedder
+	// Watcher is nil if other programs may keep their own documents in the target. With a Watcher,
+	// background passes also repair the edits of other programs.
+	Watcher Watcher
 }
 
 // Writer changes the documents of a target.
@@ -72,14 +75,14 @@ func (o Owner) Conflicts(other Owner) bool { return o != other && o != Owner{} &
 
 // Claim is a fill that some installation has created in a target.
 type Claim struct {
-	Fill   string
+	Fill   string // "" for the rows of another program, which a fill would delete
 	Owner  Owner
 	Served bool // applications see the fill
 }
 
 // Owners records who owns the fills of a target.
 type Owners interface {
-	// Claims returns the fills of all installations, but nothing that another program created.
+	// Claims returns the fills of all installations, but no index or key of another program.
 	Claims(ctx context.Context) ([]Claim, error)
 	// Claim sets the owner of a fill that has none.
 	Claim(ctx context.Context, fill string, owner Owner) error
@@ -144,6 +147,12 @@ type Mapper interface {
 	// CheckMapping returns a warning for each served field whose type cannot hold the values of its
 	// column.
 	CheckMapping(ctx context.Context) ([]kafkasync.Finding, error)
+}
+
+// Watcher detects changes to many documents that leave the mark intact, such as a TRUNCATE.
+type Watcher interface {
+	// Watch calls requestPass if there was such a change since the last successful call.
+	Watch(ctx context.Context, fill string, requestPass func(why string) error) error
 }
 
 // Switch selects the fill that applications see, as an index alias does.

@@ -180,8 +180,12 @@ func (s *documentStatement) read(row []source.Value, asked *keyIndex, found func
 			return &documents.RowError{Err: fmt.Errorf("column %s does not contain valid JSON", f.Name)}
 		}
 	}
+	fields := s.fields
+	if s.of.Exact {
+		fields = s.exactFields()
+	}
 	for ; n >= 0; n = asked.before[n] {
-		found(n, s.fields)
+		found(n, fields)
 	}
 	return nil
 }

@@ -71,6 +71,9 @@ func (s *documentStatement) Columns() []source.ResultColumn {
 		if f.As != source.JSON {
 			columns[i].Type = resultType(&s.columns[i])
 		}
+		if s.of.Exact {
+			columns[i].SQLType, columns[i].KeyOrder = postgresType(&s.columns[i], f.As), slices.Index(s.keyIndexes, i)+1
+		}
 	}
 	return columns
 }

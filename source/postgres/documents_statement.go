@@ -60,7 +60,7 @@ func (c *documentConn) statement(ctx context.Context, q source.Query) (*document
 	if err != nil {
 		return nil, err
 	}
-	s := &documentStatement{c: c, spec: q, name: fmt.Sprintf("documents_%.12x", sha256.Sum256([]byte(q.Table+"\x00"+q.SQL)))}
+	s := &documentStatement{c: c, spec: q, name: fmt.Sprintf("documents_%.12x", sha256.Sum256(fmt.Append(nil, q.Table, "\x00", q.SQL, q.Exact)))}
 	if s.key, err = c.source.selector.Columns(q.Table, attributeNames(t.Columns), t.primaryKey()); err != nil {
 		return nil, fmt.Errorf("choosing the key of %s: %w", q.Table, err)
 	}
@@ -174,19 +174,23 @@ type columnType struct {
 	Name    string // without a length limit, so that casts do not truncate
 	Nested  bool   // an array or a row, which the server turns into JSON
 	Element uint32 // the type of an array's elements; 0 for any other type
+	SQLType string // see source.ResultColumn
 }
 
 const describeTypesSQL = `SELECT format_type(t.oid, -1), t.typcategory IN ('A', 'C') OR t.oid IN ('record'::regtype, 'record[]'::regtype),
 		coalesce((SELECT coalesce(nullif(e.typbasetype, 0), e.oid) FROM pg_type e
-			WHERE e.oid = t.typelem AND t.typcategory = 'A' AND e.typcategory NOT IN ('A', 'C', 'P')), 0)
-	FROM unnest($1::oid[]) WITH ORDINALITY c (oid, n) JOIN pg_type t ON t.oid = c.oid ORDER BY c.n`
+			WHERE e.oid = t.typelem AND t.typcategory = 'A' AND e.typcategory NOT IN ('A', 'C', 'P')), 0),
+		CASE WHEN t.typtype = 'p' THEN 'text'
+			WHEN t.typnamespace <> 'pg_catalog'::regnamespace AND pg_type_is_visible(t.oid)
+			THEN t.typnamespace::regnamespace || '.' || format_type(t.oid, c.typmod) ELSE format_type(t.oid, c.typmod) END
+	FROM unnest($1::oid[], $2::int[]) WITH ORDINALITY c (oid, typmod, n) JOIN pg_type t ON t.oid = c.oid ORDER BY c.n`
 
 func describeTypes(ctx context.Context, conn *pgx.Conn, columns []pgconn.FieldDescription) ([]columnType, error) {
-	oids := make([]uint32, len(columns))
+	oids, modifiers := make([]uint32, len(columns)), make([]int32, len(columns))
 	for i, f := range columns {
-		oids[i] = f.DataTypeOID
+		oids[i], modifiers[i] = f.DataTypeOID, f.TypeModifier
 	}
-	rows, err := conn.Query(ctx, describeTypesSQL, oids)
+	rows, err := conn.Query(ctx, describeTypesSQL, oids, modifiers)
 	if err != nil {
 		return nil, err
 	}
@@ -206,7 +210,11 @@ func (s *documentStatement) wrap(columns []pgconn.FieldDescription, types []colu
 	}
 	for i, f := range columns {
 		column, field := "d."+quoteName(f.Name), source.Field{Name: f.Name}
+		decoder := pgoutput.TextDecoder(f.DataTypeOID)
+		result := source.ResultColumn{Name: f.Name, Type: resultType(f, types[i]), Key: slices.Contains(keyIndexes, i)}
 		switch {
+		case s.spec.Exact:
+			decoder, result.SQLType, result.KeyOrder = pgoutput.TextDecoder(pgtype.TextOID), types[i].SQLType, slices.Index(keyIndexes, i)+1
 		case types[i].Nested:
 			column, field.As = "to_json("+column+")", source.JSON
 		case f.DataTypeOID == pgtype.JSONOID, f.DataTypeOID == pgtype.JSONBOID:
@@ -214,8 +222,8 @@ func (s *documentStatement) wrap(columns []pgconn.FieldDescription, types []colu
 		case f.DataTypeOID == pgtype.NumericOID:
 			field.As = source.Decimal
 		}
-		list, s.fields, s.decoders = append(list, column), append(s.fields, field), append(s.decoders, pgoutput.TextDecoder(f.DataTypeOID))
-		s.columns = append(s.columns, source.ResultColumn{Name: f.Name, Type: resultType(f, types[i]), Key: slices.Contains(keyIndexes, i)})
+		list, s.fields, s.decoders = append(list, column), append(s.fields, field), append(s.decoders, decoder)
+		s.columns = append(s.columns, result)
 	}
 	// In a LATERAL subquery the planner treats each key as a constant, and uses indexes even inside
 	// subqueries and aggregates. OFFSET 0 stops it from flattening the subquery into a join, which

@@ -82,7 +82,7 @@ func compile(given []Rule) []*rule {
 // covers reports whether the rule matches a table.
 func (r *rule) covers(table string) bool {
 	schema, _ := source.SplitName(table)
-	return r.match.covers(table) && (r.match.schema == schema || !slices.Contains(r.Spares, schema))
+	return r.match.covers(table) && !isState(table) && (r.match.schema == schema || !slices.Contains(r.Spares, schema))
 }
 
 // choose returns the key and the payload of a table, given its columns (at

@@ -4,9 +4,11 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"unicode"
 
 	"github.com/kafkasync/kafkasync/internal/lib/awsiam"
 	"github.com/kafkasync/kafkasync/internal/store/opensearch"
+	"github.com/kafkasync/kafkasync/internal/store/pgtable"
 	"github.com/kafkasync/kafkasync/internal/store/redis"
 	"github.com/kafkasync/kafkasync/internal/store/redstream"
 	"github.com/kafkasync/kafkasync/internal/store/webhook"
@@ -15,7 +17,7 @@ import (
 
 // All returns all kinds of targets.
 func All() []Kind {
-	return []Kind{searchEngine("opensearch"), searchEngine("elasticsearch"), redisCache(), redstreamQueue(), httpReceiver()}
+	return []Kind{searchEngine("opensearch"), searchEngine("elasticsearch"), postgresTable(), redisCache(), redstreamQueue(), httpReceiver()}
 }
 
 // urlKey returns the required key url, which has one of two schemes.
@@ -83,6 +85,42 @@ func checkRegion(path, name, quoted string) (what, fix string) {
 		return "", ""
 	}
 	return path + " cannot be " + quoted, "set the AWS region of the service, such as eu-west-1"
+}
+
+func postgresTable() Kind {
+	return Kind{
+		Name: "postgres", Purpose: "a table in a Postgres database",
+		Keys: []Key{
+			urlKey("postgres://writer@db/shop", "postgres://", "postgresql://"),
+			{Name: "table", Required: true, Fix: tableFix, Check: checkTableName},
+			{Name: "password", Type: Secret},
+			{Name: "aws_iam_region", Check: checkRegion},
+		},
+		Exact:       true,
+		Namespace:   []string{"table"},
+		Template:    `table: {{yaml (print "search." .Name)}}`,
+		Rename:      func(name string) string { return strings.ReplaceAll(name, ".", "_") },
+		Destination: "as the rows of the table search.{{.Name}}",
+		Open: func(c Config, storeName string) (Opened, error) {
+			target, err := pgtable.New(pgtable.Config{
+				URL: c.Text("url"), Password: c.Text("password"), AWSRegion: c.Text("aws_iam_region"), Table: c.Text("table"),
+				Columns: c.Columns, Keys: c.Keys,
+			}, storeName)
+			schema, table, _ := source.ParseName(c.Text("table"))
+			return Opened{Target: target, Place: "table " + source.FullName(schema, table)}, err
+		},
+	}
+}
+
+const tableFix = "name the table that the store writes, with its schema, such as table: search.products"
+
+func checkTableName(path, name, quoted string) (what, fix string) {
+	const maxName = 63 // Postgres truncates longer names
+	schema, table, ok := source.ParseName(name)
+	if ok && len(schema) <= maxName && len(table) <= maxName && !strings.ContainsFunc(name, unicode.IsControl) {
+		return "", ""
+	}
+	return path + " cannot be " + quoted, tableFix
 }
 
 func redisCache() Kind {

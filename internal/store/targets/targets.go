@@ -24,6 +24,8 @@ type Kind struct {
 	IDsOnly bool
 	// Vectors is set if the target's Reader is a store.VectorReader, which embed needs.
 	Vectors bool
+	// Exact is set if the target needs the values of source.Query.Exact.
+	Exact bool
 	// Namespace lists the keys that identify the documents on the server at url. Two stores must
 	// differ in url or in one of these keys. It is empty if stores may share a url.
 	Namespace []string
@@ -117,6 +119,8 @@ type Config struct {
 	Columns func(ctx context.Context) ([]source.ResultColumn, error) `json:"-"`
 	// Vectors are the fields under embed. The worker sets them too.
 	Vectors []string `json:"-"`
+	// Keys formats and parses the IDs of documents. The worker sets it for Kind.Open.
+	Keys source.Spelling `json:"-"`
 }
 
 // Set stores the value of a key.

@@ -32,7 +32,7 @@ func (o *Store) define(parts Parts) (err error) {
 		}
 	}
 	target := o.Store.Target
-	target.Columns = o.Columns
+	target.Columns, target.Keys = o.Columns, o.Router
 	for _, e := range o.Embed {
 		target.Vectors, d.Embeds = append(target.Vectors, e.To), append(d.Embeds, e.Embed())
 	}
@@ -90,7 +90,18 @@ func (o *Store) CheckEmbedColumns(ctx context.Context) error {
 
 // Columns returns the columns of the store's query.
 func (o *Store) Columns(ctx context.Context) ([]source.ResultColumn, error) {
-	return o.Loader.Columns(ctx, source.Query{Table: o.Table, SQL: o.Query})
+	return o.Loader.Columns(ctx, o.forTarget(source.Query{Table: o.Table, SQL: o.Query}))
+}
+
+// documentsOf returns the documents of a query, with the values that the store's target needs.
+func (o *Store) documentsOf(q source.Query) source.Documents {
+	return o.Loader.Documents(o.forTarget(q))
+}
+
+func (o *Store) forTarget(q source.Query) source.Query {
+	kind, _ := targets.Find(o.Store.Target.Kind)
+	q.Exact = kind.Exact
+	return q
 }
 
 // topicOf returns the topic of a table.

@@ -121,7 +121,7 @@ func (o *Set) build(cfg *config.Config, entry config.Store, parts Parts, log *sl
 		o.sources[p.Name] = s
 	}
 	one := &Store{Store: entry, Source: o.sources[p.Name]}
-	one.Documents = one.Loader.Documents(source.Query{Table: one.Table, SQL: one.Query})
+	one.Documents = one.documentsOf(source.Query{Table: one.Table, SQL: one.Query})
 	if err := one.define(parts); err != nil {
 		return nil, err
 	}

@@ -115,7 +115,7 @@ func (r *runner) storeConfig(one *Store, siblings []string, subscription *subscr
 	return store.Config{
 		Cluster: cfg.Name, Name: one.Name, Process: r.name, Definition: one.Definition, Siblings: siblings,
 		Brokers: cfg.Kafka.Brokers, Kafka: cfg.Kafka.Properties, Token: cfg.Kafka.Token, Client: r.Parts.Kafka,
-		Documents: one.Loader.Documents, Encoding: one.Encoding, Target: one.Target, CheckQuery: one.checkQuery, Logger: r.log.With("store", one.Name),
+		Documents: one.documentsOf, Encoding: one.Encoding, Target: one.Target, CheckQuery: one.checkQuery, Logger: r.log.With("store", one.Name),
 		Trace: one.Loader.Trace, Columns: one.Loader.Columns, PassShare: one.PassShare, Budgets: one.budgets,
 		Listen: subscription.listen, Warnings: r.Warnings,
 		Report: func(ctx context.Context, r *record.Report) (record.Answer, error) { return one.report(ctx, &node, r) },

@@ -1,0 +1,32 @@
+package route
+
+import (
+	"fmt"
+	"hash/crc32"
+	"regexp"
+	"strings"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// StateSchema holds the state of the stores whose target is a Postgres table.
+const StateSchema = "kafkasync"
+
+var (
+	notPlain = regexp.MustCompile(`[^a-z0-9]+`)
+	// stateTable does not match the whole schema, which may also hold tables of the user.
+	stateTable = regexp.MustCompile(`^` + StateSchema + `\.store_[a-z0-9_]*_[0-9a-f]{8}_(fill|versions)$`)
+)
+
+// StatePrefix returns the schema-qualified prefix of the names of a target table's state. The
+// prefix needs no quotes, and leaves 18 of a name's 63 bytes for a suffix.
+func StatePrefix(schema, table string) string {
+	return fmt.Sprintf("%s.store_%.30s_%08x", StateSchema, notPlain.ReplaceAllString(strings.ToLower(table), "_"),
+		crc32.ChecksumIEEE([]byte(source.FullName(schema, table))))
+}
+
+// isState reports whether a table holds the state of a target. No rule matches such a table,
+// because each of its changes would be published, and could cause another change.
+func isState(table string) bool {
+	return strings.HasPrefix(table, StateSchema) && stateTable.MatchString(table)
+}

@@ -1,0 +1,168 @@
+package pgtable
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/cespare/xxhash/v2"
+	"github.com/jackc/pgx/v5"
+
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
+)
+
+// column is a column of the target table. A domain is represented by its base type.
+type column struct {
+	Name string
+	OID  uint32 // of the type
+	Type string // with its length or precision
+	// Unlimited is Type without the length. An explicit cast to Type would truncate a value, but
+	// an assignment from Unlimited rejects the value.
+	Unlimited string
+	Category  string // pg_type.typcategory
+	Required  bool   // NOT NULL, without a default
+	Generated bool
+	KeyOrder  int    // the 1-based position in the primary key; 0 for other columns
+	Equals    string // the equality operator of the primary key's index
+}
+
+const columnsSQL = `WITH RECURSIVE typed AS (
+		SELECT attnum, atttypid AS type, atttypmod AS typmod FROM pg_attribute WHERE attrelid = to_regclass($1) AND attnum > 0 AND NOT attisdropped
+		UNION ALL
+		SELECT attnum, typbasetype, typtypmod FROM typed JOIN pg_type t ON t.oid = type AND typtype = 'd')
+	SELECT attname, t.oid, format_type(t.oid, typmod), format_type(t.oid, -1), typcategory::text,
+		attnotnull AND NOT atthasdef AND attidentity = '', attgenerated <> '' OR attidentity = 'a',
+		coalesce(k.n, 0), coalesce('OPERATOR(' || o.opcnamespace::regnamespace || '.=)', '')
+	FROM typed JOIN pg_type t ON t.oid = type AND typtype <> 'd'
+	JOIN pg_attribute a ON attrelid = to_regclass($1) AND a.attnum = typed.attnum
+	LEFT JOIN (pg_index i CROSS JOIN unnest(i.indkey::int2[], i.indclass::oid[]) WITH ORDINALITY k (attnum, class, n)
+		JOIN pg_opclass o ON o.oid = k.class) ON indrelid = attrelid AND indisprimary AND k.attnum = a.attnum
+	ORDER BY a.attnum`
+
+// readColumns returns the table's columns; none if the table does not exist.
+func (t *target) readColumns(ctx context.Context, conn *pgx.Conn) ([]column, error) {
+	rows, _ := conn.Query(ctx, columnsSQL, t.table) // rows has the error, too
+	return pgx.CollectRows(rows, pgx.RowToStructByPos[column])
+}
+
+func findColumn(columns []column, name string) *column {
+	if at := slices.IndexFunc(columns, func(c column) bool { return c.Name == name }); at >= 0 {
+		return &columns[at]
+	}
+	return nil
+}
+
+// primaryKey returns the key columns in key order.
+func primaryKey(columns []column) []column {
+	key := slices.DeleteFunc(slices.Clone(columns), func(c column) bool { return c.KeyOrder == 0 })
+	slices.SortFunc(key, func(a, b column) int { return a.KeyOrder - b.KeyOrder })
+	return key
+}
+
+// layout holds the columns that a fill writes, and the statements for them. Other columns of the
+// table are left alone.
+type layout struct {
+	fill    fillRow
+	key     []column
+	values  []column // the written columns outside the key
+	kinds   []source.Kind
+	columns []column // key and values
+
+	function, functionSQL string
+}
+
+func (t *target) newLayout(fill fillRow, table []column) *layout {
+	l := &layout{fill: fill, key: primaryKey(table)}
+	for _, c := range l.key {
+		l.kinds = append(l.kinds, pgoutput.KindOf(c.OID))
+	}
+	for _, name := range fill.Columns {
+		if c := findColumn(table, name); c != nil && c.KeyOrder == 0 {
+			l.values = append(l.values, *c)
+		}
+	}
+	l.columns = slices.Concat(l.key, l.values)
+	l.function, l.functionSQL = t.writeFunction(l)
+	return l
+}
+
+// reload reads the fill and the table's columns.
+func (t *target) reload(ctx context.Context) (l *layout, err error) {
+	var table []column
+	var fill fillRow
+	err = t.use(ctx, func(ctx context.Context, conn *pgx.Conn) (err error) {
+		if table, err = t.readColumns(ctx, conn); err == nil {
+			fill, err = t.readFill(ctx, conn)
+		}
+		return err
+	})
+	switch {
+	case err != nil:
+		return nil, err
+	case len(primaryKey(table)) == 0:
+		return nil, t.misfit(ctx, "the table does not exist, or has no primary key")
+	case fill.Name == "":
+		return nil, t.lost()
+	}
+	l = t.newLayout(fill, table)
+	t.layout.Store(l)
+	return l, nil
+}
+
+// cached returns the latest layout. Mark refreshes the layout every few seconds.
+func (t *target) cached(ctx context.Context) (*layout, error) {
+	if l := t.layout.Load(); l != nil {
+		return l, nil
+	}
+	return t.reload(ctx)
+}
+
+// The SQL fragments below use the alias t for the table. The alias d is for documents, whose
+// columns c0, c1, ... correspond to layout.columns.
+
+func inTable(_ int, c column) string { return "t." + quoteName(c.Name) }
+
+func inDocument(i int, c column) string { return fmt.Sprintf("d.c%d::%s", i, c.Unlimited) }
+
+// keyText returns the expression for the key of the versions table. The server formats the text, so
+// that a row and a document ID give the same text.
+func (l *layout) keyText(ref func(int, column) string) string {
+	text := list(l.key, func(i int, c column) string { return ref(i, c) + `::text COLLATE "C"` })
+	if len(l.key) > 1 {
+		return "(ARRAY[" + text + `]::text COLLATE "C")`
+	}
+	return "(" + text + ")"
+}
+
+// sameKey returns the condition that joins t and d. It also compares the text, because the index
+// may treat the keys of two documents as equal, such as A and a in a citext column.
+func (l *layout) sameKey() string {
+	var all strings.Builder
+	for i, c := range l.key {
+		fmt.Fprintf(&all, "%s::%s %s %s AND ", inTable(i, c), c.Unlimited, c.Equals, inDocument(i, c))
+	}
+	return all.String() + l.keyText(inTable) + " = " + l.keyText(inDocument)
+}
+
+// rowText returns the expression for the text of the written columns. Unlike =, a comparison of
+// this text works for every type, and distinguishes 1.0 from 1.00.
+func (l *layout) rowText(ref func(int, column) string) string {
+	return "(ROW(" + list(l.columns, ref) + `)::text COLLATE "C")`
+}
+
+func (l *layout) digest(ref func(int, column) string) string {
+	return "hashtextextended(" + l.rowText(ref) + ", 0)"
+}
+
+// keyArrays returns the call that unnests the parameters from $first on, one for each key column.
+func (l *layout) keyArrays(first int) string {
+	return list(l.key, func(i int, _ column) string { return fmt.Sprintf("unnest($%d::text[])", first+i) })
+}
+
+func aliases(columns []column) string {
+	return list(columns, func(i int, _ column) string { return fmt.Sprint("c", i) })
+}
+
+func shortHash(text string) string { return fmt.Sprintf("%08x", uint32(xxhash.Sum64String(text))) }

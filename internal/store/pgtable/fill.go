@@ -1,0 +1,238 @@
+package pgtable
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/store"
+)
+
+// fillRow is the row of the fill table.
+type fillRow struct {
+	Name    string // "" if there is no row
+	Owner   store.Owner
+	Mark    int64
+	Columns []string // the fields of the documents
+	// Identity is the result of identity at the last call of Create or Watch.
+	Identity string
+}
+
+const stateSQL = `
+	CREATE TABLE IF NOT EXISTS %[1]s (target text PRIMARY KEY, name text COLLATE "C" NOT NULL, owner text NOT NULL,
+		mark bigint NOT NULL, floor bigint NOT NULL, columns text[] NOT NULL, identity text NOT NULL);
+	CREATE TABLE %[2]s (version bigint NOT NULL, hash bigint, digest bigint, deleted timestamptz,
+		key text COLLATE "C" PRIMARY KEY, id text);
+	CREATE INDEX ON %[2]s (deleted) WHERE deleted IS NOT NULL`
+
+// schemaLockID is the advisory lock for DDL in the schema kafkasync. Without the lock, one of two
+// concurrent CREATE ... IF NOT EXISTS statements fails.
+const schemaLockID = 0x6b61666b6173796e
+
+// readFill returns the zero row if the target has no fill, or has lost a state table.
+func (t *target) readFill(ctx context.Context, conn *pgx.Conn) (fill fillRow, err error) {
+	var owner []byte
+	err = conn.QueryRow(ctx, "SELECT name, owner, mark, columns, identity FROM "+t.fillTable()+" WHERE to_regclass($1) IS NOT NULL",
+		t.versionsTable()).Scan(&fill.Name, &owner, &fill.Mark, &fill.Columns, &fill.Identity)
+	if errors.Is(err, pgx.ErrNoRows) || sqlState(err) == undefinedTable {
+		return fillRow{}, nil
+	}
+	_ = json.Unmarshal(owner, &fill.Owner) // a corrupt value counts as no owner
+	return fill, err
+}
+
+func ownerText(owner store.Owner) string {
+	if owner == (store.Owner{}) {
+		return ""
+	}
+	text, _ := json.Marshal(owner) // never fails for strings and booleans
+	return string(text)
+}
+
+// requireFill returns an error unless stored, the name in the fill table, is fill.
+func (t *target) requireFill(fill, stored string) error {
+	switch {
+	case stored == fill:
+		return nil
+	case stored < fill: // newer fills have higher names
+		return t.lost()
+	}
+	return &kafkasync.Fault{
+		Class: kafkasync.Wait,
+		What:  fmt.Sprintf("the table belongs to a newer reindex (fill %s); this process is still writing for an older reindex (fill %s)", stored, fill),
+		Fix: "if a new config file is being rolled out, wait; otherwise two stores probably share the table: " +
+			"give each store its own table, and run 'kafkasync store rebuild'",
+	}
+}
+
+func (t *target) lost() error { return fmt.Errorf("checking %s: %w", t.fillTable(), store.ErrLost) }
+
+// Create implements store.Marker. The new fill inherits the rows of the previous fill, which can no
+// longer write.
+func (t *target) Create(ctx context.Context, fill string, owner store.Owner) error {
+	const doing = "starting a reindex in"
+	l, err := t.fit(ctx)
+	if err != nil {
+		return t.explain(doing, err)
+	}
+	err = t.use(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+		if err := t.createState(ctx, conn); err != nil {
+			return err
+		}
+		identity, err := t.identity(ctx, conn, l)
+		if err != nil {
+			return err
+		}
+		_, err = conn.Exec(ctx, "INSERT INTO "+t.fillTable()+` AS f SELECT $1, $2, $3, 0, 0, $4, $5 FROM pg_advisory_xact_lock($6::bigint)
+			ON CONFLICT (target) DO UPDATE SET name = $2, owner = $3, mark = 0, columns = $4, identity = $5 WHERE f.name < $2`,
+			t.table, fill, ownerText(owner), l.fill.Columns, identity, t.lockID)
+		return err
+	})
+	if err == nil {
+		l, err = t.reload(ctx)
+	}
+	switch {
+	case err != nil:
+	case l.fill.Name == fill && l.fill.Owner.Conflicts(owner):
+		err = t.lost()
+	default:
+		err = t.requireFill(fill, l.fill.Name)
+	}
+	return t.explain(doing, err)
+}
+
+// createState creates the schema and the state tables if they are missing, and drops the functions
+// of earlier layouts. Write creates the function that it needs.
+func (t *target) createState(ctx context.Context, conn *pgx.Conn) error {
+	// CREATE SCHEMA IF NOT EXISTS would need a privilege on the database even if the schema exists.
+	block := fmt.Sprintf(`DECLARE old regprocedure; BEGIN
+		PERFORM pg_advisory_xact_lock(%d);
+		IF NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = '%s') THEN CREATE SCHEMA %[2]s; END IF;
+		IF (SELECT count(*) FROM pg_tables WHERE schemaname || '.' || tablename IN ('%s', '%s')) < 2 THEN
+			DROP TABLE IF EXISTS %[4]s; %s;
+		END IF;
+		FOR old IN SELECT oid FROM pg_proc WHERE pronamespace = '%[2]s'::regnamespace AND starts_with('%[2]s.' || proname, '%[6]s_write_') LOOP
+			EXECUTE 'DROP FUNCTION ' || old;
+		END LOOP;
+	END`, schemaLockID, route.StateSchema, t.fillTable(), t.versionsTable(), fmt.Sprintf(stateSQL, t.fillTable(), t.versionsTable()), t.prefix)
+	_, err := conn.Exec(ctx, "DO "+quoteText(block))
+	return err
+}
+
+// Mark implements store.Marker. When it raises the mark, it also forgets the keys that were deleted
+// over an hour ago; no write is delayed for that long.
+func (t *target) Mark(ctx context.Context, fill string, least, next int64) error {
+	l, err := t.reload(ctx)
+	if err == nil {
+		err = t.requireFill(fill, l.fill.Name)
+	}
+	switch {
+	case err != nil:
+	case l.fill.Mark < least:
+		err = t.lost()
+	case l.fill.Mark < next:
+		err = t.exec(ctx, fmt.Sprintf(`WITH expired AS (DELETE FROM %[1]s WHERE ctid = ANY (ARRAY(
+				SELECT ctid FROM %[1]s WHERE deleted < now() - interval '1 hour' LIMIT 200000 FOR UPDATE SKIP LOCKED)))
+			UPDATE %s SET mark = greatest(mark, $3) WHERE name = $1 AND mark >= $2`, t.versionsTable(), t.fillTable()), fill, least, next)
+	}
+	return t.explain("checking for lost writes in", err)
+}
+
+func (t *target) exec(ctx context.Context, sql string, args ...any) error {
+	return t.use(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+		_, err := conn.Exec(ctx, sql, args...)
+		return err
+	})
+}
+
+// Claims implements store.Owners.
+func (t *target) Claims(ctx context.Context) (claims []store.Claim, err error) {
+	err = t.use(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+		// Read the rows first, so that a fill that starts meanwhile explains its rows.
+		var hasRows bool
+		if err := conn.QueryRow(ctx, "SELECT EXISTS (SELECT FROM "+t.table+")").Scan(&hasRows); err != nil && sqlState(err) != undefinedTable {
+			return err
+		}
+		fill, err := t.readFill(ctx, conn)
+		if fill.Name != "" || hasRows {
+			claims = []store.Claim{{Fill: fill.Name, Owner: fill.Owner, Served: true}}
+		}
+		return err
+	})
+	return claims, t.explain("reading the owner of", err)
+}
+
+// Claim implements store.Owners.
+func (t *target) Claim(ctx context.Context, fill string, owner store.Owner) error {
+	err := t.exec(ctx, "UPDATE "+t.fillTable()+" SET owner = $2 WHERE name = $1 AND owner = ''", fill, ownerText(owner))
+	if sqlState(err) == undefinedTable { // Mark reports the loss
+		return nil
+	}
+	return t.explain("recording the owner of", err)
+}
+
+// identity returns a hash that changes when rows may have changed without a write of the store.
+// TRUNCATE and a restored dump give a table a new file. A failover or a point-in-time recovery can
+// lose writes that are newer than the mark, and gives the server a new start time.
+func (t *target) identity(ctx context.Context, conn *pgx.Conn, l *layout) (string, error) {
+	var files string
+	err := conn.QueryRow(ctx, `SELECT concat(pg_postmaster_start_time(), pg_relation_filenode($1::text), ' ', pg_relation_filenode($2::text),
+		ARRAY(SELECT pg_relation_filenode(relid) FROM pg_partition_tree($1::text) ORDER BY 1))`, t.table, t.versionsTable()).Scan(&files)
+	return shortHash(files + list(l.columns, func(_ int, c column) string { return quoteName(c.Name) + c.Type })), err
+}
+
+// Watch implements store.Watcher.
+func (t *target) Watch(ctx context.Context, fill string, requestPass func(why string) error) error {
+	const doing = "checking for a TRUNCATE of"
+	l, err := t.reload(ctx)
+	if err != nil || l.fill.Name != fill { // Mark reports another fill
+		return t.explain(doing, err)
+	}
+	var identity string
+	err = t.use(ctx, func(ctx context.Context, conn *pgx.Conn) (err error) {
+		identity, err = t.identity(ctx, conn, l)
+		return err
+	})
+	if err != nil || identity == l.fill.Identity {
+		return t.explain(doing, err)
+	}
+	if err := requestPass("the target table was truncated, altered or restored, or its server has restarted"); err != nil {
+		return err
+	}
+	return t.explain(doing, t.exec(ctx, "UPDATE "+t.fillTable()+" SET identity = $2 WHERE name = $1", fill, identity))
+}
+
+// addFields makes the fill write the fields of body that are new, as when the query has a * and its
+// table has gained a column. The new layout changes the identity, so a pass updates the other rows.
+func (t *target) addFields(ctx context.Context, l *layout, fill string, body []byte) (*layout, error) {
+	var fields map[string]json.RawMessage
+	_ = json.Unmarshal(body, &fields) // the server rejects a malformed document
+	for name := range fields {
+		if findColumn(l.columns, name) != nil {
+			continue
+		}
+		if l.fill.Name != fill || !slices.Contains(l.fill.Columns, name) {
+			err := t.exec(ctx, "UPDATE "+t.fillTable()+" SET columns = columns || $2::text WHERE name = $1 AND $2 <> ALL (columns)", fill, name)
+			if err != nil && sqlState(err) != undefinedTable { // reload reports the loss
+				return nil, err
+			}
+		}
+		var err error
+		if l, err = t.reload(ctx); err == nil {
+			err = t.requireFill(fill, l.fill.Name)
+		}
+		if err != nil {
+			return nil, err
+		}
+		if findColumn(l.columns, name) == nil {
+			return nil, t.misfit(ctx, "the table has no column "+quoteName(name))
+		}
+	}
+	return l, nil
+}

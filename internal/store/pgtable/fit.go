@@ -1,0 +1,278 @@
+package pgtable
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// Try implements store.Writer. It fails until the table fits the configured query, so the previous
+// query stays in use until the user has altered the table.
+func (t *target) Try(ctx context.Context, doc store.Document) error {
+	l, err := t.fit(ctx)
+	if err != nil || doc.Body == nil {
+		return t.explain("checking", err)
+	}
+	args, err := t.batchArgs(l, []store.Document{doc})
+	if err == nil {
+		err = t.use(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+			tx, err := conn.Begin(ctx)
+			if err != nil {
+				return err
+			}
+			defer func() { _ = tx.Rollback(ctx) }() // closes the connection if it fails
+			_, err = tx.Exec(ctx, "WITH d AS ("+l.documents(1)+") "+t.upsert(l, ""), args...)
+			return err
+		})
+	}
+	return t.explain("writing the sample document "+doc.ID+" to", err)
+}
+
+// misfit returns the error for a table that cannot hold a fill's documents. If the configured query
+// has the same problem, the error includes the SQL that fixes the problem.
+func (t *target) misfit(ctx context.Context, what string) error {
+	if _, err := t.fit(ctx); err != nil {
+		return err
+	}
+	return &kafkasync.Fault{Class: kafkasync.Wait, What: what, Fix: record.FixReindexing}
+}
+
+// problems collects what is wrong with the table, and the statements that fix it.
+type problems struct {
+	what, sql []string
+	// decide is set if a statement removes or converts something, so that the user must review it.
+	decide bool
+}
+
+func (p *problems) add(what, sql string, args ...any) {
+	p.what, p.sql = append(p.what, what), append(p.sql, fmt.Sprintf(sql, args...)+";")
+}
+
+// fit returns the layout for the configured query, or a Fault with the SQL that makes the table and
+// the privileges fit that query.
+func (t *target) fit(ctx context.Context) (l *layout, err error) {
+	query, err := t.cfg.Columns(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("reading the columns of the query: %w", err)
+	}
+	var p problems
+	var database string
+	err = t.use(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+		p = problems{}
+		a, err := t.readAccess(ctx, conn)
+		if err != nil {
+			return err
+		}
+		database = a.Database
+		if query, err = withKnownTypes(ctx, conn, query); err != nil {
+			return err
+		}
+		switch {
+		case a.Kind == "":
+			t.checkMissing(&p, a, query)
+		case a.Kind != "r" && a.Kind != "p":
+			return &kafkasync.Fault{Class: kafkasync.Wait, What: "it is not an ordinary table", Fix: "set the store's postgres.table to another name"}
+		case a.Usage: // names cannot be resolved otherwise
+			if l, err = t.checkTable(ctx, conn, &p, query); err != nil {
+				return err
+			}
+		}
+		t.checkPrivileges(&p, a)
+		return nil
+	})
+	if err != nil || len(p.what) == 0 {
+		return l, err
+	}
+	fault := &kafkasync.Fault{
+		Class: kafkasync.Wait, What: strings.Join(p.what, "; "),
+		Fix: "run in the target's database " + quoteName(database) + ":\n" + strings.Join(p.sql, "\n"),
+	}
+	if p.decide {
+		fault.Fix = "change the query; or review and " + fault.Fix
+	}
+	return nil, fault
+}
+
+// access is what the role may do with the table and the state schema.
+type access struct {
+	Role, Database string
+	Kind           string // pg_class.relkind; "" if the table does not exist
+	HasSchema      bool
+	Usage, Writes  bool // privileges on the schema, and on the table
+	HasStateSchema bool
+	CreatesState   bool
+}
+
+const accessSQL = `SELECT current_user::text, current_database()::text, coalesce(c.relkind::text, ''), n.oid IS NOT NULL,
+		coalesce(has_schema_privilege(n.oid, 'USAGE'), false),
+		coalesce((SELECT bool_and(has_table_privilege(c.oid, p)) FROM unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]) p), false),
+		s.oid IS NOT NULL,
+		coalesce(has_schema_privilege(s.oid, 'USAGE') AND has_schema_privilege(s.oid, 'CREATE'), has_database_privilege(current_database(), 'CREATE'))
+	FROM (SELECT) one LEFT JOIN pg_namespace n ON n.nspname = $1
+	LEFT JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = $2 LEFT JOIN pg_namespace s ON s.nspname = $3`
+
+func (t *target) readAccess(ctx context.Context, conn *pgx.Conn) (access, error) {
+	rows, _ := conn.Query(ctx, accessSQL, t.schema, t.name, route.StateSchema) // rows has the error, too
+	return pgx.CollectOneRow(rows, pgx.RowToStructByPos[access])
+}
+
+// withKnownTypes replaces the types that the target's database lacks, such as the source's enums,
+// with text.
+func withKnownTypes(ctx context.Context, conn *pgx.Conn, query []source.ResultColumn) ([]source.ResultColumn, error) {
+	var known []string
+	// Unlike to_regtype, this needs no privileges on the type's schema.
+	err := conn.QueryRow(ctx, `SELECT ARRAY(SELECT format_type(oid, NULL) FROM pg_type
+		WHERE typnamespace <> 'pg_catalog'::regnamespace AND typelem = 0 AND format_type(oid, NULL) = ANY ($1::text[]))`,
+		customTypes(query)).Scan(&known)
+	query = slices.Clone(query)
+	for i, name := range customTypes(query) {
+		if name != "" && !slices.Contains(known, name) {
+			query[i].SQLType = "text"
+		}
+	}
+	return query, err
+}
+
+// customTypes returns each column's type or element type without its modifier; "" for a built-in.
+func customTypes(query []source.ResultColumn) []string {
+	names := make([]string, len(query))
+	for i, c := range query {
+		if schemaPrefix.MatchString(c.SQLType) {
+			names[i] = typeModifier.ReplaceAllString(strings.TrimSuffix(c.SQLType, "[]"), "")
+		}
+	}
+	return names
+}
+
+var (
+	schemaPrefix = regexp.MustCompile(`^("([^"]|"")*"|[^".(]+)\.`)
+	typeModifier = regexp.MustCompile(`\([^()"]*\)`)
+)
+
+func keyList(query []source.ResultColumn) string {
+	key := slices.DeleteFunc(slices.Clone(query), func(c source.ResultColumn) bool { return c.KeyOrder == 0 })
+	slices.SortFunc(key, func(a, b source.ResultColumn) int { return a.KeyOrder - b.KeyOrder })
+	return list(key, func(_ int, c source.ResultColumn) string { return quoteName(c.Name) })
+}
+
+func (t *target) checkMissing(p *problems, a access, query []source.ResultColumn) {
+	if !a.HasSchema {
+		p.sql = append(p.sql, "CREATE SCHEMA IF NOT EXISTS "+quoteName(t.schema)+";")
+	}
+	p.add("the table does not exist", "CREATE TABLE %s (%s, PRIMARY KEY (%s))", t.table,
+		list(query, func(_ int, c source.ResultColumn) string { return quoteName(c.Name) + " " + c.SQLType }), keyList(query))
+}
+
+func (t *target) checkPrivileges(p *problems, a access) {
+	role, before := quoteName(a.Role), len(p.sql)
+	if !a.Usage {
+		p.sql = append(p.sql, fmt.Sprintf("GRANT USAGE ON SCHEMA %s TO %s;", quoteName(t.schema), role))
+	}
+	if !a.Writes {
+		p.sql = append(p.sql, fmt.Sprintf("GRANT SELECT, INSERT, UPDATE, DELETE ON %s TO %s;", t.table, role))
+	}
+	if !a.CreatesState {
+		if !a.HasStateSchema {
+			p.sql = append(p.sql, "CREATE SCHEMA IF NOT EXISTS "+route.StateSchema+";")
+		}
+		p.sql = append(p.sql, fmt.Sprintf("GRANT USAGE, CREATE ON SCHEMA %s TO %s;", route.StateSchema, role))
+	}
+	if len(p.sql) > before && a.Kind != "" {
+		p.what = append(p.what, "role "+a.Role+" lacks privileges")
+	}
+}
+
+// checkTable compares an existing table with the query, and returns the layout for the query.
+func (t *target) checkTable(ctx context.Context, conn *pgx.Conn, p *problems, query []source.ResultColumn) (*layout, error) {
+	table, err := t.readColumns(ctx, conn)
+	if err != nil {
+		return nil, err
+	}
+	var fill fillRow
+	alter := "ALTER TABLE " + t.table
+	for _, q := range query {
+		fill.Columns = append(fill.Columns, q.Name)
+		if findColumn(table, q.Name) == nil {
+			p.add("the table has no column "+quoteName(q.Name), "%s ADD COLUMN %s %s", alter, quoteName(q.Name), q.SQLType)
+		}
+	}
+	harmless := len(p.sql)
+	for _, c := range table {
+		name, at := quoteName(c.Name), slices.Index(fill.Columns, c.Name)
+		switch {
+		case at < 0 && c.Required && c.KeyOrder == 0:
+			p.add("column "+name+" needs a value, but the query does not return the column", "%s ALTER COLUMN %s DROP NOT NULL", alter, name)
+		case at < 0:
+		case c.Generated:
+			p.add("column "+name+" is generated, but the query returns the column", "%s DROP COLUMN %s, ADD COLUMN %[2]s %s", alter, name, query[at].SQLType)
+		case !holds(c, query[at].SQLType):
+			p.add(fmt.Sprintf("column %s has the type %s, but the query returns %s", name, c.Type, query[at].SQLType),
+				"%s ALTER COLUMN %s TYPE %s USING %[2]s::%[3]s", alter, name, query[at].SQLType)
+		}
+	}
+	err = t.checkConstraints(ctx, conn, p, list(primaryKey(table), func(_ int, c column) string { return quoteName(c.Name) }), keyList(query))
+	p.decide = len(p.sql) > harmless
+	return t.newLayout(fill, table), err
+}
+
+// holds reports whether a column stores the values of a type exactly, or else rejects them. Other
+// types could round a value without an error.
+func holds(c column, sqlType string) bool {
+	have, want := schemaPrefix.ReplaceAllString(c.Type, ""), schemaPrefix.ReplaceAllString(sqlType, "")
+	unlimited := typeModifier.ReplaceAllString(want, "")
+	integers := []string{"smallint", "integer", "bigint", "numeric"}
+	switch at := slices.Index(integers, unlimited); {
+	case have == want, have == unlimited, have == "text", have == "json" && want == "jsonb", have == "jsonb" && want == "json":
+		return true
+	case at >= 0: // MySQL's BOOL is an integer
+		return slices.Index(integers, have) > at || have == "boolean" && at == 0
+	}
+	// The user has chosen a type that parses the text: a string, an enum, or a type such as uuid.
+	return slices.Contains([]string{"text", "character varying"}, unlimited) && strings.Contains("SEU", c.Category)
+}
+
+// constraintsSQL returns the primary key, the foreign keys that reference the table, and the unique
+// or exclusion indexes that two documents can violate. Rows are written one by one and in any
+// order, so two rows that exchange a unique value would be rejected forever.
+const constraintsSQL = `SELECT CASE WHEN contype = 'f' THEN 'f' WHEN condeferrable THEN 'd' ELSE 'p' END, conname::text,
+		format('ALTER TABLE %s DROP CONSTRAINT %I', conrelid::regclass, conname)
+	FROM pg_constraint WHERE conparentid = 0 AND (contype = 'f' AND confrelid = $1::text::regclass OR contype = 'p' AND conrelid = $1::text::regclass)
+	UNION ALL
+	SELECT 'u', i.indexrelid::regclass::text, CASE WHEN c.oid IS NULL THEN format('DROP INDEX %s', i.indexrelid::regclass)
+		ELSE format('ALTER TABLE %s DROP CONSTRAINT %I', conrelid::regclass, conname) END
+	FROM pg_index i LEFT JOIN pg_constraint c ON c.conindid = i.indexrelid AND contype IN ('u', 'x')
+	JOIN pg_index k ON k.indrelid = i.indrelid AND k.indisprimary
+	WHERE i.indrelid = $1::text::regclass AND (i.indisexclusion OR i.indisunique
+		AND NOT (i.indkey::int2[])[0:i.indnkeyatts - 1] @> (k.indkey::int2[])[0:k.indnkeyatts - 1])
+	ORDER BY 1, 2`
+
+func (t *target) checkConstraints(ctx context.Context, conn *pgx.Conn, p *problems, hasKey, wantsKey string) error {
+	var kind, name, drop string
+	wrongKey := hasKey != wantsKey
+	rows, _ := conn.Query(ctx, constraintsSQL, t.table) // rows has the error, too
+	_, err := pgx.ForEachRow(rows, []any{&kind, &name, &drop}, func() error {
+		switch {
+		case kind == "f":
+			p.add("the foreign key "+name+" references the table, so deletes could fail or cascade", "%s", drop)
+		case kind == "u":
+			p.add("the index "+name+" would reject two rows that exchange their values", "%s", drop)
+		case kind == "d" || wrongKey:
+			p.sql, wrongKey = append(p.sql, drop+";"), true
+		}
+		return nil
+	})
+	if wrongKey {
+		p.add("the primary key must be ("+wantsKey+"), and not deferrable", "ALTER TABLE %s ADD PRIMARY KEY (%s)", t.table, wantsKey)
+	}
+	return err
+}

@@ -1,0 +1,191 @@
+// Package pgtable keeps the documents of a store as the rows of a Postgres table.
+//
+// The user owns the table, and its primary key is the document's key. A document is a JSON object
+// of strings in Postgres's text format: see source.Query.Exact. Each target has three objects in
+// the schema kafkasync, whose names begin with the table's name and a hash:
+//
+//	NAME_fill          one row: the newest fill's name, owner, mark and columns, the floor below
+//	                   which all versions were deleted, and the table's identity (see Watch)
+//	NAME_versions      for each key: the version, the document's hash, and a digest of the written
+//	                   row, which reveals manual edits. Deleted keys stay for an hour
+//	NAME_write_HASH()  writes a batch: see write.go
+package pgtable
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres"
+)
+
+// Config holds the settings under stores[].postgres in the config file.
+type Config struct {
+	URL, Password, AWSRegion string // as in postgres.Config
+	Table                    string // schema.table
+
+	// Columns returns the columns of the store's query, for source.Query.Exact.
+	Columns func(ctx context.Context) ([]source.ResultColumn, error)
+	// Keys converts between document IDs and the values of the key columns.
+	Keys source.Spelling
+}
+
+const (
+	// connections is the pool size per store and process: one for each of the store's writers, and
+	// one for the edits that overtake them.
+	connections = 5
+	// timeout bounds one use of a connection. It exceeds the session's statement_timeout.
+	timeout = 30 * time.Second
+)
+
+// target implements the parts of a store.Target.
+type target struct {
+	cfg       Config
+	connector *postgres.Connector
+	pool      chan *pgx.Conn // holds nil for each connection that is not open
+
+	schema, name string // of the table, without quotes
+	table        string // with quotes
+	// prefix begins the names of the target's objects, and needs no quotes.
+	prefix string
+	// lockID is an advisory lock. Writes share the lock, and a change of the fill or the floor
+	// takes it exclusively.
+	lockID int64
+
+	layout atomic.Pointer[layout] // the latest one; nil before the first
+}
+
+// New returns the target without connecting. Its Writer is an io.Closer, which closes the
+// connections.
+func New(cfg Config, storeName string) (store.Target, error) {
+	t := &target{cfg: cfg, pool: make(chan *pgx.Conn, connections)}
+	var ok bool
+	if t.schema, t.name, ok = source.ParseName(cfg.Table); !ok {
+		return store.Target{}, errors.New("the table of the postgres target is invalid: expected SCHEMA.TABLE")
+	}
+	t.table = pgx.Identifier{t.schema, t.name}.Sanitize()
+	t.prefix, t.lockID = route.StatePrefix(t.schema, t.name), int64(xxhash.Sum64String(t.table)>>1)
+	var err error
+	t.connector, err = postgres.NewConnector(postgres.Config{URL: cfg.URL, Password: cfg.Password, AWSRegion: cfg.AWSRegion},
+		"kafkasync store "+storeName, map[string]string{
+			"search_path":                         "pg_catalog, pg_temp",
+			"default_transaction_isolation":       "read committed", // see writeFunction
+			"statement_timeout":                   "25s",
+			"lock_timeout":                        "10s",
+			"idle_in_transaction_session_timeout": "10s", // a frozen process must not keep its locks
+			"jit":                                 "off",
+			"max_parallel_workers_per_gather":     "0",
+		})
+	if err != nil {
+		return store.Target{}, fmt.Errorf("setting up the postgres target: %w", err)
+	}
+	for range connections {
+		t.pool <- nil
+	}
+	return store.Target{Writer: t, Marker: t, Owners: t, Reader: t, Watcher: t}, nil
+}
+
+// Close closes the idle connections.
+func (t *target) Close() (err error) {
+	for range len(t.pool) {
+		if conn := <-t.pool; conn != nil {
+			err = errors.Join(err, conn.PgConn().Conn().Close())
+		}
+		t.pool <- nil
+	}
+	return err
+}
+
+func (t *target) fillTable() string     { return t.prefix + "_fill" }
+func (t *target) versionsTable() string { return t.prefix + "_versions" }
+
+// use calls do with a connection. do must be idempotent, because use calls it again if the server
+// has closed an idle connection.
+func (t *target) use(ctx context.Context, do func(context.Context, *pgx.Conn) error) error {
+	return t.useFor(ctx, timeout, do)
+}
+
+func (t *target) useFor(ctx context.Context, limit time.Duration, do func(context.Context, *pgx.Conn) error) (err error) {
+	var conn *pgx.Conn
+	select {
+	case conn = <-t.pool:
+		defer func() { t.pool <- conn }()
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	if conn != nil && !conn.IsClosed() {
+		if err = do(ctx, conn); err == nil || !conn.IsClosed() || ctx.Err() != nil {
+			return err
+		}
+	}
+	if conn, err = t.connector.Connect(ctx); err != nil {
+		return err
+	}
+	return do(ctx, conn)
+}
+
+// sqlState returns the SQLSTATE of a statement's error, or "" for any other error.
+func sqlState(err error) string {
+	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && !errors.As(err, new(*kafkasync.Fault)) {
+		return pg.Code
+	}
+	return ""
+}
+
+// The SQLSTATEs that the target handles.
+const (
+	readOnly          = "25006"
+	missingPrivilege  = "42501"
+	undefinedFunction = "42883"
+	undefinedTable    = "42P01"
+	lockNotAvailable  = "55P03"
+	canceled          = "57014"
+)
+
+// explain wraps an error with the operation and a fix for the operator. It returns nil for nil.
+func (t *target) explain(doing string, err error) error {
+	if err == nil {
+		return nil
+	}
+	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: doing + " the target table " + t.cfg.Table, Err: err}
+	switch sqlState(err) {
+	case missingPrivilege:
+		fault.Fix = "run 'kafkasync check', which prints the missing grants; row security must also allow all rows for the store's role"
+	case readOnly:
+		fault.Fix = "set the store's postgres.url to the address of the primary"
+	case lockNotAvailable:
+		fault.Fix = "end the transaction that locks the table or its rows; the store retries by itself"
+	default:
+		return fmt.Errorf("%s: %w", fault.What, err)
+	}
+	return fault
+}
+
+func quoteName(name string) string { return pgx.Identifier{name}.Sanitize() }
+
+// quoteText returns a string literal that does not depend on standard_conforming_strings.
+func quoteText(text string) string {
+	return "E'" + strings.NewReplacer(`\`, `\\`, `'`, `''`).Replace(text) + "'"
+}
+
+// list formats each item, and joins the results with commas.
+func list[T any](items []T, format func(i int, item T) string) string {
+	parts := make([]string, len(items))
+	for i, item := range items {
+		parts[i] = format(i, item)
+	}
+	return strings.Join(parts, ", ")
+}

@@ -1,0 +1,182 @@
+package pgtable
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
+)
+
+const (
+	// listBlocks is how many blocks of the table one List call reads: a few thousand rows at most.
+	listBlocks = 16
+	// countTimeout replaces timeout for Count, which scans the table.
+	countTimeout = 5 * time.Minute
+)
+
+// storedRow is what the table and the versions table hold for one ID.
+type storedRow struct {
+	store.Stored
+
+	exists bool      // the table has the row
+	values []*string // of layout.values, if requested
+}
+
+// readSQL looks up each key separately: OFFSET 0 keeps the planner from scanning the tables.
+const readSQL = `SELECT d.n, coalesce(s.version, 0), CASE WHEN s.digest = t.digest THEN s.hash ELSE 0 END, t.digest IS NOT NULL, t.texts
+	FROM ROWS FROM (%s) WITH ORDINALITY d (%s, n)
+	LEFT JOIN LATERAL (SELECT %s AS digest, ARRAY[%s]::text[] AS texts FROM %s t WHERE %s OFFSET 0) t ON true
+	LEFT JOIN LATERAL (SELECT * FROM %s s WHERE s.key = %s AND s.hash IS NOT NULL OFFSET 0) s ON true
+	WHERE t.digest IS NOT NULL OR s.version IS NOT NULL`
+
+// read calls each for the IDs that have a row or a version. each may be called twice for an ID.
+func (t *target) read(ctx context.Context, ids []string, withValues bool, each func(id string, l *layout, row storedRow)) error {
+	l, err := t.cached(ctx)
+	if err != nil {
+		return t.explain("reading", err)
+	}
+	return t.explain("reading", t.isolate(ctx, l, withVersion(ids, 0), func(l *layout, docs []store.Document) error {
+		keys, err := t.keyArgs(l, docs)
+		if err != nil {
+			return err
+		}
+		var texts string
+		if withValues {
+			texts = list(l.values, outputOf)
+		}
+		sql := fmt.Sprintf(readSQL, l.keyArrays(1), aliases(l.key), l.digest(inTable), texts, t.table, l.sameKey(), t.versionsTable(), l.keyText(inDocument))
+		return t.use(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+			var n, hash int64
+			var row storedRow
+			rows, _ := conn.Query(ctx, sql, keys...) // rows has the error, too
+			_, err := pgx.ForEachRow(rows, []any{&n, &row.Version, &hash, &row.exists, &row.values}, func() error {
+				row.Hash = uint64(hash)
+				each(docs[n-1].ID, l, row)
+				return nil
+			})
+			return err
+		})
+	}, func(store.Document, error) {})) // no row has an invalid key
+}
+
+// outputOf returns the expression for a column's text output, from which a cast to text can differ.
+func outputOf(i int, c column) string {
+	return fmt.Sprintf("CASE WHEN num_nulls(%s) = 0 THEN concat(%[1]s) END", inTable(i, c))
+}
+
+// Versions implements store.VersionReader.
+func (t *target) Versions(ctx context.Context, _ string, ids []string) (map[string]store.Stored, error) {
+	all := make(map[string]store.Stored, len(ids))
+	return all, t.read(ctx, ids, false, func(id string, _ *layout, row storedRow) {
+		if row.exists {
+			all[id] = row.Stored
+		}
+	})
+}
+
+// Hashes implements store.Reader.
+func (t *target) Hashes(ctx context.Context, fill string, ids []string) (map[string]uint64, error) {
+	all, err := t.Versions(ctx, fill, ids)
+	hashes := make(map[string]uint64, len(all))
+	for id, one := range all {
+		hashes[id] = one.Hash
+	}
+	return hashes, err
+}
+
+// Get implements store.Getter. The bodies lack the key columns.
+func (t *target) Get(ctx context.Context, _ string, ids []string) (docs []store.Document, err error) {
+	err = t.read(ctx, ids, true, func(id string, l *layout, row storedRow) {
+		doc := store.Document{ID: id, Version: row.Version}
+		if row.exists {
+			fields := make([]source.Field, len(row.values))
+			for i, text := range row.values {
+				if fields[i] = (source.Field{Name: l.values[i].Name, Value: source.Value{Kind: source.Null}}); text != nil {
+					fields[i].Value = source.Value{Kind: source.Text, Bytes: []byte(*text)}
+				}
+			}
+			doc.Body, _ = route.AppendDocument(nil, fields, route.Encoding{}, nil) // the session's text is UTF-8
+		}
+		docs = append(docs, doc)
+	})
+	return docs, err
+}
+
+const listSQL = `SELECT CASE WHEN s.hash IS NOT NULL THEN coalesce(s.id, s.key) END, CASE WHEN s.hash IS NULL THEN ARRAY[%s] END
+	FROM %s t LEFT JOIN LATERAL (SELECT * FROM %s s WHERE s.key = %s OFFSET 0) s ON true
+	WHERE t.ctid >= $1::text::tid AND t.ctid < $2::text::tid AND (s.hash IS NULL OR s.version < $3)`
+
+const blocksSQL = `SELECT max(pg_relation_size(relid)) / current_setting('block_size')::int
+	FROM (SELECT relid FROM pg_partition_tree($1::text) UNION ALL SELECT $1::text::regclass) tables`
+
+// List implements store.Reader. It includes the rows that another program has inserted. It reads
+// the table in block order, which is sequential and needs no ordering operators for the key.
+func (t *target) List(ctx context.Context, _ string, below int64, after string) (ids []string, next string, err error) {
+	const doing = "listing the rows of"
+	from, err := strconv.ParseInt(cmp.Or(after, "0"), 10, 64)
+	if err != nil {
+		return nil, "", t.explain(doing, err)
+	}
+	l, err := t.cached(ctx)
+	if err != nil {
+		return nil, "", t.explain(doing, err)
+	}
+	sql, to := fmt.Sprintf(listSQL, list(l.key, outputOf), t.table, t.versionsTable(), l.keyText(inTable)), from+listBlocks
+	err = t.use(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+		var blocks int64
+		if err := conn.QueryRow(ctx, blocksSQL, t.table).Scan(&blocks); err != nil {
+			return err
+		}
+		if to < blocks {
+			next = strconv.FormatInt(to, 10)
+		}
+		rows, _ := conn.Query(ctx, sql, fmt.Sprintf("(%d,0)", from), fmt.Sprintf("(%d,0)", to), below) // rows has the error, too
+		ids, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (string, error) {
+			var id *string
+			var key []string
+			if err := row.Scan(&id, &key); err != nil || id != nil {
+				return *cmp.Or(id, new("")), err
+			}
+			return t.idOf(l, key)
+		})
+		return err
+	})
+	return ids, next, t.explain(doing, err)
+}
+
+// idOf returns the document ID for the text output of the key columns.
+func (t *target) idOf(l *layout, key []string) (_ string, err error) {
+	var buffer source.Batch
+	values := make([]source.Value, len(key))
+	for i, text := range key {
+		if values[i], err = pgoutput.TextDecoder(l.key[i].OID)(&buffer, []byte(text)); err != nil {
+			return "", err
+		}
+	}
+	id, err := t.cfg.Keys.AppendKey(nil, values)
+	return string(id), err
+}
+
+// Count implements store.Reader.
+func (t *target) Count(ctx context.Context, _ string) (n int64, err error) {
+	err = t.useFor(ctx, countTimeout, func(ctx context.Context, conn *pgx.Conn) error {
+		sql := fmt.Sprintf("SET LOCAL statement_timeout = %d; SELECT count(*) FROM %s", countTimeout.Milliseconds(), t.table)
+		results, err := conn.PgConn().Exec(ctx, sql).ReadAll()
+		if err == nil {
+			n, err = strconv.ParseInt(string(results[len(results)-1].Rows[0][0]), 10, 64)
+		}
+		return err
+	})
+	if sqlState(err) == undefinedTable {
+		err = t.misfit(ctx, "the table does not exist")
+	}
+	return n, t.explain("counting the rows of", err)
+}

@@ -1,0 +1,273 @@
+package pgtable
+
+import (
+	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// writeBody is the body of the function that writes a batch. The parameters are the fill, and the
+// arrays of a batch. A batch is one call, so a frozen client holds no locks.
+//
+// The upsert into the versions table locks the keys in order, and returns those whose version wins.
+// The DELETE must be a separate statement: its snapshot has to include the rows of the writers that
+// the upsert has waited for. ON CONFLICT sees those rows anyway.
+const writeBody = `#variable_conflict use_column
+<<f>> DECLARE name text; floor bigint; gone text[];
+BEGIN
+	PERFORM pg_advisory_xact_lock_shared({lock});
+	SELECT s.name, s.floor INTO f.name, f.floor FROM {fill} s;
+	IF f.name IS DISTINCT FROM $1 THEN RETURN coalesce(f.name, ''); END IF;
+	WITH d AS MATERIALIZED ({documents} WHERE d.hash IS NULL OR d.version >= f.floor),
+	won AS (
+		INSERT INTO {versions} AS s (key, id, version, hash, digest, deleted)
+		SELECT d.key, nullif(d.id, d.key), d.version, d.hash, {digest}, CASE WHEN d.hash IS NULL THEN now() END FROM d ORDER BY d.key
+		ON CONFLICT (key) DO UPDATE SET id = excluded.id, version = excluded.version, hash = excluded.hash,
+			digest = excluded.digest, deleted = excluded.deleted
+		WHERE s.version <= excluded.version
+		RETURNING s.key, s.hash),
+	upserted AS ({upsert})
+	SELECT array_agg(won.key) INTO f.gone FROM won WHERE won.hash IS NULL;
+	IF f.gone IS NOT NULL THEN
+		DELETE FROM {table} t USING ROWS FROM ({keys}) d ({aliases}) WHERE {key} = ANY (f.gone) AND {same};
+	END IF;
+	RETURN f.name;
+END`
+
+// writeFunction returns the name and the definition of a layout's function. The name contains a
+// hash of the body, so processes with different layouts or releases never replace each other's
+// function.
+func (t *target) writeFunction(l *layout) (name, definition string) {
+	body := strings.NewReplacer(
+		"{lock}", fmt.Sprint(t.lockID), "{fill}", t.fillTable(), "{versions}", t.versionsTable(), "{table}", t.table,
+		"{documents}", l.documents(2), "{upsert}", t.upsert(l, "JOIN won ON won.key = d.key WHERE d.hash IS NOT NULL"),
+		"{digest}", l.digest(func(i int, c column) string { return fmt.Sprintf("d.c%d::%s", i, c.Type) }),
+		"{keys}", l.keyArrays(6), "{aliases}", aliases(l.key), "{key}", l.keyText(inDocument), "{same}", l.sameKey(),
+	).Replace(writeBody)
+	name = t.prefix + "_write_" + shortHash(body)
+	// A generic plan from the time when the table was empty would scan the table.
+	return name, fmt.Sprintf(`CREATE OR REPLACE FUNCTION %s(text, text[], bigint[], bigint[], json%s) RETURNS text
+		LANGUAGE plpgsql SECURITY INVOKER SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_custom_plan AS %s`,
+		name, strings.Repeat(", text[]", len(l.key)), quoteText(body))
+}
+
+// documents returns the query that turns the parameters from $first on into typed rows: see
+// batchArgs.
+func (l *layout) documents(first int) string {
+	fields := "unused text" // the query may return only its key
+	if len(l.values) > 0 {
+		fields = list(l.values, func(_ int, c column) string { return quoteName(c.Name) + " text" })
+	}
+	return fmt.Sprintf(`SELECT d.id COLLATE "C" AS id, d.version, d.hash, %s AS key, %s
+		FROM ROWS FROM (unnest($%d::text[]), unnest($%d::bigint[]), unnest($%d::bigint[]), %s, json_to_recordset($%d::json) AS (%s))
+		d (id, version, hash, %s)`,
+		l.keyText(inDocument), list(l.columns, func(i int, c column) string { return fmt.Sprintf("%s AS c%d", inDocument(i, c), i) }),
+		first, first+1, first+2, l.keyArrays(first+4), first+3, fields, aliases(l.columns))
+}
+
+// upsert returns the statement that writes the rows of d. It does not update an unchanged row.
+func (t *target) upsert(l *layout, filter string) string {
+	name := func(_ int, c column) string { return quoteName(c.Name) }
+	excluded := func(_ int, c column) string { return "excluded." + quoteName(c.Name) }
+	return fmt.Sprintf("INSERT INTO %s AS t (%s) SELECT %s FROM d %s ON CONFLICT (%s) DO UPDATE SET (%[2]s) = ROW(%[6]s) WHERE %s <> %s",
+		t.table, list(l.columns, name), list(l.columns, func(i int, _ column) string { return fmt.Sprint("d.c", i) }), filter,
+		list(l.key, name), list(l.columns, excluded), l.rowText(inTable), l.rowText(excluded))
+}
+
+// badKeyError is the error for an ID that no row of the table can have.
+type badKeyError struct{ error }
+
+// keyArgs returns one array for each key column, with the values in Postgres's text format.
+func (t *target) keyArgs(l *layout, docs []store.Document) ([]any, error) {
+	arrays := make([][]string, len(l.key))
+	// The server validates the values, and knows more formats than the message key.
+	kinds := slices.Clone(l.kinds)
+	for i := range kinds {
+		if kinds[i] != source.Binary {
+			kinds[i] = source.Text
+		}
+	}
+	var buffer source.Batch
+	for i := range docs {
+		values, err := t.cfg.Keys.ParseKey(&buffer, docs[i].ID, kinds)
+		if err != nil {
+			return nil, badKeyError{fmt.Errorf("the id does not fit the table's primary key: %w", err)}
+		}
+		for k, v := range values {
+			if v.Kind == source.Binary {
+				v.Bytes = hex.AppendEncode([]byte(`\x`), v.Bytes)
+			}
+			arrays[k] = append(arrays[k], string(v.Bytes))
+		}
+	}
+	args := make([]any, len(arrays))
+	for k := range arrays {
+		args[k] = arrays[k]
+	}
+	return args, nil
+}
+
+// batchArgs returns the IDs, versions, hashes, bodies and keys of documents. A delete has no hash.
+func (t *target) batchArgs(l *layout, docs []store.Document) ([]any, error) {
+	ids, versions, hashes := make([]string, len(docs)), make([]int64, len(docs)), make([]*int64, len(docs))
+	var bodies strings.Builder
+	separator := byte('[')
+	for i := range docs {
+		d := &docs[i]
+		ids[i], versions[i] = d.ID, d.Version
+		bodies.WriteByte(separator)
+		if separator = ','; d.Body == nil {
+			bodies.WriteString("{}")
+			continue
+		}
+		bodies.Write(d.Body)
+		hashes[i] = new(int64(store.Hash(d.Body)))
+	}
+	bodies.WriteByte(']')
+	keys, err := t.keyArgs(l, docs)
+	return append([]any{ids, versions, hashes, bodies.String()}, keys...), err
+}
+
+// Write implements store.Writer.
+func (t *target) Write(ctx context.Context, fill string, docs []store.Document) (map[string]error, error) {
+	l, err := t.cached(ctx)
+	if err == nil && l.fill.Name != fill { // a new fill has other columns
+		l, err = t.reload(ctx)
+	}
+	if at := slices.IndexFunc(docs, func(d store.Document) bool { return d.Body != nil }); err == nil && at >= 0 {
+		l, err = t.addFields(ctx, l, fill, docs[at].Body)
+	}
+	rejected := map[string]error{}
+	if err == nil {
+		err = t.isolate(ctx, l, docs, func(l *layout, docs []store.Document) error { return t.call(ctx, l, fill, docs) },
+			func(d store.Document, why error) {
+				if d.Body != nil || !badValue(why) { // no row has an invalid key
+					rejected[d.ID] = reasonOf(why)
+				}
+			})
+	}
+	return rejected, t.explain("writing to", err)
+}
+
+// call writes documents in one transaction.
+func (t *target) call(ctx context.Context, l *layout, fill string, docs []store.Document) error {
+	args, err := t.batchArgs(l, docs)
+	if err != nil {
+		return err
+	}
+	args = append([]any{fill}, args...)
+	sql := "SELECT " + l.function + "(" + list(args, func(i int, _ any) string { return fmt.Sprint("$", i+1) }) + ")"
+	return t.use(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+		var stored string
+		err := conn.QueryRow(ctx, sql, args...).Scan(&stored)
+		if sqlState(err) == undefinedFunction {
+			if _, err = conn.Exec(ctx, fmt.Sprintf("SELECT pg_advisory_xact_lock(%d); %s", schemaLockID, l.functionSQL)); err == nil {
+				err = conn.QueryRow(ctx, sql, args...).Scan(&stored)
+			}
+		}
+		if err != nil {
+			return err
+		}
+		return t.requireFill(fill, stored)
+	})
+}
+
+// isolate calls do for documents. One bad value fails the whole statement, so isolate then bisects
+// the documents, and calls reject for each that fails alone.
+func (t *target) isolate(ctx context.Context, l *layout, docs []store.Document, do func(*layout, []store.Document) error,
+	reject func(store.Document, error),
+) error {
+	if len(docs) == 0 {
+		return nil
+	}
+	err := do(l, docs)
+	if !badRow(err) && (sqlState(err) == "" || sqlState(err) == lockNotAvailable) {
+		return err
+	}
+	if l, err = t.reload(ctx); err != nil { // the table may have been altered
+		return err
+	}
+	var bisect func(docs []store.Document) error
+	bisect = func(docs []store.Document) error {
+		switch err, half := do(l, docs), len(docs)/2; {
+		case half > 0 && (badRow(err) || sqlState(err) == canceled):
+			if err := bisect(docs[:half]); err != nil {
+				return err
+			}
+			return bisect(docs[half:])
+		case badRow(err):
+			reject(docs[0], err)
+			return nil
+		default:
+			return err
+		}
+	}
+	return bisect(docs)
+}
+
+func badValue(err error) bool {
+	return strings.HasPrefix(sqlState(err), "22") || errors.As(err, new(badKeyError))
+}
+
+// badRow reports whether one document can have caused an error. The SQLSTATEs mean, in order: two
+// IDs for one key, a constraint, a trigger's exception, a value that is too large for an index, and
+// the codes with which tsvector and extensions such as PostGIS reject their input.
+func badRow(err error) bool {
+	return badValue(err) || slices.ContainsFunc([]string{"21", "23", "P0", "54000", "42601", "XX000"}, func(class string) bool {
+		return strings.HasPrefix(sqlState(err), class)
+	})
+}
+
+// reasonOf returns the server's message without its severity and SQLSTATE.
+func reasonOf(err error) error {
+	if pg, ok := errors.AsType[*pgconn.PgError](err); ok {
+		return errors.New(pg.Message)
+	}
+	return err
+}
+
+// DeleteOlder implements store.Writer. It raises the floor first, so that no older write can land
+// behind the listing.
+func (t *target) DeleteOlder(ctx context.Context, fill string, version int64) error {
+	l, err := t.reload(ctx)
+	if err == nil {
+		err = t.requireFill(fill, l.fill.Name)
+	}
+	if err == nil {
+		err = t.exec(ctx, "UPDATE "+t.fillTable()+" SET floor = $2 FROM pg_advisory_xact_lock($3::bigint) WHERE name = $1 AND floor < $2",
+			fill, version, t.lockID)
+	}
+	if err != nil {
+		return t.explain("deleting stale rows from", err)
+	}
+	for after := ""; ; {
+		ids, next, err := t.List(ctx, fill, version, after)
+		if err != nil {
+			return err
+		}
+		rejected, err := t.Write(ctx, fill, withVersion(ids, version-1))
+		for id, why := range rejected {
+			return t.explain("deleting the row "+id+" from", why)
+		}
+		if after = next; err != nil || next == "" {
+			return err
+		}
+	}
+}
+
+func withVersion(ids []string, version int64) []store.Document {
+	docs := make([]store.Document, len(ids))
+	for i, id := range ids {
+		docs[i] = store.Document{ID: id, Version: version}
+	}
+	return docs
+}

@@ -1,0 +1,52 @@
+package mysql
+
+import (
+	"bytes"
+	"encoding/hex"
+
+	"github.com/go-mysql-org/go-mysql/mysql"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// postgresType returns source.ResultColumn.SQLType for a column.
+func postgresType(f *mysql.Field, as source.Notation) string {
+	if as == source.JSON {
+		return "jsonb"
+	}
+	if t := typeOf(f); t != sentInteger {
+		// A TIME ranges from -838 to 838 hours.
+		return map[sentType]string{
+			sentText: "text", sentBinary: "bytea", sentDecimal: "numeric", sentFloat: "real", sentDouble: "double precision", sentDate: "date",
+			sentTime: "interval", sentDatetime: "timestamp without time zone", sentTimestamp: "timestamp with time zone",
+		}[t]
+	}
+	const maxSignedBits = 63
+	switch unsigned := f.Flag&mysql.UNSIGNED_FLAG != 0; {
+	case f.Type == mysql.MYSQL_TYPE_TINY, f.Type == mysql.MYSQL_TYPE_YEAR, f.Type == mysql.MYSQL_TYPE_SHORT && !unsigned:
+		return "smallint"
+	case f.Type == mysql.MYSQL_TYPE_SHORT, f.Type == mysql.MYSQL_TYPE_INT24, f.Type == mysql.MYSQL_TYPE_LONG && !unsigned:
+		return "integer"
+	case f.Type == mysql.MYSQL_TYPE_LONGLONG && unsigned, f.Type == mysql.MYSQL_TYPE_BIT && f.ColumnLength > maxSignedBits:
+		return "numeric"
+	}
+	return "bigint"
+}
+
+// exactFields returns the current row for source.Query.Exact. Postgres has no zero date, so a zero
+// date becomes NULL.
+func (s *documentStatement) exactFields() []source.Field {
+	fields := make([]source.Field, len(s.fields))
+	for i, f := range s.fields {
+		value := source.Value{Kind: source.Text, Bytes: f.Value.Bytes}
+		switch t := typeOf(&s.columns[i]); {
+		case f.Value.Kind == source.Null,
+			(t == sentDate || t == sentDatetime || t == sentTimestamp) && bytes.HasPrefix(value.Bytes, []byte("0000-00-00")):
+			value = source.Value{Kind: source.Null}
+		case f.Value.Kind == source.Binary:
+			value.Bytes = hex.AppendEncode([]byte(`\x`), value.Bytes)
+		}
+		fields[i] = source.Field{Name: f.Name, Value: value}
+	}
+	return fields
+}

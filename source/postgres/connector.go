@@ -1,0 +1,51 @@
+package postgres
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/kafkasync/kafkasync"
+)
+
+// Connector opens the connections of a store's target. They have the same URL syntax,
+// authentication and text formats as the connections of a Source.
+type Connector struct{ conn *pgx.ConnConfig }
+
+// durableSQL replaces the synchronous_commit that sessionSQL sets. A target must not lose a write
+// that it has acknowledged, so it also waits for a synchronous standby.
+const durableSQL = `SELECT set_config(name, CASE reset_val WHEN 'off' THEN 'local' ELSE reset_val END, false)
+	FROM pg_settings WHERE name = 'synchronous_commit'`
+
+// NewConnector validates the connection settings of cfg. It does not connect. settings are added to
+// each session.
+func NewConnector(cfg Config, application string, settings map[string]string) (*Connector, error) {
+	conn, err := connConfig(cfg, application)
+	if err != nil {
+		return nil, forTarget(err)
+	}
+	maps.Copy(conn.RuntimeParams, settings)
+	conn.AfterConnect = func(ctx context.Context, c *pgconn.PgConn) error { return c.Exec(ctx, durableSQL).Close() }
+	return &Connector{conn}, nil
+}
+
+// Connect opens a connection.
+func (c *Connector) Connect(ctx context.Context) (*pgx.Conn, error) {
+	conn, err := connect(ctx, c.conn)
+	return conn, forTarget(err)
+}
+
+// forTarget replaces the source's config keys in an error with those of a store.
+func forTarget(err error) error {
+	if err == nil {
+		return nil
+	}
+	keys := strings.NewReplacer("source.postgres.", "the store's postgres.")
+	doing, fault := kafkasync.FaultOf(err)
+	fault.What, fault.Fix, fault.SQL = keys.Replace(fault.What), keys.Replace(fault.Fix), ""
+	return fmt.Errorf("%s%w", keys.Replace(doing), &fault)
+}
