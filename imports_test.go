@@ -154,6 +154,9 @@ func mayImport() map[string][]string {
 		"internal/store/pgtable":   {".", "source", "source/postgres", "source/postgres/pgoutput", "internal/datapath/route", "internal/store", "internal/store/record", "github.com/cespare/xxhash/v2", pgx},
 		"internal/store/storetest": {"internal/store"},
 
+		// Copies the tables of the sources' type tests into Postgres targets.
+		"internal/store/pgtable/pgtabletest": {".", "source", "internal/datapath/route", "internal/store", "internal/store/pgtable", pgx},
+
 		// The table of all targets.
 		"internal/store/targets": {"internal/lib/awsiam", "source", "internal/store", "internal/store/opensearch", "internal/store/pgtable", "internal/store/redis", "internal/store/redstream", "internal/store/webhook"},
 

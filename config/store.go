@@ -8,9 +8,11 @@ import (
 
 	"github.com/goccy/go-yaml/token"
 
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/typo"
 	"github.com/kafkasync/kafkasync/internal/store/embedding"
 	"github.com/kafkasync/kafkasync/internal/store/targets"
+	"github.com/kafkasync/kafkasync/source/postgres"
 )
 
 // Store is one entry under stores: documents that kafkasync keeps equal to a query.
@@ -25,6 +27,26 @@ type Store struct {
 	// PassShare is the fraction of one connection's time that reconciliation may take, up to 1; 0:
 	// the default.
 	PassShare float64
+}
+
+// TargetIn returns the table that the store writes in a pipeline's database; "" if the store's
+// target is elsewhere.
+func (s *Store) TargetIn(p *Pipeline) string {
+	if s.Target.Kind != "postgres" || p.Postgres.URL == "" || !postgres.SameDatabase(s.Target.Text("url"), p.Postgres.URL) {
+		return ""
+	}
+	return route.TableName(s.Target.Text("table"))
+}
+
+// TargetsIn returns the tables that stores write in the database of the named pipeline.
+func (c *Config) TargetsIn(pipeline string) (tables []string) {
+	at := slices.IndexFunc(c.Pipelines, func(p Pipeline) bool { return p.Name == pipeline })
+	for i := 0; at >= 0 && i < len(c.Stores); i++ {
+		if table := c.Stores[i].TargetIn(&c.Pipelines[at]); table != "" {
+			tables = append(tables, table)
+		}
+	}
+	return tables
 }
 
 // Place is a position in the config file.
@@ -84,7 +106,7 @@ func (r *reader) stores(o *object, c *Config) {
 		r.embeds(s, &one)
 		if at := slices.IndexFunc(c.Stores, func(other Store) bool { return other.Target.Overlaps(one.Target) }); at >= 0 {
 			r.report(s.at, fmt.Sprintf("the stores %s and %s write to the "+
-				"same destination", c.Stores[at].Name, one.Name), "give each store its own index, prefix or stream")
+				"same destination", c.Stores[at].Name, one.Name), "give each store its own index, table, prefix or stream")
 		}
 		c.Stores = append(c.Stores, one)
 	}

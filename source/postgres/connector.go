@@ -1,9 +1,11 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -37,6 +39,27 @@ func NewConnector(cfg Config, application string, settings map[string]string) (*
 func (c *Connector) Connect(ctx context.Context) (*pgx.Conn, error) {
 	conn, err := connect(ctx, c.conn)
 	return conn, forTarget(err)
+}
+
+// SameDatabase reports whether two URLs name the same database, and have a host and port in common.
+// It does not resolve host names, except localhost.
+func SameDatabase(a, b string) bool {
+	places := func(url string) (all []string) {
+		cfg, err := pgconn.ParseConfig(url)
+		if err != nil {
+			return nil
+		}
+		for _, f := range append(cfg.Fallbacks, &pgconn.FallbackConfig{Host: cfg.Host, Port: cfg.Port}) {
+			host := strings.ToLower(f.Host)
+			if host == "127.0.0.1" || host == "::1" {
+				host = "localhost"
+			}
+			all = append(all, fmt.Sprintf("%s:%d/%s", host, f.Port, cmp.Or(cfg.Database, cfg.User)))
+		}
+		return all
+	}
+	others := places(b)
+	return slices.ContainsFunc(places(a), func(place string) bool { return slices.Contains(others, place) })
 }
 
 // forTarget replaces the source's config keys in an error with those of a store.

@@ -19,6 +19,13 @@ import (
 
 func TestLoader_SupportsEveryTypeInFieldsAndKeys(t *testing.T) {
 	tier.Set(t, tier.Smoke)
+	r, payload, tables := typeTables(t)
+	routetest.SameDocuments(t, func(s source.Selector) routetest.Loadable { return r.source(t, s) },
+		[]route.Rule{{Match: "public.v", Payload: payload}, {Match: "public.k*"}}, tables)
+}
+
+// typeTables creates the table v, with a column of each type, and a table for each type of key.
+func typeTables(t *testing.T) (*dualFormatReader, []route.Column, []string) {
 	schema, columns, tables := []string{madeTypes}, []string{"id serial PRIMARY KEY"}, []string{"public.v"}
 	payload := []route.Column{{Name: "id", Source: "id"}}
 	var inserts []string
@@ -36,8 +43,7 @@ func TestLoader_SupportsEveryTypeInFieldsAndKeys(t *testing.T) {
 		}
 	}
 	r := newDualFormatReader(t, strings.Join(schema, ";"), "CREATE TABLE v ("+strings.Join(columns, ", ")+")", strings.Join(inserts, ";"))
-	routetest.SameDocuments(t, func(s source.Selector) routetest.Loadable { return r.source(t, s) },
-		[]route.Rule{{Match: "public.v", Payload: payload}, {Match: "public.k*"}}, tables)
+	return r, payload, tables
 }
 
 // A joined aggregate is the most common query, and an outer filter would make the server scan the

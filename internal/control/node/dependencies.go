@@ -16,6 +16,7 @@ import (
 func (n *Node) newTracker(name string, router *route.Router, db database.Source, log *slog.Logger) *dependency.Tracker {
 	return dependency.New(dependency.Config{
 		Cluster: n.cfg.Name, Router: router, Records: storeRecords{n, name}, Database: db, Logger: log,
+		Targets: func() []string { return n.stores.Targets(name) },
 	})
 }
 

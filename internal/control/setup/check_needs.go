@@ -18,7 +18,9 @@ import (
 // those that its stores need. A problem with a table that is only a dependency is a warning,
 // because reconciliation passes can cover that table.
 func checkSource(ctx context.Context, cfg *config.Config, p config.Pipeline, seen *tableRecorder, opts database.CheckOptions) []kafkasync.Finding {
-	needs := dependency.Needs(cfg.Name, seen.Router, fillsOf(ctx, cfg, p))
+	fills := fillsOf(ctx, cfg, p)
+	needs := dependency.Needs(cfg.Name, seen.Router, fills)
+	needs.Targets = dependency.Uncaptured(seen.Router, cfg.TargetsIn(p.Name), fills)
 	seen.SetNeeds(needs)
 	found := database.Check(ctx, cfg, p, seen, opts)
 	failed := func(f kafkasync.Finding) bool { return f.Severity == kafkasync.SeverityError }

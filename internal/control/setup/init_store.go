@@ -209,6 +209,7 @@ func (i *Init) addition(ctx context.Context, s *draftStore) (*Result, error) {
 	if err != nil {
 		return nil, err
 	}
+	problems = append(s.tableProblems(ctx, *cfg, p), problems...)
 	if len(cfg.Stores) > 0 || cfg.StoresProblem != nil {
 		text.WriteString("\n# Add to the stores section:\n" + entry)
 	} else {

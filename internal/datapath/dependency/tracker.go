@@ -56,13 +56,15 @@ type Database interface {
 	NewFinder(checkpoint func() source.Position) source.Finder
 }
 
-// Config holds the dependencies of a Tracker. All fields are required.
+// Config holds the dependencies of a Tracker.
 type Config struct {
 	Cluster  string // the name in the config file
 	Router   *route.Router
 	Records  Records
 	Database Database
 	Logger   *slog.Logger
+	// Targets returns the tables of the pipeline's database that stores write. It is optional.
+	Targets func() []string
 }
 
 // Tracker implements pipeline.Dependents for all runs of one pipeline.
@@ -100,7 +102,7 @@ func (t *Tracker) Prepare(ctx context.Context, run pipeline.Capture) error {
 		}
 		fills = t.awaitTraces(ctx, t.cfg.Records.Fills())
 	}
-	needs := Needs(t.cfg.Cluster, t.cfg.Router, fills)
+	needs := t.needs(fills)
 	implied := slices.Concat(needs.Roots, slices.Collect(maps.Keys(needs.Reads)))
 	implied = slices.DeleteFunc(implied, t.hasRule)
 	for _, table := range run.Captured() {
@@ -157,12 +159,36 @@ func Needs(cluster string, rules *route.Router, fills []Fill) route.Needs {
 	return needs
 }
 
+func (t *Tracker) needs(fills []Fill) route.Needs {
+	needs := Needs(t.cfg.Cluster, t.cfg.Router, fills)
+	if t.cfg.Targets != nil {
+		needs.Targets = Uncaptured(t.cfg.Router, t.cfg.Targets(), fills)
+	}
+	return needs
+}
+
+// targetsChanged reports whether the run must restart because a store of any pipeline has started
+// or stopped writing to this database.
+func (t *Tracker) targetsChanged(fills []Fill) bool {
+	return t.cfg.Targets != nil && !slices.Equal(Uncaptured(t.cfg.Router, t.cfg.Targets(), fills), t.captured.Targets) && t.needsRestart(fills)
+}
+
+// Uncaptured returns route.Needs.Targets: the targets that a rule matches, but no fill reads.
+func Uncaptured(rules *route.Router, targets []string, fills []Fill) []string {
+	return slices.DeleteFunc(slices.Clone(targets), func(table string) bool {
+		_, hasRule := rules.Rule(table)
+		return !hasRule || slices.ContainsFunc(fills, func(f Fill) bool {
+			return f.Table == table || f.Trace != nil && slices.ContainsFunc(f.Trace.Tables, func(d source.Dependency) bool { return d.Table == table })
+		})
+	})
+}
+
 // needsRestart reports whether the run must restart to capture the tables of these fills. It
 // releases a table only once all fills have their dependencies, because a new fill usually needs
 // the tables of the fill that it replaces.
 func (t *Tracker) needsRestart(fills []Fill) bool {
-	has, wants := &t.captured, Needs(t.cfg.Cluster, t.cfg.Router, fills)
-	if !subset(wants.Roots, has.Roots) {
+	has, wants := &t.captured, t.needs(fills)
+	if !subset(wants.Roots, has.Roots) || !subset(has.Targets, wants.Targets) {
 		return true
 	}
 	for table, want := range wants.Reads {
@@ -178,7 +204,7 @@ func (t *Tracker) needsRestart(fills []Fill) bool {
 			return true
 		}
 	}
-	return !subset(has.Roots, wants.Roots)
+	return !subset(has.Roots, wants.Roots) || !subset(wants.Targets, has.Targets)
 }
 
 func subset(some, all []string) bool {
@@ -248,7 +274,8 @@ func (t *Tracker) watch(ctx context.Context) error {
 		changed := t.cfg.Records.Changed() // before the fills are read, so that no change is missed
 		fills, current := t.cfg.Records.Fills(), t.followed.Load()
 		switch {
-		case !current.partial && slices.EqualFunc(fills, current.fills, sameFill) && (!current.describeFailed || time.Since(current.made) < describeInterval):
+		case !current.partial && slices.EqualFunc(fills, current.fills, sameFill) && !t.targetsChanged(fills) &&
+			(!current.describeFailed || time.Since(current.made) < describeInterval):
 			select {
 			case <-changed:
 			case <-time.After(describeInterval):

@@ -41,6 +41,9 @@ type Needs struct {
 	// Released are tables that were captured only for stores, and that no store needs any more.
 	// Their coverage ends as with a skip rule.
 	Released []string
+	// Targets are tables that stores write, and that no store reads. A wildcard does not capture
+	// them.
+	Targets []string
 }
 
 // needs is Needs with its rules compiled.
@@ -61,7 +64,7 @@ func (r *Router) SetNeeds(n Needs) {
 // implied returns the rule of a table that only stores need, or nil if no store needs it.
 func (r *Router) implied(table string) *rule {
 	n := r.needs.Load()
-	if n == nil {
+	if n == nil || isState(table) {
 		return nil
 	}
 	if slices.Contains(n.Roots, table) {
@@ -71,6 +74,11 @@ func (r *Router) implied(table string) *rule {
 		return n.other
 	}
 	return nil
+}
+
+func (r *Router) isTarget(table string) bool {
+	n := r.needs.Load()
+	return n != nil && slices.Contains(n.Targets, table)
 }
 
 // Releases reports whether a table was captured only for stores, and is not needed any more.

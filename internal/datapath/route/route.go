@@ -106,7 +106,7 @@ func (r *Router) find(table string) *rule {
 		if !rule.covers(table) {
 			continue
 		}
-		if rule.Skip {
+		if rule.Skip || r.isTarget(table) && !rule.match.literal() {
 			return nil
 		}
 		return rule

@@ -61,6 +61,9 @@ func (s *Leader) Fills(pipeline string) (all []dependency.Fill) {
 	return all
 }
 
+// Targets returns the tables of a pipeline's database that the configured stores write.
+func (s *Leader) Targets(pipeline string) []string { return s.configured().TargetsIn(pipeline) }
+
 // Changed returns a channel that is closed when this node has changed the record of a store.
 func (s *Leader) Changed() <-chan struct{} { return s.changed.Next() }
 

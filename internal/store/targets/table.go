@@ -87,6 +87,9 @@ func checkRegion(path, name, quoted string) (what, fix string) {
 	return path + " cannot be " + quoted, "set the AWS region of the service, such as eu-west-1"
 }
 
+// StarterSchema is the schema of the table that init proposes for a postgres target.
+const StarterSchema = "search"
+
 func postgresTable() Kind {
 	return Kind{
 		Name: "postgres", Purpose: "a table in a Postgres database",
@@ -98,9 +101,8 @@ func postgresTable() Kind {
 		},
 		Exact:       true,
 		Namespace:   []string{"table"},
-		Template:    `table: {{yaml (print "search." .Name)}}`,
-		Rename:      func(name string) string { return strings.ReplaceAll(name, ".", "_") },
-		Destination: "as the rows of the table search.{{.Name}}",
+		Template:    "table: " + StarterSchema + ".{{.Name}}",
+		Destination: "as the rows of the table " + StarterSchema + ".{{.Name}}",
 		Open: func(c Config, storeName string) (Opened, error) {
 			target, err := pgtable.New(pgtable.Config{
 				URL: c.Text("url"), Password: c.Text("password"), AWSRegion: c.Text("aws_iam_region"), Table: c.Text("table"),

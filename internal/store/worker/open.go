@@ -11,6 +11,7 @@ import (
 	"io"
 	"log/slog"
 	"slices"
+	"sync"
 	"sync/atomic"
 
 	"github.com/kafkasync/kafkasync"
@@ -32,10 +33,13 @@ type Store struct {
 	Definition record.Definition
 	Documents  source.Documents
 	Target     store.Target // built from Store.Target
+
+	set *Set
 }
 
 // Source is the database of a pipeline, whose connections its stores share.
 type Source struct {
+	pipeline   config.Pipeline
 	Router     *route.Router
 	Encoding   route.Encoding
 	Loader     database.Loader
@@ -48,6 +52,7 @@ type Source struct {
 type Set struct {
 	All     []Store
 	sources map[string]*Source // by pipeline
+	open    sync.Map           // its keys are the stores that are built and not closed; see checkCycle
 }
 
 // Parts are the external systems that stores use. Tests replace them.
@@ -97,6 +102,7 @@ func (o *Set) Close(ctx context.Context) {
 
 // close closes the connections that the store does not share.
 func (o *Store) close() {
+	o.set.open.Delete(o)
 	if c, ok := o.Target.Writer.(io.Closer); ok {
 		_ = c.Close() // nothing can be done about an error at shutdown
 	}
@@ -106,7 +112,7 @@ func (o *Store) close() {
 func (o *Set) build(cfg *config.Config, entry config.Store, parts Parts, log *slog.Logger) (*Store, error) {
 	p := cfg.Pipelines[slices.IndexFunc(cfg.Pipelines, func(p config.Pipeline) bool { return p.Name == entry.Pipeline })]
 	if o.sources[p.Name] == nil {
-		s := &Source{Encoding: p.Encoding, budgets: store.NewBudgets(p.BackgroundShare)}
+		s := &Source{pipeline: p, Encoding: p.Encoding, budgets: store.NewBudgets(p.BackgroundShare)}
 		s.budgets.LimitRepairs(p.Backfill.Rate)
 		s.checkpoint.Store(new(source.Position))
 		var err error
@@ -120,11 +126,12 @@ func (o *Set) build(cfg *config.Config, entry config.Store, parts Parts, log *sl
 		s.Loader.Tracer = s.tracer
 		o.sources[p.Name] = s
 	}
-	one := &Store{Store: entry, Source: o.sources[p.Name]}
+	one := &Store{Store: entry, Source: o.sources[p.Name], set: o}
 	one.Documents = one.documentsOf(source.Query{Table: one.Table, SQL: one.Query})
 	if err := one.define(parts); err != nil {
 		return nil, err
 	}
+	o.open.Store(one, nil)
 	return one, nil
 }
 
@@ -167,5 +174,5 @@ func (o *Store) Findings(ctx context.Context) ([]kafkasync.Finding, error) {
 	if err != nil {
 		return nil, fmt.Errorf("analyzing the store's query: %w", err)
 	}
-	return query.Findings(o.Router, q, trace), nil
+	return append(query.Findings(o.Router, q, trace), o.checkCycle(ctx, trace)...), nil
 }

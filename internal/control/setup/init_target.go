@@ -1,0 +1,34 @@
+package setup
+
+import (
+	"context"
+	"log/slog"
+	"os"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/targets"
+	"github.com/kafkasync/kafkasync/internal/store/worker"
+)
+
+// tableProblems returns the CREATE TABLE and the grants for a store that init adds to an existing
+// config file. For a new file, Check finds them.
+func (s *draftStore) tableProblems(ctx context.Context, cfg config.Config, p config.Pipeline) []Finding {
+	if kind, _ := targets.Find(s.Target); !kind.Exact {
+		return nil
+	}
+	target := targets.Config{Kind: s.Target}
+	target.Set("url", os.ExpandEnv(s.URL))
+	target.Set("table", targets.StarterSchema+"."+s.Name)
+	cfg.Stores = []config.Store{{Name: s.Name, Pipeline: p.Name, Table: s.Table, Query: s.Query, Target: target}}
+	opened, err := worker.Open(&cfg, slog.New(slog.DiscardHandler))
+	defer opened.Close(ctx)
+	if err == nil {
+		err = opened.All[0].Target.Writer.Try(ctx, store.Document{})
+	}
+	if err == nil {
+		return nil
+	}
+	return []Finding{{Finding: kafkasync.FindingOf("S03", err)}}
+}

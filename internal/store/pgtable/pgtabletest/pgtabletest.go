@@ -1,0 +1,102 @@
+// Package pgtabletest copies the tables of the sources' type tests into Postgres targets.
+package pgtabletest
+
+import (
+	"context"
+	"io"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/pgtable"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+const fill = "20261121-103000"
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Copy writes the rows of a table to the table of the same name in the schema copy, which it
+// creates with the SQL that the target prints. It calls inspect with the reasons for the rejected
+// rows, by ID. Afterwards it checks that the target finds each row by its key, and deletes the rows.
+func Copy(t *testing.T, loader source.Loader, keys *route.Router, table string, conn *pgx.Conn, inspect func(rejected map[string]error)) {
+	t.Helper()
+	ctx, q := t.Context(), source.Query{Table: table, Exact: true}
+	_, name := source.SplitName(table)
+	target, err := pgtable.New(pgtable.Config{
+		URL: conn.Config().ConnString(), Table: "copy." + name, Keys: keys,
+		Columns: func(ctx context.Context) ([]source.ResultColumn, error) { return loader.Columns(ctx, q) },
+	}, "types")
+	must(t, err)
+	defer func() { must(t, target.Writer.(io.Closer).Close()) }()
+	_, fault := kafkasync.FaultOf(target.Writer.Try(ctx, store.Document{}))
+	_, sql, _ := strings.Cut(fault.Fix, "\n")
+	_, err = conn.Exec(ctx, sql)
+	must(t, err)
+	must(t, target.Marker.Create(ctx, fill, store.Owner{}))
+
+	docs, want := load(t, loader.Documents(q)), map[string]uint64{}
+	rejected, err := target.Writer.Write(ctx, fill, docs)
+	must(t, err)
+	inspect(rejected)
+	for _, d := range docs {
+		if rejected[d.ID] == nil {
+			want[d.ID] = store.Hash(d.Body)
+		}
+	}
+	ids := slices.Sorted(maps.Keys(want))
+	if got, err := target.Reader.Hashes(ctx, fill, ids); err != nil || !maps.Equal(got, want) {
+		t.Errorf("%s: got the hashes %v and %v, want %v", table, got, err, want)
+	}
+	if got := list(t, target.Reader); !slices.Equal(got, ids) {
+		t.Errorf("%s: got the IDs %.100q, want %.100q", table, got, ids)
+	}
+	// Without versions, the rows look like those of another program, and their keys give the IDs.
+	_, err = conn.Exec(ctx, "TRUNCATE "+route.StatePrefix("copy", name)+"_versions")
+	must(t, err)
+	must(t, target.Writer.DeleteOlder(ctx, fill, 2))
+	if got := list(t, target.Reader); len(got) > 0 {
+		t.Errorf("%s: got the IDs %.100q after deleting all rows", table, got)
+	}
+}
+
+func load(t *testing.T, documents source.Documents) []store.Document {
+	t.Helper()
+	const maxRows = 10_000
+	ids, _, err := documents.Keys(t.Context(), "", maxRows)
+	must(t, err)
+	docs := make([]store.Document, len(ids))
+	must(t, documents.Load(t.Context(), ids, func(i int, fields []source.Field, err error) error {
+		if docs[i] = (store.Document{ID: ids[i], Version: 1}); err == nil {
+			docs[i].Body, err = route.AppendDocument(nil, fields, route.Encoding{}, nil)
+		}
+		return err
+	}))
+	if len(docs) == 0 || slices.ContainsFunc(docs, func(d store.Document) bool { return d.Body == nil }) {
+		t.Fatalf("got no document for some of the keys %.100q", ids)
+	}
+	return docs
+}
+
+func list(t *testing.T, reader store.Reader) (all []string) {
+	t.Helper()
+	for after := ""; ; {
+		ids, next, err := reader.List(t.Context(), fill, math.MaxInt64, after)
+		must(t, err)
+		if all, after = append(all, ids...), next; next == "" {
+			return slices.Sorted(slices.Values(all))
+		}
+	}
+}

@@ -1,0 +1,253 @@
+package pgtable_test
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"math/rand/v2"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/pgtable"
+)
+
+// products is a target with one fill.
+type products struct {
+	database
+	store.Target
+}
+
+const allProducts = "SELECT string_agg(id || ' ' || name, ', ' ORDER BY id) FROM products"
+
+// newProducts runs schema, which creates the table products.
+func newProducts(t *testing.T, schema, keyType string) products {
+	t.Helper()
+	db := newDatabase(t)
+	db.exec(schema)
+	target := open(t, pgtable.Config{URL: db.url, Table: "public.products", Columns: columns(1, "id", keyType, "name", "text")})
+	must(t, target.Marker.Create(t.Context(), fill, store.Owner{}))
+	return products{db, target}
+}
+
+func product(id string, version int64, name string) store.Document {
+	if name == "" {
+		return store.Document{ID: id, Version: version}
+	}
+	return store.Document{ID: id, Version: version, Body: fmt.Appendf(nil, `{"id":%q,"name":%q}`, id, name)}
+}
+
+func (p products) write(docs ...store.Document) {
+	p.Helper()
+	if rejected, err := p.Writer.Write(p.Context(), fill, docs); err != nil || len(rejected) > 0 {
+		p.Fatalf("got %v and the rejections %v, want neither", err, rejected)
+	}
+}
+
+// requirePass checks whether Watch requests a pass, and that it does so only once.
+func (p products) requirePass(want bool, after string) {
+	p.Helper()
+	for _, want := range []bool{want, false} {
+		got := false
+		must(p.T, p.Watcher.Watch(p.Context(), fill, func(string) error { got = true; return nil }))
+		if got != want {
+			p.Fatalf("after %s: got a request for a pass: %t, want %t", after, got, want)
+		}
+	}
+}
+
+func TestWrite_LeavesUnchangedRowsAndOtherColumnsAlone(t *testing.T) {
+	p := newProducts(t, `CREATE TABLE products (note text DEFAULT 'new', id int PRIMARY KEY, name text,
+		loud text GENERATED ALWAYS AS (upper(name)) STORED)`, "integer")
+	p.write(product("1", 1, "cup"), product("2", 1, "pot"))
+	p.exec("UPDATE products SET note = 'mine'")
+	const location = "SELECT ROW(xmin, ctid) FROM products WHERE id = 1"
+	before := p.text(location)
+	p.write(product("1", 2, "cup"), product("2", 2, "pan"))
+	p.require(location, before)
+	p.require("SELECT p FROM products p WHERE id = 2", "(mine,2,pan,PAN)")
+	if hashes, err := p.Reader.Hashes(t.Context(), fill, []string{"1"}); err != nil || hashes["1"] != store.Hash(product("1", 2, "cup").Body) {
+		t.Errorf("got %v and %v, want that the user's column does not affect the hash", hashes, err)
+	}
+}
+
+func TestWrite_RejectsOnlyBadRows(t *testing.T) {
+	p := newProducts(t, "CREATE TABLE products (id int PRIMARY KEY, name varchar(5) CHECK (name <> 'bad'))", "integer")
+	rejected, err := p.Writer.Write(t.Context(), fill, []store.Document{
+		product("1", 1, "cup"), product("2", 1, "too long"), product("3", 1, "bad"), product("4", 1, "pot"),
+		product("5000000000", 1, "big"), product("6000000000", 1, ""), {ID: "7", Version: 1, Body: []byte(`{"name":"\u0000"}`)},
+	})
+	if got := slices.Sorted(maps.Keys(rejected)); err != nil || !slices.Equal(got, []string{"2", "3", "5000000000", "7"}) ||
+		!strings.Contains(rejected["2"].Error(), "too long") {
+		t.Errorf("got %v and %v, want four rejections with the server's reasons", rejected, err)
+	}
+	p.require(allProducts, "1 cup, 4 pot")
+	if hashes, err := p.Reader.Hashes(t.Context(), fill, []string{"1", "2", "5000000000"}); err != nil || len(hashes) != 1 {
+		t.Errorf("got %v and %v, want the hash of row 1", hashes, err)
+	}
+	if err := p.Writer.Try(t.Context(), product("1", 1, "bad")); err == nil {
+		t.Error("Try accepts a document that violates a constraint")
+	}
+	p.exec("ALTER TABLE products ALTER id TYPE bigint")
+	p.write(product("5000000000", 1, "big"))
+}
+
+// A delete that waited for an insert must see the inserted row.
+func TestWrite_RacingWritersLeaveHighestVersions(t *testing.T) {
+	p := newProducts(t, "CREATE TABLE products (id int PRIMARY KEY, name text)", "integer")
+	const writers, rounds, size = 4, 10, 200
+	for round := range rounds {
+		var group sync.WaitGroup
+		for version := range int64(writers) {
+			var docs []store.Document
+			for _, n := range rand.Perm(size) {
+				docs = append(docs, product(strconv.Itoa(round*size+n), version+1, []string{fmt.Sprint("v", version), ""}[(n+int(version)+1)%2]))
+			}
+			group.Go(func() {
+				if rejected, err := p.Writer.Write(t.Context(), fill, docs); err != nil || len(rejected) > 0 {
+					t.Errorf("got %v and the rejections %v, want neither", err, rejected)
+				}
+			})
+		}
+		group.Wait()
+	}
+	p.require("SELECT ROW(count(*), bool_and(id % 2 = 0 AND name = 'v3')) FROM products", fmt.Sprintf("(%d,t)", rounds*size/2))
+}
+
+func TestWrite_DeletesByExactKey(t *testing.T) {
+	p := newProducts(t, "CREATE EXTENSION citext; CREATE TABLE products (id citext PRIMARY KEY, name text)", "public.citext")
+	p.write(product("A", 1, "cup"))
+	p.write(product("a", 2, "cup"), product("A", 2, ""))
+	p.require(allProducts, "a cup")
+}
+
+func TestWrite_FollowsNewColumnOfQuery(t *testing.T) {
+	p := newProducts(t, "CREATE TABLE products (id int PRIMARY KEY, name text)", "integer")
+	p.write(product("1", 1, "cup"))
+	wider := store.Document{ID: "2", Version: 1, Body: []byte(`{"id":"2","name":"pot","price":"1.50"}`)}
+	if _, err := p.Writer.Write(t.Context(), fill, []store.Document{wider}); err == nil || !strings.Contains(err.Error(), `no column "price"`) {
+		t.Fatalf("got %v, want an error about the column", err)
+	}
+	p.exec("ALTER TABLE products ADD price numeric")
+	p.write(wider)
+	p.require("SELECT price FROM products WHERE id = 2", "1.50")
+	p.requirePass(true, "a new column")
+}
+
+func TestReader_RevealsManualChanges(t *testing.T) {
+	p := newProducts(t, `CREATE TABLE products (id int PRIMARY KEY, name text) PARTITION BY HASH (id);
+		CREATE TABLE even PARTITION OF products FOR VALUES WITH (MODULUS 2, REMAINDER 0);
+		CREATE TABLE odd PARTITION OF products FOR VALUES WITH (MODULUS 2, REMAINDER 1)`, "integer")
+	kept := product("1", 5, "cup")
+	p.write(kept, product("2", 5, "pot"), product("3", 5, "pan"))
+	p.exec("UPDATE products SET name = 'edited' WHERE id = 2; DELETE FROM products WHERE id = 3; INSERT INTO products VALUES (4, 'added')")
+	hashes, err := p.Reader.Hashes(t.Context(), fill, []string{"1", "2", "3", "4"})
+	if want := map[string]uint64{"1": store.Hash(kept.Body), "2": 0, "4": 0}; err != nil || !maps.Equal(hashes, want) {
+		t.Errorf("got %v and %v, want %v", hashes, err, want)
+	}
+	if ids, _, err := p.Reader.List(t.Context(), fill, 5, ""); err != nil || !slices.Equal(ids, []string{"4"}) {
+		t.Errorf("got %q and %v, want the added row", ids, err)
+	}
+	if docs, err := p.Reader.(store.Getter).Get(t.Context(), fill, []string{"3"}); err != nil || len(docs) != 1 || docs[0].Body != nil {
+		t.Errorf("got %v and %v, want the deleted row without a body", docs, err)
+	}
+	p.write(product("2", 5, "pot"), product("3", 5, "pan"), product("4", 5, ""))
+	p.require(allProducts, "1 cup, 2 pot, 3 pan")
+
+	p.requirePass(false, "edits")
+	p.exec("TRUNCATE odd")
+	failed := errors.New("no leader")
+	if err := p.Watcher.Watch(t.Context(), fill, func(string) error { return failed }); !errors.Is(err, failed) {
+		t.Errorf("got %v, want the error of the request", err)
+	}
+	p.requirePass(true, "a TRUNCATE of a partition")
+	p.exec("DROP TABLE products")
+	p.applyFix(p.Target, "the table does not exist")
+	p.requirePass(true, "a new table")
+
+	p.exec("DROP SCHEMA kafkasync CASCADE; INSERT INTO products VALUES (1, 'restored')")
+	if _, err := p.Writer.Write(t.Context(), fill, []store.Document{kept}); !errors.Is(err, store.ErrLost) {
+		t.Errorf("without the state: got %v, want ErrLost", err)
+	}
+	if claims, err := p.Owners.Claims(t.Context()); err != nil || !slices.Equal(claims, []store.Claim{{Served: true}}) {
+		t.Errorf("got %v and %v, want the claim of another program", claims, err)
+	}
+}
+
+func TestMark_ForgetsOldDeletes(t *testing.T) {
+	p := newProducts(t, "CREATE TABLE products (id int PRIMARY KEY, name text)", "integer")
+	p.write(product("1", 1, "cup"), product("2", 1, ""), product("3", 1, ""))
+	versions := route.StatePrefix("public", "products") + "_versions"
+	p.exec("UPDATE " + versions + " SET deleted = deleted - interval '61 minutes' WHERE key < '3'")
+	must(t, p.Marker.Mark(t.Context(), fill, 0, 1))
+	p.require("SELECT array_agg(key ORDER BY key) FROM "+versions, "{1,3}")
+}
+
+func TestTry_PrintsSQLThatMakesTableFit(t *testing.T) {
+	db := newDatabase(t)
+	const fitting = "a int, b text, price numeric(10,2)"
+	for schema, what := range map[string]string{
+		"CREATE TABLE t (a int, b text, PRIMARY KEY (a, b))":                      `no column "price"`,
+		"CREATE TABLE t (a int, b text, price numeric(10,1), PRIMARY KEY (a, b))": "has the type numeric(10,1)",
+		"CREATE TABLE t (" + fitting + ")":                                        "the primary key must be",
+		"CREATE TABLE t (" + fitting + ", PRIMARY KEY (b, a))":                    "the primary key must be",
+		"CREATE TABLE t (" + fitting + ", PRIMARY KEY (a, b) DEFERRABLE)":         "not deferrable",
+		"CREATE TABLE t (" + fitting + " UNIQUE, PRIMARY KEY (a, b))":             "exchange their values",
+		"CREATE TABLE t (" + fitting + ", c int NOT NULL, PRIMARY KEY (a, b))":    "needs a value",
+
+		"CREATE TABLE t (" + fitting + " GENERATED ALWAYS AS (1) STORED, PRIMARY KEY (a, b))":                                   "is generated",
+		"CREATE TABLE t (" + fitting + ", PRIMARY KEY (a, b)); CREATE UNIQUE INDEX ON t (a) INCLUDE (b)":                        "exchange their values",
+		"CREATE TABLE t (" + fitting + ", PRIMARY KEY (a, b)); CREATE TABLE r (a int, b text, FOREIGN KEY (a, b) REFERENCES t)": "foreign key",
+	} {
+		db.exec("DROP TABLE IF EXISTS t, r; " + schema + "; CREATE UNIQUE INDEX harmless ON t (b, a)")
+		target := open(t, pgtable.Config{URL: db.url, Table: "public.t", Columns: columns(2, "a", "integer", "b", "text", "price", "numeric(10,2)")})
+		db.applyFix(target, what)
+	}
+	db.exec("DROP TABLE t; CREATE DOMAIN code AS varchar(3); CREATE TABLE t (a bigint PRIMARY KEY, b code, c numeric, d boolean, e uuid, f text)")
+	must(t, open(t, pgtable.Config{
+		URL: db.url, Table: "public.t",
+		Columns: columns(1, "a", "integer", "b", "text", "c", "numeric(10,2)", "d", "smallint", "e", "text", "f", "public.absent[]"),
+	}).Writer.Try(t.Context(), store.Document{}))
+}
+
+// The role has only the printed grants. Its search_path begins with a schema whose functions and
+// operators fail, and the names and values contain everything that ends a quoted text.
+func TestTarget_KeepsNamesAsTextAndIgnoresSearchPath(t *testing.T) {
+	db := newDatabase(t)
+	role := db.text("current_database()") + "_writer"
+	db.exec(fmt.Sprintf(`CREATE ROLE %[1]q LOGIN PASSWORD 'secret'; ALTER ROLE %[1]q SET search_path = trap, pg_catalog;
+		ALTER ROLE %[1]q SET default_transaction_isolation = serializable;
+		CREATE SCHEMA trap; GRANT USAGE ON SCHEMA trap TO PUBLIC;
+		CREATE FUNCTION trap.fail(text, text) RETURNS boolean LANGUAGE plpgsql AS 'BEGIN RAISE ''trapped''; END';
+		CREATE OPERATOR trap.= (LEFTARG = text, RIGHTARG = text, FUNCTION = trap.fail);
+		CREATE FUNCTION trap.hashtextextended(text, int) RETURNS bigint LANGUAGE plpgsql AS 'BEGIN RAISE ''trapped''; END'`, role))
+	address, err := url.Parse(db.url)
+	must(t, err)
+	address.User = url.User(role)
+	const odd = `x"'; $$ $1 \ %s {table} --`
+	p := products{db, open(t, pgtable.Config{
+		URL: address.String(), Password: "secret", Table: `"a.b"."` + strings.ReplaceAll(odd, `"`, `""`) + `"`,
+		Columns: columns(2, odd, "text", "gone", "bytea", "f", "text", "t", "text", "d", "text", "floor", "text"),
+	})}
+	db.applyFix(p.Target, "the table does not exist")
+	must(t, p.Marker.Create(t.Context(), fill, store.Owner{}))
+	doc := store.Document{ID: fmt.Sprintf(`[%q,"00ff"]`, odd), Version: 1, Body: fmt.Appendf(nil, `{%q:"","f":%[1]q}`, odd)}
+	p.write(doc)
+	table := `"a.b"."` + strings.ReplaceAll(odd, `"`, `""`) + `"`
+	db.require("SELECT f || gone::text FROM "+table, odd+`\x00ff`)
+	if ids, _, err := p.Reader.List(t.Context(), fill, math.MaxInt64, ""); err != nil || !slices.Equal(ids, []string{doc.ID}) {
+		t.Errorf("got %q and %v, want %q", ids, err, doc.ID)
+	}
+	must(t, p.Writer.DeleteOlder(t.Context(), fill, 2))
+	db.require("SELECT count(*) FROM "+table, "0")
+	db.require("SELECT ROW(prosecdef, proconfig[1]) FROM pg_proc WHERE pronamespace = 'kafkasync'::regnamespace", `(f,"search_path=pg_catalog, pg_temp")`)
+
+	db.exec(fmt.Sprintf("REVOKE DELETE ON %s FROM %q", table, role))
+	db.applyFix(p.Target, "lacks privileges")
+}

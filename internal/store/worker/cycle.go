@@ -1,0 +1,48 @@
+package worker
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// checkCycle returns an error finding if the store's query reads the store's own target, directly
+// or through the targets of other stores. trace is that of the query.
+func (o *Store) checkCycle(ctx context.Context, trace *source.Trace) []kafkasync.Finding {
+	path := o.pathTo(ctx, o.Name, trace, map[string]bool{})
+	if path == nil {
+		return nil
+	}
+	return []kafkasync.Finding{{
+		ID: "S03", Severity: kafkasync.SeverityError,
+		What: "the store depends on its own target: its query reads " + strings.Join(path, ", whose query reads "),
+		Why:  "the store is blocked, because each write could cause another write",
+		Fix:  "set the store's postgres.table to a table that the query does not depend on, or remove the table from a query",
+	}}
+}
+
+// pathTo returns the targets through which the query reads the target of the store named goal, or
+// nil if there are none. A store whose query cannot be traced reports that error itself.
+func (o *Store) pathTo(ctx context.Context, goal string, trace *source.Trace, visited map[string]bool) []string {
+	for key := range o.set.open.Range {
+		writer, _ := key.(*Store)
+		table := writer.TargetIn(&o.pipeline)
+		if visited[writer.Name] || !slices.ContainsFunc(trace.Tables, func(d source.Dependency) bool { return d.Table == table }) {
+			continue
+		}
+		visited[writer.Name] = true
+		step := []string{table + ", the target of store " + writer.Name}
+		if writer.Name == goal {
+			return step
+		}
+		if next, err := writer.Loader.Trace(ctx, source.Query{Table: writer.Table, SQL: writer.Query}); err == nil {
+			if rest := writer.pathTo(ctx, goal, next, visited); rest != nil {
+				return append(step, rest...)
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,48 @@
+package postgres_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/store/pgtable/pgtabletest"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres"
+)
+
+func TestLoader_CopiesEveryTypeExactlyToTable(t *testing.T) {
+	router, err := route.New("shop", []route.Rule{{Match: "public.*"}}, route.Encoding{BigintAsString: true, BinaryAsBase64: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s, conn, tables := postgres.TypeTables(t, router)
+	loader := s.NewLoader(func() source.Position { return "" })
+	defer loader.Close(t.Context())
+	for _, table := range tables {
+		pgtabletest.Copy(t, loader, router, table, conn, func(rejected map[string]error) {
+			// The text of a row contains the text of each column.
+			query, copied := "SELECT r::text FROM "+table+" r", "SELECT r::text FROM "+strings.Replace(table, "public", "copy", 1)+" r"
+			var differing []string
+			err := conn.QueryRow(t.Context(), fmt.Sprintf("SELECT ARRAY((%s EXCEPT %s) UNION ALL (%[2]s EXCEPT %[1]s))", query, copied)).Scan(&differing)
+			if err != nil || len(differing) > 0 || len(rejected) > 0 {
+				t.Errorf("%s: got the differing rows %.300q, the rejections %v and %v, want none", table, differing, rejected, err)
+			}
+		})
+	}
+}
+
+func TestSameDatabase_ComparesHostPortAndName(t *testing.T) {
+	const url = "postgres://cdc@db1:5432,localhost:5433/shop"
+	for other, want := range map[string]bool{
+		"postgresql://writer@DB1:5432/shop?sslmode=require": true,
+		"postgres://shop@127.0.0.1:5433/shop":               true,
+		"postgres://cdc@db1:5433/shop":                      false,
+		"postgres://cdc@db1:5432/reports":                   false,
+		"postgres://cdc@db1:port/shop":                      false,
+	} {
+		if got := postgres.SameDatabase(url, other); got != want {
+			t.Errorf("%s: got %t, want %t", other, got, want)
+		}
+	}
+}
