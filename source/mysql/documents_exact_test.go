@@ -32,7 +32,7 @@ func TestLoader_CopiesEveryTypeToPostgresTable(t *testing.T) {
 		}
 		loader := db.open(t, router).NewLoader(func() source.Position { return "" })
 		defer loader.Close(t.Context())
-		conn, err := pgx.Connect(t.Context(), devtest.Database(t)+"&timezone=UTC")
+		conn, err := pgx.Connect(t.Context(), devtest.Database(t)+"?timezone=UTC")
 		if err != nil {
 			t.Fatal(err)
 		}

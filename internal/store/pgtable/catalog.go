@@ -129,11 +129,16 @@ func inDocument(i int, c column) string { return fmt.Sprintf("d.c%d::%s", i, c.U
 // keyText returns the expression for the key of the versions table. The server formats the text, so
 // that a row and a document ID give the same text.
 func (l *layout) keyText(ref func(int, column) string) string {
-	text := list(l.key, func(i int, c column) string { return ref(i, c) + `::text COLLATE "C"` })
+	text := list(l.key, func(i int, c column) string {
+		if l.kinds[i] == source.Float { // an ID has 0 for -0
+			return "(" + ref(i, c) + " + 0)::text"
+		}
+		return ref(i, c) + `::text COLLATE "C"`
+	})
 	if len(l.key) > 1 {
-		return "(ARRAY[" + text + `]::text COLLATE "C")`
+		text = "ARRAY[" + text + "]::text"
 	}
-	return "(" + text + ")"
+	return "(" + text + ` COLLATE "C")`
 }
 
 // sameKey returns the condition that joins t and d. It also compares the text, because the index

@@ -217,7 +217,7 @@ func (t *target) addFields(ctx context.Context, l *layout, fill string, body []b
 		if findColumn(l.columns, name) != nil {
 			continue
 		}
-		if l.fill.Name != fill || !slices.Contains(l.fill.Columns, name) {
+		if !slices.Contains(l.fill.Columns, name) {
 			err := t.exec(ctx, "UPDATE "+t.fillTable()+" SET columns = columns || $2::text WHERE name = $1 AND $2 <> ALL (columns)", fill, name)
 			if err != nil && sqlState(err) != undefinedTable { // reload reports the loss
 				return nil, err

@@ -53,7 +53,8 @@ const (
 type target struct {
 	cfg       Config
 	connector *postgres.Connector
-	pool      chan *pgx.Conn // holds nil for each connection that is not open
+	slots     chan struct{}  // semaphore for the connections in use
+	idle      chan *pgx.Conn // a connection is opened only if none is idle
 
 	schema, name string // of the table, without quotes
 	table        string // with quotes
@@ -69,7 +70,7 @@ type target struct {
 // New returns the target without connecting. Its Writer is an io.Closer, which closes the
 // connections.
 func New(cfg Config, storeName string) (store.Target, error) {
-	t := &target{cfg: cfg, pool: make(chan *pgx.Conn, connections)}
+	t := &target{cfg: cfg, slots: make(chan struct{}, connections), idle: make(chan *pgx.Conn, connections)}
 	var ok bool
 	if t.schema, t.name, ok = source.ParseName(cfg.Table); !ok {
 		return store.Target{}, errors.New("the table of the postgres target is invalid: expected SCHEMA.TABLE")
@@ -90,21 +91,24 @@ func New(cfg Config, storeName string) (store.Target, error) {
 	if err != nil {
 		return store.Target{}, fmt.Errorf("setting up the postgres target: %w", err)
 	}
-	for range connections {
-		t.pool <- nil
-	}
 	return store.Target{Writer: t, Marker: t, Owners: t, Reader: t, Watcher: t}, nil
 }
 
 // Close closes the idle connections.
 func (t *target) Close() (err error) {
-	for range len(t.pool) {
-		if conn := <-t.pool; conn != nil {
-			err = errors.Join(err, conn.PgConn().Conn().Close())
-		}
-		t.pool <- nil
+	for conn := t.takeIdle(); conn != nil; conn = t.takeIdle() {
+		err = errors.Join(err, conn.PgConn().Conn().Close())
 	}
 	return err
+}
+
+func (t *target) takeIdle() *pgx.Conn {
+	select {
+	case conn := <-t.idle:
+		return conn
+	default:
+		return nil
+	}
 }
 
 func (t *target) fillTable() string     { return t.prefix + "_fill" }
@@ -117,16 +121,21 @@ func (t *target) use(ctx context.Context, do func(context.Context, *pgx.Conn) er
 }
 
 func (t *target) useFor(ctx context.Context, limit time.Duration, do func(context.Context, *pgx.Conn) error) (err error) {
-	var conn *pgx.Conn
 	select {
-	case conn = <-t.pool:
-		defer func() { t.pool <- conn }()
+	case t.slots <- struct{}{}:
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
+	conn := t.takeIdle()
+	defer func() {
+		if conn != nil && !conn.IsClosed() {
+			t.idle <- conn
+		}
+		<-t.slots
+	}()
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	if conn != nil && !conn.IsClosed() {
+	if conn != nil {
 		if err = do(ctx, conn); err == nil || !conn.IsClosed() || ctx.Err() != nil {
 			return err
 		}

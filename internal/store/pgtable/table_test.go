@@ -237,7 +237,7 @@ func TestTarget_KeepsNamesAsTextAndIgnoresSearchPath(t *testing.T) {
 	})}
 	db.applyFix(p.Target, "the table does not exist")
 	must(t, p.Marker.Create(t.Context(), fill, store.Owner{}))
-	doc := store.Document{ID: fmt.Sprintf(`[%q,"00ff"]`, odd), Version: 1, Body: fmt.Appendf(nil, `{%q:"","f":%[1]q}`, odd)}
+	doc := store.Document{ID: fmt.Sprintf(`[%q,"00ff"]`, odd), Version: 1, Body: fmt.Appendf(nil, `{%q:%[1]q,"f":%[1]q}`, odd)}
 	p.write(doc)
 	table := `"a.b"."` + strings.ReplaceAll(odd, `"`, `""`) + `"`
 	db.require("SELECT f || gone::text FROM "+table, odd+`\x00ff`)

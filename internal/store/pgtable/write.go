@@ -63,15 +63,18 @@ func (t *target) writeFunction(l *layout) (name, definition string) {
 // documents returns the query that turns the parameters from $first on into typed rows: see
 // batchArgs.
 func (l *layout) documents(first int) string {
-	fields := "unused text" // the query may return only its key
-	if len(l.values) > 0 {
-		fields = list(l.values, func(_ int, c column) string { return quoteName(c.Name) + " text" })
-	}
+	typed := list(l.columns, func(i int, c column) string {
+		if c.KeyOrder > 0 { // a delete has only the ID
+			return fmt.Sprintf("coalesce(d.field%d, d.c%[1]d)::%s AS c%[1]d", i, c.Unlimited)
+		}
+		return fmt.Sprintf("d.field%d::%s AS c%[1]d", i, c.Unlimited)
+	})
 	return fmt.Sprintf(`SELECT d.id COLLATE "C" AS id, d.version, d.hash, %s AS key, %s
 		FROM ROWS FROM (unnest($%d::text[]), unnest($%d::bigint[]), unnest($%d::bigint[]), %s, json_to_recordset($%d::json) AS (%s))
-		d (id, version, hash, %s)`,
-		l.keyText(inDocument), list(l.columns, func(i int, c column) string { return fmt.Sprintf("%s AS c%d", inDocument(i, c), i) }),
-		first, first+1, first+2, l.keyArrays(first+4), first+3, fields, aliases(l.columns))
+		d (id, version, hash, %s, %s)`,
+		l.keyText(inDocument), typed, first, first+1, first+2, l.keyArrays(first+4), first+3,
+		list(l.columns, func(_ int, c column) string { return quoteName(c.Name) + " text" }),
+		aliases(l.key), list(l.columns, func(i int, _ column) string { return fmt.Sprint("field", i) }))
 }
 
 // upsert returns the statement that writes the rows of d. It does not update an unchanged row.
