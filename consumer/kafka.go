@@ -37,7 +37,11 @@ func (k *kafka) Join(ctx context.Context) (joined group.Client, missing []string
 	if err != nil {
 		return nil, nil, err
 	}
-	found, err := (&rdkafka.Offsets{Admin: admin}).Partitions(ctx, k.cfg.Topics)
+	partitions := (&rdkafka.Offsets{Admin: admin}).Partitions
+	if reader, ok := admin.(rdkafka.EndsReader); ok {
+		partitions = reader.Ends // shared with the other consumers that are starting
+	}
+	found, err := partitions(ctx, k.cfg.Topics)
 	if err != nil {
 		rdkafka.Release(admin.Close)
 		return nil, nil, k.cause(ctx, err)

@@ -55,10 +55,13 @@ func (f *fill) awaitHandled(ctx context.Context) error {
 }
 
 // pendingPartitions reports whether a partition of this process has not reached its end offset, and
-// whether a non-empty partition belongs to another process.
+// whether only the barrier can tell: a non-empty partition belongs to another process, or a
+// partition's end offset is unknown.
 func pendingPartitions(endOffsets []rdkafka.Standing, own []consumer.PartitionStatus) (behind, foreign bool) {
 	for _, partition := range endOffsets {
 		switch at := slices.IndexFunc(own, func(p consumer.PartitionStatus) bool { return p.Partition == partition.Number }); {
+		case partition.Leaderless:
+			foreign = true
 		case partition.End <= partition.Begin:
 		case at < 0:
 			foreign = true

@@ -14,6 +14,7 @@ func TestPendingPartitions_ReportsLaggingAndForeignPartitions(t *testing.T) {
 		behind, foreign bool
 	}{
 		"empty":                       {goal: rdkafka.Standing{Begin: 5, End: 5}},
+		"leaderless":                  {goal: rdkafka.Standing{Leaderless: true}, own: []consumer.PartitionStatus{{}}, foreign: true},
 		"handled":                     {goal: rdkafka.Standing{End: 5}, own: []consumer.PartitionStatus{{Done: 5}}},
 		"not handled":                 {goal: rdkafka.Standing{End: 5}, own: []consumer.PartitionStatus{{Done: 4}}, behind: true},
 		"assigned to another process": {goal: rdkafka.Standing{End: 5}, own: []consumer.PartitionStatus{{Partition: 1, Done: 9}}, foreign: true},

@@ -16,7 +16,8 @@ type Client struct {
 	Lag         func(context.Context, consumer.Config) ([]consumer.PartitionLag, error)
 	Barrier     func(context.Context, consumer.Config) error
 	Tail        func(ctx context.Context, o tail.Options, each func(kafkasync.Message) error) error
-	// Ends returns the partitions of a group's topics, with their first and last offsets.
+	// Ends returns the partitions of a group's topics, with their first and last offsets. It
+	// includes leaderless partitions, whose offsets are unknown.
 	Ends func(context.Context, consumer.Config) ([]rdkafka.Standing, error)
 }
 
@@ -32,12 +33,7 @@ func KafkaClient() Client {
 		Barrier: func(ctx context.Context, cfg consumer.Config) error { return consumer.Barrier(ctx, cfg.WithPool(pool)) },
 		Tail:    tail.Run,
 		Ends: func(ctx context.Context, cfg consumer.Config) ([]rdkafka.Standing, error) {
-			offsets := rdkafka.Offsets{Admin: pool.Admin(cfg.Brokers, cfg.Name, group.Settings{User: cfg.Kafka, Token: cfg.Token})}
-			partitions, err := offsets.Partitions(ctx, cfg.Topics)
-			if err != nil {
-				return nil, err
-			}
-			return partitions, offsets.Bounds(ctx, partitions)
+			return pool.Admin(cfg.Brokers, cfg.Name, group.Settings{User: cfg.Kafka, Token: cfg.Token}).Ends(ctx, cfg.Topics)
 		},
 	}
 }

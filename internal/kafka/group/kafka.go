@@ -108,8 +108,12 @@ func Join(admin Admin, brokers []string, group string, size int, s Settings, log
 	ms, _ := strconv.Atoi(properties[wait]) // librdkafka has accepted it
 	backoff, _ := strconv.Atoi(properties["fetch.queue.backoff.ms"])
 	chosen := s.User[wait] != "" && s.Fixed[wait] == ""
+	offsets := &rdkafka.Offsets{Admin: admin, Consumer: consumer}
+	if pooled, ok := admin.(*PoolAdmin); ok {
+		offsets.Consumer = queuedCommits{pooled.pool.memberRequests, consumer}
+	}
 	return &Kafka{
-		Consumer: consumer, Offsets: &rdkafka.Offsets{Admin: admin, Consumer: consumer}, log: log, name: group, size: size,
+		Consumer: consumer, Offsets: offsets, log: log, name: group, size: size,
 		admin: admin, token: s.Token, properties: properties, pace: newPace(time.Duration(ms)*time.Millisecond, chosen),
 		backoff: time.Duration(backoff) * time.Millisecond,
 	}, nil

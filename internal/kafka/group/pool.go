@@ -18,12 +18,11 @@ const (
 	poolLinger = 30 * time.Second
 	// minClientAge keeps callers that retry quickly from opening a client for each attempt.
 	minClientAge = time.Second
-	// A request blocks an OS thread, and Go never ends idle threads. So only maxRequests run at a
-	// time.
-	maxRequests = 4
-	// An unresponsive broker must not block the requests to other brokers. A request stops counting
-	// toward maxRequests after slowRequest, and waits at most maxQueueTime for its turn.
-	slowRequest, maxQueueTime = 250 * time.Millisecond, 2 * time.Second
+	// A gate admits maxRequests at a time. A request stops counting after slowRequest, so that an
+	// unresponsive broker does not block the requests to other brokers.
+	maxRequests, slowRequest = 4, 250 * time.Millisecond
+	// maxQueueTime is how long a member waits at a gate before it sends its request anyway.
+	maxQueueTime = 2 * time.Second
 )
 
 // Pool shares two admin clients among any number of consumer groups: one for topics and one for
@@ -35,13 +34,18 @@ type Pool struct {
 	// Buffers holds the *rdkafka.Records that the members read into.
 	Buffers sync.Pool
 
-	topics   shared[*rdkafka.Admin]
-	groups   shared[*rdkafka.GroupAdmin]
-	requests chan struct{} // a semaphore
+	topics shared[*rdkafka.Admin]
+	groups shared[*rdkafka.GroupAdmin]
+	ends   endsBatcher
+
+	groupRequests  gate // for the client in groups
+	memberRequests gate // see queuedCommits
 }
 
 // NewPool returns a Pool without open clients.
-func NewPool() *Pool { return &Pool{requests: make(chan struct{}, maxRequests)} }
+func NewPool() *Pool {
+	return &Pool{groupRequests: make(gate, maxRequests), memberRequests: make(gate, maxRequests)}
+}
 
 // Admin returns the PoolAdmin of a group. All calls on one Pool must have the same brokers and
 // credentials.
@@ -49,24 +53,26 @@ func (p *Pool) Admin(brokers []string, group string, s Settings) *PoolAdmin {
 	return &PoolAdmin{pool: p, brokers: brokers, group: group, settings: s}
 }
 
-// enqueue waits for a request's turn. The caller calls done after the request.
-func (p *Pool) enqueue(ctx context.Context) (done func()) {
+// gate limits concurrent requests. Each request blocks an OS thread, and Go never ends idle threads.
+type gate chan struct{}
+
+// enter waits for a request's turn, or until ctx ends. The caller calls done after the request.
+func (g gate) enter(ctx context.Context) (done func()) {
 	select {
-	case p.requests <- struct{}{}:
-		release := sync.OnceFunc(func() { <-p.requests })
+	case g <- struct{}{}:
+		release := sync.OnceFunc(func() { <-g })
 		slow := time.AfterFunc(slowRequest, release)
 		return func() {
 			slow.Stop()
 			release()
 		}
-	case <-time.After(maxQueueTime):
 	case <-ctx.Done():
+		return func() {}
 	}
-	return func() {}
 }
 
-// PoolAdmin sends the admin requests of one group through a Pool. It implements Admin and
-// rdkafka.CommitReader.
+// PoolAdmin sends the admin requests of one group through a Pool. It implements Admin,
+// rdkafka.EndsReader and rdkafka.CommitReader.
 type PoolAdmin struct {
 	pool     *Pool
 	brokers  []string
@@ -74,18 +80,14 @@ type PoolAdmin struct {
 	settings Settings
 }
 
-func (a *PoolAdmin) withTopics(ctx context.Context, request func(*rdkafka.Admin) error) error {
-	defer a.pool.enqueue(ctx)()
-	if err := context.Cause(ctx); err != nil {
-		return err
-	}
+func (a *PoolAdmin) withTopics(request func(*rdkafka.Admin) error) error {
 	return a.pool.topics.use(request, func() (*rdkafka.Admin, error) {
 		return rdkafka.NewAdmin("kafkasync", a.brokers, a.settings.User, a.settings.Token)
 	})
 }
 
 func (a *PoolAdmin) withGroups(ctx context.Context, request func(*rdkafka.GroupAdmin) error) error {
-	defer a.pool.enqueue(ctx)()
+	defer a.pool.groupRequests.enter(ctx)()
 	if err := context.Cause(ctx); err != nil {
 		return err
 	}
@@ -98,7 +100,7 @@ func (a *PoolAdmin) withGroups(ctx context.Context, request func(*rdkafka.GroupA
 func (a *PoolAdmin) DescribeTopics(
 	ctx context.Context, topics ck.TopicCollection, options ...ck.DescribeTopicsAdminOption,
 ) (result ck.DescribeTopicsResult, err error) {
-	err = a.withTopics(ctx, func(admin *rdkafka.Admin) (err error) {
+	err = a.withTopics(func(admin *rdkafka.Admin) (err error) {
 		result, err = admin.DescribeTopics(ctx, topics, options...)
 		return err
 	})
@@ -110,7 +112,7 @@ func (a *PoolAdmin) DescribeTopics(
 func (a *PoolAdmin) ListOffsets(
 	ctx context.Context, partitions map[ck.TopicPartition]ck.OffsetSpec, options ...ck.ListOffsetsAdminOption,
 ) (result ck.ListOffsetsResult, err error) {
-	err = a.withTopics(ctx, func(admin *rdkafka.Admin) (err error) {
+	err = a.withTopics(func(admin *rdkafka.Admin) (err error) {
 		result, err = admin.ListOffsets(ctx, partitions, options...)
 		for _, one := range result.ResultInfos {
 			if one.Error.Code() != ck.ErrNoError {
@@ -159,6 +161,20 @@ func (a *PoolAdmin) Delete(ctx context.Context) error {
 
 // Close implements Admin. The clients belong to the Pool, and stay open.
 func (a *PoolAdmin) Close() {}
+
+// queuedCommits makes a member's own requests for its committed offsets wait at a gate. The
+// members that have shared a call of Ends all send this request at the same time.
+type queuedCommits struct {
+	gate   gate
+	member rdkafka.CommitReader
+}
+
+func (q queuedCommits) Committed(ctx context.Context, positions []rdkafka.Place, limit time.Duration) ([]rdkafka.Place, error) {
+	queueing, cancel := context.WithTimeout(ctx, maxQueueTime)
+	defer cancel()
+	defer q.gate.enter(queueing)()
+	return q.member.Committed(ctx, positions, limit)
+}
 
 // shared holds the current client of one type. The zero value is ready.
 type shared[C interface{ Close() }] struct {

@@ -76,22 +76,14 @@ func TestPool_ClosesClientOnlyWhenUnused(t *testing.T) {
 	})
 }
 
-func TestPool_StuckRequestsDoNotBlockOthers(t *testing.T) {
+func TestGate_StuckRequestsDoNotBlockOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p, began := NewPool(), time.Now()
+		g, began := make(gate, maxRequests), time.Now()
 		for range maxRequests + 1 {
-			p.enqueue(t.Context()) // never done
+			g.enter(t.Context()) // never done
 		}
 		if got := time.Since(began); got != slowRequest {
 			t.Errorf("got a wait of %s, want %s", got, slowRequest)
-		}
-		for range 1000 {
-			go p.enqueue(t.Context())
-		}
-		synctest.Wait()
-		began = time.Now()
-		if p.enqueue(t.Context()); time.Since(began) != maxQueueTime {
-			t.Errorf("behind many requests: got a wait of %s, want %s", time.Since(began), maxQueueTime)
 		}
 	})
 }

@@ -34,6 +34,7 @@ type GroupAdmin struct {
 
 	mu           sync.Mutex
 	coordinators map[string]int32 // by group, as of its last response or the last List
+	lastBrokers  []int32          // the last result of brokers
 }
 
 // GroupListing is a consumer group that a broker has listed.

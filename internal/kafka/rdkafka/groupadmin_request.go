@@ -13,7 +13,7 @@ import (
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 )
 
-// coordinatorTimeout limits a request to a group's last known coordinator, which may be down.
+// coordinatorTimeout limits a request to the last known coordinator or brokers, which may be down.
 const coordinatorTimeout = 2 * time.Second
 
 // brokers returns the IDs of the cluster's brokers.
@@ -39,6 +39,9 @@ func (a *GroupAdmin) brokers(ctx context.Context) ([]int32, error) {
 	})
 	select {
 	case r := <-answered:
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		a.lastBrokers = r.value
 		return r.value, r.err
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
@@ -57,18 +60,29 @@ func (a *GroupAdmin) discardEvents() {
 	}
 }
 
-// askCoordinator returns the response of a group's coordinator. It tries the last known
-// coordinator, and then all brokers, retrying while the group has no coordinator.
+// askCoordinator returns the response of a group's coordinator. It tries the last known coordinator
+// or brokers, and then the current brokers, retrying while the group has no coordinator.
 func askCoordinator[T any](ctx context.Context, a *GroupAdmin, group string, request adminRequest[T]) (value T, err error) {
 	ctx, end := withResponseTimeout(ctx, &err)
 	defer end()
 	a.discardEvents()
 	a.mu.Lock()
-	coordinator, known := a.coordinators[group]
+	known := a.lastBrokers
+	if coordinator, ok := a.coordinators[group]; ok {
+		known = []int32{coordinator}
+	}
 	a.mu.Unlock()
-	if known {
+	ask := func(ctx context.Context, brokers []int32) {
+		var coordinator int32
+		if value, coordinator, err = request.ask(ctx, a.client, brokers); err == nil {
+			a.mu.Lock()
+			defer a.mu.Unlock()
+			a.coordinators[group] = coordinator
+		}
+	}
+	if len(known) > 0 {
 		limited, cancel := context.WithTimeout(ctx, coordinatorTimeout)
-		value, _, err = request.ask(limited, a.client, []int32{coordinator})
+		ask(limited, known)
 		if cancel(); isConclusive(err) {
 			return value, err
 		}
@@ -76,12 +90,7 @@ func askCoordinator[T any](ctx context.Context, a *GroupAdmin, group string, req
 	for pause := 50 * time.Millisecond; ; pause = min(2*pause, time.Second) {
 		var brokers []int32
 		if brokers, err = a.brokers(ctx); err == nil {
-			value, coordinator, err = request.ask(ctx, a.client, brokers)
-		}
-		if err == nil {
-			a.mu.Lock()
-			a.coordinators[group] = coordinator
-			a.mu.Unlock()
+			ask(ctx, brokers)
 		}
 		if isConclusive(err) {
 			return value, err

@@ -38,6 +38,11 @@ type TopicAdmin interface {
 	ListOffsets(context.Context, map[ck.TopicPartition]ck.OffsetSpec, ...ck.ListOffsetsAdminOption) (ck.ListOffsetsResult, error)
 }
 
+// EndsReader is a TopicAdmin with a cheaper equivalent of Offsets.FetchEnds with KeepLeaderless.
+type EndsReader interface {
+	Ends(ctx context.Context, topics []string) ([]Standing, error)
+}
+
 // CommitReader fetches the committed offsets of a group, as Consumer.Committed does.
 type CommitReader interface {
 	Committed(ctx context.Context, positions []Place, limit time.Duration) ([]Place, error)
@@ -118,6 +123,21 @@ func withResponseTimeout(ctx context.Context, err *error) (limited context.Conte
 func (o *Offsets) Survey(ctx context.Context, topics []string) (_ []Standing, err error) {
 	ctx, end := withResponseTimeout(ctx, &err)
 	defer end()
+	fetch := o.FetchEnds
+	if reader, ok := o.Admin.(EndsReader); ok && o.KeepLeaderless {
+		fetch = reader.Ends
+	}
+	partitions, err := fetch(ctx, topics)
+	if err != nil || len(partitions) == 0 {
+		return nil, err
+	}
+	return partitions, o.Refresh(ctx, partitions)
+}
+
+// FetchEnds is Survey without the committed offsets.
+func (o *Offsets) FetchEnds(ctx context.Context, topics []string) (_ []Standing, err error) {
+	ctx, end := withResponseTimeout(ctx, &err)
+	defer end()
 	partitions, err := o.Partitions(ctx, topics)
 	if err != nil || len(partitions) == 0 {
 		return nil, err
@@ -125,7 +145,7 @@ func (o *Offsets) Survey(ctx context.Context, topics []string) (_ []Standing, er
 	if err := o.Bounds(ctx, partitions); err != nil {
 		return nil, err
 	}
-	return partitions, o.Refresh(ctx, partitions)
+	return partitions, nil
 }
 
 // Bounds sets Begin and End of partitions, which must be distinct. It reads the ends first.

@@ -1,0 +1,98 @@
+package group
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+)
+
+// Ends implements rdkafka.EndsReader. Concurrent calls on the Pool share their requests. A broker
+// handles the requests of a connection one at a time, so hundreds of groups would otherwise queue
+// until they time out.
+func (a *PoolAdmin) Ends(ctx context.Context, topics []string) ([]Partition, error) {
+	return a.pool.ends.get(ctx, topics, func(ctx context.Context, topics []string) ([]Partition, error) {
+		return (&rdkafka.Offsets{Admin: a, KeepLeaderless: true}).FetchEnds(ctx, topics)
+	})
+}
+
+// fetchEnds fetches the partitions of topics. It must time out by itself.
+type fetchEnds func(ctx context.Context, topics []string) ([]Partition, error)
+
+// endsBatcher runs one fetch at a time, for all callers that arrived during the previous fetch. A
+// caller never joins a running fetch, whose end offsets may predate the call.
+type endsBatcher struct {
+	mu      sync.Mutex
+	running bool
+	next    *endsBatch // nil if no caller is waiting for the next fetch
+}
+
+type endsBatch struct {
+	topics map[string]bool
+
+	done  chan struct{} // closed once the fields below are set
+	found map[string][]Partition
+	err   error
+}
+
+// get returns the partitions of topics, from a fetch that starts after the call.
+func (e *endsBatcher) get(ctx context.Context, topics []string, fetch fetchEnds) ([]Partition, error) {
+	topics = slices.Compact(slices.Sorted(slices.Values(topics)))
+	b := e.add(ctx, topics, fetch)
+	select {
+	case <-b.done:
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+	switch {
+	case b.err == nil:
+	case len(b.topics) == len(topics), rdkafka.IsUnreachable(b.err), errors.Is(b.err, context.DeadlineExceeded):
+		return nil, b.err
+	default: // the error may concern only another caller's topic, as a missing ACL does
+		return fetch(ctx, topics)
+	}
+	var found []Partition
+	for _, topic := range topics {
+		found = append(found, b.found[topic]...)
+	}
+	return found, nil
+}
+
+// add adds topics to the next batch, and returns that batch.
+func (e *endsBatcher) add(ctx context.Context, topics []string, fetch fetchEnds) *endsBatch {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.next == nil {
+		e.next = &endsBatch{topics: map[string]bool{}, done: make(chan struct{}), found: map[string][]Partition{}}
+	}
+	for _, topic := range topics {
+		e.next.topics[topic] = true
+	}
+	if !e.running {
+		e.running = true
+		go e.run(context.WithoutCancel(ctx), fetch) // the fetches also serve other callers
+	}
+	return e.next
+}
+
+// run fetches batches until no caller is waiting.
+func (e *endsBatcher) run(ctx context.Context, fetch fetchEnds) {
+	for b := e.take(); b != nil; b = e.take() {
+		var all []Partition
+		all, b.err = fetch(ctx, slices.Sorted(maps.Keys(b.topics)))
+		for _, p := range all {
+			b.found[p.Topic] = append(b.found[p.Topic], p)
+		}
+		close(b.done)
+	}
+}
+
+func (e *endsBatcher) take() (b *endsBatch) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	b, e.next, e.running = e.next, nil, e.next != nil
+	return b
+}
