@@ -39,7 +39,7 @@ export CGO_ENABLED := 1
 # hundreds of commands.
 export GORACE := atexit_sleep_ms=0
 .DEFAULT_GOAL := help
-.PHONY: help all build package try-packages demo page test test-e2e test-others test-all soak chaos chaos-consumers short lint fmt bench servers fuzz versions
+.PHONY: help all build package try-packages demo page test test-e2e test-others test-all soak chaos chaos-consumers short lint fmt bench servers fuzz versions embeddings
 
 help: ## Lists the targets
 	@sed -n 's/^\([a-z-]*\):.*## /  make \1	/p' Makefile | expand -t 24
@@ -74,7 +74,7 @@ test-others:
 	$(if $(SEQUENTIAL),$(GOTEST) -p 3 $(SEQUENTIAL) || status=$$?;) \
 	exit $$status
 
-test-all: ## What a change has to pass, beside make lint: all tiers but soak
+test-all: ## What a change has to pass, beside make lint: all tiers but soak and model
 	@# One Kafka per package: a node polls all consumer groups, and a full run leaves hundreds.
 	@# A test's timeout includes the time that its parallel subtests queue behind other tests.
 	$(MAKE) test TIERS=smoke,integration,outage,delivery SHARED=opensearch,registry LIMIT=30m
@@ -114,6 +114,9 @@ lint: $(LINT) ## golangci-lint, with the import rules
 
 fmt: $(LINT) ## Formats the code and applies the linters' automatic fixes
 	$(LINT) run --fix ./...
+
+embeddings: ## Search by meaning with a real model, llama.cpp and pgvector; also needs Python
+	TEST_TIERS=model go test -count=1 -timeout 30m ./e2e
 
 bench: ## The comparison benchmarks; results in bench/out; SOURCE=mysql, SOURCE=mariadb; PEER=debezium or PEER=pgsync measures that too
 	go run ./bench -source $(or $(SOURCE),postgres) -peer '$(PEER)'

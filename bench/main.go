@@ -103,6 +103,8 @@ func (o options) check() error {
 		return fmt.Errorf("-products is %d: want 0, or at least %d", o.products, minProducts)
 	case o.has(partBackground) && o.only != partBackground:
 		return fmt.Errorf("-only is %s: want the part %s alone", o.only, partBackground)
+	case o.has(partEmbeddings) && o.only != partEmbeddings:
+		return fmt.Errorf("-only is %s: want the part %s alone", o.only, partEmbeddings)
 	case o.peer != "" && o.peer != peerDebezium && o.peer != peerPGSync:
 		return fmt.Errorf("-peer is %q: want %s or %s", o.peer, peerDebezium, peerPGSync)
 	case o.peer == peerDebezium && !o.has(partCommit) && !o.has(partLatency):

@@ -36,7 +36,7 @@ func partNames() []string {
 	for _, p := range allParts() {
 		names = append(names, p.name)
 	}
-	return append(names, partStores, partEdits, partBackground, partMany, partRestarts)
+	return append(names, partStores, partEdits, partBackground, partEmbeddings, partMany, partRestarts)
 }
 
 // parts returns the parts of a round that the options do not exclude.
@@ -56,8 +56,8 @@ func (o options) asks(name string) bool {
 
 // has reports whether a part is measured.
 func (o options) has(name string) bool {
-	if slices.Contains([]string{partStores, partEdits, partBackground, partMany, partRestarts}, name) {
-		return o.asks(name) && (name != partBackground || o.only != "") && o.products > 0 && o.source == "postgres"
+	if slices.Contains([]string{partStores, partEdits, partBackground, partEmbeddings, partMany, partRestarts}, name) {
+		return o.asks(name) && (name != partBackground && name != partEmbeddings || o.only != "") && o.products > 0 && o.source == "postgres"
 	}
 	return slices.ContainsFunc(o.parts(), func(p part) bool { return p.name == name })
 }
@@ -66,7 +66,7 @@ func (o options) hasStores() bool { return o.hasShop() || len(o.fleetParts()) > 
 
 // hasShop reports whether a part with a single store is measured.
 func (o options) hasShop() bool {
-	return o.has(partStores) || o.has(partEdits) || o.has(partBackground)
+	return o.has(partStores) || o.has(partEdits) || o.has(partBackground) || o.has(partEmbeddings)
 }
 
 // compare measures all parts and returns the report.

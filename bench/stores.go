@@ -96,6 +96,9 @@ func (b *bench) storeSides() []side {
 	if b.o.has(partBackground) {
 		return b.backgroundSides()
 	}
+	if b.o.has(partEmbeddings) {
+		return b.embeddingSides()
+	}
 	if !b.o.has(partStores) {
 		return []side{edits}
 	}
@@ -359,5 +362,7 @@ func storeLines() []storeLine {
 		{passWork, " %.1f"},
 		{passShare, " %.2f"},
 		{serverShare, " %.2f"},
+		{storeCPU, " %.0f"},
+		{engineCPU, " %.0f"},
 	}
 }

@@ -34,7 +34,7 @@ pipelines:
     tables:
       - {match: public.products, topic: %[1]s, delay: %[6]s}
 stores:
-  - {name: search, table: public.products, query: %[7]q, opensearch: {url: %[8]q, index: %[1]s}}
+  - {name: search, table: public.products, query: %[7]q, %[11]sopensearch: {url: %[8]q, index: %[1]s}}
 `
 
 // storeSetup is a way to run kafkasync.
@@ -44,6 +44,7 @@ type storeSetup struct {
 	stock    bool          // with stockTable and stockQuery
 
 	backgroundShare string // "" for the default
+	embed           string // embedConfig, or ""
 }
 
 // starter returns a function that starts a node and its store process.
@@ -62,7 +63,7 @@ func (b *bench) starter(setup storeSetup) func(context.Context, *shop) (*indexer
 			query, migration = stockQuery, migration+fmt.Sprintf(stockTable, s.products)
 		}
 		text := fmt.Sprintf(storeConfig, s.name, file+".data", address, brokers, s.server.URL(s.name), setup.delay, query, s.engine, token,
-			cmp.Or(setup.backgroundShare, "1%"))
+			cmp.Or(setup.backgroundShare, "1%"), setup.embed)
 		if err := errors.Join(os.WriteFile(file, []byte(text), 0o600), s.exec(ctx, migration), b.awaitIdle(ctx)); err != nil {
 			return nil, fmt.Errorf("preparing: %w", err)
 		}

@@ -1,6 +1,7 @@
 package e2e_test
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -130,6 +131,8 @@ type storeCluster struct {
 	// refusing is the HTTP status that OpenSearch and the application answer every request with, or
 	// 0 while they are healthy.
 	refusing atomic.Int64
+	// inspect, if set, checks and removes the fields of documents that the query does not return.
+	inspect func(store string, docs map[string]map[string]any) (problem string)
 }
 
 func newStoreCluster(t *testing.T, db *sourceDB) *storeCluster {
@@ -246,7 +249,11 @@ func (w *storeCluster) difference() string {
 		if err != nil {
 			return err.Error()
 		}
-		if problem := differenceOf(got, want); problem != "" {
+		var problem string
+		if w.inspect != nil {
+			problem = w.inspect(name, got)
+		}
+		if problem = cmp.Or(differenceOf(got, want), problem); problem != "" {
 			return fmt.Sprintf("store %s: %s", name, problem)
 		}
 	}

@@ -21,6 +21,7 @@ jobs:
           - chaos SOURCE=mariadb
           - chaos-consumers
           - versions
+          - embeddings
           - fuzz
     uses: ./.github/workflows/make.yml
     with:

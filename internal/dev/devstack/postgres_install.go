@@ -101,7 +101,7 @@ type postgresRelease struct {
 }
 
 func postgresReleases() []postgresRelease {
-	return []postgresRelease{{"14", ""}, {"15", "bookworm"}, {"16", ""}, {"17", "trixie"}, {"18", "sid"}}
+	return []postgresRelease{{"14", ""}, {"15", "bookworm"}, {"16", ""}, {"17", "trixie"}, {"18", "sid"}, {PostgresWithVectors, ""}}
 }
 
 // dir returns the directory of an installed release.
@@ -174,6 +174,9 @@ func (r postgresRelease) install(ctx context.Context, log io.Writer) error {
 	// see makeWorldReadable
 	if err := errors.Join(os.MkdirAll(filepath.Dir(dir), 0o755), os.Chmod(filepath.Dir(dir), 0o755)); err != nil {
 		return fmt.Errorf("creating the cache folder: %w", err)
+	}
+	if r.version == PostgresWithVectors {
+		return fromConda(ctx, dir, "pgvector")
 	}
 	if r.debian == "" {
 		return fromConda(ctx, dir, "postgresql="+r.version)

@@ -24,7 +24,7 @@ const Variable = "TEST_TIERS"
 // Tier is a class of tests.
 type Tier string
 
-// The tiers. CI runs all but Soak on every change.
+// The tiers. CI runs all but Soak and Model on every change.
 const (
 	// Smoke is the part of the real-server tests that make test runs: conformance suites, type
 	// tables, a kill and a store on each database. Together with the unit tests, the tier has a
@@ -41,6 +41,8 @@ const (
 	// Soak repeats what other tests do once: many faults, millions of rows, the slower planted
 	// bugs. It runs nightly.
 	Soak Tier = "soak"
+	// Model tests download and run a real embedding model. They run nightly.
+	Model Tier = "model"
 )
 
 var declared sync.Map //nolint:gochecknoglobals // the names of the running tests that are in a selected tier; testing.TB holds no values
@@ -79,7 +81,7 @@ func selects(list string, tier Tier) (bool, error) {
 	if list == "" {
 		return true, nil
 	}
-	all := []Tier{Smoke, Integration, Outage, Delivery, Soak}
+	all := []Tier{Smoke, Integration, Outage, Delivery, Soak, Model}
 	names := strings.Split(list, ",")
 	for _, name := range names {
 		if !slices.Contains(all, Tier(name)) {

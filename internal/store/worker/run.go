@@ -52,6 +52,10 @@ func settingsOf(entry config.Store) settings {
 			s.files = append(s.files, string(content))
 		}
 	}
+	for _, e := range entry.Embed {
+		content, _ := os.ReadFile(e.CA) // likewise
+		s.files = append(s.files, string(content))
+	}
 	return s
 }
 

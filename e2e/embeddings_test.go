@@ -1,0 +1,278 @@
+package e2e_test
+
+import (
+	"context"
+	"fmt"
+	"net/http/httptest"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devembed"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/tier"
+)
+
+const (
+	embedKey        = "sk-e2e-never-shown"
+	embedDimensions = 8
+	embedQuery      = "SELECT p.id, p.price, concat_ws(' ', p.name, c.name) AS text FROM products p LEFT JOIN categories c ON c.id = p.category_id"
+)
+
+// startProvider returns a stand-in, and the line of a store that uses it with the model "small".
+func startProvider(t *testing.T) (*devembed.Provider, string) {
+	provider := &devembed.Provider{Dimensions: embedDimensions, APIKey: embedKey}
+	server := httptest.NewServer(provider)
+	t.Cleanup(server.Close)
+	return provider, fmt.Sprintf("embed: [{from: text, to: embedding, url: %q, api_key: %s, model: small}]", server.URL+"/v1", embedKey)
+}
+
+// takeVectors removes the vectors from documents, and describes one that does not belong to its
+// document's text; "" if all do.
+func takeVectors(docs map[string]map[string]any, model string) (problem string) {
+	for id, doc := range docs {
+		got, _ := doc["embedding"].([]any)
+		want := devembed.Vector(model, fmt.Sprint(doc["text"]), embedDimensions)
+		if !slices.EqualFunc(got, want, func(a any, b float32) bool { return float32(a.(float64)) == b }) {
+			problem = fmt.Sprintf("document %s: got the vector %v, want that of %q from the model %s", id, got, doc["text"], model)
+		}
+		delete(doc, "embedding")
+		delete(doc, "kafkasync")
+	}
+	return problem
+}
+
+// embedFixture is a node with the embedded broker, and a store with vectors in each kind of target.
+type embedFixture struct {
+	*site
+	t        *testing.T
+	database string
+	provider *devembed.Provider
+	targets  map[string]func(context.Context) (map[string]map[string]any, error)
+	node     *node
+	output   strings.Builder // of all commands and nodes
+}
+
+func newEmbedFixture(t *testing.T) *embedFixture {
+	e := &embedFixture{t: t, database: devtest.Database(t)}
+	execute(t, e.database, shopSchema)
+	search, redis := searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(devtest.Topic(t))}, devtest.OwnRedis(t, devstack.RedisConfig{})
+	cache := &storeCluster{cache: goredis.NewClient(&goredis.Options{Addr: redis.Addr()})}
+	t.Cleanup(func() { noError(t, cache.cache.Close()) })
+	e.targets = map[string]func(context.Context) (map[string]map[string]any, error){"search": search.all, "cache": cache.cached}
+
+	rules := "- {match: public.products, topic: products, delay: 1s}"
+	e.site = newSite(t, raced, "embedded", strings.Replace(pipelineText("shop"+fmt.Sprint(sites.Add(1)), e.database, rules), "backfill: off", "backfill: all", 1))
+	e.addToken(t)
+	var embed, stores string
+	e.provider, embed = startProvider(t)
+	for name, target := range map[string]string{
+		"search": fmt.Sprintf("opensearch: {url: %q, index: %s}", search.url, search.alias),
+		"cache":  fmt.Sprintf("redis: {url: %q, prefix: 'products:'}", redis.URL()),
+	} {
+		stores += fmt.Sprintf("- {name: %s, table: public.products, query: %q, %s, %s}\n", name, embedQuery, target, embed)
+	}
+	e.edit("pipelines:", "stores:\n"+stores+"pipelines:")
+	return e
+}
+
+func (e *embedFixture) edit(old, replacement string) {
+	text, err := os.ReadFile(e.file)
+	must(e.t, err)
+	e.write(e.t, strings.ReplaceAll(string(text), old, replacement))
+}
+
+// run runs a command, and checks its exit status and its output.
+func (e *embedFixture) run(command string, status int, parts ...string) {
+	e.t.Helper()
+	out, said, code := e.command(e.t, strings.Fields(command)...)
+	e.output.WriteString(out + said)
+	if problem := contains(command, oneLine(out+said), parts...); problem != "" || code != status {
+		e.t.Fatalf("%s: got exit status %d, want %d: %s\n%s%s", command, code, status, problem, out, said)
+	}
+}
+
+func (e *embedFixture) forAll(command string, parts ...string) {
+	e.t.Helper()
+	for name := range e.targets {
+		e.run(command+" "+name, 0, parts...)
+	}
+}
+
+// compare checks that a target equals the query, and returns a problem with its vectors, or "".
+func (e *embedFixture) compare(name, model string) string {
+	e.t.Helper()
+	want, err := queried(e.t.Context(), e.database, embedQuery)
+	must(e.t, err)
+	got, err := e.targets[name](e.t.Context())
+	must(e.t, err)
+	vectors := takeVectors(got, model)
+	if problem := differenceOf(got, want); problem != "" {
+		e.t.Fatalf("store %s: %s", name, problem)
+	}
+	return vectors
+}
+
+// wantPaid checks that all vectors are current, and how many texts each store has embedded.
+func (e *embedFixture) wantPaid(after string, want int) {
+	e.t.Helper()
+	e.forAll("store wait --strict")
+	for name := range e.targets {
+		if problem := e.compare(name, "small"); problem != "" {
+			e.t.Fatalf("after %s, store %s: %s", after, name, problem)
+		}
+	}
+	if got, _ := e.provider.Take(); got != want*len(e.targets) {
+		e.t.Errorf("after %s: got %d texts embedded, want %d for each of %d stores", after, got, want, len(e.targets))
+	}
+}
+
+func (e *embedFixture) awaitAll(what string, is func(*api.Store) bool) {
+	e.t.Helper()
+	e.awaitStores(e.t, what, func(all []api.Store) bool {
+		return len(all) > 0 && !slices.ContainsFunc(all, func(s api.Store) bool { return s.Embeddings == nil || !is(&s) })
+	})
+}
+
+func (e *embedFixture) restart() {
+	e.output.WriteString(e.node.Log())
+	e.node = e.start(e.t)
+}
+
+func TestEmbeddings_PayForEachTextOnce(t *testing.T) {
+	t.Parallel()
+	e := newEmbedFixture(t)
+	execute(t, e.database, "ANALYZE")
+	e.run("check", 0, "the model small returns 8 dimensions", "tokens for 600 rows")
+	e.edit("p.name, c.name", "p.name, clock_timestamp()")
+	e.run("check", 1, "the column text has a different text on every load")
+	e.edit("clock_timestamp()", "c.name")
+	e.provider.Take()
+
+	e.node = e.start(t)
+	e.wantPaid("the initial load", 600)
+	execute(t, e.database, "UPDATE products SET price = price + 1")
+	e.wantPaid("new prices", 0)
+	eventually(t, time.Minute, func() string {
+		if status, err := e.fullStatus(t.Context()); err != nil || len(status.Delays) == 0 || status.Delays[0].Waiting != 0 {
+			return fmt.Sprintf("got the delays %+v and %v, want that all delay messages were sent", status.Delays, err)
+		}
+		return ""
+	})
+	e.wantPaid("the delay messages", 0)
+
+	e.node.terminate(t)
+	e.restart()
+	execute(t, e.database, "UPDATE products SET price = price + 1 WHERE id <= 300")
+	e.wantPaid("a clean restart", 0)
+	e.node.kill(t)
+	e.restart()
+	e.wantPaid("kill -9", 0)
+	e.forAll("store verify", "matches its query")
+	e.forAll("store rebuild")
+	e.wantPaid("a verification and a rebuild", 0)
+	execute(t, e.database, "UPDATE products SET name = name || '!' WHERE id % 100 = 0")
+	e.wantPaid("a change of 1%", 6)
+	execute(t, e.database, "UPDATE categories SET name = 'cups' WHERE id = 3")
+	e.wantPaid("a renamed category", 24)
+
+	e.survivesOutage()
+	e.changesModel()
+	if strings.Contains(e.output.String()+e.node.Log(), embedKey) {
+		t.Error("the API key appears in the output")
+	}
+}
+
+func (e *embedFixture) survivesOutage() {
+	e.provider.Fail(devembed.Broken)
+	execute(e.t, e.database, "UPDATE products SET name = 'new ' || name, price = 5 WHERE id <= 50", "DELETE FROM products WHERE id > 590")
+	e.forAll("store wait", "Not included: the pending vectors of 50 documents")
+	for name := range e.targets {
+		if e.compare(name, "small") == "" {
+			e.t.Errorf("store %s has current vectors during the outage", name)
+		}
+	}
+	e.awaitAll("the outage", func(s *api.Store) bool { return s.Embeddings.Pending == 50 && strings.Contains(s.Error, "status 500") })
+	e.run("store list", 0, "50 pending")
+
+	// Only the targets know what is pending.
+	e.node.kill(e.t)
+	e.provider.Fail(devembed.None)
+	e.restart()
+	e.wantPaid("an outage", 50)
+
+	execute(e.t, e.database, "UPDATE products SET name = CASE id WHEN 7 THEN '"+devembed.Poison+"' ELSE name || '?' END WHERE id <= 20")
+	e.awaitAll("a refused text", func(s *api.Store) bool { return len(s.Refused) == 1 && s.Refused[0].ID == "7" })
+	execute(e.t, e.database, "UPDATE products SET name = 'harmless' WHERE id = 7")
+	e.wantPaid("a refused text", 20)
+}
+
+// changesModel changes the model during an outage, which keeps the new index incomplete.
+func (e *embedFixture) changesModel() {
+	e.provider.Fail(devembed.Broken)
+	e.edit("model: small", "model: large")
+	e.run("reload", 0)
+	e.awaitAll("a refusal in place, and a loaded index", func(s *api.Store) bool {
+		return strings.Contains(s.Error, "holds the vectors of the previous model") || s.Name == "search" && s.Embeddings.Pending == 590
+	})
+	if problem := e.compare("search", "small"); problem != "" {
+		e.t.Errorf("before the new index is complete: %s", problem)
+	}
+	e.provider.Fail(devembed.None)
+	e.run("store wait search", 0)
+	for name := range e.targets {
+		model := map[bool]string{true: "large", false: "small"}[name == "search"]
+		if problem := e.compare(name, model); problem != "" {
+			e.t.Errorf("store %s: %s", name, problem)
+		}
+	}
+}
+
+// The stores' fault test, with a failure of the provider during each fault.
+func TestEmbeddings_MatchTextsUnderFaults(t *testing.T) {
+	tier.Set(t, tier.Soak)
+	t.Parallel()
+	w := newStoreCluster(t, newPostgresDB(t))
+	provider, embed := startProvider(t)
+	for _, target := range []string{"\n  opensearch: ", "\n  redis: "} {
+		w.text = strings.Replace(w.text, target, "\n  "+embed+target, 1)
+	}
+	w.inspect = func(store string, docs map[string]map[string]any) string {
+		if store == "app" {
+			return ""
+		}
+		return takeVectors(docs, "small")
+	}
+	w.keys = "\n  background_share: 100%"
+	w.startAll()
+	outages := []devembed.Fault{
+		devembed.Broken, devembed.RateLimited, devembed.Short, devembed.Reordered, devembed.WrongDimensions, devembed.OtherModel, devembed.Silent,
+	}
+	faults := w.faults()
+	for n, i := range w.r.Perm(len(faults)) {
+		outage := outages[n%len(outages)]
+		w.runFault(storeFault{faults[i].name + " and " + string(outage), func() func() {
+			provider.Fail(outage)
+			provider.Take()
+			eventually(t, time.Minute, func() string {
+				w.change(50)
+				if _, requests := provider.Take(); requests == 0 {
+					return "no request has met the outage"
+				}
+				return ""
+			})
+			end := faults[i].begin()
+			return func() {
+				provider.Fail(devembed.None)
+				end()
+			}
+		}}, envInt(t, "E2E_STORES", 2700)/len(faults))
+		w.showsNoDrift(faults[i].name)
+	}
+}
