@@ -66,6 +66,11 @@ func newEmbedFixture(t *testing.T) *embedFixture {
 	cache := &storeCluster{cache: goredis.NewClient(&goredis.Options{Addr: redis.Addr()})}
 	t.Cleanup(func() { noError(t, cache.cache.Close()) })
 	e.targets = map[string]func(context.Context) (map[string]map[string]any, error){"search": search.all, "cache": cache.cached}
+	// The shared server has no pgvector, and pgvector's text format is JSON.
+	execute(t, e.database, "CREATE TABLE mirror (id bigint PRIMARY KEY, price numeric, text text, embedding text)")
+	e.targets["table"] = func(ctx context.Context) (map[string]map[string]any, error) {
+		return queried(ctx, e.database, "SELECT id, price, text, embedding::json FROM mirror")
+	}
 
 	rules := "- {match: public.products, topic: products, delay: 1s}"
 	e.site = newSite(t, raced, "embedded", strings.Replace(pipelineText("shop"+fmt.Sprint(sites.Add(1)), e.database, rules), "backfill: off", "backfill: all", 1))
@@ -75,6 +80,7 @@ func newEmbedFixture(t *testing.T) *embedFixture {
 	for name, target := range map[string]string{
 		"search": fmt.Sprintf("opensearch: {url: %q, index: %s}", search.url, search.alias),
 		"cache":  fmt.Sprintf("redis: {url: %q, prefix: 'products:'}", redis.URL()),
+		"table":  fmt.Sprintf("postgres: {url: %q, table: public.mirror}", e.database),
 	} {
 		stores += fmt.Sprintf("- {name: %s, table: public.products, query: %q, %s, %s}\n", name, embedQuery, target, embed)
 	}

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"slices"
@@ -16,6 +17,9 @@ type Vector struct {
 	Values []byte // a JSON array of numbers; nil if the document has no vector in this field
 	Source string // a hash, in hex, of the model and the text that Values was computed from
 }
+
+// Dimensions returns the length of a vector that has Values.
+func (v Vector) Dimensions() int { return bytes.Count(v.Values, []byte(",")) + 1 }
 
 // VectorState says whether the vectors of a document belong to its texts.
 type VectorState uint8

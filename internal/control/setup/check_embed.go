@@ -23,13 +23,12 @@ func checkEmbed(ctx context.Context, cfg *config.Config, one *worker.Store, tria
 	if !ok {
 		return nil
 	}
-	dimensions, err := step.Try(ctx, trial)
-	if err != nil {
+	if err := step.Try(ctx, trial); err != nil {
 		found, trial.Vectors = append(found, kafkasync.FindingOf("S30", err)), nil
 	}
-	for i, n := range dimensions {
+	for i, v := range trial.Vectors {
 		e := &one.Embed[i]
-		found = append(found, passed("S30", fmt.Sprintf("the model %s returns %s for the field %s", e.Model, human.Count(n, "dimension"), e.To)))
+		found = append(found, passed("S30", fmt.Sprintf("the model %s returns %s for the field %s", e.Model, human.Count(v.Dimensions(), "dimension"), e.To)))
 	}
 	if trial.Body == nil { // S02 or S04 says why
 		return found

@@ -44,16 +44,27 @@ func (i *Init) draftEmbed(kind targets.Kind) (*draftEmbed, error) {
 	return e, nil
 }
 
+// configs returns the entry as the config file will have it; none for nil.
+func (e *draftEmbed) configs() []embedding.Config {
+	if e == nil {
+		return nil
+	}
+	return []embedding.Config{{From: e.From, To: "embedding", URL: os.ExpandEnv(e.URL), APIKey: os.Getenv("EMBED_API_KEY"), Model: e.Model}}
+}
+
+// sampleVectors returns a document that has only vectors; none if a provider fails.
+func sampleVectors(ctx context.Context, one *worker.Store) (doc store.Document) {
+	if step, ok := one.Target.Embedder.(*embedding.Step); ok && step.Try(ctx, &doc) != nil {
+		return store.Document{}
+	}
+	return doc
+}
+
 // vectorsOf asks the providers for the dimensions of a store's vectors. ok is false if a provider
 // fails, which check reports.
 func vectorsOf(ctx context.Context, one *worker.Store) (vectors []targets.Vector, ok bool) {
-	step, embeds := one.Target.Embedder.(*embedding.Step)
-	if !embeds {
-		return nil, true
+	for _, v := range sampleVectors(ctx, one).Vectors {
+		vectors = append(vectors, targets.Vector{Name: v.Field, Dimensions: v.Dimensions()})
 	}
-	dimensions, err := step.Try(ctx, &store.Document{})
-	for i, n := range dimensions {
-		vectors = append(vectors, targets.Vector{Name: one.Embed[i].To, Dimensions: n})
-	}
-	return vectors, err == nil
+	return vectors, len(vectors) == len(one.Embed)
 }

@@ -7,7 +7,6 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
-	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/targets"
 	"github.com/kafkasync/kafkasync/internal/store/worker"
 )
@@ -21,11 +20,11 @@ func (s *draftStore) tableProblems(ctx context.Context, cfg config.Config, p con
 	target := targets.Config{Kind: s.Target}
 	target.Set("url", os.ExpandEnv(s.URL))
 	target.Set("table", targets.StarterSchema+"."+s.Name)
-	cfg.Stores = []config.Store{{Name: s.Name, Pipeline: p.Name, Table: s.Table, Query: s.Query, Target: target}}
+	cfg.Stores = []config.Store{{Name: s.Name, Pipeline: p.Name, Table: s.Table, Query: s.Query, Target: target, Embed: s.Embed.configs()}}
 	opened, err := worker.Open(&cfg, slog.New(slog.DiscardHandler))
 	defer opened.Close(ctx)
 	if err == nil {
-		err = opened.All[0].Target.Writer.Try(ctx, store.Document{})
+		err = opened.All[0].Target.Writer.Try(ctx, sampleVectors(ctx, &opened.All[0]))
 	}
 	if err == nil {
 		return nil

@@ -176,7 +176,7 @@ func (r postgresRelease) install(ctx context.Context, log io.Writer) error {
 		return fmt.Errorf("creating the cache folder: %w", err)
 	}
 	if r.version == PostgresWithVectors {
-		return fromConda(ctx, dir, "pgvector")
+		return fromConda(ctx, dir, "pgvector", "postgresql")
 	}
 	if r.debian == "" {
 		return fromConda(ctx, dir, "postgresql="+r.version)
@@ -221,7 +221,7 @@ func (r postgresRelease) wrap(tree, dir debianTree) error {
 
 // fromConda installs a conda-forge package. Its files embed the path of their directory, so it
 // cannot be renamed afterwards. Instead, dir becomes a symlink to it once it is complete.
-func fromConda(ctx context.Context, dir, name string) error {
+func fromConda(ctx context.Context, dir, name string, others ...string) error {
 	if !onPath("micromamba") {
 		return fmt.Errorf("%s comes from conda-forge, and this machine has no micromamba: see https://mamba.readthedocs.io", name)
 	}
@@ -229,7 +229,8 @@ func fromConda(ctx context.Context, dir, name string) error {
 	if err := os.RemoveAll(prefix); err != nil {
 		return fmt.Errorf("removing what was left of another attempt: %w", err)
 	}
-	if err := run(ctx, "", "micromamba", "create", "--yes", "--quiet", "--no-rc", "--prefix", prefix, "--override-channels", "--channel", "conda-forge", name); err != nil {
+	line := []string{"micromamba", "create", "--yes", "--quiet", "--no-rc", "--prefix", prefix, "--override-channels", "--channel", "conda-forge", name}
+	if err := run(ctx, "", append(line, others...)...); err != nil {
 		return err
 	}
 	if err := makeWorldReadable(ctx, prefix); err != nil {

@@ -151,9 +151,9 @@ func (s *Step) partSize(embeds []record.Embed) int {
 	return int(max(min(batch, partBytes/(bytesPerValue*dimensions)), 1))
 }
 
-// Try adds vectors to a sample document, with one request to each provider. It returns the
-// dimensions of each vector. A document without a text gets the probe's vector.
-func (s *Step) Try(ctx context.Context, doc *store.Document) (dimensions []int, err error) {
+// Try adds vectors to a sample document, with one request to each provider. A document
+// without a text gets the probe's vector.
+func (s *Step) Try(ctx context.Context, doc *store.Document) error {
 	for _, p := range s.providers {
 		e, input := p.client.cfg.Embed(), []string{Probe}
 		if texts := textsOf(doc.Body, []record.Embed{e}); texts[0] != nil {
@@ -161,11 +161,10 @@ func (s *Step) Try(ctx context.Context, doc *store.Document) (dimensions []int, 
 		}
 		vectors, _, err := p.client.embed(ctx, input)
 		if err != nil {
-			return nil, fmt.Errorf("embedding a sample text: %w", p.client.explain(err))
+			return fmt.Errorf("embedding a sample text: %w", p.client.explain(err))
 		}
 		last := len(input) - 1
 		doc.Vectors = append(doc.Vectors, store.Vector{Field: e.To, Values: encode(vectors[last]), Source: sourceOf(e, input[last])})
-		dimensions = append(dimensions, len(vectors[last]))
 	}
-	return dimensions, nil
+	return nil
 }

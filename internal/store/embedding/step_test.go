@@ -253,7 +253,7 @@ func TestTry_ExplainsFailuresWithoutSecrets(t *testing.T) {
 		simulate(t, Config{}, func(t *testing.T, f *fixture) {
 			change(f)
 			f.restart()
-			_, err := f.step.Try(t.Context(), &store.Document{})
+			err := f.step.Try(t.Context(), &store.Document{})
 			if got := fmt.Sprintf("%v %+v %#v", err, f.cfg, f.cfg); !strings.Contains(got, want) || strings.Contains(got, apiKey) {
 				t.Errorf("got %s, want %q and no key", got, want)
 			}

@@ -28,7 +28,8 @@ const stateSQL = `
 	CREATE TABLE IF NOT EXISTS %[1]s (target text PRIMARY KEY, name text COLLATE "C" NOT NULL, owner text NOT NULL,
 		mark bigint NOT NULL, floor bigint NOT NULL, columns text[] NOT NULL, identity text NOT NULL);
 	CREATE TABLE %[2]s (version bigint NOT NULL, hash bigint, digest bigint, deleted timestamptz,
-		key text COLLATE "C" PRIMARY KEY, id text);
+		key text COLLATE "C" PRIMARY KEY, id text, sources text, pending boolean);
+	CREATE INDEX ON %[2]s (pending) WHERE pending;
 	CREATE INDEX ON %[2]s (deleted) WHERE deleted IS NOT NULL`
 
 // schemaLockID is the advisory lock for DDL in the schema kafkasync. Without the lock, one of two

@@ -19,7 +19,7 @@ import (
 // Try implements store.Writer. It fails until the table fits the configured query, so the previous
 // query stays in use until the user has altered the table.
 func (t *target) Try(ctx context.Context, doc store.Document) error {
-	l, err := t.fit(ctx)
+	l, err := t.fit(ctx, doc.Vectors...)
 	if err != nil || doc.Body == nil {
 		return t.explain("checking", err)
 	}
@@ -60,7 +60,7 @@ func (p *problems) add(what, sql string, args ...any) {
 
 // fit returns the layout for the configured query, or a Fault with the SQL that makes the table and
 // the privileges fit that query.
-func (t *target) fit(ctx context.Context) (l *layout, err error) {
+func (t *target) fit(ctx context.Context, sample ...store.Vector) (l *layout, err error) {
 	query, err := t.cfg.Columns(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("reading the columns of the query: %w", err)
@@ -77,17 +77,19 @@ func (t *target) fit(ctx context.Context) (l *layout, err error) {
 		if query, err = withKnownTypes(ctx, conn, query); err != nil {
 			return err
 		}
+		columns := slices.Concat(query, t.vectorColumns(sample))
 		switch {
 		case a.Kind == "":
-			t.checkMissing(&p, a, query)
+			t.checkMissing(&p, a, columns)
 		case a.Kind != "r" && a.Kind != "p":
 			return &kafkasync.Fault{Class: kafkasync.Wait, What: "it is not an ordinary table", Fix: "set the store's postgres.table to another name"}
 		case a.Usage: // names cannot be resolved otherwise
-			if l, err = t.checkTable(ctx, conn, &p, query); err != nil {
+			if l, err = t.checkTable(ctx, conn, &p, columns); err != nil {
 				return err
 			}
 		}
 		t.checkPrivileges(&p, a)
+		t.needExtension(&p)
 		return nil
 	})
 	if err != nil || len(p.what) == 0 {
@@ -215,6 +217,10 @@ func (t *target) checkTable(ctx context.Context, conn *pgx.Conn, p *problems, qu
 		case at < 0:
 		case c.Generated:
 			p.add("column "+name+" is generated, but the query returns the column", "%s DROP COLUMN %s, ADD COLUMN %[2]s %s", alter, name, query[at].SQLType)
+		case t.holdsVector(c, query[at].SQLType):
+		case slices.Contains(t.cfg.Vectors, c.Name) && c.Type != "text":
+			p.add(fmt.Sprintf("column %s has the type %s, but embed needs %s", name, c.Type, query[at].SQLType),
+				"%s ALTER COLUMN %s TYPE %s USING NULL", alter, name, query[at].SQLType)
 		case !holds(c, query[at].SQLType):
 			p.add(fmt.Sprintf("column %s has the type %s, but the query returns %s", name, c.Type, query[at].SQLType),
 				"%s ALTER COLUMN %s TYPE %s USING %[2]s::%[3]s", alter, name, query[at].SQLType)

@@ -39,6 +39,8 @@ type Config struct {
 	Columns func(ctx context.Context) ([]source.ResultColumn, error)
 	// Keys converts between document IDs and the values of the key columns.
 	Keys source.Spelling
+	// Vectors are the columns under embed.
+	Vectors []string
 }
 
 const (

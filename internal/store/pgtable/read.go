@@ -26,12 +26,13 @@ const (
 type storedRow struct {
 	store.Stored
 
-	exists bool      // the table has the row
-	values []*string // of layout.values, if requested
+	exists  bool      // the table has the row
+	values  []*string // of layout.values, if requested
+	sources []byte    // see sourcesField
 }
 
 // readSQL looks up each key separately: OFFSET 0 keeps the planner from scanning the tables.
-const readSQL = `SELECT d.n, coalesce(s.version, 0), CASE WHEN s.digest = t.digest THEN s.hash ELSE 0 END, t.digest IS NOT NULL, t.texts
+const readSQL = `SELECT d.n, coalesce(s.version, 0), CASE WHEN s.digest = t.digest THEN s.hash ELSE 0 END, t.digest IS NOT NULL, t.texts, s.sources
 	FROM ROWS FROM (%s) WITH ORDINALITY d (%s, n)
 	LEFT JOIN LATERAL (SELECT %s AS digest, ARRAY[%s]::text[] AS texts FROM %s t WHERE %s OFFSET 0) t ON true
 	LEFT JOIN LATERAL (SELECT * FROM %s s WHERE s.key = %s AND s.hash IS NOT NULL OFFSET 0) s ON true
@@ -57,7 +58,7 @@ func (t *target) read(ctx context.Context, ids []string, withValues bool, each f
 			var n, hash int64
 			var row storedRow
 			rows, _ := conn.Query(ctx, sql, keys...) // rows has the error, too
-			_, err := pgx.ForEachRow(rows, []any{&n, &row.Version, &hash, &row.exists, &row.values}, func() error {
+			_, err := pgx.ForEachRow(rows, []any{&n, &row.Version, &hash, &row.exists, &row.values, &row.sources}, func() error {
 				row.Hash = uint64(hash)
 				each(docs[n-1].ID, l, row)
 				return nil

@@ -29,10 +29,11 @@ BEGIN
 	IF f.name IS DISTINCT FROM $1 THEN RETURN coalesce(f.name, ''); END IF;
 	WITH d AS MATERIALIZED ({documents} WHERE d.hash IS NULL OR d.version >= f.floor),
 	won AS (
-		INSERT INTO {versions} AS s (key, id, version, hash, digest, deleted)
-		SELECT d.key, nullif(d.id, d.key), d.version, d.hash, {digest}, CASE WHEN d.hash IS NULL THEN now() END FROM d ORDER BY d.key
+		INSERT INTO {versions} AS s (key, id, version, hash, digest, deleted, sources, pending)
+		SELECT d.key, nullif(d.id, d.key), d.version, d.hash, {digest}, CASE WHEN d.hash IS NULL THEN now() END, d.sources, d.pending
+		FROM d ORDER BY d.key
 		ON CONFLICT (key) DO UPDATE SET id = excluded.id, version = excluded.version, hash = excluded.hash,
-			digest = excluded.digest, deleted = excluded.deleted
+			digest = excluded.digest, deleted = excluded.deleted, sources = excluded.sources, pending = excluded.pending
 		WHERE s.version <= excluded.version
 		RETURNING s.key, s.hash),
 	upserted AS ({upsert})
@@ -69,9 +70,9 @@ func (l *layout) documents(first int) string {
 		}
 		return fmt.Sprintf("d.field%d::%s AS c%[1]d", i, c.Unlimited)
 	})
-	return fmt.Sprintf(`SELECT d.id COLLATE "C" AS id, d.version, d.hash, %s AS key, %s
-		FROM ROWS FROM (unnest($%d::text[]), unnest($%d::bigint[]), unnest($%d::bigint[]), %s, json_to_recordset($%d::json) AS (%s))
-		d (id, version, hash, %s, %s)`,
+	return fmt.Sprintf(`SELECT d.id COLLATE "C" AS id, d.version, d.hash, d.sources, d.pending, %s AS key, %s
+		FROM ROWS FROM (unnest($%d::text[]), unnest($%d::bigint[]), unnest($%d::bigint[]), %s, json_to_recordset($%d::json) AS (%s, `+sourcesField+` text, `+pendingField+` boolean))
+		d (id, version, hash, %s, %s, sources, pending)`,
 		l.keyText(inDocument), typed, first, first+1, first+2, l.keyArrays(first+4), first+3,
 		list(l.columns, func(_ int, c column) string { return quoteName(c.Name) + " text" }),
 		aliases(l.key), list(l.columns, func(i int, _ column) string { return fmt.Sprint("field", i) }))
@@ -132,8 +133,8 @@ func (t *target) batchArgs(l *layout, docs []store.Document) ([]any, error) {
 			bodies.WriteString("{}")
 			continue
 		}
-		bodies.Write(d.Body)
-		hashes[i] = new(int64(store.Hash(d.Body)))
+		bodies.Write(bodyOf(d))
+		hashes[i] = new(int64(d.StoredHash()))
 	}
 	bodies.WriteByte(']')
 	keys, err := t.keyArgs(l, docs)
@@ -147,7 +148,7 @@ func (t *target) Write(ctx context.Context, fill string, docs []store.Document) 
 		l, err = t.reload(ctx)
 	}
 	if at := slices.IndexFunc(docs, func(d store.Document) bool { return d.Body != nil }); err == nil && at >= 0 {
-		l, err = t.addFields(ctx, l, fill, docs[at].Body)
+		l, err = t.addFields(ctx, l, fill, withVectors(&docs[at]))
 	}
 	rejected := map[string]error{}
 	if err == nil {

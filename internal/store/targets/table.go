@@ -100,13 +100,14 @@ func postgresTable() Kind {
 			{Name: "aws_iam_region", Check: checkRegion},
 		},
 		Exact:       true,
+		Vectors:     true,
 		Namespace:   []string{"table"},
 		Template:    "table: " + StarterSchema + ".{{.Name}}",
 		Destination: "as the rows of the table " + StarterSchema + ".{{.Name}}",
 		Open: func(c Config, storeName string) (Opened, error) {
 			target, err := pgtable.New(pgtable.Config{
 				URL: c.Text("url"), Password: c.Text("password"), AWSRegion: c.Text("aws_iam_region"), Table: c.Text("table"),
-				Columns: c.Columns, Keys: c.Keys,
+				Columns: c.Columns, Keys: c.Keys, Vectors: c.Vectors,
 			}, storeName)
 			schema, table, _ := source.ParseName(c.Text("table"))
 			return Opened{Target: target, Place: "table " + source.FullName(schema, table)}, err

@@ -1,0 +1,105 @@
+package pgtable
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// A vector is written like a column of the query, because pgvector's text format is a JSON array.
+// The versions table keeps the sources of a row's vectors, and whether they are pending. Both
+// travel in the document, under names that embed does not allow.
+const (
+	sourcesField = `"kafkasync sources"`
+	pendingField = `"kafkasync pending"`
+)
+
+// withVectors returns a document's body with a field for each vector.
+func withVectors(d *store.Document) []byte {
+	if len(d.Vectors) == 0 {
+		return d.Body
+	}
+	body := slices.Clip(d.Body[:len(d.Body)-1])
+	for _, v := range d.Vectors {
+		if v.Values == nil {
+			body = fmt.Appendf(body, `,"%s":null`, v.Field)
+		} else {
+			body = fmt.Appendf(body, `,"%s":"%s"`, v.Field, v.Values)
+		}
+	}
+	return append(body, '}')
+}
+
+// bodyOf returns a document as the write function reads it.
+func bodyOf(d *store.Document) []byte {
+	body := withVectors(d)
+	if len(d.Vectors) == 0 {
+		return body
+	}
+	body = d.AppendSources(append(body[:len(body)-1], ","+sourcesField+":"...))
+	if d.VectorState == store.VectorsPending {
+		body = append(body, ","+pendingField+":true"...)
+	}
+	return append(body, '}')
+}
+
+// vectorColumns returns the columns that the table needs for embed. Their dimensions are known only
+// if sample, which may be nil, has vectors.
+func (t *target) vectorColumns(sample []store.Vector) (columns []source.ResultColumn) {
+	for _, name := range t.cfg.Vectors {
+		c := source.ResultColumn{Name: name, SQLType: "vector"}
+		if at := slices.IndexFunc(sample, func(v store.Vector) bool { return v.Field == name }); at >= 0 {
+			c.SQLType = fmt.Sprintf("vector(%d)", sample[at].Dimensions())
+		}
+		columns = append(columns, c)
+	}
+	return columns
+}
+
+// holdsVector reports whether a column is for embed, and has a type that stores its vectors.
+func (t *target) holdsVector(c column, sqlType string) bool {
+	have := strings.Replace(schemaPrefix.ReplaceAllString(c.Type, ""), "halfvec", "vector", 1)
+	return slices.Contains(t.cfg.Vectors, c.Name) && (have == sqlType || have == "vector" || sqlType == "vector" && strings.HasPrefix(have, "vector("))
+}
+
+// needExtension puts CREATE EXTENSION before statements that use pgvector's type.
+func (t *target) needExtension(p *problems) {
+	if len(t.cfg.Vectors) > 0 && slices.ContainsFunc(p.sql, func(sql string) bool { return strings.Contains(sql, " vector") }) {
+		p.sql = slices.Insert(p.sql, 0, "CREATE EXTENSION IF NOT EXISTS vector;")
+	}
+}
+
+// Vectors implements store.VectorReader. It skips rows that another program has changed.
+func (t *target) Vectors(ctx context.Context, _ string, ids, fields []string) (map[string][]store.Vector, error) {
+	vectors := make(map[string][]store.Vector, len(ids))
+	return vectors, t.read(ctx, ids, true, func(id string, l *layout, row storedRow) {
+		var sources map[string]string
+		if vectors[id] = nil; row.Hash == 0 || json.Unmarshal(row.sources, &sources) != nil {
+			return
+		}
+		for i, c := range l.values {
+			if slices.Contains(fields, c.Name) && sources[c.Name] != "" && row.values[i] != nil {
+				vectors[id] = append(vectors[id], store.Vector{Field: c.Name, Values: []byte(*row.values[i]), Source: sources[c.Name]})
+			}
+		}
+	})
+}
+
+// Pending implements store.VectorReader.
+func (t *target) Pending(ctx context.Context, _ string, limit int) (ids []string, total int64, err error) {
+	sql := fmt.Sprintf("SELECT ARRAY(SELECT coalesce(id, key) FROM %s WHERE pending LIMIT $1), count(*) FROM %[1]s WHERE pending", t.versionsTable())
+	err = t.use(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+		return conn.QueryRow(ctx, sql, limit).Scan(&ids, &total)
+	})
+	if sqlState(err) == undefinedTable {
+		err = t.lost()
+	}
+	return ids, total, t.explain("listing the pending vectors of", err)
+}
