@@ -161,6 +161,9 @@ func TestEmbeddedBroker_PassReplacesPendingDelayMessages(t *testing.T) {
 	if index != 0 || app != 0 {
 		t.Errorf("got %d writes to the index and %d to the receiver, want none", index, app)
 	}
+	if w.stop(); strings.Contains(w.node.Log(), "created again") {
+		t.Errorf("got a warning about a recreated topic, want none:\n%s", w.node.Tail(20))
+	}
 }
 
 func TestUpgrade_WithEmbeddedBrokerRebuildsNoIndex(t *testing.T) {

@@ -116,15 +116,15 @@ type nodeProcess struct {
 
 // run runs the node. broker is nil with Kafka.
 func (p *nodeProcess) run(ctx context.Context, broker node.Broker) (err error) {
-	parts, childCtx := node.PartsOf(p.cfg), ctx
-	drains := broker != nil && p.child != nil && !p.cfg.Ephemeral
-	if drains {
-		childCtx, p.child.drains = context.WithoutCancel(ctx), true
-	}
-	childCtx, stopChild := context.WithCancel(childCtx)
-	defer stopChild()
-	if drains {
-		parts.Broker, parts.Drained = broker, stopChild
+	parts := node.PartsOf(p.cfg)
+	var child sync.WaitGroup
+	childCtx, stopChild := context.WithCancel(context.WithoutCancel(ctx))
+	endChild := func() { stopChild(); child.Wait() }
+	defer endChild()
+	if broker != nil && p.child != nil && !p.cfg.Ephemeral {
+		parts.Broker, parts.Drained, p.child.drains = broker, endChild, true
+	} else {
+		context.AfterFunc(ctx, stopChild)
 	}
 	parts.PendingConfig, parts.Reload = p.watcher.Pending, p.watcher.Reload
 	if p.node, err = node.New(p.cfg, parts, p.log); err != nil {
@@ -137,10 +137,9 @@ func (p *nodeProcess) run(ctx context.Context, broker node.Broker) (err error) {
 	var others sync.WaitGroup
 	defer others.Wait()
 	defer stop()
-	defer stopChild()
 	others.Go(func() { _ = p.watcher.Run(ctx, p.hangups) }) // it ends only with ctx
 	if p.child != nil {
-		others.Go(func() {
+		child.Go(func() {
 			// else each store would warn that its first report found no leader
 			if p.node.AwaitReady(ctx); ctx.Err() == nil {
 				p.child.run(childCtx, len(p.cfg.Stores) > 0)

@@ -62,6 +62,19 @@ func (b stoppedBroker) Delayed(topic string) bool {
 	})
 }
 
+// delayerPairs returns the pairs for a delayer. With the embedded broker it omits the topic IDs, or
+// each start would report every topic as recreated.
+func (n *Node) delayerPairs() ([]kafkasync.Pair, <-chan struct{}) {
+	pairs, changed := n.raft.Pairs()
+	if n.cfg.Embedded {
+		pairs = slices.Clone(pairs)
+		for i := range pairs {
+			pairs[i].ID = ""
+		}
+	}
+	return pairs, changed
+}
+
 // withEmptyBroker wraps run so that its first attempt clears the offsets that the previous embedded
 // broker acknowledged. Otherwise the pipeline would record a gap for every table at each start, and
 // resend the table to stores that have resumed.

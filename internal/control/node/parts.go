@@ -35,8 +35,8 @@ type Parts struct {
 	Timing      Timing
 	// Broker is the embedded broker; nil with Kafka, and if no start can follow this run.
 	Broker Broker
-	// Drained is called during the shutdown, once the node no longer needs the store process. It is
-	// set with Broker.
+	// Drained is called during the shutdown, once the node no longer needs the store process. The
+	// node answers that process until Drained returns. It is set with Broker.
 	Drained func()
 	// PendingConfig returns the edits of the config file that are not in effect. It may be nil.
 	PendingConfig func() []kafkasync.Fault
