@@ -203,6 +203,7 @@ func TestBench_RunsEndToEnd(t *testing.T) {
 			"| | kafkasync | edits | `kafka: embedded` | `delay: 10s` | two joins | `_bulk` alone | the database alone | PGSync 7.3 |",
 			"| " + categoryTime + " | ",
 		}},
+		{"table", "-rest 0 -only table -products 200 -rounds 1", []string{"| " + refreshRatio + " | ", "| " + loadRatio + " | "}},
 		{"many", "-rest 0 -only many,restarts -many 3x20 -restarts 3x20 -brokers embedded -rounds 1", []string{
 			"| | 3 stores of 20 rows, embedded |", "| " + manySharedEdit + " | ", "| SIGKILL" + restartWrites + " | ",
 		}},

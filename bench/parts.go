@@ -36,7 +36,7 @@ func partNames() []string {
 	for _, p := range allParts() {
 		names = append(names, p.name)
 	}
-	return append(names, partStores, partEdits, partBackground, partEmbeddings, partMany, partRestarts)
+	return append(names, partStores, partTable, partEdits, partBackground, partEmbeddings, partMany, partRestarts)
 }
 
 // parts returns the parts of a round that the options do not exclude.
@@ -56,7 +56,7 @@ func (o options) asks(name string) bool {
 
 // has reports whether a part is measured.
 func (o options) has(name string) bool {
-	if slices.Contains([]string{partStores, partEdits, partBackground, partEmbeddings, partMany, partRestarts}, name) {
+	if slices.Contains([]string{partStores, partTable, partEdits, partBackground, partEmbeddings, partMany, partRestarts}, name) {
 		return o.asks(name) && (name != partBackground && name != partEmbeddings || o.only != "") && o.products > 0 && o.source == "postgres"
 	}
 	return slices.ContainsFunc(o.parts(), func(p part) bool { return p.name == name })
@@ -81,11 +81,17 @@ func (b *bench) compare(ctx context.Context) (string, error) {
 			return "", err
 		}
 	}
+	var table string
+	if b.o.has(partTable) {
+		if table, err = b.compareTable(ctx); err != nil {
+			return "", err
+		}
+	}
 	if !b.o.hasStores() {
-		return r.markdown(), nil
+		return r.markdown() + table, nil
 	}
 	stores, err := b.compareStores(ctx)
-	return r.markdown() + stores, err
+	return r.markdown() + table + stores, err
 }
 
 // measureRounds measures the parts of each round. Each round begins with the bare producer, which

@@ -177,7 +177,11 @@ func (s *shop) with(ctx context.Context, measure func(context.Context, *shop) (f
 	if s.conn, err = pgx.Connect(ctx, s.server.URL(s.name)); err != nil {
 		return nil, fmt.Errorf("connecting to Postgres: %w", err)
 	}
-	defer func() { err = errors.Join(err, s.close(ctx), s.server.DropDatabase(ctx, s.name), s.remove(ctx)) }()
+	defer func() {
+		if err = errors.Join(err, s.close(ctx), s.server.DropDatabase(ctx, s.name)); s.engine != "" {
+			err = errors.Join(err, s.remove(ctx))
+		}
+	}()
 	for _, sql := range []string{fmt.Sprintf(shopTables, s.products), "VACUUM ANALYZE", "CHECKPOINT"} {
 		if err := s.exec(ctx, sql); err != nil {
 			return nil, fmt.Errorf("creating the tables: %w", err)

@@ -34,13 +34,14 @@ pipelines:
     tables:
       - {match: public.products, topic: %[1]s, delay: %[6]s}
 stores:
-  - {name: search, table: public.products, query: %[7]q, %[11]sopensearch: {url: %[8]q, index: %[1]s}}
+  - {name: search, table: public.products, query: %[7]q, %[11]s%[8]s}
 `
 
 // storeSetup is a way to run kafkasync.
 type storeSetup struct {
 	embedded bool          // use kafka: embedded, where the node starts the store process
 	delay    time.Duration // of the delay messages
+	table    string        // the target in the shop's database; "" for the shop's index
 	stock    bool          // with stockTable and stockQuery
 
 	backgroundShare string // "" for the default
@@ -62,7 +63,11 @@ func (b *bench) starter(setup storeSetup) func(context.Context, *shop) (*indexer
 		if setup.stock {
 			query, migration = stockQuery, migration+fmt.Sprintf(stockTable, s.products)
 		}
-		text := fmt.Sprintf(storeConfig, s.name, file+".data", address, brokers, s.server.URL(s.name), setup.delay, query, s.engine, token,
+		target := fmt.Sprintf("opensearch: {url: %q, index: %s}", s.engine, s.name)
+		if setup.table != "" {
+			target = fmt.Sprintf("postgres: {url: %q, table: %s}", s.server.URL(s.name), setup.table)
+		}
+		text := fmt.Sprintf(storeConfig, s.name, file+".data", address, brokers, s.server.URL(s.name), setup.delay, query, target, token,
 			cmp.Or(setup.backgroundShare, "1%"), setup.embed)
 		if err := errors.Join(os.WriteFile(file, []byte(text), 0o600), s.exec(ctx, migration), b.awaitIdle(ctx)); err != nil {
 			return nil, fmt.Errorf("preparing: %w", err)

@@ -24,6 +24,7 @@ import (
 type sourceDB struct {
 	name     string // of the pipeline
 	schema   string
+	url      string // of a Postgres database; "" for the others
 	pipeline func(rules string) string
 	exec     func(sql string)
 	// runs a two-column query
@@ -40,6 +41,7 @@ func newPostgresDB(t *testing.T) *sourceDB {
 	return &sourceDB{
 		name:       name,
 		schema:     "public",
+		url:        url,
 		pipeline:   func(rules string) string { return pipelineText(name, url, rules) },
 		exec:       func(sql string) { execute(t, url, sql) },
 		rows:       db.rows,

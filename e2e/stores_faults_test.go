@@ -128,6 +128,7 @@ type storeCluster struct {
 	redis  *devstack.Redis
 	cache  *goredis.Client
 	app    *httpReceiver
+	tables map[string]string // by store, the URL of the database with its target; see addTables
 	// refusing is the HTTP status that OpenSearch and the application answer every request with, or
 	// 0 while they are healthy.
 	refusing atomic.Int64
@@ -257,7 +258,7 @@ func (w *storeCluster) difference() string {
 			return fmt.Sprintf("store %s: %s", name, problem)
 		}
 	}
-	return ""
+	return w.tablesDiffer(rows)
 }
 
 func (w *storeCluster) cached(ctx context.Context) (map[string]map[string]any, error) {
@@ -345,7 +346,7 @@ func (w *storeCluster) faults() []storeFault {
 		}},
 		{"a rebuild", func() func() {
 			w.awaitHealthy(t)
-			for _, name := range []string{"search", "cache", "app"} {
+			for _, name := range slices.AppendSeq([]string{"search", "cache", "app"}, maps.Keys(w.tables)) {
 				if out, said, code := w.runCommand("store", "rebuild", name); code != 0 {
 					t.Fatalf("store rebuild %s: got exit status %d, want 0:\n%s%s", name, code, out, said)
 				}
@@ -395,11 +396,15 @@ func TestStores_MatchQueryUnderFaults(t *testing.T) {
 					s.binary = binary(t, hurried.with("testdata/frequent_passes.patch"))
 				}
 			}
+			crash := w.addTables()
 			w.keys = "\n  background_share: off"
 			w.startAll()
 			w.findsPlantedDifferences()
 			if name == "mysql" { // on MariaDB, regular passes would hide a wrong delay message
 				w.rules = strings.Replace(w.rules, "delay: 0", "delay: 1s", 1)
+			}
+			if w.tables["twin"] != "" {
+				w.rules += "\n- {match: '*.*', topic: '" + w.topic + ".{schema}.{table}', delay: 0}"
 			}
 			w.keys = "\n  background_share: 100%"
 			w.startNodes()
@@ -408,7 +413,7 @@ func TestStores_MatchQueryUnderFaults(t *testing.T) {
 				w.startStoreProc(i)
 			}
 			w.any().awaitFollowing(t)
-			faults := w.faults()
+			faults := append(w.faults(), crash)
 			for _, i := range w.r.Perm(len(faults)) {
 				w.runFault(faults[i], envInt(t, "E2E_STORES", 2700)/len(faults))
 				w.showsNoDrift(faults[i].name)
@@ -424,6 +429,11 @@ func TestStores_MatchQueryUnderFaults(t *testing.T) {
 			}
 			w.awaitEqual("a cascade")
 			w.showsNoDrift("a cascade")
+			if url := w.tables["twin"]; url != "" {
+				if got := query[string](t, url, publishedTargets); got != "" {
+					t.Errorf("got the captured tables %s, want neither the target nor its state", got)
+				}
+			}
 		})
 	}
 }

@@ -141,6 +141,19 @@ func TestBackgroundPass_LeavesOtherProgramsAndUnstableDocumentsAlone(t *testing.
 	})
 }
 
+func TestBackgroundPass_RepairsEditsOfWatchedTargetWithoutDrift(t *testing.T) {
+	withBackground(t, 10, func(t *testing.T, r *passFixture) {
+		r.fill.target.Watcher = struct{ Watcher }{} // a pass does not call it
+		for _, id := range []string{key(0), "added"} {
+			r.docs[id] = Document{ID: id, Version: 3, Body: []byte(foreignBody)}
+		}
+		r.nextPass()
+		if got := fmt.Sprintf("%s%s", r.docs[key(0)].Body, r.docs["added"].Body); got != string(body("old")) || r.record.Served.Drift.Documents != 0 {
+			t.Errorf("got %s and %+v, want both documents repaired, and no drift", got, r.record.Served.Drift)
+		}
+	})
+}
+
 func TestBackgroundPass_OnlyReportsDriftThatSurvivesItsRepair(t *testing.T) {
 	withBackground(t, 10, func(t *testing.T, r *passFixture) {
 		r.docs[key(0)] = Document{ID: key(0), Version: 1 << 50, Body: body("from the future")}

@@ -1,0 +1,229 @@
+package e2e_test
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack"
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+)
+
+const (
+	createCopy = "CREATE SCHEMA search; CREATE TABLE search.products (id bigint PRIMARY KEY, text text)"
+	// publishedTargets lists the captured tables outside the application's schema.
+	publishedTargets = "SELECT coalesce(string_agg(schemaname || '.' || tablename, ' '), '') FROM pg_publication_tables WHERE schemaname <> 'public'"
+)
+
+// addTables adds the store table, whose target has its own server. On Postgres it also adds the
+// store twin, whose target is in the captured database. It returns the fault of the target's
+// server.
+func (w *storeCluster) addTables() storeFault {
+	t := w.t
+	server, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{})
+	must(t, err)
+	t.Cleanup(func() { noError(t, server.Close()) })
+	w.tables = map[string]string{"table": server.URL("postgres")}
+	if w.db.url != "" {
+		w.tables["twin"] = w.db.url
+	}
+	for name, url := range w.tables {
+		execute(t, url, createCopy)
+		// The pass after a crash must not delay the test.
+		w.text += fmt.Sprintf("- name: %s\n  table: %s.products\n  query: |\n%s\n  postgres: {url: %q, table: search.products}\n  reconcile_share: 100%%\n",
+			name, w.db.schema, indent(indent(storeQuery)), url)
+	}
+	return storeFault{"a crashed target database", func() func() {
+		noError(t, server.Kill())
+		return func() { noError(t, server.Start(t.Context())) }
+	}}
+}
+
+// tablesDiffer returns a difference between the tables and the query's rows, or "".
+func (w *storeCluster) tablesDiffer(want map[int64]string) string {
+	for name, url := range w.tables {
+		got, err := (&pgClient{url: url}).rows(w.t.Context(), "SELECT id, text FROM search.products")
+		if err != nil {
+			return err.Error()
+		}
+		if problem := firstDifference(got, want); problem != "" {
+			return "store " + name + ": " + problem
+		}
+	}
+	return ""
+}
+
+// tableFixture is a node with the embedded broker, whose store writes to the captured database.
+type tableFixture struct {
+	*site
+	t        *testing.T
+	database string
+	query    string // that the table should equal
+}
+
+func (s *tableFixture) says(wantCode int, args []string, want ...string) string {
+	s.t.Helper()
+	out, errs, code := s.command(s.t, args...)
+	if problem := contains("the output of "+args[0], out+errs, want...); problem != "" || code != wantCode {
+		s.t.Fatalf("got exit status %d, want %d: %s", code, wantCode, cmp.Or(problem, out+errs))
+	}
+	return out + errs
+}
+
+// runSQL runs the statements that a command has printed.
+func (s *tableFixture) runSQL(said string) {
+	s.t.Helper()
+	for _, statement := range regexp.MustCompile(`(?m)^ +((?:CREATE|ALTER|GRANT) .*;)$`).FindAllStringSubmatch(said, -1) {
+		execute(s.t, s.database, statement[1])
+	}
+}
+
+func (s *tableFixture) edit(old, instead string) {
+	s.t.Helper()
+	text, err := os.ReadFile(s.file)
+	must(s.t, err)
+	if !strings.Contains(string(text), old) {
+		s.t.Fatalf("got no %q in\n%s", old, text)
+	}
+	s.write(s.t, strings.Replace(string(text), old, instead, 1))
+}
+
+func (s *tableFixture) differing(table, columns string) int64 {
+	rows := "SELECT ROW(" + columns + ")::text FROM "
+	return query[int64](s.t, s.database, fmt.Sprintf("SELECT count(*) FROM ((%[1]s(%[2]s\n) q EXCEPT %[1]s%[3]s) UNION ALL (%[1]s%[3]s EXCEPT %[1]s(%[2]s\n) q)) d",
+		rows, s.query, table))
+}
+
+func (s *tableFixture) awaitEqual(after string) {
+	s.t.Helper()
+	eventually(s.t, 3*time.Minute, func() string {
+		sleep(s.t, 200*time.Millisecond)
+		if n := s.differing("search.products", "id, name, price, tags, category, skus"); n > 0 {
+			return fmt.Sprintf("after %s: got %d differing rows, want none", after, n)
+		}
+		return ""
+	})
+}
+
+func (s *tableFixture) awaitError(parts ...string) {
+	s.t.Helper()
+	s.awaitStores(s.t, fmt.Sprint(parts), func(all []api.Store) bool {
+		return slices.ContainsFunc(all, func(one api.Store) bool { return contains("", one.Error+one.Fix, parts...) == "" })
+	})
+}
+
+func TestStore_KeepsPostgresTableEqualToQuery(t *testing.T) {
+	t.Parallel()
+	server := devtest.Postgres(t)
+	s := &tableFixture{t: t, database: devtest.DatabaseOn(t, server), query: shopQuery}
+	s.site = &site{binary: binary(t, raced), dir: t.TempDir(), http: devtest.Address(t)}
+	s.file = filepath.Join(s.dir, "kafkasync.yaml")
+	execute(t, s.database, shopSchema)
+	must(t, os.WriteFile(filepath.Join(s.dir, "products.sql"), []byte(shopQuery), 0o600))
+	target := []string{"init", "--store", "postgres=" + s.database, "--table"}
+	s.runSQL(s.says(0, slices.Concat(target, []string{
+		"products", "--query", "products.sql", "--database", s.database, "--brokers", "embedded", "--listen", s.http, "--tables", "*.*",
+	}), `CREATE TABLE "search"."products"`))
+	s.says(0, []string{"check"}, "the postgres target responds, and accepts the sample document")
+	s.says(0, append(target, "variants"), "Add to the stores section", `CREATE TABLE "search"."variants"`)
+	s.edit("    postgres:\n      url: ", "    reconcile_share: 100%\n    postgres:\n      url: ")
+
+	// Rows of another program are replaced only by 'store adopt'.
+	execute(t, s.database, "INSERT INTO search.products (id) VALUES (9000)", "ALTER TABLE search.products ADD note text DEFAULT 'mine'")
+	s.start(t)
+	s.awaitError("rows that kafkasync has not written", "store adopt products")
+	s.mustRun(t, "store", "adopt", "products", "--yes")
+	s.awaitFollowing(t)
+	execute(t, s.database, "UPDATE categories SET name = 'cups' WHERE id = 8", "DELETE FROM products WHERE id = 9")
+	s.mustRun(t, "store", "wait", "products", "--strict")
+	if n := s.differing("search.products", "id, name, price, tags, category, skus"); n > 0 {
+		t.Fatalf("after 'store wait': got %d differing rows, want none", n)
+	}
+	if got := query[string](t, s.database, publishedTargets); got != "" {
+		t.Errorf("got the captured tables %s, want neither the target nor its state", got)
+	}
+
+	execute(t, s.database, "ALTER TABLE search.products ADD CONSTRAINT cheap CHECK (price < 1000)", "UPDATE products SET price = 1000 WHERE id = 7")
+	s.awaitStores(t, "a rejected row", func(all []api.Store) bool { return strings.Contains(fmt.Sprint(all[0].Refused), "cheap") })
+	execute(t, s.database, "UPDATE products SET price = 1 WHERE id = 7")
+	s.awaitFollowing(t)
+
+	s.isRepaired(server)
+	s.changesItsQuery()
+	s.feedsAnotherStore()
+}
+
+func (s *tableFixture) isRepaired(server *devstack.Postgres) {
+	t := s.t
+	execute(t, s.database, "UPDATE search.products SET name = 'edited' WHERE id = 1", "DELETE FROM search.products WHERE id = 2",
+		"INSERT INTO search.products (id) VALUES (9001)")
+	s.mustRun(t, "store", "verify", "products", "--repair")
+	s.awaitEqual("manual edits")
+	execute(t, s.database, "TRUNCATE search.products")
+	s.awaitEqual("a TRUNCATE")
+
+	dump, err := server.Command(t.Context(), "pg_dump", "--schema", "search", "--schema", "kafkasync", "--format", "custom", s.database).Output()
+	must(t, err)
+	execute(t, s.database, "UPDATE products SET name = 'after the dump' WHERE id < 50", "DELETE FROM products WHERE id = 60")
+	s.awaitEqual("a dump")
+	restore := server.Command(t.Context(), "pg_restore", "--clean", "--single-transaction", "--dbname", s.database)
+	restore.Stdin = bytes.NewReader(dump)
+	if out, err := restore.CombinedOutput(); err != nil {
+		t.Fatalf("pg_restore: %v\n%s", err, out)
+	}
+	s.awaitEqual("a restored dump")
+	s.awaitFollowing(t)
+}
+
+func (s *tableFixture) changesItsQuery() {
+	t := s.t
+	s.edit("SELECT p.id,", "SELECT p.id, p.category_id,")
+	const alter = `ALTER TABLE "search"."products" ADD COLUMN "category_id" bigint;`
+	said := s.says(1, []string{"check"}, alter)
+	s.mustRun(t, "reload")
+	s.awaitError(alter)
+	execute(t, s.database, "UPDATE products SET name = 'teapot' WHERE id = 1")
+	s.awaitEqual("a query that does not fit the table")
+
+	s.runSQL(said)
+	s.query = strings.Replace(shopQuery, "p.id,", "p.id, p.category_id,", 1)
+	devtest.Until(t, 3*time.Minute, "the new column is filled", func() bool { return s.differing("search.products", "id, category_id") == 0 })
+	s.awaitFollowing(t)
+	if !query[bool](t, s.database, "SELECT bool_and(note = 'mine') FROM search.products") {
+		t.Error("the store has changed a column that its query does not return")
+	}
+
+	s.edit("-- one row", "WHERE p.id < 10 -- one row")
+	s.mustRun(t, "reload")
+	s.awaitError("the previous query stays in use")
+	s.edit("WHERE p.id < 10 -- one row", "-- one row")
+}
+
+// feedsAnotherStore adds a store that reads the first store's target, and then closes the cycle.
+func (s *tableFixture) feedsAnotherStore() {
+	t := s.t
+	execute(t, s.database, "CREATE TABLE search.names (id bigint PRIMARY KEY, name text)")
+	s.edit("\nstores:\n", fmt.Sprintf("\nstores:\n  - {name: names, table: search.products, query: 'SELECT id, name FROM search.products', "+
+		"postgres: {url: %q, table: search.names}}\n", s.database))
+	s.mustRun(t, "reload")
+	s.awaitStores(t, "two stores", func(all []api.Store) bool { return len(all) == 2 })
+	s.awaitFollowing(t)
+	execute(t, s.database, "UPDATE products SET name = 'kettle' WHERE id = 1")
+	devtest.Until(t, 3*time.Minute, "the second table equals the query", func() bool { return s.differing("search.names", "id, name") == 0 })
+	if got := query[string](t, s.database, publishedTargets); got != "search.products" {
+		t.Errorf("got the captured tables %q, want only the target that a store reads", got)
+	}
+
+	s.edit("p.name,", "(SELECT n.name FROM search.names n WHERE n.id = p.id),")
+	s.says(1, []string{"check"}, "the store depends on its own target", "search.names, the target of store names")
+	s.mustRun(t, "reload")
+	s.awaitError("the store depends on its own target")
+}
