@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/status/health"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 )
@@ -116,7 +117,7 @@ func (s *tableFixture) awaitEqual(after string) {
 func (s *tableFixture) awaitError(parts ...string) {
 	s.t.Helper()
 	s.awaitStores(s.t, fmt.Sprint(parts), func(all []api.Store) bool {
-		return slices.ContainsFunc(all, func(one api.Store) bool { return contains("", one.Error+one.Fix, parts...) == "" })
+		return slices.ContainsFunc(all, func(one api.Store) bool { return contains("", fmt.Sprint(health.ProblemsOf(&one)), parts...) == "" })
 	})
 }
 
