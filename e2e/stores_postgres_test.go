@@ -135,6 +135,8 @@ func TestStore_KeepsPostgresTableEqualToQuery(t *testing.T) {
 	}), `CREATE TABLE "search"."products"`))
 	s.says(0, []string{"check"}, "the postgres target responds, and accepts the sample document")
 	s.says(0, append(target, "variants"), "Add to the stores section", `CREATE TABLE "search"."variants"`)
+	// With the default topic, a store could not read search.products beside public.products.
+	s.edit(`- match: "*.*"`, "- topic: '{schema}.{table}'\n        match: '*.*'")
 	s.edit("    postgres:\n      url: ", "    reconcile_share: 100%\n    postgres:\n      url: ")
 
 	// Rows of another program are replaced only by 'store adopt'.

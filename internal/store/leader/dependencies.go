@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
@@ -62,7 +63,10 @@ func (s *Leader) Fills(pipeline string) (all []dependency.Fill) {
 }
 
 // Targets returns the tables of a pipeline's database that the configured stores write.
-func (s *Leader) Targets(pipeline string) []string { return s.configured().TargetsIn(pipeline) }
+func (s *Leader) Targets(pipeline string) []string {
+	cfg := config.Config{Pipelines: s.cfg.Pipelines, Stores: s.configured().Stores} // a reload has only stores
+	return cfg.TargetsIn(pipeline)
+}
 
 // Changed returns a channel that is closed when this node has changed the record of a store.
 func (s *Leader) Changed() <-chan struct{} { return s.changed.Next() }
