@@ -20,7 +20,7 @@
 //
 //	field        set when                       effect                       cleared by
 //	Outdated     data loss, 'store rebuild'     a new fill replaces it       never
-//	Resending    the embedded broker restarts   see leader/restart.go        new offsets, or its sweep
+//	Resending    the embedded broker restarts   see leader/restart.go        the leader, or a sweep
 //	MoreRefused  over 100 rejected documents    resend once the 100 succeed  the resend
 //	Passes       a change that has no message   reconciliation: see pass.go  the pass
 //	Drift        a background pass finds drift  more passes, see pass.go     an hour without drift

@@ -20,8 +20,8 @@ import (
 // load some touch backfill is always running.
 const maxTouchDepth = 5
 
-// awaitLoaded waits until any reindex or repair is over, and the served fill is complete and has the
-// processes' definition.
+// awaitLoaded waits until any reindex or repair is over, and the served fill is complete and has
+// the processes' definition.
 func (w *waiter) awaitLoaded(ctx context.Context) error {
 	w.served = nil
 	return w.until(ctx, "the initial load or reindex to complete", func(known *record.Record) (bool, error) {
