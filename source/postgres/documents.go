@@ -22,8 +22,9 @@ import (
 type documentConn struct {
 	*pageReader
 
-	server walPosition  // the checkpoint for which it was opened; zero if there was none
-	row    source.Batch // holds the values of one document
+	server         walPosition  // the checkpoint for which it was opened; zero if there was none
+	row            source.Batch // holds the values of one document
+	prefersIndexes bool         // preferIndexesSQL has run
 }
 
 // NewLoader returns a loader of documents; it does not connect. checkpoint returns the committed
@@ -71,6 +72,9 @@ func (s *Source) readDocuments(ctx context.Context, settings *pgx.ConnConfig) (*
 		"jit":                             "off",
 		"max_parallel_workers_per_gather": "0",
 	})
+	// Each analysis runs dozens of catalog queries, and so does the first load after a few idle
+	// seconds. Planning those queries takes much longer than running them.
+	settings.DefaultQueryExecMode = pgx.QueryExecModeCacheStatement
 	reader, err := (&Source{conn: settings, selector: documents.KeyColumns{Selector: s.selector}}).Read(ctx)
 	pages, _ := reader.(*pageReader)
 	return pages, err

@@ -42,6 +42,12 @@ type traceSession struct {
 
 func (s traceSession) Trace(ctx context.Context, q source.Query) (t *source.Trace, err error) {
 	err = s.Use(ctx, func(ctx context.Context, c *documentConn) error {
+		if !c.prefersIndexes {
+			if _, err := c.conn.Exec(ctx, preferIndexesSQL); err != nil {
+				return classify(err, "analyzing the query of "+q.Table)
+			}
+			c.prefersIndexes = true
+		}
 		catalog := &traceCatalog{conn: c.conn}
 		statement, err := c.statement(ctx, q)
 		if err != nil {
@@ -83,9 +89,6 @@ func (s *Source) untraceable(ctx context.Context, catalog *traceCatalog, q sourc
 const preferIndexesSQL = "SET enable_seqscan = off; SET enable_hashjoin = off; SET enable_mergejoin = off"
 
 func (c *traceCatalog) analyze(ctx context.Context, s *documentStatement) (*source.Trace, error) {
-	if _, err := c.conn.Exec(ctx, preferIndexesSQL+"; DISCARD PLANS"); err != nil {
-		return nil, err
-	}
 	plan, err := c.accesses(ctx, s.withoutKeys())
 	if err != nil {
 		return nil, err
