@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,14 +23,15 @@ const (
 
 // The lines of the report of partMany.
 const (
-	loadTime       = "from the start until all stores are loaded, s"
-	loadCPU        = "kafkasync's CPU time until then, s"
-	manyIdleCPU    = "idle, % of a core"
-	manyThreads    = "threads"
-	manySessions   = "database connections"
-	manyEdit       = "one edit, p50 ms"
-	manySharedEdit = "a changed row that all stores read, p50 ms"
-	manyWait       = "`store wait` for one store after one edit, p50 ms"
+	loadTime        = "from the start until all stores are loaded, s"
+	loadCPU         = "kafkasync's CPU time until then, s"
+	manyIdleCPU     = "idle, % of a core"
+	manyThreads     = "threads"
+	manySessions    = "database connections"
+	manyEdit        = "one edit, p50 ms"
+	manySharedEdit  = "a changed row that all stores read, p50 ms"
+	manyFirstShared = "the first such change after a pause, ms"
+	manyWait        = "`store wait` for one store after one edit, p50 ms"
 )
 
 // The lines of the report of partRestarts, after the name of the signal.
@@ -95,6 +97,7 @@ func (o options) fleetParts() []fleetPart {
 		{storeMemory, " %.0f"},
 		{manyEdit, " %.0f"},
 		{manySharedEdit, " %.0f"},
+		{manyFirstShared, " %.0f"},
 		{manyWait, " %.0f"},
 	}
 	return slices.DeleteFunc([]fleetPart{
@@ -174,21 +177,38 @@ func (f *fleet) steadyState(ctx context.Context, got figures) error {
 }
 
 func (f *fleet) edits(ctx context.Context, got figures) (err error) {
-	const edit = "UPDATE t0 SET title = '%s' WHERE id = 1"
-	got[manyEdit], err = f.medianAfter(ctx, edit, func(text string) error {
-		return f.storeIndex(0).awaitText(ctx, f.indexer, 1, text)
-	})
-	if err != nil {
-		return fmt.Errorf("editing a row: %w", err)
+	// Each edit goes to another store, because a store that has just loaded a row is faster.
+	var took []time.Duration
+	for n := range 21 {
+		store, text := n%f.stores, fmt.Sprintf("edit-%d.", n)
+		edit := fmt.Sprintf("UPDATE t%d SET title = '%s' WHERE id = 1", store, text)
+		if err := errors.Join(sleep(ctx, rand.N(150*time.Millisecond)), f.exec(ctx, edit)); err != nil {
+			return fmt.Errorf("editing a row: %w", err)
+		}
+		committed := time.Now()
+		if err := f.storeIndex(store).awaitText(ctx, f.indexer, 1, text); err != nil {
+			return fmt.Errorf("waiting for an edit: %w", err)
+		}
+		took = append(took, time.Since(committed))
 	}
+	got[manyEdit] = milliseconds(percentile(slices.Sorted(slices.Values(took)), 50))
 	// Row 1 of every table belongs to user 2.
-	got[manySharedEdit], err = f.medianAfter(ctx, "UPDATE users SET name = 'user %s' WHERE id = 2", func(text string) error {
+	const shared = "UPDATE users SET name = 'user %s' WHERE id = 2"
+	if err := errors.Join(sleep(ctx, settleTime), f.exec(ctx, fmt.Sprintf(shared, "first"))); err != nil {
+		return fmt.Errorf("editing a row that all stores read: %w", err)
+	}
+	committed := time.Now()
+	if err := f.awaitAll(ctx, 1, "user first"); err != nil {
+		return fmt.Errorf("waiting for a row that all stores read: %w", err)
+	}
+	got[manyFirstShared] = milliseconds(time.Since(committed))
+	got[manySharedEdit], err = f.medianAfter(ctx, shared, func(text string) error {
 		return f.awaitAll(ctx, 1, "user "+text)
 	})
 	if err != nil {
 		return fmt.Errorf("editing a row that all stores read: %w", err)
 	}
-	got[manyWait], err = f.medianAfter(ctx, edit, func(string) error { return f.waitFor(ctx, 0) })
+	got[manyWait], err = f.medianAfter(ctx, "UPDATE t0 SET title = '%s' WHERE id = 1", func(string) error { return f.waitFor(ctx, 0) })
 	return err
 }
 
