@@ -58,6 +58,15 @@ type Place struct {
 	Block bool
 }
 
+// Files returns the paths of the files that the store refers to.
+func (s *Store) Files() []string {
+	paths := s.Target.Files()
+	for _, e := range s.Embed {
+		paths = append(paths, e.CA)
+	}
+	return paths
+}
+
 // stores reads the stores. Their problems are kept separate, because a mistake in a store must not
 // keep a node from running its pipelines.
 func (r *reader) stores(o *object, c *Config) {
@@ -75,6 +84,7 @@ func (r *reader) stores(o *object, c *Config) {
 	}
 	entries, _ := r.list(f, fix)
 	names := map[string]bool{}
+	var destinations []string // by index in c.Stores
 	for _, entry := range entries {
 		s := r.object(entry, append([]string{"name", "pipeline", "table", "query", "embed", "reconcile_share"}, targets.Names()...)...)
 		var one Store
@@ -104,7 +114,8 @@ func (r *reader) stores(o *object, c *Config) {
 		one.PassShare = s.passShare()
 		r.target(s, &one, c.Embedded)
 		r.embeds(s, &one)
-		if at := slices.IndexFunc(c.Stores, func(other Store) bool { return other.Target.Overlaps(one.Target) }); at >= 0 {
+		destinations = append(destinations, one.Target.Destination())
+		if at := slices.Index(destinations, destinations[len(c.Stores)]); at < len(c.Stores) && destinations[at] != "" {
 			r.report(s.at, fmt.Sprintf("the stores %s and %s write to the "+
 				"same destination", c.Stores[at].Name, one.Name), "give each store its own index, table, prefix or stream")
 		}

@@ -49,8 +49,9 @@ type fill struct {
 
 	replicaFailure atomic.Pointer[replicaFailure] // nil while the read replica works
 
-	foreign error // the ownership conflict that blocks createAsOwner; only that step uses it
-	claimed bool  // only the step claim uses it
+	foreign   error // the ownership conflict that blocks createAsOwner; only that step uses it
+	monitored bool  // only the step restIfIdle uses it
+	claimed   bool  // only the step claim uses it
 }
 
 func newFill(s *Store, known *record.Fill, end context.CancelFunc) *fill {
@@ -81,7 +82,7 @@ func (f *fill) tasks() []task {
 		{"load", afterReport, false, []step{f.create, f.retryRejected, f.finish}},
 		{"consume", afterReport, true, []step{f.consume}},
 		{"read ahead", afterReport, true, []step{f.readAhead}},
-		{"monitor", checkInterval, true, []step{f.checkTarget, f.watchTarget, f.claim, f.checkAlias, f.checkMapping}},
+		{"monitor", checkInterval, true, []step{f.restIfIdle, f.checkTarget, f.watchTarget, f.claim, f.checkAlias, f.checkMapping}},
 		{"analyze", afterReport, false, []step{f.derive, f.takeOverQuery}},
 		{"reconcile", afterReport, false, []step{f.reconcile}},
 		{"verify", afterReport, false, []step{f.verify}},

@@ -6,17 +6,45 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
 const (
 	// checkInterval is how often the target's mark is checked and its documents are counted.
 	checkInterval = 5 * time.Second
+	// The interval of an idle store is checkCost for each store of the process, up to
+	// maxCheckInterval. Each check sends three requests to the target.
+	checkCost, maxCheckInterval = 200 * time.Millisecond, 30 * time.Second
 	// markInterval is how often the mark is raised. A restored backup is assumed to be older.
 	markInterval = time.Minute
 	// countPause is the minimum time between two counts of a table, as a multiple of their duration.
 	countPause = 50
 )
+
+// restIfIdle postpones the checks of an idle store in a process with many stores. The rest ends
+// once the store has work or an error.
+func (f *fill) restIfIdle(ctx context.Context, _ *record.Answer, _ *record.Fill) error {
+	s := f.store
+	rest := min(time.Duration(len(s.loaded.Load().siblings))*checkCost, maxCheckInterval) - checkInterval
+	if !f.monitored || rest <= 0 {
+		f.monitored = true
+		return nil
+	}
+	timer := time.NewTimer(wait.Aligned(rest))
+	defer timer.Stop()
+	written := s.written.Load()
+	for step := s.step.Next(); s.written.Load() == written && s.idle(s.answer.Load()); step = s.step.Next() {
+		select {
+		case <-step:
+		case <-timer.C:
+			return nil
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+	return nil
+}
 
 // checkTarget detects data loss in the target. The process in charge also raises the mark, and
 // counts the documents.

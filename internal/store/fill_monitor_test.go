@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // fakeSearchEngine adds a Switch, a Mapper and a ListEnder to a passFixture.
@@ -74,5 +75,38 @@ func TestList_ReleasesAbandonedListing(t *testing.T) {
 	err := e.fill.list(t.Context(), 10, func([]string) error { return failed })
 	if !errors.Is(err, failed) || !slices.Equal(e.ended, []string{key(maxKeys - 1)}) {
 		t.Errorf("got %v and ended %q, want the error and one listing ended", err, e.ended)
+	}
+}
+
+func TestRestIfIdle_GrowsWithStoresAndEndsOnWork(t *testing.T) {
+	for name, test := range map[string]struct {
+		stores       int
+		writes, want time.Duration
+	}{
+		"few stores":      {stores: 25},
+		"many stores":     {stores: 50, want: 5 * time.Second},
+		"the maximum":     {stores: 200, want: maxCheckInterval - checkInterval},
+		"a write arrives": {stores: 200, writes: 2 * time.Second, want: 2 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := New(Config{Siblings: make([]string, test.stores)})
+				s.targetOK, s.queryErr = true, nil
+				served := &record.Fill{Stage: record.Sent, Trace: &source.Trace{}, Followed: "none"}
+				s.answer.Store(&record.Answer{Record: record.Record{Served: served}})
+				var status record.Report
+				s.addStatus(&status)
+				s.reported.Store(&status)
+				if test.writes > 0 {
+					time.AfterFunc(test.writes, func() { s.written.Add(1); s.step.Broadcast() })
+				}
+				f, began := &fill{store: s}, time.Now()
+				for _, want := range []time.Duration{0, test.want} { // the first check is never postponed
+					if err := f.restIfIdle(t.Context(), nil, nil); err != nil || time.Since(began) != want {
+						t.Errorf("got %v after %s, want a rest of %s", err, time.Since(began), want)
+					}
+				}
+			})
+		})
 	}
 }

@@ -207,14 +207,13 @@ func changedKeys(a, b *config.Config) (keys []string) {
 	return keys
 }
 
+// filesOf lists each file once, because hundreds of stores may share one.
 func filesOf(stores []config.Store) (paths []string) {
-	for _, s := range stores {
-		paths = append(paths, s.Target.Files()...)
-		for _, e := range s.Embed {
-			paths = append(paths, e.CA)
-		}
+	for i := range stores {
+		paths = append(paths, stores[i].Files()...)
 	}
-	return paths
+	slices.Sort(paths)
+	return slices.Compact(paths)
 }
 
 // hash hashes the content of files. A file that cannot be read counts as empty: a node of a cluster

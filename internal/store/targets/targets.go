@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/source"
@@ -162,12 +163,16 @@ func (c Config) Files() (paths []string) {
 // Format prints only the kind, because values may be secrets.
 func (c Config) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, c.Kind) }
 
-// Overlaps reports whether two targets would overwrite or delete each other's documents.
-func (c Config) Overlaps(other Config) bool {
-	a, _ := Find(c.Kind)
-	b, _ := Find(other.Kind)
-	if len(a.Namespace) == 0 || !slices.Equal(a.Namespace, b.Namespace) || c.Text("url") == "" || c.Text("url") != other.Text("url") {
-		return false
+// Destination identifies where the target writes. Two targets with the same destination would
+// overwrite or delete each other's documents. It is "" if stores may share the target.
+func (c Config) Destination() string {
+	kind, _ := Find(c.Kind)
+	if len(kind.Namespace) == 0 || c.Text("url") == "" {
+		return ""
 	}
-	return !slices.ContainsFunc(a.Namespace, func(key string) bool { return c.Text(key) != other.Text(key) })
+	parts := []string{c.Text("url")}
+	for _, key := range kind.Namespace {
+		parts = append(parts, key, c.Text(key))
+	}
+	return strings.Join(parts, "\x00")
 }

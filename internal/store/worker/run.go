@@ -17,7 +17,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/record"
-	"github.com/kafkasync/kafkasync/internal/store/targets"
 )
 
 // runner keeps the running stores of a process equal to those of its config file.
@@ -45,12 +44,9 @@ type settings struct {
 func settingsOf(entry config.Store) settings {
 	s := settings{entry: entry}
 	s.entry.QueryAt = config.Place{} // an edit of another store moves the query
-	kind, _ := targets.Find(entry.Target.Kind)
-	for _, key := range kind.Keys {
-		if key.Type == targets.File {
-			content, _ := os.ReadFile(entry.Target.Text(key.Name)) // opening the target reports errors
-			s.files = append(s.files, string(content))
-		}
+	for _, path := range entry.Files() {
+		content, _ := os.ReadFile(path) // building the store reports errors
+		s.files = append(s.files, string(content))
 	}
 	for _, e := range entry.Embed {
 		content, _ := os.ReadFile(e.CA) // likewise

@@ -35,6 +35,7 @@ type Repository struct {
 
 	mu      sync.Mutex
 	decoded map[uint64]backfill.Backfill // cache of decoded backfills, by ID
+	last    []backfill.Backfill          // the last result of Decode
 	// touchesChecked is when the other nodes were last asked whether they support touches, and none
 	// said no.
 	touchesChecked time.Time
@@ -108,9 +109,17 @@ func (b *Repository) View() backfill.View {
 }
 
 // Decode returns the stored backfills. It decodes only those that have changed since the last call.
+// The caller must not modify the result.
 func (b *Repository) Decode(stored []raftstate.Backfill) []backfill.Backfill {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	// Every report of every store reads the backfills, and each store leaves a record.
+	unchanged := func(s raftstate.Backfill, bf backfill.Backfill) bool {
+		return s.ID == bf.ID && s.Revision == bf.Revision
+	}
+	if b.last != nil && slices.EqualFunc(stored, b.last, unchanged) {
+		return b.last
+	}
 	decoded := make(map[uint64]backfill.Backfill, len(stored))
 	all := make([]backfill.Backfill, len(stored))
 	for i, s := range stored {
@@ -120,7 +129,7 @@ func (b *Repository) Decode(stored []raftstate.Backfill) []backfill.Backfill {
 		}
 		decoded[s.ID], all[i] = bf, bf
 	}
-	b.decoded = decoded
+	b.decoded, b.last = decoded, all
 	return all
 }
 
