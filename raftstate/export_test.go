@@ -1,7 +1,6 @@
 package raftstate
 
 import (
-	"context"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
@@ -51,10 +50,6 @@ func (n *Node) Incarnations() map[string]string {
 	}
 	return members
 }
-
-// Barrier returns once the node, which must lead, has applied all entries that were committed
-// before.
-func (n *Node) Barrier(ctx context.Context) error { return n.barrier(ctx) }
 
 // TakeSnapshot replaces the node's log, except for its newest entries, by a snapshot.
 func (n *Node) TakeSnapshot() error {
