@@ -125,8 +125,8 @@ func ForgetDropped(covered []Coverage, now time.Time) []Coverage {
 const Existing = "the rows that were there at the first start"
 
 // Recreated is the prefix of the Cause of a gap whose table was dropped and created again. The
-// table may still be loading, so the backfill that closes the gap postpones its sweep. The text is
-// frozen, like that of Existing.
+// table may still be loading, so the backfill that closes the gap postpones its sweep, the message
+// that makes consumers remove stale rows. The text is frozen, like that of Existing.
 const Recreated = "the table was dropped and created again"
 
 // Gap records that changes of a table may not have been published, so all of its rows must be

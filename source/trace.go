@@ -48,7 +48,7 @@ type Trace struct {
 	// such tables have documents too, although their messages carry other table names.
 	Children bool `json:"children,omitempty"`
 	// Volatile lists the reasons why documents can change without a WAL or binlog entry, such as
-	// "the query calls now()". Such a query needs regular passes.
+	// "the query calls now()". Such a query needs regular reconciliation passes.
 	Volatile []string `json:"volatile,omitempty"`
 	// Warnings are mistakes in the query that the database accepts, such as /*ids*/ below a window
 	// function.
@@ -61,7 +61,7 @@ type Dependency struct {
 	Reads Reads  `json:"reads"` // the union over all occurrences in the query
 	// Mentioned lists the columns whose names occur in the query, in its views, or in the
 	// expression of a generated column that they use, regardless of what the name is bound to
-	// there. See Watched.
+	// there. See WatchedColumns.
 	Mentioned []string `json:"mentioned,omitempty"`
 	// Lookups has an entry for each traced occurrence of the table, except where a row of the root
 	// table affects only its own document.
@@ -103,7 +103,7 @@ type Lookup struct {
 	// document.
 	Direct bool `json:"direct,omitempty"`
 	// LacksOld is set if the WAL or binlog lacks the old value of an input. The lookup then works
-	// only for new rows, and an update or delete needs a pass.
+	// only for new rows, and an update or delete needs a reconciliation pass.
 	LacksOld bool `json:"lacks_old,omitempty"`
 	// Scans is set if the statement scans a large table, so that looking up many rows costs little
 	// more than looking up one.
@@ -140,8 +140,8 @@ type Advice struct {
 }
 
 // ErrLookupFailed is in the chain of the error for a lookup that the server refuses, or that times
-// out even for few rows. A retry will not help: the documents need a pass, and the query a new
-// Trace.
+// out even for few rows. A retry will not help: the documents need a reconciliation pass, and the
+// query a new Trace.
 var ErrLookupFailed = errors.New("the query that finds the affected documents failed")
 
 // Finder runs lookups over read-only connections with a statement timeout. Its methods may be

@@ -37,7 +37,7 @@ type Statement interface {
 	// Scope says which keys can have a document.
 	Scope() Scope
 	// Run calls found for each row, with the index of the key that matches the row's key exactly
-	// (see Same). It returns a RowError if the statement might succeed for other keys, and the
+	// (see SameText). It returns a RowError if the statement might succeed for other keys, and the
 	// connection is still usable.
 	Run(ctx context.Context, keys []Key, found func(n int, fields []source.Field)) error
 }

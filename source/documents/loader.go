@@ -41,7 +41,7 @@ type Conn interface {
 	// Overrides returns the session settings that can affect a result and differ from a client's
 	// default.
 	Overrides(ctx context.Context) ([]Override, error)
-	// Set changes a setting that Overrides has returned.
+	// Set changes a setting that OverriddenSettings has returned.
 	Set(ctx context.Context, name, value string) error
 }
 
@@ -75,7 +75,7 @@ type Loader[C Conn] struct {
 // pooledConn is a connection with its cached state.
 type pooledConn[C Conn] struct {
 	conn       C
-	checked    source.Position // the last checkpoint for which Belongs returned true
+	checked    source.Position // the last checkpoint for which IsPrimaryFor returned true
 	statements map[source.Query]prepared
 	values     source.Batch // buffer for the keys that are requested or read
 }
@@ -105,8 +105,7 @@ func (l *Loader[C]) Close(ctx context.Context) {
 
 func (k *pooledConn[C]) close() { _ = k.conn.Close() } // a read-only connection has nothing to lose
 
-// Use calls do with a connection. If do fails on a reused connection, Use retries once on a new
-// one.
+// Use calls do with a connection. If do fails on a reused connection, it retries once on a new one.
 func (l *Loader[C]) Use(ctx context.Context, do func(context.Context, C) error) error {
 	return l.use(ctx, func(ctx context.Context, k *pooledConn[C]) error { return do(ctx, k.conn) })
 }
@@ -117,8 +116,8 @@ var (
 	errServerChanged = errors.New("the pipeline has switched to a different database server")
 )
 
-// useFor is like use, for a statement with the given number of keys. Large statements first queue
-// among themselves, so a small one gets the next free connection.
+// useFor is like withPooledConn, for a statement with the given number of keys. Large statements
+// first queue among themselves, so a small one gets the next free connection.
 func (l *Loader[C]) useFor(ctx context.Context, keys int, do func(context.Context, *pooledConn[C]) error) error {
 	if keys > maxSmallKeys {
 		select {

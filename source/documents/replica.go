@@ -150,7 +150,7 @@ func (d *documents[C]) admitted(do func(context.Context, *pooledConn[C]) error) 
 	}
 }
 
-// use is Loader.use with the check of a replica.
+// use is Loader.withPooledConn with the check of a replica.
 func (d *documents[C]) use(ctx context.Context, do func(context.Context, *pooledConn[C]) error) error {
 	return d.Loader.use(ctx, d.admitted(do))
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// Pipeline is a placeholder for the pipeline's name in the fix of a Fault. Named and Command
-// replace it.
+// Pipeline is a placeholder for the pipeline's name in the fix of a Fault. WithPipelineName and
+// InsertPipelineName replace it.
 const Pipeline = "PIPELINE"
 
 // Fixes that apply to all databases.

@@ -212,8 +212,8 @@ func (c *checker) checkRows(ctx context.Context) {
 	c.Okf("M34", "backfills can read the rows of the captured tables in key order")
 }
 
-// checkConditions checks that the server accepts the where conditions of the touches that target a
-// table, including access to the tables of their subqueries.
+// checkConditions checks that the server accepts the WHERE conditions of the touches settings
+// (fan-out) that republish rows of a table, including access to the tables of their subqueries.
 func (c *checker) checkConditions(ctx context.Context, r *reader, t *checkedTable) {
 	rules, ok := c.sel.(interface{ Conditions(table string) []string })
 	if !ok {

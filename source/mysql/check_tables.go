@@ -335,8 +335,8 @@ func (c *checker) checkImages() {
 	c.Okf("M07", "the binlog contains whole column values, not partial JSON updates")
 }
 
-// checkCompared reports the columns in lacks that a touch lists under changed, because the binlog
-// does not contain their old values. It returns the remaining columns.
+// checkCompared reports the columns in lacks that a rule lists under touches[].changed, because the
+// binlog does not contain their old values. It returns the remaining columns.
 func (c *checker) checkCompared(t *checkedTable, lacks []string, fix faults.Fix) []string {
 	rules, ok := c.sel.(interface{ Compared(table string) []string })
 	if !ok {

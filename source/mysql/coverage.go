@@ -154,7 +154,7 @@ func (c *coverage) registerSeen(ctx context.Context, table string) error {
 }
 
 // reached is called with the end of the last complete transaction. Once the stream reaches target,
-// reached registers the tables whose CREATE TABLE it has not read.
+// it registers the tables whose CREATE TABLE it has not read.
 func (c *coverage) reached(ctx context.Context, at position) error {
 	if c.caughtUp || !c.readTo().reached(c.target) {
 		return nil

@@ -122,7 +122,7 @@ func (c *coverage) willOmit(table string) bool {
 }
 
 // omit stops publishing a table at a position, so that it does not block the other tables. The gap
-// stays open until resume ends it.
+// stays open until resumeTable ends it.
 func (c *coverage) omit(ctx context.Context, table string, at position, why error) error {
 	c.omitted.warn(ctx, c.log, table, why)
 	if !c.isRegistered(table) {

@@ -27,7 +27,7 @@ type decoder struct {
 	log            *slog.Logger
 
 	at       position    // the end of the last complete transaction
-	moved    bool        // at has changed since the last take
+	moved    bool        // at has changed since takeNewPosition
 	advanced bool        // the current event has moved the position
 	ended    endPosition // file and offset of the last complete transaction's end
 	file     string      // the current binlog file; "" if unknown

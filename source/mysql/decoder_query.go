@@ -221,7 +221,8 @@ func (dec *decoder) compareIDs(ctx context.Context, table string, former, named 
 	return dec.coverage.rekeyed(ctx, table, dec.at)
 }
 
-// seen and omit implement tableObserver. They pass the decoder's position to the coverage.
+// onTableRows and omitTable implement tableObserver. They pass the decoder's position to the
+// coverage.
 func (dec *decoder) seen(ctx context.Context, table string, rekeyed bool) error {
 	if err := dec.coverage.seen(ctx, table, dec.at); err != nil || !rekeyed {
 		return err
@@ -230,7 +231,7 @@ func (dec *decoder) seen(ctx context.Context, table string, rekeyed bool) error 
 }
 
 func (dec *decoder) omit(ctx context.Context, table string, why error) error {
-	// The gap that resume ends also covers any wrongly decoded rows.
+	// The gap that resumeTable ends also covers any wrongly decoded rows.
 	delete(dec.guesses, table)
 	return dec.coverage.omit(ctx, table, dec.at, why)
 }

@@ -266,7 +266,7 @@ func (dec *decoder) addPurged(gone gtid.Set) bool {
 	return true
 }
 
-// commitOnePhase is finish for a one-phase commit.
+// commitOnePhase is finishPreparedXA for a one-phase commit.
 func (dec *decoder) commitOnePhase(ctx context.Context, b *source.Batch, e *events.Event, xid string) error {
 	if err := dec.replay(ctx, b, dec.prepared.byXID[xid]); err != nil {
 		return err

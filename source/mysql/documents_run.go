@@ -85,8 +85,8 @@ func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, found
 	return unusable
 }
 
-// execute is like session.run, but takes the column types from the result set. The type of an
-// expression can differ from what the server reported when it prepared the statement.
+// execute is like session.executePrepared, but takes the column types from the result set. The type
+// of an expression can differ from what the server reported when it prepared the statement.
 func (s *documentStatement) execute(stmt *client.Stmt, each func([]source.Value)) error {
 	conn, packet := s.c.session.conn, &s.c.packet
 	const header = 4
@@ -201,7 +201,7 @@ const (
 	erImpossibleCharset = 3988
 )
 
-// runFault is like fault, but also recognizes errors that a particular key or row caused.
+// runFault is like classifyError, but also recognizes errors that a particular key or row caused.
 func (s *documentStatement) runFault(err error) error {
 	var serverErr *mysql.MyError
 	switch {

@@ -184,8 +184,8 @@ func (s *documentStatement) sql(keys []documents.Key) (string, error) {
 	return s.wrapQuery(string(list), "q."+quoteName(s.key[0])+" IN ("+string(list)+")"), nil
 }
 
-// compositeSQL is sql for composite keys. The condition compares individual columns, which the
-// optimizer pushes down into more kinds of queries than (a, b) IN (...).
+// compositeSQL is sqlForKeys for composite keys. The condition compares individual columns, which
+// the optimizer pushes down into more kinds of queries than (a, b) IN (...).
 func (s *documentStatement) compositeSQL(keys []documents.Key, single bool) (string, error) {
 	columns := quoted(s.key)
 	var list, where, literal []byte

@@ -70,8 +70,8 @@ func newMonitor(server pinnedServer, log *slog.Logger, semiSync *semiSync, onAns
 // wait returns when run has ended.
 func (m *monitor) wait() { <-m.done }
 
-// reached records the stream's progress. If the file is unknown, locate derives it from the GTID
-// position.
+// reached records the stream's progress. If the file is unknown, inferStreamOffset derives it from
+// the GTID position.
 func (m *monitor) reached(file string, at uint64, pos position) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

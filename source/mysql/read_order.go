@@ -138,8 +138,8 @@ func (p *plan) last(b *rows.Buffer) (string, error) {
 	return string(text), nil
 }
 
-// after returns the condition for the rows that follow a cursor from last, or "" if the cursor
-// belongs to a different shape. ahead is the session's offset from UTC.
+// after returns the condition for the rows that follow a cursor from encodeCursor, or "" if the
+// cursor belongs to a different shape. ahead is the session's offset from UTC.
 func (p *plan) after(last string, ahead time.Duration) (string, error) {
 	parts := strings.Split(last, ",")
 	if parts[0] != p.shape {

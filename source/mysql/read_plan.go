@@ -239,7 +239,7 @@ func (p *plan) query(selects string, limit int, after string) string {
 	return p.queryFrom(p.indexed, selects, limit, after)
 }
 
-// queryFrom is like query, with an explicit table reference.
+// queryFrom is like pageSQL, with an explicit table reference.
 func (p *plan) queryFrom(table, selects string, limit int, after string) string {
 	if after != "" {
 		after = " WHERE " + after

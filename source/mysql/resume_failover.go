@@ -32,9 +32,8 @@ func (s *Source) connectAt(ctx context.Context, at position) (*session, error) {
 }
 
 // successor connects to the server that replaced an old primary: its binlog can be read from the
-// position, and contains everything in the old primary's binlog. If no other server qualifies,
-// successor returns refused (the old primary's error), or the error of a server that is still
-// catching up.
+// position, and contains everything in the old primary's binlog. If no other server qualifies, it
+// returns refused (the old primary's error), or the error of a server that is still catching up.
 func (s *Source) successor(ctx context.Context, old *session, at position, refused error) (*session, error) {
 	// The earlier hosts are unreachable or read-only.
 	others := s.address.hosts[slices.Index(s.address.hosts, old.server.host)+1:]

@@ -229,8 +229,8 @@ func (c *session) replicates(ctx context.Context) (bool, error) {
 	return false, nil
 }
 
-// appliesOnMariaDB is replicates for MariaDB, including Galera. Unlike SHOW REPLICA STATUS, these
-// status variables need no privilege.
+// appliesOnMariaDB is isReplicatingMySQL for MariaDB, including Galera. Unlike SHOW REPLICA STATUS,
+// these status variables need no privilege.
 func (c *session) appliesOnMariaDB(ctx context.Context) (bool, error) {
 	rows, err := c.queryStrings(ctx, "checking whether the server is a replica",
 		"SHOW GLOBAL STATUS WHERE Variable_name IN ('Slaves_running', 'wsrep_cluster_size')")

@@ -38,9 +38,10 @@ func (c *checker) checkSelect(ctx context.Context, conn *pgx.Conn) {
 	c.Okf("P32", "role %s can read the tables", c.server.Role)
 }
 
-// checkConditions checks that the role can read everything that the touches conditions refer to,
-// such as a table in a subquery, by requesting an empty page. Only privilege errors are reported:
-// others may be caused by the NULL that replaces the values of the changed row.
+// checkConditions checks that the role can read everything that the WHERE conditions of the touches
+// setting refer to, such as a table in a subquery, by requesting an empty page. Only privilege
+// errors are reported: others may be caused by the NULL that replaces the values of the changed
+// row.
 func (c *checker) checkConditions(ctx context.Context, found []table) {
 	rules, ok := c.sel.(interface{ Conditions(table string) []string })
 	if !ok {

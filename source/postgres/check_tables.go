@@ -145,8 +145,8 @@ func attributeNames(columns []attribute) []string {
 	return all
 }
 
-// checkTouches checks that the WAL contains the old values of the columns that touches use to find
-// related rows.
+// checkTouches checks that the WAL contains the old values of the columns that the touches setting
+// (fan-out) uses to find the related rows to republish.
 func (c *checker) checkTouches(t *table) {
 	columns := source.TouchColumns(c.sel, t.Name)
 	if len(columns) > 0 {

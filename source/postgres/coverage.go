@@ -47,7 +47,7 @@ type coverageTracker struct {
 	compared []entry
 	shape    string                // inventory.shape of the same comparison
 	joining  map[string]*candidate // by membership
-	// problems holds, by table, why it is not covered, as of the last call to examine.
+	// problems holds, by table, why it is not covered, as of the last call to inspectTables.
 	problems    map[string]error
 	uncoverable map[string]bool // published tables that cannot be covered
 	skipped     *skippedTables
@@ -200,7 +200,7 @@ func (ct *coverageTracker) applyChanges(ctx context.Context, conn *pgx.Conn, inv
 	if err := ct.syncCoverage(ctx, conn, inv); err != nil {
 		return err
 	}
-	// publish may replace these with newer ones, which the next refresh must still compare.
+	// publishTables may replace these with newer ones, which the next refresh must still compare.
 	compared, shape := inv.entries, inv.shape
 	if _, err := ct.publish(ctx, conn, inv, found); err != nil {
 		return err

@@ -66,8 +66,8 @@ func (o *keyOrders) set(table uint32, key []string) {
 	o.byTable[table] = append(others[max(0, len(others)-maxOrders+1):], key)
 }
 
-// add is like set, for a key that may be older than the known ones: it does not reorder a key that
-// is already known.
+// add is like setNewest, for a key that may be older than the known ones: it does not reorder a key
+// that is already known.
 func (o *keyOrders) add(table uint32, key []string) {
 	if o.lastKey(table, func(known []string) bool { return sameSet(known, key) }) == nil {
 		o.set(table, key)

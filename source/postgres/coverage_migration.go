@@ -17,9 +17,9 @@ import (
 // causeRenamed is the user-visible gap cause for a renamed table.
 const causeRenamed = "the table was renamed, and its existing rows were not published under the new name"
 
-// resolveRenames adjusts after, the coverage that compare returned, so that each name has exactly
-// one entry, which describes the table that now has the name. before is the previous coverage. It
-// also returns the gaps of the renamed tables.
+// resolveRenames adjusts after, the coverage that updateTableCoverage returned, so that each name
+// has exactly one entry, which describes the table that now has the name. before is the previous
+// coverage. It also returns the gaps of the renamed tables.
 func (ct *coverageTracker) resolveRenames(ctx context.Context, conn *pgx.Conn, before, after []source.Coverage) ([]source.Coverage, []source.Gap, error) {
 	renamed := renamedTables(before, after)
 	gaps, err := ct.gapsOfRenamed(ctx, conn, before, renamed)

@@ -22,7 +22,7 @@ func (ct *coverageTracker) add(ctx context.Context, conn *pgx.Conn, inv *invento
 		case e == nil:
 		case e.Published && covered[e.Membership]:
 			// The application's updates may already be failing, which only the table's owner can
-			// fix. publish reports other problems.
+			// fix. publishTables reports other problems.
 			err = ct.source.requirePublishable(inv.publication, t)
 		case e.Published:
 			ct.uncoverable[t.Name], fit[t.OID] = err != nil, err == nil

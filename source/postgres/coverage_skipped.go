@@ -34,7 +34,8 @@ type skippedTables struct {
 	generation atomic.Uint64
 
 	mu sync.Mutex
-	// coverable holds the published tables that can be covered, as of the tracker's last add.
+	// coverable holds the published tables that can be covered, as of the last call to
+	// addToPublication.
 	coverable map[uint32]bool
 	skipped   map[uint32]bool // tables of which rows were skipped
 
@@ -102,7 +103,7 @@ func (o *skippedTables) Skips(ctx context.Context, oid uint32, name string) (ski
 	return skips, err
 }
 
-// examine implements Skips for a table that is uncovered, or covered under a different name,
+// examine implements SkipsTable for a table that is uncovered, or covered under a different name,
 // registered.
 func (o *skippedTables) examine(ctx context.Context, conn *pgx.Conn, oid uint32, name, registered string) (bool, error) {
 	var others []string // captured tables that may be covered first, and take the same topic

@@ -67,7 +67,7 @@ func (c *documentConn) visiblePosition(ctx context.Context) (walPosition, error)
 }
 
 // mark implements documents.Replica.Mark. The flush LSN would omit asynchronous commits. But an
-// idle server sends WAL up to its insert LSN only with the next commit, so mark allocates a
+// idle server sends WAL up to its insert LSN only with the next commit, so the function allocates a
 // transaction ID, whose commit waits for neither the disk nor a standby.
 func (c *documentConn) mark(ctx context.Context) (source.Position, error) {
 	at, err := c.visiblePosition(ctx)

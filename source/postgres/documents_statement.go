@@ -310,7 +310,7 @@ func textArray(keys []documents.Key, column int) []byte {
 	return append(array, '}')
 }
 
-// runFault is like fault, for an execution error that a particular row may have caused.
+// runFault is like classifyError, for an execution error that a particular row may have caused.
 func (s *documentStatement) runFault(err error) error {
 	var refused *pgconn.PgError
 	if !errors.As(err, &refused) || refused.SeverityUnlocalized != "ERROR" {

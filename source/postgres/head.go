@@ -338,7 +338,7 @@ func (s *Source) connectReplication(ctx context.Context, w *wire, application st
 	return conn, nil
 }
 
-// identifyServer calls identify on a temporary replication connection.
+// identifyServer calls identifySystem on a temporary replication connection.
 func (s *Source) identifyServer(ctx context.Context) (walPosition, error) {
 	replication, err := s.connectReplication(ctx, new(wire), s.application)
 	if err != nil {

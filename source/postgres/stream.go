@@ -80,8 +80,8 @@ type stream struct {
 	received atomic.Int64
 }
 
-// request asks the goroutine to fill a batch. The goroutine always answers on done. To
-// cancel a request, close stop and then call wake.
+// request asks the goroutine to fill a batch. The goroutine always answers on done. To cancel a
+// request, close stop and then call interruptRead.
 type request struct {
 	batch *source.Batch
 	stop  <-chan struct{}

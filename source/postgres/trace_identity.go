@@ -11,8 +11,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// maxNewPartitions bounds source.Trace.Earlier. Creating more partitions between two analyses
-// costs a pass.
+// maxNewPartitions bounds source.Trace.Earlier. Creating more partitions between two analyses costs
+// a reconciliation pass.
 const maxNewPartitions = 64
 
 // relationRowsSQL describes the catalog rows of some tables and of their partitions and children,
@@ -35,7 +35,8 @@ const relationRowsSQL = `WITH RECURSIVE tree (oid, link) AS (
 	FROM tree t JOIN pg_class c ON c.oid = t.oid ORDER BY c.oid DESC, t.link`
 
 // identifyTables sets the Identity of a trace. Tables that the WAL omits are left out: they get
-// regular passes anyway, and each refresh of a materialized view gives the view a new file.
+// regular reconciliation passes anyway, and each refresh of a materialized view gives the view a
+// new file.
 func identifyTables(ctx context.Context, conn *pgx.Conn, t *source.Trace) error {
 	var schemas, names []string
 	for i := range t.Tables {

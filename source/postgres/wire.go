@@ -23,10 +23,10 @@ const wireSize = 1 << 20
 // maxFrame limits the size of a message. Postgres itself sends at most 1 GB.
 const maxFrame = 1 << 30
 
-// wire reads whole protocol messages from a connection in large reads, and does
-// all buffering. During start-up and queries, pgx reads through Read, which never
-// returns bytes past the end of a message. So no bytes are left in pgx's buffer
-// when the stream takes over with next and fill.
+// wire reads whole protocol messages from a connection in large reads, and does all buffering.
+// During start-up and queries, pgx reads through Read, which never returns bytes past the end of a
+// message. So no bytes are left in pgx's buffer when the stream takes over with nextMessage and
+// fillBuffer.
 type wire struct {
 	r        io.Reader
 	buf      []byte
@@ -67,7 +67,7 @@ func (w *wire) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// next returns the next message if all of it has arrived. body is valid until fill.
+// next returns the next message if all of it has arrived. body is valid until fillBuffer.
 func (w *wire) next() (kind byte, body []byte, ok bool, err error) {
 	if w.to-w.from < 5 {
 		return 0, nil, false, nil

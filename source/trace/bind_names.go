@@ -158,7 +158,7 @@ func (b *binder) visible(s *scope, name string) bool {
 func uncertain(value expr) expr {
 	n := parens(value)
 	n.opaque = true
-	return expr{n, keyword("?")} // the second node stops unwrap from removing the first
+	return expr{n, keyword("?")} // the second node stops stripParens from removing the first
 }
 
 func wholeRow(table *tableName) expr {
@@ -182,8 +182,8 @@ func (b *binder) expr(s *scope, tokens []sqltree.Token) expr {
 	return e
 }
 
-// tokens is like expr, but does not mark columns as read. called is the token before the enclosing
-// parentheses.
+// tokens is like bindExpr, but does not mark columns as read. called is the token before the
+// enclosing parentheses.
 //
 // Expressions are not parsed, so a word can be misclassified in two ways, and both are safe. A
 // keyword that is mistaken for a column produces a lookup that the server rejects. A column that is

@@ -23,7 +23,7 @@ type query struct {
 	freeDone bool
 }
 
-// block is one SELECT. Its items are a flat list of inner and left joins: see binder.join.
+// block is one SELECT. Its items are a flat list of inner and left joins: see binder.bindJoin.
 type block struct {
 	items   []*item
 	where   []expr // the terms of WHERE and of the ON clauses of inner joins

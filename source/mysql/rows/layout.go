@@ -35,7 +35,7 @@ type Layout struct {
 	arena    arena
 	inflater inflater
 
-	concealed bool // see Concealed
+	concealed bool // see HasHiddenChange
 }
 
 // column is one column of a table's rows.
@@ -45,7 +45,7 @@ type column struct {
 	slot     int     // index in the decoded row; -1 if not wanted
 	decode   decoder // set if the column is wanted
 	ignored  bool    // an update that changes only such columns is skipped
-	optional bool    // see Observe
+	optional bool    // see AddOptionalColumns
 	unsigned bool
 	raw      [2][]byte // the bytes in each image of the current row; nil if absent or NULL
 }

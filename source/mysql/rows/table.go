@@ -21,7 +21,7 @@ type TableInfo struct {
 	Substitute bool         // PrimaryKey is a substitute unique index; not in the binlog
 	Partial    error        // why the catalog may have hidden columns and the key, or nil
 	// versioned means that the last key column may be ROW END, which MariaDB adds to the keys of a
-	// system-versioned table. See Clarify.
+	// system-versioned table. See CompleteFromCatalog.
 	versioned bool
 }
 
@@ -49,9 +49,9 @@ type ColumnInfo struct {
 	DataType string
 	Fraction int  // DATETIME_PRECISION; set with DataType
 	RowEnd   bool // GENERATED ALWAYS AS ROW END; set with DataType
-	// ambiguous means that the binlog does not identify the type; see Clarify. MariaDB logs
-	// BINARY(16), UUID and INET6 alike, and also BINARY(4) and INET4. It does not log whether its
-	// old temporal types have fractional seconds.
+	// ambiguous means that the binlog does not identify the type; see CompleteFromCatalog. MariaDB
+	// logs BINARY(16), UUID and INET6 alike, and also BINARY(4) and INET4. It does not log whether
+	// its old temporal types have fractional seconds.
 	ambiguous bool
 }
 
@@ -83,8 +83,8 @@ func TableInfoOf(m *replication.TableMapEvent, mariaDB bool) (info *TableInfo, n
 	return info, true, nil
 }
 
-// NeedsCatalog reports whether the binlog metadata is insufficient, so that Clarify must be called
-// before NewLayout.
+// NeedsCatalog reports whether the binlog metadata is insufficient, so that CompleteFromCatalog
+// must be called before NewLayout.
 func (t *TableInfo) NeedsCatalog() bool {
 	return t.versioned || slices.ContainsFunc(t.Columns, func(c ColumnInfo) bool { return c.ambiguous && c.DataType == "" })
 }

@@ -21,7 +21,7 @@ type relation struct {
 	message relationMessage
 	arrived uint64 // its number among the Relation messages of the connection
 	// partitions lists the partitions whose rows were sent under this relation, including detached
-	// ones (see heaps).
+	// ones (see storageRelationOIDs).
 	partitions []uint32
 	// root is the relation under which its rows were last sent: itself or a partitioned table.
 	root       uint32
@@ -116,8 +116,8 @@ func (d *Decoder) addPartitions(rel *relation, partitions []uint32) {
 	}
 }
 
-// skips reports whether resolve has decided to skip the relation's rows, and that decision is still
-// valid.
+// skips reports whether applyRules has decided to skip the relation's rows, and that decision is
+// still valid.
 func (d *Decoder) skips(rel *relation) bool {
 	return rel.skipped && rel.generation == d.Skipped.Generation()
 }

@@ -10,8 +10,8 @@ import (
 )
 
 // Until a streamed transaction commits, its rows are buffered in a packed format that omits
-// unwanted columns and uses varint lengths. unpack converts them back to messages. An UPDATE with
-// one wanted bigint column takes 11 bytes.
+// unwanted columns and uses varint lengths. unpackRow converts them back to messages. An UPDATE
+// with one wanted bigint column takes 11 bytes.
 
 // omitted is the format byte of a column that was not buffered. The server never sends it.
 const omitted = 'x'
