@@ -177,8 +177,8 @@ func (c Config) raftConfig(incarnation string) *raft.Config {
 	rc.SnapshotThreshold = c.SnapshotThreshold
 	rc.TrailingLogs = trailingPerSnapshot * c.SnapshotThreshold
 	rc.SnapshotInterval = snapshotInterval
-	// A removed node detects its removal in discovery.watch, and stops with a Fault that tells the
-	// operator what to do.
+	// A removed node detects its removal in discovery.watchForLeaderLoss, and stops with a Fault
+	// that tells the operator what to do.
 	rc.ShutdownOnRemove = false
 	rc.NoLegacyTelemetry = true
 	rc.Logger = newLogAdapter(c.Logger)

@@ -15,16 +15,16 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate/state"
 )
 
-// matchesPair reports whether a delay pattern matches a pair. This must stay outside the state
-// machine, or a later release could never change how globs match.
+// matchesPair reports whether a delay pattern matches a topic and its delay. This must stay outside
+// the state machine, or a later release could never change how globs match.
 func matchesPair(n DelayRule, p kafkasync.Pair) bool {
 	return n.Delay == p.Delay && glob.Match(n.Topics, p.Topic)
 }
 
-// Pairs returns the pairs in use, by topic and delay, as far as this node has applied the log, and
-// a channel that is closed when they may have changed. It does not block: before Run has opened the
-// node there are none, and while a node starts the list may hold pairs that were released. The
-// caller may change the list, but not the Ends of its pairs.
+// Pairs returns the delayed topics (pairs of topic and delay) in use, sorted, as far as this node
+// has applied the log, and a channel that is closed when they may have changed. It does not block:
+// before Run has opened the node there are none, and while a node starts the list may hold pairs
+// that were released. The caller may change the list, but not the Ends of its pairs.
 func (n *Node) Pairs() (pairs []kafkasync.Pair, changed <-chan struct{}) {
 	return n.machine.pairs()
 }
@@ -70,8 +70,9 @@ func (n *Node) storeNamings(ctx context.Context, c state.Name) error {
 	return err
 }
 
-// Unnamed returns the pairs that no member's delay patterns match, sorted by topic and delay, and
-// the revision to pass to Release. The caller may modify the slice, but not the Ends of its pairs.
+// Unnamed returns the delayed topics (pairs of topic and delay) that no member's delay patterns
+// match, sorted by topic and delay, and the revision to pass to Release. The caller may modify the
+// slice, but not the Ends of its pairs.
 func (n *Node) Unnamed() (pairs []kafkasync.Pair, revision uint64) {
 	all, named, revision := n.machine.delayState()
 	for _, p := range all {
@@ -82,10 +83,10 @@ func (n *Node) Unnamed() (pairs []kafkasync.Pair, revision uint64) {
 	return pairs, revision
 }
 
-// Release returns once a quorum has recorded that the pair is no longer in use. It fails with
-// ErrChanged if the pairs or delay patterns have changed since Unnamed returned the revision,
-// because a new rule may now match the pair. A release is itself such a change, so call Unnamed
-// before each one. Releasing a pair that is not in use succeeds.
+// Release returns once a quorum has recorded that the pair of topic and delay is no longer in use.
+// It fails with ErrChanged if the pairs or delay patterns have changed since Unnamed returned the
+// revision, because a new rule may now match the pair. A release is itself such a change, so call
+// Unnamed before each one. Releasing a pair that is not in use succeeds.
 func (n *Node) Release(ctx context.Context, topic string, delay time.Duration, revision uint64) error {
 	if _, err := n.propose(ctx, state.Release{Topic: topic, Delay: delay, Revision: revision}); err != nil {
 		return fmt.Errorf("recording that topic %q no longer uses the delay %s: %w", topic, delay, err)

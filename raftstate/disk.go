@@ -163,7 +163,7 @@ func (d *disk) markRunning() {
 	d.running = true
 }
 
-// enableTimeout makes writes time out whenever expendable reports that the other nodes have a
+// enableTimeout makes writes time out whenever the callback reports that the other nodes have a
 // quorum without this one.
 func (d *disk) enableTimeout(expendable func() bool) {
 	d.mu.Lock()

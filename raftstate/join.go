@@ -18,10 +18,10 @@ import (
 // enrollInterval is the interval at which a node without a cluster polls the other nodes.
 const enrollInterval = 100 * time.Millisecond
 
-// listenTimeouts is how many election timeouts a node listens before it bootstraps a cluster, if
-// its config file lists no other node. An existing leader dials an absent member several times per
-// election timeout. If this node was the leader, the others may take three timeouts to notice, and
-// then request its vote.
+// listenTimeouts is how many election timeouts a node waits for incoming connections before it
+// bootstraps a cluster, if its config file lists no other node. An existing leader dials an absent
+// member several times per election timeout. If this node was the leader, the others may take three
+// timeouts to notice, and then request its vote.
 const listenTimeouts = 4
 
 // discovery finds the node's cluster when the data directory is empty, and whenever no leader has
@@ -59,9 +59,9 @@ func newDiscovery(n *Node, s *storage) *discovery {
 //
 // Only the first node bootstraps, so two partitioned nodes cannot form two clusters. It does so
 // only after seeing that all other nodes are empty, so it does not form a second cluster after
-// losing its data directory (see listen if the config file lists no other node). It starts as the
-// only voter. The others are nonvoters from the first entry on, under the incarnations that were
-// seen, and are promoted one by one.
+// losing its data directory (see detectExistingCluster if the config file lists no other node).
+// It starts as the only voter. The others are nonvoters from the first entry on, under the
+// incarnations that were seen, and are promoted one by one.
 //
 // A crash is safe at any point. Before the first entry is stored, nothing has happened. Afterwards
 // the directory holds everything that the node needs to resume. If the directory is also lost while

@@ -63,7 +63,7 @@ func (l *Lease) Position() source.Position {
 	return l.position
 }
 
-// Earlier returns the pipeline's position of some minutes ago, or Position if none is known.
+// Earlier returns the pipeline's position from several minutes ago, or Position if none is known.
 func (l *Lease) Earlier() source.Position {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -127,8 +127,8 @@ func (l *Lease) Declare(ctx context.Context) error {
 	return nil
 }
 
-// Raise returns once a quorum has stored the ceiling. It does nothing if the ceiling is not higher
-// than the current one.
+// Raise returns once a quorum has stored the new upper limit of the reserved sequence numbers. It
+// does nothing if the limit is not higher than the current one.
 func (l *Lease) Raise(ctx context.Context, ceiling int64) error {
 	if ceiling <= l.Ceiling() {
 		return nil
@@ -146,14 +146,15 @@ func (l *Lease) Raise(ctx context.Context, ceiling int64) error {
 // Cluster returns the cluster's ID.
 func (l *Lease) Cluster() string { return l.node.machine.clusterID() }
 
-// Covered returns the pipeline's coverage. The caller may change the list.
+// Covered returns the pipeline's captured tables. The caller may change the list.
 func (l *Lease) Covered() []source.Coverage {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Clone(l.covered)
 }
 
-// Cover returns once a quorum has stored, in one step, the new coverage and additional gaps.
+// Cover returns once a quorum has atomically stored the new list of captured tables and the
+// additional gaps.
 func (l *Lease) Cover(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
 	covered = slices.Clone(covered) // it becomes part of the state
 	r, err := l.node.propose(ctx, state.Cover{Pipeline: l.pipeline, Epoch: l.epoch, Covered: covered, Gaps: slices.Clone(gaps)})
@@ -177,7 +178,8 @@ func (l *Lease) Use(ctx context.Context, p kafkasync.Pair) error {
 	return nil
 }
 
-// Intact returns the position at which the source last verified its coverage, or "" if unknown.
+// Intact returns the position at which the source last verified that its tables were still
+// captured, or "" if unknown.
 func (l *Lease) Intact() source.Position {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -252,8 +254,8 @@ func (l *Lease) KeepTopics(ctx context.Context, topics []string) error {
 	return nil
 }
 
-// Drop deletes the pipeline's state except for its epoch and ceiling, so that epochs and sequence
-// numbers keep increasing if it starts again. The lease must not be used afterwards.
+// Drop deletes the pipeline's state except for its epoch and sequence number limit, so that epochs
+// and sequence numbers keep increasing if it starts again. The lease must not be used afterwards.
 func (l *Lease) Drop(ctx context.Context) error {
 	l.SetIntact("")
 	commands := []state.Command{state.Drop{Pipeline: l.pipeline, Epoch: l.epoch}}
@@ -287,7 +289,7 @@ func (n *Node) StoreBackfill(ctx context.Context, pipeline string, f Backfill, c
 	return f, nil
 }
 
-// trailStep is the interval between the positions that a trail keeps.
+// trailStep is the interval between the positions that a positionHistory keeps.
 const trailStep = 5 * time.Minute
 
 // trail remembers the pipeline's position of some minutes ago. A server that has lost only its

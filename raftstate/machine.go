@@ -54,7 +54,8 @@ func (m *machine) Apply(entry *raft.Log) any {
 	}
 	revision := m.state.Revision()
 	r, err := m.state.Apply(c)
-	// Apart from Name, only a change of the pairs increments the revision.
+	// Apart from Name (which registers delay rules), only a change of the delayed topics increments
+	// the revision.
 	if _, registers := c.(state.Name); !registers && m.state.Revision() != revision {
 		m.announce()
 	}
@@ -77,8 +78,8 @@ func (m *machine) stop(what string, cause error) {
 	close(m.broken)
 }
 
-// announce wakes the goroutines that wait for a change of the pairs. m.mu is held, so that no
-// reader gets pairs from before a change with the channel from after it.
+// announce wakes the goroutines that wait for a change of the delayed topics. m.mu is held, so that
+// no reader gets the list from before a change with the channel from after it.
 func (m *machine) announce() {
 	close(m.pairsChanged)
 	m.pairsChanged = make(chan struct{})
@@ -143,7 +144,7 @@ func (m *machine) pairs() ([]kafkasync.Pair, <-chan struct{}) {
 	return slices.Clone(m.state.Pairs()), m.pairsChanged
 }
 
-// delay rules returns the delay patterns that a member has registered. The state never modifies the
+// delayRules returns the delay patterns that a member has registered. The state never modifies the
 // returned slice.
 func (m *machine) delayRules(member string) []DelayRule {
 	m.mu.RLock()
@@ -151,8 +152,8 @@ func (m *machine) delayRules(member string) []DelayRule {
 	return m.state.DelayRules()[member]
 }
 
-// delayState returns a consistent view of the pairs in use, the delay patterns registered by all
-// members, and the revision that covers both.
+// delayState returns a consistent view of the delayed topics in use, the delay patterns registered
+// by all members, and the revision that covers both.
 func (m *machine) delayState() ([]kafkasync.Pair, []DelayRule, uint64) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()

@@ -32,8 +32,8 @@ type membership struct {
 	mu sync.Mutex // held while the Raft configuration is being changed
 }
 
-// proposer submits changes to Raft. propose and change return once a quorum has stored the change.
-// running returns the Raft instance, or ErrStopped if the node has closed.
+// proposer submits changes to Raft. propose and changeConfiguration return once a quorum has stored
+// the change. runningRaft returns the Raft instance, or ErrStopped if the node has closed.
 type proposer interface {
 	running() (*raft.Raft, error)
 	propose(ctx context.Context, c state.Command) (state.Record, error)
@@ -125,8 +125,8 @@ func (m *membership) checkRemainingQuorum(ctx context.Context, members []raft.Se
 
 // admit handles a join request from a node that was added, lost its data directory, changed its
 // address, or was removed and added again while it was down. The new incarnation is added before
-// the old one is removed, so that a crash in between does not leave the node with neither. maintain
-// later promotes it to a voter.
+// the old one is removed, so that a crash in between does not leave the node with neither.
+// maintainWhileLeader later promotes it to a voter.
 func (m *membership) admit(ctx context.Context, r *raft.Raft, id, incarnation, address string) error {
 	if err := checkPeer(Peer{ID: id, Address: address}); err != nil {
 		return err

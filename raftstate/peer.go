@@ -213,7 +213,7 @@ func (n *Node) reply(ctx context.Context, payload []byte) ([]byte, error) {
 }
 
 // greet rejects a Raft connection that is not meant for this node. While the node has no cluster, a
-// valid connection comes from a leader that has admitted it, and ends enroll.
+// valid connection comes from a leader that has admitted it, and ends joinOrBootstrap.
 func (n *Node) greet(h hello) error {
 	n.mu.Lock()
 	s, r := n.storage, n.raft
@@ -233,7 +233,7 @@ func (n *Node) greet(h hello) error {
 	if err := s.join(h.cluster); err != nil {
 		return err
 	}
-	// The connection waits until the library runs.
+	// The connection is not served until Raft has started.
 	n.admit.Do(func() { close(n.admitted) })
 	return nil
 }

@@ -158,8 +158,8 @@ func (n *Node) watchDisk(ctx context.Context, d *disk, w *mux) {
 	d.release()
 }
 
-// startWatch runs discovery.watch in the background if the node has a mux, and returns a function
-// that stops it.
+// startWatch runs discovery.watchForLeaderLoss in the background if the node has a mux, and returns
+// a function that stops it.
 func (n *Node) startWatch(ctx context.Context, r *raft.Raft, w *mux, disc *discovery) (end func()) {
 	watching, stop := context.WithCancel(ctx)
 	if w != nil {

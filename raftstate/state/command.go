@@ -51,8 +51,8 @@ type Grant struct {
 	Micros           int64 // the proposer's clock, microseconds since 1970
 }
 
-// Commit moves a pipeline's checkpoint, and stores the position at which its coverage was last
-// verified.
+// Commit moves a pipeline's checkpoint, and stores the position at which the source last verified
+// that its tables were still captured.
 type Commit struct {
 	Pipeline string
 	Epoch, N uint64
@@ -60,7 +60,7 @@ type Commit struct {
 	Intact   source.Position
 }
 
-// Raise moves the ceiling of a pipeline's sequence numbers.
+// Raise increases the upper limit of a pipeline's reserved sequence numbers.
 type Raise struct {
 	Pipeline string
 	Epoch    uint64
@@ -73,7 +73,7 @@ type Declare struct {
 	Epoch    uint64
 }
 
-// Cover replaces a pipeline's coverage, and adds gaps.
+// Cover replaces a pipeline's list of captured tables, and adds gaps.
 type Cover struct {
 	Pipeline string
 	Epoch    uint64
@@ -91,8 +91,8 @@ type Skip struct {
 	Cause    string
 }
 
-// Drop deletes a pipeline's state except for its epoch and ceiling, so that epochs and sequence
-// numbers keep increasing.
+// Drop deletes a pipeline's state except for its epoch and sequence number limit, so that epochs
+// and sequence numbers keep increasing.
 type Drop struct {
 	Pipeline string
 	Epoch    uint64
@@ -111,8 +111,8 @@ type Name struct {
 	DelayRules []DelayRule // sorted, without duplicates
 }
 
-// Release removes a pair that is not in use any more. It fails if the state has changed since the
-// revision that its proposer read.
+// Release removes a pair of topic and delay that is not in use any more. It fails if the state has
+// changed since the revision that its proposer read.
 type Release struct {
 	Topic    string
 	Delay    time.Duration

@@ -52,9 +52,10 @@ func addGap(gaps []source.Gap, more ...source.Gap) []source.Gap {
 	return kept
 }
 
-// replaceCovered replaces the coverage. Gaps of a table that is no longer covered are dropped: if
-// the table is covered again later, it gets one gap for everything before that. If the ID of a
-// table is now covered under a new name, the table was renamed, and its gaps move to that name.
+// replaceCovered replaces the list of captured tables. Gaps of a table that is no longer captured
+// are dropped: if the table is captured again later, it gets one gap for everything before that. If
+// the ID of a table is now captured under a new name, the table was renamed, and its gaps move to
+// that name.
 func (r *Record) replaceCovered(covered []source.Coverage) {
 	before := make(map[string]bool, len(r.Covered))
 	for _, was := range r.Covered {
@@ -91,9 +92,9 @@ func (r *Record) replaceCovered(covered []source.Coverage) {
 	r.gaps = gaps
 }
 
-// closeLoss turns the loss into gaps, now that its end is known: one for each covered table whose
-// coverage is not interrupted. An interrupted table gets its gap when its coverage begins again.
-// While no coverage is stored, the loss stays open.
+// closeLoss turns the range of skipped changes into gaps, now that its end is known: one for each
+// table that is being captured. A table whose capture is interrupted gets its gap when capture
+// resumes. While no captured tables are stored, the range stays open.
 func (r *Record) closeLoss() {
 	if r.lost == nil || len(r.Covered) == 0 {
 		return

@@ -13,17 +13,18 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate/internal/codec"
 )
 
-// maxPartitions bounds the size of a pair in the log and in snapshots. Like every condition that
-// rejects a command, it must be the same in every release.
+// maxPartitions bounds the size of a delayed topic's entry in the log and in snapshots. Like every
+// condition that rejects a command, it must be the same in every release.
 const maxPartitions = 100_000
 
-// DelayRule is a delay pattern: it matches the pairs that have its delay and a matching topic.
+// DelayRule is a delay pattern: it matches the delayed topics that have its delay and a matching
+// name.
 type DelayRule struct {
 	Topics string // glob: * matches any text, ? one character
 	Delay  time.Duration
 }
 
-// use stores a pair, before the first message with its delay is published.
+// use stores a pair of topic and delay, before the first message with its delay is published.
 func (s *State) use(c Use) (Record, error) {
 	r, err := s.held(c.Pipeline, c.Epoch)
 	if err != nil {
@@ -81,9 +82,9 @@ func (s *State) name(c Name) (Record, error) {
 	return Record{}, nil
 }
 
-// release removes a pair if the state is still at the revision that the proposer read. The proposer
-// checks that no member's patterns match the pair. If the state machine checked that, a later
-// release could never change how globs match.
+// release removes a pair of topic and delay if the state is still at the revision that the proposer
+// read. The proposer checks that no member's patterns match the pair. If the state machine checked
+// that, a later release could never change how globs match.
 func (s *State) release(c Release) (Record, error) {
 	at, found := s.findPair(c.Topic, c.Delay)
 	switch {
@@ -97,19 +98,19 @@ func (s *State) release(c Release) (Record, error) {
 	return Record{}, nil
 }
 
-// setPairs stores a new list of pairs. The caller must not change the old one in place, because
-// readers may still use it.
+// setPairs stores a new list of delayed topics. The caller must not change the old one in place,
+// because readers may still use it.
 func (s *State) setPairs(pairs []kafkasync.Pair) {
 	s.pairs = pairs
 	s.revision++
 }
 
-// findPair returns the index of a pair, or the index at which to insert it.
+// findPair returns the index of a pair of topic and delay, or the index at which to insert it.
 func (s *State) findPair(topic string, delay time.Duration) (at int, found bool) {
 	return slices.BinarySearchFunc(s.pairs, kafkasync.Pair{Topic: topic, Delay: delay}, comparePairs)
 }
 
-// comparePairs orders pairs by topic, then by delay. If it returns 0, both are the same pair.
+// comparePairs orders delayed topics by name, then by delay. Those two fields identify an entry.
 func comparePairs(a, b kafkasync.Pair) int {
 	return cmp.Or(strings.Compare(a.Topic, b.Topic), cmp.Compare(a.Delay, b.Delay))
 }

@@ -121,14 +121,15 @@ func (s *State) Apply(c Command) (Record, error) {
 // ClusterID returns the cluster's ID, or "" before the first Identify.
 func (s *State) ClusterID() string { return s.clusterID }
 
-// Pairs returns the pairs in use, sorted by topic and delay. The caller must not modify the slice.
+// Pairs returns the delayed topics in use, sorted by topic and delay. The caller must not modify
+// the slice.
 func (s *State) Pairs() []kafkasync.Pair { return s.pairs }
 
 // DelayRules returns each member's delay patterns. The caller must not modify the map, which Apply
 // updates in place.
 func (s *State) DelayRules() map[string][]DelayRule { return s.named }
 
-// Revision returns a counter that every change of the pairs or delay patterns increments.
+// Revision returns a counter that every change of the delayed topics or delay patterns increments.
 func (s *State) Revision() uint64 { return s.revision }
 
 // Backfilled reports whether a command about backfills was ever applied.
@@ -145,8 +146,8 @@ func (s *State) grant(c Grant) (Record, error) {
 	r.Epoch++
 	r.holder = c.Holder
 	r.N = 0
-	// Numbers below the old ceiling may have been used, so the new lease starts there. The clock
-	// keeps sequence numbers increasing even if this state was wiped.
+	// Sequence numbers below the old limit may have been used, so the new lease starts there. The
+	// clock keeps sequence numbers increasing even if this state was wiped.
 	r.Ceiling = max(r.Ceiling, c.Micros, 1)
 	s.pipelines[c.Pipeline] = r
 	return r, nil

@@ -14,7 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// forget removes a table from a pipeline's coverage, and deletes the table's gaps.
+// forget removes a table from a pipeline's list of captured tables, and deletes the table's gaps.
 func (op *Operator) forget(ctx context.Context, cmd api.Forget) (api.Result, error) {
 	m, err := op.Pipelines.Require(op.Peers, cmd.Pipeline)
 	if err != nil {
@@ -40,8 +40,8 @@ func (op *Operator) forget(ctx context.Context, cmd api.Forget) (api.Result, err
 	})
 }
 
-// checkForgettable rejects a table that is not covered, or that this node's rules would immediately
-// cover again.
+// checkForgettable rejects a table that is not captured, or that this node's rules would
+// immediately capture again.
 func (op *Operator) checkForgettable(m *supervisor.Pipeline, table string) error {
 	covered := cluster.StateOf(op.Peers, m.Name).Covered
 	names := make([]string, len(covered))
@@ -63,8 +63,8 @@ func (op *Operator) checkForgettable(m *supervisor.Pipeline, table string) error
 	return nil
 }
 
-// checkOtherNodes rejects a table that another node's rules capture, because that node would cover
-// the table again on becoming the leader.
+// checkOtherNodes rejects a table that another node's rules capture, because that node would
+// capture the table again on becoming the leader.
 func (op *Operator) checkOtherNodes(ctx context.Context, cmd api.Forget) error {
 	for id, r := range cluster.Poll[bool](ctx, op.Peers, cluster.Others(op.Peers.Status()), cluster.AskForget, cmd) {
 		if r.Err == nil && r.Answer {
@@ -85,7 +85,7 @@ func fullName(table string) string {
 }
 
 // withdraw returns the SQL statements that remove a forgotten table from the publication. The
-// operator has to run them; forget does not.
+// operator has to run them; the forget command does not.
 func withdraw(m *supervisor.Pipeline, table string) []string {
 	if statement := m.Source.Withdraw(table); statement != "" {
 		return []string{statement}

@@ -6,7 +6,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// Reconciliation is the state of a store's passes, which apply the changes that produce no message.
+// Reconciliation is the state of a store's reconciliation passes, which apply the changes that
+// produce no message.
 type Reconciliation struct {
 	Regular string `json:"regular"` // why passes repeat; "" if they run only on request
 	Pending string `json:"pending"` // why a requested pass is running or due; "" if none is
@@ -26,7 +27,8 @@ type Reconciliation struct {
 	HeldDeletes int64 `json:"held_deletes"` // wait for an operator
 }
 
-// ReconciliationOf returns nil for a fill that needs no pass and has completed none.
+// ReconciliationOf returns nil for an index generation (fill) that needs no reconciliation pass and
+// has completed none.
 func ReconciliationOf(p *record.Passes, now time.Time) *Reconciliation {
 	if p.Regular == "" && p.Pending() == "" && p.Last == nil {
 		return nil
@@ -54,7 +56,7 @@ type Drift struct {
 	Fields     []string `json:"fields"`
 }
 
-// DriftOf returns nil for a fill without drift.
+// DriftOf returns nil for an index generation (fill) without drift.
 func DriftOf(f *record.Fill, now time.Time) *Drift {
 	d := &f.Drift
 	if d.Documents == 0 {

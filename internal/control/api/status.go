@@ -74,9 +74,9 @@ type Pipeline struct {
 	// then waiting, so that existing clients see no new state.
 	PausedSince *time.Time `json:"paused_since,omitempty"`
 	Tables      []string   `json:"tables"` // the covered tables
-	// Topics maps each covered table to its topic, unless its rule has publish: false. TouchesOnly
-	// maps those other tables to the tables that their changes touch; the list is empty if a table
-	// is captured only as a dependency of stores.
+	// Topics maps each captured table to its topic, unless its rule has publish: false. TouchesOnly
+	// maps those other tables to the tables that their changes republish; the list is empty if a
+	// table is captured only as a dependency of stores.
 	Topics      map[string]string   `json:"topics,omitempty"`
 	TouchesOnly map[string][]string `json:"touches_only,omitempty"`
 	// Uncovered lists tables whose changes may be missing although a rule captures them.
@@ -114,7 +114,7 @@ func (p Pipeline) Shown() string {
 	return p.State
 }
 
-// Uncovered is a table that is not covered, or only in part.
+// Uncovered is a table that is not captured, or only in part.
 type Uncovered struct {
 	Table string `json:"table"`
 	Why   string `json:"why"` // the reason, with its fix or with the event that is waited for

@@ -22,7 +22,7 @@ type Store struct {
 	Processes int    `json:"processes"` // number of processes that run the store
 	Documents int64  `json:"documents"` // in the target; -1 while that is not known
 	// Kind is the key of the target in the config file, Target its index or prefix, and Fill the
-	// fill that applications read.
+	// index generation that applications read.
 	Kind   string `json:"kind,omitempty"`
 	Target string `json:"target,omitempty"`
 	Fill   string `json:"fill,omitempty"`
@@ -32,7 +32,7 @@ type Store struct {
 	// BehindSeconds is the age of the oldest unapplied message; -1 if unknown.
 	BehindSeconds float64 `json:"behind_seconds"`
 	LastError
-	// Filling is the new fill; null if there is none.
+	// Filling is the initial load or reindex in progress; null if there is none.
 	Filling *StoreFill `json:"filling"`
 	// Refused lists rejected documents, which are missing or stale in the target; MoreRefused is
 	// set if the list is incomplete.
@@ -42,14 +42,15 @@ type Store struct {
 	Warnings     []kafkasync.Fault    `json:"warnings"`
 	Verification *record.Verification `json:"verification"` // the last one; null if there was none
 	Removed      bool                 `json:"removed"`      // no longer in the config file
-	// Drift is absent if background passes have found none in the served fill.
+	// Drift is absent if background passes have found none in the live index.
 	Drift *Drift `json:"drift,omitempty"`
 	// Embeddings is absent if the store has no embed setting.
 	Embeddings *Embeddings `json:"embeddings,omitempty"`
-	// Reconciliation is absent until the served fill needs a pass, or has completed one.
+	// Reconciliation is absent until the live index needs a reconciliation pass, or has completed
+	// one.
 	Reconciliation *Reconciliation `json:"reconciliation,omitempty"`
-	// Tables are those that the query of the newest fill reads; absent until the pipeline follows
-	// them.
+	// Tables are those that the query of the newest index generation reads; absent until the
+	// pipeline follows them.
 	Tables []StoreTable `json:"tables,omitempty"`
 }
 
@@ -94,13 +95,13 @@ const (
 // The states of a store.
 const (
 	StoreStarting = "starting" // no process has reported yet
-	// a new fill is being loaded; the previous one, if any, stays current
+	// an initial load or reindex is running; the previous index, if any, is kept up to date
 	StoreFilling   = "filling"
 	StoreFollowing = "following" // fully loaded, and applying changes
 	StoreWaiting   = "waiting"   // blocked by the reported error
 )
 
-// StoreFill is the progress of a new fill.
+// StoreFill is the progress of an initial load or reindex.
 type StoreFill struct {
 	Why       string `json:"why"`       // why it replaces another one; "" for the first
 	Documents int64  `json:"documents"` // in the target; -1 while that is not known
@@ -123,7 +124,8 @@ type WaitStore struct {
 	Strict bool `json:"strict,omitempty"`
 	// WaitedSeconds is the time since the first attempt. A retry then needs no further pass.
 	WaitedSeconds float64 `json:"waited_seconds,omitempty"`
-	// SkipPass is for the pass that looks for drift, and is no part of the public contract.
+	// SkipPass is for the background reconciliation pass that looks for drift, and is no part of
+	// the public contract.
 	SkipPass bool `json:"skip_pass,omitempty"`
 }
 
@@ -166,8 +168,8 @@ type ListenStore struct {
 	Timeout time.Duration `json:"timeout"`
 }
 
-// ListenStores is ListenStore for all stores of a process, and the process's sign of life. The
-// leader responds with a record.Bulletin once any store's news differs from News, or after a
+// ListenStores is ListenStore for all stores of a process, and the process's heartbeat. The leader
+// responds with a record.Bulletin once any store's change counter differs from News, or after a
 // second. It is no part of the public contract.
 type ListenStores struct {
 	Process string           `json:"process"`

@@ -14,7 +14,7 @@ import (
 // Tables maps pipeline names to table names.
 type Tables map[string][]string
 
-// CoveredBy returns the covered tables in the Raft state, including those whose coverage is
+// CoveredBy returns the captured tables in the Raft state, including those whose capture is
 // interrupted.
 func CoveredBy(pipelines []raftstate.Pipeline) Tables {
 	covered := Tables{}
@@ -58,7 +58,7 @@ func (c Tables) String() string {
 	return human.Joined(all, maxListedTables)
 }
 
-// TableNames returns the names of the covered tables, without those whose coverage is interrupted.
+// TableNames returns the names of the captured tables, without those whose capture is interrupted.
 func TableNames(covered []source.Coverage) []string {
 	var names []string
 	for _, c := range covered {

@@ -45,7 +45,8 @@ type touchSelector interface {
 	CheckTouches(described map[string]source.Description) []kafkasync.Finding
 }
 
-// checkTouches checks the touches of the rules against the table definitions.
+// checkTouches checks the rules' touches settings (which republish related rows) against the table
+// definitions.
 func checkTouches(ctx context.Context, kind engine, sel source.Selector, o CheckOptions) []kafkasync.Finding {
 	rules, ok := sel.(touchSelector)
 	if !ok || !rules.HasTouches() {

@@ -61,8 +61,8 @@ type runningDelayer struct {
 	acknowledged map[string]uint64
 }
 
-// runDelayers starts and ends delayers as the pairs change, until ctx ends. It returns when all
-// delayers have ended.
+// runDelayers starts and ends delayers as the delayed topics change, until ctx ends. It returns
+// when all delayers have ended.
 func (d *Runner) runDelayers(ctx context.Context) {
 	defer d.syncDelayers(ctx, nil)
 	for ctx.Err() == nil {
@@ -75,7 +75,8 @@ func (d *Runner) runDelayers(ctx context.Context) {
 	}
 }
 
-// syncDelayers starts the missing delayers for the pairs, and stops those that no pair needs.
+// syncDelayers starts the missing delayers for the delayed topics, and stops those that no topic
+// needs.
 func (d *Runner) syncDelayers(ctx context.Context, pairs []kafkasync.Pair) {
 	wanted := map[time.Duration]bool{}
 	for _, p := range pairs {
@@ -159,7 +160,7 @@ func (d *Runner) snapshots() (found []snapshot) {
 	return found
 }
 
-// Status returns the state of each pair for the status API.
+// Status returns the state of each delayed topic for the status API.
 func (d *Runner) Status() (all []api.Delay) {
 	for _, s := range d.snapshots() {
 		for _, c := range s.counts {
@@ -177,7 +178,7 @@ func (d *Runner) Status() (all []api.Delay) {
 	return all
 }
 
-// Metrics returns the metrics of each pair.
+// Metrics returns the metrics of each delayed topic.
 func (d *Runner) Metrics() (all []api.Delayed) {
 	for _, s := range d.snapshots() {
 		for _, c := range s.counts {

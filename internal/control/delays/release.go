@@ -12,7 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
-// releaseChecks is how often a pair is checked within releaseAfter.
+// releaseChecks is how often a delayed topic is checked within releaseAfter.
 const releaseChecks = 6
 
 type pairKey struct {
@@ -20,8 +20,8 @@ type pairKey struct {
 	delay time.Duration
 }
 
-// release periodically removes from the Raft state the pairs that no node's rules match and that
-// have no pending delay messages. It runs on every node, but fails silently on followers.
+// release periodically removes from the Raft state the delayed topics that no node's rules match
+// and that have no pending delay messages. It runs on every node, but fails silently on followers.
 func (d *Runner) release(ctx context.Context) {
 	since := map[pairKey]time.Time{} // when each pair became unmatched and empty
 	tick := time.NewTicker(d.releaseAfter / releaseChecks)
@@ -42,8 +42,8 @@ func (d *Runner) releaseNow(ctx context.Context, since map[pairKey]time.Time, no
 	for _, p := range unnamed {
 		key := pairKey{p.Topic, p.Delay}
 		seen[key] = true
-		// The pair must have been empty at every check, because a broker may briefly report an
-		// existing topic as unknown.
+		// The topic must have had no pending delay messages at every check, because a broker may
+		// briefly report an existing topic as unknown.
 		if _, ok := since[key]; !ok || !d.empty(p) {
 			since[key] = now
 		}
@@ -56,7 +56,7 @@ func (d *Runner) releaseNow(ctx context.Context, since map[pairKey]time.Time, no
 			d.log.InfoContext(ctx, "unsubscribing from a topic, because its delay setting was changed or removed "+
 				"and all pending delay messages were sent",
 				"topic", p.Topic, "delay", p.Delay.String())
-			// The release changed the revision, so the other pairs wait for the next tick.
+			// The release changed the revision, so the other topics wait for the next tick.
 			return
 		case errors.Is(err, raftstate.ErrChanged), errors.Is(err, raftstate.ErrLeadershipLost), errors.Is(err, raftstate.ErrStopped):
 		default:
@@ -67,7 +67,7 @@ func (d *Runner) releaseNow(ctx context.Context, since map[pairKey]time.Time, no
 	maps.DeleteFunc(since, func(key pairKey, _ time.Time) bool { return !seen[key] })
 }
 
-// empty reports whether the pair is known to have no pending delay messages.
+// empty reports whether the delayed topic is known to have no pending delay messages.
 func (d *Runner) empty(p kafkasync.Pair) bool {
 	d.mu.Lock()
 	entry := d.running[p.Delay]

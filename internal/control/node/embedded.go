@@ -23,8 +23,9 @@ type Broker interface {
 	Err() error
 }
 
-// useBroker returns once Raft has cleared the stores' clean marks, or ctx has ended. A mark that
-// outlived the first checkpoint would hide the loss of the messages before that checkpoint.
+// useBroker returns once Raft has cleared the stores' clean-stop markers, or ctx has ended. A
+// marker that outlived the first checkpoint would hide the loss of the messages before that
+// checkpoint.
 func (n *Node) useBroker(ctx context.Context) {
 	if n.parts.Broker == nil {
 		return
@@ -34,7 +35,8 @@ func (n *Node) useBroker(ctx context.Context) {
 	if err == nil {
 		err = n.stores.UseBroker(ctx)
 	}
-	// The pipelines may start anyway, because their new epochs invalidate the remaining marks.
+	// The pipelines may start anyway, because their new epochs invalidate the remaining clean-stop
+	// markers.
 	if err != nil && ctx.Err() == nil {
 		n.log.WarnContext(ctx, "some stores cannot resume, and reconcile all of their documents instead", "err", err)
 	}

@@ -28,7 +28,7 @@ const (
 // handoverReason says why leadership is being transferred. The leader sends it to its successor.
 type handoverReason struct {
 	From string `json:"from"`
-	// covered tables that the config file of From omits
+	// captured tables that are missing from the config file of node From
 	Lacks     cluster.Tables `json:"lacks"`
 	Unreached string         `json:"unreached,omitempty"` // servers that From cannot reach
 }
@@ -42,17 +42,17 @@ func (r handoverReason) logText() (problem, successor string, attrs []any) {
 	return "this node's config file omits tables that the cluster captures", "a node whose config file is complete", []any{"lacks", r.Lacks.String()}
 }
 
-// handover transfers leadership if this node's config file omits covered tables and another node's
+// handover transfers leadership if this node's config file omits captured tables and another node's
 // file omits fewer. The new leader does not transfer it back for the same reason, because only the
-// leader's rules add covered tables. Tables that every file omits, such as those of a pipeline that
-// was removed but not dropped, cause no transfer. handover_reach.go has the other reason for a
+// leader's rules add captured tables. Tables that every file omits, such as those of a pipeline
+// that was removed but not dropped, cause no transfer. handover_reach.go has the other reason for a
 // transfer: unreachable servers.
 type handover struct {
 	report   *status.Collector
 	transfer func(ctx context.Context, to string) error
 	log      *slog.Logger
 
-	// when to poll the other nodes again for the covered tables that their files omit
+	// when to poll the other nodes again for the captured tables that their files omit
 	askAgain time.Time
 	// the last logged reason why no node with a more complete config file can take over
 	loggedObstacle string
@@ -80,7 +80,7 @@ func (h *handover) check(ctx context.Context) bool {
 	return h.checkCoverage(ctx, state) || h.checkReach(ctx, state)
 }
 
-// checkCoverage transfers leadership if this node's config file omits a covered table and another
+// checkCoverage transfers leadership if this node's config file omits a captured table and another
 // node's file omits fewer. It reports whether it has done so.
 func (h *handover) checkCoverage(ctx context.Context, state raftstate.Status) bool {
 	covered, lacks := cluster.CoveredBy(state.Pipelines), cluster.Tables{}
@@ -116,7 +116,7 @@ func followers(state raftstate.Status) (ids []string) {
 	return ids
 }
 
-// objectionTo returns why a node cannot take over; "" if it can. lacks holds the covered tables
+// objectionTo returns why a node cannot take over; "" if it can. lacks holds the captured tables
 // whose absence from its config file disqualifies it, and err is the error of polling it.
 func objectionTo(id string, err error, lacks cluster.Tables) string {
 	switch {
@@ -128,9 +128,9 @@ func objectionTo(id string, err error, lacks cluster.Tables) string {
 	return ""
 }
 
-// offer transfers leadership to the first voter that objectionTo allows and that accepts the
-// transfer, and reports whether there was one. If not, it logs the objections, unless they are the
-// same as last time.
+// offer transfers leadership to the first voter against which the callback has no objection and
+// that accepts the transfer, and reports whether there was one. If not, it logs the objections,
+// unless they are the same as last time.
 func (h *handover) offer(ctx context.Context, voters []string, why handoverReason, objectionTo func(id string) string) bool {
 	logged := &h.loggedObstacle
 	if why.Unreached != "" {

@@ -111,7 +111,7 @@ func (n *Node) AwaitReady(ctx context.Context) {
 // then drain. Then Raft shuts down, which transfers leadership without waiting for the delayers to
 // leave their consumer groups. HTTP keeps serving until everything else has stopped.
 func (n *Node) Run(ctx context.Context) error {
-	// first, so that a second process fails before it touches anything
+	// Listen first, so that a second process fails before it changes anything.
 	listener, err := n.parts.ListenHTTP(ctx)
 	if err != nil {
 		return err

@@ -19,7 +19,8 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-// withOutlet wraps beside so that kept holds the run's outlet while beside runs.
+// withOutlet wraps the backfill function beside so that, while it runs, kept points to the Outlet
+// through which the current run publishes.
 func withOutlet(kept *atomic.Pointer[pipeline.Outlet], beside func(context.Context, *pipeline.Outlet) error) func(context.Context, *pipeline.Outlet) error {
 	return func(ctx context.Context, out *pipeline.Outlet) error {
 		kept.Store(out)
@@ -123,7 +124,7 @@ func withClaims(router *route.Router, run func(context.Context, pipeline.Lease) 
 	}
 }
 
-// topicsOf returns the names of the topics of the covered tables.
+// topicsOf returns the names of the topics of the captured tables.
 func topicsOf(router *route.Router, tables []string) ([]string, error) {
 	topics, err := router.Topics(tables)
 	names := make([]string, len(topics))

@@ -16,11 +16,12 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// describeEvery is how often to check whether a table that is involved in touches was altered.
+// describeEvery is how often to check whether a table named in a touches setting (which republishes
+// related rows) was altered.
 const describeEvery = 10 * time.Second
 
-// touchBackfiller returns the function that stores a backfill of touched rows, and wakes the
-// backfill runner.
+// touchBackfiller returns the function that stores a backfill of the rows related to a changed row
+// (see the touches setting), and wakes the backfill runner.
 func touchBackfiller(store backfill.Repository, router *route.Router, wake chan<- struct{}) func(context.Context, route.TouchQuery) error {
 	return func(ctx context.Context, l route.TouchQuery) error {
 		if err := backfill.QueueTouchQuery(ctx, store, router, l); err != nil {
@@ -34,8 +35,8 @@ func touchBackfiller(store backfill.Repository, router *route.Router, wake chan<
 	}
 }
 
-// describeTouched gives the router the definitions of the tables that are involved in touches. With
-// them it can build the messages of most touched rows without querying the database.
+// describeTouched gives the router the definitions of the tables named in touches settings. With
+// them it can build the messages of most related rows without querying the database.
 func describeTouched(ctx context.Context, router *route.Router, db database.Source) error {
 	if !router.HasTouches() {
 		return nil
@@ -48,8 +49,8 @@ func describeTouched(ctx context.Context, router *route.Router, db database.Sour
 	return nil
 }
 
-// withDescriptions wraps beside so that the definitions of altered tables are reloaded while it
-// runs.
+// withDescriptions wraps the backfill function beside so that the definitions of altered tables are
+// reloaded while it runs.
 func withDescriptions(beside func(context.Context, *pipeline.Outlet) error, router *route.Router, db database.Source, log *slog.Logger,
 ) func(context.Context, *pipeline.Outlet) error {
 	if !router.HasTouches() {

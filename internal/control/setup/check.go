@@ -35,7 +35,7 @@ func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
 	}
 	running := &api.Status{}
 	if answers {
-		// otherwise the checkpoint check reports the error
+		// If the status cannot be fetched, the checkpoint check reports the error.
 		if status, err := statusOf(ctx, cfg.HTTP); err == nil {
 			running = status
 		}

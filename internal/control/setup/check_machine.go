@@ -83,7 +83,8 @@ func nodeDirs(dataDir string) ([]string, error) {
 	var found []string
 	for _, e := range entries {
 		dir := filepath.Join(dataDir, e.Name())
-		// only the node's user may be able to read it
+		// A permission error counts too, because the directory may be readable only by the node's
+		// user.
 		if _, err := os.Stat(filepath.Join(dir, stateFile)); err == nil || errors.Is(err, fs.ErrPermission) {
 			found = append(found, dir)
 		}

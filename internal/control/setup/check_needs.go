@@ -40,8 +40,8 @@ func checkSource(ctx context.Context, cfg *config.Config, p config.Pipeline, see
 	return found
 }
 
-// fillsOf returns the fills that the stores of a pipeline would have. It ignores tracing errors,
-// which the store checks report.
+// fillsOf returns the index generations (fills) that the stores of a pipeline would have. It
+// ignores tracing errors, which the store checks report.
 func fillsOf(ctx context.Context, cfg *config.Config, p config.Pipeline) (fills []dependency.Fill) {
 	for _, s := range cfg.Stores {
 		if s.Pipeline == p.Name {

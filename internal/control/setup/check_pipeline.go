@@ -29,7 +29,7 @@ func checkSlotOwner(found []kafkasync.Finding, p config.Pipeline, dataDir string
 	if err != nil {
 		return found // data_dir is unreadable for this user, which C02 reports
 	}
-	// P16 is about the health of an existing slot
+	// Finding P16 reports the health of a slot, so it appears only if the slot exists.
 	exists := slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.ID == "P16" })
 	switch used := len(nodes) > 0; {
 	case exists && !used:

@@ -56,7 +56,7 @@ func checkMapping(ctx context.Context, one *worker.Store) []kafkasync.Finding {
 	if one.Target.Mapper == nil {
 		return nil
 	}
-	// S02 and S03 report a query or a target that fails
+	// Errors of the query or the target are reported by checks S02 and S03.
 	found, _ := one.Target.Mapper.CheckMapping(ctx)
 	return found
 }

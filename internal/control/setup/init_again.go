@@ -36,11 +36,11 @@ func (i *Init) loadExisting() (*config.Config, error) {
 func (i *Init) resume(ctx context.Context) (*Result, error) {
 	info, err := os.Stat(i.File)
 	if err != nil || !info.Mode().IsRegular() || i.Store+i.Table+i.QueryFile+i.Index != "" || len(i.Tables) > 0 {
-		return nil, nil //nolint:nilerr // vacant reports a file that cannot be examined
+		return nil, nil //nolint:nilerr // requireNewFile reports a file that cannot be examined
 	}
 	text, err := os.ReadFile(i.File)
 	if err != nil || !strings.Contains(string(text), placeholder) {
-		return nil, nil //nolint:nilerr // vacant reports that the file exists
+		return nil, nil //nolint:nilerr // requireNewFile reports that the file exists
 	}
 	cfg, err := i.loadExisting()
 	if err != nil {
@@ -63,7 +63,7 @@ func (i *Init) unfinished(cfg *config.Config, text []byte) (stores []*config.Sto
 	return stores
 }
 
-// placeholder begins the comment that init writes in place of the key settings.
+// placeholder begins the comment that init writes in place of the "settings" key.
 const placeholder = "# settings: "
 
 func placeholderOf(s *config.Store) *regexp.Regexp {

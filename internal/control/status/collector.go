@@ -209,7 +209,7 @@ func (r *Collector) Figures() map[string]api.Figures {
 	return all
 }
 
-// Streams reports whether this node streams every pipeline that has covered tables. If so, its
+// Streams reports whether this node streams every pipeline that has captured tables. If so, its
 // config file omits none of those tables.
 func (r *Collector) Streams(state raftstate.Status) bool {
 	streaming := map[string]bool{}
@@ -224,8 +224,8 @@ func (r *Collector) Streams(state raftstate.Status) bool {
 	return true
 }
 
-// destinations returns the topic of each published table, and the tables that each unpublished one
-// touches.
+// destinations returns the topic of each published table, and the tables whose rows each
+// unpublished table republishes.
 func destinations(router *route.Router, tables []string) (topics map[string]string, touchesOnly map[string][]string) {
 	topics, touchesOnly = make(map[string]string, len(tables)), map[string][]string{}
 	for _, table := range tables {

@@ -143,7 +143,7 @@ func (c *consumers) status() []api.Consumer {
 	return nil
 }
 
-// newConsumers returns the consumers of the topics to which the covered tables are published. The
+// newConsumers returns the consumers of the topics to which the captured tables are published. The
 // delayers are left out: their groups are always behind by their delay.
 func newConsumers(r *Collector) *consumers {
 	return &consumers{

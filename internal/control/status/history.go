@@ -32,7 +32,7 @@ type history struct {
 
 	mu      sync.Mutex
 	minutes map[string][]api.Minute // by pipeline, the oldest first
-	// the pulses of the last recentSpan, by pipeline; only on the leader
+	// the samples of the last recentSpan, by pipeline; only on the leader
 	recent map[string][]pulseAt
 }
 

@@ -24,7 +24,7 @@ type ServerAnswer struct {
 	Unreachable   bool `json:"unreachable,omitempty"` // it does not answer at all
 }
 
-// Reach says which servers a node can reach now, and which covered tables its config file omits: a
+// Reach says which servers a node can reach now, and which captured tables its config file omits: a
 // node must not replace a leader whose file has those tables.
 type Reach struct {
 	Kafka     ServerAnswer            `json:"kafka"`

@@ -28,7 +28,7 @@ type Pipeline struct {
 	Slotless   bool // the database has no replication slots
 	Supervisor *Supervisor
 	Backfills  *raftstore.Repository
-	// Outlet points to the outlet of the current run, or to nil between runs.
+	// Outlet points to the publisher of the current run, or to nil between runs.
 	Outlet *atomic.Pointer[pipeline.Outlet]
 	// Dependencies follows the tables that the queries of its stores read.
 	Dependencies *dependency.Tracker
@@ -76,7 +76,7 @@ func (all Pipelines) BackfillMode(name string) backfill.Mode {
 	return backfill.Off
 }
 
-// Lacking returns the covered tables that no rule in the config file mentions. If this node became
+// Lacking returns the captured tables that no rule in the config file mentions. If this node became
 // the leader, their pipelines would wait or not run at all.
 func (all Pipelines) Lacking(covered cluster.Tables) cluster.Tables {
 	lacks := cluster.Tables{}

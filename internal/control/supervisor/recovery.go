@@ -26,7 +26,7 @@ type Recovery struct {
 // errRecovered ends a run after an automatic recovery, and resets the restart backoff.
 var errRecovered = errors.New("the pipeline resumes from the WAL or binlog that is still available")
 
-// autoRecovery resumes a pipeline after its server has lost unread WAL or binlog. Every covered
+// autoRecovery resumes a pipeline after its server has lost unread WAL or binlog. Every captured
 // table gets a gap, which a backfill then closes by resending the table.
 type autoRecovery struct {
 	source source.Repairable

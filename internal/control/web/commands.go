@@ -23,7 +23,7 @@ type Operator interface {
 // includes its query and up to 100 rejected documents.
 const maxCommandBytes, maxReportBytes = 64 << 10, 1 << 20
 
-// commandRoutes adds the routes of the admin commands. guardWrites checks their token.
+// commandRoutes adds the routes of the admin commands. requireWriteToken checks their token.
 func (h *handlers) commandRoutes(mux *http.ServeMux) {
 	route(h, mux, "pipelines/{name}/recover", func(o *api.Recover, r *http.Request) { o.Pipeline = r.PathValue("name") })
 	route(h, mux, "pipelines/{name}/position", func(o *api.SetPosition, r *http.Request) { o.Pipeline = r.PathValue("name") })

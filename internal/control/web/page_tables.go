@@ -132,7 +132,7 @@ func tableRows(s *api.Status) []tableRow {
 	return all
 }
 
-// destination says where the changes of a covered table go.
+// destination says where the changes of a captured table go.
 func destination(p *api.Pipeline, table string) string {
 	if touched, only := p.TouchesOnly[table]; only && len(touched) == 0 {
 		return "captured only for stores"

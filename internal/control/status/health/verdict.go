@@ -21,8 +21,9 @@ const (
 	// failedShownFor is how long a failed backfill is reported, unless a newer backfill of the
 	// table replaces it.
 	failedShownFor = 24 * time.Hour
-	// failedTouchShownFor is failedShownFor for a backfill of touched rows. A backfill of the whole
-	// table replaces it, and if the cause persists, the next one fails as well.
+	// failedTouchShownFor is failedShownFor for a backfill of the rows related to a changed row
+	// (see the touches setting). A backfill of the whole table replaces it, and if the cause
+	// persists, the next one fails as well.
 	failedTouchShownFor = time.Hour
 )
 
