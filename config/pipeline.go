@@ -12,7 +12,7 @@ import (
 )
 
 var (
-	// the default name of the slot contains it
+	// A pipeline's name becomes part of its default replication slot name.
 	pipelineNames = regexp.MustCompile(`^[a-z0-9_]{1,40}$`)
 	slotNames     = regexp.MustCompile(`^[a-z0-9_]{1,63}$`)
 )

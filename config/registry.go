@@ -139,7 +139,7 @@ func (r *reader) storeKeys(o *object, c *Config) {
 		if at < 0 {
 			continue
 		}
-		// its error is about topics
+		// The error concerns only topics, which are not needed here.
 		router, _ := route.New(s.Pipeline, c.Pipelines[at].Rules, route.Encoding{})
 		if rule, _ := router.Rule(s.Table); rule.KeyFormat != "" {
 			r.report(o.fields["stores"].key, fmt.Sprintf("store %s cannot use the table %s, whose rule has key_format: "+
@@ -147,7 +147,7 @@ func (r *reader) storeKeys(o *object, c *Config) {
 				"add a second pipeline that publishes the table to another topic without key_format, and use that pipeline for the store")
 		}
 	}
-	// as in stores, the node still starts
+	// Like other errors in the stores section, these do not keep the node from starting.
 	if found := slices.Clone(r.problems[before:]); len(found) > 0 {
 		c.Stores, c.StoresProblem, r.problems = nil, found, r.problems[:before]
 	}

@@ -239,7 +239,7 @@ func (r *reader) touches(o *object, one *parsedRule) {
 	}
 }
 
-// touch reads the columns or the condition of one touched table.
+// touch reads the columns or the condition of one related table under the touches setting.
 func (r *reader) touch(f field) route.Touch {
 	t := route.Touch{Table: route.TableName(f.key.Value)}
 	columns, ok := r.pairs(f)
@@ -266,8 +266,8 @@ func (r *reader) touch(f field) route.Touch {
 	return t
 }
 
-// unpublished reads publish: false, with which a rule publishes only the rows that its table
-// touches.
+// unpublished reads publish: false, with which a rule publishes only the related rows that its
+// touches setting names.
 func (r *reader) unpublished(o *object, one *parsedRule) bool {
 	publish, ok := o.flag("publish")
 	if !ok || publish {

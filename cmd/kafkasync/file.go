@@ -30,7 +30,7 @@ func addConfigFlag(cmd *cobra.Command, file *string) {
 	cmd.Flags().Lookup(name).Annotations = map[string][]string{cobra.BashCompFilenameExt: {"yaml", "yml"}}
 }
 
-// addFoundConfigFlag is addConfigFlag for a command that finds the config file with locate.
+// addFoundConfigFlag is addConfigFlag for a command that finds the config file with findConfigFile.
 func addFoundConfigFlag(cmd *cobra.Command, file *string) {
 	addConfigFlag(cmd, file)
 	flag := cmd.Flags().Lookup("config")

@@ -52,7 +52,8 @@ func (r *remote) nodes(cmd *cobra.Command, args []string, _ string) ([]cobra.Com
 	return ids, cobra.ShellCompDirectiveNoFileComp
 }
 
-// completion completes the arguments of a command: (*remote).pipelines or (*remote).nodes.
+// completion completes the arguments of a command: (*remote).completePipelineNames or
+// (*remote).completeNodeIDs.
 type completion = func(r *remote, cmd *cobra.Command, args []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective)
 
 // adminCommand makes cmd send the request that build creates from the arguments. complete may be

@@ -65,7 +65,7 @@ func makeEphemeral(cfg *config.Config, dir string) {
 // because slot names are unique per server, and parallel test workers have one database each.
 func ephemeralSlot(p *config.Pipeline) string {
 	database := p.Postgres.URL
-	// the source reports the error
+	// An invalid URL is ignored here, because the source reports it later.
 	if parsed, err := pgconn.ParseConfig(p.Postgres.URL); err == nil {
 		database = parsed.Database
 	}

@@ -132,7 +132,7 @@ func appendStores(text *strings.Builder, stores []api.Store) {
 		for _, a := range health.StoreActivities(s) {
 			lines = append(lines, "Store "+s.Name+" "+a.Text)
 		}
-		// the problem names the first
+		// Skip the first rejected document, which the list of problems already shows.
 		for _, r := range s.Refused[min(1, len(s.Refused)):min(maxRefused, len(s.Refused))] {
 			lines = append(lines, fmt.Sprintf("Store %s also rejected document %s: %s", s.Name, r.ID, r.Why))
 		}

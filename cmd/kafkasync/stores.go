@@ -60,7 +60,8 @@ func runStores(cmd *cobra.Command, flags *processFlags, supervised bool, ephemer
 	if ephemeralDir != "" {
 		makeEphemeral(cfg, ephemeralDir)
 	}
-	// it would keep the broker's old address after a restart of the node
+	// With the embedded broker, a separately started process would keep the broker's old address
+	// after a restart of the node
 	if cfg.Embedded && !supervised {
 		return &kafkasync.Fault{
 			What: "'kafkasync stores' cannot be started separately when the config file has kafka: embedded",
@@ -86,7 +87,7 @@ func runStores(cmd *cobra.Command, flags *processFlags, supervised bool, ephemer
 	}
 	var watching sync.WaitGroup
 	defer watching.Wait()
-	// both end only with the context
+	// The watcher and the process both run until the context is canceled.
 	watching.Go(func() { _ = watcher.Run(cmd.Context(), hangups) })
 	return process.Run(cmd.Context())
 }

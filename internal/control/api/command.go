@@ -29,7 +29,8 @@ type SetPosition struct {
 	DryRun   bool   `json:"dry_run"`
 }
 
-// Forget ends the coverage of a table that no rule captures any more.
+// Forget removes a table that no rule captures any more from the pipeline's list of captured
+// tables.
 type Forget struct {
 	Pipeline string `json:"pipeline"`
 	Table    string `json:"table"`
