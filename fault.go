@@ -12,7 +12,8 @@ type Class int
 // the pipeline starts again from the checkpoint, with backoff, and skips nothing.
 const (
 	Retry Class = iota // transient: a lost connection, a restarting server
-	// clears after an external change, such as a new password, a grant or a freed slot
+	// Wait is for a failure that clears after an external change, such as a new password, a grant
+	// or a freed replication slot.
 	Wait
 	Stop // continuing could lose data or would need a guess; an operator must decide
 )
@@ -35,7 +36,7 @@ type Fault struct { //nolint:errname // a term of the domain: it is data for an 
 	Class Class  `json:"-"`
 	What  string `json:"what"` // "the replication slot kafkasync_shop does not exist"
 	Risk  string `json:"risk"` // which data may be lost; "" if none
-	// a command, or what to change in the config file; "" if nothing needs to be done
+	// Fix is a command, or what to change in the config file; "" if nothing needs to be done.
 	Fix string `json:"fix"`
 	Err error  `json:"-"` // the error of the server or the library; may be nil
 	// Unreachable is set if no server has responded, so another node may succeed where this one

@@ -6,7 +6,8 @@ type Severity string
 // The severities of a finding.
 const (
 	SeverityError Severity = "error" // the pipeline would not start, or would lose data
-	// the pipeline runs, but a failure would do more harm than necessary
+	// SeverityWarning means that the pipeline runs, but a failure would do more harm than
+	// necessary.
 	SeverityWarning Severity = "warning"
 	SeverityOK      Severity = "ok" // the check passed
 )

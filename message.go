@@ -39,17 +39,18 @@ type Message struct {
 	Value []byte // compact JSON; nil for a tombstone
 
 	Op Op
-	// the Postgres transaction id, which lets a consumer wait until the row is visible; 0 if there
-	// is none
+	// Xid is the Postgres transaction id, which lets a consumer wait until the row is visible; 0 if
+	// there is none.
 	Xid       uint32
 	Pipeline  string    // Seq is comparable only within one pipeline
 	Table     string    // as the source names it, "public.products"
 	Seq       int64     // grows with every message of the pipeline, below 2^53
 	Committed time.Time // commit time, millisecond precision
-	// the transaction's position in the WAL or binlog, for consumers that wait for a replica; "" if
-	// unknown
+	// Pos is the transaction's position in the WAL or binlog, for consumers that wait for a
+	// replica; "" if unknown.
 	Pos string
-	// on an instant message: its delay message follows after this time; 0: none follows
+	// Delay is set on an original message: a copy (the delay message) follows after this time. 0
+	// means that none follows.
 	Delay   time.Duration
 	Delayed time.Duration // on a delay message: the delay that has passed; else 0
 

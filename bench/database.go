@@ -8,9 +8,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 )
 
-// database is a server that the benchmark has started, with the table "products". Its method tidy
-// runs the server's background maintenance, which would otherwise slow down only one side of a
-// comparison. "Log" here means the WAL or the binlog.
+// database is a server that the benchmark has started, with the table "products". Its method
+// runMaintenance runs the server's background maintenance, which would otherwise slow down only one
+// side of a comparison. "Log" here means the WAL or the binlog.
 type database interface {
 	session
 

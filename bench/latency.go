@@ -97,7 +97,8 @@ func (b *bench) measureLatency(
 	return l, err
 }
 
-// touchedLatency measures the latency of product messages that a touch from another table causes.
+// touchedLatency measures the latency of the product messages that a change to a child table causes
+// (the touches setting).
 func (b *bench) touchedLatency(ctx context.Context, table string) (l latency, err error) {
 	if err := b.db.exec(ctx, "CREATE TABLE "+table+" (id BIGINT PRIMARY KEY, product_id BIGINT NOT NULL)"); err != nil {
 		return l, fmt.Errorf("creating a table: %w", err)

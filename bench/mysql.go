@@ -239,7 +239,7 @@ func (m *mysql) endReaders(ctx context.Context) error {
 // passed always returns true, because a node starts reading exactly at its checkpoint.
 func (m *mysql) passed(context.Context, logPosition) (bool, error) { return true, nil }
 
-// cut purges the binlog files before the current one, which tidy has started.
+// cut purges the binlog files before the current one, which runMaintenance has started.
 func (m *mysql) cut(ctx context.Context) error {
 	if err := m.exec(ctx, "PURGE BINARY LOGS BEFORE now()"); err != nil {
 		return fmt.Errorf("removing files of the log: %w", err)

@@ -17,7 +17,7 @@ type publisher struct {
 // publishing is one run of a publisher.
 type publishing struct {
 	process
-	pipeline string // the name to pass to database.reader
+	pipeline string // the name to pass to database.senderThreadID
 	topic    string
 	end      func(context.Context) error
 }

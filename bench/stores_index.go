@@ -129,8 +129,8 @@ type bulkChange struct {
 }
 
 // awaitBulk returns how many seconds after the commit all documents of a bulk change could be
-// searched. It watches the engine's write counter first, because await forces a refresh for each
-// count, and dozens of refreshes slow down the writes.
+// searched. It watches the engine's write counter first, because awaitMatchCount forces a refresh
+// for each count, and dozens of refreshes slow down the writes.
 func (x index) awaitBulk(ctx context.Context, p *indexer, c bulkChange) (float64, error) {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()

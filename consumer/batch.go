@@ -32,7 +32,7 @@ type undecodable struct {
 }
 
 // add decodes a record into the batch. Messages addressed to another consumer are dropped here,
-// before fold could keep one in place of a message for all consumers.
+// before deduplication could keep one in place of a message for all consumers.
 func (b *batch) add(d *decoder, r *group.Record) {
 	b.next = r.Offset + 1
 	m, err := d.message(r)

@@ -40,8 +40,8 @@ func (f *failure) Error() string {
 
 func (f *failure) Unwrap() error { return f.err }
 
-// failuresOf returns the marks of Failed in err, by offset. It returns nil if err contains any
-// other error.
+// failuresOf returns the errors in err that Failed created, by message offset. It returns nil if
+// err contains any other error.
 func failuresOf(err error) map[int64]*failure {
 	found := map[int64]*failure{}
 	if !gather(err, found) {
@@ -50,7 +50,8 @@ func failuresOf(err error) map[int64]*failure {
 	return found
 }
 
-// gather adds the marks in err to found, and reports whether err contains nothing else.
+// gather adds the errors in err that Failed created to found, and reports whether err contains
+// nothing else.
 func gather(err error, found map[int64]*failure) bool {
 	switch e := err.(type) { //nolint:errorlint // each layer is looked at by itself
 	case *failure:

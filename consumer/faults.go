@@ -23,7 +23,7 @@ func (c Config) grant(rights string) string {
 	return rdkafka.Grant(c.Brokers, c.Kafka, rights)
 }
 
-// explainSending is explain for errors of the producer that writes to topic.
+// explainSending is explainKafkaError for errors of the producer that writes to topic.
 func (c Config) explainSending(topic string, err error) error {
 	switch {
 	case rdkafka.IsCode(err, ck.ErrClusterAuthorizationFailed):

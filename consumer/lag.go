@@ -43,10 +43,10 @@ func Lag(ctx context.Context, cfg Config) ([]PartitionLag, error) {
 }
 
 const (
-	// pollTimeout limits observe, including its retries.
+	// pollTimeout limits fetchGroupOffsets, including its retries.
 	pollTimeout = 10 * time.Second
-	// leaderTimeout is how long observe waits for leader elections, which take a moment when a
-	// broker is stopped.
+	// leaderTimeout is how long fetchGroupOffsets waits for leader elections, which take a moment
+	// when a broker is stopped.
 	leaderTimeout = 500 * time.Millisecond
 )
 

@@ -45,7 +45,7 @@ type member struct {
 
 	idleWait time.Duration // how long Poll may wait while a partition is idle
 
-	buffers *sync.Pool // of *rdkafka.Records, for take
+	buffers *sync.Pool // of *rdkafka.Records, for nextBatch
 
 	pollInterval time.Duration
 	polls        chan offsetPoll                   // the results of runPolls
@@ -192,7 +192,7 @@ func (m *member) startWorkers(ctx context.Context) (time.Duration, error) {
 			}
 			continue
 		}
-		// The end of ctx does not cancel a handler: leave waits for it.
+		// The end of ctx does not cancel a handler: leaveGroup waits for it.
 		handling, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 		p.busy, p.cancel, limit = true, cancel, min(limit, commitEvery)
 		m.working.Go(func() { m.worker.run(handling, p, b) })
@@ -271,8 +271,8 @@ func (m *member) done(partitions []*partition) []rdkafka.Place {
 	return positions
 }
 
-// drop forgets a partition and closes its feed. If the handler is still running, drop cancels it
-// and keeps the partition in lingering, so that a reassignment waits for that handler to return.
+// drop forgets a partition and closes its feed. If the handler is still running, it is canceled and
+// the partition stays in lingering, so that a reassignment waits for that handler to return.
 func (m *member) drop(p *partition) {
 	if p.busy {
 		p.cancel(ErrRevoked)

@@ -77,7 +77,7 @@ func (m *member) withStoredOffset(ctx context.Context, f *group.Partition) (*gro
 	if stored == (StoredOffset{}) {
 		return f, stored, nil
 	}
-	// F predates the load, and a former owner may have handled newer messages in between.
+	// f predates the load, and a former owner may have handled newer messages in between.
 	if stored.Offset > f.End {
 		fresh, _, err := group.SurveyOf(ctx, m.group, []rdkafka.Place{{Topic: f.Topic, Partition: f.Number}})
 		if err != nil {
@@ -92,9 +92,9 @@ func (m *member) withStoredOffset(ctx context.Context, f *group.Partition) (*gro
 	return &resumed, stored, nil
 }
 
-// storedGapFault is Config.fault for a stored offset, which no Kafka tool can reset. It also covers
-// a truncated partition, where resuming at the oldest message would repeat the effects of all
-// messages.
+// storedGapFault is retentionGapFault for a stored offset, which no Kafka tool can reset. It also
+// covers a truncated partition, where resuming at the oldest message would repeat the effects of
+// all messages.
 func (c Config) storedGapFault(g *Gap) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
@@ -105,7 +105,7 @@ func (c Config) storedGapFault(g *Gap) error {
 	}
 }
 
-// attemptWithCheckpoint is attempt with Config.LoadOffset. A batch is one transaction, so it
+// attemptWithCheckpoint is attemptBatch with Config.LoadOffset. A batch is one transaction, so it
 // succeeds or fails as a whole. The handler is called even for an empty batch: if the stored offset
 // stayed before skipped records, their expiry would look like a gap.
 func (w *worker) attemptWithCheckpoint(ctx context.Context, p *partition, b *batch) error {

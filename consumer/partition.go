@@ -127,8 +127,8 @@ func (p *partition) readError() error {
 	return p.readErr
 }
 
-// invalidate stops take from returning more records, and sets the reason for readError. Records
-// already taken are still handled, because they may no longer exist anywhere else.
+// invalidate stops nextBatch from returning more records, and sets the reason for readError.
+// Records already taken are still handled, because they may no longer exist anywhere else.
 func (p *partition) invalidate(why error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -176,7 +176,8 @@ func (p *partition) committable() rdkafka.Place {
 	return at
 }
 
-// lastRead returns what begin needs if the partition is assigned to this process again.
+// lastRead returns what chooseStartOffsets needs if the partition is assigned to this process
+// again.
 func (p *partition) lastRead() lastRead {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -18,8 +18,8 @@ import (
 const skew = time.Second
 
 // commitMeta is the metadata committed with each offset. id shows whether the topic has been
-// recreated since. count lets begin distinguish a partition added later from one that the group has
-// not started reading yet.
+// recreated since. count lets chooseStart distinguish a partition added later from one that the
+// group has not started reading yet.
 type commitMeta struct {
 	id    string // topic ID
 	count int64  // the topic's partition count when the group first read it
@@ -61,7 +61,7 @@ func origins(found []group.Partition) map[string]commitMeta {
 
 // begin decides where reading a partition starts: at the committed offset if there is one, at start
 // if the topic is new to the group, and at the beginning if the partition was added later. known
-// comes from origins, and count is the topic's partition count.
+// comes from startMetadataByTopic, and count is the topic's partition count.
 func begin(p *group.Partition, known map[string]commitMeta, count int64, start Start, now time.Time) startPoint {
 	origin, found := known[p.Topic]
 	b := startPoint{offset: p.Committed, meta: commitMeta{id: p.ID, count: origin.count, from: origin.from}}
@@ -150,8 +150,8 @@ type lastRead struct {
 
 // rereadFrom returns the time from which a partition must be reread, or zero if it can resume at
 // the committed offset. After a log truncation (an unclean election), librdkafka finds the next
-// offset out of range. By the time begin runs, the log may have grown past that offset again, with
-// records that were never read (KIP-320).
+// offset out of range. By the time the partition restarts, the log may have grown past that offset
+// again, with records that were never read (KIP-320).
 func (l *lastRead) rereadFrom(f *group.Partition) time.Time {
 	// In the last case, another process has read further.
 	if !l.outOfRange || l.newest.IsZero() || f.Committed > l.offset {
@@ -179,7 +179,7 @@ func (m *member) begin(ctx context.Context, found []*group.Partition, all []grou
 		if b.gap == nil && f.Committed >= 0 {
 			b.since = last.rereadFrom(f)
 		}
-		// All of its messages were published after the start.
+		// The topic did not exist when Run started, so all of its messages are newer than that.
 		if f.Committed < 0 && m.cfg.Start.latest && m.missing[f.Topic] {
 			b.offset, b.since, b.meta.from = f.Begin, time.Time{}, 0
 		}

@@ -300,8 +300,8 @@ func warnUnswept(ctx context.Context, table string) {
 // rows that the primary does not have, so it may safely run before the backfill's messages in other
 // partitions are handled.
 func (s Sync[K, Row]) sweep(ctx context.Context, m kafkasync.Message) error {
-	// fold may have moved the Sweep to an insert or update, for which sync would load missing rows
-	// twice.
+	// Deduplication may have moved the Sweep header to an insert or update, for which sync would
+	// load missing rows twice.
 	m.Op = kafkasync.Refreshed
 	// The rows get the backfill's start version. That makes them no longer stale, yet lets any
 	// later message replace them. Such a message may be waiting in another partition, and the row

@@ -172,7 +172,7 @@ func (d *Delayer) serve(ctx context.Context, out sink.Sink, m *member) error {
 	return err
 }
 
-// byTopic returns the pairs that have the delay, indexed by topic.
+// byTopic returns the registered topics that have this delay, by name.
 func byTopic(pairs []kafkasync.Pair, delay time.Duration) map[string]*kafkasync.Pair {
 	found := map[string]*kafkasync.Pair{}
 	for i := range pairs {
@@ -183,7 +183,7 @@ func byTopic(pairs []kafkasync.Pair, delay time.Duration) map[string]*kafkasync.
 	return found
 }
 
-// partitionsOf returns the total number of partitions in the pairs' topics.
+// partitionsOf returns the total number of partitions of the topics.
 func partitionsOf(pairs map[string]*kafkasync.Pair) int {
 	sum := 0
 	for _, p := range pairs {

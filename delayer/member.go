@@ -46,7 +46,7 @@ type member struct {
 	*group.Assignment[*partition]
 
 	pairs map[string]*kafkasync.Pair // by topic
-	// The assigned partitions, in the order in which send visits them.
+	// order holds the assigned partitions, in the order in which sendDueMessages visits them.
 	order      []*partition
 	outOfRange map[rdkafka.PartitionKey]bool // see Delayer
 	found      <-chan offsetPoll             // the results of the poller
@@ -218,7 +218,7 @@ func (m *member) handlePoll(ctx context.Context, s offsetPoll) error {
 		}
 		p.topicMissing, p.leaderless = false, f.Leaderless
 		switch {
-		// Keep the old topic's p.end: begin uses it to count the lost messages.
+		// Keep the old topic's p.end: chooseStart uses it to count the lost messages.
 		case p.id != f.ID && f.ID != "":
 			if !p.stop() { // otherwise the next offset poll retries
 				others = append(others, p.position)

@@ -12,7 +12,7 @@ import (
 )
 
 // subscribe joins the group for the topics that have the delay now. changed is closed when the
-// pairs change again.
+// registered topics or delays change again.
 func (m *member) subscribe() (changed <-chan struct{}, err error) {
 	pairs, changed := m.cfg.Pairs()
 	m.pairs = byTopic(pairs, m.cfg.Delay)

@@ -78,13 +78,14 @@ const (
 	expired // the group has committed nothing, or its offsets have expired
 )
 
-// expiredAge distinguishes expired offsets from a new pair. If the group has no committed offset,
-// it is reported as expired only if some records are older than the delay plus expiredAge.
+// expiredAge distinguishes expired offsets from a newly registered topic. If the group has no
+// committed offset, it is reported as expired only if some records are older than the delay plus
+// expiredAge.
 const expiredAge = time.Hour
 
 // begin decides where reading a partition starts. Normally that is the committed offset. If there
-// is none, or the pair has been released since, it is the end offset recorded when the pair was
-// registered; a partition added later starts at its beginning.
+// is none, or the topic has stopped using this delay since, it is the end offset recorded when the
+// topic was registered with the delay; a partition added later starts at its beginning.
 //
 // outOfRange means that a member hit an offset that no longer existed. A truncated log may have
 // grown past that offset again since.
@@ -94,8 +95,8 @@ func begin(p group.Partition, pair *kafkasync.Pair, outOfRange bool) start {
 	}
 	n, hasMeta := parseCommitMeta(p.Note)
 	if n.released {
-		// A node that has not seen the release yet may briefly own the partition. Its pair still
-		// has a much older end offset.
+		// A node that has not yet seen that the topic stopped using this delay may briefly own the
+		// partition. Its registration of the topic still has a much older end offset.
 		p.Committed = max(p.Committed, endOf(&p, pair))
 	}
 	switch {
@@ -112,7 +113,7 @@ func begin(p group.Partition, pair *kafkasync.Pair, outOfRange bool) start {
 	}
 }
 
-// beginUncommitted is begin for a partition without a committed offset.
+// beginUncommitted is chooseStart for a partition without a committed offset.
 func beginUncommitted(p group.Partition, pair *kafkasync.Pair) start {
 	if pair != nil && group.Recreated(pair.ID, p.ID) {
 		// The brokers deleted the committed offsets along with the old topic.
@@ -131,7 +132,8 @@ func beginUncommitted(p group.Partition, pair *kafkasync.Pair) start {
 	}
 }
 
-// endOf returns the partition's end offset when its pair was registered, or -1 if unknown.
+// endOf returns the partition's end offset when its topic was registered with the delay, or -1 if
+// unknown.
 func endOf(p *group.Partition, pair *kafkasync.Pair) int64 {
 	if pair == nil || pair.ID != p.ID || int(p.Number) >= len(pair.Ends) || pair.Ends[p.Number] > p.End {
 		return -1

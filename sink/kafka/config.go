@@ -146,7 +146,8 @@ func (c Config) producer(inFlight int64) map[string]string {
 		"enable.idempotence":       "true",
 		"message.timeout.ms":       "0", // never give up
 		"allow.auto.create.topics": "false",
-		// A backstop for the limit in window, which includes the overhead and so is reached first.
+		// A backstop for the in-flight limit (see window), which includes the overhead and so is
+		// reached first.
 		"queue.buffering.max.kbytes":   strconv.FormatInt(max(1, 2*inFlight/1024), 10),
 		"queue.buffering.max.messages": strconv.FormatInt(max(1, inFlight/512), 10),
 	})

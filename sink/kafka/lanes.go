@@ -74,8 +74,8 @@ func (s *Sink) partitionsToSpread(msgs []kafkasync.Message) (partitions []spread
 	return partitions
 }
 
-// readyLanes returns the lanes if they know all the partitions. Otherwise it starts connecting
-// them, and returns nil.
+// readyLanes returns the additional producers if they know all the partitions. Otherwise it starts
+// connecting them, and returns nil.
 func (s *Sink) readyLanes(partitions []spreadPartition) *lanes {
 	if len(partitions) == 0 {
 		return nil
@@ -145,8 +145,8 @@ func (s *Sink) connectLanes(l *lanes, topics []string) error {
 	return nil
 }
 
-// spread publishes the partitions of a batch, which take turns among the main producer and the
-// lanes.
+// spread publishes a batch in parallel: its partitions are assigned round-robin to the main
+// producer and the additional producers (lanes).
 func (s *Sink) spread(ctx context.Context, l *lanes, partitions []spreadPartition) error {
 	for i, p := range partitions {
 		// The main producer partitions its records itself, and so notices added partitions.

@@ -156,7 +156,7 @@ func (s *Sink) produceBatch(ctx context.Context) error {
 }
 
 // wait returns once at most low bytes are in flight, or on a failure. It flushes the records that
-// librdkafka holds back for linger.ms, because no more records follow until wait has returned.
+// librdkafka holds back for linger.ms, because no more records follow until it has returned.
 func (s *Sink) wait(ctx context.Context, low int64) error {
 	w := s.window
 	for {

@@ -46,11 +46,11 @@ func (s *Sink) reach(ctx context.Context, limit time.Duration) (brokers int, err
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	var cluster *ck.Metadata
-	// first, because GetMetadata cannot be cancelled.
+	// Wait for a broker first, because GetMetadata cannot be cancelled.
 	if err = s.awaitBroker(ctx, limit); err == nil {
 		until, _ := ctx.Deadline()
 		// Any broker answers a metadata request, whereas DescribeCluster waits for a particular
-		// one. DelayRule a topic, which need not exist, avoids listing all topics.
+		// one. Naming a topic, which need not exist, avoids listing all topics.
 		cluster, err = s.admin.GetMetadata(new("__consumer_offsets"), false, max(1, int(time.Until(until).Milliseconds())))
 	}
 	if err != nil || len(cluster.Brokers) == 0 {

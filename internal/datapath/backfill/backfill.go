@@ -41,12 +41,13 @@ const (
 	Off  Mode = "off"
 )
 
-// Closes reports whether a backfill starts automatically to close the gap.
+// Closes reports whether this mode starts a backfill automatically for the gap (a range of missed
+// changes).
 func (m Mode) Closes(g source.Gap) bool {
 	return m == All || m == Gaps && g.Cause != source.Existing
 }
 
-// Outlet publishes rows. It is implemented by *pipeline.Outlet.
+// Outlet publishes backfilled rows to Kafka. It is implemented by *pipeline.Outlet.
 type Outlet interface {
 	Number(ctx context.Context, n int64) (int64, error)
 	Publish(ctx context.Context, messages []kafkasync.Message, over time.Duration) error
@@ -59,9 +60,10 @@ type Outlet interface {
 // Router turns a row into its messages. It is implemented by *route.Router.
 type Router interface {
 	Append(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error)
-	// AppendTouched appends only the messages of the rows that a change touches.
+	// AppendTouched appends only the messages of related rows, such as the changed row's parent
+	// (the touches setting).
 	AppendTouched(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error)
-	// Needed returns the queries for the touched rows that only the database can identify.
+	// Needed returns the queries for the related rows that only the database can identify.
 	Needed(l *route.TouchQueries) []route.TouchQuery
 	// Unpublished reports whether the rows of a table have no messages.
 	Unpublished(table string) bool
@@ -91,11 +93,13 @@ type Config struct {
 
 // Timing holds the policy intervals of a Runner. Zero means one minute.
 type Timing struct {
-	// QuietFor is how long a table that is being loaded must have had no inserts before its sweep.
+	// QuietFor is how long a table that is being loaded must have had no inserts before the sweep
+	// message is sent, which makes consumers delete the rows that they did not receive.
 	QuietFor time.Duration
 	// RetryRefusedAfter is the delay before retrying a backfill that needs an operator's action.
 	RetryRefusedAfter time.Duration
-	// Unguarded disables the postponing of sweeps, and the cooldown between two repairs of a table.
+	// Unguarded disables two safeguards: postponing the sweep message (see sweep.go), and the
+	// cooldown between two automatic backfills of a table.
 	Unguarded bool
 }
 

@@ -20,7 +20,8 @@ type copier struct {
 	pages  [2]pageBuffer // one is read while the other is published
 }
 
-// pageBuffer holds one page on its way from the database to the outlet. Its memory is reused.
+// pageBuffer holds one page of rows from when it is read until it is published. Its memory is
+// reused.
 type pageBuffer struct {
 	batch     source.Batch
 	buf       route.Buffer
@@ -62,7 +63,7 @@ func (c *copier) fetch(ctx context.Context, bf *Backfill, page source.Page, p *p
 	page.Children = bf.For != "" && c.Children != nil && c.Children(bf.For)
 	count := int64(page.Limit)
 	if bf.selects() {
-		count *= 1 + route.MaxTouches // a touched row may touch other rows
+		count *= 1 + route.MaxTouches // a related row may have related rows of its own
 	}
 	first, err := c.out.Number(ctx, count)
 	if err != nil {

@@ -18,8 +18,9 @@ const longOpen = 10 * time.Minute
 // gapsByTable holds gaps by table name.
 type gapsByTable map[string][]source.Gap
 
-// unclosed returns the gaps that need an automatic backfill and have none yet. Those in now can be
-// closed immediately, and those in later are waiting for the settler.
+// unclosed returns the gaps (missed changes) that need an automatic backfill and have none yet.
+// Those in now can be backfilled immediately, and those in later must wait for open transactions to
+// end.
 func (s *schedule) unclosed(gaps []source.Gap, taken map[source.Gap]bool) (now, later gapsByTable) {
 	s.receiveClosable()
 	var open []source.Gap
@@ -51,8 +52,8 @@ func (s *schedule) unclosed(gaps []source.Gap, taken map[source.Gap]bool) (now, 
 	return now, later
 }
 
-// receiveClosable receives the settler's answer, if there is one, and records why the settler is
-// blocked.
+// receiveClosable receives the gaps whose open transactions have ended, if txWaiter has answered,
+// and records why txWaiter is blocked.
 func (s *schedule) receiveClosable() {
 	select {
 	case answer := <-s.settler.answers:
@@ -108,9 +109,9 @@ func (s *schedule) reportUnsettled(ctx context.Context, tables gapsByTable) {
 	}
 }
 
-// tooEarly reports whether a backfill must wait for the settler, because it closes only the gaps
-// that are closable when it starts. The wait is short unless a transaction stays open, and a
-// backfill that an operator requested waits for at most maxWait.
+// tooEarly reports whether a backfill must wait for open transactions to end, because it closes
+// only the gaps that are closable when it starts. The wait is short unless a transaction stays
+// open, and a backfill that an operator requested waits for at most maxWait.
 func (s *schedule) tooEarly(b *active, now time.Time) bool {
 	const maxWait = 10 * time.Second
 	if b.Since != 0 || !b.closesGaps() || !s.early[b.Table] {
@@ -121,7 +122,7 @@ func (s *schedule) tooEarly(b *active, now time.Time) bool {
 
 // settler waits for the end of all transactions that were open when a gap ended. Such a transaction
 // may have written rows that are neither in the WAL or binlog stream, nor visible to a page that is
-// read before the commit. The settler has its own connection, because a transaction may stay open
+// read before the commit. The waiter has its own connection, because a transaction may stay open
 // for hours, and backfills of other tables must not wait for it.
 type settler struct {
 	source   source.Readable

@@ -13,14 +13,14 @@ import (
 )
 
 const (
-	// slowPage is the time budget for the rows of a page; see resize.
+	// slowPage is the time budget for the rows of a page; see adaptPageSize.
 	slowPage             = 20 * time.Millisecond
 	minRows, initialRows = 50, 500
 	maxRows              = 8192
 	// maxPageTime is half of the server's timeout for a page. After a slower page, the page size
 	// does not grow.
 	maxPageTime = 30 * time.Second
-	// maxRoundTrip is the longest network round trip that pace allows for.
+	// maxRoundTrip is the longest network round trip that throttleNextPage allows for.
 	maxRoundTrip = 200 * time.Millisecond
 	// pagesPerSecond limits the page size under a rate limit. A page has at most
 	// rate/pagesPerSecond rows, so that the rows are spread evenly over each second.
@@ -87,10 +87,10 @@ func (b *active) resize(page *source.Progress, searched bool) {
 }
 
 // pace sets the earliest time for the next page, according to the rate limits. If a page took
-// longer than farthest, pace also pauses for as long as the excess, to leave the server time for
-// other work. The pause applies to the table and not just the backfill, because touches may start a
-// backfill every second. Other tables pause for at most turnTime, because they may have touched
-// rows to publish.
+// longer than maxRoundTrip, it also adds a pause as long as the excess, to leave the server time
+// for other work. The pause applies to the table and not just the backfill, because the touches
+// setting may start a backfill of related rows every second. Other tables pause for at most
+// turnTime, because they may have related rows to publish.
 func (s *schedule) pace(b *active, page *source.Progress) {
 	now := time.Now()
 	s.next, b.next = nextPageAt(s.next, now, page.Read, s.Rate), nextPageAt(b.next, now, page.Read, b.Rate)
@@ -133,12 +133,12 @@ const (
 	// A page that overloaded the database is retried after minBackoff, which doubles each time up
 	// to maxBackoff.
 	minBackoff, maxBackoff = time.Minute, time.Hour
-	// unindexedFor is how long after such a page the touched rows of a table are not queried. All
-	// rows of the table are sent instead.
+	// unindexedFor is how long after such a page a table is not queried for related rows (the
+	// touches setting). All rows of the table are sent instead.
 	unindexedFor = 10 * time.Minute
 )
 
-// errSlow is the error for a query of touched rows that times out for lack of an index.
+// errSlow is the error for a query of related rows that times out for lack of an index.
 var errSlow = errors.New("the query is too slow")
 
 // isSlow reports whether reading a page timed out.
@@ -184,8 +184,8 @@ func (r backoff) longer() backoff {
 	return backoff{duration: duration, until: time.Now().Add(duration)}
 }
 
-// lacksIndex reports whether a backfill selects touched rows from a table for which such a query
-// recently timed out.
+// lacksIndex reports whether a backfill selects related rows (the touches setting) from a table for
+// which such a query recently timed out.
 func (w *worker) lacksIndex(bf *Backfill) bool {
 	return bf.selects() && time.Now().Before(w.unindexed[bf.Table])
 }

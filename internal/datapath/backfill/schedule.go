@@ -22,8 +22,8 @@ type schedule struct {
 	count     func(ctx context.Context, table string) (int64, error)
 	backfills map[string]*active // by key(backfill)
 	settler   *settler
-	asked     time.Time           // when the pending settler request was sent; zero if none
-	unsettled *kafkasync.Fault    // why the settler is blocked, if an operator can fix it
+	asked     time.Time           // when the pending txWaiter request was sent; zero if none
+	unsettled *kafkasync.Fault    // why txWaiter is blocked, if an operator can fix it
 	closable  map[source.Gap]bool // gaps whose open transactions have ended
 	early     map[string]bool     // tables with an ended gap that is not closable yet
 	covered   map[string]bool     // known tables; false if their coverage is interrupted
@@ -31,7 +31,7 @@ type schedule struct {
 	// is kept by table, because another backfill of the table would cost as much.
 	backoffs map[string]backoff
 	complete map[string]Backfill // by table, the last backfill of all rows for all consumers
-	next     time.Time           // earliest time for a page of any table; see pace
+	next     time.Time           // earliest time for any page; see throttleNextPage
 	lastPoll time.Time
 }
 
@@ -42,15 +42,15 @@ type active struct {
 	adopted    time.Time     // when this run learned of it
 	lastServed time.Time     // end of its last turn
 	notBefore  time.Time     // no turn before this time
-	next       time.Time     // no page before this time; see pace
+	next       time.Time     // no page before this time; see throttleNextPage
 	limit      int           // size of the next page, adapted to the database's speed
 	fits       int           // rows that fit into a page, judging by the last one; 0: unknown
-	overhead   time.Duration // overhead of a page, whatever its size; see resize
+	overhead   time.Duration // overhead of a page, whatever its size; see adaptPageSize
 	searched   time.Duration // total time of the index searches for touched rows
 	slow       backoff       // the backoff after a page that timed out or keeps failing
 	failures   int           // consecutive failures to read the next page
 	held       string        // why the sweep is postponed, as last stored
-	created    uint64        // number of inserts into the table as of quietSince; see grows
+	created    uint64        // the table's insert count as of quietSince; see hasRecentInserts
 	quietSince time.Time
 	end        tableEnd // see passedEnd
 }
@@ -158,9 +158,9 @@ func (s *schedule) pick(now time.Time) *active {
 	return best
 }
 
-// waitsToMerge reports whether a backfill of touched rows must wait for a running one of the same
-// table. While it waits, QueueTouchQuery can merge further touches into it, instead of storing a
-// backfill for each touch.
+// waitsToMerge reports whether a backfill of related rows (the touches setting) must wait for a
+// running one of the same table. While it waits, QueueTouchQuery can merge further queries into it,
+// instead of storing a backfill for each query.
 func (s *schedule) waitsToMerge(bf *Backfill) bool {
 	if bf.Why != Touched || bf.Since != 0 {
 		return false
@@ -254,14 +254,14 @@ func (s *schedule) nextRound(bf *Backfill, now time.Time) time.Time {
 	return next
 }
 
-// reschedule schedules the next round of a refresh after an operator has canceled the current one.
-// It also starts a round immediately if the refresh interval was shortened after the round was
-// scheduled.
+// reschedule schedules the next round of a refresh (a periodic backfill) after an operator has
+// canceled the current round. It also starts a round immediately if the refresh interval was
+// shortened after the round was scheduled.
 func (s *schedule) reschedule(ctx context.Context, b *active) {
 	every, now, bf := s.Refresh(b.Table), time.Now(), &b.Backfill
 	switch {
 	case every == 0:
-		return // prune removes it
+		return // pruneBackfills removes it
 	case bf.State == Canceled:
 		bf.restart()
 		bf.State, bf.Ended = Running, time.Time{}

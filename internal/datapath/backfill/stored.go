@@ -45,8 +45,8 @@ type Backfill struct {
 	For   string `json:"for,omitempty"`   // the only consumer of the rows; "": all consumers
 	Rate  int    `json:"rate,omitempty"`  // maximum rows per second; 0: only the pipeline's limit
 	Why   Why    `json:"why"`
-	// Through is set if the touched rows already have their messages. Then only the rows that they
-	// touch in turn are published.
+	// Through is set if the selected rows already have their messages. Then only the rows related
+	// to them (by their own touches setting) are published.
 	Through bool `json:"through,omitempty"`
 
 	State State  `json:"state"`
@@ -70,15 +70,17 @@ type Backfill struct {
 	Ended time.Time     `json:"ended,omitzero"`
 }
 
-// sweeps reports whether the backfill ends with a sweep, which requires that it publishes all rows.
-// A backfill of touched rows needs no sweep, because it is not about deleted rows.
+// sweeps reports whether the backfill ends with a sweep message, which tells consumers to delete
+// the rows that were not sent. That requires publishing all rows. A backfill of related rows needs
+// no sweep, because it is not about deleted rows.
 func (b *Backfill) sweeps() bool { return b.Where == "" && b.Why != Touched }
 
 // closesGaps reports whether the backfill publishes all rows to all consumers. Only then does it
 // close gaps of the table.
 func (b *Backfill) closesGaps() bool { return b.sweeps() && b.For == "" }
 
-// selects reports whether the backfill publishes touched rows that match a condition.
+// selects reports whether the backfill publishes related rows (the touches setting) that match a
+// condition.
 func (b *Backfill) selects() bool { return b.Why == Touched && b.Where != "" }
 
 // ended reports whether the backfill is done, canceled or failed.
@@ -148,7 +150,7 @@ func (b *Backfill) record(ended time.Time) Backfill {
 	}
 }
 
-// Recorded reports whether only the record of a backfill is left.
+// Recorded reports whether this is only the summary that is kept of a completed backfill.
 func (b *Backfill) Recorded() bool { return b.State == Done && b.Why == Closing }
 
 // Repairs reports whether the backfill closes a gap in which changes were lost, as opposed to the

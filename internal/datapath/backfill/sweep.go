@@ -13,8 +13,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// finish ends a backfill. After a backfill of the whole table it publishes the sweep, unless the
-// sweep must be postponed.
+// finish ends a backfill. After a backfill of the whole table it publishes the sweep message, which
+// tells consumers to delete the rows that were not sent, unless that must be postponed.
 func (w *worker) finish(ctx context.Context, b *active) error {
 	if b.sweeps() {
 		if held, err := w.hold(ctx, b); held || err != nil {

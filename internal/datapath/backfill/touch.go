@@ -13,9 +13,10 @@ import (
 )
 
 const (
-	// maxWhere limits the length of a condition into which touches are merged.
+	// maxWhere limits the length of a WHERE condition into which queries for related rows are
+	// merged.
 	maxWhere = 32 << 10
-	// maxTouchBackfills limits the unfinished backfills of touched rows per table.
+	// maxTouchBackfills limits the unfinished backfills of related rows per table.
 	maxTouchBackfills = 8
 	// scanPerRow is the estimated time per row of a full table scan. Index searches may take as
 	// long in total as that scan, and at least minSearchTime, which also applies if the row count
@@ -23,9 +24,10 @@ const (
 	scanPerRow, minSearchTime = 4 * time.Microsecond, 10 * time.Second
 )
 
-// QueueTouchQuery stores a backfill of touched rows. If one for the same table has not started yet,
-// the two are merged, so that any number of changes needs only a few backfills. If there are still
-// too many, QueueTouchQuery stores a backfill of all rows instead.
+// QueueTouchQuery stores a backfill of the rows related to a changed row (the touches setting). If
+// one for the same table has not started yet, the two are merged, so that any number of changes
+// needs only a few backfills. If there are still too many, QueueTouchQuery stores a backfill of all
+// rows instead.
 func QueueTouchQuery(ctx context.Context, s Repository, r Router, l route.TouchQuery) error {
 	if err := s.Ready(ctx, true); err != nil {
 		return err
@@ -45,8 +47,8 @@ func QueueTouchQuery(ctx context.Context, s Repository, r Router, l route.TouchQ
 	}
 }
 
-// queueAllRows stores backfills of all rows of l's table, and of all tables that it touches in
-// turn.
+// queueAllRows stores backfills of all rows of l's table, and of all tables that its touches
+// setting leads to.
 func queueAllRows(ctx context.Context, s Repository, r Router, l route.TouchQuery) error {
 	var all route.TouchQueries
 	all.Add(route.TouchQuery{Table: l.Table, Through: l.Through})
@@ -80,8 +82,8 @@ func mergeTouch(all []Backfill, l route.TouchQuery) (Backfill, bool) {
 	return added, count < maxTouchBackfills
 }
 
-// mergesWith reports whether both backfills publish the same kind of touched rows, so that they can
-// be merged.
+// mergesWith reports whether both backfills publish related rows of the same table in the same way,
+// so that they can be merged.
 func (b *Backfill) mergesWith(other *Backfill) bool {
 	return b.Why == Touched && other.Why == Touched && b.Table == other.Table && b.Through == other.Through && b.selects() == other.selects()
 }
@@ -140,7 +142,7 @@ func excerpt(where string) string {
 	return where
 }
 
-// hasFallenBack reports whether the status already shows that a query for a table's touched rows
+// hasFallenBack reports whether the status already shows that a query for related rows of the table
 // failed.
 func (s *schedule) hasFallenBack(table string) bool {
 	for _, b := range s.backfills {
@@ -151,8 +153,8 @@ func (s *schedule) hasFallenBack(table string) bool {
 	return false
 }
 
-// routeTouched builds the messages of touched rows as if each had been updated, and those of the
-// rows that they touch in turn.
+// routeTouched builds the messages of related rows as if each had been updated, and the messages of
+// the rows related to those in turn.
 func (c *copier) routeTouched(ctx context.Context, bf *Backfill, p *pageBuffer) error {
 	add := c.Router.Append
 	if bf.Through {

@@ -30,7 +30,7 @@ type worker struct {
 
 	schedule *schedule
 	copier   *copier
-	// unindexed holds, by table, until when touched rows are not queried; see slowDown.
+	// unindexed holds, by table, until when related rows are not queried; see handlePageTimeout.
 	unindexed map[string]time.Time
 }
 
@@ -114,8 +114,8 @@ func (w *worker) storeFault(ctx context.Context, b *active, fault *kafkasync.Fau
 	}
 	b.notBefore = time.Now().Add(after)
 	if b.Error == fault.Error() || errors.Is(fault, source.ErrLocked) && b.selects() {
-		// Do not store the fault: waitsToMerge holds back later touches only behind a backfill
-		// without an error.
+		// Do not store the fault: waitsToMerge makes later backfills of related rows wait only
+		// behind a backfill without an error.
 		return
 	}
 	w.Logger.WarnContext(ctx, "a backfill is waiting", "table", b.Table, "err", fault)
@@ -201,7 +201,7 @@ func (w *worker) begin(ctx context.Context, b *active) error {
 		b.Began = time.Now()
 	}
 	if b.Why == Touched {
-		// Save now, so that QueueTouchQuery merges no more touches into this backfill. Each merge
+		// Save now, so that QueueTouchQuery merges no more queries into this backfill. Each merge
 		// would restart it, so it might never finish.
 		return w.schedule.save(ctx, b, nil)
 	}

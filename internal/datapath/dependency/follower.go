@@ -12,7 +12,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// followers is the set of fills that a pipeline run tracks. It is immutable once published.
+// followers is the set of fills (index generations of stores) whose dependencies a pipeline run
+// tracks. It is immutable once published.
 type followers struct {
 	fills     []Fill
 	byGroup   map[string]*follower
@@ -20,12 +21,12 @@ type followers struct {
 	made      time.Time
 	described map[string]source.Description // the root tables
 	// describeFailed is set if a root table could not be described. Until that succeeds, every
-	// change requests a pass.
+	// change requests a reconciliation pass.
 	describeFailed bool
 	partial        bool // the run has ended, or lacks a table or column that the fills need
 }
 
-// follower is one fill, with the state that its edges share.
+// follower is one tracked fill (index generation), with the state that its dependency edges share.
 type follower struct {
 	Fill
 
@@ -35,7 +36,7 @@ type follower struct {
 	direct, found *route.KeyWriter
 }
 
-// edge maps the changes of one table to the documents of a fill.
+// edge maps the changes of one table to the affected documents of one fill (index generation).
 type edge struct {
 	table  string
 	reads  source.Reads
@@ -55,8 +56,8 @@ func (e *edge) inputs() []string {
 	return e.lookup.Inputs
 }
 
-// edgesOf returns the edges of a fill, without their follower. A table that cannot be captured has
-// no edge; it gets regular passes instead.
+// edgesOf returns the dependency edges of a fill, without their follower. A table that cannot be
+// captured has no edge; it gets regular reconciliation passes instead.
 func edgesOf(rules *route.Router, f *Fill) (all []*edge) {
 	if f.Trace == nil {
 		return nil
@@ -202,7 +203,7 @@ func (t *Tracker) Append(dst []kafkasync.Message, buf *route.Buffer, c *source.C
 	return dst
 }
 
-// follow finds the documents of the new and of the old version of a row.
+// follow finds the documents affected by the new and by the old version of a row.
 func (t *Tracker) follow(dst []kafkasync.Message, buf *route.Buffer, e *edge, c *source.Change) []kafkasync.Message {
 	for i, column := range e.layout.inputs {
 		e.now[i], e.old[i] = e.layout.values(c, column)

@@ -13,7 +13,8 @@ import (
 const (
 	// maxRows bounds the distinct rows of a job, and maxCommits its transactions.
 	maxRows, maxCommits = 1000, 1000
-	// maxBytes bounds the queue. Beyond that, changes request a pass.
+	// maxBytes bounds the queue. Beyond that, changes request a reconciliation pass instead of a
+	// lookup.
 	maxBytes = 64 << 20
 	// rowOverhead and commitBytes estimate the memory of a row besides its values, and of a commit.
 	rowOverhead, commitBytes = 48, 96
@@ -22,8 +23,8 @@ const (
 	maxWait = time.Minute
 )
 
-// lane is the state shared by a fill's jobs of one kind: those of one lookup, or the pass requests.
-// queue.mu guards open and the fields below it.
+// lane is the state shared by jobs of one kind for one fill (index generation): the jobs of one
+// lookup, or the requests for reconciliation passes. queue.mu guards open and the fields below it.
 type lane struct {
 	to     *follower
 	table  string
@@ -35,14 +36,14 @@ type lane struct {
 	suspendedUntil time.Time
 }
 
-// job is a batch of rows for one lookup, or one request for a pass.
+// job is a batch of rows for one lookup, or one request for a reconciliation pass.
 type job struct {
 	id      uint64
 	lane    *lane
 	created time.Time
 	bytes   int
 
-	rows    map[string]struct{} // encoded by pack
+	rows    map[string]struct{} // encoded by encodeRow
 	commits []source.Commit     // a pass request keeps only the last one
 	why     string              // the reason for a pass request
 
@@ -61,7 +62,7 @@ type queue struct {
 	jobs   []*job // ordered by id; includes the running job
 	last   uint64 // the highest id so far
 	bytes  int
-	newest bool   // take last chose from the newest end
+	newest bool   // takeReadyJob last chose from the newest end
 	packed []byte // scratch buffer
 }
 
@@ -101,7 +102,8 @@ func (q *queue) add(l *lane, commit source.Commit, inputs []source.Value) {
 	j.bytes, q.bytes = j.bytes+size, q.bytes+size
 }
 
-// requestPass queues a request for a pass. Its reason is the table's name, followed by event.
+// requestPass queues a request for a reconciliation pass. Its reason is the table's name, followed
+// by event.
 func (q *queue) requestPass(f *follower, commit source.Commit, table, event string) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -131,7 +133,7 @@ func (q *queue) wakeWorker() {
 	}
 }
 
-// hurry makes the queued pass requests due at once.
+// hurry makes the queued requests for reconciliation passes due at once.
 func (q *queue) hurry() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -188,7 +190,8 @@ func (q *queue) suspend(l *lane) {
 	l.suspendedUntil = time.Now().Add(suspendFor)
 }
 
-// handOver keeps take from returning a job until finish or retryAlone.
+// handOver marks a job as being with the sender, so that takeReadyJob skips it until finish or
+// retryIndividually.
 func (q *queue) handOver(j *job) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -205,7 +208,7 @@ func (q *queue) retryAlone(jobs []*job) {
 	q.wakeWorker()
 }
 
-// finish removes jobs that are done, unless replace has removed them.
+// finish removes jobs that are done, unless removeLaneJobsUpTo has removed them.
 func (q *queue) finish(done ...*job) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -11,8 +11,8 @@ import (
 // Table describes how the changes of a table reach the documents of a query.
 type Table struct {
 	Name string
-	// Reason is why some changes reach the documents only through a pass; "" if the table is
-	// traced.
+	// Reason is why some changes reach the documents only through a reconciliation pass; "" if
+	// every change is mapped to its documents.
 	Reason string
 	// Unseen is set if the pipeline does not see these changes, so that passes have to run
 	// regularly.
@@ -58,7 +58,8 @@ func keyOf(table, root string, trace *source.Trace) []string {
 	return nil
 }
 
-// whyReconciled returns why changes of a captured table request a pass; "" if none does.
+// whyReconciled returns why changes of a captured table request a reconciliation pass; "" if none
+// does.
 func whyReconciled(d *source.Dependency, tombstones bool) string {
 	switch {
 	case d.Untraced != "":

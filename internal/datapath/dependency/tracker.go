@@ -30,7 +30,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Fill is an active fill of a store.
+// Fill is an active index generation of a store: one initial load or reindex, and the updates that
+// follow it.
 type Fill struct {
 	Store, Name string
 	Group       string        // the consumer group that its private messages address
@@ -45,8 +46,8 @@ type Records interface {
 	Fills() []Fill
 	// Changed returns a channel that is closed at the next change of a store's record.
 	Changed() <-chan struct{}
-	// RequestPass requests a pass for a fill after the commit, and returns once the request is
-	// stored in Raft. A fill that has ended is not an error.
+	// RequestPass requests a reconciliation pass for a fill after the commit, and returns once the
+	// request is stored in Raft. A fill that has ended is not an error.
 	RequestPass(ctx context.Context, f *Fill, why string, after source.Commit) error
 }
 
@@ -211,7 +212,8 @@ func subset(some, all []string) bool {
 	return !slices.ContainsFunc(some, func(name string) bool { return !slices.Contains(all, name) })
 }
 
-// Gaps implements pipeline.Dependents. It drops the gaps that a pass alone repairs.
+// Gaps implements pipeline.Dependents. It drops the gaps (missed changes) that a reconciliation
+// pass repairs without a backfill.
 func (t *Tracker) Gaps(ctx context.Context, before []source.Coverage, gaps []source.Gap) (kept []source.Gap, err error) {
 	fills := t.cfg.Records.Fills()
 	requested := map[string]bool{} // by group
@@ -336,5 +338,6 @@ func (t *Tracker) Done(mark uint64) bool { return t.queue.done(mark) }
 // Behind returns how long the oldest lookup or request has been waiting; 0 if none is.
 func (t *Tracker) Behind() time.Duration { return t.queue.age() }
 
-// Hurry stores the queued requests for a pass at once, because they hold back the checkpoint.
+// Hurry stores the queued requests for reconciliation passes at once, because they hold back the
+// checkpoint.
 func (t *Tracker) Hurry() { t.queue.hurry() }

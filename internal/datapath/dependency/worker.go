@@ -14,13 +14,13 @@ import (
 )
 
 const (
-	// requestInterval is the minimum time between two pass requests of one fill. Each is a write to
-	// the Raft log.
+	// requestInterval is the minimum time between two requests for a reconciliation pass of one
+	// fill. Each is a write to the Raft log.
 	requestInterval = time.Second
 	// retryAfter is a lookup's delay after a transient error, such as a lost connection.
 	retryAfter = time.Second
-	// suspendFor is how long passes replace a lookup that the server has rejected, or that has
-	// timed out.
+	// suspendFor is how long reconciliation passes replace a lookup that the server has rejected,
+	// or that has timed out.
 	suspendFor = time.Minute
 	// After a lookup that scans a table, its lane pauses for scanDelayFactor times the lookup's
 	// duration. Such lookups thus use 5% of a connection, like passes.
@@ -83,7 +83,8 @@ func (w *worker) await(ctx context.Context, until time.Time) {
 	}
 }
 
-// requestPass stores a request for a pass in place of a job, and of the earlier jobs of its lane.
+// requestPass stores a request for a reconciliation pass, which replaces the job and the earlier
+// jobs of its lane.
 func (w *worker) requestPass(ctx context.Context, j *job, why string) error {
 	f := &j.lane.to.Fill
 	if err := w.records.RequestPass(ctx, f, why, j.commits[len(j.commits)-1]); err != nil {

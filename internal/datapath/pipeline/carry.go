@@ -57,7 +57,8 @@ func (p *Pipeline) carry(ctx context.Context, lease *runLease, from source.Posit
 	})
 	start(func() error { return commit.run(ctx) })
 	start(func() error { return topics.watch(ctx, p.cfg.CheckTopicsEvery) })
-	// Lookups have an outlet of their own, so that they do not wait behind the pages of a backfill.
+	// Lookups have a Kafka producer (Outlet) of their own, so that they do not wait behind the
+	// pages of a backfill.
 	backfills, lookups := p.newOutlet(lease, publish, end), p.newOutlet(lease, publish, end)
 	defer p.close("Kafka producer for backfills", backfills)
 	defer p.close("Kafka producer for changes to joined tables", lookups)
@@ -261,8 +262,8 @@ func (c *committer) settled() (pos source.Position) {
 		}
 		pos = c.held.pos
 	}
-	// Read the position before the mark: a batch's lookups are queued before its position is
-	// acknowledged, so the mark covers them.
+	// Read the position before the ID of the last queued job: a batch's lookups are queued before
+	// its position is acknowledged, so that ID covers them.
 	c.held.pos = c.acked.newest()
 	if c.held.mark = c.dependents.Queued(); c.dependents.Done(c.held.mark) {
 		pos, c.held.pos = c.held.pos, ""

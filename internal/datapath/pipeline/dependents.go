@@ -21,20 +21,21 @@ var ErrRestart = errors.New("the tables or columns that the stores read have cha
 type Dependents interface {
 	// Prepare tells the router what to capture, before the source is opened.
 	Prepare(ctx context.Context, run Capture) error
-	// Gaps is called before gaps are stored. It requests passes for the gaps in tables that stores
-	// depend on, and returns the gaps that still need to be stored.
+	// Gaps is called before gaps (missed changes) are stored. It requests reconciliation passes for
+	// the gaps in tables that stores depend on, and returns the gaps that still need to be stored.
 	Gaps(ctx context.Context, before []source.Coverage, gaps []source.Gap) ([]source.Gap, error)
 	// Begin is called once the source is open, before the first call of Append.
 	Begin(ctx context.Context)
 	// Append appends the messages that can be derived from the change without a query, and queues
 	// the lookups and passes that the change requires.
 	Append(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) []kafkasync.Message
-	// Alter queues the passes that the DDL of a batch needs. It is called before Append.
+	// Alter queues the reconciliation passes that the DDL of a batch needs. It is called before
+	// Append.
 	Alter(tables []source.Alteration)
 	// Run processes the queue until ctx is canceled, or returns ErrRestart.
 	Run(ctx context.Context, out Sender) error
-	// Queued returns a mark that covers everything Append and Alter have queued so far. Done
-	// reports whether all work up to a mark has been published or stored.
+	// LastQueuedID returns an ID that covers everything Append and HandleDDL have queued so far.
+	// IsDoneUpTo reports whether all work up to such an ID has been published or stored.
 	Queued() uint64
 	Done(mark uint64) bool
 }
@@ -48,9 +49,9 @@ type Sender interface {
 type Capture interface {
 	Checkpoint
 	Covered() []source.Coverage
-	// Captured returns the tables that were captured only for stores, and KeepCaptured replaces
-	// that list. Without it, a table that a query no longer reads would look like a table whose
-	// rule was deleted by mistake.
+	// CapturedForStores returns the tables that were captured only for stores, and
+	// SaveCapturedForStores replaces that list. Without it, a table that a query no longer reads
+	// would look like a table whose rule was deleted by mistake.
 	Captured() []string
 	KeepCaptured(ctx context.Context, tables []string) error
 }

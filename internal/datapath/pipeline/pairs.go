@@ -12,14 +12,14 @@ import (
 // Pairs stores in the cluster which topics carry which delays. Delayers subscribe only to these
 // topics.
 type Pairs interface {
-	// Use returns once a quorum has stored the pair.
+	// Use returns once a quorum has stored the topic with its delay.
 	Use(ctx context.Context, pair kafkasync.Pair) error
 }
 
-// pairRegistry registers a pair of topic and delay in the cluster before the first message with
-// that pair is published. Once acknowledged, the message must be resent after its delay, and
-// delayers read only the topics of registered pairs. Each run registers its pairs again, because a
-// topic may have been recreated.
+// pairRegistry registers each combination of topic and delay in the cluster before the first
+// message with that combination is published. Once acknowledged, the message must be resent after
+// its delay, and delayers read only registered topics. Each run registers its topics again, because
+// a topic may have been recreated.
 type pairRegistry struct {
 	sink  sink.Sink
 	pairs Pairs
@@ -37,7 +37,7 @@ func newPairRegistry(out sink.Sink, pairs Pairs) *pairRegistry {
 	return &pairRegistry{sink: out, pairs: pairs, stored: map[topicDelay]bool{}}
 }
 
-// ensure stores the pairs of the messages that this run has not stored yet.
+// ensure registers each topic and delay among the messages that this run has not registered yet.
 func (p *pairRegistry) ensure(ctx context.Context, msgs []kafkasync.Message) error {
 	for i := range msgs {
 		m := &msgs[i]

@@ -57,9 +57,9 @@ type Config struct {
 	// RunBackfills, if set, runs concurrently with streaming. Backfills publish existing rows
 	// through out. An error ends the run.
 	RunBackfills func(ctx context.Context, out *Outlet) error
-	// QueueTouchQuery queues a backfill of the related rows that a touch selects; RunBackfills
-	// executes it. If QueueTouchQuery fails, a gap is recorded for the table instead. A Fault means
-	// that no such backfill can be queued at the moment.
+	// QueueTouchQuery queues a backfill of the rows related to a changed row (the touches setting);
+	// RunBackfills executes it. If QueueTouchQuery fails, a gap is recorded for the table instead.
+	// A Fault means that no such backfill can be queued at the moment.
 	QueueTouchQuery func(ctx context.Context, l route.TouchQuery) error
 	Dependents      Dependents
 	CommitEvery     time.Duration // checkpoint interval; default 200 ms
@@ -251,13 +251,13 @@ type Checkpoint interface {
 	Commit(ctx context.Context, p source.Position) error
 }
 
-// Ceiling bounds the sequence numbers that this lease may use.
+// Ceiling holds the range of sequence numbers that is reserved for this lease.
 type Ceiling interface {
 	// Floor returns the first number that this lease may use.
 	Floor() int64
 	// Ceiling returns the first number that may not be used yet.
 	Ceiling() int64
-	// Raise returns once a quorum has stored the new ceiling.
+	// Raise returns once a quorum has stored the new upper limit.
 	Raise(ctx context.Context, ceiling int64) error
 }
 

@@ -10,9 +10,10 @@ import (
 )
 
 const (
-	// The ceiling is raised to ceilingAhead once less than ceilingLow is left, which costs one Raft
-	// commit about every 30 seconds. A larger reserve would make the clock take longer to pass the
-	// old ceiling after the cluster's state is wiped.
+	// The upper limit of the reserved sequence numbers (the ceiling) is raised by ceilingAhead once
+	// less than ceilingLow is left, which costs one Raft commit about every 30 seconds. A larger
+	// reserve would make the clock take longer to pass the old limit after the cluster's state is
+	// wiped.
 	ceilingAhead = int64(60 * time.Second / time.Microsecond)
 	ceilingLow   = int64(30 * time.Second / time.Microsecond)
 	// Consumers in other languages may parse numbers as float64, which is exact only up to 2^53.
@@ -20,8 +21,8 @@ const (
 )
 
 // sequence numbers the messages of a lease. Each gets max(last+1, microseconds since 1970), always
-// below a ceiling that was committed beforehand. The next lease starts at that ceiling, so its
-// numbers are always higher.
+// below an upper limit (the ceiling) that was committed to Raft beforehand. The next lease starts
+// at that limit, so its numbers are always higher.
 type sequence struct {
 	mu   sync.Mutex
 	last int64
@@ -29,8 +30,8 @@ type sequence struct {
 
 func newSequence(floor int64) *sequence { return &sequence{last: floor - 1} }
 
-// stamp numbers the messages, and raises the ceiling first if it is near. A tombstone gets the
-// number of the message before it.
+// stamp gives the messages sequence numbers, and first reserves more numbers if few are left. A
+// tombstone gets the number of the message before it.
 func (s *sequence) stamp(ctx context.Context, c Ceiling, msgs []kafkasync.Message, now time.Time) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -59,8 +60,8 @@ func (s *sequence) reserve(ctx context.Context, c Ceiling, n int64, now time.Tim
 	return first, nil
 }
 
-// allocate returns the first of the next n numbers, after making sure that the ceiling is above all
-// of them.
+// allocate returns the first of the next n sequence numbers, after making sure that all of them are
+// reserved in Raft.
 func (s *sequence) allocate(ctx context.Context, c Ceiling, n int64, now time.Time) (int64, error) {
 	first, raise := s.plan(n, c.Ceiling(), now)
 	if first+n > sequenceEnd {
@@ -81,8 +82,8 @@ func (s *sequence) allocate(ctx context.Context, c Ceiling, n int64, now time.Ti
 	return first, nil
 }
 
-// plan returns the first of the next n numbers, and the value to which the ceiling must be raised
-// before they are used; 0 if it is high enough.
+// plan returns the first of the next n sequence numbers, and the value to which the upper limit of
+// the reserved numbers must be raised before they are used; 0 if the limit is high enough.
 func (s *sequence) plan(n, ceiling int64, now time.Time) (first, raise int64) {
 	first = max(s.last+1, now.UnixMicro())
 	if first+n+ceilingLow > ceiling {

@@ -269,7 +269,7 @@ func (s *Status) publishedBatch(b *source.Batch, msgs []kafkasync.Message, took 
 	}
 }
 
-// publishedRows counts rows that an Outlet has published.
+// publishedRows counts rows that were published outside the change stream, through an Outlet.
 func (s *Status) publishedRows(msgs []kafkasync.Message) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -73,7 +73,7 @@ func (p *Pipeline) newTopicMonitor(lease *runLease, out sink.Sink, fresh bool) *
 }
 
 // begin checks the topics before the first message. If Kafka does not respond in time, the sink
-// still compares offsets, and watch repeats the check.
+// still compares offsets, and checkPeriodically repeats the check.
 func (m *topicMonitor) begin(ctx context.Context) error {
 	if err := m.compareRoutes(ctx); err != nil {
 		return err

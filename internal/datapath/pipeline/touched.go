@@ -22,9 +22,10 @@ type touches interface {
 	Needed(l *route.TouchQueries) []route.TouchQuery
 }
 
-// touchedRows collects the conditions that select touched rows, and queues backfills for them at
-// each checkpoint. That happens before the position is committed, so a crash cannot lose them. It
-// does not happen for every batch, because many changes touch the same rows.
+// touchedRows collects the conditions that select the rows related to changed rows (the touches
+// setting), and queues backfills for them at each checkpoint. That happens before the position is
+// committed, so a crash cannot lose them. It does not happen for every batch, because many changes
+// have the same related rows.
 type touchedRows struct {
 	queueBackfill func(context.Context, route.TouchQuery) error
 	lease         *runLease
@@ -92,13 +93,15 @@ func (t *touchedRows) flush(ctx context.Context, at source.Position) error {
 	return err
 }
 
-// runLease wraps a run's lease, and extends each gap to the tables that the gap's table touches.
+// runLease wraps a run's lease. It extends each gap (missed changes) to the related tables that the
+// touches setting of the gap's table names.
 type runLease struct {
 	Lease
 
 	router     touches
 	dependents Dependents
-	// mu is held while the coverage is stored, so that addGaps cannot restore an older coverage.
+	// mu is held while the list of captured tables is stored, so that addGaps cannot restore an
+	// older list.
 	mu sync.Mutex
 }
 
@@ -144,7 +147,7 @@ func (l *runLease) cover(ctx context.Context, covered []source.Coverage, gaps []
 		add(g)
 	}
 	for _, g := range gaps {
-		// The touched tables get an initial backfill of their own.
+		// The related tables get an initial backfill of their own.
 		if g.Cause == source.Existing {
 			continue
 		}

@@ -230,11 +230,11 @@ func (b *Buffer) plan(r *Router, table *source.Table) (*plan, error) {
 	return p, nil
 }
 
-// maxRecent limits the size of recentRows in bytes. A forgotten row may be touched again by the
-// same transaction, which only costs a duplicate message.
+// maxRecent limits the size of recentRows in bytes. A forgotten row may be republished by the same
+// transaction, which only costs a duplicate message.
 const maxRecent = 4 << 20
 
-// recentRows holds the rows of touched tables for which the current transaction already has a
+// recentRows holds the related rows (see Touch) for which the current transaction already has a
 // message. One message per row is enough, because a consumer that receives any message of a
 // transaction sees all of its changes.
 type recentRows struct {

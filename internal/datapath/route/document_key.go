@@ -85,7 +85,7 @@ func cutElement(text string) (element, rest string, ok bool) {
 	return "", "", false
 }
 
-// parseValue is the inverse of appendBare.
+// parseValue is the inverse of appendUnquoted.
 func (r *Router) parseValue(b *source.Batch, text string, kind source.Kind) (source.Value, error) {
 	v := source.Value{Kind: kind, Bytes: b.Copy([]byte(text))}
 	if kind != source.Binary {

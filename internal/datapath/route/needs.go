@@ -39,7 +39,7 @@ type Needs struct {
 	Roots []string                // the tables that have a document for each row
 	Reads map[string]source.Reads // by table, the columns whose changes are followed
 	// Released are tables that were captured only for stores, and that no store needs any more.
-	// Their coverage ends as with a skip rule.
+	// Their capture ends as with a skip rule.
 	Released []string
 	// Targets are tables that stores write, and that no store reads. A wildcard does not capture
 	// them.
@@ -186,8 +186,8 @@ func integerKind(f source.Form) source.Kind {
 	}
 }
 
-// Touches reports whether a configured touch already sends the rows of root that the lookup l would
-// find for a change to table. key is the key of root.
+// Touches reports whether a touches setting already republishes the rows of root that the lookup l
+// would find for a change to table. key is the key of root.
 func (r *Router) Touches(table, root string, key []string, l *source.Lookup) bool {
 	written, _ := r.Rule(table)
 	equals := l.Equals

@@ -23,7 +23,7 @@ type Router struct {
 	rules    []*rule
 	needs    atomic.Pointer[needs] // of the stores; nil before SetNeeds
 
-	// described holds the definitions of the tables that are involved in touches.
+	// described holds the definitions of the tables on either side of a touches setting.
 	described atomic.Pointer[map[string]source.Description]
 	// outdated is set if one of the described tables may have been altered.
 	outdated atomic.Bool

@@ -25,13 +25,14 @@ type Touch struct {
 	Changed []string
 }
 
-// MaxTouches limits the touches of a rule, and thereby the messages of one change.
+// MaxTouches limits the entries of a rule's touches setting, and thereby the messages of one
+// change.
 const MaxTouches = 15
 
 // reference matches a $column in Touch.Where.
 var reference = regexp.MustCompile(`\$[\pL_][\pL\pN_]*`)
 
-// sources returns the columns of the changed row that identify the touched rows.
+// sources returns the columns of the changed row that identify its related rows.
 func (t *Touch) sources() []string {
 	var names []string
 	for _, c := range t.Columns {
@@ -106,7 +107,8 @@ func quotedReference(where string) string {
 	return ""
 }
 
-// Touched returns the tables that a change to table touches, directly or indirectly.
+// Touched returns the tables whose rows a change to table republishes through the touches setting,
+// directly or indirectly.
 func (r *Router) Touched(table string) []string {
 	var all []string
 	for next := []string{table}; len(next) > 0; next = next[1:] {
@@ -166,26 +168,27 @@ func (r *Router) Conditions(table string) []string {
 	return all
 }
 
-// Unpublished reports whether the table is captured only for the rows that it touches.
+// Unpublished reports whether the table has no messages of its own, and is captured only to
+// republish related rows of other tables.
 func (r *Router) Unpublished(table string) bool {
 	rule := r.find(table)
 	return rule != nil && rule.Unpublished
 }
 
-// HasTouches reports whether a rule has touches.
+// HasTouches reports whether any rule has a touches setting.
 func (r *Router) HasTouches() bool {
 	return slices.ContainsFunc(r.rules, func(rule *rule) bool { return len(rule.Touches) > 0 })
 }
 
-// isTouched reports whether a rule touches the table.
+// isTouched reports whether the touches setting of any rule names the table.
 func (r *Router) isTouched(table string) bool {
 	return slices.ContainsFunc(r.rules, func(rule *rule) bool {
 		return slices.ContainsFunc(rule.Touches, func(t Touch) bool { return t.Table == table })
 	})
 }
 
-// Rereads reports whether unchanged rows of a table are republished, because of a refresh or of
-// touches.
+// Rereads reports whether unchanged rows of a table are republished, because of a refresh or
+// touches setting.
 func (r *Router) Rereads(table string) bool { return r.Refresh(table) > 0 || r.isTouched(table) }
 
 // Related returns the tables that are involved in touches: all touched tables, the touching tables

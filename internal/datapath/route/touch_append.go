@@ -30,7 +30,7 @@ type touch struct {
 	row    []source.Value
 }
 
-// cell is a column of a touched row.
+// cell says where one column of a related row gets its value.
 type cell struct {
 	column int         // of the changed row
 	kind   source.Kind // the kind for an integer; 0: keep the value's kind
@@ -45,7 +45,7 @@ func (r *Router) Describe(tables map[string]source.Description) { r.described.St
 // during the query.
 func (r *Router) Outdated() bool { return r.outdated.Swap(false) }
 
-// AppendTouched appends only the messages of the rows that a change touches.
+// AppendTouched appends only the messages of the changed row's related rows (see Touch).
 func (r *Router) AppendTouched(dst []kafkasync.Message, buf *Buffer, c *source.Change) ([]kafkasync.Message, error) {
 	p, err := buf.plan(r, c.Table)
 	if err != nil {
@@ -141,7 +141,7 @@ func (t *touch) append(dst []kafkasync.Message, buf *Buffer, c *source.Change, r
 	return dst, nil
 }
 
-// addQuery adds a TouchQuery for the rows that a row touches, unless no row can match.
+// addQuery adds a TouchQuery for the rows related to row, unless no row can match.
 func (t *touch) addQuery(buf *Buffer, row, rest []source.Value, through bool) {
 	if where, possible := t.where.render(row, rest); possible {
 		buf.TouchQueries.Add(TouchQuery{Table: t.table, Where: where, Through: through})

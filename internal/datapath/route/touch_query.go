@@ -17,13 +17,13 @@ const (
 	maxConditionBytes = 24 << 10
 )
 
-// TouchQuery is a query for rows that a change touches and that only the database can identify. It
-// is unrelated to source.Lookup, the reverse join of a store.
+// TouchQuery is a query for related rows (see Touch) that only the database can identify. It is
+// unrelated to source.Lookup, the reverse join of a store.
 type TouchQuery struct {
 	Table string
 	Where string // a condition in the database's SQL; "": all rows
-	// Through is set if the selected rows already have their messages, and only the messages of the
-	// rows that they touch in turn are missing.
+	// Through is set if the selected rows already have their messages, and only the messages of
+	// their own related rows are missing.
 	Through bool
 }
 

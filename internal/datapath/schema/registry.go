@@ -29,10 +29,10 @@ type Registry struct {
 	// Held during registry requests, so that the change stream and a backfill do not both create
 	// the next version.
 	mu    sync.Mutex
-	known map[string]*choice // by subject and the schema from Of
+	known map[string]*choice // by subject and the schema from FromPayload
 
-	// A *kafkasync.Fault by table. Not guarded by mu, because the status must not wait for the
-	// registry.
+	// rejections holds a *kafkasync.Fault for each table. It is not guarded by mu, because the
+	// status must not wait for the registry.
 	rejections sync.Map
 }
 

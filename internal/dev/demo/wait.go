@@ -52,7 +52,7 @@ func until(ctx context.Context, ask func() (done bool, progress int)) (bool, err
 	return untilWithin(ctx, stallTimeout, 2*time.Millisecond, ask)
 }
 
-// untilWithin is until with a custom timeout and poll interval.
+// untilWithin is pollUntil with a custom timeout and poll interval.
 func untilWithin(ctx context.Context, timeout, every time.Duration, ask func() (done bool, progress int)) (bool, error) {
 	tick := time.NewTicker(every)
 	defer tick.Stop()

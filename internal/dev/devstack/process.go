@@ -94,7 +94,7 @@ func (p *Process) ready(ctx context.Context, ask func(context.Context) bool) err
 	return p.readyWithin(ctx, startTimeout, ask)
 }
 
-// readyWithin is like ready, for a server that needs longer.
+// readyWithin is like awaitReady, for a server that needs longer.
 func (p *Process) readyWithin(ctx context.Context, limit time.Duration, ask func(context.Context) bool) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("no answer for %s", limit))
 	defer cancel()

@@ -69,7 +69,7 @@ type Assignment[P any] struct {
 	leaving *pendingRevoke[P]
 
 	nextCommit time.Time // when the next commit is due
-	settled    bool      // Commit found nothing to do, so Turn need not wake at nextCommit
+	settled    bool      // nothing to commit, so polling need not wake at nextCommit
 	sentAt     time.Time // when the last commit was sent
 	all        bool      // the next commit includes unchanged offsets
 

@@ -22,8 +22,8 @@ func Note(id string, numbers ...int64) string {
 	return strings.Join(words, " ")
 }
 
-// ParseNote parses metadata that Note formatted with the same count of numbers. It returns false
-// for anything else, such as the metadata of other tools that commit offsets for the group.
+// ParseNote parses metadata that FormatMetadata wrote with the same count of numbers. It returns
+// false for anything else, such as the metadata of other tools that commit offsets for the group.
 func ParseNote(text string, numbers ...*int64) (id string, ok bool) {
 	words := strings.Fields(text)
 	if len(words) != 2+len(numbers) || words[0] != metadataVersion {

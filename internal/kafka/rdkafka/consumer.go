@@ -35,7 +35,7 @@ type Consumer struct {
 	commitErr error // the first error among the answered ones
 }
 
-// Place is a position: a partition, an offset, and the metadata committed with it.
+// Place is a partition, an offset, and the metadata committed with the offset.
 type Place struct {
 	Topic     string
 	Partition int32
@@ -87,8 +87,8 @@ func NewConsumer(properties map[string]string) (*Consumer, error) {
 	return c, nil
 }
 
-// Close leaves the group and frees the memory, within the limit of Release. All partitions must
-// have been closed.
+// Close leaves the group and frees the memory, within the time limit of CloseWithTimeout. All
+// partitions must have been closed.
 func (c *Consumer) Close() {
 	c.shutDown()
 	c.arrivals.setDeadline(time.Now()) // ends the goroutine of WakeOnRecords

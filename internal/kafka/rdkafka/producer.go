@@ -53,8 +53,8 @@ func NewProducer(properties map[string]string) (*Producer, error) {
 	return p, nil
 }
 
-// Close discards unacknowledged records and frees the producer, within the time limit of Release.
-// No other call may run concurrently or afterwards.
+// Close discards unacknowledged records and frees the producer, within the time limit of
+// CloseWithTimeout. No other call may run concurrently or afterwards.
 func (p *Producer) Close() {
 	p.shutDown()
 	Release(func() {

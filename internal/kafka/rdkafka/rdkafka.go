@@ -80,7 +80,7 @@ func (c *client) addBrokers() {
 func start(kind C.rd_kafka_type_t, properties map[string]string, events C.int) (*C.rd_kafka_t, error) {
 	conf := C.rd_kafka_conf_new()
 	names := slices.Sorted(maps.Keys(properties))
-	// set first, because plugins define properties of their own.
+	// Set this property first, because plugins define properties of their own.
 	const plugins = "plugin.library.paths"
 	if at, ok := slices.BinarySearch(names, plugins); ok {
 		names = slices.Insert(slices.Delete(names, at, at+1), 0, plugins)

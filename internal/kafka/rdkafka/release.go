@@ -2,12 +2,12 @@ package rdkafka
 
 import "time"
 
-// Patience is how long a synchronous Commit, and Release, wait for a broker. A shutdown makes
-// several such calls in a row, and must finish before the service manager kills the process.
+// Patience is how long a synchronous Commit, and CloseWithTimeout, wait for a broker. A shutdown
+// makes several such calls in a row, and must finish before the service manager kills the process.
 const Patience = 3 * time.Second
 
 // Release calls free, which destroys librdkafka objects and may block indefinitely on an
-// unreachable broker or DNS server. Release returns after Patience at the latest, and leaves free
+// unreachable broker or DNS server. It returns after Patience at the latest, and leaves free
 // running in its goroutine.
 func Release(free func()) {
 	freed := make(chan struct{})

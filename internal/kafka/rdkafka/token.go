@@ -173,7 +173,7 @@ func NewAdmin(clientID string, brokers []string, properties map[string]string, t
 	return &Admin{AdminClient: admin, stopTokens: RenewTokens(admin, token)}, nil
 }
 
-// Close frees the client. It may wait for an unreachable broker: see Release.
+// Close frees the client. It may wait for an unreachable broker: see CloseWithTimeout.
 func (a *Admin) Close() {
 	a.stopTokens()
 	a.AdminClient.Close()

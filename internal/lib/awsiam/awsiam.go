@@ -126,7 +126,7 @@ func (s *Signer) credentials(ctx context.Context) (current aws.Credentials, err 
 			return current, nil
 		}
 	}
-	// the next call resolves the chain again: a credentials file may have been written meanwhile
+	// The next call resolves the chain again: a credentials file may have been written meanwhile.
 	if ctx.Err() == nil {
 		s.mu.Lock()
 		s.provider = nil

@@ -36,8 +36,8 @@ type Repository struct {
 	mu      sync.Mutex
 	decoded map[uint64]backfill.Backfill // cache of decoded backfills, by ID
 	last    []backfill.Backfill          // the last result of Decode
-	// touchesChecked is when the other nodes were last asked whether they support touches, and none
-	// said no.
+	// touchesChecked is when the other nodes were last asked whether they support the touches
+	// setting, and none said no.
 	touchesChecked time.Time
 	// allSupportTouches is set once all nodes have said yes. They are not asked again, because a
 	// completed upgrade is not undone.
@@ -45,8 +45,8 @@ type Repository struct {
 }
 
 const (
-	// touchesSince is the first feature level that supports touches. An older node can read a
-	// backfill of touched rows, but would drop the rows if it became the leader.
+	// touchesSince is the first feature level that supports the touches setting. An older node can
+	// read a backfill of related rows, but would drop the rows if it became the leader.
 	touchesSince = raftstate.PausesSince
 	// recheckInterval is the interval for asking the other nodes whether they support touches.
 	recheckInterval = time.Minute

@@ -103,7 +103,7 @@ func limit(t testing.TB) {
 	t.Cleanup(func() { timer.Stop() })
 }
 
-// nearLimit reports whether limit will end the process within a minute.
+// nearLimit reports whether panicIfTestHangs will end the process within a minute.
 func nearLimit(t testing.TB) bool {
 	end, has := limited.Load(t)
 	return has && time.Until(end.(time.Time)) < time.Minute
