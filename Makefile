@@ -96,7 +96,7 @@ page: ## The status page in Chromium, which has to be installed (apt-get install
 
 versions: ## The tests of the Postgres source on each version from 14 to 18, and those of stores on Elasticsearch 7.17, 8.15 and 9.1
 	@# 14 has no publication with row filters, column lists or whole schemas.
-	DEVTEST_POSTGRES=14 go test -count=1 ./source/postgres -skip 'TestFindPublication_ReadsFiltersAndColumnLists|TestCoverage_TableInPublishedSchemaJoins|/a_column_list|/a_row_filter|/a_publication_with_a_filter|/its_schema_is_published'
+	DEVTEST_POSTGRES=14 go test -count=1 ./source/postgres -skip 'TestFindPublication_ReadsFiltersAndColumnLists|TestCoverage_CapturesNewTableInPublishedSchema|/a_column_list|/a_row_filter|/a_publication_with_a_filter|/its_schema_is_published'
 	for v in 15 16; do DEVTEST_POSTGRES=$$v go test -count=1 ./source/postgres; done
 	@# On 17 and later, a physical slot with our slot's name is also taken for a standby's slot.
 	for v in 17 18; do DEVTEST_POSTGRES=$$v go test -count=1 ./source/postgres -skip '/a_physical_slot'; done

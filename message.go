@@ -168,7 +168,7 @@ func (m *Message) setNumber(key string, value []byte) error {
 	case "xid":
 		maxValue = math.MaxUint32
 	}
-	n, ok := digits(value)
+	n, ok := parseDigits(value)
 	if !ok || n > maxValue {
 		return fmt.Errorf("header %s has the invalid value %q: expected a whole number from 0 to %d", key, value, maxValue)
 	}
@@ -189,8 +189,8 @@ func (m *Message) setNumber(key string, value []byte) error {
 	return nil
 }
 
-// digits parses a whole number of at most 18 digits, which cannot overflow.
-func digits(text []byte) (n int64, ok bool) {
+// parseDigits parses a whole number of at most 18 digits, which cannot overflow.
+func parseDigits(text []byte) (n int64, ok bool) {
 	if len(text) == 0 || len(text) > 18 {
 		return 0, false
 	}

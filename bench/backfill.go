@@ -20,7 +20,7 @@ const defaultBackfillRate = 20000
 func (b *bench) compareBackfills(ctx context.Context, round int, r *result) error {
 	name := fmt.Sprintf("all %d rows that exist", b.o.rows)
 	// Otherwise the node would first read what was written while other programs were measured.
-	if err := b.prepare(ctx); err != nil {
+	if err := b.skipReadersToLogEnd(ctx); err != nil {
 		return err
 	}
 	measure := func(reader, workload string, read func(context.Context) (sample, error)) error {
@@ -39,14 +39,14 @@ func (b *bench) compareBackfills(ctx context.Context, round int, r *result) erro
 	if err != nil {
 		return err
 	}
-	if err := measure(backfill, name, b.backfill); err != nil || b.o.latency == 0 {
+	if err := measure(backfill, name, b.measureBackfill); err != nil || b.o.latency == 0 {
 		return err
 	}
 	for _, beside := range []struct {
 		rate   int
 		rounds *[]latency
 	}{{defaultBackfillRate, &r.beside}, {0, &r.unlimited}} {
-		l, err := b.measureLatency(ctx, b.startOurs, updateOneSQL, func(ctx context.Context, node process) error { return b.keepFilling(ctx, node, beside.rate) })
+		l, err := b.measureLatency(ctx, b.startKafkasync, updateOneSQL, func(ctx context.Context, node process) error { return b.repeatBackfills(ctx, node, beside.rate) })
 		if err != nil {
 			return fmt.Errorf("the latency beside backfills: %w", err)
 		}
@@ -57,7 +57,7 @@ func (b *bench) compareBackfills(ctx context.Context, round int, r *result) erro
 }
 
 func (b *bench) readIDs(ctx context.Context) (s sample, err error) {
-	before, err := usageOf(os.Getpid(), 0)
+	before, err := readCPUUsage(os.Getpid(), 0)
 	if err != nil {
 		return s, err
 	}
@@ -66,23 +66,23 @@ func (b *bench) readIDs(ctx context.Context) (s sample, err error) {
 		return s, fmt.Errorf("reading the ids: %w", err)
 	}
 	s.rows, s.took = b.o.rows, time.Since(began)
-	after, err := usageOf(os.Getpid(), 0)
-	s.spent(before, after)
+	after, err := readCPUUsage(os.Getpid(), 0)
+	s.setCPUTimes(before, after)
 	return s, err
 }
 
-// backfill makes a node publish the whole table, and measures from the first row to the sweep after
-// the last one.
-func (b *bench) backfill(ctx context.Context) (s sample, err error) {
+// measureBackfill makes a node publish the whole table, and measures from the first row to the
+// sweep after the last one.
+func (b *bench) measureBackfill(ctx context.Context) (s sample, err error) {
 	run, err := b.start(ctx, b.program)
 	if err != nil {
 		return s, err
 	}
 	defer func() { err = errors.Join(err, run.stop()) }()
-	if _, err := b.awaitReader(ctx, databaseName, run.alive); err != nil {
+	if _, err := b.awaitReader(ctx, databaseName, run.checkAlive); err != nil {
 		return s, err
 	}
-	before, err := usageOf(run.PID(), 0)
+	before, err := readCPUUsage(run.PID(), 0)
 	if err != nil {
 		return s, err
 	}
@@ -90,7 +90,7 @@ func (b *bench) backfill(ctx context.Context) (s sample, err error) {
 	if err != nil {
 		return s, err
 	}
-	after, err := usageOf(run.PID(), 0)
+	after, err := readCPUUsage(run.PID(), 0)
 	if err != nil {
 		return s, err
 	}
@@ -98,13 +98,13 @@ func (b *bench) backfill(ctx context.Context) (s sample, err error) {
 		return s, fmt.Errorf("%d rows were published, want %d", done.Rows, b.o.rows)
 	}
 	s.rows, s.took = b.o.rows, done.Ended.Sub(*done.Began)
-	s.spent(before, after)
+	s.setCPUTimes(before, after)
 	s.peak, err = peakMemory(run.PID())
 	return s, err
 }
 
-// keepFilling runs one backfill after the other until ctx ends.
-func (b *bench) keepFilling(ctx context.Context, node process, rate int) error {
+// repeatBackfills runs one backfill after the other until ctx ends.
+func (b *bench) repeatBackfills(ctx context.Context, node process, rate int) error {
 	for ctx.Err() == nil {
 		if _, err := b.publishTable(ctx, node, rate); err != nil && ctx.Err() == nil {
 			return err
@@ -118,22 +118,22 @@ func (b *bench) keepFilling(ctx context.Context, node process, rate int) error {
 func (b *bench) publishTable(ctx context.Context, node process, rate int) (done api.Backfill, err error) {
 	var started api.Result
 	// retries until the node knows the table
-	err = every(ctx, 100*time.Millisecond, func() (bool, error) {
+	err = pollEvery(ctx, 100*time.Millisecond, func() (bool, error) {
 		code, err := b.program.call(ctx, http.MethodPost, "/api/backfills", api.StartBackfill{Pipeline: databaseName, Table: b.db.names().table, Rate: rate}, &started)
-		return code == http.StatusOK, errors.Join(node.alive(), err)
+		return code == http.StatusOK, errors.Join(node.checkAlive(), err)
 	})
 	if err != nil || len(started.Backfills) != 1 {
 		return done, fmt.Errorf("starting a backfill: got %+v, want one: %w", started, err)
 	}
 	id := started.Backfills[0].ID
-	err = every(ctx, 100*time.Millisecond, func() (bool, error) {
+	err = pollEvery(ctx, 100*time.Millisecond, func() (bool, error) {
 		var all []api.Backfill
 		if _, err := b.program.call(ctx, http.MethodGet, "/api/backfills", nil, &all); err != nil {
-			return false, errors.Join(node.alive(), err)
+			return false, errors.Join(node.checkAlive(), err)
 		}
 		for _, done = range all {
 			if done.ID == id {
-				return done.State == "done", node.alive()
+				return done.State == "done", node.checkAlive()
 			}
 		}
 		return false, fmt.Errorf("backfill %d is gone", id)

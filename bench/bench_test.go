@@ -181,7 +181,7 @@ func TestParse_RejectsInconsistentFlags(t *testing.T) {
 // was published.
 func TestBench_RunsEndToEnd(t *testing.T) {
 	tier.Set(t, tier.Soak)
-	devtest.Need(t, devstack.ComponentPostgres, devstack.ComponentKafka)
+	devtest.InstallComponents(t, devstack.ComponentPostgres, devstack.ComponentKafka)
 	binary := filepath.Join(t.TempDir(), "kafkasync")
 	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", binary, "github.com/kafkasync/kafkasync/cmd/kafkasync").CombinedOutput(); err != nil {
 		t.Fatalf("building kafkasync: %v\n%s", err, out)

@@ -15,30 +15,32 @@ type database interface {
 	session
 
 	names() names
-	// about returns the version, with the settings that differ from the defaults, and the average
-	// size of a row in bytes.
-	about(ctx context.Context) (version string, width float64, err error)
-	source() string   // the source's text in kafkasync's config file
-	debezium() string // the source's properties in Debezium's config
+	// versionAndRowSize returns the version, with the settings that differ from the defaults, and
+	// the average size of a row in bytes.
+	versionAndRowSize(ctx context.Context) (version string, width float64, err error)
+	sourceConfig() string   // the source's text in kafkasync's config file
+	debeziumConfig() string // the source's properties in Debezium's config
 	create(ctx context.Context, rows int) error
 	connect(ctx context.Context) (session, error)
 
-	tidy(ctx context.Context) error
-	// mark updates one row, which makes all earlier transactions available to readers of the log.
-	mark(ctx context.Context) error
+	runMaintenance(ctx context.Context) error
+	// writeMarkerRow updates one row, which makes all earlier transactions available to readers of
+	// the log.
+	writeMarkerRow(ctx context.Context) error
 	logEnd(ctx context.Context) (logPosition, error)
 	parsePosition(position string) (logPosition, error) // "" is the beginning of the log
 
-	// reader returns the ID of the server process or thread that streams the log to a pipeline, or
-	// 0 if there is none yet.
-	reader(ctx context.Context, pipeline string) (tid int, err error)
+	// senderThreadID returns the ID of the server process or thread that streams the log to a
+	// pipeline, or 0 if there is none yet.
+	senderThreadID(ctx context.Context, pipeline string) (tid int, err error)
 	// endReaders returns once the server no longer streams to any stopped node.
 	endReaders(ctx context.Context) error
-	// passed reports whether the next node would start decoding after target, given that the
+	// resumesAfter reports whether the next node would start decoding after target, given that the
 	// checkpoint has reached target.
-	passed(ctx context.Context, target logPosition) (bool, error)
-	// cut discards the existing log: no baseline reader gets it, and the server may remove it.
-	cut(ctx context.Context) error
+	resumesAfter(ctx context.Context, target logPosition) (bool, error)
+	// discardOldLog discards the existing log: no baseline reader gets it, and the server may
+	// remove it.
+	discardOldLog(ctx context.Context) error
 	// readIDs reads the id of every row of the table in one statement, and discards it.
 	readIDs(ctx context.Context) error
 	// removePipeline removes a pipeline's objects from the server.

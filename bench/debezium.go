@@ -51,7 +51,7 @@ producer.override.batch.size=1000000
 producer.override.linger.ms=5
 `
 
-func (p *postgres) debezium() string {
+func (p *postgres) debeziumConfig() string {
 	host, port, _ := net.SplitHostPort(p.server.Addr())
 	return fmt.Sprintf(`
 connector.class=io.debezium.connector.postgresql.PostgresConnector
@@ -66,7 +66,7 @@ publication.autocreate.mode=filtered
 `, host, port, databaseName, slotOf(peerDebezium))
 }
 
-func (m *mysql) debezium() string {
+func (m *mysql) debeziumConfig() string {
 	host, port, _ := net.SplitHostPort(m.server.Addr())
 	return fmt.Sprintf(`
 connector.class=io.debezium.connector.mysql.MySqlConnector
@@ -79,9 +79,9 @@ schema.history.internal.file.filename=history
 `, host, port)
 }
 
-// debezium returns Debezium in a standalone Kafka Connect, with its defaults or with settings for
-// this workload. Its messages are JSON without schemas.
-func (b *bench) debezium(tuned bool) publisher {
+// debeziumPublisher returns Debezium in a standalone Kafka Connect, with its defaults or with
+// settings for this workload. Its messages are JSON without schemas.
+func (b *bench) debeziumPublisher(tuned bool) publisher {
 	name, heap := "Debezium "+devstack.DebeziumVersion, "2g" // as in connect-standalone.sh
 	if tuned {
 		name, heap = name+", tuned", "1g"
@@ -90,7 +90,7 @@ func (b *bench) debezium(tuned bool) publisher {
 }
 
 func (b *bench) startDebezium(ctx context.Context, heap string, tuned bool) (*publishing, error) {
-	if err := errors.Join(b.db.tidy(ctx), b.db.endReaders(ctx)); err != nil {
+	if err := errors.Join(b.db.runMaintenance(ctx), b.db.endReaders(ctx)); err != nil {
 		return nil, err
 	}
 	table := b.db.names().table
@@ -124,7 +124,7 @@ func (b *bench) debeziumCommand(ctx context.Context, heap, table string, tuned b
 	if err != nil {
 		return nil, err
 	}
-	connector := fmt.Sprintf(debeziumConnector, table) + b.db.debezium()
+	connector := fmt.Sprintf(debeziumConnector, table) + b.db.debeziumConfig()
 	if tuned {
 		connector += fmt.Sprintf(debeziumTuned, table)
 	}
@@ -149,29 +149,29 @@ func (b *bench) debeziumCommand(ctx context.Context, heap, table string, tuned b
 // warmDebezium returns once Debezium has published some changes and waits for more.
 func (b *bench) warmDebezium(ctx context.Context, p *publishing) error {
 	began := time.Now()
-	if _, err := b.awaitReader(ctx, p.pipeline, p.alive); err != nil {
+	if _, err := b.awaitReader(ctx, p.pipeline, p.checkAlive); err != nil {
 		return err
 	}
-	before, err := b.published(ctx, p.topic)
+	before, err := b.countTopicRecords(ctx, p.topic)
 	if err != nil {
 		return err
 	}
 	last := before
 	// until a change arrives, and no more follow for a second
-	err = every(ctx, time.Second, func() (bool, error) {
-		now, err := b.published(ctx, p.topic)
+	err = pollEvery(ctx, time.Second, func() (bool, error) {
+		now, err := b.countTopicRecords(ctx, p.topic)
 		if err == nil && now == before {
-			err = b.db.mark(ctx)
+			err = b.db.writeMarkerRow(ctx)
 		}
 		still := now > before && now == last
 		last = now
-		return still, errors.Join(err, p.alive())
+		return still, errors.Join(err, p.checkAlive())
 	})
 	if err != nil {
 		return fmt.Errorf("waiting for the first message of Debezium: %w", err)
 	}
 	b.progressf("Debezium was ready after %.1f s", time.Since(began).Seconds())
 	n := min(b.o.rows, debeziumWarmUp)
-	_, err = b.follow(ctx, p, n, updateSQL(fmt.Sprintf("WHERE id <= %d", n)))
+	_, err = b.measureCommitToKafka(ctx, p, n, updateSQL(fmt.Sprintf("WHERE id <= %d", n)))
 	return err
 }

@@ -34,8 +34,8 @@ func (b *bench) createTopic(ctx context.Context, topic string) error {
 	ctx, cancel := context.WithTimeout(ctx, stallTimeout)
 	defer cancel()
 	var last error
-	err = every(ctx, 50*time.Millisecond, func() (bool, error) {
-		_, last = b.published(ctx, topic) // fails while a partition has no leader
+	err = pollEvery(ctx, 50*time.Millisecond, func() (bool, error) {
+		_, last = b.countTopicRecords(ctx, topic) // fails while a partition has no leader
 		return last == nil, nil
 	})
 	if err != nil {
@@ -44,9 +44,9 @@ func (b *bench) createTopic(ctx context.Context, topic string) error {
 	return nil
 }
 
-// published returns how many records a topic has. It avoids librdkafka: once asked about partitions
-// that had no leader yet, librdkafka still reported them as leaderless a minute later.
-func (b *bench) published(ctx context.Context, topic string) (sum int64, err error) {
+// countTopicRecords returns how many records a topic has. It avoids librdkafka: once asked about
+// partitions that had no leader yet, librdkafka still reported them as leaderless a minute later.
+func (b *bench) countTopicRecords(ctx context.Context, topic string) (sum int64, err error) {
 	asked := kmsg.NewListOffsetsRequestTopic()
 	asked.Topic = topic
 	for p := range int32(partitions) {

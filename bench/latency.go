@@ -50,7 +50,7 @@ type timestamps struct {
 func (b *bench) measureLatency(
 	ctx context.Context, start func(context.Context) (*publishing, error), change func(id int64) string, beside func(context.Context, process) error,
 ) (l latency, err error) {
-	n := b.o.updates()
+	n := b.o.latencyUpdateCount()
 	t := &timestamps{committed: make([]atomic.Int64, n+1), seen: make([]atomic.Int64, n+1)}
 	run, err := start(ctx)
 	if err != nil {
@@ -74,7 +74,7 @@ func (b *bench) measureLatency(
 		return l, err
 	}
 	if beside != nil {
-		defer b.meanwhile(ctx, stop, run.process, beside)()
+		defer b.runInBackground(ctx, stop, run.process, beside)()
 	}
 	before, err := cpuTime(run.PID())
 	if err != nil {
@@ -97,9 +97,9 @@ func (b *bench) measureLatency(
 	return l, err
 }
 
-// touchedLatency measures the latency of the product messages that a change to a child table causes
-// (the touches setting).
-func (b *bench) touchedLatency(ctx context.Context, table string) (l latency, err error) {
+// measureParentRowLatency measures the latency of the product messages that a change to a child
+// table causes (the touches setting).
+func (b *bench) measureParentRowLatency(ctx context.Context, table string) (l latency, err error) {
 	if err := b.db.exec(ctx, "CREATE TABLE "+table+" (id BIGINT PRIMARY KEY, product_id BIGINT NOT NULL)"); err != nil {
 		return l, fmt.Errorf("creating a table: %w", err)
 	}
@@ -122,9 +122,9 @@ func (b *bench) touchedLatency(ctx context.Context, table string) (l latency, er
 	return l, errors.Join(err, b.db.removePipeline(ctx, table), b.db.exec(ctx, "DROP TABLE "+table))
 }
 
-// meanwhile runs work in a goroutine until end is called. An error from work aborts the
+// runInBackground runs work in a goroutine until end is called. An error from work aborts the
 // measurement.
-func (*bench) meanwhile(ctx context.Context, stop context.CancelCauseFunc, run process, work func(context.Context, process) error) (end func()) {
+func (*bench) runInBackground(ctx context.Context, stop context.CancelCauseFunc, run process, work func(context.Context, process) error) (end func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
 	go func() {
@@ -182,13 +182,13 @@ func (b *bench) consume(ctx context.Context, topic string, t *timestamps, warm c
 // warmUp changes the last row until the consumer gets a message about it, so that the measurement
 // begins with open connections.
 func (b *bench) warmUp(ctx context.Context, run process, warm <-chan struct{}) error {
-	return every(ctx, 100*time.Millisecond, func() (bool, error) {
+	return pollEvery(ctx, 100*time.Millisecond, func() (bool, error) {
 		select {
 		case <-warm:
 			return true, nil
 		default:
 		}
-		return false, errors.Join(run.alive(), b.db.exec(ctx, updateOneSQL(int64(b.o.rows))))
+		return false, errors.Join(run.checkAlive(), b.db.exec(ctx, updateOneSQL(int64(b.o.rows))))
 	})
 }
 
@@ -248,7 +248,7 @@ func (t *timestamps) await(ctx context.Context) error {
 	want := int64(len(t.seen) - 1)
 	ctx, cancel := context.WithTimeoutCause(ctx, 30*time.Second, errors.New("no more messages for 30 s"))
 	defer cancel()
-	err := every(ctx, 10*time.Millisecond, func() (bool, error) { return t.arrived.Load() >= want, nil })
+	err := pollEvery(ctx, 10*time.Millisecond, func() (bool, error) { return t.arrived.Load() >= want, nil })
 	if err != nil {
 		return fmt.Errorf("waiting for the last of %d messages, of which %d came: %w", want, t.arrived.Load(), err)
 	}

@@ -16,8 +16,9 @@ import (
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 )
 
-// describe returns the machine, the versions and the settings of the measurement, for the report.
-func (b *bench) describe(ctx context.Context) ([][2]string, error) {
+// describeEnvironment returns the machine, the versions and the settings of the measurement, for
+// the report.
+func (b *bench) describeEnvironment(ctx context.Context) ([][2]string, error) {
 	revision, err := b.version(ctx)
 	if err != nil {
 		return nil, err
@@ -27,15 +28,15 @@ func (b *bench) describe(ctx context.Context) ([][2]string, error) {
 		{"date", time.Now().UTC().Format("2006-01-02 15:04 MST")},
 		{"command", "`" + b.o.command + "`"},
 		{"kafkasync", revision},
-		{"machine", fmt.Sprintf("%s, %d cores for everything: servers, kafkasync, writers", field("/proc/cpuinfo", "model name"), runtime.NumCPU())},
-		{"memory", memory()},
-		{"kernel", kernel()},
+		{"machine", fmt.Sprintf("%s, %d cores for everything: servers, kafkasync, writers", readProcField("/proc/cpuinfo", "model name"), runtime.NumCPU())},
+		{"memory", totalMemory()},
+		{"kernel", kernelVersion()},
 		{"Kafka", b.kafka.Version() + ", one broker, 12 partitions, acks=all"},
 		{"Go, librdkafka", runtime.Version() + ", " + librdkafka},
 		{"rounds", fmt.Sprintf("%d, in each all that is compared on the same log or topic, in turns", b.o.rounds)},
 		{"load average before", loadAverage()},
 	}
-	version, width, err := b.db.about(ctx)
+	version, width, err := b.db.versionAndRowSize(ctx)
 	about = append(about, [2]string{b.db.names().server, version})
 	if len(b.o.parts()) > 0 {
 		about = append(about, [2]string{"rows", fmt.Sprintf("%d of %.0f bytes in 11 columns", b.o.rows, width)})
@@ -57,8 +58,8 @@ func (b *bench) version(ctx context.Context) (string, error) {
 	return "unknown", nil
 }
 
-// field returns the value of the first line "name : value" of a file in /proc.
-func field(path, name string) string {
+// readProcField returns the value of the first line "name : value" of a file in /proc.
+func readProcField(path, name string) string {
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return "unknown"
@@ -72,15 +73,15 @@ func field(path, name string) string {
 	return "unknown"
 }
 
-func memory() string {
+func totalMemory() string {
 	var kb int64
-	if _, err := fmt.Sscanf(field("/proc/meminfo", "MemTotal"), "%d", &kb); err != nil {
+	if _, err := fmt.Sscanf(readProcField("/proc/meminfo", "MemTotal"), "%d", &kb); err != nil {
 		return "unknown"
 	}
 	return fmt.Sprintf("%.0f GB", float64(kb)/1e6)
 }
 
-func kernel() string {
+func kernelVersion() string {
 	var u syscall.Utsname
 	if err := syscall.Uname(&u); err != nil {
 		return "unknown"
@@ -220,14 +221,14 @@ func senderTime(tid int) time.Duration {
 // sender, and of the whole machine.
 type usage struct{ all, librdkafka, sender, machine time.Duration }
 
-func (s *sample) spent(before, after usage) {
+func (s *sample) setCPUTimes(before, after usage) {
 	s.cpu, s.librdkafka, s.sender = after.all-before.all, after.librdkafka-before.librdkafka, max(0, after.sender-before.sender)
 	s.others = after.machine - before.machine - s.cpu - s.sender
 }
 
-// usageOf reads the CPU times. server is the ID of the WAL sender or binlog dump thread, or 0 for
-// none.
-func usageOf(pid, server int) (u usage, err error) {
+// readCPUUsage reads the CPU times. server is the ID of the WAL sender or binlog dump thread, or 0
+// for none.
+func readCPUUsage(pid, server int) (u usage, err error) {
 	if u.all, err = cpuTime(pid); err != nil {
 		return u, err
 	}
@@ -257,7 +258,7 @@ func (b *bench) awaitIdle(ctx context.Context) error {
 	}
 	began := time.Now()
 	last, at := time.Duration(-1), began
-	err := every(ctx, idleSpan, func() (bool, error) {
+	err := pollEvery(ctx, idleSpan, func() (bool, error) {
 		busy, err := machineTime()
 		now := time.Now()
 		still := last >= 0 && (busy-last).Seconds() < idleShare*now.Sub(at).Seconds()

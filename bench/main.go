@@ -101,29 +101,29 @@ func (o options) check() error {
 		return fmt.Errorf("-format is %q: want json, avro, protobuf or json_schema", o.format)
 	case o.products != 0 && o.products < minProducts:
 		return fmt.Errorf("-products is %d: want 0, or at least %d", o.products, minProducts)
-	case o.has(partBackground) && o.only != partBackground:
+	case o.measuresPart(partBackground) && o.only != partBackground:
 		return fmt.Errorf("-only is %s: want the part %s alone", o.only, partBackground)
-	case o.has(partEmbeddings) && o.only != partEmbeddings:
+	case o.measuresPart(partEmbeddings) && o.only != partEmbeddings:
 		return fmt.Errorf("-only is %s: want the part %s alone", o.only, partEmbeddings)
 	case o.peer != "" && o.peer != peerDebezium && o.peer != peerPGSync:
 		return fmt.Errorf("-peer is %q: want %s or %s", o.peer, peerDebezium, peerPGSync)
-	case o.peer == peerDebezium && !o.has(partCommit) && !o.has(partLatency):
+	case o.peer == peerDebezium && !o.measuresPart(partCommit) && !o.measuresPart(partLatency):
 		return fmt.Errorf("-peer is measured in the parts %s and %s: want one of them in -only", partCommit, partLatency)
-	case o.peer == peerPGSync && !o.has(partStores):
+	case o.peer == peerPGSync && !o.measuresPart(partStores):
 		return fmt.Errorf("-peer is measured in the part %s: want it in -only, on Postgres and with -products", partStores)
-	case o.only != "" && slices.ContainsFunc(strings.Split(o.only, ","), func(name string) bool { return !o.has(name) }):
+	case o.only != "" && slices.ContainsFunc(strings.Split(o.only, ","), func(name string) bool { return !o.measuresPart(name) }):
 		return fmt.Errorf("-only is %s: want of %s, and a source and sizes that leave none of them out", o.only, strings.Join(partNames(), ", "))
 	}
 	for _, p := range o.parts() {
-		if p.name == partReaders && o.txs > o.rows || (p.name == partLatency || p.name == partBackfill) && o.updates() >= o.rows {
-			return fmt.Errorf("-txs (%d) and -rate times -latency (%d) take one row each: want more -rows than %d", o.txs, o.updates(), o.rows)
+		if p.name == partReaders && o.txs > o.rows || (p.name == partLatency || p.name == partBackfill) && o.latencyUpdateCount() >= o.rows {
+			return fmt.Errorf("-txs (%d) and -rate times -latency (%d) take one row each: want more -rows than %d", o.txs, o.latencyUpdateCount(), o.rows)
 		}
 	}
 	return nil
 }
 
-// updates returns how many rows are changed while the latency is measured.
-func (o options) updates() int { return int(float64(o.rate) * o.latency.Seconds()) }
+// latencyUpdateCount returns how many rows are changed while the latency is measured.
+func (o options) latencyUpdateCount() int { return int(float64(o.rate) * o.latency.Seconds()) }
 
 func run(ctx context.Context, o options, out, progress io.Writer) (err error) {
 	b, err := setUp(ctx, o, progress)

@@ -65,7 +65,7 @@ func (m *mysql) close(ctx context.Context) error {
 
 func (m *mysql) names() names { return m.labels }
 
-func (m *mysql) about(ctx context.Context) (version string, width float64, err error) {
+func (m *mysql) versionAndRowSize(ctx context.Context) (version string, width float64, err error) {
 	if err := m.exec(ctx, "ANALYZE TABLE products"); err != nil {
 		return "", 0, fmt.Errorf("measuring the table: %w", err)
 	}
@@ -78,7 +78,7 @@ func (m *mysql) about(ctx context.Context) (version string, width float64, err e
 	return rows[0][0] + ", row images and metadata FULL, GTIDs, sync_binlog 0, a buffer pool and a redo log that hold a round", width, err
 }
 
-func (m *mysql) source() string {
+func (m *mysql) sourceConfig() string {
 	return fmt.Sprintf("{%s: {url: %q}}", m.server.Flavour(), m.server.URL(""))
 }
 
@@ -171,15 +171,15 @@ func (s mysqlSession) close(context.Context) error {
 	return err
 }
 
-// tidy rotates the binlog.
-func (m *mysql) tidy(ctx context.Context) error {
+// runMaintenance rotates the binlog.
+func (m *mysql) runMaintenance(ctx context.Context) error {
 	if err := m.exec(ctx, "FLUSH BINARY LOGS"); err != nil {
 		return fmt.Errorf("beginning a file of the log: %w", err)
 	}
 	return nil
 }
 
-func (m *mysql) mark(ctx context.Context) error {
+func (m *mysql) writeMarkerRow(ctx context.Context) error {
 	if err := m.exec(ctx, updateOneSQL(1)); err != nil {
 		return fmt.Errorf("marking the end: %w", err)
 	}
@@ -187,7 +187,7 @@ func (m *mysql) mark(ctx context.Context) error {
 }
 
 func (m *mysql) logEnd(ctx context.Context) (logPosition, error) {
-	executed, err := m.server.Executed(ctx)
+	executed, err := m.server.ExecutedGTIDs(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -207,8 +207,9 @@ func (m *mysql) parsePosition(position string) (logPosition, error) {
 	return logPosition(n), nil
 }
 
-// reader returns the binlog dump thread. There is only one, because only one node runs at a time.
-func (m *mysql) reader(ctx context.Context, _ string) (tid int, err error) {
+// senderThreadID returns the binlog dump thread. There is only one, because only one node runs at a
+// time.
+func (m *mysql) senderThreadID(ctx context.Context, _ string) (tid int, err error) {
 	rows, err := m.server.Query(ctx, "", m.thread+"command LIKE 'Binlog Dump%'")
 	if err != nil || len(rows) == 0 {
 		return 0, err
@@ -219,7 +220,7 @@ func (m *mysql) reader(ctx context.Context, _ string) (tid int, err error) {
 // endReaders kills the binlog dump threads: the server notices a closed connection only when it
 // next sends an event.
 func (m *mysql) endReaders(ctx context.Context) error {
-	err := every(ctx, 20*time.Millisecond, func() (bool, error) {
+	err := pollEvery(ctx, 20*time.Millisecond, func() (bool, error) {
 		rows, err := m.server.Query(ctx, "", "SELECT id FROM information_schema.processlist WHERE command LIKE 'Binlog Dump%'")
 		for _, row := range rows {
 			err = errors.Join(err, m.exec(ctx, "KILL "+row[0]))
@@ -236,11 +237,11 @@ func (m *mysql) endReaders(ctx context.Context) error {
 	return nil
 }
 
-// passed always returns true, because a node starts reading exactly at its checkpoint.
-func (m *mysql) passed(context.Context, logPosition) (bool, error) { return true, nil }
+// resumesAfter always returns true, because a node starts reading exactly at its checkpoint.
+func (m *mysql) resumesAfter(context.Context, logPosition) (bool, error) { return true, nil }
 
-// cut purges the binlog files before the current one, which runMaintenance has started.
-func (m *mysql) cut(ctx context.Context) error {
+// discardOldLog purges the binlog files before the current one, which runMaintenance has started.
+func (m *mysql) discardOldLog(ctx context.Context) error {
 	if err := m.exec(ctx, "PURGE BINARY LOGS BEFORE now()"); err != nil {
 		return fmt.Errorf("removing files of the log: %w", err)
 	}

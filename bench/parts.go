@@ -43,35 +43,35 @@ func partNames() []string {
 func (o options) parts() []part {
 	var parts []part
 	for _, p := range allParts() {
-		if o.asks(p.name) && (p.name != partLatency || o.latency > 0) {
+		if o.selectsPart(p.name) && (p.name != partLatency || o.latency > 0) {
 			parts = append(parts, p)
 		}
 	}
 	return parts
 }
 
-func (o options) asks(name string) bool {
+func (o options) selectsPart(name string) bool {
 	return o.only == "" || slices.Contains(strings.Split(o.only, ","), name)
 }
 
-// has reports whether a part is measured.
-func (o options) has(name string) bool {
+// measuresPart reports whether a part is measured.
+func (o options) measuresPart(name string) bool {
 	if slices.Contains([]string{partStores, partTable, partEdits, partBackground, partEmbeddings, partMany, partRestarts}, name) {
-		return o.asks(name) && (name != partBackground && name != partEmbeddings || o.only != "") && o.products > 0 && o.source == "postgres"
+		return o.selectsPart(name) && (name != partBackground && name != partEmbeddings || o.only != "") && o.products > 0 && o.source == "postgres"
 	}
 	return slices.ContainsFunc(o.parts(), func(p part) bool { return p.name == name })
 }
 
-func (o options) hasStores() bool { return o.hasShop() || len(o.fleetParts()) > 0 }
+func (o options) hasStores() bool { return o.hasSingleStorePart() || len(o.manyStoresParts()) > 0 }
 
-// hasShop reports whether a part with a single store is measured.
-func (o options) hasShop() bool {
-	return o.has(partStores) || o.has(partEdits) || o.has(partBackground) || o.has(partEmbeddings)
+// hasSingleStorePart reports whether a part with a single store is measured.
+func (o options) hasSingleStorePart() bool {
+	return o.measuresPart(partStores) || o.measuresPart(partEdits) || o.measuresPart(partBackground) || o.measuresPart(partEmbeddings)
 }
 
 // compare measures all parts and returns the report.
 func (b *bench) compare(ctx context.Context) (string, error) {
-	about, err := b.describe(ctx)
+	about, err := b.describeEnvironment(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -82,7 +82,7 @@ func (b *bench) compare(ctx context.Context) (string, error) {
 		}
 	}
 	var table string
-	if b.o.has(partTable) {
+	if b.o.measuresPart(partTable) {
 		if table, err = b.compareTable(ctx); err != nil {
 			return "", err
 		}
@@ -103,7 +103,7 @@ func (b *bench) measureRounds(ctx context.Context, r *result) error {
 	if err := b.warmKafka(ctx); err != nil {
 		return err
 	}
-	if err := b.rehearse(ctx); err != nil {
+	if err := b.runWarmUpRound(ctx); err != nil {
 		return err
 	}
 	for round := 1; round <= b.o.rounds; round++ {
@@ -119,9 +119,9 @@ func (b *bench) measureRounds(ctx context.Context, r *result) error {
 	return nil
 }
 
-// rehearse runs the parts once as a warm-up. Streaming sends Kafka other requests than bulk
+// runWarmUpRound runs the parts once as a warm-up. Streaming sends Kafka other requests than bulk
 // producing does, and the JVM takes a core from everything else while it compiles their code.
-func (b *bench) rehearse(ctx context.Context) error {
+func (b *bench) runWarmUpRound(ctx context.Context) error {
 	for _, p := range b.o.parts() {
 		if p.name != partCommit {
 			// measured rounds start at 1
@@ -139,8 +139,8 @@ const commitToLast = "one UPDATE, from its COMMIT to the last message"
 // compareCommit measures what a user waits for after a bulk UPDATE that a running program follows:
 // from COMMIT to the last message.
 func (b *bench) compareCommit(ctx context.Context, round int, r *result) error {
-	return b.inTurns(round, func(p publisher) error {
-		s, err := b.followCommit(ctx, p)
+	return b.forEachPublisherRotated(round, func(p publisher) error {
+		s, err := b.measureBulkUpdate(ctx, p)
 		if err != nil {
 			return err
 		}
@@ -150,8 +150,8 @@ func (b *bench) compareCommit(ctx context.Context, round int, r *result) error {
 	})
 }
 
-// followCommit changes all rows while a program runs.
-func (b *bench) followCommit(ctx context.Context, p publisher) (s sample, err error) {
+// measureBulkUpdate changes all rows while a program runs.
+func (b *bench) measureBulkUpdate(ctx context.Context, p publisher) (s sample, err error) {
 	run, err := p.start(ctx)
 	if err != nil {
 		return s, err
@@ -160,17 +160,17 @@ func (b *bench) followCommit(ctx context.Context, p publisher) (s sample, err er
 	if err := b.awaitIdle(ctx); err != nil {
 		return s, err
 	}
-	return b.follow(ctx, run, b.o.rows, updateSQL(""))
+	return b.measureCommitToKafka(ctx, run, b.o.rows, updateSQL(""))
 }
 
 func (b *bench) addLatency(ctx context.Context, round int, r *result) error {
-	l, err := b.touchedLatency(ctx, fmt.Sprint("notes", round))
+	l, err := b.measureParentRowLatency(ctx, fmt.Sprint("notes", round))
 	if err != nil {
 		return fmt.Errorf("touched rows: %w", err)
 	}
 	b.progressf("round %d: latency: of touched rows: %s", round, l)
 	r.touched = append(r.touched, l)
-	return b.inTurns(round, func(p publisher) error {
+	return b.forEachPublisherRotated(round, func(p publisher) error {
 		l, err := b.measureLatency(ctx, p.start, updateOneSQL, nil)
 		if err != nil {
 			return err

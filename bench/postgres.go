@@ -55,7 +55,7 @@ func (p *postgres) names() names {
 	return names{server: "Postgres", table: "public.products", pos: "0/16B3748"}
 }
 
-func (p *postgres) about(ctx context.Context) (version string, width float64, err error) {
+func (p *postgres) versionAndRowSize(ctx context.Context) (version string, width float64, err error) {
 	err = p.conn.QueryRow(ctx, "SELECT current_setting('server_version'), avg(pg_column_size(p.*)) FROM (SELECT * FROM products LIMIT 1000) p").Scan(&version, &width)
 	if err != nil {
 		return "", 0, fmt.Errorf("asking Postgres what it is: %w", err)
@@ -63,7 +63,7 @@ func (p *postgres) about(ctx context.Context) (version string, width float64, er
 	return version + ", defaults, but no autovacuum and no checkpoints during a round", width, nil
 }
 
-func (p *postgres) source() string {
+func (p *postgres) sourceConfig() string {
 	return fmt.Sprintf("{postgres: {url: %q}}", p.server.URL(databaseName))
 }
 
@@ -130,7 +130,7 @@ func (s postgresSession) close(ctx context.Context) error {
 	return s.conn.Close(ctx)
 }
 
-func (p *postgres) tidy(ctx context.Context) error {
+func (p *postgres) runMaintenance(ctx context.Context) error {
 	if err := p.exec(ctx, "VACUUM ANALYZE products"); err != nil {
 		return fmt.Errorf("cleaning the table: %w", err)
 	}
@@ -152,8 +152,8 @@ func (p *postgres) logEnd(ctx context.Context) (logPosition, error) {
 	return parseLSN(text)
 }
 
-// mark commits synchronously, which also flushes all earlier commits.
-func (p *postgres) mark(ctx context.Context) error {
+// writeMarkerRow commits synchronously, which also flushes all earlier commits.
+func (p *postgres) writeMarkerRow(ctx context.Context) error {
 	if err := p.exec(ctx, "BEGIN; SET LOCAL synchronous_commit = on; "+updateOneSQL(1)+"; COMMIT"); err != nil {
 		return fmt.Errorf("marking the end: %w", err)
 	}
@@ -166,9 +166,10 @@ const recvlogicalSlot = "alone"
 // slotOf returns the name that kafkasync gives to the slot and to the publication of a pipeline.
 func slotOf(pipeline string) string { return "kafkasync_" + pipeline }
 
-// reader returns the walsender of a pipeline's slot, once the slot has a confirmed position. Before
-// that, the slot is still being created, and may begin after changes that are written now.
-func (p *postgres) reader(ctx context.Context, pipeline string) (tid int, err error) {
+// senderThreadID returns the walsender of a pipeline's slot, once the slot has a confirmed
+// position. Before that, the slot is still being created, and may begin after changes that are
+// written now.
+func (p *postgres) senderThreadID(ctx context.Context, pipeline string) (tid int, err error) {
 	return p.walsender(ctx, slotOf(pipeline))
 }
 
@@ -184,15 +185,15 @@ func (p *postgres) walsender(ctx context.Context, slot string) (pid int, err err
 // endReaders does nothing, because a walsender ends with its connection.
 func (p *postgres) endReaders(context.Context) error { return nil }
 
-// passed nudges the slot's restart_lsn forward, and reports whether it is past target. The
+// resumesAfter nudges the slot's restart_lsn forward, and reports whether it is past target. The
 // confirmed position is not enough, because decoding starts at restart_lsn, which may still precede
 // a large transaction that was just confirmed. A CHECKPOINT logs the running transactions, and
 // restart_lsn advances once the reader confirms a later position: that of the mark.
-func (p *postgres) passed(ctx context.Context, target logPosition) (past bool, err error) {
+func (p *postgres) resumesAfter(ctx context.Context, target logPosition) (past bool, err error) {
 	if err := p.checkpoint(ctx); err != nil {
 		return false, err
 	}
-	if err := p.mark(ctx); err != nil {
+	if err := p.writeMarkerRow(ctx); err != nil {
 		return false, err
 	}
 	slot := slotOf(databaseName)
@@ -204,8 +205,8 @@ func (p *postgres) passed(ctx context.Context, target logPosition) (past bool, e
 	return past, nil
 }
 
-// cut recreates the slot of pg_recvlogical at the end of the WAL.
-func (p *postgres) cut(ctx context.Context) error {
+// discardOldLog recreates the slot of pg_recvlogical at the end of the WAL.
+func (p *postgres) discardOldLog(ctx context.Context) error {
 	if err := p.dropSlot(ctx, recvlogicalSlot); err != nil {
 		return err
 	}
@@ -217,7 +218,7 @@ func (p *postgres) cut(ctx context.Context) error {
 
 // dropSlot drops a slot, if it exists, as soon as it is inactive.
 func (p *postgres) dropSlot(ctx context.Context, slot string) error {
-	err := every(ctx, 20*time.Millisecond, func() (bool, error) {
+	err := pollEvery(ctx, 20*time.Millisecond, func() (bool, error) {
 		var left int
 		_, err := p.conn.Exec(ctx, "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = $1 AND NOT active", slot)
 		if err == nil {
@@ -254,7 +255,7 @@ func (p *postgres) runRecvlogical(ctx context.Context, end logPosition) (s sampl
 	done := make(chan error, 1)
 	go func() { done <- cmd.Wait() }()
 	var server int
-	err = every(ctx, 2*time.Millisecond, func() (bool, error) {
+	err = pollEvery(ctx, 2*time.Millisecond, func() (bool, error) {
 		server, err = p.walsender(ctx, recvlogicalSlot)
 		return server != 0, err
 	})

@@ -58,7 +58,7 @@ func (b *bench) produce(ctx context.Context, into string) (s sample, err error) 
 		return s, err
 	}
 	defer free()
-	before, err := usageOf(os.Getpid(), 0)
+	before, err := readCPUUsage(os.Getpid(), 0)
 	if err != nil {
 		return s, err
 	}
@@ -67,8 +67,8 @@ func (b *bench) produce(ctx context.Context, into string) (s sample, err error) 
 		return s, fmt.Errorf("producing: %w", err)
 	}
 	s.rows, s.took = b.o.rows, time.Since(began)
-	after, err := usageOf(os.Getpid(), 0)
-	s.spent(before, after)
+	after, err := readCPUUsage(os.Getpid(), 0)
+	s.setCPUTimes(before, after)
 	return s, err
 }
 

@@ -72,7 +72,7 @@ func (b *bench) configure(ctx context.Context, pipeline, topic, notes string) (*
 	if b.registry != nil {
 		format, registry = ", format: "+b.o.format, fmt.Sprintf("registry: {url: %q}", b.registry.URL())
 	}
-	text := registry + fmt.Sprintf(configText, pipeline, filepath.Join(b.dir, pipeline+".data"), p.address, token, b.kafka.Brokers(), pipeline, b.db.source(), table, topic, noDelay, format)
+	text := registry + fmt.Sprintf(configText, pipeline, filepath.Join(b.dir, pipeline+".data"), p.address, token, b.kafka.Brokers(), pipeline, b.db.sourceConfig(), table, topic, noDelay, format)
 	if notes != "" {
 		text += fmt.Sprintf("      - {match: %q, publish: false, touches: [{%s: {id: product_id}}]}\n", notes, table)
 	}
@@ -94,8 +94,8 @@ func (b *bench) start(ctx context.Context, p *program) (process, error) {
 	return process{started}, err
 }
 
-// alive returns an error with the tail of the output if the process has exited.
-func (p process) alive() error {
+// checkAlive returns an error with the tail of the output if the process has exited.
+func (p process) checkAlive() error {
 	select {
 	case <-p.Ended():
 		return fmt.Errorf("process %d has ended by itself:\n%s", p.PID(), p.Tail(30))
@@ -115,9 +115,9 @@ func (p process) stop() error {
 	return nil
 }
 
-// reached asks the program for the position of its checkpoint. It returns an error if the pipeline
-// has stopped.
-func (p *program) reached(ctx context.Context) (logPosition, error) {
+// fetchCheckpoint asks the program for the position of its checkpoint. It returns an error if the
+// pipeline has stopped.
+func (p *program) fetchCheckpoint(ctx context.Context) (logPosition, error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	var status api.Status

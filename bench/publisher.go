@@ -24,15 +24,16 @@ type publishing struct {
 
 // publishers returns the programs that are compared, kafkasync first.
 func (b *bench) publishers() []publisher {
-	all := []publisher{{ours, b.startOurs}}
+	all := []publisher{{ours, b.startKafkasync}}
 	if b.o.peer == peerDebezium {
-		all = append(all, b.debezium(false), b.debezium(true))
+		all = append(all, b.debeziumPublisher(false), b.debeziumPublisher(true))
 	}
 	return all
 }
 
-// inTurns calls measure with each publisher, and rotates their order from round to round.
-func (b *bench) inTurns(round int, measure func(publisher) error) error {
+// forEachPublisherRotated calls measure with each publisher, and rotates their order from round to
+// round.
+func (b *bench) forEachPublisherRotated(round int, measure func(publisher) error) error {
 	all := b.publishers()
 	for i := range all {
 		p := all[(i+round)%len(all)]
@@ -43,9 +44,9 @@ func (b *bench) inTurns(round int, measure func(publisher) error) error {
 	return nil
 }
 
-// startOurs starts a node and waits until it has caught up.
-func (b *bench) startOurs(ctx context.Context) (*publishing, error) {
-	if err := b.prepare(ctx); err != nil {
+// startKafkasync starts a node and waits until it has caught up.
+func (b *bench) startKafkasync(ctx context.Context) (*publishing, error) {
+	if err := b.skipReadersToLogEnd(ctx); err != nil {
 		return nil, fmt.Errorf("preparing: %w", err)
 	}
 	run, err := b.start(ctx, b.program)
@@ -54,7 +55,7 @@ func (b *bench) startOurs(ctx context.Context) (*publishing, error) {
 	}
 	target, err := b.db.logEnd(ctx)
 	if err == nil {
-		err = b.advance(ctx, run, target)
+		err = b.awaitResumeAfter(ctx, run, target)
 	}
 	if err != nil {
 		return nil, errors.Join(err, run.stop())
@@ -62,11 +63,12 @@ func (b *bench) startOurs(ctx context.Context) (*publishing, error) {
 	return &publishing{run, databaseName, topic, func(context.Context) error { return run.stop() }}, nil
 }
 
-// follow runs a statement while a program streams, and measures from the acknowledgment of the
-// COMMIT until Kafka has a message for each row. The program's CPU time counts from the start of
-// the statement, because kafkasync reads a large transaction while it is being written.
-func (b *bench) follow(ctx context.Context, p *publishing, rows int, change string) (s sample, err error) {
-	server, err := b.db.reader(ctx, p.pipeline)
+// measureCommitToKafka runs a statement while a program streams, and measures from the
+// acknowledgment of the COMMIT until Kafka has a message for each row. The program's CPU time
+// counts from the start of the statement, because kafkasync reads a large transaction while it is
+// being written.
+func (b *bench) measureCommitToKafka(ctx context.Context, p *publishing, rows int, change string) (s sample, err error) {
+	server, err := b.db.senderThreadID(ctx, p.pipeline)
 	if err != nil {
 		return s, err
 	}
@@ -76,11 +78,11 @@ func (b *bench) follow(ctx context.Context, p *publishing, rows int, change stri
 		return s, err
 	}
 	defer func() { err = errors.Join(err, writer.close(ctx)) }()
-	start, err := b.published(ctx, p.topic)
+	start, err := b.countTopicRecords(ctx, p.topic)
 	if err != nil {
 		return s, err
 	}
-	before, err := usageOf(p.PID(), server)
+	before, err := readCPUUsage(p.PID(), server)
 	if err != nil {
 		return s, err
 	}
@@ -89,7 +91,7 @@ func (b *bench) follow(ctx context.Context, p *publishing, rows int, change stri
 		return s, fmt.Errorf("writing: %w", err)
 	}
 	committed := time.Now()
-	halfway, err := usageOf(p.PID(), server)
+	halfway, err := readCPUUsage(p.PID(), server)
 	if err != nil {
 		return s, err
 	}
@@ -98,12 +100,12 @@ func (b *bench) follow(ctx context.Context, p *publishing, rows int, change stri
 		return s, err
 	}
 	s.took = time.Since(committed)
-	after, err := usageOf(p.PID(), server)
+	after, err := readCPUUsage(p.PID(), server)
 	if err != nil {
 		return s, err
 	}
 	b.progressf("writing took %.1f s, the messages %.1f s more", committed.Sub(began).Seconds(), s.took.Seconds())
-	s.spent(halfway, after) // the CPU time of other processes excludes the write
+	s.setCPUTimes(halfway, after) // the CPU time of other processes excludes the write
 	s.cpu, s.librdkafka, s.sender = after.all-before.all, after.librdkafka-before.librdkafka, max(0, after.sender-before.sender)
 	s.peak, err = peakMemory(p.PID())
 	return s, err
@@ -113,8 +115,8 @@ func (b *bench) follow(ctx context.Context, p *publishing, rows int, change stri
 func (b *bench) awaitMessages(ctx context.Context, p *publishing, want int64) error {
 	var got int64
 	last := time.Now()
-	return every(ctx, 10*time.Millisecond, func() (bool, error) {
-		now, err := b.published(ctx, p.topic)
+	return pollEvery(ctx, 10*time.Millisecond, func() (bool, error) {
+		now, err := b.countTopicRecords(ctx, p.topic)
 		if now > got {
 			got, last = now, time.Now()
 		}
@@ -122,6 +124,6 @@ func (b *bench) awaitMessages(ctx context.Context, p *publishing, want int64) er
 		if limit := 10 * stallTimeout; err == nil && time.Since(last) > limit {
 			err = fmt.Errorf("%d messages are missing, and none came for %s:\n%s", want-got, limit, p.Tail(30))
 		}
-		return got >= want, errors.Join(err, p.alive())
+		return got >= want, errors.Join(err, p.checkAlive())
 	})
 }

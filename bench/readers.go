@@ -38,10 +38,10 @@ func (b *bench) workloads() []workload {
 	}}
 }
 
-// write runs a workload and returns the end position of the WAL or binlog. It adds a transaction
-// after that position, because a reader may notice that it has reached the end only at the next
-// transaction.
-func (b *bench) write(ctx context.Context, w workload) (logPosition, error) {
+// runWorkload runs a workload and returns the end position of the WAL or binlog. It adds a
+// transaction after that position, because a reader may notice that it has reached the end only at
+// the next transaction.
+func (b *bench) runWorkload(ctx context.Context, w workload) (logPosition, error) {
 	began := time.Now()
 	if err := b.db.exec(ctx, w.sql); err != nil {
 		return 0, fmt.Errorf("writing: %w", err)
@@ -51,17 +51,17 @@ func (b *bench) write(ctx context.Context, w workload) (logPosition, error) {
 	if err != nil {
 		return 0, err
 	}
-	return end, b.db.mark(ctx)
+	return end, b.db.writeMarkerRow(ctx)
 }
 
 // compareReaders writes each workload once, and measures kafkasync on it. On Postgres,
 // pg_recvlogical reads the same WAL, and the two alternate in going first.
 func (b *bench) compareReaders(ctx context.Context, round int, r *result) error {
 	for _, w := range b.workloads() {
-		if err := b.prepare(ctx); err != nil {
+		if err := b.skipReadersToLogEnd(ctx); err != nil {
 			return fmt.Errorf("preparing: %w", err)
 		}
-		end, err := b.write(ctx, w)
+		end, err := b.runWorkload(ctx, w)
 		if err != nil {
 			return err
 		}
@@ -73,7 +73,7 @@ func (b *bench) compareReaders(ctx context.Context, round int, r *result) error 
 			slices.Reverse(readers)
 		}
 		for _, reader := range readers {
-			s, err := b.read(ctx, reader, w, end)
+			s, err := b.measureReader(ctx, reader, w, end)
 			if err != nil {
 				return fmt.Errorf("%s: %s: %w", w.name, reader, err)
 			}
@@ -84,8 +84,8 @@ func (b *bench) compareReaders(ctx context.Context, round int, r *result) error 
 	return nil
 }
 
-// read measures a reader up to the position end.
-func (b *bench) read(ctx context.Context, reader string, w workload, end logPosition) (s sample, err error) {
+// measureReader measures a reader up to the position end.
+func (b *bench) measureReader(ctx context.Context, reader string, w workload, end logPosition) (s sample, err error) {
 	if err := b.awaitIdle(ctx); err != nil {
 		return s, err
 	}
@@ -97,9 +97,9 @@ func (b *bench) read(ctx context.Context, reader string, w workload, end logPosi
 	return s, err
 }
 
-// prepare moves the start positions of all readers to the end of the WAL or binlog.
-func (b *bench) prepare(ctx context.Context) error {
-	if err := b.db.tidy(ctx); err != nil {
+// skipReadersToLogEnd moves the start positions of all readers to the end of the WAL or binlog.
+func (b *bench) skipReadersToLogEnd(ctx context.Context) error {
+	if err := b.db.runMaintenance(ctx); err != nil {
 		return err
 	}
 	target, err := b.db.logEnd(ctx)
@@ -110,36 +110,36 @@ func (b *bench) prepare(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(b.advance(ctx, run, target), run.stop()); err != nil {
+	if err := errors.Join(b.awaitResumeAfter(ctx, run, target), run.stop()); err != nil {
 		return err
 	}
-	return b.db.cut(ctx)
+	return b.db.discardOldLog(ctx)
 }
 
-// advance waits until the next node would begin after target.
-func (b *bench) advance(ctx context.Context, run process, target logPosition) error {
-	if _, err := b.awaitReader(ctx, databaseName, run.alive); err != nil {
+// awaitResumeAfter waits until the next node would begin after target.
+func (b *bench) awaitResumeAfter(ctx context.Context, run process, target logPosition) error {
+	if _, err := b.awaitReader(ctx, databaseName, run.checkAlive); err != nil {
 		return err
 	}
-	return every(ctx, 100*time.Millisecond, func() (bool, error) {
-		if err := errors.Join(run.alive(), b.db.mark(ctx)); err != nil {
+	return pollEvery(ctx, 100*time.Millisecond, func() (bool, error) {
+		if err := errors.Join(run.checkAlive(), b.db.writeMarkerRow(ctx)); err != nil {
 			return false, err
 		}
-		if at, err := b.program.reached(ctx); err != nil || at < target {
+		if at, err := b.program.fetchCheckpoint(ctx); err != nil || at < target {
 			return false, err
 		}
-		return b.db.passed(ctx, target)
+		return b.db.resumesAfter(ctx, target)
 	})
 }
 
 // awaitReader waits until the server streams to a pipeline, and returns the ID of the sending
 // process or thread.
 func (b *bench) awaitReader(ctx context.Context, pipeline string, alive func() error) (tid int, err error) {
-	err = every(ctx, 2*time.Millisecond, func() (bool, error) {
+	err = pollEvery(ctx, 2*time.Millisecond, func() (bool, error) {
 		if err := alive(); err != nil {
 			return false, err
 		}
-		tid, err = b.db.reader(ctx, pipeline)
+		tid, err = b.db.senderThreadID(ctx, pipeline)
 		return tid != 0, err
 	})
 	if err != nil {
@@ -151,7 +151,7 @@ func (b *bench) awaitReader(ctx context.Context, pipeline string, alive func() e
 // readAndPublish measures kafkasync, until its checkpoint has reached end. The checkpoint follows
 // Kafka's acknowledgements with a delay of up to 200 ms.
 func (b *bench) readAndPublish(ctx context.Context, w workload, end logPosition) (sample, error) {
-	before, err := b.published(ctx, topic)
+	before, err := b.countTopicRecords(ctx, topic)
 	if err != nil {
 		return sample{}, err
 	}
@@ -159,11 +159,11 @@ func (b *bench) readAndPublish(ctx context.Context, w workload, end logPosition)
 	if err != nil {
 		return sample{}, err
 	}
-	s, err := b.watch(ctx, run, end)
+	s, err := b.measureUntilCheckpoint(ctx, run, end)
 	if err := errors.Join(err, run.stop()); err != nil {
 		return s, fmt.Errorf("%w; its log ends with:\n%s", err, run.Tail(30))
 	}
-	after, err := b.published(ctx, topic)
+	after, err := b.countTopicRecords(ctx, topic)
 	if err != nil {
 		return s, err
 	}
@@ -174,34 +174,35 @@ func (b *bench) readAndPublish(ctx context.Context, w workload, end logPosition)
 	return s, nil
 }
 
-// watch measures from the moment the node connects until its checkpoint has reached end.
-func (b *bench) watch(ctx context.Context, run process, end logPosition) (s sample, err error) {
-	server, err := b.awaitReader(ctx, databaseName, run.alive)
+// measureUntilCheckpoint measures from the moment the node connects until its checkpoint has
+// reached end.
+func (b *bench) measureUntilCheckpoint(ctx context.Context, run process, end logPosition) (s sample, err error) {
+	server, err := b.awaitReader(ctx, databaseName, run.checkAlive)
 	if err != nil {
 		return s, err
 	}
 	began := time.Now()
 	pid := run.PID()
-	before, err := usageOf(pid, server)
+	before, err := readCPUUsage(pid, server)
 	if err != nil {
 		return s, err
 	}
-	err = every(ctx, 10*time.Millisecond, func() (bool, error) {
-		if err := run.alive(); err != nil {
+	err = pollEvery(ctx, 10*time.Millisecond, func() (bool, error) {
+		if err := run.checkAlive(); err != nil {
 			return false, err
 		}
-		at, err := b.program.reached(ctx)
+		at, err := b.program.fetchCheckpoint(ctx)
 		return at >= end, err
 	})
 	if err != nil {
 		return s, err
 	}
 	s.took = time.Since(began)
-	after, err := usageOf(pid, server)
+	after, err := readCPUUsage(pid, server)
 	if err != nil {
 		return s, err
 	}
-	s.spent(before, after)
+	s.setCPUTimes(before, after)
 	s.peak, err = peakMemory(pid)
 	return s, err
 }

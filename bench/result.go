@@ -75,11 +75,13 @@ func (r *result) line(workload, reader string) *line {
 }
 
 // median returns the median of f over the samples.
-func (l *line) median(f func(sample) float64) float64 { return middle(sorted(l.samples, f)) }
+func (l *line) median(f func(sample) float64) float64 {
+	return medianOfSorted(sortedValues(l.samples, f))
+}
 
 // ratio returns the median of the per-round ratios to base. The ratio of the medians would be
 // noisier, because rounds differ more than the two measurements within a round.
-func (l *line) ratio(base *line) float64 { return middle(l.ratios(base)) }
+func (l *line) ratio(base *line) float64 { return medianOfSorted(l.ratios(base)) }
 
 func (l *line) ratios(base *line) []float64 {
 	ratios := make([]float64, 0, len(l.samples))
@@ -90,8 +92,8 @@ func (l *line) ratios(base *line) []float64 {
 	return ratios
 }
 
-// sorted returns the values of f for all elements, in ascending order.
-func sorted[T any](all []T, f func(T) float64) []float64 {
+// sortedValues returns the values of f for all elements, in ascending order.
+func sortedValues[T any](all []T, f func(T) float64) []float64 {
 	values := make([]float64, len(all))
 	for i, v := range all {
 		values[i] = f(v)
@@ -100,9 +102,9 @@ func sorted[T any](all []T, f func(T) float64) []float64 {
 	return values
 }
 
-// middle returns the median of sorted values. If their number is even, it is the mean of the two
-// middle ones.
-func middle(sorted []float64) float64 {
+// medianOfSorted returns the median of sorted values. If their number is even, it is the mean of
+// the two middle ones.
+func medianOfSorted(sorted []float64) float64 {
 	n := len(sorted)
 	return (sorted[(n-1)/2] + sorted[n/2]) / 2
 }
@@ -119,39 +121,39 @@ func (r *result) markdown() string {
 	}
 	text.WriteString("\nMedians; in brackets the slowest and the fastest round. A ratio is the median of the rounds' ratios.\n" +
 		"All others are Kafka, where it takes part, this program, and strangers: beside a bare reader of a log, next to nothing on a quiet machine.\n\n")
-	r.readers(&text)
-	r.peers(&text)
-	latencyOf(&text, r.latencies[ours], "")
-	latencyOf(&text, r.busy[ours], ", while other processes kept all cores busy")
-	latencyOf(&text, r.touched, " about a row that the written one touches")
-	latencyOf(&text, r.beside, fmt.Sprintf(", while backfills of the table went on at %d rows a second, as they do by default", defaultBackfillRate))
-	latencyOf(&text, r.unlimited, ", while they went on at full speed")
+	r.writeReadersTable(&text)
+	r.writePeersTable(&text)
+	writeLatencyTable(&text, r.latencies[ours], "")
+	writeLatencyTable(&text, r.busy[ours], ", while other processes kept all cores busy")
+	writeLatencyTable(&text, r.touched, " about a row that the written one touches")
+	writeLatencyTable(&text, r.beside, fmt.Sprintf(", while backfills of the table went on at %d rows a second, as they do by default", defaultBackfillRate))
+	writeLatencyTable(&text, r.unlimited, ", while they went on at full speed")
 	return text.String()
 }
 
-func (r *result) readers(text *strings.Builder) {
+func (r *result) writeReadersTable(text *strings.Builder) {
 	text.WriteString("| workload | reader | rows/s | ratio | to " + bareProducer + " | CPU us/row | of it librdkafka's threads | the server's sender CPU us/row | all others CPU us/row | peak memory MB |\n")
 	text.WriteString("|---|---|---|---|---|---|---|---|---|---|\n")
 	slices.SortStableFunc(r.lines, func(a, b *line) int {
 		return cmp.Or(cmp.Compare(b.samples[0].rows, a.samples[0].rows), cmp.Compare(a.workload, b.workload), cmp.Compare(b.reader, a.reader))
 	})
 	for _, l := range r.lines {
-		r.row(text, l)
+		r.writeRow(text, l)
 	}
 }
 
-// base returns the baseline of a line, or nil.
-func (r *result) base(l *line) *line {
+// baselineOf returns the baseline of a line, or nil.
+func (r *result) baselineOf(l *line) *line {
 	return cmp.Or(r.line(l.workload, recvlogical), r.line(l.workload, idsAlone))
 }
 
-func (r *result) row(text *strings.Builder, l *line) {
-	rates := sorted(l.samples, sample.rate)
-	fmt.Fprintf(text, "| %s | %s | %.0f (%.0f to %.0f) |", l.workload, l.reader, middle(rates), rates[0], rates[len(rates)-1])
-	r.ratio(text, l, r.base(l))
+func (r *result) writeRow(text *strings.Builder, l *line) {
+	rates := sortedValues(l.samples, sample.rate)
+	fmt.Fprintf(text, "| %s | %s | %.0f (%.0f to %.0f) |", l.workload, l.reader, medianOfSorted(rates), rates[0], rates[len(rates)-1])
+	r.writeRatioCell(text, l, r.baselineOf(l))
 	// Only for the same records, so not for the transactions of one row.
 	if p := r.line(sameRecords, bareProducer); p != nil && p != l && l.samples[0].rows == p.samples[0].rows {
-		r.ratio(text, l, p)
+		r.writeRatioCell(text, l, p)
 	} else {
 		text.WriteString(" |")
 	}
@@ -169,25 +171,25 @@ func (r *result) row(text *strings.Builder, l *line) {
 	text.WriteString("\n")
 }
 
-// ratio prints the cell with the ratio of l to base; it is empty if base is nil.
-func (r *result) ratio(text *strings.Builder, l, base *line) {
+// writeRatioCell prints the cell with the ratio of l to base; it is empty if base is nil.
+func (r *result) writeRatioCell(text *strings.Builder, l, base *line) {
 	if base != nil {
 		ratios := l.ratios(base)
-		fmt.Fprintf(text, " %.2f (%.2f to %.2f)", middle(ratios), ratios[0], ratios[len(ratios)-1])
+		fmt.Fprintf(text, " %.2f (%.2f to %.2f)", medianOfSorted(ratios), ratios[0], ratios[len(ratios)-1])
 	}
 	text.WriteString(" |")
 }
 
-// latencyOf prints the medians of the rounds, if there are any.
-func latencyOf(text *strings.Builder, rounds []latency, meanwhile string) {
+// writeLatencyTable prints the medians of the rounds, if there are any.
+func writeLatencyTable(text *strings.Builder, rounds []latency, meanwhile string) {
 	if len(rounds) == 0 {
 		return
 	}
 	fmt.Fprintf(text, "\nFrom the moment a writer knew of its commit until a consumer had the message%s:\n\n", meanwhile)
 	text.WriteString("| transactions/s | p50 ms | p99 ms | slowest ms | kafkasync's CPU | peak memory MB |\n|---|---|---|---|---|---|\n|")
 	column := func(format string, f func(latency) float64) {
-		values := sorted(rounds, f)
-		fmt.Fprintf(text, " "+format+" ("+format+" to "+format+") |", middle(values), values[0], values[len(values)-1])
+		values := sortedValues(rounds, f)
+		fmt.Fprintf(text, " "+format+" ("+format+" to "+format+") |", medianOfSorted(values), values[0], values[len(values)-1])
 	}
 	column("%.0f", func(l latency) float64 { return l.rate })
 	column("%.1f", func(l latency) float64 { return milliseconds(l.p50) })
@@ -209,16 +211,16 @@ func measures() []measure {
 	commit := func(f func(sample) float64) func(*result, string) []float64 {
 		return func(r *result, program string) []float64 {
 			if l := r.line(commitToLast, program); l != nil {
-				return each(l.samples, f)
+				return mapValues(l.samples, f)
 			}
 			return nil
 		}
 	}
 	trip := func(f func(latency) float64) func(*result, string) []float64 {
-		return func(r *result, program string) []float64 { return each(r.latencies[program], f) }
+		return func(r *result, program string) []float64 { return mapValues(r.latencies[program], f) }
 	}
 	busy := func(f func(latency) float64) func(*result, string) []float64 {
-		return func(r *result, program string) []float64 { return each(r.busy[program], f) }
+		return func(r *result, program string) []float64 { return mapValues(r.busy[program], f) }
 	}
 	return []measure{
 		{"rows/s after COMMIT", "%.0f", commit(sample.rate), true},
@@ -231,7 +233,7 @@ func measures() []measure {
 	}
 }
 
-func each[T any](all []T, f func(T) float64) []float64 {
+func mapValues[T any](all []T, f func(T) float64) []float64 {
 	values := make([]float64, len(all))
 	for i, v := range all {
 		values[i] = f(v)
@@ -239,8 +241,8 @@ func each[T any](all []T, f func(T) float64) []float64 {
 	return values
 }
 
-// peers prints the comparison with the programs that -peer names, if there are any.
-func (r *result) peers(text *strings.Builder) {
+// writePeersTable prints the comparison with the programs that -peer names, if there are any.
+func (r *result) writePeersTable(text *strings.Builder) {
 	if len(r.programs) < 2 {
 		return
 	}
@@ -274,9 +276,9 @@ func (m measure) cell(r *result, program string) string {
 	}
 	slices.Sort(values)
 	slices.Sort(ratios)
-	text := fmt.Sprintf(" "+m.format, middle(values))
+	text := fmt.Sprintf(" "+m.format, medianOfSorted(values))
 	if program != ours {
-		text += fmt.Sprintf(" (%.1f)", middle(ratios))
+		text += fmt.Sprintf(" (%.1f)", medianOfSorted(ratios))
 	}
 	return text
 }

@@ -130,8 +130,8 @@ func (b *bench) progressf(format string, args ...any) {
 	_, _ = fmt.Fprintf(b.progress, time.Now().Format("15:04:05 ")+format+"\n", args...)
 }
 
-// every calls ask at once and then every d, until it returns done or an error, or ctx ends.
-func every(ctx context.Context, d time.Duration, ask func() (done bool, err error)) error {
+// pollEvery calls ask at once and then every d, until it returns done or an error, or ctx ends.
+func pollEvery(ctx context.Context, d time.Duration, ask func() (done bool, err error)) error {
 	tick := time.NewTicker(d)
 	defer tick.Stop()
 	for {

@@ -85,31 +85,31 @@ type shop struct {
 	enginePID int
 }
 
-// storeSides returns the columns of the report.
-func (b *bench) storeSides() []side {
-	changes := []step{(*shop).variants, (*shop).prices, (*shop).category, (*shop).memory}
-	operations := []step{(*shop).idle, (*shop).waits, (*shop).parent}
-	plain := b.starter(storeSetup{delay: noDelay})
+// storeReportColumns returns the columns of the report.
+func (b *bench) storeReportColumns() []side {
+	changes := []step{(*shop).measureVariantUpdates, (*shop).measurePriceUpdate, (*shop).measureCategoryRename, (*shop).measurePeakMemory}
+	operations := []step{(*shop).measureIdleCPU, (*shop).measureStoreWait, (*shop).measureParentRename}
+	plain := b.kafkasyncStarter(storeSetup{delay: noDelay})
 	// Each bulk change starts from a freshly loaded index. Otherwise only the second would pay for
 	// merging away the documents that the first replaced.
-	edits := side{"edits", b.measureIndexer(plain, (*shop).bulkWithoutEdits, (*shop).editsBesideRebuild, (*shop).editsBesideBulk)}
-	if b.o.has(partBackground) {
+	edits := side{"edits", b.measureIndexer(plain, (*shop).bulkWithoutEdits, (*shop).measureEditsDuringRebuild, (*shop).measureEditsDuringBulk)}
+	if b.o.measuresPart(partBackground) {
 		return b.backgroundSides()
 	}
-	if b.o.has(partEmbeddings) {
+	if b.o.measuresPart(partEmbeddings) {
 		return b.embeddingSides()
 	}
-	if !b.o.has(partStores) {
+	if !b.o.measuresPart(partStores) {
 		return []side{edits}
 	}
 	sides := []side{
-		{"kafkasync", b.measureIndexer(plain, slices.Concat([]step{(*shop).verify}, changes, operations)...)},
+		{"kafkasync", b.measureIndexer(plain, slices.Concat([]step{(*shop).measureVerify}, changes, operations)...)},
 		edits,
-		{"`kafka: embedded`", b.measureIndexer(b.starter(storeSetup{delay: noDelay, embedded: true}), changes...)},
-		{"`delay: " + shortDelay.String() + "`", b.measureIndexer(b.starter(storeSetup{delay: shortDelay}), (*shop).unreadColumn, (*shop).delayMessages)},
-		{"two joins", b.measureIndexer(b.starter(storeSetup{delay: noDelay, stock: true}), (*shop).twoJoinsAway)},
-		{"`_bulk` alone", b.bulkAlone},
-		{"the database alone", b.databaseAlone},
+		{"`kafka: embedded`", b.measureIndexer(b.kafkasyncStarter(storeSetup{delay: noDelay, embedded: true}), changes...)},
+		{"`delay: " + shortDelay.String() + "`", b.measureIndexer(b.kafkasyncStarter(storeSetup{delay: shortDelay}), (*shop).measureUnreadColumnUpdate, (*shop).measureDelayMessageCost)},
+		{"two joins", b.measureIndexer(b.kafkasyncStarter(storeSetup{delay: noDelay, stock: true}), (*shop).measureUpdateTwoJoinsAway)},
+		{"`_bulk` alone", b.measureBulkAPIBaseline},
+		{"the database alone", b.measureDatabaseBaseline},
 	}
 	if b.o.peer == peerPGSync {
 		sides = append(sides, side{"PGSync 7.3", b.measureIndexer(b.startPGSync, changes...)})
@@ -125,13 +125,13 @@ func (b *bench) compareStores(ctx context.Context) (report string, err error) {
 		return "", err
 	}
 	defer func() { err = errors.Join(err, engine.Close()) }()
-	if b.o.hasShop() {
-		if report, err = b.compareShops(ctx, engine); err != nil {
+	if b.o.hasSingleStorePart() {
+		if report, err = b.compareIndexers(ctx, engine); err != nil {
 			return "", err
 		}
 	}
-	for _, p := range b.o.fleetParts() {
-		text, err := b.compareFleets(ctx, engine, p)
+	for _, p := range b.o.manyStoresParts() {
+		text, err := b.compareManyStores(ctx, engine, p)
 		if err != nil {
 			return "", err
 		}
@@ -140,13 +140,13 @@ func (b *bench) compareStores(ctx context.Context) (report string, err error) {
 	return report, nil
 }
 
-// compareShops measures all sides in each round, and returns the report. Round 0 only warms up the
-// JVMs of Kafka and OpenSearch.
-func (b *bench) compareShops(ctx context.Context, engine *devstack.OpenSearch) (string, error) {
-	sides := b.storeSides()
+// compareIndexers measures all sides in each round, and returns the report. Round 0 only warms up
+// the JVMs of Kafka and OpenSearch.
+func (b *bench) compareIndexers(ctx context.Context, engine *devstack.OpenSearch) (string, error) {
+	sides := b.storeReportColumns()
 	rounds := make([][]figures, len(sides))
 	for round := range b.o.rounds + 1 {
-		if round == 0 && b.o.has(partBackground) { // a pass follows a whole initial load anyway
+		if round == 0 && b.o.measuresPart(partBackground) { // a pass follows a whole initial load anyway
 			continue
 		}
 		for turn := range sides {
@@ -156,7 +156,7 @@ func (b *bench) compareShops(ctx context.Context, engine *devstack.OpenSearch) (
 			if round == 0 {
 				s.products = max(s.products/4, minProducts)
 			}
-			f, err := s.with(ctx, sides[i].measure)
+			f, err := s.withDatabase(ctx, sides[i].measure)
 			if err != nil {
 				return "", fmt.Errorf("round %d of the %s: %s: %w", round, partStores, sides[i].name, err)
 			}
@@ -169,8 +169,8 @@ func (b *bench) compareShops(ctx context.Context, engine *devstack.OpenSearch) (
 	return storesReport(b.o.products, sides, rounds), nil
 }
 
-// with creates the database, measures, and removes the database and the indexes.
-func (s *shop) with(ctx context.Context, measure func(context.Context, *shop) (figures, error)) (_ figures, err error) {
+// withDatabase creates the database, measures, and removes the database and the indexes.
+func (s *shop) withDatabase(ctx context.Context, measure func(context.Context, *shop) (figures, error)) (_ figures, err error) {
 	if err := s.server.CreateDatabase(ctx, s.name); err != nil {
 		return nil, err
 	}
@@ -222,7 +222,7 @@ func (b *bench) measureIndexer(start func(context.Context, *shop) (*indexer, err
 			return nil, err
 		}
 		defer func() { err = errors.Join(err, p.end()) }()
-		if err := s.await(ctx, p, "*", s.products); err != nil {
+		if err := s.awaitMatchCount(ctx, p, "*", s.products); err != nil {
 			return nil, fmt.Errorf("filling: %w", err)
 		}
 		f := figures{fillRate: float64(s.products) / time.Since(p.began).Seconds()}
@@ -238,7 +238,7 @@ func (b *bench) measureIndexer(start func(context.Context, *shop) (*indexer, err
 	}
 }
 
-func (s *shop) memory(_ context.Context, p *indexer, f figures) error {
+func (s *shop) measurePeakMemory(_ context.Context, p *indexer, f figures) error {
 	for line, pid := range map[string]int{storeMemory: p.main, otherMemory: p.other} {
 		if pid == 0 {
 			continue
@@ -252,9 +252,9 @@ func (s *shop) memory(_ context.Context, p *indexer, f figures) error {
 	return nil
 }
 
-// variants updates variants one at a time. The first update is not counted, because it waits for
-// work left over from the initial load.
-func (s *shop) variants(ctx context.Context, p *indexer, f figures) error {
+// measureVariantUpdates updates variants one at a time. The first update is not counted, because it
+// waits for work left over from the initial load.
+func (s *shop) measureVariantUpdates(ctx context.Context, p *indexer, f figures) error {
 	var took []time.Duration
 	for n := range min(200, s.products/20) + 1 {
 		// Pause randomly, or every change would hit a polling program at the same point of its
@@ -277,9 +277,9 @@ func (s *shop) variants(ctx context.Context, p *indexer, f figures) error {
 	return nil
 }
 
-func (s *shop) prices(ctx context.Context, p *indexer, f figures) (err error) {
+func (s *shop) measurePriceUpdate(ctx context.Context, p *indexer, f figures) (err error) {
 	c := bulkChange{query: "price:>=1000", documents: s.products / 2}
-	if c.writesBefore, err = s.writes(ctx); err != nil {
+	if c.writesBefore, err = s.countWrites(ctx); err != nil {
 		return err
 	}
 	if f[updateTime], err = s.changePrices(ctx); err != nil {
@@ -290,12 +290,12 @@ func (s *shop) prices(ctx context.Context, p *indexer, f figures) (err error) {
 	return err
 }
 
-func (s *shop) category(ctx context.Context, p *indexer, f figures) error {
+func (s *shop) measureCategoryRename(ctx context.Context, p *indexer, f figures) error {
 	if err := s.exec(ctx, "UPDATE categories SET name = 'renamed' WHERE id = 1"); err != nil {
 		return fmt.Errorf("renaming a category: %w", err)
 	}
 	committed := time.Now()
-	if err := s.await(ctx, p, "category:renamed", s.products/100); err != nil {
+	if err := s.awaitMatchCount(ctx, p, "category:renamed", s.products/100); err != nil {
 		return fmt.Errorf("waiting for a renamed category: %w", err)
 	}
 	f[categoryTime] = time.Since(committed).Seconds()
@@ -318,13 +318,13 @@ func storesReport(products int, sides []side, rounds [][]figures) string {
 		text.WriteString("| " + line.name + " |")
 		for i, all := range rounds {
 			if _, measured := all[0][line.name]; measured {
-				fmt.Fprintf(&text, line.format, middle(sorted(all, func(f figures) float64 { return f[line.name] })))
+				fmt.Fprintf(&text, line.format, medianOfSorted(sortedValues(all, func(f figures) float64 { return f[line.name] })))
 				var ratios []float64
 				for round, f := range all {
 					ratios = append(ratios, rounds[0][round][line.name]/f[line.name])
 				}
 				if slices.Sort(ratios); i > 0 && ratios[0] > 0 {
-					fmt.Fprintf(&text, " (%.2f)", middle(ratios))
+					fmt.Fprintf(&text, " (%.2f)", medianOfSorted(ratios))
 				}
 			}
 			text.WriteString(" |")

@@ -28,7 +28,7 @@ const (
 func (b *bench) backgroundSides() (sides []side) {
 	for share := range strings.SplitSeq(b.o.shares, ",") {
 		setup := storeSetup{delay: noDelay, backgroundShare: share}
-		sides = append(sides, side{"`background_share: " + share + "`", b.measureIndexer(b.starter(setup), (*shop).backgroundPass)})
+		sides = append(sides, side{"`background_share: " + share + "`", b.measureIndexer(b.kafkasyncStarter(setup), (*shop).backgroundPass)})
 	}
 	return sides
 }
@@ -40,7 +40,7 @@ func (s *shop) backgroundPass(ctx context.Context, p *indexer, f figures) error 
 		return err
 	}
 	var pass *api.Reconciliation
-	err = every(ctx, time.Second, func() (bool, error) {
+	err = pollEvery(ctx, time.Second, func() (bool, error) {
 		var stores []api.Store
 		if _, err := p.node.call(ctx, http.MethodGet, "/api/stores", nil, &stores); err != nil || len(stores) == 0 {
 			return false, errors.Join(err, p.alive())

@@ -66,8 +66,8 @@ func (b *bench) loadWithVectors(dimensions int) func(context.Context, *shop) (fi
 			f[storeCPU], f[engineCPU] = s.perProduct(own), s.perProduct(engine-before)
 			return errors.Join(ownErr, err)
 		}
-		f, err := b.measureIndexer(b.starter(setup), cpu, (*shop).memory)(ctx, s)
-		if texts, _ := provider.Take(); err == nil && dimensions > 0 && texts != s.products {
+		f, err := b.measureIndexer(b.kafkasyncStarter(setup), cpu, (*shop).measurePeakMemory)(ctx, s)
+		if texts, _ := provider.TakeCounts(); err == nil && dimensions > 0 && texts != s.products {
 			err = fmt.Errorf("got %d texts embedded, want %d", texts, s.products)
 		}
 		return f, err

@@ -62,8 +62,9 @@ type fleet struct {
 	process *devstack.Process
 }
 
-// with creates the database, loads the stores, measures, and removes the database and the indexes.
-func (f *fleet) with(ctx context.Context, measure func(*fleet, context.Context, figures) error) (_ figures, err error) {
+// withLoadedStores creates the database, loads the stores, measures, and removes the database and
+// the indexes.
+func (f *fleet) withLoadedStores(ctx context.Context, measure func(*fleet, context.Context, figures) error) (_ figures, err error) {
 	f.server = f.bench.db.(*postgres).server
 	if err := f.server.CreateDatabase(ctx, f.name); err != nil {
 		return nil, err
@@ -136,7 +137,7 @@ func (f *fleet) start(ctx context.Context) error {
 	f.began = time.Now()
 	started, err := devstack.StartProcess("kafkasync", exec.CommandContext(ctx, f.bench.binary, "run", "-c", f.file), f.file+".log")
 	if err == nil {
-		f.process, f.alive = started, process{started}.alive
+		f.process, f.alive = started, process{started}.checkAlive
 	}
 	return err
 }
@@ -151,7 +152,7 @@ func (f *fleet) awaitLoaded(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return all.await(ctx, f.indexer, "*", f.stores*f.rows)
+	return all.awaitMatchCount(ctx, f.indexer, "*", f.stores*f.rows)
 }
 
 // awaitAll polls one document of every store until each contains text.

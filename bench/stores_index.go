@@ -89,8 +89,8 @@ func poll(ctx context.Context, p *indexer, minPause time.Duration, done func() (
 	return fmt.Errorf("no result within %s", storeTimeout)
 }
 
-// await waits until want documents match a query.
-func (x index) await(ctx context.Context, p *indexer, query string, want int) error {
+// awaitMatchCount waits until want documents match a query.
+func (x index) awaitMatchCount(ctx context.Context, p *indexer, query string, want int) error {
 	return poll(ctx, p, 20*time.Millisecond, func() (bool, error) {
 		got, err := x.count(ctx, query)
 		if err == nil && got > want {
@@ -100,8 +100,8 @@ func (x index) await(ctx context.Context, p *indexer, query string, want int) er
 	})
 }
 
-// writes returns how many documents the engine has written to the index so far.
-func (x index) writes(ctx context.Context) (int, error) {
+// countWrites returns how many documents the engine has written to the index so far.
+func (x index) countWrites(ctx context.Context) (int, error) {
 	resp, err := x.call(ctx, http.MethodGet, "/_stats/indexing", nil)
 	if err != nil {
 		return 0, err
@@ -134,12 +134,12 @@ type bulkChange struct {
 func (x index) awaitBulk(ctx context.Context, p *indexer, c bulkChange) (float64, error) {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	err := every(ctx, 100*time.Millisecond, func() (bool, error) {
-		writes, err := x.writes(ctx)
+	err := pollEvery(ctx, 100*time.Millisecond, func() (bool, error) {
+		writes, err := x.countWrites(ctx)
 		return writes-c.writesBefore >= c.documents, errors.Join(err, p.alive())
 	})
 	if err == nil {
-		err = x.await(ctx, p, c.query, c.documents)
+		err = x.awaitMatchCount(ctx, p, c.query, c.documents)
 	}
 	if err != nil {
 		return 0, fmt.Errorf("waiting for the documents with %s: %w", c.query, err)

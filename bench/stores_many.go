@@ -82,7 +82,7 @@ type fleetPart struct {
 	measure            func(*fleet, context.Context, figures) error
 }
 
-func (o options) fleetParts() []fleetPart {
+func (o options) manyStoresParts() []fleetPart {
 	restarts := []storeLine{{loadTime, " %.1f"}}
 	for _, signal := range []string{"SIGTERM", "SIGKILL"} {
 		restarts = append(restarts, storeLine{signal + restartStop, " %.1f"}, storeLine{signal + restartArrived, " %.1f"},
@@ -101,13 +101,13 @@ func (o options) fleetParts() []fleetPart {
 		{manyWait, " %.0f"},
 	}
 	return slices.DeleteFunc([]fleetPart{
-		{partMany, "Many stores on one node", o.manySizes, "", many, (*fleet).steadyState},
-		{partRestarts, "Restarts, with `backfill_rate: max`", o.restartSizes, "max", restarts, (*fleet).restarts},
-	}, func(p fleetPart) bool { return !o.has(p.name) })
+		{partMany, "Many stores on one node", o.manySizes, "", many, (*fleet).measureSteadyState},
+		{partRestarts, "Restarts, with `backfill_rate: max`", o.restartSizes, "max", restarts, (*fleet).measureRestarts},
+	}, func(p fleetPart) bool { return !o.measuresPart(p.name) })
 }
 
-// compareFleets measures a part for each size and broker, and returns the report.
-func (b *bench) compareFleets(ctx context.Context, engine *devstack.OpenSearch, p fleetPart) (string, error) {
+// compareManyStores measures a part for each size and broker, and returns the report.
+func (b *bench) compareManyStores(ctx context.Context, engine *devstack.OpenSearch, p fleetPart) (string, error) {
 	sizes, err := parseSizes(p.sizes)
 	if err != nil {
 		return "", err
@@ -121,7 +121,7 @@ func (b *bench) compareFleets(ctx context.Context, engine *devstack.OpenSearch, 
 			for round := 1; round <= b.o.rounds; round++ {
 				f := &fleet{bench: b, fleetSize: size, embedded: broker == "embedded", backfillRate: p.backfillRate}
 				f.engine, f.name = engine.URL(), fmt.Sprintf("%s%dr%d", p.name, len(columns), round)
-				got, err := f.with(ctx, p.measure)
+				got, err := f.withLoadedStores(ctx, p.measure)
 				if err != nil {
 					return "", fmt.Errorf("round %d of the %s: %s: %w", round, p.name, column, err)
 				}
@@ -143,15 +143,15 @@ func fleetReport(p fleetPart, columns []string, results [][]figures) string {
 	for _, line := range p.lines {
 		text.WriteString("| " + line.name + " |")
 		for _, rounds := range results {
-			fmt.Fprintf(&text, line.format+" |", middle(sorted(rounds, func(f figures) float64 { return f[line.name] })))
+			fmt.Fprintf(&text, line.format+" |", medianOfSorted(sortedValues(rounds, func(f figures) float64 { return f[line.name] })))
 		}
 		text.WriteString("\n")
 	}
 	return text.String()
 }
 
-// steadyState measures the idle stores, and then single changes.
-func (f *fleet) steadyState(ctx context.Context, got figures) error {
+// measureSteadyState measures the idle stores, and then single changes.
+func (f *fleet) measureSteadyState(ctx context.Context, got figures) error {
 	const span = 30 * time.Second
 	if err := sleep(ctx, settleTime); err != nil {
 		return err
@@ -168,7 +168,7 @@ func (f *fleet) steadyState(ctx context.Context, got figures) error {
 	}
 	got[manyIdleCPU] = 100 * (after.cpu - before.cpu).Seconds() / span.Seconds()
 	got[manyThreads], got[manySessions] = float64(after.threads), sessions
-	if err := f.edits(ctx, got); err != nil {
+	if err := f.measureEdits(ctx, got); err != nil {
 		return err
 	}
 	after, err = f.usage()
@@ -176,7 +176,7 @@ func (f *fleet) steadyState(ctx context.Context, got figures) error {
 	return err
 }
 
-func (f *fleet) edits(ctx context.Context, got figures) (err error) {
+func (f *fleet) measureEdits(ctx context.Context, got figures) (err error) {
 	// Each edit goes to another store, because a store that has just loaded a row is faster.
 	var took []time.Duration
 	for n := range 21 {
@@ -202,19 +202,19 @@ func (f *fleet) edits(ctx context.Context, got figures) (err error) {
 		return fmt.Errorf("waiting for a row that all stores read: %w", err)
 	}
 	got[manyFirstShared] = milliseconds(time.Since(committed))
-	got[manySharedEdit], err = f.medianAfter(ctx, shared, func(text string) error {
+	got[manySharedEdit], err = f.medianLatency(ctx, shared, func(text string) error {
 		return f.awaitAll(ctx, 1, "user "+text)
 	})
 	if err != nil {
 		return fmt.Errorf("editing a row that all stores read: %w", err)
 	}
-	got[manyWait], err = f.medianAfter(ctx, "UPDATE t0 SET title = '%s' WHERE id = 1", func(string) error { return f.waitFor(ctx, 0) })
+	got[manyWait], err = f.medianLatency(ctx, "UPDATE t0 SET title = '%s' WHERE id = 1", func(string) error { return f.waitFor(ctx, 0) })
 	return err
 }
 
-// restarts ends the node with each signal, changes one row of each store, and starts the node
-// again.
-func (f *fleet) restarts(ctx context.Context, got figures) error {
+// measureRestarts ends the node with each signal, changes one row of each store, and starts the
+// node again.
+func (f *fleet) measureRestarts(ctx context.Context, got figures) error {
 	if err := errors.Join(f.waitForAll(ctx), sleep(ctx, settleTime)); err != nil {
 		return err
 	}
@@ -229,7 +229,7 @@ func (f *fleet) restarts(ctx context.Context, got figures) error {
 
 func (f *fleet) restart(ctx context.Context, name string, signal syscall.Signal, got figures) error {
 	all := index{f.engine, f.name + "-*"}
-	before, err := all.writes(ctx)
+	before, err := all.countWrites(ctx)
 	if err != nil {
 		return err
 	}
@@ -257,7 +257,7 @@ func (f *fleet) restart(ctx context.Context, name string, signal syscall.Signal,
 	if err := sleep(ctx, settleTime); err != nil {
 		return err
 	}
-	after, err := all.writes(ctx)
+	after, err := all.countWrites(ctx)
 	got[name+restartWrites] = float64(after - before)
 	return err
 }

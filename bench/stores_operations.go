@@ -44,7 +44,7 @@ func sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-func (s *shop) idle(ctx context.Context, p *indexer, f figures) error {
+func (s *shop) measureIdleCPU(ctx context.Context, p *indexer, f figures) error {
 	const span = 30 * time.Second // the kernel counts CPU time in steps of 10 ms
 	used := func() (time.Duration, error) {
 		node, nodeErr := cpuTime(p.other)
@@ -60,9 +60,9 @@ func (s *shop) idle(ctx context.Context, p *indexer, f figures) error {
 	return err
 }
 
-// medianAfter runs a statement 21 times, each time with a new text for its %s, and returns the
+// medianLatency runs a statement 21 times, each time with a new text for its %s, and returns the
 // median duration of await in milliseconds.
-func (s *shop) medianAfter(ctx context.Context, statement string, await func(text string) error) (float64, error) {
+func (s *shop) medianLatency(ctx context.Context, statement string, await func(text string) error) (float64, error) {
 	var took []time.Duration
 	for n := range 21 {
 		text := fmt.Sprintf("text-%d.", n)
@@ -88,16 +88,16 @@ func (p *indexer) storeCommand(ctx context.Context, do string) error {
 	return err
 }
 
-func (s *shop) waits(ctx context.Context, p *indexer, f figures) (err error) {
-	f[waitP50], err = s.medianAfter(ctx, "UPDATE products SET name = '%s' WHERE id = 1", func(string) error { return p.storeCommand(ctx, "wait") })
+func (s *shop) measureStoreWait(ctx context.Context, p *indexer, f figures) (err error) {
+	f[waitP50], err = s.medianLatency(ctx, "UPDATE products SET name = '%s' WHERE id = 1", func(string) error { return p.storeCommand(ctx, "wait") })
 	return err
 }
 
-func (s *shop) parent(ctx context.Context, p *indexer, f figures) (err error) {
+func (s *shop) measureParentRename(ctx context.Context, p *indexer, f figures) (err error) {
 	if err := s.exec(ctx, "INSERT INTO categories VALUES (101, 'small'); UPDATE products SET category_id = 101 WHERE id <= 10"); err != nil {
 		return fmt.Errorf("making a small category: %w", err)
 	}
-	f[parentP50], err = s.medianAfter(ctx, "UPDATE categories SET name = '%s' WHERE id = 101", func(text string) (err error) {
+	f[parentP50], err = s.medianLatency(ctx, "UPDATE categories SET name = '%s' WHERE id = 101", func(text string) (err error) {
 		for id := 1; id <= 10 && err == nil; id++ {
 			err = s.awaitText(ctx, p, id, text)
 		}
@@ -106,7 +106,7 @@ func (s *shop) parent(ctx context.Context, p *indexer, f figures) (err error) {
 	return err
 }
 
-func (s *shop) verify(ctx context.Context, p *indexer, f figures) error {
+func (s *shop) measureVerify(ctx context.Context, p *indexer, f figures) error {
 	began := time.Now()
 	if out, err := p.command(ctx, "store", "verify", "search").CombinedOutput(); err != nil {
 		return fmt.Errorf("verifying: %w\n%s", err, out)
@@ -115,9 +115,9 @@ func (s *shop) verify(ctx context.Context, p *indexer, f figures) error {
 	return nil
 }
 
-// edit runs a statement that writes a new text (%s) to a product (%d), and returns how many seconds
-// after the commit its document had the text.
-func (s *shop) edit(ctx context.Context, p *indexer, statement string, id int) (float64, error) {
+// measureEdit runs a statement that writes a new text (%s) to a product (%d), and returns how many
+// seconds after the commit its document had the text.
+func (s *shop) measureEdit(ctx context.Context, p *indexer, statement string, id int) (float64, error) {
 	text := fmt.Sprintf("edit-%d.", rand.Int())
 	if err := s.exec(ctx, fmt.Sprintf(statement, text, id)); err != nil {
 		return 0, fmt.Errorf("editing a product: %w", err)
@@ -130,8 +130,8 @@ func (s *shop) edit(ctx context.Context, p *indexer, statement string, id int) (
 // slowestEdit makes four edits per second until done reports true, and returns the longest latency
 // in seconds.
 func (s *shop) slowestEdit(ctx context.Context, p *indexer, done func() (bool, error)) (slowest float64, err error) {
-	err = every(ctx, 250*time.Millisecond, func() (bool, error) {
-		took, err := s.edit(ctx, p, "UPDATE products SET name = '%s' WHERE id = %d", 1+rand.IntN(s.products))
+	err = pollEvery(ctx, 250*time.Millisecond, func() (bool, error) {
+		took, err := s.measureEdit(ctx, p, "UPDATE products SET name = '%s' WHERE id = %d", 1+rand.IntN(s.products))
 		if slowest = max(slowest, took); err != nil {
 			return false, err
 		}
@@ -143,7 +143,7 @@ func (s *shop) slowestEdit(ctx context.Context, p *indexer, done func() (bool, e
 // raisePrices raises all prices above a floor.
 func (s *shop) raisePrices(ctx context.Context, floor int) (c bulkChange, err error) {
 	c = bulkChange{query: fmt.Sprint("price:>=", floor), documents: s.products}
-	if c.writesBefore, err = s.writes(ctx); err != nil {
+	if c.writesBefore, err = s.countWrites(ctx); err != nil {
 		return c, err
 	}
 	if err := s.exec(ctx, fmt.Sprintf("UPDATE products SET price = price + %d", floor)); err != nil {
@@ -153,8 +153,8 @@ func (s *shop) raisePrices(ctx context.Context, floor int) (c bulkChange, err er
 	return c, nil
 }
 
-// bulkWithoutEdits measures the baseline of editsBesideBulk, and removes the dead rows that it
-// leaves.
+// bulkWithoutEdits measures the baseline of measureEditsDuringBulk, and removes the dead rows that
+// it leaves.
 func (s *shop) bulkWithoutEdits(ctx context.Context, p *indexer, f figures) error {
 	change, err := s.raisePrices(ctx, 5000)
 	if err != nil {
@@ -164,7 +164,7 @@ func (s *shop) bulkWithoutEdits(ctx context.Context, p *indexer, f figures) erro
 	return errors.Join(err, s.exec(ctx, "VACUUM products"))
 }
 
-func (s *shop) editsBesideBulk(ctx context.Context, p *indexer, f figures) (err error) {
+func (s *shop) measureEditsDuringBulk(ctx context.Context, p *indexer, f figures) (err error) {
 	change, err := s.raisePrices(ctx, 50_000)
 	if err != nil {
 		return err
@@ -172,7 +172,7 @@ func (s *shop) editsBesideBulk(ctx context.Context, p *indexer, f figures) (err 
 	// The pipeline is serial, so the first edit arrives no sooner than Kafka has the bulk. It is an
 	// INSERT, because the bulk's own message for an existing product could load the edit earlier.
 	const insert = "INSERT INTO products (name, id, price) VALUES ('%s', %d, 0)"
-	if f[bulkFirstEdit], err = s.edit(ctx, p, insert, s.products+1); err != nil {
+	if f[bulkFirstEdit], err = s.measureEdit(ctx, p, insert, s.products+1); err != nil {
 		return err
 	}
 	indexed := make(chan error, 1)
@@ -196,7 +196,7 @@ func (s *shop) editsBesideBulk(ctx context.Context, p *indexer, f figures) (err 
 	return err
 }
 
-func (s *shop) editsBesideRebuild(ctx context.Context, p *indexer, f figures) (err error) {
+func (s *shop) measureEditsDuringRebuild(ctx context.Context, p *indexer, f figures) (err error) {
 	if err := p.storeCommand(ctx, "rebuild"); err != nil {
 		return err
 	}
@@ -214,22 +214,22 @@ type engineWork struct {
 	cpu    time.Duration
 }
 
-// workAfter pauses, waits for the store to catch up, and returns the search engine's cumulative
-// work.
-func (s *shop) workAfter(ctx context.Context, p *indexer, pause time.Duration) (engineWork, error) {
+// engineWorkAfter pauses, waits for the store to catch up, and returns the search engine's
+// cumulative work.
+func (s *shop) engineWorkAfter(ctx context.Context, p *indexer, pause time.Duration) (engineWork, error) {
 	if err := errors.Join(sleep(ctx, pause), p.storeCommand(ctx, "wait")); err != nil {
 		return engineWork{}, err
 	}
-	writes, err := s.writes(ctx)
+	writes, err := s.countWrites(ctx)
 	cpu, cpuErr := cpuTime(s.enginePID)
 	return engineWork{writes, cpu}, errors.Join(err, cpuErr)
 }
 
-// delayMessages changes a quarter of the prices, and measures the work of the engine for the first
-// messages and for the delay messages.
-func (s *shop) delayMessages(ctx context.Context, p *indexer, f figures) error {
+// measureDelayMessageCost changes a quarter of the prices, and measures the work of the engine for
+// the first messages and for the delay messages.
+func (s *shop) measureDelayMessageCost(ctx context.Context, p *indexer, f figures) error {
 	// lets the engine merge the segments of the initial load
-	before, err := s.workAfter(ctx, p, shortDelay/2)
+	before, err := s.engineWorkAfter(ctx, p, shortDelay/2)
 	if err != nil {
 		return err
 	}
@@ -239,27 +239,27 @@ func (s *shop) delayMessages(ctx context.Context, p *indexer, f figures) error {
 	}
 	committed := time.Now()
 	// Merges and garbage collection follow the writes, and belong to the first messages.
-	first, err := s.workAfter(ctx, p, shortDelay-time.Second)
+	first, err := s.engineWorkAfter(ctx, p, shortDelay-time.Second)
 	if err != nil {
 		return err
 	}
-	both, err := s.workAfter(ctx, p, time.Until(committed.Add(shortDelay+shortDelay/2)))
+	both, err := s.engineWorkAfter(ctx, p, time.Until(committed.Add(shortDelay+shortDelay/2)))
 	f[writesPerChange] = float64(both.writes-before.writes) / float64(changed)
 	f[delayCost] = float64(both.cpu-first.cpu) / float64(first.cpu-before.cpu)
 	return err
 }
 
-func (s *shop) unreadColumn(ctx context.Context, p *indexer, f figures) error {
-	before, err := s.workAfter(ctx, p, 0)
+func (s *shop) measureUnreadColumnUpdate(ctx context.Context, p *indexer, f figures) error {
+	before, err := s.engineWorkAfter(ctx, p, 0)
 	if err = errors.Join(err, s.exec(ctx, "UPDATE categories SET visits = visits + 1")); err != nil {
 		return fmt.Errorf("changing an unread column: %w", err)
 	}
-	after, err := s.workAfter(ctx, p, 0)
+	after, err := s.engineWorkAfter(ctx, p, 0)
 	f[unreadWrites] = float64(after.writes - before.writes)
 	return err
 }
 
-func (s *shop) twoJoinsAway(ctx context.Context, p *indexer, f figures) error {
+func (s *shop) measureUpdateTwoJoinsAway(ctx context.Context, p *indexer, f figures) error {
 	var newest struct {
 		Hits struct{ Hits [1]struct{ Sort [1]int64 } }
 	}
@@ -268,7 +268,7 @@ func (s *shop) twoJoinsAway(ctx context.Context, p *indexer, f figures) error {
 		return fmt.Errorf("changing the stock: %w", err)
 	}
 	committed, affected := time.Now(), s.products/5
-	if err := errors.Join(s.await(ctx, p, "stock:>=1", affected), p.storeCommand(ctx, "wait")); err != nil {
+	if err := errors.Join(s.awaitMatchCount(ctx, p, "stock:>=1", affected), p.storeCommand(ctx, "wait")); err != nil {
 		return fmt.Errorf("waiting for the changed stock: %w", err)
 	}
 	f[stockTime] = time.Since(committed).Seconds()

@@ -48,8 +48,8 @@ type storeSetup struct {
 	embed           string // embedConfig, or ""
 }
 
-// starter returns a function that starts a node and its store process.
-func (b *bench) starter(setup storeSetup) func(context.Context, *shop) (*indexer, error) {
+// kafkasyncStarter returns a function that starts a node and its store process.
+func (b *bench) kafkasyncStarter(setup storeSetup) func(context.Context, *shop) (*indexer, error) {
 	return func(ctx context.Context, s *shop) (*indexer, error) {
 		address, err := devstack.FreeAddress(ctx)
 		if err != nil {
@@ -81,7 +81,7 @@ func (b *bench) starter(setup storeSetup) func(context.Context, *shop) (*indexer
 			return nil, err
 		}
 		if setup.embedded {
-			p.other, p.alive, p.end = node.PID(), process{node}.alive, process{node}.stop
+			p.other, p.alive, p.end = node.PID(), process{node}.checkAlive, process{node}.stop
 			return p, nil
 		}
 		stores, err := devstack.StartProcess("kafkasync stores", command(ctx, "stores"), file+".stores.log")
@@ -89,7 +89,7 @@ func (b *bench) starter(setup storeSetup) func(context.Context, *shop) (*indexer
 			return nil, errors.Join(err, node.End(syscall.SIGKILL))
 		}
 		p.main, p.other = stores.PID(), node.PID()
-		p.alive = func() error { return errors.Join(process{stores}.alive(), process{node}.alive()) }
+		p.alive = func() error { return errors.Join(process{stores}.checkAlive(), process{node}.checkAlive()) }
 		p.end = func() error { return errors.Join(stores.End(syscall.SIGKILL), node.End(syscall.SIGKILL)) }
 		return p, nil
 	}
@@ -150,14 +150,14 @@ func (b *bench) startPGSync(ctx context.Context, s *shop) (_ *indexer, err error
 		return nil, err
 	}
 	return &indexer{
-		began: began, main: daemon.PID(), other: redis.PID(), alive: process{daemon}.alive,
+		began: began, main: daemon.PID(), other: redis.PID(), alive: process{daemon}.checkAlive,
 		end: func() error { return errors.Join(daemon.End(syscall.SIGKILL), redis.Close()) },
 	}, nil
 }
 
-// bulkAlone sends prebuilt documents: 5,000 per request, on four connections, to an index that is
-// refreshed only at the end.
-func (b *bench) bulkAlone(ctx context.Context, s *shop) (figures, error) {
+// measureBulkAPIBaseline sends prebuilt documents: 5,000 per request, on four connections, to an
+// index that is refreshed only at the end.
+func (b *bench) measureBulkAPIBaseline(ctx context.Context, s *shop) (figures, error) {
 	if _, err := s.call(ctx, http.MethodPut, "", []byte(`{"settings": {"refresh_interval": -1}}`)); err != nil {
 		return nil, err
 	}
@@ -202,9 +202,9 @@ func (b *bench) sendDocuments(ctx context.Context, s *shop, condition, query str
 	return time.Since(began).Seconds(), err
 }
 
-// databaseAlone reads and discards all documents, on one connection and with a store's statement.
-// It then updates the prices with no replication running.
-func (b *bench) databaseAlone(ctx context.Context, s *shop) (f figures, err error) {
+// measureDatabaseBaseline reads and discards all documents, on one connection and with a store's
+// statement. It then updates the prices with no replication running.
+func (b *bench) measureDatabaseBaseline(ctx context.Context, s *shop) (f figures, err error) {
 	const load = `SELECT i.n, d.* FROM unnest($1::bigint[]) WITH ORDINALITY i(id, n) CROSS JOIN LATERAL (SELECT * FROM (` + shopQuery + `) q WHERE q.id = i.id OFFSET 0) d`
 	if err := errors.Join(s.exec(ctx, "SET jit = off"), b.awaitIdle(ctx)); err != nil {
 		return nil, err

@@ -49,7 +49,7 @@ func (b *bench) compareTable(ctx context.Context) (string, error) {
 				s.products = max(s.products/4, minProducts)
 			}
 			measure := []func(context.Context, *shop, figures) error{b.tableStore, b.materializedView}[side]
-			if _, err := s.with(ctx, func(ctx context.Context, s *shop) (figures, error) { return f, measure(ctx, s, f) }); err != nil {
+			if _, err := s.withDatabase(ctx, func(ctx context.Context, s *shop) (figures, error) { return f, measure(ctx, s, f) }); err != nil {
 				return "", fmt.Errorf("round %d of the part %s: %w", round, partTable, err)
 			}
 		}
@@ -65,7 +65,7 @@ func (b *bench) compareTable(ctx context.Context) (string, error) {
 		{loadRatio, "%.2f"}, {plainUpdate, "%.2f"}, {storeUpdate, "%.2f"}, {updateRatio, "%.2f"}, {tableCatchUp, "%.1f"},
 		{plainSingle, "%.2f"}, {storeSingle, "%.2f"},
 	} {
-		fmt.Fprintf(&text, "| %s | "+line.format+" |\n", line.name, middle(sorted(rounds, func(f figures) float64 { return f[line.name] })))
+		fmt.Fprintf(&text, "| %s | "+line.format+" |\n", line.name, medianOfSorted(sortedValues(rounds, func(f figures) float64 { return f[line.name] })))
 	}
 	return text.String(), nil
 }
@@ -115,7 +115,7 @@ func (b *bench) tableStore(ctx context.Context, s *shop, f figures) (err error) 
 	if err := s.exec(ctx, fmt.Sprintf(copyTable, "stored")); err != nil {
 		return fmt.Errorf("creating the target: %w", err)
 	}
-	p, err := b.starter(storeSetup{delay: noDelay, table: "public.stored"})(ctx, s)
+	p, err := b.kafkasyncStarter(storeSetup{delay: noDelay, table: "public.stored"})(ctx, s)
 	if err != nil {
 		return err
 	}
@@ -176,7 +176,7 @@ func (s *shop) awaitRows(ctx context.Context, p *indexer, condition string, last
 
 // awaitSQL polls until a query returns true.
 func (s *shop) awaitSQL(ctx context.Context, p *indexer, interval time.Duration, sql string, args ...any) error {
-	return every(ctx, interval, func() (done bool, err error) {
+	return pollEvery(ctx, interval, func() (done bool, err error) {
 		if err := s.conn.QueryRow(ctx, sql, append([]any{pgx.QueryExecModeExec}, args...)...).Scan(&done); err != nil {
 			return false, fmt.Errorf("reading the target: %w", err)
 		}

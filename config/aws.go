@@ -7,34 +7,34 @@ import (
 
 const awsRegionKey = "aws_iam_region"
 
-// awsRegion reads the key that enables AWS IAM authentication. ok is false if the key is missing or
-// invalid.
-func (o *object) awsRegion() (t text, ok bool) {
-	if t, ok = o.text(awsRegionKey); ok && !awsiam.IsRegion(t.value) {
-		o.cannotBe(awsRegionKey, t, "write the region of the service, such as eu-west-1")
+// readAWSRegion reads the key that enables AWS IAM authentication. ok is false if the key is
+// missing or invalid.
+func (o *object) readAWSRegion() (t text, ok bool) {
+	if t, ok = o.readString(awsRegionKey); ok && !awsiam.IsRegion(t.value) {
+		o.reportInvalidValue(awsRegionKey, t, "write the region of the service, such as eu-west-1")
 		return t, false
 	}
 	return t, ok
 }
 
-// databaseRegion returns the region for RDS IAM tokens, or "". password is the value of the
+// readDatabaseRegion returns the region for RDS IAM tokens, or "". password is the value of the
 // source's password key.
-func (o *object) databaseRegion(db database, password string) string {
-	t, ok := o.awsRegion()
+func (o *object) readDatabaseRegion(db database, password string) string {
+	t, ok := o.readAWSRegion()
 	if ok && (db.password || password != "") {
-		o.r.report(t.at, o.path+" has both a password and "+awsRegionKey, "remove the password: IAM authentication uses a "+
+		o.r.reportProblem(t.at, o.path+" has both a password and "+awsRegionKey, "remove the password: IAM authentication uses a "+
 			"generated token instead")
 	}
 	return t.value
 }
 
-// kafkaIAM reads the IAM authentication for MSK. c.Properties must have been read.
-func (o *object) kafkaIAM(c *kafka.Config) {
-	t, ok := o.awsRegion()
+// readKafkaIAM reads the IAM authentication for MSK. c.Properties must have been read.
+func (o *object) readKafkaIAM(c *kafka.Config) {
+	t, ok := o.readAWSRegion()
 	if !ok {
 		return
 	}
 	if err := c.UseIAM(t.value, awsiam.New(t.value).KafkaToken); err != nil {
-		o.r.report(t.at, "kafka.config conflicts with "+awsRegionKey+": "+err.Error(), "remove security.protocol and sasl.* from kafka.config")
+		o.r.reportProblem(t.at, "kafka.config conflicts with "+awsRegionKey+": "+err.Error(), "remove security.protocol and sasl.* from kafka.config")
 	}
 }

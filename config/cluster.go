@@ -51,67 +51,67 @@ func validName(s string) bool { return names.MatchString(s) }
 
 func validNodeID(s string) bool { return nodeIDs.MatchString(s) }
 
-func (r *reader) cluster(o *object, c *Config) {
+func (r *reader) readCluster(o *object, c *Config) {
 	f, ok := o.get("cluster")
 	if !ok {
 		return
 	}
-	cluster := r.object(f, "nodes", "tls", "election_timeout")
-	r.clusterTLS(cluster, &c.Cluster.TLS)
-	if d, ok := cluster.duration("election_timeout", minElectionTimeout, maxElectionTimeout,
+	cluster := r.readObject(f, "nodes", "tls", "election_timeout")
+	r.readClusterTLS(cluster, &c.Cluster.TLS)
+	if d, ok := cluster.readDuration("election_timeout", minElectionTimeout, maxElectionTimeout,
 		"write a duration from 50ms to 1m in whole milliseconds, such as 500ms"); ok {
 		c.Cluster.ElectionTimeout = d
 	}
 	const fix = "list the nodes, such as - {id: a, raft: 10.0.0.1:7400, http: 10.0.0.1:7480}, or remove cluster"
-	f, ok = cluster.need("nodes", fix)
+	f, ok = cluster.requireKey("nodes", fix)
 	if !ok {
 		return
 	}
-	entries, ok := r.list(f, fix)
+	entries, ok := r.readList(f, fix)
 	if !ok {
 		return
 	}
 	seen := map[string]string{}
 	for _, entry := range entries {
-		c.Cluster.Nodes = append(c.Cluster.Nodes, r.node(entry, len(entries) > 1, seen))
+		c.Cluster.Nodes = append(c.Cluster.Nodes, r.readNode(entry, len(entries) > 1, seen))
 	}
 }
 
-func (r *reader) clusterTLS(cluster *object, to *ClusterTLS) {
+func (r *reader) readClusterTLS(cluster *object, to *ClusterTLS) {
 	f, ok := cluster.get("tls")
 	if !ok {
 		return
 	}
-	tls := r.object(f, "cert", "key", "ca")
-	tls.need("cert", "set the path of the node's certificate")
-	tls.need("key", "set the path of the certificate's private key")
-	tls.need("ca", "set the path of the CA certificate that signed the certificates of all nodes")
-	tls.texts(map[string]*string{"cert": &to.Cert, "key": &to.Key, "ca": &to.CA})
+	tls := r.readObject(f, "cert", "key", "ca")
+	tls.requireKey("cert", "set the path of the node's certificate")
+	tls.requireKey("key", "set the path of the certificate's private key")
+	tls.requireKey("ca", "set the path of the CA certificate that signed the certificates of all nodes")
+	tls.readStrings(map[string]*string{"cert": &to.Cert, "key": &to.Key, "ca": &to.CA})
 }
 
-// node reads one entry. seen maps the ids and addresses of the earlier nodes, which must be unique,
-// to the paths of their entries.
-func (r *reader) node(f field, several bool, seen map[string]string) Node {
-	n := r.object(f, "id", "raft", "http", "raft_listen", "http_listen")
-	n.need("id", "name the node, such as id: a")
+// readNode reads one entry. seen maps the ids and addresses of the earlier nodes, which must be
+// unique, to the paths of their entries.
+func (r *reader) readNode(f field, several bool, seen map[string]string) Node {
+	n := r.readObject(f, "id", "raft", "http", "raft_listen", "http_listen")
+	n.requireKey("id", "name the node, such as id: a")
 	if several {
-		n.need("raft", "write the host:port at which the other nodes reach this node, such as raft: 10.0.0.1:7400")
-		n.need("http", "write the host:port of the node's status page, such as http: 10.0.0.1:7480")
+		n.requireKey("raft", "write the host:port at which the other nodes reach this node, such as raft: 10.0.0.1:7400")
+		n.requireKey("http", "write the host:port of the node's status page, such as http: 10.0.0.1:7480")
 	}
 	var node Node
-	if t, ok := n.text("id"); ok {
+	if t, ok := n.readString("id"); ok {
 		node.ID = t.value
 		if !validNodeID(t.value) {
-			r.report(t.at, fmt.Sprintf("the node id %s is invalid", t.quoted), "use 1 to 40 characters from a-z, A-Z, 0-9, _ and -")
+			r.reportProblem(t.at, fmt.Sprintf("the node id %s is invalid", t.quoted), "use 1 to 40 characters from a-z, A-Z, 0-9, _ and -")
 		}
-		r.unique(t, "id", f.path, seen)
+		r.checkUnique(t, "id", f.path, seen)
 	}
 	for _, a := range []struct {
 		key, listen string
 		to, on      *string
 	}{{"raft", "raft_listen", &node.Raft, &node.RaftListen}, {"http", "http_listen", &node.HTTP, &node.HTTPListen}} {
-		*a.on, _ = n.address(a.listen)
-		address, ok := n.address(a.key)
+		*a.on, _ = n.readHostPort(a.listen)
+		address, ok := n.readHostPort(a.key)
 		if !ok {
 			continue
 		}
@@ -119,29 +119,29 @@ func (r *reader) node(f field, several bool, seen map[string]string) Node {
 		if *a.on == "" {
 			*a.on = address
 		}
-		t, _ := n.text(a.key)
-		r.unique(t, "address", join(f.path, a.key), seen)
-		if several && !reachable(address) {
-			r.report(t.at, fmt.Sprintf("%s is %s, which the other nodes cannot connect to", join(f.path, a.key), t.quoted),
+		t, _ := n.readString(a.key)
+		r.checkUnique(t, "address", joinKeyPath(f.path, a.key), seen)
+		if several && !isDialable(address) {
+			r.reportProblem(t.at, fmt.Sprintf("%s is %s, which the other nodes cannot connect to", joinKeyPath(f.path, a.key), t.quoted),
 				"write a host and port that the other nodes can reach; to listen on a different address, set "+a.listen)
 		}
 	}
 	return node
 }
 
-// unique reports an id or address that an earlier entry already has.
-func (r *reader) unique(t text, what, path string, seen map[string]string) {
+// checkUnique reports an id or address that an earlier entry already has.
+func (r *reader) checkUnique(t text, what, path string, seen map[string]string) {
 	if other, taken := seen[what+t.value]; taken {
-		r.report(t.at, fmt.Sprintf("%s has the same %s (%s) as %s", path, what, t.quoted, other),
+		r.reportProblem(t.at, fmt.Sprintf("%s has the same %s (%s) as %s", path, what, t.quoted, other),
 			"use each node id and each address only once")
 		return
 	}
 	seen[what+t.value] = path
 }
 
-// reachable reports whether other machines can use an address: it needs a host, which is not
+// isDialable reports whether other machines can use an address: it needs a host, which is not
 // 0.0.0.0 or ::, and a port.
-func reachable(address string) bool {
+func isDialable(address string) bool {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil || host == "" || port == "0" {
 		return false
@@ -150,9 +150,9 @@ func reachable(address string) bool {
 	return ip == nil || !ip.IsUnspecified()
 }
 
-// address reads a host:port.
-func (o *object) address(key string) (string, bool) {
-	t, ok := o.text(key)
+// readHostPort reads a host:port.
+func (o *object) readHostPort(key string) (string, bool) {
+	t, ok := o.readString(key)
 	if !ok {
 		return "", false
 	}
@@ -161,7 +161,7 @@ func (o *object) address(key string) (string, bool) {
 		if _, err := strconv.ParseUint(t.value, 10, 16); err == nil && t.plain && strings.HasSuffix(key, "listen") {
 			fix = fmt.Sprintf("add a host: 127.0.0.1:%s for local connections only, 0.0.0.0:%[1]s for all interfaces", t.value)
 		}
-		o.r.report(t.at, fmt.Sprintf("%s cannot be %s", join(o.path, key), t.quotedAddress()), fix)
+		o.r.reportProblem(t.at, fmt.Sprintf("%s cannot be %s", joinKeyPath(o.path, key), t.quotedAddress()), fix)
 		return "", false
 	}
 	return t.value, true
@@ -177,22 +177,22 @@ func splitAddress(s string) (host string, ok bool) {
 	return host, err == nil && n <= 65535
 }
 
-func (r *reader) http(o *object, c *Config) {
+func (r *reader) readHTTP(o *object, c *Config) {
 	f, ok := o.get("http")
 	if !ok {
 		return
 	}
-	h := r.object(f, "listen", "token", "read_token", "tls")
-	if address, ok := h.address("listen"); ok {
+	h := r.readObject(f, "listen", "token", "read_token", "tls")
+	if address, ok := h.readHostPort("listen"); ok {
 		c.HTTP.Listen = address
 	}
-	h.texts(map[string]*string{"token": &c.HTTP.Token, "read_token": &c.HTTP.ReadToken})
+	h.readStrings(map[string]*string{"token": &c.HTTP.Token, "read_token": &c.HTTP.ReadToken})
 	f, ok = h.get("tls")
 	if !ok {
 		return
 	}
-	tls := r.object(f, "cert", "key")
-	tls.need("cert", "set the path of the server's certificate")
-	tls.need("key", "set the path of the certificate's private key")
-	tls.texts(map[string]*string{"cert": &c.HTTP.TLS.Cert, "key": &c.HTTP.TLS.Key})
+	tls := r.readObject(f, "cert", "key")
+	tls.requireKey("cert", "set the path of the server's certificate")
+	tls.requireKey("key", "set the path of the certificate's private key")
+	tls.readStrings(map[string]*string{"cert": &c.HTTP.TLS.Cert, "key": &c.HTTP.TLS.Key})
 }

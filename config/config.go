@@ -138,13 +138,13 @@ func Parse(file string, data []byte, env func(string) (string, bool)) (*Config, 
 }
 
 func (r *reader) read(data []byte) (*Config, error) {
-	root, ok := r.document(string(data))
+	root, ok := r.parseDocument(string(data))
 	if !ok {
-		return nil, r.failure()
+		return nil, r.sortedProblems()
 	}
-	c := r.config(root)
+	c := r.readConfig(root)
 	if len(r.problems) > 0 {
-		return nil, r.failure()
+		return nil, r.sortedProblems()
 	}
 	return c, nil
 }
@@ -162,7 +162,7 @@ func (c *Config) UseNode(id string) error {
 	}
 	for _, n := range listed {
 		if n.ID == id {
-			c.use(n)
+			c.applyNodeSettings(n)
 			return nil
 		}
 	}
@@ -176,7 +176,7 @@ func (c *Config) UseNode(id string) error {
 	return nil
 }
 
-func (c *Config) use(n Node) {
+func (c *Config) applyNodeSettings(n Node) {
 	c.NodeID, c.RaftAddress, c.RaftListen = n.ID, n.Raft, n.RaftListen
 	if n.HTTPListen != "" {
 		c.HTTP.Listen = n.HTTPListen
@@ -199,8 +199,8 @@ func (c *Config) nodeNames() string {
 	return "nodes " + strings.Join(names[:len(names)-1], ", ") + " and " + names[len(names)-1]
 }
 
-func (r *reader) config(root field) *Config {
-	o := r.object(root, "name", "data_dir", "cluster", "http", "kafka", "registry", "pipelines", "stores")
+func (r *reader) readConfig(root field) *Config {
+	o := r.readObject(root, "name", "data_dir", "cluster", "http", "kafka", "registry", "pipelines", "stores")
 	c := &Config{
 		Name:    "kafkasync",
 		DataDir: "./data",
@@ -209,31 +209,31 @@ func (r *reader) config(root field) *Config {
 		HTTP:    HTTP{Listen: "127.0.0.1:7480"},
 		Kafka:   kafka.Config{Topics: kafka.Topics{Create: true, Partitions: 12, Replication: -1}},
 	}
-	if t, ok := o.text("name"); ok {
+	if t, ok := o.readString("name"); ok {
 		c.Name = t.value
 		if !validName(t.value) {
-			r.report(t.at, fmt.Sprintf("the name %s is invalid", t.quoted),
+			r.reportProblem(t.at, fmt.Sprintf("the name %s is invalid", t.quoted),
 				"use 1 to 40 characters from a-z, A-Z, 0-9, ., _ and -, starting with a letter or digit")
 		}
 	}
-	if t, ok := o.text("data_dir"); ok {
+	if t, ok := o.readString("data_dir"); ok {
 		c.DataDir = t.value
 	}
-	r.http(o, c)
-	r.cluster(o, c)
+	r.readHTTP(o, c)
+	r.readCluster(o, c)
 	switch nodes := c.Cluster.Nodes; len(nodes) {
 	case 0:
 	case 1:
-		c.use(nodes[0])
+		c.applyNodeSettings(nodes[0])
 	default:
 		c.NodeID = ""
 	}
-	if !r.embedded(o, c) {
-		r.kafka(o, &c.Kafka)
+	if !r.readEmbeddedKafka(o, c) {
+		r.readKafka(o, &c.Kafka)
 	}
-	r.registry(o, &c.Registry)
-	c.Pipelines = r.pipelines(o, c)
-	r.stores(o, c)
-	r.storeKeys(o, c)
+	r.readRegistry(o, &c.Registry)
+	c.Pipelines = r.readPipelines(o, c)
+	r.readStores(o, c)
+	r.checkStoreKeyFormats(o, c)
 	return c
 }

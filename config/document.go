@@ -21,38 +21,38 @@ import (
 // stack of the recursive parser.
 const maxNesting = 100
 
-// document parses the file and returns its root, or reports a problem.
-func (r *reader) document(source string) (field, bool) {
+// parseDocument parses the file and returns its root, or reports a problem.
+func (r *reader) parseDocument(source string) (field, bool) {
 	source = Decode(source) // the lexer miscounts lines unless they end in \n
 	if at := strings.IndexFunc(source, isControl); at >= 0 {
-		r.report(tokenAfter(source[:at]), "the config file contains a control character or other non-text character here", "save the file as UTF-8 text")
+		r.reportProblem(tokenAfter(source[:at]), "the config file contains a control character or other non-text character here", "save the file as UTF-8 text")
 		return field{}, false
 	}
 	r.view = newView(source)
 	if !utf8.ValidString(source) {
 		r.view.revealPlainLines()
 		valid, _, _ := strings.Cut(strings.ToValidUTF8(source, "\x00"), "\x00")
-		r.report(tokenAfter(valid), "the config file contains invalid UTF-8 here", "save the file as UTF-8 text")
+		r.reportProblem(tokenAfter(valid), "the config file contains invalid UTF-8 here", "save the file as UTF-8 text")
 		return field{}, false
 	}
 	tokens := tokenize(source)
-	if nesting(tokens) > maxNesting {
-		r.report(nil, fmt.Sprintf("the config file nests more "+
+	if maxNestingDepth(tokens) > maxNesting {
+		r.reportProblem(nil, fmt.Sprintf("the config file nests more "+
 			"than %d levels deep", maxNesting), "check for unclosed brackets")
 		return field{}, false
 	}
-	file, err := parse(tokens)
+	file, err := parseYAML(tokens)
 	if err != nil {
 		r.view.revealPlainLines()
-		r.syntax(err)
+		r.reportSyntaxError(err)
 		return field{}, false
 	}
 	// The lexer runs again, because the parser may have changed the tokens.
 	(&redactor{view: r.view}).walk(tokenize(source))
-	return r.root(file)
+	return r.singleDocumentRoot(file)
 }
 
-func (r *reader) root(file *ast.File) (field, bool) {
+func (r *reader) singleDocumentRoot(file *ast.File) (field, bool) {
 	var bodies []ast.Node
 	for _, doc := range file.Docs {
 		if doc.Body != nil && doc.Body.Type() != ast.CommentType {
@@ -61,18 +61,18 @@ func (r *reader) root(file *ast.File) (field, bool) {
 	}
 	switch {
 	case len(bodies) == 0:
-		r.report(nil, "the config file is empty", "add at least kafka.brokers and one entry under pipelines")
+		r.reportProblem(nil, "the config file is empty", "add at least kafka.brokers and one entry under pipelines")
 		return field{}, false
 	case len(bodies) > 1:
-		r.report(firstToken(bodies[1]), "a second YAML document starts here", "remove the --- line: a config file must contain only one YAML document")
+		r.reportProblem(firstToken(bodies[1]), "a second YAML document starts here", "remove the --- line: a config file must contain only one YAML document")
 		return field{}, false
 	}
-	r.anchors = anchors(bodies[0])
+	r.anchors = collectAnchors(bodies[0])
 	return field{path: "", node: bodies[0]}, true
 }
 
-// parse converts a panic in the YAML library to an error.
-func parse(tokens token.Tokens) (file *ast.File, err error) {
+// parseYAML converts a panic in the YAML library to an error.
+func parseYAML(tokens token.Tokens) (file *ast.File, err error) {
 	defer func() {
 		if recover() != nil {
 			file, err = nil, errors.New("the YAML parser failed")
@@ -81,9 +81,9 @@ func parse(tokens token.Tokens) (file *ast.File, err error) {
 	return parser.Parse(tokens, 0, parser.AllowDuplicateMapKey())
 }
 
-// syntax reports why the file does not parse. It uses the parser's message only if
+// reportSyntaxError reports why the file does not parse. It uses the parser's message only if
 // that cannot contain text of the file, which may be a secret.
-func (r *reader) syntax(err error) {
+func (r *reader) reportSyntaxError(err error) {
 	what, fix := "invalid YAML", "check the quotes, brackets and indentation on this line and the lines above it"
 	var at *token.Token
 	var known yaml.Error
@@ -114,7 +114,7 @@ func (r *reader) syntax(err error) {
 		case strings.HasSuffix(message, "is a reserved character"), strings.Contains(message, "cannot start any token"):
 			what = "invalid YAML: unquoted text cannot start with this character"
 			fix = "put the text in quotes"
-		case strings.HasPrefix(message, "value is not allowed in this context") && r.view.afterQuote(at):
+		case strings.HasPrefix(message, "value is not allowed in this context") && r.view.followsQuote(at):
 			what = "invalid YAML: text continues after a closing quote"
 			fix = "enclose the whole value in the other kind of quotes, as in '\"a.b\".c'"
 		case strings.HasPrefix(message, "found unknown escape character"):
@@ -130,17 +130,18 @@ func (r *reader) syntax(err error) {
 			what = "invalid YAML: " + message
 		}
 	}
-	r.report(at, what, fix)
+	r.reportProblem(at, what, fix)
 }
 
 // Decode returns the content of a text file as UTF-8, without a byte order mark, and with \n as its
 // line end.
 func Decode(source string) string {
-	return strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(strings.TrimPrefix(decode(source), "\ufeff"))
+	return strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(strings.TrimPrefix(decodeUTF16(source), "\ufeff"))
 }
 
-// decode converts a file with the byte order mark of UTF-16, which PowerShell writes, to UTF-8.
-func decode(source string) string {
+// decodeUTF16 converts a file with the byte order mark of UTF-16, which PowerShell writes, to
+// UTF-8.
+func decodeUTF16(source string) string {
 	var order binary.ByteOrder
 	switch {
 	case strings.HasPrefix(source, "\xff\xfe"):
@@ -163,8 +164,8 @@ func tokenAfter(text string) *token.Token {
 	return &token.Token{Position: &token.Position{Line: strings.Count(text, "\n") + 1, Column: utf8.RuneCountInString(last) + 1}}
 }
 
-// nesting returns how deep the tokens nest, in brackets or as lists of lists on one line.
-func nesting(tokens token.Tokens) int {
+// maxNestingDepth returns how deep the tokens nest, in brackets or as lists of lists on one line.
+func maxNestingDepth(tokens token.Tokens) int {
 	depth, dashes, deepest := 0, 0, 0
 	for _, tk := range tokens {
 		switch tk.Type {
@@ -188,8 +189,8 @@ func isControl(c rune) bool {
 	return c < ' ' && c != '\n' && c != '\t' || c == 0x7f || isEscape(c)
 }
 
-// anchors returns the values of the file's anchors, by name.
-func anchors(root ast.Node) map[string]ast.Node {
+// collectAnchors returns the values of the file's anchors, by name.
+func collectAnchors(root ast.Node) map[string]ast.Node {
 	found := map[string]ast.Node{}
 	for _, node := range ast.Filter(ast.AnchorType, root) {
 		if anchor, ok := node.(*ast.AnchorNode); ok && anchor.Name != nil {
@@ -254,12 +255,13 @@ func tokenize(source string) token.Tokens {
 	for _, tk := range tokens {
 		tk.Value, tk.Origin = unescape.Replace(tk.Value), unescape.Replace(tk.Origin)
 	}
-	return endTags(joinAddresses(tokens))
+	return addValuesToBareTags(joinBrokerAddressTokens(tokens))
 }
 
-// endTags adds an empty value after a tag that has none, as in password: !Secret1. Otherwise the
-// parser would take the following keys as its value, and they would be reported as missing.
-func endTags(tokens token.Tokens) token.Tokens {
+// addValuesToBareTags adds an empty value after a tag that has none, as in password: !Secret1.
+// Otherwise the parser would take the following keys as its value, and they would be reported as
+// missing.
+func addValuesToBareTags(tokens token.Tokens) token.Tokens {
 	var ended token.Tokens
 	for i, tk := range tokens {
 		ended.Add(tk)
@@ -275,10 +277,10 @@ func endTags(tokens token.Tokens) token.Tokens {
 	return ended
 }
 
-// joinAddresses joins the tokens of brokers: [host:9092] to one text, because the lexer takes the
-// colon for the end of a key. It leaves other lists alone, since files have payload: [title:name]
-// and tables: [match:public.products] there.
-func joinAddresses(tokens token.Tokens) token.Tokens {
+// joinBrokerAddressTokens joins the tokens of brokers: [host:9092] to one text, because the lexer
+// takes the colon for the end of a key. It leaves other lists alone, since files have payload:
+// [title:name] and tables: [match:public.products] there.
+func joinBrokerAddressTokens(tokens token.Tokens) token.Tokens {
 	var joined token.Tokens
 	var open []bool // for each open bracket, whether it is a list of addresses
 	for i := 0; i < len(tokens); i++ {
@@ -291,7 +293,7 @@ func joinAddresses(tokens token.Tokens) token.Tokens {
 		case token.SequenceEndType, token.MappingEndType:
 			open = open[:max(0, len(open)-1)]
 		default:
-			if len(open) > 0 && open[len(open)-1] && i+2 < len(tokens) && adjacent(tk, tokens[i+1], tokens[i+2]) {
+			if len(open) > 0 && open[len(open)-1] && i+2 < len(tokens) && isUnspacedColonPair(tk, tokens[i+1], tokens[i+2]) {
 				value := tokens[i+2]
 				tk = token.String(tk.Value+":"+value.Value, tk.Origin+":"+value.Origin, tk.Position)
 				i += 2
@@ -320,9 +322,9 @@ func keyBefore(tokens token.Tokens) string {
 	return ""
 }
 
-// adjacent reports whether the tokens are plain text, a colon and plain text without a blank
-// between them.
-func adjacent(before, colon, after *token.Token) bool {
+// isUnspacedColonPair reports whether the tokens are plain text, a colon and plain text without a
+// blank between them.
+func isUnspacedColonPair(before, colon, after *token.Token) bool {
 	return colon.Type == token.MappingValueType &&
 		before.Indicator == token.NotIndicator && after.Indicator == token.NotIndicator &&
 		before.Position.Line == colon.Position.Line && colon.Position.Line == after.Position.Line &&

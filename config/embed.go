@@ -20,59 +20,59 @@ func embedKeys() []string {
 	}
 }
 
-// embeds reads the embed list of a store whose target is known.
-func (r *reader) embeds(s *object, one *Store) {
+// readEmbedList reads the embed list of a store whose target is known.
+func (r *reader) readEmbedList(s *object, one *Store) {
 	f, ok := s.get("embed")
 	if !ok {
 		return
 	}
 	if kind, known := targets.Find(one.Target.Kind); known && !kind.Vectors {
-		r.report(f.key, fmt.Sprintf("%s cannot be used with the target %s, which cannot be read back, so every write would pay for its text again",
+		r.reportProblem(f.key, fmt.Sprintf("%s cannot be used with the target %s, which cannot be read back, so every write would pay for its text again",
 			f.path, kind.Name), "remove embed, or use a search index, a Postgres table or Redis as the target")
 		return
 	}
-	entries, _ := r.list(f, "write embed: as a list, in which each entry has from, to, url and model")
+	entries, _ := r.readList(f, "write embed: as a list, in which each entry has from, to, url and model")
 	for _, entry := range entries {
-		o := r.object(entry, embedKeys()...)
-		e := o.embed()
+		o := r.readObject(entry, embedKeys()...)
+		e := o.readEmbedEntry()
 		if e.To != "" && slices.ContainsFunc(one.Embed, func(other embedding.Config) bool { return other.To == e.To }) {
-			r.report(o.at, fmt.Sprintf("two entries of %s write to the same field", f.path), "give each entry its own field in to")
+			r.reportProblem(o.at, fmt.Sprintf("two entries of %s write to the same field", f.path), "give each entry its own field in to")
 		}
 		one.Embed = append(one.Embed, e)
 	}
 }
 
-func (o *object) embed() (e embedding.Config) {
-	o.need("from", "name the query's column with the text, such as from: text")
-	o.need("to", "name the field for the vector, such as to: embedding")
-	o.need("url", "set the provider's address, such as url: https://api.openai.com/v1")
-	o.need("model", "name the model, such as model: text-embedding-3-small")
-	o.texts(map[string]*string{"from": &e.From, "api_key": &e.APIKey, "ca": &e.CA, "model": &e.Model, "revision": &e.Revision})
-	if t, ok := o.text("to"); ok {
+func (o *object) readEmbedEntry() (e embedding.Config) {
+	o.requireKey("from", "name the query's column with the text, such as from: text")
+	o.requireKey("to", "name the field for the vector, such as to: embedding")
+	o.requireKey("url", "set the provider's address, such as url: https://api.openai.com/v1")
+	o.requireKey("model", "name the model, such as model: text-embedding-3-small")
+	o.readStrings(map[string]*string{"from": &e.From, "api_key": &e.APIKey, "ca": &e.CA, "model": &e.Model, "revision": &e.Revision})
+	if t, ok := o.readString("to"); ok {
 		if e.To = t.value; !vectorField.MatchString(e.To) || e.To == "kafkasync" || e.To == e.From {
-			o.cannotBe("to", t, "name a new field with up to 63 letters, digits and _, such as to: embedding")
+			o.reportInvalidValue("to", t, "name a new field with up to 63 letters, digits and _, such as to: embedding")
 		}
 	}
-	if t, ok := o.text("url"); ok {
+	if t, ok := o.readString("url"); ok {
 		if e.URL = t.value; !strings.HasPrefix(e.URL, "http://") && !strings.HasPrefix(e.URL, "https://") {
-			o.r.report(t.at, join(o.path, "url")+" must begin with http:// or https://", "write an address such as https://api.openai.com/v1")
+			o.r.reportProblem(t.at, joinKeyPath(o.path, "url")+" must begin with http:// or https://", "write an address such as https://api.openai.com/v1")
 		}
 	}
-	e.Dimensions = o.numberIn("dimensions", 1, 16_000)
-	e.MaxBytes = o.numberIn("max_bytes", 16, 1<<20)
-	e.BatchSize = o.numberIn("batch_size", 2, 2048)
-	e.Concurrency = o.numberIn("concurrency", 1, 32)
-	e.TokensPerMinute, _ = o.number("tokens_per_minute", false)
-	e.TokensPerDay, _ = o.number("tokens_per_day", false)
+	e.Dimensions = o.readNumberInRange("dimensions", 1, 16_000)
+	e.MaxBytes = o.readNumberInRange("max_bytes", 16, 1<<20)
+	e.BatchSize = o.readNumberInRange("batch_size", 2, 2048)
+	e.Concurrency = o.readNumberInRange("concurrency", 1, 32)
+	e.TokensPerMinute, _ = o.readPositiveInt("tokens_per_minute", false)
+	e.TokensPerDay, _ = o.readPositiveInt("tokens_per_day", false)
 	return e
 }
 
-// numberIn reads a whole number within a range; 0 if the key is missing.
-func (o *object) numberIn(key string, least, most int) int {
-	n, ok := o.number(key, false)
+// readNumberInRange reads a whole number within a range; 0 if the key is missing.
+func (o *object) readNumberInRange(key string, least, most int) int {
+	n, ok := o.readPositiveInt(key, false)
 	if ok && (n < least || n > most) {
-		t, _ := o.text(key)
-		o.cannotBe(key, t, fmt.Sprintf("write a whole number from %d to %d", least, most))
+		t, _ := o.readString(key)
+		o.reportInvalidValue(key, t, fmt.Sprintf("write a whole number from %d to %d", least, most))
 	}
 	return n
 }

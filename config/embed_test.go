@@ -23,7 +23,7 @@ const (
 	embedStart  = "{api_key: hunter2, from: text, url: http://e/v1, model: m, "
 )
 
-func TestParse_ReadsEmbed(t *testing.T) {
+func TestParse_ReadsEmbeddingSettings(t *testing.T) {
 	cfg := parseEmbed(t, cacheTarget, embedStart+"to: v, ca: c, dimensions: 3, revision: 2, max_bytes: 99, batch_size: 8, concurrency: 1, "+
 		"tokens_per_minute: 5, tokens_per_day: 6}")
 	want := embedding.Config{
@@ -35,7 +35,7 @@ func TestParse_ReadsEmbed(t *testing.T) {
 	}
 }
 
-func TestParse_RefusesBadEmbed(t *testing.T) {
+func TestParse_RejectsInvalidEmbeddingSettings(t *testing.T) {
 	for want, c := range map[string][2]string{
 		"cannot be read back":           {"http: {url: http://s}", embedStart + "to: v}"},
 		`missing the required key "to"`: {cacheTarget, embedStart + "dimensions: 3}"},

@@ -2,7 +2,7 @@ package config_test
 
 import "testing"
 
-func TestParse_IgnoredColumns(t *testing.T) {
+func TestParse_ReadsIgnoredColumns(t *testing.T) {
 	c := mustParse(t, `kafka: {brokers: ["127.0.0.1:9092"]}
 pipelines:
   - name: shop

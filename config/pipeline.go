@@ -19,42 +19,42 @@ var (
 
 func validSlot(s string) bool { return slotNames.MatchString(s) }
 
-func (r *reader) pipelines(o *object, cfg *Config) []Pipeline {
+func (r *reader) readPipelines(o *object, cfg *Config) []Pipeline {
 	topics := &cfg.Kafka.Topics
 	const fix = "write pipelines: as a list, in which each entry has name, source and tables"
-	f, ok := o.need("pipelines", fix)
+	f, ok := o.requireKey("pipelines", fix)
 	if !ok {
 		return nil
 	}
-	entries, _ := r.list(f, fix)
+	entries, _ := r.readList(f, fix)
 	pipelines := make([]Pipeline, 0, len(entries))
 	names := map[string]bool{}
 	taken := claims{slots: map[string]string{}, nodes: max(1, len(cfg.Cluster.Nodes))}
 	routes := &routes{delays: map[string]bool{}}
 	_, hasStores := o.get("stores")
 	for _, entry := range entries {
-		p := r.object(entry, "name", "source", "bigint", "binary", "backfill", "backfill_rate", "background_share", "recover", "tables")
-		name := r.pipelineName(p, names)
+		p := r.readObject(entry, "name", "source", "bigint", "binary", "backfill", "backfill_rate", "background_share", "recover", "tables")
+		name := r.readPipelineName(p, names)
 		var c Pipeline
 		c.Name = name.value
-		r.source(p, name, cfg.Name, &c, &taken)
-		c.Encoding.BigintAsString = p.choice("bigint", "number", "string")
-		c.Encoding.BinaryAsBase64 = p.choice("binary", "hex", "base64")
-		c.Backfill, c.BackgroundShare = p.backfill(), p.backgroundShare()
-		c.ByHand = p.choice("recover", "auto", "manual")
+		r.readSource(p, name, cfg.Name, &c, &taken)
+		c.Encoding.BigintAsString = p.isAlternativeChosen("bigint", "number", "string")
+		c.Encoding.BinaryAsBase64 = p.isAlternativeChosen("binary", "hex", "base64")
+		c.Backfill, c.BackgroundShare = p.readBackfill(), p.readBackgroundShare()
+		c.ByHand = p.isAlternativeChosen("recover", "auto", "manual")
 		c.Encoding.MySQL = c.MySQL.Flavour != ""
 		const fix = "list the tables to capture, such as - match: public.*"
 		if !hasStores { // stores need no rules
-			p.need("tables", fix)
+			p.requireKey("tables", fix)
 		}
 		if f, ok := p.get("tables"); ok {
 			var systemSchemas []string
 			if c.Encoding.MySQL {
 				systemSchemas = mysql.SystemSchemas()
 			}
-			c.Rules = r.rules(f, fix, name, systemSchemas, routes)
+			c.Rules = r.readRules(f, fix, name, systemSchemas, routes)
 			if c.Rules != nil && !hasStores && !slices.ContainsFunc(c.Rules, func(one route.Rule) bool { return !one.Skip }) {
-				r.report(f.key, f.path+" captures no table, because all of its rules have skip: true", "add a rule without skip: true")
+				r.reportProblem(f.key, f.path+" captures no table, because all of its rules have skip: true", "add a rule without skip: true")
 			}
 		}
 		pipelines = append(pipelines, c)
@@ -67,17 +67,17 @@ func (r *reader) pipelines(o *object, cfg *Config) []Pipeline {
 	return pipelines
 }
 
-func (r *reader) pipelineName(p *object, names map[string]bool) text {
-	p.need("name", "name the pipeline, such as name: shop")
-	name, ok := p.text("name")
+func (r *reader) readPipelineName(p *object, names map[string]bool) text {
+	p.requireKey("name", "name the pipeline, such as name: shop")
+	name, ok := p.readString("name")
 	if !ok {
 		return name
 	}
 	if !pipelineNames.MatchString(name.value) {
-		r.report(name.at, fmt.Sprintf("the pipeline name %s is invalid", name.quoted), "use 1 to 40 characters from a-z, 0-9 and _")
+		r.reportProblem(name.at, fmt.Sprintf("the pipeline name %s is invalid", name.quoted), "use 1 to 40 characters from a-z, 0-9 and _")
 	}
 	if names[name.value] {
-		r.report(name.at, fmt.Sprintf("two pipelines are named %s", name.quoted), "give each pipeline a unique name")
+		r.reportProblem(name.at, fmt.Sprintf("two pipelines are named %s", name.quoted), "give each pipeline a unique name")
 	}
 	names[name.value] = true
 	return name
@@ -92,16 +92,16 @@ type claims struct {
 	readers []mysqlReader
 }
 
-// source reads the database of a pipeline. cluster is Config.Name.
-func (r *reader) source(p *object, name text, cluster string, c *Pipeline, taken *claims) {
+// readSource reads the database of a pipeline. cluster is Config.Name.
+func (r *reader) readSource(p *object, name text, cluster string, c *Pipeline, taken *claims) {
 	const fix = "write source: {postgres: {url: postgres://USER@HOST/DATABASE}}; for MySQL or MariaDB, use the key mysql or mariadb, " +
 		"and url: mysql://USER@HOST/"
-	f, ok := p.need("source", fix)
+	f, ok := p.requireKey("source", fix)
 	if !ok {
 		return
 	}
 	kinds := []string{"postgres", "mysql", "mariadb"}
-	s := r.object(f, kinds...)
+	s := r.readObject(f, kinds...)
 	var chosen []field
 	for _, kind := range kinds {
 		if f, ok := s.get(kind); ok {
@@ -111,14 +111,14 @@ func (r *reader) source(p *object, name text, cluster string, c *Pipeline, taken
 	switch {
 	case s.bad:
 	case len(chosen) == 0:
-		r.report(s.at, s.path+" names no database", fix)
+		r.reportProblem(s.at, s.path+" names no database", fix)
 	case len(chosen) > 1:
-		r.report(chosen[1].key, s.path+" names more than one database", "keep one database, and add a separate pipeline for each of the others")
+		r.reportProblem(chosen[1].key, s.path+" names more than one database", "keep one database, and add a separate pipeline for each of the others")
 	case chosen[0].key.Value == "postgres":
-		c.Postgres = r.postgres(chosen[0], name)
+		c.Postgres = r.readPostgres(chosen[0], name)
 		r.claimSlot(chosen[0], c, taken)
 	default:
-		r.mysql(chosen[0], cluster, c, taken)
+		r.readMySQL(chosen[0], cluster, c, taken)
 	}
 }
 
@@ -129,7 +129,7 @@ func (r *reader) claimSlot(f field, c *Pipeline, taken *claims) {
 	}
 	slot := strings.ToLower(db.hosts) + " " + c.Postgres.Slot
 	if before, ok := taken.slots[slot]; ok && before != c.Name {
-		r.conflict(f.key, "two pipelines use the same replication slot on the same server", "give each pipeline its own slot, or omit slot to use the default name")
+		r.reportConflict(f.key, "two pipelines use the same replication slot on the same server", "give each pipeline its own slot, or omit slot to use the default name")
 	}
 	taken.slots[slot] = c.Name
 }
@@ -145,19 +145,19 @@ type Backfill struct {
 // primary, from which the consumers load each row.
 const defaultBackfillRate = 20_000
 
-func (o *object) backfill() Backfill {
+func (o *object) readBackfill() Backfill {
 	b := Backfill{Mode: "all", Rate: defaultBackfillRate}
-	if t, ok := o.text("backfill"); ok {
+	if t, ok := o.readString("backfill"); ok {
 		b.Mode = t.value
 		if modes := []string{"all", "gaps", "off"}; !slices.Contains(modes, t.value) {
-			o.cannotBe("backfill", t, "write one of "+strings.Join(modes, ", ")+"; all is the default")
+			o.reportInvalidValue("backfill", t, "write one of "+strings.Join(modes, ", ")+"; all is the default")
 		}
 	}
-	if t, ok := o.text("backfill_rate"); ok {
+	if t, ok := o.readString("backfill_rate"); ok {
 		n, err := strconv.ParseInt(t.value, 10, 32)
 		b.Rate = int(n)
 		if t.value != "max" && (err != nil || n < 1) {
-			o.cannotBe("backfill_rate", t, "write a number of rows per second, such as 20000, or max for no limit")
+			o.reportInvalidValue("backfill_rate", t, "write a number of rows per second, such as 20000, or max for no limit")
 		}
 	}
 	return b

@@ -51,8 +51,8 @@ const (
 	maxExcerpt = 2000
 )
 
-// report adds a problem at a token; nil stands for the start of the file.
-func (r *reader) report(at *token.Token, what, fix string) {
+// reportProblem adds a problem at a token; nil stands for the start of the file.
+func (r *reader) reportProblem(at *token.Token, what, fix string) {
 	if len(r.problems) >= maxProblems {
 		return
 	}
@@ -60,21 +60,21 @@ func (r *reader) report(at *token.Token, what, fix string) {
 	if at != nil && at.Position != nil {
 		line, column = max(at.Position.Line, 1), max(at.Position.Column, 1)
 	}
-	p := Problem{r.file, line, column, r.view.at(line, column), what, fix}
+	p := Problem{r.file, line, column, r.view.excerptAt(line, column), what, fix}
 	if !slices.Contains(r.problems, p) { // an alias is read once for each use
 		r.problems = append(r.problems, p)
 	}
 }
 
-// conflict adds a problem about values that contradict each other. It does nothing if LoadPart has
-// omitted a value, because that value might resolve the conflict.
-func (r *reader) conflict(at *token.Token, what, fix string) {
+// reportConflict adds a problem about values that contradict each other. It does nothing if
+// LoadPart has omitted a value, because that value might resolve the conflict.
+func (r *reader) reportConflict(at *token.Token, what, fix string) {
 	if !r.omitted {
-		r.report(at, what, fix)
+		r.reportProblem(at, what, fix)
 	}
 }
 
-func (r *reader) failure() error {
+func (r *reader) sortedProblems() error {
 	slices.SortStableFunc(r.problems, func(a, b Problem) int {
 		return cmp.Or(cmp.Compare(a.Line, b.Line), cmp.Compare(a.Column, b.Column))
 	})
@@ -131,8 +131,8 @@ func (v *view) line(number int) string {
 	return strings.TrimLeft(string(v.lines[number-1]), " \t")
 }
 
-// afterQuote reports whether a token directly follows a quote.
-func (v *view) afterQuote(at *token.Token) bool {
+// followsQuote reports whether a token directly follows a quote.
+func (v *view) followsQuote(at *token.Token) bool {
 	if at == nil || at.Position.Line > len(v.lines) {
 		return false
 	}
@@ -140,8 +140,8 @@ func (v *view) afterQuote(at *token.Token) bool {
 	return column > 1 && column <= len(line) && (line[column-2] == '"' || line[column-2] == '\'')
 }
 
-// drop marks the comment that begins at this line and column, so that excerpts leave it out.
-func (v *view) drop(line, column int) {
+// markComment marks the comment that begins at this line and column, so that excerpts leave it out.
+func (v *view) markComment(line, column int) {
 	if line < 1 || line > len(v.lines) || column < 1 || column > len(v.lines[line-1]) || v.lines[line-1][column-1] != '#' {
 		return
 	}
@@ -150,27 +150,27 @@ func (v *view) drop(line, column int) {
 	}
 }
 
-// at returns the line with a caret below the column, after the nearest line
+// excerptAt returns the line with a caret below the column, after the nearest line
 // before it that holds more than a comment.
-func (v *view) at(line, column int) string {
+func (v *view) excerptAt(line, column int) string {
 	if v == nil || line > len(v.lines) || len(v.lines[line-1]) > maxExcerpt {
 		return ""
 	}
 	var out []string
 	for before := line - 1; before >= 1 && len(v.lines[before-1]) <= maxExcerpt; before-- {
-		if text, _ := v.render(before, 1); text != "" {
+		if text, _ := v.renderLine(before, 1); text != "" {
 			out = append(out, fmt.Sprintf("  %4d | %s", before, text))
 			break
 		}
 	}
-	text, caret := v.render(line, column)
+	text, caret := v.renderLine(line, column)
 	out = append(out, strings.TrimRight(fmt.Sprintf("  %4d | %s", line, text), " "), "       | "+caret+"^")
 	return strings.Join(out, "\n")
 }
 
-// render returns the line for an excerpt, and the blanks that put a caret below the
+// renderLine returns the line for an excerpt, and the blanks that put a caret below the
 // column. Each hidden part becomes three stars, so that its length does not show.
-func (v *view) render(line, column int) (text, blanks string) {
+func (v *view) renderLine(line, column int) (text, blanks string) {
 	var out []rune
 	caret := -1
 	runes, state := v.lines[line-1], v.state[line-1]
@@ -186,7 +186,7 @@ func (v *view) render(line, column int) (text, blanks string) {
 			i++
 		default:
 			out = append(out, '*', '*', '*')
-			i = v.skip(line, i)
+			i = v.hiddenRunEnd(line, i)
 		}
 	}
 	text = strings.TrimRightFunc(string(out), unicode.IsSpace)
@@ -202,9 +202,9 @@ func (v *view) render(line, column int) (text, blanks string) {
 	return text, blanks
 }
 
-// skip returns the end of the hidden part that starts at i. Blanks inside belong to
+// hiddenRunEnd returns the end of the hidden part that starts at i. Blanks inside belong to
 // it, so that the number of words in a secret does not show.
-func (v *view) skip(line, i int) int {
+func (v *view) hiddenRunEnd(line, i int) int {
 	runes, state := v.lines[line-1], v.state[line-1]
 	end := i
 	for ; i < len(runes) && state[i] == hidden; i++ {

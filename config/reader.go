@@ -56,19 +56,19 @@ type object struct {
 	bad    bool // the value is not a mapping; that has been reported, so missing keys are not
 }
 
-// object reads a mapping and reports keys that are not in known. An empty value is an
+// readObject reads a mapping and reports keys that are not in known. An empty value is an
 // empty mapping.
-func (r *reader) object(f field, known ...string) *object {
+func (r *reader) readObject(f field, known ...string) *object {
 	o := &object{r: r, path: f.path, at: f.at(), fields: map[string]field{}}
 	if f.key != nil {
 		o.at = f.key
 	}
-	pairs, ok := r.pairs(f, known...)
+	pairs, ok := r.readMappingEntries(f, known...)
 	o.bad = !ok
 	for _, pair := range pairs {
 		name := pair.key.Value
 		if !slices.Contains(known, name) {
-			r.unknown(f.path, pair.key, known)
+			r.reportUnknownKey(f.path, pair.key, known)
 			continue
 		}
 		o.fields[name] = pair
@@ -76,10 +76,10 @@ func (r *reader) object(f field, known ...string) *object {
 	return o
 }
 
-// pairs returns the entries of a mapping, each key once. If the value is not a mapping, the problem
-// lists the known keys.
-func (r *reader) pairs(f field, known ...string) ([]field, bool) {
-	node, _ := r.resolve(f.node)
+// readMappingEntries returns the entries of a mapping, each key once. If the value is not a
+// mapping, the problem lists the known keys.
+func (r *reader) readMappingEntries(f field, known ...string) ([]field, bool) {
+	node, _ := r.resolveAliases(f.node)
 	if node == nil {
 		return nil, false
 	}
@@ -99,7 +99,7 @@ func (r *reader) pairs(f field, known ...string) ([]field, bool) {
 		} else if ok && strings.Contains(f.path, ".tables[") {
 			fix = "put the key match: before the table name, such as - match: public.*"
 		}
-		r.report(f.at(), fmt.Sprintf("%s must be a mapping, but is %s", named(f.path), kindOf(node)), fix)
+		r.reportProblem(f.at(), fmt.Sprintf("%s must be a mapping, but is %s", describeKeyPath(f.path), describeNodeType(node)), fix)
 		return nil, false
 	}
 	var pairs []field
@@ -108,21 +108,21 @@ func (r *reader) pairs(f field, known ...string) ([]field, bool) {
 		key := entries.Key().GetToken()
 		switch {
 		case !isText(entries.Key()):
-			r.report(key, "this key of "+named(f.path)+" is not plain text", "write plain text before the colon; YAML merge keys (<<) and complex keys (?) are not supported")
+			r.reportProblem(key, "this key of "+describeKeyPath(f.path)+" is not plain text", "write plain text before the colon; YAML merge keys (<<) and complex keys (?) are not supported")
 		case seen[key.Value]:
-			r.report(key, fmt.Sprintf("the key %q appears twice in %s", key.Value, named(f.path)), "remove the duplicate")
+			r.reportProblem(key, fmt.Sprintf("the key %q appears twice in %s", key.Value, describeKeyPath(f.path)), "remove the duplicate")
 		default:
 			seen[key.Value] = true
-			pairs = append(pairs, field{join(f.path, key.Value), key, entries.Value()})
+			pairs = append(pairs, field{joinKeyPath(f.path, key.Value), key, entries.Value()})
 		}
 	}
 	return pairs, true
 }
 
-func (r *reader) unknown(path string, key *token.Token, known []string) {
+func (r *reader) reportUnknownKey(path string, key *token.Token, known []string) {
 	if key.Next == nil || key.Next.Type != token.MappingValueType {
 		// This may be the second half of a secret with a comma, so the problem does not repeat it.
-		r.report(key, "there is a key without a value in "+named(path), "write the entry as \"key: value\", "+
+		r.reportProblem(key, "there is a key without a value in "+describeKeyPath(path), "write the entry as \"key: value\", "+
 			"or put text that contains a comma in quotes")
 		return
 	}
@@ -133,17 +133,17 @@ func (r *reader) unknown(path string, key *token.Token, known []string) {
 	if path == "kafka" && strings.Contains(key.Value, ".") {
 		fix = "write broker addresses under kafka.brokers, and librdkafka properties under kafka.config"
 	}
-	r.report(key, fmt.Sprintf("unknown key %q in %s", key.Value, named(path)), fix)
+	r.reportProblem(key, fmt.Sprintf("unknown key %q in %s", key.Value, describeKeyPath(path)), fix)
 }
 
 // maxValues bounds the work for a small file whose aliases expand to a huge one. A file without
 // aliases stays below it.
 const maxValues = maxFileBytes
 
-// resolve follows anchors and aliases. It returns nil if it has reported a problem.
-func (r *reader) resolve(node ast.Node) (target ast.Node, aliased bool) {
+// resolveAliases follows anchors and aliases. It returns nil if it has reported a problem.
+func (r *reader) resolveAliases(node ast.Node) (target ast.Node, aliased bool) {
 	if r.resolved++; r.resolved > maxValues {
-		r.report(nil, "with its aliases expanded, the config file has more than a million values", "use wildcards in match, or fewer aliases")
+		r.reportProblem(nil, "with its aliases expanded, the config file has more than a million values", "use wildcards in match, or fewer aliases")
 		return nil, false
 	}
 	for range maxNesting {
@@ -154,12 +154,12 @@ func (r *reader) resolve(node ast.Node) (target ast.Node, aliased bool) {
 			name := n.Value.GetToken().Value
 			value, ok := r.anchors[name]
 			if !ok {
-				r.report(n.GetToken(), "this YAML alias refers to an anchor that does not exist", "define the anchor, or, if the value is text that starts with *, put it in quotes")
+				r.reportProblem(n.GetToken(), "this YAML alias refers to an anchor that does not exist", "define the anchor, or, if the value is text that starts with *, put it in quotes")
 				return nil, true
 			}
 			node, aliased = value, true
 		case *ast.TagNode:
-			r.report(n.GetToken(), "YAML reads text that starts with ! as a tag, and tags are not supported",
+			r.reportProblem(n.GetToken(), "YAML reads text that starts with ! as a tag, and tags are not supported",
 				"put the text in quotes, or remove the tag")
 			return nil, aliased
 		case nil:
@@ -168,7 +168,7 @@ func (r *reader) resolve(node ast.Node) (target ast.Node, aliased bool) {
 			return node, aliased
 		}
 	}
-	r.report(firstToken(node), "the YAML aliases here form a cycle", "replace an alias with its value")
+	r.reportProblem(firstToken(node), "the YAML aliases here form a cycle", "replace an alias with its value")
 	return nil, aliased
 }
 
@@ -178,28 +178,28 @@ func (o *object) get(key string) (field, bool) {
 	return f, ok
 }
 
-// need returns the field of a key, or reports that it is missing.
-func (o *object) need(key, fix string) (field, bool) {
+// requireKey returns the field of a key, or reports that it is missing.
+func (o *object) requireKey(key, fix string) (field, bool) {
 	f, ok := o.fields[key]
 	if !ok && !o.bad {
-		o.r.report(o.at, fmt.Sprintf("%s is missing the required key %q", named(o.path), key), fix)
+		o.r.reportProblem(o.at, fmt.Sprintf("%s is missing the required key %q", describeKeyPath(o.path), key), fix)
 	}
 	return f, ok
 }
 
-// list returns the entries of a list that must not be empty.
-func (r *reader) list(f field, fix string) ([]field, bool) {
-	node, _ := r.resolve(f.node)
+// readList returns the entries of a list that must not be empty.
+func (r *reader) readList(f field, fix string) ([]field, bool) {
+	node, _ := r.resolveAliases(f.node)
 	if node == nil {
 		return nil, false
 	}
 	list, ok := node.(*ast.SequenceNode)
 	if !ok {
-		r.report(f.at(), fmt.Sprintf("%s must be a list, but is %s", f.path, kindOf(node)), fix)
+		r.reportProblem(f.at(), fmt.Sprintf("%s must be a list, but is %s", f.path, describeNodeType(node)), fix)
 		return nil, false
 	}
 	if len(list.Values) == 0 {
-		r.report(f.at(), fmt.Sprintf("%s must not be an empty list", f.path), fix)
+		r.reportProblem(f.at(), fmt.Sprintf("%s must not be an empty list", f.path), fix)
 		return nil, false
 	}
 	entries := make([]field, len(list.Values))
@@ -209,14 +209,14 @@ func (r *reader) list(f field, fix string) ([]field, bool) {
 	return entries, true
 }
 
-func join(path, key string) string {
+func joinKeyPath(path, key string) string {
 	if path == "" {
 		return key
 	}
 	return path + "." + key
 }
 
-func named(path string) string {
+func describeKeyPath(path string) string {
 	if path == "" {
 		return "the config file"
 	}
@@ -231,7 +231,7 @@ func isText(node ast.Node) bool {
 	return false
 }
 
-func kindOf(node ast.Node) string {
+func describeNodeType(node ast.Node) string {
 	switch node.(type) {
 	case *ast.NullNode:
 		return "empty"

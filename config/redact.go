@@ -22,7 +22,7 @@ const (
 	classColumns              // everything below it: names of tables and columns
 )
 
-func classOf(key string) class {
+func redactionClassOf(key string) class {
 	switch key {
 	case "cluster", "nodes", "tls", "kafka", "registry", "config", "topics", "pipelines", "source", "postgres", "mysql", "mariadb", "tables", "stores", "embed":
 		return classGroup
@@ -37,16 +37,16 @@ func classOf(key string) class {
 	case "payload", "ignore", "touches":
 		return classColumns
 	}
-	if kafka.Refused(key) != "" || key != "api_key" && slices.Contains(embedKeys(), key) {
+	if kafka.WhyPropertyForbidden(key) != "" || key != "api_key" && slices.Contains(embedKeys(), key) {
 		return classPlain
 	}
-	c, _ := targetClass(key)
+	c, _ := targetRedactionClass(key)
 	return c
 }
 
-// targetClass returns the class of a target's name or of one of its keys, and whether there is such
-// a target or key.
-func targetClass(word string) (_ class, known bool) {
+// targetRedactionClass returns the class of a target's name or of one of its keys, and whether
+// there is such a target or key.
+func targetRedactionClass(word string) (_ class, known bool) {
 	for _, kind := range targets.All() {
 		if kind.Name == word {
 			return classGroup, true
@@ -85,7 +85,7 @@ func (s *redactor) walk(tokens token.Tokens) {
 			continue
 		}
 		if tk.Type == token.CommentType {
-			s.view.drop(tk.Position.Line, tk.Position.Column)
+			s.view.markComment(tk.Position.Line, tk.Position.Column)
 			continue
 		}
 		var after *token.Token
@@ -95,20 +95,20 @@ func (s *redactor) walk(tokens token.Tokens) {
 				break
 			}
 		}
-		s.step(before, tk, after)
+		s.visitToken(before, tk, after)
 		before = tk
 	}
 }
 
-func (s *redactor) step(before, tk, after *token.Token) {
-	s.nest(tk)
+func (s *redactor) visitToken(before, tk, after *token.Token) {
+	s.trackNesting(tk)
 	switch {
 	case tk.Type == token.InvalidType:
 	case tk.Type == token.MappingKeyType: // "? key", which is not supported
 		s.hideValue(tk)
 	case after != nil && after.Type == token.MappingValueType:
 		if startsEntry(before, tk) {
-			s.key(tk)
+			s.visitKey(tk)
 		} else {
 			s.hideValue(tk)
 		}
@@ -118,17 +118,17 @@ func (s *redactor) step(before, tk, after *token.Token) {
 		}
 	case isPunctuation(tk):
 		s.show(tk)
-	case s.allowed(tk) || isAnchorName(before, tk.Value):
+	case s.mayShowValue(tk) || isAnchorName(before, tk.Value):
 		s.show(tk)
 	}
 }
 
-// nest counts the open brackets, and ends the scope at the end of its value.
-func (s *redactor) nest(tk *token.Token) {
+// trackNesting counts the open brackets, and ends the scope at the end of its value.
+func (s *redactor) trackNesting(tk *token.Token) {
 	if tk.Type == token.MappingEndType || tk.Type == token.SequenceEndType {
 		s.depth--
 	}
-	if s.scope != nil && s.leaves(tk) {
+	if s.scope != nil && s.endsScope(tk) {
 		s.scope, s.owner = nil, classSecret
 	}
 	if tk.Type == token.MappingStartType || tk.Type == token.SequenceStartType {
@@ -136,7 +136,7 @@ func (s *redactor) nest(tk *token.Token) {
 	}
 }
 
-func (s *redactor) leaves(tk *token.Token) bool {
+func (s *redactor) endsScope(tk *token.Token) bool {
 	if s.scope.depth > 0 {
 		return s.depth < s.scope.depth || tk.Type == token.CollectEntryType && s.depth == s.scope.depth
 	}
@@ -150,7 +150,7 @@ func (s *redactor) leaves(tk *token.Token) bool {
 	return tk.Position.Column <= s.scope.column
 }
 
-func (s *redactor) key(tk *token.Token) {
+func (s *redactor) visitKey(tk *token.Token) {
 	if s.scope != nil && s.scope.class == classSecret {
 		return
 	}
@@ -158,7 +158,7 @@ func (s *redactor) key(tk *token.Token) {
 	if s.scope != nil { // names of columns, even if they are also keys of the file
 		return
 	}
-	s.owner = classOf(tk.Value)
+	s.owner = redactionClassOf(tk.Value)
 	if s.owner == classSecret || s.owner == classColumns {
 		s.scope = &scope{s.owner, tk.Position.Line, tk.Position.Column, s.depth}
 	}
@@ -171,8 +171,8 @@ func (s *redactor) hideValue(tk *token.Token) {
 	}
 }
 
-// allowed reports whether a plain value may be shown.
-func (s *redactor) allowed(tk *token.Token) bool {
+// mayShowValue reports whether a plain value may be shown.
+func (s *redactor) mayShowValue(tk *token.Token) bool {
 	switch {
 	case isReference(tk.Value):
 		return true
@@ -263,12 +263,12 @@ func (v *view) revealPlainLines() {
 		m := plainLine.FindStringSubmatch(text)
 		switch {
 		case strings.HasPrefix(text, "#"):
-			v.drop(i+1, indent+1)
-		case m != nil && classOf(m[2]) == classPlain && !strings.Contains(m[3], ": "):
+			v.markComment(i+1, indent+1)
+		case m != nil && redactionClassOf(m[2]) == classPlain && !strings.Contains(m[3], ": "):
 			v.reveal(i+1, indent+1, text)
 		default:
 			key, _, _ := strings.Cut(strings.TrimLeft(text, "- "), ":")
-			if isKnown(key) {
+			if isKnownKey(key) {
 				at := strings.Index(text, key)
 				v.reveal(i+1, indent+1, text[:at]+key+":")
 			}
@@ -298,12 +298,12 @@ func (v *view) revealProperties(text string) bool {
 	return true
 }
 
-// isKnown reports whether a word is a key of the configuration, also one with a secret value.
-func isKnown(word string) bool {
+// isKnownKey reports whether a word is a key of the configuration, also one with a secret value.
+func isKnownKey(word string) bool {
 	switch word {
 	case "token", "read_token", "password":
 		return true
 	}
-	_, known := targetClass(word)
-	return known || classOf(word) != classSecret
+	_, known := targetRedactionClass(word)
+	return known || redactionClassOf(word) != classSecret
 }

@@ -12,61 +12,61 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/schema"
 )
 
-// registry reads the settings of the schema registry.
-func (r *reader) registry(o *object, c *schema.Config) {
+// readRegistry reads the settings of the schema registry.
+func (r *reader) readRegistry(o *object, c *schema.Config) {
 	f, ok := o.get("registry")
 	if r.hasRegistry = ok; !ok {
 		return
 	}
-	e := r.object(f, "url", "username", "password", "token", "ca")
-	r.address(e, "https://registry:8081", "http://", "https://")
-	e.texts(map[string]*string{"url": &c.URL, "username": &c.Username, "password": &c.Password, "token": &c.Token, "ca": &c.CA})
+	e := r.readObject(f, "url", "username", "password", "token", "ca")
+	r.requireURLScheme(e, "https://registry:8081", "http://", "https://")
+	e.readStrings(map[string]*string{"url": &c.URL, "username": &c.Username, "password": &c.Password, "token": &c.Token, "ca": &c.CA})
 	c.URL = strings.TrimRight(c.URL, "/")
-	if t, ok := e.text("url"); ok {
+	if t, ok := e.readString("url"); ok {
 		if u, err := url.Parse(t.value); err != nil || strings.ContainsAny(t.value, "@?#") || u.Scheme != "" && u.Opaque == "" && u.Host == "" {
-			r.report(t.at, "registry.url must include a host, and must not include credentials or parameters",
+			r.reportProblem(t.at, "registry.url must include a host, and must not include credentials or parameters",
 				"write the registry's address, such as https://registry:8081, "+
 					"and the credentials under username and password")
 		}
 	}
 	_, named := e.get("username")
 	if token, ok := e.get("token"); ok && named {
-		r.report(token.key, "registry has both a username and a token", "remove either username or token")
+		r.reportProblem(token.key, "registry has both a username and a token", "remove either username or token")
 	}
 	if password, ok := e.get("password"); ok && !named {
-		r.report(password.key, "registry has a password but no username", "add a username; on Confluent Cloud, the username is the API key")
+		r.reportProblem(password.key, "registry has a password but no username", "add a username; on Confluent Cloud, the username is the API key")
 	}
 }
 
-// format reads a rule's key and value formats. The rule's key and payload must have been read.
-func (r *reader) format(o *object, one *parsedRule) {
+// readFormats reads a rule's key and value formats. The rule's key and payload must have been read.
+func (r *reader) readFormats(o *object, one *parsedRule) {
 	rule := &one.rule
-	r.keyFormat(o, rule)
-	rule.Format.Bare = o.choice("schema_id", "prefix", "none")
-	rule.Format.Nullable = o.choice("avro_unions", "text_fallback", "nullable")
-	rule.Format.Subject = o.oneOf("subject", route.SubjectTopic, route.SubjectRecord, route.SubjectTopicRecord)
-	name := o.oneOf("format", "json", route.Avro, route.Protobuf, route.JSONSchema)
+	r.readKeyFormat(o, rule)
+	rule.Format.Bare = o.isAlternativeChosen("schema_id", "prefix", "none")
+	rule.Format.Nullable = o.isAlternativeChosen("avro_unions", "text_fallback", "nullable")
+	rule.Format.Subject = o.readEnum("subject", route.SubjectTopic, route.SubjectRecord, route.SubjectTopicRecord)
+	name := o.readEnum("format", "json", route.Avro, route.Protobuf, route.JSONSchema)
 	at := func(key string) *token.Token { return o.fields[key].key }
 	if _, given := o.get("format"); given && name == "" {
 		return
 	}
 	if f, ok := o.get("avro_unions"); ok && name != route.Avro {
-		r.report(f.key, f.path+" has no effect without format: avro", "remove avro_unions, or write format: avro")
+		r.reportProblem(f.key, f.path+" has no effect without format: avro", "remove avro_unions, or write format: avro")
 	}
 	if name == "" || name == "json" {
 		for _, key := range []string{"subject", "schema_id"} {
 			if f, ok := o.get(key); ok {
-				r.report(f.key, f.path+" has no effect without a format that uses the schema registry", "remove this setting, or set format: avro")
+				r.reportProblem(f.key, f.path+" has no effect without a format that uses the schema registry", "remove this setting, or set format: avro")
 			}
 		}
 		return
 	}
 	rule.Format.Name = name
 	if !r.hasRegistry {
-		r.report(at("format"), fmt.Sprintf("format %s needs a schema registry", name), "add a top-level key registry: {url: https://registry:8081}")
+		r.reportProblem(at("format"), fmt.Sprintf("format %s needs a schema registry", name), "add a top-level key registry: {url: https://registry:8081}")
 	}
 	if rule.Format.Bare {
-		r.checkBare(o, rule)
+		r.checkNoSchemaIDRule(o, rule)
 		return
 	}
 	// Consumers of these formats take the row id from the message key, so the key must contain
@@ -76,63 +76,63 @@ func (r *reader) format(o *object, one *parsedRule) {
 	}
 	switch {
 	case rule.KeyFormat != "":
-		r.conflict(at("key_format"), o.path+" has both key_format and format: key_format is meant for consumers that use the KaufmannEx library, "+
+		r.reportConflict(at("key_format"), o.path+" has both key_format and format: key_format is meant for consumers that use the KaufmannEx library, "+
 			"which cannot decode values that start with a schema id",
 			"for KaufmannEx consumers, set format: avro and schema_id: none; otherwise remove either format or key_format")
 	case name != route.JSONSchema && slices.ContainsFunc(rule.Key, func(column string) bool { return !inPayload(column) }):
-		r.conflict(at("key"), fmt.Sprintf("with format %s, the payload of %s must include the key columns", name, o.path),
+		r.reportConflict(at("key"), fmt.Sprintf("with format %s, the payload of %s must include the key columns", name, o.path),
 			fmt.Sprintf("list the key columns under payload, such as payload: [%s]", strings.Join(rule.Key, ", ")))
 	}
 }
 
-// checkBare checks a rule with schema_id: none. Its readers find the schema by the name that the
-// key begins with.
-func (r *reader) checkBare(o *object, rule *route.Rule) {
+// checkNoSchemaIDRule checks a rule with schema_id: none. Its readers find the schema by the name
+// that the key begins with.
+func (r *reader) checkNoSchemaIDRule(o *object, rule *route.Rule) {
 	at := o.fields["schema_id"].key
 	event, _, found := strings.Cut(rule.KeyFormat, "#")
 	_, hasColumn := route.KeyColumns(event)
 	switch {
 	case rule.Format.Name != route.Avro:
-		r.conflict(at, o.path+".schema_id: none needs format: avro", "write format: avro; for JSON without a schema id, remove format and schema_id")
+		r.reportConflict(at, o.path+".schema_id: none needs format: avro", "write format: avro; for JSON without a schema id, remove format and schema_id")
 	case !found || event == "" || hasColumn == nil:
-		r.conflict(at, o.path+".schema_id: none needs a key_format that begins with the registry subject, followed by #",
+		r.reportConflict(at, o.path+".schema_id: none needs a key_format that begins with the registry subject, followed by #",
 			`write key_format with the subject first, such as key_format: "products#{id}"`)
 	case rule.Format.Subject != "":
-		r.conflict(o.fields["subject"].key, o.path+".subject has no effect with schema_id: none", "remove the subject setting, "+
+		r.reportConflict(o.fields["subject"].key, o.path+".subject has no effect with schema_id: none", "remove the subject setting, "+
 			"because the subject is taken from the text before the # in key_format")
 	}
 }
 
-// keyFormat reads the template of the key, whose columns are the rule's key.
-func (r *reader) keyFormat(o *object, rule *route.Rule) {
-	t, ok := o.text("key_format")
+// readKeyFormat reads the template of the key, whose columns are the rule's key.
+func (r *reader) readKeyFormat(o *object, rule *route.Rule) {
+	t, ok := o.readString("key_format")
 	if !ok {
 		return
 	}
 	if f, both := o.get("key"); both {
-		r.report(f.key, o.path+" has both key and key_format", "remove the key setting, because key_format already names the key columns")
+		r.reportProblem(f.key, o.path+" has both key and key_format", "remove the key setting, because key_format already names the key columns")
 	}
 	columns, err := route.KeyColumns(t.value)
 	if err != nil {
-		r.report(t.at, fmt.Sprintf("%s.key_format cannot be %s: %v", o.path, t.quoted, err), `write a template with the key columns in braces, such as "products#{id}"`)
+		r.reportProblem(t.at, fmt.Sprintf("%s.key_format cannot be %s: %v", o.path, t.quoted, err), `write a template with the key columns in braces, such as "products#{id}"`)
 	}
 	rule.Key, rule.KeyFormat = columns, t.value
 }
 
-// oneOf reads one of several words; "" if the key is missing or has a problem.
-func (o *object) oneOf(key string, words ...string) string {
-	t, ok := o.text(key)
+// readEnum reads one of several words; "" if the key is missing or has a problem.
+func (o *object) readEnum(key string, words ...string) string {
+	t, ok := o.readString(key)
 	if word := strings.ToLower(t.value); !ok || slices.Contains(words, word) {
 		return word
 	}
 	last := len(words) - 1
-	o.cannotBe(key, t, fmt.Sprintf("write %s or %s", strings.Join(words[:last], ", "), words[last]))
+	o.reportInvalidValue(key, t, fmt.Sprintf("write %s or %s", strings.Join(words[:last], ", "), words[last]))
 	return ""
 }
 
-// storeKeys rejects stores of tables with a key_format, because a store uses the message key as the
-// row id.
-func (r *reader) storeKeys(o *object, c *Config) {
+// checkStoreKeyFormats rejects stores of tables with a key_format, because a store uses the message
+// key as the row id.
+func (r *reader) checkStoreKeyFormats(o *object, c *Config) {
 	before := len(r.problems)
 	for _, s := range c.Stores {
 		at := slices.IndexFunc(c.Pipelines, func(p Pipeline) bool { return p.Name == s.Pipeline })
@@ -142,7 +142,7 @@ func (r *reader) storeKeys(o *object, c *Config) {
 		// The error concerns only topics, which are not needed here.
 		router, _ := route.New(s.Pipeline, c.Pipelines[at].Rules, route.Encoding{})
 		if rule, _ := router.Rule(s.Table); rule.KeyFormat != "" {
-			r.report(o.fields["stores"].key, fmt.Sprintf("store %s cannot use the table %s, whose rule has key_format: "+
+			r.reportProblem(o.fields["stores"].key, fmt.Sprintf("store %s cannot use the table %s, whose rule has key_format: "+
 				"a store needs plain row ids as the message keys", s.Name, s.Table),
 				"add a second pipeline that publishes the table to another topic without key_format, and use that pipeline for the store")
 		}
@@ -153,11 +153,11 @@ func (r *reader) storeKeys(o *object, c *Config) {
 	}
 }
 
-// address requires a url key that starts with one of two schemes.
-func (r *reader) address(e *object, example, plain, secure string) {
+// requireURLScheme requires a url key that starts with one of two schemes.
+func (r *reader) requireURLScheme(e *object, example, plain, secure string) {
 	fix := "write the address, such as url: " + example
-	e.need("url", fix)
-	if t, ok := e.text("url"); ok && !strings.HasPrefix(t.value, plain) && !strings.HasPrefix(t.value, secure) {
-		r.report(t.at, fmt.Sprintf("%s.url must start with %s or %s", e.path, plain, secure), fix)
+	e.requireKey("url", fix)
+	if t, ok := e.readString("url"); ok && !strings.HasPrefix(t.value, plain) && !strings.HasPrefix(t.value, secure) {
+		r.reportProblem(t.at, fmt.Sprintf("%s.url must start with %s or %s", e.path, plain, secure), fix)
 	}
 }

@@ -32,93 +32,93 @@ type routes struct {
 	delays map[string]bool // the distinct delays
 }
 
-// rules reads the rules of a pipeline. systemSchemas are matched only by their exact name, never by
-// a wildcard.
-func (r *reader) rules(f field, fix string, pipeline text, systemSchemas []string, routes *routes) []route.Rule {
-	entries, ok := r.list(f, fix)
+// readRules reads the rules of a pipeline. systemSchemas are matched only by their exact name,
+// never by a wildcard.
+func (r *reader) readRules(f field, fix string, pipeline text, systemSchemas []string, routes *routes) []route.Rule {
+	entries, ok := r.readList(f, fix)
 	if !ok {
 		return nil
 	}
 	var rules []route.Rule
 	first := len(routes.all)
 	for _, entry := range entries {
-		one := r.rule(entry, pipeline, routes)
+		one := r.readRule(entry, pipeline, routes)
 		one.rule.Spares = systemSchemas
-		r.checkReached(routes.all[first:], one)
+		r.checkRuleReachable(routes.all[first:], one)
 		routes.all = append(routes.all, one)
 		rules = append(rules, one.rule)
 	}
-	r.checkTouches(rules, routes.all[first:])
+	r.checkRelatedTables(rules, routes.all[first:])
 	return rules
 }
 
-func (r *reader) rule(f field, pipeline text, routes *routes) parsedRule {
+func (r *reader) readRule(f field, pipeline text, routes *routes) parsedRule {
 	unlessSkipped := []string{"topic", "payload", "key", "delay", "truncate", "tombstones", "refresh", "ignore", "touches", "publish", "format", "subject", "schema_id", "avro_unions", "key_format"}
-	o := r.object(f, append([]string{"match", "skip"}, unlessSkipped...)...)
+	o := r.readObject(f, append([]string{"match", "skip"}, unlessSkipped...)...)
 	one := parsedRule{pipeline: pipeline, path: f.path, at: o.at}
 	one.rule.Topic = "{table}"
-	one.badMatch = !r.match(o, &one)
-	if skip, _ := o.flag("skip"); skip {
+	one.badMatch = !r.readMatchPattern(o, &one)
+	if skip, _ := o.readBool("skip"); skip {
 		one.rule.Skip = true
 		for _, key := range unlessSkipped {
 			if other, ok := o.get(key); ok {
-				r.report(other.key, fmt.Sprintf("%s has no effect with skip: true", other.path), "remove either this setting or skip: true")
+				r.reportProblem(other.key, fmt.Sprintf("%s has no effect with skip: true", other.path), "remove either this setting or skip: true")
 			}
 		}
 		return one
 	}
-	r.touches(o, &one)
+	r.readTouchesSetting(o, &one)
 	if f, ok := o.get("key"); ok {
-		one.rule.Key = r.columns(f, "list columns that are NOT NULL and unique together, such as [id], or omit key to use the primary key")
+		one.rule.Key = r.readColumnNames(f, "list columns that are NOT NULL and unique together, such as [id], or omit key to use the primary key")
 	}
 	if f, ok := o.get("ignore"); ok {
-		one.rule.Ignore = r.columns(f, "list columns, such as [updated_at]; an update of only these columns publishes no message")
+		one.rule.Ignore = r.readColumnNames(f, "list columns, such as [updated_at]; an update of only these columns publishes no message")
 	}
-	if r.unpublished(o, &one) {
+	if r.readPublishFalse(o, &one) {
 		return one
 	}
-	if t, ok := o.text("topic"); ok {
+	if t, ok := o.readString("topic"); ok {
 		one.topic, one.rule.Topic = t, t.value
 	}
 	r.checkTopic(&one)
 	if f, ok := o.get("payload"); ok {
-		one.rule.Payload = r.payload(f)
+		one.rule.Payload = r.readPayload(f)
 	}
-	r.format(o, &one)
-	if o.choice("truncate", "send", "skip") {
+	r.readFormats(o, &one)
+	if o.isAlternativeChosen("truncate", "send", "skip") {
 		one.rule.Truncate = route.SkipTruncate
 	}
-	one.rule.Refresh, _ = o.duration("refresh", minRefresh, maxRefresh, "write a duration from 1m to 366d, such as 7d, "+
+	one.rule.Refresh, _ = o.readDuration("refresh", minRefresh, maxRefresh, "write a duration from 1m to 366d, such as 7d, "+
 		"or 0 (the default) to disable recurring backfills")
-	r.delay(o, &one, routes)
+	r.readDelayAndTombstones(o, &one, routes)
 	return one
 }
 
-func (r *reader) match(o *object, one *parsedRule) bool {
-	o.need("match", "name the tables as schema.table, such as match: public.products")
+func (r *reader) readMatchPattern(o *object, one *parsedRule) bool {
+	o.requireKey("match", "name the tables as schema.table, such as match: public.products")
 	if f, ok := o.get("match"); ok && f.node != nil && f.node.Type() == ast.SequenceType {
-		r.report(f.at(), f.path+" must be a single pattern, but is a list", "write a separate rule for each pattern, such as - match: public.*")
+		r.reportProblem(f.at(), f.path+" must be a single pattern, but is a list", "write a separate rule for each pattern, such as - match: public.*")
 		return false
 	}
-	t, ok := o.text("match")
+	t, ok := o.readString("match")
 	if !ok {
 		return false
 	}
 	one.match, one.rule.Match = t, t.value
 	if why := route.ValidMatch(t.value); why != nil {
-		r.report(t.at, fmt.Sprintf("%s cannot be %s: %v", join(o.path, "match"), t.quoted, why),
+		r.reportProblem(t.at, fmt.Sprintf("%s cannot be %s: %v", joinKeyPath(o.path, "match"), t.quoted, why),
 			`write schema.table; * stands for any text, ? for one character; a name with a dot in it needs quotes, as in public."v1.orders"`)
 		return false
 	}
 	return true
 }
 
-// delay reads the delay and the tombstones, which exclude each other: in a compacted
-// topic, a delay message after a tombstone would bring the deleted row back.
-func (r *reader) delay(o *object, one *parsedRule, routes *routes) {
+// readDelayAndTombstones reads the delay and the tombstones, which exclude each other: in a
+// compacted topic, a delay message after a tombstone would bring the deleted row back.
+func (r *reader) readDelayAndTombstones(o *object, one *parsedRule, routes *routes) {
 	delay, ok := defaultDelay, true
 	if _, given := o.get("delay"); given {
-		delay, ok = o.duration("delay", minDelay, maxDelay,
+		delay, ok = o.readDuration("delay", minDelay, maxDelay,
 			"write a duration from 1s to 7d in whole milliseconds, such as 30s, 5m or 1h30m; 0 disables delay messages")
 	}
 	if ok {
@@ -130,16 +130,16 @@ func (r *reader) delay(o *object, one *parsedRule, routes *routes) {
 				if f, ok := o.get("delay"); ok {
 					at = f.at()
 				}
-				r.report(at, fmt.Sprintf("the config file has too many distinct delays (this is the %dth): each delay needs its own consumer group",
+				r.reportProblem(at, fmt.Sprintf("the config file has too many distinct delays (this is the %dth): each delay needs its own consumer group",
 					maxDelays+1),
 					fmt.Sprintf("use at most %d distinct delays", maxDelays))
 			}
 		}
 	}
-	tombstones, _ := o.flag("tombstones")
+	tombstones, _ := o.readBool("tombstones")
 	one.rule.Tombstones = tombstones
 	if tombstones && ok && delay != 0 {
-		r.report(o.fields["tombstones"].key, fmt.Sprintf("%s.tombstones needs delay: 0, but the delay is %s", o.path, delay),
+		r.reportProblem(o.fields["tombstones"].key, fmt.Sprintf("%s.tombstones needs delay: 0, but the delay is %s", o.path, delay),
 			"add delay: 0, because a delay message after a tombstone would restore the deleted key in a compacted topic")
 	}
 }
@@ -154,35 +154,35 @@ const (
 	maxRefresh = 366 * 24 * time.Hour
 )
 
-// payload reads a list of columns. An entry is the name of a column, or a map of new names to
+// readPayload reads a list of columns. An entry is the name of a column, or a map of new names to
 // columns.
-func (r *reader) payload(f field) []route.Column {
+func (r *reader) readPayload(f field) []route.Column {
 	const fix = "list columns, such as [id], or [id, {new_name: column}] to rename a column; or omit payload to use the primary key"
-	entries, _ := r.list(f, fix)
+	entries, _ := r.readList(f, fix)
 	var columns []route.Column
 	seen := map[string]bool{}
 	add := func(at field, name, column text) {
 		if seen[name.value] {
-			r.report(at.at(), fmt.Sprintf("%s contains the name %s twice", f.path, name.quoted), "remove the duplicate, or give the "+
+			r.reportProblem(at.at(), fmt.Sprintf("%s contains the name %s twice", f.path, name.quoted), "remove the duplicate, or give the "+
 				"column another name in the payload, as {new_name: column}")
 		}
 		seen[name.value] = true
 		columns = append(columns, route.Column{Name: name.value, Source: column.value})
 	}
 	for _, entry := range entries {
-		node, _ := r.resolve(entry.node)
+		node, _ := r.resolveAliases(entry.node)
 		if _, ok := node.(ast.MapNode); !ok {
-			if t, ok := r.text(entry, false); ok {
+			if t, ok := r.readScalar(entry, false); ok {
 				add(entry, t, t)
 			}
 			continue
 		}
-		pairs, _ := r.pairs(entry)
+		pairs, _ := r.readMappingEntries(entry)
 		if len(pairs) == 0 {
-			r.report(entry.at(), entry.path+" names no column", fix)
+			r.reportProblem(entry.at(), entry.path+" names no column", fix)
 		}
 		for _, pair := range pairs {
-			if t, ok := r.text(pair, false); ok {
+			if t, ok := r.readScalar(pair, false); ok {
 				name := pair.key.Value
 				add(field{path: entry.path, key: pair.key}, text{value: name, quoted: fmt.Sprintf("%q", name)}, t)
 			}
@@ -191,18 +191,18 @@ func (r *reader) payload(f field) []route.Column {
 	return columns
 }
 
-// columns reads a list of names.
-func (r *reader) columns(f field, fix string) []string {
-	entries, _ := r.list(f, fix)
+// readColumnNames reads a list of names.
+func (r *reader) readColumnNames(f field, fix string) []string {
+	entries, _ := r.readList(f, fix)
 	var key []string
 	seen := map[string]bool{}
 	for _, entry := range entries {
-		t, ok := r.text(entry, false)
+		t, ok := r.readScalar(entry, false)
 		if !ok {
 			continue
 		}
 		if seen[t.value] {
-			r.report(t.at, fmt.Sprintf("%s contains %s twice", f.path, t.quoted), "remove the duplicate")
+			r.reportProblem(t.at, fmt.Sprintf("%s contains %s twice", f.path, t.quoted), "remove the duplicate")
 		}
 		seen[t.value] = true
 		key = append(key, t.value)
@@ -213,51 +213,52 @@ func (r *reader) columns(f field, fix string) []string {
 const touchFix = "name the related table, and map its key columns to columns of the changed table, such as public.products: {id: product_id}, " +
 	`or give a condition, such as public.products: {where: "category_id = $id"}`
 
-// touches reads the touches of a rule. They are checked by checkTouches, when all rules of the
-// pipeline are known.
-func (r *reader) touches(o *object, one *parsedRule) {
+// readTouchesSetting reads the touches of a rule. They are checked by checkRelatedTables, when all
+// rules of the pipeline are known.
+func (r *reader) readTouchesSetting(o *object, one *parsedRule) {
 	f, ok := o.get("touches")
 	if !ok {
 		return
 	}
-	entries, _ := r.list(f, touchFix)
+	entries, _ := r.readList(f, touchFix)
 	if len(entries) > route.MaxTouches {
-		r.report(f.at(), fmt.Sprintf("%s has too many entries (%d)", f.path, len(entries)), fmt.Sprintf("list at most %d related tables", route.MaxTouches))
+		r.reportProblem(f.at(), fmt.Sprintf("%s has too many entries (%d)", f.path, len(entries)), fmt.Sprintf("list at most %d related tables", route.MaxTouches))
 	}
 	for _, entry := range entries {
-		if node, _ := r.resolve(entry.node); node != nil {
+		if node, _ := r.resolveAliases(entry.node); node != nil {
 			if _, ok := node.(ast.MapNode); !ok {
-				r.report(entry.at(), entry.path+" is not a mapping from a related table to its key columns", touchFix)
+				r.reportProblem(entry.at(), entry.path+" is not a mapping from a related table to its key columns", touchFix)
 				continue
 			}
 		}
-		pairs, _ := r.pairs(entry)
+		pairs, _ := r.readMappingEntries(entry)
 		for _, pair := range pairs {
-			one.rule.Touches = append(one.rule.Touches, r.touch(pair))
+			one.rule.Touches = append(one.rule.Touches, r.readRelatedTable(pair))
 			one.touches = append(one.touches, pair)
 		}
 	}
 }
 
-// touch reads the columns or the condition of one related table under the touches setting.
-func (r *reader) touch(f field) route.Touch {
+// readRelatedTable reads the columns or the condition of one related table under the touches
+// setting.
+func (r *reader) readRelatedTable(f field) route.Touch {
 	t := route.Touch{Table: route.TableName(f.key.Value)}
-	columns, ok := r.pairs(f)
+	columns, ok := r.readMappingEntries(f)
 	if at := slices.IndexFunc(columns, func(c field) bool { return c.key.Value == "changed" }); at >= 0 {
-		t.Changed = r.columns(columns[at], "list the columns to watch, such as [name], or omit the changed key to watch all columns")
+		t.Changed = r.readColumnNames(columns[at], "list the columns to watch, such as [name], or omit the changed key to watch all columns")
 		columns = slices.Delete(columns, at, at+1)
 	}
 	if ok && len(columns) == 0 {
-		r.report(f.at(), f.path+" does not say which related rows to publish", touchFix)
+		r.reportProblem(f.at(), f.path+" does not say which related rows to publish", touchFix)
 	}
 	for _, column := range columns {
-		text, ok := r.text(column, false)
+		text, ok := r.readScalar(column, false)
 		switch {
 		case !ok:
 		case column.key.Value != "where":
 			t.Columns = append(t.Columns, route.Column{Name: column.key.Value, Source: text.value})
 		case len(columns) > 1:
-			r.report(column.key, f.path+" has both a where condition and key columns",
+			r.reportProblem(column.key, f.path+" has both a where condition and key columns",
 				"move the key columns into the condition, such as where: \"id = $product_id AND shop = $shop\"")
 		default:
 			t.Where = text.value
@@ -266,34 +267,34 @@ func (r *reader) touch(f field) route.Touch {
 	return t
 }
 
-// unpublished reads publish: false, with which a rule publishes only the related rows that its
+// readPublishFalse reads publish: false, with which a rule publishes only the related rows that its
 // touches setting names.
-func (r *reader) unpublished(o *object, one *parsedRule) bool {
-	publish, ok := o.flag("publish")
+func (r *reader) readPublishFalse(o *object, one *parsedRule) bool {
+	publish, ok := o.readBool("publish")
 	if !ok || publish {
 		return false
 	}
 	one.rule.Unpublished = true
 	if len(one.rule.Touches) == 0 {
 		f, _ := o.get("publish")
-		r.report(f.key, f.path+" is false and the rule lists no related tables under touches, so the rule would publish nothing",
+		r.reportProblem(f.key, f.path+" is false and the rule lists no related tables under touches, so the rule would publish nothing",
 			"list the related tables under touches; or, to ignore the table, replace publish: false with skip: true")
 	}
 	for _, key := range []string{"topic", "payload", "delay", "truncate", "tombstones", "refresh", "format", "subject", "schema_id", "avro_unions", "key_format"} {
 		if other, ok := o.get(key); ok {
-			r.report(other.key, fmt.Sprintf("%s has no effect with publish: false", other.path), "remove either this setting or publish: false; "+
+			r.reportProblem(other.key, fmt.Sprintf("%s has no effect with publish: false", other.path), "remove either this setting or publish: false; "+
 				"the related tables under touches are published with the settings of their own rules")
 		}
 	}
 	return true
 }
 
-// checkTouches reports touches that do not fit the rules of their pipeline.
-func (r *reader) checkTouches(rules []route.Rule, all []parsedRule) {
+// checkRelatedTables reports touches that do not fit the rules of their pipeline.
+func (r *reader) checkRelatedTables(rules []route.Rule, all []parsedRule) {
 	for _, one := range all {
 		for i, t := range one.rule.Touches {
 			if what, fix := route.TouchProblem(rules, t); what != "" {
-				r.conflict(one.touches[i].key, fmt.Sprintf("%s cannot list this table under touches: %s", one.path, what), fix)
+				r.reportConflict(one.touches[i].key, fmt.Sprintf("%s cannot list this table under touches: %s", one.path, what), fix)
 			}
 		}
 	}

@@ -34,28 +34,28 @@ func (t text) quotedAddress() string {
 	return t.quoted
 }
 
-// text reads the text of a key; false if the key is missing or has a problem.
-func (o *object) text(key string) (text, bool) {
+// readString reads the text of a key; false if the key is missing or has a problem.
+func (o *object) readString(key string) (text, bool) {
 	f, ok := o.get(key)
 	if !ok {
 		return text{}, false
 	}
-	return o.r.text(f, classOf(key) == classSecret || classOf(key) == classURL)
+	return o.r.readScalar(f, redactionClassOf(key) == classSecret || redactionClassOf(key) == classURL)
 }
 
-// texts stores the values of those keys that are present.
-func (o *object) texts(into map[string]*string) {
+// readStrings stores the values of those keys that are present.
+func (o *object) readStrings(into map[string]*string) {
 	for key, to := range into {
-		if t, ok := o.text(key); ok {
+		if t, ok := o.readString(key); ok {
 			*to = t.value
 		}
 	}
 }
 
-// text reads a non-empty scalar. Numbers and booleans are returned as written. If secret is set, no
-// problem contains any part of the value.
-func (r *reader) text(f field, secret bool) (text, bool) {
-	node, aliased := r.resolve(f.node)
+// readScalar reads a non-empty scalar. Numbers and booleans are returned as written. If secret is
+// set, no problem contains any part of the value.
+func (r *reader) readScalar(f field, secret bool) (text, bool) {
+	node, aliased := r.resolveAliases(f.node)
 	var raw string
 	switch n := node.(type) {
 	case nil:
@@ -67,14 +67,14 @@ func (r *reader) text(f field, secret bool) (text, bool) {
 	case *ast.IntegerNode, *ast.FloatNode, *ast.BoolNode, *ast.InfinityNode, *ast.NanNode:
 		raw = node.GetToken().Value
 	case *ast.NullNode:
-		r.report(f.at(), f.path+" has no value", "write a value, or remove the key; put a value that starts with # in quotes")
+		r.reportProblem(f.at(), f.path+" has no value", "write a value, or remove the key; put a value that starts with # in quotes")
 		return text{}, false
 	case ast.MapNode:
-		r.report(f.at(), fmt.Sprintf("%s must be a single value, but is %s", f.path, kindOf(node)), "write a single value, or remove the key; "+
+		r.reportProblem(f.at(), fmt.Sprintf("%s must be a single value, but is %s", f.path, describeNodeType(node)), "write a single value, or remove the key; "+
 			"put a value that contains a colon or starts with { in quotes")
 		return text{}, false
 	default:
-		r.report(f.at(), fmt.Sprintf("%s must be a single value, but is %s", f.path, kindOf(node)), "write a single value, or remove the key; "+
+		r.reportProblem(f.at(), fmt.Sprintf("%s must be a single value, but is %s", f.path, describeNodeType(node)), "write a single value, or remove the key; "+
 			"put a value that starts with [ in quotes")
 		return text{}, false
 	}
@@ -82,10 +82,10 @@ func (r *reader) text(f field, secret bool) (text, bool) {
 	// publication may have such a name.
 	anyName := f.path == "data_dir" || strings.HasSuffix(f.path, ".publication")
 	if !secret && typographic.MatchString(raw) && !anyName {
-		r.report(f.at(), f.path+" starts with a typographic quote, which YAML treats as part of the value", "type plain quotes, \" or '")
+		r.reportProblem(f.at(), f.path+" starts with a typographic quote, which YAML treats as part of the value", "type plain quotes, \" or '")
 		return text{}, false
 	}
-	value, ok := r.expand(f, raw, secret)
+	value, ok := r.expandReferences(f, raw, secret)
 	if !ok {
 		return text{}, false
 	}
@@ -94,7 +94,7 @@ func (r *reader) text(f field, secret bool) (text, bool) {
 		if raw != "" {
 			fix = "put a value in the referenced variable or file, or remove the key"
 		}
-		r.report(f.at(), f.path+" is empty", fix)
+		r.reportProblem(f.at(), f.path+" is empty", fix)
 		return text{}, false
 	}
 	t := text{value: value, quoted: strconv.Quote(raw), plain: value == raw && !aliased, at: f.at()}
@@ -107,9 +107,9 @@ func (r *reader) text(f field, secret bool) (text, bool) {
 	return t, true
 }
 
-// number reads a whole number of at least 1; alsoMinusOne allows -1.
-func (o *object) number(key string, alsoMinusOne bool) (int, bool) {
-	t, ok := o.text(key)
+// readPositiveInt reads a whole number of at least 1; alsoMinusOne allows -1.
+func (o *object) readPositiveInt(key string, alsoMinusOne bool) (int, bool) {
+	t, ok := o.readString(key)
 	if !ok {
 		return 0, false
 	}
@@ -119,15 +119,15 @@ func (o *object) number(key string, alsoMinusOne bool) (int, bool) {
 		if alsoMinusOne {
 			want += ", or -1 for the broker's default"
 		}
-		o.cannotBe(key, t, want)
+		o.reportInvalidValue(key, t, want)
 		return 0, false
 	}
 	return int(n), true
 }
 
-// flag reads true or false.
-func (o *object) flag(key string) (value, ok bool) {
-	t, ok := o.text(key)
+// readBool reads true or false.
+func (o *object) readBool(key string) (value, ok bool) {
+	t, ok := o.readString(key)
 	if !ok {
 		return false, false
 	}
@@ -137,39 +137,39 @@ func (o *object) flag(key string) (value, ok bool) {
 	case "false", "no", "off":
 		return false, true
 	}
-	o.cannotBe(key, t, "write true or false")
+	o.reportInvalidValue(key, t, "write true or false")
 	return false, false
 }
 
-// choice reports whether the value of a key is other. usual is the default, and any third value is
-// a problem.
-func (o *object) choice(key, usual, other string) bool {
-	t, ok := o.text(key)
+// isAlternativeChosen reports whether the value of a key is other. usual is the default, and any
+// third value is a problem.
+func (o *object) isAlternativeChosen(key, usual, other string) bool {
+	t, ok := o.readString(key)
 	word := strings.ToLower(t.value)
 	if ok && word != usual && word != other {
-		o.cannotBe(key, t, fmt.Sprintf("write %s or %s", usual, other))
+		o.reportInvalidValue(key, t, fmt.Sprintf("write %s or %s", usual, other))
 	}
 	return ok && word == other
 }
 
-// duration reads a duration in whole milliseconds; false if the key is missing or has a problem. 0
-// is accepted and means off, unless shortest is below a second.
-func (o *object) duration(key string, shortest, longest time.Duration, fix string) (time.Duration, bool) {
-	t, ok := o.text(key)
+// readDuration reads a duration in whole milliseconds; false if the key is missing or has a
+// problem. 0 is accepted and means off, unless shortest is below a second.
+func (o *object) readDuration(key string, shortest, longest time.Duration, fix string) (time.Duration, bool) {
+	t, ok := o.readString(key)
 	if !ok {
 		return 0, false
 	}
 	d, ok := parseDuration(t.value)
 	if off := d == 0 && shortest >= time.Second; !ok || !off && (d < shortest || d > longest) || d%time.Millisecond != 0 {
-		o.cannotBe(key, t, fix)
+		o.reportInvalidValue(key, t, fix)
 		return 0, false
 	}
 	return d, true
 }
 
-// cannotBe reports an invalid value.
-func (o *object) cannotBe(key string, t text, fix string) {
-	o.r.report(t.at, fmt.Sprintf("%s cannot be %s", join(o.path, key), t.quoted), fix)
+// reportInvalidValue reports an invalid value.
+func (o *object) reportInvalidValue(key string, t text, fix string) {
+	o.r.reportProblem(t.at, fmt.Sprintf("%s cannot be %s", joinKeyPath(o.path, key), t.quoted), fix)
 }
 
 // parseDuration is like time.ParseDuration, but it allows days at the beginning and no sign.
@@ -200,16 +200,16 @@ var envName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
 // index matches a list index in the path of a field.
 var index = regexp.MustCompile(`\[[0-9]+\]`)
 
-// uses reports whether the program uses a value.
-func (r *reader) uses(f field) bool {
+// isValueUsed reports whether the program uses a value.
+func (r *reader) isValueUsed(f field) bool {
 	return r.used == nil || r.used(index.ReplaceAllString(f.path, ""))
 }
 
-// expand replaces ${NAME} and ${file:PATH}; $${ stands for a literal ${. It does not expand
-// references inside the inserted values. If a reference cannot be expanded, it reports a problem,
-// which names the reference unless the name may be part of a secret. A value that the command does
-// not use is omitted without a problem if one of its references fails or is empty.
-func (r *reader) expand(f field, raw string, secret bool) (string, bool) {
+// expandReferences replaces ${NAME} and ${file:PATH}; $${ stands for a literal ${. It does not
+// expand references inside the inserted values. If a reference cannot be expanded, it reports a
+// problem, which names the reference unless the name may be part of a secret. A value that the
+// command does not use is omitted without a problem if one of its references fails or is empty.
+func (r *reader) expandReferences(f field, raw string, secret bool) (string, bool) {
 	var out strings.Builder
 	for rest := raw; rest != ""; {
 		at := strings.Index(rest, "${")
@@ -230,7 +230,7 @@ func (r *reader) expand(f field, raw string, secret bool) (string, bool) {
 		} else {
 			what, fix = "a ${ in the value has no closing }", "add the }, or write $${ for a literal ${"
 		}
-		if (what != "" || value == "") && !r.uses(f) {
+		if (what != "" || value == "") && !r.isValueUsed(f) {
 			r.omitted = true
 			return "", false
 		}
@@ -242,7 +242,7 @@ func (r *reader) expand(f field, raw string, secret bool) (string, bool) {
 				what = "a ${ } reference in the value cannot be expanded"
 				fix = "check the names inside ${ }, or write $${ for a literal ${"
 			}
-			r.report(f.at(), f.path+": "+what, fix)
+			r.reportProblem(f.at(), f.path+": "+what, fix)
 			return "", false
 		}
 		out.WriteString(value)

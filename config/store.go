@@ -67,9 +67,9 @@ func (s *Store) Files() []string {
 	return paths
 }
 
-// stores reads the stores. Their problems are kept separate, because a mistake in a store must not
-// keep a node from running its pipelines.
-func (r *reader) stores(o *object, c *Config) {
+// readStores reads the stores. Their problems are kept separate, because a mistake in a store must
+// not keep a node from running its pipelines.
+func (r *reader) readStores(o *object, c *Config) {
 	before := len(r.problems)
 	defer func() {
 		if found := slices.Clone(r.problems[before:]); len(found) > 0 {
@@ -82,72 +82,72 @@ func (r *reader) stores(o *object, c *Config) {
 	if !ok {
 		return
 	}
-	entries, _ := r.list(f, fix)
+	entries, _ := r.readList(f, fix)
 	names := map[string]bool{}
 	var destinations []string // by index in c.Stores
 	for _, entry := range entries {
-		s := r.object(entry, append([]string{"name", "pipeline", "table", "query", "embed", "reconcile_share"}, targets.Names()...)...)
+		s := r.readObject(entry, append([]string{"name", "pipeline", "table", "query", "embed", "reconcile_share"}, targets.Names()...)...)
 		var one Store
-		s.need("name", "name the store, such as name: search")
-		if t, ok := s.text("name"); ok {
+		s.requireKey("name", "name the store, such as name: search")
+		if t, ok := s.readString("name"); ok {
 			one.Name = t.value
 			switch {
 			case !validName(t.value):
-				r.report(t.at, fmt.Sprintf("the name %s is invalid", t.quoted), "use 1 to 40 characters from a-z, A-Z, 0-9, ., _ and -, "+
+				r.reportProblem(t.at, fmt.Sprintf("the name %s is invalid", t.quoted), "use 1 to 40 characters from a-z, A-Z, 0-9, ., _ and -, "+
 					"starting with a letter or digit")
 			case names[t.value]:
-				r.report(t.at, fmt.Sprintf("two stores are named %s", t.quoted), "give each store a unique name")
+				r.reportProblem(t.at, fmt.Sprintf("two stores are named %s", t.quoted), "give each store a unique name")
 			}
 			names[t.value] = true
 		}
-		one.Pipeline = r.storePipeline(s, c)
-		s.need("table", "name the table, such as table: public.products; the store has one document per row of that table")
-		if t, ok := s.text("table"); ok {
+		one.Pipeline = r.readStorePipeline(s, c)
+		s.requireKey("table", "name the table, such as table: public.products; the store has one document per row of that table")
+		if t, ok := s.readString("table"); ok {
 			one.Table = t.value
 			if !strings.Contains(t.value, ".") {
-				r.report(t.at, fmt.Sprintf("the table %s has no schema", t.quoted), "write schema.table, such as public."+t.value)
+				r.reportProblem(t.at, fmt.Sprintf("the table %s has no schema", t.quoted), "write schema.table, such as public."+t.value)
 			}
 		}
-		if t, ok := s.text("query"); ok {
+		if t, ok := s.readString("query"); ok {
 			one.Query, one.QueryAt = t.value, r.positionOf(t)
 		}
-		one.PassShare = s.passShare()
-		r.target(s, &one, c.Embedded)
-		r.embeds(s, &one)
+		one.PassShare = s.readReconcileShare()
+		r.readTarget(s, &one, c.Embedded)
+		r.readEmbedList(s, &one)
 		destinations = append(destinations, one.Target.Destination())
 		if at := slices.Index(destinations, destinations[len(c.Stores)]); at < len(c.Stores) && destinations[at] != "" {
-			r.report(s.at, fmt.Sprintf("the stores %s and %s write to the "+
+			r.reportProblem(s.at, fmt.Sprintf("the stores %s and %s write to the "+
 				"same destination", c.Stores[at].Name, one.Name), "give each store its own index, table, prefix or stream")
 		}
 		c.Stores = append(c.Stores, one)
 	}
 }
 
-// passShare reads reconcile_share.
-func (o *object) passShare() float64 {
-	t, ok := o.text("reconcile_share")
-	share := shareOf(t.value)
+// readReconcileShare reads reconcile_share.
+func (o *object) readReconcileShare() float64 {
+	t, ok := o.readString("reconcile_share")
+	share := parsePercentage(t.value)
 	if ok && share == 0 {
-		o.cannotBe("reconcile_share", t, "write a percentage from 0.1% to 100%, such as 5%")
+		o.reportInvalidValue("reconcile_share", t, "write a percentage from 0.1% to 100%, such as 5%")
 	}
 	return share
 }
 
-// backgroundShare reads a pipeline's background_share.
-func (o *object) backgroundShare() float64 {
-	t, ok := o.text("background_share")
+// readBackgroundShare reads a pipeline's background_share.
+func (o *object) readBackgroundShare() float64 {
+	t, ok := o.readString("background_share")
 	if !ok {
 		return 0.01
 	}
-	share := shareOf(t.value)
+	share := parsePercentage(t.value)
 	if share == 0 && t.value != "off" {
-		o.cannotBe("background_share", t, "write a percentage from 0.1% to 100%, such as 1%, or off")
+		o.reportInvalidValue("background_share", t, "write a percentage from 0.1% to 100%, such as 1%, or off")
 	}
 	return share
 }
 
-// shareOf returns 0 unless text is a percentage from 0.1% to 100%.
-func shareOf(text string) float64 {
+// parsePercentage returns 0 unless text is a percentage from 0.1% to 100%.
+func parsePercentage(text string) float64 {
 	number, isPercent := strings.CutSuffix(text, "%")
 	if percent, err := strconv.ParseFloat(number, 64); isPercent && err == nil && percent >= 0.1 && percent <= 100 {
 		return percent / 100
@@ -155,20 +155,20 @@ func shareOf(text string) float64 {
 	return 0
 }
 
-// storePipeline returns the pipeline whose table a store follows.
-func (r *reader) storePipeline(s *object, c *Config) string {
+// readStorePipeline returns the pipeline whose table a store follows.
+func (r *reader) readStorePipeline(s *object, c *Config) string {
 	var names []string
 	for _, p := range c.Pipelines {
 		names = append(names, p.Name)
 	}
-	t, ok := s.text("pipeline")
+	t, ok := s.readString("pipeline")
 	switch {
 	case !ok && len(names) == 1:
 		return names[0]
 	case !ok && len(names) > 1:
-		s.need("pipeline", "name the pipeline that publishes the table: "+strings.Join(names, " or "))
+		s.requireKey("pipeline", "name the pipeline that publishes the table: "+strings.Join(names, " or "))
 	case ok && !slices.Contains(names, t.value):
-		r.report(t.at, fmt.Sprintf("there is no pipeline %s", t.quoted), typo.Fix(t.value, names, "the pipelines are "+strings.Join(names, ", ")))
+		r.reportProblem(t.at, fmt.Sprintf("there is no pipeline %s", t.quoted), typo.Suggest(t.value, names, "the pipelines are "+strings.Join(names, ", ")))
 	}
 	return t.value
 }
@@ -197,57 +197,57 @@ func (r *reader) positionOf(t text) Place {
 	return at
 }
 
-// target reads the one target of a store.
-func (r *reader) target(s *object, one *Store, embedded bool) {
+// readTarget reads the one target of a store.
+func (r *reader) readTarget(s *object, one *Store, embedded bool) {
 	for _, kind := range targets.All() {
 		f, ok := s.get(kind.Name)
 		if !ok {
 			continue
 		}
 		if one.Target.Kind != "" {
-			r.report(f.key, s.path+" has more than one target (destination system)", "define a separate store for each target")
+			r.reportProblem(f.key, s.path+" has more than one target (destination system)", "define a separate store for each target")
 			continue
 		}
 		if query, ok := s.get("query"); ok && kind.IDsOnly {
-			r.report(query.key, fmt.Sprintf("%s cannot have a query, because a %s target receives row ids instead of documents",
+			r.reportProblem(query.key, fmt.Sprintf("%s cannot have a query, because a %s target receives row ids instead of documents",
 				s.path, kind.Name),
 				"remove query; to add columns to the stream entries, set payload: in the table's rule")
 		}
 		if embedded && kind.IDsOnly {
-			r.report(f.key, kind.Name+" cannot be used with kafka: embedded, because the embedded broker loses unread messages "+
+			r.reportProblem(f.key, kind.Name+" cannot be used with kafka: embedded, because the embedded broker loses unread messages "+
 				"on restart, so the stream could miss deletes",
 				"replace kafka: embedded with kafka: {brokers: [HOST:PORT]}")
 		}
 		one.Target.Kind = kind.Name
-		o := r.object(f, kind.KeyNames()...)
+		o := r.readObject(f, kind.KeyNames()...)
 		for _, key := range kind.Keys {
-			r.targetKey(o, key, &one.Target)
+			r.readTargetKey(o, key, &one.Target)
 		}
 	}
 	if one.Target.Kind == "" && !s.bad {
-		r.report(s.at, s.path+" has no target (destination system)", "add one of these keys, and set url under it: "+strings.Join(targets.Names(), ", "))
+		r.reportProblem(s.at, s.path+" has no target (destination system)", "add one of these keys, and set url under it: "+strings.Join(targets.Names(), ", "))
 	}
 }
 
-// targetKey validates one key of a target, and stores its value.
-func (r *reader) targetKey(o *object, key targets.Key, into *targets.Config) {
+// readTargetKey validates one key of a target, and stores its value.
+func (r *reader) readTargetKey(o *object, key targets.Key, into *targets.Config) {
 	if key.Required {
-		o.need(key.Name, key.Fix)
+		o.requireKey(key.Name, key.Fix)
 	}
 	switch key.Type {
 	case targets.List:
 		if f, ok := o.get(key.Name); ok {
-			into.Set(key.Name, r.columns(f, key.Fix)...)
+			into.Set(key.Name, r.readColumnNames(f, key.Fix)...)
 		}
 	case targets.Number:
-		n, _ := o.number(key.Name, false)
+		n, _ := o.readPositiveInt(key.Name, false)
 		if key.Max > 0 && n > key.Max {
-			t, _ := o.text(key.Name)
-			o.cannotBe(key.Name, t, fmt.Sprintf("write a whole number from 1 to %d", key.Max))
+			t, _ := o.readString(key.Name)
+			o.reportInvalidValue(key.Name, t, fmt.Sprintf("write a whole number from 1 to %d", key.Max))
 		}
 		into.Set(key.Name, strconv.Itoa(n))
 	case targets.Text, targets.Secret, targets.File:
-		t, ok := o.text(key.Name)
+		t, ok := o.readString(key.Name)
 		if !ok {
 			return
 		}
@@ -255,8 +255,8 @@ func (r *reader) targetKey(o *object, key targets.Key, into *targets.Config) {
 		if key.Check == nil {
 			return
 		}
-		if what, fix := key.Check(join(o.path, key.Name), t.value, t.quoted); what != "" {
-			r.report(t.at, what, fix)
+		if what, fix := key.Check(joinKeyPath(o.path, key.Name), t.value, t.quoted); what != "" {
+			r.reportProblem(t.at, what, fix)
 		}
 	}
 }

@@ -26,7 +26,7 @@ func (one parsedRule) firstTopic() (topic string, known bool) {
 	if one.badMatch {
 		one.rule.Match = "*.*"
 	}
-	topic, known = one.rule.FirstTopic(one.pipeline.value)
+	topic, known = one.rule.ExampleTopic(one.pipeline.value)
 	return topic, known && !one.badMatch
 }
 
@@ -35,15 +35,15 @@ func (r *reader) checkTopic(one *parsedRule) {
 	const fix = "use at most 249 characters from a-z, A-Z, 0-9, ., _ and -, and the placeholders {pipeline}, {schema} and {table}"
 	topic, _ := one.firstTopic()
 	switch {
-	case route.LegalTopic(topic):
+	case route.IsValidTopicName(topic):
 	case one.topic.at == nil && strings.Contains(one.rule.Match, "%"):
-		r.conflict(one.match.at, fmt.Sprintf("%s: the name of this table contains a %%, which is not allowed in a topic name", one.path),
+		r.reportConflict(one.match.at, fmt.Sprintf("%s: the name of this table contains a %%, which is not allowed in a topic name", one.path),
 			"if % is meant as a wildcard, use * instead; otherwise name the topic, such as topic: products")
 	case one.topic.at == nil && !one.badMatch:
-		r.conflict(one.match.at, fmt.Sprintf("%s: the name of this table is not a valid topic name",
+		r.reportConflict(one.match.at, fmt.Sprintf("%s: the name of this table is not a valid topic name",
 			one.path), "name the topic, such as topic: products")
 	case one.topic.at != nil:
-		r.conflict(one.topic.at, fmt.Sprintf("%s is not a valid Kafka topic name", one.topic.quoted), fix)
+		r.reportConflict(one.topic.at, fmt.Sprintf("%s is not a valid Kafka topic name", one.topic.quoted), fix)
 	}
 }
 
@@ -62,7 +62,7 @@ func (r *reader) checkTopics(routes *routes) {
 			at = one.match.at
 		}
 		if _, _, literal := route.ParseMatch(one.rule.Match); one.rule.Tombstones && !literal {
-			r.conflict(at, fmt.Sprintf("%s sends tombstones to %s, but several tables may share that topic", one.path, one.quotedTopic()),
+			r.reportConflict(at, fmt.Sprintf("%s sends tombstones to %s, but several tables may share that topic", one.path, one.quotedTopic()),
 				"use topic: \"{table}\", or write a separate rule for each table, each with its own topic")
 		}
 		before, taken := first[topic]
@@ -71,10 +71,10 @@ func (r *reader) checkTopics(routes *routes) {
 			continue
 		}
 		if before.pipeline.value == one.pipeline.value && before.rule.Match == one.rule.Match {
-			continue // checkReached has already reported that this rule is never reached
+			continue // checkRuleReachable has already reported that this rule is never reached
 		}
 		if why, _, fix := route.SharingProblem(before.rule, one.rule); why != "" {
-			r.conflict(at, fmt.Sprintf("the topic %s is also used by %s, and %s", one.quotedTopic(), before.path, why), fix)
+			r.reportConflict(at, fmt.Sprintf("the topic %s is also used by %s, and %s", one.quotedTopic(), before.path, why), fix)
 		}
 	}
 }
@@ -89,22 +89,22 @@ func (r *reader) checkCompaction(topics *kafka.Topics, routes *routes) {
 	i := slices.IndexFunc(routes.all, func(one parsedRule) bool { return one.rule.Delay != 0 })
 	if i >= 0 {
 		one := routes.all[i]
-		r.conflict(one.at, fmt.Sprintf("%s has a delay of %s, but kafka.topics.config makes new topics compacted", one.path, one.rule.Delay),
+		r.reportConflict(one.at, fmt.Sprintf("%s has a delay of %s, but kafka.topics.config makes new topics compacted", one.path, one.rule.Delay),
 			"add delay: 0 to every table rule, or remove cleanup.policy from kafka.topics.config: "+
 				"a delay message after a tombstone would restore the deleted key")
 	}
 }
 
-// checkReached reports a rule that is never reached, because an earlier rule matches all of its
-// tables.
-func (r *reader) checkReached(earlier []parsedRule, one parsedRule) {
+// checkRuleReachable reports a rule that is never reached, because an earlier rule matches all of
+// its tables.
+func (r *reader) checkRuleReachable(earlier []parsedRule, one parsedRule) {
 	schema, _, _ := route.ParseMatch(one.rule.Match)
 	for _, before := range earlier {
 		if wide, _, _ := route.ParseMatch(before.rule.Match); wide != schema && slices.Contains(one.rule.Spares, schema) {
 			continue
 		}
-		if !one.badMatch && !before.badMatch && route.Covers(before.rule.Match, one.rule.Match) {
-			r.report(one.match.at, fmt.Sprintf("the rule %s never applies: %s matches the same tables first", one.path, before.path),
+		if !one.badMatch && !before.badMatch && route.PatternIncludes(before.rule.Match, one.rule.Match) {
+			r.reportProblem(one.match.at, fmt.Sprintf("the rule %s never applies: %s matches the same tables first", one.path, before.path),
 				"move the more specific rule up, or remove one of the rules")
 			return
 		}

@@ -40,7 +40,7 @@ func parseURL(s string) (database, string) {
 	db.hosts = cmp.Or(db.query.Get("host"), db.hosts)
 	db.secret = cmp.Or(db.query.Get("password"), db.secret)
 	db.password = db.secret != ""
-	return db, db.fault()
+	return db, db.postgresURLProblem()
 }
 
 // splitURL splits a URL into its parts, because net/url refuses several hosts with
@@ -82,8 +82,8 @@ func splitURL(s string, schemes ...string) (db database, fault string) {
 	return db, ""
 }
 
-// fault returns what is wrong with the URL of a Postgres server, or "".
-func (db database) fault() string {
+// postgresURLProblem returns what is wrong with the URL of a Postgres server, or "".
+func (db database) postgresURLProblem() string {
 	switch {
 	case strings.ContainsAny(db.hosts+db.name, "@ \t\r\n"):
 		return "has an extra @ or a space: if the password contains @, /, ? or a space, move it to the password key"
@@ -95,9 +95,9 @@ func (db database) fault() string {
 		return "names no database"
 	case strings.Contains(db.name, "/"):
 		return "has a / in the database name"
-	case !oneOf(db.query, "sslmode", "disable", "allow", "prefer", "require", "verify-ca", "verify-full"):
+	case !paramAbsentOrOneOf(db.query, "sslmode", "disable", "allow", "prefer", "require", "verify-ca", "verify-full"):
 		return "has an invalid sslmode: expected one of disable, allow, prefer, require, verify-ca, verify-full"
-	case !oneOf(db.query, "target_session_attrs", "any", "read-write", "read-only", "primary", "standby", "prefer-standby"):
+	case !paramAbsentOrOneOf(db.query, "target_session_attrs", "any", "read-write", "read-only", "primary", "standby", "prefer-standby"):
 		return "has an invalid target_session_attrs: expected one of any, read-write, read-only, primary, standby, prefer-standby"
 	}
 	return ""
@@ -124,8 +124,8 @@ func validHosts(hosts, port string) bool {
 	return true
 }
 
-// oneOf reports whether a parameter is missing or has one of the values.
-func oneOf(query url.Values, key string, values ...string) bool {
+// paramAbsentOrOneOf reports whether a parameter is missing or has one of the values.
+func paramAbsentOrOneOf(query url.Values, key string, values ...string) bool {
 	return !query.Has(key) || slices.Contains(values, query.Get(key))
 }
 
@@ -149,42 +149,42 @@ func urlHoldsNoSecret(s string) bool {
 	return !db.password && strings.Count(s, "@") == 1
 }
 
-func (r *reader) postgres(f field, pipeline text) postgres.Config {
-	p := r.object(f, "url", "read_url", "password", "slot", "publication", awsRegionKey)
+func (r *reader) readPostgres(f field, pipeline text) postgres.Config {
+	p := r.readObject(f, "url", "read_url", "password", "slot", "publication", awsRegionKey)
 	c := postgres.Config{Slot: "kafkasync_" + pipeline.value, Publication: "kafkasync_" + pipeline.value}
-	p.need("url", urlForm)
-	t, given := p.text("url")
+	p.requireKey("url", urlForm)
+	t, given := p.readString("url")
 	var db database
 	if given {
 		var fault string
 		c.URL = t.value
 		if db, fault = parseURL(t.value); fault != "" {
-			r.report(t.at, "the URL "+fault, urlForm)
+			r.reportProblem(t.at, "the URL "+fault, urlForm)
 		}
 	}
-	c.Password = p.password(db)
-	c.AWSRegion = p.databaseRegion(db, c.Password)
-	c.ReadURL, c.ReadPassword = p.readURL(db, c.Password, c.AWSRegion, urlForm, parseURL)
-	if t, ok := p.text("slot"); ok {
+	c.Password = p.readPassword(db)
+	c.AWSRegion = p.readDatabaseRegion(db, c.Password)
+	c.ReadURL, c.ReadPassword = p.readReplicaURL(db, c.Password, c.AWSRegion, urlForm, parseURL)
+	if t, ok := p.readString("slot"); ok {
 		c.Slot = t.value
 		if !validSlot(t.value) {
-			r.report(t.at, t.quoted+" is not a valid replication slot name", "use 1 to 63 characters from a-z, 0-9 and _")
+			r.reportProblem(t.at, t.quoted+" is not a valid replication slot name", "use 1 to 63 characters from a-z, 0-9 and _")
 		}
 	}
-	if t, ok := p.text("publication"); ok {
+	if t, ok := p.readString("publication"); ok {
 		c.Publication = t.value
 		if len(t.value) > 63 || strings.ContainsAny(t.value, "\x00\r\n") {
-			r.report(t.at, t.quoted+" is not a valid publication name", "use a name of at most 63 bytes, without line breaks")
+			r.reportProblem(t.at, t.quoted+" is not a valid publication name", "use a name of at most 63 bytes, without line breaks")
 		}
 	}
 	return c
 }
 
-// password reads the password key of a source, and reports a second password in the URL.
-func (o *object) password(db database) string {
-	t, ok := o.text("password")
+// readPassword reads the password key of a source, and reports a second password in the URL.
+func (o *object) readPassword(db database) string {
+	t, ok := o.readString("password")
 	if ok && db.password {
-		o.r.report(t.at, "the password is set both here and in the URL", "remove the password from the URL")
+		o.r.reportProblem(t.at, "the password is set both here and in the URL", "remove the password from the URL")
 	}
 	return t.value
 }
@@ -216,7 +216,7 @@ func parseMySQLURL(s string) (database, string) {
 		return db, "names no user"
 	case db.name != "":
 		return db, "must not name a database, because the binlog covers all databases; select a database with a table rule, such as match: shop.*"
-	case !oneOf(given, "tls", "disabled", "preferred", "required", "verify-ca", "verify-full"):
+	case !paramAbsentOrOneOf(given, "tls", "disabled", "preferred", "required", "verify-ca", "verify-full"):
 		return db, "has an invalid tls parameter: expected one of disabled, preferred, required, verify-ca, verify-full"
 	case given.Has("ssl-ca") && !strings.HasPrefix(given.Get("tls"), "verify-"):
 		return db, "has an ssl-ca parameter, which has an effect only with tls=verify-full or tls=verify-ca"
@@ -270,36 +270,36 @@ type mysqlReader struct {
 	first uint32
 }
 
-// mysql reads the settings of a MySQL or MariaDB source. The name of the key is the flavour.
-func (r *reader) mysql(f field, cluster string, c *Pipeline, taken *claims) {
-	m := r.object(f, "url", "read_url", "password", "server_id", awsRegionKey)
+// readMySQL reads the settings of a MySQL or MariaDB source. The name of the key is the flavour.
+func (r *reader) readMySQL(f field, cluster string, c *Pipeline, taken *claims) {
+	m := r.readObject(f, "url", "read_url", "password", "server_id", awsRegionKey)
 	c.MySQL = mysql.Config{Flavour: f.key.Value, ServerID: derivedServerID(cluster, c.Name)}
-	m.need("url", mysqlForm)
+	m.requireKey("url", mysqlForm)
 	var db database
-	if t, ok := m.text("url"); ok {
+	if t, ok := m.readString("url"); ok {
 		c.MySQL.URL = t.value
 		var fault string
 		if db, fault = parseMySQLURL(t.value); fault != "" {
-			r.report(t.at, "the URL "+fault, mysqlForm)
+			r.reportProblem(t.at, "the URL "+fault, mysqlForm)
 		}
 	}
-	c.MySQL.Password = m.password(db)
-	c.MySQL.AWSRegion = m.databaseRegion(db, c.MySQL.Password)
-	c.MySQL.ReadURL, c.MySQL.ReadPassword = m.readURL(db, c.MySQL.Password, c.MySQL.AWSRegion, mysqlForm, parseMySQLURL)
-	m.serverID(&c.MySQL.ServerID, taken.nodes)
+	c.MySQL.Password = m.readPassword(db)
+	c.MySQL.AWSRegion = m.readDatabaseRegion(db, c.MySQL.Password)
+	c.MySQL.ReadURL, c.MySQL.ReadPassword = m.readReplicaURL(db, c.MySQL.Password, c.MySQL.AWSRegion, mysqlForm, parseMySQLURL)
+	m.readServerID(&c.MySQL.ServerID, taken.nodes)
 	r.claimServerID(f, db, c.MySQL.ServerID, taken)
 }
 
-// serverID reads the server id of the first node; each further node has the next one.
-func (o *object) serverID(id *uint32, nodes int) {
-	t, ok := o.text("server_id")
+// readServerID reads the server id of the first node; each further node has the next one.
+func (o *object) readServerID(id *uint32, nodes int) {
+	t, ok := o.readString("server_id")
 	if !ok {
 		return
 	}
 	maxID := uint64(math.MaxUint32 - nodes + 1)
 	n, err := strconv.ParseUint(t.value, 10, 32)
 	if err != nil || n == 0 || n > maxID {
-		o.cannotBe("server_id", t,
+		o.reportInvalidValue("server_id", t,
 			fmt.Sprintf("omit server_id, or write a whole number from 1 to %d that no other server or replica uses; "+
 				"the nodes use consecutive ids, starting at that number", maxID))
 		return
@@ -320,7 +320,7 @@ func (r *reader) claimServerID(f field, db database, first uint32, taken *claims
 		apart := max(one.first, other.first) - min(one.first, other.first)
 		same := slices.ContainsFunc(one.hosts, func(h string) bool { return slices.Contains(other.hosts, h) })
 		if same && int64(apart) < int64(taken.nodes) {
-			r.conflict(f.key, "two pipelines read the same server with overlapping server_id values", fmt.Sprintf(
+			r.reportConflict(f.key, "two pipelines read the same server with overlapping server_id values", fmt.Sprintf(
 				"omit server_id, or set values that are at least %d apart, because the nodes use consecutive ids, starting at server_id",
 				taken.nodes))
 		}
@@ -352,7 +352,7 @@ func (c Config) LogValue() slog.Value { return slog.StringValue(c.String()) }
 
 // String returns the settings without the tokens.
 func (h HTTP) String() string {
-	return fmt.Sprintf("{Listen:%s Token:%s ReadToken:%s TLS:%+v}", h.Listen, mask(h.Token), mask(h.ReadToken), h.TLS)
+	return fmt.Sprintf("{Listen:%s Token:%s ReadToken:%s TLS:%+v}", h.Listen, maskSecret(h.Token), maskSecret(h.ReadToken), h.TLS)
 }
 
 // GoString returns String, so that %#v shows no secret either.
@@ -364,7 +364,7 @@ func (h HTTP) MarshalText() ([]byte, error) { return []byte(h.String()), nil }
 // LogValue returns String, so that no log shows a secret either.
 func (h HTTP) LogValue() slog.Value { return slog.StringValue(h.String()) }
 
-func mask(secret string) string {
+func maskSecret(secret string) string {
 	if secret == "" {
 		return "(none)"
 	}

@@ -7,20 +7,20 @@ import (
 	"strings"
 )
 
-// readURL reads the URL of a source's read replica, and returns it with its password. The replica
-// inherits the password and the parameters of the primary, so it never gets weaker TLS by omission.
-// password is the value of the source's password key.
-func (o *object) readURL(primary database, password, region, form string, parse func(string) (database, string)) (readURL, readPassword string) {
-	t, ok := o.text("read_url")
+// readReplicaURL reads the URL of a source's read replica, and returns it with its password. The
+// replica inherits the password and the parameters of the primary, so it never gets weaker TLS by
+// omission. password is the value of the source's password key.
+func (o *object) readReplicaURL(primary database, password, region, form string, parse func(string) (database, string)) (readURL, readPassword string) {
+	t, ok := o.readString("read_url")
 	if !ok {
 		return "", ""
 	}
 	replica, fault := parse(t.value)
 	switch {
 	case fault != "":
-		o.r.report(t.at, "the URL "+fault, form)
+		o.r.reportProblem(t.at, "the URL "+fault, form)
 	case replica.password && region != "":
-		o.r.report(t.at, "read_url has a password, but "+awsRegionKey+" is set", "remove the password: IAM authentication uses a generated token instead")
+		o.r.reportProblem(t.at, "read_url has a password, but "+awsRegionKey+" is set", "remove the password: IAM authentication uses a generated token instead")
 	}
 	inherited := url.Values{}
 	for name, values := range primary.query {

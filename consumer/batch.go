@@ -35,20 +35,20 @@ type undecodable struct {
 // before deduplication could keep one in place of a message for all consumers.
 func (b *batch) add(d *decoder, r *group.Record) {
 	b.next = r.Offset + 1
-	m, err := d.message(r)
+	m, err := d.decodeMessage(r)
 	switch {
 	case m.For != "" && m.For != d.consumer:
 	case d.skipForeign && errors.Is(err, group.ErrForeign):
 	case err != nil:
 		err = fmt.Errorf("reading the record at offset %d of partition %d of topic %s: %w", r.Offset, d.partition, d.topic, err)
-		b.broken = append(b.broken, undecodable{m, d.headers(r), err})
+		b.broken = append(b.broken, undecodable{m, d.copyHeaders(r), err})
 	default:
 		b.todo = append(b.todo, m)
 	}
 }
 
-// done returns the offset before which all messages are done.
-func (b *batch) done() int64 {
+// doneOffset returns the offset before which all messages are done.
+func (b *batch) doneOffset() int64 {
 	done := b.next
 	if len(b.todo) > 0 {
 		done = b.todo[0].Offset
@@ -71,10 +71,10 @@ func Version(m *kafkasync.Message) int64 {
 	return 2 * m.Seq
 }
 
-// fold deduplicates messages by row. The message with the highest version stays at its position and
-// inherits the highest Sweep. Tombstones and truncates are kept, and nothing collapses across a
-// truncate. The result reuses the backing array of messages.
-func fold(rows *group.Rows, messages []kafkasync.Message) []kafkasync.Message {
+// deduplicateByRow deduplicates messages by row. The message with the highest version stays at its
+// position and inherits the highest Sweep. Tombstones and truncates are kept, and nothing collapses
+// across a truncate. The result reuses the backing array of messages.
+func deduplicateByRow(rows *group.Rows, messages []kafkasync.Message) []kafkasync.Message {
 	rows.Reset()
 	folded := false
 	for i := range messages {
@@ -114,8 +114,8 @@ type decoder struct {
 	arena       []byte // unused remainder of the block that copy allocates from
 }
 
-// message decodes a record. On error, the message holds what could be decoded.
-func (d *decoder) message(r *group.Record) (kafkasync.Message, error) {
+// decodeMessage decodes a record. On error, the message holds what could be decoded.
+func (d *decoder) decodeMessage(r *group.Record) (kafkasync.Message, error) {
 	m := kafkasync.Message{Topic: d.topic, Partition: d.partition, Offset: r.Offset, Key: d.copy(r.Key), Value: d.copy(r.Value)}
 	err := d.Read(&m, r.Headers, func(name string, value []byte) {
 		m.Extra = append(m.Extra, kafkasync.Header{Key: name, Value: d.copy(value)})
@@ -123,8 +123,8 @@ func (d *decoder) message(r *group.Record) (kafkasync.Message, error) {
 	return m, err
 }
 
-// headers returns a copy of a record's headers.
-func (d *decoder) headers(r *group.Record) []kafkasync.Header {
+// copyHeaders returns a copy of a record's headers.
+func (d *decoder) copyHeaders(r *group.Record) []kafkasync.Header {
 	var all []kafkasync.Header
 	for _, h := range r.Headers {
 		all = append(all, kafkasync.Header{Key: string(h.Name), Value: d.copy(h.Value)})

@@ -69,8 +69,8 @@ type Consumer struct {
 
 	pollInterval time.Duration
 	// Used by Run's goroutine, across memberships.
-	lastKnown map[rdkafka.PartitionKey]rdkafka.Place // see group.Assignment
-	lastRead  map[rdkafka.PartitionKey]lastRead      // partitions that this process has released
+	lastKnown map[rdkafka.PartitionKey]rdkafka.Position // see group.Assignment
+	lastRead  map[rdkafka.PartitionKey]lastRead         // partitions that this process has released
 	// Topics that did not exist when Run first joined the group.
 	missing map[string]bool
 	running *handlers
@@ -101,7 +101,7 @@ func NewOn(cfg Config, b broker.Broker) (*Consumer, error) {
 func newOn(cfg Config, b broker.Broker) *Consumer {
 	return &Consumer{
 		cfg: cfg, broker: b, log: cfg.Logger.With("consumer", cfg.Name), status: newStatus(),
-		pollInterval: pollInterval, lastKnown: map[rdkafka.PartitionKey]rdkafka.Place{}, lastRead: map[rdkafka.PartitionKey]lastRead{}, running: newHandlers(),
+		pollInterval: pollInterval, lastKnown: map[rdkafka.PartitionKey]rdkafka.Position{}, lastRead: map[rdkafka.PartitionKey]lastRead{}, running: newHandlers(),
 	}
 }
 
@@ -132,7 +132,7 @@ func (c *Consumer) Run(ctx context.Context, h Handler) error {
 	c.missing, c.running = nil, newHandlers()
 	ctx = context.WithValue(ctx, unsweptKey{}, &unswept{log: c.log})
 	err := c.runMemberships(ctx, h)
-	return errors.Join(err, c.running.end())
+	return errors.Join(err, c.running.closeAndCheckDrained())
 }
 
 // runMemberships keeps rejoining the group until ctx ends or a permanent error occurs.
@@ -144,41 +144,41 @@ func (c *Consumer) runMemberships(ctx context.Context, h Handler) error {
 		case errors.Is(err, group.ErrOutgrown):
 			n = 0
 			continue
-		case ctx.Err() != nil || !isTransient(err) && !c.isRenewing(err):
+		case ctx.Err() != nil || !isTransient(err) && !c.isCertRenewalError(err):
 			return err
 		}
 		if time.Since(began) > rejoinMax {
 			n = 1
 		}
-		c.status.setError(c.cfg.explain(err))
-		c.log.WarnContext(ctx, "rejoining the consumer group", "err", c.cfg.explain(err))
+		c.status.setError(c.cfg.explainKafkaError(err))
+		c.log.WarnContext(ctx, "rejoining the consumer group", "err", c.cfg.explainKafkaError(err))
 		if !wait.For(ctx, group.Backoff(n, rejoinMin, rejoinMax)) {
 			return context.Cause(ctx)
 		}
 	}
 }
 
-// isRenewing reports whether librdkafka has rejected properties that it accepted earlier. They must
-// then name files that are being replaced: halfway through a renewal, a certificate and its key do
-// not match.
-func (c *Consumer) isRenewing(err error) bool {
+// isCertRenewalError reports whether librdkafka has rejected properties that it accepted earlier.
+// They must then name files that are being replaced: halfway through a renewal, a certificate and
+// its key do not match.
+func (c *Consumer) isCertRenewalError(err error) bool {
 	return c.missing != nil && errors.As(err, new(*configError))
 }
 
 // runMembership joins the group, reads until the membership ends, and leaves the group.
 func (c *Consumer) runMembership(ctx context.Context, h Handler) error {
-	files := rdkafka.FilesOf(c.cfg.Kafka)
+	files := rdkafka.HashCredentialFiles(c.cfg.Kafka)
 	var letters broker.Sender
 	if c.cfg.DeadLetters != "" {
 		var err error
 		if letters, err = c.broker.OpenSender(ctx, c.cfg.DeadLetters); err != nil {
-			return c.cfg.explain(err)
+			return c.cfg.explainKafkaError(err)
 		}
 		defer letters.Close()
 	}
 	joined, missing, err := c.broker.Join(ctx)
 	if err != nil {
-		return c.cfg.explain(err)
+		return c.cfg.explainKafkaError(err)
 	}
 	if c.missing == nil {
 		c.missing = map[string]bool{}
@@ -188,6 +188,6 @@ func (c *Consumer) runMembership(ctx context.Context, h Handler) error {
 	}
 	m := newMember(c, joined, h)
 	m.files, m.worker.letters = files, letters
-	defer m.leave(ctx)
+	defer m.leaveGroup(ctx)
 	return m.run(ctx)
 }

@@ -40,30 +40,30 @@ func (f *failure) Error() string {
 
 func (f *failure) Unwrap() error { return f.err }
 
-// failuresOf returns the errors in err that Failed created, by message offset. It returns nil if
-// err contains any other error.
-func failuresOf(err error) map[int64]*failure {
+// failedMessages returns the errors in err that Failed created, by message offset. It returns nil
+// if err contains any other error.
+func failedMessages(err error) map[int64]*failure {
 	found := map[int64]*failure{}
-	if !gather(err, found) {
+	if !collectFailures(err, found) {
 		return nil
 	}
 	return found
 }
 
-// gather adds the errors in err that Failed created to found, and reports whether err contains
-// nothing else.
-func gather(err error, found map[int64]*failure) bool {
+// collectFailures adds the errors in err that Failed created to found, and reports whether err
+// contains nothing else.
+func collectFailures(err error, found map[int64]*failure) bool {
 	switch e := err.(type) { //nolint:errorlint // each layer is looked at by itself
 	case *failure:
 		found[e.message.Offset] = e
 		return true
 	case interface{ Unwrap() error }:
 		inner := e.Unwrap()
-		return inner != nil && gather(inner, found)
+		return inner != nil && collectFailures(inner, found)
 	case interface{ Unwrap() []error }:
 		all := e.Unwrap()
 		for _, one := range all {
-			if !gather(one, found) {
+			if !collectFailures(one, found) {
 				return false
 			}
 		}
@@ -77,7 +77,7 @@ func gather(err error, found map[int64]*failure) bool {
 // their failures. If err contains anything but such marks, all messages stay. It returns the error
 // to report.
 func (b *batch) keepFailed(err error) error {
-	failures := failuresOf(err)
+	failures := failedMessages(err)
 	if failures == nil {
 		return err
 	}
@@ -122,13 +122,13 @@ func (w *worker) sendDeadLetters(ctx context.Context, b *batch, err error) error
 	var letters []broker.Letter
 	for i := range b.broken {
 		one := &b.broken[i]
-		letters = append(letters, w.letter(&one.message, one.headers, 0, one.err))
+		letters = append(letters, w.buildDeadLetter(&one.message, one.headers, 0, one.err))
 	}
 	for i := range b.todo {
 		m := &b.todo[i]
 		if mark := b.marks[m.Offset]; mark.times > w.cfg.Retries {
 			headers, _ := m.AppendHeaders(nil, nil)
-			letters = append(letters, w.letter(m, headers, mark.times, mark.err))
+			letters = append(letters, w.buildDeadLetter(m, headers, mark.times, mark.err))
 		}
 	}
 	if len(letters) == 0 {
@@ -148,8 +148,8 @@ func (w *worker) sendDeadLetters(ctx context.Context, b *batch, err error) error
 	return err
 }
 
-// letter builds the dead letter for a message.
-func (w *worker) letter(m *kafkasync.Message, headers []kafkasync.Header, attempts int, cause error) broker.Letter {
+// buildDeadLetter builds the dead letter for a message.
+func (w *worker) buildDeadLetter(m *kafkasync.Message, headers []kafkasync.Header, attempts int, cause error) broker.Letter {
 	// Drop the headers of an earlier dead letter, which a message has if a tool copied it from a
 	// dead-letter topic.
 	l := broker.Letter{Key: m.Key, Value: m.Value, Headers: slices.DeleteFunc(headers, func(h kafkasync.Header) bool { return strings.HasPrefix(h.Key, deadPrefix) })}

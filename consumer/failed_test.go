@@ -8,7 +8,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-func TestFailuresOf_AcceptsOnlyFailedErrors(t *testing.T) {
+func TestFailedMessages_AcceptsOnlyErrorsFromFailed(t *testing.T) {
 	msgs := []kafkasync.Message{{Topic: "a", Offset: 3}, {Topic: "a", Offset: 4}, {Topic: "a", Offset: 5}}
 	other := errors.New("the index is away")
 	tests := []struct {
@@ -38,8 +38,8 @@ func TestFailuresOf_AcceptsOnlyFailedErrors(t *testing.T) {
 			if fmt.Sprint(left) != fmt.Sprint(tt.left) {
 				t.Errorf("got offsets %v left, want %v", left, tt.left)
 			}
-			if b.done() != tt.left[0] {
-				t.Errorf("got offset %d done, want %d", b.done(), tt.left[0])
+			if b.doneOffset() != tt.left[0] {
+				t.Errorf("got offset %d done, want %d", b.doneOffset(), tt.left[0])
 			}
 		})
 	}

@@ -15,50 +15,52 @@ import (
 // Config.Instance.
 func isInstanceTaken(err error) bool { return rdkafka.IsCode(err, ck.ErrFencedInstanceID) }
 
-// isRefused reports whether authentication or the TLS handshake failed.
-func isRefused(err error) bool { return rdkafka.IsLoginRefused(err) || rdkafka.IsCode(err, ck.ErrSsl) }
-
-// grant returns the command that grants ACLs to this consumer's principal.
-func (c Config) grant(rights string) string {
-	return rdkafka.Grant(c.Brokers, c.Kafka, rights)
+// isAuthOrTLSError reports whether authentication or the TLS handshake failed.
+func isAuthOrTLSError(err error) bool {
+	return rdkafka.IsLoginRefused(err) || rdkafka.IsCode(err, ck.ErrSsl)
 }
 
-// explainSending is explainKafkaError for errors of the producer that writes to topic.
-func (c Config) explainSending(topic string, err error) error {
+// grantACLCommand returns the command that grants ACLs to this consumer's principal.
+func (c Config) grantACLCommand(rights string) string {
+	return rdkafka.GrantACLCommand(c.Brokers, c.Kafka, rights)
+}
+
+// explainProducerError is explainKafkaError for errors of the producer that writes to topic.
+func (c Config) explainProducerError(topic string, err error) error {
 	switch {
 	case rdkafka.IsCode(err, ck.ErrClusterAuthorizationFailed):
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "Kafka does not allow this consumer to use an idempotent producer for the topic " + topic, Err: err,
-			Fix: c.grant("--topic "+topic+" --operation Describe --operation Write") + "; brokers before 2.8 also " +
-				"require: " + c.grant("--cluster --operation IdempotentWrite"),
+			Fix: c.grantACLCommand("--topic "+topic+" --operation Describe --operation Write") + "; brokers before 2.8 also " +
+				"require: " + c.grantACLCommand("--cluster --operation IdempotentWrite"),
 		}
 	case rdkafka.IsCode(err, ck.ErrTopicAuthorizationFailed):
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "Kafka does not allow this consumer to write to the topic " + topic, Err: err,
-			Fix: c.grant("--topic " + topic + " --operation Describe --operation Write"),
+			Fix: c.grantACLCommand("--topic " + topic + " --operation Describe --operation Write"),
 		}
 	default:
 		return err
 	}
 }
 
-// explain wraps a Kafka error in a Fault that says how to fix it. Unknown errors are returned
-// unchanged.
-func (c Config) explain(err error) error {
+// explainKafkaError wraps a Kafka error in a Fault that says how to fix it. Unknown errors are
+// returned unchanged.
+func (c Config) explainKafkaError(err error) error {
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, Err: err}
 	switch {
 	case errors.As(err, new(*kafkasync.Fault)): // already explained
 		return err
 	case rdkafka.IsCode(err, ck.ErrGroupAuthorizationFailed):
-		fault.What, fault.Fix = "Kafka does not allow this consumer to use the group "+c.Name, c.grant("--group "+c.Name+" --operation Read")
+		fault.What, fault.Fix = "Kafka does not allow this consumer to use the group "+c.Name, c.grantACLCommand("--group "+c.Name+" --operation Read")
 	case rdkafka.IsCode(err, ck.ErrTopicAuthorizationFailed):
 		fault.What = "Kafka does not allow this consumer to read at least one of its topics (" + strings.Join(c.Topics, ", ") + ")"
-		fault.Fix = c.grant("--topic TOPIC --operation Describe --operation Read")
+		fault.Fix = c.grantACLCommand("--topic TOPIC --operation Describe --operation Read")
 	case isInstanceTaken(err):
 		fault.Class = kafkasync.Stop
 		fault.What = fmt.Sprintf("another process has joined the consumer group %s with the same instance id, %s", c.Name, c.Instance)
 		fault.Fix = "give each process its own Config.Instance, and start a replacement only after the old process has exited"
-	case rdkafka.IsMissing(err):
+	case rdkafka.IsTopicMissing(err):
 		fault.What = "at least one of the consumer's topics (" + strings.Join(c.Topics, ", ") + ") does not exist"
 		fault.Fix = "if a topic name is wrong, correct Config.Topics; otherwise wait until kafkasync creates the topic"
 	default:

@@ -24,7 +24,7 @@ import (
 // tag that names it. A tombstone has only a key: its parts are read in the order of the fields. The
 // key of an Avro or Protobuf message is read the same way, so ID needs no schema registry.
 func ID[T comparable](m *kafkasync.Message) (T, error) {
-	plan, err := planOf[T]()
+	plan, err := idPlanFor[T]()
 	if err != nil {
 		var none T
 		return none, err
@@ -35,7 +35,7 @@ func ID[T comparable](m *kafkasync.Message) (T, error) {
 // IDs returns the ids of a batch, deduplicated and in order. T is as for ID. A truncate has no id
 // and is an error: check Op first.
 func IDs[T comparable](batch []kafkasync.Message) ([]T, error) {
-	plan, err := planOf[T]()
+	plan, err := idPlanFor[T]()
 	if err != nil {
 		return nil, err
 	}
@@ -54,8 +54,8 @@ func IDs[T comparable](batch []kafkasync.Message) ([]T, error) {
 	return ids, nil
 }
 
-// text returns a column as it appears in the key, where strings are unquoted.
-func text(raw json.RawMessage) string {
+// unquotedText returns a column as it appears in the key, where strings are unquoted.
+func unquotedText(raw json.RawMessage) string {
 	if len(raw) > 0 && raw[0] == '"' {
 		var s string
 		if json.Unmarshal(raw, &s) == nil {
@@ -65,7 +65,7 @@ func text(raw json.RawMessage) string {
 	return string(raw)
 }
 
-// readColumn parses a column into a value, whose type isColumn must accept.
+// readColumn parses a column into a value, whose type isColumnType must accept.
 func readColumn(into reflect.Value, c column) error {
 	if string(c.raw) == "null" {
 		return fmt.Errorf("column %s is null", c.name)
@@ -77,7 +77,7 @@ func readColumn(into reflect.Value, c column) error {
 }
 
 func readText(into reflect.Value, raw json.RawMessage) error {
-	s := text(raw)
+	s := unquotedText(raw)
 	if u, ok := into.Addr().Interface().(encoding.TextUnmarshaler); ok {
 		return u.UnmarshalText([]byte(s))
 	}
@@ -97,23 +97,23 @@ func readText(into reflect.Value, raw json.RawMessage) error {
 			err = errors.New("NaN cannot be an id")
 		}
 		into.SetFloat(f)
-		return parseCause(err)
+		return unwrapNumError(err)
 	case reflect.Array:
 		return readBytes(into, s)
 	case reflect.Uint, reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64:
 		n, err := strconv.ParseUint(s, 10, into.Type().Bits()) // quoted with `bigint: string`
 		into.SetUint(n)
-		return parseCause(err)
+		return unwrapNumError(err)
 	default:
 		n, err := strconv.ParseInt(s, 10, into.Type().Bits())
 		into.SetInt(n)
-		return parseCause(err)
+		return unwrapNumError(err)
 	}
 }
 
-// parseCause strips the function name and input from a strconv error. readColumn's error already
-// quotes the input.
-func parseCause(err error) error {
+// unwrapNumError strips the function name and input from a strconv error. readColumn's error
+// already quotes the input.
+func unwrapNumError(err error) error {
 	var e *strconv.NumError
 	if errors.As(err, &e) {
 		return e.Err
@@ -157,10 +157,10 @@ type idField struct {
 	at     int // index of the struct's field
 }
 
-// planOf returns the plan for T, or an error if T cannot be the type of an id.
-func planOf[T comparable]() (*idPlan, error) {
+// idPlanFor returns the plan for T, or an error if T cannot be the type of an id.
+func idPlanFor[T comparable]() (*idPlan, error) {
 	p := &idPlan{of: reflect.TypeFor[T]()}
-	if isColumn(p.of) {
+	if isColumnType(p.of) {
 		return p, nil
 	}
 	if p.of.Kind() != reflect.Struct {
@@ -178,7 +178,7 @@ func planOf[T comparable]() (*idPlan, error) {
 			continue
 		case !f.IsExported():
 			return nil, fmt.Errorf("consumer: field %s of the id type %s is not exported", f.Name, p.of)
-		case !isColumn(f.Type):
+		case !isColumnType(f.Type):
 			return nil, fmt.Errorf("consumer: field %s of the id type %s has the unsupported type %s: use an integer, string, float or bool type, an array of bytes, "+
 				"or a type with UnmarshalText", f.Name, p.of, f.Type)
 		}
@@ -190,8 +190,8 @@ func planOf[T comparable]() (*idPlan, error) {
 	return p, nil
 }
 
-// isColumn reports whether a value of type t can hold one column.
-func isColumn(t reflect.Type) bool {
+// isColumnType reports whether a value of type t can hold one column.
+func isColumnType(t reflect.Type) bool {
 	if reflect.PointerTo(t).Implements(reflect.TypeFor[encoding.TextUnmarshaler]()) {
 		return true
 	}
@@ -213,7 +213,7 @@ func readID[T comparable](p *idPlan, m *kafkasync.Message) (id T, err error) {
 		return id, fmt.Errorf("the message has no row id, because it reports a TRUNCATE of table %s", m.Table)
 	}
 	value := reflect.ValueOf(&id).Elem()
-	if payload := payloadOf(m.Value); payload == nil {
+	if payload := jsonPayload(m.Value); payload == nil {
 		err = p.fromKey(value, m.Key)
 	} else {
 		err = p.fromPayload(value, m.Key, payload)
@@ -230,10 +230,10 @@ type column struct {
 	raw  json.RawMessage
 }
 
-// payloadOf returns the JSON in a value, or nil for a tombstone, Avro or Protobuf. A value with a
+// jsonPayload returns the JSON in a value, or nil for a tombstone, Avro or Protobuf. A value with a
 // schema starts with a zero byte and a four-byte schema ID. kafkasync's Avro and Protobuf never
 // continue with a brace.
-func payloadOf(value []byte) []byte {
+func jsonPayload(value []byte) []byte {
 	const header = 5
 	switch {
 	case len(value) <= header || value[0] != 0:
@@ -245,14 +245,14 @@ func payloadOf(value []byte) []byte {
 }
 
 func (p *idPlan) fromPayload(into reflect.Value, key, payload []byte) error {
-	columns, err := columnsOf(payload)
+	columns, err := parseColumns(payload)
 	if err != nil {
 		return fmt.Errorf("the payload %.200q is not a JSON object: %w", payload, err)
 	}
 	if len(p.fields) == 0 {
 		var unfit error
 		for _, c := range columns {
-			if len(columns) > 1 && text(c.raw) != string(key) {
+			if len(columns) > 1 && unquotedText(c.raw) != string(key) {
 				continue
 			}
 			err := readColumn(into, c)
@@ -316,8 +316,8 @@ func (p *idPlan) fromKey(into reflect.Value, key []byte) error {
 	return nil
 }
 
-// columnsOf returns the columns of a payload, in order.
-func columnsOf(payload []byte) ([]column, error) {
+// parseColumns returns the columns of a payload, in order.
+func parseColumns(payload []byte) ([]column, error) {
 	d := json.NewDecoder(bytes.NewReader(payload))
 	if open, err := d.Token(); err != nil || open != json.Delim('{') {
 		return nil, errors.Join(errors.New("the value does not begin with {"), err)

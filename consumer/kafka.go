@@ -44,10 +44,10 @@ func (k *kafka) Join(ctx context.Context) (joined group.Client, missing []string
 	found, err := partitions(ctx, k.cfg.Topics)
 	if err != nil {
 		rdkafka.Release(admin.Close)
-		return nil, nil, k.cause(ctx, err)
+		return nil, nil, k.diagnoseTimeout(ctx, err)
 	}
 	for _, topic := range k.cfg.Topics {
-		if !slices.ContainsFunc(found, func(p rdkafka.Standing) bool { return p.Topic == topic }) {
+		if !slices.ContainsFunc(found, func(p rdkafka.PartitionOffsets) bool { return p.Topic == topic }) {
 			missing = append(missing, topic)
 		}
 	}
@@ -59,9 +59,9 @@ func (k *kafka) Join(ctx context.Context) (joined group.Client, missing []string
 	return member, missing, nil
 }
 
-// cause finds out why an admin request timed out. An admin client sees an authentication failure
-// only as a timeout, whereas a consumer gets an error event.
-func (k *kafka) cause(ctx context.Context, err error) error {
+// diagnoseTimeout finds out why an admin request timed out. An admin client sees an authentication
+// failure only as a timeout, whereas a consumer gets an error event.
+func (k *kafka) diagnoseTimeout(ctx context.Context, err error) error {
 	if !rdkafka.IsUnreachable(err) {
 		return err
 	}
@@ -70,7 +70,7 @@ func (k *kafka) cause(ctx context.Context, err error) error {
 		return failed
 	}
 	defer client.Close()
-	return refusal(ctx, client, err)
+	return awaitAuthError(ctx, client, err)
 }
 
 func (c Config) openAdmin() (group.Admin, error) {
@@ -79,24 +79,26 @@ func (c Config) openAdmin() (group.Admin, error) {
 	}
 	admin, err := rdkafka.NewAdmin("kafkasync-consumer", c.Brokers, c.Kafka, c.Token)
 	if err != nil {
-		return nil, c.refused(err)
+		return nil, c.badPropertiesFault(err)
 	}
 	return admin, nil
 }
 
-func (c Config) poolAdmin() *group.PoolAdmin { return c.pool.Admin(c.Brokers, c.Name, c.settings(1)) }
+func (c Config) poolAdmin() *group.PoolAdmin {
+	return c.pool.Admin(c.Brokers, c.Name, c.consumerSettings(1))
+}
 
 // join creates a group member sized for this many partitions.
 func (c Config) join(admin group.Admin, partitions int) (*group.Kafka, error) {
-	joined, err := group.Join(admin, c.Brokers, c.Name, partitions, c.settings(partitions), c.Logger)
+	joined, err := group.Join(admin, c.Brokers, c.Name, partitions, c.consumerSettings(partitions), c.Logger)
 	if err != nil {
-		return nil, c.refused(err)
+		return nil, c.badPropertiesFault(err)
 	}
 	return joined, nil
 }
 
-// refused returns the Fault for properties that librdkafka does not accept.
-func (c Config) refused(err error) error {
+// badPropertiesFault returns the Fault for properties that librdkafka does not accept.
+func (c Config) badPropertiesFault(err error) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: "librdkafka rejects the properties in Config.Kafka",
 		Fix: "correct Config.Kafka: the property names are listed in librdkafka's CONFIGURATION.md", Err: &configError{err},
@@ -108,8 +110,8 @@ type configError struct{ error }
 
 func (u *configError) Unwrap() error { return u.error }
 
-// settings returns the librdkafka properties for a consumer of this many partitions.
-func (c Config) settings(partitions int) group.Settings {
+// consumerSettings returns the librdkafka properties for a consumer of this many partitions.
+func (c Config) consumerSettings(partitions int) group.Settings {
 	// Half of a partition's share of Config.Memory is for prefetched records, and a quarter for the
 	// fetch in progress.
 	share := c.Memory / partitions
@@ -165,8 +167,8 @@ type producer struct {
 
 // OpenSender implements broker.Broker.
 func (k *kafka) OpenSender(ctx context.Context, topic string) (broker.Sender, error) {
-	if err := k.cfg.exists(ctx, topic); err != nil {
-		return nil, k.cfg.explainSending(topic, k.cause(ctx, err))
+	if err := k.cfg.checkTopicExists(ctx, topic); err != nil {
+		return nil, k.cfg.explainProducerError(topic, k.diagnoseTimeout(ctx, err))
 	}
 	p, err := k.cfg.newProducer()
 	if err != nil {
@@ -187,10 +189,10 @@ func (c Config) newProducer() (*producer, error) {
 		"message.timeout.ms":                    "20000", // then Send fails, and the worker retries
 		"linger.ms":                             "5",
 	})
-	files := rdkafka.FilesOf(c.Kafka)
+	files := rdkafka.HashCredentialFiles(c.Kafka)
 	opened, err := ck.NewProducer(&m)
 	if err != nil {
-		return nil, c.refused(err)
+		return nil, c.badPropertiesFault(err)
 	}
 	p := &producer{Producer: opened, files: files, drained: make(chan struct{}), stopTokens: rdkafka.RenewTokens(opened, c.Token)}
 	go func() {
@@ -201,8 +203,8 @@ func (c Config) newProducer() (*producer, error) {
 	return p, nil
 }
 
-// exists returns an error if the topic does not exist: this package creates no topics.
-func (c Config) exists(ctx context.Context, topic string) error {
+// checkTopicExists returns an error if the topic does not exist: this package creates no topics.
+func (c Config) checkTopicExists(ctx context.Context, topic string) error {
 	admin, err := c.openAdmin()
 	if err != nil {
 		return err
@@ -215,7 +217,7 @@ func (c Config) exists(ctx context.Context, topic string) error {
 	if len(found) == 0 {
 		return &kafkasync.Fault{
 			Class: kafkasync.Stop, What: fmt.Sprintf("the destination topic %s does not exist", topic),
-			Fix: rdkafka.Command("kafka-topics.sh", c.Brokers, c.Kafka) + " --create --topic " + topic,
+			Fix: rdkafka.ToolCommand("kafka-topics.sh", c.Brokers, c.Kafka) + " --create --topic " + topic,
 		}
 	}
 	return nil
@@ -224,16 +226,16 @@ func (c Config) exists(ctx context.Context, topic string) error {
 // Send implements broker.Sender. It replaces the producer after a fatal error, and after any Kafka
 // error if the producer's files, such as its certificate, have changed.
 func (s *kafkaSender) Send(ctx context.Context, letters []broker.Letter) error {
-	used, err := s.try(ctx, letters)
+	used, err := s.sendOnce(ctx, letters)
 	var e ck.Error
 	if errors.As(err, &e) && (e.IsFatal() || used.files.Changed()) {
-		err = errors.Join(err, s.replace(used))
+		err = errors.Join(err, s.replaceProducer(used))
 	}
-	return s.cfg.explainSending(s.topic, err)
+	return s.cfg.explainProducerError(s.topic, err)
 }
 
-// try sends letters with the current producer, and returns that producer.
-func (s *kafkaSender) try(ctx context.Context, letters []broker.Letter) (used *producer, err error) {
+// sendOnce sends letters with the current producer, and returns that producer.
+func (s *kafkaSender) sendOnce(ctx context.Context, letters []broker.Letter) (used *producer, err error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if s.closed {
@@ -247,8 +249,8 @@ func (s *kafkaSender) try(ctx context.Context, letters []broker.Letter) (used *p
 	return s.producer, err
 }
 
-// replace swaps an unusable producer for a new one.
-func (s *kafkaSender) replace(old *producer) error {
+// replaceProducer swaps an unusable producer for a new one.
+func (s *kafkaSender) replaceProducer(old *producer) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed || s.producer != old {

@@ -34,12 +34,12 @@ func (l PartitionLag) Behind() int64 { return max(0, l.End-max(l.Done, l.Begin))
 // If some partitions have no leader, Lag returns all partitions, and an error that names the
 // leaderless partitions.
 func Lag(ctx context.Context, cfg Config) ([]PartitionLag, error) {
-	o, found, err := cfg.observe(ctx)
+	o, found, err := cfg.fetchGroupOffsets(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer o.Close()
-	return lags(found), leaderless(found)
+	return toPartitionLags(found), leaderlessError(found)
 }
 
 const (
@@ -50,11 +50,11 @@ const (
 	leaderTimeout = 500 * time.Millisecond
 )
 
-// observe returns the group's offsets for every partition of c.Topics, including leaderless ones,
-// and the observer that fetched them. The caller closes the observer.
-func (c Config) observe(ctx context.Context) (*observer, []rdkafka.Standing, error) {
+// fetchGroupOffsets returns the group's offsets for every partition of c.Topics, including
+// leaderless ones, and the observer that fetched them. The caller closes the observer.
+func (c Config) fetchGroupOffsets(ctx context.Context) (*observer, []rdkafka.PartitionOffsets, error) {
 	c = c.withDefaults()
-	if err := errors.Join(c.validate(), c.reachable()); err != nil {
+	if err := errors.Join(c.validate(), c.requireBrokers()); err != nil {
 		return nil, nil, err
 	}
 	o, err := c.newObserver()
@@ -64,24 +64,24 @@ func (c Config) observe(ctx context.Context) (*observer, []rdkafka.Standing, err
 	o.KeepLeaderless = true
 	asking, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
-	found, err := o.offsetPoll(asking, c.Topics)
-	for began := time.Now(); err == nil && leaderless(found) != nil && time.Since(began) < leaderTimeout && wait.For(ctx, barrierEvery); {
-		if again, err := o.offsetPoll(asking, c.Topics); err == nil {
+	found, err := o.fetchOffsets(asking, c.Topics)
+	for began := time.Now(); err == nil && leaderlessError(found) != nil && time.Since(began) < leaderTimeout && wait.For(ctx, barrierEvery); {
+		if again, err := o.fetchOffsets(asking, c.Topics); err == nil {
 			found = again
 		}
 	}
 	if err != nil {
 		if asking.Err() != nil {
-			err = o.cause(ctx, err)
+			err = o.diagnoseTimeout(ctx, err)
 		}
 		o.Close()
-		return nil, nil, c.explain(err)
+		return nil, nil, c.explainKafkaError(err)
 	}
 	return o, found, nil
 }
 
-// leaderless returns an error that names the leaderless partitions, or nil if there are none.
-func leaderless(found []rdkafka.Standing) error {
+// leaderlessError returns an error that names the leaderless partitions, or nil if there are none.
+func leaderlessError(found []rdkafka.PartitionOffsets) error {
 	var names []string
 	for i := range found {
 		if p := &found[i]; p.Leaderless {
@@ -100,7 +100,7 @@ func leaderless(found []rdkafka.Standing) error {
 	}
 }
 
-func lags(found []rdkafka.Standing) []PartitionLag {
+func toPartitionLags(found []rdkafka.PartitionOffsets) []PartitionLag {
 	all := make([]PartitionLag, 0, len(found))
 	for i := range found {
 		p := &found[i]
@@ -120,7 +120,7 @@ func lags(found []rdkafka.Standing) []PartitionLag {
 // the resulting lag. It fails while a process of that consumer runs. It uses the fields Brokers,
 // Topics, Name and Kafka of cfg.
 func Reset(ctx context.Context, cfg Config, to Start) ([]PartitionLag, error) {
-	o, found, err := cfg.observe(ctx)
+	o, found, err := cfg.fetchGroupOffsets(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -128,12 +128,12 @@ func Reset(ctx context.Context, cfg Config, to Start) ([]PartitionLag, error) {
 	if len(found) == 0 {
 		return nil, fmt.Errorf("consumer: none of the topics %s exists", strings.Join(cfg.Topics, ", "))
 	}
-	if err := leaderless(found); err != nil {
+	if err := leaderlessError(found); err != nil {
 		return nil, err
 	}
-	positions, err := o.positions(ctx, found, to, time.Now())
+	positions, err := o.offsetsForReset(ctx, found, to, time.Now())
 	if err != nil {
-		return nil, cfg.explain(err)
+		return nil, cfg.explainKafkaError(err)
 	}
 	if err := o.commit(ctx, positions); err != nil {
 		if rdkafka.IsFenced(err) {
@@ -142,21 +142,21 @@ func Reset(ctx context.Context, cfg Config, to Start) ([]PartitionLag, error) {
 				Fix: "stop all of the consumer's processes, and try again", Err: err,
 			}
 		}
-		return nil, cfg.explain(err)
+		return nil, cfg.explainKafkaError(err)
 	}
 	for i := range found {
 		found[i].Committed = positions[i].Offset
 	}
-	return lags(found), nil
+	return toPartitionLags(found), nil
 }
 
-// positions returns the offsets to commit so that the partitions resume at to.
-func (o *observer) positions(ctx context.Context, found []rdkafka.Standing, to Start, now time.Time) ([]rdkafka.Place, error) {
+// offsetsForReset returns the offsets to commit so that the partitions resume at to.
+func (o *observer) offsetsForReset(ctx context.Context, found []rdkafka.PartitionOffsets, to Start, now time.Time) ([]rdkafka.Position, error) {
 	counts := map[string]int64{}
 	for i := range found {
 		counts[found[i].Topic]++
 	}
-	positions := make([]rdkafka.Place, len(found))
+	positions := make([]rdkafka.Position, len(found))
 	for i := range found {
 		p := &found[i]
 		n := commitMeta{id: p.ID, count: counts[p.Topic]}
@@ -171,7 +171,7 @@ func (o *observer) positions(ctx context.Context, found []rdkafka.Standing, to S
 			}
 			n.from = max(1, to.at.UnixMilli())
 		}
-		positions[i] = rdkafka.Place{Topic: p.Topic, Partition: p.Number, Offset: at, Metadata: n.String()}
+		positions[i] = rdkafka.Position{Topic: p.Topic, Partition: p.Number, Offset: at, Metadata: n.String()}
 	}
 	return positions, nil
 }
@@ -187,7 +187,7 @@ const barrierEvery = 100 * time.Millisecond
 // commit may miss them. To wait for a specific change, use BarrierAt.
 func Barrier(ctx context.Context, cfg Config) error {
 	cfg = cfg.withDefaults()
-	if err := errors.Join(cfg.validate(), cfg.reachable()); err != nil {
+	if err := errors.Join(cfg.validate(), cfg.requireBrokers()); err != nil {
 		return err
 	}
 	o, err := cfg.newObserver()
@@ -196,36 +196,36 @@ func Barrier(ctx context.Context, cfg Config) error {
 	}
 	defer o.Close()
 	o.KeepLeaderless = true // so that the error can name them
-	goal, err := o.offsetPoll(ctx, cfg.Topics)
-	for err == nil && leaderless(goal) != nil { // their end offsets are unknown
+	goal, err := o.fetchOffsets(ctx, cfg.Topics)
+	for err == nil && leaderlessError(goal) != nil { // their end offsets are unknown
 		if !wait.For(ctx, barrierEvery) {
-			return fmt.Errorf("waiting for consumer %s: %w", cfg.Name, errors.Join(context.Cause(ctx), leaderless(goal)))
+			return fmt.Errorf("waiting for consumer %s: %w", cfg.Name, errors.Join(context.Cause(ctx), leaderlessError(goal)))
 		}
-		goal, err = o.offsetPoll(ctx, cfg.Topics)
+		goal, err = o.fetchOffsets(ctx, cfg.Topics)
 	}
 	if err != nil {
-		return cfg.explain(err)
+		return cfg.explainKafkaError(err)
 	}
 	if len(goal) == 0 {
 		return fmt.Errorf("consumer: none of the topics %s exists", strings.Join(cfg.Topics, ", "))
 	}
 	for {
-		behind := remaining(goal)
+		behind := partitionsBehind(goal)
 		if len(behind) == 0 {
 			return nil
 		}
 		if !wait.For(ctx, barrierEvery) {
-			return fmt.Errorf("consumer %s has not caught up to %s: %w", cfg.Name, describe(behind), errors.Join(context.Cause(ctx), err))
+			return fmt.Errorf("consumer %s has not caught up to %s: %w", cfg.Name, describePartitions(behind), errors.Join(context.Cause(ctx), err))
 		}
 		if err = o.Refresh(ctx, goal); err != nil && !rdkafka.IsTransient(err) && ctx.Err() == nil {
-			return cfg.explain(err)
+			return cfg.explainKafkaError(err)
 		}
 	}
 }
 
-// reachable returns an error if Brokers is empty. validate does not check that, because
+// requireBrokers returns an error if Brokers is empty. validate does not check that, because
 // consumertest needs no brokers.
-func (c Config) reachable() error {
+func (c Config) requireBrokers() error {
 	if len(c.Brokers) == 0 {
 		return errors.New(`consumer: Brokers is empty: set it to broker addresses such as "kafka1:9092"`)
 	}
@@ -271,38 +271,38 @@ func (o *observer) Close() {
 
 // commit commits offsets from outside the group, which a broker accepts only while the group has no
 // members.
-func (o *observer) commit(ctx context.Context, positions []rdkafka.Place) error {
+func (o *observer) commit(ctx context.Context, positions []rdkafka.Position) error {
 	if o.client == nil {
 		return o.cfg.poolAdmin().Commit(ctx, positions)
 	}
 	return o.client.Commit(positions, true)
 }
 
-// cause returns the brokers' authentication or TLS error, or err if they report none.
-func (o *observer) cause(ctx context.Context, err error) error {
+// diagnoseTimeout returns the brokers' authentication or TLS error, or err if they report none.
+func (o *observer) diagnoseTimeout(ctx context.Context, err error) error {
 	if o.client == nil {
-		return (&kafka{o.cfg}).cause(ctx, err)
+		return (&kafka{o.cfg}).diagnoseTimeout(ctx, err)
 	}
-	return refusal(ctx, o.client, err)
+	return awaitAuthError(ctx, o.client, err)
 }
 
 // authTimeout is how long to wait for the brokers to report an authentication failure.
 const authTimeout = 2 * time.Second
 
-// refusal returns the authentication or TLS error that client reports, or else err.
-func refusal(ctx context.Context, client *group.Kafka, err error) error {
+// awaitAuthError returns the authentication or TLS error that client reports, or else err.
+func awaitAuthError(ctx context.Context, client *group.Kafka, err error) error {
 	for until := time.Now().Add(authTimeout); ctx.Err() == nil && time.Now().Before(until); {
 		event, _ := client.Poll(barrierEvery)
-		if kafkaErr, ok := event.(error); ok && isRefused(kafkaErr) {
+		if kafkaErr, ok := event.(error); ok && isAuthOrTLSError(kafkaErr) {
 			return &rejoin{kafkaErr} // retriable: the brokers' settings may be about to change
 		}
 	}
 	return err
 }
 
-// offsetPoll returns the offsets of all partitions of topics. It retries transient errors until ctx
-// ends, because Kafka briefly cannot answer for a new group or while a broker restarts.
-func (o *observer) offsetPoll(ctx context.Context, topics []string) ([]rdkafka.Standing, error) {
+// fetchOffsets returns the offsets of all partitions of topics. It retries transient errors until
+// ctx ends, because Kafka briefly cannot answer for a new group or while a broker restarts.
+func (o *observer) fetchOffsets(ctx context.Context, topics []string) ([]rdkafka.PartitionOffsets, error) {
 	for {
 		found, err := o.Survey(ctx, topics)
 		if err == nil || !rdkafka.IsTransient(err) {
@@ -314,21 +314,21 @@ func (o *observer) offsetPoll(ctx context.Context, topics []string) ([]rdkafka.S
 	}
 }
 
-// remaining returns the partitions whose committed offset has not reached their End.
-func remaining(partitions []rdkafka.Standing) (behind []rdkafka.Standing) {
+// partitionsBehind returns the partitions whose committed offset has not reached their End.
+func partitionsBehind(partitions []rdkafka.PartitionOffsets) (behind []rdkafka.PartitionOffsets) {
 	for i := range partitions {
 		p := &partitions[i]
 		n, _ := parseCommitMeta(p.Note)
 		// The committed offset of a recreated topic belongs to the old topic.
-		if p.Begin < p.End && (p.Committed < p.End || group.Recreated(n.id, p.ID)) {
+		if p.Begin < p.End && (p.Committed < p.End || group.TopicRecreated(n.id, p.ID)) {
 			behind = append(behind, *p)
 		}
 	}
 	return behind
 }
 
-// describe lists the first few partitions, for an error.
-func describe(partitions []rdkafka.Standing) string {
+// describePartitions lists the first few partitions, for an error.
+func describePartitions(partitions []rdkafka.PartitionOffsets) string {
 	const maxListed = 3
 	var b strings.Builder
 	for i := range partitions {

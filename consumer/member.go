@@ -64,8 +64,8 @@ func newMember(c *Consumer, joined group.Client, h Handler) *member {
 		m.buffers = &c.cfg.pool.Buffers
 	}
 	m.Assignment = group.NewAssignment(joined, group.Work[*partition]{
-		Begin: m.begin, Open: m.open, Done: m.done, Stop: (*partition).stopWorker, Drop: m.drop, Divide: m.divide,
-		Explain: m.explain, Show: c.status.setError, Grace: c.cfg.Drain, Every: commitEvery, Surveys: 3,
+		Begin: m.chooseStartOffsets, Open: m.openPartition, Done: m.offsetsToCommit, Stop: (*partition).stopWorker, Drop: m.dropPartition, Divide: m.divideMemory,
+		Explain: m.explainMembershipError, Show: c.status.setError, Grace: c.cfg.Drain, Every: commitEvery, Surveys: 3,
 	}, c.lastKnown, c.log)
 	m.worker = &worker{cfg: m.cfg, handler: h, status: c.status, ended: m.ended, over: m.over, wake: m.wake}
 	return m
@@ -95,7 +95,7 @@ func (m *member) run(ctx context.Context) error {
 		m.idleWait = idleEvery
 	}
 	if err := m.group.Subscribe(m.cfg.Topics); err != nil {
-		return fmt.Errorf("subscribing to topics: %w", m.cfg.explain(err))
+		return fmt.Errorf("subscribing to topics: %w", m.cfg.explainKafkaError(err))
 	}
 	stop := context.AfterFunc(ctx, m.wake)
 	defer stop()
@@ -114,7 +114,7 @@ func (m *member) run(ctx context.Context) error {
 
 // step does the work that is due, then waits for the next event of the group and handles it.
 func (m *member) step(ctx context.Context) error {
-	if err := m.collect(ctx); err != nil {
+	if err := m.handlePendingResults(ctx); err != nil {
 		return err
 	}
 	limit, err := m.startWorkers(ctx)
@@ -124,19 +124,20 @@ func (m *member) step(ctx context.Context) error {
 	if err := m.Commit(false); err != nil {
 		return err
 	}
-	kafkaErr, err := m.Turn(ctx, limit)
+	kafkaErr, err := m.AdvanceAndPoll(ctx, limit)
 	if err != nil || kafkaErr == nil {
 		return err
 	}
 	return m.handleError(ctx, kafkaErr)
 }
 
-// collect processes the workers that have exited, and the result of the last offset poll.
-func (m *member) collect(ctx context.Context) error {
+// handlePendingResults processes the workers that have exited, and the result of the last offset
+// poll.
+func (m *member) handlePendingResults(ctx context.Context) error {
 	for {
 		select {
 		case p := <-m.ended:
-			if err := m.workerEnded(ctx, p); err != nil {
+			if err := m.handleWorkerExit(ctx, p); err != nil {
 				return err
 			}
 		case s := <-m.polls:
@@ -149,26 +150,26 @@ func (m *member) collect(ctx context.Context) error {
 	}
 }
 
-// workerEnded records that a partition's worker has exited. It returns OnGap's error, if any.
-func (m *member) workerEnded(ctx context.Context, p *partition) error {
+// handleWorkerExit records that a partition's worker has exited. It returns OnGap's error, if any.
+func (m *member) handleWorkerExit(ctx context.Context, p *partition) error {
 	p.busy = false
 	p.cancel(nil)
 	if m.lingering[p.PartitionKey] == p {
 		delete(m.lingering, p.PartitionKey)
-		m.status.freed(p.PartitionKey)
+		m.status.clearStuck(p.PartitionKey)
 		return nil
 	}
 	if p.gap == nil {
 		return nil
 	}
-	return m.gapAnswered(ctx, p)
+	return m.handleOnGapResult(ctx, p)
 }
 
 // startWorkers starts a worker for each idle partition that has records, and restarts the
 // partitions whose offset is no longer valid. It returns how long Poll may wait.
 func (m *member) startWorkers(ctx context.Context) (time.Duration, error) {
 	limit := wait.Aligned(idleEvery)
-	var gone []rdkafka.Place
+	var gone []rdkafka.Position
 	for at, p := range m.Partitions {
 		if p.busy || p.stopping || m.lingering[at] != nil {
 			limit = min(limit, commitEvery)
@@ -176,19 +177,19 @@ func (m *member) startWorkers(ctx context.Context) (time.Duration, error) {
 		}
 		if p.gap != nil {
 			limit = min(limit, commitEvery)
-			m.askOnGap(ctx, p)
+			m.callOnGap(ctx, p)
 			continue
 		}
-		b := p.take()
+		b := p.nextBatch()
 		m.showFetchError(ctx, p, b != nil)
 		if b == nil {
 			limit = min(limit, m.idleWait)
 			switch err := p.readError(); {
 			case err == nil:
 			case rdkafka.IsOutOfRange(err), errors.Is(err, errRecreated), errors.Is(err, errOffsetMoved):
-				gone = append(gone, rdkafka.Place{Topic: p.Topic, Partition: p.Number})
+				gone = append(gone, rdkafka.Position{Topic: p.Topic, Partition: p.Number})
 			default:
-				return 0, fmt.Errorf("reading partition %d of topic %s: %w", p.Number, p.Topic, m.cfg.explain(err))
+				return 0, fmt.Errorf("reading partition %d of topic %s: %w", p.Number, p.Topic, m.cfg.explainKafkaError(err))
 			}
 			continue
 		}
@@ -207,32 +208,32 @@ const fetchErrorTTL = 5 * time.Second
 // showFetchError reports a partition's fetch error in the status and the log. The other partitions
 // continue.
 func (m *member) showFetchError(ctx context.Context, p *partition, took bool) {
-	err := p.fetchError()
+	err := p.takeFetchError()
 	switch {
 	case err != nil && !took:
 		p.fetchErrs, p.fetchErrAt = p.fetchErrs+1, time.Now()
-		err = fmt.Errorf("reading partition %d of topic %s: %w", p.Number, p.Topic, m.cfg.explain(err))
-		m.status.failed(p, p.fetchErrs, err)
+		err = fmt.Errorf("reading partition %d of topic %s: %w", p.Number, p.Topic, m.cfg.explainKafkaError(err))
+		m.status.recordFailure(p, p.fetchErrs, err)
 		if p.fetchErrs == 1 {
 			m.log.WarnContext(ctx, "fetching records from a partition failed; retrying", "topic", p.Topic, "partition", p.Number, "err", err)
 		}
 	case p.fetchErrs > 0 && (took || time.Since(p.fetchErrAt) > fetchErrorTTL):
 		p.fetchErrs = 0
-		m.status.succeeded(p)
+		m.status.clearFailure(p)
 	}
 }
 
-// explain explains an error that ends the membership.
+// explainMembershipError explains an error that ends the membership.
 //
 // The session may expire while a commit waits for Kafka to come back. librdkafka then sends the
 // commit with Config.Instance but without the member ID, which it has discarded. The brokers reject
 // that like a second process with the same Instance. There is no such process, so the member
 // rejoins.
-func (m *member) explain(err error) error {
+func (m *member) explainMembershipError(err error) error {
 	if m.Lost && isInstanceTaken(err) {
 		return &rejoin{fmt.Errorf("the session of instance %s in consumer group %s expired while Kafka was unreachable", m.cfg.Instance, m.cfg.Name)}
 	}
-	return m.cfg.explain(err)
+	return m.cfg.explainKafkaError(err)
 }
 
 // warnEvery is the minimum interval between warnings about the same Kafka error.
@@ -241,39 +242,40 @@ const warnEvery = 5 * time.Minute
 // handleError handles an error event from Kafka.
 func (m *member) handleError(ctx context.Context, kafkaErr error) error {
 	if isInstanceTaken(kafkaErr) {
-		return m.explain(kafkaErr)
+		return m.explainMembershipError(kafkaErr)
 	}
-	err := m.cfg.explain(kafkaErr)
+	err := m.cfg.explainKafkaError(kafkaErr)
 	level := slog.LevelDebug // librdkafka reports an outage repeatedly
-	if gist := wait.Gist(err); errors.As(err, new(*kafkasync.Fault)) && time.Since(m.warned[gist]) > warnEvery {
+	if gist := wait.StableErrorText(err); errors.As(err, new(*kafkasync.Fault)) && time.Since(m.warned[gist]) > warnEvery {
 		level, m.warned[gist] = slog.LevelWarn, time.Now()
 	}
 	m.log.Log(ctx, level, "Kafka reported an error", "err", err)
 	m.status.setError(err)
-	if renewed := m.files.Renewed(err); renewed != nil {
+	if renewed := m.files.RestartErrorIfChanged(err); renewed != nil {
 		return &rejoin{renewed}
 	}
 	return nil
 }
 
-// open starts reading a partition.
-func (m *member) open(p *partition, feed group.Feed) {
+// openPartition starts reading a partition.
+func (m *member) openPartition(p *partition, feed group.Feed) {
 	p.feed = feed // it has no worker yet
 	m.status.add(p, m.lingering[p.PartitionKey] != nil)
 }
 
-// done returns the offsets to commit. See group.Work.
-func (m *member) done(partitions []*partition) []rdkafka.Place {
-	positions := make([]rdkafka.Place, len(partitions))
+// offsetsToCommit returns the offsets to commit. See group.Work.
+func (m *member) offsetsToCommit(partitions []*partition) []rdkafka.Position {
+	positions := make([]rdkafka.Position, len(partitions))
 	for i, p := range partitions {
-		positions[i] = p.committable()
+		positions[i] = p.offsetToCommit()
 	}
 	return positions
 }
 
-// drop forgets a partition and closes its feed. If the handler is still running, it is canceled and
-// the partition stays in lingering, so that a reassignment waits for that handler to return.
-func (m *member) drop(p *partition) {
+// dropPartition forgets a partition and closes its feed. If the handler is still running, it is
+// canceled and the partition stays in lingering, so that a reassignment waits for that handler to
+// return.
+func (m *member) dropPartition(p *partition) {
 	if p.busy {
 		p.cancel(ErrRevoked)
 		m.lingering[p.PartitionKey] = p
@@ -285,22 +287,22 @@ func (m *member) drop(p *partition) {
 	m.status.remove(p)
 }
 
-// divide splits Config.Memory among the partitions. An eighth is for the bytes of batches, an
+// divideMemory splits Config.Memory among the partitions. An eighth is for the bytes of batches, an
 // eighth for per-message overhead (sizeOfMessage), and the rest for prefetched records.
-func (m *member) divide() {
+func (m *member) divideMemory() {
 	share := max(m.cfg.Memory/8/max(1, len(m.Partitions)), minBatch)
 	for _, p := range m.Partitions {
-		p.limit(min(m.cfg.BatchSize, max(1, share/sizeOfMessage)), min(share, maxBatch))
+		p.setBatchLimits(min(m.cfg.BatchSize, max(1, share/sizeOfMessage)), min(share, maxBatch))
 	}
 }
 
-// leave waits up to Config.Drain for the handlers, commits the offsets and leaves the group.
-func (m *member) leave(ctx context.Context) {
+// leaveGroup waits up to Config.Drain for the handlers, commits the offsets and leaves the group.
+func (m *member) leaveGroup(ctx context.Context) {
 	partitions := slices.Collect(maps.Values(m.Partitions))
 	for _, p := range partitions {
 		p.stopWorker()
 	}
-	m.drain(ctx, slices.AppendSeq(partitions, maps.Values(m.lingering)))
+	m.awaitHandlers(ctx, slices.AppendSeq(partitions, maps.Values(m.lingering)))
 	m.Leave(ctx)
 	m.wakeMu.Lock()
 	m.groupClosed = true
@@ -311,9 +313,9 @@ func (m *member) leave(ctx context.Context) {
 	}
 }
 
-// drain waits up to Config.Drain for the partitions' handlers to return. It keeps polling, so that
-// the process stays in the group.
-func (m *member) drain(ctx context.Context, partitions []*partition) {
+// awaitHandlers waits up to Config.Drain for the partitions' handlers to return. It keeps polling,
+// so that the process stays in the group.
+func (m *member) awaitHandlers(ctx context.Context, partitions []*partition) {
 	for until := time.Now().Add(m.cfg.Drain); time.Now().Before(until); {
 		if !slices.ContainsFunc(partitions, func(p *partition) bool { return p.busy }) {
 			return
@@ -333,7 +335,7 @@ func (m *member) drain(ctx context.Context, partitions []*partition) {
 		for more := true; more; {
 			select {
 			case p := <-m.ended:
-				_ = m.workerEnded(ctx, p) // a gap that OnGap rejected is detected again later
+				_ = m.handleWorkerExit(ctx, p) // a gap that OnGap rejected is detected again later
 			default:
 				more = false
 			}
@@ -365,8 +367,8 @@ func newHandlers() *handlers {
 	return &handlers{ended: make(chan *partition, 16), over: make(chan struct{}), lingering: map[rdkafka.PartitionKey]*partition{}}
 }
 
-// end returns ErrDrain if a handler still runs.
-func (h *handlers) end() error {
+// closeAndCheckDrained returns ErrDrain if a handler still runs.
+func (h *handlers) closeAndCheckDrained() error {
 	for more := true; more; {
 		select {
 		case p := <-h.ended:

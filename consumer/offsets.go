@@ -79,9 +79,9 @@ func (m *member) withStoredOffset(ctx context.Context, f *group.Partition) (*gro
 	}
 	// f predates the load, and a former owner may have handled newer messages in between.
 	if stored.Offset > f.End {
-		fresh, _, err := group.SurveyOf(ctx, m.group, []rdkafka.Place{{Topic: f.Topic, Partition: f.Number}})
+		fresh, _, err := group.FetchOffsetsOf(ctx, m.group, []rdkafka.Position{{Topic: f.Topic, Partition: f.Number}})
 		if err != nil {
-			return nil, stored, fmt.Errorf("finding the start offsets: %w", m.cfg.explain(err))
+			return nil, stored, fmt.Errorf("finding the start offsets: %w", m.cfg.explainKafkaError(err))
 		}
 		if f = fresh[0]; f.Leaderless {
 			return nil, stored, &group.RetryError{Err: fmt.Errorf("partition %d of topic %s has no leader", f.Number, f.Topic)}
@@ -119,7 +119,7 @@ func (w *worker) attemptWithCheckpoint(ctx context.Context, p *partition, b *bat
 		}
 	}
 	c := Checkpoint{Topic: p.Topic, Partition: p.Number, Previous: p.stored, Next: StoredOffset{TopicID: p.meta.id, Offset: next}}
-	if err := w.handle(context.WithValue(ctx, checkpointKey{}, c), p, b.todo); err != nil {
+	if err := w.callHandler(context.WithValue(ctx, checkpointKey{}, c), p, b.todo); err != nil {
 		if stored, failed := w.cfg.loadOffset(ctx, p.PartitionKey); failed == nil && stored != p.stored {
 			w.cfg.Logger.InfoContext(ctx, "Config.LoadOffset returned a different offset than expected: resuming at the returned offset",
 				"consumer", w.cfg.Name, "topic", p.Topic, "partition", p.Number,

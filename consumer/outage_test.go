@@ -18,7 +18,7 @@ import (
 func TestOutage_ConsumerResumes(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
-	devtest.Need(t, devstack.ComponentKafka)
+	devtest.InstallComponents(t, devstack.ComponentKafka)
 	k, err := devstack.StartKafka(t.Context(), devstack.KafkaConfig{})
 	if err != nil {
 		t.Fatal(err)
@@ -73,7 +73,7 @@ func TestOutage_ConsumerResumes(t *testing.T) {
 func TestOutage_EveryMemberRejoins(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
-	devtest.Need(t, devstack.ComponentKafka)
+	devtest.InstallComponents(t, devstack.ComponentKafka)
 	k, err := devstack.StartKafka(t.Context(), devstack.KafkaConfig{})
 	if err != nil {
 		t.Fatal(err)

@@ -52,7 +52,7 @@ type partition struct {
 	maxRecords int        // of a batch
 	maxBytes   int        // of a batch
 	readErr    error      // why no more records can be taken
-	fetchErr   error      // latest retriable error, until fetchError returns it
+	fetchErr   error      // latest retriable error, until takeFetchError returns it
 	newest     time.Time  // timestamp of the last record taken
 	decode     decoder
 	rows       group.Rows
@@ -60,9 +60,9 @@ type partition struct {
 	buffers    *sync.Pool          // the member's
 }
 
-// take returns the next batch. It returns nil if no record has arrived, the worker is stopping, or
-// the partition cannot be read (see readError).
-func (p *partition) take() *batch {
+// nextBatch returns the next batch. It returns nil if no record has arrived, the worker is
+// stopping, or the partition cannot be read (see readError).
+func (p *partition) nextBatch() *batch {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.feed == nil || p.readErr != nil {
@@ -89,7 +89,7 @@ func (p *partition) take() *batch {
 	switch {
 	case err == nil:
 	// A missing ACL is excluded: it ends Run, with the command that grants it.
-	case rdkafka.IsFetchedAgain(err) && !rdkafka.IsCode(err, ck.ErrTopicAuthorizationFailed):
+	case rdkafka.IsRetriedFetchError(err) && !rdkafka.IsCode(err, ck.ErrTopicAuthorizationFailed):
 		p.fetchErr = err
 	default:
 		p.readErr = fmt.Errorf("fetching records: %w", err)
@@ -106,13 +106,13 @@ func (p *partition) take() *batch {
 	}
 	p.buffer = b.todo
 	if !p.unfolded {
-		b.todo = fold(&p.rows, b.todo)
+		b.todo = deduplicateByRow(&p.rows, b.todo)
 	}
 	return &b
 }
 
-// fetchError returns and clears the latest fetch error. librdkafka retries by itself.
-func (p *partition) fetchError() error {
+// takeFetchError returns and clears the latest fetch error. librdkafka retries by itself.
+func (p *partition) takeFetchError() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	err := p.fetchErr
@@ -137,8 +137,8 @@ func (p *partition) invalidate(why error) {
 	}
 }
 
-// limit sets how large a batch may be.
-func (p *partition) limit(maxRecords, size int) {
+// setBatchLimits sets how large a batch may be.
+func (p *partition) setBatchLimits(maxRecords, size int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.maxRecords, p.maxBytes, p.buffer = maxRecords, size, nil
@@ -166,10 +166,10 @@ func (p *partition) close() {
 	}
 }
 
-// committable returns the offset to commit, with its metadata. The offset is negative while a gap
-// has not been accepted, so that the partition's next owner detects the gap too.
-func (p *partition) committable() rdkafka.Place {
-	at := rdkafka.Place{Topic: p.Topic, Partition: p.Number, Offset: p.done.Load(), Metadata: p.meta.String()}
+// offsetToCommit returns the offset to commit, with its metadata. The offset is negative while a
+// gap has not been accepted, so that the partition's next owner detects the gap too.
+func (p *partition) offsetToCommit() rdkafka.Position {
+	at := rdkafka.Position{Topic: p.Topic, Partition: p.Number, Offset: p.done.Load(), Metadata: p.meta.String()}
 	if p.gap != nil {
 		at.Offset = -1
 	}
@@ -197,16 +197,16 @@ type worker struct {
 
 // run handles b and the following batches, until there are none or the worker is stopped.
 func (w *worker) run(ctx context.Context, p *partition, b *batch) {
-	for ; b != nil; b = p.take() {
-		if !w.finish(ctx, p, b) {
+	for ; b != nil; b = p.nextBatch() {
+		if !w.retryUntilDone(ctx, p, b) {
 			break
 		}
 	}
-	w.end(p)
+	w.notifyExit(p)
 }
 
-// end tells the member that a partition's worker has exited.
-func (w *worker) end(p *partition) {
+// notifyExit tells the member that a partition's worker has exited.
+func (w *worker) notifyExit(p *partition) {
 	select {
 	case w.ended <- p:
 		w.wake()
@@ -214,10 +214,10 @@ func (w *worker) end(p *partition) {
 	}
 }
 
-// finish retries a batch until it is done. It returns false if the worker must stop first.
-func (w *worker) finish(ctx context.Context, p *partition, b *batch) bool {
+// retryUntilDone retries a batch until it is done. It returns false if the worker must stop first.
+func (w *worker) retryUntilDone(ctx context.Context, p *partition, b *batch) bool {
 	for n := 1; ; n++ {
-		err := w.attempt(ctx, p, b)
+		err := w.attemptBatch(ctx, p, b)
 		if errors.Is(err, errOffsetMoved) {
 			p.invalidate(err) // startWorkers restarts it
 			return false
@@ -225,13 +225,13 @@ func (w *worker) finish(ctx context.Context, p *partition, b *batch) bool {
 		if err != nil && w.letters != nil {
 			err = w.sendDeadLetters(ctx, b, err)
 		}
-		p.done.Store(b.done())
+		p.done.Store(b.doneOffset())
 		if err == nil {
-			w.status.succeeded(p)
+			w.status.clearFailure(p)
 			return true
 		}
 		wait := group.Backoff(n, w.cfg.RetryMin, w.cfg.RetryMax)
-		w.status.failed(p, n, err)
+		w.status.recordFailure(p, n, err)
 		level := slog.LevelDebug
 		// Warn only on attempts 1, 2, 4, 8 and so on, because an unavailable target fails every
 		// partition repeatedly.
@@ -239,7 +239,7 @@ func (w *worker) finish(ctx context.Context, p *partition, b *batch) bool {
 			level = slog.LevelWarn
 		}
 		w.cfg.Logger.Log(ctx, level, "handling messages failed", "consumer", w.cfg.Name, "topic", p.Topic, "partition", p.Number,
-			"offset", b.done(), "attempt", n, "again_in", wait.String(), "err", err)
+			"offset", b.doneOffset(), "attempt", n, "again_in", wait.String(), "err", err)
 		select {
 		case <-p.stop:
 			return false
@@ -248,14 +248,15 @@ func (w *worker) finish(ctx context.Context, p *partition, b *batch) bool {
 	}
 }
 
-// attempt calls the handler with the rest of a batch, and returns an error if anything remains.
-func (w *worker) attempt(ctx context.Context, p *partition, b *batch) error {
+// attemptBatch calls the handler with the rest of a batch, and returns an error if anything
+// remains.
+func (w *worker) attemptBatch(ctx context.Context, p *partition, b *batch) error {
 	if w.cfg.LoadOffset != nil {
 		return w.attemptWithCheckpoint(ctx, p, b)
 	}
 	var err error
 	if len(b.todo) > 0 {
-		if err = w.handle(ctx, p, b.todo); err == nil {
+		if err = w.callHandler(ctx, p, b.todo); err == nil {
 			clear(b.todo) // partition.buffer keeps the array, and would keep the messages alive
 			b.todo = nil
 		} else {
@@ -271,8 +272,8 @@ func (w *worker) attempt(ctx context.Context, p *partition, b *batch) error {
 // stuckAfter is how long a handler call may run before the log and the status report it.
 const stuckAfter = time.Minute
 
-// handle calls the handler, and warns if the call takes longer than stuckAfter.
-func (w *worker) handle(ctx context.Context, p *partition, messages []kafkasync.Message) error {
+// callHandler calls the handler, and warns if the call takes longer than stuckAfter.
+func (w *worker) callHandler(ctx context.Context, p *partition, messages []kafkasync.Message) error {
 	p.called.Store(new(time.Now()))
 	defer p.called.Store(nil)
 	offset := p.done.Load()

@@ -51,14 +51,14 @@ func (m *member) handlePoll(s offsetPoll) error {
 	if s.lost != nil {
 		return &rejoin{s.lost}
 	}
-	if err := m.status.errorBefore(s.began); err != nil && m.disproves(s, err) {
+	if err := m.status.errorBefore(s.began); err != nil && m.isErrorObsolete(s, err) {
 		m.status.setError(nil)
 	}
 	for i := range s.partitions {
 		f := &s.partitions[i]
 		p := m.Partitions[f.Key()]
 		if p == nil {
-			m.Remember(f)
+			m.RememberCommitted(f)
 			continue
 		}
 		if s.began.Before(p.began) { // f may predate p's start offset
@@ -66,7 +66,7 @@ func (m *member) handlePoll(s offsetPoll) error {
 		}
 		// librdkafka misses the recreation of a topic if the new topic grows past the offset before
 		// the next metadata refresh. It then continues in the middle of the new topic.
-		if group.Recreated(p.meta.id, f.ID) {
+		if group.TopicRecreated(p.meta.id, f.ID) {
 			p.invalidate(errRecreated) // startWorkers restarts it
 			continue
 		}
@@ -75,7 +75,7 @@ func (m *member) handlePoll(s offsetPoll) error {
 			continue
 		}
 		reads := !p.busy && !p.stopping && p.gap == nil && m.lingering[p.PartitionKey] == nil && p.fetchErrs == 0
-		if err := m.CheckProgress(rdkafka.Place{Topic: p.Topic, Partition: p.Number, Offset: p.done.Load()}, p.end, reads); err != nil {
+		if err := m.CheckProgress(rdkafka.Position{Topic: p.Topic, Partition: p.Number, Offset: p.done.Load()}, p.end, reads); err != nil {
 			return &rejoin{err}
 		}
 		p.end = f.End
@@ -83,12 +83,12 @@ func (m *member) handlePoll(s offsetPoll) error {
 	return nil
 }
 
-// disproves reports whether the successful poll s shows that the status error is obsolete.
-func (m *member) disproves(s offsetPoll, err error) bool {
+// isErrorObsolete reports whether the successful poll s shows that the status error is obsolete.
+func (m *member) isErrorObsolete(s offsetPoll, err error) bool {
 	if !m.IsIdle() {
 		return false // the pending requests clear the error once they succeed
 	}
-	if rdkafka.IsMissing(err) {
+	if rdkafka.IsTopicMissing(err) {
 		return !slices.ContainsFunc(m.cfg.Topics, func(topic string) bool {
 			return !slices.ContainsFunc(s.partitions, func(f group.Partition) bool { return f.Topic == topic })
 		})

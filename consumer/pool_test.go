@@ -81,11 +81,11 @@ func TestPool_ReusesConnections(t *testing.T) {
 func TestPool_KeepsCommitMetadata(t *testing.T) {
 	s := newKafkaFixture(t, 2)
 	admin := group.NewPool().Admin([]string{s.brokers}, s.topic, group.Settings{})
-	want := []rdkafka.Place{{Topic: s.topic, Offset: 7, Metadata: group.Note("id", 2, 0)}, {Topic: s.topic, Partition: 1, Offset: -1}}
+	want := []rdkafka.Position{{Topic: s.topic, Offset: 7, Metadata: group.FormatMetadata("id", 2, 0)}, {Topic: s.topic, Partition: 1, Offset: -1}}
 	if err := admin.Commit(t.Context(), want[:1]); err != nil {
 		t.Fatal(err)
 	}
-	asked := []rdkafka.Place{{Topic: s.topic}, {Topic: s.topic, Partition: 1}}
+	asked := []rdkafka.Position{{Topic: s.topic}, {Topic: s.topic, Partition: 1}}
 	if got, err := admin.Committed(t.Context(), asked, waitTimeout); err != nil || !slices.Equal(got, want) {
 		t.Errorf("got %+v (%v), want %+v", got, err, want)
 	}

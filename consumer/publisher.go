@@ -60,7 +60,7 @@ func (p Publisher) Await(ctx context.Context, pos string) error {
 		return fmt.Errorf(`consumer: Publisher.Nodes is %q, but must list HTTP addresses such as "10.0.0.1:7480"`, p.Nodes)
 	}
 	for pause := publishedMin; ; pause = min(2*pause, publishedMax) {
-		why, err := p.notPublished(ctx, pos)
+		why, err := p.whyNotPublished(ctx, pos)
 		if err != nil || why == nil {
 			return err
 		}
@@ -70,16 +70,16 @@ func (p Publisher) Await(ctx context.Context, pos string) error {
 	}
 }
 
-// notPublished queries the nodes in turn, and returns why pos may not be published yet, or nil if
-// it is. err is a permanent error.
-func (p Publisher) notPublished(ctx context.Context, pos string) (why, err error) {
+// whyNotPublished queries the nodes in turn, and returns why pos may not be published yet, or nil
+// if it is. err is a permanent error.
+func (p Publisher) whyNotPublished(ctx context.Context, pos string) (why, err error) {
 	for _, node := range p.Nodes {
 		s, missing := p.fetchStatus(ctx, node)
 		if fault := (*kafkasync.Fault)(nil); errors.As(missing, &fault) {
 			return nil, missing
 		}
 		if missing == nil {
-			missing, err = s.notPublished(p.Pipeline, pos)
+			missing, err = s.whyNotPublished(p.Pipeline, pos)
 			// A node without a leader may have a stale position, so try the next node.
 			if missing == nil || s.Cluster.Leader != "" {
 				return missing, err
@@ -96,9 +96,9 @@ type nodeStatus struct {
 	Pipelines []struct{ Name, State, Position, Error string }
 }
 
-// notPublished returns why a pipeline has not published everything up to pos, or nil if it has. err
-// is a permanent error.
-func (s *nodeStatus) notPublished(pipeline, pos string) (why, err error) {
+// whyNotPublished returns why a pipeline has not published everything up to pos, or nil if it has.
+// err is a permanent error.
+func (s *nodeStatus) whyNotPublished(pipeline, pos string) (why, err error) {
 	var names []string
 	for _, one := range s.Pipelines {
 		names = append(names, one.Name)
@@ -106,7 +106,7 @@ func (s *nodeStatus) notPublished(pipeline, pos string) (why, err error) {
 			continue
 		}
 		if one.Position != "" {
-			if ok, err := reached(one.Position, pos); err != nil || ok {
+			if ok, err := positionReached(one.Position, pos); err != nil || ok {
 				return nil, err
 			}
 		}
@@ -167,9 +167,9 @@ func (p Publisher) fetchStatus(ctx context.Context, node string) (s nodeStatus, 
 	}
 }
 
-// reached reports whether a pipeline at position has published everything up to pos, which has the
-// format of the pos header.
-func reached(position, pos string) (bool, error) {
+// positionReached reports whether a pipeline at position has published everything up to pos, which
+// has the format of the pos header.
+func positionReached(position, pos string) (bool, error) {
 	kind, at, _ := strings.Cut(position, ":")
 	var compare func(at, pos string) (passed, ok bool)
 	var example string
@@ -180,7 +180,7 @@ func reached(position, pos string) (bool, error) {
 		compare, example = reachedMariaDB, "0-1-100"
 	case "file":
 		_, at, _ = strings.Cut(at, ":") // the server's id comes first
-		compare, example = reachedFile, "binlog.000003:157"
+		compare, example = reachedBinlogOffset, "binlog.000003:157"
 	default: // system:timeline:LSN
 		at = position[strings.LastIndexByte(position, ':')+1:]
 		compare, example = reachedLSN, "0/16B3748"
@@ -208,8 +208,8 @@ func parseLSN(text string) (uint64, bool) {
 	return h<<32 | l, err == nil && err2 == nil
 }
 
-// reachedFile compares two transaction ends, given as binlog file and offset of one server.
-func reachedFile(at, pos string) (passed, ok bool) {
+// reachedBinlogOffset compares two transaction ends, given as binlog file and offset of one server.
+func reachedBinlogOffset(at, pos string) (passed, ok bool) {
 	base, ours, ok := parseOffset(at)
 	other, theirs, fits := parseOffset(pos)
 	order := cmp.Or(cmp.Compare(ours[0], theirs[0]), cmp.Compare(ours[1], theirs[1]))

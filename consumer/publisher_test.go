@@ -22,7 +22,7 @@ const (
 	other = "4f22fa47-71ca-11e1-9e33-c80aa9429562"
 )
 
-func TestReached_ComparesPositions(t *testing.T) {
+func TestPositionReached_ComparesPositions(t *testing.T) {
 	tests := []struct {
 		position, pos string
 		want          bool
@@ -81,7 +81,7 @@ func TestReached_ComparesPositions(t *testing.T) {
 	}
 }
 
-func TestReached_RejectsPositionOfOtherDatabase(t *testing.T) {
+func TestPositionReached_RejectsPositionOfOtherDatabase(t *testing.T) {
 	places := map[string]string{
 		"738:1:0/16B3748":                     "0/16B3748",
 		"mysql:" + uuid + ":1-23":             uuid + ":1",

@@ -39,7 +39,7 @@ type DeadLetter struct {
 func DeadLetters(ctx context.Context, cfg Config, topic string, each func(*DeadLetter) error) (others int, err error) {
 	cfg.Name, cfg.Topics = "kafkasync-dead-letters", []string{topic}
 	cfg.pool = nil // reading needs the observer's own client
-	o, found, err := cfg.observe(ctx)
+	o, found, err := cfg.fetchGroupOffsets(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -50,28 +50,28 @@ func DeadLetters(ctx context.Context, cfg Config, topic string, each func(*DeadL
 			Fix: "specify the dead-letter topic that the application sets in consumer.Config.DeadLetters",
 		}
 	}
-	if err := leaderless(found); err != nil {
+	if err := leaderlessError(found); err != nil {
 		return 0, err
 	}
-	positions := make([]rdkafka.Place, len(found))
+	positions := make([]rdkafka.Position, len(found))
 	for i := range found {
-		positions[i] = rdkafka.Place{Topic: topic, Partition: found[i].Number, Offset: found[i].Begin}
+		positions[i] = rdkafka.Position{Topic: topic, Partition: found[i].Number, Offset: found[i].Begin}
 	}
 	others, err = o.readAll(ctx, positions, each)
 	if err != nil {
-		return others, cfg.explain(err)
+		return others, cfg.explainKafkaError(err)
 	}
 	return others, nil
 }
 
 // readAll reads each partition to its end, in turn.
-func (o *observer) readAll(ctx context.Context, positions []rdkafka.Place, each func(*DeadLetter) error) (others int, err error) {
+func (o *observer) readAll(ctx context.Context, positions []rdkafka.Position, each func(*DeadLetter) error) (others int, err error) {
 	partitions, err := o.client.Consumer.Assign(positions)
 	if err != nil {
 		return 0, err
 	}
 	for i, p := range partitions {
-		n, err := o.readOne(ctx, positions[i], p, each)
+		n, err := o.readPartition(ctx, positions[i], p, each)
 		others += n
 		if err != nil {
 			return others, err
@@ -80,7 +80,7 @@ func (o *observer) readAll(ctx context.Context, positions []rdkafka.Place, each 
 	return others, nil
 }
 
-func (o *observer) readOne(ctx context.Context, position rdkafka.Place, p *rdkafka.Partition, each func(*DeadLetter) error) (others int, err error) {
+func (o *observer) readPartition(ctx context.Context, position rdkafka.Position, p *rdkafka.Partition, each func(*DeadLetter) error) (others int, err error) {
 	defer p.Close()
 	var records rdkafka.Records
 	for {
@@ -88,7 +88,7 @@ func (o *observer) readOne(ctx context.Context, position rdkafka.Place, p *rdkaf
 			return others, fmt.Errorf("reading partition %d of topic %s: %w", position.Partition, position.Topic, err)
 		}
 		for i := range records.Len() {
-			letter, ok := letterOf(position.Partition, &records, i)
+			letter, ok := decodeDeadLetter(position.Partition, &records, i)
 			if !ok {
 				others++
 				continue
@@ -112,8 +112,8 @@ func (o *observer) readOne(ctx context.Context, position rdkafka.Place, p *rdkaf
 	}
 }
 
-// letterOf decodes a record, and reports whether it is a dead letter.
-func letterOf(partition int32, records *rdkafka.Records, i int) (*DeadLetter, bool) {
+// decodeDeadLetter decodes a record, and reports whether it is a dead letter.
+func decodeDeadLetter(partition int32, records *rdkafka.Records, i int) (*DeadLetter, bool) {
 	l := &DeadLetter{Partition: partition, Offset: records.Offset(i), Key: slices.Clone(records.Key(i)), Value: slices.Clone(records.Value(i))}
 	for name, value := range records.Headers(i) {
 		text := string(value)
@@ -171,17 +171,17 @@ const redriveBatchSize = 1000
 func (c Config) redriveTo(ctx context.Context, topic string, letters []broker.Letter) error {
 	c.Name, c.Topics = "kafkasync-dead-letters", []string{topic}
 	c = c.withDefaults()
-	if err := errors.Join(c.validate(), c.reachable()); err != nil {
+	if err := errors.Join(c.validate(), c.requireBrokers()); err != nil {
 		return err
 	}
 	sender, err := (&kafka{c}).OpenSender(ctx, topic)
 	if err != nil {
-		return c.explain(err)
+		return c.explainKafkaError(err)
 	}
 	defer sender.Close()
 	for chunk := range slices.Chunk(letters, redriveBatchSize) {
 		if err := sender.Send(ctx, chunk); err != nil {
-			return c.explain(err)
+			return c.explainKafkaError(err)
 		}
 	}
 	return nil

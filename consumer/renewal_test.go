@@ -30,7 +30,7 @@ func TestRenewal_ReplacesMemberWithOldCertificate(t *testing.T) {
 	writeFile(t, cert, "old")
 	m := &member{
 		cfg: &Config{Kafka: map[string]string{"security.protocol": "SSL"}}, log: slog.New(slog.DiscardHandler), status: newStatus(), warned: map[string]time.Time{},
-		files: rdkafka.FilesOf(map[string]string{"ssl.certificate.location": cert}),
+		files: rdkafka.HashCredentialFiles(map[string]string{"ssl.certificate.location": cert}),
 	}
 	refused := ck.NewError(ck.ErrTransport, "Receive failed: SSL routines::tlsv13 alert certificate expired", false)
 	if err := m.handleError(t.Context(), refused); err != nil {
@@ -87,11 +87,11 @@ func TestRenewal_MismatchedFilesDoNotEndRun(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, _, err = c.broker.Join(t.Context())
-	if err == nil || c.isRenewing(err) {
+	if err == nil || c.isCertRenewalError(err) {
 		t.Errorf("at the start: got %v, want an error that ends Run", err)
 	}
 	c.missing = map[string]bool{} // it has joined before
-	if !c.isRenewing(err) {
+	if !c.isCertRenewalError(err) {
 		t.Errorf("later: %v ends Run", err)
 	}
 }

@@ -26,11 +26,11 @@ type commitMeta struct {
 	from  int64  // the group's start time in Unix milliseconds; 0 means earliest
 }
 
-func (n commitMeta) String() string { return group.Note(n.id, n.count, n.from) }
+func (n commitMeta) String() string { return group.FormatMetadata(n.id, n.count, n.from) }
 
 // parseCommitMeta parses the result of String. It returns false for any other text.
 func parseCommitMeta(text string) (n commitMeta, ok bool) {
-	n.id, ok = group.ParseNote(text, &n.count, &n.from)
+	n.id, ok = group.ParseMetadata(text, &n.count, &n.from)
 	return n, ok
 }
 
@@ -42,10 +42,10 @@ type startPoint struct {
 	meta   commitMeta // committed with the offsets
 }
 
-// origins returns the metadata that says where the group started, for each topic with a committed
-// offset. A topic without an entry is new to the group. If partitions disagree, the highest
-// partition count wins.
-func origins(found []group.Partition) map[string]commitMeta {
+// startMetadataByTopic returns the metadata that says where the group started, for each topic with
+// a committed offset. A topic without an entry is new to the group. If partitions disagree, the
+// highest partition count wins.
+func startMetadataByTopic(found []group.Partition) map[string]commitMeta {
 	known := map[string]commitMeta{}
 	for i := range found {
 		if found[i].Committed < 0 {
@@ -59,14 +59,14 @@ func origins(found []group.Partition) map[string]commitMeta {
 	return known
 }
 
-// begin decides where reading a partition starts: at the committed offset if there is one, at start
-// if the topic is new to the group, and at the beginning if the partition was added later. known
-// comes from startMetadataByTopic, and count is the topic's partition count.
-func begin(p *group.Partition, known map[string]commitMeta, count int64, start Start, now time.Time) startPoint {
+// chooseStart decides where reading a partition starts: at the committed offset if there is one, at
+// start if the topic is new to the group, and at the beginning if the partition was added later.
+// known comes from startMetadataByTopic, and count is the topic's partition count.
+func chooseStart(p *group.Partition, known map[string]commitMeta, count int64, start Start, now time.Time) startPoint {
 	origin, found := known[p.Topic]
 	b := startPoint{offset: p.Committed, meta: commitMeta{id: p.ID, count: origin.count, from: origin.from}}
 	if p.Committed >= 0 {
-		b.gap = gapOf(p)
+		b.gap = detectGap(p)
 		if b.gap != nil {
 			b.offset = p.Begin
 		}
@@ -94,12 +94,12 @@ func begin(p *group.Partition, known map[string]commitMeta, count int64, start S
 	return b
 }
 
-// gapOf returns the gap between the committed offset and the available messages, or nil.
-func gapOf(p *group.Partition) *Gap {
+// detectGap returns the gap between the committed offset and the available messages, or nil.
+func detectGap(p *group.Partition) *Gap {
 	g := &Gap{Topic: p.Topic, Partition: p.Number, From: p.Committed, To: p.Committed}
 	n, _ := parseCommitMeta(p.Note)
 	switch {
-	case group.Recreated(n.id, p.ID):
+	case group.TopicRecreated(n.id, p.ID):
 		g.Cause = errRecreated.Error()
 	case p.Committed < p.Begin:
 		g.To, g.Cause = p.Begin, "the messages were deleted by the topic's retention, or manually, before they were read"
@@ -111,19 +111,19 @@ func gapOf(p *group.Partition) *Gap {
 	return g
 }
 
-// isResent reports whether kafkasync automatically resends all rows of the topic's tables. It does
-// for a recreated topic and for one that lost acknowledged messages, but not for messages deleted
-// by retention.
-func (g *Gap) isResent() bool { return g.From == g.To }
+// triggersBackfill reports whether kafkasync automatically resends all rows of the topic's tables.
+// It does for a recreated topic and for one that lost acknowledged messages, but not for messages
+// deleted by retention.
+func (g *Gap) triggersBackfill() bool { return g.From == g.To }
 
-// fault returns Run's error for messages that were deleted before they were read. The suggested
-// command resets all partitions, because usually all of them have a gap. found holds every
-// partition of the topics.
-func (c Config) fault(g *Gap, found []group.Partition) error {
+// retentionGapFault returns Run's error for messages that were deleted before they were read. The
+// suggested command resets all partitions, because usually all of them have a gap. found holds
+// every partition of the topics.
+func (c Config) retentionGapFault(g *Gap, found []group.Partition) error {
 	var lost int64
 	var topics []string
 	for i := range found {
-		if one := gapOf(&found[i]); found[i].Committed >= 0 && !found[i].Leaderless && one != nil {
+		if one := detectGap(&found[i]); found[i].Committed >= 0 && !found[i].Leaderless && one != nil {
 			lost += one.To - one.From
 			topics = append(topics, "--topic "+one.Topic)
 		}
@@ -136,7 +136,7 @@ func (c Config) fault(g *Gap, found []group.Partition) error {
 		Risk: fmt.Sprintf("%d messages that this consumer has not read; its copy of the affected rows may be stale", lost),
 		Fix: fmt.Sprintf("stop all of the consumer's processes and run: %s --group %s %s --reset-offsets --to-earliest --execute; "+
 			"then start the consumer and repair its copy of the rows: kafkasync consumer rebuild %s. Alternatively, handle lost messages in Config.OnGap",
-			rdkafka.Command("kafka-consumer-groups.sh", c.Brokers, c.Kafka), c.Name, strings.Join(slices.Compact(topics), " "), c.Name),
+			rdkafka.ToolCommand("kafka-consumer-groups.sh", c.Brokers, c.Kafka), c.Name, strings.Join(slices.Compact(topics), " "), c.Name),
 	}
 }
 
@@ -160,12 +160,12 @@ func (l *lastRead) rereadFrom(f *group.Partition) time.Time {
 	return l.newest.Add(-skew)
 }
 
-// begin decides where each partition is read from. See group.Work.
-func (m *member) begin(ctx context.Context, found []*group.Partition, all []group.Partition) (positions []rdkafka.Place, partitions []*partition, err error) {
+// chooseStartOffsets decides where each partition is read from. See group.Work.
+func (m *member) chooseStartOffsets(ctx context.Context, found []*group.Partition, all []group.Partition) (positions []rdkafka.Position, partitions []*partition, err error) {
 	if err := group.CheckSize(m.group, len(m.Partitions)+len(found)); err != nil {
 		return nil, nil, err
 	}
-	known, counts := origins(all), map[string]int64{}
+	known, counts := startMetadataByTopic(all), map[string]int64{}
 	for i := range all {
 		counts[all[i].Topic]++
 	}
@@ -174,7 +174,7 @@ func (m *member) begin(ctx context.Context, found []*group.Partition, all []grou
 		if err != nil {
 			return nil, nil, err
 		}
-		b := begin(f, known, counts[f.Topic], m.cfg.Start, time.Now())
+		b := chooseStart(f, known, counts[f.Topic], m.cfg.Start, time.Now())
 		last := m.lastRead[f.Key()]
 		if b.gap == nil && f.Committed >= 0 {
 			b.since = last.rereadFrom(f)
@@ -186,7 +186,7 @@ func (m *member) begin(ctx context.Context, found []*group.Partition, all []grou
 		if err := m.resolveGap(ctx, f, all, &b); err != nil {
 			return nil, nil, err
 		}
-		if err := m.locate(ctx, f, &b); err != nil {
+		if err := m.resolveStartTime(ctx, f, &b); err != nil {
 			return nil, nil, err
 		}
 		p := &partition{
@@ -195,7 +195,7 @@ func (m *member) begin(ctx context.Context, found []*group.Partition, all []grou
 			stored: stored, unfolded: m.cfg.LoadOffset != nil,
 		}
 		p.done.Store(b.offset)
-		positions, partitions = append(positions, rdkafka.Place{Topic: f.Topic, Partition: f.Number, Offset: b.offset}), append(partitions, p)
+		positions, partitions = append(positions, rdkafka.Position{Topic: f.Topic, Partition: f.Number, Offset: b.offset}), append(partitions, p)
 	}
 	return positions, partitions, nil
 }
@@ -205,17 +205,17 @@ func (m *member) resolveGap(ctx context.Context, f *group.Partition, all []group
 	switch {
 	case b.gap == nil:
 	case m.cfg.OnGap != nil:
-		answered, err := m.isAnswered(ctx, f, b.gap)
+		answered, err := m.isCoveredByLastOnGap(ctx, f, b.gap)
 		if err != nil {
-			return fmt.Errorf("finding the start offsets: %w", m.cfg.explain(err))
+			return fmt.Errorf("finding the start offsets: %w", m.cfg.explainKafkaError(err))
 		}
 		if answered {
 			b.gap = nil
 		}
 	case m.cfg.LoadOffset != nil && b.gap.Cause != errRecreated.Error():
 		return m.cfg.storedGapFault(b.gap)
-	case !b.gap.isResent():
-		return m.cfg.fault(b.gap, all)
+	case !b.gap.triggersBackfill():
+		return m.cfg.retentionGapFault(b.gap, all)
 	default:
 		m.log.WarnContext(ctx, "unread messages were lost, and kafkasync resends all rows automatically; resuming at the oldest available message",
 			"topic", f.Topic, "partition", f.Number, "from", b.gap.From, "at", b.offset, "cause", b.gap.Cause)
@@ -224,14 +224,14 @@ func (m *member) resolveGap(ctx context.Context, f *group.Partition, all []group
 	return nil
 }
 
-// locate resolves a start time to an offset.
-func (m *member) locate(ctx context.Context, f *group.Partition, b *startPoint) error {
+// resolveStartTime resolves a start time to an offset.
+func (m *member) resolveStartTime(ctx context.Context, f *group.Partition, b *startPoint) error {
 	if b.since.IsZero() {
 		return nil
 	}
 	at, err := m.group.At(ctx, f.Topic, f.Number, b.since)
 	if err != nil {
-		return fmt.Errorf("finding the start offsets: %w", m.cfg.explain(err))
+		return fmt.Errorf("finding the start offsets: %w", m.cfg.explainKafkaError(err))
 	}
 	if f.Committed < 0 {
 		b.offset = at
@@ -244,9 +244,9 @@ func (m *member) locate(ctx context.Context, f *group.Partition, b *startPoint) 
 	return nil
 }
 
-// askOnGap calls Config.OnGap in a goroutine, for one gap at a time. As with a handler, only the
+// callOnGap calls Config.OnGap in a goroutine, for one gap at a time. As with a handler, only the
 // partition waits, so the application may refresh its store before it returns.
-func (m *member) askOnGap(ctx context.Context, p *partition) {
+func (m *member) callOnGap(ctx context.Context, p *partition) {
 	all := slices.AppendSeq(slices.Collect(maps.Values(m.Partitions)), maps.Values(m.lingering))
 	if slices.ContainsFunc(all, func(p *partition) bool { return p.busy && p.gap != nil }) {
 		return
@@ -258,12 +258,13 @@ func (m *member) askOnGap(ctx context.Context, p *partition) {
 	gap := *p.gap
 	m.working.Go(func() {
 		p.gapErr = m.cfg.OnGap(asking, gap)
-		m.worker.end(p)
+		m.worker.notifyExit(p)
 	})
 }
 
-// gapAnswered resumes a partition if OnGap accepted its gap, and returns OnGap's error otherwise.
-func (m *member) gapAnswered(ctx context.Context, p *partition) error {
+// handleOnGapResult resumes a partition if OnGap accepted its gap, and returns OnGap's error
+// otherwise.
+func (m *member) handleOnGapResult(ctx context.Context, p *partition) error {
 	if p.gapErr != nil {
 		return &onGapError{p.gapErr}
 	}
@@ -275,10 +276,10 @@ func (m *member) gapAnswered(ctx context.Context, p *partition) error {
 	return nil
 }
 
-// isAnswered reports whether the last OnGap call also covers a new gap. Retention keeps deleting
-// messages while OnGap refreshes the store. If all of them predate the call, the refresh has seen
-// their changes. Without this check, OnGap could be called forever.
-func (m *member) isAnswered(ctx context.Context, f *group.Partition, g *Gap) (bool, error) {
+// isCoveredByLastOnGap reports whether the last OnGap call also covers a new gap. Retention keeps
+// deleting messages while OnGap refreshes the store. If all of them predate the call, the refresh
+// has seen their changes. Without this check, OnGap could be called forever.
+func (m *member) isCoveredByLastOnGap(ctx context.Context, f *group.Partition, g *Gap) (bool, error) {
 	asked := m.lastRead[f.Key()].asked
 	if asked.IsZero() || g.From == g.To { // From == To means that retention was not the cause.
 		return false, nil

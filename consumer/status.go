@@ -69,7 +69,7 @@ func (s *status) snapshot() Status {
 func (s *status) setError(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.err, s.errAt = rdkafka.Latest(s.err, err), time.Now()
+	s.err, s.errAt = rdkafka.ErrorToShow(s.err, err), time.Now()
 }
 
 // errorBefore returns the error, unless it was set after t.
@@ -94,8 +94,8 @@ func (s *status) remove(p *partition) {
 	delete(s.partitions, p)
 }
 
-// freed records that the handler of an earlier assignment has ended.
-func (s *status) freed(at rdkafka.PartitionKey) {
+// clearStuck records that the handler of an earlier assignment has ended.
+func (s *status) clearStuck(at rdkafka.PartitionKey) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for p, one := range s.partitions {
@@ -105,7 +105,7 @@ func (s *status) freed(at rdkafka.PartitionKey) {
 	}
 }
 
-func (s *status) failed(of *partition, attempts int, err error) {
+func (s *status) recordFailure(of *partition, attempts int, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	p := s.partitions[of]
@@ -118,7 +118,7 @@ func (s *status) failed(of *partition, attempts int, err error) {
 	p.Failing, p.Attempts = err, attempts
 }
 
-func (s *status) succeeded(of *partition) {
+func (s *status) clearFailure(of *partition) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if p := s.partitions[of]; p != nil && p.Attempts > 0 {

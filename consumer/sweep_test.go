@@ -107,7 +107,7 @@ func TestSweep_RemovesRowsDeletedWithoutMessage(t *testing.T) {
 
 // A row has changed since the backfill began, and the message about that waits in another
 // partition. The sweep loads the row from a replica that does not show the change yet.
-func TestSweep_IsCorrectedByLaterMessages(t *testing.T) {
+func TestStaleRowCleanup_IsCorrectedByLaterMessages(t *testing.T) {
 	v := newVersioned()
 	v.hold(7, 20, "before")
 	v.primary[7] = "before"
@@ -124,7 +124,7 @@ func TestSweep_IsCorrectedByLaterMessages(t *testing.T) {
 
 // Sync must not loop for ever if Stale is not set, or if the store has no versions and Stale always
 // returns the same ids.
-func TestSweep_TerminatesWithoutVersions(t *testing.T) {
+func TestStaleRowCleanup_TerminatesWithoutVersions(t *testing.T) {
 	v := newVersioned()
 	v.hold(1, 0, "old")
 	s := v.sync()
@@ -138,7 +138,7 @@ func TestSweep_TerminatesWithoutVersions(t *testing.T) {
 	}
 }
 
-func TestSweep_WarnsOnceWithoutStale(t *testing.T) {
+func TestStaleRowCleanup_WarnsOnceIfStaleFuncIsUnset(t *testing.T) {
 	s, log := newVersioned().sync(), &syncBuffer{}
 	s.Stale = nil
 	cfg := consumer.Config{Topics: []string{"products"}, Logger: slog.New(slog.NewTextHandler(log, nil))}
@@ -161,9 +161,9 @@ func TestFold_KeepsSweepOfOlderMessage(t *testing.T) {
 	}
 }
 
-func TestFold_PlantedBugIsCaught(t *testing.T) {
+func TestDeduplicate_InjectedBugIsCaught(t *testing.T) {
 	tier.Set(t, tier.Soak)
-	patch.Breaks(t, "testdata/fold_without_sweep.patch", []string{"."}, "TestFold_KeepsSweepOfOlderMessage")
+	patch.AssertTestsFail(t, "testdata/fold_without_sweep.patch", []string{"."}, "TestFold_KeepsSweepOfOlderMessage")
 }
 
 // Other consumers skip a message addressed to one consumer, so fold must never let it replace a
@@ -204,7 +204,7 @@ func together(t *testing.T, v *versioned, name string, messages ...kafkasync.Mes
 }
 
 // One row that the store refuses must not keep the others from being removed.
-func TestSweep_ContinuesAfterRejectedRow(t *testing.T) {
+func TestStaleRowCleanup_ContinuesAfterRejectedRow(t *testing.T) {
 	v := newVersioned()
 	for id := range int64(10) {
 		v.hold(id, 20, "deleted")

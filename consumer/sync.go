@@ -75,7 +75,7 @@ const (
 
 // Validate returns an error if a required field is not set or K cannot be the type of an id.
 func (s Sync[K, Row]) Validate() error {
-	_, err := planOf[K]()
+	_, err := idPlanFor[K]()
 	errs := []error{err}
 	for name, set := range map[string]bool{"Table": s.Table != "", "Load": s.Load != nil, "Upsert": s.Upsert != nil, "Delete": s.Delete != nil} {
 		if !set {
@@ -87,7 +87,7 @@ func (s Sync[K, Row]) Validate() error {
 
 // Handle implements Handler.
 func (s Sync[K, Row]) Handle(ctx context.Context, batch []kafkasync.Message) error {
-	plan, err := planOf[K]()
+	plan, err := idPlanFor[K]()
 	if err != nil {
 		return err
 	}
@@ -126,7 +126,7 @@ func (s Sync[K, Row]) Handle(ctx context.Context, batch []kafkasync.Message) err
 
 // onlyFailed reports whether err is nil or consists only of Failed errors, so that the other
 // messages can proceed.
-func onlyFailed(err error) bool { return err == nil || failuresOf(err) != nil }
+func onlyFailed(err error) bool { return err == nil || failedMessages(err) != nil }
 
 // sync loads rows from the primary, and upserts or deletes them in the store.
 func (s Sync[K, Row]) sync(ctx context.Context, rows *rows[K]) error {
@@ -197,10 +197,10 @@ func (s Sync[K, Row]) load(ctx context.Context, rows *rows[K], ids []K) (map[K]R
 	}
 	same, asked := newSpellings[K](), map[K][]K{}
 	for _, id := range ids {
-		asked[same.of(id)] = append(asked[same.of(id)], id)
+		asked[same.collationKey(id)] = append(asked[same.collationKey(id)], id)
 	}
 	for _, other := range others {
-		spelled := asked[same.of(other)]
+		spelled := asked[same.collationKey(other)]
 		for _, id := range spelled {
 			if _, ok := all[id]; !ok && !rows.stale && rows.newest[id].Op != kafkasync.Deleted {
 				all[id] = loaded[other]
@@ -211,7 +211,7 @@ func (s Sync[K, Row]) load(ctx context.Context, rows *rows[K], ids []K) (map[K]R
 		}
 		rows.unrequested = fmt.Errorf("consumer: Sync.Load returned a row with the id %v, which was not requested: "+
 			"Load must return the requested ids unchanged", other)
-		if len(stringsOf(&other)) == 0 {
+		if len(stringFields(&other)) == 0 {
 			return nil, rows.unrequested
 		}
 	}
@@ -270,10 +270,10 @@ func (s Sync[K, Row]) apply(ctx context.Context, rows *rows[K]) error {
 		return err
 	}
 	if s.Stale == nil {
-		warnUnswept(ctx, s.Table)
+		warnStaleRowsRemain(ctx, s.Table)
 		return err
 	}
-	return errors.Join(err, s.sweep(ctx, *rows.sweep))
+	return errors.Join(err, s.syncStaleRows(ctx, *rows.sweep))
 }
 
 // unswept warns once per table that the store may keep deleted rows. Run passes it in the context,
@@ -285,7 +285,7 @@ type unswept struct {
 
 type unsweptKey struct{}
 
-func warnUnswept(ctx context.Context, table string) {
+func warnStaleRowsRemain(ctx context.Context, table string) {
 	u, ok := ctx.Value(unsweptKey{}).(*unswept)
 	if !ok { // Sync was not called by a Consumer
 		return
@@ -296,10 +296,10 @@ func warnUnswept(ctx context.Context, table string) {
 	}
 }
 
-// sweep syncs every row whose stored version predates the backfill that m ends. It deletes only
-// rows that the primary does not have, so it may safely run before the backfill's messages in other
-// partitions are handled.
-func (s Sync[K, Row]) sweep(ctx context.Context, m kafkasync.Message) error {
+// syncStaleRows syncs every row whose stored version predates the backfill that m ends. It deletes
+// only rows that the primary does not have, so it may safely run before the backfill's messages in
+// other partitions are handled.
+func (s Sync[K, Row]) syncStaleRows(ctx context.Context, m kafkasync.Message) error {
 	// Deduplication may have moved the Sweep header to an insert or update, for which sync would
 	// load missing rows twice.
 	m.Op = kafkasync.Refreshed
@@ -348,16 +348,16 @@ func newSpellings[K comparable]() spellings[K] {
 	return spellings[K]{collate.New(language.Und, collate.Loose)}
 }
 
-// of returns id with each string replaced by its collation key.
-func (s spellings[K]) of(id K) K {
-	for _, text := range stringsOf(&id) {
+// collationKey returns id with each string replaced by its collation key.
+func (s spellings[K]) collationKey(id K) K {
+	for _, text := range stringFields(&id) {
 		text.SetString(string(s.order.KeyFromString(&collate.Buffer{}, strings.TrimRight(text.String(), " "))))
 	}
 	return id
 }
 
-// stringsOf returns the string fields of an id, or the id itself if it is a string.
-func stringsOf[K comparable](id *K) (texts []reflect.Value) {
+// stringFields returns the string fields of an id, or the id itself if it is a string.
+func stringFields[K comparable](id *K) (texts []reflect.Value) {
 	value := reflect.ValueOf(id).Elem()
 	if value.Kind() == reflect.String {
 		return []reflect.Value{value}

@@ -37,7 +37,7 @@ type audit struct {
 func (w *simulation) audit() *audit {
 	w.t.Helper()
 	a := &audit{}
-	w.Look(func(topics map[string]*grouptest.Topic) {
+	w.InspectTopics(func(topics map[string]*grouptest.Topic) {
 		for _, name := range slices.Sorted(maps.Keys(topics)) {
 			for number, p := range topics[name].Partitions {
 				a.partition(fmt.Sprintf("%s/%d", name, number), int32(number), p.Records)

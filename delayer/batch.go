@@ -42,12 +42,12 @@ func (b *batch) reset(probe bool) {
 	b.rows.Reset()
 }
 
-// gather appends the messages of a partition that are due, until the batch is full.
-func (b *batch) gather(p *partition, delay int64, now reading) {
+// addDueMessages appends the messages of a partition that are due, until the batch is full.
+func (b *batch) addDueMessages(p *partition, delay int64, now clockReading) {
 	first := len(b.messages)
 	b.rows.Forget() // messages of different partitions do not collapse
-	for h, c := p.head(); h != nil; h, c = p.head() {
-		due, ok := h.due(c.seen, delay, now)
+	for h, c := p.firstUnbatched(); h != nil; h, c = p.firstUnbatched() {
+		due, ok := h.dueTime(c.seen, delay, now)
 		if !ok || !b.add(h, due) {
 			break
 		}
@@ -62,7 +62,7 @@ func (b *batch) gather(p *partition, delay int64, now reading) {
 // add appends a message, and returns false if the batch is full. Of two messages for the same row,
 // only the newer is kept, at its own position. A message addressed to a single consumer is never
 // collapsed, because the other consumers still need their message.
-func (b *batch) add(h *held, at due) bool {
+func (b *batch) add(h *heldMessage, at due) bool {
 	size := sizeOf(&h.Message)
 	b.full = b.full || b.hasProbe && b.probe || len(b.messages) > 0 && b.size+size > batchBytes
 	if b.full {
@@ -95,8 +95,8 @@ func sizeOf(m *kafkasync.Message) int {
 	return size
 }
 
-// compact removes the messages that a newer one has replaced.
-func (b *batch) compact() {
+// removeSuperseded removes the messages that a newer one has replaced.
+func (b *batch) removeSuperseded() {
 	kept := 0
 	for i := range b.messages {
 		if b.messages[i].Topic == "" {

@@ -22,7 +22,7 @@ func partitionOf(texts ...string) *partition {
 			p.chunks = append(p.chunks, &chunk{})
 			continue
 		}
-		h := held{Message: kafkasync.Message{Topic: "products", Offset: int64(i), Op: kafkasync.Updated, Pipeline: "shop", Table: "products"}, appended: true}
+		h := heldMessage{Message: kafkasync.Message{Topic: "products", Offset: int64(i), Op: kafkasync.Updated, Pipeline: "shop", Table: "products"}, appended: true}
 		for at, word := range strings.Fields(text) {
 			switch {
 			case at == 0:
@@ -58,9 +58,9 @@ const dueNow = never
 
 func gathered(b *batch, partitions ...*partition) (seqs []int64, collapsed uint64) {
 	for _, p := range partitions {
-		b.gather(p, 0, reading{node: dueNow, broker: dueNow})
+		b.addDueMessages(p, 0, clockReading{node: dueNow, broker: dueNow})
 	}
-	b.compact()
+	b.removeSuperseded()
 	for i := range b.messages {
 		seqs = append(seqs, b.messages[i].Seq)
 	}
@@ -152,12 +152,12 @@ func TestPartition_AdvancesToAcknowledgedOffset(t *testing.T) {
 	p.advance()
 	for _, step := range steps {
 		b := newBatch()
-		b.gather(p, 0, reading{node: step.now, broker: step.now})
+		b.addDueMessages(p, 0, clockReading{node: step.now, broker: step.now})
 		p.advance()
 		if len(b.messages) == 0 || p.position.Offset != step.flying {
 			t.Errorf("at %d: got %d messages in flight, the place %d, want %d", step.now, len(b.messages), p.position.Offset, step.flying)
 		}
-		if free := p.acked(); len(free) != step.free || p.position.Offset != step.landed {
+		if free := p.markAcked(); len(free) != step.free || p.position.Offset != step.landed {
 			t.Errorf("at %d: got %d chunks free, the place %d, want %d, %d", step.now, len(free), p.position.Offset, step.free, step.landed)
 		}
 	}
@@ -179,7 +179,7 @@ func TestBatch_SizeIsBounded(t *testing.T) {
 		for _, extra := range []bool{false, true} {
 			p := partitionOf()
 			for i := range 10 {
-				h := held{Message: kafkasync.Message{Topic: "products", Pipeline: "shop", Table: "products", Key: fmt.Appendf(nil, "ke%d", i), Seq: int64(i)}}
+				h := heldMessage{Message: kafkasync.Message{Topic: "products", Pipeline: "shop", Table: "products", Key: fmt.Appendf(nil, "ke%d", i), Seq: int64(i)}}
 				if bulk := make([]byte, tt.size); extra {
 					h.Extra = []kafkasync.Header{{Value: bulk}}
 				} else {
@@ -204,7 +204,7 @@ func TestBatch_SizeIsBounded(t *testing.T) {
 	}
 }
 
-func TestBatch_ProbeEndsAtFirstBrokerTimestamp(t *testing.T) {
+func TestBatch_EndsAtFirstBrokerTimestampWhileClockIsUnknown(t *testing.T) {
 	tests := []struct {
 		name       string
 		partitions []*partition
@@ -264,16 +264,16 @@ func decodeAndGather(tb testing.TB) func() {
 		}
 		p := &partition{chunks: []*chunk{c}}
 		into.reset(false)
-		into.gather(p, 0, reading{node: dueNow, broker: dueNow})
-		if into.compact(); len(into.messages) != maxRecords {
+		into.addDueMessages(p, 0, clockReading{node: dueNow, broker: dueNow})
+		if into.removeSuperseded(); len(into.messages) != maxRecords {
 			tb.Fatalf("got %d messages, want %d", len(into.messages), maxRecords)
 		}
 	}
 }
 
-// BenchmarkDecodeAndGather measures a thousand messages in this package, without the cost of
+// BenchmarkDecodeAndBatch measures a thousand messages in this package, without the cost of
 // Kafka's client.
-func BenchmarkDecodeAndGather(b *testing.B) {
+func BenchmarkDecodeAndBatch(b *testing.B) {
 	run := decodeAndGather(b)
 	b.ReportAllocs()
 	for b.Loop() {

@@ -49,24 +49,24 @@ func (c *Clock) Appended(at time.Time) {
 	}
 }
 
-// reading is one reading of the Clock, in Unix milliseconds.
-type reading struct {
+// clockReading is one reading of the Clock, in Unix milliseconds.
+type clockReading struct {
 	node   int64 // the node's own time
 	broker int64 // the estimated time of the brokers, never ahead of their clock
 	known  bool  // the brokers' time has been observed
 }
 
-func (c *Clock) read() reading {
+func (c *Clock) read() clockReading {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	node := c.base.Add(c.now().Sub(c.base))
-	return reading{node: node.UnixMilli(), broker: node.Add(max(c.newest, c.previous)).UnixMilli(), known: c.known}
+	return clockReading{node: node.UnixMilli(), broker: node.Add(max(c.newest, c.previous)).UnixMilli(), known: c.known}
 }
 
-// timeFor returns the time to compare a record's timestamp with. For LogAppendTime that is the
-// brokers' time. A CreateTime timestamp comes from the unknown clock of another node, so the delay
-// must have passed by both the brokers' time and this node's.
-func (r reading) timeFor(appended bool) int64 {
+// nowForTimestampType returns the time to compare a record's timestamp with. For LogAppendTime that
+// is the brokers' time. A CreateTime timestamp comes from the unknown clock of another node, so the
+// delay must have passed by both the brokers' time and this node's.
+func (r clockReading) nowForTimestampType(appended bool) int64 {
 	if appended {
 		return r.broker
 	}

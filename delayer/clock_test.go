@@ -113,16 +113,16 @@ func TestClock_FollowsAdjustmentWithinTwoWindows(t *testing.T) {
 	}
 }
 
-func TestTimeFor_SelectsClockByTimestampType(t *testing.T) {
+func TestClockReading_SelectsClockByTimestampType(t *testing.T) {
 	for _, tt := range []struct {
 		node, broker, appended, created int64
 	}{
 		{100, 200, 200, 100},
 		{200, 100, 100, 100},
 	} {
-		r := reading{node: tt.node, broker: tt.broker, known: true}
-		if r.timeFor(true) != tt.appended || r.timeFor(false) != tt.created {
-			t.Errorf("node %d, brokers %d: got %d and %d, want %d and %d", tt.node, tt.broker, r.timeFor(true), r.timeFor(false), tt.appended, tt.created)
+		r := clockReading{node: tt.node, broker: tt.broker, known: true}
+		if r.nowForTimestampType(true) != tt.appended || r.nowForTimestampType(false) != tt.created {
+			t.Errorf("node %d, brokers %d: got %d and %d, want %d and %d", tt.node, tt.broker, r.nowForTimestampType(true), r.nowForTimestampType(false), tt.appended, tt.created)
 		}
 	}
 }

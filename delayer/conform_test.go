@@ -59,7 +59,7 @@ func TestGroupConformance_Memory(t *testing.T) {
 					return x
 				},
 			})
-			for _, wrong := range m.Wrong() {
+			for _, wrong := range m.Violations() {
 				t.Error(wrong)
 			}
 		})
@@ -116,7 +116,7 @@ func kafkaHarness(t *testing.T, brokers string, name func() string) harness {
 				offsets := rdkafka.Offsets{Admin: admin}
 				found, err := offsets.Partitions(t.Context(), []string{topic})
 				if err == nil {
-					err = offsets.Bounds(t.Context(), found)
+					err = offsets.FetchStartAndEnd(t.Context(), found)
 				}
 				if err != nil || len(found) != 2 {
 					return fmt.Sprintf("got %v, error %v, want the offsets of two partitions", found, err)
@@ -266,7 +266,7 @@ func (x *testMember) turn(limit time.Duration) any {
 	return event
 }
 
-func (x *testMember) assign(places []rdkafka.Place) {
+func (x *testMember) assign(places []rdkafka.Position) {
 	x.t.Helper()
 	feeds, err := x.Assign(places)
 	if err != nil || len(feeds) != len(places) {
@@ -277,7 +277,7 @@ func (x *testMember) assign(places []rdkafka.Place) {
 	}
 }
 
-func (x *testMember) unassign(places []rdkafka.Place) {
+func (x *testMember) unassign(places []rdkafka.Position) {
 	x.t.Helper()
 	for _, p := range places {
 		if f := x.feeds[p.Partition]; f != nil {
@@ -341,7 +341,7 @@ func committedOffsets(t *testing.T, h harness) {
 	}
 	for offset := int64(1); offset <= 2; offset++ {
 		text := commitMeta{id: "x", end: 3, at: 4, next: offset}.String()
-		if err := x.Commit([]rdkafka.Place{{Topic: topic, Partition: 1, Offset: offset, Metadata: text}}, true); err != nil {
+		if err := x.Commit([]rdkafka.Position{{Topic: topic, Partition: 1, Offset: offset, Metadata: text}}, true); err != nil {
 			t.Fatal(err)
 		}
 		if p := x.offsetPoll(1); p.Committed != offset || p.Note != text {
@@ -358,7 +358,7 @@ func committedLater(t *testing.T, h harness) {
 	h.write(t, topic, 0, 3)
 	x := enroll(t, h, topic)
 	x.all()
-	if err := x.Commit([]rdkafka.Place{{Topic: topic, Offset: 2}}, false); err != nil {
+	if err := x.Commit([]rdkafka.Position{{Topic: topic, Offset: 2}}, false); err != nil {
 		t.Fatal(err)
 	}
 	for deadline := time.Now().Add(30 * time.Second); time.Now().Before(deadline); {
@@ -379,10 +379,10 @@ func refusedCommit(t *testing.T, h harness) {
 	silent.all()
 	other := enroll(t, h, topic)
 	other.all()
-	if err := other.Commit([]rdkafka.Place{{Topic: topic, Offset: 2}}, true); err != nil {
+	if err := other.Commit([]rdkafka.Position{{Topic: topic, Offset: 2}}, true); err != nil {
 		t.Fatal(err)
 	}
-	if err := silent.Commit([]rdkafka.Place{{Topic: topic, Offset: 1}}, true); err == nil {
+	if err := silent.Commit([]rdkafka.Position{{Topic: topic, Offset: 1}}, true); err == nil {
 		t.Error("the commit of a member that was silent for too long succeeded")
 	}
 	if p := other.offsetPoll(0); p.Committed != 2 {
@@ -423,7 +423,7 @@ func moves(t *testing.T, h harness) {
 	one := enroll(t, h, topic)
 	one.all()
 	one.read(0, 6, 100, 1<<20)
-	if err := one.Commit([]rdkafka.Place{{Topic: topic, Partition: 0, Offset: 4}, {Topic: topic, Partition: 1, Offset: 4}}, true); err != nil {
+	if err := one.Commit([]rdkafka.Position{{Topic: topic, Partition: 0, Offset: 4}, {Topic: topic, Partition: 1, Offset: 4}}, true); err != nil {
 		t.Fatal(err)
 	}
 	two := enroll(t, h, topic)
@@ -438,7 +438,7 @@ func moves(t *testing.T, h harness) {
 		if got := one.offsetPoll(p).End; got != 7 {
 			t.Errorf("got the end %d, want 7", got)
 		}
-		if err := one.Commit([]rdkafka.Place{{Topic: topic, Partition: p, Offset: 5}}, true); err != nil {
+		if err := one.Commit([]rdkafka.Position{{Topic: topic, Partition: p, Offset: 5}}, true); err != nil {
 			t.Errorf("the member that kept a partition could not commit: %v", err)
 		}
 	}
@@ -463,7 +463,7 @@ func givenBack(t *testing.T, h harness) {
 	x := enroll(t, h, topic)
 	x.all()
 	x.read(0, 5, 100, 1<<20)
-	places := []rdkafka.Place{{Topic: topic, Partition: 0, Offset: 2, Metadata: "note"}}
+	places := []rdkafka.Position{{Topic: topic, Partition: 0, Offset: 2, Metadata: "note"}}
 	x.unassign(places)
 	x.assign(places)
 	if got := fmt.Sprint(x.read(0, 3, 100, 1<<20)); got != "[2 3 4]" {
@@ -477,7 +477,7 @@ func givenBack(t *testing.T, h harness) {
 // outOfRange reads partition 0 from an offset that does not exist.
 func outOfRange(t *testing.T, x *testMember, offset int64) {
 	t.Helper()
-	places := []rdkafka.Place{{Topic: x.topic, Offset: offset}}
+	places := []rdkafka.Position{{Topic: x.topic, Offset: offset}}
 	x.unassign(places)
 	x.assign(places)
 	x.until("an error", func() bool {
@@ -601,7 +601,7 @@ func fetchedTo(t *testing.T, h harness) {
 
 func claimed(t *testing.T, h harness) {
 	topic := h.topic(t)
-	both := []rdkafka.Place{{Topic: topic}, {Topic: topic, Partition: 1}}
+	both := []rdkafka.Position{{Topic: topic}, {Topic: topic, Partition: 1}}
 	x := enroll(t, h, topic)
 	x.all()
 	free := func(of *testMember) int {

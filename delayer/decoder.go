@@ -40,9 +40,9 @@ func (d *decoder) add(c *chunk, topic string, partition int32, r *group.Record) 
 	case truncated:
 		return errors.New("a truncate message cannot be resent as a delay message")
 	}
-	c.held = append(c.held, held{written: written, appended: r.Appended, afterTruncate: c.afterTruncate})
+	c.held = append(c.held, heldMessage{written: written, appended: r.Appended, afterTruncate: c.afterTruncate})
 	h := &c.held[len(c.held)-1]
-	if err := d.read(c, &h.Message, r); err != nil {
+	if err := d.decodeHeaders(c, &h.Message, r); err != nil {
 		c.held = c.held[:len(c.held)-1]
 		return err
 	}
@@ -66,8 +66,8 @@ func (d *decoder) classify(r *group.Record) (hasDelay, truncated bool) {
 	return hasDelay, truncated
 }
 
-// read decodes a record's headers into m.
-func (d *decoder) read(c *chunk, m *kafkasync.Message, r *group.Record) error {
+// decodeHeaders decodes a record's headers into m.
+func (d *decoder) decodeHeaders(c *chunk, m *kafkasync.Message, r *group.Record) error {
 	at := len(c.headers)
 	err := d.Read(m, r.Headers, func(name string, value []byte) {
 		c.headers = append(c.headers, kafkasync.Header{Key: name, Value: value})

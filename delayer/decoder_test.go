@@ -160,22 +160,22 @@ func TestDue_UsesTimestampOrReadTime(t *testing.T) {
 		name     string
 		written  time.Time
 		appended bool
-		now      reading
+		now      clockReading
 		at       int64
 		is       bool
 		newest   int64
 	}{
-		{"not yet", time.UnixMilli(9_000), true, reading{node: 10_000, broker: 9_299}, 9_300, false, 9_000},
-		{"by the brokers' clock", time.UnixMilli(9_000), true, reading{node: 10_000, broker: 9_300}, 9_300, true, 9_000},
-		{"by the node's clock, which is later", time.UnixMilli(9_000), false, reading{node: 9_299, broker: 20_000}, 9_300, false, 9_000},
-		{"by the brokers' clock, which is later", time.UnixMilli(9_000), false, reading{node: 10_000, broker: 9_299}, 9_300, false, 9_000},
-		{"by both clocks", time.UnixMilli(9_000), false, reading{node: 9_300, broker: 9_300}, 9_300, true, 9_000},
-		{"in the future, not seen for so long", time.UnixMilli(99_000), false, reading{node: 10_299, broker: 10_299}, 10_300, false, 99_000},
-		{"in the future, seen for long", time.UnixMilli(99_000), false, reading{node: 10_300, broker: 10_300}, 10_300, true, 99_000},
-		{"at the end of time", time.UnixMilli(math.MaxInt64), false, reading{node: 10_299, broker: 10_299}, 10_300, false, never},
-		{"at the end of time, by the broker", time.UnixMilli(math.MaxInt64), true, reading{node: 10_299, broker: 10_299}, never + delay, false, never},
-		{"without a timestamp", time.Time{}, false, reading{node: 10_299, broker: 10_299}, 10_300, false, 0},
-		{"without a timestamp, seen for long", time.Time{}, false, reading{node: 10_300, broker: 10_300}, 10_300, true, 0},
+		{"not yet", time.UnixMilli(9_000), true, clockReading{node: 10_000, broker: 9_299}, 9_300, false, 9_000},
+		{"by the brokers' clock", time.UnixMilli(9_000), true, clockReading{node: 10_000, broker: 9_300}, 9_300, true, 9_000},
+		{"by the node's clock, which is later", time.UnixMilli(9_000), false, clockReading{node: 9_299, broker: 20_000}, 9_300, false, 9_000},
+		{"by the brokers' clock, which is later", time.UnixMilli(9_000), false, clockReading{node: 10_000, broker: 9_299}, 9_300, false, 9_000},
+		{"by both clocks", time.UnixMilli(9_000), false, clockReading{node: 9_300, broker: 9_300}, 9_300, true, 9_000},
+		{"in the future, not seen for so long", time.UnixMilli(99_000), false, clockReading{node: 10_299, broker: 10_299}, 10_300, false, 99_000},
+		{"in the future, seen for long", time.UnixMilli(99_000), false, clockReading{node: 10_300, broker: 10_300}, 10_300, true, 99_000},
+		{"at the end of time", time.UnixMilli(math.MaxInt64), false, clockReading{node: 10_299, broker: 10_299}, 10_300, false, never},
+		{"at the end of time, by the broker", time.UnixMilli(math.MaxInt64), true, clockReading{node: 10_299, broker: 10_299}, never + delay, false, never},
+		{"without a timestamp", time.Time{}, false, clockReading{node: 10_299, broker: 10_299}, 10_300, false, 0},
+		{"without a timestamp, seen for long", time.Time{}, false, clockReading{node: 10_300, broker: 10_300}, 10_300, true, 0},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -183,7 +183,7 @@ func TestDue_UsesTimestampOrReadTime(t *testing.T) {
 			if err := newDecoder(decodeDelay).add(c, "products", 0, &group.Record{Written: tt.written, Appended: tt.appended, Headers: headersOf(ours + "delay:300000")}); err != nil {
 				t.Fatal(err)
 			}
-			got, is := c.held[0].due(seen, delay, tt.now)
+			got, is := c.held[0].dueTime(seen, delay, tt.now)
 			if got.at != tt.at || is != tt.is || c.newest != tt.newest {
 				t.Errorf("got due at %d, %t, the newest %d, want %d, %t, %d", got.at, is, c.newest, tt.at, tt.is, tt.newest)
 			}
@@ -216,7 +216,7 @@ func FuzzDecode(f *testing.F) {
 			return
 		}
 		h := &c.held[0]
-		if at, is := h.due(1000, 300_000, reading{}); is || at.at < 0 {
+		if at, is := h.dueTime(1000, 300_000, clockReading{}); is || at.at < 0 {
 			t.Fatalf("got it due at %d, %t, at the beginning of time, want later", at.at, is)
 		}
 		delayMessage, _ := h.AppendHeaders(nil, nil)

@@ -69,7 +69,7 @@ type Delayer struct {
 	// Only the current member uses these. outOfRange marks the partitions whose offset was out of
 	// range, until reading resumes.
 	outOfRange map[rdkafka.PartitionKey]bool
-	lastKnown  map[rdkafka.PartitionKey]rdkafka.Place // see group.Assignment
+	lastKnown  map[rdkafka.PartitionKey]rdkafka.Position // see group.Assignment
 }
 
 // New checks cfg and returns its delayer. It starts nothing: Run does.
@@ -87,7 +87,7 @@ func New(cfg Config) (*Delayer, error) {
 	}
 	log := cfg.Logger.With("delay", cfg.Delay.String())
 	return &Delayer{
-		cfg: cfg, log: log, status: newStatus(log), outOfRange: map[rdkafka.PartitionKey]bool{}, lastKnown: map[rdkafka.PartitionKey]rdkafka.Place{},
+		cfg: cfg, log: log, status: newStatus(log), outOfRange: map[rdkafka.PartitionKey]bool{}, lastKnown: map[rdkafka.PartitionKey]rdkafka.Position{},
 	}, nil
 }
 
@@ -111,7 +111,7 @@ func (d *Delayer) Run(ctx context.Context) error {
 }
 
 func (d *Delayer) run(ctx context.Context) error {
-	files := rdkafka.FilesOf(d.cfg.Properties)
+	files := rdkafka.HashCredentialFiles(d.cfg.Properties)
 	out, err := d.cfg.OpenSink(ctx)
 	if err != nil {
 		return fmt.Errorf("opening the Kafka producer for delay messages: %w", err)
@@ -122,7 +122,7 @@ func (d *Delayer) run(ctx context.Context) error {
 		}
 	}()
 	pairs, _ := d.cfg.Pairs()
-	partitions := max(1, partitionsOf(byTopic(pairs, d.cfg.Delay)))
+	partitions := max(1, countPartitions(topicsWithDelay(pairs, d.cfg.Delay)))
 	joined, err := d.cfg.open(partitions)
 	if err != nil {
 		return err
@@ -133,18 +133,18 @@ func (d *Delayer) run(ctx context.Context) error {
 		group: joined, files: files, decoder: newDecoder(d.cfg.Delay), outOfRange: d.outOfRange, batch: newBatch(),
 	}
 	m.Assignment = group.NewAssignment(joined, group.Work[*partition]{
-		Begin: m.begin, Open: m.open, Done: m.done, Stop: (*partition).stop, Drop: m.drop, Divide: m.divide,
-		Explain: d.cfg.explain, Show: d.status.SetError, Grace: revokeGrace, Every: commitEvery, Surveys: stallPolls,
+		Begin: m.chooseStartOffsets, Open: m.openPartition, Done: m.offsetsToCommit, Stop: (*partition).stop, Drop: m.dropPartition, Divide: m.resizeChunks,
+		Explain: d.cfg.explainKafkaError, Show: d.status.SetError, Grace: revokeGrace, Every: commitEvery, Surveys: stallPolls,
 	}, d.lastKnown, d.log)
-	m.divide()
-	return d.serve(ctx, out, m)
+	m.resizeChunks()
+	return d.runWorkers(ctx, out, m)
 }
 
-// serve runs the member, the publisher and the poller until one of them fails or ctx ends, and
+// runWorkers runs the member, the publisher and the poller until one of them fails or ctx ends, and
 // waits for all three.
-func (d *Delayer) serve(ctx context.Context, out sink.Sink, m *member) error {
+func (d *Delayer) runWorkers(ctx context.Context, out sink.Sink, m *member) error {
 	ctx, end := context.WithCancel(ctx)
-	flight, endFlight := wait.Outliving(ctx, flightGrace)
+	flight, endFlight := wait.WithGracePeriod(ctx, flightGrace)
 	defer endFlight()
 	batches, acked := make(chan *batch, 1), make(chan *batch, 1)
 	found := make(chan offsetPoll, 1)
@@ -162,7 +162,7 @@ func (d *Delayer) serve(ctx context.Context, out sink.Sink, m *member) error {
 	})
 	err := m.run(ctx)
 	end()
-	m.leave(ctx)
+	m.leaveGroup(ctx)
 	close(batches)
 	endFlight()
 	wg.Wait()
@@ -172,8 +172,8 @@ func (d *Delayer) serve(ctx context.Context, out sink.Sink, m *member) error {
 	return err
 }
 
-// byTopic returns the registered topics that have this delay, by name.
-func byTopic(pairs []kafkasync.Pair, delay time.Duration) map[string]*kafkasync.Pair {
+// topicsWithDelay returns the registered topics that have this delay, by name.
+func topicsWithDelay(pairs []kafkasync.Pair, delay time.Duration) map[string]*kafkasync.Pair {
 	found := map[string]*kafkasync.Pair{}
 	for i := range pairs {
 		if pairs[i].Delay == delay {
@@ -183,8 +183,8 @@ func byTopic(pairs []kafkasync.Pair, delay time.Duration) map[string]*kafkasync.
 	return found
 }
 
-// partitionsOf returns the total number of partitions of the topics.
-func partitionsOf(pairs map[string]*kafkasync.Pair) int {
+// countPartitions returns the total number of partitions of the topics.
+func countPartitions(pairs map[string]*kafkasync.Pair) int {
 	sum := 0
 	for _, p := range pairs {
 		sum += len(p.Ends)

@@ -302,7 +302,7 @@ func TestRun_BoundsHeldMemory(t *testing.T) {
 		w.sleep(2 * delay)
 		r.stop()
 		w.audit().promised(t)
-		if maxHeld := n.seats[0].MaxHeld(); maxHeld > heldBytes || maxHeld < heldBytes/2 {
+		if maxHeld := n.seats[0].PeakBufferedBytes(); maxHeld > heldBytes || maxHeld < heldBytes/2 {
 			t.Errorf("got %d bytes held at once, want up to %d", maxHeld, heldBytes)
 		}
 	})

@@ -95,7 +95,7 @@ func TestRevoke_StopsWaitingAfterGracePeriod(t *testing.T) {
 		w.sleep(delay) // a batch is in flight
 		two := w.node(nil).run(delay)
 		w.sleep(revokeGrace + time.Second)
-		if got := w.Group("kafkasync-delayer-5000").Owners(); !slices.Equal(got, []int{2, 2}) {
+		if got := w.Group("kafkasync-delayer-5000").PartitionsPerMember(); !slices.Equal(got, []int{2, 2}) {
 			t.Errorf("got partitions shared as %v, want 2 each", got)
 		}
 		w.resume()
@@ -275,10 +275,10 @@ func TestDeletedRecords_AreCountedAndSkipped(t *testing.T) {
 			w.Drop("products")
 			w.Create("products", 1, false)
 		}, 50, "was deleted and created again", false},
-		{"the log is cut back while nobody is there", true, func(w *simulation) { w.Cut("products", 0, 10) }, 0, "", false},
+		{"the log is cut back while nobody is there", true, func(w *simulation) { w.TruncateLog("products", 0, 10) }, 0, "", false},
 		{"offsets expire", true, func(w *simulation) {
 			w.sleep(3 * time.Hour)
-			w.Group(group).Forget()
+			w.Group(group).ExpireOffsets()
 		}, 0, "the consumer group for delay messages has lost its offsets", false},
 	}
 	for _, tt := range tests {
@@ -333,7 +333,7 @@ func TestLogTruncation_ResumesByTimestamp(t *testing.T) {
 			}
 			w.sleep(time.Second) // 200 records or one more, all committed
 			r.stop()
-			w.Cut("products", 0, 150)
+			w.TruncateLog("products", 0, 150)
 			w.send("products", 100, 119, delay)
 			next := w.node(nil).run(delay)
 			w.sleep(time.Second)
@@ -362,7 +362,7 @@ func TestLogTruncation_CurrentMemberResumesByTimestamp(t *testing.T) {
 		w.sleep(time.Second)
 		w.send("products", 1, 10, delay)
 		w.sleep(time.Second)
-		w.Cut("products", 0, 5)
+		w.TruncateLog("products", 0, 5)
 		w.sleep(time.Second)
 		w.send("products", 11, 30, delay)
 		w.sleep(3 * delay)
@@ -390,7 +390,7 @@ func TestLogTruncation_NextOwnerResumesByTimestamp(t *testing.T) {
 		}
 		r := w.node(nil).run(delay)
 		w.sleep(time.Second)
-		w.Cut("orders", 0, 5)
+		w.TruncateLog("orders", 0, 5)
 		w.sleep(time.Second)
 		w.send("orders", 11, 30, delay)
 		w.sleep(delay - 3500*time.Millisecond)
@@ -438,7 +438,7 @@ func TestDeletedRecords_HeldMessagesAreStillResent(t *testing.T) {
 	})
 }
 
-func TestPairs_ChangeWhileRunning(t *testing.T) {
+func TestDelayedTopics_ChangeWhileRunning(t *testing.T) {
 	const delay = 5 * time.Second
 	simulate(t, func(t *testing.T, w *simulation) {
 		w.topic("products", 2, delay)
@@ -466,7 +466,7 @@ func TestPairs_ChangeWhileRunning(t *testing.T) {
 	})
 }
 
-func TestPairs_ReusedDelaySkipsRecordsInBetween(t *testing.T) {
+func TestDelayedTopics_ReusedDelaySkipsRecordsInBetween(t *testing.T) {
 	const delay = 5 * time.Second
 	for name, topics := range map[string][]string{"its delayer runs for another topic": {"products", "orders"}, "its delayer has ended": {"products"}} {
 		t.Run(name, func(t *testing.T) {
@@ -531,7 +531,7 @@ func TestRun_ReadsAddedPartitionFromStart(t *testing.T) {
 		w.topic("products", 1, delay)
 		r := w.node(nil).run(delay)
 		w.sleep(time.Second)
-		w.Grow("products")
+		w.AddPartition("products")
 		w.send("products", 1, 50, delay) // before the group has noticed
 		w.sleep(delay + time.Second)
 		r.stop()
@@ -664,7 +664,7 @@ func TestCommit_SlowResponsesDoNotBlockPublishing(t *testing.T) {
 	})
 }
 
-func TestPairs_MissingTopicLogsNoWarning(t *testing.T) {
+func TestDelayedTopics_MissingTopicLogsNoWarning(t *testing.T) {
 	const delay = 5 * time.Second
 	simulate(t, func(t *testing.T, w *simulation) {
 		w.mu.Lock()

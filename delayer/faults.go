@@ -10,17 +10,17 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
-// explain wraps a Kafka error in a Fault that says how to fix it. Unknown errors are returned
-// unchanged.
-func (c Config) explain(err error) error {
+// explainKafkaError wraps a Kafka error in a Fault that says how to fix it. Unknown errors are
+// returned unchanged.
+func (c Config) explainKafkaError(err error) error {
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, Err: err}
 	switch {
 	case rdkafka.IsCode(err, ck.ErrGroupAuthorizationFailed):
 		fault.What = "Kafka does not allow kafkasync to use the consumer group " + GroupOf(c.Name, c.Delay)
-		fault.Fix = rdkafka.Grant(c.Brokers, c.Properties, "--group "+c.Name+"-delayer- --resource-pattern-type prefixed --operation Read")
+		fault.Fix = rdkafka.GrantACLCommand(c.Brokers, c.Properties, "--group "+c.Name+"-delayer- --resource-pattern-type prefixed --operation Read")
 	case rdkafka.IsCode(err, ck.ErrTopicAuthorizationFailed):
 		fault.What = "Kafka does not allow kafkasync to read at least one of the topics that have a delay of " + c.Delay.String()
-		fault.Fix = rdkafka.Grant(c.Brokers, c.Properties, "--topic TOPIC --operation Describe --operation Read")
+		fault.Fix = rdkafka.GrantACLCommand(c.Brokers, c.Properties, "--topic TOPIC --operation Describe --operation Read")
 	default:
 		client := rdkafka.Client{Brokers: c.Brokers, Properties: c.Properties, BrokersKey: "kafka.brokers", PropertiesPlace: "under kafka.config"}
 		if fault = client.Fault(err); fault == nil {
@@ -31,8 +31,8 @@ func (c Config) explain(err error) error {
 	return fault
 }
 
-// leaderless returns a Fault if any of the partitions has no leader, else nil.
-func (c Config) leaderless(partitions []group.Partition) error {
+// leaderlessFault returns a Fault if any of the partitions has no leader, else nil.
+func (c Config) leaderlessFault(partitions []group.Partition) error {
 	var first *group.Partition
 	count := 0
 	for i := range partitions {
@@ -50,6 +50,6 @@ func (c Config) leaderless(partitions []group.Partition) error {
 		Class: kafkasync.Wait, What: fmt.Sprintf("Kafka has no leader for %d partition(s), including partition %d of topic %s", count, first.Number, first.Topic),
 		Risk: "the delay messages of these partitions are late; other partitions are not affected",
 		Fix: "start the brokers that host " +
-			"these partitions: " + rdkafka.Command("kafka-topics.sh", c.Brokers, c.Properties) + " --describe --unavailable-partitions",
+			"these partitions: " + rdkafka.ToolCommand("kafka-topics.sh", c.Brokers, c.Properties) + " --describe --unavailable-partitions",
 	}
 }

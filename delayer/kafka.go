@@ -24,23 +24,23 @@ const (
 func (c Config) openKafka(partitions int) (membership, error) {
 	admin, err := rdkafka.NewAdmin("kafkasync-delayer", c.Brokers, c.Properties, c.Token)
 	if err != nil {
-		return nil, c.refused(err)
+		return nil, c.badSettingsFault(err)
 	}
-	member, err := group.Join(admin, c.Brokers, GroupOf(c.Name, c.Delay), partitions, c.settings(partitions), c.Logger)
+	member, err := group.Join(admin, c.Brokers, GroupOf(c.Name, c.Delay), partitions, c.consumerSettings(partitions), c.Logger)
 	if err != nil {
-		return nil, c.refused(err)
+		return nil, c.badSettingsFault(err)
 	}
 	member.KeepLeaderless = true // other partitions must not wait for an offline broker
 	return member, nil
 }
 
-// refused returns the Fault for properties that librdkafka does not accept.
-func (c Config) refused(err error) error {
-	return rdkafka.FilesOf(c.Properties).Refused("librdkafka cannot create a consumer with the settings under kafka.config", err)
+// badSettingsFault returns the Fault for properties that librdkafka does not accept.
+func (c Config) badSettingsFault(err error) error {
+	return rdkafka.HashCredentialFiles(c.Properties).Refused("librdkafka cannot create a consumer with the settings under kafka.config", err)
 }
 
-// settings returns the librdkafka properties for a consumer of this many partitions.
-func (c Config) settings(partitions int) group.Settings {
+// consumerSettings returns the librdkafka properties for a consumer of this many partitions.
+func (c Config) consumerSettings(partitions int) group.Settings {
 	share := max(fetchedBytes/partitions, group.LeastFetch)
 	return group.Settings{
 		Defaults: map[string]string{"client.id": "kafkasync-delayer"},

@@ -38,7 +38,7 @@ func TestLeaderless_DoesNotBlockOtherPartitions(t *testing.T) {
 				}
 				w.send("products", 1, 10, delay)
 				w.sleep(tt.after)
-				w.Unlead("products", 0)
+				w.RemoveLeader("products", 0)
 				if tt.ends {
 					w.send("orders", 1, 10, delay)
 					if err := <-r.done; !strings.Contains(err.Error(), "partition 0 of topic products has no leader, and has blocked") {
@@ -59,7 +59,7 @@ func TestLeaderless_DoesNotBlockOtherPartitions(t *testing.T) {
 				if _, problem := r.Status().Snapshot(); problem == nil || !strings.Contains(problem.Error(), "partition 0 of topic products") {
 					t.Errorf("got the problem %q, want that it names the partition", problem)
 				}
-				w.Lead("products", 0)
+				w.RestoreLeader("products", 0)
 				w.sleep(10 * time.Second)
 				if _, problem := r.Status().Snapshot(); problem != nil {
 					t.Errorf("got the problem %q after the leader was back, want none", problem)
@@ -85,11 +85,11 @@ func TestLeaderless_OffsetIsValidatedAfterElection(t *testing.T) {
 		first := w.node(nil).run(delay)
 		w.sleep(10 * time.Second)
 		first.stop()
-		w.Unlead("products", 0)
+		w.RemoveLeader("products", 0)
 		r := w.node(nil).run(delay)
 		w.sleep(time.Minute)
 		w.Purge("products", 0, 20)
-		w.Lead("products", 0)
+		w.RestoreLeader("products", 0)
 		w.sleep(delay)
 		r.stop()
 		w.audit().promised(t)
@@ -109,7 +109,7 @@ func TestLeaderless_PartitionCanBeAssigned(t *testing.T) {
 	t.Cleanup(cluster.Close)
 	h := kafkaHarness(t, strings.Join(cluster.ListenAddrs(), ","), nil)
 	h.write(t, "products", 1, 3)
-	lead := devfake.Unlead(t, cluster, "products", 1)
+	lead := devfake.RemoveLeaders(t, cluster, "products", 1)
 	x := enroll(t, h, "products")
 	x.all()
 	if first, second := x.offsetPoll(0), x.offsetPoll(1); first.Leaderless || !second.Leaderless {
@@ -119,7 +119,7 @@ func TestLeaderless_PartitionCanBeAssigned(t *testing.T) {
 	if found := x.offsetPoll(1); found.Leaderless || found.End != 3 {
 		t.Errorf("got %+v once there is a leader, want the end 3", found)
 	}
-	again := []rdkafka.Place{{Topic: "products", Partition: 1}}
+	again := []rdkafka.Position{{Topic: "products", Partition: 1}}
 	x.unassign(again)
 	x.assign(again)
 	x.read(1, 3, 10, 1<<20)

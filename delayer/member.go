@@ -83,7 +83,7 @@ func (m *member) run(ctx context.Context) error {
 			if !ok {
 				return errPublishing
 			}
-			m.batchAcked(b)
+			m.handleBatchAck(b)
 		case found := <-m.found:
 			if err := m.handlePoll(ctx, found); err != nil {
 				return err
@@ -105,8 +105,8 @@ var errPublishing = errors.New("the publisher of delay messages has stopped")
 // It sends first so that publishing overlaps with reading.
 func (m *member) step(ctx context.Context) error {
 	now := m.clock.read()
-	wait := m.send(now)
-	took, err := m.take(ctx)
+	wait := m.sendDueMessages(now)
+	took, err := m.readRecords(ctx)
 	if err != nil {
 		return err
 	}
@@ -116,22 +116,22 @@ func (m *member) step(ctx context.Context) error {
 		}
 	}
 	// If messages are due and the membership needs confirming, commit even unchanged offsets.
-	if err := m.Commit(!m.isConfirmed() && m.due(now)); err != nil {
+	if err := m.Commit(!m.isConfirmed() && m.hasDueMessage(now)); err != nil {
 		return err
 	}
-	kafkaErr, err := m.Turn(ctx, wait)
+	kafkaErr, err := m.AdvanceAndPoll(ctx, wait)
 	if err != nil || kafkaErr == nil {
 		return err
 	}
 	return m.handleError(ctx, kafkaErr)
 }
 
-// take fills the free chunks of every partition, and returns how many records it took.
-func (m *member) take(ctx context.Context) (int, error) {
+// readRecords fills the free chunks of every partition, and returns how many records it took.
+func (m *member) readRecords(ctx context.Context) (int, error) {
 	sum := 0
-	var ended []rdkafka.Place
+	var ended []rdkafka.Position
 	for _, p := range m.order {
-		n, err := p.fill(m)
+		n, err := p.fillChunks(m)
 		sum += n
 		if n > 0 {
 			p.fetchErr = nil
@@ -141,23 +141,23 @@ func (m *member) take(ctx context.Context) (int, error) {
 		case rdkafka.IsOutOfRange(err):
 			p.outOfRange = true // the next commit passes this on to other members
 			m.outOfRange[p.position.Key()] = true
-		case rdkafka.IsFetchedAgain(err):
-			m.fetchFailed(ctx, p, err)
+		case rdkafka.IsRetriedFetchError(err):
+			m.recordFetchError(ctx, p, err)
 		default:
-			return sum, fmt.Errorf("reading partition %d of topic %s: %w", p.position.Partition, p.position.Topic, m.cfg.explain(err))
+			return sum, fmt.Errorf("reading partition %d of topic %s: %w", p.position.Partition, p.position.Topic, m.cfg.explainKafkaError(err))
 		}
 		// Restart drops the held messages, which may no longer be in the topic, so wait until they
 		// have been resent.
-		if h, _ := p.head(); p.outOfRange && h == nil && !p.inFlight {
+		if h, _ := p.firstUnbatched(); p.outOfRange && h == nil && !p.inFlight {
 			ended = append(ended, p.position)
 		}
 	}
 	return sum, m.Restart(ctx, ended)
 }
 
-// send gives the messages that are due to the publisher, unless a batch is in flight. It returns
-// how long Poll may wait.
-func (m *member) send(now reading) time.Duration {
+// sendDueMessages gives the messages that are due to the publisher, unless a batch is in flight. It
+// returns how long Poll may wait.
+func (m *member) sendDueMessages(now clockReading) time.Duration {
 	if m.inFlight {
 		return pollEvery
 	}
@@ -171,10 +171,10 @@ func (m *member) send(now reading) time.Duration {
 		if !p.writable() {
 			continue
 		}
-		if at, left := p.next(m.delay, now); left > 0 {
+		if at, left := p.nextDueTime(m.delay, now); left > 0 {
 			pause = min(pause, time.Duration(left)*time.Millisecond)
 		} else if at != 0 && m.confirmMembership() {
-			b.gather(p, m.delay, now)
+			b.addDueMessages(p, m.delay, now)
 		}
 		if b.full { // start the next batch with the partitions that were not reached
 			if p.inFlight { // it had its turn
@@ -187,7 +187,7 @@ func (m *member) send(now reading) time.Duration {
 	if len(b.messages) == 0 {
 		return pause
 	}
-	b.compact()
+	b.removeSuperseded()
 	m.inFlight = true
 	m.batches <- b // never blocks: there is one batch
 	return pollEvery
@@ -208,12 +208,12 @@ func (m *member) handlePoll(ctx context.Context, s offsetPoll) error {
 	for _, p := range m.order {
 		p.topicMissing = true
 	}
-	var others []rdkafka.Place
+	var others []rdkafka.Position
 	for i := range s.partitions {
 		f := &s.partitions[i]
 		p := m.Partitions[f.Key()]
 		if p == nil {
-			m.Remember(f)
+			m.RememberCommitted(f)
 			continue
 		}
 		p.topicMissing, p.leaderless = false, f.Leaderless
@@ -231,14 +231,14 @@ func (m *member) handlePoll(ctx context.Context, s offsetPoll) error {
 	return m.Restart(ctx, others)
 }
 
-// batchAcked handles the acknowledgement of the batch in flight.
-func (m *member) batchAcked(b *batch) {
+// handleBatchAck handles the acknowledgement of the batch in flight.
+func (m *member) handleBatchAck(b *batch) {
 	now := m.clock.read()
 	m.inFlight, m.probed = false, m.probed || b.hasProbe
-	m.status.acked(b, now)
+	m.status.countAcked(b, now)
 	for _, p := range b.partitions {
-		for _, c := range p.acked() {
-			m.release(c)
+		for _, c := range p.markAcked() {
+			m.recycleChunk(c)
 		}
 	}
 }
@@ -253,8 +253,8 @@ func (m *member) newChunk() *chunk {
 	return &chunk{}
 }
 
-// release keeps a chunk for reuse, unless an oversized record has grown it beyond m.share.
-func (m *member) release(c *chunk) {
+// recycleChunk keeps a chunk for reuse, unless an oversized record has grown it beyond m.share.
+func (m *member) recycleChunk(c *chunk) {
 	if c.records.Size() <= m.share && len(m.free) < chunksHeld*len(m.order) {
 		m.free = append(m.free, c)
 	}

@@ -34,7 +34,7 @@ func newMemory() *memory {
 // pair returns the pair that a node would record now for a topic.
 func (m *memory) pair(topic string, delay time.Duration) kafkasync.Pair {
 	pair := kafkasync.Pair{Topic: topic, Delay: delay}
-	m.Look(func(topics map[string]*grouptest.Topic) {
+	m.InspectTopics(func(topics map[string]*grouptest.Topic) {
 		pair.ID = topics[topic].ID
 		for _, p := range topics[topic].Partitions {
 			pair.Ends = append(pair.Ends, p.End())
@@ -59,7 +59,7 @@ func (m *memory) resume() {
 
 // partitionsFor returns the partitions that a message goes to, with the leaders that they wait for.
 func (m *memory) partitionsFor(msg *kafkasync.Message) (to []int, led []chan struct{}) {
-	m.Look(func(topics map[string]*grouptest.Topic) {
+	m.InspectTopics(func(topics map[string]*grouptest.Topic) {
 		if t := topics[msg.Topic]; t != nil {
 			h := fnv.New32a()
 			_, _ = h.Write(msg.Key) // a hash never fails

@@ -17,7 +17,7 @@ import (
 func TestKafka_SendsOverdueMessagesAfterOutage(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
-	devtest.Need(t, devstack.ComponentKafka)
+	devtest.InstallComponents(t, devstack.ComponentKafka)
 	server, err := devstack.StartKafka(t.Context(), devstack.KafkaConfig{
 		// A killed broker can register again only after the controller has expired its previous
 		// session.
@@ -299,7 +299,7 @@ func TestKafka_ReadsRecreatedTopicFromStart(t *testing.T) {
 	}
 }
 
-func TestKafka_StartsAtPairEndWithoutCommittedOffsets(t *testing.T) {
+func TestKafka_StartsAtRegisteredEndOffsetWithoutCommits(t *testing.T) {
 	t.Parallel()
 	s := newKafkaFixture(t, devtest.Kafka(t).Brokers(), 2, time.Second)
 	s.publish(t, 0, 100) // before the pair exists: these messages get no delay messages

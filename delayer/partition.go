@@ -12,9 +12,9 @@ import (
 // partition is an assigned partition and its unacknowledged messages, in order. It holds at most
 // two chunks, so that one can be published while the next waits.
 type partition struct {
-	position rdkafka.Place // everything before this offset is done
-	id       string        // topic ID
-	end      int64         // end offset, as of the last offset poll
+	position rdkafka.Position // everything before this offset is done
+	id       string           // topic ID
+	end      int64            // end offset, as of the last offset poll
 	feed     group.Feed
 
 	chunks       []*chunk
@@ -41,8 +41,8 @@ const (
 	takesInARow = 8
 )
 
-// fill takes the records that have arrived into free chunks, and returns how many they were.
-func (p *partition) fill(m *member) (int, error) {
+// fillChunks takes the records that have arrived into free chunks, and returns how many they were.
+func (p *partition) fillChunks(m *member) (int, error) {
 	sum := 0
 	var err error
 	// Records without the delay are skipped and fill no chunk, so takesInARow bounds the loop to
@@ -77,7 +77,7 @@ func (p *partition) fill(m *member) (int, error) {
 		if len(c.held) > 0 {
 			p.chunks = append(p.chunks, c)
 		} else {
-			m.release(c)
+			m.recycleChunk(c)
 		}
 		if err != nil || n == 0 {
 			break
@@ -87,9 +87,9 @@ func (p *partition) fill(m *member) (int, error) {
 	return sum, err
 }
 
-// head returns the first message that has not been put into a batch, and its chunk, or nil if there
-// is none.
-func (p *partition) head() (*held, *chunk) {
+// firstUnbatched returns the first message that has not been put into a batch, and its chunk, or
+// nil if there is none.
+func (p *partition) firstUnbatched() (*heldMessage, *chunk) {
 	at := p.batched
 	for _, c := range p.chunks {
 		if at < len(c.held) {
@@ -107,7 +107,7 @@ func (p *partition) advance() {
 		return
 	}
 	p.position.Offset, p.safe = p.taken, p.newest
-	if h, _ := p.head(); h != nil {
+	if h, _ := p.firstUnbatched(); h != nil {
 		p.position.Offset, p.safe = h.Offset, min(h.written, p.newest)
 	}
 }
@@ -123,9 +123,9 @@ func (p *partition) stop() (busy bool) {
 	return p.inFlight
 }
 
-// acked records that the partition's messages in flight are acknowledged, and returns the chunks
-// that are free now.
-func (p *partition) acked() (free []*chunk) {
+// markAcked records that the partition's messages in flight are acknowledged, and returns the
+// chunks that are free now.
+func (p *partition) markAcked() (free []*chunk) {
 	p.inFlight = false
 	for len(p.chunks) > 0 && p.batched >= len(p.chunks[0].held) {
 		p.batched -= len(p.chunks[0].held)
@@ -136,27 +136,27 @@ func (p *partition) acked() (free []*chunk) {
 	return free
 }
 
-// next returns when the first unbatched message is due (0 if there is none), and the milliseconds
-// until then (0 if it is already due).
-func (p *partition) next(delay int64, now reading) (at, wait int64) {
-	h, c := p.head()
+// nextDueTime returns when the first unbatched message is due (0 if there is none), and the
+// milliseconds until then (0 if it is already due).
+func (p *partition) nextDueTime(delay int64, now clockReading) (at, wait int64) {
+	h, c := p.firstUnbatched()
 	if h == nil {
 		return 0, 0
 	}
-	due, ok := h.due(c.seen, delay, now)
+	due, ok := h.dueTime(c.seen, delay, now)
 	if ok {
 		return due.at, 0
 	}
-	return due.at, max(1, min(h.written+delay-now.timeFor(h.appended), c.seen+delay-now.node))
+	return due.at, max(1, min(h.written+delay-now.nowForTimestampType(h.appended), c.seen+delay-now.node))
 }
 
-// committable returns the offset to commit, with its metadata. used is false if the topic no longer
-// has this delay.
-func (p *partition) committable(delay int64, now reading, used bool) rdkafka.Place {
+// offsetToCommit returns the offset to commit, with its metadata. used is false if the topic no
+// longer has this delay.
+func (p *partition) offsetToCommit(delay int64, now clockReading, used bool) rdkafka.Position {
 	// commitMeta.at must not be in the future, or records written until then would be skipped after
 	// a log truncation.
 	n := commitMeta{id: p.id, end: max(p.end, p.taken), at: min(p.safe, now.node, now.broker), truncated: p.outOfRange}
-	n.next, _ = p.next(delay, now)
+	n.next, _ = p.nextDueTime(delay, now)
 	n.released = !used && n.next == 0
 	position := p.position
 	position.Metadata = n.String()
@@ -167,7 +167,7 @@ func (p *partition) committable(delay int64, now reading, used bool) rdkafka.Pla
 // ended. The messages point into the memory of records.
 type chunk struct {
 	records rdkafka.Records
-	held    []held
+	held    []heldMessage
 	seen    int64 // the node's time after Take, in Unix milliseconds
 	next    int64 // offset after the last record
 	newest  int64 // timestamp of the last record that has one; 0 if none has
@@ -184,14 +184,14 @@ func (c *chunk) reset(afterTruncate bool) {
 	c.newest, c.afterTruncate = 0, afterTruncate
 }
 
-// due is a message's due time in Unix milliseconds, on the clock that timeFor selects.
+// due is a message's due time in Unix milliseconds, on the clock that nowForTimestampType selects.
 type due struct {
 	at       int64
 	appended bool
 }
 
-// held is a message that waits until its delay has passed.
-type held struct {
+// heldMessage is a message that waits until its delay has passed.
+type heldMessage struct {
 	kafkasync.Message
 
 	written       int64 // record timestamp in Unix milliseconds, at most never
@@ -203,11 +203,11 @@ type held struct {
 // read. Adding a delay to never does not overflow.
 const never = 1 << 60
 
-// due returns when a message is due, and whether it is due now. A future timestamp from a skewed
-// clock does not postpone the message: it was written before it was read, so it is due at most one
-// delay after seen.
-func (h *held) due(seen, delay int64, now reading) (due, bool) {
-	clock := now.timeFor(h.appended)
+// dueTime returns when a message is due, and whether it is due now. A future timestamp from a
+// skewed clock does not postpone the message: it was written before it was read, so it is due at
+// most one delay after seen.
+func (h *heldMessage) dueTime(seen, delay int64, now clockReading) (due, bool) {
+	clock := now.nowForTimestampType(h.appended)
 	at := h.written + delay
 	if clock >= at {
 		return due{at, h.appended}, true

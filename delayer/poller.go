@@ -39,14 +39,14 @@ type backlog struct {
 // reason to leave the group.
 func (s *poller) run(ctx context.Context) {
 	for more := true; more; more = wait.For(ctx, wait.Aligned(pollInterval)) {
-		s.offsetPoll(ctx)
+		s.pollOffsets(ctx)
 	}
 }
 
-// offsetPoll polls once, and passes the result to the status and the member.
-func (s *poller) offsetPoll(ctx context.Context) {
+// pollOffsets polls once, and passes the result to the status and the member.
+func (s *poller) pollOffsets(ctx context.Context) {
 	known, _ := s.cfg.Pairs()
-	pairs := byTopic(known, s.cfg.Delay)
+	pairs := topicsWithDelay(known, s.cfg.Delay)
 	topics := make([]string, 0, len(pairs))
 	for topic := range pairs {
 		topics = append(topics, topic)
@@ -55,7 +55,7 @@ func (s *poller) offsetPoll(ctx context.Context) {
 	partitions, err := s.offsets.Survey(ctx, topics)
 	if err != nil {
 		if ctx.Err() == nil {
-			s.status.pollFailed(s.cfg.explain(err))
+			s.status.setPollError(s.cfg.explainKafkaError(err))
 			s.checkClient(ctx, err)
 		}
 		return
@@ -69,12 +69,12 @@ func (s *poller) offsetPoll(ctx context.Context) {
 	for _, p := range partitions {
 		b, key := backlogs[p.Topic], p.Key()
 		before, inspected := s.ends[key]
-		b.settled = b.settled && inspected && p.Committed >= before && !waits(p) && !p.Leaderless
+		b.settled = b.settled && inspected && p.Committed >= before && !hasPendingMessage(p) && !p.Leaderless
 		if !p.Leaderless {
 			ends[key] = p.End
 		}
 		if p.Committed < p.End { // End was fetched first, so the group may have passed it
-			b.waiting += max(0, p.End-begin(p, pairs[p.Topic], false).offset)
+			b.waiting += max(0, p.End-chooseStart(p, pairs[p.Topic], false).offset)
 		}
 		if n, ok := parseCommitMeta(p.Note); ok && p.Committed >= 0 && n.id == p.ID && n.next != 0 {
 			if at := time.UnixMilli(n.next); b.next.IsZero() || at.Before(b.next) {
@@ -90,9 +90,9 @@ func (s *poller) offsetPoll(ctx context.Context) {
 			backlogs[topic] = b
 		}
 	}
-	unclaimed := s.unclaimed(ctx, partitions)
+	unclaimed := s.findUnownedStalled(ctx, partitions)
 	s.ends = ends
-	s.status.polled(backlogs, s.cfg.leaderless(partitions))
+	s.status.setPollResult(backlogs, s.cfg.leaderlessFault(partitions))
 	select {
 	case s.found <- offsetPoll{partitions: partitions, unclaimed: unclaimed}:
 		s.wake()
@@ -100,8 +100,9 @@ func (s *poller) offsetPoll(ctx context.Context) {
 	}
 }
 
-// waits reports whether the commit metadata shows that the partition's owner holds a message.
-func waits(p group.Partition) bool {
+// hasPendingMessage reports whether the commit metadata shows that the partition's owner holds a
+// message.
+func hasPendingMessage(p group.Partition) bool {
 	n, ok := parseCommitMeta(p.Note)
 	return ok && n.id == p.ID && n.next != 0
 }
@@ -110,16 +111,16 @@ func waits(p group.Partition) bool {
 // renewed after the clients were created, or the member's client has permanently lost its brokers
 // although the admin client still reaches Kafka.
 func (s *poller) checkClient(ctx context.Context, err error) {
-	if renewed := s.files.Renewed(s.cfg.explain(err)); renewed != nil {
-		s.endMember(renewed)
+	if renewed := s.files.RestartErrorIfChanged(s.cfg.explainKafkaError(err)); renewed != nil {
+		s.stopMember(renewed)
 		return
 	}
 	if lost := s.contact.Check(ctx, s.offsets, err); lost != nil {
-		s.endMember(lost)
+		s.stopMember(lost)
 	}
 }
 
-func (s *poller) endMember(why error) {
+func (s *poller) stopMember(why error) {
 	select {
 	case s.found <- offsetPoll{ended: why}:
 		s.wake()
@@ -134,12 +135,12 @@ type progress struct {
 	polls     int // consecutive polls with pending records and an unchanged commit
 }
 
-// unclaimed returns the partitions that have been stalled for stallPolls polls and are not assigned
-// to another member.
-func (s *poller) unclaimed(ctx context.Context, partitions []group.Partition) []rdkafka.Place {
+// findUnownedStalled returns the partitions that have been stalled for stallPolls polls and are not
+// assigned to another member.
+func (s *poller) findUnownedStalled(ctx context.Context, partitions []group.Partition) []rdkafka.Position {
 	now := s.cfg.Clock.read().broker
 	found := make(map[rdkafka.PartitionKey]progress, len(partitions))
-	var stalled []rdkafka.Place
+	var stalled []rdkafka.Position
 	for i := range partitions {
 		p := &partitions[i]
 		key := p.Key()
@@ -149,7 +150,7 @@ func (s *poller) unclaimed(ctx context.Context, partitions []group.Partition) []
 			one.polls = last.polls + 1
 		}
 		if found[key] = one; one.polls >= stallPolls {
-			stalled = append(stalled, rdkafka.Place{Topic: p.Topic, Partition: p.Number, Offset: p.Committed})
+			stalled = append(stalled, rdkafka.Position{Topic: p.Topic, Partition: p.Number, Offset: p.Committed})
 		}
 	}
 	s.progress = found

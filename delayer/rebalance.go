@@ -15,8 +15,8 @@ import (
 // registered topics or delays change again.
 func (m *member) subscribe() (changed <-chan struct{}, err error) {
 	pairs, changed := m.cfg.Pairs()
-	m.pairs = byTopic(pairs, m.cfg.Delay)
-	if err := group.CheckSize(m.group, partitionsOf(m.pairs)); err != nil {
+	m.pairs = topicsWithDelay(pairs, m.cfg.Delay)
+	if err := group.CheckSize(m.group, countPartitions(m.pairs)); err != nil {
 		return nil, err
 	}
 	topics := slices.Sorted(maps.Keys(m.pairs))
@@ -24,38 +24,38 @@ func (m *member) subscribe() (changed <-chan struct{}, err error) {
 		return changed, nil // the node stops a delayer that has no topics
 	}
 	if err := m.group.Subscribe(topics); err != nil {
-		return nil, fmt.Errorf("subscribing to %d topics: %w", len(topics), m.cfg.explain(err))
+		return nil, fmt.Errorf("subscribing to %d topics: %w", len(topics), m.cfg.explainKafkaError(err))
 	}
 	return changed, nil
 }
 
 // handleError handles an error event from Kafka.
 func (m *member) handleError(ctx context.Context, kafkaErr error) error {
-	if rdkafka.IsMissing(kafkaErr) { // needs no operator action
+	if rdkafka.IsTopicMissing(kafkaErr) { // needs no operator action
 		m.log.DebugContext(ctx, "a table rule with a delay names a topic that does not exist", "err", kafkaErr)
 		return nil
 	}
-	err := m.cfg.explain(kafkaErr)
+	err := m.cfg.explainKafkaError(kafkaErr)
 	m.status.SetError(err)
-	return m.files.Renewed(err)
+	return m.files.RestartErrorIfChanged(err)
 }
 
-// open starts reading a partition.
-func (m *member) open(p *partition, feed group.Feed) {
+// openPartition starts reading a partition.
+func (m *member) openPartition(p *partition, feed group.Feed) {
 	p.feed, m.tookAt = feed, time.Now()
 	m.order = append(m.order, p)
 	delete(m.outOfRange, p.position.Key())
 }
 
-// done returns the offsets to commit. See group.Work.
-func (m *member) done(partitions []*partition) []rdkafka.Place {
+// offsetsToCommit returns the offsets to commit. See group.Work.
+func (m *member) offsetsToCommit(partitions []*partition) []rdkafka.Position {
 	now := m.clock.read()
 	pairs, _ := m.cfg.Pairs() // m.pairs may be older
-	known := byTopic(pairs, m.cfg.Delay)
-	positions := make([]rdkafka.Place, len(partitions))
+	known := topicsWithDelay(pairs, m.cfg.Delay)
+	positions := make([]rdkafka.Position, len(partitions))
 	for i, p := range partitions {
 		used := known[p.position.Topic] != nil
-		if positions[i] = p.committable(m.delay, now, used); used && p.topicMissing {
+		if positions[i] = p.offsetToCommit(m.delay, now, used); used && p.topicMissing {
 			// librdkafka fails the whole commit if a topic is missing, and revoking the topic's
 			// partitions takes a few seconds. Omit them, so that commits can still confirm the
 			// membership.
@@ -65,29 +65,30 @@ func (m *member) done(partitions []*partition) []rdkafka.Place {
 	return positions
 }
 
-// drop forgets a partition and closes its feed.
-func (m *member) drop(p *partition) {
+// dropPartition forgets a partition and closes its feed.
+func (m *member) dropPartition(p *partition) {
 	p.feed.Close()
 	m.order = slices.DeleteFunc(m.order, func(o *partition) bool { return o == p })
 }
 
-// divide sets the size of chunks, so that those of all partitions together stay within heldBytes.
-func (m *member) divide() {
+// resizeChunks sets the size of chunks, so that those of all partitions together stay within
+// heldBytes.
+func (m *member) resizeChunks() {
 	m.share = min(max(heldBytes/chunksHeld/max(1, len(m.order)), minShare), maxShare)
 	m.maxRecords = max(1, m.share/sizeOfRecord)
 	m.free = slices.DeleteFunc(m.free, func(c *chunk) bool { return c.records.Size() > m.share })
 }
 
-// leave waits up to revokeGrace for the in-flight batch, commits all offsets and releases all
+// leaveGroup waits up to revokeGrace for the in-flight batch, commits all offsets and releases all
 // partitions.
-func (m *member) leave(ctx context.Context) {
+func (m *member) leaveGroup(ctx context.Context) {
 	if m.inFlight && slices.ContainsFunc(m.order, func(p *partition) bool { return p.inFlight }) {
 		timer := time.NewTimer(revokeGrace)
 		defer timer.Stop()
 		select {
 		case b, ok := <-m.acked:
 			if ok { // otherwise publishing failed
-				m.batchAcked(b)
+				m.handleBatchAck(b)
 			}
 		case <-timer.C:
 			m.log.InfoContext(ctx, "partitions were revoked before Kafka acknowledged the delay messages in flight; "+
@@ -110,10 +111,10 @@ const (
 // isConfirmed reports whether the group has recently accepted a commit of this member.
 func (m *member) isConfirmed() bool { return time.Since(m.Confirmed) < confirmationTTL }
 
-// due reports whether any message is due.
-func (m *member) due(now reading) bool {
+// hasDueMessage reports whether any message is due.
+func (m *member) hasDueMessage(now clockReading) bool {
 	for _, p := range m.order {
-		if at, left := p.next(m.delay, now); at != 0 && left == 0 && p.writable() {
+		if at, left := p.nextDueTime(m.delay, now); at != 0 && left == 0 && p.writable() {
 			return true
 		}
 	}

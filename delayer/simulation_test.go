@@ -38,7 +38,7 @@ func simulate(t *testing.T, tell func(t *testing.T, w *simulation)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &simulation{memory: newMemory(), t: t, logs: &lines{}, changes: make(chan struct{})}
 		t.Cleanup(func() {
-			for _, wrong := range w.Wrong() {
+			for _, wrong := range w.Violations() {
 				t.Error(wrong)
 			}
 		})
@@ -246,7 +246,7 @@ func jumped(t time.Time, by time.Duration) time.Time {
 	return made
 }
 
-func TestJumped_ChangesOnlyWallClock(t *testing.T) {
+func TestSimulatedClockJump_ChangesOnlyWallClock(t *testing.T) {
 	for _, by := range []time.Duration{0, time.Hour, -time.Hour} {
 		now := time.Now()
 		then := jumped(now, by)

@@ -20,8 +20,8 @@ const (
 
 // offsetPoll is the result that the poller sends to the member.
 type offsetPoll struct {
-	partitions []group.Partition // of all topics with the delay
-	unclaimed  []rdkafka.Place   // stalled partitions not assigned to another member
+	partitions []group.Partition  // of all topics with the delay
+	unclaimed  []rdkafka.Position // stalled partitions not assigned to another member
 	// Why the clients must be replaced; if set, the other fields are empty.
 	ended error
 }
@@ -31,7 +31,7 @@ type offsetPoll struct {
 func (m *member) checkProgress(found offsetPoll) error {
 	for _, p := range m.order {
 		reads := len(p.chunks) < chunksHeld && !p.outOfRange && !p.stopped && !p.leaderless && p.fetchErr == nil
-		if err := m.CheckProgress(rdkafka.Place{Topic: p.position.Topic, Partition: p.position.Partition, Offset: p.taken}, p.end, reads); err != nil {
+		if err := m.CheckProgress(rdkafka.Position{Topic: p.position.Topic, Partition: p.position.Partition, Offset: p.taken}, p.end, reads); err != nil {
 			return err
 		}
 		// The sink retries forever, so only a new sink can continue without this partition.
@@ -59,7 +59,7 @@ func (m *member) checkProgress(found offsetPoll) error {
 			at.Partition, at.Topic, at.Offset)
 	}
 
-	if m.isConfirmed() || !m.Committing && !m.due(m.clock.read()) {
+	if m.isConfirmed() || !m.Committing && !m.hasDueMessage(m.clock.read()) {
 		m.unconfirmed = 0
 	} else if m.unconfirmed++; m.unconfirmed >= stallPolls {
 		return fmt.Errorf("delay messages are late: this node has been unable to commit offsets for %s, although Kafka is reachable. "+
@@ -69,18 +69,18 @@ func (m *member) checkProgress(found offsetPoll) error {
 	return nil
 }
 
-// fetchFailed records a fetch error for a partition. librdkafka retries by itself, and the other
-// partitions continue.
-func (m *member) fetchFailed(ctx context.Context, p *partition, err error) {
-	if rdkafka.IsMissing(err) { // needs no action: the partition is revoked soon
+// recordFetchError records a fetch error for a partition. librdkafka retries by itself, and the
+// other partitions continue.
+func (m *member) recordFetchError(ctx context.Context, p *partition, err error) {
+	if rdkafka.IsTopicMissing(err) { // needs no action: the partition is revoked soon
 		return
 	}
-	err = fmt.Errorf("reading partition %d of topic %s: %w", p.position.Partition, p.position.Topic, m.cfg.explain(err))
+	err = fmt.Errorf("reading partition %d of topic %s: %w", p.position.Partition, p.position.Topic, m.cfg.explainKafkaError(err))
 	if p.fetchErr == nil {
 		m.log.WarnContext(ctx, "fetching records from a partition failed; retrying", "err", err)
 	}
 	p.fetchErr, p.fetchErrAt = err, time.Now()
-	m.status.fetchFailed(err)
+	m.status.setFetchError(err)
 }
 
 // showFetchErrors clears the fetch errors that are resolved and shows a remaining one in the
@@ -96,5 +96,5 @@ func (m *member) showFetchErrors() {
 			last = p.fetchErr
 		}
 	}
-	m.status.fetchFailed(last)
+	m.status.setFetchError(last)
 }

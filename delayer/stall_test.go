@@ -32,7 +32,7 @@ func TestStall_RejoinsGroup(t *testing.T) {
 		{"the member does not know that it has it", func(x *grouptest.Member) {
 			for i, e := range x.Events {
 				if a, ok := e.(rdkafka.Assigned); ok {
-					a.Places = slices.DeleteFunc(a.Places, func(p rdkafka.Place) bool { return p.Partition == 1 })
+					a.Places = slices.DeleteFunc(a.Places, func(p rdkafka.Position) bool { return p.Partition == 1 })
 					x.Events[i] = a
 				}
 			}
@@ -92,7 +92,7 @@ func TestRun_EndsWhenOldCertificateIsRejected(t *testing.T) {
 		}
 	}
 	write("old")
-	files := rdkafka.FilesOf(map[string]string{"ssl.certificate.location": cert})
+	files := rdkafka.HashCredentialFiles(map[string]string{"ssl.certificate.location": cert})
 	quiet, found := slog.New(slog.DiscardHandler), make(chan offsetPoll, 1)
 	m := &member{log: quiet, status: newStatus(quiet), files: files}
 	s := &poller{files: files, found: found, wake: func() {}}

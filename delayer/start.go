@@ -40,16 +40,16 @@ func (n commitMeta) String() string {
 		n.end = ^n.end
 	}
 	if n.released {
-		return group.Note(n.id, n.end, n.at, n.next, 1)
+		return group.FormatMetadata(n.id, n.end, n.at, n.next, 1)
 	}
-	return group.Note(n.id, n.end, n.at, n.next)
+	return group.FormatMetadata(n.id, n.end, n.at, n.next)
 }
 
 // parseCommitMeta parses the result of String. It returns false for any other text.
 func parseCommitMeta(text string) (n commitMeta, ok bool) {
-	if n.id, ok = group.ParseNote(text, &n.end, &n.at, &n.next); !ok {
+	if n.id, ok = group.ParseMetadata(text, &n.end, &n.at, &n.next); !ok {
 		var released int64
-		n.id, ok = group.ParseNote(text, &n.end, &n.at, &n.next, &released)
+		n.id, ok = group.ParseMetadata(text, &n.end, &n.at, &n.next, &released)
 		n.released = released != 0
 	}
 	if n.end < 0 {
@@ -83,24 +83,24 @@ const (
 // expiredAge.
 const expiredAge = time.Hour
 
-// begin decides where reading a partition starts. Normally that is the committed offset. If there
-// is none, or the topic has stopped using this delay since, it is the end offset recorded when the
-// topic was registered with the delay; a partition added later starts at its beginning.
+// chooseStart decides where reading a partition starts. Normally that is the committed offset. If
+// there is none, or the topic has stopped using this delay since, it is the end offset recorded
+// when the topic was registered with the delay; a partition added later starts at its beginning.
 //
 // outOfRange means that a member hit an offset that no longer existed. A truncated log may have
 // grown past that offset again since.
-func begin(p group.Partition, pair *kafkasync.Pair, outOfRange bool) start {
+func chooseStart(p group.Partition, pair *kafkasync.Pair, outOfRange bool) start {
 	if p.Committed < 0 {
-		return beginUncommitted(p, pair)
+		return chooseStartWithoutCommit(p, pair)
 	}
 	n, hasMeta := parseCommitMeta(p.Note)
 	if n.released {
 		// A node that has not yet seen that the topic stopped using this delay may briefly own the
 		// partition. Its registration of the topic still has a much older end offset.
-		p.Committed = max(p.Committed, endOf(&p, pair))
+		p.Committed = max(p.Committed, endOffsetAtRegistration(&p, pair))
 	}
 	switch {
-	case group.Recreated(n.id, p.ID):
+	case group.TopicRecreated(n.id, p.ID):
 		return start{offset: p.Begin, lost: max(0, n.end-p.Committed), cause: recreated}
 	case p.Committed < p.Begin:
 		return start{offset: p.Begin, lost: p.Begin - p.Committed, cause: deleted}
@@ -113,13 +113,13 @@ func begin(p group.Partition, pair *kafkasync.Pair, outOfRange bool) start {
 	}
 }
 
-// beginUncommitted is chooseStart for a partition without a committed offset.
-func beginUncommitted(p group.Partition, pair *kafkasync.Pair) start {
-	if pair != nil && group.Recreated(pair.ID, p.ID) {
+// chooseStartWithoutCommit is chooseStart for a partition without a committed offset.
+func chooseStartWithoutCommit(p group.Partition, pair *kafkasync.Pair) start {
+	if pair != nil && group.TopicRecreated(pair.ID, p.ID) {
 		// The brokers deleted the committed offsets along with the old topic.
 		return start{offset: p.Begin, cause: recreated}
 	}
-	from := endOf(&p, pair)
+	from := endOffsetAtRegistration(&p, pair)
 	switch {
 	case from < 0:
 		return start{offset: p.Begin}
@@ -132,18 +132,18 @@ func beginUncommitted(p group.Partition, pair *kafkasync.Pair) start {
 	}
 }
 
-// endOf returns the partition's end offset when its topic was registered with the delay, or -1 if
-// unknown.
-func endOf(p *group.Partition, pair *kafkasync.Pair) int64 {
+// endOffsetAtRegistration returns the partition's end offset when its topic was registered with the
+// delay, or -1 if unknown.
+func endOffsetAtRegistration(p *group.Partition, pair *kafkasync.Pair) int64 {
 	if pair == nil || pair.ID != p.ID || int(p.Number) >= len(pair.Ends) || pair.Ends[p.Number] > p.End {
 		return -1
 	}
 	return pair.Ends[p.Number]
 }
 
-// resolve sets the offset of a start given as a time. at is the offset of the first record at or
-// after s.since.
-func (s *start) resolve(at int64) {
+// setOffsetFromTime sets the offset of a start given as a time. at is the offset of the first
+// record at or after s.since.
+func (s *start) setOffsetFromTime(at int64) {
 	switch {
 	case s.cause == logTruncated:
 		s.offset = max(at, s.offset)
@@ -152,11 +152,11 @@ func (s *start) resolve(at int64) {
 	}
 }
 
-// begin decides where each partition is read from. See group.Work.
-func (m *member) begin(ctx context.Context, found []*group.Partition, _ []group.Partition) (positions []rdkafka.Place, partitions []*partition, err error) {
+// chooseStartOffsets decides where each partition is read from. See group.Work.
+func (m *member) chooseStartOffsets(ctx context.Context, found []*group.Partition, _ []group.Partition) (positions []rdkafka.Position, partitions []*partition, err error) {
 	report := newReport()
 	for _, f := range found {
-		p, err := m.locate(ctx, f, report)
+		p, err := m.initPartition(ctx, f, report)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -166,27 +166,27 @@ func (m *member) begin(ctx context.Context, found []*group.Partition, _ []group.
 	return positions, partitions, nil
 }
 
-// locate decides where one partition is read from, and adds what is lost or read again to the
-// report.
-func (m *member) locate(ctx context.Context, f *group.Partition, report *report) (*partition, error) {
+// initPartition decides where one partition is read from, and adds what is lost or read again to
+// the report.
+func (m *member) initPartition(ctx context.Context, f *group.Partition, report *report) (*partition, error) {
 	n, hasMeta := parseCommitMeta(f.Note)
-	s := begin(*f, m.pairs[f.Topic], n.truncated || m.outOfRange[f.Key()])
+	s := chooseStart(*f, m.pairs[f.Topic], n.truncated || m.outOfRange[f.Key()])
 	if s.cause == expired {
 		s.since = time.Now().Add(-m.cfg.Delay - expiredAge)
 	}
 	if !s.since.IsZero() {
 		at, err := m.group.At(ctx, f.Topic, f.Number, s.since)
 		if err != nil {
-			return nil, fmt.Errorf("finding the start offsets: %w", m.cfg.explain(err))
+			return nil, fmt.Errorf("finding the start offsets: %w", m.cfg.explainKafkaError(err))
 		}
-		s.resolve(at)
+		s.setOffsetFromTime(at)
 	}
 	report.add(f, s)
 	p := &partition{id: f.ID, end: f.End, taken: s.offset}
 	if hasMeta && s.cause == resumed {
 		p.newest = n.at
 	}
-	p.position = rdkafka.Place{Topic: f.Topic, Partition: f.Number, Offset: s.offset}
+	p.position = rdkafka.Position{Topic: f.Topic, Partition: f.Number, Offset: s.offset}
 	p.advance()
 	return p, nil
 }
@@ -231,7 +231,7 @@ func (r *report) log(ctx context.Context, m *member) {
 	for _, key := range order {
 		s := r.topics[key]
 		if s.lost > 0 {
-			m.status.lost(key.topic, s.lost)
+			m.status.countLost(key.topic, s.lost)
 		}
 		attrs := []any{"topic", key.topic, "partitions", s.partitions, "records_read_again_at_most", s.reread}
 		if key.cause != recreated || s.lost > 0 { // unknown without the old topic's metadata

@@ -51,7 +51,7 @@ func FuzzParseCommitMeta(f *testing.F) {
 	})
 }
 
-func TestBegin_ChoosesStartOffset(t *testing.T) {
+func TestChooseStart_ReturnsStartOffset(t *testing.T) {
 	at := time.UnixMilli(1_700_000_000_000)
 	noted := commitMeta{id: "a", end: 90, at: at.UnixMilli()}.String()
 	anonymous := commitMeta{end: 90, at: at.UnixMilli()}.String() // by brokers without topic ids
@@ -96,7 +96,7 @@ func TestBegin_ChoosesStartOffset(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			if got := begin(tt.partition, tt.pair, false); got != tt.want {
+			if got := chooseStart(tt.partition, tt.pair, false); got != tt.want {
 				t.Errorf("got %+v, want %+v", got, tt.want)
 			}
 		})
@@ -117,7 +117,7 @@ func TestStart_ResolvesTimeToOffset(t *testing.T) {
 		{"something has waited for long", start{offset: 10, cause: expired}, 11, 10, expired},
 	}
 	for _, tt := range tests {
-		if tt.start.resolve(tt.at); tt.start.offset != tt.offset || tt.start.cause != tt.cause {
+		if tt.start.setOffsetFromTime(tt.at); tt.start.offset != tt.offset || tt.start.cause != tt.cause {
 			t.Errorf("%s: got %d and %d, want %d and %d", tt.name, tt.start.offset, tt.start.cause, tt.offset, tt.cause)
 		}
 	}

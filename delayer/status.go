@@ -71,7 +71,7 @@ func (s *Status) Snapshot() ([]Counts, error) {
 func (s *Status) SetError(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.err = rdkafka.Latest(s.err, err)
+	s.err = rdkafka.ErrorToShow(s.err, err)
 }
 
 // Stalled sets the error that blocks publishing; nil clears it. Snapshot prefers it to other
@@ -82,15 +82,15 @@ func (s *Status) Stalled(err error) {
 	s.stallErr = err
 }
 
-// fetchFailed sets the current fetch error; nil clears it.
-func (s *Status) fetchFailed(err error) {
+// setFetchError sets the current fetch error; nil clears it.
+func (s *Status) setFetchError(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.fetchErr = err
 }
 
-// of returns the topic's counts. The caller holds s.mu.
-func (s *Status) of(topic string) *Counts {
+// countsFor returns the topic's counts. The caller holds s.mu.
+func (s *Status) countsFor(topic string) *Counts {
 	c := s.topics[topic]
 	if c == nil {
 		c = &Counts{Topic: topic, Late: histogram.New(), Waiting: -1}
@@ -99,45 +99,45 @@ func (s *Status) of(topic string) *Counts {
 	return c
 }
 
-// acked counts the messages of a batch that was acknowledged just now.
-func (s *Status) acked(b *batch, now reading) {
+// countAcked counts the messages of a batch that was acknowledged just now.
+func (s *Status) countAcked(b *batch, now clockReading) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var c *Counts
 	for i := range b.messages {
 		if c == nil || c.Topic != b.messages[i].Topic {
-			c = s.of(b.messages[i].Topic)
+			c = s.countsFor(b.messages[i].Topic)
 		}
 		c.Resent++
-		c.Late.Observe(float64(max(0, now.timeFor(b.due[i].appended)-b.due[i].at))/1000, 1)
+		c.Late.Observe(float64(max(0, now.nowForTimestampType(b.due[i].appended)-b.due[i].at))/1000, 1)
 	}
 	for topic, n := range b.collapsed {
-		s.of(topic).Collapsed += n
+		s.countsFor(topic).Collapsed += n
 	}
 }
 
-// lost counts messages that will not be resent.
-func (s *Status) lost(topic string, n int64) {
+// countLost counts messages that will not be resent.
+func (s *Status) countLost(topic string, n int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.of(topic).Lost += uint64(n)
+	s.countsFor(topic).Lost += uint64(n)
 }
 
-// pollFailed sets the error of a failed offset poll.
-func (s *Status) pollFailed(err error) {
+// setPollError sets the error of a failed offset poll.
+func (s *Status) setPollError(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.pollErr = err
 }
 
-// polled stores the result of an offset poll: each topic's backlog, and the error for leaderless
-// partitions, if any. It drops the topics that are not in found.
-func (s *Status) polled(found map[string]backlog, leaderless error) {
+// setPollResult stores the result of an offset poll: each topic's backlog, and the error for
+// leaderless partitions, if any. It drops the topics that are not in found.
+func (s *Status) setPollResult(found map[string]backlog, leaderless error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.pollErr, s.leaderless, s.polledAt = nil, leaderless, time.Now()
 	for topic, b := range found {
-		c := s.of(topic)
+		c := s.countsFor(topic)
 		c.Waiting, c.NextDue, c.Overdue, c.Settled = b.waiting, b.next, b.overdue, b.settled
 	}
 	maps.DeleteFunc(s.topics, func(topic string, _ *Counts) bool {

@@ -23,12 +23,12 @@ func TestStatus_OverdueGrowsDuringOutage(t *testing.T) {
 		}
 		due := time.Now()
 		found := map[string]backlog{"a late": {next: due, overdue: 2 * time.Second}, "b soon": {next: due, overdue: -5 * time.Second}, "c nothing": {}}
-		s.polled(found, nil)
+		s.setPollResult(found, nil)
 		<-time.After(time.Minute)
 		overdue(2*time.Second, 0, 0) // as of the last offset poll: the message may have been re-sent since then
-		s.pollFailed(errors.New("away"))
+		s.setPollError(errors.New("away"))
 		overdue(62*time.Second, 55*time.Second, 0)
-		s.polled(found, nil)
+		s.setPollResult(found, nil)
 		overdue(2*time.Second, 0, 0)
 	})
 }

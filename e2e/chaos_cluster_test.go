@@ -36,7 +36,7 @@ type chaosCluster struct {
 // newChaosCluster starts Kafka and writes the config files. It starts no node.
 func newChaosCluster(t testing.TB, f flavour, db chaosDB) *chaosCluster {
 	t.Helper()
-	devtest.Need(t, devstack.ComponentKafka)
+	devtest.InstallComponents(t, devstack.ComponentKafka)
 	a := &chaosCluster{t: t, db: db, load: db.writers(), network: newFaultyNetwork(t), disks: map[string]*disk{}, frozen: map[string]*node{}}
 	fronts := a.startKafka(t)
 	a.testCluster = newTestCluster(t, f, fmt.Sprintf("brokers: ['${KAFKA}']\ntopics: {partitions: %d}", partitions), "")

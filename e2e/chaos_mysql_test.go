@@ -96,7 +96,7 @@ func (m *mysqlDatabase) position(text string) (uint64, error) {
 
 func (m *mysqlDatabase) endPosition(t testing.TB) uint64 {
 	t.Helper()
-	executed, err := m.server.Executed(t.Context())
+	executed, err := m.server.ExecutedGTIDs(t.Context())
 	var n uint64
 	if err == nil {
 		n, err = gtidNumber(executed)

@@ -59,7 +59,7 @@ func TestConsumers_MatchTableUnderFaults(t *testing.T) {
 		newConsumerChaos(t, devtest.Kafka(t), 12*time.Second).fixedSet()
 		return
 	}
-	devtest.Need(t, devstack.ComponentKafka)
+	devtest.InstallComponents(t, devstack.ComponentKafka)
 	kafka, err := devstack.StartKafka(t.Context(), devstack.KafkaConfig{})
 	if err != nil {
 		t.Fatal(err)
@@ -96,7 +96,7 @@ func newConsumerChaos(t testing.TB, kafka *devstack.Kafka, delay time.Duration) 
 // startRedis starts a Redis server and returns its address.
 func startRedis(t testing.TB) string {
 	t.Helper()
-	devtest.Need(t, devstack.ComponentRedis)
+	devtest.InstallComponents(t, devstack.ComponentRedis)
 	started, err := devstack.StartPrograms(t.Context(), devstack.ProgramsConfig{
 		Name: "redis", Names: []string{"redis"}, Ports: 1,
 		Lines: func(_ string, ports [][]int) ([][]string, error) {

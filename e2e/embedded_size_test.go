@@ -129,7 +129,7 @@ func TestEmbeddedBroker_BoundsMemoryAndDisk(t *testing.T) {
 func TestEmbeddedBroker_RepairsLargeStoreAfterKill(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	rows := envInt(t, "E2E_REPAIR_ROWS", 50_000)
-	devtest.Need(t, devstack.ComponentOpenSearch)
+	devtest.InstallComponents(t, devstack.ComponentOpenSearch)
 	// as in the benchmarks
 	engine, err := devstack.StartOpenSearchWith(t.Context(), "-Xms1g -Xmx1g")
 	if err != nil {

@@ -134,7 +134,7 @@ func (e *embedFixture) wantPaid(after string, want int) {
 			e.t.Fatalf("after %s, store %s: %s", after, name, problem)
 		}
 	}
-	if got, _ := e.provider.Take(); got != want*len(e.targets) {
+	if got, _ := e.provider.TakeCounts(); got != want*len(e.targets) {
 		e.t.Errorf("after %s: got %d texts embedded, want %d for each of %d stores", after, got, want, len(e.targets))
 	}
 }
@@ -159,7 +159,7 @@ func TestEmbeddings_PayForEachTextOnce(t *testing.T) {
 	e.edit("p.name, c.name", "p.name, clock_timestamp()")
 	e.run("check", 1, "the column text has a different text on every load")
 	e.edit("clock_timestamp()", "c.name")
-	e.provider.Take()
+	e.provider.TakeCounts()
 
 	e.node = e.start(t)
 	e.wantPaid("the initial load", 600)
@@ -265,10 +265,10 @@ func TestEmbeddings_MatchTextsUnderFaults(t *testing.T) {
 		outage := outages[n%len(outages)]
 		w.runFault(storeFault{faults[i].name + " and " + string(outage), func() func() {
 			provider.Fail(outage)
-			provider.Take()
+			provider.TakeCounts()
 			eventually(t, time.Minute, func() string {
 				w.change(50)
-				if _, requests := provider.Take(); requests == 0 {
+				if _, requests := provider.TakeCounts(); requests == 0 {
 					return "no request has met the outage"
 				}
 				return ""

@@ -58,7 +58,7 @@ func must(t *testing.T, err error) {
 }
 
 func newPostgresFailoverDB(t *testing.T, version string) *failoverDB {
-	devtest.Need(t, devstack.PostgresVersion(version))
+	devtest.InstallComponents(t, devstack.PostgresVersion(version))
 	first, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{Version: version, Settings: map[string]string{"fsync": "off", "max_connections": "50"}})
 	must(t, err)
 	t.Cleanup(func() { noError(t, first.Close()) })
@@ -123,7 +123,7 @@ func newMySQLFailoverDB(t *testing.T, flavour string) *failoverDB {
 		t.Cleanup(func() { noError(t, replica.Close()) })
 		return &standbyServer{
 			catchUp: func() {
-				executed, err := old.Executed(t.Context())
+				executed, err := old.ExecutedGTIDs(t.Context())
 				must(t, err)
 				must(t, replica.WaitExecuted(t.Context(), executed))
 			},

@@ -56,7 +56,7 @@ func ownMySQL(t testing.TB, flavour string, settings map[string]string) *devstac
 	if flavour == "mariadb" {
 		start, component = devstack.StartMariaDB, devstack.ComponentMariaDB
 	}
-	devtest.Need(t, component)
+	devtest.InstallComponents(t, component)
 	server, err := start(t.Context(), devstack.MySQLConfig{Settings: settings})
 	if err != nil {
 		t.Fatal(err)
@@ -205,7 +205,7 @@ func (w *mysqlPair) order(t *testing.T) func(pos string) (uint64, error) {
 func (w *mysqlPair) lacks(t *testing.T) func(pos string) bool {
 	t.Helper()
 	if w.replica.Flavour() == "mysql" {
-		executed, err := w.replica.Executed(t.Context())
+		executed, err := w.replica.ExecutedGTIDs(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -230,6 +230,6 @@ func (w *mysqlPair) lacks(t *testing.T) func(pos string) bool {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return len(has.Lacks(one)) > 0
+		return len(has.MissingFrom(one)) > 0
 	}
 }

@@ -91,7 +91,7 @@ func TestDebianPackage_InstallsAndRunsInEmptyRoot(t *testing.T) {
 	tier.Set(t, tier.Delivery)
 	t.Parallel()
 	url, brokers := devtest.Database(t), devtest.Kafka(t).Brokers()
-	devtest.Need(t, devstack.ComponentSystemd)
+	devtest.InstallComponents(t, devstack.ComponentSystemd)
 	built, arch := binary(t, plain), output(t, nil, "go", "env", "GOARCH")
 	packed := output(t, nil, "deploy/package/pack.sh", built, arch, t.TempDir(), "deb")
 	root := newEmptyRoot(t)

@@ -128,7 +128,7 @@ const rolePassword = "kept in a safe"
 func TestMisconfiguration_IsReportedAndNodeResumesAfterFix(t *testing.T) {
 	t.Parallel()
 	kafka := devtest.Kafka(t)
-	devtest.Need(t, devstack.ComponentPostgres)
+	devtest.InstallComponents(t, devstack.ComponentPostgres)
 	server, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{
 		Password: "superuser", Settings: map[string]string{"max_replication_slots": "3", "fsync": "off"},
 	})

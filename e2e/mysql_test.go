@@ -21,7 +21,7 @@ func TestRecover_AfterPurgedBinlog(t *testing.T) {
 		"mysql": devstack.StartMySQL, "mariadb": devstack.StartMariaDB,
 	} {
 		t.Run(flavour, func(t *testing.T) {
-			devtest.Need(t, devstack.Component(flavour))
+			devtest.InstallComponents(t, devstack.Component(flavour))
 			server, err := start(t.Context(), devstack.MySQLConfig{})
 			if err != nil {
 				t.Fatal(err)
@@ -121,7 +121,7 @@ func awaitDrainedMySQL(t testing.TB, s *site, server *devstack.MySQL) {
 
 func awaitDrainedMySQLWithin(t testing.TB, limit time.Duration, s *site, server *devstack.MySQL) {
 	t.Helper()
-	text, err := server.Executed(t.Context())
+	text, err := server.ExecutedGTIDs(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}

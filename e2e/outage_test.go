@@ -31,7 +31,7 @@ func TestOutage_OfKafkaOrPostgresLosesNothing(t *testing.T) {
 
 // This binary has a planted bug: it confirms changes before they are published. If that went
 // unnoticed, the test above would prove nothing.
-func TestOutage_DetectsPlantedEarlyConfirm(t *testing.T) {
+func TestOutage_DetectsInjectedBugThatConfirmsEarly(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	t.Parallel()
 	newOutage(t).confirmingTooEarly(t)
@@ -39,7 +39,7 @@ func TestOutage_DetectsPlantedEarlyConfirm(t *testing.T) {
 
 func newOutage(t *testing.T) *outage {
 	t.Helper()
-	devtest.Need(t, devstack.ComponentPostgres, devstack.ComponentKafka)
+	devtest.InstallComponents(t, devstack.ComponentPostgres, devstack.ComponentKafka)
 	o := &outage{}
 	var err error
 	o.postgres, err = devstack.StartPostgres(t.Context(), devstack.PostgresConfig{

@@ -67,7 +67,7 @@ func TestPrometheus_DashboardAndAlertsFindTheirMetrics(t *testing.T) {
 // address.
 func startPrometheus(t *testing.T, target string) string {
 	t.Helper()
-	devtest.Need(t, devstack.ComponentPrometheus)
+	devtest.InstallComponents(t, devstack.ComponentPrometheus)
 	program, err := devstack.PrometheusProgram("prometheus")
 	if err != nil {
 		t.Fatal(err)

@@ -81,7 +81,7 @@ func TestRepair_AfterKafkaLosesMessages(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
 	url := devtest.Database(t)
-	devtest.Need(t, devstack.ComponentKafka)
+	devtest.InstallComponents(t, devstack.ComponentKafka)
 	f := &lossyKafka{dir: t.TempDir(), copies: t.TempDir(), topic: devtest.Topic(t), url: url, store: memoryIndex{rows: map[int64]memoryRow{}}}
 	var err error
 	if f.kafka, err = devstack.StartKafka(t.Context(), devstack.KafkaConfig{Dir: f.dir}); err != nil {

@@ -48,7 +48,7 @@ func TestRepair_AfterPostgresTablePublicationOrSlotLoss(t *testing.T) {
 }
 
 // In each case rows change or disappear without a message, and no command is given. A purged binlog
-// is tested in TestBackfill_FillsConsumerAndRepairsLostWALOrBinlog.
+// is tested in TestBackfill_LoadsConsumerAndRepairsLostWALOrBinlog.
 func TestRepair_AfterChangesMissingFromBinlog(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()

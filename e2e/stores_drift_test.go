@@ -75,7 +75,7 @@ func firstDifference(got, want map[int64]string) string {
 }
 
 // The time bound is tested in simulated time: TestBackgroundPass_RepairsAndReportsDrift.
-func TestBackgroundPass_RepairsWhatTracingMisses(t *testing.T) {
+func TestBackgroundReconciliation_RepairsUntrackedChanges(t *testing.T) {
 	t.Parallel()
 	const query = "SELECT p.id, c.name AS text FROM products p JOIN categories c ON c.id = p.category_id"
 	for name, start := range sourceDBs() {

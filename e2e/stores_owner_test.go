@@ -87,7 +87,7 @@ func (s *site) startEphemeral(t *testing.T) *node {
 	return &node{launch(t, "kafkasync", s.prepare(context.WithoutCancel(t.Context()), "run", "--ephemeral")), s}
 }
 
-func TestOwner_IsReplacedOnlyByConsent(t *testing.T) {
+func TestTargetOwner_IsReplacedOnlyByConsent(t *testing.T) {
 	t.Parallel()
 	x := newSharedTargets(t)
 	production, db := x.install("real")
@@ -140,7 +140,7 @@ func TestOwner_IsReplacedOnlyByConsent(t *testing.T) {
 	x.show("undisturbed")
 }
 
-func TestOwner_MarksTheTargetsOfAnEarlierRelease(t *testing.T) {
+func TestTargetOwner_IsRecordedOnTargetsOfEarlierRelease(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	t.Parallel()
 	x := newSharedTargets(t)

@@ -66,8 +66,8 @@ func ownCache(t *testing.T) (cache *goredis.Client, target string) {
 
 const productsRule = "- {match: %s.products, topic: '%s', delay: 0}"
 
-func TestStore_FollowsMaterializedViewAndHoldsMassDelete(t *testing.T) {
-	// in simulated time: TestPass_FollowsMaterializedViewAndGuardsDeletes
+func TestStore_FollowsMaterializedViewAndBlocksMassDelete(t *testing.T) {
+	// in simulated time: TestReconciliation_FollowsMaterializedViewAndGuardsDeletes
 	tier.Set(t, tier.Soak)
 	t.Parallel()
 	db := newPostgresDB(t)
@@ -103,8 +103,8 @@ func TestStore_FollowsMaterializedViewAndHoldsMassDelete(t *testing.T) {
 	has(1, `{"id":1,"stock":5}`)
 }
 
-func TestStore_HoldsShrinkingQueryOnRedisAndHTTP(t *testing.T) {
-	tier.Set(t, tier.Soak) // in simulated time: TestStore_HoldsShrinkingQueryUntilAdopt
+func TestStore_BlocksShrinkingQueryOnRedisAndHTTP(t *testing.T) {
+	tier.Set(t, tier.Soak) // in simulated time: TestStore_QueryWithFarFewerRowsNeedsConfirmation
 	t.Parallel()
 	db := newPostgresDB(t)
 	db.exec("CREATE TABLE products (id BIGINT PRIMARY KEY, active BOOL); INSERT INTO products SELECT n, n > 1 FROM generate_series(1, 100) n")

@@ -25,7 +25,7 @@ type replicaSite struct {
 }
 
 // An unrelated server and a load balancer: TestOnReplica_ReadsOnlyFromCurrentReplicaOfPrimary.
-func TestReadURL_TakesScansAndCausesNoWrongWrite(t *testing.T) {
+func TestReadReplica_ServesScansAndCausesNoWrongWrite(t *testing.T) {
 	t.Parallel()
 	onEachDatabase(t, devtest.Version(), func(t *testing.T, flavour string, db *failoverDB) {
 		db.exec("CREATE TABLE products (id BIGINT PRIMARY KEY, name TEXT); INSERT INTO products VALUES " +

@@ -37,7 +37,7 @@ func TestDjangoShop_PassesRepeatedlyAndLeavesNoSlot(t *testing.T) {
 
 func TestRailsShop_PassesRepeatedlyAndLeavesNoSlot(t *testing.T) {
 	tier.Set(t, tier.Delivery)
-	devtest.Need(t, devstack.ComponentRuby)
+	devtest.InstallComponents(t, devstack.ComponentRuby)
 	p := newProject(t, "rails-shop")
 	p.env = append(p.env, "RAILS_ENV=test", "RUBYOPT=-W0")
 	for range 2 {

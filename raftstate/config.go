@@ -194,9 +194,9 @@ type TLS struct {
 	CA   string
 }
 
-// server wraps an accepted connection in TLS, and requires a client certificate.
-func (t *TLS) server(conn net.Conn) (net.Conn, error) {
-	cfg, err := t.load()
+// wrapServerConn wraps an accepted connection in TLS, and requires a client certificate.
+func (t *TLS) wrapServerConn(conn net.Conn) (net.Conn, error) {
+	cfg, err := t.loadConfig()
 	if err != nil {
 		return nil, err
 	}
@@ -204,10 +204,10 @@ func (t *TLS) server(conn net.Conn) (net.Conn, error) {
 	return tls.Server(conn, cfg), nil
 }
 
-// client wraps a dialed connection in TLS. The server's certificate must be valid for the host in
-// address.
-func (t *TLS) client(conn net.Conn, address string) (net.Conn, error) {
-	cfg, err := t.load()
+// wrapClientConn wraps a dialed connection in TLS. The server's certificate must be valid for the
+// host in address.
+func (t *TLS) wrapClientConn(conn net.Conn, address string) (net.Conn, error) {
+	cfg, err := t.loadConfig()
 	if err != nil {
 		return nil, err
 	}
@@ -217,7 +217,7 @@ func (t *TLS) client(conn net.Conn, address string) (net.Conn, error) {
 	return tls.Client(conn, cfg), nil
 }
 
-func (t *TLS) load() (*tls.Config, error) {
+func (t *TLS) loadConfig() (*tls.Config, error) {
 	pair, err := tls.LoadX509KeyPair(t.Cert, t.Key)
 	if err != nil {
 		return nil, fmt.Errorf("reading the node's certificate: %w", err)

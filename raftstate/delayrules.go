@@ -15,9 +15,9 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate/state"
 )
 
-// matchesPair reports whether a delay pattern matches a topic and its delay. This must stay outside
-// the state machine, or a later release could never change how globs match.
-func matchesPair(n DelayRule, p kafkasync.Pair) bool {
+// matchesDelayedTopic reports whether a delay pattern matches a topic and its delay. This must stay
+// outside the state machine, or a later release could never change how globs match.
+func matchesDelayedTopic(n DelayRule, p kafkasync.Pair) bool {
 	return n.Delay == p.Delay && glob.Match(n.Topics, p.Topic)
 }
 
@@ -26,7 +26,7 @@ func matchesPair(n DelayRule, p kafkasync.Pair) bool {
 // before Run has opened the node there are none, and while a node starts the list may hold pairs
 // that were released. The caller may change the list, but not the Ends of its pairs.
 func (n *Node) Pairs() (pairs []kafkasync.Pair, changed <-chan struct{}) {
-	return n.machine.pairs()
+	return n.machine.delayedTopics()
 }
 
 // Name registers the delay patterns of this node's rules, replacing those registered before. It
@@ -37,7 +37,7 @@ func (n *Node) Name(ctx context.Context, delayRules []DelayRule) error {
 		return cmp.Or(strings.Compare(a.Topics, b.Topics), cmp.Compare(a.Delay, b.Delay))
 	})
 	c := state.Name{Member: n.cfg.ID, DelayRules: slices.Compact(delayRules)}
-	_, err := n.toLeader(ctx, askName, state.Encode(c), func(*raft.Raft) ([]byte, error) { return nil, n.storeNamings(ctx, c) })
+	_, err := n.toLeader(ctx, askName, state.Encode(c), func(*raft.Raft) ([]byte, error) { return nil, n.storeDelayRules(ctx, c) })
 	if err != nil {
 		return fmt.Errorf("registering the delay settings of node %q with the cluster: %w", n.cfg.ID, err)
 	}
@@ -51,12 +51,12 @@ func (n *Node) nameFor(ctx context.Context, data []byte) error {
 		return err
 	}
 	if c, ok := c.(state.Name); ok {
-		return n.storeNamings(ctx, c)
+		return n.storeDelayRules(ctx, c)
 	}
 	return fmt.Errorf("another node forwarded a Raft command of type %d, but only commands that register delay settings may be forwarded", data[0])
 }
 
-func (n *Node) storeNamings(ctx context.Context, c state.Name) error {
+func (n *Node) storeDelayRules(ctx context.Context, c state.Name) error {
 	// The member's latest patterns may be committed but not yet applied. Without the barrier, a
 	// node that reverts to its rules of two versions ago could match the stale patterns below, and
 	// the latest ones would wrongly stay registered.
@@ -76,7 +76,7 @@ func (n *Node) storeNamings(ctx context.Context, c state.Name) error {
 func (n *Node) Unnamed() (pairs []kafkasync.Pair, revision uint64) {
 	all, named, revision := n.machine.delayState()
 	for _, p := range all {
-		if !slices.ContainsFunc(named, func(of DelayRule) bool { return matchesPair(of, p) }) {
+		if !slices.ContainsFunc(named, func(of DelayRule) bool { return matchesDelayedTopic(of, p) }) {
 			pairs = append(pairs, p)
 		}
 	}

@@ -17,11 +17,11 @@ var (
 	soon     = kafkasync.Pair{Topic: "shop.products", Delay: time.Second, ID: "1", Ends: []int64{4, 6}}
 )
 
-func TestPairs_SurviveRestart(t *testing.T) {
+func TestDelayedTopics_SurviveRestart(t *testing.T) {
 	dir := t.TempDir()
 	n, stop := run(t, raftstate.Config{ID: "a", Dir: dir})
 	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
-		return errors.Join(l.Use(ctx, products), l.Use(ctx, prices), l.Use(ctx, soon))
+		return errors.Join(l.WithConn(ctx, products), l.WithConn(ctx, prices), l.WithConn(ctx, soon))
 	})
 	want := []kafkasync.Pair{prices, soon, products}
 	if got, _ := n.Pairs(); !reflect.DeepEqual(got, want) {
@@ -36,7 +36,7 @@ func TestPairs_SurviveRestart(t *testing.T) {
 	awaitPairs(t, n, want)
 }
 
-func TestPairs_CanBeWatchedBeforeRun(t *testing.T) {
+func TestDelayedTopics_CanBeWatchedBeforeRun(t *testing.T) {
 	n, err := raftstate.New(raftstate.Config{ID: "a", Dir: t.TempDir()})
 	if err != nil {
 		t.Fatal(err)
@@ -55,7 +55,7 @@ func TestPairs_CanBeWatchedBeforeRun(t *testing.T) {
 		defer close(seen)
 		awaitPairs(t, n, []kafkasync.Pair{products})
 	}()
-	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error { return l.Use(ctx, products) })
+	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error { return l.WithConn(ctx, products) })
 	<-seen
 	stop()
 	if err := <-ended; err != nil {
@@ -66,10 +66,10 @@ func TestPairs_CanBeWatchedBeforeRun(t *testing.T) {
 	}
 }
 
-func TestUse_RejectedPairIsNotStored(t *testing.T) {
+func TestDelayedTopics_RejectedTopicIsNotStored(t *testing.T) {
 	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
 	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
-		if err := l.Use(ctx, kafkasync.Pair{Topic: "t", Delay: time.Microsecond}); err == nil {
+		if err := l.WithConn(ctx, kafkasync.Pair{Topic: "t", Delay: time.Microsecond}); err == nil {
 			t.Error("got no error for a delay that a header cannot say")
 		}
 		return nil
@@ -79,12 +79,12 @@ func TestUse_RejectedPairIsNotStored(t *testing.T) {
 	}
 }
 
-func TestRelease_RemovesUnmatchedPair(t *testing.T) {
+func TestDelayedTopics_ReleasedWhenNoRuleMatches(t *testing.T) {
 	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
 	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
 		return errors.Join(
 			n.Name(ctx, []raftstate.DelayRule{{Topics: "shop.pro*", Delay: 5 * time.Minute}, {Topics: "shop.p?????", Delay: 5 * time.Minute}}),
-			l.Use(ctx, products), l.Use(ctx, prices), l.Use(ctx, soon),
+			l.WithConn(ctx, products), l.WithConn(ctx, prices), l.WithConn(ctx, soon),
 		)
 	})
 	unnamed, revision := n.Unnamed()
@@ -114,7 +114,7 @@ func TestRelease_RemovesUnmatchedPair(t *testing.T) {
 	}
 }
 
-func TestName_IgnoresOrder(t *testing.T) {
+func TestRegisterDelayRules_IgnoresOrder(t *testing.T) {
 	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
 	hold(t, n, "shop", func(context.Context, *raftstate.Lease) error { return nil })
 	given := []raftstate.DelayRule{{Topics: "b", Delay: time.Second}, {Topics: "a", Delay: time.Minute}, {Topics: "a", Delay: time.Second}}
@@ -142,7 +142,7 @@ func TestName_IgnoresOrder(t *testing.T) {
 
 // A node may restart with its rules of two versions ago. Their delay patterns can equal those in
 // the snapshot, while the log holds newer ones that are not applied yet.
-func TestName_ComparesWithStoredPatterns(t *testing.T) {
+func TestRegisterDelayRules_ComparesWithStoredRules(t *testing.T) {
 	dir := t.TempDir()
 	before, between := []raftstate.DelayRule{{Topics: "a", Delay: time.Second}}, []raftstate.DelayRule{{Topics: "b", Delay: time.Second}}
 	for i, delayRules := range [][]raftstate.DelayRule{nil, before, between, nil, before} {
@@ -155,11 +155,11 @@ func TestName_ComparesWithStoredPatterns(t *testing.T) {
 	}
 }
 
-func TestName_WorksOnEveryNode(t *testing.T) {
+func TestRegisterDelayRules_WorksOnEveryNode(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t)
 		leader := receive(t, c.compete("shop"))
-		if err := leader.lease.Use(t.Context(), products); err != nil {
+		if err := leader.lease.WithConn(t.Context(), products); err != nil {
 			t.Fatal(err)
 		}
 		for id, n := range c.nodes {

@@ -47,7 +47,7 @@ func newDisk(file *raftboltdb.BoltStore, c Config) *disk {
 // Close closes the file once the current write has finished. If a timed-out write is still pending,
 // Close returns at once and the directory stays locked until the process exits.
 func (d *disk) Close() error {
-	if d.pending.Load() > 0 && errors.Is(d.failure(), errWriteTimeout) {
+	if d.pending.Load() > 0 && errors.Is(d.writeError(), errWriteTimeout) {
 		return nil
 	}
 	return d.BoltStore.Close()
@@ -87,10 +87,10 @@ func (d *disk) SetUint64(key []byte, value uint64) error {
 }
 
 func (d *disk) write(fn func() error) error {
-	if err := d.failure(); err != nil {
+	if err := d.writeError(); err != nil {
 		return err
 	}
-	err := d.await(func() error {
+	err := d.writeWithTimeout(func() error {
 		if err := d.before(); err != nil {
 			return err
 		}
@@ -113,11 +113,11 @@ func (d *disk) write(fn func() error) error {
 	return d.err
 }
 
-// await runs write and returns its result. It returns errWriteTimeout if the write exceeds the
-// timeout and the other nodes have a quorum without this one: a leader blocked on its disk still
-// sends heartbeats, so no other node would take over. A timed-out write may still succeed, which is
-// equivalent to a crash between a write and its acknowledgment.
-func (d *disk) await(write func() error) error {
+// writeWithTimeout runs write and returns its result. It returns errWriteTimeout if the write
+// exceeds the timeout and the other nodes have a quorum without this one: a leader blocked on its
+// disk still sends heartbeats, so no other node would take over. A timed-out write may still
+// succeed, which is equivalent to a crash between a write and its acknowledgment.
+func (d *disk) writeWithTimeout(write func() error) error {
 	d.mu.Lock()
 	expendable := d.expendable
 	d.mu.Unlock()
@@ -149,7 +149,7 @@ func (d *disk) await(write func() error) error {
 	}
 }
 
-func (d *disk) failure() error {
+func (d *disk) writeError() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.err
@@ -177,6 +177,6 @@ func (d *disk) isRunning() bool {
 	return d.running
 }
 
-// release unblocks SetUint64. It is called once, when the node has been disconnected or Raft has
-// stopped.
-func (d *disk) release() { close(d.released) }
+// unblockTermWrite unblocks SetUint64. It is called once, when the node has been disconnected or
+// Raft has stopped.
+func (d *disk) unblockTermWrite() { close(d.released) }

@@ -110,7 +110,7 @@ func TestDisk_FailureStopsOnlyThatNode(t *testing.T) {
 	}
 }
 
-func TestDisk_NoTimeoutWithoutOtherQuorum(t *testing.T) {
+func TestDisk_NoWriteTimeoutIfQuorumNeedsThisNode(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := newCluster(t, "a", "b", "c")
 		var slow atomic.Pointer[string] // the node whose disk is slow

@@ -1,7 +1,6 @@
 package raftstate
 
 import (
-
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
@@ -11,7 +10,7 @@ import (
 
 // TransportOver returns the transport with which a node's Raft library uses a network.
 func TransportOver(s raft.StreamLayer) *raft.NetworkTransport {
-	return transportOver(s, hclog.NewNullLogger())
+	return newNetworkTransport(s, hclog.NewNullLogger())
 }
 
 // Applied is the effect of a log entry on one node.
@@ -41,7 +40,7 @@ func (n *Node) ObserveApply(fn func(Applied)) {
 // Incarnations returns the suffrage of each member, by its ID in the Raft configuration.
 func (n *Node) Incarnations() map[string]string {
 	members := map[string]string{}
-	r, err := n.running()
+	r, err := n.runningRaft()
 	if err != nil {
 		return members
 	}
@@ -53,7 +52,7 @@ func (n *Node) Incarnations() map[string]string {
 
 // TakeSnapshot replaces the node's log, except for its newest entries, by a snapshot.
 func (n *Node) TakeSnapshot() error {
-	r, err := n.running()
+	r, err := n.runningRaft()
 	if err != nil {
 		return err
 	}

@@ -20,24 +20,24 @@ type formation struct {
 	leaderless time.Time // when the discovered cluster was first seen leaderless, or zero
 }
 
-// mayForm reports whether this node may form a cluster now.
-func (f *formation) mayForm(found pollResult) bool {
+// mayBootstrap reports whether this node may form a cluster now.
+func (f *formation) mayBootstrap(found pollResult) bool {
 	if !f.first || len(found.missing) > 0 {
 		return false
 	}
 	for _, r := range found.replies {
-		if !r.isNew() || r.id != r.asked.ID || !slices.Equal(r.listed, f.self.listed) {
+		if !r.hasNoCluster() || r.id != r.asked.ID || !slices.Equal(r.listed, f.self.listed) {
 			return false
 		}
 	}
 	return true
 }
 
-// isNew reports whether a node belongs to no cluster.
-func (info nodeInfo) isNew() bool { return info.empty && info.cluster == "" }
+// hasNoCluster reports whether a node belongs to no cluster.
+func (info nodeInfo) hasNoCluster() bool { return info.empty && info.cluster == "" }
 
-// conflict returns a Fault if the poll found a problem that only an operator can resolve.
-func (f *formation) conflict(found pollResult, now time.Time, timeout time.Duration) error {
+// checkConflicts returns a Fault if the poll found a problem that only an operator can resolve.
+func (f *formation) checkConflicts(found pollResult, now time.Time, timeout time.Duration) error {
 	var known *reply // the cluster member with the longest log
 	for i, r := range found.replies {
 		switch {
@@ -47,13 +47,13 @@ func (f *formation) conflict(found pollResult, now time.Time, timeout time.Durat
 				What:  fmt.Sprintf("the node at %s is node %q, but the config file says that it is node %q", r.asked.Address, r.id, r.asked.ID),
 				Fix:   "correct cluster.nodes, and start every node with the same config file",
 			}
-		case r.isNew() && !slices.Equal(r.listed, f.self.listed):
+		case r.hasNoCluster() && !slices.Equal(r.listed, f.self.listed):
 			return &kafkasync.Fault{
 				Class: kafkasync.Stop,
 				What:  fmt.Sprintf("the config files of node %q and this node list different nodes, so no cluster can be formed", r.id),
 				Fix:   "start every node with the same config file",
 			}
-		case r.isNew():
+		case r.hasNoCluster():
 		case known != nil && known.cluster != r.cluster:
 			return &kafkasync.Fault{
 				Class: kafkasync.Stop,
@@ -65,7 +65,7 @@ func (f *formation) conflict(found pollResult, now time.Time, timeout time.Durat
 			known = &found.replies[i]
 		}
 	}
-	if known == nil || leaderIn(found) != "" || len(known.members) == 0 {
+	if known == nil || leaderAddress(found) != "" || len(known.members) == 0 {
 		f.leaderless = time.Time{}
 		return nil
 	}
@@ -78,11 +78,11 @@ func (f *formation) conflict(found pollResult, now time.Time, timeout time.Durat
 	if !isMember(known.members, f.self.id) {
 		return notMemberFault(Peer{ID: f.self.id, Address: f.address}, known.id)
 	}
-	return majorityLost(known.members, append(nodeInfos(found), f.self))
+	return checkMajorityLost(known.members, append(nodeInfos(found), f.self))
 }
 
-// waitsFor describes for the operator what the node waits for.
-func (f *formation) waitsFor(found pollResult, err error) string {
+// describeWait describes for the operator what the node waits for.
+func (f *formation) describeWait(found pollResult, err error) string {
 	var missing []string
 	for _, m := range found.missing {
 		where := fmt.Sprintf("%s at %s", m.ID, m.Address)
@@ -91,7 +91,7 @@ func (f *formation) waitsFor(found pollResult, err error) string {
 		}
 		missing = append(missing, where)
 	}
-	belong := slices.ContainsFunc(found.replies, func(r reply) bool { return !r.isNew() })
+	belong := slices.ContainsFunc(found.replies, func(r reply) bool { return !r.hasNoCluster() })
 	stray := slices.IndexFunc(found.replies, func(r reply) bool { return r.empty && r.cluster != "" })
 	switch {
 	case err != nil:
@@ -108,8 +108,8 @@ func (f *formation) waitsFor(found pollResult, err error) string {
 	}
 }
 
-// noLeader describes for the operator why a member knows of no leader.
-func noLeader(found pollResult) error {
+// noLeaderError describes for the operator why a member knows of no leader.
+func noLeaderError(found pollResult) error {
 	for _, m := range found.missing {
 		if refused := found.hangUps[m]; refused != nil {
 			return fmt.Errorf("%w, and node %s cannot be queried: %w: %w", ErrNoLeader, m.ID, ErrHungUp, refused)
@@ -118,8 +118,8 @@ func noLeader(found pollResult) error {
 	return fmt.Errorf("%w: a majority of the nodes is unreachable, or an election is in progress", ErrNoLeader)
 }
 
-// leaderIn returns the address of the leader; "" if no node knows one.
-func leaderIn(found pollResult) string {
+// leaderAddress returns the address of the leader; "" if no node knows one.
+func leaderAddress(found pollResult) string {
 	for _, r := range found.replies {
 		if r.leads {
 			return r.asked.Address
@@ -137,7 +137,7 @@ func leaderIn(found pollResult) string {
 }
 
 func isMember(members []raft.Server, node string) bool {
-	return slices.ContainsFunc(members, func(m raft.Server) bool { return nodeOf(m.ID) == node })
+	return slices.ContainsFunc(members, func(m raft.Server) bool { return nodeIDOf(m.ID) == node })
 }
 
 func nodeInfos(found pollResult) []nodeInfo {

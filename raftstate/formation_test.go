@@ -46,13 +46,13 @@ func TestFormation_OnlyFirstNodeBootstrapsWhenAllAreEmpty(t *testing.T) {
 		"one is somebody else":          {true, pollResult{replies: []reply{empty("b"), misplaced}}, false},
 	} {
 		f := formation{first: tt.first, self: nodeInfo{id: "a", incarnation: "new", empty: true, listed: file}}
-		if got := f.mayForm(tt.found); got != tt.want {
+		if got := f.mayBootstrap(tt.found); got != tt.want {
 			t.Errorf("%s: got %t, want %t", name, got, tt.want)
 		}
 	}
 }
 
-func TestFormation_ConflictIsFault(t *testing.T) {
+func TestBootstrap_ConflictingNodesAreFatal(t *testing.T) {
 	misplaced := empty("c")
 	misplaced.id = "x"
 	another := empty("c")
@@ -77,9 +77,9 @@ func TestFormation_ConflictIsFault(t *testing.T) {
 	} {
 		f := formation{first: true, self: nodeInfo{id: "a", incarnation: "new", empty: true, listed: file}}
 		now := time.Now()
-		err := f.conflict(pollResult{replies: tt.found}, now, time.Second)
+		err := f.checkConflicts(pollResult{replies: tt.found}, now, time.Second)
 		if err == nil {
-			err = f.conflict(pollResult{replies: tt.found}, now.Add(time.Second), time.Second)
+			err = f.checkConflicts(pollResult{replies: tt.found}, now.Add(time.Second), time.Second)
 		}
 		switch {
 		case tt.want == "" && err != nil:

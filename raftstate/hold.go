@@ -22,7 +22,7 @@ func (n *Node) Hold(ctx context.Context, pipeline string, fn func(ctx context.Co
 	if pipeline == "" {
 		return errors.New("acquiring a pipeline's lease: the pipeline has no name")
 	}
-	leave, err := n.reserve(pipeline)
+	leave, err := n.registerHold(pipeline)
 	if err != nil {
 		return fmt.Errorf("acquiring the lease of pipeline %q: %w", pipeline, err)
 	}
@@ -34,7 +34,7 @@ func (n *Node) Hold(ctx context.Context, pipeline string, fn func(ctx context.Co
 		}
 		l, err := n.acquire(ctx, t, pipeline)
 		switch {
-		case err == nil && n.addHolder(t):
+		case err == nil && n.addLeaseHolder(t):
 			return callWithLease(ctx, t, l, fn)
 		case err != nil && !errors.Is(err, ErrLeadershipLost):
 			return fmt.Errorf("acquiring the lease of pipeline %q: %w", pipeline, err)
@@ -50,8 +50,8 @@ func (n *Node) Hold(ctx context.Context, pipeline string, fn func(ctx context.Co
 	}
 }
 
-// reserve registers a Hold of a pipeline, or fails if there is one already.
-func (n *Node) reserve(pipeline string) (leave func(), err error) {
+// registerHold registers a Hold of a pipeline, or fails if there is one already.
+func (n *Node) registerHold(pipeline string) (leave func(), err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.phase >= closing {
@@ -90,8 +90,8 @@ func (n *Node) awaitTerm(ctx context.Context) (*term, error) {
 	}
 }
 
-// addHolder registers a holder with the term; it returns false if the term is over.
-func (n *Node) addHolder(t *term) bool {
+// addLeaseHolder registers a holder with the term; it returns false if the term is over.
+func (n *Node) addLeaseHolder(t *term) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.term != t {

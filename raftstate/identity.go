@@ -40,8 +40,8 @@ func withIncarnation(s, incarnation string) string {
 	return s + incarnationMark + incarnation
 }
 
-// nodeOf returns the node ID part of a member ID.
-func nodeOf(id raft.ServerID) string {
+// nodeIDOf returns the node ID part of a member ID.
+func nodeIDOf(id raft.ServerID) string {
 	node, _, _ := strings.Cut(string(id), incarnationMark)
 	return node
 }
@@ -52,7 +52,7 @@ func splitAddress(address raft.ServerAddress) (hostPort, incarnation string) {
 	return hostPort, incarnation
 }
 
-func isAwaited(s raft.Server) bool {
+func isAwaitingJoin(s raft.Server) bool {
 	_, incarnation := splitAddress(s.Address)
 	return incarnation == awaited
 }
@@ -63,8 +63,9 @@ func newIncarnation() string {
 	return hex.EncodeToString(b[:])
 }
 
-// claim stores the node ID in an empty data directory. It fails if another node owns the directory.
-func (s *storage) claim(id string) error {
+// claimForNode stores the node ID in an empty data directory. It fails if another node owns the
+// directory.
+func (s *storage) claimForNode(id string) error {
 	owner, err := s.log.Get([]byte(keyNode))
 	switch {
 	case errors.Is(err, raftboltdb.ErrKeyNotFound):
@@ -73,7 +74,7 @@ func (s *storage) claim(id string) error {
 			return fmt.Errorf("checking the data directory for existing state: %w", err)
 		}
 		if existing {
-			return s.damaged(errors.New("the directory contains state but no node id"))
+			return s.damagedFault(errors.New("the directory contains state but no node id"))
 		}
 		if err := s.log.Set([]byte(keyNode), []byte(id)); err != nil {
 			return fmt.Errorf("writing the node id to the data directory: %w", err)
@@ -91,18 +92,18 @@ func (s *storage) claim(id string) error {
 	return nil
 }
 
-// identify loads the directory's incarnation and cluster ID. A directory without log entries gets a
-// new incarnation at every start: a term or cluster ID stored by the previous incarnation must not
-// bind the new one, and nodes that remember the previous one must not confuse the two.
-func (s *storage) identify() error {
-	empty, err := s.empty()
+// loadIdentity loads the directory's incarnation and cluster ID. A directory without log entries
+// gets a new incarnation at every start: a term or cluster ID stored by the previous incarnation
+// must not bind the new one, and nodes that remember the previous one must not confuse the two.
+func (s *storage) loadIdentity() error {
+	empty, err := s.isEmpty()
 	if err != nil {
 		return err
 	}
 	if empty {
 		return s.resetIncarnation()
 	}
-	formed, err := s.formed()
+	formed, err := s.wasClusterFormed()
 	if err != nil {
 		return err
 	}
@@ -118,7 +119,7 @@ func (s *storage) identify() error {
 		return fmt.Errorf("reading the cluster id from the data directory: %w", err)
 	}
 	if s.cluster == "" { // created for a single node by a release without this key
-		return s.join(newUUID())
+		return s.setClusterID(newUUID())
 	}
 	return nil
 }
@@ -145,8 +146,9 @@ func (s *storage) getString(key string) (string, error) {
 	return string(value), err
 }
 
-// join stores the directory's cluster ID. It fails if the directory belongs to another cluster.
-func (s *storage) join(cluster string) error {
+// setClusterID stores the directory's cluster ID. It fails if the directory belongs to another
+// cluster.
+func (s *storage) setClusterID(cluster string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch s.cluster {
@@ -169,8 +171,8 @@ func (s *storage) clusterID() string {
 	return s.cluster
 }
 
-// empty reports whether the directory holds neither log entries nor snapshots.
-func (s *storage) empty() (bool, error) {
+// isEmpty reports whether the directory holds neither log entries nor snapshots.
+func (s *storage) isEmpty() (bool, error) {
 	last, err := s.log.LastIndex()
 	if err != nil {
 		return false, fmt.Errorf("reading Raft log: %w", err)

@@ -49,13 +49,13 @@ type discovery struct {
 func newDiscovery(n *Node, s *storage) *discovery {
 	return &discovery{
 		cfg: n.cfg, caller: n.caller, storage: s, relocations: &n.relocations, address: n.address(), process: n.process, seen: map[Peer]nodeInfo{},
-		admitted: n.admitted, staleCallers: n.staleCallers, fatal: n.fatal, setWaiting: n.setWaiting,
+		admitted: n.admitted, staleCallers: n.staleCallers, fatal: n.fatal, setWaiting: n.setWaitReason,
 	}
 }
 
-// enroll makes an empty node join the existing cluster. If all nodes are empty and this node is the
-// first in the config file, it returns the initial configuration of a new cluster instead. After a
-// join, the returned configuration is empty.
+// joinOrBootstrap makes an empty node join the existing cluster. If all nodes are empty and this
+// node is the first in the config file, it returns the initial configuration of a new cluster
+// instead. After a join, the returned configuration is empty.
 //
 // Only the first node bootstraps, so two partitioned nodes cannot form two clusters. It does so
 // only after seeing that all other nodes are empty, so it does not form a second cluster after
@@ -66,21 +66,21 @@ func newDiscovery(n *Node, s *storage) *discovery {
 // A crash is safe at any point. Before the first entry is stored, nothing has happened. Afterwards
 // the directory holds everything that the node needs to resume. If the directory is also lost while
 // the others are still empty, a new cluster forms. If the others already have entries, some may
-// have been acknowledged, and no new cluster forms: see majorityLost.
-func (s *discovery) enroll(ctx context.Context) (raft.Configuration, error) {
+// have been acknowledged, and no new cluster forms: see checkMajorityLost.
+func (s *discovery) joinOrBootstrap(ctx context.Context) (raft.Configuration, error) {
 	self := raft.Server{ID: serverID(s.cfg.ID, s.storage.incarnation), Address: serverAddress(s.address, s.storage.incarnation)}
 	if len(s.cfg.Peers) == 0 {
 		return raft.Configuration{Servers: []raft.Server{self}}, nil
 	}
 	if len(s.cfg.Peers) == 1 {
-		if err := s.listen(ctx); err != nil {
+		if err := s.detectExistingCluster(ctx); err != nil {
 			return raft.Configuration{}, err
 		}
 	}
 	f := formation{first: s.cfg.Peers[0].ID == s.cfg.ID, address: s.address, self: nodeInfo{id: s.cfg.ID, incarnation: s.storage.incarnation, empty: true, listed: s.cfg.Peers}}
 	for {
-		found := s.caller.poll(ctx, s.others(nil))
-		if f.mayForm(found) {
+		found := s.caller.pollNodes(ctx, s.otherNodes(nil))
+		if f.mayBootstrap(found) {
 			servers := []raft.Server{self}
 			for _, r := range found.replies {
 				servers = append(servers, raft.Server{
@@ -89,11 +89,11 @@ func (s *discovery) enroll(ctx context.Context) (raft.Configuration, error) {
 			}
 			return raft.Configuration{Servers: servers}, nil
 		}
-		err := f.conflict(found, time.Now(), lostAfter*s.cfg.ElectionTimeout)
+		err := f.checkConflicts(found, time.Now(), lostAfter*s.cfg.ElectionTimeout)
 		if err != nil {
 			return raft.Configuration{}, err
 		}
-		if leader := leaderIn(found); leader != "" {
+		if leader := leaderAddress(found); leader != "" {
 			err = s.askToJoin(ctx, leader)
 			if err == nil {
 				return raft.Configuration{}, nil
@@ -102,7 +102,7 @@ func (s *discovery) enroll(ctx context.Context) (raft.Configuration, error) {
 				return raft.Configuration{}, err
 			}
 		}
-		s.setWaiting(errors.New(f.waitsFor(found, err)))
+		s.setWaiting(errors.New(f.describeWait(found, err)))
 		select {
 		case <-ctx.Done():
 			return raft.Configuration{}, context.Cause(ctx)
@@ -115,11 +115,11 @@ func (s *discovery) enroll(ctx context.Context) (raft.Configuration, error) {
 	}
 }
 
-// listen returns an error if a member of an existing cluster dials this node, whose config file
-// lists no other node. Nodes may have been added since the file was written. If this node has lost
-// its data directory, their connections are the only sign that it must not bootstrap a second
-// cluster, which would run the same pipelines.
-func (s *discovery) listen(ctx context.Context) error {
+// detectExistingCluster returns an error if a member of an existing cluster dials this node, whose
+// config file lists no other node. Nodes may have been added since the file was written. If this
+// node has lost its data directory, their connections are the only sign that it must not bootstrap
+// a second cluster, which would run the same pipelines.
+func (s *discovery) detectExistingCluster(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
 		return context.Cause(ctx)
@@ -145,17 +145,17 @@ func (s *discovery) askToJoin(ctx context.Context, leader string) error {
 	if err := r.End(); err != nil {
 		return fmt.Errorf("joining the cluster: %w", err)
 	}
-	return s.storage.join(cluster)
+	return s.storage.setClusterID(cluster)
 }
 
-// watch diagnoses long periods without a known leader, and returns the error that stops the node.
-// Apart from an election, there are five causes:
+// watchForLeaderLoss diagnoses long periods without a known leader, and returns the error that
+// stops the node. Apart from an election, there are five causes:
 //   - This member was removed while it was down. It is not notified; the others just stop sending.
 //   - Its address changed, and the others still send to the old one.
 //   - The addresses of most members changed, so none can win an election.
 //   - A majority of the voters lost their data directories.
 //   - The leader is sending to a clone of this node.
-func (s *discovery) watch(ctx context.Context, r *raft.Raft) error {
+func (s *discovery) watchForLeaderLoss(ctx context.Context, r *raft.Raft) error {
 	every := s.cfg.ElectionTimeout
 	silent, inspected := time.Now(), false
 	for {
@@ -169,7 +169,7 @@ func (s *discovery) watch(ctx context.Context, r *raft.Raft) error {
 			// The next election needs the current addresses, and those in the Raft configuration
 			// may be stale.
 			if !inspected {
-				s.inspect(ctx, r)
+				s.refreshAddresses(ctx, r)
 				inspected = true
 			}
 			continue
@@ -177,21 +177,21 @@ func (s *discovery) watch(ctx context.Context, r *raft.Raft) error {
 		if time.Since(silent) < lostAfter*every {
 			continue
 		}
-		if err := s.seek(ctx, r); err != nil {
+		if err := s.findLeaderAndRejoin(ctx, r); err != nil {
 			return err
 		}
 	}
 }
 
-// seek asks the other nodes for the leader, and asks the leader to admit this node. If there is no
-// leader, it checks whether a majority of the data directories is lost. It returns only fatal
-// errors.
-func (s *discovery) seek(ctx context.Context, r *raft.Raft) error {
-	members, found := s.inspect(ctx, r)
+// findLeaderAndRejoin asks the other nodes for the leader, and asks the leader to admit this node.
+// If there is no leader, it checks whether a majority of the data directories is lost. It returns
+// only fatal errors.
+func (s *discovery) findLeaderAndRejoin(ctx context.Context, r *raft.Raft) error {
+	members, found := s.refreshAddresses(ctx, r)
 	if err := s.requireNoClone(ctx, members, found); err != nil {
 		return err
 	}
-	if leader := leaderIn(found); leader != "" {
+	if leader := leaderAddress(found); leader != "" {
 		// The leader sends heartbeats to every member that it can reach. So this node is not a
 		// member, its address has changed, or the leader cannot connect to it, for example because
 		// of a firewall.
@@ -207,12 +207,12 @@ func (s *discovery) seek(ctx context.Context, r *raft.Raft) error {
 	for _, r := range found.replies {
 		s.seen[r.asked] = r.nodeInfo
 	}
-	if err := majorityLost(members, slices.Collect(maps.Values(s.seen))); err != nil {
+	if err := checkMajorityLost(members, slices.Collect(maps.Values(s.seen))); err != nil {
 		// Keep running, so that this node's data is preserved and its status shows the error.
 		s.setWaiting(err)
 		return nil
 	}
-	s.setWaiting(noLeader(found))
+	s.setWaiting(noLeaderError(found))
 	return nil
 }
 
@@ -241,25 +241,25 @@ func (s *discovery) requireNoClone(ctx context.Context, members []raft.Server, f
 	return nil
 }
 
-// inspect polls the other nodes and updates the members' addresses. It discards replies from nodes
-// of other clusters.
-func (s *discovery) inspect(ctx context.Context, r *raft.Raft) ([]raft.Server, pollResult) {
+// refreshAddresses polls the other nodes and updates the members' addresses. It discards replies
+// from nodes of other clusters.
+func (s *discovery) refreshAddresses(ctx context.Context, r *raft.Raft) ([]raft.Server, pollResult) {
 	members := r.GetConfiguration().Configuration().Servers
-	found := s.caller.poll(ctx, s.others(members))
+	found := s.caller.pollNodes(ctx, s.otherNodes(members))
 	of := found.replies[:0]
 	for _, reply := range found.replies {
-		if reply.cluster == s.storage.clusterID() || reply.isNew() {
+		if reply.cluster == s.storage.clusterID() || reply.hasNoCluster() {
 			of = append(of, reply)
 		}
 	}
 	found.replies = of
-	s.relocations.learn(members, found)
+	s.relocations.updateFromPoll(members, found)
 	return members, found
 }
 
-// others returns the other nodes whose address is known: the members, and those that the
+// otherNodes returns the other nodes whose address is known: the members, and those that the
 // configuration file lists.
-func (s *discovery) others(members []raft.Server) []Peer {
+func (s *discovery) otherNodes(members []raft.Server) []Peer {
 	known := map[string]bool{s.cfg.ID: true}
 	var others []Peer
 	add := func(p Peer) {
@@ -270,7 +270,7 @@ func (s *discovery) others(members []raft.Server) []Peer {
 	}
 	for _, m := range members {
 		address, _ := splitAddress(m.Address)
-		add(Peer{ID: nodeOf(m.ID), Address: address})
+		add(Peer{ID: nodeIDOf(m.ID), Address: address})
 	}
 	for _, p := range s.cfg.Peers {
 		add(p)

@@ -11,7 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
-func TestEnroll_FormsOneClusterInAnyStartOrder(t *testing.T) {
+func TestBootstrap_FormsOneClusterInAnyStartOrder(t *testing.T) {
 	t.Parallel()
 	for _, order := range []string{"abc", "acb", "bac", "bca", "cab", "cba"} {
 		t.Run(order, func(t *testing.T) {
@@ -38,7 +38,7 @@ func TestEnroll_FormsOneClusterInAnyStartOrder(t *testing.T) {
 	}
 }
 
-func TestEnroll_WaitsForAllNodes(t *testing.T) {
+func TestBootstrap_WaitsForAllNodes(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := newCluster(t, "a", "b", "c")
 		a, b := c.start("a"), c.start("b")
@@ -54,7 +54,7 @@ func TestEnroll_WaitsForAllNodes(t *testing.T) {
 	})
 }
 
-func TestEnroll_RejectsDifferingPeerLists(t *testing.T) {
+func TestBootstrap_RejectsDifferingPeerLists(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := newCluster(t, "a", "b", "c")
 		ended := make(chan error, 3)

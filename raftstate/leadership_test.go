@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 )
 
-func TestTrackLeadership_RepeatedTrueStartsNewTerm(t *testing.T) {
+func TestTrackLeadership_ReelectionStartsNewTerm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, err := New(Config{ID: "a", Dir: "not opened"})
 		if err != nil {

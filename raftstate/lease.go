@@ -31,13 +31,13 @@ type Lease struct {
 	covered  []source.Coverage
 	position source.Position
 	intact   source.Position // stored with the next commit
-	trail    trail
+	trail    positionHistory
 	n, known uint64 // numbers of the last commit started and the last confirmed
 	ceiling  int64
 }
 
 func newLease(n *Node, pipeline string, r state.Record) *Lease {
-	intact, earlier := splitIntact(r.Intact)
+	intact, earlier := decodePositions(r.Intact)
 	return &Lease{
 		node:     n,
 		pipeline: pipeline,
@@ -48,7 +48,7 @@ func newLease(n *Node, pipeline string, r state.Record) *Lease {
 		covered:  r.Covered,
 		position: r.Position,
 		intact:   intact,
-		trail:    trail{earlier: cmp.Or(earlier, r.Position), next: r.Position, since: time.Now()},
+		trail:    positionHistory{earlier: cmp.Or(earlier, r.Position), next: r.Position, since: time.Now()},
 		n:        r.N,
 		known:    r.N,
 		ceiling:  r.Ceiling,
@@ -104,7 +104,7 @@ func (l *Lease) Commit(ctx context.Context, p source.Position) error {
 		return nil
 	}
 	l.n++
-	c := state.Commit{Pipeline: l.pipeline, Epoch: l.epoch, N: l.n, Position: p, Intact: joinIntact(l.intact, l.trail.advance(p, time.Now()))}
+	c := state.Commit{Pipeline: l.pipeline, Epoch: l.epoch, N: l.n, Position: p, Intact: encodePositions(l.intact, l.trail.advance(p, time.Now()))}
 	l.mu.Unlock()
 
 	start := time.Now()
@@ -167,11 +167,11 @@ func (l *Lease) Cover(ctx context.Context, covered []source.Coverage, gaps []sou
 	return nil
 }
 
-// Use returns once a quorum has recorded that messages of the pair's topic may carry its delay.
-// Call it before publishing the first such message. A pair that is already stored keeps its
+// WithConn returns once a quorum has recorded that messages of the pair's topic may carry its
+// delay. Call it before publishing the first such message. A pair that is already stored keeps its
 // original end offsets, unless the topic was recreated. Call Node.Name first: a pair that no
 // member's rules match may be released while Use is in progress.
-func (l *Lease) Use(ctx context.Context, p kafkasync.Pair) error {
+func (l *Lease) WithConn(ctx context.Context, p kafkasync.Pair) error {
 	if _, err := l.node.propose(ctx, state.Use{Pipeline: l.pipeline, Epoch: l.epoch, Pair: p}); err != nil {
 		return fmt.Errorf("recording that pipeline %q publishes to topic %q with a delay of %s: %w", l.pipeline, p.Topic, p.Delay, err)
 	}
@@ -231,7 +231,9 @@ func (l *Lease) Pause(ctx context.Context, since time.Time) error {
 }
 
 // Overflows returns the times last stored by KeepOverflows, under any lease.
-func (l *Lease) Overflows() []time.Time { return get(l.node.machine, state.Overflows(), l.pipeline) }
+func (l *Lease) Overflows() []time.Time {
+	return bucketValue(l.node.machine, state.Overflows(), l.pipeline)
+}
 
 // KeepOverflows returns once a quorum has stored the times at which the pipeline resumed after its
 // slot exceeded the WAL retention limit.
@@ -243,7 +245,7 @@ func (l *Lease) KeepOverflows(ctx context.Context, times []time.Time) error {
 }
 
 // Topics returns the value last stored by KeepTopics, under any lease.
-func (l *Lease) Topics() []string { return get(l.node.machine, state.Topics(), l.pipeline) }
+func (l *Lease) Topics() []string { return bucketValue(l.node.machine, state.Topics(), l.pipeline) }
 
 // KeepTopics returns once a quorum has stored the offsets that Kafka has acknowledged for the
 // pipeline's topics. See pipeline.Topics.
@@ -260,7 +262,7 @@ func (l *Lease) Drop(ctx context.Context) error {
 	l.SetIntact("")
 	commands := []state.Command{state.Drop{Pipeline: l.pipeline, Epoch: l.epoch}}
 	// A later pipeline with the same name must not start paused.
-	for _, note := range state.Forget(l.pipeline) {
+	for _, note := range state.DeletePipelineCommands(l.pipeline) {
 		if len(l.node.machine.delayRules(note.Member)) > 0 {
 			commands = append(commands, note)
 		}
@@ -289,21 +291,21 @@ func (n *Node) StoreBackfill(ctx context.Context, pipeline string, f Backfill, c
 	return f, nil
 }
 
-// trailStep is the interval between the positions that a positionHistory keeps.
-const trailStep = 5 * time.Minute
+// historyInterval is the interval between the positions that a positionHistory keeps.
+const historyInterval = 5 * time.Minute
 
-// trail remembers the pipeline's position of some minutes ago. A server that has lost only its
-// newest WAL or binlog still has that position in its history, whereas an older copy of the server
-// does not.
-type trail struct {
+// positionHistory remembers the pipeline's position of some minutes ago. A server that has lost
+// only its newest WAL or binlog still has that position in its history, whereas an older copy of
+// the server does not.
+type positionHistory struct {
 	earlier source.Position // between one and two trailSteps old
-	next    source.Position // replaces earlier after another trailStep
+	next    source.Position // replaces earlier after another historyInterval
 	since   time.Time       // when next was the pipeline's position
 }
 
 // advance records the pipeline's new position, and returns the earlier one.
-func (t *trail) advance(p source.Position, now time.Time) source.Position {
-	if t.next == "" || now.Sub(t.since) >= trailStep {
+func (t *positionHistory) advance(p source.Position, now time.Time) source.Position {
+	if t.next == "" || now.Sub(t.since) >= historyInterval {
 		t.earlier, t.next, t.since = t.next, p, now
 	}
 	if t.earlier == "" {
@@ -312,13 +314,13 @@ func (t *trail) advance(p source.Position, now time.Time) source.Position {
 	return t.earlier
 }
 
-// joinIntact appends the earlier position to the intact position, after a space, because every
+// encodePositions appends the earlier position to the intact position, after a space, because every
 // release can decode the Intact field. Older releases ignore what follows the space (MySQL), or
 // ignore the whole value, which only widens gaps (Postgres).
 
-func joinIntact(intact, earlier source.Position) source.Position { return intact + " " + earlier }
+func encodePositions(intact, earlier source.Position) source.Position { return intact + " " + earlier }
 
-func splitIntact(stored source.Position) (intact, earlier source.Position) {
+func decodePositions(stored source.Position) (intact, earlier source.Position) {
 	first, second, _ := strings.Cut(string(stored), " ")
 	return source.Position(first), source.Position(second)
 }

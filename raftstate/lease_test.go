@@ -10,7 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestLease_CoverageAndGapsSurviveRestart(t *testing.T) {
+func TestLease_CapturedTablesAndGapsSurviveRestart(t *testing.T) {
 	dir := t.TempDir()
 	covered := []source.Coverage{{Table: "public.a", ID: "1"}, {Table: "public.b", ID: "2", Since: "p1"}}
 	late := source.Gap{Table: "public.b", To: "p1", Cause: "covered late"}
@@ -54,7 +54,7 @@ func TestLease_CoverageAndGapsSurviveRestart(t *testing.T) {
 }
 
 // SetIntact adds no entry to the log: the next commit carries the position.
-func TestLease_IntactIsStoredWithNextCommit(t *testing.T) {
+func TestLease_VerifiedPositionIsStoredWithNextCommit(t *testing.T) {
 	dir := t.TempDir()
 	intact := func(t *testing.T, want source.Position) func(context.Context, *raftstate.Lease) error {
 		return func(_ context.Context, l *raftstate.Lease) error {

@@ -7,19 +7,19 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestTrail_KeepsEarlierPosition(t *testing.T) {
+func TestPositionHistory_KeepsEarlierPosition(t *testing.T) {
 	begin := time.Date(2026, 12, 1, 0, 0, 0, 0, time.UTC)
-	var tr trail
+	var tr positionHistory
 	at := map[source.Position]time.Duration{}
 	for second := time.Duration(0); second < time.Hour; second += time.Second {
 		p := source.Position(second.String())
 		at[p] = second
 		earlier := tr.advance(p, begin.Add(second))
-		if old := second - at[earlier]; second >= trailStep && (old < trailStep || old > 2*trailStep) {
-			t.Fatalf("after %v: got the position of %v before, want %v to twice that", second, old, trailStep)
+		if old := second - at[earlier]; second >= historyInterval && (old < historyInterval || old > 2*historyInterval) {
+			t.Fatalf("after %v: got the position of %v before, want %v to twice that", second, old, historyInterval)
 		}
 	}
-	intact, earlier := splitIntact(joinIntact("", tr.earlier))
+	intact, earlier := decodePositions(encodePositions("", tr.earlier))
 	if intact != "" || earlier != tr.earlier {
 		t.Errorf("got %q and %q back, want %q alone", intact, earlier, tr.earlier)
 	}

@@ -49,7 +49,7 @@ func (m *machine) Apply(entry *raft.Log) any {
 	}
 	c, err := state.Decode(entry.Data)
 	if err != nil {
-		m.stop(fmt.Sprintf("entry %d of the Raft log", entry.Index), err)
+		m.haltOnUndecodable(fmt.Sprintf("entry %d of the Raft log", entry.Index), err)
 		return outcome{err: m.err}
 	}
 	revision := m.state.Revision()
@@ -57,7 +57,7 @@ func (m *machine) Apply(entry *raft.Log) any {
 	// Apart from Name (which registers delay rules), only a change of the delayed topics increments
 	// the revision.
 	if _, registers := c.(state.Name); !registers && m.state.Revision() != revision {
-		m.announce()
+		m.notifyDelaysChanged()
 	}
 	out := outcome{record: r, err: err}
 	if m.observe != nil {
@@ -66,9 +66,9 @@ func (m *machine) Apply(entry *raft.Log) any {
 	return out
 }
 
-// stop halts the machine because this version of kafkasync cannot decode an entry or snapshot. m.mu
-// must be held, and m.err must be nil.
-func (m *machine) stop(what string, cause error) {
+// haltOnUndecodable halts the machine because this version of kafkasync cannot decode an entry or
+// snapshot. m.mu must be held, and m.err must be nil.
+func (m *machine) haltOnUndecodable(what string, cause error) {
 	m.err = &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What:  what + " cannot be read by this version of kafkasync",
@@ -78,9 +78,9 @@ func (m *machine) stop(what string, cause error) {
 	close(m.broken)
 }
 
-// announce wakes the goroutines that wait for a change of the delayed topics. m.mu is held, so that
-// no reader gets the list from before a change with the channel from after it.
-func (m *machine) announce() {
+// notifyDelaysChanged wakes the goroutines that wait for a change of the delayed topics. m.mu is
+// held, so that no reader gets the list from before a change with the channel from after it.
+func (m *machine) notifyDelaysChanged() {
 	close(m.pairsChanged)
 	m.pairsChanged = make(chan struct{})
 }
@@ -109,13 +109,13 @@ func (m *machine) Restore(from io.ReadCloser) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.err == nil && errors.Is(err, state.ErrNewer) {
-		m.stop("a snapshot of the cluster's state", err)
+		m.haltOnUndecodable("a snapshot of the cluster's state", err)
 	}
 	if err := cmp.Or(m.err, err); err != nil {
 		return fmt.Errorf("restoring snapshot: %w", err)
 	}
 	m.state = s
-	m.announce() // even if the pairs are unchanged: a spurious wakeup is harmless
+	m.notifyDelaysChanged() // even if the pairs are unchanged: a spurious wakeup is harmless
 	return nil
 }
 
@@ -138,7 +138,7 @@ func (m *machine) failure() error {
 	return m.err
 }
 
-func (m *machine) pairs() ([]kafkasync.Pair, <-chan struct{}) {
+func (m *machine) delayedTopics() ([]kafkasync.Pair, <-chan struct{}) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return slices.Clone(m.state.Pairs()), m.pairsChanged
@@ -165,7 +165,7 @@ func (m *machine) status() Status {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return Status{
-		ClusterID: m.state.ClusterID(), Backfilled: m.state.Backfilled(), Pairs: slices.Clone(m.state.Pairs()), Pipelines: m.state.Pipelines(),
+		ClusterID: m.state.ClusterID(), Backfilled: m.state.HasSeenBackfill(), Pairs: slices.Clone(m.state.Pairs()), Pipelines: m.state.Pipelines(),
 	}
 }
 
@@ -193,7 +193,7 @@ func (s snapshot) Release() {}
 // this node has applied it. If ctx ends first, or leadership is lost, c may still be stored.
 func (n *Node) propose(ctx context.Context, c state.Command) (state.Record, error) {
 	data := state.Encode(c)
-	f, err := n.await(ctx, func(r *raft.Raft) raft.Future { return r.Apply(data, 0) })
+	f, err := n.awaitRaftOperation(ctx, func(r *raft.Raft) raft.Future { return r.Apply(data, 0) })
 	if err != nil {
 		return state.Record{}, err
 	}
@@ -210,21 +210,22 @@ func (n *Node) propose(ctx context.Context, c state.Command) (state.Record, erro
 
 // barrier returns once this node, as the leader, has applied all preceding log entries.
 func (n *Node) barrier(ctx context.Context) error {
-	_, err := n.await(ctx, func(r *raft.Raft) raft.Future { return r.Barrier(0) })
+	_, err := n.awaitRaftOperation(ctx, func(r *raft.Raft) raft.Future { return r.Barrier(0) })
 	return err
 }
 
-// change makes one change to the Raft configuration and waits until a majority has stored it.
-func (n *Node) change(ctx context.Context, step func(*raft.Raft) raft.Future) error {
-	_, err := n.await(ctx, step)
+// changeConfiguration makes one change to the Raft configuration and waits until a majority has
+// stored it.
+func (n *Node) changeConfiguration(ctx context.Context, step func(*raft.Raft) raft.Future) error {
+	_, err := n.awaitRaftOperation(ctx, step)
 	return err
 }
 
-// await starts a Raft operation and waits for it. Futures take no context, so a goroutine waits on
-// the future. That goroutine does not leak: the quorum responds, or the operation fails within the
-// leader lease timeout (quorum lost) or Config.DiskTimeout (disk hung). Only if no other node could
-// take over does it wait for as long as the disk hangs.
-func (n *Node) await(ctx context.Context, start func(*raft.Raft) raft.Future) (raft.Future, error) {
+// awaitRaftOperation starts a Raft operation and waits for it. Futures take no context, so a
+// goroutine waits on the future. That goroutine does not leak: the quorum responds, or the
+// operation fails within the leader lease timeout (quorum lost) or Config.DiskTimeout (disk hung).
+// Only if no other node could take over does it wait for as long as the disk hangs.
+func (n *Node) awaitRaftOperation(ctx context.Context, start func(*raft.Raft) raft.Future) (raft.Future, error) {
 	r, err := n.beginOperation()
 	if err != nil {
 		return nil, err
@@ -243,7 +244,7 @@ func (n *Node) await(ctx context.Context, start func(*raft.Raft) raft.Future) (r
 	case <-ctx.Done():
 		return nil, fmt.Errorf("waiting for a quorum to commit a Raft log entry (the entry may still be committed later): %w", context.Cause(ctx))
 	case a := <-answered:
-		return a.future, translate(a.err)
+		return a.future, translateRaftError(a.err)
 	}
 }
 
@@ -258,8 +259,8 @@ func (n *Node) beginOperation() (*raft.Raft, error) {
 	return n.raft, nil
 }
 
-// translate maps errors of the Raft library to this package's sentinel errors.
-func translate(err error) error {
+// translateRaftError maps errors of the Raft library to this package's sentinel errors.
+func translateRaftError(err error) error {
 	switch {
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, raft.ErrLeadershipTransferInProgress):
 		return fmt.Errorf("%w: %w", ErrLeadershipLost, err)
@@ -270,8 +271,8 @@ func translate(err error) error {
 	}
 }
 
-// get returns the value of a key, as far as this node has applied the log.
-func get[T any](m *machine, bucket state.Bucket[T], key string) T {
+// bucketValue returns the value of a key, as far as this node has applied the log.
+func bucketValue[T any](m *machine, bucket state.Bucket[T], key string) T {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return bucket.Get(&m.state, key)

@@ -14,7 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate/state"
 )
 
-func TestMachine_StopsAtNewerEntry(t *testing.T) {
+func TestMachine_StopsAtEntryFromNewerRelease(t *testing.T) {
 	m := newMachine()
 	applyCommand(t, m, granted)
 	before := state.EncodeSnapshot(m.state)
@@ -37,7 +37,7 @@ func TestMachine_StopsAtNewerEntry(t *testing.T) {
 	}
 }
 
-func TestMachine_StopsAtNewerSnapshot(t *testing.T) {
+func TestMachine_StopsAtSnapshotFromNewerRelease(t *testing.T) {
 	m := newMachine()
 	applyCommand(t, m, granted)
 	before := state.EncodeSnapshot(m.state)
@@ -55,11 +55,11 @@ func TestMachine_StopsAtNewerSnapshot(t *testing.T) {
 	}
 }
 
-func TestMachine_ReturnedPairsAreNotModified(t *testing.T) {
+func TestMachine_ReturnedDelayedTopicsAreNotModified(t *testing.T) {
 	m := newMachine()
 	applyCommand(t, m, granted)
 	applyCommand(t, m, using(testPair("t", time.Second)))
-	got, _ := m.pairs()
+	got, _ := m.delayedTopics()
 	shared := m.status().Pairs
 	recreated := testPair("t", time.Second)
 	recreated.ID = "2"
@@ -70,14 +70,14 @@ func TestMachine_ReturnedPairsAreNotModified(t *testing.T) {
 	if !reflect.DeepEqual(got, want) || !reflect.DeepEqual(shared, want) {
 		t.Errorf("got %v and %v, want both to be %v still", got, shared, want)
 	}
-	now, _ := m.pairs()
+	now, _ := m.delayedTopics()
 	now[0].Topic = "changed" // the caller owns the slice
-	if now, _ = m.pairs(); !reflect.DeepEqual(now, []kafkasync.Pair{testPair("a", time.Second)}) {
+	if now, _ = m.delayedTopics(); !reflect.DeepEqual(now, []kafkasync.Pair{testPair("a", time.Second)}) {
 		t.Errorf("got %v, want the pair that was added last", now)
 	}
 }
 
-func TestMachine_NotifiesOnlyWhenPairsChange(t *testing.T) {
+func TestMachine_NotifiesOnlyWhenDelayedTopicsChange(t *testing.T) {
 	m := newMachine()
 	steps := []struct {
 		what    string
@@ -96,13 +96,13 @@ func TestMachine_NotifiesOnlyWhenPairsChange(t *testing.T) {
 		{"a release of what is not there", state.Release{Topic: "t", Delay: time.Second, Revision: 4}, false},
 	}
 	for _, step := range steps {
-		_, changed := m.pairs()
+		_, changed := m.delayedTopics()
 		applyCommand(t, m, step.command)
 		if got := isClosed(changed); got != step.want {
 			t.Errorf("%s: announced %t, want %t", step.what, got, step.want)
 		}
 	}
-	_, changed := m.pairs()
+	_, changed := m.delayedTopics()
 	if err := m.Restore(io.NopCloser(bytes.NewReader(state.EncodeSnapshot(state.New())))); err != nil {
 		t.Fatal(err)
 	}
@@ -113,7 +113,7 @@ func TestMachine_NotifiesOnlyWhenPairsChange(t *testing.T) {
 
 // A reader that reads the pairs again whenever the channel is closed must end with the current
 // ones.
-func TestMachine_ReadersSeeLatestPairs(t *testing.T) {
+func TestMachine_ReadersSeeLatestDelayedTopics(t *testing.T) {
 	m := newMachine()
 	applyCommand(t, m, granted)
 	const last = 200
@@ -121,7 +121,7 @@ func TestMachine_ReadersSeeLatestPairs(t *testing.T) {
 	for range 4 {
 		readers.Go(func() {
 			for {
-				pairs, changed := m.pairs()
+				pairs, changed := m.delayedTopics()
 				if len(pairs) == last {
 					return
 				}
@@ -159,7 +159,7 @@ func TestMachine_DamagedSnapshotKeepsState(t *testing.T) {
 	applyCommand(t, m, using(testPair("t", time.Second)))
 	applyCommand(t, m, state.Name{Member: "a", DelayRules: []DelayRule{{Topics: "t", Delay: time.Second}}})
 	want := state.EncodeSnapshot(m.state)
-	_, changed := m.pairs()
+	_, changed := m.delayedTopics()
 	for name, data := range map[string][]byte{
 		"empty":     {},
 		"cut short": want[:len(want)-1],

@@ -35,9 +35,9 @@ type membership struct {
 // proposer submits changes to Raft. propose and changeConfiguration return once a quorum has stored
 // the change. runningRaft returns the Raft instance, or ErrStopped if the node has closed.
 type proposer interface {
-	running() (*raft.Raft, error)
+	runningRaft() (*raft.Raft, error)
 	propose(ctx context.Context, c state.Command) (state.Record, error)
-	change(ctx context.Context, step func(*raft.Raft) raft.Future) error
+	changeConfiguration(ctx context.Context, step func(*raft.Raft) raft.Future) error
 }
 
 // add allows a node to join: see Node.AddMember.
@@ -57,13 +57,13 @@ func (m *membership) add(ctx context.Context, r *raft.Raft, p Peer) error {
 	for _, member := range m.relocations.members(r) {
 		address, _ := splitAddress(member.Address)
 		switch {
-		case nodeOf(member.ID) == p.ID && address == p.Address:
+		case nodeIDOf(member.ID) == p.ID && address == p.Address:
 			return nil
-		case nodeOf(member.ID) == p.ID || address == p.Address:
-			return fmt.Errorf("node %q at %s is already a member", nodeOf(member.ID), address)
+		case nodeIDOf(member.ID) == p.ID || address == p.Address:
+			return fmt.Errorf("node %q at %s is already a member", nodeIDOf(member.ID), address)
 		}
 	}
-	return m.proposer.change(ctx, func(r *raft.Raft) raft.Future {
+	return m.proposer.changeConfiguration(ctx, func(r *raft.Raft) raft.Future {
 		return r.AddNonvoter(serverID(p.ID, awaited), serverAddress(p.Address, awaited), 0, 0)
 	})
 }
@@ -95,10 +95,10 @@ func (m *membership) remove(ctx context.Context, r *raft.Raft, id string) error 
 		return err
 	}
 	for _, member := range members {
-		if nodeOf(member.ID) != id {
+		if nodeIDOf(member.ID) != id {
 			continue
 		}
-		if err := m.proposer.change(ctx, func(r *raft.Raft) raft.Future { return r.RemoveServer(member.ID, 0, 0) }); err != nil {
+		if err := m.proposer.changeConfiguration(ctx, func(r *raft.Raft) raft.Future { return r.RemoveServer(member.ID, 0, 0) }); err != nil {
 			return err
 		}
 	}
@@ -111,11 +111,11 @@ func (m *membership) remove(ctx context.Context, r *raft.Raft, id string) error 
 func (m *membership) checkRemainingQuorum(ctx context.Context, members []raft.Server, without string) error {
 	var others []Peer
 	for _, member := range members {
-		if address, _ := splitAddress(member.Address); member.Suffrage == raft.Voter && nodeOf(member.ID) != without && nodeOf(member.ID) != m.cfg.ID {
-			others = append(others, Peer{ID: nodeOf(member.ID), Address: address})
+		if address, _ := splitAddress(member.Address); member.Suffrage == raft.Voter && nodeIDOf(member.ID) != without && nodeIDOf(member.ID) != m.cfg.ID {
+			others = append(others, Peer{ID: nodeIDOf(member.ID), Address: address})
 		}
 	}
-	found := m.caller.poll(ctx, others)
+	found := m.caller.pollNodes(ctx, others)
 	if reached, voters := len(found.replies)+1, len(others)+1; reached <= voters/2 {
 		return fmt.Errorf("the cluster would lose its quorum, because only %d of the %d remaining voting nodes can be reached: "+
 			"start the unreachable nodes first", reached, voters)
@@ -123,11 +123,11 @@ func (m *membership) checkRemainingQuorum(ctx context.Context, members []raft.Se
 	return nil
 }
 
-// admit handles a join request from a node that was added, lost its data directory, changed its
+// admitNode handles a join request from a node that was added, lost its data directory, changed its
 // address, or was removed and added again while it was down. The new incarnation is added before
 // the old one is removed, so that a crash in between does not leave the node with neither.
 // maintainWhileLeader later promotes it to a voter.
-func (m *membership) admit(ctx context.Context, r *raft.Raft, id, incarnation, address string) error {
+func (m *membership) admitNode(ctx context.Context, r *raft.Raft, id, incarnation, address string) error {
 	if err := checkPeer(Peer{ID: id, Address: address}); err != nil {
 		return err
 	}
@@ -135,11 +135,11 @@ func (m *membership) admit(ctx context.Context, r *raft.Raft, id, incarnation, a
 	defer m.mu.Unlock()
 	members := m.relocations.members(r)
 	if !isMember(members, id) {
-		return m.refuse(ctx, id, address)
+		return m.nonMemberFault(ctx, id, address)
 	}
 	// The caller must be reachable at the address that it gives, and no other process may run under
 	// its ID: a second process with the same ID would replace the first, which has the node's data.
-	switch w, err := m.caller.info(ctx, address); {
+	switch w, err := m.caller.fetchNodeInfo(ctx, address); {
 	case err != nil:
 		return fmt.Errorf("node %q cannot be reached at %s: %w", id, address, err)
 	case w.id != id:
@@ -151,10 +151,10 @@ func (m *membership) admit(ctx context.Context, r *raft.Raft, id, incarnation, a
 	joining := raft.Server{ID: serverID(id, incarnation), Address: serverAddress(address, incarnation)}
 	for _, member := range members {
 		at, old := splitAddress(member.Address)
-		if nodeOf(member.ID) != id || member.ID == joining.ID || isAwaited(member) || at == address {
+		if nodeIDOf(member.ID) != id || member.ID == joining.ID || isAwaitingJoin(member) || at == address {
 			continue
 		}
-		if w, err := m.caller.info(ctx, at); err == nil && w.id == id && w.incarnation == old {
+		if w, err := m.caller.fetchNodeInfo(ctx, at); err == nil && w.id == id && w.incarnation == old {
 			return &kafkasync.Fault{
 				Class: kafkasync.Stop,
 				What:  fmt.Sprintf("another node with the id %q is already running at %s", id, at),
@@ -163,7 +163,7 @@ func (m *membership) admit(ctx context.Context, r *raft.Raft, id, incarnation, a
 		}
 	}
 	if !slices.ContainsFunc(members, func(member raft.Server) bool { return member.ID == joining.ID && member.Address == joining.Address }) {
-		err := m.proposer.change(ctx, func(r *raft.Raft) raft.Future {
+		err := m.proposer.changeConfiguration(ctx, func(r *raft.Raft) raft.Future {
 			// For an existing voter, AddNonvoter only changes the address.
 			return r.AddNonvoter(joining.ID, joining.Address, 0, 0)
 		})
@@ -172,39 +172,40 @@ func (m *membership) admit(ctx context.Context, r *raft.Raft, id, incarnation, a
 		}
 		m.relocations.forget(joining.Address)
 	}
-	return m.removeOlder(ctx, id, joining.ID)
+	return m.removeOldIncarnations(ctx, id, joining.ID)
 }
 
-// removeOlder removes all incarnations of a node except keep. m.mu must be held.
-func (m *membership) removeOlder(ctx context.Context, id string, keep raft.ServerID) error {
-	r, err := m.proposer.running()
+// removeOldIncarnations removes all incarnations of a node except keep. m.mu must be held.
+func (m *membership) removeOldIncarnations(ctx context.Context, id string, keep raft.ServerID) error {
+	r, err := m.proposer.runningRaft()
 	if err != nil {
 		return err
 	}
 	for _, member := range r.GetConfiguration().Configuration().Servers {
-		if nodeOf(member.ID) != id || member.ID == keep {
+		if nodeIDOf(member.ID) != id || member.ID == keep {
 			continue
 		}
-		if err := m.proposer.change(ctx, func(r *raft.Raft) raft.Future { return r.RemoveServer(member.ID, 0, 0) }); err != nil {
+		if err := m.proposer.changeConfiguration(ctx, func(r *raft.Raft) raft.Future { return r.RemoveServer(member.ID, 0, 0) }); err != nil {
 			return fmt.Errorf("removing the previous membership of node %q: %w", id, err)
 		}
 	}
 	return nil
 }
 
-// refuse returns the Fault for a join request from a non-member: removedFault if the node has data,
-// otherwise notMemberFault.
-func (m *membership) refuse(ctx context.Context, id, address string) error {
-	w, err := m.caller.info(ctx, address)
+// nonMemberFault returns the Fault for a join request from a non-member: removedFault if the node
+// has data, otherwise notMemberFault.
+func (m *membership) nonMemberFault(ctx context.Context, id, address string) error {
+	w, err := m.caller.fetchNodeInfo(ctx, address)
 	if err == nil && !w.empty && w.id == id {
 		return removedFault(Peer{ID: id, Address: address})
 	}
 	return notMemberFault(Peer{ID: id, Address: address}, m.cfg.ID)
 }
 
-// maintain runs for as long as this node is the leader. It promotes nonvoters that have caught up,
-// removes old incarnations left by a previous leader, and corrects this node's own address.
-func (m *membership) maintain(ctx context.Context, r *raft.Raft, self raft.Server, ended <-chan struct{}) {
+// maintainWhileLeader runs for as long as this node is the leader. It promotes nonvoters that have
+// caught up, removes old incarnations left by a previous leader, and corrects this node's own
+// address.
+func (m *membership) maintainWhileLeader(ctx context.Context, r *raft.Raft, self raft.Server, ended <-chan struct{}) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	for pause := maintainInterval; ; {
@@ -218,53 +219,54 @@ func (m *membership) maintain(ctx context.Context, r *raft.Raft, self raft.Serve
 		if m.cfg.Address == "" {
 			pause = maintainAloneInterval
 		}
-		if err := m.update(ctx, r, self); err != nil {
+		if err := m.applyPendingChanges(ctx, r, self); err != nil {
 			m.cfg.Logger.Debug("managing cluster membership failed", "err", err)
 		}
 	}
 }
 
-// update makes the changes that are possible now. The next round repeats a change that failed.
-func (m *membership) update(ctx context.Context, r *raft.Raft, self raft.Server) error {
+// applyPendingChanges makes the changes that are possible now. The next round repeats a change that
+// failed.
+func (m *membership) applyPendingChanges(ctx context.Context, r *raft.Raft, self raft.Server) error {
 	// Poll before locking, so that an unresponsive node does not block other changes.
-	ready := m.readyToVote(ctx, r)
+	ready := m.caughtUpNonvoters(ctx, r)
 	ctx, cancel := context.WithTimeout(ctx, 4*m.cfg.ElectionTimeout)
 	defer cancel()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	members := r.GetConfiguration().Configuration().Servers
 	for _, member := range members {
-		last, _ := newest(members, nodeOf(member.ID))
+		last, _ := newestIncarnation(members, nodeIDOf(member.ID))
 		address := member.Address
 		switch {
-		case last.ID != member.ID && !isAwaited(last):
-			return m.removeOlder(ctx, nodeOf(member.ID), last.ID)
+		case last.ID != member.ID && !isAwaitingJoin(last):
+			return m.removeOldIncarnations(ctx, nodeIDOf(member.ID), last.ID)
 		case member.ID == self.ID && member.Address != self.Address:
 			address = self.Address
 		case last.ID != member.ID || member.Suffrage == raft.Voter || !ready[member.ID]:
 			continue
 		}
-		if err := m.proposer.change(ctx, func(r *raft.Raft) raft.Future { return r.AddVoter(member.ID, address, 0, 0) }); err != nil {
+		if err := m.proposer.changeConfiguration(ctx, func(r *raft.Raft) raft.Future { return r.AddVoter(member.ID, address, 0, 0) }); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// readyToVote returns the nonvoters that have all entries committed at the time of the call.
+// caughtUpNonvoters returns the nonvoters that have all entries committed at the time of the call.
 // Promoting them earlier would be safe, but commits would stall until they caught up. They are
 // polled concurrently, so an unresponsive node does not prevent the promotion of the others.
-func (m *membership) readyToVote(ctx context.Context, r *raft.Raft) map[raft.ServerID]bool {
+func (m *membership) caughtUpNonvoters(ctx context.Context, r *raft.Raft) map[raft.ServerID]bool {
 	committed := r.CommitIndex()
 	var learners []Peer
 	for _, member := range m.relocations.members(r) {
-		if member.Suffrage != raft.Voter && !isAwaited(member) {
+		if member.Suffrage != raft.Voter && !isAwaitingJoin(member) {
 			address, _ := splitAddress(member.Address)
-			learners = append(learners, Peer{ID: nodeOf(member.ID), Address: address})
+			learners = append(learners, Peer{ID: nodeIDOf(member.ID), Address: address})
 		}
 	}
 	ready := map[raft.ServerID]bool{}
-	for _, w := range m.caller.poll(ctx, learners).replies {
+	for _, w := range m.caller.pollNodes(ctx, learners).replies {
 		ready[w.memberID()] = w.last >= committed
 	}
 	return ready
@@ -304,7 +306,7 @@ func (n *Node) removeMember(ctx context.Context, r *raft.Raft, id string) error 
 	if id == n.cfg.ID {
 		// Raft would keep this node as the leader until its removal is committed, and then step
 		// down silently. The others would notice only after an election timeout.
-		if err := n.handOver(ctx, ""); err != nil {
+		if err := n.requestTransfer(ctx, ""); err != nil {
 			return err
 		}
 		return n.removeViaNextLeader(ctx, id)

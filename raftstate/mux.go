@@ -42,8 +42,8 @@ type mux struct {
 	isCutOff bool
 }
 
-// listen opens the mux. Dialing fails once ctx is canceled.
-func (n *Node) listen(ctx context.Context, s *storage) (*mux, error) {
+// openMux opens the mux. Dialing fails once ctx is canceled.
+func (n *Node) openMux(ctx context.Context, s *storage) (*mux, error) {
 	listen, dialSelf := listenTCP, dialTCP
 	if n.cfg.NewListener != nil {
 		listen, dialSelf = n.cfg.NewListener, n.cfg.Dial
@@ -71,8 +71,8 @@ func (n *Node) listen(ctx context.Context, s *storage) (*mux, error) {
 		}
 		return dialNode(ctx, cfg, address)
 	}
-	w.greet = n.greet
-	w.answer = func(c net.Conn) { n.answer(ctx, c) }
+	w.greet = n.checkHello
+	w.answer = func(c net.Conn) { n.servePeerConn(ctx, c) }
 	return w, nil
 }
 
@@ -90,15 +90,15 @@ func dialNode(ctx context.Context, cfg Config, address string) (net.Conn, error)
 	if err != nil || cfg.TLS == nil {
 		return conn, err
 	}
-	secure, err := cfg.TLS.client(conn, address)
+	secure, err := cfg.TLS.wrapClientConn(conn, address)
 	if err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
 	return secure, nil
 }
 
-// run accepts connections until the mux is closed.
-func (w *mux) run() {
+// acceptLoop accepts connections until the mux is closed.
+func (w *mux) acceptLoop() {
 	slots := make(chan struct{}, maxHandshakes)
 	for {
 		conn, err := w.listener.Accept()
@@ -110,27 +110,27 @@ func (w *mux) run() {
 				continue
 			}
 		}
-		if !w.track(conn, false) {
+		if !w.trackConn(conn, false) {
 			continue
 		}
 		slots <- struct{}{}
 		w.group.Go(func() {
 			defer func() { <-slots }()
-			if err := w.receive(conn); err != nil {
+			if err := w.handleConn(conn); err != nil {
 				w.cfg.Logger.Debug("rejecting a connection", "from", conn.RemoteAddr().String(), "err", err)
-				w.drop(conn)
+				w.closeConn(conn)
 			}
 		})
 	}
 }
 
-// receive does the handshake of a connection, and passes the connection to the Raft library or
+// handleConn does the handshake of a connection, and passes the connection to the Raft library or
 // answers its request.
-func (w *mux) receive(raw net.Conn) error {
+func (w *mux) handleConn(raw net.Conn) error {
 	conn := raw
 	if w.cfg.TLS != nil {
 		var err error
-		if conn, err = w.cfg.TLS.server(raw); err != nil {
+		if conn, err = w.cfg.TLS.wrapServerConn(raw); err != nil {
 			return err
 		}
 	}
@@ -143,7 +143,7 @@ func (w *mux) receive(raw net.Conn) error {
 	}
 	if connType == forPeer {
 		w.answer(conn)
-		w.drop(raw)
+		w.closeConn(raw)
 		return nil
 	}
 	data, err := readFrame(conn, maxHello)
@@ -160,11 +160,11 @@ func (w *mux) receive(raw net.Conn) error {
 	if err := conn.SetDeadline(time.Time{}); err != nil {
 		return fmt.Errorf("accepting a connection: %w", err)
 	}
-	if !w.track(raw, true) {
+	if !w.trackConn(raw, true) {
 		return nil
 	}
 	select {
-	case w.accepted <- inbound{tracked{conn, func() { w.drop(raw) }}}:
+	case w.accepted <- inboundConn{tracked{conn, func() { w.closeConn(raw) }}}:
 		return nil
 	case <-w.cutOff:
 		return errors.New("this node is disconnected from the cluster")
@@ -184,11 +184,11 @@ func (t tracked) Close() error {
 	return err
 }
 
-// inbound is an incoming connection of Raft. Every read error becomes io.EOF: the library logs all
-// others as errors, but a connection may end at any moment.
-type inbound struct{ tracked }
+// inboundConn is an incoming connection of Raft. Every read error becomes io.EOF: the library logs
+// all others as errors, but a connection may end at any moment.
+type inboundConn struct{ tracked }
 
-func (c inbound) Read(b []byte) (int, error) {
+func (c inboundConn) Read(b []byte) (int, error) {
 	n, err := c.tracked.Read(b)
 	if err != nil {
 		err = io.EOF
@@ -196,9 +196,9 @@ func (c inbound) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// track registers a connection, so that closing the mux closes it. If the mux is already closed, or
-// this is a Raft connection and those have been cut, track closes it and returns false.
-func (w *mux) track(conn net.Conn, forRaft bool) bool {
+// trackConn registers a connection, so that closing the mux closes it. If the mux is already
+// closed, or this is a Raft connection and those have been cut, track closes it and returns false.
+func (w *mux) trackConn(conn net.Conn, forRaft bool) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.closed || w.isCutOff && forRaft {
@@ -210,16 +210,16 @@ func (w *mux) track(conn net.Conn, forRaft bool) bool {
 	return true
 }
 
-func (w *mux) drop(conn net.Conn) {
+func (w *mux) closeConn(conn net.Conn) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	delete(w.conns, conn)
 	_ = conn.Close() // its request was answered, or never will be
 }
 
-// cut closes all Raft connections and rejects new ones. Peer requests are still served. It does
-// nothing on a nil mux.
-func (w *mux) cut() {
+// closeRaftConns closes all Raft connections and rejects new ones. Peer requests are still served.
+// It does nothing on a nil mux.
+func (w *mux) closeRaftConns() {
 	if w == nil {
 		return
 	}
@@ -242,7 +242,7 @@ func (w *mux) close() error {
 	if w == nil {
 		return nil
 	}
-	w.cut()
+	w.closeRaftConns()
 	w.mu.Lock()
 	w.closed = true
 	close(w.done)

@@ -42,10 +42,10 @@ func (s *stream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, e
 	}
 	deadline := time.Now().Add(timeout)
 	for {
-		address, incarnation := splitAddress(s.relocations.find(to))
+		address, incarnation := splitAddress(s.relocations.currentAddress(to))
 		conn, err := s.mux.dial(address, time.Until(deadline))
 		if err == nil {
-			return s.greet(conn, incarnation, deadline)
+			return s.sendHello(conn, incarnation, deadline)
 		}
 		if time.Until(deadline) < redialAfter {
 			return nil, err
@@ -58,12 +58,12 @@ func (s *stream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, e
 	}
 }
 
-func (s *stream) greet(conn net.Conn, incarnation string, deadline time.Time) (net.Conn, error) {
+func (s *stream) sendHello(conn net.Conn, incarnation string, deadline time.Time) (net.Conn, error) {
 	cluster, member := s.from()
 	h := hello{cluster: cluster, incarnation: incarnation, from: string(member)}
 	err := conn.SetDeadline(deadline)
 	if err == nil {
-		_, err = conn.Write(putFrame([]byte{forRaft, wireVersion}, h.bytes()))
+		_, err = conn.Write(putFrame([]byte{forRaft, wireVersion}, h.encode()))
 	}
 	if err == nil {
 		err = conn.SetDeadline(time.Time{})
@@ -71,15 +71,15 @@ func (s *stream) greet(conn net.Conn, incarnation string, deadline time.Time) (n
 	if err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
-	if !s.mux.track(conn, true) {
+	if !s.mux.trackConn(conn, true) {
 		return nil, net.ErrClosed
 	}
-	return tracked{conn, func() { s.mux.drop(conn) }}, nil
+	return tracked{conn, func() { s.mux.closeConn(conn) }}, nil
 }
 
 // Close closes all connections of Raft. The library calls it once.
 func (s *stream) Close() error {
-	s.mux.cut()
+	s.mux.closeRaftConns()
 	close(s.closed)
 	return nil
 }
@@ -115,7 +115,7 @@ type hello struct {
 	from        string // member ID of the caller
 }
 
-func (h hello) bytes() []byte {
+func (h hello) encode() []byte {
 	return codec.PutString(codec.PutString(codec.PutString(nil, h.cluster), h.incarnation), h.from)
 }
 
@@ -166,24 +166,24 @@ const (
 	rpcTimeout = 5 * time.Second
 )
 
-// transport returns the Raft transport. A single node without an address gets an in-memory loopback
-// transport.
-func (n *Node) transport(s *storage, w *mux) raft.Transport {
+// newTransport returns the Raft transport. A single node without an address gets an in-memory
+// loopback transport.
+func (n *Node) newTransport(s *storage, w *mux) raft.Transport {
 	if w == nil {
 		address, t := raft.NewInmemTransport(serverAddress(n.cfg.ID, s.incarnation))
 		t.Connect(address, t)
 		return t
 	}
 	from := func() (string, raft.ServerID) { return s.clusterID(), serverID(n.cfg.ID, s.incarnation) }
-	return transportOver(&stream{mux: w, relocations: &n.relocations, from: from, closed: make(chan struct{})}, newLogAdapter(n.cfg.Logger))
+	return newNetworkTransport(&stream{mux: w, relocations: &n.relocations, from: from, closed: make(chan struct{})}, newLogAdapter(n.cfg.Logger))
 }
 
-// transportOver returns a transport with pipelining disabled. With the default of two RPCs in
+// newNetworkTransport returns a transport with pipelining disabled. With the default of two RPCs in
 // flight, a rejected AppendEntries can deadlock the pipeline (raft 1.7.3: pipelineDecode exits, and
 // pipelineSend blocks without noticing). The peer then receives no more entries, and the leader
 // cannot shut down. See https://github.com/hashicorp/raft/issues/612 for the symptom, and
 // https://github.com/grafana/pyroscope/pull/5518 for an analysis.
-func transportOver(s raft.StreamLayer, log hclog.Logger) *raft.NetworkTransport {
+func newNetworkTransport(s raft.StreamLayer, log hclog.Logger) *raft.NetworkTransport {
 	return raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream:          s,
 		MaxPool:         connectionsPerPeer,

@@ -103,10 +103,10 @@ func (n *Node) trackLeadership(ctx context.Context, leads <-chan bool) error {
 			n.setTerm(nil, err)
 			return fmt.Errorf("running node %q: %w", n.cfg.ID, err)
 		case h := <-n.handovers:
-			h.done <- n.transfer(ctx, h)
+			h.done <- n.drainAndTransfer(ctx, h)
 		case leading := <-leads:
 			if leading {
-				n.lead(ctx)
+				n.beginTerm(ctx)
 			} else {
 				n.setTerm(nil, ErrLeadershipLost)
 			}
@@ -114,8 +114,8 @@ func (n *Node) trackLeadership(ctx context.Context, leads <-chan bool) error {
 	}
 }
 
-// lead begins a term.
-func (n *Node) lead(ctx context.Context) {
+// beginTerm begins a term.
+func (n *Node) beginTerm(ctx context.Context) {
 	t := &term{ended: make(chan struct{})}
 	n.setTerm(t, ErrLeadershipLost)
 	n.mu.Lock()
@@ -124,7 +124,7 @@ func (n *Node) lead(ctx context.Context) {
 	if w != nil {
 		n.cfg.Logger.InfoContext(ctx, "this node is now the leader")
 		self := raft.Server{ID: n.memberID(), Address: n.raftAddress()}
-		n.tasks.Go(func() { n.membership.maintain(context.WithoutCancel(ctx), r, self, t.ended) })
+		n.tasks.Go(func() { n.membership.maintainWhileLeader(context.WithoutCancel(ctx), r, self, t.ended) })
 	}
 }
 
@@ -138,24 +138,24 @@ func (n *Node) setTerm(t *term, cause error) {
 		close(n.term.ended)
 	}
 	n.term = t
-	n.announce()
+	n.notifyStateChanged()
 }
 
-// advance moves the node to phase to. It returns false and does nothing unless the node is in phase
-// from.
-func (n *Node) advance(from, to phase) bool {
+// advancePhase moves the node to phase to. It returns false and does nothing unless the node is in
+// phase from.
+func (n *Node) advancePhase(from, to phase) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.phase != from {
 		return false
 	}
 	n.phase = to
-	n.announce()
+	n.notifyStateChanged()
 	return true
 }
 
-// announce wakes the goroutines that wait for a change of phase or term. n.mu is held.
-func (n *Node) announce() {
+// notifyStateChanged wakes the goroutines that wait for a change of phase or term. n.mu is held.
+func (n *Node) notifyStateChanged() {
 	close(n.changed)
 	n.changed = make(chan struct{})
 }
@@ -183,9 +183,9 @@ func (n *Node) address() string {
 	return address
 }
 
-// setWaiting records why this node cannot participate yet, and logs the reason if it is new. nil
+// setWaitReason records why this node cannot participate yet, and logs the reason if it is new. nil
 // clears the reason.
-func (n *Node) setWaiting(why error) {
+func (n *Node) setWaitReason(why error) {
 	n.mu.Lock()
 	changed := why != nil && (n.waiting == nil || n.waiting.Error() != why.Error())
 	n.waiting = why

@@ -27,7 +27,7 @@ type nodeInfo struct {
 // memberID returns the ID of the node's incarnation in the Raft configuration.
 func (info nodeInfo) memberID() raft.ServerID { return serverID(info.id, info.incarnation) }
 
-func (info nodeInfo) bytes() []byte {
+func (info nodeInfo) encode() []byte {
 	b := codec.PutString(codec.PutString(codec.PutString(nil, info.id), info.incarnation), info.cluster)
 	b = codec.PutString(codec.PutBool(codec.PutBool(b, info.empty), info.leads), info.leader)
 	b = codec.PutUint(codec.PutUint(b, info.last), info.applied)
@@ -71,7 +71,7 @@ func (n *Node) ownInfo() (nodeInfo, error) {
 	}
 	info := nodeInfo{id: n.cfg.ID, incarnation: s.incarnation, cluster: s.clusterID(), listed: n.cfg.Peers}
 	if r == nil {
-		empty, err := s.empty()
+		empty, err := s.isEmpty()
 		info.empty = empty
 		return info, err
 	}
@@ -106,8 +106,9 @@ type relocations struct {
 	to map[raft.ServerAddress]raft.ServerAddress // keyed by the configured address
 }
 
-// learn replaces the relocations with the addresses at which the members responded to a poll.
-func (v *relocations) learn(members []raft.Server, found pollResult) {
+// updateFromPoll replaces the relocations with the addresses at which the members responded to a
+// poll.
+func (v *relocations) updateFromPoll(members []raft.Server, found pollResult) {
 	to := map[raft.ServerAddress]raft.ServerAddress{}
 	for _, m := range members {
 		for _, r := range found.replies {
@@ -129,8 +130,8 @@ func (v *relocations) forget(member raft.ServerAddress) {
 	delete(v.to, member)
 }
 
-// find maps a member's address in the Raft configuration to its current address.
-func (v *relocations) find(member raft.ServerAddress) raft.ServerAddress {
+// currentAddress maps a member's address in the Raft configuration to its current address.
+func (v *relocations) currentAddress(member raft.ServerAddress) raft.ServerAddress {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if to, ok := v.to[member]; ok {
@@ -143,7 +144,7 @@ func (v *relocations) find(member raft.ServerAddress) raft.ServerAddress {
 func (v *relocations) members(r *raft.Raft) []raft.Server {
 	members := slices.Clone(r.GetConfiguration().Configuration().Servers)
 	for i, m := range members {
-		members[i].Address = v.find(m.Address)
+		members[i].Address = v.currentAddress(m.Address)
 	}
 	return members
 }

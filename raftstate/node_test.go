@@ -78,7 +78,7 @@ func TestLease_FencedByNewerGrant(t *testing.T) {
 			"Commit":  old.Commit(ctx, "p3"),
 			"Raise":   old.Raise(ctx, old.Ceiling()+1),
 			"Declare": old.Declare(ctx),
-			"Use":     old.Use(ctx, kafkasync.Pair{Topic: "t", Delay: time.Second}),
+			"Use":     old.WithConn(ctx, kafkasync.Pair{Topic: "t", Delay: time.Second}),
 		} {
 			if !errors.Is(err, raftstate.ErrFenced) {
 				t.Errorf("%s: got %v, want ErrFenced", name, err)

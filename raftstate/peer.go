@@ -53,7 +53,7 @@ type request struct {
 	body    []byte
 }
 
-func (q request) bytes() []byte {
+func (q request) encode() []byte {
 	b := codec.PutString([]byte{byte(q.kind)}, q.cluster)
 	return append(codec.PutInt(b, q.wait.Milliseconds()), q.body...)
 }
@@ -121,8 +121,8 @@ func remoteError(r *codec.Reader, of error) error {
 	return errors.Join(r.End(), fmt.Errorf("%w%s", of, text))
 }
 
-// answer reads and answers the one request of a connection.
-func (n *Node) answer(ctx context.Context, conn net.Conn) {
+// servePeerConn reads and answers the one request of a connection.
+func (n *Node) servePeerConn(ctx context.Context, conn net.Conn) {
 	data, err := readFrame(conn, maxFrame)
 	if err != nil {
 		n.cfg.Logger.Debug("rejecting a request", "err", err)
@@ -138,7 +138,7 @@ func (n *Node) answer(ctx context.Context, conn net.Conn) {
 	if err := conn.SetDeadline(time.Now().Add(min(q.wait, maxPeerTimeout))); err != nil {
 		return
 	}
-	body, err := n.handle(ctx, q)
+	body, err := n.handlePeerRequest(ctx, q)
 	out := encodeAnswer(body, err)
 	if len(out) > maxFrame {
 		out = encodeAnswer(nil, fmt.Errorf("the response has %d bytes, but the maximum is %d", len(out), maxFrame))
@@ -148,20 +148,20 @@ func (n *Node) answer(ctx context.Context, conn net.Conn) {
 	}
 }
 
-// handle executes a request of another node and returns the answer's body.
-func (n *Node) handle(ctx context.Context, q request) ([]byte, error) {
+// handlePeerRequest executes a request of another node and returns the answer's body.
+func (n *Node) handlePeerRequest(ctx context.Context, q request) ([]byte, error) {
 	if q.kind == askNodeInfo {
 		w, err := n.ownInfo()
 		if err != nil {
 			return nil, err
 		}
-		return w.bytes(), nil
+		return w.encode(), nil
 	}
 	if own := n.localClusterID(); q.cluster != own && (q.kind != askJoin || q.cluster != "") {
 		return nil, fmt.Errorf("this node belongs to cluster %q, but the request is for cluster %q", own, q.cluster)
 	}
 	if q.kind == askMember {
-		return n.reply(ctx, q.body)
+		return n.callAnswerHandler(ctx, q.body)
 	}
 	if q.kind == askProcess {
 		return codec.PutString(codec.PutString(nil, string(n.memberID())), n.process), nil
@@ -173,13 +173,13 @@ func (n *Node) handle(ctx context.Context, q request) ([]byte, error) {
 	body := &codec.Reader{Rest: q.body}
 	switch q.kind {
 	case askLeader:
-		return n.reply(ctx, q.body)
+		return n.callAnswerHandler(ctx, q.body)
 	case askJoin:
 		id, incarnation, address := body.Text(), body.Text(), body.Text()
 		if err := body.End(); err != nil {
 			return nil, err
 		}
-		return codec.PutString(nil, n.localClusterID()), n.membership.admit(ctx, r, id, incarnation, address)
+		return codec.PutString(nil, n.localClusterID()), n.membership.admitNode(ctx, r, id, incarnation, address)
 	case askName:
 		return nil, n.nameFor(ctx, q.body)
 	case askAdd:
@@ -199,29 +199,29 @@ func (n *Node) handle(ctx context.Context, q request) ([]byte, error) {
 		if err := body.End(); err != nil {
 			return nil, err
 		}
-		return nil, n.handOver(ctx, to)
+		return nil, n.requestTransfer(ctx, to)
 	default:
 		return nil, fmt.Errorf("this version of kafkasync does not support cluster requests of type %d", q.kind)
 	}
 }
 
-func (n *Node) reply(ctx context.Context, payload []byte) ([]byte, error) {
+func (n *Node) callAnswerHandler(ctx context.Context, payload []byte) ([]byte, error) {
 	if n.cfg.Answer == nil {
 		return nil, errors.New("this node does not accept requests from other nodes")
 	}
 	return n.cfg.Answer(ctx, payload)
 }
 
-// greet rejects a Raft connection that is not meant for this node. While the node has no cluster, a
-// valid connection comes from a leader that has admitted it, and ends joinOrBootstrap.
-func (n *Node) greet(h hello) error {
+// checkHello rejects a Raft connection that is not meant for this node. While the node has no
+// cluster, a valid connection comes from a leader that has admitted it, and ends joinOrBootstrap.
+func (n *Node) checkHello(h hello) error {
 	n.mu.Lock()
 	s, r := n.storage, n.raft
 	n.mu.Unlock()
 	switch {
 	case s == nil || h.incarnation != s.incarnation:
 		select {
-		case n.staleCallers <- nodeOf(raft.ServerID(h.from)):
+		case n.staleCallers <- nodeIDOf(raft.ServerID(h.from)):
 		default: // one is enough
 		}
 		return fmt.Errorf("member %s expects this node to have a different data directory; the directory may have been replaced", h.from)
@@ -230,7 +230,7 @@ func (n *Node) greet(h hello) error {
 	case r != nil:
 		return nil
 	}
-	if err := s.join(h.cluster); err != nil {
+	if err := s.setClusterID(h.cluster); err != nil {
 		return err
 	}
 	// The connection is not served until Raft has started.
@@ -241,7 +241,7 @@ func (n *Node) greet(h hello) error {
 // leadingRaft returns the Raft instance; it fails with ErrLeadershipLost on a node that does not
 // lead.
 func (n *Node) leadingRaft() (*raft.Raft, error) {
-	r, err := n.running()
+	r, err := n.runningRaft()
 	if err != nil {
 		return nil, err
 	}
@@ -251,9 +251,9 @@ func (n *Node) leadingRaft() (*raft.Raft, error) {
 	return r, nil
 }
 
-// running returns the Raft instance; it fails with ErrStopped on a node that has not opened, or has
-// closed.
-func (n *Node) running() (*raft.Raft, error) {
+// runningRaft returns the Raft instance; it fails with ErrStopped on a node that has not opened, or
+// has closed.
+func (n *Node) runningRaft() (*raft.Raft, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.raft == nil || n.phase == closed {

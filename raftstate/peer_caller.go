@@ -48,7 +48,7 @@ func (c *caller) call(ctx context.Context, address string, kind requestKind, bod
 	defer unhook()
 	deadline, _ := ctx.Deadline()
 	q := request{kind: kind, cluster: c.cluster(), wait: max(time.Until(deadline), time.Millisecond), body: body}
-	_, err = conn.Write(putFrame([]byte{forPeer, wireVersion}, q.bytes()))
+	_, err = conn.Write(putFrame([]byte{forPeer, wireVersion}, q.encode()))
 	var data []byte
 	if err == nil {
 		data, err = readFrame(conn, maxFrame)
@@ -86,8 +86,8 @@ func newHangUpError(err error) *hangUpError {
 	return &hangUpError{err}
 }
 
-// info asks the node at an address for its nodeInfo.
-func (c *caller) info(ctx context.Context, address string) (nodeInfo, error) {
+// fetchNodeInfo asks the node at an address for its nodeInfo.
+func (c *caller) fetchNodeInfo(ctx context.Context, address string) (nodeInfo, error) {
 	data, err := c.call(ctx, address, askNodeInfo, nil)
 	if err != nil {
 		return nodeInfo{}, err
@@ -99,8 +99,8 @@ func (c *caller) info(ctx context.Context, address string) (nodeInfo, error) {
 	return w, nil
 }
 
-// poll requests the nodeInfo of the given nodes concurrently.
-func (c *caller) poll(ctx context.Context, of []Peer) pollResult {
+// pollNodes requests the nodeInfo of the given nodes concurrently.
+func (c *caller) pollNodes(ctx context.Context, of []Peer) pollResult {
 	ctx, cancel := context.WithTimeout(ctx, max(4*c.cfg.ElectionTimeout, peerDialTimeout))
 	defer cancel()
 	var (
@@ -110,7 +110,7 @@ func (c *caller) poll(ctx context.Context, of []Peer) pollResult {
 	)
 	for _, p := range of {
 		group.Go(func() {
-			w, err := c.info(ctx, p.Address)
+			w, err := c.fetchNodeInfo(ctx, p.Address)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
@@ -148,7 +148,7 @@ type reply struct {
 // answer. It fails with ErrNoLeader if no leader is known, and with ErrLeadershipLost if the node
 // that was asked no longer leads.
 func (n *Node) Ask(ctx context.Context, payload []byte) ([]byte, error) {
-	answer, err := n.toLeader(ctx, askLeader, payload, func(*raft.Raft) ([]byte, error) { return n.reply(ctx, payload) })
+	answer, err := n.toLeader(ctx, askLeader, payload, func(*raft.Raft) ([]byte, error) { return n.callAnswerHandler(ctx, payload) })
 	if err != nil {
 		return nil, fmt.Errorf("querying the leader: %w", err)
 	}
@@ -159,13 +159,13 @@ func (n *Node) Ask(ctx context.Context, payload []byte) ([]byte, error) {
 // answer.
 func (n *Node) AskNode(ctx context.Context, id string, payload []byte) ([]byte, error) {
 	if id == n.cfg.ID {
-		return n.reply(ctx, payload)
+		return n.callAnswerHandler(ctx, payload)
 	}
-	r, err := n.running()
+	r, err := n.runningRaft()
 	if err != nil {
 		return nil, fmt.Errorf("querying node %q: %w", id, err)
 	}
-	m, ok := newest(n.relocations.members(r), id)
+	m, ok := newestIncarnation(n.relocations.members(r), id)
 	if !ok {
 		return nil, fmt.Errorf("querying node %q: %w", id, ErrNotMember)
 	}
@@ -180,7 +180,7 @@ func (n *Node) AskNode(ctx context.Context, id string, payload []byte) ([]byte, 
 // toLeader calls local if this node is the leader, and otherwise forwards the request to the
 // leader.
 func (n *Node) toLeader(ctx context.Context, kind requestKind, body []byte, local func(*raft.Raft) ([]byte, error)) ([]byte, error) {
-	r, err := n.running()
+	r, err := n.runningRaft()
 	if err != nil {
 		return nil, err
 	}
@@ -195,10 +195,10 @@ func (n *Node) toLeader(ctx context.Context, kind requestKind, body []byte, loca
 	return n.caller.call(ctx, address, kind, body)
 }
 
-// newest returns the incarnation of a node that was added last.
-func newest(members []raft.Server, node string) (raft.Server, bool) {
+// newestIncarnation returns the incarnation of a node that was added last.
+func newestIncarnation(members []raft.Server, node string) (raft.Server, bool) {
 	for _, v := range slices.Backward(members) {
-		if nodeOf(v.ID) == node {
+		if nodeIDOf(v.ID) == node {
 			return v, true
 		}
 	}

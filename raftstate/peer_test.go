@@ -27,9 +27,9 @@ func TestPeerProtocol_EncodingIsStable(t *testing.T) {
 		got  []byte
 		want string
 	}{
-		{"hello", putFrame([]byte{forRaft, wireVersion}, hello{cluster: "C", incarnation: "1f", from: "b#2f"}.bytes()), "520100000013" + "0000000143" + "000000023166" + "0000000462233266"},
-		{"request", putFrame([]byte{forPeer, wireVersion}, request{kind: askMember, cluster: "C", wait: time.Second, body: []byte("?")}.bytes()), "50010000000f" + "08" + "0000000143" + "00000000000003e8" + "3f"},
-		{"who", w.bytes(), "0000000161" + "000000023166" + "0000000143" + "00" + "01" + "0000000461233166" + "0000000000000009" + "0000000000000008" +
+		{"hello", putFrame([]byte{forRaft, wireVersion}, hello{cluster: "C", incarnation: "1f", from: "b#2f"}.encode()), "520100000013" + "0000000143" + "000000023166" + "0000000462233266"},
+		{"request", putFrame([]byte{forPeer, wireVersion}, request{kind: askMember, cluster: "C", wait: time.Second, body: []byte("?")}.encode()), "50010000000f" + "08" + "0000000143" + "00000000000003e8" + "3f"},
+		{"who", w.encode(), "0000000161" + "000000023166" + "0000000143" + "00" + "01" + "0000000461233166" + "0000000000000009" + "0000000000000008" +
 			"0000000000000001" + "0000000161" + "00000003683a31" +
 			"0000000000000002" + "0000000461233166" + "00000006683a31233166" + "01" + "0000000462233266" + "00000006693a31233266" + "00"},
 		{"answer", encodeAnswer([]byte("!"), nil), "0021"},
@@ -47,7 +47,7 @@ func TestPeerProtocol_EncodingIsStable(t *testing.T) {
 			t.Errorf("got question %d, want %d", q, want)
 		}
 	}
-	if got, err := decodeNodeInfo(w.bytes()); err != nil || !reflect.DeepEqual(got, w) {
+	if got, err := decodeNodeInfo(w.encode()); err != nil || !reflect.DeepEqual(got, w) {
 		t.Errorf("got %+v, %v, want %+v", got, err, w)
 	}
 	if _, err := decodeAnswer(encodeAnswer(nil, fault)); err == nil || err.Error() != fault.Error() || kafkasync.ClassOf(err) != kafkasync.Stop {
@@ -82,19 +82,19 @@ func TestPeerProtocol_RejectsForeignInput(t *testing.T) {
 }
 
 func FuzzWhatNodesSend(f *testing.F) {
-	f.Add(nodeInfo{id: "a", listed: []Peer{{ID: "a", Address: "h:1"}}, members: []raft.Server{{ID: "a", Address: "h:1"}}}.bytes())
-	f.Add(request{kind: askMember, cluster: "C", wait: time.Second, body: []byte("?")}.bytes())
-	f.Add(hello{cluster: "C", incarnation: "1f", from: "b#2f"}.bytes())
+	f.Add(nodeInfo{id: "a", listed: []Peer{{ID: "a", Address: "h:1"}}, members: []raft.Server{{ID: "a", Address: "h:1"}}}.encode())
+	f.Add(request{kind: askMember, cluster: "C", wait: time.Second, body: []byte("?")}.encode())
+	f.Add(hello{cluster: "C", incarnation: "1f", from: "b#2f"}.encode())
 	f.Add(encodeAnswer(nil, &kafkasync.Fault{Class: kafkasync.Stop, What: "w"}))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		if w, err := decodeNodeInfo(data); err == nil && !bytes.Equal(w.bytes(), data) {
-			t.Errorf("who: got %x, want %x", w.bytes(), data)
+		if w, err := decodeNodeInfo(data); err == nil && !bytes.Equal(w.encode(), data) {
+			t.Errorf("who: got %x, want %x", w.encode(), data)
 		}
-		if h, err := decodeHello(data); err == nil && !bytes.Equal(h.bytes(), data) {
-			t.Errorf("hello: got %x, want %x", h.bytes(), data)
+		if h, err := decodeHello(data); err == nil && !bytes.Equal(h.encode(), data) {
+			t.Errorf("hello: got %x, want %x", h.encode(), data)
 		}
-		if q, err := decodeRequest(data); err == nil && !bytes.Equal(q.bytes(), data) && q.wait < time.Hour {
-			t.Errorf("request: got %x, want %x", q.bytes(), data)
+		if q, err := decodeRequest(data); err == nil && !bytes.Equal(q.encode(), data) && q.wait < time.Hour {
+			t.Errorf("request: got %x, want %x", q.encode(), data)
 		}
 		_, _ = decodeAnswer(data)
 	})

@@ -19,7 +19,7 @@ func TestSuite_DetectsPlantedBugs(t *testing.T) {
 	} {
 		t.Run(bug, func(t *testing.T) {
 			t.Parallel()
-			patch.Breaks(t, "testdata/"+bug+".patch", []string{".", "./state"}, finders...)
+			patch.AssertTestsFail(t, "testdata/"+bug+".patch", []string{".", "./state"}, finders...)
 		})
 	}
 }

@@ -17,10 +17,10 @@ import (
 // returns early with a Fault if the node cannot continue: it was removed, its disk failed, or a
 // majority of the data directories is lost. Run may be called only once.
 func (n *Node) Run(ctx context.Context) (err error) {
-	if !n.advance(idle, opening) {
+	if !n.advancePhase(idle, opening) {
 		return errors.New("the node cannot be run a second time")
 	}
-	defer n.advance(opening, closed) // has an effect only if opening fails
+	defer n.advancePhase(opening, closed) // has an effect only if opening fails
 	s, err := openStorage(n.cfg)
 	if err != nil {
 		return fmt.Errorf("opening node %q: %w", n.cfg.ID, err)
@@ -29,7 +29,7 @@ func (n *Node) Run(ctx context.Context) (err error) {
 	// The connections between nodes outlive ctx: leadership is handed over after ctx has ended.
 	alive, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()
-	w, err := n.connect(alive, s)
+	w, err := n.startMux(alive, s)
 	if err != nil {
 		return fmt.Errorf("opening node %q: %w", n.cfg.ID, err)
 	}
@@ -39,7 +39,7 @@ func (n *Node) Run(ctx context.Context) (err error) {
 	}()
 	go n.watchDisk(alive, s.log, w)
 	disc := newDiscovery(n, s)
-	r, transport, err := n.start(ctx, s, w, disc)
+	r, transport, err := n.startRaft(ctx, s, w, disc)
 	switch {
 	case err != nil:
 		return fmt.Errorf("opening node %q: %w", n.cfg.ID, err)
@@ -50,41 +50,41 @@ func (n *Node) Run(ctx context.Context) (err error) {
 	n.raft = r
 	n.mu.Unlock()
 	defer func() { err = errors.Join(err, n.shutdown(alive, r)) }()
-	defer n.startWatch(alive, r, w, disc)()
-	n.advance(opening, open)
+	defer n.startLeaderWatch(alive, r, w, disc)()
+	n.advancePhase(opening, open)
 	n.electSoleVoter(r, transport)
 	return n.trackLeadership(ctx, r.LeaderCh())
 }
 
-// connect opens the mux. It returns nil for a node without an address.
-func (n *Node) connect(ctx context.Context, s *storage) (*mux, error) {
+// startMux opens the mux. It returns nil for a node without an address.
+func (n *Node) startMux(ctx context.Context, s *storage) (*mux, error) {
 	n.mu.Lock()
 	n.storage = s
 	n.mu.Unlock()
 	if n.cfg.Address == "" {
 		return nil, nil
 	}
-	w, err := n.listen(ctx, s)
+	w, err := n.openMux(ctx, s)
 	if err != nil {
 		return nil, err
 	}
 	n.mu.Lock()
 	n.mux = w
 	n.mu.Unlock()
-	w.group.Go(w.run)
+	w.group.Go(w.acceptLoop)
 	return w, nil
 }
 
-// start starts Raft, after bootstrapping or joining a cluster if the data directory is empty. It
-// returns a nil Raft if ctx is canceled first.
-func (n *Node) start(ctx context.Context, s *storage, w *mux, disc *discovery) (*raft.Raft, raft.Transport, error) {
-	empty, err := s.empty()
+// startRaft starts Raft, after bootstrapping or joining a cluster if the data directory is empty.
+// It returns a nil Raft if ctx is canceled first.
+func (n *Node) startRaft(ctx context.Context, s *storage, w *mux, disc *discovery) (*raft.Raft, raft.Transport, error) {
+	empty, err := s.isEmpty()
 	if err != nil {
 		return nil, nil, err
 	}
 	var first raft.Configuration
 	if empty {
-		first, err = disc.enroll(ctx)
+		first, err = disc.joinOrBootstrap(ctx)
 		select {
 		case <-ctx.Done():
 			return nil, nil, nil
@@ -94,13 +94,13 @@ func (n *Node) start(ctx context.Context, s *storage, w *mux, disc *discovery) (
 			return nil, nil, err
 		}
 	}
-	rc, transport := n.cfg.raftConfig(s.incarnation), n.transport(s, w)
-	r, err := n.open(s, rc, transport, first)
+	rc, transport := n.cfg.raftConfig(s.incarnation), n.newTransport(s, w)
+	r, err := n.openRaft(s, rc, transport, first)
 	if err != nil {
 		return nil, nil, errors.Join(err, closeTransport(transport))
 	}
 	// Ignore cancellation: writes must also time out while the node is shutting down.
-	s.log.enableTimeout(func() bool { return n.isExpendable(context.WithoutCancel(ctx), r) })
+	s.log.enableTimeout(func() bool { return n.othersHaveQuorum(context.WithoutCancel(ctx), r) })
 	if members := r.GetConfiguration().Configuration().Servers; w == nil && len(members) > 1 {
 		return nil, nil, errors.Join(&kafkasync.Fault{
 			Class: kafkasync.Stop,
@@ -111,28 +111,28 @@ func (n *Node) start(ctx context.Context, s *storage, w *mux, disc *discovery) (
 	return r, transport, nil
 }
 
-func (n *Node) open(s *storage, rc *raft.Config, transport raft.Transport, first raft.Configuration) (*raft.Raft, error) {
+func (n *Node) openRaft(s *storage, rc *raft.Config, transport raft.Transport, first raft.Configuration) (*raft.Raft, error) {
 	if len(first.Servers) > 0 {
 		if err := s.bootstrap(rc, transport, first); err != nil {
 			// The library does not wrap the disk's Fault, so prefer the original.
-			return nil, cmp.Or(s.log.failure(), err)
+			return nil, cmp.Or(s.log.writeError(), err)
 		}
 	}
 	s.log.markRunning()
 	var r *raft.Raft
-	err := s.guard(func() (err error) {
+	err := s.recoverFromDamage(func() (err error) {
 		r, err = raft.NewRaft(rc, n.machine, s.log, s.log, s.snaps, transport)
 		if err != nil {
 			// A snapshot from a newer release does not mean that the directory is damaged.
-			err = cmp.Or(n.machine.failure(), s.damaged(err))
+			err = cmp.Or(n.machine.failure(), s.damagedFault(err))
 		}
 		return err
 	})
 	return r, err
 }
 
-// isExpendable reports whether the other reachable voters form a quorum without this node.
-func (n *Node) isExpendable(ctx context.Context, r *raft.Raft) bool {
+// othersHaveQuorum reports whether the other reachable voters form a quorum without this node.
+func (n *Node) othersHaveQuorum(ctx context.Context, r *raft.Raft) bool {
 	voters, others := 0, []Peer(nil)
 	for _, m := range r.GetConfiguration().Configuration().Servers {
 		if m.Suffrage != raft.Voter {
@@ -140,10 +140,10 @@ func (n *Node) isExpendable(ctx context.Context, r *raft.Raft) bool {
 		}
 		voters++
 		if address, _ := splitAddress(m.Address); m.ID != n.memberID() {
-			others = append(others, Peer{ID: nodeOf(m.ID), Address: address})
+			others = append(others, Peer{ID: nodeIDOf(m.ID), Address: address})
 		}
 	}
-	return len(others) > voters/2 && len(n.caller.poll(ctx, others).replies) > voters/2
+	return len(others) > voters/2 && len(n.caller.pollNodes(ctx, others).replies) > voters/2
 }
 
 // watchDisk disconnects this node from its peers when its disk fails, and only then unblocks the
@@ -151,29 +151,29 @@ func (n *Node) isExpendable(ctx context.Context, r *raft.Raft) bool {
 func (n *Node) watchDisk(ctx context.Context, d *disk, w *mux) {
 	select {
 	case <-d.failed:
-		n.fail(d.failure())
-		w.cut()
+		n.stopWithError(d.writeError())
+		w.closeRaftConns()
 	case <-ctx.Done(): // Raft has ended
 	}
-	d.release()
+	d.unblockTermWrite()
 }
 
-// startWatch runs discovery.watchForLeaderLoss in the background if the node has a mux, and returns
-// a function that stops it.
-func (n *Node) startWatch(ctx context.Context, r *raft.Raft, w *mux, disc *discovery) (end func()) {
+// startLeaderWatch runs discovery.watchForLeaderLoss in the background if the node has a mux, and
+// returns a function that stops it.
+func (n *Node) startLeaderWatch(ctx context.Context, r *raft.Raft, w *mux, disc *discovery) (end func()) {
 	watching, stop := context.WithCancel(ctx)
 	if w != nil {
 		n.tasks.Go(func() {
-			if err := disc.watch(watching, r); err != nil {
-				n.fail(err)
+			if err := disc.watchForLeaderLoss(watching, r); err != nil {
+				n.stopWithError(err)
 			}
 		})
 	}
 	return stop
 }
 
-// fail ends Run with the error. Only the first call has an effect.
-func (n *Node) fail(err error) {
+// stopWithError ends Run with the error. Only the first call has an effect.
+func (n *Node) stopWithError(err error) {
 	select {
 	case n.fatal <- err:
 	default:
@@ -204,22 +204,22 @@ func (n *Node) electSoleVoter(r *raft.Raft, transport raft.Transport) {
 // shutdown stops lease holders, background tasks, leadership, in-flight operations and Raft, in
 // that order: each depends on those after it.
 func (n *Node) shutdown(ctx context.Context, r *raft.Raft) error {
-	n.advance(open, closing)
+	n.advancePhase(open, closing)
 	n.holds.Wait()
 	n.tasks.Wait()
 	if r.State() == raft.Leader && len(r.GetConfiguration().Configuration().Servers) > 1 {
-		if err := n.yield(ctx, r, ""); err != nil {
+		if err := n.transferToBestVoter(ctx, r, ""); err != nil {
 			n.cfg.Logger.Info("stopping without a leadership transfer", "err", err)
 		}
 	}
-	n.advance(closing, closed)
+	n.advancePhase(closing, closed)
 	// The library does not complete pending futures after Shutdown, which would leak the goroutines
 	// that wait on them. So wait while it is still running.
 	n.inflight.Wait()
 	n.mu.Lock()
 	w := n.mux
 	n.mu.Unlock()
-	w.cut() // or Shutdown would wait for RPCs to unresponsive nodes
+	w.closeRaftConns() // or Shutdown would wait for RPCs to unresponsive nodes
 	if err := r.Shutdown().Error(); err != nil {
 		return fmt.Errorf("closing node %q: %w", n.cfg.ID, err)
 	}

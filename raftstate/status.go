@@ -42,7 +42,7 @@ type Member struct {
 // PausedSince returns when the pipeline was paused, or the zero time if it is not paused. The
 // result may be stale, except for a caller that holds the pipeline's lease.
 func (n *Node) PausedSince(pipeline string) time.Time {
-	return get(n.machine, state.Pauses(), pipeline)
+	return bucketValue(n.machine, state.Pauses(), pipeline)
 }
 
 // Status returns a copy of the current state. It does not block.
@@ -61,7 +61,7 @@ func (n *Node) Status() Status {
 		return s
 	}
 	_, leader := r.LeaderWithID()
-	s.Leader = nodeOf(leader)
+	s.Leader = nodeIDOf(leader)
 	s.Role = roleName(r.State())
 	s.Applied = r.AppliedIndex() // read first, so that Applied <= Committed
 	s.Committed = r.CommitIndex()
@@ -72,13 +72,13 @@ func (n *Node) Status() Status {
 // membersOf returns each node once, as its newest incarnation.
 func membersOf(servers []raft.Server, leader raft.ServerID) (members []Member) {
 	for _, server := range servers {
-		if last, _ := newest(servers, nodeOf(server.ID)); last.ID != server.ID {
+		if last, _ := newestIncarnation(servers, nodeIDOf(server.ID)); last.ID != server.ID {
 			continue
 		}
 		address, _ := splitAddress(server.Address)
-		m := Member{ID: nodeOf(server.ID), Address: address, Role: "follower"}
+		m := Member{ID: nodeIDOf(server.ID), Address: address, Role: "follower"}
 		switch {
-		case isAwaited(server):
+		case isAwaitingJoin(server):
 			m.Role = "awaited"
 		case server.Suffrage != raft.Voter:
 			m.Role = "learner"
@@ -113,20 +113,20 @@ func (n *Node) Ready() error {
 		return waiting
 	}
 	if address, _ := r.LeaderWithID(); address == "" {
-		return cmp.Or(waiting, noLeader(pollResult{}))
+		return cmp.Or(waiting, noLeaderError(pollResult{}))
 	}
 	// After a start, a node does not know which entries are committed until the leader has
 	// committed a new one.
 	if r.CommitIndex() == 0 {
 		return errors.New("catching up: waiting for the leader to commit a Raft log entry")
 	}
-	if left := behind(r); left > maxBacklog {
+	if left := unappliedEntries(r); left > maxBacklog {
 		return fmt.Errorf("catching up: %d Raft log entries to apply", left)
 	}
 	return nil
 }
 
-func behind(r *raft.Raft) uint64 {
+func unappliedEntries(r *raft.Raft) uint64 {
 	applied := r.AppliedIndex() // read first, so that applied <= committed
 	if committed := r.CommitIndex(); committed > applied {
 		return committed - applied
@@ -151,19 +151,19 @@ func roleName(s raft.RaftState) string {
 // whether there can be one, and whether it is still a member.
 const lostAfter = 6
 
-// majorityLost returns a Fault if so many voters have restarted with an empty data directory that
-// the rest are not a majority. The rest must not continue, because acknowledged entries may be
+// checkMajorityLost returns a Fault if so many voters have restarted with an empty data directory
+// that the rest are not a majority. The rest must not continue, because acknowledged entries may be
 // missing undetectably. It returns nil if no voters are known, which means that this node has
 // joined but has not received an entry yet.
-func majorityLost(members []raft.Server, nodes []nodeInfo) error {
+func checkMajorityLost(members []raft.Server, nodes []nodeInfo) error {
 	voters, gone := 0, []string(nil)
 	for _, m := range members {
 		if m.Suffrage != raft.Voter {
 			continue
 		}
 		voters++
-		if isLost(m, nodes) {
-			gone = append(gone, nodeOf(m.ID))
+		if hasLostData(m, nodes) {
+			gone = append(gone, nodeIDOf(m.ID))
 		}
 	}
 	if voters == 0 || voters-len(gone) > voters/2 {
@@ -184,15 +184,16 @@ func majorityLost(members []raft.Server, nodes []nodeInfo) error {
 	}
 }
 
-// isLost reports whether the member's node responded with an empty data directory, and the member
-// itself responded at no address. An unreachable member is not lost: it may return with its data.
-func isLost(m raft.Server, nodes []nodeInfo) bool {
+// hasLostData reports whether the member's node responded with an empty data directory, and the
+// member itself responded at no address. An unreachable member is not lost: it may return with its
+// data.
+func hasLostData(m raft.Server, nodes []nodeInfo) bool {
 	lost := false
 	for _, w := range nodes {
 		if w.memberID() == m.ID {
 			return false
 		}
-		lost = lost || w.id == nodeOf(m.ID) && w.empty
+		lost = lost || w.id == nodeIDOf(m.ID) && w.empty
 	}
 	return lost
 }

@@ -24,7 +24,7 @@ func TestMajorityLost_NeedsMostVotersWiped(t *testing.T) {
 		"a second process has an empty folder":     {voters, []nodeInfo{lostA, lostB, {id: "b", incarnation: "old", last: 9}, c}, ""},
 		"one was let in and has received no entry": {nil, []nodeInfo{lostA, c}, ""},
 	} {
-		err := majorityLost(tt.members, tt.nodes)
+		err := checkMajorityLost(tt.members, tt.nodes)
 		switch {
 		case tt.want == "" && err != nil:
 			t.Errorf("%s: got %v, want none", name, err)

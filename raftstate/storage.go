@@ -57,17 +57,17 @@ func openStorage(c Config) (_ *storage, err error) {
 			err = errors.Join(err, s.close())
 		}
 	}()
-	err = s.guard(func() error {
+	err = s.recoverFromDamage(func() error {
 		if err := s.open(c); err != nil {
 			return err
 		}
-		if err := s.claim(c.ID); err != nil {
+		if err := s.claimForNode(c.ID); err != nil {
 			return err
 		}
 		if err := s.checkComplete(); err != nil {
 			return err
 		}
-		return s.identify()
+		return s.loadIdentity()
 	})
 	if err != nil {
 		return nil, err
@@ -91,7 +91,7 @@ func (s *storage) open(c Config) error {
 			Err:   err,
 		}
 	case errors.Is(err, bbolt.ErrInvalid), errors.Is(err, bbolt.ErrChecksum), errors.Is(err, bbolt.ErrVersionMismatch):
-		return s.damaged(err)
+		return s.damagedFault(err)
 	case err != nil:
 		return fmt.Errorf("opening Raft log: %w", err)
 	}
@@ -118,20 +118,20 @@ func (s *storage) checkComplete() error {
 	if len(snaps) > 0 {
 		covered = snaps[0].Index
 	}
-	formed, err := s.formed()
+	formed, err := s.wasClusterFormed()
 	if err != nil {
 		return err
 	}
 	switch {
 	case first > covered+1:
-		return s.damaged(fmt.Errorf("the Raft log starts at entry %d, but the snapshots end at %d", first, covered))
+		return s.damagedFault(fmt.Errorf("the Raft log starts at entry %d, but the snapshots end at %d", first, covered))
 	case first == 0 && covered == 0 && formed:
-		return s.damaged(errors.New("its Raft log and its snapshots are missing"))
+		return s.damagedFault(errors.New("its Raft log and its snapshots are missing"))
 	}
 	return nil
 }
 
-func (s *storage) formed() (bool, error) {
+func (s *storage) wasClusterFormed() (bool, error) {
 	_, err := s.log.Get([]byte(keyFormed))
 	if errors.Is(err, raftboltdb.ErrKeyNotFound) {
 		return false, nil
@@ -144,7 +144,7 @@ func (s *storage) formed() (bool, error) {
 
 // bootstrap writes the initial configuration of a new cluster to an empty directory.
 func (s *storage) bootstrap(rc *raft.Config, transport raft.Transport, first raft.Configuration) error {
-	if err := s.join(newUUID()); err != nil {
+	if err := s.setClusterID(newUUID()); err != nil {
 		return err
 	}
 	if err := raft.BootstrapCluster(rc, s.log, s.log, s.snaps, transport, first); err != nil {
@@ -156,19 +156,19 @@ func (s *storage) bootstrap(rc *raft.Config, transport raft.Transport, first raf
 	return nil
 }
 
-// guard calls fn and converts a panic to an error. bbolt and the Raft library panic on a damaged
-// file, and reading a truncated file through its memory map causes a fault.
-func (s *storage) guard(fn func() error) (err error) {
+// recoverFromDamage calls fn and converts a panic to an error. bbolt and the Raft library panic on
+// a damaged file, and reading a truncated file through its memory map causes a fault.
+func (s *storage) recoverFromDamage(fn func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if p := recover(); p != nil {
-			err = s.damaged(fmt.Errorf("reading the directory: %v", p))
+			err = s.damagedFault(fmt.Errorf("reading the directory: %v", p))
 		}
 	}()
 	return fn()
 }
 
-func (s *storage) damaged(cause error) error {
+func (s *storage) damagedFault(cause error) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("the data directory %s is damaged", s.dir),

@@ -109,7 +109,7 @@ func TestStorage_ReportsDamage(t *testing.T) {
 }
 
 // A newer release has replaced both snapshots, and the node is then downgraded.
-func TestStorage_NewerReleaseIsNotDamage(t *testing.T) {
+func TestStorage_NewerFormatIsNotReportedAsDamage(t *testing.T) {
 	dir := t.TempDir()
 	fill(t, dir)
 	s := openDir(t, dir)
@@ -169,7 +169,7 @@ func fill(t *testing.T, dir string) {
 		t.Fatal(err)
 	}
 	lead(t, n, func(ctx context.Context, l *Lease, n *Node) error {
-		err := errors.Join(n.Name(ctx, []DelayRule{{Topics: "t", Delay: time.Second}}), l.Use(ctx, testPair("t", time.Second)))
+		err := errors.Join(n.Name(ctx, []DelayRule{{Topics: "t", Delay: time.Second}}), l.WithConn(ctx, testPair("t", time.Second)))
 		if err != nil {
 			return err
 		}

@@ -16,7 +16,7 @@ func (n *Node) Stores() map[string]string {
 
 // Store returns the record of one store, as far as this node has applied the log; "" if it has
 // none.
-func (n *Node) Store(name string) string { return get(n.machine, state.Stores(), name) }
+func (n *Node) Store(name string) string { return bucketValue(n.machine, state.Stores(), name) }
 
 // ChangeStore replaces a store's record with the result of change, and returns once a quorum has
 // stored it. "" means no record. Only the leader may call it, and calls for the same store must not
@@ -38,7 +38,7 @@ func (n *Node) ChangeStore(ctx context.Context, name string, change func(record 
 }
 
 // Ownership returns a value of state.Ownership, as far as this node has applied the log.
-func (n *Node) Ownership(key string) string { return get(n.machine, state.Ownership(), key) }
+func (n *Node) Ownership(key string) string { return bucketValue(n.machine, state.Ownership(), key) }
 
 // ChangeOwnership is ChangeStore for a value of state.Ownership.
 func (n *Node) ChangeOwnership(ctx context.Context, key string, change func(value string) string) error {
@@ -53,7 +53,9 @@ func (n *Node) ChangeOwnership(ctx context.Context, key string, change func(valu
 
 // Topics returns the value last stored by Lease.KeepTopics for a pipeline, as far as this node has
 // applied the log.
-func (n *Node) Topics(pipeline string) []string { return get(n.machine, state.Topics(), pipeline) }
+func (n *Node) Topics(pipeline string) []string {
+	return bucketValue(n.machine, state.Topics(), pipeline)
+}
 
 // Barrier returns once this node has applied all committed entries. Only the leader may call it.
 func (n *Node) Barrier(ctx context.Context) error { return n.barrier(ctx) }

@@ -27,7 +27,7 @@ type handover struct {
 // not fail and nothing is published twice.
 func (n *Node) Transfer(ctx context.Context, to string) error {
 	_, err := n.toLeader(ctx, askTransfer, codec.PutString(nil, to), func(*raft.Raft) ([]byte, error) {
-		return nil, n.handOver(ctx, to)
+		return nil, n.requestTransfer(ctx, to)
 	})
 	if err != nil {
 		return fmt.Errorf("transferring leadership: %w", err)
@@ -35,9 +35,9 @@ func (n *Node) Transfer(ctx context.Context, to string) error {
 	return nil
 }
 
-// handOver passes the request to trackLeadership, which begins and ends terms, and waits for the
-// result.
-func (n *Node) handOver(ctx context.Context, to string) error {
+// requestTransfer passes the request to trackLeadership, which begins and ends terms, and waits for
+// the result.
+func (n *Node) requestTransfer(ctx context.Context, to string) error {
 	h := handover{to: to, deadline: time.Now().Add(drainTimeout), done: make(chan error, 1)}
 	if deadline, ok := ctx.Deadline(); ok {
 		h.deadline = deadline
@@ -57,9 +57,9 @@ func (n *Node) handOver(ctx context.Context, to string) error {
 	}
 }
 
-// transfer hands leadership over while this node keeps running. It ends the term first, because the
-// library refuses commands during the transfer, and holders would fail with them.
-func (n *Node) transfer(ctx context.Context, h handover) error {
+// drainAndTransfer hands leadership over while this node keeps running. It ends the term first,
+// because the library refuses commands during the transfer, and holders would fail with them.
+func (n *Node) drainAndTransfer(ctx context.Context, h handover) error {
 	r, err := n.leadingRaft()
 	if err != nil {
 		return err
@@ -73,7 +73,7 @@ func (n *Node) transfer(ctx context.Context, h handover) error {
 	if h.to == n.cfg.ID {
 		return nil
 	}
-	switch m, ok := newest(r.GetConfiguration().Configuration().Servers, h.to); {
+	switch m, ok := newestIncarnation(r.GetConfiguration().Configuration().Servers, h.to); {
 	case h.to == "":
 	case !ok:
 		return fmt.Errorf("node %q cannot become the leader: %w", h.to, ErrNotMember)
@@ -91,27 +91,27 @@ func (n *Node) transfer(ctx context.Context, h handover) error {
 	case <-ctx.Done():
 	case <-time.After(time.Until(h.deadline)):
 	}
-	if err = n.yield(ctx, r, h.to); err != nil && r.State() == raft.Leader {
-		n.lead(ctx)
+	if err = n.transferToBestVoter(ctx, r, h.to); err != nil && r.State() == raft.Leader {
+		n.beginTerm(ctx)
 	}
 	return err
 }
 
-// yield transfers leadership to the reachable voter with the longest log, and tries the next one on
-// failure. If to is set, only that node is tried.
-func (n *Node) yield(ctx context.Context, r *raft.Raft, to string) error {
+// transferToBestVoter transfers leadership to the reachable voter with the longest log, and tries
+// the next one on failure. If to is set, only that node is tried.
+func (n *Node) transferToBestVoter(ctx context.Context, r *raft.Raft, to string) error {
 	var voters []Peer
 	servers := map[string]raft.Server{}
 	for _, m := range n.relocations.members(r) {
 		address, _ := splitAddress(m.Address)
-		if m.Suffrage == raft.Voter && m.ID != n.memberID() && (to == "" || to == nodeOf(m.ID)) {
-			voters = append(voters, Peer{ID: nodeOf(m.ID), Address: address})
-			servers[nodeOf(m.ID)] = m
+		if m.Suffrage == raft.Voter && m.ID != n.memberID() && (to == "" || to == nodeIDOf(m.ID)) {
+			voters = append(voters, Peer{ID: nodeIDOf(m.ID), Address: address})
+			servers[nodeIDOf(m.ID)] = m
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.ElectionTimeout)
 	defer cancel()
-	found := n.caller.poll(ctx, voters)
+	found := n.caller.pollNodes(ctx, voters)
 	slices.SortStableFunc(found.replies, func(a, b reply) int { return int(b.last) - int(a.last) })
 	err := errors.New("no other voting node is reachable")
 	for _, reply := range found.replies {

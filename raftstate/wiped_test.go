@@ -174,7 +174,7 @@ func TestMajorityLost_SurvivorKeepsReportingIt(t *testing.T) {
 	})
 }
 
-func TestWipedNode_DoesNotVoteAsOldIncarnation(t *testing.T) {
+func TestWipedNode_DoesNotVoteUnderOldMemberID(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t)
 		leader := c.leader()
@@ -276,7 +276,7 @@ func TestDiscovery_DetectsClonedNode(t *testing.T) {
 }
 
 // The node is killed before each of its disk writes in turn.
-func TestEnroll_SurvivesCrashAtEveryStep(t *testing.T) {
+func TestBootstrap_SurvivesCrashAtEveryStep(t *testing.T) {
 	t.Parallel()
 	for step := range 14 {
 		t.Run(fmt.Sprintf("after %d writes", step), func(t *testing.T) {
@@ -301,7 +301,7 @@ func TestEnroll_SurvivesCrashAtEveryStep(t *testing.T) {
 	}
 }
 
-func TestStorage_KeepsIncarnationOnceNonEmpty(t *testing.T) {
+func TestStorage_KeepsDirectoryIDOnceLogHasEntries(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t)
 		before := c.nodes["a"].Incarnations()

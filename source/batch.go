@@ -81,22 +81,22 @@ const (
 // without lag does not wait. Use a new zero Gathering for each batch.
 type Gathering struct{ until time.Time }
 
-// Enough reports whether the batch can be returned now.
-func (g *Gathering) Enough(b *Batch, now time.Time) bool {
+// IsBatchReady reports whether the batch can be returned now.
+func (g *Gathering) IsBatchReady(b *Batch, now time.Time) bool {
 	switch {
 	case len(b.Changes) == 0:
 		return b.Pos != ""
 	case b.Behind < gatherBehind || len(b.Changes) >= gatherChanges || b.Size() >= MaxBatchBytes:
 		return true
-	case !g.Begun():
+	case !g.IsWaiting():
 		g.until = now.Add(gatherFor)
 		return false
 	}
 	return !now.Before(g.until)
 }
 
-// Begun reports whether the batch contains changes and waits for more.
-func (g *Gathering) Begun() bool { return !g.until.IsZero() }
+// IsWaiting reports whether the batch contains changes and waits for more.
+func (g *Gathering) IsWaiting() bool { return !g.until.IsZero() }
 
-// Until returns when the wait ends; the zero time if there is no wait.
-func (g *Gathering) Until() time.Time { return g.until }
+// Deadline returns when the wait ends; the zero time if there is no wait.
+func (g *Gathering) Deadline() time.Time { return g.until }

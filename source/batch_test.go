@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestGathering_WaitsOnlyWhenLagging(t *testing.T) {
+func TestGathering_WaitsForMoreChangesOnlyWhenLagging(t *testing.T) {
 	now := time.Date(2026, 11, 21, 0, 0, 0, 0, time.UTC)
 	some, many := make([]Change, 3), make([]Change, gatherChanges)
 	for _, c := range []struct {
@@ -23,9 +23,9 @@ func TestGathering_WaitsOnlyWhenLagging(t *testing.T) {
 		{"many", Batch{Changes: many, Behind: gatherBehind}, 0, true},
 	} {
 		var g Gathering
-		got := g.Enough(&c.batch, now)
+		got := g.IsBatchReady(&c.batch, now)
 		if c.after > 0 {
-			got = g.Enough(&c.batch, now.Add(c.after))
+			got = g.IsBatchReady(&c.batch, now.Add(c.after))
 		}
 		if got != c.want {
 			t.Errorf("%s: got enough %t, want %t", c.name, got, c.want)

@@ -11,7 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestChoose_AppliesRuleToOlderDefinition(t *testing.T) {
+func TestChooseColumns_AppliesRuleToOlderTableDefinition(t *testing.T) {
 	payload := func(names ...string) (list []route.Column) {
 		for _, name := range names {
 			list = append(list, route.Column{Name: name, Source: name})
@@ -61,7 +61,7 @@ func TestChoose_AppliesRuleToOlderDefinition(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			wanted, key, err := source.Choose(router, "public.posts", c.logged, func() (definition, error) { return c.today, nil })
+			wanted, key, err := source.ChooseColumns(router, "public.posts", c.logged, func() (definition, error) { return c.today, nil })
 			if !slices.Equal(wanted, c.wanted) || !slices.Equal(key, c.key) {
 				t.Errorf("got the columns %q and the key %q, want %q and %q", wanted, key, c.wanted, c.key)
 			}
@@ -72,17 +72,17 @@ func TestChoose_AppliesRuleToOlderDefinition(t *testing.T) {
 	}
 }
 
-func TestChoose_QueriesCurrentDefinitionOnlyOnMismatch(t *testing.T) {
+func TestChooseColumns_QueriesCatalogOnlyIfRuleDoesNotFit(t *testing.T) {
 	router, err := route.New("shop", []route.Rule{{Match: "public.posts"}}, route.Encoding{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	cause := errors.New("the server is away")
 	today := func() (source.Definition, error) { return source.Definition{}, cause }
-	if _, _, err := source.Choose(router, "public.posts", source.Definition{Columns: []string{"id"}, PrimaryKey: []string{"id"}}, today); err != nil {
+	if _, _, err := source.ChooseColumns(router, "public.posts", source.Definition{Columns: []string{"id"}, PrimaryKey: []string{"id"}}, today); err != nil {
 		t.Errorf("got %v where rule and log fit, want no look", err)
 	}
-	if _, _, err := source.Choose(router, "public.posts", source.Definition{Columns: []string{"id"}}, today); !errors.Is(err, cause) {
+	if _, _, err := source.ChooseColumns(router, "public.posts", source.Definition{Columns: []string{"id"}}, today); !errors.Is(err, cause) {
 		t.Errorf("got %v, want that of the look", err)
 	}
 }

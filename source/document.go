@@ -77,8 +77,8 @@ func (e *QueryError) Error() string { return e.Err.Error() }
 // Unwrap returns the cause.
 func (e *QueryError) Unwrap() error { return e.Err }
 
-// Spelling is implemented by a Selector that can format and parse message keys. A Loader needs it.
-type Spelling interface {
+// KeyCodec is implemented by a Selector that can format and parse message keys. A Loader needs it.
+type KeyCodec interface {
 	// AppendKey appends the message key for the values of the key columns.
 	AppendKey(dst []byte, values []Value) ([]byte, error)
 	// ParseKey parses a message key whose columns have the given kinds. The values belong to b.

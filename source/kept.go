@@ -2,15 +2,15 @@ package source
 
 import "fmt"
 
-// Kept describes the WAL or binlog that a server retains for a pipeline that is not reading.
-type Kept struct {
+// RetainedLog describes the WAL or binlog that a server retains for a pipeline that is not reading.
+type RetainedLog struct {
 	Bytes  int64  // -1 if the server's retention does not depend on the pipeline
 	Data   string // what is at risk if the pipeline stays idle too long
 	Danger string // an imminent problem; "" if there is none
 }
 
 // Risk returns Data, followed by Danger if that is set.
-func (k Kept) Risk() string {
+func (k RetainedLog) Risk() string {
 	if k.Danger == "" {
 		return k.Data
 	}

@@ -19,8 +19,8 @@ func (e *LostError) Error() string { return e.Err.Error() }
 // Unwrap returns the Fault.
 func (e *LostError) Unwrap() error { return e.Err }
 
-// Lost wraps err in a LostError without After. It returns nil for nil.
-func Lost(err error) error {
+// WrapLost wraps err in a LostError without After. It returns nil for nil.
+func WrapLost(err error) error {
 	if err == nil {
 		return nil
 	}

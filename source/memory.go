@@ -73,20 +73,20 @@ type Coverage struct {
 // space, and the table's previous ID.
 const droppedID = "dropped@"
 
-// Drop returns the entry that replaces a table's coverage when the table is dropped. If a table of
-// that name appears again, consumers may still hold rows of the old one, so the new table gets a
-// gap even if it is empty. until is a position at which the table no longer existed.
+// AsDropped returns the entry that replaces a table's coverage when the table is dropped. If a
+// table of that name appears again, consumers may still hold rows of the old one, so the new table
+// gets a gap even if it is empty. until is a position at which the table no longer existed.
 //
 // Earlier releases read the entry as interrupted coverage, and record the same gap.
-func (c Coverage) Drop(at time.Time, until Position) Coverage {
-	if _, dropped := c.Dropped(); !dropped {
+func (c Coverage) AsDropped(at time.Time, until Position) Coverage {
+	if _, dropped := c.DroppedAt(); !dropped {
 		c.ID, c.Until = fmt.Sprintf("%s%d %s", droppedID, at.Unix(), c.ID), until
 	}
 	return c
 }
 
-// Dropped returns when the table was dropped; ok is false if it was not.
-func (c Coverage) Dropped() (at time.Time, ok bool) {
+// DroppedAt returns when the table was dropped; ok is false if it was not.
+func (c Coverage) DroppedAt() (at time.Time, ok bool) {
 	rest, ok := strings.CutPrefix(c.ID, droppedID)
 	if !ok {
 		return time.Time{}, false
@@ -102,7 +102,7 @@ func ForgetDropped(covered []Coverage, now time.Time) []Coverage {
 	const maxEntries, kept = 1000, 24 * time.Hour
 	var times []time.Time
 	for _, c := range covered {
-		if at, dropped := c.Dropped(); dropped {
+		if at, dropped := c.DroppedAt(); dropped {
 			times = append(times, at)
 		}
 	}
@@ -114,7 +114,7 @@ func ForgetDropped(covered []Coverage, now time.Time) []Coverage {
 		}
 	}
 	return slices.DeleteFunc(covered, func(c Coverage) bool {
-		at, dropped := c.Dropped()
+		at, dropped := c.DroppedAt()
 		return dropped && at.Before(oldest)
 	})
 }

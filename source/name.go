@@ -9,10 +9,10 @@ func FullName(schema, table string) string {
 	if !strings.Contains(schema, ".") && !strings.Contains(table, ".") {
 		return schema + "." + table
 	}
-	return quoted(schema) + "." + quoted(table)
+	return quoteIfNeeded(schema) + "." + quoteIfNeeded(table)
 }
 
-func quoted(name string) string {
+func quoteIfNeeded(name string) string {
 	if !strings.ContainsAny(name, ".\"`") {
 		return name
 	}
@@ -34,16 +34,16 @@ func SplitName(name string) (schema, table string) {
 // ParseName parses schema.table as users write it. Either part may be in double quotes or
 // backticks. ok is false for anything else.
 func ParseName(text string) (schema, table string, ok bool) {
-	schema, rest, ok := parsePart(text)
+	schema, rest, ok := parseNamePart(text)
 	if !ok || !strings.HasPrefix(rest, ".") {
 		return "", "", false
 	}
-	table, rest, ok = parsePart(rest[1:])
+	table, rest, ok = parseNamePart(rest[1:])
 	return schema, table, ok && rest == ""
 }
 
-// parsePart returns the name at the beginning of text, and the rest of text.
-func parsePart(text string) (name, rest string, ok bool) {
+// parseNamePart returns the name at the beginning of text, and the rest of text.
+func parseNamePart(text string) (name, rest string, ok bool) {
 	if text == "" || text[0] != '"' && text[0] != '`' {
 		end := strings.IndexByte(text, '.')
 		if end < 0 {

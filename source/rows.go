@@ -39,8 +39,8 @@ type Reader interface {
 	Close() error
 }
 
-// Ending is a Reader that can tell where a table ends now.
-type Ending interface {
+// EndReader is a Reader that can tell where a table ends now.
+type EndReader interface {
 	// End returns a condition for Page.Where that matches the table's current last row and every
 	// row before it in page order, but no row after it. It is "" if the table is empty. The
 	// condition is valid only for pages whose Progress.Shape equals shape.

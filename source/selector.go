@@ -33,8 +33,8 @@ type Repeating interface {
 	Repeats(table string) bool
 }
 
-// Repeats reports whether each message of a table is republished after a delay.
-func Repeats(s Selector, table string) bool {
+// HasDelayMessages reports whether each message of a table is republished after a delay.
+func HasDelayMessages(s Selector, table string) bool {
 	r, ok := s.(Repeating)
 	return ok && r.Repeats(table)
 }
@@ -80,10 +80,10 @@ func ObservedColumns(s Selector, table string, columns []string) []string {
 	return nil
 }
 
-// WithObserved returns the wanted columns followed by the other observed ones among the logged
-// columns, and how many it has added.
-func WithObserved(s Selector, table string, wanted, logged []string) (all []string, optional int) {
-	added := without(ObservedColumns(s, table, logged), wanted)
+// AppendObservedColumns returns the wanted columns followed by the other observed ones among the
+// logged columns, and how many it has added.
+func AppendObservedColumns(s Selector, table string, wanted, logged []string) (all []string, optional int) {
+	added := withoutNames(ObservedColumns(s, table, logged), wanted)
 	return append(slices.Clip(wanted), added...), len(added)
 }
 
@@ -118,8 +118,9 @@ const (
 	FormUUID    Form = "uuid"
 )
 
-// Printed reports whether equal values have the same text in columns of the forms f and other.
-func (f Form) Printed(other Form) bool {
+// FormatsSameAs reports whether equal values have the same text in columns of the forms f and
+// other.
+func (f Form) FormatsSameAs(other Form) bool {
 	integer := func(f Form) bool { return f == FormInt || f == FormBigInt }
 	return f != FormUnknown && f == other || integer(f) && integer(other)
 }

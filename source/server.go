@@ -15,7 +15,7 @@ type Server interface {
 	// Guard checks that the server still has the WAL or binlog from position at, for a pipeline
 	// that has been paused or stopped since the given time. If not, it returns an error of class
 	// Stop.
-	Guard(ctx context.Context, at Position, since time.Time) (Kept, error)
+	Guard(ctx context.Context, at Position, since time.Time) (RetainedLog, error)
 	// Uncovered returns, by table, why changes of it may be missing although a rule captures it.
 	Uncovered() map[string]error
 	// KeepWritable stops publishing tables for which publishing blocks the application's writes,

@@ -77,9 +77,9 @@ type Dependency struct {
 	Advice  []Advice `json:"advice,omitempty"`
 }
 
-// Watched returns the columns that an update must leave unchanged to be skipped. reads is that of
-// the table or of one of its lookups.
-func (d *Dependency) Watched(reads Reads) Reads {
+// WatchedColumns returns the columns that an update must leave unchanged to be skipped. reads is
+// that of the table or of one of its lookups.
+func (d *Dependency) WatchedColumns(reads Reads) Reads {
 	if !reads.All {
 		reads.Columns = slices.Compact(slices.Sorted(slices.Values(slices.Concat(reads.Columns, d.Mentioned))))
 	}

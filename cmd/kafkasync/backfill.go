@@ -52,9 +52,9 @@ The backfill resumes automatically after an outage of nodes, the database or Kaf
 			}
 			request.Pipeline = args[0]
 			if !follow {
-				return r.send(cmd, "/api/backfills", request)
+				return r.executeAndPrint(cmd, "/api/backfills", request)
 			}
-			node, err := r.node(cmd, "http.token")
+			node, err := r.newClient(cmd, "http.token")
 			if err != nil {
 				return err
 			}
@@ -66,11 +66,11 @@ The backfill resumes automatically after an outage of nodes, the database or Kaf
 			for _, b := range result.Backfills {
 				ids = append(ids, b.ID)
 			}
-			return followBackfills(cmd.Context(), node, cmd.OutOrStdout(), r.asJSON, ids)
+			return watchBackfills(cmd.Context(), node, cmd.OutOrStdout(), r.asJSON, ids)
 		},
 	}
 	r.addFlags(cmd)
-	cmd.ValidArgsFunction = r.pipelines
+	cmd.ValidArgsFunction = r.completePipelineNames
 	flags := cmd.Flags()
 	flags.StringVar(&request.Table, "table", "", "the `TABLE` as schema.table; the wildcards * and ? select several tables")
 	flags.StringVar(&request.Where, "where", "", "publish only rows that match this `SQL` condition; "+
@@ -91,12 +91,12 @@ func newBackfillList() *cobra.Command {
 		Example: "  kafkasync backfill list\n  kafkasync backfill list --json",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			node, err := r.node(cmd)
+			node, err := r.newClient(cmd)
 			if err != nil {
 				return err
 			}
 			if follow {
-				return followBackfills(cmd.Context(), node, cmd.OutOrStdout(), r.asJSON, nil)
+				return watchBackfills(cmd.Context(), node, cmd.OutOrStdout(), r.asJSON, nil)
 			}
 			status, err := node.LeaderStatus(cmd.Context())
 			if err != nil {
@@ -137,7 +137,7 @@ func progressLine(b *api.Backfill, now time.Time) string {
 		full := int(share * width)
 		line = fmt.Sprintf("%s  [%s%s] %3.0f%%  %s", b.Table, strings.Repeat("#", full), strings.Repeat(".", width-full), 100*share, b.Progress())
 	}
-	if left := leftText(b, now); left != "" {
+	if left := rateAndTimeLeftText(b, now); left != "" {
 		line += "  " + left
 	}
 	if b.Error != "" {
@@ -146,13 +146,14 @@ func progressLine(b *api.Backfill, now time.Time) string {
 	return line
 }
 
-// leftText returns the average rate and the estimated remaining time; "" if they are unknown.
-func leftText(b *api.Backfill, now time.Time) string {
-	pace, left := b.Pace(now)
+// rateAndTimeLeftText returns the average rate and the estimated remaining time; "" if they are
+// unknown.
+func rateAndTimeLeftText(b *api.Backfill, now time.Time) string {
+	pace, left := b.RateAndTimeLeft(now)
 	if left == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%s rows/s, %s left", human.Grouped(int64(pace)), human.Span(left.Round(time.Second).Milliseconds()))
+	return fmt.Sprintf("%s rows/s, %s left", human.WithCommas(int64(pace)), human.Duration(left.Round(time.Second).Milliseconds()))
 }
 
 // writeBackfills prints all backfills, and the tables whose backfill has not started yet.
@@ -161,7 +162,7 @@ func writeBackfills(w io.Writer, s *api.Status, now time.Time) error {
 	if len(s.Backfills) > 0 {
 		appendTable(&text, backfillRows(s.Backfills, now))
 	}
-	text.WriteString(pendingBackfills(s))
+	text.WriteString(pendingBackfillsLine(s))
 	if text.Len() == 0 {
 		text.WriteString("There are no backfills.\n")
 	}
@@ -169,10 +170,10 @@ func writeBackfills(w io.Writer, s *api.Status, now time.Time) error {
 	return err
 }
 
-// pendingBackfills returns a line that names the tables whose backfill has not started yet; "" if
-// there are none. A backfill is listed only once it has started, and an open transaction can delay
-// that for hours.
-func pendingBackfills(s *api.Status) string {
+// pendingBackfillsLine returns a line that names the tables whose backfill has not started yet; ""
+// if there are none. A backfill is listed only once it has started, and an open transaction can
+// delay that for hours.
+func pendingBackfillsLine(s *api.Status) string {
 	seen := map[[2]string]bool{}
 	for i := range s.Backfills {
 		if b := &s.Backfills[i]; b.State == "running" && b.Where == "" && b.For == "" && b.Why != "refresh" {
@@ -188,7 +189,7 @@ func pendingBackfills(s *api.Status) string {
 	if len(tables) == 0 {
 		return ""
 	}
-	return "The backfill of " + human.Joined(tables, 3) + " has not started yet.\n"
+	return "The backfill of " + human.ListUpTo(tables, 3) + " has not started yet.\n"
 }
 
 // backfillRows returns the backfills as a table.
@@ -196,7 +197,7 @@ func backfillRows(all []api.Backfill, now time.Time) [][]string {
 	rows := [][]string{{"BACKFILL", "PIPELINE", "TABLE", "WHY", "STATE", "ROWS", ""}}
 	for i := range all {
 		b := &all[i]
-		note := leftText(b, now)
+		note := rateAndTimeLeftText(b, now)
 		if b.Error != "" {
 			note = wrapText(b.Error, 72)
 		}
@@ -226,13 +227,13 @@ func activeBackfills(all []api.Backfill) []api.Backfill {
 	return shown[:min(len(shown), maxBackfills)]
 }
 
-// followBackfills shows the progress of backfills until they have ended. If ids is nil, it shows
+// watchBackfills shows the progress of backfills until they have ended. If ids is nil, it shows
 // all backfills, and also waits for those that have not started yet. It returns an error if one
 // fails meanwhile.
-func followBackfills(ctx context.Context, node *client.Client, out io.Writer, asJSON bool, ids []uint64) error {
+func watchBackfills(ctx context.Context, node *client.Client, out io.Writer, asJSON bool, ids []uint64) error {
 	f := backfillWatcher{out: out, asJSON: asJSON, ids: ids, printed: map[uint64]string{}}
 	if ids != nil { // they have just been started
-		f.seen = outcome{old: map[uint64]bool{}, missed: map[uint64]int{}}
+		f.seen = backfillOutcome{old: map[uint64]bool{}, missed: map[uint64]int{}}
 		for _, id := range ids {
 			f.seen.missed[id] = 0
 		}
@@ -247,7 +248,7 @@ func followBackfills(ctx context.Context, node *client.Client, out io.Writer, as
 		if err != nil {
 			return err
 		}
-		ended, err := f.inspect(&answer.Status)
+		ended, err := f.showStatus(&answer.Status)
 		if err != nil {
 			return err
 		}
@@ -270,19 +271,19 @@ type backfillWatcher struct {
 	ids     []uint64 // nil: all backfills
 	drawn   int      // number of lines printed after the last poll
 	printed map[uint64]string
-	seen    outcome
+	seen    backfillOutcome
 }
 
-// inspect shows a status, and reports whether all backfills have ended.
-func (f *backfillWatcher) inspect(s *api.Status) (ended bool, err error) {
+// showStatus shows a status, and reports whether all backfills have ended.
+func (f *backfillWatcher) showStatus(s *api.Status) (ended bool, err error) {
 	if s.Cluster.Leader == "" { // a node that has just started may not know of them yet
 		return false, f.show(nil, "The cluster has no leader, and only the leader can list backfills.\n")
 	}
-	all, rest := s.Backfills, pendingBackfills(s)
+	all, rest := s.Backfills, pendingBackfillsLine(s)
 	if f.ids != nil {
 		all, rest = slices.DeleteFunc(all, func(b api.Backfill) bool { return !slices.Contains(f.ids, b.ID) }), ""
 	}
-	ended = f.seen.add(all) && rest == ""
+	ended = f.seen.recordPoll(all) && rest == ""
 	return ended, f.show(all, rest)
 }
 
@@ -292,7 +293,7 @@ func (f *backfillWatcher) show(all []api.Backfill, below string) error {
 	var text strings.Builder
 	redrawn := isTerminal(f.out)
 	if redrawn && f.drawn > 0 {
-		if _, err := fmt.Fprintf(unescaped(f.out), "\x1b[%dA\x1b[J", f.drawn); err != nil {
+		if _, err := fmt.Fprintf(unescapedWriter(f.out), "\x1b[%dA\x1b[J", f.drawn); err != nil {
 			return err
 		}
 	}
@@ -324,8 +325,8 @@ func (f *backfillWatcher) show(all []api.Backfill, below string) error {
 	return err
 }
 
-// outcome tracks how the watched backfills end.
-type outcome struct {
+// backfillOutcome tracks how the watched backfills end.
+type backfillOutcome struct {
 	// those that had already ended at the first poll, whose failures do not count; nil before that
 	// poll
 	old map[uint64]bool
@@ -335,9 +336,9 @@ type outcome struct {
 	err error
 }
 
-// add records a listing, and reports whether all backfills have ended. Refreshes do not count,
-// because they never end.
-func (o *outcome) add(all []api.Backfill) (ended bool) {
+// recordPoll records a listing, and reports whether all backfills have ended. Refreshes do not
+// count, because they never end.
+func (o *backfillOutcome) recordPoll(all []api.Backfill) (ended bool) {
 	first := o.old == nil
 	if first {
 		o.old = map[uint64]bool{}

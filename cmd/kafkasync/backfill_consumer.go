@@ -14,28 +14,28 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
-// followRebuild shows the progress of a consumer's backfills until their rows are in Kafka, and
+// watchRebuild shows the progress of a consumer's backfills until their rows are in Kafka, and
 // then the consumer's lag until it has read them.
-func (g *group) followRebuild(cmd *cobra.Command, node *client.Client, name string, ids []uint64) error {
+func (g *consumerGroupFlags) watchRebuild(cmd *cobra.Command, node *client.Client, name string, ids []uint64) error {
 	ctx, out := cmd.Context(), cmd.OutOrStdout()
-	if err := followBackfills(ctx, node, out, g.asJSON, ids); err != nil {
+	if err := watchBackfills(ctx, node, out, g.asJSON, ids); err != nil {
 		return err
 	}
 	if g.asJSON {
 		out = cmd.ErrOrStderr() // keep stdout for the JSON of the backfills
 	}
-	return followConsumer(ctx, out, name, func() ([]consumer.PartitionLag, error) {
+	return watchConsumerLag(ctx, out, name, func() ([]consumer.PartitionLag, error) {
 		ctx, cancel := context.WithTimeout(ctx, groupTimeout)
 		defer cancel()
-		_, all, err := g.lag(ctx, cmd, name)
+		_, all, err := g.fetchLag(ctx, cmd, name)
 		return all, err
 	})
 }
 
-// followConsumer shows a consumer's lag behind the current end offsets of its topics, until it is 0
-// or ctx ends. Later messages do not count: under continuous writes, a consumer may never reach the
-// end.
-func followConsumer(ctx context.Context, out io.Writer, name string, lag func() ([]consumer.PartitionLag, error)) error {
+// watchConsumerLag shows a consumer's lag behind the current end offsets of its topics, until it is
+// 0 or ctx ends. Later messages do not count: under continuous writes, a consumer may never reach
+// the end.
+func watchConsumerLag(ctx context.Context, out io.Writer, name string, lag func() ([]consumer.PartitionLag, error)) error {
 	type partition struct {
 		topic  string
 		number int32
@@ -64,7 +64,7 @@ func followConsumer(ctx context.Context, out io.Writer, name string, lag func() 
 			continue
 		}
 		if printed != "" && isTerminal(out) {
-			_, _ = io.WriteString(unescaped(out), "\x1b[A\x1b[J") // the next write reports an error
+			_, _ = io.WriteString(unescapedWriter(out), "\x1b[A\x1b[J") // the next write reports an error
 		}
 		if _, err := fmt.Fprintln(out, now); err != nil {
 			return err

@@ -34,7 +34,7 @@ If the config file lists several nodes, --node selects the node for this machine
   kafkasync check --json | jq -r '.[] | select(.severity == "error") | .fix'`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			path, err := locate(cmd, file)
+			path, err := findConfigFile(cmd, file)
 			if err != nil {
 				return err
 			}
@@ -59,7 +59,7 @@ If the config file lists several nodes, --node selects the node for this machine
 			return reportFindings(cmd.OutOrStdout(), findings, asJSON)
 		},
 	}
-	addFoundConfigFlag(cmd, &file)
+	addSearchedConfigFlag(cmd, &file)
 	addNodeFlag(cmd, &nodeID)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print a JSON array")
 	cmd.Flags().BoolVar(&all, "all", false, "list the passed checks in a terminal too")
@@ -69,8 +69,8 @@ If the config file lists several nodes, --node selects the node for this machine
 // hint is the printed level of a passed check that has a fix. In JSON its severity is ok.
 const hint kafkasync.Severity = "hint"
 
-// level returns the severity as it is printed.
-func level(f *setup.Finding) kafkasync.Severity {
+// displaySeverity returns the severity as it is printed.
+func displaySeverity(f *setup.Finding) kafkasync.Severity {
 	if f.Severity == kafkasync.SeverityOK && f.Fix != "" {
 		return hint
 	}
@@ -87,20 +87,20 @@ func reportFindings(w io.Writer, findings []setup.Finding, asJSON bool) error {
 	}
 	var text strings.Builder
 	appendFindings(&text, findings)
-	_, err := fmt.Fprintf(w, "%s\n%s\n", &text, totals(findings))
+	_, err := fmt.Fprintf(w, "%s\n%s\n", &text, formatFindingTotals(findings))
 	return checkResult(findings, err)
 }
 
 // summarizeFindings is reportFindings for a terminal: errors first, and passed checks as a count.
 func summarizeFindings(w io.Writer, findings []setup.Finding) error {
 	sortFindings(findings, true)
-	attention := slices.DeleteFunc(slices.Clone(findings), func(f setup.Finding) bool { return level(&f) == kafkasync.SeverityOK })
+	attention := slices.DeleteFunc(slices.Clone(findings), func(f setup.Finding) bool { return displaySeverity(&f) == kafkasync.SeverityOK })
 	var text strings.Builder
 	if len(attention) > 0 {
 		appendFindings(&text, attention)
 		text.WriteString("\n")
 	}
-	_, err := fmt.Fprintf(w, "%s%s ('kafkasync check --all' lists the passed checks)\n", &text, totals(findings))
+	_, err := fmt.Fprintf(w, "%s%s ('kafkasync check --all' lists the passed checks)\n", &text, formatFindingTotals(findings))
 	return checkResult(findings, err)
 }
 
@@ -110,21 +110,21 @@ func sortFindings(findings []setup.Finding, errorsFirst bool) {
 		slices.Reverse(levels)
 	}
 	slices.SortStableFunc(findings, func(a, b setup.Finding) int {
-		return slices.Index(levels, level(&a)) - slices.Index(levels, level(&b))
+		return slices.Index(levels, displaySeverity(&a)) - slices.Index(levels, displaySeverity(&b))
 	})
 }
 
 // checkResult returns the error of printing the findings, or errReported if one is an error.
 func checkResult(findings []setup.Finding, err error) error {
-	if err == nil && tally(findings, kafkasync.SeverityError) > 0 {
+	if err == nil && countFindings(findings, kafkasync.SeverityError) > 0 {
 		return errReported
 	}
 	return err
 }
 
-func totals(findings []setup.Finding) string {
-	return fmt.Sprintf("%s, %s, %d ok", human.PlainCount(tally(findings, kafkasync.SeverityError), "error"),
-		human.PlainCount(tally(findings, kafkasync.SeverityWarning), "warning"), tally(findings, kafkasync.SeverityOK))
+func formatFindingTotals(findings []setup.Finding) string {
+	return fmt.Sprintf("%s, %s, %d ok", human.PlainCount(countFindings(findings, kafkasync.SeverityError), "error"),
+		human.PlainCount(countFindings(findings, kafkasync.SeverityWarning), "warning"), countFindings(findings, kafkasync.SeverityOK))
 }
 
 func appendFindings(text *strings.Builder, findings []setup.Finding) {
@@ -138,17 +138,17 @@ func appendFindings(text *strings.Builder, findings []setup.Finding) {
 		// fix if that is the same.
 		again := i > 0 && findings[i-1].ID == f.ID && findings[i-1].Why == f.Why
 		if f.Why != "" && !again {
-			said += "\n" + labelled("why", f.Why)
+			said += "\n" + withLabel("why", f.Why)
 		}
 		if f.Fix != "" && (!again || findings[i-1].Fix != f.Fix) {
-			said += "\n" + labelled("to fix", f.Fix)
+			said += "\n" + withLabel("to fix", f.Fix)
 		}
-		rows[i] = []string{f.ID, string(level(&f)), said}
+		rows[i] = []string{f.ID, string(displaySeverity(&f)), said}
 	}
 	appendTable(text, rows)
 }
 
-func tally(findings []setup.Finding, severity kafkasync.Severity) int {
+func countFindings(findings []setup.Finding, severity kafkasync.Severity) int {
 	n := 0
 	for _, f := range findings {
 		if f.Severity == severity {

@@ -54,7 +54,7 @@ of a tombstone is null.`,
 			options.Topic, options.Brokers = args[0], brokers
 			hasFile := len(brokers) == 0 || cmd.Flags().Changed("config")
 			if hasFile {
-				cfg, err := loadKafka(cmd, file, brokers)
+				cfg, err := loadKafkaConfig(cmd, file, brokers)
 				if err != nil {
 					return err
 				}
@@ -63,14 +63,14 @@ of a tombstone is null.`,
 					options.Brokers = cfg.Kafka.Brokers
 				}
 			}
-			err := tail.Run(cmd.Context(), options, withSchemas(cmd, file, hasFile, printer(cmd.OutOrStdout(), asJSON)))
+			err := tail.Run(cmd.Context(), options, withSchemaDecoding(cmd, file, hasFile, newMessagePrinter(cmd.OutOrStdout(), asJSON)))
 			if cmd.Context().Err() != nil {
 				return nil //nolint:nilerr // interrupted, which is how the command normally ends
 			}
 			return explainReadError(cmd.Context(), options, err)
 		},
 	}
-	addFoundConfigFlag(cmd, &file)
+	addSearchedConfigFlag(cmd, &file)
 	flags := cmd.Flags()
 	flags.StringSliceVar(&brokers, "brokers", nil, "connect to Kafka at `HOST:PORT,...`; "+
 		"the Kafka settings of the config file then apply only if -c is given")
@@ -98,14 +98,14 @@ func explainReadError(ctx context.Context, options tail.Options, err error) erro
 		// err does not distinguish rejected credentials from an outage
 		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 		defer cancel()
-		return cmp.Or(kafka.Reach(ctx, kafka.Config{Brokers: options.Brokers, Properties: options.Properties, Token: options.Token}), err)
+		return cmp.Or(kafka.CheckBrokersReachable(ctx, kafka.Config{Brokers: options.Brokers, Properties: options.Properties, Token: options.Token}), err)
 	default:
 		return err
 	}
 }
 
-// printer returns the function that prints a message.
-func printer(w io.Writer, asJSON bool) func(kafkasync.Message) error {
+// newMessagePrinter returns the function that prints a message.
+func newMessagePrinter(w io.Writer, asJSON bool) func(kafkasync.Message) error {
 	return func(m kafkasync.Message) error {
 		if asJSON {
 			return writeMessageJSON(w, m)
@@ -127,15 +127,15 @@ func writeMessage(w io.Writer, m kafkasync.Message) error {
 	}
 	table, key, value := "-", "-", "tombstone"
 	if m.Table != "" {
-		table = printable([]byte(m.Table))
+		table = quoteIfUnprintable([]byte(m.Table))
 	}
 	if m.Key != nil {
-		key = printable(m.Key)
+		key = quoteIfUnprintable(m.Key)
 	}
 	if m.Value != nil {
-		value = printable(m.Value)
+		value = quoteIfUnprintable(m.Value)
 	}
-	fmt.Fprintf(&line, "%-24s  %-9s  %s  %s  %s", when, operation(m.Op), table, key, value)
+	fmt.Fprintf(&line, "%-24s  %-9s  %s  %s  %s", when, operationName(m.Op), table, key, value)
 	if m.Seq != 0 {
 		fmt.Fprintf(&line, "  seq %d", m.Seq)
 	}
@@ -147,7 +147,7 @@ func writeMessage(w io.Writer, m kafkasync.Message) error {
 		fmt.Fprintf(&line, "  delayed by %s", m.Delayed)
 	}
 	if m.For != "" {
-		fmt.Fprintf(&line, "  for %s", printable([]byte(m.For)))
+		fmt.Fprintf(&line, "  for %s", quoteIfUnprintable([]byte(m.For)))
 	}
 	if m.Sweep != 0 {
 		line.WriteString("  ends a backfill")
@@ -157,8 +157,8 @@ func writeMessage(w io.Writer, m kafkasync.Message) error {
 	return err
 }
 
-// operation returns the header "op" as a word.
-func operation(op kafkasync.Op) string {
+// operationName returns the header "op" as a word.
+func operationName(op kafkasync.Op) string {
 	switch op {
 	case kafkasync.Created:
 		return "created"
@@ -175,9 +175,9 @@ func operation(op kafkasync.Op) string {
 	}
 }
 
-// printable returns text unchanged if all of it is printable, and quoted otherwise, so that it
-// neither breaks the line nor controls the terminal.
-func printable(text []byte) string {
+// quoteIfUnprintable returns text unchanged if all of it is printable, and quoted otherwise, so
+// that it neither breaks the line nor controls the terminal.
+func quoteIfUnprintable(text []byte) string {
 	s := string(text)
 	if s == "" || !utf8.ValidString(s) || strings.ContainsFunc(s, func(r rune) bool { return !unicode.IsPrint(r) }) {
 		return strconv.Quote(s)
@@ -213,19 +213,19 @@ func writeMessageJSON(w io.Writer, m kafkasync.Message) error {
 		Topic: m.Topic, Partition: m.Partition, Offset: m.Offset, Pipeline: m.Pipeline, Table: m.Table,
 		Seq: m.Seq, Pos: m.Pos, Xid: m.Xid, Delay: m.Delay.Milliseconds(), Delayed: m.Delayed.Milliseconds(), For: m.For, Sweep: m.Sweep,
 	}
-	r.Key, r.Value = encoded(m.Key, m.Value)
+	r.Key, r.Value = keyAndValueForJSON(m.Key, m.Value)
 	if m.Op != 0 {
 		r.Op = m.Op.String()
 	}
 	if !m.Committed.IsZero() {
 		r.TS = new(m.Committed.UnixMilli())
 	}
-	return writeLine(w, r)
+	return writeJSONLine(w, r)
 }
 
-// encoded returns the key and value of a record for --json. A value that is not valid JSON becomes
-// a string.
-func encoded(key, value []byte) (*string, json.RawMessage) {
+// keyAndValueForJSON returns the key and value of a record for --json. A value that is not valid
+// JSON becomes a string.
+func keyAndValueForJSON(key, value []byte) (*string, json.RawMessage) {
 	if value != nil && !json.Valid(value) {
 		value, _ = json.Marshal(string(value)) // marshaling a string cannot fail
 	}

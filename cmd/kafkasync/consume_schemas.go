@@ -9,12 +9,12 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/schema"
 )
 
-// withSchemas returns a printer that decodes schema-encoded values to JSON. It reads the registry
-// settings at the first such value, so that other topics do not need the registry's credentials. If
-// hasFile is false, or no registry is configured, values are printed unchanged.
-func withSchemas(cmd *cobra.Command, file string, hasFile bool, show func(kafkasync.Message) error) func(kafkasync.Message) error {
+// withSchemaDecoding returns a printer that decodes schema-encoded values to JSON. It reads the
+// registry settings at the first such value, so that other topics do not need the registry's
+// credentials. If hasFile is false, or no registry is configured, values are printed unchanged.
+func withSchemaDecoding(cmd *cobra.Command, file string, hasFile bool, show func(kafkasync.Message) error) func(kafkasync.Message) error {
 	open := sync.OnceValues(func() (*schema.Reader, error) {
-		cfg, err := loadPart(cmd, file, "registry")
+		cfg, err := loadPartialConfig(cmd, file, "registry")
 		if err != nil || cfg.Registry.URL == "" {
 			return nil, err
 		}

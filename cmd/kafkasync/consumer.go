@@ -29,15 +29,15 @@ func newConsumer() *cobra.Command {
 		"  kafkasync consumer lag indexer\n  kafkasync consumer reset indexer --to earliest", newConsumerLag(), newConsumerReset(), newConsumerRebuild())
 }
 
-// group holds the flags of a command about a consumer group.
-type group struct {
+// consumerGroupFlags holds the flags of a command about a consumer group.
+type consumerGroupFlags struct {
 	file            string
 	brokers, topics []string
 	asJSON          bool
 }
 
-func (g *group) addFlags(cmd *cobra.Command) {
-	addFoundConfigFlag(cmd, &g.file)
+func (g *consumerGroupFlags) addFlags(cmd *cobra.Command) {
+	addSearchedConfigFlag(cmd, &g.file)
 	flags := cmd.Flags()
 	flags.StringSliceVar(&g.brokers, "brokers", nil, "connect to Kafka at `HOST:PORT,...`; "+
 		"the Kafka settings of the config file then apply only if -c is given")
@@ -46,13 +46,13 @@ func (g *group) addFlags(cmd *cobra.Command) {
 	flags.BoolVar(&g.asJSON, "json", false, "print a JSON array")
 }
 
-// config returns the configuration of package consumer for a group.
-func (g *group) config(cmd *cobra.Command, name string) (consumer.Config, error) {
+// consumerConfig returns the configuration of package consumer for a group.
+func (g *consumerGroupFlags) consumerConfig(cmd *cobra.Command, name string) (consumer.Config, error) {
 	c := consumer.Config{Name: name, Brokers: g.brokers, Topics: g.topics}
 	if len(g.brokers) > 0 && !cmd.Flags().Changed("config") {
 		return c, nil
 	}
-	cfg, err := loadKafka(cmd, g.file, g.brokers)
+	cfg, err := loadKafkaConfig(cmd, g.file, g.brokers)
 	if err != nil {
 		return c, err
 	}
@@ -63,10 +63,10 @@ func (g *group) config(cmd *cobra.Command, name string) (consumer.Config, error)
 	return c, nil
 }
 
-// lag returns the lag in the requested topics, by default in all topics for which the consumer has
-// committed offsets.
-func (g *group) lag(ctx context.Context, cmd *cobra.Command, name string) (consumer.Config, []consumer.PartitionLag, error) {
-	c, err := g.config(cmd, name)
+// fetchLag returns the lag in the requested topics, by default in all topics for which the consumer
+// has committed offsets.
+func (g *consumerGroupFlags) fetchLag(ctx context.Context, cmd *cobra.Command, name string) (consumer.Config, []consumer.PartitionLag, error) {
+	c, err := g.consumerConfig(cmd, name)
 	if err != nil {
 		return c, nil, err
 	}
@@ -89,7 +89,7 @@ func committedTopics(ctx context.Context, c consumer.Config) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	// if Kafka rejects the credentials, the request below would only time out
-	if err := kafka.Reach(ctx, cfg); err != nil {
+	if err := kafka.CheckBrokersReachable(ctx, cfg); err != nil {
 		return nil, err
 	}
 	groups := kafka.NewGroups(cfg)
@@ -99,7 +99,7 @@ func committedTopics(ctx context.Context, c consumer.Config) ([]string, error) {
 	case rdkafka.IsCode(err, ck.ErrGroupAuthorizationFailed):
 		return nil, &kafkasync.Fault{
 			What: "Kafka does not allow kafkasync to describe the consumer group " + c.Name, Err: err,
-			Fix: rdkafka.Grant(c.Brokers, c.Kafka, "--group "+c.Name+" --operation Describe"),
+			Fix: rdkafka.GrantACLCommand(c.Brokers, c.Kafka, "--group "+c.Name+" --operation Describe"),
 		}
 	case err != nil && !rdkafka.IsCode(err, ck.ErrGroupIDNotFound):
 		return nil, err
@@ -114,7 +114,7 @@ func committedTopics(ctx context.Context, c consumer.Config) ([]string, error) {
 }
 
 func newConsumerLag() *cobra.Command {
-	var g group
+	var g consumerGroupFlags
 	cmd := &cobra.Command{
 		Use:   "lag NAME",
 		Short: "Print a consumer's lag in each partition",
@@ -130,11 +130,11 @@ kafkasync-delayer-300000. It is normal for those groups to lag by the length of 
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx, cancel := context.WithTimeout(cmd.Context(), groupTimeout)
 			defer cancel()
-			_, all, err := g.lag(ctx, cmd, args[0])
+			_, all, err := g.fetchLag(ctx, cmd, args[0])
 			if err != nil {
 				return err
 			}
-			if err := g.print(cmd, all); err != nil {
+			if err := g.printLag(cmd, all); err != nil {
 				return err
 			}
 			if slices.ContainsFunc(all, isLeaderless) {
@@ -148,7 +148,7 @@ kafkasync-delayer-300000. It is normal for those groups to lag by the length of 
 }
 
 func newConsumerReset() *cobra.Command {
-	var g group
+	var g consumerGroupFlags
 	var to string
 	var yes bool
 	cmd := &cobra.Command{
@@ -162,18 +162,18 @@ the consumer first. Without --yes, the command only prints the consumer's lag.`,
 		Args:              needArgs("NAME"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			start, err := startOf(to)
+			start, err := parseResetPosition(to)
 			if err != nil {
 				return err
 			}
 			ctx, cancel := context.WithTimeout(cmd.Context(), groupTimeout)
 			defer cancel()
-			c, all, err := g.lag(ctx, cmd, args[0])
+			c, all, err := g.fetchLag(ctx, cmd, args[0])
 			if err != nil {
 				return err
 			}
 			if !yes {
-				if err := g.print(cmd, all); err != nil {
+				if err := g.printLag(cmd, all); err != nil {
 					return err
 				}
 				cmd.PrintErrln("Nothing was changed. Repeat the command with --yes to apply it.")
@@ -188,7 +188,7 @@ the consumer first. Without --yes, the command only prints the consumer's lag.`,
 			if all, err = consumer.Reset(ctx, c, start); err != nil {
 				return err
 			}
-			return g.print(cmd, all)
+			return g.printLag(cmd, all)
 		},
 	}
 	g.addFlags(cmd)
@@ -197,7 +197,7 @@ the consumer first. Without --yes, the command only prints the consumer's lag.`,
 	return cmd
 }
 
-func startOf(to string) (consumer.Start, error) {
+func parseResetPosition(to string) (consumer.Start, error) {
 	switch to {
 	case "earliest":
 		return consumer.Earliest(), nil
@@ -225,7 +225,7 @@ type partitionLine struct {
 	Behind    int64  `json:"behind"`
 }
 
-func (g *group) print(cmd *cobra.Command, all []consumer.PartitionLag) error {
+func (g *consumerGroupFlags) printLag(cmd *cobra.Command, all []consumer.PartitionLag) error {
 	if g.asJSON {
 		lines := make([]partitionLine, 0, len(all))
 		for _, p := range all {
@@ -261,7 +261,7 @@ func (g *group) print(cmd *cobra.Command, all []consumer.PartitionLag) error {
 }
 
 func newConsumerRebuild() *cobra.Command {
-	var g group
+	var g consumerGroupFlags
 	var address string
 	var rate int
 	var follow bool
@@ -277,11 +277,11 @@ library. The consumer receives a message for every row. If the consumer sets Syn
 		Args:              needArgs("NAME"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			node, err := nodeOf(cmd, g.file, address, "http.token")
+			node, err := newNodeClient(cmd, g.file, address, "http.token")
 			if err != nil {
 				return err
 			}
-			requests, err := g.rebuild(cmd, args[0], node)
+			requests, err := g.rebuildRequests(cmd, args[0], node)
 			if err != nil {
 				return err
 			}
@@ -299,7 +299,7 @@ library. The consumer receives a message for every row. If the consumer sets Syn
 			}
 			switch {
 			case follow:
-				return g.followRebuild(cmd, node, args[0], ids)
+				return g.watchRebuild(cmd, node, args[0], ids)
 			case g.asJSON:
 				return writeJSON(cmd.OutOrStdout(), begun)
 			}
@@ -314,11 +314,11 @@ library. The consumer receives a message for every row. If the consumer sets Syn
 	return cmd
 }
 
-// rebuild returns a backfill for each table that is published to a topic of the consumer.
-func (g *group) rebuild(cmd *cobra.Command, name string, node *client.Client) ([]api.StartBackfill, error) {
+// rebuildRequests returns a backfill for each table that is published to a topic of the consumer.
+func (g *consumerGroupFlags) rebuildRequests(cmd *cobra.Command, name string, node *client.Client) ([]api.StartBackfill, error) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), groupTimeout)
 	defer cancel()
-	_, all, err := g.lag(ctx, cmd, name)
+	_, all, err := g.fetchLag(ctx, cmd, name)
 	if err != nil {
 		return nil, err
 	}
@@ -328,7 +328,7 @@ func (g *group) rebuild(cmd *cobra.Command, name string, node *client.Client) ([
 			topics = append(topics, p.Topic)
 		}
 	}
-	cfg, err := loadPart(cmd, g.file, "pipelines.name", "pipelines.tables", "pipelines.bigint", "pipelines.binary")
+	cfg, err := loadPartialConfig(cmd, g.file, "pipelines.name", "pipelines.tables", "pipelines.bigint", "pipelines.binary")
 	if err != nil {
 		return nil, err
 	}

@@ -21,14 +21,14 @@ func newDLQ() *cobra.Command {
 
 // dlqFlags holds the flags that select dead letters.
 type dlqFlags struct {
-	group
+	consumerGroupFlags
 
 	source, consumer, since string
 	limit                   int
 }
 
 func (l *dlqFlags) addFlags(cmd *cobra.Command) {
-	addFoundConfigFlag(cmd, &l.file)
+	addSearchedConfigFlag(cmd, &l.file)
 	flags := cmd.Flags()
 	flags.StringSliceVar(&l.brokers, "brokers", nil, "connect to Kafka at `HOST:PORT,...`; "+
 		"the Kafka settings of the config file then apply only if -c is given")
@@ -39,9 +39,9 @@ func (l *dlqFlags) addFlags(cmd *cobra.Command) {
 	flags.IntVar(&l.limit, "limit", 0, "stop after `N` messages in total, reading each partition oldest first; 0 means no limit")
 }
 
-// each calls do for each selected dead letter, and returns the number of records that are not dead
-// letters.
-func (l *dlqFlags) each(ctx context.Context, c consumer.Config, topic string, do func(*consumer.DeadLetter) error) (others int, err error) {
+// forEachDeadLetter calls do for each selected dead letter, and returns the number of records that
+// are not dead letters.
+func (l *dlqFlags) forEachDeadLetter(ctx context.Context, c consumer.Config, topic string, do func(*consumer.DeadLetter) error) (others int, err error) {
 	since := time.Time{}
 	if l.since != "" {
 		if since, err = time.Parse(time.RFC3339, l.since); err != nil {
@@ -75,11 +75,11 @@ standard error.`,
 		Args:              needArgs("TOPIC"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			c, err := l.config(cmd, "")
+			c, err := l.consumerConfig(cmd, "")
 			if err != nil {
 				return err
 			}
-			others, err := l.each(cmd.Context(), c, args[0], func(d *consumer.DeadLetter) error { return l.write(cmd.OutOrStdout(), d) })
+			others, err := l.forEachDeadLetter(cmd.Context(), c, args[0], func(d *consumer.DeadLetter) error { return l.writeDeadLetter(cmd.OutOrStdout(), d) })
 			if err == nil && others > 0 {
 				cmd.PrintErrf("Skipped %s without dead-letter headers.\n", human.PlainCount(others, "record"))
 			}
@@ -105,7 +105,7 @@ added since the last redrive. Without --yes, the command only lists the messages
 		Args:              needArgs("TOPIC"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			c, err := l.config(cmd, "")
+			c, err := l.consumerConfig(cmd, "")
 			if err != nil {
 				return err
 			}
@@ -118,10 +118,10 @@ added since the last redrive. Without --yes, the command only lists the messages
 				chunk = chunk[:0]
 				return nil
 			}
-			_, err = l.each(cmd.Context(), c, args[0], func(d *consumer.DeadLetter) error {
+			_, err = l.forEachDeadLetter(cmd.Context(), c, args[0], func(d *consumer.DeadLetter) error {
 				if !yes {
 					sent++
-					return l.write(cmd.OutOrStdout(), d)
+					return l.writeDeadLetter(cmd.OutOrStdout(), d)
 				}
 				if chunk = append(chunk, *d); len(chunk) < 1000 {
 					return nil
@@ -147,24 +147,24 @@ added since the last redrive. Without --yes, the command only lists the messages
 	return cmd
 }
 
-// write prints a dead letter as one line.
-func (l *dlqFlags) write(w io.Writer, d *consumer.DeadLetter) error {
+// writeDeadLetter prints a dead letter as one line.
+func (l *dlqFlags) writeDeadLetter(w io.Writer, d *consumer.DeadLetter) error {
 	if l.asJSON {
 		return writeLetterJSON(w, d)
 	}
 	key, value := "-", "tombstone"
 	if d.Key != nil {
-		key = printable(d.Key)
+		key = quoteIfUnprintable(d.Key)
 	}
 	if d.Value != nil {
-		value = printable(d.Value)
+		value = quoteIfUnprintable(d.Value)
 	}
-	_, err := fmt.Fprintf(w, "%s  %s  %s %d@%d  %s  %s  %s  %s\n", d.At.UTC().Format(millis), printable([]byte(d.Consumer)),
-		printable([]byte(d.Topic)), d.SourcePartition, d.SourceOffset, key, value, attempts(d.Attempts), printable([]byte(strings.Join(strings.Fields(d.Error), " "))))
+	_, err := fmt.Fprintf(w, "%s  %s  %s %d@%d  %s  %s  %s  %s\n", d.At.UTC().Format(millis), quoteIfUnprintable([]byte(d.Consumer)),
+		quoteIfUnprintable([]byte(d.Topic)), d.SourcePartition, d.SourceOffset, key, value, formatAttempts(d.Attempts), quoteIfUnprintable([]byte(strings.Join(strings.Fields(d.Error), " "))))
 	return err
 }
 
-func attempts(n int) string {
+func formatAttempts(n int) string {
 	if n == 0 {
 		return "unreadable"
 	}
@@ -189,6 +189,6 @@ func writeLetterJSON(w io.Writer, d *consumer.DeadLetter) error {
 		At: d.At.UnixMilli(), Consumer: d.Consumer, Topic: d.Topic, Partition: d.SourcePartition, Offset: d.SourceOffset,
 		Attempts: d.Attempts, Error: d.Error,
 	}
-	line.Key, line.Value = encoded(d.Key, d.Value)
-	return writeLine(w, line)
+	line.Key, line.Value = keyAndValueForJSON(d.Key, d.Value)
+	return writeJSONLine(w, line)
 }

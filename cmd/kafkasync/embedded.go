@@ -43,14 +43,14 @@ func useEmbeddedBroker(cfg *config.Config) error {
 	return err
 }
 
-// loadKafka reads the file for a command that connects to Kafka. brokers are those of --brokers,
-// which replace the embedded broker.
-func loadKafka(cmd *cobra.Command, file string, brokers []string) (*config.Config, error) {
-	cfg, err := loadPart(cmd, file, "kafka.brokers", "kafka.config", "kafka.aws_iam_region")
+// loadKafkaConfig reads the file for a command that connects to Kafka. brokers are those of
+// --brokers, which replace the embedded broker.
+func loadKafkaConfig(cmd *cobra.Command, file string, brokers []string) (*config.Config, error) {
+	cfg, err := loadPartialConfig(cmd, file, "kafka.brokers", "kafka.config", "kafka.aws_iam_region")
 	if err != nil || !cfg.Embedded || len(brokers) > 0 {
 		return cfg, err
 	}
-	if cfg, err = loadPart(cmd, file, "data_dir"); err != nil {
+	if cfg, err = loadPartialConfig(cmd, file, "data_dir"); err != nil {
 		return nil, err
 	}
 	return cfg, useEmbeddedBroker(cfg)

@@ -21,8 +21,8 @@ var (
 	WriteMessage     = writeMessage
 	WriteMessageJSON = writeMessageJSON
 	ReadBuild        = readBuild
-	FirstFile        = firstFile
-	UseInstalled     = useInstalled
+	FirstFile        = firstExistingFile
+	UseInstalled     = mayUseInstalledConfig
 )
 
 type Finding = setup.Finding

@@ -30,24 +30,25 @@ func addConfigFlag(cmd *cobra.Command, file *string) {
 	cmd.Flags().Lookup(name).Annotations = map[string][]string{cobra.BashCompFilenameExt: {"yaml", "yml"}}
 }
 
-// addFoundConfigFlag is addConfigFlag for a command that finds the config file with findConfigFile.
-func addFoundConfigFlag(cmd *cobra.Command, file *string) {
+// addSearchedConfigFlag is addConfigFlag for a command that finds the config file with
+// findConfigFile.
+func addSearchedConfigFlag(cmd *cobra.Command, file *string) {
 	addConfigFlag(cmd, file)
 	flag := cmd.Flags().Lookup("config")
 	flag.Usage += " (default " + localFile + " if it exists, otherwise " + installedFile + ")"
 	flag.DefValue = "" // the usage text already states the default
 }
 
-// locate returns the file that a command reads: the one that -c names, or else the first one that
-// exists.
-func locate(cmd *cobra.Command, file string) (string, error) {
+// findConfigFile returns the file that a command reads: the one that -c names, or else the first
+// one that exists.
+func findConfigFile(cmd *cobra.Command, file string) (string, error) {
 	if cmd.Flags().Changed("config") {
 		return file, nil
 	}
-	return firstFile(file, installedFile)
+	return firstExistingFile(file, installedFile)
 }
 
-func firstFile(paths ...string) (string, error) {
+func firstExistingFile(paths ...string) (string, error) {
 	for _, path := range paths {
 		if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
 			return path, nil
@@ -56,23 +57,24 @@ func firstFile(paths ...string) (string, error) {
 	return "", errNoFile
 }
 
-// loadPart reads the file for a command that uses only some of its keys: see config.LoadPart.
-func loadPart(cmd *cobra.Command, file string, keys ...string) (*config.Config, error) {
-	path, err := locate(cmd, file)
+// loadPartialConfig reads the file for a command that uses only some of its keys: see
+// config.LoadPart.
+func loadPartialConfig(cmd *cobra.Command, file string, keys ...string) (*config.Config, error) {
+	path, err := findConfigFile(cmd, file)
 	if err != nil {
 		return nil, err
 	}
 	return config.LoadPart(path, keys...)
 }
 
-// useInstalled reports whether the installed config file, which the user did not name, belongs to
-// the node at address. Its token and certificate must not be used for any other node. Reads may
-// work without a token, but admin commands cannot, so for those it returns an error that explains
-// why there is no token.
-func useInstalled(path, address string, admin bool) (bool, error) {
+// mayUseInstalledConfig reports whether the installed config file, which the user did not name,
+// belongs to the node at address. Its token and certificate must not be used for any other node.
+// Reads may work without a token, but admin commands cannot, so for those it returns an error that
+// explains why there is no token.
+func mayUseInstalledConfig(path, address string, admin bool) (bool, error) {
 	cfg, err := config.LoadPart(path, "cluster.nodes", "http.listen")
 	switch {
-	case err == nil && hasNode(cfg, address):
+	case err == nil && isConfiguredNodeAddress(cfg, address):
 		return true, nil
 	case !admin:
 		return false, nil
@@ -82,8 +84,8 @@ func useInstalled(path, address string, admin bool) (bool, error) {
 	return false, &kafkasync.Fault{What: address + " is not the address of a node in " + path, Fix: "pass the config file of that node with -c FILE"}
 }
 
-// hasNode reports whether address is the HTTP address of a configured node.
-func hasNode(cfg *config.Config, address string) bool {
+// isConfiguredNodeAddress reports whether address is the HTTP address of a configured node.
+func isConfiguredNodeAddress(cfg *config.Config, address string) bool {
 	own := []string{cfg.HTTP.Listen}
 	for _, n := range cfg.Cluster.Nodes {
 		own = append(own, n.HTTP, n.HTTPListen)

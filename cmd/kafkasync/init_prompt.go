@@ -37,7 +37,7 @@ func (q *prompter) Text(ctx context.Context, question, defaultValue string) (str
 		if _, err := fmt.Fprintf(q.out, "%s: ", question); err != nil {
 			return "", fmt.Errorf("prompting: %w", err)
 		}
-		line, err := interruptible(ctx, func() (string, error) { return q.in.ReadString('\n') })
+		line, err := readInterruptibly(ctx, func() (string, error) { return q.in.ReadString('\n') })
 		if line = strings.TrimSpace(line); line != "" {
 			return line, nil
 		}
@@ -60,7 +60,7 @@ func (q *prompter) Secret(ctx context.Context, question string) (string, error) 
 	if err != nil {
 		return "", fmt.Errorf("prompting: %w", err)
 	}
-	answer, err := interruptible(ctx, func() ([]byte, error) { return term.ReadPassword(terminal) })
+	answer, err := readInterruptibly(ctx, func() ([]byte, error) { return term.ReadPassword(terminal) })
 	if ctx.Err() != nil { // otherwise echo would stay off
 		err = errors.Join(err, term.Restore(terminal, shown))
 	}
@@ -71,9 +71,9 @@ func (q *prompter) Secret(ctx context.Context, question string) (string, error) 
 	return string(answer), nil
 }
 
-// interruptible returns the result of read, or an error once ctx ends, as with Ctrl-C. A blocking
-// read cannot be canceled, so its goroutine runs until the program exits.
-func interruptible[T any](ctx context.Context, read func() (T, error)) (T, error) {
+// readInterruptibly returns the result of read, or an error once ctx ends, as with Ctrl-C. A
+// blocking read cannot be canceled, so its goroutine runs until the program exits.
+func readInterruptibly[T any](ctx context.Context, read func() (T, error)) (T, error) {
 	type answer struct {
 		text T
 		err  error

@@ -33,7 +33,7 @@ role "awaited" was added but has not joined yet.`,
   kafkasync member list --json | jq -r '.[] | select(.reachable | not) | .id'`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			node, err := r.node(cmd)
+			node, err := r.newClient(cmd)
 			if err != nil {
 				return err
 			}
@@ -60,7 +60,7 @@ func writeMembers(w io.Writer, c api.Cluster) error {
 	var text strings.Builder
 	appendTable(&text, rows)
 	if c.Leader == "" {
-		fmt.Fprintf(&text, "\n%s\n", headline(c))
+		fmt.Fprintf(&text, "\n%s\n", clusterSummary(c))
 	}
 	for _, n := range c.Nodes {
 		appendNodeError(&text, n)
@@ -70,7 +70,7 @@ func writeMembers(w io.Writer, c api.Cluster) error {
 }
 
 func newMemberAdd() *cobra.Command {
-	return confirmed(&cobra.Command{
+	return destructiveCommand(&cobra.Command{
 		Use:   "add NODE RAFT-ADDRESS",
 		Short: "Add a node to the cluster",
 		Long: `Adds a node to the cluster. The node joins when it starts with an empty data directory,
@@ -87,7 +87,7 @@ find its peers.`,
 }
 
 func newMemberRemove() *cobra.Command {
-	return confirmed(&cobra.Command{
+	return destructiveCommand(&cobra.Command{
 		Use:   "remove NODE",
 		Short: "Remove a node from the cluster",
 		Long: `Removes a node from the cluster permanently. If the node is running, it exits. If it is
@@ -98,13 +98,13 @@ The command is rejected if the remaining reachable nodes would not be a majority
 		Example: `  kafkasync member remove c
   kafkasync member remove c --yes`,
 		Args: needArgs("NODE"),
-	}, (*remote).nodes, func(args []string, dry bool) (path string, request any) {
+	}, (*remote).completeNodeIDs, func(args []string, dry bool) (path string, request any) {
 		return "/api/members", api.Members{Remove: args[0], DryRun: dry}
 	})
 }
 
 func newMemberTransfer() *cobra.Command {
-	return confirmed(&cobra.Command{
+	return destructiveCommand(&cobra.Command{
 		Use:   "transfer [NODE]",
 		Short: "Transfer leadership to another node",
 		Long: `Transfers leadership to the given node, or to the most up-to-date node. The pipelines
@@ -120,7 +120,7 @@ leadership automatically.`,
 			}
 			return nil
 		},
-	}, (*remote).nodes, func(args []string, dry bool) (path string, request any) {
+	}, (*remote).completeNodeIDs, func(args []string, dry bool) (path string, request any) {
 		return "/api/transfer", api.Transfer{To: strings.Join(args, ""), DryRun: dry}
 	})
 }

@@ -79,7 +79,7 @@ func TestStatus_PrefersNodeThatKnowsLeader(t *testing.T) {
 }
 
 // A frozen node accepts connections and never answers.
-func TestRemote_DoesNotWaitForFrozenNode(t *testing.T) {
+func TestNodeClient_DoesNotWaitForFrozenNode(t *testing.T) {
 	frozen := func() string {
 		return node(t, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
 	}

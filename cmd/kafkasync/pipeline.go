@@ -37,11 +37,11 @@ Delay messages for changes published before the pause are still sent.`
 func newPipelineCommand(do, short, long string, request any) *cobra.Command {
 	return adminCommand(&cobra.Command{
 		Use: do + " PIPELINE", Short: short, Long: long, Example: "  kafkasync pipeline " + do + " shop", Args: needArgs("PIPELINE"),
-	}, (*remote).pipelines, func(args []string) (string, any) { return pipelinePath(args[0], do), request })
+	}, (*remote).completePipelineNames, func(args []string) (string, any) { return pipelinePath(args[0], do), request })
 }
 
 func newPipelineDrop() *cobra.Command {
-	return confirmed(&cobra.Command{
+	return destructiveCommand(&cobra.Command{
 		Use:   "drop PIPELINE",
 		Short: "Drop a pipeline's replication slot, publication and saved position",
 		Long: `Stops a pipeline and, on Postgres, drops its replication slot and publication, which
@@ -58,7 +58,7 @@ rename. kafkasync then looks for its slot on the other pipelines' database serve
 		Example: `  kafkasync pipeline drop shop
   kafkasync pipeline drop shop --yes`,
 		Args: needArgs("PIPELINE"),
-	}, (*remote).pipelines, func(args []string, dry bool) (path string, request any) {
+	}, (*remote).completePipelineNames, func(args []string, dry bool) (path string, request any) {
 		return pipelinePath(args[0], "drop"), api.Drop{DryRun: dry}
 	})
 }
@@ -69,7 +69,7 @@ func newTable() *cobra.Command {
 }
 
 func newTableForget() *cobra.Command {
-	return confirmed(&cobra.Command{
+	return destructiveCommand(&cobra.Command{
 		Use:   "forget PIPELINE TABLE",
 		Short: "Forget a table that the config file no longer captures",
 		Long: `Removes a table from the pipeline's list of captured tables, and deletes the record of
@@ -81,7 +81,7 @@ the SQL that removes the table from the publication.`,
 		Example: `  kafkasync table forget shop public.products
   kafkasync table forget shop public.products --yes`,
 		Args: needArgs("PIPELINE", "TABLE"),
-	}, (*remote).pipelines, func(args []string, dry bool) (path string, request any) {
+	}, (*remote).completePipelineNames, func(args []string, dry bool) (path string, request any) {
 		return "/api/tables/forget", api.Forget{Pipeline: args[0], Table: args[1], DryRun: dry}
 	})
 }
@@ -91,7 +91,7 @@ func newGap() *cobra.Command {
 }
 
 func newGapClose() *cobra.Command {
-	return confirmed(&cobra.Command{
+	return destructiveCommand(&cobra.Command{
 		Use:   "close PIPELINE TABLE",
 		Short: "Mark a table's gaps (missed changes) as closed",
 		Long: `Deletes the record of a table's gaps: ranges of changes that were not published. A
@@ -100,7 +100,7 @@ command if you have repaired the gap without a backfill. The command publishes n
 		Example: `  kafkasync gap close shop public.products
   kafkasync gap close shop public.products --yes`,
 		Args: needArgs("PIPELINE", "TABLE"),
-	}, (*remote).pipelines, func(args []string, dry bool) (path string, request any) {
+	}, (*remote).completePipelineNames, func(args []string, dry bool) (path string, request any) {
 		return "/api/gaps/close", api.CloseGap{Pipeline: args[0], Table: args[1], DryRun: dry}
 	})
 }
@@ -122,7 +122,7 @@ func newPositionShow() *cobra.Command {
   kafkasync position show shop --json | jq -r .position`,
 		Args: needArgs("PIPELINE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			node, err := r.node(cmd)
+			node, err := r.newClient(cmd)
 			if err != nil {
 				return err
 			}
@@ -130,7 +130,7 @@ func newPositionShow() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			p, err := pipelineNamed(answer.Status, args[0])
+			p, err := findPipeline(answer.Status, args[0])
 			if err != nil {
 				return err
 			}
@@ -142,12 +142,12 @@ func newPositionShow() *cobra.Command {
 		},
 	}
 	r.addFlags(cmd)
-	cmd.ValidArgsFunction = r.pipelines
+	cmd.ValidArgsFunction = r.completePipelineNames
 	return cmd
 }
 
 func newPositionSet() *cobra.Command {
-	return confirmed(&cobra.Command{
+	return destructiveCommand(&cobra.Command{
 		Use:   "set PIPELINE POSITION",
 		Short: "Move a pipeline's position backward or forward",
 		Long: `Restarts a pipeline at another position. The database server must still have the WAL or
@@ -160,7 +160,7 @@ SYSTEM_ID:TIMELINE:LSN.`,
 		Example: `  kafkasync position set shop 7380012345678901234:1:0/16B3748
   kafkasync position set shop 7380012345678901234:1:0/16B3748 --yes`,
 		Args: needArgs("PIPELINE", "POSITION"),
-	}, (*remote).pipelines, func(args []string, dry bool) (path string, request any) {
+	}, (*remote).completePipelineNames, func(args []string, dry bool) (path string, request any) {
 		return pipelinePath(args[0], "position"), api.SetPosition{Position: args[1], DryRun: dry}
 	})
 }
@@ -194,8 +194,8 @@ func writePosition(w io.Writer, p position) error {
 	return err
 }
 
-// pipelineNamed finds a pipeline in the status of a node.
-func pipelineNamed(s api.Status, name string) (api.Pipeline, error) {
+// findPipeline finds a pipeline in the status of a node.
+func findPipeline(s api.Status, name string) (api.Pipeline, error) {
 	var names []string
 	for _, p := range s.Pipelines {
 		if p.Name == name {
@@ -203,7 +203,7 @@ func pipelineNamed(s api.Status, name string) (api.Pipeline, error) {
 		}
 		names = append(names, p.Name)
 	}
-	fix := typo.Fix(name, names, "the node's pipelines are: "+strings.Join(names, ", "))
+	fix := typo.Suggest(name, names, "the node's pipelines are: "+strings.Join(names, ", "))
 	return api.Pipeline{}, &kafkasync.Fault{What: fmt.Sprintf("there is no pipeline %s", name), Fix: fix}
 }
 
@@ -237,7 +237,7 @@ pipeline is waiting but has not lost its WAL or binlog, the command requires
   kafkasync recover shop --skip-to 7380012345678901234:1:0/16B3748 --accept-gap`,
 		Args: needArgs("PIPELINE"),
 		PreRunE: func(*cobra.Command, []string) error {
-			if countModes(request) != 1 {
+			if countRecoveryModes(request) != 1 {
 				return usageErrorf("recover needs exactly one of the flags --new-slot, --adopt-slot or --skip-to")
 			}
 			if request.SkipTo != "" && !request.AcceptGap {
@@ -245,7 +245,7 @@ pipeline is waiting but has not lost its WAL or binlog, the command requires
 			}
 			return nil
 		},
-	}, (*remote).pipelines, func(args []string) (string, any) { return pipelinePath(args[0], "recover"), request })
+	}, (*remote).completePipelineNames, func(args []string) (string, any) { return pipelinePath(args[0], "recover"), request })
 	flags := cmd.Flags()
 	flags.BoolVar(&request.NewSlot, "new-slot", false, "start from scratch at the current position; on Postgres, with a new replication slot")
 	flags.BoolVar(&request.AdoptSlot, "adopt-slot", false, "resume from the existing replication slot")
@@ -254,8 +254,8 @@ pipeline is waiting but has not lost its WAL or binlog, the command requires
 	return cmd
 }
 
-// countModes returns how many recovery modes a request selects.
-func countModes(request api.Recover) (ways int) {
+// countRecoveryModes returns how many recovery modes a request selects.
+func countRecoveryModes(request api.Recover) (ways int) {
 	for _, way := range []bool{request.NewSlot, request.AdoptSlot, request.SkipTo != ""} {
 		if way {
 			ways++

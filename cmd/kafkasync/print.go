@@ -34,33 +34,34 @@ func usageErrorf(format string, args ...any) error {
 // report it.
 func printError(stderr io.Writer, err error) {
 	var problems config.Problems
-	text := "kafkasync: " + explain(err)
+	text := "kafkasync: " + formatError(err)
 	if errors.As(err, &problems) {
 		text = problems.Error() // each begins with the file's name
 	}
 	_, _ = io.WriteString(stderr, strings.TrimRight(text, "\n")+"\n")
 }
 
-// explain returns the text of an error, with the risk and the fix of a Fault on lines of their own.
-func explain(err error) string {
+// formatError returns the text of an error, with the risk and the fix of a Fault on lines of their
+// own.
+func formatError(err error) string {
 	doing, fault := kafkasync.FaultOf(err)
-	return strings.Join(append([]string{doing + fault.Summary()}, riskAndFix(fault.Risk, fault.Fix)...), "\n  ")
+	return strings.Join(append([]string{doing + fault.Summary()}, riskAndFixLines(fault.Risk, fault.Fix)...), "\n  ")
 }
 
-// riskAndFix returns the lines with the risk and the fix of a failure, to be indented by two.
-func riskAndFix(risk, fix string) []string {
+// riskAndFixLines returns the lines with the risk and the fix of a failure, to be indented by two.
+func riskAndFixLines(risk, fix string) []string {
 	var lines []string
 	if risk != "" {
-		lines = append(lines, indent("  ", labelled("at risk", risk)))
+		lines = append(lines, indent("  ", withLabel("at risk", risk)))
 	}
 	if fix != "" {
-		lines = append(lines, indent("  ", labelled("to fix", fix)))
+		lines = append(lines, indent("  ", withLabel("to fix", fix)))
 	}
 	return lines
 }
 
-// labelled prefixes text with a label, and aligns its further lines with the first one.
-func labelled(label, text string) string {
+// withLabel prefixes text with a label, and aligns its further lines with the first one.
+func withLabel(label, text string) string {
 	label += ": "
 	return label + indent(strings.Repeat(" ", len(label)), text)
 }
@@ -68,8 +69,8 @@ func labelled(label, text string) string {
 // indent prefixes every line of text but the first with blanks.
 func indent(blanks, text string) string { return strings.ReplaceAll(text, "\n", "\n"+blanks) }
 
-// writeLine prints v as one line of JSON.
-func writeLine(w io.Writer, v any) error {
+// writeJSONLine prints v as one line of JSON.
+func writeJSONLine(w io.Writer, v any) error {
 	enc := json.NewEncoder(w)
 	enc.SetEscapeHTML(false) // read by people and jq, not inside HTML
 	return enc.Encode(v)
@@ -129,7 +130,7 @@ func (t *terminal) Write(text []byte) (int, error) {
 	}
 	t.last = string(text)
 	columns, rows := t.size()
-	frame.WriteString("\x1b[H" + strings.ReplaceAll(fit(t.last, columns, rows), "\n", "\x1b[K\n") + "\x1b[K\x1b[J")
+	frame.WriteString("\x1b[H" + strings.ReplaceAll(truncateToScreen(t.last, columns, rows), "\n", "\x1b[K\n") + "\x1b[K\x1b[J")
 	if _, err := io.WriteString(t.out, frame.String()); err != nil {
 		return 0, err
 	}
@@ -154,9 +155,9 @@ func (t *terminal) size() (columns, rows int) {
 	return 80, 24
 }
 
-// fit truncates text to the given number of rows, without a trailing newline. If lines are omitted,
-// the last row says how many.
-func fit(text string, columns, rows int) string {
+// truncateToScreen truncates text to the given number of rows, without a trailing newline. If lines
+// are omitted, the last row says how many.
+func truncateToScreen(text string, columns, rows int) string {
 	lines := strings.Split(strings.TrimRight(text, "\n"), "\n")
 	// cumulative screen rows at the end of each line, with wrapping
 	taken := make([]int, len(lines))
@@ -178,6 +179,6 @@ func fit(text string, columns, rows int) string {
 }
 
 func isTerminal(out io.Writer) bool {
-	file, ok := unescaped(out).(*os.File)
+	file, ok := unescapedWriter(out).(*os.File)
 	return ok && term.IsTerminal(int(file.Fd()))
 }

@@ -18,7 +18,7 @@ type processFlags struct {
 	level                  slog.Level
 }
 
-func (f *processFlags) add(cmd *cobra.Command) {
+func (f *processFlags) addFlags(cmd *cobra.Command) {
 	addConfigFlag(cmd, &f.file)
 	cmd.Flags().StringVar(&f.override, "config-override", "", "if `FILE` exists, read it instead of the --config file; "+
 		"the systemd units use this flag to reload the config")
@@ -26,22 +26,22 @@ func (f *processFlags) add(cmd *cobra.Command) {
 	cmd.Flags().TextVar(&f.level, "log-level", slog.LevelInfo, "the minimum `LEVEL` to log: debug, info, warn or error")
 }
 
-// args returns the flags for a child process.
-func (f *processFlags) args() []string {
+// childArgs returns the flags for a child process.
+func (f *processFlags) childArgs() []string {
 	return []string{"-c", f.file, "--config-override", f.override, "--log-format", f.format, "--log-level", f.level.String()}
 }
 
-// path returns the config file to read now.
-func (f *processFlags) path() string {
+// configPath returns the config file to read now.
+func (f *processFlags) configPath() string {
 	if _, err := os.Stat(f.override); err == nil {
 		return f.override
 	}
 	return f.file
 }
 
-// logger returns the logger that everything in the process writes to.
-func (f *processFlags) logger(cmd *cobra.Command) (*slog.Logger, error) {
-	w, options := unescaped(cmd.ErrOrStderr()), &slog.HandlerOptions{Level: f.level}
+// newLogger returns the logger that everything in the process writes to.
+func (f *processFlags) newLogger(cmd *cobra.Command) (*slog.Logger, error) {
+	w, options := unescapedWriter(cmd.ErrOrStderr()), &slog.HandlerOptions{Level: f.level}
 	switch f.format {
 	case "text":
 		return slog.New(slog.NewTextHandler(w, options)), nil
@@ -61,5 +61,5 @@ func catchHangups() (hangups <-chan os.Signal, stop func()) {
 
 // loadConfig is config.Load that SIGTERM can interrupt: the file may be a pipe without a writer.
 func loadConfig(ctx context.Context, path string) (*config.Config, error) {
-	return interruptible(ctx, func() (*config.Config, error) { return config.Load(path) })
+	return readInterruptibly(ctx, func() (*config.Config, error) { return config.Load(path) })
 }

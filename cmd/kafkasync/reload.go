@@ -38,7 +38,7 @@ first. In a cluster, also send SIGHUP to each 'kafkasync stores' process.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if r.address != "" {
-				return r.send(cmd, reloadPath, api.Reload{})
+				return r.executeAndPrint(cmd, reloadPath, api.Reload{})
 			}
 			return r.reloadAll(cmd)
 		},
@@ -49,7 +49,7 @@ first. In a cluster, also send SIGHUP to each 'kafkasync stores' process.`,
 
 // reloadAll reloads every node of the config file, also after one of them has failed.
 func (r *remote) reloadAll(cmd *cobra.Command) error {
-	path, err := locate(cmd, r.file)
+	path, err := findConfigFile(cmd, r.file)
 	if err != nil {
 		return err
 	}
@@ -64,7 +64,7 @@ func (r *remote) reloadAll(cmd *cobra.Command) error {
 		if err != nil {
 			return err
 		}
-		return r.writeReloaded(cmd, []string{text}, true)
+		return r.writeReloadResults(cmd, []string{text}, true)
 	}
 	var failed error
 	for _, n := range cfg.Cluster.Nodes {
@@ -74,7 +74,7 @@ func (r *remote) reloadAll(cmd *cobra.Command) error {
 			texts = append(texts, "Node "+n.ID+": "+text)
 		}
 	}
-	return errors.Join(r.writeReloaded(cmd, texts, failed == nil), failed)
+	return errors.Join(r.writeReloadResults(cmd, texts, failed == nil), failed)
 }
 
 func reloadNode(ctx context.Context, cfg config.HTTP, request api.Reload, address ...string) (string, error) {
@@ -86,7 +86,7 @@ func reloadNode(ctx context.Context, cfg config.HTTP, request api.Reload, addres
 	return result.Text, err
 }
 
-func (r *remote) writeReloaded(cmd *cobra.Command, texts []string, done bool) error {
+func (r *remote) writeReloadResults(cmd *cobra.Command, texts []string, done bool) error {
 	if r.asJSON {
 		result := api.Result{Done: done, Text: strings.Join(texts, "\n"), Gaps: []api.Gap{}, Left: []string{}}
 		return writeJSON(cmd.OutOrStdout(), result)

@@ -20,20 +20,20 @@ type remote struct {
 }
 
 func (r *remote) addFlags(cmd *cobra.Command) {
-	addFoundConfigFlag(cmd, &r.file)
+	addSearchedConfigFlag(cmd, &r.file)
 	cmd.Flags().StringVar(&r.address, "address", "", "connect to the node at `HOST:PORT`; API tokens are still read from the config file")
 	cmd.Flags().BoolVar(&r.asJSON, "json", false, "print JSON")
 }
 
-// node returns a client of the node. An admin command needs the key http.token.
-func (r *remote) node(cmd *cobra.Command, keys ...string) (*client.Client, error) {
-	return nodeOf(cmd, r.file, r.address, keys...)
+// newClient returns a client of the node. An admin command needs the key http.token.
+func (r *remote) newClient(cmd *cobra.Command, keys ...string) (*client.Client, error) {
+	return newNodeClient(cmd, r.file, r.address, keys...)
 }
 
-// pipelines completes the first argument with the names in the file.
-func (r *remote) pipelines(cmd *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
+// completePipelineNames completes the first argument with the names in the file.
+func (r *remote) completePipelineNames(cmd *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
 	var names []string
-	if cfg, err := loadPart(cmd, r.file, "pipelines.name"); err == nil && len(args) == 0 {
+	if cfg, err := loadPartialConfig(cmd, r.file, "pipelines.name"); err == nil && len(args) == 0 {
 		for _, p := range cfg.Pipelines {
 			names = append(names, p.Name)
 		}
@@ -41,10 +41,10 @@ func (r *remote) pipelines(cmd *cobra.Command, args []string, _ string) ([]cobra
 	return names, cobra.ShellCompDirectiveNoFileComp
 }
 
-// nodes completes the first argument with the ids of the nodes in the file.
-func (r *remote) nodes(cmd *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
+// completeNodeIDs completes the first argument with the ids of the nodes in the file.
+func (r *remote) completeNodeIDs(cmd *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
 	var ids []string
-	if cfg, err := loadPart(cmd, r.file, "cluster.nodes"); err == nil && len(args) == 0 {
+	if cfg, err := loadPartialConfig(cmd, r.file, "cluster.nodes"); err == nil && len(args) == 0 {
 		for _, n := range cfg.Cluster.Nodes {
 			ids = append(ids, n.ID)
 		}
@@ -63,7 +63,7 @@ func adminCommand(cmd *cobra.Command, complete completion, build func(args []str
 	r.addFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		path, request := build(args)
-		return r.send(cmd, path, request)
+		return r.executeAndPrint(cmd, path, request)
 	}
 	cmd.ValidArgsFunction = cobra.NoFileCompletions
 	if complete != nil {
@@ -74,17 +74,18 @@ func adminCommand(cmd *cobra.Command, complete completion, build func(args []str
 	return cmd
 }
 
-// confirmed is adminCommand for destructive commands: without --yes, the request is a dry run.
-func confirmed(cmd *cobra.Command, complete completion, build func(args []string, dry bool) (path string, request any)) *cobra.Command {
+// destructiveCommand is adminCommand for destructive commands: without --yes, the request is a dry
+// run.
+func destructiveCommand(cmd *cobra.Command, complete completion, build func(args []string, dry bool) (path string, request any)) *cobra.Command {
 	var yes bool
 	cmd.Flags().BoolVar(&yes, "yes", false, yesText)
 	return adminCommand(cmd, complete, func(args []string) (string, any) { return build(args, !yes) })
 }
 
-// send sends a request to the node and prints the result. After a dry run it returns an error,
-// because the request has not been carried out.
-func (r *remote) send(cmd *cobra.Command, path string, request any) error {
-	node, err := r.node(cmd, "http.token")
+// executeAndPrint sends a request to the node and prints the result. After a dry run it returns an
+// error, because the request has not been carried out.
+func (r *remote) executeAndPrint(cmd *cobra.Command, path string, request any) error {
+	node, err := r.newClient(cmd, "http.token")
 	if err != nil {
 		return err
 	}

@@ -50,7 +50,7 @@ The only output is the log, on standard error.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return r.run(cmd) },
 	}
-	r.add(cmd)
+	r.addFlags(cmd)
 	addNodeFlag(cmd, &r.nodeID)
 	cmd.Flags().BoolVar(&r.stores, "stores", true, "also start a 'kafkasync stores' process (single-node setups only)")
 	cmd.Flags().BoolVar(&r.ephemeral, "ephemeral", false, "keep no state, and follow a database that is recreated; for tests")
@@ -71,11 +71,11 @@ type runFlags struct {
 func (r *runFlags) run(cmd *cobra.Command) error {
 	hangups, release := catchHangups()
 	defer release()
-	log, err := r.logger(cmd)
+	log, err := r.newLogger(cmd)
 	if err != nil {
 		return err
 	}
-	cfg, err := loadConfig(cmd.Context(), r.path())
+	cfg, err := loadConfig(cmd.Context(), r.configPath())
 	if err != nil {
 		return err
 	}
@@ -90,9 +90,9 @@ func (r *runFlags) run(cmd *cobra.Command) error {
 	}
 	p := &nodeProcess{cfg: cfg, log: log, hangups: hangups, file: r.file}
 	if r.stores && len(cfg.Cluster.Nodes) < 2 {
-		p.child = &storesChild{args: r.args(), stderr: unescaped(cmd.ErrOrStderr()), log: log, reloads: make(chan struct{}, 1)}
+		p.child = &storesChild{args: r.childArgs(), stderr: unescapedWriter(cmd.ErrOrStderr()), log: log, reloads: make(chan struct{}, 1)}
 	}
-	p.watcher = reload.New(loaded, reload.Config{Path: r.path, Apply: p.reload, Logger: log})
+	p.watcher = reload.New(loaded, reload.Config{Path: r.configPath, Apply: p.reload, Logger: log})
 	withBroker := func(ctx context.Context) error { return withEmbeddedBroker(ctx, cfg, log, p.run) }
 	switch {
 	case r.ephemeral:
@@ -116,7 +116,7 @@ type nodeProcess struct {
 
 // run runs the node. broker is nil with Kafka.
 func (p *nodeProcess) run(ctx context.Context, broker node.Broker) (err error) {
-	parts := node.PartsOf(p.cfg)
+	parts := node.ProductionParts(p.cfg)
 	var child sync.WaitGroup
 	childCtx, stopChild := context.WithCancel(context.WithoutCancel(ctx))
 	endChild := func() { stopChild(); child.Wait() }

@@ -31,7 +31,7 @@ func newEphemeralDir(cfg *config.Config) (string, error) {
 	}
 	left, _ := filepath.Glob(filepath.Join(os.TempDir(), ephemeralDirs))
 	for _, dir := range left {
-		if embedded.Abandoned(dir) {
+		if embedded.WasKilled(dir) {
 			_ = os.RemoveAll(dir) // the next start tries again
 		}
 	}
@@ -56,14 +56,14 @@ func makeEphemeral(cfg *config.Config, dir string) {
 			p.MySQL.ServerID = 1<<31 + rand.Uint32N(1<<30)
 			continue
 		}
-		p.Postgres.Slot = ephemeralSlot(p)
+		p.Postgres.Slot = ephemeralSlotName(p)
 		p.Postgres.Publication = p.Postgres.Slot
 	}
 }
 
-// ephemeralSlot returns a slot name that is stable across runs. It includes the database name,
+// ephemeralSlotName returns a slot name that is stable across runs. It includes the database name,
 // because slot names are unique per server, and parallel test workers have one database each.
-func ephemeralSlot(p *config.Pipeline) string {
+func ephemeralSlotName(p *config.Pipeline) string {
 	database := p.Postgres.URL
 	// An invalid URL is ignored here, because the source reports it later.
 	if parsed, err := pgconn.ParseConfig(p.Postgres.URL); err == nil {

@@ -14,9 +14,9 @@ func TestEphemeral_NeedsTheEmbeddedBroker(t *testing.T) {
 	}
 }
 
-func TestEphemeralSlot_DependsOnTheDatabaseButNotOnItsAddress(t *testing.T) {
+func TestEphemeralSlotName_DependsOnDatabaseButNotOnAddress(t *testing.T) {
 	slot := func(url string) string {
-		return ephemeralSlot(&config.Pipeline{Postgres: postgres.Config{URL: url, Slot: "kafkasync_shop"}})
+		return ephemeralSlotName(&config.Pipeline{Postgres: postgres.Config{URL: url, Slot: "kafkasync_shop"}})
 	}
 	first, again, second := slot("postgres://a@localhost/test_1"), slot("postgres://b@127.0.0.1/test_1"), slot("postgres://a@localhost/test_2")
 	if first != again || first == second {

@@ -52,7 +52,7 @@ func (c *storesChild) run(ctx context.Context, hasStores bool) {
 		if ctx.Err() == nil {
 			c.log.ErrorContext(ctx, "the store process exited; restarting it", "err", err)
 		}
-		pause, _ := attempts.Failed(err, began)
+		pause, _ := attempts.RecordFailure(err, began)
 		wait.For(ctx, pause)
 	}
 }
@@ -109,7 +109,7 @@ func untilNodeHasDrained(signaled context.Context, stdin *os.File) (context.Cont
 	if info, err := stdin.Stat(); err != nil || info.Mode()&os.ModeNamedPipe == 0 {
 		return context.WithCancel(signaled)
 	}
-	ctx, stop := wait.Outliving(signaled, shutdownTimeout)
+	ctx, stop := wait.WithGracePeriod(signaled, shutdownTimeout)
 	go func() {
 		_, _ = io.Copy(io.Discard, stdin) // an error also means that the node is gone
 		stop()

@@ -35,13 +35,13 @@ With --json --watch, each poll prints one line.`,
   kafkasync status --json | jq '.pipelines[] | {name, state, lag_seconds}'`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			node, err := r.node(cmd)
+			node, err := r.newClient(cmd)
 			if err != nil {
 				return err
 			}
 			s := screen{out: cmd.OutOrStdout(), asJSON: r.asJSON, follow: follow}
 			if follow {
-				return watch(cmd.Context(), node, s)
+				return watchStatus(cmd.Context(), node, s)
 			}
 			answer, err := node.Status(cmd.Context())
 			if err != nil {
@@ -55,14 +55,14 @@ With --json --watch, each poll prints one line.`,
 	return cmd
 }
 
-// nodeOf returns a client for the nodes in the config file, or for the node at address. With an
-// address, the file is read only for its token and certificate, and only if it exists or was named
-// with -c. keys are the config keys that the command needs beyond those for read requests.
+// newNodeClient returns a client for the nodes in the config file, or for the node at address. With
+// an address, the file is read only for its token and certificate, and only if it exists or was
+// named with -c. keys are the config keys that the command needs beyond those for read requests.
 //
 // The installed config file is used without the user naming it. So if address is not one of its
 // nodes, reads are sent without its credentials, and admin commands fail.
-func nodeOf(cmd *cobra.Command, file, address string, keys ...string) (*client.Client, error) {
-	path, err := locate(cmd, file)
+func newNodeClient(cmd *cobra.Command, file, address string, keys ...string) (*client.Client, error) {
+	path, err := findConfigFile(cmd, file)
 	if err != nil && address != "" {
 		return client.New(config.HTTP{}, address)
 	}
@@ -71,7 +71,7 @@ func nodeOf(cmd *cobra.Command, file, address string, keys ...string) (*client.C
 	}
 	unnamed := address != "" && path == installedFile && !cmd.Flags().Changed("config")
 	if unnamed {
-		use, err := useInstalled(path, address, len(keys) > 0)
+		use, err := mayUseInstalledConfig(path, address, len(keys) > 0)
 		if err != nil {
 			return nil, err
 		}
@@ -89,11 +89,11 @@ func nodeOf(cmd *cobra.Command, file, address string, keys ...string) (*client.C
 	if address != "" {
 		return client.New(cfg.HTTP, address)
 	}
-	return clientOf(cfg)
+	return newClusterClient(cfg)
 }
 
-// clientOf returns a client of the nodes of a config.
-func clientOf(cfg *config.Config) (*client.Client, error) {
+// newClusterClient returns a client of the nodes of a config.
+func newClusterClient(cfg *config.Config) (*client.Client, error) {
 	var addresses []string
 	if len(cfg.Cluster.Nodes) > 1 {
 		for _, n := range cfg.Cluster.Nodes {
@@ -103,11 +103,11 @@ func clientOf(cfg *config.Config) (*client.Client, error) {
 	return client.New(cfg.HTTP, addresses...)
 }
 
-// watch polls and shows the status until ctx ends. If no node responds, it shows the error and
-// keeps polling.
-func watch(ctx context.Context, node *client.Client, s screen) error {
+// watchStatus polls and shows the status until ctx ends. If no node responds, it shows the error
+// and keeps polling.
+func watchStatus(ctx context.Context, node *client.Client, s screen) error {
 	if !s.asJSON && isTerminal(s.out) {
-		t := &terminal{out: unescaped(s.out)}
+		t := &terminal{out: unescapedWriter(s.out)}
 		defer t.close()
 		s.out = escaper{t}
 	}
@@ -150,7 +150,7 @@ func (s screen) show(a client.Answer) error {
 	case s.asJSON:
 		text.Write(append(bytes.TrimSpace(a.Raw), '\n'))
 	default:
-		text.WriteString(s.top())
+		text.WriteString(s.timestampHeader())
 		err = writeStatus(&text, a.Status, time.Now())
 	}
 	if err != nil {
@@ -161,7 +161,7 @@ func (s screen) show(a client.Answer) error {
 }
 
 func (s screen) showError(problem error) error {
-	text := s.top() + explain(problem) + "\n"
+	text := s.timestampHeader() + formatError(problem) + "\n"
 	if s.asJSON {
 		line, err := json.Marshal(map[string]string{"error": problem.Error()})
 		if err != nil {
@@ -173,9 +173,10 @@ func (s screen) showError(problem error) error {
 	return err
 }
 
-// top returns a timestamp that separates consecutive updates, unless each one replaces the last.
-func (s screen) top() string {
-	if _, redrawn := unescaped(s.out).(*terminal); redrawn || !s.follow {
+// timestampHeader returns a timestamp that separates consecutive updates, unless each one replaces
+// the last.
+func (s screen) timestampHeader() string {
+	if _, redrawn := unescapedWriter(s.out).(*terminal); redrawn || !s.follow {
 		return ""
 	}
 	return time.Now().Format(time.TimeOnly) + "\n"

@@ -19,7 +19,7 @@ import (
 func writeStatus(w io.Writer, s api.Status, now time.Time) error {
 	escapeNewlines(&s)
 	var text strings.Builder
-	appendVerdict(&text, health.Judge(&s, now))
+	appendVerdict(&text, health.Evaluate(&s, now))
 	appendPendingConfig(&text, s.Cluster)
 	appendSection(&text, pipelineRows(&s))
 	for i := range s.Pipelines {
@@ -32,7 +32,7 @@ func writeStatus(w io.Writer, s api.Status, now time.Time) error {
 	}
 	appendDelays(&text, s.Delays, now)
 	appendSection(&text, backfillRows(activeBackfills(s.Backfills), now))
-	appendSection(&text, gapRows(slices.DeleteFunc(slices.Clone(s.Gaps), func(g api.Gap) bool { return g.FirstFill() || g.IsProblem() })))
+	appendSection(&text, gapRows(slices.DeleteFunc(slices.Clone(s.Gaps), func(g api.Gap) bool { return g.IsInitialSnapshot() || g.IsProblem() })))
 	appendSection(&text, repairRows(s.Repairs))
 	appendCluster(&text, s.Cluster)
 	_, err := io.WriteString(w, text.String())
@@ -67,12 +67,12 @@ func appendPendingConfig(text *strings.Builder, c api.Cluster) {
 func appendProblem(text *strings.Builder, p *health.Problem) {
 	lines := []string{p.What}
 	if p.Detail != "" {
-		lines = append(lines, indent("  ", labelled("details", p.Detail)))
+		lines = append(lines, indent("  ", withLabel("details", p.Detail)))
 	}
 	if len(p.Also) > 0 {
-		lines = append(lines, labelled("also affects", human.Joined(p.Also, 5)))
+		lines = append(lines, withLabel("also affects", human.ListUpTo(p.Also, 5)))
 	}
-	text.WriteString(strings.Join(append(lines, riskAndFix(p.Risk, p.Fix)...), "\n  ") + "\n")
+	text.WriteString(strings.Join(append(lines, riskAndFixLines(p.Risk, p.Fix)...), "\n  ") + "\n")
 }
 
 // appendSection prints a table after an empty line, unless it has only a heading.
@@ -94,7 +94,7 @@ func appendCluster(text *strings.Builder, c api.Cluster) {
 	if !c.Troubled() {
 		name, rows = human.PlainCount(len(c.Nodes), "node"), withoutColumns(rows, "BEHIND")
 	}
-	fmt.Fprintf(text, "\n%s, %s\n", name, headline(c))
+	fmt.Fprintf(text, "\n%s, %s\n", name, clusterSummary(c))
 	appendSection(text, rows)
 }
 
@@ -109,8 +109,8 @@ func withoutColumns(rows [][]string, headings ...string) [][]string {
 	return rows
 }
 
-// headline names the leader and the unreachable nodes.
-func headline(c api.Cluster) string {
+// clusterSummary names the leader and the unreachable nodes.
+func clusterSummary(c api.Cluster) string {
 	text, voters := "leader "+c.Leader, 0
 	var silent, lost []string
 	for _, n := range c.Nodes {
@@ -154,7 +154,7 @@ func pipelineRows(s *api.Status) [][]string {
 
 // appendPipeline prints the details of a pipeline that do not fit into its row.
 func appendPipeline(text *strings.Builder, s *api.Status, p *api.Pipeline, now time.Time) {
-	fmt.Fprintf(text, "\n%s\n  tables: %s\n", p.Name, cmp.Or(abridged(p.Tables), "none yet"))
+	fmt.Fprintf(text, "\n%s\n  tables: %s\n", p.Name, cmp.Or(abridgeTableList(p.Tables), "none yet"))
 	if p.MessagesPerSecond != nil {
 		fmt.Fprintf(text, "  published: %s\n", human.PerSecond(*p.MessagesPerSecond))
 	}
@@ -170,7 +170,7 @@ func appendPipeline(text *strings.Builder, s *api.Status, p *api.Pipeline, now t
 	}
 	for _, u := range p.Uncovered[:min(maxTables, len(p.Uncovered))] {
 		why := health.UncoveredProblem(u)
-		fmt.Fprintf(text, "  %s\n", indent("  ", labelled("not captured", strings.TrimSuffix(u.Table+": "+why.What+": "+why.Detail, ": "))))
+		fmt.Fprintf(text, "  %s\n", indent("  ", withLabel("not captured", strings.TrimSuffix(u.Table+": "+why.What+": "+why.Detail, ": "))))
 	}
 	if more := len(p.Uncovered) - maxTables; more > 0 {
 		fmt.Fprintf(text, "  and %d more tables that are not captured\n", more)
@@ -179,15 +179,15 @@ func appendPipeline(text *strings.Builder, s *api.Status, p *api.Pipeline, now t
 
 // appendError prints an error of the status.
 func appendError(text *strings.Builder, t api.LastError) {
-	fault := t.Known()
-	lines := append([]string{indent("  ", labelled("error", fault.What))}, riskAndFix(fault.Risk, fault.Fix)...)
+	fault := t.AsFault()
+	lines := append([]string{indent("  ", withLabel("error", fault.What))}, riskAndFixLines(fault.Risk, fault.Fix)...)
 	fmt.Fprintf(text, "  %s\n", strings.Join(lines, "\n  "))
 }
 
 // maxTables is how many tables are named.
 const maxTables = 100
 
-func abridged(tables []string) string { return human.Abridged(tables, maxTables) }
+func abridgeTableList(tables []string) string { return human.AbridgedList(tables, maxTables) }
 
 // appendDelays prints the delays, the shortest first.
 func appendDelays(text *strings.Builder, all []api.Delay, now time.Time) {
@@ -205,17 +205,17 @@ func delayRows(delays []api.Delay, now time.Time) [][]string {
 		rows[0] = append(rows[0], "LOST")
 	}
 	for _, d := range delays {
-		waiting, next := "not known yet", human.Due(d.Waiting, d.NextDue, now)
+		waiting, next := "not known yet", human.TimeUntilDue(d.Waiting, d.NextDue, now)
 		if d.Waiting >= 0 {
-			waiting = human.Grouped(d.Waiting)
+			waiting = human.WithCommas(d.Waiting)
 		}
 		topic := d.Topic
 		if d.Deserted {
 			topic += " (no longer used by a table)"
 		}
-		row := []string{topic, human.Span(d.DelayMS), waiting, next, human.Seconds(d.LateSeconds)}
+		row := []string{topic, human.Duration(d.DelayMS), waiting, next, human.Seconds(d.LateSeconds)}
 		if lossy {
-			row = append(row, human.Grouped(d.Lost))
+			row = append(row, human.WithCommas(d.Lost))
 		}
 		rows = append(rows, row)
 	}
@@ -226,7 +226,7 @@ func consumerRows(s *api.Status) [][]string {
 	rows := [][]string{{"CONSUMER", "LAG (MESSAGES)", "STATE"}}
 	worst, more := s.WorstConsumers()
 	for i := range worst {
-		rows = append(rows, []string{worst[i].Group, human.Grouped(worst[i].Behind), health.ConsumerState(&worst[i])})
+		rows = append(rows, []string{worst[i].Group, human.WithCommas(worst[i].Behind), health.ConsumerState(&worst[i])})
 	}
 	if more > 0 {
 		rows = append(rows, []string{fmt.Sprintf("and %d more", more), "", "kafkasync status --json lists every consumer"})
@@ -242,24 +242,24 @@ func gapRows(gaps []api.Gap) [][]string {
 	rows := [][]string{{"GAP IN", "TABLE", "FROM", "TO", "CAUSE"}}
 	similar := map[[4]string]int{}
 	for _, g := range gaps {
-		similar[gapGroup(g)]++
+		similar[gapGroupKey(g)]++
 	}
 	listed := map[[4]string]int{}
 	for _, g := range gaps {
-		kind := gapGroup(g)
+		kind := gapGroupKey(g)
 		listed[kind]++
 		if rest := similar[kind] - maxSimilarGaps; rest > 0 && listed[kind] > maxSimilarGaps {
 			if listed[kind] == maxSimilarGaps+1 {
 				rows = append(rows, []string{
 					g.Pipeline, fmt.Sprintf("and %d more", rest), cmp.Or(g.From, "the beginning"), cmp.Or(g.To, "not ended"),
-					wrapText(g.Cause, 72) + "\n" + labelled("to fix", "same as for the tables above; 'kafkasync status --json' lists every gap"),
+					wrapText(g.Cause, 72) + "\n" + withLabel("to fix", "same as for the tables above; 'kafkasync status --json' lists every gap"),
 				})
 			}
 			continue
 		}
 		cause := wrapText(g.Cause, 72)
-		if fix := g.Advice(); fix != "" {
-			cause += "\n" + labelled("to fix", fix)
+		if fix := g.FixText(); fix != "" {
+			cause += "\n" + withLabel("to fix", fix)
 		}
 		rows = append(rows, []string{g.Pipeline, g.Table, cmp.Or(g.From, "the beginning"), cmp.Or(g.To, "not ended"), cause})
 	}
@@ -270,10 +270,10 @@ func gapRows(gaps []api.Gap) [][]string {
 func repairRows(repairs []api.Repair) [][]string {
 	rows := [][]string{{"REPAIRED IN", "TABLES", "ROWS", "STATE", "ENDED", "CAUSE"}}
 	for _, s := range health.SumRepairs(repairs) {
-		rows = append(rows, []string{s.Pipeline, human.Joined(s.Tables, 3), human.Grouped(s.Rows), s.State, s.Ended.UTC().Format("2006-01-02 15:04 UTC"), wrapText(s.Cause, 72)})
+		rows = append(rows, []string{s.Pipeline, human.ListUpTo(s.Tables, 3), human.WithCommas(s.Rows), s.State, s.Ended.UTC().Format("2006-01-02 15:04 UTC"), wrapText(s.Cause, 72)})
 	}
 	return rows
 }
 
-// gapGroup returns the fields that gaps share if they were recorded together.
-func gapGroup(g api.Gap) [4]string { return [4]string{g.Pipeline, g.From, g.To, g.Cause} }
+// gapGroupKey returns the fields that gaps share if they were recorded together.
+func gapGroupKey(g api.Gap) [4]string { return [4]string{g.Pipeline, g.From, g.To, g.Cause} }

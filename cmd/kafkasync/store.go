@@ -25,10 +25,10 @@ func newStore() *cobra.Command {
 	}
 	plain := func(cmd *cobra.Command) *cobra.Command {
 		cmd.PostRun = warnOfPendingConfig
-		return adminCommand(cmd, (*remote).stores, func(args []string) (string, any) { return storePath(args[0], cmd.Name()), api.SteerStore{} })
+		return adminCommand(cmd, (*remote).completeStoreNames, func(args []string) (string, any) { return storePath(args[0], cmd.Name()), api.SteerStore{} })
 	}
 	destructive := func(cmd *cobra.Command) *cobra.Command {
-		return confirmed(cmd, (*remote).stores, func(args []string, dry bool) (string, any) {
+		return destructiveCommand(cmd, (*remote).completeStoreNames, func(args []string, dry bool) (string, any) {
 			return storePath(args[0], cmd.Name()), api.SteerStore{DryRun: dry}
 		})
 	}
@@ -55,7 +55,7 @@ that belongs to another program or another kafkasync installation.`)),
 // warnOfPendingConfig tells the operator that a command has acted on the running config, if the
 // file has changed since.
 func warnOfPendingConfig(cmd *cobra.Command, _ []string) {
-	node, err := nodeOf(cmd, cmd.Flag("config").Value.String(), cmd.Flag("address").Value.String())
+	node, err := newNodeClient(cmd, cmd.Flag("config").Value.String(), cmd.Flag("address").Value.String())
 	if err != nil {
 		return
 	}
@@ -68,10 +68,10 @@ func warnOfPendingConfig(cmd *cobra.Command, _ []string) {
 // storePath returns the path for a request about a store.
 func storePath(name, what string) string { return "/api/stores/" + url.PathEscape(name) + "/" + what }
 
-// stores completes the first argument with the names of the stores that a node knows.
-func (r *remote) stores(cmd *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
+// completeStoreNames completes the first argument with the names of the stores that a node knows.
+func (r *remote) completeStoreNames(cmd *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
 	var names []string
-	if node, err := r.node(cmd); err == nil && len(args) == 0 {
+	if node, err := r.newClient(cmd); err == nil && len(args) == 0 {
 		status, _ := node.LeaderStatus(cmd.Context()) // without an answer, nothing is completed
 		for i := range status.Stores {
 			names = append(names, status.Stores[i].Name)
@@ -88,7 +88,7 @@ func newStoreList() *cobra.Command {
 		Example: "  kafkasync store list\n  kafkasync store list --json | jq '.[].refused'",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			node, err := r.node(cmd)
+			node, err := r.newClient(cmd)
 			if err != nil {
 				return err
 			}
@@ -158,7 +158,7 @@ the result. kafkasync also verifies and repairs each store once a week, at a low
 		Example: "  kafkasync store verify search\n  kafkasync store verify search --repair",
 		Args:    needArgs("STORE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			node, err := r.node(cmd, "http.token")
+			node, err := r.newClient(cmd, "http.token")
 			if err != nil {
 				return err
 			}
@@ -174,7 +174,7 @@ the result. kafkasync also verifies and repairs each store once a week, at a low
 		},
 	}
 	r.addFlags(cmd)
-	cmd.ValidArgsFunction = r.stores
+	cmd.ValidArgsFunction = r.completeStoreNames
 	cmd.Flags().BoolVar(&request.Repair, "repair", false, "fix the differences: rewrite missing and outdated documents, and delete extra documents")
 	return cmd
 }
@@ -212,11 +212,11 @@ func awaitVerification(ctx context.Context, node *client.Client, progress io.Wri
 }
 
 func writeVerification(w io.Writer, s *api.Store, asJSON bool) (err error) {
-	name, v, repairable := s.Name, s.Verification, health.Differs(s)
+	name, v, repairable := s.Name, s.Verification, health.HasUnrepairedDocuments(s)
 	if !asJSON {
 		escapeNewlines(v)
 	}
-	switch text := "Store " + name + ": " + health.Verified(&v.Counts) + ".\n"; {
+	switch text := "Store " + name + ": " + health.FormatVerification(&v.Counts) + ".\n"; {
 	case asJSON:
 		err = writeJSON(w, v)
 	case v.Wrong() > v.Repaired && !repairable:

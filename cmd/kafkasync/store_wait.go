@@ -30,7 +30,7 @@ included.`,
 			if timeout <= 0 {
 				return usageErrorf("--timeout cannot be %s: use a positive duration, such as 30s", timeout)
 			}
-			node, err := r.node(cmd, "http.token")
+			node, err := r.newClient(cmd, "http.token")
 			if err != nil {
 				return err
 			}
@@ -46,7 +46,7 @@ included.`,
 		},
 	}
 	r.addFlags(cmd)
-	cmd.ValidArgsFunction = r.stores
+	cmd.ValidArgsFunction = r.completeStoreNames
 	cmd.Flags().DurationVar(&timeout, "timeout", time.Minute, "give up after this `DURATION`")
 	cmd.Flags().BoolVar(&strict, "strict", false, "wait for every reconciliation pass, and fail if documents are rejected")
 	return cmd

@@ -32,7 +32,7 @@ refer to.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return runStores(cmd, &flags, supervised, ephemeralDir) },
 	}
-	flags.add(cmd)
+	flags.addFlags(cmd)
 	cmd.Flags().BoolVar(&supervised, "supervised", false, "set by the node when it starts this process")
 	cmd.Flags().Lookup("supervised").Hidden = true
 	cmd.Flags().StringVar(&ephemeralDir, "ephemeral-dir", "", "the temporary data `DIR` of an ephemeral node that starts this process")
@@ -48,11 +48,11 @@ func runStores(cmd *cobra.Command, flags *processFlags, supervised bool, ephemer
 		defer stop()
 		cmd.SetContext(ctx)
 	}
-	log, err := flags.logger(cmd)
+	log, err := flags.newLogger(cmd)
 	if err != nil {
 		return err
 	}
-	cfg, err := loadConfig(cmd.Context(), flags.path())
+	cfg, err := loadConfig(cmd.Context(), flags.configPath())
 	if err != nil {
 		return err
 	}
@@ -73,7 +73,7 @@ func runStores(cmd *cobra.Command, flags *processFlags, supervised bool, ephemer
 			return err
 		}
 	}
-	node, err := clientOf(cfg)
+	node, err := newClusterClient(cfg)
 	if err != nil {
 		return err
 	}
@@ -81,7 +81,7 @@ func runStores(cmd *cobra.Command, flags *processFlags, supervised bool, ephemer
 	if err != nil {
 		return err
 	}
-	watcher := reload.New(loaded, reload.Config{Path: flags.path, Apply: process.Reload, Logger: log.With("process", "stores")})
+	watcher := reload.New(loaded, reload.Config{Path: flags.configPath, Apply: process.Reload, Logger: log.With("process", "stores")})
 	if !supervised { // otherwise the node already reports them
 		process.Warnings = watcher.Pending
 	}

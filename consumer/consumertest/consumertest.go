@@ -105,7 +105,7 @@ func (k *Kafka) Stop() {
 	if k.stopped {
 		return
 	}
-	if err := k.end(); !errors.Is(err, context.Canceled) || errors.Is(err, consumer.ErrDrain) {
+	if err := k.cancelAndWait(); !errors.Is(err, context.Canceled) || errors.Is(err, consumer.ErrDrain) {
 		k.t.Errorf("the consumer did not shut down cleanly: %v", err)
 	}
 }
@@ -114,14 +114,14 @@ func (k *Kafka) Stop() {
 // fails the test if that is only the context's error.
 func (k *Kafka) WantError() error {
 	k.t.Helper()
-	err := k.end()
+	err := k.cancelAndWait()
 	if errors.Is(err, context.Canceled) && !errors.Is(err, consumer.ErrDrain) {
 		k.t.Errorf("the consumer shut down cleanly, but the test expects an error")
 	}
 	return err
 }
 
-func (k *Kafka) end() error {
+func (k *Kafka) cancelAndWait() error {
 	synchronize(&k.order)
 	defer synchronize(&k.order)
 	k.cancel()

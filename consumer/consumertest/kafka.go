@@ -117,7 +117,7 @@ func (k *Kafka) Assign(topic string, partition int32) {
 
 // Commit commits an offset as another process that owns the partition would.
 func (k *Kafka) Commit(topic string, partition int32, offset int64) {
-	k.log.group().SetCommitted(rdkafka.Place{Topic: topic, Partition: partition, Offset: offset})
+	k.log.group().SetCommitted(rdkafka.Position{Topic: topic, Partition: partition, Offset: offset})
 }
 
 // Committed returns the committed offset of a partition, or -1 if there is none.
@@ -137,7 +137,7 @@ func (k *Kafka) DeleteBefore(topic string, partition int32, offset int64) {
 
 // FailDeadLetters makes the dead-letter topic reject messages with err, until it is called with
 // nil.
-func (k *Kafka) FailDeadLetters(err error) { k.log.failLetters(err) }
+func (k *Kafka) FailDeadLetters(err error) { k.log.failDeadLetters(err) }
 
 // DeadLetter is a record of the dead-letter topic.
 type DeadLetter struct {
@@ -148,7 +148,7 @@ type DeadLetter struct {
 // DeadLetters returns the records of the dead-letter topic, in order.
 func (k *Kafka) DeadLetters() []DeadLetter {
 	var all []DeadLetter
-	for _, l := range k.log.lettersSent() {
+	for _, l := range k.log.sentDeadLetters() {
 		one := DeadLetter{Key: l.Key, Value: l.Value, Headers: map[string]string{}}
 		for _, h := range l.Headers {
 			one.Headers[h.Key] = string(h.Value)

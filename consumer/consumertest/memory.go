@@ -42,11 +42,11 @@ func (m *memory) Join(context.Context) (joined group.Client, missing []string, e
 			m.group().GiveBack(rdkafka.KeyOf(topic, p))
 		}
 	}
-	return m.group().Join(Partitions*len(m.topics), m.pass), nil, nil
+	return m.group().Join(Partitions*len(m.topics), m.injectCommitError), nil, nil
 }
 
-// pass is the hook around each of the member's Kafka calls. It injects commitErr.
-func (m *memory) pass(point string) error {
+// injectCommitError is the hook around each of the member's Kafka calls. It injects commitErr.
+func (m *memory) injectCommitError(point string) error {
 	if !strings.HasPrefix(point, "Committing") {
 		return nil
 	}
@@ -61,13 +61,13 @@ func (m *memory) failCommits(err error) {
 	m.commitErr = err
 }
 
-func (m *memory) failLetters(err error) {
+func (m *memory) failDeadLetters(err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.lettersErr = err
 }
 
-func (m *memory) lettersSent() []broker.Letter {
+func (m *memory) sentDeadLetters() []broker.Letter {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return slices.Clone(m.letters)

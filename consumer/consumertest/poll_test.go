@@ -27,7 +27,7 @@ func (k *Kafka) recreate(topic string) {
 
 // say makes Kafka report an error to the consumer.
 func (k *Kafka) say(err error) {
-	k.log.group().Tell(err)
+	k.log.group().Broadcast(err)
 	k.Pass(time.Second)
 }
 
@@ -57,7 +57,7 @@ func TestDataLoss_ResumesAtOldestMessage(t *testing.T) {
 		}, 10},
 		"an end that is cut off": {func(k *Kafka) {
 			k.Stop()
-			k.log.Cut("products", 1, 1)
+			k.log.TruncateLog("products", 1, 1)
 			k.stopped = false
 			k.start(k.handler)
 		}, 6},
@@ -120,7 +120,7 @@ func TestRecreatedTopic_DetectedByOwnerOfOtherPartition(t *testing.T) {
 			gaps++
 			return nil
 		}})
-		k.log.group().SetCommitted(rdkafka.Place{Topic: "products", Partition: 1, Offset: 3, Metadata: group.Note("id-1", Partitions, 0)}) // by the other process
+		k.log.group().SetCommitted(rdkafka.Position{Topic: "products", Partition: 1, Offset: 3, Metadata: group.FormatMetadata("id-1", Partitions, 0)}) // by the other process
 		k.startOn(&shared{k.log}, consumer.HandlerFunc(func(_ context.Context, batch []kafkasync.Message) error {
 			handled += len(batch)
 			return nil
@@ -174,7 +174,7 @@ func (s *stuck) Join(ctx context.Context) (group.Client, []string, error) {
 
 type stuckMember struct{ *grouptest.Member }
 
-func (m *stuckMember) Assign(places []rdkafka.Place) ([]group.Feed, error) {
+func (m *stuckMember) Assign(places []rdkafka.Position) ([]group.Feed, error) {
 	feeds, err := m.Member.Assign(places)
 	m.Change(func() {
 		if f := m.Feeds[rdkafka.KeyOf("products", 1)]; f != nil {
@@ -260,7 +260,7 @@ func TestLogTruncation_RereadsReusedOffsets(t *testing.T) {
 		// No partition is restarted while a revocation waits for a handler.
 		k.Publish(kafkasync.Message{Topic: "products", Table: "public.products", Op: kafkasync.Truncated})
 		k.Revoke("products", 0)
-		k.log.Cut("products", 1, 3)
+		k.log.TruncateLog("products", 1, 3)
 		k.Pass(time.Second)
 		k.Publish(changes(4)...)
 		k.Pass(time.Minute)

@@ -57,7 +57,7 @@ func (f *fill) awaitHandled(ctx context.Context) error {
 // pendingPartitions reports whether a partition of this process has not reached its end offset, and
 // whether only the barrier can tell: a non-empty partition belongs to another process, or a
 // partition's end offset is unknown.
-func pendingPartitions(endOffsets []rdkafka.Standing, own []consumer.PartitionStatus) (behind, foreign bool) {
+func pendingPartitions(endOffsets []rdkafka.PartitionOffsets, own []consumer.PartitionStatus) (behind, foreign bool) {
 	for _, partition := range endOffsets {
 		switch at := slices.IndexFunc(own, func(p consumer.PartitionStatus) bool { return p.Partition == partition.Number }); {
 		case partition.Leaderless:

@@ -18,7 +18,7 @@ type Client struct {
 	Tail        func(ctx context.Context, o tail.Options, each func(kafkasync.Message) error) error
 	// Ends returns the partitions of a group's topics, with their first and last offsets. It
 	// includes leaderless partitions, whose offsets are unknown.
-	Ends func(context.Context, consumer.Config) ([]rdkafka.Standing, error)
+	Ends func(context.Context, consumer.Config) ([]rdkafka.PartitionOffsets, error)
 }
 
 // KafkaClient returns the Client for real brokers. Its stores share their admin clients, so they
@@ -32,7 +32,7 @@ func KafkaClient() Client {
 		},
 		Barrier: func(ctx context.Context, cfg consumer.Config) error { return consumer.Barrier(ctx, cfg.WithPool(pool)) },
 		Tail:    tail.Run,
-		Ends: func(ctx context.Context, cfg consumer.Config) ([]rdkafka.Standing, error) {
+		Ends: func(ctx context.Context, cfg consumer.Config) ([]rdkafka.PartitionOffsets, error) {
 			return pool.Admin(cfg.Brokers, cfg.Name, group.Settings{User: cfg.Kafka, Token: cfg.Token}).Ends(ctx, cfg.Topics)
 		},
 	}

@@ -69,7 +69,7 @@ func (r *passFixture) restart() {
 	s.queryErr, s.cfg.Client.Barrier = nil, func(context.Context, consumer.Config) error { r.barrier(); return nil }
 	r.fill = newFill(s, r.record.Served, func() {})
 	// Without partitions, a fill falls back to the barrier.
-	s.cfg.Client.Ends = func(context.Context, consumer.Config) ([]rdkafka.Standing, error) { return nil, nil }
+	s.cfg.Client.Ends = func(context.Context, consumer.Config) ([]rdkafka.PartitionOffsets, error) { return nil, nil }
 }
 
 func (r *passFixture) report(_ context.Context, report *record.Report) (answer record.Answer, err error) {

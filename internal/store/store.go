@@ -162,7 +162,7 @@ func (s *Store) repeat(ctx context.Context, task string, every time.Duration, ru
 			attempts = wait.Attempts{}
 		} else {
 			var changed bool
-			if pause, changed = attempts.Failed(err, began); changed {
+			if pause, changed = attempts.RecordFailure(err, began); changed {
 				s.cfg.Logger.WarnContext(ctx, "the store is waiting", "err", err)
 			}
 		}

@@ -68,5 +68,5 @@ func TestDelayMessage_WinsOverSlowWriter(t *testing.T) {
 }
 
 func TestDelayMessage_PlantedBugIsCaught(t *testing.T) {
-	patch.Breaks(t, "testdata/skip_by_hash_alone.patch", []string{"."}, "TestDelayMessage_WinsOverSlowWriter")
+	patch.AssertTestsFail(t, "testdata/skip_by_hash_alone.patch", []string{"."}, "TestDelayMessage_WinsOverSlowWriter")
 }

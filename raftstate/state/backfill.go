@@ -42,12 +42,12 @@ type StoreBackfill struct {
 
 func (StoreBackfill) kind() kind { return kindBackfill }
 
-func (c StoreBackfill) put(b []byte) []byte {
+func (c StoreBackfill) appendFields(b []byte) []byte {
 	b = codec.PutUint(codec.PutUint(codec.PutString(b, c.Pipeline), c.ID), c.Revision)
 	return putGaps(codec.PutString(b, c.Data), c.Closed)
 }
 
-func (s *State) backfill(c StoreBackfill) (Record, error) {
+func (s *State) applyStoreBackfill(c StoreBackfill) (Record, error) {
 	r, known := s.pipelines[c.Pipeline]
 	at := slices.IndexFunc(r.Backfills, func(f Backfill) bool { return f.ID == c.ID })
 	switch {
@@ -99,7 +99,7 @@ func putBackfills(b []byte, backfills []Backfill) []byte {
 	return b
 }
 
-func (r *reader) backfills() []Backfill {
+func (r *reader) readBackfills() []Backfill {
 	var backfills []Backfill
 	for i, n := uint64(0), r.Uint(); i < n && !r.Failed; i++ {
 		backfills = append(backfills, Backfill{ID: r.Uint(), Revision: r.Uint(), Data: r.Text()})

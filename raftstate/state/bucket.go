@@ -29,7 +29,7 @@ func (b Bucket[T]) Put(key string, value T) Name {
 
 // Get returns the value of a key, or the zero value.
 func (b Bucket[T]) Get(s *State, key string) (value T) {
-	if delayRules := s.named[b.prefix+key]; len(delayRules) > 0 {
+	if delayRules := s.rulesByMember[b.prefix+key]; len(delayRules) > 0 {
 		value = b.decode(delayRules)
 	}
 	return value
@@ -38,7 +38,7 @@ func (b Bucket[T]) Get(s *State, key string) (value T) {
 // All returns all keys of the bucket with their values.
 func (b Bucket[T]) All(s *State) map[string]T {
 	all := map[string]T{}
-	for member, delayRules := range s.named {
+	for member, delayRules := range s.rulesByMember {
 		if key, ok := strings.CutPrefix(member, b.prefix); ok {
 			all[key] = b.decode(delayRules)
 		}
@@ -89,8 +89,8 @@ func textBucket(prefix string) Bucket[string] {
 	}
 }
 
-// Forget returns the commands that delete a pipeline from all buckets.
-func Forget(pipeline string) []Name {
+// DeletePipelineCommands returns the commands that delete a pipeline from all buckets.
+func DeletePipelineCommands(pipeline string) []Name {
 	return []Name{Pauses().Put(pipeline, time.Time{}), Topics().Put(pipeline, nil), Overflows().Put(pipeline, nil)}
 }
 
@@ -98,12 +98,12 @@ func Forget(pipeline string) []Name {
 func listBucket[E any](prefix string, encode func(E) DelayRule, decode func(DelayRule) E) Bucket[[]E] {
 	return Bucket[[]E]{
 		prefix: prefix,
-		encode: func(list []E) []DelayRule { return mapped(list, encode) },
-		decode: func(delayRules []DelayRule) []E { return mapped(delayRules, decode) },
+		encode: func(list []E) []DelayRule { return mapSlice(list, encode) },
+		decode: func(delayRules []DelayRule) []E { return mapSlice(delayRules, decode) },
 	}
 }
 
-func mapped[From, To any](list []From, convert func(From) To) (converted []To) {
+func mapSlice[From, To any](list []From, convert func(From) To) (converted []To) {
 	for _, element := range list {
 		converted = append(converted, convert(element))
 	}

@@ -71,7 +71,7 @@ func TestTopics_EncodingIsBackwardCompatible(t *testing.T) {
 			t.Errorf("%+v names a topic", n)
 		}
 	}
-	for _, c := range Forget("shop") {
+	for _, c := range DeletePipelineCommands("shop") {
 		if _, err := restored.Apply(c); err != nil {
 			t.Fatal(err)
 		}
@@ -81,7 +81,7 @@ func TestTopics_EncodingIsBackwardCompatible(t *testing.T) {
 	}
 }
 
-func TestOverflows_SurviveSnapshot(t *testing.T) {
+func TestSlotOverflowTimes_SurviveSnapshot(t *testing.T) {
 	times := []time.Time{time.Date(2026, 12, 1, 8, 0, 0, 0, time.UTC), time.Date(2026, 12, 1, 9, 0, 0, 5, time.UTC)}
 	s := New()
 	if _, err := s.Apply(Overflows().Put("shop", times)); err != nil {
@@ -91,7 +91,7 @@ func TestOverflows_SurviveSnapshot(t *testing.T) {
 	if err != nil || !slices.Equal(Overflows().Get(&restored, "shop"), times) {
 		t.Errorf("got %v, %v, want %v", Overflows().Get(&restored, "shop"), err, times)
 	}
-	for _, forget := range Forget("shop") {
+	for _, forget := range DeletePipelineCommands("shop") {
 		if _, err := restored.Apply(forget); err != nil {
 			t.Fatal(err)
 		}

@@ -39,7 +39,7 @@ func (k kind) version() byte {
 // Command is one change to the state. Its effect depends only on its fields and on the state.
 type Command interface {
 	kind() kind
-	put(b []byte) []byte
+	appendFields(b []byte) []byte
 }
 
 // Identify sets the cluster ID. Only the first Identify has an effect.
@@ -131,46 +131,52 @@ func (Use) kind() kind      { return kindUse }
 func (Name) kind() kind     { return kindName }
 func (Release) kind() kind  { return kindRelease }
 
-func (c Identify) put(b []byte) []byte { return codec.PutString(b, c.ClusterID) }
+func (c Identify) appendFields(b []byte) []byte { return codec.PutString(b, c.ClusterID) }
 
-func (c Grant) put(b []byte) []byte {
+func (c Grant) appendFields(b []byte) []byte {
 	return codec.PutInt(codec.PutString(codec.PutString(b, c.Pipeline), c.Holder), c.Micros)
 }
 
-func (c Commit) put(b []byte) []byte {
+func (c Commit) appendFields(b []byte) []byte {
 	b = codec.PutUint(codec.PutUint(codec.PutString(b, c.Pipeline), c.Epoch), c.N)
 	return codec.PutString(codec.PutString(b, string(c.Position)), string(c.Intact))
 }
 
-func (c Raise) put(b []byte) []byte {
+func (c Raise) appendFields(b []byte) []byte {
 	return codec.PutInt(codec.PutUint(codec.PutString(b, c.Pipeline), c.Epoch), c.Ceiling)
 }
 
-func (c Declare) put(b []byte) []byte { return codec.PutUint(codec.PutString(b, c.Pipeline), c.Epoch) }
-
-func (c Cover) put(b []byte) []byte {
-	return putGaps(putCovered(codec.PutUint(codec.PutString(b, c.Pipeline), c.Epoch), c.Covered), c.Gaps)
+func (c Declare) appendFields(b []byte) []byte {
+	return codec.PutUint(codec.PutString(b, c.Pipeline), c.Epoch)
 }
 
-func (c Skip) put(b []byte) []byte {
+func (c Cover) appendFields(b []byte) []byte {
+	return putGaps(putCapturedTables(codec.PutUint(codec.PutString(b, c.Pipeline), c.Epoch), c.Covered), c.Gaps)
+}
+
+func (c Skip) appendFields(b []byte) []byte {
 	return codec.PutString(codec.PutString(codec.PutUint(codec.PutString(b, c.Pipeline), c.Epoch), string(c.Position)), c.Cause)
 }
 
-func (c Drop) put(b []byte) []byte { return codec.PutUint(codec.PutString(b, c.Pipeline), c.Epoch) }
-
-func (c Use) put(b []byte) []byte {
-	return putPair(codec.PutUint(codec.PutString(b, c.Pipeline), c.Epoch), c.Pair)
+func (c Drop) appendFields(b []byte) []byte {
+	return codec.PutUint(codec.PutString(b, c.Pipeline), c.Epoch)
 }
 
-func (c Name) put(b []byte) []byte { return putNamings(codec.PutString(b, c.Member), c.DelayRules) }
+func (c Use) appendFields(b []byte) []byte {
+	return putDelayedTopic(codec.PutUint(codec.PutString(b, c.Pipeline), c.Epoch), c.Pair)
+}
 
-func (c Release) put(b []byte) []byte {
+func (c Name) appendFields(b []byte) []byte {
+	return putDelayRules(codec.PutString(b, c.Member), c.DelayRules)
+}
+
+func (c Release) appendFields(b []byte) []byte {
 	return codec.PutUint(codec.PutInt(codec.PutString(b, c.Topic), int64(c.Delay)), c.Revision)
 }
 
 // Encode returns the bytes of a command. The first is its kind, the second its version.
 func Encode(c Command) []byte {
-	return c.put([]byte{byte(c.kind()), c.kind().version()})
+	return c.appendFields([]byte{byte(c.kind()), c.kind().version()})
 }
 
 // reader decodes the parts of commands and snapshots. Each method is defined next to the function
@@ -192,25 +198,25 @@ func Decode(data []byte) (Command, error) {
 	case kindGrant:
 		c = Grant{Pipeline: r.Text(), Holder: r.Text(), Micros: r.Int()}
 	case kindCommit:
-		c = r.commit(version)
+		c = r.readCommit(version)
 	case kindRaise:
 		c = Raise{Pipeline: r.Text(), Epoch: r.Uint(), Ceiling: r.Int()}
 	case kindDeclare:
 		c = Declare{Pipeline: r.Text(), Epoch: r.Uint()}
 	case kindCover:
-		c = Cover{Pipeline: r.Text(), Epoch: r.Uint(), Covered: r.covered(), Gaps: r.gaps()}
+		c = Cover{Pipeline: r.Text(), Epoch: r.Uint(), Covered: r.readCapturedTables(), Gaps: r.readGaps()}
 	case kindSkip:
 		c = Skip{Pipeline: r.Text(), Epoch: r.Uint(), Position: source.Position(r.Text()), Cause: r.Text()}
 	case kindDrop:
 		c = Drop{Pipeline: r.Text(), Epoch: r.Uint()}
 	case kindUse:
-		c = Use{Pipeline: r.Text(), Epoch: r.Uint(), Pair: r.pair()}
+		c = Use{Pipeline: r.Text(), Epoch: r.Uint(), Pair: r.readDelayedTopic()}
 	case kindName:
-		c = Name{Member: r.Text(), DelayRules: r.delayRules()}
+		c = Name{Member: r.Text(), DelayRules: r.readDelayRules()}
 	case kindRelease:
 		c = Release{Topic: r.Text(), Delay: time.Duration(r.Int()), Revision: r.Uint()}
 	case kindBackfill:
-		c = StoreBackfill{Pipeline: r.Text(), ID: r.Uint(), Revision: r.Uint(), Data: r.Text(), Closed: r.gaps()}
+		c = StoreBackfill{Pipeline: r.Text(), ID: r.Uint(), Revision: r.Uint(), Data: r.Text(), Closed: r.readGaps()}
 	default:
 		return nil, fmt.Errorf("unknown Raft command (type %d, version %d)", k, version)
 	}
@@ -220,7 +226,7 @@ func Decode(data []byte) (Command, error) {
 	return c, nil
 }
 
-func (r *reader) commit(version byte) Commit {
+func (r *reader) readCommit(version byte) Commit {
 	c := Commit{Pipeline: r.Text(), Epoch: r.Uint(), N: r.Uint(), Position: source.Position(r.Text())}
 	if version > 1 {
 		c.Intact = source.Position(r.Text())

@@ -52,11 +52,11 @@ func addGap(gaps []source.Gap, more ...source.Gap) []source.Gap {
 	return kept
 }
 
-// replaceCovered replaces the list of captured tables. Gaps of a table that is no longer captured
-// are dropped: if the table is captured again later, it gets one gap for everything before that. If
-// the ID of a table is now captured under a new name, the table was renamed, and its gaps move to
-// that name.
-func (r *Record) replaceCovered(covered []source.Coverage) {
+// replaceCapturedTables replaces the list of captured tables. Gaps of a table that is no longer
+// captured are dropped: if the table is captured again later, it gets one gap for everything before
+// that. If the ID of a table is now captured under a new name, the table was renamed, and its gaps
+// move to that name.
+func (r *Record) replaceCapturedTables(covered []source.Coverage) {
 	before := make(map[string]bool, len(r.Covered))
 	for _, was := range r.Covered {
 		before[was.Table] = true
@@ -92,10 +92,10 @@ func (r *Record) replaceCovered(covered []source.Coverage) {
 	r.gaps = gaps
 }
 
-// closeLoss turns the range of skipped changes into gaps, now that its end is known: one for each
-// table that is being captured. A table whose capture is interrupted gets its gap when capture
-// resumes. While no captured tables are stored, the range stays open.
-func (r *Record) closeLoss() {
+// recordSkippedAsGaps turns the range of skipped changes into gaps, now that its end is known: one
+// for each table that is being captured. A table whose capture is interrupted gets its gap when
+// capture resumes. While no captured tables are stored, the range stays open.
+func (r *Record) recordSkippedAsGaps() {
 	if r.lost == nil || len(r.Covered) == 0 {
 		return
 	}
@@ -115,13 +115,13 @@ func (r *Record) closeLoss() {
 func (r *Record) GaveUp() bool { return r.lost != nil }
 
 func isDropped(c source.Coverage) bool {
-	_, dropped := c.Dropped()
+	_, dropped := c.DroppedAt()
 	return dropped
 }
 
-// presentGaps returns all gaps, including open ones. It omits those of dropped tables, which can
-// never be closed.
-func (r *Record) presentGaps() []source.Gap {
+// gapsOfExistingTables returns all gaps, including open ones. It omits those of dropped tables,
+// which can never be closed.
+func (r *Record) gapsOfExistingTables() []source.Gap {
 	dropped := map[string]bool{}
 	for _, c := range r.Covered {
 		if isDropped(c) {
@@ -145,7 +145,7 @@ func (r *Record) openGaps() []source.Gap {
 	return open
 }
 
-func putCovered(b []byte, covered []source.Coverage) []byte {
+func putCapturedTables(b []byte, covered []source.Coverage) []byte {
 	b = codec.PutUint(b, uint64(len(covered)))
 	for _, c := range covered {
 		b = codec.PutString(codec.PutString(b, c.Table), c.ID)
@@ -154,7 +154,7 @@ func putCovered(b []byte, covered []source.Coverage) []byte {
 	return b
 }
 
-func (r *reader) covered() []source.Coverage {
+func (r *reader) readCapturedTables() []source.Coverage {
 	var covered []source.Coverage
 	for i, n := uint64(0), r.Uint(); i < n && !r.Failed; i++ {
 		covered = append(covered, source.Coverage{
@@ -173,7 +173,7 @@ func putGaps(b []byte, gaps []source.Gap) []byte {
 	return b
 }
 
-func (r *reader) gaps() []source.Gap {
+func (r *reader) readGaps() []source.Gap {
 	var gaps []source.Gap
 	for i, n := uint64(0), r.Uint(); i < n && !r.Failed; i++ {
 		gaps = append(gaps, source.Gap{
@@ -183,16 +183,16 @@ func (r *reader) gaps() []source.Gap {
 	return gaps
 }
 
-func putLoss(b []byte, l *loss) []byte {
+func putSkippedRange(b []byte, l *skippedRange) []byte {
 	if l == nil {
 		return codec.PutBool(b, false)
 	}
 	return codec.PutString(codec.PutString(codec.PutBool(b, true), string(l.from)), l.cause)
 }
 
-func (r *reader) loss() *loss {
+func (r *reader) readSkippedRange() *skippedRange {
 	if !r.Bool() {
 		return nil
 	}
-	return &loss{from: source.Position(r.Text()), cause: r.Text()}
+	return &skippedRange{from: source.Position(r.Text()), cause: r.Text()}
 }

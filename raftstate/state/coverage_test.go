@@ -124,7 +124,7 @@ func heldState(t *testing.T) State {
 	return s
 }
 
-func TestSkip_AddsGapPerCoveredTable(t *testing.T) {
+func TestSkipChanges_AddsGapPerCapturedTable(t *testing.T) {
 	whole := func(from, to, cause string) []source.Gap {
 		return []source.Gap{
 			{Table: "a", From: source.Position(from), To: source.Position(to), Cause: cause},
@@ -136,11 +136,11 @@ func TestSkip_AddsGapPerCoveredTable(t *testing.T) {
 		commands []Command
 		position source.Position
 		gaps     []source.Gap
-		lost     *loss
+		lost     *skippedRange
 	}{
 		{"to a position", []Command{Skip{"shop", 1, "p5", "x"}}, "p5", whole("p1", "p5", "x"), nil},
 		{"to where it is", []Command{Skip{"shop", 1, "p1", "x"}}, "p1", nil, nil},
-		{"to a server that is prepared again", []Command{Skip{"shop", 1, "", "x"}}, "", nil, &loss{"p1", "x"}},
+		{"to a server that is prepared again", []Command{Skip{"shop", 1, "", "x"}}, "", nil, &skippedRange{"p1", "x"}},
 		{
 			"and closed by the first commit",
 			[]Command{Skip{"shop", 1, "", "x"}, Commit{"shop", 1, 2, "p7", ""}, Commit{"shop", 1, 3, "p8", ""}},
@@ -164,7 +164,7 @@ func TestSkip_AddsGapPerCoveredTable(t *testing.T) {
 		{
 			"before it was known what is covered",
 			[]Command{Cover{"shop", 1, nil, nil}, Skip{"shop", 1, "p6", "x"}, Commit{"shop", 1, 2, "p7", ""}},
-			"p7", nil, &loss{"p1", "x"},
+			"p7", nil, &skippedRange{"p1", "x"},
 		},
 		{
 			"which then becomes known",
@@ -189,7 +189,7 @@ func TestSkip_AddsGapPerCoveredTable(t *testing.T) {
 	}
 }
 
-func TestSkip_SetsDeclared(t *testing.T) {
+func TestSkipChanges_MarksSetupAsStarted(t *testing.T) {
 	s := New()
 	mustApply(t, &s, Grant{"shop", "a", 100})
 	mustApply(t, &s, Skip{"shop", 1, "", "adopted"})
@@ -201,7 +201,7 @@ func TestSkip_SetsDeclared(t *testing.T) {
 	}
 }
 
-func TestCover_DropsGapsOfUncoveredTable(t *testing.T) {
+func TestCapturedTables_RemovedTableLosesItsGaps(t *testing.T) {
 	s := heldState(t)
 	mustApply(t, &s, Skip{"shop", 1, "p5", "x"})
 	shared := s.pipelines["shop"].gaps
@@ -215,7 +215,7 @@ func TestCover_DropsGapsOfUncoveredTable(t *testing.T) {
 	}
 }
 
-func TestCover_KeepsGapsOfRenamedTable(t *testing.T) {
+func TestCapturedTables_RenamedTableKeepsItsGaps(t *testing.T) {
 	s := heldState(t)
 	mustApply(t, &s, Skip{"shop", 1, "p5", "x"})
 	shared := s.pipelines["shop"].gaps
@@ -229,7 +229,7 @@ func TestCover_KeepsGapsOfRenamedTable(t *testing.T) {
 	}
 }
 
-func TestDrop_KeepsEpochAndCeiling(t *testing.T) {
+func TestDropPipeline_KeepsEpochAndSequenceLimit(t *testing.T) {
 	s := heldState(t)
 	mustApply(t, &s, Raise{"shop", 1, 900})
 	mustApply(t, &s, Skip{"shop", 1, "", "x"})
@@ -262,7 +262,7 @@ func TestPipelines_IncludeOpenGaps(t *testing.T) {
 func TestPipelines_OmitDroppedTables(t *testing.T) {
 	s := New()
 	p := source.Position("9")
-	dropped := source.Coverage{Table: "u", ID: "2"}.Drop(time.Unix(1_800_000_000, 0), p)
+	dropped := source.Coverage{Table: "u", ID: "2"}.AsDropped(time.Unix(1_800_000_000, 0), p)
 	s.pipelines["shop"] = Record{Covered: []source.Coverage{{Table: "t", ID: "1"}, dropped}, gaps: []source.Gap{gap("t", "1", "2"), gap("u", "1", "2")}}
 	got := s.Pipelines()[0]
 	if len(got.Covered) != 1 || got.Covered[0].Table != "t" || !reflect.DeepEqual(got.Gaps, []source.Gap{gap("t", "1", "2")}) {

@@ -118,14 +118,14 @@ func (m *model) record(pipeline string) Record {
 
 // closedLoss is a loss and the command that ended it.
 type closedLoss struct {
-	loss
+	skippedRange
 
 	to source.Position
 	at int // in of(pipeline)
 }
 
 // losses returns the losses that have ended, and the one that has not.
-func (m *model) losses(pipeline string) (closed []closedLoss, open *loss) {
+func (m *model) losses(pipeline string) (closed []closedLoss, open *skippedRange) {
 	var position source.Position
 	covered := 0
 	for i, c := range m.of(pipeline) {
@@ -135,7 +135,7 @@ func (m *model) losses(pipeline string) (closed []closedLoss, open *loss) {
 			continue
 		case Skip:
 			if open == nil {
-				open = &loss{from: position, cause: c.Cause}
+				open = &skippedRange{from: position, cause: c.Cause}
 			}
 			position = c.Position
 		case Commit:

@@ -24,18 +24,19 @@ type DelayRule struct {
 	Delay  time.Duration
 }
 
-// use stores a pair of topic and delay, before the first message with its delay is published.
-func (s *State) use(c Use) (Record, error) {
-	r, err := s.held(c.Pipeline, c.Epoch)
+// registerDelayedTopic stores a pair of topic and delay, before the first message with its delay is
+// published.
+func (s *State) registerDelayedTopic(c Use) (Record, error) {
+	r, err := s.recordAtEpoch(c.Pipeline, c.Epoch)
 	if err != nil {
 		return r, err
 	}
-	if err := checkPair(c.Pair); err != nil {
+	if err := validateDelayedTopic(c.Pair); err != nil {
 		return r, fmt.Errorf("registering topic %q with delay %s: %w: %w", c.Pair.Topic, c.Pair.Delay, errRejected, err)
 	}
-	at, found := s.findPair(c.Pair.Topic, c.Pair.Delay)
+	at, found := s.findDelayedTopic(c.Pair.Topic, c.Pair.Delay)
 	if !found {
-		s.setPairs(slices.Concat(s.pairs[:at], []kafkasync.Pair{c.Pair}, s.pairs[at:]))
+		s.setDelayedTopics(slices.Concat(s.pairs[:at], []kafkasync.Pair{c.Pair}, s.pairs[at:]))
 		return r, nil
 	}
 	switch known := s.pairs[at]; {
@@ -50,11 +51,11 @@ func (s *State) use(c Use) (Record, error) {
 		// Delayed messages may therefore start at offset 0 rather than at the current end.
 		c.Pair.Ends = make([]int64, len(c.Pair.Ends))
 	}
-	s.setPairs(slices.Concat(s.pairs[:at], []kafkasync.Pair{c.Pair}, s.pairs[at+1:]))
+	s.setDelayedTopics(slices.Concat(s.pairs[:at], []kafkasync.Pair{c.Pair}, s.pairs[at+1:]))
 	return r, nil
 }
 
-func checkPair(p kafkasync.Pair) error {
+func validateDelayedTopic(p kafkasync.Pair) error {
 	switch {
 	case p.Topic == "":
 		return errors.New("the topic name is empty")
@@ -68,25 +69,25 @@ func checkPair(p kafkasync.Pair) error {
 	return nil
 }
 
-// name replaces one member's delay patterns.
-func (s *State) name(c Name) (Record, error) {
-	if slices.Equal(s.named[c.Member], c.DelayRules) {
+// setDelayRules replaces one member's delay patterns.
+func (s *State) setDelayRules(c Name) (Record, error) {
+	if slices.Equal(s.rulesByMember[c.Member], c.DelayRules) {
 		return Record{}, nil
 	}
 	if len(c.DelayRules) == 0 {
-		delete(s.named, c.Member)
+		delete(s.rulesByMember, c.Member)
 	} else {
-		s.named[c.Member] = c.DelayRules
+		s.rulesByMember[c.Member] = c.DelayRules
 	}
 	s.revision++
 	return Record{}, nil
 }
 
-// release removes a pair of topic and delay if the state is still at the revision that the proposer
-// read. The proposer checks that no member's patterns match the pair. If the state machine checked
-// that, a later release could never change how globs match.
-func (s *State) release(c Release) (Record, error) {
-	at, found := s.findPair(c.Topic, c.Delay)
+// releaseDelayedTopic removes a pair of topic and delay if the state is still at the revision that
+// the proposer read. The proposer checks that no member's patterns match the pair. If the state
+// machine checked that, a later release could never change how globs match.
+func (s *State) releaseDelayedTopic(c Release) (Record, error) {
+	at, found := s.findDelayedTopic(c.Topic, c.Delay)
 	switch {
 	case !found:
 		return Record{}, nil // a retry of a release that has already succeeded
@@ -94,28 +95,30 @@ func (s *State) release(c Release) (Record, error) {
 		return Record{}, fmt.Errorf("the request is based on revision %d, "+
 			"but the current revision is %d: %w", c.Revision, s.revision, ErrChanged)
 	}
-	s.setPairs(slices.Concat(s.pairs[:at], s.pairs[at+1:]))
+	s.setDelayedTopics(slices.Concat(s.pairs[:at], s.pairs[at+1:]))
 	return Record{}, nil
 }
 
-// setPairs stores a new list of delayed topics. The caller must not change the old one in place,
-// because readers may still use it.
-func (s *State) setPairs(pairs []kafkasync.Pair) {
+// setDelayedTopics stores a new list of delayed topics. The caller must not change the old one in
+// place, because readers may still use it.
+func (s *State) setDelayedTopics(pairs []kafkasync.Pair) {
 	s.pairs = pairs
 	s.revision++
 }
 
-// findPair returns the index of a pair of topic and delay, or the index at which to insert it.
-func (s *State) findPair(topic string, delay time.Duration) (at int, found bool) {
-	return slices.BinarySearchFunc(s.pairs, kafkasync.Pair{Topic: topic, Delay: delay}, comparePairs)
+// findDelayedTopic returns the index of a pair of topic and delay, or the index at which to insert
+// it.
+func (s *State) findDelayedTopic(topic string, delay time.Duration) (at int, found bool) {
+	return slices.BinarySearchFunc(s.pairs, kafkasync.Pair{Topic: topic, Delay: delay}, compareDelayedTopics)
 }
 
-// comparePairs orders delayed topics by name, then by delay. Those two fields identify an entry.
-func comparePairs(a, b kafkasync.Pair) int {
+// compareDelayedTopics orders delayed topics by name, then by delay. Those two fields identify an
+// entry.
+func compareDelayedTopics(a, b kafkasync.Pair) int {
 	return cmp.Or(strings.Compare(a.Topic, b.Topic), cmp.Compare(a.Delay, b.Delay))
 }
 
-func putPair(b []byte, p kafkasync.Pair) []byte {
+func putDelayedTopic(b []byte, p kafkasync.Pair) []byte {
 	b = codec.PutString(codec.PutInt(codec.PutString(b, p.Topic), int64(p.Delay)), p.ID)
 	b = codec.PutUint(b, uint64(len(p.Ends)))
 	for _, end := range p.Ends {
@@ -124,7 +127,7 @@ func putPair(b []byte, p kafkasync.Pair) []byte {
 	return b
 }
 
-func (r *reader) pair() kafkasync.Pair {
+func (r *reader) readDelayedTopic() kafkasync.Pair {
 	p := kafkasync.Pair{Topic: r.Text(), Delay: time.Duration(r.Int()), ID: r.Text()}
 	for i, n := uint64(0), r.Uint(); i < n && !r.Failed; i++ {
 		p.Ends = append(p.Ends, r.Int())
@@ -132,19 +135,19 @@ func (r *reader) pair() kafkasync.Pair {
 	return p
 }
 
-func putPairs(b []byte, pairs []kafkasync.Pair) []byte {
+func putDelayedTopics(b []byte, pairs []kafkasync.Pair) []byte {
 	b = codec.PutUint(b, uint64(len(pairs)))
 	for _, p := range pairs {
-		b = putPair(b, p)
+		b = putDelayedTopic(b, p)
 	}
 	return b
 }
 
-func (r *reader) pairs() []kafkasync.Pair {
+func (r *reader) readDelayedTopics() []kafkasync.Pair {
 	var pairs []kafkasync.Pair
 	for i, n := uint64(0), r.Uint(); i < n && !r.Failed; i++ {
-		p := r.pair()
-		if i > 0 && comparePairs(pairs[i-1], p) >= 0 {
+		p := r.readDelayedTopic()
+		if i > 0 && compareDelayedTopics(pairs[i-1], p) >= 0 {
 			r.Failed = true
 		}
 		pairs = append(pairs, p)
@@ -152,7 +155,7 @@ func (r *reader) pairs() []kafkasync.Pair {
 	return pairs
 }
 
-func putNamings(b []byte, delayRules []DelayRule) []byte {
+func putDelayRules(b []byte, delayRules []DelayRule) []byte {
 	b = codec.PutUint(b, uint64(len(delayRules)))
 	for _, n := range delayRules {
 		b = codec.PutInt(codec.PutString(b, n.Topics), int64(n.Delay))
@@ -160,7 +163,7 @@ func putNamings(b []byte, delayRules []DelayRule) []byte {
 	return b
 }
 
-func (r *reader) delayRules() []DelayRule {
+func (r *reader) readDelayRules() []DelayRule {
 	var delayRules []DelayRule
 	for i, n := uint64(0), r.Uint(); i < n && !r.Failed; i++ {
 		delayRules = append(delayRules, DelayRule{Topics: r.Text(), Delay: time.Duration(r.Int())})
@@ -168,15 +171,15 @@ func (r *reader) delayRules() []DelayRule {
 	return delayRules
 }
 
-func putNamed(b []byte, named map[string][]DelayRule) []byte {
+func putRulesByMember(b []byte, named map[string][]DelayRule) []byte {
 	b = codec.PutUint(b, uint64(len(named)))
 	for _, member := range slices.Sorted(maps.Keys(named)) {
-		b = putNamings(codec.PutString(b, member), named[member])
+		b = putDelayRules(codec.PutString(b, member), named[member])
 	}
 	return b
 }
 
-func (r *reader) named() map[string][]DelayRule {
+func (r *reader) readRulesByMember() map[string][]DelayRule {
 	named, last := map[string][]DelayRule{}, ""
 	for i, n := uint64(0), r.Uint(); i < n && !r.Failed; i++ {
 		member := r.Text()
@@ -184,7 +187,7 @@ func (r *reader) named() map[string][]DelayRule {
 			r.Failed = true
 		}
 		last = member
-		named[member] = r.delayRules()
+		named[member] = r.readDelayRules()
 	}
 	return named
 }

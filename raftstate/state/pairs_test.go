@@ -14,7 +14,7 @@ func testPair(topic string, delay time.Duration) kafkasync.Pair {
 	return kafkasync.Pair{Topic: topic, Delay: delay, ID: "1", Ends: []int64{3, 5}}
 }
 
-func TestPairs_SortedByTopicAndDelay(t *testing.T) {
+func TestDelayedTopics_SortedByTopicAndDelay(t *testing.T) {
 	s := granted(t)
 	want := []kafkasync.Pair{testPair("t", time.Second), testPair("t", 5*time.Minute), testPair("u", time.Second), testPair("v", time.Second)}
 	for _, i := range []int{2, 0, 3, 1} {
@@ -25,7 +25,7 @@ func TestPairs_SortedByTopicAndDelay(t *testing.T) {
 	}
 }
 
-func TestUse_KeepsOriginalEnds(t *testing.T) {
+func TestRegisterDelayedTopic_KeepsOriginalEndOffsets(t *testing.T) {
 	s := granted(t)
 	first := testPair("t", time.Second)
 	mustApply(t, &s, Use{"shop", 1, first})
@@ -35,7 +35,7 @@ func TestUse_KeepsOriginalEnds(t *testing.T) {
 	wantPairs(t, s, 1, first)
 }
 
-func TestUse_ReplacesPairOfRecreatedTopic(t *testing.T) {
+func TestRegisterDelayedTopic_ReplacesRecreatedTopic(t *testing.T) {
 	s := granted(t)
 	mustApply(t, &s, Use{"shop", 1, testPair("t", time.Second)})
 	mustApply(t, &s, Use{"shop", 1, testPair("u", time.Second)})
@@ -47,7 +47,7 @@ func TestUse_ReplacesPairOfRecreatedTopic(t *testing.T) {
 
 // Some brokers report no topic ID during an upgrade. Treating that as a new topic would store later
 // end offsets, and the messages written in between would be skipped.
-func TestUse_MissingTopicIDIsNotRecreation(t *testing.T) {
+func TestRegisterDelayedTopic_MissingTopicIDIsNotRecreation(t *testing.T) {
 	known := testPair("t", time.Second)
 	nameless := kafkasync.Pair{Topic: "t", Delay: time.Second, Ends: []int64{30, 50}}
 
@@ -62,7 +62,7 @@ func TestUse_MissingTopicIDIsNotRecreation(t *testing.T) {
 	wantPairs(t, s, 2, kafkasync.Pair{Topic: "t", Delay: time.Second, ID: known.ID, Ends: nameless.Ends})
 }
 
-func TestRelease_RejectsStaleRevision(t *testing.T) {
+func TestReleaseDelayedTopic_RejectsStaleRevision(t *testing.T) {
 	changes := map[string]Command{
 		"a pair was added":     Use{"shop", 1, testPair("u", time.Second)},
 		"a topic was replaced": Use{"shop", 1, kafkasync.Pair{Topic: "t", Delay: time.Second, ID: "2"}},
@@ -81,13 +81,13 @@ func TestRelease_RejectsStaleRevision(t *testing.T) {
 			t.Errorf("%s: got %v, want ErrChanged", what, err)
 		}
 		mustApply(t, &s, Release{"t", time.Second, s.revision})
-		if _, found := s.findPair("t", time.Second); found {
+		if _, found := s.findDelayedTopic("t", time.Second); found {
 			t.Errorf("%s: the pair is still there after a release that looked again", what)
 		}
 	}
 }
 
-func TestRelease_IsIdempotent(t *testing.T) {
+func TestReleaseDelayedTopic_IsIdempotent(t *testing.T) {
 	s := granted(t)
 	mustApply(t, &s, Use{"shop", 1, testPair("t", time.Second)})
 	for range 2 {
@@ -110,20 +110,20 @@ func TestRevision_UnchangedByNoOps(t *testing.T) {
 	wantPairs(t, s, 1)
 	mustApply(t, &s, Name{"a", nil})
 	mustApply(t, &s, Name{"a", nil})
-	if s.revision != 2 || len(s.named) != 0 {
-		t.Errorf("got %v named at revision %d, want none at 2", s.named, s.revision)
+	if s.revision != 2 || len(s.rulesByMember) != 0 {
+		t.Errorf("got %v named at revision %d, want none at 2", s.rulesByMember, s.revision)
 	}
 }
 
 // Delayed messages in Kafka are delivered even if the pipeline that wrote them is dropped.
-func TestDrop_KeepsPairs(t *testing.T) {
+func TestDropPipeline_KeepsDelayedTopics(t *testing.T) {
 	s := granted(t)
 	mustApply(t, &s, Use{"shop", 1, testPair("t", time.Second)})
 	mustApply(t, &s, Name{"a", []DelayRule{{"t", time.Second}}})
 	mustApply(t, &s, Drop{"shop", 1})
 	wantPairs(t, s, 2, testPair("t", time.Second))
-	if len(s.named["a"]) != 1 {
-		t.Errorf("got %v named, want what was named before", s.named)
+	if len(s.rulesByMember["a"]) != 1 {
+		t.Errorf("got %v named, want what was named before", s.rulesByMember)
 	}
 }
 

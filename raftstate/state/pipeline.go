@@ -30,7 +30,7 @@ func (s *State) Pipelines() []Pipeline {
 		present := slices.DeleteFunc(slices.Clone(r.Covered), isDropped)
 		all = append(all, Pipeline{
 			Name: name, Holder: r.holder, Epoch: r.Epoch, Position: r.Position, Ceiling: r.Ceiling, Declared: r.Declared,
-			Covered: present, Gaps: r.presentGaps(), Backfills: r.Backfills,
+			Covered: present, Gaps: r.gapsOfExistingTables(), Backfills: r.Backfills,
 			Paused: Pauses().Get(s, name),
 		})
 	}

@@ -32,13 +32,13 @@ func EncodeSnapshot(s State) []byte {
 		b = codec.PutString(b, string(r.Position))
 		b = codec.PutInt(b, r.Ceiling)
 		b = codec.PutBool(b, r.Declared)
-		b = putGaps(putCovered(b, r.Covered), r.gaps)
-		b = codec.PutString(putLoss(b, r.lost), string(r.Intact))
+		b = putGaps(putCapturedTables(b, r.Covered), r.gaps)
+		b = codec.PutString(putSkippedRange(b, r.lost), string(r.Intact))
 		if version > 3 {
 			b = putBackfills(b, r.Backfills)
 		}
 	}
-	b = putNamed(putPairs(codec.PutUint(b, s.revision), s.pairs), s.named)
+	b = putRulesByMember(putDelayedTopics(codec.PutUint(b, s.revision), s.pairs), s.rulesByMember)
 	if version > 3 {
 		b = codec.PutUint(b, s.lastBackfill)
 	}
@@ -74,16 +74,16 @@ func DecodeSnapshot(data []byte) (State, error) {
 			Declared: r.Bool(),
 		}
 		if version > 1 {
-			rec.Covered, rec.gaps, rec.lost = r.covered(), r.gaps(), r.loss()
+			rec.Covered, rec.gaps, rec.lost = r.readCapturedTables(), r.readGaps(), r.readSkippedRange()
 			rec.Intact = source.Position(r.Text())
 		}
 		if version > 3 {
-			rec.Backfills = r.backfills()
+			rec.Backfills = r.readBackfills()
 		}
 		s.pipelines[name] = rec
 	}
 	if version > 2 {
-		s.revision, s.pairs, s.named = r.Uint(), r.pairs(), r.named()
+		s.revision, s.pairs, s.rulesByMember = r.Uint(), r.readDelayedTopics(), r.readRulesByMember()
 	}
 	if version > 3 {
 		s.lastBackfill = r.Uint()

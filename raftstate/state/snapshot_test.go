@@ -19,13 +19,13 @@ func TestEncodeSnapshot_BytesAreStable(t *testing.T) {
 			Epoch: 3, holder: "a", N: 7, Position: "0/16", Ceiling: 1_700_000_000_000_000, Declared: true,
 			Covered: []source.Coverage{{Table: "t", ID: "9", Since: "0/1", Until: "0/2"}},
 			gaps:    []source.Gap{{Table: "t", From: "0/2", To: "0/3", Cause: "x"}},
-			lost:    &loss{from: "0/4", cause: "y"},
+			lost:    &skippedRange{from: "0/4", cause: "y"},
 			Intact:  "0/15",
 		},
 		"crm": {Epoch: 1, holder: "bc", Ceiling: 5},
 	}, pairs: []kafkasync.Pair{
 		{Topic: "t", Delay: time.Second, ID: "x", Ends: []int64{7, 0}}, {Topic: "t", Delay: 5 * time.Minute}, {Topic: "u", Delay: time.Second},
-	}, named: map[string][]DelayRule{
+	}, rulesByMember: map[string][]DelayRule{
 		"b": {{Topics: "*", Delay: time.Second}}, "a": {{Topics: "shop.*", Delay: time.Second}, {Topics: "t", Delay: 5 * time.Minute}},
 	}, revision: 6}
 	want := "03" + "000000026331" + "0000000000000002" +
@@ -55,7 +55,7 @@ func TestDecodeSnapshot_ReadsVersion1(t *testing.T) {
 		"0000000473686f70" + "0000000000000003" + "0000000161" + "0000000000000007" + "00000004302f3136" + "00060a24181e4000" + "01"
 	want := State{clusterID: "c1", pipelines: map[string]Record{
 		"shop": {Epoch: 3, holder: "a", N: 7, Position: "0/16", Ceiling: 1_700_000_000_000_000, Declared: true},
-	}, named: map[string][]DelayRule{}}
+	}, rulesByMember: map[string][]DelayRule{}}
 	if got := restored(t, old); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
@@ -72,10 +72,10 @@ func TestDecodeSnapshot_ReadsVersion2(t *testing.T) {
 			Epoch: 3, holder: "a", N: 7, Position: "0/16", Ceiling: 1_700_000_000_000_000, Declared: true,
 			Covered: []source.Coverage{{Table: "t", ID: "9", Since: "0/1", Until: "0/2"}},
 			gaps:    []source.Gap{{Table: "t", From: "0/2", To: "0/3", Cause: "x"}},
-			lost:    &loss{from: "0/4", cause: "y"},
+			lost:    &skippedRange{from: "0/4", cause: "y"},
 			Intact:  "0/15",
 		},
-	}, named: map[string][]DelayRule{}}
+	}, rulesByMember: map[string][]DelayRule{}}
 	if got := restored(t, old); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
@@ -152,9 +152,9 @@ func FuzzDecodeSnapshot(f *testing.F) {
 		"shop": {Epoch: 3, holder: "a", N: 7, Position: "0/16", Ceiling: 9, Declared: true}, "crm": {},
 		"web": {
 			Covered: []source.Coverage{{Table: "t", ID: "9", Since: "0/1", Until: "0/2"}},
-			gaps:    []source.Gap{{Table: "t", To: "0/3", Cause: "x"}}, lost: &loss{from: "0/4", cause: "y"}, Intact: "0/15",
+			gaps:    []source.Gap{{Table: "t", To: "0/3", Cause: "x"}}, lost: &skippedRange{from: "0/4", cause: "y"}, Intact: "0/15",
 		},
-	}, pairs: []kafkasync.Pair{testPair("t", time.Second), {Topic: "u", Delay: time.Minute}}, named: map[string][]DelayRule{
+	}, pairs: []kafkasync.Pair{testPair("t", time.Second), {Topic: "u", Delay: time.Minute}}, rulesByMember: map[string][]DelayRule{
 		"a": {{Topics: "t*", Delay: time.Second}}, "b": {{Topics: "u", Delay: time.Minute}},
 	}, revision: 4}))
 	// Version 1.

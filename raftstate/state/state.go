@@ -41,12 +41,12 @@ var (
 
 // State is the replicated state. It depends on the applied commands alone.
 type State struct {
-	clusterID    string
-	pipelines    map[string]Record
-	pairs        []kafkasync.Pair       // in use, by topic and delay
-	named        map[string][]DelayRule // delay patterns by member; never an empty list
-	revision     uint64                 // incremented by every change of pairs or named
-	lastBackfill uint64                 // ID of the newest backfill of any pipeline
+	clusterID     string
+	pipelines     map[string]Record
+	pairs         []kafkasync.Pair       // in use, by topic and delay
+	rulesByMember map[string][]DelayRule // delay patterns by member; never an empty list
+	revision      uint64                 // incremented by every change of pairs or named
+	lastBackfill  uint64                 // ID of the newest backfill of any pipeline
 }
 
 // Record is the state of one pipeline. Its zero value is a pipeline whose lease was never granted.
@@ -60,20 +60,20 @@ type Record struct {
 	Declared  bool
 	Covered   []source.Coverage
 	gaps      []source.Gap
-	lost      *loss
+	lost      *skippedRange
 	Backfills []Backfill
 }
 
-// loss is the start and cause of a range of skipped changes. The range ends at the pipeline's next
-// position, and is then recorded as gaps.
-type loss struct {
+// skippedRange is the start and cause of a range of skipped changes. The range ends at the
+// pipeline's next position, and is then recorded as gaps.
+type skippedRange struct {
 	from  source.Position
 	cause string
 }
 
 // New returns the state before the first command.
 func New() State {
-	return State{pipelines: map[string]Record{}, named: map[string][]DelayRule{}}
+	return State{pipelines: map[string]Record{}, rulesByMember: map[string][]DelayRule{}}
 }
 
 // Apply applies a command and returns the new record of its pipeline, if it has one. After an error
@@ -86,13 +86,13 @@ func (s *State) Apply(c Command) (Record, error) {
 		}
 		return Record{}, nil
 	case Grant:
-		return s.grant(c)
+		return s.grantLease(c)
 	case Commit:
-		return s.commit(c)
+		return s.commitPosition(c)
 	case Raise:
-		return s.raise(c)
+		return s.raiseSequenceLimit(c)
 	case Declare:
-		r, err := s.held(c.Pipeline, c.Epoch)
+		r, err := s.recordAtEpoch(c.Pipeline, c.Epoch)
 		if err != nil {
 			return r, err
 		}
@@ -100,19 +100,19 @@ func (s *State) Apply(c Command) (Record, error) {
 		s.pipelines[c.Pipeline] = r
 		return r, nil
 	case Cover:
-		return s.cover(c)
+		return s.setCapturedTables(c)
 	case Skip:
-		return s.skip(c)
+		return s.skipChanges(c)
 	case Drop:
-		return s.drop(c)
+		return s.dropPipeline(c)
 	case Use:
-		return s.use(c)
+		return s.registerDelayedTopic(c)
 	case Name:
-		return s.name(c)
+		return s.setDelayRules(c)
 	case Release:
-		return s.release(c)
+		return s.releaseDelayedTopic(c)
 	case StoreBackfill:
-		return s.backfill(c)
+		return s.applyStoreBackfill(c)
 	default:
 		return Record{}, fmt.Errorf("command type %d is unknown: %w", c.kind(), errRejected)
 	}
@@ -127,18 +127,18 @@ func (s *State) Pairs() []kafkasync.Pair { return s.pairs }
 
 // DelayRules returns each member's delay patterns. The caller must not modify the map, which Apply
 // updates in place.
-func (s *State) DelayRules() map[string][]DelayRule { return s.named }
+func (s *State) DelayRules() map[string][]DelayRule { return s.rulesByMember }
 
 // Revision returns a counter that every change of the delayed topics or delay patterns increments.
 func (s *State) Revision() uint64 { return s.revision }
 
-// Backfilled reports whether a command about backfills was ever applied.
-func (s *State) Backfilled() bool { return s.lastBackfill > 0 }
+// HasSeenBackfill reports whether a command about backfills was ever applied.
+func (s *State) HasSeenBackfill() bool { return s.lastBackfill > 0 }
 
 // Record returns the state of a pipeline.
 func (s *State) Record(pipeline string) Record { return s.pipelines[pipeline] }
 
-func (s *State) grant(c Grant) (Record, error) {
+func (s *State) grantLease(c Grant) (Record, error) {
 	r := s.pipelines[c.Pipeline]
 	if c.Micros >= seqLimit {
 		return r, fmt.Errorf("the clock of node %q is too far in the future (%d microseconds since 1970): %w", c.Holder, c.Micros, errRejected)
@@ -153,8 +153,8 @@ func (s *State) grant(c Grant) (Record, error) {
 	return r, nil
 }
 
-func (s *State) commit(c Commit) (Record, error) {
-	r, err := s.held(c.Pipeline, c.Epoch)
+func (s *State) commitPosition(c Commit) (Record, error) {
+	r, err := s.recordAtEpoch(c.Pipeline, c.Epoch)
 	if err != nil {
 		return r, err
 	}
@@ -165,13 +165,13 @@ func (s *State) commit(c Commit) (Record, error) {
 		return r, fmt.Errorf("the commit has no position: %w", errRejected)
 	}
 	r.N, r.Position, r.Intact = c.N, c.Position, c.Intact
-	r.closeLoss()
+	r.recordSkippedAsGaps()
 	s.pipelines[c.Pipeline] = r
 	return r, nil
 }
 
-func (s *State) raise(c Raise) (Record, error) {
-	r, err := s.held(c.Pipeline, c.Epoch)
+func (s *State) raiseSequenceLimit(c Raise) (Record, error) {
+	r, err := s.recordAtEpoch(c.Pipeline, c.Epoch)
 	if err != nil {
 		return r, err
 	}
@@ -183,35 +183,35 @@ func (s *State) raise(c Raise) (Record, error) {
 	return r, nil
 }
 
-func (s *State) cover(c Cover) (Record, error) {
-	r, err := s.held(c.Pipeline, c.Epoch)
+func (s *State) setCapturedTables(c Cover) (Record, error) {
+	r, err := s.recordAtEpoch(c.Pipeline, c.Epoch)
 	if err != nil {
 		return r, err
 	}
-	r.replaceCovered(c.Covered)
+	r.replaceCapturedTables(c.Covered)
 	r.gaps = addGap(r.gaps, c.Gaps...)
 	s.pipelines[c.Pipeline] = r
 	return r, nil
 }
 
-func (s *State) skip(c Skip) (Record, error) {
-	r, err := s.held(c.Pipeline, c.Epoch)
+func (s *State) skipChanges(c Skip) (Record, error) {
+	r, err := s.recordAtEpoch(c.Pipeline, c.Epoch)
 	if err != nil {
 		return r, err
 	}
 	if r.lost == nil { // otherwise this skip extends an earlier loss that is still open
-		r.lost = &loss{from: r.Position, cause: c.Cause}
+		r.lost = &skippedRange{from: r.Position, cause: c.Cause}
 	}
 	r.Declared, r.Position, r.Intact = true, c.Position, ""
 	if c.Position != "" {
-		r.closeLoss()
+		r.recordSkippedAsGaps()
 	}
 	s.pipelines[c.Pipeline] = r
 	return r, nil
 }
 
-func (s *State) drop(c Drop) (Record, error) {
-	r, err := s.held(c.Pipeline, c.Epoch)
+func (s *State) dropPipeline(c Drop) (Record, error) {
+	r, err := s.recordAtEpoch(c.Pipeline, c.Epoch)
 	if err != nil {
 		return r, err
 	}
@@ -220,8 +220,8 @@ func (s *State) drop(c Drop) (Record, error) {
 	return r, nil
 }
 
-// held returns the pipeline's record, or ErrFenced if epoch is not the current one.
-func (s *State) held(pipeline string, epoch uint64) (Record, error) {
+// recordAtEpoch returns the pipeline's record, or ErrFenced if epoch is not the current one.
+func (s *State) recordAtEpoch(pipeline string, epoch uint64) (Record, error) {
 	r, ok := s.pipelines[pipeline]
 	if !ok || r.Epoch != epoch {
 		return r, fmt.Errorf("the lease has epoch %d, but pipeline %q is at epoch %d: %w", epoch, pipeline, r.Epoch, ErrFenced)

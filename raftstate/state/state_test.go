@@ -27,7 +27,7 @@ func TestGrant_IncrementsEpochPerPipeline(t *testing.T) {
 	}
 }
 
-func TestGrant_FloorIsOldCeilingOrClock(t *testing.T) {
+func TestGrantLease_SequenceStartsAtOldLimitOrClock(t *testing.T) {
 	tests := []struct {
 		name           string
 		raised, micros int64
@@ -101,7 +101,7 @@ func TestApply_RejectedCommandChangesNothing(t *testing.T) {
 	}
 }
 
-func TestIdentify_OnlyFirstCounts(t *testing.T) {
+func TestClusterID_IsSetOnlyOnce(t *testing.T) {
 	s := New()
 	mustApply(t, &s, Identify{"c1"})
 	mustApply(t, &s, Identify{"c2"})
@@ -125,11 +125,11 @@ func TestState_MatchesModel(t *testing.T) {
 			}
 		}
 		pairs, named, revision := model.pairs()
-		if !reflect.DeepEqual(byKey(got.pairs), pairs) || !slices.IsSortedFunc(got.pairs, comparePairs) {
+		if !reflect.DeepEqual(byKey(got.pairs), pairs) || !slices.IsSortedFunc(got.pairs, compareDelayedTopics) {
 			t.Fatalf("seed %d: got pairs %v, want %v in order", seed, got.pairs, pairs)
 		}
-		if !reflect.DeepEqual(got.named, named) || got.revision != revision {
-			t.Fatalf("seed %d: got %v named at revision %d, want %v at %d", seed, got.named, got.revision, named, revision)
+		if !reflect.DeepEqual(got.rulesByMember, named) || got.revision != revision {
+			t.Fatalf("seed %d: got %v named at revision %d, want %v at %d", seed, got.rulesByMember, got.revision, named, revision)
 		}
 		if _, last := model.backfills("shop"); got.lastBackfill != last {
 			t.Fatalf("seed %d: got %d backfills, want %d", seed, got.lastBackfill, last)

@@ -16,7 +16,7 @@ import (
 func (s *Sink) Recall(topics []sink.Topic) {
 	for _, t := range topics {
 		if used := s.topics[t.Name]; used != nil {
-			used.Recall(t.Ends)
+			used.SetEndOffsets(t.Ends)
 		}
 	}
 }
@@ -69,21 +69,22 @@ func (s *Sink) Locate(ctx context.Context, topic string, delay time.Duration) (k
 		return kafkasync.Pair{}, fmt.Errorf("fetching the end offsets of topic %s after the Kafka producer has failed: %w", topic, s.broken)
 	}
 	s.stall = stall{acked: s.window.acked.Load(), since: time.Now()}
-	_, err := s.topic(ctx, topic)
+	_, err := s.topicHandle(ctx, topic)
 	pair := kafkasync.Pair{Topic: topic, Delay: delay}
 	if err == nil {
-		pair.ID, pair.Ends, err = s.ends(ctx, topic)
+		pair.ID, pair.Ends, err = s.fetchEndOffsets(ctx, topic)
 	}
 	if err != nil {
-		err = s.explain(err, nil)
+		err = s.explainKafkaError(err, nil)
 		s.broken = err
 		return kafkasync.Pair{}, err
 	}
 	return pair, nil
 }
 
-// ends returns the topic's id and the end of each of its partitions, as in kafkasync.Pair.
-func (s *Sink) ends(ctx context.Context, name string) (id string, ends []int64, err error) {
+// fetchEndOffsets returns the topic's id and the end of each of its partitions, as in
+// kafkasync.Pair.
+func (s *Sink) fetchEndOffsets(ctx context.Context, name string) (id string, ends []int64, err error) {
 	started := time.Now()
 	err = s.retry(ctx, func(ctx context.Context) error {
 		found, err := s.Survey(ctx, []string{name})

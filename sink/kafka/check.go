@@ -61,10 +61,10 @@ func Check(ctx context.Context, cfg Config, topics []Topic) []kafkasync.Finding 
 // checks would time out one by one.
 func (s *Sink) checkReach(ctx context.Context) (int, []kafkasync.Finding) {
 	reach := checkReach
-	if refused(ctx, s.cfg.Brokers) {
+	if allBrokersRefuse(ctx, s.cfg.Brokers) {
 		reach = refusedReach
 	}
-	brokers, err := s.reach(ctx, reach)
+	brokers, err := s.contactAllBrokers(ctx, reach)
 	if err != nil {
 		return 0, []kafkasync.Finding{kafkasync.FindingOf("K01", err)}
 	}
@@ -74,9 +74,9 @@ func (s *Sink) checkReach(ctx context.Context) (int, []kafkasync.Finding) {
 	}}
 }
 
-// refused reports whether every address refuses the connection or has an unknown host name. An
-// address that is silent for refusedReach may just be slow, and does not count.
-func refused(ctx context.Context, brokers []string) bool {
+// allBrokersRefuse reports whether every address refuses the connection or has an unknown host
+// name. An address that is silent for refusedReach may just be slow, and does not count.
+func allBrokersRefuse(ctx context.Context, brokers []string) bool {
 	ctx, cancel := context.WithTimeout(ctx, refusedReach)
 	defer cancel()
 	answers := make(chan error, len(brokers))
@@ -102,14 +102,14 @@ func refused(ctx context.Context, brokers []string) bool {
 func (s *Sink) checkTopic(ctx context.Context, t Topic, brokers int) []kafkasync.Finding {
 	ctx, cancel := context.WithTimeout(ctx, checkReach)
 	defer cancel()
-	described, err := s.describe(ctx, t.Name)
+	described, err := s.describeTopic(ctx, t.Name)
 	switch {
 	case isUnknownTopic(err):
-		return s.checkMissing(ctx, t, err)
+		return s.checkMissingTopic(ctx, t, err)
 	case err != nil:
 		return []kafkasync.Finding{kafkasync.FindingOf("K02", s.topicFault(t.Name, err))}
 	}
-	if what, why := forbidden(described.AuthorizedOperations, t); what != "" {
+	if what, why := findMissingACL(described.AuthorizedOperations, t); what != "" {
 		return []kafkasync.Finding{{
 			ID: "K02", Severity: kafkasync.SeverityError, What: fmt.Sprintf("Kafka does not allow kafkasync to %s the topic %s", what, t.Name),
 			Why: why, Fix: s.grantCommand(t.Name),
@@ -119,27 +119,27 @@ func (s *Sink) checkTopic(ctx context.Context, t Topic, brokers int) []kafkasync
 		ID: "K02", Severity: kafkasync.SeverityOK,
 		What: fmt.Sprintf("the topic %s exists with %s", t.Name, human.PlainCount(len(described.Partitions), "partition")),
 	}}
-	settings, err := s.settings(ctx, t.Name)
+	settings, err := s.fetchTopicSettings(ctx, t.Name)
 	if err != nil {
 		return append(findings, kafkasync.Finding{
 			ID: "K03", Severity: kafkasync.SeverityWarning,
 			What: fmt.Sprintf("the settings of the topic %s cannot be read: %s", t.Name, err),
 			Why:  "the topic's durability and retention settings cannot be checked",
-			Fix:  s.cfg.grant("--topic " + t.Name + " --operation DescribeConfigs"),
+			Fix:  s.cfg.grantACLCommand("--topic " + t.Name + " --operation DescribeConfigs"),
 		})
 	}
-	findings = append(findings, s.checkElection(t, settings)...)
+	findings = append(findings, s.checkUncleanElection(t, settings)...)
 	findings = append(findings, s.checkReplicas(t, described, settings, brokers)...)
 	findings = append(findings, s.checkCompaction(t, settings)...)
 	findings = append(findings, s.checkRetention(ctx, t, described, settings)...)
-	findings = append(findings, s.checkClock(t, settings)...)
+	findings = append(findings, s.checkTimestampType(t, settings)...)
 	findings = append(findings, s.checkPartitions(t, len(described.Partitions))...)
-	return append(findings, s.checkSize(t, settings)...)
+	return append(findings, s.checkMaxMessageSize(t, settings)...)
 }
 
-// forbidden returns an operation on the topic whose ACL is missing, and the consequence. It returns
-// "" if none is known to be missing.
-func forbidden(allowed []ck.ACLOperation, t Topic) (what, why string) {
+// findMissingACL returns an operation on the topic whose ACL is missing, and the consequence. It
+// returns "" if none is known to be missing.
+func findMissingACL(allowed []ck.ACLOperation, t Topic) (what, why string) {
 	// Old brokers, and those without an authorizer, do not list operations.
 	may := func(operation ck.ACLOperation) bool {
 		return len(allowed) == 0 || slices.Contains(allowed, operation) || slices.Contains(allowed, ck.ACLOperationAll)
@@ -153,18 +153,18 @@ func forbidden(allowed []ck.ACLOperation, t Topic) (what, why string) {
 	return "", ""
 }
 
-func (s *Sink) checkMissing(ctx context.Context, t Topic, missing error) []kafkasync.Finding {
+func (s *Sink) checkMissingTopic(ctx context.Context, t Topic, missing error) []kafkasync.Finding {
 	if !s.cfg.Topics.Create {
-		return []kafkasync.Finding{kafkasync.FindingOf("K02", s.missingFault(t.Name, missing))}
+		return []kafkasync.Finding{kafkasync.FindingOf("K02", s.missingTopicFault(t.Name, missing))}
 	}
-	if err := s.tryCreate(ctx, s.specification(t.Name, nil), true); err != nil {
+	if err := s.tryCreate(ctx, s.topicSpec(t.Name, nil), true); err != nil {
 		return []kafkasync.Finding{kafkasync.FindingOf("K02", s.topicFault(t.Name, err))}
 	}
 	findings := []kafkasync.Finding{{
 		ID: "K02", Severity: kafkasync.SeverityOK,
 		What: fmt.Sprintf("the topic %s does not exist yet and will be created with %s", t.Name, human.PlainCount(s.cfg.partitions(), "partition")),
 	}}
-	if short := s.checkTime(t, s.specification(t.Name, s.cfg.defaultSettings()).Config); t.Delay > 0 && short != nil {
+	if short := s.checkRetentionTime(t, s.topicSpec(t.Name, s.cfg.defaultSettings()).Config); t.Delay > 0 && short != nil {
 		short.What = fmt.Sprintf("%s in kafka.topics.config is too short for the new topic %s, "+
 			"which has a delay of %s", retentionTime, t.Name, t.Delay)
 		short.Fix = fmt.Sprintf("remove %s from kafka.topics.config, or set it to %d or more", retentionTime, (t.Delay + retentionMargin).Milliseconds())
@@ -188,8 +188,8 @@ const maxReplicas = 1000
 // checkTotalPartitions adds up the partitions of the topics that will be created. Hosted Kafka
 // services limit the total, which a dry run per topic does not reveal.
 func (s *Sink) checkTotalPartitions(ctx context.Context, topics []Topic, brokers int) []kafkasync.Finding {
-	there, err := (&rdkafka.Offsets{Admin: s.admin}).Partitions(ctx, namesOf(topics))
-	missing := len(topics) - len(slices.CompactFunc(there, func(a, b rdkafka.Standing) bool { return a.Topic == b.Topic }))
+	there, err := (&rdkafka.Offsets{Admin: s.admin}).Partitions(ctx, topicNames(topics))
+	missing := len(topics) - len(slices.CompactFunc(there, func(a, b rdkafka.PartitionOffsets) bool { return a.Topic == b.Topic }))
 	if err != nil || missing < 2 || !s.cfg.Topics.Create { // checkTopic has reported the error
 		return nil
 	}
@@ -212,7 +212,7 @@ func (s *Sink) checkTotalPartitions(ctx context.Context, topics []Topic, brokers
 	return []kafkasync.Finding{found}
 }
 
-func namesOf(topics []Topic) []string {
+func topicNames(topics []Topic) []string {
 	names := make([]string, len(topics))
 	for i, t := range topics {
 		names[i] = t.Name
@@ -220,8 +220,8 @@ func namesOf(topics []Topic) []string {
 	return names
 }
 
-// settings returns a topic's effective settings, including the brokers' defaults.
-func (s *Sink) settings(ctx context.Context, name string) (map[string]string, error) {
+// fetchTopicSettings returns a topic's effective settings, including the brokers' defaults.
+func (s *Sink) fetchTopicSettings(ctx context.Context, name string) (map[string]string, error) {
 	results, err := s.admin.DescribeConfigs(ctx, []ck.ConfigResource{{Type: ck.ResourceTopic, Name: name}}, requestTimeout(ctx))
 	if err != nil {
 		return nil, err

@@ -292,7 +292,7 @@ func TestCheck_CoversEveryTopic(t *testing.T) {
 	}
 }
 
-func TestForbidden_FindsMissingACLs(t *testing.T) {
+func TestFindMissingACL_NamesDeniedOperation(t *testing.T) {
 	delayed := kafka.Topic{Name: "products", Delay: time.Minute}
 	tests := []struct {
 		name    string

@@ -50,8 +50,8 @@ func (s *Sink) checkReplicas(t Topic, described ck.TopicDescription, settings ma
 	return nil
 }
 
-// checkElection warns if unclean leader election is enabled.
-func (s *Sink) checkElection(t Topic, settings map[string]string) []kafkasync.Finding {
+// checkUncleanElection warns if unclean leader election is enabled.
+func (s *Sink) checkUncleanElection(t Topic, settings map[string]string) []kafkasync.Finding {
 	const unclean = "unclean.leader.election.enable"
 	if settings[unclean] != "true" {
 		return nil
@@ -108,8 +108,9 @@ func (s *Sink) checkCompaction(t Topic, settings map[string]string) []kafkasync.
 	return append(all, found)
 }
 
-// checkClock checks that the topic uses broker timestamps, from which the delayer counts the delay.
-func (s *Sink) checkClock(t Topic, settings map[string]string) []kafkasync.Finding {
+// checkTimestampType checks that the topic uses broker timestamps, from which the delayer counts
+// the delay.
+func (s *Sink) checkTimestampType(t Topic, settings map[string]string) []kafkasync.Finding {
 	if t.Delay == 0 || settings[timestampType] == "LogAppendTime" {
 		return nil
 	}
@@ -137,12 +138,12 @@ func (s *Sink) checkPartitions(t Topic, partitions int) []kafkasync.Finding {
 	if partitions < wanted {
 		found.Why = "more partitions let more consumers share the work. Adding partitions moves keys to other partitions, " +
 			"so a row's messages may briefly arrive out of order (the seq header gives the correct order)"
-		found.Fix = fmt.Sprintf("%s --alter --topic %s --partitions %d", s.cfg.command("kafka-topics.sh"), t.Name, wanted)
+		found.Fix = fmt.Sprintf("%s --alter --topic %s --partitions %d", s.cfg.toolCommand("kafka-topics.sh"), t.Name, wanted)
 	}
 	return []kafkasync.Finding{found}
 }
 
-func (s *Sink) checkSize(t Topic, settings map[string]string) []kafkasync.Finding {
+func (s *Sink) checkMaxMessageSize(t Topic, settings map[string]string) []kafkasync.Finding {
 	batch := int64(defaultBatch)
 	if set, err := strconv.ParseInt(s.cfg.Properties["batch.size"], 10, 64); err == nil {
 		batch = set
@@ -160,7 +161,7 @@ func (s *Sink) checkSize(t Topic, settings map[string]string) []kafkasync.Findin
 }
 
 func (s *Sink) alterCommand(name, setting string) string {
-	return fmt.Sprintf("%s --alter --topic %s --add-config %s", s.cfg.command("kafka-configs.sh"), name, setting)
+	return fmt.Sprintf("%s --alter --topic %s --add-config %s", s.cfg.toolCommand("kafka-configs.sh"), name, setting)
 }
 
 // retentionMargin is the minimum by which a topic's retention should exceed its delay. It is the
@@ -172,13 +173,13 @@ func (s *Sink) checkRetention(ctx context.Context, t Topic, described ck.TopicDe
 	if t.Delay == 0 {
 		return nil
 	}
-	found := s.checkTime(t, settings)
+	found := s.checkRetentionTime(t, settings)
 	if found != nil && found.Severity == kafkasync.SeverityError {
 		// It already explains the missing records, so retention.bytes is not checked.
 		return []kafkasync.Finding{*found}
 	}
 	var findings []kafkasync.Finding
-	for _, f := range []*kafkasync.Finding{found, s.checkBytes(ctx, t, described, settings)} {
+	for _, f := range []*kafkasync.Finding{found, s.checkRetentionBytes(ctx, t, described, settings)} {
 		if f != nil {
 			findings = append(findings, *f)
 		}
@@ -186,8 +187,8 @@ func (s *Sink) checkRetention(ctx context.Context, t Topic, described ck.TopicDe
 	return findings
 }
 
-// checkTime compares retention.ms with the delay.
-func (s *Sink) checkTime(t Topic, settings map[string]string) *kafkasync.Finding {
+// checkRetentionTime compares retention.ms with the delay.
+func (s *Sink) checkRetentionTime(t Topic, settings map[string]string) *kafkasync.Finding {
 	ms, err := strconv.ParseInt(settings[retentionTime], 10, 64)
 	retention := time.Duration(ms) * time.Millisecond
 	if err != nil || ms < 0 || retention >= t.Delay+retentionMargin { // negative means unlimited
@@ -206,9 +207,9 @@ func (s *Sink) checkTime(t Topic, settings map[string]string) *kafkasync.Finding
 	return found
 }
 
-// checkBytes checks whether retention.bytes deletes records before their delay has passed. The
-// write rate is unknown, so it looks for partitions where that has already happened.
-func (s *Sink) checkBytes(ctx context.Context, t Topic, described ck.TopicDescription, settings map[string]string) *kafkasync.Finding {
+// checkRetentionBytes checks whether retention.bytes deletes records before their delay has passed.
+// The write rate is unknown, so it looks for partitions where that has already happened.
+func (s *Sink) checkRetentionBytes(ctx context.Context, t Topic, described ck.TopicDescription, settings map[string]string) *kafkasync.Finding {
 	limit, err := strconv.ParseInt(settings[retentionBytes], 10, 64)
 	if err != nil || limit < 0 { // negative means unlimited
 		return nil
@@ -246,7 +247,7 @@ func (s *Sink) countTrimmed(ctx context.Context, t Topic, described ck.TopicDesc
 	var offsets [3][]int64
 	for i, wanted := range []ck.OffsetSpec{ck.EarliestOffsetSpec, since, ck.LatestOffsetSpec} {
 		var err error
-		if offsets[i], err = s.offsets(ctx, described, wanted); err != nil {
+		if offsets[i], err = s.listOffsets(ctx, described, wanted); err != nil {
 			return 0, fmt.Errorf("fetching the offsets of topic %s: %w", t.Name, err)
 		}
 	}
@@ -265,15 +266,16 @@ func (s *Sink) countTrimmed(ctx context.Context, t Topic, described ck.TopicDesc
 	return count, nil
 }
 
-// offsets returns the wanted offset of each partition of a topic, by partition number. It returns 0
-// for a leaderless partition instead of waiting, because the broker may be down for hours.
-func (s *Sink) offsets(ctx context.Context, topic ck.TopicDescription, wanted ck.OffsetSpec) ([]int64, error) {
+// listOffsets returns the wanted offset of each partition of a topic, by partition number. It
+// returns 0 for a leaderless partition instead of waiting, because the broker may be down for
+// hours.
+func (s *Sink) listOffsets(ctx context.Context, topic ck.TopicDescription, wanted ck.OffsetSpec) ([]int64, error) {
 	if len(topic.Partitions) == 0 {
 		return nil, transientError{fmt.Errorf("topic %s has no partitions yet", topic.Name)}
 	}
-	partitions := make([]rdkafka.Standing, len(topic.Partitions))
+	partitions := make([]rdkafka.PartitionOffsets, len(topic.Partitions))
 	for _, p := range topic.Partitions { // in any order
-		partitions[p.Partition] = rdkafka.Standing{Topic: topic.Name, Number: int32(p.Partition), Leaderless: p.Leader == nil}
+		partitions[p.Partition] = rdkafka.PartitionOffsets{Topic: topic.Name, Number: int32(p.Partition), Leaderless: p.Leader == nil}
 	}
 	return (&rdkafka.Offsets{Admin: s.admin, KeepLeaderless: true}).List(ctx, partitions, wanted)
 }

@@ -24,7 +24,7 @@ func CheckWriters(ctx context.Context, cfg Config, topics []Topic) []kafkasync.F
 	ctx, cancel := context.WithTimeout(ctx, checkReach)
 	defer cancel()
 	topics = slices.DeleteFunc(slices.Clone(topics), func(t Topic) bool { return t.Pipelines == nil })
-	writers := lastWriters(ctx, cfg, largestPartitions(ctx, cfg, namesOf(topics)))
+	writers := lastWriters(ctx, cfg, largestPartitions(ctx, cfg, topicNames(topics)))
 	shared := map[string][]string{} // the topics of each other pipeline
 	for _, t := range topics {
 		for pipeline := range writers[t.Name] {
@@ -57,7 +57,7 @@ func CheckWriters(ctx context.Context, cfg Config, topics []Topic) []kafkasync.F
 }
 
 // largestPartitions returns the partition with the most records for each non-empty topic.
-func largestPartitions(ctx context.Context, cfg Config, topics []string) []rdkafka.Standing {
+func largestPartitions(ctx context.Context, cfg Config, topics []string) []rdkafka.PartitionOffsets {
 	if len(topics) == 0 {
 		return nil
 	}
@@ -68,10 +68,10 @@ func largestPartitions(ctx context.Context, cfg Config, topics []string) []rdkaf
 	defer rdkafka.Release(admin.Close)
 	brokers := rdkafka.Offsets{Admin: admin, KeepLeaderless: true}
 	partitions, err := brokers.Partitions(ctx, topics)
-	if err != nil || brokers.Bounds(ctx, partitions) != nil {
+	if err != nil || brokers.FetchStartAndEnd(ctx, partitions) != nil {
 		return nil
 	}
-	found := map[string]rdkafka.Standing{}
+	found := map[string]rdkafka.PartitionOffsets{}
 	for _, p := range partitions {
 		if best := found[p.Topic]; p.End-p.Begin > best.End-best.Begin {
 			found[p.Topic] = p
@@ -82,7 +82,7 @@ func largestPartitions(ctx context.Context, cfg Config, topics []string) []rdkaf
 
 // lastWriters returns, by topic, the pipelines that have written the last records of the
 // partitions.
-func lastWriters(ctx context.Context, cfg Config, partitions []rdkafka.Standing) map[string]map[string]bool {
+func lastWriters(ctx context.Context, cfg Config, partitions []rdkafka.PartitionOffsets) map[string]map[string]bool {
 	if len(partitions) == 0 {
 		return nil
 	}
@@ -100,9 +100,9 @@ func lastWriters(ctx context.Context, cfg Config, partitions []rdkafka.Standing)
 	}
 	defer reader.Close()
 	reader.UseTokens(cfg.Token)
-	positions := make([]rdkafka.Place, len(partitions))
+	positions := make([]rdkafka.Position, len(partitions))
 	for i, p := range partitions {
-		positions[i] = rdkafka.Place{Topic: p.Topic, Partition: p.Number, Offset: max(p.Begin, p.End-lastRecords)}
+		positions[i] = rdkafka.Position{Topic: p.Topic, Partition: p.Number, Offset: max(p.Begin, p.End-lastRecords)}
 	}
 	feeds, err := reader.Assign(positions)
 	if err != nil {

@@ -49,8 +49,8 @@ type Topics struct {
 	Delay       time.Duration     // the longest configured delay, added to new topics' retention
 }
 
-// Refused returns why a librdkafka property cannot be set, or "" if it can.
-func Refused(property string) string {
+// WhyPropertyForbidden returns why a librdkafka property cannot be set, or "" if it can.
+func WhyPropertyForbidden(property string) string {
 	switch property {
 	case "bootstrap.servers", "metadata.broker.list":
 		return "use kafka.brokers instead"
@@ -87,7 +87,7 @@ func (c Config) Validate() error {
 		errs = append(errs, errors.New("kafka.brokers: must list at least one host:port"))
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.Properties)) {
-		if why := Refused(name); why != "" {
+		if why := WhyPropertyForbidden(name); why != "" {
 			errs = append(errs, fmt.Errorf("kafka.config.%s: cannot be set: %s", name, why))
 		}
 	}
@@ -107,11 +107,15 @@ func (c Config) openAdmin() (*rdkafka.Admin, error) {
 
 func (c Config) brokers() string { return strings.Join(c.Brokers, ",") }
 
-// command returns the start of a command line for one of Kafka's tools.
-func (c Config) command(tool string) string { return rdkafka.Command(tool, c.Brokers, c.Properties) }
+// toolCommand returns the start of a command line for one of Kafka's tools.
+func (c Config) toolCommand(tool string) string {
+	return rdkafka.ToolCommand(tool, c.Brokers, c.Properties)
+}
 
-// grant returns the command that grants ACLs to kafkasync's principal.
-func (c Config) grant(rights string) string { return rdkafka.Grant(c.Brokers, c.Properties, rights) }
+// grantACLCommand returns the command that grants ACLs to kafkasync's principal.
+func (c Config) grantACLCommand(rights string) string {
+	return rdkafka.GrantACLCommand(c.Brokers, c.Properties, rights)
+}
 
 func (c Config) partitions() int {
 	if c.Topics.Partitions == 0 {
@@ -127,8 +131,9 @@ func (c Config) replication() int {
 	return c.Topics.Replication
 }
 
-// producer returns librdkafka's properties for a sink with at most inFlight bytes in flight.
-func (c Config) producer(inFlight int64) map[string]string {
+// producerProperties returns librdkafka's properties for a sink with at most inFlight bytes in
+// flight.
+func (c Config) producerProperties(inFlight int64) map[string]string {
 	m := rdkafka.Defaults("kafkasync")
 	// Without linger.ms, a batch's first records would go out in small requests, and a broker's
 	// load grows with the request count. Publish flushes after its last record, so no record waits

@@ -26,7 +26,7 @@ func TestConfig_AcceptsOtherProperties(t *testing.T) {
 	for _, name := range []string{
 		"linger.ms", "compression.type", "batch.size", "security.protocol", "ssl.ca.location", "sasl.username", "client.id",
 	} {
-		if why := kafka.Refused(name); why != "" {
+		if why := kafka.WhyPropertyForbidden(name); why != "" {
 			t.Errorf("%s: got refused because %q, want it to pass", name, why)
 		}
 	}

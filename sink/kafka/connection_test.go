@@ -160,7 +160,7 @@ func TestReach_NamesUnreachableBroker(t *testing.T) {
 	eventually(t, "Reach names that broker alone", func() bool { // on a busy machine others may be late
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()
-		err := kafka.Reach(ctx, cfg)
+		err := kafka.CheckBrokersReachable(ctx, cfg)
 		if err == nil {
 			t.Fatal("got that Kafka is reached, want an error")
 		}

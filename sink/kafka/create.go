@@ -60,9 +60,9 @@ func omittedSettings() [][]string {
 	}
 }
 
-// create creates the topic, tolerating a concurrent creation by another node. It never omits
-// settings from the config file.
-func (s *Sink) create(ctx context.Context, name string) error {
+// createMissingTopic creates the topic, tolerating a concurrent creation by another node. It never
+// omits settings from the config file.
+func (s *Sink) createMissingTopic(ctx context.Context, name string) error {
 	var refused error
 	for _, names := range omittedSettings() {
 		given, left := s.cfg.defaultSettings(), make(map[string]string)
@@ -75,23 +75,23 @@ func (s *Sink) create(ctx context.Context, name string) error {
 		if len(left) < len(names) {
 			continue // some names are not defaults here, so this repeats an earlier attempt
 		}
-		err := s.tryCreate(ctx, s.specification(name, given), false)
+		err := s.tryCreate(ctx, s.topicSpec(name, given), false)
 		if rdkafka.IsCode(err, ck.ErrInvalidConfig, ck.ErrPolicyViolation) {
 			refused = err
 			continue
 		}
 		if err == nil && len(left) > 0 {
 			s.log.Warn("topic created without some of kafkasync's default topic settings, because the brokers rejected those settings",
-				"topic", name, "left_out", strings.Join(assignments(left), " "), "error", refused)
+				"topic", name, "left_out", strings.Join(formatSettings(left), " "), "error", refused)
 		}
 		return err
 	}
 	return refused
 }
 
-// specification returns the request for a new topic, with the given defaults and the settings from
+// topicSpec returns the request for a new topic, with the given defaults and the settings from
 // the config file.
-func (s *Sink) specification(name string, given map[string]string) ck.TopicSpecification {
+func (s *Sink) topicSpec(name string, given map[string]string) ck.TopicSpecification {
 	settings := make(map[string]string)
 	maps.Copy(settings, given)
 	maps.Copy(settings, s.cfg.Topics.Config)
@@ -116,18 +116,18 @@ func (s *Sink) tryCreate(ctx context.Context, spec ck.TopicSpecification, dryRun
 // createCommand returns the command with which an operator can create the topic as kafkasync would.
 func (s *Sink) createCommand(name string) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s --create --topic %s --partitions %d", s.cfg.command("kafka-topics.sh"), name, s.cfg.partitions())
+	fmt.Fprintf(&b, "%s --create --topic %s --partitions %d", s.cfg.toolCommand("kafka-topics.sh"), name, s.cfg.partitions())
 	if r := s.cfg.replication(); r > 0 {
 		fmt.Fprintf(&b, " --replication-factor %d", r)
 	}
-	for _, setting := range assignments(s.specification(name, s.cfg.defaultSettings()).Config) {
+	for _, setting := range formatSettings(s.topicSpec(name, s.cfg.defaultSettings()).Config) {
 		b.WriteString(" --config " + setting)
 	}
 	return b.String()
 }
 
-// assignments returns the settings as name=value, sorted by name.
-func assignments(settings map[string]string) []string {
+// formatSettings returns the settings as name=value, sorted by name.
+func formatSettings(settings map[string]string) []string {
 	var list []string
 	for _, name := range slices.Sorted(maps.Keys(settings)) {
 		list = append(list, name+"="+settings[name])

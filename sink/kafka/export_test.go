@@ -52,10 +52,12 @@ func Write(log *slog.Logger, lines []ck.LogEvent) {
 }
 
 // Producer returns librdkafka's properties.
-func (c Config) Producer() map[string]string { return c.producer(DefaultInFlight) }
+func (c Config) Producer() map[string]string { return c.producerProperties(DefaultInFlight) }
 
 // Forbidden exports forbidden: the tests' broker has no authorizer, so it lists no operations.
-func Forbidden(allowed []ck.ACLOperation, t Topic) (what, why string) { return forbidden(allowed, t) }
+func Forbidden(allowed []ck.ACLOperation, t Topic) (what, why string) {
+	return findMissingACL(allowed, t)
+}
 
 // Alike exports alike.
-func Alike(m, before *kafkasync.Message) bool { return alike(m, before) }
+func Alike(m, before *kafkasync.Message) bool { return sameHeadersExceptSeq(m, before) }

@@ -14,8 +14,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
 
-// explain turns a librdkafka error into a Fault for the operator.
-func (s *Sink) explain(err error, msgs []kafkasync.Message) error {
+// explainKafkaError turns a librdkafka error into a Fault for the operator.
+func (s *Sink) explainKafkaError(err error, msgs []kafkasync.Message) error {
 	var refused *deliveryError
 	if errors.As(err, &refused) {
 		return s.deliveryFault(refused, msgs)
@@ -36,7 +36,7 @@ func (s *Sink) fatalFault(err error) error {
 	if rdkafka.IsCode(err, ck.ErrClusterAuthorizationFailed, ck.ErrTopicAuthorizationFailed) {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "Kafka does not allow kafkasync to use an idempotent producer", Err: err,
-			Fix: "grant the Write ACL on the topics; brokers before 2.8 also require: " + s.cfg.grant("--cluster --operation IdempotentWrite"),
+			Fix: "grant the Write ACL on the topics; brokers before 2.8 also require: " + s.cfg.grantACLCommand("--cluster --operation IdempotentWrite"),
 		}
 	}
 	return &kafkasync.Fault{Class: kafkasync.Retry, What: "the idempotent producer failed and is being replaced", Err: err}
@@ -50,7 +50,7 @@ func (s *Sink) produceFault(err error, m *kafkasync.Message) error {
 	case rdkafka.IsCode(err, ck.ErrFatal):
 		return s.fatalFault(err)
 	case isUnknownTopic(err):
-		return s.vanishedFault(m.Topic, err)
+		return s.topicDeletedFault(m.Topic, err)
 	default:
 		// librdkafka caches a broker's error about the topic and returns it at once.
 		return s.topicFault(m.Topic, err)
@@ -62,11 +62,11 @@ func (s *Sink) deliveryFault(refused *deliveryError, msgs []kafkasync.Message) e
 	err := refused.err
 	switch {
 	case rdkafka.IsCode(err, ck.ErrMsgSizeTooLarge, ck.ErrRecordListTooLarge):
-		return s.tooLargeFault(err, largest(msgs, refused.topic))
+		return s.tooLargeFault(err, largestMessage(msgs, refused.topic))
 	case rdkafka.IsCode(err, ck.ErrFatal):
 		return s.fatalFault(err)
 	case isUnknownTopic(err), rdkafka.IsCode(err, ck.ErrUnknownTopicID):
-		return s.vanishedFault(refused.topic, err)
+		return s.topicDeletedFault(refused.topic, err)
 	case rdkafka.IsCode(err, ck.ErrOffsetOutOfRange):
 		return &kafkasync.Fault{
 			Class: kafkasync.Retry, What: fmt.Sprintf("the topic %s has lost messages that Kafka had acknowledged", refused.topic), Err: err,
@@ -75,7 +75,7 @@ func (s *Sink) deliveryFault(refused *deliveryError, msgs []kafkasync.Message) e
 		}
 	// ErrInvalidDifferentRecord is the error of the other records in the same batch.
 	case rdkafka.IsCode(err, ck.ErrInvalidRecord, ck.ErrInvalidDifferentRecord):
-		return s.invalidFault(refused.topic, err, msgs)
+		return s.invalidRecordFault(refused.topic, err, msgs)
 	// Azure Event Hubs returns this to a producer that it has throttled for too long.
 	case rdkafka.IsCode(err, ck.ErrPolicyViolation):
 		return &kafkasync.Fault{
@@ -94,12 +94,12 @@ func (s *Sink) deliveryFault(refused *deliveryError, msgs []kafkasync.Message) e
 	}
 }
 
-// largest returns the largest message of a topic. A delivery report does not identify its message,
-// but if any message is too large, this one is.
-func largest(msgs []kafkasync.Message, topic string) *kafkasync.Message {
+// largestMessage returns the largest message of a topic. A delivery report does not identify its
+// message, but if any message is too large, this one is.
+func largestMessage(msgs []kafkasync.Message, topic string) *kafkasync.Message {
 	found := &kafkasync.Message{Topic: topic}
 	for i := range msgs {
-		if m := &msgs[i]; m.Topic == topic && cost(m) >= cost(found) {
+		if m := &msgs[i]; m.Topic == topic && inFlightBytes(m) >= inFlightBytes(found) {
 			found = m
 		}
 	}
@@ -121,8 +121,8 @@ func (s *Sink) tooLargeFault(err error, m *kafkasync.Message) error {
 	}
 }
 
-// invalidFault describes a record that a broker permanently rejects because of its content.
-func (s *Sink) invalidFault(topic string, err error, msgs []kafkasync.Message) error {
+// invalidRecordFault describes a record that a broker permanently rejects because of its content.
+func (s *Sink) invalidRecordFault(topic string, err error, msgs []kafkasync.Message) error {
 	fault := &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("Kafka rejects a message for the topic %s because of its content", topic),
@@ -139,9 +139,9 @@ func (s *Sink) invalidFault(topic string, err error, msgs []kafkasync.Message) e
 	return fault
 }
 
-// vanishedFault describes a topic that was deleted while it was in use. The next run creates it, or
-// waits for it.
-func (s *Sink) vanishedFault(name string, err error) error {
+// topicDeletedFault describes a topic that was deleted while it was in use. The next run creates
+// it, or waits for it.
+func (s *Sink) topicDeletedFault(name string, err error) error {
 	fix := "no action is needed: the pipeline restarts and creates the topic"
 	if !s.cfg.Topics.Create {
 		fix = s.createCommand(name)
@@ -155,8 +155,8 @@ func (s *Sink) vanishedFault(name string, err error) error {
 	}
 }
 
-// missingFault describes a missing topic when kafka.topics.create is false.
-func (s *Sink) missingFault(name string, err error) error {
+// missingTopicFault describes a missing topic when kafka.topics.create is false.
+func (s *Sink) missingTopicFault(name string, err error) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait,
 		What:  fmt.Sprintf("the topic %s does not exist, and kafka.topics.create is false", name),
@@ -198,15 +198,15 @@ func (s *Sink) topicFault(name string, err error) error {
 		fault.Fix = "set a valid topic name in the table rule"
 	default:
 		if isUnknownTopic(err) {
-			return s.vanishedFault(name, err)
+			return s.topicDeletedFault(name, err)
 		}
 		return fmt.Errorf("using topic %s: %w", name, err)
 	}
 	return fault
 }
 
-// silenceFault explains why Kafka has not responded for the given time.
-func (s *Sink) silenceFault(silent time.Duration) error {
+// noResponseFault explains why Kafka has not responded for the given time.
+func (s *Sink) noResponseFault(silent time.Duration) error {
 	err := s.window.getLastError()
 	client := rdkafka.Client{Brokers: s.cfg.Brokers, Properties: s.cfg.Properties, BrokersKey: "kafka.brokers", PropertiesPlace: "under kafka.config"}
 	if fault := client.Fault(err); fault != nil {
@@ -218,7 +218,7 @@ func (s *Sink) silenceFault(silent time.Duration) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("Kafka at %s has not acknowledged any message for %s", s.cfg.brokers(), silent.Round(time.Second)), Err: err,
 		Fix: "check that each partition has a leader and enough in-sync replicas (min.insync.replicas): " +
-			s.cfg.command("kafka-topics.sh") + " --describe --under-min-isr-partitions",
+			s.cfg.toolCommand("kafka-topics.sh") + " --describe --under-min-isr-partitions",
 	}
 }
 
@@ -228,5 +228,5 @@ func (s *Sink) truncateFix(topic string) string {
 }
 
 func (s *Sink) grantCommand(name string) string {
-	return s.cfg.grant("--topic " + name + " --operation Describe --operation Write --operation Create --operation Read")
+	return s.cfg.grantACLCommand("--topic " + name + " --operation Describe --operation Write --operation Create --operation Read")
 }

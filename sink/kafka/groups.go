@@ -42,12 +42,12 @@ type Groups struct {
 	admin  *rdkafka.Admin
 	// known holds each partition's last known start and end offsets. They remain valid while a
 	// partition is leaderless, because nothing can be written to it.
-	known map[rdkafka.PartitionKey]rdkafka.Standing
+	known map[rdkafka.PartitionKey]rdkafka.PartitionOffsets
 }
 
 // NewGroups returns a Groups that connects on first use.
 func NewGroups(cfg Config) *Groups {
-	return &Groups{cfg: cfg, known: map[rdkafka.PartitionKey]rdkafka.Standing{}}
+	return &Groups{cfg: cfg, known: map[rdkafka.PartitionKey]rdkafka.PartitionOffsets{}}
 }
 
 // Close closes the clients. The next call opens new ones.
@@ -131,16 +131,16 @@ func (g *Groups) find(ctx context.Context, topics map[string]bool, skip func(gro
 	}
 	groups := slices.DeleteFunc(listed, func(g rdkafka.GroupListing) bool { return skip(g.Name) })
 	groups = groups[:min(len(groups), maxGroups)]
-	committed, err := committedBy(ctx, g.groups, groups, topics)
+	committed, err := fetchCommittedOffsets(ctx, g.groups, groups, topics)
 	if err != nil {
 		return nil, err
 	}
-	return g.lags(ctx, groups, committed)
+	return g.computeLags(ctx, groups, committed)
 }
 
-// committedBy returns the offsets that each of the groups has committed for partitions of the
-// topics.
-func committedBy(ctx context.Context, admin *rdkafka.GroupAdmin, groups []rdkafka.GroupListing, topics map[string]bool) ([]map[rdkafka.PartitionKey]int64, error) {
+// fetchCommittedOffsets returns the offsets that each of the groups has committed for partitions of
+// the topics.
+func fetchCommittedOffsets(ctx context.Context, admin *rdkafka.GroupAdmin, groups []rdkafka.GroupListing, topics map[string]bool) ([]map[rdkafka.PartitionKey]int64, error) {
 	all, errs := make([]map[rdkafka.PartitionKey]int64, len(groups)), make([]error, len(groups))
 	slots := make(chan struct{}, groupConcurrency)
 	var wg sync.WaitGroup
@@ -164,10 +164,10 @@ func committedBy(ctx context.Context, admin *rdkafka.GroupAdmin, groups []rdkafk
 	return all, nil
 }
 
-// lags compares the committed offsets with the end offsets. Like `kafkasync consumer lag`, it
-// counts every partition of a topic that the group has started on, from the oldest available
+// computeLags compares the committed offsets with the end offsets. Like `kafkasync consumer lag`,
+// it counts every partition of a topic that the group has started on, from the oldest available
 // record.
-func (g *Groups) lags(ctx context.Context, groups []rdkafka.GroupListing, committed []map[rdkafka.PartitionKey]int64) ([]Group, error) {
+func (g *Groups) computeLags(ctx context.Context, groups []rdkafka.GroupListing, committed []map[rdkafka.PartitionKey]int64) ([]Group, error) {
 	var names []string
 	for _, of := range committed {
 		for p := range of {
@@ -180,7 +180,7 @@ func (g *Groups) lags(ctx context.Context, groups []rdkafka.GroupListing, commit
 	if err != nil || len(partitions) == 0 {
 		return nil, err
 	}
-	if err := offsets.Bounds(ctx, partitions); err != nil {
+	if err := offsets.FetchStartAndEnd(ctx, partitions); err != nil {
 		return nil, err
 	}
 	for i := range partitions {

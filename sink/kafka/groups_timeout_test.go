@@ -56,7 +56,7 @@ func TestGroups_TimeOutWithoutAborting(t *testing.T) {
 		}
 		return nil, nil, false
 	})
-	hurry := devfake.Delay(cluster, 3*time.Millisecond,
+	hurry := devfake.DelayResponses(cluster, 3*time.Millisecond,
 		kmsg.FindCoordinator, kmsg.Metadata, kmsg.ListGroups, kmsg.OffsetFetch, kmsg.DeleteGroups, kmsg.ListOffsets)
 	groups := kafka.NewGroups(cfg)
 	defer groups.Close()

@@ -91,8 +91,8 @@ func Open(_ context.Context, cfg Config, opts Options) (*Sink, error) {
 	if opts.InFlight == 0 {
 		opts.InFlight = DefaultInFlight
 	}
-	files := rdkafka.FilesOf(cfg.Properties)
-	producer, err := rdkafka.NewProducer(cfg.producer(opts.InFlight))
+	files := rdkafka.HashCredentialFiles(cfg.Properties)
+	producer, err := rdkafka.NewProducer(cfg.producerProperties(opts.InFlight))
 	if err != nil {
 		return nil, files.Refused("librdkafka rejects the settings under kafka.config", err)
 	}
@@ -110,7 +110,7 @@ func Open(_ context.Context, cfg Config, opts Options) (*Sink, error) {
 	s.lanes <- &lanes{topics: map[string]laneTopic{}}
 	go func() {
 		defer close(s.watched)
-		watch(producer, s.window, s.log, opts.Appended)
+		pollProducerEvents(producer, s.window, s.log, opts.Appended)
 	}()
 	return s, nil
 }

@@ -112,7 +112,7 @@ func (s *Sink) readyLanes(partitions []spreadPartition) *lanes {
 // connectLanes opens the missing producers, and fetches the partitions of the topics.
 func (s *Sink) connectLanes(l *lanes, topics []string) error {
 	for len(l.producers) < laneCount {
-		properties := s.cfg.producer(s.bound)
+		properties := s.cfg.producerProperties(s.bound)
 		properties["linger.ms"] = "1" // Flush blocks, so Publish can flush only the main producer
 		p, err := rdkafka.NewProducer(properties)
 		if err != nil {
@@ -120,7 +120,7 @@ func (s *Sink) connectLanes(l *lanes, topics []string) error {
 		}
 		p.UseTokens(s.cfg.Token)
 		l.producers = append(l.producers, p)
-		l.watchers.Go(func() { watch(p, s.window, s.log, s.appended) })
+		l.watchers.Go(func() { pollProducerEvents(p, s.window, s.log, s.appended) })
 	}
 	for _, name := range topics {
 		var known laneTopic
@@ -145,9 +145,9 @@ func (s *Sink) connectLanes(l *lanes, topics []string) error {
 	return nil
 }
 
-// spread publishes a batch in parallel: its partitions are assigned round-robin to the main
-// producer and the additional producers (lanes).
-func (s *Sink) spread(ctx context.Context, l *lanes, partitions []spreadPartition) error {
+// publishOverLanes publishes a batch in parallel: its partitions are assigned round-robin to the
+// main producer and the additional producers (lanes).
+func (s *Sink) publishOverLanes(ctx context.Context, l *lanes, partitions []spreadPartition) error {
 	for i, p := range partitions {
 		// The main producer partitions its records itself, and so notices added partitions.
 		producer, topic, number := s.producer, p.topic, rdkafka.PartitionByKey
@@ -167,7 +167,7 @@ func (s *Sink) spread(ctx context.Context, l *lanes, partitions []spreadPartitio
 			return err
 		}
 	}
-	return s.wait(ctx, 0)
+	return s.awaitInFlightBelow(ctx, 0)
 }
 
 // close frees the producers. The window must be closed.

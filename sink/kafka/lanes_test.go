@@ -77,7 +77,7 @@ func (f *laneFixture) publish(t *testing.T, msgs []kafkasync.Message) int {
 	return len(f.producers)
 }
 
-func TestLanes_KeepOrderAndEndOffsets(t *testing.T) {
+func TestParallelProducers_KeepOrderAndEndOffsets(t *testing.T) {
 	f := newLaneFixture(t)
 	for round := range 60 {
 		f.publish(t, f.changes([]int{1, 5, 100, 17, 300, 256}[round%6]))
@@ -96,7 +96,7 @@ func TestLanes_KeepOrderAndEndOffsets(t *testing.T) {
 	}
 }
 
-func TestLanes_AreNotUsedForBulkOrBackfill(t *testing.T) {
+func TestParallelProducers_AreNotUsedForBulkOrBackfill(t *testing.T) {
 	f := newLaneFixture(t)
 	if got := f.publish(t, f.changes(1000)); got != 1 {
 		t.Errorf("a large batch: got %d producers, want 1", got)
@@ -108,7 +108,7 @@ func TestLanes_AreNotUsedForBulkOrBackfill(t *testing.T) {
 	}
 }
 
-func TestLanes_DetectTruncatedLog(t *testing.T) {
+func TestParallelProducers_DetectTruncatedLog(t *testing.T) {
 	f := newLaneFixture(t)
 	// The second partition of a batch goes to a lane. Only the main producer knows its high offset.
 	msgs, ends := f.changes(100), make([]int64, 12)
@@ -126,7 +126,7 @@ func (f *laneFixture) secondPartition(msgs []kafkasync.Message) int32 {
 	return f.Partition(&msgs[slices.IndexFunc(msgs, func(m kafkasync.Message) bool { return f.Partition(&m) != first })])
 }
 
-func TestLanes_StallIsAwaitedAndReported(t *testing.T) {
+func TestParallelProducers_StallIsAwaitedAndReported(t *testing.T) {
 	f := newLaneFixture(t)
 	msgs, done := f.changes(100), make(chan error, 1)
 	for len(f.notified) > 0 { // a slow start

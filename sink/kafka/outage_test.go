@@ -14,7 +14,7 @@ import (
 func TestPublish_SurvivesBrokerCrash(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
-	devtest.Need(t, devstack.ComponentKafka)
+	devtest.InstallComponents(t, devstack.ComponentKafka)
 	broker, err := devstack.StartKafka(t.Context(), devstack.KafkaConfig{})
 	if err != nil {
 		t.Fatal(err)

@@ -16,7 +16,7 @@ import (
 
 func TestPublish_LeaderlessPartitionBlocksOnlyItsRecords(t *testing.T) {
 	cluster, cfg := fake(t, kfake.SeedTopics(2, "products"))
-	lead := devfake.Unlead(t, cluster, "products", 1)
+	lead := devfake.RemoveLeaders(t, cluster, "products", 1)
 	notified, done := make(chan error, 100), make(chan error, 1)
 	s := open(t, cfg, kafka.Options{Notify: func(err error) { notified <- err }})
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)

@@ -29,7 +29,7 @@ func (s *Sink) Publish(ctx context.Context, msgs []kafkasync.Message) error {
 		return fmt.Errorf("publishing after the Kafka producer has failed: %w", s.broken)
 	}
 	if err := s.publish(ctx, msgs); err != nil {
-		err = s.explain(err, msgs)
+		err = s.explainKafkaError(err, msgs)
 		s.broken = err
 		return err
 	}
@@ -50,17 +50,17 @@ func (s *Sink) publish(ctx context.Context, msgs []kafkasync.Message) error {
 	s.batch.reset() // a failed call may have left records in it
 	partitions := s.partitionsToSpread(msgs)
 	if l := s.readyLanes(partitions); l != nil {
-		return s.spread(ctx, l, partitions)
+		return s.publishOverLanes(ctx, l, partitions)
 	}
 	s.batch.producer = s.producer
 	for i := range msgs {
 		m := &msgs[i]
-		topic, err := s.topic(ctx, m.Topic)
+		topic, err := s.topicHandle(ctx, m.Topic)
 		if err != nil {
 			return err
 		}
 		if m.Op == kafkasync.Truncated {
-			err = s.sendToAll(ctx, topic, m)
+			err = s.sendToAllPartitions(ctx, topic, m)
 		} else {
 			err = s.send(ctx, topic, rdkafka.PartitionByKey, m)
 		}
@@ -71,19 +71,19 @@ func (s *Sink) publish(ctx context.Context, msgs []kafkasync.Message) error {
 	if err := s.produceBatch(ctx); err != nil {
 		return err
 	}
-	return s.wait(ctx, 0)
+	return s.awaitInFlightBelow(ctx, 0)
 }
 
-// sendToAll sends m to every current partition of the topic. It refreshes the partition count each
-// time, because librdkafka may have put earlier keyed records on a new partition, which the
-// truncate must also reach. The same response tells librdkafka about new partitions before it gets
-// a record for them.
-func (s *Sink) sendToAll(ctx context.Context, topic *rdkafka.Topic, m *kafkasync.Message) error {
+// sendToAllPartitions sends m to every current partition of the topic. It refreshes the partition
+// count each time, because librdkafka may have put earlier keyed records on a new partition, which
+// the truncate must also reach. The same response tells librdkafka about new partitions before it
+// gets a record for them.
+func (s *Sink) sendToAllPartitions(ctx context.Context, topic *rdkafka.Topic, m *kafkasync.Message) error {
 	// Let librdkafka partition the earlier records first, so that the refreshed count covers them.
 	if err := s.produceBatch(ctx); err != nil {
 		return err
 	}
-	partitions, err := s.partitions(ctx, topic)
+	partitions, err := s.awaitPartitionCount(ctx, topic)
 	if err != nil {
 		return err
 	}
@@ -97,14 +97,14 @@ func (s *Sink) sendToAll(ctx context.Context, topic *rdkafka.Topic, m *kafkasync
 
 // send adds one record to the batch, once the window has room for it.
 func (s *Sink) send(ctx context.Context, topic *rdkafka.Topic, partition int32, m *kafkasync.Message) error {
-	charge := cost(m)
+	charge := inFlightBytes(m)
 	if held := s.window.held.Load() + s.batch.cost; held > 0 && held+charge > s.bound {
 		if err := s.produceBatch(ctx); err != nil {
 			return err
 		}
 		// Wait until half the window is free, to avoid waking at every report to send one record. A
 		// record larger than the bound waits for an empty window.
-		if err := s.wait(ctx, max(0, min(s.bound/2, s.bound-charge))); err != nil {
+		if err := s.awaitInFlightBelow(ctx, max(0, min(s.bound/2, s.bound-charge))); err != nil {
 			return err
 		}
 	}
@@ -136,9 +136,9 @@ func (s *Sink) produceBatch(ctx context.Context) error {
 		}
 		if errors.Is(err, rdkafka.ErrAlone) {
 			if held == 0 { // nothing is in flight that the record could wait for
-				b.producer.Drained()
+				b.producer.MarkDrained()
 			}
-			if err := s.wait(ctx, max(0, held-1)); err != nil {
+			if err := s.awaitInFlightBelow(ctx, max(0, held-1)); err != nil {
 				return err
 			}
 			continue
@@ -148,16 +148,17 @@ func (s *Sink) produceBatch(ctx context.Context) error {
 			return s.produceFault(err, b.messages[taken])
 		}
 		// librdkafka's queue has its own limits: see Config.producer.
-		if err := s.wait(ctx, held/2); err != nil {
+		if err := s.awaitInFlightBelow(ctx, held/2); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// wait returns once at most low bytes are in flight, or on a failure. It flushes the records that
-// librdkafka holds back for linger.ms, because no more records follow until it has returned.
-func (s *Sink) wait(ctx context.Context, low int64) error {
+// awaitInFlightBelow returns once at most low bytes are in flight, or on a failure. It flushes the
+// records that librdkafka holds back for linger.ms, because no more records follow until it has
+// returned.
+func (s *Sink) awaitInFlightBelow(ctx context.Context, low int64) error {
 	w := s.window
 	for {
 		// Read this before the failure: after a log truncation, an acknowledgement is also a
@@ -200,8 +201,8 @@ func (s *Sink) checkStall(now time.Time) error {
 	if silent < stallAfter || now.Sub(s.stall.notified) < stallAfter {
 		return nil
 	}
-	why := s.silenceFault(silent)
-	if err := s.files.Renewed(why); err != nil {
+	why := s.noResponseFault(silent)
+	if err := s.files.RestartErrorIfChanged(why); err != nil {
 		return err
 	}
 	s.stall.notified = now
@@ -217,8 +218,8 @@ func (s *Sink) endStall() {
 	}
 }
 
-// cost estimates how many bytes of memory a message takes while it is in flight.
-func cost(m *kafkasync.Message) int64 {
+// inFlightBytes estimates how many bytes of memory a message takes while it is in flight.
+func inFlightBytes(m *kafkasync.Message) int64 {
 	sum := recordOverhead + int64(len(m.Key)+len(m.Value)+len(m.Pipeline)+len(m.Table)+len(m.Pos))
 	for i := range m.Extra {
 		sum += int64(len(m.Extra[i].Key) + len(m.Extra[i].Value))

@@ -18,10 +18,10 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
-// Reach returns nil if every broker in the cluster accepts a new connection and responds before ctx
-// ends. Publishing needs all of them, because any may lead a partition. If none responds, Reach
-// returns the Fault that Publish would pass to Notify.
-func Reach(ctx context.Context, cfg Config) error {
+// CheckBrokersReachable returns nil if every broker in the cluster accepts a new connection and
+// responds before ctx ends. Publishing needs all of them, because any may lead a partition. If none
+// responds, Reach returns the Fault that Publish would pass to Notify.
+func CheckBrokersReachable(ctx context.Context, cfg Config) error {
 	// The Fault is built from the producer's errors, so the producer must connect eagerly.
 	properties := map[string]string{"enable.sparse.connections": "false"}
 	maps.Copy(properties, cfg.Properties)
@@ -36,13 +36,13 @@ func Reach(ctx context.Context, cfg Config) error {
 	if until, ok := ctx.Deadline(); ok {
 		limit = max(time.Millisecond, time.Until(until))
 	}
-	_, err = s.reach(ctx, limit)
+	_, err = s.contactAllBrokers(ctx, limit)
 	return err
 }
 
-// reach contacts all brokers and returns their number, or 0 if none responded. The error is a
-// Fault.
-func (s *Sink) reach(ctx context.Context, limit time.Duration) (brokers int, err error) {
+// contactAllBrokers contacts all brokers and returns their number, or 0 if none responded. The
+// error is a Fault.
+func (s *Sink) contactAllBrokers(ctx context.Context, limit time.Duration) (brokers int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	var cluster *ck.Metadata
@@ -60,13 +60,13 @@ func (s *Sink) reach(ctx context.Context, limit time.Duration) (brokers int, err
 			}
 			s.window.setLastError(err)
 		}
-		return 0, s.silenceFault(limit)
+		return 0, s.noResponseFault(limit)
 	}
 	silent := make([]string, len(cluster.Brokers))
 	var wg sync.WaitGroup
 	for i, n := range cluster.Brokers {
 		wg.Go(func() {
-			if !s.responds(ctx, int(n.ID)) {
+			if !s.brokerResponds(ctx, int(n.ID)) {
 				silent[i] = fmt.Sprintf("broker %d at %s", n.ID, net.JoinHostPort(n.Host, strconv.Itoa(n.Port)))
 			}
 		})
@@ -83,9 +83,9 @@ func (s *Sink) reach(ctx context.Context, limit time.Duration) (brokers int, err
 	}
 }
 
-// responds reports whether a particular broker responds. It requests one of the broker's settings,
-// which only that broker can answer. An error response counts too.
-func (s *Sink) responds(ctx context.Context, broker int) bool {
+// brokerResponds reports whether a particular broker responds. It requests one of the broker's
+// settings, which only that broker can answer. An error response counts too.
+func (s *Sink) brokerResponds(ctx context.Context, broker int) bool {
 	setting := ck.ConfigResource{Type: ck.ResourceBroker, Name: strconv.Itoa(broker), Config: []ck.ConfigEntry{{Name: "message.max.bytes"}}}
 	_, err := s.admin.DescribeConfigs(ctx, []ck.ConfigResource{setting}, requestTimeout(ctx))
 	return err == nil || ctx.Err() == nil && !isTransient(err)
@@ -103,7 +103,7 @@ func (s *Sink) probeCredentials(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, metadataTry)
 	defer cancel()
 	var fault *kafkasync.Fault
-	if errors.As(Reach(ctx, s.cfg), &fault) && rdkafka.IsLoginRefused(fault) {
+	if errors.As(CheckBrokersReachable(ctx, s.cfg), &fault) && rdkafka.IsLoginRefused(fault) {
 		s.window.setLastError(fault.Err)
 	}
 }

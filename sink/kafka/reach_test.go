@@ -58,7 +58,7 @@ func TestReach_ReportsConnectivity(t *testing.T) {
 			eventually(t, "an answer of the broker", func() bool { // on a busy machine the limit may pass before a refusal
 				ctx, cancel := context.WithTimeout(t.Context(), tt.limit)
 				defer cancel()
-				err = kafka.Reach(ctx, tt.cfg)
+				err = kafka.CheckBrokersReachable(ctx, tt.cfg)
 				return tt.unreachable || !kafkasync.Unreachable(err)
 			})
 			if tt.says == "" {
@@ -88,7 +88,7 @@ func TestReach_DoesNotListTopics(t *testing.T) {
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // without a deadline, Reach waits for only two seconds
 	defer cancel()
-	if err := kafka.Reach(ctx, cfg); err != nil {
+	if err := kafka.CheckBrokersReachable(ctx, cfg); err != nil {
 		t.Error(err)
 	}
 	if err := open(t, cfg, kafka.Options{}).Prepare(t.Context(), nil); err != nil {

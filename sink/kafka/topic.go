@@ -34,7 +34,7 @@ func (s *Sink) Prepare(ctx context.Context, topics []string) error {
 		if err != nil {
 			break
 		}
-		_, err = s.topic(ctx, name)
+		_, err = s.topicHandle(ctx, name)
 	}
 	if err != nil {
 		s.broken = err
@@ -42,15 +42,16 @@ func (s *Sink) Prepare(ctx context.Context, topics []string) error {
 	return err
 }
 
-// topic returns librdkafka's handle for a topic. On first use it ensures that the topic exists.
-func (s *Sink) topic(ctx context.Context, name string) (*rdkafka.Topic, error) {
+// topicHandle returns librdkafka's handle for a topic. On first use it ensures that the topic
+// exists.
+func (s *Sink) topicHandle(ctx context.Context, name string) (*rdkafka.Topic, error) {
 	if s.last != nil && s.last.Name() == name {
 		return s.last, nil
 	}
 	known, ok := s.topics[name]
 	if !ok {
 		var err error
-		if known, err = s.ensure(ctx, name); err != nil {
+		if known, err = s.ensureTopic(ctx, name); err != nil {
 			return nil, err
 		}
 		s.topicsMu.Lock()
@@ -61,19 +62,19 @@ func (s *Sink) topic(ctx context.Context, name string) (*rdkafka.Topic, error) {
 	return known, nil
 }
 
-// ensure returns once the topic exists and librdkafka knows its partitions. From then on,
+// ensureTopic returns once the topic exists and librdkafka knows its partitions. From then on,
 // librdkafka partitions each record during the produce call, which keeps keyed records and
 // explicitly partitioned records in order.
-func (s *Sink) ensure(ctx context.Context, name string) (*rdkafka.Topic, error) {
+func (s *Sink) ensureTopic(ctx context.Context, name string) (*rdkafka.Topic, error) {
 	err := s.retry(ctx, func(ctx context.Context) error {
-		_, err := s.describe(ctx, name)
+		_, err := s.describeTopic(ctx, name)
 		return err
 	})
 	if isUnknownTopic(err) {
 		if !s.cfg.Topics.Create {
-			return nil, s.missingFault(name, err)
+			return nil, s.missingTopicFault(name, err)
 		}
-		err = s.retry(ctx, func(ctx context.Context) error { return s.create(ctx, name) })
+		err = s.retry(ctx, func(ctx context.Context) error { return s.createMissingTopic(ctx, name) })
 	}
 	if err != nil {
 		return nil, s.topicFault(name, err)
@@ -83,12 +84,12 @@ func (s *Sink) ensure(ctx context.Context, name string) (*rdkafka.Topic, error) 
 	if err != nil {
 		return nil, s.topicFault(name, err)
 	}
-	_, err = s.partitions(ctx, topic)
+	_, err = s.awaitPartitionCount(ctx, topic)
 	return topic, err
 }
 
-// describe describes the topic without triggering automatic topic creation.
-func (s *Sink) describe(ctx context.Context, name string) (ck.TopicDescription, error) {
+// describeTopic describes the topic without triggering automatic topic creation.
+func (s *Sink) describeTopic(ctx context.Context, name string) (ck.TopicDescription, error) {
 	result, err := s.admin.DescribeTopics(ctx, ck.NewTopicCollectionOfTopicNames([]string{name}),
 		ck.SetAdminOptionIncludeAuthorizedOperations(true), requestTimeout(ctx))
 	if err != nil {
@@ -114,10 +115,10 @@ func requestTimeout(ctx context.Context) ck.AdminOptionRequestTimeout {
 	return ck.SetAdminRequestTimeout(limit)
 }
 
-// partitions returns the topic's partition count, once librdkafka knows it. Some partitions may be
-// leaderless; librdkafka queues their records in order until a leader is elected, and the other
-// partitions continue.
-func (s *Sink) partitions(ctx context.Context, topic *rdkafka.Topic) (int32, error) {
+// awaitPartitionCount returns the topic's partition count, once librdkafka knows it. Some
+// partitions may be leaderless; librdkafka queues their records in order until a leader is elected,
+// and the other partitions continue.
+func (s *Sink) awaitPartitionCount(ctx context.Context, topic *rdkafka.Topic) (int32, error) {
 	var count int32
 	started := time.Now()
 	err := s.retry(ctx, func(context.Context) error {

@@ -9,8 +9,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
-// watch polls librdkafka for delivery reports, errors and log lines until the window is closed.
-func watch(p *rdkafka.Producer, w *window, log *slog.Logger, appended func(time.Time)) {
+// pollProducerEvents polls librdkafka for delivery reports, errors and log lines until the window
+// is closed.
+func pollProducerEvents(p *rdkafka.Producer, w *window, log *slog.Logger, appended func(time.Time)) {
 	forwarder := logForwarder{log: log}
 	for !w.closed.Load() {
 		report := p.Poll()
@@ -24,7 +25,7 @@ func watch(p *rdkafka.Producer, w *window, log *slog.Logger, appended func(time.
 		}
 		if report.Records > 0 {
 			w.setLastError(nil)
-			w.acknowledged(report.Records, report.Bytes)
+			w.releaseAcked(report.Records, report.Bytes)
 		}
 		switch e := report.Event.(type) {
 		case ck.Error:
@@ -80,7 +81,7 @@ func (j *logForwarder) add(line ck.LogEvent) {
 	const message = "librdkafka"
 	args := []any{"tag", line.Tag, "text", line.Message}
 	switch {
-	case line.Tag == cacheTag, line.Tag == pidTag && j.maybeHarmless(line.Timestamp):
+	case line.Tag == cacheTag, line.Tag == pidTag && j.inStartupGrace(line.Timestamp):
 		j.log.Debug(message, args...)
 	case line.Level <= 4: // syslog's warning, error, ...
 		j.log.Warn(message, args...)
@@ -91,12 +92,12 @@ func (j *logForwarder) add(line ck.LogEvent) {
 	}
 }
 
-// maybeHarmless reports whether a producer ID line may still be part of a healthy start. librdkafka
-// requests the ID over a bootstrap connection, drops that connection once it knows the broker by
-// ID, and warns "Broker handle destroyed without termination: retrying". If the broker has just
-// started too, it warns "Coordinator load in progress". It retries twice a second, so a real
-// problem keeps producing warnings.
-func (j *logForwarder) maybeHarmless(at time.Time) bool {
+// inStartupGrace reports whether a producer ID line may still be part of a healthy start.
+// librdkafka requests the ID over a bootstrap connection, drops that connection once it knows the
+// broker by ID, and warns "Broker handle destroyed without termination: retrying". If the broker
+// has just started too, it warns "Coordinator load in progress". It retries twice a second, so a
+// real problem keeps producing warnings.
+func (j *logForwarder) inStartupGrace(at time.Time) bool {
 	if at.Sub(j.pidLatest) > pidGrace {
 		j.pidFirst = at
 	}

@@ -30,8 +30,8 @@ type window struct {
 
 func newWindow() *window { return &window{wake: make(chan struct{}, 1)} }
 
-// acknowledged removes acknowledged records from the window and wakes Publish.
-func (w *window) acknowledged(records, bytes int64) {
+// releaseAcked removes acknowledged records from the window and wakes Publish.
+func (w *window) releaseAcked(records, bytes int64) {
 	w.acked.Add(records)
 	w.held.Add(-bytes)
 	w.signal()
@@ -92,9 +92,9 @@ type batch struct {
 }
 
 func (b *batch) add(topic *rdkafka.Topic, partition int32, m *kafkasync.Message, cost int64) {
-	if n := len(b.messages); n > 0 && alike(m, b.messages[n-1]) {
+	if n := len(b.messages); n > 0 && sameHeadersExceptSeq(m, b.messages[n-1]) {
 		b.values = strconv.AppendInt(b.values[:0], m.Seq, 10)
-		b.records.AddAlike(topic, partition, cost, m.Key, m.Value, b.values)
+		b.records.AddWithSameHeaders(topic, partition, cost, m.Key, m.Value, b.values)
 	} else {
 		b.headers, b.values = m.AppendHeaders(b.headers[:0], b.values[:0])
 		b.records.Add(topic, partition, cost, m.Key, m.Value, b.headers)
@@ -103,9 +103,9 @@ func (b *batch) add(topic *rdkafka.Topic, partition int32, m *kafkasync.Message,
 	b.cost += cost
 }
 
-// alike reports whether two messages' headers differ only in the last one, Seq, as is typical
-// within a transaction.
-func alike(m, before *kafkasync.Message) bool {
+// sameHeadersExceptSeq reports whether two messages' headers differ only in the last one, Seq, as
+// is typical within a transaction.
+func sameHeadersExceptSeq(m, before *kafkasync.Message) bool {
 	return m.Op == before.Op && m.Table == before.Table && m.Pos == before.Pos && m.Committed.Equal(before.Committed) &&
 		m.Delay == before.Delay && m.Delayed == before.Delayed && m.Sweep == before.Sweep && m.For == before.For &&
 		m.Xid == before.Xid && m.Pipeline == before.Pipeline && len(m.Extra)+len(before.Extra) == 0

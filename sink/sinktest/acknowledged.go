@@ -14,11 +14,11 @@ import (
 // ErrCutBack reports a log truncation: Publish got lower offsets than earlier messages had.
 var ErrCutBack = errors.New("the log was cut back")
 
-func logTruncated(t *testing.T, h Harness) {
+func testDetectsLogTruncation(t *testing.T, h Harness) {
 	topic, partitions := h.Topic(t)
 	s := h.Open(t)
-	publish(t, s, Messages(topic, 1, 100))
-	acknowledged, polled := s.Acknowledged(), surveyTopic(t, s, topic)
+	mustPublish(t, s, Messages(topic, 1, 100))
+	acknowledged, polled := s.Acknowledged(), mustFetchTopic(t, s, topic)
 	closeSink(t, s)
 	if len(acknowledged) != 1 || acknowledged[0].Name != topic || len(polled.Ends) != int(partitions) || !reflect.DeepEqual(acknowledged[0].Ends, polled.Ends) {
 		t.Fatalf("got %+v acknowledged, want one topic that ends as in %+v", acknowledged, polled)
@@ -26,15 +26,15 @@ func logTruncated(t *testing.T, h Harness) {
 
 	// A later sink compares the offsets with those of the earlier one.
 	s = h.Open(t)
-	prepare(t, s, topic)
+	mustPrepare(t, s, topic)
 	s.Recall([]sink.Topic{polled, {Name: "unused", Ends: []int64{1}}})
-	publish(t, s, Messages(topic, 101, 100))
-	polled = surveyTopic(t, s, topic)
+	mustPublish(t, s, Messages(topic, 101, 100))
+	polled = mustFetchTopic(t, s, topic)
 	closeSink(t, s)
 
 	// A sink that expects a higher end offset detects a log truncation.
 	s = h.Open(t)
-	prepare(t, s, topic)
+	mustPrepare(t, s, topic)
 	expected := sink.Topic{Name: topic, Ends: slices.Clone(polled.Ends)}
 	for p := range expected.Ends {
 		expected.Ends[p] += 1000
@@ -55,7 +55,7 @@ func logTruncated(t *testing.T, h Harness) {
 	closeSink(t, s)
 }
 
-func surveyTopic(t *testing.T, s sink.Sink, topic string) sink.Topic {
+func mustFetchTopic(t *testing.T, s sink.Sink, topic string) sink.Topic {
 	t.Helper()
 	found, err := s.Survey(t.Context(), []string{topic, topic + "-that-is-not-there"})
 	if err != nil || len(found) == 0 || found[0].Name != topic {
@@ -64,7 +64,7 @@ func surveyTopic(t *testing.T, s sink.Sink, topic string) sink.Topic {
 	return found[0]
 }
 
-func prepare(t *testing.T, s sink.Sink, topic string) {
+func mustPrepare(t *testing.T, s sink.Sink, topic string) {
 	t.Helper()
 	if err := s.Prepare(t.Context(), []string{topic}); err != nil {
 		t.Fatal(err)
@@ -77,8 +77,8 @@ func (m *Memory) exists(topic string) bool {
 	return m.created[topic]
 }
 
-// Cut truncates each partition of a topic at an offset.
-func (m *Memory) Cut(topic string, end int64) {
+// TruncateLog truncates each partition of a topic at an offset.
+func (m *Memory) TruncateLog(topic string, end int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.records = slices.DeleteFunc(m.records, func(r Record) bool { return r.Topic == topic && r.Offset >= end })
@@ -90,16 +90,16 @@ func (m *Memory) Cut(topic string, end int64) {
 
 // Prepare makes the topics exist in the store. It never waits.
 func (s *MemorySink) Prepare(ctx context.Context, topics []string) error {
-	err := s.ready(ctx)
+	err := s.checkUsable(ctx)
 	for _, topic := range topics {
-		s.use(topic)
+		s.ensureTopic(topic)
 	}
 	return err
 }
 
-// use creates a topic if necessary, and returns its end offsets.
-func (s *MemorySink) use(topic string) []int64 {
-	_, ends := s.store.locate(topic)
+// ensureTopic creates a topic if necessary, and returns its end offsets.
+func (s *MemorySink) ensureTopic(topic string) []int64 {
+	_, ends := s.store.topicIDAndEnds(topic)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.seen[topic] == nil {
@@ -108,20 +108,20 @@ func (s *MemorySink) use(topic string) []int64 {
 	return ends
 }
 
-// begin records the end offsets of the messages' topics before the messages are stored. Call grown
-// afterwards; it returns ErrCutBack if the messages got lower offsets than earlier ones.
-func (s *MemorySink) begin(msgs []kafkasync.Message) (grown func() error) {
+// trackEndOffsets records the end offsets of the messages' topics before the messages are stored.
+// Call grown afterwards; it returns ErrCutBack if the messages got lower offsets than earlier ones.
+func (s *MemorySink) trackEndOffsets(msgs []kafkasync.Message) (grown func() error) {
 	before := map[string][]int64{}
 	for i := range msgs {
 		if topic := msgs[i].Topic; before[topic] == nil {
-			before[topic] = s.use(topic)
+			before[topic] = s.ensureTopic(topic)
 		}
 	}
 	return func() (err error) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		for topic, first := range before {
-			_, ends := s.store.locate(topic)
+			_, ends := s.store.topicIDAndEnds(topic)
 			for p, seen := range s.seen[topic] {
 				switch {
 				case ends[p] == first[p] || seen < 0:
@@ -161,7 +161,7 @@ func (s *MemorySink) Acknowledged() (topics []sink.Topic) {
 func (s *MemorySink) Survey(ctx context.Context, names []string) (topics []sink.Topic, err error) {
 	for _, name := range names {
 		if s.store.exists(name) {
-			id, ends := s.store.locate(name)
+			id, ends := s.store.topicIDAndEnds(name)
 			topics = append(topics, sink.Topic{Name: name, ID: id, Ends: ends})
 		}
 	}

@@ -9,20 +9,20 @@ import (
 	"github.com/kafkasync/kafkasync/sink"
 )
 
-func located(t *testing.T, h Harness) {
+func testReportsEndOffsets(t *testing.T, h Harness) {
 	const before, after, delay = 100, 50, 5 * time.Minute
 	topic, partitions := h.Topic(t)
 	s := h.Open(t)
-	fresh := locate(t, s, topic, delay)
+	fresh := mustLocate(t, s, topic, delay)
 	if fresh.Topic != topic || fresh.Delay != delay || !reflect.DeepEqual(fresh.Ends, make([]int64, partitions)) {
 		t.Errorf("of a new topic: got %+v, want %s, %s and the beginning of %d partitions", fresh, topic, delay, partitions)
 	}
-	publish(t, s, Messages(topic, 1, before))
-	pair := locate(t, s, topic, delay)
+	mustPublish(t, s, Messages(topic, 1, before))
+	pair := mustLocate(t, s, topic, delay)
 	if pair.ID != fresh.ID || len(pair.Ends) != int(partitions) {
 		t.Fatalf("of the topic in use: got %+v, want the same id as in %+v and as many partitions", pair, fresh)
 	}
-	publish(t, s, Messages(topic, before+1, after))
+	mustPublish(t, s, Messages(topic, before+1, after))
 	closeSink(t, s)
 	for _, r := range h.Read(t, topic, before+after) {
 		if end := pair.Ends[r.Partition]; (r.Seq > before) != (r.Offset >= end) {
@@ -34,22 +34,22 @@ func located(t *testing.T, h Harness) {
 	}
 }
 
-func recreated(t *testing.T, h Harness) {
+func testRecreatedTopicHasNewID(t *testing.T, h Harness) {
 	topic, partitions := h.Topic(t)
 	s := h.Open(t)
-	publish(t, s, Messages(topic, 1, 10))
-	was := locate(t, s, topic, time.Minute)
+	mustPublish(t, s, Messages(topic, 1, 10))
+	was := mustLocate(t, s, topic, time.Minute)
 	closeSink(t, s)
 	h.Drop(t, topic)
 	s = h.Open(t)
-	is := locate(t, s, topic, time.Minute)
+	is := mustLocate(t, s, topic, time.Minute)
 	closeSink(t, s)
 	if is.ID == was.ID || !reflect.DeepEqual(is.Ends, make([]int64, partitions)) {
 		t.Errorf("got %+v after %+v, want another id and the beginnings", is, was)
 	}
 }
 
-func locate(t *testing.T, s sink.Sink, topic string, delay time.Duration) kafkasync.Pair {
+func mustLocate(t *testing.T, s sink.Sink, topic string, delay time.Duration) kafkasync.Pair {
 	t.Helper()
 	pair, err := s.Locate(t.Context(), topic, delay)
 	if err != nil {

@@ -95,7 +95,7 @@ func (m *Memory) Calls() int {
 
 func (m *Memory) partitions() int32 { return max(1, m.Partitions) }
 
-func (m *Memory) call() int {
+func (m *Memory) countCall() int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.calls++
@@ -131,8 +131,8 @@ func (m *Memory) append(msg *kafkasync.Message, partition int32) {
 	m.records = append(m.records, r)
 }
 
-// locate returns a topic's ID and end offsets, creating the topic if necessary.
-func (m *Memory) locate(topic string) (id string, ends []int64) {
+// topicIDAndEnds returns a topic's ID and end offsets, creating the topic if necessary.
+func (m *Memory) topicIDAndEnds(topic string) (id string, ends []int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.created == nil {
@@ -158,18 +158,18 @@ type MemorySink struct {
 
 // Publish stores the messages, or as many of them as the store's Before accepts.
 func (s *MemorySink) Publish(ctx context.Context, msgs []kafkasync.Message) error {
-	if err := s.ready(ctx); err != nil {
+	if err := s.checkUsable(ctx); err != nil {
 		return err
 	}
 	accept, err := len(msgs), error(nil)
-	call := s.store.call()
+	call := s.store.countCall()
 	if before := s.store.Before; before != nil {
 		var n int
 		if n, err = before(ctx, call, msgs); err != nil {
 			accept = min(n, len(msgs))
 		}
 	}
-	grown := s.begin(msgs[:accept])
+	grown := s.trackEndOffsets(msgs[:accept])
 	s.store.store(msgs[:accept])
 	if cut := grown(); err == nil {
 		err = cut
@@ -183,14 +183,14 @@ func (s *MemorySink) Partition(*kafkasync.Message) int32 { return -1 }
 
 // Locate returns the topic's id and ends in the store; it never waits.
 func (s *MemorySink) Locate(ctx context.Context, topic string, delay time.Duration) (kafkasync.Pair, error) {
-	if err := s.ready(ctx); err != nil {
+	if err := s.checkUsable(ctx); err != nil {
 		return kafkasync.Pair{}, err
 	}
-	id, ends := s.store.locate(topic)
+	id, ends := s.store.topicIDAndEnds(topic)
 	return kafkasync.Pair{Topic: topic, Delay: delay, ID: id, Ends: ends}, nil
 }
 
-func (s *MemorySink) ready(ctx context.Context) error {
+func (s *MemorySink) checkUsable(ctx context.Context) error {
 	if s.broken != nil {
 		return errors.Join(errors.New("the sink is of no further use"), s.broken)
 	}

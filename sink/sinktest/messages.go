@@ -21,8 +21,8 @@ func Messages(topic string, first int64, n int) []kafkasync.Message {
 	return msgs
 }
 
-// Show returns a message's fields as text, for comparisons and for error messages.
-func Show(m kafkasync.Message) string {
+// FormatMessage returns a message's fields as text, for comparisons and for error messages.
+func FormatMessage(m kafkasync.Message) string {
 	text := func(b []byte) string {
 		if b == nil {
 			return "none"

@@ -47,30 +47,30 @@ func Run(t *testing.T, h Harness) {
 		name string
 		run  func(*testing.T, Harness)
 	}{
-		{"what Publish returned nil for is durable", durable},
-		{"messages of one key keep their order", ordered},
-		{"a truncate reaches every partition, in its place", truncated},
-		{"a tombstone has no value, a message without key no key", absent},
-		{"publishing nothing succeeds", empty},
-		{"the messages are the caller's after Publish", reused},
-		{"a batch above the bound in flight passes", large},
-		{"the end of the context returns promptly", cancelled},
-		{"a sink that failed is of no further use, and a new one goes on", failed},
-		{"a closed sink refuses, and closes twice", closed},
-		{"what is published lies behind where the topic was located", located},
-		{"a topic that was created again is another", recreated},
-		{"a log that was cut back is noticed", logTruncated},
+		{"what Publish returned nil for is durable", testPublishedIsDurable},
+		{"messages of one key keep their order", testKeepsOrderPerKey},
+		{"a truncate reaches every partition, in its place", testTruncateToAllPartitions},
+		{"a tombstone has no value, a message without key no key", testTombstoneAndEmptyKey},
+		{"publishing nothing succeeds", testEmptyPublish},
+		{"the messages are the caller's after Publish", testCallerMayReuseMessages},
+		{"a batch above the bound in flight passes", testBatchAboveInFlightLimit},
+		{"the end of the context returns promptly", testCancelEndsPublish},
+		{"a sink that failed is of no further use, and a new one goes on", testUnusableAfterFailure},
+		{"a closed sink refuses, and closes twice", testUnusableAfterClose},
+		{"what is published lies behind where the topic was located", testReportsEndOffsets},
+		{"a topic that was created again is another", testRecreatedTopicHasNewID},
+		{"a log that was cut back is noticed", testDetectsLogTruncation},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) { test.run(t, h) })
 	}
 }
 
-func durable(t *testing.T, h Harness) {
+func testPublishedIsDurable(t *testing.T, h Harness) {
 	topic, _ := h.Topic(t)
 	s := h.Open(t)
 	want := Messages(topic, 1, 100)
-	publish(t, s, want)
+	mustPublish(t, s, want)
 	closeSink(t, s)
 	got := h.Read(t, topic, len(want))
 	if len(got) != len(want) {
@@ -83,13 +83,13 @@ func durable(t *testing.T, h Harness) {
 	for _, m := range want {
 		got := bySeq[m.Seq]
 		got.Partition, got.Offset = 0, 0
-		if Show(got) != Show(m) {
-			t.Errorf("got  %s\nwant %s", Show(got), Show(m))
+		if FormatMessage(got) != FormatMessage(m) {
+			t.Errorf("got  %s\nwant %s", FormatMessage(got), FormatMessage(m))
 		}
 	}
 }
 
-func ordered(t *testing.T, h Harness) {
+func testKeepsOrderPerKey(t *testing.T, h Harness) {
 	const keys, rounds = 20, 50
 	topic, _ := h.Topic(t)
 	s := h.Open(t)
@@ -103,7 +103,7 @@ func ordered(t *testing.T, h Harness) {
 	// Several calls: order holds across them as well as within one.
 	for len(msgs) > 0 {
 		n := min(len(msgs), 130)
-		publish(t, s, msgs[:n])
+		mustPublish(t, s, msgs[:n])
 		msgs = msgs[n:]
 	}
 	closeSink(t, s)
@@ -123,21 +123,21 @@ func ordered(t *testing.T, h Harness) {
 	}
 }
 
-func truncated(t *testing.T, h Harness) {
+func testTruncateToAllPartitions(t *testing.T, h Harness) {
 	const before, after = 200, 200
 	topic, partitions := h.Topic(t)
 	s := h.Open(t)
 	msgs := Messages(topic, 1, before+1+after)
 	cut := &msgs[before]
 	cut.Op, cut.Key, cut.Value, cut.Delay = kafkasync.Truncated, nil, []byte(`{"id":null}`), 0
-	publish(t, s, msgs)
+	mustPublish(t, s, msgs)
 	closeSink(t, s)
 	seen := make(map[int32]bool)
 	for _, r := range h.Read(t, topic, before+after+int(partitions)) {
 		switch {
 		case r.Op == kafkasync.Truncated:
 			if seen[r.Partition] || r.Key != nil || string(r.Value) != `{"id":null}` {
-				t.Errorf("got %s, want one truncate without key on each partition", Show(r))
+				t.Errorf("got %s, want one truncate without key on each partition", FormatMessage(r))
 			}
 			seen[r.Partition] = true
 		case seen[r.Partition] != (r.Seq > cut.Seq):
@@ -149,13 +149,13 @@ func truncated(t *testing.T, h Harness) {
 	}
 }
 
-func absent(t *testing.T, h Harness) {
+func testTombstoneAndEmptyKey(t *testing.T, h Harness) {
 	topic, _ := h.Topic(t)
 	s := h.Open(t)
 	msgs := Messages(topic, 1, 2)
 	msgs[0].Value = nil
 	msgs[1].Key = []byte{}
-	publish(t, s, msgs)
+	mustPublish(t, s, msgs)
 	closeSink(t, s)
 	for _, r := range h.Read(t, topic, 2) {
 		if r.Seq == 1 && r.Value != nil {
@@ -167,33 +167,33 @@ func absent(t *testing.T, h Harness) {
 	}
 }
 
-func empty(t *testing.T, h Harness) {
+func testEmptyPublish(t *testing.T, h Harness) {
 	s := h.Open(t)
-	publish(t, s, nil)
-	publish(t, s, []kafkasync.Message{})
+	mustPublish(t, s, nil)
+	mustPublish(t, s, []kafkasync.Message{})
 	closeSink(t, s)
 }
 
-func reused(t *testing.T, h Harness) {
+func testCallerMayReuseMessages(t *testing.T, h Harness) {
 	topic, _ := h.Topic(t)
 	s := h.Open(t)
 	msgs := Messages(topic, 1, 50)
-	publish(t, s, msgs)
+	mustPublish(t, s, msgs)
 	for i := range msgs {
 		for _, memory := range [][]byte{msgs[i].Key, msgs[i].Value} {
 			copy(memory, bytes.Repeat([]byte{'X'}, len(memory)))
 		}
 	}
-	publish(t, s, Messages(topic, 51, 50))
+	mustPublish(t, s, Messages(topic, 51, 50))
 	closeSink(t, s)
 	for _, r := range h.Read(t, topic, 100) {
 		if bytes.Contains(r.Key, []byte("X")) || bytes.Contains(r.Value, []byte("X")) {
-			t.Fatalf("got %s, want what it was when Publish was called", Show(r))
+			t.Fatalf("got %s, want what it was when Publish was called", FormatMessage(r))
 		}
 	}
 }
 
-func large(t *testing.T, h Harness) {
+func testBatchAboveInFlightLimit(t *testing.T, h Harness) {
 	topic, _ := h.Topic(t)
 	s := h.Open(t)
 	const value = 16 << 10 // some of the messages are much larger than the others
@@ -203,14 +203,14 @@ func large(t *testing.T, h Harness) {
 		more[0].Value = fmt.Appendf(nil, `{"id":%d,"text":"%s"}`, more[0].Seq, strings.Repeat("x", value))
 		msgs = append(msgs, more...)
 	}
-	publish(t, s, msgs)
+	mustPublish(t, s, msgs)
 	closeSink(t, s)
 	if got := len(h.Read(t, topic, len(msgs))); got != len(msgs) {
 		t.Errorf("got %d records, want %d", got, len(msgs))
 	}
 }
 
-func cancelled(t *testing.T, h Harness) {
+func testCancelEndsPublish(t *testing.T, h Harness) {
 	topic, _ := h.Topic(t)
 	s := h.Stuck(t)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -237,10 +237,10 @@ func cancelled(t *testing.T, h Harness) {
 	}
 }
 
-func failed(t *testing.T, h Harness) {
+func testUnusableAfterFailure(t *testing.T, h Harness) {
 	topic, _ := h.Topic(t)
 	s := h.Open(t)
-	publish(t, s, Messages(topic, 1, 10))
+	mustPublish(t, s, Messages(topic, 1, 10))
 	h.Break(t, s)
 	second := Messages(topic, 11, 10)
 	if err := s.Publish(t.Context(), second); err == nil {
@@ -252,7 +252,7 @@ func failed(t *testing.T, h Harness) {
 	closeSink(t, s)
 
 	s = h.Open(t)
-	publish(t, s, second)
+	mustPublish(t, s, second)
 	closeSink(t, s)
 	seen := make(map[int64]int)
 	for _, r := range h.Read(t, topic, 20) {
@@ -270,7 +270,7 @@ func failed(t *testing.T, h Harness) {
 	}
 }
 
-func closed(t *testing.T, h Harness) {
+func testUnusableAfterClose(t *testing.T, h Harness) {
 	topic, _ := h.Topic(t)
 	s := h.Open(t)
 	closeSink(t, s)
@@ -283,7 +283,7 @@ func closed(t *testing.T, h Harness) {
 	closeSink(t, s)
 }
 
-func publish(t *testing.T, s sink.Sink, msgs []kafkasync.Message) {
+func mustPublish(t *testing.T, s sink.Sink, msgs []kafkasync.Message) {
 	t.Helper()
 	if err := s.Publish(t.Context(), msgs); err != nil {
 		t.Fatalf("publishing %d messages: %v", len(msgs), err)

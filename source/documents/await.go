@@ -17,12 +17,12 @@ const (
 	lostAfter = 15 * time.Second
 )
 
-// Question asks a server whether some commits are visible. It may be called repeatedly, and with
-// connections to different servers.
-type Question[C Conn] func(context.Context, C) (Answer, error)
+// VisibilityCheck asks a server whether some commits are visible. It may be called repeatedly, and
+// with connections to different servers.
+type VisibilityCheck[C Conn] func(context.Context, C) (Visibility, error)
 
-// Answer says why commits are not visible yet. The zero Answer means that all of them are.
-type Answer struct {
+// Visibility says why commits are not visible yet. The zero Answer means that all of them are.
+type Visibility struct {
 	Running bool            // a transaction is in the WAL or binlog, but not yet visible
 	Lacked  []source.Commit // the commits that are unknown to the server
 }
@@ -40,15 +40,15 @@ func (l *Loader[C]) Await(ctx context.Context, commits []source.Commit) error {
 	}
 	began := time.Now()
 	for pause := minPollInterval; ; pause = min(2*pause, maxPollInterval) {
-		var answer Answer
-		err := l.Use(ctx, func(ctx context.Context, c C) (err error) {
+		var answer Visibility
+		err := l.WithConn(ctx, func(ctx context.Context, c C) (err error) {
 			answer, err = ask(ctx, c)
 			return err
 		})
 		if err != nil {
 			return err
 		}
-		if !answer.Running && l.lost(answer.Lacked, began) {
+		if !answer.Running && l.commitsCountAsLost(answer.Lacked, began) {
 			return nil
 		}
 		if !wait.For(ctx, pause) {
@@ -57,8 +57,9 @@ func (l *Loader[C]) Await(ctx context.Context, commits []source.Commit) error {
 	}
 }
 
-// lost reports whether all of the missing commits count as lost, for a wait that started at began.
-func (l *Loader[C]) lost(missing []source.Commit, began time.Time) bool {
+// commitsCountAsLost reports whether all of the missing commits count as lost, for a wait that
+// started at began.
+func (l *Loader[C]) commitsCountAsLost(missing []source.Commit, began time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !slices.ContainsFunc(missing, func(c source.Commit) bool { return !c.At.Before(l.lostBefore) }) {

@@ -30,8 +30,8 @@ type Key = []source.Value
 
 // Statement loads the documents of one query over one connection.
 type Statement interface {
-	// Kinds returns the kinds of the key columns.
-	Kinds() []source.Kind
+	// KeyKinds returns the kinds of the key columns.
+	KeyKinds() []source.Kind
 	// Columns returns the columns of the query, in the order of the fields.
 	Columns() []source.ResultColumn
 	// Scope says which keys can have a document.
@@ -68,9 +68,9 @@ func (e *RowError) Error() string {
 // Unwrap returns the cause.
 func (e *RowError) Unwrap() error { return e.Err }
 
-// Same reports whether a row's value has exactly the same text as a key's value. The database's own
-// comparison is not enough, because it may return bob for the key Bob.
-func Same(a, b source.Value) bool { return a.Kind != source.Null && bytes.Equal(a.Bytes, b.Bytes) }
+// SameText reports whether a row's value has exactly the same text as a key's value. The database's
+// own comparison is not enough, because it may return bob for the key Bob.
+func SameText(a, b source.Value) bool { return a.Kind != source.Null && bytes.Equal(a.Bytes, b.Bytes) }
 
 var errMultipleRows = errors.New("the query returns several rows for this key: " +
 	"combine the rows of a one-to-many join with an aggregate, such as json_agg or JSON_ARRAYAGG")
@@ -103,9 +103,9 @@ func (l *Loader[C]) Documents(q source.Query) source.Documents {
 
 // Columns implements source.Loader.
 func (l *Loader[C]) Columns(ctx context.Context, q source.Query) (columns []source.ResultColumn, err error) {
-	err = l.use(ctx, func(ctx context.Context, k *pooledConn[C]) error {
+	err = l.withPooledConn(ctx, func(ctx context.Context, k *pooledConn[C]) error {
 		delete(k.statements, q) // a cached statement notices a schema change only when it runs
-		statement, err := k.statement(ctx, q)
+		statement, err := k.cachedStatement(ctx, q)
 		if err == nil {
 			columns = statement.Columns()
 		}
@@ -114,8 +114,8 @@ func (l *Loader[C]) Columns(ctx context.Context, q source.Query) (columns []sour
 	return columns, err
 }
 
-func (d *documents[C]) spelling() (source.Spelling, error) {
-	if s, ok := d.db.Selector.(source.Spelling); ok {
+func (d *documents[C]) keyCodec() (source.KeyCodec, error) {
+	if s, ok := d.db.Selector.(source.KeyCodec); ok {
 		return s, nil
 	}
 	return nil, fmt.Errorf("loading documents: internal error: the table selector (type %T) cannot format keys", d.db.Selector)
@@ -123,12 +123,12 @@ func (d *documents[C]) spelling() (source.Spelling, error) {
 
 // Keys implements source.Documents.
 func (d *documents[C]) Keys(ctx context.Context, after string, maxBatch int) (keys []string, next string, err error) {
-	spelling, err := d.spelling()
+	spelling, err := d.keyCodec()
 	if err != nil {
 		return nil, "", err
 	}
-	err = d.use(ctx, func(ctx context.Context, k *pooledConn[C]) error {
-		statement, err := k.statement(ctx, d.query)
+	err = d.withPooledConn(ctx, func(ctx context.Context, k *pooledConn[C]) error {
+		statement, err := k.cachedStatement(ctx, d.query)
 		if err != nil {
 			return err
 		}
@@ -156,7 +156,7 @@ func (d *documents[C]) Keys(ctx context.Context, after string, maxBatch int) (ke
 type load[C Conn] struct {
 	*documents[C]
 
-	spelling    source.Spelling
+	spelling    source.KeyCodec
 	keys        []string
 	each        func(int, []source.Field, error) error
 	callbackErr error // the first error that each returned
@@ -165,14 +165,14 @@ type load[C Conn] struct {
 
 // Load implements source.Documents.
 func (d *documents[C]) Load(ctx context.Context, keys []string, each func(i int, fields []source.Field, refused error) error) error {
-	spelling, err := d.spelling()
+	spelling, err := d.keyCodec()
 	if err != nil {
 		return err
 	}
 	if len(keys) == 0 {
-		return d.use(ctx, func(ctx context.Context, k *pooledConn[C]) error {
+		return d.withPooledConn(ctx, func(ctx context.Context, k *pooledConn[C]) error {
 			delete(k.statements, d.query)
-			_, err := k.statement(ctx, d.query)
+			_, err := k.cachedStatement(ctx, d.query)
 			return err
 		})
 	}
@@ -192,8 +192,8 @@ func (d *documents[C]) Load(ctx context.Context, keys []string, each func(i int,
 // single key.
 func (l *load[C]) loadRange(ctx context.Context, from, to int) error {
 	var failed *RowError
-	err := l.useFor(ctx, to-from, func(ctx context.Context, k *pooledConn[C]) error {
-		err := l.attempt(ctx, k, from, to)
+	err := l.withConnForKeys(ctx, to-from, func(ctx context.Context, k *pooledConn[C]) error {
+		err := l.runStatement(ctx, k, from, to)
 		if !errors.As(err, &failed) {
 			return err
 		}
@@ -229,14 +229,14 @@ func (l *load[C]) loadRange(ctx context.Context, from, to int) error {
 	return l.each(from, nil, failed)
 }
 
-// attempt runs the statement once.
-func (l *load[C]) attempt(ctx context.Context, k *pooledConn[C], from, to int) error {
-	statement, err := k.statement(ctx, l.query)
+// runStatement runs the statement once.
+func (l *load[C]) runStatement(ctx context.Context, k *pooledConn[C], from, to int) error {
+	statement, err := k.cachedStatement(ctx, l.query)
 	if err != nil {
 		return err
 	}
 	k.values.Reset()
-	kinds, keys, indexes := statement.Kinds(), make([]Key, 0, to-from), make([]int, 0, to-from)
+	kinds, keys, indexes := statement.KeyKinds(), make([]Key, 0, to-from), make([]int, 0, to-from)
 	for i := from; i < to; i++ {
 		key, err := l.spelling.ParseKey(&k.values, l.keys[i], kinds)
 		if err != nil {
@@ -247,7 +247,7 @@ func (l *load[C]) attempt(ctx context.Context, k *pooledConn[C], from, to int) e
 		keys, indexes = append(keys, key), append(indexes, i)
 	}
 	if sql := statement.Scope().KeysSQL; sql != "" && len(keys) > 0 {
-		if keys, indexes, err = k.existing(ctx, source.Query{Table: l.query.Table, SQL: sql}, keys, indexes); err != nil {
+		if keys, indexes, err = k.filterExistingKeys(ctx, source.Query{Table: l.query.Table, SQL: sql}, keys, indexes); err != nil {
 			return err
 		}
 	}
@@ -265,10 +265,10 @@ func (l *load[C]) attempt(ctx context.Context, k *pooledConn[C], from, to int) e
 	})
 }
 
-// existing returns the keys for which a query has a row, with their indexes. The load needs no
-// common snapshot with this query: an insert or a delete in between has its own message.
-func (k *pooledConn[C]) existing(ctx context.Context, q source.Query, keys []Key, indexes []int) ([]Key, []int, error) {
-	statement, err := k.statement(ctx, q)
+// filterExistingKeys returns the keys for which a query has a row, with their indexes. The load
+// needs no common snapshot with this query: an insert or a delete in between has its own message.
+func (k *pooledConn[C]) filterExistingKeys(ctx context.Context, q source.Query, keys []Key, indexes []int) ([]Key, []int, error) {
+	statement, err := k.cachedStatement(ctx, q)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -292,7 +292,7 @@ func (l *load[C]) emit(i int, fields []source.Field, refused error) {
 	}
 }
 
-func (k *pooledConn[C]) statement(ctx context.Context, q source.Query) (Statement, error) {
+func (k *pooledConn[C]) cachedStatement(ctx context.Context, q source.Query) (Statement, error) {
 	if known, ok := k.statements[q]; ok && time.Since(known.preparedAt) < statementLifetime {
 		return known.Statement, nil
 	}
@@ -303,33 +303,34 @@ func (k *pooledConn[C]) statement(ctx context.Context, q source.Query) (Statemen
 	return statement, err
 }
 
-// KeyPlaces returns the indexes of the key columns among a query's result columns. It fails if a
-// key column is missing, or if a name occurs twice, since the fields of a document must be unique.
-func KeyPlaces(q source.Query, columns, key []string) ([]int, error) {
+// KeyColumnIndexes returns the indexes of the key columns among a query's result columns. It fails
+// if a key column is missing, or if a name occurs twice, since the fields of a document must be
+// unique.
+func KeyColumnIndexes(q source.Query, columns, key []string) ([]int, error) {
 	for i, name := range columns {
 		if slices.Contains(columns[:i], name) {
-			return nil, Mistake(q, -1, fmt.Errorf("the query returns two columns named %q: rename one of them with AS", name))
+			return nil, InvalidQueryFault(q, -1, fmt.Errorf("the query returns two columns named %q: rename one of them with AS", name))
 		}
 	}
 	indexes := make([]int, len(key))
 	for i, name := range key {
 		if indexes[i] = slices.Index(columns, name); indexes[i] < 0 {
-			return nil, Mistake(q, -1, fmt.Errorf("the query does not return the key column %q: add the column to the select list, under this name",
+			return nil, InvalidQueryFault(q, -1, fmt.Errorf("the query does not return the key column %q: add the column to the select list, under this name",
 				name))
 		}
 	}
 	return indexes, nil
 }
 
-// Converted returns the Fault for a query that returns a key column with a different type than the
-// table. The column's values would not match any key.
-func Converted(q source.Query, column string) error {
-	return Mistake(q, -1, fmt.Errorf("the query returns the key column %q with a different type than in the table: "+
+// KeyTypeChangedFault returns the Fault for a query that returns a key column with a different type
+// than the table. The column's values would not match any key.
+func KeyTypeChangedFault(q source.Query, column string) error {
+	return InvalidQueryFault(q, -1, fmt.Errorf("the query returns the key column %q with a different type than in the table: "+
 		"select the key column unchanged, and give the converted value another name", column))
 }
 
-// Locked returns the Fault for a statement that timed out waiting for a lock.
-func Locked(q source.Query) error {
+// TableLockedFault returns the Fault for a statement that timed out waiting for a lock.
+func TableLockedFault(q source.Query) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("the query for %s reads a table that is locked "+
 			"by maintenance or a schema change", q.Table), Err: source.ErrLocked,

@@ -34,13 +34,13 @@ const (
 type Conn interface {
 	// Reader returns rows with only the key columns; see KeyColumns.
 	source.Reader
-	// Belongs reports whether the server is still the primary that the checkpoint refers to.
-	Belongs(ctx context.Context, checkpoint source.Position) (bool, error)
+	// IsPrimaryFor reports whether the server is still the primary that the checkpoint refers to.
+	IsPrimaryFor(ctx context.Context, checkpoint source.Position) (bool, error)
 	// Prepare prepares the statement for a query, replacing any earlier statement for that query.
 	Prepare(ctx context.Context, q source.Query) (Statement, error)
-	// Overrides returns the session settings that can affect a result and differ from a client's
-	// default.
-	Overrides(ctx context.Context) ([]Override, error)
+	// OverriddenSettings returns the session settings that can affect a result and differ from a
+	// client's default.
+	OverriddenSettings(ctx context.Context) ([]Override, error)
 	// Set changes a setting that OverriddenSettings has returned.
 	Set(ctx context.Context, name, value string) error
 }
@@ -51,7 +51,7 @@ type Database[C Conn] struct {
 	Connect func(ctx context.Context, checkpoint source.Position) (C, error)
 	// Watch returns a Question that checks whether other sessions can see the commits, or nil if
 	// the server can check none of them.
-	Watch func(commits []source.Commit) Question[C]
+	Watch func(commits []source.Commit) VisibilityCheck[C]
 	// Explain adds the context that an operator needs to an error.
 	Explain  func(error) error
 	Selector source.Selector
@@ -105,9 +105,10 @@ func (l *Loader[C]) Close(ctx context.Context) {
 
 func (k *pooledConn[C]) close() { _ = k.conn.Close() } // a read-only connection has nothing to lose
 
-// Use calls do with a connection. If do fails on a reused connection, it retries once on a new one.
-func (l *Loader[C]) Use(ctx context.Context, do func(context.Context, C) error) error {
-	return l.use(ctx, func(ctx context.Context, k *pooledConn[C]) error { return do(ctx, k.conn) })
+// WithConn calls do with a connection. If do fails on a reused connection, it retries once on a new
+// one.
+func (l *Loader[C]) WithConn(ctx context.Context, do func(context.Context, C) error) error {
+	return l.withPooledConn(ctx, func(ctx context.Context, k *pooledConn[C]) error { return do(ctx, k.conn) })
 }
 
 var (
@@ -116,9 +117,9 @@ var (
 	errServerChanged = errors.New("the pipeline has switched to a different database server")
 )
 
-// useFor is like withPooledConn, for a statement with the given number of keys. Large statements
-// first queue among themselves, so a small one gets the next free connection.
-func (l *Loader[C]) useFor(ctx context.Context, keys int, do func(context.Context, *pooledConn[C]) error) error {
+// withConnForKeys is like withPooledConn, for a statement with the given number of keys. Large
+// statements first queue among themselves, so a small one gets the next free connection.
+func (l *Loader[C]) withConnForKeys(ctx context.Context, keys int, do func(context.Context, *pooledConn[C]) error) error {
 	if keys > maxSmallKeys {
 		select {
 		case l.bulkSlots <- struct{}{}:
@@ -127,17 +128,17 @@ func (l *Loader[C]) useFor(ctx context.Context, keys int, do func(context.Contex
 			return context.Cause(ctx)
 		}
 	}
-	return l.use(ctx, do)
+	return l.withPooledConn(ctx, do)
 }
 
-func (l *Loader[C]) use(ctx context.Context, do func(context.Context, *pooledConn[C]) error) error {
+func (l *Loader[C]) withPooledConn(ctx context.Context, do func(context.Context, *pooledConn[C]) error) error {
 	select {
 	case l.slots <- struct{}{}:
 		defer func() { <-l.slots }()
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	k, err := l.take()
+	k, err := l.takeIdleConn()
 	if err != nil {
 		return err
 	}
@@ -145,7 +146,7 @@ func (l *Loader[C]) use(ctx context.Context, do func(context.Context, *pooledCon
 	if k != nil {
 		// Retrying on a new connection handles anything that may have happened since the last use:
 		// a server restart, a failover, or an ALTER TABLE that invalidated a prepared statement.
-		err := l.run(ctx, k, checkpoint, do)
+		err := l.runOnConn(ctx, k, checkpoint, do)
 		if err == nil || ctx.Err() != nil || errors.Is(err, errNoResponse) || errors.Is(err, source.ErrLocked) {
 			return l.db.Explain(err)
 		}
@@ -156,13 +157,13 @@ func (l *Loader[C]) use(ctx context.Context, do func(context.Context, *pooledCon
 		return err
 	})
 	if err == nil {
-		err = l.run(ctx, k, checkpoint, do)
+		err = l.runOnConn(ctx, k, checkpoint, do)
 	}
 	return l.db.Explain(err)
 }
 
-// take returns the most recently used idle connection, or nil if none is idle.
-func (l *Loader[C]) take() (k *pooledConn[C], err error) {
+// takeIdleConn returns the most recently used idle connection, or nil if none is idle.
+func (l *Loader[C]) takeIdleConn() (k *pooledConn[C], err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed {
@@ -174,9 +175,9 @@ func (l *Loader[C]) take() (k *pooledConn[C], err error) {
 	return k, nil
 }
 
-// run calls do if the server is still the checkpoint's primary. Afterwards it returns the
+// runOnConn calls do if the server is still the checkpoint's primary. Afterwards it returns the
 // connection to the pool, or closes it if there was an error.
-func (l *Loader[C]) run(ctx context.Context, k *pooledConn[C], checkpoint source.Position, do func(context.Context, *pooledConn[C]) error) error {
+func (l *Loader[C]) runOnConn(ctx context.Context, k *pooledConn[C], checkpoint source.Position, do func(context.Context, *pooledConn[C]) error) error {
 	kept := false
 	defer func() { // also runs on a panic, which the store recovers from
 		if !kept {
@@ -185,7 +186,7 @@ func (l *Loader[C]) run(ctx context.Context, k *pooledConn[C], checkpoint source
 	}()
 	err := withTimeout(ctx, func(ctx context.Context) error {
 		if checkpoint != k.checked {
-			if belongs, err := k.conn.Belongs(ctx, checkpoint); err != nil || !belongs {
+			if belongs, err := k.conn.IsPrimaryFor(ctx, checkpoint); err != nil || !belongs {
 				return errors.Join(errServerChanged, err)
 			}
 			k.checked = checkpoint

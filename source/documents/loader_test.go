@@ -22,18 +22,18 @@ type fakeDatabase struct {
 	source.Reader
 
 	run    func(ctx context.Context, keys []Key) error // if it returns nil, each key has a row
-	answer func([]source.Commit) Answer
+	answer func([]source.Commit) Visibility
 	open   atomic.Int32
 }
 
-func (s *fakeDatabase) Belongs(context.Context, source.Position) (bool, error)   { return true, nil }
-func (s *fakeDatabase) Prepare(context.Context, source.Query) (Statement, error) { return s, nil }
-func (s *fakeDatabase) Kinds() []source.Kind                                     { return []source.Kind{source.Int} }
-func (s *fakeDatabase) Scope() Scope                                             { return Scope{} }
-func (s *fakeDatabase) Close() error                                             { s.open.Add(-1); return nil }
-func (s *fakeDatabase) Columns() []source.ResultColumn                           { return nil }
-func (s *fakeDatabase) Overrides(context.Context) ([]Override, error)            { return nil, nil }
-func (s *fakeDatabase) Set(context.Context, string, string) error                { return nil }
+func (s *fakeDatabase) IsPrimaryFor(context.Context, source.Position) (bool, error) { return true, nil }
+func (s *fakeDatabase) Prepare(context.Context, source.Query) (Statement, error)    { return s, nil }
+func (s *fakeDatabase) KeyKinds() []source.Kind                                     { return []source.Kind{source.Int} }
+func (s *fakeDatabase) Scope() Scope                                                { return Scope{} }
+func (s *fakeDatabase) Close() error                                                { s.open.Add(-1); return nil }
+func (s *fakeDatabase) Columns() []source.ResultColumn                              { return nil }
+func (s *fakeDatabase) OverriddenSettings(context.Context) ([]Override, error)      { return nil, nil }
+func (s *fakeDatabase) Set(context.Context, string, string) error                   { return nil }
 
 func (s *fakeDatabase) Run(ctx context.Context, keys []Key, found func(int, []source.Field)) error {
 	if err := s.run(ctx, keys); err != nil {
@@ -53,8 +53,8 @@ func (s *fakeDatabase) loader(t *testing.T) *Loader[*fakeDatabase] {
 	}
 	return New(Database[*fakeDatabase]{
 		Connect: func(context.Context, source.Position) (*fakeDatabase, error) { s.open.Add(1); return s, nil },
-		Watch: func(commits []source.Commit) Question[*fakeDatabase] {
-			return func(context.Context, *fakeDatabase) (Answer, error) { return s.answer(commits), nil }
+		Watch: func(commits []source.Commit) VisibilityCheck[*fakeDatabase] {
+			return func(context.Context, *fakeDatabase) (Visibility, error) { return s.answer(commits), nil }
 		},
 		Explain: func(err error) error { return err }, Selector: router,
 	}, func() source.Position { return "" })
@@ -155,7 +155,7 @@ func TestLoad_TimesOutOnSilentServerWithTwoConnections(t *testing.T) {
 	})
 }
 
-func TestLoader_CloseDefersConnectionsInUse(t *testing.T) {
+func TestLoader_CloseLetsConnectionsInUseFinish(t *testing.T) {
 	s := &fakeDatabase{}
 	l := s.loader(t)
 	s.run = func(ctx context.Context, _ []Key) error { l.Close(ctx); return nil }
@@ -166,7 +166,7 @@ func TestLoader_CloseDefersConnectionsInUse(t *testing.T) {
 
 func TestAwait_WaitsOnceForTransactionsLostInFailover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := (&fakeDatabase{answer: func(all []source.Commit) Answer { return Answer{Lacked: all} }}).loader(t)
+		l := (&fakeDatabase{answer: func(all []source.Commit) Visibility { return Visibility{Lacked: all} }}).loader(t)
 		failover := time.Now()
 		for _, c := range []struct {
 			committed time.Duration
@@ -185,7 +185,7 @@ func TestAwait_KeepsWaitingForARunningTransaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*lostAfter)
 		defer cancel()
-		l := (&fakeDatabase{answer: func([]source.Commit) Answer { return Answer{Running: true} }}).loader(t)
+		l := (&fakeDatabase{answer: func([]source.Commit) Visibility { return Visibility{Running: true} }}).loader(t)
 		if err := l.Await(ctx, []source.Commit{{Xid: 7}}); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("got %v, want that it waits to the end", err)
 		}

@@ -41,13 +41,13 @@ var (
 func newReplicaLoader[C Conn](db Database[C]) *Loader[C] {
 	return New(Database[C]{
 		Connect:  func(ctx context.Context, _ source.Position) (C, error) { return db.Replica.Connect(ctx) },
-		Explain:  func(err error) error { return db.Replica.explain(db.Explain(err)) },
+		Explain:  func(err error) error { return db.Replica.attributeError(db.Explain(err)) },
 		Selector: db.Selector,
 	}, func() source.Position { return "" })
 }
 
-// explain attributes an error to the replica. The sources word their errors for the key url.
-func (r *Replica[C]) explain(err error) error {
+// attributeError attributes an error to the replica. The sources word their errors for the key url.
+func (r *Replica[C]) attributeError(err error) error {
 	switch {
 	case err == nil:
 		return nil
@@ -68,7 +68,7 @@ type replicated[C Conn] struct{ *documents[C] }
 // OnReplica implements source.Replicated.
 func (d replicated[C]) OnReplica(ctx context.Context, timeout time.Duration) (source.Documents, error) {
 	var mark source.Position
-	err := d.Use(ctx, func(ctx context.Context, primary C) (err error) {
+	err := d.WithConn(ctx, func(ctx context.Context, primary C) (err error) {
 		mark, err = d.db.Replica.Mark(primary, ctx)
 		return err
 	})
@@ -80,9 +80,9 @@ func (d replicated[C]) OnReplica(ctx context.Context, timeout time.Duration) (so
 	defer cancel()
 	var refusal error // says more than the timeout
 	for {
-		err := d.replica.Use(limited, func(ctx context.Context, replica C) error {
+		err := d.replica.WithConn(limited, func(ctx context.Context, replica C) error {
 			err := admit(ctx, replica)
-			if isRefusal(err) {
+			if isReplicaRejected(err) {
 				refusal = err
 			}
 			return err
@@ -94,14 +94,17 @@ func (d replicated[C]) OnReplica(ctx context.Context, timeout time.Duration) (so
 			return onReplica, nil
 		case refusal != nil && limited.Err() != nil:
 			return nil, d.replica.db.Explain(refusal)
-		case !isRefusal(err):
+		case !isReplicaRejected(err):
 			return nil, err
 		}
 	}
 }
 
-// isRefusal reports whether err rejects a replica's position, which a later attempt may accept.
-func isRefusal(err error) bool { return errors.Is(err, errBehind) || errors.Is(err, errDiverged) }
+// isReplicaRejected reports whether err rejects a replica's position, which a later attempt may
+// accept.
+func isReplicaRejected(err error) bool {
+	return errors.Is(err, errBehind) || errors.Is(err, errDiverged)
+}
 
 // awaitReplayed returns nil once a replica's position lies between the mark and the primary's
 // current position. A replica can also be ahead for a moment, because MySQL sends a transaction
@@ -115,7 +118,7 @@ func (l *Loader[C]) awaitReplayed(ctx context.Context, replica C, mark source.Po
 		last := time.Since(began) >= replayTimeout
 		if reached || last {
 			var contained bool
-			err := l.Use(ctx, func(ctx context.Context, primary C) (err error) {
+			err := l.WithConn(ctx, func(ctx context.Context, primary C) (err error) {
 				contained, err = l.db.Replica.Contains(primary, ctx, at)
 				return err
 			})
@@ -136,9 +139,10 @@ func (l *Loader[C]) awaitReplayed(ctx context.Context, replica C, mark source.Po
 	}
 }
 
-// admitted returns do, preceded by the check of a replica's connection. The check precedes every
-// statement: a new connection may reach another replica, and a promotion keeps connections open.
-func (d *documents[C]) admitted(do func(context.Context, *pooledConn[C]) error) func(context.Context, *pooledConn[C]) error {
+// withReplicaCheck returns do, preceded by the check of a replica's connection. The check precedes
+// every statement: a new connection may reach another replica, and a promotion keeps connections
+// open.
+func (d *documents[C]) withReplicaCheck(do func(context.Context, *pooledConn[C]) error) func(context.Context, *pooledConn[C]) error {
 	if d.admit == nil {
 		return do
 	}
@@ -150,12 +154,12 @@ func (d *documents[C]) admitted(do func(context.Context, *pooledConn[C]) error) 
 	}
 }
 
-// use is Loader.withPooledConn with the check of a replica.
-func (d *documents[C]) use(ctx context.Context, do func(context.Context, *pooledConn[C]) error) error {
-	return d.Loader.use(ctx, d.admitted(do))
+// withPooledConn is Loader.withPooledConn with the check of a replica.
+func (d *documents[C]) withPooledConn(ctx context.Context, do func(context.Context, *pooledConn[C]) error) error {
+	return d.Loader.withPooledConn(ctx, d.withReplicaCheck(do))
 }
 
-// useFor is Loader.useFor with the check of a replica.
-func (d *documents[C]) useFor(ctx context.Context, keys int, do func(context.Context, *pooledConn[C]) error) error {
-	return d.Loader.useFor(ctx, keys, d.admitted(do))
+// withConnForKeys is Loader.withConnForKeys with the check of a replica.
+func (d *documents[C]) withConnForKeys(ctx context.Context, keys int, do func(context.Context, *pooledConn[C]) error) error {
+	return d.Loader.withConnForKeys(ctx, keys, d.withReplicaCheck(do))
 }

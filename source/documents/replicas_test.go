@@ -33,7 +33,7 @@ func newReplicaPair(t *testing.T, kind string, settings map[string]string) repli
 	t.Helper()
 	ctx, p := t.Context(), replicaPair{database: database{kind: kind, name: "shop"}}
 	if kind == pg {
-		devtest.Need(t, devstack.PostgresVersion(devtest.Version()))
+		devtest.InstallComponents(t, devstack.PostgresVersion(devtest.Version()))
 		s, err := devstack.StartPostgres(ctx, devstack.PostgresConfig{Version: devtest.Version(), Settings: map[string]string{"fsync": "off"}})
 		must(t, err)
 		t.Cleanup(func() { _ = s.Close() })
@@ -82,11 +82,11 @@ func newReplicaPair(t *testing.T, kind string, settings map[string]string) repli
 // follow reads the WAL or binlog from its current end. next returns the commit of the next change.
 func (db database) follow(t *testing.T, before func()) (head source.Position, next func() []source.Commit) {
 	t.Helper()
-	s, memory := db.source(t, route.Encoding{}, nil), sourcetest.Fresh()
+	s, memory := db.source(t, route.Encoding{}, nil), sourcetest.NewState()
 	head, err := s.Head(t.Context(), memory)
 	must(t, err)
 	before()
-	stream, err := s.Open(t.Context(), head, memory.Again())
+	stream, err := s.Open(t.Context(), head, memory.NextRun())
 	must(t, err)
 	t.Cleanup(func() { _ = stream.Close() })
 	return head, func() []source.Commit {

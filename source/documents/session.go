@@ -28,8 +28,8 @@ type Override struct {
 func (l *Loader[C]) SessionDifferences(ctx context.Context, q source.Query, keys []string) ([]source.SessionDifference, error) {
 	d := &documents[C]{Loader: l, query: q}
 	var overrides []Override
-	err := l.Use(ctx, func(ctx context.Context, c C) (err error) {
-		overrides, err = c.Overrides(ctx)
+	err := l.WithConn(ctx, func(ctx context.Context, c C) (err error) {
+		overrides, err = c.OverriddenSettings(ctx)
 		return err
 	})
 	if err != nil {
@@ -39,8 +39,8 @@ func (l *Loader[C]) SessionDifferences(ctx context.Context, q source.Query, keys
 	for i, o := range overrides {
 		all[i] = source.SessionDifference{Setting: o.Name, Value: o.Value, Default: o.Default, Fix: o.Fix}
 		for _, value := range append([]string{o.Default}, o.Trials...) {
-			err := l.use(ctx, func(ctx context.Context, k *pooledConn[C]) (err error) {
-				all[i].Effect, err = d.effectOf(ctx, k, &o, value, keys)
+			err := l.withPooledConn(ctx, func(ctx context.Context, k *pooledConn[C]) (err error) {
+				all[i].Effect, err = d.describeSettingEffect(ctx, k, &o, value, keys)
 				return err
 			})
 			if err != nil {
@@ -57,10 +57,10 @@ func (l *Loader[C]) SessionDifferences(ctx context.Context, q source.Query, keys
 // sample holds the values of each key's document as text, or nil for a key without a document.
 type sample [][]string
 
-// effectOf describes how the documents change if a setting has another value. An error closes the
-// connection, so no later load runs with that value.
-func (d *documents[C]) effectOf(ctx context.Context, k *pooledConn[C], o *Override, value string, keys []string) (string, error) {
-	before, columns, err := d.sample(ctx, k, keys)
+// describeSettingEffect describes how the documents change if a setting has another value. An error
+// closes the connection, so no later load runs with that value.
+func (d *documents[C]) describeSettingEffect(ctx context.Context, k *pooledConn[C], o *Override, value string, keys []string) (string, error) {
+	before, columns, err := d.loadSample(ctx, k, keys)
 	if err != nil {
 		return "", err
 	}
@@ -70,11 +70,11 @@ func (d *documents[C]) effectOf(ctx context.Context, k *pooledConn[C], o *Overri
 	if err := k.conn.Set(ctx, o.Name, value); err != nil {
 		return "", err
 	}
-	trial, _, failed := d.sample(ctx, k, keys)
+	trial, _, failed := d.loadSample(ctx, k, keys)
 	if err := k.conn.Set(ctx, o.Name, o.Value); err != nil {
 		return "", errors.Join(failed, err)
 	}
-	after, _, err := d.sample(ctx, k, keys)
+	after, _, err := d.loadSample(ctx, k, keys)
 	queryErr, isQueryErr := errors.AsType[*source.QueryError](failed)
 	switch {
 	case err != nil:
@@ -94,7 +94,7 @@ func (d *documents[C]) effectOf(ctx context.Context, k *pooledConn[C], o *Overri
 			return "the setting changes whether the query returns the row " + key, nil
 		}
 		for i := range min(len(columns), len(before[n]), len(trial[n])) {
-			if !o.equal(columns[i].Type, before[n][i], trial[n][i]) {
+			if !o.valuesEqual(columns[i].Type, before[n][i], trial[n][i]) {
 				return fmt.Sprintf("the setting changes the field %q of the document %s", columns[i].Name, key), nil
 			}
 		}
@@ -102,15 +102,15 @@ func (d *documents[C]) effectOf(ctx context.Context, k *pooledConn[C], o *Overri
 	return "", nil
 }
 
-// sample prepares the statement again, because settings also apply when a statement is parsed, and
-// runs it.
-func (d *documents[C]) sample(ctx context.Context, k *pooledConn[C], keys []string) (sample, []source.ResultColumn, error) {
-	spelling, err := d.spelling()
+// loadSample prepares the statement again, because settings also apply when a statement is parsed,
+// and runs it.
+func (d *documents[C]) loadSample(ctx context.Context, k *pooledConn[C], keys []string) (sample, []source.ResultColumn, error) {
+	spelling, err := d.keyCodec()
 	if err != nil {
 		return nil, nil, err
 	}
 	delete(k.statements, d.query)
-	statement, err := k.statement(ctx, d.query)
+	statement, err := k.cachedStatement(ctx, d.query)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -126,13 +126,13 @@ func (d *documents[C]) sample(ctx context.Context, k *pooledConn[C], keys []stri
 		}
 		return nil
 	}}
-	return docs, statement.Columns(), l.attempt(ctx, k, 0, len(keys))
+	return docs, statement.Columns(), l.runStatement(ctx, k, 0, len(keys))
 }
 
-// equal compares a value of a sample with the same value under a trial setting. Timestamps with an
-// offset are compared as instants, because date_trunc('day', ...) returns a different instant in
-// each time zone.
-func (o *Override) equal(t source.Base, ours, trial string) bool {
+// valuesEqual compares a value of a sample with the same value under a trial setting. Timestamps
+// with an offset are compared as instants, because date_trunc('day', ...) returns a different
+// instant in each time zone.
+func (o *Override) valuesEqual(t source.Base, ours, trial string) bool {
 	if ours == trial || !slices.Contains(o.Formats, t) {
 		return ours == trial
 	}

@@ -10,9 +10,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Mistake returns the Fault for an invalid query. at is the offset of the error in q.SQL, or
-// negative if unknown.
-func Mistake(q source.Query, at int, err error) error {
+// InvalidQueryFault returns the Fault for an invalid query. at is the offset of the error in q.SQL,
+// or negative if unknown.
+func InvalidQueryFault(q source.Query, at int, err error) error {
 	queryErr := &source.QueryError{Err: err}
 	if at >= 0 && q.SQL != "" {
 		before := q.SQL[:min(at, len(q.SQL))]
@@ -32,8 +32,8 @@ type Text struct {
 	pieces []string // the SQL around the /*ids*/ lists
 }
 
-// With returns the query with ids as the content of each /*ids*/ list.
-func (t Text) With(ids string) string { return strings.Join(t.pieces, ids) }
+// WithIDs returns the query with ids as the content of each /*ids*/ list.
+func (t Text) WithIDs(ids string) string { return strings.Join(t.pieces, ids) }
 
 // Syntax selects a database's rules for strings, quoted names and comments.
 type Syntax int
@@ -54,18 +54,18 @@ type bracket struct {
 // Parse finds the IN lists of a query that contain the comment /*ids*/. It reports a misplaced
 // /*ids*/, and leaves all other errors to the database.
 func Parse(q source.Query, syntax Syntax) (Text, error) {
-	sql := syntax.withoutOptions(q.SQL)
+	sql := syntax.blankSelectOptions(q.SQL)
 	var t Text
 	var open []bracket
 	// last is the last token other than a comment, end is the end of the query, and cut is the
 	// start of the next piece.
 	last, end, cut := "", 0, 0
 	for at := 0; at < len(sql); {
-		token, comment := syntax.token(sql[at:])
+		token, comment := syntax.nextToken(sql[at:])
 		switch n := len(open); {
 		case comment && strings.ReplaceAll(token, " ", "") == "/*ids*/":
 			if n == 0 || !open[n-1].list || open[n-1].inside < cut {
-				return t, Mistake(q, at, errors.New("/*ids*/ must be inside an IN list, next to a placeholder id, as in p.id IN (42 /*ids*/)"))
+				return t, InvalidQueryFault(q, at, errors.New("/*ids*/ must be inside an IN list, next to a placeholder id, as in p.id IN (42 /*ids*/)"))
 			}
 			open[n-1].marked = true
 		case token == "(":
@@ -85,12 +85,12 @@ func Parse(q source.Query, syntax Syntax) (Text, error) {
 	return t, nil
 }
 
-// withoutOptions blanks out the options of SELECT that MySQL or MariaDB refuse in a derived table.
-// None of them changes the result. The offsets of the other tokens stay, for error messages.
-func (s Syntax) withoutOptions(sql string) string {
+// blankSelectOptions blanks out the options of SELECT that MySQL or MariaDB refuse in a derived
+// table. None of them changes the result. The offsets of the other tokens stay, for error messages.
+func (s Syntax) blankSelectOptions(sql string) string {
 	result, options := []byte(sql), false
 	for at := 0; at < len(sql) && s == MySQL; {
-		token, comment := s.token(sql[at:])
+		token, comment := s.nextToken(sql[at:])
 		rest := sql[at+len(token):]
 		switch strings.ToLower(token) {
 		case "select":
@@ -115,42 +115,42 @@ var (
 	dollarTag   = regexp.MustCompile(`^\$(?:[\pL_][\pL\w]*)?\$`)
 )
 
-// token returns the string, quoted name, comment, word or single character at the start of sql.
-func (s Syntax) token(sql string) (token string, comment bool) {
+// nextToken returns the string, quoted name, comment, word or single character at the start of sql.
+func (s Syntax) nextToken(sql string) (token string, comment bool) {
 	mysql := s == MySQL
 	switch c := sql[0]; {
 	case mysql && c == '#', strings.HasPrefix(sql, "--") && (!mysql || len(sql) == 2 || sql[2] <= ' '):
-		return through(sql, 1, "\n"), true
+		return prefixThrough(sql, 1, "\n"), true
 	case strings.HasPrefix(sql, "/*") && mysql:
 		// The server executes /*! and /*M! comments, so they count as SQL.
-		return through(sql, 2, "*/"), !strings.HasPrefix(sql, "/*!") && !strings.HasPrefix(sql, "/*M!")
+		return prefixThrough(sql, 2, "*/"), !strings.HasPrefix(sql, "/*!") && !strings.HasPrefix(sql, "/*M!")
 	case strings.HasPrefix(sql, "/*"):
 		return nestedComment(sql), true
 	case c == '\'', c == '"':
-		return quoted(sql, 0, mysql), false
+		return quotedPrefix(sql, 0, mysql), false
 	case c == '`' && mysql:
-		return quoted(sql, 0, false), false
+		return quotedPrefix(sql, 0, false), false
 	case !mysql && (strings.HasPrefix(sql, "E'") || strings.HasPrefix(sql, "e'")):
-		return quoted(sql, 1, true), false
+		return quotedPrefix(sql, 1, true), false
 	case !mysql && dollarTag.MatchString(sql):
 		tag := dollarTag.FindString(sql)
-		return through(sql, len(tag), tag), false
+		return prefixThrough(sql, len(tag), tag), false
 	}
 	return sql[:max(1, len(word.FindString(sql)))], false
 }
 
-// through returns sql up to and including the first occurrence of end in sql[from:], or all of sql
-// if there is none.
-func through(sql string, from int, end string) string {
+// prefixThrough returns sql up to and including the first occurrence of end in sql[from:], or all
+// of sql if there is none.
+func prefixThrough(sql string, from int, end string) string {
 	if n := strings.Index(sql[from:], end); n >= 0 {
 		return sql[:from+n+len(end)]
 	}
 	return sql
 }
 
-// quoted returns sql up to and including the quote that closes sql[at]. If backslash is set, a
-// backslash escapes the next byte.
-func quoted(sql string, at int, backslash bool) string {
+// quotedPrefix returns sql up to and including the quote that closes sql[at]. If backslash is set,
+// a backslash escapes the next byte.
+func quotedPrefix(sql string, at int, backslash bool) string {
 	for i := at + 1; i < len(sql); i++ {
 		switch {
 		case backslash && sql[i] == '\\', sql[i] == sql[at] && i+1 < len(sql) && sql[i+1] == sql[at]:

@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestParse_FindsIDsLists(t *testing.T) {
+func TestParse_FindsINListsMarkedWithIDsComment(t *testing.T) {
 	for _, c := range []struct {
 		syntax    Syntax
 		sql, want string // want is "" if the SQL is unchanged
@@ -26,13 +26,13 @@ func TestParse_FindsIDsLists(t *testing.T) {
 			want = c.sql
 		}
 		text, err := Parse(source.Query{SQL: c.sql}, c.syntax)
-		if got := text.With("?"); err != nil || got != want {
+		if got := text.WithIDs("?"); err != nil || got != want {
 			t.Errorf("%s: got %s and %v, want %s", c.sql, got, err, want)
 		}
 	}
 }
 
-func TestParse_RejectsIDsOutsideAnINList(t *testing.T) {
+func TestParse_RejectsIDsCommentOutsideINList(t *testing.T) {
 	for sql, column := range map[string]int{"\né = 42 /*ids*/": 8, "\n(a = 42 /*ids*/)": 9, "\na IN ((1, 2 /*ids*/))": 13} {
 		var mistake *source.QueryError
 		if _, err := Parse(source.Query{SQL: sql}, Postgres); !errors.As(err, &mistake) || mistake.Line != 2 || mistake.Column != column {

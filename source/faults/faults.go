@@ -22,15 +22,15 @@ const (
 	Check = "run kafkasync check, which prints the SQL statement that fixes this"
 )
 
-// Named substitutes the pipeline's name into the fix of the Fault in err's chain, and into the text
-// of the wrapping errors, which contains a copy of the fix.
-func Named(err error, pipeline string) error {
+// WithPipelineName substitutes the pipeline's name into the fix of the Fault in err's chain, and
+// into the text of the wrapping errors, which contains a copy of the fix.
+func WithPipelineName(err error, pipeline string) error {
 	var fault *kafkasync.Fault
 	if !errors.As(err, &fault) {
 		return err
 	}
-	fault.Fix = Command(fault.Fix, pipeline)
-	if text := Command(err.Error(), pipeline); text != err.Error() {
+	fault.Fix = InsertPipelineName(fault.Fix, pipeline)
+	if text := InsertPipelineName(err.Error(), pipeline); text != err.Error() {
 		return &namedError{err, text}
 	}
 	return err
@@ -46,8 +46,8 @@ type namedError struct {
 func (e *namedError) Error() string { return e.text }
 func (e *namedError) Unwrap() error { return e.error }
 
-// Command substitutes the pipeline's name into a fix, unless the name is empty.
-func Command(fix, pipeline string) string {
+// InsertPipelineName substitutes the pipeline's name into a fix, unless the name is empty.
+func InsertPipelineName(fix, pipeline string) string {
 	if pipeline == "" {
 		return fix
 	}
@@ -74,14 +74,14 @@ func Classify(err error, doing string, explain func(error) (*kafkasync.Fault, er
 	return fault
 }
 
-// Wait returns a Fault of class Wait.
-func Wait(what, fix string) *kafkasync.Fault {
+// WaitFault returns a Fault of class Wait.
+func WaitFault(what, fix string) *kafkasync.Fault {
 	return &kafkasync.Fault{Class: kafkasync.Wait, What: what, Fix: fix}
 }
 
-// OtherKind returns the Fault for a pipeline whose stored position is from a different kind of
-// database than the configured source.
-func OtherKind(now, position string) *kafkasync.Fault {
+// DatabaseKindChanged returns the Fault for a pipeline whose stored position is from a different
+// kind of database than the configured source.
+func DatabaseKindChanged(now, position string) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("the source is now %s, but the stored position is from a different kind of database: %s",
 			now, position),
@@ -92,13 +92,13 @@ func OtherKind(now, position string) *kafkasync.Fault {
 // Fix is the text of a fix, with the statements in it that init lists: see kafkasync.Finding.SQL.
 type Fix struct{ Text, SQL string }
 
-// Run returns the Fix that consists of statements, followed by a remark.
-func Run(sql, remark string) Fix { return Fix{Text: sql + remark, SQL: sql} }
+// SQLFix returns the Fix that consists of statements, followed by a remark.
+func SQLFix(sql, remark string) Fix { return Fix{Text: sql + remark, SQL: sql} }
 
 // Append returns the Fix with more text at its end.
 func (f Fix) Append(text string) Fix { return Fix{Text: f.Text + text, SQL: f.SQL} }
 
-// Wait returns a Fault of class Wait that has this fix.
-func (f Fix) Wait(what string) *kafkasync.Fault {
+// WaitFault returns a Fault of class Wait that has this fix.
+func (f Fix) WaitFault(what string) *kafkasync.Fault {
 	return &kafkasync.Fault{Class: kafkasync.Wait, What: what, Fix: f.Text, SQL: f.SQL}
 }

@@ -18,7 +18,7 @@ func TestClassify_ConvertsKnownErrorToFault(t *testing.T) {
 		}
 		return nil, err
 	}
-	kept := faults.Wait("the disk is full", "free space")
+	kept := faults.WaitFault("the disk is full", "free space")
 	for name, tt := range map[string]struct {
 		err   error
 		want  string
@@ -38,12 +38,12 @@ func TestClassify_ConvertsKnownErrorToFault(t *testing.T) {
 	}
 }
 
-func TestNamed_SubstitutesPipelineName(t *testing.T) {
-	fault := faults.Wait("gone", "kafkasync recover "+faults.Pipeline)
-	if err := faults.Named(fault, ""); !errors.Is(err, fault) || fault.Fix != "kafkasync recover PIPELINE" {
+func TestWithPipelineName_ReplacesPlaceholderInFix(t *testing.T) {
+	fault := faults.WaitFault("gone", "kafkasync recover "+faults.Pipeline)
+	if err := faults.WithPipelineName(fault, ""); !errors.Is(err, fault) || fault.Fix != "kafkasync recover PIPELINE" {
 		t.Errorf("got %v, want the placeholder for an unknown name", err)
 	}
-	err := faults.Named(fmt.Errorf("opening: %w", fault), "shop")
+	err := faults.WithPipelineName(fmt.Errorf("opening: %w", fault), "shop")
 	if !errors.Is(err, fault) || fault.Fix != "kafkasync recover shop" || err.Error() != "opening: gone; to fix: kafkasync recover shop" {
 		t.Errorf("got %v, want it with the name", err)
 	}

@@ -60,19 +60,19 @@ func (l *List) Okf(id, what string, args ...any) {
 // Hintf reports that a check has passed, with a suggestion for an improvement, unless a problem was
 // reported under its id.
 func (l *List) Hintf(id, why, fix, what string, args ...any) {
-	if !l.Reported(id) {
+	if !l.HasProblem(id) {
 		l.passed = append(l.passed, kafkasync.Finding{ID: id, Severity: kafkasync.SeverityOK, What: fmt.Sprintf(what, args...), Why: why, Fix: fix})
 	}
 }
 
-// Reported returns whether one of these checks has found a problem.
-func (l *List) Reported(ids ...string) bool {
+// HasProblem returns whether one of these checks has found a problem.
+func (l *List) HasProblem(ids ...string) bool {
 	return slices.ContainsFunc(l.problems, func(f kafkasync.Finding) bool { return slices.Contains(ids, f.ID) })
 }
 
-// Failed reports why a check could not be made, or, if err is a Fault of a run, why the pipeline
-// would not start. command substitutes the placeholders in the Fault's fix.
-func (l *List) Failed(id string, err error, command func(fix string) string) {
+// ReportFailure reports why a check could not be made, or, if err is a Fault of a run, why the
+// pipeline would not start. command substitutes the placeholders in the Fault's fix.
+func (l *List) ReportFailure(id string, err error, command func(fix string) string) {
 	what, why, fix := err.Error(), "", faults.Fix{Text: "run kafkasync check again"}
 	var fault *kafkasync.Fault
 	if errors.As(err, &fault) {
@@ -87,45 +87,45 @@ func (l *List) Failed(id string, err error, command func(fix string) string) {
 	l.report(id, kafkasync.SeverityError, why, fix, what)
 }
 
-// Unfilled describes the consequence if a backfill cannot read a table.
-const Unfilled = "backfills cannot read the table, so its gaps (missed changes) cannot be repaired. " +
+// BackfillImpossible describes the consequence if a backfill cannot read a table.
+const BackfillImpossible = "backfills cannot read the table, so its gaps (missed changes) cannot be repaired. " +
 	"The refresh and touches settings also do not work for the table"
 
 // Rules contains optional methods of a source.Selector.
 type Rules interface {
-	// Unmatched returns the tables that rules capture by their full name, and that are not in
-	// tables.
-	Unmatched(tables []string) []string
+	// MissingNamedTables returns the tables that rules capture by their full name, and that are not
+	// in tables.
+	MissingNamedTables(tables []string) []string
 	// Mentions reports whether any rule matches the table, including a skip rule.
 	Mentions(table string) bool
 }
 
-// Rereads reports whether the rules of a source.Selector republish unchanged rows of a table,
+// RereadsTable reports whether the rules of a source.Selector republish unchanged rows of a table,
 // because of refresh or touches. The table is then queried even if the pipeline has backfill: off.
-func Rereads(sel any, table string) bool {
-	rules, ok := sel.(interface{ Rereads(table string) bool })
-	return ok && rules.Rereads(table)
+func RereadsTable(sel any, table string) bool {
+	rules, ok := sel.(interface{ RepublishesRows(table string) bool })
+	return ok && rules.RepublishesRows(table)
 }
 
-// Publishes reports whether the changes of a captured table become messages under the rules of a
-// source.Selector.
-func Publishes(sel any, table string) bool {
+// PublishesTable reports whether the changes of a captured table become messages under the rules of
+// a source.Selector.
+func PublishesTable(sel any, table string) bool {
 	rules, ok := sel.(interface{ Unpublished(table string) bool })
 	return !ok || !rules.Unpublished(table)
 }
 
-// Names joins the names for a single line. It shortens a long list.
-func Names(all []string) string { return human.Abridged(all, 50) }
+// JoinNames joins the names for a single line. It shortens a long list.
+func JoinNames(all []string) string { return human.AbridgedList(all, 50) }
 
-// MissingTable returns the fix for a rule that names a table that is not in all: the nearest name,
-// or otherwise.
-func MissingTable(name string, all []string, otherwise string) string {
-	if near := Nearest(name, all); near != "" {
+// MissingTableFix returns the fix for a rule that names a table that is not in all: the nearest
+// name, or otherwise.
+func MissingTableFix(name string, all []string, otherwise string) string {
+	if near := NearestName(name, all); near != "" {
 		return fmt.Sprintf("set match: %s in the table rule, or create the table %s", near, name)
 	}
 	return otherwise
 }
 
-// Nearest returns the name with the smallest edit distance, or "" if none is similar. It allows one
-// edit per three bytes, since table names are long.
-func Nearest(name string, all []string) string { return typo.Within(len(name)/3, name, all) }
+// NearestName returns the name with the smallest edit distance, or "" if none is similar. It allows
+// one edit per three bytes, since table names are long.
+func NearestName(name string, all []string) string { return typo.NearestWithin(len(name)/3, name, all) }

@@ -10,7 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/findings"
 )
 
-func TestNearest_PicksSmallestEditDistance(t *testing.T) {
+func TestNearestName_PicksSmallestEditDistance(t *testing.T) {
 	names := []string{"public.products", "public.product_tags", "sales.orders"}
 	for name, want := range map[string]string{
 		"public.prodcuts": "public.products",
@@ -19,13 +19,13 @@ func TestNearest_PicksSmallestEditDistance(t *testing.T) {
 		"a.b":             "",
 		"":                "",
 	} {
-		if got := findings.Nearest(name, names); got != want {
+		if got := findings.NearestName(name, names); got != want {
 			t.Errorf("%q: got %q, want %q", name, got, want)
 		}
 	}
 }
 
-func TestList_ProblemOverridesPass(t *testing.T) {
+func TestList_ProblemReplacesPassedCheckWithSameID(t *testing.T) {
 	var l findings.List
 	l.Okf("A1", "all is well")
 	l.Okf("A2", "%s is well", "this")
@@ -42,16 +42,16 @@ func TestList_ProblemOverridesPass(t *testing.T) {
 	if text := strings.Join(got, "|"); text != want {
 		t.Errorf("got %s, want %s", text, want)
 	}
-	if !l.Reported("A9", "A3") || l.Reported("A2") {
+	if !l.HasProblem("A9", "A3") || l.HasProblem("A2") {
 		t.Error("want A3 reported, and not A2, which passed")
 	}
 }
 
-func TestFailed_UsesFieldsOfFault(t *testing.T) {
+func TestReportFailure_UsesFieldsOfFault(t *testing.T) {
 	var l findings.List
 	command := func(fix string) string { return strings.ReplaceAll(fix, "PIPELINE", "shop") }
-	l.Failed("A1", errors.New("no route"), command)
-	l.Failed("A2", fmt.Errorf("asking: %w", &kafkasync.Fault{What: "gone", Err: errors.New("1236"), Fix: "recover PIPELINE"}), command)
+	l.ReportFailure("A1", errors.New("no route"), command)
+	l.ReportFailure("A2", fmt.Errorf("asking: %w", &kafkasync.Fault{What: "gone", Err: errors.New("1236"), Fix: "recover PIPELINE"}), command)
 	all := l.All()
 	want := []kafkasync.Finding{
 		{ID: "A1", Severity: kafkasync.SeverityError, What: "no route", Fix: "run kafkasync check again"},
@@ -62,12 +62,12 @@ func TestFailed_UsesFieldsOfFault(t *testing.T) {
 	}
 }
 
-func TestNames_TruncatesLongList(t *testing.T) {
+func TestJoinNames_TruncatesLongList(t *testing.T) {
 	long := strings.Split(strings.Repeat("t,", 52)+"t", ",")
-	if got := findings.Names(long); !strings.HasSuffix(got, "t, t and 3 more") {
+	if got := findings.JoinNames(long); !strings.HasSuffix(got, "t, t and 3 more") {
 		t.Errorf("got %q, want 3 more", got)
 	}
-	if got := findings.Names(long[:2]); got != "t, t" {
+	if got := findings.JoinNames(long[:2]); got != "t, t" {
 		t.Errorf("got %q", got)
 	}
 }

@@ -8,19 +8,19 @@ import (
 
 // Bookmark implements source.Bookmarker.
 func (s *Source) Bookmark(ctx context.Context, checkpoint source.Position) (func(source.Position) bool, error) {
-	// connectToLoad skips an old primary, whose binlog ends too early.
-	c, err := s.connectToLoad(ctx, checkpoint)
+	// connectForDocuments skips an old primary, whose binlog ends too early.
+	c, err := s.connectForDocuments(ctx, checkpoint)
 	if err != nil {
-		return nil, s.explain(err)
+		return nil, s.withPipelineName(err)
 	}
 	defer c.session.close()
 	end, err := c.session.currentPosition(ctx, s.mariaDB())
 	if err != nil {
-		return nil, s.explain(err)
+		return nil, s.withPipelineName(err)
 	}
 	return func(p source.Position) bool {
 		at, err := parsePosition(p)
-		return err == nil && at.reached(end)
+		return err == nil && at.hasReached(end)
 	}, nil
 }
 

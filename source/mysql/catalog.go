@@ -80,7 +80,7 @@ func (q *catalogClient) describeAsOf(ctx context.Context, schema, table string) 
 	}
 	info, err := c.describe(ctx, schema, table)
 	if err == nil && info != nil && q.source.mariaDB() {
-		err = c.addHidden(ctx, schema, table, info)
+		err = c.addHiddenColumns(ctx, schema, table, info)
 	}
 	if err != nil {
 		return nil, nil, err
@@ -96,11 +96,11 @@ func (q *catalogClient) describeAsOf(ctx context.Context, schema, table string) 
 	return info, &endPosition{file: file, offset: offset}, err
 }
 
-// addHidden appends the columns that MariaDB writes to the binlog but hides from the catalog: the
-// implicit row_start and row_end of a system-versioned table, and a hash column for each unique
-// index on values that are too long for a B-tree.
-func (c *session) addHidden(ctx context.Context, schema, table string, info *rows.TableInfo) error {
-	where := inCatalog(schema, table)
+// addHiddenColumns appends the columns that MariaDB writes to the binlog but hides from the
+// catalog: the implicit row_start and row_end of a system-versioned table, and a hash column for
+// each unique index on values that are too long for a B-tree.
+func (c *session) addHiddenColumns(ctx context.Context, schema, table string, info *rows.TableInfo) error {
+	where := catalogWhereClause(schema, table)
 	found, err := c.queryStrings(ctx, "querying the hidden columns of "+source.FullName(schema, table), "SELECT TABLE_TYPE, "+
 		"(SELECT COUNT(DISTINCT INDEX_NAME) FROM information_schema.STATISTICS"+where+" AND INDEX_TYPE = 'HASH' AND ENGINE <> 'MEMORY') FROM information_schema.TABLES"+where)
 	if err != nil || len(found) == 0 {
@@ -120,7 +120,7 @@ func (c *session) addHidden(ctx context.Context, schema, table string, info *row
 }
 
 func (c *session) describe(ctx context.Context, schema, table string) (*rows.TableInfo, error) {
-	where := inCatalog(schema, table)
+	where := catalogWhereClause(schema, table)
 	operation := fmt.Sprintf("querying the columns of %s.%s", schema, table)
 	columns, err := c.queryStrings(ctx, operation,
 		"SELECT COLUMN_NAME, DATA_TYPE, COLUMN_TYPE, CHARACTER_SET_NAME, COALESCE(DATETIME_PRECISION, 0), GENERATION_EXPRESSION = 'ROW END' FROM information_schema.COLUMNS"+where+" ORDER BY ORDINAL_POSITION")
@@ -140,7 +140,7 @@ func (c *session) describe(ctx context.Context, schema, table string) (*rows.Tab
 		return nil, err
 	}
 	var key []string
-	key, info.Substitute = facts.key()
+	key, info.Substitute = facts.keyColumns()
 	for _, name := range key {
 		info.PrimaryKey = append(info.PrimaryKey, slices.IndexFunc(info.Columns, func(c rows.ColumnInfo) bool { return c.Name == name }))
 	}
@@ -160,7 +160,7 @@ func (c *session) describe(ctx context.Context, schema, table string) (*rows.Tab
 // users.
 func (c *session) requireColumns(ctx context.Context, schema, table string) error {
 	if _, err := execSQL(ctx, c.conn, "reading a table definition", "SHOW CREATE TABLE "+quoteName(schema)+"."+quoteName(table)); isDenied(err) {
-		return columnsFault(schema, table, c.server.user)
+		return hiddenColumnsFault(schema, table, c.server.user)
 	}
 	return nil
 }
@@ -176,8 +176,8 @@ func (l pinnedServer) emptyTables(ctx context.Context, tables []string) (found [
 	return found, err
 }
 
-// firstDenied returns the first table that the user may not read, or "" if there is none.
-func (l pinnedServer) firstDenied(ctx context.Context, tables []string) (found string, err error) {
+// firstUnreadableTable returns the first table that the user may not read, or "" if there is none.
+func (l pinnedServer) firstUnreadableTable(ctx context.Context, tables []string) (found string, err error) {
 	err = l.probeRows(ctx, tables, 0, func(table string, _ int, err error) {
 		if found == "" && isDenied(err) {
 			found = table
@@ -218,10 +218,10 @@ func (l pinnedServer) probeRows(ctx context.Context, tables []string, limit int,
 	return nil
 }
 
-// sideEffect returns why a change to an uncaptured table may also change a captured table, or "" if
-// it cannot. If the statement used temporary tables, a table that does not exist is assumed to be
-// temporary.
-func (q *catalogClient) sideEffect(ctx context.Context, table string, temporary bool) (why string, err error) {
+// sideEffectReason returns why a change to an uncaptured table may also change a captured table, or
+// "" if it cannot. If the statement used temporary tables, a table that does not exist is assumed
+// to be temporary.
+func (q *catalogClient) sideEffectReason(ctx context.Context, table string, temporary bool) (why string, err error) {
 	schema, name := source.SplitName(table)
 	if schema == "mysql" { // tables of this schema cannot have triggers
 		return "", nil
@@ -238,7 +238,7 @@ func (q *catalogClient) sideEffect(ctx context.Context, table string, temporary 
 		+ (SELECT COUNT(*) FROM information_schema.SCHEMA_PRIVILEGES WHERE GRANTEE = %[3]s AND PRIVILEGE_TYPE = 'TRIGGER' AND %[1]s LIKE TABLE_SCHEMA)
 		+ (SELECT COUNT(*) FROM information_schema.TABLE_PRIVILEGES WHERE GRANTEE = %[3]s AND PRIVILEGE_TYPE = 'TRIGGER' AND TABLE_SCHEMA = %[1]s AND TABLE_NAME = %[2]s)
 		FROM information_schema.TABLES`,
-		in, is, `CONCAT('''', SUBSTRING_INDEX(CURRENT_USER(), '@', 1), '''@''', SUBSTRING_INDEX(CURRENT_USER(), '@', -1), '''')`)+inCatalog(schema, name))
+		in, is, `CONCAT('''', SUBSTRING_INDEX(CURRENT_USER(), '@', 1), '''@''', SUBSTRING_INDEX(CURRENT_USER(), '@', -1), '''')`)+catalogWhereClause(schema, name))
 	if err != nil {
 		return "", err
 	}
@@ -266,10 +266,10 @@ func (q *catalogClient) sideEffect(ctx context.Context, table string, temporary 
 	return "", err
 }
 
-// inCatalog returns the WHERE clause that selects a table in information_schema. Comparisons there
-// are case-insensitive, but two table names may differ only in case, so the clause adds a binary
-// comparison.
-func inCatalog(schema, table string) string {
+// catalogWhereClause returns the WHERE clause that selects a table in information_schema.
+// Comparisons there are case-insensitive, but two table names may differ only in case, so the
+// clause adds a binary comparison.
+func catalogWhereClause(schema, table string) string {
 	return fmt.Sprintf(" WHERE TABLE_SCHEMA = %[1]s AND TABLE_NAME = %[2]s AND CAST(TABLE_SCHEMA AS BINARY) = CAST(%[1]s AS BINARY) AND CAST(TABLE_NAME AS BINARY) = CAST(%[2]s AS BINARY)",
 		quoteText(schema), quoteText(table))
 }
@@ -280,8 +280,8 @@ func SystemSchemas() []string {
 	return []string{"mysql", "information_schema", "performance_schema", "sys"}
 }
 
-// captured lists the existing tables that a rule captures.
-func (s *Source) captured(ctx context.Context, c *session) ([]string, error) {
+// listCapturedTables lists the existing tables that a rule captures.
+func (s *Source) listCapturedTables(ctx context.Context, c *session) ([]string, error) {
 	rows, err := c.queryStrings(ctx, "listing the tables",
 		"SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES WHERE TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED') ORDER BY 1, 2")
 	if err != nil {
@@ -315,7 +315,7 @@ func quoteName(name string) string { return "`" + strings.ReplaceAll(name, "`", 
 func (s *Source) Describe(ctx context.Context, names []string) (map[string]source.Description, error) {
 	c, err := s.connect(ctx)
 	if err != nil {
-		return nil, s.explain(err)
+		return nil, s.withPipelineName(err)
 	}
 	defer c.close()
 	described := map[string]source.Description{}
@@ -323,29 +323,29 @@ func (s *Source) Describe(ctx context.Context, names []string) (map[string]sourc
 		schema, table := source.SplitName(name)
 		info, err := c.describe(ctx, schema, table)
 		if err != nil {
-			return nil, s.explain(err)
+			return nil, s.withPipelineName(err)
 		}
 		if info == nil {
 			continue
 		}
 		columns, err := c.queryStrings(ctx, "querying the column types of "+name,
-			"SELECT COLUMN_NAME, DATA_TYPE, COLUMN_TYPE, COALESCE(COLLATION_NAME, '') FROM information_schema.COLUMNS"+inCatalog(schema, table))
+			"SELECT COLUMN_NAME, DATA_TYPE, COLUMN_TYPE, COALESCE(COLLATION_NAME, '') FROM information_schema.COLUMNS"+catalogWhereClause(schema, table))
 		if err != nil {
-			return nil, s.explain(err)
+			return nil, s.withPipelineName(err)
 		}
 		forms, types := map[string]source.Form{}, map[string]source.Type{}
 		for _, row := range columns {
-			types[row[0]] = rows.TypeNamed(strings.ToLower(row[1]), row[2])
-			forms[row[0]] = formOf(strings.ToLower(row[1]), strings.ToLower(row[2]), row[3])
+			types[row[0]] = rows.TypeFromCatalog(strings.ToLower(row[1]), row[2])
+			forms[row[0]] = textFormOf(strings.ToLower(row[1]), strings.ToLower(row[2]), row[3])
 		}
 		described[name] = source.Description{Definition: info.Definition(), Forms: forms, Types: types}
 	}
 	return described, nil
 }
 
-// formOf returns the text form of a column's values, or FormUnknown for types that are rare in
+// textFormOf returns the text form of a column's values, or FormUnknown for types that are rare in
 // keys.
-func formOf(dataType, columnType, collation string) source.Form {
+func textFormOf(dataType, columnType, collation string) source.Form {
 	switch dataType {
 	case "tinyint", "smallint", "mediumint", "int":
 		return source.FormInt

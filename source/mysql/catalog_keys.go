@@ -26,9 +26,9 @@ type indexFacts struct {
 // that does.
 func (i *indexFacts) mayBeKey() bool { return i.name == primaryIndex || i.usable && !i.virtual }
 
-// key returns the columns by which the server identifies rows. substitute means that they belong to
-// a unique index, because the table has no primary key.
-func (f *tableFacts) key() (columns []string, substitute bool) {
+// keyColumns returns the columns by which the server identifies rows. substitute means that they
+// belong to a unique index, because the table has no primary key.
+func (f *tableFacts) keyColumns() (columns []string, substitute bool) {
 	if len(f.indexes) == 0 || !f.indexes[0].mayBeKey() {
 		return nil, false
 	}
@@ -42,7 +42,7 @@ func (f *tableFacts) key() (columns []string, substitute bool) {
 // loaded. ignored is an SQL condition that matches indexes that the optimizer ignores. A key cannot
 // be ignored, so callers that need only the key pass FALSE.
 func (f *tableFacts) readIndexes(ctx context.Context, c *session, operation, ignored string) error {
-	where := inCatalog(f.schema, f.name)
+	where := catalogWhereClause(f.schema, f.name)
 	// MariaDB indexes a hash of values that are too long for a B-tree.
 	hashed := "INDEX_TYPE = 'HASH' AND 'MEMORY' <> (SELECT ENGINE FROM information_schema.TABLES" + where + ")"
 	rows, err := c.queryStrings(ctx, operation, "SELECT INDEX_NAME, COLUMN_NAME, COLLATION = 'D', SUB_PART IS NOT NULL OR NULLABLE = 'YES' OR "+hashed+" OR "+ignored+
@@ -52,7 +52,7 @@ func (f *tableFacts) readIndexes(ctx context.Context, c *session, operation, ign
 		return err
 	}
 	for _, row := range rows {
-		f.addIndexed(row[0], row[1], row[2] == "1", row[3] == "1", row[4] == "1")
+		f.addIndexColumn(row[0], row[1], row[2] == "1", row[3] == "1", row[4] == "1")
 	}
 	var whole []string
 	for _, index := range f.indexes {
@@ -72,10 +72,10 @@ func (f *tableFacts) readIndexes(ctx context.Context, c *session, operation, ign
 	return nil
 }
 
-// addIndexed adds a column to an index, except for the ROW END column. MariaDB adds that column to
-// the indexes of a system-versioned table, whose history rows are not read. If ROW END is implicit,
-// it is not in f.columns.
-func (f *tableFacts) addIndexed(index, column string, descends, unusable, virtual bool) {
+// addIndexColumn adds a column to an index, except for the ROW END column. MariaDB adds that column
+// to the indexes of a system-versioned table, whose history rows are not read. If ROW END is
+// implicit, it is not in f.columns.
+func (f *tableFacts) addIndexColumn(index, column string, descends, unusable, virtual bool) {
 	if len(f.indexes) == 0 || f.indexes[len(f.indexes)-1].name != index {
 		f.indexes = append(f.indexes, indexFacts{name: index, usable: true})
 	}
@@ -98,7 +98,7 @@ func firstIndex(ctx context.Context, conn *client.Conn, table string, names []st
 		return names[0], nil
 	}
 	rows, err := queryStrings(ctx, conn, "listing the indexes of "+table, "SHOW INDEX FROM "+table)
-	if err != nil && !hasCode(err, mysql.ER_NO_SUCH_TABLE) {
+	if err != nil && !hasErrorCode(err, mysql.ER_NO_SUCH_TABLE) {
 		return "", err
 	}
 	const name = 2

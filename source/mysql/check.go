@@ -75,7 +75,7 @@ func (c *checker) run(ctx context.Context) {
 		Pipeline: c.opts.Pipeline, Application: "kafkasync check", Selector: c.sel, Logger: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
-		c.failed("M27", err)
+		c.reportFailure("M27", err)
 		return
 	}
 	if !c.connect(ctx) {
@@ -84,32 +84,34 @@ func (c *checker) run(ctx context.Context) {
 	defer closeGracefully(c.conn)
 	c.checkNetwork(ctx)
 	c.checkBinlog(c.server)
-	c.checkPositions(c.server)
-	// The error is ignored: checkReading reports why the binlog cannot be read.
+	c.checkGTIDSettings(c.server)
+	// The error is ignored: checkBinlogAccess reports why the binlog cannot be read.
 	c.server.oldestBinlogAge, _ = c.source.oldestBinlogAge(ctx, c.conn, c.server.host)
 	c.checkRetention(c.server)
 	c.checkReplica(ctx)
-	c.checkCluster(c.server)
+	c.checkGaleraNode(c.server)
 	c.checkSemiSync(c.server)
-	c.checkReaders(ctx)
+	c.checkServerIDConflicts(ctx)
 	c.checkTransactions(ctx)
-	if err := c.inspect(ctx); err != nil {
-		c.failed("T01", err)
+	if err := c.loadTables(ctx); err != nil {
+		c.reportFailure("T01", err)
 		return
 	}
 	c.checkRules()
 	c.checkTables()
-	c.checkImages()
+	c.checkRowImages()
 	c.checkCascades()
-	c.checkRole(ctx)
-	c.checkReading(ctx)
-	c.checkRows(ctx)
+	c.checkExcessPrivileges(ctx)
+	c.checkBinlogAccess(ctx)
+	c.checkBackfillAccess(ctx)
 }
 
-// failed reports a check that could not be carried out.
-func (c *checker) failed(id string, err error) { c.Failed(id, err, c.command) }
+// reportFailure reports a check that could not be carried out.
+func (c *checker) reportFailure(id string, err error) { c.ReportFailure(id, err, c.withPipelineName) }
 
-// command inserts the pipeline's name into a fix.
-func (c *checker) command(fix string) string { return faults.Command(fix, c.opts.Pipeline) }
+// withPipelineName inserts the pipeline's name into a fix.
+func (c *checker) withPipelineName(fix string) string {
+	return faults.InsertPipelineName(fix, c.opts.Pipeline)
+}
 
 func (c *checker) mariaDB() bool { return c.cfg.Flavour == MariaDB }

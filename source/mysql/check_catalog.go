@@ -44,7 +44,7 @@ type foreignKey struct{ name, parent, rule string }
 
 func (t *checkedTable) fullName() string { return source.FullName(t.schema, t.name) }
 
-func (t *checkedTable) quoted() string { return quoteName(t.schema) + "." + quoteName(t.name) }
+func (t *checkedTable) quotedName() string { return quoteName(t.schema) + "." + quoteName(t.name) }
 
 func (t *checkedTable) columnNames() []string {
 	names := make([]string, len(t.columns))
@@ -61,14 +61,14 @@ func (t *checkedTable) column(name string) *checkedColumn {
 	return nil
 }
 
-// onDisk is the SQL condition that excludes the virtual databases, whose tables never appear in the
-// binlog.
-const onDisk = " NOT IN ('information_schema', 'performance_schema')"
+// notVirtualSchema is the SQL condition that excludes the virtual databases, whose tables never
+// appear in the binlog.
+const notVirtualSchema = " NOT IN ('information_schema', 'performance_schema')"
 
-// inspect reads the tables that are visible to the user, with their columns and keys.
-func (c *checker) inspect(ctx context.Context) error {
+// loadTables reads the tables that are visible to the user, with their columns and keys.
+func (c *checker) loadTables(ctx context.Context) error {
 	ask := func(sql string) ([][]string, error) { return queryStrings(ctx, c.conn, "inspecting the tables", sql) }
-	rows, err := ask("SELECT TABLE_SCHEMA, TABLE_NAME, TABLE_TYPE, ENGINE, CREATE_OPTIONS FROM information_schema.TABLES WHERE TABLE_SCHEMA" + onDisk + " ORDER BY 1, 2")
+	rows, err := ask("SELECT TABLE_SCHEMA, TABLE_NAME, TABLE_TYPE, ENGINE, CREATE_OPTIONS FROM information_schema.TABLES WHERE TABLE_SCHEMA" + notVirtualSchema + " ORDER BY 1, 2")
 	if err != nil {
 		return err
 	}
@@ -98,12 +98,12 @@ func (c *checker) inspect(ctx context.Context) error {
 		return err
 	}
 	err = each("SELECT TABLE_SCHEMA, TABLE_NAME, COLUMN_NAME, DATA_TYPE, COLUMN_TYPE, CHARACTER_SET_NAME, COLLATION_NAME, IS_NULLABLE, EXTRA FROM information_schema.COLUMNS"+
-		" WHERE TABLE_SCHEMA"+onDisk+" ORDER BY 1, 2, ORDINAL_POSITION", (*checkedTable).addColumn)
+		" WHERE TABLE_SCHEMA"+notVirtualSchema+" ORDER BY 1, 2, ORDINAL_POSITION", (*checkedTable).addColumn)
 	if err != nil {
 		return err
 	}
 	err = each("SELECT TABLE_SCHEMA, TABLE_NAME, INDEX_NAME, COLUMN_NAME, SUB_PART, INDEX_TYPE FROM information_schema.STATISTICS WHERE NON_UNIQUE = 0"+
-		" AND TABLE_SCHEMA"+onDisk+" ORDER BY 1, 2, 3, SEQ_IN_INDEX", (*checkedTable).addKey)
+		" AND TABLE_SCHEMA"+notVirtualSchema+" ORDER BY 1, 2, 3, SEQ_IN_INDEX", (*checkedTable).addKey)
 	if err != nil {
 		return err
 	}
@@ -111,7 +111,7 @@ func (c *checker) inspect(ctx context.Context) error {
 		if !t.isBaseTable() || !c.sel.Captures(t.fullName()) {
 			continue
 		}
-		if err := c.substituteKey(ctx, &t); err != nil {
+		if err := c.chooseSubstituteKey(ctx, &t); err != nil {
 			return err
 		}
 		c.captured = append(c.captured, t)
@@ -119,8 +119,9 @@ func (c *checker) inspect(ctx context.Context) error {
 	return c.readForeignKeys(ctx)
 }
 
-// substituteKey gives a table without a primary key the unique index that the server uses instead.
-func (c *checker) substituteKey(ctx context.Context, t *checkedTable) error {
+// chooseSubstituteKey gives a table without a primary key the unique index that the server uses
+// instead.
+func (c *checker) chooseSubstituteKey(ctx context.Context, t *checkedTable) error {
 	if len(t.primary) > 0 {
 		return nil
 	}
@@ -134,7 +135,7 @@ func (c *checker) substituteKey(ctx context.Context, t *checkedTable) error {
 			columns[k.name] = k.columns
 		}
 	}
-	first, err := firstIndex(ctx, c.conn, t.quoted(), slices.Sorted(maps.Keys(columns)))
+	first, err := firstIndex(ctx, c.conn, t.quotedName(), slices.Sorted(maps.Keys(columns)))
 	t.primary = columns[first]
 	return err
 }
@@ -151,7 +152,7 @@ var foreignKeyLine = regexp.MustCompile("(?m)^  CONSTRAINT `((?:[^`]|``)+)` FORE
 func (c *checker) readForeignKeys(ctx context.Context) error {
 	for i := range c.captured {
 		t := &c.captured[i]
-		rows, err := queryStrings(ctx, c.conn, "reading the foreign keys of "+t.fullName(), "SHOW CREATE TABLE "+t.quoted())
+		rows, err := queryStrings(ctx, c.conn, "reading the foreign keys of "+t.fullName(), "SHOW CREATE TABLE "+t.quotedName())
 		if t.hidden = isDenied(err); t.hidden {
 			continue
 		}

@@ -14,7 +14,7 @@ import (
 func (c *checker) connect(ctx context.Context) bool {
 	hosts, followed := c.source.address.hosts, c.resumableHost(ctx)
 	for _, host := range hosts {
-		conn, server := c.open(ctx, host)
+		conn, server := c.connectAndCheckServer(ctx, host)
 		switch {
 		case conn == nil:
 		case c.conn == nil && (len(hosts) == 1 || !isReadOnly(server.variables["read_only"]) && (followed == "" || followed == host)):
@@ -22,16 +22,16 @@ func (c *checker) connect(ctx context.Context) bool {
 		default:
 			server.standby = true
 			c.checkBinlog(server)
-			c.checkPositions(server)
+			c.checkGTIDSettings(server)
 			c.checkRetention(server)
-			c.checkApplied(server)
-			c.checkCluster(server)
+			c.checkReplicaSettings(server)
+			c.checkGaleraNode(server)
 			c.checkSemiSync(server)
 			closeGracefully(conn)
 		}
 	}
 	if c.conn == nil {
-		if !c.Reported("M19", "M02", "M01") {
+		if !c.HasProblem("M19", "M02", "M01") {
 			c.Errorf("M11", "the pipeline waits for a writable server", "wait for the failover to finish, or add the primary to source."+
 				c.cfg.Flavour+".url; to read from a replica, list only that replica",
 				"no server in the URL accepts writes")
@@ -60,7 +60,7 @@ func (c *checker) resumableHost(ctx context.Context) string {
 	if err != nil {
 		return ""
 	}
-	server, err := c.source.connectAt(ctx, at)
+	server, err := c.source.connectForPosition(ctx, at)
 	if err != nil {
 		c.resumeErr = err // reported by checkCheckpoint
 		return ""
@@ -69,24 +69,24 @@ func (c *checker) resumableHost(ctx context.Context) string {
 	return server.server.host
 }
 
-// open connects to one server and checks its flavour and version. The connection is nil if a check
-// fails.
-func (c *checker) open(ctx context.Context, host string) (*client.Conn, serverFacts) {
+// connectAndCheckServer connects to one server and checks its flavour and version. The connection
+// is nil if a check fails.
+func (c *checker) connectAndCheckServer(ctx context.Context, host string) (*client.Conn, serverFacts) {
 	limit, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	conn, secure, err := c.source.authenticate(limit, host)
 	if err != nil {
-		c.failed("M19", err)
+		c.reportFailure("M19", err)
 		return nil, serverFacts{}
 	}
 	if err := c.source.requireFlavour(conn.GetServerVersion()); err != nil {
-		c.failed("M02", err)
+		c.reportFailure("M02", err)
 		closeGracefully(conn)
 		return nil, serverFacts{}
 	}
 	server, err := inspectServer(ctx, conn, host)
 	if err != nil {
-		c.failed("M19", err) // for example, an expired password
+		c.reportFailure("M19", err) // for example, an expired password
 		closeGracefully(conn)
 		return nil, serverFacts{}
 	}
@@ -102,11 +102,11 @@ func (c *checker) open(ctx context.Context, host string) (*client.Conn, serverFa
 func (c *checker) checkVersion(f serverFacts) bool {
 	const why = "the binlog of this version does not include column names and keys"
 	switch {
-	case c.mariaDB() && !f.atLeast(10, 6):
+	case c.mariaDB() && !f.versionAtLeast(10, 6):
 		c.Errorf("M01", "backfills cannot read tables on this version, so missed changes cannot be repaired",
 			"upgrade the server to MariaDB 10.6 or later", "the server at %s is MariaDB %s", f.host, f.version)
 		return false
-	case !c.mariaDB() && !f.atLeast(8, 0):
+	case !c.mariaDB() && !f.versionAtLeast(8, 0):
 		c.Errorf("M01", why, "upgrade the server to MySQL 8.0 or later", "the server at %s is MySQL %s", f.host, f.version)
 		return false
 	}
@@ -121,22 +121,22 @@ func (c *checker) checkNetwork(ctx context.Context) {
 			"set tls=verify-full and ssl-ca=/path/to/ca.pem in source."+c.cfg.Flavour+".url", "the connection is not encrypted")
 	}
 	c.Okf("M26", "the connection is encrypted")
-	c.checkOneServer(ctx)
+	c.checkNoLoadBalancer(ctx)
 	c.checkClock(ctx)
 }
 
-// checkOneServer checks that a second connection leads to the same server. Behind a load balancer
-// it may not.
-func (c *checker) checkOneServer(ctx context.Context) {
-	first, err := c.source.identify(ctx, c.conn, c.server.host)
+// checkNoLoadBalancer checks that a second connection leads to the same server. Behind a load
+// balancer it may not.
+func (c *checker) checkNoLoadBalancer(ctx context.Context) {
+	first, err := c.source.identifyServer(ctx, c.conn, c.server.host)
 	if err != nil {
-		return // checkReading reports it
+		return // checkBinlogAccess reports it
 	}
 	limit, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	second, err := c.source.connectTo(limit, c.server.host)
 	if err != nil {
-		c.failed("M29", err)
+		c.reportFailure("M29", err)
 		return
 	}
 	defer second.close()
@@ -156,13 +156,13 @@ func (c *checker) checkClock(ctx context.Context) {
 	asked := time.Now()
 	rows, err := queryStrings(ctx, c.conn, "reading the server's clock", "SELECT UNIX_TIMESTAMP(NOW(6))")
 	if err != nil {
-		c.failed("M28", err)
+		c.reportFailure("M28", err)
 		return
 	}
 	answered := time.Now()
 	seconds, err := strconv.ParseFloat(rows[0][0], 64)
 	if err != nil {
-		c.failed("M28", fmt.Errorf("reading the server's clock: %w", err))
+		c.reportFailure("M28", fmt.Errorf("reading the server's clock: %w", err))
 		return
 	}
 	says := time.UnixMicro(int64(seconds * 1e6))
@@ -171,7 +171,7 @@ func (c *checker) checkClock(ctx context.Context) {
 	if by > maxClockSkew {
 		c.Warnf("M28", "the reported lag is inaccurate, because it is computed from message timestamps (ts), which come from the server's clock",
 			"synchronize the clocks of both machines (NTP)",
-			"the clocks of %s and this machine differ by %s", c.server.name(), by.Round(time.Second))
+			"the clocks of %s and this machine differ by %s", c.server.displayName(), by.Round(time.Second))
 	}
 	c.Okf("M28", "the clocks of the server and this machine agree")
 }

@@ -38,7 +38,7 @@ func TestRetention_FollowsServerVariables(t *testing.T) {
 		{map[string]string{seconds: "172800", "binlog_expire_logs_auto_purge": "OFF"}, 0, ""},
 	} {
 		f := serverFacts{variables: tt.variables}
-		if got, err := f.retention(); got != tt.want || err != nil {
+		if got, err := f.binlogRetention(); got != tt.want || err != nil {
 			t.Errorf("%v: got %v (%v), want %v", tt.variables, got, err, tt.want)
 		}
 		c := &checker{cfg: Config{Flavour: MySQL}}
@@ -74,13 +74,13 @@ func findingFor(id, version string, purgedAt time.Duration, variables map[string
 		"log_bin": "ON", "binlog_format": "ROW", "binlog_row_metadata": "FULL", "gtid_mode": "ON", "sync_binlog": "1", "binlog_expire_logs_seconds": "2592000",
 	}}
 	maps.Copy(f.variables, variables)
-	f.rds.detected = f.provider() == rds || f.provider() == aurora
+	f.rds.detected = f.detectProvider() == rds || f.detectProvider() == aurora
 	c := &checker{cfg: Config{Flavour: MySQL}, source: &Source{address: &address{hosts: []string{"db", "other"}}}}
 	if strings.Contains(version, "MariaDB") {
 		c.cfg.Flavour = MariaDB
 	}
 	c.checkBinlog(f)
-	c.checkPositions(f)
+	c.checkGTIDSettings(f)
 	c.checkRetention(f)
 	c.checkSemiSync(f)
 	for _, finding := range c.All() {
@@ -154,10 +154,10 @@ func TestCheckRetention_DetectsEarlyPurge(t *testing.T) {
 	}
 }
 
-func TestAtRisk_ReportsDiskOfServerThatDoesNotPurge(t *testing.T) {
+func TestRetention_WarnsOfFullDiskIfServerNeverPurges(t *testing.T) {
 	f := serverFacts{variables: map[string]string{"binlog_space_limit": "5242880", "slave_connections_needed_for_purge": "1"}}
 	for _, want := range []string{"older than 10 days or more than 5 MiB behind the end of the binlog", "The server's disk may also fill up"} {
-		if got := f.atRisk(240 * time.Hour); !strings.Contains(got, want) {
+		if got := f.describeChangesAtRisk(240 * time.Hour); !strings.Contains(got, want) {
 			t.Errorf("got %q, want %q in it", got, want)
 		}
 	}

@@ -16,12 +16,12 @@ import (
 	"github.com/kafkasync/kafkasync/source/findings"
 )
 
-// checkRole reports a user who has all privileges. The pipeline still works, so this is a hint and
-// not a warning.
-func (c *checker) checkRole(ctx context.Context) {
+// checkExcessPrivileges reports a user who has all privileges. The pipeline still works, so this is
+// a hint and not a warning.
+func (c *checker) checkExcessPrivileges(ctx context.Context) {
 	rows, err := queryStrings(ctx, c.conn, "querying the user's privileges", "SHOW GRANTS")
 	if err != nil {
-		c.failed("M19", err)
+		c.reportFailure("M19", err)
 		return
 	}
 	all := slices.ContainsFunc(rows, func(row []string) bool {
@@ -29,19 +29,19 @@ func (c *checker) checkRole(ctx context.Context) {
 	})
 	if all {
 		c.Hintf("M32", "the user's password is in the config file, and gives access to the whole server",
-			"CREATE USER 'kafkasync'@'%' IDENTIFIED BY '...'; "+c.source.grantReplication("'kafkasync'@'%'").Text+" "+c.grantSelect("'kafkasync'@'%'").Text, "user %s has all privileges, "+
+			"CREATE USER 'kafkasync'@'%' IDENTIFIED BY '...'; "+c.source.grantReplicationFix("'kafkasync'@'%'").Text+" "+c.grantSelectFix("'kafkasync'@'%'").Text, "user %s has all privileges, "+
 				"which is more than kafkasync needs", c.server.user)
 	}
 	c.Okf("M32", "user %s does not have all privileges", c.server.user)
 }
 
-// grantReplication returns the statement that lets a user read the binlog.
-func (s *Source) grantReplication(user string) faults.Fix {
-	return faults.Run("GRANT REPLICATION SLAVE, "+s.clientPrivilege()+" ON *.* TO "+user+";", "")
+// grantReplicationFix returns the statement that lets a user read the binlog.
+func (s *Source) grantReplicationFix(user string) faults.Fix {
+	return faults.SQLFix("GRANT REPLICATION SLAVE, "+s.clientPrivilege()+" ON *.* TO "+user+";", "")
 }
 
-// grantSelect returns the narrowest statements that let a user read what the rules capture.
-func (c *checker) grantSelect(user string) faults.Fix {
+// grantSelectFix returns the narrowest statements that let a user read what the rules capture.
+func (c *checker) grantSelectFix(user string) faults.Fix {
 	wanted := [][2]string{{}}
 	if rules, ok := c.sel.(interface{ Wanted() [][2]string }); ok {
 		wanted = rules.Wanted()
@@ -50,27 +50,27 @@ func (c *checker) grantSelect(user string) faults.Fix {
 	for _, w := range wanted {
 		switch schema, table := w[0], w[1]; {
 		case schema == "":
-			return faults.Run("GRANT SELECT ON *.* TO "+user+";", " -- or grant SELECT on the captured tables only")
+			return faults.SQLFix("GRANT SELECT ON *.* TO "+user+";", " -- or grant SELECT on the captured tables only")
 		case table == "":
 			grants = append(grants, "GRANT SELECT ON "+quoteName(schema)+".* TO "+user+";")
 		default:
-			grants = append(grants, grantTable(schema, table, user))
+			grants = append(grants, grantSelectSQL(schema, table, user))
 		}
 	}
 	slices.Sort(grants)
-	return faults.Run(strings.Join(slices.Compact(grants), " "), "")
+	return faults.SQLFix(strings.Join(slices.Compact(grants), " "), "")
 }
 
-// checkReading performs a pipeline's first steps: it queries the end of the binlog, checks that the
-// binlog after the checkpoint still exists, and opens the binlog. Inspecting the grants is not
-// enough, because a proxy or a managed service may still refuse.
-func (c *checker) checkReading(ctx context.Context) {
-	if c.Reported("M03", "M09") {
+// checkBinlogAccess performs a pipeline's first steps: it queries the end of the binlog, checks
+// that the binlog after the checkpoint still exists, and opens the binlog. Inspecting the grants is
+// not enough, because a proxy or a managed service may still refuse.
+func (c *checker) checkBinlogAccess(ctx context.Context) {
+	if c.HasProblem("M03", "M09") {
 		return // these findings already explain why there is nothing to read
 	}
-	server, err := c.source.identify(ctx, c.conn, c.server.host)
+	server, err := c.source.identifyServer(ctx, c.conn, c.server.host)
 	if err != nil {
-		c.failed("M18", err)
+		c.reportFailure("M18", err)
 		return
 	}
 	session := &session{conn: c.conn, server: server}
@@ -83,24 +83,24 @@ func (c *checker) checkReading(ctx context.Context) {
 	}
 	switch {
 	case isDenied(err):
-		c.ErrorSQLf("M19", "the current binlog position cannot be queried", c.source.grantReplication(c.server.user), "user %s lacks the privilege %s", c.server.user, c.source.clientPrivilege())
+		c.ErrorSQLf("M19", "the current binlog position cannot be queried", c.source.grantReplicationFix(c.server.user), "user %s lacks the privilege %s", c.server.user, c.source.clientPrivilege())
 		return
 	case err != nil:
-		c.failed("M18", err)
+		c.reportFailure("M18", err)
 		return
 	}
 	c.checkFilters(ctx, server)
 	from := c.checkCheckpoint(ctx, session, end)
-	if c.Reported("M16") {
+	if c.HasProblem("M16") {
 		return
 	}
 	limit, cancel := context.WithTimeout(ctx, 15*time.Second)
 	defer cancel()
 	switch err := c.source.seek(limit, from); {
 	case isDenied(err):
-		c.ErrorSQLf("M19", "the server sends its binlog only to users with this privilege", c.source.grantReplication(c.server.user), "user %s lacks the privilege REPLICATION SLAVE", c.server.user)
+		c.ErrorSQLf("M19", "the server sends its binlog only to users with this privilege", c.source.grantReplicationFix(c.server.user), "user %s lacks the privilege REPLICATION SLAVE", c.server.user)
 	case err != nil:
-		c.failed("M18", err)
+		c.reportFailure("M18", err)
 	}
 	c.Okf("M18", "the binlog can be read")
 	c.Okf("M19", "user %s has the privileges that it needs", c.server.user)
@@ -108,9 +108,9 @@ func (c *checker) checkReading(ctx context.Context) {
 
 // checkFilters checks that binlog_do_db and binlog_ignore_db exclude no captured table.
 func (c *checker) checkFilters(ctx context.Context, from server) {
-	rows, err := queryStrings(ctx, c.conn, "reading the binlog filters", from.showStatus(c.mariaDB()))
+	rows, err := queryStrings(ctx, c.conn, "reading the binlog filters", from.binlogStatusSQL(c.mariaDB()))
 	if err != nil || len(rows) == 0 || len(rows[0]) < 4 {
-		c.failed("M15", errors.Join(errors.New("the server does not report its binlog filters"), err))
+		c.reportFailure("M15", errors.Join(errors.New("the server does not report its binlog filters"), err))
 		return
 	}
 	only, never := rows[0][2], rows[0][3]
@@ -118,7 +118,7 @@ func (c *checker) checkFilters(ctx context.Context, from server) {
 	for i := range c.captured {
 		t := &c.captured[i]
 		if only != "" && !lists(only, t.schema) || lists(never, t.schema) {
-			c.Errorf("M15", "changes to the table are not published", "remove binlog_do_db and binlog_ignore_db from "+cmp.Or(c.server.provider().settings(), "the server's option file")+
+			c.Errorf("M15", "changes to the table are not published", "remove binlog_do_db and binlog_ignore_db from "+cmp.Or(c.server.detectProvider().settingsLocation(), "the server's option file")+
 				", and restart the server; or stop capturing the tables of this database",
 				"%s is excluded from the binlog (binlog_do_db=%s, binlog_ignore_db=%s)", t.fullName(), only, never)
 		}
@@ -144,7 +144,7 @@ func (c *checker) checkCheckpoint(ctx context.Context, server *session, end posi
 		c.Okf("M16", "the pipeline has no checkpoint yet")
 		return end
 	}
-	at, err := c.source.resumeAt(checkpoint)
+	at, err := c.source.parseCheckpoint(checkpoint)
 	if err == nil {
 		err = c.resumeErr
 	}
@@ -159,30 +159,30 @@ func (c *checker) checkCheckpoint(ctx context.Context, server *session, end posi
 		c.Errorf("M16", "the pipeline waits while the server applies the missing transactions. "+
 			"If the server makes no progress for "+catchUpTimeout.String()+", the pipeline either stops or continues without "+
 			"the missing transactions",
-			c.command("no action is needed while the pipeline waits; if the pipeline stops: "+lost.Fix),
+			c.withPipelineName("no action is needed while the pipeline waits; if the pipeline stops: "+lost.Fix),
 			"the server at %s lacks transactions that the pipeline has already read", behind.host)
 		return end
 	case err != nil:
-		c.failed("M16", err)
+		c.reportFailure("M16", err)
 		return end
 	}
 	c.Okf("M16", "the server still has the binlog from the checkpoint onward")
 	return at
 }
 
-// checkRows checks that a backfill could read the captured tables. If backfills are off, it checks
-// only the tables that rules reread. It requests a page of zero rows from the backfill reader, so
-// the server plans the statement and checks privileges, but reads nothing. Each statement runs in
-// its own transaction, so no snapshot stays open.
-func (c *checker) checkRows(ctx context.Context) {
+// checkBackfillAccess checks that a backfill could read the captured tables. If backfills are off,
+// it checks only the tables that rules reread. It requests a page of zero rows from the backfill
+// reader, so the server plans the statement and checks privileges, but reads nothing. Each
+// statement runs in its own transaction, so no snapshot stays open.
+func (c *checker) checkBackfillAccess(ctx context.Context) {
 	filled := c.captured
 	if !c.opts.Backfill {
-		filled = slices.DeleteFunc(slices.Clone(filled), func(t checkedTable) bool { return !findings.Rereads(c.sel, t.fullName()) })
+		filled = slices.DeleteFunc(slices.Clone(filled), func(t checkedTable) bool { return !findings.RereadsTable(c.sel, t.fullName()) })
 	}
 	if len(filled) == 0 {
 		return
 	}
-	r := &reader{source: c.source, plans: map[string]*plan{}}
+	r := &reader{source: c.source, plans: map[string]*readPlan{}}
 	defer r.disconnect()
 	for i := range filled {
 		t := &filled[i]
@@ -191,7 +191,7 @@ func (c *checker) checkRows(ctx context.Context) {
 			continue
 		}
 		if err := r.connect(ctx); err != nil { // the reader disconnects when a table cannot be read
-			c.failed("M34", c.source.explain(err))
+			c.reportFailure("M34", c.source.withPipelineName(err))
 			return
 		}
 		_, err := r.Next(ctx, source.Page{Table: t.fullName(), Limit: 0}, new(source.Batch))
@@ -201,9 +201,9 @@ func (c *checker) checkRows(ctx context.Context) {
 		case errors.Is(err, source.ErrLocked):
 			c.Hintf("M34", "a backfill waits until the lock is released", "", "%s is locked, for example by an ALTER TABLE, and was not checked", t.fullName())
 		case errors.As(err, &fault) && fault.Fix != "":
-			c.Warnf("M34", findings.Unfilled, fault.Fix, "%s", fault.What)
+			c.Warnf("M34", findings.BackfillImpossible, fault.Fix, "%s", fault.What)
 		default:
-			c.failed("M34", err)
+			c.reportFailure("M34", err)
 		}
 		if err == nil {
 			c.checkConditions(ctx, r, t)
@@ -215,11 +215,11 @@ func (c *checker) checkRows(ctx context.Context) {
 // checkConditions checks that the server accepts the WHERE conditions of the touches settings
 // (fan-out) that republish rows of a table, including access to the tables of their subqueries.
 func (c *checker) checkConditions(ctx context.Context, r *reader, t *checkedTable) {
-	rules, ok := c.sel.(interface{ Conditions(table string) []string })
+	rules, ok := c.sel.(interface{ TouchConditions(table string) []string })
 	if !ok {
 		return
 	}
-	for _, where := range rules.Conditions(t.fullName()) {
+	for _, where := range rules.TouchConditions(t.fullName()) {
 		_, err := r.Next(ctx, source.Page{Table: t.fullName(), Where: where, Indexed: true}, new(source.Batch))
 		var fault *kafkasync.Fault
 		if !errors.As(err, &fault) || fault.Class == kafkasync.Retry || errors.Is(err, source.ErrLocked) {
@@ -237,14 +237,14 @@ func (c *checker) checkConditions(ctx context.Context, r *reader, t *checkedTabl
 // are spooled to a file while they are read, and XA transactions are buffered in memory until they
 // commit.
 func (c *checker) checkTransactions(ctx context.Context) {
-	if c.server.on("binlog_transaction_compression") {
+	if c.server.isEnabled("binlog_transaction_compression") {
 		c.Hintf("M25", "data_dir needs free space for one compressed transaction, which kafkasync stores there while reading it; "+
 			"MySQL limits such a transaction to 1 GiB", "",
 			"transactions are compressed in the binlog")
 	}
 	c.Okf("M25", "binlog_transaction_compression is not enabled")
 	if used, err := statusVariable(ctx, c.conn, "Com_xa_prepare"); err != nil {
-		c.failed("M31", err)
+		c.reportFailure("M31", err)
 	} else if used != "0" {
 		c.Warnf("M31", "kafkasync holds the changes of an XA transaction in memory until XA COMMIT. "+
 			"If the changes are too large, the affected tables are resent",

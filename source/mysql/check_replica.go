@@ -17,7 +17,7 @@ func (c *checker) checkReplica(ctx context.Context) {
 	rows, err := queryStrings(ctx, c.conn, "checking whether the server is a replica", status)
 	replica := len(rows) > 0 || isDenied(err) && c.server.variables["gtid_slave_pos"] != ""
 	if replica {
-		c.checkApplied(c.server)
+		c.checkReplicaSettings(c.server)
 	}
 	switch {
 	case isDenied(err):
@@ -25,14 +25,14 @@ func (c *checker) checkReplica(ctx context.Context) {
 			"GRANT "+c.replicaPrivilege()+" ON *.* TO "+c.server.user+";",
 			"the user lacks the privilege to check whether the server is a replica")
 	case err != nil:
-		c.failed("M11", err)
+		c.reportFailure("M11", err)
 	case !replica:
 		c.Okf("M11", "the server is not a replica")
 	}
-	if name := c.server.unlogged(); name != "" && len(c.source.address.hosts) > 1 && !c.server.on("wsrep_on") && !replica {
+	if name := c.server.replicaLoggingDisabledBy(); name != "" && len(c.source.address.hosts) > 1 && !c.server.isEnabled("wsrep_on") && !replica {
 		c.Warnf("M11", "while the server is a replica, its binlog omits the replicated changes. "+
 			"If the server is promoted before the pipeline has read these changes, the pipeline stops",
-			c.server.setAtStart(name+"=ON"), "if %s becomes a replica, it will not log replicated changes: %s is OFF", c.server.name(), name)
+			c.server.setAndRestartFix(name+"=ON"), "if %s becomes a replica, it will not log replicated changes: %s is OFF", c.server.displayName(), name)
 	}
 }
 
@@ -44,7 +44,7 @@ func replicaStatements(mariaDB bool, f serverFacts) (status, readers string) {
 	case mariaDB:
 		// Without ALL, named (multi-source) connections are omitted.
 		return "SHOW ALL REPLICAS STATUS", "SHOW REPLICA HOSTS"
-	case f.atLeast(8, 1):
+	case f.versionAtLeast(8, 1):
 		return "SHOW REPLICA STATUS", "SHOW REPLICAS"
 	default:
 		return "SHOW SLAVE STATUS", "SHOW SLAVE HOSTS"
@@ -55,49 +55,50 @@ func (c *checker) replicaPrivilege() string {
 	return c.byFlavour("REPLICATION CLIENT", "REPLICA MONITOR")
 }
 
-// unlogged returns the name of the variable that keeps replicated changes out of the binlog, or ""
-// if the server logs them.
-func (f serverFacts) unlogged() string {
-	if name, _ := f.firstOf("log_replica_updates", "log_slave_updates"); !f.on(name) {
+// replicaLoggingDisabledBy returns the name of the variable that keeps replicated changes out of
+// the binlog, or "" if the server logs them.
+func (f serverFacts) replicaLoggingDisabledBy() string {
+	if name, _ := f.firstVariable("log_replica_updates", "log_slave_updates"); !f.isEnabled(name) {
 		return name
 	}
 	return ""
 }
 
-// checkApplied checks how a replica, or a standby in the URL, logs and commits replicated changes.
-func (c *checker) checkApplied(f serverFacts) {
-	if name := f.unlogged(); name != "" {
+// checkReplicaSettings checks how a replica, or a standby in the URL, logs and commits replicated
+// changes.
+func (c *checker) checkReplicaSettings(f serverFacts) {
+	if name := f.replicaLoggingDisabledBy(); name != "" {
 		c.Errorf("M11", "the primary's changes are not in the replica's binlog, and would not be published",
-			c.command(f.setAtStart(name+"=ON")+", or read from the primary"+thenBackfill),
-			"%s is a replica, and does not log replicated changes: %s is OFF", f.name(), name)
+			c.withPipelineName(f.setAndRestartFix(name+"=ON")+", or read from the primary"+thenBackfill),
+			"%s is a replica, and does not log replicated changes: %s is OFF", f.displayName(), name)
 	}
 	c.Okf("M11", "the server is a replica, and logs replicated changes")
-	workers, count := f.firstOf("replica_parallel_workers", "slave_parallel_workers")
+	workers, count := f.firstVariable("replica_parallel_workers", "slave_parallel_workers")
 	n, err := strconv.Atoi(count)
-	order, _ := f.firstOf("replica_preserve_commit_order", "slave_preserve_commit_order")
-	if order != "" && err == nil && n > 1 && !f.on(order) {
+	order, _ := f.firstVariable("replica_preserve_commit_order", "slave_preserve_commit_order")
+	if order != "" && err == nil && n > 1 && !f.isEnabled(order) {
 		c.Hintf("M12", "transactions that change different rows may be published out of commit order; changes to the same row stay in order",
-			f.set("run this between STOP REPLICA SQL_THREAD and START REPLICA SQL_THREAD", order+" = ON").Text,
-			"%s applies transactions in parallel (%s=%d) and does not preserve their commit order", f.name(), workers, n)
+			f.setVariablesFix("run this between STOP REPLICA SQL_THREAD and START REPLICA SQL_THREAD", order+" = ON").Text,
+			"%s applies transactions in parallel (%s=%d) and does not preserve their commit order", f.displayName(), workers, n)
 	}
 	c.Okf("M12", "the server does not reorder replicated commits")
 }
 
-// checkCluster checks that a Galera node also logs the writes of the other nodes, and that GTIDs
+// checkGaleraNode checks that a Galera node also logs the writes of the other nodes, and that GTIDs
 // are the same on all nodes.
-func (c *checker) checkCluster(f serverFacts) {
-	if !f.on("wsrep_on") {
+func (c *checker) checkGaleraNode(f serverFacts) {
+	if !f.isEnabled("wsrep_on") {
 		return
 	}
-	if !f.on("log_slave_updates") {
-		c.Errorf("R08", "writes to the other servers of the cluster are not in this server's binlog, and would not be published", c.command(inOptionFile("log_slave_updates=ON")+thenBackfill),
-			"%s is a member of a Galera cluster, and logs only its own writes: log_slave_updates is OFF", f.name())
+	if !f.isEnabled("log_slave_updates") {
+		c.Errorf("R08", "writes to the other servers of the cluster are not in this server's binlog, and would not be published", c.withPipelineName(optionFileFix("log_slave_updates=ON")+thenBackfill),
+			"%s is a member of a Galera cluster, and logs only its own writes: log_slave_updates is OFF", f.displayName())
 	}
-	if !f.on("wsrep_gtid_mode") {
+	if !f.isEnabled("wsrep_gtid_mode") {
 		c.Warnf("R08", "each server of the cluster numbers transactions differently. After a failover, "+
 			"the pipeline cannot find its stored position, and stops",
-			inOptionFile("wsrep_gtid_mode=ON, wsrep_gtid_domain_id (the same on all servers) and gtid_domain_id (different on each server)"),
-			"%s is a member of a Galera cluster, and wsrep_gtid_mode is OFF", f.name())
+			optionFileFix("wsrep_gtid_mode=ON, wsrep_gtid_domain_id (the same on all servers) and gtid_domain_id (different on each server)"),
+			"%s is a member of a Galera cluster, and wsrep_gtid_mode is OFF", f.displayName())
 	}
 	c.Okf("R08", "the server logs all writes of its Galera cluster, with the cluster's GTIDs")
 }
@@ -108,27 +109,27 @@ func (c *checker) checkSemiSync(f serverFacts) {
 	switch {
 	case len(c.source.address.hosts) == 1:
 		return
-	case f.on("wsrep_on") || f.variables["group_replication_group_name"] != "":
+	case f.isEnabled("wsrep_on") || f.variables["group_replication_group_name"] != "":
 		c.Okf("M33", "the servers of the database cluster commit synchronously")
 		return
 	}
-	enabled, _ := f.firstOf("rpl_semi_sync_source_enabled", "rpl_semi_sync_master_enabled")
-	point, waits := f.firstOf("rpl_semi_sync_source_wait_point", "rpl_semi_sync_master_wait_point")
+	enabled, _ := f.firstVariable("rpl_semi_sync_source_enabled", "rpl_semi_sync_master_enabled")
+	point, waits := f.firstVariable("rpl_semi_sync_source_wait_point", "rpl_semi_sync_master_wait_point")
 	const why = "after a failover, the new primary may lack changes that were already published, " +
 		"so consumers may keep values that the database no longer has"
 	if f.binlogInEngine() {
 		c.Hintf("M33", why, "remove binlog_storage_engine from the server's option file, "+
 			"and enable semi-synchronous replication; see docs/mysql.md",
-			"%s cannot wait for a replica before it commits, because its binlog is stored in InnoDB (binlog_storage_engine)", f.name())
+			"%s cannot wait for a replica before it commits, because its binlog is stored in InnoDB (binlog_storage_engine)", f.displayName())
 		return
 	}
-	if f.on(enabled) && !f.is(point, "AFTER_SYNC") {
-		c.Warnf("M33", why, f.set("", point+" = 'AFTER_SYNC'").Text,
-			"%s commits each transaction before a replica has acknowledged it: %s is %s", f.name(), point, waits)
+	if f.isEnabled(enabled) && !f.variableIs(point, "AFTER_SYNC") {
+		c.Warnf("M33", why, f.setVariablesFix("", point+" = 'AFTER_SYNC'").Text,
+			"%s commits each transaction before a replica has acknowledged it: %s is %s", f.displayName(), point, waits)
 	}
-	if !f.on(enabled) && !f.standby {
+	if !f.isEnabled(enabled) && !f.standby {
 		c.Hintf("M33", why, "enable semi-synchronous replication, with AFTER_SYNC as the wait point and a long timeout; see docs/mysql.md",
-			"%s does not wait for a replica before it commits", f.name())
+			"%s does not wait for a replica before it commits", f.displayName())
 	}
 	c.Okf("M33", "a transaction commits only after a replica has received it")
 }
@@ -139,9 +140,9 @@ func isDenied(err error) bool {
 	return errors.As(err, &serverErr) && slices.Contains([]uint16{mysql.ER_SPECIFIC_ACCESS_DENIED_ERROR, mysql.ER_ACCESS_DENIED_ERROR, mysql.ER_TABLEACCESS_DENIED_ERROR, mysql.ER_DBACCESS_DENIED_ERROR}, serverErr.Code)
 }
 
-// checkReaders checks that neither the server nor another binlog reader uses one of the pipeline's
-// server ids. Readers that share an id disconnect each other.
-func (c *checker) checkReaders(ctx context.Context) {
+// checkServerIDConflicts checks that neither the server nor another binlog reader uses one of the
+// pipeline's server ids. Readers that share an id disconnect each other.
+func (c *checker) checkServerIDConflicts(ctx context.Context) {
 	nodes := max(1, c.opts.Nodes)
 	ours := func(id string) bool {
 		n, err := strconv.ParseUint(id, 10, 32)
@@ -164,7 +165,7 @@ func (c *checker) checkReaders(ctx context.Context) {
 			"because the user lacks the privilege to list them")
 		return
 	case err != nil:
-		c.failed("M10", err)
+		c.reportFailure("M10", err)
 		return
 	}
 	for _, row := range rows {

@@ -12,44 +12,44 @@ import (
 // checkBinlog checks that the binlog is enabled, is in row format, includes column metadata and is
 // synced to disk.
 func (c *checker) checkBinlog(f serverFacts) {
-	of := f.name()
-	if !f.is("log_bin", "ON", "1") {
-		c.Errorf("M03", "there is no binlog to read", f.fixBinlog(), "%s writes no binary log", of)
+	of := f.displayName()
+	if !f.variableIs("log_bin", "ON", "1") {
+		c.Errorf("M03", "there is no binlog to read", f.enableBinlogFix(), "%s writes no binary log", of)
 		return // the other binlog settings are irrelevant
 	}
 	c.Okf("M03", "the server writes a binary log")
-	if format := f.variables["binlog_format"]; !f.is("binlog_format", "ROW", "") && format != "" {
+	if format := f.variables["binlog_format"]; !f.variableIs("binlog_format", "ROW", "") && format != "" {
 		c.ErrorSQLf("M04", "the binlog contains SQL statements instead of row changes. Each such statement either causes "+
 			"the whole table to be resent or stops the pipeline",
-			f.set("then reconnect all clients, because open sessions keep the old value", "binlog_format = 'ROW'"),
+			f.setVariablesFix("then reconnect all clients, because open sessions keep the old value", "binlog_format = 'ROW'"),
 			"binlog_format of %s is %s", of, format)
 	}
 	c.Okf("M04", "the binlog is in row format")
-	if image := f.variables["binlog_row_metadata"]; !f.is("binlog_row_metadata", "FULL") {
+	if image := f.variables["binlog_row_metadata"]; !f.variableIs("binlog_row_metadata", "FULL") {
 		c.WarnSQLf(c.byFlavour("M06", "R02"), "the binlog omits column names and keys, so kafkasync uses the current schema. "+
 			"Changes that are still unread when an ALTER TABLE runs are recorded as a gap (missed changes)",
-			f.set("", "binlog_row_metadata = 'FULL'"), "binlog_row_metadata of %s is %s", of, image)
+			f.setVariablesFix("", "binlog_row_metadata = 'FULL'"), "binlog_row_metadata of %s is %s", of, image)
 	}
 	c.Okf(c.byFlavour("M06", "R02"), "the binlog includes column names")
-	if f.is("server_id", "0") {
+	if f.variableIs("server_id", "0") {
 		c.Errorf("M09", "a server with server_id 0 refuses to send its binlog",
-			f.set("instead of 1, you can use any positive number that no other server uses", "server_id = 1").Text, "server_id of %s is 0", of)
+			f.setVariablesFix("instead of 1, you can use any positive number that no other server uses", "server_id = 1").Text, "server_id of %s is 0", of)
 	}
 	c.Okf("M09", "the server has a server_id")
 	flush := "sync_binlog"
 	if f.binlogInEngine() {
 		flush = "innodb_flush_log_at_trx_commit"
 	}
-	if !f.is(flush, "1") {
+	if !f.variableIs(flush, "1") {
 		c.Hintf("M35", "if the server's machine crashes, the binlog may lose transactions that were already published. In that case, "+
-			"all tables are resent or the pipeline stops", f.set("with this setting, each commit waits for a disk sync", flush+" = 1").Text,
+			"all tables are resent or the pipeline stops", f.setVariablesFix("with this setting, each commit waits for a disk sync", flush+" = 1").Text,
 			"%s does not sync its binlog to disk at each commit: %s is %s", of, flush, f.variables[flush])
 	}
 	c.Okf("M35", "the binlog is synced to disk at each commit")
 }
 
-// name describes the server for use in a finding.
-func (f serverFacts) name() string {
+// displayName describes the server for use in a finding.
+func (f serverFacts) displayName() string {
 	if f.standby {
 		return "the standby at " + f.host
 	}
@@ -65,29 +65,29 @@ func (c *checker) byFlavour(ofMySQL, ofMariaDB string) string {
 	return ofMySQL
 }
 
-// checkPositions checks the GTID settings that are needed to resume on another server after a
+// checkGTIDSettings checks the GTID settings that are needed to resume on another server after a
 // failover.
-func (c *checker) checkPositions(f serverFacts) {
+func (c *checker) checkGTIDSettings(f serverFacts) {
 	const why = "after a failover, the position on the old primary cannot be found on the new primary"
 	if c.mariaDB() {
-		if !f.on("gtid_strict_mode") {
+		if !f.isEnabled("gtid_strict_mode") {
 			c.Warnf("R03", "two servers may use the same GTID sequence number, so after a failover the pipeline may resume at the wrong position",
-				f.set("", "gtid_strict_mode = ON").Text, "gtid_strict_mode of %s is OFF", f.name())
+				f.setVariablesFix("", "gtid_strict_mode = ON").Text, "gtid_strict_mode of %s is OFF", f.displayName())
 		}
 		c.Okf("R03", "GTID sequence numbers only increase")
 		return
 	}
-	if f.is("gtid_mode", "ON") {
+	if f.variableIs("gtid_mode", "ON") {
 		c.Okf("M08", "every transaction has a GTID")
 		return
 	}
-	fix := f.fixGTIDs("raise gtid_mode one step at a time on all servers. A pipeline that has already run stops after this change; " +
+	fix := f.enableGTIDsFix("raise gtid_mode one step at a time on all servers. A pipeline that has already run stops after this change; " +
 		"resume it with kafkasync recover PIPELINE --new-slot")
 	if len(c.source.address.hosts) > 1 {
-		c.ErrorSQLf("M08", why, fix, "gtid_mode of %s is %s", f.name(), f.variables["gtid_mode"])
+		c.ErrorSQLf("M08", why, fix, "gtid_mode of %s is %s", f.displayName(), f.variables["gtid_mode"])
 		return
 	}
-	c.WarnSQLf("M08", why, fix, "gtid_mode of %s is %s", f.name(), f.variables["gtid_mode"])
+	c.WarnSQLf("M08", why, fix, "gtid_mode of %s is %s", f.displayName(), f.variables["gtid_mode"])
 }
 
 // serverFacts holds the properties of a server and of the database user.
@@ -132,11 +132,11 @@ func inspectServer(ctx context.Context, conn *client.Conn, host string) (serverF
 	return f, nil
 }
 
-// binlogInEngine reports whether InnoDB writes the binlog. See inEngine.
-func (f serverFacts) binlogInEngine() bool { return f.is("binlog_storage_engine", "innodb") }
+// binlogInEngine reports whether InnoDB writes the binlog. See isInnoDBBinlog.
+func (f serverFacts) binlogInEngine() bool { return f.variableIs("binlog_storage_engine", "innodb") }
 
-// is reports whether a variable has one of the values, ignoring case.
-func (f serverFacts) is(variable string, values ...string) bool {
+// variableIs reports whether a variable has one of the values, ignoring case.
+func (f serverFacts) variableIs(variable string, values ...string) bool {
 	has, ok := f.variables[variable]
 	for _, value := range values {
 		if ok && strings.EqualFold(has, value) {
@@ -146,9 +146,9 @@ func (f serverFacts) is(variable string, values ...string) bool {
 	return false
 }
 
-// firstOf returns the first of the variables that exists. Many variables were renamed between
+// firstVariable returns the first of the variables that exists. Many variables were renamed between
 // versions.
-func (f serverFacts) firstOf(names ...string) (name, value string) {
+func (f serverFacts) firstVariable(names ...string) (name, value string) {
 	for _, name := range names {
 		if value, ok := f.variables[name]; ok {
 			return name, value
@@ -157,13 +157,13 @@ func (f serverFacts) firstOf(names ...string) (name, value string) {
 	return "", ""
 }
 
-func (f serverFacts) on(names ...string) bool {
-	_, value := f.firstOf(names...)
+func (f serverFacts) isEnabled(names ...string) bool {
+	_, value := f.firstVariable(names...)
 	return strings.EqualFold(value, "ON") || value == "1"
 }
 
-// atLeast reports whether the server version is major.minor or later.
-func (f serverFacts) atLeast(major, minor int) bool {
+// versionAtLeast reports whether the server version is major.minor or later.
+func (f serverFacts) versionAtLeast(major, minor int) bool {
 	parts := strings.SplitN(f.version, ".", 3)
 	if len(parts) < 2 {
 		return false

@@ -26,28 +26,28 @@ func (c *checker) checkRules() {
 		}
 	}
 	if rules, ok := c.sel.(findings.Rules); ok {
-		for _, name := range rules.Unmatched(all) {
-			c.unmatched(name, all)
+		for _, name := range rules.MissingNamedTables(all) {
+			c.reportUnmatchedRule(name, all)
 		}
 	}
 	switch {
 	case len(c.captured) > 0:
 		c.Okf("T01", "%s captured", human.PlainCount(len(c.captured), "table"))
 	case len(c.tables) == 0:
-		c.ErrorSQLf("T01", "nothing is published until a table matches a rule", c.grantSelect(c.server.user), "no table is visible to user %s: "+
+		c.ErrorSQLf("T01", "nothing is published until a table matches a rule", c.grantSelectFix(c.server.user), "no table is visible to user %s: "+
 			"either no table exists, or the user lacks the privilege SELECT", c.server.user)
-	case !c.Reported("T01", "M20"): // these findings would have the same cause
-		fix := c.grantSelect(c.server.user)
+	case !c.HasProblem("T01", "M20"): // these findings would have the same cause
+		fix := c.grantSelectFix(c.server.user)
 		fix.Text = "correct tables[].match in the config file, create the tables, or grant access to them:\n" + fix.Text
 		c.ErrorSQLf("T01", "nothing is published until a table matches a rule", fix, "no rule matches any table that is visible to user %s", c.server.user)
 	}
 	if len(left) > 0 {
-		c.Okf("T02", "not captured: %s", findings.Names(left))
+		c.Okf("T02", "not captured: %s", findings.JoinNames(left))
 	}
 }
 
-// unmatched reports why a table that a rule names literally cannot be captured.
-func (c *checker) unmatched(name string, all []string) {
+// reportUnmatchedRule reports why a table that a rule names literally cannot be captured.
+func (c *checker) reportUnmatchedRule(name string, all []string) {
 	const why = "the rule would never publish anything"
 	if i := slices.IndexFunc(c.tables, func(t checkedTable) bool { return t.fullName() == name }); i >= 0 {
 		c.Errorf("M20", "the binlog contains changes of base tables only", "capture the underlying tables instead, "+
@@ -55,8 +55,8 @@ func (c *checker) unmatched(name string, all []string) {
 		return
 	}
 	schema, table := source.SplitName(name)
-	fix := faults.Run(grantTable(schema, table, c.server.user), " -- if the table does not exist, create it, or remove the rule from the config file")
-	if misspelled := findings.MissingTable(name, all, ""); misspelled != "" {
+	fix := faults.SQLFix(grantSelectSQL(schema, table, c.server.user), " -- if the table does not exist, create it, or remove the rule from the config file")
+	if misspelled := findings.MissingTableFix(name, all, ""); misspelled != "" {
 		fix = faults.Fix{Text: misspelled}
 	}
 	c.ErrorSQLf("T01", why, fix, "there is no table %s, or user %s has no privileges on it", name, c.server.user)
@@ -70,10 +70,10 @@ func (c *checker) checkTables() {
 		switch {
 		case strings.EqualFold(t.engine, "MEMORY"):
 			c.Warnf("M20", "a server restart empties the table, and the binlog records that only when the table is next used",
-				fmt.Sprintf("ALTER TABLE %s ENGINE = InnoDB;", t.quoted()), "%s is kept in memory (ENGINE=%s)", t.fullName(), t.engine)
-		case t.engine != "" && !c.transactional(t.engine):
+				fmt.Sprintf("ALTER TABLE %s ENGINE = InnoDB;", t.quotedName()), "%s is kept in memory (ENGINE=%s)", t.fullName(), t.engine)
+		case t.engine != "" && !c.isTransactionalEngine(t.engine):
 			c.Warnf("M20", "the engine is not transactional: if a statement fails partway, its changes are not rolled back, and are published",
-				fmt.Sprintf("ALTER TABLE %s ENGINE = InnoDB;", t.quoted()), "%s uses the engine %s", t.fullName(), t.engine)
+				fmt.Sprintf("ALTER TABLE %s ENGINE = InnoDB;", t.quotedName()), "%s uses the engine %s", t.fullName(), t.engine)
 		}
 		if t.kind == "SYSTEM VERSIONED" {
 			c.Warnf("R10", "each change also sends an insert message (op=c) for the history row, and a delete arrives as an update (op=u)",
@@ -83,10 +83,10 @@ func (c *checker) checkTables() {
 			c.Hintf("M24", "TRUNCATE PARTITION, DROP PARTITION and EXCHANGE PARTITION write no row events to the binlog, "+
 				"so they produce no messages. Each such statement is recorded as a gap (missed changes)", "", "%s is partitioned", t.fullName())
 		}
-		if t.hidden && !c.server.is("binlog_row_metadata", "FULL") {
+		if t.hidden && !c.server.variableIs("binlog_row_metadata", "FULL") {
 			c.WarnSQLf("M19", "the binlog does not include column names, so kafkasync reads them from the table definition. "+
 				"The table is skipped unless the user has privileges on all of its columns",
-				faults.Run(grantTable(t.schema, t.name, c.server.user), ""),
+				faults.SQLFix(grantSelectSQL(t.schema, t.name, c.server.user), ""),
 				"user %s has only column-level privileges on %s", c.server.user, t.fullName())
 		}
 		c.checkColumns(t)
@@ -108,7 +108,7 @@ func (c *checker) checkColumns(t *checkedTable) {
 		return
 	}
 	for _, name := range wanted {
-		c.checkReadable(t, t.column(name))
+		c.checkColumnDecodable(t, t.column(name))
 	}
 	for _, name := range c.sel.Key(t.fullName(), t.primary) {
 		if column := t.column(name); column != nil {
@@ -131,34 +131,35 @@ func (c *checker) reportRuleError(t *checkedTable, err error) {
 	}
 	switch {
 	case t.hidden:
-		fault := columnsFault(t.schema, t.name, c.server.user)
+		fault := hiddenColumnsFault(t.schema, t.name, c.server.user)
 		what, fix = fault.What, fault.Fix
 	case keyless:
-		fix = keyFix(t)
+		fix = addPrimaryKeyFix(t)
 	case fix == "":
 		fix = fmt.Sprintf("correct the rule for %s; its columns are %s", t.fullName(), strings.Join(t.columnNames(), ", "))
 	}
-	c.Errorf("T03", c.consequence(t, !keyless), fix, "%s", what)
+	c.Errorf("T03", c.describeConsequence(t, !keyless), fix, "%s", what)
 }
 
-// consequence describes what happens to a table that cannot be published. byConfig means that a
-// corrected rule could publish it.
-func (c *checker) consequence(t *checkedTable, byConfig bool) string {
-	if rules, ok := c.sel.(findings.Rules); byConfig && ok && slices.Contains(rules.Unmatched(nil), t.fullName()) {
+// describeConsequence describes what happens to a table that cannot be published. byConfig means
+// that a corrected rule could publish it.
+func (c *checker) describeConsequence(t *checkedTable, byConfig bool) string {
+	if rules, ok := c.sel.(findings.Rules); byConfig && ok && slices.Contains(rules.MissingNamedTables(nil), t.fullName()) {
 		return "the pipeline stops at the next change to the table"
 	}
 	return "the table is skipped: its changes are not published"
 }
 
-// keyFix returns the statement that gives a table a primary key.
-func keyFix(t *checkedTable) string {
+// addPrimaryKeyFix returns the statement that gives a table a primary key.
+func addPrimaryKeyFix(t *checkedTable) string {
 	return fmt.Sprintf("ALTER TABLE %s ADD COLUMN %s BIGINT UNSIGNED NOT NULL AUTO_INCREMENT PRIMARY KEY; -- this rewrites the table. "+
 		"Alternatively, in the table's rule, set key: to columns that are NOT NULL and unique together, or set skip: true",
-		t.quoted(), quoteName(newColumn(t.columnNames())))
+		t.quotedName(), quoteName(unusedColumnName(t.columnNames())))
 }
 
-// newColumn returns an unused name for an auto-increment column. Column names are case-insensitive.
-func newColumn(columns []string) string {
+// unusedColumnName returns an unused name for an auto-increment column. Column names are
+// case-insensitive.
+func unusedColumnName(columns []string) string {
 	name := "id"
 	for containsAny([]string{name}, columns) {
 		name = "row_" + name
@@ -166,20 +167,20 @@ func newColumn(columns []string) string {
 	return name
 }
 
-// checkReadable checks that the values of a column can be decoded from the binlog.
-func (c *checker) checkReadable(t *checkedTable, column *checkedColumn) {
+// checkColumnDecodable checks that the values of a column can be decoded from the binlog.
+func (c *checker) checkColumnDecodable(t *checkedTable, column *checkedColumn) {
 	if column == nil {
 		return
 	}
 	if strings.Contains(column.columnType, "COMPRESSED") {
-		c.Errorf("R05", c.consequence(t, true), fmt.Sprintf("ALTER TABLE %s MODIFY %s %s; -- or remove the column from key: and payload: in the rule",
-			t.quoted(), quoteName(column.name), strings.TrimSpace(uncompressed(column.columnType))),
+		c.Errorf("R05", c.describeConsequence(t, true), fmt.Sprintf("ALTER TABLE %s MODIFY %s %s; -- or remove the column from key: and payload: in the rule",
+			t.quotedName(), quoteName(column.name), strings.TrimSpace(stripCompressedComment(column.columnType))),
 			"column %q of %s is COMPRESSED, so kafkasync cannot read its values from the binlog", column.name, t.fullName())
 	}
 }
 
-// uncompressed strips the COMPRESSED comment from a MariaDB column type.
-func uncompressed(columnType string) string {
+// stripCompressedComment strips the COMPRESSED comment from a MariaDB column type.
+func stripCompressedComment(columnType string) string {
 	before, rest, found := strings.Cut(columnType, "/*")
 	_, after, ended := strings.Cut(rest, "*/")
 	if !found || !ended {
@@ -193,30 +194,30 @@ func uncompressed(columnType string) string {
 func (c *checker) checkKey(t *checkedTable, column *checkedColumn) {
 	if column.null {
 		c.Errorf("M21", "a row without a key cannot be published", fmt.Sprintf("ALTER TABLE %s MODIFY %s %s NOT NULL; -- keep the rest of the column definition",
-			t.quoted(), quoteName(column.name), column.columnType), "the key column %q of %s may be NULL", column.name, t.fullName())
+			t.quotedName(), quoteName(column.name), column.columnType), "the key column %q of %s may be NULL", column.name, t.fullName())
 	}
 	if slices.Contains(t.prefixed, column.name) {
 		c.Hintf("M21", "the Kafka message key contains the whole column value, not just the prefix", "",
 			"the primary key of %s contains only a prefix of column %q", t.fullName(), column.name)
 	}
-	if !findings.Publishes(c.sel, t.fullName()) { // no consumer sees the key
+	if !findings.PublishesTable(c.sel, t.fullName()) { // no consumer sees the key
 		return
 	}
 	const binary = "; -- keep the rest of the column definition. Alternatively, make consumers compare keys case-insensitively"
 	switch {
 	case column.dataType == "float":
 		c.Warnf("M22", "a FLOAT does not exactly equal the decimal value in the message, so a consumer that queries by that value finds no row",
-			fmt.Sprintf("ALTER TABLE %s MODIFY %s DOUBLE NOT NULL; -- or DECIMAL", t.quoted(), quoteName(column.name)), "the key column %q of %s is a %s", column.name, t.fullName(), column.dataType)
+			fmt.Sprintf("ALTER TABLE %s MODIFY %s DOUBLE NOT NULL; -- or DECIMAL", t.quotedName(), quoteName(column.name)), "the key column %q of %s is a %s", column.name, t.fullName(), column.dataType)
 	case column.storesText() && isCaseInsensitive(column.collation):
 		c.Warnf("M22", "'A' and 'a' are the same key in the database, but different keys in Kafka and in a consumer's store. "+
 			"An update that changes only the case leaves a stale row under the old key",
-			fmt.Sprintf("ALTER TABLE %s MODIFY %s %s COLLATE %s_bin NOT NULL", t.quoted(), quoteName(column.name), column.columnType, column.charset)+binary,
+			fmt.Sprintf("ALTER TABLE %s MODIFY %s %s COLLATE %s_bin NOT NULL", t.quotedName(), quoteName(column.name), column.columnType, column.charset)+binary,
 			"the key column %q of %s has the collation %s, which is case-insensitive", column.name, t.fullName(), column.collation)
 	}
 }
 
-// transactional reports whether an engine of the server supports transactions.
-func (c *checker) transactional(engine string) bool {
+// isTransactionalEngine reports whether an engine of the server supports transactions.
+func (c *checker) isTransactionalEngine(engine string) bool {
 	return slices.ContainsFunc(c.transactionalEngines, func(name string) bool { return strings.EqualFold(name, engine) })
 }
 
@@ -235,13 +236,13 @@ const loggedMajor, loggedMinor = 9, 6
 // checkCascades reports the tables whose rows a foreign key changes without a binlog event.
 func (c *checker) checkCascades() {
 	id := c.byFlavour("M23", "R09")
-	logged := !c.mariaDB() && c.server.atLeast(loggedMajor, loggedMinor) && !c.server.on("innodb_native_foreign_keys")
+	logged := !c.mariaDB() && c.server.versionAtLeast(loggedMajor, loggedMinor) && !c.server.isEnabled("innodb_native_foreign_keys")
 	if logged {
 		c.Okf(id, "the binlog contains the changes made by cascading foreign keys")
 		return
 	}
 	instead := "Or upgrade to MySQL 9.6 or later, which logs cascaded changes"
-	if c.server.on("innodb_native_foreign_keys") {
+	if c.server.isEnabled("innodb_native_foreign_keys") {
 		instead = "Or set innodb_native_foreign_keys=OFF in the server's option file, and restart the server"
 	} else if c.mariaDB() {
 		instead = "Upgrading does not help: no MariaDB version logs cascaded changes"
@@ -258,7 +259,7 @@ func (c *checker) checkCascades() {
 		}
 		if t.hidden {
 			c.Hintf(id, "if the table has a cascading foreign key, the cascaded changes produce no messages",
-				grantTable(t.schema, t.name, c.server.user),
+				grantSelectSQL(t.schema, t.name, c.server.user),
 				"user %s lacks the privileges to list the foreign keys of %s", c.server.user, t.fullName())
 		}
 		for _, link := range t.cascades {
@@ -266,18 +267,18 @@ func (c *checker) checkCascades() {
 				fmt.Sprintf("ALTER TABLE %s DROP FOREIGN KEY %s; -- then add the foreign key again without %s, and have the application "+
 					"change the child rows. Or keep the foreign key and set refresh: 1d in the table's rule, "+
 					"which resends all rows once a day. %s",
-					t.quoted(), quoteName(link.name), link.rule, instead), "foreign key %s of %s (%s) changes rows when %s changes", link.name, t.fullName(), link.rule, link.parent)
+					t.quotedName(), quoteName(link.name), link.rule, instead), "foreign key %s of %s (%s) changes rows when %s changes", link.name, t.fullName(), link.rule, link.parent)
 		}
 	}
 	c.Okf(id, "no cascading foreign key (CASCADE or SET NULL) changes the captured tables")
 }
 
-// checkImages checks that the row images of updates and deletes contain the columns that the rules
-// need.
-func (c *checker) checkImages() {
+// checkRowImages checks that the row images of updates and deletes contain the columns that the
+// rules need.
+func (c *checker) checkRowImages() {
 	image := c.server.variables["binlog_row_image"]
 	partial := c.server.variables["binlog_row_value_options"] != ""
-	full := c.server.set("", "binlog_row_image = 'FULL'")
+	full := c.server.setVariablesFix("", "binlog_row_image = 'FULL'")
 	for i := range c.captured {
 		t := &c.captured[i]
 		wanted, err := c.sel.Columns(t.fullName(), t.columnNames(), t.primary)
@@ -295,7 +296,7 @@ func (c *checker) checkImages() {
 			if column.dataType == "json" {
 				json = append(json, name)
 			}
-			if !slices.Contains(t.primary, name) && (strings.EqualFold(image, "MINIMAL") || strings.EqualFold(image, "NOBLOB") && isLarge(column.dataType)) {
+			if !slices.Contains(t.primary, name) && (strings.EqualFold(image, "MINIMAL") || strings.EqualFold(image, "NOBLOB") && isBlobType(column.dataType)) {
 				lacks = append(lacks, name)
 			}
 		}
@@ -308,7 +309,7 @@ func (c *checker) checkImages() {
 					"which is used under touches: in the table's rule", image, strings.Join(unknown, ", "), t.fullName())
 		}
 		lacks = slices.DeleteFunc(lacks, func(name string) bool { return slices.Contains(unknown, name) && !slices.Contains(key, name) })
-		lacks = c.checkCompared(t, lacks, full)
+		lacks = c.checkComparedColumns(t, lacks, full)
 		switch {
 		case len(lost) > 0:
 			c.ErrorSQLf("M05", "a change without the key column cannot be published, "+
@@ -326,7 +327,7 @@ func (c *checker) checkImages() {
 		}
 		if partial && len(json) > 0 {
 			c.Errorf("M07", "a partial JSON update cannot be decoded, so it either causes the whole table to be resent or stops the pipeline",
-				c.server.set("", "binlog_row_value_options = ''").Text, "the "+
+				c.server.setVariablesFix("", "binlog_row_value_options = ''").Text, "the "+
 					"binlog contains only partial updates of column %s of %s: binlog_row_value_options is %s",
 				strings.Join(json, ", "), t.fullName(), c.server.variables["binlog_row_value_options"])
 		}
@@ -335,14 +336,14 @@ func (c *checker) checkImages() {
 	c.Okf("M07", "the binlog contains whole column values, not partial JSON updates")
 }
 
-// checkCompared reports the columns in lacks that a rule lists under touches[].changed, because the
-// binlog does not contain their old values. It returns the remaining columns.
-func (c *checker) checkCompared(t *checkedTable, lacks []string, fix faults.Fix) []string {
-	rules, ok := c.sel.(interface{ Compared(table string) []string })
+// checkComparedColumns reports the columns in lacks that a rule lists under touches[].changed,
+// because the binlog does not contain their old values. It returns the remaining columns.
+func (c *checker) checkComparedColumns(t *checkedTable, lacks []string, fix faults.Fix) []string {
+	rules, ok := c.sel.(interface{ ComparedColumns(table string) []string })
 	if !ok {
 		return lacks
 	}
-	compared := slices.DeleteFunc(rules.Compared(t.fullName()), func(name string) bool { return !slices.Contains(lacks, name) })
+	compared := slices.DeleteFunc(rules.ComparedColumns(t.fullName()), func(name string) bool { return !slices.Contains(lacks, name) })
 	if len(compared) > 0 {
 		c.WarnSQLf("M05", "each update that writes the column resends the related rows (touches: in the rule), even if the value is unchanged. "+
 			"The column may also be missing from the payload", fix,
@@ -352,8 +353,8 @@ func (c *checker) checkCompared(t *checkedTable, lacks []string, fix faults.Fix)
 	return slices.DeleteFunc(lacks, func(name string) bool { return slices.Contains(compared, name) })
 }
 
-// isLarge reports whether a type is stored like a BLOB. binlog_row_image=NOBLOB omits such values,
-// and an index holds only a prefix of them.
-func isLarge(dataType string) bool {
+// isBlobType reports whether a type is stored like a BLOB. binlog_row_image=NOBLOB omits such
+// values, and an index holds only a prefix of them.
+func isBlobType(dataType string) bool {
 	return strings.HasSuffix(dataType, "blob") || strings.HasSuffix(dataType, "text") || dataType == "json" || dataType == "geometry"
 }

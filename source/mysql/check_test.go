@@ -62,9 +62,9 @@ type rules struct {
 
 func (r rules) Unpublished(table string) bool { return table == r.unpublished }
 
-func (r rules) Compared(string) []string { return slices.Clone(r.changed) }
+func (r rules) ComparedColumns(string) []string { return slices.Clone(r.changed) }
 
-func (r rules) Conditions(string) []string { return r.where }
+func (r rules) TouchConditions(string) []string { return r.where }
 
 func (r rules) Touching(string) []string { return r.touches }
 
@@ -72,7 +72,7 @@ func (r rules) Ignored(string, []string) []string { return r.ignored }
 
 func (r rules) Refresh(string) time.Duration { return r.refresh }
 
-func (r rules) Rereads(string) bool { return r.refresh > 0 }
+func (r rules) RepublishesRows(string) bool { return r.refresh > 0 }
 
 func (r rules) Captures(table string) bool { _, ok := r.payload[table]; return ok }
 
@@ -104,7 +104,7 @@ func (r rules) Key(table string, primaryKey []string) []string {
 
 func (r rules) Mentions(table string) bool { return r.Captures(table) }
 
-func (r rules) Unmatched(tables []string) []string {
+func (r rules) MissingNamedTables(tables []string) []string {
 	return slices.DeleteFunc(slices.Clone(r.match), func(m string) bool { return slices.Contains(tables, m) })
 }
 
@@ -359,7 +359,7 @@ func TestCheck_FixGrantsHiddenColumns(t *testing.T) {
 		p.rules.payload = map[string][]string{p.table("products"): {"name"}, p.table("keyed"): nil, p.table("coded"): nil}
 		p.options.Backfill = true
 		s := open(t, p.cfg, p.rules)
-		if _, err := s.Head(t.Context(), sourcetest.Fresh()); err != nil {
+		if _, err := s.Head(t.Context(), sourcetest.NewState()); err != nil {
 			t.Fatal(err)
 		}
 		wantFault(t, s.Uncovered()[p.table("keyed")], kafkasync.Wait, "only column-level privileges", "GRANT SELECT ON")
@@ -381,7 +381,7 @@ func TestCheck_FixGrantsHiddenColumns(t *testing.T) {
 	})
 }
 
-func TestCheck_ValidatesTouchConditions(t *testing.T) {
+func TestCheck_ValidatesFanOutWhereConditions(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		p := newCheckTarget(t, server)
 		other := devtest.DatabaseOnMySQL(t, server)
@@ -402,7 +402,7 @@ func TestCheck_ReportsUnusableAccount(t *testing.T) {
 		p := newCheckTarget(t, server)
 		for _, c := range []struct{ cause, what string }{{"PASSWORD EXPIRE", "password has expired"}, {"ACCOUNT LOCK", "is locked"}} {
 			p.do(t, "ALTER USER "+p.user+" "+c.cause)
-			_, err := open(t, p.cfg, p.rules).Head(t.Context(), sourcetest.Fresh())
+			_, err := open(t, p.cfg, p.rules).Head(t.Context(), sourcetest.NewState())
 			wantFault(t, err, kafkasync.Wait, c.what)
 			fix := p.wantProblem(t, fails, "M19", c.what).Fix
 			p.do(t, strings.NewReplacer("'...'", "'secret'", "...", p.user).Replace(statement(fix)))
@@ -432,7 +432,7 @@ func TestCheck_DoesNotBlockOnLockedTable(t *testing.T) {
 	})
 }
 
-func TestCheck_AcceptsCascadeWithRefresh(t *testing.T) {
+func TestCheck_AcceptsCascadingKeyWithPeriodicBackfill(t *testing.T) {
 	p := newCheckTarget(t, devtest.MariaDB(t))
 	p.do(t, "CREATE TABLE parts (id INT PRIMARY KEY, product BIGINT, FOREIGN KEY (product) REFERENCES products (id) ON DELETE CASCADE)")
 	p.rules.payload[p.table("parts")] = nil
@@ -457,7 +457,7 @@ func TestCheck_FixGrantsHiddenForeignKeys(t *testing.T) {
 	p.wantProblem(t, warns, "R09", "changes rows")
 }
 
-func TestCheck_AcceptsExactlyComparedKey(t *testing.T) {
+func TestCheck_AcceptsCaseSensitiveKeyCollation(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		p := newCheckTarget(t, server)
 		p.do(t, `CREATE TABLE sizes (a ENUM('S', 'M') COLLATE utf8mb4_general_ci, b SET('x', 'y') COLLATE utf8mb4_general_ci, c DOUBLE, PRIMARY KEY (a, b, c))`)

@@ -41,21 +41,21 @@ type Config struct {
 // Validate checks the settings without connecting to a server. It reads the files that the URL
 // names.
 func (c Config) Validate() error {
-	_, err := c.address()
+	_, err := c.parseAddress()
 	return err
 }
 
-// address validates the settings and parses the URL.
-func (c Config) address() (*address, error) {
+// parseAddress validates the settings and parses the URL.
+func (c Config) parseAddress() (*address, error) {
 	if c.Flavour != MySQL && c.Flavour != MariaDB {
 		return nil, fmt.Errorf("mysql source: unknown flavour %q; use %s or %s", c.Flavour, MySQL, MariaDB)
 	}
 	if c.ServerID == 0 {
-		return nil, c.fault("server_id is not set", "set server_id to a number that no server or other binlog reader uses")
+		return nil, c.configFault("server_id is not set", "set server_id to a number that no server or other binlog reader uses")
 	}
 	to, err := parseURL(c.URL)
 	if err != nil {
-		return nil, c.fault("url cannot be used: "+err.Error(), "correct the URL; example: mysql://cdc@db1:3306,db2:3306/?tls=verify-full")
+		return nil, c.configFault("url cannot be used: "+err.Error(), "correct the URL; example: mysql://cdc@db1:3306,db2:3306/?tls=verify-full")
 	}
 	if c.Password != "" {
 		to.password = c.Password
@@ -63,20 +63,20 @@ func (c Config) address() (*address, error) {
 	if c.AWSRegion != "" {
 		if to.tls.mode == tlsDisabled || to.tls.mode == tlsPreferred {
 			// The token is sent as a cleartext password.
-			return nil, c.fault("IAM authentication needs TLS", "add tls=verify-full to the url")
+			return nil, c.configFault("IAM authentication needs TLS", "add tls=verify-full to the url")
 		}
 		to.iam = awsiam.New(c.AWSRegion)
 	}
 	return to, nil
 }
 
-func (c Config) fault(what, fix string) error {
+func (c Config) configFault(what, fix string) error {
 	return &kafkasync.Fault{Class: kafkasync.Stop, What: "source." + c.Flavour + ": " + what, Fix: fix}
 }
 
 // String formats the settings with the password and the URL masked. The URL may contain a password.
 func (c Config) String() string {
-	return fmt.Sprintf("{Flavour:%s URL:%s Password:%s ServerID:%d}", c.Flavour, mask(c.URL), mask(c.Password), c.ServerID)
+	return fmt.Sprintf("{Flavour:%s URL:%s Password:%s ServerID:%d}", c.Flavour, maskSecret(c.URL), maskSecret(c.Password), c.ServerID)
 }
 
 // GoString returns String, so that %#v shows no secrets.
@@ -88,7 +88,7 @@ func (c Config) MarshalText() ([]byte, error) { return []byte(c.String()), nil }
 // LogValue returns String, so that logs show no secrets.
 func (c Config) LogValue() slog.Value { return slog.StringValue(c.String()) }
 
-func mask(secret string) string {
+func maskSecret(secret string) string {
 	if secret == "" {
 		return "(none)"
 	}

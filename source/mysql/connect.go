@@ -44,7 +44,7 @@ func execSQL(ctx context.Context, conn *client.Conn, operation, sql string) (*my
 	if !stop() {
 		return nil, fmt.Errorf("%s: %w", operation, context.Cause(ctx))
 	}
-	return result, classify(err, operation)
+	return result, classifyError(err, operation)
 }
 
 // queryStrings returns the rows of a query as text; NULL becomes "".
@@ -118,7 +118,7 @@ func (s *Source) connectTo(ctx context.Context, host string) (*session, error) {
 		return nil, err
 	}
 	c := &session{conn: conn}
-	if c.server, err = s.identify(ctx, conn, host); err != nil {
+	if c.server, err = s.identifyServer(ctx, conn, host); err != nil {
 		c.close()
 		return nil, err
 	}
@@ -169,7 +169,7 @@ func (s *Source) dial(ctx context.Context, host string, secure *tls.Config, wrap
 		if err != nil {
 			return nil, err
 		}
-		if err := peer.Watch(c); err != nil {
+		if err := peer.DetectDeadPeer(c); err != nil {
 			// Most queries have no timeout, because listing the tables may take minutes.
 			return nil, errors.Join(err, c.Close())
 		}

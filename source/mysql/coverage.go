@@ -43,7 +43,7 @@ type coverage struct {
 	selector source.Selector
 	catalog  pinnedServer
 	log      *slog.Logger
-	omitted  *omissions
+	omitted  *omittedTables
 	// checkPublishable returns an unpublishableError if the table's current definition cannot be
 	// published.
 	checkPublishable func(ctx context.Context, table string) error
@@ -72,7 +72,7 @@ type coverage struct {
 }
 
 // newCoverage compares the registry with the existing tables.
-func (s *Source) newCoverage(memory source.Memory, catalog pinnedServer, from source.Position, l *listing) *coverage {
+func (s *Source) newCoverage(memory source.Memory, catalog pinnedServer, from source.Position, l *tableListing) *coverage {
 	c := &coverage{
 		memory: memory, selector: s.selector, catalog: catalog, log: s.log, omitted: &s.omitted, from: from, unregistered: map[string]bool{}, target: l.end,
 		listed: slices.Clone(l.tables), skips: s.skips, readable: map[string]bool{}, pendingGaps: map[string]source.Gap{}, warned: s.warned, former: s.former,
@@ -85,9 +85,9 @@ func (s *Source) newCoverage(memory source.Memory, catalog pinnedServer, from so
 	return c
 }
 
-// entry returns a table's registry entry. It is called for the first rows of every table, so a
-// linear search would take quadratic time.
-func (c *coverage) entry(table string) (source.Coverage, bool) {
+// registryEntry returns a table's registry entry. It is called for the first rows of every table,
+// so a linear search would take quadratic time.
+func (c *coverage) registryEntry(table string) (source.Coverage, bool) {
 	if c.registered == nil {
 		covered := c.memory.Covered()
 		c.registered = make(map[string]source.Coverage, len(covered))
@@ -101,12 +101,12 @@ func (c *coverage) entry(table string) (source.Coverage, bool) {
 
 // isRegistered reports whether a table is registered and not dropped.
 func (c *coverage) isRegistered(table string) bool {
-	known, ok := c.entry(table)
+	known, ok := c.registryEntry(table)
 	return ok && !isDropped(known)
 }
 
 func isDropped(known source.Coverage) bool {
-	_, dropped := known.Dropped()
+	_, dropped := known.DroppedAt()
 	return dropped
 }
 
@@ -116,8 +116,8 @@ func (c *coverage) isPending(table string) bool {
 	return ok
 }
 
-// without removes tables from a list of registry entries.
-func without(covered []source.Coverage, tables ...string) []source.Coverage {
+// withoutTables removes tables from a list of registry entries.
+func withoutTables(covered []source.Coverage, tables ...string) []source.Coverage {
 	return slices.DeleteFunc(covered, func(known source.Coverage) bool { return slices.Contains(tables, known.Table) })
 }
 
@@ -127,15 +127,15 @@ func (c *coverage) save(ctx context.Context, covered []source.Coverage, gaps []s
 	return c.memory.Cover(ctx, covered, gaps)
 }
 
-// seen is called when the binlog has rows of a publishable table.
-func (c *coverage) seen(ctx context.Context, table string, at position) error {
-	known, _ := c.entry(table)
+// onTableRows is called when the binlog has rows of a publishable table.
+func (c *coverage) onTableRows(ctx context.Context, table string, at position) error {
+	known, _ := c.registryEntry(table)
 	switch {
 	case c.isPending(table):
 		c.unregistered[table] = true
 		return nil
 	case c.isRegistered(table):
-		return c.resume(ctx, table, at)
+		return c.resumeTable(ctx, table, at)
 	case isDropped(known) && isReplay(known.Until, at):
 		return nil
 	}
@@ -153,14 +153,14 @@ func (c *coverage) registerSeen(ctx context.Context, table string) error {
 	return c.register(ctx, []string{table}, nil, c.from, cause)
 }
 
-// reached is called with the end of the last complete transaction. Once the stream reaches target,
-// it registers the tables whose CREATE TABLE it has not read.
-func (c *coverage) reached(ctx context.Context, at position) error {
-	if c.caughtUp || !c.readTo().reached(c.target) {
+// onPositionReached is called with the end of the last complete transaction. Once the stream
+// reaches target, it registers the tables whose CREATE TABLE it has not read.
+func (c *coverage) onPositionReached(ctx context.Context, at position) error {
+	if c.caughtUp || !c.readTo().hasReached(c.target) {
 		return nil
 	}
 	c.caughtUp = true
-	if err := c.reconsider(ctx, at, anyTable); err != nil || len(c.unregistered) == 0 {
+	if err := c.recheckOmittedTables(ctx, at, anyTable); err != nil || len(c.unregistered) == 0 {
 		return err
 	}
 	tables := make([]string, 0, len(c.unregistered))
@@ -172,9 +172,9 @@ func (c *coverage) reached(ctx context.Context, at position) error {
 	return c.registerNew(ctx, tables, c.from, causeLate)
 }
 
-// regains reports whether a listing includes an omitted table that the previous listing did not.
-// The user may have been granted access to the table.
-func (c *coverage) regains(l *listing) bool {
+// listsOmittedTableAgain reports whether a listing includes an omitted table that the previous
+// listing did not. The user may have been granted access to the table.
+func (c *coverage) listsOmittedTableAgain(l *tableListing) bool {
 	before := c.listed
 	c.listed = l.tables
 	return slices.ContainsFunc(c.memory.Covered(), func(known source.Coverage) bool {
@@ -182,10 +182,10 @@ func (c *coverage) regains(l *listing) bool {
 	})
 }
 
-// discover registers the tables that are new in a listing, once the stream has reached the
-// listing's end position. The binlog does not reveal tables that became visible through a grant
+// registerListedTables registers the tables that are new in a listing, once the stream has reached
+// the listing's end position. The binlog does not reveal tables that became visible through a grant
 // after the stream started.
-func (c *coverage) discover(ctx context.Context, l *listing, at position) error {
+func (c *coverage) registerListedTables(ctx context.Context, l *tableListing, at position) error {
 	// A GTID that was owned at an earlier listing and is neither owned nor executed now was rolled
 	// back: the binlog will never have it.
 	c.target.set = c.target.set.Intersect(l.end.set)
@@ -205,7 +205,7 @@ func (c *coverage) discover(ctx context.Context, l *listing, at position) error 
 		return nil
 	}
 	c.target, c.caughtUp = l.end, false
-	return c.reached(ctx, at)
+	return c.onPositionReached(ctx, at)
 }
 
 // registerNew registers tables that were never published. A table that is empty now has no gap: any
@@ -224,9 +224,9 @@ func (c *coverage) registerNew(ctx context.Context, tables []string, since sourc
 func (c *coverage) register(ctx context.Context, tables, empty []string, since source.Position, cause string) error {
 	var gaps []source.Gap
 	for _, table := range tables {
-		known, _ := c.entry(table)
+		known, _ := c.registryEntry(table)
 		returns := isDropped(known)
-		if c.isWorkingCopy(table) || slices.Contains(empty, table) && !returns {
+		if c.isSchemaChangeCopy(table) || slices.Contains(empty, table) && !returns {
 			continue
 		}
 		gap := source.Gap{Table: table, To: since, Cause: cause}
@@ -235,16 +235,16 @@ func (c *coverage) register(ctx context.Context, tables, empty []string, since s
 		}
 		gaps = append(gaps, gap)
 	}
-	covered := without(c.memory.Covered(), tables...)
+	covered := withoutTables(c.memory.Covered(), tables...)
 	for _, table := range tables {
 		covered = append(covered, newTableCoverage(table, since))
 	}
 	return c.commitGaps(ctx, covered, gaps)
 }
 
-// rekeyed queues a gap for a table whose row ids changed. An omitted table already has a gap, and a
-// table known to be empty at this position needs none.
-func (c *coverage) rekeyed(ctx context.Context, table string, at position) error {
+// onKeyChanged queues a gap for a table whose row ids changed. An omitted table already has a gap,
+// and a table known to be empty at this position needs none.
+func (c *coverage) onKeyChanged(ctx context.Context, table string, at position) error {
 	if !c.isRegistered(table) || c.isOmitted(table) {
 		return nil
 	}
@@ -257,8 +257,8 @@ func (c *coverage) rekeyed(ctx context.Context, table string, at position) error
 	return nil
 }
 
-// gapsOf returns a gap for each table that is not dropped.
-func gapsOf(tables []source.Coverage, at source.Position, cause string) []source.Gap {
+// gapsForTables returns a gap for each table that is not dropped.
+func gapsForTables(tables []source.Coverage, at source.Position, cause string) []source.Gap {
 	gaps := make([]source.Gap, 0, len(tables))
 	for _, known := range tables {
 		if !isDropped(known) {
@@ -277,14 +277,14 @@ func (c *coverage) commitGaps(ctx context.Context, covered []source.Coverage, ga
 		return err
 	}
 	for _, g := range gaps {
-		c.warn(ctx, g)
+		c.logGap(ctx, g)
 	}
 	return nil
 }
 
-// firstCoverage returns the coverage that Head registers. If the registry is not empty, new and
+// initialCoverage returns the coverage that Head registers. If the registry is not empty, new and
 // dropped tables are left to the stream, which registers them with a gap.
-func firstCoverage(before []source.Coverage, tables []string) []source.Coverage {
+func initialCoverage(before []source.Coverage, tables []string) []source.Coverage {
 	covered := slices.DeleteFunc(slices.Clone(before), func(c source.Coverage) bool { return !isDropped(c) })
 	for _, table := range tables {
 		known := slices.IndexFunc(before, func(c source.Coverage) bool { return c.Table == table })

@@ -21,13 +21,13 @@ func (c *coverage) queueGap(ctx context.Context, at position, cause string, tabl
 	for _, table := range tables {
 		g := source.Gap{Table: table, To: noticed, Cause: cause}
 		if c.pendingGaps[table].Cause != cause {
-			c.warn(ctx, g)
+			c.logGap(ctx, g)
 		}
 		c.pendingGaps[table] = g
 	}
 }
 
-func (c *coverage) warn(ctx context.Context, g source.Gap) {
+func (c *coverage) logGap(ctx context.Context, g source.Gap) {
 	if c.warned.isNew(g.Table + " " + g.Cause) {
 		c.log.WarnContext(ctx, "some changes of a table were not published", "table", g.Table, "noticed", string(g.To), "cause", g.Cause)
 	}
@@ -73,7 +73,7 @@ func (c *coverage) flushGaps(ctx context.Context, ended bool) (bool, error) {
 		g := c.pendingGaps[table]
 		if gaps = append(gaps, g); !c.isRegistered(table) {
 			delete(c.unregistered, table)
-			covered = append(without(covered, table), newTableCoverage(table, g.To))
+			covered = append(withoutTables(covered, table), newTableCoverage(table, g.To))
 		}
 	}
 	if err := c.save(ctx, covered, gaps); err != nil {
@@ -84,10 +84,10 @@ func (c *coverage) flushGaps(ctx context.Context, ended bool) (bool, error) {
 	return true, nil
 }
 
-// skip queues a gap for tables affected by an unreadable event. It returns the fault why instead if
-// the event must not be skipped: either the decision is left to an operator, or a backfill could
-// not read one of the tables.
-func (c *coverage) skip(ctx context.Context, at position, why error, tables ...string) error {
+// skipUnreadableEvent queues a gap for tables affected by an unreadable event. It returns the fault
+// why instead if the event must not be skipped: either the decision is left to an operator, or a
+// backfill could not read one of the tables.
+func (c *coverage) skipUnreadableEvent(ctx context.Context, at position, why error, tables ...string) error {
 	published := slices.DeleteFunc(slices.Clone(tables), func(table string) bool { return source.OnlyObserved(c.selector, table) })
 	if !c.skips && (len(published) > 0 || len(tables) == 0) {
 		return why
@@ -98,7 +98,7 @@ func (c *coverage) skip(ctx context.Context, at position, why error, tables ...s
 			unseen = append(unseen, table)
 		}
 	}
-	refused, err := c.catalog.firstDenied(ctx, unseen)
+	refused, err := c.catalog.firstUnreadableTable(ctx, unseen)
 	switch {
 	case err != nil:
 		return err
@@ -115,11 +115,11 @@ func (c *coverage) skip(ctx context.Context, at position, why error, tables ...s
 	return nil
 }
 
-// all returns the captured tables that are known to exist.
-func (c *coverage) all() []string { return c.inDatabases(nil) }
+// capturedTables returns the captured tables that are known to exist.
+func (c *coverage) capturedTables() []string { return c.tablesInDatabases(nil) }
 
-// inDatabases returns the captured tables of some databases, or of all if none are given.
-func (c *coverage) inDatabases(databases []string) []string {
+// tablesInDatabases returns the captured tables of some databases, or of all if none are given.
+func (c *coverage) tablesInDatabases(databases []string) []string {
 	tables := slices.Collect(maps.Keys(c.unregistered))
 	for _, known := range c.memory.Covered() {
 		if !isDropped(known) {

@@ -149,10 +149,10 @@ func TestFailover_SkipsLostTransactions(t *testing.T) {
 
 		selector := repeatSelector{db.selector(wanted), db.prefix() + "t"}
 		p.memory.SetEarlier(p.pos) // as for a server that was promoted long ago
-		_, err = there.openWithSkips(t, there.config(), selector).Open(t.Context(), p.pos, p.memory.Again())
+		_, err = there.openWithSkips(t, there.config(), selector).Open(t.Context(), p.pos, p.memory.NextRun())
 		wantStop(t, err, "lacks transactions")
 		p.memory.SetEarlier(earlier)
-		_, err = there.open(t, selector).Open(t.Context(), p.pos, p.memory.Again())
+		_, err = there.open(t, selector).Open(t.Context(), p.pos, p.memory.NextRun())
 		wantStop(t, err, "lacks transactions", recoverCommand)
 		p.wantGaps(t)
 
@@ -170,14 +170,14 @@ func TestFailover_SkipsLostTransactions(t *testing.T) {
 	})
 }
 
-func TestRenew_RejectsOlderCopy(t *testing.T) {
+func TestRenew_RejectsServerRestoredFromOlderBackup(t *testing.T) {
 	t.Parallel()
 	onOwn(t, nil, func(t *testing.T, server *devstack.MySQL) {
 		db, p := readOne(t, server)
 		purge(t, db)
 		// A position sorts its servers, and this server's UUID is time-based.
 		beyond := map[string]source.Position{"mysql": p.pos + ",ffffffff-ffff-ffff-ffff-ffffffffffff:1-23", "mariadb": p.pos + ",8-77-100"}[server.Flavour()]
-		_, err := db.open(t, db.suite()).Renew(t.Context(), beyond, beyond, sourcetest.Fresh())
+		_, err := db.open(t, db.suite()).Renew(t.Context(), beyond, beyond, sourcetest.NewState())
 		wantStop(t, err, "lacks transactions")
 		var fault *kafkasync.Fault
 		if !errors.As(err, &fault) || fault.Err == nil {
@@ -217,7 +217,7 @@ func TestGaps_UnreadableEventAffectsOnlyItsTable(t *testing.T) {
 }
 
 // A server can log a thousand such statements per second, and each stored gap is a Raft command.
-func TestGaps_FlushedEverySecondAndBeforePosition(t *testing.T) {
+func TestGaps_StoredEverySecondAndBeforePositionAdvances(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, n int)", "INSERT INTO t VALUES (1, 1)", "CREATE TABLE u (id int PRIMARY KEY)")
 		p := db.follow(t, db.openWithSkips(t, db.config(), db.selector(columns{"t": nil, "u": nil})))
@@ -243,14 +243,14 @@ func TestGaps_FlushedEverySecondAndBeforePosition(t *testing.T) {
 	})
 }
 
-func TestGaps_PlantedBugsAreDetected(t *testing.T) {
+func TestGaps_MutationsAreDetected(t *testing.T) {
 	tier.Set(t, tier.Soak)
-	devtest.Need(t, devstack.ComponentMySQL)
-	patch.Breaks(t, "testdata/position_before_gap.patch", []string{"."}, "TestGaps_FlushedEverySecondAndBeforePosition")
+	devtest.InstallComponents(t, devstack.ComponentMySQL)
+	patch.AssertTestsFail(t, "testdata/position_before_gap.patch", []string{"."}, "TestGaps_StoredEverySecondAndBeforePositionAdvances")
 }
 
 // Without SELECT on a table, no backfill could resend it.
-func TestGaps_NoSkipWithoutSelectPrivilege(t *testing.T) {
+func TestGaps_EventIsNotSkippedIfBackfillLacksSelect(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
 		user := fmt.Sprintf("reader%d", serial.Add(1))
@@ -386,7 +386,7 @@ func TestStream_AppliesTwoPhaseAlterOnlyOnCommit(t *testing.T) {
 	p.wantGaps(t, "v")
 }
 
-func TestStream_DeletedDomainIsNoLoss(t *testing.T) {
+func TestStream_DeletedGTIDDomainIsNotDataLoss(t *testing.T) {
 	t.Parallel()
 	db, p := readOne(t, ownServer(t, "MariaDB", nil))
 	db.run(t, "SET gtid_domain_id = 9", "INSERT INTO t VALUES (2)", "SET gtid_domain_id = 0")

@@ -8,17 +8,17 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 )
 
-// listing holds the captured tables that the server showed. If the binlog has the CREATE TABLE of
-// one of them, that statement is before end. So a table that is still unregistered when the stream
-// reaches end has rows that the binlog does not deliver.
-type listing struct {
+// tableListing holds the captured tables that the server showed. If the binlog has the CREATE TABLE
+// of one of them, that statement is before end. So a table that is still unregistered when the
+// stream reaches end has rows that the binlog does not deliver.
+type tableListing struct {
 	tables []string
 	end    position
 }
 
-// list lists the captured tables, and only then asks where the binlog ends.
-func (s *Source) list(ctx context.Context, c *session) (*listing, error) {
-	tables, err := s.captured(ctx, c)
+// takeTableListing lists the captured tables, and only then asks where the binlog ends.
+func (s *Source) takeTableListing(ctx context.Context, c *session) (*tableListing, error) {
+	tables, err := s.listCapturedTables(ctx, c)
 	if err != nil {
 		return nil, err
 	}
@@ -27,7 +27,7 @@ func (s *Source) list(ctx context.Context, c *session) (*listing, error) {
 	// GTID only moves from gtid_owned to gtid_executed, so gtid_owned is read first.
 	var owned gtid.Set
 	if !s.mariaDB() && c.server.gtid {
-		if owned, err = c.owned(ctx); err != nil {
+		if owned, err = c.queryOwnedGTIDs(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -36,12 +36,12 @@ func (s *Source) list(ctx context.Context, c *session) (*listing, error) {
 		return nil, err
 	}
 	end.set = end.set.Union(owned)
-	return &listing{tables, end}, nil
+	return &tableListing{tables, end}, nil
 }
 
-// owned returns gtid_owned as a set.
-func (c *session) owned(ctx context.Context) (gtid.Set, error) {
-	ids, err := c.committing(ctx)
+// queryOwnedGTIDs returns gtid_owned as a set.
+func (c *session) queryOwnedGTIDs(ctx context.Context) (gtid.Set, error) {
+	ids, err := c.queryCommittingGTIDs(ctx)
 	if err != nil {
 		return gtid.Set{}, err
 	}

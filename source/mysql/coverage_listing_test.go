@@ -20,7 +20,7 @@ func TestMonitor_PollsDuringTableListing(t *testing.T) {
 	db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
 	p := db.begin(t, columns{"t": nil})
 	since := func() time.Time {
-		_, at := p.stream.(source.Watched).Behind()
+		_, at := p.stream.(source.LagReporter).Behind()
 		return at
 	}
 	made := make(chan error, 1)

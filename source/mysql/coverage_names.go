@@ -11,11 +11,11 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// created handles a CREATE TABLE. If proven is set, the statement certainly created the table, so
-// there is no gap. Otherwise the table is registered later, with a gap.
-func (c *coverage) created(ctx context.Context, table string, at position, proven bool) error {
+// onTableCreated handles a CREATE TABLE. If proven is set, the statement certainly created the
+// table, so there is no gap. Otherwise the table is registered later, with a gap.
+func (c *coverage) onTableCreated(ctx context.Context, table string, at position, proven bool) error {
 	delete(c.former, table) // the entry belonged to an earlier table of this name
-	known, _ := c.entry(table)
+	known, _ := c.registryEntry(table)
 	if c.isRegistered(table) || !proven && !isDropped(known) {
 		return nil
 	}
@@ -23,22 +23,22 @@ func (c *coverage) created(ctx context.Context, table string, at position, prove
 	return c.register(ctx, []string{table}, []string{table}, at.encode(), source.Recreated)
 }
 
-// firstNames returns the name under which each table was first covered, or "" if the table is not
-// covered or another table owns its topic.
-func (c *coverage) firstNames(tables []string) []string {
+// originalTableNames returns the name under which each table was first covered, or "" if the table
+// is not covered or another table owns its topic.
+func (c *coverage) originalTableNames(tables []string) []string {
 	first := make([]string, len(tables))
 	for i, table := range tables {
-		if known, ok := c.entry(table); ok && known.Until == "" && claim(c.selector, table) == nil {
+		if known, ok := c.registryEntry(table); ok && known.Until == "" && claimTopic(c.selector, table) == nil {
 			first[i] = cmp.Or(c.former[table], table)
 		}
 	}
 	return first
 }
 
-// renamed handles a table that was renamed to table. Its existing rows were not published under the
-// new name, so it gets a gap. It is omitted if another table owns the topic. first is the name
-// under which the table was first covered, or "".
-func (c *coverage) renamed(ctx context.Context, table, first string, at position) error {
+// onTableRenamed handles a table that was renamed to table. Its existing rows were not published
+// under the new name, so it gets a gap. It is omitted if another table owns the topic. first is the
+// name under which the table was first covered, or "".
+func (c *coverage) onTableRenamed(ctx context.Context, table, first string, at position) error {
 	delete(c.unregistered, table)
 	var err error
 	if c.isRegistered(table) {
@@ -54,16 +54,16 @@ func (c *coverage) renamed(ctx context.Context, table, first string, at position
 	if first != "" && first != table && len(c.former) < maxCached {
 		c.former[table] = first
 	}
-	if err := claim(c.selector, table); err != nil {
-		return c.omit(ctx, table, at, err)
+	if err := claimTopic(c.selector, table); err != nil {
+		return c.omitTable(ctx, table, at, err)
 	}
 	return nil
 }
 
-// reclaim gives a table the topic of its name if a renamed predecessor still owns that topic, as
-// when an application archives a table and creates a new one. The predecessor is then omitted.
-func (c *coverage) reclaim(ctx context.Context, table string, at position) error {
-	topics, ok := c.selector.(claimer)
+// reclaimTopic gives a table the topic of its name if a renamed predecessor still owns that topic,
+// as when an application archives a table and creates a new one. The predecessor is then omitted.
+func (c *coverage) reclaimTopic(ctx context.Context, table string, at position) error {
+	topics, ok := c.selector.(topicClaimer)
 	for now, was := range c.former {
 		if !ok || was != table {
 			continue
@@ -75,7 +75,7 @@ func (c *coverage) reclaim(ctx context.Context, table string, at position) error
 		topics.Release(now)
 		taken := topics.Claim(table) != nil // by a third table
 		if err := topics.Claim(now); err != nil && !taken {
-			return c.omit(ctx, now, at, err)
+			return c.omitTable(ctx, now, at, err)
 		}
 	}
 	return nil
@@ -92,16 +92,16 @@ func (d *removedTables) has(table string) bool {
 	return schema == d.schema || slices.Contains(d.tables, table)
 }
 
-// drop handles removed tables. They stay in the registry for a day, because consumers may still
-// hold their rows when another table of the same name appears.
-func (c *coverage) drop(ctx context.Context, gone removedTables, at position) error {
+// onTablesRemoved handles removed tables. They stay in the registry for a day, because consumers
+// may still hold their rows when another table of the same name appears.
+func (c *coverage) onTablesRemoved(ctx context.Context, gone removedTables, at position) error {
 	if gone.schema == "" && len(gone.tables) == 0 {
 		return nil
 	}
 	if len(c.removed) <= maxCached {
 		c.removed = append(c.removed, gone)
 	}
-	c.omitted.drop(gone.has)
+	c.omitted.deleteIf(gone.has)
 	maps.DeleteFunc(c.pendingGaps, func(table string, _ source.Gap) bool { return gone.has(table) })
 	covered := c.memory.Covered()
 	for table, published := range c.unregistered {
@@ -109,7 +109,7 @@ func (c *coverage) drop(ctx context.Context, gone removedTables, at position) er
 			continue
 		}
 		if delete(c.unregistered, table); published {
-			covered = append(without(covered, table), newTableCoverage(table, at.encode()))
+			covered = append(withoutTables(covered, table), newTableCoverage(table, at.encode()))
 		}
 	}
 	changed := false
@@ -119,10 +119,10 @@ func (c *coverage) drop(ctx context.Context, gone removedTables, at position) er
 		}
 		changed = true
 		c.log.InfoContext(ctx, "a captured table was dropped or renamed", "table", covered[i].Table)
-		if topics, ok := c.selector.(claimer); ok {
+		if topics, ok := c.selector.(topicClaimer); ok {
 			topics.Release(covered[i].Table)
 		}
-		covered[i] = covered[i].Drop(time.Now(), at.encode())
+		covered[i] = covered[i].AsDropped(time.Now(), at.encode())
 	}
 	if !changed {
 		return nil
@@ -130,10 +130,10 @@ func (c *coverage) drop(ctx context.Context, gone removedTables, at position) er
 	return c.save(ctx, source.ForgetDropped(covered, time.Now()), nil)
 }
 
-// isWorkingCopy reports whether a table is the shadow copy or backup that an online schema change
-// tool makes of a registered table. gh-ost, pt-online-schema-change and LHM reuse these names, and
-// no consumer stores the rows.
-func (c *coverage) isWorkingCopy(table string) bool {
+// isSchemaChangeCopy reports whether a table is the shadow copy or backup that an online schema
+// change tool makes of a registered table. gh-ost, pt-online-schema-change and LHM reuse these
+// names, and no consumer stores the rows.
+func (c *coverage) isSchemaChangeCopy(table string) bool {
 	schema, name := source.SplitName(table)
 	of := strings.TrimPrefix(name, "lhmn_")
 	if aside, ok := strings.CutPrefix(name, "lhma_"); ok { // followed by a timestamp

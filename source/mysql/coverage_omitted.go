@@ -26,29 +26,29 @@ type unpublishableError struct {
 func (m *unpublishableError) Error() string { return m.err.Error() }
 func (m *unpublishableError) Unwrap() error { return m.err }
 
-// claimer is a selector that gives each table a topic of its own.
-type claimer interface {
+// topicClaimer is a selector that gives each table a topic of its own.
+type topicClaimer interface {
 	Claim(table string) error
 	Release(table string)
 }
 
-// claim reserves a table's topic. It fails if another table owns the topic.
-func claim(s source.Selector, table string) error {
-	if topics, ok := s.(claimer); ok {
+// claimTopic reserves a table's topic. It fails if another table owns the topic.
+func claimTopic(s source.Selector, table string) error {
+	if topics, ok := s.(topicClaimer); ok {
 		return topics.Claim(table)
 	}
 	return nil
 }
 
-// omissions holds the reasons why captured tables are omitted. Status requests read it concurrently
-// with the stream.
-type omissions struct {
+// omittedTables holds the reasons why captured tables are omitted. Status requests read it
+// concurrently with the stream.
+type omittedTables struct {
 	mu  sync.Mutex
 	why map[string]*kafkasync.Fault
 }
 
 // record stores why a table is omitted, and reports whether the reason is new.
-func (o *omissions) record(table string, why error) bool {
+func (o *omittedTables) record(table string, why error) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.why == nil {
@@ -60,20 +60,20 @@ func (o *omissions) record(table string, why error) bool {
 	return before == nil || before.Error() != fault.Error()
 }
 
-// warn records why a table is omitted, and logs the reason if it is new.
-func (o *omissions) warn(ctx context.Context, log *slog.Logger, table string, why error) {
+// recordAndLog records why a table is omitted, and logs the reason if it is new.
+func (o *omittedTables) recordAndLog(ctx context.Context, log *slog.Logger, table string, why error) {
 	if o.record(table, why) {
 		log.WarnContext(ctx, "skipping a table that cannot be published; consumers do not receive its changes", "table", table, "err", why)
 	}
 }
 
-func (o *omissions) has(table string) bool {
+func (o *omittedTables) has(table string) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.why[table] != nil
 }
 
-func (o *omissions) drop(gone func(table string) bool) {
+func (o *omittedTables) deleteIf(gone func(table string) bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	maps.DeleteFunc(o.why, func(table string, _ *kafkasync.Fault) bool { return gone(table) })
@@ -96,9 +96,9 @@ func (s *Source) Uncovered() map[string]error {
 	return why
 }
 
-// begin aligns the registry with the rules before the binlog is read.
-func (c *coverage) begin(ctx context.Context, at position) error {
-	if err := c.abandon(ctx, at); err != nil {
+// syncWithRules aligns the registry with the rules before the binlog is read.
+func (c *coverage) syncWithRules(ctx context.Context, at position) error {
+	if err := c.endUncapturedTables(ctx, at); err != nil {
 		return err
 	}
 	out := map[string]bool{}
@@ -106,25 +106,25 @@ func (c *coverage) begin(ctx context.Context, at position) error {
 		out[known.Table] = known.Until != ""
 	}
 	// An operator may have removed a table with `kafkasync table forget`.
-	c.omitted.drop(func(table string) bool { return !out[table] })
-	if err := c.claimAll(ctx, at); err != nil {
+	c.omitted.deleteIf(func(table string) bool { return !out[table] })
+	if err := c.claimAllTopics(ctx, at); err != nil {
 		return err
 	}
-	return c.reached(ctx, at)
+	return c.onPositionReached(ctx, at)
 }
 
 // willOmit reports whether a table is omitted, or will be because its topic is taken.
 func (c *coverage) willOmit(table string) bool {
-	if claim(c.selector, table) != nil {
+	if claimTopic(c.selector, table) != nil {
 		return true
 	}
 	return c.isOmitted(table)
 }
 
-// omit stops publishing a table at a position, so that it does not block the other tables. The gap
-// stays open until resumeTable ends it.
-func (c *coverage) omit(ctx context.Context, table string, at position, why error) error {
-	c.omitted.warn(ctx, c.log, table, why)
+// omitTable stops publishing a table at a position, so that it does not block the other tables. The
+// gap stays open until resumeTable ends it.
+func (c *coverage) omitTable(ctx context.Context, table string, at position, why error) error {
+	c.omitted.recordAndLog(ctx, c.log, table, why)
 	if !c.isRegistered(table) {
 		if err := c.registerSeen(ctx, table); err != nil {
 			return err
@@ -139,8 +139,8 @@ func (c *coverage) omit(ctx context.Context, table string, at position, why erro
 	return c.save(ctx, covered, nil)
 }
 
-// resume covers an omitted table again.
-func (c *coverage) resume(ctx context.Context, table string, at position) error {
+// resumeTable covers an omitted table again.
+func (c *coverage) resumeTable(ctx context.Context, table string, at position) error {
 	if !c.isOmitted(table) {
 		return nil
 	}
@@ -149,7 +149,7 @@ func (c *coverage) resume(ctx context.Context, table string, at position) error 
 	if isReplay(covered[i].Until, at) {
 		return nil
 	}
-	c.omitted.drop(func(name string) bool { return name == table })
+	c.omitted.deleteIf(func(name string) bool { return name == table })
 	var gaps []source.Gap
 	if now := at.encode(); covered[i].Until != now {
 		gaps = append(gaps, source.Gap{Table: table, To: now, Cause: causeOmitted})
@@ -164,18 +164,18 @@ func (c *coverage) resume(ctx context.Context, table string, at position) error 
 // server, and for a position of another kind of database.
 func isReplay(until source.Position, at position) bool {
 	from, err := parsePosition(until)
-	return err == nil && from.reached(at) && !at.reached(from)
+	return err == nil && from.hasReached(at) && !at.hasReached(from)
 }
 
 // isOmitted reports whether a table is registered as unpublishable.
 func (c *coverage) isOmitted(table string) bool {
-	known, _ := c.entry(table)
+	known, _ := c.registryEntry(table)
 	return known.Until != "" && !isDropped(known)
 }
 
-// reconsider resumes the omitted tables that have become publishable, for example because a
-// migration added a primary key. It examines only the tables for which changed returns true.
-func (c *coverage) reconsider(ctx context.Context, at position, changed func(table string) bool) error {
+// recheckOmittedTables resumes the omitted tables that have become publishable, for example because
+// a migration added a primary key. It examines only the tables for which changed returns true.
+func (c *coverage) recheckOmittedTables(ctx context.Context, at position, changed func(table string) bool) error {
 	for _, known := range c.memory.Covered() {
 		if !c.isOmitted(known.Table) || !c.selector.Captures(known.Table) || !changed(known.Table) {
 			continue
@@ -184,11 +184,11 @@ func (c *coverage) reconsider(ctx context.Context, at position, changed func(tab
 		var unpublishable *unpublishableError
 		switch {
 		case errors.As(err, &unpublishable):
-			c.omitted.warn(ctx, c.log, known.Table, err)
+			c.omitted.recordAndLog(ctx, c.log, known.Table, err)
 		case err != nil:
 			return err
 		default:
-			if err := c.resume(ctx, known.Table, at); err != nil {
+			if err := c.resumeTable(ctx, known.Table, at); err != nil {
 				return err
 			}
 		}
@@ -196,15 +196,15 @@ func (c *coverage) reconsider(ctx context.Context, at position, changed func(tab
 	return nil
 }
 
-// claimAll claims the topics of the covered tables in registration order, so that of two tables
-// that would share a topic, the later one is always omitted.
-func (c *coverage) claimAll(ctx context.Context, at position) error {
+// claimAllTopics claims the topics of the covered tables in registration order, so that of two
+// tables that would share a topic, the later one is always omitted.
+func (c *coverage) claimAllTopics(ctx context.Context, at position) error {
 	for _, known := range c.memory.Covered() {
 		if known.Until != "" || !c.selector.Captures(known.Table) {
 			continue
 		}
-		if err := claim(c.selector, known.Table); err != nil {
-			if err := c.omit(ctx, known.Table, at, err); err != nil {
+		if err := claimTopic(c.selector, known.Table); err != nil {
+			if err := c.omitTable(ctx, known.Table, at, err); err != nil {
 				return err
 			}
 		}
@@ -212,9 +212,9 @@ func (c *coverage) claimAll(ctx context.Context, at position) error {
 	return nil
 }
 
-// abandon ends the coverage of tables that are no longer captured. A table that no rule mentions at
-// all stays registered with an open gap, because its rule may be restored.
-func (c *coverage) abandon(ctx context.Context, at position) error {
+// endUncapturedTables ends the coverage of tables that are no longer captured. A table that no rule
+// mentions at all stays registered with an open gap, because its rule may be restored.
+func (c *coverage) endUncapturedTables(ctx context.Context, at position) error {
 	rules, ok := c.selector.(findings.Rules)
 	if !ok {
 		return nil

@@ -45,7 +45,7 @@ func (p *streamReader) wantOmitted(t *testing.T, s *mysql.Source, want map[strin
 		}
 	}
 	for _, c := range p.memory.Covered() {
-		if _, dropped := c.Dropped(); dropped {
+		if _, dropped := c.DroppedAt(); dropped {
 			continue
 		}
 		if _, out := want[strings.TrimPrefix(c.Table, p.prefix)]; out != (c.Until != "") {
@@ -102,7 +102,7 @@ func TestCoverage_GapForRowsBeforeKeyWasAdded(t *testing.T) {
 }
 
 // A waiting pipeline is restarted repeatedly, and hundreds of tables may be omitted.
-func TestCoverage_LogsOmissionOnceAcrossRuns(t *testing.T) {
+func TestCoverage_LogsSkippedTableOnceAcrossRestarts(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE a (v int)", "CREATE TABLE b (v int)", "CREATE TABLE gone (id int PRIMARY KEY)")
 		var said bytes.Buffer
@@ -258,7 +258,7 @@ func TestCoverage_ReplacementOfArchivedTableKeepsTopic(t *testing.T) {
 	})
 }
 
-func TestCoverage_ReadsKeylessJoinTableForTouches(t *testing.T) {
+func TestCoverage_ReadsKeylessJoinTableForFanOut(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE products (id int PRIMARY KEY)", "CREATE TABLE pairs (category_id int, product_id int)")
 		file := newRouter(t, route.Rule{Match: db.prefix() + "products"}, route.Rule{

@@ -17,7 +17,7 @@ import (
 func (p *streamReader) covered() []string {
 	var names []string
 	for _, c := range p.memory.Covered() {
-		if _, dropped := c.Dropped(); !dropped {
+		if _, dropped := c.DroppedAt(); !dropped {
 			names = append(names, strings.TrimPrefix(c.Table, p.prefix))
 		}
 	}
@@ -99,7 +99,7 @@ func TestCoverage_GapForTableCapturedLater(t *testing.T) {
 	})
 }
 
-func TestCoverage_GapForTableRenamedIntoRule(t *testing.T) {
+func TestCoverage_GapForTableRenamedToCapturedName(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE old (id int PRIMARY KEY)", "INSERT INTO old VALUES (1)")
 		p := db.begin(t, columns{"t": nil, "renamed": nil})
@@ -257,7 +257,7 @@ func TestCoverage_GapForRowsRemovedWithoutEvents(t *testing.T) {
 }
 
 // Consumers hold the rows under obsolete ids.
-func TestCoverage_GapWhenPrimaryKeyMoves(t *testing.T) {
+func TestCoverage_GapWhenPrimaryKeyColumnsChange(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		tables := columns{"t": nil, "steps": nil, "named": {"id"}, "blank": nil, "copied": nil}
 		var schema, moves []string
@@ -314,7 +314,7 @@ func TestCoverage_GapWhenKeyColumnIsRecreated(t *testing.T) {
 	})
 }
 
-func TestCoverage_ComparesPrimaryKeyWithLatest(t *testing.T) {
+func TestCoverage_ComparesNewPrimaryKeyWithPreviousKey(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, code int NOT NULL)", "CREATE TABLE u (id int PRIMARY KEY)",
 			"CREATE TABLE fresh (code int PRIMARY KEY, id int NOT NULL)", "INSERT INTO fresh VALUES (75, 5)")
@@ -450,12 +450,12 @@ func TestCoverage_RegistersInvisibleTableAtFirstRow(t *testing.T) {
 		db.run(t, fmt.Sprintf("GRANT REPLICATION SLAVE, %s ON *.* TO '%s'@'%%'", grant, user))
 		cfg := db.config()
 		cfg.URL, cfg.Password = "mysql://"+user+"@"+server.Addr(), "pass"
-		s, memory := open(t, cfg, db.selector(columns{"t": nil})), sourcetest.Fresh()
+		s, memory := open(t, cfg, db.selector(columns{"t": nil})), sourcetest.NewState()
 		head, err := s.Head(t.Context(), memory)
 		if err != nil {
 			t.Fatal(err)
 		}
-		p := &streamReader{prefix: db.prefix(), memory: memory.Again()}
+		p := &streamReader{prefix: db.prefix(), memory: memory.NextRun()}
 		if p.stream, err = s.Open(t.Context(), head, p.memory); err != nil {
 			t.Fatal(err)
 		}
@@ -474,7 +474,7 @@ func TestHead_KeepsRegistryAfterRecovery(t *testing.T) {
 		p := db.begin(t, columns{"t": nil})
 		db.run(t, "CREATE TABLE more (id int PRIMARY KEY)", "INSERT INTO more VALUES (1)")
 		wanted := columns{"t": nil, "more": nil}
-		head, err := db.open(t, db.selector(wanted)).Head(t.Context(), p.memory.Again())
+		head, err := db.open(t, db.selector(wanted)).Head(t.Context(), p.memory.NextRun())
 		if err != nil {
 			t.Fatal(err)
 		}

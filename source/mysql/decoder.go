@@ -34,25 +34,25 @@ type decoder struct {
 	offset   uint64      // offset in file, if known
 	wrapped  bool        // the file exceeds 4 GiB, so event offsets have overflowed
 	tx       transaction
-	prepared prepared        // XA transactions awaiting commit or rollback
+	prepared preparedXA      // XA transactions awaiting commit or rollback
 	payload  *events.Payload // the current compressed transaction, or nil
 	// returned counts the changes in earlier batches, and is the base for numbering changes.
 	returned int
-	skip     int              // rows of the current event that earlier batches already contain
-	domains  []uint32         // MariaDB's GTID domains, as listed at the start of the file
-	deleted  []gtid.MariaID   // the last GTID of each domain that the server has deleted
-	guesses  map[string]guess // by table
+	skip     int                     // rows of the current event that earlier batches already contain
+	domains  []uint32                // MariaDB's GTID domains, as listed at the start of the file
+	deleted  []gtid.MariaID          // the last GTID of each domain that the server has deleted
+	guesses  map[string]catalogGuess // by table
 	// sideEffects caches why a change to a table may change other tables; "" if it cannot.
 	sideEffects map[uncapturedTable]string
 }
 
-// errFull means that the batch is full in the middle of a rows event.
-var errFull = errors.New("the batch is full")
+// errBatchFull means that the batch is full in the middle of a rows event.
+var errBatchFull = errors.New("the batch is full")
 
-// read processes one event. If it returns errFull, the caller must pass the same event again with
-// the next batch.
-func (dec *decoder) read(ctx context.Context, b *source.Batch, e *events.Event) error {
-	if err := dec.event(ctx, b, e); err != nil {
+// processEvent processes one event. If it returns errBatchFull, the caller must pass the same event
+// again with the next batch.
+func (dec *decoder) processEvent(ctx context.Context, b *source.Batch, e *events.Event) error {
+	if err := dec.dispatchEvent(ctx, b, e); err != nil {
 		return err
 	}
 	if dec.trackOffset(e); dec.advanced {
@@ -61,51 +61,51 @@ func (dec *decoder) read(ctx context.Context, b *source.Batch, e *events.Event) 
 	return nil
 }
 
-func (dec *decoder) event(ctx context.Context, b *source.Batch, e *events.Event) error {
+func (dec *decoder) dispatchEvent(ctx context.Context, b *source.Batch, e *events.Event) error {
 	switch kind := e.Header.EventType; kind {
 	case replication.TABLE_MAP_EVENT:
-		return dec.inTransaction(e, func() error { return dec.tables.describe(ctx, e) })
+		return dec.inTransaction(e, func() error { return dec.tables.handleTableMap(ctx, e) })
 	case replication.WRITE_ROWS_EVENTv1, replication.UPDATE_ROWS_EVENTv1, replication.DELETE_ROWS_EVENTv1,
 		replication.WRITE_ROWS_EVENTv2, replication.UPDATE_ROWS_EVENTv2, replication.DELETE_ROWS_EVENTv2,
 		replication.MARIADB_WRITE_ROWS_COMPRESSED_EVENT_V1, replication.MARIADB_UPDATE_ROWS_COMPRESSED_EVENT_V1,
 		replication.MARIADB_DELETE_ROWS_COMPRESSED_EVENT_V1, replication.PARTIAL_UPDATE_ROWS_EVENT:
-		return dec.inTransaction(e, func() error { return dec.rows(ctx, b, e) })
+		return dec.inTransaction(e, func() error { return dec.handleRowsEvent(ctx, b, e) })
 	case replication.GTID_EVENT, replication.ANONYMOUS_GTID_EVENT, replication.GTID_TAGGED_LOG_EVENT:
 		return dec.beginMySQL(e)
 	case replication.MARIADB_GTID_EVENT:
 		return dec.beginMariaDB(e)
 	case replication.QUERY_EVENT, replication.MARIADB_QUERY_COMPRESSED_EVENT:
-		return dec.query(ctx, b, e)
+		return dec.handleQueryEvent(ctx, b, e)
 	case replication.EXECUTE_LOAD_QUERY_EVENT:
-		return dec.loadData(ctx, b, e)
+		return dec.handleLoadData(ctx, b, e)
 	case replication.XID_EVENT:
 		return dec.endTransaction(e)
 	case replication.XA_PREPARE_LOG_EVENT:
-		return dec.prepare(ctx, b, e)
+		return dec.handleXAPrepare(ctx, b, e)
 	case replication.TRANSACTION_PAYLOAD_EVENT:
-		return dec.compressed(ctx, b, e)
+		return dec.readCompressedTransaction(ctx, b, e)
 	case replication.FORMAT_DESCRIPTION_EVENT:
 		// A crash can leave an unterminated transaction in the binlog. It was never committed.
-		dec.abandon(ctx, b)
-		dec.leaveFile()
+		dec.discardOpenTransaction(ctx, b)
+		dec.advanceToNextFile()
 		return dec.tables.setFormat(e.Raw)
 	case replication.ROTATE_EVENT:
-		return dec.rotate(e)
+		return dec.handleRotate(e)
 	case replication.PREVIOUS_GTIDS_EVENT:
-		dec.enterFile(e)
+		dec.advancePastFileHeader(e)
 		return nil
 	case replication.MARIADB_GTID_LIST_EVENT:
-		return dec.listDomains(e)
+		return dec.handleGTIDList(e)
 	case replication.INCIDENT_EVENT:
-		return dec.incident(ctx, e)
+		return dec.handleIncident(ctx, e)
 	default:
-		return dec.otherEvent(ctx, e)
+		return dec.handleOtherEvent(ctx, e)
 	}
 }
 
-// otherEvent skips events that carry no changes. An event of an unknown type may contain rows of
-// the tables that the current statement has mapped.
-func (dec *decoder) otherEvent(ctx context.Context, e *events.Event) error {
+// handleOtherEvent skips events that carry no changes. An event of an unknown type may contain rows
+// of the tables that the current statement has mapped.
+func (dec *decoder) handleOtherEvent(ctx context.Context, e *events.Event) error {
 	switch kind := e.Header.EventType; kind {
 	case replication.STOP_EVENT, replication.HEARTBEAT_EVENT, replication.HEARTBEAT_LOG_EVENT_V2,
 		replication.IGNORABLE_EVENT, replication.ROWS_QUERY_EVENT, replication.TRANSACTION_CONTEXT_EVENT, replication.VIEW_CHANGE_EVENT,
@@ -119,11 +119,11 @@ func (dec *decoder) otherEvent(ctx context.Context, e *events.Event) error {
 		if e.Header.Flags&replication.LOG_EVENT_IGNORABLE_F != 0 {
 			return nil // the server has marked the event as safe to ignore
 		}
-		tables, known := dec.tables.mapped()
+		tables, known := dec.tables.mappedTables()
 		if !known {
-			tables = dec.coverage.all()
+			tables = dec.coverage.capturedTables()
 		}
-		return dec.coverage.skip(ctx, dec.at, &kafkasync.Fault{
+		return dec.coverage.skipUnreadableEvent(ctx, dec.at, &kafkasync.Fault{
 			Class: kafkasync.Stop, What: fmt.Sprintf("the binlog contains an event of kind %d (%s), "+
 				"which this version of kafkasync does not support", kind, kind),
 			Risk: "any row changes in the unsupported event", Fix: "install a newer version of kafkasync; or run " + fixNewSlot,
@@ -131,13 +131,13 @@ func (dec *decoder) otherEvent(ctx context.Context, e *events.Event) error {
 	}
 }
 
-// incident handles the event by which a server reports that its binlog lacks changes. It may be the
-// only event of its transaction.
-func (dec *decoder) incident(ctx context.Context, e *events.Event) error {
-	err := dec.coverage.skip(ctx, dec.at, &kafkasync.Fault{
+// handleIncident handles the event by which a server reports that its binlog lacks changes. It may
+// be the only event of its transaction.
+func (dec *decoder) handleIncident(ctx context.Context, e *events.Event) error {
+	err := dec.coverage.skipUnreadableEvent(ctx, dec.at, &kafkasync.Fault{
 		Class: kafkasync.Stop, What: "the server has recorded in its binlog that changes are missing (an incident event)",
 		Risk: "changes that the server could not log", Fix: fixNewSlot,
-	}, dec.coverage.all()...)
+	}, dec.coverage.capturedTables()...)
 	if err != nil || !dec.tx.open || dec.tx.untilCommit {
 		return err
 	}
@@ -148,7 +148,7 @@ func (dec *decoder) incident(ctx context.Context, e *events.Event) error {
 // so the sizes of the others are added up.
 func (dec *decoder) trackOffset(e *events.Event) {
 	switch {
-	case e.Header.EventType == replication.ROTATE_EVENT || e.Artificial() && e.Header.EventType != replication.HEARTBEAT_EVENT:
+	case e.Header.EventType == replication.ROTATE_EVENT || e.IsArtificial() && e.Header.EventType != replication.HEARTBEAT_EVENT:
 	case e.Header.LogPos == 0 && e.Header.EventType == replication.FORMAT_DESCRIPTION_EVENT:
 		// The server resends a file's first event when a dump starts in the middle of the file.
 		dec.offset = max(dec.offset, firstOffset+uint64(e.Header.EventSize))
@@ -167,40 +167,40 @@ func (dec *decoder) trackOffset(e *events.Event) {
 // its own.
 func (dec *decoder) inPayload(e *events.Event) bool { return dec.tx.payload && e.Header.LogPos == 0 }
 
-func (dec *decoder) rotate(e *events.Event) error {
+func (dec *decoder) handleRotate(e *events.Event) error {
 	var r replication.RotateEvent
 	if err := e.Decode(&r); err != nil {
 		return err
 	}
 	dec.file, dec.offset, dec.wrapped = string(r.NextLogName), r.Position, false
-	if inEngine(dec.file) {
+	if isInnoDBBinlog(dec.file) {
 		dec.file = "" // event sizes do not add up to offsets in these files
 	}
-	dec.leaveFile()
+	dec.advanceToNextFile()
 	return nil
 }
 
-// leaveFile moves a file position to the start of the next file, even if that file is still empty,
-// because the server may purge the previous one.
-func (dec *decoder) leaveFile() {
+// advanceToNextFile moves a file position to the start of the next file, even if that file is still
+// empty, because the server may purge the previous one.
+func (dec *decoder) advanceToNextFile() {
 	if dec.at.kind == kindFile && dec.at.file.file != dec.file && !dec.tx.open && dec.prepared.empty() {
 		dec.at.file.file, dec.at.file.at, dec.moved = dec.file, firstOffset, true
 	}
 }
 
-// enterFile moves a position at the start of a file past MySQL's header events. An idle server
-// reports that offset as the end of its binlog.
-func (dec *decoder) enterFile(e *events.Event) {
+// advancePastFileHeader moves a position at the start of a file past MySQL's header events. An idle
+// server reports that offset as the end of its binlog.
+func (dec *decoder) advancePastFileHeader(e *events.Event) {
 	if dec.at.kind == kindFile && dec.at.file.file == dec.file && dec.at.file.at == firstOffset && !dec.tx.open && dec.prepared.empty() && e.Header.LogPos > firstOffset {
 		dec.at.file.at, dec.moved = e.Header.LogPos, true
 	}
 }
 
-// listDomains reads the GTID list at the start of each MariaDB binlog file. A domain that the
+// handleGTIDList reads the GTID list at the start of each MariaDB binlog file. A domain that the
 // previous file listed and this one lacks was deleted. It was read completely, so it is removed
 // from the position. Otherwise the server would seem to have lost transactions at the next start.
-func (dec *decoder) listDomains(e *events.Event) error {
-	if e.Artificial() { // only reports how far the server has skipped
+func (dec *decoder) handleGTIDList(e *events.Event) error {
+	if e.IsArtificial() { // only reports how far the server has skipped
 		return nil
 	}
 	var list replication.MariadbGTIDListEvent
@@ -227,19 +227,20 @@ func (dec *decoder) inTransaction(e *events.Event, do func() error) error {
 		return fmt.Errorf("decoding the binlog: found %s outside of a transaction", e.Header.EventType)
 	}
 	if dec.tx.xid != "" {
-		return dec.buffer(e)
+		return dec.bufferIfCaptured(e)
 	}
 	return do()
 }
 
-// rows adds the rows of an event to the batch, continuing where the previous batch ended.
-func (dec *decoder) rows(ctx context.Context, b *source.Batch, e *events.Event) error {
+// handleRowsEvent adds the rows of an event to the batch, continuing where the previous batch
+// ended.
+func (dec *decoder) handleRowsEvent(ctx context.Context, b *source.Batch, e *events.Event) error {
 	body := e.Body()
 	const fixed = 8 // table id and flags
 	if len(body) < fixed {
 		return errors.New("decoding the binlog: a rows event is truncated")
 	}
-	id := tableID(body)
+	id := parseTableID(body)
 	ends := body[6]&byte(replication.RowsEventStmtEndFlag) != 0
 	const dummyTableID = 0xffffff // dummy table id: only the flag matters
 	if id != dummyTableID {
@@ -251,7 +252,7 @@ func (dec *decoder) rows(ctx context.Context, b *source.Batch, e *events.Event) 
 			err = dec.addRows(ctx, b, e, d)
 		} else if d.omitErr != nil && !dec.coverage.omitted.has(d.name) {
 			// The table has become publishable, but these rows are older.
-			err = dec.omit(ctx, d.name, d.omitErr)
+			err = dec.omitTable(ctx, d.name, d.omitErr)
 		}
 		if err != nil {
 			return err
@@ -266,7 +267,7 @@ func (dec *decoder) rows(ctx context.Context, b *source.Batch, e *events.Event) 
 // addRows decodes the rows of an event. If they do not match a definition from the catalog, the
 // table is omitted until the binlog has a new definition. If a row cannot be read, that row and the
 // rest of the event are skipped.
-func (dec *decoder) addRows(ctx context.Context, b *source.Batch, e *events.Event, d *definition) error {
+func (dec *decoder) addRows(ctx context.Context, b *source.Batch, e *events.Event, d *tableDefinition) error {
 	seen := 0
 	var callbackErr error // set by the callback, so not a decoding error
 	err := d.layout.Rows(e.Header.EventType, e.Body(), func(old, row []source.Value) error {
@@ -274,7 +275,7 @@ func (dec *decoder) addRows(ctx context.Context, b *source.Batch, e *events.Even
 			return nil
 		}
 		if len(b.Changes) >= source.MaxBatchChanges || b.Size() >= source.MaxBatchBytes {
-			callbackErr = errFull
+			callbackErr = errBatchFull
 			return callbackErr
 		}
 		dec.skip = seen
@@ -287,16 +288,16 @@ func (dec *decoder) addRows(ctx context.Context, b *source.Batch, e *events.Even
 	case errors.Is(err, rows.ErrPartial):
 		err = &kafkasync.Fault{
 			Class: kafkasync.Stop, What: "a row of " + d.table.Name + " cannot be read", Err: err, Risk: "the change to this row",
-			Fix: fixSetting("binlog_row_value_options = ''") + ". To get past the changes that are already in the binlog, " +
+			Fix: setVariableFix("binlog_row_value_options = ''") + ". To get past the changes that are already in the binlog, " +
 				"temporarily remove the column from payload: in the table's rule, or run " + fixNewSlot,
 		}
 	case callbackErr == nil && d.fromCatalog:
 		dec.skip = 0
 		dec.tables.markMismatch(d, err)
-		return dec.omit(ctx, d.name, d.omitErr)
+		return dec.omitTable(ctx, d.name, d.omitErr)
 	}
 	if kafkasync.ClassOf(err) == kafkasync.Stop {
-		if err = dec.coverage.skip(ctx, dec.at, err, d.name); err == nil {
+		if err = dec.coverage.skipUnreadableEvent(ctx, dec.at, err, d.name); err == nil {
 			dec.skip = 0
 		}
 	}
@@ -305,8 +306,8 @@ func (dec *decoder) addRows(ctx context.Context, b *source.Batch, e *events.Even
 
 // addChange copies a row into the batch. The after image of an update may contain only the changed
 // columns; the others are taken from the before image.
-func (dec *decoder) addChange(b *source.Batch, d *definition, old, row []source.Value) error {
-	c := source.Change{Table: d.table, Op: kafkasync.Updated, Committed: dec.tx.committed, Place: dec.tx.name(), Concealed: d.layout.Concealed()}
+func (dec *decoder) addChange(b *source.Batch, d *tableDefinition, old, row []source.Value) error {
+	c := source.Change{Table: d.table, Op: kafkasync.Updated, Committed: dec.tx.committed, Place: dec.tx.positionText(), Concealed: d.layout.HasHiddenChange()}
 	switch {
 	case old == nil:
 		c.Op = kafkasync.Created
@@ -336,7 +337,7 @@ func missingKeyFault(table, column string) *kafkasync.Fault {
 		Class: kafkasync.Stop, What: fmt.Sprintf("the binlog does not contain column %q of a row of %s, but the message key needs that column",
 			column, table),
 		Risk: "the change to this row",
-		Fix: fixSetting("binlog_row_image = 'FULL'") + ". To get past the changes that are already in the binlog, " +
+		Fix: setVariableFix("binlog_row_image = 'FULL'") + ". To get past the changes that are already in the binlog, " +
 			"temporarily remove the column from key: and payload: in the table's rule, or run " + fixNewSlot,
 	}
 }
@@ -356,22 +357,24 @@ func copyRow(b *source.Batch, row []source.Value) []source.Value {
 	return copied
 }
 
-// take returns the end of the last complete transaction, if it is new and not held back.
-func (dec *decoder) take() (endPosition, bool) {
-	if !dec.moved || dec.held() {
+// takeNewPosition returns the end of the last complete transaction, if it is new and not held back.
+func (dec *decoder) takeNewPosition() (endPosition, bool) {
+	if !dec.moved || dec.isHeldByPreparedXA() {
 		return endPosition{}, false
 	}
 	dec.moved, dec.ended.at = false, dec.at
 	// dec.at keeps the deleted domains, because it is compared with earlier binlog positions.
 	if len(dec.deleted) > 0 {
-		dec.ended.at.maria = dec.at.maria.Except(dec.deleted)
+		dec.ended.at.maria = dec.at.maria.WithoutIDs(dec.deleted)
 	}
 	return dec.ended, true
 }
 
-// held reports whether prepared XA transactions hold the position back. A GTID set can exclude a
-// prepared transaction so that it is read again; the other kinds of position cannot.
-func (dec *decoder) held() bool { return dec.at.kind != kindMySQL && !dec.prepared.empty() }
+// isHeldByPreparedXA reports whether prepared XA transactions hold the position back. A GTID set
+// can exclude a prepared transaction so that it is read again; the other kinds of position cannot.
+func (dec *decoder) isHeldByPreparedXA() bool {
+	return dec.at.kind != kindMySQL && !dec.prepared.empty()
+}
 
 // eventTime returns the timestamp of an event, which has a resolution of one second.
 func eventTime(e *events.Event) time.Time { return time.Unix(int64(e.Header.Timestamp), 0).UTC() }

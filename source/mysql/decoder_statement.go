@@ -25,35 +25,35 @@ type uncapturedTable struct {
 	temporary bool // the statement used temporary tables, and this may be one
 }
 
-// loggedStatement handles DML that was logged as a statement instead of as rows. Each captured
+// handleStatementDML handles DML that was logged as a statement instead of as rows. Each captured
 // table that the statement targets gets a gap, unless the statement deleted all rows. The statement
 // may also have changed captured tables through a trigger, a view or a function. Unless that can be
 // ruled out, those tables get a gap as well.
-func (dec *decoder) loggedStatement(ctx context.Context, b *source.Batch, e *events.Event, edit *ddl.Edit, vars statusVars, sql string) error {
-	temporary := usesTemporary(e)
+func (dec *decoder) handleStatementDML(ctx context.Context, b *source.Batch, e *events.Event, edit *ddl.Edit, vars statusVars, sql string) error {
+	temporary := mayUseTemporaryTable(e)
 	for _, table := range edit.Tables {
-		if table = dec.fold(table); !dec.selector.Captures(table) || temporary && !dec.coverage.isRegistered(table) && !dec.coverage.isPending(table) {
+		if table = dec.foldName(table); !dec.selector.Captures(table) || temporary && !dec.coverage.isRegistered(table) && !dec.coverage.isPending(table) {
 			continue
 		}
 		if !edit.Empties || temporary || dec.tx.xid != "" {
 			// An XA transaction may still be rolled back.
-			if err := dec.coverage.skip(ctx, dec.at, statementFault(table, ddl.Outline(sql, vars.dialect)), table); err != nil {
+			if err := dec.coverage.skipUnreadableEvent(ctx, dec.at, statementFault(table, ddl.RedactLiterals(sql, vars.dialect)), table); err != nil {
 				return err
 			}
 			continue
 		}
-		if err := dec.truncate(ctx, b, table); err != nil {
+		if err := dec.addTruncate(ctx, b, table); err != nil {
 			return err
 		}
 	}
 	if edit.Empties && dec.generatedByServer(sql) {
 		return nil
 	}
-	within := dec.coverage.inDatabases(dec.folded(vars.databases))
+	within := dec.coverage.tablesInDatabases(dec.foldNames(vars.databases))
 	if len(within) == 0 {
 		return nil
 	}
-	why, err := dec.sideEffect(ctx, edit, temporary)
+	why, err := dec.sideEffectReason(ctx, edit, temporary)
 	if err != nil || why == "" {
 		return err
 	}
@@ -61,15 +61,15 @@ func (dec *decoder) loggedStatement(ctx context.Context, b *source.Batch, e *eve
 		dec.log.WarnContext(ctx, "the binary log contains a statement instead of the rows that it changed. "+
 			"If the statement changed captured tables, those changes are missing. To prevent this, run SET GLOBAL binlog_format = 'ROW', "+
 			"and reconnect all clients, since sessions keep the old value",
-			"why", why, "statement", ddl.Outline(sql, vars.dialect), "tables", len(within))
+			"why", why, "statement", ddl.RedactLiterals(sql, vars.dialect), "tables", len(within))
 	}
 	dec.coverage.queueGap(ctx, dec.at, causeSuspected, within...)
 	return nil
 }
 
-// usesTemporary reports whether a statement may have used a temporary table. Inside a stored
+// mayUseTemporaryTable reports whether a statement may have used a temporary table. Inside a stored
 // procedure, the server also flags all statements that follow such a statement.
-func usesTemporary(e *events.Event) bool {
+func mayUseTemporaryTable(e *events.Event) bool {
 	return e.Header.Flags&replication.LOG_EVENT_THREAD_SPECIFIC_F != 0
 }
 
@@ -94,9 +94,9 @@ func statementFault(table, outline string) *kafkasync.Fault {
 	}
 }
 
-// sideEffect returns why a statement may have changed tables that it does not name, or "" if it
-// cannot have.
-func (dec *decoder) sideEffect(ctx context.Context, edit *ddl.Edit, temporary bool) (why string, err error) {
+// sideEffectReason returns why a statement may have changed tables that it does not name, or "" if
+// it cannot have.
+func (dec *decoder) sideEffectReason(ctx context.Context, edit *ddl.Edit, temporary bool) (why string, err error) {
 	switch {
 	case edit.Unclear:
 		return "kafkasync does not recognize this kind of statement", nil
@@ -104,10 +104,10 @@ func (dec *decoder) sideEffect(ctx context.Context, edit *ddl.Edit, temporary bo
 		return "the statement calls the function " + edit.Calls, nil
 	}
 	for _, table := range edit.Tables {
-		one := uncapturedTable{dec.fold(table), temporary}
+		one := uncapturedTable{dec.foldName(table), temporary}
 		why, known := dec.sideEffects[one]
 		if !known {
-			if why, err = dec.tables.catalog.sideEffect(ctx, one.table, temporary); err != nil {
+			if why, err = dec.tables.catalog.sideEffectReason(ctx, one.table, temporary); err != nil {
 				return "", err
 			}
 			if len(dec.sideEffects) >= maxCached {
@@ -122,10 +122,10 @@ func (dec *decoder) sideEffect(ctx context.Context, edit *ddl.Edit, temporary bo
 	return "", nil
 }
 
-func (dec *decoder) folded(names []string) []string {
+func (dec *decoder) foldNames(names []string) []string {
 	names = slices.Clone(names)
 	for i := range names {
-		names[i] = dec.fold(names[i])
+		names[i] = dec.foldName(names[i])
 	}
 	return names
 }
@@ -176,7 +176,7 @@ func parseStatusVars(variables []byte, mariaDB bool) statusVars {
 		case charsetVariable:
 			vars.charset = rows.CharsetOf(uint64(binary.LittleEndian.Uint16(value)))
 		case databasesVariable:
-			vars.databases = usedDatabases(value)
+			vars.databases = parseDatabaseNames(value)
 		case ddlXIDVariable, mariaXIDVariable:
 			vars.changedCatalog = true
 		case phaseVariable:
@@ -245,8 +245,8 @@ func variableSize(code byte, rest []byte) int {
 	return -1
 }
 
-// usedDatabases parses a count followed by NUL-terminated database names.
-func usedDatabases(value []byte) []string {
+// parseDatabaseNames parses a count followed by NUL-terminated database names.
+func parseDatabaseNames(value []byte) []string {
 	if value[0] == 0 || value[0] == tooManyDatabases {
 		return nil
 	}
@@ -257,9 +257,9 @@ func usedDatabases(value []byte) []string {
 	return names
 }
 
-// text converts a statement to UTF-8. Bytes that are invalid in its charset are harmless, because
-// they cannot be part of an identifier.
-func (vars statusVars) text(sql []byte) string {
+// statementToUTF8 converts a statement to UTF-8. Bytes that are invalid in its charset are
+// harmless, because they cannot be part of an identifier.
+func (vars statusVars) statementToUTF8(sql []byte) string {
 	if strings.HasPrefix(vars.charset, "utf8") || !bytes.ContainsFunc(sql, func(r rune) bool { return r >= utf8.RuneSelf }) {
 		return string(sql)
 	}

@@ -37,7 +37,7 @@ func newEvent(t *testing.T, kind replication.EventType, flags uint16, body []byt
 
 func newDecoder(kind kind) *decoder {
 	log := slog.New(slog.DiscardHandler)
-	c := &coverage{memory: sourcetest.Fresh(), log: log, warned: warnings{}, readable: map[string]bool{}, pendingGaps: map[string]source.Gap{}}
+	c := &coverage{memory: sourcetest.NewState(), log: log, warned: warnings{}, readable: map[string]bool{}, pendingGaps: map[string]source.Gap{}}
 	return &decoder{tables: newTableCache(false, nil, nil, nil), coverage: c, log: log, at: position{kind: kind}}
 }
 
@@ -59,7 +59,7 @@ func TestDecoder_StopsOnUnknownEvent(t *testing.T) {
 		{replication.VIEW_CHANGE_EVENT, 0, ""},
 	} {
 		var b source.Batch
-		err := newDecoder(kindMySQL).read(t.Context(), &b, newEvent(t, tt.kind, tt.flags, nil))
+		err := newDecoder(kindMySQL).processEvent(t.Context(), &b, newEvent(t, tt.kind, tt.flags, nil))
 		if tt.want == "" {
 			if err != nil {
 				t.Errorf("%s: %v", tt.kind, err)
@@ -77,13 +77,13 @@ func TestDecoder_SkipsUnknownEventWithGap(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
 		kind  replication.EventType
-		open  map[uint64]*definition
+		open  map[uint64]*tableDefinition
 		wants []string
 	}{
 		{"an incident", replication.INCIDENT_EVENT, nil, []string{"shop.t", "shop.u"}},
 		{"an event by itself", 250, nil, []string{"shop.t", "shop.u"}},
-		{"an event after the description of a table", 172, map[uint64]*definition{7: {name: "shop.u"}, 8: {}}, []string{"shop.u"}},
-		{"an event after the description of a table that no rule captures", 172, map[uint64]*definition{8: {}}, nil},
+		{"an event after the description of a table", 172, map[uint64]*tableDefinition{7: {name: "shop.u"}, 8: {}}, []string{"shop.u"}},
+		{"an event after the description of a table that no rule captures", 172, map[uint64]*tableDefinition{8: {}}, nil},
 	} {
 		dec := newDecoder(kindMySQL)
 		if err := dec.coverage.memory.Cover(t.Context(), []source.Coverage{newTableCoverage("shop.t", ""), newTableCoverage("shop.u", "")}, nil); err != nil {
@@ -96,7 +96,7 @@ func TestDecoder_SkipsUnknownEventWithGap(t *testing.T) {
 		id := gtid.ID{Source: gtid.UUID{1}, Number: 7}
 		dec.tx = transaction{open: true, untilCommit: tt.open != nil, id: id}
 		var b source.Batch
-		if err := dec.read(t.Context(), &b, newEvent(t, tt.kind, 0, nil)); err != nil {
+		if err := dec.processEvent(t.Context(), &b, newEvent(t, tt.kind, 0, nil)); err != nil {
 			t.Errorf("%s: %v", tt.name, err)
 		}
 		if got := slices.Sorted(maps.Keys(dec.coverage.pendingGaps)); !slices.Equal(got, tt.wants) {
@@ -117,11 +117,11 @@ func TestDecoder_RejectsDamagedEvents(t *testing.T) {
 		for n := range 3 {
 			dec := newDecoder(kindMySQL)
 			var b source.Batch
-			if err := dec.read(t.Context(), &b, newEvent(t, kind, 0, make([]byte, n))); err == nil {
+			if err := dec.processEvent(t.Context(), &b, newEvent(t, kind, 0, make([]byte, n))); err == nil {
 				t.Errorf("%s with a body of %d bytes: got no error", kind, n)
 			}
 			dec.tx.open = true
-			if err := dec.read(t.Context(), &b, newEvent(t, kind, 0, make([]byte, n))); err == nil && kind != replication.XID_EVENT {
+			if err := dec.processEvent(t.Context(), &b, newEvent(t, kind, 0, make([]byte, n))); err == nil && kind != replication.XID_EVENT {
 				t.Errorf("%s with a body of %d bytes, in a transaction: got no error", kind, n)
 			}
 		}
@@ -138,9 +138,9 @@ func TestXA_WarnsOnceAboutLongPrepare(t *testing.T) {
 				t.Fatal(err)
 			}
 			time.Sleep(longPrepared / 2) //nolint:forbidigo // the bubble's time
-			dec.warnForgotten(t.Context())
+			dec.warnOfLongPreparedXA(t.Context())
 		}
-		dec.warnForgotten(t.Context())
+		dec.warnOfLongPreparedXA(t.Context())
 		if got := said.String(); strings.Count(got, "XA ROLLBACK") != 1 || !strings.Contains(got, "'first'") || strings.Contains(got, "'second'") {
 			t.Errorf("got the log %q, want the first transaction once", got)
 		}
@@ -149,7 +149,7 @@ func TestXA_WarnsOnceAboutLongPrepare(t *testing.T) {
 
 // A server may purge files whose last events are still in transit, or that hold a prepared XA
 // transaction.
-func TestTakePurged_WaitsUntilBinlogIsRead(t *testing.T) {
+func TestApplyPurgedGTIDs_WaitsUntilBinlogIsRead(t *testing.T) {
 	set := func(text string) gtid.Set {
 		parsed, err := gtid.ParseSet(text)
 		if err != nil {
@@ -164,8 +164,8 @@ func TestTakePurged_WaitsUntilBinlogIsRead(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	dec.prepared.byXID = map[string]*branch{"'x'": {ids: []gtid.ID{{Source: server, Number: 6}}}}
-	memory := dec.coverage.memory.(*sourcetest.Notes)
+	dec.prepared.byXID = map[string]*xaBranch{"'x'": {ids: []gtid.ID{{Source: server, Number: 6}}}}
+	memory := dec.coverage.memory.(*sourcetest.FakeState)
 	if err := memory.Cover(t.Context(), []source.Coverage{newTableCoverage("shop.t", "")}, nil); err != nil {
 		t.Fatal(err)
 	}
@@ -180,9 +180,9 @@ func TestTakePurged_WaitsUntilBinlogIsRead(t *testing.T) {
 		{"binlog.000002", ":1-9", false, "mysql:" + us + ":1-5," + restored + ":1-9", 1},
 		{"binlog.000002", ":1-12", true, "mysql:" + us + ":1-5," + restored + ":1-12", 1},
 	} {
-		s.monitor.purged.Store(&purged{set(us + ":1-6," + restored + step.others), endPosition{file: "binlog.000002", offset: 157}, step.applies})
+		s.monitor.purged.Store(&purgedGTIDs{set(us + ":1-6," + restored + step.others), endPosition{file: "binlog.000002", offset: 157}, step.applies})
 		dec.file = step.file
-		s.takePurged(t.Context())
+		s.applyPurgedGTIDs(t.Context())
 		if _, err := dec.coverage.flushGaps(t.Context(), true); err != nil {
 			t.Fatal(err)
 		}
@@ -198,7 +198,7 @@ func TestDecoder_DiscardsUnterminatedTransaction(t *testing.T) {
 	dec.tx = transaction{open: true, maria: gtid.MariaID{Server: 1, Sequence: 8}}
 	whole, cut := source.Change{Place: "0-1-7"}, source.Change{Place: "0-1-8"}
 	b := source.Batch{Changes: []source.Change{whole, cut, cut}}
-	dec.abandon(t.Context(), &b)
+	dec.discardOpenTransaction(t.Context(), &b)
 	if len(b.Changes) != 1 || b.Changes[0].Place != whole.Place || dec.tx.open {
 		t.Errorf("got %+v, want only the transaction before", b.Changes)
 	}
@@ -218,7 +218,7 @@ func TestDecoder_NeedsNoCatalogForEmptiedMemoryTable(t *testing.T) {
 	var b source.Batch
 	const sql = "DELETE FROM " + table
 	edit := ddl.Parse(sql, "", ddl.Dialect{MariaDB: true}).Edit
-	if err := dec.loggedStatement(t.Context(), &b, newEvent(t, replication.QUERY_EVENT, 0, nil), edit, statusVars{}, sql); err != nil {
+	if err := dec.handleStatementDML(t.Context(), &b, newEvent(t, replication.QUERY_EVENT, 0, nil), edit, statusVars{}, sql); err != nil {
 		t.Fatal(err)
 	}
 	if len(b.Changes) != 1 || b.Changes[0].Op != kafkasync.Truncated || len(dec.coverage.pendingGaps) != 0 {
@@ -251,11 +251,11 @@ func TestDecoder_TracksOffsetWithoutLogPos(t *testing.T) {
 		e := newEvent(t, step.kind, step.flags, step.body)
 		e.Header.LogPos = step.says
 		var b source.Batch
-		if err := dec.read(t.Context(), &b, e); err != nil {
+		if err := dec.processEvent(t.Context(), &b, e); err != nil {
 			t.Fatalf("%s: %v", step.what, err)
 		}
 		pos := source.Position("")
-		if at, moved := dec.take(); moved {
+		if at, moved := dec.takeNewPosition(); moved {
 			pos = at.at.encode()
 		}
 		if dec.offset != step.want || pos != step.pos {
@@ -278,7 +278,7 @@ func TestDecoder_MovesFilePositionOnRotate(t *testing.T) {
 	}{{"binlog.000001", false, "binlog.000001:900"}, {"binlog.000002", true, "binlog.000001:900"}, {"binlog.000003", false, "binlog.000003:4"}} {
 		dec.tx.open = step.open
 		var b source.Batch
-		if err := dec.read(t.Context(), &b, rotate(step.file)); err != nil {
+		if err := dec.processEvent(t.Context(), &b, rotate(step.file)); err != nil {
 			t.Fatal(err)
 		}
 		if got := string(dec.at.encode()); !strings.HasSuffix(got, ":"+step.want) {
@@ -290,10 +290,10 @@ func TestDecoder_MovesFilePositionOnRotate(t *testing.T) {
 func TestDecoder_RejectsAnonymousTransactionWithGTIDs(t *testing.T) {
 	var b source.Batch
 	body := make([]byte, 25)
-	if err := newDecoder(kindMySQL).read(t.Context(), &b, newEvent(t, replication.ANONYMOUS_GTID_EVENT, 0, body)); kafkasync.ClassOf(err) != kafkasync.Stop {
+	if err := newDecoder(kindMySQL).processEvent(t.Context(), &b, newEvent(t, replication.ANONYMOUS_GTID_EVENT, 0, body)); kafkasync.ClassOf(err) != kafkasync.Stop {
 		t.Errorf("got %v, want a stop", err)
 	}
-	if err := newDecoder(kindFile).read(t.Context(), &b, newEvent(t, replication.ANONYMOUS_GTID_EVENT, 0, body)); err != nil {
+	if err := newDecoder(kindFile).processEvent(t.Context(), &b, newEvent(t, replication.ANONYMOUS_GTID_EVENT, 0, body)); err != nil {
 		t.Errorf("without GTIDs: %v", err)
 	}
 }
@@ -368,8 +368,8 @@ func FuzzOrigin(f *testing.F) {
 	f.Add([]byte("INSERT INTO t VALUES ('é')"), []byte{modeVariable, 4, 0, 16, 0, 0, 0, 0, 0, charsetVariable, 28, 0, 28, 0, 8, 0, databasesVariable, 1, 'a', 0})
 	f.Fuzz(func(t *testing.T, sql, variables []byte) {
 		from := parseStatusVars(variables, len(sql)%2 == 0)
-		text := from.text(sql)
+		text := from.statementToUTF8(sql)
 		ddl.Parse(text, "shop", from.dialect)
-		ddl.Outline(text, from.dialect)
+		ddl.RedactLiterals(text, from.dialect)
 	})
 }

@@ -36,8 +36,8 @@ type transaction struct {
 	savepoints  map[string]int // the number of the last change before each savepoint
 }
 
-// name returns the transaction's position as shown in the "pos" header.
-func (t *transaction) name() string {
+// positionText returns the transaction's position as shown in the "pos" header.
+func (t *transaction) positionText() string {
 	if t.cachedName != "" {
 		return t.cachedName
 	}
@@ -64,7 +64,7 @@ func (dec *decoder) beginMySQL(e *events.Event) error {
 	} else if err := e.Decode(g); err != nil {
 		return err
 	}
-	if err := dec.requireEnd(); err != nil {
+	if err := dec.requireNoOpenTransaction(); err != nil {
 		return err
 	}
 	dec.tx = transaction{open: true, committed: eventTime(e), file: dec.file, offset: uint64(e.Header.LogPos)}
@@ -104,14 +104,14 @@ func (dec *decoder) beginMariaDB(e *events.Event) error {
 	if err := e.Decode(&g); err != nil {
 		return err
 	}
-	if err := dec.requireEnd(); err != nil {
+	if err := dec.requireNoOpenTransaction(); err != nil {
 		return err
 	}
 	id := gtid.MariaID{Domain: g.GTID.DomainID, Server: e.Header.ServerID, Sequence: g.GTID.SequenceNumber}
 	dec.tx = transaction{open: true, untilCommit: g.Flags&mariaStandalone == 0, maria: id, committed: eventTime(e)}
 	if g.Flags&mariaPreparedXA != 0 {
 		var err error
-		if dec.tx.xid, err = mariaXID(e.Body(), g.Flags); err != nil {
+		if dec.tx.xid, err = parseMariaDBXID(e.Body(), g.Flags); err != nil {
 			return err
 		}
 		return dec.prepared.begin(dec.tx.xid)
@@ -119,8 +119,8 @@ func (dec *decoder) beginMariaDB(e *events.Event) error {
 	return nil
 }
 
-// mariaXID parses the XID at the end of a GTID event, and formats it as XA statements do.
-func mariaXID(body []byte, flags byte) (string, error) {
+// parseMariaDBXID parses the XID at the end of a GTID event, and formats it as XA statements do.
+func parseMariaDBXID(body []byte, flags byte) (string, error) {
 	at := 13 // sequence number, domain, flags
 	if flags&mariaGroupCommit != 0 {
 		at += 8
@@ -138,9 +138,9 @@ func mariaXID(body []byte, flags byte) (string, error) {
 		strings.ToUpper(hex.EncodeToString(data[global:global+branch])), format), nil
 }
 
-// compressed reads a whole compressed transaction. If it returns errFull, the next call continues
-// with the event that did not fit.
-func (dec *decoder) compressed(ctx context.Context, b *source.Batch, e *events.Event) error {
+// readCompressedTransaction reads a whole compressed transaction. If it returns errBatchFull, the
+// next call continues with the event that did not fit.
+func (dec *decoder) readCompressedTransaction(ctx context.Context, b *source.Batch, e *events.Event) error {
 	if !dec.tx.open {
 		return fmt.Errorf("decoding the binlog: found %s outside of a transaction", e.Header.EventType)
 	}
@@ -164,7 +164,7 @@ func (dec *decoder) compressed(ctx context.Context, b *source.Batch, e *events.E
 			}
 			return nil
 		}
-		if err := dec.event(ctx, b, inner); err != nil {
+		if err := dec.dispatchEvent(ctx, b, inner); err != nil {
 			return err
 		}
 		dec.payload.Done()
@@ -180,21 +180,21 @@ func (dec *decoder) freePayload() {
 	dec.payload = nil
 }
 
-// abandon discards an unterminated transaction.
-func (dec *decoder) abandon(ctx context.Context, b *source.Batch) {
+// discardOpenTransaction discards an unterminated transaction.
+func (dec *decoder) discardOpenTransaction(ctx context.Context, b *source.Batch) {
 	if dec.tx.xid != "" {
 		dec.prepared.drop(dec.tx.xid)
 	}
-	dec.rolledBack(ctx, b)
+	dec.handleRollback(ctx, b)
 	dec.tx = transaction{}
 	dec.tables.endStatement()
 }
 
-// requireEnd fails if a transaction begins before the previous one has ended, because the binlog
-// may lack the rest of the previous one.
-func (dec *decoder) requireEnd() error {
+// requireNoOpenTransaction fails if a transaction begins before the previous one has ended, because
+// the binlog may lack the rest of the previous one.
+func (dec *decoder) requireNoOpenTransaction() error {
 	if dec.tx.open {
-		return fmt.Errorf("decoding the binlog: a new transaction begins before transaction %s has ended", dec.tx.name())
+		return fmt.Errorf("decoding the binlog: a new transaction begins before transaction %s has ended", dec.tx.positionText())
 	}
 	return nil
 }
@@ -204,12 +204,12 @@ func (dec *decoder) endTransaction(e *events.Event) error {
 	if !dec.tx.open {
 		return fmt.Errorf("decoding the binlog: found %s outside of a transaction", e.Header.EventType)
 	}
-	return dec.advance(e)
+	return dec.advancePosition(e)
 }
 
-// advance moves the position to the end of e, which ends a transaction or, on MariaDB, the first
-// phase of an XA transaction.
-func (dec *decoder) advance(e *events.Event) error {
+// advancePosition moves the position to the end of e, which ends a transaction or, on MariaDB, the
+// first phase of an XA transaction.
+func (dec *decoder) advancePosition(e *events.Event) error {
 	switch dec.at.kind {
 	case kindMySQL:
 		if dec.tx.id.Number == 0 {
@@ -241,17 +241,17 @@ func (dec *decoder) advance(e *events.Event) error {
 // servers log part of a transaction followed by ROLLBACK TO in that case, and also if the
 // transaction changed a non-transactional table, such as a MyISAM table.
 
-// batchReturned is called for each batch that the stream returns.
-func (dec *decoder) batchReturned(b *source.Batch) {
-	dec.trackReturned(b)
+// onBatchReturned is called for each batch that the stream returns.
+func (dec *decoder) onBatchReturned(b *source.Batch) {
+	dec.trackUncommittedRows(b)
 	dec.returned += len(b.Changes)
 }
 
-// trackReturned records the tables for which a batch has rows of the open transaction. These rows
-// are published before it is known whether they were rolled back.
-func (dec *decoder) trackReturned(b *source.Batch) {
+// trackUncommittedRows records the tables for which a batch has rows of the open transaction. These
+// rows are published before it is known whether they were rolled back.
+func (dec *decoder) trackUncommittedRows(b *source.Batch) {
 	var last *source.Table
-	for i := len(b.Changes) - 1; i >= 0 && dec.tx.owns(&b.Changes[i]); i-- {
+	for i := len(b.Changes) - 1; i >= 0 && dec.tx.containsChange(&b.Changes[i]); i-- {
 		if table := b.Changes[i].Table; table != last {
 			if last = table; dec.tx.returned == nil {
 				dec.tx.returned = map[string]int{}
@@ -261,14 +261,16 @@ func (dec *decoder) trackReturned(b *source.Batch) {
 	}
 }
 
-// owns reports whether a change belongs to this transaction.
-func (t *transaction) owns(c *source.Change) bool { return t.open && c.Place == t.name() }
+// containsChange reports whether a change belongs to this transaction.
+func (t *transaction) containsChange(c *source.Change) bool {
+	return t.open && c.Place == t.positionText()
+}
 
-// rolledBack handles a ROLLBACK by removing the transaction's changes from the batch. Tables with
-// changes that were already published get a gap.
-func (dec *decoder) rolledBack(ctx context.Context, b *source.Batch) {
+// handleRollback handles a ROLLBACK by removing the transaction's changes from the batch. Tables
+// with changes that were already published get a gap.
+func (dec *decoder) handleRollback(ctx context.Context, b *source.Batch) {
 	n := len(b.Changes)
-	for n > 0 && dec.tx.owns(&b.Changes[n-1]) {
+	for n > 0 && dec.tx.containsChange(&b.Changes[n-1]) {
 		n--
 	}
 	truncateBatch(b, n)
@@ -298,15 +300,15 @@ func (dec *decoder) setSavepoint(b *source.Batch, name string) {
 	dec.tx.savepoints[name] = dec.returned + len(b.Changes)
 }
 
-// rolledBackTo handles a ROLLBACK TO. If the savepoint is unknown, any change of the transaction
-// may have been rolled back.
-func (dec *decoder) rolledBackTo(ctx context.Context, b *source.Batch, savepoint string) {
+// handleRollbackTo handles a ROLLBACK TO. If the savepoint is unknown, any change of the
+// transaction may have been rolled back.
+func (dec *decoder) handleRollbackTo(ctx context.Context, b *source.Batch, savepoint string) {
 	last, known := dec.tx.savepoints[savepoint]
 	if known {
 		truncateBatch(b, max(0, last-dec.returned))
 		maps.DeleteFunc(dec.tx.savepoints, func(_ string, at int) bool { return at > last })
 	} else {
-		dec.trackReturned(b)
+		dec.trackUncommittedRows(b)
 	}
 	dec.queueRollbackGaps(ctx, last)
 }
@@ -326,10 +328,10 @@ func (dec *decoder) queueRollbackGaps(ctx context.Context, last int) {
 // transaction only after logging all of it, so the rest normally arrives immediately.
 const maxPause = 100 * time.Millisecond
 
-// awaitRest waits for the next event of an open MariaDB transaction, and reports whether one
-// arrived. If the transaction ends with a rollback, its rows are then still in the batch, unless
-// there are too many. began is the start time of the read.
-func (s *stream) awaitRest(ctx context.Context, began time.Time) bool {
+// awaitRestOfTransaction waits for the next event of an open MariaDB transaction, and reports
+// whether one arrived. If the transaction ends with a rollback, its rows are then still in the
+// batch, unless there are too many. began is the start time of the read.
+func (s *stream) awaitRestOfTransaction(ctx context.Context, began time.Time) bool {
 	if !s.decoder.tx.open || !s.source.mariaDB() {
 		return false
 	}

@@ -19,16 +19,16 @@ import (
 // maxPrepared limits the memory for prepared XA transactions, in bytes of binlog events.
 const maxPrepared = 16 << 20
 
-// prepared buffers the XA transactions that await commit or rollback. The binlog has their rows at
-// XA PREPARE, but the rows are published at XA COMMIT, which may be much later.
-type prepared struct {
-	byXID  map[string]*branch
+// preparedXA buffers the XA transactions that await commit or rollback. The binlog has their rows
+// at XA PREPARE, but the rows are published at XA COMMIT, which may be much later.
+type preparedXA struct {
+	byXID  map[string]*xaBranch
 	bytes  int
 	since  time.Time // when the first of them was read
 	warned bool
 }
 
-type branch struct {
+type xaBranch struct {
 	ids        []gtid.ID
 	events     []events.Event
 	uncaptured map[uint64]bool // ids of the tables that no rule captures
@@ -38,11 +38,11 @@ type branch struct {
 	warned     bool
 }
 
-func (p *prepared) empty() bool { return len(p.byXID) == 0 }
+func (p *preparedXA) empty() bool { return len(p.byXID) == 0 }
 
-func (p *prepared) begin(xid string) error {
+func (p *preparedXA) begin(xid string) error {
 	if p.byXID == nil {
-		p.byXID = map[string]*branch{}
+		p.byXID = map[string]*xaBranch{}
 	}
 	if _, twice := p.byXID[xid]; twice {
 		return fmt.Errorf("decoding the binlog: the XA transaction %s begins again while it is still prepared", xid)
@@ -50,21 +50,21 @@ func (p *prepared) begin(xid string) error {
 	if p.empty() {
 		p.since, p.warned = time.Now(), false
 	}
-	p.byXID[xid] = &branch{uncaptured: map[uint64]bool{}, tables: map[string]bool{}, since: time.Now()}
+	p.byXID[xid] = &xaBranch{uncaptured: map[uint64]bool{}, tables: map[string]bool{}, since: time.Now()}
 	return nil
 }
 
-// buffer holds a table map or rows event until the current XA transaction ends. It skips uncaptured
-// tables to save memory.
-func (dec *decoder) buffer(e *events.Event) error {
+// bufferIfCaptured holds a table map or rows event until the current XA transaction ends. It skips
+// uncaptured tables to save memory.
+func (dec *decoder) bufferIfCaptured(e *events.Event) error {
 	body := e.Body()
 	const fixed = 8 // table id and flags
 	if len(body) < fixed {
 		return fmt.Errorf("decoding the binlog: %s is truncated", e.Header.EventType)
 	}
-	branch, id := dec.prepared.byXID[dec.tx.xid], tableID(body)
+	branch, id := dec.prepared.byXID[dec.tx.xid], parseTableID(body)
 	if e.Header.EventType == replication.TABLE_MAP_EVENT {
-		schema, table, err := tableName(body)
+		schema, table, err := parseTableName(body)
 		if err != nil {
 			return err
 		}
@@ -98,7 +98,7 @@ func (dec *decoder) bufferEvent(e *events.Event) error {
 }
 
 // buffer copies an event into the transaction's buffer, or fails if that would exceed maxPrepared.
-func (p *prepared) buffer(xid string, e *events.Event) error {
+func (p *preparedXA) buffer(xid string, e *events.Event) error {
 	if p.bytes+len(e.Raw) > maxPrepared {
 		return &kafkasync.Fault{
 			Class: kafkasync.Stop, What: fmt.Sprintf("the prepared XA transactions hold more than %d MiB", maxPrepared>>20),
@@ -112,14 +112,14 @@ func (p *prepared) buffer(xid string, e *events.Event) error {
 	return nil
 }
 
-func (p *prepared) drop(xid string) {
+func (p *preparedXA) drop(xid string) {
 	if b, ok := p.byXID[xid]; ok {
 		p.free(b)
 		delete(p.byXID, xid)
 	}
 }
 
-func (p *prepared) free(b *branch) {
+func (p *preparedXA) free(b *xaBranch) {
 	for i := range b.events {
 		p.bytes -= len(b.events[i].Raw)
 	}
@@ -129,10 +129,10 @@ func (p *prepared) free(b *branch) {
 // longPrepared is how long an XA transaction may stay prepared before a warning is logged.
 const longPrepared = time.Minute
 
-// warnHeld warns once when a prepared XA transaction has held the position back for longPrepared. A
-// restart would reread everything since then.
-func (dec *decoder) warnHeld(ctx context.Context) {
-	if !dec.held() || dec.prepared.warned || time.Since(dec.prepared.since) < longPrepared {
+// warnIfXAHoldsCheckpoint warns once when a prepared XA transaction has held the position back for
+// longPrepared. A restart would reread everything since then.
+func (dec *decoder) warnIfXAHoldsCheckpoint(ctx context.Context) {
+	if !dec.isHeldByPreparedXA() || dec.prepared.warned || time.Since(dec.prepared.since) < longPrepared {
 		return
 	}
 	dec.prepared.warned = true
@@ -140,10 +140,10 @@ func (dec *decoder) warnHeld(ctx context.Context) {
 		"xids", strings.Join(slices.Sorted(maps.Keys(dec.prepared.byXID)), " "))
 }
 
-// warnForgotten warns once about each MySQL XA transaction that has been prepared for longPrepared,
-// because its application may have died. The position advances without the transaction, but a
-// restart rereads it, so the server must still have its binlog file.
-func (dec *decoder) warnForgotten(ctx context.Context) {
+// warnOfLongPreparedXA warns once about each MySQL XA transaction that has been prepared for
+// longPrepared, because its application may have died. The position advances without the
+// transaction, but a restart rereads it, so the server must still have its binlog file.
+func (dec *decoder) warnOfLongPreparedXA(ctx context.Context) {
 	if dec.at.kind != kindMySQL {
 		return
 	}
@@ -161,8 +161,8 @@ func (dec *decoder) warnForgotten(ctx context.Context) {
 	}
 }
 
-// xa handles an XA statement.
-func (dec *decoder) xa(ctx context.Context, b *source.Batch, e *events.Event, sql string) error {
+// handleXAStatement handles an XA statement.
+func (dec *decoder) handleXAStatement(ctx context.Context, b *source.Batch, e *events.Event, sql string) error {
 	words, onePhase := strings.CutSuffix(strings.ToUpper(strings.TrimSpace(sql)), " ONE PHASE")
 	words = strings.Join(strings.Fields(words), " ")
 	verb, xid, _ := strings.Cut(strings.TrimPrefix(words, "XA "), " ")
@@ -181,16 +181,16 @@ func (dec *decoder) xa(ctx context.Context, b *source.Batch, e *events.Event, sq
 		if onePhase {
 			return dec.endTransaction(e)
 		}
-		return dec.finish(ctx, b, e, xid, true)
+		return dec.finishPreparedXA(ctx, b, e, xid, true)
 	case "ROLLBACK":
-		return dec.finish(ctx, b, e, xid, false)
+		return dec.finishPreparedXA(ctx, b, e, xid, false)
 	}
 	return fmt.Errorf("decoding the binlog: unknown XA statement: %s", words)
 }
 
-// prepare handles the XA_PREPARE event that follows the rows of an XA transaction. The event also
-// represents a one-phase commit.
-func (dec *decoder) prepare(ctx context.Context, b *source.Batch, e *events.Event) error {
+// handleXAPrepare handles the XA_PREPARE event that follows the rows of an XA transaction. The
+// event also represents a one-phase commit.
+func (dec *decoder) handleXAPrepare(ctx context.Context, b *source.Batch, e *events.Event) error {
 	if dec.tx.onePhase != "" { // the previous batch was full
 		return dec.commitOnePhase(ctx, b, e, dec.tx.onePhase)
 	}
@@ -210,21 +210,21 @@ func (dec *decoder) prepare(ctx context.Context, b *source.Batch, e *events.Even
 		return nil
 	}
 	dec.tx.xid = "" // its events stay in dec.prepared
-	return dec.advance(e)
+	return dec.advancePosition(e)
 }
 
-// finish commits or rolls back a transaction that was prepared.
-func (dec *decoder) finish(ctx context.Context, b *source.Batch, e *events.Event, xid string, commits bool) error {
+// finishPreparedXA commits or rolls back a transaction that was prepared.
+func (dec *decoder) finishPreparedXA(ctx context.Context, b *source.Batch, e *events.Event, xid string, commits bool) error {
 	branch, known := dec.prepared.byXID[xid]
 	if !known {
 		if commits {
-			dec.coverage.queueGap(ctx, dec.at, causeBranch+": "+xid, dec.coverage.all()...)
+			dec.coverage.queueGap(ctx, dec.at, causeBranch+": "+xid, dec.coverage.capturedTables()...)
 		}
 		return dec.endTransaction(e)
 	}
 	ids := branch.ids
 	if commits {
-		if err := dec.replay(ctx, b, branch); err != nil {
+		if err := dec.replayXAEvents(ctx, b, branch); err != nil {
 			return err
 		}
 	}
@@ -235,9 +235,9 @@ func (dec *decoder) finish(ctx context.Context, b *source.Batch, e *events.Event
 	return dec.endTransaction(e)
 }
 
-// readTo returns the position including prepared XA transactions. A MySQL checkpoint excludes them,
-// but gtid_executed includes them.
-func (dec *decoder) readTo() position {
+// positionWithPreparedXA returns the position including prepared XA transactions. A MySQL
+// checkpoint excludes them, but gtid_executed includes them.
+func (dec *decoder) positionWithPreparedXA() position {
 	to := dec.at
 	if to.kind != kindMySQL || dec.prepared.empty() {
 		return to
@@ -251,13 +251,13 @@ func (dec *decoder) readTo() position {
 	return to
 }
 
-// addPurged adds GTIDs that are in no binlog file to the position, except those of prepared
+// addPurgedGTIDs adds GTIDs that are in no binlog file to the position, except those of prepared
 // transactions. It reports whether it added any.
-func (dec *decoder) addPurged(gone gtid.Set) bool {
+func (dec *decoder) addPurgedGTIDs(gone gtid.Set) bool {
 	if dec.at.kind != kindMySQL {
 		return false
 	}
-	changed := gone.Minus(dec.readTo().set)
+	changed := gone.Minus(dec.positionWithPreparedXA().set)
 	if changed.Empty() {
 		return false
 	}
@@ -268,22 +268,22 @@ func (dec *decoder) addPurged(gone gtid.Set) bool {
 
 // commitOnePhase is finishPreparedXA for a one-phase commit.
 func (dec *decoder) commitOnePhase(ctx context.Context, b *source.Batch, e *events.Event, xid string) error {
-	if err := dec.replay(ctx, b, dec.prepared.byXID[xid]); err != nil {
+	if err := dec.replayXAEvents(ctx, b, dec.prepared.byXID[xid]); err != nil {
 		return err
 	}
 	dec.prepared.drop(xid)
 	return dec.endTransaction(e)
 }
 
-// replay processes the buffered events as part of the committing transaction. If it returns
-// errFull, the next call continues with the event that did not fit.
-func (dec *decoder) replay(ctx context.Context, b *source.Batch, branch *branch) error {
+// replayXAEvents processes the buffered events as part of the committing transaction. If it returns
+// errBatchFull, the next call continues with the event that did not fit.
+func (dec *decoder) replayXAEvents(ctx context.Context, b *source.Batch, branch *xaBranch) error {
 	if branch.tooLarge != nil {
-		return dec.coverage.skip(ctx, dec.at, branch.tooLarge, slices.Sorted(maps.Keys(branch.tables))...)
+		return dec.coverage.skipUnreadableEvent(ctx, dec.at, branch.tooLarge, slices.Sorted(maps.Keys(branch.tables))...)
 	}
 	for len(branch.events) > 0 {
 		e := &branch.events[0]
-		if err := dec.event(ctx, b, e); err != nil {
+		if err := dec.dispatchEvent(ctx, b, e); err != nil {
 			return err
 		}
 		dec.prepared.bytes -= len(e.Raw)

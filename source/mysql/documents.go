@@ -23,18 +23,18 @@ func (s *Source) NewLoader(checkpoint func() source.Position) source.Loader {
 }
 
 func (s *Source) newLoader(checkpoint func() source.Position) *documents.Loader[*documentConn] {
-	return documents.New(documents.Database[*documentConn]{Connect: s.connectToLoad, Watch: s.watchCommits, Explain: s.explain, Selector: s.selector, Replica: s.readReplica()}, checkpoint)
+	return documents.New(documents.Database[*documentConn]{Connect: s.connectForDocuments, Watch: s.watchCommits, Explain: s.withPipelineName, Selector: s.selector, Replica: s.readReplica()}, checkpoint)
 }
 
-// connectToLoad connects to the first server of the URL that accepts writes and has all
+// connectForDocuments connects to the first server of the URL that accepts writes and has all
 // transactions of the checkpoint.
-func (s *Source) connectToLoad(ctx context.Context, checkpoint source.Position) (*documentConn, error) {
+func (s *Source) connectForDocuments(ctx context.Context, checkpoint source.Position) (*documentConn, error) {
 	var best error
 	for _, host := range s.address.hosts {
 		session, err := s.tryHost(ctx, host)
 		if err == nil {
 			keys := &Source{cfg: s.cfg, address: s.address, tls: s.tls, application: s.application, selector: documents.KeyColumns{Selector: s.selector}}
-			c := &documentConn{&reader{source: keys, session: session, plans: map[string]*plan{}}}
+			c := &documentConn{&reader{source: keys, session: session, plans: map[string]*readPlan{}}}
 			if err = c.setUp(ctx, checkpoint); err == nil {
 				return c, nil
 			}
@@ -50,12 +50,12 @@ func (s *Source) connectToLoad(ctx context.Context, checkpoint source.Position) 
 // setUp applies the session settings of a backfill, plus a statement timeout. It rejects a server
 // that the checkpoint does not belong to.
 func (c *documentConn) setUp(ctx context.Context, checkpoint source.Position) error {
-	belongs, err := c.Belongs(ctx, checkpoint)
+	belongs, err := c.IsPrimaryFor(ctx, checkpoint)
 	if err != nil {
 		return err
 	}
 	if !belongs {
-		return faults.Wait(fmt.Sprintf("the server at %s lacks transactions that were published, "+
+		return faults.WaitFault(fmt.Sprintf("the server at %s lacks transactions that were published, "+
 			"so it is not the server whose binlog is being read", c.session.server.host),
 			fmt.Sprintf("if a failover is in progress, wait for it to finish; otherwise add the primary to source.%s.url", c.source.cfg.Flavour))
 	}
@@ -72,9 +72,9 @@ func (c *documentConn) setUp(ctx context.Context, checkpoint source.Position) er
 	return nil
 }
 
-// Belongs implements documents.Conn. An old primary either lacks transactions of the new one, or
-// has become its read-only replica.
-func (c *documentConn) Belongs(ctx context.Context, checkpoint source.Position) (bool, error) {
+// IsPrimaryFor implements documents.Conn. An old primary either lacks transactions of the new one,
+// or has become its read-only replica.
+func (c *documentConn) IsPrimaryFor(ctx context.Context, checkpoint source.Position) (bool, error) {
 	if checkpoint == "" {
 		return true, nil
 	}
@@ -92,11 +92,11 @@ func (c *documentConn) Belongs(ctx context.Context, checkpoint source.Position) 
 			return false, err
 		}
 	}
-	return c.session.contains(ctx, c.source.mariaDB(), at)
+	return c.session.binlogContains(ctx, c.source.mariaDB(), at)
 }
 
-// someKeys returns the keys of the first rows of a table.
-func (c *documentConn) someKeys(ctx context.Context, table string, limit int) (keys []documents.Key, err error) {
+// sampleKeys returns the keys of the first rows of a table.
+func (c *documentConn) sampleKeys(ctx context.Context, table string, limit int) (keys []documents.Key, err error) {
 	var b source.Batch
 	_, err = c.Next(ctx, source.Page{Table: table, Limit: limit}, &b)
 	for _, row := range b.Changes {
@@ -111,12 +111,12 @@ type commitWatch struct {
 
 	// State from earlier polls of the same server.
 	server string
-	waits  *acknowledgements
+	waits  *semiSyncCounters
 	end    *endPosition
 }
 
 // watchCommits implements documents.Database.Watch.
-func (s *Source) watchCommits(commits []source.Commit) documents.Question[*documentConn] {
+func (s *Source) watchCommits(commits []source.Commit) documents.VisibilityCheck[*documentConn] {
 	w := &commitWatch{}
 	for i, c := range commits {
 		if c.Pos != "" && (i == 0 || c.Pos != commits[i-1].Pos) {
@@ -126,7 +126,7 @@ func (s *Source) watchCommits(commits []source.Commit) documents.Question[*docum
 	if len(w.commits) == 0 {
 		return nil
 	}
-	return func(ctx context.Context, c *documentConn) (documents.Answer, error) {
+	return func(ctx context.Context, c *documentConn) (documents.Visibility, error) {
 		if identity := c.session.server.identity; identity != w.server {
 			w.server, w.waits, w.end = identity, nil, nil
 		}
@@ -136,14 +136,14 @@ func (s *Source) watchCommits(commits []source.Commit) documents.Question[*docum
 		case c.session.server.gtid:
 			return w.pollGTIDs(ctx, c.session)
 		}
-		return w.pollWaits(ctx, c.session)
+		return w.pollSemiSyncWaits(ctx, c.session)
 	}
 }
 
 // pollGTIDs checks each transaction's GTID on MySQL. A transaction that commits between the two
 // queries appears to be missing until the next poll.
-func (w *commitWatch) pollGTIDs(ctx context.Context, c *session) (a documents.Answer, err error) {
-	done, err := c.committed(ctx, false)
+func (w *commitWatch) pollGTIDs(ctx context.Context, c *session) (a documents.Visibility, err error) {
+	done, err := c.queryCommitProgress(ctx, false)
 	if err != nil {
 		return a, err
 	}
@@ -156,46 +156,46 @@ func (w *commitWatch) pollGTIDs(ctx context.Context, c *session) (a documents.An
 	if len(a.Lacked) == 0 {
 		return a, nil
 	}
-	committing, err := c.committing(ctx)
+	committing, err := c.queryCommittingGTIDs(ctx)
 	a.Running = slices.ContainsFunc(a.Lacked, func(commit source.Commit) bool {
 		return slices.ContainsFunc(committing, func(id string) bool { return strings.HasPrefix(id, commit.Pos+"#") })
 	})
 	return a, err
 }
 
-// pollWaits handles MySQL without GTIDs, which shows only how many commit groups are waiting for a
-// replica. The groups that were waiting at the first poll must finish, plus one more that may
-// already be in the binlog behind them.
-func (w *commitWatch) pollWaits(ctx context.Context, c *session) (documents.Answer, error) {
-	now, err := c.acknowledged(ctx)
+// pollSemiSyncWaits handles MySQL without GTIDs, which shows only how many commit groups are
+// waiting for a replica. The groups that were waiting at the first poll must finish, plus one more
+// that may already be in the binlog behind them.
+func (w *commitWatch) pollSemiSyncWaits(ctx context.Context, c *session) (documents.Visibility, error) {
+	now, err := c.querySemiSyncCounters(ctx)
 	if err != nil {
-		return documents.Answer{}, err
+		return documents.Visibility{}, err
 	}
 	if w.waits == nil {
 		w.waits = &now
 	}
-	return documents.Answer{Running: now.waiting > 0 && now.ended <= w.waits.ended+w.waits.waiting}, nil
+	return documents.Visibility{Running: now.waiting > 0 && now.ended <= w.waits.ended+w.waits.waiting}, nil
 }
 
 // pollMariaDB checks whether MariaDB has committed everything that was in its binlog at the first
 // poll. MariaDB does not show which GTIDs are committed.
-func (w *commitWatch) pollMariaDB(ctx context.Context, c *session) (a documents.Answer, err error) {
+func (w *commitWatch) pollMariaDB(ctx context.Context, c *session) (a documents.Visibility, err error) {
 	// While commits wait for an unavailable replica, querying the end of the binlog would block and
 	// tie up a connection.
-	now, err := c.acknowledged(ctx)
+	now, err := c.querySemiSyncCounters(ctx)
 	if err != nil {
 		return a, err
 	}
 	stuck := now.waiting > 0 && (w.waits == nil || now.ended == w.waits.ended)
 	if w.waits = &now; stuck {
-		return documents.Answer{Running: true}, nil
+		return documents.Visibility{Running: true}, nil
 	}
 	_, history, replicated, err := c.missingGTIDs(ctx, gtid.MariaPosition{})
 	if err != nil {
 		return a, err
 	}
 	for _, commit := range w.commits {
-		if id, err := gtid.ParseMariaPosition(commit.Pos); err == nil && len(history.Lacks(id)) > 0 && !replicated.Reached(id) {
+		if id, err := gtid.ParseMariaPosition(commit.Pos); err == nil && len(history.MissingFrom(id)) > 0 && !replicated.Reached(id) {
 			a.Lacked = append(a.Lacked, commit)
 		}
 	}
@@ -206,7 +206,7 @@ func (w *commitWatch) pollMariaDB(ctx context.Context, c *session) (a documents.
 		}
 		w.end = &endPosition{at: position{kind: kindMariaDB}, file: file, offset: at}
 	}
-	done, err := c.committed(ctx, true)
+	done, err := c.queryCommitProgress(ctx, true)
 	a.Running = !done.includes(w.end)
 	return a, err
 }

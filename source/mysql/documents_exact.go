@@ -14,9 +14,9 @@ func postgresType(f *mysql.Field, as source.Notation) string {
 	if as == source.JSON {
 		return "jsonb"
 	}
-	if t := typeOf(f); t != sentInteger {
+	if t := wireTypeOf(f); t != sentInteger {
 		// A TIME ranges from -838 to 838 hours.
-		return map[sentType]string{
+		return map[wireType]string{
 			sentText: "text", sentBinary: "bytea", sentDecimal: "numeric", sentFloat: "real", sentDouble: "double precision", sentDate: "date",
 			sentTime: "interval", sentDatetime: "timestamp without time zone", sentTimestamp: "timestamp with time zone",
 		}[t]
@@ -39,7 +39,7 @@ func (s *documentStatement) exactFields() []source.Field {
 	fields := make([]source.Field, len(s.fields))
 	for i, f := range s.fields {
 		value := source.Value{Kind: source.Text, Bytes: f.Value.Bytes}
-		switch t := typeOf(&s.columns[i]); {
+		switch t := wireTypeOf(&s.columns[i]); {
 		case f.Value.Kind == source.Null,
 			(t == sentDate || t == sentDatetime || t == sentTimestamp) && bytes.HasPrefix(value.Bytes, []byte("0000-00-00")):
 			value = source.Value{Kind: source.Null}

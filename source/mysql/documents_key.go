@@ -14,11 +14,11 @@ import (
 	"github.com/kafkasync/kafkasync/source/documents"
 )
 
-// sentType groups the column types whose values have the same text form and the same SQL literals.
-type sentType int
+// wireType groups the column types whose values have the same text form and the same SQL literals.
+type wireType int
 
 const (
-	sentText sentType = iota
+	sentText wireType = iota
 	sentBinary
 	sentInteger
 	sentDecimal
@@ -30,7 +30,7 @@ const (
 	sentTimestamp
 )
 
-func typeOf(f *mysql.Field) sentType {
+func wireTypeOf(f *mysql.Field) wireType {
 	const binaryCharset = 63
 	switch f.Type {
 	case mysql.MYSQL_TYPE_TINY, mysql.MYSQL_TYPE_SHORT, mysql.MYSQL_TYPE_YEAR, mysql.MYSQL_TYPE_INT24, mysql.MYSQL_TYPE_LONG, mysql.MYSQL_TYPE_LONGLONG, mysql.MYSQL_TYPE_BIT:
@@ -58,7 +58,7 @@ func typeOf(f *mysql.Field) sentType {
 	return sentText
 }
 
-func (t sentType) kind() source.Kind {
+func (t wireType) kind() source.Kind {
 	switch t {
 	case sentBinary:
 		return source.Binary
@@ -73,7 +73,7 @@ func (t sentType) kind() source.Kind {
 
 // appendLiteral appends a key value as an SQL literal. Every value is validated or hex-encoded, to
 // prevent SQL injection.
-func (t sentType) appendLiteral(dst, value []byte) ([]byte, error) {
+func (t wireType) appendLiteral(dst, value []byte) ([]byte, error) {
 	switch t {
 	case sentText:
 		return append(hex.AppendEncode(append(dst, "_utf8mb4 X'"...), value), '\''), nil

@@ -30,25 +30,25 @@ func (s *Source) readReplica() *documents.Replica[*documentConn] {
 			if err != nil {
 				return nil, err
 			}
-			return replica.connectToLoad(ctx, "")
+			return replica.connectForDocuments(ctx, "")
 		},
-		Mark: (*documentConn).mark, Replayed: (*documentConn).replayed, Contains: (*documentConn).contains,
+		Mark: (*documentConn).primaryPosition, Replayed: (*documentConn).replicaPosition, Contains: (*documentConn).containsPosition,
 		DivergedFix: "point read_url at a replica of the primary that has no errant transactions (GTIDs that the primary lacks)",
 	}
 }
 
-// mark implements documents.Replica.Mark.
-func (c *documentConn) mark(ctx context.Context) (source.Position, error) {
+// primaryPosition implements documents.Replica.Mark.
+func (c *documentConn) primaryPosition(ctx context.Context) (source.Position, error) {
 	if !c.session.server.gtid {
-		return "", faults.Wait("the primary assigns no GTIDs, so a replica's position cannot be checked", "set gtid_mode to ON, or remove read_url")
+		return "", faults.WaitFault("the primary assigns no GTIDs, so a replica's position cannot be checked", "set gtid_mode to ON, or remove read_url")
 	}
 	at, err := c.session.currentPosition(ctx, c.source.mariaDB())
 	return at.encode(), err
 }
 
-// replayed implements documents.Replica.Replayed. MariaDB's gtid_current_pos includes the replica's
-// own writes, and needs no binlog.
-func (c *documentConn) replayed(ctx context.Context, mark source.Position) (source.Position, bool, error) {
+// replicaPosition implements documents.Replica.Replayed. MariaDB's gtid_current_pos includes the
+// replica's own writes, and needs no binlog.
+func (c *documentConn) replicaPosition(ctx context.Context, mark source.Position) (source.Position, bool, error) {
 	at, err := parsePosition(mark)
 	if err != nil {
 		return "", false, err
@@ -66,14 +66,14 @@ func (c *documentConn) replayed(ctx context.Context, mark source.Position) (sour
 	default:
 		own.set, err = gtid.ParseSet(rows[0][0])
 	}
-	return own.encode(), own.reached(at), classify(err, "parsing "+variable)
+	return own.encode(), own.hasReached(at), classifyError(err, "parsing "+variable)
 }
 
-// contains implements documents.Replica.Contains.
-func (c *documentConn) contains(ctx context.Context, replayed source.Position) (bool, error) {
+// containsPosition implements documents.Replica.Contains.
+func (c *documentConn) containsPosition(ctx context.Context, replayed source.Position) (bool, error) {
 	at, err := parsePosition(replayed)
 	if err != nil {
 		return false, err
 	}
-	return c.session.contains(ctx, c.source.mariaDB(), at)
+	return c.session.binlogContains(ctx, c.source.mariaDB(), at)
 }

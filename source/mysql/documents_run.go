@@ -18,8 +18,8 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
 )
 
-// open prepares a statement in the schema of the table.
-func (s *documentStatement) open(ctx context.Context, sql string) (stmt *client.Stmt, err error) {
+// prepareInSchema prepares a statement in the schema of the table.
+func (s *documentStatement) prepareInSchema(ctx context.Context, sql string) (stmt *client.Stmt, err error) {
 	conn := s.c.session.conn
 	err = s.c.session.withContext(ctx, func() error {
 		if err := conn.UseDB(s.schema); err != nil { // no round trip if the schema is unchanged
@@ -31,14 +31,14 @@ func (s *documentStatement) open(ctx context.Context, sql string) (stmt *client.
 	return stmt, err
 }
 
-// describe returns the columns of a statement, without running it.
-func (s *documentStatement) describe(ctx context.Context, sql string) ([]mysql.Field, error) {
-	stmt, err := s.open(ctx, sql)
+// resultColumns returns the columns of a statement, without running it.
+func (s *documentStatement) resultColumns(ctx context.Context, sql string) ([]mysql.Field, error) {
+	stmt, err := s.prepareInSchema(ctx, sql)
 	if err != nil {
 		return nil, err
 	}
 	if stmt.ParamNum() > 0 {
-		return nil, documents.Mistake(s.of, -1, errors.New("the query has a parameter (?), which is not allowed. Remove the id filter, "+
+		return nil, documents.InvalidQueryFault(s.of, -1, errors.New("the query has a parameter (?), which is not allowed. Remove the id filter, "+
 			"because kafkasync adds its own. To filter a subquery, write id IN (42 /*ids*/); kafkasync replaces 42 with the ids that it loads"))
 	}
 	columns := make([]mysql.Field, len(stmt.RawColumnFields))
@@ -50,7 +50,7 @@ func (s *documentStatement) describe(ctx context.Context, sql string) ([]mysql.F
 	return columns, stmt.Close()
 }
 
-func namesOf(columns []mysql.Field) []string {
+func fieldNames(columns []mysql.Field) []string {
 	names := make([]string, len(columns))
 	for i := range columns {
 		names[i] = string(columns[i].Name)
@@ -60,27 +60,27 @@ func namesOf(columns []mysql.Field) []string {
 
 // Run implements documents.Statement.
 func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, found func(int, []source.Field)) error {
-	sql, err := s.sql(keys)
+	sql, err := s.sqlForKeys(keys)
 	if err != nil {
 		return err
 	}
-	stmt, err := s.open(ctx, sql)
+	stmt, err := s.prepareInSchema(ctx, sql)
 	if err != nil {
-		return s.runFault(err)
+		return s.classifyRunError(err)
 	}
 	asked := indexKeys(keys)
 	var unusable error
 	err = s.c.session.withContext(ctx, func() error {
 		err := s.execute(stmt, func(row []source.Value) {
 			if unusable == nil {
-				unusable = s.read(row, asked, found)
+				unusable = s.emitIfRequested(row, asked, found)
 			}
 		})
 		_ = stmt.Close() // COM_STMT_CLOSE has no response; the next use detects a broken connection
 		return err
 	})
 	if err != nil {
-		return s.runFault(err)
+		return s.classifyRunError(err)
 	}
 	return unusable
 }
@@ -103,7 +103,7 @@ func (s *documentStatement) execute(stmt *client.Stmt, each func([]source.Value)
 	// Size of the EOF packet that older servers send after the column definitions.
 	const eofPacketSize = 5
 	for first := true; ; first = false {
-		if err := packet.next(conn); err != nil {
+		if err := packet.readPacket(conn); err != nil {
 			return err
 		}
 		if (*packet)[0] == mysql.EOF_HEADER {
@@ -124,16 +124,16 @@ func (s *documentStatement) execute(stmt *client.Stmt, each func([]source.Value)
 // match the query's columns.
 func (s *documentStatement) readColumns() (*rows.Result, error) {
 	conn, packet := s.c.session.conn, &s.c.packet
-	if err := packet.next(conn); err != nil {
+	if err := packet.readPacket(conn); err != nil {
 		return nil, err
 	}
 	if n, _, _ := mysql.LengthEncodedInt(*packet); n != uint64(len(s.columns)) {
 		return nil, rows.ErrAltered
 	}
-	result := rows.NewResult(namesOf(s.columns), nil)
+	result := rows.NewResult(fieldNames(s.columns), nil)
 	for i := range s.columns {
 		var f mysql.Field
-		if err := packet.next(conn); err != nil {
+		if err := packet.readPacket(conn); err != nil {
 			return nil, err
 		}
 		if err := f.Parse([]byte(*packet)); err != nil {
@@ -141,11 +141,11 @@ func (s *documentStatement) readColumns() (*rows.Result, error) {
 		}
 		was, dataType := &s.columns[i], "text"
 		switch {
-		case string(f.Name) != string(was.Name), typeOf(&f) != typeOf(was), (f.Type == mysql.MYSQL_TYPE_JSON) != (was.Type == mysql.MYSQL_TYPE_JSON):
+		case string(f.Name) != string(was.Name), wireTypeOf(&f) != wireTypeOf(was), (f.Type == mysql.MYSQL_TYPE_JSON) != (was.Type == mysql.MYSQL_TYPE_JSON):
 			return nil, rows.ErrAltered
 		case f.Type == mysql.MYSQL_TYPE_JSON:
 			dataType = "json"
-		case typeOf(&f) == sentBinary:
+		case wireTypeOf(&f) == sentBinary:
 			dataType = "blob"
 		case f.Flag&(mysql.ENUM_FLAG|mysql.SET_FLAG) != 0:
 			dataType = "enum"
@@ -159,9 +159,9 @@ func (s *documentStatement) readColumns() (*rows.Result, error) {
 	return result, nil
 }
 
-// read passes a row to found if its key matches a requested key byte for byte. With a
+// emitIfRequested passes a row to found if its key matches a requested key byte for byte. With a
 // case-insensitive collation, the server also returns bob for Bob.
-func (s *documentStatement) read(row []source.Value, asked *keyIndex, found func(int, []source.Field)) error {
+func (s *documentStatement) emitIfRequested(row []source.Value, asked *keyIndex, found func(int, []source.Field)) error {
 	asked.buffer = asked.buffer[:0]
 	for _, at := range s.keyIndexes {
 		if row[at].Kind == source.Null {
@@ -201,21 +201,22 @@ const (
 	erImpossibleCharset = 3988
 )
 
-// runFault is like classifyError, but also recognizes errors that a particular key or row caused.
-func (s *documentStatement) runFault(err error) error {
+// classifyRunError is like classifyError, but also recognizes errors that a particular key or row
+// caused.
+func (s *documentStatement) classifyRunError(err error) error {
 	var serverErr *mysql.MyError
 	switch {
 	case !errors.As(err, &serverErr):
-	case hasCode(err, erMySQLTimeout, erMariaDBTimeout):
+	case hasErrorCode(err, erMySQLTimeout, erMariaDBTimeout):
 		return &documents.RowError{Slow: true, Err: serverMessage{serverErr}}
 	// Cardinality violation, data exception, or SIGNAL in a function.
 	case slices.Contains([]string{"21", "22", "45"}, sqlStateClass(serverErr)),
 		serverErr.Code >= erFirstOfRegexp && serverErr.Code <= erLastOfRegexp,
-		hasCode(err, mysql.ER_CANT_AGGREGATE_2COLLATIONS, mysql.ER_CANT_AGGREGATE_3COLLATIONS, mysql.ER_CANT_AGGREGATE_NCOLLATIONS, mysql.ER_INVALID_CHARACTER_STRING,
+		hasErrorCode(err, mysql.ER_CANT_AGGREGATE_2COLLATIONS, mysql.ER_CANT_AGGREGATE_3COLLATIONS, mysql.ER_CANT_AGGREGATE_NCOLLATIONS, mysql.ER_INVALID_CHARACTER_STRING,
 			mysql.ER_OUT_OF_SORTMEMORY, mysql.ER_REGEXP_ERROR, erInvalidValue, erCannotConvert, erImpossibleCharset):
 		return &documents.RowError{Err: serverMessage{serverErr}}
 	}
-	return s.fault(err)
+	return s.classifyError(err)
 }
 
 // sqlStateClass returns the first two characters of an SQLSTATE.
@@ -223,18 +224,18 @@ func sqlStateClass(serverErr *mysql.MyError) string {
 	return serverErr.State[:min(2, len(serverErr.State))]
 }
 
-// fault blames the query for an error, unless the server or the connection has caused it.
-func (s *documentStatement) fault(err error) error {
+// classifyError blames the query for an error, unless the server or the connection has caused it.
+func (s *documentStatement) classifyError(err error) error {
 	var serverErr *mysql.MyError
 	switch {
 	case errors.As(err, new(*source.QueryError)):
 		return err
-	case hasCode(err, mysql.ER_LOCK_WAIT_TIMEOUT):
-		return documents.Locked(s.of)
+	case hasErrorCode(err, mysql.ER_LOCK_WAIT_TIMEOUT):
+		return documents.TableLockedFault(s.of)
 	case errors.As(err, &serverErr) && isQueryError(serverErr):
-		return documents.Mistake(s.of, -1, serverMessage{serverErr})
+		return documents.InvalidQueryFault(s.of, -1, serverMessage{serverErr})
 	}
-	return classify(err, "loading documents of "+s.of.Table)
+	return classifyError(err, "loading documents of "+s.of.Table)
 }
 
 // isQueryError reports whether the statement itself caused an error. Most errors have the general
@@ -242,7 +243,7 @@ func (s *documentStatement) fault(err error) error {
 func isQueryError(serverErr *mysql.MyError) bool {
 	// Connection, deadlock, KILL.
 	return !slices.Contains([]string{"08", "40", "70"}, sqlStateClass(serverErr)) &&
-		!hasCode(serverErr, mysql.ER_LOCK_WAIT_TIMEOUT, mysql.ER_TABLE_DEF_CHANGED, mysql.ER_NEED_REPREPARE, mysql.ER_MAX_PREPARED_STMT_COUNT_REACHED, mysql.ER_OUTOFMEMORY,
+		!hasErrorCode(serverErr, mysql.ER_LOCK_WAIT_TIMEOUT, mysql.ER_TABLE_DEF_CHANGED, mysql.ER_NEED_REPREPARE, mysql.ER_MAX_PREPARED_STMT_COUNT_REACHED, mysql.ER_OUTOFMEMORY,
 			mysql.ER_OUT_OF_RESOURCES, mysql.ER_DISK_FULL, mysql.ER_RECORD_FILE_FULL, mysql.ER_ERROR_ON_WRITE, mysql.ER_GET_ERRNO, erMySQLTimeout)
 }
 

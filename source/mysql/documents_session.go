@@ -32,9 +32,9 @@ func sqlModeSetting() string {
 	return "sql_mode = CONCAT_WS(',', " + strings.Join(modes, ", ") + ")"
 }
 
-// Overrides implements documents.Conn. UTC has many names, so a time zone is compared by its
-// offsets in two seasons.
-func (c *documentConn) Overrides(ctx context.Context) ([]documents.Override, error) {
+// OverriddenSettings implements documents.Conn. UTC has many names, so a time zone is compared by
+// its offsets in two seasons.
+func (c *documentConn) OverriddenSettings(ctx context.Context) ([]documents.Override, error) {
 	rows, err := c.session.queryStrings(ctx, "reading the default session settings", `SELECT @@session.sql_mode, @@global.sql_mode,
 		@@session.time_zone, @@global.time_zone,
 		CONVERT_TZ(NOW(), '+00:00', @@global.time_zone) = NOW() AND
@@ -80,11 +80,11 @@ func (s *documentStatement) Columns() []source.ResultColumn {
 
 // resultType returns source.ResultColumn.Type for a column that is not JSON.
 func resultType(f *mysql.Field) source.Base {
-	switch t := typeOf(f); {
+	switch t := wireTypeOf(f); {
 	case f.Type == mysql.MYSQL_TYPE_NULL, t == sentDecimal && f.Decimal == 0:
 		return source.TypeUnknown
 	default:
-		return map[sentType]source.Base{
+		return map[wireType]source.Base{
 			sentText: source.TypeText, sentBinary: source.TypeBinary, sentInteger: source.TypeBigInt, sentDecimal: source.TypeDecimal,
 			sentFloat: source.TypeFloat, sentDouble: source.TypeFloat, sentDate: source.TypeDate, sentTime: source.TypeTime,
 			sentDatetime: source.TypeLocalTimestamp, sentTimestamp: source.TypeTimestamp,

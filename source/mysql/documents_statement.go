@@ -24,7 +24,7 @@ type documentStatement struct {
 	text   documents.Text
 	query  string     // as the user wrote it
 	key    []string   // columns of the message key
-	types  []sentType // types of the key columns in the table
+	types  []wireType // types of the key columns in the table
 
 	columns    []mysql.Field // of the query
 	keyIndexes []int         // indexes of the key columns in columns
@@ -34,11 +34,11 @@ type documentStatement struct {
 
 // Prepare implements documents.Conn.
 func (c *documentConn) Prepare(ctx context.Context, q source.Query) (documents.Statement, error) {
-	return c.statement(ctx, q)
+	return c.prepareStatement(ctx, q)
 }
 
-func (c *documentConn) statement(ctx context.Context, q source.Query) (*documentStatement, error) {
-	facts, err := c.inspect(ctx, q.Table)
+func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*documentStatement, error) {
+	facts, err := c.loadTableFacts(ctx, q.Table)
 	if err != nil {
 		return nil, err
 	}
@@ -47,26 +47,26 @@ func (c *documentConn) statement(ctx context.Context, q source.Query) (*document
 		names[i] = column.name
 	}
 	s := &documentStatement{c: c, of: q, schema: facts.schema}
-	primary, _ := facts.key()
+	primary, _ := facts.keyColumns()
 	if s.key, err = c.source.selector.Columns(q.Table, names, primary); err != nil {
 		return nil, ruleFault(q.Table, err)
 	}
 	if err := s.prepare(ctx, quoteName(facts.schema)+"."+quoteName(facts.name)); err != nil {
-		return nil, s.fault(err)
+		return nil, s.classifyError(err)
 	}
 	return s, nil
 }
 
 // prepare determines the query's result columns.
 func (s *documentStatement) prepare(ctx context.Context, table string) error {
-	keysSQL := "SELECT " + strings.Join(quoted(s.key), ", ") + " FROM " + table
-	own, err := s.describe(ctx, keysSQL)
+	keysSQL := "SELECT " + strings.Join(quoteNames(s.key), ", ") + " FROM " + table
+	own, err := s.resultColumns(ctx, keysSQL)
 	if err != nil {
 		return err
 	}
 	q := s.of
 	if q.SQL == "" {
-		if q.SQL, err = s.wholeRow(ctx, table); err != nil {
+		if q.SQL, err = s.selectWholeRowSQL(ctx, table); err != nil {
 			return err
 		}
 	}
@@ -75,43 +75,43 @@ func (s *documentStatement) prepare(ctx context.Context, table string) error {
 	}
 	s.query = s.text.SQL
 	// Prepare the bare query first, so that an error's text and offset refer to the user's SQL.
-	alone, err := s.describe(ctx, s.query)
+	alone, err := s.resultColumns(ctx, s.query)
 	if serverErr := (*mysql.MyError)(nil); errors.As(err, &serverErr) && isQueryError(serverErr) {
-		return documents.Mistake(s.of, errorOffset(serverErr, s.query), serverMessage{serverErr})
+		return documents.InvalidQueryFault(s.of, errorOffset(serverErr, s.query), serverMessage{serverErr})
 	} else if err != nil {
 		return err
 	}
-	if s.keyIndexes, err = documents.KeyPlaces(s.of, namesOf(alone), s.key); err != nil {
+	if s.keyIndexes, err = documents.KeyColumnIndexes(s.of, fieldNames(alone), s.key); err != nil {
 		return err
 	}
-	if s.columns, err = s.describe(ctx, "SELECT * FROM ("+s.query+") q"); err != nil {
+	if s.columns, err = s.resultColumns(ctx, "SELECT * FROM ("+s.query+") q"); err != nil {
 		return err
 	}
 	for i := range own {
-		if s.types = append(s.types, typeOf(&own[i])); s.types[i] != typeOf(&s.columns[s.keyIndexes[i]]) {
-			return documents.Converted(s.of, s.key[i])
+		if s.types = append(s.types, wireTypeOf(&own[i])); s.types[i] != wireTypeOf(&s.columns[s.keyIndexes[i]]) {
+			return documents.KeyTypeChangedFault(s.of, s.key[i])
 		}
-		if !sameOrigin(&own[i], &alone[s.keyIndexes[i]]) {
+		if !isSameTableColumn(&own[i], &alone[s.keyIndexes[i]]) {
 			s.scope.KeysSQL = keysSQL
 		}
 	}
 	return s.chooseNotations(ctx)
 }
 
-// sameOrigin reports whether two result columns are the same column of the same table.
-func sameOrigin(a, b *mysql.Field) bool {
+// isSameTableColumn reports whether two result columns are the same column of the same table.
+func isSameTableColumn(a, b *mysql.Field) bool {
 	return bytes.Equal(a.Schema, b.Schema) && bytes.Equal(a.OrgTable, b.OrgTable) && bytes.Equal(a.OrgName, b.OrgName)
 }
 
 // Scope implements documents.Statement.
 func (s *documentStatement) Scope() documents.Scope { return s.scope }
 
-// wholeRow returns the default query, which selects the row itself. * omits invisible columns, such
-// as MySQL's generated primary key, so invisible key columns are added.
-func (s *documentStatement) wholeRow(ctx context.Context, table string) (string, error) {
-	visible, err := s.describe(ctx, "SELECT * FROM "+table)
-	hidden := slices.DeleteFunc(slices.Clone(s.key), func(name string) bool { return slices.Contains(namesOf(visible), name) })
-	return "SELECT " + strings.Join(append([]string{"*"}, quoted(hidden)...), ", ") + " FROM " + table, err
+// selectWholeRowSQL returns the default query, which selects the row itself. * omits invisible
+// columns, such as MySQL's generated primary key, so invisible key columns are added.
+func (s *documentStatement) selectWholeRowSQL(ctx context.Context, table string) (string, error) {
+	visible, err := s.resultColumns(ctx, "SELECT * FROM "+table)
+	hidden := slices.DeleteFunc(slices.Clone(s.key), func(name string) bool { return slices.Contains(fieldNames(visible), name) })
+	return "SELECT " + strings.Join(append([]string{"*"}, quoteNames(hidden)...), ", ") + " FROM " + table, err
 }
 
 // chooseNotations sets the fields. MariaDB reports JSON columns as text, so they are detected with
@@ -128,7 +128,7 @@ func (s *documentStatement) chooseNotations(ctx context.Context) error {
 			field.As = source.JSON
 		case f.Type == mysql.MYSQL_TYPE_NEWDECIMAL:
 			field.As = source.Decimal
-		case s.c.source.mariaDB() && typeOf(f) == sentText && f.Type != mysql.MYSQL_TYPE_STRING:
+		case s.c.source.mariaDB() && wireTypeOf(f) == sentText && f.Type != mysql.MYSQL_TYPE_STRING:
 			texts, questions = append(texts, i), append(questions, "CHAR_LENGTH(JSON_ARRAY(COALESCE(q."+quoteName(field.Name)+", JSON_COMPACT('1')))) = 3")
 		}
 		s.fields = append(s.fields, field)
@@ -139,7 +139,7 @@ func (s *documentStatement) chooseNotations(ctx context.Context) error {
 	// With a real key, the server would read the row while planning.
 	none := "(NULL" + strings.Repeat(", NULL", len(s.key)-1) + ")"
 	rows, err := s.c.session.queryStrings(ctx, "checking which columns contain JSON",
-		"SELECT "+strings.Join(questions, ", ")+" FROM (SELECT 1) one LEFT JOIN (SELECT * FROM ("+s.text.With(none)+") q LIMIT 0) q ON FALSE")
+		"SELECT "+strings.Join(questions, ", ")+" FROM (SELECT 1) one LEFT JOIN (SELECT * FROM ("+s.text.WithIDs(none)+") q LIMIT 0) q ON FALSE")
 	if err != nil {
 		return err
 	}
@@ -151,8 +151,8 @@ func (s *documentStatement) chooseNotations(ctx context.Context) error {
 	return nil
 }
 
-// Kinds implements documents.Statement.
-func (s *documentStatement) Kinds() []source.Kind {
+// KeyKinds implements documents.Statement.
+func (s *documentStatement) KeyKinds() []source.Kind {
 	kinds := make([]source.Kind, len(s.types))
 	for i, t := range s.types {
 		kinds[i] = t.kind()
@@ -160,8 +160,8 @@ func (s *documentStatement) Kinds() []source.Kind {
 	return kinds
 }
 
-// sql returns the statement for some keys.
-func (s *documentStatement) sql(keys []documents.Key) (string, error) {
+// sqlForKeys returns the statement for some keys.
+func (s *documentStatement) sqlForKeys(keys []documents.Key) (string, error) {
 	// With one key MySQL makes the row a constant, and then evaluates some subqueries wrongly: a
 	// GROUP_CONCAT with ORDER BY returns "" for NULL. An IN list of two values is a range instead.
 	single := len(keys) == 1 && !s.c.source.mariaDB()
@@ -169,7 +169,7 @@ func (s *documentStatement) sql(keys []documents.Key) (string, error) {
 		keys = []documents.Key{keys[0], keys[0]}
 	}
 	if len(s.key) > 1 {
-		return s.compositeSQL(keys, single)
+		return s.sqlForCompositeKeys(keys, single)
 	}
 	var list []byte
 	for n, key := range keys {
@@ -184,10 +184,10 @@ func (s *documentStatement) sql(keys []documents.Key) (string, error) {
 	return s.wrapQuery(string(list), "q."+quoteName(s.key[0])+" IN ("+string(list)+")"), nil
 }
 
-// compositeSQL is sqlForKeys for composite keys. The condition compares individual columns, which
-// the optimizer pushes down into more kinds of queries than (a, b) IN (...).
-func (s *documentStatement) compositeSQL(keys []documents.Key, single bool) (string, error) {
-	columns := quoted(s.key)
+// sqlForCompositeKeys is sqlForKeys for composite keys. The condition compares individual columns,
+// which the optimizer pushes down into more kinds of queries than (a, b) IN (...).
+func (s *documentStatement) sqlForCompositeKeys(keys []documents.Key, single bool) (string, error) {
+	columns := quoteNames(s.key)
 	var list, where, literal []byte
 	for n, key := range keys {
 		if n > 0 {
@@ -214,5 +214,5 @@ func (s *documentStatement) compositeSQL(keys []documents.Key, single bool) (str
 
 // wrapQuery substitutes list for the query's id placeholders, and filters the result by where.
 func (s *documentStatement) wrapQuery(list, where string) string {
-	return "SELECT * FROM (" + s.text.With(list) + ") q WHERE " + where
+	return "SELECT * FROM (" + s.text.WithIDs(list) + ") q WHERE " + where
 }

@@ -21,7 +21,7 @@ func TestLoader_SupportsEveryTypeInDocumentAndKey(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server)
 		payload, tables := createTypeTables(t, db, server)
-		routetest.SameDocuments(t, func(s source.Selector) routetest.Loadable { return db.open(t, s) },
+		routetest.AssertDocumentsMatchRows(t, func(s source.Selector) routetest.Loadable { return db.open(t, s) },
 			[]route.Rule{{Match: db.name + ".v", Payload: payload}, {Match: db.name + ".*"}}, tables)
 	})
 }

@@ -64,7 +64,7 @@ func (s *Source) requestDump(ctx context.Context, d *dump, from server, at posit
 	if d.conn, err = s.dial(ctx, from.host, from.secure, d.binlogConn.wrap); err != nil {
 		return s.connectFault(err, from.host)
 	}
-	is, err := s.identify(ctx, d.conn, from.host)
+	is, err := s.identifyServer(ctx, d.conn, from.host)
 	if err != nil {
 		return err
 	}
@@ -77,7 +77,7 @@ func (s *Source) requestDump(ctx context.Context, d *dump, from server, at posit
 			return err
 		}
 	}
-	if err := d.command(registerCommand(s.cfg.ServerID, s.application)); err != nil {
+	if err := d.sendCommand(registerCommand(s.cfg.ServerID, s.application)); err != nil {
 		return fmt.Errorf("%s: %w", operation, err)
 	}
 	if _, err := d.conn.ReadOKPacket(); err != nil {
@@ -87,7 +87,7 @@ func (s *Source) requestDump(ctx context.Context, d *dump, from server, at posit
 	d.binlogConn.timeout.Store(int64(seekTimeout))
 	command, err := dumpCommand(s.cfg.ServerID, at)
 	if err == nil {
-		err = d.command(command)
+		err = d.sendCommand(command)
 	}
 	if err != nil {
 		return fmt.Errorf("requesting the binlog: %w", err)
@@ -111,9 +111,9 @@ func (s *Source) dumpSettings(at position) []string {
 	return settings
 }
 
-// command sends a command for which the library has no method. WritePacket needs room for the
+// sendCommand sends a command for which the library has no method. WritePacket needs room for the
 // packet header before the body.
-func (d *dump) command(body []byte) error {
+func (d *dump) sendCommand(body []byte) error {
 	const header = 4
 	d.conn.ResetSequence()
 	return d.conn.WritePacket(append(make([]byte, header, header+len(body)), body...))
@@ -189,19 +189,19 @@ func (d *dump) close() {
 
 // dumpFault returns the error for a dump that could not be started or has ended.
 func (s *Source) dumpFault(d *dump, from server, err error) error {
-	if silence := d.binlogConn.fault(); silence != nil {
+	if silence := d.binlogConn.timeoutFault(); silence != nil {
 		return silence
 	}
 	var serverErr *mysql.MyError
 	if errors.As(err, &serverErr) && slices.Contains([]uint16{mysql.ER_ACCESS_DENIED_ERROR, mysql.ER_SPECIFIC_ACCESS_DENIED_ERROR}, serverErr.Code) {
-		fault := s.grantReplication(from.user).Wait(fmt.Sprintf("user %s is not allowed to read the binlog of %s", s.address.user, from.host))
+		fault := s.grantReplicationFix(from.user).WaitFault(fmt.Sprintf("user %s is not allowed to read the binlog of %s", s.address.user, from.host))
 		fault.Err = serverErr
 		return fault
 	}
-	err = classify(err, "reading the binlog of "+from.host)
+	err = classifyError(err, "reading the binlog of "+from.host)
 	if serverErr != nil && serverErr.Code == mysql.ER_MASTER_FATAL_ERROR_READING_BINLOG {
 		if _, lost := binlogFault(serverErr.Message); lost {
-			return source.Lost(err)
+			return source.WrapLost(err)
 		}
 	}
 	return err
@@ -263,8 +263,8 @@ func (l *binlogConn) close() {
 	}
 }
 
-// fault returns the error for a read that timed out, or nil if none did.
-func (l *binlogConn) fault() error {
+// timeoutFault returns the error for a read that timed out, or nil if none did.
+func (l *binlogConn) timeoutFault() error {
 	silent := time.Duration(l.silent.Load())
 	if silent == 0 {
 		return nil

@@ -27,30 +27,32 @@ const (
 		"SET PERSIST gtid_mode = ON_PERMISSIVE; SET PERSIST gtid_mode = ON /* " + orHosted + " */;"
 )
 
-// fixSetting returns the fix that sets a server variable. At runtime, the hosting provider is
+// setVariableFix returns the fix that sets a server variable. At runtime, the hosting provider is
 // unknown.
-func fixSetting(setting string) string {
+func setVariableFix(setting string) string {
 	return "SET PERSIST " + setting + " (on MariaDB, use SET GLOBAL and also edit the server's option file; " + orHosted + ")"
 }
 
-// grantTable returns the statement that lets a user read a table.
-func grantTable(schema, table, user string) string {
+// grantSelectSQL returns the statement that lets a user read a table.
+func grantSelectSQL(schema, table, user string) string {
 	return fmt.Sprintf("GRANT SELECT ON %s.%s TO %s;", quoteName(schema), quoteName(table), user)
 }
 
-// columnsFault returns the fault for a table whose required columns are hidden from the user.
-func columnsFault(schema, table, user string) *kafkasync.Fault {
-	return faults.Run(grantTable(schema, table, user), " -- or grant SELECT on each column that the primary key and the rule use").
-		Wait(fmt.Sprintf("user %s has only column-level privileges on %s, "+
+// hiddenColumnsFault returns the fault for a table whose required columns are hidden from the user.
+func hiddenColumnsFault(schema, table, user string) *kafkasync.Fault {
+	return faults.SQLFix(grantSelectSQL(schema, table, user), " -- or grant SELECT on each column that the primary key and the rule use").
+		WaitFault(fmt.Sprintf("user %s has only column-level privileges on %s, "+
 			"which do not include all columns that the primary key and the table rule use", user, source.FullName(schema, table)))
 }
 
-// explain inserts the pipeline's name into the fix of a Fault, and returns err.
-func (s *Source) explain(err error) error { return faults.Named(err, s.pipeline) }
+// withPipelineName inserts the pipeline's name into the fix of a Fault, and returns err.
+func (s *Source) withPipelineName(err error) error { return faults.WithPipelineName(err, s.pipeline) }
 
-// classify wraps err with the name of the operation, and converts a known server error to a Fault.
-// See faults.Classify.
-func classify(err error, operation string) error { return faults.Classify(err, operation, faultOf) }
+// classifyError wraps err with the name of the operation, and converts a known server error to a
+// Fault. See faults.Classify.
+func classifyError(err error, operation string) error {
+	return faults.Classify(err, operation, faultOf)
+}
 
 // faultOf returns the Fault for a known server error, or nil, and the error to print with it.
 func faultOf(err error) (*kafkasync.Fault, error) {
@@ -72,19 +74,19 @@ func serverErrorFault(serverErr *mysql.MyError) *kafkasync.Fault {
 		fault, _ := binlogFault(serverErr.Message)
 		return fault
 	case mysql.ER_SPECIFIC_ACCESS_DENIED_ERROR, mysql.ER_TABLEACCESS_DENIED_ERROR, mysql.ER_DBACCESS_DENIED_ERROR:
-		return faults.Wait("the user lacks a privilege", faults.Check)
+		return faults.WaitFault("the user lacks a privilege", faults.Check)
 	case mysql.ER_MUST_CHANGE_PASSWORD, erPasswordExpired:
 		// MariaDB accepts the connection, but rejects its statements.
-		return faults.Wait("the user's password has expired",
+		return faults.WaitFault("the user's password has expired",
 			"ALTER USER ... IDENTIFIED BY '...' PASSWORD EXPIRE NEVER; -- if the password changes, update it in the config file and restart the node")
 	case mysql.ER_NO_BINARY_LOGGING:
-		return faults.Wait("the server writes no binary log", fixNoBinlog)
+		return faults.WaitFault("the server writes no binary log", fixNoBinlog)
 	case mysql.ER_SERVER_SHUTDOWN:
 		return &kafkasync.Fault{What: "the server is shutting down"}
 	case mysql.ER_QUERY_INTERRUPTED, erConnectionKilled:
 		return &kafkasync.Fault{What: "an administrator, or another reader with the pipeline's server_id, has killed the connection"}
 	case mysql.ER_CON_COUNT_ERROR, mysql.ER_TOO_MANY_USER_CONNECTIONS:
-		return faults.Wait("the server has reached its connection limit", "close unused connections, or raise max_connections")
+		return faults.WaitFault("the server has reached its connection limit", "close unused connections, or raise max_connections")
 	}
 	return nil
 }
@@ -109,21 +111,21 @@ func binlogFault(text string) (fault *kafkasync.Fault, lost bool) {
 	}
 	switch {
 	case has("purged", "Could not find first log file", "could not find next log"):
-		return purgedFault(nil), true
+		return binlogPurgedFault(nil), true
 	case has("more GTIDs than", "not in the master's binlog", "impossible position", "position > file size"):
-		return lostFault(nil), true
+		return lostTransactionsFault(nil), true
 	case has("anonymous transaction"):
 		fault = stop("the binlog contains transactions without a GTID, which a GTID position cannot identify",
 			"the changes of these transactions", fixGTIDs+" then run "+fixNewSlot)
 		fault.SQL = fixGTIDs
 		return fault, false
 	case has("same server_uuid/server_id", "same server_uuid", "same server_id"):
-		return faults.Wait("another binlog reader uses the pipeline's server_id",
+		return faults.WaitFault("another binlog reader uses the pipeline's server_id",
 			"if a kafkasync node was just replaced, no action is needed; otherwise set server_id to a number that no server or other binlog reader uses"), false
 	case has("Binary log is not open"):
-		return faults.Wait("the server writes no binary log", fixNoBinlog), false
+		return faults.WaitFault("the server writes no binary log", fixNoBinlog), false
 	case has("max_allowed_packet"):
-		return faults.Wait("a binlog event is larger than the server's max_allowed_packet", fixSetting("max_allowed_packet = 1073741824")), false
+		return faults.WaitFault("a binlog event is larger than the server's max_allowed_packet", setVariableFix("max_allowed_packet = 1073741824")), false
 	case has("bogus data", "truncated in the middle", "checksum", "crc check", "corrupt"):
 		return stop("the server cannot read its own binlog", "the changes in the damaged file", fixNewSlot), true
 	}
@@ -131,9 +133,9 @@ func binlogFault(text string) (fault *kafkasync.Fault, lost bool) {
 		"changes after the last checkpoint", "fix the cause that the server's error message names; if that is not possible, run "+fixNewSlot), false
 }
 
-// purgedFault returns the fault for a purged binlog. The missing range may grow while the pipeline
-// waits, so it is kept out of What, which identifies repeats of the same loss.
-func purgedFault(missing error) *kafkasync.Fault {
+// binlogPurgedFault returns the fault for a purged binlog. The missing range may grow while the
+// pipeline waits, so it is kept out of What, which identifies repeats of the same loss.
+func binlogPurgedFault(missing error) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: "the server has purged binlog files that are still needed", Risk: "changes between the last checkpoint and the " +
 			"beginning of the server's binlog",
@@ -141,9 +143,9 @@ func purgedFault(missing error) *kafkasync.Fault {
 	}
 }
 
-// lostFault returns the fault for a server that lacks transactions that were already read. missing
-// lists them.
-func lostFault(missing error) *kafkasync.Fault {
+// lostTransactionsFault returns the fault for a server that lacks transactions that were already
+// read. missing lists them.
+func lostTransactionsFault(missing error) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: "the server lacks transactions that were published: the server was promoted before it received " +
 			"them, or was restored from a backup",
@@ -176,7 +178,7 @@ func (s *Source) connectFault(err error, host string) error {
 
 func (s *Source) authFault(err error) *kafkasync.Fault {
 	if method := unknownMethod.FindStringSubmatch(err.Error()); method != nil {
-		return faults.Wait(fmt.Sprintf("the server requires user %s to authenticate with %s, which is not supported", s.address.user, method[1]), s.fixAuthPlugin())
+		return faults.WaitFault(fmt.Sprintf("the server requires user %s to authenticate with %s, which is not supported", s.address.user, method[1]), s.authPluginFix())
 	}
 	var serverErr *mysql.MyError
 	if !errors.As(err, &serverErr) {
@@ -185,23 +187,23 @@ func (s *Source) authFault(err error) *kafkasync.Fault {
 	switch serverErr.Code {
 	case mysql.ER_ACCESS_DENIED_ERROR, erAccessDeniedNoPassword:
 		if s.address.iam != nil {
-			return faults.Wait("the server rejects the IAM token of user "+s.address.user,
+			return faults.WaitFault("the server rejects the IAM token of user "+s.address.user,
 				"ALTER USER "+quoteSQL(s.address.user)+"@'%' IDENTIFIED WITH AWSAuthenticationPlugin AS 'RDS'; "+
 					"-- also enable IAM authentication on the instance, allow rds-db:connect in the IAM policy, and check aws_iam_region")
 		}
-		return faults.Wait(fmt.Sprintf("the server rejects user %s or the password", s.address.user),
+		return faults.WaitFault(fmt.Sprintf("the server rejects user %s or the password", s.address.user),
 			fmt.Sprintf("set source.%s.password to the user's password, and restart the node; "+
 				"if the user does not exist, create it as described in docs/mysql.md", s.cfg.Flavour))
 	case erLocked, erLockedMariaDB, erBlocked:
-		return faults.Wait(fmt.Sprintf("the account of user %s is locked", s.address.user),
+		return faults.WaitFault(fmt.Sprintf("the account of user %s is locked", s.address.user),
 			"ALTER USER "+quoteSQL(s.address.user)+"@'%' ACCOUNT UNLOCK; -- replace '%' with the host of the user's account")
 	case mysql.ER_HOST_NOT_PRIVILEGED:
-		return faults.Wait("the server has no user account that is allowed to connect from this host",
+		return faults.WaitFault("the server has no user account that is allowed to connect from this host",
 			"CREATE USER '"+s.address.user+"'@'%' IDENTIFIED BY '...';")
 	case mysql.ER_HOST_IS_BLOCKED:
-		return faults.Wait("the server has blocked this machine after too many failed connections", "run FLUSH HOSTS on the server (on MySQL 8.4 or later: TRUNCATE performance_schema.host_cache)")
+		return faults.WaitFault("the server has blocked this machine after too many failed connections", "run FLUSH HOSTS on the server (on MySQL 8.4 or later: TRUNCATE performance_schema.host_cache)")
 	case erSecureTransportRequired:
-		return faults.Wait("the server accepts only TLS connections", fmt.Sprintf("set tls=%s in source.%s.url", tlsVerifyFull, s.cfg.Flavour))
+		return faults.WaitFault("the server accepts only TLS connections", fmt.Sprintf("set tls=%s in source.%s.url", tlsVerifyFull, s.cfg.Flavour))
 	}
 	return nil
 }
@@ -209,8 +211,8 @@ func (s *Source) authFault(err error) *kafkasync.Fault {
 // unknownMethod matches the library's error for an authentication plugin that it does not know.
 var unknownMethod = regexp.MustCompile(`auth plugin (?:name )?'([^']*)'`)
 
-// fixAuthPlugin returns the statement that switches the user to a supported authentication plugin.
-func (s *Source) fixAuthPlugin() string {
+// authPluginFix returns the statement that switches the user to a supported authentication plugin.
+func (s *Source) authPluginFix() string {
 	user := quoteSQL(s.address.user) + "@'%'"
 	if s.mariaDB() {
 		return "ALTER USER " + user + " IDENTIFIED VIA mysql_native_password USING PASSWORD('...'); " +
@@ -239,19 +241,19 @@ func (s *Source) tlsFault(err error) *kafkasync.Fault {
 	url := fmt.Sprintf("source.%s.url", s.cfg.Flavour)
 	switch {
 	case errors.As(err, &host):
-		return faults.Wait("the server's certificate is not valid for the host "+host.Host,
+		return faults.WaitFault("the server's certificate is not valid for the host "+host.Host,
 			"use a name from the certificate as the host in "+url+", or give the server a certificate for this host; or set tls=verify-ca, which does not check the name")
 	case errors.As(err, &unknown):
-		return faults.Wait("the server's certificate is not signed by a trusted CA",
+		return faults.WaitFault("the server's certificate is not signed by a trusted CA",
 			"set ssl-ca in "+url+" to the certificate file of the CA that signed the server's certificate")
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
-		return faults.Wait("the server's certificate has expired, or is not valid yet", "renew the certificate on the server, or correct the clock of this machine")
+		return faults.WaitFault("the server's certificate has expired, or is not valid yet", "renew the certificate on the server, or correct the clock of this machine")
 	case errors.As(err, &network) && network.Op == "remote error" && strings.Contains(network.Error(), "certificate"):
-		return faults.Wait("the server rejects the client certificate of kafkasync", "set ssl-cert and ssl-key in "+url+" to a certificate signed by a CA that the server trusts")
+		return faults.WaitFault("the server rejects the client certificate of kafkasync", "set ssl-cert and ssl-key in "+url+" to a certificate signed by a CA that the server trusts")
 	case errors.As(err, &verify), errors.As(err, &invalid), errors.As(err, &network) && network.Op == "remote error":
-		return faults.Wait("the server's TLS configuration does not match the TLS settings in the URL", "correct tls, ssl-ca, ssl-cert and ssl-key in "+url+", or the server's certificate")
+		return faults.WaitFault("the server's TLS configuration does not match the TLS settings in the URL", "correct tls, ssl-ca, ssl-cert and ssl-key in "+url+", or the server's certificate")
 	case isTLSUnsupported(err):
-		return faults.Wait("the server does not accept TLS",
+		return faults.WaitFault("the server does not accept TLS",
 			"give the server a certificate (ssl_cert, ssl_key); or, on a trusted network, set tls=disabled in "+url)
 	}
 	return nil

@@ -37,9 +37,9 @@ func wantFault(t *testing.T, err error, class kafkasync.Class, words ...string) 
 }
 
 // openError opens a stream and reads until it fails.
-func (db *database) openError(t *testing.T, from source.Position, memory *sourcetest.Notes) error {
+func (db *database) openError(t *testing.T, from source.Position, memory *sourcetest.FakeState) error {
 	t.Helper()
-	stream, err := db.open(t, db.selector(columns{"t": nil})).Open(t.Context(), from, memory.Again())
+	stream, err := db.open(t, db.selector(columns{"t": nil})).Open(t.Context(), from, memory.NextRun())
 	if err != nil {
 		return err
 	}
@@ -114,7 +114,7 @@ func TestStream_StopsOnLostTransactions(t *testing.T) {
 		s := db.open(t, db.selector(columns{"t": nil}))
 		// No other server can resend the server's own transactions.
 		s.SetPatience(time.Minute)
-		_, err = s.Open(t.Context(), beyond, p.memory.Again())
+		_, err = s.Open(t.Context(), beyond, p.memory.NextRun())
 		wantStop(t, err, "lacks transactions", "900000", recoverCommand)
 		// After as many new transactions, the loss would be invisible.
 		p.wantGaps(t, "t")
@@ -142,7 +142,7 @@ func TestOpen_RecordsGapForTruncatedBinlog(t *testing.T) {
 }
 
 // Local writes do not count as catching up with another server's transactions.
-func TestOpen_LocalWritesAreNotCatchUp(t *testing.T) {
+func TestOpen_LocalWritesDoNotCountAsReplicationProgress(t *testing.T) {
 	db, p := readOne(t, devtest.MariaDB(t))
 	s := db.open(t, db.selector(columns{"t": nil}))
 	s.SetPatience(200 * time.Millisecond)
@@ -150,7 +150,7 @@ func TestOpen_LocalWritesAreNotCatchUp(t *testing.T) {
 	eventually(t, func() bool {
 		n++
 		db.run(t, fmt.Sprintf("INSERT INTO t VALUES (%d)", n))
-		_, err := s.Open(t.Context(), "mariadb:0-77-5000000", p.memory.Again())
+		_, err := s.Open(t.Context(), "mariadb:0-77-5000000", p.memory.NextRun())
 		return kafkasync.ClassOf(err) == kafkasync.Stop
 	})
 }
@@ -175,7 +175,7 @@ func TestOpen_StopsOnDifferentServer(t *testing.T) {
 		other := map[string]source.Position{
 			"mysql": "mysql:3e11fa47-71ca-11e1-9e33-c80aa9429562:1-23", "mariadb": "mariadb:7-77-100",
 		}[server.Flavour()]
-		wantStop(t, db.openError(t, other, sourcetest.Resumed()), "is not the server whose binlog the pipeline was reading", recoverCommand)
+		wantStop(t, db.openError(t, other, sourcetest.NewResumedState()), "is not the server whose binlog the pipeline was reading", recoverCommand)
 	})
 	t.Run("without GTIDs", func(t *testing.T) {
 		server := ownServer(t, "MySQL", map[string]string{"gtid_mode": "OFF", "enforce_gtid_consistency": "OFF"})
@@ -207,11 +207,11 @@ func TestOpen_StopsOnPositionOfOtherFlavour(t *testing.T) {
 }
 
 // `recover --new-slot` keeps the coverage of an earlier Postgres source, but no position.
-func TestHead_StartsOverAfterPostgres(t *testing.T) {
+func TestHead_StartsOverAfterSwitchFromPostgres(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)", "INSERT INTO u VALUES (1)")
 		const before = "7380012345678901234:1:0/16B3748"
-		memory := sourcetest.Resumed()
+		memory := sourcetest.NewResumedState()
 		err := memory.Cover(t.Context(), []source.Coverage{{Table: db.prefix() + "t", ID: "16385/16390", Since: before}, {Table: db.prefix() + "u", ID: "16386/16391", Until: before}}, nil)
 		if err != nil {
 			t.Fatal(err)
@@ -259,7 +259,7 @@ func TestConnect_StopsOnWrongFlavour(t *testing.T) {
 		if server.Flavour() == "mysql" {
 			cfg.Flavour = "mariadb"
 		}
-		_, err := open(t, cfg, sourcetest.Selector{}).Head(t.Context(), sourcetest.Fresh())
+		_, err := open(t, cfg, sourcetest.Selector{}).Head(t.Context(), sourcetest.NewState())
 		wantStop(t, err, "the server is M", "instead of "+cfg.Flavour)
 	})
 }
@@ -276,12 +276,12 @@ func TestConnect_ReportsDeniedAccess(t *testing.T) {
 		cfg.URL = "mysql://" + user + "@" + server.Addr() + "/"
 		read := func(t *testing.T) error {
 			t.Helper()
-			s, memory := open(t, cfg, db.selector(columns{"t": nil})), sourcetest.Fresh()
+			s, memory := open(t, cfg, db.selector(columns{"t": nil})), sourcetest.NewState()
 			head, err := s.Head(t.Context(), memory)
 			if err != nil {
 				return err
 			}
-			stream, err := s.Open(t.Context(), head, memory.Again())
+			stream, err := s.Open(t.Context(), head, memory.NextRun())
 			if err != nil {
 				return err
 			}
@@ -316,7 +316,7 @@ func TestConnect_ReportsUnsupportedAuthPlugin(t *testing.T) {
 	cfg := db.config()
 	cfg.URL, cfg.Password = "mysql://"+user+"@"+db.server.Addr()+"/", "secret"
 	head := func() error {
-		_, err := open(t, cfg, sourcetest.Selector{}).Head(t.Context(), sourcetest.Fresh())
+		_, err := open(t, cfg, sourcetest.Selector{}).Head(t.Context(), sourcetest.NewState())
 		return err
 	}
 	err := head()
@@ -334,7 +334,7 @@ func TestConnect_ReportsUnsupportedAuthPlugin(t *testing.T) {
 func TestConnect_WaitsWhileBinlogIsDisabled(t *testing.T) {
 	t.Parallel()
 	onOwn(t, map[string]string{"skip_log_bin": "1"}, func(t *testing.T, server *devstack.MySQL) {
-		_, err := open(t, mysql.Config{Flavour: server.Flavour(), URL: server.URL(""), ServerID: 7400}, sourcetest.Selector{}).Head(t.Context(), sourcetest.Fresh())
+		_, err := open(t, mysql.Config{Flavour: server.Flavour(), URL: server.URL(""), ServerID: 7400}, sourcetest.Selector{}).Head(t.Context(), sourcetest.NewState())
 		wantFault(t, err, kafkasync.Wait, "writes no binary log", "log_bin")
 	})
 }

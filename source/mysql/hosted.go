@@ -22,8 +22,8 @@ const (
 	azure
 )
 
-// provider detects the hosting provider from the server's variables and version.
-func (f serverFacts) provider() provider {
+// detectProvider detects the hosting provider from the server's variables and version.
+func (f serverFacts) detectProvider() provider {
 	has := func(variable string) bool { _, ok := f.variables[variable]; return ok }
 	switch {
 	case has("aurora_version"):
@@ -41,21 +41,21 @@ func (f serverFacts) provider() provider {
 // rdsDataDir is part of datadir on RDS and Aurora.
 const rdsDataDir = "/rdsdbdata"
 
-// settings returns where a provider's customers set server variables, or "" for noProvider.
-func (p provider) settings() string {
+// settingsLocation returns where a provider's customers set server variables, or "" for noProvider.
+func (p provider) settingsLocation() string {
 	return map[provider]string{
 		rds: "the DB parameter group of RDS", aurora: "the DB cluster parameter group of Aurora",
 		cloudSQL: "the database flags of Cloud SQL", azure: "the server parameters of the Azure portal",
 	}[p]
 }
 
-// set returns the fix that sets variables persistently. Each setting is "name = value". remark may
-// be "".
-func (f serverFacts) set(remark string, settings ...string) faults.Fix {
+// setVariablesFix returns the fix that sets variables persistently. Each setting is "name = value".
+// remark may be "".
+func (f serverFacts) setVariablesFix(remark string, settings ...string) faults.Fix {
 	if remark != "" {
 		remark += "; "
 	}
-	if where := f.provider().settings(); where != "" {
+	if where := f.detectProvider().settingsLocation(); where != "" {
 		values := strings.NewReplacer(" = ''", " to an empty value", " = ", "=", "'", "").Replace(strings.Join(settings, ", "))
 		return faults.Fix{Text: strings.TrimSuffix(fmt.Sprintf("in %s, set %s; %s", where, values, remark), "; ")}
 	}
@@ -63,42 +63,42 @@ func (f serverFacts) set(remark string, settings ...string) faults.Fix {
 	if strings.Contains(f.version, "MariaDB") { // MariaDB has no SET PERSIST
 		verb, remark = "SET GLOBAL ", "also set this in the server's option file, so that it survives a restart; "+remark
 	}
-	return faults.Run(verb+strings.Join(settings, "; "+verb)+";", " -- "+remark+orHosted)
+	return faults.SQLFix(verb+strings.Join(settings, "; "+verb)+";", " -- "+remark+orHosted)
 }
 
-// setAtStart returns the fix for variables that cannot be changed while the server runs.
-func (f serverFacts) setAtStart(settings string) string {
-	if where := f.provider().settings(); where != "" {
+// setAndRestartFix returns the fix for variables that cannot be changed while the server runs.
+func (f serverFacts) setAndRestartFix(settings string) string {
+	if where := f.detectProvider().settingsLocation(); where != "" {
 		return fmt.Sprintf("in %s, set %s, then restart the server", where, settings)
 	}
-	return inOptionFile(settings)
+	return optionFileFix(settings)
 }
 
-// inOptionFile is setAtStart for a server whose provider is unknown.
-func inOptionFile(settings string) string {
+// optionFileFix is setAndRestartFix for a server whose provider is unknown.
+func optionFileFix(settings string) string {
 	return fmt.Sprintf("add %s to the server's option file, under [mysqld], and restart the server (%s)", settings, orHosted)
 }
 
-// fixBinlog returns the fix for a disabled binlog. No provider lets customers set log_bin.
-func (f serverFacts) fixBinlog() string {
-	switch f.provider() {
+// enableBinlogFix returns the fix for a disabled binlog. No provider lets customers set log_bin.
+func (f serverFacts) enableBinlogFix() string {
+	switch f.detectProvider() {
 	case rds:
 		return "enable automated backups on RDS: set the backup retention period above 0"
 	case aurora:
-		return f.setAtStart("binlog_format=ROW")
+		return f.setAndRestartFix("binlog_format=ROW")
 	case cloudSQL:
 		return "enable point-in-time recovery: gcloud sql instances patch INSTANCE --enable-bin-log"
 	default:
-		return inOptionFile("log_bin=binlog and server_id=1")
+		return optionFileFix("log_bin=binlog and server_id=1")
 	}
 }
 
-// fixGTIDs returns the fix that enables GTIDs on MySQL. gtid_mode can change only one step at a
-// time.
-func (f serverFacts) fixGTIDs(remark string) faults.Fix {
+// enableGTIDsFix returns the fix that enables GTIDs on MySQL. gtid_mode can change only one step at
+// a time.
+func (f serverFacts) enableGTIDsFix(remark string) faults.Fix {
 	mode := "gtid_mode"
-	if p := f.provider(); p == rds || p == aurora {
+	if p := f.detectProvider(); p == rds || p == aurora {
 		mode = "gtid-mode" // as their parameter groups spell it
 	}
-	return f.set(remark, "enforce_gtid_consistency = ON", mode+" = OFF_PERMISSIVE", mode+" = ON_PERMISSIVE", mode+" = ON")
+	return f.setVariablesFix(remark, "enforce_gtid_consistency = ON", mode+" = OFF_PERMISSIVE", mode+" = ON_PERMISSIVE", mode+" = ON")
 }

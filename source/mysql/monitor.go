@@ -36,10 +36,10 @@ type monitor struct {
 	endStream  func(error)
 	done       chan struct{}
 
-	listing atomic.Pointer[listing] // the latest listing; nil once the stream has taken it
-	listed  chan struct{}           // signaled after each listing
+	listing atomic.Pointer[tableListing] // the latest listing; nil once the stream has taken it
+	listed  chan struct{}                // signaled after each listing
 
-	purged atomic.Pointer[purged] // from the last poll; nil once the stream has taken it
+	purged atomic.Pointer[purgedGTIDs] // from the last poll; nil once the stream has taken it
 
 	uncommitted time.Duration // how long a position had awaited its commit at the last poll
 
@@ -51,8 +51,8 @@ type monitor struct {
 	caughtUpAt time.Time          // when the stream was last caught up; initially the first poll
 }
 
-// purged is MySQL's gtid_purged, and the end of the binlog as read afterwards.
-type purged struct {
+// purgedGTIDs is MySQL's gtid_purged, and the end of the binlog as read afterwards.
+type purgedGTIDs struct {
 	set     gtid.Set
 	asOf    endPosition
 	applies bool // role.applies
@@ -70,9 +70,9 @@ func newMonitor(server pinnedServer, log *slog.Logger, semiSync *semiSync, onAns
 // wait returns when run has ended.
 func (m *monitor) wait() { <-m.done }
 
-// reached records the stream's progress. If the file is unknown, inferStreamOffset derives it from
-// the GTID position.
-func (m *monitor) reached(file string, at uint64, pos position) {
+// setStreamPosition records the stream's progress. If the file is unknown, inferStreamOffset
+// derives it from the GTID position.
+func (m *monitor) setStreamPosition(file string, at uint64, pos position) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if file == "" {
@@ -82,10 +82,10 @@ func (m *monitor) reached(file string, at uint64, pos position) {
 	m.file, m.at = file, at
 }
 
-// locate sets the stream's file and offset to the end of an InnoDB binlog if the stream has read
-// all transactions up to there. Until the stream catches up again, everything written after that
-// offset counts as unread.
-func (m *monitor) locate(last endPosition) {
+// inferStreamOffset sets the stream's file and offset to the end of an InnoDB binlog if the stream
+// has read all transactions up to there. Until the stream catches up again, everything written
+// after that offset counts as unread.
+func (m *monitor) inferStreamOffset(last endPosition) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.read.Reached(last.at.maria) {
@@ -100,14 +100,14 @@ func (m *monitor) streamPosition() endPosition {
 	return endPosition{file: m.file, offset: m.at}
 }
 
-// behind returns the stream's lag in bytes of binlog, or -1 if it is unknown.
-func (m *monitor) behind() int64 {
+// lagBytes returns the stream's lag in bytes of binlog, or -1 if it is unknown.
+func (m *monitor) lagBytes() int64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.bytesBehind()
+	return m.lagBytesLocked()
 }
 
-func (m *monitor) bytesBehind() int64 {
+func (m *monitor) lagBytesLocked() int64 {
 	if m.file == "" || len(m.files) == 0 {
 		return -1
 	}
@@ -123,8 +123,9 @@ func (m *monitor) bytesBehind() int64 {
 	return left // 0 if the file is newer than the last poll
 }
 
-// since returns when the stream was last seen at the end of the binlog, which bounds its lag.
-func (m *monitor) since() time.Time {
+// lastCaughtUp returns when the stream was last seen at the end of the binlog, which bounds its
+// lag.
+func (m *monitor) lastCaughtUp() time.Time {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.caughtUpAt
@@ -138,7 +139,7 @@ func (m *monitor) run(ctx context.Context) {
 	defer lists.Wait()
 	lastWarning := ""
 	for ctx.Err() == nil {
-		err := m.watch(ctx)
+		err := m.pollUntilError(ctx)
 		if ctx.Err() != nil {
 			return
 		}
@@ -150,15 +151,15 @@ func (m *monitor) run(ctx context.Context) {
 	}
 }
 
-// watch watches the server over one connection, until that fails.
-func (m *monitor) watch(ctx context.Context) error {
+// pollUntilError watches the server over one connection, until that fails.
+func (m *monitor) pollUntilError(ctx context.Context) error {
 	c, err := m.server.connect(ctx)
 	if err != nil {
 		return err
 	}
 	defer c.close()
 	for {
-		if err := m.inspect(ctx, c); err != nil {
+		if err := m.pollOnce(ctx, c); err != nil {
 			return err
 		}
 		if err := m.awaitNextPoll(ctx, c); err != nil {
@@ -189,17 +190,17 @@ func (m *monitor) awaitNextPoll(ctx context.Context, c *session) error {
 	}
 }
 
-func (m *monitor) inspect(ctx context.Context, c *session) error {
+func (m *monitor) pollOnce(ctx context.Context, c *session) error {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	r, err := m.watchRole(ctx, c)
+	r, err := m.checkServerRole(ctx, c)
 	if err != nil {
 		return err
 	}
 	// Report the response now: the next queries block while a large transaction is being logged.
 	m.onResponse()
 	read := m.streamPosition()
-	gone, err := c.purged(ctx, m.server.source.mariaDB())
+	gone, err := c.queryPurgedGTIDs(ctx, m.server.source.mariaDB())
 	if err != nil {
 		return err
 	}
@@ -207,48 +208,48 @@ func (m *monitor) inspect(ctx context.Context, c *session) error {
 	if err != nil {
 		return err
 	}
-	if endsBefore(file, at, read) {
+	if binlogEndsBefore(file, at, read) {
 		// The dump would stay on the old file, which receives no more events.
-		return m.end(&kafkasync.Fault{What: fmt.Sprintf("the binlog of %s was reset: it ends in %s at offset %d, but the pipeline had read up to %s at offset %d", c.server.host, file, at, read.file, read.offset)})
+		return m.endStreamWithFault(&kafkasync.Fault{What: fmt.Sprintf("the binlog of %s was reset: it ends in %s at offset %d, but the pipeline had read up to %s at offset %d", c.server.host, file, at, read.file, read.offset)})
 	}
-	m.purged.Store(&purged{gone, endPosition{file: file, offset: at}, r.applies})
-	files, err := m.filesUpTo(ctx, c, file, at)
+	m.purged.Store(&purgedGTIDs{gone, endPosition{file: file, offset: at}, r.applies})
+	files, err := m.binlogFilesUpTo(ctx, c, file, at)
 	if err != nil {
 		return err
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.files = files
-	if m.caughtUpAt.IsZero() || m.bytesBehind() == 0 {
+	if m.caughtUpAt.IsZero() || m.lagBytesLocked() == 0 {
 		m.caughtUpAt = time.Now()
 	}
 	return nil
 }
 
-// filesUpTo returns at least the binlog files from the stream's position to the given end.
-func (m *monitor) filesUpTo(ctx context.Context, c *session, file string, at uint64) ([]binlogFile, error) {
-	if inEngine(file) {
+// binlogFilesUpTo returns at least the binlog files from the stream's position to the given end.
+func (m *monitor) binlogFilesUpTo(ctx context.Context, c *session, file string, at uint64) ([]binlogFile, error) {
+	if isInnoDBBinlog(file) {
 		last, err := c.currentPosition(ctx, true)
 		if err != nil {
 			return nil, err
 		}
-		m.locate(endPosition{last, file, at})
+		m.inferStreamOffset(endPosition{last, file, at})
 	}
 	if m.streamPosition().file == file {
 		return []binlogFile{{file, at}}, nil
 	}
 	files, err := c.binlogFiles(ctx)
-	if i := slices.IndexFunc(files, func(f binlogFile) bool { return f.name == file }); i >= 0 && inEngine(file) {
+	if i := slices.IndexFunc(files, func(f binlogFile) bool { return f.name == file }); i >= 0 && isInnoDBBinlog(file) {
 		// InnoDB preallocates its files at full size.
 		files = append(files[:i], binlogFile{file, at})
 	}
 	return files, err
 }
 
-// endsBefore reports whether the binlog ends before a position that was already read.
-func endsBefore(file string, at uint64, read endPosition) bool {
-	_, last, err := splitFile(file)
-	_, number, readErr := splitFile(read.file) // read.file is initially ""
+// binlogEndsBefore reports whether the binlog ends before a position that was already read.
+func binlogEndsBefore(file string, at uint64, read endPosition) bool {
+	_, last, err := splitBinlogName(file)
+	_, number, readErr := splitBinlogName(read.file) // read.file is initially ""
 	return err == nil && readErr == nil && (last < number || last == number && at < read.offset)
 }
 
@@ -257,7 +258,7 @@ func endsBefore(file string, at uint64, read endPosition) bool {
 // ... SELECT.
 func (m *monitor) watchTables(ctx context.Context) {
 	lastWarning := ""
-	var listings wait.Share
+	var listings wait.DutyCycle
 	for rest := time.Duration(0); wait.For(ctx, rest); {
 		rest = listInterval
 		if m.listing.Load() != nil {
@@ -266,7 +267,7 @@ func (m *monitor) watchTables(ctx context.Context) {
 			continue
 		}
 		began := time.Now()
-		err := m.list(ctx)
+		err := m.listTables(ctx)
 		if ctx.Err() != nil {
 			return
 		}
@@ -278,9 +279,9 @@ func (m *monitor) watchTables(ctx context.Context) {
 	}
 }
 
-// list connects each time, because a connection keeps the global privileges that its user had when
-// it was opened.
-func (m *monitor) list(ctx context.Context) error {
+// listTables connects each time, because a connection keeps the global privileges that its user had
+// when it was opened.
+func (m *monitor) listTables(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
 	c, err := m.server.connect(ctx)
@@ -288,38 +289,38 @@ func (m *monitor) list(ctx context.Context) error {
 		return err
 	}
 	defer c.close()
-	l, err := m.server.source.list(ctx, c)
+	l, err := m.server.source.takeTableListing(ctx, c)
 	if err != nil {
 		return err
 	}
 	m.listing.Store(l)
-	signal(m.listed)
+	signalNonBlocking(m.listed)
 	return nil
 }
 
-// watchRole checks whether the server is writable and whether it waits for a replica. If the server
-// has become read-only and the URL lists others, watchRole ends the stream: another server may have
-// been promoted, and this binlog may never grow again. It also ends the stream if the server can no
-// longer log any changes.
-func (m *monitor) watchRole(ctx context.Context, c *session) (role, error) {
-	r, err := c.role(ctx, m.server.source.mariaDB())
+// checkServerRole checks whether the server is writable and whether it waits for a replica. If the
+// server has become read-only and the URL lists others, checkServerRole ends the stream: another
+// server may have been promoted, and this binlog may never grow again. It also ends the stream if
+// the server can no longer log any changes.
+func (m *monitor) checkServerRole(ctx context.Context, c *session) (role, error) {
+	r, err := c.queryRole(ctx, m.server.source.mariaDB())
 	if err != nil {
 		return r, err
 	}
-	m.semiSync.setWaits(r.semiSync)
+	m.semiSync.setWaitsForReplica(r.semiSync)
 	switch {
 	case r.logsNothing():
-		return r, m.end(unloggedFault(c.server.host, r.unlogged))
+		return r, m.endStreamWithFault(unloggedChangesFault(c.server.host, r.unlogged))
 	case r.readOnly && len(m.server.source.address.hosts) > 1:
-		return r, m.end(&kafkasync.Fault{What: fmt.Sprintf("the server at %s no longer accepts writes", c.server.host)})
+		return r, m.endStreamWithFault(&kafkasync.Fault{What: fmt.Sprintf("the server at %s no longer accepts writes", c.server.host)})
 	}
-	m.server.source.recordUnlogged(ctx, c.server.host, r)
+	m.server.source.recordUnloggedChanges(ctx, c.server.host, r)
 	return r, nil
 }
 
-// end ends the stream, which takes ownership of the fault. It therefore returns a separate error
-// value.
-func (m *monitor) end(why *kafkasync.Fault) error {
+// endStreamWithFault ends the stream, which takes ownership of the fault. It therefore returns a
+// separate error value.
+func (m *monitor) endStreamWithFault(why *kafkasync.Fault) error {
 	err := errors.New(why.What)
 	m.endStream(why)
 	return err

@@ -63,18 +63,18 @@ type Source struct {
 	tables       atomic.Pointer[[]string]
 	streamServer atomic.Pointer[server] // the server of the latest stream; nil before the first
 	catchUp      catchUpTimer
-	omitted      omissions
+	omitted      omittedTables
 	unloggedErr  atomic.Pointer[error] // why all tables are missing changes, or nil
 	warned       warnings              // about gaps
 	former       map[string]string     // original names of renamed tables, by current name
-	lostAt       source.Position       // the last position for which recordLoss recorded a gap
+	lostAt       source.Position       // the last position for which recordGapsIfBinlogLost recorded a gap
 
 	isReadReplica bool // the server only loads documents, so it may be read-only and have no binlog
 }
 
 // New validates the settings and returns a Source. It does not connect.
 func New(cfg Config, o Options) (*Source, error) {
-	to, err := cfg.address()
+	to, err := cfg.parseAddress()
 	if err != nil {
 		return nil, err
 	}

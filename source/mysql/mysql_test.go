@@ -128,7 +128,7 @@ func ownServer(t *testing.T, flavour string, settings map[string]string) *devsta
 
 func ownServerWith(t *testing.T, flavour string, cfg devstack.MySQLConfig) *devstack.MySQL {
 	t.Helper()
-	devtest.Need(t, devstack.Component(strings.ToLower(flavour)))
+	devtest.InstallComponents(t, devstack.Component(strings.ToLower(flavour)))
 	start := devstack.StartMySQL
 	if flavour == "MariaDB" {
 		start = devstack.StartMariaDB

@@ -12,52 +12,52 @@ import (
 // Open starts reading the binlog after a position. It fails if the server never reached the
 // position, or has purged the binlog that follows it.
 func (s *Source) Open(ctx context.Context, from source.Position, memory source.Memory) (source.Stream, error) {
-	at, err := s.resumeAt(from)
+	at, err := s.parseCheckpoint(from)
 	if err != nil {
 		return nil, err
 	}
 	st, err := s.open(ctx, at, memory)
 	if err != nil {
-		return nil, s.explain(err)
+		return nil, s.withPipelineName(err)
 	}
 	return st, nil
 }
 
-// resumeAt parses the pipeline's checkpoint. A checkpoint that cannot be parsed is from a Postgres
-// source that the pipeline read before.
-func (s *Source) resumeAt(from source.Position) (position, error) {
+// parseCheckpoint parses the pipeline's checkpoint. A checkpoint that cannot be parsed is from a
+// Postgres source that the pipeline read before.
+func (s *Source) parseCheckpoint(from source.Position) (position, error) {
 	at, err := parsePosition(from)
 	if err != nil {
-		return position{}, s.explain(faults.OtherKind(s.cfg.Flavour, string(from)))
+		return position{}, s.withPipelineName(faults.DatabaseKindChanged(s.cfg.Flavour, string(from)))
 	}
 	return at, nil
 }
 
 func (s *Source) open(ctx context.Context, at position, memory source.Memory) (*stream, error) {
 	at.readOn = savedFilePosition(memory).server
-	c, err := s.connectAt(ctx, at)
+	c, err := s.connectForPosition(ctx, at)
 	checkpoint := at
 	if err = s.catchUp.check(err); err != nil {
-		if c, at, err = s.skipMissing(ctx, err, at, memory); err != nil {
-			return nil, s.recordLoss(ctx, err, memory, at)
+		if c, at, err = s.skipLostTransactions(ctx, err, at, memory); err != nil {
+			return nil, s.recordGapsIfBinlogLost(ctx, err, memory, at)
 		}
 	}
 	defer c.close()
-	r, err := c.role(ctx, s.mariaDB())
+	r, err := c.queryRole(ctx, s.mariaDB())
 	if err != nil {
 		return nil, err
 	}
 	if r.logsNothing() {
-		return nil, unloggedFault(c.server.host, r.unlogged)
+		return nil, unloggedChangesFault(c.server.host, r.unlogged)
 	}
 	if err := s.detectTruncation(ctx, c, memory, at); err != nil {
 		return nil, err
 	}
-	listed, err := s.list(ctx, c)
+	listed, err := s.takeTableListing(ctx, c)
 	if err != nil {
 		return nil, err
 	}
-	after, err := c.withUnlogged(ctx, r, at)
+	after, err := c.withUnloggedGTIDs(ctx, r, at)
 	if err != nil {
 		return nil, err
 	}
@@ -69,7 +69,7 @@ func (s *Source) open(ctx context.Context, at position, memory source.Memory) (*
 	st := s.newStream(c.server, d, at, registry, r.semiSync)
 	// Checkpoint the adjusted position, so that the next start does not see the old one.
 	st.decoder.moved = at.encode() != checkpoint.encode()
-	err = registry.begin(ctx, at)
+	err = registry.syncWithRules(ctx, at)
 	st.catalog.close()
 	if err != nil {
 		d.close()
@@ -79,7 +79,7 @@ func (s *Source) open(ctx context.Context, at position, memory source.Memory) (*
 	s.tables.Store(&tables)
 	s.streamServer.Store(&c.server)
 	s.lostAt = ""
-	st.launch(ctx)
+	st.startMonitor(ctx)
 	return st, nil
 }
 
@@ -87,7 +87,7 @@ func (s *Source) open(ctx context.Context, at position, memory source.Memory) (*
 // creates nothing on the server.
 func (s *Source) Head(ctx context.Context, memory source.Memory) (source.Position, error) {
 	at, err := s.head(ctx, memory)
-	return at, s.explain(err)
+	return at, s.withPipelineName(err)
 }
 
 func (s *Source) head(ctx context.Context, memory source.Memory) (source.Position, error) {
@@ -96,12 +96,12 @@ func (s *Source) head(ctx context.Context, memory source.Memory) (source.Positio
 		return "", err
 	}
 	defer c.close()
-	r, err := c.role(ctx, s.mariaDB())
+	r, err := c.queryRole(ctx, s.mariaDB())
 	if err != nil {
 		return "", err
 	}
 	if r.logsNothing() {
-		return "", unloggedFault(c.server.host, r.unlogged)
+		return "", unloggedChangesFault(c.server.host, r.unlogged)
 	}
 	// Read the position before listing the tables, so that all rows of a table created in between
 	// come after the position.
@@ -109,7 +109,7 @@ func (s *Source) head(ctx context.Context, memory source.Memory) (source.Positio
 	if err != nil {
 		return "", err
 	}
-	tables, err := s.captured(ctx, c)
+	tables, err := s.listCapturedTables(ctx, c)
 	if err != nil {
 		return "", err
 	}
@@ -118,7 +118,7 @@ func (s *Source) head(ctx context.Context, memory source.Memory) (source.Positio
 			return "", err
 		}
 	}
-	covered := firstCoverage(memory.Covered(), tables)
+	covered := initialCoverage(memory.Covered(), tables)
 	if err := s.omitUnpublishable(ctx, c, covered, at.encode()); err != nil {
 		return "", err
 	}
@@ -142,7 +142,7 @@ func (s *Source) omitUnpublishable(ctx context.Context, c *session, covered []so
 			continue
 		}
 		if _, err := t.currentDefinition(info, covered[i].Table); t.shouldOmit(covered[i].Table, err) {
-			s.omitted.warn(ctx, s.log, covered[i].Table, err)
+			s.omitted.recordAndLog(ctx, s.log, covered[i].Table, err)
 			covered[i].Until = at
 		}
 	}

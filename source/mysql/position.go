@@ -59,7 +59,7 @@ func parsePosition(p source.Position) (at position, err error) {
 	case kindMariaDB:
 		at.maria, err = gtid.ParseMariaPosition(text)
 	case kindFile:
-		at.file, err = parseOffset(text)
+		at.file, err = parseFilePosition(text)
 	default:
 		return position{}, fmt.Errorf("position %q is invalid: expected mysql:<GTID set>, mariadb:<GTID position> "+
 			"or file:<server UUID>:<file>:<offset>", p)
@@ -73,9 +73,9 @@ func parsePosition(p source.Position) (at position, err error) {
 	return at, nil
 }
 
-// reached reports whether a reader at p has read everything up to other. It returns false for
+// hasReached reports whether a reader at p has read everything up to other. It returns false for
 // positions that cannot be compared, such as files of two servers or positions of different kinds.
-func (p position) reached(other position) bool {
+func (p position) hasReached(other position) bool {
 	if p.kind != other.kind {
 		return false
 	}
@@ -107,7 +107,7 @@ func (o filePosition) String() string {
 	return o.server.String() + ":" + o.file + ":" + strconv.FormatUint(uint64(o.at), 10)
 }
 
-func parseOffset(text string) (o filePosition, err error) {
+func parseFilePosition(text string) (o filePosition, err error) {
 	server, rest, _ := strings.Cut(text, ":")
 	if o.server, err = gtid.ParseUUID(server); err != nil {
 		return filePosition{}, fmt.Errorf("reading the server UUID of a file position: %w", err)
@@ -118,7 +118,7 @@ func parseOffset(text string) (o filePosition, err error) {
 		return filePosition{}, fmt.Errorf("%q is not a binlog file position: expected <server UUID>:<file>:<offset>", text)
 	}
 	o.file = rest[:colon]
-	if _, _, err := splitFile(o.file); err != nil {
+	if _, _, err := splitBinlogName(o.file); err != nil {
 		return filePosition{}, err
 	}
 	at, err := strconv.ParseUint(rest[colon+1:], 10, 32)
@@ -135,11 +135,11 @@ func (o filePosition) compare(other filePosition) (int, error) {
 	if o.server != other.server {
 		return 0, fmt.Errorf("the positions %s and %s cannot be compared: they are from different servers", o, other)
 	}
-	base, number, err := splitFile(o.file)
+	base, number, err := splitBinlogName(o.file)
 	if err != nil {
 		return 0, err
 	}
-	otherBase, otherNumber, err := splitFile(other.file)
+	otherBase, otherNumber, err := splitBinlogName(other.file)
 	if err != nil {
 		return 0, err
 	}
@@ -149,17 +149,17 @@ func (o filePosition) compare(other filePosition) (int, error) {
 	return cmp.Or(cmp.Compare(number, otherNumber), cmp.Compare(o.at, other.at)), nil
 }
 
-// inEngine reports whether a file belongs to the InnoDB-based binlog of MariaDB 12.3 and later
-// (binlog_storage_engine). Events of that binlog carry no file offsets.
-func inEngine(file string) bool { return strings.HasSuffix(file, engineSuffix) }
+// isInnoDBBinlog reports whether a file belongs to the InnoDB-based binlog of MariaDB 12.3 and
+// later (binlog_storage_engine). Events of that binlog carry no file offsets.
+func isInnoDBBinlog(file string) bool { return strings.HasSuffix(file, engineSuffix) }
 
 const engineSuffix = ".ibb"
 
-// splitFile splits a binlog file name into its base name and its number, which is 1 for the first
-// file. Names cannot be compared as strings: binlog.1000000 follows binlog.999999.
-func splitFile(name string) (base string, number uint64, err error) {
+// splitBinlogName splits a binlog file name into its base name and its number, which is 1 for the
+// first file. Names cannot be compared as strings: binlog.1000000 follows binlog.999999.
+func splitBinlogName(name string) (base string, number uint64, err error) {
 	separator, lowest := byte('.'), uint64(1)
-	if inEngine(name) {
+	if isInnoDBBinlog(name) {
 		separator, lowest = '-', 0 // binlog-000000.ibb
 	}
 	numbered := strings.TrimSuffix(name, engineSuffix)

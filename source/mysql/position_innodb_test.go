@@ -14,12 +14,12 @@ import (
 
 func TestFilePosition_OrdersInnoDBBinlogFiles(t *testing.T) {
 	for name, want := range map[string]uint64{"binlog-000000.ibb": 1, "binlog-000041.ibb": 42, "binlog.000001": 1, "binlog.ibb": 0, "binlog-1.ibb": 0, "-000001.ibb": 0} {
-		if _, got, err := splitFile(name); got != want || (err == nil) != (want > 0) {
+		if _, got, err := splitBinlogName(name); got != want || (err == nil) != (want > 0) {
 			t.Errorf("%s: got the number %d (%v), want %d", name, got, err, want)
 		}
 	}
 	// A backfill that closes a gap waits for this.
-	done := committed{file: 2, offset: 20000}
+	done := commitProgress{file: 2, offset: 20000}
 	for file, want := range map[string]bool{"binlog-000000.ibb": true, "binlog-000001.ibb": true, "binlog-000002.ibb": false} {
 		if got := done.includes(&endPosition{at: position{kind: kindMariaDB}, file: file, offset: 20000}); got != want {
 			t.Errorf("%s is committed: got %t, want %t", file, got, want)
@@ -43,28 +43,28 @@ func TestMonitor_LocatesInnoDBBinlogStreamByGTID(t *testing.T) {
 		kind replication.EventType
 		body []byte
 	}{{replication.ROTATE_EVENT, append(binary.LittleEndian.AppendUint64(nil, 0), file...)}, {replication.MARIADB_ANNOTATE_ROWS_EVENT, make([]byte, 50000)}} {
-		if err := j.read(t.Context(), new(source.Batch), newEvent(t, e.kind, 0, e.body)); err != nil {
+		if err := j.processEvent(t.Context(), new(source.Batch), newEvent(t, e.kind, 0, e.body)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	m.reached(j.file, j.offset, at("mariadb:0-1-7"))
-	if endsBefore(file, 20000, m.streamPosition()) {
+	m.setStreamPosition(j.file, j.offset, at("mariadb:0-1-7"))
+	if binlogEndsBefore(file, 20000, m.streamPosition()) {
 		t.Errorf("got the place %+v, which is behind the end of the log", m.streamPosition())
 	}
 	for _, tt := range []struct {
 		last   endPosition
 		behind int64
 	}{{endPosition{at("mariadb:0-1-7"), file, 20000}, 0}, {endPosition{at("mariadb:0-1-9"), file, 20500}, 500}} {
-		m.locate(tt.last)
+		m.inferStreamOffset(tt.last)
 		m.files = []binlogFile{{file, tt.last.offset}}
-		if got := m.behind(); got != tt.behind {
+		if got := m.lagBytes(); got != tt.behind {
 			t.Errorf("at %s: got %d bytes behind, want %d", tt.last.at.encode(), got, tt.behind)
 		}
 	}
 }
 
 func TestSemiSync_DoesNotHoldPositionWithoutFile(t *testing.T) {
-	if _, ok := newSemiSync(true).take(func() (endPosition, bool) { return endPosition{at: position{kind: kindMariaDB}}, true }); !ok {
+	if _, ok := newSemiSync(true).takeCommittedPosition(func() (endPosition, bool) { return endPosition{at: position{kind: kindMariaDB}}, true }); !ok {
 		t.Error("got no position, and no answer of the server could release it")
 	}
 }

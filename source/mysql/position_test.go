@@ -108,7 +108,7 @@ func TestFilePosition_OrderedOnOneServer(t *testing.T) {
 
 func offsetOf(t *testing.T, text string) filePosition {
 	t.Helper()
-	o, err := parseOffset(text)
+	o, err := parseFilePosition(text)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -158,7 +158,7 @@ func TestSource_StopsOnPostgresPosition(t *testing.T) {
 		t.Fatal(err)
 	}
 	const at = "7380012345678901234:1:0/16B3748"
-	_, opened := s.Open(t.Context(), at, sourcetest.Resumed())
+	_, opened := s.Open(t.Context(), at, sourcetest.NewResumedState())
 	_, guarded := s.Guard(t.Context(), at, time.Now())
 	for name, err := range map[string]error{"Open": opened, "Guard": guarded} {
 		if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "is now mariadb, but the stored position is from a different kind") || !strings.Contains(err.Error(), "kafkasync recover shop --new-slot") {
@@ -182,7 +182,7 @@ func TestFilePosition_DetectsTruncation(t *testing.T) {
 		{"other.000009", 4, false},     // renamed
 	} {
 		read := filePosition{file: c.file, at: c.at}
-		if got := read.truncation(files) != ""; got != c.want {
+		if got := read.describeTruncation(files) != ""; got != c.want {
 			t.Errorf("%s at %d: got %t, want %t", c.file, c.at, got, c.want)
 		}
 	}

@@ -22,7 +22,7 @@ import (
 type reader struct {
 	source    *Source
 	session   *session // nil until the next call connects
-	plans     map[string]*plan
+	plans     map[string]*readPlan
 	packet    packetBuffer
 	buffer    rows.Buffer
 	local     bool          // the session is not in UTC; see configureSession
@@ -31,9 +31,9 @@ type reader struct {
 
 // Read implements source.Readable.
 func (s *Source) Read(ctx context.Context) (source.Reader, error) {
-	r := &reader{source: s, plans: map[string]*plan{}}
+	r := &reader{source: s, plans: map[string]*readPlan{}}
 	if err := r.connect(ctx); err != nil {
-		return nil, s.explain(err)
+		return nil, s.withPipelineName(err)
 	}
 	return r, nil
 }
@@ -94,8 +94,8 @@ func (r *reader) disconnect() {
 // Next implements source.Reader.
 func (r *reader) Next(ctx context.Context, page source.Page, b *source.Batch) (source.Progress, error) {
 	var progress source.Progress
-	err := r.withPlan(ctx, page.Table, b, func(p *plan) (err error) {
-		progress, err = r.page(ctx, p, page, b)
+	err := r.withPlan(ctx, page.Table, b, func(p *readPlan) (err error) {
+		progress, err = r.readPage(ctx, p, page, b)
 		return err
 	})
 	if err != nil {
@@ -106,11 +106,11 @@ func (r *reader) Next(ctx context.Context, page source.Page, b *source.Batch) (s
 
 // Blank implements source.Reader.
 func (r *reader) Blank(ctx context.Context, table string, b *source.Batch) error {
-	return r.withPlan(ctx, table, b, func(p *plan) error {
-		if err := r.describe(ctx, p); err != nil {
+	return r.withPlan(ctx, table, b, func(p *readPlan) error {
+		if err := r.bindResultColumns(ctx, p); err != nil {
 			return err
 		}
-		row, err := p.result.Blank(&r.buffer)
+		row, err := p.result.SampleRow(&r.buffer)
 		if err != nil {
 			return fmt.Errorf("building a sample row of %s: %w", table, err)
 		}
@@ -119,9 +119,9 @@ func (r *reader) Blank(ctx context.Context, table string, b *source.Batch) error
 	})
 }
 
-// describe binds a plan to the result columns without reading any rows.
-func (r *reader) describe(ctx context.Context, p *plan) error {
-	stmt, err := r.prepare(ctx, p, p.query("SELECT "+strings.Join(p.list, ", "), 0, ""))
+// bindResultColumns binds a plan to the result columns without reading any rows.
+func (r *reader) bindResultColumns(ctx context.Context, p *readPlan) error {
+	stmt, err := r.prepare(ctx, p, p.pageSQL("SELECT "+strings.Join(p.list, ", "), 0, ""))
 	if err != nil {
 		return err
 	}
@@ -131,21 +131,21 @@ func (r *reader) describe(ctx context.Context, p *plan) error {
 // withPlan runs do with a table's plan. If the table was altered after the plan was cached, do runs
 // again with a new plan. On failure the connection is closed, because part of a result may still be
 // in flight.
-func (r *reader) withPlan(ctx context.Context, table string, b *source.Batch, do func(*plan) error) error {
+func (r *reader) withPlan(ctx context.Context, table string, b *source.Batch, do func(*readPlan) error) error {
 	b.Reset()
 	err := r.connect(ctx)
 	if err != nil {
-		return r.source.explain(err)
+		return r.source.withPipelineName(err)
 	}
 	used := r.plans[table] != nil
-	p, err := r.plan(ctx, table)
+	p, err := r.cachedPlan(ctx, table)
 	if err == nil {
 		err = do(p)
 	}
-	if used && isAltered(err) {
+	if used && isTableAlteredError(err) {
 		b.Reset()
 		delete(r.plans, table)
-		if p, err = r.plan(ctx, table); err == nil {
+		if p, err = r.cachedPlan(ctx, table); err == nil {
 			err = do(p)
 		}
 	}
@@ -154,14 +154,14 @@ func (r *reader) withPlan(ctx context.Context, table string, b *source.Batch, do
 		delete(r.plans, table)
 		r.disconnect()
 	}
-	return r.source.explain(err)
+	return r.source.withPipelineName(err)
 }
 
-// page reads one page. If page.After belongs to a different shape of the table, the page starts at
-// the first row.
-func (r *reader) page(ctx context.Context, p *plan, page source.Page, b *source.Batch) (source.Progress, error) {
+// readPage reads one page. If page.After belongs to a different shape of the table, the page starts
+// at the first row.
+func (r *reader) readPage(ctx context.Context, p *readPlan, page source.Page, b *source.Batch) (source.Progress, error) {
 	progress := source.Progress{Last: page.After, Shape: p.shape, Total: p.total}
-	if !ddl.Balanced(page.Where) {
+	if !ddl.HasNoStrayCloseParen(page.Where) {
 		return progress, conditionFault(page.Where, errors.New("the condition has an unmatched closing parenthesis"))
 	}
 	if err := r.configureSession(ctx, p, page); err != nil {
@@ -169,11 +169,11 @@ func (r *reader) page(ctx context.Context, p *plan, page source.Page, b *source.
 	}
 	if page.After != "" && p.result == nil {
 		// Another reader produced the cursor. Quoting the key requires the result's column types.
-		if err := r.describe(ctx, p); err != nil {
+		if err := r.bindResultColumns(ctx, p); err != nil {
 			return progress, r.pageError(ctx, p, page, err)
 		}
 	}
-	after, err := p.after(page.After, r.utcOffset)
+	after, err := p.afterCursorSQL(page.After, r.utcOffset)
 	if err != nil {
 		return progress, fmt.Errorf("reading rows of %s after %q: %w", page.Table, page.After, err)
 	}
@@ -184,11 +184,11 @@ func (r *reader) page(ctx context.Context, p *plan, page source.Page, b *source.
 		if after != "" {
 			after = "(" + after + ") AND "
 		}
-		if err = r.fetch(ctx, p, p.queryFrom(p.filtered, "SELECT "+list, page.Limit, after+"("+page.Where+"\n)"), b, &progress); err != nil {
+		if err = r.fetchRows(ctx, p, p.pageSQLFrom(p.filtered, "SELECT "+list, page.Limit, after+"("+page.Where+"\n)"), b, &progress); err != nil {
 			return progress, r.pageError(ctx, p, page, err)
 		}
 		if progress.Read > 0 {
-			progress.Last, err = p.last(&r.buffer)
+			progress.Last, err = p.encodeCursor(&r.buffer)
 		}
 		return progress, err
 	}
@@ -196,17 +196,17 @@ func (r *reader) page(ctx context.Context, p *plan, page source.Page, b *source.
 		// The line break ends a trailing comment in the condition.
 		list += ", (" + page.Where + "\n) IS TRUE"
 	}
-	if err = r.fetch(ctx, p, p.query("SELECT "+list, page.Limit, after), b, &progress); err != nil {
+	if err = r.fetchRows(ctx, p, p.pageSQL("SELECT "+list, page.Limit, after), b, &progress); err != nil {
 		return progress, r.pageError(ctx, p, page, err)
 	}
 	if progress.Read > 0 {
-		progress.Last, err = p.last(&r.buffer)
+		progress.Last, err = p.encodeCursor(&r.buffer)
 	}
 	return progress, err
 }
 
-// fetch runs a statement, and adds the rows that meet the condition to the batch.
-func (r *reader) fetch(ctx context.Context, p *plan, sql string, b *source.Batch, progress *source.Progress) error {
+// fetchRows runs a statement, and adds the rows that meet the condition to the batch.
+func (r *reader) fetchRows(ctx context.Context, p *readPlan, sql string, b *source.Batch, progress *source.Progress) error {
 	stmt, err := r.prepare(ctx, p, sql)
 	if err != nil {
 		return err
@@ -214,7 +214,7 @@ func (r *reader) fetch(ctx context.Context, p *plan, sql string, b *source.Batch
 	p.result.Ahead = r.utcOffset
 	now := time.Now()
 	defer func() { progress.Took = time.Since(now) }()
-	return r.session.run(ctx, stmt, &r.packet, func(proxy []byte) error {
+	return r.session.executePrepared(ctx, stmt, &r.packet, func(proxy []byte) error {
 		if b.Size() >= source.MaxBatchBytes {
 			progress.More = true
 			return nil // discard the remaining rows; the next page asks for fewer
@@ -229,34 +229,34 @@ func (r *reader) fetch(ctx context.Context, p *plan, sql string, b *source.Batch
 	})
 }
 
-// isAltered reports whether a statement has failed because the table was altered since the catalog
-// was read.
-func isAltered(err error) bool {
-	return errors.Is(err, rows.ErrAltered) || hasCode(err, mysql.ER_BAD_FIELD_ERROR, mysql.ER_NO_SUCH_TABLE, mysql.ER_KEY_DOES_NOT_EXITS, mysql.ER_TABLE_DEF_CHANGED)
+// isTableAlteredError reports whether a statement has failed because the table was altered since
+// the catalog was read.
+func isTableAlteredError(err error) bool {
+	return errors.Is(err, rows.ErrAltered) || hasErrorCode(err, mysql.ER_BAD_FIELD_ERROR, mysql.ER_NO_SUCH_TABLE, mysql.ER_KEY_DOES_NOT_EXITS, mysql.ER_TABLE_DEF_CHANGED)
 }
 
-// hasCode reports whether err is a server error with one of the codes.
-func hasCode(err error, codes ...uint16) bool {
+// hasErrorCode reports whether err is a server error with one of the codes.
+func hasErrorCode(err error, codes ...uint16) bool {
 	var serverErr *mysql.MyError
 	return errors.As(err, &serverErr) && slices.Contains(codes, serverErr.Code)
 }
 
 // pageError returns the error for a page that could not be read. It blames page.Where if the table
 // can be read without that condition.
-func (r *reader) pageError(ctx context.Context, p *plan, page source.Page, err error) error {
+func (r *reader) pageError(ctx context.Context, p *readPlan, page source.Page, err error) error {
 	var serverErr *mysql.MyError
 	if !errors.As(err, &serverErr) {
 		return fmt.Errorf("reading rows of %s: %w", page.Table, err)
 	}
-	if hasCode(err, mysql.ER_LOCK_WAIT_TIMEOUT) {
+	if hasErrorCode(err, mysql.ER_LOCK_WAIT_TIMEOUT) {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: page.Table + " is locked, for example by an ALTER TABLE", Err: source.ErrLocked,
 			Fix: "kafkasync retries the read automatically. If the lock persists, end the session that holds the lock (see SHOW PROCESSLIST)",
 		}
 	}
-	denied := hasCode(err, mysql.ER_TABLEACCESS_DENIED_ERROR, mysql.ER_COLUMNACCESS_DENIED_ERROR, mysql.ER_DBACCESS_DENIED_ERROR)
+	denied := hasErrorCode(err, mysql.ER_TABLEACCESS_DENIED_ERROR, mysql.ER_COLUMNACCESS_DENIED_ERROR, mysql.ER_DBACCESS_DENIED_ERROR)
 	if page.Where != "" && (denied || serverErrorFault(serverErr) == nil) {
-		if _, err := r.prepare(ctx, p, p.query("SELECT "+strings.Join(p.list, ", "), 0, "")); err == nil {
+		if _, err := r.prepare(ctx, p, p.pageSQL("SELECT "+strings.Join(p.list, ", "), 0, "")); err == nil {
 			if denied {
 				return r.subqueryFault(page, serverErr)
 			}
@@ -264,18 +264,18 @@ func (r *reader) pageError(ctx context.Context, p *plan, page source.Page, err e
 		}
 	}
 	if denied {
-		return faults.Run(fmt.Sprintf("GRANT SELECT ON %s TO %s;", p.name, r.session.server.user), "").
-			Wait(fmt.Sprintf("user %s is not allowed to read the rows of %s", r.source.address.user, page.Table))
+		return faults.SQLFix(fmt.Sprintf("GRANT SELECT ON %s TO %s;", p.name, r.session.server.user), "").
+			WaitFault(fmt.Sprintf("user %s is not allowed to read the rows of %s", r.source.address.user, page.Table))
 	}
-	return classify(serverErr, "reading rows of "+page.Table)
+	return classifyError(serverErr, "reading rows of "+page.Table)
 }
 
 // invisibleTableFault returns the fault for a table that does not exist or is not visible to the
 // user.
 func (r *reader) invisibleTableFault(table string) error {
 	schema, name := source.SplitName(table)
-	return faults.Run(grantTable(schema, name, r.session.server.user), " -- if the table exists").
-		Wait(fmt.Sprintf("there is no table %s, or user %s has no privileges on it", table, r.source.address.user))
+	return faults.SQLFix(grantSelectSQL(schema, name, r.session.server.user), " -- if the table exists").
+		WaitFault(fmt.Sprintf("there is no table %s, or user %s has no privileges on it", table, r.source.address.user))
 }
 
 // ruleFault returns the fault for a table to which its rule cannot be applied.
@@ -287,21 +287,21 @@ func ruleFault(table string, err error) error {
 	return fault
 }
 
-// noOrderFault returns the fault for a table that has no index for reading its rows in order. key
-// is nil if its columns cannot be indexed.
-func noOrderFault(table, name string, columns, key []string) error {
-	numbers := "ADD COLUMN " + quoteName(newColumn(columns)) + " BIGINT UNSIGNED NOT NULL AUTO_INCREMENT UNIQUE"
+// noUsableIndexFault returns the fault for a table that has no index for reading its rows in order.
+// key is nil if its columns cannot be indexed.
+func noUsableIndexFault(table, name string, columns, key []string) error {
+	numbers := "ADD COLUMN " + quoteName(unusedColumnName(columns)) + " BIGINT UNSIGNED NOT NULL AUTO_INCREMENT UNIQUE"
 	fix := fmt.Sprintf("ALTER TABLE %s %s; -- rewrites the table", name, numbers)
 	if len(key) > 0 {
 		fix = fmt.Sprintf("ALTER TABLE %s ADD UNIQUE INDEX (%s); -- if these columns are NOT NULL and unique together; "+
 			"otherwise %s, which rewrites the table",
-			name, strings.Join(quoted(key), ", "), numbers)
+			name, strings.Join(quoteNames(key), ", "), numbers)
 	}
-	return faults.Wait(fmt.Sprintf("the rows of %s cannot be read in key order: the table has no primary key or unique index on NOT NULL "+
+	return faults.WaitFault(fmt.Sprintf("the rows of %s cannot be read in key order: the table has no primary key or unique index on NOT NULL "+
 		"columns (prefix indexes do not count)", table), fix)
 }
 
-func quoted(names []string) []string {
+func quoteNames(names []string) []string {
 	all := make([]string, len(names))
 	for i, name := range names {
 		all[i] = quoteName(name)

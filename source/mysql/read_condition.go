@@ -18,7 +18,7 @@ import (
 // configureSession makes a page's condition mean the same as in the mysql client: subqueries
 // resolve tables in the same database, and times in an operator's condition are in the server's
 // time zone.
-func (r *reader) configureSession(ctx context.Context, p *plan, page source.Page) error {
+func (r *reader) configureSession(ctx context.Context, p *readPlan, page source.Page) error {
 	if schema, _ := source.SplitName(page.Table); page.Where != "" && r.session.conn.GetDB() != schema {
 		if err := r.session.withContext(ctx, func() error { return r.session.conn.UseDB(schema) }); err != nil {
 			return err
@@ -30,9 +30,9 @@ func (r *reader) configureSession(ctx context.Context, p *plan, page source.Page
 	}
 	r.local, r.utcOffset = local, 0
 	if !local {
-		return r.setZone(ctx, "'+00:00'")
+		return r.setTimeZone(ctx, "'+00:00'")
 	}
-	if err := r.setZone(ctx, "DEFAULT"); err != nil || !slices.Contains(p.types, "timestamp") {
+	if err := r.setTimeZone(ctx, "DEFAULT"); err != nil || !slices.Contains(p.types, "timestamp") {
 		return err
 	}
 	// The server sends a TIMESTAMP in the session's time zone, where an hour repeats when daylight
@@ -47,10 +47,10 @@ func (r *reader) configureSession(ctx context.Context, p *plan, page source.Page
 		return fmt.Errorf("%s: %w", operation, err)
 	}
 	r.utcOffset = time.Duration(minutes) * time.Minute
-	return r.setZone(ctx, time.Now().In(time.FixedZone("", minutes*60)).Format("'-07:00'"))
+	return r.setTimeZone(ctx, time.Now().In(time.FixedZone("", minutes*60)).Format("'-07:00'"))
 }
 
-func (r *reader) setZone(ctx context.Context, zone string) error {
+func (r *reader) setTimeZone(ctx context.Context, zone string) error {
 	_, err := execSQL(ctx, r.session.conn, "setting the time zone", "SET SESSION time_zone = "+zone)
 	return err
 }
@@ -85,7 +85,7 @@ func (r *reader) subqueryFault(page source.Page, serverErr *mysql.MyError) error
 	if named := qualified.FindStringSubmatch(page.Where); named != nil {
 		schema = strings.Trim(named[1], "`")
 	}
-	fault.SQL = grantTable(schema, refused[1], r.session.server.user)
+	fault.SQL = grantSelectSQL(schema, refused[1], r.session.server.user)
 	fault.Fix = fault.SQL
 	return fault
 }

@@ -9,12 +9,12 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-var _ source.Ending = (*reader)(nil)
+var _ source.EndReader = (*reader)(nil)
 
 // End implements source.Ending.
 func (r *reader) End(ctx context.Context, table string) (where, shape string, err error) {
 	b := new(source.Batch)
-	err = r.withPlan(ctx, table, b, func(p *plan) error {
+	err = r.withPlan(ctx, table, b, func(p *readPlan) error {
 		if err := r.configureSession(ctx, p, source.Page{}); err != nil {
 			// The condition is for a page in UTC.
 			return err
@@ -24,15 +24,15 @@ func (r *reader) End(ctx context.Context, table string) (where, shape string, er
 			backwards[i].descends = !backwards[i].descends
 		}
 		var found source.Progress
-		sql := fmt.Sprintf("SELECT %s FROM %s ORDER BY %s LIMIT 1", strings.Join(p.list, ", "), p.indexed, backwards.by())
-		if err := r.fetch(ctx, p, sql, b, &found); err != nil || found.Read == 0 {
+		sql := fmt.Sprintf("SELECT %s FROM %s ORDER BY %s LIMIT 1", strings.Join(p.list, ", "), p.indexed, backwards.orderBySQL())
+		if err := r.fetchRows(ctx, p, sql, b, &found); err != nil || found.Read == 0 {
 			return err
 		}
-		last, err := p.last(&r.buffer)
+		last, err := p.encodeCursor(&r.buffer)
 		if err != nil {
 			return err
 		}
-		behind, err := p.after(last, 0)
+		behind, err := p.afterCursorSQL(last, 0)
 		where, shape = "NOT ("+behind+")", p.shape
 		return err
 	})

@@ -25,8 +25,8 @@ type keyPart struct {
 	timestamp bool     // a TIMESTAMP, which the server parses in the session's time zone
 }
 
-// bind sets quote for the type that the server sends.
-func (k *keyPart) bind(f *mysql.Field) {
+// chooseQuoting sets quote for the type that the server sends.
+func (k *keyPart) chooseQuoting(f *mysql.Field) {
 	k.timestamp = f.Type == mysql.MYSQL_TYPE_TIMESTAMP
 	switch f.Type {
 	case mysql.MYSQL_TYPE_TINY, mysql.MYSQL_TYPE_SHORT, mysql.MYSQL_TYPE_YEAR, mysql.MYSQL_TYPE_INT24, mysql.MYSQL_TYPE_LONG, mysql.MYSQL_TYPE_LONGLONG,
@@ -52,8 +52,8 @@ func quoteNumber(text string) (string, error) {
 // order is the key by which the rows of a table are read in order.
 type order []keyPart
 
-// by returns the columns for ORDER BY.
-func (o order) by() string {
+// orderBySQL returns the columns for ORDER BY.
+func (o order) orderBySQL() string {
 	parts := make([]string, len(o))
 	for i, k := range o {
 		parts[i] = quoteName(k.column)
@@ -64,9 +64,9 @@ func (o order) by() string {
 	return strings.Join(parts, ", ")
 }
 
-// after returns the condition for the rows that follow the key last. The server can seek in the
-// index with this expanded form, but not with (a, b) > (1, 2).
-func (o order) after(last []string) (string, error) {
+// afterKeySQL returns the condition for the rows that follow the key last. The server can seek in
+// the index with this expanded form, but not with (a, b) > (1, 2).
+func (o order) afterKeySQL(last []string) (string, error) {
 	if len(last) != len(o) {
 		return "", errors.New("the table's key now has a different number of columns")
 	}
@@ -80,21 +80,21 @@ func (o order) after(last []string) (string, error) {
 		if o[i].descends {
 			sign = "<"
 		}
-		further := o[i].compare(sign, value)
+		further := o[i].comparisonSQL(sign, value)
 		if condition == "" {
 			condition = further
 			continue
 		}
-		condition = fmt.Sprintf("%s AND (%s OR %s AND %s)", o[i].compare(sign+"=", value), further, o[i].compare("=", value), condition)
+		condition = fmt.Sprintf("%s AND (%s OR %s AND %s)", o[i].comparisonSQL(sign+"=", value), further, o[i].comparisonSQL("=", value), condition)
 	}
 	return condition, nil
 }
 
-// compare returns a comparison on this column. ENUM and SET sort by numeric value, but the server
-// uses an index only if an ENUM is compared with its labels. So the condition has both forms.
-// Labels alone are not enough, because the empty string also represents the invalid value 0.
+// comparisonSQL returns a comparison on this column. ENUM and SET sort by numeric value, but the
+// server uses an index only if an ENUM is compared with its labels. So the condition has both
+// forms. Labels alone are not enough, because the empty string also represents the invalid value 0.
 // Without the CAST, the server treats a SET that includes its 64th member as negative.
-func (k *keyPart) compare(sign, value string) string {
+func (k *keyPart) comparisonSQL(sign, value string) string {
 	column := quoteName(k.column)
 	if !k.numbered {
 		return column + " " + sign + " " + value
@@ -125,8 +125,9 @@ func (k *keyPart) compare(sign, value string) string {
 	return "(" + strings.Join(found, " OR ") + ") AND " + condition
 }
 
-// last returns the value for Progress.Last: the plan's shape and the key of the last row read.
-func (p *plan) last(b *rows.Buffer) (string, error) {
+// encodeCursor returns the value for Progress.Last: the plan's shape and the key of the last row
+// read.
+func (p *readPlan) encodeCursor(b *rows.Buffer) (string, error) {
 	text := []byte(p.shape)
 	for i := range p.order {
 		value, err := p.result.Key(b, i)
@@ -138,9 +139,9 @@ func (p *plan) last(b *rows.Buffer) (string, error) {
 	return string(text), nil
 }
 
-// after returns the condition for the rows that follow a cursor from encodeCursor, or "" if the
-// cursor belongs to a different shape. ahead is the session's offset from UTC.
-func (p *plan) after(last string, ahead time.Duration) (string, error) {
+// afterCursorSQL returns the condition for the rows that follow a cursor from encodeCursor, or ""
+// if the cursor belongs to a different shape. ahead is the session's offset from UTC.
+func (p *readPlan) afterCursorSQL(last string, ahead time.Duration) (string, error) {
 	parts := strings.Split(last, ",")
 	if parts[0] != p.shape {
 		return "", nil
@@ -157,5 +158,5 @@ func (p *plan) after(last string, ahead time.Duration) (string, error) {
 		}
 		parts[i+1] = text
 	}
-	return p.order.after(parts[1:])
+	return p.order.afterKeySQL(parts[1:])
 }

@@ -25,8 +25,8 @@ import (
 // planLifetime is how long a plan is cached before the catalog is queried again.
 const planLifetime = time.Second
 
-// plan is how a table is read.
-type plan struct {
+// readPlan is how a table is read.
+type readPlan struct {
 	created time.Time
 	table   *source.Table
 	shape   string
@@ -60,20 +60,20 @@ type columnFacts struct {
 	bytes          int      // maximum length of a string type; 0 for other types
 }
 
-// plan returns a table's plan, which is cached for planLifetime.
-func (r *reader) plan(ctx context.Context, table string) (*plan, error) {
+// readPlan returns a table's plan, which is cached for planLifetime.
+func (r *reader) cachedPlan(ctx context.Context, table string) (*readPlan, error) {
 	old := r.plans[table]
 	if old != nil && time.Since(old.created) < planLifetime {
 		return old, nil
 	}
-	facts, err := r.inspect(ctx, table)
+	facts, err := r.loadTableFacts(ctx, table)
 	if err != nil {
 		return nil, err
 	}
-	p, err := r.source.planOf(table, facts)
+	p, err := r.source.buildReadPlan(table, facts)
 	// MariaDB hides the primary key if its columns are hidden. Another index would yield different
 	// ids than the binlog.
-	if _, substitute := facts.key(); err != nil || substitute && r.source.mariaDB() && len(r.source.selector.Key(table, nil)) == 0 {
+	if _, substitute := facts.keyColumns(); err != nil || substitute && r.source.mariaDB() && len(r.source.selector.Key(table, nil)) == 0 {
 		err = cmp.Or(r.session.requireColumns(ctx, facts.schema, facts.name), err)
 	}
 	if err != nil {
@@ -88,21 +88,21 @@ func (r *reader) plan(ctx context.Context, table string) (*plan, error) {
 	return p, nil
 }
 
-// planOf chooses the columns and the index that a table is read with.
-func (s *Source) planOf(table string, facts *tableFacts) (*plan, error) {
-	p := &plan{created: time.Now(), total: facts.total, name: quoteName(facts.schema) + "." + quoteName(facts.name)}
+// buildReadPlan chooses the columns and the index that a table is read with.
+func (s *Source) buildReadPlan(table string, facts *tableFacts) (*readPlan, error) {
+	p := &readPlan{created: time.Now(), total: facts.total, name: quoteName(facts.schema) + "." + quoteName(facts.name)}
 	names := make([]string, len(facts.columns))
 	for i, c := range facts.columns {
 		names[i] = c.name
 	}
-	primary, _ := facts.key()
+	primary, _ := facts.keyColumns()
 	wanted, err := s.selector.Columns(table, names, primary)
 	if err != nil {
 		return nil, ruleFault(table, err)
 	}
-	index := facts.readIndex(s.selector.Key(table, primary))
+	index := facts.chooseScanIndex(s.selector.Key(table, primary))
 	if index == nil {
-		return nil, noOrderFault(table, p.name, names, facts.indexable(s.selector.Key(table, primary)))
+		return nil, noUsableIndexFault(table, p.name, names, facts.columnsIfIndexable(s.selector.Key(table, primary)))
 	}
 	p.table = &source.Table{Name: table, Columns: wanted, PrimaryKey: primary}
 	p.indexed, p.order = p.name+" FORCE INDEX ("+quoteName(index.name)+")", slices.Clone(index.parts)
@@ -113,7 +113,7 @@ func (s *Source) planOf(table string, facts *tableFacts) (*plan, error) {
 			return nil, ruleFault(table, fmt.Errorf("there is no column %q", name))
 		}
 		p.list, p.types = append(p.list, quoteName(name)), append(p.types, c.dataType)
-		p.table.Types = append(p.table.Types, rows.TypeNamed(c.dataType, c.definition))
+		p.table.Types = append(p.table.Types, rows.TypeFromCatalog(c.dataType, c.definition))
 	}
 	shape := sha256.New()
 	_, _ = fmt.Fprintf(shape, "%q\n", primary)
@@ -133,7 +133,7 @@ func (s *Source) planOf(table string, facts *tableFacts) (*plan, error) {
 
 // selectKeyPart adds a key column to the select list unless it is already there. ENUM and SET are
 // selected as numbers, which define their order.
-func (p *plan) selectKeyPart(k *keyPart, c *columnFacts) {
+func (p *readPlan) selectKeyPart(k *keyPart, c *columnFacts) {
 	expression := quoteName(k.column)
 	k.elements, k.numbered = c.elements, c.dataType == "enum" || c.dataType == "set"
 	if k.numbered {
@@ -152,15 +152,15 @@ func (f *tableFacts) column(name string) *columnFacts {
 	return nil
 }
 
-// readIndex returns the index to read by: the primary key, otherwise the index on the message key's
-// columns, otherwise any usable index.
-func (f *tableFacts) readIndex(key []string) *indexFacts {
+// chooseScanIndex returns the index to read by: the primary key, otherwise the index on the message
+// key's columns, otherwise any usable index.
+func (f *tableFacts) chooseScanIndex(key []string) *indexFacts {
 	var best *indexFacts
 	for i := range f.indexes {
 		index := &f.indexes[i]
 		switch {
 		case !index.usable:
-		case index.name == primaryIndex, index.has(key):
+		case index.name == primaryIndex, index.hasExactColumns(key):
 			return index
 		case best == nil:
 			best = index
@@ -169,14 +169,15 @@ func (f *tableFacts) readIndex(key []string) *indexFacts {
 	return best
 }
 
-// indexable returns the columns if an index can hold all of their values in full, else nil.
-func (f *tableFacts) indexable(columns []string) []string {
+// columnsIfIndexable returns the columns if an index can hold all of their values in full, else
+// nil.
+func (f *tableFacts) columnsIfIndexable(columns []string) []string {
 	// In bytes: InnoDB's index key limit, and an upper bound for a non-string column.
 	const maxKeyBytes, other = 3072, 32
 	size := 0
 	for _, name := range columns {
 		c := f.column(name)
-		if c == nil || isLarge(c.dataType) {
+		if c == nil || isBlobType(c.dataType) {
 			return nil
 		}
 		size += cmp.Or(c.bytes, other)
@@ -187,23 +188,23 @@ func (f *tableFacts) indexable(columns []string) []string {
 	return columns
 }
 
-func (i *indexFacts) has(key []string) bool {
+func (i *indexFacts) hasExactColumns(key []string) bool {
 	return len(i.parts) == len(key) && !slices.ContainsFunc(i.parts, func(k keyPart) bool { return !slices.Contains(key, k.column) })
 }
 
-// inspect reads from the catalog how a table is defined.
-func (r *reader) inspect(ctx context.Context, table string) (*tableFacts, error) {
+// loadTableFacts reads from the catalog how a table is defined.
+func (r *reader) loadTableFacts(ctx context.Context, table string) (*tableFacts, error) {
 	schema, name := source.SplitName(table)
 	f := &tableFacts{schema: schema, name: name}
-	found, err := r.inspectAt(ctx, "reading the definition of "+table, f)
+	found, err := r.queryTableFacts(ctx, "reading the definition of "+table, f)
 	if err != nil || found {
 		return f, err
 	}
 	return nil, r.invisibleTableFault(table)
 }
 
-func (r *reader) inspectAt(ctx context.Context, operation string, f *tableFacts) (found bool, err error) {
-	where := inCatalog(f.schema, f.name)
+func (r *reader) queryTableFacts(ctx context.Context, operation string, f *tableFacts) (found bool, err error) {
+	where := catalogWhereClause(f.schema, f.name)
 	rows, err := r.session.queryStrings(ctx, operation, "SELECT COALESCE(TABLE_ROWS, -1) FROM information_schema.TABLES"+where+" AND TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED')")
 	if err != nil || len(rows) == 0 {
 		return false, err
@@ -222,7 +223,7 @@ func (r *reader) inspectAt(ctx context.Context, operation string, f *tableFacts)
 			return false, fmt.Errorf("%s: %w", operation, err)
 		}
 		if c.dataType == "enum" {
-			c.elements = ddl.Strings(row[2])
+			c.elements = ddl.StringLiterals(row[2])
 		}
 		f.columns = append(f.columns, c)
 	}
@@ -233,22 +234,22 @@ func (r *reader) inspectAt(ctx context.Context, operation string, f *tableFacts)
 	return len(f.columns) > 0, f.readIndexes(ctx, r.session, operation, ignored)
 }
 
-// query returns the statement that reads up to limit rows in key order. after is the condition for
-// the start of the page.
-func (p *plan) query(selects string, limit int, after string) string {
-	return p.queryFrom(p.indexed, selects, limit, after)
+// pageSQL returns the statement that reads up to limit rows in key order. after is the condition
+// for the start of the page.
+func (p *readPlan) pageSQL(selects string, limit int, after string) string {
+	return p.pageSQLFrom(p.indexed, selects, limit, after)
 }
 
-// queryFrom is like pageSQL, with an explicit table reference.
-func (p *plan) queryFrom(table, selects string, limit int, after string) string {
+// pageSQLFrom is like pageSQL, with an explicit table reference.
+func (p *readPlan) pageSQLFrom(table, selects string, limit int, after string) string {
 	if after != "" {
 		after = " WHERE " + after
 	}
-	return fmt.Sprintf("%s FROM %s%s ORDER BY %s LIMIT %d", selects, table, after, p.order.by(), limit)
+	return fmt.Sprintf("%s FROM %s%s ORDER BY %s LIMIT %d", selects, table, after, p.order.orderBySQL(), limit)
 }
 
 // prepare prepares a statement, and rebinds the plan if the result columns have changed.
-func (r *reader) prepare(ctx context.Context, p *plan, sql string) (*client.Stmt, error) {
+func (r *reader) prepare(ctx context.Context, p *readPlan, sql string) (*client.Stmt, error) {
 	stmt, err := r.session.prepare(ctx, sql)
 	if err != nil {
 		return nil, err
@@ -257,13 +258,13 @@ func (r *reader) prepare(ctx context.Context, p *plan, sql string) (*client.Stmt
 		return nil, fmt.Errorf("the server sent %d columns, but the query selects %d", len(stmt.RawColumnFields), len(p.list))
 	}
 	if sent := stmt.RawColumnFields[:len(p.list)]; !slices.EqualFunc(p.fields, sent, bytes.Equal) {
-		return stmt, p.bind(sent)
+		return stmt, p.bindResultDecoder(sent)
 	}
 	return stmt, nil
 }
 
-// bind builds the result decoder from the server's column definitions.
-func (p *plan) bind(sent [][]byte) error {
+// bindResultDecoder builds the result decoder from the server's column definitions.
+func (p *readPlan) bindResultDecoder(sent [][]byte) error {
 	key := make([]int, len(p.order))
 	for i := range p.order {
 		key[i] = p.order[i].at
@@ -279,7 +280,7 @@ func (p *plan) bind(sent [][]byte) error {
 		}
 	}
 	for i := range p.order {
-		p.order[i].bind(&fields[key[i]])
+		p.order[i].chooseQuoting(&fields[key[i]])
 	}
 	p.fields, p.result = sent, result
 	return nil
@@ -297,8 +298,8 @@ func (r *packetBuffer) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// next reads a packet into r. An error packet is returned as an error.
-func (r *packetBuffer) next(conn *client.Conn) error {
+// readPacket reads a packet into r. An error packet is returned as an error.
+func (r *packetBuffer) readPacket(conn *client.Conn) error {
 	if cap(*r) > maxKeptPacket {
 		*r = nil
 	}
@@ -335,10 +336,10 @@ func (c *session) prepare(ctx context.Context, sql string) (stmt *client.Stmt, e
 	return stmt, err
 }
 
-// run executes a prepared SELECT once and closes it. each receives a row without its header byte,
-// valid only during the call. The library's own method would decode values differently from the
-// binlog.
-func (c *session) run(ctx context.Context, stmt *client.Stmt, packet *packetBuffer, each func(row []byte) error) error {
+// executePrepared executes a prepared SELECT once and closes it. each receives a row without its
+// header byte, valid only during the call. The library's own method would decode values differently
+// from the binlog.
+func (c *session) executePrepared(ctx context.Context, stmt *client.Stmt, packet *packetBuffer, each func(row []byte) error) error {
 	return c.withContext(ctx, func() error {
 		const header = 4
 		command := append(make([]byte, header, 16), mysql.COM_STMT_EXECUTE)
@@ -349,14 +350,14 @@ func (c *session) run(ctx context.Context, stmt *client.Stmt, packet *packetBuff
 			return err
 		}
 		for range 1 + stmt.ColumnNum() { // skip the column count and definitions, known from stmt
-			if err := packet.next(c.conn); err != nil {
+			if err := packet.readPacket(c.conn); err != nil {
 				return err
 			}
 		}
 		// Size of the EOF packet that older servers send after the column definitions.
 		const eofPacketSize = 5
 		for first := true; ; first = false {
-			if err := packet.next(c.conn); err != nil {
+			if err := packet.readPacket(c.conn); err != nil {
 				return err
 			}
 			switch (*packet)[0] {

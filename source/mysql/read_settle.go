@@ -18,15 +18,15 @@ import (
 func (r *reader) Settle(ctx context.Context) error {
 	err := r.connect(ctx)
 	if err == nil {
-		err = r.settle(ctx)
+		err = r.awaitPendingCommits(ctx)
 	}
 	if err != nil {
 		r.disconnect()
 	}
-	return r.source.explain(err)
+	return r.source.withPipelineName(err)
 }
 
-func (r *reader) settle(ctx context.Context) error {
+func (r *reader) awaitPendingCommits(ctx context.Context) error {
 	c := r.session
 	var settled func() (bool, error)
 	switch {
@@ -37,25 +37,25 @@ func (r *reader) settle(ctx context.Context) error {
 		}
 		last := &endPosition{at: position{kind: kindMariaDB}, file: file, offset: at}
 		settled = func() (bool, error) {
-			done, err := c.committed(ctx, true)
+			done, err := c.queryCommitProgress(ctx, true)
 			return done.includes(last), err
 		}
 	case c.server.gtid:
-		before, err := c.committing(ctx)
+		before, err := c.queryCommittingGTIDs(ctx)
 		if err != nil {
 			return err
 		}
 		settled = func() (bool, error) {
-			now, err := c.committing(ctx)
+			now, err := c.queryCommittingGTIDs(ctx)
 			return !slices.ContainsFunc(before, func(id string) bool { return slices.Contains(now, id) }), err
 		}
 	default:
-		before, err := c.acknowledged(ctx)
+		before, err := c.querySemiSyncCounters(ctx)
 		if err != nil {
 			return err
 		}
 		settled = func() (bool, error) {
-			now, err := c.acknowledged(ctx)
+			now, err := c.querySemiSyncCounters(ctx)
 			return now.waiting == 0 || now.ended >= before.ended+before.waiting, err
 		}
 	}
@@ -69,9 +69,9 @@ func (r *reader) settle(ctx context.Context) error {
 	}
 }
 
-// committing lists the transactions that have a GTID but are not committed yet. MySQL shows them as
-// "uuid:7#12:8#13, uuid:tag:9#14", where the numbers after # are session ids.
-func (c *session) committing(ctx context.Context) ([]string, error) {
+// queryCommittingGTIDs lists the transactions that have a GTID but are not committed yet. MySQL
+// shows them as "uuid:7#12:8#13, uuid:tag:9#14", where the numbers after # are session ids.
+func (c *session) queryCommittingGTIDs(ctx context.Context) ([]string, error) {
 	rows, err := c.queryStrings(ctx, "checking which transactions are being committed", "SELECT @@global.gtid_owned")
 	if err != nil {
 		return nil, err
@@ -90,13 +90,13 @@ func (c *session) committing(ctx context.Context) ([]string, error) {
 	return ids, nil
 }
 
-// acknowledgements counts the transactions that are waiting for a replica, and those that have
+// semiSyncCounters counts the transactions that are waiting for a replica, and those that have
 // finished waiting.
-type acknowledgements struct{ waiting, ended int }
+type semiSyncCounters struct{ waiting, ended int }
 
-// acknowledged reads the semi-sync counters. Without GTIDs, they are MySQL's only evidence of
-// transactions that are logged but not committed.
-func (c *session) acknowledged(ctx context.Context) (a acknowledgements, err error) {
+// querySemiSyncCounters reads the semi-sync counters. Without GTIDs, they are MySQL's only evidence
+// of transactions that are logged but not committed.
+func (c *session) querySemiSyncCounters(ctx context.Context) (a semiSyncCounters, err error) {
 	const operation = "checking which transactions are waiting for a replica"
 	counts := map[string]*int{
 		"Rpl_semi_sync_source_wait_sessions": &a.waiting, "Rpl_semi_sync_source_yes_tx": &a.ended, "Rpl_semi_sync_source_no_tx": &a.ended,

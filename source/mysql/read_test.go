@@ -113,7 +113,7 @@ func TestReader_OperatorConditionUsesServerTimeZone(t *testing.T) {
 		wantLines(t, db.rows(t, r, source.Page{Table: "orders", Where: "made > NOW() - INTERVAL 1 HOUR", Local: true}), "orders r id=1", "orders r id=3")
 		wantLines(t, db.rows(t, r, source.Page{Table: "ticks", Where: "at < '2026-01-01 21:30:00'", Local: true}),
 			"ticks r at=0000-00-00 00:00:00.000", "ticks r at=2026-01-02T00:30:00Z", "ticks r at=2026-01-02T01:30:00.5Z", "ticks r at=2026-01-02T02:30:00Z")
-		end, _, err := r.(source.Ending).End(t.Context(), db.prefix()+"ticks")
+		end, _, err := r.(source.EndReader).End(t.Context(), db.prefix()+"ticks")
 		if got := db.rows(t, r, source.Page{Table: "ticks", Where: end}); err != nil || len(got) != 5 {
 			t.Errorf("got %q (%v) up to the end of the table, want all 5 rows", got, err)
 		}
@@ -136,7 +136,7 @@ func TestReader_LimitsPageSize(t *testing.T) {
 	})
 }
 
-func TestDescribe_SameFormPrintsEqualValuesAlike(t *testing.T) {
+func TestDescribe_ColumnsOfSameFormFormatValuesIdentically(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, `CREATE TABLE t (id BIGINT UNSIGNED, small SMALLINT, folded VARCHAR(9) COLLATE utf8mb4_general_ci, exact CHAR(9) CHARACTER SET ascii COLLATE ascii_bin,
 			padded VARCHAR(9) COLLATE utf8mb4_bin, price DECIMAL(10,2), raw BINARY(4), PRIMARY KEY (small, id))`)
@@ -217,7 +217,7 @@ func TestReader_ReportsMissingGrant(t *testing.T) {
 	})
 }
 
-func TestReader_ShapeChangesAfterAlter(t *testing.T) {
+func TestReader_SchemaFingerprintChangesAfterAlter(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY, code char(5) NOT NULL, note text); INSERT INTO t VALUES (1, 'c', ''), (2, 'b', ''), (3, 'a', '')")
 		r := db.reader(t, columns{"t": nil})
@@ -281,7 +281,7 @@ func TestCoverage_ResumesTableAfterGrant(t *testing.T) {
 			}
 			cfg := db.config()
 			cfg.URL, cfg.Password = strings.Replace(cfg.URL, "root", "reader", 1), "p"
-			s, memory := open(t, cfg, db.selector(columns{"t": nil, "u": nil})), sourcetest.Fresh()
+			s, memory := open(t, cfg, db.selector(columns{"t": nil, "u": nil})), sourcetest.NewState()
 			head, err := s.Head(t.Context(), memory)
 			if err != nil {
 				t.Fatal(err)

@@ -24,7 +24,7 @@ func (s *Source) Seek(ctx context.Context, from, to source.Position) (skips bool
 		}
 	}
 	if err := s.seek(ctx, at); err != nil {
-		return false, s.explain(err)
+		return false, s.withPipelineName(err)
 	}
 	if from == "" {
 		return true, nil
@@ -33,11 +33,11 @@ func (s *Source) Seek(ctx context.Context, from, to source.Position) (skips bool
 	if err != nil {
 		return true, nil //nolint:nilerr // it is of another kind of database, which the pipeline read before
 	}
-	return !was.reached(at), nil
+	return !was.hasReached(at), nil
 }
 
 func (s *Source) seek(ctx context.Context, at position) error {
-	c, err := s.connectAt(ctx, at)
+	c, err := s.connectForPosition(ctx, at)
 	if err != nil {
 		return err
 	}
@@ -96,12 +96,12 @@ func (s *Source) Reach(ctx context.Context) error {
 
 // Guard checks that the server still has the binlog after a position while the pipeline is paused
 // or stopped. The server purges by its retention settings, regardless of readers.
-func (s *Source) Guard(ctx context.Context, from source.Position, since time.Time) (source.Kept, error) {
-	kept := source.Kept{Bytes: -1}
+func (s *Source) Guard(ctx context.Context, from source.Position, since time.Time) (source.RetainedLog, error) {
+	kept := source.RetainedLog{Bytes: -1}
 	if from == "" {
 		return kept, nil
 	}
-	at, err := s.resumeAt(from)
+	at, err := s.parseCheckpoint(from)
 	if err != nil {
 		return kept, err
 	}
@@ -109,12 +109,12 @@ func (s *Source) Guard(ctx context.Context, from source.Position, since time.Tim
 	defer cancel()
 	if s.mariaDB() { // MariaDB reveals a purge only to a dump request
 		if err := s.catchUp.check(s.seek(ctx, at)); err != nil {
-			return kept, s.explain(err)
+			return kept, s.withPipelineName(err)
 		}
 	}
-	c, err := s.connectAt(ctx, at)
+	c, err := s.connectForPosition(ctx, at)
 	if err := s.catchUp.check(err); err != nil {
-		return kept, s.explain(err)
+		return kept, s.withPipelineName(err)
 	}
 	defer c.close()
 	server, err := inspectServer(ctx, c.conn, c.server.host)
@@ -126,14 +126,14 @@ func (s *Source) Guard(ctx context.Context, from source.Position, since time.Tim
 			"The retention period is unknown; to let kafkasync read it, run GRANT SELECT ON mysql.rds_configuration TO " + server.user
 		return kept, nil
 	}
-	retention, err := server.retention()
+	retention, err := server.binlogRetention()
 	if err != nil {
 		return kept, fmt.Errorf("reading the server's binlog retention period: %w", err)
 	}
-	kept.Data = server.atRisk(retention)
+	kept.Data = server.describeChangesAtRisk(retention)
 	if retention > 0 && time.Since(since) > retention/2 {
 		kept.Danger = fmt.Sprintf("the server deletes binlog files %s after they were written, "+
-			"even if the pipeline still needs them", inDays(retention))
+			"even if the pipeline still needs them", formatRetention(retention))
 	}
 	return kept, nil
 }

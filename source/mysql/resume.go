@@ -32,7 +32,7 @@ func (s *Source) verifyResume(ctx context.Context, c *session, at position) erro
 	case at.kind == kindFile && !s.mariaDB():
 		return s.verifyResumeFile(ctx, c, at.file)
 	}
-	return faults.OtherKind(s.cfg.Flavour, string(at.encode()))
+	return faults.DatabaseKindChanged(s.cfg.Flavour, string(at.encode()))
 }
 
 func verifyResumeMySQL(ctx context.Context, c *session, from position) error {
@@ -51,24 +51,24 @@ func verifyResumeMySQL(ctx context.Context, c *session, from position) error {
 	}
 	switch lacks := at.Minus(executed); {
 	case lacks.Empty():
-	case lacks.Names(c.server.uuid), from.readOn == c.server.uuid && !at.Meets(executed):
+	case lacks.HasSource(c.server.uuid), from.readOn == c.server.uuid && !at.Overlaps(executed):
 		// The server lost its own transactions, which no other server will resend and whose GTIDs
 		// it will reuse; or its binlog was reset.
-		return ownLoss(lostFault(errors.New("missing GTIDs: " + lacks.String())))
-	case !at.Meets(executed):
+		return newLostError(lostTransactionsFault(errors.New("missing GTIDs: " + lacks.String())))
+	case !at.Overlaps(executed):
 		return otherServerFault(c.server.host, "the server has none of the transactions that the pipeline has read")
 	default:
 		from.set = at.Minus(lacks)
-		return &behindError{lostFault(errors.New("missing GTIDs: " + lacks.String())), c.server.host, uint64(lacks.Count()), from}
+		return &behindError{lostTransactionsFault(errors.New("missing GTIDs: " + lacks.String())), c.server.host, uint64(lacks.Count()), from}
 	}
 	gone := purged.Minus(at)
 	if gone.Empty() {
 		return nil
 	}
-	if never, err := c.neverLogged(ctx, from, gone); err != nil || never {
+	if never, err := c.wereNeverLogged(ctx, from, gone); err != nil || never {
 		return err
 	}
-	return source.Lost(purgedFault(errors.New("missing GTIDs: " + gone.String())))
+	return source.WrapLost(binlogPurgedFault(errors.New("missing GTIDs: " + gone.String())))
 }
 
 // verifyResumeMariaDB cannot detect a purged binlog, which MariaDB reports only in response to a
@@ -87,28 +87,28 @@ func verifyResumeMariaDB(ctx context.Context, c *session, from position) error {
 	foreign, missing := true, uint64(0)
 	for _, id := range lacks {
 		texts = append(texts, id.String())
-		foreign = foreign && !history.Knows(id)
-		missing += replicated.Missing(id) // local writes do not count as catching up
+		foreign = foreign && !history.HasServerAndDomain(id)
+		missing += replicated.CountMissing(id) // local writes do not count as catching up
 	}
-	fault := lostFault(errors.New("missing GTIDs: " + strings.Join(texts, ",")))
+	fault := lostTransactionsFault(errors.New("missing GTIDs: " + strings.Join(texts, ",")))
 	switch {
 	case from.readOn == c.server.uuid && !slices.ContainsFunc(lacks, func(id gtid.MariaID) bool { return history.HasDomain(id.Domain) }):
-		return &lostError{source.Lost(fault), true} // domains deleted, or binlog reset
+		return &lostError{source.WrapLost(fault), true} // domains deleted, or binlog reset
 	case slices.ContainsFunc(lacks, func(id gtid.MariaID) bool { return id.Server == own }):
-		return ownLoss(fault) // as in verifyResumeMySQL
+		return newLostError(fault) // as in verifyResumeMySQL
 	case foreign && len(lacks) == at.Len():
 		// This also matches a replica that has not yet applied its new primary's first transaction.
 		fault = otherServerFault(c.server.host,
 			"its binlog has no transactions from the servers that generated the GTIDs "+strings.Join(texts, ","))
 	}
 	if missing == 0 {
-		if r, err := c.role(ctx, true); err != nil || r.unlogged != "" {
-			return cmp.Or[error](err, appliedFault(c.server.host, r.unlogged))
+		if r, err := c.queryRole(ctx, true); err != nil || r.unlogged != "" {
+			return cmp.Or[error](err, appliedWithoutLoggingFault(c.server.host, r.unlogged))
 		}
 	}
 	from.maria = at.Clone()
 	for _, id := range lacks {
-		if !from.maria.BackTo(replicated, id) {
+		if !from.maria.RewindDomain(replicated, id) {
 			from = position{}
 			break
 		}
@@ -116,14 +116,14 @@ func verifyResumeMariaDB(ctx context.Context, c *session, from position) error {
 	return &behindError{fault, c.server.host, missing, from}
 }
 
-// appliedFault returns the fault for a server that applied unread transactions without logging
-// them.
-func appliedFault(host, setting string) *kafkasync.Fault {
+// appliedWithoutLoggingFault returns the fault for a server that applied unread transactions
+// without logging them.
+func appliedWithoutLoggingFault(host, setting string) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("the server at %s applied transactions without writing them to its binlog, "+
 			"so the pipeline cannot read them: %s is OFF", host, setting),
 		Risk: "the changes made by the transactions that are missing from the binlog",
-		Fix: "point the source URL at a server that has these transactions in its binlog; or " + inOptionFile(setting+"=ON") +
+		Fix: "point the source URL at a server that has these transactions in its binlog; or " + optionFileFix(setting+"=ON") +
 			", and then run " + fixNewSlot,
 	}
 }
@@ -160,7 +160,7 @@ func (c *session) missingGTIDs(ctx context.Context, at gtid.MariaPosition) (ids 
 	// domain's last GTID although its binlog lacks it, and can stream from there. If the domain
 	// ends after the position, the binlog lacks transactions that are still needed.
 	unlogged := rows[0][2] == "0"
-	return slices.DeleteFunc(history.Lacks(at), func(id gtid.MariaID) bool {
+	return slices.DeleteFunc(history.MissingFrom(at), func(id gtid.MariaID) bool {
 		return (unlogged || !history.HasDomain(id.Domain)) && replicated.EndsWith(id)
 	}), history, replicated, nil
 }
@@ -174,28 +174,28 @@ func (s *Source) verifyResumeFile(ctx context.Context, c *session, at filePositi
 	if err != nil {
 		return err
 	}
-	if how := at.truncation(files); how != "" {
-		return ownLoss(lostFault(errors.New(how)))
+	if how := at.describeTruncation(files); how != "" {
+		return newLostError(lostTransactionsFault(errors.New(how)))
 	}
 	if slices.ContainsFunc(files, func(f binlogFile) bool { return f.name == at.file }) {
 		return nil
 	}
-	return source.Lost(purgedFault(errors.New("missing file: " + at.file)))
+	return source.WrapLost(binlogPurgedFault(errors.New("missing file: " + at.file)))
 }
 
-// originated reports whether a position contains transactions that originated on this server. File
-// positions are checked by verifyResumeFile instead.
-func (c *session) originated(ctx context.Context, at position) (bool, error) {
+// hasOwnTransactionsIn reports whether a position contains transactions that originated on this
+// server. File positions are checked by verifyResumeFile instead.
+func (c *session) hasOwnTransactionsIn(ctx context.Context, at position) (bool, error) {
 	if at.kind != kindMariaDB {
-		return at.set.Names(c.server.uuid), nil
+		return at.set.HasSource(c.server.uuid), nil
 	}
 	own, err := c.ownServerID(ctx)
-	return at.maria.Without(own).Len() < at.maria.Len(), err
+	return at.maria.WithoutServer(own).Len() < at.maria.Len(), err
 }
 
-// truncation describes how the binlog ends before o, or returns "" if it does not. A purged file is
-// no evidence of truncation.
-func (o filePosition) truncation(files []binlogFile) string {
+// describeTruncation describes how the binlog ends before o, or returns "" if it does not. A purged
+// file is no evidence of truncation.
+func (o filePosition) describeTruncation(files []binlogFile) string {
 	for _, f := range files {
 		if f.name != o.file {
 			continue

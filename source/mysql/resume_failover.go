@@ -12,10 +12,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// connectAt connects to the server whose binlog can be read from a position. That is usually the
-// first writable server. But an old primary that comes back is writable too, unless its option file
-// sets read_only, and it lacks the transactions read since the failover.
-func (s *Source) connectAt(ctx context.Context, at position) (*session, error) {
+// connectForPosition connects to the server whose binlog can be read from a position. That is
+// usually the first writable server. But an old primary that comes back is writable too, unless its
+// option file sets read_only, and it lacks the transactions read since the failover.
+func (s *Source) connectForPosition(ctx context.Context, at position) (*session, error) {
 	c, err := s.connect(ctx)
 	if err != nil {
 		return nil, err
@@ -28,13 +28,14 @@ func (s *Source) connectAt(ctx context.Context, at position) (*session, error) {
 	if kafkasync.ClassOf(err) != kafkasync.Stop || !c.server.gtid {
 		return nil, err
 	}
-	return s.successor(ctx, c, at, err)
+	return s.connectToNewPrimary(ctx, c, at, err)
 }
 
-// successor connects to the server that replaced an old primary: its binlog can be read from the
-// position, and contains everything in the old primary's binlog. If no other server qualifies, it
-// returns refused (the old primary's error), or the error of a server that is still catching up.
-func (s *Source) successor(ctx context.Context, old *session, at position, refused error) (*session, error) {
+// connectToNewPrimary connects to the server that replaced an old primary: its binlog can be read
+// from the position, and contains everything in the old primary's binlog. If no other server
+// qualifies, it returns refused (the old primary's error), or the error of a server that is still
+// catching up.
+func (s *Source) connectToNewPrimary(ctx context.Context, old *session, at position, refused error) (*session, error) {
 	// The earlier hosts are unreachable or read-only.
 	others := s.address.hosts[slices.Index(s.address.hosts, old.server.host)+1:]
 	if len(others) == 0 {
@@ -56,7 +57,7 @@ func (s *Source) successor(ctx context.Context, old *session, at position, refus
 			}
 			continue
 		}
-		holds, err := c.contains(ctx, s.mariaDB(), end)
+		holds, err := c.binlogContains(ctx, s.mariaDB(), end)
 		if err == nil && holds {
 			return c, nil
 		}
@@ -69,15 +70,15 @@ func (s *Source) successor(ctx context.Context, old *session, at position, refus
 	return nil, refused
 }
 
-// contains reports whether the server's binlog contains everything up to end, the end of another
-// server's binlog.
-func (c *session) contains(ctx context.Context, mariaDB bool, end position) (bool, error) {
+// binlogContains reports whether the server's binlog contains everything up to end, the end of
+// another server's binlog.
+func (c *session) binlogContains(ctx context.Context, mariaDB bool, end position) (bool, error) {
 	if mariaDB {
 		lacks, _, _, err := c.missingGTIDs(ctx, end.maria)
 		return len(lacks) == 0, err
 	}
 	own, err := c.currentPosition(ctx, mariaDB)
-	return own.reached(end), err
+	return own.hasReached(end), err
 }
 
 // splitBrainFault returns the fault for two writable servers that each have transactions that the
@@ -144,25 +145,28 @@ func (p *catchUpTimer) check(err error) error {
 	}
 }
 
-// skipMissing resumes after a failover to a server that will never get some transactions that were
-// already read. It removes those transactions from the position. Delay messages correct what
-// consumers received from them, and tables without delay messages get a gap. skipMissing returns
-// err if the server is not known to be the successor, or if the decision is left to an operator.
-func (s *Source) skipMissing(ctx context.Context, err error, at position, memory source.Memory) (*session, position, error) {
+// skipLostTransactions resumes after a failover to a server that will never get some transactions
+// that were already read. It removes those transactions from the position. Delay messages correct
+// what consumers received from them, and tables without delay messages get a gap.
+// skipLostTransactions returns err if the server is not known to be the successor, or if the
+// decision is left to an operator.
+func (s *Source) skipLostTransactions(ctx context.Context, err error, at position, memory source.Memory) (*session, position, error) {
 	var behind *behindError
 	if !s.skips || !errors.As(err, &behind) || kafkasync.ClassOf(err) != kafkasync.Stop || behind.rest.kind == "" {
 		return nil, at, err
 	}
-	c, connectErr := s.connectAt(ctx, behind.rest)
+	c, connectErr := s.connectForPosition(ctx, behind.rest)
 	if connectErr != nil {
 		return nil, at, connectErr
 	}
-	if s.requireHistory(ctx, c, memory.Earlier(), memory) != nil {
+	if s.requireSharedHistory(ctx, c, memory.Earlier(), memory) != nil {
 		c.close()
 		return nil, at, err
 	}
 	s.log.WarnContext(ctx, "the server lacks transactions that were published before a failover; reading continues without them", "server", c.server.host, "lacks", behind.missing, "from", string(behind.rest.encode()))
-	once := slices.DeleteFunc(memory.Covered(), func(known source.Coverage) bool { return known.Until != "" || source.Repeats(s.selector, known.Table) })
+	once := slices.DeleteFunc(memory.Covered(), func(known source.Coverage) bool {
+		return known.Until != "" || source.HasDelayMessages(s.selector, known.Table)
+	})
 	if err := s.recordGaps(ctx, memory, once, at.encode(), causeBehind); err != nil {
 		c.close()
 		return nil, at, err

@@ -26,11 +26,11 @@ type lostError struct {
 
 func (e *lostError) Unwrap() error { return e.error }
 
-func ownLoss(fault error) error { return &lostError{source.Lost(fault), false} }
+func newLostError(fault error) error { return &lostError{source.WrapLost(fault), false} }
 
-// recordLoss records a gap for all tables if err is a lostError, and returns err. It does so once
-// per position, because a waiting pipeline is restarted repeatedly.
-func (s *Source) recordLoss(ctx context.Context, err error, memory source.Memory, at position) error {
+// recordGapsIfBinlogLost records a gap for all tables if err is a lostError, and returns err. It
+// does so once per position, because a waiting pipeline is restarted repeatedly.
+func (s *Source) recordGapsIfBinlogLost(ctx context.Context, err error, memory source.Memory, at position) error {
 	if !errors.As(err, new(*lostError)) || s.lostAt == at.encode() {
 		return err
 	}
@@ -76,33 +76,33 @@ func (s *Source) detectTruncation(ctx context.Context, c *session, memory source
 	if read.file == "" || read.server != c.server.uuid || !slices.ContainsFunc(memory.Covered(), since) {
 		return nil
 	}
-	if own, err := c.originated(ctx, at); err != nil || !own {
+	if own, err := c.hasOwnTransactionsIn(ctx, at); err != nil || !own {
 		return err
 	}
 	files, err := c.binlogFiles(ctx)
 	if isDenied(err) {
 		return nil
 	}
-	if err != nil || read.truncation(files) == "" {
+	if err != nil || read.describeTruncation(files) == "" {
 		return err
 	}
 	covered := memory.Covered()
 	for i := range covered {
 		covered[i].Since = at.encode()
 	}
-	return (&coverage{memory: memory, log: s.log, warned: s.warned}).commitGaps(ctx, covered, gapsOf(covered, at.encode(), causeLost))
+	return (&coverage{memory: memory, log: s.log, warned: s.warned}).commitGaps(ctx, covered, gapsForTables(covered, at.encode(), causeLost))
 }
 
 // recordGaps records a gap for some tables before a stream exists.
 func (s *Source) recordGaps(ctx context.Context, memory source.Memory, of []source.Coverage, at source.Position, cause string) error {
-	return (&coverage{memory: memory, log: s.log, warned: s.warned}).commitGaps(ctx, memory.Covered(), gapsOf(of, at, cause))
+	return (&coverage{memory: memory, log: s.log, warned: s.warned}).commitGaps(ctx, memory.Covered(), gapsForTables(of, at, cause))
 }
 
 // Renew implements source.Repairable. Nothing has to be prepared: reading resumes at the end of the
 // binlog.
 func (s *Source) Renew(ctx context.Context, _, earlier source.Position, memory source.Memory) (source.Position, error) {
 	at, err := s.renew(ctx, earlier, memory)
-	return at, s.explain(err)
+	return at, s.withPipelineName(err)
 }
 
 func (s *Source) renew(ctx context.Context, earlier source.Position, memory source.Memory) (source.Position, error) {
@@ -116,7 +116,7 @@ func (s *Source) renew(ctx context.Context, earlier source.Position, memory sour
 		return "", err
 	}
 	if err := s.probeDump(ctx, c, end); source.IsLost(err) {
-		return "", faults.Wait("the server cannot read its current binlog file", "run FLUSH BINARY LOGS; on the server to start a new binlog file")
+		return "", faults.WaitFault("the server cannot read its current binlog file", "run FLUSH BINARY LOGS; on the server to start a new binlog file")
 	} else if err != nil {
 		return "", err
 	}
@@ -130,7 +130,7 @@ func (s *Source) connectForRenew(ctx context.Context, earlier source.Position, m
 	for _, host := range s.address.hosts {
 		c, err := s.tryHost(ctx, host)
 		if err == nil {
-			if err = s.requireHistory(ctx, c, earlier, memory); err != nil {
+			if err = s.requireSharedHistory(ctx, c, earlier, memory); err != nil {
 				c.close()
 			}
 		}
@@ -142,7 +142,7 @@ func (s *Source) connectForRenew(ctx context.Context, earlier source.Position, m
 		case found == nil:
 			found = c
 		default:
-			newer, older, err := s.newer(ctx, found, c)
+			newer, older, err := s.orderByProgress(ctx, found, c)
 			older.close()
 			if err != nil {
 				newer.close()
@@ -157,14 +157,14 @@ func (s *Source) connectForRenew(ctx context.Context, earlier source.Position, m
 	return nil, refused
 }
 
-// newer determines which of two servers has all transactions of the other.
-func (s *Source) newer(ctx context.Context, a, b *session) (newer, older *session, err error) {
+// orderByProgress determines which of two servers has all transactions of the other.
+func (s *Source) orderByProgress(ctx context.Context, a, b *session) (newer, older *session, err error) {
 	for range 2 {
 		end, err := b.currentPosition(ctx, s.mariaDB())
 		if err != nil {
 			return a, b, err
 		}
-		if holds, err := a.contains(ctx, s.mariaDB(), end); err != nil || holds {
+		if holds, err := a.binlogContains(ctx, s.mariaDB(), end); err != nil || holds {
 			return a, b, err
 		}
 		a, b = b, a
@@ -172,11 +172,11 @@ func (s *Source) newer(ctx context.Context, a, b *session) (newer, older *sessio
 	return a, b, s.splitBrainFault(a.server.host, b.server.host)
 }
 
-// requireHistory rejects a server that never reached a position. A server that reached it and has
-// since purged or reset its binlog is accepted. A reset binlog starts at file number 1, unlike the
-// binlog of a copy made before the position.
-func (s *Source) requireHistory(ctx context.Context, c *session, pos source.Position, memory source.Memory) error {
-	at, err := s.resumeAt(pos)
+// requireSharedHistory rejects a server that never reached a position. A server that reached it and
+// has since purged or reset its binlog is accepted. A reset binlog starts at file number 1, unlike
+// the binlog of a copy made before the position.
+func (s *Source) requireSharedHistory(ctx context.Context, c *session, pos source.Position, memory source.Memory) error {
+	at, err := s.parseCheckpoint(pos)
 	if err != nil {
 		return err
 	}
@@ -194,7 +194,7 @@ func (s *Source) requireHistory(ctx context.Context, c *session, pos source.Posi
 		return filesErr
 	}
 	if len(files) > 0 {
-		if _, number, err := splitFile(files[0].name); err == nil && number == 1 {
+		if _, number, err := splitBinlogName(files[0].name); err == nil && number == 1 {
 			return nil
 		}
 	}

@@ -26,9 +26,9 @@ func (c *checker) checkRetention(f serverFacts) {
 		c.checkRDSRetention(f)
 		return
 	}
-	kept, err := f.retention()
+	kept, err := f.binlogRetention()
 	if err != nil {
-		c.failed("M13", fmt.Errorf("reading the binlog retention period of %s: %w", f.name(), err))
+		c.reportFailure("M13", fmt.Errorf("reading the binlog retention period of %s: %w", f.displayName(), err))
 		return
 	}
 	const why = "if kafkasync is down for longer than the binlog is kept, the unread changes are lost and recorded as a gap"
@@ -37,25 +37,25 @@ func (c *checker) checkRetention(f serverFacts) {
 		// Only one of the two can be set.
 		settings = []string{"expire_logs_days = 0", settings[0]}
 	}
-	fix := f.set("this keeps 7 days of binlog; make sure that the disk has room for it", settings...).Text
-	limit := f.sizeLimit()
-	more := f.set("0 means no limit; if you need a limit, choose a size that holds 7 days of binlog", "binlog_space_limit = 0").Text
+	fix := f.setVariablesFix("this keeps 7 days of binlog; make sure that the disk has room for it", settings...).Text
+	limit := f.binlogSizeLimit()
+	more := f.setVariablesFix("0 means no limit; if you need a limit, choose a size that holds 7 days of binlog", "binlog_space_limit = 0").Text
 	early := f.oldestBinlogAge > 0 && f.oldestBinlogAge < min(cmp.Or(kept, goodRetention), goodRetention)
 	switch {
-	case f.purgesAtOnce():
-		c.Errorf("M13", why, fix, "Azure deletes the binlog of %s as soon as no client is reading it: binlog_expire_logs_seconds is 0", f.name())
+	case f.purgesImmediately():
+		c.Errorf("M13", why, fix, "Azure deletes the binlog of %s as soon as no client is reading it: binlog_expire_logs_seconds is 0", f.displayName())
 	case kept > 0 && kept < minRetention:
-		c.Errorf("M13", why, fix, "%s keeps its binlog for only %s", f.name(), kept)
+		c.Errorf("M13", why, fix, "%s keeps its binlog for only %s", f.displayName(), kept)
 	case early && limit != "":
-		c.Warnf("M13", why, more, "%s keeps only %s of binlog, which covers the last %s", f.name(), limit, f.oldestBinlogAge)
+		c.Warnf("M13", why, more, "%s keeps only %s of binlog, which covers the last %s", f.displayName(), limit, f.oldestBinlogAge)
 	case early:
 		c.Warnf("M13", why, "if a hosting provider or a scheduled job purges the binlog, configure it to keep 7 days (see docs/hosted.md). "+
 			"After a one-time purge, or if you recently raised the retention, ignore this warning",
-			"%s has binlog files for only the last %s, although its retention settings allow more", f.name(), f.oldestBinlogAge)
+			"%s has binlog files for only the last %s, although its retention settings allow more", f.displayName(), f.oldestBinlogAge)
 	case kept > 0 && kept < goodRetention:
-		c.Warnf("M13", why, fix, "%s keeps its binlog for only %s", f.name(), kept)
+		c.Warnf("M13", why, fix, "%s keeps its binlog for only %s", f.displayName(), kept)
 	case limit != "":
-		c.Hintf("M13", "after a period of heavy writes, the binlog covers less time than its retention period", more, "%s keeps only %s of binlog", f.name(), limit)
+		c.Hintf("M13", "after a period of heavy writes, the binlog covers less time than its retention period", more, "%s keeps only %s of binlog", f.displayName(), limit)
 	case kept == 0:
 		c.Okf("M13", "the server keeps its binlog until it is purged manually")
 	default:
@@ -67,9 +67,9 @@ func (c *checker) checkRetention(f serverFacts) {
 func (c *checker) checkPurging(f serverFacts) {
 	if f.purgesOnlyWithReaders() {
 		c.Hintf("M36", "if kafkasync is the server's only replica, the disk fills up while the pipeline is paused, stopped or removed",
-			f.set("", "slave_connections_needed_for_purge = 0").Text,
+			f.setVariablesFix("", "slave_connections_needed_for_purge = 0").Text,
 			"%s does not purge binlog files while too few replicas are connected: slave_connections_needed_for_purge is %s",
-			f.name(), f.variables["slave_connections_needed_for_purge"])
+			f.displayName(), f.variables["slave_connections_needed_for_purge"])
 	}
 }
 
@@ -85,12 +85,12 @@ func (c *checker) checkRDSRetention(f serverFacts) {
 		c.Hintf("M14", why, "GRANT SELECT ON mysql.rds_configuration TO "+f.user+
 			"; -- or check the retention yourself: CALL mysql.rds_show_configuration;",
 			"the user lacks the privilege to check how long RDS keeps the binlog of %s", f.host)
-	case f.rds.hours == "" && f.provider() == aurora:
+	case f.rds.hours == "" && f.detectProvider() == aurora:
 		c.Errorf("M14", why, fix, "Aurora may delete its binlog at any time, and usually does within a day")
 	case f.rds.hours == "":
 		c.Errorf("M14", why, fix, "RDS deletes binlog files within minutes: 'binlog retention hours' is not set")
 	case err != nil:
-		c.failed("M14", fmt.Errorf("reading the binlog retention period of RDS: %w", err))
+		c.reportFailure("M14", fmt.Errorf("reading the binlog retention period of RDS: %w", err))
 	case hours < 24:
 		c.Warnf("M14", why, fix, "RDS keeps its binlog for only %d hours", hours)
 	default:
@@ -120,17 +120,17 @@ func queryRDSRetention(ctx context.Context, conn *client.Conn, dataDir string) r
 	return rdsRetention{}
 }
 
-// retention returns how long the server keeps its binlog; 0 means forever. It must not be called if
-// the RDS setting is hidden.
-func (f serverFacts) retention() (time.Duration, error) {
+// binlogRetention returns how long the server keeps its binlog; 0 means forever. It must not be
+// called if the RDS setting is hidden.
+func (f serverFacts) binlogRetention() (time.Duration, error) {
 	switch {
 	case f.rds.detected:
 		const saved = 5 * time.Minute // how often RDS backs up the binlog
 		hours, err := strconv.Atoi(cmp.Or(f.rds.hours, "0"))
 		return max(saved, time.Duration(hours)*time.Hour), err
-	case f.purgesAtOnce():
+	case f.purgesImmediately():
 		return time.Second, nil
-	case f.is("binlog_expire_logs_auto_purge", "OFF"):
+	case f.variableIs("binlog_expire_logs_auto_purge", "OFF"):
 		return 0, nil
 	}
 	// MySQL 8.0 has two settings, and uses the one that is not 0.
@@ -150,10 +150,10 @@ func (f serverFacts) retention() (time.Duration, error) {
 	return 0, nil
 }
 
-// purgesAtOnce reports whether a binlog file is purged as soon as no connection reads it. A
+// purgesImmediately reports whether a binlog file is purged as soon as no connection reads it. A
 // retention of 0 means that only on Azure.
-func (f serverFacts) purgesAtOnce() bool {
-	return f.provider() == azure && f.is("binlog_expire_logs_seconds", "0")
+func (f serverFacts) purgesImmediately() bool {
+	return f.detectProvider() == azure && f.variableIs("binlog_expire_logs_seconds", "0")
 }
 
 // purgesOnlyWithReaders reports whether the server (MariaDB 11.4 or later) purges nothing while too
@@ -162,9 +162,9 @@ func (f serverFacts) purgesOnlyWithReaders() bool {
 	return cmp.Or(f.variables["slave_connections_needed_for_purge"], "0") != "0"
 }
 
-// sizeLimit returns the binlog size limit of Percona Server or MariaDB 11.4 and later, or "" if
-// there is none. MariaDB also calls the variable max_binlog_total_size.
-func (f serverFacts) sizeLimit() string {
+// binlogSizeLimit returns the binlog size limit of Percona Server or MariaDB 11.4 and later, or ""
+// if there is none. MariaDB also calls the variable max_binlog_total_size.
+func (f serverFacts) binlogSizeLimit() string {
 	bytes, err := strconv.ParseUint(f.variables["binlog_space_limit"], 10, 64)
 	if err != nil || bytes == 0 {
 		return ""
@@ -172,13 +172,13 @@ func (f serverFacts) sizeLimit() string {
 	return fmt.Sprintf("%d MiB", (bytes-1)>>20+1)
 }
 
-// atRisk returns which changes are lost if the binlog is not read; "" if none are.
-func (f serverFacts) atRisk(retention time.Duration) string {
+// describeChangesAtRisk returns which changes are lost if the binlog is not read; "" if none are.
+func (f serverFacts) describeChangesAtRisk(retention time.Duration) string {
 	var which []string
 	if retention > 0 {
-		which = append(which, "older than "+inDays(retention))
+		which = append(which, "older than "+formatRetention(retention))
 	}
-	if limit := f.sizeLimit(); limit != "" {
+	if limit := f.binlogSizeLimit(); limit != "" {
 		which = append(which, "more than "+limit+" behind the end of the binlog")
 	}
 	if which == nil {
@@ -192,8 +192,8 @@ func (f serverFacts) atRisk(retention time.Duration) string {
 	return risk
 }
 
-// inDays formats a retention: 3 days, but 36h0m0s.
-func inDays(d time.Duration) string {
+// formatRetention formats a retention: 3 days, but 36h0m0s.
+func formatRetention(d time.Duration) string {
 	const day = 24 * time.Hour
 	if d < 2*day || d%day != 0 {
 		return d.String()
@@ -205,16 +205,16 @@ func inDays(d time.Duration) string {
 // server started, and otherwise 0. Many providers purge by a setting of their own, which is not
 // visible in any other way.
 func (s *Source) oldestBinlogAge(ctx context.Context, conn *client.Conn, host string) (time.Duration, error) {
-	from, err := s.identify(ctx, conn, host)
+	from, err := s.identifyServer(ctx, conn, host)
 	if err != nil {
 		return 0, err
 	}
 	files, err := (&session{conn: conn, server: from}).binlogFiles(ctx)
-	if err != nil || len(files) == 0 || inEngine(files[0].name) {
+	if err != nil || len(files) == 0 || isInnoDBBinlog(files[0].name) {
 		// InnoDB's files cannot be requested by name.
 		return 0, err
 	}
-	if _, number, err := splitFile(files[0].name); err != nil || number == 1 {
+	if _, number, err := splitBinlogName(files[0].name); err != nil || number == 1 {
 		return 0, err
 	}
 	began, err := s.fileCreatedAt(ctx, from, files[0].name)

@@ -19,9 +19,9 @@ type semiSync struct {
 	released chan struct{} // signaled when the position may be released
 
 	mu    sync.Mutex
-	waits bool         // the server waits for a replica before it commits
-	done  committed    // as of the last poll
-	next  *endPosition // the waiting position, or nil
+	waits bool           // the server waits for a replica before it commits
+	done  commitProgress // as of the last poll
+	next  *endPosition   // the waiting position, or nil
 	since time.Time
 }
 
@@ -32,19 +32,19 @@ type endPosition struct {
 	offset uint64
 }
 
-// committed is how far a server has committed. It is a GTID set for MySQL, and a file and offset
-// for MariaDB, whose gtid_binlog_pos includes uncommitted transactions.
-type committed struct {
+// commitProgress is how far a server has committed. It is a GTID set for MySQL, and a file and
+// offset for MariaDB, whose gtid_binlog_pos includes uncommitted transactions.
+type commitProgress struct {
 	set    gtid.Set
 	file   uint64
 	offset uint64
 }
 
-func (s *committed) includes(e *endPosition) bool {
+func (s *commitProgress) includes(e *endPosition) bool {
 	if e.at.kind == kindMySQL {
 		return s.set.Contains(e.at.set)
 	}
-	_, file, err := splitFile(e.file)
+	_, file, err := splitBinlogName(e.file)
 	return err == nil && (file < s.file || file == s.file && e.offset <= s.offset)
 }
 
@@ -52,9 +52,9 @@ func newSemiSync(waits bool) *semiSync {
 	return &semiSync{waits: waits, pending: make(chan struct{}, 1), released: make(chan struct{}, 1)}
 }
 
-// take returns the newest position that need not wait. latest returns the end of the last
-// transaction read, or false if there is no new one.
-func (s *semiSync) take(latest func() (endPosition, bool)) (newest endPosition, ok bool) {
+// takeCommittedPosition returns the newest position that need not wait. latest returns the end of
+// the last transaction read, or false if there is no new one.
+func (s *semiSync) takeCommittedPosition(latest func() (endPosition, bool)) (newest endPosition, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.next == nil {
@@ -69,26 +69,26 @@ func (s *semiSync) take(latest func() (endPosition, bool)) (newest endPosition, 
 		s.next, s.since = &e, time.Now()
 	}
 	if s.waits && !s.done.includes(s.next) {
-		signal(s.pending)
+		signalNonBlocking(s.pending)
 		return endPosition{}, false
 	}
 	newest, s.next = *s.next, nil
 	return newest, true
 }
 
-// setWaits records whether the server waits for a replica. If it no longer does, the waiting
-// position is released.
-func (s *semiSync) setWaits(replica bool) {
+// setWaitsForReplica records whether the server waits for a replica. If it no longer does, the
+// waiting position is released.
+func (s *semiSync) setWaitsForReplica(replica bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.waits = replica; !replica && s.next != nil {
-		signal(s.released)
+		signalNonBlocking(s.released)
 	}
 }
 
 // setCommitted records how far the server has committed. If a position must keep waiting, it
 // returns how long that position has waited.
-func (s *semiSync) setCommitted(done committed) (waited time.Duration) {
+func (s *semiSync) setCommitted(done commitProgress) (waited time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.done = done
@@ -96,10 +96,10 @@ func (s *semiSync) setCommitted(done committed) (waited time.Duration) {
 	case s.next == nil:
 		return 0
 	case done.includes(s.next):
-		signal(s.released)
+		signalNonBlocking(s.released)
 		return 0
 	}
-	signal(s.pending)
+	signalNonBlocking(s.pending)
 	return time.Since(s.since)
 }
 
@@ -107,7 +107,7 @@ func (s *semiSync) setCommitted(done committed) (waited time.Duration) {
 func (m *monitor) pollCommitted(ctx context.Context, c *session) error {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	done, err := c.committed(ctx, m.server.source.mariaDB())
+	done, err := c.queryCommitProgress(ctx, m.server.source.mariaDB())
 	if err != nil {
 		return err
 	}
@@ -121,47 +121,47 @@ func (m *monitor) pollCommitted(ctx context.Context, c *session) error {
 	return nil
 }
 
-// committed queries how far the server has committed.
-func (c *session) committed(ctx context.Context, mariaDB bool) (committed, error) {
+// commitProgress queries how far the server has committed.
+func (c *session) queryCommitProgress(ctx context.Context, mariaDB bool) (commitProgress, error) {
 	const operation = "checking which transactions the server has committed"
 	if !mariaDB {
 		rows, err := c.queryStrings(ctx, operation, "SELECT @@global.gtid_executed")
 		if err != nil {
-			return committed{}, err
+			return commitProgress{}, err
 		}
 		set, err := gtid.ParseSet(rows[0][0])
 		if err != nil {
-			return committed{}, fmt.Errorf("%s: %w", operation, err)
+			return commitProgress{}, fmt.Errorf("%s: %w", operation, err)
 		}
-		return committed{set: set}, nil
+		return commitProgress{set: set}, nil
 	}
 	rows, err := c.queryStrings(ctx, operation, "SHOW GLOBAL STATUS WHERE Variable_name IN ('Binlog_snapshot_file', 'Binlog_snapshot_position')")
 	if err != nil {
-		return committed{}, err
+		return commitProgress{}, err
 	}
-	var s committed
+	var s commitProgress
 	for _, row := range rows {
 		if row[0] == "Binlog_snapshot_file" {
-			_, s.file, err = splitFile(row[1])
+			_, s.file, err = splitBinlogName(row[1])
 		} else {
 			s.offset, err = strconv.ParseUint(row[1], 10, 64)
 		}
 		if err != nil {
-			return committed{}, fmt.Errorf("%s: %w", operation, err)
+			return commitProgress{}, fmt.Errorf("%s: %w", operation, err)
 		}
 	}
 	if s.file != c.binlogFile {
 		// The server reports a new file while the last transactions of the old file still wait for
 		// a replica. The query for the end of the binlog blocks until they commit.
 		if _, _, err := c.binlogEnd(ctx, mariaDB); err != nil {
-			return committed{}, err
+			return commitProgress{}, err
 		}
 		c.binlogFile = s.file
 	}
 	return s, nil
 }
 
-func signal(c chan struct{}) {
+func signalNonBlocking(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
 	default: // already signaled

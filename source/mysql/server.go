@@ -29,9 +29,9 @@ type server struct {
 	lowerCaseNames bool // table names are stored in lower case
 }
 
-// identify reads the identity and the settings of a server. It fails if the server's binlog cannot
-// be read.
-func (s *Source) identify(ctx context.Context, conn *client.Conn, host string) (server, error) {
+// identifyServer reads the identity and the settings of a server. It fails if the server's binlog
+// cannot be read.
+func (s *Source) identifyServer(ctx context.Context, conn *client.Conn, host string) (server, error) {
 	found := server{host: host, version: conn.GetServerVersion()}
 	if err := s.requireFlavour(found.version); err != nil {
 		return server{}, err
@@ -91,17 +91,17 @@ func (s *Source) requireFlavour(version string) error {
 	}
 }
 
-// showStatus returns the statement that shows where the binlog ends. MySQL renamed it in 8.2, and
-// dropped the old name in 8.4.
-func (s server) showStatus(mariaDB bool) string {
-	if mariaDB || s.before(8, 2) {
+// binlogStatusSQL returns the statement that shows where the binlog ends. MySQL renamed it in 8.2,
+// and dropped the old name in 8.4.
+func (s server) binlogStatusSQL(mariaDB bool) string {
+	if mariaDB || s.versionBefore(8, 2) {
 		return "SHOW MASTER STATUS"
 	}
 	return "SHOW BINARY LOG STATUS"
 }
 
-// before reports whether the MySQL version is older than major.minor.
-func (s server) before(major, minor int) bool {
+// versionBefore reports whether the MySQL version is older than major.minor.
+func (s server) versionBefore(major, minor int) bool {
 	parts := strings.SplitN(s.version, ".", 3)
 	if len(parts) < 2 {
 		return false
@@ -137,10 +137,10 @@ func (c *session) currentPosition(ctx context.Context, mariaDB bool) (position, 
 	}
 }
 
-// purged returns gtid_purged: the transactions that MySQL has executed but has in no binlog file.
-// Either the files were purged, or a restored dump ran SET GLOBAL gtid_purged. MariaDB has no
-// equivalent.
-func (c *session) purged(ctx context.Context, mariaDB bool) (gtid.Set, error) {
+// queryPurgedGTIDs returns gtid_purged: the transactions that MySQL has executed but has in no
+// binlog file. Either the files were purged, or a restored dump ran SET GLOBAL gtid_purged. MariaDB
+// has no equivalent.
+func (c *session) queryPurgedGTIDs(ctx context.Context, mariaDB bool) (gtid.Set, error) {
 	if mariaDB {
 		return gtid.Set{}, nil
 	}
@@ -158,7 +158,7 @@ func (c *session) purged(ctx context.Context, mariaDB bool) (gtid.Set, error) {
 
 // binlogEnd returns the server's current binlog file and offset.
 func (c *session) binlogEnd(ctx context.Context, mariaDB bool) (file string, at uint64, err error) {
-	rows, err := c.queryStrings(ctx, "reading the current binlog position", c.server.showStatus(mariaDB))
+	rows, err := c.queryStrings(ctx, "reading the current binlog position", c.server.binlogStatusSQL(mariaDB))
 	if err != nil {
 		return "", 0, err
 	}
@@ -180,7 +180,7 @@ type role struct {
 	applies  bool   // currently applies unlogged changes, as a replica or Galera node
 }
 
-func (c *session) role(ctx context.Context, mariaDB bool) (r role, err error) {
+func (c *session) queryRole(ctx context.Context, mariaDB bool) (r role, err error) {
 	rows, err := c.queryStrings(ctx, "checking whether the server is a primary", `SHOW GLOBAL VARIABLES WHERE Variable_name IN
 		('read_only', 'rpl_semi_sync_source_enabled', 'rpl_semi_sync_master_enabled', 'log_replica_updates', 'log_slave_updates')`)
 	if err != nil {
@@ -201,9 +201,9 @@ func (c *session) role(ctx context.Context, mariaDB bool) (r role, err error) {
 	switch {
 	case r.unlogged == "":
 	case mariaDB:
-		r.applies, err = c.appliesOnMariaDB(ctx)
+		r.applies, err = c.isReplicatingMariaDB(ctx)
 	default:
-		if r.applies, err = c.replicates(ctx); isDenied(err) {
+		if r.applies, err = c.isReplicatingMySQL(ctx); isDenied(err) {
 			// This user can read the binlog, but cannot detect changes that are missing from it.
 			r.unlogged, err = "", nil
 		}
@@ -211,8 +211,8 @@ func (c *session) role(ctx context.Context, mariaDB bool) (r role, err error) {
 	return r, err
 }
 
-// replicates reports whether MySQL's replica SQL thread is running.
-func (c *session) replicates(ctx context.Context) (bool, error) {
+// isReplicatingMySQL reports whether MySQL's replica SQL thread is running.
+func (c *session) isReplicatingMySQL(ctx context.Context) (bool, error) {
 	statement, _ := replicaStatements(false, serverFacts{version: c.server.version})
 	result, err := execSQL(ctx, c.conn, "checking whether the server is a replica", statement)
 	if err != nil || result.Resultset == nil {
@@ -229,9 +229,9 @@ func (c *session) replicates(ctx context.Context) (bool, error) {
 	return false, nil
 }
 
-// appliesOnMariaDB is isReplicatingMySQL for MariaDB, including Galera. Unlike SHOW REPLICA STATUS,
-// these status variables need no privilege.
-func (c *session) appliesOnMariaDB(ctx context.Context) (bool, error) {
+// isReplicatingMariaDB is isReplicatingMySQL for MariaDB, including Galera. Unlike SHOW REPLICA
+// STATUS, these status variables need no privilege.
+func (c *session) isReplicatingMariaDB(ctx context.Context) (bool, error) {
 	rows, err := c.queryStrings(ctx, "checking whether the server is a replica",
 		"SHOW GLOBAL STATUS WHERE Variable_name IN ('Slaves_running', 'wsrep_cluster_size')")
 	return slices.ContainsFunc(rows, func(row []string) bool { return showsReplication(row[0], row[1]) }), err
@@ -248,13 +248,13 @@ func showsReplication(counter, value string) bool {
 // not log replicated changes.
 func (r role) logsNothing() bool { return r.applies && r.readOnly }
 
-// unloggedFault returns the fault for a server that applies replicated changes without logging
-// them.
-func unloggedFault(host, setting string) *kafkasync.Fault {
+// unloggedChangesFault returns the fault for a server that applies replicated changes without
+// logging them.
+func unloggedChangesFault(host, setting string) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("the server at %s replicates changes from other servers but does not write them to "+
 			"its binlog: %s is OFF", host, setting),
-		Risk: "the replicated changes", Fix: inOptionFile(setting+"=ON") + ", or read from the primary" + thenBackfill,
+		Risk: "the replicated changes", Fix: optionFileFix(setting+"=ON") + ", or read from the primary" + thenBackfill,
 	}
 }
 
@@ -262,38 +262,38 @@ func unloggedFault(host, setting string) *kafkasync.Fault {
 // applied before the fix stay missing.
 const thenBackfill = "; then publish the missing changes: kafkasync backfill start " + faults.Pipeline + " --table TABLE"
 
-// recordUnlogged records for the status whether replicated changes are missing from the binlog, and
-// warns once.
-func (s *Source) recordUnlogged(ctx context.Context, host string, r role) {
+// recordUnloggedChanges records for the status whether replicated changes are missing from the
+// binlog, and warns once.
+func (s *Source) recordUnloggedChanges(ctx context.Context, host string, r role) {
 	var why error
 	if r.applies {
-		why = s.explain(unloggedFault(host, r.unlogged))
+		why = s.withPipelineName(unloggedChangesFault(host, r.unlogged))
 	}
 	if was := s.unloggedErr.Swap(&why); why != nil && (was == nil || *was == nil || (*was).Error() != why.Error()) {
 		s.log.WarnContext(ctx, "changes replicated from other servers are missing from the binlog", "err", why)
 	}
 }
 
-// neverLogged reports whether the purged transactions in gone were never in MySQL's binlog, because
-// they were replicated and the server does not log replicated changes. That can be concluded only
-// on the server that was read up to the position. On another server, they may be the next
-// transactions to read.
-func (c *session) neverLogged(ctx context.Context, at position, gone gtid.Set) (bool, error) {
-	if at.readOn != c.server.uuid || gone.Names(c.server.uuid) {
+// wereNeverLogged reports whether the purged transactions in gone were never in MySQL's binlog,
+// because they were replicated and the server does not log replicated changes. That can be
+// concluded only on the server that was read up to the position. On another server, they may be the
+// next transactions to read.
+func (c *session) wereNeverLogged(ctx context.Context, at position, gone gtid.Set) (bool, error) {
+	if at.readOn != c.server.uuid || gone.HasSource(c.server.uuid) {
 		return false, nil
 	}
-	r, err := c.role(ctx, false)
+	r, err := c.queryRole(ctx, false)
 	return r.unlogged != "", err
 }
 
-// withUnlogged adds to a position the transactions that MySQL applied without logging. Otherwise
-// the server would refuse the dump request. takePurged adds them to the checkpoint.
-func (c *session) withUnlogged(ctx context.Context, r role, at position) (position, error) {
+// withUnloggedGTIDs adds to a position the transactions that MySQL applied without logging.
+// Otherwise the server would refuse the dump request. applyPurgedGTIDs adds them to the checkpoint.
+func (c *session) withUnloggedGTIDs(ctx context.Context, r role, at position) (position, error) {
 	if r.unlogged == "" || at.kind != kindMySQL {
 		return at, nil
 	}
-	purged, err := c.purged(ctx, false)
-	if err != nil || purged.Minus(at.set).Names(c.server.uuid) {
+	purged, err := c.queryPurgedGTIDs(ctx, false)
+	if err != nil || purged.Minus(at.set).HasSource(c.server.uuid) {
 		// The server's own transactions must not be skipped.
 		return at, err
 	}

@@ -18,7 +18,7 @@ func wantWritableRead(t *testing.T, primary, replica *devstack.MySQL) {
 	t.Helper()
 	made := newDatabase(t, primary, "CREATE TABLE t (id int PRIMARY KEY)")
 	catchUp := func() {
-		executed, err := primary.Executed(t.Context())
+		executed, err := primary.ExecutedGTIDs(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -31,7 +31,7 @@ func wantWritableRead(t *testing.T, primary, replica *devstack.MySQL) {
 	db.connect(t)
 	tables := columns{"t": nil}
 	const why = "does not write them to its binlog"
-	_, err := db.open(t, db.selector(tables)).Head(t.Context(), sourcetest.Fresh())
+	_, err := db.open(t, db.selector(tables)).Head(t.Context(), sourcetest.NewState())
 	wantFault(t, err, kafkasync.Wait, why, "_updates=ON", "kafkasync backfill start")
 
 	// As in an active-passive pair: the active server replicates from the passive one, which has no
@@ -43,7 +43,7 @@ func wantWritableRead(t *testing.T, primary, replica *devstack.MySQL) {
 	s := db.open(t, db.selector(tables))
 	p := db.follow(t, s)
 	p.memory.SetIntact(source.Position(strings.Replace(string(p.memory.Intact()), "unread.000001:4", "binlog.000001:4000000000", 1)))
-	p = db.reads(t, s, p.pos, p.memory.Again())
+	p = db.reads(t, s, p.pos, p.memory.NextRun())
 	db.run(t, "INSERT INTO t VALUES (1)")
 	p.wants(t, "t c id=1")
 	p.wantGaps(t) // its files were truncated, but it had originated nothing

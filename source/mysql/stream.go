@@ -32,9 +32,9 @@ func (s *Source) newStream(from server, d *dump, at position, c *coverage, waits
 	acked := newSemiSync(waits)
 	catalog := &catalogClient{pinnedServer: pinnedServer{s, from}}
 	at.set, at.maria = at.set.Clone(), at.maria.Clone() // the decoder mutates them
-	dec := &decoder{lowerCaseNames: from.lowerCaseNames, selector: s.selector, coverage: c, log: s.log, at: at, guesses: map[string]guess{}, sideEffects: map[uncapturedTable]string{}}
+	dec := &decoder{lowerCaseNames: from.lowerCaseNames, selector: s.selector, coverage: c, log: s.log, at: at, guesses: map[string]catalogGuess{}, sideEffects: map[uncapturedTable]string{}}
 	dec.tables = newTableCache(s.mariaDB(), s.selector, catalog, dec)
-	c.checkPublishable, c.readTo = dec.tables.checkPublishable, dec.readTo
+	c.checkPublishable, c.readTo = dec.tables.checkPublishable, dec.positionWithPreparedXA
 	return &stream{
 		source: s, server: from, dump: d, decoder: dec,
 		catalog: catalog, semiSync: acked,
@@ -45,38 +45,38 @@ func (s *Source) newStream(from server, d *dump, at position, c *coverage, waits
 	}
 }
 
-// launch starts the monitor, which outlives ctx and runs until Close.
-func (s *stream) launch(ctx context.Context) {
+// startMonitor starts the monitor, which outlives ctx and runs until Close.
+func (s *stream) startMonitor(ctx context.Context) {
 	ctx, s.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	go s.monitor.run(ctx)
 }
 
 // Next implements source.Stream.
 func (s *stream) Next(ctx context.Context, b *source.Batch) error {
-	if err := s.gather(ctx, b); err != nil {
+	if err := s.gatherBatch(ctx, b); err != nil {
 		return err
 	}
-	s.decoder.batchReturned(b)
+	s.decoder.onBatchReturned(b)
 	return nil
 }
 
-func (s *stream) gather(ctx context.Context, b *source.Batch) error {
+func (s *stream) gatherBatch(ctx context.Context, b *source.Batch) error {
 	b.Reset()
 	var g source.Gathering
 	for {
-		if err := s.fill(ctx, b); err != nil {
-			return s.source.explain(s.endCause(err))
+		if err := s.fillBatch(ctx, b); err != nil {
+			return s.source.withPipelineName(s.classifyDumpEnd(err))
 		}
-		b.Behind = max(0, s.monitor.behind())
-		if g.Enough(b, time.Now()) {
+		b.Behind = max(0, s.monitor.lagBytes())
+		if g.IsBatchReady(b, time.Now()) {
 			return nil
 		}
-		until := g.Until()
+		until := g.Deadline()
 		if until.IsZero() {
 			until = s.decoder.coverage.flushDeadline()
 		}
-		if err := s.wait(ctx, until); err != nil {
-			if g.Begun() {
+		if err := s.awaitInput(ctx, until); err != nil {
+			if g.IsWaiting() {
 				return nil // return the batch: its changes would not be read again
 			}
 			return err
@@ -84,8 +84,8 @@ func (s *stream) gather(ctx context.Context, b *source.Batch) error {
 	}
 }
 
-// wait blocks until there is more to process, or until the deadline if it is not zero.
-func (s *stream) wait(ctx context.Context, until time.Time) error {
+// awaitInput blocks until there is more to process, or until the deadline if it is not zero.
+func (s *stream) awaitInput(ctx context.Context, until time.Time) error {
 	var late <-chan time.Time
 	if !until.IsZero() {
 		timer := time.NewTimer(time.Until(until))
@@ -103,31 +103,31 @@ func (s *stream) wait(ctx context.Context, until time.Time) error {
 	return nil
 }
 
-// fill reads the events that have arrived, up to the limit of a batch.
-func (s *stream) fill(ctx context.Context, b *source.Batch) error {
+// fillBatch reads the events that have arrived, up to the limit of a batch.
+func (s *stream) fillBatch(ctx context.Context, b *source.Batch) error {
 	defer s.catalog.close()
-	ended, err := s.read(ctx, b)
+	ended, err := s.readEvents(ctx, b)
 	if err != nil {
 		return err
 	}
-	s.monitor.reached(s.decoder.file, s.decoder.offset, s.decoder.at)
-	s.takePurged(ctx)
-	s.decoder.warnHeld(ctx)
-	s.decoder.warnForgotten(ctx)
-	if err := s.takeListing(ctx); err != nil {
+	s.monitor.setStreamPosition(s.decoder.file, s.decoder.offset, s.decoder.at)
+	s.applyPurgedGTIDs(ctx)
+	s.decoder.warnIfXAHoldsCheckpoint(ctx)
+	s.decoder.warnOfLongPreparedXA(ctx)
+	if err := s.applyTableListing(ctx); err != nil {
 		return err
 	}
 	if stored, err := s.decoder.coverage.flushGaps(ctx, ended != nil); err != nil || !stored {
 		return err
 	}
-	if e, ok := s.semiSync.take(s.decoder.take); ok {
+	if e, ok := s.semiSync.takeCommittedPosition(s.decoder.takeNewPosition); ok {
 		b.Pos = e.at.encode()
 		s.saveProgress(e)
-		return s.decoder.coverage.reached(ctx, e.at)
+		return s.decoder.coverage.onPositionReached(ctx, e.at)
 	}
 	if !s.decoder.tx.open {
 		// Prepared or unacknowledged transactions do not advance the checkpoint.
-		if err := s.decoder.coverage.reached(ctx, s.decoder.at); err != nil {
+		if err := s.decoder.coverage.onPositionReached(ctx, s.decoder.at); err != nil {
 			return err
 		}
 	}
@@ -137,53 +137,55 @@ func (s *stream) fill(ctx context.Context, b *source.Batch) error {
 	return nil
 }
 
-// takePurged adds to the position the transactions that the server has executed but never logged,
-// as after restoring a dump, and records a gap. Otherwise the next stream would seem to need purged
-// binlog. It waits until the stream has reached the binlog's end as of that poll, by which time all
-// purged transactions that were logged have been read.
+// applyPurgedGTIDs adds to the position the transactions that the server has executed but never
+// logged, as after restoring a dump, and records a gap. Otherwise the next stream would seem to
+// need purged binlog. It waits until the stream has reached the binlog's end as of that poll, by
+// which time all purged transactions that were logged have been read.
 //
 // While the server applies replicated changes without logging them, no gap is recorded, because
-// there would be one every second. The status reports those changes instead: see recordUnlogged.
-func (s *stream) takePurged(ctx context.Context) {
+// there would be one every second. The status reports those changes instead: see
+// recordUnloggedChanges.
+func (s *stream) applyPurgedGTIDs(ctx context.Context) {
 	gone := s.monitor.purged.Load()
 	if gone == nil || s.decoder.tx.open || s.decoder.isBefore(&gone.asOf) {
 		return
 	}
 	s.monitor.purged.CompareAndSwap(gone, nil)
-	if s.decoder.addPurged(gone.set) && !gone.applies {
-		s.decoder.coverage.queueGap(ctx, s.decoder.at, causeUnlogged, s.decoder.coverage.all()...)
+	if s.decoder.addPurgedGTIDs(gone.set) && !gone.applies {
+		s.decoder.coverage.queueGap(ctx, s.decoder.at, causeUnlogged, s.decoder.coverage.capturedTables()...)
 	}
 }
 
-// takeListing compares the registry with a new table listing. It does nothing inside a transaction,
-// because the position is still before the transaction, and some of its rows may have been skipped.
-func (s *stream) takeListing(ctx context.Context) error {
+// applyTableListing compares the registry with a new table listing. It does nothing inside a
+// transaction, because the position is still before the transaction, and some of its rows may have
+// been skipped.
+func (s *stream) applyTableListing(ctx context.Context) error {
 	if s.decoder.tx.open || s.monitor.listing.Load() == nil {
 		return nil
 	}
 	l := s.monitor.listing.Swap(nil)
 	// An older connection may lack the privileges to see a newly listed table.
 	s.catalog.close()
-	if s.decoder.coverage.regains(l) {
+	if s.decoder.coverage.listsOmittedTableAgain(l) {
 		s.decoder.tables.invalidate() // the catalog can now describe these tables
 		if s.decoder.coverage.caughtUp {
-			if err := s.decoder.coverage.reconsider(ctx, s.decoder.at, anyTable); err != nil {
+			if err := s.decoder.coverage.recheckOmittedTables(ctx, s.decoder.at, anyTable); err != nil {
 				return err
 			}
 		}
 	}
-	return s.decoder.coverage.discover(ctx, l, s.decoder.at)
+	return s.decoder.coverage.registerListedTables(ctx, l, s.decoder.at)
 }
 
-// read processes events until the queue is empty or the batch is full. If the dump has ended, ended
-// is the cause.
-func (s *stream) read(ctx context.Context, b *source.Batch) (ended, err error) {
+// readEvents processes events until the queue is empty or the batch is full. If the dump has ended,
+// ended is the cause.
+func (s *stream) readEvents(ctx context.Context, b *source.Batch) (ended, err error) {
 	began := time.Now()
 	for len(b.Changes) < source.MaxBatchChanges && b.Size() < source.MaxBatchBytes {
 		e := s.waiting
 		if e == nil {
 			next, ok, ended := s.dump.queue.Pop()
-			if !ok && ended == nil && s.awaitRest(ctx, began) {
+			if !ok && ended == nil && s.awaitRestOfTransaction(ctx, began) {
 				continue
 			}
 			if !ok {
@@ -192,15 +194,15 @@ func (s *stream) read(ctx context.Context, b *source.Batch) (ended, err error) {
 			e = &next
 		}
 		s.waiting = e
-		err := s.decoder.read(ctx, b, e)
-		if errors.Is(err, errFull) {
+		err := s.decoder.processEvent(ctx, b, e)
+		if errors.Is(err, errBatchFull) {
 			break
 		}
 		if err != nil {
 			return nil, err
 		}
 		s.waiting = nil
-		if err := s.takeListing(ctx); err != nil {
+		if err := s.applyTableListing(ctx); err != nil {
 			// Check after each event: under load, every batch ends inside a transaction.
 			return nil, err
 		}
@@ -215,8 +217,8 @@ type endOfDump struct{ err error } //nolint:errname // says where an error is fr
 func (e endOfDump) Error() string { return e.err.Error() }
 func (e endOfDump) Unwrap() error { return e.err }
 
-// endCause converts an endOfDump to a fault. Other errors are returned unchanged.
-func (s *stream) endCause(err error) error {
+// classifyDumpEnd converts an endOfDump to a fault. Other errors are returned unchanged.
+func (s *stream) classifyDumpEnd(err error) error {
 	var end endOfDump
 	if !errors.As(err, &end) || errors.Is(err, events.ErrClosed) {
 		return err
@@ -226,7 +228,7 @@ func (s *stream) endCause(err error) error {
 
 // Behind implements source.Watched.
 func (s *stream) Behind() (bytes int64, since time.Time) {
-	return s.monitor.behind(), s.monitor.since()
+	return s.monitor.lagBytes(), s.monitor.lastCaughtUp()
 }
 
 // Confirm only validates the position, because binlog retention does not depend on readers.

@@ -20,9 +20,9 @@ import (
 )
 
 // retry opens the binlog until that succeeds, as the supervisor does.
-func (db *database) retry(t *testing.T, from source.Position, memory *sourcetest.Notes) *streamReader {
+func (db *database) retry(t *testing.T, from source.Position, memory *sourcetest.FakeState) *streamReader {
 	t.Helper()
-	p := &streamReader{prefix: db.prefix(), memory: memory.Again(), pos: from}
+	p := &streamReader{prefix: db.prefix(), memory: memory.NextRun(), pos: from}
 	eventually(t, func() bool {
 		var err error
 		p.stream, err = db.open(t, db.selector(columns{"t": nil})).Open(t.Context(), from, p.memory)
@@ -48,7 +48,7 @@ func TestStream_ResumesAfterServerRestartOrKill(t *testing.T) {
 			if err := p.fails(t); kafkasync.ClassOf(err) == kafkasync.Stop {
 				t.Fatalf("a server that is gone: got %v, want to try again", err)
 			}
-			_, err := db.open(t, db.suite()).Open(t.Context(), p.pos, p.memory.Again())
+			_, err := db.open(t, db.suite()).Open(t.Context(), p.pos, p.memory.NextRun())
 			if !kafkasync.Unreachable(err) {
 				t.Errorf("got the error %v, want that nobody answers", err)
 			}
@@ -248,7 +248,7 @@ func TestConnect_SetsTCPUserTimeout(t *testing.T) {
 func TestStream_ReportsNoLagWhenIdle(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db, p := readOne(t, server)
-		watched := p.stream.(source.Watched)
+		watched := p.stream.(source.LagReporter)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		go func() { // keep reading
@@ -277,7 +277,7 @@ func TestStream_StaysConnectedWhenIdleWithoutGTIDs(t *testing.T) {
 	p := db.begin(t, columns{"t": nil})
 	var first time.Time
 	p.readUntil(t, func() bool { // The end of the binlog was polled twice.
-		left, since := p.stream.(source.Watched).Behind()
+		left, since := p.stream.(source.LagReporter).Behind()
 		if first.IsZero() {
 			first = since
 		}
@@ -309,9 +309,9 @@ func TestFailover_ReadsWritableServer(t *testing.T) {
 		t.Cleanup(func() { _ = replica.Close() })
 		db := newDatabase(t, primary, "CREATE TABLE t (id int PRIMARY KEY)")
 		both := "mysql://root@" + replica.Addr() + "," + primary.Addr() + "/"
-		begin := func(from source.Position, memory *sourcetest.Notes) (*streamReader, error) {
+		begin := func(from source.Position, memory *sourcetest.FakeState) (*streamReader, error) {
 			s := open(t, mysql.Config{Flavour: primary.Flavour(), URL: both, ServerID: 9000 + serial.Add(1)}, db.selector(columns{"t": nil}))
-			p := &streamReader{prefix: db.prefix(), memory: memory.Again(), pos: from}
+			p := &streamReader{prefix: db.prefix(), memory: memory.NextRun(), pos: from}
 			if from == "" {
 				head, err := s.Head(t.Context(), p.memory)
 				if err != nil {
@@ -325,13 +325,13 @@ func TestFailover_ReadsWritableServer(t *testing.T) {
 			}
 			return p, err
 		}
-		p, err := begin("", sourcetest.Fresh())
+		p, err := begin("", sourcetest.NewState())
 		if err != nil {
 			t.Fatal(err)
 		}
 		wantBehindIsWaitedFor(t, db, replica, p)
 
-		executed, err := primary.Executed(t.Context())
+		executed, err := primary.ExecutedGTIDs(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -48,7 +48,7 @@ func (c columns) Key(table string, primaryKey []string) []string {
 type streamReader struct {
 	prefix      string
 	stream      source.Stream
-	memory      *sourcetest.Notes // of this run
+	memory      *sourcetest.FakeState // of this run
 	lines       []string
 	txPositions []string
 	pos         source.Position
@@ -64,7 +64,7 @@ func (db *database) begin(t *testing.T, wanted columns) *streamReader {
 // follow is begin for a given source.
 func (db *database) follow(t *testing.T, s *mysql.Source) *streamReader {
 	t.Helper()
-	memory := sourcetest.Fresh()
+	memory := sourcetest.NewState()
 	head, err := s.Head(t.Context(), memory)
 	if err != nil {
 		t.Fatalf("Head: %v", err)
@@ -81,14 +81,14 @@ func (db *database) selector(wanted columns) columns {
 }
 
 // reopen opens a stream at a position, as the next run does.
-func (db *database) reopen(t *testing.T, wanted columns, from source.Position, memory *sourcetest.Notes) *streamReader {
+func (db *database) reopen(t *testing.T, wanted columns, from source.Position, memory *sourcetest.FakeState) *streamReader {
 	t.Helper()
 	return db.reads(t, db.open(t, db.selector(wanted)), from, memory)
 }
 
-func (db *database) reads(t *testing.T, s *mysql.Source, from source.Position, memory *sourcetest.Notes) *streamReader {
+func (db *database) reads(t *testing.T, s *mysql.Source, from source.Position, memory *sourcetest.FakeState) *streamReader {
 	t.Helper()
-	p := &streamReader{prefix: db.prefix(), memory: memory.Again(), pos: from}
+	p := &streamReader{prefix: db.prefix(), memory: memory.NextRun(), pos: from}
 	var err error
 	if p.stream, err = s.Open(t.Context(), from, p.memory); err != nil {
 		t.Fatalf("Open: %v", err)

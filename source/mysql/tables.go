@@ -17,8 +17,8 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
 )
 
-// definition is a table as described by a table map event.
-type definition struct {
+// tableDefinition is a table as described by a table map event.
+type tableDefinition struct {
 	name   string        // "" if it is not captured
 	table  *source.Table // nil if its rows are skipped
 	layout *rows.Layout
@@ -42,27 +42,28 @@ type tableCache struct {
 	parser *replication.BinlogParser
 	parsed int // number of table maps that the parser holds
 
-	known     map[string]*definition // by the bytes of the table map
-	open      map[uint64]*definition // by table id, until the statement ends
+	known     map[string]*tableDefinition // by the bytes of the table map
+	open      map[uint64]*tableDefinition // by table id, until the statement ends
 	published map[string]*source.Table
 }
 
 // tableObserver is told about each captured table that has rows in the binlog, and whether the rows
 // can be published.
 type tableObserver interface {
-	// seen reports a publishable table. rekeyed means that its row ids have changed.
-	seen(ctx context.Context, table string, rekeyed bool) error
-	omit(ctx context.Context, table string, why error) error
-	// guessed reports that a definition came from the catalog. asOf is the end of the binlog after
-	// the catalog query. substitute means that a unique index replaces the primary key.
-	guessed(table string, substitute bool, known endPosition)
+	// onTableRows reports a publishable table. rekeyed means that its row ids have changed.
+	onTableRows(ctx context.Context, table string, rekeyed bool) error
+	omitTable(ctx context.Context, table string, why error) error
+	// onCatalogDefinition reports that a definition came from the catalog. asOf is the end of the
+	// binlog after the catalog query. substitute means that a unique index replaces the primary
+	// key.
+	onCatalogDefinition(table string, substitute bool, known endPosition)
 }
 
 // catalog supplies the table metadata that the binlog lacks. It is queried once per schema change.
 type catalog interface {
 	describe(ctx context.Context, schema, table string) (*rows.TableInfo, error)
 	describeAsOf(ctx context.Context, schema, table string) (*rows.TableInfo, *endPosition, error)
-	sideEffect(ctx context.Context, table string, temporary bool) (why string, err error)
+	sideEffectReason(ctx context.Context, table string, temporary bool) (why string, err error)
 }
 
 // sizeOffset is the offset of the event size in an event header. The size includes the checksum.
@@ -72,18 +73,18 @@ const sizeOffset = 9
 const maxCached = 4096
 
 func newTableCache(mariaDB bool, selector source.Selector, c catalog, r tableObserver) *tableCache {
-	t := &tableCache{mariaDB: mariaDB, selector: selector, catalog: c, observer: r, open: map[uint64]*definition{}, published: map[string]*source.Table{}}
+	t := &tableCache{mariaDB: mariaDB, selector: selector, catalog: c, observer: r, open: map[uint64]*tableDefinition{}, published: map[string]*source.Table{}}
 	t.invalidate()
 	return t
 }
 
 // invalidate drops all cached definitions. The next table map is decoded again, with a catalog
 // query if it lacks column names.
-func (t *tableCache) invalidate() { t.known = map[string]*definition{} }
+func (t *tableCache) invalidate() { t.known = map[string]*tableDefinition{} }
 
 // invalidateIf drops the cached definitions of the tables for which changed returns true.
 func (t *tableCache) invalidateIf(changed func(table string) bool) {
-	maps.DeleteFunc(t.known, func(_ string, d *definition) bool { return changed(d.name) })
+	maps.DeleteFunc(t.known, func(_ string, d *tableDefinition) bool { return changed(d.name) })
 }
 
 // setFormat stores a file's format description event. The copy is patched to declare no checksums,
@@ -105,7 +106,7 @@ func (t *tableCache) resetParser() error {
 	}
 	t.parser, t.parsed = replication.NewBinlogParser(), 0
 	t.parser.SetFlavor(flavour)
-	err := events.Guarded(func() error {
+	err := events.RecoverPanic(func() error {
 		_, err := t.parser.Parse(t.format)
 		return err
 	})
@@ -115,18 +116,18 @@ func (t *tableCache) resetParser() error {
 	return nil
 }
 
-// describe reads a table map, and keeps its definition for the rows that follow.
-func (t *tableCache) describe(ctx context.Context, e *events.Event) error {
+// handleTableMap reads a table map, and keeps its definition for the rows that follow.
+func (t *tableCache) handleTableMap(ctx context.Context, e *events.Event) error {
 	body := e.Body()
 	const fixed = 8 // table id and flags
 	if len(body) < fixed {
 		return errors.New("decoding the binlog: a table map event is truncated")
 	}
-	id := tableID(body)
+	id := parseTableID(body)
 	d, ok := t.known[string(body[fixed:])]
 	if !ok {
 		var err error
-		if d, err = t.resolve(ctx, e); err != nil {
+		if d, err = t.resolveTableMap(ctx, e); err != nil {
 			return err
 		}
 		if len(t.known) >= maxCached {
@@ -138,13 +139,13 @@ func (t *tableCache) describe(ctx context.Context, e *events.Event) error {
 	return nil
 }
 
-// tableID reads the 6-byte table id at the start of a table map or rows event.
-func tableID(body []byte) uint64 {
+// parseTableID reads the 6-byte table id at the start of a table map or rows event.
+func parseTableID(body []byte) uint64 {
 	return uint64(binary.LittleEndian.Uint32(body)) | uint64(binary.LittleEndian.Uint16(body[4:]))<<32
 }
 
-// tableName reads the names in a table map. Each is length-prefixed and NUL-terminated.
-func tableName(body []byte) (schema, table string, err error) {
+// parseTableName reads the names in a table map. Each is length-prefixed and NUL-terminated.
+func parseTableName(body []byte) (schema, table string, err error) {
 	rest := body[8:]
 	for _, name := range []*string{&schema, &table} {
 		if len(rest) == 0 || len(rest) < int(rest[0])+2 {
@@ -156,32 +157,32 @@ func tableName(body []byte) (schema, table string, err error) {
 	return schema, table, nil
 }
 
-// resolve builds the definition for a new table map, and notifies the observer.
-func (t *tableCache) resolve(ctx context.Context, e *events.Event) (*definition, error) {
-	schema, table, err := tableName(e.Body())
+// resolveTableMap builds the definition for a new table map, and notifies the observer.
+func (t *tableCache) resolveTableMap(ctx context.Context, e *events.Event) (*tableDefinition, error) {
+	schema, table, err := parseTableName(e.Body())
 	if err != nil {
 		return nil, err
 	}
 	name := source.FullName(schema, table)
 	if !t.selector.Captures(name) {
-		return &definition{}, nil
+		return &tableDefinition{}, nil
 	}
-	d, err := t.read(ctx, e, schema, table)
+	d, err := t.buildDefinition(ctx, e, schema, table)
 	switch {
 	case t.shouldOmit(name, err):
 		delete(t.published, name)
-		return &definition{name: name, omitErr: err}, t.observer.omit(ctx, name, err)
+		return &tableDefinition{name: name, omitErr: err}, t.observer.omitTable(ctx, name, err)
 	case err != nil || d.table == nil:
 		return d, err
 	}
 	rekeyed := false
 	if former := t.published[name]; former != nil && !slices.Equal(former.PrimaryKey, d.table.PrimaryKey) {
-		if rekeyed, err = t.changesSubstitute(ctx, name, former.PrimaryKey); err != nil {
+		if rekeyed, err = t.substituteKeyAltersIDs(ctx, name, former.PrimaryKey); err != nil {
 			return nil, err
 		}
 	}
 	t.published[name] = d.table
-	return d, t.observer.seen(ctx, name, rekeyed)
+	return d, t.observer.onTableRows(ctx, name, rekeyed)
 }
 
 // shouldOmit reports whether err omits a table while the others continue. It returns false if a
@@ -193,14 +194,14 @@ func (t *tableCache) shouldOmit(table string, err error) bool {
 		return false
 	}
 	rules, ok := t.selector.(findings.Rules)
-	return !unpublishable.byConfig || !ok || !slices.Contains(rules.Unmatched(nil), table)
+	return !unpublishable.byConfig || !ok || !slices.Contains(rules.MissingNamedTables(nil), table)
 }
 
-// read builds the definition of a captured table from the binlog and the catalog. It returns an
-// unpublishableError if the table cannot be published.
-func (t *tableCache) read(ctx context.Context, e *events.Event, schema, table string) (*definition, error) {
+// buildDefinition builds the definition of a captured table from the binlog and the catalog. It
+// returns an unpublishableError if the table cannot be published.
+func (t *tableCache) buildDefinition(ctx context.Context, e *events.Event, schema, table string) (*tableDefinition, error) {
 	name := source.FullName(schema, table)
-	m, err := t.parse(e)
+	m, err := t.parseTableMap(e)
 	if err != nil {
 		return nil, fmt.Errorf("decoding the binlog: the table map event of %s: %w", name, err)
 	}
@@ -212,16 +213,16 @@ func (t *tableCache) read(ctx context.Context, e *events.Event, schema, table st
 	if !named {
 		info, err = t.describeFromCatalog(ctx, m, schema, table)
 	} else if !complete {
-		err = t.clarify(ctx, info, schema, table)
+		err = t.completeFromCatalog(ctx, info, schema, table)
 	}
 	if err != nil {
 		return nil, err
 	}
 	if t.mariaDB && info.IsSequence() {
-		return &definition{name: name}, nil // its only row is the state of NEXTVAL
+		return &tableDefinition{name: name}, nil // its only row is the state of NEXTVAL
 	}
 	var catalogErr error
-	d, ordinals, err := t.define(info, name, func() (source.Definition, error) {
+	d, ordinals, err := t.selectColumns(info, name, func() (source.Definition, error) {
 		now, err := t.catalog.describe(ctx, schema, table)
 		if catalogErr = err; err != nil || now == nil {
 			return source.Definition{}, err
@@ -236,20 +237,20 @@ func (t *tableCache) read(ctx context.Context, e *events.Event, schema, table st
 	}
 	if d.layout, err = rows.NewLayout(m, info, ordinals); err != nil {
 		if !complete {
-			return nil, undescribedFault(name, err.Error())
+			return nil, unknownColumnsFault(name, err.Error())
 		}
 		return nil, &unpublishableError{&kafkasync.Fault{
 			Class: kafkasync.Stop, What: "the rows of " + name + " cannot be read", Err: err, Risk: "the table's changes", Fix: "remove the column " +
 				"that the error names from the table's rule, or change the column's definition",
 		}, true}
 	}
-	d.table.Columns, d.table.Optional = source.WithObserved(t.selector, name, d.table.Columns, info.Definition().Columns)
-	d.layout.Observe(info, d.table.Columns[len(ordinals):])
+	d.table.Columns, d.table.Optional = source.AppendObservedColumns(t.selector, name, d.table.Columns, info.Definition().Columns)
+	d.layout.AddOptionalColumns(info, d.table.Columns[len(ordinals):])
 	d.fromCatalog, d.table.Types = !complete, d.layout.Types(info)
 	if !named {
-		d.table.Lossy = info.LossyLabels()
+		d.table.Lossy = info.ColumnsWithLossyLabels()
 	}
-	d.layout.Ignore(source.IgnoredColumns(t.selector, name, d.table.PrimaryKey))
+	d.layout.IgnoreColumns(source.IgnoredColumns(t.selector, name, d.table.PrimaryKey))
 	return d, nil
 }
 
@@ -262,22 +263,22 @@ func (t *tableCache) checkPublishable(ctx context.Context, name string) error {
 		return err
 	}
 	if info == nil {
-		return undescribedFault(name, "the table no longer exists")
+		return unknownColumnsFault(name, "the table no longer exists")
 	}
 	_, err = t.currentDefinition(info, name)
 	return err
 }
 
 // currentDefinition builds a definition from the catalog's current description of a table.
-func (t *tableCache) currentDefinition(info *rows.TableInfo, name string) (*definition, error) {
-	d, _, err := t.define(info, name, func() (source.Definition, error) { return info.Definition(), nil })
+func (t *tableCache) currentDefinition(info *rows.TableInfo, name string) (*tableDefinition, error) {
+	d, _, err := t.selectColumns(info, name, func() (source.Definition, error) { return info.Definition(), nil })
 	if err != nil && info.Partial != nil {
 		return nil, &unpublishableError{err: info.Partial}
 	}
 	return d, err
 }
 
-func (t *tableCache) parse(e *events.Event) (*replication.TableMapEvent, error) {
+func (t *tableCache) parseTableMap(e *events.Event) (*replication.TableMapEvent, error) {
 	if t.parser == nil {
 		return nil, errors.New("the binlog does not begin with a format description event")
 	}
@@ -289,7 +290,7 @@ func (t *tableCache) parse(e *events.Event) (*replication.TableMapEvent, error) 
 	raw := slices.Clone(e.Raw) // the parser's result shares its memory
 	binary.LittleEndian.PutUint32(raw[sizeOffset:], uint32(len(raw)))
 	var parsed *replication.BinlogEvent
-	err := events.Guarded(func() (err error) {
+	err := events.RecoverPanic(func() (err error) {
 		parsed, err = t.parser.Parse(raw)
 		return err
 	})
@@ -300,17 +301,17 @@ func (t *tableCache) parse(e *events.Event) (*replication.TableMapEvent, error) 
 	if !ok {
 		return nil, fmt.Errorf("the event was decoded as %T instead of as a table map event", parsed.Event)
 	}
-	return m, rows.Mend(m, e.Body())
+	return m, rows.FixCompressedColumnMeta(m, e.Body())
 }
 
-// define asks the selector which columns of a table are wanted. ordinals are their indexes in the
-// binlog's rows, or -1 for a column that the binlog lacks.
-func (t *tableCache) define(info *rows.TableInfo, name string, today func() (source.Definition, error)) (d *definition, ordinals []int, err error) {
+// selectColumns asks the selector which columns of a table are wanted. ordinals are their indexes
+// in the binlog's rows, or -1 for a column that the binlog lacks.
+func (t *tableCache) selectColumns(info *rows.TableInfo, name string, today func() (source.Definition, error)) (d *tableDefinition, ordinals []int, err error) {
 	logged := info.Definition()
-	if err := claim(t.selector, name); err != nil {
+	if err := claimTopic(t.selector, name); err != nil {
 		return nil, nil, &unpublishableError{err: err}
 	}
-	wanted, primary, err := source.Choose(t.selector, name, logged, today)
+	wanted, primary, err := source.ChooseColumns(t.selector, name, logged, today)
 	if err != nil {
 		hasKey := len(t.selector.Key(name, logged.PrimaryKey)) > 0
 		return nil, nil, &unpublishableError{fmt.Errorf("choosing the columns of %s: %w", name, err), hasKey}
@@ -318,7 +319,7 @@ func (t *tableCache) define(info *rows.TableInfo, name string, today func() (sou
 	for _, want := range wanted {
 		ordinals = append(ordinals, slices.Index(logged.Columns, want))
 	}
-	d = &definition{name: name, table: &source.Table{Name: name, Columns: wanted, PrimaryKey: primary}}
+	d = &tableDefinition{name: name, table: &source.Table{Name: name, Columns: wanted, PrimaryKey: primary}}
 	for _, column := range t.selector.Key(name, primary) {
 		if at := slices.Index(wanted, column); at >= 0 {
 			d.key = append(d.key, at)
@@ -328,7 +329,7 @@ func (t *tableCache) define(info *rows.TableInfo, name string, today func() (sou
 }
 
 // byID returns the definition for the table id of a rows event.
-func (t *tableCache) byID(id uint64) (*definition, error) {
+func (t *tableCache) byID(id uint64) (*tableDefinition, error) {
 	d, ok := t.open[id]
 	if !ok {
 		return nil, fmt.Errorf("decoding the binlog: a rows event refers to table id %d, which has no table map event", id)
@@ -336,9 +337,9 @@ func (t *tableCache) byID(id uint64) (*definition, error) {
 	return d, nil
 }
 
-// mapped returns the captured tables that the current statement has mapped. known is false if the
-// statement has mapped no table at all.
-func (t *tableCache) mapped() (names []string, known bool) {
+// mappedTables returns the captured tables that the current statement has mapped. known is false if
+// the statement has mapped no table at all.
+func (t *tableCache) mappedTables() (names []string, known bool) {
 	for _, d := range t.open {
 		if d.name != "" && !slices.Contains(names, d.name) {
 			names = append(names, d.name)

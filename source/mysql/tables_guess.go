@@ -12,48 +12,48 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
 )
 
-// guess records that rows were decoded with the catalog's table definition, because the binlog
-// lacks column metadata. If that definition is newer than the rows, they got wrong ids or values.
-// This shows only later, when the stream reaches the ALTER TABLE.
-type guess struct {
+// catalogGuess records that rows were decoded with the catalog's table definition, because the
+// binlog lacks column metadata. If that definition is newer than the rows, they got wrong ids or
+// values. This shows only later, when the stream reaches the ALTER TABLE.
+type catalogGuess struct {
 	asOf endPosition // end of the binlog after the catalog query; later events did not affect it
 	// substitute means that the ids come from a unique index, because the table has no primary key.
 	substitute bool
 }
 
-// guessed implements tableObserver.
-func (dec *decoder) guessed(table string, substitute bool, asOf endPosition) {
-	dec.guesses[table] = guess{asOf: asOf, substitute: substitute}
+// onCatalogDefinition implements tableObserver.
+func (dec *decoder) onCatalogDefinition(table string, substitute bool, asOf endPosition) {
+	dec.guesses[table] = catalogGuess{asOf: asOf, substitute: substitute}
 }
 
 // isBefore reports whether the current event precedes e in the same binlog.
 func (dec *decoder) isBefore(e *endPosition) bool {
 	if e.at.kind == kindMariaDB {
-		return !dec.at.reached(e.at)
+		return !dec.at.hasReached(e.at)
 	}
-	_, number, err := splitFile(dec.file)
-	_, last, lastErr := splitFile(e.file)
+	_, number, err := splitBinlogName(dec.file)
+	_, last, lastErr := splitBinlogName(e.file)
 	return err != nil || lastErr != nil || number < last || number == last && dec.offset < e.offset
 }
 
-// reviewGuesses is called for each statement that may have changed a table's columns. It records a
-// gap if earlier rows were decoded with the definition that this statement produced.
-func (dec *decoder) reviewGuesses(ctx context.Context, s ddl.Statement) {
-	tables := []string{dec.fold(s.Redefined)}
-	if table := dec.fold(s.Reindexed); dec.guesses[table].substitute {
+// checkCatalogGuesses is called for each statement that may have changed a table's columns. It
+// records a gap if earlier rows were decoded with the definition that this statement produced.
+func (dec *decoder) checkCatalogGuesses(ctx context.Context, s ddl.Statement) {
+	tables := []string{dec.foldName(s.Redefined)}
+	if table := dec.foldName(s.Reindexed); dec.guesses[table].substitute {
 		tables = append(tables, table)
 	}
 	if s.Verb == ddl.Rename { // a copy may have replaced the table
-		tables = append(tables, dec.folded(s.Tables)...)
+		tables = append(tables, dec.foldNames(s.Tables)...)
 	}
 	for _, table := range tables {
-		dec.reviewGuess(ctx, table)
+		dec.checkCatalogGuess(ctx, table)
 	}
 }
 
-// reviewGuess records a gap if a table's rows were decoded with a definition that was read from the
-// catalog after the current event, which changed the columns.
-func (dec *decoder) reviewGuess(ctx context.Context, table string) {
+// checkCatalogGuess records a gap if a table's rows were decoded with a definition that was read
+// from the catalog after the current event, which changed the columns.
+func (dec *decoder) checkCatalogGuess(ctx context.Context, table string) {
 	g, ok := dec.guesses[table]
 	delete(dec.guesses, table)
 	if ok && dec.isBefore(&g.asOf) {
@@ -63,7 +63,7 @@ func (dec *decoder) reviewGuess(ctx context.Context, table string) {
 
 // describeFromCatalog reads a table definition that the binlog lacks. The catalog describes the
 // present and the binlog the past. Detectable mismatches are errors, here and in rows.NewLayout.
-// reviewGuesses finds the others when the stream reaches the DDL.
+// checkCatalogGuesses finds the others when the stream reaches the DDL.
 func (t *tableCache) describeFromCatalog(ctx context.Context, m *replication.TableMapEvent, schema, table string) (*rows.TableInfo, error) {
 	info, asOf, err := t.catalog.describeAsOf(ctx, schema, table)
 	if err != nil {
@@ -74,41 +74,41 @@ func (t *tableCache) describeFromCatalog(ctx context.Context, m *replication.Tab
 		if info != nil {
 			has = fmt.Sprintf("the table has %d columns now", len(info.Columns))
 		}
-		return nil, undescribedFault(source.FullName(schema, table), fmt.Sprintf("the rows in the binlog have %d columns, but %s",
+		return nil, unknownColumnsFault(source.FullName(schema, table), fmt.Sprintf("the rows in the binlog have %d columns, but %s",
 			m.ColumnCount, has))
 	}
 	if asOf != nil {
-		t.observer.guessed(source.FullName(schema, table), info.Substitute, *asOf)
+		t.observer.onCatalogDefinition(source.FullName(schema, table), info.Substitute, *asOf)
 	}
 	return info, nil
 }
 
-// clarify reads from the catalog the details that even full binlog metadata lacks. A dropped table
-// has none, and rows.NewLayout returns an error if one was needed.
-func (t *tableCache) clarify(ctx context.Context, info *rows.TableInfo, schema, table string) error {
+// completeFromCatalog reads from the catalog the details that even full binlog metadata lacks. A
+// dropped table has none, and rows.NewLayout returns an error if one was needed.
+func (t *tableCache) completeFromCatalog(ctx context.Context, info *rows.TableInfo, schema, table string) error {
 	now, err := t.catalog.describe(ctx, schema, table)
 	if err == nil && now != nil {
-		info.Clarify(now)
+		info.CompleteFromCatalog(now)
 	}
 	return err
 }
 
-// undescribedFault returns the fault for rows whose columns neither the binlog nor the catalog
+// unknownColumnsFault returns the fault for rows whose columns neither the binlog nor the catalog
 // describes.
-func undescribedFault(table, why string) error {
+func unknownColumnsFault(table, why string) error {
 	return &unpublishableError{err: &kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("the binlog does not fully describe the columns of %s, "+
 			"and the current table definition cannot be used instead: %s", table, why),
 		Risk: "the changes of " + table + " that were written before the table was altered",
-		Fix: fixSetting("binlog_row_metadata = 'FULL'") + ". This setting prevents the problem from recurring. " +
+		Fix: setVariableFix("binlog_row_metadata = 'FULL'") + ". This setting prevents the problem from recurring. " +
 			"The table's rows are resent automatically, unless backfills are disabled",
 	}}
 }
 
 // markMismatch makes a definition skip its rows. They do not match the catalog, because the table
 // was altered after they were written.
-func (t *tableCache) markMismatch(d *definition, why error) {
+func (t *tableCache) markMismatch(d *tableDefinition, why error) {
 	name := d.table.Name
 	delete(t.published, name)
-	*d = definition{name: name, omitErr: undescribedFault(name, why.Error())}
+	*d = tableDefinition{name: name, omitErr: unknownColumnsFault(name, why.Error())}
 }

@@ -20,31 +20,32 @@ func containsAny(columns, others []string) bool {
 	})
 }
 
-// changesIDs reports whether a table's messages have different columns than under its former
-// primary key, and records the new key for the next comparison. It returns true if the table is not
-// visible. A column in named counts as new, even if the former key had a column of that name.
-func (t *tableCache) changesIDs(ctx context.Context, name string, former, named []string) (bool, error) {
+// keyChangeAltersIDs reports whether a table's messages have different columns than under its
+// former primary key, and records the new key for the next comparison. It returns true if the table
+// is not visible. A column in named counts as new, even if the former key had a column of that
+// name.
+func (t *tableCache) keyChangeAltersIDs(ctx context.Context, name string, former, named []string) (bool, error) {
 	schema, table := source.SplitName(name)
 	info, err := t.catalog.describe(ctx, schema, table)
 	if err != nil || info == nil {
 		return true, err
 	}
-	return t.hasOtherIDs(info, name, former, named), nil
+	return t.idColumnsDiffer(info, name, former, named), nil
 }
 
-// changesSubstitute is changesIDs for a table whose key columns changed although no statement
-// replaced the primary key. If the table has a primary key, a column was only renamed, and the ids
-// are unchanged.
-func (t *tableCache) changesSubstitute(ctx context.Context, name string, former []string) (bool, error) {
+// substituteKeyAltersIDs is keyChangeAltersIDs for a table whose key columns changed although no
+// statement replaced the primary key. If the table has a primary key, a column was only renamed,
+// and the ids are unchanged.
+func (t *tableCache) substituteKeyAltersIDs(ctx context.Context, name string, former []string) (bool, error) {
 	schema, table := source.SplitName(name)
 	info, err := t.catalog.describe(ctx, schema, table)
 	if err != nil || info == nil || !info.Substitute {
 		return false, err
 	}
-	return t.hasOtherIDs(info, name, former, nil), nil
+	return t.idColumnsDiffer(info, name, former, nil), nil
 }
 
-func (t *tableCache) hasOtherIDs(info *rows.TableInfo, name string, former, named []string) bool {
+func (t *tableCache) idColumnsDiffer(info *rows.TableInfo, name string, former, named []string) bool {
 	delete(t.published, name)
 	if d, err := t.currentDefinition(info, name); err == nil {
 		t.published[name] = d.table

@@ -38,24 +38,24 @@ type traceSession struct {
 }
 
 func (s traceSession) Trace(ctx context.Context, q source.Query) (t *source.Trace, err error) {
-	err = s.Use(ctx, func(ctx context.Context, c *documentConn) error {
+	err = s.WithConn(ctx, func(ctx context.Context, c *documentConn) error {
 		schema, name := source.SplitName(q.Table)
 		catalog, err := newTraceCatalog(ctx, c, schema)
 		if err != nil {
 			return err
 		}
-		statement, err := c.statement(ctx, q)
+		statement, err := c.prepareStatement(ctx, q)
 		if err != nil {
 			root, unknown := catalog.Relation(ctx, []string{schema, name})
 			switch {
 			case root != nil && root.View != "":
 				return trace.ViewFault(root)
-			case root == nil && unknown == nil, isDenied(err), hasCode(err, mysql.ER_COLUMNACCESS_DENIED_ERROR):
-				return cmp.Or(catalog.deniedQuery(ctx, q), err)
+			case root == nil && unknown == nil, isDenied(err), hasErrorCode(err, mysql.ER_COLUMNACCESS_DENIED_ERROR):
+				return cmp.Or(catalog.missingGrantsFault(ctx, q), err)
 			}
 			return err
 		}
-		plan, err := catalog.loadPlans(ctx, statement)
+		plan, err := catalog.explainDocumentQuery(ctx, statement)
 		if err == nil {
 			t, err = trace.Analyze(ctx, catalog, trace.Input{Dialect: catalog.dialect, Table: q.Table, Key: statement.key, SQL: statement.query, Plan: plan})
 		}
@@ -64,20 +64,20 @@ func (s traceSession) Trace(ctx context.Context, q source.Query) (t *source.Trac
 	return t, err
 }
 
-// loadPlans returns the plans of the statement for one document and for several: MariaDB may scan a
-// table for only one of them.
-func (c *traceCatalog) loadPlans(ctx context.Context, s *documentStatement) (all []trace.Access, err error) {
+// explainDocumentQuery returns the plans of the statement for one document and for several: MariaDB
+// may scan a table for only one of them.
+func (c *traceCatalog) explainDocumentQuery(ctx context.Context, s *documentStatement) (all []trace.Access, err error) {
 	const several = 3
-	keys, err := s.c.someKeys(ctx, s.of.Table, several)
+	keys, err := s.c.sampleKeys(ctx, s.of.Table, several)
 	if err != nil || len(keys) == 0 {
 		return nil, err
 	}
 	for _, n := range []int{1, len(keys)} {
-		sql, err := s.sql(keys[:n])
+		sql, err := s.sqlForKeys(keys[:n])
 		if err != nil {
 			return nil, err
 		}
-		plan, err := c.accesses(ctx, sql)
+		plan, err := c.explainAccesses(ctx, sql)
 		if errors.Is(err, source.ErrLookupFailed) {
 			// The user may not see a view, or the query fails for these rows.
 			break
@@ -91,18 +91,18 @@ func (c *traceCatalog) loadPlans(ctx context.Context, s *documentStatement) (all
 
 // Explain implements trace.Catalog.
 func (c *traceCatalog) Explain(ctx context.Context, l *source.Lookup) ([]trace.Access, error) {
-	return c.accesses(ctx, lookupSQL(trace.Page{Lookup: l}))
+	return c.explainAccesses(ctx, lookupSQL(trace.Page{Lookup: l}))
 }
 
-// accesses returns the steps of a plan, which name their tables only by alias.
-func (c *traceCatalog) accesses(ctx context.Context, sql string) ([]trace.Access, error) {
+// explainAccesses returns the steps of a plan, which name their tables only by alias.
+func (c *traceCatalog) explainAccesses(ctx context.Context, sql string) ([]trace.Access, error) {
 	explain := "EXPLAIN FORMAT=TRADITIONAL "
 	if c.mariaDB {
 		explain = "EXPLAIN "
 	}
 	result, err := execSQL(ctx, c.session.conn, tracing, explain+sql)
 	if err != nil {
-		return nil, lookupFailure(err)
+		return nil, classifyLookupError(err)
 	}
 	plan := make([]trace.Access, result.RowNumber())
 	for i := range plan {
@@ -192,7 +192,7 @@ func lookupSQL(page trace.Page) string {
 		// MySQL refuses a JSON_TABLE over a merged JSON_TABLE. LIMIT prevents the merge.
 		rows += " LIMIT " + strconv.Itoa(max(len(page.Rows), 1))
 	}
-	return trace.With(page.Lookup, rows) + fmt.Sprintf("SELECT DISTINCT %s AS page, k.* FROM (%s) k WHERE %[1]s > _utf8mb4 X'%[3]x' ORDER BY 1 LIMIT %d",
+	return trace.WithClause(page.Lookup, rows) + fmt.Sprintf("SELECT DISTINCT %s AS page, k.* FROM (%s) k WHERE %[1]s > _utf8mb4 X'%[3]x' ORDER BY 1 LIMIT %d",
 		cursor, page.Lookup.SQL, page.After, trace.PageKeys)
 }
 
@@ -200,7 +200,7 @@ func lookupSQL(page trace.Page) string {
 func (c *documentConn) Find(ctx context.Context, page trace.Page) (keys [][]source.Value, last string, err error) {
 	s := &documentStatement{c: c}
 	s.schema, _ = source.SplitName(page.Table)
-	stmt, err := s.open(ctx, lookupSQL(page))
+	stmt, err := s.prepareInSchema(ctx, lookupSQL(page))
 	if err == nil {
 		err = c.session.withContext(ctx, func() error {
 			defer stmt.Close() //nolint:errcheck // it has no answer; the next use notices a broken connection
@@ -220,17 +220,17 @@ func (c *documentConn) Find(ctx context.Context, page trace.Page) (keys [][]sour
 			})
 		})
 	}
-	if err = lookupFailure(err); err != nil && !errors.Is(err, source.ErrLookupFailed) {
-		err = classify(err, "looking up documents of "+page.Table)
+	if err = classifyLookupError(err); err != nil && !errors.Is(err, source.ErrLookupFailed) {
+		err = classifyError(err, "looking up documents of "+page.Table)
 	}
 	return keys, last, err
 }
 
-// lookupFailure returns a *trace.LookupError if the statement caused err, rather than the
+// classifyLookupError returns a *trace.LookupError if the statement caused err, rather than the
 // connection, a lock or the server's state.
-func lookupFailure(err error) error {
+func classifyLookupError(err error) error {
 	var serverErr *mysql.MyError
-	if slow := hasCode(err, erMySQLTimeout, erMariaDBTimeout); errors.As(err, &serverErr) && (slow || isQueryError(serverErr)) {
+	if slow := hasErrorCode(err, erMySQLTimeout, erMariaDBTimeout); errors.As(err, &serverErr) && (slow || isQueryError(serverErr)) {
 		return &trace.LookupError{Slow: slow, Err: serverMessage{serverErr}}
 	}
 	return err

@@ -33,10 +33,10 @@ func newTraceCatalog(ctx context.Context, conn *documentConn, schema string) (*t
 	if err != nil {
 		return nil, err
 	}
-	if !server.is("binlog_row_image", "FULL", "FULL_NODUP") {
-		c.imageFix = server.set("", "binlog_row_image = 'FULL'")
+	if !server.variableIs("binlog_row_image", "FULL", "FULL_NODUP") {
+		c.imageFix = server.setVariablesFix("", "binlog_row_image = 'FULL'")
 	}
-	c.unloggedCascades = c.mariaDB || !server.atLeast(loggedMajor, loggedMinor) || server.on("innodb_native_foreign_keys")
+	c.unloggedCascades = c.mariaDB || !server.versionAtLeast(loggedMajor, loggedMinor) || server.isEnabled("innodb_native_foreign_keys")
 	rows, err := c.session.queryStrings(ctx, tracing, "SELECT @@session.sql_mode, @@lower_case_table_names")
 	if err != nil {
 		return nil, err
@@ -54,20 +54,20 @@ func (c *traceCatalog) Relation(ctx context.Context, path []string) (*trace.Rela
 	if c.dialect.FoldAliases {
 		schema, name = strings.ToLower(schema), strings.ToLower(name)
 	}
-	where := inCatalog(schema, name)
+	where := catalogWhereClause(schema, name)
 	tables, err := c.session.queryStrings(ctx, tracing, "SELECT TABLE_TYPE, ENGINE FROM information_schema.TABLES"+where)
 	if err != nil || len(tables) == 0 {
 		return nil, err
 	}
 	r := &trace.Relation{Name: source.FullName(schema, name), SQL: quoteName(schema) + "." + quoteName(name), Schema: schema}
-	if r.Columns, err = c.columns(ctx, where); err != nil {
+	if r.Columns, err = c.loadColumns(ctx, where); err != nil {
 		return nil, err
 	}
 	switch kind, engine := tables[0][0], strings.ToUpper(tables[0][1]); {
 	case slices.Contains(SystemSchemas(), schema):
 		r.Unlogged = "a system table"
 	case kind == "VIEW":
-		err := c.addView(ctx, r, where)
+		err := c.loadViewDefinition(ctx, r, where)
 		if r.View == "" {
 			r.Unlogged = fmt.Sprintf("a view whose definition is hidden (to show it: GRANT SHOW VIEW ON %s TO %s)", r.SQL, c.session.server.user)
 		}
@@ -89,10 +89,10 @@ const shownName = "(?:`(?:[^`]|``)*`" + `|"(?:[^"]|"")*"|[^\s.,()"]+)`
 var shownView = regexp.MustCompile(`(?s)^CREATE .*? VIEW ` + shownName + `(?:\.` + shownName + `)?(?: \((?:` + shownName + `[, ]*)+\))?` +
 	` AS (.*?)(?: WITH (?:CASCADED|LOCAL) CHECK OPTION)?$`)
 
-// addView sets the query of a view, unless the user may not see it. information_schema converts
-// string literals to utf8mb3, which turns an emoji into "?", and drops introducers such as _binary.
-// SHOW CREATE VIEW keeps both. It omits only the session's database from table names.
-func (c *traceCatalog) addView(ctx context.Context, r *trace.Relation, where string) error {
+// loadViewDefinition sets the query of a view, unless the user may not see it. information_schema
+// converts string literals to utf8mb3, which turns an emoji into "?", and drops introducers such as
+// _binary. SHOW CREATE VIEW keeps both. It omits only the session's database from table names.
+func (c *traceCatalog) loadViewDefinition(ctx context.Context, r *trace.Relation, where string) error {
 	rows, err := c.session.queryStrings(ctx, tracing, "SELECT VIEW_DEFINITION FROM information_schema.VIEWS"+where)
 	if err != nil || len(rows) == 0 {
 		return err
@@ -103,7 +103,7 @@ func (c *traceCatalog) addView(ctx context.Context, r *trace.Relation, where str
 	}
 	rows, err = c.session.queryStrings(ctx, tracing, "SHOW CREATE VIEW "+r.SQL)
 	// For example, a missing privilege.
-	refused := errors.Is(lookupFailure(err), source.ErrLookupFailed)
+	refused := errors.Is(classifyLookupError(err), source.ErrLookupFailed)
 	if err != nil && !refused {
 		return err
 	}
@@ -122,7 +122,7 @@ func (c *traceCatalog) addView(ctx context.Context, r *trace.Relation, where str
 	return nil
 }
 
-func (c *traceCatalog) columns(ctx context.Context, where string) ([]trace.Column, error) {
+func (c *traceCatalog) loadColumns(ctx context.Context, where string) ([]trace.Column, error) {
 	rows, err := c.session.queryStrings(ctx, tracing, "SELECT COLUMN_NAME, LOWER(DATA_TYPE), COLUMN_TYPE, CHARACTER_SET_NAME, COLLATION_NAME, "+
 		"CHARACTER_MAXIMUM_LENGTH, IS_NULLABLE, EXTRA, GENERATION_EXPRESSION FROM information_schema.COLUMNS"+where+" ORDER BY ORDINAL_POSITION")
 	columns := make([]trace.Column, len(rows))
@@ -216,9 +216,9 @@ func (c *traceCatalog) addCascades(ctx context.Context, r *trace.Relation, schem
 	}
 	for _, match := range cascadeLine.FindAllStringSubmatch(rows[0][1], -1) {
 		if foreignKeyAction.MatchString(match[4]) {
-			parent := append([]string{schema}, c.identifiers(match[2])...)
+			parent := append([]string{schema}, c.parseIdentifiers(match[2])...)
 			r.Cascades = append(r.Cascades, trace.Cascade{
-				Columns: c.identifiers(match[1]), ParentColumns: c.identifiers(match[3]),
+				Columns: c.parseIdentifiers(match[1]), ParentColumns: c.parseIdentifiers(match[3]),
 				Parent:  source.FullName(parent[max(len(parent)-2, 0)], parent[len(parent)-1]),
 				Deletes: strings.Contains(match[4], "ON DELETE CASCADE"),
 			})
@@ -227,8 +227,8 @@ func (c *traceCatalog) addCascades(ctx context.Context, r *trace.Relation, schem
 	return nil
 }
 
-// identifiers returns all parts of the names in a list that the server has printed.
-func (c *traceCatalog) identifiers(list string) (names []string) {
+// parseIdentifiers returns all parts of the names in a list that the server has printed.
+func (c *traceCatalog) parseIdentifiers(list string) (names []string) {
 	// On error there are no names, and such a cascade is never considered harmless.
 	tokens, _ := sqltree.Lex(list, c.dialect.Syntax)
 	for _, t := range tokens {

@@ -14,14 +14,14 @@ import (
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
 
-// deniedQuery returns a Fault with a GRANT for each table of a query that the user may not read;
-// nil if there is none. The catalog hides those tables, so their names come from the SQL.
-func (c *traceCatalog) deniedQuery(ctx context.Context, q source.Query) error {
+// missingGrantsFault returns a Fault with a GRANT for each table of a query that the user may not
+// read; nil if there is none. The catalog hides those tables, so their names come from the SQL.
+func (c *traceCatalog) missingGrantsFault(ctx context.Context, q source.Query) error {
 	schema, name := source.SplitName(q.Table)
 	tokens, _ := sqltree.Lex(q.SQL, c.dialect.Syntax)
 	user, refusal := c.session.server.user, &source.DeniedError{}
 	var grants []string
-	for _, path := range slices.Concat([][]string{{name}}, sqltree.Tables(tokens)) {
+	for _, path := range slices.Concat([][]string{{name}}, sqltree.TableNames(tokens)) {
 		path = append([]string{schema}, path...)
 		schema, name := path[len(path)-2], path[len(path)-1]
 		if slices.Contains(refusal.Tables, source.FullName(schema, name)) {
@@ -31,7 +31,7 @@ func (c *traceCatalog) deniedQuery(ctx context.Context, q source.Query) error {
 		_, err := c.session.queryStrings(ctx, tracing, "SELECT * FROM "+quoteName(schema)+"."+quoteName(name)+" LIMIT 0")
 		if serverErr, ok := errors.AsType[*mysql.MyError](err); ok && (isDenied(err) || serverErr.Code == mysql.ER_COLUMNACCESS_DENIED_ERROR) {
 			refusal.Err = cmp.Or(refusal.Err, error(serverMessage{serverErr}))
-			grants = append(grants, grantTable(schema, name, user))
+			grants = append(grants, grantSelectSQL(schema, name, user))
 		}
 	}
 	if len(grants) == 0 {

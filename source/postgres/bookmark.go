@@ -13,16 +13,16 @@ import (
 func (s *Source) Bookmark(ctx context.Context, checkpoint source.Position) (func(source.Position) bool, error) {
 	server, err := parseCheckpoint(checkpoint)
 	if err != nil {
-		return nil, s.explain(err)
+		return nil, s.withPipelineName(err)
 	}
-	conn, err := connect(ctx, onSameServer(s.conn, server))
+	conn, err := connect(ctx, pinToServer(s.conn, server))
 	if err != nil {
-		return nil, s.explain(err)
+		return nil, s.withPipelineName(err)
 	}
 	defer closeConn(ctx, conn)
-	mark, err := emit(ctx, conn, "")
+	mark, err := emitLogicalMessage(ctx, conn, "")
 	if err != nil {
-		return nil, s.explain(err)
+		return nil, s.withPipelineName(err)
 	}
 	return func(p source.Position) bool {
 		at, err := parsePosition(p)

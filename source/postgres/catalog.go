@@ -64,8 +64,8 @@ type attribute struct {
 	Unvalidated string // the name of its constraint NOT NULL, if that is NOT VALID
 }
 
-// quoted returns the schema-qualified name, quoted for SQL.
-func (h *heap) quoted() string { return pgx.Identifier{h.Schema, h.Rel}.Sanitize() }
+// quotedName returns the schema-qualified name, quoted for SQL.
+func (h *heap) quotedName() string { return pgx.Identifier{h.Schema, h.Rel}.Sanitize() }
 
 // primaryKey returns the primary key columns in key order, or nil.
 func (h *heap) primaryKey() []string {
@@ -77,9 +77,9 @@ func (h *heap) primaryKey() []string {
 	return nil
 }
 
-// identity returns the replica identity index, or nil if the replica identity is FULL, NOTHING or
-// unusable.
-func (h *heap) identity() *index {
+// replicaIdentityIndex returns the replica identity index, or nil if the replica identity is FULL,
+// NOTHING or unusable.
+func (h *heap) replicaIdentityIndex() *index {
 	for i, x := range h.Indexes {
 		if x.Usable && (h.Identity == 'd' && x.Primary || h.Identity == 'i' && x.ReplicaIdentity) {
 			return &h.Indexes[i]
@@ -88,9 +88,9 @@ func (h *heap) identity() *index {
 	return nil
 }
 
-// heaps returns the relations that hold the rows of the table. It leaves out foreign
+// storageRelations returns the relations that hold the rows of the table. It leaves out foreign
 // tables, whose changes are not in this server's WAL.
-func (t *table) heaps() []heap {
+func (t *table) storageRelations() []heap {
 	if t.Kind != 'p' {
 		return []heap{t.heap}
 	}
@@ -102,49 +102,49 @@ func (t *table) heaps() []heap {
 func (t *table) identityColumns() []string {
 	var columns []string
 	for _, c := range t.Columns {
-		if !slices.ContainsFunc(t.heaps(), func(h heap) bool { return !h.identifies(c.Name) }) {
+		if !slices.ContainsFunc(t.storageRelations(), func(h heap) bool { return !h.inReplicaIdentity(c.Name) }) {
 			columns = append(columns, c.Name)
 		}
 	}
 	return columns
 }
 
-// identifies reports whether the replica identity includes the column.
-func (h *heap) identifies(column string) bool {
+// inReplicaIdentity reports whether the replica identity includes the column.
+func (h *heap) inReplicaIdentity(column string) bool {
 	if h.Identity == 'f' {
 		return true
 	}
-	x := h.identity()
+	x := h.replicaIdentityIndex()
 	return x != nil && slices.Contains(x.Columns, column)
 }
 
-// usable reports whether the application can still run UPDATE and DELETE on the table once it is
-// published. identityProblem gives the reason for a single heap.
-func (t *table) usable() bool { return t.failing() == nil }
+// hasUsableReplicaIdentity reports whether the application can still run UPDATE and DELETE on the
+// table once it is published. replicaIdentityProblem gives the reason for a single heap.
+func (t *table) hasUsableReplicaIdentity() bool { return t.firstWithBadIdentity() == nil }
 
-// failing returns the first heap with an identityProblem, or nil.
-func (t *table) failing() *heap {
-	for _, h := range t.heaps() {
-		if h.identityProblem() != "" {
+// firstWithBadIdentity returns the first heap with an replicaIdentityProblem, or nil.
+func (t *table) firstWithBadIdentity() *heap {
+	for _, h := range t.storageRelations() {
+		if h.replicaIdentityProblem() != "" {
 			return &h
 		}
 	}
 	return nil
 }
 
-// unlogged reports whether the table or one of its partitions is unlogged. The server refuses the
+// isUnlogged reports whether the table or one of its partitions is unlogged. The server refuses the
 // whole CREATE PUBLICATION if it names an unlogged table.
-func (t *table) unlogged() bool {
-	return slices.ContainsFunc(t.heaps(), func(h heap) bool { return h.Persistence == 'u' })
+func (t *table) isUnlogged() bool {
+	return slices.ContainsFunc(t.storageRelations(), func(h heap) bool { return h.Persistence == 'u' })
 }
 
-// identityProblem returns why the application's UPDATE and DELETE would fail once
+// replicaIdentityProblem returns why the application's UPDATE and DELETE would fail once
 // the heap is published, or "".
-func (h *heap) identityProblem() string {
+func (h *heap) replicaIdentityProblem() string {
 	if h.Unsent != 0 {
 		return "its replica identity includes a generated column, which the publication does not send"
 	}
-	if h.Identity == 'f' || h.identity() != nil {
+	if h.Identity == 'f' || h.replicaIdentityIndex() != nil {
 		return ""
 	}
 	switch h.Identity {
@@ -171,7 +171,7 @@ func (h *heap) identityProblem() string {
 func listTables(ctx context.Context, conn *pgx.Conn, captures func(name string) bool) ([]table, error) {
 	heaps, err := queryHeaps(ctx, conn, rootsSQL)
 	if err != nil {
-		return nil, classify(err, "listing the tables")
+		return nil, classifyError(err, "listing the tables")
 	}
 	var found []table
 	at := map[uint32]int{} // index in found by OID of the root
@@ -185,7 +185,7 @@ func listTables(ctx context.Context, conn *pgx.Conn, captures func(name string) 
 	}
 	leaves, err := queryHeaps(ctx, conn, leavesSQL, oids)
 	if err != nil {
-		return nil, classify(err, "listing the partitions")
+		return nil, classifyError(err, "listing the partitions")
 	}
 	for _, l := range leaves {
 		t := &found[at[l.root]]
@@ -193,11 +193,11 @@ func listTables(ctx context.Context, conn *pgx.Conn, captures func(name string) 
 		oids = append(oids, l.OID)
 	}
 	if err := addColumns(ctx, conn, found, at); err != nil {
-		return nil, classify(err, "listing the columns")
+		return nil, classifyError(err, "listing the columns")
 	}
 	indexes, err := queryIndexes(ctx, conn, oids)
 	if err != nil {
-		return nil, classify(err, "listing the indexes")
+		return nil, classifyError(err, "listing the indexes")
 	}
 	for i := range found {
 		t := &found[i]
@@ -209,26 +209,26 @@ func listTables(ctx context.Context, conn *pgx.Conn, captures func(name string) 
 	return found, nil
 }
 
-// addDetails adds the columns and indexes of a single table.
-func (t *table) addDetails(ctx context.Context, conn *pgx.Conn) error {
+// loadColumnsAndIndexes adds the columns and indexes of a single table.
+func (t *table) loadColumnsAndIndexes(ctx context.Context, conn *pgx.Conn) error {
 	found := []table{*t}
 	if err := addColumns(ctx, conn, found, map[uint32]int{t.OID: 0}); err != nil {
-		return classify(err, "listing the columns")
+		return classifyError(err, "listing the columns")
 	}
 	indexes, err := queryIndexes(ctx, conn, []uint32{t.OID})
 	if err != nil {
-		return classify(err, "listing the indexes")
+		return classifyError(err, "listing the indexes")
 	}
 	*t = found[0]
 	t.Indexes = indexes[t.OID]
 	return nil
 }
 
-// addLeaves adds the partitions of a single table, with their indexes.
-func (t *table) addLeaves(ctx context.Context, conn *pgx.Conn) error {
+// loadPartitions adds the partitions of a single table, with their indexes.
+func (t *table) loadPartitions(ctx context.Context, conn *pgx.Conn) error {
 	leaves, err := queryHeaps(ctx, conn, leavesSQL, []uint32{t.OID})
 	if err != nil {
-		return classify(err, "listing the partitions")
+		return classifyError(err, "listing the partitions")
 	}
 	oids := make([]uint32, len(leaves))
 	for i := range leaves {
@@ -239,7 +239,7 @@ func (t *table) addLeaves(ctx context.Context, conn *pgx.Conn) error {
 		l.Indexes = indexes[l.OID]
 		t.Leaves = append(t.Leaves, l.heap)
 	}
-	return classify(err, "listing the indexes")
+	return classifyError(err, "listing the indexes")
 }
 
 const heapColumns = `c.oid, n.nspname, c.relname, c.relkind::text, c.relpersistence::text,

@@ -22,7 +22,7 @@ const catalogIdleTimeout = time.Second
 // table again before the first row of each partition. So the connection is kept briefly.
 type catalogClient struct {
 	conn *pgx.ConnConfig
-	keys *keyOrders // nil: no key is remembered
+	keys *primaryKeyHistory // nil: no key is remembered
 
 	mu        sync.Mutex
 	open      *pgx.Conn   // nil: the next query connects
@@ -73,13 +73,13 @@ func (c *catalogClient) disconnect(ctx context.Context) {
 
 func (c *catalogClient) Describe(ctx context.Context, oid uint32) (source.Definition, error) {
 	t := &table{heap: heap{OID: oid}}
-	if err := c.withConn(ctx, t.addDetails); err != nil {
+	if err := c.withConn(ctx, t.loadColumnsAndIndexes); err != nil {
 		return source.Definition{}, err
 	}
 	return source.Definition{Columns: attributeNames(t.Columns), PrimaryKey: t.primaryKey()}, nil
 }
 
-func (c *catalogClient) Textual(ctx context.Context, oid uint32) (textual bool, err error) {
+func (c *catalogClient) BinaryEqualsText(ctx context.Context, oid uint32) (textual bool, err error) {
 	err = c.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		found, err := baseTypes(ctx, conn, []uint32{oid})
 		textual = found[oid].textual
@@ -97,13 +97,13 @@ func (c *catalogClient) LastKey(table uint32, fits func([]string) bool) []string
 const rolledBackSQL = `SELECT coalesce(bool_or(coalesce(pg_xact_status((newest + ((id - newest + 2147483648) & 4294967295) - 2147483648)::text::xid8), 'aborted') = 'aborted'), false)
 	FROM unnest($1::bigint[]) id, (SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint AS newest) now`
 
-func (c *catalogClient) RolledBack(ctx context.Context, ids []uint32) (rolledBack bool, err error) {
+func (c *catalogClient) AnyRolledBack(ctx context.Context, ids []uint32) (rolledBack bool, err error) {
 	wide := make([]int64, len(ids))
 	for i, id := range ids {
 		wide[i] = int64(id)
 	}
 	err = c.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
-		return classify(conn.QueryRow(ctx, rolledBackSQL, wide).Scan(&rolledBack), "checking which savepoints were rolled back")
+		return classifyError(conn.QueryRow(ctx, rolledBackSQL, wide).Scan(&rolledBack), "checking which savepoints were rolled back")
 	})
 	return rolledBack, err
 }
@@ -135,7 +135,7 @@ func (s *Source) Describe(ctx context.Context, names []string) (map[string]sourc
 func (t *table) describe() source.Description {
 	d := source.Description{Definition: source.Definition{Columns: attributeNames(t.Columns), PrimaryKey: t.primaryKey()}, Forms: map[string]source.Form{}}
 	for i := range t.Columns {
-		d.Forms[t.Columns[i].Name] = t.Columns[i].form()
+		d.Forms[t.Columns[i].Name] = t.Columns[i].textForm()
 		if t.Columns[i].TypeOID == pgtype.BPCharOID {
 			d.Padded = append(d.Padded, t.Columns[i].Name)
 		}
@@ -143,9 +143,9 @@ func (t *table) describe() source.Description {
 	return d
 }
 
-// form returns how the column's values are formatted, or FormUnknown for types that are rare in
+// textForm returns how the column's values are formatted, or FormUnknown for types that are rare in
 // keys.
-func (a *attribute) form() source.Form {
+func (a *attribute) textForm() source.Form {
 	if a.Folds {
 		return source.FormUnknown
 	}

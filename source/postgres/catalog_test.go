@@ -59,7 +59,7 @@ func TestListTables_ReturnsTablesRulesCanMatch(t *testing.T) {
 	if got, want := lines.primaryKey(), []string{"order", "line"}; !slices.Equal(got, want) {
 		t.Errorf("got the primary key %v, want it in the order of the key, %v", got, want)
 	}
-	if got, want := lines.quoted(), `"my shop"."Order.Lines"`; got != want {
+	if got, want := lines.quotedName(), `"my shop"."Order.Lines"`; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 	var columns []string
@@ -77,7 +77,7 @@ func TestListTables_ReturnsTablesRulesCanMatch(t *testing.T) {
 	if !slices.Equal(columns, want) {
 		t.Errorf("got %q, want %q", columns, want)
 	}
-	if !lines.usable() || found[1].usable() || !found[2].usable() {
+	if !lines.hasUsableReplicaIdentity() || found[1].hasUsableReplicaIdentity() || !found[2].hasUsableReplicaIdentity() {
 		t.Error("got a child that inherits usable, or its parent not; want each to stand for itself")
 	}
 	if none, err := listTables(t.Context(), conn, func(string) bool { return false }); err != nil || len(none) != 0 {
@@ -85,7 +85,7 @@ func TestListTables_ReturnsTablesRulesCanMatch(t *testing.T) {
 	}
 }
 
-func TestTable_UsableOnlyIfEveryPartitionIs(t *testing.T) {
+func TestTable_NeedsReplicaIdentityOnEveryPartition(t *testing.T) {
 	conn := catalogConn(t,
 		`CREATE TABLE e (id int, day int, PRIMARY KEY (id, day)) PARTITION BY RANGE (day)`,
 		`CREATE TABLE e_1 PARTITION OF e FOR VALUES FROM (1) TO (2)`,
@@ -111,8 +111,8 @@ func TestTable_UsableOnlyIfEveryPartitionIs(t *testing.T) {
 	if want := []string{"old.e_2a", "public.e_1"}; !slices.Equal(leaves, want) {
 		t.Errorf("got the leaves %v, want %v", leaves, want)
 	}
-	if got := e.identityColumns(); !e.usable() || !slices.Equal(got, []string{"id", "day"}) {
-		t.Errorf("got usable %v, identity %v, want the key", e.usable(), got)
+	if got := e.identityColumns(); !e.hasUsableReplicaIdentity() || !slices.Equal(got, []string{"id", "day"}) {
+		t.Errorf("got usable %v, identity %v, want the key", e.hasUsableReplicaIdentity(), got)
 	}
 	for _, change := range []string{
 		`ALTER TABLE e_1 REPLICA IDENTITY FULL`,
@@ -122,13 +122,13 @@ func TestTable_UsableOnlyIfEveryPartitionIs(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if e = inspect(); !e.usable() || !slices.Equal(e.identityColumns(), []string{"day"}) {
-		t.Errorf("got usable %v, identity %v, want what all leaves have: day", e.usable(), e.identityColumns())
+	if e = inspect(); !e.hasUsableReplicaIdentity() || !slices.Equal(e.identityColumns(), []string{"day"}) {
+		t.Errorf("got usable %v, identity %v, want what all leaves have: day", e.hasUsableReplicaIdentity(), e.identityColumns())
 	}
 	if _, err := conn.Exec(t.Context(), `ALTER TABLE old.e_2a REPLICA IDENTITY NOTHING`); err != nil {
 		t.Fatal(err)
 	}
-	if e = inspect(); e.usable() {
+	if e = inspect(); e.hasUsableReplicaIdentity() {
 		t.Error("got usable, though one leaf has no replica identity")
 	}
 }
@@ -193,7 +193,7 @@ func TestFindPublication_ReadsFiltersAndColumnLists(t *testing.T) {
 	} {
 		var covered []string
 		for i := range found {
-			if get(name).covers(&found[i]) {
+			if get(name).includesTable(&found[i]) {
 				covered = append(covered, found[i].Name)
 			}
 		}
@@ -254,17 +254,17 @@ func TestRequireVersion_RejectsUnsupportedServer(t *testing.T) {
 	}
 }
 
-func TestCoveredTable_IgnoresKeySuffix(t *testing.T) {
+func TestTableOIDOfCoverage_IgnoresPrimaryKeySuffix(t *testing.T) {
 	for _, key := range [][]string{{"id"}, {"a.7@", "[b]"}} {
-		id, err := joinID(coverageID('t', 16390, 16385, "742"), key)
+		id, err := joinCoverageID(coverageID('t', 16390, 16385, "742"), key)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := coveredTable(id); got != 16385 {
+		if got := tableOIDOfCoverage(id); got != 16385 {
 			t.Errorf("got table %d in %s, want 16385", got, id)
 		}
 	}
-	if got := coveredTable(`x["a.7@"]`); got != 0 {
+	if got := tableOIDOfCoverage(`x["a.7@"]`); got != 0 {
 		t.Errorf("got table %d in an id without one, want 0", got)
 	}
 }
@@ -319,10 +319,10 @@ func TestReplicaIdentity_GeneratedColumnMustBePublished(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			p.clearUnsent(found)
+			p.markGeneratedColumnsSent(found)
 			for i := range found {
 				// Compare with the result of an UPDATE by the application.
-				refused := run("UPDATE " + found[i].quoted() + " SET id = id")
+				refused := run("UPDATE " + found[i].quotedName() + " SET id = id")
 				got := s.requirePublishable(p, &found[i])
 				if broken := got != nil && strings.Contains(got.Error(), "generated column"); broken != (refused != nil) {
 					t.Errorf("%s: got %v, and the server says %v", found[i].Name, got, refused)

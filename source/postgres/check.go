@@ -40,7 +40,7 @@ func Check(ctx context.Context, cfg Config, sel source.Selector, opts CheckOptio
 		Pipeline: opts.Pipeline, Application: "kafkasync check", Selector: sel, Logger: slog.New(slog.DiscardHandler), Slots: opts.Slots,
 	})
 	if err != nil {
-		c.failed("P04", err)
+		c.reportFailure("P04", err)
 	} else {
 		c.run(ctx)
 	}
@@ -69,87 +69,87 @@ type checker struct {
 func (c *checker) run(ctx context.Context) {
 	conn, err := connect(ctx, c.source.conn)
 	if err != nil {
-		c.connectFailed(err)
+		c.reportConnectError(err)
 		return
 	}
 	defer closeConn(ctx, conn)
-	if !c.load(ctx, conn) || !c.checkReplication(ctx) {
+	if !c.loadServerState(ctx, conn) || !c.checkReplication(ctx) {
 		return
 	}
 	c.checkSettings()
-	c.checkLimits()
+	c.checkReplicationLimits()
 	c.checkRetention()
-	c.checkRole()
+	c.hintIfSuperuser()
 	c.checkRules(ctx, conn)
 	c.checkTables()
-	c.checkInherited(ctx, conn)
-	c.checkSelect(ctx, conn)
-	c.checkOrder()
+	c.checkInheritanceChildren(ctx, conn)
+	c.checkSelectPrivilege(ctx, conn)
+	c.checkKeyOrderIndex()
 	c.checkPublication()
-	c.hintOwners(ctx, conn)
+	c.hintAtTableOwnership(ctx, conn)
 	c.checkSlot()
 	c.checkCheckpoint(ctx, conn)
 	c.checkFailover(ctx, conn)
 	c.checkPatroni()
-	c.checkSpill(ctx, conn)
+	c.checkDecodingSpill(ctx, conn)
 	c.checkHeartbeat(ctx, conn)
-	c.checkTransactions(ctx, conn)
+	c.checkOpenTransactions(ctx, conn)
 	c.checkInactiveSlots(ctx, conn)
-	c.checkSynchronous(ctx, conn)
+	c.checkSyncReplication(ctx, conn)
 }
 
-// load reads what the checks need, and reports whether they can run.
-func (c *checker) load(ctx context.Context, conn *pgx.Conn) bool {
+// loadServerState reads what the checks need, and reports whether they can run.
+func (c *checker) loadServerState(ctx context.Context, conn *pgx.Conn) bool {
 	var err error
 	if c.server, err = inspectServer(ctx, conn); err != nil {
-		c.failed("P01", err)
+		c.reportFailure("P01", err)
 		return false
 	}
 	if !c.checkServer() {
 		return false
 	}
 	if c.tables, err = listTables(ctx, conn, func(string) bool { return true }); err != nil {
-		c.failed("T01", err)
+		c.reportFailure("T01", err)
 		return false
 	}
 	if c.pub, err = findPublication(ctx, conn, c.source.cfg.Publication); err != nil {
-		c.failed("P07", err)
+		c.reportFailure("P07", err)
 		return false
 	}
-	c.pub.clearUnsent(c.tables) // before they are copied
+	c.pub.markGeneratedColumnsSent(c.tables) // before they are copied
 	for _, t := range c.tables {
 		if c.sel.Captures(t.Name) {
 			c.captured = append(c.captured, t)
 		}
 	}
 	if c.slot, err = findSlot(ctx, conn, c.source.cfg.Slot); err != nil {
-		c.failed("P15", err)
+		c.reportFailure("P15", err)
 		return false
 	}
 	if c.slot != nil {
-		if c.slotConflict = c.source.requireCompatible(c.slot); c.slotConflict != nil {
+		if c.slotConflict = c.source.requireCompatibleSlot(c.slot); c.slotConflict != nil {
 			c.slot = nil
 		}
 	}
 	return true
 }
 
-// failed reports that a check could not run, or that the pipeline would not start.
-func (c *checker) failed(id string, err error) {
-	c.Failed(id, err, func(fix string) string {
+// reportFailure reports that a check could not run, or that the pipeline would not start.
+func (c *checker) reportFailure(id string, err error) {
+	c.ReportFailure(id, err, func(fix string) string {
 		if source.IsLost(err) && c.opts.Backfill {
 			fix = "no action is needed if kafkasync is running: the pipeline resumes automatically after a minute. " +
 				"If the pipeline's recover setting is manual: " + fix
 		}
-		return c.command(fix)
+		return c.withPipelineName(fix)
 	})
 }
 
-// refused reports f, a Fault that would make the pipeline wait or stop, and returns whether f is
-// non-nil.
-func (c *checker) refused(id string, f *kafkasync.Fault) bool {
+// reportFault reports f, a Fault that would make the pipeline wait or stop, and returns whether f
+// is non-nil.
+func (c *checker) reportFault(id string, f *kafkasync.Fault) bool {
 	if f != nil {
-		c.failed(id, f)
+		c.reportFailure(id, f)
 	}
 	return f != nil
 }

@@ -22,23 +22,23 @@ const standbyTimeout = 3 * time.Second
 // the future primary has it. If the URL lists only one server, a slot without the failover option
 // is only a hint, because failover may not be in use.
 func (c *checker) checkFailover(ctx context.Context, conn *pgx.Conn) {
-	if c.Reported("P15") || c.slot != nil && c.slot.Plugin != "pgoutput" {
+	if c.HasProblem("P15") || c.slot != nil && c.slot.Plugin != "pgoutput" {
 		return
 	}
-	if c.server.provider().name == neon { // its storage looks like a standby, and keeps the slots
+	if c.server.detectProvider().name == neon { // its storage looks like a standby, and keeps the slots
 		return
 	}
 	primary, standbys := c.inspectStandbys(ctx)
 	if c.server.Version < 170000 {
 		c.checkSlotCopies(standbys)
 		if len(standbys) == 0 {
-			c.hintUnlisted(ctx, conn)
+			c.hintAtUnlistedStandbys(ctx, conn)
 		}
 		return
 	}
 	physical, listed, err := physicalSlots(ctx, conn)
 	if err != nil {
-		c.failed("P22", err)
+		c.reportFailure("P22", err)
 		return
 	}
 	replicated := len(standbys) > 0 || len(physical) > 0
@@ -82,15 +82,15 @@ const physicalSQL = `SELECT slot_name, active FROM pg_replication_slots WHERE sl
 func physicalSlots(ctx context.Context, conn *pgx.Conn) ([]physicalSlot, []string, error) {
 	rows, err := conn.Query(ctx, physicalSQL)
 	if err != nil {
-		return nil, nil, classify(err, "listing the slots of standbys")
+		return nil, nil, classifyError(err, "listing the slots of standbys")
 	}
 	found, err := pgx.CollectRows(rows, pgx.RowToStructByPos[physicalSlot])
 	if err != nil {
-		return nil, nil, classify(err, "listing the slots of standbys")
+		return nil, nil, classifyError(err, "listing the slots of standbys")
 	}
 	var setting string
 	if err := conn.QueryRow(ctx, "SELECT current_setting('synchronized_standby_slots')").Scan(&setting); err != nil {
-		return nil, nil, classify(err, "reading synchronized_standby_slots")
+		return nil, nil, classifyError(err, "reading synchronized_standby_slots")
 	}
 	var listed []string
 	for name := range strings.SplitSeq(setting, ",") {
@@ -161,14 +161,14 @@ func (c *checker) checkStandby(s standby) {
 		return c.server.settingFix(setting{name: name, value: "on", remark: "do this on the standby " + s.Address}).Text
 	}
 	if s.Err != nil {
-		c.warnOfUninspected("P22", s)
+		c.warnOfUnreachableStandby("P22", s)
 		return
 	}
-	abandoned := c.warnOfAbandoned("P22", s)
+	abandoned := c.warnOfAbandonedSlot("P22", s)
 	switch {
 	case s.SyncOff:
 		c.Warnf("P22", why, switchOn("sync_replication_slots"), "sync_replication_slots is off on the standby %s", s.Address)
-	case !abandoned && !s.ready() && c.slot != nil && c.slot.Failover && !s.incomplete():
+	case !abandoned && !s.hasDurableSlotCopy() && c.slot != nil && c.slot.Failover && !s.lacksSlotSyncSettings():
 		c.Warnf("P22", why, "no action is needed if the standby was just set up (it copies slots every few seconds); "+
 			"otherwise search the standby's server log for slotsync", "the standby %s does not have slot %s yet", s.Address, c.slot.Name)
 	}
@@ -185,9 +185,9 @@ func (c *checker) checkStandby(s standby) {
 	}
 }
 
-func (c *checker) warnOfUninspected(id string, s standby) {
+func (c *checker) warnOfUnreachableStandby(id string, s standby) {
 	c.Warnf(id, "the server may not be ready for a failover", "start the server, or remove it from source.postgres.url",
-		"the server %s cannot be inspected: %s", s.Address, oneLine{s.Err})
+		"the server %s cannot be inspected: %s", s.Address, oneLineError{s.Err})
 }
 
 // abandonedSlotLag is how much more WAL a standby's slot must retain than the primary's slot to
@@ -195,9 +195,9 @@ func (c *checker) warnOfUninspected(id string, s standby) {
 // a minute.
 const abandonedSlotLag = 10 << 30
 
-// warnOfAbandoned warns about a slot left over from when the standby was the primary, and returns
-// whether there is one.
-func (c *checker) warnOfAbandoned(id string, s standby) bool {
+// warnOfAbandonedSlot warns about a slot left over from when the standby was the primary, and
+// returns whether there is one.
+func (c *checker) warnOfAbandonedSlot(id string, s standby) bool {
 	if s.Slot == nil || s.Slot.Synced {
 		return false
 	}
@@ -217,13 +217,13 @@ func (c *checker) warnOfAbandoned(id string, s standby) bool {
 	return true
 }
 
-// ready reports whether the standby has a copy of the slot that survives a promotion. A new copy is
-// temporary at first.
-func (s *standby) ready() bool {
+// hasDurableSlotCopy reports whether the standby has a copy of the slot that survives a promotion.
+// A new copy is temporary at first.
+func (s *standby) hasDurableSlotCopy() bool {
 	return s.Slot != nil && !s.Slot.Temporary && s.Slot.lostReason() == ""
 }
 
-func (s *standby) incomplete() bool {
+func (s *standby) lacksSlotSyncSettings() bool {
 	return s.SyncOff || !s.Feedback || s.SlotName == "" || s.Shown && !s.HasDatabase
 }
 
@@ -233,10 +233,10 @@ func (c *checker) checkSlotCopies(standbys []standby) {
 	for _, s := range standbys {
 		switch {
 		case s.Err != nil:
-			c.warnOfUninspected("P23", s)
+			c.warnOfUnreachableStandby("P23", s)
 		case s.Slot == nil:
 			c.Warnf("P23", whyUncopied, fixUncopied, "slot %s was not found on the standby %s", c.source.cfg.Slot, s.Address)
-		case !c.warnOfAbandoned("P23", s):
+		case !c.warnOfAbandonedSlot("P23", s):
 			c.Okf("P23", "the standby %s has slot %s", s.Address, s.Slot.Name)
 		}
 	}
@@ -254,13 +254,13 @@ const (
 const hasStandbySQL = `SELECT EXISTS (SELECT FROM pg_replication_slots WHERE slot_type = 'physical' AND NOT temporary)
 	OR EXISTS (SELECT FROM pg_stat_replication JOIN pg_stat_activity a USING (pid) WHERE a.datid IS NULL)`
 
-// hintUnlisted gives a hint if a server before Postgres 17 has standbys that the URL does not list:
-// the host name may point to one after a failover. It is not a warning, because the primary does
-// not show whether the standbys have a copy of the slot.
-func (c *checker) hintUnlisted(ctx context.Context, conn *pgx.Conn) {
+// hintAtUnlistedStandbys gives a hint if a server before Postgres 17 has standbys that the URL does
+// not list: the host name may point to one after a failover. It is not a warning, because the
+// primary does not show whether the standbys have a copy of the slot.
+func (c *checker) hintAtUnlistedStandbys(ctx context.Context, conn *pgx.Conn) {
 	var followed bool
 	if err := conn.QueryRow(ctx, hasStandbySQL).Scan(&followed); err != nil {
-		c.failed("P23", classify(err, "looking for standbys"))
+		c.reportFailure("P23", classifyError(err, "looking for standbys"))
 	} else if followed {
 		c.Hintf("P23", whyUncopied, fixUncopied, "the server has a standby, but Postgres %d does not copy slot %s to it",
 			c.server.Version/10000, c.source.cfg.Slot)
@@ -285,25 +285,26 @@ func (c *checker) checkPatroni() {
 	c.Warnf("P36", why, fix, "Patroni drops slot %s at each restart, unless its configuration names the slot", c.source.cfg.Slot)
 }
 
-// hosts returns the distinct servers in the URL. pgx lists a server once per TLS mode it may try.
-func hosts(settings *pgx.ConnConfig) []string {
-	all := []string{address(settings.Host, settings.Port)}
+// distinctHosts returns the distinct servers in the URL. pgx lists a server once per TLS mode it
+// may try.
+func distinctHosts(settings *pgx.ConnConfig) []string {
+	all := []string{joinHostPort(settings.Host, settings.Port)}
 	for _, f := range settings.Fallbacks {
-		if a := address(f.Host, f.Port); !slices.Contains(all, a) {
+		if a := joinHostPort(f.Host, f.Port); !slices.Contains(all, a) {
 			all = append(all, a)
 		}
 	}
 	return all
 }
 
-func address(host string, port uint16) string {
+func joinHostPort(host string, port uint16) string {
 	return net.JoinHostPort(host, strconv.Itoa(int(port)))
 }
 
 // inspectStandbys queries all servers of the URL concurrently. It returns the primary's
 // address and the state of the others.
 func (c *checker) inspectStandbys(ctx context.Context) (primary string, found []standby) {
-	all := hosts(c.source.conn)
+	all := distinctHosts(c.source.conn)
 	if len(all) == 1 {
 		return all[0], nil
 	}
@@ -327,7 +328,7 @@ func singleHost(settings *pgx.ConnConfig, server string) *pgx.ConnConfig {
 	one := settings.Copy()
 	one.ValidateConnect = nil
 	attempts := append([]*pgconn.FallbackConfig{{Host: one.Host, Port: one.Port, TLSConfig: one.TLSConfig}}, one.Fallbacks...)
-	attempts = slices.DeleteFunc(attempts, func(f *pgconn.FallbackConfig) bool { return address(f.Host, f.Port) != server })
+	attempts = slices.DeleteFunc(attempts, func(f *pgconn.FallbackConfig) bool { return joinHostPort(f.Host, f.Port) != server })
 	one.Host, one.Port, one.TLSConfig, one.Fallbacks = attempts[0].Host, attempts[0].Port, attempts[0].TLSConfig, attempts[1:]
 	return one
 }
@@ -358,6 +359,6 @@ func (c *checker) inspectStandby(ctx context.Context, settings *pgx.ConnConfig, 
 	if err == nil {
 		s.Slot, err = findSlot(ctx, conn, c.source.cfg.Slot)
 	}
-	s.Err = classify(err, "inspecting the standby")
+	s.Err = classifyError(err, "inspecting the standby")
 	return s
 }

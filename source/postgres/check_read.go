@@ -17,21 +17,21 @@ import (
 func (c *checker) tablesToRead() []table {
 	rules, knows := c.sel.(interface{ Unpublished(table string) bool })
 	return slices.DeleteFunc(slices.Clone(c.captured), func(t table) bool {
-		return knows && rules.Unpublished(t.Name) || !c.opts.Backfill && !findings.Rereads(c.sel, t.Name)
+		return knows && rules.Unpublished(t.Name) || !c.opts.Backfill && !findings.RereadsTable(c.sel, t.Name)
 	})
 }
 
-// checkSelect checks that the role can SELECT from tablesToRead.
-func (c *checker) checkSelect(ctx context.Context, conn *pgx.Conn) {
+// checkSelectPrivilege checks that the role can SELECT from tablesToRead.
+func (c *checker) checkSelectPrivilege(ctx context.Context, conn *pgx.Conn) {
 	found := c.tablesToRead()
 	if len(found) == 0 {
 		return
 	}
-	switch f, err := unreadableFault(ctx, conn, c.sel, found); {
+	switch f, err := unreadableTablesFault(ctx, conn, c.sel, found); {
 	case err != nil:
-		c.failed("P32", err)
+		c.reportFailure("P32", err)
 	case f != nil:
-		c.Warnf("P32", findings.Unfilled, f.Fix, "%s", f.What)
+		c.Warnf("P32", findings.BackfillImpossible, f.Fix, "%s", f.What)
 	default:
 		c.checkConditions(ctx, found)
 	}
@@ -43,13 +43,13 @@ func (c *checker) checkSelect(ctx context.Context, conn *pgx.Conn) {
 // errors are reported: others may be caused by the NULL that replaces the values of the changed
 // row.
 func (c *checker) checkConditions(ctx context.Context, found []table) {
-	rules, ok := c.sel.(interface{ Conditions(table string) []string })
+	rules, ok := c.sel.(interface{ TouchConditions(table string) []string })
 	if !ok {
 		return
 	}
 	var tried []source.Page
 	for i := range found {
-		for _, where := range rules.Conditions(found[i].Name) {
+		for _, where := range rules.TouchConditions(found[i].Name) {
 			tried = append(tried, source.Page{Table: found[i].Name, Where: where})
 		}
 	}
@@ -58,31 +58,31 @@ func (c *checker) checkConditions(ctx context.Context, found []table) {
 	}
 	reader, err := c.source.Read(ctx)
 	if err != nil {
-		c.failed("P32", err)
+		c.reportFailure("P32", err)
 		return
 	}
 	defer func() { _ = reader.Close() }() // the connection was only read from
 	for _, page := range tried {
 		var f *kafkasync.Fault
-		if _, err := reader.Next(ctx, page, new(source.Batch)); isCode(err, "42501") && errors.As(err, &f) {
+		if _, err := reader.Next(ctx, page, new(source.Batch)); hasSQLState(err, "42501") && errors.As(err, &f) {
 			c.Warnf("P32", "the touches[].where condition cannot be evaluated, "+
 				"so each change resends all rows of "+page.Table+" instead", f.Fix, "%s", f.Summary())
 		}
 	}
 }
 
-// checkOrder checks that tablesToRead can be read in key order.
-func (c *checker) checkOrder() {
+// checkKeyOrderIndex checks that tablesToRead can be read in key order.
+func (c *checker) checkKeyOrderIndex() {
 	found := c.tablesToRead()
 	if len(found) == 0 {
 		return
 	}
 	for i := range found {
 		t := &found[i]
-		if key := c.sel.Key(t.Name, t.primaryKey()); len(key) > 0 && t.readingOrder(key) == nil {
+		if key := c.sel.Key(t.Name, t.primaryKey()); len(key) > 0 && t.paginationColumns(key) == nil {
 			// A table without any key is reported as T03 instead.
-			f := t.unorderedFault(key)
-			c.Warnf("P33", findings.Unfilled, f.Fix, "%s", f.What)
+			f := t.noUsableIndexFault(key)
+			c.Warnf("P33", findings.BackfillImpossible, f.Fix, "%s", f.What)
 		}
 	}
 	c.Okf("P33", "the tables can be read in key order")

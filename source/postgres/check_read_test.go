@@ -43,7 +43,7 @@ func (p *checkFixture) backfill(t *testing.T, table, where string) (int, error) 
 	}
 }
 
-func TestCheck_BackfillFixesWork(t *testing.T) {
+func TestCheck_SuggestedFixesResolveBackfillProblems(t *testing.T) {
 	const (
 		items   = "CREATE TABLE items (id int PRIMARY KEY, name text); INSERT INTO items VALUES (1), (2), (3); "
 		granted = "GRANT SELECT ON items TO %[1]s; "
@@ -118,7 +118,7 @@ func TestCheck_ColumnPrivilegesSuffice(t *testing.T) {
 
 // Rows of two partitions with the same seq have different keys, and a page that ends between them
 // would skip one.
-func TestReadingOrder_RejectsPartitionIndexWithoutKey(t *testing.T) {
+func TestPaginationColumns_RejectsPartitionIndexWithoutKey(t *testing.T) {
 	p := newCheckFixture(t, sharedDatabase(t))
 	p.do(t, `CREATE TABLE items (id int NOT NULL, seq int, day int) PARTITION BY LIST (day);
 		CREATE TABLE items_1 PARTITION OF items (PRIMARY KEY (seq)) FOR VALUES IN (1); CREATE TABLE items_2 PARTITION OF items (PRIMARY KEY (seq)) FOR VALUES IN (2);
@@ -129,7 +129,7 @@ func TestReadingOrder_RejectsPartitionIndexWithoutKey(t *testing.T) {
 	}
 }
 
-func TestCheck_IgnoresNotValidNotNull(t *testing.T) {
+func TestCheck_TreatsUnvalidatedNotNullAsNullable(t *testing.T) {
 	p := newCheckFixture(t, database18(t))
 	p.do(t, `CREATE TABLE items (id int UNIQUE); INSERT INTO items VALUES (1), (NULL); ALTER TABLE items ADD CONSTRAINT filled NOT NULL id NOT VALID;
 		ALTER TABLE items REPLICA IDENTITY FULL; ALTER TABLE items OWNER TO `+p.role)
@@ -144,7 +144,7 @@ func TestCheck_IgnoresNotValidNotNull(t *testing.T) {
 
 // The join table has no key, and its rows are never read: it needs neither a key, nor an index, nor
 // SELECT.
-func TestCheck_TouchesFixesWork(t *testing.T) {
+func TestCheck_SuggestedFixesResolveFanOutProblems(t *testing.T) {
 	p := newCheckFixture(t, sharedDatabase(t))
 	p.options.Backfill = true
 	p.do(t, `CREATE TABLE pairs (category_id int, product_id int); CREATE TABLE categories (id int PRIMARY KEY, name text);

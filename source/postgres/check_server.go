@@ -65,7 +65,7 @@ func inspectServer(ctx context.Context, conn *pgx.Conn) (serverFacts, error) {
 	s.PasswordLeft = time.Duration(passwordSeconds) * time.Second
 	s.SenderTimeout = time.Duration(timeoutMS) * time.Millisecond
 	s.SlotIdle = time.Duration(idleSeconds) * time.Second
-	return s, classify(err, "inspecting the server")
+	return s, classifyError(err, "inspecting the server")
 }
 
 // requireVersion rejects an unsupported server. Other databases speak the Postgres protocol too,
@@ -74,28 +74,28 @@ func (s *serverFacts) requireVersion() *kafkasync.Fault {
 	if s.Version >= 140000 && strings.HasPrefix(s.VersionText, "PostgreSQL") {
 		return nil
 	}
-	return faults.Wait("the server is "+s.VersionText+", but kafkasync requires Postgres 14 or later",
+	return faults.WaitFault("the server is "+s.VersionText+", but kafkasync requires Postgres 14 or later",
 		"upgrade the server to Postgres 14 or later")
 }
 
-// requireLogical rejects a server whose wal_level is too low for logical decoding.
-func (s *serverFacts) requireLogical() *kafkasync.Fault {
+// requireLogicalWAL rejects a server whose wal_level is too low for logical decoding.
+func (s *serverFacts) requireLogicalWAL() *kafkasync.Fault {
 	if s.WALLevel == "logical" {
 		return nil
 	}
 	return s.settingFix(setting{name: "wal_level", value: "logical", restart: true}).
-		Wait(fmt.Sprintf("wal_level is %s, but kafkasync requires wal_level = logical", s.WALLevel))
+		WaitFault(fmt.Sprintf("wal_level is %s, but kafkasync requires wal_level = logical", s.WALLevel))
 }
 
-// requireCapacity rejects a server without a free walsender, or without a free slot if the pipeline
-// has none yet.
-func (s *serverFacts) requireCapacity(slot *slotState) *kafkasync.Fault {
+// requireFreeSlotAndSender rejects a server without a free walsender, or without a free slot if the
+// pipeline has none yet.
+func (s *serverFacts) requireFreeSlotAndSender(slot *slotState) *kafkasync.Fault {
 	switch {
 	case slot == nil && s.Slots >= s.MaxSlots:
-		return faults.Wait(fmt.Sprintf("all %d replication slots are in use", s.MaxSlots),
+		return faults.WaitFault(fmt.Sprintf("all %d replication slots are in use", s.MaxSlots),
 			s.settingFix(setting{name: "max_replication_slots", value: strconv.Itoa(s.MaxSlots + 10), restart: true, remark: "or drop an unused slot"}).Text)
 	case s.Senders >= s.MaxSenders:
-		return faults.Wait(fmt.Sprintf("all %d walsenders are in use", s.MaxSenders),
+		return faults.WaitFault(fmt.Sprintf("all %d walsenders are in use", s.MaxSenders),
 			s.settingFix(setting{name: "max_wal_senders", value: strconv.Itoa(s.MaxSenders + 10), restart: true}).Text)
 	}
 	return nil
@@ -105,7 +105,7 @@ func rejectStandby(recovery bool) *kafkasync.Fault {
 	if !recovery {
 		return nil
 	}
-	return faults.Wait("the server is a standby, but kafkasync needs the primary for its publication, slot and heartbeat", fixStandby)
+	return faults.WaitFault("the server is a standby, but kafkasync needs the primary for its publication, slot and heartbeat", fixStandby)
 }
 
 const (
@@ -118,24 +118,24 @@ const (
 // checkServer reports whether the server is a supported primary, so that other checks can run.
 func (c *checker) checkServer() bool {
 	s := c.server
-	if c.refused("P01", s.requireVersion()) {
+	if c.reportFault("P01", s.requireVersion()) {
 		return false
 	}
-	if overflowsWithoutLargeRow(s.Version) {
+	if hasInvalidationOverflowBug(s.Version) {
 		c.Warnf("P01", "after a schema change that runs while other transactions are open, "+
 			"logical decoding may fail permanently, which stops the pipeline", fixOverflow,
 			"the server is Postgres %d.%d, which has a known bug in logical decoding", s.Version/10000, s.Version%10000)
 	}
 	c.Okf("P01", "the server is Postgres %d.%d", s.Version/10000, s.Version%10000)
-	if c.refused("P06", rejectStandby(s.Recovery)) {
+	if c.reportFault("P06", rejectStandby(s.Recovery)) {
 		return false
 	}
 	if s.ReadOnly {
 		// The pipeline still starts, because an administrator may have created the publication.
 		fix := "ALTER SYSTEM RESET default_transaction_read_only; -- first fix the reason why it was set, " +
 			"such as a full disk or a failover\nSELECT pg_reload_conf(); -- " + orHosted
-		if p := s.provider(); p.name != "" {
-			fix = p.advice("fix the reason why the server was made read-only, such as a full disk or a failover")
+		if p := s.detectProvider(); p.name != "" {
+			fix = p.formatAdvice("fix the reason why the server was made read-only, such as a full disk or a failover")
 		}
 		c.Errorf("P06", "the publication cannot be created or changed", fix, "the server is read-only: default_transaction_read_only is on in its configuration")
 	}
@@ -145,7 +145,7 @@ func (c *checker) checkServer() bool {
 
 func (c *checker) checkSettings() {
 	s := c.server
-	c.refused("P02", s.requireLogical())
+	c.reportFault("P02", s.requireLogicalWAL())
 	c.Okf("P02", "wal_level is logical")
 	if s.Encoding == "SQL_ASCII" {
 		c.Warnf("P28", "SQL_ASCII does not enforce an encoding, and text that is not UTF-8 cannot be published",
@@ -155,10 +155,11 @@ func (c *checker) checkSettings() {
 	c.Okf("P28", "the database is encoded in %s", s.Encoding)
 }
 
-// checkLimits checks for a free slot, a free walsender, and a sufficient wal_sender_timeout.
-func (c *checker) checkLimits() {
+// checkReplicationLimits checks for a free slot, a free walsender, and a sufficient
+// wal_sender_timeout.
+func (c *checker) checkReplicationLimits() {
 	s := c.server
-	c.refused("P03", s.requireCapacity(c.slot))
+	c.reportFault("P03", s.requireFreeSlotAndSender(c.slot))
 	c.Okf("P03", "%d of %d slots and %d of %d walsenders are in use", s.Slots, s.MaxSlots, s.Senders, s.MaxSenders)
 	if s.SenderTimeout > 0 && s.SenderTimeout < minSenderTimeout {
 		c.Warnf("P24", "the server drops the replication connection if the network or kafkasync stalls for longer than this timeout",
@@ -171,7 +172,7 @@ func (c *checker) checkLimits() {
 // checkRetention checks how much WAL the server retains for an inactive slot, and for how long.
 func (c *checker) checkRetention() {
 	s := c.server
-	p, keep := s.provider(), s.retentionFix(50<<10, "choose the largest size that the disk has room for")
+	p, keep := s.detectProvider(), s.retentionFix(50<<10, "choose the largest size that the disk has room for")
 	if p.drops != "" {
 		c.Hintf("P20", "if the slot is dropped, changes are missed, and all tables have to be resent",
 			"do not leave the pipeline paused or stopped for long; see "+hostedPage,
@@ -204,43 +205,43 @@ func (s *serverFacts) retentionFix(megabytes int, remark string) string {
 	return s.settingFix(setting{name: "max_slot_wal_keep_size", value: strconv.Itoa(megabytes), remark: "the size is in MB; " + remark}).Text
 }
 
-// connectFailed reports a failed connection: as P05 if a connection pooler caused it, otherwise as
-// P04.
-func (c *checker) connectFailed(err error) {
-	if errors.Is(err, errPooled) || isCode(err, "08P01") {
+// reportConnectError reports a failed connection: as P05 if a connection pooler caused it,
+// otherwise as P04.
+func (c *checker) reportConnectError(err error) {
+	if errors.Is(err, errPooled) || hasSQLState(err, "08P01") {
 		// 08P01 here means that a parameter was rejected that every Postgres server accepts.
-		c.failed("P05", err)
+		c.reportFailure("P05", err)
 		return
 	}
-	c.failed("P04", err)
+	c.reportFailure("P04", err)
 }
 
 // checkReplication opens a replication connection, as the pipeline does, and returns false if it
 // finds a pooler. Reading the role's attributes is not enough: pg_hba.conf or a managed service may
 // still reject the connection.
 func (c *checker) checkReplication(ctx context.Context) bool {
-	conn, err := c.source.connectReplication(ctx, new(wire), c.source.application)
+	conn, err := c.source.connectReplication(ctx, new(messageReader), c.source.application)
 	if err == nil {
 		defer closeConn(ctx, conn)
-		c.identity, err = identify(ctx, conn)
+		c.identity, err = identifySystem(ctx, conn)
 	}
 	var fault *kafkasync.Fault
-	if isCode(err, "42501") && errors.As(err, &fault) {
+	if hasSQLState(err, "42501") && errors.As(err, &fault) {
 		// The server's facts identify the provider even if the host name does not.
-		fix := c.server.provider().grantReplication(c.server.Role)
+		fix := c.server.detectProvider().grantReplicationFix(c.server.Role)
 		fault.Fix, fault.SQL = fix.Text, fix.SQL
 	}
 	if err != nil {
-		c.connectFailed(err)
-		return !c.Reported("P05")
+		c.reportConnectError(err)
+		return !c.HasProblem("P05")
 	}
 	if left := c.server.PasswordLeft; left < minPasswordLeft && c.source.conn.Password != "" {
 		c.Warnf("P04", "once the password expires, new connections are rejected: backfills cannot run, and the pipeline cannot reconnect",
-			neverExpire(c.server.Role)+" -- or, before the password expires, set a new password and a later VALID UNTIL date", "the password of role %s expires in %s",
+			noPasswordExpirySQL(c.server.Role)+" -- or, before the password expires, set a new password and a later VALID UNTIL date", "the password of role %s expires in %s",
 			c.server.Role, human.PlainCount(int(left.Hours()), "hour"))
 	}
 	c.Okf("P04", "role %s has the replication privilege", c.server.Role)
-	if proxied(conn) {
+	if isProxied(conn) {
 		c.Okf("P05", "the proxy in front of the server gives each connection a dedicated backend")
 	} else {
 		c.Okf("P05", "the connection is direct")
@@ -248,8 +249,9 @@ func (c *checker) checkReplication(ctx context.Context) bool {
 	return true
 }
 
-// checkRole gives a hint if the role is a superuser. It is not a warning, because everything works.
-func (c *checker) checkRole() {
+// hintIfSuperuser gives a hint if the role is a superuser. It is not a warning, because everything
+// works.
+func (c *checker) hintIfSuperuser() {
 	if !c.server.Superuser {
 		c.Okf("P29", "role %s is not a superuser", c.server.Role)
 		return
@@ -261,16 +263,16 @@ func (c *checker) checkRole() {
 		"role %s is a superuser, which is more than kafkasync needs", c.server.Role)
 }
 
-// checkSynchronous checks for two hazards of synchronous replication. First, the server sends us a
-// commit as soon as it is in the local WAL, but other sessions see the row only after the standby
-// has acknowledged it, which takes long if the standby is down. Second, if any client can become a
-// synchronous standby, commits may end up waiting for us.
-func (c *checker) checkSynchronous(ctx context.Context, conn *pgx.Conn) {
+// checkSyncReplication checks for two hazards of synchronous replication. First, the server sends
+// us a commit as soon as it is in the local WAL, but other sessions see the row only after the
+// standby has acknowledged it, which takes long if the standby is down. Second, if any client can
+// become a synchronous standby, commits may end up waiting for us.
+func (c *checker) checkSyncReplication(ctx context.Context, conn *pgx.Conn) {
 	var standbys, awaited string
 	err := conn.QueryRow(ctx, "SELECT current_setting('synchronous_standby_names'), coalesce(current_setting('synchronized_standby_slots', true), '')").
 		Scan(&standbys, &awaited)
 	if err != nil {
-		c.failed("P31", classify(err, "reading the synchronous replication settings"))
+		c.reportFailure("P31", classifyError(err, "reading the synchronous replication settings"))
 		return
 	}
 	if strings.Contains(standbys, "*") {

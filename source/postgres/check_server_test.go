@@ -24,7 +24,7 @@ const (
 	warns = kafkasync.SeverityWarning
 )
 
-func TestCheck_ServerFixesWork(t *testing.T) {
+func TestCheck_SuggestedFixesResolveServerProblems(t *testing.T) {
 	t.Parallel()
 	s := ownServer(t, nil)
 	p := newCheckFixture(t, s.url("postgres"))
@@ -184,7 +184,7 @@ func TestCheck_WarnsOfSQLASCII(t *testing.T) {
 
 func TestCheck_DetectsPooler(t *testing.T) {
 	p := newCheckFixture(t, sharedDatabase(t))
-	devtest.Need(t, devstack.ComponentPgBouncer)
+	devtest.InstallComponents(t, devstack.ComponentPgBouncer)
 	// Settings that administrators let PgBouncer ignore, so that ordinary programs can connect.
 	const passes = "statement_timeout,lock_timeout,idle_in_transaction_session_timeout,extra_float_digits,bytea_output,IntervalStyle"
 	direct := p.cfg.URL

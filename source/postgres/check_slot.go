@@ -22,18 +22,18 @@ const applicationPrefix = "kafkasync"
 func (c *checker) checkSlot() {
 	s := c.slot
 	switch {
-	case c.refused("P15", c.slotConflict):
+	case c.reportFault("P15", c.slotConflict):
 		return
 	case s == nil:
 		c.Okf("P15", "slot %s will be created", c.source.cfg.Slot)
 		return
 	}
-	c.refused("P15", s.requireOnePhase())
+	c.reportFault("P15", s.rejectTwoPhase())
 	c.Okf("P15", "slot %s is compatible with this pipeline (plugin pgoutput, database %s)", s.Name, s.Database)
 	if err := s.requireValid(); err != nil {
-		c.failed("P16", err)
+		c.reportFailure("P16", err)
 	} else {
-		c.checkHeadroom()
+		c.checkWALHeadroom()
 	}
 	c.Okf("P16", "slot %s is healthy, %s behind", s.Name, formatBytes(s.Retained))
 	switch {
@@ -43,15 +43,15 @@ func (c *checker) checkSlot() {
 		// This is a running node, or an earlier run that the next run will evict.
 		c.Okf("P17", "slot %s is read by %s", s.Name, s.Application)
 	default:
-		c.refused("P17", s.heldFault(""))
+		c.reportFault("P17", s.slotInUseFault(""))
 	}
 }
 
-// checkHeadroom warns if the server will soon drop WAL that the slot needs.
-func (c *checker) checkHeadroom() {
+// checkWALHeadroom warns if the server will soon drop WAL that the slot needs.
+func (c *checker) checkWALHeadroom() {
 	s := c.slot
 	raise := func(megabytes int) string { return c.server.retentionFix(megabytes, "then let kafkasync catch up") }
-	switch dangerOf(s, int64(c.server.SlotKeepMB)<<20) {
+	switch slotRiskOf(s, int64(c.server.SlotKeepMB)<<20) {
 	case unreserved:
 		c.Warnf("P16", "the slot's WAL is removed at the server's next checkpoint, and those changes are lost",
 			raise(max(2*c.server.SlotKeepMB, int(4*s.Retained>>20), minSlotKeepMB)),
@@ -93,17 +93,17 @@ func (c *checker) checkCheckpoint(ctx context.Context, conn *pgx.Conn) {
 		}
 		return
 	}
-	at, ok := c.checkpoint(ctx)
+	at, ok := c.fetchCheckpoint(ctx)
 	if !ok || c.slotConflict != nil {
 		return
 	}
 	var err error
 	if c.slot == nil {
-		err = c.source.slotGone(ctx, conn, at, "")
+		err = c.source.missingSlotFault(ctx, conn, at, "")
 	} else {
 		deadline := time.Now().Add(checkpointWait)
 		for c.slot.ConfirmedFlush > at.lsn && time.Now().Before(deadline) && wait.For(ctx, checkpointWait/10) {
-			if at, ok = c.checkpoint(ctx); !ok {
+			if at, ok = c.fetchCheckpoint(ctx); !ok {
 				return
 			}
 		}
@@ -116,20 +116,20 @@ func (c *checker) checkCheckpoint(ctx context.Context, conn *pgx.Conn) {
 	}
 	switch descends := c.identity.system == at.system && c.identity.timeline >= at.timeline; {
 	case descends && c.slot == nil:
-		c.failed("P15", err)
+		c.reportFailure("P15", err)
 	case descends && c.slot.ConfirmedFlush > at.lsn:
-		c.failed("P18", err)
+		c.reportFailure("P18", err)
 	default:
-		c.failed("P19", err)
+		c.reportFailure("P19", err)
 	}
 }
 
-// checkpoint returns the checkpoint of the running node, and false if there is none to compare
+// fetchCheckpoint returns the checkpoint of the running node, and false if there is none to compare
 // with.
-func (c *checker) checkpoint(ctx context.Context) (walPosition, bool) {
+func (c *checker) fetchCheckpoint(ctx context.Context) (walPosition, bool) {
 	position, err := c.opts.Checkpoint(ctx)
 	if err != nil {
-		c.Okf("P18", "the slot was not compared with the pipeline's checkpoint: %s", oneLine{err})
+		c.Okf("P18", "the slot was not compared with the pipeline's checkpoint: %s", oneLineError{err})
 		return walPosition{}, false
 	}
 	if position == "" {
@@ -138,14 +138,16 @@ func (c *checker) checkpoint(ctx context.Context) (walPosition, bool) {
 	}
 	at, err := parseCheckpoint(position)
 	if err != nil {
-		c.failed("P18", err)
+		c.reportFailure("P18", err)
 		return walPosition{}, false
 	}
 	return at, true
 }
 
-// command inserts the pipeline's name into a fix.
-func (c *checker) command(fix string) string { return faults.Command(fix, c.opts.Pipeline) }
+// withPipelineName inserts the pipeline's name into a fix.
+func (c *checker) withPipelineName(fix string) string {
+	return faults.InsertPipelineName(fix, c.opts.Pipeline)
+}
 
 // formatBytes formats a size with a unit.
 func formatBytes(n int64) string {
@@ -162,9 +164,9 @@ func formatBytes(n int64) string {
 
 const transactionWait = time.Second
 
-// checkTransactions reports transactions that would block the creation of the slot, except those
-// that end within transactionWait.
-func (c *checker) checkTransactions(ctx context.Context, conn *pgx.Conn) {
+// checkOpenTransactions reports transactions that would block the creation of the slot, except
+// those that end within transactionWait.
+func (c *checker) checkOpenTransactions(ctx context.Context, conn *pgx.Conn) {
 	if c.slot != nil || c.slotConflict != nil {
 		return
 	}
@@ -174,17 +176,17 @@ func (c *checker) checkTransactions(ctx context.Context, conn *pgx.Conn) {
 		second, err = openTransactions(ctx, conn)
 		for _, t := range second {
 			if slices.ContainsFunc(first, func(f openTransaction) bool { return f.XID == t.XID }) {
-				c.transactionProblem(t)
+				c.reportOpenTransaction(t)
 			}
 		}
 	}
 	if err != nil {
-		c.failed("P27", err)
+		c.reportFailure("P27", err)
 	}
 	c.Okf("P27", "no open transaction blocks the creation of the slot")
 }
 
-func (c *checker) transactionProblem(t openTransaction) {
+func (c *checker) reportOpenTransaction(t openTransaction) {
 	fix := fmt.Sprintf("SELECT pg_terminate_backend(%d); -- or wait until the transaction ends", t.PID)
 	if t.PID == 0 {
 		fix = "ROLLBACK PREPARED " + quoteText(t.Prepared) + "; -- or COMMIT PREPARED; run it in the transaction's database"
@@ -199,13 +201,13 @@ func (c *checker) transactionProblem(t openTransaction) {
 func (c *checker) checkInactiveSlots(ctx context.Context, conn *pgx.Conn) {
 	names, err := inactiveSlots(ctx, conn, c.source.cfg.Slot, c.opts.Slots)
 	if err != nil {
-		c.failed("P30", err)
+		c.reportFailure("P30", err)
 		return
 	}
 	const why = "the server retains WAL for the slot until the slot is read or dropped, and the disk may fill up"
 	var others []string
 	for _, name := range names {
-		pipeline, ours := strings.CutPrefix(name, defaultName(""))
+		pipeline, ours := strings.CutPrefix(name, defaultSlotName(""))
 		if !ours {
 			others = append(others, name)
 			continue
@@ -225,7 +227,7 @@ func (c *checker) checkInactiveSlots(ctx context.Context, conn *pgx.Conn) {
 	}
 	if len(others) > 0 {
 		c.Hintf("P30", why, "start the program that reads the slot, or drop the slot if it is no longer needed",
-			"inactive slots that no pipeline in the config file uses: %s", findings.Names(others))
+			"inactive slots that no pipeline in the config file uses: %s", findings.JoinNames(others))
 	}
 	c.Okf("P30", "there are no inactive slots of other pipelines")
 }

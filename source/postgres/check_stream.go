@@ -29,9 +29,9 @@ const spillSQL = `SELECT coalesce(sum(spill_txns), 0)::bigint, coalesce(sum(spil
 		current_setting('logical_decoding_work_mem'), pg_size_bytes(current_setting('logical_decoding_work_mem')) >= 256 << 20
 	FROM pg_stat_replication_slots WHERE slot_name = $1`
 
-// checkSpill checks how much of the decoded changes the server has spilled to disk, because
+// checkDecodingSpill checks how much of the decoded changes the server has spilled to disk, because
 // logical_decoding_work_mem was too small.
-func (c *checker) checkSpill(ctx context.Context, conn *pgx.Conn) {
+func (c *checker) checkDecodingSpill(ctx context.Context, conn *pgx.Conn) {
 	if c.slot == nil {
 		return
 	}
@@ -39,7 +39,7 @@ func (c *checker) checkSpill(ctx context.Context, conn *pgx.Conn) {
 	var memory string
 	var raised bool
 	if err := conn.QueryRow(ctx, spillSQL, c.slot.Name).Scan(&transactions, &spilled, &total, &memory, &raised); err != nil {
-		c.failed("P25", classify(err, "reading the slot's decoding statistics"))
+		c.reportFailure("P25", classifyError(err, "reading the slot's decoding statistics"))
 		return
 	}
 	if spilled > total/10 && !raised {
@@ -64,7 +64,7 @@ const emitSQL = `SELECT p.oid::regprocedure::text FROM pg_proc p
 // or to this check. The heartbeat takes the same path as every change.
 func (c *checker) checkHeartbeat(ctx context.Context, conn *pgx.Conn) {
 	// After one of these errors the heartbeat would only time out.
-	if c.Reported("P02", "P04", "P07", "P15", "P16", "P17", "P18", "P19") || c.heldByStandby {
+	if c.HasProblem("P02", "P04", "P07", "P15", "P16", "P17", "P18", "P19") || c.heldByStandby {
 		return
 	}
 	var emit string
@@ -72,32 +72,32 @@ func (c *checker) checkHeartbeat(ctx context.Context, conn *pgx.Conn) {
 	switch {
 	case err == nil:
 		c.ErrorSQLf("P26", "without the heartbeat, the slot cannot advance while the captured tables are idle, so WAL accumulates",
-			faults.Run("GRANT EXECUTE ON FUNCTION pg_catalog."+emit+" TO "+quoteName(c.server.Role)+";", ""),
+			faults.SQLFix("GRANT EXECUTE ON FUNCTION pg_catalog."+emit+" TO "+quoteName(c.server.Role)+";", ""),
 			"role %s lacks the privilege to write the heartbeat", c.server.Role)
 		return
 	case !errors.Is(err, pgx.ErrNoRows):
-		c.failed("P26", classify(err, "checking the privilege to write the heartbeat"))
+		c.reportFailure("P26", classifyError(err, "checking the privilege to write the heartbeat"))
 		return
 	}
 	switch {
 	case c.slot == nil:
 		c.Okf("P26", "role %s can write the heartbeat", c.server.Role)
 	case c.slot.ActivePID != 0 && c.opts.Checkpoint != nil:
-		c.probeNode(ctx, conn)
+		c.probeHeartbeatViaNode(ctx, conn)
 	case c.slot.ActivePID != 0:
 		c.Okf("P26", "role %s can write the heartbeat; the heartbeat was not tested, "+
 			"because the node that reads the slot is unreachable from here", c.server.Role)
 	case c.slot.Retained > probeMaxLag:
 		c.Okf("P26", "role %s can write the heartbeat; slot %s lags too much to test the heartbeat", c.server.Role, c.slot.Name)
 	default:
-		c.probeSlot(ctx, conn)
+		c.probeHeartbeatViaSlot(ctx, conn)
 	}
 }
 
-// probeNode writes a heartbeat and waits until the running node has confirmed it.
-func (c *checker) probeNode(ctx context.Context, conn *pgx.Conn) {
+// probeHeartbeatViaNode writes a heartbeat and waits until the running node has confirmed it.
+func (c *checker) probeHeartbeatViaNode(ctx context.Context, conn *pgx.Conn) {
 	started := time.Now()
-	at, err := emit(ctx, conn, "")
+	at, err := emitLogicalMessage(ctx, conn, "")
 	for err == nil && time.Since(started) < probeWait {
 		var slot *slotState
 		if slot, err = findSlot(ctx, conn, c.slot.Name); err != nil || slot == nil {
@@ -112,30 +112,30 @@ func (c *checker) probeNode(ctx context.Context, conn *pgx.Conn) {
 		}
 	}
 	if err != nil {
-		c.failed("P26", err)
+		c.reportFailure("P26", err)
 		return
 	}
 	c.Warnf("P26", "the node is lagging or blocked", "kafkasync status # shows the cause", "the running node has not confirmed a heartbeat within %s", probeWait)
 }
 
-// probeSlot writes a heartbeat and reads the slot until the heartbeat arrives. It confirms nothing,
-// so the slot does not advance.
-func (c *checker) probeSlot(ctx context.Context, conn *pgx.Conn) {
+// probeHeartbeatViaSlot writes a heartbeat and reads the slot until the heartbeat arrives. It
+// confirms nothing, so the slot does not advance.
+func (c *checker) probeHeartbeatViaSlot(ctx context.Context, conn *pgx.Conn) {
 	ctx, cancel := context.WithTimeout(ctx, probeWait)
 	defer cancel()
 	started := time.Now()
-	replication, err := c.source.connectReplication(ctx, new(wire), c.source.application)
+	replication, err := c.source.connectReplication(ctx, new(messageReader), c.source.application)
 	if err != nil {
-		c.failed("P26", err)
+		c.reportFailure("P26", err)
 		return
 	}
 	defer c.releaseSlot(ctx, conn, replication)
 	content := rand.Text()
-	if _, err = emit(ctx, conn, content); err == nil {
+	if _, err = emitLogicalMessage(ctx, conn, content); err == nil {
 		err = c.awaitMessage(ctx, replication, content)
 	}
 	if err != nil {
-		c.failed("P26", err)
+		c.reportFailure("P26", err)
 		return
 	}
 	c.Okf("P26", "a heartbeat arrived through slot %s within %s", c.slot.Name, time.Since(started).Round(time.Millisecond))
@@ -175,8 +175,8 @@ func (c *checker) awaitMessage(ctx context.Context, conn *pgconn.PgConn, content
 		case *pgproto3.ErrorResponse:
 			err = pgconn.ErrorResponseToPgError(m)
 		case *pgproto3.NoticeResponse:
-			err = skippedError(m)
+			err = skippedChangesError(m)
 		}
 	}
-	return classify(err, doing)
+	return classifyError(err, doing)
 }

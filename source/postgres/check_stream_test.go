@@ -42,7 +42,7 @@ func walsenderShows(t *testing.T, url, setting string) string {
 	return string(result[0].Rows[0][0])
 }
 
-func TestCheck_SpillFixWorks(t *testing.T) {
+func TestCheck_SuggestedFixStopsDecodingSpillToDisk(t *testing.T) {
 	p := newCheckFixture(t, sharedDatabase(t))
 	p.withSlot(t)
 	p.requireNoProblems(t)

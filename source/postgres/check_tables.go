@@ -22,21 +22,21 @@ func (c *checker) checkRules(ctx context.Context, conn *pgx.Conn) {
 			left = append(left, t.Name)
 		}
 	}
-	unmatched, err := c.source.unmatched(ctx, conn, c.tables)
+	unmatched, err := c.source.unmatchedRuleProblems(ctx, conn, c.tables)
 	if err != nil {
-		c.failed("T01", err)
+		c.reportFailure("T01", err)
 		return
 	}
 	for _, u := range unmatched {
-		c.refused(u.id, u.fault)
+		c.reportFault(u.id, u.fault)
 	}
 	if len(c.captured) > 0 {
 		c.Okf("T01", "%s captured", human.PlainCount(len(c.captured), "table"))
 	} else if len(unmatched) == 0 { // which would have the same cause
-		c.failed("T01", c.source.nothingMatches())
+		c.reportFailure("T01", c.source.noMatchingTablesFault())
 	}
 	if len(left) > 0 {
-		c.Okf("T02", "not captured: %s", findings.Names(left))
+		c.Okf("T02", "not captured: %s", findings.JoinNames(left))
 	}
 }
 
@@ -49,23 +49,23 @@ func (c *checker) checkTables() {
 	}
 	for i := range c.captured {
 		t := &c.captured[i]
-		for _, found := range append(c.source.problems(p, t), c.source.filterProblems(p, t)...) {
-			c.refused(found.id, c.withRisk(t, found.fault))
+		for _, found := range append(c.source.tableProblems(p, t), c.source.filterProblems(p, t)...) {
+			c.reportFault(found.id, c.withRisk(t, found.fault))
 		}
-		c.checkForeign(t)
-		c.checkNull(t)
-		c.checkTouches(t)
-		c.checkIgnored(t)
-		c.checkCompared(t)
-		c.hintPartitions(t)
+		c.checkForeignPartitions(t)
+		c.checkKeyNotNull(t)
+		c.checkFanOutColumns(t)
+		c.checkIgnoredColumns(t)
+		c.checkComparedColumns(t)
+		c.hintAtPartitionKeys(t)
 	}
 	for i := range c.tables {
 		// A publication may hold more than the rules ask for.
-		if t := &c.tables[i]; c.covers(t) && !c.sel.Captures(t.Name) && !t.usable() {
-			c.refused("P11", c.withRisk(t, c.source.withdrawalFault(c.pub, t)))
+		if t := &c.tables[i]; c.isInPublication(t) && !c.sel.Captures(t.Name) && !t.hasUsableReplicaIdentity() {
+			c.reportFault("P11", c.withRisk(t, c.source.withdrawalFault(c.pub, t)))
 		}
 	}
-	c.hintUpgrade()
+	c.hintAtPostgres18Upgrade()
 	c.Okf("T03", "the tables have the columns that the rules require")
 	c.Okf("P11", "the tables have a replica identity")
 	c.Okf("P12", "each table's replica identity includes its key columns")
@@ -77,10 +77,10 @@ func (c *checker) checkTables() {
 // The pipeline still starts as long as it can publish another table.
 func (c *checker) withRisk(t *table, f *kafkasync.Fault) *kafkasync.Fault {
 	switch {
-	case c.covers(t) && !t.usable():
+	case c.isInPublication(t) && !t.hasUsableReplicaIdentity():
 		f.Risk = "the application's UPDATE and DELETE statements fail, because the table is in publication " + c.pub.Name
 	case f.Risk != "":
-	case c.covers(t) && c.slot != nil && !c.opts.Backfill:
+	case c.isInPublication(t) && c.slot != nil && !c.opts.Backfill:
 		f.Risk = "the pipeline stops at the next change to the table"
 	default:
 		f.Risk = "the table's changes are not published until this is fixed"
@@ -88,27 +88,27 @@ func (c *checker) withRisk(t *table, f *kafkasync.Fault) *kafkasync.Fault {
 	return f
 }
 
-// checkForeign warns about partitions that are foreign tables. The other partitions are still
-// published.
-func (c *checker) checkForeign(t *table) {
+// checkForeignPartitions warns about partitions that are foreign tables. The other partitions are
+// still published.
+func (c *checker) checkForeignPartitions(t *table) {
 	for _, h := range t.Leaves {
 		if h.Kind == 'f' {
 			c.Warnf("P14", "the partition's changes are in another server's WAL, and are not published",
-				fmt.Sprintf("ALTER TABLE %s DETACH PARTITION %s;", t.quoted(), h.quoted()),
+				fmt.Sprintf("ALTER TABLE %s DETACH PARTITION %s;", t.quotedName(), h.quotedName()),
 				"the partition %s of %s is a foreign table", h.Name, t.Name)
 		}
 	}
 }
 
-// hintUpgrade names the tables whose UPDATE and DELETE will fail once the server is upgraded to 18:
-// see heap.Unsent.
-func (c *checker) hintUpgrade() {
+// hintAtPostgres18Upgrade names the tables whose UPDATE and DELETE will fail once the server is
+// upgraded to 18: see heap.Unsent.
+func (c *checker) hintAtPostgres18Upgrade() {
 	var names []string
 	for i := range c.tables {
 		t := &c.tables[i]
 		generated := slices.ContainsFunc(t.Columns, func(a attribute) bool { return a.Generated != 0 })
-		whole := slices.ContainsFunc(t.heaps(), func(h heap) bool { return h.Identity == 'f' })
-		if generated && whole && (c.sel.Captures(t.Name) || c.covers(t)) {
+		whole := slices.ContainsFunc(t.storageRelations(), func(h heap) bool { return h.Identity == 'f' })
+		if generated && whole && (c.sel.Captures(t.Name) || c.isInPublication(t)) {
 			names = append(names, t.Name)
 		}
 	}
@@ -116,19 +116,20 @@ func (c *checker) hintUpgrade() {
 		c.Hintf("P11", "in Postgres 18 and later, the application's UPDATE and DELETE statements fail if such a table is published without "+
 			"its generated columns",
 			"after you upgrade to Postgres 18, run this before you start the application: "+publishGeneratedFix(c.source.cfg.Publication)+otherPublicationsNote,
-			"tables with REPLICA IDENTITY FULL and a generated column: %s", findings.Names(names))
+			"tables with REPLICA IDENTITY FULL and a generated column: %s", findings.JoinNames(names))
 	}
 }
 
-func (c *checker) covers(t *table) bool { return c.pub != nil && c.pub.covers(t) }
+func (c *checker) isInPublication(t *table) bool { return c.pub != nil && c.pub.includesTable(t) }
 
 func containsAll(set, wanted []string) bool {
 	return !slices.ContainsFunc(wanted, func(w string) bool { return !slices.Contains(set, w) })
 }
 
-// checkNull checks that the key columns are NOT NULL. A nullable key does not prevent the pipeline
-// from starting, because the column may contain no NULL, but the pipeline stops at a row that does.
-func (c *checker) checkNull(t *table) {
+// checkKeyNotNull checks that the key columns are NOT NULL. A nullable key does not prevent the
+// pipeline from starting, because the column may contain no NULL, but the pipeline stops at a row
+// that does.
+func (c *checker) checkKeyNotNull(t *table) {
 	key := c.sel.Key(t.Name, t.primaryKey())
 	for i := range t.Columns {
 		if a := &t.Columns[i]; !a.NotNull && slices.Contains(key, a.Name) {
@@ -145,16 +146,16 @@ func attributeNames(columns []attribute) []string {
 	return all
 }
 
-// checkTouches checks that the WAL contains the old values of the columns that the touches setting
-// (fan-out) uses to find the related rows to republish.
-func (c *checker) checkTouches(t *table) {
+// checkFanOutColumns checks that the WAL contains the old values of the columns that the touches
+// setting (fan-out) uses to find the related rows to republish.
+func (c *checker) checkFanOutColumns(t *table) {
 	columns := source.TouchColumns(c.sel, t.Name)
 	if len(columns) > 0 {
 		c.Okf("P34", "the replica identities include the columns that the touches settings require")
 	}
-	for _, h := range t.heaps() {
-		missing := slices.DeleteFunc(slices.Clone(columns), h.identifies)
-		if len(missing) > 0 && h.identityProblem() == "" {
+	for _, h := range t.storageRelations() {
+		missing := slices.DeleteFunc(slices.Clone(columns), h.inReplicaIdentity)
+		if len(missing) > 0 && h.replicaIdentityProblem() == "" {
 			c.ErrorSQLf("P34", "when a row is updated or deleted, kafkasync cannot identify its related rows, "+
 				"and resends all rows of the related tables instead",
 				h.identityFix(slices.Concat(c.sel.Key(t.Name, t.primaryKey()), columns)),
@@ -163,14 +164,15 @@ func (c *checker) checkTouches(t *table) {
 	}
 }
 
-// checkIgnored checks that the WAL contains the full old row, which the ignore setting needs.
-func (c *checker) checkIgnored(t *table) {
+// checkIgnoredColumns checks that the WAL contains the full old row, which the ignore setting
+// needs.
+func (c *checker) checkIgnoredColumns(t *table) {
 	ignored := source.IgnoredColumns(c.sel, t.Name, t.primaryKey())
 	if !slices.ContainsFunc(t.Columns, func(a attribute) bool { return slices.Contains(ignored, a.Name) }) {
 		return
 	}
 	c.Okf("P35", "the WAL contains the old row values that the table rules' ignore lists require")
-	for _, h := range t.heaps() {
+	for _, h := range t.storageRelations() {
 		if h.Identity != 'f' {
 			c.WarnSQLf("P35", "the rule's ignore list has no effect: "+
 				"updates that change only these columns are still published", h.oldRowFix("ignore"),
@@ -179,27 +181,28 @@ func (c *checker) checkIgnored(t *table) {
 	}
 }
 
-// checkCompared checks that the WAL contains the full old row, which touches[].changed needs.
-func (c *checker) checkCompared(t *table) {
-	rules, ok := c.sel.(interface{ Compared(table string) []string })
-	if !ok || len(rules.Compared(t.Name)) == 0 {
+// checkComparedColumns checks that the WAL contains the full old row, which touches[].changed
+// needs.
+func (c *checker) checkComparedColumns(t *table) {
+	rules, ok := c.sel.(interface{ ComparedColumns(table string) []string })
+	if !ok || len(rules.ComparedColumns(t.Name)) == 0 {
 		return
 	}
 	c.Okf("P35", "the WAL contains the old row values that the changed settings under touches require")
-	for _, h := range t.heaps() {
+	for _, h := range t.storageRelations() {
 		if h.Identity != 'f' {
 			c.WarnSQLf("P35", "the rule's touches[].changed setting has no effect: every update resends the related rows",
 				h.oldRowFix("changed"),
-				"the WAL does not show whether an update of %s has changed %s", h.Name, strings.Join(rules.Compared(t.Name), ", "))
+				"the WAL does not show whether an update of %s has changed %s", h.Name, strings.Join(rules.ComparedColumns(t.Name), ", "))
 		}
 	}
 }
 
-// hintPartitions gives a hint for a partitioned table without a primary key, because each new
+// hintAtPartitionKeys gives a hint for a partitioned table without a primary key, because each new
 // partition then needs its own. Postgres before 14.6 also requires a replica identity on the parent
 // if a statement matches no partition.
-func (c *checker) hintPartitions(t *table) {
-	if t.Kind == 'p' && t.identityProblem() != "" && c.server.Version < 140006 {
+func (c *checker) hintAtPartitionKeys(t *table) {
+	if t.Kind == 'p' && t.replicaIdentityProblem() != "" && c.server.Version < 140006 {
 		c.Warnf("P11", "while the table is published, an UPDATE or DELETE that matches no partition fails with an error instead "+
 			"of affecting zero rows",
 			"update Postgres 14 to its latest minor release", "%s has no replica identity of its own; only its partitions do", t.Name)
@@ -207,7 +210,7 @@ func (c *checker) hintPartitions(t *table) {
 	if t.Kind == 'p' && len(t.primaryKey()) == 0 {
 		c.Hintf("P11", "if a partition is created without a key, the application's UPDATEs and DELETEs on it fail for a few seconds. "+
 			"Then kafkasync removes the whole table from the publication and records a gap (missed changes)",
-			"create each partition with its key: CREATE TABLE ... PARTITION OF "+t.quoted()+" (PRIMARY KEY (...)) ...",
+			"create each partition with its key: CREATE TABLE ... PARTITION OF "+t.quotedName()+" (PRIMARY KEY (...)) ...",
 			"the partitioned table %s has no primary key for new partitions to inherit", t.Name)
 	}
 }
@@ -222,10 +225,10 @@ type childTable struct {
 	Schema, Rel string
 }
 
-// checkInherited warns about a captured table that is empty because all its rows are in inheritance
-// children, as in a TimescaleDB hypertable. Nothing is published unless a rule captures the
-// children.
-func (c *checker) checkInherited(ctx context.Context, conn *pgx.Conn) {
+// checkInheritanceChildren warns about a captured table that is empty because all its rows are in
+// inheritance children, as in a TimescaleDB hypertable. Nothing is published unless a rule captures
+// the children.
+func (c *checker) checkInheritanceChildren(ctx context.Context, conn *pgx.Conn) {
 	oids := make([]uint32, len(c.captured))
 	for i := range c.captured {
 		oids[i] = c.captured[i].OID
@@ -233,7 +236,7 @@ func (c *checker) checkInherited(ctx context.Context, conn *pgx.Conn) {
 	rows, _ := conn.Query(ctx, childTablesSQL, oids)
 	found, err := pgx.CollectRows(rows, pgx.RowToStructByPos[childTable]) // also the Query error
 	if err != nil {
-		c.failed("P14", classify(err, "listing child tables"))
+		c.reportFailure("P14", classifyError(err, "listing child tables"))
 		return
 	}
 	children := map[uint32][]childTable{} // by the captured table
@@ -244,7 +247,7 @@ func (c *checker) checkInherited(ctx context.Context, conn *pgx.Conn) {
 		t := &c.captured[i]
 		filled, err := c.nonEmptyChild(ctx, conn, t, children[t.OID])
 		if err != nil {
-			c.failed("P14", err)
+			c.reportFailure("P14", err)
 			return
 		}
 		if filled != "" {
@@ -264,12 +267,12 @@ func (c *checker) nonEmptyChild(ctx context.Context, conn *pgx.Conn, t *table, c
 		}
 	}
 	for _, h := range children {
-		empty, err := isEmpty(ctx, conn, h.OID)
+		empty, err := isTableEmpty(ctx, conn, h.OID)
 		if err != nil {
 			return "", err
 		}
 		if !empty {
-			empty, err = isEmpty(ctx, conn, t.OID)
+			empty, err = isTableEmpty(ctx, conn, t.OID)
 			if err != nil || !empty {
 				return "", err
 			}
@@ -283,27 +286,27 @@ func (c *checker) nonEmptyChild(ctx context.Context, conn *pgx.Conn, t *table, c
 // the pipeline can extend it.
 func (c *checker) checkPublication() {
 	// Include tables whose rule is still wrong, so that the operator has to run the fix only once.
-	publishable := slices.DeleteFunc(slices.Clone(c.captured), func(t table) bool { return !t.usable() || t.unlogged() })
+	publishable := slices.DeleteFunc(slices.Clone(c.captured), func(t table) bool { return !t.hasUsableReplicaIdentity() || t.isUnlogged() })
 	name, p := c.source.cfg.Publication, c.pub
 	switch {
 	case p == nil && c.slot != nil:
-		c.failed("P07", publicationGone(name))
+		c.reportFailure("P07", missingPublicationError(name))
 		return
 	case p == nil && len(publishable) == 0:
 		return // reported by checkRules and checkTables
 	case p == nil:
-		c.refused("P07", c.source.requireCreatable(c.server.Creates, publishable))
+		c.reportFault("P07", c.source.requireCreatePrivilege(c.server.Creates, publishable))
 		c.Okf("P07", "publication %s will be created", name)
 		return
 	}
-	missing := slices.DeleteFunc(publishable, func(t table) bool { return p.covers(&t) })
+	missing := slices.DeleteFunc(publishable, func(t table) bool { return p.includesTable(&t) })
 	if len(missing) == 0 {
 		c.Okf("P08", "publication %s includes the captured tables", name)
-	} else if !c.refused("P08", p.requireExtensible(missing)) {
-		c.Okf("P08", "publication %s lacks %s, which kafkasync will add", name, findings.Names(tableNames(missing)))
+	} else if !c.reportFault("P08", p.requireCanAddTables(missing)) {
+		c.Okf("P08", "publication %s lacks %s, which kafkasync will add", name, findings.JoinNames(tableNames(missing)))
 	}
 	for _, found := range p.problems() {
-		c.refused(found.id, found.fault)
+		c.reportFault(found.id, found.fault)
 	}
 	c.Okf("P07", "publication %s includes all operations", name)
 	c.Okf("P09", "the publication does not filter out any required columns or rows")
@@ -313,15 +316,15 @@ func (c *checker) checkPublication() {
 // ownersSQL returns the owners of tables, and whether they are superusers.
 const ownersSQL = `SELECT DISTINCT r.rolname::text, r.rolsuper FROM pg_class c JOIN pg_roles r ON r.oid = c.relowner WHERE c.oid = ANY($1::oid[]) ORDER BY 1`
 
-// hintOwners gives a hint if the role will be unable to add future tables to the publication. It
-// never advises membership in a superuser role, which would grant superuser access.
-func (c *checker) hintOwners(ctx context.Context, conn *pgx.Conn) {
+// hintAtTableOwnership gives a hint if the role will be unable to add future tables to the
+// publication. It never advises membership in a superuser role, which would grant superuser access.
+func (c *checker) hintAtTableOwnership(ctx context.Context, conn *pgx.Conn) {
 	p, role := c.pub, quoteName(c.server.Role)
-	if p == nil || p.AllTables || len(p.Schemas) > 0 || p.extensible(c.captured) {
+	if p == nil || p.AllTables || len(p.Schemas) > 0 || p.canAddTables(c.captured) {
 		return
 	}
 	var oids []uint32
-	for _, t := range notOwned(c.captured) {
+	for _, t := range tablesNotOwned(c.captured) {
 		oids = append(oids, t.OID)
 	}
 	var fixes []string
@@ -345,7 +348,7 @@ func (c *checker) hintOwners(ctx context.Context, conn *pgx.Conn) {
 		return nil
 	})
 	if err != nil {
-		c.failed("P37", classify(err, "querying the owners of the tables"))
+		c.reportFailure("P37", classifyError(err, "querying the owners of the tables"))
 		return
 	}
 	c.Hintf("P37", "a new table is not published until an administrator adds "+

@@ -166,7 +166,7 @@ func TestCheck_ReportsEachCauseOnce(t *testing.T) {
 	}
 }
 
-func TestCheck_RiskDependsOnPublication(t *testing.T) {
+func TestCheck_ReportedRiskDependsOnWhetherTableIsPublished(t *testing.T) {
 	p := newCheckFixture(t, sharedDatabase(t))
 	why := func(what, want string) {
 		t.Helper()

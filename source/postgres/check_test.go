@@ -43,11 +43,11 @@ type rules struct {
 	conditions []string // by which every table is touched
 }
 
-func (r rules) Compared(string) []string { return r.compared }
+func (r rules) ComparedColumns(string) []string { return r.compared }
 
-func (r rules) Conditions(string) []string { return r.conditions }
+func (r rules) TouchConditions(string) []string { return r.conditions }
 
-func (r rules) Rereads(table string) bool { return table == r.reread }
+func (r rules) RepublishesRows(table string) bool { return table == r.reread }
 
 func (r rules) Touching(string) []string { return r.touches }
 
@@ -83,7 +83,7 @@ func (r rules) Key(table string, primaryKey []string) []string {
 
 func (r rules) Mentions(table string) bool { return r.Captures(table) }
 
-func (r rules) Unmatched(tables []string) []string {
+func (r rules) MissingNamedTables(tables []string) []string {
 	return slices.DeleteFunc(slices.Clone(r.match), func(m string) bool { return slices.Contains(tables, m) })
 }
 
@@ -238,7 +238,7 @@ type fixCase struct {
 	id, what string
 }
 
-func TestCheck_DatabaseFixesWork(t *testing.T) {
+func TestCheck_SuggestedFixesResolveDatabaseProblems(t *testing.T) {
 	const (
 		published = "CREATE PUBLICATION shop FOR TABLE products WITH (publish_via_partition_root = true);"
 		foreign   = "CREATE TABLE orders (id int PRIMARY KEY); " // owned by the superuser
@@ -346,7 +346,7 @@ func TestCheck_DatabaseFixesWork(t *testing.T) {
 	}
 }
 
-func TestCheck_AcceptsRealRules(t *testing.T) {
+func TestCheck_AcceptsTableRulesFromConfig(t *testing.T) {
 	p := newCheckFixture(t, sharedDatabase(t))
 	p.do(t, "CREATE TABLE notes (a int NOT NULL, b text); CREATE TABLE tags (id int PRIMARY KEY, name text NOT NULL UNIQUE); "+
 		"CREATE UNLOGGED TABLE cache (id int PRIMARY KEY);")
@@ -399,7 +399,7 @@ func TestCheck_AllTablesPublicationFixWorks(t *testing.T) {
 	p.requireNoProblems(t)
 }
 
-func TestCheck_ConfigFixesWork(t *testing.T) {
+func TestCheck_SuggestedFixesResolveConfigProblems(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		cause    string

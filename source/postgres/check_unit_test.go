@@ -105,8 +105,8 @@ func TestCheck_WarnsOfKeylessParentOnOldServer(t *testing.T) {
 		{140006, table{heap: heap{Kind: 'p', Identity: 'd'}}, false},
 	} {
 		check := checker{server: serverFacts{Version: c.version}}
-		check.hintPartitions(&c.table)
-		if got := check.Reported("P11"); got != c.warned {
+		check.hintAtPartitionKeys(&c.table)
+		if got := check.HasProblem("P11"); got != c.warned {
 			t.Errorf("%d, %+v: got a warning %t, want %t", c.version, c.table, got, c.warned)
 		}
 	}

@@ -32,7 +32,7 @@ func dial(ctx context.Context, network, address string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := peer.Watch(conn); err != nil {
+	if err := peer.DetectDeadPeer(conn); err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
 	return conn, nil
@@ -43,9 +43,9 @@ func connect(ctx context.Context, conn *pgx.ConnConfig) (*pgx.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	conn, reloadErr := reloadCertificates(conn)
-	c, err := retryReset(&conn.Config, func() (*pgx.Conn, error) { return pgx.ConnectConfig(ctx, conn) })
+	c, err := retryOnConnReset(&conn.Config, func() (*pgx.Conn, error) { return pgx.ConnectConfig(ctx, conn) })
 	if err != nil {
-		return nil, withReloadError(classify(err, "connecting to the database"), reloadErr)
+		return nil, withReloadError(classifyError(err, "connecting to the database"), reloadErr)
 	}
 	if err := reapplyParameters(ctx, c.PgConn(), conn.RuntimeParams); err != nil {
 		closeConn(ctx, c)
@@ -64,7 +64,7 @@ func connectReadOnly(ctx context.Context, settings *pgx.ConnConfig) (*pgx.Conn, 
 	}
 	if _, err := conn.Exec(ctx, "SET default_transaction_read_only = on"); err != nil {
 		closeConn(ctx, conn)
-		return nil, classify(err, "preparing to read rows")
+		return nil, classifyError(err, "preparing to read rows")
 	}
 	return conn, nil
 }
@@ -107,9 +107,9 @@ func withReloadError(err, reloadErr error) error {
 func connectWalsender(ctx context.Context, conn *pgconn.Config, doing string) (*pgconn.PgConn, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
-	c, err := retryReset(conn, func() (*pgconn.PgConn, error) { return pgconn.ConnectConfig(ctx, conn) })
+	c, err := retryOnConnReset(conn, func() (*pgconn.PgConn, error) { return pgconn.ConnectConfig(ctx, conn) })
 	if err != nil {
-		return nil, classify(err, doing)
+		return nil, classifyError(err, doing)
 	}
 	if err := reapplyParameters(ctx, c, conn.RuntimeParams); err != nil {
 		closeConn(ctx, c)
@@ -118,11 +118,11 @@ func connectWalsender(ctx context.Context, conn *pgconn.Config, doing string) (*
 	return c, nil
 }
 
-// retryReset calls open, and retries if the server resets a connection that uses a client
+// retryOnConnReset calls open, and retries if the server resets a connection that uses a client
 // certificate. In TLS 1.3 the client finishes the handshake before the server has verified the
 // certificate. If the server rejects it while we are writing, the reset arrives before the TLS
 // alert that gives the reason.
-func retryReset[C any](conn *pgconn.Config, open func() (C, error)) (c C, err error) {
+func retryOnConnReset[C any](conn *pgconn.Config, open func() (C, error)) (c C, err error) {
 	for range 5 {
 		c, err = open()
 		if conn.TLSConfig == nil || len(conn.TLSConfig.Certificates) == 0 || !errors.Is(err, syscall.ECONNRESET) && !errors.Is(err, syscall.EPIPE) {
@@ -150,9 +150,9 @@ func requirePrimary(conn *pgx.ConnConfig) {
 	}
 }
 
-// splitTimeout divides limit among the servers in the URL, so that a server that drops packets does
-// not use up the time of the next one.
-func splitTimeout(conn *pgx.ConnConfig, limit time.Duration) {
+// splitTimeoutAmongHosts divides limit among the servers in the URL, so that a server that drops
+// packets does not use up the time of the next one.
+func splitTimeoutAmongHosts(conn *pgx.ConnConfig, limit time.Duration) {
 	servers, host, port := 1, conn.Host, conn.Port
 	for _, f := range conn.Fallbacks {
 		if f.Host != host || f.Port != port {
@@ -185,7 +185,7 @@ func withSessionSettings(validate pgconn.ValidateConnectFunc) pgconn.ValidateCon
 		if err != nil {
 			return fmt.Errorf("setting up the session: %w", err)
 		}
-		if err := recordBackend(conn, row[0]); err != nil || validate == nil {
+		if err := recordBackendPID(conn, row[0]); err != nil || validate == nil {
 			return err
 		}
 		return validate(ctx, conn)
@@ -274,7 +274,7 @@ func parameterFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 // String formats the settings without the password and without the URL, which may
 // contain one.
 func (c Config) String() string {
-	return fmt.Sprintf("{URL:%s Password:%s Slot:%s Publication:%s}", mask(c.URL), mask(c.Password), c.Slot, c.Publication)
+	return fmt.Sprintf("{URL:%s Password:%s Slot:%s Publication:%s}", maskSecret(c.URL), maskSecret(c.Password), c.Slot, c.Publication)
 }
 
 // GoString is String, so that %#v shows no secret either.
@@ -286,20 +286,20 @@ func (c Config) MarshalText() ([]byte, error) { return []byte(c.String()), nil }
 // LogValue is String for a logger.
 func (c Config) LogValue() slog.Value { return slog.StringValue(c.String()) }
 
-func mask(secret string) string {
+func maskSecret(secret string) string {
 	if secret == "" {
 		return "(none)"
 	}
 	return "(set)"
 }
 
-// errOtherServer is the connection error of onSameServer settings that reach another server.
+// errOtherServer is the connection error of pinToServer settings that reach another server.
 var errOtherServer = errors.New("the connection reached a server other than the one whose WAL is being read")
 
-// onSameServer returns settings that connect only to the given server, the one that the stream
+// pinToServer returns settings that connect only to the given server, the one that the stream
 // reads. If several servers of the URL accept writes, one of them is an old primary that has come
 // back; its tables and slots are out of date.
-func onSameServer(conn *pgx.ConnConfig, server walPosition) *pgx.ConnConfig {
+func pinToServer(conn *pgx.ConnConfig, server walPosition) *pgx.ConnConfig {
 	same := conn.Copy()
 	validate := same.ValidateConnect
 	same.ValidateConnect = func(ctx context.Context, c *pgconn.PgConn) error {

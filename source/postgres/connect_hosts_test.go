@@ -78,7 +78,7 @@ func retryThrice(t *testing.T, try func() error) error {
 // because the decoder also connects for that change.
 func (db *database) beginPersistently(t *testing.T, selector source.Selector) *streamRecorder {
 	t.Helper()
-	s, p := db.open(t, selector), &streamRecorder{memory: sourcetest.Fresh()}
+	s, p := db.open(t, selector), &streamRecorder{memory: sourcetest.NewState()}
 	if err := retryThrice(t, func() (err error) {
 		p.pos, err = s.Head(t.Context(), p.memory)
 		return err
@@ -87,7 +87,7 @@ func (db *database) beginPersistently(t *testing.T, selector source.Selector) *s
 	}
 	head, r := p.pos, &reopeningStream{t: t}
 	r.open = func() error {
-		p.memory = p.memory.Again()
+		p.memory = p.memory.NextRun()
 		stream, err := s.Open(t.Context(), head, p.memory)
 		if err == nil {
 			t.Cleanup(func() { _ = stream.Close() })
@@ -182,8 +182,8 @@ func withoutPrimary(t *testing.T, db *database, primary, standby *devstack.Postg
 		t.Run(c.name, func(t *testing.T) {
 			db.url = strings.Replace(direct, up, c.hosts, 1) + "?" + c.attrs
 			s := db.open(t, wanted)
-			_, headErr := s.Head(t.Context(), sourcetest.Fresh())
-			stream, openErr := s.Open(t.Context(), p.pos, sourcetest.Resumed())
+			_, headErr := s.Head(t.Context(), sourcetest.NewState())
+			stream, openErr := s.Open(t.Context(), p.pos, sourcetest.NewResumedState())
 			if openErr == nil {
 				_ = stream.Close()
 			}
@@ -235,7 +235,7 @@ func TestSession_OverridesTimeoutsForLargeTransaction(t *testing.T) {
 	}
 }
 
-func TestConnect_AcceptsLibpqParametersAndNamesOthers(t *testing.T) {
+func TestConnect_AcceptsLibpqParametersAndReportsUnknownOnes(t *testing.T) {
 	p := newCheckFixture(t, sharedDatabase(t))
 	// Some companies configure their roles this way.
 	p.do(t, fmt.Sprintf("ALTER ROLE %s SET default_transaction_read_only = on;", p.role))
@@ -272,14 +272,14 @@ func TestUpgrade_ResumesOnCopiedSlot(t *testing.T) {
 	s, _, _ := db.prepared(t, wanted)
 	db.run(t, "INSERT INTO t VALUES (1)")
 
-	_, err := s.Open(t.Context(), from, memory.Again())
+	_, err := s.Open(t.Context(), from, memory.NextRun())
 	if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "kafkasync recover shop --adopt-slot") || strings.Contains(err.Error(), "--new-slot") {
 		t.Fatalf("got %v, want a stop that says to adopt the slot, and not to drop it", err)
 	}
-	told := memory.Again() // the memory after that command
+	told := memory.NextRun() // the memory after that command
 	at, err := s.Head(t.Context(), told)
 	if err != nil {
 		t.Fatal(err)
 	}
-	openRecorder(t, s, at, told.Again()).wants(t, "public.t c id=1")
+	openRecorder(t, s, at, told.NextRun()).wants(t, "public.t c id=1")
 }

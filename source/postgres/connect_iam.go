@@ -14,9 +14,9 @@ import (
 	"github.com/kafkasync/kafkasync/source/faults"
 )
 
-// useIAM makes every connection with these settings, or a copy of them, authenticate with a fresh
-// RDS IAM token.
-func useIAM(conn *pgx.ConnConfig, region string) error {
+// useIAMAuth makes every connection with these settings, or a copy of them, authenticate with a
+// fresh RDS IAM token.
+func useIAMAuth(conn *pgx.ConnConfig, region string) error {
 	// A token is valid for one host, and pgx does not tell the hook which host it has reached. The
 	// token is sent as a cleartext password.
 	if conn.TLSConfig == nil || len(conn.Fallbacks) > 0 {
@@ -42,7 +42,7 @@ func iamFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 	if cfg.AfterNetConnect == nil || pg.Code != "28P01" && !strings.Contains(pg.Message, "PAM") {
 		return nil
 	}
-	return faults.Run("GRANT rds_iam TO "+quoteName(cfg.User)+";", " -- also enable IAM authentication on the instance, set rds.iam_auth_for_replication = 1, "+
+	return faults.SQLFix("GRANT rds_iam TO "+quoteName(cfg.User)+";", " -- also enable IAM authentication on the instance, set rds.iam_auth_for_replication = 1, "+
 		"allow rds-db:connect in the IAM policy, and check aws_iam_region").
-		Wait("the server rejects the IAM token of role " + cfg.User)
+		WaitFault("the server rejects the IAM token of role " + cfg.User)
 }

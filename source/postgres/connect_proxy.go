@@ -24,8 +24,8 @@ var errPooled = errors.New("several connections share one Postgres backend proce
 // backendKey is the key of the backend's process ID in the CustomData of a connection.
 const backendKey = "backend"
 
-// recordBackend stores the result of pg_backend_pid() with the connection.
-func recordBackend(conn *pgconn.PgConn, pid string) error {
+// recordBackendPID stores the result of pg_backend_pid() with the connection.
+func recordBackendPID(conn *pgconn.PgConn, pid string) error {
 	n, err := strconv.ParseUint(pid, 10, 32)
 	if err != nil {
 		return fmt.Errorf("reading the process id of the backend: %w", err)
@@ -42,12 +42,12 @@ func backendPID(conn *pgconn.PgConn) uint32 {
 	return conn.PID()
 }
 
-// proxied reports whether a proxy, rather than the backend, handled the connection startup.
-func proxied(conn *pgconn.PgConn) bool { return backendPID(conn) != conn.PID() }
+// isProxied reports whether a proxy, rather than the backend, handled the connection startup.
+func isProxied(conn *pgconn.PgConn) bool { return backendPID(conn) != conn.PID() }
 
 // reapplyParameters sets the startup parameters in the session if a proxy may have dropped them.
 func reapplyParameters(ctx context.Context, conn *pgconn.PgConn, parameters map[string]string) error {
-	if !proxied(conn) {
+	if !isProxied(conn) {
 		return nil
 	}
 	var calls []string
@@ -56,7 +56,7 @@ func reapplyParameters(ctx context.Context, conn *pgconn.PgConn, parameters map[
 			calls = append(calls, fmt.Sprintf("set_config(%s, %s, false)", quoteText(name), quoteText(parameters[name])))
 		}
 	}
-	return classify(conn.Exec(ctx, "SELECT "+strings.Join(calls, ", ")).Close(), "setting up the session behind a proxy")
+	return classifyError(conn.Exec(ctx, "SELECT "+strings.Join(calls, ", ")).Close(), "setting up the session behind a proxy")
 }
 
 // requireDedicatedBackends rejects a pooler in transaction or statement mode. Through such a
@@ -77,10 +77,10 @@ func requireDedicatedBackends(ctx context.Context, settings *pgx.ConnConfig) err
 		for range 2 {
 			var pid uint32
 			if err := conn.QueryRow(ctx, "SELECT pg_backend_pid()").Scan(&pid); err != nil {
-				return classify(err, doing)
+				return classifyError(err, doing)
 			}
 			if pid != backendPID(conn.PgConn()) || slices.Contains(backends, pid) {
-				return classify(errPooled, doing)
+				return classifyError(errPooled, doing)
 			}
 		}
 		backends = append(backends, backendPID(conn.PgConn()))

@@ -25,7 +25,7 @@ const lenient = "statement_timeout,lock_timeout,idle_in_transaction_session_time
 
 func TestPooler_PgBouncerIsRejected(t *testing.T) {
 	server := devtest.Postgres(t)
-	devtest.Need(t, devstack.ComponentPgBouncer)
+	devtest.InstallComponents(t, devstack.ComponentPgBouncer)
 	for _, c := range []struct{ name, mode, ignores string }{
 		{"session pooling", "session", ""},
 		{"transaction pooling", "transaction", ""},
@@ -106,10 +106,10 @@ func runThrough(t *testing.T, db *database, wanted columns, from source.Position
 	t.Helper()
 	s := db.open(t, wanted)
 	if from == "" {
-		_, err := s.Head(t.Context(), sourcetest.Fresh())
+		_, err := s.Head(t.Context(), sourcetest.NewState())
 		return err
 	}
-	stream, err := s.Open(t.Context(), from, sourcetest.Resumed())
+	stream, err := s.Open(t.Context(), from, sourcetest.NewResumedState())
 	if err == nil {
 		_ = stream.Close()
 	}

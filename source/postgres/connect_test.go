@@ -18,7 +18,7 @@ func TestConnect_DetectsDeadHost(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer closeConn(t.Context(), ordinary)
-	walsender, err := s.connectReplication(t.Context(), new(wire), "kafkasync test")
+	walsender, err := s.connectReplication(t.Context(), new(messageReader), "kafkasync test")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,12 +41,12 @@ func TestConnect_DetectsDeadHost(t *testing.T) {
 func TestFeedbackInterval_IsThirdOfSenderTimeout(t *testing.T) {
 	r := newDualFormatReader(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	r.run(t, "ALTER ROLE postgres IN DATABASE "+quoteName(r.conn.Config().Database)+" SET wal_sender_timeout = '12s'")
-	s, memory := r.source(t, allTablesSelector{}), sourcetest.Fresh()
+	s, memory := r.source(t, allTablesSelector{}), sourcetest.NewState()
 	head, err := s.Head(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
-	opened, err := s.Open(t.Context(), head, memory.Again())
+	opened, err := s.Open(t.Context(), head, memory.NextRun())
 	if err != nil {
 		t.Fatal(err)
 	}

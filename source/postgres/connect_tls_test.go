@@ -42,11 +42,11 @@ func (e connectCase) connectAndRead(t *testing.T, p *checkFixture) error {
 // readFrom is connectAndRead for an existing source.
 func (e connectCase) readFrom(t *testing.T, p *checkFixture, s *postgres.Source) error {
 	t.Helper()
-	head, err := s.Head(t.Context(), sourcetest.Fresh())
+	head, err := s.Head(t.Context(), sourcetest.NewState())
 	if err != nil {
 		return err
 	}
-	stream, err := s.Open(t.Context(), head, sourcetest.Resumed())
+	stream, err := s.Open(t.Context(), head, sourcetest.NewResumedState())
 	if err != nil {
 		return err
 	}
@@ -111,7 +111,7 @@ func tryEach(t *testing.T, fixtures map[string]*checkFixture, cases []connectCas
 // client certificate, and scram_cdc with a password.
 func tlsServer(t *testing.T) (*devstack.Postgres, map[string]*checkFixture) {
 	t.Helper()
-	devtest.Need(t, devstack.PostgresVersion(devtest.Version()))
+	devtest.InstallComponents(t, devstack.PostgresVersion(devtest.Version()))
 	s, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{
 		Version:  devtest.Version(),
 		Settings: map[string]string{"max_slot_wal_keep_size": slotLimit, "fsync": "off"},

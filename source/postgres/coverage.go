@@ -44,9 +44,9 @@ type coverageTracker struct {
 
 	last inventory // of the last refresh
 	// compared holds the entries that were last compared with the stored coverage.
-	compared []entry
-	shape    string                // inventory.shape of the same comparison
-	joining  map[string]*candidate // by membership
+	compared []inventoryEntry
+	shape    string                   // inventory.shape of the same comparison
+	joining  map[string]*joiningTable // by membership
 	// problems holds, by table, why it is not covered, as of the last call to inspectTables.
 	problems    map[string]error
 	uncoverable map[string]bool // published tables that cannot be covered
@@ -56,13 +56,13 @@ type coverageTracker struct {
 	// confirmed returns the confirmed LSN, before which no later run reads. It is nil while the
 	// stream is being opened.
 	confirmed func() pglogrepl.LSN
-	rewrites  rewrites
+	rewrites  rewriteState
 }
 
 func (s *Source) newCoverageTracker(memory source.Memory) *coverageTracker {
 	shared := &lockedMemory{Memory: memory}
 	return &coverageTracker{
-		source: s, memory: shared, joining: map[string]*candidate{}, problems: map[string]error{}, uncoverable: map[string]bool{},
+		source: s, memory: shared, joining: map[string]*joiningTable{}, problems: map[string]error{}, uncoverable: map[string]bool{},
 		skipped: &skippedTables{
 			source: s, memory: shared, catalog: &catalogClient{conn: s.conn}, skipped: map[uint32]bool{}, gaveUp: map[uint32]uint64{},
 			lost: lostRows{tables: map[string]string{}, readable: map[uint32]bool{}},
@@ -93,13 +93,13 @@ func (r *lockedMemory) addGaps(ctx context.Context, gaps []source.Gap) error {
 	return r.Memory.Cover(ctx, r.Covered(), gaps)
 }
 
-// open runs the first comparison of the tables and the publication. It returns the published
+// initialSync runs the first comparison of the tables and the publication. It returns the published
 // tables, or an error if the WAL lacks changes that the pipeline is supposed to cover.
-func (ct *coverageTracker) open(ctx context.Context, conn *pgx.Conn, at walPosition) ([]table, error) {
+func (ct *coverageTracker) initialSync(ctx context.Context, conn *pgx.Conn, at walPosition) ([]table, error) {
 	ct.origin = at
-	ct.resumeRewrites()
-	ct.loadKeys()
-	oldest, err := oldestTransaction(ctx, conn)
+	ct.restoreRewriteState()
+	ct.loadPrimaryKeys()
+	oldest, err := oldestOpenXID(ctx, conn)
 	if err != nil {
 		return nil, err
 	}
@@ -110,7 +110,7 @@ func (ct *coverageTracker) open(ctx context.Context, conn *pgx.Conn, at walPosit
 	if err != nil {
 		return nil, err
 	}
-	found, err := ct.examine(ctx, conn, &inv)
+	found, err := ct.inspectTables(ctx, conn, &inv)
 	if err != nil {
 		return nil, err
 	}
@@ -118,40 +118,40 @@ func (ct *coverageTracker) open(ctx context.Context, conn *pgx.Conn, at walPosit
 		return nil, err
 	}
 	compared, shape := inv.entries, inv.shape
-	published, err := ct.publish(ctx, conn, &inv, found)
+	published, err := ct.publishTables(ctx, conn, &inv, found)
 	if err != nil {
 		return nil, err
 	}
 	// A pipeline without rules has no tables once its last store is dropped. It keeps reading, or
 	// its slot would retain WAL.
 	if len(published) == 0 && (len(ct.problems) > 0 || source.HasRules(ct.source.selector)) {
-		return nil, ct.noPublishableTables()
+		return nil, ct.noPublishableTablesError()
 	}
 	ct.last, ct.compared, ct.shape = inv, compared, shape
 	ct.storeUncovered()
 	return published, nil
 }
 
-// publish adds the missing tables to the publication. It returns the tables whose
+// publishTables adds the missing tables to the publication. It returns the tables whose
 // changes the server sends from then on.
-func (ct *coverageTracker) publish(ctx context.Context, conn *pgx.Conn, inv *inventory, found []table) ([]table, error) {
-	if err := ct.storeKeys(ctx, conn, found); err != nil {
+func (ct *coverageTracker) publishTables(ctx context.Context, conn *pgx.Conn, inv *inventory, found []table) ([]table, error) {
+	if err := ct.storePrimaryKeys(ctx, conn, found); err != nil {
 		return nil, err
 	}
-	if err := ct.add(ctx, conn, inv, found); err != nil {
+	if err := ct.addToPublication(ctx, conn, inv, found); err != nil {
 		return nil, err
 	}
 	published := slices.DeleteFunc(found, func(t table) bool {
 		e := inv.byName(t.Name)
 		return e == nil || !e.Published || ct.uncoverable[t.Name]
 	})
-	return published, ct.source.requireVisible(inv.publication, published)
+	return published, ct.source.requireUnfiltered(inv.publication, published)
 }
 
-// noPublishableTables returns the error for a pipeline that cannot publish any table.
-func (ct *coverageTracker) noPublishableTables() error {
+// noPublishableTablesError returns the error for a pipeline that cannot publish any table.
+func (ct *coverageTracker) noPublishableTablesError() error {
 	if len(ct.problems) == 0 {
-		return ct.source.nothingMatches()
+		return ct.source.noMatchingTablesFault()
 	}
 	var errs []error
 	for _, table := range slices.Sorted(maps.Keys(ct.problems)) {
@@ -166,7 +166,7 @@ func (ct *coverageTracker) noPublishableTables() error {
 // Wait or Stop must end the stream; any other error is a connection error.
 func (ct *coverageTracker) refresh(ctx context.Context, conn *pgx.Conn) error {
 	began := time.Now()
-	oldest, err := oldestTransaction(ctx, conn)
+	oldest, err := oldestOpenXID(ctx, conn)
 	if err != nil {
 		return err
 	}
@@ -175,7 +175,7 @@ func (ct *coverageTracker) refresh(ctx context.Context, conn *pgx.Conn) error {
 	if err != nil {
 		return err
 	}
-	if now := time.Now(); ct.changed(&inv) || ct.retryDue(&inv, now) {
+	if now := time.Now(); ct.inventoryChanged(&inv) || ct.isRetryDue(&inv, now) {
 		ct.retryAt = now.Add(retryEvery)
 		if err := ct.applyChanges(ctx, conn, &inv); err != nil {
 			return err
@@ -186,14 +186,14 @@ func (ct *coverageTracker) refresh(ctx context.Context, conn *pgx.Conn) error {
 	}
 	ct.last = inv
 	ct.source.coverageReadAt.Store(&began)
-	err = ct.join(ctx, conn)
+	err = ct.coverPendingTables(ctx, conn)
 	ct.storeUncovered()
 	return err
 }
 
 // applyChanges updates coverage and publication after the tables or the publication have changed.
 func (ct *coverageTracker) applyChanges(ctx context.Context, conn *pgx.Conn, inv *inventory) error {
-	found, err := ct.examine(ctx, conn, inv)
+	found, err := ct.inspectTables(ctx, conn, inv)
 	if err != nil {
 		return err
 	}
@@ -202,24 +202,24 @@ func (ct *coverageTracker) applyChanges(ctx context.Context, conn *pgx.Conn, inv
 	}
 	// publishTables may replace these with newer ones, which the next refresh must still compare.
 	compared, shape := inv.entries, inv.shape
-	if _, err := ct.publish(ctx, conn, inv, found); err != nil {
+	if _, err := ct.publishTables(ctx, conn, inv, found); err != nil {
 		return err
 	}
 	ct.compared, ct.shape = compared, shape
 	return nil
 }
 
-// changed reports whether tables or publication differ from the last comparison, or the publication
-// is missing or incomplete.
-func (ct *coverageTracker) changed(inv *inventory) bool {
-	return inv.publication == nil || inv.publication.requireComplete() != nil || inv.shape != ct.shape || !slices.Equal(inv.entries, ct.compared)
+// inventoryChanged reports whether tables or publication differ from the last comparison, or the
+// publication is missing or incomplete.
+func (ct *coverageTracker) inventoryChanged(inv *inventory) bool {
+	return inv.publication == nil || inv.publication.requireAllOperations() != nil || inv.shape != ct.shape || !slices.Equal(inv.entries, ct.compared)
 }
 
-// retryDue reports whether it is time to retry publishing the captured tables that are not in the
+// isRetryDue reports whether it is time to retry publishing the captured tables that are not in the
 // publication. The inventory does not show whether the obstacle, such as a missing privilege, is
 // gone.
-func (ct *coverageTracker) retryDue(inv *inventory, now time.Time) bool {
-	return now.After(ct.retryAt) && slices.ContainsFunc(inv.entries, func(e entry) bool {
+func (ct *coverageTracker) isRetryDue(inv *inventory, now time.Time) bool {
+	return now.After(ct.retryAt) && slices.ContainsFunc(inv.entries, func(e inventoryEntry) bool {
 		return !e.Published && ct.source.selector.Captures(e.Name)
 	})
 }
@@ -228,14 +228,14 @@ func (ct *coverageTracker) retryDue(inv *inventory, now time.Time) bool {
 // returns a Fault if the publication is missing or omits operations.
 func (ct *coverageTracker) syncCoverage(ctx context.Context, conn *pgx.Conn, inv *inventory) error {
 	if inv.publication == nil {
-		return publicationGone(ct.source.cfg.Publication)
+		return missingPublicationError(ct.source.cfg.Publication)
 	}
-	incomplete := inv.publication.requireComplete()
-	before := ct.undoRotations(inv, ct.memory.Covered())
+	incomplete := inv.publication.requireAllOperations()
+	before := ct.restoreOriginalNames(inv, ct.memory.Covered())
 	var after []source.Coverage
 	var errs []error
 	for _, c := range before {
-		c, stays, err := ct.compare(ctx, c, inv, incomplete == nil)
+		c, stays, err := ct.updateTableCoverage(ctx, c, inv, incomplete == nil)
 		if err != nil {
 			errs = append(errs, err)
 		}
@@ -256,21 +256,21 @@ func (ct *coverageTracker) syncCoverage(ctx context.Context, conn *pgx.Conn, inv
 			return err
 		}
 		ct.skipped.invalidate() // rows of a table that is no longer covered may have to be skipped
-		ct.release(ctx, conn, before)
+		ct.unpublishUnneededTables(ctx, conn, before)
 	}
 	return incomplete
 }
 
-// compare returns the updated coverage of one table, and whether to keep its entry. complete is
-// false if the publication omits operations.
-func (ct *coverageTracker) compare(ctx context.Context, c source.Coverage, inv *inventory, complete bool) (_ source.Coverage, stays bool, _ error) {
-	membership, _ := splitID(c.ID)
-	e := inv.byID(membership)
+// updateTableCoverage returns the updated coverage of one table, and whether to keep its entry.
+// complete is false if the publication omits operations.
+func (ct *coverageTracker) updateTableCoverage(ctx context.Context, c source.Coverage, inv *inventory, complete bool) (_ source.Coverage, stays bool, _ error) {
+	membership, _ := splitCoverageID(c.ID)
+	e := inv.byMembership(membership)
 	if e == nil || c.Until != "" {
 		e = inv.byName(c.Table) // another table may have taken the name of a dropped one
 	}
 	log := ct.source.log
-	_, dropped := c.Dropped()
+	_, dropped := c.DroppedAt()
 	switch {
 	case e == nil && dropped:
 		return c, true, nil
@@ -280,7 +280,7 @@ func (ct *coverageTracker) compare(ctx context.Context, c source.Coverage, inv *
 		if known, ok := ct.source.selector.(topicAssigner); ok {
 			known.Release(c.Table)
 		}
-		return c.Drop(time.Now(), ct.origin.walStart()), true, nil
+		return c.AsDropped(time.Now(), ct.origin.walStart()), true, nil
 	case dropped && !ct.source.selector.Captures(e.Name):
 		return c, false, nil
 	case !ct.source.selector.Captures(e.Name):
@@ -319,8 +319,8 @@ func (ct *coverageTracker) compare(ctx context.Context, c source.Coverage, inv *
 	return c, true, nil
 }
 
-// position returns the position of an LSN on the server and timeline of this run.
-func (ct *coverageTracker) position(lsn pglogrepl.LSN) source.Position {
+// positionAt returns the position of an LSN on the server and timeline of this run.
+func (ct *coverageTracker) positionAt(lsn pglogrepl.LSN) source.Position {
 	at := ct.origin
 	at.lsn = lsn
 	return at.position()

@@ -17,7 +17,7 @@ type inventory struct {
 	// before it were published as the inventory shows.
 	lsn         pglogrepl.LSN
 	publication *publication // nil: there is none
-	entries     []entry
+	entries     []inventoryEntry
 	// shape is a hash of the keys, replica identities, columns and partitions of all tables. These
 	// determine whether a table can be published, but are not part of the entries.
 	shape string
@@ -25,8 +25,8 @@ type inventory struct {
 	names, memberships map[string]int // indexes in entries
 }
 
-// entry is a table of the inventory.
-type entry struct {
+// inventoryEntry is a table of the inventory.
+type inventoryEntry struct {
 	OID        uint32
 	Name       string
 	Published  bool
@@ -67,11 +67,11 @@ func takeInventory(ctx context.Context, conn *pgx.Conn, publication string) (inv
 	}
 	var shape string // before the entries, so that no change between the two is missed
 	if err := conn.QueryRow(ctx, shapeSQL).Scan(&shape); err != nil {
-		return inventory{}, classify(err, "checking for schema changes")
+		return inventory{}, classifyError(err, "checking for schema changes")
 	}
-	entries, err := queryEntries(ctx, conn, p)
+	entries, err := queryInventoryEntries(ctx, conn, p)
 	if err != nil {
-		return inventory{}, classify(err, "listing the tables")
+		return inventory{}, classifyError(err, "listing the tables")
 	}
 	inv := inventory{
 		lsn: lsn, publication: p, entries: entries, shape: shape,
@@ -86,7 +86,7 @@ func takeInventory(ctx context.Context, conn *pgx.Conn, publication string) (inv
 	return inv, nil
 }
 
-func queryEntries(ctx context.Context, conn *pgx.Conn, p *publication) ([]entry, error) {
+func queryInventoryEntries(ctx context.Context, conn *pgx.Conn, p *publication) ([]inventoryEntry, error) {
 	sql, publication := inventory14SQL, uint32(0) // no membership has the publication 0
 	if p != nil {
 		publication = p.OID
@@ -98,7 +98,7 @@ func queryEntries(ctx context.Context, conn *pgx.Conn, p *publication) ([]entry,
 	if err != nil {
 		return nil, err
 	}
-	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (e entry, err error) {
+	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (e inventoryEntry, err error) {
 		var member, schema uint32
 		var in, name string
 		if err := row.Scan(&e.OID, &in, &name, &member, &schema); err != nil {
@@ -130,9 +130,9 @@ func coverageID(kind byte, by, table uint32, version string) string {
 	return string(kind) + strconv.FormatUint(uint64(by), 10) + "." + strconv.FormatUint(uint64(table), 10) + "@" + version
 }
 
-// coveredTable returns the OID of the table in a coverageID.
-func coveredTable(id string) uint32 {
-	// Avoid splitID, which also parses the key: with many tables this is a hot path.
+// tableOIDOfCoverage returns the OID of the table in a coverageID.
+func tableOIDOfCoverage(id string) uint32 {
+	// Avoid splitCoverageID, which also parses the key: with many tables this is a hot path.
 	membership, _, _ := strings.Cut(id, "[")
 	_, digits, _ := strings.Cut(membership, ".")
 	digits, _, _ = strings.Cut(digits, "@")
@@ -143,15 +143,17 @@ func coveredTable(id string) uint32 {
 	return uint32(oid)
 }
 
-// byID returns the table of that membership, or nil.
-func (inv *inventory) byID(id string) *entry { return inv.entry(inv.memberships, id) }
+// byMembership returns the table of that membership, or nil.
+func (inv *inventory) byMembership(id string) *inventoryEntry {
+	return inv.lookupEntry(inv.memberships, id)
+}
 
 // byName returns the table of that name, or nil.
-func (inv *inventory) byName(name string) *entry { return inv.entry(inv.names, name) }
+func (inv *inventory) byName(name string) *inventoryEntry { return inv.lookupEntry(inv.names, name) }
 
-func (inv *inventory) has(name string) bool { return inv.byName(name) != nil }
+func (inv *inventory) hasTable(name string) bool { return inv.byName(name) != nil }
 
-func (inv *inventory) entry(at map[string]int, key string) *entry {
+func (inv *inventory) lookupEntry(at map[string]int, key string) *inventoryEntry {
 	i, ok := at[key]
 	if !ok {
 		return nil
@@ -168,8 +170,8 @@ func endOfWAL(ctx context.Context, conn *pgx.Conn) (pglogrepl.LSN, error) {
 func queryLSN(ctx context.Context, conn *pgx.Conn, doing, expression string, args ...any) (pglogrepl.LSN, error) {
 	var text string
 	if err := conn.QueryRow(ctx, "SELECT ("+expression+")::text", args...).Scan(&text); err != nil {
-		return 0, classify(err, doing)
+		return 0, classifyError(err, doing)
 	}
 	lsn, err := pglogrepl.ParseLSN(text)
-	return lsn, classify(err, doing)
+	return lsn, classifyError(err, doing)
 }

@@ -13,11 +13,11 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// candidate is a published table that is not covered yet. A transaction that was open when the
+// joiningTable is a published table that is not covered yet. A transaction that was open when the
 // table was added to the publication may have written rows that the server does not send, and may
 // commit at any later time. So coverage starts only at the LSN where all such transactions have
 // ended. Earlier changes are published if the server sends them.
-type candidate struct {
+type joiningTable struct {
 	// barrier is a transaction ID allocated after the table was published. All transactions with a
 	// lower ID must end first.
 	barrier      int64
@@ -29,28 +29,28 @@ type candidate struct {
 // explainWaitAfter is how long a candidate waits before the blocking transaction is logged.
 const explainWaitAfter = 5 * time.Second
 
-// join turns pending tables into candidates, and marks a candidate as covered once the transactions
-// that predate it have ended.
-func (ct *coverageTracker) join(ctx context.Context, conn *pgx.Conn) error {
+// coverPendingTables turns pending tables into candidates, and marks a candidate as covered once
+// the transactions that predate it have ended.
+func (ct *coverageTracker) coverPendingTables(ctx context.Context, conn *pgx.Conn) error {
 	covered := ct.memory.Covered()
-	pending := ct.pending(covered)
+	pending := ct.pendingTables(covered)
 	if len(pending) == 0 {
 		clear(ct.joining)
 		return nil
 	}
 	// The transaction ID must be allocated after the inventory has shown the tables as published.
-	oldest, own, err := ct.barrier(ctx, conn, pending)
+	oldest, own, err := ct.transactionBarrier(ctx, conn, pending)
 	if err != nil {
 		return err
 	}
-	var ready []entry
+	var ready []inventoryEntry
 	empty := map[uint32]bool{} // by table: no rows of it are missing
-	waiting := map[string]*candidate{}
+	waiting := map[string]*joiningTable{}
 	for _, e := range pending {
 		c := ct.joining[e.Membership]
 		if c == nil {
-			c = &candidate{barrier: own, since: time.Now()}
-			if c.empty, err = isEmpty(ctx, conn, e.OID); err != nil {
+			c = &joiningTable{barrier: own, since: time.Now()}
+			if c.empty, err = isTableEmpty(ctx, conn, e.OID); err != nil {
 				return err
 			}
 			ct.source.log.InfoContext(ctx, "preparing to capture changes of a table", "table", e.Name)
@@ -61,7 +61,7 @@ func (ct *coverageTracker) join(ctx context.Context, conn *pgx.Conn) error {
 			continue
 		}
 		waiting[e.Membership] = c
-		ct.logWait(ctx, conn, e, c)
+		ct.logBlockingTransaction(ctx, conn, e, c)
 	}
 	ct.joining = waiting
 	if len(ready) == 0 {
@@ -70,7 +70,7 @@ func (ct *coverageTracker) join(ctx context.Context, conn *pgx.Conn) error {
 	ready, later, err := ct.invalidateServerCache(ctx, conn, ready)
 	for _, e := range later {
 		// Without a barrier, the candidate is ready at the next refresh.
-		ct.joining[e.Membership] = &candidate{since: time.Now(), empty: empty[e.OID]}
+		ct.joining[e.Membership] = &joiningTable{since: time.Now(), empty: empty[e.OID]}
 	}
 	if err != nil || len(ready) == 0 {
 		return err
@@ -85,17 +85,17 @@ func (ct *coverageTracker) join(ctx context.Context, conn *pgx.Conn) error {
 	if err != nil {
 		return err
 	}
-	if err := ct.markCovered(ctx, covered, ready, empty, ct.position(end)); err != nil {
+	if err := ct.markCovered(ctx, covered, ready, empty, ct.positionAt(end)); err != nil {
 		return err
 	}
-	return ct.recordSkipped(ctx, conn, ready)
+	return ct.recordGapsForSkippedRows(ctx, conn, ready)
 }
 
-// recordSkipped records a gap for each table whose rows the decoder skipped while its coverage was
-// being stored. That happens if the table loses its key at that moment.
-func (ct *coverageTracker) recordSkipped(ctx context.Context, conn *pgx.Conn, ready []entry) error {
+// recordGapsForSkippedRows records a gap for each table whose rows the decoder skipped while its
+// coverage was being stored. That happens if the table loses its key at that moment.
+func (ct *coverageTracker) recordGapsForSkippedRows(ctx context.Context, conn *pgx.Conn, ready []inventoryEntry) error {
 	ct.skipped.invalidate()
-	ready = slices.DeleteFunc(ready, func(e entry) bool { return !ct.skipped.takeSkipped(e.OID) })
+	ready = slices.DeleteFunc(ready, func(e inventoryEntry) bool { return !ct.skipped.takeSkipped(e.OID) })
 	if len(ready) == 0 {
 		return nil
 	}
@@ -105,7 +105,7 @@ func (ct *coverageTracker) recordSkipped(ctx context.Context, conn *pgx.Conn, re
 	}
 	gaps := make([]source.Gap, len(ready))
 	for i, e := range ready {
-		gaps[i] = source.Gap{Table: e.Name, To: ct.position(end), Cause: causeInterrupted}
+		gaps[i] = source.Gap{Table: e.Name, To: ct.positionAt(end), Cause: causeInterrupted}
 	}
 	return ct.memory.Cover(ctx, ct.memory.Covered(), gaps)
 }
@@ -123,8 +123,8 @@ func (ct *coverageTracker) recordSkipped(ctx context.Context, conn *pgx.Conn, re
 // If our role cannot alter the publication, or the publication does not list tables by name, the
 // stream has to reconnect instead, because the cache is per connection. The stream ends once the
 // LSN at which the older transactions had ended is confirmed.
-func (ct *coverageTracker) invalidateServerCache(ctx context.Context, conn *pgx.Conn, ready []entry) (fresh, later []entry, _ error) {
-	if !keepsStaleCaches(ct.last.publication.Server) {
+func (ct *coverageTracker) invalidateServerCache(ctx context.Context, conn *pgx.Conn, ready []inventoryEntry) (fresh, later []inventoryEntry, _ error) {
+	if !hasStaleCacheBug(ct.last.publication.Server) {
 		return ready, nil, nil
 	}
 	var names []string
@@ -140,9 +140,9 @@ func (ct *coverageTracker) invalidateServerCache(ctx context.Context, conn *pgx.
 			}
 			continue
 		}
-		err := execute(ctx, conn, renewMembership(ct.source.cfg.Publication, quoteTable(e.Name)))
+		err := execPublicationDDL(ctx, conn, readdTableSQL(ct.source.cfg.Publication, quoteTable(e.Name)))
 		switch {
-		case isCode(err, "42501"), isCode(err, "55000"), isCode(err, "42704"):
+		case hasSQLState(err, "42501"), hasSQLState(err, "55000"), hasSQLState(err, "42704"):
 			// The role may not alter the publication, or it is for all tables or a whole schema.
 			end, err := endOfWAL(ctx, conn)
 			if err != nil {
@@ -176,9 +176,9 @@ func (ct *coverageTracker) invalidateServerCache(ctx context.Context, conn *pgx.
 // errStaleCache ends the stream to force a new replication connection.
 var errStaleCache = errors.New("the pipeline must reconnect before the server sends the changes of a new table")
 
-// keepsStaleCaches reports whether a server_version_num has the bug described at
+// hasStaleCacheBug reports whether a server_version_num has the bug described at
 // invalidateServerCache.
-func keepsStaleCaches(version int) bool {
+func hasStaleCacheBug(version int) bool {
 	switch version / 10000 {
 	case 14:
 		return version < 140018
@@ -197,17 +197,17 @@ func coveredMemberships(covered []source.Coverage) map[string]bool {
 	list := make(map[string]bool, len(covered))
 	for _, c := range covered {
 		if c.Until == "" {
-			membership, _ := splitID(c.ID)
+			membership, _ := splitCoverageID(c.ID)
 			list[membership] = true
 		}
 	}
 	return list
 }
 
-// pending returns the published tables that can be covered but are not yet.
-func (ct *coverageTracker) pending(covered []source.Coverage) []entry {
+// pendingTables returns the published tables that can be covered but are not yet.
+func (ct *coverageTracker) pendingTables(covered []source.Coverage) []inventoryEntry {
 	known := coveredMemberships(covered)
-	var pending []entry
+	var pending []inventoryEntry
 	for _, e := range ct.last.entries {
 		if e.Published && !known[e.Membership] && !ct.uncoverable[e.Name] && ct.source.selector.Captures(e.Name) {
 			pending = append(pending, e)
@@ -218,7 +218,7 @@ func (ct *coverageTracker) pending(covered []source.Coverage) []entry {
 
 // markCovered stores the tables in ready as covered starting at since, with a gap for each table
 // that may have missed earlier changes.
-func (ct *coverageTracker) markCovered(ctx context.Context, covered []source.Coverage, ready []entry, empty map[uint32]bool, since source.Position) error {
+func (ct *coverageTracker) markCovered(ctx context.Context, covered []source.Coverage, ready []inventoryEntry, empty map[uint32]bool, since source.Position) error {
 	// Both maps are keyed by table name; joining holds the OIDs.
 	gaps, joining := make(map[string]source.Gap, len(ready)), make(map[string]uint32, len(ready))
 	for _, e := range ready {
@@ -234,7 +234,7 @@ func (ct *coverageTracker) markCovered(ctx context.Context, covered []source.Cov
 		if joins {
 			// Record a gap even for an empty table: consumers may still hold rows deleted since.
 			cause := causeInterrupted
-			if oid != coveredTable(c.ID) {
+			if oid != tableOIDOfCoverage(c.ID) {
 				cause = source.Recreated
 			}
 			gaps[c.Table] = source.Gap{Table: c.Table, To: since, Cause: cause}
@@ -242,7 +242,7 @@ func (ct *coverageTracker) markCovered(ctx context.Context, covered []source.Cov
 		return joins
 	})
 	for _, e := range ready {
-		id, err := joinID(e.Membership, ct.source.keys.lastKey(e.OID, nil))
+		id, err := joinCoverageID(e.Membership, ct.source.keys.lastKey(e.OID, nil))
 		if err != nil {
 			return err
 		}
@@ -270,30 +270,30 @@ func (ct *coverageTracker) markCovered(ctx context.Context, covered []source.Cov
 	return nil
 }
 
-// barrier returns the ID of the oldest open transaction. If pending contains a new candidate, it
-// also allocates a transaction ID, own; otherwise own is 0.
-func (ct *coverageTracker) barrier(ctx context.Context, conn *pgx.Conn, pending []entry) (oldest, own int64, err error) {
-	if slices.ContainsFunc(pending, func(e entry) bool { return ct.joining[e.Membership] == nil }) {
-		return transactionIDs(ctx, conn)
+// transactionBarrier returns the ID of the oldest open transaction. If pending contains a new
+// candidate, it also allocates a transaction ID, own; otherwise own is 0.
+func (ct *coverageTracker) transactionBarrier(ctx context.Context, conn *pgx.Conn, pending []inventoryEntry) (oldest, own int64, err error) {
+	if slices.ContainsFunc(pending, func(e inventoryEntry) bool { return ct.joining[e.Membership] == nil }) {
+		return oldestAndNewXID(ctx, conn)
 	}
-	oldest, err = oldestTransaction(ctx, conn)
+	oldest, err = oldestOpenXID(ctx, conn)
 	return oldest, 0, err
 }
 
-// oldestTransaction returns the id of the oldest open transaction of the server, or the next id if
+// oldestOpenXID returns the id of the oldest open transaction of the server, or the next id if
 // none is open.
-func oldestTransaction(ctx context.Context, conn *pgx.Conn) (oldest int64, err error) {
+func oldestOpenXID(ctx context.Context, conn *pgx.Conn) (oldest int64, err error) {
 	err = conn.QueryRow(ctx, "SELECT pg_snapshot_xmin(pg_current_snapshot())::text::bigint").Scan(&oldest)
-	return oldest, classify(err, "checking for open transactions")
+	return oldest, classifyError(err, "checking for open transactions")
 }
 
-// transactionIDs returns the ID of the oldest open transaction, and allocates a new ID, which is
+// oldestAndNewXID returns the ID of the oldest open transaction, and allocates a new ID, which is
 // higher than all earlier ones. pg_snapshot_xmax is no substitute: it is only one past the newest
 // finished transaction, and may itself be the ID of an open one. Each allocation writes a small WAL
 // record, so call this only when an ID is needed.
-func transactionIDs(ctx context.Context, conn *pgx.Conn) (oldest, own int64, err error) {
+func oldestAndNewXID(ctx context.Context, conn *pgx.Conn) (oldest, own int64, err error) {
 	err = conn.QueryRow(ctx, `SELECT pg_snapshot_xmin(pg_current_snapshot())::text::bigint, pg_current_xact_id()::text::bigint`).Scan(&oldest, &own)
-	return oldest, own, classify(err, "allocating a transaction id")
+	return oldest, own, classifyError(err, "allocating a transaction id")
 }
 
 // emptySQL sums the sizes of a table and its partitions. Inheritance children are separate tables
@@ -304,24 +304,24 @@ const emptySQL = `WITH RECURSIVE part (oid) AS (
 		SELECT i.inhrelid FROM part p JOIN pg_class c ON c.oid = p.oid AND c.relkind = 'p' JOIN pg_inherits i ON i.inhparent = p.oid)
 	SELECT coalesce(sum(pg_relation_size(oid)), 0) = 0 FROM part`
 
-// isEmpty reports whether a table takes no space, so that it has never had a row or was truncated.
-// This query needs no SELECT privilege and is cheap. isEmpty returns false while the table is
-// locked.
-func isEmpty(ctx context.Context, conn *pgx.Conn, table uint32) (empty bool, err error) {
+// isTableEmpty reports whether a table takes no space, so that it has never had a row or was
+// truncated. This query needs no SELECT privilege and is cheap. isEmpty returns false while the
+// table is locked.
+func isTableEmpty(ctx context.Context, conn *pgx.Conn, table uint32) (empty bool, err error) {
 	err = pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
 		if _, err := tx.Exec(ctx, "SET LOCAL lock_timeout = 100"); err != nil {
 			return err
 		}
 		return tx.QueryRow(ctx, emptySQL, table).Scan(&empty)
 	})
-	if isCode(err, "55P03") {
+	if hasSQLState(err, "55P03") {
 		return false, nil
 	}
-	return empty, classify(err, "checking whether a table is empty")
+	return empty, classifyError(err, "checking whether a table is empty")
 }
 
-// logWait logs which transaction a table waits for, once for each transaction.
-func (ct *coverageTracker) logWait(ctx context.Context, conn *pgx.Conn, e entry, c *candidate) {
+// logBlockingTransaction logs which transaction a table waits for, once for each transaction.
+func (ct *coverageTracker) logBlockingTransaction(ctx context.Context, conn *pgx.Conn, e inventoryEntry, c *joiningTable) {
 	if time.Since(c.since) < explainWaitAfter {
 		return
 	}
@@ -376,14 +376,14 @@ func (ct *coverageTracker) storeUncovered() {
 	why := maps.Clone(ct.problems)
 	for _, e := range ct.last.entries {
 		if c := ct.joining[e.Membership]; c != nil {
-			why[e.Name] = errors.New("the table is in the publication, and will be captured once " + c.waitsFor())
+			why[e.Name] = errors.New("the table is in the publication, and will be captured once " + c.describeWait())
 		}
 	}
 	ct.source.uncovered.Store(&why)
 }
 
-// waitsFor describes the transactions that have to end before the table is covered.
-func (c *candidate) waitsFor() string {
+// describeWait describes the transactions that have to end before the table is covered.
+func (c *joiningTable) describeWait() string {
 	if c.loggedHolder == "" {
 		return "the transactions that were open when the table was added have ended"
 	}

@@ -19,8 +19,8 @@ import (
 // last known key is stored in the table's coverage ID, after the membership:
 // t16411.16385["tenant","id"].
 
-// joinID returns the coverage ID made of a membership and a primary key.
-func joinID(membership string, key []string) (string, error) {
+// joinCoverageID returns the coverage ID made of a membership and a primary key.
+func joinCoverageID(membership string, key []string) (string, error) {
 	if len(key) == 0 {
 		return membership, nil
 	}
@@ -31,9 +31,9 @@ func joinID(membership string, key []string) (string, error) {
 	return membership + string(order), nil
 }
 
-// splitID splits a coverage ID into membership and primary key. The key is nil if it is not known,
-// or cannot be read.
-func splitID(id string) (membership string, key []string) {
+// splitCoverageID splits a coverage ID into membership and primary key. The key is nil if it is not
+// known, or cannot be read.
+func splitCoverageID(id string) (membership string, key []string) {
 	at := strings.IndexByte(id, '[')
 	if at < 0 {
 		return id, nil
@@ -44,15 +44,15 @@ func splitID(id string) (membership string, key []string) {
 	return id[:at], key
 }
 
-// keyOrders holds the last known primary keys of each table, for the life of the process.
-type keyOrders struct {
+// primaryKeyHistory holds the last known primary keys of each table, for the life of the process.
+type primaryKeyHistory struct {
 	mu sync.Mutex
 	// byTable lists each table's keys, newest last. The WAL may still contain rows with older keys.
 	byTable map[uint32][][]string
 	attnums map[uint32]string // keyColumns.Numbers by table
 }
 
-func (o *keyOrders) set(table uint32, key []string) {
+func (o *primaryKeyHistory) setNewest(table uint32, key []string) {
 	if len(key) == 0 {
 		return
 	}
@@ -66,16 +66,16 @@ func (o *keyOrders) set(table uint32, key []string) {
 	o.byTable[table] = append(others[max(0, len(others)-maxOrders+1):], key)
 }
 
-// add is like setNewest, for a key that may be older than the known ones: it does not reorder a key
-// that is already known.
-func (o *keyOrders) add(table uint32, key []string) {
+// addIfUnknown is like setNewest, for a key that may be older than the known ones: it does not
+// reorder a key that is already known.
+func (o *primaryKeyHistory) addIfUnknown(table uint32, key []string) {
 	if o.lastKey(table, func(known []string) bool { return sameSet(known, key) }) == nil {
-		o.set(table, key)
+		o.setNewest(table, key)
 	}
 }
 
 // lastKey implements pgoutput.Catalog.LastKey. It returns nil on a nil receiver.
-func (o *keyOrders) lastKey(table uint32, fits func(key []string) bool) []string {
+func (o *primaryKeyHistory) lastKey(table uint32, fits func(key []string) bool) []string {
 	if o == nil {
 		return nil
 	}
@@ -89,46 +89,47 @@ func (o *keyOrders) lastKey(table uint32, fits func(key []string) bool) []string
 	return nil
 }
 
-// loadKeys loads the keys stored by earlier runs. It discards the cached attribute numbers, because
-// another node may have been the leader since and stored later key changes.
-func (ct *coverageTracker) loadKeys() {
+// loadPrimaryKeys loads the keys stored by earlier runs. It discards the cached attribute numbers,
+// because another node may have been the leader since and stored later key changes.
+func (ct *coverageTracker) loadPrimaryKeys() {
 	ct.source.keys.clearAttnums()
 	for _, c := range ct.memory.Covered() {
-		_, key := splitID(c.ID)
-		ct.source.keys.set(coveredTable(c.ID), key)
+		_, key := splitCoverageID(c.ID)
+		ct.source.keys.setNewest(tableOIDOfCoverage(c.ID), key)
 	}
 }
 
-// storeKeys stores the current primary keys of the tables. If a table's message keys have changed,
-// it records a gap up to the end of the WAL, because consumers hold the rows under the old keys.
-func (ct *coverageTracker) storeKeys(ctx context.Context, conn *pgx.Conn, found []table) error {
+// storePrimaryKeys stores the current primary keys of the tables. If a table's message keys have
+// changed, it records a gap up to the end of the WAL, because consumers hold the rows under the old
+// keys.
+func (ct *coverageTracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn, found []table) error {
 	keys, err := queryKeyColumns(ctx, conn, found)
 	if err != nil {
-		return classify(err, "checking for changed primary keys")
+		return classifyError(err, "checking for changed primary keys")
 	}
 	byOID := make(map[uint32]*table, len(found))
 	for i := range found {
 		t := &found[i]
 		byOID[t.OID] = t
 		// Rows written before a column was renamed use the original names.
-		ct.source.keys.add(t.OID, keys[t.OID].Names)
-		ct.source.keys.set(t.OID, t.primaryKey())
+		ct.source.keys.addIfUnknown(t.OID, keys[t.OID].Names)
+		ct.source.keys.setNewest(t.OID, t.primaryKey())
 	}
 	before := ct.memory.Covered()
 	after := slices.Clone(before)
 	var gaps []source.Gap
 	for i := range after {
 		c := &after[i]
-		t := byOID[coveredTable(c.ID)]
+		t := byOID[tableOIDOfCoverage(c.ID)]
 		if t == nil || len(t.primaryKey()) == 0 {
 			continue // the table, or its key, is gone
 		}
-		membership, old := splitID(c.ID)
-		if c.ID, err = joinID(membership, t.primaryKey()); err != nil {
+		membership, old := splitCoverageID(c.ID)
+		if c.ID, err = joinCoverageID(membership, t.primaryKey()); err != nil {
 			return err
 		}
-		if ct.source.keys.moved(t, old, keys[t.OID]) && ct.source.changesIDs(t, old) {
-			if gaps, err = ct.appendGap(ctx, conn, gaps, *c, causeMoved); err != nil {
+		if ct.source.keys.keyColumnsChanged(t, old, keys[t.OID]) && ct.source.keyChangeAltersIDs(t, old) {
+			if gaps, err = ct.appendGapUnlessEmpty(ctx, conn, gaps, *c, causeMoved); err != nil {
 				return err
 			}
 		}
@@ -142,13 +143,13 @@ func (ct *coverageTracker) storeKeys(ctx context.Context, conn *pgx.Conn, found 
 	return nil
 }
 
-// appendGap appends a gap for a covered table whose rows changed without row changes in the WAL. An
-// empty table gets no gap, because the removal of its rows is in the WAL.
-func (ct *coverageTracker) appendGap(ctx context.Context, conn *pgx.Conn, gaps []source.Gap, c source.Coverage, cause string) ([]source.Gap, error) {
+// appendGapUnlessEmpty appends a gap for a covered table whose rows changed without row changes in
+// the WAL. An empty table gets no gap, because the removal of its rows is in the WAL.
+func (ct *coverageTracker) appendGapUnlessEmpty(ctx context.Context, conn *pgx.Conn, gaps []source.Gap, c source.Coverage, cause string) ([]source.Gap, error) {
 	if c.Until != "" {
 		return gaps, nil // its coverage is interrupted; the gap is recorded when it joins again
 	}
-	empty, err := isEmpty(ctx, conn, coveredTable(c.ID))
+	empty, err := isTableEmpty(ctx, conn, tableOIDOfCoverage(c.ID))
 	if err != nil || empty {
 		return gaps, err
 	}
@@ -163,7 +164,7 @@ func (ct *coverageTracker) appendGapUntilNow(ctx context.Context, conn *pgx.Conn
 	}
 	ct.source.log.WarnContext(ctx, "a table's rows or ids have changed, but the WAL does not contain the individual row changes; "+
 		"recording a gap (missed changes)", "table", c.Table, "why", cause)
-	return append(gaps, source.Gap{Table: c.Table, To: ct.position(end), Cause: cause}), nil
+	return append(gaps, source.Gap{Table: c.Table, To: ct.positionAt(end), Cause: cause}), nil
 }
 
 // causeMoved is the user-visible gap cause for a changed primary key.
@@ -199,10 +200,10 @@ func queryKeyColumns(ctx context.Context, conn *pgx.Conn, found []table) (map[ui
 	return keys, err
 }
 
-// moved reports whether the primary key, previously old, now consists of different columns rather
-// than renamed ones. It compares attribute numbers if setAttnums has stored them, and otherwise
-// falls back to names.
-func (o *keyOrders) moved(t *table, old []string, now keyColumns) bool {
+// keyColumnsChanged reports whether the primary key, previously old, now consists of different
+// columns rather than renamed ones. It compares attribute numbers if setAttnums has stored them,
+// and otherwise falls back to names.
+func (o *primaryKeyHistory) keyColumnsChanged(t *table, old []string, now keyColumns) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if was, known := o.attnums[t.OID]; known {
@@ -212,7 +213,7 @@ func (o *keyOrders) moved(t *table, old []string, now keyColumns) bool {
 }
 
 // setAttnums stores the attribute numbers of the keys.
-func (o *keyOrders) setAttnums(keys map[uint32]keyColumns) {
+func (o *primaryKeyHistory) setAttnums(keys map[uint32]keyColumns) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.attnums == nil {
@@ -223,15 +224,15 @@ func (o *keyOrders) setAttnums(keys map[uint32]keyColumns) {
 	}
 }
 
-func (o *keyOrders) clearAttnums() {
+func (o *primaryKeyHistory) clearAttnums() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.attnums = nil
 }
 
-// changesIDs reports whether the change of the primary key from old changes the columns in the
-// table's messages, or their values.
-func (s *Source) changesIDs(t *table, old []string) bool {
+// keyChangeAltersIDs reports whether the change of the primary key from old changes the columns in
+// the table's messages, or their values.
+func (s *Source) keyChangeAltersIDs(t *table, old []string) bool {
 	columns, now := attributeNames(t.Columns), t.primaryKey()
 	is, err := s.selector.Columns(t.Name, columns, now)
 	if err != nil {

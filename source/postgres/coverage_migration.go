@@ -22,7 +22,7 @@ const causeRenamed = "the table was renamed, and its existing rows were not publ
 // coverage. It also returns the gaps of the renamed tables.
 func (ct *coverageTracker) resolveRenames(ctx context.Context, conn *pgx.Conn, before, after []source.Coverage) ([]source.Coverage, []source.Gap, error) {
 	renamed := renamedTables(before, after)
-	gaps, err := ct.gapsOfRenamed(ctx, conn, before, renamed)
+	gaps, err := ct.gapsForRenamedTables(ctx, conn, before, renamed)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -41,7 +41,7 @@ func (ct *coverageTracker) resolveRenames(ctx context.Context, conn *pgx.Conn, b
 		}
 		// The table with this name was renamed. Consumers still hold its rows under the old name,
 		// so treat that name as a dropped table.
-		complete = append(complete, source.Coverage{Table: c.Table}.Drop(time.Now(), ct.origin.walStart()))
+		complete = append(complete, source.Coverage{Table: c.Table}.AsDropped(time.Now(), ct.origin.walStart()))
 		registered[c.Table] = true
 	}
 	return complete, gaps, nil
@@ -57,19 +57,19 @@ func (ct *coverageTracker) withoutTopicConflicts(inv *inventory, before, after [
 	if !ok || len(renamed) == 0 {
 		return after
 	}
-	first := slices.DeleteFunc(registeredTables(before, inv.has), func(name string) bool { return !inv.has(name) })
-	refused := known.Refused(append(first, registeredTables(after, inv.has)...))
+	first := slices.DeleteFunc(registeredTables(before, inv.hasTable), func(name string) bool { return !inv.hasTable(name) })
+	refused := known.Refused(append(first, registeredTables(after, inv.hasTable)...))
 	return slices.DeleteFunc(after, func(c source.Coverage) bool { return renamed[c.Table] == c.ID && refused[c.Table] != nil })
 }
 
-// undoRotations prepares the coverage for the next comparison. A rename and a CREATE TABLE with the
-// old name may be seen by different refreshes. undoRotations gives the renamed table its old name
-// back, so that both changes are compared together.
-func (ct *coverageTracker) undoRotations(inv *inventory, covered []source.Coverage) []source.Coverage {
+// restoreOriginalNames prepares the coverage for the next comparison. A rename and a CREATE TABLE
+// with the old name may be seen by different refreshes. restoreOriginalNames gives the renamed
+// table its old name back, so that both changes are compared together.
+func (ct *coverageTracker) restoreOriginalNames(inv *inventory, covered []source.Coverage) []source.Coverage {
 	known, ok := ct.source.selector.(topicAssigner)
 	for i := range covered {
 		c := &covered[i]
-		oid := coveredTable(c.ID)
+		oid := tableOIDOfCoverage(c.ID)
 		was := ct.source.originalNames[oid]
 		if !ok || was == "" || c.Until != "" {
 			continue
@@ -100,13 +100,13 @@ func renamedTables(before, after []source.Coverage) map[string]string {
 	return renamed
 }
 
-// gapsOfRenamed returns a gap for each renamed table. An empty table needs none, unless another
-// table had its new name before, because consumers still hold that table's rows.
-func (ct *coverageTracker) gapsOfRenamed(ctx context.Context, conn *pgx.Conn, before []source.Coverage, renamed map[string]string) ([]source.Gap, error) {
+// gapsForRenamedTables returns a gap for each renamed table. An empty table needs none, unless
+// another table had its new name before, because consumers still hold that table's rows.
+func (ct *coverageTracker) gapsForRenamedTables(ctx context.Context, conn *pgx.Conn, before []source.Coverage, renamed map[string]string) ([]source.Gap, error) {
 	var gaps []source.Gap
 	for _, name := range slices.Sorted(maps.Keys(renamed)) {
 		if !slices.ContainsFunc(before, func(c source.Coverage) bool { return c.Table == name }) {
-			empty, err := isEmpty(ctx, conn, coveredTable(renamed[name]))
+			empty, err := isTableEmpty(ctx, conn, tableOIDOfCoverage(renamed[name]))
 			if err != nil {
 				return nil, err
 			}
@@ -120,7 +120,7 @@ func (ct *coverageTracker) gapsOfRenamed(ctx context.Context, conn *pgx.Conn, be
 		}
 		ct.source.log.WarnContext(ctx, "a table was renamed, and its existing rows have not been published under the new name; "+
 			"recording a gap (missed changes)", "table", name)
-		gaps = append(gaps, source.Gap{Table: name, To: ct.position(end), Cause: causeRenamed})
+		gaps = append(gaps, source.Gap{Table: name, To: ct.positionAt(end), Cause: causeRenamed})
 	}
 	return gaps, nil
 }
@@ -131,10 +131,10 @@ const (
 	causeTruncated = "a single partition was truncated, which logical decoding does not report"
 )
 
-// rewrites holds the state for detecting table rewrites by ALTER TABLE, as with TYPE ... USING, and
-// truncation of single partitions. Both assign a new relfilenode, and neither appears in logical
-// decoding.
-type rewrites struct {
+// rewriteState holds the state for detecting table rewrites by ALTER TABLE, as with TYPE ... USING,
+// and truncation of single partitions. Both assign a new relfilenode, and neither appears in
+// logical decoding.
+type rewriteState struct {
 	// files holds the relfilenode of each table as of the last refresh, except for tables that
 	// still have their first one.
 	files  map[uint32]uint32
@@ -143,9 +143,9 @@ type rewrites struct {
 	server walPosition
 }
 
-// resumeRewrites takes over the state of the previous run if it is recent. A rewrite can itself end
-// a run, for example by changing a column's type.
-func (ct *coverageTracker) resumeRewrites() {
+// restoreRewriteState takes over the state of the previous run if it is recent. A rewrite can
+// itself end a run, for example by changing a column's type.
+func (ct *coverageTracker) restoreRewriteState() {
 	// After a longer time, VACUUM FULL followed by ANALYZE may look like TRUNCATE.
 	const moment = time.Minute
 	last := ct.source.rewrites.Load()
@@ -154,7 +154,7 @@ func (ct *coverageTracker) resumeRewrites() {
 	}
 }
 
-func queryFiles(ctx context.Context, conn *pgx.Conn) (map[uint32]uint32, error) {
+func queryRelfilenodes(ctx context.Context, conn *pgx.Conn) (map[uint32]uint32, error) {
 	rows, err := conn.Query(ctx, `SELECT oid, relfilenode FROM pg_class WHERE relkind = 'r' AND relpersistence = 'p' AND relfilenode <> oid AND oid >= 16384`)
 	if err != nil {
 		return nil, err
@@ -168,12 +168,12 @@ func queryFiles(ctx context.Context, conn *pgx.Conn) (map[uint32]uint32, error) 
 	return files, err
 }
 
-// queryRewritten returns the covered tables that ALTER TABLE has rewritten, wholly or in one
+// queryRewrittenTables returns the covered tables that ALTER TABLE has rewritten, wholly or in one
 // partition, since the transaction lastInspection: both a column definition and the rows are at
 // least that new. files lists the tables and partitions with a new relfilenode. TRUNCATE alters no
 // column. VACUUM FULL and CLUSTER may, to clear the default stored by ADD COLUMN ... DEFAULT, but
 // the rows keep their xmin.
-func queryRewritten(ctx context.Context, conn *pgx.Conn, covered, files []uint32, lastInspection int64) (map[uint32]bool, error) {
+func queryRewrittenTables(ctx context.Context, conn *pgx.Conn, covered, files []uint32, lastInspection int64) (map[uint32]bool, error) {
 	rows, err := conn.Query(ctx, `SELECT root, format('%I.%I', n.nspname, c.relname)
 		FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
 		CROSS JOIN LATERAL (SELECT coalesce(pg_partition_root(c.oid)::oid, c.oid) AS root) whole
@@ -225,14 +225,15 @@ func firstRowIsNewer(ctx context.Context, conn *pgx.Conn, table string, lastInsp
 	return len(rows) > 0 && string(rows[0][0]) == "t", nil
 }
 
-// queryTruncated returns the partition roots of those tables that were truncated individually. All
-// of tables have received a new relfilenode since the last refresh, which started the duration ago
-// before now. VACUUM FULL and CLUSTER also assign one, but they set reltuples, which after TRUNCATE
-// is unknown until the next ANALYZE. A table that was analyzed in the meantime counts as truncated.
+// queryTruncatedPartitions returns the partition roots of those tables that were truncated
+// individually. All of tables have received a new relfilenode since the last refresh, which started
+// the duration ago before now. VACUUM FULL and CLUSTER also assign one, but they set reltuples,
+// which after TRUNCATE is unknown until the next ANALYZE. A table that was analyzed in the meantime
+// counts as truncated.
 //
 // TRUNCATE of the root is decoded normally, and truncates all partitions in one transaction. With
 // only one partition the two cases are indistinguishable, so both cause a gap.
-func queryTruncated(ctx context.Context, conn *pgx.Conn, tables []uint32, ago time.Duration) (map[uint32]bool, error) {
+func queryTruncatedPartitions(ctx context.Context, conn *pgx.Conn, tables []uint32, ago time.Duration) (map[uint32]bool, error) {
 	rows, err := conn.Query(ctx, `SELECT root FROM (
 			SELECT pg_partition_root(oid)::oid AS root, xmin::text AS changed, oid = ANY($1::oid[]) AND (reltuples < 0 OR
 				coalesce(greatest(pg_stat_get_last_analyze_time(oid), pg_stat_get_last_autoanalyze_time(oid)) > clock_timestamp() - $2::interval, false)) AS truncated
@@ -241,10 +242,10 @@ func queryTruncated(ctx context.Context, conn *pgx.Conn, tables []uint32, ago ti
 	if err != nil {
 		return nil, err
 	}
-	return collectTables(rows)
+	return collectTableOIDs(rows)
 }
 
-func collectTables(rows pgx.Rows) (map[uint32]bool, error) {
+func collectTableOIDs(rows pgx.Rows) (map[uint32]bool, error) {
 	found := map[uint32]bool{}
 	var table uint32
 	_, err := pgx.ForEachRow(rows, []any{&table}, func() error {
@@ -258,9 +259,9 @@ func collectTables(rows pgx.Rows) (map[uint32]bool, error) {
 // truncated, since the last call.
 func (ct *coverageTracker) detectRewrites(ctx context.Context, conn *pgx.Conn, oldest int64) error {
 	now := time.Now()
-	files, err := queryFiles(ctx, conn)
+	files, err := queryRelfilenodes(ctx, conn)
 	if err != nil {
-		return classify(err, "looking for rewritten tables")
+		return classifyError(err, "looking for rewritten tables")
 	}
 	var other []uint32
 	for table, file := range files {
@@ -271,36 +272,36 @@ func (ct *coverageTracker) detectRewrites(ctx context.Context, conn *pgx.Conn, o
 	if len(other) > 0 {
 		var covered []uint32
 		for _, c := range ct.memory.Covered() {
-			covered = append(covered, coveredTable(c.ID))
+			covered = append(covered, tableOIDOfCoverage(c.ID))
 		}
-		found, err := queryRewritten(ctx, conn, covered, other, ct.rewrites.oldest)
+		found, err := queryRewrittenTables(ctx, conn, covered, other, ct.rewrites.oldest)
 		if err != nil {
-			return classify(err, "looking for rewritten tables")
+			return classifyError(err, "looking for rewritten tables")
 		}
 		// Add a second, because a busy server reads its clock later than we do and could miss an
 		// ANALYZE right after the last refresh.
-		truncated, err := queryTruncated(ctx, conn, other, time.Since(ct.rewrites.at)+time.Second)
+		truncated, err := queryTruncatedPartitions(ctx, conn, other, time.Since(ct.rewrites.at)+time.Second)
 		if err != nil {
-			return classify(err, "looking for truncated partitions")
+			return classifyError(err, "looking for truncated partitions")
 		}
-		if err := ct.recordRewritten(ctx, conn, found, truncated); err != nil {
+		if err := ct.recordRewriteGaps(ctx, conn, found, truncated); err != nil {
 			return err
 		}
 	}
-	ct.rewrites = rewrites{files, oldest, now, ct.origin}
+	ct.rewrites = rewriteState{files, oldest, now, ct.origin}
 	seen := ct.rewrites
 	ct.source.rewrites.Store(&seen)
 	return nil
 }
 
-func (ct *coverageTracker) recordRewritten(ctx context.Context, conn *pgx.Conn, rewritten, truncated map[uint32]bool) error {
+func (ct *coverageTracker) recordRewriteGaps(ctx context.Context, conn *pgx.Conn, rewritten, truncated map[uint32]bool) error {
 	covered := ct.memory.Covered()
 	var gaps []source.Gap
 	for _, c := range covered {
 		var err error
-		switch table := coveredTable(c.ID); {
+		switch table := tableOIDOfCoverage(c.ID); {
 		case rewritten[table]:
-			gaps, err = ct.appendGap(ctx, conn, gaps, c, causeRewritten)
+			gaps, err = ct.appendGapUnlessEmpty(ctx, conn, gaps, c, causeRewritten)
 		case truncated[table] && c.Until == "":
 			// Record the gap even if the table is now empty, because consumers still hold its rows.
 			gaps, err = ct.appendGapUntilNow(ctx, conn, gaps, c, causeTruncated)

@@ -115,7 +115,7 @@ func TestMigration_EarlierWALIsFullyRead(t *testing.T) {
 				t.Fatal(err)
 			}
 			db.run(t, c.work)
-			openRecorder(t, db.open(t, selectorFromRules(t, c.after...)), p.pos, p.memory.Again()).wants(t, c.want...)
+			openRecorder(t, db.open(t, selectorFromRules(t, c.after...)), p.pos, p.memory.NextRun()).wants(t, c.want...)
 		})
 	}
 }
@@ -130,21 +130,21 @@ func TestMigration_OldKeyNamesSurviveRestart(t *testing.T) {
 		t.Fatal(err)
 	}
 	db.run(t, "INSERT INTO whole VALUES (1)", "INSERT INTO pair VALUES (1, 'a')", "ALTER TABLE whole RENAME id TO product_id", "ALTER TABLE pair RENAME line TO number")
-	next := openRecorder(t, db.open(t, selectorFromRules(t, "public.* - -")), p.pos, p.memory.Again())
+	next := openRecorder(t, db.open(t, selectorFromRules(t, "public.* - -")), p.pos, p.memory.NextRun())
 	if err := next.stream.Close(); err != nil {
 		t.Fatal(err)
 	}
-	openRecorder(t, db.open(t, selectorFromRules(t, "public.* - -")), p.pos, next.memory.Again()).wants(t, "public.whole c id=1", "public.pair c tenant=a line=1")
+	openRecorder(t, db.open(t, selectorFromRules(t, "public.* - -")), p.pos, next.memory.NextRun()).wants(t, "public.whole c id=1", "public.pair c tenant=a line=1")
 }
 
-func TestMigration_RowsAfterKeyLossFallInGap(t *testing.T) {
+func TestMigration_GapForRowsWrittenAfterKeyIsDropped(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE other (id int PRIMARY KEY)")
 	p := db.begin(t, selectorFromRules(t, "public.* - -"))
 	if err := p.stream.Close(); err != nil {
 		t.Fatal(err)
 	}
 	db.run(t, "ALTER TABLE t DROP CONSTRAINT t_pkey; INSERT INTO t VALUES (1)", "INSERT INTO other VALUES (2)")
-	memory := p.memory.Again()
+	memory := p.memory.NextRun()
 	openRecorder(t, db.open(t, selectorFromRules(t, "public.* - -")), p.pos, memory).wants(t, "public.other c id=2")
 	for _, c := range memory.Covered() {
 		if interrupted := c.Until != ""; interrupted != (c.Table == "public.t") {
@@ -167,7 +167,7 @@ func TestMigration_PartitionsMayHaveOwnKeys(t *testing.T) {
 
 // The server describes a partition only before its next row. Until then the decoder knows the key
 // that it had before.
-func TestMigration_OutdatedPartitionKeyDoesNotStop(t *testing.T) {
+func TestMigration_OutdatedPartitionKeyDoesNotStopStream(t *testing.T) {
 	for _, c := range []struct {
 		name       string
 		work, want []string
@@ -244,7 +244,7 @@ func TestMigration_DroppedTableIsFullyRead(t *testing.T) {
 	want := []string{"public.pair c tenant=a line=1", "public.whole c id=1", "public.t c id=1"}
 	for range 2 {
 		// The first stream confirms nothing, so the second one must still know the dropped tables.
-		p = openRecorder(t, db.open(t, wanted), p.pos, p.memory.Again())
+		p = openRecorder(t, db.open(t, wanted), p.pos, p.memory.NextRun())
 		from := p.pos
 		p.wants(t, want...)
 		db.closeRecorder(t, p)
@@ -273,7 +273,7 @@ func TestMigration_StoresKeyOrder(t *testing.T) {
 	}
 }
 
-func TestMigration_GapAfterIDsChange(t *testing.T) {
+func TestMigration_GapWhenMessageKeysChange(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		work  string
@@ -304,7 +304,7 @@ func TestMigration_GapAfterIDsChange(t *testing.T) {
 				}
 				db.run(t, c.work, "CREATE TABLE another (id int PRIMARY KEY)")
 				if down {
-					p = openRecorder(t, db.open(t, selectorFromRules(t, c.rules...)), p.pos, p.memory.Again())
+					p = openRecorder(t, db.open(t, selectorFromRules(t, c.rules...)), p.pos, p.memory.NextRun())
 				}
 				// When the new table is covered, the key of public.t has been checked.
 				eventually(t, func() bool { return slices.Contains(covered(p.memory), "public.another") })

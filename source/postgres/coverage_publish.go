@@ -7,13 +7,13 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// add adds new tables to the publication. A table that cannot be added stays uncovered, and the
-// reason is logged once. It must not block the others, or retained WAL would fill the server's
-// disk.
-func (ct *coverageTracker) add(ctx context.Context, conn *pgx.Conn, inv *inventory, found []table) error {
+// addToPublication adds new tables to the publication. A table that cannot be added stays
+// uncovered, and the reason is logged once. It must not block the others, or retained WAL would
+// fill the server's disk.
+func (ct *coverageTracker) addToPublication(ctx context.Context, conn *pgx.Conn, inv *inventory, found []table) error {
 	clear(ct.uncoverable)
 	registered := ct.memory.Covered()
-	uncoverable, covered := ct.source.uncoverable(inv.publication, registeredTables(registered, inv.has), found), coveredMemberships(registered)
+	uncoverable, covered := ct.source.uncoverableTables(inv.publication, registeredTables(registered, inv.hasTable), found), coveredMemberships(registered)
 	fit, added := map[uint32]bool{}, false
 	for i := range found {
 		t := &found[i]

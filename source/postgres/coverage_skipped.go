@@ -49,63 +49,63 @@ type skippedTables struct {
 	lost   lostRows
 }
 
-// coveredAs returns the name under which a table is covered, or "". It caches the covered tables
+// coveredName returns the name under which a table is covered, or "". It caches the covered tables
 // for one generation, because listing them for each table would be quadratic. The tracker starts a
 // new generation when a table loses its coverage.
-func (o *skippedTables) coveredAs(oid uint32) string {
+func (o *skippedTables) coveredName(oid uint32) string {
 	now := o.generation.Load()
 	if o.coveredIn == now && o.covered[oid] != "" {
 		return o.covered[oid]
 	}
-	o.covered, o.coveredIn = o.allCovered(), now
+	o.covered, o.coveredIn = o.coveredNamesByOID(), now
 	return o.covered[oid]
 }
 
-// allCovered returns the names of the tables that are covered, so that their changes have to be
-// published.
-func (o *skippedTables) allCovered() map[uint32]string {
+// coveredNamesByOID returns the names of the tables that are covered, so that their changes have to
+// be published.
+func (o *skippedTables) coveredNamesByOID() map[uint32]string {
 	all := map[uint32]string{}
 	for _, c := range o.memory.Covered() {
 		if c.Until == "" {
-			all[coveredTable(c.ID)] = c.Table
+			all[tableOIDOfCoverage(c.ID)] = c.Table
 		}
 	}
 	return all
 }
 
-// GivesUp implements pgoutput.Skipped. A row of a covered table is skipped only if a backfill can
-// resend the table.
-func (o *skippedTables) GivesUp(ctx context.Context, oid uint32, name string, why error) error {
+// OnUndecodableRow implements pgoutput.Skipped. A row of a covered table is skipped only if a
+// backfill can resend the table.
+func (o *skippedTables) OnUndecodableRow(ctx context.Context, oid uint32, name string, why error) error {
 	now := o.generation.Load() + 1 // never 0
 	if o.gaveUp[oid] == now {
 		return nil
 	}
-	if covered := o.coveredAs(oid); covered != "" {
-		return o.loseRow(ctx, oid, covered, why)
+	if covered := o.coveredName(oid); covered != "" {
+		return o.skipUndecodableRow(ctx, oid, covered, why)
 	}
 	if !o.markSkipped(ctx, oid, name, why) { // it has just been covered
-		return o.loseRow(ctx, oid, o.allCovered()[oid], why)
+		return o.skipUndecodableRow(ctx, oid, o.coveredNamesByOID()[oid], why)
 	}
 	o.gaveUp[oid] = now
 	return nil
 }
 
-// Skips reports whether the rows of a captured table are skipped.
-func (o *skippedTables) Skips(ctx context.Context, oid uint32, name string) (skips bool, err error) {
-	registered := o.coveredAs(oid)
+// SkipsTable reports whether the rows of a captured table are skipped.
+func (o *skippedTables) SkipsTable(ctx context.Context, oid uint32, name string) (skips bool, err error) {
+	registered := o.coveredName(oid)
 	if registered == name || registered == "" && o.isCoverable(oid) {
 		return false, nil
 	}
 	err = o.catalog.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
-		skips, err = o.examine(ctx, conn, oid, name, registered)
+		skips, err = o.decideSkip(ctx, conn, oid, name, registered)
 		return err
 	})
 	return skips, err
 }
 
-// examine implements SkipsTable for a table that is uncovered, or covered under a different name,
-// registered.
-func (o *skippedTables) examine(ctx context.Context, conn *pgx.Conn, oid uint32, name, registered string) (bool, error) {
+// decideSkip implements SkipsTable for a table that is uncovered, or covered under a different
+// name, registered.
+func (o *skippedTables) decideSkip(ctx context.Context, conn *pgx.Conn, oid uint32, name, registered string) (bool, error) {
 	var others []string // captured tables that may be covered first, and take the same topic
 	exist := map[string]bool{}
 	found, err := listTables(ctx, conn, func(other string) bool {
@@ -119,21 +119,21 @@ func (o *skippedTables) examine(ctx context.Context, conn *pgx.Conn, oid uint32,
 		return false, err
 	}
 	if registered != "" {
-		return false, o.requireTopic(name, exist)
+		return false, o.requireFreeTopic(name, exist)
 	}
 	p, err := findPublication(ctx, conn, o.source.cfg.Publication)
 	if err != nil {
 		return false, err
 	}
-	p.clearUnsent(found)
-	why := o.source.uncoverable(p, append(registeredTables(o.memory.Covered(), func(other string) bool { return exist[other] }), others...), found)[name]
+	p.markGeneratedColumnsSent(found)
+	why := o.source.uncoverableTables(p, append(registeredTables(o.memory.Covered(), func(other string) bool { return exist[other] }), others...), found)[name]
 	return why != nil && o.markSkipped(ctx, oid, name, why), nil
 }
 
-// requireTopic returns an error if a table was renamed since the last refresh and its new topic
+// requireFreeTopic returns an error if a table was renamed since the last refresh and its new topic
 // belongs to an existing covered table. The next run starts with a refresh, and then skips the
 // rows.
-func (o *skippedTables) requireTopic(name string, exist map[string]bool) error {
+func (o *skippedTables) requireFreeTopic(name string, exist map[string]bool) error {
 	known, ok := o.source.selector.(topicAssigner)
 	if !ok {
 		return nil
@@ -169,7 +169,7 @@ func (o *skippedTables) markSkipped(ctx context.Context, oid uint32, name string
 	first := !o.skipped[oid]
 	o.skipped[oid] = true
 	o.mu.Unlock()
-	covered := o.allCovered()[oid] != ""
+	covered := o.coveredNamesByOID()[oid] != ""
 	if covered && first {
 		o.takeSkipped(oid)
 	}
@@ -209,22 +209,22 @@ type lostRows struct {
 	registeredAt time.Time
 }
 
-// loseRow skips a row of the covered table name. It returns why if the pipeline must stop instead,
-// because no backfill could close the gap.
-func (o *skippedTables) loseRow(ctx context.Context, oid uint32, name string, why error) error {
+// skipUndecodableRow skips a row of the covered table name. It returns why if the pipeline must
+// stop instead, because no backfill could close the gap.
+func (o *skippedTables) skipUndecodableRow(ctx context.Context, oid uint32, name string, why error) error {
 	published := !source.OnlyObserved(o.source.selector, name)
 	if published && !o.source.skips {
 		return why
 	}
 	if published && !o.lost.readable[oid] {
-		err := o.source.tryToRead(ctx, name)
+		err := o.source.probeTableRead(ctx, name)
 		switch {
 		case err == nil:
 			o.lost.readable[oid] = true
 		case kafkasync.ClassOf(err) == kafkasync.Retry, errors.Is(err, source.ErrLocked), errors.Is(err, source.ErrExhausted):
 			return err
 		default:
-			return unskippable(why, err)
+			return cannotSkipRowFault(why, err)
 		}
 	}
 	if _, known := o.lost.tables[name]; !known {
@@ -236,8 +236,9 @@ func (o *skippedTables) loseRow(ctx context.Context, oid uint32, name string, wh
 	return nil
 }
 
-// unskippable returns the Fault for a row that would be skipped if a backfill could read its table.
-func unskippable(why, refused error) error {
+// cannotSkipRowFault returns the Fault for a row that would be skipped if a backfill could read its
+// table.
+func cannotSkipRowFault(why, refused error) error {
 	doing, fault := kafkasync.FaultOf(why)
 	fault.What = doing + fault.What
 	if _, read := kafkasync.FaultOf(refused); read.Fix != "" && read.Fix != fault.Fix {
@@ -246,8 +247,8 @@ func unskippable(why, refused error) error {
 	return &fault
 }
 
-// tryToRead reads one row of a table, as a backfill does.
-func (s *Source) tryToRead(ctx context.Context, table string) error {
+// probeTableRead reads one row of a table, as a backfill does.
+func (s *Source) probeTableRead(ctx context.Context, table string) error {
 	reader, err := s.Read(ctx)
 	if err != nil {
 		return err

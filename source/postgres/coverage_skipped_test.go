@@ -55,12 +55,12 @@ func TestSkipped_UnpublishableTableDoesNotBlockOthers(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			db := newDatabase(t, append([]string{"CREATE TABLE t (id int PRIMARY KEY)"}, c.first...)...)
-			s, memory := db.open(t, keyed{"public.t", "public.odd"}), sourcetest.Fresh()
+			s, memory := db.open(t, keyed{"public.t", "public.odd"}), sourcetest.NewState()
 			head, err := s.Head(t.Context(), memory)
 			if err != nil {
 				t.Fatal(err)
 			}
-			p := openRecorder(t, s, head, memory.Again())
+			p := openRecorder(t, s, head, memory.NextRun())
 			db.run(t, append(c.later, "INSERT INTO t VALUES (1)")...)
 			p.wants(t, "public.t c id=1")
 			eventually(t, func() bool { return strings.Contains(fmt.Sprint(s.Uncovered()["public.odd"]), c.why) })
@@ -102,18 +102,18 @@ func TestSkipped_DroppedKeylessTableDoesNotBlockOthers(t *testing.T) {
 		t.Fatal(err)
 	}
 	db.run(t, "CREATE TABLE scratch AS SELECT 1 AS n", "INSERT INTO scratch VALUES (2)", "DROP TABLE scratch", "INSERT INTO t VALUES (1)")
-	openRecorder(t, db.open(t, wanted), p.pos, p.memory.Again()).wants(t, "public.t c id=1")
+	openRecorder(t, db.open(t, wanted), p.pos, p.memory.NextRun()).wants(t, "public.t c id=1")
 }
 
 // openAll opens a source for all tables, with topics named after the unqualified table names, and
 // returns its start position.
-func (db *database) openAll(t *testing.T) (*postgres.Source, *sourcetest.Notes, source.Position) {
+func (db *database) openAll(t *testing.T) (*postgres.Source, *sourcetest.FakeState, source.Position) {
 	t.Helper()
 	rules, err := route.New("shop", []route.Rule{{Match: "*.*"}}, route.Encoding{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, memory := db.open(t, rules), sourcetest.Fresh()
+	s, memory := db.open(t, rules), sourcetest.NewState()
 	head, err := s.Head(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
@@ -133,7 +133,7 @@ func TestSkipped_TopicConflictDoesNotBlockOthers(t *testing.T) {
 		db := newDatabase(t, before...)
 		s, memory, head := db.openAll(t)
 		db.run(t, after...)
-		p := openRecorder(t, s, head, memory.Again())
+		p := openRecorder(t, s, head, memory.NextRun())
 		db.run(t, "INSERT INTO archive.products VALUES (1)", "INSERT INTO products VALUES (2)")
 		p.wants(t, "public.products c id=2")
 		if why := fmt.Sprint(s.Uncovered()["archive.products"]); !strings.Contains(why, "topic products would be shared by") {
@@ -148,7 +148,7 @@ func TestSkipped_TopicConflictDoesNotBlockOthers(t *testing.T) {
 func TestSkipped_ReplacementOfArchivedTableIsPublished(t *testing.T) {
 	db := newDatabase(t, "CREATE SCHEMA archive", "CREATE TABLE events (id int PRIMARY KEY)")
 	s, memory, head := db.openAll(t)
-	p := openRecorder(t, s, head, memory.Again())
+	p := openRecorder(t, s, head, memory.NextRun())
 	db.run(t, "INSERT INTO events VALUES (1)", "BEGIN; ALTER TABLE events SET SCHEMA archive; CREATE TABLE events (id int PRIMARY KEY); COMMIT")
 	p.wants(t, "public.events c id=1")
 	eventually(t, func() bool {
@@ -187,13 +187,13 @@ func TestSkipped_DroppedTableFreesTopic(t *testing.T) {
 func TestSkipped_RetriesDoNotRepeatWarnings(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE odd (id int)")
 	s, log := sourceWithLog(t, db.url, db.conn.Config().Database, columns{"public.t": nil, "public.odd": {"id"}})
-	memory := sourcetest.Fresh()
+	memory := sourcetest.NewState()
 	head, err := s.Head(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for range 3 {
-		p := openRecorder(t, s, head, memory.Again())
+		p := openRecorder(t, s, head, memory.NextRun())
 		if err := p.stream.Close(); err != nil {
 			t.Fatal(err)
 		}
@@ -214,12 +214,12 @@ func streamWithUnreadableRows(t *testing.T, db *database, url string, skips bool
 	if err != nil {
 		t.Fatal(err)
 	}
-	memory := sourcetest.Fresh()
+	memory := sourcetest.NewState()
 	head, err := s.Head(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := openRecorder(t, s, head, memory.Again())
+	p := openRecorder(t, s, head, memory.NextRun())
 	db.run(t, "ALTER TABLE t REPLICA IDENTITY DEFAULT")
 	return p
 }
@@ -271,11 +271,11 @@ func TestSkipped_GapIsStoredBeforePositionAdvances(t *testing.T) {
 	}
 }
 
-func TestSkipped_PlantedBugIsCaught(t *testing.T) {
-	patch.Breaks(t, "testdata/position_before_gap.patch", []string{"."}, "TestSkipped_GapIsStoredBeforePositionAdvances")
+func TestSkippedRows_MutationThatLosesGapIsDetected(t *testing.T) {
+	patch.AssertTestsFail(t, "testdata/position_before_gap.patch", []string{"."}, "TestSkipped_GapIsStoredBeforePositionAdvances")
 }
 
-func TestSkipped_UnreadableRowStopsWithoutBackfill(t *testing.T) {
+func TestSkipped_UnreadableRowStopsStreamIfBackfillCannotResend(t *testing.T) {
 	ends := func(t *testing.T, p *streamRecorder) (err error) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()

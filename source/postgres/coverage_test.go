@@ -17,10 +17,10 @@ import (
 
 // covered returns the stored coverage: "public.t", or "public.t until P" if it is interrupted.
 // Dropped tables are omitted.
-func covered(memory *sourcetest.Notes) []string {
+func covered(memory *sourcetest.FakeState) []string {
 	var list []string
 	for _, c := range memory.Covered() {
-		if _, dropped := c.Dropped(); dropped {
+		if _, dropped := c.DroppedAt(); dropped {
 			continue
 		}
 		if c.Until != "" {
@@ -33,7 +33,7 @@ func covered(memory *sourcetest.Notes) []string {
 }
 
 // gapOf waits until a table has a gap, and returns it. The test fails if there are several.
-func gapOf(t *testing.T, memory *sourcetest.Notes, table string) source.Gap {
+func gapOf(t *testing.T, memory *sourcetest.FakeState, table string) source.Gap {
 	t.Helper()
 	var found []source.Gap
 	eventually(t, func() bool {
@@ -118,7 +118,7 @@ func olderTransaction(t *testing.T, read bool) {
 		t.Fatal(err)
 	}
 	wanted["public.late"] = nil
-	p = openRecorder(t, db.open(t, wanted), p.pos, p.memory.Again())
+	p = openRecorder(t, db.open(t, wanted), p.pos, p.memory.NextRun())
 	if read {
 		db.run(t, "INSERT INTO late VALUES (1)")
 		p.wants(t, "public.late c id=1") // published although the table is not covered yet
@@ -159,13 +159,13 @@ func TestCoverage_WaitsForNewestTransaction(t *testing.T) {
 	reader := *db
 	// Use a role that cannot add the table.
 	reader.url = strings.Replace(db.url, "postgres@", "cdc@", 1)
-	s, memory := reader.open(t, columns{"public.t": nil, "public.late": nil}), sourcetest.Fresh()
+	s, memory := reader.open(t, columns{"public.t": nil, "public.late": nil}), sourcetest.NewState()
 	head, err := s.Head(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
 	db.run(t, "CREATE TABLE late (id int PRIMARY KEY)")
-	p := openRecorder(t, s, head, memory.Again())
+	p := openRecorder(t, s, head, memory.NextRun())
 	open := connectTo(t, db.url)
 	db.run(t, "BEGIN", "ALTER PUBLICATION shop ADD TABLE late")
 	open.run(t, "BEGIN", "INSERT INTO late VALUES (1)") // the server does not send this row
@@ -219,7 +219,7 @@ func TestCoverage_GapAfterTableIsRecreated(t *testing.T) {
 	db.run(t, "DROP TABLE u")
 	eventually(t, func() bool { return slices.Equal(covered(p.memory), []string{"public.t"}) })
 	db.closeRecorder(t, p)
-	p = openRecorder(t, db.open(t, columns{"public.t": nil, "public.u": nil}), p.pos, p.memory.Again())
+	p = openRecorder(t, db.open(t, columns{"public.t": nil, "public.u": nil}), p.pos, p.memory.NextRun())
 	db.run(t, "CREATE TABLE u (id int PRIMARY KEY)")
 	if gap := gapOf(t, p.memory, "public.u"); gap.Cause != source.Recreated || gap.To == "" {
 		t.Errorf("got the gap %+v, want one because of %q", gap, source.Recreated)
@@ -227,7 +227,7 @@ func TestCoverage_GapAfterTableIsRecreated(t *testing.T) {
 }
 
 // A publication that leaves out operations interrupts the coverage of all tables.
-func TestCoverage_GapAfterOmittedOperations(t *testing.T) {
+func TestCoverage_GapAfterPublicationOmitsOperations(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY)")
 	wanted := columns{"public.t": nil, "public.u": nil}
 	p := db.begin(t, wanted)
@@ -246,11 +246,11 @@ func TestCoverage_GapAfterOmittedOperations(t *testing.T) {
 	}
 	db.run(t, "INSERT INTO t VALUES (1)", "DELETE FROM t")
 	s := db.open(t, wanted)
-	if _, err := s.Open(t.Context(), p.pos, p.memory.Again()); kafkasync.ClassOf(err) != kafkasync.Wait {
+	if _, err := s.Open(t.Context(), p.pos, p.memory.NextRun()); kafkasync.ClassOf(err) != kafkasync.Wait {
 		t.Errorf("got %v, want to wait for the publication again", err)
 	}
 	db.run(t, "ALTER PUBLICATION "+publication+" SET (publish = 'insert, update, delete, truncate')")
-	p = openRecorder(t, s, p.pos, p.memory.Again())
+	p = openRecorder(t, s, p.pos, p.memory.NextRun())
 	for _, table := range []string{"public.t", "public.u"} {
 		gapOf(t, p.memory, table)
 	}
@@ -261,7 +261,7 @@ func TestCoverage_GapAfterOmittedOperations(t *testing.T) {
 
 // The coverage is also interrupted if the publication was restored before the next refresh, or
 // while no stream was open.
-func TestCoverage_GapAfterBrieflyOmittedOperations(t *testing.T) {
+func TestCoverage_GapAfterPublicationBrieflyOmitsOperations(t *testing.T) {
 	for _, reading := range []bool{true, false} {
 		t.Run(fmt.Sprintf("while it is read %t", reading), func(t *testing.T) {
 			db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
@@ -279,7 +279,7 @@ func TestCoverage_GapAfterBrieflyOmittedOperations(t *testing.T) {
 			missing := query(t, db.url, "SELECT pg_current_wal_lsn()")
 			db.run(t, "ALTER PUBLICATION "+publication+" SET (publish = 'insert, update, delete, truncate')", "COMMIT")
 			if !reading {
-				p = openRecorder(t, db.open(t, wanted), p.pos, p.memory.Again())
+				p = openRecorder(t, db.open(t, wanted), p.pos, p.memory.NextRun())
 			}
 			db.gapHolds(t, p.memory, missing)
 		})
@@ -295,7 +295,7 @@ func TestCoverage_RenamedTableStaysCoveredOrIsReported(t *testing.T) {
 }
 
 // A new table is published without our help if its whole schema is.
-func TestCoverage_TableInPublishedSchemaJoins(t *testing.T) {
+func TestCoverage_CapturesNewTableInPublishedSchema(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	name := pgx.Identifier{db.conn.Config().Database}.Sanitize()
 	db.run(t, "CREATE PUBLICATION "+name+" FOR TABLES IN SCHEMA public WITH (publish_via_partition_root = true)")
@@ -322,7 +322,7 @@ func TestCoverage_NewEmptyTableHasNoGap(t *testing.T) {
 	p.wants(t, "public.late c id=1", "public.parted c id=1")
 }
 
-func TestCoverage_GapAfterRemovalBetweenRuns(t *testing.T) {
+func TestCoverage_GapIfTableLeavesPublicationBetweenRuns(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	wanted := columns{"public.t": nil}
 	p := db.begin(t, wanted)
@@ -330,11 +330,11 @@ func TestCoverage_GapAfterRemovalBetweenRuns(t *testing.T) {
 	db.closeRecorder(t, p)
 	db.run(t, "ALTER PUBLICATION "+publication+" DROP TABLE t", "INSERT INTO t VALUES (3)", "ALTER PUBLICATION "+publication+" ADD TABLE t")
 	missing := query(t, db.url, "SELECT pg_current_wal_lsn()")
-	db.gapHolds(t, openRecorder(t, db.open(t, wanted), p.pos, p.memory.Again()).memory, missing)
+	db.gapHolds(t, openRecorder(t, db.open(t, wanted), p.pos, p.memory.NextRun()).memory, missing)
 }
 
 // gapHolds waits until public.t has a gap, and checks that the gap contains the LSN at.
-func (db *database) gapHolds(t *testing.T, memory *sourcetest.Notes, at string) {
+func (db *database) gapHolds(t *testing.T, memory *sourcetest.FakeState, at string) {
 	t.Helper()
 	if gap := gapOf(t, memory, "public.t"); gap.From != "" || lsnOf(t, db.url, string(gap.To)) < lsnOf(t, db.url, at) {
 		t.Errorf("got the gap %+v, want one of the whole table that ends behind %s", gap, at)
@@ -343,7 +343,7 @@ func (db *database) gapHolds(t *testing.T, memory *sourcetest.Notes, at string) 
 
 // A change of the publication between an inventory and the addition of another table must be found
 // by the next refresh.
-func TestCoverage_GapAfterRemovalWhileAddingAnother(t *testing.T) {
+func TestCoverage_GapIfTableLeavesPublicationWhileAnotherIsAdded(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE left_at (lsn pg_lsn)")
 	p := db.begin(t, columns{"public.t": nil, "public.late": nil})
 	publication := pgx.Identifier{db.conn.Config().Database}.Sanitize()

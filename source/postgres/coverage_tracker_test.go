@@ -19,13 +19,13 @@ type trackerFixture struct {
 	*dualFormatReader
 	*coverageTracker
 
-	notes *sourcetest.Notes
+	notes *sourcetest.FakeState
 }
 
 // newTrackerFixture opens a coverageTracker for a new pipeline.
 func newTrackerFixture(t *testing.T, r *dualFormatReader, selector source.Selector) *trackerFixture {
 	t.Helper()
-	s, notes := r.source(t, selector), sourcetest.Fresh()
+	s, notes := r.source(t, selector), sourcetest.NewState()
 	head, err := s.Head(t.Context(), notes)
 	if err != nil {
 		t.Fatal(err)
@@ -35,7 +35,7 @@ func newTrackerFixture(t *testing.T, r *dualFormatReader, selector source.Select
 		t.Fatal(err)
 	}
 	ct := &trackerFixture{dualFormatReader: r, coverageTracker: s.newCoverageTracker(notes), notes: notes}
-	if _, err := ct.open(t.Context(), r.conn, at); err != nil {
+	if _, err := ct.initialSync(t.Context(), r.conn, at); err != nil {
 		t.Fatal(err)
 	}
 	return ct
@@ -76,7 +76,7 @@ func (ct *trackerFixture) refreshUntil(t *testing.T, done func() bool) {
 func (ct *trackerFixture) covers(names ...string) bool {
 	covered := map[string]bool{}
 	for _, c := range ct.notes.Covered() {
-		if _, dropped := c.Dropped(); !dropped {
+		if _, dropped := c.DroppedAt(); !dropped {
 			covered[c.Table] = c.Until == "" && !covered[c.Table]
 		}
 	}
@@ -104,7 +104,7 @@ func TestCoverageTracker_DetectsAddedKey(t *testing.T) {
 
 // A publication holds a partitioned table with all of its partitions. Without a key, one of them
 // makes UPDATE fail.
-func TestCoverageTracker_KeylessPartitionWithdrawsTable(t *testing.T) {
+func TestCoverageTracker_UnpublishesTableWithKeylessPartition(t *testing.T) {
 	router, err := route.New("shop", []route.Rule{{Match: "public.t", Key: []string{"id"}, Payload: []route.Column{{Name: "id", Source: "id"}}}, {Match: "public.*"}}, route.Encoding{})
 	if err != nil {
 		t.Fatal(err)
@@ -130,7 +130,7 @@ func TestCoverageTracker_KeylessPartitionWithdrawsTable(t *testing.T) {
 
 // Migrations fill a new table and give it the name of the old one. The WAL does not hold the rows
 // of the new table under that name.
-func TestCoverageTracker_GapWhenTableTakesCoveredName(t *testing.T) {
+func TestCoverageTracker_GapWhenTableTakesNameOfCapturedTable(t *testing.T) {
 	all := columnsOf{"public.t": nil, "public.old": nil, "public.fresh": nil}
 	for _, c := range []struct {
 		name    string
@@ -207,16 +207,16 @@ func TestCoverageTracker_ExcludesRenamedTableOnTopicConflict(t *testing.T) {
 				if err := ct.conn.QueryRow(t.Context(), "SELECT coalesce(to_regclass('archive.events')::oid, 0)").Scan(&moved); err != nil {
 					t.Fatal(err)
 				}
-				if skips, err := ct.skipped.Skips(t.Context(), moved, "archive.events"); i == 0 && (skips || (err != nil) != c.early) {
+				if skips, err := ct.skipped.SkipsTable(t.Context(), moved, "archive.events"); i == 0 && (skips || (err != nil) != c.early) {
 					t.Errorf("got %t, %v for its first row, want an error: %t", skips, err, c.early)
 				}
 				ct.refreshOnce(t)
 			}
 			ct.refreshUntil(t, func() bool { return ct.covers(c.covered...) })
-			if _, err := ct.open(t.Context(), ct.conn, ct.origin); err != nil || !ct.covers(c.covered...) {
+			if _, err := ct.initialSync(t.Context(), ct.conn, ct.origin); err != nil || !ct.covers(c.covered...) {
 				t.Errorf("got %v and %+v covered in the next run, want %q", err, ct.notes.Covered(), c.covered)
 			}
-			if skips, err := ct.skipped.Skips(t.Context(), moved, "archive.events"); err != nil || !skips {
+			if skips, err := ct.skipped.SkipsTable(t.Context(), moved, "archive.events"); err != nil || !skips {
 				t.Errorf("got %t, %v for its rows, want them skipped", skips, err)
 			}
 			if why := fmt.Sprint(ct.coverageTracker.source.Uncovered()["archive.events"]); !strings.Contains(why, "topic events would be shared by public.events and archive.events") {
@@ -243,7 +243,7 @@ func TestCoverageTracker_EndsGapOfDroppedTableUnderReusedName(t *testing.T) {
 	if err := ct.notes.Cover(t.Context(), stored, nil); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := ct.open(t.Context(), ct.conn, ct.origin); err != nil {
+	if _, err := ct.initialSync(t.Context(), ct.conn, ct.origin); err != nil {
 		t.Fatal(err)
 	}
 	if gaps := ct.notes.Gaps(); !ct.covers("public.t") || len(gaps) != 1 || gaps[0].To == "" {
@@ -268,7 +268,7 @@ func TestCoverageTracker_GapAfterTableRewrite(t *testing.T) {
 		// This policy fails outside the application.
 		"CREATE POLICY of_one_tenant ON guarded USING (current_setting('app.tenant_id')::int = id)",
 		"CREATE TABLE hidden (id int PRIMARY KEY, v int)", "INSERT INTO hidden VALUES (1, 1)", "ALTER TABLE hidden ENABLE ROW LEVEL SECURITY")
-	_, own, err := transactionIDs(t.Context(), ct.conn)
+	_, own, err := oldestAndNewXID(t.Context(), ct.conn)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -336,12 +336,12 @@ func TestPublication_CreatedAndDroppedInBatches(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := joinStatements(createPublication("many", found)); strings.Count(got, "\n") != 1 {
+	if got := joinStatements(createPublicationSQL("many", found)); strings.Count(got, "\n") != 1 {
 		t.Errorf("got %d line breaks, want two statements on a line each", strings.Count(got, "\n"))
 	}
 	r.cfg = Config{URL: r.conn.Config().ConnString(), Slot: "unused", Publication: "many"}
 	s := r.source(t, columnsOf{})
-	if err := s.createIfAllowed(t.Context(), r.conn, found); err != nil {
+	if err := s.createPublicationIfAllowed(t.Context(), r.conn, found); err != nil {
 		t.Fatal(err)
 	}
 	var published, maxPerTransaction int

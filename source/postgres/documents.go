@@ -34,11 +34,11 @@ func (s *Source) NewLoader(checkpoint func() source.Position) source.Loader {
 }
 
 func (s *Source) newLoader(checkpoint func() source.Position) *documents.Loader[*documentConn] {
-	return documents.New(documents.Database[*documentConn]{Connect: s.connectLoader, Watch: watchCommits, Explain: s.explain, Selector: s.selector, Replica: s.readReplica()}, checkpoint)
+	return documents.New(documents.Database[*documentConn]{Connect: s.connectForDocuments, Watch: watchCommits, Explain: s.withPipelineName, Selector: s.selector, Replica: s.readReplica()}, checkpoint)
 }
 
-// connectLoader connects to the primary that the checkpoint refers to.
-func (s *Source) connectLoader(ctx context.Context, checkpoint source.Position) (c *documentConn, err error) {
+// connectForDocuments connects to the primary that the checkpoint refers to.
+func (s *Source) connectForDocuments(ctx context.Context, checkpoint source.Position) (c *documentConn, err error) {
 	c = &documentConn{}
 	settings := s.conn.Copy()
 	settings.ValidateConnect = withSessionSettings(pgconn.ValidateConnectTargetSessionAttrsPrimary)
@@ -46,9 +46,9 @@ func (s *Source) connectLoader(ctx context.Context, checkpoint source.Position) 
 		if c.server, err = parseCheckpoint(checkpoint); err != nil {
 			return nil, err
 		}
-		settings = onSameServer(settings, c.server)
+		settings = pinToServer(settings, c.server)
 	}
-	c.pageReader, err = s.readDocuments(ctx, settings)
+	c.pageReader, err = s.openDocumentReader(ctx, settings)
 	if errors.Is(err, errOtherServer) || errors.Is(err, pgconn.ErrStandbyConnection) {
 		_, found := kafkasync.FaultOf(err)
 		return nil, &kafkasync.Fault{
@@ -61,9 +61,9 @@ func (s *Source) connectLoader(ctx context.Context, checkpoint source.Position) 
 	return c, nil
 }
 
-// readDocuments opens a connection like a backfill's, with a statement timeout and planner settings
-// for short queries. It modifies settings.
-func (s *Source) readDocuments(ctx context.Context, settings *pgx.ConnConfig) (*pageReader, error) {
+// openDocumentReader opens a connection like a backfill's, with a statement timeout and planner
+// settings for short queries. It modifies settings.
+func (s *Source) openDocumentReader(ctx context.Context, settings *pgx.ConnConfig) (*pageReader, error) {
 	maps.Copy(settings.RuntimeParams, map[string]string{
 		"statement_timeout": strconv.FormatInt(documents.Timeout.Milliseconds(), 10),
 		// The plan is the same for all keys.
@@ -80,9 +80,9 @@ func (s *Source) readDocuments(ctx context.Context, settings *pgx.ConnConfig) (*
 	return pages, err
 }
 
-// Belongs implements documents.Conn. It needs no query, because a primary keeps its timeline until
-// it restarts.
-func (c *documentConn) Belongs(_ context.Context, checkpoint source.Position) (bool, error) {
+// IsPrimaryFor implements documents.Conn. It needs no query, because a primary keeps its timeline
+// until it restarts.
+func (c *documentConn) IsPrimaryFor(_ context.Context, checkpoint source.Position) (bool, error) {
 	at, err := parsePosition(checkpoint)
 	return at.system == c.server.system && at.timeline == c.server.timeline, err
 }
@@ -101,18 +101,18 @@ type txSnapshot struct {
 }
 
 // watchCommits implements documents.Database.Watch.
-func watchCommits(commits []source.Commit) documents.Question[*documentConn] {
+func watchCommits(commits []source.Commit) documents.VisibilityCheck[*documentConn] {
 	if !slices.ContainsFunc(commits, func(c source.Commit) bool { return c.Xid != 0 }) {
 		return nil
 	}
-	return func(ctx context.Context, c *documentConn) (documents.Answer, error) {
+	return func(ctx context.Context, c *documentConn) (documents.Visibility, error) {
 		const doing = "checking which transactions are running"
 		row, err := queryRow(ctx, c.conn.PgConn(), txSnapshotSQL, 3)
 		if err != nil {
-			return documents.Answer{}, classify(err, doing)
+			return documents.Visibility{}, classifyError(err, doing)
 		}
 		p, err := parseTxSnapshot(row[0], row[1], row[2])
-		return p.visibility(commits), classify(err, doing)
+		return p.visibility(commits), classifyError(err, doing)
 	}
 }
 
@@ -135,7 +135,7 @@ func parseTxSnapshot(snapshot, next, end string) (p txSnapshot, err error) {
 	return p, err
 }
 
-func (p txSnapshot) visibility(commits []source.Commit) (a documents.Answer) {
+func (p txSnapshot) visibility(commits []source.Commit) (a documents.Visibility) {
 	for i, c := range commits {
 		if c.Xid == 0 || i > 0 && c.Xid == commits[i-1].Xid {
 			continue

@@ -23,10 +23,10 @@ func (s *Source) readReplica() *documents.Replica[*documentConn] {
 			if err != nil {
 				return nil, err
 			}
-			reader, err := s.readDocuments(ctx, conn.Copy())
+			reader, err := s.openDocumentReader(ctx, conn.Copy())
 			return &documentConn{pageReader: reader}, err
 		},
-		Mark: (*documentConn).mark, Replayed: (*documentConn).replayed, Contains: (*documentConn).contains,
+		Mark: (*documentConn).primaryPosition, Replayed: (*documentConn).replicaPosition, Contains: (*documentConn).containsPosition,
 		DivergedFix: "point read_url at the same database on a physical standby of the primary; after a failover, " +
 			"wait for the standby's next restartpoint, or grant pg_read_all_stats to the role",
 	}
@@ -40,7 +40,7 @@ func (s *Source) replicaConfig() (*pgx.ConnConfig, error) {
 	// Of several hosts, connConfig would choose the primary.
 	asWritten, err := pgconn.ParseConfig(s.cfg.ReadURL)
 	if err != nil {
-		return nil, classify(err, "reading source.postgres.url")
+		return nil, classifyError(err, "reading source.postgres.url")
 	}
 	conn.ValidateConnect = withSessionSettings(asWritten.ValidateConnect)
 	return conn, nil
@@ -61,25 +61,25 @@ const visiblePositionSQL = `SELECT (SELECT system_identifier FROM pg_control_sys
 func (c *documentConn) visiblePosition(ctx context.Context) (walPosition, error) {
 	row, err := queryRow(ctx, c.conn.PgConn(), visiblePositionSQL, 1)
 	if err != nil {
-		return walPosition{}, classify(err, "reading the server's WAL position")
+		return walPosition{}, classifyError(err, "reading the server's WAL position")
 	}
 	return parsePosition(source.Position(row[0]))
 }
 
-// mark implements documents.Replica.Mark. The flush LSN would omit asynchronous commits. But an
-// idle server sends WAL up to its insert LSN only with the next commit, so the function allocates a
-// transaction ID, whose commit waits for neither the disk nor a standby.
-func (c *documentConn) mark(ctx context.Context) (source.Position, error) {
+// primaryPosition implements documents.Replica.Mark. The flush LSN would omit asynchronous commits.
+// But an idle server sends WAL up to its insert LSN only with the next commit, so the function
+// allocates a transaction ID, whose commit waits for neither the disk nor a standby.
+func (c *documentConn) primaryPosition(ctx context.Context) (source.Position, error) {
 	at, err := c.visiblePosition(ctx)
 	if err != nil {
 		return "", err
 	}
 	_, err = c.conn.Exec(ctx, "SELECT pg_current_xact_id() WHERE pg_current_wal_flush_lsn() < pg_current_wal_insert_lsn()")
-	return at.position(), classify(err, "flushing the WAL")
+	return at.position(), classifyError(err, "flushing the WAL")
 }
 
-// replayed implements documents.Replica.Replayed.
-func (c *documentConn) replayed(ctx context.Context, mark source.Position) (source.Position, bool, error) {
+// replicaPosition implements documents.Replica.Replayed.
+func (c *documentConn) replicaPosition(ctx context.Context, mark source.Position) (source.Position, bool, error) {
 	wanted, err := parsePosition(mark)
 	if err != nil {
 		return "", false, err
@@ -88,8 +88,8 @@ func (c *documentConn) replayed(ctx context.Context, mark source.Position) (sour
 	return at.position(), at.includes(wanted), err
 }
 
-// contains implements documents.Replica.Contains.
-func (c *documentConn) contains(ctx context.Context, replayed source.Position) (bool, error) {
+// containsPosition implements documents.Replica.Contains.
+func (c *documentConn) containsPosition(ctx context.Context, replayed source.Position) (bool, error) {
 	at, err := parsePosition(replayed)
 	if err != nil {
 		return false, err

@@ -19,10 +19,11 @@ const childrenSQL = `WITH RECURSIVE tree (oid) AS (SELECT inhrelid FROM pg_inher
 		UNION SELECT i.inhrelid FROM tree t JOIN pg_inherits i ON i.inhparent = t.oid)
 	SELECT n.nspname, c.relname FROM tree JOIN pg_class c USING (oid) JOIN pg_namespace n ON n.oid = c.relnamespace`
 
-// scopeChildren counts the rows of inheriting tables as rows of the table, unless the query reads
-// none of these tables, as with FROM ONLY. Listing their keys could then scan a large table without
-// an index. A table without children is listed without ONLY, so that its first child is not missed.
-func (s *documentStatement) scopeChildren(ctx context.Context, t *table) error {
+// setChildTableScope counts the rows of inheriting tables as rows of the table, unless the query
+// reads none of these tables, as with FROM ONLY. Listing their keys could then scan a large table
+// without an index. A table without children is listed without ONLY, so that its first child is not
+// missed.
+func (s *documentStatement) setChildTableScope(ctx context.Context, t *table) error {
 	if s.scope.Children = true; t.Kind == 'p' {
 		return nil
 	}
@@ -35,15 +36,15 @@ func (s *documentStatement) scopeChildren(ctx context.Context, t *table) error {
 	if err != nil || len(children) == 0 {
 		return err
 	}
-	plan, err := (&traceCatalog{conn: s.c.conn}).accesses(ctx, s.withoutKeys())
+	plan, err := (&traceCatalog{conn: s.c.conn}).explainAccesses(ctx, s.executeWithoutKeysSQL())
 	s.scope.Children = slices.ContainsFunc(plan, func(a trace.Access) bool { return slices.Contains(children, a.Table) })
-	if list, ok := strings.CutSuffix(s.scope.KeysSQL, t.quoted()); ok && !s.scope.Children {
-		s.scope.KeysSQL = list + "ONLY " + t.quoted()
+	if list, ok := strings.CutSuffix(s.scope.KeysSQL, t.quotedName()); ok && !s.scope.Children {
+		s.scope.KeysSQL = list + "ONLY " + t.quotedName()
 	}
 	return err
 }
 
-// withoutKeys returns the SQL that executes the statement for no key, for EXPLAIN.
-func (s *documentStatement) withoutKeys() string {
+// executeWithoutKeysSQL returns the SQL that executes the statement for no key, for EXPLAIN.
+func (s *documentStatement) executeWithoutKeysSQL() string {
 	return "EXECUTE " + s.name + "('{}'" + strings.Repeat(", '{}'", len(s.key)-1) + ")"
 }

@@ -13,9 +13,9 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
 )
 
-// overridable lists the loader's session settings that can change a query's result. The values are
-// left empty.
-func overridable() []documents.Override {
+// overridableSettings lists the loader's session settings that can change a query's result. The
+// values are left empty.
+func overridableSettings() []documents.Override {
 	return []documents.Override{
 		{
 			Name: "TimeZone", Trials: []string{"UTC-13", "UTC+12"}, Formats: []source.Base{source.TypeTimestamp},
@@ -32,13 +32,13 @@ func overridable() []documents.Override {
 	}
 }
 
-// Overrides implements documents.Conn. Connection parameters replace the defaults of the server,
-// the database and the role, even in pg_settings.reset_val. So the defaults are read over a second
-// connection, which has none of these parameters.
-func (c *documentConn) Overrides(ctx context.Context) ([]documents.Override, error) {
+// OverriddenSettings implements documents.Conn. Connection parameters replace the defaults of the
+// server, the database and the role, even in pg_settings.reset_val. So the defaults are read over a
+// second connection, which has none of these parameters.
+func (c *documentConn) OverriddenSettings(ctx context.Context) ([]documents.Override, error) {
 	const doing = "reading the default session settings"
 	settings := c.source.conn.Copy()
-	for _, o := range overridable() {
+	for _, o := range overridableSettings() {
 		delete(settings.RuntimeParams, o.Name)
 	}
 	client, err := connect(ctx, settings)
@@ -47,16 +47,16 @@ func (c *documentConn) Overrides(ctx context.Context) ([]documents.Override, err
 	}
 	defer closeConn(ctx, client)
 	var differing []documents.Override
-	for _, o := range overridable() {
+	for _, o := range overridableSettings() {
 		// UTC has many names, so a time zone is compared by its offsets.
 		sql := fmt.Sprintf(`SELECT current_setting('%s'), extract(timezone FROM now()) = 0 AND extract(timezone FROM now() + '6 months') = 0`, o.Name)
 		theirs, err := queryRow(ctx, client.PgConn(), sql, 2)
 		if err != nil {
-			return nil, classify(err, doing)
+			return nil, classifyError(err, doing)
 		}
 		ours, err := queryRow(ctx, c.conn.PgConn(), sql, 2)
 		if err != nil {
-			return nil, classify(err, doing)
+			return nil, classifyError(err, doing)
 		}
 		if o.Value, o.Default = ours[0], theirs[0]; o.Value != o.Default && (o.Name != "TimeZone" || theirs[1] != "t") {
 			differing = append(differing, o)
@@ -68,7 +68,7 @@ func (c *documentConn) Overrides(ctx context.Context) ([]documents.Override, err
 // Set implements documents.Conn.
 func (c *documentConn) Set(ctx context.Context, name, value string) error {
 	result := c.conn.PgConn().ExecParams(ctx, "SELECT set_config($1, $2, false)", [][]byte{[]byte(name), []byte(value)}, nil, nil, nil).Read()
-	return classify(result.Err, "setting "+name)
+	return classifyError(result.Err, "setting "+name)
 }
 
 // Columns implements documents.Statement.

@@ -47,10 +47,10 @@ const lockNotAvailable = "55P03"
 
 // Prepare implements documents.Conn.
 func (c *documentConn) Prepare(ctx context.Context, q source.Query) (documents.Statement, error) {
-	return c.statement(ctx, q)
+	return c.prepareStatement(ctx, q)
 }
 
-func (c *documentConn) statement(ctx context.Context, q source.Query) (*documentStatement, error) {
+func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*documentStatement, error) {
 	t, _, err := findTable(ctx, c.conn, q.Table)
 	var missing *kafkasync.Fault
 	if errors.As(err, &missing) && missing.What == "there is no table "+q.Table {
@@ -64,7 +64,7 @@ func (c *documentConn) statement(ctx context.Context, q source.Query) (*document
 	if s.key, err = c.source.selector.Columns(q.Table, attributeNames(t.Columns), t.primaryKey()); err != nil {
 		return nil, fmt.Errorf("choosing the key of %s: %w", q.Table, err)
 	}
-	from := t.quoted()
+	from := t.quotedName()
 	if q.SQL == "" {
 		q.SQL = "SELECT * FROM " + from
 	}
@@ -73,18 +73,18 @@ func (c *documentConn) statement(ctx context.Context, q source.Query) (*document
 	}
 	s.query = s.text.SQL
 	if err := s.prepare(ctx, from); err != nil {
-		return nil, s.fault(err)
+		return nil, s.classifyError(err)
 	}
 	// Privileges are checked only when a statement runs.
 	if err := s.Run(ctx, nil, nil); err != nil {
 		var failed *documents.RowError
 		if errors.As(err, &failed) && !failed.Slow { // no row can be the cause
-			return nil, documents.Mistake(s.spec, -1, failed.Err)
+			return nil, documents.InvalidQueryFault(s.spec, -1, failed.Err)
 		}
 		return nil, err
 	}
-	if err := s.scopeChildren(ctx, t); err != nil {
-		return nil, s.fault(err)
+	if err := s.setChildTableScope(ctx, t); err != nil {
+		return nil, s.classifyError(err)
 	}
 	return s, nil
 }
@@ -97,7 +97,7 @@ func (s *documentStatement) prepare(ctx context.Context, table string) error {
 	var refused *pgconn.PgError
 	if _, err := conn.Prepare(ctx, "", s.query, nil); errors.As(err, &refused) && refused.Position > 0 && refused.Code != lockNotAvailable {
 		characters := []rune(s.query)
-		return documents.Mistake(s.spec, len(string(characters[:min(int(refused.Position)-1, len(characters))])), serverMessage{refused})
+		return documents.InvalidQueryFault(s.spec, len(string(characters[:min(int(refused.Position)-1, len(characters))])), serverMessage{refused})
 	} else if err != nil {
 		return err
 	}
@@ -111,10 +111,10 @@ func (s *documentStatement) prepare(ctx context.Context, table string) error {
 		return err
 	}
 	if len(shape.ParamOIDs) > 0 {
-		return documents.Mistake(s.spec, -1, errors.New("the query has a parameter such as $1, which is not allowed. Remove the id filter, "+
+		return documents.InvalidQueryFault(s.spec, -1, errors.New("the query has a parameter such as $1, which is not allowed. Remove the id filter, "+
 			"because kafkasync adds its own. To filter a subquery, write id IN (42 /*ids*/); kafkasync replaces 42 with the ids that it loads"))
 	}
-	keyIndexes, err := s.findKey(ctx, table, shape.Fields)
+	keyIndexes, err := s.findKeyColumns(ctx, table, shape.Fields)
 	if err != nil {
 		return err
 	}
@@ -122,18 +122,18 @@ func (s *documentStatement) prepare(ctx context.Context, table string) error {
 	if err != nil {
 		return err
 	}
-	s.wrap(shape.Fields, types, keyIndexes)
+	s.buildPerKeySQL(shape.Fields, types, keyIndexes)
 	_, err = conn.Prepare(ctx, s.name, s.sql, nil)
 	return err
 }
 
-// findKey returns the indexes of the key columns in the query's result, and sets s.kinds.
-func (s *documentStatement) findKey(ctx context.Context, table string, columns []pgconn.FieldDescription) ([]int, error) {
+// findKeyColumns returns the indexes of the key columns in the query's result, and sets s.kinds.
+func (s *documentStatement) findKeyColumns(ctx context.Context, table string, columns []pgconn.FieldDescription) ([]int, error) {
 	names, list := make([]string, len(columns)), make([]string, len(s.key))
 	for i, f := range columns {
 		names[i] = f.Name
 	}
-	keyIndexes, err := documents.KeyPlaces(s.spec, names, s.key)
+	keyIndexes, err := documents.KeyColumnIndexes(s.spec, names, s.key)
 	if err != nil {
 		return nil, err
 	}
@@ -147,7 +147,7 @@ func (s *documentStatement) findKey(ctx context.Context, table string, columns [
 	}
 	for i, f := range own.Fields {
 		if canonicalType(f.DataTypeOID) != canonicalType(columns[keyIndexes[i]].DataTypeOID) {
-			return nil, documents.Converted(s.spec, f.Name)
+			return nil, documents.KeyTypeChangedFault(s.spec, f.Name)
 		}
 		if c := columns[keyIndexes[i]]; c.TableOID != f.TableOID || c.TableAttributeNumber != f.TableAttributeNumber {
 			s.scope.KeysSQL = keysSQL
@@ -197,8 +197,8 @@ func describeTypes(ctx context.Context, conn *pgx.Conn, columns []pgconn.FieldDe
 	return pgx.CollectRows(rows, pgx.RowToStructByPos[columnType])
 }
 
-// wrap builds s.sql, which runs the query once per key, and the decoders for its result.
-func (s *documentStatement) wrap(columns []pgconn.FieldDescription, types []columnType, keyIndexes []int) {
+// buildPerKeySQL builds s.sql, which runs the query once per key, and the decoders for its result.
+func (s *documentStatement) buildPerKeySQL(columns []pgconn.FieldDescription, types []columnType, keyIndexes []int) {
 	var list, arrays, parts, asked, same []string
 	for i, at := range keyIndexes {
 		part, column := "k"+strconv.Itoa(i), quoteName(s.key[i])
@@ -229,18 +229,18 @@ func (s *documentStatement) wrap(columns []pgconn.FieldDescription, types []colu
 	// subqueries and aggregates. OFFSET 0 stops it from flattening the subquery into a join, which
 	// would scan those tables.
 	s.sql = fmt.Sprintf("SELECT kafkasync_keys.n, %s FROM unnest(%s) WITH ORDINALITY kafkasync_keys (%s, n) CROSS JOIN LATERAL (SELECT * FROM (%s) q WHERE %s OFFSET 0) d",
-		strings.Join(list, ", "), strings.Join(arrays, ", "), strings.Join(parts, ", "), s.text.With("("+strings.Join(asked, ", ")+")"), strings.Join(same, " AND "))
+		strings.Join(list, ", "), strings.Join(arrays, ", "), strings.Join(parts, ", "), s.text.WithIDs("("+strings.Join(asked, ", ")+")"), strings.Join(same, " AND "))
 }
 
-// Kinds implements documents.Statement.
-func (s *documentStatement) Kinds() []source.Kind { return s.kinds }
+// KeyKinds implements documents.Statement.
+func (s *documentStatement) KeyKinds() []source.Kind { return s.kinds }
 
 // Run implements documents.Statement. Both statements share one round trip and one transaction, so
 // no ALTER TABLE can come between them.
 func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, found func(int, []source.Field)) error {
 	arrays := make([][]byte, len(s.key))
 	for i := range arrays {
-		arrays[i] = textArray(keys, i)
+		arrays[i] = encodeTextArray(keys, i)
 	}
 	var batch pgconn.Batch
 	batch.ExecPrepared(s.name+shapeSuffix, nil, nil, nil)
@@ -250,18 +250,19 @@ func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, found
 	for results.NextResult() {
 		rows := results.ResultReader()
 		for readErr == nil && rows.NextRow() {
-			readErr = s.read(rows.Values(), keys, found)
+			readErr = s.emitIfRequested(rows.Values(), keys, found)
 		}
 		_, _ = rows.Close() // results has the error, too
 	}
 	if err := results.Close(); err != nil {
-		return s.runFault(err)
+		return s.classifyRunError(err)
 	}
 	return readErr
 }
 
-// read decodes a row and passes it to found, unless its key differs from the requested key.
-func (s *documentStatement) read(row [][]byte, keys []documents.Key, found func(int, []source.Field)) error {
+// emitIfRequested decodes a row and passes it to found, unless its key differs from the requested
+// key.
+func (s *documentStatement) emitIfRequested(row [][]byte, keys []documents.Key, found func(int, []source.Field)) error {
 	n, err := strconv.Atoi(string(row[0]))
 	if err != nil || n < 1 || n > len(keys) {
 		return fmt.Errorf("reading documents: the server returned a row for key number %q, which is not one of the %d requested keys", row[0], len(keys))
@@ -279,7 +280,7 @@ func (s *documentStatement) read(row [][]byte, keys []documents.Key, found func(
 		}
 		if i >= len(s.key) {
 			s.fields[i-len(s.key)].Value = value
-		} else if !documents.Same(value, keys[n-1][i]) {
+		} else if !documents.SameText(value, keys[n-1][i]) {
 			return nil
 		}
 	}
@@ -287,8 +288,8 @@ func (s *documentStatement) read(row [][]byte, keys []documents.Key, found func(
 	return nil
 }
 
-// textArray returns one column of the keys as a value of type text[].
-func textArray(keys []documents.Key, column int) []byte {
+// encodeTextArray returns one column of the keys as a value of type text[].
+func encodeTextArray(keys []documents.Key, column int) []byte {
 	array := append(make([]byte, 0, 2+16*len(keys)), '{')
 	for n, key := range keys {
 		if n > 0 {
@@ -310,11 +311,12 @@ func textArray(keys []documents.Key, column int) []byte {
 	return append(array, '}')
 }
 
-// runFault is like classifyError, for an execution error that a particular row may have caused.
-func (s *documentStatement) runFault(err error) error {
+// classifyRunError is like classifyError, for an execution error that a particular row may have
+// caused.
+func (s *documentStatement) classifyRunError(err error) error {
 	var refused *pgconn.PgError
 	if !errors.As(err, &refused) || refused.SeverityUnlocalized != "ERROR" {
-		return s.fault(err)
+		return s.classifyError(err)
 	}
 	// The SQLSTATEs mean, in order: a subquery with several rows, a bad value, a domain check, four
 	// classes of function errors, a value that is too large, and the code that extensions such as
@@ -324,11 +326,11 @@ func (s *documentStatement) runFault(err error) error {
 	if refused.Code == canceled || slices.ContainsFunc(ofValues, func(class string) bool { return strings.HasPrefix(refused.Code, class) }) {
 		return &documents.RowError{Slow: refused.Code == canceled, Err: serverMessage{refused}}
 	}
-	return s.fault(err)
+	return s.classifyError(err)
 }
 
-// fault blames the query for an error, unless the server or the connection has caused it.
-func (s *documentStatement) fault(err error) error {
+// classifyError blames the query for an error, unless the server or the connection has caused it.
+func (s *documentStatement) classifyError(err error) error {
 	var refused *pgconn.PgError
 	if errors.As(err, new(*source.QueryError)) {
 		return err
@@ -337,12 +339,12 @@ func (s *documentStatement) fault(err error) error {
 		const unsupported, writes, noSchema = "0A000", "25006", "3F000"
 		switch code := refused.Code; {
 		case code == lockNotAvailable:
-			return documents.Locked(s.spec)
+			return documents.TableLockedFault(s.spec)
 		case strings.HasPrefix(code, syntaxOrAccess), code == unsupported, code == writes, code == noSchema:
-			return documents.Mistake(s.spec, -1, serverMessage{refused})
+			return documents.InvalidQueryFault(s.spec, -1, serverMessage{refused})
 		}
 	}
-	return classify(err, "loading documents of "+s.spec.Table)
+	return classifyError(err, "loading documents of "+s.spec.Table)
 }
 
 // serverMessage formats a server error with its hint and without its SQLSTATE.

@@ -20,7 +20,7 @@ import (
 func TestLoader_SupportsEveryTypeInFieldsAndKeys(t *testing.T) {
 	tier.Set(t, tier.Smoke)
 	r, payload, tables := typeTables(t)
-	routetest.SameDocuments(t, func(s source.Selector) routetest.Loadable { return r.source(t, s) },
+	routetest.AssertDocumentsMatchRows(t, func(s source.Selector) routetest.Loadable { return r.source(t, s) },
 		[]route.Rule{{Match: "public.v", Payload: payload}, {Match: "public.k*"}}, tables)
 }
 
@@ -60,8 +60,8 @@ func TestLoader_UsesIndexesInsideAggregates(t *testing.T) {
 		"WITH s AS MATERIALIZED (SELECT thing AS id, max(n) FROM stars WHERE thing IN (1, 2 /*ids*/) GROUP BY 1) SELECT * FROM s": false,
 		"WITH s AS MATERIALIZED (SELECT thing AS id, max(n) FROM stars GROUP BY 1) SELECT * FROM s":                               true,
 	} {
-		err := l.Use(t.Context(), func(ctx context.Context, c *documentConn) error {
-			s, err := c.statement(ctx, source.Query{Table: "public.things", SQL: query})
+		err := l.WithConn(t.Context(), func(ctx context.Context, c *documentConn) error {
+			s, err := c.prepareStatement(ctx, source.Query{Table: "public.things", SQL: query})
 			if err != nil {
 				return err
 			}

@@ -18,7 +18,7 @@ const (
 	fixNewSlot          = faults.NewSlot
 	fixAdoptSlot        = "kafkasync recover " + pipelinePlaceholder + " --adopt-slot # skips the missing changes and resumes at the slot's position; " +
 		"the affected tables are then resent, unless backfills are disabled"
-	// fixSkipTransaction skips a single transaction; see stream.explainUnsendable.
+	// fixSkipTransaction skips a single transaction; see stream.unsendableTxFault.
 	fixSkipTransaction = "kafkasync recover " + pipelinePlaceholder + " --skip-to %s --accept-gap # skips this one transaction; " +
 		"the affected tables are then resent, unless backfills are disabled"
 	fixOtherSlot = "set source.postgres.slot and source.postgres.publication to names that are not in use"
@@ -30,8 +30,8 @@ const (
 	fixLocks = "raise max_locks_per_transaction, which is 64 by default, and restart Postgres"
 )
 
-// explain puts the pipeline's name into the fix of a Fault. It returns err.
-func (s *Source) explain(err error) error { return faults.Named(err, s.pipeline) }
+// withPipelineName puts the pipeline's name into the fix of a Fault. It returns err.
+func (s *Source) withPipelineName(err error) error { return faults.WithPipelineName(err, s.pipeline) }
 
 // firstFault returns the first non-nil Fault as an error. If there is none, it returns an untyped
 // nil rather than an error that holds a nil pointer.
@@ -44,21 +44,21 @@ func firstFault(found ...*kafkasync.Fault) error {
 	return nil
 }
 
-// classify wraps err with doing, the failed operation, and converts a known error to a Fault (see
-// faults.Classify). An error about missing WAL becomes a source.LostError.
-func classify(err error, doing string) error {
+// classifyError wraps err with doing, the failed operation, and converts a known error to a Fault
+// (see faults.Classify). An error about missing WAL becomes a source.LostError.
+func classifyError(err error, doing string) error {
 	gone := lostWALFault(err) != nil && !source.IsLost(err)
 	if err = faults.Classify(err, doing, faultOf); gone {
-		return source.Lost(err)
+		return source.WrapLost(err)
 	}
 	return err
 }
 
-// oneLine formats an error on one line; pgx puts each connection attempt on its own. Uninformative
-// attempts are omitted (see relevantAttempts).
-type oneLine struct{ err error } //nolint:errname // a wrapper, named after its effect
+// oneLineError formats an error on one line; pgx puts each connection attempt on its own.
+// Uninformative attempts are omitted (see relevantAttempts).
+type oneLineError struct{ err error } //nolint:errname // a wrapper, named after its effect
 
-func (e oneLine) Error() string {
+func (e oneLineError) Error() string {
 	text := joinLines(e.err.Error())
 	var connect *pgconn.ConnectError
 	var attempts interface {
@@ -71,7 +71,7 @@ func (e oneLine) Error() string {
 	return text
 }
 
-func (e oneLine) Unwrap() error { return e.err }
+func (e oneLineError) Unwrap() error { return e.err }
 
 func joinLines(text string) string { return strings.Join(strings.Fields(text), " ") }
 
@@ -95,7 +95,7 @@ func faultOf(err error) (*kafkasync.Fault, error) {
 			fault = serverFault(pg)
 		}
 	}
-	return fault, oneLine{err}
+	return fault, oneLineError{err}
 }
 
 // serverFault returns the Fault for an error of the server that can occur on any connection, nil if
@@ -106,7 +106,7 @@ func serverFault(pg *pgconn.PgError) *kafkasync.Fault {
 	}
 	switch pg.Code {
 	case "55000":
-		return stateFault(pg)
+		return objectStateFault(pg)
 	case "53200":
 		if isLockTableFull(pg) {
 			// Retry, because locks may be released in a moment.
@@ -117,7 +117,7 @@ func serverFault(pg *pgconn.PgError) *kafkasync.Fault {
 		// is upgraded.
 		return &kafkasync.Fault{Class: kafkasync.Wait, What: "a file is missing on the server", Fix: "check the server's installation and the server log"}
 	}
-	if fault := codeFault(pg.Code); fault.What != "" {
+	if fault := faultForSQLState(pg.Code); fault.What != "" {
 		return &fault
 	}
 	return nil
@@ -179,21 +179,21 @@ func unsendableReason(pg *pgconn.PgError) string {
 		return "contains text that the server cannot convert to UTF-8"
 	// Before Postgres 18 the message of 54000 says "out of memory", but a server that is really
 	// short of memory sends 53200.
-	case pg.Code == "54000" || isOverflow(pg):
+	case pg.Code == "54000" || isAllocOverflow(pg):
 		return "is larger than the server's limit of 1 GB per message"
 	}
 	return ""
 }
 
-// isOverflow reports whether the server tried to allocate more than 1 GB at once. Internal error
-// messages are never translated.
-func isOverflow(pg *pgconn.PgError) bool {
+// isAllocOverflow reports whether the server tried to allocate more than 1 GB at once. Internal
+// error messages are never translated.
+func isAllocOverflow(pg *pgconn.PgError) bool {
 	return strings.HasPrefix(pg.Message, "invalid memory alloc request size")
 }
 
-// codeFault returns the Fault for an error that its SQLSTATE alone identifies, the zero
+// faultForSQLState returns the Fault for an error that its SQLSTATE alone identifies, the zero
 // Fault if the code is not known.
-func codeFault(code string) kafkasync.Fault {
+func faultForSQLState(code string) kafkasync.Fault {
 	switch code {
 	case "08P01":
 		return kafkasync.Fault{
@@ -245,9 +245,9 @@ func codeFault(code string) kafkasync.Fault {
 	return kafkasync.Fault{}
 }
 
-// stateFault distinguishes the causes of 55000 by words of the message. Names of settings and terms
-// of the protocol are not translated. An unknown cause is of class Wait.
-func stateFault(pg *pgconn.PgError) *kafkasync.Fault {
+// objectStateFault distinguishes the causes of 55000 by words of the message. Names of settings and
+// terms of the protocol are not translated. An unknown cause is of class Wait.
+func objectStateFault(pg *pgconn.PgError) *kafkasync.Fault {
 	text := pg.Message + " " + pg.Detail
 	has := func(words ...string) bool {
 		for _, w := range words {
@@ -278,8 +278,8 @@ func predatesPublicationFault() *kafkasync.Fault {
 	}
 }
 
-// publicationGone returns the error for a slot whose publication does not exist.
-func publicationGone(name string) error {
-	return source.Lost(stopFault("changes made after the publication was dropped are not published", fixNewSlot,
+// missingPublicationError returns the error for a slot whose publication does not exist.
+func missingPublicationError(name string) error {
+	return source.WrapLost(stopFault("changes made after the publication was dropped are not published", fixNewSlot,
 		"the publication %s no longer exists", name))
 }

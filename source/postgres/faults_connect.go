@@ -50,31 +50,31 @@ func loginFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 	case "08P01":
 		if strings.Contains(pg.Message, "startup parameter") {
 			// Postgres itself accepts all parameters that we send.
-			return faults.Wait("the URL points to a connection pooler, not to Postgres itself", fixPooler)
+			return faults.WaitFault("the URL points to a connection pooler, not to Postgres itself", fixPooler)
 		}
 	case "28P01":
 		fix := "set source.postgres.password to the role's password and restart kafkasync, or ALTER ROLE " + role + " PASSWORD '...';"
 		if cfg.Password == "" {
-			return faults.Wait(fmt.Sprintf("the server requires a password for role %s, but none is configured", cfg.User), fix)
+			return faults.WaitFault(fmt.Sprintf("the server requires a password for role %s, but none is configured", cfg.User), fix)
 		}
 		// The server does not tell the client whether the password is wrong or expired.
-		return faults.Wait(fmt.Sprintf("the server rejects the password of role %s: the password is wrong, or has expired", cfg.User),
-			fix+" -- if it has expired: "+neverExpire(cfg.User))
+		return faults.WaitFault(fmt.Sprintf("the server rejects the password of role %s: the password is wrong, or has expired", cfg.User),
+			fix+" -- if it has expired: "+noPasswordExpirySQL(cfg.User))
 	case "28000":
 		return authorizationFault(pg, cfg)
 	case "3D000":
-		return faults.Wait(fmt.Sprintf("there is no database %s", cfg.Database), "correct the database name in source.postgres.url")
+		return faults.WaitFault(fmt.Sprintf("there is no database %s", cfg.Database), "correct the database name in source.postgres.url")
 	case "42501":
 		if strings.Contains(pg.Detail, "CONNECT") {
-			return faults.Run(fmt.Sprintf("GRANT CONNECT ON DATABASE %s TO %s;", pgx.Identifier{cfg.Database}.Sanitize(), role), "").
-				Wait(fmt.Sprintf("role %s is not allowed to connect to database %s", cfg.User, cfg.Database))
+			return faults.SQLFix(fmt.Sprintf("GRANT CONNECT ON DATABASE %s TO %s;", pgx.Identifier{cfg.Database}.Sanitize(), role), "").
+				WaitFault(fmt.Sprintf("role %s is not allowed to connect to database %s", cfg.User, cfg.Database))
 		}
-		return providerAt(cfg.Host).grantReplication(cfg.User).Wait(fmt.Sprintf("role %s lacks the replication privilege", cfg.User))
+		return providerForHost(cfg.Host).grantReplicationFix(cfg.User).WaitFault(fmt.Sprintf("role %s lacks the replication privilege", cfg.User))
 	}
 	return nil
 }
 
-func neverExpire(role string) string {
+func noPasswordExpirySQL(role string) string {
 	return "ALTER ROLE " + quoteName(role) + " VALID UNTIL 'infinity';"
 }
 
@@ -83,13 +83,13 @@ func neverExpire(role string) string {
 // remedies.
 func authorizationFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 	fault := &kafkasync.Fault{Class: kafkasync.Wait}
-	at := providerAt(cfg.Host)
+	at := providerForHost(cfg.Host)
 	switch {
 	case strings.Contains(pg.Message, "pg_hba.conf"):
 		fault.What = fmt.Sprintf("pg_hba.conf does not allow role %s to connect to database %s from this machine", cfg.User, cfg.Database)
-		fault.Fix = "add this line at the top of pg_hba.conf and reload Postgres: " + hbaLine(pg, cfg) + " # " + orHosted
+		fault.Fix = "add this line at the top of pg_hba.conf and reload Postgres: " + suggestHBALine(pg, cfg) + " # " + orHosted
 		if at.name != "" {
-			fault.Fix = at.advice("allow this machine through the server's firewall, and enable logical replication")
+			fault.Fix = at.formatAdvice("allow this machine through the server's firewall, and enable logical replication")
 		}
 		if !triesTLS(cfg) {
 			fault.What += " without TLS"
@@ -97,7 +97,7 @@ func authorizationFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault
 		}
 	case strings.Contains(pg.Message, "does not exist"):
 		fault.What = fmt.Sprintf("there is no role %s", cfg.User)
-		fault.Fix = at.createRole(cfg.User)
+		fault.Fix = at.createRoleSQL(cfg.User)
 	case strings.Contains(pg.Message, "certificate"):
 		fault.What = fmt.Sprintf("the server requires a client certificate for role %s", cfg.User)
 		fault.Fix = "set sslcert and sslkey in source.postgres.url to a certificate whose common name is the role, " +
@@ -106,7 +106,7 @@ func authorizationFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault
 		fault.What = fmt.Sprintf("the server does not let role %s log in", cfg.User)
 		fault.Fix = "ALTER ROLE " + quoteName(cfg.User) + " LOGIN; -- or choose another authentication method in pg_hba.conf"
 		if !strings.Contains(pg.Message, "not permitted") {
-			fault.Fix += "; or, if there is no such role: " + at.createRole(cfg.User)
+			fault.Fix += "; or, if there is no such role: " + at.createRoleSQL(cfg.User)
 		}
 	}
 	return fault
@@ -121,9 +121,9 @@ func triesTLS(cfg *pgconn.Config) bool {
 	return cfg.TLSConfig != nil
 }
 
-// hbaLine returns the line of pg_hba.conf that would have allowed the connection. The server's
-// message holds the client address that it saw, in quotes that differ between languages.
-func hbaLine(pg *pgconn.PgError, cfg *pgconn.Config) string {
+// suggestHBALine returns the line of pg_hba.conf that would have allowed the connection. The
+// server's message holds the client address that it saw, in quotes that differ between languages.
+func suggestHBALine(pg *pgconn.PgError, cfg *pgconn.Config) string {
 	kind, address := "local", ""
 	for _, word := range strings.FieldsFunc(pg.Message, func(r rune) bool { return !strings.ContainsRune("0123456789abcdef.:", r) }) {
 		ip := net.ParseIP(word)
@@ -237,31 +237,31 @@ func tlsFault(err error) *kafkasync.Fault {
 	)
 	switch {
 	case errors.As(err, &host):
-		return faults.Wait(fmt.Sprintf("the server's certificate is not valid for the host %s; it is valid for %s",
-			host.Host, certifiedNames(host.Certificate)),
+		return faults.WaitFault(fmt.Sprintf("the server's certificate is not valid for the host %s; it is valid for %s",
+			host.Host, certificateHostNames(host.Certificate)),
 			"use a name from the certificate as the host in source.postgres.url, or give the server a certificate for this host; "+
 				"or set sslmode=verify-ca, which skips the host name check")
 	case errors.As(err, &unknown):
-		return faults.Wait("the server's certificate is not signed by a trusted CA",
+		return faults.WaitFault("the server's certificate is not signed by a trusted CA",
 			"set sslrootcert in source.postgres.url to the certificate file of the CA that signed the server's certificate")
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
-		return faults.Wait("the server's certificate has expired, or is not valid yet",
+		return faults.WaitFault("the server's certificate has expired, or is not valid yet",
 			"renew the server's certificate (ssl_cert_file) and run SELECT pg_reload_conf(); or correct the clock of this machine")
 	case errors.As(err, &network) && network.Op == "remote error" && strings.Contains(network.Error(), "certificate"):
-		return faults.Wait("the server rejects the client certificate of kafkasync",
+		return faults.WaitFault("the server rejects the client certificate of kafkasync",
 			"set sslcert and sslkey in source.postgres.url to a certificate that is signed by a CA in the server's ssl_ca_file and has not expired")
 	case errors.As(err, &verify), errors.As(err, &invalid), errors.As(err, &header), network != nil && network.Op == "remote error":
-		return faults.Wait("the TLS handshake with the server failed",
+		return faults.WaitFault("the TLS handshake with the server failed",
 			"correct sslmode, sslrootcert, sslcert and sslkey in source.postgres.url, or the server's certificate")
 	case strings.Contains(err.Error(), "channel binding required"): // pgx has no type for it
-		return faults.Wait("the URL requires channel binding, but the server did not use it",
+		return faults.WaitFault("the URL requires channel binding, but the server did not use it",
 			"set sslmode=verify-full and store the role's password as scram-sha-256; or remove channel_binding=require from source.postgres.url")
 	}
 	return nil
 }
 
-// certifiedNames lists the host names and addresses in a certificate.
-func certifiedNames(cert *x509.Certificate) string {
+// certificateHostNames lists the host names and addresses in a certificate.
+func certificateHostNames(cert *x509.Certificate) string {
 	all := append([]string{}, cert.DNSNames...)
 	for _, ip := range cert.IPAddresses {
 		all = append(all, ip.String())
@@ -269,5 +269,5 @@ func certifiedNames(cert *x509.Certificate) string {
 	if len(all) == 0 {
 		return "no host at all (it has no subjectAltName)"
 	}
-	return findings.Names(all)
+	return findings.JoinNames(all)
 }

@@ -29,7 +29,7 @@ func publishGeneratedFix(publication string) string {
 // identityFix returns the cheapest statement that adds the columns to the heap's replica identity.
 // If columns is empty, any usable replica identity will do.
 func (h *heap) identityFix(columns []string) faults.Fix {
-	if fix := h.indexFix(columns); fix.SQL != "" {
+	if fix := h.identityIndexFix(columns); fix.SQL != "" {
 		return fix
 	}
 	if h.UnsentIfFull {
@@ -40,33 +40,34 @@ func (h *heap) identityFix(columns []string) faults.Fix {
 		return faults.Fix{Text: "give " + h.Name + " " + with + "; do not use REPLICA IDENTITY FULL: " + brokenByFull}
 	}
 	if h.primaryKey() != nil {
-		return h.fullFix()
+		return h.identityFullFix()
 	}
-	return h.fullFix().Append("; adding a primary key instead would generate less WAL")
+	return h.identityFullFix().Append("; adding a primary key instead would generate less WAL")
 }
 
 // brokenByFull says what REPLICA IDENTITY FULL may do to a heap with UnsentIfFull.
 const brokenByFull = "it makes the application's UPDATE and DELETE fail if a publication of the table has a column list or " +
 	"omits a generated column"
 
-func (h *heap) fullFix() faults.Fix {
-	return faults.Run("ALTER TABLE "+h.quoted()+" REPLICA IDENTITY FULL;", " -- writes the full old row to the WAL")
+func (h *heap) identityFullFix() faults.Fix {
+	return faults.SQLFix("ALTER TABLE "+h.quotedName()+" REPLICA IDENTITY FULL;", " -- writes the full old row to the WAL")
 }
 
-// indexFix returns the identityFix that uses an existing index, or the zero Fix if none fits.
-func (h *heap) indexFix(columns []string) faults.Fix {
-	alter := "ALTER TABLE " + h.quoted() + " REPLICA IDENTITY "
+// identityIndexFix returns the identityFix that uses an existing index, or the zero Fix if none
+// fits.
+func (h *heap) identityIndexFix(columns []string) faults.Fix {
+	alter := "ALTER TABLE " + h.quotedName() + " REPLICA IDENTITY "
 	fits := func(x index) bool {
 		return x.Usable && containsAll(x.Columns, columns) && (!h.UnsentIfFull || !x.Generated)
 	}
 	for _, x := range h.Indexes {
 		if x.Primary && fits(x) {
-			return faults.Run(alter+"DEFAULT;", "")
+			return faults.SQLFix(alter+"DEFAULT;", "")
 		}
 	}
 	for _, x := range h.Indexes {
 		if x.NotNull && fits(x) {
-			fix := faults.Run(alter+"USING INDEX "+quoteName(x.Name)+";", "")
+			fix := faults.SQLFix(alter+"USING INDEX "+quoteName(x.Name)+";", "")
 			if h.UnsentIfFull {
 				fix.Text += " -- if a publication has a column list, the list must include the replica identity's columns"
 			}
@@ -82,7 +83,7 @@ func (h *heap) oldRowFix(key string) faults.Fix {
 	if h.UnsentIfFull {
 		return faults.Fix{Text: or + "; do not use REPLICA IDENTITY FULL: " + brokenByFull}
 	}
-	return h.fullFix().Append("; or " + or)
+	return h.identityFullFix().Append("; or " + or)
 }
 
 // missingKeyFix returns the statement that adds the primary key that a table's rule needs. It
@@ -96,12 +97,12 @@ func missingKeyFix(sel source.Selector, t *table) string {
 	if _, with := sel.Columns(t.Name, all, all[:1]); with != nil || without == nil {
 		return ""
 	}
-	return keyFix(t, all)
+	return addPrimaryKeyFix(t, all)
 }
 
-// keyFix returns the statement that gives a table a primary key: over the columns of a unique
-// index if there is a suitable one, else over a new column.
-func keyFix(t *table, all []string) string {
+// addPrimaryKeyFix returns the statement that gives a table a primary key: over the columns of a
+// unique index if there is a suitable one, else over a new column.
+func addPrimaryKeyFix(t *table, all []string) string {
 	for _, x := range t.Indexes {
 		if x.Usable && x.NotNull {
 			quoted := make([]string, len(x.Columns))
@@ -109,7 +110,7 @@ func keyFix(t *table, all []string) string {
 				quoted[i] = quoteName(name)
 			}
 			return fmt.Sprintf("ALTER TABLE %s ADD PRIMARY KEY (%s); -- or set key: [%s] in the table's rule",
-				t.quoted(), strings.Join(quoted, ", "), strings.Join(x.Columns, ", "))
+				t.quotedName(), strings.Join(quoted, ", "), strings.Join(x.Columns, ", "))
 		}
 	}
 	name := "id"
@@ -117,17 +118,17 @@ func keyFix(t *table, all []string) string {
 		name = "row_" + name
 	}
 	return fmt.Sprintf("ALTER TABLE %s ADD COLUMN %s bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY; -- rewrites the table; or, "+
-		"in the table's rule, list columns that identify a row under key, or set skip: true", t.quoted(), quoteName(name))
+		"in the table's rule, list columns that identify a row under key, or set skip: true", t.quotedName(), quoteName(name))
 }
 
 // removeFiltersFix returns the statements that re-add a table to the publication without a row
 // filter or column list.
 func removeFiltersFix(publication string, t *table) string {
-	return "BEGIN; " + renewMembership(publication, t.quoted()) + " COMMIT;"
+	return "BEGIN; " + readdTableSQL(publication, t.quotedName()) + " COMMIT;"
 }
 
-// renewMembership returns the statements that remove a table from the publication and add it again.
+// readdTableSQL returns the statements that remove a table from the publication and add it again.
 // Run them in one transaction.
-func renewMembership(publication, quoted string) string {
-	return fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s; ALTER PUBLICATION %[1]s ADD TABLE %[2]s;", quoteName(publication), onlyTable(quoted))
+func readdTableSQL(publication, quoted string) string {
+	return fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s; ALTER PUBLICATION %[1]s ADD TABLE %[2]s;", quoteName(publication), withOnlyKeyword(quoted))
 }

@@ -78,7 +78,7 @@ func TestClassify_ServerErrors(t *testing.T) {
 		{"login of another kind", pgconn.PgError{Code: "28P02"}, kafkasync.Wait, "rejects the credentials"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			err := classify(fmt.Errorf("deeper: %w", &test.err), "reading")
+			err := classifyError(fmt.Errorf("deeper: %w", &test.err), "reading")
 			var fault *kafkasync.Fault
 			if !errors.As(err, &fault) {
 				t.Fatalf("got %v, want a Fault", err)
@@ -100,7 +100,7 @@ func TestClassify_ServerErrors(t *testing.T) {
 	}
 }
 
-func TestExplainUnsendable_OffersSkipPosition(t *testing.T) {
+func TestUnsendableTxFault_SuggestsPositionAfterTransaction(t *testing.T) {
 	large := pgconn.PgError{Code: "54000", Message: "out of memory", Detail: "Cannot enlarge string buffer containing 629145636 bytes by 629145600 more bytes."}
 	// A value that is too large in text format causes the same error.
 	overflow := pgconn.PgError{Code: "XX000", Message: "invalid memory alloc request size 1258291203"}
@@ -120,7 +120,7 @@ func TestExplainUnsendable_OffersSkipPosition(t *testing.T) {
 		{170005, pgconn.PgError{Code: "57P01"}, kafkasync.Retry, "shutting down", ""},
 	} {
 		s := &stream{serverVersion: test.version}
-		err := s.explainUnsendable(classify(&test.err, "reading the WAL"))
+		err := s.unsendableTxFault(classifyError(&test.err, "reading the WAL"))
 		var fault *kafkasync.Fault
 		if !errors.As(err, &fault) || fault.Class != test.class || !strings.Contains(fault.What, test.what) || !strings.Contains(fault.Fix, test.fix) {
 			t.Errorf("%d, %v: got %v, want %v, %q and %q", test.version, &test.err, err, test.class, test.what, test.fix)
@@ -128,12 +128,12 @@ func TestExplainUnsendable_OffersSkipPosition(t *testing.T) {
 	}
 }
 
-func TestSkippedError_RecognizesTranslatedWarning(t *testing.T) {
+func TestSkippedChangesError_RecognizesTranslatedWarning(t *testing.T) {
 	skipped := pgproto3.NoticeResponse{Severity: "WARNUNG", Code: "55000", Message: "Laden der Publikation »p« übersprungen", Routine: "LoadPublications"} //nolint:misspell // German
-	if err := skippedError(&skipped); kafkasync.ClassOf(err) != kafkasync.Stop {
+	if err := skippedChangesError(&skipped); kafkasync.ClassOf(err) != kafkasync.Stop {
 		t.Errorf("got %v, want a stop", err)
 	}
-	if err := skippedError(&pgproto3.NoticeResponse{Severity: "WARNUNG", Code: "55000", Message: "etwas anderes"}); err != nil {
+	if err := skippedChangesError(&pgproto3.NoticeResponse{Severity: "WARNUNG", Code: "55000", Message: "etwas anderes"}); err != nil {
 		t.Errorf("another warning: got %v, want nil", err)
 	}
 }
@@ -141,7 +141,7 @@ func TestSkippedError_RecognizesTranslatedWarning(t *testing.T) {
 func TestCheck_WarnsOfDecodingOverflowBug(t *testing.T) {
 	for version, want := range map[int]bool{150012: false, 150013: true, 150014: false, 170005: true, 180000: false} {
 		c := &checker{server: serverFacts{Version: version, VersionText: "PostgreSQL"}}
-		if !c.checkServer() || c.Reported("P01") != want {
+		if !c.checkServer() || c.HasProblem("P01") != want {
 			t.Errorf("%d: got %+v, want a warning: %t", version, c.All(), want)
 		}
 	}
@@ -172,7 +172,7 @@ func TestClassify_NetworkErrors(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			var fault *kafkasync.Fault
-			if err := classify(test.err, "connecting"); !errors.As(err, &fault) {
+			if err := classifyError(test.err, "connecting"); !errors.As(err, &fault) {
 				t.Fatalf("got %v, want a Fault", err)
 			}
 			if fault.Class != test.class || !strings.Contains(fault.What, test.what) {
@@ -192,14 +192,14 @@ func TestClassify_AuthenticationErrorDoesNotBlameTLS(t *testing.T) {
 		if err == nil {
 			t.Fatalf("%s: got a connection", mode)
 		}
-		got := classify(err, "connecting").Error()
+		got := classifyError(err, "connecting").Error()
 		if strings.Count(got, want) != 1 || strings.Contains(got, "TLS") != (mode == "require") || strings.Count(got, server.Addr()) != 1 {
 			t.Errorf("%s: got %q, want %q, and nothing of other attempts", mode, got, want)
 		}
 	}
 }
 
-func TestOneLine_ShowsOnlyRelevantAttempts(t *testing.T) {
+func TestOneLineError_ShowsOnlyRelevantConnectAttempts(t *testing.T) {
 	for _, test := range []struct{ attempts, want []string }{
 		{[]string{"a: tls error: server refused TLS connection", "a: server error: no"}, []string{"a: server error: no"}},
 		{[]string{"a: tls error: server refused TLS connection", "b: server error: no"}, []string{"a: tls error: server refused TLS connection", "b: server error: no"}},
@@ -217,7 +217,7 @@ func TestOneLine_ShowsOnlyRelevantAttempts(t *testing.T) {
 
 func TestClassify_RetriesUnknownErrorAndKeepsCause(t *testing.T) {
 	for _, cause := range []error{io.ErrUnexpectedEOF, context.Canceled, context.DeadlineExceeded, &pgconn.PgError{Code: "XX000"}, &pgconn.PgError{}} {
-		err := classify(cause, "reading")
+		err := classifyError(cause, "reading")
 		if !errors.Is(err, cause) || !strings.HasPrefix(err.Error(), "reading: ") {
 			t.Errorf("got %q, want it to wrap %q", err, cause)
 		}
@@ -225,14 +225,14 @@ func TestClassify_RetriesUnknownErrorAndKeepsCause(t *testing.T) {
 			t.Errorf("%v: got class %v, want retry", cause, got)
 		}
 	}
-	if err := classify(nil, "reading"); err != nil {
+	if err := classifyError(nil, "reading"); err != nil {
 		t.Errorf("got %v for no error", err)
 	}
 }
 
 func TestClassify_IsIdempotent(t *testing.T) {
 	stop := &kafkasync.Fault{Class: kafkasync.Stop, What: "the slot is gone", Err: syscall.ECONNREFUSED}
-	err := classify(fmt.Errorf("deeper: %w", stop), "opening the stream")
+	err := classifyError(fmt.Errorf("deeper: %w", stop), "opening the stream")
 	if got := kafkasync.ClassOf(err); got != kafkasync.Stop {
 		t.Errorf("got class %v, want stop", got)
 	}
@@ -243,7 +243,7 @@ func TestURLFault_NeverPrintsURL(t *testing.T) {
 	if parseErr == nil {
 		t.Fatal("the URL was read")
 	}
-	err := classify(parseErr, "reading source.postgres.url")
+	err := classifyError(parseErr, "reading source.postgres.url")
 	if strings.Contains(err.Error(), "secret") || strings.Contains(err.Error(), "top") {
 		t.Errorf("the password is in %q", err)
 	}
@@ -262,7 +262,7 @@ func TestClassify_RetriesUnresponsiveServer(t *testing.T) {
 	defer cancel()
 	_, err = pgconn.Connect(ctx, "postgres://cdc@"+silent.Addr().String()+"/shop?sslmode=disable")
 	var fault *kafkasync.Fault
-	if err = classify(err, "connecting"); !errors.As(err, &fault) {
+	if err = classifyError(err, "connecting"); !errors.As(err, &fault) {
 		t.Fatalf("got %v, want a Fault", err)
 	}
 	if fault.Class != kafkasync.Retry || !strings.Contains(fault.What, "does not respond") {

@@ -48,7 +48,7 @@ func TestHead_RejectsSetupThatLosesChanges(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			db := newDatabase(t, c.schema...)
-			_, err := db.open(t, c.wanted).Head(t.Context(), sourcetest.Fresh())
+			_, err := db.open(t, c.wanted).Head(t.Context(), sourcetest.NewState())
 			if kafkasync.ClassOf(err) == kafkasync.Retry || !strings.Contains(err.Error(), c.want) || !strings.Contains(err.Error(), "to fix: ") {
 				t.Errorf("got %v, want a fault with %q and its fix", err, c.want)
 			}
@@ -90,14 +90,14 @@ func TestHead_DoesNotAdoptUnfinishedSlot(t *testing.T) {
 	}
 	made := make(chan answer, 1)
 	go func() {
-		head, err := s.Head(t.Context(), sourcetest.Fresh())
+		head, err := s.Head(t.Context(), sourcetest.NewState())
 		made <- answer{head, err}
 	}()
 	// The slot is visible before it is consistent. For that it waits for the open transaction.
 	eventually(t, func() bool {
 		return query(t, db.url, "SELECT count(*) FROM pg_replication_slots WHERE slot_name = current_database()") == "1"
 	})
-	head, err := s.Head(t.Context(), sourcetest.Resumed())
+	head, err := s.Head(t.Context(), sourcetest.NewResumedState())
 	if kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "still being created") {
 		t.Fatalf("got %q %v, want to wait for the slot", head, err)
 	}
@@ -108,7 +108,7 @@ func TestHead_DoesNotAdoptUnfinishedSlot(t *testing.T) {
 	if first.err != nil {
 		t.Fatal(first.err)
 	}
-	if head, err = s.Head(t.Context(), sourcetest.Resumed()); err != nil || head != first.head {
+	if head, err = s.Head(t.Context(), sourcetest.NewResumedState()); err != nil || head != first.head {
 		t.Errorf("got %q %v, want %q", head, err, first.head)
 	}
 }
@@ -119,7 +119,7 @@ func TestCoverage_UnaddableTableDoesNotBlockOthers(t *testing.T) {
 	s, memory, head := limited.prepared(t, columns{"public.t": nil, "public.keyless": {"n"}, "public.unlogged": nil, "public.foreign": nil})
 	db.run(t, "CREATE TABLE keyless (n int)", "CREATE UNLOGGED TABLE unlogged (id int PRIMARY KEY)", `CREATE TABLE "foreign" (id int PRIMARY KEY)`,
 		"INSERT INTO keyless VALUES (1)", "UPDATE keyless SET n = 2", "INSERT INTO t VALUES (1)")
-	openRecorder(t, s, head, memory.Again()).wants(t, "public.t c id=1")
+	openRecorder(t, s, head, memory.NextRun()).wants(t, "public.t c id=1")
 	if got, want := s.Tables(), []string{"public.t"}; !slices.Equal(got, want) {
 		t.Errorf("got the covered tables %q, want %q", got, want)
 	}
@@ -152,7 +152,7 @@ func TestPublication_NotAttemptedWithoutPrivileges(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			_, err = s.Head(t.Context(), sourcetest.Fresh())
+			_, err = s.Head(t.Context(), sourcetest.NewState())
 			var asked *pgconn.PgError
 			if kafkasync.ClassOf(err) != kafkasync.Wait || errors.As(err, &asked) || !strings.Contains(err.Error(), fmt.Sprintf(c.want, role)) {
 				t.Errorf("got %v, want to wait for %s, and no error of the server", err, c.want)
@@ -164,19 +164,19 @@ func TestPublication_NotAttemptedWithoutPrivileges(t *testing.T) {
 // rulesSelector is a selector that implements findings.Rules. A rule skips public.skipped.
 type rulesSelector struct{ columns }
 
-func (d rulesSelector) Unmatched([]string) []string { return nil }
+func (d rulesSelector) MissingNamedTables([]string) []string { return nil }
 func (d rulesSelector) Mentions(table string) bool {
 	return d.Captures(table) || table == "public.skipped"
 }
 
 func TestCoverage_RejectsTableWhoseRuleWasRemoved(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE skipped (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY)")
-	memory := sourcetest.Fresh()
+	memory := sourcetest.NewState()
 	head, err := db.open(t, rulesSelector{columns{"public.t": nil, "public.u": nil, "public.skipped": nil}}).Head(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = db.open(t, rulesSelector{columns{"public.u": nil}}).Open(t.Context(), head, memory.Again())
+	_, err = db.open(t, rulesSelector{columns{"public.u": nil}}).Open(t.Context(), head, memory.NextRun())
 	if kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "public.t") || strings.Contains(err.Error(), "public.skipped") {
 		t.Errorf("got %v, want to wait for the rule of public.t, and not for the one that is skipped", err)
 	}
@@ -184,19 +184,19 @@ func TestCoverage_RejectsTableWhoseRuleWasRemoved(t *testing.T) {
 
 func TestStream_StopsWhenPublicationIsDropped(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
-	s, memory := db.open(t, columns{"public.t": nil}), sourcetest.Fresh()
+	s, memory := db.open(t, columns{"public.t": nil}), sourcetest.NewState()
 	head, err := s.Head(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
 	db.run(t, "DROP PUBLICATION "+pgx.Identifier{db.conn.Config().Database}.Sanitize())
-	if _, err = s.Open(t.Context(), head, memory.Again()); kafkasync.ClassOf(err) != kafkasync.Stop {
+	if _, err = s.Open(t.Context(), head, memory.NextRun()); kafkasync.ClassOf(err) != kafkasync.Stop {
 		t.Errorf("got %v, want a stop", err)
 	}
 }
 
 // A fast shutdown waits until the client of each walsender has received the whole WAL.
-func TestStream_AllowsServerShutdownWhileUnread(t *testing.T) {
+func TestStream_AllowsServerShutdownWhileNextIsNotCalled(t *testing.T) {
 	t.Parallel()
 	server := ownServer(t, nil)
 	if err := server.CreateDatabase(t.Context(), "shop"); err != nil {

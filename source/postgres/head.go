@@ -22,7 +22,7 @@ import (
 // for all open transactions; check P27 lists them.
 func (s *Source) Head(ctx context.Context, memory source.Memory) (source.Position, error) {
 	at, err := s.head(ctx, memory)
-	return at, s.explain(err)
+	return at, s.withPipelineName(err)
 }
 
 func (s *Source) head(ctx context.Context, memory source.Memory) (source.Position, error) {
@@ -35,7 +35,7 @@ func (s *Source) head(ctx context.Context, memory source.Memory) (source.Positio
 	if err != nil {
 		return "", err
 	}
-	if err := firstFault(facts.requireVersion(), facts.requireLogical()); err != nil {
+	if err := firstFault(facts.requireVersion(), facts.requireLogicalWAL()); err != nil {
 		return "", err
 	}
 	slot, err := findSlot(ctx, conn, s.cfg.Slot)
@@ -43,14 +43,14 @@ func (s *Source) head(ctx context.Context, memory source.Memory) (source.Positio
 		return "", err
 	}
 	// Check this first, to avoid creating a publication without a slot.
-	if err := firstFault(facts.requireCapacity(slot)); err != nil {
+	if err := firstFault(facts.requireFreeSlotAndSender(slot)); err != nil {
 		return "", err
 	}
 	if slot != nil && !memory.Declared() {
-		if err := s.requireCompatible(slot); err != nil {
+		if err := s.requireCompatibleSlot(slot); err != nil {
 			return "", err
 		}
-		return "", s.foreignSlot(slot)
+		return "", s.foreignSlotFault(slot)
 	}
 	found, err := s.initialTables(ctx, conn, memory.Covered())
 	if err != nil {
@@ -62,38 +62,39 @@ func (s *Source) head(ctx context.Context, memory source.Memory) (source.Positio
 		}
 	}
 	if slot != nil {
-		return s.adopt(ctx, conn, slot, memory)
+		return s.adoptSlot(ctx, conn, slot, memory)
 	}
-	replication, err := s.connectReplication(ctx, new(wire), s.application)
+	replication, err := s.connectReplication(ctx, new(messageReader), s.application)
 	if err != nil {
 		return "", err
 	}
 	defer closeConn(ctx, replication)
-	server, err := identify(ctx, replication)
+	server, err := identifySystem(ctx, replication)
 	if err != nil {
 		return "", err
 	}
-	if err := s.publish(ctx, conn, stillCovered(found, memory.Covered())); err != nil {
+	if err := s.ensurePublication(ctx, conn, tablesRequiredForNewSlot(found, memory.Covered())); err != nil {
 		return "", err
 	}
 	// Store the coverage before creating the slot. Then, if the next run finds the slot after a
 	// crash, a table published in the meantime has no coverage. Its membership is newer than the
 	// slot, so it has to join late.
-	if err := s.coverAll(ctx, conn, memory, found, server); err != nil {
+	if err := s.storeInitialCoverage(ctx, conn, memory, found, server); err != nil {
 		return "", err
 	}
 	server.lsn, err = createSlot(ctx, replication, s.cfg.Slot)
 	return server.position(), err
 }
 
-// stillCovered returns the tables that are currently covered, which must be in the publication
-// before a new slot is created, or all tables if none is covered. The others join once streaming
-// has started. Otherwise a missing privilege on a new table would block the creation of the slot.
-func stillCovered(found []table, before []source.Coverage) []table {
+// tablesRequiredForNewSlot returns the tables that are currently covered, which must be in the
+// publication before a new slot is created, or all tables if none is covered. The others join once
+// streaming has started. Otherwise a missing privilege on a new table would block the creation of
+// the slot.
+func tablesRequiredForNewSlot(found []table, before []source.Coverage) []table {
 	covered := make(map[uint32]bool, len(before))
 	for _, c := range before {
 		if c.Until == "" {
-			covered[coveredTable(c.ID)] = true
+			covered[tableOIDOfCoverage(c.ID)] = true
 		}
 	}
 	if known := slices.DeleteFunc(slices.Clone(found), func(t table) bool { return !covered[t.OID] }); len(known) > 0 {
@@ -102,17 +103,17 @@ func stillCovered(found []table, before []source.Coverage) []table {
 	return found
 }
 
-// coverAll stores the published tables in found as covered. If coverage is already stored, by an
-// interrupted run or from before `recover` skipped changes, it adds no table: a table without
-// coverage lacks more than the skipped changes, so it joins later with a gap over its whole
+// storeInitialCoverage stores the published tables in found as covered. If coverage is already
+// stored, by an interrupted run or from before `recover` skipped changes, it adds no table: a table
+// without coverage lacks more than the skipped changes, so it joins later with a gap over its whole
 // history. An interrupted or dropped table keeps that state until it joins again.
-func (s *Source) coverAll(ctx context.Context, conn *pgx.Conn, memory source.Memory, found []table, server walPosition) error {
+func (s *Source) storeInitialCoverage(ctx context.Context, conn *pgx.Conn, memory source.Memory, found []table, server walPosition) error {
 	names := make(map[string]bool, len(found))
 	for i := range found {
 		names[found[i].Name] = true
 	}
 	before := memory.Covered()
-	covered, err := s.toCover(ctx, conn, before, func(table string) bool { return names[table] })
+	covered, err := s.buildCoverage(ctx, conn, before, func(table string) bool { return names[table] })
 	if err != nil {
 		return err
 	}
@@ -122,23 +123,23 @@ func (s *Source) coverAll(ctx context.Context, conn *pgx.Conn, memory source.Mem
 	}
 	for _, c := range before {
 		if !registered[c.Table] {
-			covered = append(covered, c.Drop(time.Now(), server.walStart()))
+			covered = append(covered, c.AsDropped(time.Now(), server.walStart()))
 		}
 	}
 	return memory.Cover(ctx, covered, nil)
 }
 
-// toCover returns the coverage of the tables that wants accepts, given the stored coverage before.
-// See coverAll.
-func (s *Source) toCover(ctx context.Context, conn *pgx.Conn, before []source.Coverage, wants func(table string) bool) (covered []source.Coverage, err error) {
+// buildCoverage returns the coverage of the tables that wants accepts, given the stored coverage
+// before. See storeInitialCoverage.
+func (s *Source) buildCoverage(ctx context.Context, conn *pgx.Conn, before []source.Coverage, wants func(table string) bool) (covered []source.Coverage, err error) {
 	inv, err := takeInventory(ctx, conn, s.cfg.Publication)
 	if err != nil {
 		return nil, err
 	}
 	of := make(map[uint32]source.Coverage, len(before)) // by table
 	for _, c := range before {
-		if _, dropped := c.Dropped(); !dropped {
-			of[coveredTable(c.ID)] = c
+		if _, dropped := c.DroppedAt(); !dropped {
+			of[tableOIDOfCoverage(c.ID)] = c
 		}
 	}
 	for _, e := range inv.entries {
@@ -168,7 +169,7 @@ func (s *Source) connectPrimary(ctx context.Context) (*pgx.Conn, error) {
 	}
 	if err != nil {
 		closeConn(ctx, conn)
-		return nil, classify(err, "checking whether the server is a primary")
+		return nil, classifyError(err, "checking whether the server is a primary")
 	}
 	return conn, nil
 }
@@ -185,7 +186,7 @@ func (s *Source) initialTables(ctx context.Context, conn *pgx.Conn, covered []so
 	found := slices.DeleteFunc(slices.Clone(all), func(t table) bool { return !s.selector.Captures(t.Name) })
 	var errs []error
 	if len(covered) == 0 {
-		unmatched, err := s.unmatched(ctx, conn, all)
+		unmatched, err := s.unmatchedRuleProblems(ctx, conn, all)
 		if err != nil {
 			return nil, err
 		}
@@ -194,15 +195,15 @@ func (s *Source) initialTables(ctx context.Context, conn *pgx.Conn, covered []so
 		}
 	}
 	if len(found) == 0 && len(errs) == 0 {
-		return nil, s.nothingMatches()
+		return nil, s.noMatchingTablesFault()
 	}
 	p, err := findPublication(ctx, conn, s.cfg.Publication)
 	if err != nil {
 		return nil, err
 	}
-	p.clearUnsent(found)
+	p.markGeneratedColumnsSent(found)
 	exists := func(name string) bool { return slices.ContainsFunc(all, func(t table) bool { return t.Name == name }) }
-	uncoverable := s.uncoverable(p, registeredTables(covered, exists), found)
+	uncoverable := s.uncoverableTables(p, registeredTables(covered, exists), found)
 	fit := slices.DeleteFunc(slices.Clone(found), func(t table) bool { return uncoverable[t.Name] != nil })
 	if len(fit) == 0 {
 		for i := range found {
@@ -212,20 +213,20 @@ func (s *Source) initialTables(ctx context.Context, conn *pgx.Conn, covered []so
 	return fit, errors.Join(errs...)
 }
 
-func (s *Source) nothingMatches() error {
-	return faults.Wait(fmt.Sprintf("no table of database %s matches a rule in the config file", s.conn.Database),
+func (s *Source) noMatchingTablesFault() error {
+	return faults.WaitFault(fmt.Sprintf("no table of database %s matches a rule in the config file", s.conn.Database),
 		"correct pipelines[].tables[].match, or create the table")
 }
 
-// unmatched returns a problem for each rule without wildcards that matches none of the database's
-// tables, given as all.
-func (s *Source) unmatched(ctx context.Context, conn *pgx.Conn, all []table) (found []problem, err error) {
+// unmatchedRuleProblems returns a problem for each rule without wildcards that matches none of the
+// database's tables, given as all.
+func (s *Source) unmatchedRuleProblems(ctx context.Context, conn *pgx.Conn, all []table) (found []problem, err error) {
 	rules, ok := s.selector.(findings.Rules)
 	if !ok {
 		return nil, nil
 	}
 	names := tableNames(all)
-	for _, name := range rules.Unmatched(names) {
+	for _, name := range rules.MissingNamedTables(names) {
 		partition := slices.IndexFunc(all, func(t table) bool {
 			return slices.ContainsFunc(t.Leaves, func(h heap) bool { return h.Name == name })
 		})
@@ -234,15 +235,15 @@ func (s *Source) unmatched(ctx context.Context, conn *pgx.Conn, all []table) (fo
 		case err != nil:
 			return nil, err
 		case partition >= 0:
-			found = append(found, problem{"T01", faults.Wait(fmt.Sprintf("%s is a partition of %s, "+
+			found = append(found, problem{"T01", faults.WaitFault(fmt.Sprintf("%s is a partition of %s, "+
 				"but a rule must match the parent table", name, names[partition]),
 				"change the rule to match: "+names[partition])})
 		case kind != "":
-			found = append(found, problem{"P14", faults.Wait(fmt.Sprintf("%s is %s, but only regular and partitioned tables can be captured", name, kind),
+			found = append(found, problem{"P14", faults.WaitFault(fmt.Sprintf("%s is %s, but only regular and partitioned tables can be captured", name, kind),
 				"capture the underlying tables instead, or remove the rule from the config file")})
 		default:
-			found = append(found, problem{"T01", faults.Wait(fmt.Sprintf("there is no table %s in database %s", name, s.conn.Database),
-				findings.MissingTable(name, names, fmt.Sprintf("create %s, or remove the rule from the config file", name)))})
+			found = append(found, problem{"T01", faults.WaitFault(fmt.Sprintf("there is no table %s in database %s", name, s.conn.Database),
+				findings.MissingTableFix(name, names, fmt.Sprintf("create %s, or remove the rule from the config file", name)))})
 		}
 	}
 	return found, nil
@@ -258,12 +259,12 @@ func relationKind(ctx context.Context, conn *pgx.Conn, name string) (string, err
 	var kind string
 	schema, short := source.SplitName(name)
 	err := conn.QueryRow(ctx, relationKindSQL, schema, short).Scan(&kind)
-	return kind, classify(err, "looking for "+name)
+	return kind, classifyError(err, "looking for "+name)
 }
 
-// foreignSlot returns the Fault for a slot that exists although this pipeline has never created
-// one.
-func (s *Source) foreignSlot(slot *slotState) error {
+// foreignSlotFault returns the Fault for a slot that exists although this pipeline has never
+// created one.
+func (s *Source) foreignSlotFault(slot *slotState) error {
 	reader := ""
 	if slot.ActivePID != 0 {
 		reader = fmt.Sprintf(" (read by process %d, %s)", slot.ActivePID, slot.Application)
@@ -277,10 +278,11 @@ func (s *Source) foreignSlot(slot *slotState) error {
 	}
 }
 
-// adopt takes over an existing slot, either left by an interrupted Head or adopted with `recover
+// adoptSlot takes over an existing slot, either left by an interrupted Head or adopted with
+// `recover
 // --adopt-slot`. Only in the second case is the stored coverage empty.
-func (s *Source) adopt(ctx context.Context, conn *pgx.Conn, slot *slotState, memory source.Memory) (source.Position, error) {
-	if err := s.requireUsable(slot); err != nil {
+func (s *Source) adoptSlot(ctx context.Context, conn *pgx.Conn, slot *slotState, memory source.Memory) (source.Position, error) {
+	if err := s.requireUsableSlot(slot); err != nil {
 		return "", err
 	}
 	if slot.ConfirmedFlush == 0 {
@@ -298,14 +300,15 @@ func (s *Source) adopt(ctx context.Context, conn *pgx.Conn, slot *slotState, mem
 	if len(memory.Covered()) > 0 {
 		return at.position(), nil
 	}
-	return at.position(), s.coverLater(ctx, conn, memory, at)
+	return at.position(), s.storeInterruptedCoverage(ctx, conn, memory, at)
 }
 
-// coverLater stores the published tables as interrupted at the start of the WAL, so that they join
-// late, with a gap up to the point where they join. The slot may be older than a table's membership
-// in the publication, and the server sends no changes from before the membership.
-func (s *Source) coverLater(ctx context.Context, conn *pgx.Conn, memory source.Memory, at walPosition) error {
-	covered, err := s.toCover(ctx, conn, nil, s.selector.Captures)
+// storeInterruptedCoverage stores the published tables as interrupted at the start of the WAL, so
+// that they join late, with a gap up to the point where they join. The slot may be older than a
+// table's membership in the publication, and the server sends no changes from before the
+// membership.
+func (s *Source) storeInterruptedCoverage(ctx context.Context, conn *pgx.Conn, memory source.Memory, at walPosition) error {
+	covered, err := s.buildCoverage(ctx, conn, nil, s.selector.Captures)
 	if err != nil {
 		return err
 	}
@@ -316,20 +319,20 @@ func (s *Source) coverLater(ctx context.Context, conn *pgx.Conn, memory source.M
 }
 
 // connectReplication opens a replication connection. All of its bytes are read through w.
-func (s *Source) connectReplication(ctx context.Context, w *wire, application string) (*pgconn.PgConn, error) {
+func (s *Source) connectReplication(ctx context.Context, w *messageReader, application string) (*pgconn.PgConn, error) {
 	const doing = "connecting for replication"
 	conn, err := connectWalsender(ctx, s.replicationConfig(w, application), doing)
 	if err != nil {
 		return nil, err
 	}
-	if proxied(conn) {
+	if isProxied(conn) {
 		err = requireDedicatedBackends(ctx, s.conn)
 	}
 	// The server has no encoding to convert from. With client_encoding UTF8 it would refuse to send
 	// a row with invalid UTF-8 in any column, even one that no rule wants. Unconverted, only a
 	// wanted column fails, and the error names it.
 	if err == nil && conn.ParameterStatus("server_encoding") == "SQL_ASCII" {
-		err = classify(conn.Exec(ctx, "SET client_encoding = SQL_ASCII").Close(), doing)
+		err = classifyError(conn.Exec(ctx, "SET client_encoding = SQL_ASCII").Close(), doing)
 	}
 	if err != nil {
 		closeConn(ctx, conn)
@@ -340,19 +343,19 @@ func (s *Source) connectReplication(ctx context.Context, w *wire, application st
 
 // identifyServer calls identifySystem on a temporary replication connection.
 func (s *Source) identifyServer(ctx context.Context) (walPosition, error) {
-	replication, err := s.connectReplication(ctx, new(wire), s.application)
+	replication, err := s.connectReplication(ctx, new(messageReader), s.application)
 	if err != nil {
 		return walPosition{}, err
 	}
 	defer closeConn(ctx, replication)
-	return identify(ctx, replication)
+	return identifySystem(ctx, replication)
 }
 
-// identify returns the server's system identifier, its timeline and the end of its WAL.
-func identify(ctx context.Context, conn *pgconn.PgConn) (walPosition, error) {
+// identifySystem returns the server's system identifier, its timeline and the end of its WAL.
+func identifySystem(ctx context.Context, conn *pgconn.PgConn) (walPosition, error) {
 	system, err := pglogrepl.IdentifySystem(ctx, conn)
 	if err != nil {
-		return walPosition{}, classify(err, "identifying the server")
+		return walPosition{}, classifyError(err, "identifying the server")
 	}
 	return walPosition{system: system.SystemID, timeline: system.Timeline, lsn: system.XLogPos}, nil
 }

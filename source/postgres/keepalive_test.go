@@ -47,13 +47,13 @@ func (c *counter) Write(b []byte) (int, error) {
 func newFakeWalsender(t *testing.T) *fakeWalsender {
 	t.Helper()
 	server, client := net.Pipe()
-	w := new(wire)
+	w := new(messageReader)
 	parsed, err := pgx.ParseConfig("")
 	if err != nil {
 		t.Fatal(err)
 	}
 	config := &parsed.Config
-	config.BuildFrontend = w.frontend
+	config.BuildFrontend = w.newFrontend
 	conn, err := pgconn.Construct(&pgconn.HijackedConn{Conn: client, Config: config})
 	if err != nil {
 		t.Fatal(err)
@@ -172,7 +172,7 @@ func TestStream_AbandonsSilentServerUnlessDecoding(t *testing.T) {
 		began := time.Now()
 		err := s.stream.Next(t.Context(), new(source.Batch))
 		synctest.Wait()
-		if got, want := s.heard.Load(), int64(3*len(statusUpdate(0, began, true))); got != want {
+		if got, want := s.heard.Load(), int64(3*len(encodeStatusUpdate(0, began, true))); got != want {
 			// Expect two keepalive requests and the new position.
 			t.Errorf("the silent server was sent %d bytes, want %d: it does not read them", got, want)
 		}
@@ -182,17 +182,17 @@ func TestStream_AbandonsSilentServerUnlessDecoding(t *testing.T) {
 	})
 }
 
-func TestIsDecoding_ReportsWalsenderState(t *testing.T) {
+func TestIsWalsenderDecoding_ReportsWalsenderState(t *testing.T) {
 	r := newDualFormatReader(t)
 	s := r.source(t, allTablesSelector{})
-	conn, err := s.connectReplication(t.Context(), new(wire), "kafkasync test")
+	conn, err := s.connectReplication(t.Context(), new(messageReader), "kafkasync test")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer closeConn(t.Context(), conn)
 	// The walsender reports that it is ready shortly before it starts waiting.
 	devtest.Until(t, time.Minute, "a walsender that waits for us is not busy", func() bool {
-		busy, err := isDecoding(t.Context(), s.conn, conn.PID())
+		busy, err := isWalsenderDecoding(t.Context(), s.conn, conn.PID())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -202,7 +202,7 @@ func TestIsDecoding_ReportsWalsenderState(t *testing.T) {
 	var work sync.WaitGroup
 	work.Go(func() { _, _ = conn.Exec(ctx, "SELECT pg_sleep(60)").ReadAll() }) // ends with ctx
 	for busy := false; !busy; wait.For(t.Context(), 10*time.Millisecond) {     // until it has begun
-		if busy, err = isDecoding(t.Context(), s.conn, conn.PID()); err != nil {
+		if busy, err = isWalsenderDecoding(t.Context(), s.conn, conn.PID()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -210,11 +210,12 @@ func TestIsDecoding_ReportsWalsenderState(t *testing.T) {
 	work.Wait()
 }
 
-// TestKeepalive_PlantedBugIsCaught runs the test above with a stream whose position moves past an
-// open transaction, and checks that it fails: a test that cannot fail proves nothing.
-func TestKeepalive_PlantedBugIsCaught(t *testing.T) {
+// TestKeepalive_MutationThatAdvancesEarlyIsDetected runs the test above with a stream whose
+// position moves past an open transaction, and checks that it fails: a test that cannot fail proves
+// nothing.
+func TestKeepalive_MutationThatAdvancesEarlyIsDetected(t *testing.T) {
 	tier.Set(t, tier.Soak)
-	out := patch.Breaks(t, "testdata/keepalive_over_open_transaction.patch", []string{"."}, "TestKeepalive_DoesNotAdvanceInsideTransaction")
+	out := patch.AssertTestsFail(t, "testdata/keepalive_over_open_transaction.patch", []string{"."}, "TestKeepalive_DoesNotAdvanceInsideTransaction")
 	if !strings.Contains(out, `the position "1:1:0/5000"`) {
 		t.Errorf("got\n%s\nwant a position inside the transaction", out)
 	}

@@ -50,19 +50,19 @@ type monitor struct {
 // wait returns when run has ended.
 func (m *monitor) wait() { <-m.done }
 
-// behind returns how many bytes of WAL are known to follow lsn.
-func (m *monitor) behind(lsn pglogrepl.LSN) int64 {
+// lagBytes returns how many bytes of WAL are known to follow lsn.
+func (m *monitor) lagBytes(lsn pglogrepl.LSN) int64 {
 	return max(0, int64(m.head.Load()-uint64(lsn)))
 }
 
-// silence returns the time since the server last answered. A query may have been pending for only
-// part of that time.
-func (m *monitor) silence() time.Duration { return time.Since(*m.answeredAt.Load()) }
+// timeSinceResponse returns the time since the server last answered. A query may have been pending
+// for only part of that time.
+func (m *monitor) timeSinceResponse() time.Duration { return time.Since(*m.answeredAt.Load()) }
 
 // updateCaughtUp sets caughtUpAt if the stream, whose position is at, has reached the end of the
 // WAL.
 func (m *monitor) updateCaughtUp(at pglogrepl.LSN) {
-	if now := time.Now(); m.caughtUpAt.Load() == nil || m.behind(at) == 0 {
+	if now := time.Now(); m.caughtUpAt.Load() == nil || m.lagBytes(at) == 0 {
 		m.caughtUpAt.Store(&now)
 	}
 }
@@ -72,11 +72,11 @@ func (m *monitor) run(ctx context.Context, at func() pglogrepl.LSN) {
 	defer close(m.done)
 	logged := ""
 	for ctx.Err() == nil {
-		err := m.watch(ctx, at)
+		err := m.pollUntilError(ctx, at)
 		if ctx.Err() != nil {
 			return
 		}
-		if isCode(err, "57P03") {
+		if hasSQLState(err, "57P03") {
 			// The server is shutting down, or has restarted and no longer serves our stream.
 			m.abort(err)
 			return
@@ -89,14 +89,14 @@ func (m *monitor) run(ctx context.Context, at func() pglogrepl.LSN) {
 	}
 }
 
-// isCode reports whether err is a server error with the given SQLSTATE.
-func isCode(err error, code string) bool {
+// hasSQLState reports whether err is a server error with the given SQLSTATE.
+func hasSQLState(err error, code string) bool {
 	var pg *pgconn.PgError
 	return errors.As(err, &pg) && pg.Code == code
 }
 
-// watch polls the server until the connection fails.
-func (m *monitor) watch(ctx context.Context, at func() pglogrepl.LSN) error {
+// pollUntilError polls the server until the connection fails.
+func (m *monitor) pollUntilError(ctx context.Context, at func() pglogrepl.LSN) error {
 	conn, err := connect(ctx, m.conn)
 	if err != nil {
 		return err
@@ -104,7 +104,7 @@ func (m *monitor) watch(ctx context.Context, at func() pglogrepl.LSN) error {
 	defer closeConn(ctx, conn)
 	last, since := at(), time.Now()
 	var refreshAt, slotCheckedAt time.Time
-	var refreshes wait.Share
+	var refreshes wait.DutyCycle
 	for {
 		if time.Until(refreshAt) < headEvery/2 { // round to the nearest poll
 			if err := m.refreshCoverage(ctx, conn); err != nil {
@@ -116,11 +116,11 @@ func (m *monitor) watch(ctx context.Context, at func() pglogrepl.LSN) error {
 		}
 		if time.Since(slotCheckedAt) >= slotEvery {
 			if err := m.slot.check(ctx, conn); err != nil {
-				return m.abortUnlessRetry(ctx, err)
+				return m.abortUnlessRetryable(ctx, err)
 			}
 			slotCheckedAt = time.Now()
 		}
-		if err := m.readHead(ctx, conn); err != nil {
+		if err := m.readEndOfWAL(ctx, conn); err != nil {
 			return err
 		}
 		m.updateCaughtUp(at())
@@ -130,7 +130,7 @@ func (m *monitor) watch(ctx context.Context, at func() pglogrepl.LSN) error {
 		if now := at(); now != last {
 			last, since = now, time.Now()
 		} else if time.Since(since) >= heartbeatEvery {
-			if err := heartbeat(ctx, conn); err != nil {
+			if err := writeHeartbeat(ctx, conn); err != nil {
 				return err
 			}
 			since = time.Now()
@@ -150,19 +150,19 @@ func (m *monitor) refreshCoverage(ctx context.Context, conn *pgx.Conn) error {
 		m.abort(err)
 		return err
 	}
-	return m.abortUnlessRetry(ctx, err)
+	return m.abortUnlessRetryable(ctx, err)
 }
 
-// abortUnlessRetry ends the stream if err is of class Wait or Stop. It returns err.
-func (m *monitor) abortUnlessRetry(ctx context.Context, err error) error {
+// abortUnlessRetryable ends the stream if err is of class Wait or Stop. It returns err.
+func (m *monitor) abortUnlessRetryable(ctx context.Context, err error) error {
 	if ctx.Err() == nil && err != nil && kafkasync.ClassOf(err) != kafkasync.Retry {
 		m.abort(err)
 	}
 	return err
 }
 
-// readHead reads the end of the server's WAL.
-func (m *monitor) readHead(ctx context.Context, conn *pgx.Conn) error {
+// readEndOfWAL reads the end of the server's WAL.
+func (m *monitor) readEndOfWAL(ctx context.Context, conn *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	head, err := queryLSN(ctx, conn, "reading the current WAL position", "pg_current_wal_lsn()")
@@ -175,20 +175,20 @@ func (m *monitor) readHead(ctx context.Context, conn *pgx.Conn) error {
 	return nil
 }
 
-// heartbeat commits a transaction that contains only a logical message. This advances the position
-// of an idle database, so that the server can remove WAL written by other databases and by
+// writeHeartbeat commits a transaction that contains only a logical message. This advances the
+// position of an idle database, so that the server can remove WAL written by other databases and by
 // maintenance. The message must be transactional: the slot does not advance for a non-transactional
 // one (PeerDB #3904).
-func heartbeat(ctx context.Context, conn *pgx.Conn) error {
+func writeHeartbeat(ctx context.Context, conn *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	_, err := emit(ctx, conn, "")
+	_, err := emitLogicalMessage(ctx, conn, "")
 	return err
 }
 
-// emit writes a transaction with a logical message, which the decoder ignores. The LSN that it
-// returns lies before the commit.
-func emit(ctx context.Context, conn *pgx.Conn, content string) (pglogrepl.LSN, error) {
+// emitLogicalMessage writes a transaction with a logical message, which the decoder ignores. The
+// LSN that it returns lies before the commit.
+func emitLogicalMessage(ctx context.Context, conn *pgx.Conn, content string) (pglogrepl.LSN, error) {
 	return queryLSN(ctx, conn, "writing the heartbeat", "pg_logical_emit_message(true, 'kafkasync', $1::text)", content)
 }
 
@@ -225,23 +225,23 @@ func (w *watchdog) run(ctx context.Context) {
 			continue
 		}
 		err := ping(ctx, w.conn)
-		if silent := w.silence(); !answered(err) && silent >= giveUpAfter && ctx.Err() == nil {
-			w.abort(w.fault(silent, err))
+		if silent := w.silence(); !serverResponded(err) && silent >= giveUpAfter && ctx.Err() == nil {
+			w.abort(w.unreachableFault(silent, err))
 			return
 		}
 	}
 }
 
-// answered reports whether the server responded to a new connection, even with an error. A standby
-// that responds instead of the primary does not count.
-func answered(err error) bool {
+// serverResponded reports whether the server responded to a new connection, even with an error. A
+// standby that responds instead of the primary does not count.
+func serverResponded(err error) bool {
 	var refusal *pgconn.PgError
 	return err == nil || errors.As(err, &refusal)
 }
 
-// fault returns the Fault for a server that has been silent for that long; err is the error of the
-// new connection.
-func (w *watchdog) fault(silent time.Duration, err error) error {
+// unreachableFault returns the Fault for a server that has been silent for that long; err is the
+// error of the new connection.
+func (w *watchdog) unreachableFault(silent time.Duration, err error) error {
 	to := ""
 	if w.node != "" {
 		to = " to node " + w.node
@@ -266,13 +266,13 @@ func ping(ctx context.Context, to *pgx.ConnConfig) error {
 		return err
 	}
 	defer closeConn(ctx, conn)
-	return classify(conn.Ping(ctx), "pinging the server")
+	return classifyError(conn.Ping(ctx), "pinging the server")
 }
 
-// isDecoding reports whether the walsender with this PID is busy, rather than waiting for WAL or
-// for us. While decoding a huge transaction, a walsender may be silent for a long time. If only its
-// connection is dead, it has exited or is waiting for us.
-func isDecoding(ctx context.Context, to *pgx.ConnConfig, pid uint32) (busy bool, err error) {
+// isWalsenderDecoding reports whether the walsender with this PID is busy, rather than waiting for
+// WAL or for us. While decoding a huge transaction, a walsender may be silent for a long time. If
+// only its connection is dead, it has exited or is waiting for us.
+func isWalsenderDecoding(ctx context.Context, to *pgx.ConnConfig, pid uint32) (busy bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	conn, err := connect(ctx, to)
@@ -281,7 +281,7 @@ func isDecoding(ctx context.Context, to *pgx.ConnConfig, pid uint32) (busy bool,
 	}
 	defer closeConn(ctx, conn)
 	err = conn.QueryRow(ctx, "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE pid = $1::bigint AND coalesce(wait_event_type, '') NOT IN ('Activity', 'Client'))", pid).Scan(&busy)
-	return busy, classify(err, "checking whether the server is decoding its WAL")
+	return busy, classifyError(err, "checking whether the server is decoding its WAL")
 }
 
 // Reach returns nil if the server accepts a new connection and answers before ctx is done. It
@@ -290,12 +290,12 @@ func isDecoding(ctx context.Context, to *pgx.ConnConfig, pid uint32) (busy bool,
 func (s *Source) Reach(ctx context.Context) error {
 	to := s.conn.Copy()
 	if until, ok := ctx.Deadline(); ok {
-		splitTimeout(to, time.Until(until))
+		splitTimeoutAmongHosts(to, time.Until(until))
 	}
 	err := ping(ctx, to)
 	var known *kafkasync.Fault
-	if answered(err) || errors.As(err, &known) {
+	if serverResponded(err) || errors.As(err, &known) {
 		return err
 	}
-	return &kafkasync.Fault{Class: kafkasync.Wait, What: "the server does not respond", Unreachable: true, Err: oneLine{err}}
+	return &kafkasync.Fault{Class: kafkasync.Wait, What: "the server does not respond", Unreachable: true, Err: oneLineError{err}}
 }

@@ -61,12 +61,12 @@ func TestMonitor_ReportsRetainedWALAndCause(t *testing.T) {
 	}
 	db := connectTo(t, server.url("shop"), "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE other (x text)")
 	s, j := sourceWithLog(t, db.url, "shop", columns{"public.t": nil})
-	memory := sourcetest.Fresh()
+	memory := sourcetest.NewState()
 	head, err := s.Head(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := openRecorder(t, s, head, memory.Again())
+	p := openRecorder(t, s, head, memory.NextRun())
 	eventually(t, func() bool { return s.RetainedBytes() > 0 })
 	if text := j.String(); text != "" {
 		t.Errorf("a healthy slot: got the log %s", text)
@@ -87,7 +87,7 @@ func TestMonitor_ReportsRetainedWALAndCause(t *testing.T) {
 	if err != nil || kept.Bytes < 60e6 || kept.Danger == "" || !strings.Contains(kept.Risk(), " MB of WAL") {
 		t.Errorf("got %+v, %v; want what the server keeps, and the danger", kept, err)
 	}
-	p = openRecorder(t, s, p.pos, p.memory.Again()) // a new stream checks the slot at once
+	p = openRecorder(t, s, p.pos, p.memory.NextRun()) // a new stream checks the slot at once
 	want := fmt.Sprintf("an open transaction: process %d (", blocker.conn.PgConn().PID())
 	eventually(t, func() bool { return strings.Contains(j.String(), want) })
 	if got := s.RetainedBytes(); got < 60e6 {
@@ -104,7 +104,7 @@ func TestMonitor_ReportsRetainedWALAndCause(t *testing.T) {
 		err = p.stream.Next(t.Context(), &b)
 	}
 	eventually(t, func() bool {
-		_, err = s.Open(t.Context(), p.pos, p.memory.Again())
+		_, err = s.Open(t.Context(), p.pos, p.memory.NextRun())
 		return kafkasync.ClassOf(err) == kafkasync.Stop
 	})
 	if !strings.Contains(err.Error(), "was invalidated") || !strings.Contains(err.Error(), "kafkasync recover shop --new-slot") {
@@ -119,14 +119,14 @@ func TestMonitor_ReportsRetainedWALAndCause(t *testing.T) {
 func TestMonitor_CountsUnreadWAL(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, v text)")
 	s, _ := sourceWithLog(t, db.url, "watched", columns{"public.t": nil})
-	memory := sourcetest.Fresh()
+	memory := sourcetest.NewState()
 	head, err := s.Head(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
 	began := time.Now()
-	p := openRecorder(t, s, head, memory.Again())
-	stream, ok := p.stream.(source.Watched)
+	p := openRecorder(t, s, head, memory.NextRun())
+	stream, ok := p.stream.(source.LagReporter)
 	if !ok {
 		t.Fatal("got a stream that does not tell what nobody has read")
 	}
@@ -249,12 +249,12 @@ func streamThroughProxy(t *testing.T) (*stallingProxy, *database, *postgres.Sour
 	if err != nil {
 		t.Fatal(err)
 	}
-	memory := sourcetest.Fresh()
+	memory := sourcetest.NewState()
 	head, err := s.Head(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := openRecorder(t, s, head, memory.Again())
+	p := openRecorder(t, s, head, memory.NextRun())
 	db.run(t, "INSERT INTO t VALUES (1)")
 	p.wants(t, "public.t c id=1")
 	return n, db, s, p
@@ -289,12 +289,12 @@ func TestWatchdog_AbortsOnUnreachableServer(t *testing.T) {
 	}
 	n.lose(0)
 	db.run(t, "INSERT INTO t VALUES (2)")
-	openRecorder(t, s, p.pos, p.memory.Again()).wants(t, "public.t c id=2")
+	openRecorder(t, s, p.pos, p.memory.NextRun()).wants(t, "public.t c id=2")
 }
 
 // A walsender that decodes a huge transaction is silent for minutes, but its server accepts new
 // connections.
-func TestWatchdog_SparesServerThatAcceptsConnections(t *testing.T) {
+func TestWatchdog_KeepsStreamIfServerAcceptsConnections(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
 	n, db, _, p := streamThroughProxy(t)

@@ -21,11 +21,11 @@ import (
 func (s *Source) Open(ctx context.Context, from source.Position, memory source.Memory) (source.Stream, error) {
 	at, err := parseCheckpoint(from)
 	if err != nil {
-		return nil, s.explain(err)
+		return nil, s.withPipelineName(err)
 	}
 	st, err := s.open(ctx, at, memory)
 	if err != nil {
-		return nil, s.explain(err)
+		return nil, s.withPipelineName(err)
 	}
 	return st, nil
 }
@@ -35,7 +35,7 @@ func (s *Source) Open(ctx context.Context, from source.Position, memory source.M
 func parseCheckpoint(from source.Position) (walPosition, error) {
 	at, err := parsePosition(from)
 	if err != nil {
-		return walPosition{}, faults.OtherKind("postgres", string(from))
+		return walPosition{}, faults.DatabaseKindChanged("postgres", string(from))
 	}
 	return at, nil
 }
@@ -50,32 +50,33 @@ func (s *Source) open(ctx context.Context, at walPosition, memory source.Memory)
 	if err != nil {
 		return nil, err
 	}
-	if err := s.evict(ctx, conn, slot, at, memory); err != nil {
+	if err := s.evictStaleWalsender(ctx, conn, slot, at, memory); err != nil {
 		return nil, err
 	}
-	w := new(wire)
+	w := new(messageReader)
 	replication, err := s.connectReplication(ctx, w, applicationName(s.application, memory.Cluster(), memory.Epoch()))
 	if err != nil {
 		return nil, err
 	}
-	st, err := s.begin(ctx, conn, replication, slot, at, memory)
+	st, err := s.startReplication(ctx, conn, replication, slot, at, memory)
 	if err != nil {
 		closeConn(ctx, replication)
 		return nil, err
 	}
 	st.wire = w
 	memory.SetIntact(source.Position(s.cfg.Slot))
-	s.launch(ctx, st)
+	s.startGoroutines(ctx, st)
 	return st, nil
 }
 
-// begin determines the start position, brings the publication up to date, and starts replication.
-func (s *Source) begin(ctx context.Context, conn *pgx.Conn, replication *pgconn.PgConn, slot *slotState, at walPosition, memory source.Memory) (*stream, error) {
-	server, err := identify(ctx, replication)
+// startReplication determines the start position, brings the publication up to date, and starts
+// replication.
+func (s *Source) startReplication(ctx context.Context, conn *pgx.Conn, replication *pgconn.PgConn, slot *slotState, at walPosition, memory source.Memory) (*stream, error) {
+	server, err := identifySystem(ctx, replication)
 	if err != nil {
 		return nil, err
 	}
-	start, err := s.startAt(ctx, replication, server, slot, at)
+	start, err := s.resumePosition(ctx, replication, server, slot, at)
 	if source.IsLost(err) && server.lsn < at.lsn {
 		return nil, errors.Join(recordLostWALEnd(ctx, memory, at), err)
 	}
@@ -83,7 +84,7 @@ func (s *Source) begin(ctx context.Context, conn *pgx.Conn, replication *pgconn.
 		return nil, err
 	}
 	ct := s.newCoverageTracker(memory)
-	published, err := ct.open(ctx, conn, start)
+	published, err := ct.initialSync(ctx, conn, start)
 	if err != nil {
 		return nil, err
 	}
@@ -104,7 +105,7 @@ func (s *Source) begin(ctx context.Context, conn *pgx.Conn, replication *pgconn.
 		Mode: pglogrepl.LogicalReplication, PluginArgs: append(s.pluginArguments(binary), streaming...),
 	})
 	if err != nil {
-		return nil, classify(err, fmt.Sprintf("reading slot %s", s.cfg.Slot))
+		return nil, classifyError(err, fmt.Sprintf("reading slot %s", s.cfg.Slot))
 	}
 	s.streamStart.Store(&start)
 	st := s.newStream(replication, ct, start)
@@ -130,23 +131,23 @@ func recordLostWALEnd(ctx context.Context, memory source.Memory, at walPosition)
 
 // findUsableSlot returns the pipeline's slot, or an error if it is missing, invalidated or
 // incompatible. at is the checkpoint (zero if there is none) and before is the previous slot name;
-// both only affect the error for a missing slot (see slotGone).
+// both only affect the error for a missing slot (see missingSlotFault).
 func (s *Source) findUsableSlot(ctx context.Context, conn *pgx.Conn, at walPosition, before string) (*slotState, error) {
 	slot, err := findSlot(ctx, conn, s.cfg.Slot)
 	if err != nil {
 		return nil, err
 	}
 	if slot == nil {
-		return nil, s.slotGone(ctx, conn, at, before)
+		return nil, s.missingSlotFault(ctx, conn, at, before)
 	}
 	// Report this even if streaming cannot start, because the retained WAL keeps growing.
 	s.retained.Store(slot.Retained)
-	return slot, s.requireUsable(slot)
+	return slot, s.requireUsableSlot(slot)
 }
 
 // newStream returns a stream that starts at the position at.
 func (s *Source) newStream(conn *pgconn.PgConn, ct *coverageTracker, at walPosition) *stream {
-	now, sameServer := time.Now(), onSameServer(s.conn, at)
+	now, sameServer := time.Now(), pinToServer(s.conn, at)
 	catalog := &catalogClient{conn: sameServer, keys: &s.keys}
 	ct.skipped.catalog = catalog
 	st := &stream{
@@ -159,29 +160,29 @@ func (s *Source) newStream(conn *pgconn.PgConn, ct *coverageTracker, at walPosit
 		},
 		watchdog:      &watchdog{conn: sameServer, server: conn.Conn().RemoteAddr(), node: s.node, done: make(chan struct{})},
 		feedbackEvery: feedbackEvery,
-		isDecoding:    func(ctx context.Context) (bool, error) { return isDecoding(ctx, sameServer, backendPID(conn)) },
+		isDecoding:    func(ctx context.Context) (bool, error) { return isWalsenderDecoding(ctx, sameServer, backendPID(conn)) },
 		requests:      make(chan request), confirm: make(chan struct{}, 1), ended: make(chan struct{}),
 	}
 	st.confirmed.Store(uint64(at.lsn))
 	st.reached.Store(uint64(at.lsn))
 	st.received.Store(-1)
 	st.monitor.answeredAt.Store(&now)
-	st.watchdog.silence = func() time.Duration { return min(st.silence(), st.monitor.silence()) }
+	st.watchdog.silence = func() time.Duration { return min(st.timeSinceLastMessage(), st.monitor.timeSinceResponse()) }
 	return st
 }
 
-// launch starts the stream's goroutine, the monitor and the watchdog. They outlive ctx and run
-// until Close.
-func (s *Source) launch(ctx context.Context, st *stream) {
+// startGoroutines starts the stream's goroutine, the monitor and the watchdog. They outlive ctx and
+// run until Close.
+func (s *Source) startGoroutines(ctx context.Context, st *stream) {
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	st.cancel = cancel
 	st.monitor.abort = func(err error) {
 		cancel(err)
-		st.wake()
+		st.interruptRead()
 	}
 	go st.run(ctx)
 	reached := func() pglogrepl.LSN { return pglogrepl.LSN(st.reached.Load()) }
-	st.monitor.tracker.confirmed = st.flushed
+	st.monitor.tracker.confirmed = st.confirmedLSN
 	go st.monitor.run(ctx, reached)
 	st.watchdog.abort = st.monitor.abort
 	go st.watchdog.run(ctx)

@@ -29,9 +29,9 @@ func (s *Source) canUseBinary(ctx context.Context, conn *pgx.Conn, published []t
 	}
 	var userDefined []uint32 // types, also those of extensions
 	for i := range published {
-		for _, oid := range s.wantedTypes(&published[i]) {
+		for _, oid := range s.wantedColumnTypes(&published[i]) {
 			switch {
-			case pgoutput.HasBinary(oid):
+			case pgoutput.HasBinaryDecoder(oid):
 			case oid < firstUserTypeOID:
 				return false, nil
 			case !slices.Contains(userDefined, oid):
@@ -47,21 +47,21 @@ func (s *Source) canUseBinary(ctx context.Context, conn *pgx.Conn, published []t
 		return false, err
 	}
 	for _, oid := range userDefined {
-		if base := found[oid]; !base.textual && !pgoutput.HasBinary(base.oid) {
+		if base := found[oid]; !base.textual && !pgoutput.HasBinaryDecoder(base.oid) {
 			return false, nil
 		}
 	}
 	return true, nil
 }
 
-// wantedTypes returns the types of the columns that the rules ask for.
-func (s *Source) wantedTypes(t *table) []uint32 {
+// wantedColumnTypes returns the types of the columns that the rules ask for.
+func (s *Source) wantedColumnTypes(t *table) []uint32 {
 	// The decoder reports a rule that does not fit the table.
 	wanted, err := s.selector.Columns(t.Name, attributeNames(t.Columns), t.primaryKey())
 	if err != nil {
 		return nil
 	}
-	wanted, _ = source.WithObserved(s.selector, t.Name, wanted, attributeNames(t.Columns))
+	wanted, _ = source.AppendObservedColumns(s.selector, t.Name, wanted, attributeNames(t.Columns))
 	var oids []uint32
 	for _, a := range t.Columns {
 		if slices.Contains(wanted, a.Name) {
@@ -109,7 +109,7 @@ const baseTypesSQL = `WITH RECURSIVE base (oid, at) AS (
 func baseTypes(ctx context.Context, conn *pgx.Conn, oids []uint32) (map[uint32]baseType, error) {
 	rows, err := conn.Query(ctx, baseTypesSQL, oids)
 	if err != nil {
-		return nil, classify(err, "reading the column types")
+		return nil, classifyError(err, "reading the column types")
 	}
 	found := map[uint32]baseType{}
 	var oid uint32
@@ -118,7 +118,7 @@ func baseTypes(ctx context.Context, conn *pgx.Conn, oids []uint32) (map[uint32]b
 		found[oid] = base
 		return nil
 	})
-	return found, classify(err, "reading the column types")
+	return found, classifyError(err, "reading the column types")
 }
 
 // The server streams a large transaction while it is in progress, and pgoutput.Decoder buffers it
@@ -145,7 +145,7 @@ func (s *Source) streamingOptions(ctx context.Context, conn *pgconn.PgConn, star
 		return nil, nil
 	}
 	if err := conn.Exec(ctx, streamSoonerSQL).Close(); err != nil {
-		return nil, classify(err, "setting the size threshold for streaming transactions")
+		return nil, classifyError(err, "setting the size threshold for streaming transactions")
 	}
 	return []string{"streaming 'on'"}, nil
 }
@@ -154,7 +154,7 @@ func (s *Source) streamingOptions(ctx context.Context, conn *pgconn.PgConn, star
 // waits until the slot's restart_lsn has reached Source.unstreamed, which means that all earlier
 // transactions have ended and are confirmed.
 func (m *monitor) reenableStreaming(ctx context.Context, conn *pgx.Conn, at pglogrepl.LSN) error {
-	if !m.withoutStreaming || m.behind(at) > 0 {
+	if !m.withoutStreaming || m.lagBytes(at) > 0 {
 		// Wait until caught up: a partly read transaction would be sent again.
 		return nil
 	}
@@ -168,12 +168,13 @@ func (m *monitor) reenableStreaming(ctx context.Context, conn *pgx.Conn, at pglo
 		m.abort(&kafkasync.Fault{What: "the pipeline is reconnecting to turn the pgoutput streaming option back on; " +
 			"the option was off temporarily because a large transaction could not be streamed"})
 	}
-	return classify(err, "checking which transactions have ended")
+	return classifyError(err, "checking which transactions have ended")
 }
 
-// retryUnstreamed converts a server error about an in-progress transaction to class Retry, and
-// makes the next run read that transaction after it commits. Other errors are returned unchanged.
-func (s *stream) retryUnstreamed(err error) error {
+// retryWithoutStreaming converts a server error about an in-progress transaction to class Retry,
+// and makes the next run read that transaction after it commits. Other errors are returned
+// unchanged.
+func (s *stream) retryWithoutStreaming(err error) error {
 	if err == nil || !s.decoder.InStream() {
 		return err
 	}
@@ -192,27 +193,27 @@ func (s *stream) retryUnstreamed(err error) error {
 	}
 }
 
-// explainUnsendable converts an error about a transaction that the server can never send to a
+// unsendableTxFault converts an error about a transaction that the server can never send to a
 // Fault. Its fix is to resume just after the start of the commit record, from where the server
 // skips this transaction and sends all that commit later. Other errors are returned unchanged.
-func (s *stream) explainUnsendable(err error) error {
+func (s *stream) unsendableTxFault(err error) error {
 	var pg *pgconn.PgError
 	if !errors.As(err, &pg) || unsendableReason(pg) == "" {
 		return err
 	}
 	const doing = "reading the WAL: "
-	if overflowsWithoutLargeRow(s.serverVersion) && isOverflow(pg) {
+	if hasInvalidationOverflowBug(s.serverVersion) && isAllocOverflow(pg) {
 		// Stop, because each retry is expensive for the server and fails until it is updated.
 		return &kafkasync.Fault{
-			Class: kafkasync.Stop, Fix: fixOverflow, Err: oneLine{pg},
+			Class: kafkasync.Stop, Fix: fixOverflow, Err: oneLineError{pg},
 			Risk: "the server's disk space: no changes are lost, but WAL accumulates until this is fixed",
 			What: doing + "the server cannot decode the WAL, most likely because of a Postgres bug that is triggered by " +
 				"a schema change while other transactions are open",
 		}
 	}
-	fault := &kafkasync.Fault{Class: kafkasync.Stop, What: doing + "a changed row " + unsendableReason(pg), Risk: "the transaction that changed the row", Fix: fixNewSlot, Err: oneLine{pg}}
+	fault := &kafkasync.Fault{Class: kafkasync.Stop, What: doing + "a changed row " + unsendableReason(pg), Risk: "the transaction that changed the row", Fix: fixNewSlot, Err: oneLineError{pg}}
 	if !s.decoder.Open {
-		return source.Lost(fault)
+		return source.WrapLost(fault)
 	}
 	after := s.at
 	after.lsn = s.decoder.CommitLSN + 1
@@ -222,9 +223,9 @@ func (s *stream) explainUnsendable(err error) error {
 
 const fixOverflow = "update Postgres to 14.19, 15.14, 16.10, 17.6 or later"
 
-// overflowsWithoutLargeRow reports whether a server_version_num can fail with isOverflow although
-// no row is large. In these four releases, schema changes during open transactions accumulate
-// invalidation messages until they reach 1 GB.
-func overflowsWithoutLargeRow(version int) bool {
+// hasInvalidationOverflowBug reports whether a server_version_num can fail with isAllocOverflow
+// although no row is large. In these four releases, schema changes during open transactions
+// accumulate invalidation messages until they reach 1 GB.
+func hasInvalidationOverflowBug(version int) bool {
 	return slices.Contains([]int{140018, 150013, 160009, 170005}, version)
 }

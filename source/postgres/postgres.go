@@ -90,14 +90,14 @@ type Source struct {
 	atRisk      atomic.Bool
 	slots       []string // see Options
 	tempDir     string
-	skips       bool                        // see Options
-	textOnly    atomic.Bool                 // see plugin.go
-	unstreamed  atomic.Uint64               // see plugin.go
-	streamStart atomic.Pointer[walPosition] // where the last stream began; nil: none was opened
-	rewrites    atomic.Pointer[rewrites]    // state of the last run
+	skips       bool                         // see Options
+	textOnly    atomic.Bool                  // see plugin.go
+	unstreamed  atomic.Uint64                // see plugin.go
+	streamStart atomic.Pointer[walPosition]  // where the last stream began; nil: none was opened
+	rewrites    atomic.Pointer[rewriteState] // state of the last run
 	// released is whether the slot existed at the last attempt to drop it.
 	released  atomic.Bool
-	keys      keyOrders
+	keys      primaryKeyHistory
 	uncovered atomic.Pointer[map[string]error]
 	logged    loggedProblems
 
@@ -135,20 +135,20 @@ func (s *Source) Tables() []string {
 func connConfig(cfg Config, application string) (*pgx.ConnConfig, error) {
 	conn, err := pgx.ParseConfig(cfg.URL)
 	if err != nil {
-		return nil, classify(err, "reading source.postgres.url")
+		return nil, classifyError(err, "reading source.postgres.url")
 	}
 	if cfg.Password != "" {
 		conn.Password = cfg.Password
 	}
 	if cfg.AWSRegion != "" {
-		if err := useIAM(conn, cfg.AWSRegion); err != nil {
+		if err := useIAMAuth(conn, cfg.AWSRegion); err != nil {
 			return nil, err
 		}
 	}
 	conn.DialFunc = dial
 	requirePrimary(conn)
 	conn.ValidateConnect = withSessionSettings(conn.ValidateConnect)
-	splitTimeout(conn, connectTimeout)
+	splitTimeoutAmongHosts(conn, connectTimeout)
 	dropClientParameters(conn)
 	maps.Copy(conn.RuntimeParams, fixedParameters(application))
 	// Poolers in transaction mode cannot keep prepared statements.
@@ -158,19 +158,21 @@ func connConfig(cfg Config, application string) (*pgx.ConnConfig, error) {
 
 // replicationConfig returns the settings of a connection to a walsender. w reads everything that
 // the server sends.
-func (s *Source) replicationConfig(w *wire, application string) *pgconn.Config {
+func (s *Source) replicationConfig(w *messageReader, application string) *pgconn.Config {
 	current, _ := reloadCertificates(s.conn) // connect, which comes first, tells the error
 	conn := &current.Config
-	asWalsender(conn)
+	setReplicationParams(conn)
 	conn.RuntimeParams["application_name"] = application
-	conn.BuildFrontend = w.frontend
+	conn.BuildFrontend = w.newFrontend
 	return conn
 }
 
-// asWalsender turns the settings of an ordinary connection into those of a replication connection.
-func asWalsender(conn *pgconn.Config) {
+// setReplicationParams turns the settings of an ordinary connection into those of a replication
+// connection.
+func setReplicationParams(conn *pgconn.Config) {
 	conn.RuntimeParams["replication"] = "database"
-	// On Postgres 18 and later, skipped changes are reported only by a warning (see skippedError).
+	// On Postgres 18 and later, skipped changes are reported only by a warning (see
+	// skippedChangesError).
 	conn.RuntimeParams["client_min_messages"] = "warning"
 	// The host name may resolve to a different server than for the previous connection, and a
 	// standby would look like a primary that was restored to an earlier point.

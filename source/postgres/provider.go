@@ -69,9 +69,9 @@ func providerRoles() (roles []string) {
 	return roles
 }
 
-// providerAt detects the provider from the host name, which is all we know of a server that rejects
-// the connection.
-func providerAt(host string) provider {
+// providerForHost detects the provider from the host name, which is all we know of a server that
+// rejects the connection.
+func providerForHost(host string) provider {
 	for _, p := range providers() {
 		if p.domain != "" && strings.HasSuffix(host, p.domain) {
 			return p
@@ -80,9 +80,9 @@ func providerAt(host string) provider {
 	return provider{}
 }
 
-// provider detects the server's provider. No service gives its users superuser access, so if we are
-// a superuser, any provider roles were restored from a dump and are ignored.
-func (s *serverFacts) provider() provider {
+// detectProvider detects the server's provider. No service gives its users superuser access, so if
+// we are a superuser, any provider roles were restored from a dump and are ignored.
+func (s *serverFacts) detectProvider() provider {
 	all := providers()
 	byRole := slices.IndexFunc(all, func(p provider) bool { return slices.Contains(s.ProviderRoles, p.role) })
 	switch {
@@ -109,7 +109,7 @@ type setting struct {
 
 // settingFix returns the fix that changes a setting on this server.
 func (s *serverFacts) settingFix(to setting) faults.Fix {
-	p, remarks := s.provider(), []string{to.remark}
+	p, remarks := s.detectProvider(), []string{to.remark}
 	if to.restart {
 		remarks = []string{"then restart Postgres", to.remark}
 	}
@@ -122,15 +122,15 @@ func (s *serverFacts) settingFix(to setting) faults.Fix {
 	switch {
 	case p.name == patroni && to.name == "synchronized_standby_slots":
 		// With one value for the whole cluster, a promoted standby would wait for itself.
-		return faults.Fix{Text: p.advice(join("in each member's Patroni config file, set " + to.name + " (under postgresql.parameters) " +
+		return faults.Fix{Text: p.formatAdvice(join("in each member's Patroni config file, set " + to.name + " (under postgresql.parameters) " +
 			"to the slots of the other members (on the primary: " +
 			quoteText(to.value) + "), then run patronictl reload"))}
 	case p.name == patroni:
 		return faults.Fix{Text: fmt.Sprintf("patronictl edit-config --pg %s # %s", quoteText(to.name+"="+to.value), join("see "+hostedPage))}
 	case to.name == "wal_level" && p.logical != "":
-		return faults.Fix{Text: p.advice(p.logical)}
+		return faults.Fix{Text: p.formatAdvice(p.logical)}
 	case p.name != "":
-		return faults.Fix{Text: p.advice(join("set " + assign + " " + p.settingsLocation))}
+		return faults.Fix{Text: p.formatAdvice(join("set " + assign + " " + p.settingsLocation))}
 	case slices.Contains(s.Commanded, to.name):
 		return faults.Fix{Text: join("set "+assign+" on the command line of Postgres, because the value given there overrides ALTER SYSTEM") + "; " + orHosted}
 	case s.NoAlterSystem:
@@ -142,30 +142,30 @@ func (s *serverFacts) settingFix(to setting) faults.Fix {
 	if to.restart {
 		reload = ""
 	}
-	return faults.Run("ALTER SYSTEM SET "+assign+";", reload+" -- "+strings.Join(append(remarks, orHosted), "; "))
+	return faults.SQLFix("ALTER SYSTEM SET "+assign+";", reload+" -- "+strings.Join(append(remarks, orHosted), "; "))
 }
 
-// advice formats a provider-specific fix.
-func (p provider) advice(text string) string {
+// formatAdvice formats a provider-specific fix.
+func (p provider) formatAdvice(text string) string {
 	return fmt.Sprintf("%s: %s; see %s", p.name, text, hostedPage)
 }
 
-// grantsReplication reports whether the replication privilege is granted through role membership.
-// Amazon does not allow setting the REPLICATION attribute.
-func (p provider) grantsReplication() bool { return p.name == rds || p.name == aurora }
+// grantsReplicationByRole reports whether the replication privilege is granted through role
+// membership. Amazon does not allow setting the REPLICATION attribute.
+func (p provider) grantsReplicationByRole() bool { return p.name == rds || p.name == aurora }
 
-// grantReplication returns the statement that lets a role replicate.
-func (p provider) grantReplication(role string) faults.Fix {
-	if p.grantsReplication() {
-		return faults.Run("GRANT rds_replication TO "+quoteName(role)+";", "")
+// grantReplicationFix returns the statement that lets a role replicate.
+func (p provider) grantReplicationFix(role string) faults.Fix {
+	if p.grantsReplicationByRole() {
+		return faults.SQLFix("GRANT rds_replication TO "+quoteName(role)+";", "")
 	}
-	return faults.Run("ALTER ROLE "+quoteName(role)+" REPLICATION;", " -- "+orHosted)
+	return faults.SQLFix("ALTER ROLE "+quoteName(role)+" REPLICATION;", " -- "+orHosted)
 }
 
-// createRole returns the statements that create a role that may replicate.
-func (p provider) createRole(role string) string {
-	if p.grantsReplication() {
-		return fmt.Sprintf("CREATE ROLE %s LOGIN PASSWORD '...'; %s", quoteName(role), p.grantReplication(role).Text)
+// createRoleSQL returns the statements that create a role that may replicate.
+func (p provider) createRoleSQL(role string) string {
+	if p.grantsReplicationByRole() {
+		return fmt.Sprintf("CREATE ROLE %s LOGIN PASSWORD '...'; %s", quoteName(role), p.grantReplicationFix(role).Text)
 	}
 	return fmt.Sprintf("CREATE ROLE %s LOGIN REPLICATION PASSWORD '...'; -- %s", quoteName(role), orHosted)
 }

@@ -58,9 +58,9 @@ func (p *publication) member(oid uint32) *member {
 	return &p.Members[i]
 }
 
-// covers reports whether the table is in the publication: by name, with its schema, or with all
-// tables.
-func (p *publication) covers(t *table) bool {
+// includesTable reports whether the table is in the publication: by name, with its schema, or with
+// all tables.
+func (p *publication) includesTable(t *table) bool {
 	return p.AllTables || slices.Contains(p.Schemas, t.Schema) || p.member(t.OID) != nil
 }
 
@@ -72,7 +72,7 @@ const schemasVersion = 150000
 func serverVersion(ctx context.Context, conn *pgx.Conn) (int, error) {
 	var n int
 	err := conn.QueryRow(ctx, "SELECT current_setting('server_version_num')::int").Scan(&n)
-	return n, classify(err, "reading the server version")
+	return n, classifyError(err, "reading the server version")
 }
 
 // publicationSQL reads columns of newer versions through JSON, where a missing column is NULL.
@@ -103,7 +103,7 @@ const (
 // findPublication returns the publication of that name, or nil if there is none.
 func findPublication(ctx context.Context, conn *pgx.Conn, name string) (*publication, error) {
 	p, err := queryPublication(ctx, conn, name)
-	return p, classify(err, "inspecting publication "+name)
+	return p, classifyError(err, "inspecting publication "+name)
 }
 
 func queryPublication(ctx context.Context, conn *pgx.Conn, name string) (*publication, error) {
@@ -148,95 +148,97 @@ func queryPublication(ctx context.Context, conn *pgx.Conn, name string) (*public
 	return p, err
 }
 
-// publish creates the publication for the first start, or completes an existing one. An
+// ensurePublication creates the publication for the first start, or completes an existing one. An
 // administrator may have created it because our role lacks the privileges.
-func (s *Source) publish(ctx context.Context, conn *pgx.Conn, found []table) error {
+func (s *Source) ensurePublication(ctx context.Context, conn *pgx.Conn, found []table) error {
 	p, err := findPublication(ctx, conn, s.cfg.Publication)
 	if err != nil {
 		return err
 	}
 	if p == nil {
-		return s.createIfAllowed(ctx, conn, found)
+		return s.createPublicationIfAllowed(ctx, conn, found)
 	}
 	return s.addMissingTables(ctx, conn, p, found)
 }
 
-// createIfAllowed creates the publication if the role has the privileges. Otherwise it does not
-// try: it is retried every few seconds, and each failure would put a statement that names every
-// table in the server log.
-func (s *Source) createIfAllowed(ctx context.Context, conn *pgx.Conn, found []table) error {
+// createPublicationIfAllowed creates the publication if the role has the privileges. Otherwise it
+// does not try: it is retried every few seconds, and each failure would put a statement that names
+// every table in the server log.
+func (s *Source) createPublicationIfAllowed(ctx context.Context, conn *pgx.Conn, found []table) error {
 	var creates bool
 	err := conn.QueryRow(ctx, "SELECT has_database_privilege(current_database(), 'CREATE')").Scan(&creates)
 	if err != nil {
-		return classify(err, "checking the role's privileges")
+		return classifyError(err, "checking the role's privileges")
 	}
-	if err := firstFault(s.requireCreatable(creates, found)); err != nil {
+	if err := firstFault(s.requireCreatePrivilege(creates, found)); err != nil {
 		return err
 	}
-	return executeEach(ctx, conn, createPublication(s.cfg.Publication, found))
+	return execEachPublicationDDL(ctx, conn, createPublicationSQL(s.cfg.Publication, found))
 }
 
-// requireCreatable returns a Fault if the role cannot create a publication for these tables.
+// requireCreatePrivilege returns a Fault if the role cannot create a publication for these tables.
 // creates is whether the role has CREATE on the database.
-func (s *Source) requireCreatable(creates bool, found []table) *kafkasync.Fault {
+func (s *Source) requireCreatePrivilege(creates bool, found []table) *kafkasync.Fault {
 	what := fmt.Sprintf("publication %s does not exist, and role %s is not allowed to create it: ", s.cfg.Publication, s.conn.User)
-	if foreign := notOwned(found); len(foreign) > 0 {
-		return faults.Run(joinStatements(createPublication(s.cfg.Publication, found)), runAsOwnerNote).Wait(what + "the role does not own " + findings.Names(tableNames(foreign)))
+	if foreign := tablesNotOwned(found); len(foreign) > 0 {
+		return faults.SQLFix(joinStatements(createPublicationSQL(s.cfg.Publication, found)), runAsOwnerNote).WaitFault(what + "the role does not own " + findings.JoinNames(tableNames(foreign)))
 	}
 	if !creates {
-		return faults.Run(fmt.Sprintf("GRANT CREATE ON DATABASE %s TO %s;", quoteName(s.conn.Database), quoteName(s.conn.User)), "").Wait(what + "the role lacks CREATE on the database")
+		return faults.SQLFix(fmt.Sprintf("GRANT CREATE ON DATABASE %s TO %s;", quoteName(s.conn.Database), quoteName(s.conn.User)), "").WaitFault(what + "the role lacks CREATE on the database")
 	}
 	return nil
 }
 
-func notOwned(all []table) []table {
+func tablesNotOwned(all []table) []table {
 	return slices.DeleteFunc(slices.Clone(all), func(t table) bool { return t.Owned })
 }
 
 // addMissingTables adds the tables that the publication does not have yet.
 func (s *Source) addMissingTables(ctx context.Context, conn *pgx.Conn, p *publication, found []table) error {
-	if err := errors.Join(p.requireComplete(), s.requireVisible(p, found)); err != nil {
+	if err := errors.Join(p.requireAllOperations(), s.requireUnfiltered(p, found)); err != nil {
 		return err
 	}
-	missing := slices.DeleteFunc(slices.Clone(found), func(t table) bool { return p.covers(&t) })
+	missing := slices.DeleteFunc(slices.Clone(found), func(t table) bool { return p.includesTable(&t) })
 	if len(missing) == 0 {
 		return nil
 	}
 	return extendPublication(ctx, conn, p, missing)
 }
 
-// extendPublication adds tables to the publication. Like createIfAllowed, it does not try without
-// the privileges.
+// extendPublication adds tables to the publication. Like createPublicationIfAllowed, it does not
+// try without the privileges.
 func extendPublication(ctx context.Context, conn *pgx.Conn, p *publication, missing []table) error {
-	if err := firstFault(p.requireExtensible(missing)); err != nil {
+	if err := firstFault(p.requireCanAddTables(missing)); err != nil {
 		return err
 	}
-	return executeEach(ctx, conn, addTables(p.Name, missing))
+	return execEachPublicationDDL(ctx, conn, addTablesSQL(p.Name, missing))
 }
 
-// requireExtensible returns a Fault if the role cannot add the tables to the publication.
-func (p *publication) requireExtensible(missing []table) *kafkasync.Fault {
-	if p.extensible(missing) {
+// requireCanAddTables returns a Fault if the role cannot add the tables to the publication.
+func (p *publication) requireCanAddTables(missing []table) *kafkasync.Fault {
+	if p.canAddTables(missing) {
 		return nil
 	}
-	return faults.Run(joinStatements(addTables(p.Name, missing)), runAsOwnerNote).Wait(fmt.Sprintf("publication %s lacks %s, and the role is not allowed to add tables: "+
+	return faults.SQLFix(joinStatements(addTablesSQL(p.Name, missing)), runAsOwnerNote).WaitFault(fmt.Sprintf("publication %s lacks %s, and the role is not allowed to add tables: "+
 		"the role must own both the publication and the tables",
-		p.Name, findings.Names(tableNames(missing))))
+		p.Name, findings.JoinNames(tableNames(missing))))
 }
 
-// extensible reports whether the role may add the tables.
-func (p *publication) extensible(missing []table) bool { return p.Owned && len(notOwned(missing)) == 0 }
+// canAddTables reports whether the role may add the tables.
+func (p *publication) canAddTables(missing []table) bool {
+	return p.Owned && len(tablesNotOwned(missing)) == 0
+}
 
 // withPublishFix appends ALTER PUBLICATION to the fix for an unpublishable table, if the role could
 // not add the table itself afterwards.
 func withPublishFix(err error, p *publication, t *table) error {
 	missing := []table{*t}
 	var fault *kafkasync.Fault
-	if p.extensible(missing) || !errors.As(err, &fault) || fault.Fix == "" {
+	if p.canAddTables(missing) || !errors.As(err, &fault) || fault.Fix == "" {
 		return err
 	}
 	both := *fault
-	both.Fix += "\n" + joinStatements(addTables(p.Name, missing)) + runAsOwnerNote
+	both.Fix += "\n" + joinStatements(addTablesSQL(p.Name, missing)) + runAsOwnerNote
 	return &both
 }
 
@@ -246,9 +248,9 @@ func (s *Source) storePublished(found []table) {
 	s.published.Store(&published)
 }
 
-// requireComplete rejects a publication that leaves out operations, or publishes partitions under
-// their own names.
-func (p *publication) requireComplete() error {
+// requireAllOperations rejects a publication that leaves out operations, or publishes partitions
+// under their own names.
+func (p *publication) requireAllOperations() error {
 	if found := p.problems(); len(found) > 0 {
 		return found[0].fault
 	}
@@ -279,19 +281,20 @@ func (p *publication) problems() (found []problem) {
 // When the lock table is full, the application's statements fail.
 const tablesPerStatement = 500
 
-// createPublication returns the statements that create the publication. Each needs a transaction of
-// its own: see tablesPerStatement.
-func createPublication(name string, found []table) []string {
+// createPublicationSQL returns the statements that create the publication. Each needs a transaction
+// of its own: see tablesPerStatement.
+func createPublicationSQL(name string, found []table) []string {
 	first := found[:min(len(found), tablesPerStatement)]
 	create := fmt.Sprintf("CREATE PUBLICATION %s FOR TABLE %s WITH (publish = 'insert, update, delete, truncate', publish_via_partition_root = true);",
-		quoteName(name), members(first))
-	return append([]string{create}, addTables(name, found[len(first):])...)
+		quoteName(name), tableListSQL(first))
+	return append([]string{create}, addTablesSQL(name, found[len(first):])...)
 }
 
-// addTables returns the statements that add tables to the publication, as createPublication does.
-func addTables(name string, missing []table) (statements []string) {
+// addTablesSQL returns the statements that add tables to the publication, as createPublicationSQL
+// does.
+func addTablesSQL(name string, missing []table) (statements []string) {
 	for some := range slices.Chunk(missing, tablesPerStatement) {
-		statements = append(statements, fmt.Sprintf("ALTER PUBLICATION %s ADD TABLE %s;", quoteName(name), members(some)))
+		statements = append(statements, fmt.Sprintf("ALTER PUBLICATION %s ADD TABLE %s;", quoteName(name), tableListSQL(some)))
 	}
 	return statements
 }
@@ -307,9 +310,9 @@ func (s *Source) shrinkPublication(ctx context.Context, conn *pgx.Conn) error {
 	for left := p.Members; len(left) > tablesPerStatement; left = left[tablesPerStatement:] {
 		names := make([]string, tablesPerStatement)
 		for i := range names {
-			names[i] = onlyTable(quoteTable(left[i].Name))
+			names[i] = withOnlyKeyword(quoteTable(left[i].Name))
 		}
-		if err := execute(ctx, conn, fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s;", quoteName(p.Name), strings.Join(names, ", "))); err != nil && !isCode(err, "55P03") {
+		if err := execPublicationDDL(ctx, conn, fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s;", quoteName(p.Name), strings.Join(names, ", "))); err != nil && !hasSQLState(err, "55P03") {
 			return err
 		}
 	}
@@ -325,20 +328,20 @@ func joinStatements(statements []string) string { return strings.Join(statements
 // yields.
 const publicationLockTimeout = 2 * time.Second
 
-// executeEach runs statements that change the publication, each in a transaction of its own. After
-// an error, the next run adds the rest.
-func executeEach(ctx context.Context, conn *pgx.Conn, statements []string) error {
+// execEachPublicationDDL runs statements that change the publication, each in a transaction of its
+// own. After an error, the next run adds the rest.
+func execEachPublicationDDL(ctx context.Context, conn *pgx.Conn, statements []string) error {
 	for _, statement := range statements {
-		if err := execute(ctx, conn, statement); err != nil {
+		if err := execPublicationDDL(ctx, conn, statement); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// execute runs a statement that changes the publication. If the role lacks a privilege, or a table
-// is locked, it returns a Fault that contains the statement.
-func execute(ctx context.Context, conn *pgx.Conn, statement string) error {
+// execPublicationDDL runs a statement that changes the publication. If the role lacks a privilege,
+// or a table is locked, it returns a Fault that contains the statement.
+func execPublicationDDL(ctx context.Context, conn *pgx.Conn, statement string) error {
 	err := pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
 		if _, err := tx.Exec(ctx, fmt.Sprintf("SET LOCAL lock_timeout = %d", publicationLockTimeout.Milliseconds())); err != nil {
 			return err
@@ -347,12 +350,12 @@ func execute(ctx context.Context, conn *pgx.Conn, statement string) error {
 		return err
 	})
 	switch {
-	case isCode(err, "42501"):
+	case hasSQLState(err, "42501"):
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "the role is not allowed to change the publication",
 			Err: err, Fix: statement + runAsOwnerNote,
 		}
-	case isCode(err, "55P03"):
+	case hasSQLState(err, "55P03"):
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "the publication cannot be changed while a table is locked by " +
 				"a maintenance operation or schema change", Err: err,
@@ -360,7 +363,7 @@ func execute(ctx context.Context, conn *pgx.Conn, statement string) error {
 				"The blocked statement is: " + statement,
 		}
 	}
-	return classify(err, "running "+statement)
+	return classifyError(err, "running "+statement)
 }
 
 // runAsOwnerNote is appended to a publication statement that our role is not allowed to run.
@@ -374,17 +377,17 @@ func tableNames(found []table) []string {
 	return list
 }
 
-// members returns the table list for a statement on a publication.
-func members(found []table) string {
+// tableListSQL returns the table list for a statement on a publication.
+func tableListSQL(found []table) string {
 	list := make([]string, len(found))
 	for i := range found {
-		list[i] = onlyTable(found[i].quoted())
+		list[i] = withOnlyKeyword(found[i].quotedName())
 	}
 	return strings.Join(list, ", ")
 }
 
-// onlyTable prefixes a table name with ONLY. Without it, Postgres would also add or remove the
-// table's inheritance children. Children do not inherit the primary key, so publishing them would
-// make the application's updates fail. ONLY has no effect on a partitioned table, whose partitions
-// are always included.
-func onlyTable(quoted string) string { return "ONLY " + quoted }
+// withOnlyKeyword prefixes a table name with ONLY. Without it, Postgres would also add or remove
+// the table's inheritance children. Children do not inherit the primary key, so publishing them
+// would make the application's updates fail. ONLY has no effect on a partitioned table, whose
+// partitions are always included.
+func withOnlyKeyword(quoted string) string { return "ONLY " + quoted }

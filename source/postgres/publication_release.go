@@ -15,24 +15,25 @@ type tableReleaser interface {
 	Releases(table string) bool
 }
 
-// release removes tables from the publication once no store needs them. The user never asked to
-// publish them, and so would not remove them. A table stays if another program may use the
-// publication, or if the statement fails; the only cost is that the server decodes its rows.
-func (ct *coverageTracker) release(ctx context.Context, conn *pgx.Conn, before []source.Coverage) {
+// unpublishUnneededTables removes tables from the publication once no store needs them. The user
+// never asked to publish them, and so would not remove them. A table stays if another program may
+// use the publication, or if the statement fails; the only cost is that the server decodes its
+// rows.
+func (ct *coverageTracker) unpublishUnneededTables(ctx context.Context, conn *pgx.Conn, before []source.Coverage) {
 	rules, ok := ct.source.selector.(tableReleaser)
 	if !ok {
 		return
 	}
 	name := ct.source.cfg.Publication
 	for _, c := range before {
-		if _, dropped := c.Dropped(); dropped || !rules.Releases(c.Table) {
+		if _, dropped := c.DroppedAt(); dropped || !rules.Releases(c.Table) {
 			continue
 		}
 		var foreign bool
 		var slots []string
 		err := conn.QueryRow(ctx, sharedSQL, name).Scan(&foreign, &slots)
 		if err == nil && !foreign && !slices.ContainsFunc(slots, func(slot string) bool { return slot != ct.source.cfg.Slot }) {
-			err = execute(ctx, conn, dropTable(name, quoteTable(c.Table)))
+			err = execPublicationDDL(ctx, conn, dropFromPublicationSQL(name, quoteTable(c.Table)))
 		}
 		if err != nil {
 			ct.source.log.InfoContext(ctx, "a table could not be removed from the publication, although no store depends on the table",

@@ -31,11 +31,11 @@ type topicAssigner interface {
 	Release(table string)
 }
 
-// uncoverable returns, by name, why tables in found cannot be covered. If several tables map to the
-// same topic, it goes to the first one in before (the tables already covered), or else to the
-// oldest one in found. p is nil if there is no publication yet.
-func (s *Source) uncoverable(p *publication, before []string, found []table) map[string]error {
-	fit, why := s.publishable(p, found)
+// uncoverableTables returns, by name, why tables in found cannot be covered. If several tables map
+// to the same topic, it goes to the first one in before (the tables already covered), or else to
+// the oldest one in found. p is nil if there is no publication yet.
+func (s *Source) uncoverableTables(p *publication, before []string, found []table) map[string]error {
+	fit, why := s.splitPublishable(p, found)
 	if known, ok := s.selector.(topicAssigner); ok {
 		slices.SortFunc(fit, func(a, b table) int { return cmp.Compare(a.OID, b.OID) })
 		maps.Copy(why, known.Refused(slices.Concat(before, tableNames(fit))))
@@ -43,9 +43,9 @@ func (s *Source) uncoverable(p *publication, before []string, found []table) map
 	return why
 }
 
-// publishable returns the tables that can be published if their topics are free, and, by name, why
-// the others cannot. p is nil if there is no publication yet.
-func (s *Source) publishable(p *publication, found []table) (fit []table, why map[string]error) {
+// splitPublishable returns the tables that can be published if their topics are free, and, by name,
+// why the others cannot. p is nil if there is no publication yet.
+func (s *Source) splitPublishable(p *publication, found []table) (fit []table, why map[string]error) {
 	if p == nil {
 		p = &publication{Name: s.cfg.Publication}
 	}
@@ -54,7 +54,7 @@ func (s *Source) publishable(p *publication, found []table) (fit []table, why ma
 		t := &found[i]
 		err := s.requirePublishable(p, t)
 		if err == nil {
-			err = s.requireVisible(p, found[i:i+1])
+			err = s.requireUnfiltered(p, found[i:i+1])
 		}
 		if err != nil {
 			why[t.Name] = err
@@ -70,7 +70,7 @@ func (s *Source) publishable(p *publication, found []table) (fit []table, why ma
 func registeredTables(covered []source.Coverage, exists func(name string) bool) []string {
 	names := make([]string, 0, len(covered))
 	for _, c := range covered {
-		if _, dropped := c.Dropped(); !dropped || exists(c.Table) {
+		if _, dropped := c.DroppedAt(); !dropped || exists(c.Table) {
 			names = append(names, c.Table)
 		}
 	}
@@ -80,14 +80,14 @@ func registeredTables(covered []source.Coverage, exists func(name string) bool) 
 // requirePublishable rejects a table whose updates would start to fail for the
 // application, or whose WAL would not hold what its rule needs.
 func (s *Source) requirePublishable(p *publication, t *table) error {
-	if found := s.problems(p, t); len(found) > 0 {
+	if found := s.tableProblems(p, t); len(found) > 0 {
 		return found[0].fault
 	}
 	return nil
 }
 
-// requireVisible rejects a publication that hides rows or columns of the tables.
-func (s *Source) requireVisible(p *publication, found []table) error {
+// requireUnfiltered rejects a publication that hides rows or columns of the tables.
+func (s *Source) requireUnfiltered(p *publication, found []table) error {
 	var errs []error
 	for i := range found {
 		for _, hidden := range s.filterProblems(p, &found[i]) {
@@ -97,27 +97,27 @@ func (s *Source) requireVisible(p *publication, found []table) error {
 	return errors.Join(errs...)
 }
 
-// problems returns why a table's changes cannot be published, regardless of the filters of
+// tableProblems returns why a table's changes cannot be published, regardless of the filters of
 // publication p.
-func (s *Source) problems(p *publication, t *table) (found []problem) {
+func (s *Source) tableProblems(p *publication, t *table) (found []problem) {
 	add := func(id string, h *heap, why string, fix faults.Fix) {
 		what := t.Name + " cannot be published"
 		if h.OID != t.OID {
 			what += " because of its partition " + h.Name
 		}
-		found = append(found, problem{id, fix.Wait(what + ": " + why)})
+		found = append(found, problem{id, fix.WaitFault(what + ": " + why)})
 	}
 	keyFix := missingKeyFix(s.selector, t)
-	heaps := t.heaps()
+	heaps := t.storageRelations()
 	for i := range heaps {
 		h := &heaps[i]
 		if h.Persistence == 'u' {
 			add("P14", h, "it is an unlogged table", faults.Fix{Text: fmt.Sprintf("ALTER TABLE %s SET LOGGED; -- writes the whole table to the WAL once; or set skip: "+
-				"true in a rule for the table", h.quoted())})
+				"true in a rule for the table", h.quotedName())})
 		}
 		// Adding the primary key that the rule needs also fixes the replica identity, and is
 		// reported below.
-		if why := h.identityProblem(); why != "" && (keyFix == "" || h.Identity != 'd') {
+		if why := h.replicaIdentityProblem(); why != "" && (keyFix == "" || h.Identity != 'd') {
 			add("P11", h, "adding it to the publication would make its UPDATE and DELETE statements fail, because "+why, h.repairIdentityFix(p))
 		}
 	}
@@ -126,18 +126,18 @@ func (s *Source) problems(p *publication, t *table) (found []problem) {
 	if err != nil {
 		return append(found, problem{"T03", ruleMismatchFault(t, err, keyFix)})
 	}
-	identifying := pgoutput.Identifying(s.selector.Key(t.Name, primary), primary, wanted)
+	identifying := pgoutput.IdentifyingColumns(s.selector.Key(t.Name, primary), primary, wanted)
 	for i := range heaps {
 		h := &heaps[i]
-		missing := slices.DeleteFunc(slices.Clone(identifying), h.identifies)
+		missing := slices.DeleteFunc(slices.Clone(identifying), h.inReplicaIdentity)
 		switch {
-		case h.identityProblem() != "":
+		case h.replicaIdentityProblem() != "":
 		case len(missing) > 0:
 			// Consumers would silently keep a deleted row, or a row under its old key.
 			add("P12", h, "its replica identity lacks "+strings.Join(missing, ", "), h.identityFix(identifying))
 		// pgoutput sends a partition's old row according to the root's replica identity. If that is
 		// FULL, columns that the partition does not log arrive as NULL.
-		case t.Identity == 'f' && slices.ContainsFunc(wanted, func(name string) bool { return !h.identifies(name) }):
+		case t.Identity == 'f' && slices.ContainsFunc(wanted, func(name string) bool { return !h.inReplicaIdentity(name) }):
 			add("P12", h, "the partition's replica identity has fewer columns than the parent table's", h.identityFix(wanted))
 		}
 	}
@@ -147,7 +147,7 @@ func (s *Source) problems(p *publication, t *table) (found []problem) {
 // ruleMismatchFault converts the selector's error for a rule that does not fit its table to a
 // Fault. keyFix is the result of missingKeyFix.
 func ruleMismatchFault(t *table, err error, keyFix string) *kafkasync.Fault {
-	fault := faults.Wait(err.Error(), fmt.Sprintf("correct the rule for %s; the table's columns are %s", t.Name, strings.Join(attributeNames(t.Columns), ", ")))
+	fault := faults.WaitFault(err.Error(), fmt.Sprintf("correct the rule for %s; the table's columns are %s", t.Name, strings.Join(attributeNames(t.Columns), ", ")))
 	var known *kafkasync.Fault
 	if errors.As(err, &known) {
 		fault.What, fault.Fix = known.What, cmp.Or(known.Fix, fault.Fix)
@@ -220,24 +220,24 @@ func (p *publication) omittedColumns(t *table, columns []string) []string {
 	return hidden
 }
 
-// clearUnsent clears Unsent in the tables' heaps if the publication sends these generated columns.
-// p may be nil.
-func (p *publication) clearUnsent(found []table) {
+// markGeneratedColumnsSent clears Unsent in the tables' heaps if the publication sends these
+// generated columns. p may be nil.
+func (p *publication) markGeneratedColumnsSent(found []table) {
 	for i := range found {
 		t := &found[i]
-		p.clearUnsentHeap(t.OID, &t.heap)
+		p.markHeapColumnsSent(t.OID, &t.heap)
 		for j := range t.Leaves {
-			p.clearUnsentHeap(t.OID, &t.Leaves[j])
+			p.markHeapColumnsSent(t.OID, &t.Leaves[j])
 		}
 	}
 }
 
-func (p *publication) clearUnsentHeap(root uint32, h *heap) {
+func (p *publication) markHeapColumnsSent(root uint32, h *heap) {
 	if p == nil {
 		return
 	}
 	sent := h.Unsent == 's' && p.Generated
-	if m, x := p.member(root), h.identity(); m != nil && m.Columns != nil {
+	if m, x := p.member(root), h.replicaIdentityIndex(); m != nil && m.Columns != nil {
 		// A column list overrides the publication's option, and rules out REPLICA IDENTITY FULL.
 		sent = x != nil && containsAll(m.Columns, x.Columns)
 	}
@@ -249,16 +249,16 @@ func (p *publication) clearUnsentHeap(root uint32, h *heap) {
 // Withdraw returns the statement that takes a table out of the publication, for an operator to
 // run: this package itself leaves a table in the publication as long as it can be published.
 func (s *Source) Withdraw(table string) string {
-	return dropTable(s.cfg.Publication, quoteTable(table))
+	return dropFromPublicationSQL(s.cfg.Publication, quoteTable(table))
 }
 
-func dropTable(publication, quoted string) string {
-	return fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s;", quoteName(publication), onlyTable(quoted))
+func dropFromPublicationSQL(publication, quoted string) string {
+	return fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s;", quoteName(publication), withOnlyKeyword(quoted))
 }
 
-// examine reads the definitions of the captured and the published tables, and returns the captured
-// ones. It withdraws tables on which being published makes UPDATE and DELETE fail.
-func (ct *coverageTracker) examine(ctx context.Context, conn *pgx.Conn, inv *inventory) ([]table, error) {
+// inspectTables reads the definitions of the captured and the published tables, and returns the
+// captured ones. It withdraws tables on which being published makes UPDATE and DELETE fail.
+func (ct *coverageTracker) inspectTables(ctx context.Context, conn *pgx.Conn, inv *inventory) ([]table, error) {
 	captures := ct.source.selector.Captures
 	all, err := listTables(ctx, conn, func(name string) bool {
 		e := inv.byName(name)
@@ -269,9 +269,9 @@ func (ct *coverageTracker) examine(ctx context.Context, conn *pgx.Conn, inv *inv
 	}
 	clear(ct.problems)
 	if p := inv.publication; p != nil {
-		p.clearUnsent(all)
-		if failing := slices.DeleteFunc(slices.Clone(all), func(t table) bool { return t.usable() || !p.covers(&t) }); len(failing) > 0 {
-			if err := ct.withdraw(ctx, conn, inv, failing); err != nil {
+		p.markGeneratedColumnsSent(all)
+		if failing := slices.DeleteFunc(slices.Clone(all), func(t table) bool { return t.hasUsableReplicaIdentity() || !p.includesTable(&t) }); len(failing) > 0 {
+			if err := ct.withdrawBrokenTables(ctx, conn, inv, failing); err != nil {
 				return nil, err
 			}
 		}
@@ -307,7 +307,7 @@ func (s *Source) KeepWritable(ctx context.Context, from source.Position) error {
 		return err
 	}
 	ct := s.newCoverageTracker(nil)
-	found, err := ct.examine(ctx, conn, &inv)
+	found, err := ct.inspectTables(ctx, conn, &inv)
 	if err != nil {
 		return err
 	}
@@ -316,33 +316,33 @@ func (s *Source) KeepWritable(ctx context.Context, from source.Position) error {
 		why = map[string]error{}
 	}
 	// Skip topic conflicts: topic ownership is known only while streaming.
-	_, uncoverable := s.publishable(inv.publication, found)
+	_, uncoverable := s.splitPublishable(inv.publication, found)
 	maps.Copy(why, uncoverable)
 	maps.Copy(why, ct.problems)
 	s.uncovered.Store(&why)
 	return nil
 }
 
-// withdraw takes tables out of the publication whose UPDATE and DELETE fail: a table that lost its
-// primary key while it was published, or one that inherits from a published table and was added to
-// the publication along with it.
-func (ct *coverageTracker) withdraw(ctx context.Context, conn *pgx.Conn, inv *inventory, failing []table) error {
+// withdrawBrokenTables takes tables out of the publication whose UPDATE and DELETE fail: a table
+// that lost its primary key while it was published, or one that inherits from a published table and
+// was added to the publication along with it.
+func (ct *coverageTracker) withdrawBrokenTables(ctx context.Context, conn *pgx.Conn, inv *inventory, failing []table) error {
 	withdrawn, again := false, false
 	for i := range failing {
 		t := &failing[i]
-		err := ct.source.withdrawFailing(ctx, conn, inv.publication, t)
+		err := ct.source.withdrawBrokenTable(ctx, conn, inv.publication, t)
 		if ctx.Err() != nil {
 			return err
 		}
 		if err != nil {
 			ct.logProblem(ctx, t.Name, err)
-			again = again || isCode(err, "55P03")
+			again = again || hasSQLState(err, "55P03")
 			continue
 		}
 		withdrawn = true
 		ct.source.log.WarnContext(ctx, "a table was removed from the publication, because the application's UPDATE and DELETE on the "+
 			"table failed while it was published",
-			"table", t.Name, "why", t.failing().identityProblem())
+			"table", t.Name, "why", t.firstWithBadIdentity().replicaIdentityProblem())
 	}
 	if withdrawn {
 		now, err := takeInventory(ctx, conn, ct.source.cfg.Publication)
@@ -357,26 +357,26 @@ func (ct *coverageTracker) withdraw(ctx context.Context, conn *pgx.Conn, inv *in
 	return nil
 }
 
-// withdrawFailing takes a table out of the publication, or returns a Fault with the statement that
-// an operator has to run.
-func (s *Source) withdrawFailing(ctx context.Context, conn *pgx.Conn, p *publication, t *table) error {
+// withdrawBrokenTable takes a table out of the publication, or returns a Fault with the statement
+// that an operator has to run.
+func (s *Source) withdrawBrokenTable(ctx context.Context, conn *pgx.Conn, p *publication, t *table) error {
 	// Other programs may subscribe to a publication that another role owns.
 	if !p.listsOnlyByName(t) || !p.Owned || !p.Made && !s.selector.Captures(t.Name) {
 		return s.withdrawalFault(p, t)
 	}
-	return execute(ctx, conn, dropTable(p.Name, t.quoted()))
+	return execPublicationDDL(ctx, conn, dropFromPublicationSQL(p.Name, t.quotedName()))
 }
 
 // withdrawalFault returns the Fault for a table whose UPDATE and DELETE fail because it is
 // published.
 func (s *Source) withdrawalFault(p *publication, t *table) *kafkasync.Fault {
-	h := t.failing()
-	fix := faults.Fix{Text: dropTable(p.Name, t.quoted()) + " -- run this as a superuser, or as the owner of the publication"}
+	h := t.firstWithBadIdentity()
+	fix := faults.Fix{Text: dropFromPublicationSQL(p.Name, t.quotedName()) + " -- run this as a superuser, or as the owner of the publication"}
 	if !p.listsOnlyByName(t) {
 		fix = h.repairIdentityFix(p)
 	}
-	return fix.Wait(fmt.Sprintf("the application's UPDATE and DELETE on %s fail, because the table is in publication %s and %s",
-		h.Name, p.Name, h.identityProblem()))
+	return fix.WaitFault(fmt.Sprintf("the application's UPDATE and DELETE on %s fail, because the table is in publication %s and %s",
+		h.Name, p.Name, h.replicaIdentityProblem()))
 }
 
 // listsOnlyByName reports whether a table is in the publication by name and not through its schema,

@@ -16,7 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-func TestWithdraw_StatementWorks(t *testing.T) {
+func TestWithdraw_StatementRemovesTableFromPublication(t *testing.T) {
 	db := newDatabase(t, `CREATE SCHEMA "My Shop"`, `CREATE TABLE "My Shop"."or""d.ers" (id int PRIMARY KEY)`, "CREATE TABLE kept (id int PRIMARY KEY)")
 	name := `"` + db.conn.Config().Database + `"`
 	db.run(t, `CREATE PUBLICATION `+name+` FOR TABLE "My Shop"."or""d.ers", kept`)
@@ -81,7 +81,7 @@ func TestPublication_ChildTableStaysUpdatable(t *testing.T) {
 		if _, err := db.conn.Exec(t.Context(), update); err == nil {
 			t.Fatal("the application's update passes, want it to fail before the repair")
 		}
-		p = openRecorder(t, db.open(t, wanted), p.pos, p.memory.Again())
+		p = openRecorder(t, db.open(t, wanted), p.pos, p.memory.NextRun())
 		db.run(t, update, "INSERT INTO events VALUES (2, 0)")
 		p.wants(t, "public.events c id=2")
 		if gaps := p.memory.Gaps(); len(gaps) != 0 {
@@ -92,14 +92,14 @@ func TestPublication_ChildTableStaysUpdatable(t *testing.T) {
 
 // In the middle of a migration a table has no primary key. The application's updates fail until the
 // table has left the publication.
-func TestWithdraw_TableLeavesUntilKeyReturns(t *testing.T) {
+func TestWithdraw_TableStaysUnpublishedUntilItHasKeyAgain(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, v int)", "CREATE TABLE u (id int PRIMARY KEY)")
-	s, memory := db.open(t, columns{"public.t": nil, "public.u": nil}), sourcetest.Fresh()
+	s, memory := db.open(t, columns{"public.t": nil, "public.u": nil}), sourcetest.NewState()
 	head, err := s.Head(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := openRecorder(t, s, head, memory.Again())
+	p := openRecorder(t, s, head, memory.NextRun())
 	db.run(t, "INSERT INTO t VALUES (1, 0)", "INSERT INTO u VALUES (1)")
 	p.wants(t, "public.t c id=1", "public.u c id=1")
 	db.run(t, "ALTER TABLE t DROP CONSTRAINT t_pkey")
@@ -139,7 +139,7 @@ func TestKeepWritable_WithdrawsKeylessTableWithoutStream(t *testing.T) {
 		t.Errorf("got %q as the reason why t is not published, want that it lacks a primary key", why)
 	}
 	db.run(t, "ALTER TABLE t ADD PRIMARY KEY (id)")
-	p = openRecorder(t, db.open(t, wanted), p.pos, p.memory.Again())
+	p = openRecorder(t, db.open(t, wanted), p.pos, p.memory.NextRun())
 	if gap := gapOf(t, p.memory, "public.t"); gap.To == "" {
 		t.Errorf("got the gap %+v, want one that ends", gap)
 	}
@@ -157,7 +157,7 @@ func TestWithdraw_FailureReportsFix(t *testing.T) {
 			db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, v int)", "CREATE TABLE u (id int PRIMARY KEY)")
 			limited, _ := db.withLimitedRole(t, c.publication)
 			s, memory, head := limited.prepared(t, columns{"public.t": nil, "public.u": nil})
-			p := openRecorder(t, s, head, memory.Again())
+			p := openRecorder(t, s, head, memory.NextRun())
 			db.run(t, "ALTER TABLE t DROP CONSTRAINT t_pkey")
 			var why string
 			eventually(t, func() bool { err := s.Uncovered()["public.t"]; why = fmt.Sprint(err); return err != nil })
@@ -184,12 +184,12 @@ func TestWithdraw_KeepsUncapturedTableInForeignPublication(t *testing.T) {
 	db.run(t, "CREATE ROLE "+other, fmt.Sprintf("CREATE PUBLICATION %s FOR TABLE t, theirs WITH (publish_via_partition_root = true)", name),
 		"GRANT CREATE ON DATABASE "+name+" TO "+other, "ALTER PUBLICATION "+name+" OWNER TO "+other)
 	t.Cleanup(func() { db.runAtEnd(t, "DROP OWNED BY "+other+" CASCADE", "DROP ROLE "+other) })
-	s, memory := db.open(t, columns{"public.t": nil}), sourcetest.Fresh()
+	s, memory := db.open(t, columns{"public.t": nil}), sourcetest.NewState()
 	head, err := s.Head(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
-	openRecorder(t, s, head, memory.Again())
+	openRecorder(t, s, head, memory.NextRun())
 	if why := fmt.Sprint(s.Uncovered()["public.theirs"]); !strings.Contains(why, `DROP TABLE ONLY "public"."theirs";`) {
 		t.Errorf("got %q, want the statement that takes it out", why)
 	}
@@ -227,11 +227,11 @@ func TestPublication_LockedTableDoesNotBlockOthers(t *testing.T) {
 	s := db.open(t, wanted)
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
 	defer cancel()
-	stream, err := s.Open(ctx, p.pos, p.memory.Again())
+	stream, err := s.Open(ctx, p.pos, p.memory.NextRun())
 	if err != nil {
 		t.Fatalf("got %v, want the other table to be read", err)
 	}
-	p = &streamRecorder{stream: stream, memory: p.memory.Again(), pos: p.pos}
+	p = &streamRecorder{stream: stream, memory: p.memory.NextRun(), pos: p.pos}
 	defer func() { _ = stream.Close() }()
 	db.run(t, "CREATE TABLE b (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)")
 	p.wants(t, "public.t c id=1")
@@ -245,7 +245,7 @@ func TestHead_DoesNotWaitForLocks(t *testing.T) {
 	db.lockInOtherSession(t, "LOCK TABLE b IN SHARE UPDATE EXCLUSIVE MODE")
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
 	defer cancel()
-	_, err := db.open(t, columns{"public.a": nil, "public.b": nil}).Head(ctx, sourcetest.Fresh())
+	_, err := db.open(t, columns{"public.a": nil, "public.b": nil}).Head(ctx, sourcetest.NewState())
 	if kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "a table is locked") {
 		t.Errorf("got %v, want to wait for who locks the table", err)
 	}
@@ -253,11 +253,11 @@ func TestHead_DoesNotWaitForLocks(t *testing.T) {
 
 // Releases before May 2025 send the changes of the new table only over a new connection, if our
 // role may not change the publication.
-func TestCoverage_TablePublishedByAdministratorJoins(t *testing.T) {
+func TestCoverage_CapturesTablePublishedByAdministrator(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	reader, role := db.withLimitedRole(t, "FOR TABLE t")
 	s, memory, head := reader.prepared(t, columns{"public.t": nil, "public.late": nil})
-	p := openRecorder(t, s, head, memory.Again())
+	p := openRecorder(t, s, head, memory.NextRun())
 	db.run(t, "CREATE TABLE late (id int PRIMARY KEY)", "INSERT INTO late VALUES (1)", "ALTER PUBLICATION "+role+" ADD TABLE late")
 	// follow reads like a node: it confirms each position, and opens a new stream after an error.
 	follow := func() {
@@ -275,7 +275,7 @@ func TestCoverage_TablePublishedByAdministratorJoins(t *testing.T) {
 		if err != nil && ctx.Err() == nil {
 			t.Logf("the stream has ended: %v", err)
 			_ = p.stream.Close()
-			p = openRecorder(t, s, p.pos, p.memory.Again())
+			p = openRecorder(t, s, p.pos, p.memory.NextRun())
 		}
 	}
 	deadline := time.Now().Add(time.Minute)

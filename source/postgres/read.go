@@ -41,7 +41,7 @@ type pageReader struct {
 func (s *Source) Read(ctx context.Context) (source.Reader, error) {
 	settings := s.conn.Copy()
 	if at := s.streamStart.Load(); at != nil {
-		settings = onSameServer(s.conn, *at)
+		settings = pinToServer(s.conn, *at)
 	}
 	// Fail rather than omit rows that row-level security hides.
 	settings.RuntimeParams["row_security"] = "off"
@@ -59,7 +59,7 @@ func (s *Source) Read(ctx context.Context) (source.Reader, error) {
 		WHERE n.nspname <> ALL (current_schemas(true)) AND has_schema_privilege(n.oid, 'USAGE') HAVING count(*) > 0`
 	if _, err := conn.Exec(ctx, findOperators); err != nil {
 		closeConn(ctx, conn)
-		return nil, classify(err, "adding the schemas of extensions to search_path")
+		return nil, classifyError(err, "adding the schemas of extensions to search_path")
 	}
 	return &pageReader{source: s, conn: conn}, nil
 }
@@ -74,12 +74,12 @@ func (p *pageReader) Close() error {
 // every transaction that has written so far, and waits until all open transactions have higher IDs.
 func (p *pageReader) Settle(ctx context.Context) error {
 	const step, maxPause = 10 * time.Millisecond, time.Second
-	oldest, own, err := transactionIDs(ctx, p.conn)
+	oldest, own, err := oldestAndNewXID(ctx, p.conn)
 	for pause := step; err == nil && oldest <= own; pause = min(2*pause, maxPause) {
 		if !wait.For(ctx, pause) {
 			return context.Cause(ctx)
 		}
-		oldest, err = oldestTransaction(ctx, p.conn)
+		oldest, err = oldestOpenXID(ctx, p.conn)
 	}
 	return err
 }
@@ -87,18 +87,18 @@ func (p *pageReader) Settle(ctx context.Context) error {
 // Next implements source.Reader.
 func (p *pageReader) Next(ctx context.Context, page source.Page, b *source.Batch) (source.Progress, error) {
 	plan := p.plan
-	progress, err := p.next(ctx, page, b)
+	progress, err := p.readPage(ctx, page, b)
 	var refused *pgconn.PgError
 	if plan != nil && plan == p.plan && errors.As(err, &refused) && strings.HasPrefix(refused.Code, syntaxOrAccess) {
 		p.plan = nil // the table may have been altered since the plan was made
-		return p.next(ctx, page, b)
+		return p.readPage(ctx, page, b)
 	}
 	return progress, err
 }
 
-func (p *pageReader) next(ctx context.Context, page source.Page, b *source.Batch) (source.Progress, error) {
+func (p *pageReader) readPage(ctx context.Context, page source.Page, b *source.Batch) (source.Progress, error) {
 	b.Reset()
-	plan, err := p.planOf(ctx, page.Table)
+	plan, err := p.cachedPlan(ctx, page.Table)
 	if err != nil {
 		return source.Progress{}, err
 	}
@@ -112,7 +112,7 @@ func (p *pageReader) next(ctx context.Context, page source.Page, b *source.Batch
 		p.plan = nil
 		return progress, plan.unreadable
 	}
-	sql, args, err := plan.query(page)
+	sql, args, err := plan.pageSQL(page)
 	if err != nil {
 		return progress, err
 	}
@@ -120,16 +120,16 @@ func (p *pageReader) next(ctx context.Context, page source.Page, b *source.Batch
 	defer cancel()
 	read := time.Now()
 	rows := p.conn.PgConn().ExecParams(ctx, sql, args, nil, nil, nil)
-	last, err := plan.scan(rows, b, read, &progress)
+	last, err := plan.scanRows(rows, b, read, &progress)
 	if _, closed := rows.Close(); err == nil {
 		err = closed
 	}
 	progress.Took = time.Since(read)
 	if err != nil {
-		return progress, plan.fault(err, page, p.conn.Config().User)
+		return progress, plan.classifyReadError(err, page, p.conn.Config().User)
 	}
 	if last != nil {
-		progress.Last, err = plan.after(last)
+		progress.Last, err = plan.encodeCursor(last)
 	}
 	return progress, err
 }
@@ -137,25 +137,25 @@ func (p *pageReader) next(ctx context.Context, page source.Page, b *source.Batch
 // Blank implements source.Reader.
 func (p *pageReader) Blank(ctx context.Context, table string, b *source.Batch) error {
 	b.Reset()
-	plan, err := p.planOf(ctx, table)
+	plan, err := p.cachedPlan(ctx, table)
 	if err != nil {
 		return err
 	}
-	sql, err := plan.blank(ctx, p.conn, p.source.selector.Key(table, plan.table.PrimaryKey))
+	sql, err := plan.sampleRowSQL(ctx, p.conn, p.source.selector.Key(table, plan.table.PrimaryKey))
 	if err != nil {
 		return err
 	}
 	rows := p.conn.PgConn().ExecParams(ctx, sql, nil, nil, nil, nil)
-	_, err = plan.scan(rows, b, time.Now(), &source.Progress{})
+	_, err = plan.scanRows(rows, b, time.Now(), &source.Progress{})
 	if _, closed := rows.Close(); err == nil {
 		err = closed
 	}
-	return classify(err, "building a sample row of "+table)
+	return classifyError(err, "building a sample row of "+table)
 }
 
-// scan appends the rows that match the condition to b. It returns the key of the last row read,
+// scanRows appends the rows that match the condition to b. It returns the key of the last row read,
 // whether or not that row matched.
-func (q *pagePlan) scan(rows *pgconn.ResultReader, b *source.Batch, read time.Time, progress *source.Progress) (last [][]byte, err error) {
+func (q *pagePlan) scanRows(rows *pgconn.ResultReader, b *source.Batch, read time.Time, progress *source.Progress) (last [][]byte, err error) {
 	var decoders []pgoutput.ValueDecoder
 	for rows.NextRow() {
 		if b.Size() >= source.MaxBatchBytes {
@@ -163,7 +163,7 @@ func (q *pagePlan) scan(rows *pgconn.ResultReader, b *source.Batch, read time.Ti
 			break // the rest is received and thrown away; the next page asks for fewer rows
 		}
 		if decoders == nil {
-			decoders = decodersOf(rows.FieldDescriptions()[1 : 1+len(q.wanted)])
+			decoders = textDecodersFor(rows.FieldDescriptions()[1 : 1+len(q.wanted)])
 		}
 		values := rows.Values()
 		progress.Read++
@@ -191,8 +191,9 @@ func (q *pagePlan) scan(rows *pgconn.ResultReader, b *source.Batch, read time.Ti
 	return last, nil
 }
 
-// decodersOf returns text format decoders. The server reports a domain column as its base type.
-func decodersOf(fields []pgconn.FieldDescription) []pgoutput.ValueDecoder {
+// textDecodersFor returns text format decoders. The server reports a domain column as its base
+// type.
+func textDecodersFor(fields []pgconn.FieldDescription) []pgoutput.ValueDecoder {
 	decoders := make([]pgoutput.ValueDecoder, len(fields))
 	for i, f := range fields {
 		decoders[i] = pgoutput.TextDecoder(f.DataTypeOID)
@@ -200,12 +201,12 @@ func decodersOf(fields []pgconn.FieldDescription) []pgoutput.ValueDecoder {
 	return decoders
 }
 
-// fault converts an error from reading the table to a Fault with a fix, if the server rejected the
-// query.
-func (q *pagePlan) fault(err error, page source.Page, role string) error {
+// classifyReadError converts an error from reading the table to a Fault with a fix, if the server
+// rejected the query.
+func (q *pagePlan) classifyReadError(err error, page source.Page, role string) error {
 	var refused *pgconn.PgError
 	if !errors.As(err, &refused) {
-		return classify(err, "reading the rows of "+page.Table)
+		return classifyError(err, "reading the rows of "+page.Table)
 	}
 	const notPermitted, locked, dataException = "42501", "55P03", "22"
 	switch {
@@ -221,7 +222,7 @@ func (q *pagePlan) fault(err error, page source.Page, role string) error {
 			Fix: "the read is retried automatically; if the lock persists, end the session that holds the lock (see pg_stat_activity)",
 		}
 	case refused.Code == notPermitted:
-		return q.denied(refused, page, role)
+		return q.permissionDeniedFault(refused, page, role)
 	// With a non-ASCII condition, the condition itself may be what cannot be converted.
 	case unsendableReason(refused) != "" && isASCII(page.Where):
 		after := "in key order"
@@ -238,7 +239,7 @@ func (q *pagePlan) fault(err error, page source.Page, role string) error {
 			Fix: "write the condition as a valid SQL WHERE clause, without the word WHERE", Err: refused,
 		}
 	}
-	return classify(err, "reading the rows of "+page.Table)
+	return classifyError(err, "reading the rows of "+page.Table)
 }
 
 func isASCII(text string) bool {

@@ -8,11 +8,11 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-var _ source.Ending = (*pageReader)(nil)
+var _ source.EndReader = (*pageReader)(nil)
 
 // End implements source.Ending.
 func (p *pageReader) End(ctx context.Context, table string) (where, shape string, err error) {
-	plan, err := p.planOf(ctx, table)
+	plan, err := p.cachedPlan(ctx, table)
 	if err != nil {
 		return "", "", err
 	}
@@ -22,7 +22,7 @@ func (p *pageReader) End(ctx context.Context, table string) (where, shape string
 	sql := fmt.Sprintf("SELECT %s FROM %s ORDER BY %s DESC LIMIT 1", key, plan.quoted, strings.Join(plan.key, " DESC, "))
 	found := p.conn.PgConn().ExecParams(ctx, sql, nil, nil, nil, nil).Read()
 	if found.Err != nil || len(found.Rows) == 0 {
-		return "", plan.shape, classify(found.Err, "looking for the last row of "+table)
+		return "", plan.shape, classifyError(found.Err, "looking for the last row of "+table)
 	}
 	last := make([]string, len(plan.key))
 	for i, text := range found.Rows[0] {

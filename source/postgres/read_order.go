@@ -9,38 +9,38 @@ import (
 	"github.com/kafkasync/kafkasync/source/faults"
 )
 
-// readingOrder returns the columns of a unique index that contains every row: the primary key, or
-// an index over the columns of key, the rule's key. It returns nil if there is none.
-func (t *table) readingOrder(key []string) []string {
+// paginationColumns returns the columns of a unique index that contains every row: the primary key,
+// or an index over the columns of key, the rule's key. It returns nil if there is none.
+func (t *table) paginationColumns(key []string) []string {
 	if primary := t.primaryKey(); primary != nil {
 		return primary
 	}
-	if order := t.indexOver(key); order != nil || t.Kind != 'p' || len(key) == 0 {
+	if order := t.uniqueIndexOn(key); order != nil || t.Kind != 'p' || len(key) == 0 {
 		return order
 	}
-	return t.partitionOrder(key)
+	return t.sharedPartitionIndex(key)
 }
 
-// partitionOrder returns the columns of a unique index that every partition has; the server merges
-// these indexes. Rows in different partitions may be equal in these columns, and a page that ends
-// between them skips the second. So the columns must include key: such rows then have the same
+// sharedPartitionIndex returns the columns of a unique index that every partition has; the server
+// merges these indexes. Rows in different partitions may be equal in these columns, and a page that
+// ends between them skips the second. So the columns must include key: such rows then have the same
 // Kafka key.
-func (t *table) partitionOrder(key []string) []string {
-	heaps := t.heaps()
+func (t *table) sharedPartitionIndex(key []string) []string {
+	heaps := t.storageRelations()
 	if len(heaps) == 0 {
 		return key
 	}
 	for _, x := range heaps[0].Indexes {
-		if containsAll(x.Columns, key) && !slices.ContainsFunc(heaps, func(h heap) bool { return h.indexOver(x.Columns) == nil }) {
+		if containsAll(x.Columns, key) && !slices.ContainsFunc(heaps, func(h heap) bool { return h.uniqueIndexOn(x.Columns) == nil }) {
 			return x.Columns
 		}
 	}
 	return nil
 }
 
-// indexOver finds a non-partial unique index on exactly these NOT NULL columns, and returns them in
-// index order, or nil.
-func (h *heap) indexOver(columns []string) []string {
+// uniqueIndexOn finds a non-partial unique index on exactly these NOT NULL columns, and returns
+// them in index order, or nil.
+func (h *heap) uniqueIndexOn(columns []string) []string {
 	for _, x := range h.Indexes {
 		if (x.Usable || x.Deferrable) && x.NotNull && sameSet(x.Columns, columns) {
 			return x.Columns
@@ -49,12 +49,12 @@ func (h *heap) indexOver(columns []string) []string {
 	return nil
 }
 
-// unorderedFault returns the Fault for a table without a readingOrder.
-func (t *table) unorderedFault(key []string) *kafkasync.Fault {
+// noUsableIndexFault returns the Fault for a table without a paginationColumns.
+func (t *table) noUsableIndexFault(key []string) *kafkasync.Fault {
 	what := fmt.Sprintf("the rows of %s cannot be read page by page: the table's key (%s) "+
 		"must be NOT NULL and have a unique index", t.Name, strings.Join(key, ", "))
 	if len(key) == 0 {
-		return faults.Wait(what, "add a primary key")
+		return faults.WaitFault(what, "add a primary key")
 	}
 	var fixes []string
 	for i := range t.Columns {
@@ -68,23 +68,23 @@ func (t *table) unorderedFault(key []string) *kafkasync.Fault {
 	}
 	// Index each partition separately: Postgres rejects a unique index on the parent unless it
 	// includes the partition key.
-	unindexed := slices.DeleteFunc(t.heaps(), func(h heap) bool {
+	unindexed := slices.DeleteFunc(t.storageRelations(), func(h heap) bool {
 		return slices.ContainsFunc(h.Indexes, func(x index) bool { return (x.Usable || x.Deferrable) && sameSet(x.Columns, key) })
 	})
 	for _, h := range unindexed[:min(len(unindexed), maxTablesInFix)] {
-		fixes = append(fixes, fmt.Sprintf("CREATE UNIQUE INDEX CONCURRENTLY ON %s (%s);", h.quoted(), strings.Join(columns, ", ")))
+		fixes = append(fixes, fmt.Sprintf("CREATE UNIQUE INDEX CONCURRENTLY ON %s (%s);", h.quotedName(), strings.Join(columns, ", ")))
 	}
 	fix := joinStatements(fixes)
 	if t.Kind == 'p' && len(unindexed) > 0 {
 		fix += " -- each partition needs this index, including partitions created later"
 	}
-	return faults.Wait(what, fix)
+	return faults.WaitFault(what, fix)
 }
 
 // notNullFix returns the statement that enforces NOT NULL on the column.
 func (t *table) notNullFix(a *attribute) string {
 	if a.Unvalidated != "" {
-		return fmt.Sprintf("ALTER TABLE %s VALIDATE CONSTRAINT %s; -- first replace all NULL values in the column", t.quoted(), quoteName(a.Unvalidated))
+		return fmt.Sprintf("ALTER TABLE %s VALIDATE CONSTRAINT %s; -- first replace all NULL values in the column", t.quotedName(), quoteName(a.Unvalidated))
 	}
-	return fmt.Sprintf("ALTER TABLE %s ALTER COLUMN %s SET NOT NULL;", t.quoted(), quoteName(a.Name))
+	return fmt.Sprintf("ALTER TABLE %s ALTER COLUMN %s SET NOT NULL;", t.quotedName(), quoteName(a.Name))
 }

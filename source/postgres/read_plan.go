@@ -37,8 +37,8 @@ type pagePlan struct {
 	unreadable *kafkasync.Fault // nil if the role may read the table
 }
 
-// planOf returns the cached plan for a table, or builds a new one.
-func (p *pageReader) planOf(ctx context.Context, name string) (*pagePlan, error) {
+// cachedPlan returns the cached plan for a table, or builds a new one.
+func (p *pageReader) cachedPlan(ctx context.Context, name string) (*pagePlan, error) {
 	if p.plan != nil && p.plan.table.Name == name && time.Since(p.plan.createdAt) < planTTL {
 		return p.plan, nil
 	}
@@ -54,21 +54,21 @@ func (p *pageReader) planOf(ctx context.Context, name string) (*pagePlan, error)
 		return nil, fmt.Errorf("choosing the columns of %s: %w", name, err)
 	}
 	key := p.source.selector.Key(name, primary)
-	if t.Kind == 'p' && primary == nil && t.indexOver(key) == nil {
+	if t.Kind == 'p' && primary == nil && t.uniqueIndexOn(key) == nil {
 		// Load the partitions only when needed, because there may be thousands.
-		if err := t.addLeaves(ctx, p.conn); err != nil {
+		if err := t.loadPartitions(ctx, p.conn); err != nil {
 			return nil, err
 		}
 	}
-	order := t.readingOrder(key)
+	order := t.paginationColumns(key)
 	if order == nil {
-		return nil, t.unorderedFault(key)
+		return nil, t.noUsableIndexFault(key)
 	}
-	plan := &pagePlan{table: &source.Table{Name: name, Columns: wanted, PrimaryKey: primary}, quoted: t.quoted(), total: total, createdAt: time.Now()}
+	plan := &pagePlan{table: &source.Table{Name: name, Columns: wanted, PrimaryKey: primary}, quoted: t.quotedName(), total: total, createdAt: time.Now()}
 	if t.Kind != 'p' {
 		plan.quoted = "ONLY " + plan.quoted
 	}
-	if plan.unreadable, err = unreadableFault(ctx, p.conn, p.source.selector, []table{*t}); err != nil {
+	if plan.unreadable, err = unreadableTablesFault(ctx, p.conn, p.source.selector, []table{*t}); err != nil {
 		return nil, err
 	}
 	types, err := t.columnTypes(ctx, p.conn)
@@ -113,25 +113,25 @@ func findTable(ctx context.Context, conn *pgx.Conn, name string) (*table, int64,
 	schema, rel := source.SplitName(name)
 	heaps, err := queryHeaps(ctx, conn, findTableSQL, schema, rel)
 	if err != nil {
-		return nil, 0, classify(err, doing)
+		return nil, 0, classifyError(err, doing)
 	}
 	if len(heaps) == 0 {
 		return nil, 0, &kafkasync.Fault{Class: kafkasync.Wait, What: fmt.Sprintf("there is no table %s", name), Fix: "no action is needed if the " +
 			"table was dropped: its backfill ends automatically"}
 	}
 	t := &table{heap: heaps[0].heap}
-	if err := t.addDetails(ctx, conn); err != nil {
+	if err := t.loadColumnsAndIndexes(ctx, conn); err != nil {
 		return nil, 0, err
 	}
 	var total int64
 	err = conn.QueryRow(ctx, countSQL, t.OID).Scan(&total)
-	return t, total, classify(err, doing)
+	return t, total, classifyError(err, doing)
 }
 
-// query returns the statement that reads one page. The condition page.Where is a column of the
+// pageSQL returns the statement that reads one page. The condition page.Where is a column of the
 // result and does not filter the rows: otherwise a page would read the whole table if few rows
 // match and no index finds them.
-func (q *pagePlan) query(page source.Page) (sql string, args [][]byte, err error) {
+func (q *pagePlan) pageSQL(page source.Page) (sql string, args [][]byte, err error) {
 	where := "true"
 	if page.Where != "" {
 		where = "(" + page.Where + "\n)" // the newline ends a comment in the condition
@@ -168,8 +168,8 @@ func (q *pagePlan) query(page source.Page) (sql string, args [][]byte, err error
 	return fmt.Sprintf("SELECT %s, %s FROM %s ORDER BY %s LIMIT %d", where, strings.Join(columns, ", "), from, key, page.Limit), args, nil
 }
 
-// after encodes the key of the last row for source.Page.After.
-func (q *pagePlan) after(last [][]byte) (string, error) {
+// encodeCursor encodes the key of the last row for source.Page.After.
+func (q *pagePlan) encodeCursor(last [][]byte) (string, error) {
 	texts := make([]string, len(last))
 	for i, text := range last {
 		texts[i] = string(text)
@@ -192,17 +192,17 @@ const blankTypesSQL = `WITH RECURSIVE base (n, oid) AS (
 			(SELECT '(' || repeat(',', count(*)::int - 1) || ')' FROM pg_attribute a WHERE a.attrelid = t.typrelid AND a.attnum > 0 AND NOT a.attisdropped HAVING count(*) > 0), '')
 	FROM base b JOIN pg_type t ON t.oid = b.oid WHERE t.typtype <> 'd' ORDER BY b.n`
 
-// blank returns a statement that selects a row of placeholder values, with the same columns as a
-// page query. Columns outside key (the message key) and the primary key are NULL.
-func (q *pagePlan) blank(ctx context.Context, conn *pgx.Conn, key []string) (string, error) {
+// sampleRowSQL returns a statement that selects a row of placeholder values, with the same columns
+// as a page query. Columns outside key (the message key) and the primary key are NULL.
+func (q *pagePlan) sampleRowSQL(ctx context.Context, conn *pgx.Conn, key []string) (string, error) {
 	rows, err := conn.Query(ctx, blankTypesSQL, q.types)
 	if err != nil {
-		return "", classify(err, "reading the column types")
+		return "", classifyError(err, "reading the column types")
 	}
 	columns := []string{"true"}
 	var category, name, format, own string
 	_, err = pgx.ForEachRow(rows, []any{&category, &name, &format, &own}, func() error {
-		value := blankText(category, name, own)
+		value := sampleValueText(category, name, own)
 		if value == "" && category != "S" && name != "bytea" {
 			// The type, perhaps from an extension, may reject the placeholder. Its values are
 			// decoded from the WAL as text anyway.
@@ -217,7 +217,7 @@ func (q *pagePlan) blank(ctx context.Context, conn *pgx.Conn, key []string) (str
 		return nil
 	})
 	if err != nil {
-		return "", classify(err, "reading the column types")
+		return "", classifyError(err, "reading the column types")
 	}
 	for range q.key {
 		columns = append(columns, "''") // in place of the last key, which is not used
@@ -225,9 +225,9 @@ func (q *pagePlan) blank(ctx context.Context, conn *pgx.Conn, key []string) (str
 	return "SELECT " + strings.Join(columns, ", "), nil
 }
 
-// blankText returns a value that every type of the category accepts, "" if none is known. own is
-// the value for an enum or a composite type.
-func blankText(category, name, own string) string {
+// sampleValueText returns a value that every type of the category accepts, "" if none is known. own
+// is the value for an enum or a composite type.
+func sampleValueText(category, name, own string) string {
 	switch category {
 	case "N", "T", "V":
 		return "0"

@@ -50,9 +50,9 @@ type missingPrivilege struct {
 	Bypass bool   // row-level security applies to the role
 }
 
-// unreadableFault returns a Fault for the tables that the role cannot read, or nil if it can read
-// all.
-func unreadableFault(ctx context.Context, conn *pgx.Conn, sel source.Selector, all []table) (*kafkasync.Fault, error) {
+// unreadableTablesFault returns a Fault for the tables that the role cannot read, or nil if it can
+// read all.
+func unreadableTablesFault(ctx context.Context, conn *pgx.Conn, sel source.Selector, all []table) (*kafkasync.Fault, error) {
 	var (
 		oids    []uint32
 		columns []string
@@ -61,7 +61,7 @@ func unreadableFault(ctx context.Context, conn *pgx.Conn, sel source.Selector, a
 	for i := range all {
 		t := &all[i]
 		key := sel.Key(t.Name, t.primaryKey())
-		keys := slices.Concat(key, t.readingOrder(key))
+		keys := slices.Concat(key, t.paginationColumns(key))
 		wanted, err := sel.Columns(t.Name, attributeNames(t.Columns), t.primaryKey())
 		if err != nil {
 			wanted = nil // reported by problems
@@ -74,7 +74,7 @@ func unreadableFault(ctx context.Context, conn *pgx.Conn, sel source.Selector, a
 	// CollectRows also returns the error of Query.
 	found, err := pgx.CollectRows(rows, pgx.RowToStructByPos[missingPrivilege])
 	if err != nil || len(found) == 0 {
-		return nil, classify(err, "checking which tables the role can read")
+		return nil, classifyError(err, "checking which tables the role can read")
 	}
 	return privilegesFault(conn.Config().User, all, found), nil
 }
@@ -92,7 +92,7 @@ func privilegesFault(role string, all []table, found []missingPrivilege) *kafkas
 		for _, l := range of[t.OID] {
 			switch {
 			case l.Select:
-				tables = append(tables, t.quoted())
+				tables = append(tables, t.quotedName())
 			case l.Bypass:
 				bypass = true
 			case !slices.Contains(schemas, quoteName(l.Schema)):
@@ -119,8 +119,8 @@ func privilegesFault(role string, all []table, found []missingPrivilege) *kafkas
 	if bypass {
 		add("row-level security hides rows from the role", fixBypass)
 	}
-	return faults.Fix{Text: strings.Join(fixes, " "), SQL: grants}.Wait(fmt.Sprintf("role %s is not allowed to read %s: %s",
-		role, findings.Names(names), strings.Join(lacks, ", and ")))
+	return faults.Fix{Text: strings.Join(fixes, " "), SQL: grants}.WaitFault(fmt.Sprintf("role %s is not allowed to read %s: %s",
+		role, findings.JoinNames(names), strings.Join(lacks, ", and ")))
 }
 
 // fixBypass lets a role read all rows of tables with row-level security.
@@ -129,9 +129,10 @@ const fixBypass = "ALTER ROLE %s BYPASSRLS; -- or make the role a member of the 
 // deniedObject extracts the object's kind and name from an English "permission denied" message.
 var deniedObject = regexp.MustCompile(`^permission denied for (table|view|materialized view|foreign table|schema) (.+)$`)
 
-// denied returns the Fault for a page query that failed for lack of a privilege. If the role can
-// read the table, the condition refers to another object, which only the server's message names.
-func (q *pagePlan) denied(refused *pgconn.PgError, page source.Page, role string) *kafkasync.Fault {
+// permissionDeniedFault returns the Fault for a page query that failed for lack of a privilege. If
+// the role can read the table, the condition refers to another object, which only the server's
+// message names.
+func (q *pagePlan) permissionDeniedFault(refused *pgconn.PgError, page source.Page, role string) *kafkasync.Fault {
 	if q.unreadable != nil {
 		fault := *q.unreadable
 		fault.Err = refused

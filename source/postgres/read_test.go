@@ -121,7 +121,7 @@ func (k keyed) Key(_ string, primary []string) []string {
 	return k.key
 }
 
-func TestReader_ConditionFiltersRowsNotPages(t *testing.T) {
+func TestReader_PageLimitCountsRowsThatConditionFiltersOut(t *testing.T) {
 	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY, stock int)`, `INSERT INTO items SELECT n, n % 10 FROM generate_series(1, 40) n`)
 	reader := openPages(t, r.source(t, columnsOf{"public.items": {"id"}}))
 	var b source.Batch
@@ -154,11 +154,11 @@ func TestReader_SelectiveConditionUsesIndex(t *testing.T) {
 	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY, category int)`, `INSERT INTO items SELECT n, CASE WHEN n > 18000 THEN 7 ELSE n % 7 END FROM generate_series(1, 20000) n`,
 		`CREATE INDEX by_category ON items (category)`, `ANALYZE items`)
 	reader := openPages(t, r.source(t, columnsOf{"public.items": {"id"}})).(*pageReader)
-	plan, err := reader.planOf(t.Context(), "public.items")
+	plan, err := reader.cachedPlan(t.Context(), "public.items")
 	if err != nil {
 		t.Fatal(err)
 	}
-	sql, _, err := plan.query(source.Page{Table: "public.items", Where: "category = 7", Indexed: true, Limit: 50})
+	sql, _, err := plan.pageSQL(source.Page{Table: "public.items", Where: "category = 7", Indexed: true, Limit: 50})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -172,7 +172,7 @@ func TestReader_SelectiveConditionUsesIndex(t *testing.T) {
 	}
 }
 
-func TestDescribe_SameFormMeansSameText(t *testing.T) {
+func TestDescribe_ColumnsOfSameFormFormatValuesIdentically(t *testing.T) {
 	r := newDualFormatReader(t, `CREATE COLLATION folds (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
 		CREATE TABLE t (id bigint, small smallint, name varchar(9), folded text COLLATE folds, padded char(9), price numeric(10,2), free numeric, ref uuid, PRIMARY KEY (small, id))`)
 	described, err := r.source(t, columnsOf{"public.t": {"id"}}).Describe(t.Context(), []string{"public.t", "public.none"})
@@ -195,7 +195,7 @@ func TestDescribe_SameFormMeansSameText(t *testing.T) {
 	}
 }
 
-func TestReader_BlankSupportsEveryType(t *testing.T) {
+func TestReader_PlaceholderRowSupportsEveryType(t *testing.T) {
 	var schema []string
 	selector := columnsOf{}
 	for i, k := range typeCases() {
@@ -261,14 +261,14 @@ func TestReader_DetectsRowSecurityInAnyLanguage(t *testing.T) {
 	refused := &pgconn.PgError{
 		Code: "42501", Message: "Policy für Sicherheit auf Zeilenebene für Tabelle »t« würde Auswirkung auf die Anfrage haben", Routine: "check_enable_rls",
 	}
-	if err := new(pagePlan).fault(refused, source.Page{Table: "public.t"}, "cdc"); !strings.Contains(err.Error(), `ALTER ROLE "cdc" BYPASSRLS`) {
+	if err := new(pagePlan).classifyReadError(refused, source.Page{Table: "public.t"}, "cdc"); !strings.Contains(err.Error(), `ALTER ROLE "cdc" BYPASSRLS`) {
 		t.Errorf("got %v, want the statement that shows the rows", err)
 	}
 }
 
 func TestReader_ReportsFullLockTable(t *testing.T) {
 	refused := &pgconn.PgError{Code: "53200", Message: "out of shared memory", Hint: "You might need to increase max_locks_per_transaction."}
-	err := new(pagePlan).fault(refused, source.Page{Table: "public.t", Where: "id > 1"}, "cdc")
+	err := new(pagePlan).classifyReadError(refused, source.Page{Table: "public.t", Where: "id > 1"}, "cdc")
 	if kafkasync.ClassOf(err) != kafkasync.Wait || !errors.Is(err, source.ErrExhausted) || !strings.Contains(err.Error(), "raise max_locks_per_transaction") {
 		t.Errorf("got %v, want a fault of class wait that names the setting", err)
 	}
@@ -339,7 +339,7 @@ func TestReader_ReadsAllKeysOfExtensionType(t *testing.T) {
 
 // A backfill restarts when the table's shape changes, so it must get the new shape even if its last
 // key is no longer valid.
-func TestReader_StaleKeyReturnsNewShape(t *testing.T) {
+func TestReader_OutdatedCursorReturnsNewSchemaFingerprint(t *testing.T) {
 	for name, change := range map[string]string{
 		"another type":        "ALTER TABLE items ALTER id TYPE uuid USING gen_random_uuid()",
 		"one more column":     "ALTER TABLE items DROP CONSTRAINT items_pkey, ADD PRIMARY KEY (shop, id)",
@@ -371,7 +371,7 @@ func TestReader_StaleKeyReturnsNewShape(t *testing.T) {
 
 // A different collation changes the row order, so the rows after the last key are no longer the
 // unread ones.
-func TestReader_CollationChangesShape(t *testing.T) {
+func TestReader_CollationChangesSchemaFingerprint(t *testing.T) {
 	r := newDualFormatReader(t, `CREATE TABLE items (name text PRIMARY KEY)`)
 	s := r.source(t, columnsOf{"public.items": {"name"}})
 	shape := func() string {

@@ -25,9 +25,9 @@ func (s *Source) Seek(ctx context.Context, from, to source.Position) (skips bool
 			Fix: "specify a position as `kafkasync position show` prints it: SYSTEM_ID:TIMELINE:LSN",
 		}
 	}
-	server, slot, err := s.inspect(ctx)
+	server, slot, err := s.inspectServerAndSlot(ctx)
 	if err != nil {
-		return false, s.explain(err)
+		return false, s.withPipelineName(err)
 	}
 	refuse := func(what string, args ...any) (bool, error) {
 		return false, &kafkasync.Fault{Class: kafkasync.Stop, What: fmt.Sprintf("position %s: ", to) + fmt.Sprintf(what, args...)}
@@ -51,8 +51,9 @@ func (s *Source) Seek(ctx context.Context, from, to source.Position) (skips bool
 	return was.system != at.system || was.timeline != at.timeline || was.lsn < at.lsn, nil
 }
 
-// inspect returns the server's identity with the end of its WAL, and the state of the slot.
-func (s *Source) inspect(ctx context.Context) (walPosition, *slotState, error) {
+// inspectServerAndSlot returns the server's identity with the end of its WAL, and the state of the
+// slot.
+func (s *Source) inspectServerAndSlot(ctx context.Context) (walPosition, *slotState, error) {
 	conn, err := s.connectPrimary(ctx)
 	if err != nil {
 		return walPosition{}, nil, err
@@ -73,7 +74,7 @@ func (s *Source) Release(ctx context.Context) error {
 		return err
 	}
 	defer closeConn(ctx, conn)
-	return s.explain(s.dropSlot(ctx, conn))
+	return s.withPipelineName(s.dropSlot(ctx, conn))
 }
 
 func (s *Source) dropSlot(ctx context.Context, conn *pgx.Conn) error {
@@ -82,14 +83,14 @@ func (s *Source) dropSlot(ctx context.Context, conn *pgx.Conn) error {
 	if err != nil || slot == nil {
 		return err
 	}
-	if err := s.requireCompatible(slot); err != nil {
+	if err := s.requireCompatibleSlot(slot); err != nil {
 		return err
 	}
 	if slot.ActivePID != 0 {
-		return slot.heldFault("")
+		return slot.slotInUseFault("")
 	}
 	_, err = conn.Exec(ctx, "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = $1 AND active_pid IS NULL", slot.Name)
-	return classify(err, "dropping slot "+slot.Name)
+	return classifyError(err, "dropping slot "+slot.Name)
 }
 
 // sharedSQL asks whether another role owns a publication, and which slots in the database may
@@ -110,7 +111,7 @@ func (s *Source) Dismantle(ctx context.Context) (left []string, err error) {
 	}
 	defer closeConn(ctx, conn)
 	if err := s.dropSlot(ctx, conn); err != nil {
-		return nil, s.explain(err)
+		return nil, s.withPipelineName(err)
 	}
 	statement := "DROP PUBLICATION IF EXISTS " + quoteName(s.cfg.Publication) + ";"
 	var foreign bool
@@ -119,7 +120,7 @@ func (s *Source) Dismantle(ctx context.Context) (left []string, err error) {
 	case errors.Is(err, pgx.ErrNoRows):
 		return nil, nil
 	case err != nil:
-		return nil, classify(err, "checking which slots may use the publication")
+		return nil, classifyError(err, "checking which slots may use the publication")
 	case len(slots) > 0: // such as that of another installation with a pipeline of the same name
 		return []string{"-- run this only if the publication is not needed by the reader of slot " + strings.Join(slots, " or ") + ": " + statement}, nil
 	case foreign: // other programs may subscribe to it
@@ -129,20 +130,20 @@ func (s *Source) Dismantle(ctx context.Context) (left []string, err error) {
 		return nil, err
 	}
 	_, err = conn.Exec(ctx, statement)
-	return nil, classify(err, "running "+statement)
+	return nil, classifyError(err, "running "+statement)
 }
 
-// defaultName returns the default slot and publication name for a pipeline.
-func defaultName(pipeline string) string { return "kafkasync_" + pipeline }
+// defaultSlotName returns the default slot and publication name for a pipeline.
+func defaultSlotName(pipeline string) string { return "kafkasync_" + pipeline }
 
-// Remains returns the statements that remove a pipeline's slot and publication under their default
-// names, and a query that finds the slot if it had another name. It returns nil if at is not a
-// Postgres position, because only Postgres keeps server-side state for a pipeline.
-func Remains(pipeline string, at source.Position) []string {
+// CleanupStatements returns the statements that remove a pipeline's slot and publication under
+// their default names, and a query that finds the slot if it had another name. It returns nil if at
+// is not a Postgres position, because only Postgres keeps server-side state for a pipeline.
+func CleanupStatements(pipeline string, at source.Position) []string {
 	if _, err := parsePosition(at); err != nil {
 		return nil
 	}
-	name := defaultName(pipeline)
+	name := defaultSlotName(pipeline)
 	return []string{
 		fmt.Sprintf("SELECT pg_drop_replication_slot(%s);", quoteText(name)),
 		fmt.Sprintf("DROP PUBLICATION IF EXISTS %s;", quoteName(name)),
@@ -155,7 +156,7 @@ func Remains(pipeline string, at source.Position) []string {
 // server may have a slot with that name. A pipeline without a position counts as using the slot.
 func (s *Source) HasSlotOf(removed string, at, own source.Position) bool {
 	was, err := parsePosition(at)
-	if err != nil || s.cfg.Slot != defaultName(removed) {
+	if err != nil || s.cfg.Slot != defaultSlotName(removed) {
 		return false
 	}
 	now, err := parsePosition(own)
@@ -179,9 +180,9 @@ func (s *Source) DismantleRemoved(ctx context.Context, pipeline string, at sourc
 	var system string
 	var timeline int32
 	if err := conn.QueryRow(ctx, identitySQL).Scan(&system, &timeline); err != nil {
-		return false, nil, classify(err, "identifying the server")
+		return false, nil, classifyError(err, "identifying the server")
 	}
-	slot, err := findSlot(ctx, conn, defaultName(pipeline))
+	slot, err := findSlot(ctx, conn, defaultSlotName(pipeline))
 	if err != nil || slot == nil || system != was.system || slot.Plugin != "pgoutput" {
 		return false, nil, err
 	}
@@ -190,15 +191,16 @@ func (s *Source) DismantleRemoved(ctx context.Context, pipeline string, at sourc
 		pipeline: pipeline, application: s.application, node: s.node, selector: s.selector, log: s.log, conn: s.conn.Copy(),
 	}
 	other.conn.Database = slot.Database
-	if here, err = other.publishes(ctx, covered); !here || err != nil {
+	if here, err = other.publishesAnyOf(ctx, covered); !here || err != nil {
 		return false, nil, err
 	}
 	left, err = other.Dismantle(ctx)
 	return true, left, err
 }
 
-// publishes reports whether the publication contains any covered table, compared by membership ID.
-func (s *Source) publishes(ctx context.Context, covered []source.Coverage) (bool, error) {
+// publishesAnyOf reports whether the publication contains any covered table, compared by membership
+// ID.
+func (s *Source) publishesAnyOf(ctx context.Context, covered []source.Coverage) (bool, error) {
 	conn, err := s.connectPrimary(ctx)
 	if err != nil {
 		return false, err
@@ -209,8 +211,8 @@ func (s *Source) publishes(ctx context.Context, covered []source.Coverage) (bool
 		return false, err
 	}
 	return slices.ContainsFunc(covered, func(c source.Coverage) bool {
-		membership, _ := splitID(c.ID)
-		return inv.byID(membership) != nil
+		membership, _ := splitCoverageID(c.ID)
+		return inv.byMembership(membership) != nil
 	}), nil
 }
 
@@ -220,7 +222,7 @@ func inactiveSlots(ctx context.Context, conn *pgx.Conn, own string, others []str
 		WHERE plugin = 'pgoutput' AND database = current_database() AND NOT temporary AND active_pid IS NULL
 		  AND slot_name <> ALL ($1::text[]) ORDER BY 1`, append([]string{own}, others...))
 	names, err := pgx.CollectRows(rows, pgx.RowTo[string]) // also the Query error
-	return names, classify(err, "listing inactive slots")
+	return names, classifyError(err, "listing inactive slots")
 }
 
 // Outdated returns statements that drop slots the pipeline may have used before its slot setting
@@ -257,15 +259,15 @@ func (s *Source) RequireOwnSlot(ctx context.Context, at source.Position) error {
 	defer closeConn(ctx, conn)
 	slot, err := findSlot(ctx, conn, s.cfg.Slot)
 	if err != nil || slot == nil {
-		return s.explain(err)
+		return s.withPipelineName(err)
 	}
 	var system string
 	var timeline int32
 	if err := conn.QueryRow(ctx, identitySQL).Scan(&system, &timeline); err != nil {
-		return classify(err, "identifying the server")
+		return classifyError(err, "identifying the server")
 	}
 	if was, err := parsePosition(at); err != nil || was.system != system {
-		return s.foreignSlot(slot)
+		return s.foreignSlotFault(slot)
 	}
 	return nil
 }

@@ -17,9 +17,9 @@ import (
 
 // prepared runs Head. It returns the source, its memory, and the position at
 // which reading starts.
-func (db *database) prepared(t *testing.T, selector source.Selector) (*postgres.Source, *sourcetest.Notes, source.Position) {
+func (db *database) prepared(t *testing.T, selector source.Selector) (*postgres.Source, *sourcetest.FakeState, source.Position) {
 	t.Helper()
-	s, memory := db.open(t, selector), sourcetest.Fresh()
+	s, memory := db.open(t, selector), sourcetest.NewState()
 	head, err := s.Head(t.Context(), memory)
 	if err != nil {
 		t.Fatalf("Head: %v", err)
@@ -30,7 +30,7 @@ func (db *database) prepared(t *testing.T, selector source.Selector) (*postgres.
 func TestSeek_ValidatesPositionAndReportsSkip(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s, memory, head := db.prepared(t, columns{"public.t": nil})
-	p := openRecorder(t, s, head, memory.Again())
+	p := openRecorder(t, s, head, memory.NextRun())
 	db.run(t, "INSERT INTO t VALUES (1)")
 	p.read(t, 1)
 	parts := strings.Split(string(head), ":")
@@ -63,7 +63,7 @@ func TestSeek_ValidatesPositionAndReportsSkip(t *testing.T) {
 func TestRelease_DropsInactiveSlot(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s, memory, head := db.prepared(t, columns{"public.t": nil})
-	p := openRecorder(t, s, head, memory.Again())
+	p := openRecorder(t, s, head, memory.NextRun())
 	if err := s.Release(t.Context()); kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "is being read by process") {
 		t.Errorf("got %v, want to wait for the reader", err)
 	}
@@ -79,13 +79,13 @@ func TestRelease_DropsInactiveSlot(t *testing.T) {
 		t.Errorf("got %s slots, want none", n)
 	}
 	// After that Head creates a new slot, and the registered tables stay covered.
-	again := memory.Again()
+	again := memory.NextRun()
 	head, err := s.Head(t.Context(), again)
 	if err != nil {
 		t.Fatal(err)
 	}
 	db.run(t, "INSERT INTO t VALUES (1)")
-	openRecorder(t, s, head, again.Again()).wants(t, "public.t c id=1")
+	openRecorder(t, s, head, again.NextRun()).wants(t, "public.t c id=1")
 	if got, want := covered(again), []string{"public.t"}; !slices.Equal(got, want) {
 		t.Errorf("got %q covered, want %q", got, want)
 	}
@@ -99,7 +99,7 @@ func TestRequireOwnSlot_RejectsCheckpointOfOtherServer(t *testing.T) {
 			t.Errorf("%s, without a slot: got %v, want nil", at, err)
 		}
 	}
-	head, err := s.Head(t.Context(), sourcetest.Fresh())
+	head, err := s.Head(t.Context(), sourcetest.NewState())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -143,20 +143,20 @@ func TestDismantle_RemovesSlotAndPublication(t *testing.T) {
 
 // An operator can choose to adopt a slot that the pipeline created before the cluster lost its
 // data.
-func TestHead_AdoptsSlotOnlyAfterDeclare(t *testing.T) {
+func TestHead_AdoptsExistingSlotOnlyIfIntentWasStored(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s, _, head := db.prepared(t, columns{"public.t": nil})
-	_, err := s.Head(t.Context(), sourcetest.Fresh())
+	_, err := s.Head(t.Context(), sourcetest.NewState())
 	if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "kafkasync recover shop --adopt-slot") {
 		t.Errorf("got %v, want a stop that names the way out", err)
 	}
 	db.run(t, "INSERT INTO t VALUES (1)")
-	told := sourcetest.Resumed()
+	told := sourcetest.NewResumedState()
 	at, err := s.Head(t.Context(), told)
 	if err != nil || at != head {
 		t.Fatalf("got %q %v, want the slot where it stands, at %q", at, err, head)
 	}
-	p := openRecorder(t, s, at, told.Again())
+	p := openRecorder(t, s, at, told.NextRun())
 	p.wants(t, "public.t c id=1")
 	gapOf(t, p.memory, "public.t")
 	if got, want := covered(told), []string{"public.t"}; !slices.Equal(got, want) {
@@ -173,12 +173,12 @@ func TestHead_AdoptedSlotCoversOnlyPublishedChanges(t *testing.T) {
 	missing := query(t, db.url, "SELECT pg_current_wal_lsn()")
 	db.run(t, "ALTER PUBLICATION "+pgx.Identifier{db.conn.Config().Database}.Sanitize()+" ADD TABLE late")
 	s := db.open(t, columns{"public.t": nil, "public.late": nil})
-	told := sourcetest.Resumed()
+	told := sourcetest.NewResumedState()
 	at, err := s.Head(t.Context(), told)
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := openRecorder(t, s, at, told.Again())
+	p := openRecorder(t, s, at, told.NextRun())
 	gap := gapOf(t, p.memory, "public.late")
 	if gap.From != "" || lsnOf(t, db.url, string(gap.To)) < lsnOf(t, db.url, missing) {
 		t.Errorf("got the gap %+v, want it to hold all up to %s", gap, missing)
@@ -197,7 +197,7 @@ func TestDismantle_KeepsSharedPublication(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := second.Head(t.Context(), sourcetest.Fresh()); err != nil {
+	if _, err := second.Head(t.Context(), sourcetest.NewState()); err != nil {
 		t.Fatal(err)
 	}
 	drop := "-- run this only if the publication is not needed by the reader of slot " + name + ": DROP PUBLICATION IF EXISTS " + pgx.Identifier{name}.Sanitize() + ";"
@@ -227,13 +227,13 @@ func TestDismantle_ReportsWhatRoleCannotDrop(t *testing.T) {
 
 // After the loss of a slot, the gap of a covered table begins where reading ended. A table that was
 // never covered has a gap from its beginning.
-func TestRecover_UncoveredTableJoinsLate(t *testing.T) {
+func TestRecover_UncapturedTableIsAddedLaterWithGap(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE late (id int PRIMARY KEY)")
 	wanted := columns{"public.t": nil}
 	_, memory, _ := db.prepared(t, wanted)
 	db.run(t, "INSERT INTO late VALUES (1)", "SELECT pg_drop_replication_slot(current_database())")
 	wanted["public.late"] = nil
-	s, again := db.open(t, wanted), memory.Again()
+	s, again := db.open(t, wanted), memory.NextRun()
 	head, err := s.Head(t.Context(), again)
 	if err != nil {
 		t.Fatal(err)
@@ -241,7 +241,7 @@ func TestRecover_UncoveredTableJoinsLate(t *testing.T) {
 	if got, want := covered(again), []string{"public.t"}; !slices.Equal(got, want) {
 		t.Errorf("got %q covered by the recovery, want %q", got, want)
 	}
-	p := openRecorder(t, s, head, again.Again())
+	p := openRecorder(t, s, head, again.NextRun())
 	if gap := gapOf(t, p.memory, "public.late"); gap.From != "" {
 		t.Errorf("got the gap %+v, want it to hold the table's beginning", gap)
 	}
@@ -262,7 +262,7 @@ func TestRecover_NotBlockedByUnpublishableTables(t *testing.T) {
 	db.awaitUnread(t)
 	db.run(t, "SELECT pg_drop_replication_slot(current_database())")
 
-	s, memory := limited.open(t, wanted), p.memory.Again()
+	s, memory := limited.open(t, wanted), p.memory.NextRun()
 	head, err := s.Head(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
@@ -270,7 +270,7 @@ func TestRecover_NotBlockedByUnpublishableTables(t *testing.T) {
 	if got := covered(memory); !slices.Equal(got, before) {
 		t.Errorf("got %q covered by the recovery, want %q", got, before)
 	}
-	again := openRecorder(t, s, head, memory.Again())
+	again := openRecorder(t, s, head, memory.NextRun())
 	db.run(t, "INSERT INTO t VALUES (1)")
 	again.wants(t, "public.t c id=1")
 	for _, table := range []string{"removed", "late", "keyless"} {
@@ -284,7 +284,7 @@ func TestRecover_NotBlockedByUnpublishableTables(t *testing.T) {
 func TestRecover_RestartsFromMySQLPosition(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)", "INSERT INTO u VALUES (1)")
 	const before = "mysql:3e11fa47-71ca-11e1-9e33-c80aa9429562:1-23"
-	memory := sourcetest.Resumed()
+	memory := sourcetest.NewResumedState()
 	err := memory.Cover(t.Context(), []source.Coverage{{Table: "public.t", ID: "binlog/public.t", Since: before}, {Table: "public.u", ID: "binlog/public.u", Until: before}}, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -294,7 +294,7 @@ func TestRecover_RestartsFromMySQLPosition(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := openRecorder(t, s, head, memory.Again())
+	p := openRecorder(t, s, head, memory.NextRun())
 	db.run(t, "INSERT INTO t VALUES (2)", "INSERT INTO u VALUES (2)")
 	p.wants(t, "public.t c id=2", "public.u c id=2")
 	eventually(t, func() bool {
@@ -316,13 +316,13 @@ func TestDismantleRemoved_DropsOnlyOwnObjects(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	memory := sourcetest.Fresh()
+	memory := sourcetest.NewState()
 	at, err := s.Head(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
 	// The first stream adds the primary keys to the registered coverage.
-	if err := openRecorder(t, s, at, memory.Again()).stream.Close(); err != nil {
+	if err := openRecorder(t, s, at, memory.NextRun()).stream.Close(); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, func() (free bool) {
@@ -349,7 +349,7 @@ func TestDismantleRemoved_DropsOnlyOwnObjects(t *testing.T) {
 	}
 
 	heir := db.open(t, wanted) // with another slot, which does not exist yet
-	if stream, err := heir.Open(t.Context(), at, memory.Again()); err == nil {
+	if stream, err := heir.Open(t.Context(), at, memory.NextRun()); err == nil {
 		_ = stream.Close()
 		t.Error("got a stream without a slot")
 	} else if want := "restore its previous value to resume without data loss (inactive slots: " + removed + "); otherwise run: kafkasync recover shop --new-slot"; !strings.Contains(err.Error(), want) {

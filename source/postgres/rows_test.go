@@ -280,11 +280,11 @@ func (r *dualFormatReader) changes(t *testing.T, selector source.Selector, binar
 
 func (r *dualFormatReader) follow(t *testing.T, s *Source, binary bool, n int) ([]source.Change, error) {
 	t.Helper()
-	w := new(wire)
+	w := new(messageReader)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	settings := s.conn.Config.Copy()
-	settings.RuntimeParams["replication"], settings.BuildFrontend = "database", w.frontend
+	settings.RuntimeParams["replication"], settings.BuildFrontend = "database", w.newFrontend
 	conn, err := pgconn.ConnectConfig(ctx, settings)
 	if err != nil {
 		t.Fatal(err)
@@ -306,16 +306,16 @@ func (r *dualFormatReader) follow(t *testing.T, s *Source, binary bool, n int) (
 	}
 	var b source.Batch
 	for len(b.Changes) < n || d.Open {
-		kind, body, ok, err := w.next()
+		kind, body, ok, err := w.nextMessage()
 		switch {
 		case err != nil:
 			t.Fatal(err)
 		case !ok:
-			if err := w.fill(); err != nil {
+			if err := w.fillBuffer(); err != nil {
 				t.Fatalf("after %d changes of %d: %v", len(b.Changes), n, err)
 			}
 		case kind == 'E':
-			t.Fatal(serverError(body))
+			t.Fatal(parseErrorResponse(body))
 		case kind == 'd' && body[0] == 'w':
 			if err := d.Decode(ctx, &b, body[25:]); err != nil {
 				return b.Changes, err

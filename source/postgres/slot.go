@@ -48,10 +48,10 @@ type slotState struct {
 	Retained       int64 // bytes of WAL kept for it; on a standby, of what it has replayed
 }
 
-// requireCompatible rejects a slot of another plugin or database. Slot names are shared by all
+// requireCompatibleSlot rejects a slot of another plugin or database. Slot names are shared by all
 // databases of a server, so the slot may belong to another kafkasync instance. The fix therefore
 // does not suggest dropping it, which would lose that instance's changes.
-func (s *Source) requireCompatible(slot *slotState) *kafkasync.Fault {
+func (s *Source) requireCompatibleSlot(slot *slotState) *kafkasync.Fault {
 	var what string
 	switch {
 	case slot.Plugin == "":
@@ -66,9 +66,9 @@ func (s *Source) requireCompatible(slot *slotState) *kafkasync.Fault {
 	return &kafkasync.Fault{Class: kafkasync.Stop, What: "the replication slot " + slot.Name + " " + what, Fix: fixOtherSlot}
 }
 
-// requireOnePhase rejects a two_phase slot, which sends prepared transactions even to a reader that
+// rejectTwoPhase rejects a two_phase slot, which sends prepared transactions even to a reader that
 // does not ask for them.
-func (s *slotState) requireOnePhase() *kafkasync.Fault {
+func (s *slotState) rejectTwoPhase() *kafkasync.Fault {
 	if !s.TwoPhase {
 		return nil
 	}
@@ -96,7 +96,7 @@ const slotSQL = `SELECT s.slot_name, coalesce(s.plugin, ''), coalesce(s.database
 // another database or plugin.
 func findSlot(ctx context.Context, conn *pgx.Conn, name string) (*slotState, error) {
 	s, err := querySlot(ctx, conn, name)
-	return s, classify(err, "inspecting slot "+name)
+	return s, classifyError(err, "inspecting slot "+name)
 }
 
 func querySlot(ctx context.Context, conn *pgx.Conn, name string) (*slotState, error) {
@@ -138,12 +138,12 @@ func (s *slotState) lostReason() string {
 	return ""
 }
 
-// requireUsable rejects a slot that cannot be read.
-func (s *Source) requireUsable(slot *slotState) error {
+// requireUsableSlot rejects a slot that cannot be read.
+func (s *Source) requireUsableSlot(slot *slotState) error {
 	if err := slot.requireValid(); err != nil {
 		return err
 	}
-	return firstFault(s.requireCompatible(slot), slot.requireOnePhase())
+	return firstFault(s.requireCompatibleSlot(slot), slot.rejectTwoPhase())
 }
 
 // requireValid rejects a slot that was invalidated.
@@ -157,10 +157,10 @@ func (s *slotState) requireValid() error {
 	return nil
 }
 
-// fixMissingSlot returns the fix for a missing slot, given the inactive slots. If the slot name in
+// missingSlotFix returns the fix for a missing slot, given the inactive slots. If the slot name in
 // the config file was changed, one of them is the pipeline's previous slot and still has all
 // changes.
-func fixMissingSlot(inactive []string) string {
+func missingSlotFix(inactive []string) string {
 	if len(inactive) == 0 {
 		return fixNewSlot
 	}
@@ -168,11 +168,11 @@ func fixMissingSlot(inactive []string) string {
 		"otherwise run: %s", strings.Join(inactive, ", "), fixNewSlot)
 }
 
-// slotGone returns the Fault for a slot that is missing although the pipeline has a checkpoint. The
-// slot was dropped, or was never copied to the promoted standby, or the config file now names a
-// different slot while the previous one still has all changes. before is the previous slot's name,
-// or "" if unknown.
-func (s *Source) slotGone(ctx context.Context, conn *pgx.Conn, at walPosition, before string) error {
+// missingSlotFault returns the Fault for a slot that is missing although the pipeline has a
+// checkpoint. The slot was dropped, or was never copied to the promoted standby, or the config file
+// now names a different slot while the previous one still has all changes. before is the previous
+// slot's name, or "" if unknown.
+func (s *Source) missingSlotFault(ctx context.Context, conn *pgx.Conn, at walPosition, before string) error {
 	fault := &kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("the replication slot %s no longer exists", s.cfg.Slot),
 		Risk: riskSlotGone, Fix: fixNewSlot,
@@ -184,10 +184,10 @@ func (s *Source) slotGone(ctx context.Context, conn *pgx.Conn, at walPosition, b
 	var timeline int32
 	err := conn.QueryRow(ctx, identitySQL).Scan(&system, &timeline)
 	if err != nil {
-		return classify(err, "reading the server's system identifier and timeline")
+		return classifyError(err, "reading the server's system identifier and timeline")
 	}
 	if system != at.system {
-		return otherServer(system, nil, at)
+		return otherServerFault(system, nil, at)
 	}
 	inactive, err := inactiveSlots(ctx, conn, s.cfg.Slot, s.slots)
 	if err != nil {
@@ -196,7 +196,7 @@ func (s *Source) slotGone(ctx context.Context, conn *pgx.Conn, at walPosition, b
 	if before != "" {
 		inactive = slices.DeleteFunc(inactive, func(name string) bool { return name != before })
 	}
-	fault.Fix = fixMissingSlot(inactive)
+	fault.Fix = missingSlotFix(inactive)
 	if timeline != at.timeline {
 		fault.What = fmt.Sprintf("the replication slot %s does not exist on this server. "+
 			"The server was promoted or restored from a backup without the slot (server on timeline %d, checkpoint on timeline %d). "+
@@ -236,7 +236,7 @@ func createSlot(ctx context.Context, conn *pgconn.PgConn, name string) (pglogrep
 	}
 	made, err := pglogrepl.ParseCreateReplicationSlot(conn.Exec(ctx, statement))
 	if err != nil {
-		return 0, classify(err, "creating slot "+name)
+		return 0, classifyError(err, "creating slot "+name)
 	}
 	lsn, err := pglogrepl.ParseLSN(made.ConsistentPoint)
 	if err != nil || lsn == 0 {
@@ -248,7 +248,7 @@ func createSlot(ctx context.Context, conn *pgconn.PgConn, name string) (pglogrep
 // queryVersion reads server_version_num over a replication connection.
 func queryVersion(ctx context.Context, conn *pgconn.PgConn) (int, error) {
 	n, err := queryInt(ctx, conn, "SELECT current_setting('server_version_num')")
-	return n, classify(err, "reading the server version")
+	return n, classifyError(err, "reading the server version")
 }
 
 // queryInt runs a statement that returns a single number.

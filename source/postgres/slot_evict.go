@@ -35,8 +35,8 @@ func applicationName(base, cluster string, epoch uint64) string {
 	return string(plain[:min(len(plain), maxApplication-len(end))]) + end
 }
 
-// parseApplication is the inverse of applicationName. ok is false for any other name.
-func parseApplication(name string) (base, cluster string, epoch uint64, ok bool) {
+// parseApplicationName is the inverse of applicationName. ok is false for any other name.
+func parseApplicationName(name string) (base, cluster string, epoch uint64, ok bool) {
 	space := strings.LastIndexByte(name, ' ')
 	dot := strings.LastIndexByte(name, '.')
 	if space < 0 || dot <= space+1 {
@@ -52,8 +52,8 @@ func parseApplication(name string) (base, cluster string, epoch uint64, ok bool)
 // isEarlierRun reports whether the application name reader belongs to an earlier run of the same
 // pipeline as ours. A truncated base is compared as a prefix.
 func isEarlierRun(reader, ours string) bool {
-	base, cluster, epoch, ok := parseApplication(reader)
-	ourBase, ourCluster, ourEpoch, ourOK := parseApplication(ours)
+	base, cluster, epoch, ok := parseApplicationName(reader)
+	ourBase, ourCluster, ourEpoch, ourOK := parseApplicationName(ours)
 	if !ok || !ourOK || cluster != ourCluster || epoch >= ourEpoch {
 		return false
 	}
@@ -66,8 +66,8 @@ func isEarlierRun(reader, ours string) bool {
 	return len(ours) == maxApplication && strings.HasPrefix(base, ourBase)
 }
 
-// reader describes the process that reads the slot.
-func (s *slotState) reader() string {
+// describeReader describes the process that reads the slot.
+func (s *slotState) describeReader() string {
 	name := s.Application
 	if name == "" {
 		name = "application name not visible to kafkasync"
@@ -78,30 +78,30 @@ func (s *slotState) reader() string {
 	return fmt.Sprintf("process %d (%s)", s.ActivePID, name)
 }
 
-// evict terminates the walsender of an earlier run that still holds the slot because the server has
-// not noticed the disconnect. For any other reader it returns a Fault of class Wait. It verifies
-// the lease first, because our epoch alone does not show whether a newer one has been granted. On
-// success the slot is free, and *slot is updated.
+// evictStaleWalsender terminates the walsender of an earlier run that still holds the slot because
+// the server has not noticed the disconnect. For any other reader it returns a Fault of class Wait.
+// It verifies the lease first, because our epoch alone does not show whether a newer one has been
+// granted. On success the slot is free, and *slot is updated.
 //
 // An earlier run cannot have confirmed anything past the checkpoint, at. A reader that has done so
 // runs on a copy of the cluster's data_dir, and the two instances would evict each other forever.
-func (s *Source) evict(ctx context.Context, conn *pgx.Conn, slot *slotState, at walPosition, memory source.Memory) error {
+func (s *Source) evictStaleWalsender(ctx context.Context, conn *pgx.Conn, slot *slotState, at walPosition, memory source.Memory) error {
 	if slot.ActivePID == 0 {
 		return nil
 	}
 	if !isEarlierRun(slot.Application, applicationName(s.application, memory.Cluster(), memory.Epoch())) {
-		return slot.heldFault(memory.Cluster())
+		return slot.slotInUseFault(memory.Cluster())
 	}
 	if slot.ConfirmedFlush > at.lsn {
 		return stopFault("changes that the other reader consumes are not sent to kafkasync", "stop the other instance, or give it its own slot and data_dir",
 			"the replication slot %s is being read by %s, which is ahead of this pipeline: "+
 				"the reader is another kafkasync instance that runs with a copy of this instance's data_dir",
-			slot.Name, slot.reader())
+			slot.Name, slot.describeReader())
 	}
 	if err := memory.Verify(ctx); err != nil {
 		return fmt.Errorf("verifying that this node is still the leader, before terminating an old reader of slot %s: %w", slot.Name, err)
 	}
-	if err := s.terminate(ctx, conn, slot); err != nil {
+	if err := s.terminateWalsender(ctx, conn, slot); err != nil {
 		return err
 	}
 	s.log.InfoContext(ctx, "terminated the connection of an earlier run that still held the slot", "slot", slot.Name, "pid", slot.ActivePID, "application", slot.Application)
@@ -122,8 +122,8 @@ const terminateSQL = `SELECT pg_terminate_backend(a.pid, $5::bigint)
 	FROM pg_replication_slots s JOIN pg_stat_activity a ON a.pid = s.active_pid
 	WHERE s.slot_name = $1 AND a.pid = $2::int AND a.application_name = $3 AND a.backend_start IS NOT DISTINCT FROM $4::timestamptz`
 
-// terminate ends the reader of a slot and waits until the process has ended.
-func (s *Source) terminate(ctx context.Context, conn *pgx.Conn, slot *slotState) error {
+// terminateWalsender ends the reader of a slot and waits until the process has ended.
+func (s *Source) terminateWalsender(ctx context.Context, conn *pgx.Conn, slot *slotState) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*evictionTimeout)
 	defer cancel()
 	var gone bool
@@ -131,38 +131,38 @@ func (s *Source) terminate(ctx context.Context, conn *pgx.Conn, slot *slotState)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows): // it has ended by itself
 		return nil
-	case isCode(err, "42501"):
+	case hasSQLState(err, "42501"):
 		return &kafkasync.Fault{
-			Class: kafkasync.Wait, Err: oneLine{err},
+			Class: kafkasync.Wait, Err: oneLineError{err},
 			What: fmt.Sprintf("the replication slot %s is still held by an earlier run, %s, which role %s is not allowed to terminate",
-				slot.Name, slot.reader(), s.conn.User),
+				slot.Name, slot.describeReader(), s.conn.User),
 			Fix: fmt.Sprintf("GRANT pg_signal_backend TO %s; -- or, as a superuser, end the process now: SELECT pg_terminate_backend(%d); or wait: "+
 				"the server releases the slot within wal_sender_timeout",
 				quoteName(s.conn.User), slot.ActivePID),
 		}
 	case err != nil:
-		return classify(err, fmt.Sprintf("terminating %s, which holds slot %s", slot.reader(), slot.Name))
+		return classifyError(err, fmt.Sprintf("terminating %s, which holds slot %s", slot.describeReader(), slot.Name))
 	case !gone:
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait,
 			What: fmt.Sprintf("the replication slot %s is still held by an earlier run, %s, "+
-				"which was signalled to terminate but has not exited yet", slot.Name, slot.reader()),
+				"which was signalled to terminate but has not exited yet", slot.Name, slot.describeReader()),
 			Fix: "no action is needed: the walsender process exits when it finishes decoding",
 		}
 	}
 	return nil
 }
 
-// heldFault returns the Fault for a slot whose reader we must not terminate. cluster is our cluster
-// ID, or "" if it does not matter.
-func (s *slotState) heldFault(cluster string) *kafkasync.Fault {
+// slotInUseFault returns the Fault for a slot whose reader we must not terminate. cluster is our
+// cluster ID, or "" if it does not matter.
+func (s *slotState) slotInUseFault(cluster string) *kafkasync.Fault {
 	fault := &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("the replication slot %s is being read by %s", s.Name, s.reader()),
+		Class: kafkasync.Wait, What: fmt.Sprintf("the replication slot %s is being read by %s", s.Name, s.describeReader()),
 		Risk: "changes that the other reader consumes are not sent to kafkasync",
 		Fix: fmt.Sprintf("SELECT pg_terminate_backend(%d); -- first stop that program, or it will reconnect; two programs cannot share a slot",
 			s.ActivePID),
 	}
-	if _, theirs, _, ok := parseApplication(s.Application); ok && theirs == cluster[:min(clusterInName, len(cluster))] {
+	if _, theirs, _, ok := parseApplicationName(s.Application); ok && theirs == cluster[:min(clusterInName, len(cluster))] {
 		fault.What += ", a process of this kafkasync cluster that may still be running the pipeline"
 		fault.Risk = ""
 		fault.Fix = fmt.Sprintf("no action is needed if another node has just taken over; otherwise give each pipeline its own slot, "+

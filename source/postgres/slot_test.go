@@ -24,13 +24,13 @@ func TestApplicationName_KeepsClusterAndEpoch(t *testing.T) {
 		if got != c.want || len(got) > 63 {
 			t.Errorf("got %q of %d bytes, want %q", got, len(got), c.want)
 		}
-		_, cluster, epoch, ok := parseApplication(got)
+		_, cluster, epoch, ok := parseApplicationName(got)
 		if !ok || !strings.HasPrefix(c.cluster, cluster) || epoch != c.epoch {
 			t.Errorf("%q was read as cluster %q, epoch %d, %t", got, cluster, epoch, ok)
 		}
 	}
 	for _, name := range []string{"", "psql", "kafkasync", "kafkasync shop/orders", "a b", "a .1", "a b.", "a b.01", "a b.-1", "a b.x", "a.1 b", "1f3c9a2e.1"} {
-		if base, cluster, epoch, ok := parseApplication(name); ok {
+		if base, cluster, epoch, ok := parseApplicationName(name); ok {
 			t.Errorf("%q was read as %q %q %d", name, base, cluster, epoch)
 		}
 	}
@@ -69,7 +69,7 @@ func FuzzApplication(f *testing.F) {
 			return // not a valid cluster id
 		}
 		name := applicationName(base, cluster, epoch)
-		_, theirs, read, ok := parseApplication(name)
+		_, theirs, read, ok := parseApplicationName(name)
 		if len(name) > 63 || !ok || read != epoch || !strings.HasPrefix(cluster, theirs) {
 			t.Errorf("%q was read as %q %d %t", name, theirs, read, ok)
 		}
@@ -79,13 +79,13 @@ func FuzzApplication(f *testing.F) {
 	})
 }
 
-func TestDangerOf_ClassifiesSlot(t *testing.T) {
+func TestSlotRiskOf_ClassifiesRetainedWAL(t *testing.T) {
 	const gb = 1 << 30
 	for _, c := range []struct {
 		name string
 		slot slotState
 		keep int64
-		want danger
+		want slotRisk
 	}{
 		{"healthy, without a limit", slotState{WALStatus: "reserved", SafeWALSize: -1}, -1 << 20, noDanger},
 		{"healthy, with one", slotState{WALStatus: "reserved", SafeWALSize: 19 * gb}, 20 * gb, noDanger},
@@ -99,7 +99,7 @@ func TestDangerOf_ClassifiesSlot(t *testing.T) {
 		{"a younger one", slotState{WALStatus: "reserved", SafeWALSize: -1, Restart: 1, ConfirmedFlush: gb}, -1 << 20, noDanger},
 		{"a slot that is being made", slotState{WALStatus: "reserved", SafeWALSize: -1, Restart: 1}, -1 << 20, noDanger},
 	} {
-		if got := dangerOf(&c.slot, c.keep); got != c.want {
+		if got := slotRiskOf(&c.slot, c.keep); got != c.want {
 			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
 		}
 	}

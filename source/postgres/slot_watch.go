@@ -21,19 +21,20 @@ const (
 	maxPinnedWAL = 1 << 30
 )
 
-// danger describes what threatens a slot, or the server's disk because of the slot.
-type danger string
+// slotRisk describes what threatens a slot, or the server's disk because of the slot.
+type slotRisk string
 
 const (
-	noDanger   danger = ""
-	pinned     danger = "an open transaction makes the server retain WAL for the slot"
-	extended   danger = "the server retains more WAL for the slot than max_wal_size, and its disk may fill up"
-	low        danger = "the server will soon remove WAL that the slot still needs"
-	unreserved danger = "at its next checkpoint, the server removes WAL that the slot still needs"
+	noDanger   slotRisk = ""
+	pinned     slotRisk = "an open transaction makes the server retain WAL for the slot"
+	extended   slotRisk = "the server retains more WAL for the slot than max_wal_size, and its disk may fill up"
+	low        slotRisk = "the server will soon remove WAL that the slot still needs"
+	unreserved slotRisk = "at its next checkpoint, the server removes WAL that the slot still needs"
 )
 
-// dangerOf returns the danger of a slot that is not lost. keep is max_slot_wal_keep_size in bytes.
-func dangerOf(s *slotState, keep int64) danger {
+// slotRiskOf returns the danger of a slot that is not lost. keep is max_slot_wal_keep_size in
+// bytes.
+func slotRiskOf(s *slotState, keep int64) slotRisk {
 	switch {
 	case s.WALStatus == "unreserved":
 		return unreserved
@@ -41,15 +42,15 @@ func dangerOf(s *slotState, keep int64) danger {
 		return low
 	case s.WALStatus == "extended":
 		return extended
-	case s.pinned() > maxPinnedWAL:
+	case s.bytesPinnedByOpenTx() > maxPinnedWAL:
 		return pinned
 	}
 	return noDanger
 }
 
-// pinned returns how many bytes of WAL the server keeps only because a transaction was
+// bytesPinnedByOpenTx returns how many bytes of WAL the server keeps only because a transaction was
 // open at the confirmed LSN.
-func (s *slotState) pinned() int64 {
+func (s *slotState) bytesPinnedByOpenTx() int64 {
 	if s.Restart == 0 || s.ConfirmedFlush < s.Restart {
 		return 0
 	}
@@ -61,7 +62,7 @@ type slotWatch struct {
 	source   *Source
 	log      *slog.Logger
 	retained *atomic.Int64
-	logged   danger
+	logged   slotRisk
 }
 
 // check reads the slot's state. It returns a Fault of class Stop if the slot is lost.
@@ -78,22 +79,22 @@ func (w *slotWatch) check(ctx context.Context, conn *pgx.Conn) error {
 	}
 	w.retained.Store(slot.Retained)
 	if slot.lostReason() != "" {
-		return w.source.requireUsable(slot)
+		return w.source.requireUsableSlot(slot)
 	}
 	keep, err := maxSlotWALKeepSize(ctx, conn)
 	if err != nil {
 		return err
 	}
-	now := dangerOf(slot, keep)
+	now := slotRiskOf(slot, keep)
 	w.source.atRisk.Store(now != noDanger)
 	if now == w.logged {
 		return nil
 	}
 	w.logged = now
-	return w.logDanger(ctx, conn, slot)
+	return w.logRisk(ctx, conn, slot)
 }
 
-func (w *slotWatch) logDanger(ctx context.Context, conn *pgx.Conn, slot *slotState) error {
+func (w *slotWatch) logRisk(ctx context.Context, conn *pgx.Conn, slot *slotState) error {
 	about := []any{"slot", slot.Name, "retained_bytes", slot.Retained}
 	if w.logged == noDanger {
 		w.log.InfoContext(ctx, "the replication slot is no longer at risk", about...)
@@ -102,8 +103,8 @@ func (w *slotWatch) logDanger(ctx context.Context, conn *pgx.Conn, slot *slotSta
 	if slot.SafeWALSize >= 0 {
 		about = append(about, "safe_bytes", slot.SafeWALSize)
 	}
-	cause := fmt.Sprintf("kafkasync has not confirmed the last %d bytes of the WAL: check the pipeline's lag", slot.Retained-slot.pinned())
-	if slot.pinned() > slot.Retained/2 {
+	cause := fmt.Sprintf("kafkasync has not confirmed the last %d bytes of the WAL: check the pipeline's lag", slot.Retained-slot.bytesPinnedByOpenTx())
+	if slot.bytesPinnedByOpenTx() > slot.Retained/2 {
 		holder, err := describeOldestTransaction(ctx, conn)
 		if err != nil {
 			return err
@@ -148,7 +149,7 @@ func openTransactions(ctx context.Context, conn *pgx.Conn) ([]openTransaction, e
 	rows, _ := conn.Query(ctx, transactionsSQL)
 	// CollectRows also returns the error of Query.
 	found, err := pgx.CollectRows(rows, pgx.RowToStructByPos[openTransaction])
-	return found, classify(err, "listing open transactions")
+	return found, classifyError(err, "listing open transactions")
 }
 
 // describeOldestTransaction describes the oldest openTransaction, or returns "" if there is none.
@@ -163,7 +164,7 @@ func describeOldestTransaction(ctx context.Context, conn *pgx.Conn) (holder stri
 // maxSlotWALKeepSize returns max_slot_wal_keep_size in bytes; negative if there is no limit.
 func maxSlotWALKeepSize(ctx context.Context, conn *pgx.Conn) (keep int64, err error) {
 	err = conn.QueryRow(ctx, "SELECT setting::bigint << 20 FROM pg_settings WHERE name = 'max_slot_wal_keep_size'").Scan(&keep)
-	return keep, classify(err, "reading max_slot_wal_keep_size")
+	return keep, classifyError(err, "reading max_slot_wal_keep_size")
 }
 
 // RetainedBytes returns how many bytes of WAL the server keeps for the slot, as of the
@@ -172,31 +173,31 @@ func (s *Source) RetainedBytes() int64 { return s.retained.Load() }
 
 // Guard checks the slot while the pipeline is paused. It fails with class Stop once the slot is
 // lost.
-func (s *Source) Guard(ctx context.Context, from source.Position, _ time.Time) (source.Kept, error) {
+func (s *Source) Guard(ctx context.Context, from source.Position, _ time.Time) (source.RetainedLog, error) {
 	if from == "" { // there is no slot yet
-		return source.Kept{}, nil
+		return source.RetainedLog{}, nil
 	}
 	at, err := parseCheckpoint(from)
 	if err != nil {
-		return source.Kept{}, s.explain(err)
+		return source.RetainedLog{}, s.withPipelineName(err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout+queryTimeout)
 	defer cancel()
 	conn, err := s.connectPrimary(ctx)
 	if err != nil {
-		return source.Kept{}, err
+		return source.RetainedLog{}, err
 	}
 	defer closeConn(ctx, conn)
 	slot, err := s.findUsableSlot(ctx, conn, at, "")
 	if err != nil {
-		return source.Kept{}, s.explain(err)
+		return source.RetainedLog{}, s.withPipelineName(err)
 	}
 	keep, err := maxSlotWALKeepSize(ctx, conn)
 	if err != nil {
-		return source.Kept{}, err
+		return source.RetainedLog{}, err
 	}
-	return source.Kept{
-		Bytes: slot.Retained, Danger: string(dangerOf(slot, keep)),
+	return source.RetainedLog{
+		Bytes: slot.Retained, Danger: string(slotRiskOf(slot, keep)),
 		Data: fmt.Sprintf("disk space on the database server, which retains %s of WAL for the pipeline", formatBytes(slot.Retained)),
 	}, nil
 }

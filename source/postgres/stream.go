@@ -35,7 +35,7 @@ const (
 type stream struct {
 	source   *Source
 	conn     *pgconn.PgConn
-	wire     *wire
+	wire     *messageReader
 	decoder  pgoutput.Decoder
 	skipped  *skippedTables
 	monitor  *monitor
@@ -114,15 +114,15 @@ func (s *stream) run(ctx context.Context) {
 			}
 			return
 		case r := <-s.requests:
-			err := s.fill(ctx, r)
+			err := s.fillBatch(ctx, r)
 			if !errors.Is(err, errStopped) {
 				s.err = err
 			}
 			r.done <- err
 		case <-s.confirm:
-			s.err = s.feedback()
+			s.err = s.sendFeedback()
 		case <-tick.C:
-			s.err = s.feedback()
+			s.err = s.sendFeedback()
 		}
 		if s.err != nil && s.pendingErr != nil {
 			s.err = s.pendingErr // the cause: the server closed the connection after this error
@@ -133,7 +133,7 @@ func (s *stream) run(ctx context.Context) {
 // Next implements source.Stream.
 func (s *stream) Next(ctx context.Context, b *source.Batch) error {
 	b.Reset()
-	stop := context.AfterFunc(ctx, s.wake)
+	stop := context.AfterFunc(ctx, s.interruptRead)
 	defer stop()
 	done := make(chan error, 1)
 	select {
@@ -147,25 +147,25 @@ func (s *stream) Next(ctx context.Context, b *source.Batch) error {
 	if errors.Is(err, errStopped) {
 		return context.Cause(ctx)
 	}
-	return s.source.explain(err)
+	return s.source.withPipelineName(err)
 }
 
 func (s *stream) endError() error {
 	if s.err != nil {
-		return s.source.explain(s.err)
+		return s.source.withPipelineName(s.err)
 	}
 	return errClosed
 }
 
-// wake interrupts a blocking read. It may be called from any goroutine.
-func (s *stream) wake() {
+// interruptRead interrupts a blocking read. It may be called from any goroutine.
+func (s *stream) interruptRead() {
 	// The only failure is a closed connection, which ends the read as well.
 	_ = s.conn.Conn().SetReadDeadline(time.Unix(1, 0))
 }
 
-// fill reads until the batch has changes or a new position. If the stream is behind, it lingers
-// briefly to collect more.
-func (s *stream) fill(ctx context.Context, r request) error {
+// fillBatch reads until the batch has changes or a new position. If the stream is behind, it
+// lingers briefly to collect more.
+func (s *stream) fillBatch(ctx context.Context, r request) error {
 	if s.pendingErr != nil {
 		return s.pendingErr
 	}
@@ -174,18 +174,18 @@ func (s *stream) fill(ctx context.Context, r request) error {
 	defer s.received.Store(-1)
 	var g source.Gathering
 	for {
-		if err := s.drain(ctx, r.batch); err != nil {
+		if err := s.decodeBuffered(ctx, r.batch); err != nil {
 			return err
 		}
-		if s.pendingErr != nil || g.Enough(r.batch, time.Now()) {
+		if s.pendingErr != nil || g.IsBatchReady(r.batch, time.Now()) {
 			return nil
 		}
-		until := g.Until()
+		until := g.Deadline()
 		if until.IsZero() && s.decoder.End > s.at.lsn {
 			until = s.skipped.lost.due()
 		}
 		err := s.receive(ctx, r.stop, until)
-		if errors.Is(err, errStopped) && g.Begun() {
+		if errors.Is(err, errStopped) && g.IsWaiting() {
 			return nil // the server does not send the changes in the batch again
 		}
 		if err != nil {
@@ -203,8 +203,8 @@ func (s *stream) fill(ctx context.Context, r request) error {
 // the server may have read the first without flushing its answer, and it considers us dead if it
 // later finds no message.
 func (s *stream) receive(ctx context.Context, stop <-chan struct{}, until time.Time) error {
-	if s.reported != s.flushed() || s.unanswered < 2 && time.Since(s.reportedAt) >= s.feedbackEvery {
-		if err := s.feedback(); err != nil {
+	if s.reported != s.confirmedLSN() || s.unanswered < 2 && time.Since(s.reportedAt) >= s.feedbackEvery {
+		if err := s.sendFeedback(); err != nil {
 			return err
 		}
 	}
@@ -227,16 +227,16 @@ func (s *stream) receive(ctx context.Context, stop <-chan struct{}, until time.T
 		return context.Cause(ctx)
 	default:
 	}
-	if s.reported != s.flushed() {
+	if s.reported != s.confirmedLSN() {
 		return nil
 	}
-	s.logLarge(ctx)
-	err := s.wire.fill()
+	s.logLargeMessage(ctx)
+	err := s.wire.fillBuffer()
 	switch {
 	case err == nil:
 		s.markReceived()
 	case !errors.Is(err, os.ErrDeadlineExceeded):
-		return classify(err, "reading the WAL")
+		return classifyError(err, "reading the WAL")
 	case min(time.Since(s.receivedAt), time.Since(s.busyAt)) > silenceTimeout:
 		busy, err := s.isDecoding(ctx)
 		if err != nil { // it may have no free connection, and be decoding all the same
@@ -256,9 +256,9 @@ func (s *stream) markReceived() {
 	s.received.Store(int64(s.receivedAt.Sub(s.opened)))
 }
 
-// silence returns for how long the server has sent nothing while Next was reading; 0 while no call
-// of Next is reading.
-func (s *stream) silence() time.Duration {
+// timeSinceLastMessage returns for how long the server has sent nothing while Next was reading; 0
+// while no call of Next is reading.
+func (s *stream) timeSinceLastMessage() time.Duration {
 	received := s.received.Load()
 	if received < 0 {
 		return 0
@@ -266,22 +266,22 @@ func (s *stream) silence() time.Duration {
 	return time.Since(s.opened) - time.Duration(received)
 }
 
-// drain decodes the buffered messages, up to the batch limits.
-func (s *stream) drain(ctx context.Context, b *source.Batch) error {
+// decodeBuffered decodes the buffered messages, up to the batch limits.
+func (s *stream) decodeBuffered(ctx context.Context, b *source.Batch) error {
 	var failed error
 	for failed == nil && len(b.Changes) < source.MaxBatchChanges && b.Size() < source.MaxBatchBytes {
 		whole := len(b.Changes)
 		if s.decoder.Replaying() {
 			failed = s.decoder.Replay(ctx, b)
 		} else {
-			kind, body, ok, err := s.wire.next()
+			kind, body, ok, err := s.wire.nextMessage()
 			if err != nil {
 				return err
 			}
 			if !ok {
 				break
 			}
-			failed = s.message(ctx, b, kind, body)
+			failed = s.handleMessage(ctx, b, kind, body)
 		}
 		if failed != nil {
 			b.Changes = b.Changes[:whole]
@@ -295,7 +295,7 @@ func (s *stream) drain(ctx context.Context, b *source.Batch) error {
 		s.reached.Store(uint64(s.at.lsn))
 		b.Pos = s.at.position()
 	}
-	s.measure()
+	s.updateUnreadBytes()
 	b.Behind = s.unreadBytes()
 	if b.Pos != "" {
 		s.pendingErr, failed = failed, nil
@@ -303,30 +303,30 @@ func (s *stream) drain(ctx context.Context, b *source.Batch) error {
 	return failed
 }
 
-// message handles one protocol message of the server.
-func (s *stream) message(ctx context.Context, b *source.Batch, kind byte, body []byte) error {
+// handleMessage handles one protocol message of the server.
+func (s *stream) handleMessage(ctx context.Context, b *source.Batch, kind byte, body []byte) error {
 	switch kind {
 	case 'd':
-		return s.copyData(ctx, b, body)
+		return s.handleCopyData(ctx, b, body)
 	case 'E':
-		err := serverError(body)
-		if s.decoder.Binary && isCode(err, "42883") {
+		err := parseErrorResponse(body)
+		if s.decoder.Binary && hasSQLState(err, "42883") {
 			// A column, wanted or not, has no binary output function; aclitem[] is an example.
 			s.source.textOnly.Store(true)
 			return &kafkasync.Fault{What: "the server cannot send a column in binary form, so kafkasync switches to the pgoutput text format", Err: err}
 		}
-		return s.retryUnstreamed(s.explainUnsendable(err))
+		return s.retryWithoutStreaming(s.unsendableTxFault(err))
 	case 'c', 'C': // CopyDone; CommandComplete alone if the server is shutting down
 		return &kafkasync.Fault{What: "the server has ended the replication stream"}
 	case 'N':
-		return s.retryUnstreamed(noticeError(body))
+		return s.retryWithoutStreaming(noticeError(body))
 	case 'S': // ParameterStatus
 		return nil
 	}
 	return fmt.Errorf("reading the WAL: unexpected message %q", kind)
 }
 
-func (s *stream) copyData(ctx context.Context, b *source.Batch, body []byte) error {
+func (s *stream) handleCopyData(ctx context.Context, b *source.Batch, body []byte) error {
 	var kind byte
 	if len(body) > 0 {
 		kind, body = body[0], body[1:]
@@ -343,17 +343,17 @@ func (s *stream) copyData(ctx context.Context, b *source.Batch, body []byte) err
 		}
 		return s.decoder.Decode(ctx, b, body[header:])
 	case 'k':
-		return s.keepalive(body)
+		return s.handleKeepalive(body)
 	default:
 		return fmt.Errorf("reading the WAL: unknown replication message type %q", kind)
 	}
 }
 
-// keepalive handles a keepalive message: the LSN up to which the server has decoded, its clock, and
-// whether it wants a reply. While a transaction is open, rows before that LSN are still to come, so
-// the LSN is not a valid position. Between chunks of a streamed transaction it is valid, because a
-// server that starts there resends the transaction from its beginning.
-func (s *stream) keepalive(body []byte) error {
+// handleKeepalive handles a keepalive message: the LSN up to which the server has decoded, its
+// clock, and whether it wants a reply. While a transaction is open, rows before that LSN are still
+// to come, so the LSN is not a valid position. Between chunks of a streamed transaction it is
+// valid, because a server that starts there resends the transaction from its beginning.
+func (s *stream) handleKeepalive(body []byte) error {
 	if len(body) < 17 {
 		return errors.New("reading the WAL: a keepalive message is truncated")
 	}
@@ -362,7 +362,7 @@ func (s *stream) keepalive(body []byte) error {
 		s.decoder.End = end
 	}
 	if reply {
-		return s.feedback()
+		return s.sendFeedback()
 	}
 	return nil
 }
@@ -375,7 +375,7 @@ func (s *stream) Close() error {
 	}
 	s.closed = true
 	s.cancel(errClosed)
-	s.wake()
+	s.interruptRead()
 	<-s.ended
 	s.monitor.wait()
 	s.watchdog.wait()
@@ -385,7 +385,7 @@ func (s *stream) Close() error {
 	if s.err != nil || s.conn.IsClosed() {
 		return nil // the connection is broken
 	}
-	if err := s.endCopy(); err != nil {
+	if err := s.endReplication(); err != nil {
 		return fmt.Errorf("closing the stream: %w", err)
 	}
 	return nil

@@ -42,7 +42,7 @@ func (c columns) Key(table string, primaryKey []string) []string {
 // streamRecorder reads a stream into lines, one for each change: "public.t u id=1 <- id=2".
 type streamRecorder struct {
 	stream source.Stream
-	memory *sourcetest.Notes // of the run to which the stream belongs
+	memory *sourcetest.FakeState // of the run to which the stream belongs
 	lines  []string
 	pos    source.Position
 }
@@ -50,15 +50,15 @@ type streamRecorder struct {
 // begin runs Head and opens a stream at its position.
 func (db *database) begin(t *testing.T, selector source.Selector) *streamRecorder {
 	t.Helper()
-	s, memory := db.open(t, selector), sourcetest.Fresh()
+	s, memory := db.open(t, selector), sourcetest.NewState()
 	head, err := s.Head(t.Context(), memory)
 	if err != nil {
 		t.Fatalf("Head: %v", err)
 	}
-	return openRecorder(t, s, head, memory.Again())
+	return openRecorder(t, s, head, memory.NextRun())
 }
 
-func openRecorder(t *testing.T, s source.Source, from source.Position, memory *sourcetest.Notes) *streamRecorder {
+func openRecorder(t *testing.T, s source.Source, from source.Position, memory *sourcetest.FakeState) *streamRecorder {
 	t.Helper()
 	stream, err := s.Open(t.Context(), from, memory)
 	if err != nil {
@@ -267,7 +267,7 @@ func TestStream_HandlesEveryTableShape(t *testing.T) {
 
 // While Next is not called, only feedback keeps the server from closing the connection.
 // TestFeedbackInterval_IsThirdOfSenderTimeout tests how often it is sent.
-func TestStream_SendsFeedbackWhileUnread(t *testing.T) {
+func TestStream_SendsFeedbackWhileNextIsNotCalled(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	p := db.begin(t, columns{"public.t": nil})
 	const replied = "SELECT reply_time FROM pg_stat_replication JOIN pg_replication_slots ON active_pid = pid WHERE slot_name = current_database()"
@@ -328,12 +328,12 @@ func TestStream_StopsRatherThanLoseChanges(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 			s := db.open(t, columns{"public.t": nil})
-			memory := sourcetest.Fresh()
+			memory := sourcetest.NewState()
 			head, err := s.Head(t.Context(), memory)
 			if err != nil {
 				t.Fatal(err)
 			}
-			stream, err := s.Open(t.Context(), c.cause(t, db, head), memory.Again())
+			stream, err := s.Open(t.Context(), c.cause(t, db, head), memory.NextRun())
 			if err == nil {
 				_ = stream.Close()
 			}
@@ -349,14 +349,14 @@ func TestStream_StopsRatherThanLoseChanges(t *testing.T) {
 func TestOpen_RecordsGapWhenWALEndIsLost(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s := db.open(t, columns{"public.t": nil})
-	memory := sourcetest.Fresh()
+	memory := sourcetest.NewState()
 	head, err := s.Head(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
 	beyond := head[:strings.LastIndex(string(head), ":")] + ":FFFF/0"
 	for range 2 { // a run that waits finds it again and again
-		if _, err := s.Open(t.Context(), beyond, memory.Again()); !source.IsLost(err) {
+		if _, err := s.Open(t.Context(), beyond, memory.NextRun()); !source.IsLost(err) {
 			t.Fatalf("got %v, want a loss of log", err)
 		}
 	}
@@ -373,7 +373,7 @@ func TestCoverage_NewKeylessTableDoesNotBlockOthers(t *testing.T) {
 	db.closeRecorder(t, p)
 	db.run(t, "CREATE TABLE keyless (n int)", "CREATE TABLE late (id int PRIMARY KEY)")
 	s := db.open(t, wanted)
-	p = openRecorder(t, s, p.pos, p.memory.Again())
+	p = openRecorder(t, s, p.pos, p.memory.NextRun())
 	if why := fmt.Sprint(s.Uncovered()["public.keyless"]); !strings.Contains(why, "no primary key") {
 		t.Errorf("got %q about the table that cannot be covered, want the reason", why)
 	}

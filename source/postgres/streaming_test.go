@@ -78,7 +78,7 @@ type slotReader struct {
 	slot      string
 	source    *postgres.Source
 	head      source.Position
-	memory    *sourcetest.Notes
+	memory    *sourcetest.FakeState
 	seen      []seenChange
 	restarts  *rand.Rand // nil: it never restarts
 	restarted int
@@ -94,7 +94,7 @@ type seenChange struct {
 // follow creates a slot that is read with a setting of the server.
 func (db *database) follow(t *testing.T, name, setting string) *slotReader {
 	t.Helper()
-	f := &slotReader{slot: db.conn.Config().Database + "_" + name, memory: sourcetest.Fresh()}
+	f := &slotReader{slot: db.conn.Config().Database + "_" + name, memory: sourcetest.NewState()}
 	f.slot = f.slot[max(0, len(f.slot)-60):]
 	var err error
 	f.source, err = postgres.New(postgres.Config{URL: db.url + "?" + setting, Slot: f.slot, Publication: f.slot}, postgres.Options{
@@ -114,7 +114,7 @@ func (f *slotReader) read(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	for at := f.head; ; f.restarted++ {
-		f.memory = f.memory.Again()
+		f.memory = f.memory.NextRun()
 		stream, err := f.source.Open(ctx, at, f.memory)
 		if kafkasync.ClassOf(err) == kafkasync.Wait && ctx.Err() == nil {
 			// The server has not released the slot yet.
@@ -177,12 +177,12 @@ func (f *slotReader) run(ctx context.Context, stream source.Stream, at *source.P
 func TestStreaming_DetectsUnreportedSavepointRollback(t *testing.T) {
 	db := connectTo(t, devtest.Database(t)+"?"+streamEarly, "CREATE TABLE t (id int PRIMARY KEY, filler text)", "ALTER TABLE t ALTER filler SET STORAGE EXTERNAL",
 		"INSERT INTO t VALUES (1)")
-	s, memory := db.open(t, columns{"public.t": nil}), sourcetest.Fresh()
+	s, memory := db.open(t, columns{"public.t": nil}), sourcetest.NewState()
 	head, err := s.Head(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := openRecorder(t, s, head, memory.Again())
+	p := openRecorder(t, s, head, memory.NextRun())
 	var got []string
 	ended := make(chan error, 1)
 	go func() {
@@ -207,7 +207,7 @@ func TestStreaming_DetectsUnreportedSavepointRollback(t *testing.T) {
 			t.Fatalf("got %q, %v, want another attempt because of the savepoint", got, err)
 		}
 		_ = p.stream.Close()
-		got = openRecorder(t, s, head, memory.Again()).read(t, 2)
+		got = openRecorder(t, s, head, memory.NextRun()).read(t, 2)
 	}
 	if want := []string{"public.t c id=2", "public.t c id=4"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
@@ -219,7 +219,7 @@ func TestStreaming_DetectsUnreportedSavepointRollback(t *testing.T) {
 func TestStreaming_SpoolsToFileOrFallsBack(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, note text)")
 	s, missing := db.open(t, columns{"public.t": {"id", "note"}}), db.openIn(t, columns{"public.t": {"id", "note"}}, filepath.Join(t.TempDir(), "missing"))
-	memory := sourcetest.Fresh()
+	memory := sourcetest.NewState()
 	head, err := s.Head(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
@@ -227,7 +227,7 @@ func TestStreaming_SpoolsToFileOrFallsBack(t *testing.T) {
 	const rows = 80_000
 	db.run(t, fmt.Sprintf("INSERT INTO t SELECT i, repeat('x', 1000) FROM generate_series(1, %d) i", rows))
 	count := func(s *postgres.Source) (n int, err error) {
-		memory = memory.Again()
+		memory = memory.NextRun()
 		stream, err := s.Open(t.Context(), head, memory)
 		if err != nil {
 			t.Fatal(err)
@@ -251,7 +251,7 @@ func TestStreaming_SpoolsToFileOrFallsBack(t *testing.T) {
 		t.Errorf("without a folder, the second time: got %d changes, %v, want %d", n, err, rows)
 	}
 	// Streaming is enabled again once the transactions that could not be streamed have ended.
-	p := openRecorder(t, missing, head, memory.Again())
+	p := openRecorder(t, missing, head, memory.NextRun())
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	for b := (source.Batch{}); err == nil; {
@@ -382,12 +382,12 @@ func (w *workload) step(s *workSession) string {
 // If the form were chosen by the catalog alone, each attempt would fail at the same position.
 func TestStreaming_RetriesAsTextAfterUndecodableBinary(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, v text)")
-	reader, memory := db.open(t, columns{"public.t": {"id", "v"}}), sourcetest.Fresh()
+	reader, memory := db.open(t, columns{"public.t": {"id", "v"}}), sourcetest.NewState()
 	head, err := reader.Head(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := openRecorder(t, reader, head, memory.Again())
+	p := openRecorder(t, reader, head, memory.NextRun())
 	db.run(t, "INSERT INTO t VALUES (1, '10.0.0.1')")
 	p.wants(t, "public.t c id=1 v=10.0.0.1")
 	db.run(t, "ALTER TABLE t ALTER v TYPE inet USING v::inet", "UPDATE t SET v = '10.0.0.2'", "ALTER TABLE t ALTER v TYPE text", "UPDATE t SET v = 'b'")
@@ -403,7 +403,7 @@ func TestStreaming_RetriesAsTextAfterUndecodableBinary(t *testing.T) {
 	if err := p.stream.Close(); err != nil {
 		t.Fatal(err)
 	}
-	after := memory.Again()
+	after := memory.NextRun()
 	openRecorder(t, reader, p.pos, after).wants(t, "public.t u id=1 v=10.0.0.2", "public.t u id=1 v=b")
 	if gaps := after.Gaps(); len(gaps) == 0 || !strings.Contains(gaps[0].Cause, "rewrote the table's rows") {
 		t.Errorf("got the gaps %+v, want one: ALTER TABLE has ended the run before that could notice it", gaps)
@@ -413,12 +413,12 @@ func TestStreaming_RetriesAsTextAfterUndecodableBinary(t *testing.T) {
 // The server sends all columns of a row, also those that no rule asks for.
 func TestStreaming_RetriesAsTextWithoutBinaryOutput(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, rights aclitem[])")
-	reader, memory := db.open(t, columns{"public.t": {"id"}}), sourcetest.Fresh()
+	reader, memory := db.open(t, columns{"public.t": {"id"}}), sourcetest.NewState()
 	head, err := reader.Head(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := openRecorder(t, reader, head, memory.Again())
+	p := openRecorder(t, reader, head, memory.NextRun())
 	db.run(t, "INSERT INTO t VALUES (1, '{=r/postgres}')")
 	var b source.Batch
 	for err == nil {
@@ -430,7 +430,7 @@ func TestStreaming_RetriesAsTextWithoutBinaryOutput(t *testing.T) {
 	if err := p.stream.Close(); err != nil {
 		t.Fatal(err)
 	}
-	openRecorder(t, reader, p.pos, memory.Again()).wants(t, "public.t c id=1")
+	openRecorder(t, reader, p.pos, memory.NextRun()).wants(t, "public.t c id=1")
 }
 
 func TestStreaming_SkipsUnsendableTransactionAtReportedPosition(t *testing.T) {
@@ -463,7 +463,7 @@ func TestStreaming_SkipsUnsendableTransactionAtReportedPosition(t *testing.T) {
 			db.run(t, "INSERT INTO t VALUES (1)", c.row, "INSERT INTO t VALUES (3)")
 
 			reader := db.open(t, wanted)
-			p = openRecorder(t, reader, p.pos, p.memory.Again())
+			p = openRecorder(t, reader, p.pos, p.memory.NextRun())
 			if got := p.read(t, 1); len(got) != 1 {
 				t.Errorf("got %q, want the row before it", got)
 			}
@@ -479,7 +479,7 @@ func TestStreaming_SkipsUnsendableTransactionAtReportedPosition(t *testing.T) {
 					t.Errorf("got %v, want another attempt that waits for the end of the transaction", err)
 				}
 				_ = p.stream.Close()
-				p = openRecorder(t, reader, p.pos, p.memory.Again())
+				p = openRecorder(t, reader, p.pos, p.memory.NextRun())
 				err = untilItEnds()
 			}
 			named := regexp.MustCompile(`recover shop --skip-to (\S+) --accept-gap`).FindStringSubmatch(err.Error())
@@ -494,7 +494,7 @@ func TestStreaming_SkipsUnsendableTransactionAtReportedPosition(t *testing.T) {
 			if skips, err := db.open(t, wanted).Seek(t.Context(), p.pos, behind); err != nil || !skips {
 				t.Fatalf("got skips %t, %v from the position, want that it is taken", skips, err)
 			}
-			if got := openRecorder(t, db.open(t, wanted), behind, p.memory.Again()).read(t, 1); len(got) != 1 || !strings.Contains(got[0], "id=3") {
+			if got := openRecorder(t, db.open(t, wanted), behind, p.memory.NextRun()).read(t, 1); len(got) != 1 || !strings.Contains(got[0], "id=3") {
 				t.Errorf("got %q, want the row behind it", got)
 			}
 		})

@@ -15,17 +15,18 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// ancestor is a timeline in the history of another one, and the LSN at which its successor branched
-// off.
-type ancestor struct {
+// timelineAncestor is a timeline in the history of another one, and the LSN at which its successor
+// branched off.
+type timelineAncestor struct {
 	timeline int32
 	end      pglogrepl.LSN
 }
 
-// parseHistory parses a timeline's history file, and returns its ancestors, the oldest first.
-// Each line holds a timeline, the LSN at which it was left, and a reason; # begins a comment.
-func parseHistory(content []byte) ([]ancestor, error) {
-	var history []ancestor
+// parseTimelineHistory parses a timeline's history file, and returns its ancestors, the oldest
+// first. Each line holds a timeline, the LSN at which it was left, and a reason; # begins a
+// comment.
+func parseTimelineHistory(content []byte) ([]timelineAncestor, error) {
+	var history []timelineAncestor
 	for line := range strings.Lines(string(content)) {
 		line = strings.TrimSpace(line)
 		if line == "" || line[0] == '#' {
@@ -46,23 +47,23 @@ func parseHistory(content []byte) ([]ancestor, error) {
 		if n := len(history); n > 0 && int32(timeline) <= history[n-1].timeline {
 			return nil, fmt.Errorf("the timelines are out of order: %d is listed after %d", timeline, history[n-1].timeline)
 		}
-		history = append(history, ancestor{int32(timeline), end})
+		history = append(history, timelineAncestor{int32(timeline), end})
 	}
 	return history, nil
 }
 
-// startAt returns the position on the server's timeline at which to resume from the checkpoint, at.
-// It returns a Fault of class Stop if the server cannot send everything after the checkpoint. The
-// error is a source.LostError if this may still be the right server.
-func (s *Source) startAt(ctx context.Context, replication *pgconn.PgConn, server walPosition, slot *slotState, at walPosition) (walPosition, error) {
+// resumePosition returns the position on the server's timeline at which to resume from the
+// checkpoint, at. It returns a Fault of class Stop if the server cannot send everything after the
+// checkpoint. The error is a source.LostError if this may still be the right server.
+func (s *Source) resumePosition(ctx context.Context, replication *pgconn.PgConn, server walPosition, slot *slotState, at walPosition) (walPosition, error) {
 	if server.system != at.system || server.timeline <= at.timeline {
-		return at, requireReached(server, slot, at)
+		return at, requireCheckpointInWAL(server, slot, at)
 	}
-	history, err := queryHistory(ctx, replication, server.timeline)
+	history, err := queryTimelineHistory(ctx, replication, server.timeline)
 	if err != nil {
 		return walPosition{}, err
 	}
-	end, err := switchPoint(history, server, slot, at)
+	end, err := timelineSwitchPoint(history, server, slot, at)
 	if err != nil {
 		return walPosition{}, err
 	}
@@ -84,24 +85,24 @@ func (s *Source) startAt(ctx context.Context, replication *pgconn.PgConn, server
 // requireResumable returns the error that would stop the pipeline from resuming at the checkpoint,
 // or nil.
 func (s *Source) requireResumable(ctx context.Context, slot *slotState, at walPosition) error {
-	replication, err := s.connectReplication(ctx, new(wire), s.application)
+	replication, err := s.connectReplication(ctx, new(messageReader), s.application)
 	if err != nil {
 		return err
 	}
 	defer closeConn(ctx, replication)
-	server, err := identify(ctx, replication)
+	server, err := identifySystem(ctx, replication)
 	if err == nil {
-		_, err = s.startAt(ctx, replication, server, slot, at)
+		_, err = s.resumePosition(ctx, replication, server, slot, at)
 	}
 	return err
 }
 
-// requireReached rejects a server whose WAL does not contain the checkpoint, or whose slot has
-// moved beyond it.
-func requireReached(server walPosition, slot *slotState, at walPosition) error {
+// requireCheckpointInWAL rejects a server whose WAL does not contain the checkpoint, or whose slot
+// has moved beyond it.
+func requireCheckpointInWAL(server walPosition, slot *slotState, at walPosition) error {
 	switch {
 	case server.system != at.system:
-		return otherServer(server.system, slot, at)
+		return otherServerFault(server.system, slot, at)
 	case server.timeline < at.timeline:
 		return stopFault(fmt.Sprintf("the changes written on timeline %d are missing from this server", at.timeline),
 			"stop this server and point source.postgres.url at the current primary; or, to stay on this server, run: "+fixNewSlot,
@@ -109,28 +110,29 @@ func requireReached(server walPosition, slot *slotState, at walPosition) error {
 				"the server is the old primary from before a failover, or was restored to an earlier point",
 			server.timeline, at.lsn, at.timeline)
 	case server.lsn < at.lsn:
-		return source.Lost(stopFault("changes made after the restore point were published, but are no longer in the database", fixNewSlot,
+		return source.WrapLost(stopFault("changes made after the restore point were published, but are no longer in the database", fixNewSlot,
 			"the server's WAL ends before the pipeline's checkpoint at %s: the server was restored to an earlier point", at.lsn))
 	case slot.ConfirmedFlush > at.lsn:
-		return source.Lost(stopFault("changes between the checkpoint and the slot's position are not published", fixAdoptSlot,
+		return source.WrapLost(stopFault("changes between the checkpoint and the slot's position are not published", fixAdoptSlot,
 			"the replication slot %s has moved to %s, beyond the pipeline's checkpoint at %s: "+
 				"another client has read the slot, or the slot was recreated", slot.Name, slot.ConfirmedFlush, at.lsn))
 	}
 	return nil
 }
 
-// otherServer returns the Fault for a server with another system identifier than the checkpoint.
-func otherServer(system string, slot *slotState, at walPosition) error {
-	return stopFault("changes since the checkpoint are not published", fixOtherServer(slot),
+// otherServerFault returns the Fault for a server with another system identifier than the
+// checkpoint.
+func otherServerFault(system string, slot *slotState, at walPosition) error {
+	return stopFault("changes since the checkpoint are not published", otherServerFix(slot),
 		"the pipeline's checkpoint is from a different server: "+
 			"this server has system identifier %s, but the checkpoint has %s", system, at.system)
 }
 
-// fixOtherServer returns the fix for a server whose system identifier differs from the
+// otherServerFix returns the fix for a server whose system identifier differs from the
 // checkpoint's. slot is the pipeline's slot on that server, or nil. Since Postgres 17, pg_upgrade
 // copies slots to the new server, which has a new identifier. Such a slot starts before the first
 // write there, so dropping it would lose every change since the upgrade.
-func fixOtherServer(slot *slotState) string {
+func otherServerFix(slot *slotState) string {
 	const before = "if the URL is wrong, point source.postgres.url at the previous server; if "
 	if slot != nil {
 		return before + "you ran pg_upgrade and it copied the slot, run: " + fixAdoptSlot
@@ -138,13 +140,13 @@ func fixOtherServer(slot *slotState) string {
 	return before + "this server replaces the previous one, run: " + fixNewSlot
 }
 
-// switchPoint returns the LSN at which the server's history branched off the checkpoint's older
-// timeline. That LSN may precede the checkpoint. Past it, the two timelines have different commits
-// at the same LSNs, and a server asked to start beyond its slot's confirmed LSN silently skips
-// commits. So streaming starts at the slot's confirmed LSN, and switchPoint returns a Fault if that
-// LSN is not in the common history.
-func switchPoint(history []ancestor, server walPosition, slot *slotState, at walPosition) (pglogrepl.LSN, error) {
-	i := slices.IndexFunc(history, func(a ancestor) bool { return a.timeline == at.timeline })
+// timelineSwitchPoint returns the LSN at which the server's history branched off the checkpoint's
+// older timeline. That LSN may precede the checkpoint. Past it, the two timelines have different
+// commits at the same LSNs, and a server asked to start beyond its slot's confirmed LSN silently
+// skips commits. So streaming starts at the slot's confirmed LSN, and timelineSwitchPoint returns a
+// Fault if that LSN is not in the common history.
+func timelineSwitchPoint(history []timelineAncestor, server walPosition, slot *slotState, at walPosition) (pglogrepl.LSN, error) {
+	i := slices.IndexFunc(history, func(a timelineAncestor) bool { return a.timeline == at.timeline })
 	if i < 0 {
 		return 0, stopFault("changes made since the two timelines diverged may be lost",
 			fmt.Sprintf("point source.postgres.url at a server that has followed timeline %d; or, to stay on this server, run: %s", at.timeline, fixNewSlot),
@@ -154,12 +156,12 @@ func switchPoint(history []ancestor, server walPosition, slot *slotState, at wal
 	end := history[i].end
 	switch {
 	case slot.ConfirmedFlush > at.lsn:
-		return 0, source.Lost(stopFault("changes between the checkpoint and the slot's position are not published", fixAdoptSlot,
+		return 0, source.WrapLost(stopFault("changes between the checkpoint and the slot's position are not published", fixAdoptSlot,
 			"the server was promoted to timeline %d, and its replication slot %s is at %s, beyond the pipeline's checkpoint at %s on timeline %d: "+
 				"another client has read the slot, or the slot was recreated",
 			server.timeline, slot.Name, slot.ConfirmedFlush, at.lsn, at.timeline))
 	case slot.ConfirmedFlush > end:
-		return 0, source.Lost(stopFault("changes between the checkpoint and the slot's position are not published", fixAdoptSlot,
+		return 0, source.WrapLost(stopFault("changes between the checkpoint and the slot's position are not published", fixAdoptSlot,
 			"the server's history branched off from timeline %d at %s, but the replication slot %s has moved past that point, to %s: "+
 				"another client has read the slot, or the slot was recreated",
 			at.timeline, end, slot.Name, slot.ConfirmedFlush))
@@ -167,13 +169,13 @@ func switchPoint(history []ancestor, server walPosition, slot *slotState, at wal
 	return end, nil
 }
 
-// queryHistory returns the ancestors of the server's timeline.
-func queryHistory(ctx context.Context, replication *pgconn.PgConn, timeline int32) ([]ancestor, error) {
+// queryTimelineHistory returns the ancestors of the server's timeline.
+func queryTimelineHistory(ctx context.Context, replication *pgconn.PgConn, timeline int32) ([]timelineAncestor, error) {
 	answer, err := pglogrepl.TimelineHistory(ctx, replication, timeline)
 	if err != nil {
-		return nil, classify(err, "reading the history of timeline "+strconv.Itoa(int(timeline)))
+		return nil, classifyError(err, "reading the history of timeline "+strconv.Itoa(int(timeline)))
 	}
-	history, err := parseHistory(answer.Content)
+	history, err := parseTimelineHistory(answer.Content)
 	if err != nil {
 		return nil, fmt.Errorf("parsing the timeline history file %s: %w", answer.FileName, err)
 	}
@@ -229,20 +231,20 @@ func parsePosition(p source.Position) (walPosition, error) {
 // by comparing it with the coverage.
 func (s *Source) Renew(ctx context.Context, from, earlier source.Position, memory source.Memory) (source.Position, error) {
 	at, err := s.renew(ctx, from, earlier, memory)
-	return at, s.explain(err)
+	return at, s.withPipelineName(err)
 }
 
 func (s *Source) renew(ctx context.Context, from, earlier source.Position, memory source.Memory) (source.Position, error) {
-	replication, err := s.connectReplication(ctx, new(wire), s.application)
+	replication, err := s.connectReplication(ctx, new(messageReader), s.application)
 	if err != nil {
 		return "", err
 	}
 	defer closeConn(ctx, replication)
-	server, err := identify(ctx, replication)
+	server, err := identifySystem(ctx, replication)
 	if err != nil {
 		return "", err
 	}
-	conn, err := connect(ctx, onSameServer(s.conn, server))
+	conn, err := connect(ctx, pinToServer(s.conn, server))
 	if err != nil {
 		return "", err
 	}
@@ -251,7 +253,7 @@ func (s *Source) renew(ctx context.Context, from, earlier source.Position, memor
 		return "", s.dropSlot(ctx, conn)
 	}
 	for _, p := range []source.Position{from, earlier} {
-		if err := requireDescendant(ctx, replication, server, p, p == earlier); err != nil {
+		if err := requireDescendantTimeline(ctx, replication, server, p, p == earlier); err != nil {
 			return "", err
 		}
 	}
@@ -260,7 +262,7 @@ func (s *Source) renew(ctx context.Context, from, earlier source.Position, memor
 		return "", err
 	}
 	if slot != nil {
-		if err := s.requireCompatible(slot); err != nil {
+		if err := s.requireCompatibleSlot(slot); err != nil {
 			return "", err
 		}
 	}
@@ -268,11 +270,11 @@ func (s *Source) renew(ctx context.Context, from, earlier source.Position, memor
 	if err != nil {
 		return "", err
 	}
-	if err := s.publish(ctx, conn, stillCovered(found, memory.Covered())); err != nil {
+	if err := s.ensurePublication(ctx, conn, tablesRequiredForNewSlot(found, memory.Covered())); err != nil {
 		return "", err
 	}
 	if slot != nil && slot.lostReason() == "" {
-		server.lsn, err = s.keepSlot(ctx, conn, replication, slot, server, from, memory)
+		server.lsn, err = s.resumeLSNOnExistingSlot(ctx, conn, replication, slot, server, from, memory)
 		if err == nil || lostWALFault(err) == nil {
 			return server.position(), err
 		}
@@ -284,16 +286,17 @@ func (s *Source) renew(ctx context.Context, from, earlier source.Position, memor
 	return server.position(), err
 }
 
-// keepSlot returns the LSN at which to resume on a slot that has not been invalidated.
-func (s *Source) keepSlot(ctx context.Context, conn *pgx.Conn, replication *pgconn.PgConn, slot *slotState, server walPosition, from source.Position, memory source.Memory) (pglogrepl.LSN, error) {
+// resumeLSNOnExistingSlot returns the LSN at which to resume on a slot that has not been
+// invalidated.
+func (s *Source) resumeLSNOnExistingSlot(ctx context.Context, conn *pgx.Conn, replication *pgconn.PgConn, slot *slotState, server walPosition, from source.Position, memory source.Memory) (pglogrepl.LSN, error) {
 	at, err := parseCheckpoint(from)
 	if err != nil {
 		return 0, err
 	}
-	if err := s.evict(ctx, conn, slot, at, memory); err != nil {
+	if err := s.evictStaleWalsender(ctx, conn, slot, at, memory); err != nil {
 		return 0, err
 	}
-	if _, err := s.startAt(ctx, replication, server, slot, at); source.IsLost(err) {
+	if _, err := s.resumePosition(ctx, replication, server, slot, at); source.IsLost(err) {
 		return slot.ConfirmedFlush, nil
 	} else if err != nil {
 		return 0, err
@@ -301,9 +304,9 @@ func (s *Source) keepSlot(ctx context.Context, conn *pgx.Conn, replication *pgco
 	return queryLSN(ctx, conn, "moving slot "+slot.Name+" to the end of the WAL", "SELECT end_lsn FROM pg_replication_slot_advance($1, pg_current_wal_lsn())", slot.Name)
 }
 
-// requireDescendant rejects a server whose timeline is neither that of p nor a descendant of it. If
-// reached is set, the server's history must also contain p.
-func requireDescendant(ctx context.Context, replication *pgconn.PgConn, server walPosition, p source.Position, reached bool) error {
+// requireDescendantTimeline rejects a server whose timeline is neither that of p nor a descendant
+// of it. If reached is set, the server's history must also contain p.
+func requireDescendantTimeline(ctx context.Context, replication *pgconn.PgConn, server walPosition, p source.Position, reached bool) error {
 	at, err := parseCheckpoint(p)
 	if err != nil {
 		return err
@@ -311,15 +314,15 @@ func requireDescendant(ctx context.Context, replication *pgconn.PgConn, server w
 	end := server.lsn
 	switch {
 	case server.system != at.system:
-		return otherServer(server.system, nil, at)
+		return otherServerFault(server.system, nil, at)
 	case server.timeline < at.timeline:
-		return requireReached(server, &slotState{}, at)
+		return requireCheckpointInWAL(server, &slotState{}, at)
 	case server.timeline > at.timeline:
-		history, err := queryHistory(ctx, replication, server.timeline)
+		history, err := queryTimelineHistory(ctx, replication, server.timeline)
 		if err != nil {
 			return err
 		}
-		i := slices.IndexFunc(history, func(a ancestor) bool { return a.timeline == at.timeline })
+		i := slices.IndexFunc(history, func(a timelineAncestor) bool { return a.timeline == at.timeline })
 		if end = 0; i >= 0 {
 			end = history[i].end
 		}

@@ -13,9 +13,9 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-func TestParseHistory_ReadsServerFormat(t *testing.T) {
-	history, err := parseHistory([]byte("1\t0/3000000\tno recovery target specified\n\n# by hand\n 2\t16/B374D848\tbefore 2026-11-21 10:50:00+00\n4 16/B374D900\n"))
-	want := []ancestor{{1, 0x3000000}, {2, 0x16B374D848}, {4, 0x16B374D900}}
+func TestParseTimelineHistory_ReadsServerFormat(t *testing.T) {
+	history, err := parseTimelineHistory([]byte("1\t0/3000000\tno recovery target specified\n\n# by hand\n 2\t16/B374D848\tbefore 2026-11-21 10:50:00+00\n4 16/B374D900\n"))
+	want := []timelineAncestor{{1, 0x3000000}, {2, 0x16B374D848}, {4, 0x16B374D900}}
 	if err != nil || len(history) != len(want) {
 		t.Fatalf("got %v %v, want %v", history, err, want)
 	}
@@ -25,7 +25,7 @@ func TestParseHistory_ReadsServerFormat(t *testing.T) {
 		}
 	}
 	for _, text := range []string{"1", "x\t0/1\tw", "0\t0/1\tw", "-1\t0/1\tw", "1\t01\tw", "2\t0/1\tw\n1\t0/2\tw", "1\t0/1\tw\n1\t0/2\tw", "99999999999\t0/1\tw"} {
-		if history, err := parseHistory([]byte(text)); err == nil {
+		if history, err := parseTimelineHistory([]byte(text)); err == nil {
 			t.Errorf("%q: got %v, want an error", text, history)
 		}
 	}
@@ -34,7 +34,7 @@ func TestParseHistory_ReadsServerFormat(t *testing.T) {
 func FuzzHistory(f *testing.F) {
 	f.Add([]byte("1\t0/3000000\tno recovery target specified\n2\t0/4000000\tx\n"))
 	f.Fuzz(func(t *testing.T, content []byte) {
-		history, err := parseHistory(content)
+		history, err := parseTimelineHistory(content)
 		for i, a := range history {
 			if a.timeline < 1 || i > 0 && a.timeline <= history[i-1].timeline {
 				t.Errorf("got %v, want timelines that grow", history)
@@ -47,8 +47,8 @@ func FuzzHistory(f *testing.F) {
 }
 
 // The positions are those of a server that left timeline 3 at 0/500, when it was promoted.
-func TestSwitchPoint_RequiresCommonHistory(t *testing.T) {
-	history := []ancestor{{1, 0x200}, {3, 0x500}}
+func TestTimelineSwitchPoint_RequiresCommonHistory(t *testing.T) {
+	history := []timelineAncestor{{1, 0x200}, {3, 0x500}}
 	at := func(timeline int32, lsn pglogrepl.LSN) walPosition { return walPosition{"7", timeline, lsn} }
 	for _, c := range []struct {
 		name           string
@@ -72,9 +72,9 @@ func TestSwitchPoint_RequiresCommonHistory(t *testing.T) {
 		slot := &slotState{Name: "s", ConfirmedFlush: c.confirmed}
 		var err error
 		if c.server.system != c.checkpoint.system || c.server.timeline <= c.checkpoint.timeline {
-			err = requireReached(c.server, slot, c.checkpoint)
+			err = requireCheckpointInWAL(c.server, slot, c.checkpoint)
 		} else {
-			_, err = switchPoint(history, c.server, slot, c.checkpoint)
+			_, err = timelineSwitchPoint(history, c.server, slot, c.checkpoint)
 		}
 		switch {
 		case c.want == "":
@@ -121,7 +121,7 @@ func TestParseCheckpoint_StopsOnOtherDatabaseKind(t *testing.T) {
 		t.Fatal(err)
 	}
 	const at = "mysql:3e11fa47-71ca-11e1-9e33-c80aa9429562:1-23"
-	_, opened := s.Open(t.Context(), at, sourcetest.Resumed())
+	_, opened := s.Open(t.Context(), at, sourcetest.NewResumedState())
 	_, guarded := s.Guard(t.Context(), at, time.Now())
 	for name, err := range map[string]error{"Open": opened, "Guard": guarded} {
 		if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "is now postgres, but the stored position is from a different kind") || !strings.Contains(err.Error(), "kafkasync recover shop --new-slot") {

@@ -41,33 +41,33 @@ type traceSession struct {
 }
 
 func (s traceSession) Trace(ctx context.Context, q source.Query) (t *source.Trace, err error) {
-	err = s.Use(ctx, func(ctx context.Context, c *documentConn) error {
+	err = s.WithConn(ctx, func(ctx context.Context, c *documentConn) error {
 		if !c.prefersIndexes {
 			if _, err := c.conn.Exec(ctx, preferIndexesSQL); err != nil {
-				return classify(err, "analyzing the query of "+q.Table)
+				return classifyError(err, "analyzing the query of "+q.Table)
 			}
 			c.prefersIndexes = true
 		}
 		catalog := &traceCatalog{conn: c.conn}
-		statement, err := c.statement(ctx, q)
+		statement, err := c.prepareStatement(ctx, q)
 		if err != nil {
-			return s.source.untraceable(ctx, catalog, q, err)
+			return s.source.explainPrepareError(ctx, catalog, q, err)
 		}
 		if t, err = catalog.analyze(ctx, statement); err != nil {
-			return statement.fault(err)
+			return statement.classifyError(err)
 		}
 		return nil
 	})
 	return t, err
 }
 
-// untraceable explains common reasons why a query cannot be prepared.
-func (s *Source) untraceable(ctx context.Context, catalog *traceCatalog, q source.Query, err error) error {
+// explainPrepareError explains common reasons why a query cannot be prepared.
+func (s *Source) explainPrepareError(ctx context.Context, catalog *traceCatalog, q source.Query, err error) error {
 	schema, name := source.SplitName(q.Table)
 	var refused *pgconn.PgError
 	// Row-level security errors have the same SQLSTATE, so check the routine too.
 	if errors.As(err, &refused) && refused.Code == "42501" && refused.Routine == "aclcheck_error" {
-		return s.deniedQuery(ctx, catalog, q, refused)
+		return s.missingGrantsFault(ctx, catalog, q, refused)
 	}
 	switch root, _ := catalog.Relation(ctx, []string{schema, name}); {
 	case root == nil:
@@ -89,7 +89,7 @@ func (s *Source) untraceable(ctx context.Context, catalog *traceCatalog, q sourc
 const preferIndexesSQL = "SET enable_seqscan = off; SET enable_hashjoin = off; SET enable_mergejoin = off"
 
 func (c *traceCatalog) analyze(ctx context.Context, s *documentStatement) (*source.Trace, error) {
-	plan, err := c.accesses(ctx, s.withoutKeys())
+	plan, err := c.explainAccesses(ctx, s.executeWithoutKeysSQL())
 	if err != nil {
 		return nil, err
 	}
@@ -100,14 +100,14 @@ func (c *traceCatalog) analyze(ctx context.Context, s *documentStatement) (*sour
 	if err != nil {
 		return nil, err
 	}
-	return t, identifyTables(ctx, c.conn, t)
+	return t, fingerprintTables(ctx, c.conn, t)
 }
 
 // Explain implements trace.Catalog.
 func (c *traceCatalog) Explain(ctx context.Context, l *source.Lookup) ([]trace.Access, error) {
 	// The subquery hides the length of the arrays from the planner.
-	plan, err := c.accesses(ctx, lookupSQL(l, func(int) string { return "(SELECT '{}'::text[])" }, trace.PageKeys, "''"))
-	return plan, lookupFailure(err)
+	plan, err := c.explainAccesses(ctx, lookupSQL(l, func(int) string { return "(SELECT '{}'::text[])" }, trace.PageKeys, "''"))
+	return plan, classifyLookupError(err)
 }
 
 // planStep is a node of EXPLAIN (VERBOSE, FORMAT JSON).
@@ -124,24 +124,24 @@ type planStep struct {
 	limited bool // directly below a LIMIT, so it reads few rows
 }
 
-// scans returns the steps that read a relation, and sets their field limited.
-func (s *planStep) scans() (all []*planStep) {
+// relationScans returns the steps that read a relation, and sets their field limited.
+func (s *planStep) relationScans() (all []*planStep) {
 	if s.Relation != "" {
 		all = append(all, s)
 	}
 	for _, child := range s.Plans {
 		child.limited = s.Type == "Limit" && child.Filter == ""
-		all = append(all, child.scans()...)
+		all = append(all, child.relationScans()...)
 	}
 	return all
 }
 
-// readsAll reports whether a step scans a whole table or index. leading maps each B-tree index to
+// isFullScan reports whether a step scans a whole table or index. leading maps each B-tree index to
 // its first column.
-func (s *planStep) readsAll(alias string, leading map[string]string) bool {
+func (s *planStep) isFullScan(alias string, leading map[string]string) bool {
 	if s.Index == "" {
 		return s.Type == "Seq Scan" || slices.ContainsFunc(s.Plans, func(child *planStep) bool {
-			return strings.HasPrefix(child.Type, "Bitmap") && child.Relation == "" && child.readsAll(alias, leading)
+			return strings.HasPrefix(child.Type, "Bitmap") && child.Relation == "" && child.isFullScan(alias, leading)
 		})
 	}
 	var names func(t sqltree.Token) bool
@@ -165,14 +165,14 @@ const scannedSQL = `SELECT rn.nspname, r.relname, greatest(c.reltuples, pg_stat_
 // aliasSuffix is what EXPLAIN appends to an alias that is used again, as by each partition.
 var aliasSuffix = regexp.MustCompile(`(_\d+)+$`)
 
-// accesses returns the tables in the plan of a statement. The scans of a table's partitions are
-// added up.
-func (c *traceCatalog) accesses(ctx context.Context, sql string) (all []trace.Access, err error) {
+// explainAccesses returns the tables in the plan of a statement. The scans of a table's partitions
+// are added up.
+func (c *traceCatalog) explainAccesses(ctx context.Context, sql string) (all []trace.Access, err error) {
 	var plans []struct{ Plan *planStep }
 	if err := c.conn.QueryRow(ctx, "EXPLAIN (VERBOSE, FORMAT JSON) "+sql, pgx.QueryExecModeExec).Scan(&plans); err != nil {
 		return nil, err
 	}
-	scans := plans[0].Plan.scans()
+	scans := plans[0].Plan.relationScans()
 	var schemas, names []string
 	for _, step := range scans {
 		schemas, names = append(schemas, step.Schema), append(names, step.Relation)
@@ -198,7 +198,7 @@ func (c *traceCatalog) accesses(ctx context.Context, sql string) (all []trace.Ac
 		if at < 0 {
 			at, all = len(all), append(all, access)
 		}
-		if scan := [3]string{step.Schema, step.Relation, access.Alias}; !counted[scan] && !step.limited && step.readsAll(step.Alias, r.Leading) {
+		if scan := [3]string{step.Schema, step.Relation, access.Alias}; !counted[scan] && !step.limited && step.isFullScan(step.Alias, r.Leading) {
 			all[at].Scanned, counted[scan] = all[at].Scanned+r.Rows, true
 		}
 	}
@@ -225,21 +225,21 @@ func lookupSQL(l *source.Lookup, array func(input int) string, count int, after 
 	// actual value.
 	rows := fmt.Sprintf("SELECT %s FROM unnest(%s) u (%s) LIMIT %d",
 		strings.Join(typed, ", "), strings.Join(arrays, ", "), strings.Join(names, ", "), count)
-	return trace.With(l, rows) + fmt.Sprintf("SELECT DISTINCT %s, k.* FROM (%s) k WHERE %[1]s > %[3]s ORDER BY 1 LIMIT %d", cursor, l.SQL, after, trace.PageKeys)
+	return trace.WithClause(l, rows) + fmt.Sprintf("SELECT DISTINCT %s, k.* FROM (%s) k WHERE %[1]s > %[3]s ORDER BY 1 LIMIT %d", cursor, l.SQL, after, trace.PageKeys)
 }
 
 // Find implements trace.Conn.
 func (c *documentConn) Find(ctx context.Context, page trace.Page) (keys [][]source.Value, last string, err error) {
 	var params [][]byte
 	for i := range page.Lookup.Types {
-		params = append(params, nullableArray(page.Rows, i))
+		params = append(params, encodeNullableTextArray(page.Rows, i))
 	}
 	params = append(params, append([]byte{}, page.After...)) // nil would be NULL
 	sql := lookupSQL(page.Lookup, func(i int) string { return fmt.Sprintf("$%d::text[]", i+1) }, len(page.Rows), fmt.Sprintf("$%d", len(params)))
 	result := c.conn.PgConn().ExecParams(ctx, sql, params, nil, nil, nil).Read()
 	if result.Err != nil {
-		if err = lookupFailure(result.Err); !errors.Is(err, source.ErrLookupFailed) {
-			err = classify(err, "looking up documents of "+page.Table)
+		if err = classifyLookupError(result.Err); !errors.Is(err, source.ErrLookupFailed) {
+			err = classifyError(err, "looking up documents of "+page.Table)
 		}
 		return nil, "", err
 	}
@@ -262,8 +262,8 @@ func (c *documentConn) Find(ctx context.Context, page trace.Page) (keys [][]sour
 	return keys, last, nil
 }
 
-// nullableArray returns one column of some rows as a value of type text[].
-func nullableArray(rows [][]source.Value, column int) []byte {
+// encodeNullableTextArray returns one column of some rows as a value of type text[].
+func encodeNullableTextArray(rows [][]source.Value, column int) []byte {
 	array := []byte{'{'}
 	for n, row := range rows {
 		if n > 0 {
@@ -273,15 +273,15 @@ func nullableArray(rows [][]source.Value, column int) []byte {
 			array = append(array, "NULL"...)
 			continue
 		}
-		one := textArray(rows[n:n+1], column)
+		one := encodeTextArray(rows[n:n+1], column)
 		array = append(array, one[1:len(one)-1]...)
 	}
 	return append(array, '}')
 }
 
-// lookupFailure returns a *trace.LookupError if the lookup itself caused err, rather than the
+// classifyLookupError returns a *trace.LookupError if the lookup itself caused err, rather than the
 // connection, a lock or the server's state.
-func lookupFailure(err error) error {
+func classifyLookupError(err error) error {
 	var refused *pgconn.PgError
 	if !errors.As(err, &refused) || refused.SeverityUnlocalized != "ERROR" || refused.Code == lockNotAvailable || strings.HasPrefix(refused.Code, "40") {
 		return err

@@ -29,7 +29,7 @@ func (c *traceCatalog) Relation(ctx context.Context, path []string) (*trace.Rela
 	} else if err != nil {
 		return nil, err
 	}
-	return c.relation(ctx, oid)
+	return c.loadRelation(ctx, oid)
 }
 
 // relationSQL describes a relation. It includes the indexes of partitions, which the parent may
@@ -44,7 +44,7 @@ const relationSQL = `WITH RECURSIVE tree (oid) AS (SELECT $1::oid UNION SELECT i
 	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
 	JOIN pg_class r ON r.oid = coalesce(pg_partition_root(c.oid), c.oid) JOIN pg_namespace rn ON rn.oid = r.relnamespace WHERE c.oid = $1`
 
-func (c *traceCatalog) relation(ctx context.Context, oid uint32) (*trace.Relation, error) {
+func (c *traceCatalog) loadRelation(ctx context.Context, oid uint32) (*trace.Relation, error) {
 	r := &trace.Relation{}
 	var schema, name, rootSchema, root, kind string
 	var children []uint32
@@ -54,14 +54,14 @@ func (c *traceCatalog) relation(ctx context.Context, oid uint32) (*trace.Relatio
 	}
 	r.Name, r.SQL, r.Partitioned = source.FullName(rootSchema, root), pgx.Identifier{schema, name}.Sanitize(), kind == "p"
 	r.Schema = schema
-	if r.Columns, err = c.columns(ctx, oid, len(children) > 0); err != nil {
+	if r.Columns, err = c.loadColumns(ctx, oid, len(children) > 0); err != nil {
 		return nil, err
 	}
-	if err := c.addOverrides(ctx, r, oid); err != nil {
+	if err := c.markOverriddenColumns(ctx, r, oid); err != nil {
 		return nil, err
 	}
 	for _, oid := range children {
-		child, err := c.relation(ctx, oid)
+		child, err := c.loadRelation(ctx, oid)
 		if err != nil {
 			return nil, err
 		}
@@ -70,7 +70,7 @@ func (c *traceCatalog) relation(ctx context.Context, oid uint32) (*trace.Relatio
 	if r.Unlogged = map[string]string{"m": "a materialized view", "f": "a foreign table", "S": "a sequence"}[kind]; r.Unlogged != "" || kind == "v" {
 		return r, nil
 	}
-	return r, c.addIdentity(ctx, r, rootSchema, root)
+	return r, c.loadReplicaIdentity(ctx, r, rootSchema, root)
 }
 
 // overriddenSQL returns the generated columns for which a partition or an inheriting table has an
@@ -80,7 +80,7 @@ const overriddenSQL = `WITH RECURSIVE tree (oid) AS (SELECT $1::oid UNION SELECT
 	JOIN pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum
 	GROUP BY a.attname HAVING count(DISTINCT pg_get_expr(d.adbin, d.adrelid)) > 1`
 
-func (c *traceCatalog) addOverrides(ctx context.Context, r *trace.Relation, oid uint32) error {
+func (c *traceCatalog) markOverriddenColumns(ctx context.Context, r *trace.Relation, oid uint32) error {
 	if !slices.ContainsFunc(r.Columns, func(column trace.Column) bool { return column.Generated != "" }) {
 		return nil
 	}
@@ -92,30 +92,31 @@ func (c *traceCatalog) addOverrides(ctx context.Context, r *trace.Relation, oid 
 	return err
 }
 
-// addIdentity sets the fields of r that describe what the WAL contains for the table's rows.
-func (c *traceCatalog) addIdentity(ctx context.Context, r *trace.Relation, schema, name string) error {
+// loadReplicaIdentity sets the fields of r that describe what the WAL contains for the table's
+// rows.
+func (c *traceCatalog) loadReplicaIdentity(ctx context.Context, r *trace.Relation, schema, name string) error {
 	heaps, err := queryHeaps(ctx, c.conn, findTableSQL, schema, name)
 	if err != nil || len(heaps) == 0 {
 		r.Unlogged = "a system table"
 		return err
 	}
 	t := &table{heap: heaps[0].heap}
-	if err = t.addDetails(ctx, c.conn); err == nil && t.Kind == 'p' {
-		err = t.addLeaves(ctx, c.conn)
+	if err = t.loadColumnsAndIndexes(ctx, c.conn); err == nil && t.Kind == 'p' {
+		err = t.loadPartitions(ctx, c.conn)
 	}
 	switch {
-	case t.unlogged():
+	case t.isUnlogged():
 		r.Unlogged = "an unlogged table"
 	case slices.ContainsFunc(t.Leaves, func(h heap) bool { return h.Kind == 'f' }):
 		r.Unlogged = "a table with a foreign partition"
 	}
-	partial := slices.DeleteFunc(t.heaps(), func(h heap) bool { return h.Identity == 'f' })
+	partial := slices.DeleteFunc(t.storageRelations(), func(h heap) bool { return h.Identity == 'f' })
 	r.Identity, r.WholeRow = t.identityColumns(), len(partial) == 0
 	// Do not advise REPLICA IDENTITY FULL where it could make UPDATE and DELETE fail.
 	if !slices.ContainsFunc(partial, func(h heap) bool { return h.UnsentIfFull }) {
 		for _, h := range partial {
-			r.IdentityFix = strings.TrimSpace(r.IdentityFix + "\n" + h.fullFix().Text)
-			r.IdentitySQL += h.fullFix().SQL
+			r.IdentityFix = strings.TrimSpace(r.IdentityFix + "\n" + h.identityFullFix().Text)
+			r.IdentitySQL += h.identityFullFix().SQL
 		}
 	}
 	return err
@@ -133,7 +134,7 @@ const tracedColumnsSQL = `SELECT a.attname, format_type(a.atttypid, a.atttypmod)
 	LEFT JOIN pg_collation l ON l.oid = a.attcollation` + joinUnvalidated + `
 	WHERE a.attrelid = $1 AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum`
 
-func (c *traceCatalog) columns(ctx context.Context, oid uint32, inherited bool) ([]trace.Column, error) {
+func (c *traceCatalog) loadColumns(ctx context.Context, oid uint32, inherited bool) ([]trace.Column, error) {
 	rows, _ := c.conn.Query(ctx, tracedColumnsSQL, oid) // CollectRows returns the error
 	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (column trace.Column, err error) {
 		var base, collate string

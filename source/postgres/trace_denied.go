@@ -16,28 +16,28 @@ import (
 	"github.com/kafkasync/kafkasync/source/trace"
 )
 
-// deniedQuery returns the Fault for a query that the role may not run. Every role can read the
-// catalog, so the Fault has all missing grants and the advice for the query's tables.
-func (s *Source) deniedQuery(ctx context.Context, catalog *traceCatalog, q source.Query, refused *pgconn.PgError) error {
+// missingGrantsFault returns the Fault for a query that the role may not run. Every role can read
+// the catalog, so the Fault has all missing grants and the advice for the query's tables.
+func (s *Source) missingGrantsFault(ctx context.Context, catalog *traceCatalog, q source.Query, refused *pgconn.PgError) error {
 	c := &unplannedCatalog{traceCatalog: catalog}
-	in, err := s.unplannedInput(ctx, catalog.conn, q)
+	in, err := s.inputWithoutPlan(ctx, catalog.conn, q)
 	if err != nil {
 		return err
 	}
 	denied := &source.DeniedError{Err: serverMessage{refused}}
 	if denied.Trace, err = c.analyze(ctx, in); err != nil {
-		return classify(err, "analyzing the query's dependencies")
+		return classifyError(err, "analyzing the query's dependencies")
 	}
 	for i := range denied.Trace.Tables {
 		denied.Tables = append(denied.Tables, denied.Trace.Tables[i].Table)
 	}
-	fault := c.grants(s.conn.User).Wait("role " + s.conn.User + " is not allowed to run the query")
+	fault := c.grantsFix(s.conn.User).WaitFault("role " + s.conn.User + " is not allowed to run the query")
 	fault.Err = denied
 	return fault
 }
 
-// unplannedInput returns the input of the analysis for a query that cannot be prepared.
-func (s *Source) unplannedInput(ctx context.Context, conn *pgx.Conn, q source.Query) (trace.Input, error) {
+// inputWithoutPlan returns the input of the analysis for a query that cannot be prepared.
+func (s *Source) inputWithoutPlan(ctx context.Context, conn *pgx.Conn, q source.Query) (trace.Input, error) {
 	in := trace.Input{Table: q.Table}
 	t, _, err := findTable(ctx, conn, q.Table)
 	if err != nil {
@@ -47,7 +47,7 @@ func (s *Source) unplannedInput(ctx context.Context, conn *pgx.Conn, q source.Qu
 		return in, fmt.Errorf("choosing the key of %s: %w", q.Table, err)
 	}
 	if q.SQL == "" {
-		q.SQL = "SELECT * FROM ONLY " + t.quoted()
+		q.SQL = "SELECT * FROM ONLY " + t.quotedName()
 	}
 	text, err := documents.Parse(q, documents.Postgres)
 	in.SQL = text.SQL
@@ -67,7 +67,7 @@ type unplannedCatalog struct {
 func (c *unplannedCatalog) analyze(ctx context.Context, in trace.Input) (*source.Trace, error) {
 	// The analysis finds the tables behind views, but stops at SQL that it does not understand.
 	tokens, _ := sqltree.Lex(in.SQL, sqltree.Syntax{})
-	for _, path := range sqltree.Tables(tokens) {
+	for _, path := range sqltree.TableNames(tokens) {
 		if _, err := c.Relation(ctx, path); err != nil {
 			return nil, err
 		}
@@ -121,8 +121,8 @@ func (c *unplannedCatalog) Explain(context.Context, *source.Lookup) ([]trace.Acc
 	return c.plan, nil
 }
 
-// grants returns the fix that lets a role read the relations.
-func (c *unplannedCatalog) grants(role string) faults.Fix {
+// grantsFix returns the fix that lets a role read the relations.
+func (c *unplannedCatalog) grantsFix(role string) faults.Fix {
 	var fixes []string
 	add := func(privilege string, objects []string) {
 		if objects = slices.Compact(slices.Sorted(slices.Values(objects))); len(objects) > 0 {
@@ -134,5 +134,5 @@ func (c *unplannedCatalog) grants(role string) faults.Fix {
 	if len(fixes) == 0 {
 		return faults.Fix{Text: fmt.Sprintf("grant role %s the privilege that the server's error names, such as EXECUTE on a function", role)}
 	}
-	return faults.Run(strings.Join(fixes, "\n"), "")
+	return faults.SQLFix(strings.Join(fixes, "\n"), "")
 }

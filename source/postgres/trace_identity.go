@@ -34,10 +34,10 @@ const relationRowsSQL = `WITH RECURSIVE tree (oid, link) AS (
 			THEN coalesce(pg_relation_size(c.oid) = 0, false) ELSE false END
 	FROM tree t JOIN pg_class c ON c.oid = t.oid ORDER BY c.oid DESC, t.link`
 
-// identifyTables sets the Identity of a trace. Tables that the WAL omits are left out: they get
+// fingerprintTables sets the Identity of a trace. Tables that the WAL omits are left out: they get
 // regular reconciliation passes anyway, and each refresh of a materialized view gives the view a
 // new file.
-func identifyTables(ctx context.Context, conn *pgx.Conn, t *source.Trace) error {
+func fingerprintTables(ctx context.Context, conn *pgx.Conn, t *source.Trace) error {
 	var schemas, names []string
 	for i := range t.Tables {
 		if d := &t.Tables[i]; !d.Unlogged {

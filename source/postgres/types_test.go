@@ -70,7 +70,7 @@ func TestDecode_EveryTypeInTextAndBinary(t *testing.T) {
 	allText := slices.Clone(fromText)
 	fromText = slices.DeleteFunc(fromText, func(c source.Change) bool { return !binary.Captures(c.Table.Name) })
 	identical(t, fromText, fromBinary)
-	routetest.SameMessages(t, r.source(t, text), rules, allText)
+	routetest.AssertLogAndTableAgree(t, r.source(t, text), rules, allText)
 
 	for i, k := range all {
 		name := fmt.Sprintf("public.v%d", i)

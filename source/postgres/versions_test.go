@@ -23,7 +23,7 @@ func TestSource_ConformanceOnNewestPostgres(t *testing.T) {
 
 // Postgres 17 and earlier return an error if the publication did not exist when a change was
 // written. Later versions skip the change with a warning.
-func TestStream_StopsAtChangeBeforePublication(t *testing.T) {
+func TestStream_StopsAtChangeOlderThanPublication(t *testing.T) {
 	for _, version := range []string{devtest.Version(), newest} {
 		t.Run("on "+cmp.Or(version, "what Debian has"), func(t *testing.T) {
 			db := connectTo(t, devtest.DatabaseOn(t, devtest.PostgresVersion(t, version)), "CREATE TABLE t (id int PRIMARY KEY)")
@@ -49,7 +49,7 @@ func TestStream_StopsAtChangeBeforePublication(t *testing.T) {
 // that.
 func followUntilItEnds(t *testing.T, s source.Source, from source.Position) error {
 	t.Helper()
-	stream, err := s.Open(t.Context(), from, sourcetest.Resumed())
+	stream, err := s.Open(t.Context(), from, sourcetest.NewResumedState())
 	if err != nil {
 		return err
 	}

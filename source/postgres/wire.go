@@ -23,41 +23,41 @@ const wireSize = 1 << 20
 // maxFrame limits the size of a message. Postgres itself sends at most 1 GB.
 const maxFrame = 1 << 30
 
-// wire reads whole protocol messages from a connection in large reads, and does all buffering.
-// During start-up and queries, pgx reads through Read, which never returns bytes past the end of a
-// message. So no bytes are left in pgx's buffer when the stream takes over with nextMessage and
-// fillBuffer.
-type wire struct {
+// messageReader reads whole protocol messages from a connection in large reads, and does all
+// buffering. During start-up and queries, pgx reads through Read, which never returns bytes past
+// the end of a message. So no bytes are left in pgx's buffer when the stream takes over with
+// nextMessage and fillBuffer.
+type messageReader struct {
 	r        io.Reader
 	buf      []byte
 	from, to int // buf[from:to] is not read yet
 	left     int // bytes left of the message that Read is returning
 }
 
-// frontend makes w the reader of a pgx connection. pgx calls it for each address that it tries, so
-// it resets w.
-func (w *wire) frontend(r io.Reader, to io.Writer) *pgproto3.Frontend {
-	*w = wire{r: r, buf: make([]byte, wireSize)}
+// newFrontend makes w the reader of a pgx connection. pgx calls it for each address that it tries,
+// so it resets w.
+func (w *messageReader) newFrontend(r io.Reader, to io.Writer) *pgproto3.Frontend {
+	*w = messageReader{r: r, buf: make([]byte, wireSize)}
 	return pgproto3.NewFrontend(w, to)
 }
 
 // Read returns at most the rest of one message.
-func (w *wire) Read(p []byte) (int, error) {
+func (w *messageReader) Read(p []byte) (int, error) {
 	for w.left == 0 {
 		if w.to-w.from >= 5 {
-			size, err := w.frame()
+			size, err := w.messageSize()
 			if err != nil {
 				return 0, err
 			}
 			w.left = size
 			break
 		}
-		if err := w.fill(); err != nil {
+		if err := w.fillBuffer(); err != nil {
 			return 0, err
 		}
 	}
 	if w.from == w.to {
-		if err := w.fill(); err != nil {
+		if err := w.fillBuffer(); err != nil {
 			return 0, err
 		}
 	}
@@ -67,12 +67,12 @@ func (w *wire) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// next returns the next message if all of it has arrived. body is valid until fillBuffer.
-func (w *wire) next() (kind byte, body []byte, ok bool, err error) {
+// nextMessage returns the next message if all of it has arrived. body is valid until fillBuffer.
+func (w *messageReader) nextMessage() (kind byte, body []byte, ok bool, err error) {
 	if w.to-w.from < 5 {
 		return 0, nil, false, nil
 	}
-	size, err := w.frame()
+	size, err := w.messageSize()
 	if err != nil || w.to-w.from < size {
 		return 0, nil, false, err
 	}
@@ -81,8 +81,8 @@ func (w *wire) next() (kind byte, body []byte, ok bool, err error) {
 	return kind, body, true, nil
 }
 
-// frame returns the size of the message at from, with its type byte.
-func (w *wire) frame() (int, error) {
+// messageSize returns the size of the message at from, with its type byte.
+func (w *messageReader) messageSize() (int, error) {
 	size := int(binary.BigEndian.Uint32(w.buf[w.from+1:])) + 1
 	if size < 5 || size > maxFrame {
 		return 0, fmt.Errorf("reading from the server: a message of %d bytes is invalid", size)
@@ -90,27 +90,27 @@ func (w *wire) frame() (int, error) {
 	return size, nil
 }
 
-// pending returns the size of the next message if its beginning has arrived, else 0.
-func (w *wire) pending() (int, error) {
+// pendingMessageSize returns the size of the next message if its beginning has arrived, else 0.
+func (w *messageReader) pendingMessageSize() (int, error) {
 	if w.to-w.from < 5 || w.left > 0 {
 		return 0, nil
 	}
-	return w.frame()
+	return w.messageSize()
 }
 
-// logLarge logs a very large change before memory is allocated for it. If the node then runs out of
-// memory, nothing else would explain the crash, and the next node would crash the same way.
-func (s *stream) logLarge(ctx context.Context) {
+// logLargeMessage logs a very large change before memory is allocated for it. If the node then runs
+// out of memory, nothing else would explain the crash, and the next node would crash the same way.
+func (s *stream) logLargeMessage(ctx context.Context) {
 	const large = 64 << 20
-	if size, err := s.wire.pending(); err == nil && size > max(large, len(s.wire.buf)) {
+	if size, err := s.wire.pendingMessageSize(); err == nil && size > max(large, len(s.wire.buf)) {
 		s.source.log.WarnContext(ctx, "receiving a very large row change, which must be held entirely in memory",
 			"bytes", size, "after", string(s.at.position()))
 	}
 }
 
-// fill reads once from the connection, after making room for the rest of the next message.
-func (w *wire) fill() error {
-	need, err := w.pending()
+// fillBuffer reads once from the connection, after making room for the rest of the next message.
+func (w *messageReader) fillBuffer() error {
+	need, err := w.pendingMessageSize()
 	if err != nil {
 		return err
 	}
@@ -142,29 +142,29 @@ func noticeError(body []byte) error {
 	if err := m.Decode(body); err != nil {
 		return fmt.Errorf("reading a notice from the server: %w", err)
 	}
-	return skippedError(&m)
+	return skippedChangesError(&m)
 }
 
-// skippedError returns an error for the warning that the server skipped changes, or nil for any
-// other notice. Postgres 18 and later only warn if the publication did not exist at that point in
-// the WAL.
-func skippedError(m *pgproto3.NoticeResponse) error {
+// skippedChangesError returns an error for the warning that the server skipped changes, or nil for
+// any other notice. Postgres 18 and later only warn if the publication did not exist at that point
+// in the WAL.
+func skippedChangesError(m *pgproto3.NoticeResponse) error {
 	if m.Routine != "LoadPublications" && !strings.Contains(m.Message, "skipped loading publication") {
 		// The message may be translated.
 		return nil
 	}
 	fault := predatesPublicationFault()
 	fault.What, fault.Err = "reading the WAL: "+fault.What, fmt.Errorf("%s: %s", m.Severity, m.Message)
-	return source.Lost(fault)
+	return source.WrapLost(fault)
 }
 
-// serverError returns the error in an ErrorResponse.
-func serverError(body []byte) error {
+// parseErrorResponse returns the error in an ErrorResponse.
+func parseErrorResponse(body []byte) error {
 	var m pgproto3.ErrorResponse
 	if err := m.Decode(body); err != nil {
 		return fmt.Errorf("reading an error from the server: %w", err)
 	}
-	return classify(pgconn.ErrorResponseToPgError(&m), "reading the WAL")
+	return classifyError(pgconn.ErrorResponseToPgError(&m), "reading the WAL")
 }
 
 // feedbackInterval returns how often to send feedback: a third of wal_sender_timeout, after which
@@ -172,7 +172,7 @@ func serverError(body []byte) error {
 func feedbackInterval(ctx context.Context, conn *pgconn.PgConn) (time.Duration, error) {
 	ms, err := queryInt(ctx, conn, "SELECT setting FROM pg_settings WHERE name = 'wal_sender_timeout'")
 	if err != nil {
-		return 0, classify(err, "asking for wal_sender_timeout")
+		return 0, classifyError(err, "asking for wal_sender_timeout")
 	}
 	if ms == 0 { // no timeout
 		return feedbackEvery, nil
@@ -192,21 +192,21 @@ func (s *stream) Confirm(_ context.Context, p source.Position) error {
 	case s.confirm <- struct{}{}:
 	default: // a signal is pending, and its receiver will load the newer value
 	}
-	s.wake()
+	s.interruptRead()
 	return nil
 }
 
-// flushed returns the LSN that was confirmed last.
-func (s *stream) flushed() pglogrepl.LSN { return pglogrepl.LSN(s.confirmed.Load()) }
+// confirmedLSN returns the LSN that was confirmed last.
+func (s *stream) confirmedLSN() pglogrepl.LSN { return pglogrepl.LSN(s.confirmed.Load()) }
 
-// feedback sends the confirmed LSN as the written, flushed and applied position. A zero in any of
-// them would mean "everything" to some readers (pglogrepl), or block synchronous commits. If the
+// sendFeedback sends the confirmed LSN as the written, flushed and applied position. A zero in any
+// of them would mean "everything" to some readers (pglogrepl), or block synchronous commits. If the
 // server has been silent, feedback also requests a keepalive.
-func (s *stream) feedback() error {
-	now, lsn := time.Now(), s.flushed()
+func (s *stream) sendFeedback() error {
+	now, lsn := time.Now(), s.confirmedLSN()
 	ask := now.Sub(s.receivedAt) > s.feedbackEvery/2
-	if err := s.send(statusUpdate(lsn, now, ask)); err != nil {
-		return classify(err, "confirming the position to the server")
+	if err := s.send(encodeStatusUpdate(lsn, now, ask)); err != nil {
+		return classifyError(err, "confirming the position to the server")
 	}
 	s.reported, s.reportedAt = lsn, now
 	if ask {
@@ -224,9 +224,9 @@ func (s *stream) send(message []byte) error {
 	return err
 }
 
-// statusUpdate encodes a standby status update as CopyData (manual, "Streaming
+// encodeStatusUpdate encodes a standby status update as CopyData (manual, "Streaming
 // Replication Protocol").
-func statusUpdate(lsn pglogrepl.LSN, now time.Time, ask bool) []byte {
+func encodeStatusUpdate(lsn pglogrepl.LSN, now time.Time, ask bool) []byte {
 	m := make([]byte, 0, 39)
 	m = append(m, 'd', 0, 0, 0, 38, 'r')
 	for range 3 { // written, flushed, applied
@@ -239,25 +239,26 @@ func statusUpdate(lsn pglogrepl.LSN, now time.Time, ask bool) []byte {
 	return append(m, 0)
 }
 
-// endCopy sends the last confirmation and CopyDone, and waits until the server is ready
+// endReplication sends the last confirmation and CopyDone, and waits until the server is ready
 // for a query: then it has read both and released the slot.
-func (s *stream) endCopy() error {
-	if err := s.feedback(); err != nil {
+func (s *stream) endReplication() error {
+	if err := s.sendFeedback(); err != nil {
 		return err
 	}
 	if err := s.send([]byte{'c', 0, 0, 0, 4}); err != nil { // CopyDone
 		return err
 	}
-	return s.awaitReady()
+	return s.awaitReadyForQuery()
 }
 
-// awaitReady discards messages until the server is ready for a query, for at most closeTimeout.
-func (s *stream) awaitReady() error {
+// awaitReadyForQuery discards messages until the server is ready for a query, for at most
+// closeTimeout.
+func (s *stream) awaitReadyForQuery() error {
 	if err := s.conn.Conn().SetReadDeadline(time.Now().Add(closeTimeout)); err != nil {
 		return err
 	}
 	for {
-		kind, _, ok, err := s.wire.next()
+		kind, _, ok, err := s.wire.nextMessage()
 		switch {
 		case err != nil:
 			return err
@@ -266,7 +267,7 @@ func (s *stream) awaitReady() error {
 		case ok:
 			continue
 		}
-		if err := s.wire.fill(); err != nil {
+		if err := s.wire.fillBuffer(); err != nil {
 			return nil //nolint:nilerr // the server is busy decoding, or down; it will notice the closed connection
 		}
 	}
@@ -281,8 +282,8 @@ func (s *stream) Behind() (bytes int64, since time.Time) {
 	return s.unreadBytes(), *caughtUpAt
 }
 
-// measure records how much of the open transaction remains, for unreadBytes.
-func (s *stream) measure() {
+// updateUnreadBytes records how much of the open transaction remains, for unreadBytes.
+func (s *stream) updateUnreadBytes() {
 	end, rest := s.streamedLSN, pglogrepl.LSN(0)
 	switch {
 	case s.decoder.InStream(): // it has not committed, so nothing of it is to be published yet
@@ -302,5 +303,5 @@ func (s *stream) measure() {
 // from its latest change to its commit, plus everything after the commit.
 func (s *stream) unreadBytes() int64 {
 	end := max(s.reached.Load(), s.openEnd.Load())
-	return s.monitor.behind(pglogrepl.LSN(end)) + int64(s.openRest.Load())
+	return s.monitor.lagBytes(pglogrepl.LSN(end)) + int64(s.openRest.Load())
 }

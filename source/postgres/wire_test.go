@@ -21,17 +21,17 @@ func frames() (stream []byte, bodies [][]byte) {
 	return stream, bodies
 }
 
-func TestLogLarge_WarnsBeforeReading(t *testing.T) {
+func TestLogLargeMessage_WarnsBeforeReading(t *testing.T) {
 	var log strings.Builder
-	s := &stream{source: &Source{log: slog.New(slog.NewTextHandler(&log, nil))}, wire: &wire{buf: make([]byte, wireSize)}, at: walPosition{system: "1", timeline: 2, lsn: 3}}
+	s := &stream{source: &Source{log: slog.New(slog.NewTextHandler(&log, nil))}, wire: &messageReader{buf: make([]byte, wireSize)}, at: walPosition{system: "1", timeline: 2, lsn: 3}}
 	s.wire.to = copy(s.wire.buf, pgoutputtest.Message('d', uint32(200<<20)))
-	s.logLarge(t.Context())
+	s.logLargeMessage(t.Context())
 	if got := log.String(); !strings.Contains(got, "bytes=209715201") || !strings.Contains(got, "after=1:2:0/3") {
 		t.Errorf("got %q, want its size and position", got)
 	}
 }
 
-func TestWire_ReassemblesSplitMessages(t *testing.T) {
+func TestMessageReader_ReassemblesSplitMessages(t *testing.T) {
 	stream, bodies := frames()
 	for name, r := range map[string]io.Reader{
 		"all at once":  bytes.NewReader(stream),
@@ -39,14 +39,14 @@ func TestWire_ReassemblesSplitMessages(t *testing.T) {
 		"in halves":    iotest.HalfReader(bytes.NewReader(stream)),
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := new(wire)
-			w.frontend(r, io.Discard)
+			w := new(messageReader)
+			w.newFrontend(r, io.Discard)
 			for _, want := range bodies {
 				if got := nextBody(t, w); !bytes.Equal(got, want) {
 					t.Fatalf("got %d bytes, want %d", len(got), len(want))
 				}
 			}
-			if err := w.fill(); !errors.Is(err, io.EOF) {
+			if err := w.fillBuffer(); !errors.Is(err, io.EOF) {
 				t.Errorf("got %v after the last message, want EOF", err)
 			}
 			if len(w.buf) != wireSize {
@@ -56,10 +56,10 @@ func TestWire_ReassemblesSplitMessages(t *testing.T) {
 	}
 }
 
-func TestWire_ReadStopsAtMessageEnd(t *testing.T) {
+func TestMessageReader_ReadStopsAtMessageEnd(t *testing.T) {
 	stream, bodies := frames()
-	w := new(wire)
-	w.frontend(bytes.NewReader(stream), io.Discard)
+	w := new(messageReader)
+	w.newFrontend(bytes.NewReader(stream), io.Discard)
 	first := make([]byte, 4096)
 	n, err := io.ReadAtLeast(w, first, 8)
 	if err != nil || n != 8 {
@@ -70,28 +70,28 @@ func TestWire_ReadStopsAtMessageEnd(t *testing.T) {
 	}
 }
 
-func TestWire_RejectsInvalidSize(t *testing.T) {
-	w := new(wire)
-	w.frontend(bytes.NewReader(pgoutputtest.Message('d', uint32(3), "xx")), io.Discard)
-	if err := w.fill(); err != nil {
+func TestMessageReader_RejectsInvalidSize(t *testing.T) {
+	w := new(messageReader)
+	w.newFrontend(bytes.NewReader(pgoutputtest.Message('d', uint32(3), "xx")), io.Discard)
+	if err := w.fillBuffer(); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, _, err := w.next(); err == nil {
+	if _, _, _, err := w.nextMessage(); err == nil {
 		t.Error("got no error")
 	}
 }
 
-func nextBody(t *testing.T, w *wire) []byte {
+func nextBody(t *testing.T, w *messageReader) []byte {
 	t.Helper()
 	for {
-		_, body, ok, err := w.next()
+		_, body, ok, err := w.nextMessage()
 		if err != nil {
 			t.Fatal(err)
 		}
 		if ok {
 			return body
 		}
-		if err := w.fill(); err != nil {
+		if err := w.fillBuffer(); err != nil {
 			t.Fatal(err)
 		}
 	}

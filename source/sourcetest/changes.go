@@ -6,8 +6,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func changesInOrder(t *testing.T, h Harness) {
-	w := prepared(t, h)
+func testChangesInCommitOrder(t *testing.T, h Harness) {
+	w := newFixture(t, h)
 	txs := []Tx{
 		{{Kind: Insert, Row: Item(1, "apple")}},
 		{
@@ -22,13 +22,13 @@ func changesInOrder(t *testing.T, h Harness) {
 		{{Kind: Insert, Row: Item(-9223372036854775808, "least")}, {Kind: Insert, Row: Item(9223372036854775807, "most")}},
 	}
 	w.exec(t, txs...)
-	f := w.follow(t, w.head)
-	f.wants(t, txs...)
+	f := w.openStream(t, w.head)
+	f.expectChanges(t, txs...)
 
 	// The stream must also return a transaction that is committed while it waits.
 	live := Tx{{Kind: Update, Row: Item(2, "live")}}
 	w.exec(t, live)
-	f.wants(t, live)
+	f.expectChanges(t, live)
 	f.close(t)
 	checkPositions(t, w, txs)
 }
@@ -37,10 +37,10 @@ func changesInOrder(t *testing.T, h Harness) {
 // transaction has it.
 func checkPositions(t *testing.T, w fixture, txs []Tx) {
 	t.Helper()
-	f := w.follow(t, w.head)
+	f := w.openStream(t, w.head)
 	used := make(map[string]int) // position to transaction
 	for n, tx := 0, 0; tx < len(txs); {
-		f.next(t)
+		f.readBatch(t)
 		for i := range f.batch.Changes {
 			if tx == len(txs) {
 				return
@@ -50,7 +50,7 @@ func checkPositions(t *testing.T, w fixture, txs []Tx) {
 				t.Fatalf("transactions %d and %d both have the place %q", other, tx, position)
 			}
 			used[position] = tx
-			if n++; n == len(changes(txs[tx])) {
+			if n++; n == len(expectedChanges(txs[tx])) {
 				n, tx = 0, tx+1
 			}
 		}
@@ -60,18 +60,18 @@ func checkPositions(t *testing.T, w fixture, txs []Tx) {
 	}
 }
 
-func rolledBack(t *testing.T, h Harness) {
-	w := prepared(t, h)
+func testRollbackIsNotDelivered(t *testing.T, h Harness) {
+	w := newFixture(t, h)
 	before := Tx{{Kind: Insert, Row: Item(1, "kept")}}
 	after := Tx{{Kind: Insert, Row: Item(3, "kept")}}
 	w.exec(t, before)
 	w.db.Rollback(t, Tx{{Kind: Insert, Row: Item(2, "dropped")}, {Kind: Update, Row: Item(1, "dropped")}})
 	w.exec(t, after)
-	w.follow(t, w.head).wants(t, before, after)
+	w.openStream(t, w.head).expectChanges(t, before, after)
 }
 
-func keyChange(t *testing.T, h Harness) {
-	w := prepared(t, h)
+func testKeyChangeHasOldKey(t *testing.T, h Harness) {
+	w := newFixture(t, h)
 	txs := []Tx{
 		{{Kind: Insert, Row: Item(1, "one")}, {Kind: Insert, Row: Line(7, 1, "line")}},
 		{{Kind: Rekey, From: []int64{1}, Row: Item(10, "ten")}},
@@ -79,40 +79,40 @@ func keyChange(t *testing.T, h Harness) {
 		{{Kind: Delete, Row: Item(10, "")}},
 	}
 	w.exec(t, txs...)
-	w.follow(t, w.head).wants(t, txs...)
+	w.openStream(t, w.head).expectChanges(t, txs...)
 }
 
-func truncate(t *testing.T, h Harness) {
-	w := prepared(t, h)
+func testTruncate(t *testing.T, h Harness) {
+	w := newFixture(t, h)
 	txs := []Tx{
 		{{Kind: Insert, Row: Item(1, "one")}, {Kind: Insert, Row: Line(7, 1, "stays")}},
 		{{Kind: Truncate, Row: Row{Table: Items}}},
 		{{Kind: Insert, Row: Item(1, "new")}},
 	}
 	w.exec(t, txs...)
-	w.follow(t, w.head).wants(t, txs...)
+	w.openStream(t, w.head).expectChanges(t, txs...)
 }
 
 // A change has the columns that the table had when the row was written, even if it is read after a
 // schema change.
-func addedColumn(t *testing.T, h Harness) {
-	w := prepared(t, h)
+func testAddedColumn(t *testing.T, h Harness) {
+	w := newFixture(t, h)
 	txs := []Tx{
 		{{Kind: Insert, Row: Item(1, "narrow")}},
 		{{Kind: AddColumn, Row: Row{Table: Items}}},
 		{{Kind: Insert, Row: Item(2, "wide")}, {Kind: Update, Row: Item(1, "wider")}},
 	}
 	w.exec(t, txs...)
-	f := w.follow(t, w.head)
+	f := w.openStream(t, w.head)
 	var widths []int
 	var got []changeText
-	for len(got) < len(changes(txs...)) {
-		got = append(got, f.next(t)...)
+	for len(got) < len(expectedChanges(txs...)) {
+		got = append(got, f.readBatch(t)...)
 		for i := range f.batch.Changes {
 			widths = append(widths, len(f.batch.Changes[i].Table.Columns))
 		}
 	}
-	same(t, got, changes(txs...))
+	assertSameChanges(t, got, expectedChanges(txs...))
 	for i, want := range []int{2, 3, 3} {
 		if widths[i] != want {
 			t.Errorf("change %d, %q: got %d columns, want %d", i, got[i], widths[i], want)
@@ -120,22 +120,22 @@ func addedColumn(t *testing.T, h Harness) {
 	}
 }
 
-func largeTransaction(t *testing.T, h Harness) {
-	w := prepared(t, h)
+func testLargeTransaction(t *testing.T, h Harness) {
+	w := newFixture(t, h)
 	small := Tx{{Kind: Insert, Row: Item(-1, "before")}}
 	large := Tx{{Kind: Fill, Row: Item(0, "large"), Count: 2*h.MaxChanges + h.MaxChanges/2 + 1}}
 	after := Tx{{Kind: Insert, Row: Item(-2, "after")}}
 	w.exec(t, small, large, after)
 
-	f := w.follow(t, w.head)
-	want := changes(small, large, after)
+	f := w.openStream(t, w.head)
+	want := expectedChanges(small, large, after)
 	// indexes of the large transaction's changes
-	first, last := len(changes(small)), len(changes(small, large))
+	first, last := len(expectedChanges(small)), len(expectedChanges(small, large))
 	var got []changeText
 	var open source.Position // returned while the large transaction was arriving
 	for len(got) < len(want) {
 		earlier := len(got)
-		got = append(got, f.next(t)...)
+		got = append(got, f.readBatch(t)...)
 		n := len(f.batch.Changes)
 		switch inside := len(got) > first && len(got) < last; {
 		case n > h.MaxChanges:
@@ -146,29 +146,29 @@ func largeTransaction(t *testing.T, h Harness) {
 			open = f.batch.Pos // the end of the small transaction
 		}
 	}
-	same(t, got, want)
+	assertSameChanges(t, got, want)
 	if len(f.sizes) < 3 {
 		t.Fatalf("got batches of %d changes, want at least three", f.sizes)
 	}
 	f.close(t)
 	if open != "" {
-		w.follow(t, open).wants(t, large, after)
+		w.openStream(t, open).expectChanges(t, large, after)
 	}
 }
 
-func batchReuse(t *testing.T, h Harness) {
-	w := prepared(t, h)
+func testBatchReuse(t *testing.T, h Harness) {
+	w := newFixture(t, h)
 	first := Tx{{Kind: Insert, Row: Item(1, "first")}, {Kind: Insert, Row: Line(1, 1, "first")}}
 	second := Tx{{Kind: Delete, Row: Item(1, "")}}
-	f := w.follow(t, w.head)
+	f := w.openStream(t, w.head)
 	w.exec(t, first)
-	f.wants(t, first)
+	f.expectChanges(t, first)
 
 	// Next must remove the old content of the batch, also what the caller has changed in it.
 	f.batch.Pos, f.batch.Behind = "stale", 99
 	f.batch.Changes = append(f.batch.Changes, source.Change{Place: "stale"})
 	w.exec(t, second)
-	f.wants(t, second)
+	f.expectChanges(t, second)
 	if f.batch.Pos == "stale" || f.batch.Behind == 99 {
 		t.Fatalf("got position %q and %d bytes behind, want those of the new batch", f.batch.Pos, f.batch.Behind)
 	}

@@ -14,34 +14,34 @@ import (
 // "order_lines u 1,2->1,3 note", "items d 7", "items t".
 type changeText string
 
-// changes returns the changes that a stream must return for the transactions.
-func changes(txs ...Tx) []changeText {
+// expectedChanges returns the changes that a stream must return for the transactions.
+func expectedChanges(txs ...Tx) []changeText {
 	var all []changeText
 	for _, tx := range txs {
 		for _, s := range tx {
-			all = append(all, s.changes()...)
+			all = append(all, s.expectedChanges()...)
 		}
 	}
 	return all
 }
 
-func (s Step) changes() []changeText {
-	key := strings.Join(texts(s.Row.Key), ",")
+func (s Step) expectedChanges() []changeText {
+	key := strings.Join(keyStrings(s.Row.Key), ",")
 	switch s.Kind {
 	case Insert:
-		return []changeText{line(s.Row.Table, kafkasync.Created, key, s.Row.Text)}
+		return []changeText{formatChange(s.Row.Table, kafkasync.Created, key, s.Row.Text)}
 	case Update:
-		return []changeText{line(s.Row.Table, kafkasync.Updated, key, s.Row.Text)}
+		return []changeText{formatChange(s.Row.Table, kafkasync.Updated, key, s.Row.Text)}
 	case Delete:
-		return []changeText{line(s.Row.Table, kafkasync.Deleted, key, "")}
+		return []changeText{formatChange(s.Row.Table, kafkasync.Deleted, key, "")}
 	case Rekey:
-		return []changeText{line(s.Row.Table, kafkasync.Updated, strings.Join(texts(s.From), ",")+"->"+key, s.Row.Text)}
+		return []changeText{formatChange(s.Row.Table, kafkasync.Updated, strings.Join(keyStrings(s.From), ",")+"->"+key, s.Row.Text)}
 	case Truncate:
-		return []changeText{line(s.Row.Table, kafkasync.Truncated, "", "")}
+		return []changeText{formatChange(s.Row.Table, kafkasync.Truncated, "", "")}
 	case Fill:
 		var all []changeText
 		for i := range s.Count {
-			all = append(all, line(Items, kafkasync.Created, strconv.FormatInt(s.Row.Key[0]+int64(i), 10), s.Row.Text))
+			all = append(all, formatChange(Items, kafkasync.Created, strconv.FormatInt(s.Row.Key[0]+int64(i), 10), s.Row.Text))
 		}
 		return all
 	default:
@@ -49,13 +49,13 @@ func (s Step) changes() []changeText {
 	}
 }
 
-func line(table string, op kafkasync.Op, key, text string) changeText {
+func formatChange(table string, op kafkasync.Op, key, text string) changeText {
 	return changeText(strings.TrimRight(table+" "+op.String()+" "+key+" "+text, " "))
 }
 
-// describe converts a change to a changeText. It returns an error if the change breaks the rules of
-// source.Change.
-func describe(c *source.Change, prefix string) (changeText, error) {
+// toChangeText converts a change to a changeText. It returns an error if the change breaks the
+// rules of source.Change.
+func toChangeText(c *source.Change, prefix string) (changeText, error) {
 	if c.Table == nil {
 		return "", fmt.Errorf("a change without a table: %+v", c)
 	}
@@ -65,14 +65,14 @@ func describe(c *source.Change, prefix string) (changeText, error) {
 		return "", fmt.Errorf("got a change of table %q, want the prefix %q", c.Table.Name, prefix)
 	case c.Committed.IsZero() || c.Place == "":
 		return "", fmt.Errorf("%s: got committed %v at place %q, want both set", table, c.Committed, c.Place)
-	case !slices.Equal(c.Table.PrimaryKey, keyOf(table)):
-		return "", fmt.Errorf("%s: got the primary key %q, want %q", table, c.Table.PrimaryKey, keyOf(table))
+	case !slices.Equal(c.Table.PrimaryKey, keyColumnsOf(table)):
+		return "", fmt.Errorf("%s: got the primary key %q, want %q", table, c.Table.PrimaryKey, keyColumnsOf(table))
 	}
 	if c.Op == kafkasync.Truncated {
 		if c.New != nil || c.Old != nil {
 			return "", fmt.Errorf("%s: a truncate with rows", table)
 		}
-		return line(table, c.Op, "", ""), nil
+		return formatChange(table, c.Op, "", ""), nil
 	}
 	if (c.New == nil) != (c.Op == kafkasync.Deleted) {
 		return "", fmt.Errorf("%s: op %v with the new row %v", table, c.Op, c.New)
@@ -91,17 +91,17 @@ func describeRow(c *source.Change, table string) (changeText, error) {
 	}
 	switch {
 	case c.Op == kafkasync.Deleted:
-		return line(table, c.Op, old, ""), nil
+		return formatChange(table, c.Op, old, ""), nil
 	case c.Op == kafkasync.Created && c.Old != nil:
 		return "", fmt.Errorf("%s: a new row with an old one", table)
 	case old != "" && old != key:
 		key = old + "->" + key
 	}
-	at := slices.Index(c.Table.Columns, textOf(table))
+	at := slices.Index(c.Table.Columns, textColumnOf(table))
 	if at < 0 || c.New[at].Kind != source.Text {
-		return "", fmt.Errorf("%s: got columns %q with %v, want a text in %s", table, c.Table.Columns, c.New, textOf(table))
+		return "", fmt.Errorf("%s: got columns %q with %v, want a text in %s", table, c.Table.Columns, c.New, textColumnOf(table))
 	}
-	return line(table, c.Op, key, string(c.New[at].Bytes)), nil
+	return formatChange(table, c.Op, key, string(c.New[at].Bytes)), nil
 }
 
 // keyText returns the key of a row; "" if row is nil.

@@ -20,18 +20,18 @@ type fixture struct {
 	db   Database
 	head source.Position
 	// memory is the state of the last run. Each stream gets its own run.
-	memory *Notes
+	memory *FakeState
 }
 
-// prepared returns a new database and the position at which its reading starts.
-func prepared(t *testing.T, h Harness) fixture {
+// newFixture returns a new database and the position at which its reading starts.
+func newFixture(t *testing.T, h Harness) fixture {
 	t.Helper()
 	w := fixture{h: h, db: h.New(t)}
-	w.head = w.prepare(t, Fresh())
+	w.head = w.runHead(t, NewState())
 	return w
 }
 
-func (w *fixture) prepare(t *testing.T, memory *Notes) source.Position {
+func (w *fixture) runHead(t *testing.T, memory *FakeState) source.Position {
 	t.Helper()
 	w.memory = memory
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
@@ -56,8 +56,8 @@ func (w fixture) exec(t *testing.T, txs ...Tx) {
 	}
 }
 
-// follower reads one stream.
-type follower struct {
+// streamReader reads one stream.
+type streamReader struct {
 	stream source.Stream
 	prefix string
 	batch  source.Batch
@@ -65,19 +65,19 @@ type follower struct {
 	sizes  []int           // the number of changes in each batch
 }
 
-// follow opens a stream with a new source, as another process would. It tries again while
+// openStream opens a stream with a new source, as another process would. It tries again while
 // the server has not yet released the slot of a stream that was just closed.
-func (w *fixture) follow(t *testing.T, from source.Position) *follower {
+func (w *fixture) openStream(t *testing.T, from source.Position) *streamReader {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
 	again := time.NewTicker(20 * time.Millisecond)
 	defer again.Stop()
-	w.memory = w.memory.Again()
+	w.memory = w.memory.NextRun()
 	for {
 		stream, err := w.db.Source(t).Open(ctx, from, w.memory)
 		if err == nil {
-			f := &follower{stream: stream, prefix: w.h.Prefix}
+			f := &streamReader{stream: stream, prefix: w.h.Prefix}
 			// most tests have closed it already and checked the error
 			t.Cleanup(func() { _ = f.stream.Close() })
 			return f
@@ -93,8 +93,8 @@ func (w *fixture) follow(t *testing.T, from source.Position) *follower {
 	}
 }
 
-// next reads one batch.
-func (f *follower) next(t *testing.T) []changeText {
+// readBatch reads one batch.
+func (f *streamReader) readBatch(t *testing.T) []changeText {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
@@ -106,7 +106,7 @@ func (f *follower) next(t *testing.T) []changeText {
 	}
 	var all []changeText
 	for i := range f.batch.Changes {
-		one, err := describe(&f.batch.Changes[i], f.prefix)
+		one, err := toChangeText(&f.batch.Changes[i], f.prefix)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -119,8 +119,9 @@ func (f *follower) next(t *testing.T) []changeText {
 	return all
 }
 
-// read reads n changes, and continues until a batch has a position at or after the last of them.
-func (f *follower) read(t *testing.T, n int) []changeText {
+// readChanges reads n changes, and continues until a batch has a position at or after the last of
+// them.
+func (f *streamReader) readChanges(t *testing.T, n int) []changeText {
 	t.Helper()
 	var all []changeText
 	settled := false
@@ -129,35 +130,35 @@ func (f *follower) read(t *testing.T, n int) []changeText {
 		if time.Since(began) > timeout {
 			t.Fatalf("got %d changes after %v, the last position %q, want %d and a position", len(all), timeout, f.pos, n)
 		}
-		got := f.next(t)
+		got := f.readBatch(t)
 		all = append(all, got...)
 		settled = f.batch.Pos != ""
 	}
 	return all
 }
 
-// wants reads as many changes as the transactions have, and compares them.
-func (f *follower) wants(t *testing.T, txs ...Tx) {
+// expectChanges reads as many changes as the transactions have, and compares them.
+func (f *streamReader) expectChanges(t *testing.T, txs ...Tx) {
 	t.Helper()
-	want := changes(txs...)
-	same(t, f.read(t, len(want)), want)
+	want := expectedChanges(txs...)
+	assertSameChanges(t, f.readChanges(t, len(want)), want)
 }
 
-func (f *follower) close(t *testing.T) {
+func (f *streamReader) close(t *testing.T) {
 	t.Helper()
 	if err := f.stream.Close(); err != nil {
 		t.Fatalf("Close: %v", err)
 	}
 }
 
-func (f *follower) confirm(t *testing.T, p source.Position) {
+func (f *streamReader) confirm(t *testing.T, p source.Position) {
 	t.Helper()
 	if err := f.stream.Confirm(t.Context(), p); err != nil {
 		t.Fatalf("Confirm(%q): %v", p, err)
 	}
 }
 
-func same(t *testing.T, got, want []changeText) {
+func assertSameChanges(t *testing.T, got, want []changeText) {
 	t.Helper()
 	if slices.Equal(got, want) {
 		return

@@ -13,27 +13,27 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Point identifies a step at which Memory calls its hook.
-type Point string
+// HookPoint identifies a step at which Memory calls its hook.
+type HookPoint string
 
 // The points, before and after a call has taken effect.
 const (
-	BeforeHead    Point = "Head, before"
-	AfterHead     Point = "Head, after"
-	BeforeOpen    Point = "Open, before"
-	AfterOpen     Point = "Open, after"
-	BeforeNext    Point = "Next, before"
-	AfterNext     Point = "Next, after"
-	BeforeConfirm Point = "Confirm, before"
-	AfterConfirm  Point = "Confirm, after"
-	BeforeClose   Point = "Close, before"
+	BeforeHead    HookPoint = "Head, before"
+	AfterHead     HookPoint = "Head, after"
+	BeforeOpen    HookPoint = "Open, before"
+	AfterOpen     HookPoint = "Open, after"
+	BeforeNext    HookPoint = "Next, before"
+	AfterNext     HookPoint = "Next, after"
+	BeforeConfirm HookPoint = "Confirm, before"
+	AfterConfirm  HookPoint = "Confirm, after"
+	BeforeClose   HookPoint = "Close, before"
 )
 
 // Memory is a database in memory with one replication slot, and also its own source. It keeps its
 // log until that is confirmed, and allows one open stream at a time.
 type Memory struct {
 	limit  int
-	hook   func(Point) error
+	hook   func(HookPoint) error
 	prefix string // the schema prefix of table names
 
 	mu        sync.Mutex
@@ -61,13 +61,13 @@ type change struct {
 // NewMemory returns an empty database with at most limit changes in a
 // batch. The hook is called at every Point; if it returns an error, the call fails
 // with that. The hook may be nil.
-func NewMemory(limit int, hook func(Point) error) *Memory {
+func NewMemory(limit int, hook func(HookPoint) error) *Memory {
 	if hook == nil {
-		hook = func(Point) error { return nil }
+		hook = func(HookPoint) error { return nil }
 	}
 	m := &Memory{limit: max(1, limit), hook: hook, tables: make(map[string]*source.Table), moved: make(chan struct{})}
 	for _, name := range []string{Items, Lines} {
-		m.tables[name] = &source.Table{Name: name, Columns: columnsOf(name), PrimaryKey: keyOf(name)}
+		m.tables[name] = &source.Table{Name: name, Columns: columnsOf(name), PrimaryKey: keyColumnsOf(name)}
 	}
 	return m
 }
@@ -95,13 +95,13 @@ func (m *Memory) Commit(tx Tx) {
 			m.tables[s.Row.Table] = &changed
 			continue
 		}
-		t.rows = append(t.rows, s.rows(table)...)
+		t.rows = append(t.rows, s.rowChanges(table)...)
 	}
 	m.log = append(m.log, t)
-	m.wake()
+	m.wakeStreams()
 }
 
-func (s Step) rows(table *source.Table) []change {
+func (s Step) rowChanges(table *source.Table) []change {
 	row := change{table: table, key: s.Row.Key, text: s.Row.Text}
 	switch s.Kind {
 	case Insert:
@@ -131,7 +131,7 @@ func (m *Memory) Disconnect() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.stream = nil
-	m.wake()
+	m.wakeStreams()
 }
 
 // End returns the position after the last transaction.
@@ -185,7 +185,7 @@ func (m *Memory) Head(ctx context.Context, memory source.Memory) (source.Positio
 	if err := memory.Cover(ctx, []source.Coverage{{Table: m.prefix + Items, ID: "1"}, {Table: m.prefix + Lines, ID: "2"}}, nil); err != nil {
 		return "", err
 	}
-	at := m.slot()
+	at := m.ensureSlot()
 	if err := m.hook(AfterHead); err != nil {
 		return "", err
 	}
@@ -198,8 +198,8 @@ func (m *Memory) hasSlot() bool {
 	return m.prepared
 }
 
-// slot creates the slot if there is none, and returns its confirmed position.
-func (m *Memory) slot() source.Position {
+// ensureSlot creates the slot if there is none, and returns its confirmed position.
+func (m *Memory) ensureSlot() source.Position {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if !m.prepared {
@@ -213,7 +213,7 @@ func (m *Memory) Open(_ context.Context, from source.Position, _ source.Memory) 
 	if err := m.hook(BeforeOpen); err != nil {
 		return nil, err
 	}
-	s, err := m.attach(from)
+	s, err := m.attachStream(from)
 	if err != nil {
 		return nil, err
 	}
@@ -224,7 +224,7 @@ func (m *Memory) Open(_ context.Context, from source.Position, _ source.Memory) 
 	return s, nil
 }
 
-func (m *Memory) attach(from source.Position) (*memoryStream, error) {
+func (m *Memory) attachStream(from source.Position) (*memoryStream, error) {
 	number, err := parseMemoryPosition(from)
 	if err != nil {
 		return nil, err
@@ -233,7 +233,7 @@ func (m *Memory) attach(from source.Position) (*memoryStream, error) {
 	defer m.mu.Unlock()
 	switch {
 	case !m.prepared:
-		return nil, source.Lost(&kafkasync.Fault{Class: kafkasync.Stop, What: "the slot does not exist"})
+		return nil, source.WrapLost(&kafkasync.Fault{Class: kafkasync.Stop, What: "the slot does not exist"})
 	case m.stream != nil:
 		return nil, &kafkasync.Fault{Class: kafkasync.Wait, What: "the slot is in use"}
 	case number < m.confirmed || number > len(m.log):
@@ -248,8 +248,8 @@ func (m *Memory) attach(from source.Position) (*memoryStream, error) {
 	return m.stream, nil
 }
 
-// wake wakes the streams that wait for a change. The caller holds m.mu.
-func (m *Memory) wake() {
+// wakeStreams wakes the streams that wait for a change. The caller holds m.mu.
+func (m *Memory) wakeStreams() {
 	close(m.moved)
 	m.moved = make(chan struct{})
 }

@@ -28,13 +28,13 @@ func (r memoryReader) Next(_ context.Context, page source.Page, b *source.Batch)
 	if page.Where != "" {
 		return progress, fmt.Errorf("reading %s: a database in memory evaluates no condition", page.Table)
 	}
-	rows := r.m.rows(page.Table)
+	rows := r.m.currentRows(page.Table)
 	progress.Total = int64(len(rows))
 	for _, key := range slices.Sorted(maps.Keys(rows)) {
 		if key > page.After && progress.Read < page.Limit {
 			row := rows[key]
 			row.op, row.old = kafkasync.Refreshed, nil
-			b.Changes = append(b.Changes, row.read(b))
+			b.Changes = append(b.Changes, row.asQueriedRow(b))
 			progress.Read, progress.Last = progress.Read+1, key
 		}
 	}
@@ -46,20 +46,20 @@ func (r memoryReader) Blank(_ context.Context, table string, b *source.Batch) er
 	name := strings.TrimPrefix(table, r.m.prefix)
 	r.m.mu.Lock()
 	defer r.m.mu.Unlock()
-	row := change{table: r.m.tables[name], op: kafkasync.Refreshed, key: make([]int64, len(keyOf(name)))}
-	b.Changes = append(b.Changes, row.read(b))
+	row := change{table: r.m.tables[name], op: kafkasync.Refreshed, key: make([]int64, len(keyColumnsOf(name)))}
+	b.Changes = append(b.Changes, row.asQueriedRow(b))
 	return nil
 }
 
-// read returns a row as a query does: with the present time, and without a transaction.
-func (c *change) read(b *source.Batch) source.Change {
-	row := c.in(b, &transaction{committed: time.Now()}, 0)
+// asQueriedRow returns a row as a query does: with the present time, and without a transaction.
+func (c *change) asQueriedRow(b *source.Batch) source.Change {
+	row := c.toSourceChange(b, &transaction{committed: time.Now()}, 0)
 	row.Place = ""
 	return row
 }
 
-// rows returns the last change of each row of a table, by a text that sorts like its key.
-func (m *Memory) rows(table string) map[string]change {
+// currentRows returns the last change of each row of a table, by a text that sorts like its key.
+func (m *Memory) currentRows(table string) map[string]change {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	rows := map[string]change{}

@@ -24,7 +24,7 @@ func (s *memoryStream) Next(ctx context.Context, b *source.Batch) error {
 		return err
 	}
 	for {
-		moved, err := s.fill(b)
+		moved, err := s.fillBatch(b)
 		if err != nil {
 			return err
 		}
@@ -39,9 +39,9 @@ func (s *memoryStream) Next(ctx context.Context, b *source.Batch) error {
 	}
 }
 
-// fill adds the available changes to b, up to the limit. It returns a channel that is closed when
-// there may be more.
-func (s *memoryStream) fill(b *source.Batch) (<-chan struct{}, error) {
+// fillBatch adds the available changes to b, up to the limit. It returns a channel that is closed
+// when there may be more.
+func (s *memoryStream) fillBatch(b *source.Batch) (<-chan struct{}, error) {
 	s.m.mu.Lock()
 	defer s.m.mu.Unlock()
 	if s.m.stream != s {
@@ -50,7 +50,7 @@ func (s *memoryStream) fill(b *source.Batch) (<-chan struct{}, error) {
 	for s.done < len(s.m.log) {
 		t := s.m.log[s.done]
 		for s.row < len(t.rows) && len(b.Changes) < s.m.limit {
-			b.Changes = append(b.Changes, t.rows[s.row].in(b, t, s.done+1))
+			b.Changes = append(b.Changes, t.rows[s.row].toSourceChange(b, t, s.done+1))
 			s.row++
 		}
 		if s.row < len(t.rows) {
@@ -66,27 +66,27 @@ func (s *memoryStream) fill(b *source.Batch) (<-chan struct{}, error) {
 	return s.m.moved, nil
 }
 
-// in converts the change to a source.Change whose values belong to b.
-func (c *change) in(b *source.Batch, t *transaction, number int) source.Change {
+// toSourceChange converts the change to a source.Change whose values belong to b.
+func (c *change) toSourceChange(b *source.Batch, t *transaction, number int) source.Change {
 	out := source.Change{Table: c.table, Op: c.op, Committed: t.committed, Place: "m" + strconv.Itoa(number)}
 	if c.op == kafkasync.Truncated {
 		return out
 	}
 	if c.key != nil {
-		out.New = values(b, c.table, c.key)
+		out.New = keyOnlyRow(b, c.table, c.key)
 		out.New[len(c.key)] = source.Value{Kind: source.Text, Bytes: b.Copy([]byte(c.text))}
 		for i := len(c.key) + 1; i < len(out.New); i++ {
 			out.New[i].Kind = source.Null
 		}
 	}
 	if c.old != nil {
-		out.Old = values(b, c.table, c.old)
+		out.Old = keyOnlyRow(b, c.table, c.old)
 	}
 	return out
 }
 
-// values returns a row with only its key set.
-func values(b *source.Batch, table *source.Table, key []int64) []source.Value {
+// keyOnlyRow returns a row with only its key set.
+func keyOnlyRow(b *source.Batch, table *source.Table, key []int64) []source.Value {
 	row := b.Row(len(table.Columns))
 	var digits [20]byte
 	for i, k := range key {
@@ -104,13 +104,13 @@ func (s *memoryStream) Confirm(_ context.Context, p source.Position) error {
 	if err := s.m.hook(BeforeConfirm); err != nil {
 		return err
 	}
-	if err := s.forget(p); err != nil {
+	if err := s.discardLogBefore(p); err != nil {
 		return err
 	}
 	return s.m.hook(AfterConfirm)
 }
 
-func (s *memoryStream) forget(p source.Position) error {
+func (s *memoryStream) discardLogBefore(p source.Position) error {
 	number, err := parseMemoryPosition(p)
 	if err != nil {
 		return fmt.Errorf("confirming: %w", err)
@@ -136,7 +136,7 @@ func (s *memoryStream) Close() error {
 	defer s.m.mu.Unlock()
 	if s.m.stream == s {
 		s.m.stream = nil
-		s.m.wake()
+		s.m.wakeStreams()
 	}
 	return nil
 }

@@ -34,12 +34,12 @@ func TestMemory_PassesSourceSuite(t *testing.T) {
 
 func TestMemory_RejectsPositionsOutsideLog(t *testing.T) {
 	m := sourcetest.NewMemory(10, nil)
-	head, err := m.Head(t.Context(), sourcetest.Fresh())
+	head, err := m.Head(t.Context(), sourcetest.NewState())
 	if err != nil {
 		t.Fatal(err)
 	}
 	m.Commit(sourcetest.Tx{{Kind: sourcetest.Insert, Row: sourcetest.Item(1, "one")}})
-	stream, err := m.Open(t.Context(), head, sourcetest.Resumed())
+	stream, err := m.Open(t.Context(), head, sourcetest.NewResumedState())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,20 +56,20 @@ func TestMemory_RejectsPositionsOutsideLog(t *testing.T) {
 	if err := stream.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := m.Open(t.Context(), head, sourcetest.Resumed()); err == nil {
+	if _, err := m.Open(t.Context(), head, sourcetest.NewResumedState()); err == nil {
 		t.Errorf("Open(%q) behind the confirmed %q: got a stream, want an error", head, m.Confirmed())
 	}
 }
 
-func TestMemory_HookFailsCall(t *testing.T) {
+func TestMemory_HookErrorFailsTheCall(t *testing.T) {
 	want := errors.New("told to")
-	m := sourcetest.NewMemory(10, func(p sourcetest.Point) error {
+	m := sourcetest.NewMemory(10, func(p sourcetest.HookPoint) error {
 		if p == sourcetest.AfterHead {
 			return want
 		}
 		return nil
 	})
-	if _, err := m.Head(t.Context(), sourcetest.Fresh()); !errors.Is(err, want) {
+	if _, err := m.Head(t.Context(), sourcetest.NewState()); !errors.Is(err, want) {
 		t.Fatalf("got the error %v, want %v", err, want)
 	}
 	if m.Confirmed() == "" {

@@ -8,9 +8,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Notes is a source.Memory that keeps the state of a cluster in one process. Each
+// FakeState is a source.Memory that keeps the state of a cluster in one process. Each
 // Notes belongs to one run, with its own epoch.
-type Notes struct {
+type FakeState struct {
 	// Lost is the result of Verify.
 	Lost error
 
@@ -29,22 +29,25 @@ type clusterState struct {
 	gaps     []source.Gap
 }
 
-// Fresh returns a memory in which nothing has been declared yet.
-func Fresh() *Notes { return &Notes{epoch: 1, state: &clusterState{}} }
+// NewState returns a memory in which nothing has been declared yet.
+func NewState() *FakeState { return &FakeState{epoch: 1, state: &clusterState{}} }
 
-// Resumed returns a memory in which an earlier run has declared its intent, and done nothing else.
-func Resumed() *Notes { return &Notes{epoch: 1, before: true, state: &clusterState{declared: true}} }
+// NewResumedState returns a memory in which an earlier run has declared its intent, and done
+// nothing else.
+func NewResumedState() *FakeState {
+	return &FakeState{epoch: 1, before: true, state: &clusterState{declared: true}}
+}
 
-// Again returns the memory of the next run, with the same state and the next epoch.
-func (n *Notes) Again() *Notes {
-	return &Notes{epoch: n.epoch + 1, before: n.WasDeclared(), state: n.state}
+// NextRun returns the memory of the next run, with the same state and the next epoch.
+func (n *FakeState) NextRun() *FakeState {
+	return &FakeState{epoch: n.epoch + 1, before: n.WasDeclared(), state: n.state}
 }
 
 // Declared implements source.Intent.
-func (n *Notes) Declared() bool { return n.before }
+func (n *FakeState) Declared() bool { return n.before }
 
 // Declare implements source.Intent.
-func (n *Notes) Declare(context.Context) error {
+func (n *FakeState) Declare(context.Context) error {
 	n.state.mu.Lock()
 	defer n.state.mu.Unlock()
 	n.state.declared = true
@@ -52,21 +55,21 @@ func (n *Notes) Declare(context.Context) error {
 }
 
 // WasDeclared reports whether this run or an earlier one declared its intent.
-func (n *Notes) WasDeclared() bool {
+func (n *FakeState) WasDeclared() bool {
 	n.state.mu.Lock()
 	defer n.state.mu.Unlock()
 	return n.state.declared
 }
 
 // Covered implements source.Register.
-func (n *Notes) Covered() []source.Coverage {
+func (n *FakeState) Covered() []source.Coverage {
 	n.state.mu.Lock()
 	defer n.state.mu.Unlock()
 	return slices.Clone(n.state.covered)
 }
 
 // Cover implements source.Register.
-func (n *Notes) Cover(_ context.Context, covered []source.Coverage, gaps []source.Gap) error {
+func (n *FakeState) Cover(_ context.Context, covered []source.Coverage, gaps []source.Gap) error {
 	n.state.mu.Lock()
 	defer n.state.mu.Unlock()
 	n.state.covered = slices.Clone(covered)
@@ -75,21 +78,21 @@ func (n *Notes) Cover(_ context.Context, covered []source.Coverage, gaps []sourc
 }
 
 // Intact implements source.Register.
-func (n *Notes) Intact() source.Position {
+func (n *FakeState) Intact() source.Position {
 	n.state.mu.Lock()
 	defer n.state.mu.Unlock()
 	return n.state.intact
 }
 
 // Earlier implements source.Register.
-func (n *Notes) Earlier() source.Position {
+func (n *FakeState) Earlier() source.Position {
 	n.state.mu.Lock()
 	defer n.state.mu.Unlock()
 	return n.state.earlier
 }
 
 // SetEarlier sets what Earlier returns.
-func (n *Notes) SetEarlier(p source.Position) {
+func (n *FakeState) SetEarlier(p source.Position) {
 	n.state.mu.Lock()
 	defer n.state.mu.Unlock()
 	n.state.earlier = p
@@ -97,24 +100,24 @@ func (n *Notes) SetEarlier(p source.Position) {
 
 // SetIntact implements source.Register. Later runs see the position at once, because there are no
 // commits here.
-func (n *Notes) SetIntact(p source.Position) {
+func (n *FakeState) SetIntact(p source.Position) {
 	n.state.mu.Lock()
 	defer n.state.mu.Unlock()
 	n.state.intact = p
 }
 
 // Gaps returns the gaps that were added by Cover.
-func (n *Notes) Gaps() []source.Gap {
+func (n *FakeState) Gaps() []source.Gap {
 	n.state.mu.Lock()
 	defer n.state.mu.Unlock()
 	return slices.Clone(n.state.gaps)
 }
 
 // Cluster implements source.Tenure.
-func (n *Notes) Cluster() string { return "5eed5eed-0000-4000-8000-000000000000" }
+func (n *FakeState) Cluster() string { return "5eed5eed-0000-4000-8000-000000000000" }
 
 // Epoch implements source.Tenure.
-func (n *Notes) Epoch() uint64 { return n.epoch }
+func (n *FakeState) Epoch() uint64 { return n.epoch }
 
 // Verify implements source.Tenure.
-func (n *Notes) Verify(context.Context) error { return n.Lost }
+func (n *FakeState) Verify(context.Context) error { return n.Lost }

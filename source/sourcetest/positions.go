@@ -10,39 +10,39 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func headIsNow(t *testing.T, h Harness) {
+func testHeadStartsAtLogEnd(t *testing.T, h Harness) {
 	w := fixture{h: h, db: h.New(t)}
 	w.exec(t, Tx{{Kind: Insert, Row: Item(1, "before")}})
-	w.head = w.prepare(t, Fresh())
+	w.head = w.runHead(t, NewState())
 	after := Tx{{Kind: Insert, Row: Item(2, "after")}}
 	w.exec(t, after)
-	w.follow(t, w.head).wants(t, after)
+	w.openStream(t, w.head).expectChanges(t, after)
 }
 
 // If a run is cut short between Head and the first checkpoint, the next one must adopt
 // the objects that Head has created, and not lose changes that were committed since.
-func headResumedAdopts(t *testing.T, h Harness) {
+func testResumedHeadAdoptsSlot(t *testing.T, h Harness) {
 	w := fixture{h: h, db: h.New(t)}
-	w.head = w.prepare(t, Resumed()) // the earlier run was cut short before it had created anything
+	w.head = w.runHead(t, NewResumedState()) // the earlier run was cut short before it had created anything
 	if !h.Prepares {
 		return
 	}
 	after := Tx{{Kind: Insert, Row: Item(1, "after")}}
 	w.exec(t, after)
 
-	fresh := Fresh()
+	fresh := NewState()
 	_, err := w.db.Source(t).Head(t.Context(), fresh)
 	wantClass(t, err, kafkasync.Stop)
 	if fresh.WasDeclared() {
 		t.Fatal("Head: an intent was declared over what belongs to somebody else: the next run would adopt it")
 	}
-	adopted := w.prepare(t, Resumed())
-	w.follow(t, adopted).wants(t, after)
+	adopted := w.runHead(t, NewResumedState())
+	w.openStream(t, adopted).expectChanges(t, after)
 }
 
 // Tables that exist at the first start are covered from the first position on, without a gap.
-func headRegisters(t *testing.T, h Harness) {
-	w := prepared(t, h)
+func testHeadRegistersTables(t *testing.T, h Harness) {
+	w := newFixture(t, h)
 	var names []string
 	for _, c := range w.memory.Covered() {
 		if c.ID == "" || c.Since != "" || c.Until != "" {
@@ -59,11 +59,11 @@ func headRegisters(t *testing.T, h Harness) {
 	}
 }
 
-// reopening opens a new stream at every position that was returned. The stream must
+// testReopenAtEveryPosition opens a new stream at every position that was returned. The stream must
 // return all changes of every transaction that was not complete at that position, and
 // none before that.
-func reopening(t *testing.T, h Harness) {
-	w := prepared(t, h)
+func testReopenAtEveryPosition(t *testing.T, h Harness) {
+	w := newFixture(t, h)
 	txs := []Tx{
 		{{Kind: Insert, Row: Item(1, "a")}},
 		{{Kind: Insert, Row: Item(2, "b")}, {Kind: Insert, Row: Line(1, 1, "b")}, {Kind: Update, Row: Item(1, "b")}},
@@ -71,52 +71,52 @@ func reopening(t *testing.T, h Harness) {
 		{{Kind: Rekey, From: []int64{2}, Row: Item(3, "d")}},
 	}
 	at := []source.Position{w.head}
-	f := w.follow(t, w.head)
+	f := w.openStream(t, w.head)
 	for _, tx := range txs {
 		w.exec(t, tx)
-		f.wants(t, tx)
+		f.expectChanges(t, tx)
 		at = append(at, f.pos)
 	}
 	f.close(t)
 
 	for done, pos := range at[:len(txs)] {
-		again := w.follow(t, pos)
-		again.wants(t, txs[done:]...)
+		again := w.openStream(t, pos)
+		again.expectChanges(t, txs[done:]...)
 		again.close(t)
 	}
 	// At the last position, nothing follows until the next commit.
-	end := w.follow(t, at[len(txs)])
+	end := w.openStream(t, at[len(txs)])
 	last := Tx{{Kind: Insert, Row: Item(4, "e")}}
 	w.exec(t, last)
-	end.wants(t, last)
+	end.expectChanges(t, last)
 }
 
-func unconfirmedSentAgain(t *testing.T, h Harness) {
-	w := prepared(t, h)
+func testUnconfirmedIsResent(t *testing.T, h Harness) {
+	w := newFixture(t, h)
 	confirmed := Tx{{Kind: Insert, Row: Item(1, "confirmed")}}
 	read := Tx{{Kind: Insert, Row: Item(2, "only read")}, {Kind: Insert, Row: Item(3, "only read")}}
-	f := w.follow(t, w.head)
+	f := w.openStream(t, w.head)
 	w.exec(t, confirmed)
-	f.wants(t, confirmed)
+	f.expectChanges(t, confirmed)
 	checkpoint := f.pos
 	f.confirm(t, checkpoint)
 	w.exec(t, read)
-	f.wants(t, read)
+	f.expectChanges(t, read)
 	f.close(t)
 
-	w.follow(t, checkpoint).wants(t, read)
+	w.openStream(t, checkpoint).expectChanges(t, read)
 }
 
 // After Confirm and Close, a new stream must start right after the confirmed position. Each
 // next transaction is committed only after Close, so that the server has the confirmation by then.
-func confirmedNotNeeded(t *testing.T, h Harness) {
-	w := prepared(t, h)
+func testResumeAfterConfirm(t *testing.T, h Harness) {
+	w := newFixture(t, h)
 	at := w.head
 	for id := range int64(3) {
 		tx := Tx{{Kind: Insert, Row: Item(id, fmt.Sprint("run ", id))}}
 		w.exec(t, tx)
-		f := w.follow(t, at)
-		f.wants(t, tx)
+		f := w.openStream(t, at)
+		f.expectChanges(t, tx)
 		at = f.pos
 		f.confirm(t, at)
 		f.confirm(t, at) // twice is harmless
@@ -124,13 +124,13 @@ func confirmedNotNeeded(t *testing.T, h Harness) {
 	}
 }
 
-// confirmBesideNext confirms while Next waits, which is the pipeline's normal state.
-func confirmBesideNext(t *testing.T, h Harness) {
-	w := prepared(t, h)
-	f := w.follow(t, w.head)
+// testConfirmDuringNext confirms while Next waits, which is the pipeline's normal state.
+func testConfirmDuringNext(t *testing.T, h Harness) {
+	w := newFixture(t, h)
+	f := w.openStream(t, w.head)
 	first := Tx{{Kind: Insert, Row: Item(1, "first")}}
 	w.exec(t, first)
-	f.wants(t, first)
+	f.expectChanges(t, first)
 
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
@@ -147,16 +147,16 @@ func confirmBesideNext(t *testing.T, h Harness) {
 	}()
 	second := Tx{{Kind: Insert, Row: Item(2, "second")}}
 	w.exec(t, second)
-	f.wants(t, second)
+	f.expectChanges(t, second)
 	if err := <-confirmed; err != nil {
 		t.Fatalf("Confirm beside Next: %v", err)
 	}
 }
 
-func foreignPosition(t *testing.T, h Harness) {
-	w := prepared(t, h)
+func testInvalidPositionRejected(t *testing.T, h Harness) {
+	w := newFixture(t, h)
 	for _, from := range []source.Position{"", "nonsense", w.head + "x"} {
-		if stream, err := w.db.Source(t).Open(t.Context(), from, w.memory.Again()); err == nil {
+		if stream, err := w.db.Source(t).Open(t.Context(), from, w.memory.NextRun()); err == nil {
 			_ = stream.Close() // the test has failed already
 			t.Errorf("Open(%q): got a stream, want an error", from)
 		}
@@ -165,12 +165,12 @@ func foreignPosition(t *testing.T, h Harness) {
 
 // The position must also advance past transactions without captured changes. Otherwise the server
 // would retain all of its WAL while the captured tables are idle.
-func idle(t *testing.T, h Harness) {
-	w := prepared(t, h)
-	f := w.follow(t, w.head)
+func testPositionAdvancesWhenIdle(t *testing.T, h Harness) {
+	w := newFixture(t, h)
+	f := w.openStream(t, w.head)
 	first := Tx{{Kind: Insert, Row: Item(1, "first")}}
 	w.exec(t, first)
-	f.wants(t, first)
+	f.expectChanges(t, first)
 	if h.IdleWithin > 0 {
 		ctx, cancel := context.WithTimeout(t.Context(), h.IdleWithin)
 		defer cancel()
@@ -195,5 +195,5 @@ func idle(t *testing.T, h Harness) {
 	}
 	second := Tx{{Kind: Insert, Row: Item(2, "second")}}
 	w.exec(t, second)
-	f.wants(t, second)
+	f.expectChanges(t, second)
 }

@@ -67,17 +67,17 @@ func (s Step) SQL() string {
 	case Insert:
 		// Later columns stay NULL.
 		return fmt.Sprintf("INSERT INTO %s (%s) VALUES (%s, '%s')", s.Row.Table,
-			strings.Join(columnsOf(s.Row.Table), ", "), strings.Join(texts(s.Row.Key), ", "), s.Row.Text)
+			strings.Join(columnsOf(s.Row.Table), ", "), strings.Join(keyStrings(s.Row.Key), ", "), s.Row.Text)
 	case Update:
-		return fmt.Sprintf("UPDATE %s SET %s = '%s' WHERE %s", s.Row.Table, textOf(s.Row.Table), s.Row.Text,
-			equal(s.Row.Table, s.Row.Key, " AND "))
+		return fmt.Sprintf("UPDATE %s SET %s = '%s' WHERE %s", s.Row.Table, textColumnOf(s.Row.Table), s.Row.Text,
+			keyEqualsSQL(s.Row.Table, s.Row.Key, " AND "))
 	case Delete:
-		return fmt.Sprintf("DELETE FROM %s WHERE %s", s.Row.Table, equal(s.Row.Table, s.Row.Key, " AND "))
+		return fmt.Sprintf("DELETE FROM %s WHERE %s", s.Row.Table, keyEqualsSQL(s.Row.Table, s.Row.Key, " AND "))
 	case Rekey:
-		return fmt.Sprintf("UPDATE %s SET %s, %s = '%s' WHERE %s", s.Row.Table, equal(s.Row.Table, s.Row.Key, ", "),
-			textOf(s.Row.Table), s.Row.Text, equal(s.Row.Table, s.From, " AND "))
+		return fmt.Sprintf("UPDATE %s SET %s, %s = '%s' WHERE %s", s.Row.Table, keyEqualsSQL(s.Row.Table, s.Row.Key, ", "),
+			textColumnOf(s.Row.Table), s.Row.Text, keyEqualsSQL(s.Row.Table, s.From, " AND "))
 	case Fill:
-		return s.fill()
+		return s.bulkInsertSQL()
 	case Truncate:
 		return "TRUNCATE TABLE " + s.Row.Table
 	case AddColumn:
@@ -87,7 +87,7 @@ func (s Step) SQL() string {
 	}
 }
 
-func (s Step) fill() string {
+func (s Step) bulkInsertSQL() string {
 	text := []byte("INSERT INTO items (id, name) VALUES ")
 	for i := range s.Count {
 		if i > 0 {
@@ -102,23 +102,23 @@ func (s Step) fill() string {
 	return string(text)
 }
 
-func keyOf(table string) []string {
+func keyColumnsOf(table string) []string {
 	if table == Lines {
 		return []string{"order_id", "line"}
 	}
 	return []string{"id"}
 }
 
-func textOf(table string) string {
+func textColumnOf(table string) string {
 	if table == Lines {
 		return "note"
 	}
 	return "name"
 }
 
-func columnsOf(table string) []string { return append(keyOf(table), textOf(table)) }
+func columnsOf(table string) []string { return append(keyColumnsOf(table), textColumnOf(table)) }
 
-func texts(key []int64) []string {
+func keyStrings(key []int64) []string {
 	var all []string
 	for _, k := range key {
 		all = append(all, strconv.FormatInt(k, 10))
@@ -126,9 +126,9 @@ func texts(key []int64) []string {
 	return all
 }
 
-func equal(table string, key []int64, between string) string {
+func keyEqualsSQL(table string, key []int64, between string) string {
 	var all []string
-	for i, column := range keyOf(table) {
+	for i, column := range keyColumnsOf(table) {
 		all = append(all, fmt.Sprintf("%s = %d", column, key[i]))
 	}
 	return strings.Join(all, between)

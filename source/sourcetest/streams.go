@@ -14,12 +14,12 @@ const cancelTimeout = 2 * time.Second
 
 var errEnded = errors.New("the test has ended the context")
 
-func nextEnds(t *testing.T, h Harness) {
-	w := prepared(t, h)
-	f := w.follow(t, w.head)
+func testNextHonorsCancel(t *testing.T, h Harness) {
+	w := newFixture(t, h)
+	f := w.openStream(t, w.head)
 	first := Tx{{Kind: Insert, Row: Item(1, "first")}}
 	w.exec(t, first)
-	f.wants(t, first)
+	f.expectChanges(t, first)
 
 	// Next may also return because the position has moved, so it is called until it fails.
 	ctx, cancel := context.WithCancelCause(t.Context())
@@ -49,34 +49,34 @@ func nextEnds(t *testing.T, h Harness) {
 	f.close(t)
 	second := Tx{{Kind: Insert, Row: Item(2, "second")}}
 	w.exec(t, second)
-	w.follow(t, f.pos).wants(t, second)
+	w.openStream(t, f.pos).expectChanges(t, second)
 }
 
 // A stream stays open after the context of Open has ended, because the pipeline then still confirms
 // the last checkpoint.
-func outlivesOpen(t *testing.T, h Harness) {
-	w := prepared(t, h)
+func testStreamOutlivesContext(t *testing.T, h Harness) {
+	w := newFixture(t, h)
 	ctx, cancel := context.WithCancel(t.Context())
-	stream, err := w.db.Source(t).Open(ctx, w.head, w.memory.Again())
+	stream, err := w.db.Source(t).Open(ctx, w.head, w.memory.NextRun())
 	if err != nil {
 		cancel()
 		t.Fatalf("Open: %v", err)
 	}
 	cancel()
-	f := &follower{stream: stream, prefix: h.Prefix}
+	f := &streamReader{stream: stream, prefix: h.Prefix}
 	tx := Tx{{Kind: Insert, Row: Item(1, "after")}}
 	w.exec(t, tx)
-	f.wants(t, tx)
+	f.expectChanges(t, tx)
 	f.confirm(t, f.pos)
 	f.close(t)
 }
 
-func closeTwice(t *testing.T, h Harness) {
-	w := prepared(t, h)
-	f := w.follow(t, w.head)
+func testCloseTwice(t *testing.T, h Harness) {
+	w := newFixture(t, h)
+	f := w.openStream(t, w.head)
 	tx := Tx{{Kind: Insert, Row: Item(1, "first")}}
 	w.exec(t, tx)
-	f.wants(t, tx)
+	f.expectChanges(t, tx)
 	f.close(t)
 	f.close(t)
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)

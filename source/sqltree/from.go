@@ -39,41 +39,41 @@ type Join struct {
 // maxJoins limits a chain of joins, because each join adds a level to the tree.
 const maxJoins = 200
 
-func (p *parser) fromList(tokens []Token) (list []*From) {
-	for _, entry := range Split(tokens) {
+func (p *parser) parseFromList(tokens []Token) (list []*From) {
+	for _, entry := range SplitAtCommas(tokens) {
 		sub := &parser{Syntax: p.Syntax, rest: entry}
-		list = append(list, sub.joins())
-		sub.end()
+		list = append(list, sub.parseJoins())
+		sub.expectEnd()
 		p.fail(sub.err)
 	}
 	if len(list) == 0 || len(list) > maxJoins {
-		p.unsupported()
+		p.failUnsupported()
 	}
 	return list
 }
 
-func (p *parser) joins() *From {
-	left := p.factor()
+func (p *parser) parseJoins() *From {
+	left := p.parseTableFactor()
 	for n := 0; p.beginsJoin(0) && n < maxJoins; n++ {
-		j := &Join{Left: left, Natural: p.take("natural")}
+		j := &Join{Left: left, Natural: p.accept("natural")}
 		j.Kind = map[string]JoinKind{"left": Left, "right": Right, "full": Full}[p.peek(0).Word]
 		for p.peek(0).Is("left", "right", "full", "outer", "inner", "cross") {
 			p.next()
 		}
-		if !p.take("join") && !p.take("straight_join") {
-			p.unsupported()
+		if !p.accept("join") && !p.accept("straight_join") {
+			p.failUnsupported()
 		}
-		j.Right = p.factor()
+		j.Right = p.parseTableFactor()
 		switch {
-		case p.take("on"):
-			j.On = p.condition()
-		case p.take("using"):
-			j.Using = p.names()
+		case p.accept("on"):
+			j.On = p.parseOnCondition()
+		case p.accept("using"):
+			j.Using = p.parseColumnList()
 		case j.Kind == Inner || j.Natural:
 		case p.beginsJoin(0):
 			p.fail(errors.New("unsupported nested join without parentheses"))
 		default:
-			p.unsupported()
+			p.failUnsupported()
 		}
 		left = &From{Join: j}
 	}
@@ -88,8 +88,8 @@ func (p *parser) beginsJoin(n int) bool {
 		(t.Is("left", "right", "inner", "cross") || !p.MySQL && t.Is("full")) && p.peek(n+1).Is("join", "outer")
 }
 
-// condition consumes the tokens after ON.
-func (p *parser) condition() []Token {
+// parseOnCondition consumes the tokens after ON.
+func (p *parser) parseOnCondition() []Token {
 	n := 0
 	for n < len(p.rest) && !p.beginsJoin(n) && !p.rest[n].Is("on", "using") {
 		n++
@@ -99,45 +99,45 @@ func (p *parser) condition() []Token {
 	return tokens
 }
 
-func (p *parser) factor() *From {
-	f := &From{Lateral: p.take("lateral"), Only: !p.MySQL && p.take("only")}
+func (p *parser) parseTableFactor() *From {
+	f := &From{Lateral: p.accept("lateral"), Only: !p.MySQL && p.accept("only")}
 	switch t := p.peek(0); {
-	case t.Parens() && IsQuery(t.Inner):
-		f.Query = p.subquery()
-	case t.Parens() && !f.Only:
-		for i, entry := range p.fromList(p.parens()) { // MySQL allows commas here
+	case t.IsParenGroup() && IsQuery(t.Inner):
+		f.Query = p.parseSubquery()
+	case t.IsParenGroup() && !f.Only:
+		for i, entry := range p.parseFromList(p.parseParens()) { // MySQL allows commas here
 			if i > 0 {
 				entry = &From{Join: &Join{Left: f, Right: entry}}
 			}
 			f = entry
 		}
-	case t.Kind == Name && p.peek(1).Parens():
+	case t.Kind == Name && p.peek(1).IsParenGroup():
 		call := p.rest
 		p.rest = p.rest[2:]
-		p.take("with", "ordinality")
+		p.accept("with", "ordinality")
 		f.Call = call[:len(call)-len(p.rest)]
 	case t.Kind == Name:
 		f.Table = p.next().Path
 	default:
-		p.unsupported()
+		p.failUnsupported()
 	}
-	p.alias(f)
+	p.parseAlias(f)
 	for p.MySQL && p.peek(0).Is("use", "force", "ignore") && p.peek(1).Is("index", "key") {
 		p.rest = p.rest[2:]
-		_ = p.take("for", "join") || p.take("for", "order", "by") || p.take("for", "group", "by")
-		p.parens()
+		_ = p.accept("for", "join") || p.accept("for", "order", "by") || p.accept("for", "group", "by")
+		p.parseParens()
 	}
 	return f
 }
 
-func (p *parser) alias(f *From) {
+func (p *parser) parseAlias(f *From) {
 	t := p.peek(0)
-	if !p.take("as") && (len(t.Path) != 1 || p.beginsJoin(0) || t.Is("on", "using", "tablesample", "for") ||
+	if !p.accept("as") && (len(t.Path) != 1 || p.beginsJoin(0) || t.Is("on", "using", "tablesample", "for") ||
 		p.MySQL && t.Is("use", "force", "ignore", "partition")) {
 		return
 	}
-	if f.Alias = p.identifier(); p.peek(0).Parens() {
+	if f.Alias = p.parseIdentifier(); p.peek(0).IsParenGroup() {
 		f.ColumnList = p.rest[:1]
-		f.Columns = p.names()
+		f.Columns = p.parseColumnList()
 	}
 }

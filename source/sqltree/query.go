@@ -59,10 +59,10 @@ type parser struct {
 // Parse parses the tokens of a query.
 func Parse(tokens []Token, syntax Syntax) (*Query, error) {
 	p := &parser{Syntax: syntax, rest: tokens}
-	q := p.query()
-	for p.take(";") {
+	q := p.parseQuery()
+	for p.accept(";") {
 	}
-	p.end()
+	p.expectEnd()
 	return q, p.err
 }
 
@@ -71,7 +71,7 @@ func IsQuery(tokens []Token) bool {
 	switch {
 	case len(tokens) == 0:
 		return false
-	case tokens[0].Parens():
+	case tokens[0].IsParenGroup():
 		return (len(tokens) == 1 || tokens[1].Is("union", "intersect", "except", "order", "limit", "offset", "fetch")) && IsQuery(tokens[0].Inner)
 	}
 	return tokens[0].Is("select", "with", "values", "table")
@@ -90,8 +90,8 @@ func (p *parser) next() *Token {
 	return t
 }
 
-// take consumes a sequence of keywords if the next tokens match all of them.
-func (p *parser) take(words ...string) bool {
+// accept consumes a sequence of keywords if the next tokens match all of them.
+func (p *parser) accept(words ...string) bool {
 	for i, word := range words {
 		if !p.peek(i).Is(word) {
 			return false
@@ -107,7 +107,7 @@ func (p *parser) fail(err error) {
 	}
 }
 
-func (p *parser) unsupported() {
+func (p *parser) failUnsupported() {
 	if len(p.rest) == 0 {
 		p.fail(errors.New("unexpected end of a clause"))
 		return
@@ -115,37 +115,37 @@ func (p *parser) unsupported() {
 	p.fail(fmt.Errorf("unsupported syntax at %.40q", p.rest[0].Text))
 }
 
-func (p *parser) end() {
+func (p *parser) expectEnd() {
 	if len(p.rest) > 0 {
-		p.unsupported()
+		p.failUnsupported()
 	}
 }
 
-// parens consumes a group in parentheses, and returns its tokens.
-func (p *parser) parens() []Token {
-	if !p.peek(0).Parens() {
-		p.unsupported()
+// parseParens consumes a group in parentheses, and returns its tokens.
+func (p *parser) parseParens() []Token {
+	if !p.peek(0).IsParenGroup() {
+		p.failUnsupported()
 	}
 	return p.next().Inner
 }
 
-func (p *parser) subquery() *Query {
-	q, err := Parse(p.parens(), p.Syntax)
+func (p *parser) parseSubquery() *Query {
+	q, err := Parse(p.parseParens(), p.Syntax)
 	p.fail(err)
 	return q
 }
 
-func (p *parser) identifier() string {
+func (p *parser) parseIdentifier() string {
 	if len(p.peek(0).Path) != 1 {
-		p.unsupported()
+		p.failUnsupported()
 		return ""
 	}
 	return p.next().Path[0]
 }
 
-// names consumes a column list in parentheses and returns the names, ignoring any types.
-func (p *parser) names() (names []string) {
-	for _, entry := range Split(p.parens()) {
+// parseColumnList consumes a column list in parentheses and returns the names, ignoring any types.
+func (p *parser) parseColumnList() (names []string) {
+	for _, entry := range SplitAtCommas(p.parseParens()) {
 		if len(entry) == 0 || len(entry[0].Path) != 1 {
 			p.fail(errors.New("unsupported column list"))
 			return nil
@@ -155,72 +155,72 @@ func (p *parser) names() (names []string) {
 	return names
 }
 
-func (p *parser) query() *Query {
+func (p *parser) parseQuery() *Query {
 	q := &Query{}
-	if p.take("with") {
-		q.Recursive = p.take("recursive")
-		for more := true; more; more = p.take(",") {
-			q.With = append(q.With, p.cte())
+	if p.accept("with") {
+		q.Recursive = p.accept("recursive")
+		for more := true; more; more = p.accept(",") {
+			q.With = append(q.With, p.parseCTE())
 		}
 	}
-	parenthesized := p.peek(0).Parens()
-	q.Operands = []*Query{p.operand()}
+	parenthesized := p.peek(0).IsParenGroup()
+	q.Operands = []*Query{p.parseSetOperand()}
 	for p.peek(0).Is("union", "intersect", "except") {
 		operator := p.next().Word
-		if p.take("all") {
+		if p.accept("all") {
 			operator += " all"
 		}
-		p.take("distinct")
-		q.Operators, q.Operands = append(q.Operators, operator), append(q.Operands, p.operand())
+		p.accept("distinct")
+		q.Operators, q.Operands = append(q.Operators, operator), append(q.Operands, p.parseSetOperand())
 	}
 	if first := q.Operands[0]; len(q.Operands) == 1 && !parenthesized && first.Select != nil {
 		q.Select, q.Operands = first.Select, nil
 	}
-	if p.take("order", "by") {
-		q.OrderBy = Split(p.clause())
+	if p.accept("order", "by") {
+		q.OrderBy = SplitAtCommas(p.takeClauseTokens())
 	}
 	for p.peek(0).Is("limit", "offset", "fetch") {
 		q.Limit = append(q.Limit, *p.next())
-		q.Limit = append(q.Limit, p.clause()...)
+		q.Limit = append(q.Limit, p.takeClauseTokens()...)
 	}
 	return q
 }
 
-func (p *parser) cte() CTE {
-	c := CTE{Name: p.identifier()}
-	if p.peek(0).Parens() {
-		c.Columns = p.names()
+func (p *parser) parseCTE() CTE {
+	c := CTE{Name: p.parseIdentifier()}
+	if p.peek(0).IsParenGroup() {
+		c.Columns = p.parseColumnList()
 	}
-	if !p.take("as", "materialized") && !p.take("as", "not", "materialized") && !p.take("as") {
-		p.unsupported()
+	if !p.accept("as", "materialized") && !p.accept("as", "not", "materialized") && !p.accept("as") {
+		p.failUnsupported()
 	}
-	c.Query = p.subquery()
+	c.Query = p.parseSubquery()
 	return c
 }
 
-func (p *parser) operand() *Query {
+func (p *parser) parseSetOperand() *Query {
 	switch {
-	case p.take("select"):
-		return &Query{Select: p.block()}
-	case p.take("values"):
-		return p.values()
-	case p.peek(0).Parens():
-		return p.subquery()
+	case p.accept("select"):
+		return &Query{Select: p.parseSelect()}
+	case p.accept("values"):
+		return p.parseValues()
+	case p.peek(0).IsParenGroup():
+		return p.parseSubquery()
 	}
-	p.unsupported()
+	p.failUnsupported()
 	return &Query{}
 }
 
-// values returns a VALUES list as the UNION ALL of its rows.
-func (p *parser) values() *Query {
+// parseValues returns a VALUES list as the UNION ALL of its rows.
+func (p *parser) parseValues() *Query {
 	q := &Query{}
-	for more := true; more; more = p.take(",") {
+	for more := true; more; more = p.accept(",") {
 		prefix, first := "column", 1
-		if p.take("row") {
+		if p.accept("row") {
 			prefix, first = "column_", 0
 		}
 		row := &Select{}
-		for i, value := range Split(p.parens()) {
+		for i, value := range SplitAtCommas(p.parseParens()) {
 			row.Outputs = append(row.Outputs, Output{Expr: value, Alias: prefix + strconv.Itoa(first+i)})
 		}
 		q.Operands, q.Operators = append(q.Operands, &Query{Select: row}), append(q.Operators, "union all")
@@ -229,38 +229,38 @@ func (p *parser) values() *Query {
 	return q
 }
 
-func (p *parser) block() *Select {
+func (p *parser) parseSelect() *Select {
 	s := &Select{}
-	if p.take("distinct", "on") {
-		s.DistinctOn = Split(p.parens())
+	if p.accept("distinct", "on") {
+		s.DistinctOn = SplitAtCommas(p.parseParens())
 	}
 	for p.peek(0).Is("all", "distinct") || p.MySQL && p.peek(0).Is("distinctrow", "high_priority", "straight_join", "sql_small_result",
 		"sql_big_result", "sql_buffer_result", "sql_cache", "sql_no_cache", "sql_calc_found_rows") {
 		s.Distinct = p.next().Is("distinct", "distinctrow") || s.Distinct
 	}
-	for _, entry := range Split(p.clause()) {
-		s.Outputs = append(s.Outputs, p.output(entry))
+	for _, entry := range SplitAtCommas(p.takeClauseTokens()) {
+		s.Outputs = append(s.Outputs, p.parseSelectItem(entry))
 	}
-	if p.take("from") {
-		s.From = p.fromList(p.clause())
+	if p.accept("from") {
+		s.From = p.parseFromList(p.takeClauseTokens())
 	}
-	if p.take("where") {
-		s.Where = p.clause()
+	if p.accept("where") {
+		s.Where = p.takeClauseTokens()
 	}
-	if p.take("group", "by") {
-		s.GroupBy, s.WithRollup = Split(p.clause()), p.take("with", "rollup")
+	if p.accept("group", "by") {
+		s.GroupBy, s.WithRollup = SplitAtCommas(p.takeClauseTokens()), p.accept("with", "rollup")
 	}
-	if p.take("having") {
-		s.Having = p.clause()
+	if p.accept("having") {
+		s.Having = p.takeClauseTokens()
 	}
-	if p.take("window") {
-		s.Windows = p.clause()
+	if p.accept("window") {
+		s.Windows = p.takeClauseTokens()
 	}
 	return s
 }
 
-// clause consumes the tokens up to the keyword of the next clause.
-func (p *parser) clause() []Token {
+// takeClauseTokens consumes the tokens up to the keyword of the next clause.
+func (p *parser) takeClauseTokens() []Token {
 	n := 0
 	for n < len(p.rest) && !p.beginsClause(n) {
 		n++
@@ -298,8 +298,8 @@ func (p *parser) beginsClause(n int) bool {
 	return false
 }
 
-// output separates the alias from an entry of a select list.
-func (p *parser) output(entry []Token) Output {
+// parseSelectItem separates the alias from an entry of a select list.
+func (p *parser) parseSelectItem(entry []Token) Output {
 	n := len(entry)
 	if n < 2 {
 		return Output{Expr: entry}
@@ -314,7 +314,7 @@ func (p *parser) output(entry []Token) Output {
 		last.Is("end", "null", "true", "false", "unknown", "isnull", "notnull", "precision", "varying", "zone", "array", "document", "normalized"),
 		before.Is("and", "or", "xor", "not", "is", "like", "ilike", "rlike", "regexp", "escape", "to", "from", "div", "mod", "collate", "over",
 			"binary", "zone", "at"),
-		before.Parens() && n > 2 && entry[n-3].Is("operator"),
+		before.IsParenGroup() && n > 2 && entry[n-3].Is("operator"),
 		slices.ContainsFunc(entry, func(t Token) bool { return t.Is("interval") }) &&
 			last.Is("year", "quarter", "month", "week", "day", "hour", "minute", "second", "microsecond"):
 		return Output{Expr: entry}

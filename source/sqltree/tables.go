@@ -5,9 +5,9 @@ import (
 	"strings"
 )
 
-// Tables returns the names in the FROM clauses of a query and its subqueries, except those of CTEs.
-// Unlike Parse it never fails, so it also works on SQL that no server has accepted yet.
-func Tables(tokens []Token) [][]string {
+// TableNames returns the names in the FROM clauses of a query and its subqueries, except those of
+// CTEs. Unlike Parse it never fails, so it also works on SQL that no server has accepted yet.
+func TableNames(tokens []Token) [][]string {
 	var w tableWalk
 	w.walk(tokens, false)
 	return slices.DeleteFunc(w.tables, func(path []string) bool {
@@ -41,7 +41,7 @@ func (w *tableWalk) walk(tokens []Token, inFrom bool) {
 		case t.Is("only", "lateral"):
 			atTable = wasAtTable
 		case t.Kind != Name:
-		case wasAtTable && !p.peek(0).Parens() && !t.Is("dual", "rows"):
+		case wasAtTable && !p.peek(0).IsParenGroup() && !t.Is("dual", "rows"):
 			if !slices.ContainsFunc(w.tables, func(known []string) bool { return slices.Equal(known, t.Path) }) {
 				w.tables = append(w.tables, t.Path)
 			}
@@ -54,5 +54,5 @@ func (w *tableWalk) walk(tokens []Token, inFrom bool) {
 
 // definesCTE reports whether the tokens after a name continue as "[(columns)] AS".
 func definesCTE(p *parser) bool {
-	return p.peek(0).Is("as") || p.peek(0).Parens() && p.peek(1).Is("as")
+	return p.peek(0).Is("as") || p.peek(0).IsParenGroup() && p.peek(1).Is("as")
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
 
-func TestTables_FindsTheNamesInFromClauses(t *testing.T) {
+func TestTableNames_FindsNamesInFromClauses(t *testing.T) {
 	for sql, want := range map[string]string{
 		"SELECT a, b FROM t, s.u x LEFT JOIN `V` ON f(a, b) ORDER BY a, b":                        "t s.u V",
 		"SELECT (SELECT 1 FROM a), EXTRACT(year FROM d), x IS DISTINCT FROM y FROM t JOIN t o":    "a t",
@@ -22,7 +22,7 @@ func TestTables_FindsTheNamesInFromClauses(t *testing.T) {
 			t.Fatal(err)
 		}
 		var names []string
-		for _, path := range sqltree.Tables(tokens) {
+		for _, path := range sqltree.TableNames(tokens) {
 			names = append(names, strings.Join(path, "."))
 		}
 		if got := strings.Join(names, " "); got != want {

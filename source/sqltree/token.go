@@ -47,8 +47,8 @@ type Token struct {
 // case.
 func (t *Token) Is(words ...string) bool { return t.Word != "" && slices.Contains(words, t.Word) }
 
-// Parens reports whether the token is a Group in parentheses.
-func (t *Token) Parens() bool { return t.Kind == Group && t.Text == "(" }
+// IsParenGroup reports whether the token is a Group in parentheses.
+func (t *Token) IsParenGroup() bool { return t.Kind == Group && t.Text == "(" }
 
 // maxDepth limits the nesting of parentheses, and thereby the recursion depth of all code that
 // reads tokens.
@@ -64,20 +64,20 @@ type lexer struct {
 // Lex splits SQL into tokens, and drops the comments.
 func Lex(text string, syntax Syntax) ([]Token, error) {
 	l := &lexer{Syntax: syntax, text: text}
-	top, err := l.group("", 0)
+	top, err := l.lexGroup("", 0)
 	return top.Inner, err
 }
 
-// group reads tokens up to the closing parenthesis or bracket, or to the end of the text if closing
-// is "".
-func (l *lexer) group(closing string, depth int) (Token, error) {
+// lexGroup reads tokens up to the closing parenthesis or bracket, or to the end of the text if
+// closing is "".
+func (l *lexer) lexGroup(closing string, depth int) (Token, error) {
 	g := Token{Kind: Group}
 	if depth > maxDepth {
 		return g, errors.New("parentheses are nested too deeply")
 	}
 	for {
 		from := l.at
-		if err := l.skip(&g); err != nil {
+		if err := l.skipSpaceAndComments(&g); err != nil {
 			return g, err
 		}
 		if l.at == len(l.text) {
@@ -87,7 +87,7 @@ func (l *lexer) group(closing string, depth int) (Token, error) {
 			return g, nil
 		}
 		space := l.at > from
-		t, err := l.token()
+		t, err := l.lexToken()
 		switch {
 		case err != nil:
 		case t.Is(closing):
@@ -96,7 +96,7 @@ func (l *lexer) group(closing string, depth int) (Token, error) {
 			err = fmt.Errorf("unexpected %s", t.Text)
 		case t.Is("(", "["):
 			open := t.Text
-			t, err = l.group(map[string]string{"(": ")", "[": "]"}[open], depth+1)
+			t, err = l.lexGroup(map[string]string{"(": ")", "[": "]"}[open], depth+1)
 			t.Text = open
 		}
 		if err != nil {
@@ -107,13 +107,13 @@ func (l *lexer) group(closing string, depth int) (Token, error) {
 	}
 }
 
-// skip skips white space and comments. If it finds /*ids*/, it sets g.IDs.
-func (l *lexer) skip(g *Token) error {
+// skipSpaceAndComments skips white space and comments. If it finds /*ids*/, it sets g.IDs.
+func (l *lexer) skipSpaceAndComments(g *Token) error {
 	for l.at < len(l.text) {
 		switch rest := l.text[l.at:]; {
 		case rest[0] <= ' ':
 			l.at++
-		case l.lineComment(rest):
+		case l.startsLineComment(rest):
 			end := strings.IndexAny(rest, map[bool]string{false: "\n\r", true: "\n"}[l.MySQL])
 			if end < 0 {
 				end = len(rest)
@@ -135,7 +135,7 @@ func (l *lexer) skip(g *Token) error {
 	return nil
 }
 
-func (l *lexer) lineComment(rest string) bool {
+func (l *lexer) startsLineComment(rest string) bool {
 	return l.MySQL && rest[0] == '#' || strings.HasPrefix(rest, "--") && (!l.MySQL || len(rest) == 2 || rest[2] <= ' ')
 }
 
@@ -156,24 +156,24 @@ func (l *lexer) commentEnd(text string) int {
 	return -1
 }
 
-func (l *lexer) token() (t Token, err error) {
+func (l *lexer) lexToken() (t Token, err error) {
 	from, rest := l.at, l.text[l.at:]
 	switch c := rest[0]; {
-	case c == '\'', c == '"' && !l.quotesName(c):
-		t.Kind, err = String, l.quoted(l.MySQL)
+	case c == '\'', c == '"' && !l.isIdentifierQuote(c):
+		t.Kind, err = String, l.lexQuoted(l.MySQL)
 	case len(rest) > 1 && rest[1] == '\'' && strings.IndexByte("eEbBxXnN", c) >= 0:
 		l.at++
-		t.Kind, err = String, l.quoted(l.MySQL || c == 'e' || c == 'E')
+		t.Kind, err = String, l.lexQuoted(l.MySQL || c == 'e' || c == 'E')
 	case !l.MySQL && (strings.HasPrefix(rest, "U&") || strings.HasPrefix(rest, "u&")):
 		err = errors.New("unsupported Unicode escapes")
 	case !l.MySQL && c == '$':
-		t.Kind, err = String, l.dollarQuoted()
-	case l.number():
+		t.Kind, err = String, l.lexDollarQuoted()
+	case l.lexNumber():
 		t.Kind = Number
-	case isLetter(c) || isDigit(c) || l.quotesName(c):
-		return l.name()
+	case isLetter(c) || isDigit(c) || l.isIdentifierQuote(c):
+		return l.lexName()
 	default:
-		l.operator()
+		l.lexOperator()
 		t.Kind, t.Word = Operator, l.text[from:l.at]
 	}
 	t.Text = l.text[from:l.at]
@@ -186,7 +186,7 @@ func isLetter(c byte) bool {
 	return 'a' <= c|0x20 && c|0x20 <= 'z' || c == '_' || c == '$' || c >= 0x80
 }
 
-func (l *lexer) quotesName(c byte) bool {
+func (l *lexer) isIdentifierQuote(c byte) bool {
 	return c == '"' && (!l.MySQL || l.ANSIQuotes) || c == '`' && l.MySQL
 }
 
@@ -198,13 +198,13 @@ func (l *lexer) peek(offset int) byte {
 	return 0
 }
 
-func (l *lexer) while(is func(byte) bool) {
+func (l *lexer) skipWhile(is func(byte) bool) {
 	for is(l.peek(0)) {
 		l.at++
 	}
 }
 
-func (l *lexer) quoted(backslash bool) error {
+func (l *lexer) lexQuoted(backslash bool) error {
 	quote := l.peek(0)
 	for l.at++; l.at < len(l.text); l.at++ {
 		switch c := l.peek(0); {
@@ -219,15 +219,15 @@ func (l *lexer) quoted(backslash bool) error {
 	return errors.New("unterminated quotes")
 }
 
-// dollarQuoted reads $tag$...$tag$, or a parameter such as $1 in the body of a function.
-func (l *lexer) dollarQuoted() error {
+// lexDollarQuoted reads $tag$...$tag$, or a parameter such as $1 in the body of a function.
+func (l *lexer) lexDollarQuoted() error {
 	from := l.at
 	l.at++
 	if isDigit(l.peek(0)) {
-		l.while(isDigit)
+		l.skipWhile(isDigit)
 		return nil
 	}
-	l.while(func(c byte) bool { return c != '$' && (isLetter(c) || isDigit(c)) })
+	l.skipWhile(func(c byte) bool { return c != '$' && (isLetter(c) || isDigit(c)) })
 	if l.peek(0) != '$' {
 		return errors.New("unexpected $")
 	}
@@ -241,22 +241,22 @@ func (l *lexer) dollarQuoted() error {
 	return nil
 }
 
-// number consumes a number, if one follows. On MySQL a name may begin with digits, and 0x1F is read
-// as such a name.
-func (l *lexer) number() bool {
+// lexNumber consumes a number, if one follows. On MySQL a name may begin with digits, and 0x1F is
+// read as such a name.
+func (l *lexer) lexNumber() bool {
 	from := l.at
 	if !isDigit(l.peek(0)) && (l.peek(0) != '.' || !isDigit(l.peek(1))) {
 		return false
 	}
-	l.while(isDigit)
+	l.skipWhile(isDigit)
 	digits := l.at
 	if l.peek(0) == '.' {
 		l.at++
-		l.while(isDigit)
+		l.skipWhile(isDigit)
 	}
 	if sign := l.peek(1) == '+' || l.peek(1) == '-'; l.peek(0)|0x20 == 'e' && (isDigit(l.peek(1)) || sign && isDigit(l.peek(2))) {
 		l.at += 2
-		l.while(isDigit)
+		l.skipWhile(isDigit)
 	}
 	if l.MySQL && l.at == digits && isLetter(l.peek(0)) {
 		l.at = from
@@ -264,13 +264,13 @@ func (l *lexer) number() bool {
 	return l.at > from
 }
 
-func (l *lexer) name() (Token, error) {
+func (l *lexer) lexName() (Token, error) {
 	t, start := Token{Kind: Name}, l.at
 	for {
 		from, c := l.at, l.peek(0)
 		switch {
-		case l.quotesName(c):
-			if err := l.quoted(false); err != nil {
+		case l.isIdentifierQuote(c):
+			if err := l.lexQuoted(false); err != nil {
 				return t, err
 			}
 			if l.at-from == 2 {
@@ -282,14 +282,14 @@ func (l *lexer) name() (Token, error) {
 			l.at++
 			t.Path = append(t.Path, "")
 		default:
-			l.while(func(c byte) bool { return isLetter(c) || isDigit(c) })
+			l.skipWhile(func(c byte) bool { return isLetter(c) || isDigit(c) })
 			part := l.text[from:l.at]
-			if t.Word = lower(part); !l.MySQL {
+			if t.Word = toLowerASCII(part); !l.MySQL {
 				part = t.Word
 			}
 			t.Path = append(t.Path, part)
 		}
-		if next := l.peek(1); c == '*' || l.peek(0) != '.' || !isLetter(next) && !isDigit(next) && !l.quotesName(next) && next != '*' {
+		if next := l.peek(1); c == '*' || l.peek(0) != '.' || !isLetter(next) && !isDigit(next) && !l.isIdentifierQuote(next) && next != '*' {
 			break
 		}
 		l.at++
@@ -300,8 +300,8 @@ func (l *lexer) name() (Token, error) {
 	return t, nil
 }
 
-// lower folds only ASCII letters, as Postgres does for identifiers in UTF-8.
-func lower(name string) string {
+// toLowerASCII folds only ASCII letters, as Postgres does for identifiers in UTF-8.
+func toLowerASCII(name string) string {
 	folded := []byte(name)
 	for i, c := range folded {
 		if 'A' <= c && c <= 'Z' {
@@ -311,7 +311,7 @@ func lower(name string) string {
 	return string(folded)
 }
 
-func (l *lexer) operator() {
+func (l *lexer) lexOperator() {
 	rest := l.text[l.at:]
 	fixed := []string{"::", ":="}
 	if l.MySQL {
@@ -332,8 +332,8 @@ func (l *lexer) operator() {
 	l.at += max(n, 1)
 }
 
-// Split splits tokens at the commas. It returns nil if there are no tokens.
-func Split(tokens []Token) (parts [][]Token) {
+// SplitAtCommas splits tokens at the commas. It returns nil if there are no tokens.
+func SplitAtCommas(tokens []Token) (parts [][]Token) {
 	for len(tokens) > 0 {
 		end := slices.IndexFunc(tokens, func(t Token) bool { return t.Is(",") })
 		if end < 0 {

@@ -10,28 +10,28 @@ import (
 // largeTable is the row count above which a full table scan deserves an index.
 const largeTable = 1000
 
-func advise(d *source.Dependency, advice source.Advice) {
+func addAdvice(d *source.Dependency, advice source.Advice) {
 	if !slices.ContainsFunc(d.Advice, func(known source.Advice) bool { return known == advice || known.Fix != "" && known.Fix == advice.Fix }) {
 		d.Advice = append(d.Advice, advice)
 	}
 }
 
-// adviseLoad recommends the indexes that avoid a full scan of an occurrence when documents are
-// loaded.
-func (a *analysis) adviseLoad(d *source.Dependency, it *item) {
-	fixes, _ := a.missingIndexes(it, it.guards, expr.bare, isLinked)
+// adviseLoadIndexes recommends the indexes that avoid a full scan of an occurrence when documents
+// are loaded.
+func (a *analysis) adviseLoadIndexes(d *source.Dependency, it *item) {
+	fixes, _ := a.missingIndexes(it, it.guards, expr.asColumnRef, isLinked)
 	for _, fix := range fixes {
-		advise(d, source.Advice{Kind: source.AdviceIndex, What: "to load a document, the query scans all of " + d.Table, Fix: fix, SQL: fix})
+		addAdvice(d, source.Advice{Kind: source.AdviceIndex, What: "to load a document, the query scans all of " + d.Table, Fix: fix, SQL: fix})
 	}
 }
 
-// adviseLookup recommends indexes if a lookup scans a large table. The scanned table need not be
-// the one that lacks an index, because the server may join in the opposite direction.
-func (a *analysis) adviseLookup(d *source.Dependency, l *lookup, plan []Access) {
+// adviseLookupIndexes recommends indexes if a lookup scans a large table. The scanned table need
+// not be the one that lacks an index, because the server may join in the opposite direction.
+func (a *analysis) adviseLookupIndexes(d *source.Dependency, l *lookup, plan []Access) {
 	plan = slices.DeleteFunc(slices.Clone(plan), func(step Access) bool { return step.Scanned <= largeTable })
 	scans := func(it *item) bool {
 		return slices.ContainsFunc(plan, func(step Access) bool {
-			return step.Alias == alias(it) || step.Alias == alias(a.key) && it.relation.Name == a.key.relation.Name
+			return step.Alias == itemAlias(it) || step.Alias == itemAlias(a.key) && it.relation.Name == a.key.relation.Name
 		})
 	}
 	for _, p := range l.paths {
@@ -40,13 +40,13 @@ func (a *analysis) adviseLookup(d *source.Dependency, l *lookup, plan []Access) 
 				continue
 			}
 			nearer := func(other *item) bool { return slices.Contains(p.items[:at], other) }
-			fixes, indexed := a.missingIndexes(it, slices.Concat(p.where, it.on), p.resolve, nearer)
-			if fix := a.arrayIndex(it, p); !indexed && len(fixes) == 0 && (fix != "" || scans(it)) {
+			fixes, indexed := a.missingIndexes(it, slices.Concat(p.where, it.on), p.resolveColumn, nearer)
+			if fix := a.ginIndexSQL(it, p); !indexed && len(fixes) == 0 && (fix != "" || scans(it)) {
 				fixes = []string{fix}
 			}
 			for _, fix := range fixes {
 				l.Scans = true
-				advise(d, source.Advice{
+				addAdvice(d, source.Advice{
 					Kind: source.AdviceIndex, Fix: fix, SQL: fix,
 					What: it.relation.Name + " lacks an index for finding the documents that are affected by a change to " + d.Table,
 				})
@@ -59,21 +59,21 @@ func (a *analysis) adviseLookup(d *source.Dependency, l *lookup, plan []Access) 
 // an item and known items. Each branch of an OR needs its own index. indexed is set if all indexes
 // exist.
 func (a *analysis) missingIndexes(it *item, terms []expr, resolve func(expr) (ref, bool), known func(*item) bool) (fixes []string, indexed bool) {
-	if constants, links := equalColumns(it, terms, resolve, known); len(links) > 0 {
+	if constants, links := equalityColumns(it, terms, resolve, known); len(links) > 0 {
 		if hasIndex(it.relation, constants, links) {
 			return nil, true
 		}
-		return []string{a.index(it.relation, links)}, false
+		return []string{a.btreeIndexSQL(it.relation, links)}, false
 	}
 	for _, term := range terms {
-		alternatives := term.unwrap().split("or")
-		if len(alternatives) < 2 || !term.names(it) {
+		alternatives := term.stripParens().split("or")
+		if len(alternatives) < 2 || !term.referencesItem(it) {
 			continue
 		}
 		indexed = true
 		for _, e := range alternatives {
 			if len(e) > 0 && !e[len(e)-1].Is("null") {
-				more, has := a.missingIndexes(it, e.terms(), resolve, known)
+				more, has := a.missingIndexes(it, e.splitConjuncts(), resolve, known)
 				fixes, indexed = append(fixes, more...), indexed && has
 			}
 		}
@@ -84,18 +84,18 @@ func (a *analysis) missingIndexes(it *item, terms []expr, resolve func(expr) (re
 	return fixes, indexed
 }
 
-// equalColumns returns the columns of an item that terms compare with constants, and those that
+// equalityColumns returns the columns of an item that terms compare with constants, and those that
 // they compare with known items.
-func equalColumns(it *item, terms []expr, resolve func(expr) (ref, bool), known func(*item) bool) (constants, links []string) {
+func equalityColumns(it *item, terms []expr, resolve func(expr) (ref, bool), known func(*item) bool) (constants, links []string) {
 	for _, term := range terms {
-		term.sides(func(side, other expr) {
+		term.forEqualitySides(func(side, other expr) {
 			r, _ := resolve(side)
-			if r.item != it || other.names(it) {
+			if r.item != it || other.referencesItem(it) {
 				return
 			}
 			switch name := it.relation.Columns[r.column].Name; {
 			case slices.Contains(constants, name) || slices.Contains(links, name):
-			case len(other.refs()) == 0:
+			case len(other.columnRefs()) == 0:
 				constants = append(constants, name)
 			case other.referencesAny(known):
 				links = append(links, name)
@@ -114,28 +114,28 @@ func hasIndex(r *Relation, constants, links []string) bool {
 	})
 }
 
-func (a *analysis) index(r *Relation, columns []string) string {
+func (a *analysis) btreeIndexSQL(r *Relation, columns []string) string {
 	parts := make([]string, len(columns))
 	for i, name := range columns {
 		if parts[i] = a.Quote(name); slices.ContainsFunc(r.Columns, func(c Column) bool { return c.Name == name && c.Prefix }) {
 			parts[i] += "(100)"
 		}
 	}
-	return a.createIndex(r, "("+strings.Join(parts, ", ")+")")
+	return a.createIndexSQL(r, "("+strings.Join(parts, ", ")+")")
 }
 
-func (a *analysis) arrayIndex(it *item, p *path) string {
+func (a *analysis) ginIndexSQL(it *item, p *path) string {
 	for _, term := range p.where {
-		if array, _, ok := p.membership(term); ok && array.item == it {
+		if array, _, ok := p.asArrayMembership(term); ok && array.item == it {
 			if name := it.relation.Columns[array.column].Name; !hasIndex(it.relation, nil, []string{name}) {
-				return a.createIndex(it.relation, "USING gin ("+a.Quote(name)+")")
+				return a.createIndexSQL(it.relation, "USING gin ("+a.Quote(name)+")")
 			}
 		}
 	}
 	return ""
 }
 
-func (a *analysis) createIndex(r *Relation, columns string) string {
+func (a *analysis) createIndexSQL(r *Relation, columns string) string {
 	switch {
 	case a.MySQL:
 		return "ALTER TABLE " + r.SQL + " ADD INDEX " + columns + ";"
@@ -145,16 +145,17 @@ func (a *analysis) createIndex(r *Relation, columns string) string {
 	return "CREATE INDEX CONCURRENTLY ON " + r.SQL + " " + columns + ";"
 }
 
-// misplacedIDs warns about each /*ids*/ filter that excludes rows which the query needs. A filter
-// is safe only if every row that affects a document has the document's key in the filtered columns.
-func (a *analysis) misplacedIDs() (warnings []source.Advice) {
+// misplacedIDFilterWarnings warns about each /*ids*/ filter that excludes rows which the query
+// needs. A filter is safe only if every row that affects a document has the document's key in the
+// filtered columns.
+func (a *analysis) misplacedIDFilterWarnings() (warnings []source.Advice) {
 	for _, holder := range a.items {
 		if holder.query == nil || holder.inCopy {
 			continue
 		}
 		for _, b := range holder.query.blocks() {
 			for _, restricted := range b.ids {
-				if it := a.unkeyed(restricted.row()); it != nil {
+				if it := a.tableNotBoundToKey(restricted.rowFields()); it != nil {
 					warning := source.Advice{
 						Kind: source.AdviceIDs, Fix: "remove the condition that contains /*ids*/ from the query",
 						What: "the /*ids*/ filter on " + it.alias + " can change the query's result: a document also depends on rows of " +
@@ -170,17 +171,17 @@ func (a *analysis) misplacedIDs() (warnings []source.Advice) {
 	return warnings
 }
 
-// unkeyed returns the occurrence that columns belong to, if a row of it can affect a document whose
-// key differs from these columns. Otherwise it returns nil.
-func (a *analysis) unkeyed(columns []expr) *item {
+// tableNotBoundToKey returns the occurrence that columns belong to, if a row of it can affect a
+// document whose key differs from these columns. Otherwise it returns nil.
+func (a *analysis) tableNotBoundToKey(columns []expr) *item {
 	for i, e := range columns {
-		r, ok := e.bare()
+		r, ok := e.asColumnRef()
 		if !ok || r.item.relation == nil || len(columns) != len(a.keys) {
 			continue
 		}
-		key, _ := a.keys[i].bare()
+		key, _ := a.keys[i].asColumnRef()
 		paths := findPaths(r.item, a.key, func(expr, int) bool { return true })
-		if paths == nil || slices.ContainsFunc(paths, func(p *path) bool { return !slices.Contains(p.equalTo(key), r) }) {
+		if paths == nil || slices.ContainsFunc(paths, func(p *path) bool { return !slices.Contains(p.columnsEqualTo(key), r) }) {
 			return r.item
 		}
 	}

@@ -7,17 +7,17 @@ import (
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
 
-// call annotates a function name or an operator with its properties from the catalog.
-func (b *binder) call(n *node) {
-	f := b.function(&n.Token)
+// annotateCall annotates a function name or an operator with its properties from the catalog.
+func (b *binder) annotateCall(n *node) {
+	f := b.describeFunction(&n.Token)
 	n.aggregate, n.expands = n.aggregate || f.Aggregate, f.SetReturning
-	n.opaque = b.volatileCall(&n.Token) || n.opaque
+	n.opaque = b.checkVolatileCall(&n.Token) || n.opaque
 }
 
-// volatileCall reports whether a function or an operator can return different results for the same
-// arguments. If so, it marks the query as volatile.
-func (b *binder) volatileCall(name *sqltree.Token) bool {
-	f := b.function(name)
+// checkVolatileCall reports whether a function or an operator can return different results for the
+// same arguments. If so, it marks the query as volatile.
+func (b *binder) checkVolatileCall(name *sqltree.Token) bool {
+	f := b.describeFunction(name)
 	if !f.Volatile {
 		return false
 	}
@@ -32,9 +32,9 @@ func (b *binder) volatileCall(name *sqltree.Token) bool {
 	return true
 }
 
-// overloadable reports whether a token is an operator or a cast for which a user can define a
+// isOverloadable reports whether a token is an operator or a cast for which a user can define a
 // function.
-func (b *binder) overloadable(t *sqltree.Token) bool {
+func (b *binder) isOverloadable(t *sqltree.Token) bool {
 	return !b.MySQL && t.Kind == sqltree.Operator && !t.Is(",", ".", ":", ";", ":=")
 }
 
@@ -48,9 +48,9 @@ func qualifiedOperator(group *sqltree.Token) *sqltree.Token {
 	return &sqltree.Token{Kind: sqltree.Operator, Text: name, Word: name}
 }
 
-// function describes a function. If its source is available, its declared volatility is not
+// describeFunction describes a function. If its source is available, its declared volatility is not
 // trusted, because a function that is declared IMMUTABLE can still read tables.
-func (b *binder) function(name *sqltree.Token) Function {
+func (b *binder) describeFunction(name *sqltree.Token) Function {
 	if name.Is("and", "or", "not", "in", "exists", "any", "all", "over", "filter", "group", "when", "then", "else", "as", "by", "array", "row") {
 		return Function{}
 	}
@@ -63,51 +63,51 @@ func (b *binder) function(name *sqltree.Token) Function {
 	for _, body := range f.Bodies {
 		b.definitions = append(b.definitions, body)
 		tokens, err := sqltree.Lex(body, b.Syntax)
-		f.Volatile = err != nil || b.impure(tokens, &sqltree.Token{}) || f.Volatile
+		f.Volatile = err != nil || b.isImpureBody(tokens, &sqltree.Token{}) || f.Volatile
 	}
 	b.functions[name.Text] = f
 	return f
 }
 
-// impure reports whether a function body may read anything but its arguments. It visits every
+// isImpureBody reports whether a function body may read anything but its arguments. It visits every
 // function that the body calls, because their source is part of the fingerprint.
-func (b *binder) impure(tokens []sqltree.Token, called *sqltree.Token) bool {
+func (b *binder) isImpureBody(tokens []sqltree.Token, called *sqltree.Token) bool {
 	found := false
 	for i := range tokens {
-		t, before, after := &tokens[i], neighbor(tokens, i-1), neighbor(tokens, i+1)
+		t, before, after := &tokens[i], tokenAt(tokens, i-1), tokenAt(tokens, i+1)
 		switch {
 		case t.Is("from"):
 			found = found || !before.Is("distinct") && !called.Is("extract", "substring", "trim", "overlay")
-		case t.Is("table", "execute", "call", "fetch", "show"), b.clock(t, after) != "":
+		case t.Is("table", "execute", "call", "fetch", "show"), b.describeVolatileToken(t, after) != "":
 			found = true
-		case t.Parens() && before.Is("operator") && !b.MySQL:
-			found = b.function(qualifiedOperator(t)).Volatile || found
-		case t.Kind == sqltree.Name && after.Parens(), b.overloadable(t),
+		case t.IsParenGroup() && before.Is("operator") && !b.MySQL:
+			found = b.describeFunction(qualifiedOperator(t)).Volatile || found
+		case t.Kind == sqltree.Name && after.IsParenGroup(), b.isOverloadable(t),
 			t.Kind == sqltree.Name && !b.MySQL && (len(t.Path) > 1 || before.Is(".")):
 			// On Postgres, p.f may call f(p).
-			found = b.function(t).Volatile || found
+			found = b.describeFunction(t).Volatile || found
 		default:
-			found = b.impure(t.Inner, before) || found
+			found = b.isImpureBody(t.Inner, before) || found
 		}
 	}
 	return found
 }
 
-// volatileToken reports whether a token's value can change without a change to a table. If so, it
-// marks the query as volatile.
-func (b *binder) volatileToken(t, after *sqltree.Token) bool {
-	what := b.clock(t, after)
+// checkVolatileToken reports whether a token's value can change without a change to a table. If so,
+// it marks the query as volatile.
+func (b *binder) checkVolatileToken(t, after *sqltree.Token) bool {
+	what := b.describeVolatileToken(t, after)
 	if what != "" {
 		b.noteVolatile("the query uses " + what)
 	}
 	return what != ""
 }
 
-// clock returns a description of a token that stands for the current time, a random value or a
-// variable, or "" for any other token.
-func (b *binder) clock(t, after *sqltree.Token) string {
+// describeVolatileToken returns a description of a token that stands for the current time, a random
+// value or a variable, or "" for any other token.
+func (b *binder) describeVolatileToken(t, after *sqltree.Token) string {
 	name := ""
-	if t.Kind == sqltree.Name && after.Parens() {
+	if t.Kind == sqltree.Name && after.IsParenGroup() {
 		name = strings.ToLower(t.Path[len(t.Path)-1])
 	}
 	switch {
@@ -116,9 +116,9 @@ func (b *binder) clock(t, after *sqltree.Token) string {
 		return strings.ToUpper(t.Text)
 	case b.MySQL && t.Is("@"):
 		return "a variable"
-	case !b.MySQL && t.Kind == sqltree.String && relativeTime(t.Text):
+	case !b.MySQL && t.Kind == sqltree.String && isRelativeTime(t.Text):
 		return t.Text
-	case name == "age" && len(sqltree.Split(after.Inner)) == 1, name == "unix_timestamp" && len(after.Inner) == 0,
+	case name == "age" && len(sqltree.SplitAtCommas(after.Inner)) == 1, name == "unix_timestamp" && len(after.Inner) == 0,
 		slices.Contains([]string{
 			"now", "statement_timestamp", "transaction_timestamp", "curdate", "curtime", "sysdate", "rand", "uuid", "uuid_short", "sys_guid",
 			"random_bytes", "lastval", "load_file", "current_setting",
@@ -128,9 +128,9 @@ func (b *binder) clock(t, after *sqltree.Token) string {
 	return ""
 }
 
-// relativeTime reports whether Postgres would read a string literal as a time relative to now, such
-// as 'today 12:00'.
-func relativeTime(literal string) bool {
+// isRelativeTime reports whether Postgres would read a string literal as a time relative to now,
+// such as 'today 12:00'.
+func isRelativeTime(literal string) bool {
 	return slices.Contains([]string{"now", "today", "tomorrow", "yesterday"}, strings.Trim(strings.ToLower(literal), "' 0123456789:"))
 }
 

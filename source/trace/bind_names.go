@@ -41,13 +41,13 @@ type field struct {
 	hidden bool
 }
 
-func (n namespace) plus(other namespace) namespace {
+func (n namespace) concat(other namespace) namespace {
 	return namespace{slices.Concat(n.tables, other.tables), slices.Concat(n.fields, other.fields)}
 }
 
-func (s *scope) with(n namespace) *scope { return &scope{parent: s, namespace: n} }
+func (s *scope) withNamespace(n namespace) *scope { return &scope{parent: s, namespace: n} }
 
-func (b *binder) field(fields []field, name string) expr {
+func (b *binder) findField(fields []field, name string) expr {
 	for _, f := range fields {
 		if b.sameColumn(f.name, name) {
 			return f.value
@@ -56,8 +56,8 @@ func (b *binder) field(fields []field, name string) expr {
 	return nil
 }
 
-// qualifies reports whether a qualifier, which may begin with a schema, names a table.
-func (b *binder) qualifies(qualifier []string, table *tableName) bool {
+// qualifierMatches reports whether a qualifier, which may begin with a schema, names a table.
+func (b *binder) qualifierMatches(qualifier []string, table *tableName) bool {
 	n := len(qualifier)
 	if !b.sameAlias(table.alias, qualifier[n-1]) {
 		return false
@@ -66,11 +66,11 @@ func (b *binder) qualifies(qualifier []string, table *tableName) bool {
 	return n == 1 || b.sameAlias(table.schema, qualifier[n-2]) || b.MySQL && table.schema == ""
 }
 
-// table returns the innermost table that a qualifier names.
-func (b *binder) table(s *scope, qualifier []string) *tableName {
+// findTable returns the innermost table that a qualifier names.
+func (b *binder) findTable(s *scope, qualifier []string) *tableName {
 	for ; s != nil; s = s.parent {
 		for i := range s.tables {
-			if b.qualifies(qualifier, &s.tables[i]) {
+			if b.qualifierMatches(qualifier, &s.tables[i]) {
 				return &s.tables[i]
 			}
 		}
@@ -78,50 +78,50 @@ func (b *binder) table(s *scope, qualifier []string) *tableName {
 	return nil
 }
 
-// qualified resolves table.column and schema.table.column.
-func (b *binder) qualified(s *scope, t *sqltree.Token) expr {
+// resolveQualified resolves table.column and schema.table.column.
+func (b *binder) resolveQualified(s *scope, t *sqltree.Token) expr {
 	qualifier, name := t.Path[:len(t.Path)-1], t.Path[len(t.Path)-1]
 	for ; s != nil; s = s.parent {
-		matches := slices.DeleteFunc(slices.Clone(s.tables), func(other tableName) bool { return !b.qualifies(qualifier, &other) })
+		matches := slices.DeleteFunc(slices.Clone(s.tables), func(other tableName) bool { return !b.qualifierMatches(qualifier, &other) })
 		if len(matches) == 0 {
 			continue
 		}
 		switch table := &matches[0]; {
 		case len(matches) > 1: // tables of the same name in two schemas
 		case name == "":
-			return wholeRow(table)
-		case b.field(table.fields, name) != nil:
-			return b.field(table.fields, name)
+			return wholeRowExpr(table)
+		case b.findField(table.fields, name) != nil:
+			return b.findField(table.fields, name)
 		case table.item != nil && table.item.call != nil:
-			return column(ref{item: table.item, name: name})
+			return columnExpr(ref{item: table.item, name: name})
 		case b.MySQL && !table.open:
 			// Unlike Postgres, MySQL goes on to an outer table with the same alias.
 			continue
 		}
 		break
 	}
-	b.unsupported(fmt.Errorf("cannot resolve %.80s", t.Text))
+	b.markUnsupported(fmt.Errorf("cannot resolve %.80s", t.Text))
 	return nil
 }
 
-// unqualified resolves a name to a column or a whole row. It returns nil for any other name, which
-// is then treated as a keyword.
-func (b *binder) unqualified(from *scope, name string) expr {
+// resolveUnqualified resolves a name to a column or a whole row. It returns nil for any other name,
+// which is then treated as a keyword.
+func (b *binder) resolveUnqualified(from *scope, name string) expr {
 	var open []*tableName // tables that may have this column, and would shadow outer ones
 	aliased := false
 	for s := from; s != nil; s = s.parent {
 		if b.hasColumn(s.aliases, name) {
 			aliased, b.usedAliases = true, append(b.usedAliases, name)
 		}
-		if value := b.field(s.fields, name); value != nil {
+		if value := b.findField(s.fields, name); value != nil {
 			if aliased || len(open) > 0 {
-				return uncertain(value)
+				return opaqueExpr(value)
 			}
 			return value
 		}
 		for i := range s.tables {
 			if b.hasSystemColumn(&s.tables[i], name) {
-				b.unsupported(fmt.Errorf("cannot resolve %.80s", name))
+				b.markUnsupported(fmt.Errorf("cannot resolve %.80s", name))
 				return nil
 			}
 			if s.tables[i].open {
@@ -129,14 +129,14 @@ func (b *binder) unqualified(from *scope, name string) expr {
 			}
 		}
 	}
-	if table := b.table(from, []string{name}); table != nil && !b.MySQL {
-		return wholeRow(table)
+	if table := b.findTable(from, []string{name}); table != nil && !b.MySQL {
+		return wholeRowExpr(table)
 	}
 	switch {
 	case len(open) == 1 && !aliased && open[0].item != nil && open[0].item.call != nil:
-		return column(ref{item: open[0].item, name: name})
+		return columnExpr(ref{item: open[0].item, name: name})
 	case len(open) > 0 || aliased:
-		return uncertain(nil)
+		return opaqueExpr(nil)
 	}
 	return nil
 }
@@ -148,22 +148,22 @@ func (b *binder) hasSystemColumn(table *tableName, name string) bool {
 		slices.Contains([]string{"tableoid", "xmin", "cmin", "xmax", "cmax", "ctid"}, name)
 }
 
-// visible reports whether a name is certain to be a column.
-func (b *binder) visible(s *scope, name string) bool {
-	return s != nil && (b.field(s.fields, name) != nil || b.visible(s.parent, name))
+// isKnownColumn reports whether a name is certain to be a column.
+func (b *binder) isKnownColumn(s *scope, name string) bool {
+	return s != nil && (b.findField(s.fields, name) != nil || b.isKnownColumn(s.parent, name))
 }
 
-// uncertain returns an expression that counts as a read of value, but is never copied into a
+// opaqueExpr returns an expression that counts as a read of value, but is never copied into a
 // lookup.
-func uncertain(value expr) expr {
-	n := parens(value)
+func opaqueExpr(value expr) expr {
+	n := parenthesize(value)
 	n.opaque = true
-	return expr{n, keyword("?")} // the second node stops stripParens from removing the first
+	return expr{n, keywordNode("?")} // the second node stops stripParens from removing the first
 }
 
-func wholeRow(table *tableName) expr {
+func wholeRowExpr(table *tableName) expr {
 	if table.item != nil && table.item.call != nil {
-		return column(ref{item: table.item})
+		return columnExpr(ref{item: table.item})
 	}
 	if table.item != nil {
 		table.item.readsAll = true
@@ -172,53 +172,53 @@ func wholeRow(table *tableName) expr {
 	for _, f := range table.fields {
 		values = append(values, f.value...)
 	}
-	return uncertain(values)
+	return opaqueExpr(values)
 }
 
-// expr resolves the names and subqueries of an expression, and marks its columns as read.
-func (b *binder) expr(s *scope, tokens []sqltree.Token) expr {
-	e := b.tokens(s, tokens, nil)
+// bindExpr resolves the names and subqueries of an expression, and marks its columns as read.
+func (b *binder) bindExpr(s *scope, tokens []sqltree.Token) expr {
+	e := b.bindTokens(s, tokens, nil)
 	e.markRead()
 	return e
 }
 
-// tokens is like bindExpr, but does not mark columns as read. called is the token before the
+// bindTokens is like bindExpr, but does not mark columns as read. called is the token before the
 // enclosing parentheses.
 //
 // Expressions are not parsed, so a word can be misclassified in two ways, and both are safe. A
 // keyword that is mistaken for a column produces a lookup that the server rejects. A column that is
 // mistaken for a keyword still counts as read.
-func (b *binder) tokens(s *scope, tokens []sqltree.Token, called *sqltree.Token) expr {
+func (b *binder) bindTokens(s *scope, tokens []sqltree.Token, called *sqltree.Token) expr {
 	e := make(expr, 0, len(tokens))
 	for i := range tokens {
-		t, before, after := &tokens[i], neighbor(tokens, i-1), neighbor(tokens, i+1)
+		t, before, after := &tokens[i], tokenAt(tokens, i-1), tokenAt(tokens, i+1)
 		n := node{Token: *t}
-		n.opaque, n.aggregate = b.volatileToken(t, after), t.Is("over") && i > 0
+		n.opaque, n.aggregate = b.checkVolatileToken(t, after), t.Is("over") && i > 0
 		switch {
 		case t.Is("select", "table") && !before.Is("as", "."):
-			b.unsupported(fmt.Errorf("unsupported syntax at %q", t.Text))
+			b.markUnsupported(fmt.Errorf("unsupported syntax at %q", t.Text))
 		case t.Is("columns") && called != nil && called.Is("json_table") && b.MySQL:
-			return append(e, verbatim(tokens[i:])...)
-		case t.Parens() && sqltree.IsQuery(t.Inner):
-			n.sub = b.subquery(s, t.Inner, before.Is("exists"))
+			return append(e, unboundExpr(tokens[i:])...)
+		case t.IsParenGroup() && sqltree.IsQuery(t.Inner):
+			n.sub = b.bindSubquery(s, t.Inner, before.Is("exists"))
 		case t.Kind == sqltree.Group && before.Is("operator"):
-			n.inner, n.opaque = verbatim(t.Inner), b.volatileCall(qualifiedOperator(t))
+			n.inner, n.opaque = unboundExpr(t.Inner), b.checkVolatileCall(qualifiedOperator(t))
 		case t.Kind == sqltree.Group:
-			n.inner = b.tokens(s, t.Inner, before)
+			n.inner = b.bindTokens(s, t.Inner, before)
 			n.opaque = t.IDs || before.Is("isnull") && n.inner.zeroIsNull()
 		case t.Kind == sqltree.Operator:
-			n = b.operator(n)
+			n = b.bindOperator(n)
 		case t.Kind != sqltree.Name:
-		case after.Parens():
-			b.call(&n)
+		case after.IsParenGroup():
+			b.annotateCall(&n)
 		case before.Is(".") && !b.MySQL: // (p).f is a field, or a call of f(p)
-			n.opaque = !b.isColumn(s, neighbor(tokens, i-2), t) && b.volatileCall(t)
+			n.opaque = !b.isColumn(s, tokenAt(tokens, i-2), t) && b.checkVolatileCall(t)
 		case t.Is("null") && before.Is("is", "<=>") && i > 1:
 			n.opaque = e[i-2 : i-1].zeroIsNull()
 		default:
 			keyword := before.Is("::", "as", "collate", "over", "using", ".", "@") || after.Is("=>") || after.Kind == sqltree.String && !b.MySQL ||
 				i == 0 && called != nil && called.Is("extract", "timestampdiff", "timestampadd") || endsOperand(e)
-			n = b.name(s, n, keyword, before)
+			n = b.resolveName(s, n, keyword, before)
 		}
 		e = append(e, n)
 	}
@@ -234,27 +234,27 @@ func (b *binder) isColumn(s *scope, row, name *sqltree.Token) bool {
 	if len(row.Path) != 1 {
 		return false
 	}
-	table := b.table(s, row.Path)
-	return table != nil && b.field(table.fields, name.Path[0]) != nil
+	table := b.findTable(s, row.Path)
+	return table != nil && b.findField(table.fields, name.Path[0]) != nil
 }
 
 // zeroIsNull reports whether IS NULL may be true for a zero date in an expression. The result
 // depends on the column's constraint and on the clause, so the test must not be copied.
 func (e expr) zeroIsNull() bool {
-	c := e.describe()
+	c := e.columnInfo()
 	return c != nil && c.ZeroIsNull
 }
 
-func neighbor(tokens []sqltree.Token, i int) *sqltree.Token {
+func tokenAt(tokens []sqltree.Token, i int) *sqltree.Token {
 	if i < 0 || i >= len(tokens) {
 		return &sqltree.Token{}
 	}
 	return &tokens[i]
 }
 
-func verbatim(tokens []sqltree.Token) (e expr) {
+func unboundExpr(tokens []sqltree.Token) (e expr) {
 	for _, t := range tokens {
-		e = append(e, node{Token: t, inner: verbatim(t.Inner)})
+		e = append(e, node{Token: t, inner: unboundExpr(t.Inner)})
 	}
 	return e
 }
@@ -275,39 +275,39 @@ func endsOperand(e expr) bool {
 	}
 }
 
-// name resolves a name that is not a function. keyword is set if the syntax allows no column at
-// this position.
-func (b *binder) name(s *scope, n node, keyword bool, before *sqltree.Token) node {
+// resolveName resolves a name that is not a function. keyword is set if the syntax allows no column
+// at this position.
+func (b *binder) resolveName(s *scope, n node, keyword bool, before *sqltree.Token) node {
 	var value expr
 	switch {
 	case before.Is("::", "as", "collate", "."):
 	case len(n.Path) > 1:
-		if !keyword || b.table(s, n.Path[:len(n.Path)-1]) != nil {
+		if !keyword || b.findTable(s, n.Path[:len(n.Path)-1]) != nil {
 			// Otherwise the name is the type of a literal.
-			value = b.qualified(s, &n.Token)
+			value = b.resolveQualified(s, &n.Token)
 		}
 	case n.opaque || n.Is("and", "or", "not", "null", "true", "false", "is", "in", "like", "case", "when", "then", "else", "distinct", "from",
 		"order", "asc", "desc", "where", "as", "all", "using", "collate", "limit", "group"):
 	case keyword:
 		for ; s != nil; s = s.parent {
-			b.field(s.fields, n.Path[0]).markRead()
+			b.findField(s.fields, n.Path[0]).markRead()
 		}
 	case n.Is("between", "symmetric", "end", "by", "partition", "xor", "ilike", "similar", "regexp", "rlike", "interval", "binary", "array") &&
-		!b.visible(s, n.Path[0]):
+		!b.isKnownColumn(s, n.Path[0]):
 		// Never treat these words as columns of a table function, because BETWEEN and END
 		// determine where a term ends.
 	default:
-		value = b.unqualified(s, n.Path[0])
+		value = b.resolveUnqualified(s, n.Path[0])
 	}
 	if value == nil {
 		return n
 	}
-	return operand(value)
+	return asOperand(value)
 }
 
-// operator normalizes MySQL's && and || to AND and OR, and checks the volatility of an operator
+// bindOperator normalizes MySQL's && and || to AND and OR, and checks the volatility of an operator
 // that may be user-defined.
-func (b *binder) operator(n node) node {
+func (b *binder) bindOperator(n node) node {
 	switch {
 	case b.MySQL && n.Is("&&"):
 		n.Word = "and"
@@ -315,22 +315,22 @@ func (b *binder) operator(n node) node {
 		n.Word = "or"
 	case b.MySQL && n.Is("."):
 		// The lexer joins the parts of a name only if no white space surrounds the dot.
-		b.unsupported(errors.New("unsupported white space beside the dot of a qualified name"))
-	case b.overloadable(&n.Token):
-		b.call(&n)
+		b.markUnsupported(errors.New("unsupported white space beside the dot of a qualified name"))
+	case b.isOverloadable(&n.Token):
+		b.annotateCall(&n)
 	}
 	return n
 }
 
-// subquery binds a query within an expression.
-func (b *binder) subquery(s *scope, tokens []sqltree.Token, exists bool) *item {
+// bindSubquery binds a query within an expression.
+func (b *binder) bindSubquery(s *scope, tokens []sqltree.Token, exists bool) *item {
 	parsed, err := sqltree.Parse(tokens, b.Syntax)
 	if err != nil {
-		b.unsupported(err)
+		b.markUnsupported(err)
 		parsed = &sqltree.Query{Select: &sqltree.Select{}}
 	}
 	it := b.newItem("")
-	if it.query = b.query(s, parsed); !exists {
+	if it.query = b.bindQuery(s, parsed); !exists {
 		it.query.markAllRead()
 	}
 	return it

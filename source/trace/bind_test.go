@@ -34,7 +34,7 @@ func (db *database) findsRow1(t *testing.T, sql string) {
 	}
 }
 
-func TestTrace_WatchesEachMentionedColumn(t *testing.T) {
+func TestTrace_DependsOnEveryColumnNamedInQuery(t *testing.T) {
 	onAll(t, func(t *testing.T, db *database) {
 		db.script(t, "CREATE TABLE r (id int PRIMARY KEY, queried int, viewed int, total int);"+
 			"CREATE TABLE p (id int PRIMARY KEY, queried int, viewed int, net int, unread int, "+
@@ -46,7 +46,7 @@ func TestTrace_WatchesEachMentionedColumn(t *testing.T) {
 			t.Errorf("got the bound columns %q, want id%s", got, describe(tr))
 		}
 		want := db.either("id net queried viewed", "id net queried total viewed")
-		if got := strings.Join(d.Watched(db.onlyLookup(t, tr, "p").Reads).Columns, " "); got != want {
+		if got := strings.Join(d.WatchedColumns(db.onlyLookup(t, tr, "p").Reads).Columns, " "); got != want {
 			t.Errorf("got the watched columns %q, want %q", got, want)
 		}
 	})
@@ -70,7 +70,7 @@ func TestLookup_KeepsTheLiteralsOfAView(t *testing.T) {
 	})
 }
 
-func TestLookup_FindsAZeroDateThatIsNull(t *testing.T) {
+func TestLookup_FindsZeroDateMatchedByIsNull(t *testing.T) {
 	onMySQLs(t, func(t *testing.T, db *database) {
 		db.script(t, "CREATE TABLE r (id int PRIMARY KEY, x int);INSERT INTO r VALUES (1, 7);"+
 			"CREATE TABLE p (id int PRIMARY KEY, day date NOT NULL, at datetime NOT NULL);"+
@@ -119,7 +119,7 @@ func TestLookup_TellsTablesApartBySchema(t *testing.T) {
 	})
 }
 
-func TestTrace_ReadsAllInputsOfAnOverriddenExpression(t *testing.T) {
+func TestTrace_ReadsAllInputsOfGeneratedColumnOverriddenInChild(t *testing.T) {
 	t.Parallel()
 	db := newDatabase(t, pg)
 	db.script(t, shopTables+";CREATE TABLE sums (id int, net int, tax int, total int GENERATED ALWAYS AS (net) STORED) "+

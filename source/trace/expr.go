@@ -24,73 +24,76 @@ type node struct {
 	expands   bool // the name of a set-returning function
 }
 
-func keyword(word string) node {
+func keywordNode(word string) node {
 	return node{Token: sqltree.Token{Kind: sqltree.Operator, Text: word, Word: word, Space: true}}
 }
 
-func column(r ref) expr { return expr{{Token: sqltree.Token{Kind: sqltree.Name, Space: true}, ref: r}} }
+func columnExpr(r ref) expr {
+	return expr{{Token: sqltree.Token{Kind: sqltree.Name, Space: true}, ref: r}}
+}
 
-func parens(e expr) node {
+func parenthesize(e expr) node {
 	return node{Token: sqltree.Token{Kind: sqltree.Group, Text: "(", Space: true}, inner: e}
 }
 
-// operand returns an expression as one node.
-func operand(e expr) node {
+// asOperand returns an expression as one node.
+func asOperand(e expr) node {
 	if len(e) == 1 && e[0].ref.item != nil {
 		return e[0]
 	}
-	return parens(e)
+	return parenthesize(e)
 }
 
-func equal(a, b expr) expr { return expr{operand(a), keyword("="), operand(b)} }
+func equalsExpr(a, b expr) expr { return expr{asOperand(a), keywordNode("="), asOperand(b)} }
 
-func isNull(e expr) expr { return expr{operand(e), keyword("is"), keyword("null")} }
+func isNullExpr(e expr) expr { return expr{asOperand(e), keywordNode("is"), keywordNode("null")} }
 
-// joined returns expressions with a keyword or a comma between them.
-func joined(parts []expr, separator string) (e expr) {
+// joinExprs returns expressions with a keyword or a comma between them.
+func joinExprs(parts []expr, separator string) (e expr) {
 	for i, part := range parts {
 		if i > 0 {
-			e = append(e, keyword(separator))
+			e = append(e, keywordNode(separator))
 		}
 		e = append(e, part...)
 	}
 	return e
 }
 
-// has reports whether any node satisfies a predicate. It descends into parentheses, but not into
-// subqueries.
-func (e expr) has(is func(*node) bool) bool {
+// anyNode reports whether any node satisfies a predicate. It descends into parentheses, but not
+// into subqueries.
+func (e expr) anyNode(is func(*node) bool) bool {
 	for i := range e {
-		if is(&e[i]) || e[i].inner.has(is) {
+		if is(&e[i]) || e[i].inner.anyNode(is) {
 			return true
 		}
 	}
 	return false
 }
 
-func (e expr) each(do func(*node)) { e.has(func(n *node) bool { do(n); return false }) }
+func (e expr) forEachNode(do func(*node)) { e.anyNode(func(n *node) bool { do(n); return false }) }
 
-func (e expr) hasSubquery() bool { return e.has(func(n *node) bool { return n.sub != nil }) }
+func (e expr) hasSubquery() bool { return e.anyNode(func(n *node) bool { return n.sub != nil }) }
 
-// opaque reports whether an expression or one of its subqueries must not be copied into a lookup.
-func (e expr) opaque() bool {
-	return e.has(func(n *node) bool {
-		return n.opaque || n.sub != nil && slices.ContainsFunc(n.sub.query.exprs(), expr.opaque)
+// isOpaque reports whether an expression or one of its subqueries must not be copied into a lookup.
+func (e expr) isOpaque() bool {
+	return e.anyNode(func(n *node) bool {
+		return n.opaque || n.sub != nil && slices.ContainsFunc(n.sub.query.exprs(), expr.isOpaque)
 	})
 }
 
-// scalar reports whether an expression can be evaluated for one row in a lookup.
-func (e expr) scalar() bool {
-	return !e.opaque() && !e.has(func(n *node) bool { return n.aggregate || n.expands })
+// isScalar reports whether an expression can be evaluated for one row in a lookup.
+func (e expr) isScalar() bool {
+	return !e.isOpaque() && !e.anyNode(func(n *node) bool { return n.aggregate || n.expands })
 }
 
-// plain reports whether an output's expression can be substituted for a reference to the output.
-func (e expr) plain() bool { return !e.hasSubquery() && e.scalar() }
+// isSubstitutable reports whether an output's expression can be substituted for a reference to the
+// output.
+func (e expr) isSubstitutable() bool { return !e.hasSubquery() && e.isScalar() }
 
-// refs returns the columns that an expression references, except those that are local to its
+// columnRefs returns the columns that an expression references, except those that are local to its
 // subqueries.
-func (e expr) refs() (all []ref) {
-	e.each(func(n *node) {
+func (e expr) columnRefs() (all []ref) {
+	e.forEachNode(func(n *node) {
 		if n.ref.item != nil {
 			all = append(all, n.ref)
 		} else if n.sub != nil {
@@ -102,55 +105,55 @@ func (e expr) refs() (all []ref) {
 
 // referencesAny reports whether an expression references an item that satisfies a predicate.
 func (e expr) referencesAny(is func(*item) bool) bool {
-	return slices.ContainsFunc(e.refs(), func(r ref) bool { return is(r.item) })
+	return slices.ContainsFunc(e.columnRefs(), func(r ref) bool { return is(r.item) })
 }
 
-func (e expr) names(it *item) bool {
+func (e expr) referencesItem(it *item) bool {
 	return e.referencesAny(func(other *item) bool { return other == it })
 }
 
 func (e expr) markRead() {
-	for _, r := range e.refs() {
+	for _, r := range e.columnRefs() {
 		r.markRead()
 	}
 }
 
-// same reports whether two expressions have the same tokens and column references.
-func (e expr) same(other expr) bool {
-	return slices.EqualFunc(e.unwrap(), other.unwrap(), func(a, b node) bool {
+// equals reports whether two expressions have the same tokens and column references.
+func (e expr) equals(other expr) bool {
+	return slices.EqualFunc(e.stripParens(), other.stripParens(), func(a, b node) bool {
 		if a.ref.item != nil || b.ref.item != nil {
 			return a.ref == b.ref
 		}
-		return a.sub == b.sub && (a.Text == b.Text || a.Is(b.Word)) && a.inner.same(b.inner)
+		return a.sub == b.sub && (a.Text == b.Text || a.Is(b.Word)) && a.inner.equals(b.inner)
 	})
 }
 
-// unwrap removes the parentheses around an expression, unless they form a row constructor.
-func (e expr) unwrap() expr {
-	for len(e) == 1 && e[0].Parens() && e[0].sub == nil && len(e[0].inner.split(",")) == 1 {
+// stripParens removes the parentheses around an expression, unless they form a row constructor.
+func (e expr) stripParens() expr {
+	for len(e) == 1 && e[0].IsParenGroup() && e[0].sub == nil && len(e[0].inner.split(",")) == 1 {
 		e = e[0].inner
 	}
 	return e
 }
 
-// row returns the fields of a row constructor. Any other expression is a row with one field.
-func (e expr) row() []expr {
-	if e = e.unwrap(); len(e) == 2 && e[0].Is("row") {
+// rowFields returns the fields of a row constructor. Any other expression is a row with one field.
+func (e expr) rowFields() []expr {
+	if e = e.stripParens(); len(e) == 2 && e[0].Is("row") {
 		e = e[1:]
 	}
-	if len(e) == 1 && e[0].Parens() && e[0].sub == nil {
+	if len(e) == 1 && e[0].IsParenGroup() && e[0].sub == nil {
 		return e[0].inner.split(",")
 	}
 	return []expr{e}
 }
 
-// bare returns the column if an expression is just a column reference. It ignores the no-op cast to
-// text that Postgres adds to a varchar in a view definition.
-func (e expr) bare() (ref, bool) {
-	e = e.unwrap()
+// asColumnRef returns the column if an expression is just a column reference. It ignores the no-op
+// cast to text that Postgres adds to a varchar in a view definition.
+func (e expr) asColumnRef() (ref, bool) {
+	e = e.stripParens()
 	if len(e) == 3 && e[1].Is("::") && e[2].Is("text") {
-		if c := e[:1].describe(); c != nil && c.Family == FamilyText {
-			return e[:1].bare()
+		if c := e[:1].columnInfo(); c != nil && c.Family == FamilyText {
+			return e[:1].asColumnRef()
 		}
 	}
 	if len(e) == 1 && e[0].ref.item != nil && !e[0].opaque {
@@ -162,15 +165,15 @@ func (e expr) bare() (ref, bool) {
 // FamilyText is the Family of Postgres text and varchar columns with a deterministic collation.
 const FamilyText = "text"
 
-func (e expr) describe() *Column {
-	if r, ok := e.bare(); ok {
-		return r.describe()
+func (e expr) columnInfo() *Column {
+	if r, ok := e.asColumnRef(); ok {
+		return r.columnInfo()
 	}
 	return nil
 }
 
 func (e expr) notNull() bool {
-	c := e.describe()
+	c := e.columnInfo()
 	return c != nil && c.NotNull
 }
 
@@ -195,10 +198,10 @@ func (e expr) split(word string) (parts []expr) {
 	return append(parts, e[from:])
 }
 
-// terms splits a condition into terms that are all true exactly if the condition is. An equality of
-// rows becomes one term per field.
-func (e expr) terms() (all []expr) {
-	if e = e.unwrap(); len(e) == 0 {
+// splitConjuncts splits a condition into terms that are all true exactly if the condition is. An
+// equality of rows becomes one term per field.
+func (e expr) splitConjuncts() (all []expr) {
+	if e = e.stripParens(); len(e) == 0 {
 		return nil
 	}
 	if len(e.split("or")) > 1 || len(e.split("xor")) > 1 {
@@ -206,14 +209,14 @@ func (e expr) terms() (all []expr) {
 	}
 	if parts := e.split("and"); len(parts) > 1 {
 		for _, part := range parts {
-			all = append(all, part.terms()...)
+			all = append(all, part.splitConjuncts()...)
 		}
 		return all
 	}
-	if left, right, ok := e.equality(); ok {
-		if as, bs := left.row(), right.row(); len(as) > 1 && len(as) == len(bs) {
+	if left, right, ok := e.asEquality(); ok {
+		if as, bs := left.rowFields(), right.rowFields(); len(as) > 1 && len(as) == len(bs) {
 			for i := range as {
-				all = append(all, equal(as[i], bs[i]))
+				all = append(all, equalsExpr(as[i], bs[i]))
 			}
 			return all
 		}
@@ -221,8 +224,9 @@ func (e expr) terms() (all []expr) {
 	return []expr{e}
 }
 
-// simple reports whether an expression has only operators that bind more tightly than a comparison.
-func (e expr) simple() bool {
+// isComparisonOperand reports whether an expression has only operators that bind more tightly than
+// a comparison.
+func (e expr) isComparisonOperand() bool {
 	for i := range e {
 		switch n := &e[i]; {
 		case n.Is("=", "<", ">", "<=", ">=", "<>", "!=", "<=>", ":=", "!", ",", "and", "or", "not", "is", "in", "xor", "like", "between", "all",
@@ -239,36 +243,36 @@ func (e expr) simple() bool {
 	return len(e) > 0
 }
 
-// equality returns the sides of a = b, where b may be ANY (...). Such a term is never true if a
+// asEquality returns the sides of a = b, where b may be ANY (...). Such a term is never true if a
 // side is NULL.
-func (e expr) equality() (left, right expr, ok bool) {
-	sides := e.unwrap().split("=")
-	if len(sides) != 2 || !sides[0].simple() || !sides[1].simple() {
+func (e expr) asEquality() (left, right expr, ok bool) {
+	sides := e.stripParens().split("=")
+	if len(sides) != 2 || !sides[0].isComparisonOperand() || !sides[1].isComparisonOperand() {
 		return nil, nil, false
 	}
 	return sides[0], sides[1], true
 }
 
-// sides calls do with the sides of an equality, in both orders.
-func (e expr) sides(do func(side, other expr)) {
-	if left, right, ok := e.equality(); ok {
+// forEqualitySides calls do with the sides of an equality, in both orders.
+func (e expr) forEqualitySides(do func(side, other expr)) {
+	if left, right, ok := e.asEquality(); ok {
 		do(left, right)
 		do(right, left)
 	}
 }
 
-// quantified returns the argument of ANY (...).
-func (e expr) quantified() (*node, bool) {
+// anyArgument returns the argument of ANY (...).
+func (e expr) anyArgument() (*node, bool) {
 	if len(e) == 2 && e[0].Is("any", "some") {
 		return &e[1], true
 	}
 	return nil, false
 }
 
-// inOperand returns the left operand of `x [NOT] IN (subquery)`, `x = ANY (subquery)` or `x <> ALL
-// (subquery)`, where e[at] is the subquery. whole is set if the test is the whole expression and is
-// not negated.
-func (e expr) inOperand(at int) (left expr, whole bool) {
+// leftOperandOfIn returns the left operand of `x [NOT] IN (subquery)`, `x = ANY (subquery)` or `x
+// <> ALL (subquery)`, where e[at] is the subquery. whole is set if the test is the whole expression
+// and is not negated.
+func (e expr) leftOperandOfIn(at int) (left expr, whole bool) {
 	end, negated := at-1, false
 	switch {
 	case at > 2 && e[at-1].Is("in") && e[at-2].Is("not"), at > 2 && e[at-1].Is("all") && e[at-2].Is("<>", "!="):
@@ -282,29 +286,29 @@ func (e expr) inOperand(at int) (left expr, whole bool) {
 	for from > 0 && !e[from-1].Is(",", "and", "or", "not", "when", "then", "else") {
 		from--
 	}
-	if left = e[from:end]; !left.simple() || !left.plain() || len(left.row()) != len(e[at].sub.query.names) {
+	if left = e[from:end]; !left.isComparisonOperand() || !left.isSubstitutable() || len(left.rowFields()) != len(e[at].sub.query.names) {
 		return nil, false
 	}
 	return left, !negated && from == 0 && at == len(e)-1
 }
 
-// semiJoin recognizes a term that is true only if a subquery returns a row: EXISTS, IN or `=
+// asSemiJoin recognizes a term that is true only if a subquery returns a row: EXISTS, IN or `=
 // (subquery)`. It returns the subquery, and the values that the row's outputs must equal.
-func (e expr) semiJoin() (sub *item, equals []expr) {
-	e = e.unwrap()
+func (e expr) asSemiJoin() (sub *item, equals []expr) {
+	e = e.stripParens()
 	last := len(e) - 1
 	if last == 1 && e[0].Is("exists") && e[1].sub != nil {
 		return e[1].sub, nil
 	}
 	if last > 0 && e[last].sub != nil {
-		if left, whole := e.inOperand(last); whole {
-			return e[last].sub, left.row()
+		if left, whole := e.leftOperandOfIn(last); whole {
+			return e[last].sub, left.rowFields()
 		}
 	}
-	e.sides(func(side, other expr) {
-		if side = side.unwrap(); len(side) == 1 && side[0].sub != nil && other.plain() && len(side[0].sub.query.names) == len(other.row()) {
-			if _, quantified := other.quantified(); !quantified {
-				sub, equals = side[0].sub, other.row()
+	e.forEqualitySides(func(side, other expr) {
+		if side = side.stripParens(); len(side) == 1 && side[0].sub != nil && other.isSubstitutable() && len(side[0].sub.query.names) == len(other.rowFields()) {
+			if _, quantified := other.anyArgument(); !quantified {
+				sub, equals = side[0].sub, other.rowFields()
 			}
 		}
 	})
@@ -320,9 +324,9 @@ func (e expr) substitute(it *item, outputs []expr) (expr, bool) {
 		switch n := &result[i]; {
 		case n.ref.item == it:
 			output := outputs[n.ref.column]
-			*n, ok = operand(output), output.plain()
+			*n, ok = asOperand(output), output.isSubstitutable()
 		case n.sub != nil:
-			ok = !e[i : i+1].names(it)
+			ok = !e[i : i+1].referencesItem(it)
 		default:
 			n.inner, ok = n.inner.substitute(it, outputs)
 		}

@@ -58,7 +58,7 @@ func (f Finder[C]) Find(ctx context.Context, table string, l *source.Lookup, row
 	for maxRows := maxBatchRows; len(rows) > 0; {
 		n := batchSize(rows, maxRows)
 		var failure *LookupError
-		switch err := f.pages(ctx, Page{Table: table, Lookup: l, Rows: rows[:n]}, found); {
+		switch err := f.findAllPages(ctx, Page{Table: table, Lookup: l, Rows: rows[:n]}, found); {
 		case err == nil:
 			rows = rows[n:]
 		case errors.As(err, &failure) && failure.Slow && n > 1 && maxRows == maxBatchRows:
@@ -72,13 +72,14 @@ func (f Finder[C]) Find(ctx context.Context, table string, l *source.Lookup, row
 	return nil
 }
 
-// pages runs a lookup for one batch of rows, page by page. It holds no connection while found runs.
-func (f Finder[C]) pages(ctx context.Context, page Page, found func([][]source.Value) error) error {
+// findAllPages runs a lookup for one batch of rows, page by page. It holds no connection while
+// found runs.
+func (f Finder[C]) findAllPages(ctx context.Context, page Page, found func([][]source.Value) error) error {
 	for {
 		var keys [][]source.Value
 		var last string
 		var failure *LookupError
-		err := f.Use(ctx, func(ctx context.Context, c C) (err error) {
+		err := f.WithConn(ctx, func(ctx context.Context, c C) (err error) {
 			if keys, last, err = c.Find(ctx, page); errors.As(err, &failure) {
 				return nil // on an error, the loader would retry on a new connection
 			}

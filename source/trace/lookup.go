@@ -16,9 +16,9 @@ type lookup struct {
 	paths []*path
 }
 
-// generated returns the expression of a generated column that is missing from the WAL or binlog, or
-// nil for any other column.
-func (a *analysis) generated(it *item, column int) expr {
+// generationExpr returns the expression of a generated column that is missing from the WAL or
+// binlog, or nil for any other column.
+func (a *analysis) generationExpr(it *item, column int) expr {
 	text := it.relation.Columns[column].Generated
 	if text == "" {
 		return nil
@@ -26,61 +26,61 @@ func (a *analysis) generated(it *item, column int) expr {
 	tokens, err := sqltree.Lex(text, a.Syntax)
 	if err != nil || it.relation.Columns[column].Overridden {
 		it.readsAll = true
-		return uncertain(nil)
+		return opaqueExpr(nil)
 	}
-	return a.tokens(&scope{namespace: namespace{fields: relationFields(it, it.relation)}}, tokens, nil)
+	return a.bindTokens(&scope{namespace: namespace{fields: relationFields(it, it.relation)}}, tokens, nil)
 }
 
-// logged returns the columns in the WAL or binlog that determine a column's value: the column
-// itself, or the inputs of its generation expression.
-func (a *analysis) logged(it *item, column int) []int {
-	e := a.generated(it, column)
+// loggedInputColumns returns the columns in the WAL or binlog that determine a column's value: the
+// column itself, or the inputs of its generation expression.
+func (a *analysis) loggedInputColumns(it *item, column int) []int {
+	e := a.generationExpr(it, column)
 	if e == nil {
 		return []int{column}
 	}
 	var inputs []int
-	for _, r := range e.refs() {
+	for _, r := range e.columnRefs() {
 		inputs = append(inputs, r.column)
 	}
 	return inputs
 }
 
-// reads returns the columns that the query reads from an occurrence.
-func (a *analysis) reads(it *item) source.Reads {
+// columnsRead returns the columns that the query reads from an occurrence.
+func (a *analysis) columnsRead(it *item) source.Reads {
 	if it.walk != nil {
 		it = it.walk.of
 	}
 	var names []string
 	for _, read := range slices.Collect(maps.Keys(it.reads)) {
-		for _, column := range a.logged(it, read) {
+		for _, column := range a.loggedInputColumns(it, read) {
 			names = append(names, it.relation.Columns[column].Name)
 		}
 	}
-	return union(source.Reads{All: it.readsAll}, source.Reads{Columns: names})
+	return unionReads(source.Reads{All: it.readsAll}, source.Reads{Columns: names})
 }
 
-func union(a, b source.Reads) source.Reads {
+func unionReads(a, b source.Reads) source.Reads {
 	if a.All || b.All {
 		return source.Reads{All: true}
 	}
 	return source.Reads{Columns: slices.Compact(slices.Sorted(slices.Values(slices.Concat(a.Columns, b.Columns))))}
 }
 
-// paths returns the paths of an occurrence, using only those columns of the changed rows for which
-// has returns true.
-func (a *analysis) paths(it *item, has func(name string) bool) []*path {
+// joinPaths returns the paths of an occurrence, using only those columns of the changed rows for
+// which has returns true.
+func (a *analysis) joinPaths(it *item, has func(name string) bool) []*path {
 	return findPaths(it, a.key, func(term expr, column int) bool {
 		columns := it.relation.Columns
-		return columns[column].Type != "" && !a.generated(it, column).opaque() && (!columns[column].Enum || comparesText(term)) &&
-			!slices.ContainsFunc(a.logged(it, column), func(i int) bool { return columns[i].Type == "" || !has(columns[i].Name) })
+		return columns[column].Type != "" && !a.generationExpr(it, column).isOpaque() && (!columns[column].Enum || comparesText(term)) &&
+			!slices.ContainsFunc(a.loggedInputColumns(it, column), func(i int) bool { return columns[i].Type == "" || !has(columns[i].Name) })
 	})
 }
 
 // comparesText reports whether a term is an equality of text columns or string literals.
 func comparesText(term expr) bool {
-	left, right, ok := term.equality()
+	left, right, ok := term.asEquality()
 	text := func(e expr) bool {
-		c := e.describe()
+		c := e.columnInfo()
 		return c != nil && c.Textual || len(e) == 1 && e[0].Kind == sqltree.String
 	}
 	return ok && text(left) && text(right)
@@ -89,7 +89,7 @@ func comparesText(term expr) bool {
 // lookupOf returns the lookup of an occurrence for changes to table, which is the occurrence's own
 // table or inherits from it. It returns nil if the occurrence is untraced.
 func (a *analysis) lookupOf(it *item, table *Relation) *lookup {
-	whole := a.lookupWith(it, func(string) bool { return true })
+	whole := a.lookupUsingColumns(it, func(string) bool { return true })
 	hasOld := func(name string) bool { return table.WholeRow || slices.Contains(table.Identity, name) }
 	if whole == nil || !slices.ContainsFunc(whole.Inputs, func(name string) bool { return !hasOld(name) }) {
 		return whole
@@ -97,9 +97,9 @@ func (a *analysis) lookupOf(it *item, table *Relation) *lookup {
 	// Some inputs have no old values. Dropping their guards is always correct, but what remains may
 	// be as unselective as a tenant id. So the reduced lookup must be direct, identify the row, or
 	// keep all join conditions.
-	if reduced := a.lookupWith(it, hasOld); reduced != nil {
+	if reduced := a.lookupUsingColumns(it, hasOld); reduced != nil {
 		identifies := !slices.ContainsFunc(table.Identity, func(name string) bool { return !slices.Contains(reduced.Inputs, name) })
-		if reduced.Direct || identifies || reduced.links() == whole.links() {
+		if reduced.Direct || identifies || reduced.countJoinTerms() == whole.countJoinTerms() {
 			return reduced
 		}
 	}
@@ -107,11 +107,11 @@ func (a *analysis) lookupOf(it *item, table *Relation) *lookup {
 	return whole
 }
 
-// links counts the terms that join the changed rows with another item.
-func (l *lookup) links() (n int) {
+// countJoinTerms counts the terms that join the changed rows with another item.
+func (l *lookup) countJoinTerms() (n int) {
 	for _, p := range l.paths {
 		for _, term := range p.where {
-			if term.names(p.changed) && term.referencesAny(func(it *item) bool { return it != p.changed }) {
+			if term.referencesItem(p.changed) && term.referencesAny(func(it *item) bool { return it != p.changed }) {
 				n++
 			}
 		}
@@ -119,32 +119,32 @@ func (l *lookup) links() (n int) {
 	return n
 }
 
-func (a *analysis) lookupWith(it *item, has func(name string) bool) *lookup {
-	l := &lookup{paths: a.paths(it, has)}
+func (a *analysis) lookupUsingColumns(it *item, has func(name string) bool) *lookup {
+	l := &lookup{paths: a.joinPaths(it, has)}
 	if l.paths == nil {
 		return nil
 	}
-	if inputs := a.keyColumns(l.paths, formatsLikeKey); inputs != nil && it.walk == nil {
+	if inputs := a.columnsEqualToKey(l.paths, formatsLikeKey); inputs != nil && it.walk == nil {
 		direct := l.paths[0].newPath()
 		for i, input := range inputs {
-			direct.add(equal(column(ref{item: it, column: input}), a.keys[i]))
+			direct.addTerm(equalsExpr(columnExpr(ref{item: it, column: input}), a.keys[i]))
 		}
 		l.paths, l.Direct = []*path{direct}, len(slices.Compact(slices.Sorted(slices.Values(inputs)))) == len(inputs)
 	}
-	p := &printer{Dialect: a.Dialect, generated: a.generated}
+	p := &printer{Dialect: a.Dialect, generated: a.generationExpr}
 	var selects []string
 	for _, p.path = range l.paths {
-		selects = append(selects, p.selects(a.keys, maxPaths/len(l.paths))...)
+		selects = append(selects, p.printSelects(a.keys, maxPaths/len(l.paths))...)
 	}
 	if len(p.inputs) == 0 {
 		return nil
 	}
-	l.SQL, l.Reads, l.KeyColumns = strings.Join(selects, " UNION ALL "), a.reads(it), len(a.keys)
+	l.SQL, l.Reads, l.KeyColumns = strings.Join(selects, " UNION ALL "), a.columnsRead(it), len(a.keys)
 	if it.walk != nil {
 		if len(p.inputs) != 1 || p.inputs[0] != it.walk.from { // a generated column
 			return nil
 		}
-		l.Step = p.step(it)
+		l.Step = p.printRecursiveStep(it)
 	} else if len(l.paths) == 1 {
 		l.Equals = a.rootColumns(l.paths[0], p.inputs)
 	}
@@ -164,13 +164,13 @@ func (a *analysis) rootColumns(p *path, inputs []int) (names []string) {
 		root, others = p.items[1], len(a.keys)
 	}
 	if len(p.where) != len(inputs)+others || slices.ContainsFunc(a.keys, func(e expr) bool {
-		key, _ := e.bare()
-		return !slices.Contains(p.equalTo(key), ref{item: root, column: key.column})
+		key, _ := e.asColumnRef()
+		return !slices.Contains(p.columnsEqualTo(key), ref{item: root, column: key.column})
 	}) {
 		return nil
 	}
 	for _, input := range inputs {
-		class := p.equalTo(ref{item: p.changed, column: input})
+		class := p.columnsEqualTo(ref{item: p.changed, column: input})
 		at := slices.IndexFunc(class, func(r ref) bool { return r.item == root })
 		if at < 0 {
 			return nil
@@ -186,16 +186,16 @@ func formatsLikeKey(c, key *Column) bool {
 	return c.Exact && key.Exact && c.Generated == "" && c.Bits <= key.Bits
 }
 
-// keyColumns returns, for each key column, a column of the changed rows that equals it in all paths
-// and satisfies fits. It returns nil if a key column has no such match.
-func (a *analysis) keyColumns(paths []*path, fits func(c, key *Column) bool) []int {
+// columnsEqualToKey returns, for each key column, a column of the changed rows that equals it in
+// all paths and satisfies fits. It returns nil if a key column has no such match.
+func (a *analysis) columnsEqualToKey(paths []*path, fits func(c, key *Column) bool) []int {
 	var columns []int
 	for _, key := range a.keys {
-		own, _ := key.bare()
-		candidates := paths[0].equalTo(own)
+		own, _ := key.asColumnRef()
+		candidates := paths[0].columnsEqualTo(own)
 		at := slices.IndexFunc(candidates, func(r ref) bool {
-			return r.item == paths[0].changed && fits(r.describe(), own.describe()) &&
-				!slices.ContainsFunc(paths[1:], func(p *path) bool { return !slices.Contains(p.equalTo(own), r) })
+			return r.item == paths[0].changed && fits(r.columnInfo(), own.columnInfo()) &&
+				!slices.ContainsFunc(paths[1:], func(p *path) bool { return !slices.Contains(p.columnsEqualTo(own), r) })
 		})
 		if at < 0 {
 			return nil
@@ -205,16 +205,16 @@ func (a *analysis) keyColumns(paths []*path, fits func(c, key *Column) bool) []i
 	return columns
 }
 
-// equalTo returns the columns that WHERE makes equal to start. Equality is transitive only within a
-// Family.
-func (p *path) equalTo(start ref) []ref {
-	class, family := []ref{start}, start.describe().Family
+// columnsEqualTo returns the columns that WHERE makes equal to start. Equality is transitive only
+// within a Family.
+func (p *path) columnsEqualTo(start ref) []ref {
+	class, family := []ref{start}, start.columnInfo().Family
 	for i := 0; i < len(class); i++ {
 		for _, term := range p.where {
-			term.sides(func(side, other expr) {
-				r, _ := p.resolve(side)
-				if next, ok := p.resolve(other); ok && r == class[i] && !slices.Contains(class, next) {
-					if c := next.describe(); c != nil && c.Family == family {
+			term.forEqualitySides(func(side, other expr) {
+				r, _ := p.resolveColumn(side)
+				if next, ok := p.resolveColumn(other); ok && r == class[i] && !slices.Contains(class, next) {
+					if c := next.columnInfo(); c != nil && c.Family == family {
 						class = append(class, next)
 					}
 				}
@@ -224,11 +224,12 @@ func (p *path) equalTo(start ref) []ref {
 	return class
 }
 
-// ownsDocument reports whether a row of an occurrence affects only the document with its own key.
-func (a *analysis) ownsDocument(it *item, table *Relation) bool {
+// affectsOnlyOwnDocument reports whether a row of an occurrence affects only the document with its
+// own key.
+func (a *analysis) affectsOnlyOwnDocument(it *item, table *Relation) bool {
 	if table.Name != a.key.relation.Name || it.walk != nil {
 		return false
 	}
 	paths := findPaths(it, a.key, func(expr, int) bool { return true })
-	return paths != nil && a.keyColumns(paths, func(c, key *Column) bool { return c.Name == key.Name }) != nil
+	return paths != nil && a.columnsEqualToKey(paths, func(c, key *Column) bool { return c.Name == key.Name }) != nil
 }

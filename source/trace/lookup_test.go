@@ -266,7 +266,7 @@ func TestFind_ReturnsErrLookupFailedOnlyForLookupErrors(t *testing.T) {
 	})
 }
 
-func TestLookup_IsDirectOnlyIfInputFormatsLikeKey(t *testing.T) {
+func TestLookup_SkipsSQLOnlyIfInputHasKeyFormat(t *testing.T) {
 	onAll(t, func(t *testing.T, db *database) {
 		db.run(t, "CREATE TABLE r (id int PRIMARY KEY, x int)", "CREATE TABLE c (id int PRIMARY KEY, small smallint, big bigint, n decimal(9,2))")
 		for on, want := range map[string]string{

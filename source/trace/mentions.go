@@ -14,14 +14,14 @@ func namesIn(tokens []sqltree.Token) (names []string) {
 	return names
 }
 
-// addMentions sets Dependency.Mentioned, so that a mistake in name binding cannot cause an update
-// to be skipped. It also records the generated columns that use the current time.
-func (a *analysis) addMentions() {
-	for _, it := range a.occurrences() {
-		a.noteComputedClock(it)
+// addMentionedColumns sets Dependency.Mentioned, so that a mistake in name binding cannot cause an
+// update to be skipped. It also records the generated columns that use the current time.
+func (a *analysis) addMentionedColumns() {
+	for _, it := range a.tableOccurrences() {
+		a.checkVolatileGenerated(it)
 		for _, table := range it.tables() {
-			d := a.dependency(table.Name)
-			for _, c := range a.withInputs(table, a.mentioned) {
+			d := a.dependencyFor(table.Name)
+			for _, c := range a.columnsWithTheirInputs(table, a.mentioned) {
 				if c.Generated == "" { // otherwise only the column's inputs are logged
 					d.Mentioned = append(d.Mentioned, c.Name)
 				}
@@ -31,39 +31,39 @@ func (a *analysis) addMentions() {
 	}
 }
 
-// noteComputedClock marks the query as volatile if it reads a generated column that uses the
+// checkVolatileGenerated marks the query as volatile if it reads a generated column that uses the
 // current time. MariaDB allows that in a virtual column, which it computes at each read.
-func (a *analysis) noteComputedClock(it *item) {
+func (a *analysis) checkVolatileGenerated(it *item) {
 	var read []string
 	for i := range it.relation.Columns {
 		if it.reads[i] || it.readsAll {
 			read = append(read, it.relation.Columns[i].Name)
 		}
 	}
-	for _, c := range a.withInputs(it.relation, read) {
+	for _, c := range a.columnsWithTheirInputs(it.relation, read) {
 		tokens, _ := sqltree.Lex(c.Computed, a.Syntax) // on an error, use the tokens before it
-		if what := a.clockIn(tokens); what != "" {
+		if what := a.firstVolatileToken(tokens); what != "" {
 			a.noteVolatile("the query reads the generated column " + c.Name + " of " + it.relation.Name +
 				", which uses " + what)
 		}
 	}
 }
 
-func (a *analysis) clockIn(tokens []sqltree.Token) string {
+func (a *analysis) firstVolatileToken(tokens []sqltree.Token) string {
 	for i := range tokens {
-		if what := a.clock(&tokens[i], neighbor(tokens, i+1)); what != "" {
+		if what := a.describeVolatileToken(&tokens[i], tokenAt(tokens, i+1)); what != "" {
 			return what
 		}
-		if what := a.clockIn(tokens[i].Inner); what != "" {
+		if what := a.firstVolatileToken(tokens[i].Inner); what != "" {
 			return what
 		}
 	}
 	return ""
 }
 
-// withInputs returns the columns of a table that have one of the names, and the columns whose
-// names occur in their generation expressions, at any depth.
-func (a *analysis) withInputs(table *Relation, names []string) (found []*Column) {
+// columnsWithTheirInputs returns the columns of a table that have one of the names, and the columns
+// whose names occur in their generation expressions, at any depth.
+func (a *analysis) columnsWithTheirInputs(table *Relation, names []string) (found []*Column) {
 	add := func(is func(name string) bool) {
 		for i := range table.Columns {
 			if c := &table.Columns[i]; is(c.Name) && !slices.Contains(found, c) {

@@ -95,8 +95,9 @@ func (q *query) blocks() []*block {
 	return all
 }
 
-// dedups reports whether a set operation compares rows with each other, as all but UNION ALL do.
-func (q *query) dedups() bool {
+// removesDuplicates reports whether a set operation compares rows with each other, as all but UNION
+// ALL do.
+func (q *query) removesDuplicates() bool {
 	return slices.ContainsFunc(q.operators, func(operator string) bool { return operator != "union all" })
 }
 
@@ -133,7 +134,7 @@ func (q *query) freeRefs() []ref {
 			}
 		}
 		for _, e := range q.exprs() {
-			for _, r := range e.refs() {
+			for _, r := range e.columnRefs() {
 				if !own[r.item] && !slices.Contains(q.free, r) {
 					q.free = append(q.free, r)
 				}
@@ -144,12 +145,12 @@ func (q *query) freeRefs() []ref {
 	return q.free
 }
 
-// describe returns the description of an output, or nil unless all operands return columns of the
-// same Family.
-func (q *query) describe(output int) *Column {
+// outputColumnInfo returns the description of an output, or nil unless all operands return columns
+// of the same Family.
+func (q *query) outputColumnInfo(output int) *Column {
 	var merged *Column
 	for _, b := range q.blocks() {
-		c := b.outputs[output].describe()
+		c := b.outputs[output].columnInfo()
 		switch {
 		case c == nil, merged != nil && merged.Family != c.Family:
 			return nil
@@ -161,14 +162,14 @@ func (q *query) describe(output int) *Column {
 	return merged
 }
 
-// describe returns a copy of the description of a column, or nil if the column is computed.
-func (r ref) describe() *Column {
+// columnInfo returns a copy of the description of a column, or nil if the column is computed.
+func (r ref) columnInfo() *Column {
 	var c *Column
 	switch it := r.item; {
 	case it.relation != nil:
 		c = new(it.relation.Columns[r.column])
 	case it.query != nil:
-		c = it.query.describe(r.column)
+		c = it.query.outputColumnInfo(r.column)
 	}
 	if c != nil && r.item.nullable {
 		c.NotNull = false

@@ -54,7 +54,7 @@ func findPaths(changed, key *item, available func(expr, int) bool) []*path {
 	}
 	var all []*path
 	for choices := []int{}; choices != nil; {
-		p := f.build(choices)
+		p := f.buildPath(choices)
 		if p.retry { // terminates, because each retry adds an item to banned or verbatim
 			all, choices = nil, []int{}
 			continue
@@ -84,15 +84,15 @@ func (f *pathFinder) newPath() *path {
 	}
 }
 
-func (f *pathFinder) build(choices []int) *path {
+func (f *pathFinder) buildPath(choices []int) *path {
 	p := f.newPath()
 	p.choices = choices
-	p.addAll(f.changed.guards)
+	p.addTerms(f.changed.guards)
 	for !p.retry {
-		if i := slices.IndexFunc(p.optional, func(e expr) bool { return e.referencesAny(p.has) }); i >= 0 {
+		if i := slices.IndexFunc(p.optional, func(e expr) bool { return e.referencesAny(p.hasItem) }); i >= 0 {
 			term := p.optional[i]
 			p.optional = slices.Delete(p.optional, i, i+1)
-			p.add(term)
+			p.addTerm(term)
 			continue
 		}
 		if len(p.pending) == 0 {
@@ -102,85 +102,85 @@ func (f *pathFinder) build(choices []int) *path {
 		// time it is joined.
 		it := slices.MaxFunc(p.pending, func(a, b *item) int { return a.seq - b.seq })
 		p.pending = slices.DeleteFunc(p.pending, func(other *item) bool { return other == it })
-		p.join(it)
+		p.joinItem(it)
 	}
 	return p
 }
 
-func (p *path) has(it *item) bool { return slices.Contains(p.items, it) }
+func (p *path) hasItem(it *item) bool { return slices.Contains(p.items, it) }
 
-func (p *path) addAll(terms []expr) {
+func (p *path) addTerms(terms []expr) {
 	for _, term := range terms {
-		p.add(term)
+		p.addTerm(term)
 	}
 }
 
-// add adds a term to WHERE, unless the lookup cannot evaluate it.
-func (p *path) add(term expr) {
-	sub, equals := term.semiJoin()
+// addTerm adds a term to WHERE, unless the lookup cannot evaluate it.
+func (p *path) addTerm(term expr) {
+	sub, equals := term.asSemiJoin()
 	if sub != nil && p.inlineSubquery(sub, equals) {
 		return
 	}
-	if term.scalar() && (sub != nil || !term.hasSubquery()) && p.allows(term) && !slices.ContainsFunc(p.where, term.same) {
+	if term.isScalar() && (sub != nil || !term.hasSubquery()) && p.canEvaluate(term) && !slices.ContainsFunc(p.where, term.equals) {
 		p.where = append(p.where, term)
-		p.use(term)
+		p.addReferencedItems(term)
 	}
 }
 
-// allows reports whether all columns of an expression are available to the path.
-func (p *path) allows(e expr) bool {
-	return !slices.ContainsFunc(e.refs(), func(r ref) bool { return p.banned[r.item] || r.item == p.changed && !p.available(e, r.column) })
+// canEvaluate reports whether all columns of an expression are available to the path.
+func (p *path) canEvaluate(e expr) bool {
+	return !slices.ContainsFunc(e.columnRefs(), func(r ref) bool { return p.banned[r.item] || r.item == p.changed && !p.available(e, r.column) })
 }
 
-// use adds the items that an expression references to the path.
-func (p *path) use(e expr) {
-	for _, r := range e.refs() {
+// addReferencedItems adds the items that an expression references to the path.
+func (p *path) addReferencedItems(e expr) {
+	for _, r := range e.columnRefs() {
 		p.used[r] = true
 		outputs, inlined := p.inlined[r.item]
 		switch {
-		case inlined && (outputs[r.column] == nil || !p.allows(outputs[r.column])):
+		case inlined && (outputs[r.column] == nil || !p.canEvaluate(outputs[r.column])):
 			p.verbatim[r.item], p.retry = true, true
 		case inlined:
-			p.use(outputs[r.column])
-		case !p.has(r.item):
+			p.addReferencedItems(outputs[r.column])
+		case !p.hasItem(r.item):
 			p.items, p.pending = append(p.items, r.item), append(p.pending, r.item)
 		}
 	}
 }
 
-// resolve returns the column that an expression consists of, looking through inlined tables.
-func (p *path) resolve(e expr) (ref, bool) {
-	r, ok := e.bare()
+// resolveColumn returns the column that an expression consists of, looking through inlined tables.
+func (p *path) resolveColumn(e expr) (ref, bool) {
+	r, ok := e.asColumnRef()
 	if outputs, inlined := p.inlined[r.item]; inlined {
-		return p.resolve(outputs[r.column])
+		return p.resolveColumn(outputs[r.column])
 	}
 	return r, ok
 }
 
-// join decides how an item is joined. An outer join stays outer, with its whole ON clause, unless
-// WHERE rejects its null-extended rows.
-func (p *path) join(it *item) {
+// joinItem decides how an item is joined. An outer join stays outer, with its whole ON clause,
+// unless WHERE rejects its null-extended rows.
+func (p *path) joinItem(it *item) {
 	outer, conditions := it.staysOuter() && !slices.Contains(p.changed.visibility.matching, it), it.guards
 	if p.borrowed[it] {
 		outer, conditions = it.outer, it.on
 	}
 	for _, term := range p.where {
-		term.sides(func(side, _ expr) {
-			r, _ := p.resolve(side)
+		term.forEqualitySides(func(side, _ expr) {
+			r, _ := p.resolveColumn(side)
 			outer = outer && r.item != it
 		})
 	}
 	copied := it.body()
 	if outer {
-		p.outer[it], copied = true, slices.Concat(copied, joined(it.on, "and"))
-	} else if p.addAll(conditions); p.inlineDerived(it) {
+		p.outer[it], copied = true, slices.Concat(copied, joinExprs(it.on, "and"))
+	} else if p.addTerms(conditions); p.inlineDerived(it) {
 		return
 	}
-	if recursion := it.relation == nil && it.body() == nil; recursion || copied.opaque() || !p.allows(copied) {
+	if recursion := it.relation == nil && it.body() == nil; recursion || copied.isOpaque() || !p.canEvaluate(copied) {
 		p.banned[it], p.retry = true, true
 		return
 	}
-	p.use(copied)
+	p.addReferencedItems(copied)
 }
 
 // inlineDerived replaces a derived table with its items, and drops its grouping, windows and LIMIT.
@@ -195,13 +195,13 @@ func (p *path) inlineDerived(it *item) bool {
 			used = append(used, i)
 		}
 	}
-	outputs := p.inline(it.query, used, false)
+	outputs := p.inlineOperand(it.query, used, false)
 	if outputs == nil {
 		return false
 	}
 	p.inlined[it] = outputs
 	for _, i := range used {
-		p.use(column(ref{item: it, column: i}))
+		p.addReferencedItems(columnExpr(ref{item: it, column: i}))
 	}
 	return true
 }
@@ -215,24 +215,24 @@ func (p *path) inlineSubquery(sub *item, equals []expr) bool {
 	for i := range used {
 		used[i] = i
 	}
-	outputs := p.inline(sub.query, used, len(equals) > 0)
+	outputs := p.inlineOperand(sub.query, used, len(equals) > 0)
 	if outputs == nil {
 		return false
 	}
 	p.inlined[sub] = outputs
 	for i, value := range equals {
-		p.optional = append(p.optional, equal(value, outputs[i]))
+		p.optional = append(p.optional, equalsExpr(value, outputs[i]))
 	}
 	return true
 }
 
-// inline adds the conditions of one operand of a query to the path, and returns the operand's
-// outputs. It returns nil if the query must be copied unchanged.
-func (p *path) inline(q *query, used []int, rejectsNull bool) []expr {
+// inlineOperand adds the conditions of one operand of a query to the path, and returns the
+// operand's outputs. It returns nil if the query must be copied unchanged.
+func (p *path) inlineOperand(q *query, used []int, rejectsNull bool) []expr {
 	blocks := q.blocks()
 	if q.recursion != nil || len(blocks) > maxInlined ||
-		len(blocks) > 1 && slices.ContainsFunc(used, func(i int) bool { return q.describe(i) == nil }) ||
-		slices.ContainsFunc(blocks, func(b *block) bool { return b.witness(used, rejectsNull) == nil }) {
+		len(blocks) > 1 && slices.ContainsFunc(used, func(i int) bool { return q.outputColumnInfo(i) == nil }) ||
+		slices.ContainsFunc(blocks, func(b *block) bool { return b.outputsFromOneInputRow(used, rejectsNull) == nil }) {
 		return nil
 	}
 	if len(p.choices) == len(p.options) {
@@ -244,23 +244,23 @@ func (p *path) inline(q *query, used []int, rejectsNull bool) []expr {
 		p.borrowed[it] = true
 	}
 	p.optional = append(p.optional, b.where...)
-	return b.witness(used, rejectsNull)
+	return b.outputsFromOneInputRow(used, rejectsNull)
 }
 
-// witness expresses the used outputs of a result row in terms of a single input row. For example,
-// min(y) becomes y, because some input row has that value. It returns nil if there may be no such
-// input row.
-func (b *block) witness(used []int, rejectsNull bool) []expr {
+// outputsFromOneInputRow expresses the used outputs of a result row in terms of a single input row.
+// For example, min(y) becomes y, because some input row has that value. It returns nil if there may
+// be no such input row.
+func (b *block) outputsFromOneInputRow(used []int, rejectsNull bool) []expr {
 	if b.full || b.rollup {
 		return nil
 	}
 	outputs := make([]expr, len(b.outputs))
 	extremes := 0
 	for _, i := range used {
-		switch e := b.outputs[i].unwrap(); {
-		case e.plain():
+		switch e := b.outputs[i].stripParens(); {
+		case e.isSubstitutable():
 			outputs[i] = e
-		case len(e) == 2 && e[0].Is("min", "max") && e[1].inner.describe() != nil:
+		case len(e) == 2 && e[0].Is("min", "max") && e[1].inner.columnInfo() != nil:
 			outputs[i], extremes = e[1].inner, extremes+1
 		default:
 			return nil
@@ -273,8 +273,8 @@ func (b *block) witness(used []int, rejectsNull bool) []expr {
 		// The row with the minimum or maximum has the values of the other outputs only if all rows
 		// of its group do.
 		for _, i := range used {
-			c := b.outputs[i].describe()
-			if b.outputs[i].plain() && (c == nil || !c.Exact || len(b.partitions) != 1 || !slices.ContainsFunc(b.partitions[0], b.outputs[i].same)) {
+			c := b.outputs[i].columnInfo()
+			if b.outputs[i].isSubstitutable() && (c == nil || !c.Exact || len(b.partitions) != 1 || !slices.ContainsFunc(b.partitions[0], b.outputs[i].equals)) {
 				return nil
 			}
 		}

@@ -48,24 +48,24 @@ type planner struct {
 
 func isLinked(it *item) bool { return it.linked }
 
-// mark appends an item to the order of reads. The item is linked if its guards or its body
-// reference a linked item. Otherwise its table is untraced, as a is here ("a table without a link
-// is untraced"):
+// appendToReadOrder appends an item to the order of reads. The item is linked if its guards or its
+// body reference a linked item. Otherwise its table is untraced, as a is here ("a table without a
+// link is untraced"):
 //
 //	SELECT r.id, (SELECT max(x) FROM a) AS top FROM r
-func (p *planner) mark(it *item, guards []expr, v visibility) {
+func (p *planner) appendToReadOrder(it *item, guards []expr, v visibility) {
 	p.placed = append(p.placed, it)
 	it.seq, it.guards, it.visibility = len(p.placed), guards, v
 	it.linked = it.linked || it.body().referencesAny(isLinked) || slices.ContainsFunc(guards, func(g expr) bool { return g.referencesAny(isLinked) })
 }
 
-// place makes an item the next read, after the reads inside its subqueries.
-func (p *planner) place(it *item, guards []expr, v visibility) {
-	p.subqueries(it.call, false, v)
+// placeItem makes an item the next read, after the reads inside its subqueries.
+func (p *planner) placeItem(it *item, guards []expr, v visibility) {
+	p.placeSubqueries(it.call, false, v)
 	if it.query != nil {
-		p.query(it.query, it, guards, v)
+		p.placeQuery(it.query, it, guards, v)
 	}
-	p.mark(it, guards, v)
+	p.appendToReadOrder(it, guards, v)
 }
 
 // blockPlan orders the items of one SELECT.
@@ -78,8 +78,8 @@ type blockPlan struct {
 	unplaced   []*item
 }
 
-// from places the items of a block, and the subqueries in its conditions. pushed holds the guards
-// that were pushed down into the block.
+// placeFromItems places the items of a block, and the subqueries in its conditions. pushed holds
+// the guards that were pushed down into the block.
 //
 // A FULL JOIN keeps the unmatched rows of both sides, so neither side gets guards. Here a and b are
 // untraced ("FULL JOIN guards neither side"):
@@ -92,14 +92,14 @@ type blockPlan struct {
 //
 //	SELECT r.id, (SELECT sum(a.z) FROM a LEFT JOIN b ON b.y = a.id WHERE b.x = r.id) AS s
 //	FROM r
-func (p *planner) from(b *block, pushed []expr, v visibility) {
+func (p *planner) placeFromItems(b *block, pushed []expr, v visibility) {
 	if b.full {
 		for _, it := range b.items {
 			// Subqueries in ON see each side as an ordinary read without guards.
 			it.reduced = true
-			p.place(it, nil, v)
+			p.placeItem(it, nil, v)
 		}
-		p.subqueries(joined(b.items[1].on, "and"), false, v)
+		p.placeSubqueries(joinExprs(b.items[1].on, "and"), false, v)
 		return
 	}
 	bp := &blockPlan{planner: p, visibility: v, pool: newTerms(b.where, false), on: map[*item][]*term{}, unplaced: slices.Clone(b.items)}
@@ -117,7 +117,7 @@ func (p *planner) from(b *block, pushed []expr, v visibility) {
 	for len(bp.unplaced) > 0 {
 		bp.placeNext()
 	}
-	bp.settle(bp.pool, v)
+	bp.placeTermSubqueries(bp.pool, v)
 }
 
 func newTerms(exprs []expr, settled bool) (terms []*term) {
@@ -130,8 +130,8 @@ func newTerms(exprs []expr, settled bool) (terms []*term) {
 // rejectsNull reports whether a term cannot be true when an outer join fills an item's columns with
 // NULLs. It recognizes only an equality on one of these columns.
 func (e expr) rejectsNull(it *item) (rejects bool) {
-	e.sides(func(side, _ expr) {
-		r, ok := side.bare()
+	e.forEqualitySides(func(side, _ expr) {
+		r, ok := side.asColumnRef()
 		rejects = rejects || ok && r.item == it
 	})
 	return rejects
@@ -139,17 +139,17 @@ func (e expr) rejectsNull(it *item) (rejects bool) {
 
 func (it *item) staysOuter() bool { return it.outer && !it.reduced }
 
-// settle places the subqueries of terms.
-func (p *blockPlan) settle(terms []*term, v visibility) {
+// placeTermSubqueries places the subqueries of terms.
+func (p *blockPlan) placeTermSubqueries(terms []*term, v visibility) {
 	for _, t := range terms {
 		if !t.settled {
-			p.subqueries(t.expr, true, v)
+			p.placeSubqueries(t.expr, true, v)
 			t.settled = true
 		}
 	}
 }
 
-// termsOf returns the terms that can guard an item if it is read next.
+// candidateGuards returns the terms that can guard an item if it is read next.
 //
 // A guard references no later read. Here a is read before b, so b.y = a.z guards only b. If it also
 // guarded a and both rows were deleted, neither lookup would find the other row ("a guard names no
@@ -167,22 +167,22 @@ func (p *blockPlan) settle(terms []*term, v visibility) {
 // ("WHERE never guards the nullable side"):
 //
 //	SELECT r.id FROM r LEFT JOIN a ON a.x = r.y WHERE a.id IS NULL
-func (p *blockPlan) termsOf(it *item) (terms []*term) {
+func (p *blockPlan) candidateGuards(it *item) (terms []*term) {
 	all := p.pool
 	if it.staysOuter() {
 		all = p.on[it]
 	}
 	for _, t := range all {
-		if t.names(it) && !p.needsUnplaced(it, t.expr) && !t.referencesAny(p.visibility.hides) && t.scalar() {
+		if t.referencesItem(it) && !p.referencesUnplaced(it, t.expr) && !t.referencesAny(p.visibility.hides) && t.isScalar() {
 			terms = append(terms, t)
 		}
 	}
 	return terms
 }
 
-// needsUnplaced reports whether an expression references another item of the block that is not
+// referencesUnplaced reports whether an expression references another item of the block that is not
 // placed yet.
-func (p *blockPlan) needsUnplaced(it *item, e expr) bool {
+func (p *blockPlan) referencesUnplaced(it *item, e expr) bool {
 	return e.referencesAny(func(other *item) bool { return other != it && slices.Contains(p.unplaced, other) })
 }
 
@@ -197,22 +197,22 @@ const (
 	rankWaiting
 )
 
-// rank rates an item as the next read. Items that have an equality with a linked item come first,
-// whatever the order in FROM. Here the order is r, a, b, c, and the lookup for c joins back through
-// b and a ("a lookup follows the guards of earlier items"):
+// rankAsNextRead rates an item as the next read. Items that have an equality with a linked item
+// come first, whatever the order in FROM. Here the order is r, a, b, c, and the lookup for c joins
+// back through b and a ("a lookup follows the guards of earlier items"):
 //
 //	SELECT r.id, c.z FROM c, b, a, r WHERE a.x = r.id AND b.id = a.y AND c.id = b.y
-func (p *blockPlan) rank(it *item) int {
-	if p.needsUnplaced(it, it.body()) || it.staysOuter() && p.needsUnplaced(it, joined(it.on, "and")) {
+func (p *blockPlan) rankAsNextRead(it *item) int {
+	if p.referencesUnplaced(it, it.body()) || it.staysOuter() && p.referencesUnplaced(it, joinExprs(it.on, "and")) {
 		return rankWaiting
 	}
 	rank := rankUnlinked
 	if it.body().referencesAny(isLinked) {
 		rank = rankEquality
 	}
-	for _, t := range p.termsOf(it) {
-		_, _, equality := t.equality()
-		switch sub, _ := t.semiJoin(); {
+	for _, t := range p.candidateGuards(it) {
+		_, _, equality := t.asEquality()
+		switch sub, _ := t.asSemiJoin(); {
 		case !t.referencesAny(isLinked):
 		case t.settled && equality:
 			rank = rankEquality
@@ -257,13 +257,13 @@ func (p *blockPlan) rank(it *item) int {
 //	SELECT r.id, a.z FROM r LEFT JOIN a
 //	  ON a.x = r.id AND NOT EXISTS (SELECT 1 FROM b WHERE b.x = coalesce(a.y, 0))
 func (p *blockPlan) placeNext() {
-	it := slices.MinFunc(p.unplaced, func(a, b *item) int { return p.rank(a) - p.rank(b) })
-	terms := p.termsOf(it)
+	it := slices.MinFunc(p.unplaced, func(a, b *item) int { return p.rankAsNextRead(a) - p.rankAsNextRead(b) })
+	terms := p.candidateGuards(it)
 	linked := it.body().referencesAny(isLinked) || slices.ContainsFunc(terms, func(t *term) bool { return t.settled && t.referencesAny(isLinked) })
 	var guards []expr
 	for _, t := range terms {
-		if sub, _ := t.semiJoin(); !linked && !t.settled && sub != nil && t.referencesAny(isLinked) {
-			p.settle([]*term{t}, p.visibility.hide(it))
+		if sub, _ := t.asSemiJoin(); !linked && !t.settled && sub != nil && t.referencesAny(isLinked) {
+			p.placeTermSubqueries([]*term{t}, p.visibility.hide(it))
 			linked = true
 		}
 		if t.settled {
@@ -271,8 +271,8 @@ func (p *blockPlan) placeNext() {
 		}
 	}
 	p.unplaced = slices.DeleteFunc(p.unplaced, func(other *item) bool { return other == it })
-	p.place(it, guards, p.visibility)
-	p.settle(p.on[it], visibility{p.visibility.hidden, append(slices.Clone(p.visibility.matching), it)})
+	p.placeItem(it, guards, p.visibility)
+	p.placeTermSubqueries(p.on[it], visibility{p.visibility.hidden, append(slices.Clone(p.visibility.matching), it)})
 	if !it.linked && it.relation != nil && !it.staysOuter() {
 		p.linkByFunction(it)
 	}
@@ -293,45 +293,45 @@ func (p *blockPlan) placeNext() {
 //	FROM r
 func (p *blockPlan) linkByFunction(table *item) {
 	for i, f := range p.unplaced {
-		if !f.call.names(table) || f.call.hasSubquery() || f.staysOuter() || p.needsUnplaced(f, f.call) {
+		if !f.call.referencesItem(table) || f.call.hasSubquery() || f.staysOuter() || p.referencesUnplaced(f, f.call) {
 			continue
 		}
 		var guards []expr
-		for _, t := range p.termsOf(f) {
+		for _, t := range p.candidateGuards(f) {
 			if t.settled {
 				guards = append(guards, t.expr)
 			}
 		}
-		if joined(guards, "and").referencesAny(isLinked) {
+		if joinExprs(guards, "and").referencesAny(isLinked) {
 			p.unplaced = slices.Delete(p.unplaced, i, i+1)
-			p.place(f, guards, p.visibility)
+			p.placeItem(f, guards, p.visibility)
 			table.guards, table.linked = slices.Concat(table.guards, guards), true
 			return
 		}
 	}
 }
 
-// subqueries places the subqueries of an expression. isTerm is set if the expression is a term, for
-// which false and NULL have the same effect.
-func (p *planner) subqueries(e expr, isTerm bool, v visibility) {
+// placeSubqueries places the subqueries of an expression. isTerm is set if the expression is a
+// term, for which false and NULL have the same effect.
+func (p *planner) placeSubqueries(e expr, isTerm bool, v visibility) {
 	for i := range e {
 		sub := e[i].sub
 		if sub == nil {
-			p.subqueries(e[i].inner, false, v)
+			p.placeSubqueries(e[i].inner, false, v)
 			continue
 		}
-		left, whole := e.inOperand(i)
+		left, whole := e.leftOperandOfIn(i)
 		var guards []expr
 		if left != nil {
-			for n, value := range left.row() {
-				guards = append(guards, inGuard(column(ref{item: sub, column: n}), value, isTerm && whole))
+			for n, value := range left.rowFields() {
+				guards = append(guards, guardForIn(columnExpr(ref{item: sub, column: n}), value, isTerm && whole))
 			}
 		}
-		p.query(sub.query, sub, guards, v)
+		p.placeQuery(sub.query, sub, guards, v)
 	}
 }
 
-// inGuard returns the condition under which a row of a subquery affects the result of IN.
+// guardForIn returns the condition under which a row of a subquery affects the result of IN.
 //
 // If it matters only whether IN is true, that is the equality. Here a.y = r.x guards a ("IN passes
 // its equality"):
@@ -342,17 +342,17 @@ func (p *planner) subqueries(e expr, isTerm bool, v visibility) {
 // a.y = r.x OR a.y IS NULL OR r.x IS NULL ("a NULL matters to NOT IN"):
 //
 //	SELECT r.id FROM r WHERE r.x NOT IN (SELECT y FROM a WHERE a.x = r.y)
-func inGuard(output, value expr, onlyTrue bool) expr {
-	cases := []expr{equal(output, value)}
+func guardForIn(output, value expr, onlyTrue bool) expr {
+	cases := []expr{equalsExpr(output, value)}
 	for _, side := range []expr{output, value} {
 		if !onlyTrue && !side.notNull() {
-			cases = append(cases, isNull(side))
+			cases = append(cases, isNullExpr(side))
 		}
 	}
-	return joined(cases, "or")
+	return joinExprs(cases, "or")
 }
 
-// computed places the subqueries of the select list and of the clauses after WHERE.
+// placeOutputSubqueries places the subqueries of the select list and of the clauses after WHERE.
 //
 // If the block has synthetic rows, these subqueries cannot use its items. Here ROLLUP adds a row in
 // which a.y is NULL, so b.x = 7 matters although no row of a leads to it, and b is untraced ("a
@@ -361,21 +361,21 @@ func inGuard(output, value expr, onlyTrue bool) expr {
 //	SELECT r.id, g.n FROM r, LATERAL (
 //	  SELECT (SELECT count(*) FROM b WHERE b.x = coalesce(a.y, 7)) AS n
 //	  FROM a WHERE a.x = r.id GROUP BY ROLLUP (y)) g
-func (p *planner) computed(b *block, e expr, v visibility) {
+func (p *planner) placeOutputSubqueries(b *block, e expr, v visibility) {
 	if !b.synthetic {
-		p.subqueries(e, false, v)
+		p.placeSubqueries(e, false, v)
 		return
 	}
 	// The arguments of an aggregate see real rows. Anywhere else, a column may be a NULL that is in
 	// no input row.
 	for i := range e {
 		switch {
-		case i > 0 && e[i-1].aggregate && !b.rollup && !e[i:].has(func(n *node) bool { return n.Is("over") }):
-			p.subqueries(e[i:i+1], false, v)
+		case i > 0 && e[i-1].aggregate && !b.rollup && !e[i:].anyNode(func(n *node) bool { return n.Is("over") }):
+			p.placeSubqueries(e[i:i+1], false, v)
 		case e[i].sub != nil:
-			p.subqueries(e[i:i+1], false, v.hide(b.items...))
+			p.placeSubqueries(e[i:i+1], false, v.hide(b.items...))
 		default:
-			p.computed(b, e[i].inner, v)
+			p.placeOutputSubqueries(b, e[i].inner, v)
 		}
 	}
 }

@@ -2,9 +2,9 @@ package trace
 
 import "slices"
 
-// query places the reads of a derived table or a subquery. guards are conditions on its result,
-// which they reference as the item self. A guard is pushed down into the query if filtering the
-// input rows has the same effect as filtering the result.
+// placeQuery places the reads of a derived table or a subquery. guards are conditions on its
+// result, which they reference as the item self. A guard is pushed down into the query if filtering
+// the input rows has the same effect as filtering the result.
 //
 // The store's query is itself such a derived table, guarded by the key. Here the guard becomes a.x
 // = r.id ("the key enters the query"):
@@ -15,12 +15,12 @@ import "slices"
 // guards b ("guards enter each operand"):
 //
 //	SELECT r.id, u.z FROM r JOIN (SELECT x, z FROM a UNION SELECT y, z FROM b) u ON u.x = r.id
-func (p *planner) query(q *query, self *item, guards []expr, v visibility) {
+func (p *planner) placeQuery(q *query, self *item, guards []expr, v visibility) {
 	if q.limited {
 		guards = nil
 	}
 	if q.block != nil {
-		p.block(q.block, self, guards, v)
+		p.placeSelect(q.block, self, guards, v)
 		return
 	}
 	if len(q.operands) > 1 {
@@ -28,25 +28,25 @@ func (p *planner) query(q *query, self *item, guards []expr, v visibility) {
 		// rows. Drop the guards that could detect either.
 		guards = slices.DeleteFunc(slices.Clone(guards), func(g expr) bool {
 			return !g.comparesLikeColumn(self) && g.referencesColumn(self, func(output int) bool {
-				c := q.describe(output)
-				return c == nil || q.dedups() && !c.Exact
+				c := q.outputColumnInfo(output)
+				return c == nil || q.removesDuplicates() && !c.Exact
 			})
 		})
 	}
 	if q.recursion != nil {
-		p.recursiveCTE(q, self, guards, v)
+		p.placeRecursiveCTE(q, self, guards, v)
 		return
 	}
 	for _, operand := range q.operands {
-		p.query(operand, self, guards, v)
+		p.placeQuery(operand, self, guards, v)
 	}
-	p.subqueries(q.tail, false, v)
+	p.placeSubqueries(q.tail, false, v)
 }
 
 // referencesColumn reports whether an expression references a column of an item that satisfies a
 // predicate.
 func (e expr) referencesColumn(it *item, is func(column int) bool) bool {
-	return slices.ContainsFunc(e.refs(), func(r ref) bool { return r.item == it && is(r.column) })
+	return slices.ContainsFunc(e.columnRefs(), func(r ref) bool { return r.item == it && is(r.column) })
 }
 
 // comparesLikeColumn reports whether a guard is `self.column = other column`, and therefore has the
@@ -58,35 +58,35 @@ func (e expr) referencesColumn(it *item, is func(column int) bool) bool {
 //	SELECT r.id, g.n FROM r
 //	JOIN (SELECT v, count(*) AS n FROM a GROUP BY v) g ON g.v::text = r.v::text
 func (e expr) comparesLikeColumn(self *item) (alike bool) {
-	e.sides(func(side, other expr) {
-		if r, ok := side.bare(); ok && r.item == self && !other.names(self) {
-			own, theirs := r.describe(), other.describe()
+	e.forEqualitySides(func(side, other expr) {
+		if r, ok := side.asColumnRef(); ok && r.item == self && !other.referencesItem(self) {
+			own, theirs := r.columnInfo(), other.columnInfo()
 			alike = theirs != nil && (!theirs.Textual || own != nil && own.Family == theirs.Family)
 		}
 	})
 	return alike
 }
 
-// block places the reads of one SELECT. It pushes a guard down by replacing each output with its
-// expression, which is impossible for an aggregate. Here a.x = r.x guards a, but g.y = r.y does not
-// ("an aggregate is not substituted"):
+// placeSelect places the reads of one SELECT. It pushes a guard down by replacing each output with
+// its expression, which is impossible for an aggregate. Here a.x = r.x guards a, but g.y = r.y does
+// not ("an aggregate is not substituted"):
 //
 //	SELECT r.id, g.x FROM r
 //	JOIN (SELECT x, sum(y) AS y FROM a GROUP BY x) g ON g.x = r.x AND g.y = r.y
-func (p *planner) block(b *block, self *item, guards []expr, v visibility) {
+func (p *planner) placeSelect(b *block, self *item, guards []expr, v visibility) {
 	var passed []expr
 	for _, g := range guards {
 		if inner, ok := g.substitute(self, b.outputs); ok && b.canPushDown(g, self) {
-			passed = append(passed, inner.terms()...)
+			passed = append(passed, inner.splitConjuncts()...)
 		}
 	}
 	linked := func(e expr) bool { return e.referencesAny(isLinked) }
 	if !slices.ContainsFunc(passed, linked) && !slices.ContainsFunc(b.where, linked) {
-		passed = append(passed, p.partitionsOf(b, self, guards, v)...)
+		passed = append(passed, p.linkByPartition(b, self, guards, v)...)
 	}
-	p.from(b, passed, v)
+	p.placeFromItems(b, passed, v)
 	for _, e := range append([]expr{b.head, b.tail}, b.outputs...) {
-		p.computed(b, e, v)
+		p.placeOutputSubqueries(b, e, v)
 	}
 }
 
@@ -108,18 +108,18 @@ func (b *block) canPushDown(g expr, self *item) bool {
 	alike := g.comparesLikeColumn(self)
 	return !g.referencesColumn(self, func(at int) bool {
 		output := b.outputs[at]
-		c := output.describe()
+		c := output.columnInfo()
 		faithful := alike || c != nil && c.Exact
 		if b.distinct && !faithful {
 			return true
 		}
 		return slices.ContainsFunc(b.partitions, func(list []expr) bool {
-			if faithful && slices.ContainsFunc(list, output.same) {
+			if faithful && slices.ContainsFunc(list, output.equals) {
 				return false
 			}
-			return len(list) == 0 || slices.ContainsFunc(output.refs(), func(r ref) bool {
-				c := r.describe()
-				return slices.Contains(b.items, r.item) && (c == nil || !c.Exact || !slices.ContainsFunc(list, column(r).same))
+			return len(list) == 0 || slices.ContainsFunc(output.columnRefs(), func(r ref) bool {
+				c := r.columnInfo()
+				return slices.Contains(b.items, r.item) && (c == nil || !c.Exact || !slices.ContainsFunc(list, columnExpr(r).equals))
 			})
 		})
 	})
@@ -131,12 +131,12 @@ func (b *block) commonPartition() []expr {
 		return nil
 	}
 	return slices.DeleteFunc(slices.Clone(b.partitions[0]), func(e expr) bool {
-		return !e.plain() || len(e.row()) > 1 || !e.referencesAny(func(it *item) bool { return slices.Contains(b.items, it) }) ||
-			slices.ContainsFunc(b.partitions, func(list []expr) bool { return !slices.ContainsFunc(list, e.same) })
+		return !e.isSubstitutable() || len(e.rowFields()) > 1 || !e.referencesAny(func(it *item) bool { return slices.Contains(b.items, it) }) ||
+			slices.ContainsFunc(b.partitions, func(list []expr) bool { return !slices.ContainsFunc(list, e.equals) })
 	})
 }
 
-// partitionsOf links a block whose guards cannot be pushed below its GROUP BY, DISTINCT ON or
+// linkByPartition links a block whose guards cannot be pushed below its GROUP BY, DISTINCT ON or
 // windows. A result row that satisfies the guards comes from an input row that does. So a copy of
 // the block reads those input rows first, and the returned terms restrict the block itself to their
 // partitions.
@@ -152,7 +152,7 @@ func (b *block) commonPartition() []expr {
 //	SELECT r.id, l.n FROM r JOIN (
 //	  SELECT y, rank() OVER w AS n FROM a WINDOW w AS (PARTITION BY x ORDER BY id)
 //	) l ON l.y = r.id
-func (p *planner) partitionsOf(b *block, self *item, guards []expr, v visibility) (terms []expr) {
+func (p *planner) linkByPartition(b *block, self *item, guards []expr, v visibility) (terms []expr) {
 	common := b.commonPartition()
 	if len(common) == 0 || !slices.ContainsFunc(guards, func(g expr) bool {
 		_, ok := g.substitute(self, b.outputs)
@@ -171,14 +171,14 @@ func (p *planner) partitionsOf(b *block, self *item, guards []expr, v visibility
 	for _, g := range guards {
 		if inner, ok := g.substitute(self, first.outputs); ok && first.canPushDown(g, self) {
 			inner.markRead()
-			pushed = append(pushed, inner.terms()...)
+			pushed = append(pushed, inner.splitConjuncts()...)
 		}
 	}
-	p.from(first, pushed, v)
+	p.placeFromItems(first, pushed, v)
 	for i, e := range common {
-		same := equal(e, theirs[i])
+		same := equalsExpr(e, theirs[i])
 		if !e.notNull() {
-			same = joined([]expr{same, joined([]expr{isNull(e), isNull(theirs[i])}, "and")}, "or")
+			same = joinExprs([]expr{same, joinExprs([]expr{isNullExpr(e), isNullExpr(theirs[i])}, "and")}, "or")
 		}
 		terms = append(terms, same)
 	}

@@ -18,41 +18,43 @@ type step struct {
 	joined, passed int
 }
 
-// recursiveCTE places the reads of a recursive CTE. If the recursive operand does not have the form
-// of a step, nothing is placed, and the CTE's tables are untraced.
-func (p *planner) recursiveCTE(q *query, self *item, guards []expr, v visibility) {
-	s, ok := findStep(q)
+// placeRecursiveCTE places the reads of a recursive CTE. If the recursive operand does not have the
+// form of a step, nothing is placed, and the CTE's tables are untraced.
+func (p *planner) placeRecursiveCTE(q *query, self *item, guards []expr, v visibility) {
+	s, ok := findRecursiveStep(q)
 	if !ok {
 		return
 	}
 	anchor, recursive := q.operands[0].block, q.operands[1].block
 	// A guard on an output that each step copies unchanged also applies to the anchor.
 	carried := slices.DeleteFunc(slices.Clone(guards), func(g expr) bool {
-		return g.referencesColumn(self, func(at int) bool { return !recursive.outputs[at].same(column(ref{item: q.recursion, column: at})) })
+		return g.referencesColumn(self, func(at int) bool {
+			return !recursive.outputs[at].equals(columnExpr(ref{item: q.recursion, column: at}))
+		})
 	})
 	linked := func(e expr) bool { return e.referencesAny(isLinked) }
 	start := anchor.outputs[s.output]
 	if slices.ContainsFunc(carried, linked) || slices.ContainsFunc(anchor.where, linked) {
 		// The reads go from the anchor along the edges, so the lookup goes back to the anchor.
-		if start.plain() && !anchor.synthetic {
-			p.block(anchor, self, carried, v)
+		if start.isSubstitutable() && !anchor.synthetic {
+			p.placeSelect(anchor, self, carried, v)
 			s.table.walk = &walk{of: s.table, from: s.joined, to: s.passed}
-			p.mark(s.table, []expr{equal(column(ref{item: s.table, column: s.joined}), start)}, v)
+			p.appendToReadOrder(s.table, []expr{equalsExpr(columnExpr(ref{item: s.table, column: s.joined}), start)}, v)
 		}
 		return
 	}
 	// The guards select the last row of a chain. The reads go from there back to the anchor, so the
 	// lookup follows the edges.
-	r, bare := start.bare()
-	if !bare || !simpleBlock(anchor, 1) || r.item != anchor.items[0] || !sameTable(r.item, s.table) || r.column != s.passed {
+	r, bare := start.asColumnRef()
+	if !bare || !isSimpleBlock(anchor, 1) || r.item != anchor.items[0] || !sameTable(r.item, s.table) || r.column != s.passed {
 		return
 	}
-	p.block(anchor, self, guards, v)
-	p.block(recursive, self, guards, v.hide(q.recursion))
+	p.placeSelect(anchor, self, guards, v)
+	p.placeSelect(recursive, self, guards, v.hide(q.recursion))
 	for _, of := range []*item{r.item, s.table} {
 		earlier := &item{id: -1 - of.id, relation: of.relation, only: of.only}
 		earlier.walk = &walk{of: of, from: s.passed, to: s.joined}
-		p.mark(earlier, []expr{equal(column(ref{item: earlier, column: s.passed}), column(ref{item: s.table, column: s.joined}))}, v)
+		p.appendToReadOrder(earlier, []expr{equalsExpr(columnExpr(ref{item: earlier, column: s.passed}), columnExpr(ref{item: s.table, column: s.joined}))}, v)
 	}
 }
 
@@ -60,33 +62,33 @@ func sameTable(a, b *item) bool {
 	return a.relation != nil && a.relation.SQL == b.relation.SQL && a.only == b.only
 }
 
-// simpleBlock reports whether a block has the given number of items, and only joins and filters
+// isSimpleBlock reports whether a block has the given number of items, and only joins and filters
 // them.
-func simpleBlock(b *block, items int) bool {
+func isSimpleBlock(b *block, items int) bool {
 	return len(b.items) == items && len(b.partitions) == 0 && !b.tail.hasSubquery() &&
 		!slices.ContainsFunc(b.items, func(it *item) bool { return it.outer }) &&
 		!slices.ContainsFunc(slices.Concat(b.where, b.outputs), expr.hasSubquery)
 }
 
-func findStep(q *query) (s step, found bool) {
+func findRecursiveStep(q *query) (s step, found bool) {
 	if len(q.operands) != 2 || q.operands[0].block == nil || q.operands[1].block == nil || len(q.tail) > 0 {
 		return s, false
 	}
 	b := q.operands[1].block
 	at := slices.Index(b.items, q.recursion)
-	if at < 0 || !simpleBlock(b, 2) || b.items[1-at].relation == nil {
+	if at < 0 || !isSimpleBlock(b, 2) || b.items[1-at].relation == nil {
 		return s, false
 	}
 	table := b.items[1-at]
 	for _, t := range b.where {
-		t.sides(func(side, other expr) {
-			joined, _ := side.bare()
-			previous, _ := other.bare()
+		t.forEqualitySides(func(side, other expr) {
+			joined, _ := side.asColumnRef()
+			previous, _ := other.asColumnRef()
 			if found || joined.item != table || previous.item != q.recursion {
 				return
 			}
-			passed, _ := b.outputs[previous.column].bare()
-			if c := q.describe(previous.column); passed.item == table && c != nil && c.Family == joined.describe().Family {
+			passed, _ := b.outputs[previous.column].asColumnRef()
+			if c := q.outputColumnInfo(previous.column); passed.item == table && c != nil && c.Family == joined.columnInfo().Family {
 				s, found = step{table, previous.column, joined.column, passed.column}, true
 			}
 		})

@@ -14,17 +14,17 @@ import (
 // so on, one for each input.
 const changedRows = "kafkasync_rows"
 
-// With returns the WITH clause that precedes the SQL of a lookup. rows is the SELECT of the changed
-// rows.
-func With(l *source.Lookup, rows string) string {
+// WithClause returns the WITH clause that precedes the SQL of a lookup. rows is the SELECT of the
+// changed rows.
+func WithClause(l *source.Lookup, rows string) string {
 	if l.Step == "" {
 		return "WITH " + changedRows + " AS (" + rows + ") "
 	}
 	return "WITH RECURSIVE " + changedRows + " AS ((" + rows + ") UNION " + l.Step + ") "
 }
 
-// step prints the recursive term of the lookup for a walk.
-func (p *printer) step(it *item) string {
+// printRecursiveStep prints the recursive term of the lookup for a walk.
+func (p *printer) printRecursiveStep(it *item) string {
 	from, to := it.relation.Columns[it.walk.from].Name, it.relation.Columns[it.walk.to].Name
 	return fmt.Sprintf("SELECT e.%s FROM %s w JOIN %s e ON e.%s = w.c1", p.Quote(from), changedRows, tableSQL(it), p.Quote(to))
 }
@@ -39,11 +39,11 @@ type printer struct {
 	inputs    []int // the columns of the changed rows, in the order of their first use
 }
 
-func alias(it *item) string { return "t" + strings.Replace(strconv.Itoa(it.id), "-", "_", 1) }
+func itemAlias(it *item) string { return "t" + strings.Replace(strconv.Itoa(it.id), "-", "_", 1) }
 
-func numbered(prefix string, index int) string { return prefix + strconv.Itoa(index+1) }
+func numberedName(prefix string, index int) string { return prefix + strconv.Itoa(index+1) }
 
-func (p *printer) expr(e expr) string {
+func (p *printer) printExpr(e expr) string {
 	var b strings.Builder
 	for i := range e {
 		n := &e[i]
@@ -54,13 +54,13 @@ func (p *printer) expr(e expr) string {
 		}
 		switch {
 		case n.ref.item != nil:
-			b.WriteString(p.ref(n.ref))
+			b.WriteString(p.printColumnRef(n.ref))
 		case n.sub != nil:
-			b.WriteString("(" + p.nested(n.sub.query) + ")")
-		case n.Parens():
-			b.WriteString("(" + p.expr(n.inner) + ")")
+			b.WriteString("(" + p.printSubquery(n.sub.query) + ")")
+		case n.IsParenGroup():
+			b.WriteString("(" + p.printExpr(n.inner) + ")")
 		case n.Kind == sqltree.Group:
-			b.WriteString("[" + p.expr(n.inner) + "]")
+			b.WriteString("[" + p.printExpr(n.inner) + "]")
 		default:
 			b.WriteString(n.Text)
 		}
@@ -68,38 +68,38 @@ func (p *printer) expr(e expr) string {
 	return b.String()
 }
 
-func (p *printer) ref(r ref) string {
+func (p *printer) printColumnRef(r ref) string {
 	it := r.item
 	if outputs, inlined := p.path.inlined[it]; inlined {
-		return p.expr(expr{operand(outputs[r.column])})
+		return p.printExpr(expr{asOperand(outputs[r.column])})
 	}
 	switch {
 	case it == p.path.changed:
-		return p.input(r.column)
+		return p.printInputColumn(r.column)
 	case it.relation != nil:
-		return alias(it) + "." + p.Quote(it.relation.Columns[r.column].Name)
+		return itemAlias(it) + "." + p.Quote(it.relation.Columns[r.column].Name)
 	case it.call == nil:
-		return alias(it) + "." + numbered("c", r.column)
+		return itemAlias(it) + "." + numberedName("c", r.column)
 	case r.name == "":
-		return alias(it)
+		return itemAlias(it)
 	}
-	return alias(it) + "." + p.Quote(r.name)
+	return itemAlias(it) + "." + p.Quote(r.name)
 }
 
-func (p *printer) input(column int) string {
+func (p *printer) printInputColumn(column int) string {
 	it := p.path.changed
 	if e := p.generated(it, column); e != nil {
-		return "((" + p.expr(e) + ")::" + it.relation.Columns[column].Type + ")"
+		return "((" + p.printExpr(e) + ")::" + it.relation.Columns[column].Type + ")"
 	}
 	if !slices.Contains(p.inputs, column) {
 		p.inputs = append(p.inputs, column)
 	}
-	return alias(it) + "." + numbered("c", slices.Index(p.inputs, column))
+	return itemAlias(it) + "." + numberedName("c", slices.Index(p.inputs, column))
 }
 
-// nested prints a copy of a query. The query's derived tables are not inlined in the copy, even if
-// they are inlined elsewhere in the path.
-func (p *printer) nested(q *query) string {
+// printSubquery prints a copy of a query. The query's derived tables are not inlined in the copy,
+// even if they are inlined elsewhere in the path.
+func (p *printer) printSubquery(q *query) string {
 	for _, b := range q.blocks() {
 		for _, it := range b.items {
 			if outputs, inlined := p.path.inlined[it]; inlined {
@@ -109,14 +109,14 @@ func (p *printer) nested(q *query) string {
 		}
 	}
 	if q.recursion != nil {
-		return fmt.Sprintf("WITH RECURSIVE r%s AS (%s) SELECT * FROM r%[1]s", alias(q.recursion), p.query(q))
+		return fmt.Sprintf("WITH RECURSIVE r%s AS (%s) SELECT * FROM r%[1]s", itemAlias(q.recursion), p.printQuery(q))
 	}
-	return p.query(q)
+	return p.printQuery(q)
 }
 
-func (p *printer) query(q *query) string {
+func (p *printer) printQuery(q *query) string {
 	if q.block != nil {
-		return p.block(q.block)
+		return p.printSelect(q.block)
 	}
 	var b strings.Builder
 	for i, operand := range q.operands {
@@ -124,62 +124,62 @@ func (p *printer) query(q *query) string {
 			b.WriteString(" " + strings.ToUpper(q.operators[i-1]) + " ")
 		}
 		if operand.block != nil && len(operand.block.tail) == 0 {
-			b.WriteString(p.query(operand))
+			b.WriteString(p.printQuery(operand))
 		} else {
-			b.WriteString("(" + p.query(operand) + ")")
+			b.WriteString("(" + p.printQuery(operand) + ")")
 		}
 	}
-	return b.String() + p.after(" ", q.tail)
+	return b.String() + p.printWithPrefix(" ", q.tail)
 }
 
-// after prints a prefix and an expression, or nothing if the expression is empty.
-func (p *printer) after(prefix string, e expr) string {
+// printWithPrefix prints a prefix and an expression, or nothing if the expression is empty.
+func (p *printer) printWithPrefix(prefix string, e expr) string {
 	if len(e) == 0 {
 		return ""
 	}
-	return prefix + p.expr(e)
+	return prefix + p.printExpr(e)
 }
 
-func (p *printer) block(b *block) string {
+func (p *printer) printSelect(b *block) string {
 	outputs := make([]string, len(b.outputs))
 	for i, e := range b.outputs {
-		outputs[i] = p.expr(e) + " AS " + numbered("c", i)
+		outputs[i] = p.printExpr(e) + " AS " + numberedName("c", i)
 	}
 	from := make([]string, len(b.items))
 	for i, it := range b.items {
 		switch {
 		case i == 0:
-			from[i] = " FROM " + p.item(it)
+			from[i] = " FROM " + p.printItem(it)
 		case b.full:
-			from[i] = " FULL JOIN " + p.item(it) + " ON " + p.all(it.on)
+			from[i] = " FULL JOIN " + p.printItem(it) + " ON " + p.printConjunction(it.on)
 		default:
-			from[i] = p.join(it, it.outer)
+			from[i] = p.printJoin(it, it.outer)
 		}
 	}
-	return "SELECT" + p.after(" ", b.head) + " " + strings.Join(outputs, ", ") + strings.Join(from, "") + p.where(b.where) + p.after(" ", b.tail)
+	return "SELECT" + p.printWithPrefix(" ", b.head) + " " + strings.Join(outputs, ", ") + strings.Join(from, "") + p.printWhere(b.where) + p.printWithPrefix(" ", b.tail)
 }
 
-func (p *printer) where(terms []expr) string {
+func (p *printer) printWhere(terms []expr) string {
 	if len(terms) == 0 {
 		return ""
 	}
-	return " WHERE " + p.all(terms)
+	return " WHERE " + p.printConjunction(terms)
 }
 
-func (p *printer) join(it *item, outer bool) string {
+func (p *printer) printJoin(it *item, outer bool) string {
 	if outer {
-		return " LEFT JOIN " + p.item(it) + " ON " + p.all(it.on)
+		return " LEFT JOIN " + p.printItem(it) + " ON " + p.printConjunction(it.on)
 	}
-	return " CROSS JOIN " + p.item(it)
+	return " CROSS JOIN " + p.printItem(it)
 }
 
-func (p *printer) all(terms []expr) string {
+func (p *printer) printConjunction(terms []expr) string {
 	if len(terms) == 0 {
 		return "TRUE"
 	}
 	parts := make([]string, len(terms))
 	for i, term := range terms {
-		parts[i] = "(" + p.expr(term) + ")"
+		parts[i] = "(" + p.printExpr(term) + ")"
 	}
 	return strings.Join(parts, " AND ")
 }
@@ -191,25 +191,25 @@ func tableSQL(it *item) string {
 	return it.relation.SQL
 }
 
-func (p *printer) item(it *item) string {
+func (p *printer) printItem(it *item) string {
 	switch {
 	case it.relation != nil:
-		return tableSQL(it) + " " + alias(it)
+		return tableSQL(it) + " " + itemAlias(it)
 	case it.call != nil:
-		return p.expr(it.call) + " " + alias(it) + p.expr(it.columns)
+		return p.printExpr(it.call) + " " + itemAlias(it) + p.printExpr(it.columns)
 	case it.query == nil:
-		return "r" + alias(it) + " " + alias(it)
+		return "r" + itemAlias(it) + " " + itemAlias(it)
 	case len(it.query.freeRefs()) > 0:
-		return "LATERAL (" + p.nested(it.query) + ") " + alias(it)
+		return "LATERAL (" + p.printSubquery(it.query) + ") " + itemAlias(it)
 	}
-	return "(" + p.nested(it.query) + ") " + alias(it)
+	return "(" + p.printSubquery(it.query) + ") " + itemAlias(it)
 }
 
-// from prints the FROM clause of the path. Each item comes after the items that its body or its ON
-// clause references.
-func (p *printer) from() string {
+// printFrom prints the FROM clause of the path. Each item comes after the items that its body or
+// its ON clause references.
+func (p *printer) printFrom() string {
 	changed := p.path.changed
-	sql := changedRows + " " + alias(changed)
+	sql := changedRows + " " + itemAlias(changed)
 	printed := map[*item]bool{changed: true}
 	var emit func(r ref)
 	emit = func(r ref) {
@@ -222,14 +222,14 @@ func (p *printer) from() string {
 		case printed[it]:
 			return
 		case p.path.outer[it]:
-			needs = slices.Concat(needs, joined(it.on, "and"))
+			needs = slices.Concat(needs, joinExprs(it.on, "and"))
 		}
 		printed[it] = true
-		for _, other := range needs.refs() {
+		for _, other := range needs.columnRefs() {
 			emit(other)
 		}
 		if !inlined {
-			sql += p.join(it, p.path.outer[it])
+			sql += p.printJoin(it, p.path.outer[it])
 		}
 	}
 	for _, it := range p.path.items {
@@ -240,59 +240,59 @@ func (p *printer) from() string {
 	return sql
 }
 
-// selects prints the path. A join condition with OR becomes one SELECT per branch, because each
-// branch needs a different index.
-func (p *printer) selects(key []expr, maxVariants int) (all []string) {
+// printSelects prints the path. A join condition with OR becomes one SELECT per branch, because
+// each branch needs a different index.
+func (p *printer) printSelects(key []expr, maxVariants int) (all []string) {
 	outputs := make([]string, len(key))
 	for i, e := range key {
-		outputs[i] = p.expr(e) + " AS " + numbered("k", i)
+		outputs[i] = p.printExpr(e) + " AS " + numberedName("k", i)
 	}
 	variants := [][]expr{nil}
 	for _, term := range p.path.where {
-		alternatives := term.unwrap().split("or")
-		first := term.refs()
+		alternatives := term.stripParens().split("or")
+		first := term.columnRefs()
 		if len(variants)*len(alternatives) > maxVariants || term.hasSubquery() || !term.referencesAny(func(it *item) bool { return it != first[0].item }) {
 			alternatives = []expr{term}
 		}
 		var next [][]expr
 		for _, variant := range variants {
 			for _, alternative := range alternatives {
-				next = append(next, slices.Concat(variant, []expr{alternative}, p.containment(alternative)))
+				next = append(next, slices.Concat(variant, []expr{alternative}, p.impliedArrayContainment(alternative)))
 			}
 		}
 		variants = next
 	}
-	from := p.from()
+	from := p.printFrom()
 	for _, where := range variants {
-		all = append(all, "SELECT "+strings.Join(outputs, ", ")+" FROM "+from+p.where(where))
+		all = append(all, "SELECT "+strings.Join(outputs, ", ")+" FROM "+from+p.printWhere(where))
 	}
 	return all
 }
 
-// containment returns `array @> ARRAY[element]` for a term that implies it. Only that form can use
-// a GIN index.
-func (p *printer) containment(term expr) (implied []expr) {
-	if array, element, ok := p.path.membership(term); ok {
+// impliedArrayContainment returns `array @> ARRAY[element]` for a term that implies it. Only that
+// form can use a GIN index.
+func (p *printer) impliedArrayContainment(term expr) (implied []expr) {
+	if array, element, ok := p.path.asArrayMembership(term); ok {
 		list := node{Token: sqltree.Token{Kind: sqltree.Group, Text: "["}, inner: element}
-		implied = append(implied, expr{operand(column(array)), keyword("@>"), keyword("ARRAY"), list})
+		implied = append(implied, expr{asOperand(columnExpr(array)), keywordNode("@>"), keywordNode("ARRAY"), list})
 	}
 	return implied
 }
 
-// membership recognizes `element = ANY (array)` and `element = unnest(array)` for two columns of
-// matching types.
-func (p *path) membership(term expr) (array ref, element expr, ok bool) {
-	term.sides(func(side, other expr) {
-		list, quantified := side.quantified()
-		if r, _ := p.resolve(side); r.item != nil && len(r.item.call) > 1 && r.item.call[0].Is("unnest") && !p.outer[r.item] {
+// asArrayMembership recognizes `element = ANY (array)` and `element = unnest(array)` for two
+// columns of matching types.
+func (p *path) asArrayMembership(term expr) (array ref, element expr, ok bool) {
+	term.forEqualitySides(func(side, other expr) {
+		list, quantified := side.anyArgument()
+		if r, _ := p.resolveColumn(side); r.item != nil && len(r.item.call) > 1 && r.item.call[0].Is("unnest") && !p.outer[r.item] {
 			first := len(r.item.columns) == 0 && r.name != "ordinality" || len(r.item.columns) > 0 && r.item.columns[0].inner[0].Path[0] == r.name
 			list, quantified = &r.item.call[1], first
 		}
 		if !quantified {
 			return
 		}
-		r, bare := p.resolve(list.inner)
-		if c := other.describe(); bare && c != nil && r.item.relation != nil && r.item != p.changed && r.describe().Type == c.Type+"[]" {
+		r, bare := p.resolveColumn(list.inner)
+		if c := other.columnInfo(); bare && c != nil && r.item.relation != nil && r.item != p.changed && r.columnInfo().Type == c.Type+"[]" {
 			array, element, ok = r, other, true
 		}
 	})

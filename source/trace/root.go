@@ -6,17 +6,17 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// readsChild reports whether an item reads a table that inherits from the root table.
-func (a *analysis) readsChild(it *item) bool {
+// readsChildTable reports whether an item reads a table that inherits from the root table.
+func (a *analysis) readsChildTable(it *item) bool {
 	return it != a.key && it.relation != nil && slices.ContainsFunc(it.tables(), func(table *Relation) bool {
 		return slices.ContainsFunc(a.key.relation.Children, func(child *Relation) bool { return child.Name == table.Name })
 	})
 }
 
-// addChildren reports whether the query reads a table that inherits from the root table. A row of
-// such a table has a document, but no message on the root table's topic. So each of these tables
-// gets a direct lookup by its key, which also finds the document of a deleted row.
-func (a *analysis) addChildren(key []string) bool {
+// addChildTableLookups reports whether the query reads a table that inherits from the root table. A
+// row of such a table has a document, but no message on the root table's topic. So each of these
+// tables gets a direct lookup by its key, which also finds the document of a deleted row.
+func (a *analysis) addChildTableLookups(key []string) bool {
 	root := a.key.relation
 	if root == nil || !slices.ContainsFunc(root.Children, func(child *Relation) bool { return a.tables[child.Name] != nil }) {
 		return false
@@ -31,7 +31,7 @@ func (a *analysis) addChildren(key []string) bool {
 		}
 		l := source.Lookup{Reads: source.Reads{Columns: key}, Inputs: key, Direct: true, KeyColumns: len(key)}
 		l.LacksOld = !child.WholeRow && slices.ContainsFunc(key, func(name string) bool { return !slices.Contains(child.Identity, name) })
-		d.Reads, d.Lookups = union(d.Reads, l.Reads), append(d.Lookups, l)
+		d.Reads, d.Lookups = unionReads(d.Reads, l.Reads), append(d.Lookups, l)
 	}
 	return true
 }
@@ -42,9 +42,10 @@ type origin struct {
 	merged  bool // a UNION or a FULL JOIN combines them from several tables
 }
 
-// foreignRows warns of a query that combines the rows of the root table with other rows. A query
-// that takes all keys from one other table gets no warning: that column is usually a foreign key.
-func (a *analysis) foreignRows(key []string) []source.Advice {
+// foreignRowWarnings warns of a query that combines the rows of the root table with other rows. A
+// query that takes all keys from one other table gets no warning: that column is usually a foreign
+// key.
+func (a *analysis) foreignRowWarnings(key []string) []source.Advice {
 	root := a.key.relation.Name
 	for _, name := range key {
 		at := slices.IndexFunc(a.top.names, func(other string) bool { return a.sameColumn(other, name) })
@@ -76,9 +77,9 @@ func (a *analysis) outputOrigin(q *query, output int, key string) origin {
 
 // blockOrigin follows an expression to its table, and to the columns that WHERE makes equal to it.
 func (a *analysis) blockOrigin(b *block, e expr, key string) origin {
-	start, bare := e.bare()
+	start, bare := e.asColumnRef()
 	if !bare { // as COALESCE(a.id, b.id) over a FULL JOIN
-		return origin{foreign: true, merged: slices.ContainsFunc(e.refs(), func(r ref) bool {
+		return origin{foreign: true, merged: slices.ContainsFunc(e.columnRefs(), func(r ref) bool {
 			return b.full || a.refOrigin(r, key).merged
 		})}
 	}
@@ -89,9 +90,9 @@ func (a *analysis) blockOrigin(b *block, e expr, key string) origin {
 			return origin{merged: o.merged}
 		}
 		for _, term := range b.where {
-			term.sides(func(side, other expr) {
-				r, _ := side.bare()
-				if next, ok := other.bare(); ok && r == class[i] && !slices.Contains(class, next) {
+			term.forEqualitySides(func(side, other expr) {
+				r, _ := side.asColumnRef()
+				if next, ok := other.asColumnRef(); ok && r == class[i] && !slices.Contains(class, next) {
 					class = append(class, next)
 				}
 			})
@@ -103,7 +104,7 @@ func (a *analysis) blockOrigin(b *block, e expr, key string) origin {
 func (a *analysis) refOrigin(r ref, key string) origin {
 	switch it := r.item; {
 	case it.relation != nil:
-		own := it.relation.Name == a.key.relation.Name || a.readsChild(it)
+		own := it.relation.Name == a.key.relation.Name || a.readsChildTable(it)
 		return origin{foreign: !own || !a.sameColumn(it.relation.Columns[r.column].Name, key)}
 	case it.query != nil:
 		return a.outputOrigin(it.query, r.column, key)

@@ -58,7 +58,7 @@ func TestTrace_FindsTheDocumentsOfInheritingTables(t *testing.T) {
 	}
 }
 
-func TestTrace_ExplainsAPartitionAsTheRootTable(t *testing.T) {
+func TestTrace_ReportsPartitionUsedAsRootTable(t *testing.T) {
 	t.Parallel()
 	db := newDatabase(t, pg)
 	db.script(t, "CREATE TABLE r (id int PRIMARY KEY) PARTITION BY LIST (id);CREATE TABLE part PARTITION OF r DEFAULT")

@@ -65,26 +65,26 @@ func Analyze(ctx context.Context, catalog Catalog, in Input) (*source.Trace, err
 		catalogRelation: func(path []string) (*Relation, error) { return catalog.Relation(ctx, path) },
 		catalogFunction: func(name *sqltree.Token) (Function, error) { return catalog.Function(ctx, name) },
 	}}
-	a.plan(in)
+	a.bindAndPlan(in)
 	if a.err != nil {
 		return nil, a.err
 	}
 	t := &source.Trace{Key: in.Key}
-	a.dependency(in.Table)
+	a.dependencyFor(in.Table)
 	if a.unknown != nil {
 		a.markAllUntraced()
 	} else {
-		for _, it := range a.occurrences() {
+		for _, it := range a.tableOccurrences() {
 			if err := a.addOccurrence(ctx, catalog, it); err != nil {
 				return nil, err
 			}
 		}
-		t.Warnings = append(a.misplacedIDs(), a.foreignRows(in.Key)...)
-		a.addMentions()
+		t.Warnings = append(a.misplacedIDFilterWarnings(), a.foreignRowWarnings(in.Key)...)
+		a.addMentionedColumns()
 	}
-	a.addPlan(in.Plan)
-	t.Children = a.addChildren(in.Key)
-	a.addCascades(in.Key)
+	a.addQueryPlanScans(in.Plan)
+	t.Children = a.addChildTableLookups(in.Key)
+	a.checkUnloggedCascades(in.Key)
 	for _, name := range slices.Sorted(maps.Keys(a.tables)) {
 		t.Tables = append(t.Tables, *a.tables[name])
 	}
@@ -101,41 +101,41 @@ func ViewFault(visibility *Relation) error {
 	}
 }
 
-// plan binds the query and orders its reads. The root table is read first, and the query is treated
-// as a derived table that is joined to it on the key.
-func (a *analysis) plan(in Input) {
+// bindAndPlan binds the query and orders its reads. The root table is read first, and the query is
+// treated as a derived table that is joined to it on the key.
+func (a *analysis) bindAndPlan(in Input) {
 	schema, name := source.SplitName(in.Table)
 	a.key = a.newItem("")
-	keyFields, _ := a.named(a.key, nil, []string{schema, name})
+	keyFields, _ := a.bindTableName(a.key, nil, []string{schema, name})
 	top := a.newItem("")
-	top.query = a.text(in.SQL)
+	top.query = a.bindSQL(in.SQL)
 	if a.failed() || a.key.relation == nil {
-		a.unsupported(fmt.Errorf("%s is not a table", in.Table))
+		a.markUnsupported(fmt.Errorf("%s is not a table", in.Table))
 		return
 	}
 	a.top, a.key.linked = top.query, true
-	a.key.only = len(a.key.relation.Children) > 0 && !slices.ContainsFunc(a.items, a.readsChild)
+	a.key.only = len(a.key.relation.Children) > 0 && !slices.ContainsFunc(a.items, a.readsChildTable)
 	top.query.markAllRead()
 	var guards []expr
 	for _, name := range in.Key {
-		own, output := a.field(keyFields, name), a.field(outputFields(top, top.query.names), name)
+		own, output := a.findField(keyFields, name), a.findField(outputFields(top, top.query.names), name)
 		if own == nil || output == nil {
-			a.unsupported(fmt.Errorf("cannot resolve the output column %s", name))
+			a.markUnsupported(fmt.Errorf("cannot resolve the output column %s", name))
 			return
 		}
-		a.keys, guards = append(a.keys, own), append(guards, equal(output, own))
+		a.keys, guards = append(a.keys, own), append(guards, equalsExpr(output, own))
 	}
-	a.mark(a.key, nil, visibility{})
-	a.place(top, guards, visibility{})
+	a.appendToReadOrder(a.key, nil, visibility{})
+	a.placeItem(top, guards, visibility{})
 }
 
-// occurrences returns the items that read a table, whether or not the planner has placed them.
-func (a *analysis) occurrences() []*item {
+// tableOccurrences returns the items that read a table, whether or not the planner has placed them.
+func (a *analysis) tableOccurrences() []*item {
 	left := slices.DeleteFunc(slices.Clone(a.items), func(it *item) bool { return it.seq > 0 || it.inCopy })
 	return slices.DeleteFunc(slices.Concat(a.placed, left), func(it *item) bool { return it.relation == nil || it == a.key })
 }
 
-func (a *analysis) dependency(table string) *source.Dependency {
+func (a *analysis) dependencyFor(table string) *source.Dependency {
 	if a.tables[table] == nil {
 		a.tables[table] = &source.Dependency{Table: table}
 	}
@@ -149,7 +149,7 @@ func (a *analysis) markAllUntraced() {
 	a.noteVolatile(reason)
 	for _, it := range a.items {
 		if it.relation != nil {
-			a.dependency(it.relation.Name).Unlogged = it.relation.Unlogged != ""
+			a.dependencyFor(it.relation.Name).Unlogged = it.relation.Unlogged != ""
 		}
 	}
 	for _, d := range a.tables {
@@ -159,14 +159,14 @@ func (a *analysis) markAllUntraced() {
 
 func (a *analysis) addOccurrence(ctx context.Context, catalog Catalog, it *item) error {
 	for _, table := range it.tables() {
-		d := a.dependency(table.Name)
-		d.Reads = union(d.Reads, a.reads(it))
+		d := a.dependencyFor(table.Name)
+		d.Reads = unionReads(d.Reads, a.columnsRead(it))
 		if table.Unlogged != "" {
 			d.Unlogged, d.Untraced = true, "the table is "+table.Unlogged
 			a.noteVolatile("the query reads " + table.Name + ", " + table.Unlogged)
 			continue
 		}
-		if a.ownsDocument(it, table) {
+		if a.affectsOnlyOwnDocument(it, table) {
 			continue
 		}
 		l := a.lookupOf(it, table)
@@ -195,16 +195,16 @@ func whyUntraced(it *item) string {
 }
 
 func (a *analysis) addLookup(ctx context.Context, catalog Catalog, table *Relation, l *lookup) error {
-	d := a.dependency(table.Name)
+	d := a.dependencyFor(table.Name)
 	if !l.Direct {
 		plan, err := catalog.Explain(ctx, &l.Lookup)
 		if err != nil {
 			return err
 		}
-		a.adviseLookup(d, l, plan)
+		a.adviseLookupIndexes(d, l, plan)
 	}
 	if l.LacksOld {
-		advise(d, source.Advice{
+		addAdvice(d, source.Advice{
 			Kind: source.AdviceIdentity, Fix: table.IdentityFix, SQL: table.IdentitySQL,
 			What: "the WAL or binlog lacks the old row values of " + table.Name + ", so kafkasync cannot determine which documents an " +
 				"update or delete affects",
@@ -212,7 +212,7 @@ func (a *analysis) addLookup(ctx context.Context, catalog Catalog, table *Relati
 	}
 	for i := range d.Lookups {
 		if known := &d.Lookups[i]; known.Direct && l.Direct && slices.Equal(known.Inputs, l.Inputs) || reflect.DeepEqual(known, &l.Lookup) {
-			known.Reads = union(known.Reads, l.Reads)
+			known.Reads = unionReads(known.Reads, l.Reads)
 			return nil
 		}
 	}
@@ -220,17 +220,17 @@ func (a *analysis) addLookup(ctx context.Context, catalog Catalog, table *Relati
 	return nil
 }
 
-// addPlan records the full table scans in the server's plan for loading documents, and adds the
-// tables that appear only in that plan.
-func (a *analysis) addPlan(plan []Access) {
-	occurrences := a.occurrences()
+// addQueryPlanScans records the full table scans in the server's plan for loading documents, and
+// adds the tables that appear only in that plan.
+func (a *analysis) addQueryPlanScans(plan []Access) {
+	occurrences := a.tableOccurrences()
 	for _, step := range plan {
 		scanned := slices.DeleteFunc(slices.Clone(occurrences), func(it *item) bool {
 			return it.relation.Name != step.Table && (step.Alias == "" || !a.sameAlias(it.alias, step.Alias))
 		})
 		// If two tables share the alias, attribute the scan to the one without a usable index.
 		if at := slices.IndexFunc(scanned, func(it *item) bool {
-			_, indexed := a.missingIndexes(it, it.guards, expr.bare, isLinked)
+			_, indexed := a.missingIndexes(it, it.guards, expr.asColumnRef, isLinked)
 			return !indexed
 		}); len(scanned) > 0 {
 			step.Table = scanned[max(at, 0)].relation.Name
@@ -239,20 +239,20 @@ func (a *analysis) addPlan(plan []Access) {
 			continue
 		}
 		if a.tables[step.Table] == nil {
-			a.addPlanned(step.Table)
+			a.addPlanOnlyTable(step.Table)
 		}
 		d := a.tables[step.Table]
 		d.Scanned = max(d.Scanned, step.Scanned)
 		for _, it := range scanned {
 			if step.Scanned > largeTable && it.relation.Name == d.Table {
-				a.adviseLoad(d, it)
+				a.adviseLoadIndexes(d, it)
 			}
 		}
 	}
 }
 
-func (a *analysis) addPlanned(table string) {
-	d := a.dependency(table)
+func (a *analysis) addPlanOnlyTable(table string) {
+	d := a.dependencyFor(table)
 	d.Untraced, d.Reads = "the table appears in the query plan, but not in the query's SQL", source.Reads{All: true}
 	schema, name := source.SplitName(table)
 	if r, err := a.catalogRelation([]string{schema, name}); err != nil {
@@ -263,11 +263,11 @@ func (a *analysis) addPlanned(table string) {
 	}
 }
 
-// addCascades marks the query as volatile if a foreign key action can change its rows without a
-// binlog event. An action is harmless if it changes only rows that belong to the document of the
-// changed parent row.
-func (a *analysis) addCascades(key []string) {
-	for _, it := range a.occurrences() {
+// checkUnloggedCascades marks the query as volatile if a foreign key action can change its rows
+// without a binlog event. An action is harmless if it changes only rows that belong to the document
+// of the changed parent row.
+func (a *analysis) checkUnloggedCascades(key []string) {
+	for _, it := range a.tableOccurrences() {
 		d := a.tables[it.relation.Name]
 		for _, c := range it.relation.Cascades {
 			read := d.Reads.All || slices.ContainsFunc(c.Columns, func(name string) bool { return slices.Contains(d.Reads.Columns, name) })
@@ -282,7 +282,7 @@ func (a *analysis) addCascades(key []string) {
 
 func (a *analysis) fingerprint() string {
 	parts := slices.Clone(a.definitions)
-	for _, it := range a.occurrences() {
+	for _, it := range a.tableOccurrences() {
 		for i, c := range it.relation.Columns {
 			if it.reads[i] || it.readsAll || a.unknown != nil {
 				parts = append(parts, fmt.Sprintf("%s %q %q %q %q %t", it.relation.SQL, c.Name, c.Type, c.Generated, c.Definition, c.NotNull))

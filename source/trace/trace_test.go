@@ -86,7 +86,7 @@ func (db *database) hiddenCalls(t *testing.T) map[string]string {
 	}
 }
 
-func TestFingerprint_ChangesOnlyIfDocumentsCan(t *testing.T) {
+func TestFingerprint_ChangesOnlyIfDocumentsCanChange(t *testing.T) {
 	onAll(t, func(t *testing.T, db *database) {
 		db.script(t, shopTables)
 		db.script(t, db.either("CREATE TYPE grade AS ENUM ('new');ALTER TABLE p ADD grade grade", "ALTER TABLE p ADD grade enum('new')"))
@@ -130,7 +130,7 @@ func fixes(tr *source.Trace, kind source.AdviceKind) (all []string) {
 	return all
 }
 
-func TestAdvice_IndexStatementResolvesTheAdvice(t *testing.T) {
+func TestAdvice_DisappearsAfterSuggestedIndexIsCreated(t *testing.T) {
 	onAll(t, func(t *testing.T, db *database) {
 		db.script(t, "CREATE TABLE p (id int PRIMARY KEY, code varchar(9) UNIQUE);CREATE TABLE r (id int PRIMARY KEY, code text, tags "+db.either("int[]", "int")+");"+
 			"CREATE TABLE games (id int PRIMARY KEY, home int, away int);"+
@@ -190,7 +190,7 @@ func TestTrace_RemovesIDsFilterAndWarnsIfMisplaced(t *testing.T) {
 	})
 }
 
-func TestLookup_UsesOnlyTheKeyWithoutOldRows(t *testing.T) {
+func TestLookup_UsesOnlyKeyColumnsIfWALLacksOldRows(t *testing.T) {
 	t.Parallel()
 	db := newDatabase(t, pg)
 	db.script(t, "CREATE TABLE r (shop int, id int, x int, PRIMARY KEY (shop, id));"+
@@ -237,7 +237,7 @@ func TestTrace_NamesTablesAndColumnsAsInTheWAL(t *testing.T) {
 	}
 }
 
-func TestTrace_UnloggedCascadeIsVolatile(t *testing.T) {
+func TestTrace_CascadeMissingFromBinlogMakesQueryVolatile(t *testing.T) {
 	t.Parallel()
 	db := newDatabase(t, mysql.MariaDB)
 	db.script(t, shopTables+";CREATE TABLE own (r int, FOREIGN KEY (r) REFERENCES r (id) ON DELETE CASCADE);"+

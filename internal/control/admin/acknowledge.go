@@ -9,12 +9,12 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
 
-// acknowledge marks the delay messages lost so far as handled. Each node counts its own losses in
-// memory, so the command is sent to every node.
-func (op *Operator) acknowledge(ctx context.Context, _ api.Acknowledge) (api.Result, error) {
+// acknowledgeLostMessages marks the delay messages lost so far as handled. Each node counts its own
+// losses in memory, so the command is sent to every node.
+func (op *Operator) acknowledgeLostMessages(ctx context.Context, _ api.Acknowledge) (api.Result, error) {
 	lost := op.Delays.Acknowledge()
 	var unreachable []string
-	for id, r := range cluster.Poll[uint64](ctx, op.Peers, cluster.Others(op.Peers.Status()), cluster.AskAcknowledge, nil) {
+	for id, r := range cluster.Poll[uint64](ctx, op.Peers, cluster.OtherNodeIDs(op.Peers.Status()), cluster.AskAcknowledge, nil) {
 		if lost += r.Answer; r.Err != nil {
 			unreachable = append(unreachable, id)
 		}

@@ -18,7 +18,7 @@ import (
 // startBackfill stores a backfill for each table that the command matches. The running pipeline
 // picks them up from the Raft state.
 func (op *Operator) startBackfill(ctx context.Context, cmd api.StartBackfill) (api.Result, error) {
-	if err := cluster.RequireLeading(op.Peers); err != nil {
+	if err := cluster.RequireLeader(op.Peers); err != nil {
 		return api.Result{}, err
 	}
 	m, err := op.Pipelines.Require(op.Peers, cmd.Pipeline)
@@ -28,11 +28,11 @@ func (op *Operator) startBackfill(ctx context.Context, cmd api.StartBackfill) (a
 	if err := m.Backfills.RequireReady(ctx); err != nil {
 		return api.Result{}, err
 	}
-	cmd.Table = fullName(cmd.Table)
+	cmd.Table = requoteTableName(cmd.Table)
 	view := m.Backfills.View()
 	var names []string
 	for _, c := range view.Covered {
-		if cmd.Table == c.Table || route.Covers(cmd.Table, c.Table) {
+		if cmd.Table == c.Table || route.PatternIncludes(cmd.Table, c.Table) {
 			names = append(names, c.Table)
 		}
 	}
@@ -58,10 +58,10 @@ func (op *Operator) startBackfill(ctx context.Context, cmd api.StartBackfill) (a
 	return result, nil
 }
 
-// steerBackfill pauses, resumes or cancels a backfill. Canceling a failed backfill acknowledges its
-// failure.
-func (op *Operator) steerBackfill(ctx context.Context, cmd api.SteerBackfill) (api.Result, error) {
-	if err := cluster.RequireLeading(op.Peers); err != nil {
+// changeBackfillState pauses, resumes or cancels a backfill. Canceling a failed backfill
+// acknowledges its failure.
+func (op *Operator) changeBackfillState(ctx context.Context, cmd api.SteerBackfill) (api.Result, error) {
+	if err := cluster.RequireLeader(op.Peers); err != nil {
 		return api.Result{}, err
 	}
 	for tries := 0; ; tries++ {
@@ -110,7 +110,7 @@ func (op *Operator) steerBackfill(ctx context.Context, cmd api.SteerBackfill) (a
 			continue
 		}
 		result.Backfills = []api.Backfill{status.BackfillOf(m.Name, &stored)}
-		return result, cluster.LeaderError(err)
+		return result, cluster.RefusalIfNoLeader(err)
 	}
 }
 
@@ -132,7 +132,7 @@ func (op *Operator) closeGap(ctx context.Context, cmd api.CloseGap) (api.Result,
 	if err != nil {
 		return api.Result{}, err
 	}
-	cmd.Table = fullName(cmd.Table)
+	cmd.Table = requoteTableName(cmd.Table)
 	var closed []source.Gap
 	var shown []api.Gap
 	for _, g := range m.Backfills.View().Gaps {
@@ -149,12 +149,12 @@ func (op *Operator) closeGap(ctx context.Context, cmd api.CloseGap) (api.Result,
 			"The missed changes will not be resent. To resend the rows instead: "+
 			"kafkasync backfill start %s --table %s", cmd.Table, m.Name, cmd.Table)}, nil
 	}
-	if err := cluster.RequireLeading(op.Peers); err != nil {
+	if err := cluster.RequireLeader(op.Peers); err != nil {
 		return api.Result{}, err
 	}
 	if err := m.Backfills.RequireReady(ctx); err != nil {
 		return api.Result{}, err
 	}
 	_, err = m.Backfills.Save(ctx, backfill.Backfill{}, closed)
-	return api.Result{Done: true, Text: fmt.Sprintf("The gaps of %s are closed.", cmd.Table)}, cluster.LeaderError(err)
+	return api.Result{Done: true, Text: fmt.Sprintf("The gaps of %s are closed.", cmd.Table)}, cluster.RefusalIfNoLeader(err)
 }

@@ -91,7 +91,7 @@ func TestCancelBackfill_ReleasesGapsOfFailedBackfill(t *testing.T) {
 		t.Error("got it resumed, want a refusal")
 	}
 	shown := api.Status{Backfills: n.Command(t, api.SteerBackfill{ID: failed.ID, Do: "cancel"}).Backfills}
-	if got := health.Judge(&shown, time.Now()).Problems; len(got) != 0 {
+	if got := health.Evaluate(&shown, time.Now()).Problems; len(got) != 0 {
 		t.Errorf("got %+v, want no problem", got)
 	}
 	if got := store.View().Backfills[0]; got.State != backfill.Canceled || len(got.Gaps) != 0 {

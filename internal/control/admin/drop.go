@@ -14,11 +14,11 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// dropRemoved drops a pipeline that is no longer in the config file. The Raft state does not hold
-// the address of its server, so the slot is searched for on all configured servers.
-func (op *Operator) dropRemoved(ctx context.Context, cmd api.Drop, p raftstate.Pipeline) (api.Result, error) {
+// dropRemovedPipeline drops a pipeline that is no longer in the config file. The Raft state does
+// not hold the address of its server, so the slot is searched for on all configured servers.
+func (op *Operator) dropRemovedPipeline(ctx context.Context, cmd api.Drop, p raftstate.Pipeline) (api.Result, error) {
 	for _, c := range p.Covered {
-		if err := op.checkOtherNodes(ctx, api.Forget{Pipeline: p.Name, Table: c.Table}); err != nil {
+		if err := op.requireUncapturedByPeers(ctx, api.Forget{Pipeline: p.Name, Table: c.Table}); err != nil {
 			return api.Result{}, err
 		}
 	}
@@ -33,7 +33,7 @@ func (op *Operator) dropRemoved(ctx context.Context, cmd api.Drop, p raftstate.P
 			"The pipeline's state and its position (%s) will be deleted from the cluster. "+
 			"%s Topics and consumers are not affected.", p.Name, positionText(p.Position), removed)}, nil
 	}
-	if err := cluster.RequireLeading(op.Peers); err != nil {
+	if err := cluster.RequireLeader(op.Peers); err != nil {
 		return api.Result{}, err
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, cluster.CommandTimeout, cluster.ErrTimeout)
@@ -45,7 +45,7 @@ func (op *Operator) dropRemoved(ctx context.Context, cmd api.Drop, p raftstate.P
 				p.Name, successor)
 			return op.dropState(ctx, p.Name, l, &result)
 		}
-		found, left, err := op.dismantle(ctx, p.Name, l)
+		found, left, err := op.dropSlotAndPublication(ctx, p.Name, l)
 		if err != nil {
 			return fmt.Errorf("removing the slot and the publication of pipeline %s: %w", p.Name, err)
 		}
@@ -67,16 +67,16 @@ func (op *Operator) dropRemoved(ctx context.Context, cmd api.Drop, p raftstate.P
 // if there is none.
 func (op *Operator) slotSuccessor(p raftstate.Pipeline) string {
 	for _, m := range op.Pipelines {
-		if m.Source.HasSlotOf(p.Name, p.Position, cluster.StateOf(op.Peers, m.Name).Position) {
+		if m.Source.HasSlotOf(p.Name, p.Position, cluster.PipelineState(op.Peers, m.Name).Position) {
 			return m.Name
 		}
 	}
 	return ""
 }
 
-// dismantle drops the slot and publication of a removed pipeline if they are on a configured
-// server. Otherwise found is false, and left holds the SQL statements that drop them.
-func (op *Operator) dismantle(ctx context.Context, name string, l *raftstate.Lease) (found bool, left []string, err error) {
+// dropSlotAndPublication drops the slot and publication of a removed pipeline if they are on a
+// configured server. Otherwise found is false, and left holds the SQL statements that drop them.
+func (op *Operator) dropSlotAndPublication(ctx context.Context, name string, l *raftstate.Lease) (found bool, left []string, err error) {
 	var errs []error
 	for _, m := range op.Pipelines {
 		if found, left, err = m.Source.DismantleRemoved(ctx, name, l.Position(), l.Covered()); found {
@@ -84,7 +84,7 @@ func (op *Operator) dismantle(ctx context.Context, name string, l *raftstate.Lea
 		}
 		errs = append(errs, err) // the slot may be on the server that failed
 	}
-	return false, database.Remains(name, l.Position()), errors.Join(errs...)
+	return false, database.CleanupSQL(name, l.Position()), errors.Join(errs...)
 }
 
 // MarkDropped records that a pipeline is being dropped, and reports whether it is in this node's
@@ -103,7 +103,7 @@ func (op *Operator) MarkDropped(pipeline string) bool {
 func (op *Operator) dropState(ctx context.Context, pipeline string, l *raftstate.Lease, result *api.Result) error {
 	op.MarkDropped(pipeline)
 	var unreachable []string
-	for id, r := range cluster.Poll[bool](ctx, op.Peers, cluster.Others(op.Peers.Status()), cluster.AskDropped, pipeline) {
+	for id, r := range cluster.Poll[bool](ctx, op.Peers, cluster.OtherNodeIDs(op.Peers.Status()), cluster.AskDropped, pipeline) {
 		if r.Err != nil {
 			unreachable = append(unreachable, id)
 		}
@@ -116,15 +116,15 @@ func (op *Operator) dropState(ctx context.Context, pipeline string, l *raftstate
 	return l.Drop(ctx)
 }
 
-// drop removes a pipeline from its server and then from the Raft state. A crash in between leaves a
-// position without a slot, which stops the pipeline, and the command can be repeated. In the
-// reverse order, a crash would leave an orphaned slot that retains WAL forever.
-func (op *Operator) drop(ctx context.Context, cmd api.Drop) (api.Result, error) {
+// dropPipeline removes a pipeline from its server and then from the Raft state. A crash in between
+// leaves a position without a slot, which stops the pipeline, and the command can be repeated. In
+// the reverse order, a crash would leave an orphaned slot that retains WAL forever.
+func (op *Operator) dropPipeline(ctx context.Context, cmd api.Drop) (api.Result, error) {
 	m, err := op.Pipelines.Require(op.Peers, cmd.Pipeline)
 	if err != nil {
-		for _, p := range op.Pipelines.Removed(op.Peers.Status().Pipelines) {
+		for _, p := range op.Pipelines.RemovedFromConfig(op.Peers.Status().Pipelines) {
 			if p.Name == cmd.Pipeline {
-				return op.dropRemoved(ctx, cmd, p)
+				return op.dropRemovedPipeline(ctx, cmd, p)
 			}
 		}
 		return api.Result{}, err
@@ -137,10 +137,10 @@ func (op *Operator) drop(ctx context.Context, cmd api.Drop) (api.Result, error) 
 		return api.Result{Text: fmt.Sprintf("Pipeline %s (position: %s) will be stopped. "+removed+
 			"The cluster will delete the pipeline's position, its list of captured tables, and its gaps (missed changes). "+
 			"Topics and consumers are not affected.",
-			m.Name, positionText(cluster.StateOf(op.Peers, m.Name).Position))}, nil
+			m.Name, positionText(cluster.PipelineState(op.Peers, m.Name).Position))}, nil
 	}
 	result := api.Result{Done: true}
-	err = op.submit(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {
+	err = op.submitToSupervisor(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {
 		result.Text = fmt.Sprintf("Pipeline %s was dropped. Remove the pipeline from the config file of every node. "+
 			"Or, to start the pipeline from scratch at the database's current position, keep it in the config files and restart every node.", m.Name)
 		if l.Declared() {
@@ -151,7 +151,7 @@ func (op *Operator) drop(ctx context.Context, cmd api.Drop) (api.Result, error) 
 			if err != nil {
 				return fmt.Errorf("removing the slot and the publication of pipeline %s: %w", m.Name, err)
 			}
-			behind, err := leftBehind(ctx, m, l.Position())
+			behind, err := leftoverCleanupSQL(ctx, m, l.Position())
 			if err != nil {
 				return err
 			}
@@ -165,12 +165,12 @@ func (op *Operator) drop(ctx context.Context, cmd api.Drop) (api.Result, error) 
 	return result, err
 }
 
-// leftBehind returns the SQL statements that drop what the pipeline may have created under an
-// earlier configuration: a previous slot, or all its Postgres objects if it now reads another kind
-// of database. at is the pipeline's position.
-func leftBehind(ctx context.Context, m *supervisor.Pipeline, at source.Position) ([]string, error) {
+// leftoverCleanupSQL returns the SQL statements that drop what the pipeline may have created under
+// an earlier configuration: a previous slot, or all its Postgres objects if it now reads another
+// kind of database. at is the pipeline's position.
+func leftoverCleanupSQL(ctx context.Context, m *supervisor.Pipeline, at source.Position) ([]string, error) {
 	if m.Slotless {
-		return database.Remains(m.Name, at), nil
+		return database.CleanupSQL(m.Name, at), nil
 	}
 	statements, err := m.Source.Outdated(ctx)
 	if err != nil {

@@ -14,20 +14,21 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// forget removes a table from a pipeline's list of captured tables, and deletes the table's gaps.
-func (op *Operator) forget(ctx context.Context, cmd api.Forget) (api.Result, error) {
+// forgetTable removes a table from a pipeline's list of captured tables, and deletes the table's
+// gaps.
+func (op *Operator) forgetTable(ctx context.Context, cmd api.Forget) (api.Result, error) {
 	m, err := op.Pipelines.Require(op.Peers, cmd.Pipeline)
 	if err != nil {
 		return api.Result{}, err
 	}
-	cmd.Table = fullName(cmd.Table)
+	cmd.Table = requoteTableName(cmd.Table)
 	if err := op.checkForgettable(m, cmd.Table); err != nil {
 		return api.Result{}, err
 	}
-	if err := op.checkOtherNodes(ctx, cmd); err != nil {
+	if err := op.requireUncapturedByPeers(ctx, cmd); err != nil {
 		return api.Result{}, err
 	}
-	result := api.Result{Done: !cmd.DryRun, Left: withdraw(m, cmd.Table)}
+	result := api.Result{Done: !cmd.DryRun, Left: unpublishTableSQL(m, cmd.Table)}
 	if cmd.DryRun {
 		result.Text = fmt.Sprintf("Pipeline %s will remove %s from its list of captured tables, "+
 			"together with the table's gaps (missed changes). If the table is captured again later, "+
@@ -35,7 +36,7 @@ func (op *Operator) forget(ctx context.Context, cmd api.Forget) (api.Result, err
 		return result, nil
 	}
 	result.Text = fmt.Sprintf("Pipeline %s has removed %s from its list of captured tables.", m.Name, cmd.Table)
-	return result, op.submit(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {
+	return result, op.submitToSupervisor(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {
 		return l.Cover(ctx, slices.DeleteFunc(l.Covered(), func(c source.Coverage) bool { return c.Table == cmd.Table }), nil)
 	})
 }
@@ -43,7 +44,7 @@ func (op *Operator) forget(ctx context.Context, cmd api.Forget) (api.Result, err
 // checkForgettable rejects a table that is not captured, or that this node's rules would
 // immediately capture again.
 func (op *Operator) checkForgettable(m *supervisor.Pipeline, table string) error {
-	covered := cluster.StateOf(op.Peers, m.Name).Covered
+	covered := cluster.PipelineState(op.Peers, m.Name).Covered
 	names := make([]string, len(covered))
 	for i, c := range covered {
 		names[i] = c.Table
@@ -51,7 +52,7 @@ func (op *Operator) checkForgettable(m *supervisor.Pipeline, table string) error
 	if !slices.Contains(names, table) {
 		fix := "the pipeline captures no tables"
 		if len(names) > 0 {
-			fix = typo.Fix(table, names, "the pipeline captures: "+strings.Join(names, ", "))
+			fix = typo.Suggest(table, names, "the pipeline captures: "+strings.Join(names, ", "))
 		}
 		return api.Refuse(api.NotFound, fmt.Sprintf("pipeline %s does not capture %s", m.Name, table), "", fix)
 	}
@@ -63,10 +64,10 @@ func (op *Operator) checkForgettable(m *supervisor.Pipeline, table string) error
 	return nil
 }
 
-// checkOtherNodes rejects a table that another node's rules capture, because that node would
-// capture the table again on becoming the leader.
-func (op *Operator) checkOtherNodes(ctx context.Context, cmd api.Forget) error {
-	for id, r := range cluster.Poll[bool](ctx, op.Peers, cluster.Others(op.Peers.Status()), cluster.AskForget, cmd) {
+// requireUncapturedByPeers rejects a table that another node's rules capture, because that node
+// would capture the table again on becoming the leader.
+func (op *Operator) requireUncapturedByPeers(ctx context.Context, cmd api.Forget) error {
+	for id, r := range cluster.Poll[bool](ctx, op.Peers, cluster.OtherNodeIDs(op.Peers.Status()), cluster.AskForget, cmd) {
 		if r.Err == nil && r.Answer {
 			return api.Refuse(api.Conflict, fmt.Sprintf("in the config file of node %s, "+
 				"a table rule of pipeline %s still captures %s", id, cmd.Pipeline, cmd.Table), "",
@@ -76,17 +77,17 @@ func (op *Operator) checkOtherNodes(ctx context.Context, cmd api.Forget) error {
 	return nil
 }
 
-// fullName restores the quotes that a shell has stripped from a table name.
-func fullName(table string) string {
+// requoteTableName restores the quotes that a shell has stripped from a table name.
+func requoteTableName(table string) string {
 	if strings.Count(table, ".") > 1 {
 		return source.FullName(source.SplitName(table))
 	}
 	return table
 }
 
-// withdraw returns the SQL statements that remove a forgotten table from the publication. The
-// operator has to run them; the forget command does not.
-func withdraw(m *supervisor.Pipeline, table string) []string {
+// unpublishTableSQL returns the SQL statements that remove a forgotten table from the publication.
+// The operator has to run them; the forget command does not.
+func unpublishTableSQL(m *supervisor.Pipeline, table string) []string {
 	if statement := m.Source.Withdraw(table); statement != "" {
 		return []string{statement}
 	}

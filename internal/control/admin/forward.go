@@ -25,7 +25,7 @@ type Forwarded struct {
 	Command  json.RawMessage `json:"order"`
 }
 
-func forwardedOf(cmd api.Command) (Forwarded, error) {
+func encodeForwarded(cmd api.Command) (Forwarded, error) {
 	kind, err := kindOfCommand(cmd)
 	if err == nil && kind.name == "" {
 		err = fmt.Errorf("a command of type %T cannot be forwarded to the leader", cmd)
@@ -36,8 +36,8 @@ func forwardedOf(cmd api.Command) (Forwarded, error) {
 	return kind.forward(cmd)
 }
 
-// command decodes the forwarded command.
-func (f Forwarded) command() (api.Command, error) {
+// decodeCommand decodes the forwarded command.
+func (f Forwarded) decodeCommand() (api.Command, error) {
 	kinds := commandKinds()
 	at := slices.IndexFunc(kinds, func(k commandKind) bool { return k.name == f.Kind && f.Kind != "" })
 	if at < 0 {
@@ -70,9 +70,9 @@ func outcomeOf(result api.Result, err error) Outcome {
 	return v
 }
 
-// failure reconstructs the leader's error, with everything that callers inspect: the text, the
+// toError reconstructs the leader's error, with everything that callers inspect: the text, the
 // Fault, and the status code of a refusal.
-func (r Outcome) failure() error {
+func (r Outcome) toError() error {
 	switch {
 	case r.Error == "":
 		return nil
@@ -90,7 +90,7 @@ func (r Outcome) failure() error {
 
 // forward sends a command to the leader and returns the outcome.
 func (op *Operator) forward(ctx context.Context, cmd api.Command) (api.Result, error) {
-	d, err := forwardedOf(cmd)
+	d, err := encodeForwarded(cmd)
 	if err != nil {
 		return api.Result{}, err
 	}
@@ -105,12 +105,12 @@ func (op *Operator) forward(ctx context.Context, cmd api.Command) (api.Result, e
 	case err != nil:
 		return api.Result{}, fmt.Errorf("the leader did not confirm the command, but may have executed it (check 'kafkasync status'): %w", err)
 	}
-	return v.Result, v.failure()
+	return v.Result, v.toError()
 }
 
 // ExecuteForwarded executes a command that another node has forwarded to this one.
 func (op *Operator) ExecuteForwarded(ctx context.Context, f Forwarded) (Outcome, error) {
-	command, err := f.command()
+	command, err := f.decodeCommand()
 	if err != nil {
 		return Outcome{}, err
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 // Nodes of other releases send and decode the same JSON.
-func TestForwarded_FormatIsStable(t *testing.T) {
+func TestForwardedCommand_FormatIsStable(t *testing.T) {
 	for _, tt := range []struct {
 		command api.Command
 		text    string
@@ -27,19 +27,19 @@ func TestForwarded_FormatIsStable(t *testing.T) {
 		{api.SteerBackfill{ID: 7, Do: "pause"}, `{"kind":"backfill/steer","pipeline":"","order":{"id":7,"do":"pause"}}`},
 		{api.CloseGap{Pipeline: "shop", Table: "t"}, `{"kind":"gap/close","pipeline":"","order":{"pipeline":"shop","table":"t","dry_run":false}}`},
 	} {
-		f, err := forwardedOf(tt.command)
+		f, err := encodeForwarded(tt.command)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if text, err := json.Marshal(f); err != nil || string(text) != tt.text {
 			t.Errorf("got %s, %v; want %s", text, err, tt.text)
 		}
-		if got, err := f.command(); err != nil || !reflect.DeepEqual(got, tt.command) {
+		if got, err := f.decodeCommand(); err != nil || !reflect.DeepEqual(got, tt.command) {
 			t.Errorf("got %#v, %v; want %#v", got, err, tt.command)
 		}
 	}
 	for _, cmd := range []api.Command{api.Members{Add: "d"}, api.Transfer{To: "b"}} {
-		if f, err := forwardedOf(cmd); err == nil {
+		if f, err := encodeForwarded(cmd); err == nil {
 			t.Errorf("got %+v, want an error: raftstate asks the leader", f)
 		}
 	}
@@ -50,17 +50,17 @@ func TestOutcome_RoundTripsErrors(t *testing.T) {
 	for _, want := range []error{
 		errors.New("reset"), &fault, fmt.Errorf("seeking: %w", &fault), fmt.Errorf("seeking: %w", &api.Refusal{Code: 409, Fault: fault}),
 	} {
-		got := outcomeOf(api.Result{}, want).failure()
+		got := outcomeOf(api.Result{}, want).toError()
 		var a, b *kafkasync.Fault
 		if got.Error() != want.Error() || errors.As(got, &a) != errors.As(want, &b) || a != nil && (a.Risk != b.Risk || a.Fix != b.Fix) {
 			t.Errorf("got %#v, want %#v", got, want)
 		}
 	}
-	if err := outcomeOf(api.Result{}, nil).failure(); err != nil {
+	if err := outcomeOf(api.Result{}, nil).toError(); err != nil {
 		t.Errorf("got %v, want no error", err)
 	}
 	older := Outcome{Error: "seeking: gone: 42704; to fix: make one", Code: 409, Fault: &kafkasync.Fault{What: "gone", Fix: "make one"}}
-	if refusal := (*api.Refusal)(nil); !errors.As(older.failure(), &refusal) || refusal.Code != 409 || refusal.Error() != older.Error {
-		t.Errorf("got %#v of an earlier release, want its whole text", older.failure())
+	if refusal := (*api.Refusal)(nil); !errors.As(older.toError(), &refusal) || refusal.Code != 409 || refusal.Error() != older.Error {
+		t.Errorf("got %#v of an earlier release, want its whole text", older.toError())
 	}
 }

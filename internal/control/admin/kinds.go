@@ -24,31 +24,31 @@ type commandKind struct {
 // commandKinds lists all kinds. A new one also needs a route in package web.
 func commandKinds() []commandKind {
 	return []commandKind{
-		kindOf("recover", (*Operator).recover, func(cmd *api.Recover) *string { return &cmd.Pipeline }),
-		kindOf("position", (*Operator).setPosition, func(cmd *api.SetPosition) *string { return &cmd.Pipeline }),
-		kindOf("forget", (*Operator).forget, nil),
-		kindOf("drop", (*Operator).drop, func(cmd *api.Drop) *string { return &cmd.Pipeline }),
-		kindOf("pause", (*Operator).pause, func(cmd *api.Pause) *string { return &cmd.Pipeline }),
-		kindOf("resume", (*Operator).resume, func(cmd *api.Resume) *string { return &cmd.Pipeline }),
-		kindOf("backfill", (*Operator).startBackfill, nil),
-		kindOf("backfill/steer", (*Operator).steerBackfill, nil),
-		kindOf("gap/close", (*Operator).closeGap, nil),
-		kindOf("acknowledge", (*Operator).acknowledge, nil),
-		kindOf("store/steer", (*Operator).steerStore, nil),
-		kindOf("store/wait", (*Operator).waitStore, nil),
-		kindOf("store/report", (*Operator).reportStore, nil),
-		kindOf("store/listen", (*Operator).listenStore, nil),
-		kindOf("stores/listen", (*Operator).listenStores, nil),
-		kindOf("", (*Operator).reload, nil),
-		kindOf("", (*Operator).changeMembers, nil), // raftstate forwards these two
-		kindOf("", (*Operator).transfer, nil),
+		newCommandKind("recover", (*Operator).recoverPipeline, func(cmd *api.Recover) *string { return &cmd.Pipeline }),
+		newCommandKind("position", (*Operator).setPosition, func(cmd *api.SetPosition) *string { return &cmd.Pipeline }),
+		newCommandKind("forget", (*Operator).forgetTable, nil),
+		newCommandKind("drop", (*Operator).dropPipeline, func(cmd *api.Drop) *string { return &cmd.Pipeline }),
+		newCommandKind("pause", (*Operator).pause, func(cmd *api.Pause) *string { return &cmd.Pipeline }),
+		newCommandKind("resume", (*Operator).resume, func(cmd *api.Resume) *string { return &cmd.Pipeline }),
+		newCommandKind("backfill", (*Operator).startBackfill, nil),
+		newCommandKind("backfill/steer", (*Operator).changeBackfillState, nil),
+		newCommandKind("gap/close", (*Operator).closeGap, nil),
+		newCommandKind("acknowledge", (*Operator).acknowledgeLostMessages, nil),
+		newCommandKind("store/steer", (*Operator).executeStoreCommand, nil),
+		newCommandKind("store/wait", (*Operator).waitStore, nil),
+		newCommandKind("store/report", (*Operator).handleStoreReport, nil),
+		newCommandKind("store/listen", (*Operator).longPollStore, nil),
+		newCommandKind("stores/listen", (*Operator).longPollStores, nil),
+		newCommandKind("", (*Operator).reload, nil),
+		newCommandKind("", (*Operator).changeMembers, nil), // raftstate forwards these two
+		newCommandKind("", (*Operator).transferLeadership, nil),
 	}
 }
 
-// kindOf returns the kind of command that do executes. pipelineField points to the pipeline of a
-// command whose JSON omits it, because the HTTP API takes it from the path. For other commands it
-// is nil.
-func kindOf[O api.Command](name string, do func(*Operator, context.Context, O) (api.Result, error), pipelineField func(*O) *string) commandKind {
+// newCommandKind returns the kind of command that do executes. pipelineField points to the pipeline
+// of a command whose JSON omits it, because the HTTP API takes it from the path. For other commands
+// it is nil.
+func newCommandKind[O api.Command](name string, do func(*Operator, context.Context, O) (api.Result, error), pipelineField func(*O) *string) commandKind {
 	return commandKind{
 		name: name,
 		matches: func(cmd api.Command) bool {
@@ -100,19 +100,19 @@ func (op *Operator) reload(ctx context.Context, cmd api.Reload) (api.Result, err
 	return op.Reload(ctx, cmd)
 }
 
-func (op *Operator) steerStore(ctx context.Context, cmd api.SteerStore) (api.Result, error) {
+func (op *Operator) executeStoreCommand(ctx context.Context, cmd api.SteerStore) (api.Result, error) {
 	return op.Stores.Steer(ctx, cmd)
 }
 
-func (op *Operator) reportStore(ctx context.Context, cmd api.ReportStore) (api.Result, error) {
+func (op *Operator) handleStoreReport(ctx context.Context, cmd api.ReportStore) (api.Result, error) {
 	return op.Stores.Report(ctx, cmd)
 }
 
-func (op *Operator) listenStore(ctx context.Context, cmd api.ListenStore) (api.Result, error) {
+func (op *Operator) longPollStore(ctx context.Context, cmd api.ListenStore) (api.Result, error) {
 	return op.Stores.Listen(ctx, cmd)
 }
 
-func (op *Operator) listenStores(ctx context.Context, cmd api.ListenStores) (api.Result, error) {
+func (op *Operator) longPollStores(ctx context.Context, cmd api.ListenStores) (api.Result, error) {
 	return op.Stores.ListenAll(ctx, cmd)
 }
 

@@ -56,7 +56,7 @@ func (op *Operator) addMember(ctx context.Context, cmd api.Members) (api.Result,
 		return api.Result{Text: fmt.Sprintf("Node %s will be added to the cluster with the Raft address %s. %s", cmd.Add, cmd.Raft, start)}, nil
 	}
 	if err := op.Membership.AddMember(ctx, raftstate.Peer{ID: cmd.Add, Address: cmd.Raft}); err != nil {
-		return api.Result{}, cluster.LeaderError(err)
+		return api.Result{}, cluster.RefusalIfNoLeader(err)
 	}
 	return api.Result{Done: true, Text: fmt.Sprintf("Node %s was added to the cluster with the Raft address %s. %s", cmd.Add, cmd.Raft, start)}, nil
 }
@@ -76,7 +76,7 @@ func (op *Operator) removeMember(ctx context.Context, cmd api.Members) (api.Resu
 		return api.Result{Text: fmt.Sprintf("Node %s will be removed from the cluster, and will exit if it is running.%s %s", cmd.Remove, before, after)}, nil
 	}
 	if err := op.Membership.RemoveMember(ctx, cmd.Remove); err != nil {
-		return api.Result{}, cluster.LeaderError(err)
+		return api.Result{}, cluster.RefusalIfNoLeader(err)
 	}
 	return api.Result{Done: true, Text: fmt.Sprintf("Node %s was removed from the cluster, and exits if it is running. %s", cmd.Remove, after)}, nil
 }
@@ -84,14 +84,14 @@ func (op *Operator) removeMember(ctx context.Context, cmd api.Members) (api.Resu
 // checkRemovable refuses to remove a voter unless a majority of the remaining voters is reachable.
 // Otherwise the cluster could commit neither the removal nor anything after it.
 func (op *Operator) checkRemovable(ctx context.Context, state raftstate.Status, id string) error {
-	m, err := memberNamed(state, id)
+	m, err := findMember(state, id)
 	if err != nil {
 		return err
 	}
 	if m.Role != "leader" && m.Role != "follower" {
 		return nil // not a voter
 	}
-	replies := cluster.Poll[cluster.SelfReport](ctx, op.Peers, cluster.Others(state), cluster.AskSelf, nil)
+	replies := cluster.Poll[cluster.SelfReport](ctx, op.Peers, cluster.OtherNodeIDs(state), cluster.AskSelf, nil)
 	voters, reachable := 0, 0
 	for _, m := range state.Nodes {
 		if m.ID == id || m.Role != "leader" && m.Role != "follower" {
@@ -111,8 +111,8 @@ func (op *Operator) checkRemovable(ctx context.Context, state raftstate.Status, 
 			"'kafkasync member list' shows the nodes")
 }
 
-// memberNamed finds a node of the cluster by its ID.
-func memberNamed(state raftstate.Status, id string) (raftstate.Member, error) {
+// findMember finds a node of the cluster by its ID.
+func findMember(state raftstate.Status, id string) (raftstate.Member, error) {
 	var ids []string
 	for _, m := range state.Nodes {
 		if m.ID == id {
@@ -120,18 +120,18 @@ func memberNamed(state raftstate.Status, id string) (raftstate.Member, error) {
 		}
 		ids = append(ids, m.ID)
 	}
-	fix := typo.Fix(id, ids, "the members are: "+strings.Join(ids, ", "))
+	fix := typo.Suggest(id, ids, "the members are: "+strings.Join(ids, ", "))
 	return raftstate.Member{}, api.Refuse(api.NotFound, fmt.Sprintf("node %s is not a member of the cluster", id), "", fix)
 }
 
-// transfer transfers leadership to another node.
-func (op *Operator) transfer(ctx context.Context, cmd api.Transfer) (api.Result, error) {
+// transferLeadership transfers leadership to another node.
+func (op *Operator) transferLeadership(ctx context.Context, cmd api.Transfer) (api.Result, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, cluster.CommandTimeout, cluster.ErrTimeout)
 	defer cancel()
 	state := op.Peers.Status()
 	to := "the most up-to-date node"
 	if cmd.To != "" {
-		m, err := memberNamed(state, cmd.To)
+		m, err := findMember(state, cmd.To)
 		switch {
 		case err != nil:
 			return api.Result{}, err
@@ -151,15 +151,15 @@ func (op *Operator) transfer(ctx context.Context, cmd api.Transfer) (api.Result,
 			"The pipelines shut down gracefully and resume on the new leader. Nothing is published twice.", state.Leader, to)}, nil
 	}
 	if err := op.Membership.Transfer(ctx, cmd.To); err != nil {
-		return api.Result{}, cluster.LeaderError(err)
+		return api.Result{}, cluster.RefusalIfNoLeader(err)
 	}
 	return api.Result{Done: true, Text: fmt.Sprintf("Leadership was transferred from "+
-		"node %s to %s.", state.Leader, op.newLeader(ctx, state.Leader, to))}, nil
+		"node %s to %s.", state.Leader, op.awaitNewLeader(ctx, state.Leader, to))}, nil
 }
 
-// newLeader waits until this node knows a leader other than before, and returns "node ID". On
+// awaitNewLeader waits until this node knows a leader other than before, and returns "node ID". On
 // timeout it returns fallback.
-func (op *Operator) newLeader(ctx context.Context, before, fallback string) string {
+func (op *Operator) awaitNewLeader(ctx context.Context, before, fallback string) string {
 	ctx, cancel := context.WithTimeout(ctx, cluster.LeaderTimeout)
 	defer cancel()
 	tick := time.NewTicker(10 * time.Millisecond)

@@ -60,12 +60,12 @@ func (op *Operator) Operate(ctx context.Context, cmd api.Command) (api.Result, e
 	case api.Reload: // each node has its own config file
 	default:
 		switch s := op.Peers.Status(); {
-		case cluster.Leading(s):
+		case cluster.IsLeader(s):
 		// This node's state may be stale, so any more specific refusal could be wrong.
 		case s.Leader == "":
-			return api.Result{}, cluster.RequireLeading(op.Peers)
+			return api.Result{}, cluster.RequireLeader(op.Peers)
 		default:
-			if err := op.checkReleases(ctx, cmd); err != nil {
+			if err := op.requireSupportOnAllNodes(ctx, cmd); err != nil {
 				return api.Result{}, err
 			}
 			return op.forward(ctx, cmd)
@@ -74,9 +74,9 @@ func (op *Operator) Operate(ctx context.Context, cmd api.Command) (api.Result, e
 	return op.execute(ctx, cmd)
 }
 
-// checkReleases rejects a pause or a backfill command while a node of an earlier release may be the
-// leader. That node would not recognize the command, and could not give a useful error.
-func (op *Operator) checkReleases(ctx context.Context, cmd api.Command) error {
+// requireSupportOnAllNodes rejects a pause or a backfill command while a node of an earlier release
+// may be the leader. That node would not recognize the command, and could not give a useful error.
+func (op *Operator) requireSupportOnAllNodes(ctx context.Context, cmd api.Command) error {
 	var pipeline string
 	switch o := cmd.(type) {
 	case api.StartBackfill:
@@ -117,9 +117,9 @@ func (op *Operator) execute(ctx context.Context, cmd api.Command) (api.Result, e
 	return result, err
 }
 
-// submit interrupts a pipeline, calls do under its lease, and returns the outcome.
-func (op *Operator) submit(ctx context.Context, m *supervisor.Pipeline, do func(context.Context, *raftstate.Lease) error) error {
-	if err := cluster.RequireLeading(op.Peers); err != nil {
+// submitToSupervisor interrupts a pipeline, calls do under its lease, and returns the outcome.
+func (op *Operator) submitToSupervisor(ctx context.Context, m *supervisor.Pipeline, do func(context.Context, *raftstate.Lease) error) error {
+	if err := cluster.RequireLeader(op.Peers); err != nil {
 		return err
 	}
 	err := m.Supervisor.Submit(ctx, do)
@@ -135,7 +135,7 @@ func (op *Operator) submit(ctx context.Context, m *supervisor.Pipeline, do func(
 // newGaps returns the pipeline's gaps that are not in before or that have no end yet.
 func (op *Operator) newGaps(name string, before []source.Gap) []api.Gap {
 	var gaps []api.Gap
-	for _, g := range cluster.StateOf(op.Peers, name).Gaps {
+	for _, g := range cluster.PipelineState(op.Peers, name).Gaps {
 		if g.To == "" || !slices.Contains(before, g) {
 			gaps = append(gaps, status.GapOf(name, g, op.Pipelines.BackfillMode(name)))
 		}
@@ -151,9 +151,9 @@ func positionText(p source.Position) string {
 	return string(p)
 }
 
-// afterText formats the start of a range for a message that then names its end. It returns "" for
-// an empty position.
-func afterText(p source.Position) string {
+// rangeStartText formats the start of a range for a message that then names its end. It returns ""
+// for an empty position.
+func rangeStartText(p source.Position) string {
 	if p == "" {
 		return ""
 	}

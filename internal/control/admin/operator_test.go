@@ -66,14 +66,14 @@ func TestRecover_NewSlotResumesAndRecordsGaps(t *testing.T) {
 	}
 	n.AwaitState(t, pipeline.Streaming)
 	n.Write(t, 3, true)
-	if got := n.Published(); !reflect.DeepEqual(got, []string{"1", "3"}) {
+	if got := n.PublishedKeys(); !reflect.DeepEqual(got, []string{"1", "3"}) {
 		t.Errorf("got %v published, want 1 and 3", got)
 	}
-	report := n.Report()
+	report := n.NewStatusCollector()
 	if got, want := report.Status(t.Context()).Gaps, append(snapshotGaps("memory:0"), gapsOf("memory:1", "memory:2", "the slot does not exist")...); !reflect.DeepEqual(got, want) {
 		t.Errorf("got the gaps %+v, want %+v", got, want)
 	}
-	if got := report.Figures()["shop"]; got != (api.Figures{GapsOpen: 2, RetainedBytes: 4096}) {
+	if got := report.PipelineMetrics()["shop"]; got != (api.PipelineMetrics{GapsOpen: 2, RetainedBytes: 4096}) {
 		t.Errorf("got %+v, want 2 gaps and what the log says that it keeps", got)
 	}
 	if got := report.Status(t.Context()).Pipelines[0]; !reflect.DeepEqual(got.Tables, []string{sourcetest.Items, sourcetest.Lines}) || got.Position != "memory:3" {
@@ -85,7 +85,7 @@ func TestRecover_AdoptsExistingSlot(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewNode(t)
 	// a slot that the pipeline did not create
-	if _, err := n.Source.Head(t.Context(), sourcetest.Fresh()); err != nil {
+	if _, err := n.Source.Head(t.Context(), sourcetest.NewState()); err != nil {
 		t.Fatal(err)
 	}
 	n.Write(t, 1, false)
@@ -96,10 +96,10 @@ func TestRecover_AdoptsExistingSlot(t *testing.T) {
 		t.Errorf("got %+v", result)
 	}
 	n.Eventually(t, "the slot's log to be read", func() bool { return n.State("shop").Position == "memory:1" })
-	if got := n.Published(); !reflect.DeepEqual(got, []string{"1"}) {
+	if got := n.PublishedKeys(); !reflect.DeepEqual(got, []string{"1"}) {
 		t.Errorf("got %v published, want what the slot held", got)
 	}
-	report := n.Report()
+	report := n.NewStatusCollector()
 	want := gapsOf("", "memory:0", "the slot exists already")
 	if got := report.Status(t.Context()).Gaps; !reflect.DeepEqual(got, want) {
 		t.Errorf("got the gaps %+v, want %+v", got, want)
@@ -110,7 +110,7 @@ func TestRecoverAndDrop_KeepForeignSlot(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewNode(t)
 	// a slot that the pipeline did not create
-	if _, err := n.Source.Head(t.Context(), sourcetest.Fresh()); err != nil {
+	if _, err := n.Source.Head(t.Context(), sourcetest.NewState()); err != nil {
 		t.Fatal(err)
 	}
 	n.Start(t)
@@ -122,7 +122,7 @@ func TestRecoverAndDrop_KeepForeignSlot(t *testing.T) {
 	if result := n.Command(t, api.Drop{Pipeline: "shop"}); !result.Done || !strings.Contains(result.Text, "there was nothing to remove") {
 		t.Errorf("got %+v, want the pipeline dropped and the server left alone", result)
 	}
-	if _, err := n.Source.Head(t.Context(), sourcetest.Fresh()); kafkasync.ClassOf(err) != kafkasync.Stop {
+	if _, err := n.Source.Head(t.Context(), sourcetest.NewState()); kafkasync.ClassOf(err) != kafkasync.Stop {
 		t.Errorf("got %v, want the slot to be there still", err)
 	}
 }
@@ -130,7 +130,7 @@ func TestRecoverAndDrop_KeepForeignSlot(t *testing.T) {
 func TestRecover_SkipsUnreadableChanges(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewStreamingNode(t)
-	at := string(n.BreakDown(t, "this change cannot be read"))
+	at := string(n.InjectFatalError(t, "this change cannot be read"))
 	n.Write(t, 2, false)
 
 	if got := n.Refused(t, api.Recover{Pipeline: "shop", SkipTo: at, AcceptGap: true}); !strings.Contains(got.Fault.What, "is not after the pipeline's current position") {
@@ -207,7 +207,7 @@ func TestSetPosition_RecordsGapsOnlyWhenSkipping(t *testing.T) {
 			t.Errorf("%q: got %v and epoch %d, want it to be refused before anything is interrupted", at, got, n.State("shop").Epoch)
 		}
 	}
-	from := string(n.BreakDown(t, "slow"))
+	from := string(n.InjectFatalError(t, "slow"))
 	n.Write(t, 3, false)
 	on := n.Command(t, api.SetPosition{Pipeline: "shop", Position: "memory:3"})
 	if want := gapsOf(from, "memory:3", "an operator moved the pipeline's position forward"); !on.Done || !reflect.DeepEqual(on.Gaps, want) {
@@ -222,7 +222,7 @@ func TestSetPosition_RecordsGapsOnlyWhenSkipping(t *testing.T) {
 	}
 }
 
-func TestForget_RequiresThatNoRuleCapturesTable(t *testing.T) {
+func TestForgetTable_RequiresThatNoRuleCapturesIt(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewStreamingNode(t)
 	command := api.Forget{Pipeline: "shop", Table: sourcetest.Items}
@@ -284,13 +284,13 @@ func TestDrop_StopsPipelineUntilNextStart(t *testing.T) {
 	n.Start(t)
 	n.AwaitState(t, pipeline.Streaming)
 	n.Write(t, 3, true)
-	report := n.Report()
-	if got, gaps := n.Published(), report.Status(t.Context()).Gaps; !reflect.DeepEqual(got, []string{"1", "3"}) || !reflect.DeepEqual(gaps, snapshotGaps("memory:2")) {
+	report := n.NewStatusCollector()
+	if got, gaps := n.PublishedKeys(), report.Status(t.Context()).Gaps; !reflect.DeepEqual(got, []string{"1", "3"}) || !reflect.DeepEqual(gaps, snapshotGaps("memory:2")) {
 		t.Errorf("got %v published and gaps %v, want it begun anew at the present", got, gaps)
 	}
 }
 
-func TestOperate_SuggestsNameForUnknownPipeline(t *testing.T) {
+func TestAdminCommand_SuggestsNameForUnknownPipeline(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewStreamingNode(t)
 	for name, want := range map[string]string{"shpo": "did you mean shop?", "other": "the pipelines in this node's config file are: shop"} {
@@ -320,7 +320,7 @@ func TestCloseGap_ListsGapsOnlyInDryRun(t *testing.T) {
 	}
 }
 
-func TestOperate_RequiresLeader(t *testing.T) {
+func TestAdminCommand_RequiresLeader(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewStreamingNode(t)
 	id := n.Command(t, api.StartBackfill{Pipeline: "shop", Table: sourcetest.Items}).Backfills[0].ID

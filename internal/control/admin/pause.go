@@ -28,16 +28,16 @@ func (op *Operator) setPaused(ctx context.Context, name string, pause bool) (api
 	if err != nil {
 		return api.Result{}, err
 	}
-	since, stopped := cluster.StateOf(op.Peers, name).Paused, m.Status.Snapshot(time.Now()).State == pipeline.Stopped
+	since, stopped := cluster.PipelineState(op.Peers, name).Paused, m.Status.Snapshot(time.Now()).State == pipeline.Stopped
 	result := api.Result{Done: true}
 	text := "Pipeline %s resumes at %s."
 	switch {
 	case pause && !since.IsZero():
 		result.Text = fmt.Sprintf("Pipeline %s has been paused since %s.", name, since.Format(time.DateTime+" MST"))
-		return result, cluster.RequireLeading(op.Peers)
+		return result, cluster.RequireLeader(op.Peers)
 	case !pause && since.IsZero() && !stopped:
 		result.Text = fmt.Sprintf("Pipeline %s is not paused.", name)
-		return result, cluster.RequireLeading(op.Peers)
+		return result, cluster.RequireLeader(op.Peers)
 	case pause:
 		unreachable, err := op.checkPauseSupport(ctx)
 		if err != nil {
@@ -54,7 +54,7 @@ func (op *Operator) setPaused(ctx context.Context, name string, pause bool) (api
 	default:
 		since = time.Time{}
 	}
-	err = op.submit(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {
+	err = op.submitToSupervisor(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {
 		result.Text = fmt.Sprintf(text, name, positionText(l.Position()))
 		return l.Pause(ctx, since)
 	})
@@ -66,7 +66,7 @@ func (op *Operator) setPaused(ctx context.Context, name string, pause bool) (api
 // because they may be down for the same maintenance.
 func (op *Operator) checkPauseSupport(ctx context.Context) (unreachable []string, err error) {
 	var older []string
-	for id, r := range cluster.Poll[cluster.SelfReport](ctx, op.Peers, cluster.Others(op.Peers.Status()), cluster.AskSelf, nil) {
+	for id, r := range cluster.Poll[cluster.SelfReport](ctx, op.Peers, cluster.OtherNodeIDs(op.Peers.Status()), cluster.AskSelf, nil) {
 		switch {
 		case r.Err != nil:
 			unreachable = append(unreachable, id)

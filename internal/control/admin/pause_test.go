@@ -25,13 +25,13 @@ func TestPause_SurvivesRestartWithoutLoss(t *testing.T) {
 	n.AwaitState(t, pipeline.Paused)
 	n.Write(t, 3, false)
 	n.Eventually(t, "the log to be looked at", func() bool {
-		return strings.Contains(n.Report().Status(t.Context()).Pipelines[0].Error, "at risk: log behind memory:1; to fix: kafkasync pipeline resume shop")
+		return strings.Contains(n.NewStatusCollector().Status(t.Context()).Pipelines[0].Error, "at risk: log behind memory:1; to fix: kafkasync pipeline resume shop")
 	})
-	report := n.Report()
+	report := n.NewStatusCollector()
 	if got := report.Status(t.Context()).Pipelines[0]; got.State != "waiting" || got.PausedSince == nil || got.Shown() != "paused" || got.Position != "memory:1" {
 		t.Errorf("got %+v, want it paused at its position, in a state that every release knows", got)
 	}
-	if !report.Figures()["shop"].Paused {
+	if !report.PipelineMetrics()["shop"].Paused {
 		t.Error("want the metric to say that it is paused")
 	}
 	if got := n.Refused(t, api.Recover{Pipeline: "shop", NewSlot: true, AcceptGap: true}); !strings.Contains(got.Fault.What, "is paused") {
@@ -40,16 +40,16 @@ func TestPause_SurvivesRestartWithoutLoss(t *testing.T) {
 	if got := n.Command(t, api.Pause{Pipeline: "shop"}); !strings.Contains(got.Text, "has been paused since") {
 		t.Errorf("got %+v, want the first pause to go on", got)
 	}
-	if got := n.Published(); !reflect.DeepEqual(got, []string{"1"}) {
+	if got := n.PublishedKeys(); !reflect.DeepEqual(got, []string{"1"}) {
 		t.Errorf("got %v published during the pause, want only what came before", got)
 	}
 
 	n.Command(t, api.Resume{Pipeline: "shop"})
 	n.Write(t, 4, true)
-	if got := n.Published(); !reflect.DeepEqual(got, []string{"1", "2", "3", "4"}) {
+	if got := n.PublishedKeys(); !reflect.DeepEqual(got, []string{"1", "2", "3", "4"}) {
 		t.Errorf("got %v published, want all in their order", got)
 	}
-	if got := n.Report().Status(t.Context()); got.Pipelines[0].PausedSince != nil || !reflect.DeepEqual(got.Gaps, snapshotGaps("memory:0")) {
+	if got := n.NewStatusCollector().Status(t.Context()); got.Pipelines[0].PausedSince != nil || !reflect.DeepEqual(got.Gaps, snapshotGaps("memory:0")) {
 		t.Errorf("got %+v, want no pause and no gap", got)
 	}
 }
@@ -60,7 +60,7 @@ func TestPause_StopsPipelineIfWALIsLost(t *testing.T) {
 	n.Source.GuardFault.Store(&kafkasync.Fault{Class: kafkasync.Stop, What: "the slot does not exist", Fix: "recover"})
 	n.Command(t, api.Pause{Pipeline: "shop"})
 	n.AwaitState(t, pipeline.Stopped)
-	if got := n.Report().Status(t.Context()).Pipelines[0]; got.State != "stopped" || got.Shown() != "stopped" || !strings.Contains(got.Error, "the slot does not exist") {
+	if got := n.NewStatusCollector().Status(t.Context()).Pipelines[0]; got.State != "stopped" || got.Shown() != "stopped" || !strings.Contains(got.Error, "the slot does not exist") {
 		t.Errorf("got %+v, want the loss shown, not the pause", got)
 	}
 	n.Command(t, api.Drop{Pipeline: "shop"})
@@ -74,8 +74,8 @@ func TestResume_RestartsStoppedPipeline(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewStreamingNode(t)
 	n.Write(t, 1, true)
-	n.BreakDown(t, "a message is too large")
-	if got := n.Report().Status(t.Context()).Pipelines[0].Error; !strings.HasSuffix(got, "to fix: skip it\nafterwards, restart the nodes if you changed the config file\notherwise, if the pipeline stays stopped: kafkasync pipeline resume shop") {
+	n.InjectFatalError(t, "a message is too large")
+	if got := n.NewStatusCollector().Status(t.Context()).Pipelines[0].Error; !strings.HasSuffix(got, "to fix: skip it\nafterwards, restart the nodes if you changed the config file\notherwise, if the pipeline stays stopped: kafkasync pipeline resume shop") {
 		t.Errorf("got %q, want what makes it go on, also after a change of the file", got)
 	}
 	n.NextFault.Store(nil)
@@ -83,7 +83,7 @@ func TestResume_RestartsStoppedPipeline(t *testing.T) {
 		t.Errorf("got %+v, want it to go on", got)
 	}
 	n.Write(t, 2, true)
-	if got := n.Published(); !reflect.DeepEqual(got, []string{"1", "100", "2"}) {
+	if got := n.PublishedKeys(); !reflect.DeepEqual(got, []string{"1", "100", "2"}) {
 		t.Errorf("got %v published, want all in their order", got)
 	}
 	if got := n.Command(t, api.Resume{Pipeline: "shop"}); !strings.Contains(got.Text, "is not paused") {
@@ -91,7 +91,7 @@ func TestResume_RestartsStoppedPipeline(t *testing.T) {
 	}
 }
 
-func TestKeepWritable_RunsWhilePausedOrStopped(t *testing.T) {
+func TestPrimaryKeyCheck_RunsWhilePausedOrStopped(t *testing.T) {
 	t.Parallel()
 	n := admintest.NewNode(t)
 	inspections := func(when string) {
@@ -108,6 +108,6 @@ func TestKeepWritable_RunsWhilePausedOrStopped(t *testing.T) {
 	inspections("during a pause")
 	n.Command(t, api.Resume{Pipeline: "shop"})
 	n.AwaitState(t, pipeline.Streaming)
-	n.BreakDown(t, "a row that cannot be read")
+	n.InjectFatalError(t, "a row that cannot be read")
 	inspections("after a stop")
 }

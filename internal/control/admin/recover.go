@@ -19,9 +19,9 @@ import (
 const refreshLater = "Once the pipeline is streaming, backfills resend the rows of the affected tables, unless backfills are off. " +
 	"'kafkasync status' shows the progress."
 
-// recover skips changes so that a pipeline can resume. It refuses while the pipeline could still
-// resume without loss.
-func (op *Operator) recover(ctx context.Context, cmd api.Recover) (api.Result, error) {
+// recoverPipeline skips changes so that a pipeline can resume. It refuses while the pipeline could
+// still resume without loss.
+func (op *Operator) recoverPipeline(ctx context.Context, cmd api.Recover) (api.Result, error) {
 	m, err := op.Pipelines.Require(op.Peers, cmd.Pipeline)
 	if err != nil {
 		return api.Result{}, err
@@ -40,12 +40,12 @@ func (op *Operator) recover(ctx context.Context, cmd api.Recover) (api.Result, e
 		return api.Result{}, err
 	}
 	result := api.Result{Done: true}
-	err = op.submit(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {
-		before := cluster.StateOf(op.Peers, m.Name).Gaps
+	err = op.submitToSupervisor(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {
+		before := cluster.PipelineState(op.Peers, m.Name).Gaps
 		var err error
 		switch {
 		case cmd.NewSlot:
-			result.Text, result.Left, err = newSlot(ctx, m, l, cause)
+			result.Text, result.Left, err = restartWithNewSlot(ctx, m, l, cause)
 		case cmd.AdoptSlot:
 			// Adopt the targets first: once the slot is adopted, the command cannot be repeated.
 			if err = op.Stores.AdoptTargets(ctx, m.Name); err == nil {
@@ -105,17 +105,17 @@ func recoveryCause(s pipeline.Snapshot, accept bool) (cause string, err error) {
 			"recovering now would skip all changes since the pipeline's position",
 			"fix the cause; or, if that is impossible, skip the changes by adding --accept-gap")
 	}
-	return supervisor.ShortCause(cause), nil
+	return supervisor.TruncateCause(cause), nil
 }
 
-// newSlot makes the next run start from scratch at the database's current position. The old slot,
-// if any, is dropped before the position is cleared. A crash in between leaves a position without a
-// slot, which keeps the pipeline stopped, and the command can be repeated. In the reverse order,
-// the run after a crash would adopt the slot that was to be discarded.
+// restartWithNewSlot makes the next run start from scratch at the database's current position. The
+// old slot, if any, is dropped before the position is cleared. A crash in between leaves a position
+// without a slot, which keeps the pipeline stopped, and the command can be repeated. In the reverse
+// order, the run after a crash would adopt the slot that was to be discarded.
 //
 // left holds the SQL statements that drop what the pipeline may have created under an earlier
 // configuration.
-func newSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, cause string) (text string, left []string, err error) {
+func restartWithNewSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, cause string) (text string, left []string, err error) {
 	if !l.Declared() && m.Slotless {
 		return "", nil, api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s has never started, so there is nothing to recover", m.Name), "", "fix the pipeline's error: "+cause)
 	}
@@ -131,7 +131,7 @@ func newSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, ca
 	if err := m.Source.Release(ctx); err != nil {
 		return "", nil, fmt.Errorf("dropping the old replication slot: %w", err)
 	}
-	if left, err = leftBehind(ctx, m, from); err != nil {
+	if left, err = leftoverCleanupSQL(ctx, m, from); err != nil {
 		return "", nil, err
 	}
 	if err := l.Skip(ctx, "", cause); err != nil {
@@ -140,10 +140,10 @@ func newSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, ca
 	if m.Slotless {
 		return fmt.Sprintf("Pipeline %s will start from scratch at the end of the binlog. "+
 			"Unpublished changes%s before that position are skipped. %s",
-			m.Name, afterText(from), refreshLater), left, nil
+			m.Name, rangeStartText(from), refreshLater), left, nil
 	}
 	return fmt.Sprintf("Pipeline %s starts from scratch with a new slot, once all currently open transactions have ended. "+
-		"Unpublished changes%s before the start of that slot are skipped. %s", m.Name, afterText(from), refreshLater), left, nil
+		"Unpublished changes%s before the start of that slot are skipped. %s", m.Name, rangeStartText(from), refreshLater), left, nil
 }
 
 // adoptSlot makes the next run resume at the position of the existing slot. It is a single Raft
@@ -155,7 +155,7 @@ func adoptSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, 
 	}
 	return fmt.Sprintf("Pipeline %s resumes from the position of the existing slot. "+
 		"Changes%s before that position are skipped, and recorded as a gap (missed changes). %s",
-		m.Name, afterText(from), refreshLater), nil
+		m.Name, rangeStartText(from), refreshLater), nil
 }
 
 func skipTo(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, to source.Position, cause string) (string, error) {
@@ -172,7 +172,7 @@ func skipTo(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, to 
 	if err := l.Skip(ctx, to, cause); err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("Pipeline %s resumes at %s. Changes%s before that position are not published.", m.Name, to, afterText(from)), nil
+	return fmt.Sprintf("Pipeline %s resumes at %s. Changes%s before that position are not published.", m.Name, to, rangeStartText(from)), nil
 }
 
 // setPosition moves a pipeline backward or forward in the WAL or binlog.
@@ -181,7 +181,7 @@ func (op *Operator) setPosition(ctx context.Context, cmd api.SetPosition) (api.R
 	if err != nil {
 		return api.Result{}, err
 	}
-	now, to := cluster.StateOf(op.Peers, m.Name).Position, source.Position(cmd.Position)
+	now, to := cluster.PipelineState(op.Peers, m.Name).Position, source.Position(cmd.Position)
 	switch {
 	case to == "":
 		return api.Result{}, api.Refuse(api.Invalid, "the request has no position", "", "see 'kafkasync "+
@@ -195,8 +195,8 @@ func (op *Operator) setPosition(ctx context.Context, cmd api.SetPosition) (api.R
 			"the new position on.", m.Name, positionText(now), to)}, nil
 	}
 	result := api.Result{Done: true}
-	err = op.submit(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {
-		from, before := l.Position(), cluster.StateOf(op.Peers, m.Name).Gaps
+	err = op.submitToSupervisor(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {
+		from, before := l.Position(), cluster.PipelineState(op.Peers, m.Name).Gaps
 		skips, err := m.Source.Seek(ctx, from, to)
 		if err != nil {
 			return fmt.Errorf("changing the position of pipeline %s: %w", m.Name, err)
@@ -205,7 +205,7 @@ func (op *Operator) setPosition(ctx context.Context, cmd api.SetPosition) (api.R
 			result.Text = fmt.Sprintf("Pipeline %s resumes at %s. Changes between that position and %s are published again.", m.Name, to, positionText(from))
 			return l.Commit(ctx, to)
 		}
-		result.Text = fmt.Sprintf("Pipeline %s resumes at %s. Changes%s before that position are not published.", m.Name, to, afterText(from))
+		result.Text = fmt.Sprintf("Pipeline %s resumes at %s. Changes%s before that position are not published.", m.Name, to, rangeStartText(from))
 		if err := l.Skip(ctx, to, "an operator moved the pipeline's position forward"); err != nil {
 			return err
 		}

@@ -58,14 +58,14 @@ func (b *Backfill) Share() float64 {
 // Progress says how many rows were published, and of how many.
 func (b *Backfill) Progress() string {
 	if b.Total > b.Rows {
-		return human.Grouped(b.Rows) + " of about " + human.Grouped(b.Total) + " rows"
+		return human.WithCommas(b.Rows) + " of about " + human.WithCommas(b.Total) + " rows"
 	}
-	return human.Grouped(b.Rows) + " rows"
+	return human.WithCommas(b.Rows) + " rows"
 }
 
-// Pace returns the average rows per second, and the remaining time at that rate; both are 0 if
-// unknown.
-func (b *Backfill) Pace(now time.Time) (perSecond float64, left time.Duration) {
+// RateAndTimeLeft returns the average rows per second, and the remaining time at that rate; both
+// are 0 if unknown.
+func (b *Backfill) RateAndTimeLeft(now time.Time) (perSecond float64, left time.Duration) {
 	if b.State != "running" || b.Why == "refresh" || b.Began == nil || b.Rows == 0 || b.Total <= b.Rows {
 		return 0, 0
 	}

@@ -8,16 +8,16 @@ import (
 // CommandLine holds the arguments of a kafkasync command.
 type CommandLine []string
 
-// With adds a flag and its value, unless that is "".
-func (c CommandLine) With(flag, value string) CommandLine {
+// WithFlag adds a flag and its value, unless that is "".
+func (c CommandLine) WithFlag(flag, value string) CommandLine {
 	if value == "" {
 		return c
 	}
 	return append(c, flag, value)
 }
 
-// When adds a flag if it is set.
-func (c CommandLine) When(set bool, flag string) CommandLine {
+// WithFlagIf adds a flag if it is set.
+func (c CommandLine) WithFlagIf(set bool, flag string) CommandLine {
 	if !set {
 		return c
 	}
@@ -40,23 +40,23 @@ func (c CommandLine) String() string {
 
 // CommandLine implements Command.
 func (o Recover) CommandLine() string {
-	return CommandLine{"recover", o.Pipeline}.When(o.NewSlot, "--new-slot").When(o.AdoptSlot, "--adopt-slot").
-		With("--skip-to", o.SkipTo).When(o.AcceptGap, "--accept-gap").String()
+	return CommandLine{"recover", o.Pipeline}.WithFlagIf(o.NewSlot, "--new-slot").WithFlagIf(o.AdoptSlot, "--adopt-slot").
+		WithFlag("--skip-to", o.SkipTo).WithFlagIf(o.AcceptGap, "--accept-gap").String()
 }
 
 // CommandLine implements Command.
 func (o SetPosition) CommandLine() string {
-	return CommandLine{"position", "set", o.Pipeline, o.Position}.When(!o.DryRun, "--yes").String()
+	return CommandLine{"position", "set", o.Pipeline, o.Position}.WithFlagIf(!o.DryRun, "--yes").String()
 }
 
 // CommandLine implements Command.
 func (o Forget) CommandLine() string {
-	return CommandLine{"table", "forget", o.Pipeline, o.Table}.When(!o.DryRun, "--yes").String()
+	return CommandLine{"table", "forget", o.Pipeline, o.Table}.WithFlagIf(!o.DryRun, "--yes").String()
 }
 
 // CommandLine implements Command.
 func (o Drop) CommandLine() string {
-	return CommandLine{"pipeline", "drop", o.Pipeline}.When(!o.DryRun, "--yes").String()
+	return CommandLine{"pipeline", "drop", o.Pipeline}.WithFlagIf(!o.DryRun, "--yes").String()
 }
 
 // CommandLine implements Command.
@@ -71,12 +71,12 @@ func (o Members) CommandLine() string {
 	if o.Add == "" {
 		line = CommandLine{"member", "remove", o.Remove}
 	}
-	return line.When(!o.DryRun, "--yes").String()
+	return line.WithFlagIf(!o.DryRun, "--yes").String()
 }
 
 // CommandLine implements Command.
 func (o Transfer) CommandLine() string {
-	return CommandLine{"member", "transfer"}.When(o.To != "", o.To).When(!o.DryRun, "--yes").String()
+	return CommandLine{"member", "transfer"}.WithFlagIf(o.To != "", o.To).WithFlagIf(!o.DryRun, "--yes").String()
 }
 
 // CommandLine implements Command.
@@ -84,9 +84,9 @@ func (Acknowledge) CommandLine() string { return CommandLine{"acknowledge"}.Stri
 
 // CommandLine implements Command.
 func (o StartBackfill) CommandLine() string {
-	line := CommandLine{"backfill", "start", o.Pipeline, "--table", o.Table}.With("--where", o.Where).With("--for", o.For)
+	line := CommandLine{"backfill", "start", o.Pipeline, "--table", o.Table}.WithFlag("--where", o.Where).WithFlag("--for", o.For)
 	if o.Rate != 0 {
-		line = line.With("--rate", strconv.Itoa(o.Rate))
+		line = line.WithFlag("--rate", strconv.Itoa(o.Rate))
 	}
 	return line.String()
 }
@@ -98,13 +98,13 @@ func (o SteerBackfill) CommandLine() string {
 
 // CommandLine implements Command.
 func (o CloseGap) CommandLine() string {
-	return CommandLine{"gap", "close", o.Pipeline, o.Table}.When(!o.DryRun, "--yes").String()
+	return CommandLine{"gap", "close", o.Pipeline, o.Table}.WithFlagIf(!o.DryRun, "--yes").String()
 }
 
 // CommandLine implements Command.
 func (o SteerStore) CommandLine() string {
 	destructive := o.Do == "adopt" || o.Do == "drop"
-	return CommandLine{"store", o.Do, o.Store}.When(o.Repair, "--repair").When(destructive && !o.DryRun, "--yes").String()
+	return CommandLine{"store", o.Do, o.Store}.WithFlagIf(o.Repair, "--repair").WithFlagIf(destructive && !o.DryRun, "--yes").String()
 }
 
 // CommandLine implements Command.
@@ -121,5 +121,5 @@ func (ListenStores) CommandLine() string { return CommandLine{"stores"}.String()
 
 // CommandLine implements Command.
 func (o WaitStore) CommandLine() string {
-	return CommandLine{"store", "wait", o.Store}.When(o.Strict, "--strict").String()
+	return CommandLine{"store", "wait", o.Store}.WithFlagIf(o.Strict, "--strict").String()
 }

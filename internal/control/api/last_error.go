@@ -18,16 +18,16 @@ func LastErrorOf(err error) LastError {
 	return LastError{Error: err.Error(), Fault: &kafkasync.Fault{What: doing + fault.Summary(), Risk: fault.Risk, Fix: fault.Fix}}
 }
 
-// In returns the error with a prefix that says where it occurred, such as "node a: ".
-func (t LastError) In(prefix string) LastError {
-	fault := t.Known()
+// WithPrefix returns the error with a prefix that says where it occurred, such as "node a: ".
+func (t LastError) WithPrefix(prefix string) LastError {
+	fault := t.AsFault()
 	fault.What = prefix + fault.What
 	return LastError{Error: prefix + t.Error, Fault: &fault}
 }
 
-// Known returns the error as a Fault. A node of an earlier release sends only the text, which then
-// becomes What.
-func (t LastError) Known() kafkasync.Fault {
+// AsFault returns the error as a Fault. A node of an earlier release sends only the text, which
+// then becomes What.
+func (t LastError) AsFault() kafkasync.Fault {
 	if t.Fault == nil {
 		return kafkasync.Fault{What: t.Error}
 	}

@@ -26,8 +26,8 @@ func (m Minute) Rate() float64 {
 	return float64(m.Messages) / m.Seconds
 }
 
-// Figures holds the metrics of a pipeline that do not come from its runs.
-type Figures struct {
+// PipelineMetrics holds the metrics of a pipeline that do not come from its runs.
+type PipelineMetrics struct {
 	GapsOpen      int
 	RetainedBytes int64 // WAL that the server retains for the pipeline
 	Backfills     BackfillCounts
@@ -54,6 +54,6 @@ type Delayed struct {
 	Waiting int64
 }
 
-// StoreSeries returns a store's key in the chart history, whose other keys are pipeline names. For
-// a store, Minute.Messages counts documents.
-func StoreSeries(store string) string { return "stores/" + store }
+// StoreHistoryKey returns a store's key in the chart history, whose other keys are pipeline names.
+// For a store, Minute.Messages counts documents.
+func StoreHistoryKey(store string) string { return "stores/" + store }

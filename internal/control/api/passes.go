@@ -64,6 +64,6 @@ func DriftOf(f *record.Fill, now time.Time) *Drift {
 	}
 	return &Drift{
 		Documents: d.Documents, AgeSeconds: max(0, now.Sub(d.Found).Seconds()), Recent: f.Drifting(now),
-		Unrepaired: d.Unrepaired, Examples: List(d.Examples), Fields: List(d.Fields),
+		Unrepaired: d.Unrepaired, Examples: EmptyIfNil(d.Examples), Fields: EmptyIfNil(d.Fields),
 	}
 }

@@ -159,17 +159,17 @@ type Gap struct {
 	Fault *kafkasync.Fault `json:"fault"`
 }
 
-// FirstFill reports whether the gap stands only for the initial snapshot. No change is missing, so
-// it is not displayed as a gap.
-func (g *Gap) FirstFill() bool { return g.Cause == source.Existing }
+// IsInitialSnapshot reports whether the gap stands only for the initial snapshot. No change is
+// missing, so it is not displayed as a gap.
+func (g *Gap) IsInitialSnapshot() bool { return g.Cause == source.Existing }
 
 // IsProblem reports whether the health verdict lists the gap as a problem, so that other lists can
 // omit it. That is the case if nothing will close the gap. The initial snapshot misses no changes,
 // and a backfill with an error is reported as a separate problem.
-func (g *Gap) IsProblem() bool { return !g.Closing && !g.FirstFill() && g.Fault == nil }
+func (g *Gap) IsProblem() bool { return !g.Closing && !g.IsInitialSnapshot() && g.Fault == nil }
 
-// Advice returns the fix for display.
-func (g *Gap) Advice() string {
+// FixText returns the fix for display.
+func (g *Gap) FixText() string {
 	if g.Fault != nil && g.Fault.Fix != "" {
 		return g.Fault.Fix
 	}
@@ -219,12 +219,12 @@ type statusJSON struct {
 
 // MarshalJSON writes nil lists as [], so that clients need not handle null as well.
 func (s Status) MarshalJSON() ([]byte, error) {
-	s.Cluster.Nodes, s.Stores = List(s.Cluster.Nodes), StoresJSON(s.Stores)
-	s.Delays, s.Gaps, s.Backfills, s.Consumers, s.Repairs = List(s.Delays), List(s.Gaps), List(s.Backfills), List(s.Consumers), List(s.Repairs)
+	s.Cluster.Nodes, s.Stores = EmptyIfNil(s.Cluster.Nodes), StoresJSON(s.Stores)
+	s.Delays, s.Gaps, s.Backfills, s.Consumers, s.Repairs = EmptyIfNil(s.Delays), EmptyIfNil(s.Gaps), EmptyIfNil(s.Backfills), EmptyIfNil(s.Consumers), EmptyIfNil(s.Repairs)
 	all, removed := s.Pipelines, []Pipeline{}
 	s.Pipelines = []Pipeline{}
 	for _, p := range all {
-		p.Tables, p.Uncovered = List(p.Tables), List(p.Uncovered)
+		p.Tables, p.Uncovered = EmptyIfNil(p.Tables), EmptyIfNil(p.Uncovered)
 		if p.Removed {
 			removed = append(removed, p)
 		} else {
@@ -253,8 +253,8 @@ func (s *Status) UnmarshalJSON(text []byte) error {
 	return nil
 }
 
-// List returns an empty list for nil, which JSON would encode as null.
-func List[T any](l []T) []T {
+// EmptyIfNil returns an empty list for nil, which JSON would encode as null.
+func EmptyIfNil[T any](l []T) []T {
 	if l == nil {
 		return []T{}
 	}

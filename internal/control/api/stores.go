@@ -71,8 +71,8 @@ type StoreTable struct {
 	DelaySeconds *float64 `json:"delay_seconds,omitempty"`
 }
 
-// WithDelay returns the name and the delay for display: "public.products (delay up to 0.2 s)".
-func (t *StoreTable) WithDelay() string {
+// NameWithDelay returns the name and the delay for display: "public.products (delay up to 0.2 s)".
+func (t *StoreTable) NameWithDelay() string {
 	if t.DelaySeconds == nil {
 		return t.Name
 	}
@@ -179,8 +179,9 @@ type ListenStores struct {
 // MeasuredStores is the largest number of stores with which kafkasync has been measured.
 const MeasuredStores = 200
 
-// TooManyStores returns a warning if there are more than MeasuredStores stores, and otherwise nil.
-func TooManyStores(stores int) *kafkasync.Fault {
+// StoreCountWarning returns a warning if there are more than MeasuredStores stores, and otherwise
+// nil.
+func StoreCountWarning(stores int) *kafkasync.Fault {
 	if stores <= MeasuredStores {
 		return nil
 	}
@@ -196,7 +197,7 @@ func TooManyStores(stores int) *kafkasync.Fault {
 func StoresJSON(stores []Store) []Store {
 	all := make([]Store, len(stores))
 	for i, s := range stores {
-		s.Refused, s.Warnings = List(s.Refused), List(s.Warnings)
+		s.Refused, s.Warnings = EmptyIfNil(s.Refused), EmptyIfNil(s.Warnings)
 		all[i] = s
 	}
 	return all
@@ -207,7 +208,7 @@ func (s *Store) DocumentsText() string {
 	if s.Documents < 0 {
 		return "not known"
 	}
-	return human.Grouped(s.Documents)
+	return human.WithCommas(s.Documents)
 }
 
 // TargetText returns the target for display: "opensearch index products".

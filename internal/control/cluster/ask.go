@@ -74,8 +74,8 @@ func Ask[T any](ctx context.Context, via func(context.Context, []byte) ([]byte, 
 	return answer, nil
 }
 
-// Answer decodes the body of a request, calls do with it, and encodes the response.
-func Answer[Q, A any](q Question, do func(Q) (A, error)) ([]byte, error) {
+// HandleRequest decodes the body of a request, calls do with it, and encodes the response.
+func HandleRequest[Q, A any](q Question, do func(Q) (A, error)) ([]byte, error) {
 	var body Q
 	if err := json.Unmarshal(q.Body, &body); err != nil {
 		return nil, fmt.Errorf("reading a request of kind %s: %w", q.Kind, err)
@@ -95,8 +95,8 @@ const (
 	PollTimeout = time.Second
 )
 
-// To returns a function that sends a request to one node, for use with Ask.
-func To(p Peers, id string) func(context.Context, []byte) ([]byte, error) {
+// SenderTo returns a function that sends a request to one node, for use with Ask.
+func SenderTo(p Peers, id string) func(context.Context, []byte) ([]byte, error) {
 	return func(ctx context.Context, payload []byte) ([]byte, error) { return p.AskNode(ctx, id, payload) }
 }
 
@@ -121,11 +121,11 @@ type Reply[T any] struct {
 
 // Poll sends a request to the given nodes concurrently, and waits at most PollTimeout.
 func Poll[T any](ctx context.Context, p Peers, nodes []string, kind string, body any) map[string]Reply[T] {
-	return PollFor[T](ctx, PollTimeout, p, nodes, kind, body)
+	return PollWithTimeout[T](ctx, PollTimeout, p, nodes, kind, body)
 }
 
-// PollFor is like Poll, with a custom timeout.
-func PollFor[T any](ctx context.Context, timeout time.Duration, p Peers, nodes []string, kind string, body any) map[string]Reply[T] {
+// PollWithTimeout is like Poll, with a custom timeout.
+func PollWithTimeout[T any](ctx context.Context, timeout time.Duration, p Peers, nodes []string, kind string, body any) map[string]Reply[T] {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var mu sync.Mutex
@@ -133,7 +133,7 @@ func PollFor[T any](ctx context.Context, timeout time.Duration, p Peers, nodes [
 	replies := make(map[string]Reply[T], len(nodes))
 	for _, id := range nodes {
 		group.Go(func() {
-			answer, err := Ask[T](ctx, To(p, id), kind, body)
+			answer, err := Ask[T](ctx, SenderTo(p, id), kind, body)
 			mu.Lock()
 			defer mu.Unlock()
 			replies[id] = Reply[T]{Answer: answer, Err: err}
@@ -143,9 +143,9 @@ func PollFor[T any](ctx context.Context, timeout time.Duration, p Peers, nodes [
 	return replies
 }
 
-// OlderThan returns a Fault that names the responding nodes below the given feature level, or nil
-// if there are none. what describes the feature that they lack.
-func OlderThan(level int, what string, replies map[string]Reply[SelfReport]) *kafkasync.Fault {
+// OutdatedNodesFault returns a Fault that names the responding nodes below the given feature level,
+// or nil if there are none. what describes the feature that they lack.
+func OutdatedNodesFault(level int, what string, replies map[string]Reply[SelfReport]) *kafkasync.Fault {
 	var older []string
 	for _, id := range slices.Sorted(maps.Keys(replies)) {
 		if r := replies[id]; r.Err == nil && r.Answer.Level < level {

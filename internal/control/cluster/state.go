@@ -10,8 +10,8 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
-// Leading reports whether s is the status of the leader.
-func Leading(s raftstate.Status) bool { return s.Leader != "" && s.Leader == s.ID }
+// IsLeader reports whether s is the status of the leader.
+func IsLeader(s raftstate.Status) bool { return s.Leader != "" && s.Leader == s.ID }
 
 // Peers provides the cluster's state, and sends requests to its nodes. It is implemented by
 // *raftstate.Node.
@@ -21,8 +21,9 @@ type Peers interface {
 	AskNode(ctx context.Context, id string, payload []byte) ([]byte, error)
 }
 
-// Others returns the IDs of the other nodes, except those that were added but have not joined yet.
-func Others(s raftstate.Status) (ids []string) {
+// OtherNodeIDs returns the IDs of the other nodes, except those that were added but have not joined
+// yet.
+func OtherNodeIDs(s raftstate.Status) (ids []string) {
 	for _, m := range s.Nodes {
 		if m.ID != s.ID && m.Role != "awaited" {
 			ids = append(ids, m.ID)
@@ -31,9 +32,9 @@ func Others(s raftstate.Status) (ids []string) {
 	return ids
 }
 
-// LeaderError converts an error caused by a missing or changing leader to a refusal. It returns
-// other errors unchanged.
-func LeaderError(err error) error {
+// RefusalIfNoLeader converts an error caused by a missing or changing leader to a refusal. It
+// returns other errors unchanged.
+func RefusalIfNoLeader(err error) error {
 	if errors.Is(err, raftstate.ErrNoLeader) || errors.Is(err, raftstate.ErrLeadershipLost) || errors.Is(err, raftstate.ErrStopped) {
 		return api.Refuse(api.Unavailable, "the cluster has no leader", "", "retry after the election; 'kafkasync status' shows the leader")
 	}
@@ -44,8 +45,8 @@ func LeaderError(err error) error {
 // election or for the leader's response.
 const LeaderPollInterval = 20 * time.Millisecond
 
-// StateOf returns the Raft state of a pipeline, or the zero value if there is none.
-func StateOf(peers Peers, name string) raftstate.Pipeline {
+// PipelineState returns the Raft state of a pipeline, or the zero value if there is none.
+func PipelineState(peers Peers, name string) raftstate.Pipeline {
 	for _, p := range peers.Status().Pipelines {
 		if p.Name == name {
 			return p
@@ -54,10 +55,10 @@ func StateOf(peers Peers, name string) raftstate.Pipeline {
 	return raftstate.Pipeline{}
 }
 
-// RequireLeading refuses a command if this node does not lead.
-func RequireLeading(peers Peers) error {
+// RequireLeader refuses a command if this node does not lead.
+func RequireLeader(peers Peers) error {
 	s := peers.Status()
-	if Leading(s) {
+	if IsLeader(s) {
 		return nil
 	}
 	fix := "retry once a leader has been elected"

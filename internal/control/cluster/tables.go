@@ -14,9 +14,9 @@ import (
 // Tables maps pipeline names to table names.
 type Tables map[string][]string
 
-// CoveredBy returns the captured tables in the Raft state, including those whose capture is
+// CapturedTables returns the captured tables in the Raft state, including those whose capture is
 // interrupted.
-func CoveredBy(pipelines []raftstate.Pipeline) Tables {
+func CapturedTables(pipelines []raftstate.Pipeline) Tables {
 	covered := Tables{}
 	for _, p := range pipelines {
 		for _, c := range p.Covered {
@@ -55,7 +55,7 @@ func (c Tables) String() string {
 			all = append(all, fmt.Sprintf("%s of pipeline %s", table, pipeline))
 		}
 	}
-	return human.Joined(all, maxListedTables)
+	return human.ListUpTo(all, maxListedTables)
 }
 
 // TableNames returns the names of the captured tables, without those whose capture is interrupted.
@@ -75,7 +75,7 @@ func UnknownTableFix(table string, covered []source.Coverage) string {
 	if len(names) == 0 {
 		return "wait until the pipeline has started: 'kafkasync status' shows its tables"
 	}
-	return typo.Fix(table, names, "the pipeline's tables are "+TableList(names))
+	return typo.Suggest(table, names, "the pipeline's tables are "+TableList(names))
 }
 
 // TableList lists tables as part of a sentence, and only counts those beyond the first few.

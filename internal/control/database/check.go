@@ -27,27 +27,27 @@ type CheckOptions struct {
 
 // Check runs the preflight checks of `kafkasync check` on a pipeline's database.
 func Check(ctx context.Context, cfg *config.Config, p config.Pipeline, sel source.Selector, o CheckOptions) []kafkasync.Finding {
-	o.pipeline, o.application, o.nodes = p.Name, applicationOf(cfg, p.Name), max(1, len(cfg.Cluster.Nodes))
+	o.pipeline, o.application, o.nodes = p.Name, applicationName(cfg, p.Name), max(1, len(cfg.Cluster.Nodes))
 	o.slots = slotsOf(cfg)
 	for _, p := range cfg.Pipelines {
 		o.pipelines = append(o.pipelines, p.Name)
 	}
 	o.backfill = backfill.Mode(p.Backfill.Mode) != backfill.Off
 	kind := engineOf(cfg, p)
-	return slices.Concat(kind.check(ctx, sel, o), checkTouches(ctx, kind, sel, o), checkReplica(ctx, cfg, p))
+	return slices.Concat(kind.check(ctx, sel, o), checkTouchesSettings(ctx, kind, sel, o), checkReplica(ctx, cfg, p))
 }
 
 // touchSelector is a selector whose rules may have touches. *route.Router is one.
 type touchSelector interface {
 	source.Selector
 	HasTouches() bool
-	Related(tables []string) []string
+	TablesInTouches(tables []string) []string
 	CheckTouches(described map[string]source.Description) []kafkasync.Finding
 }
 
-// checkTouches checks the rules' touches settings (which republish related rows) against the table
-// definitions.
-func checkTouches(ctx context.Context, kind engine, sel source.Selector, o CheckOptions) []kafkasync.Finding {
+// checkTouchesSettings checks the rules' touches settings (which republish related rows) against
+// the table definitions.
+func checkTouchesSettings(ctx context.Context, kind engine, sel source.Selector, o CheckOptions) []kafkasync.Finding {
 	rules, ok := sel.(touchSelector)
 	if !ok || !rules.HasTouches() {
 		return nil
@@ -56,22 +56,22 @@ func checkTouches(ctx context.Context, kind engine, sel source.Selector, o Check
 	if err != nil {
 		return nil // reported by the database's own checks
 	}
-	described, err := db.Describe(ctx, rules.Related(nil))
+	described, err := db.Describe(ctx, rules.TablesInTouches(nil))
 	if err != nil {
 		return nil // as above
 	}
 	return rules.CheckTouches(described)
 }
 
-// HasFormats reports whether a rule of the pipeline needs the schema registry.
-func HasFormats(p config.Pipeline) bool {
+// NeedsSchemaRegistry reports whether a rule of the pipeline needs the schema registry.
+func NeedsSchemaRegistry(p config.Pipeline) bool {
 	return slices.ContainsFunc(p.Rules, func(r route.Rule) bool { return r.Format.Name != "" })
 }
 
 // CheckSchemas checks the registry, and the schemas of those tables of a pipeline whose rules have
 // a format.
 func CheckSchemas(ctx context.Context, cfg *config.Config, p config.Pipeline, router *route.Router, tables []string) []kafkasync.Finding {
-	if !HasFormats(p) {
+	if !NeedsSchemaRegistry(p) {
 		return nil
 	}
 	quiet := slog.New(slog.DiscardHandler)
@@ -80,9 +80,9 @@ func CheckSchemas(ctx context.Context, cfg *config.Config, p config.Pipeline, ro
 		return []kafkasync.Finding{kafkasync.FindingOf("F01", err)}
 	}
 	tables = slices.Compact(slices.Sorted(slices.Values(tables)))
-	tables = slices.DeleteFunc(tables, func(table string) bool { return !router.Formatted(table) })
+	tables = slices.DeleteFunc(tables, func(table string) bool { return !router.HasSchemaFormat(table) })
 	// The checks of the database report all errors from here on.
-	db, err := engineOf(cfg, p).open(openOptions{Pipeline: p.Name, Application: applicationOf(cfg, p.Name), Selector: router, Logger: quiet})
+	db, err := engineOf(cfg, p).open(openOptions{Pipeline: p.Name, Application: applicationName(cfg, p.Name), Selector: router, Logger: quiet})
 	if err != nil || len(tables) == 0 {
 		return registry.Check(ctx, nil)
 	}

@@ -54,7 +54,7 @@ func tryReplica(ctx context.Context, cfg *config.Config, p config.Pipeline) erro
 		}
 		documents, err := onReplica(source.Query{Table: s.Table, SQL: s.Query})
 		if err == nil {
-			err = loadFirst(ctx, documents)
+			err = loadFirstDocument(ctx, documents)
 		}
 		if err != nil {
 			return fmt.Errorf("store %s: %w", s.Name, err)
@@ -63,8 +63,8 @@ func tryReplica(ctx context.Context, cfg *config.Config, p config.Pipeline) erro
 	return nil
 }
 
-// loadFirst loads the document of the table's first row.
-func loadFirst(ctx context.Context, documents source.Documents) error {
+// loadFirstDocument loads the document of the table's first row.
+func loadFirstDocument(ctx context.Context, documents source.Documents) error {
 	keys, _, err := documents.Keys(ctx, "", 1)
 	if err != nil {
 		return err

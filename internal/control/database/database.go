@@ -32,7 +32,7 @@ type Source interface {
 type engine interface {
 	open(o openOptions) (Source, error)
 	check(ctx context.Context, sel source.Selector, o CheckOptions) []kafkasync.Finding
-	slots() bool // whether the server retains WAL through replication slots
+	hasSlots() bool // whether the server retains WAL through replication slots
 }
 
 // openOptions holds the inputs of a source that do not come from its config.
@@ -60,12 +60,12 @@ func engineOf(cfg *config.Config, p config.Pipeline) engine {
 // source skips what it cannot decode and records a gap; otherwise the pipeline stops there.
 func New(cfg *config.Config, p config.Pipeline, sel source.Selector, skips bool, log *slog.Logger) (Source, error) {
 	return engineOf(cfg, p).open(openOptions{
-		Pipeline: p.Name, Application: applicationOf(cfg, p.Name), Node: cfg.NodeID, Selector: sel, Logger: log, Slots: slotsOf(cfg), Skips: skips,
+		Pipeline: p.Name, Application: applicationName(cfg, p.Name), Node: cfg.NodeID, Selector: sel, Logger: log, Slots: slotsOf(cfg), Skips: skips,
 	})
 }
 
 // HasSlots reports whether the database of a pipeline has replication slots.
-func HasSlots(cfg *config.Config, p config.Pipeline) bool { return engineOf(cfg, p).slots() }
+func HasSlots(cfg *config.Config, p config.Pipeline) bool { return engineOf(cfg, p).hasSlots() }
 
 // Loader loads the documents of a pipeline's stores, and derives the dependencies of their queries.
 type Loader struct {
@@ -75,7 +75,7 @@ type Loader struct {
 
 // NewLoader returns the document loader for a pipeline's stores, without connecting.
 func NewLoader(cfg *config.Config, p config.Pipeline, sel source.Selector, checkpoint func() source.Position, log *slog.Logger) (Loader, error) {
-	db, err := engineOf(cfg, p).open(openOptions{Pipeline: p.Name, Application: applicationOf(cfg, p.Name) + " stores", Node: "stores", Selector: sel, Logger: log})
+	db, err := engineOf(cfg, p).open(openOptions{Pipeline: p.Name, Application: applicationName(cfg, p.Name) + " stores", Node: "stores", Selector: sel, Logger: log})
 	if err != nil {
 		return Loader{}, err
 	}
@@ -92,8 +92,8 @@ func slotsOf(cfg *config.Config) (slots []string) {
 	return slots
 }
 
-// applicationOf returns the name under which a server lists the connections of a pipeline.
-func applicationOf(cfg *config.Config, pipeline string) string {
+// applicationName returns the name under which a server lists the connections of a pipeline.
+func applicationName(cfg *config.Config, pipeline string) string {
 	return "kafkasync " + cfg.Name + "/" + pipeline
 }
 
@@ -114,11 +114,13 @@ func (e postgresEngine) check(ctx context.Context, sel source.Selector, o CheckO
 	})
 }
 
-func (postgresEngine) slots() bool { return true }
+func (postgresEngine) hasSlots() bool { return true }
 
-// Remains returns the statements that drop the slot and the publication of a pipeline whose last
-// position was at. It returns none unless that is a Postgres position.
-func Remains(pipeline string, at source.Position) []string { return postgres.Remains(pipeline, at) }
+// CleanupStatements returns the statements that drop the slot and the publication of a pipeline
+// whose last position was at. It returns none unless that is a Postgres position.
+func CleanupSQL(pipeline string, at source.Position) []string {
+	return postgres.CleanupStatements(pipeline, at)
+}
 
 type mysqlEngine struct {
 	cfg    mysql.Config
@@ -141,7 +143,7 @@ func (e mysqlEngine) check(ctx context.Context, sel source.Selector, o CheckOpti
 	})
 }
 
-func (mysqlEngine) slots() bool { return false }
+func (mysqlEngine) hasSlots() bool { return false }
 
 // PipelineNames returns the names of the configured pipelines.
 func PipelineNames(cfg *config.Config) []string {

@@ -17,10 +17,10 @@ func TestEngine_ChosenByPipelineConfig(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	o := openOptions{Pipeline: "shop", Application: applicationOf(cfg, "shop"), Node: "c", Selector: rules, Logger: slog.New(slog.DiscardHandler)}
+	o := openOptions{Pipeline: "shop", Application: applicationName(cfg, "shop"), Node: "c", Selector: rules, Logger: slog.New(slog.DiscardHandler)}
 	kind := engineOf(cfg, config.Pipeline{Postgres: postgres.Config{URL: "postgres://cdc@db/shop", Slot: "s", Publication: "p"}})
-	if s, err := kind.open(o); err != nil || !kind.slots() {
-		t.Errorf("got %v, slots %t, want a Postgres", err, kind.slots())
+	if s, err := kind.open(o); err != nil || !kind.hasSlots() {
+		t.Errorf("got %v, slots %t, want a Postgres", err, kind.hasSlots())
 	} else if _, ok := s.(*postgres.Source); !ok {
 		t.Errorf("got %T, want a Postgres", s)
 	}
@@ -28,8 +28,8 @@ func TestEngine_ChosenByPipelineConfig(t *testing.T) {
 	if of, _ := kind.(mysqlEngine); of.dir != filepath.Join("data", "c") {
 		t.Errorf("got the folder %q, want that of the node", of.dir)
 	}
-	if s, err := kind.open(o); err != nil || kind.slots() {
-		t.Errorf("got %v, slots %t, want a MariaDB without slots", err, kind.slots())
+	if s, err := kind.open(o); err != nil || kind.hasSlots() {
+		t.Errorf("got %v, slots %t, want a MariaDB without slots", err, kind.hasSlots())
 	} else if _, ok := s.(*mysql.Source); !ok {
 		t.Errorf("got %T, want a MySQL's", s)
 	}

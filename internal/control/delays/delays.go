@@ -47,7 +47,7 @@ func New(registry Registry, open func(delay time.Duration) (*delayer.Delayer, er
 // have ended.
 func (d *Runner) Run(ctx context.Context) {
 	var releasing sync.WaitGroup
-	releasing.Go(func() { d.release(ctx) })
+	releasing.Go(func() { d.releaseUnusedPeriodically(ctx) })
 	d.runDelayers(ctx)
 	releasing.Wait()
 }
@@ -93,7 +93,7 @@ func (d *Runner) syncDelayers(ctx context.Context, pairs []kafkasync.Pair) {
 	}
 	for delay := range wanted {
 		if d.running[delay] == nil {
-			d.start(ctx, delay)
+			d.startDelayer(ctx, delay)
 		}
 	}
 	d.mu.Unlock()
@@ -102,8 +102,8 @@ func (d *Runner) syncDelayers(ctx context.Context, pairs []kafkasync.Pair) {
 	}
 }
 
-// start runs a delayer. The caller holds d.mu.
-func (d *Runner) start(ctx context.Context, delay time.Duration) {
+// startDelayer runs a delayer. The caller holds d.mu.
+func (d *Runner) startDelayer(ctx context.Context, delay time.Duration) {
 	instance, err := d.open(delay)
 	if err != nil {
 		d.log.ErrorContext(ctx, "the sender of delay messages (delayer) "+
@@ -116,12 +116,12 @@ func (d *Runner) start(ctx context.Context, delay time.Duration) {
 	d.running[delay] = entry
 	go func() {
 		defer close(entry.stopped)
-		d.supervise(ctx, delay, instance)
+		d.runWithRestarts(ctx, delay, instance)
 	}()
 }
 
-// supervise restarts a delayer with backoff until ctx is canceled.
-func (d *Runner) supervise(ctx context.Context, delay time.Duration, instance *delayer.Delayer) {
+// runWithRestarts restarts a delayer with backoff until ctx is canceled.
+func (d *Runner) runWithRestarts(ctx context.Context, delay time.Duration, instance *delayer.Delayer) {
 	attempts := wait.Attempts{}
 	for ctx.Err() == nil {
 		began := time.Now()
@@ -130,7 +130,7 @@ func (d *Runner) supervise(ctx context.Context, delay time.Duration, instance *d
 			return
 		}
 		instance.Status().SetError(err)
-		pause, isNew := attempts.Failed(err, began)
+		pause, isNew := attempts.RecordFailure(err, began)
 		if isNew {
 			d.log.WarnContext(ctx, "restarting the sender of delay "+
 				"messages (delayer)", "delay", delay.String(), "class", kafkasync.ClassOf(err).String(), "err", err)

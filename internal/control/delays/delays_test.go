@@ -178,7 +178,7 @@ func (w *runnerFixture) awaitOnlyDelayer(delay time.Duration) {
 func (w *runnerFixture) awaitSettled(p kafkasync.Pair) {
 	w.t.Helper()
 	devtest.Eventually(w.t, 30*time.Second, func() string {
-		if !w.delays.empty(p) {
+		if !w.delays.hasNoPendingMessages(p) {
 			return fmt.Sprintf("got %+v, want nothing of %+v to wait", w.delays.snapshots(), p)
 		}
 		return ""
@@ -187,7 +187,7 @@ func (w *runnerFixture) awaitSettled(p kafkasync.Pair) {
 
 func nothingWaits(d api.Delay) bool { return d.Waiting == 0 && d.NextDue == nil && d.Error == "" }
 
-func TestRelease_RemovesUnmatchedEmptyPair(t *testing.T) {
+func TestRelease_RemovesDrainedTopicThatNoRuleMatches(t *testing.T) {
 	w := newRunnerFixture(t)
 	w.book.set(w.pair("done", time.Second), w.pair("waits", time.Hour))
 	w.publish("done", time.Second)
@@ -206,7 +206,7 @@ func TestRelease_RemovesUnmatchedEmptyPair(t *testing.T) {
 
 	since, now := map[pairKey]time.Time{}, time.Now()
 	inspect := func(after time.Duration) []kafkasync.Pair {
-		w.delays.releaseNow(t.Context(), since, now.Add(after))
+		w.delays.releaseUnusedTopics(t.Context(), since, now.Add(after))
 		pairs, _ := w.book.Pairs()
 		return pairs
 	}
@@ -235,19 +235,19 @@ func TestRelease_RemovesUnmatchedEmptyPair(t *testing.T) {
 	w.awaitOnlyDelayer(time.Hour)
 }
 
-func TestRelease_RemovesPairOfDeletedTopic(t *testing.T) {
+func TestRelease_RemovesDelayOfDeletedTopic(t *testing.T) {
 	w := newRunnerFixture(t)
 	w.book.set(kafkasync.Pair{Topic: "gone", Delay: time.Second, ID: "x", Ends: []int64{5}})
 	w.book.unnamed = true
 	w.awaitSettled(kafkasync.Pair{Topic: "gone", Delay: time.Second})
 	since := map[pairKey]time.Time{{"gone", time.Second}: time.Now().Add(-time.Hour)}
-	w.delays.releaseNow(t.Context(), since, time.Now())
+	w.delays.releaseUnusedTopics(t.Context(), since, time.Now())
 	if pairs, _ := w.book.Pairs(); len(pairs) != 0 {
 		t.Errorf("got %+v, want none", pairs)
 	}
 }
 
-func TestRunner_StartsAndStopsDelayersWithPairs(t *testing.T) {
+func TestRunner_RunsOneDelayerPerRegisteredDelay(t *testing.T) {
 	w := newRunnerFixture(t)
 	if got := w.delays.Status(); len(got) != 0 {
 		t.Fatalf("got %+v before anything is known, want nothing", got)

@@ -20,9 +20,10 @@ type pairKey struct {
 	delay time.Duration
 }
 
-// release periodically removes from the Raft state the delayed topics that no node's rules match
-// and that have no pending delay messages. It runs on every node, but fails silently on followers.
-func (d *Runner) release(ctx context.Context) {
+// releaseUnusedPeriodically periodically removes from the Raft state the delayed topics that no
+// node's rules match and that have no pending delay messages. It runs on every node, but fails
+// silently on followers.
+func (d *Runner) releaseUnusedPeriodically(ctx context.Context) {
 	since := map[pairKey]time.Time{} // when each pair became unmatched and empty
 	tick := time.NewTicker(d.releaseAfter / releaseChecks)
 	defer tick.Stop()
@@ -32,11 +33,11 @@ func (d *Runner) release(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		d.releaseNow(ctx, since, time.Now())
+		d.releaseUnusedTopics(ctx, since, time.Now())
 	}
 }
 
-func (d *Runner) releaseNow(ctx context.Context, since map[pairKey]time.Time, now time.Time) {
+func (d *Runner) releaseUnusedTopics(ctx context.Context, since map[pairKey]time.Time, now time.Time) {
 	unnamed, revision := d.registry.Unnamed()
 	seen := map[pairKey]bool{}
 	for _, p := range unnamed {
@@ -44,7 +45,7 @@ func (d *Runner) releaseNow(ctx context.Context, since map[pairKey]time.Time, no
 		seen[key] = true
 		// The topic must have had no pending delay messages at every check, because a broker may
 		// briefly report an existing topic as unknown.
-		if _, ok := since[key]; !ok || !d.empty(p) {
+		if _, ok := since[key]; !ok || !d.hasNoPendingMessages(p) {
 			since[key] = now
 		}
 		if now.Sub(since[key]) < d.releaseAfter {
@@ -67,8 +68,9 @@ func (d *Runner) releaseNow(ctx context.Context, since map[pairKey]time.Time, no
 	maps.DeleteFunc(since, func(key pairKey, _ time.Time) bool { return !seen[key] })
 }
 
-// empty reports whether the delayed topic is known to have no pending delay messages.
-func (d *Runner) empty(p kafkasync.Pair) bool {
+// hasNoPendingMessages reports whether the delayed topic is known to have no pending delay
+// messages.
+func (d *Runner) hasNoPendingMessages(p kafkasync.Pair) bool {
 	d.mu.Lock()
 	entry := d.running[p.Delay]
 	d.mu.Unlock()

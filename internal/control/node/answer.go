@@ -12,8 +12,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 )
 
-// answer handles a request from another node.
-func (n *Node) answer(ctx context.Context, payload []byte) ([]byte, error) {
+// handlePeerRequest handles a request from another node.
+func (n *Node) handlePeerRequest(ctx context.Context, payload []byte) ([]byte, error) {
 	var q cluster.Question
 	if err := json.Unmarshal(payload, &q); err != nil {
 		return nil, fmt.Errorf("reading a request: %w", err)
@@ -22,29 +22,29 @@ func (n *Node) answer(ctx context.Context, payload []byte) ([]byte, error) {
 	case cluster.AskStatus:
 		return json.Marshal(n.report.ClusterStatus(ctx))
 	case cluster.AskSelf:
-		return json.Marshal(n.report.Self())
+		return json.Marshal(n.report.SelfReport())
 	case cluster.AskHistory:
 		return json.Marshal(n.report.History())
 	case cluster.AskAcknowledge:
 		return json.Marshal(n.operator.Delays.Acknowledge())
 	case cluster.AskCommand:
-		return cluster.Answer(q, func(f admin.Forwarded) (admin.Outcome, error) { return n.operator.ExecuteForwarded(ctx, f) })
+		return cluster.HandleRequest(q, func(f admin.Forwarded) (admin.Outcome, error) { return n.operator.ExecuteForwarded(ctx, f) })
 	case cluster.AskLacks:
-		return cluster.Answer(q, func(c cluster.Tables) (cluster.Tables, error) { return n.report.Pipelines.Lacking(c), nil })
+		return cluster.HandleRequest(q, func(c cluster.Tables) (cluster.Tables, error) { return n.report.Pipelines.UnconfiguredTables(c), nil })
 	case cluster.AskForget:
-		return cluster.Answer(q, func(o api.Forget) (bool, error) {
+		return cluster.HandleRequest(q, func(o api.Forget) (bool, error) {
 			p := n.pipelines.Find(o.Pipeline)
 			return p != nil && p.Captures(o.Table), nil
 		})
 	case cluster.AskReach:
-		return cluster.Answer(q, func(c cluster.Tables) (status.Reach, error) { return n.report.Probe(ctx, c), nil })
+		return cluster.HandleRequest(q, func(c cluster.Tables) (status.Reach, error) { return n.report.ProbeServers(ctx, c), nil })
 	case cluster.AskLead:
-		return cluster.Answer(q, func(s handoverReason) (bool, error) {
-			n.handover.announced(ctx, s)
+		return cluster.HandleRequest(q, func(s handoverReason) (bool, error) {
+			n.handover.recordIncomingTransfer(ctx, s)
 			return true, nil
 		})
 	case cluster.AskDropped:
-		return cluster.Answer(q, func(pipeline string) (bool, error) {
+		return cluster.HandleRequest(q, func(pipeline string) (bool, error) {
 			has := n.operator.MarkDropped(pipeline)
 			if has {
 				n.log.WarnContext(ctx, "an operator is dropping a pipeline that is in this node's config file; the pipeline will not run on this node",

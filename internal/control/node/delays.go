@@ -40,10 +40,10 @@ const (
 	registerTimeout = 5 * time.Second
 )
 
-// storeNamings registers the topics and delays of this node's rules in Raft, retrying until a
+// registerDelayRules registers the topics and delays of this node's rules in Raft, retrying until a
 // leader accepts them. Followers do this too: the cluster must not release a delay that only a
 // follower's rules use.
-func (n *Node) storeNamings(ctx context.Context) {
+func (n *Node) registerDelayRules(ctx context.Context) {
 	tick := time.NewTicker(registerEvery)
 	defer tick.Stop()
 	for {

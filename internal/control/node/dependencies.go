@@ -29,9 +29,9 @@ type storeRecords struct {
 
 func (r storeRecords) Fills() []dependency.Fill { return r.node.stores.Fills(r.pipeline) }
 
-// readsChildren reports whether a consumer group belongs to an index generation (fill) that has
+// readsChildTables reports whether a consumer group belongs to an index generation (fill) that has
 // documents for the rows of inheriting tables.
-func (r storeRecords) readsChildren(group string) bool {
+func (r storeRecords) readsChildTables(group string) bool {
 	return slices.ContainsFunc(r.Fills(), func(f dependency.Fill) bool { return f.Group == group && f.Trace != nil && f.Trace.Children })
 }
 
@@ -41,11 +41,11 @@ func (r storeRecords) RequestPass(ctx context.Context, f *dependency.Fill, why s
 	return r.node.stores.RequestPass(ctx, f, why, after)
 }
 
-// mentions returns a function that reports whether this node could handle a captured table as the
-// leader. A follower's router does not know the tables that are captured only for stores, so those
-// are read from Raft.
-func (n *Node) mentions(name string, router *route.Router) func(table string) bool {
+// newTableMatcher returns a function that reports whether this node could handle a captured table
+// as the leader. A follower's router does not know the tables that are captured only for stores, so
+// those are read from Raft.
+func (n *Node) newTableMatcher(name string, router *route.Router) func(table string) bool {
 	return func(table string) bool {
-		return router.Mentions(table) || slices.Contains(pipeline.CapturedIn(n.raft.Topics(name)), table)
+		return router.Mentions(table) || slices.Contains(pipeline.TablesCapturedForStores(n.raft.Topics(name)), table)
 	}
 }

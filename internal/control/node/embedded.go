@@ -17,16 +17,17 @@ const drainTimeout = 4 * time.Second
 
 // Broker is the embedded broker. It is implemented by *embedded.Broker.
 type Broker interface {
-	// Unread reports whether a topic has messages after a consumer group's committed offsets.
-	Unread(group, topic string) bool
+	// HasUnreadMessages reports whether a topic has messages after a consumer group's committed
+	// offsets.
+	HasUnreadMessages(group, topic string) bool
 	// Err returns an error if the broker may have lost messages that it has acknowledged.
 	Err() error
 }
 
-// useBroker returns once Raft has cleared the stores' clean-stop markers, or ctx has ended. A
-// marker that outlived the first checkpoint would hide the loss of the messages before that
-// checkpoint.
-func (n *Node) useBroker(ctx context.Context) {
+// attachEmbeddedBroker returns once Raft has cleared the stores' clean-stop markers, or ctx has
+// ended. A marker that outlived the first checkpoint would hide the loss of the messages before
+// that checkpoint.
+func (n *Node) attachEmbeddedBroker(ctx context.Context) {
 	if n.parts.Broker == nil {
 		return
 	}
@@ -42,10 +43,10 @@ func (n *Node) useBroker(ctx context.Context) {
 	}
 }
 
-// drain lets the stores apply the remaining messages. The pipelines and the delayers must have
-// stopped.
-func (n *Node) drain(ctx context.Context) {
-	ctx, cancel := wait.Outliving(ctx, drainTimeout)
+// drainStores lets the stores apply the remaining messages. The pipelines and the delayers must
+// have stopped.
+func (n *Node) drainStores(ctx context.Context) {
+	ctx, cancel := wait.WithGracePeriod(ctx, drainTimeout)
 	defer cancel()
 	n.stores.Drain(ctx, stoppedBroker{n.parts.Broker, n})
 }
@@ -60,7 +61,7 @@ type stoppedBroker struct {
 func (b stoppedBroker) Delayed(topic string) bool {
 	pairs, _ := b.node.raft.Pairs()
 	return slices.ContainsFunc(pairs, func(p kafkasync.Pair) bool {
-		return p.Topic == topic && b.Unread(delayer.GroupOf(b.node.cfg.Name, p.Delay), topic)
+		return p.Topic == topic && b.HasUnreadMessages(delayer.GroupOf(b.node.cfg.Name, p.Delay), topic)
 	})
 }
 
@@ -84,7 +85,7 @@ func withEmptyBroker(run func(context.Context, pipeline.Lease) error) func(conte
 	forgotten := false // the runs of a pipeline never overlap
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		if !forgotten && len(lease.Topics()) > 0 {
-			if err := lease.KeepTopics(ctx, pipeline.WithoutAcknowledged(lease.Topics())); err != nil {
+			if err := lease.KeepTopics(ctx, pipeline.CapturedTableEntries(lease.Topics())); err != nil {
 				return fmt.Errorf("clearing the saved topic offsets after a restart of the embedded broker: %w", err)
 			}
 		}

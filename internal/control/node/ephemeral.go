@@ -24,8 +24,9 @@ type ephemeralSlot struct {
 	owned bool
 }
 
-// around wraps run so that its first attempt drops any slot that a killed node left behind.
-func (s *ephemeralSlot) around(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
+// withStaleSlotDropped wraps run so that its first attempt drops any slot that a killed node left
+// behind.
+func (s *ephemeralSlot) withStaleSlotDropped(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		if !s.owned {
 			if err := s.source.Release(ctx); err != nil {

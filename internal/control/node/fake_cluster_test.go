@@ -81,7 +81,7 @@ func (f *fakeCluster) waiting(id, name string, tables []string) supervisor.Pipel
 	status := pipeline.NewStatus(name)
 	status.SetState(pipeline.Waiting, errors.New("a table is not mentioned"))
 	mentions := func(table string) bool { return slices.Contains(tables, table) }
-	log := &admintest.Source{Memory: sourcetest.NewMemory(1, func(sourcetest.Point) error { return nil })}
+	log := &admintest.Source{Memory: sourcetest.NewMemory(1, func(sourcetest.HookPoint) error { return nil })}
 	log.ReachError = func() error { return f.answer(id, name) }
 	return supervisor.Pipeline{
 		Name: name, Status: status, Mentions: mentions, Captures: mentions, Source: log, Router: &route.Router{}, Supervisor: &supervisor.Supervisor{},
@@ -158,7 +158,7 @@ func (v fakePeers) AskNode(ctx context.Context, id string, payload []byte) ([]by
 	if v.gone[id] {
 		return nil, fmt.Errorf("asking node %q: %w", id, syscall.ECONNREFUSED)
 	}
-	answer, err := v.nodes[id].answer(ctx, payload)
+	answer, err := v.nodes[id].handlePeerRequest(ctx, payload)
 	if v.older[id] {
 		answer = bytes.Replace(answer, []byte(`"level":`), []byte(`"none":`), 1)
 	}
@@ -214,7 +214,7 @@ func TestStatus_NamesConfiguredNodesThatWereNeverAdded(t *testing.T) {
 	f := newFakeCluster(map[string][]string{"a": {"t"}})
 	r := f.nodes["a"].report
 	r.ListedPeers = []raftstate.Peer{{ID: "a", Address: "a:7400"}, {ID: "b", Address: "b:7400"}, {ID: "c", Address: "c:7400"}}
-	got := r.Status(t.Context()).Cluster.Nodes[0].Known()
+	got := r.Status(t.Context()).Cluster.Nodes[0].AsFault()
 	if !strings.HasSuffix(got.What, "the cluster does not include b and c") || !strings.HasPrefix(got.Fix, "kafkasync member add b b:7400 --yes && kafkasync member add c c:7400 --yes;") {
 		t.Errorf("got %+v, want the commands that add b and c", got)
 	}
@@ -232,7 +232,7 @@ func TestStatus_KeepsFixOfNodeThatCannotElectLeader(t *testing.T) {
 		return &kafkasync.Fault{Class: kafkasync.Stop, What: "two folders are lost", Fix: "recover by force"}
 	}
 	status := r.Status(t.Context())
-	if got := health.Judge(&status, time.Now()).Problems[0]; got.Detail != "two folders are lost" || got.Fix != "recover by force" {
+	if got := health.Evaluate(&status, time.Now()).Problems[0]; got.Detail != "two folders are lost" || got.Fix != "recover by force" {
 		t.Errorf("got %+v, want the fix of the node", got)
 	}
 }
@@ -296,7 +296,7 @@ func TestSnapshots_OnlyLeaderReportsLag(t *testing.T) {
 	for _, leader := range []string{"a", "b"} {
 		f.leader = leader
 		for id, n := range f.nodes {
-			n.pipelines[0].Status.Rest(leased{}, time.Now().Add(-time.Hour), errors.New("the database does not answer"))
+			n.pipelines[0].Status.RecordPaused(leased{}, time.Now().Add(-time.Hour), errors.New("the database does not answer"))
 			if got := n.report.Snapshots()[0]; (got.LagSeconds >= 3600) != (id == leader) || (got.LagSeconds == -1) == (id == leader) || got.LagBytes != -1 {
 				t.Errorf("%s leads, and node %s says %v s and %d bytes", leader, id, got.LagSeconds, got.LagBytes)
 			}
@@ -336,13 +336,13 @@ func TestForward_MatchesLocalExecution(t *testing.T) {
 	}
 }
 
-func TestAnswer_RejectsUnknownRequests(t *testing.T) {
+func TestPeerRequest_UnknownKindIsRejected(t *testing.T) {
 	f := newFakeCluster(map[string][]string{"a": {"t"}})
 	for _, payload := range []string{
 		`{"kind": "status/9"}`, `nonsense`, `{"kind": "order/1", "body": {"kind": "burn"}}`,
 		`{"kind": "order/1", "body": {"kind": "drop", "pipeline": "shop", "order": {"later": true}}}`, `{"kind": "lacks/1", "body": 3}`,
 	} {
-		if answer, err := f.nodes["a"].answer(t.Context(), []byte(payload)); err == nil {
+		if answer, err := f.nodes["a"].handlePeerRequest(t.Context(), []byte(payload)); err == nil {
 			t.Errorf("%s: got %s, want an error", payload, answer)
 		}
 	}

@@ -63,29 +63,29 @@ type handover struct {
 func (h *handover) run(ctx context.Context) {
 	for pause := handoverEvery; wait.For(ctx, wait.Aligned(pause)); {
 		pause = handoverEvery
-		if h.check(ctx) {
+		if h.transferIfNeeded(ctx) {
 			pause = handoverRetryAfter
 		}
 	}
 }
 
-// check transfers leadership if there is a reason to. It returns true if it has done so, or if this
-// node cannot reach a server.
-func (h *handover) check(ctx context.Context) bool {
+// transferIfNeeded transfers leadership if there is a reason to. It returns true if it has done so,
+// or if this node cannot reach a server.
+func (h *handover) transferIfNeeded(ctx context.Context) bool {
 	state := h.report.Peers.Status()
-	if !cluster.Leading(state) {
+	if !cluster.IsLeader(state) {
 		h.reset()
 		return false
 	}
-	return h.checkCoverage(ctx, state) || h.checkReach(ctx, state)
+	return h.transferIfConfigIncomplete(ctx, state) || h.transferIfUnreachable(ctx, state)
 }
 
-// checkCoverage transfers leadership if this node's config file omits a captured table and another
-// node's file omits fewer. It reports whether it has done so.
-func (h *handover) checkCoverage(ctx context.Context, state raftstate.Status) bool {
-	covered, lacks := cluster.CoveredBy(state.Pipelines), cluster.Tables{}
-	if !h.report.Streams(state) {
-		lacks = h.report.Pipelines.Lacking(covered)
+// transferIfConfigIncomplete transfers leadership if this node's config file omits a captured table
+// and another node's file omits fewer. It reports whether it has done so.
+func (h *handover) transferIfConfigIncomplete(ctx context.Context, state raftstate.Status) bool {
+	covered, lacks := cluster.CapturedTables(state.Pipelines), cluster.Tables{}
+	if !h.report.StreamsAllPipelines(state) {
+		lacks = h.report.Pipelines.UnconfiguredTables(covered)
 	}
 	if len(lacks) == 0 {
 		h.loggedObstacle = ""
@@ -95,19 +95,19 @@ func (h *handover) checkCoverage(ctx context.Context, state raftstate.Status) bo
 		return false
 	}
 	h.askAgain = time.Now().Add(handoverRetryAfter)
-	voters := followers(state)
+	voters := followerIDs(state)
 	replies := cluster.Poll[cluster.Tables](ctx, h.report.Peers, voters, cluster.AskLacks, covered)
-	return h.offer(ctx, voters, handoverReason{From: state.ID, Lacks: lacks}, func(id string) string {
+	return h.transferToFirstEligible(ctx, voters, handoverReason{From: state.ID, Lacks: lacks}, func(id string) string {
 		theirs := replies[id].Answer
 		if len(theirs.Without(lacks)) == 0 && len(lacks.Without(theirs)) > 0 {
 			theirs = nil // it omits only tables that this node omits too
 		}
-		return objectionTo(id, replies[id].Err, theirs)
+		return whyCannotTakeOver(id, replies[id].Err, theirs)
 	})
 }
 
-// followers returns the IDs of the nodes that are eligible as a successor.
-func followers(state raftstate.Status) (ids []string) {
+// followerIDs returns the IDs of the nodes that are eligible as a successor.
+func followerIDs(state raftstate.Status) (ids []string) {
 	for _, m := range state.Nodes {
 		if m.Role == "follower" {
 			ids = append(ids, m.ID)
@@ -116,9 +116,9 @@ func followers(state raftstate.Status) (ids []string) {
 	return ids
 }
 
-// objectionTo returns why a node cannot take over; "" if it can. lacks holds the captured tables
-// whose absence from its config file disqualifies it, and err is the error of polling it.
-func objectionTo(id string, err error, lacks cluster.Tables) string {
+// whyCannotTakeOver returns why a node cannot take over; "" if it can. lacks holds the captured
+// tables whose absence from its config file disqualifies it, and err is the error of polling it.
+func whyCannotTakeOver(id string, err error, lacks cluster.Tables) string {
 	switch {
 	case err != nil:
 		return fmt.Sprintf("node %s does not respond", id)
@@ -128,10 +128,10 @@ func objectionTo(id string, err error, lacks cluster.Tables) string {
 	return ""
 }
 
-// offer transfers leadership to the first voter against which the callback has no objection and
-// that accepts the transfer, and reports whether there was one. If not, it logs the objections,
-// unless they are the same as last time.
-func (h *handover) offer(ctx context.Context, voters []string, why handoverReason, objectionTo func(id string) string) bool {
+// transferToFirstEligible transfers leadership to the first voter against which the callback has no
+// objection and that accepts the transfer, and reports whether there was one. If not, it logs the
+// objections, unless they are the same as last time.
+func (h *handover) transferToFirstEligible(ctx context.Context, voters []string, why handoverReason, objectionTo func(id string) string) bool {
 	logged := &h.loggedObstacle
 	if why.Unreached != "" {
 		logged = &h.reachState.loggedObstacle
@@ -142,7 +142,7 @@ func (h *handover) offer(ctx context.Context, voters []string, why handoverReaso
 		objection := objectionTo(id)
 		if objection == "" {
 			h.log.WarnContext(ctx, problem+": transferring leadership to "+successor, append(attrs, "to", id)...) //nolint:sloglint // one of two constant texts
-			err := h.handOver(ctx, id, why)
+			err := h.transferTo(ctx, id, why)
 			if err == nil {
 				*logged = ""
 				return true
@@ -158,10 +158,10 @@ func (h *handover) offer(ctx context.Context, voters []string, why handoverReaso
 	return false
 }
 
-func (h *handover) handOver(ctx context.Context, to string, why handoverReason) error {
+func (h *handover) transferTo(ctx context.Context, to string, why handoverReason) error {
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
-	if _, err := cluster.Ask[bool](ctx, cluster.To(h.report.Peers, to), cluster.AskLead, why); err != nil {
+	if _, err := cluster.Ask[bool](ctx, cluster.SenderTo(h.report.Peers, to), cluster.AskLead, why); err != nil {
 		return err
 	}
 	timeout := transferTimeout
@@ -183,7 +183,7 @@ func (h *handover) handOver(ctx context.Context, to string, why handoverReason) 
 func (h *handover) awaitStepDown(ctx context.Context) bool {
 	tick := time.NewTicker(cluster.LeaderPollInterval)
 	defer tick.Stop()
-	for cluster.Leading(h.report.Peers.Status()) {
+	for cluster.IsLeader(h.report.Peers.Status()) {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -193,8 +193,9 @@ func (h *handover) awaitStepDown(ctx context.Context) bool {
 	return true
 }
 
-// announced records that the leader is about to transfer leadership to this node, and why.
-func (h *handover) announced(ctx context.Context, why handoverReason) {
+// recordIncomingTransfer records that the leader is about to transfer leadership to this node, and
+// why.
+func (h *handover) recordIncomingTransfer(ctx context.Context, why handoverReason) {
 	if now := time.Now(); why.Unreached != "" {
 		h.reachState.chosen.Store(&now)
 		h.log.InfoContext(ctx, "this node takes over leadership from a node that cannot reach the database or Kafka",

@@ -32,42 +32,42 @@ type reachState struct {
 	loggedObstacle string
 }
 
-// checkReach transfers leadership if a pipeline is waiting for servers that this node cannot reach,
-// to a node that can. It reports whether a server is unreachable. The new leader does not transfer
-// it back for the same reason while it reaches the servers.
-func (h *handover) checkReach(ctx context.Context, state raftstate.Status) bool {
-	waiting := h.waiting()
+// transferIfUnreachable transfers leadership if a pipeline is waiting for servers that this node
+// cannot reach, to a node that can. It reports whether a server is unreachable. The new leader does
+// not transfer it back for the same reason while it reaches the servers.
+func (h *handover) transferIfUnreachable(ctx context.Context, state raftstate.Status) bool {
+	waiting := h.stalledPipelines()
 	if len(waiting) == 0 {
-		h.report.SetUnreached(nil)
+		h.report.SetFailedProbe(nil)
 		h.reachState.loggedObstacle = ""
 		return false
 	}
 	if time.Now().Before(h.reachState.next) {
 		return false
 	}
-	covered := cluster.CoveredBy(state.Pipelines)
-	mine := h.report.Probe(ctx, covered)
-	missing := mine.Unreachable(waiting)
+	covered := cluster.CapturedTables(state.Pipelines)
+	mine := h.report.ProbeServers(ctx, covered)
+	missing := mine.UnreachableServers(waiting)
 	if len(missing) == 0 {
-		h.report.SetUnreached(nil)
+		h.report.SetFailedProbe(nil)
 		h.reachState.next = time.Now().Add(reachCheckInterval)
 		return false
 	}
-	h.report.SetUnreached(&mine)
+	h.report.SetFailedProbe(&mine)
 	if chosen := h.reachState.chosen.Load(); chosen != nil && time.Since(*chosen) < reachCheckInterval {
 		return true
 	}
-	voters := followers(state)
-	replies := cluster.PollFor[status.Reach](ctx, status.ProbeTimeout+cluster.PollTimeout, h.report.Peers, voters, cluster.AskReach, covered)
-	if len(h.waiting()) == 0 { // the pipelines may have recovered during the poll
+	voters := followerIDs(state)
+	replies := cluster.PollWithTimeout[status.Reach](ctx, status.ProbeTimeout+cluster.PollTimeout, h.report.Peers, voters, cluster.AskReach, covered)
+	if len(h.stalledPipelines()) == 0 { // the pipelines may have recovered during the poll
 		return true
 	}
-	h.offer(ctx, voters, handoverReason{From: state.ID, Unreached: human.List(missing)}, func(id string) string {
+	h.transferToFirstEligible(ctx, voters, handoverReason{From: state.ID, Unreached: human.List(missing)}, func(id string) string {
 		r := replies[id]
-		if why := objectionTo(id, r.Err, r.Answer.Lacks.Without(mine.Lacks)); why != "" {
+		if why := whyCannotTakeOver(id, r.Err, r.Answer.Lacks.Without(mine.Lacks)); why != "" {
 			return why
 		}
-		if lacks := mine.Objections(&r.Answer, waiting); len(lacks) > 0 {
+		if lacks := mine.ServersBlockingTransfer(&r.Answer, waiting); len(lacks) > 0 {
 			return fmt.Sprintf("node %s cannot reach %s", id, human.List(lacks))
 		}
 		return ""
@@ -75,9 +75,9 @@ func (h *handover) checkReach(ctx context.Context, state raftstate.Status) bool 
 	return true
 }
 
-// waiting returns the pipelines that have not streamed for reachCheckAfter although this node
-// leads, without those that have stopped or are paused.
-func (h *handover) waiting() (names []string) {
+// stalledPipelines returns the pipelines that have not streamed for reachCheckAfter although this
+// node leads, without those that have stopped or are paused.
+func (h *handover) stalledPipelines() (names []string) {
 	now, since := time.Now(), map[string]time.Time{}
 	for _, p := range h.report.Snapshots() {
 		if !status.NeedsServers(p.State) {
@@ -100,5 +100,5 @@ func (h *handover) waiting() (names []string) {
 func (h *handover) reset() {
 	h.askAgain, h.loggedObstacle = time.Time{}, ""
 	h.reachState.since, h.reachState.next, h.reachState.loggedObstacle = nil, time.Time{}, ""
-	h.report.SetUnreached(nil)
+	h.report.SetFailedProbe(nil)
 }

@@ -42,7 +42,7 @@ func TestHandover_PrefersNodeWithCompleteConfig(t *testing.T) {
 			}
 			n := f.nodes["a"]
 			s := n.handover
-			had := s.check(t.Context())
+			had := s.transferIfNeeded(t.Context())
 			if handsOver := len(tt.to) > 0 && f.refuses == nil; had != handsOver || !slices.Equal(f.transferred, tt.to) {
 				t.Errorf("got %t and transfers to %q, want %t and %q", had, f.transferred, handsOver, tt.to)
 			}
@@ -52,7 +52,7 @@ func TestHandover_PrefersNodeWithCompleteConfig(t *testing.T) {
 			}
 			if f.refuses != nil || len(tt.to) == 0 {
 				s.askAgain = time.Time{}
-				s.check(t.Context()) // a repeated check logs nothing new
+				s.transferIfNeeded(t.Context()) // a repeated check logs nothing new
 				if again := f.log.String(); strings.Count(again, "no other node can take over as leader") != strings.Count(log, "no other node can take over as leader") {
 					t.Errorf("got the log %q, want it said once", again)
 				}
@@ -66,7 +66,7 @@ func TestHandover_PrefersNodeWithCompleteConfig(t *testing.T) {
 			}
 			// The new leader keeps the leadership, and the status says why the old one gave it up.
 			next := f.nodes[tt.to[0]]
-			if next.handover.check(t.Context()) {
+			if next.handover.transferIfNeeded(t.Context()) {
 				t.Errorf("node %s hands it back", tt.to[0])
 			}
 			if got := next.report.Status(t.Context()).Cluster.Nodes[0].Error; !strings.Contains(got, "the node's config file omits new of pipeline shop") {

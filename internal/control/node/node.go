@@ -52,7 +52,7 @@ func New(cfg *config.Config, parts Parts, log *slog.Logger) (*Node, error) {
 	n := &Node{cfg: cfg, parts: parts, log: log, clock: delayer.NewClock(time.Now)}
 	var metrics *web.Metrics
 	settings := parts.Raft
-	settings.Logger, settings.Answer = log, n.answer
+	settings.Logger, settings.Answer = log, n.handlePeerRequest
 	settings.Observe = func(took time.Duration) { metrics.ObserveRaftCommit(took) }
 	var err error
 	if n.raft, err = raftstate.New(settings); err != nil {
@@ -69,7 +69,7 @@ func New(cfg *config.Config, parts Parts, log *slog.Logger) (*Node, error) {
 	n.stores = leader.New(cfg, n.raft, parts.StoreGroups, n.pipelines, log)
 	n.report = status.New(status.Config{
 		Name: cfg.Name, Peers: n.raft, CheckReady: n.raft.Ready, Pairs: n.raft.Pairs,
-		Address: addressOf(cfg), Addresses: addresses(cfg), ListedPeers: settings.Peers,
+		Address: ownHTTPAddress(cfg), Addresses: httpAddresses(cfg), ListedPeers: settings.Peers,
 		Pipelines: n.pipelines, Delays: n.delays, Stores: n.stores, Groups: parts.Groups, ReachKafka: parts.ReachKafka, Logger: log,
 		PendingConfig: parts.PendingConfig,
 	})
@@ -78,9 +78,9 @@ func New(cfg *config.Config, parts Parts, log *slog.Logger) (*Node, error) {
 		Reload: parts.Reload,
 	}
 	n.handover = &handover{report: n.report, transfer: n.raft.Transfer, log: log}
-	metrics = web.NewMetrics(n.report.Leads, n.report.Snapshots, n.report.Figures, n.delays.Metrics)
+	metrics = web.NewMetrics(n.report.IsLeader, n.report.Snapshots, n.report.PipelineMetrics, n.delays.Metrics)
 	registry := prometheus.NewRegistry()
-	registry.MustRegister(metrics, web.NewStoreMetrics(n.report.StoreFigures), collectors.NewGoCollector(),
+	registry.MustRegister(metrics, web.NewStoreMetrics(n.report.StoreMetrics), collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	n.web, err = web.New(web.Config{
 		Listen: cfg.HTTP.Listen, Token: cfg.HTTP.Token, ReadToken: cfg.HTTP.ReadToken,
@@ -119,19 +119,19 @@ func (n *Node) Run(ctx context.Context) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	failed := make(chan error, 2)
-	state := background(ctx, failed, "running Raft", n.raft.Run)
-	defer state.end()
-	http := background(ctx, failed, "serving HTTP", func(ctx context.Context) error { return n.web.Serve(ctx, listener) })
-	defer http.end()
+	state := runInBackground(ctx, failed, "running Raft", n.raft.Run)
+	defer state.stopAndWait()
+	http := runInBackground(ctx, failed, "serving HTTP", func(ctx context.Context) error { return n.web.Serve(ctx, listener) })
+	defer http.stopAndWait()
 
 	var pipelines, services sync.WaitGroup
 	pipelines.Go(func() {
-		n.useBroker(ctx)
+		n.attachEmbeddedBroker(ctx)
 		for _, m := range n.pipelines {
 			pipelines.Go(func() { m.Supervisor.Run(ctx) })
 		}
 	})
-	for _, run := range []func(context.Context){n.delays.Run, n.storeNamings, n.handover.run, n.warnOfRemoved, n.report.Run, n.stores.Run} {
+	for _, run := range []func(context.Context){n.delays.Run, n.registerDelayRules, n.handover.run, n.warnOfRemovedPipelines, n.report.Run, n.stores.Run} {
 		services.Go(func() { run(ctx) })
 	}
 	n.log.InfoContext(ctx, "running", "node", n.cfg.NodeID, "http", listener.Addr().String())
@@ -144,15 +144,15 @@ func (n *Node) Run(ctx context.Context) error {
 	pipelines.Wait()
 	if n.parts.Broker != nil && err == nil {
 		services.Wait()
-		n.drain(ctx)
+		n.drainStores(ctx)
 		n.parts.Drained()
 	}
 	for _, slot := range n.slots {
 		services.Go(func() { slot.drop(ctx) })
 	}
-	state.end()
+	state.stopAndWait()
 	services.Wait()
-	http.end()
+	http.stopAndWait()
 	if err == nil {
 		select {
 		case err = <-failed: // failed during the shutdown
@@ -168,7 +168,7 @@ type backgroundTask struct {
 	done   chan struct{}
 }
 
-func background(ctx context.Context, failed chan<- error, what string, run func(context.Context) error) *backgroundTask {
+func runInBackground(ctx context.Context, failed chan<- error, what string, run func(context.Context) error) *backgroundTask {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	o := &backgroundTask{cancel: cancel, done: make(chan struct{})}
 	go func() {
@@ -180,8 +180,8 @@ func background(ctx context.Context, failed chan<- error, what string, run func(
 	return o
 }
 
-// end cancels the task and waits until it has returned.
-func (t *backgroundTask) end() {
+// stopAndWait cancels the task and waits until it has returned.
+func (t *backgroundTask) stopAndWait() {
 	t.cancel()
 	<-t.done
 }
@@ -189,8 +189,8 @@ func (t *backgroundTask) end() {
 // removedEvery is how often the leader checks for pipelines that are no longer in its config file.
 const removedEvery = 10 * time.Second
 
-// warnOfRemoved logs each removed pipeline once, while this node leads.
-func (n *Node) warnOfRemoved(ctx context.Context) {
+// warnOfRemovedPipelines logs each removed pipeline once, while this node leads.
+func (n *Node) warnOfRemovedPipelines(ctx context.Context) {
 	tick := time.NewTicker(removedEvery)
 	defer tick.Stop()
 	warned := map[string]bool{}
@@ -201,10 +201,10 @@ func (n *Node) warnOfRemoved(ctx context.Context) {
 			return
 		}
 		state := n.raft.Status()
-		if !cluster.Leading(state) {
+		if !cluster.IsLeader(state) {
 			continue
 		}
-		for _, p := range n.pipelines.Removed(state.Pipelines) {
+		for _, p := range n.pipelines.RemovedFromConfig(state.Pipelines) {
 			if !warned[p.Name] {
 				warned[p.Name] = true
 				n.log.WarnContext(ctx, "the cluster state has a pipeline that is not in the config file", "pipeline", p.Name, "err", supervisor.RemovedFault(p.Name))

@@ -44,14 +44,14 @@ type Parts struct {
 	Reload func(context.Context, api.Reload) (api.Result, error)
 }
 
-// PartsOf returns the real parts of the node that cfg describes.
-func PartsOf(cfg *config.Config) Parts {
+// ProductionParts returns the real parts of the node that cfg describes.
+func ProductionParts(cfg *config.Config) Parts {
 	return Parts{
 		NewSource: database.New,
 		OpenSink: func(ctx context.Context, o kafka.Options, status *pipeline.Status) (sink.Sink, error) {
 			return openSink(ctx, cfg.Kafka, o, status)
 		},
-		ReachKafka: func(ctx context.Context) error { return kafka.Reach(ctx, cfg.Kafka) },
+		ReachKafka: func(ctx context.Context) error { return kafka.CheckBrokersReachable(ctx, cfg.Kafka) },
 		CheckWriters: func(ctx context.Context, topics []kafka.Topic) []kafkasync.Finding {
 			return kafka.CheckWriters(ctx, cfg.Kafka, topics)
 		},

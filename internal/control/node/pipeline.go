@@ -19,9 +19,9 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-// withOutlet wraps the backfill function beside so that, while it runs, kept points to the Outlet
-// through which the current run publishes.
-func withOutlet(kept *atomic.Pointer[pipeline.Outlet], beside func(context.Context, *pipeline.Outlet) error) func(context.Context, *pipeline.Outlet) error {
+// withPublisherExposed wraps the backfill function beside so that, while it runs, kept points to
+// the Outlet through which the current run publishes.
+func withPublisherExposed(kept *atomic.Pointer[pipeline.Outlet], beside func(context.Context, *pipeline.Outlet) error) func(context.Context, *pipeline.Outlet) error {
 	return func(ctx context.Context, out *pipeline.Outlet) error {
 		kept.Store(out)
 		defer kept.Store(nil)
@@ -55,16 +55,16 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 		n.delayRules = append(n.delayRules, raftstate.DelayRule(one))
 	}
 	pipe, err = pipeline.New(pipeline.Config{
-		Name: p.Name, Source: source, Router: router, Logger: n.log, RunBackfills: withOutlet(outlet, withDescriptions(beside, router, source, log)),
-		QueueTouchQuery: touchBackfiller(stored, router, wake), Dependents: tracker,
+		Name: p.Name, Source: source, Router: router, Logger: n.log, RunBackfills: withPublisherExposed(outlet, withTableDefsReloaded(beside, router, source, log)),
+		QueueTouchQuery: newRelatedRowsBackfiller(stored, router, wake), Dependents: tracker,
 		Topics: func(ctx context.Context) ([]string, error) {
-			if err := describeTouched(ctx, router, source); err != nil {
+			if err := loadRelatedTableDefs(ctx, router, source); err != nil {
 				return nil, err
 			}
-			writers.inspect(ctx, router, source.Tables())
-			return topicsOf(router, source.Tables())
+			writers.warnOnce(ctx, router, source.Tables())
+			return topicNamesOf(router, source.Tables())
 		},
-		Carried: func(tables []string) map[string][]string { return carriedBy(router, tables) },
+		Carried: func(tables []string) map[string][]string { return tablesByTopic(router, tables) },
 		OpenSink: func(ctx context.Context) (sink.Sink, error) {
 			return n.parts.OpenSink(ctx, kafka.Options{Logger: log, Appended: n.clock.Appended}, pipe.Status())
 		},
@@ -74,10 +74,10 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 		return supervisor.Pipeline{}, err
 	}
 	formats := &schemas{}
-	run := formats.around(n.cfg.Registry, p, router, log, withClaims(router, writers.around(pipe.Run)))
+	run := formats.withRegistryEncoders(n.cfg.Registry, p, router, log, withTopicClaimsReset(router, writers.withFirstRunDetected(pipe.Run)))
 	run = n.withLocalState(run, p, source, log)
 	supervised := supervisor.Config{
-		Name: p.Name, Raft: n.raft, Run: n.withNamings(run), Source: source, Status: pipe.Status(), Logger: n.log,
+		Name: p.Name, Raft: n.raft, Run: n.withDelayRulesRegistered(run), Source: source, Status: pipe.Status(), Logger: n.log,
 		Siblings: func() supervisor.Pipelines { return n.pipelines },
 	}
 	if heals {
@@ -85,8 +85,8 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 	}
 	return supervisor.Pipeline{
 		Name: p.Name, Status: pipe.Status(), Source: source, Slotless: !database.HasSlots(n.cfg, p), Backfills: stored, Outlet: outlet,
-		Router: router, Topics: router.Topics, Captures: router.Captures, Mentions: n.mentions(p.Name, router), RefusedSchemas: formats.refusals,
-		Supervisor: supervisor.New(supervised), Dependencies: tracker, Hurry: func() { tracker.Hurry(); pipe.Hurry() },
+		Router: router, Topics: router.Topics, Captures: router.Captures, Mentions: n.newTableMatcher(p.Name, router), RefusedSchemas: formats.rejectedSchemas,
+		Supervisor: supervisor.New(supervised), Dependencies: tracker, Hurry: func() { tracker.ExpeditePassRequests(); pipe.RequestCheckpoint() },
 	}, nil
 }
 
@@ -99,15 +99,15 @@ func (n *Node) withLocalState(
 	}
 	if n.cfg.Ephemeral && database.HasSlots(n.cfg, p) {
 		slot := &ephemeralSlot{source: db, log: log}
-		n.slots, run = append(n.slots, slot), slot.around(run)
+		n.slots, run = append(n.slots, slot), slot.withStaleSlotDropped(run)
 	}
 	return run
 }
 
-// withNamings wraps run so that it first registers this node's topics and delays in Raft. The
-// cluster releases a pair of topic and delay only if no rule uses it, so no pair is released
-// between two messages of the run.
-func (n *Node) withNamings(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
+// withDelayRulesRegistered wraps run so that it first registers this node's topics and delays in
+// Raft. The cluster releases a pair of topic and delay only if no rule uses it, so no pair is
+// released between two messages of the run.
+func (n *Node) withDelayRulesRegistered(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		if err := n.raft.Name(ctx, n.delayRules); err != nil {
 			return fmt.Errorf("registering the topics that use delay messages: %w", err)
@@ -116,16 +116,17 @@ func (n *Node) withNamings(run func(context.Context, pipeline.Lease) error) func
 	}
 }
 
-// withClaims wraps run so that it first resets the topic claims that tables made in earlier runs.
-func withClaims(router *route.Router, run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
+// withTopicClaimsReset wraps run so that it first resets the topic claims that tables made in
+// earlier runs.
+func withTopicClaimsReset(router *route.Router, run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		router.BeginRun(func() []string { return cluster.TableNames(lease.Covered()) })
 		return run(ctx, lease)
 	}
 }
 
-// topicsOf returns the names of the topics of the captured tables.
-func topicsOf(router *route.Router, tables []string) ([]string, error) {
+// topicNamesOf returns the names of the topics of the captured tables.
+func topicNamesOf(router *route.Router, tables []string) ([]string, error) {
 	topics, err := router.Topics(tables)
 	names := make([]string, len(topics))
 	for i, t := range topics {
@@ -134,10 +135,10 @@ func topicsOf(router *route.Router, tables []string) ([]string, error) {
 	return names, err
 }
 
-// carriedBy returns which of the tables each topic carries.
-func carriedBy(router *route.Router, tables []string) map[string][]string {
+// tablesByTopic returns which of the tables each topic carries.
+func tablesByTopic(router *route.Router, tables []string) map[string][]string {
 	carried := map[string][]string{}
-	topics, _ := router.Topics(tables) // topicsOf reports the error
+	topics, _ := router.Topics(tables) // topicNamesOf reports the error
 	for _, t := range topics {
 		carried[t.Name] = t.Tables
 	}

@@ -34,14 +34,14 @@ func TestRenamedPipeline_HasGapAndListsOldNameUntilDrop(t *testing.T) {
 		{Table: sourcetest.Lines, From: "memory:1", To: "memory:2", Cause: cause},
 	}
 	missed := func() []source.Gap {
-		return slices.DeleteFunc(slices.Clone(n.State("store").Gaps), func(g source.Gap) bool { return !supervisor.LacksChanges(g) })
+		return slices.DeleteFunc(slices.Clone(n.State("store").Gaps), func(g source.Gap) bool { return !supervisor.HasMissedChanges(g) })
 	}
 	if got := missed(); !reflect.DeepEqual(got, want) {
 		t.Errorf("got the gaps %+v, want %+v", got, want)
 	}
 	listed := func() map[string]api.Pipeline {
 		all := map[string]api.Pipeline{}
-		for _, p := range n.Report().Status(t.Context()).Pipelines {
+		for _, p := range n.NewStatusCollector().Status(t.Context()).Pipelines {
 			all[p.Name] = p
 		}
 		return all
@@ -49,7 +49,7 @@ func TestRenamedPipeline_HasGapAndListsOldNameUntilDrop(t *testing.T) {
 	if got := listed()["shop"]; got.State != "stopped" || !strings.Contains(got.Error, "kafkasync pipeline drop shop --yes") {
 		t.Errorf("got %+v, want the old pipeline with the command that ends it", got)
 	}
-	if all := n.Report().Figures(); !all["shop"].Removed || all["store"].Removed {
+	if all := n.NewStatusCollector().PipelineMetrics(); !all["shop"].Removed || all["store"].Removed {
 		t.Errorf("got the metrics %+v, want the old pipeline, and only that, as removed", all)
 	}
 	if got := n.Command(t, api.Drop{Pipeline: "shop", DryRun: true}); got.Done || n.State("shop").Position != "memory:1" {
@@ -70,7 +70,7 @@ func TestRenamedPipeline_HasGapAndListsOldNameUntilDrop(t *testing.T) {
 	if got := missed(); !reflect.DeepEqual(got, want) {
 		t.Errorf("got the gaps %+v after the drop, want %+v", got, want)
 	}
-	if n.Report().Figures()["shop"].Removed {
+	if n.NewStatusCollector().PipelineMetrics()["shop"].Removed {
 		t.Error("the metrics still have the pipeline that was dropped")
 	}
 }

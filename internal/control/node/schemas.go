@@ -19,10 +19,10 @@ type schemas struct {
 	registry atomic.Pointer[schema.Registry]
 }
 
-// around returns a run whose router gets its encoders from the registry.
-func (s *schemas) around(cfg schema.Config, p config.Pipeline, router *route.Router, log *slog.Logger, run func(context.Context, pipeline.Lease) error,
+// withRegistryEncoders returns a run whose router gets its encoders from the registry.
+func (s *schemas) withRegistryEncoders(cfg schema.Config, p config.Pipeline, router *route.Router, log *slog.Logger, run func(context.Context, pipeline.Lease) error,
 ) func(context.Context, pipeline.Lease) error {
-	if !database.HasFormats(p) {
+	if !database.NeedsSchemaRegistry(p) {
 		return run
 	}
 	return func(ctx context.Context, lease pipeline.Lease) error {
@@ -39,11 +39,11 @@ func (s *schemas) around(cfg schema.Config, p config.Pipeline, router *route.Rou
 	}
 }
 
-// refusals returns the schema changes that the registry has rejected, but that do not block the
-// pipeline yet.
-func (s *schemas) refusals() []kafkasync.Fault {
+// rejectedSchemas returns the schema changes that the registry has rejected, but that do not block
+// the pipeline yet.
+func (s *schemas) rejectedSchemas() []kafkasync.Fault {
 	if s.registry.Load() == nil {
 		return nil
 	}
-	return s.registry.Load().Refusals()
+	return s.registry.Load().RejectedSchemas()
 }

@@ -25,8 +25,8 @@ func clusterOf(cfg *config.Config) raftstate.Config {
 	return settings
 }
 
-// addresses returns the HTTP address of each configured node, by ID.
-func addresses(cfg *config.Config) map[string]string {
+// httpAddresses returns the HTTP address of each configured node, by ID.
+func httpAddresses(cfg *config.Config) map[string]string {
 	found := map[string]string{}
 	for _, n := range cfg.Cluster.Nodes {
 		found[n.ID] = n.HTTP
@@ -34,5 +34,7 @@ func addresses(cfg *config.Config) map[string]string {
 	return found
 }
 
-// addressOf returns the HTTP address of this node.
-func addressOf(cfg *config.Config) string { return cmp.Or(addresses(cfg)[cfg.NodeID], cfg.HTTP.Listen) }
+// ownHTTPAddress returns the HTTP address of this node.
+func ownHTTPAddress(cfg *config.Config) string {
+	return cmp.Or(httpAddresses(cfg)[cfg.NodeID], cfg.HTTP.Listen)
+}

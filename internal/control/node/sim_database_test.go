@@ -64,8 +64,8 @@ func (*simDatabase) Close(context.Context)                                 {}
 func (d *simDatabase) Read(ctx context.Context) (source.Reader, error)     { return d.tables.Read(ctx) }
 func (d *simDatabase) Documents(q source.Query) source.Documents           { return simDocuments{d, q.SQL} }
 
-func (*simDatabase) Guard(context.Context, source.Position, time.Time) (source.Kept, error) {
-	return source.Kept{Bytes: -1}, nil
+func (*simDatabase) Guard(context.Context, source.Position, time.Time) (source.RetainedLog, error) {
+	return source.RetainedLog{Bytes: -1}, nil
 }
 
 func (d *simDatabase) Open(ctx context.Context, from source.Position, memory source.Memory) (source.Stream, error) {

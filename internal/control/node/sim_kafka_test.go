@@ -79,7 +79,7 @@ func (s simSink) Publish(ctx context.Context, messages []kafkasync.Message) erro
 }
 
 func (k *simKafka) lag(name, topic string) (lags []consumer.PartitionLag) {
-	k.topics.Look(func(topics map[string]*grouptest.Topic) {
+	k.topics.InspectTopics(func(topics map[string]*grouptest.Topic) {
 		for i, p := range topics[topic].Partitions {
 			lags = append(lags, consumer.PartitionLag{Topic: topic, Partition: int32(i), Begin: p.Begin, End: p.End()})
 		}
@@ -96,7 +96,9 @@ func (k *simKafka) groupNames() []string {
 	return slices.Sorted(maps.Keys(k.groups))
 }
 
-func (k *simKafka) hasMembers(name string) bool { return len(k.topics.Group(name).Owners()) > 0 }
+func (k *simKafka) hasMembers(name string) bool {
+	return len(k.topics.Group(name).PartitionsPerMember()) > 0
+}
 
 var errHasMembers = errors.New("the group has members")
 
@@ -106,7 +108,7 @@ func (k *simKafka) Reset(_ context.Context, name, topic string, to consumer.Star
 		return nil, errHasMembers
 	}
 	for _, p := range k.lag(name, topic) {
-		place := rdkafka.Place{Topic: topic, Partition: p.Partition, Offset: p.Begin}
+		place := rdkafka.Position{Topic: topic, Partition: p.Partition, Offset: p.Begin}
 		if to == consumer.Latest() {
 			place.Offset = p.End
 		}
@@ -123,7 +125,7 @@ func (k *simKafka) Delete(_ context.Context, name string) error {
 	if k.hasMembers(name) {
 		return errHasMembers
 	}
-	k.topics.Group(name).Forget()
+	k.topics.Group(name).ExpireOffsets()
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	delete(k.groups, name)
@@ -143,9 +145,9 @@ func (k *simKafka) Find(_ context.Context, _ map[string]bool, skip func(string) 
 	return found, nil
 }
 
-func (k *simKafka) ends(_ context.Context, cfg consumer.Config) (partitions []rdkafka.Standing, err error) {
+func (k *simKafka) ends(_ context.Context, cfg consumer.Config) (partitions []rdkafka.PartitionOffsets, err error) {
 	for _, p := range k.lag(cfg.Name, cfg.Topics[0]) {
-		partitions = append(partitions, rdkafka.Standing{Topic: p.Topic, Number: p.Partition, Begin: p.Begin, End: p.End})
+		partitions = append(partitions, rdkafka.PartitionOffsets{Topic: p.Topic, Number: p.Partition, Begin: p.Begin, End: p.End})
 	}
 	return partitions, nil
 }

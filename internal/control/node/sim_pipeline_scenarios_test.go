@@ -141,7 +141,7 @@ func TestStatus_ReportsLossOfMostDataDirectories(t *testing.T) {
 			s.t.Errorf("got %v from the empty nodes, want one to refuse to join", err)
 		}
 		status := s.statusOf("a")
-		if got := health.Judge(&status, time.Now()).Problems[0]; !strings.Contains(got.What+got.Detail, "data directories") || status.Cluster.ID == "" {
+		if got := health.Evaluate(&status, time.Now()).Problems[0]; !strings.Contains(got.What+got.Detail, "data directories") || status.Cluster.ID == "" {
 			s.t.Errorf("got %+v in cluster %q, want the lost data directories", got, status.Cluster.ID)
 		}
 	})

@@ -46,8 +46,8 @@ func simulateEmbedded(t *testing.T, kind targetKind, rate string, scenario func(
 	})
 }
 
-func (*simEmbedded) Unread(string, string) bool { return false }
-func (s *simEmbedded) Err() error               { return s.failure }
+func (*simEmbedded) HasUnreadMessages(string, string) bool { return false }
+func (s *simEmbedded) Err() error                          { return s.failure }
 
 func (s *simEmbedded) start() {
 	s.startNode(s)
@@ -144,7 +144,7 @@ func TestRestart_CleanStopResumes(t *testing.T) {
 	}
 }
 
-func TestRestart_UncleanStopWritesWhatDiffers(t *testing.T) {
+func TestRestart_AfterCrashWritesOnlyChangedDocuments(t *testing.T) {
 	for kind, want := range map[targetKind]int{index: changedRows, cache: changedRows, receiver: storeRows + 2} {
 		simulateEmbedded(t, kind, "max", func(s *simEmbedded) {
 			s.terminate() // leaves a mark, which the next start must use up
@@ -164,7 +164,7 @@ func TestRestart_UncleanStopWritesWhatDiffers(t *testing.T) {
 	}
 }
 
-func TestRestart_IgnoresMarkFromBeforeEarlierRelease(t *testing.T) {
+func TestRestart_IgnoresCleanStopMarkerIfOlderReleaseRanSince(t *testing.T) {
 	simulateEmbedded(t, index, "max", func(s *simEmbedded) {
 		s.terminate()
 		s.startNode(nil) // no process reports, so the record keeps its mark
@@ -175,10 +175,10 @@ func TestRestart_IgnoresMarkFromBeforeEarlierRelease(t *testing.T) {
 	})
 }
 
-func TestRestart_PlantedStaleMarkIsCaught(t *testing.T) {
+func TestSuite_DetectsPlantedBugThatTrustsStaleStopMarker(t *testing.T) {
 	tier.Set(t, tier.Soak)
-	patch.Breaks(t, "../../store/record/testdata/trust_stale_mark.patch", []string{"."},
-		"TestRestart_UncleanStopWritesWhatDiffers", "TestRestart_IgnoresMarkFromBeforeEarlierRelease")
+	patch.AssertTestsFail(t, "../../store/record/testdata/trust_stale_mark.patch", []string{"."},
+		"TestRestart_AfterCrashWritesOnlyChangedDocuments", "TestRestart_IgnoresCleanStopMarkerIfOlderReleaseRanSince")
 }
 
 func TestRestart_RepairsAfterBrokerFailureOrExpiry(t *testing.T) {
@@ -222,7 +222,7 @@ func TestRestart_RepairKeepsBackfillRateAndOutlastsCleanStop(t *testing.T) {
 	})
 }
 
-func TestRestart_GuardsOnlyDeletesWithoutMessages(t *testing.T) {
+func TestRestart_MassDeleteGuardIgnoresCapturedDeletes(t *testing.T) {
 	simulateEmbedded(t, index, "max", func(s *simEmbedded) {
 		before := s.documents(allItems)
 		s.lose(func() { s.db.Commit(steps(sourcetest.Delete, 11, storeRows, "")) })

@@ -141,7 +141,7 @@ func TestStore_EmptiedTableRequiresConfirmation(t *testing.T) {
 	}
 }
 
-func TestRefresh_RepairsUnloggedChanges(t *testing.T) {
+func TestRecurringBackfill_RepairsUnloggedChanges(t *testing.T) {
 	simulateStore(t, storeSetup{kind: cache, rule: ", refresh: 1m"}, func(s *simStoreCluster) {
 		before := s.documents(allItems)
 		s.db.commitUnlogged(slices.Concat(
@@ -190,7 +190,7 @@ func TestStore_ReindexesOnceChangedQueryIsValid(t *testing.T) {
 	})
 }
 
-func TestStore_HoldsShrinkingQueryUntilAdopt(t *testing.T) {
+func TestStore_QueryWithFarFewerRowsNeedsConfirmation(t *testing.T) {
 	simulateEach(t, []targetKind{index, cache, receiver}, func(s *simStoreCluster) {
 		before := s.documents(allItems)
 		s.deploy(fewItems)
@@ -221,7 +221,7 @@ func TestStore_NewQueryFeedsOldIndexAfterColumnRename(t *testing.T) {
 	})
 }
 
-func TestPass_FollowsMaterializedViewAndGuardsDeletes(t *testing.T) {
+func TestReconciliation_FollowsMaterializedViewAndGuardsDeletes(t *testing.T) {
 	simulateStore(t, storeSetup{kind: cache, query: viewedItems}, func(s *simStoreCluster) {
 		s.change(6)
 		// Drain the topic, so that no pending message can pick up the refresh.
@@ -250,7 +250,7 @@ func TestPass_FollowsMaterializedViewAndGuardsDeletes(t *testing.T) {
 	})
 }
 
-func TestPass_StartsOnChangeOfUntracedTable(t *testing.T) {
+func TestReconciliation_StartsOnChangeOfUntracedTable(t *testing.T) {
 	for _, kind := range []targetKind{index, receiver} {
 		t.Run(kind.name, func(t *testing.T) {
 			simulateStore(t, storeSetup{kind: kind, query: itemsAndLine}, func(s *simStoreCluster) {

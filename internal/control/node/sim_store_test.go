@@ -171,7 +171,7 @@ func (s *simStoreCluster) stopProcesses() {
 	for _, p := range s.processes {
 		p.stop()
 	}
-	for _, wrong := range s.kafka.topics.Wrong() {
+	for _, wrong := range s.kafka.topics.Violations() {
 		s.t.Error(wrong)
 	}
 }

@@ -47,7 +47,7 @@ func (s *simStoreCluster) waits(request api.WaitStore) []string {
 	return result.Except
 }
 
-func TestStoreWait_IncludesThePassOfAReconciledTable(t *testing.T) {
+func TestStoreWait_WaitsForReconciliationOfUntracedTable(t *testing.T) {
 	for _, query := range []string{itemsAndLine, viewedItems} {
 		simulateStore(t, storeSetup{query: query}, func(s *simStoreCluster) {
 			for round := range int64(3) {
@@ -65,7 +65,7 @@ func TestStoreWait_IncludesThePassOfAReconciledTable(t *testing.T) {
 	}
 }
 
-func TestStoreWait_WaitsForAnHTTPStoresPassOnlyIfStrict(t *testing.T) {
+func TestStoreWait_WaitsForHTTPStoreReconciliationOnlyIfStrict(t *testing.T) {
 	simulateStore(t, storeSetup{kind: receiver, query: itemsAndLine}, func(s *simStoreCluster) {
 		s.db.Commit(sourcetest.Tx{{Kind: sourcetest.Insert, Row: sourcetest.Line(1, 2, "another line")}})
 		if got := s.waits(api.WaitStore{}); len(got) != 1 {
@@ -78,7 +78,7 @@ func TestStoreWait_WaitsForAnHTTPStoresPassOnlyIfStrict(t *testing.T) {
 	})
 }
 
-func TestStoreWait_RetryResumesASlowPass(t *testing.T) {
+func TestStoreWait_RetryResumesSlowReconciliation(t *testing.T) {
 	simulateStore(t, storeSetup{kind: cache, query: viewedItems, latency: 30 * time.Second, loading: true}, func(s *simStoreCluster) {
 		s.follows(10*time.Minute, viewedItems)
 		s.db.refreshView(storeRows - 1)
@@ -125,7 +125,7 @@ func TestStoreWait_BlamesAPausedPipelineDuringTheInitialLoad(t *testing.T) {
 	})
 }
 
-func TestBackgroundPass_RepairsAChangeThatWasNeverLogged(t *testing.T) {
+func TestBackgroundReconciliation_RepairsUnloggedChange(t *testing.T) {
 	simulateEach(t, []targetKind{index, cache}, func(s *simStoreCluster) {
 		s.db.commitUnlogged(steps(sourcetest.Update, 1, 2, "unseen"))
 		s.equals(90*time.Second, allItems)

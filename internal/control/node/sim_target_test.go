@@ -49,7 +49,7 @@ func newSimTarget(kind targetKind) *simTarget {
 	return t
 }
 
-func TestSimTarget_PassesTargetSuite(t *testing.T) {
+func TestSimulatedTarget_PassesConformanceSuite(t *testing.T) {
 	storetest.Run(t, func(*testing.T) store.Target { return newSimTarget(index).connect(func() error { return nil }) })
 }
 

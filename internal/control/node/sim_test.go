@@ -117,7 +117,7 @@ func (s *simCluster) start(ids ...string) {
 }
 
 func (s *simCluster) parts(cfg *config.Config) node.Parts {
-	parts := node.PartsOf(cfg)
+	parts := node.ProductionParts(cfg)
 	parts.NewSource = func(*config.Config, config.Pipeline, source.Selector, bool, *slog.Logger) (database.Source, error) {
 		return s.db, nil
 	}
@@ -223,7 +223,7 @@ func (s *simCluster) await(timeout time.Duration, what string, met func(api.Stat
 func streams(status api.Status) bool { return status.Pipelines[0].State == "streaming" }
 
 func healthy(status api.Status) bool {
-	return strings.HasPrefix(health.Judge(&status, time.Now()).Text, "All is well")
+	return strings.HasPrefix(health.Evaluate(&status, time.Now()).Text, "All is well")
 }
 
 // insert commits rows, one in each transaction.

@@ -20,9 +20,9 @@ import (
 // related rows) was altered.
 const describeEvery = 10 * time.Second
 
-// touchBackfiller returns the function that stores a backfill of the rows related to a changed row
-// (see the touches setting), and wakes the backfill runner.
-func touchBackfiller(store backfill.Repository, router *route.Router, wake chan<- struct{}) func(context.Context, route.TouchQuery) error {
+// newRelatedRowsBackfiller returns the function that stores a backfill of the rows related to a
+// changed row (see the touches setting), and wakes the backfill runner.
+func newRelatedRowsBackfiller(store backfill.Repository, router *route.Router, wake chan<- struct{}) func(context.Context, route.TouchQuery) error {
 	return func(ctx context.Context, l route.TouchQuery) error {
 		if err := backfill.QueueTouchQuery(ctx, store, router, l); err != nil {
 			return err
@@ -35,13 +35,13 @@ func touchBackfiller(store backfill.Repository, router *route.Router, wake chan<
 	}
 }
 
-// describeTouched gives the router the definitions of the tables named in touches settings. With
-// them it can build the messages of most related rows without querying the database.
-func describeTouched(ctx context.Context, router *route.Router, db database.Source) error {
+// loadRelatedTableDefs gives the router the definitions of the tables named in touches settings.
+// With them it can build the messages of most related rows without querying the database.
+func loadRelatedTableDefs(ctx context.Context, router *route.Router, db database.Source) error {
 	if !router.HasTouches() {
 		return nil
 	}
-	described, err := db.Describe(ctx, router.Related(db.Tables()))
+	described, err := db.Describe(ctx, router.TablesInTouches(db.Tables()))
 	if err != nil {
 		return fmt.Errorf("reading the table definitions for the touches setting: %w", err)
 	}
@@ -49,9 +49,9 @@ func describeTouched(ctx context.Context, router *route.Router, db database.Sour
 	return nil
 }
 
-// withDescriptions wraps the backfill function beside so that the definitions of altered tables are
-// reloaded while it runs.
-func withDescriptions(beside func(context.Context, *pipeline.Outlet) error, router *route.Router, db database.Source, log *slog.Logger,
+// withTableDefsReloaded wraps the backfill function beside so that the definitions of altered
+// tables are reloaded while it runs.
+func withTableDefsReloaded(beside func(context.Context, *pipeline.Outlet) error, router *route.Router, db database.Source, log *slog.Logger,
 ) func(context.Context, *pipeline.Outlet) error {
 	if !router.HasTouches() {
 		return beside
@@ -70,10 +70,10 @@ func withDescriptions(beside func(context.Context, *pipeline.Outlet) error, rout
 				case <-ctx.Done():
 					return
 				}
-				if outdated = router.Outdated() || outdated; !outdated {
+				if outdated = router.TakeSchemaChanged() || outdated; !outdated {
 					continue
 				}
-				err := describeTouched(ctx, router, db)
+				err := loadRelatedTableDefs(ctx, router, db)
 				outdated = err != nil
 				if outdated && ctx.Err() == nil {
 					log.WarnContext(ctx, "the table definitions for the touches setting could not be reloaded; "+
@@ -91,7 +91,7 @@ func withDescriptions(beside func(context.Context, *pipeline.Outlet) error, rout
 func (n *Node) newBackfillRunner(p config.Pipeline, router *route.Router, db source.Readable, store backfill.Repository, wake <-chan struct{}, log *slog.Logger) (func(context.Context, *pipeline.Outlet) error, error) {
 	runner, err := backfill.New(backfill.Config{
 		Pipeline: p.Name, Source: db, Router: router, Repository: store, Mode: backfill.Mode(p.Backfill.Mode), Rate: p.Backfill.Rate, Wake: wake, Logger: log,
-		Refresh: router.Refresh, Timing: n.parts.Timing.Backfill, Children: storeRecords{n, p.Name}.readsChildren,
+		Refresh: router.Refresh, Timing: n.parts.Timing.Backfill, Children: storeRecords{n, p.Name}.readsChildTables,
 		Again: func(err error) bool { return errors.Is(err, pipeline.ErrReadAgain) },
 	})
 	if err != nil {

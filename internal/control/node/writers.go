@@ -23,18 +23,18 @@ type otherWriters struct {
 	inspected bool
 }
 
-// around wraps run to record whether the pipeline has run before.
-func (o *otherWriters) around(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
+// withFirstRunDetected wraps run to record whether the pipeline has run before.
+func (o *otherWriters) withFirstRunDetected(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		o.fresh = lease.Position() == ""
 		return run(ctx, lease)
 	}
 }
 
-// inspect reads the last messages of the topics. A pipeline's very first run waits for that,
+// warnOnce reads the last messages of the topics. A pipeline's very first run waits for that,
 // because its initial snapshot would bury those messages. Later runs do not wait, so that a
 // failover is not delayed.
-func (o *otherWriters) inspect(ctx context.Context, router *route.Router, tables []string) {
+func (o *otherWriters) warnOnce(ctx context.Context, router *route.Router, tables []string) {
 	if o.inspected {
 		return
 	}

@@ -35,9 +35,9 @@ func TestOtherWriters_WarnsOnce(t *testing.T) {
 	}
 	var logged strings.Builder
 	cfg := &config.Config{Kafka: kafka.Config{Brokers: cluster.ListenAddrs()}, Pipelines: []config.Pipeline{{Name: "shop"}}}
-	o := &otherWriters{cfg: cfg, check: PartsOf(cfg).CheckWriters, log: slog.New(slog.NewTextHandler(&logged, nil)), fresh: true}
+	o := &otherWriters{cfg: cfg, check: ProductionParts(cfg).CheckWriters, log: slog.New(slog.NewTextHandler(&logged, nil)), fresh: true}
 	for range 2 {
-		o.inspect(t.Context(), router, []string{"public.products", "public.orders"})
+		o.warnOnce(t.Context(), router, []string{"public.products", "public.orders"})
 	}
 	if got := logged.String(); strings.Count(got, "level=WARN") != 1 || !strings.Contains(got, "pipeline staging") || !strings.Contains(got, "1 topic: products") {
 		t.Errorf("got the log %q, want one warning of the topic that no rule names", got)

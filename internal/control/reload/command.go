@@ -39,7 +39,7 @@ func (w *Watcher) Reload(ctx context.Context, request api.Reload) (api.Result, e
 	}
 	o := <-reply
 	if o.err != nil {
-		return api.Result{}, rejection(o.err)
+		return api.Result{}, configRejectedError(o.err)
 	}
 	text := "The config file was accepted. The stores are unchanged."
 	if o.storesChanged {
@@ -54,7 +54,7 @@ func (w *Watcher) Reload(ctx context.Context, request api.Reload) (api.Result, e
 	return api.Result{Done: true, Text: text}, nil
 }
 
-func rejection(err error) error {
+func configRejectedError(err error) error {
 	doing, fault := kafkasync.FaultOf(err)
 	what, fix := doing+fault.Summary(), fault.Fix
 	if problems, ok := errors.AsType[config.Problems](err); ok {

@@ -51,7 +51,7 @@ type Watcher struct {
 
 // New returns a Watcher. loaded is the config as config.Load has returned it.
 func New(loaded config.Config, cfg Config) *Watcher {
-	w := &Watcher{cfg: cfg, running: loaded, files: hash(filesOf(loaded.Stores)...)}
+	w := &Watcher{cfg: cfg, running: loaded, files: hashFiles(referencedFiles(loaded.Stores)...)}
 	w.requests, w.clustered = make(chan chan<- outcome), len(loaded.Cluster.Nodes) > 1
 	w.pending.Store(new([]kafkasync.Fault))
 	return w
@@ -67,9 +67,9 @@ func (w *Watcher) Run(ctx context.Context, hangups <-chan os.Signal) error {
 		case <-ctx.Done():
 			return nil
 		case <-time.After(wait.Aligned(pollInterval)):
-			if w.edited() {
+			if w.filesChanged() {
 				w.refused = nil
-				w.compare()
+				w.updatePendingChanges()
 			}
 		case <-hangups:
 			w.reloadAndLog(ctx)
@@ -80,26 +80,26 @@ func (w *Watcher) Run(ctx context.Context, hangups <-chan os.Signal) error {
 }
 
 func (w *Watcher) reloadAndLog(ctx context.Context) outcome {
-	w.edited()
+	w.filesChanged()
 	o := w.reload(ctx)
 	if w.refused = o.err; o.err != nil {
 		w.cfg.Logger.ErrorContext(ctx, "reload failed; the previous config stays in effect", "err", o.err)
 	} else {
 		w.cfg.Logger.InfoContext(ctx, "config reloaded", "stores_changed", o.storesChanged, "needs_restart", o.needsRestart)
 	}
-	w.compare()
+	w.updatePendingChanges()
 	return o
 }
 
-// edited reports whether a file has changed since the last call. A config from a pipe cannot be
-// read twice, and never changes.
-func (w *Watcher) edited() bool {
+// filesChanged reports whether a file has changed since the last call. A config from a pipe cannot
+// be read twice, and never changes.
+func (w *Watcher) filesChanged() bool {
 	path := w.cfg.Path()
 	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
 		return false
 	}
 	before := w.seen
-	w.seen = hash(append(filesOf(w.running.Stores), path)...)
+	w.seen = hashFiles(append(referencedFiles(w.running.Stores), path)...)
 	return w.seen != before
 }
 
@@ -125,7 +125,7 @@ func (w *Watcher) reload(ctx context.Context) outcome {
 			return outcome{err: fmt.Errorf("store %s uses the new pipeline %s, and adding a pipeline requires a restart of the node", s.Name, s.Pipeline)}
 		}
 	}
-	changed, files := w.storesChanged(loaded), hash(filesOf(loaded.Stores)...)
+	changed, files := w.storesChanged(loaded), hashFiles(referencedFiles(loaded.Stores)...)
 	if changed {
 		if err := w.cfg.Apply(ctx, loaded.Stores); err != nil {
 			return outcome{err: err}
@@ -135,8 +135,8 @@ func (w *Watcher) reload(ctx context.Context) outcome {
 	return outcome{storesChanged: changed, needsRestart: changedKeys(&w.running, loaded)}
 }
 
-// compare updates what Pending returns.
-func (w *Watcher) compare() {
+// updatePendingChanges updates what Pending returns.
+func (w *Watcher) updatePendingChanges() {
 	var pending []kafkasync.Fault
 	defer func() { w.pending.Store(&pending) }()
 	loaded, err := w.load()
@@ -145,10 +145,10 @@ func (w *Watcher) compare() {
 	case errors.As(err, &problems) && w.refused == nil && w.running.StoresProblem != nil && err.Error() == w.running.StoresProblem.Error():
 		// The process has started with these problems, and the status of the stores reports them.
 	case err != nil:
-		pending = append(pending, invalid(err))
+		pending = append(pending, invalidConfigFault(err))
 		return
 	case w.refused != nil:
-		pending = append(pending, invalid(w.refused))
+		pending = append(pending, invalidConfigFault(w.refused))
 	case w.storesChanged(loaded):
 		pending = append(pending, kafkasync.Fault{
 			What: "the stores: section of the config file, or a file that a store refers to, has changed; " +
@@ -164,7 +164,7 @@ func (w *Watcher) compare() {
 	}
 }
 
-func invalid(err error) kafkasync.Fault {
+func invalidConfigFault(err error) kafkasync.Fault {
 	text := err.Error()
 	if problems := (config.Problems{}); errors.As(err, &problems) {
 		text = fmt.Sprintf("line %d: %s", problems[0].Line, problems[0].What)
@@ -175,7 +175,7 @@ func invalid(err error) kafkasync.Fault {
 }
 
 func (w *Watcher) storesChanged(loaded *config.Config) bool {
-	return w.running.StoresProblem != nil || hash(filesOf(loaded.Stores)...) != w.files ||
+	return w.running.StoresProblem != nil || hashFiles(referencedFiles(loaded.Stores)...) != w.files ||
 		!slices.EqualFunc(w.running.Stores, loaded.Stores, func(a, b config.Store) bool {
 			a.QueryAt = b.QueryAt // changes when a comment is added above the store
 			return reflect.DeepEqual(a, b)
@@ -207,8 +207,8 @@ func changedKeys(a, b *config.Config) (keys []string) {
 	return keys
 }
 
-// filesOf lists each file once, because hundreds of stores may share one.
-func filesOf(stores []config.Store) (paths []string) {
+// referencedFiles lists each file once, because hundreds of stores may share one.
+func referencedFiles(stores []config.Store) (paths []string) {
 	for i := range stores {
 		paths = append(paths, stores[i].Files()...)
 	}
@@ -216,9 +216,9 @@ func filesOf(stores []config.Store) (paths []string) {
 	return slices.Compact(paths)
 }
 
-// hash hashes the content of files. A file that cannot be read counts as empty: a node of a cluster
-// need not have the files of the stores.
-func hash(paths ...string) string {
+// hashFiles hashes the content of files. A file that cannot be read counts as empty: a node of a
+// cluster need not have the files of the stores.
+func hashFiles(paths ...string) string {
 	sum := sha256.New()
 	for _, path := range paths {
 		_, _ = sum.Write([]byte{0})

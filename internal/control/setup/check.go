@@ -36,11 +36,11 @@ func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
 	running := &api.Status{}
 	if answers {
 		// If the status cannot be fetched, the checkpoint check reports the error.
-		if status, err := statusOf(ctx, cfg.HTTP); err == nil {
+		if status, err := fetchStatus(ctx, cfg.HTTP); err == nil {
 			running = status
 		}
 	}
-	others := sync.OnceValues(func() (*api.Status, error) { return statusOfOthers(ctx, cfg) })
+	others := sync.OnceValues(func() (*api.Status, error) { return fetchStatusFromPeers(ctx, cfg) })
 	wanted := topics{at: map[string]int{}, pipelines: database.PipelineNames(cfg)}
 	for _, p := range cfg.Pipelines {
 		router, err := route.New(p.Name, p.Rules, p.Encoding)
@@ -50,7 +50,7 @@ func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
 		seen := &tableRecorder{Router: router}
 		var opts database.CheckOptions
 		if answers {
-			opts.Checkpoint = checkpointOf(cfg.HTTP, p.Name)
+			opts.Checkpoint = checkpointFetcher(cfg.HTTP, p.Name)
 		}
 		for _, f := range checkSlotOwner(checkSource(ctx, cfg, p, seen, opts), p, cfg.DataDir, others) {
 			findings = append(findings, Finding{f, p.Name})
@@ -65,10 +65,10 @@ func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
 		}
 		wanted.add(p.Name, found)
 	}
-	for _, f := range append(wanted.shared(), checkKafka(ctx, cfg, wanted.all)...) {
+	for _, f := range append(wanted.sharedTopicWarnings(), checkKafka(ctx, cfg, wanted.all)...) {
 		findings = append(findings, Finding{Finding: f})
 	}
-	return slices.Concat(findings, checkStores(ctx, cfg, running), measuredDelays(running)), nil
+	return slices.Concat(findings, checkStores(ctx, cfg, running), measuredDelayFindings(running)), nil
 }
 
 // checkKafka checks the brokers and topics. The embedded broker has nothing to configure, and runs
@@ -77,7 +77,7 @@ func checkKafka(ctx context.Context, cfg *config.Config, topics []kafka.Topic) [
 	if !cfg.Embedded {
 		return kafka.Check(ctx, cfg.Kafka, topics)
 	}
-	f := passed("K01", "the node uses the embedded broker, so it resends all rows to the stores each time it starts")
+	f := okFinding("K01", "the node uses the embedded broker, so it resends all rows to the stores each time it starts")
 	if len(cfg.Stores) == 0 && cfg.StoresProblem == nil {
 		f.Severity, f.What = kafkasync.SeverityWarning, "the node uses the embedded broker, but the config file defines no stores"
 		f.Why, f.Fix = "the messages go unused, because no consumer outside the node can read the topics",
@@ -86,8 +86,8 @@ func checkKafka(ctx context.Context, cfg *config.Config, topics []kafka.Topic) [
 	return []kafkasync.Finding{f}
 }
 
-// statusOf returns the status from the node at the configured address.
-func statusOf(ctx context.Context, cfg config.HTTP) (*api.Status, error) {
+// fetchStatus returns the status from the node at the configured address.
+func fetchStatus(ctx context.Context, cfg config.HTTP) (*api.Status, error) {
 	node, err := client.New(cfg)
 	if err != nil {
 		return nil, err
@@ -99,9 +99,9 @@ func statusOf(ctx context.Context, cfg config.HTTP) (*api.Status, error) {
 	return &a.Status, nil
 }
 
-// checkpointOf returns a function that fetches a pipeline's position from the node at the
+// checkpointFetcher returns a function that fetches a pipeline's position from the node at the
 // configured address.
-func checkpointOf(cfg config.HTTP, pipeline string) func(context.Context) (source.Position, error) {
+func checkpointFetcher(cfg config.HTTP, pipeline string) func(context.Context) (source.Position, error) {
 	return func(ctx context.Context) (source.Position, error) {
 		node, err := client.New(cfg)
 		if err != nil {

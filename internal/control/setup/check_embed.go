@@ -28,7 +28,7 @@ func checkEmbed(ctx context.Context, cfg *config.Config, one *worker.Store, tria
 	}
 	for i, v := range trial.Vectors {
 		e := &one.Embed[i]
-		found = append(found, passed("S30", fmt.Sprintf("the model %s returns %s for the field %s", e.Model, human.Count(v.Dimensions(), "dimension"), e.To)))
+		found = append(found, okFinding("S30", fmt.Sprintf("the model %s returns %s for the field %s", e.Model, human.Count(v.Dimensions(), "dimension"), e.To)))
 	}
 	if trial.Body == nil { // S02 or S04 says why
 		return found
@@ -46,13 +46,13 @@ func checkEmbed(ctx context.Context, cfg *config.Config, one *worker.Store, tria
 		rows = estimateRows(ctx, cfg, one)
 	}
 	for _, e := range one.Embed {
-		found = append(append(found, unstableText(e, keys, loads)...), estimateTokens(e, loads[0], rows))
+		found = append(append(found, checkTextIsStable(e, keys, loads)...), estimateTokens(e, loads[0], rows))
 	}
 	return found
 }
 
-// unstableText returns an error if the text of a document differs on every load.
-func unstableText(e embedding.Config, keys []string, loads [3][][]byte) []kafkasync.Finding {
+// checkTextIsStable returns an error if the text of a document differs on every load.
+func checkTextIsStable(e embedding.Config, keys []string, loads [3][][]byte) []kafkasync.Finding {
 	for i, key := range keys {
 		var texts [len(loads)]string
 		for n := range loads {
@@ -81,7 +81,7 @@ func estimateTokens(e embedding.Config, sample [][]byte, rows int64) kafkasync.F
 		}
 	}
 	perRow := float64(tokens) / float64(max(len(sample), 1))
-	f := passed("S32", fmt.Sprintf("a full load of %s needs about %s per 1,000 rows", e.To, human.Count(int(1000*perRow), "token")))
+	f := okFinding("S32", fmt.Sprintf("a full load of %s needs about %s per 1,000 rows", e.To, human.Count(int(1000*perRow), "token")))
 	if total := int(perRow * float64(rows)); rows > 0 {
 		f.What = fmt.Sprintf("a full load of %s needs about %s for %s", e.To, human.Count(total, "token"), human.Count(int(rows), "row"))
 		if e.TokensPerDay > 0 && total > e.TokensPerDay {
@@ -89,7 +89,7 @@ func estimateTokens(e embedding.Config, sample [][]byte, rows int64) kafkasync.F
 		}
 	}
 	if cut > 0 {
-		f.What += fmt.Sprintf("; %d of the first %d texts are cut at %s bytes", cut, len(sample), human.Grouped(e.Embed().MaxBytes))
+		f.What += fmt.Sprintf("; %d of the first %d texts are cut at %s bytes", cut, len(sample), human.WithCommas(e.Embed().MaxBytes))
 	}
 	return f
 }

@@ -62,9 +62,9 @@ const stateFile = "raft.db"
 func checkMachine(ctx context.Context, cfg *config.Config) (_ []kafkasync.Finding, answers bool) {
 	dir := filepath.Join(cfg.DataDir, cfg.NodeID)
 	used, _ := nodeDirs(cfg.DataDir) // checkDataDir reports the error
-	address, answers := checkHTTP(ctx, cfg.HTTP, slices.ContainsFunc(used, locked))
+	address, answers := checkHTTP(ctx, cfg.HTTP, slices.ContainsFunc(used, isDirLocked))
 	dirFinding := checkDataDir(dir)
-	if locked(dir) && !answers {
+	if isDirLocked(dir) && !answers {
 		dirFinding = kafkasync.Finding{
 			ID: "C02", Severity: kafkasync.SeverityError, What: fmt.Sprintf("data_dir %s: another process is using the directory", dir),
 			Why: "the node would fail to start", Fix: "stop that process, or set data_dir to an unused directory",
@@ -92,8 +92,8 @@ func nodeDirs(dataDir string) ([]string, error) {
 	return found, nil
 }
 
-// locked reports whether a running node holds the lock on dir.
-func locked(dir string) bool {
+// isDirLocked reports whether a running node holds the lock on dir.
+func isDirLocked(dir string) bool {
 	f, err := os.Open(filepath.Join(dir, stateFile))
 	if err != nil {
 		return false // no node has used dir; checkDataDir reports other errors
@@ -110,7 +110,7 @@ func checkHTTP(ctx context.Context, cfg config.HTTP, held bool) (_ kafkasync.Fin
 	server, err := web.New(web.Config{Listen: cfg.Listen, CertFile: cfg.TLS.Cert, KeyFile: cfg.TLS.Key},
 		nil, nil, nil, slog.New(slog.DiscardHandler)) // it only listens
 	if err != nil {
-		return badHTTP(err), false
+		return httpAddressFinding(err), false
 	}
 	listener, err := server.Listen(ctx)
 	if err == nil {
@@ -122,7 +122,7 @@ func checkHTTP(ctx context.Context, cfg config.HTTP, held bool) (_ kafkasync.Fin
 	case errors.Is(err, syscall.EADDRINUSE) && held && isAlive(ctx, cfg):
 		return kafkasync.Finding{ID: "C05", Severity: kafkasync.SeverityOK, What: fmt.Sprintf("the node is running at %s", cfg.Listen)}, true
 	default:
-		return badHTTP(err), false
+		return httpAddressFinding(err), false
 	}
 }
 
@@ -135,7 +135,7 @@ func isAlive(ctx context.Context, cfg config.HTTP) bool {
 	return err == nil
 }
 
-func badHTTP(err error) kafkasync.Finding {
+func httpAddressFinding(err error) kafkasync.Finding {
 	f := kafkasync.FindingOf("C05", err)
 	f.Why = "the node would fail to start"
 	return f
@@ -192,7 +192,7 @@ func checkRaft(ctx context.Context, cfg *config.Config, runs bool) kafkasync.Fin
 
 func checkClusterTLS(files config.ClusterTLS) kafkasync.Finding {
 	f := kafkasync.Finding{ID: "C07", Severity: kafkasync.SeverityOK, What: "the node certificate is signed by the CA in the config file"}
-	if err := verify(files); err != nil {
+	if err := verifyNodeCertificate(files); err != nil {
 		f.Severity, f.What = kafkasync.SeverityError, "cluster.tls cannot be used: "+err.Error()
 		f.Why, f.Fix = "the other nodes would reject this node", "set cluster.tls to this node's certificate, its key, "+
 			"and the CA certificate; the current user must be able to read the files"
@@ -200,8 +200,8 @@ func checkClusterTLS(files config.ClusterTLS) kafkasync.Finding {
 	return f
 }
 
-// verify returns an error if the other nodes would reject the certificate.
-func verify(files config.ClusterTLS) error {
+// verifyNodeCertificate returns an error if the other nodes would reject the certificate.
+func verifyNodeCertificate(files config.ClusterTLS) error {
 	pair, err := tls.LoadX509KeyPair(files.Cert, files.Key)
 	if err != nil {
 		return err

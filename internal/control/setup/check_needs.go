@@ -18,9 +18,9 @@ import (
 // those that its stores need. A problem with a table that is only a dependency is a warning,
 // because reconciliation passes can cover that table.
 func checkSource(ctx context.Context, cfg *config.Config, p config.Pipeline, seen *tableRecorder, opts database.CheckOptions) []kafkasync.Finding {
-	fills := fillsOf(ctx, cfg, p)
+	fills := plannedStoreLoads(ctx, cfg, p)
 	needs := dependency.Needs(cfg.Name, seen.Router, fills)
-	needs.Targets = dependency.Uncaptured(seen.Router, cfg.TargetsIn(p.Name), fills)
+	needs.Targets = dependency.UnreadTargetTables(seen.Router, cfg.TargetsIn(p.Name), fills)
 	seen.SetNeeds(needs)
 	found := database.Check(ctx, cfg, p, seen, opts)
 	failed := func(f kafkasync.Finding) bool { return f.Severity == kafkasync.SeverityError }
@@ -40,22 +40,22 @@ func checkSource(ctx context.Context, cfg *config.Config, p config.Pipeline, see
 	return found
 }
 
-// fillsOf returns the index generations (fills) that the stores of a pipeline would have. It
-// ignores tracing errors, which the store checks report.
-func fillsOf(ctx context.Context, cfg *config.Config, p config.Pipeline) (fills []dependency.Fill) {
+// plannedStoreLoads returns the index generations (fills) that the stores of a pipeline would have.
+// It ignores tracing errors, which the store checks report.
+func plannedStoreLoads(ctx context.Context, cfg *config.Config, p config.Pipeline) (fills []dependency.Fill) {
 	for _, s := range cfg.Stores {
 		if s.Pipeline == p.Name {
-			trace, _, _ := traceOf(ctx, cfg, p, source.Query{Table: s.Table, SQL: s.Query})
+			trace, _, _ := traceQuery(ctx, cfg, p, source.Query{Table: s.Table, SQL: s.Query})
 			fills = append(fills, dependency.Fill{Table: s.Table, Trace: trace})
 		}
 	}
 	return fills
 }
 
-// traceOf derives the dependencies of a query. It also returns the rules of the pipeline, as its
+// traceQuery derives the dependencies of a query. It also returns the rules of the pipeline, as its
 // stores see them. With a source.DeniedError it returns the dependencies that the catalog shows, if
 // any.
-func traceOf(ctx context.Context, cfg *config.Config, p config.Pipeline, q source.Query) (*source.Trace, *route.Router, error) {
+func traceQuery(ctx context.Context, cfg *config.Config, p config.Pipeline, q source.Query) (*source.Trace, *route.Router, error) {
 	rules, err := route.NewForStores(cfg.Name, p.Name, p.Rules, p.Encoding)
 	if err != nil {
 		return nil, nil, err

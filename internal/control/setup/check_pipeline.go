@@ -18,8 +18,8 @@ import (
 
 // checkSlotOwner refines the finding about the slot with the state in data_dir, because the server
 // does not know who owns a slot. If the slot exists and no node has ever used data_dir, only the
-// other nodes can tell: see slotWithoutData. A node would also stop if it has a checkpoint and the
-// slot is missing.
+// other nodes can tell: see unknownSlotFinding. A node would also stop if it has a checkpoint and
+// the slot is missing.
 func checkSlotOwner(found []kafkasync.Finding, p config.Pipeline, dataDir string, others func() (*api.Status, error)) []kafkasync.Finding {
 	at := slices.IndexFunc(found, func(f kafkasync.Finding) bool { return f.ID == "P15" && f.Severity == kafkasync.SeverityOK })
 	if at < 0 {
@@ -33,7 +33,7 @@ func checkSlotOwner(found []kafkasync.Finding, p config.Pipeline, dataDir string
 	exists := slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.ID == "P16" })
 	switch used := len(nodes) > 0; {
 	case exists && !used:
-		found[at] = slotWithoutData(p, dataDir, others)
+		found[at] = unknownSlotFinding(p, dataDir, others)
 	case !exists && used && !slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.ID == "P18" }): // P18 is reported only if a running node was queried
 		found[at] = kafkasync.Finding{
 			ID: "P15", Severity: kafkasync.SeverityWarning,
@@ -48,11 +48,11 @@ func checkSlotOwner(found []kafkasync.Finding, p config.Pipeline, dataDir string
 	return found
 }
 
-// slotWithoutData returns the finding for a slot that exists although no node has ever used
+// unknownSlotFinding returns the finding for a slot that exists although no node has ever used
 // data_dir. The slot belongs to the cluster if the other nodes have a checkpoint of the pipeline:
 // this node is new or has lost its data directory, and will receive their state. Dropping the slot
 // would then lose changes, so that is suggested only if they have no checkpoint.
-func slotWithoutData(p config.Pipeline, dataDir string, others func() (*api.Status, error)) kafkasync.Finding {
+func unknownSlotFinding(p config.Pipeline, dataDir string, others func() (*api.Status, error)) kafkasync.Finding {
 	f := kafkasync.Finding{ID: "P15", Severity: kafkasync.SeverityError}
 	slot := p.Postgres.Slot
 	status, err := others()
@@ -84,9 +84,9 @@ func slotWithoutData(p config.Pipeline, dataDir string, others func() (*api.Stat
 	return f
 }
 
-// statusOfOthers fetches the cluster status from the other configured nodes. It is empty if there
-// are none.
-func statusOfOthers(ctx context.Context, cfg *config.Config) (*api.Status, error) {
+// fetchStatusFromPeers fetches the cluster status from the other configured nodes. It is empty if
+// there are none.
+func fetchStatusFromPeers(ctx context.Context, cfg *config.Config) (*api.Status, error) {
 	var addresses []string
 	for _, n := range cfg.Cluster.Nodes {
 		if n.ID != cfg.NodeID {
@@ -138,10 +138,10 @@ func (t *topics) add(pipeline string, found []route.Topic) {
 	}
 }
 
-// shared returns a warning for each pair of pipelines that publish to the same topic, unless the
-// rules of both name it. With wildcard rules, this depends on the tables in the databases, so
-// package config cannot detect it.
-func (t *topics) shared() []kafkasync.Finding {
+// sharedTopicWarnings returns a warning for each pair of pipelines that publish to the same topic,
+// unless the rules of both name it. With wildcard rules, this depends on the tables in the
+// databases, so package config cannot detect it.
+func (t *topics) sharedTopicWarnings() []kafkasync.Finding {
 	var found []kafkasync.Finding
 	for i, one := range t.by {
 		for _, other := range t.by[i+1:] {
@@ -195,7 +195,7 @@ func gapFindings(status *api.Status, pipeline string) []Finding {
 		if len(gaps) == 0 {
 			return
 		}
-		tables, fixes := distinct(gaps)
+		tables, fixes := gapTablesAndFixes(gaps)
 		found = append(found, Finding{kafkasync.Finding{ID: "C08", Severity: severity, What: what + tables, Why: why, Fix: fixes}, pipeline})
 	}
 	add(kafkasync.SeverityWarning, "changes to these tables were missed, and will not be backfilled automatically: ", "consumers lack "+
@@ -205,8 +205,8 @@ func gapFindings(status *api.Status, pipeline string) []Finding {
 	return found
 }
 
-// distinct lists the tables of gaps, and the commands that close them, each once.
-func distinct(gaps []api.Gap) (tables, fixes string) {
+// gapTablesAndFixes lists the tables of gaps, and the commands that close them, each once.
+func gapTablesAndFixes(gaps []api.Gap) (tables, fixes string) {
 	const maxListed = 20
 	var names, commands []string
 	for _, g := range gaps {

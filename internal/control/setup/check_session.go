@@ -43,7 +43,7 @@ func checkSession(ctx context.Context, one *worker.Store) []kafkasync.Finding {
 		})
 	}
 	if len(harmless) > 0 {
-		found = append(found, passed("S15", fmt.Sprintf("kafkasync runs the query in UTC, "+
+		found = append(found, okFinding("S15", fmt.Sprintf("kafkasync runs the query in UTC, "+
 			"with different session settings than a SQL client (%s); this made no difference in the first %s",
 			strings.Join(harmless, ", "), human.Count(len(keys), "row"))))
 	}

@@ -38,7 +38,7 @@ func checkStores(ctx context.Context, cfg *config.Config, running *api.Status) [
 	if len(cfg.Stores) > 0 && cfg.HTTP.Token == "" {
 		found = append(found, kafkasync.FindingOf("S01", worker.ErrNoToken()))
 	}
-	if many := api.TooManyStores(len(cfg.Stores)); many != nil {
+	if many := api.StoreCountWarning(len(cfg.Stores)); many != nil {
 		found = append(found, kafkasync.Finding{ID: "S01", Severity: kafkasync.SeverityWarning, What: many.What, Why: many.Risk, Fix: many.Fix})
 	}
 	opened, err := worker.Open(cfg, slog.New(slog.DiscardHandler))
@@ -47,7 +47,7 @@ func checkStores(ctx context.Context, cfg *config.Config, running *api.Status) [
 	}
 	defer opened.Close(ctx)
 	for i := range opened.All {
-		for _, f := range append(checkStore(ctx, cfg, &opened.All[i]), checkOwner(ctx, cfg, &opened.All[i], running)...) {
+		for _, f := range append(checkStore(ctx, cfg, &opened.All[i]), checkTargetOwner(ctx, cfg, &opened.All[i], running)...) {
 			f.What = "store " + opened.All[i].Name + ": " + f.What
 			found = append(found, f)
 		}
@@ -59,18 +59,18 @@ func checkStores(ctx context.Context, cfg *config.Config, running *api.Status) [
 	return all
 }
 
-// measuredDelays lists the delay of each table of the running stores.
-func measuredDelays(running *api.Status) (found []Finding) {
+// measuredDelayFindings lists the delay of each table of the running stores.
+func measuredDelayFindings(running *api.Status) (found []Finding) {
 	for i := range running.Stores {
 		s := &running.Stores[i]
 		var tables []string
 		for _, t := range s.Tables {
 			if t.DelaySeconds != nil {
-				tables = append(tables, t.WithDelay())
+				tables = append(tables, t.NameWithDelay())
 			}
 		}
 		if len(tables) > 0 {
-			found = append(found, Finding{Finding: passed("S05", "store "+s.Name+": measured delay from a table change to the store: "+
+			found = append(found, Finding{Finding: okFinding("S05", "store "+s.Name+": measured delay from a table change to the store: "+
 				strings.Join(tables, ", "))})
 		}
 	}
@@ -89,9 +89,9 @@ func checkStore(ctx context.Context, cfg *config.Config, one *worker.Store) (fou
 	case err != nil:
 		return append(found, kafkasync.FindingOf("S03", err))
 	case trial.Body == nil:
-		return append(found, passed("S03", "the "+one.Store.Target.Kind+" target responds"))
+		return append(found, okFinding("S03", "the "+one.Store.Target.Kind+" target responds"))
 	}
-	return append(found, passed("S03", "the "+one.Store.Target.Kind+" target responds, and accepts the sample document "+trial.ID))
+	return append(found, okFinding("S03", "the "+one.Store.Target.Kind+" target responds, and accepts the sample document "+trial.ID))
 }
 
 // checkQuery checks a store's query. It loads sample documents only if the query is valid and safe
@@ -99,9 +99,9 @@ func checkStore(ctx context.Context, cfg *config.Config, one *worker.Store) (fou
 func checkQuery(ctx context.Context, one *worker.Store) (found []kafkasync.Finding, trial store.Document) {
 	if err := one.Prepare(ctx); err != nil {
 		found = append(found, queryFinding(err, one.QueryAt))
-		found = append(found, deniedAdvice(err, one.Router, source.Query{Table: one.Table, SQL: one.Query})...)
+		found = append(found, deniedQueryWarnings(err, one.Router, source.Query{Table: one.Table, SQL: one.Query})...)
 	} else {
-		found = append(examineQuery(ctx, one), passed("S02", "the database accepts the query"))
+		found = append(examineQuery(ctx, one), okFinding("S02", "the database accepts the query"))
 	}
 	if !slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.Severity == kafkasync.SeverityError }) {
 		var f kafkasync.Finding
@@ -113,9 +113,9 @@ func checkQuery(ctx context.Context, one *worker.Store) (found []kafkasync.Findi
 	return found, trial
 }
 
-// deniedAdvice returns the warnings about a query that the database user may not run yet, so that
-// the administrator can apply them together with the grants.
-func deniedAdvice(err error, rules *route.Router, q source.Query) []kafkasync.Finding {
+// deniedQueryWarnings returns the warnings about a query that the database user may not run yet, so
+// that the administrator can apply them together with the grants.
+func deniedQueryWarnings(err error, rules *route.Router, q source.Query) []kafkasync.Finding {
 	denied, ok := errors.AsType[*source.DeniedError](err)
 	if !ok || denied.Trace == nil {
 		return nil
@@ -123,7 +123,7 @@ func deniedAdvice(err error, rules *route.Router, q source.Query) []kafkasync.Fi
 	return slices.DeleteFunc(query.Findings(rules, q, denied.Trace), func(f kafkasync.Finding) bool { return f.Severity == kafkasync.SeverityOK })
 }
 
-func passed(id, what string) kafkasync.Finding {
+func okFinding(id, what string) kafkasync.Finding {
 	return kafkasync.Finding{ID: id, Severity: kafkasync.SeverityOK, What: what}
 }
 
@@ -192,9 +192,9 @@ func checkDocuments(ctx context.Context, one *worker.Store) (kafkasync.Finding, 
 		f.Why, f.Fix = "rows that the query does not return will be missing from the store", "check the WHERE clause and the joins "+
 			"of the query"
 	case len(keys) == 0:
-		f = passed("S04", one.Table+" has no rows yet, so the query's documents were not tested")
+		f = okFinding("S04", one.Table+" has no rows yet, so the query's documents were not tested")
 	default:
-		f = passed("S04", fmt.Sprintf("the query returns %s for the first %s, with the same result each time",
+		f = okFinding("S04", fmt.Sprintf("the query returns %s for the first %s, with the same result each time",
 			human.Count(documents, "document"), human.Count(len(keys), "row")))
 	}
 	return f, trial

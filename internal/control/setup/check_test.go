@@ -144,7 +144,7 @@ func TestCheckSlotOwner_UsesDataDirAndOtherNodes(t *testing.T) {
 	}
 }
 
-func TestStatusOfOthers_SkipsOwnNode(t *testing.T) {
+func TestFetchStatusFromPeers_SkipsOwnNode(t *testing.T) {
 	own := node(t, func(http.ResponseWriter, *http.Request) { t.Error("the node that is checked was asked") })
 	cfg := &config.Config{NodeID: "a"}
 	if got, err := setup.StatusOfOthers(t.Context(), cfg); err != nil || len(got.Pipelines) != 0 {
@@ -160,7 +160,7 @@ func TestStatusOfOthers_SkipsOwnNode(t *testing.T) {
 	}
 }
 
-func TestCheckpointOf_RequiresLeaderStatus(t *testing.T) {
+func TestCheckpointFetcher_RequiresLeaderStatus(t *testing.T) {
 	const at = "7380012345678901234:1:0/16B3748"
 	status := api.Status{Cluster: api.Cluster{Leader: "a"}, Pipelines: []api.Pipeline{{Name: "other"}, {Name: "shop", Position: at}}}
 	address := node(t, statusHandler(t, status))

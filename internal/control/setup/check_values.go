@@ -30,7 +30,7 @@ func checkValues(ctx context.Context, one *worker.Store) []kafkasync.Finding {
 		err = one.Documents.Load(ctx, keys, func(_ int, fields []source.Field, _ error) error {
 			for i := range fields {
 				for _, value := range binaryValues(&fields[i]) {
-					votes[fields[i].Name] += textVote(value)
+					votes[fields[i].Name] += textLikenessScore(value)
 				}
 			}
 			return nil
@@ -42,7 +42,7 @@ func checkValues(ctx context.Context, one *worker.Store) []kafkasync.Finding {
 	maps.DeleteFunc(votes, func(_ string, n int) bool { return n <= 0 })
 	var found []kafkasync.Finding
 	if len(votes) > 0 {
-		found = append(found, encodedText(slices.Sorted(maps.Keys(votes)), one.Target.Mapper != nil))
+		found = append(found, binaryTextFinding(slices.Sorted(maps.Keys(votes)), one.Target.Mapper != nil))
 	}
 	if target, ok := one.Target.Mapper.(fractionChecker); ok {
 		documents, _ := loadSample(ctx, one, keys)
@@ -52,10 +52,10 @@ func checkValues(ctx context.Context, one *worker.Store) []kafkasync.Finding {
 	return found
 }
 
-// encodedText returns the finding for fields with text in a binary column. It is only a hint if the
-// target is not searched, because the application that reads the documents can decode them.
-func encodedText(fields []string, searched bool) kafkasync.Finding {
-	f := passed("S20", "these fields come from binary columns, but contain text: "+shortList(fields))
+// binaryTextFinding returns the finding for fields with text in a binary column. It is only a hint
+// if the target is not searched, because the application that reads the documents can decode them.
+func binaryTextFinding(fields []string, searched bool) kafkasync.Finding {
+	f := okFinding("S20", "these fields come from binary columns, but contain text: "+shortList(fields))
 	f.Why = "documents hold binary values encoded, usually as hex digits, so a search for a word does not find the text"
 	f.Fix = "decode the columns in the store's query: CONVERT(column USING utf8mb4) on MySQL and MariaDB, " +
 		"convert_from(column, 'UTF8') on Postgres; for a key column, add the decoded text as another column"
@@ -87,8 +87,8 @@ func binaryValues(f *source.Field) (values [][]byte) {
 	return values
 }
 
-// textVote returns 1 for readable text, -1 for other bytes, and 0 for an empty value.
-func textVote(value []byte) int {
+// textLikenessScore returns 1 for readable text, -1 for other bytes, and 0 for an empty value.
+func textLikenessScore(value []byte) int {
 	value = bytes.TrimRight(value, "\x00") // the padding of BINARY(n)
 	switch {
 	case len(value) == 0:

@@ -13,10 +13,10 @@ var (
 	CheckDataDir   = checkDataDir
 	CheckHTTP      = checkHTTP
 	CheckSlotOwner = checkSlotOwner
-	StatusOfOthers = statusOfOthers
-	CheckpointOf   = checkpointOf
+	StatusOfOthers = fetchStatusFromPeers
+	CheckpointOf   = checkpointFetcher
 	GapFindings    = gapFindings
-	Scalar         = scalar
+	Scalar         = yamlScalar
 	PipelineName   = pipelineName
 	NextCommands   = nextCommands
 )
@@ -31,11 +31,11 @@ func WriteInitialFile(file string) error {
 		Kind: "postgres", URL: "postgres://cdc@db/shop", Rules: []draftRule{{Match: "public.*"}},
 	}
 	d.setToken()
-	text, err := d.text()
+	text, err := d.renderYAML()
 	if err != nil {
 		return err
 	}
-	return create(file, text, d.mode())
+	return writeNewFile(file, text, d.fileMode())
 }
 
 // InitialURL returns the URL that init writes for an application's URL, and the password or
@@ -61,5 +61,5 @@ func SharedTopics(cfg *config.Config, tables map[string][]string) ([]kafkasync.F
 		}
 		all.add(p.Name, found)
 	}
-	return all.shared(), nil
+	return all.sharedTopicWarnings(), nil
 }

@@ -64,27 +64,27 @@ func usageErrorf(format string, args ...any) error { return UsageError{fmt.Error
 func (i *Init) Run(ctx context.Context) (*Result, error) {
 	flags := *i
 	result, err := i.run(ctx)
-	return result, i.withAnswers(err, &flags)
+	return result, i.withRerunCommand(err, &flags)
 }
 
 func (i *Init) run(ctx context.Context) (*Result, error) {
-	if result, err := i.resume(ctx); result != nil || err != nil {
+	if result, err := i.resumeEarlierInit(ctx); result != nil || err != nil {
 		return result, err
 	}
 	if err := i.askForStore(ctx); err != nil {
 		return nil, err
 	}
-	store, err := i.draftStore()
+	store, err := i.parseStoreFlags()
 	if err != nil {
 		return nil, err
 	}
 	if _, err := os.Lstat(i.File); err == nil && store != nil {
-		return i.addition(ctx, store)
+		return i.describeStoreAddition(ctx, store)
 	}
 	if err := requireNewFile(i.File); err != nil {
 		return nil, err
 	}
-	d, err := i.draft(ctx, store)
+	d, err := i.newDraft(ctx, store)
 	if err != nil {
 		return nil, err
 	}
@@ -103,24 +103,24 @@ func (i *Init) run(ctx context.Context) (*Result, error) {
 		return nil, fmt.Errorf("inspecting the servers: interrupted: %w", context.Cause(ctx))
 	}
 	if at := slices.IndexFunc(findings, func(f Finding) bool { return f.ID == "K01" && f.Severity == kafkasync.SeverityError }); at >= 0 {
-		return nil, notWritten(findings[at].Finding)
+		return nil, configNotWrittenError(findings[at].Finding)
 	}
 	if err := d.writeSettings(ctx, cfg, i.File); err != nil {
 		return nil, err
 	}
-	text, err := d.text()
+	text, err := d.renderYAML()
 	if err != nil {
 		return nil, err
 	}
-	if err := create(i.File, text, d.mode()); err != nil {
+	if err := writeNewFile(i.File, text, d.fileMode()); err != nil {
 		return nil, err
 	}
-	return d.report(i.File, findings), nil
+	return d.buildResult(i.File, findings), nil
 }
 
 // chooseTables lists the database's tables, and creates the rules. store may be nil.
 func (i *Init) chooseTables(ctx context.Context, d *draft, store *draftStore) error {
-	found, err := d.inspect(ctx)
+	found, err := d.listTables(ctx)
 	if err != nil {
 		return err
 	}
@@ -134,19 +134,19 @@ func (i *Init) chooseTables(ctx context.Context, d *draft, store *draftStore) er
 			return d.addStore(ctx, store, i.File, found)
 		}
 	}
-	patterns, err := i.patterns(ctx, d, found)
+	patterns, err := i.chooseTablePatterns(ctx, d, found)
 	if err != nil {
 		return err
 	}
-	d.choose(found, patterns)
+	d.createRules(found, patterns)
 	if store == nil {
 		return nil
 	}
 	return d.addStore(ctx, store, i.File, found)
 }
 
-// patterns returns the patterns of the tables to capture.
-func (i *Init) patterns(ctx context.Context, d *draft, found catalog) ([]string, error) {
+// chooseTablePatterns returns the patterns of the tables to capture.
+func (i *Init) chooseTablePatterns(ctx context.Context, d *draft, found catalog) ([]string, error) {
 	patterns := i.Tables
 	switch all := d.allPatterns(found.tables); {
 	case len(patterns) > 0:
@@ -183,7 +183,7 @@ func requireNewFile(file string) error {
 	return nil
 }
 
-func create(file, text string, mode fs.FileMode) error {
+func writeNewFile(file, text string, mode fs.FileMode) error {
 	f, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	if err != nil {
 		return fmt.Errorf("writing the config file: %w", err)
@@ -195,8 +195,8 @@ func create(file, text string, mode fs.FileMode) error {
 	return nil
 }
 
-// notWritten returns the error for a server that cannot be inspected.
-func notWritten(f kafkasync.Finding) error {
+// configNotWrittenError returns the error for a server that cannot be inspected.
+func configNotWrittenError(f kafkasync.Finding) error {
 	fault := &kafkasync.Fault{Class: kafkasync.Stop, What: f.What, Fix: f.Fix}
 	if f.Why != "" {
 		fault.Err = errors.New(f.Why)
@@ -204,8 +204,8 @@ func notWritten(f kafkasync.Finding) error {
 	return fmt.Errorf("the config file was not written: %w", fault)
 }
 
-// report returns what has been written, what is left to fix, and the next commands.
-func (d *draft) report(file string, findings []Finding) *Result {
+// buildResult returns what has been written, what is left to fix, and the next commands.
+func (d *draft) buildResult(file string, findings []Finding) *Result {
 	var text strings.Builder
 	publishes := "publishes " + human.Count(d.captured, "table")
 	switch {
@@ -224,7 +224,7 @@ func (d *draft) report(file string, findings []Finding) *Result {
 	if len(d.left) > 0 {
 		fmt.Fprintf(&text, "skipped tables (the config file says why): %s\n", shortList(d.left))
 	}
-	problems := problemsOf(findings)
+	problems := errorsAndWarnings(findings)
 	result := &Result{Summary: text.String(), Heading: serverProblems, Problems: problems}
 	text.Reset()
 	text.WriteString("Next:\n")
@@ -235,7 +235,7 @@ func (d *draft) report(file string, findings []Finding) *Result {
 		text.WriteString(nextCommands(file))
 	} else {
 		result.Problems = withoutListedSQL(problems)
-		text.WriteString(d.store.next(file, problems, d.unmapped))
+		text.WriteString(d.store.nextSteps(file, problems, d.unmapped))
 	}
 	result.Next = text.String()
 	return result
@@ -243,8 +243,8 @@ func (d *draft) report(file string, findings []Finding) *Result {
 
 const serverProblems = "Problems found on the servers:"
 
-// problemsOf returns the errors, then the warnings.
-func problemsOf(findings []Finding) (problems []Finding) {
+// errorsAndWarnings returns the errors, then the warnings.
+func errorsAndWarnings(findings []Finding) (problems []Finding) {
 	for _, severity := range []kafkasync.Severity{kafkasync.SeverityError, kafkasync.SeverityWarning} {
 		for _, f := range findings {
 			if f.Severity == severity {
@@ -267,8 +267,8 @@ func nextCommands(file string) string {
 	return fmt.Sprintf("  kafkasync check -c %s\n  kafkasync run -c %[1]s\n", file)
 }
 
-// draft returns a draft with the settings that need no inspection of the servers.
-func (i *Init) draft(ctx context.Context, store *draftStore) (*draft, error) {
+// newDraft returns a draft with the settings that need no inspection of the servers.
+func (i *Init) newDraft(ctx context.Context, store *draftStore) (*draft, error) {
 	var err error
 	if i.URL == "" {
 		if i.Ask == nil {
@@ -291,7 +291,7 @@ func (i *Init) draft(ctx context.Context, store *draftStore) (*draft, error) {
 	if i.Brokers != embeddedKafka {
 		d.Brokers = strings.Split(i.Brokers, ",")
 	}
-	if d.Properties, err = properties(i.Properties); err != nil {
+	if d.Properties, err = parseKafkaProperties(i.Properties); err != nil {
 		return nil, err
 	}
 	if d.DataDir == "" {

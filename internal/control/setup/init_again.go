@@ -31,9 +31,9 @@ func (i *Init) loadExisting() (*config.Config, error) {
 	return config.Parse(i.File, text, d.lookupEnv)
 }
 
-// resume completes the config file of an earlier run, unless the flags ask for a store or for
-// tables. It returns nil if there is nothing to complete.
-func (i *Init) resume(ctx context.Context) (*Result, error) {
+// resumeEarlierInit completes the config file of an earlier run, unless the flags ask for a store
+// or for tables. It returns nil if there is nothing to complete.
+func (i *Init) resumeEarlierInit(ctx context.Context) (*Result, error) {
 	info, err := os.Stat(i.File)
 	if err != nil || !info.Mode().IsRegular() || i.Store+i.Table+i.QueryFile+i.Index != "" || len(i.Tables) > 0 {
 		return nil, nil //nolint:nilerr // requireNewFile reports a file that cannot be examined
@@ -46,17 +46,17 @@ func (i *Init) resume(ctx context.Context) (*Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	if stores := i.unfinished(cfg, text); len(stores) > 0 {
-		return i.complete(ctx, cfg, stores)
+	if stores := i.storesWithoutMapping(cfg, text); len(stores) > 0 {
+		return i.writeMissingMappings(ctx, cfg, stores)
 	}
 	return nil, cfg.StoresProblem
 }
 
-// unfinished returns the stores of an existing config file for which an earlier init could not
-// write the mapping.
-func (i *Init) unfinished(cfg *config.Config, text []byte) (stores []*config.Store) {
+// storesWithoutMapping returns the stores of an existing config file for which an earlier init
+// could not write the mapping.
+func (i *Init) storesWithoutMapping(cfg *config.Config, text []byte) (stores []*config.Store) {
 	for n := range cfg.Stores {
-		if s := &cfg.Stores[n]; settingsPath(s, i.File) != "" && placeholderOf(s).Match(text) {
+		if s := &cfg.Stores[n]; settingsPath(s, i.File) != "" && placeholderPattern(s).Match(text) {
 			stores = append(stores, s)
 		}
 	}
@@ -66,12 +66,13 @@ func (i *Init) unfinished(cfg *config.Config, text []byte) (stores []*config.Sto
 // placeholder begins the comment that init writes in place of the "settings" key.
 const placeholder = "# settings: "
 
-func placeholderOf(s *config.Store) *regexp.Regexp {
+func placeholderPattern(s *config.Store) *regexp.Regexp {
 	return regexp.MustCompile(`(?m)^( +)` + placeholder + regexp.QuoteMeta(s.Name) + `\.json\b`)
 }
 
-// existing returns the store of a config file that the flags describe; nil if there is none.
-func (i *Init) existing(cfg *config.Config, s *draftStore) *config.Store {
+// findMatchingStore returns the store of a config file that the flags describe; nil if there is
+// none.
+func (i *Init) findMatchingStore(cfg *config.Config, s *draftStore) *config.Store {
 	for n := range cfg.Stores {
 		known := &cfg.Stores[n]
 		_, table := source.SplitName(known.Table)
@@ -87,9 +88,9 @@ func (i *Init) existing(cfg *config.Config, s *draftStore) *config.Store {
 	return nil
 }
 
-// complete writes the mappings that the stores of an existing config file lack, and returns what is
-// left to do.
-func (i *Init) complete(ctx context.Context, cfg *config.Config, stores []*config.Store) (*Result, error) {
+// writeMissingMappings writes the mappings that the stores of an existing config file lack, and
+// returns what is left to do.
+func (i *Init) writeMissingMappings(ctx context.Context, cfg *config.Config, stores []*config.Store) (*Result, error) {
 	findings, err := Check(ctx, cfg)
 	if err != nil {
 		return nil, err
@@ -106,7 +107,7 @@ func (i *Init) complete(ctx context.Context, cfg *config.Config, stores []*confi
 		if path == "" {
 			summary += fmt.Sprintf("%s already has the store %s, and was not changed\n", i.File, s.Name)
 			if settingsPath(s, i.File) != "" {
-				again = againCommand(i.File)
+				again = rerunInitCommand(i.File)
 			}
 			continue
 		}
@@ -119,18 +120,18 @@ func (i *Init) complete(ctx context.Context, cfg *config.Config, stores []*confi
 		}
 		summary += "if the node is already running, run 'kafkasync reload', which reindexes the store\n"
 	}
-	problems := problemsOf(findings)
+	problems := errorsAndWarnings(findings)
 	return &Result{
 		Summary: summary, Heading: serverProblems, Problems: withoutListedSQL(problems),
 		Next: "Next:\n" + sqlSteps(problems) + again + nextCommands(i.File),
 	}, nil
 }
 
-// againCommand returns the step that follows the grants.
-func againCommand(file string) string {
+// rerunInitCommand returns the step that follows the grants.
+func rerunInitCommand(file string) string {
 	command := "kafkasync init"
 	if file != LocalFile {
-		command += " -c " + shellWord(file)
+		command += " -c " + shellQuote(file)
 	}
 	return "  " + command + "   # again, after the SQL: writes the index mapping\n"
 }
@@ -141,11 +142,11 @@ func setSettingsPath(file string, s *config.Store, path string) error {
 	if err != nil {
 		return err
 	}
-	matches := placeholderOf(s).FindAllSubmatchIndex(text, 2)
+	matches := placeholderPattern(s).FindAllSubmatchIndex(text, 2)
 	if len(matches) != 1 {
 		return errors.New("the file has been edited")
 	}
-	value, err := scalar(path)
+	value, err := yamlScalar(path)
 	if err != nil {
 		return err
 	}

@@ -82,7 +82,7 @@ func (i *Init) chooseKafka(ctx context.Context, store *draftStore, local string)
 		defaultValue, question := local, "Kafka broker (HOST:PORT)"
 		if kind, _ := targets.Find(cmp.Or(store, &draftStore{}).Target); store != nil && !kind.IDsOnly && len(i.Properties) == 0 {
 			question = "Kafka: a broker's HOST:PORT, or 'embedded' for the built-in broker (single node only)"
-			if !listens(ctx, local) {
+			if !isListening(ctx, local) {
 				defaultValue = embeddedKafka
 			}
 		}
@@ -96,18 +96,18 @@ func (i *Init) chooseKafka(ctx context.Context, store *draftStore, local string)
 	return err
 }
 
-func listens(ctx context.Context, address string) bool {
+func isListening(ctx context.Context, address string) bool {
 	conn, err := (&net.Dialer{Timeout: time.Second}).DialContext(ctx, "tcp", address)
 	return err == nil && conn.Close() == nil
 }
 
-// withAnswers adds to an error the command that repeats init with the answers so far. before holds
-// the flags without the answers.
-func (i *Init) withAnswers(err error, before *Init) error {
-	if err == nil || i.Ask == nil || errors.Is(err, context.Canceled) || i.command() == before.command() {
+// withRerunCommand adds to an error the command that repeats init with the answers so far. before
+// holds the flags without the answers.
+func (i *Init) withRerunCommand(err error, before *Init) error {
+	if err == nil || i.Ask == nil || errors.Is(err, context.Canceled) || i.commandLine() == before.commandLine() {
 		return err
 	}
-	return &AnswersError{Err: err, Command: i.command()}
+	return &AnswersError{Err: err, Command: i.commandLine()}
 }
 
 // AnswersError is an error of init after the user has answered questions.
@@ -119,8 +119,8 @@ type AnswersError struct {
 func (e *AnswersError) Error() string { return e.Err.Error() }
 func (e *AnswersError) Unwrap() error { return e.Err }
 
-// command returns the command line of init with these flags.
-func (i *Init) command() string {
+// commandLine returns the command line of init with these flags.
+func (i *Init) commandLine() string {
 	var database draft
 	if database.setDatabase(i.URL) != nil {
 		database.URL = "" // it may hold a password at an unknown position
@@ -153,7 +153,7 @@ func (i *Init) command() string {
 		{"listen", i.Listen},
 		{"config", i.File},
 	}
-	if _, err := properties(i.Properties); err == nil { // otherwise one of them may be a secret
+	if _, err := parseKafkaProperties(i.Properties); err == nil { // otherwise one of them may be a secret
 		for _, p := range i.Properties {
 			flags = append(flags, [2]string{"kafka-config", p})
 		}
@@ -161,7 +161,7 @@ func (i *Init) command() string {
 	words := []string{"kafkasync", "init"}
 	for _, f := range flags {
 		if f[1] != "" && !slices.Contains([][2]string{{"config", LocalFile}, {"listen", DefaultListen}}, f) {
-			words = append(words, "--"+f[0], shellWord(f[1]))
+			words = append(words, "--"+f[0], shellQuote(f[1]))
 		}
 	}
 	return strings.Join(words, " ")
@@ -169,7 +169,7 @@ func (i *Init) command() string {
 
 var shellSafe = regexp.MustCompile(`^[A-Za-z0-9_./:@=,+%-]+$`)
 
-func shellWord(text string) string {
+func shellQuote(text string) string {
 	if shellSafe.MatchString(text) {
 		return text
 	}

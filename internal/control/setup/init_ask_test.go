@@ -77,7 +77,7 @@ func TestInit_TemplatesOfAllTargetsAreValid(t *testing.T) {
 		s := &draftStore{Name: "products", Table: "public.products", Target: kind.Name, URL: cmp.Or(kind.LocalURL, "http://shop/documents")}
 		d := draft{DataDir: "d", Listen: DefaultListen, Token: "t", Brokers: []string{localKafka}, Pipeline: "p", Kind: "postgres", URL: "postgres://cdc@db/shop"}
 		var err error
-		if d.Store, err = s.text(); err != nil {
+		if d.Store, err = s.renderYAML(); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := d.parse("f"); err != nil {
@@ -141,17 +141,17 @@ func TestWithoutListedSQL_ReplacesStatementsWithReference(t *testing.T) {
 }
 
 func TestInit_IndexFlagRequiresIndexTarget(t *testing.T) {
-	s, err := (&Init{Store: "opensearch=http://search", Table: "public.products", Index: "catalog"}).draftStore()
+	s, err := (&Init{Store: "opensearch=http://search", Table: "public.products", Index: "catalog"}).parseStoreFlags()
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := s.setTable("", nil); err != nil {
 		t.Fatal(err)
 	}
-	if text, err := s.text(); err != nil || !strings.Contains(text, "index: catalog\n") {
+	if text, err := s.renderYAML(); err != nil || !strings.Contains(text, "index: catalog\n") {
 		t.Errorf("got %v and\n%s\nwant the index catalog", err, text)
 	}
-	_, err = (&Init{Store: "redis=redis://cache", Table: "products", Index: "catalog"}).draftStore()
+	_, err = (&Init{Store: "redis=redis://cache", Table: "products", Index: "catalog"}).parseStoreFlags()
 	if !errors.As(err, new(UsageError)) || !strings.Contains(err.Error(), "--index") {
 		t.Errorf("got %v, want that Redis takes no --index", err)
 	}

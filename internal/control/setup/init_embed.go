@@ -26,8 +26,8 @@ const draftEmbedText = `{{with .Embed}}    embed:
         # tokens_per_day: 50000000
 {{end}}`
 
-// draftEmbed reads the flags for embeddings; it returns nil without them.
-func (i *Init) draftEmbed(kind targets.Kind) (*draftEmbed, error) {
+// parseEmbedFlags reads the flags for embeddings; it returns nil without them.
+func (i *Init) parseEmbedFlags(kind targets.Kind) (*draftEmbed, error) {
 	if i.Embed == "" && i.EmbedModel == "" {
 		return nil, nil
 	}
@@ -60,9 +60,9 @@ func sampleVectors(ctx context.Context, one *worker.Store) (doc store.Document) 
 	return doc
 }
 
-// vectorsOf asks the providers for the dimensions of a store's vectors. ok is false if a provider
-// fails, which check reports.
-func vectorsOf(ctx context.Context, one *worker.Store) (vectors []targets.Vector, ok bool) {
+// fetchVectorDimensions asks the providers for the dimensions of a store's vectors. ok is false if
+// a provider fails, which check reports.
+func fetchVectorDimensions(ctx context.Context, one *worker.Store) (vectors []targets.Vector, ok bool) {
 	for _, v := range sampleVectors(ctx, one).Vectors {
 		vectors = append(vectors, targets.Vector{Name: v.Field, Dimensions: v.Dimensions()})
 	}

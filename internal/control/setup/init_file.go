@@ -115,20 +115,20 @@ func (d *draft) setToken() {
 	}
 }
 
-// mode returns who may read the file: only its owner, if it holds a token.
-func (d *draft) mode() fs.FileMode {
+// fileMode returns who may read the file: only its owner, if it holds a token.
+func (d *draft) fileMode() fs.FileMode {
 	if strings.HasPrefix(d.Token, "${") {
 		return 0o644
 	}
 	return 0o600
 }
 
-func (d *draft) text() (string, error) { return renderTemplate(draftText, d) }
+func (d *draft) renderYAML() (string, error) { return renderTemplate(draftText, d) }
 
 // renderTemplate executes a template for the config file.
 func renderTemplate(form string, values any) (string, error) {
 	var text strings.Builder
-	parsed := template.Must(template.New("").Funcs(template.FuncMap{"yaml": scalar}).Parse(form))
+	parsed := template.Must(template.New("").Funcs(template.FuncMap{"yaml": yamlScalar}).Parse(form))
 	if err := parsed.Execute(&text, values); err != nil {
 		return "", fmt.Errorf("writing the config file: %w", err)
 	}
@@ -143,8 +143,8 @@ var (
 	yamlWord = regexp.MustCompile(`(?i)^(true|false|yes|no|on|off|null|y|n)$`)
 )
 
-// scalar returns a text as YAML, in quotes if it needs them.
-func scalar(text string) (string, error) {
+// yamlScalar returns a text as YAML, in quotes if it needs them.
+func yamlScalar(text string) (string, error) {
 	if plainScalar.MatchString(text) && !yamlWord.MatchString(text) {
 		return text, nil
 	}
@@ -154,7 +154,7 @@ func scalar(text string) (string, error) {
 
 // parse parses the draft as run would, using the typed password if it is not in a variable yet.
 func (d *draft) parse(file string) (*config.Config, error) {
-	text, err := d.text()
+	text, err := d.renderYAML()
 	if err != nil {
 		return nil, err
 	}
@@ -200,7 +200,7 @@ func (d *draft) setDatabase(address string) error {
 		rest, d.database, _ = strings.Cut(rest, "/")
 		rest += "/"
 	}
-	query, err := d.takePassword(query)
+	query, err := d.extractPasswordParam(query)
 	if err != nil {
 		return err
 	}
@@ -223,8 +223,8 @@ func (d *draft) setPassword(text string, unescape func(string) (string, error)) 
 	}
 }
 
-// takePassword stores a password parameter, and returns the URL's other parameters.
-func (d *draft) takePassword(query string) (string, error) {
+// extractPasswordParam stores a password parameter, and returns the URL's other parameters.
+func (d *draft) extractPasswordParam(query string) (string, error) {
 	var left []string
 	for one := range strings.SplitSeq(query, "&") {
 		name, value, _ := strings.Cut(one, "=")
@@ -244,8 +244,8 @@ func (d *draft) takePassword(query string) (string, error) {
 	return strings.Join(left, "&"), nil
 }
 
-// properties reads the values of --kafka-config.
-func properties(texts []string) ([]property, error) {
+// parseKafkaProperties reads the values of --kafka-config.
+func parseKafkaProperties(texts []string) ([]property, error) {
 	var all []property
 	for _, text := range texts {
 		key, value, ok := strings.Cut(text, "=")
@@ -279,7 +279,7 @@ func databaseOf(address string) string {
 }
 
 // shortList joins the first few names, and counts the rest.
-func shortList(names []string) string { return human.Abridged(names, 8) }
+func shortList(names []string) string { return human.AbridgedList(names, 8) }
 
 // indent prefixes every line of text but the first with blanks.
 func indent(blanks, text string) string { return strings.ReplaceAll(text, "\n", "\n"+blanks) }

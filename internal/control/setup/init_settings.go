@@ -21,7 +21,7 @@ func (d *draft) writeSettings(ctx context.Context, cfg *config.Config, configFil
 		return err
 	}
 	d.unmapped = settingsPath(&cfg.Stores[0], configFile) != ""
-	d.Store, err = d.store.text()
+	d.Store, err = d.store.renderYAML()
 	return err
 }
 
@@ -49,7 +49,7 @@ func writeSettings(ctx context.Context, cfg *config.Config, s *config.Store, con
 	}
 	kind, _ := targets.Find(s.Target.Kind)
 	const readable = 0o644 // it holds no secret
-	return path, create(path, kind.Settings(columns, vectors), readable)
+	return path, writeNewFile(path, kind.Settings(columns, vectors), readable)
 }
 
 // columnsOf returns the columns and vectors of a store; none if the database rejects its query, or
@@ -61,7 +61,7 @@ func columnsOf(ctx context.Context, cfg config.Config, s *config.Store) ([]sourc
 	if len(stores.All) == 0 {
 		return nil, nil
 	}
-	vectors, ok := vectorsOf(ctx, &stores.All[0])
+	vectors, ok := fetchVectorDimensions(ctx, &stores.All[0])
 	if !ok {
 		return nil, nil
 	}

@@ -42,7 +42,7 @@ func sqlSteps(problems []Finding) string {
 		for _, sql := range statements {
 			if !slices.Contains(seen, sql) {
 				seen = append(seen, sql)
-				text.WriteString(heading + "    " + sql + remarkOn(sql) + "\n")
+				text.WriteString(heading + "    " + sql + followUpComment(sql) + "\n")
 				heading = ""
 			}
 		}
@@ -52,8 +52,8 @@ func sqlSteps(problems []Finding) string {
 	return text.String()
 }
 
-// remarkOn returns a comment with the step that must follow a statement, or "".
-func remarkOn(sql string) string {
+// followUpComment returns a comment with the step that must follow a statement, or "".
+func followUpComment(sql string) string {
 	switch {
 	case strings.HasPrefix(sql, "ALTER SYSTEM"):
 		return " -- then restart Postgres"

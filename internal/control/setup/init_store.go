@@ -36,8 +36,8 @@ type draftStore struct {
 // urlPassword matches a URL with a literal password, as opposed to a reference.
 var urlPassword = regexp.MustCompile(`^[a-z]+://[^/@:]*:([^$/@]|\$[^{])[^/]*@`)
 
-// draftStore reads the flags for a store; it returns nil without them.
-func (i *Init) draftStore() (*draftStore, error) {
+// parseStoreFlags reads the flags for a store; it returns nil without them.
+func (i *Init) parseStoreFlags() (*draftStore, error) {
 	if i.Store == "" && i.Table == "" && i.QueryFile == "" && i.Index == "" && i.Embed+i.EmbedModel == "" {
 		return nil, nil
 	}
@@ -58,7 +58,7 @@ func (i *Init) draftStore() (*draftStore, error) {
 		return nil, usageErrorf("--query does not apply to the target %s, which receives only ids", s.Target)
 	}
 	var err error
-	if s.Embed, err = i.draftEmbed(kind); err != nil {
+	if s.Embed, err = i.parseEmbedFlags(kind); err != nil {
 		return nil, err
 	}
 	if i.QueryFile != "" {
@@ -90,8 +90,8 @@ func (s *draftStore) setTable(schema string, tables []string) error {
 	return nil
 }
 
-// text returns the store as an entry below stores:.
-func (s *draftStore) text() (string, error) {
+// renderYAML returns the store as an entry below stores:.
+func (s *draftStore) renderYAML() (string, error) {
 	kind, _ := targets.Find(s.Target)
 	var form strings.Builder
 	form.WriteString(draftStoreText)
@@ -121,9 +121,10 @@ func (s *draftStore) Block() string {
 	return margin + indent(margin, strings.ReplaceAll(strings.TrimSpace(s.Query), "${", "$${"))
 }
 
-// trace derives the dependencies of the query. It returns the rules of the pipeline, too.
-func (s *draftStore) trace(ctx context.Context, cfg *config.Config, p config.Pipeline) (*source.Trace, *route.Router, error) {
-	trace, rules, err := traceOf(ctx, cfg, p, source.Query{Table: s.Table, SQL: s.Query})
+// traceDependencies derives the dependencies of the query. It returns the rules of the pipeline,
+// too.
+func (s *draftStore) traceDependencies(ctx context.Context, cfg *config.Config, p config.Pipeline) (*source.Trace, *route.Router, error) {
+	trace, rules, err := traceQuery(ctx, cfg, p, source.Query{Table: s.Table, SQL: s.Query})
 	if errors.As(err, new(*source.QueryError)) {
 		f := queryFinding(err, config.Place{File: s.queryFile, Line: 1, Column: 1, Block: true})
 		err = &kafkasync.Fault{Class: kafkasync.Stop, What: f.What, Fix: f.Fix}
@@ -134,20 +135,20 @@ func (s *draftStore) trace(ctx context.Context, cfg *config.Config, p config.Pip
 // addStore adds a store to the draft, if the database accepts its query.
 func (d *draft) addStore(ctx context.Context, s *draftStore, file string, found catalog) (err error) {
 	tables := found.tables
-	if d.Store, err = s.text(); err != nil {
+	if d.Store, err = s.renderYAML(); err != nil {
 		return err
 	}
 	cfg, err := d.parse(file)
 	if err != nil {
 		return err
 	}
-	trace, _, err := s.trace(ctx, cfg, cfg.Pipelines[0])
+	trace, _, err := s.traceDependencies(ctx, cfg, cfg.Pipelines[0])
 	denied, isDenied := errors.AsType[*source.DeniedError](err)
 	switch {
 	case isDenied && (slices.Contains(tables, s.Table) || typo.Nearest(s.Table, tables) == ""): // MySQL hides unreadable tables
 		d.dependencies = denied.Tables
 	case !slices.Contains(tables, s.Table) && !strings.Contains(fmt.Sprint(err), s.Table+" is a view"):
-		return missingTable(s.Table, tables, err)
+		return missingTableError(s.Table, tables, err)
 	case err != nil:
 		return fmt.Errorf("the config file was not written: %w", err)
 	default:
@@ -159,9 +160,9 @@ func (d *draft) addStore(ctx context.Context, s *draftStore, file string, found 
 	return nil
 }
 
-// missingTable returns the error for a root table that is not among the visible tables.
-func missingTable(table string, tables []string, cause error) error {
-	fix := typo.Fix(table, tables, "the tables are "+cmp.Or(shortList(tables), "all hidden, or the database is empty"))
+// missingTableError returns the error for a root table that is not among the visible tables.
+func missingTableError(table string, tables []string, cause error) error {
+	fix := typo.Suggest(table, tables, "the tables are "+cmp.Or(shortList(tables), "all hidden, or the database is empty"))
 	if errors.As(cause, new(*source.DeniedError)) {
 		_, fault := kafkasync.FaultOf(cause)
 		fix += "\nif the table exists:\n" + fault.Fix
@@ -169,29 +170,30 @@ func missingTable(table string, tables []string, cause error) error {
 	return usageErrorf("table %s does not exist, or is not visible to the database user: %s", table, fix)
 }
 
-// next returns the steps that remain until the store has its documents.
-func (s *draftStore) next(file string, problems []Finding, unmapped bool) string {
+// nextSteps returns the steps that remain until the store has its documents.
+func (s *draftStore) nextSteps(file string, problems []Finding, unmapped bool) string {
 	kind, _ := targets.Find(s.Target)
 	where, _ := renderTemplate(kind.Destination, s) // a test executes the templates of all targets
 	steps := sqlSteps(problems)
 	if unmapped {
-		steps += againCommand(file)
+		steps += rerunInitCommand(file)
 	}
 	return steps + nextCommands(file) +
 		fmt.Sprintf("\n'kafkasync run' loads the store, and keeps it in sync. The documents appear %s; "+
 			"'kafkasync status' shows the progress.\n", where)
 }
 
-// addition returns what an existing file needs for a store, and what the database needs.
-func (i *Init) addition(ctx context.Context, s *draftStore) (*Result, error) {
+// describeStoreAddition returns what an existing file needs for a store, and what the database
+// needs.
+func (i *Init) describeStoreAddition(ctx context.Context, s *draftStore) (*Result, error) {
 	cfg, err := i.loadExisting()
 	if err != nil {
 		return nil, err
 	}
-	if known := i.existing(cfg, s); known != nil {
-		return i.complete(ctx, cfg, []*config.Store{known})
+	if known := i.findMatchingStore(cfg, s); known != nil {
+		return i.writeMissingMappings(ctx, cfg, []*config.Store{known})
 	}
-	p, err := i.pipelineOf(cfg, s)
+	p, err := i.choosePipeline(cfg, s)
 	if err != nil {
 		return nil, err
 	}
@@ -200,12 +202,12 @@ func (i *Init) addition(ctx context.Context, s *draftStore) (*Result, error) {
 	if cfg.HTTP.Token == "" {
 		fmt.Fprintf(&text, "\n# Add to the http section, and restart the nodes:\n  token: %s\n", rand.Text())
 	}
-	text.WriteString(publish(&p, s.Table))
-	problems, err := s.needs(ctx, *cfg, p)
+	text.WriteString(enablePublishing(&p, s.Table))
+	problems, err := s.findProblems(ctx, *cfg, p)
 	if err != nil {
 		return nil, err
 	}
-	entry, err := s.text()
+	entry, err := s.renderYAML()
 	if err != nil {
 		return nil, err
 	}
@@ -218,18 +220,18 @@ func (i *Init) addition(ctx context.Context, s *draftStore) (*Result, error) {
 	return &Result{
 		Summary: text.String(), Heading: "Problems found with the query:", Problems: withoutListedSQL(problems),
 		Next: "If the node is running, run 'kafkasync reload' after you edit the stores section, " +
-			"or restart it if you also edit other sections. Next:\n" + s.next(i.File, problems, false),
+			"or restart it if you also edit other sections. Next:\n" + s.nextSteps(i.File, problems, false),
 	}, nil
 }
 
-// needs returns the problems of a store's query, and the database problems that SQL can fix.
-func (s *draftStore) needs(ctx context.Context, cfg config.Config, p config.Pipeline) ([]Finding, error) {
+// findProblems returns the problems of a store's query, and the database problems that SQL can fix.
+func (s *draftStore) findProblems(ctx context.Context, cfg config.Config, p config.Pipeline) ([]Finding, error) {
 	q := source.Query{Table: s.Table, SQL: s.Query}
 	var found []kafkasync.Finding
-	trace, rules, err := s.trace(ctx, &cfg, p)
+	trace, rules, err := s.traceDependencies(ctx, &cfg, p)
 	switch {
 	case errors.As(err, new(*source.DeniedError)):
-		found = append(deniedAdvice(err, rules, q), kafkasync.FindingOf("S02", err))
+		found = append(deniedQueryWarnings(err, rules, q), kafkasync.FindingOf("S02", err))
 	case err != nil:
 		return nil, err
 	default:
@@ -245,13 +247,13 @@ func (s *draftStore) needs(ctx context.Context, cfg config.Config, p config.Pipe
 	for _, f := range append(found, slices.DeleteFunc(ofSource, func(f kafkasync.Finding) bool { return f.SQL == "" })...) {
 		all = append(all, Finding{Finding: f})
 	}
-	return problemsOf(all), nil
+	return errorsAndWarnings(all), nil
 }
 
-// publish changes the rule that keeps a store's table from being published, and returns
+// enablePublishing changes the rule that keeps a store's table from being published, and returns
 // instructions for the same edit; "" if there is no such rule.
-func publish(p *config.Pipeline, table string) string {
-	at := slices.IndexFunc(p.Rules, func(r route.Rule) bool { return route.Covers(r.Match, table) })
+func enablePublishing(p *config.Pipeline, table string) string {
+	at := slices.IndexFunc(p.Rules, func(r route.Rule) bool { return route.PatternIncludes(r.Match, table) })
 	how := "add this as the first rule under tables:\n      - match: " + table
 	switch {
 	case at >= 0 && p.Rules[at].Unpublished: // keep the rule's touches
@@ -265,9 +267,9 @@ func publish(p *config.Pipeline, table string) string {
 	return fmt.Sprintf("\n# To publish %s in pipeline %s, %s\n", table, p.Name, how)
 }
 
-// pipelineOf returns the pipeline of an existing file to which a new store belongs, and completes
-// the names of the store.
-func (i *Init) pipelineOf(cfg *config.Config, s *draftStore) (config.Pipeline, error) {
+// choosePipeline returns the pipeline of an existing file to which a new store belongs, and
+// completes the names of the store.
+func (i *Init) choosePipeline(cfg *config.Config, s *draftStore) (config.Pipeline, error) {
 	var names []string
 	for _, p := range cfg.Pipelines {
 		names = append(names, p.Name)

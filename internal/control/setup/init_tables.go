@@ -21,15 +21,15 @@ type catalog struct {
 	unpublishable map[string]kafkasync.Finding // why a table cannot be published as it is
 }
 
-// inspect asks the database for its tables.
-func (d *draft) inspect(ctx context.Context) (catalog, error) {
-	found, err := d.inspectAs(ctx)
+// listTables asks the database for its tables.
+func (d *draft) listTables(ctx context.Context) (catalog, error) {
+	found, err := d.listTablesWithCurrentKind(ctx)
 	var wrong *flavourError
 	if errors.As(err, &wrong) { // a URL that starts with mysql:// is usual for MariaDB too
 		other := map[string]string{"mysql": "mariadb", "mariadb": "mysql"}[d.Kind]
 		d.URL = strings.Replace(d.URL, d.Kind+"://", other+"://", 1)
 		d.Kind = other
-		found, err = d.inspectAs(ctx)
+		found, err = d.listTablesWithCurrentKind(ctx)
 	}
 	return found, err
 }
@@ -37,7 +37,7 @@ func (d *draft) inspect(ctx context.Context) (catalog, error) {
 // flavourError is the error for a MariaDB server that is configured as MySQL, or the reverse.
 type flavourError struct{ error }
 
-func (d *draft) inspectAs(ctx context.Context) (catalog, error) {
+func (d *draft) listTablesWithCurrentKind(ctx context.Context) (catalog, error) {
 	all := *d
 	all.Pipeline, all.Rules = "init", []draftRule{{Match: "*.*"}}
 	cfg, err := all.parse("")
@@ -75,7 +75,7 @@ func inspectionError(findings []kafkasync.Finding) error {
 			last = f
 		}
 	}
-	err := notWritten(last)
+	err := configNotWrittenError(last)
 	if last.ID == "M02" {
 		return &flavourError{err}
 	}
@@ -123,15 +123,15 @@ func (d *draft) allPatterns(tables []string) []string {
 	return slices.Compact(patterns)
 }
 
-// choose creates the rules for the tables that the patterns match. A table that cannot be published
-// gets a skip rule with the reason, because check would otherwise reject the file.
-func (d *draft) choose(c catalog, patterns []string) {
+// createRules creates the rules for the tables that the patterns match. A table that cannot be
+// published gets a skip rule with the reason, because check would otherwise reject the file.
+func (d *draft) createRules(c catalog, patterns []string) {
 	matched := map[string][]string{}
 	names := map[string]bool{}
 	topic := "" // the default: the table's name
 	var rules []draftRule
 	for _, table := range c.tables {
-		at := slices.IndexFunc(patterns, func(p string) bool { return route.Covers(p, table) })
+		at := slices.IndexFunc(patterns, func(p string) bool { return route.PatternIncludes(p, table) })
 		if at < 0 {
 			continue
 		}

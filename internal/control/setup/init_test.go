@@ -14,7 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/setup"
 )
 
-func TestScalar_RoundTripsAnyText(t *testing.T) {
+func TestYAMLScalar_RoundTripsAnyText(t *testing.T) {
 	for _, text := range []string{
 		"", "public.*", "*.*", `public."v1.orders"`, "public.größe", "a b.c: d", "x # y", "- x", "yes", "NULL", "1.5", ".5", "2024", "0x10", "@x", "a,b", "{schema}.{table}",
 		"127.0.0.1:9092", "[::1]:9092", "${PGPASSWORD}", "${file:/run/a b}", "postgres://cdc@db1,db2/shop?sslmode=verify-full", "./data", "/var/lib", "line\nline", "C:\\x", "a:",

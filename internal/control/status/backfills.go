@@ -23,9 +23,9 @@ func (r *Collector) addBackfills(status *api.Status, state raftstate.Status) {
 		// by table: the earliest start of the next backfill that closes gaps
 		notBefore := map[string]time.Time{}
 		for _, one := range r.backfillsOf(p) {
-			if one.Recorded() {
+			if one.IsCompletionRecord() {
 				if one.Repairs() {
-					notBefore[one.Table] = one.Rested()
+					notBefore[one.Table] = one.CooldownEnd()
 				}
 				status.Repairs = append(status.Repairs, r.repairsOf(p.Name, &one)...)
 				continue
@@ -62,7 +62,7 @@ func (r *Collector) repairsOf(pipeline string, one *backfill.Backfill) (all []ap
 		return nil
 	}
 	state := api.SentAgain
-	if one.Ended.Before(r.consumers.readAll(one.Topic)) {
+	if one.Ended.Before(r.consumers.consumedUpTo(one.Topic)) {
 		state = api.Healed
 	}
 	for _, g := range one.Gaps {
@@ -108,17 +108,17 @@ func GapOf(pipeline string, g source.Gap, mode backfill.Mode) api.Gap {
 	case g.To == "":
 		fix = "wait until the pipeline captures the table's changes again: a backfill will then resend the table"
 		if mode == backfill.Off {
-			fix, closing = "once the pipeline captures the table's changes again: "+startText(pipeline, g.Table), false
+			fix, closing = "once the pipeline captures the table's changes again: "+backfillStartCommand(pipeline, g.Table), false
 		}
-	case !mode.Closes(g):
-		fix, closing = startText(pipeline, g.Table), false
+	case !mode.BackfillsGap(g):
+		fix, closing = backfillStartCommand(pipeline, g.Table), false
 	}
 	return api.Gap{Pipeline: pipeline, Table: g.Table, From: string(g.From), To: string(g.To), Cause: g.Cause, Fix: fix, Closing: closing}
 }
 
-// markBlocked gives the gaps that a backfill would close the reason why none can start. It does
+// markGapsBlocked gives the gaps that a backfill would close the reason why none can start. It does
 // nothing if reason is nil.
-func markBlocked(gaps []api.Gap, reason *kafkasync.Fault) {
+func markGapsBlocked(gaps []api.Gap, reason *kafkasync.Fault) {
 	for i := range gaps {
 		if g := &gaps[i]; reason != nil && g.Closing {
 			g.Fix, g.Closing = reason.Fix+": "+reason.What, false
@@ -126,7 +126,7 @@ func markBlocked(gaps []api.Gap, reason *kafkasync.Fault) {
 	}
 }
 
-func startText(pipeline, table string) string {
+func backfillStartCommand(pipeline, table string) string {
 	return fmt.Sprintf("kafkasync backfill start %s --table %s", pipeline, table)
 }
 
@@ -135,7 +135,7 @@ func startText(pipeline, table string) string {
 func gapFix(pipeline string, one *backfill.Backfill) string {
 	switch {
 	case one.State == backfill.Canceled: // no other backfill begins automatically
-		return startText(pipeline, one.Table)
+		return backfillStartCommand(pipeline, one.Table)
 	case one.Error != "":
 		return one.Error
 	case one.State == backfill.Running && !one.Sent.IsZero():
@@ -157,7 +157,7 @@ func BackfillOf(pipeline string, one *backfill.Backfill) api.Backfill {
 	b := api.Backfill{
 		ID: one.ID, Pipeline: pipeline, Table: one.Table, Where: one.Where, For: one.For, Rate: one.Rate, Why: string(one.Why),
 		State: string(one.State), LastError: api.LastError{Error: one.Error, Fault: one.Fault}, Rows: one.Rows, Total: max(one.Total, -1),
-		FirstFill: one.FirstFill(),
+		FirstFill: one.IsInitialLoad(),
 	}
 	if !one.Began.IsZero() && one.Since != 0 {
 		b.Began = new(one.Began.UTC().Truncate(time.Millisecond))

@@ -60,7 +60,7 @@ func TestRepairs_AreShownForOneDay(t *testing.T) {
 			t.Fatal(err)
 		}
 		r := &Collector{consumers: &consumers{}}
-		r.consumers.read.Store(&readByAll{"items": {read: tt.read}})
+		r.consumers.read.Store(&consumedByAll{"items": {read: tt.read}})
 		var status api.Status
 		r.addBackfills(&status, raftstate.Status{Pipelines: []raftstate.Pipeline{{Name: "shop", Backfills: []raftstate.Backfill{{ID: 7, Revision: 1, Data: string(data)}}}}})
 		got := ""

@@ -26,7 +26,7 @@ func (r *Collector) Status(ctx context.Context) api.Status {
 	defer cancel()
 	for {
 		state := r.Peers.Status()
-		if cluster.Leading(state) {
+		if cluster.IsLeader(state) {
 			return r.ClusterStatus(ctx)
 		}
 		status, err := r.askLeader(asking, state.Leader)
@@ -42,10 +42,10 @@ func (r *Collector) Status(ctx context.Context) api.Status {
 // ClusterStatus returns the status of the cluster. It is called on the leader.
 func (r *Collector) ClusterStatus(ctx context.Context) api.Status {
 	state := r.Peers.Status()
-	status := r.local(state)
+	status := r.localStatus(state)
 	r.Stores.AddTo(&status)
 	for i := range status.Stores {
-		status.Stores[i].WritesPerSecond, _ = r.history.speed(api.StoreSeries(status.Stores[i].Name))
+		status.Stores[i].WritesPerSecond, _ = r.history.rateAndTimeLeft(api.StoreHistoryKey(status.Stores[i].Name))
 	}
 	r.addNodes(ctx, &status, state)
 	return status
@@ -57,9 +57,9 @@ func (r *Collector) ClusterStatus(ctx context.Context) api.Status {
 func (r *Collector) leaderlessStatus(ctx context.Context, asked string, cause error) api.Status {
 	state := r.Peers.Status()
 	state.Leader = ""
-	status := r.local(state)
+	status := r.localStatus(state)
 	r.addNodes(ctx, &status, state)
-	shows, fault := pipeline.Waiting, noLeader(state.ID, asked, status.Cluster.Nodes, cause)
+	shows, fault := pipeline.Waiting, noLeaderFault(state.ID, asked, status.Cluster.Nodes, cause)
 	switch err := r.CheckReady(); {
 	case errors.Is(err, raftstate.ErrHungUp) && errors.Is(err, raftstate.ErrNoLeader):
 		fault.Err = err
@@ -78,8 +78,9 @@ func (r *Collector) leaderlessStatus(ctx context.Context, asked string, cause er
 	return status
 }
 
-// noLeader returns an error that says whether the nodes that answer can elect a leader, with a fix.
-func noLeader(id, asked string, nodes []api.Node, cause error) *kafkasync.Fault {
+// noLeaderFault returns an error that says whether the nodes that answer can elect a leader, with a
+// fix.
+func noLeaderFault(id, asked string, nodes []api.Node, cause error) *kafkasync.Fault {
 	var answer, silent []string
 	for _, n := range nodes {
 		switch {
@@ -114,15 +115,15 @@ func noLeader(id, asked string, nodes []api.Node, cause error) *kafkasync.Fault 
 
 // addNodes polls the nodes, and adds their state and their delays to the status.
 func (r *Collector) addNodes(ctx context.Context, status *api.Status, state raftstate.Status) {
-	replies := cluster.Poll[cluster.SelfReport](ctx, r.Peers, cluster.Others(state), cluster.AskSelf, nil)
-	if cluster.Leading(state) && !state.Backfilled {
-		markBlocked(status.Gaps, raftstore.Unsupported(replies))
+	replies := cluster.Poll[cluster.SelfReport](ctx, r.Peers, cluster.OtherNodeIDs(state), cluster.AskSelf, nil)
+	if cluster.IsLeader(state) && !state.Backfilled {
+		markGapsBlocked(status.Gaps, raftstore.CheckBackfillSupport(replies))
 	}
-	replies[state.ID] = cluster.Reply[cluster.SelfReport]{Answer: r.Self()}
+	replies[state.ID] = cluster.Reply[cluster.SelfReport]{Answer: r.SelfReport()}
 	if len(state.Nodes) == 0 { // this node has not joined the cluster yet
 		state.Nodes = []raftstate.Member{{ID: state.ID, Role: state.Role}}
 	}
-	committed := committedBy(state, replies)
+	committed := clusterCommitIndex(state, replies)
 	var delays []nodeDelays
 	for _, m := range state.Nodes {
 		if m.Role == "leader" && m.ID != state.Leader {
@@ -132,7 +133,7 @@ func (r *Collector) addNodes(ctx context.Context, status *api.Status, state raft
 		node := api.Node{ID: m.ID, Address: cmp.Or(reply.Answer.Address, r.Addresses[m.ID]), Raft: m.Address, Role: m.Role}
 		switch {
 		case !asked:
-			node.LastError = api.LastErrorOf(notJoined(m.ID))
+			node.LastError = api.LastErrorOf(notJoinedFault(m.ID))
 		case reply.Err != nil:
 			node.LastError = api.LastErrorOf(unresponsiveFault(m, reply.Err))
 		default:
@@ -147,8 +148,8 @@ func (r *Collector) addNodes(ctx context.Context, status *api.Status, state raft
 						"see 'kafkasync table forget --help' and 'kafkasync pipeline drop --help'",
 				})
 			}
-			if m.ID == state.ID && cluster.Leading(state) && node.Error == "" {
-				node.LastError = api.LastErrorOf(r.notAdded(state.Nodes))
+			if m.ID == state.ID && cluster.IsLeader(state) && node.Error == "" {
+				node.LastError = api.LastErrorOf(r.checkListedNodesAdded(state.Nodes))
 			}
 			if m.Role == "follower" && reply.Answer.Role != "leader" {
 				node.Role = reply.Answer.Role
@@ -158,16 +159,16 @@ func (r *Collector) addNodes(ctx context.Context, status *api.Status, state raft
 		status.Cluster.Nodes = append(status.Cluster.Nodes, node)
 	}
 	status.Delays = mergeDelays(state.ID, delays)
-	r.markDeserted(status.Delays, state)
+	r.markUnusedTopics(status.Delays, state)
 }
 
-// committedBy returns the Raft index that a node must have applied to count as caught up. On the
-// leader it is the commit index from before the poll, so that entries committed meanwhile do not
-// count. Without a leader it is the highest index that any node reports, because a partitioned node
-// does not know of later entries.
-func committedBy(state raftstate.Status, replies map[string]cluster.Reply[cluster.SelfReport]) uint64 {
+// clusterCommitIndex returns the Raft index that a node must have applied to count as caught up. On
+// the leader it is the commit index from before the poll, so that entries committed meanwhile do
+// not count. Without a leader it is the highest index that any node reports, because a partitioned
+// node does not know of later entries.
+func clusterCommitIndex(state raftstate.Status, replies map[string]cluster.Reply[cluster.SelfReport]) uint64 {
 	committed := state.Committed
-	if cluster.Leading(state) {
+	if cluster.IsLeader(state) {
 		return committed
 	}
 	for _, r := range replies {
@@ -194,13 +195,13 @@ func unresponsiveFault(m raftstate.Member, err error) *kafkasync.Fault {
 	return fault
 }
 
-func notJoined(id string) *kafkasync.Fault {
+func notJoinedFault(id string) *kafkasync.Fault {
 	return &kafkasync.Fault{What: "it was added to the cluster, but has not joined yet", Fix: "start the node: kafkasync run --node " + id}
 }
 
-// notAdded returns an error if the cluster has fewer members than this node's config file lists:
-// listing a node does not add it to the cluster.
-func (r *Collector) notAdded(members []raftstate.Member) error {
+// checkListedNodesAdded returns an error if the cluster has fewer members than this node's config
+// file lists: listing a node does not add it to the cluster.
+func (r *Collector) checkListedNodesAdded(members []raftstate.Member) error {
 	if len(members) >= len(r.ListedPeers) {
 		return nil
 	}
@@ -212,7 +213,7 @@ func (r *Collector) notAdded(members []raftstate.Member) error {
 	}
 	return &kafkasync.Fault{
 		What: fmt.Sprintf("the node's config file lists %d nodes, but the cluster has %d: the cluster does not include %s",
-			len(r.ListedPeers), len(members), human.Joined(ids, len(ids))),
+			len(r.ListedPeers), len(members), human.ListUpTo(ids, len(ids))),
 		Fix: strings.Join(commands, " && ") + "; or remove the unwanted nodes from cluster.nodes, and restart this node",
 	}
 }

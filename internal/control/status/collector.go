@@ -65,7 +65,7 @@ type Collector struct {
 
 	history   *history
 	consumers *consumers
-	unreached atomic.Pointer[Reach] // see SetUnreached
+	unreached atomic.Pointer[Reach] // see SetFailedProbe
 }
 
 // New returns the collector of a node.
@@ -84,9 +84,9 @@ func (r *Collector) Run(ctx context.Context) {
 	tasks.Wait()
 }
 
-// SetUnreached records which servers the leader reaches while a pipeline waits for an unreachable
+// SetFailedProbe records which servers the leader reaches while a pipeline waits for an unreachable
 // server. nil clears the record.
-func (r *Collector) SetUnreached(found *Reach) { r.unreached.Store(found) }
+func (r *Collector) SetFailedProbe(found *Reach) { r.unreached.Store(found) }
 
 // Ready returns nil when the quorum is reachable and this node has caught up with it.
 func (r *Collector) Ready() error { return r.CheckReady() }
@@ -98,7 +98,7 @@ func (r *Collector) History() map[string][]api.Minute { return r.history.lastHou
 // unless this node is the leader: a node that lost leadership between two runs would report its
 // last measurement, as if the pipeline had been stalled since.
 func (r *Collector) Snapshots() []pipeline.Snapshot {
-	now, leads := time.Now(), r.Leads()
+	now, leads := time.Now(), r.IsLeader()
 	all := make([]pipeline.Snapshot, len(r.Pipelines))
 	for i, m := range r.Pipelines {
 		all[i] = m.Status.Snapshot(now)
@@ -109,15 +109,15 @@ func (r *Collector) Snapshots() []pipeline.Snapshot {
 	return all
 }
 
-// Leads reports whether this node is the leader.
-func (r *Collector) Leads() bool { return cluster.Leading(r.Peers.Status()) }
+// IsLeader reports whether this node is the leader.
+func (r *Collector) IsLeader() bool { return cluster.IsLeader(r.Peers.Status()) }
 
-// Self returns the state of this node for the other nodes.
-func (r *Collector) Self() cluster.SelfReport {
+// SelfReport returns the state of this node for the other nodes.
+func (r *Collector) SelfReport() cluster.SelfReport {
 	s := r.Peers.Status()
 	self := cluster.SelfReport{
 		Address: r.Address, Role: s.Role, Applied: s.Applied, Committed: s.Committed,
-		Delays: r.Delays.Status(), Lacks: r.Pipelines.Lacking(cluster.CoveredBy(s.Pipelines)), Level: raftstate.Level,
+		Delays: r.Delays.Status(), Lacks: r.Pipelines.UnconfiguredTables(cluster.CapturedTables(s.Pipelines)), Level: raftstate.Level,
 	}
 	if r.PendingConfig != nil {
 		self.PendingConfig = r.PendingConfig()
@@ -125,9 +125,9 @@ func (r *Collector) Self() cluster.SelfReport {
 	return self
 }
 
-// local returns the status as this node knows it without asking others: the Raft state as far as it
-// has applied it, and the state of its own runs.
-func (r *Collector) local(state raftstate.Status) api.Status {
+// localStatus returns the status as this node knows it without asking others: the Raft state as far
+// as it has applied it, and the state of its own runs.
+func (r *Collector) localStatus(state raftstate.Status) api.Status {
 	status := api.Status{Cluster: api.Cluster{ID: state.ClusterID, Leader: state.Leader}}
 	remembered := make(map[string]raftstate.Pipeline)
 	for _, p := range state.Pipelines {
@@ -136,7 +136,7 @@ func (r *Collector) local(state raftstate.Status) api.Status {
 	r.addBackfills(&status, state)
 	for i, s := range r.Snapshots() {
 		p := remembered[s.Name]
-		s.Err = cmp.Or(r.unreachedFault(state, s), s.Err)
+		s.Err = cmp.Or(r.unreachableServersFault(state, s), s.Err)
 		state := s.State
 		if state == pipeline.Paused {
 			state = pipeline.Waiting // see api.Pipeline.PausedSince
@@ -144,21 +144,21 @@ func (r *Collector) local(state raftstate.Status) api.Status {
 		shown := api.Pipeline{
 			Name: s.Name, State: string(state), PausedSince: timeOrNil(p.Paused), Holder: p.Holder, Epoch: p.Epoch,
 			Position: string(p.Position), LagBytes: s.LagBytes, LagSeconds: s.LagSeconds,
-			LastError: api.LastErrorOf(s.Err), Tables: cluster.TableNames(p.Covered), Uncovered: uncovered(r.Pipelines[i].Source),
+			LastError: api.LastErrorOf(s.Err), Tables: cluster.TableNames(p.Covered), Uncovered: uncapturedTables(r.Pipelines[i].Source),
 		}
 		if t := s.Transaction; t.Rows >= api.LargeTransaction && s.LagBytes != 0 {
 			shown.Transaction = &api.Transaction{Rows: t.Rows, Committed: t.Committed.UTC()}
 		}
-		shown.Topics, shown.TouchesOnly = destinations(r.Pipelines[i].Router, shown.Tables)
+		shown.Topics, shown.TouchesOnly = tableDestinations(r.Pipelines[i].Router, shown.Tables)
 		if refused := r.Pipelines[i].RefusedSchemas; refused != nil {
 			shown.RefusedSchemas = refused()
 		}
-		shown.MessagesPerSecond, shown.CatchUpSeconds = r.history.speed(s.Name)
+		shown.MessagesPerSecond, shown.CatchUpSeconds = r.history.rateAndTimeLeft(s.Name)
 		status.Pipelines = append(status.Pipelines, shown)
 	}
 	status.Consumers = r.consumers.status()
 	status.ConsumersKnown = status.Consumers != nil
-	status.Pipelines = append(status.Pipelines, showRemoved(r.Pipelines.Removed(state.Pipelines))...)
+	status.Pipelines = append(status.Pipelines, removedPipelineStatuses(r.Pipelines.RemovedFromConfig(state.Pipelines))...)
 	return status
 }
 
@@ -169,31 +169,31 @@ func timeOrNil(t time.Time) *time.Time {
 	return new(t.Truncate(time.Millisecond))
 }
 
-// StoreFigures returns the stores for the metrics; none unless this node leads.
-func (r *Collector) StoreFigures() []api.Store {
+// StoreMetrics returns the stores for the metrics; none unless this node leads.
+func (r *Collector) StoreMetrics() []api.Store {
 	state := r.Peers.Status()
-	if !cluster.Leading(state) {
+	if !cluster.IsLeader(state) {
 		return nil
 	}
-	status := r.local(state)
+	status := r.localStatus(state)
 	r.Stores.AddTo(&status)
 	return status.Stores
 }
 
-// Figures returns, by pipeline, the metrics that do not come from its runs.
-func (r *Collector) Figures() map[string]api.Figures {
-	all := make(map[string]api.Figures)
+// PipelineMetrics returns, by pipeline, the metrics that do not come from its runs.
+func (r *Collector) PipelineMetrics() map[string]api.PipelineMetrics {
+	all := make(map[string]api.PipelineMetrics)
 	state := r.Peers.Status()
 	for _, m := range r.Pipelines {
 		// A former leader has only a stale value.
-		if cluster.Leading(state) {
-			all[m.Name] = api.Figures{RetainedBytes: m.Source.RetainedBytes()}
+		if cluster.IsLeader(state) {
+			all[m.Name] = api.PipelineMetrics{RetainedBytes: m.Source.RetainedBytes()}
 		}
 	}
 	for _, p := range state.Pipelines {
 		f := all[p.Name]
 		for _, g := range p.Gaps {
-			if supervisor.LacksChanges(g) {
+			if supervisor.HasMissedChanges(g) {
 				f.GapsOpen++
 			}
 		}
@@ -201,7 +201,7 @@ func (r *Collector) Figures() map[string]api.Figures {
 		f.Paused = !p.Paused.IsZero()
 		all[p.Name] = f
 	}
-	for _, p := range r.Pipelines.Removed(state.Pipelines) {
+	for _, p := range r.Pipelines.RemovedFromConfig(state.Pipelines) {
 		f := all[p.Name]
 		f.Removed = true
 		all[p.Name] = f
@@ -209,9 +209,9 @@ func (r *Collector) Figures() map[string]api.Figures {
 	return all
 }
 
-// Streams reports whether this node streams every pipeline that has captured tables. If so, its
-// config file omits none of those tables.
-func (r *Collector) Streams(state raftstate.Status) bool {
+// StreamsAllPipelines reports whether this node streams every pipeline that has captured tables. If
+// so, its config file omits none of those tables.
+func (r *Collector) StreamsAllPipelines(state raftstate.Status) bool {
 	streaming := map[string]bool{}
 	for _, s := range r.Snapshots() {
 		streaming[s.Name] = s.State == pipeline.Streaming
@@ -224,13 +224,13 @@ func (r *Collector) Streams(state raftstate.Status) bool {
 	return true
 }
 
-// destinations returns the topic of each published table, and the tables whose rows each
+// tableDestinations returns the topic of each published table, and the tables whose rows each
 // unpublished table republishes.
-func destinations(router *route.Router, tables []string) (topics map[string]string, touchesOnly map[string][]string) {
+func tableDestinations(router *route.Router, tables []string) (topics map[string]string, touchesOnly map[string][]string) {
 	topics, touchesOnly = make(map[string]string, len(tables)), map[string][]string{}
 	for _, table := range tables {
 		if router.Unpublished(table) {
-			touchesOnly[table] = api.List(router.Touched(table))
+			touchesOnly[table] = api.EmptyIfNil(router.Touched(table))
 		}
 	}
 	found, _ := router.Topics(tables) // the pipeline itself fails if a table has no topic
@@ -244,8 +244,9 @@ func destinations(router *route.Router, tables []string) (topics map[string]stri
 	return topics, touchesOnly
 }
 
-// uncovered lists the tables whose changes may be missing according to the source, with the reason.
-func uncovered(s source.Server) []api.Uncovered {
+// uncapturedTables lists the tables whose changes may be missing according to the source, with the
+// reason.
+func uncapturedTables(s source.Server) []api.Uncovered {
 	var list []api.Uncovered
 	why := s.Uncovered()
 	for _, table := range slices.Sorted(maps.Keys(why)) {
@@ -254,8 +255,8 @@ func uncovered(s source.Server) []api.Uncovered {
 	return list
 }
 
-// showRemoved returns removed pipelines as the status shows them.
-func showRemoved(removed []raftstate.Pipeline) (shown []api.Pipeline) {
+// removedPipelineStatuses returns removed pipelines as the status shows them.
+func removedPipelineStatuses(removed []raftstate.Pipeline) (shown []api.Pipeline) {
 	for _, p := range removed {
 		shown = append(shown, api.Pipeline{
 			Name: p.Name, State: string(pipeline.Stopped), Holder: p.Holder, Epoch: p.Epoch, Position: string(p.Position),

@@ -45,7 +45,7 @@ func TestStatus_DistinguishesNoConsumersFromUnknown(t *testing.T) {
 	r.consumers.topics = func() map[string]bool { return map[string]bool{"t": true} }
 	for _, away := range []error{nil, errors.New("Kafka is away")} {
 		r.consumers.ask = func(context.Context, map[string]bool) ([]kafka.Group, error) { return nil, away }
-		if err := r.consumers.inspect(t.Context()); !errors.Is(err, away) {
+		if err := r.consumers.pollOnce(t.Context()); !errors.Is(err, away) {
 			t.Fatalf("got %v, want %v", err, away)
 		}
 		if got := r.Status(t.Context()).ConsumersKnown; got != (away == nil) {

@@ -33,7 +33,7 @@ type consumers struct {
 
 	found atomic.Pointer[[]api.Consumer] // nil while nothing is known
 	seen  map[string]groupSeen           // by group; only run uses it
-	read  atomic.Pointer[readByAll]      // nil while nothing is known
+	read  atomic.Pointer[consumedByAll]  // nil while nothing is known
 }
 
 // groupSeen is the state of a group at the last poll.
@@ -53,7 +53,7 @@ type position struct {
 
 // run polls until ctx ends.
 func (c *consumers) run(ctx context.Context) {
-	next, failed := time.Now(), wait.News{}
+	next, failed := time.Now(), wait.ErrorDeduper{}
 	defer c.pause()
 	for {
 		switch began := time.Now(); {
@@ -63,7 +63,7 @@ func (c *consumers) run(ctx context.Context) {
 			c.read.Store(nil)
 			c.seen, next = nil, began
 		case !began.Before(next):
-			if err := c.inspect(ctx); failed.Is(err) && ctx.Err() == nil {
+			if err := c.pollOnce(ctx); failed.Is(err) && ctx.Err() == nil {
 				c.log.InfoContext(ctx, "the consumer groups of the topics cannot be listed, so the status omits them", "err", err)
 			}
 			next = time.Now().Add(min(consumersMaxPause, max(consumersEvery, consumersFactor*time.Since(began))))
@@ -74,9 +74,9 @@ func (c *consumers) run(ctx context.Context) {
 	}
 }
 
-// inspect polls once. After an error it discards the old numbers, which would look like a stalled
+// pollOnce polls once. After an error it discards the old numbers, which would look like a stalled
 // consumer.
-func (c *consumers) inspect(ctx context.Context) error {
+func (c *consumers) pollOnce(ctx context.Context) error {
 	topics := c.topics()
 	if len(topics) == 0 {
 		return nil
@@ -89,7 +89,7 @@ func (c *consumers) inspect(ctx context.Context) error {
 		c.found.Store(nil)
 		return err
 	}
-	var before readByAll
+	var before consumedByAll
 	if known := c.read.Load(); known != nil {
 		before = *known
 	}
@@ -126,9 +126,9 @@ func (c *consumers) update(groups []kafka.Group, now time.Time) {
 	c.found.Store(&all)
 }
 
-// readAll returns a time such that every consumer of a topic has read all messages published before
-// it; zero if unknown.
-func (c *consumers) readAll(topic string) time.Time {
+// consumedUpTo returns a time such that every consumer of a topic has read all messages published
+// before it; zero if unknown.
+func (c *consumers) consumedUpTo(topic string) time.Time {
 	if known := c.read.Load(); known != nil {
 		return (*known)[topic].read
 	}
@@ -147,9 +147,9 @@ func (c *consumers) status() []api.Consumer {
 // delayers are left out: their groups are always behind by their delay.
 func newConsumers(r *Collector) *consumers {
 	return &consumers{
-		leads: r.Leads, pause: func() { r.Groups.Close() }, log: r.Logger,
+		leads: r.IsLeader, pause: func() { r.Groups.Close() }, log: r.Logger,
 		topics: func() map[string]bool {
-			covered, topics := cluster.CoveredBy(r.Peers.Status().Pipelines), map[string]bool{}
+			covered, topics := cluster.CapturedTables(r.Peers.Status().Pipelines), map[string]bool{}
 			for _, m := range r.Pipelines {
 				// the pipeline itself fails if a table has no topic
 				found, _ := m.Topics(covered[m.Name])
@@ -165,11 +165,11 @@ func newConsumers(r *Collector) *consumers {
 	}
 }
 
-// readByAll tracks how far all consumers of each topic have read. It follows one set of end offsets
-// at a time, and records the next set once every consumer is past the current one.
-type readByAll map[string]topicMark
+// consumedByAll tracks how far all consumers of each topic have read. It follows one set of end
+// offsets at a time, and records the next set once every consumer is past the current one.
+type consumedByAll map[string]topicProgress
 
-type topicMark struct {
+type topicProgress struct {
 	ends  map[int32]int64 // by partition
 	asked time.Time       // every message published before this time is below ends
 	// every consumer has read all messages published before this time; zero if unknown
@@ -177,12 +177,12 @@ type topicMark struct {
 }
 
 // update returns the state after a poll that began at asked. It does not modify r.
-func (r readByAll) update(groups []kafka.Group, asked time.Time) readByAll {
-	next := readByAll{}
+func (r consumedByAll) update(groups []kafka.Group, asked time.Time) consumedByAll {
+	next := consumedByAll{}
 	for _, g := range groups {
 		for _, t := range g.Topics {
 			if _, seen := next[t.Topic]; !seen {
-				next[t.Topic] = topicMark{ends: t.Ends, asked: asked, read: r[t.Topic].asked}
+				next[t.Topic] = topicProgress{ends: t.Ends, asked: asked, read: r[t.Topic].asked}
 			}
 			for partition, end := range r[t.Topic].ends {
 				if t.Next[partition] < end {

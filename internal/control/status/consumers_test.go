@@ -40,10 +40,10 @@ func TestConsumers_DetectStallInOnePartition(t *testing.T) {
 }
 
 // A partition that is ahead must not make up for another one that is behind.
-func TestReadByAll_RequiresEveryConsumerPastEveryEnd(t *testing.T) {
+func TestConsumedByAll_RequiresEveryConsumerPastEveryEndOffset(t *testing.T) {
 	start := time.Date(2026, 11, 21, 10, 0, 0, 0, time.UTC)
 	at := func(minute int) time.Time { return start.Add(time.Duration(minute) * time.Minute) }
-	var known readByAll
+	var known consumedByAll
 	for minute, tt := range []struct {
 		end, fast, slow int64 // offsets in partition 0; in partition 1, all are at the end
 		read            time.Time

@@ -23,14 +23,14 @@ func mergeDelays(first string, all []nodeDelays) []api.Delay {
 		delay int64
 	}
 	slices.SortStableFunc(all, func(a, b nodeDelays) int {
-		return cmp.Compare(rank(a.node == first), rank(b.node == first))
+		return cmp.Compare(zeroIfFirst(a.node == first), zeroIfFirst(b.node == first))
 	})
 	var merged []api.Delay
 	at := map[key]int{}
 	for _, of := range all {
 		for _, d := range of.delays {
 			if d.Error != "" && len(all) > 1 {
-				d.LastError = d.In("node " + of.node + ": ")
+				d.LastError = d.WithPrefix("node " + of.node + ": ")
 			}
 			i, known := at[key{d.Topic, d.DelayMS}]
 			if !known {
@@ -50,7 +50,7 @@ func mergeDelays(first string, all []nodeDelays) []api.Delay {
 	return merged
 }
 
-func rank(first bool) int {
+func zeroIfFirst(first bool) int {
 	if first {
 		return 0
 	}

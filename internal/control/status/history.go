@@ -43,14 +43,14 @@ type pulseAt struct {
 
 func newHistory(r *Collector) *history {
 	return &history{
-		leads: r.Leads,
+		leads: r.IsLeader,
 		pulses: func(now time.Time) map[string]pipeline.Pulse {
 			all := make(map[string]pipeline.Pulse, len(r.Pipelines))
 			for _, m := range r.Pipelines {
 				all[m.Name] = m.Status.Pulse(now)
 			}
 			for name, pulse := range r.Stores.Pulses(now) {
-				all[api.StoreSeries(name)] = pulse
+				all[api.StoreHistoryKey(name)] = pulse
 			}
 			return all
 		},
@@ -70,7 +70,7 @@ func (h *history) run(ctx context.Context) {
 		now := time.Now()
 		switch {
 		case h.leads():
-			h.measure(now)
+			h.recordSample(now)
 		case now.Sub(copied) >= copyEvery:
 			// The fetch fails if there is no leader, or its release has no charts. The old minutes
 			// are then kept.
@@ -78,7 +78,7 @@ func (h *history) run(ctx context.Context) {
 			if err == nil {
 				copied = now
 			}
-			h.adopt(minutes, now)
+			h.mergeLeaderHistory(minutes, now)
 		}
 		if !wait.For(ctx, wait.Aligned(pulseEvery)) {
 			return
@@ -86,8 +86,8 @@ func (h *history) run(ctx context.Context) {
 	}
 }
 
-// measure adds the present state of the pipelines that this node runs.
-func (h *history) measure(now time.Time) {
+// recordSample adds the present state of the pipelines that this node runs.
+func (h *history) recordSample(now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for name, pulse := range h.pulses(now) {
@@ -111,14 +111,14 @@ func (h *history) measure(now time.Time) {
 			minute.Messages += pulse.Messages - recent[n-1].Messages
 			minute.Seconds += now.Sub(recent[n-1].at).Seconds()
 		}
-		h.minutes[name] = charted(minutes, now)
+		h.minutes[name] = trimToChartWindow(minutes, now)
 		recent = append(recent, pulseAt{pulse, now})
 		h.recent[name] = slices.DeleteFunc(recent, func(p pulseAt) bool { return now.Sub(p.at) > recentSpan })
 	}
 }
 
-// adopt copies the leader's minutes, and keeps older local ones that the leader lacks.
-func (h *history) adopt(leaders map[string][]api.Minute, now time.Time) {
+// mergeLeaderHistory copies the leader's minutes, and keeps older local ones that the leader lacks.
+func (h *history) mergeLeaderHistory(leaders map[string][]api.Minute, now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	clear(h.recent)
@@ -129,14 +129,14 @@ func (h *history) adopt(leaders map[string][]api.Minute, now time.Time) {
 		}
 	}
 	for name, minutes := range h.minutes {
-		if h.minutes[name] = charted(minutes, now); len(h.minutes[name]) == 0 {
+		if h.minutes[name] = trimToChartWindow(minutes, now); len(h.minutes[name]) == 0 {
 			delete(h.minutes, name) // of a pipeline that was removed
 		}
 	}
 }
 
-// charted drops the minutes that are too old for the charts.
-func charted(minutes []api.Minute, now time.Time) []api.Minute {
+// trimToChartWindow drops the minutes that are too old for the charts.
+func trimToChartWindow(minutes []api.Minute, now time.Time) []api.Minute {
 	minutes = slices.DeleteFunc(minutes, func(m api.Minute) bool { return now.Sub(m.Start) >= (api.ChartMinutes+1)*time.Minute })
 	return minutes[max(0, len(minutes)-api.ChartMinutes-1):]
 }
@@ -152,9 +152,9 @@ func (h *history) lastHour() map[string][]api.Minute {
 	return all
 }
 
-// speed returns a pipeline's current messages per second, and the estimated seconds until it has
-// caught up. Each is nil while unknown; left is also nil while the lag is not shrinking.
-func (h *history) speed(name string) (rate, left *float64) {
+// rateAndTimeLeft returns a pipeline's current messages per second, and the estimated seconds until
+// it has caught up. Each is nil while unknown; left is also nil while the lag is not shrinking.
+func (h *history) rateAndTimeLeft(name string) (rate, left *float64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	recent := h.recent[name]

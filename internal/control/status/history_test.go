@@ -19,26 +19,26 @@ func TestHistory_ContinuesOnNewLeader(t *testing.T) {
 	}
 	old, next := node(), node()
 
-	old.measure(start) // it does not run the pipeline yet
-	if rate, left := old.speed("shop"); rate != nil || left != nil || len(old.lastHour()) != 0 {
+	old.recordSample(start) // it does not run the pipeline yet
+	if rate, left := old.rateAndTimeLeft("shop"); rate != nil || left != nil || len(old.lastHour()) != 0 {
 		t.Errorf("got %v, %v and %v, want nothing before the first run", rate, left, old.lastHour())
 	}
 	// 100 messages a second for two minutes, while a backlog shrinks by 10 bytes a second
 	for s := range 120 {
 		pulse = pipeline.Pulse{Messages: uint64(100 * s), LagBytes: int64(10_000 - 10*s), LagSeconds: float64(s % 60)}
-		old.measure(start.Add(time.Duration(s) * time.Second))
+		old.recordSample(start.Add(time.Duration(s) * time.Second))
 	}
-	rate, left := old.speed("shop")
+	rate, left := old.rateAndTimeLeft("shop")
 	if rate == nil || *rate != 100 || left == nil || *left != 881 {
 		t.Errorf("got %v and %v, want 100 messages a second and 8810 bytes at 10 a second", rate, left)
 	}
 	end := start.Add(2 * time.Minute)
-	next.adopt(old.lastHour(), end)
+	next.mergeLeaderHistory(old.lastHour(), end)
 
 	pulse = pipeline.Pulse{Messages: 7, LagBytes: -1, LagSeconds: 2} // its own counter
-	next.measure(end)
+	next.recordSample(end)
 	pulse.Messages += 50
-	next.measure(end.Add(time.Second))
+	next.recordSample(end.Add(time.Second))
 	got := next.lastHour()["shop"]
 	want := []api.Minute{
 		{Start: start, Messages: 5900, Seconds: 59, Lag: 59},
@@ -56,11 +56,11 @@ func TestHistory_ContinuesOnNewLeader(t *testing.T) {
 
 	// A leader with less history does not erase this node's, and an hour later everything has
 	// expired.
-	next.adopt(map[string][]api.Minute{"shop": {{Start: end, Messages: 60, Seconds: 2}}}, end)
+	next.mergeLeaderHistory(map[string][]api.Minute{"shop": {{Start: end, Messages: 60, Seconds: 2}}}, end)
 	if got := next.lastHour()["shop"]; len(got) != 3 || got[2].Messages != 60 {
 		t.Errorf("got %v, want the two older minutes, and the last one as the leader has it", got)
 	}
-	next.adopt(nil, end.Add(62*time.Minute))
+	next.mergeLeaderHistory(nil, end.Add(62*time.Minute))
 	if got := next.lastHour(); len(got) != 0 {
 		t.Errorf("got %v, want nothing that is older than the charts", got)
 	}
@@ -71,7 +71,7 @@ func TestHistory_IsBounded(t *testing.T) {
 	h.pulses = func(time.Time) map[string]pipeline.Pulse { return map[string]pipeline.Pulse{"shop": {}} }
 	start := time.Date(2026, 11, 21, 10, 0, 0, 0, time.UTC)
 	for i := range 24 * 60 * 6 {
-		h.measure(start.Add(time.Duration(i) * 10 * time.Second))
+		h.recordSample(start.Add(time.Duration(i) * 10 * time.Second))
 	}
 	if minutes, recent := len(h.minutes["shop"]), len(h.recent["shop"]); minutes > api.ChartMinutes+1 || recent > 4 {
 		t.Errorf("got %d minutes and %d pulses after a day, want %d and 4 at most", minutes, recent, api.ChartMinutes+1)

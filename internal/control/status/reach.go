@@ -32,17 +32,17 @@ type Reach struct {
 	Lacks     cluster.Tables          `json:"lacks,omitempty"`
 }
 
-// Probe probes all servers in this node's config.
-func (r *Collector) Probe(ctx context.Context, covered cluster.Tables) Reach {
+// ProbeServers probes all servers in this node's config.
+func (r *Collector) ProbeServers(ctx context.Context, covered cluster.Tables) Reach {
 	ctx, cancel := context.WithTimeout(ctx, ProbeTimeout)
 	defer cancel()
-	found := Reach{Databases: map[string]ServerAnswer{}, Lacks: r.Pipelines.Lacking(covered)}
+	found := Reach{Databases: map[string]ServerAnswer{}, Lacks: r.Pipelines.UnconfiguredTables(covered)}
 	var mu sync.Mutex
 	var group sync.WaitGroup
-	group.Go(func() { found.Kafka = outcome(r.ReachKafka(ctx)) })
+	group.Go(func() { found.Kafka = serverAnswerOf(r.ReachKafka(ctx)) })
 	for _, m := range r.Pipelines {
 		group.Go(func() {
-			answer := outcome(m.Source.Reach(ctx))
+			answer := serverAnswerOf(m.Source.Reach(ctx))
 			mu.Lock()
 			defer mu.Unlock()
 			found.Databases[m.Name] = answer
@@ -52,37 +52,37 @@ func (r *Collector) Probe(ctx context.Context, covered cluster.Tables) Reach {
 	return found
 }
 
-func outcome(err error) ServerAnswer {
+func serverAnswerOf(err error) ServerAnswer {
 	return ServerAnswer{LastError: api.LastErrorOf(err), Unreachable: kafkasync.Unreachable(err)}
 }
 
-// database returns the answer of a pipeline's database. It counts as unreachable if the node's file
-// does not have the pipeline.
-func (r *Reach) database(pipeline string) ServerAnswer {
+// databaseAnswer returns the answer of a pipeline's database. It counts as unreachable if the
+// node's file does not have the pipeline.
+func (r *Reach) databaseAnswer(pipeline string) ServerAnswer {
 	if found, ok := r.Databases[pipeline]; ok {
 		return found
 	}
 	return ServerAnswer{api.LastError{Error: "the node's config file has no pipeline " + pipeline}, true}
 }
 
-// Unreachable returns the names of these pipelines' servers that do not respond.
-func (r *Reach) Unreachable(pipelines []string) (names []string) {
+// UnreachableServers returns the names of these pipelines' servers that do not respond.
+func (r *Reach) UnreachableServers(pipelines []string) (names []string) {
 	if r.Kafka.Unreachable {
 		names = append(names, "Kafka")
 	}
 	for _, p := range pipelines {
-		if r.database(p).Unreachable {
-			names = append(names, databaseOf(p))
+		if r.databaseAnswer(p).Unreachable {
+			names = append(names, databaseLabel(p))
 		}
 	}
 	return names
 }
 
-// Objections returns nil if the node that other describes would be a better leader. That node must
-// reach every server that this node reaches, so that no pipeline gets worse off. It must also reach
-// both Kafka and the database of a waiting pipeline for which this node cannot reach one of them.
-// Otherwise Objections returns the servers that the other node cannot reach.
-func (r *Reach) Objections(other *Reach, waiting []string) (lacks []string) {
+// ServersBlockingTransfer returns nil if the node that other describes would be a better leader.
+// That node must reach every server that this node reaches, so that no pipeline gets worse off. It
+// must also reach both Kafka and the database of a waiting pipeline for which this node cannot
+// reach one of them. Otherwise Objections returns the servers that the other node cannot reach.
+func (r *Reach) ServersBlockingTransfer(other *Reach, waiting []string) (lacks []string) {
 	worse := func(name string, mine, others ServerAnswer) {
 		if mine.Error == "" && others.Error != "" || !mine.Unreachable && others.Unreachable {
 			lacks = append(lacks, name)
@@ -90,47 +90,48 @@ func (r *Reach) Objections(other *Reach, waiting []string) (lacks []string) {
 	}
 	worse("Kafka", r.Kafka, other.Kafka)
 	for p, mine := range r.Databases {
-		worse(databaseOf(p), mine, other.database(p))
+		worse(databaseLabel(p), mine, other.databaseAnswer(p))
 	}
 	if len(lacks) > 0 {
 		return lacks
 	}
 	for _, p := range waiting {
-		if (r.Kafka.Unreachable || r.database(p).Unreachable) && other.Kafka.Error == "" && other.database(p).Error == "" {
+		if (r.Kafka.Unreachable || r.databaseAnswer(p).Unreachable) && other.Kafka.Error == "" && other.databaseAnswer(p).Error == "" {
 			return nil
 		}
 	}
-	return other.refused(waiting)
+	return other.failingServers(waiting)
 }
 
-// refused returns the names of these pipelines' servers that do not respond or reject the node.
-func (r *Reach) refused(pipelines []string) (names []string) {
+// failingServers returns the names of these pipelines' servers that do not respond or reject the
+// node.
+func (r *Reach) failingServers(pipelines []string) (names []string) {
 	if r.Kafka.Error != "" {
 		names = append(names, "Kafka")
 	}
 	for _, p := range pipelines {
-		if r.database(p).Error != "" {
-			names = append(names, databaseOf(p))
+		if r.databaseAnswer(p).Error != "" {
+			names = append(names, databaseLabel(p))
 		}
 	}
 	return names
 }
 
-func databaseOf(pipeline string) string { return "the database of pipeline " + pipeline }
+func databaseLabel(pipeline string) string { return "the database of pipeline " + pipeline }
 
 // NeedsServers reports whether a pipeline in this state may be blocked by an unreachable server.
 func NeedsServers(s pipeline.State) bool { return s == pipeline.Starting || s == pipeline.Waiting }
 
-// unreachedFault returns a Fault that names the servers of a pipeline that this node cannot reach;
-// nil if it is not the leader, or if the pipeline waits for another reason.
-func (r *Collector) unreachedFault(state raftstate.Status, s pipeline.Snapshot) error {
+// unreachableServersFault returns a Fault that names the servers of a pipeline that this node
+// cannot reach; nil if it is not the leader, or if the pipeline waits for another reason.
+func (r *Collector) unreachableServersFault(state raftstate.Status, s pipeline.Snapshot) error {
 	found := r.unreached.Load()
-	if found == nil || !cluster.Leading(state) || !NeedsServers(s.State) {
+	if found == nil || !cluster.IsLeader(state) || !NeedsServers(s.State) {
 		return nil
 	}
 	var whats, fixes []string
-	for _, server := range []ServerAnswer{found.Kafka, found.database(s.Name)} {
-		if fault := server.Known(); server.Unreachable {
+	for _, server := range []ServerAnswer{found.Kafka, found.databaseAnswer(s.Name)} {
+		if fault := server.AsFault(); server.Unreachable {
 			whats, fixes = append(whats, fault.What), append(fixes, fault.Fix)
 		}
 	}

@@ -59,8 +59,8 @@ func (d *unusedTopics) check(ctx context.Context) {
 	}
 }
 
-// markDeserted sets Deserted on the delays whose topic is unused.
-func (r *Collector) markDeserted(all []api.Delay, state raftstate.Status) {
+// markUnusedTopics sets Deserted on the delays whose topic is unused.
+func (r *Collector) markUnusedTopics(all []api.Delay, state raftstate.Status) {
 	if len(all) == 0 {
 		return
 	}
@@ -73,14 +73,14 @@ func (r *Collector) markDeserted(all []api.Delay, state raftstate.Status) {
 // publishedTopics returns the topics to which tables are published now. They are known only on the
 // leader, and only while it streams every pipeline.
 func (r *Collector) publishedTopics(state raftstate.Status) (topics map[string]bool, known bool) {
-	if !cluster.Leading(state) || !r.Streams(state) {
+	if !cluster.IsLeader(state) || !r.StreamsAllPipelines(state) {
 		return nil, false
 	}
-	covered := cluster.CoveredBy(state.Pipelines)
+	covered := cluster.CapturedTables(state.Pipelines)
 	topics = map[string]bool{}
 	for _, m := range r.Pipelines {
 		tables := covered[m.Name]
-		for _, u := range uncovered(m.Source) { // an uncovered table may still be published
+		for _, u := range uncapturedTables(m.Source) { // an uncovered table may still be published
 			tables = append(tables, u.Table)
 		}
 		// a map, because there may be thousands of tables

@@ -29,7 +29,7 @@ func TestUnusedTopics_AreLoggedOnceAndMarked(t *testing.T) {
 		d.check(t.Context())
 		d.check(t.Context())
 		delays := []api.Delay{{Topic: "lines"}, {Topic: "products"}}
-		r.markDeserted(delays, r.Peers.Status())
+		r.markUnusedTopics(delays, r.Peers.Status())
 		for _, one := range delays {
 			if one.Deserted {
 				shown += one.Topic

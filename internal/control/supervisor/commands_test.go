@@ -64,7 +64,7 @@ func TestSubmit_InterruptsRunAndResumes(t *testing.T) {
 	})
 }
 
-func TestSubmit_EndsBackoffAndStop(t *testing.T) {
+func TestSubmit_RestartsBackingOffOrStoppedPipeline(t *testing.T) {
 	for name, class := range map[string]kafkasync.Class{"a pause": kafkasync.Wait, "a stop": kafkasync.Stop} {
 		synctest.Test(t, func(t *testing.T) {
 			tr := newSupervisorFixture(func(int) error { return &kafkasync.Fault{Class: class, What: "the slot is gone"} })

@@ -22,18 +22,18 @@ type retentionGuard struct {
 	log    *slog.Logger
 	fix    string // the CLI command to suggest in log messages
 
-	bytes  int64     // retained bytes, as last logged
-	danger string    // as last logged
-	failed wait.News // deduplicates errors of the check
+	bytes  int64             // retained bytes, as last logged
+	danger string            // as last logged
+	failed wait.ErrorDeduper // deduplicates errors of the check
 }
 
 // watch checks the retained WAL or binlog periodically, and passes each result to handle until
 // handle returns an error or ctx is canceled. It returns that error or the cause of ctx. since is
 // when reading stopped. A check error of class Stop means that required WAL or binlog is gone.
-func (g *retentionGuard) watch(ctx context.Context, lease pipeline.Lease, since time.Time, handle func(source.Kept, error) error) error {
+func (g *retentionGuard) watch(ctx context.Context, lease pipeline.Lease, since time.Time, handle func(source.RetainedLog, error) error) error {
 	background, stop := context.WithCancel(ctx)
 	var tables sync.WaitGroup
-	tables.Go(func() { keepWritable(background, g.source, lease, g.log) })
+	tables.Go(func() { keepTablesWritable(background, g.source, lease, g.log) })
 	defer tables.Wait()
 	defer stop()
 	tick := time.NewTicker(guardInterval)
@@ -43,7 +43,7 @@ func (g *retentionGuard) watch(ctx context.Context, lease pipeline.Lease, since 
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		g.report(ctx, kept, err)
+		g.logRetention(ctx, kept, err)
 		if err := handle(kept, err); err != nil {
 			return err
 		}
@@ -55,9 +55,9 @@ func (g *retentionGuard) watch(ctx context.Context, lease pipeline.Lease, since 
 	}
 }
 
-// report logs every change of the danger, and the retained size whenever it has doubled. Errors of
-// class Stop are left to the caller.
-func (g *retentionGuard) report(ctx context.Context, kept source.Kept, err error) {
+// logRetention logs every change of the danger, and the retained size whenever it has doubled.
+// Errors of class Stop are left to the caller.
+func (g *retentionGuard) logRetention(ctx context.Context, kept source.RetainedLog, err error) {
 	if isNew := g.failed.Is(err); err != nil {
 		// Only warn: the server may be down for the maintenance that caused the pause.
 		if isNew && kafkasync.ClassOf(err) != kafkasync.Stop {
@@ -82,10 +82,10 @@ func (g *retentionGuard) report(ctx context.Context, kept source.Kept, err error
 
 const keepWritableInterval = 5 * time.Second
 
-// keepWritable calls KeepWritable periodically for a paused or stopped pipeline, until ctx is
+// keepTablesWritable calls KeepWritable periodically for a paused or stopped pipeline, until ctx is
 // canceled.
-func keepWritable(ctx context.Context, db source.Server, l pipeline.Lease, log *slog.Logger) {
-	failed := wait.News{}
+func keepTablesWritable(ctx context.Context, db source.Server, l pipeline.Lease, log *slog.Logger) {
+	failed := wait.ErrorDeduper{}
 	for ctx.Err() == nil {
 		began := time.Now()
 		if err := db.KeepWritable(ctx, l.Position()); failed.Is(err) && ctx.Err() == nil {

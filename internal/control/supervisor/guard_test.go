@@ -14,7 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestRetentionGuard_ReportsLossWhileStopped(t *testing.T) {
+func TestRetentionGuard_ReportsLostWALWhileStopped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tr := newSupervisorFixture(func(int) error { return &kafkasync.Fault{Class: kafkasync.Stop, What: "a message is too large"} })
 		server := &losingServer{}
@@ -45,9 +45,9 @@ type losingServer struct {
 	gone atomic.Pointer[kafkasync.Fault]
 }
 
-func (s *losingServer) Guard(context.Context, source.Position, time.Time) (source.Kept, error) {
+func (s *losingServer) Guard(context.Context, source.Position, time.Time) (source.RetainedLog, error) {
 	if gone := s.gone.Load(); gone != nil {
-		return source.Kept{}, gone
+		return source.RetainedLog{}, gone
 	}
-	return source.Kept{Bytes: 4096}, nil
+	return source.RetainedLog{Bytes: 4096}, nil
 }

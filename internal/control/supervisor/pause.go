@@ -37,10 +37,10 @@ func withPauses(r pausedRun, pausedSince func(pipeline string) time.Time, run fu
 // run returns the cause of ctx once ctx is canceled, or an error of class Stop once required WAL or
 // binlog is gone.
 func (r *pausedRun) run(ctx context.Context, lease pipeline.Lease, since time.Time) error {
-	r.status.Rest(lease, time.Now(), pausedFault(r.name, since, ""))
+	r.status.RecordPaused(lease, time.Now(), pausedFault(r.name, since, ""))
 	r.log.InfoContext(ctx, "the pipeline is paused", "since", since, "fix", ResumeCommand(r.name))
 	guard := retentionGuard{source: r.source, log: r.log, fix: ResumeCommand(r.name)}
-	return guard.watch(ctx, lease, since, func(kept source.Kept, err error) error {
+	return guard.watch(ctx, lease, since, func(kept source.RetainedLog, err error) error {
 		risk := kept.Risk()
 		switch {
 		case kafkasync.ClassOf(err) == kafkasync.Stop:

@@ -56,9 +56,9 @@ func (all Pipelines) Find(name string) *Pipeline {
 	return nil
 }
 
-// Removed returns the pipelines that are in the Raft state but not in the config file, because they
-// were renamed or deleted. Postgres still retains WAL for their slots.
-func (all Pipelines) Removed(stored []raftstate.Pipeline) (removed []raftstate.Pipeline) {
+// RemovedFromConfig returns the pipelines that are in the Raft state but not in the config file,
+// because they were renamed or deleted. Postgres still retains WAL for their slots.
+func (all Pipelines) RemovedFromConfig(stored []raftstate.Pipeline) (removed []raftstate.Pipeline) {
 	for _, p := range stored {
 		if all.Find(p.Name) == nil && (p.Declared || p.Position != "") {
 			removed = append(removed, p)
@@ -76,9 +76,9 @@ func (all Pipelines) BackfillMode(name string) backfill.Mode {
 	return backfill.Off
 }
 
-// Lacking returns the captured tables that no rule in the config file mentions. If this node became
-// the leader, their pipelines would wait or not run at all.
-func (all Pipelines) Lacking(covered cluster.Tables) cluster.Tables {
+// UnconfiguredTables returns the captured tables that no rule in the config file mentions. If this
+// node became the leader, their pipelines would wait or not run at all.
+func (all Pipelines) UnconfiguredTables(covered cluster.Tables) cluster.Tables {
 	lacks := cluster.Tables{}
 	for name, tables := range covered {
 		p := all.Find(name)
@@ -96,7 +96,7 @@ func (all Pipelines) Require(peers cluster.Peers, name string) (*Pipeline, error
 	if p := all.Find(name); p != nil {
 		return p, nil
 	}
-	if cluster.StateOf(peers, name).Name != "" {
+	if cluster.PipelineState(peers, name).Name != "" {
 		return nil, api.Refuse(api.NotFound, fmt.Sprintf("pipeline %s is no longer in this node's config file", name), "",
 			"add the pipeline back to the config file and restart the node, so that the node can reach the pipeline's database; or, "+
 				"if the pipeline is no longer needed: kafkasync pipeline drop "+name)
@@ -105,6 +105,6 @@ func (all Pipelines) Require(peers cluster.Peers, name string) (*Pipeline, error
 	for i := range all {
 		names[i] = all[i].Name
 	}
-	fix := typo.Fix(name, names, "the pipelines in this node's config file are: "+strings.Join(names, ", "))
+	fix := typo.Suggest(name, names, "the pipelines in this node's config file are: "+strings.Join(names, ", "))
 	return nil, api.Refuse(api.NotFound, "there is no pipeline "+name, "", fix)
 }

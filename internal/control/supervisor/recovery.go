@@ -39,8 +39,8 @@ type autoRecovery struct {
 	since time.Time // when that loss was first seen
 }
 
-// lossyLease is a lease under which changes can be skipped. *raftstate.Lease implements it.
-type lossyLease interface {
+// skippableLease is a lease under which changes can be skipped. *raftstate.Lease implements it.
+type skippableLease interface {
 	pipeline.Lease
 	Earlier() source.Position
 	Skip(ctx context.Context, p source.Position, cause string) error
@@ -48,11 +48,11 @@ type lossyLease interface {
 	KeepOverflows(ctx context.Context, times []time.Time) error
 }
 
-// afterRun maps the error that ended a run to the error that the supervisor acts on. A loss of WAL
-// or binlog becomes a Fault of class Wait at first, and errRecovered once the loss has outlasted
-// the grace period and the pipeline has been recovered. A loss with a known end (LostError.After)
-// is skipped at once, because no server will ever send those changes.
-func (r *autoRecovery) afterRun(ctx context.Context, lease lossyLease, err error) error {
+// recoverIfLogLost maps the error that ended a run to the error that the supervisor acts on. A loss
+// of WAL or binlog becomes a Fault of class Wait at first, and errRecovered once the loss has
+// outlasted the grace period and the pipeline has been recovered. A loss with a known end
+// (LostError.After) is skipped at once, because no server will ever send those changes.
+func (r *autoRecovery) recoverIfLogLost(ctx context.Context, lease skippableLease, err error) error {
 	var lost *source.LostError
 	switch {
 	case r == nil:
@@ -61,7 +61,7 @@ func (r *autoRecovery) afterRun(ctx context.Context, lease lossyLease, err error
 		r.loss = ""
 		return err
 	}
-	if what := wait.Gist(err); what != r.loss {
+	if what := wait.StableErrorText(err); what != r.loss {
 		r.loss, r.since = what, time.Now()
 	}
 	due := r.since.Add(r.grace)
@@ -69,9 +69,9 @@ func (r *autoRecovery) afterRun(ctx context.Context, lease lossyLease, err error
 		due = backoffEnd
 	}
 	if lost.After == "" && time.Now().Before(due) {
-		return pendingLoss{graceFault(err, due), lost}
+		return pendingLoss{gracePeriodFault(err, due), lost}
 	}
-	return r.skipLoss(ctx, lease, lost)
+	return r.skipLostChanges(ctx, lease, lost)
 }
 
 // overflowBackoffEnd returns the earliest time at which the pipeline may resume after its slot
@@ -114,8 +114,8 @@ func (e pendingLoss) As(target any) bool {
 	return ok
 }
 
-// graceFault returns the Fault for a loss that may still turn out to be temporary.
-func graceFault(err error, until time.Time) error {
+// gracePeriodFault returns the Fault for a loss that may still turn out to be temporary.
+func gracePeriodFault(err error, until time.Time) error {
 	_, fault := kafkasync.FaultOf(err)
 	fault.Class = kafkasync.Wait
 	fault.Fix = "wait: if the WAL or binlog is still missing at " + until.UTC().Format("15:04:05 MST") + ", the pipeline will resume " +
@@ -123,8 +123,8 @@ func graceFault(err error, until time.Time) error {
 	return &fault
 }
 
-// skipLoss skips the lost WAL or binlog, and returns errRecovered.
-func (r *autoRecovery) skipLoss(ctx context.Context, lease lossyLease, lost *source.LostError) error {
+// skipLostChanges skips the lost WAL or binlog, and returns errRecovered.
+func (r *autoRecovery) skipLostChanges(ctx context.Context, lease skippableLease, lost *source.LostError) error {
 	const doing = "resuming after a loss of WAL or binlog"
 	from, to := lease.Position(), lost.After
 	if to == "" {
@@ -147,7 +147,7 @@ func (r *autoRecovery) skipLoss(ctx context.Context, lease lossyLease, lost *sou
 	if intact := r.status.PublishedUntil(now); !intact.IsZero() {
 		began = intact.Format(time.DateTime)
 	}
-	cause := fmt.Sprintf("%s (changes from %s to %s)", ShortCause(wait.Gist(lost)), began, now.Format(time.DateTime+" MST"))
+	cause := fmt.Sprintf("%s (changes from %s to %s)", TruncateCause(wait.StableErrorText(lost)), began, now.Format(time.DateTime+" MST"))
 	if err := lease.Skip(ctx, to, cause); err != nil {
 		return err
 	}
@@ -160,8 +160,8 @@ func (r *autoRecovery) skipLoss(ctx context.Context, lease lossyLease, lost *sou
 // maxCause is the number of characters of the cause that are stored with each gap.
 const maxCause = 300
 
-// ShortCause truncates a cause to the length that is stored with each gap.
-func ShortCause(cause string) string {
+// TruncateCause truncates a cause to the length that is stored with each gap.
+func TruncateCause(cause string) string {
 	if runes := []rune(cause); len(runes) > maxCause {
 		return string(runes[:maxCause]) + "..."
 	}

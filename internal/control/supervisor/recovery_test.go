@@ -29,7 +29,7 @@ func (s *truncatedServer) Renew(_ context.Context, _, earlier source.Position, _
 
 // skippingLease records what was skipped.
 type skippingLease struct {
-	lossyLease
+	skippableLease
 
 	skipped   []string
 	overflows []time.Time
@@ -50,7 +50,7 @@ func (l *skippingLease) Skip(_ context.Context, p source.Position, cause string)
 
 const lossLasts = time.Minute
 
-var errSlotLost = source.Lost(&kafkasync.Fault{Class: kafkasync.Stop, What: "the slot is gone", Fix: "recover"})
+var errSlotLost = source.WrapLost(&kafkasync.Fault{Class: kafkasync.Stop, What: "the slot is gone", Fix: "recover"})
 
 func newAutoRecovery(server *truncatedServer, kafka error) *autoRecovery {
 	return &autoRecovery{
@@ -58,15 +58,15 @@ func newAutoRecovery(server *truncatedServer, kafka error) *autoRecovery {
 	}
 }
 
-func TestAutoRecovery_SkipsPersistentLoss(t *testing.T) {
+func TestAutoRecovery_SkipsWALThatStaysMissing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		server, lease := &truncatedServer{}, &skippingLease{}
 		r := newAutoRecovery(server, nil)
 		began := time.Now()
-		err := r.afterRun(t.Context(), lease, errSlotLost)
+		err := r.recoverIfLogLost(t.Context(), lease, errSlotLost)
 		for kafkasync.ClassOf(err) == kafkasync.Wait {
 			time.Sleep(10 * time.Second) //nolint:forbidigo // the bubble's time, between two runs
-			err = r.afterRun(t.Context(), lease, errSlotLost)
+			err = r.recoverIfLogLost(t.Context(), lease, errSlotLost)
 		}
 		if took := time.Since(began); !errors.Is(err, errRecovered) || took != lossLasts {
 			t.Fatalf("got %v after %v, want that it went on after %v", err, took, lossLasts)
@@ -80,7 +80,7 @@ func TestAutoRecovery_SkipsPersistentLoss(t *testing.T) {
 func TestAutoRecovery_SkipsUnsendableChangesImmediately(t *testing.T) {
 	lease := &skippingLease{}
 	unsendable := &source.LostError{Err: &kafkasync.Fault{Class: kafkasync.Stop, What: "a row is too large"}, After: "p6"}
-	if err := newAutoRecovery(&truncatedServer{}, errors.New("not asked")).afterRun(t.Context(), lease, unsendable); !errors.Is(err, errRecovered) {
+	if err := newAutoRecovery(&truncatedServer{}, errors.New("not asked")).recoverIfLogLost(t.Context(), lease, unsendable); !errors.Is(err, errRecovered) {
 		t.Errorf("got %v, want that it went on", err)
 	}
 	if len(lease.skipped) != 1 || !strings.HasPrefix(lease.skipped[0], "p6: a row is too large (") {
@@ -88,17 +88,17 @@ func TestAutoRecovery_SkipsUnsendableChangesImmediately(t *testing.T) {
 	}
 }
 
-func TestAutoRecovery_IgnoresTemporaryLoss(t *testing.T) {
+func TestAutoRecovery_IgnoresTemporarilyMissingWAL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		lease := &skippingLease{}
 		r := newAutoRecovery(&truncatedServer{}, nil)
 		for range 10 {
-			if err := r.afterRun(t.Context(), lease, errSlotLost); kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "to fix: wait: ") {
+			if err := r.recoverIfLogLost(t.Context(), lease, errSlotLost); kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "to fix: wait: ") {
 				t.Fatalf("got %v, want to wait for nobody", err)
 			}
 			time.Sleep(lossLasts / 2) //nolint:forbidigo // the bubble's time, between two runs
 			reset := errors.New("connection reset")
-			if err := r.afterRun(t.Context(), lease, reset); !errors.Is(err, reset) {
+			if err := r.recoverIfLogLost(t.Context(), lease, reset); !errors.Is(err, reset) {
 				t.Fatalf("got %v, want %v", err, reset)
 			}
 			time.Sleep(lossLasts / 2) //nolint:forbidigo // as above
@@ -123,9 +123,9 @@ func TestAutoRecovery_RequiresKafkaAndSameServer(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				lease, renewal := &skippingLease{}, newAutoRecovery(r.server, r.kafka)
-				_ = renewal.afterRun(t.Context(), lease, errSlotLost)
+				_ = renewal.recoverIfLogLost(t.Context(), lease, errSlotLost)
 				time.Sleep(lossLasts) //nolint:forbidigo // the bubble's time
-				if err := renewal.afterRun(t.Context(), lease, errSlotLost); !errors.Is(err, r.want) || len(lease.skipped) > 0 {
+				if err := renewal.recoverIfLogLost(t.Context(), lease, errSlotLost); !errors.Is(err, r.want) || len(lease.skipped) > 0 {
 					t.Errorf("got %v and %q, want %v and nothing given up", err, lease.skipped, r.want)
 				}
 			})
@@ -134,7 +134,7 @@ func TestAutoRecovery_RequiresKafkaAndSameServer(t *testing.T) {
 }
 
 // A slot that keeps exceeding the retention limit must not be recreated immediately each time.
-func TestAutoRecovery_BacksOffAfterOverflows(t *testing.T) {
+func TestAutoRecovery_BacksOffAfterSlotExceedsWALLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		lease := &skippingLease{}
 		overflow := &source.LostError{Err: &kafkasync.Fault{Class: kafkasync.Stop, What: "its log was removed"}, Overflow: true}
@@ -142,7 +142,7 @@ func TestAutoRecovery_BacksOffAfterOverflows(t *testing.T) {
 			began := time.Now()
 			// Use a new instance: the full disk may have crashed the node too.
 			r := newAutoRecovery(&truncatedServer{}, nil)
-			for !errors.Is(r.afterRun(t.Context(), lease, overflow), errRecovered) {
+			for !errors.Is(r.recoverIfLogLost(t.Context(), lease, overflow), errRecovered) {
 				time.Sleep(10 * time.Second) //nolint:forbidigo // the bubble's time, between two runs
 			}
 			if took := time.Since(began); took != want {

@@ -31,8 +31,10 @@ func withReplacementGaps(name string, managed func() Pipelines, status func() ra
 ) func(context.Context, pipeline.Lease) error {
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		state := status().Pipelines
-		begun := slices.ContainsFunc(state, func(p raftstate.Pipeline) bool { return p.Name == name && slices.ContainsFunc(p.Gaps, LacksChanges) })
-		removed := managed().Removed(state)
+		begun := slices.ContainsFunc(state, func(p raftstate.Pipeline) bool {
+			return p.Name == name && slices.ContainsFunc(p.Gaps, HasMissedChanges)
+		})
+		removed := managed().RemovedFromConfig(state)
 		if lease.Position() != "" || begun || len(removed) == 0 {
 			return run(ctx, lease)
 		}
@@ -50,7 +52,7 @@ type replacementLease struct {
 
 func (l *replacementLease) Commit(ctx context.Context, p source.Position) error {
 	if l.Position() == "" {
-		if gaps := l.missed(p); len(gaps) > 0 {
+		if gaps := l.gapsSincePredecessors(p); len(gaps) > 0 {
 			if err := l.Cover(ctx, l.Covered(), gaps); err != nil {
 				return err
 			}
@@ -59,9 +61,9 @@ func (l *replacementLease) Commit(ctx context.Context, p source.Position) error 
 	return l.Lease.Commit(ctx, p)
 }
 
-// missed returns the gaps between the last positions of the removed pipelines and the first
-// position of this one.
-func (l *replacementLease) missed(to source.Position) (gaps []source.Gap) {
+// gapsSincePredecessors returns the gaps between the last positions of the removed pipelines and
+// the first position of this one.
+func (l *replacementLease) gapsSincePredecessors(to source.Position) (gaps []source.Gap) {
 	for _, c := range l.Covered() {
 		for _, p := range l.removed {
 			if p.Position != "" && p.Position != to && slices.Contains(cluster.TableNames(p.Covered), c.Table) {
@@ -109,6 +111,6 @@ func DroppedFault(pipeline string) *kafkasync.Fault {
 	}
 }
 
-// LacksChanges reports whether a gap stands for missed changes, rather than for the rows that
+// HasMissedChanges reports whether a gap stands for missed changes, rather than for the rows that
 // existed before the pipeline's first start.
-func LacksChanges(g source.Gap) bool { return g.Cause != source.Existing }
+func HasMissedChanges(g source.Gap) bool { return g.Cause != source.Existing }

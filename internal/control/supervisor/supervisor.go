@@ -85,14 +85,14 @@ func (s *Supervisor) Run(ctx context.Context) {
 			if errors.Is(err, errRecovered) {
 				attempts = wait.Attempts{}
 			}
-			pause, isNew := attempts.Failed(err, began)
+			pause, isNew := attempts.RecordFailure(err, began)
 			if isNew {
-				s.report(ctx, err)
+				s.logRunError(ctx, err)
 			}
-			cmd = s.awaitNext(ctx, err, pause)
+			cmd = s.awaitRestart(ctx, err, pause)
 		}
 		if cmd != nil {
-			s.execute(ctx, cmd)
+			s.executeCommand(ctx, cmd)
 			attempts = wait.Attempts{}
 		}
 	}
@@ -117,23 +117,23 @@ func (s *Supervisor) runUntilInterrupted(ctx context.Context) (*command, error) 
 			return context.Cause(ctx)
 		}
 		err := s.run(ctx, l)
-		err = s.recovery.afterRun(ctx, l, err)
+		err = s.recovery.recoverIfLogLost(ctx, l, err)
 		if kafkasync.ClassOf(err) != kafkasync.Stop || ctx.Err() != nil {
 			return err
 		}
-		err = withResume(s.name, err)
-		s.report(ctx, err)
+		err = withResumeHint(s.name, err)
+		s.logRunError(ctx, err)
 		s.status.SetState(pipeline.Stopped, err)
-		return s.holdStopped(ctx, l, err)
+		return s.holdLeaseWhileStopped(ctx, l, err)
 	})
 	interrupt(nil)
 	return <-received, err
 }
 
-// withResume appends instructions for resuming to the fix of a stopped pipeline. They are needed
-// because a node does not detect that the cause was fixed. A fix that runs "kafkasync recover"
-// needs none, because that command resumes the pipeline.
-func withResume(name string, err error) error {
+// withResumeHint appends instructions for resuming to the fix of a stopped pipeline. They are
+// needed because a node does not detect that the cause was fixed. A fix that runs "kafkasync
+// recover" needs none, because that command resumes the pipeline.
+func withResumeHint(name string, err error) error {
 	doing, fault := kafkasync.FaultOf(err)
 	if fault.Fix == "" || strings.HasPrefix(fault.Fix, "kafkasync recover ") {
 		return err
@@ -143,18 +143,18 @@ func withResume(name string, err error) error {
 	return fmt.Errorf("%s%w", doing, &fault)
 }
 
-// holdStopped keeps the lease of a stopped pipeline until a command arrives or leadership changes.
-// If this node becomes the leader again, it starts a new run, because an operator may have fixed
-// the pipeline on the other node.
+// holdLeaseWhileStopped keeps the lease of a stopped pipeline until a command arrives or leadership
+// changes. If this node becomes the leader again, it starts a new run, because an operator may have
+// fixed the pipeline on the other node.
 //
 // Meanwhile the WAL or binlog for the next run may be lost. If an earlier check found it intact,
 // the loss is more serious than the original error and replaces that error in the status. The
 // original error returns if a later check succeeds: during a switchover, a server may not have the
 // slot yet.
-func (s *Supervisor) holdStopped(ctx context.Context, l pipeline.Lease, why error) error {
+func (s *Supervisor) holdLeaseWhileStopped(ctx context.Context, l pipeline.Lease, why error) error {
 	guard := retentionGuard{source: s.source, log: s.log.With("pipeline", s.name), fix: "kafkasync status"}
 	intact, shown := false, why.Error() // intact: a check has found the WAL or binlog
-	return guard.watch(ctx, l, time.Now(), func(_ source.Kept, err error) error {
+	return guard.watch(ctx, l, time.Now(), func(_ source.RetainedLog, err error) error {
 		switch {
 		case err == nil && s.recovery.failed():
 			return errLossResolved
@@ -164,7 +164,7 @@ func (s *Supervisor) holdStopped(ctx context.Context, l pipeline.Lease, why erro
 			return nil
 		}
 		if text := err.Error(); text != shown {
-			s.report(ctx, err)
+			s.logRunError(ctx, err)
 			s.status.SetState(pipeline.Stopped, err)
 			shown = text
 		}
@@ -176,9 +176,9 @@ func (s *Supervisor) holdStopped(ctx context.Context, l pipeline.Lease, why erro
 // may have pointed to another server for a while.
 var errLossResolved = errors.New("the missing WAL or binlog is available again")
 
-// awaitNext shows in the status why a run ended, and waits until the next one is due. A command
+// awaitRestart shows in the status why a run ended, and waits until the next one is due. A command
 // ends the wait early and is returned.
-func (s *Supervisor) awaitNext(ctx context.Context, err error, pause time.Duration) *command {
+func (s *Supervisor) awaitRestart(ctx context.Context, err error, pause time.Duration) *command {
 	class := kafkasync.ClassOf(err)
 	// The new leader reports the pipeline's state.
 	if errors.Is(err, raftstate.ErrLeadershipLost) {
@@ -186,14 +186,14 @@ func (s *Supervisor) awaitNext(ctx context.Context, err error, pause time.Durati
 	} else {
 		s.status.SetState(pipeline.Waiting, err)
 	}
-	s.status.Restarted(restartCause(class, err))
+	s.status.CountRestart(restartCause(class, err))
 	timer := time.NewTimer(pause)
 	defer timer.Stop()
 	return s.commandQueue.next(ctx, timer.C)
 }
 
-// execute runs a command under its own lease, so that no run can be in progress.
-func (s *Supervisor) execute(ctx context.Context, cmd *command) {
+// executeCommand runs a command under its own lease, so that no run can be in progress.
+func (s *Supervisor) executeCommand(ctx context.Context, cmd *command) {
 	err := cmd.run(ctx, s.name, s.holdUnlessDropped)
 	if err != nil && ctx.Err() != nil {
 		err = fmt.Errorf("%w: %w", raftstate.ErrStopped, err)
@@ -219,7 +219,7 @@ func (s *Supervisor) holdUnlessDropped(ctx context.Context, name string, fn func
 	})
 }
 
-func (s *Supervisor) report(ctx context.Context, err error) {
+func (s *Supervisor) logRunError(ctx context.Context, err error) {
 	class := kafkasync.ClassOf(err)
 	attrs := []any{"pipeline", s.name, "class", class.String(), "err", err}
 	switch {

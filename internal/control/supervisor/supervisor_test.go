@@ -30,8 +30,8 @@ type healthyServer struct{ source.Server }
 
 func (healthyServer) KeepWritable(context.Context, source.Position) error { return nil }
 
-func (healthyServer) Guard(context.Context, source.Position, time.Time) (source.Kept, error) {
-	return source.Kept{Bytes: -1}, nil
+func (healthyServer) Guard(context.Context, source.Position, time.Time) (source.RetainedLog, error) {
+	return source.RetainedLog{Bytes: -1}, nil
 }
 
 func newSupervisorFixture(run func(n int) error) *supervisorFixture {
@@ -107,7 +107,7 @@ func TestSupervisor_ResetsBackoffAfterHealthyRun(t *testing.T) {
 	})
 }
 
-func TestSupervisor_DoesNotRetryStop(t *testing.T) {
+func TestSupervisor_DoesNotRetryFatalError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tr := newSupervisorFixture(func(int) error {
 			return &kafkasync.Fault{Class: kafkasync.Stop, What: "the slot is gone", Fix: "recover"}

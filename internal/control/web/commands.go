@@ -23,58 +23,58 @@ type Operator interface {
 // includes its query and up to 100 rejected documents.
 const maxCommandBytes, maxReportBytes = 64 << 10, 1 << 20
 
-// commandRoutes adds the routes of the admin commands. requireWriteToken checks their token.
-func (h *handlers) commandRoutes(mux *http.ServeMux) {
-	route(h, mux, "pipelines/{name}/recover", func(o *api.Recover, r *http.Request) { o.Pipeline = r.PathValue("name") })
-	route(h, mux, "pipelines/{name}/position", func(o *api.SetPosition, r *http.Request) { o.Pipeline = r.PathValue("name") })
-	route(h, mux, "pipelines/{name}/drop", func(o *api.Drop, r *http.Request) { o.Pipeline = r.PathValue("name") })
-	route(h, mux, "pipelines/{name}/pause", func(o *api.Pause, r *http.Request) { o.Pipeline = r.PathValue("name") })
-	route(h, mux, "pipelines/{name}/resume", func(o *api.Resume, r *http.Request) { o.Pipeline = r.PathValue("name") })
-	route(h, mux, "tables/forget", func(*api.Forget, *http.Request) {})
-	route(h, mux, "gaps/close", func(*api.CloseGap, *http.Request) {})
-	route(h, mux, "backfills", func(*api.StartBackfill, *http.Request) {})
-	route(h, mux, "members", func(*api.Members, *http.Request) {})
-	route(h, mux, "acknowledge", func(*api.Acknowledge, *http.Request) {})
-	route(h, mux, "reload", func(*api.Reload, *http.Request) {})
-	h.storeRoutes(mux)
-	route(h, mux, "transfer", func(*api.Transfer, *http.Request) {})
+// addCommandRoutes adds the routes of the admin commands. requireWriteToken checks their token.
+func (h *handlers) addCommandRoutes(mux *http.ServeMux) {
+	addCommandRoute(h, mux, "pipelines/{name}/recover", func(o *api.Recover, r *http.Request) { o.Pipeline = r.PathValue("name") })
+	addCommandRoute(h, mux, "pipelines/{name}/position", func(o *api.SetPosition, r *http.Request) { o.Pipeline = r.PathValue("name") })
+	addCommandRoute(h, mux, "pipelines/{name}/drop", func(o *api.Drop, r *http.Request) { o.Pipeline = r.PathValue("name") })
+	addCommandRoute(h, mux, "pipelines/{name}/pause", func(o *api.Pause, r *http.Request) { o.Pipeline = r.PathValue("name") })
+	addCommandRoute(h, mux, "pipelines/{name}/resume", func(o *api.Resume, r *http.Request) { o.Pipeline = r.PathValue("name") })
+	addCommandRoute(h, mux, "tables/forget", func(*api.Forget, *http.Request) {})
+	addCommandRoute(h, mux, "gaps/close", func(*api.CloseGap, *http.Request) {})
+	addCommandRoute(h, mux, "backfills", func(*api.StartBackfill, *http.Request) {})
+	addCommandRoute(h, mux, "members", func(*api.Members, *http.Request) {})
+	addCommandRoute(h, mux, "acknowledge", func(*api.Acknowledge, *http.Request) {})
+	addCommandRoute(h, mux, "reload", func(*api.Reload, *http.Request) {})
+	h.addStoreRoutes(mux)
+	addCommandRoute(h, mux, "transfer", func(*api.Transfer, *http.Request) {})
 	for _, do := range []string{"pause", "resume", "cancel"} {
 		mux.HandleFunc("POST /api/backfills/{id}/"+do, func(w http.ResponseWriter, r *http.Request) {
 			id, err := strconv.ParseUint(r.PathValue("id"), 10, 64)
 			if err != nil {
-				h.respond(w, http.StatusNotFound, api.Failure{Error: "there is " +
+				h.writeCommandResponse(w, http.StatusNotFound, api.Failure{Error: "there is " +
 					"no backfill " + r.PathValue("id"), Fix: "GET /api/backfills lists the backfills"})
 				return
 			}
-			operate(h, w, r, func(o *api.SteerBackfill, _ *http.Request) { o.ID, o.Do = id, do })
+			serveCommand(h, w, r, func(o *api.SteerBackfill, _ *http.Request) { o.ID, o.Do = id, do })
 		})
 	}
 }
 
-// route adds the route of a command. complete sets the fields that come from the path.
-func route[O api.Command](h *handlers, mux *http.ServeMux, path string, complete func(*O, *http.Request)) {
-	mux.HandleFunc("POST /api/"+path, func(w http.ResponseWriter, r *http.Request) { operate(h, w, r, complete) })
+// addCommandRoute adds the route of a command. complete sets the fields that come from the path.
+func addCommandRoute[O api.Command](h *handlers, mux *http.ServeMux, path string, complete func(*O, *http.Request)) {
+	mux.HandleFunc("POST /api/"+path, func(w http.ResponseWriter, r *http.Request) { serveCommand(h, w, r, complete) })
 }
 
-// operate decodes a command, executes it, and writes the response.
-func operate[O api.Command](h *handlers, w http.ResponseWriter, r *http.Request, complete func(*O, *http.Request)) {
+// serveCommand decodes a command, executes it, and writes the response.
+func serveCommand[O api.Command](h *handlers, w http.ResponseWriter, r *http.Request, complete func(*O, *http.Request)) {
 	var command O
 	if err := readCommand(w, r, &command); err != nil {
 		code := http.StatusBadRequest
 		if tooLarge := (*http.MaxBytesError)(nil); errors.As(err, &tooLarge) {
 			code = http.StatusRequestEntityTooLarge
 		}
-		h.respond(w, code, api.Failure{Error: "reading the request body: " + err.Error(), Fix: "send one JSON object; see docs/http.md"})
+		h.writeCommandResponse(w, code, api.Failure{Error: "reading the request body: " + err.Error(), Fix: "send one JSON object; see docs/http.md"})
 		return
 	}
 	complete(&command, r)
 	result, err := h.operator.Operate(r.Context(), command)
 	if err != nil {
-		h.respond(w, codeOf(err), failureOf(err))
+		h.writeCommandResponse(w, httpStatusOf(err), errorResponseOf(err))
 		return
 	}
-	result.Gaps, result.Left = api.List(result.Gaps), api.List(result.Left)
-	h.respond(w, http.StatusOK, result)
+	result.Gaps, result.Left = api.EmptyIfNil(result.Gaps), api.EmptyIfNil(result.Left)
+	h.writeCommandResponse(w, http.StatusOK, result)
 }
 
 // readCommand decodes a request body. It rejects unknown fields: ignoring one, such as a misspelled
@@ -100,7 +100,7 @@ func readCommand(w http.ResponseWriter, r *http.Request, command any) error {
 	return nil
 }
 
-func codeOf(err error) int {
+func httpStatusOf(err error) int {
 	var refused *api.Refusal
 	var fault *kafkasync.Fault
 	switch {
@@ -113,19 +113,20 @@ func codeOf(err error) int {
 	}
 }
 
-// failureOf returns an error as JSON, with the risk and the fix of a Fault in fields of their own.
-func failureOf(err error) api.Failure {
+// errorResponseOf returns an error as JSON, with the risk and the fix of a Fault in fields of their
+// own.
+func errorResponseOf(err error) api.Failure {
 	doing, fault := kafkasync.FaultOf(err)
 	return api.Failure{Error: doing + fault.Summary(), Risk: fault.Risk, Fix: fault.Fix}
 }
 
-// respond writes the JSON response to a command.
-func (h *handlers) respond(w http.ResponseWriter, code int, v any) {
+// writeCommandResponse writes the JSON response to a command.
+func (h *handlers) writeCommandResponse(w http.ResponseWriter, code int, v any) {
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
-	body, err := indented(v)
+	body, err := marshalIndented(v)
 	if err != nil {
-		h.fail(w, "encoding the response", err)
+		h.writeInternalError(w, "encoding the response", err)
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")

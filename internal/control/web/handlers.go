@@ -31,24 +31,24 @@ func (h *handlers) routes(metrics prometheus.Gatherer) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", h.healthz)
 	mux.HandleFunc("GET /readyz", h.readyz)
-	h.commandRoutes(mux)
+	h.addCommandRoutes(mux)
 
 	read := http.NewServeMux()
-	read.HandleFunc("GET /{$}", h.overview)
-	read.HandleFunc("GET /tables", h.tables)
-	read.HandleFunc("GET /api/status", h.status)
-	read.HandleFunc("GET /api/backfills", h.backfills)
-	read.HandleFunc("GET /api/stores", h.stores)
+	read.HandleFunc("GET /{$}", h.serveOverview)
+	read.HandleFunc("GET /tables", h.serveTablesPage)
+	read.HandleFunc("GET /api/status", h.serveStatus)
+	read.HandleFunc("GET /api/backfills", h.serveBackfills)
+	read.HandleFunc("GET /api/stores", h.serveStores)
 	read.Handle("GET /metrics", promhttp.HandlerFor(metrics, promhttp.HandlerOpts{
 		ErrorLog: slog.NewLogLogger(h.log.Handler(), slog.LevelWarn),
 	}))
-	mux.Handle("/", h.guardReads(read))
-	return h.guardWrites(mux)
+	mux.Handle("/", h.requireReadToken(read))
+	return h.requireWriteToken(mux)
 }
 
-// guardWrites requires http.token for every request that is not a read. It checks the token before
-// routing, so that an unauthenticated client cannot learn which paths exist.
-func (h *handlers) guardWrites(next http.Handler) http.Handler {
+// requireWriteToken requires http.token for every request that is not a read. It checks the token
+// before routing, so that an unauthenticated client cannot learn which paths exist.
+func (h *handlers) requireWriteToken(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case r.Method == http.MethodGet || r.Method == http.MethodHead:
@@ -56,22 +56,22 @@ func (h *handlers) guardWrites(next http.Handler) http.Handler {
 		case h.cfg.Token == "":
 			http.Error(w, "the admin API is disabled: http.token is not set in this node's config file", http.StatusForbidden)
 		case !hasToken(r, h.cfg.Token):
-			unauthorized(w, "this endpoint requires the value of http.token as a bearer token")
+			writeUnauthorized(w, "this endpoint requires the value of http.token as a bearer token")
 		default:
 			next.ServeHTTP(w, r)
 		}
 	})
 }
 
-// guardReads requires http.read_token, if one is set, for every route that shows cluster state.
-// http.token is accepted as well. A browser sends no bearer token when it opens a page, so either
-// token may also be the password of basic authentication. Writes do not accept that, because a
-// browser also adds the password to cross-site requests.
-func (h *handlers) guardReads(next http.Handler) http.Handler {
+// requireReadToken requires http.read_token, if one is set, for every route that shows cluster
+// state. http.token is accepted as well. A browser sends no bearer token when it opens a page, so
+// either token may also be the password of basic authentication. Writes do not accept that, because
+// a browser also adds the password to cross-site requests.
+func (h *handlers) requireReadToken(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, password, _ := r.BasicAuth()
 		if h.cfg.ReadToken != "" && !hasToken(r, h.cfg.ReadToken) && !hasToken(r, h.cfg.Token) &&
-			!isToken(password, h.cfg.ReadToken) && !isToken(password, h.cfg.Token) {
+			!tokensEqual(password, h.cfg.ReadToken) && !tokensEqual(password, h.cfg.Token) {
 			w.Header().Add("WWW-Authenticate", `Bearer realm="kafkasync"`)
 			w.Header().Add("WWW-Authenticate", `Basic realm="kafkasync: enter any user name, and http.read_token as the password"`)
 			http.Error(w, "this endpoint requires the value of http.read_token as a bearer token, "+
@@ -85,7 +85,7 @@ func (h *handlers) guardReads(next http.Handler) http.Handler {
 	})
 }
 
-func unauthorized(w http.ResponseWriter, text string) {
+func writeUnauthorized(w http.ResponseWriter, text string) {
 	w.Header().Set("WWW-Authenticate", `Bearer realm="kafkasync"`)
 	http.Error(w, text, http.StatusUnauthorized)
 }
@@ -93,12 +93,12 @@ func unauthorized(w http.ResponseWriter, text string) {
 // hasToken reports whether the request carries the token as a bearer token.
 func hasToken(r *http.Request, token string) bool {
 	scheme, got, _ := strings.Cut(r.Header.Get("Authorization"), " ")
-	return strings.EqualFold(scheme, "Bearer") && isToken(strings.TrimSpace(got), token)
+	return strings.EqualFold(scheme, "Bearer") && tokensEqual(strings.TrimSpace(got), token)
 }
 
-// isToken reports whether got equals token; false if token is "". It compares fixed-length hashes,
-// so that the timing does not reveal the token's length.
-func isToken(got, token string) bool {
+// tokensEqual reports whether got equals token; false if token is "". It compares fixed-length
+// hashes, so that the timing does not reveal the token's length.
+func tokensEqual(got, token string) bool {
 	if token == "" {
 		return false
 	}
@@ -118,24 +118,24 @@ func (h *handlers) readyz(w http.ResponseWriter, _ *http.Request) {
 	h.write(w, "text/plain; charset=utf-8", []byte("ready\n"))
 }
 
-func (h *handlers) status(w http.ResponseWriter, r *http.Request) {
-	h.json(w, h.report.Status(r.Context()))
+func (h *handlers) serveStatus(w http.ResponseWriter, r *http.Request) {
+	h.writeJSON(w, h.report.Status(r.Context()))
 }
 
-func (h *handlers) backfills(w http.ResponseWriter, r *http.Request) {
-	h.json(w, api.List(h.report.Status(r.Context()).Backfills))
+func (h *handlers) serveBackfills(w http.ResponseWriter, r *http.Request) {
+	h.writeJSON(w, api.EmptyIfNil(h.report.Status(r.Context()).Backfills))
 }
 
-func (h *handlers) json(w http.ResponseWriter, v any) {
-	body, err := indented(v)
+func (h *handlers) writeJSON(w http.ResponseWriter, v any) {
+	body, err := marshalIndented(v)
 	if err != nil {
-		h.fail(w, "encoding the response", err)
+		h.writeInternalError(w, "encoding the response", err)
 		return
 	}
 	h.write(w, "application/json", body)
 }
 
-func indented(v any) ([]byte, error) {
+func marshalIndented(v any) ([]byte, error) {
 	var body bytes.Buffer
 	enc := json.NewEncoder(&body)
 	enc.SetEscapeHTML(false) // read by people and jq, not inside HTML
@@ -144,22 +144,22 @@ func indented(v any) ([]byte, error) {
 	return body.Bytes(), err
 }
 
-func (h *handlers) overview(w http.ResponseWriter, r *http.Request) {
+func (h *handlers) serveOverview(w http.ResponseWriter, r *http.Request) {
 	status := h.report.Status(r.Context())
 	o := newOverview(&status, h.report.History(), time.Now())
 	o.TakesOrders = h.cfg.Token != ""
-	h.html(w, "overview", o)
+	h.writeHTML(w, "overview", o)
 }
 
-func (h *handlers) tables(w http.ResponseWriter, r *http.Request) {
+func (h *handlers) serveTablesPage(w http.ResponseWriter, r *http.Request) {
 	status := h.report.Status(r.Context())
-	h.html(w, "tables", newTablesPage(&status, r.URL.Query(), time.Now()))
+	h.writeHTML(w, "tables", newTablesPage(&status, r.URL.Query(), time.Now()))
 }
 
-func (h *handlers) html(w http.ResponseWriter, template string, data any) {
+func (h *handlers) writeHTML(w http.ResponseWriter, template string, data any) {
 	body, err := h.page.render(template, data)
 	if err != nil {
-		h.fail(w, "rendering the status page", err)
+		h.writeInternalError(w, "rendering the status page", err)
 		return
 	}
 	w.Header().Set("Content-Security-Policy", h.page.policy)
@@ -176,7 +176,7 @@ func (h *handlers) write(w http.ResponseWriter, contentType string, body []byte)
 	}
 }
 
-func (h *handlers) fail(w http.ResponseWriter, doing string, err error) {
+func (h *handlers) writeInternalError(w http.ResponseWriter, doing string, err error) {
 	h.log.Error("could not respond to an HTTP request", "doing", doing, "err", err)
 	http.Error(w, doing+" failed; see this node's log", http.StatusInternalServerError)
 }

@@ -17,7 +17,7 @@ import (
 type Metrics struct {
 	leads     func() bool
 	pipelines func() []pipeline.Snapshot
-	figures   func() map[string]api.Figures
+	figures   func() map[string]api.PipelineMetrics
 	delays    func() []api.Delayed
 
 	raftCommit prometheus.Histogram
@@ -33,7 +33,7 @@ type Metrics struct {
 // leader; pipelines returns those that run, or last ran, on this node; figures returns their other
 // metrics, by name; delays returns the metrics of this node's delayers, each topic and delay once.
 func NewMetrics(
-	leads func() bool, pipelines func() []pipeline.Snapshot, figures func() map[string]api.Figures, delays func() []api.Delayed,
+	leads func() bool, pipelines func() []pipeline.Snapshot, figures func() map[string]api.PipelineMetrics, delays func() []api.Delayed,
 ) *Metrics {
 	desc := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc("kafkasync_"+name, help, labels, nil)
@@ -88,21 +88,21 @@ func (m *Metrics) Describe(ch chan<- *prometheus.Desc) {
 // Collect sends the current value of every metric.
 func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 	m.raftCommit.Collect(ch)
-	send(ch, m.leader, prometheus.GaugeValue, oneIf(m.leads()))
+	sendMetric(ch, m.leader, prometheus.GaugeValue, oneIf(m.leads()))
 	figures := m.figures()
 	for _, p := range m.pipelines() {
-		m.collect(ch, &p)
+		m.collectPipeline(ch, &p)
 		f := figures[p.Name]
-		send(ch, m.paused, prometheus.GaugeValue, oneIf(f.Paused), p.Name)
-		send(ch, m.gapsOpen, prometheus.GaugeValue, float64(f.GapsOpen), p.Name)
-		send(ch, m.retained, prometheus.GaugeValue, float64(f.RetainedBytes), p.Name)
-		send(ch, m.backfills, prometheus.GaugeValue, float64(f.Backfills.Running), p.Name, "running")
-		send(ch, m.backfills, prometheus.GaugeValue, float64(f.Backfills.Waiting), p.Name, "waiting")
-		send(ch, m.backfills, prometheus.GaugeValue, float64(f.Backfills.Paused), p.Name, "paused")
+		sendMetric(ch, m.paused, prometheus.GaugeValue, oneIf(f.Paused), p.Name)
+		sendMetric(ch, m.gapsOpen, prometheus.GaugeValue, float64(f.GapsOpen), p.Name)
+		sendMetric(ch, m.retained, prometheus.GaugeValue, float64(f.RetainedBytes), p.Name)
+		sendMetric(ch, m.backfills, prometheus.GaugeValue, float64(f.Backfills.Running), p.Name, "running")
+		sendMetric(ch, m.backfills, prometheus.GaugeValue, float64(f.Backfills.Waiting), p.Name, "waiting")
+		sendMetric(ch, m.backfills, prometheus.GaugeValue, float64(f.Backfills.Paused), p.Name, "paused")
 	}
 	for name, f := range figures {
 		if f.Removed { // nothing reads its slot, which may fill a disk
-			send(ch, m.streaming, prometheus.GaugeValue, 0, name)
+			sendMetric(ch, m.streaming, prometheus.GaugeValue, 0, name)
 		}
 	}
 	for _, d := range m.delays() {
@@ -110,22 +110,22 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-func (m *Metrics) collect(ch chan<- prometheus.Metric, p *pipeline.Snapshot) {
-	send(ch, m.streaming, prometheus.GaugeValue, oneIf(p.State == pipeline.Streaming), p.Name)
+func (m *Metrics) collectPipeline(ch chan<- prometheus.Metric, p *pipeline.Snapshot) {
+	sendMetric(ch, m.streaming, prometheus.GaugeValue, oneIf(p.State == pipeline.Streaming), p.Name)
 	if p.LagBytes >= 0 { // an unknown lag is left out, because 0 would mean that there is none
-		send(ch, m.lagBytes, prometheus.GaugeValue, float64(p.LagBytes), p.Name)
+		sendMetric(ch, m.lagBytes, prometheus.GaugeValue, float64(p.LagBytes), p.Name)
 	}
 	if p.LagSeconds >= 0 {
-		send(ch, m.lagSeconds, prometheus.GaugeValue, p.LagSeconds, p.Name)
+		sendMetric(ch, m.lagSeconds, prometheus.GaugeValue, p.LagSeconds, p.Name)
 	}
 	for at, n := range p.Changes {
-		send(ch, m.changes, prometheus.CounterValue, float64(n), p.Name, at.Table, at.Op.String())
+		sendMetric(ch, m.changes, prometheus.CounterValue, float64(n), p.Name, at.Table, at.Op.String())
 	}
 	for topic, n := range p.Published {
-		send(ch, m.published, prometheus.CounterValue, float64(n), p.Name, topic)
+		sendMetric(ch, m.published, prometheus.CounterValue, float64(n), p.Name, topic)
 	}
 	for cause, n := range p.Restarts {
-		send(ch, m.restarts, prometheus.CounterValue, float64(n), p.Name, cause)
+		sendMetric(ch, m.restarts, prometheus.CounterValue, float64(n), p.Name, cause)
 	}
 	sendHistogram(ch, m.publish, p.PublishSeconds, p.Name)
 	sendHistogram(ch, m.commitToPublish, p.CommitToPublishSeconds, p.Name)
@@ -138,9 +138,9 @@ func oneIf(yes bool) float64 {
 	return 0
 }
 
-// send sends a metric. If the metric cannot be created, it sends an invalid one, which fails the
-// whole scrape: that gets noticed, while a missing metric does not.
-func send(ch chan<- prometheus.Metric, d *prometheus.Desc, kind prometheus.ValueType, value float64, labels ...string) {
+// sendMetric sends a metric. If the metric cannot be created, it sends an invalid one, which fails
+// the whole scrape: that gets noticed, while a missing metric does not.
+func sendMetric(ch chan<- prometheus.Metric, d *prometheus.Desc, kind prometheus.ValueType, value float64, labels ...string) {
 	metric, err := prometheus.NewConstMetric(d, kind, value, labels...)
 	if err != nil {
 		metric = prometheus.NewInvalidMetric(d, err)
@@ -192,11 +192,11 @@ func (m *delayMetrics) describe(ch chan<- *prometheus.Desc) {
 func (m *delayMetrics) collect(ch chan<- prometheus.Metric, d *api.Delayed) {
 	// In milliseconds, as in the header delay and in the name of the consumer group.
 	delay := strconv.FormatInt(d.Delay.Milliseconds(), 10)
-	send(ch, m.resent, prometheus.CounterValue, float64(d.Resent), d.Topic, delay)
-	send(ch, m.collapsed, prometheus.CounterValue, float64(d.Collapsed), d.Topic, delay)
-	send(ch, m.lost, prometheus.CounterValue, float64(d.Lost), d.Topic, delay)
+	sendMetric(ch, m.resent, prometheus.CounterValue, float64(d.Resent), d.Topic, delay)
+	sendMetric(ch, m.collapsed, prometheus.CounterValue, float64(d.Collapsed), d.Topic, delay)
+	sendMetric(ch, m.lost, prometheus.CounterValue, float64(d.Lost), d.Topic, delay)
 	if d.Waiting >= 0 {
-		send(ch, m.waiting, prometheus.GaugeValue, float64(d.Waiting), d.Topic, delay)
+		sendMetric(ch, m.waiting, prometheus.GaugeValue, float64(d.Waiting), d.Topic, delay)
 	}
 	sendHistogram(ch, m.late, d.Late, d.Topic, delay)
 }

@@ -25,7 +25,7 @@ func scrape(t *testing.T, m *web.Metrics) answer {
 	return ask(t, http.MethodGet, start(t, web.Config{}, &reporter{}, registry)+"/metrics", "")
 }
 
-func nothingElse() map[string]api.Figures { return nil }
+func nothingElse() map[string]api.PipelineMetrics { return nil }
 
 func noDelays() []api.Delayed { return nil }
 
@@ -59,8 +59,8 @@ func TestMetrics_MatchGoldenFile(t *testing.T) {
 		{Topic: "products", Delay: 1500 * time.Millisecond, Waiting: -1, Late: histogram.New(1)},
 	}
 	m := web.NewMetrics(func() bool { return true }, func() []pipeline.Snapshot { return snapshots },
-		func() map[string]api.Figures {
-			return map[string]api.Figures{"billing": {Paused: true}, "store": {Removed: true}, "shop": {GapsOpen: 2, RetainedBytes: 1 << 30, Backfills: api.BackfillCounts{Running: 3, Waiting: 1, Paused: 2}}}
+		func() map[string]api.PipelineMetrics {
+			return map[string]api.PipelineMetrics{"billing": {Paused: true}, "store": {Removed: true}, "shop": {GapsOpen: 2, RetainedBytes: 1 << 30, Backfills: api.BackfillCounts{Running: 3, Waiting: 1, Paused: 2}}}
 		}, func() []api.Delayed { return delays })
 	m.ObserveRaftCommit(250 * time.Millisecond)
 	m.ObserveRaftCommit(500 * time.Millisecond)

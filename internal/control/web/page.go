@@ -35,8 +35,8 @@ type page struct {
 
 func newPage() (*page, error) {
 	t, err := template.New("page").Funcs(template.FuncMap{
-		"size": human.Size, "seconds": human.Seconds, "span": human.Span, "grouped": human.Grouped[int64], "count": human.Count, "joined": human.Joined,
-		"steps": newFixReader().steps,
+		"size": human.Size, "seconds": human.Seconds, "span": human.Duration, "grouped": human.WithCommas[int64], "count": human.Count, "joined": human.ListUpTo,
+		"steps": newFixReader().splitIntoSteps,
 	}).Parse(pageHTML)
 	if err != nil {
 		return nil, fmt.Errorf("parsing the status page: %w", err)
@@ -44,11 +44,11 @@ func newPage() (*page, error) {
 	return &page{
 		template: t,
 		policy: fmt.Sprintf("default-src 'none'; img-src data:; style-src %s; script-src %s; connect-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'",
-			hashSource(pageCSS), hashSource(pageJS)),
+			cspHash(pageCSS), cspHash(pageJS)),
 	}, nil
 }
 
-func hashSource(text string) string {
+func cspHash(text string) string {
 	sum := sha256.Sum256([]byte(text))
 	return "'sha256-" + base64.StdEncoding.EncodeToString(sum[:]) + "'"
 }
@@ -65,7 +65,7 @@ type frame struct {
 }
 
 func newFrame(s *api.Status, now time.Time) frame {
-	f := frame{Cluster: s.Cluster, Verdict: health.Judge(s, now), CSS: template.CSS(pageCSS), JS: template.JS(pageJS)}
+	f := frame{Cluster: s.Cluster, Verdict: health.Evaluate(s, now), CSS: template.CSS(pageCSS), JS: template.JS(pageJS)}
 	f.Title = f.Verdict.Text + " · kafkasync"
 	return f
 }

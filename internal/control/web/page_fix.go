@@ -34,8 +34,8 @@ func newFixReader() fixReader {
 	}
 }
 
-// steps splits a fix into one line per alternative, and separates the code from the prose.
-func (r fixReader) steps(fix string) (all []step) {
+// splitIntoSteps splits a fix into one line per alternative, and separates the code from the prose.
+func (r fixReader) splitIntoSteps(fix string) (all []step) {
 	paste := func(text string) {
 		if last := len(all) - 1; last >= 0 && all[last].Paste != "" {
 			all[last].Paste += "\n" + text
@@ -45,7 +45,7 @@ func (r fixReader) steps(fix string) (all []step) {
 	}
 	say := func(text string) {
 		if text = strings.TrimSpace(text); text != "" {
-			all = append(all, step{Prose: r.spans(text)})
+			all = append(all, step{Prose: r.splitAtCommands(text)})
 		}
 	}
 	for line := range strings.SplitSeq(fix, "\n") {
@@ -75,8 +75,8 @@ func (r fixReader) steps(fix string) (all []step) {
 	return all
 }
 
-// spans splits a sentence at the commands that it quotes.
-func (r fixReader) spans(sentence string) (all []span) {
+// splitAtCommands splits a sentence at the commands that it quotes.
+func (r fixReader) splitAtCommands(sentence string) (all []span) {
 	from := 0
 	for _, at := range r.quoted.FindAllStringSubmatchIndex(sentence, -1) {
 		all = append(all, span{Text: sentence[from:at[0]]}, span{Text: sentence[at[2]:at[3]], Quoted: true})

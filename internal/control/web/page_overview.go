@@ -93,7 +93,7 @@ func newOverview(s *api.Status, history map[string][]api.Minute, now time.Time) 
 	}
 	for i := range s.Stores {
 		store := &s.Stores[i]
-		minutes := history[api.StoreSeries(store.Name)]
+		minutes := history[api.StoreHistoryKey(store.Name)]
 		o.Stores = append(o.Stores, storeView{
 			Store: *store, Activities: health.StoreActivities(store), Buttons: health.StoreButtons(store),
 			Rate: rateChart("Documents written by "+store.Name, store.WritesPerSecond, minutes, now),
@@ -102,9 +102,9 @@ func newOverview(s *api.Status, history map[string][]api.Minute, now time.Time) 
 	}
 	o.addConsumers(s)
 	for _, d := range health.SumDelays(s.Delays) {
-		shown := delayView{DelaySum: d, Due: human.Due(d.Waiting, d.NextDue, now)}
+		shown := delayView{DelaySum: d, Due: human.TimeUntilDue(d.Waiting, d.NextDue, now)}
 		for _, topic := range d.Worst() {
-			shown.Topics = append(shown.Topics, topicView{topic, human.Due(topic.Waiting, topic.NextDue, now)})
+			shown.Topics = append(shown.Topics, topicView{topic, human.TimeUntilDue(topic.Waiting, topic.NextDue, now)})
 		}
 		o.Delays = append(o.Delays, shown)
 	}
@@ -122,7 +122,7 @@ func (o *overview) addConsumers(s *api.Status) {
 		shown := consumerView{Consumer: c, Note: health.ConsumerState(&c), Buttons: health.RebuildButtons(s, &c)}
 		if len(c.Topics) > 1 && c.Behind > 0 {
 			worst := slices.MaxFunc(c.Topics, func(a, b api.ConsumerTopic) int { return cmp.Compare(a.Behind, b.Behind) })
-			shown.Worst = fmt.Sprintf("largest lag: %s in topic %s", human.Grouped(worst.Behind), worst.Topic)
+			shown.Worst = fmt.Sprintf("largest lag: %s in topic %s", human.WithCommas(worst.Behind), worst.Topic)
 		}
 		o.Consumers = append(o.Consumers, shown)
 	}
@@ -136,7 +136,7 @@ func groupGaps(all []api.Gap) (groups []gapView) {
 	tables := map[kind][]string{}
 	var kinds []kind
 	for _, g := range all {
-		if g.FirstFill() || g.IsProblem() {
+		if g.IsInitialSnapshot() || g.IsProblem() {
 			continue
 		}
 		k := kind{g.Pipeline, g.Cause, g.Closing}
@@ -149,7 +149,7 @@ func groupGaps(all []api.Gap) (groups []gapView) {
 		}
 	}
 	for _, k := range kinds {
-		groups = append(groups, gapView{k.pipeline, k.cause, human.Joined(tables[k], 3), k.closing})
+		groups = append(groups, gapView{k.pipeline, k.cause, human.ListUpTo(tables[k], 3), k.closing})
 	}
 	return groups
 }

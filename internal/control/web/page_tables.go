@@ -62,18 +62,18 @@ func newTablesPage(s *api.Status, query url.Values, now time.Time) *tablesPage {
 	last := min(len(rows), first+tablesPerPage)
 	t.Rows = rows[first:last]
 	if len(t.Rows) < len(rows) {
-		t.Range = fmt.Sprintf("%s to %s", human.Grouped(int64(first+1)), human.Grouped(int64(last)))
+		t.Range = fmt.Sprintf("%s to %s", human.WithCommas(int64(first+1)), human.WithCommas(int64(last)))
 	}
 	if first > 0 {
-		t.Back = t.link(number - 1)
+		t.Back = t.pageURL(number - 1)
 	}
 	if last < len(rows) {
-		t.On = t.link(number + 1)
+		t.On = t.pageURL(number + 1)
 	}
 	return t
 }
 
-func (t *tablesPage) link(page int) string {
+func (t *tablesPage) pageURL(page int) string {
 	query := url.Values{"page": {strconv.Itoa(page)}}
 	if t.Search != "" {
 		query.Set("q", t.Search)
@@ -98,10 +98,10 @@ func tableRows(s *api.Status) []tableRow {
 	for _, p := range s.Pipelines {
 		for _, table := range p.Tables {
 			r := at(p.Name, table)
-			r.State, r.rank = destination(&p, table), 3
+			r.State, r.rank = describeDestination(&p, table), 3
 		}
 		for _, u := range p.Uncovered {
-			at(p.Name, u.Table).warn(health.UncoveredProblem(u))
+			at(p.Name, u.Table).addProblem(health.UncoveredProblem(u))
 		}
 	}
 	for _, b := range s.Backfills {
@@ -112,14 +112,14 @@ func tableRows(s *api.Status) []tableRow {
 	}
 	for _, g := range s.Gaps {
 		from, to := cmp.Or(g.From, "the beginning"), cmp.Or(g.To, "now")
-		note := health.Problem{What: "changes from " + from + " to " + to + " were not published: " + g.Cause, Fix: g.Advice()}
-		if g.FirstFill() {
+		note := health.Problem{What: "changes from " + from + " to " + to + " were not published: " + g.Cause, Fix: g.FixText()}
+		if g.IsInitialSnapshot() {
 			note.What = "the initial backfill of the existing rows is not complete yet"
 		}
-		if r := at(g.Pipeline, g.Table); g.Closing || g.FirstFill() {
+		if r := at(g.Pipeline, g.Table); g.Closing || g.IsInitialSnapshot() {
 			r.Notes, r.rank = append(r.Notes, note), min(r.rank, 2)
 		} else {
-			r.warn(note)
+			r.addProblem(note)
 		}
 	}
 	all := make([]tableRow, 0, len(rows))
@@ -132,12 +132,12 @@ func tableRows(s *api.Status) []tableRow {
 	return all
 }
 
-// destination says where the changes of a captured table go.
-func destination(p *api.Pipeline, table string) string {
+// describeDestination says where the changes of a captured table go.
+func describeDestination(p *api.Pipeline, table string) string {
 	if touched, only := p.TouchesOnly[table]; only && len(touched) == 0 {
 		return "captured only for stores"
 	} else if only {
-		return "each change publishes the ids of related rows in " + human.Joined(touched, 3)
+		return "each change publishes the ids of related rows in " + human.ListUpTo(touched, 3)
 	}
 	if topic := p.Topics[table]; topic != "" {
 		return "published to " + topic
@@ -145,6 +145,6 @@ func destination(p *api.Pipeline, table string) string {
 	return "published" // a leader of an earlier release reports no topic
 }
 
-func (r *tableRow) warn(p health.Problem) {
+func (r *tableRow) addProblem(p health.Problem) {
 	r.Notes, r.Bad, r.rank = append(r.Notes, p), true, 0
 }

@@ -128,7 +128,7 @@ func TestPage_LoadsNoExternalResources(t *testing.T) {
 	}
 }
 
-func TestPage_PolicyAllowsOnlyOwnScriptAndStyle(t *testing.T) {
+func TestPage_CSPAllowsOnlyOwnScriptAndStyle(t *testing.T) {
 	got := pageAt(t, "/", &reporter{status: exampleStatus()})
 	policy := got.header.Get("Content-Security-Policy")
 	if !strings.HasPrefix(policy, "default-src 'none';") || strings.Contains(policy, "unsafe") {
@@ -248,7 +248,7 @@ func kafkaAway() api.Status {
 		Cluster: api.Cluster{ID: "6c1e", Leader: "a", Nodes: []api.Node{{ID: "a", Role: "leader", Address: "127.0.0.1:7490", Reachable: true}}},
 		Pipelines: []api.Pipeline{
 			{Name: "shop", State: "waiting", LagSeconds: 30, LastError: away},
-			{Name: "billing", State: "waiting", LagSeconds: 30, LastError: away.In("opening the sink: ")},
+			{Name: "billing", State: "waiting", LagSeconds: 30, LastError: away.WithPrefix("opening the sink: ")},
 		},
 		Stores: []api.Store{{Name: "search", Table: "public.products", State: api.StoreWaiting, Processes: 1, LastError: away}},
 	}

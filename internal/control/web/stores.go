@@ -10,18 +10,18 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-func (h *handlers) storeRoutes(mux *http.ServeMux) {
-	route(h, mux, "stores/{name}/report", func(o *api.ReportStore, r *http.Request) { o.Store = r.PathValue("name") })
-	route(h, mux, "stores/{name}/listen", func(o *api.ListenStore, r *http.Request) { o.Store = r.PathValue("name") })
-	route(h, mux, "stores/listen", func(*api.ListenStores, *http.Request) {})
-	route(h, mux, "stores/{name}/wait", func(o *api.WaitStore, r *http.Request) { o.Store = r.PathValue("name") })
+func (h *handlers) addStoreRoutes(mux *http.ServeMux) {
+	addCommandRoute(h, mux, "stores/{name}/report", func(o *api.ReportStore, r *http.Request) { o.Store = r.PathValue("name") })
+	addCommandRoute(h, mux, "stores/{name}/listen", func(o *api.ListenStore, r *http.Request) { o.Store = r.PathValue("name") })
+	addCommandRoute(h, mux, "stores/listen", func(*api.ListenStores, *http.Request) {})
+	addCommandRoute(h, mux, "stores/{name}/wait", func(o *api.WaitStore, r *http.Request) { o.Store = r.PathValue("name") })
 	for _, do := range []string{"rebuild", "verify", "retry", "adopt", "drop"} {
-		route(h, mux, "stores/{name}/"+do, func(o *api.SteerStore, r *http.Request) { o.Store, o.Do = r.PathValue("name"), do })
+		addCommandRoute(h, mux, "stores/{name}/"+do, func(o *api.SteerStore, r *http.Request) { o.Store, o.Do = r.PathValue("name"), do })
 	}
 }
 
-func (h *handlers) stores(w http.ResponseWriter, r *http.Request) {
-	h.json(w, api.StoresJSON(h.report.Status(r.Context()).Stores))
+func (h *handlers) serveStores(w http.ResponseWriter, r *http.Request) {
+	h.writeJSON(w, api.StoresJSON(h.report.Status(r.Context()).Stores))
 }
 
 // StoreMetrics is a prometheus.Collector for the stores. Only the leader reports these metrics.
@@ -80,12 +80,12 @@ func (m *StoreMetrics) Collect(ch chan<- prometheus.Metric) {
 			differences = v.Wrong() - v.Repaired
 		}
 		drift, passes := cmp.Or(s.Drift, &api.Drift{}), cmp.Or(s.Reconciliation, &api.Reconciliation{AgeSeconds: -1})
-		send(ch, m.drift, prometheus.CounterValue, float64(drift.Documents), s.Name)
+		sendMetric(ch, m.drift, prometheus.CounterValue, float64(drift.Documents), s.Name)
 		if e := s.Embeddings; e != nil {
 			for d, n := range map[*prometheus.Desc]uint64{m.tokens: e.Tokens, m.embedded: e.Embedded, m.cut: e.Cut, m.reused: e.Reused} {
-				send(ch, d, prometheus.CounterValue, float64(n), s.Name)
+				sendMetric(ch, d, prometheus.CounterValue, float64(n), s.Name)
 			}
-			send(ch, m.pending, prometheus.GaugeValue, float64(e.Pending), s.Name)
+			sendMetric(ch, m.pending, prometheus.GaugeValue, float64(e.Pending), s.Name)
 		}
 		for d, value := range map[*prometheus.Desc]float64{
 			m.waiting: oneIf(s.State == api.StoreWaiting), m.filling: oneIf(s.Filling != nil), m.processes: float64(s.Processes),
@@ -93,7 +93,7 @@ func (m *StoreMetrics) Collect(ch chan<- prometheus.Metric) {
 			m.drifting: oneIf(drift.Recent), m.passAge: passes.AgeSeconds,
 		} {
 			if value >= 0 {
-				send(ch, d, prometheus.GaugeValue, value, s.Name)
+				sendMetric(ch, d, prometheus.GaugeValue, value, s.Name)
 			}
 		}
 	}

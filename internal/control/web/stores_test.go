@@ -69,7 +69,7 @@ func TestVerdict_NotHealthyWhileStoreLoads(t *testing.T) {
 	status := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "streaming", Tables: []string{"public.products"}}}, Stores: []api.Store{{Name: "search"}}}
 	for state, want := range map[string]string{api.StoreFilling: "store search is still loading", api.StoreFollowing: "All is well"} {
 		status.Stores[0].State = state
-		if got := health.Judge(&status, time.Now()).Text; !strings.Contains(got, want) {
+		if got := health.Evaluate(&status, time.Now()).Text; !strings.Contains(got, want) {
 			t.Errorf("%s: got %q, want %q", state, got, want)
 		}
 	}
@@ -83,7 +83,7 @@ func TestPage_ShowsStoresFirstWithCharts(t *testing.T) {
 	r := &reporter{
 		status: api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "streaming", Tables: []string{"public.products"}}}, Stores: []api.Store{search}},
 		hours: map[string][]api.Minute{
-			api.StoreSeries("search"): {{Start: time.Now().Add(-5 * time.Minute).Truncate(time.Minute), Messages: 6000, Seconds: 60, Lag: 9}},
+			api.StoreHistoryKey("search"): {{Start: time.Now().Add(-5 * time.Minute).Truncate(time.Minute), Messages: 6000, Seconds: 60, Lag: 9}},
 		},
 	}
 	page := pageAt(t, "/", r).body

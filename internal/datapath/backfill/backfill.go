@@ -41,9 +41,9 @@ const (
 	Off  Mode = "off"
 )
 
-// Closes reports whether this mode starts a backfill automatically for the gap (a range of missed
-// changes).
-func (m Mode) Closes(g source.Gap) bool {
+// BackfillsGap reports whether this mode starts a backfill automatically for the gap (a range of
+// missed changes).
+func (m Mode) BackfillsGap(g source.Gap) bool {
 	return m == All || m == Gaps && g.Cause != source.Existing
 }
 
@@ -52,9 +52,9 @@ type Outlet interface {
 	Number(ctx context.Context, n int64) (int64, error)
 	Publish(ctx context.Context, messages []kafkasync.Message, over time.Duration) error
 	Behind() time.Duration
-	Changed(m *kafkasync.Message) bool
-	// Created returns the number of inserts into a table that this process has published.
-	Created(table string) uint64
+	HasPendingDelayMessage(m *kafkasync.Message) bool
+	// InsertCount returns the number of inserts into a table that this process has published.
+	InsertCount(table string) uint64
 }
 
 // Router turns a row into its messages. It is implemented by *route.Router.
@@ -63,8 +63,9 @@ type Router interface {
 	// AppendTouched appends only the messages of related rows, such as the changed row's parent
 	// (the touches setting).
 	AppendTouched(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error)
-	// Needed returns the queries for the related rows that only the database can identify.
-	Needed(l *route.TouchQueries) []route.TouchQuery
+	// CombineTouchQueries returns the queries for the related rows that only the database can
+	// identify.
+	CombineTouchQueries(l *route.TouchQueries) []route.TouchQuery
 	// Unpublished reports whether the rows of a table have no messages.
 	Unpublished(table string) bool
 }
@@ -131,17 +132,17 @@ const (
 func (r *Runner) Run(ctx context.Context, out Outlet) error {
 	c := &copier{Config: r.cfg, out: out}
 	defer c.disconnect()
-	s := &schedule{Config: r.cfg, count: c.total, backfills: map[string]*active{}, settler: newSettler(r.cfg.Source, r.cfg.Logger), closable: map[source.Gap]bool{}, backoffs: map[string]backoff{}}
+	s := &schedule{Config: r.cfg, count: c.estimateRowCount, backfills: map[string]*active{}, txWaiter: newTxWaiter(r.cfg.Source, r.cfg.Logger), closable: map[source.Gap]bool{}, backoffs: map[string]backoff{}}
 	w := &worker{Config: r.cfg, schedule: s, copier: c, unindexed: map[string]time.Time{}}
 	var settling sync.WaitGroup
 	defer settling.Wait()
-	settling.Go(func() { s.settler.run(ctx) })
+	settling.Go(func() { s.txWaiter.run(ctx) })
 	ready, lastTurn := false, time.Time{}
 	for ctx.Err() == nil {
 		if time.Since(s.lastPoll) >= pollInterval {
 			s.poll(ctx)
 		}
-		b := s.pick(time.Now())
+		b := s.pickNextBackfill(time.Now())
 		if b == nil {
 			if time.Since(lastTurn) > idleTimeout {
 				c.disconnect()
@@ -153,7 +154,7 @@ func (r *Runner) Run(ctx context.Context, out Outlet) error {
 			ready = r.awaitReady(ctx)
 			continue // the backfill may have changed during the wait
 		}
-		w.serve(ctx, b)
+		w.runTurn(ctx, b)
 		lastTurn = time.Now()
 	}
 	return context.Cause(ctx)

@@ -158,7 +158,7 @@ func TestRunner_RestartsAfterSchemaChange(t *testing.T) {
 
 // Later touches are merged into the next backfill, which waits only if the running one has no
 // error.
-func TestTouch_LockedTableCausesNoFallback(t *testing.T) {
+func TestRelatedRows_LockedTableCausesNoFullResend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(10)
 		w.unread = &kafkasync.Fault{Class: kafkasync.Wait, What: "public.items is locked", Err: source.ErrLocked}
@@ -175,7 +175,7 @@ func TestTouch_LockedTableCausesNoFallback(t *testing.T) {
 }
 
 // A sweep needs a row that is not being deleted and created again all the time.
-func TestSweep_WaitingDoesNotBlockOtherTables(t *testing.T) {
+func TestStaleRowPurge_WaitingDoesNotBlockOtherTables(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(10)
 		w.tables[lines] = []int64{1, 2}
@@ -254,7 +254,7 @@ func TestRunner_PlantedBugsAreCaught(t *testing.T) {
 		"number_after_read":    {"TestGap_ClosesAfterAllRowsAndTheSweep", "was read before its number"},
 		"sweep_after_a_loss":   {"TestSweep_IsHeldAfterLossOfMostRows", "want none, and why"},
 	} {
-		if out := patch.Breaks(t, "testdata/"+bug+".patch", []string{"."}, found.by); !strings.Contains(out, found.with) {
+		if out := patch.AssertTestsFail(t, "testdata/"+bug+".patch", []string{"."}, found.by); !strings.Contains(out, found.with) {
 			t.Errorf("%s: got\n%s\nwant %s to fail with %q", bug, out, found.by, found.with)
 		}
 	}

@@ -36,13 +36,13 @@ type readError struct{ error }
 
 func (e readError) Unwrap() error { return e.error }
 
-// read fills p with the rows that follow the key after. It yields to streamed changes before
+// readPage fills p with the rows that follow the key after. It yields to streamed changes before
 // reading, not afterwards, because a row that is held back might be deleted before it is published.
-func (c *copier) read(ctx context.Context, b *active, after string, p *pageBuffer) error {
+func (c *copier) readPage(ctx context.Context, b *active, after string, p *pageBuffer) error {
 	p.progress = source.Progress{} // the previous page may be from another table
-	c.yield(ctx)
-	limit := c.limit(b)
-	page := source.Page{Table: b.Table, Where: b.Where, Indexed: b.searches(), Local: b.Why != Touched, After: after, Limit: limit}
+	c.waitWhileStreamLags(ctx)
+	limit := c.nextPageSize(b)
+	page := source.Page{Table: b.Table, Where: b.Where, Indexed: b.usesIndexSearch(), Local: b.Why != Touched, After: after, Limit: limit}
 	err := c.fetch(ctx, &b.Backfill, page, p)
 	if err != nil {
 		return fmt.Errorf("reading rows of %s: %w", b.Table, err)
@@ -53,7 +53,7 @@ func (c *copier) read(ctx context.Context, b *active, after string, p *pageBuffe
 		b.searched += p.progress.Took
 	}
 	b.fits = rowsPerPage(p)
-	b.resize(&p.progress, page.Indexed)
+	b.adaptPageSize(&p.progress, page.Indexed)
 	return nil
 }
 
@@ -62,7 +62,7 @@ func (c *copier) read(ctx context.Context, b *active, after string, p *pageBuffe
 func (c *copier) fetch(ctx context.Context, bf *Backfill, page source.Page, p *pageBuffer) error {
 	page.Children = bf.For != "" && c.Children != nil && c.Children(bf.For)
 	count := int64(page.Limit)
-	if bf.selects() {
+	if bf.selectsRelatedRows() {
 		count *= 1 + route.MaxTouches // a related row may have related rows of its own
 	}
 	first, err := c.out.Number(ctx, count)
@@ -79,8 +79,8 @@ func (c *copier) fetch(ctx context.Context, bf *Backfill, page source.Page, p *p
 	return c.route(ctx, bf, first, p)
 }
 
-// total returns the approximate number of rows of a table.
-func (c *copier) total(ctx context.Context, table string) (int64, error) {
+// estimateRowCount returns the approximate number of rows of a table.
+func (c *copier) estimateRowCount(ctx context.Context, table string) (int64, error) {
 	reader, err := c.connected(ctx)
 	if err != nil {
 		return 0, err
@@ -95,13 +95,13 @@ type tableEnd struct {
 	notBefore    time.Time // of the next query, which on a busy server takes as long as a page
 }
 
-// passedEnd reports whether all unread rows were inserted after the backfill started. Those rows
-// have their own messages, and a table may grow faster than the rate limit lets a backfill read.
-// After an error it returns false, and the next page reports the problem.
-func (c *copier) passedEnd(ctx context.Context, b *active) bool {
-	reader, ok := c.reader.(source.Ending)
+// onlyNewRowsRemain reports whether all unread rows were inserted after the backfill started. Those
+// rows have their own messages, and a table may grow faster than the rate limit lets a backfill
+// read. After an error it returns false, and the next page reports the problem.
+func (c *copier) onlyNewRowsRemain(ctx context.Context, b *active) bool {
+	reader, ok := c.reader.(source.EndReader)
 	began := time.Now()
-	if !ok || b.selects() || began.Before(b.end.notBefore) {
+	if !ok || b.selectsRelatedRows() || began.Before(b.end.notBefore) {
 		return false
 	}
 	var err error
@@ -125,8 +125,8 @@ func (c *copier) passedEnd(ctx context.Context, b *active) bool {
 func (c *copier) route(ctx context.Context, bf *Backfill, first int64, p *pageBuffer) (err error) {
 	p.buf.Reset()
 	p.messages = p.messages[:0]
-	if bf.selects() {
-		err = c.routeTouched(ctx, bf, p)
+	if bf.selectsRelatedRows() {
+		err = c.buildRelatedRowMessages(ctx, bf, p)
 	} else {
 		for i := 0; i < len(p.batch.Changes) && err == nil; i++ {
 			p.messages, err = c.Router.Append(p.messages, &p.buf, &p.batch.Changes[i])
@@ -142,7 +142,7 @@ func (c *copier) route(ctx context.Context, bf *Backfill, first int64, p *pageBu
 		// rows. So messages keep their delay until that much time has passed since the start of the
 		// backfill, which was after the end of the gap. A recently changed row keeps its delay for
 		// the same reason.
-		if (len(bf.Gaps) == 0 && bf.Why != Touched || time.Since(bf.Began) > m.Delay) && !c.out.Changed(m) {
+		if (len(bf.Gaps) == 0 && bf.Why != Touched || time.Since(bf.Began) > m.Delay) && !c.out.HasPendingDelayMessage(m) {
 			m.Delay = 0
 		}
 	}
@@ -157,7 +157,7 @@ func (c *copier) startPublish(ctx context.Context, b *active, p *pageBuffer) {
 		return
 	}
 	var over time.Duration
-	if rate := c.rate(&b.Backfill); rate > 0 && b.Why != Refresh && p.progress.Read >= minRows {
+	if rate := c.maxRowsPerSecond(&b.Backfill); rate > 0 && b.Why != Refresh && p.progress.Read >= minRows {
 		// Finish before the rate limit allows the next page, so that publishing does not delay
 		// reading.
 		over = min(time.Second, time.Duration(p.progress.Read)*time.Second/time.Duration(rate)*3/4)

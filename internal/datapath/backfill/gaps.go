@@ -18,11 +18,11 @@ const longOpen = 10 * time.Minute
 // gapsByTable holds gaps by table name.
 type gapsByTable map[string][]source.Gap
 
-// unclosed returns the gaps (missed changes) that need an automatic backfill and have none yet.
-// Those in now can be backfilled immediately, and those in later must wait for open transactions to
-// end.
-func (s *schedule) unclosed(gaps []source.Gap, taken map[source.Gap]bool) (now, later gapsByTable) {
-	s.receiveClosable()
+// gapsNeedingBackfill returns the gaps (missed changes) that need an automatic backfill and have
+// none yet. Those in now can be backfilled immediately, and those in later must wait for open
+// transactions to end.
+func (s *schedule) gapsNeedingBackfill(gaps []source.Gap, taken map[source.Gap]bool) (now, later gapsByTable) {
+	s.receiveClosableGaps()
 	var open []source.Gap
 	now, later = gapsByTable{}, gapsByTable{}
 	still := map[source.Gap]bool{}
@@ -38,7 +38,7 @@ func (s *schedule) unclosed(gaps []source.Gap, taken map[source.Gap]bool) (now, 
 			open, tables = append(open, g), later
 			s.early[g.Table] = true
 		}
-		if s.Mode.Closes(g) && !taken[g] {
+		if s.Mode.BackfillsGap(g) && !taken[g] {
 			tables[g.Table] = append(tables[g.Table], g)
 		}
 	}
@@ -46,17 +46,17 @@ func (s *schedule) unclosed(gaps []source.Gap, taken map[source.Gap]bool) (now, 
 	if len(open) == 0 {
 		s.unsettled = nil // it would be stale by the next gap
 	} else if s.asked.IsZero() {
-		s.settler.requests <- open // never blocks: there is only one request at a time
+		s.txWaiter.requests <- open // never blocks: there is only one request at a time
 		s.asked = time.Now()
 	}
 	return now, later
 }
 
-// receiveClosable receives the gaps whose open transactions have ended, if txWaiter has answered,
-// and records why txWaiter is blocked.
-func (s *schedule) receiveClosable() {
+// receiveClosableGaps receives the gaps whose open transactions have ended, if txWaiter has
+// answered, and records why txWaiter is blocked.
+func (s *schedule) receiveClosableGaps() {
 	select {
-	case answer := <-s.settler.answers:
+	case answer := <-s.txWaiter.answers:
 		s.asked, s.unsettled = time.Time{}, nil
 		if fault := (*kafkasync.Fault)(nil); errors.As(answer.err, &fault) && !fault.Unreachable && fault.Class != kafkasync.Retry {
 			s.unsettled = fault
@@ -75,27 +75,27 @@ func (s *schedule) receiveClosable() {
 	}
 }
 
-// beginClosing schedules a backfill for each of the tables, and drops the unsaved backfills whose
-// gaps were closed in another way. If a table was repaired only recently, the cause probably
+// scheduleGapBackfills schedules a backfill for each of the tables, and drops the unsaved backfills
+// whose gaps were closed in another way. If a table was repaired only recently, the cause probably
 // recurs, so the new backfill waits for a cooldown, during which more gaps can accumulate.
-func (s *schedule) beginClosing(tables gapsByTable) {
+func (s *schedule) scheduleGapBackfills(tables gapsByTable) {
 	maps.DeleteFunc(s.backfills, func(_ string, b *active) bool { return b.ID == 0 && tables[b.Table] == nil })
 	for table := range tables {
 		bf := Backfill{Table: table, Why: Closing, State: Running}
-		if s.backfills[key(&bf)] == nil {
+		if s.backfills[scheduleKey(&bf)] == nil {
 			b := &active{Backfill: bf}
 			if last := s.complete[table]; last.Repairs() && !s.Timing.Unguarded {
-				b.notBefore = last.Rested()
+				b.notBefore = last.CooldownEnd()
 			}
-			s.backfills[key(&bf)] = b
+			s.backfills[scheduleKey(&bf)] = b
 		}
 	}
 }
 
-// reportUnsettled stores a waiting backfill for each of the tables, so that status and metrics show
-// why their gaps stay open. The backfill claims the gaps. Otherwise another backfill would start
-// for them if an operator paused or canceled this one.
-func (s *schedule) reportUnsettled(ctx context.Context, tables gapsByTable) {
+// reportBlockedGaps stores a waiting backfill for each of the tables, so that status and metrics
+// show why their gaps stay open. The backfill claims the gaps. Otherwise another backfill would
+// start for them if an operator paused or canceled this one.
+func (s *schedule) reportBlockedGaps(ctx context.Context, tables gapsByTable) {
 	if s.unsettled == nil || len(tables) == 0 || s.Repository.Ready(ctx, false) != nil {
 		return
 	}
@@ -109,10 +109,10 @@ func (s *schedule) reportUnsettled(ctx context.Context, tables gapsByTable) {
 	}
 }
 
-// tooEarly reports whether a backfill must wait for open transactions to end, because it closes
-// only the gaps that are closable when it starts. The wait is short unless a transaction stays
-// open, and a backfill that an operator requested waits for at most maxWait.
-func (s *schedule) tooEarly(b *active, now time.Time) bool {
+// awaitsOpenTransactions reports whether a backfill must wait for open transactions to end, because
+// it closes only the gaps that are closable when it starts. The wait is short unless a transaction
+// stays open, and a backfill that an operator requested waits for at most maxWait.
+func (s *schedule) awaitsOpenTransactions(b *active, now time.Time) bool {
 	const maxWait = 10 * time.Second
 	if b.Since != 0 || !b.closesGaps() || !s.early[b.Table] {
 		return false
@@ -120,34 +120,34 @@ func (s *schedule) tooEarly(b *active, now time.Time) bool {
 	return b.Why == Closing && b.ID != 0 || b.Why == Ordered && now.Sub(b.adopted) < maxWait
 }
 
-// settler waits for the end of all transactions that were open when a gap ended. Such a transaction
-// may have written rows that are neither in the WAL or binlog stream, nor visible to a page that is
-// read before the commit. The waiter has its own connection, because a transaction may stay open
-// for hours, and backfills of other tables must not wait for it.
-type settler struct {
+// txWaiter waits for the end of all transactions that were open when a gap ended. Such a
+// transaction may have written rows that are neither in the WAL or binlog stream, nor visible to a
+// page that is read before the commit. The waiter has its own connection, because a transaction may
+// stay open for hours, and backfills of other tables must not wait for it.
+type txWaiter struct {
 	source   source.Readable
 	logger   *slog.Logger
 	requests chan []source.Gap // buffers one request
-	answers  chan settled      // buffers one answer
+	answers  chan txWaitResult // buffers one answer
 }
 
-// settled holds the gaps whose open transactions have ended, or the error from checking that.
-type settled struct {
+// txWaitResult holds the gaps whose open transactions have ended, or the error from checking that.
+type txWaitResult struct {
 	gaps []source.Gap
 	err  error
 }
 
-func newSettler(s source.Readable, logger *slog.Logger) *settler {
-	return &settler{source: s, logger: logger, requests: make(chan []source.Gap, 1), answers: make(chan settled, 1)}
+func newTxWaiter(s source.Readable, logger *slog.Logger) *txWaiter {
+	return &txWaiter{source: s, logger: logger, requests: make(chan []source.Gap, 1), answers: make(chan txWaitResult, 1)}
 }
 
 // run answers the requests until ctx ends.
-func (s *settler) run(ctx context.Context) {
-	var failed wait.News
+func (s *txWaiter) run(ctx context.Context) {
+	var failed wait.ErrorDeduper
 	for {
 		select {
 		case gaps := <-s.requests:
-			err := s.settle(ctx)
+			err := s.awaitOpenTransactions(ctx)
 			if failed.Is(err) && ctx.Err() == nil {
 				s.logger.WarnContext(ctx, "missed changes cannot be backfilled, "+
 					"because the query for the database's open transactions failed", "err", err)
@@ -157,14 +157,14 @@ func (s *settler) run(ctx context.Context) {
 				gaps = nil
 			}
 			// Never blocks, because the next request is sent only after this answer is received.
-			s.answers <- settled{gaps, err}
+			s.answers <- txWaitResult{gaps, err}
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-func (s *settler) settle(ctx context.Context) error {
+func (s *txWaiter) awaitOpenTransactions(ctx context.Context) error {
 	reader, err := s.source.Read(ctx)
 	if err != nil {
 		return err

@@ -33,7 +33,7 @@ func TestGap_ClosesAfterAllRowsAndTheSweep(t *testing.T) {
 				if err := w.complete(0); err != nil {
 					t.Error(err)
 				}
-				if view := w.View(); len(view.Gaps) != 1 || view.Gaps[0].To != "" || len(view.Backfills) != 1 || !view.Backfills[0].Recorded() || view.Backfills[0].Rows != int64(rows) {
+				if view := w.View(); len(view.Gaps) != 1 || view.Gaps[0].To != "" || len(view.Backfills) != 1 || !view.Backfills[0].IsCompletionRecord() || view.Backfills[0].Rows != int64(rows) {
 					t.Errorf("got %+v, want the gap that lasts, and the record of %d rows", view, rows)
 				}
 				if want := max(rows, 1) + 1; w.publishedCount() > want {
@@ -98,7 +98,7 @@ func TestGap_OfUnpublishedTableClosesWithoutReading(t *testing.T) {
 	})
 }
 
-func TestMode_SelectsTheGapsToClose(t *testing.T) {
+func TestMode_SelectsWhichGapsAreBackfilled(t *testing.T) {
 	existing := source.Gap{Table: lines, To: "1", Cause: source.Existing}
 	for mode, left := range map[backfill.Mode]int{backfill.All: 0, backfill.Gaps: 1, backfill.Off: 2} {
 		t.Run(string(mode), func(t *testing.T) {
@@ -190,7 +190,7 @@ func TestGap_StaysOpenAndReportsMissingPrivilege(t *testing.T) {
 		w.mu.Lock()
 		w.unread = nil
 		w.mu.Unlock()
-		w.until(t, time.Minute, "the gap is closed after the GRANT", func() bool { return len(w.view.Gaps) == 0 && w.view.Backfills[0].Recorded() })
+		w.until(t, time.Minute, "the gap is closed after the GRANT", func() bool { return len(w.view.Gaps) == 0 && w.view.Backfills[0].IsCompletionRecord() })
 	})
 }
 

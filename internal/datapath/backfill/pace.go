@@ -31,13 +31,13 @@ const (
 	maxYield  = 5 * time.Second
 )
 
-// limit returns the size of a backfill's next page, in rows.
-func (c *copier) limit(b *active) int {
+// nextPageSize returns the size of a backfill's next page, in rows.
+func (c *copier) nextPageSize(b *active) int {
 	pageRows, first := maxRows, initialRows
 	if b.Why == Refresh {
 		pageRows, first = refreshRows, refreshRows
 	}
-	if rate := c.rate(&b.Backfill); rate > 0 {
+	if rate := c.maxRowsPerSecond(&b.Backfill); rate > 0 {
 		pageRows = min(pageRows, max(minRows, rate/pagesPerSecond))
 	}
 	b.limit = max(minRows, min(cmp.Or(b.limit, first), pageRows))
@@ -54,19 +54,19 @@ func rowsPerPage(p *pageBuffer) int {
 	return (p.progress.Read*source.MaxBatchBytes + p.batch.Size() - 1) / p.batch.Size()
 }
 
-// rate returns the maximum number of rows per second; 0: no limit.
-func (c *copier) rate(bf *Backfill) int {
+// maxRowsPerSecond returns the maximum number of rows per second; 0: no limit.
+func (c *copier) maxRowsPerSecond(bf *Backfill) int {
 	if c.Rate > 0 && bf.Rate > 0 {
 		return min(c.Rate, bf.Rate)
 	}
 	return max(c.Rate, bf.Rate)
 }
 
-// resize adapts the page size to the time that the rows of the last page took. It halves the size
-// above slowPage, and doubles it below half of slowPage. The time of the smallest page is
+// adaptPageSize adapts the page size to the time that the rows of the last page took. It halves the
+// size above slowPage, and doubles it below half of slowPage. The time of the smallest page is
 // subtracted first, because every page has that overhead: the round trip, or planning for thousands
 // of partitions. An index search takes equally long for any page size, so its pages only grow.
-func (b *active) resize(page *source.Progress, searched bool) {
+func (b *active) adaptPageSize(page *source.Progress, searched bool) {
 	if searched {
 		b.limit *= 2
 		return
@@ -86,17 +86,17 @@ func (b *active) resize(page *source.Progress, searched bool) {
 	}
 }
 
-// pace sets the earliest time for the next page, according to the rate limits. If a page took
-// longer than maxRoundTrip, it also adds a pause as long as the excess, to leave the server time
-// for other work. The pause applies to the table and not just the backfill, because the touches
-// setting may start a backfill of related rows every second. Other tables pause for at most
+// throttleNextPage sets the earliest time for the next page, according to the rate limits. If a
+// page took longer than maxRoundTrip, it also adds a pause as long as the excess, to leave the
+// server time for other work. The pause applies to the table and not just the backfill, because the
+// touches setting may start a backfill of related rows every second. Other tables pause for at most
 // turnTime, because they may have related rows to publish.
-func (s *schedule) pace(b *active, page *source.Progress) {
+func (s *schedule) throttleNextPage(b *active, page *source.Progress) {
 	now := time.Now()
 	s.next, b.next = nextPageAt(s.next, now, page.Read, s.Rate), nextPageAt(b.next, now, page.Read, b.Rate)
 	delete(s.backoffs, b.Table)
 	if busy := page.Took - maxRoundTrip; busy > 0 {
-		s.next, s.backoffs[b.Table] = later(s.next, now.Add(min(busy, turnTime))), backoff{until: now.Add(busy)}
+		s.next, s.backoffs[b.Table] = laterTime(s.next, now.Add(min(busy, turnTime))), backoff{until: now.Add(busy)}
 	}
 }
 
@@ -106,23 +106,24 @@ func nextPageAt(previous, now time.Time, rows, rate int) time.Time {
 	if rate == 0 {
 		return previous
 	}
-	return later(previous, now.Add(-time.Second/pagesPerSecond)).Add(time.Duration(rows) * time.Second / time.Duration(rate))
+	return laterTime(previous, now.Add(-time.Second/pagesPerSecond)).Add(time.Duration(rows) * time.Second / time.Duration(rate))
 }
 
-// allowed returns when the next page of a backfill may be read.
-func (s *schedule) allowed(b *active) time.Time {
-	return later(later(s.next, b.next), s.backoffs[b.Table].until)
+// nextPageAllowedAt returns when the next page of a backfill may be read.
+func (s *schedule) nextPageAllowedAt(b *active) time.Time {
+	return laterTime(laterTime(s.next, b.next), s.backoffs[b.Table].until)
 }
 
-// yield waits while streamed changes lag by more than maxBehind, but for at most maxYield.
-func (c *copier) yield(ctx context.Context) {
+// waitWhileStreamLags waits while streamed changes lag by more than maxBehind, but for at most
+// maxYield.
+func (c *copier) waitWhileStreamLags(ctx context.Context) {
 	const step = 50 * time.Millisecond
 	for waited := time.Duration(0); waited < maxYield && ctx.Err() == nil && c.out.Behind() > maxBehind; waited += step {
 		wait.For(ctx, step)
 	}
 }
 
-func later(a, b time.Time) time.Time {
+func laterTime(a, b time.Time) time.Time {
 	if a.After(b) {
 		return a
 	}
@@ -141,26 +142,26 @@ const (
 // errSlow is the error for a query of related rows that times out for lack of an index.
 var errSlow = errors.New("the query is too slow")
 
-// isSlow reports whether reading a page timed out.
-func isSlow(err error) bool {
+// isPageTimeout reports whether reading a page timed out.
+func isPageTimeout(err error) bool {
 	var readErr readError
 	return errors.As(err, &readErr) && errors.Is(err, context.DeadlineExceeded) && !kafkasync.Unreachable(err)
 }
 
-// slowDown handles a page that timed out. The next page has the minimum size. If that times out
-// too, the status reports it. A backfill of touched rows then falls back to all rows, because no
-// index supports its condition, whereas an unfiltered page is cheap.
-func (w *worker) slowDown(ctx context.Context, b *active, err error) {
+// handlePageTimeout handles a page that timed out. The next page has the minimum size. If that
+// times out too, the status reports it. A backfill of touched rows then falls back to all rows,
+// because no index supports its condition, whereas an unfiltered page is cheap.
+func (w *worker) handlePageTimeout(ctx context.Context, b *active, err error) {
 	w.copier.disconnect() // the connection is unusable after the timeout
 	rows := b.limit
 	b.limit = minRows
-	b.slow = b.slow.longer()
+	b.slow = b.slow.doubled()
 	switch {
 	case rows > minRows:
 		w.Logger.WarnContext(ctx, "a backfill page took too long; retrying with a smaller page", "table", b.Table, "err", err)
 	case w.conditionFailed(ctx, &b.Backfill, err):
 		w.unindexed[b.Table] = time.Now().Add(unindexedFor)
-		w.fallBackToAllRows(ctx, b, errSlow, indexFix(b.Table))
+		w.fallBackToAllRows(ctx, b, errSlow, createIndexAdvice(b.Table))
 	default:
 		fix := "check the load on the database server"
 		if b.Where != "" {
@@ -178,8 +179,8 @@ type backoff struct {
 	until    time.Time
 }
 
-// longer returns the backoff after one more such page.
-func (r backoff) longer() backoff {
+// doubled returns the backoff after one more such page.
+func (r backoff) doubled() backoff {
 	duration := min(max(minBackoff, 2*r.duration), maxBackoff)
 	return backoff{duration: duration, until: time.Now().Add(duration)}
 }
@@ -187,9 +188,9 @@ func (r backoff) longer() backoff {
 // lacksIndex reports whether a backfill selects related rows (the touches setting) from a table for
 // which such a query recently timed out.
 func (w *worker) lacksIndex(bf *Backfill) bool {
-	return bf.selects() && time.Now().Before(w.unindexed[bf.Table])
+	return bf.selectsRelatedRows() && time.Now().Before(w.unindexed[bf.Table])
 }
 
-func indexFix(table string) string {
+func createIndexAdvice(table string) string {
 	return "create an index on " + table + " that supports the WHERE condition"
 }

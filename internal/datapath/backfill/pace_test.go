@@ -13,7 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestPace_YieldsToChangesAndKeepsRate(t *testing.T) {
+func TestThrottle_YieldsToChangesAndKeepsRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(10_000)
 		w.view.Gaps = []source.Gap{gap(items)}
@@ -36,7 +36,7 @@ func TestPace_YieldsToChangesAndKeepsRate(t *testing.T) {
 }
 
 // Each page costs one round trip, so smaller pages would only add round trips.
-func TestPace_UsesLargePagesOnHighLatency(t *testing.T) {
+func TestThrottle_UsesLargePagesOnHighLatency(t *testing.T) {
 	for _, distance := range []time.Duration{25 * time.Millisecond, 150 * time.Millisecond, 250 * time.Millisecond} {
 		t.Run(distance.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -54,7 +54,7 @@ func TestPace_UsesLargePagesOnHighLatency(t *testing.T) {
 	}
 }
 
-func TestPace_UsesSmallPagesOnBusyDatabase(t *testing.T) {
+func TestThrottle_UsesSmallPagesOnBusyDatabase(t *testing.T) {
 	for _, distance := range []time.Duration{0, 30 * time.Millisecond} {
 		t.Run(distance.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -77,7 +77,7 @@ func TestPace_UsesSmallPagesOnBusyDatabase(t *testing.T) {
 }
 
 // A page may be slow regardless of its size.
-func TestPace_PausesAfterSlowPages(t *testing.T) {
+func TestThrottle_PausesAfterSlowPages(t *testing.T) {
 	for _, why := range []backfill.Why{backfill.Ordered, backfill.Touched} {
 		t.Run(string(why), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -101,7 +101,7 @@ func TestPace_PausesAfterSlowPages(t *testing.T) {
 }
 
 // Each touch starts another backfill. Without an index, the server scans the whole table each time.
-func TestPace_PausesBetweenContinuousTouches(t *testing.T) {
+func TestThrottle_PausesBetweenRelatedRowBackfills(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(100)
 		const each, all = 20 * time.Second, 10 * time.Minute
@@ -119,7 +119,7 @@ func TestPace_PausesBetweenContinuousTouches(t *testing.T) {
 }
 
 // A topic with tombstones rejects a page that was read too long ago.
-func TestRate_DoesNotBlockRefreshOrTouches(t *testing.T) {
+func TestRateLimit_DoesNotBlockRefreshOrRelatedRows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(1500)
 		w.maxAge = 15 * time.Second
@@ -335,7 +335,7 @@ func TestPage_BacksOffAndReportsRepeatedErrors(t *testing.T) {
 }
 
 // Without an index, each query for touched rows scans the whole table.
-func TestTouch_FallsBackToAllRowsWithoutIndex(t *testing.T) {
+func TestRelatedRows_FallBackToAllRowsWithoutIndex(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(200)
 		w.slow = func(p source.Page) bool { return p.Where != "" }

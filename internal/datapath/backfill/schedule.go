@@ -21,7 +21,7 @@ type schedule struct {
 	// count returns the approximate number of rows in a table.
 	count     func(ctx context.Context, table string) (int64, error)
 	backfills map[string]*active // by key(backfill)
-	settler   *settler
+	txWaiter  *txWaiter
 	asked     time.Time           // when the pending txWaiter request was sent; zero if none
 	unsettled *kafkasync.Fault    // why txWaiter is blocked, if an operator can fix it
 	closable  map[source.Gap]bool // gaps whose open transactions have ended
@@ -52,12 +52,12 @@ type active struct {
 	held       string        // why the sweep is postponed, as last stored
 	created    uint64        // the table's insert count as of quietSince; see hasRecentInserts
 	quietSince time.Time
-	end        tableEnd // see passedEnd
+	end        tableEnd // see onlyNewRowsRemain
 }
 
-// key identifies a stored backfill by its ID. A backfill that closes gaps is not stored at first,
-// and until then is identified by its table.
-func key(bf *Backfill) string {
+// scheduleKey identifies a stored backfill by its ID. A backfill that closes gaps is not stored at
+// first, and until then is identified by its table.
+func scheduleKey(bf *Backfill) string {
 	if bf.ID == 0 {
 		return "gap " + bf.Table
 	}
@@ -70,7 +70,7 @@ func (s *schedule) poll(ctx context.Context) {
 	view := s.Repository.View()
 	s.covered = map[string]bool{}
 	for _, c := range view.Covered {
-		if _, dropped := c.Dropped(); !dropped {
+		if _, dropped := c.DroppedAt(); !dropped {
 			s.covered[c.Table] = c.Until == ""
 		}
 	}
@@ -89,8 +89,8 @@ func (s *schedule) poll(ctx context.Context) {
 			}
 			continue
 		}
-		stored[key(bf)] = true
-		s.adopt(bf)
+		stored[scheduleKey(bf)] = true
+		s.loadStoredBackfill(bf)
 		busy[bf.Table] = busy[bf.Table] || bf.Why == Closing && bf.State == Running
 		if bf.State != Failed {
 			for _, g := range bf.Gaps {
@@ -99,18 +99,18 @@ func (s *schedule) poll(ctx context.Context) {
 		}
 		if bf.Why == Refresh {
 			refreshed[bf.Table] = true
-			s.reschedule(ctx, s.backfills[key(bf)])
+			s.rescheduleRefresh(ctx, s.backfills[scheduleKey(bf)])
 		}
 	}
 	maps.DeleteFunc(s.backfills, func(k string, b *active) bool { return b.ID != 0 && !stored[k] })
-	s.prune(ctx, &view)
+	s.pruneBackfills(ctx, &view)
 	s.pruneRecords(ctx, &view)
-	now, later := s.unclosed(view.Gaps, taken)
+	now, later := s.gapsNeedingBackfill(view.Gaps, taken)
 	maps.DeleteFunc(now, func(table string, _ []source.Gap) bool { return busy[table] })
 	maps.DeleteFunc(later, func(table string, _ []source.Gap) bool { return busy[table] || now[table] != nil })
-	s.beginClosing(now)
-	s.reportUnsettled(ctx, later)
-	s.beginRefreshes(ctx, refreshed)
+	s.scheduleGapBackfills(now)
+	s.reportBlockedGaps(ctx, later)
+	s.startPeriodicRefreshes(ctx, refreshed)
 }
 
 // awaitWork waits until it is time for the next poll, or until a backfill can begin.
@@ -125,29 +125,31 @@ func (s *schedule) awaitWork(ctx context.Context) {
 	s.lastPoll = time.Time{}
 }
 
-// adopt takes over a backfill in the state that another node, an earlier run or an operator stored.
-func (s *schedule) adopt(bf *Backfill) {
-	b := s.backfills[key(bf)]
+// loadStoredBackfill takes over a backfill in the state that another node, an earlier run or an
+// operator stored.
+func (s *schedule) loadStoredBackfill(bf *Backfill) {
+	b := s.backfills[scheduleKey(bf)]
 	if bf.Why != Touched && (b == nil || b.Revision < bf.Revision) {
 		// An operator changed the backfill, and may have raised the server's limits too.
 		delete(s.backoffs, bf.Table)
 	}
 	switch {
 	case b == nil:
-		s.backfills[key(bf)] = &active{Backfill: *bf, adopted: time.Now()}
+		s.backfills[scheduleKey(bf)] = &active{Backfill: *bf, adopted: time.Now()}
 	case b.Revision < bf.Revision:
 		b.Backfill, b.notBefore, b.held = *bf, time.Time{}, ""
 	}
 }
 
-// pick returns the backfill that has waited longest for a turn, or nil if none can run now.
-func (s *schedule) pick(now time.Time) *active {
+// pickNextBackfill returns the backfill that has waited longest for a turn, or nil if none can run
+// now.
+func (s *schedule) pickNextBackfill(now time.Time) *active {
 	var best *active
 	for _, b := range s.backfills {
-		if b.State != Running || now.Before(b.notBefore) || now.Before(s.due(&b.Backfill)) || !s.covered[b.Table] || s.waitsToMerge(&b.Backfill) || s.tooEarly(b, now) {
+		if b.State != Running || now.Before(b.notBefore) || now.Before(s.nextRefreshPageAt(&b.Backfill)) || !s.covered[b.Table] || s.waitsToMerge(&b.Backfill) || s.awaitsOpenTransactions(b, now) {
 			continue
 		}
-		if s.allowed(b).Sub(now) > pollInterval {
+		if s.nextPageAllowedAt(b).Sub(now) > pollInterval {
 			// Its turn would start with a wait, during which another backfill might run.
 			continue
 		}
@@ -168,7 +170,7 @@ func (s *schedule) waitsToMerge(bf *Backfill) bool {
 	for _, b := range s.backfills {
 		// Kafka may reject one of the selected rows, which must not block the other backfills. But
 		// a backfill of all rows would hit the same row, so it loses nothing by waiting.
-		if b.Since != 0 && b.State == Running && (b.Error == "" || !b.selects()) && b.mergesWith(bf) {
+		if b.Since != 0 && b.State == Running && (b.Error == "" || !b.selectsRelatedRows()) && b.canMergeWith(bf) {
 			return true
 		}
 	}
@@ -177,14 +179,14 @@ func (s *schedule) waitsToMerge(bf *Backfill) bool {
 
 // save stores the progress of a backfill.
 func (s *schedule) save(ctx context.Context, b *active, closed []source.Gap) error {
-	before := key(&b.Backfill)
+	before := scheduleKey(&b.Backfill)
 	stored, err := s.Repository.Save(ctx, b.Backfill, closed)
 	if err != nil {
 		return err
 	}
 	delete(s.backfills, before)
 	if b.Backfill = stored; stored.State != "" {
-		s.backfills[key(&b.Backfill)] = b
+		s.backfills[scheduleKey(&b.Backfill)] = b
 	}
 	return nil
 }
@@ -192,8 +194,8 @@ func (s *schedule) save(ctx context.Context, b *active, closed []source.Gap) err
 // refreshRows is the page size of a refresh. The pages are spread over the refresh interval.
 const refreshRows = 1000
 
-// beginRefreshes starts the first round for the tables whose rule has a refresh interval.
-func (s *schedule) beginRefreshes(ctx context.Context, begun map[string]bool) {
+// startPeriodicRefreshes starts the first round for the tables whose rule has a refresh interval.
+func (s *schedule) startPeriodicRefreshes(ctx context.Context, begun map[string]bool) {
 	now := time.Now()
 	for _, table := range slices.Sorted(maps.Keys(s.covered)) {
 		every := s.Refresh(table)
@@ -217,12 +219,12 @@ func (s *schedule) beginRefreshes(ctx context.Context, begun map[string]bool) {
 			s.Logger.DebugContext(ctx, "a recurring backfill (refresh) could not be saved", "table", table, "err", err)
 			return
 		}
-		s.backfills[key(&bf)] = &active{Backfill: bf}
+		s.backfills[scheduleKey(&bf)] = &active{Backfill: bf}
 	}
 }
 
-// due returns when the next page of a refresh is due; other backfills are always due.
-func (s *schedule) due(bf *Backfill) time.Time {
+// nextRefreshPageAt returns when the next page of a refresh is due; other backfills are always due.
+func (s *schedule) nextRefreshPageAt(bf *Backfill) time.Time {
 	every := s.Refresh(bf.Table)
 	if bf.Why != Refresh || every == 0 {
 		return time.Time{}
@@ -232,21 +234,21 @@ func (s *schedule) due(bf *Backfill) time.Time {
 		return bf.Began
 	}
 	pages := max(1, (bf.Total+refreshRows-1)/refreshRows)
-	at := min(float64(pages), float64(bf.Rows/refreshRows)+phase(bf.Table))
+	at := min(float64(pages), float64(bf.Rows/refreshRows)+staggerFraction(bf.Table))
 	return bf.Began.Add(time.Duration(float64(every) * at / float64(pages)))
 }
 
-// phase returns a fixed number in [0, 1) for each table, which staggers the refreshes of different
-// tables within the interval between two pages.
-func phase(table string) float64 {
+// staggerFraction returns a fixed number in [0, 1) for each table, which staggers the refreshes of
+// different tables within the interval between two pages.
+func staggerFraction(table string) float64 {
 	h := fnv.New32a()
 	h.Write([]byte(table)) // never fails
 	return float64(h.Sum32()) / (1 << 32)
 }
 
-// nextRound returns when a refresh begins again. If more than one round is overdue, the missed ones
-// are skipped.
-func (s *schedule) nextRound(bf *Backfill, now time.Time) time.Time {
+// nextRefreshRoundAt returns when a refresh begins again. If more than one round is overdue, the
+// missed ones are skipped.
+func (s *schedule) nextRefreshRoundAt(bf *Backfill, now time.Time) time.Time {
 	next := bf.Began.Add(s.Refresh(bf.Table))
 	if next.Before(now.Add(-s.Refresh(bf.Table))) {
 		return now
@@ -254,16 +256,16 @@ func (s *schedule) nextRound(bf *Backfill, now time.Time) time.Time {
 	return next
 }
 
-// reschedule schedules the next round of a refresh (a periodic backfill) after an operator has
-// canceled the current round. It also starts a round immediately if the refresh interval was
+// rescheduleRefresh schedules the next round of a refresh (a periodic backfill) after an operator
+// has canceled the current round. It also starts a round immediately if the refresh interval was
 // shortened after the round was scheduled.
-func (s *schedule) reschedule(ctx context.Context, b *active) {
+func (s *schedule) rescheduleRefresh(ctx context.Context, b *active) {
 	every, now, bf := s.Refresh(b.Table), time.Now(), &b.Backfill
 	switch {
 	case every == 0:
 		return // pruneBackfills removes it
 	case bf.State == Canceled:
-		bf.restart()
+		bf.resetProgress()
 		bf.State, bf.Ended = Running, time.Time{}
 		if !bf.Began.After(now) { // otherwise no round was in progress
 			bf.Began = bf.Began.Add(every)

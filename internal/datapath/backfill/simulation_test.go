@@ -268,9 +268,9 @@ func (o outlet) Publish(ctx context.Context, messages []kafkasync.Message, over 
 	return nil
 }
 
-func (o outlet) Changed(m *kafkasync.Message) bool { return string(m.Key) == recentKey }
+func (o outlet) HasPendingDelayMessage(m *kafkasync.Message) bool { return string(m.Key) == recentKey }
 
-func (o outlet) Created(string) uint64 {
+func (o outlet) InsertCount(string) uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.created

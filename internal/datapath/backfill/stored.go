@@ -79,15 +79,17 @@ func (b *Backfill) sweeps() bool { return b.Where == "" && b.Why != Touched }
 // close gaps of the table.
 func (b *Backfill) closesGaps() bool { return b.sweeps() && b.For == "" }
 
-// selects reports whether the backfill publishes related rows (the touches setting) that match a
-// condition.
-func (b *Backfill) selects() bool { return b.Why == Touched && b.Where != "" }
+// selectsRelatedRows reports whether the backfill publishes related rows (the touches setting) that
+// match a condition.
+func (b *Backfill) selectsRelatedRows() bool { return b.Why == Touched && b.Where != "" }
 
-// ended reports whether the backfill is done, canceled or failed.
-func (b *Backfill) ended() bool { return b.State == Done || b.State == Canceled || b.State == Failed }
+// hasEnded reports whether the backfill is done, canceled or failed.
+func (b *Backfill) hasEnded() bool {
+	return b.State == Done || b.State == Canceled || b.State == Failed
+}
 
-// restart resets the progress.
-func (b *Backfill) restart() {
+// resetProgress resets the progress.
+func (b *Backfill) resetProgress() {
 	b.Since, b.After, b.Shape, b.Topic, b.Rows, b.Gaps, b.Sent, b.Took = 0, "", "", "", 0, nil, time.Time{}, 0
 	b.SetFault(nil)
 }
@@ -100,17 +102,17 @@ func (b *Backfill) SetFault(f *kafkasync.Fault) {
 	}
 }
 
-// reshaped reports whether a page, even a failed one, has a different table shape than the earlier
-// pages.
-func (b *Backfill) reshaped(p *pageBuffer) bool {
+// tableShapeChanged reports whether a page, even a failed one, has a different table shape than the
+// earlier pages.
+func (b *Backfill) tableShapeChanged(p *pageBuffer) bool {
 	return b.Shape != "" && p.progress.Shape != "" && p.progress.Shape != b.Shape
 }
 
-// changed reports whether a page has a different table shape or topic than the earlier pages, and
-// remembers both from the first page. A page without messages has no topic.
-func (b *Backfill) changed(p *pageBuffer) bool {
+// shapeOrTopicChanged reports whether a page has a different table shape or topic than the earlier
+// pages, and remembers both from the first page. A page without messages has no topic.
+func (b *Backfill) shapeOrTopicChanged(p *pageBuffer) bool {
 	topic := b.Topic
-	if len(p.messages) > 0 && !b.selects() {
+	if len(p.messages) > 0 && !b.selectsRelatedRows() {
 		// Touched rows can touch rows of other tables, which have other topics.
 		topic = p.messages[0].Topic
 	}
@@ -140,18 +142,18 @@ type Repository interface {
 	Save(ctx context.Context, bf Backfill, closed []source.Gap) (Backfill, error)
 }
 
-// record returns the summary that is kept of a completed backfill: the table's row count, the gaps
-// that were repaired, and the duration. The last record of each table is kept. Earlier releases
-// keep only a few records in total.
-func (b *Backfill) record(ended time.Time) Backfill {
+// completionRecord returns the summary that is kept of a completed backfill: the table's row count,
+// the gaps that were repaired, and the duration. The last record of each table is kept. Earlier
+// releases keep only a few records in total.
+func (b *Backfill) completionRecord(ended time.Time) Backfill {
 	return Backfill{
 		ID: b.ID, Revision: b.Revision, Table: b.Table, Why: Closing, State: Done, Gaps: b.Gaps, Topic: b.Topic, Rows: b.Rows,
 		Began: b.Began, Sent: b.Sent, Took: b.Took, Ended: ended,
 	}
 }
 
-// Recorded reports whether this is only the summary that is kept of a completed backfill.
-func (b *Backfill) Recorded() bool { return b.State == Done && b.Why == Closing }
+// IsCompletionRecord reports whether this is only the summary that is kept of a completed backfill.
+func (b *Backfill) IsCompletionRecord() bool { return b.State == Done && b.Why == Closing }
 
 // Repairs reports whether the backfill closes a gap in which changes were lost, as opposed to the
 // gap for the rows that predate the pipeline.
@@ -159,18 +161,18 @@ func (b *Backfill) Repairs() bool {
 	return slices.ContainsFunc(b.Gaps, func(g source.Gap) bool { return g.Cause != source.Existing })
 }
 
-// FirstFill reports whether the backfill is the initial load, which sends only the rows that
+// IsInitialLoad reports whether the backfill is the initial load, which sends only the rows that
 // predate the pipeline.
-func (b *Backfill) FirstFill() bool { return b.Why == Closing && len(b.Gaps) > 0 && !b.Repairs() }
+func (b *Backfill) IsInitialLoad() bool { return b.Why == Closing && len(b.Gaps) > 0 && !b.Repairs() }
 
-// Rested returns the end of the cooldown, after which the table's next automatic backfill may
+// CooldownEnd returns the end of the cooldown, after which the table's next automatic backfill may
 // start. The cooldown grows with this backfill's duration. Otherwise a recurring cause would have a
 // large table resent without a break.
-func (b *Backfill) Rested() time.Time {
+func (b *Backfill) CooldownEnd() time.Time {
 	return b.Sent.Add(min(24*time.Hour, 10*b.Took))
 }
 
-// prune removes the backfills that are no longer needed:
+// pruneBackfills removes the backfills that are no longer needed:
 //   - those of tables that are not covered;
 //   - automatic ones whose gaps are closed, or which the current mode leaves open;
 //   - refreshes that no rule asks for;
@@ -178,14 +180,14 @@ func (b *Backfill) Rested() time.Time {
 //
 // 'backfill start --watch' polls once a second, so a backfill that an operator started is kept long
 // enough for the command to see its result.
-func (s *schedule) prune(ctx context.Context, view *View) {
+func (s *schedule) pruneBackfills(ctx context.Context, view *View) {
 	const (
 		kept    = 20
 		watched = time.Minute
 	)
 	finished, touched := 0, map[string]bool{}
 	for _, bf := range slices.Backward(view.Backfills) { // the newest first
-		if bf.Recorded() {
+		if bf.IsCompletionRecord() {
 			continue
 		}
 		if bf.State == Canceled && slices.ContainsFunc(bf.Gaps, func(g source.Gap) bool { return slices.Contains(view.Gaps, g) }) {
@@ -193,9 +195,9 @@ func (s *schedule) prune(ctx context.Context, view *View) {
 			continue
 		}
 		_, known := s.covered[bf.Table]
-		idle := bf.Why == Closing && !slices.ContainsFunc(view.Gaps, func(g source.Gap) bool { return g.Table == bf.Table && s.Mode.Closes(g) })
-		gone := !bf.ended() && (!known || idle) || bf.Why == Refresh && s.Refresh(bf.Table) == 0
-		if bf.ended() && bf.Why != Refresh {
+		idle := bf.Why == Closing && !slices.ContainsFunc(view.Gaps, func(g source.Gap) bool { return g.Table == bf.Table && s.Mode.BackfillsGap(g) })
+		gone := !bf.hasEnded() && (!known || idle) || bf.Why == Refresh && s.Refresh(bf.Table) == 0
+		if bf.hasEnded() && bf.Why != Refresh {
 			if bf.Why == Touched { // keep one per table, since there may be several a second
 				gone, touched[bf.Table] = gone || touched[bf.Table], true
 			}
@@ -206,10 +208,10 @@ func (s *schedule) prune(ctx context.Context, view *View) {
 		}
 		switch {
 		case gone && s.complete[bf.Table].ID == bf.ID:
-			s.replace(ctx, bf.record(bf.Ended))
+			s.saveOrDelete(ctx, bf.completionRecord(bf.Ended))
 		case gone:
 			bf.State = ""
-			s.replace(ctx, bf)
+			s.saveOrDelete(ctx, bf)
 		}
 	}
 }
@@ -221,7 +223,7 @@ func (s *schedule) pruneRecords(ctx context.Context, view *View) {
 	const maxUncovered = 1000
 	uncovered := 0
 	for _, bf := range slices.Backward(view.Backfills) {
-		if !bf.Recorded() {
+		if !bf.IsCompletionRecord() {
 			continue
 		}
 		_, known := s.covered[bf.Table]
@@ -230,16 +232,16 @@ func (s *schedule) pruneRecords(ctx context.Context, view *View) {
 		}
 		if s.complete[bf.Table].ID != bf.ID || !known && uncovered > maxUncovered {
 			bf.State = ""
-			s.replace(ctx, bf)
+			s.saveOrDelete(ctx, bf)
 		}
 	}
 }
 
-// replace stores a backfill's record, or deletes the backfill if its State is empty.
-func (s *schedule) replace(ctx context.Context, bf Backfill) {
+// saveOrDelete stores a backfill's record, or deletes the backfill if its State is empty.
+func (s *schedule) saveOrDelete(ctx context.Context, bf Backfill) {
 	if _, err := s.Repository.Save(ctx, bf, nil); err != nil && !errors.Is(err, ErrChanged) {
 		s.Logger.DebugContext(ctx, "removing a backfill record failed", "table", bf.Table, "err", err)
 		return
 	}
-	delete(s.backfills, key(&bf))
+	delete(s.backfills, scheduleKey(&bf))
 }

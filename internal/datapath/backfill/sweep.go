@@ -20,21 +20,21 @@ func (w *worker) finish(ctx context.Context, b *active) error {
 		if held, err := w.hold(ctx, b); held || err != nil {
 			return err
 		}
-		if err := w.copier.sweep(ctx, &b.Backfill); err != nil {
+		if err := w.copier.publishSweepMessage(ctx, &b.Backfill); err != nil {
 			return fmt.Errorf("finishing the backfill of %s: %w", b.Table, err)
 		}
 	}
-	return w.complete(ctx, b)
+	return w.markComplete(ctx, b)
 }
 
-// complete stores that a backfill has sent everything, and closes its gaps atomically.
-func (w *worker) complete(ctx context.Context, b *active) error {
+// markComplete stores that a backfill has sent everything, and closes its gaps atomically.
+func (w *worker) markComplete(ctx context.Context, b *active) error {
 	closed := b.Gaps
 	level := slog.LevelInfo
-	if b.selects() { // there may be several a second
+	if b.selectsRelatedRows() { // there may be several a second
 		level = slog.LevelDebug
 	}
-	if b.FirstFill() { // "gap" would read as if changes had been lost
+	if b.IsInitialLoad() { // "gap" would read as if changes had been lost
 		w.Logger.InfoContext(ctx, "the initial load is complete", "table", b.Table, "rows", b.Rows)
 	} else {
 		w.Logger.Log(ctx, level, "a backfill is complete", "table", b.Table, "rows", b.Rows, "why", string(b.Why), "gaps", len(closed))
@@ -44,30 +44,31 @@ func (w *worker) complete(ctx context.Context, b *active) error {
 		b.State, b.Ended = Done, time.Now()
 	case b.Why == Refresh:
 		// The refresh continues with the next round, so its record is stored separately.
-		record := b.record(time.Now())
+		record := b.completionRecord(time.Now())
 		record.ID, record.Revision = 0, 0
 		if _, err := w.Repository.Save(ctx, record, nil); err != nil {
 			return fmt.Errorf("saving the result of a recurring backfill of %s: %w", b.Table, err)
 		}
-		b.restart()
-		b.Began = w.schedule.nextRound(&b.Backfill, time.Now())
+		b.resetProgress()
+		b.Began = w.schedule.nextRefreshRoundAt(&b.Backfill, time.Now())
 	case b.closesGaps():
-		b.Backfill = b.record(time.Now())
+		b.Backfill = b.completionRecord(time.Now())
 	default:
 		b.State = ""
 	}
 	return w.schedule.save(ctx, b, closed)
 }
 
-// sweep publishes the message that ends a backfill of a whole table. Consumers of earlier releases
-// treat it like any other message, so it refers to an existing row, unless the table is empty.
-func (c *copier) sweep(ctx context.Context, bf *Backfill) error {
+// publishSweepMessage publishes the message that ends a backfill of a whole table. Consumers of
+// earlier releases treat it like any other message, so it refers to an existing row, unless the
+// table is empty.
+func (c *copier) publishSweepMessage(ctx context.Context, bf *Backfill) error {
 	p, first := &c.pages[0], source.Page{Table: bf.Table, Limit: 1}
 	if err := c.fetch(ctx, bf, first, p); err != nil {
 		return err
 	}
 	if len(p.messages) == 0 {
-		if err := c.blank(ctx, bf, p); err != nil {
+		if err := c.buildPlaceholderMessage(ctx, bf, p); err != nil {
 			return err
 		}
 	}
@@ -93,9 +94,9 @@ func (c *copier) sweep(ctx context.Context, bf *Backfill) error {
 	return c.out.Publish(ctx, p.messages, 0)
 }
 
-// blank builds a message for a row that does not exist. It is routed as a delete, so that a
-// compacted topic also gets the tombstone that removes the message again.
-func (c *copier) blank(ctx context.Context, bf *Backfill, p *pageBuffer) error {
+// buildPlaceholderMessage builds a message for a row that does not exist. It is routed as a delete,
+// so that a compacted topic also gets the tombstone that removes the message again.
+func (c *copier) buildPlaceholderMessage(ctx context.Context, bf *Backfill, p *pageBuffer) error {
 	first, err := c.out.Number(ctx, 1)
 	if err != nil {
 		return err
@@ -131,12 +132,12 @@ func (w *worker) hold(ctx context.Context, b *active) (bool, error) {
 	if first {
 		b.Sent = time.Now()
 	}
-	why := w.whyHeld(b)
+	why := w.reasonToPostponeSweep(b)
 	if why == nil {
 		return false, nil
 	}
-	if w.outdated(b) {
-		b.restart()
+	if w.mustResendTable(b) {
+		b.resetProgress()
 		return true, nil
 	}
 	b.notBefore = time.Now().Add(retryAfter)
@@ -154,47 +155,47 @@ func (w *worker) hold(ctx context.Context, b *active) (bool, error) {
 	return true, w.schedule.save(ctx, b, nil)
 }
 
-// whyHeld returns why the sweep of a backfill must be postponed, or nil. The class is Wait if only
-// an operator can decide. The answer survives a restart, because its inputs are either stored or
-// measured again.
-func (w *worker) whyHeld(b *active) *kafkasync.Fault {
+// reasonToPostponeSweep returns why the sweep of a backfill must be postponed, or nil. The class is
+// Wait if only an operator can decide. The answer survives a restart, because its inputs are either
+// stored or measured again.
+func (w *worker) reasonToPostponeSweep(b *active) *kafkasync.Fault {
 	before, known := w.schedule.complete[b.Table]
 	mayResolve := time.Since(b.Sent) < maxHeld
 	switch {
 	case b.Why == Ordered, w.Timing.Unguarded:
-	case mayResolve && b.closes(source.Recreated) && w.grows(b):
+	case mayResolve && b.closesGapWithCause(source.Recreated) && w.hasRecentInserts(b):
 		return &kafkasync.Fault{What: b.Table + " was dropped and created again, and rows are still being loaded into the new table"}
 	case known && 2*b.Rows < before.Rows:
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: fmt.Sprintf("%s has shrunk from %s to %s rows; as a precaution, "+
 				"the missing rows are not yet purged from stores and consumers",
-				b.Table, human.Grouped(before.Rows), human.Grouped(b.Rows)),
+				b.Table, human.WithCommas(before.Rows), human.WithCommas(b.Rows)),
 			Fix: fmt.Sprintf("if the rows were deleted on purpose: kafkasync backfill start %s --table %s; "+
 				"if not, restore the rows", w.Pipeline, b.Table),
 		}
 	// A table that was empty at its last backfill, as at an application's first start, may have had
 	// any number of rows since then.
-	case mayResolve && b.Rows == 0 && (!known || b.Why == Closing) && !b.closes(source.Existing):
+	case mayResolve && b.Rows == 0 && (!known || b.Why == Closing) && !b.closesGapWithCause(source.Existing):
 		return &kafkasync.Fault{What: b.Table + " is empty, and kafkasync cannot tell whether its rows were deleted by mistake"}
 	}
 	return nil
 }
 
-// grows reports whether rows were recently inserted into the table. It assumes so if the run has
-// only just started, or if the pipeline lags.
-func (w *worker) grows(b *active) bool {
-	created := w.copier.out.Created(b.Table)
+// hasRecentInserts reports whether rows were recently inserted into the table. It assumes so if the
+// run has only just started, or if the pipeline lags.
+func (w *worker) hasRecentInserts(b *active) bool {
+	created := w.copier.out.InsertCount(b.Table)
 	if b.quietSince.IsZero() || created != b.created || w.copier.out.Behind() > maxBehind {
 		b.created, b.quietSince = created, time.Now()
 	}
 	return time.Since(b.quietSince) < w.Timing.QuietFor
 }
 
-// outdated reports whether a backfill with a postponed sweep must resend the whole table. That is
-// so if more changes were lost since it started, or if the server's row estimate shows that rows
-// have returned, possibly before the last key that was sent.
-func (w *worker) outdated(b *active) bool {
-	if time.Now().Before(b.Rested()) {
+// mustResendTable reports whether a backfill with a postponed sweep must resend the whole table.
+// That is so if more changes were lost since it started, or if the server's row estimate shows that
+// rows have returned, possibly before the last key that was sent.
+func (w *worker) mustResendTable(b *active) bool {
+	if time.Now().Before(b.CooldownEnd()) {
 		return false
 	}
 	if before := w.schedule.complete[b.Table].Rows; 2*b.Rows < before && 2*b.Total >= before {
@@ -207,7 +208,7 @@ func (w *worker) outdated(b *active) bool {
 	})
 }
 
-// closes reports whether the backfill closes a gap whose cause has the given prefix.
-func (b *Backfill) closes(cause string) bool {
+// closesGapWithCause reports whether the backfill closes a gap whose cause has the given prefix.
+func (b *Backfill) closesGapWithCause(cause string) bool {
 	return slices.ContainsFunc(b.Gaps, func(g source.Gap) bool { return strings.HasPrefix(g.Cause, cause) })
 }

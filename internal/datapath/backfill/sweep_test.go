@@ -100,7 +100,7 @@ func TestSweep_IsHeldAfterLossOfMostRows(t *testing.T) {
 	}
 }
 
-func TestSweep_OfRefreshDeletesAtMostHalf(t *testing.T) {
+func TestStaleRowPurge_AfterRefreshDeletesAtMostHalf(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(100)
 		defer w.run(t, refreshes(time.Hour))()
@@ -117,14 +117,14 @@ func TestSweep_OfRefreshDeletesAtMostHalf(t *testing.T) {
 			t.Errorf("got %d backfills, want the refresh, and the record of the last round", got)
 		}
 		w.mu.Lock()
-		w.view.Covered = []source.Coverage{w.view.Covered[0].Drop(time.Now(), "5")}
+		w.view.Covered = []source.Coverage{w.view.Covered[0].AsDropped(time.Now(), "5")}
 		w.mu.Unlock()
-		w.until(t, time.Minute, "only the record of the dropped table is left", func() bool { return len(w.view.Backfills) == 1 && w.view.Backfills[0].Recorded() })
+		w.until(t, time.Minute, "only the record of the dropped table is left", func() bool { return len(w.view.Backfills) == 1 && w.view.Backfills[0].IsCompletionRecord() })
 	})
 }
 
 // After an upgrade, the previous row counts are unknown.
-func TestSweep_OfEmptyTableWaitsAnHourIfSizeIsUnknown(t *testing.T) {
+func TestStaleRowPurge_OfEmptyTableWaitsAnHourIfSizeIsUnknown(t *testing.T) {
 	for cause, held := range map[string]time.Duration{"the slot was lost": time.Hour, source.Existing: 0} {
 		t.Run(cause, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -149,7 +149,7 @@ func TestSweep_OfEmptyTableWaitsAnHourIfSizeIsUnknown(t *testing.T) {
 }
 
 // A job empties a queue again and again, with a statement that is logged without its rows.
-func TestSweep_OfEmptyTableIsNotPostponedByNewGaps(t *testing.T) {
+func TestStaleRowPurge_OfEmptyTableIsNotPostponedByNewGaps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(0)
 		defer w.run(t, nil)()
@@ -164,7 +164,7 @@ func TestSweep_OfEmptyTableIsNotPostponedByNewGaps(t *testing.T) {
 }
 
 // The rows arrived as streamed changes, so no backfill has counted them.
-func TestSweep_DoesNotTrustAnInitialCountOfZero(t *testing.T) {
+func TestStaleRowPurge_DoesNotTrustAnInitialCountOfZero(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(0)
 		w.addGap("1", source.Existing)
@@ -178,7 +178,7 @@ func TestSweep_DoesNotTrustAnInitialCountOfZero(t *testing.T) {
 	})
 }
 
-func TestSweep_WaitsWhileTableIsLoaded(t *testing.T) {
+func TestStaleRowPurge_WaitsWhileTableIsLoaded(t *testing.T) {
 	for name, loads := range map[string]time.Duration{"for a while": 10 * time.Minute, "without an end": 3 * time.Hour} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -322,7 +322,7 @@ func TestPrune_KeepsLastRecordOfEachTable(t *testing.T) {
 }
 
 // The rows that changed in the second gap must not wait for an operator.
-func TestSweep_HeldBackfillStillRepairsNewGaps(t *testing.T) {
+func TestStaleRowPurge_PostponedBackfillStillRepairsNewGaps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(100)
 		w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Why: backfill.Closing, State: backfill.Done, Rows: 1000}}, 1

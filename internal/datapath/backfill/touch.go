@@ -33,7 +33,7 @@ func QueueTouchQuery(ctx context.Context, s Repository, r Router, l route.TouchQ
 		return err
 	}
 	for {
-		bf, ok := mergeTouch(s.View().Backfills, l)
+		bf, ok := mergeRelatedRowsQuery(s.View().Backfills, l)
 		switch {
 		case !ok && l.Where != "":
 			return queueAllRows(ctx, s, r, l)
@@ -52,7 +52,7 @@ func QueueTouchQuery(ctx context.Context, s Repository, r Router, l route.TouchQ
 func queueAllRows(ctx context.Context, s Repository, r Router, l route.TouchQuery) error {
 	var all route.TouchQueries
 	all.Add(route.TouchQuery{Table: l.Table, Through: l.Through})
-	for _, bf := range r.Needed(&all) {
+	for _, bf := range r.CombineTouchQueries(&all) {
 		if err := QueueTouchQuery(ctx, s, r, bf); err != nil {
 			return fmt.Errorf("queuing a backfill of all rows of %s: %w", bf.Table, err)
 		}
@@ -60,14 +60,14 @@ func queueAllRows(ctx context.Context, s Repository, r Router, l route.TouchQuer
 	return nil
 }
 
-// mergeTouch merges l into a backfill that has not started, or else returns a new one. It reports
-// false if there are too many. The caller must save the result even if its condition is unchanged,
-// because a worker may be starting that backfill and read rows from before the change. One of the
-// two saves then gets ErrChanged.
-func mergeTouch(all []Backfill, l route.TouchQuery) (Backfill, bool) {
+// mergeRelatedRowsQuery merges l into a backfill that has not started, or else returns a new one.
+// It reports false if there are too many. The caller must save the result even if its condition is
+// unchanged, because a worker may be starting that backfill and read rows from before the change.
+// One of the two saves then gets ErrChanged.
+func mergeRelatedRowsQuery(all []Backfill, l route.TouchQuery) (Backfill, bool) {
 	count, added := 0, Backfill{Table: l.Table, Where: l.Where, Through: l.Through, Why: Touched, State: Running}
 	for _, bf := range all {
-		if !bf.mergesWith(&added) || bf.ended() {
+		if !bf.canMergeWith(&added) || bf.hasEnded() {
 			continue
 		}
 		count++
@@ -82,27 +82,27 @@ func mergeTouch(all []Backfill, l route.TouchQuery) (Backfill, bool) {
 	return added, count < maxTouchBackfills
 }
 
-// mergesWith reports whether both backfills publish related rows of the same table in the same way,
-// so that they can be merged.
-func (b *Backfill) mergesWith(other *Backfill) bool {
-	return b.Why == Touched && other.Why == Touched && b.Table == other.Table && b.Through == other.Through && b.selects() == other.selects()
+// canMergeWith reports whether both backfills publish related rows of the same table in the same
+// way, so that they can be merged.
+func (b *Backfill) canMergeWith(other *Backfill) bool {
+	return b.Why == Touched && other.Why == Touched && b.Table == other.Table && b.Through == other.Through && b.selectsRelatedRows() == other.selectsRelatedRows()
 }
 
-// searches reports whether the next page of touched rows is found by an index search. Each search
-// finds all remaining rows, so for very many rows the searches soon cost more than one table scan.
-// The backfill then switches to a scan from its last key.
-func (b *active) searches() bool {
-	return b.selects() && b.searched <= max(minSearchTime, time.Duration(b.Total)*scanPerRow)
+// usesIndexSearch reports whether the next page of touched rows is found by an index search. Each
+// search finds all remaining rows, so for very many rows the searches soon cost more than one table
+// scan. The backfill then switches to a scan from its last key.
+func (b *active) usesIndexSearch() bool {
+	return b.selectsRelatedRows() && b.searched <= max(minSearchTime, time.Duration(b.Total)*scanPerRow)
 }
 
 // conditionFailed reports whether a read failed because of the condition that selects the touched
 // rows. It tests whether the table can be read without the condition.
 func (w *worker) conditionFailed(ctx context.Context, bf *Backfill, err error) bool {
 	var readErr readError
-	if !bf.selects() || !errors.As(err, &readErr) || errors.Is(err, source.ErrLocked) || errors.Is(err, source.ErrExhausted) {
+	if !bf.selectsRelatedRows() || !errors.As(err, &readErr) || errors.Is(err, source.ErrLocked) || errors.Is(err, source.ErrExhausted) {
 		return false
 	}
-	_, err = w.copier.total(ctx, bf.Table)
+	_, err = w.copier.estimateRowCount(ctx, bf.Table)
 	return err == nil
 }
 
@@ -113,7 +113,7 @@ func (w *worker) conditionFailed(ctx context.Context, bf *Backfill, err error) b
 func (w *worker) fallBackToAllRows(ctx context.Context, b *active, why error, fix string) {
 	fault := &kafkasync.Fault{
 		What: fmt.Sprintf("all rows of the table are resent, "+
-			"because the query for the related rows (touches setting, WHERE %s) failed", excerpt(b.Where)), Err: why, Fix: fix,
+			"because the query for the related rows (touches setting, WHERE %s) failed", abbreviateCondition(b.Where)), Err: why, Fix: fix,
 	}
 	err := queueAllRows(ctx, w.Repository, w.Router, route.TouchQuery{Table: b.Table, Through: b.Through})
 	if err == nil {
@@ -133,8 +133,8 @@ func (w *worker) fallBackToAllRows(ctx context.Context, b *active, why error, fi
 	}
 }
 
-// excerpt returns the beginning of a condition, which may be very long.
-func excerpt(where string) string {
+// abbreviateCondition returns the beginning of a condition, which may be very long.
+func abbreviateCondition(where string) string {
 	const maxRunes = 100
 	if runes := []rune(where); len(runes) > maxRunes {
 		return string(runes[:maxRunes]) + "..."
@@ -153,9 +153,9 @@ func (s *schedule) hasFallenBack(table string) bool {
 	return false
 }
 
-// routeTouched builds the messages of related rows as if each had been updated, and the messages of
-// the rows related to those in turn.
-func (c *copier) routeTouched(ctx context.Context, bf *Backfill, p *pageBuffer) error {
+// buildRelatedRowMessages builds the messages of related rows as if each had been updated, and the
+// messages of the rows related to those in turn.
+func (c *copier) buildRelatedRowMessages(ctx context.Context, bf *Backfill, p *pageBuffer) error {
 	add := c.Router.Append
 	if bf.Through {
 		add = c.Router.AppendTouched
@@ -168,7 +168,7 @@ func (c *copier) routeTouched(ctx context.Context, bf *Backfill, p *pageBuffer) 
 			return err
 		}
 	}
-	for _, l := range c.Router.Needed(&p.buf.TouchQueries) {
+	for _, l := range c.Router.CombineTouchQueries(&p.buf.TouchQueries) {
 		if err := QueueTouchQuery(ctx, c.Repository, c.Router, l); err != nil {
 			return fmt.Errorf("queuing a backfill of the related rows (touches setting) in %s: %w", l.Table, err)
 		}

@@ -34,13 +34,13 @@ type worker struct {
 	unindexed map[string]time.Time
 }
 
-// serve gives a backfill its turn, and handles the error.
-func (w *worker) serve(ctx context.Context, b *active) {
+// runTurn gives a backfill its turn, and handles the error.
+func (w *worker) runTurn(ctx context.Context, b *active) {
 	if w.lacksIndex(&b.Backfill) {
-		w.fallBackToAllRows(ctx, b, errSlow, indexFix(b.Table))
+		w.fallBackToAllRows(ctx, b, errSlow, createIndexAdvice(b.Table))
 		return
 	}
-	err := w.turn(ctx, b)
+	err := w.copyPagesForOneTurn(ctx, b)
 	b.lastServed = time.Now()
 	var fault *kafkasync.Fault
 	switch {
@@ -49,8 +49,8 @@ func (w *worker) serve(ctx context.Context, b *active) {
 		b.notBefore, w.schedule.lastPoll = b.lastServed.Add(pollInterval), time.Time{}
 	case w.Again(err):
 		b.notBefore = b.lastServed.Add(retryAfter)
-	case isSlow(err):
-		w.slowDown(ctx, b, err)
+	case isPageTimeout(err):
+		w.handlePageTimeout(ctx, b, err)
 	case errors.As(err, &fault) && !fault.Unreachable && fault.Class != kafkasync.Retry:
 		if w.conditionFailed(ctx, &b.Backfill, err) {
 			why, fix := fault.Err, "correct the where condition under touches in the config file; "+
@@ -64,15 +64,15 @@ func (w *worker) serve(ctx context.Context, b *active) {
 		}
 		w.storeFault(ctx, b, fault)
 	default:
-		w.interrupted(ctx, b, err)
+		w.handleTransientError(ctx, b, err)
 	}
 }
 
-// interrupted handles an error that may be transient. If the server is unreachable, all backfills
-// wait, and otherwise only this one. If its page keeps failing, as on a corrupt block, the status
-// reports that and the backoff grows. A backfill of touched rows then falls back to all rows,
-// because its condition may be the cause.
-func (w *worker) interrupted(ctx context.Context, b *active, err error) {
+// handleTransientError handles an error that may be transient. If the server is unreachable, all
+// backfills wait, and otherwise only this one. If its page keeps failing, as on a corrupt block,
+// the status reports that and the backoff grows. A backfill of touched rows then falls back to all
+// rows, because its condition may be the cause.
+func (w *worker) handleTransientError(ctx context.Context, b *active, err error) {
 	const maxFailures = 5
 	var readErr readError
 	w.copier.disconnect()
@@ -92,7 +92,7 @@ func (w *worker) interrupted(ctx context.Context, b *active, err error) {
 		w.fallBackToAllRows(ctx, b, readErr.error, fix)
 		return
 	}
-	b.slow = b.slow.longer()
+	b.slow = b.slow.doubled()
 	what := "the backfill cannot read the first rows of " + b.Table
 	if b.After != "" {
 		what = fmt.Sprintf("the backfill cannot read the rows of %s after the key %s", b.Table, b.After)
@@ -107,13 +107,13 @@ func (w *worker) storeFault(ctx context.Context, b *active, fault *kafkasync.Fau
 	after := retryAfter
 	switch {
 	case errors.Is(fault, source.ErrExhausted):
-		w.schedule.backoffs[b.Table] = w.schedule.backoffs[b.Table].longer()
+		w.schedule.backoffs[b.Table] = w.schedule.backoffs[b.Table].doubled()
 	case fault.Class == kafkasync.Stop:
 		// Kafka may reject a single row, and each retry republishes its page up to that row.
 		after, b.limit = w.Timing.RetryRefusedAfter, minRows
 	}
 	b.notBefore = time.Now().Add(after)
-	if b.Error == fault.Error() || errors.Is(fault, source.ErrLocked) && b.selects() {
+	if b.Error == fault.Error() || errors.Is(fault, source.ErrLocked) && b.selectsRelatedRows() {
 		// Do not store the fault: waitsToMerge makes later backfills of related rows wait only
 		// behind a backfill without an error.
 		return
@@ -128,52 +128,53 @@ func (w *worker) storeFault(ctx context.Context, b *active, fault *kafkasync.Fau
 	}
 }
 
-// turn publishes pages for turnTime. It reads each page while the previous one is being published.
-func (w *worker) turn(ctx context.Context, b *active) error {
+// copyPagesForOneTurn publishes pages for turnTime. It reads each page while the previous one is
+// being published.
+func (w *worker) copyPagesForOneTurn(ctx context.Context, b *active) error {
 	if b.Since == 0 {
-		if err := w.begin(ctx, b); err != nil {
+		if err := w.startBackfill(ctx, b); err != nil {
 			return err
 		}
 	}
 	if w.Router.Unpublished(b.Table) {
 		// There is nothing to send, and the table may have no key to read it by.
-		return w.complete(ctx, b)
+		return w.markComplete(ctx, b)
 	}
 	var before *pageBuffer
 	began := time.Now()
 	after, until := b.After, began.Add(turnTime)
 	for i := 0; ; i++ {
 		p := &w.copier.pages[i%2]
-		wait.For(ctx, time.Until(w.schedule.allowed(b)))
-		err := w.copier.read(ctx, b, after, p)
+		wait.For(ctx, time.Until(w.schedule.nextPageAllowedAt(b)))
+		err := w.copier.readPage(ctx, b, after, p)
 		if err == nil {
-			w.schedule.pace(b, &p.progress)
+			w.schedule.throttleNextPage(b, &p.progress)
 		}
 		if publishErr := w.copier.awaitPublish(b, before); publishErr != nil {
 			return publishErr
 		}
-		reshaped := b.reshaped(p)
+		reshaped := b.tableShapeChanged(p)
 		if err != nil && !reshaped {
 			// If the table's shape changed, the error may only mean that the last key no longer
 			// fits.
 			return err
 		}
-		if reshaped || b.changed(p) {
+		if reshaped || b.shapeOrTopicChanged(p) {
 			w.Logger.InfoContext(ctx, "restarting a backfill from scratch, because the table, "+
 				"its key or its topic has changed", "table", b.Table)
-			b.restart()
+			b.resetProgress()
 			return nil
 		}
 		before, after = p, p.progress.Last
 		w.copier.startPublish(ctx, b, p)
-		if p.full && later(time.Now(), w.schedule.allowed(b)).Before(until) && b.Why != Refresh {
+		if p.full && laterTime(time.Now(), w.schedule.nextPageAllowedAt(b)).Before(until) && b.Why != Refresh {
 			continue
 		}
 		if err := w.copier.awaitPublish(b, before); err != nil {
 			return err
 		}
 		b.Took += min(time.Since(began), maxTurn+p.progress.Took)
-		if p.full && !w.copier.passedEnd(ctx, b) {
+		if p.full && !w.copier.onlyNewRowsRemain(ctx, b) {
 			return w.schedule.save(ctx, b, nil)
 		}
 		b.end = tableEnd{} // if the sweep is postponed, also send the rows inserted meanwhile
@@ -181,9 +182,9 @@ func (w *worker) turn(ctx context.Context, b *active) error {
 	}
 }
 
-// begin reserves the sequence number that precedes the first row, and records the gaps that the
-// backfill will close.
-func (w *worker) begin(ctx context.Context, b *active) error {
+// startBackfill reserves the sequence number that precedes the first row, and records the gaps that
+// the backfill will close.
+func (w *worker) startBackfill(ctx context.Context, b *active) error {
 	var gaps []source.Gap
 	if b.closesGaps() && b.Why != Refresh {
 		for _, g := range w.Repository.View().Gaps {

@@ -194,9 +194,9 @@ func (r *trackerFixture) GaveUp() bool                                  { return
 func (r *trackerFixture) Epoch() uint64                                 { return 1 }
 func (r *trackerFixture) Commit(context.Context, source.Position) error { return nil }
 func (r *trackerFixture) Covered() []source.Coverage                    { return r.covered }
-func (r *trackerFixture) Captured() []string                            { return r.captured }
+func (r *trackerFixture) CapturedForStores() []string                   { return r.captured }
 
-func (r *trackerFixture) KeepCaptured(_ context.Context, tables []string) error {
+func (r *trackerFixture) SaveCapturedForStores(_ context.Context, tables []string) error {
 	r.captured = tables
 	return nil
 }

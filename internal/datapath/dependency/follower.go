@@ -45,20 +45,20 @@ type edge struct {
 	lane   lane
 
 	// Only the publisher uses these.
-	layout   layout
+	layout   columnLayout
 	now, old []source.Value
 }
 
-func (e *edge) inputs() []string {
+func (e *edge) lookupInputs() []string {
 	if e.lookup == nil {
 		return nil
 	}
 	return e.lookup.Inputs
 }
 
-// edgesOf returns the dependency edges of a fill, without their follower. A table that cannot be
-// captured has no edge; it gets regular reconciliation passes instead.
-func edgesOf(rules *route.Router, f *Fill) (all []*edge) {
+// dependencyEdges returns the dependency edges of a fill, without their follower. A table that
+// cannot be captured has no edge; it gets regular reconciliation passes instead.
+func dependencyEdges(rules *route.Router, f *Fill) (all []*edge) {
 	if f.Trace == nil {
 		return nil
 	}
@@ -69,15 +69,15 @@ func edgesOf(rules *route.Router, f *Fill) (all []*edge) {
 			continue
 		}
 		if d.Untraced != "" {
-			all = append(all, &edge{table: d.Table, reads: d.Watched(d.Reads)})
+			all = append(all, &edge{table: d.Table, reads: d.WatchedColumns(d.Reads)})
 		}
 		for j := range d.Lookups {
 			switch l := &d.Lookups[j]; {
 			case root.Tombstones:
 				// A message after a tombstone would bring the row back in a compacted topic.
-				all = append(all, &edge{table: d.Table, reads: d.Watched(l.Reads)})
-			case !rules.Touches(d.Table, f.Table, f.Trace.Key, l):
-				all = append(all, &edge{table: d.Table, reads: d.Watched(l.Reads), lookup: l})
+				all = append(all, &edge{table: d.Table, reads: d.WatchedColumns(l.Reads)})
+			case !rules.TouchCoversLookup(d.Table, f.Table, f.Trace.Key, l):
+				all = append(all, &edge{table: d.Table, reads: d.WatchedColumns(l.Reads), lookup: l})
 			}
 		}
 	}
@@ -89,10 +89,10 @@ func (t *Tracker) newFollowers(ctx context.Context, fills []Fill, before *follow
 	made := &followers{fills: fills, byGroup: map[string]*follower{}, byTable: map[string][]*edge{}}
 	made.described = t.describeRoots(ctx, fills, before)
 	for i := range fills {
-		f, edges := &follower{Fill: fills[i]}, edgesOf(t.cfg.Router, &fills[i])
+		f, edges := &follower{Fill: fills[i]}, dependencyEdges(t.cfg.Router, &fills[i])
 		f.passes, made.byGroup[f.Group] = lane{to: f}, f
 		if hasLookup(edges) {
-			if err := t.addWriters(ctx, f, made.described); err != nil && ctx.Err() == nil {
+			if err := t.createKeyWriters(ctx, f, made.described); err != nil && ctx.Err() == nil {
 				t.cfg.Logger.WarnContext(ctx, "cannot map changes in a store's joined tables to the affected documents; "+
 					"each change to those tables triggers a full reconciliation of the store instead", "store", f.Store, "err", err)
 				made.describeFailed = true
@@ -100,7 +100,7 @@ func (t *Tracker) newFollowers(ctx context.Context, fills []Fill, before *follow
 		}
 		for _, e := range edges {
 			e.to, e.lane = f, lane{to: f, table: e.table, lookup: e.lookup}
-			e.now, e.old = make([]source.Value, len(e.inputs())), make([]source.Value, len(e.inputs()))
+			e.now, e.old = make([]source.Value, len(e.lookupInputs())), make([]source.Value, len(e.lookupInputs()))
 			made.byTable[e.table] = append(made.byTable[e.table], e)
 		}
 	}
@@ -119,7 +119,7 @@ func (t *Tracker) describeRoots(ctx context.Context, fills []Fill, before *follo
 	var changed []string
 	for i := range fills {
 		f := &fills[i]
-		if !hasLookup(edgesOf(t.cfg.Router, f)) {
+		if !hasLookup(dependencyEdges(t.cfg.Router, f)) {
 			continue
 		}
 		if before != nil {
@@ -138,13 +138,13 @@ func (t *Tracker) describeRoots(ctx context.Context, fills []Fill, before *follo
 	found, err := t.cfg.Database.Describe(ctx, changed)
 	for _, table := range changed {
 		if described[table] = found[table]; err != nil {
-			delete(described, table) // addWriters tries each table alone, and reports the error
+			delete(described, table) // createKeyWriters tries each table alone, and reports the error
 		}
 	}
 	return described
 }
 
-func (t *Tracker) addWriters(ctx context.Context, f *follower, described map[string]source.Description) error {
+func (t *Tracker) createKeyWriters(ctx context.Context, f *follower, described map[string]source.Description) error {
 	if _, known := described[f.Table]; !known {
 		found, err := t.cfg.Database.Describe(ctx, []string{f.Table})
 		if err != nil {
@@ -161,9 +161,10 @@ func (t *Tracker) addWriters(ctx context.Context, f *follower, described map[str
 	return nil
 }
 
-// Alter implements pipeline.Dependents. A change in the same batch may replace the request's commit
-// with an earlier commit. That is safe, because the server locks a table until its DDL is visible.
-func (t *Tracker) Alter(tables []source.Alteration) {
+// HandleDDL implements pipeline.Dependents. A change in the same batch may replace the request's
+// commit with an earlier commit. That is safe, because the server locks a table until its DDL is
+// visible.
+func (t *Tracker) HandleDDL(tables []source.Alteration) {
 	followed := t.followed.Load()
 	for _, f := range t.cfg.Records.Fills() { // not followed.fills, whose Started may be stale
 		to := followed.byGroup[f.Group]
@@ -171,15 +172,15 @@ func (t *Tracker) Alter(tables []source.Alteration) {
 			continue
 		}
 		for _, a := range tables {
-			if f.reads(a.Table) {
+			if f.readsTable(a.Table) {
 				t.queue.requestPass(to, a.Commit, a.Table, "was altered or replaced")
 			}
 		}
 	}
 }
 
-// reads reports whether the fill's query is known to read a table.
-func (f *Fill) reads(table string) bool {
+// readsTable reports whether the fill's query is known to read a table.
+func (f *Fill) readsTable(table string) bool {
 	named := func(d source.Dependency) bool { return d.Table == table }
 	return table == f.Table || f.Trace != nil && slices.ContainsFunc(f.Trace.Tables, named)
 }
@@ -188,42 +189,42 @@ func (f *Fill) reads(table string) bool {
 func (t *Tracker) Append(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) []kafkasync.Message {
 	for _, e := range t.followed.Load().byTable[c.Table.Name] {
 		if e.layout.table != c.Table {
-			e.layout = newLayout(c.Table, e)
+			e.layout = newColumnLayout(c.Table, e)
 		}
 		switch {
-		case c.Op == kafkasync.Updated && !e.layout.changed(c):
+		case c.Op == kafkasync.Updated && !e.layout.watchedColumnChanged(c):
 		case c.Op == kafkasync.Truncated:
 			t.queue.requestPass(e.to, commitOf(c), e.table, "was truncated")
 		case e.lookup == nil || e.to.direct == nil:
 			t.queue.requestPass(e.to, commitOf(c), e.table, "has changed")
 		default:
-			dst = t.follow(dst, buf, e, c)
+			dst = t.findAffectedDocuments(dst, buf, e, c)
 		}
 	}
 	return dst
 }
 
-// follow finds the documents affected by the new and by the old version of a row.
-func (t *Tracker) follow(dst []kafkasync.Message, buf *route.Buffer, e *edge, c *source.Change) []kafkasync.Message {
+// findAffectedDocuments finds the documents affected by the new and by the old version of a row.
+func (t *Tracker) findAffectedDocuments(dst []kafkasync.Message, buf *route.Buffer, e *edge, c *source.Change) []kafkasync.Message {
 	for i, column := range e.layout.inputs {
-		e.now[i], e.old[i] = e.layout.values(c, column)
+		e.now[i], e.old[i] = e.layout.newAndOldValue(c, column)
 	}
 	if c.Op != kafkasync.Deleted {
-		dst = t.find(dst, buf, e, c, e.now)
+		dst = t.resolveOrQueueLookup(dst, buf, e, c, e.now)
 	}
-	if c.Op == kafkasync.Deleted || c.Op == kafkasync.Updated && !slices.EqualFunc(e.now, e.old, equal) {
-		dst = t.find(dst, buf, e, c, e.old)
+	if c.Op == kafkasync.Deleted || c.Op == kafkasync.Updated && !slices.EqualFunc(e.now, e.old, knownEqual) {
+		dst = t.resolveOrQueueLookup(dst, buf, e, c, e.old)
 	}
 	return dst
 }
 
-func (t *Tracker) find(dst []kafkasync.Message, buf *route.Buffer, e *edge, c *source.Change, inputs []source.Value) []kafkasync.Message {
+func (t *Tracker) resolveOrQueueLookup(dst []kafkasync.Message, buf *route.Buffer, e *edge, c *source.Change, inputs []source.Value) []kafkasync.Message {
 	switch {
 	case e.layout.lossy, slices.ContainsFunc(inputs, func(v source.Value) bool { return v.Kind == source.Absent || v.Kind == source.Undecoded }):
 		t.queue.requestPass(e.to, commitOf(c), e.table, "has changed, and the WAL or binlog lacks a value that is needed to find the "+
 			"affected documents")
 	case !e.lookup.Direct:
-		t.queue.add(&e.lane, commitOf(c), inputs)
+		t.queue.addLookupRow(&e.lane, commitOf(c), inputs)
 	case slices.ContainsFunc(inputs, func(v source.Value) bool { return v.Kind == source.Null }):
 		// No key is NULL.
 	default:
@@ -239,35 +240,35 @@ func commitOf(c *source.Change) source.Commit {
 	return source.Commit{Pos: c.Place, Xid: c.Xid, At: c.Committed}
 }
 
-// layout locates the columns of an edge in the rows of one version of a table. An index is -1 for a
-// column that the WAL or binlog lacks.
-type layout struct {
+// columnLayout locates the columns of an edge in the rows of one version of a table. An index is -1
+// for a column that the WAL or binlog lacks.
+type columnLayout struct {
 	table         *source.Table
 	reads, inputs []int
 	oldUnknown    []bool // by column of the table
 	lossy         bool   // the decoded value of an input may be wrong
 }
 
-func newLayout(table *source.Table, e *edge) layout {
-	l := layout{table: table}
+func newColumnLayout(table *source.Table, e *edge) columnLayout {
+	l := columnLayout{table: table}
 	reads := e.reads.Columns
 	if e.reads.All {
 		reads = table.Columns
 	}
-	for _, name := range slices.Concat(reads, e.inputs()) {
+	for _, name := range slices.Concat(reads, e.lookupInputs()) {
 		l.reads = append(l.reads, slices.Index(table.Columns, name))
 	}
 	l.inputs = l.reads[len(reads):]
-	l.lossy = slices.ContainsFunc(e.inputs(), func(name string) bool { return slices.Contains(table.Lossy, name) })
+	l.lossy = slices.ContainsFunc(e.lookupInputs(), func(name string) bool { return slices.Contains(table.Lossy, name) })
 	for _, name := range table.Columns {
 		l.oldUnknown = append(l.oldUnknown, slices.Contains(table.OldUnknown, name))
 	}
 	return l
 }
 
-// values returns a column's value after and before a change. A value that the WAL or binlog lacks
-// is Absent.
-func (l *layout) values(c *source.Change, column int) (now, old source.Value) {
+// newAndOldValue returns a column's value after and before a change. A value that the WAL or binlog
+// lacks is Absent.
+func (l *columnLayout) newAndOldValue(c *source.Change, column int) (now, old source.Value) {
 	if column < 0 {
 		return now, old
 	}
@@ -287,18 +288,18 @@ func (l *layout) values(c *source.Change, column int) (now, old source.Value) {
 	return now, old
 }
 
-// changed reports whether an update may have changed a column that the edge reads.
-func (l *layout) changed(c *source.Change) bool {
+// watchedColumnChanged reports whether an update may have changed a column that the edge reads.
+func (l *columnLayout) watchedColumnChanged(c *source.Change) bool {
 	for _, column := range l.reads {
-		if !equal(l.values(c, column)) {
+		if !knownEqual(l.newAndOldValue(c, column)) {
 			return true
 		}
 	}
 	return c.Concealed
 }
 
-// equal reports whether two values are known to be equal.
-func equal(a, b source.Value) bool {
+// knownEqual reports whether two values are known to be equal.
+func knownEqual(a, b source.Value) bool {
 	known := a.Kind != source.Absent && (a.Kind != source.Undecoded || len(a.Bytes) > 0)
 	return known && a.Kind == b.Kind && bytes.Equal(a.Bytes, b.Bytes)
 }

@@ -10,13 +10,13 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestAlter_RequestsAPassForTheTablesOfAStartedFill(t *testing.T) {
+func TestHandleDDL_RequestsReconciliationOnceLoadHasStarted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTrackerFixture(t)
 		r.fills[0].Started = false
 		r.start()
 		alter := func(table, commit string) {
-			r.Alter([]source.Alteration{{Table: table, Commit: source.Commit{Pos: commit}}})
+			r.HandleDDL([]source.Alteration{{Table: table, Commit: source.Commit{Pos: commit}}})
 		}
 		alter(products, "before the start")
 		r.with(func() { r.fills[0].Started = true })
@@ -25,7 +25,7 @@ func TestAlter_RequestsAPassForTheTablesOfAStartedFill(t *testing.T) {
 		alter(products, "x")
 		r.pass(0)
 		alter(variants, "y")
-		if r.pass(0); r.Done(r.Queued()) {
+		if r.pass(0); r.Done(r.LastQueuedID()) {
 			t.Error("the checkpoint may pass DDL whose request is not stored")
 		}
 		r.pass(2 * time.Second)
@@ -39,7 +39,7 @@ func TestAppend_DoesNotTrustValuesThatHideAChange(t *testing.T) {
 		update := &source.Change{Table: tableOf(variants), Op: kafkasync.Updated, Old: row("1 7 0 0"), New: row("1 7 0 0"), Concealed: true}
 		update.Table.PrimaryKey = []string{"id"}
 		touching := newTrackerFixture(t, route.Rule{Match: products}, route.Rule{Match: variants, Touches: []route.Touch{touch}})
-		if _, err := touching.router.AppendTouched(nil, &touching.buf, update); err != nil || len(touching.router.Needed(&touching.buf.TouchQueries)) != 1 {
+		if _, err := touching.router.AppendTouched(nil, &touching.buf, update); err != nil || len(touching.router.CombineTouchQueries(&touching.buf.TouchQueries)) != 1 {
 			t.Errorf("got %v, want that a touch in place of the lookup follows a concealed update", err)
 		}
 
@@ -60,7 +60,7 @@ func TestAppend_DoesNotTrustValuesThatHideAChange(t *testing.T) {
 	})
 }
 
-func TestAppend_FollowsAnUpdateOfAMentionedColumn(t *testing.T) {
+func TestAppend_PropagatesUpdateOfColumnInQuery(t *testing.T) {
 	for want, mentioned := range [][]string{nil, {"counter"}} {
 		synctest.Test(t, func(t *testing.T) {
 			r := newTrackerFixture(t)

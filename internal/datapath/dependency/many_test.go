@@ -35,7 +35,7 @@ func TestTracker_DescribesOnlyNewRootsInOneCall(t *testing.T) {
 	})
 }
 
-func TestTracker_RestartsOnceForFillsThatArriveTogether(t *testing.T) {
+func TestTracker_RestartsOnceForStoresAddedTogether(t *testing.T) {
 	for name, test := range map[string]struct{ traced, seconds int }{
 		"all are traced":           {traced: 5, seconds: 5},
 		"the last is never traced": {traced: 4, seconds: 7},
@@ -78,7 +78,7 @@ func TestLookup_SharesPublishWithOtherStores(t *testing.T) {
 				r.sendTakes, r.rejected = 10*time.Millisecond, test.rejected
 				r.start()
 				r.change(tableOf(categories), kafkasync.Created, "", "1 0 0 0", "x")
-				mark := r.Queued()
+				mark := r.LastQueuedID()
 				if r.pass(time.Millisecond); r.Done(mark) {
 					t.Error("the checkpoint may advance before the messages are durable")
 				}

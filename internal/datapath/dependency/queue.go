@@ -52,7 +52,7 @@ type job struct {
 	alone   bool // the sender has failed, so the worker must publish the messages itself
 }
 
-func (j *job) expires() time.Time { return j.created.Add(maxWait) }
+func (j *job) deadline() time.Time { return j.created.Add(maxWait) }
 
 // queue holds the unfinished jobs. The publisher adds jobs, and one worker takes them.
 type queue struct {
@@ -75,26 +75,26 @@ func (q *queue) reset() {
 	q.jobs, q.bytes = nil, 0
 }
 
-// add queues the inputs of a row for a lookup.
-func (q *queue) add(l *lane, commit source.Commit, inputs []source.Value) {
+// addLookupRow queues the inputs of a row for a lookup.
+func (q *queue) addLookupRow(l *lane, commit source.Commit, inputs []source.Value) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.bytes >= maxBytes {
-		q.request(l.to, commit, l.table, "has changed faster than the affected documents can be looked up")
+		q.requestPassLocked(l.to, commit, l.table, "has changed faster than the affected documents can be looked up")
 		return
 	}
 	if !l.suspendedUntil.IsZero() && time.Now().Before(l.suspendedUntil) {
-		q.request(l.to, commit, l.table, "has changed, and the query that finds the affected documents failed recently")
+		q.requestPassLocked(l.to, commit, l.table, "has changed, and the query that finds the affected documents failed recently")
 		return
 	}
 	if l.open == nil || len(l.open.rows) >= maxRows || len(l.open.commits) >= maxCommits {
-		q.open(l).rows = map[string]struct{}{}
+		q.openJob(l).rows = map[string]struct{}{}
 	}
 	j, size := l.open, 0
 	if n := len(j.commits); n == 0 || j.commits[n-1] != commit {
 		j.commits, size = append(j.commits, commit), commitBytes
 	}
-	q.packed = pack(q.packed[:0], inputs)
+	q.packed = encodeRow(q.packed[:0], inputs)
 	if _, known := j.rows[string(q.packed)]; !known {
 		j.rows[string(q.packed)] = struct{}{}
 		size += len(q.packed) + rowOverhead
@@ -107,18 +107,18 @@ func (q *queue) add(l *lane, commit source.Commit, inputs []source.Value) {
 func (q *queue) requestPass(f *follower, commit source.Commit, table, event string) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.request(f, commit, table, event)
+	q.requestPassLocked(f, commit, table, event)
 }
 
-func (q *queue) request(f *follower, commit source.Commit, table, event string) {
+func (q *queue) requestPassLocked(f *follower, commit source.Commit, table, event string) {
 	if f.passes.open == nil {
-		q.open(&f.passes).why = table + " " + event
+		q.openJob(&f.passes).why = table + " " + event
 	}
 	f.passes.open.commits = append(f.passes.open.commits[:0], commit)
 }
 
-// open starts a new job in a lane.
-func (q *queue) open(l *lane) *job {
+// openJob starts a new job in a lane.
+func (q *queue) openJob(l *lane) *job {
 	q.last++
 	l.open = &job{id: q.last, lane: l, created: time.Now()}
 	q.jobs = append(q.jobs, l.open)
@@ -133,8 +133,8 @@ func (q *queue) wakeWorker() {
 	}
 }
 
-// hurry makes the queued requests for reconciliation passes due at once.
-func (q *queue) hurry() {
+// expeditePassRequests makes the queued requests for reconciliation passes due at once.
+func (q *queue) expeditePassRequests() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, j := range q.jobs {
@@ -145,10 +145,10 @@ func (q *queue) hurry() {
 	}
 }
 
-// take returns a job that may start now, or else the time when one may; the time is zero if the
-// queue is empty. It alternates between the oldest and the newest job, so that a single edit
+// takeReadyJob returns a job that may start now, or else the time when one may; the time is zero if
+// the queue is empty. It alternates between the oldest and the newest job, so that a single edit
 // overtakes a bulk change, and the checkpoint still advances.
-func (q *queue) take() (_ *job, next time.Time) {
+func (q *queue) takeReadyJob() (_ *job, next time.Time) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	order, now := slices.All(q.jobs), time.Now()
@@ -160,8 +160,8 @@ func (q *queue) take() (_ *job, next time.Time) {
 			continue
 		}
 		at := j.lane.readyAt
-		if at.After(j.expires()) {
-			at = j.expires()
+		if at.After(j.deadline()) {
+			at = j.deadline()
 		}
 		if !at.After(now) {
 			if q.newest = !q.newest; j.lane.open == j {
@@ -176,30 +176,30 @@ func (q *queue) take() (_ *job, next time.Time) {
 	return nil, next
 }
 
-// delay keeps the jobs of a lane from starting for the given time.
-func (q *queue) delay(l *lane, d time.Duration) {
+// delayLane keeps the jobs of a lane from starting for the given time.
+func (q *queue) delayLane(l *lane, d time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	l.readyAt = time.Now().Add(d)
 }
 
-// suspend makes the changes of a lane request passes instead of lookups, for suspendFor.
-func (q *queue) suspend(l *lane) {
+// suspendLookups makes the changes of a lane request passes instead of lookups, for suspendFor.
+func (q *queue) suspendLookups(l *lane) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	l.suspendedUntil = time.Now().Add(suspendFor)
 }
 
-// handOver marks a job as being with the sender, so that takeReadyJob skips it until finish or
+// markSending marks a job as being with the sender, so that takeReadyJob skips it until finish or
 // retryIndividually.
-func (q *queue) handOver(j *job) {
+func (q *queue) markSending(j *job) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	j.sending = true
 }
 
-// retryAlone makes jobs run again, after publishing their messages together has failed.
-func (q *queue) retryAlone(jobs []*job) {
+// retryIndividually makes jobs run again, after publishing their messages together has failed.
+func (q *queue) retryIndividually(jobs []*job) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, j := range jobs {
@@ -225,16 +225,16 @@ func (q *queue) remove(selected func(*job) bool) {
 	})
 }
 
-// replace removes last and the earlier jobs of its lane, once a stored pass request covers last's
-// commits.
-func (q *queue) replace(last *job) {
+// removeLaneJobsUpTo removes last and the earlier jobs of its lane, once a stored pass request
+// covers last's commits.
+func (q *queue) removeLaneJobsUpTo(last *job) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.remove(func(j *job) bool { return j.lane == last.lane && j.id <= last.id })
 }
 
-// seal closes a lane's open job to further rows, and returns the lane's newest job.
-func (q *queue) seal(l *lane) (newest *job) {
+// closeOpenJob closes a lane's open job to further rows, and returns the lane's newest job.
+func (q *queue) closeOpenJob(l *lane) (newest *job) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	l.open = nil
@@ -246,19 +246,19 @@ func (q *queue) seal(l *lane) (newest *job) {
 	return newest
 }
 
-func (q *queue) mark() uint64 {
+func (q *queue) lastJobID() uint64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.last
 }
 
-func (q *queue) done(mark uint64) bool {
+func (q *queue) isDoneUpTo(mark uint64) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return len(q.jobs) == 0 || q.jobs[0].id > mark
 }
 
-func (q *queue) age() time.Duration {
+func (q *queue) oldestJobAge() time.Duration {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if len(q.jobs) == 0 {
@@ -267,16 +267,16 @@ func (q *queue) age() time.Duration {
 	return time.Since(q.jobs[0].created)
 }
 
-// pack appends values, each as its kind, its length and its bytes.
-func pack(dst []byte, values []source.Value) []byte {
+// encodeRow appends values, each as its kind, its length and its bytes.
+func encodeRow(dst []byte, values []source.Value) []byte {
 	for _, v := range values {
 		dst = append(binary.BigEndian.AppendUint32(append(dst, byte(v.Kind)), uint32(len(v.Bytes))), v.Bytes...)
 	}
 	return dst
 }
 
-// unpack returns the rows of a job.
-func (j *job) unpack() [][]source.Value {
+// decodeRows returns the rows of a job.
+func (j *job) decodeRows() [][]source.Value {
 	const header = 5
 	rows := make([][]source.Value, len(j.rows))
 	for i, packed := range slices.Sorted(maps.Keys(j.rows)) {

@@ -43,9 +43,10 @@ func (s *sender) send(ctx context.Context, messages []kafkasync.Message) error {
 	return s.out.Send(ctx, messages)
 }
 
-// add finishes a job once its last messages are durable. Until then, the job holds the checkpoint.
-func (s *sender) add(ctx context.Context, j *job, messages []kafkasync.Message) {
-	s.queue.handOver(j)
+// enqueueResult finishes a job once its last messages are durable. Until then, the job holds the
+// checkpoint.
+func (s *sender) enqueueResult(ctx context.Context, j *job, messages []kafkasync.Message) {
+	s.queue.markSending(j)
 	select {
 	case s.results <- result{j, messages}:
 	case <-ctx.Done():
@@ -65,7 +66,7 @@ func (s *sender) run(ctx context.Context) {
 			if s.send(ctx, messages) == nil {
 				s.queue.finish(jobs...)
 			} else { // the worker finds out which job causes the error, and reports the error
-				s.queue.retryAlone(jobs)
+				s.queue.retryIndividually(jobs)
 			}
 		case <-ctx.Done():
 			return

@@ -22,15 +22,15 @@ type Table struct {
 	Advice  []source.Advice
 }
 
-// Tables applies the configured table rules to the dependencies of a query. uncovered returns why
-// the pipeline does not capture a table, or "".
-func Tables(rules *route.Router, root string, trace *source.Trace, uncovered func(table string) string) []Table {
+// ClassifyTables applies the configured table rules to the dependencies of a query. uncovered
+// returns why the pipeline does not capture a table, or "".
+func ClassifyTables(rules *route.Router, root string, trace *source.Trace, uncovered func(table string) string) []Table {
 	rootRule, _ := rules.Rule(root)
 	all := make([]Table, len(trace.Tables))
 	for i := range trace.Tables {
 		d := &trace.Tables[i]
 		t := Table{Name: d.Table, Unseen: true, Advice: d.Advice}
-		t.Ignored = slices.DeleteFunc(rules.Ignored(d.Table, keyOf(d.Table, root, trace)), func(column string) bool {
+		t.Ignored = slices.DeleteFunc(rules.Ignored(d.Table, keyColumnsOf(d.Table, root, trace)), func(column string) bool {
 			return !d.Reads.All && !slices.Contains(d.Reads.Columns, column)
 		})
 		switch rule, _ := rules.Rule(d.Table); {
@@ -43,24 +43,24 @@ func Tables(rules *route.Router, root string, trace *source.Trace, uncovered fun
 		case len(t.Ignored) > 0:
 			t.Reason = "the table's rule ignores " + strings.Join(t.Ignored, ", ") + ", which the query reads"
 		default:
-			t.Unseen, t.Reason = false, whyReconciled(d, rootRule.Tombstones)
+			t.Unseen, t.Reason = false, whyChangesNeedPass(d, rootRule.Tombstones)
 		}
 		all[i] = t
 	}
 	return all
 }
 
-// keyOf returns a table's key columns. A trace knows only those of the root table.
-func keyOf(table, root string, trace *source.Trace) []string {
+// keyColumnsOf returns a table's key columns. A trace knows only those of the root table.
+func keyColumnsOf(table, root string, trace *source.Trace) []string {
 	if table == root {
 		return trace.Key
 	}
 	return nil
 }
 
-// whyReconciled returns why changes of a captured table request a reconciliation pass; "" if none
-// does.
-func whyReconciled(d *source.Dependency, tombstones bool) string {
+// whyChangesNeedPass returns why changes of a captured table request a reconciliation pass; "" if
+// none does.
+func whyChangesNeedPass(d *source.Dependency, tombstones bool) string {
 	switch {
 	case d.Untraced != "":
 		return d.Untraced
@@ -73,9 +73,9 @@ func whyReconciled(d *source.Dependency, tombstones bool) string {
 	return ""
 }
 
-// Regular returns why a query needs continuous passes; "" if the WAL or binlog shows every change
-// to its documents.
-func Regular(trace *source.Trace, tables []Table) string {
+// WhyContinuousPasses returns why a query needs continuous passes; "" if the WAL or binlog shows
+// every change to its documents.
+func WhyContinuousPasses(trace *source.Trace, tables []Table) string {
 	if len(trace.Volatile) > 0 {
 		return trace.Volatile[0]
 	}

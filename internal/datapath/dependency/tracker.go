@@ -101,17 +101,17 @@ func (t *Tracker) Prepare(ctx context.Context, run pipeline.Capture) error {
 		if !wait.For(ctx, pollInterval) {
 			return context.Cause(ctx)
 		}
-		fills = t.awaitTraces(ctx, t.cfg.Records.Fills())
+		fills = t.awaitDependencyAnalysis(ctx, t.cfg.Records.Fills())
 	}
-	needs := t.needs(fills)
+	needs := t.captureNeeds(fills)
 	implied := slices.Concat(needs.Roots, slices.Collect(maps.Keys(needs.Reads)))
 	implied = slices.DeleteFunc(implied, t.hasRule)
-	for _, table := range run.Captured() {
-		if covers(run.Covered(), table) && !t.hasRule(table) && !slices.Contains(implied, table) {
+	for _, table := range run.CapturedForStores() {
+		if isCaptured(run.Covered(), table) && !t.hasRule(table) && !slices.Contains(implied, table) {
 			needs.Released = append(needs.Released, table)
 		}
 	}
-	if err := run.KeepCaptured(ctx, slices.Compact(slices.Sorted(slices.Values(slices.Concat(implied, needs.Released))))); err != nil {
+	if err := run.SaveCapturedForStores(ctx, slices.Compact(slices.Sorted(slices.Values(slices.Concat(implied, needs.Released))))); err != nil {
 		return err
 	}
 	t.cfg.Router.SetNeeds(needs)
@@ -122,7 +122,7 @@ func (t *Tracker) Prepare(ctx context.Context, run pipeline.Capture) error {
 	}
 	// The Raft state machine itself records lost changes as gaps, so Gaps never sees them.
 	for i := range fills {
-		if f := &fills[i]; len(edgesOf(t.cfg.Router, f)) > 0 {
+		if f := &fills[i]; len(dependencyEdges(t.cfg.Router, f)) > 0 {
 			if err := t.cfg.Records.RequestPass(ctx, f, "changes in the WAL or binlog were lost", source.Commit{}); err != nil {
 				return err
 			}
@@ -137,7 +137,7 @@ func (t *Tracker) hasRule(table string) bool {
 	return ok
 }
 
-func covers(covered []source.Coverage, table string) bool {
+func isCaptured(covered []source.Coverage, table string) bool {
 	return slices.ContainsFunc(covered, func(c source.Coverage) bool { return c.Table == table })
 }
 
@@ -150,20 +150,20 @@ func Needs(cluster string, rules *route.Router, fills []Fill) route.Needs {
 		if _, hasRule := rules.Rule(f.Table); !hasRule && !slices.Contains(needs.Roots, f.Table) {
 			needs.Roots = append(needs.Roots, f.Table)
 		}
-		for _, e := range edgesOf(rules, f) {
+		for _, e := range dependencyEdges(rules, f) {
 			reads := needs.Reads[e.table]
 			reads.All = reads.All || e.reads.All
-			reads.Columns = slices.Compact(slices.Sorted(slices.Values(slices.Concat(reads.Columns, e.reads.Columns, e.inputs()))))
+			reads.Columns = slices.Compact(slices.Sorted(slices.Values(slices.Concat(reads.Columns, e.reads.Columns, e.lookupInputs()))))
 			needs.Reads[e.table] = reads
 		}
 	}
 	return needs
 }
 
-func (t *Tracker) needs(fills []Fill) route.Needs {
+func (t *Tracker) captureNeeds(fills []Fill) route.Needs {
 	needs := Needs(t.cfg.Cluster, t.cfg.Router, fills)
 	if t.cfg.Targets != nil {
-		needs.Targets = Uncaptured(t.cfg.Router, t.cfg.Targets(), fills)
+		needs.Targets = UnreadTargetTables(t.cfg.Router, t.cfg.Targets(), fills)
 	}
 	return needs
 }
@@ -171,11 +171,12 @@ func (t *Tracker) needs(fills []Fill) route.Needs {
 // targetsChanged reports whether the run must restart because a store of any pipeline has started
 // or stopped writing to this database.
 func (t *Tracker) targetsChanged(fills []Fill) bool {
-	return t.cfg.Targets != nil && !slices.Equal(Uncaptured(t.cfg.Router, t.cfg.Targets(), fills), t.captured.Targets) && t.needsRestart(fills)
+	return t.cfg.Targets != nil && !slices.Equal(UnreadTargetTables(t.cfg.Router, t.cfg.Targets(), fills), t.captured.Targets) && t.needsRestart(fills)
 }
 
-// Uncaptured returns route.Needs.Targets: the targets that a rule matches, but no fill reads.
-func Uncaptured(rules *route.Router, targets []string, fills []Fill) []string {
+// UnreadTargetTables returns route.Needs.Targets: the targets that a rule matches, but no fill
+// reads.
+func UnreadTargetTables(rules *route.Router, targets []string, fills []Fill) []string {
 	return slices.DeleteFunc(slices.Clone(targets), func(table string) bool {
 		_, hasRule := rules.Rule(table)
 		return !hasRule || slices.ContainsFunc(fills, func(f Fill) bool {
@@ -188,12 +189,12 @@ func Uncaptured(rules *route.Router, targets []string, fills []Fill) []string {
 // releases a table only once all fills have their dependencies, because a new fill usually needs
 // the tables of the fill that it replaces.
 func (t *Tracker) needsRestart(fills []Fill) bool {
-	has, wants := &t.captured, t.needs(fills)
-	if !subset(wants.Roots, has.Roots) || !subset(has.Targets, wants.Targets) {
+	has, wants := &t.captured, t.captureNeeds(fills)
+	if !isSubset(wants.Roots, has.Roots) || !isSubset(has.Targets, wants.Targets) {
 		return true
 	}
 	for table, want := range wants.Reads {
-		if reads, ok := has.Reads[table]; !ok || !reads.All && (want.All || !subset(want.Columns, reads.Columns)) {
+		if reads, ok := has.Reads[table]; !ok || !reads.All && (want.All || !isSubset(want.Columns, reads.Columns)) {
 			return true
 		}
 	}
@@ -205,10 +206,10 @@ func (t *Tracker) needsRestart(fills []Fill) bool {
 			return true
 		}
 	}
-	return !subset(has.Roots, wants.Roots) || !subset(wants.Targets, has.Targets)
+	return !isSubset(has.Roots, wants.Roots) || !isSubset(wants.Targets, has.Targets)
 }
 
-func subset(some, all []string) bool {
+func isSubset(some, all []string) bool {
 	return !slices.ContainsFunc(some, func(name string) bool { return !slices.Contains(all, name) })
 }
 
@@ -219,14 +220,14 @@ func (t *Tracker) Gaps(ctx context.Context, before []source.Coverage, gaps []sou
 	requested := map[string]bool{} // by group
 	for _, g := range gaps {
 		// A fill that starts later loads the rows from before the table was captured anyway.
-		first, keep := g.Cause == source.Existing || !covers(before, g.Table), t.hasRule(g.Table)
+		first, keep := g.Cause == source.Existing || !isCaptured(before, g.Table), t.hasRule(g.Table)
 		for i := range fills {
 			f := &fills[i]
 			if first && !f.Started {
 				continue
 			}
 			keep = keep || f.Table == g.Table
-			if requested[f.Group] || !slices.ContainsFunc(edgesOf(t.cfg.Router, f), func(e *edge) bool { return e.table == g.Table }) {
+			if requested[f.Group] || !slices.ContainsFunc(dependencyEdges(t.cfg.Router, f), func(e *edge) bool { return e.table == g.Table }) {
 				continue
 			}
 			requested[f.Group] = true
@@ -259,7 +260,7 @@ func (t *Tracker) Run(ctx context.Context, out pipeline.Sender) error {
 	var working sync.WaitGroup
 	working.Go(func() { end(w.run(ctx)) })
 	working.Go(func() { w.sender.run(ctx) })
-	end(t.watch(ctx))
+	end(t.watchActiveFills(ctx))
 	working.Wait()
 	// The publisher may still route a batch, so keep the followers. Mark them as partial, so that
 	// the leader does not mistake them for those of a running pipeline.
@@ -269,9 +270,9 @@ func (t *Tracker) Run(ctx context.Context, out pipeline.Sender) error {
 	return context.Cause(ctx)
 }
 
-// watch replaces the followers whenever the active fills change, until the run must restart or ctx
-// ends.
-func (t *Tracker) watch(ctx context.Context) error {
+// watchActiveFills replaces the followers whenever the active fills change, until the run must
+// restart or ctx ends.
+func (t *Tracker) watchActiveFills(ctx context.Context) error {
 	for wait.For(ctx, pollInterval) {
 		changed := t.cfg.Records.Changed() // before the fills are read, so that no change is missed
 		fills, current := t.cfg.Records.Fills(), t.followed.Load()
@@ -284,7 +285,7 @@ func (t *Tracker) watch(ctx context.Context) error {
 			case <-ctx.Done():
 			}
 		case t.needsRestart(fills):
-			if !t.needsRestart(t.awaitTraces(ctx, fills)) || ctx.Err() != nil {
+			if !t.needsRestart(t.awaitDependencyAnalysis(ctx, fills)) || ctx.Err() != nil {
 				continue
 			}
 			t.cfg.Logger.InfoContext(ctx, "restarting the pipeline, because the tables or columns that its stores read have changed")
@@ -298,9 +299,9 @@ func (t *Tracker) watch(ctx context.Context) error {
 
 func sameFill(a, b Fill) bool { return a.Group == b.Group && reflect.DeepEqual(a.Trace, b.Trace) }
 
-// awaitTraces waits while the dependencies of new fills keep arriving, so that one start of the
-// pipeline covers them all. It returns the active fills.
-func (t *Tracker) awaitTraces(ctx context.Context, fills []Fill) []Fill {
+// awaitDependencyAnalysis waits while the dependencies of new fills keep arriving, so that one
+// start of the pipeline covers them all. It returns the active fills.
+func (t *Tracker) awaitDependencyAnalysis(ctx context.Context, fills []Fill) []Fill {
 	untraced := func(f Fill) bool { return f.Trace == nil && !f.Started }
 	began := time.Now()
 	for changed := began; slices.ContainsFunc(fills, untraced) && time.Since(changed) < traceGap && time.Since(began) < maxTraceWait; {
@@ -314,9 +315,9 @@ func (t *Tracker) awaitTraces(ctx context.Context, fills []Fill) []Fill {
 	return fills
 }
 
-// Follows returns the dependencies that the running pipeline tracks for a fill, and since when; nil
-// if it tracks none.
-func (t *Tracker) Follows(group string) (*source.Trace, time.Time) {
+// TrackedDependencies returns the dependencies that the running pipeline tracks for a fill, and
+// since when; nil if it tracks none.
+func (t *Tracker) TrackedDependencies(group string) (*source.Trace, time.Time) {
 	current := t.followed.Load()
 	if current == nil || current.partial {
 		return nil, time.Time{}
@@ -329,15 +330,15 @@ func (t *Tracker) Follows(group string) (*source.Trace, time.Time) {
 	return nil, time.Time{}
 }
 
-// Queued implements pipeline.Dependents.
-func (t *Tracker) Queued() uint64 { return t.queue.mark() }
+// LastQueuedID implements pipeline.Dependents.
+func (t *Tracker) LastQueuedID() uint64 { return t.queue.lastJobID() }
 
 // Done implements pipeline.Dependents.
-func (t *Tracker) Done(mark uint64) bool { return t.queue.done(mark) }
+func (t *Tracker) Done(mark uint64) bool { return t.queue.isDoneUpTo(mark) }
 
 // Behind returns how long the oldest lookup or request has been waiting; 0 if none is.
-func (t *Tracker) Behind() time.Duration { return t.queue.age() }
+func (t *Tracker) Behind() time.Duration { return t.queue.oldestJobAge() }
 
-// Hurry stores the queued requests for reconciliation passes at once, because they hold back the
-// checkpoint.
-func (t *Tracker) Hurry() { t.queue.hurry() }
+// ExpeditePassRequests stores the queued requests for reconciliation passes at once, because they
+// hold back the checkpoint.
+func (t *Tracker) ExpeditePassRequests() { t.queue.expeditePassRequests() }

@@ -16,7 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestAppend_EmitsMessagesOrRequestsPass(t *testing.T) {
+func TestAppend_EmitsMessagesOrRequestsReconciliation(t *testing.T) {
 	const c, u, d = kafkasync.Created, kafkasync.Updated, kafkasync.Deleted
 	touch := func(changed ...string) []route.Rule {
 		to := route.Touch{Table: products, Columns: []route.Column{{Name: "id", Source: "parent"}}, Changed: changed}
@@ -65,26 +65,26 @@ func TestAppend_EmitsMessagesOrRequestsPass(t *testing.T) {
 				got := r.change(tt.table, tt.op, tt.old, tt.now, "x")
 				synctest.Wait()
 				r.with(func() { got = slices.Concat(got, r.sent, slices.Repeat([]string{"pass"}, len(r.passes))) })
-				if text := strings.ReplaceAll(strings.Join(got, " "), " for a", ""); text != tt.want || !r.Done(r.Queued()) {
-					t.Errorf("got %q and done %t, want %q", text, r.Done(r.Queued()), tt.want)
+				if text := strings.ReplaceAll(strings.Join(got, " "), " for a", ""); text != tt.want || !r.Done(r.LastQueuedID()) {
+					t.Errorf("got %q and done %t, want %q", text, r.Done(r.LastQueuedID()), tt.want)
 				}
 			})
 		})
 	}
 }
 
-func TestTracker_AddsFillWithoutRestart(t *testing.T) {
+func TestTracker_AddsIndexGenerationWithoutRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTrackerFixture(t)
 		r.start()
 		r.with(func() { r.fills = append(r.fills, dependency.Fill{Group: "b", Table: products, Trace: shopTrace()}) })
-		if trace, _ := r.Follows("b"); trace != nil {
+		if trace, _ := r.TrackedDependencies("b"); trace != nil {
 			t.Error("the new fill is followed before the tracker has seen it")
 		}
 		r.pass(time.Second)
 		direct := slices.Concat(r.change(tableOf(variants), kafkasync.Created, "", "1 7 0 0", "x"), r.change(tableOf(variants), kafkasync.Created, "", "2 7 0 0", "x"))
 		r.has("messages of a transaction", &direct, "7 for a", "7 for b")
-		if trace, _ := r.Follows("b"); trace == nil || len(r.ended) > 0 {
+		if trace, _ := r.TrackedDependencies("b"); trace == nil || len(r.ended) > 0 {
 			t.Errorf("got the trace %v and %d ended runs, want that the same run follows the new fill", trace, len(r.ended))
 		}
 	})
@@ -98,7 +98,7 @@ func TestQueue_SingleEditOvertakesBulkChange(t *testing.T) {
 		for id := range 20_000 {
 			r.change(table, kafkasync.Created, "", fmt.Sprint(id/2+1, " 0 0 0"), "bulk")
 		}
-		bulk := r.Queued()
+		bulk := r.LastQueuedID()
 		r.pass(2500 * time.Millisecond)
 		r.change(table, kafkasync.Created, "", "0 0 0 0", "edit")
 		r.pass(3 * time.Second)
@@ -109,14 +109,14 @@ func TestQueue_SingleEditOvertakesBulkChange(t *testing.T) {
 		})
 		r.pass(20 * time.Second)
 		r.with(func() {
-			if keys := slices.Compact(slices.Sorted(slices.Values(r.sent))); len(keys) != 10_001 || len(r.batches) > 12 || len(r.passes) > 0 || !r.Done(r.Queued()) {
+			if keys := slices.Compact(slices.Sorted(slices.Values(r.sent))); len(keys) != 10_001 || len(r.batches) > 12 || len(r.passes) > 0 || !r.Done(r.LastQueuedID()) {
 				t.Errorf("got %d keys from the batches %v and the passes %q, want 10001 from full batches and no pass", len(keys), r.batches, r.passes)
 			}
 		})
 	})
 }
 
-func TestLookup_HoldsCheckpointUntilPublishedOrPassIsStored(t *testing.T) {
+func TestLookup_BlocksCheckpointUntilPublishedOrReconciliationIsRequested(t *testing.T) {
 	const late = "finding the documents affected by a change to public.categories took longer than 1m0s @y"
 	for _, tt := range []struct {
 		name         string
@@ -135,7 +135,7 @@ func TestLookup_HoldsCheckpointUntilPublishedOrPassIsStored(t *testing.T) {
 				tt.lastError(r)
 				r.start()
 				r.change(tableOf(categories), kafkasync.Created, "", "1 0 0 0", "x")
-				first := r.Queued()
+				first := r.LastQueuedID()
 				r.pass(10 * time.Second)
 				r.change(tableOf(categories), kafkasync.Created, "", "2 0 0 0", "y")
 				if r.Done(first) || r.Behind() != 10*time.Second {
@@ -148,7 +148,7 @@ func TestLookup_HoldsCheckpointUntilPublishedOrPassIsStored(t *testing.T) {
 				r.with(func() { slices.Sort(r.sent) })
 				r.has("messages", &r.sent, tt.sent...)
 				r.has("passes", &r.passes, tt.passes...)
-				if !r.Done(r.Queued()) {
+				if !r.Done(r.LastQueuedID()) {
 					t.Error("the checkpoint is still held")
 				}
 			})
@@ -196,7 +196,7 @@ func TestLookup_IsThrottledIfItScans(t *testing.T) {
 	})
 }
 
-func TestQueue_RequestsPassWhenFull(t *testing.T) {
+func TestQueue_RequestsReconciliationWhenFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, table, large := newTrackerFixture(t), tableOf(categories), strings.Repeat("1", 1<<20)
 		r.fails = errors.New("connection refused")
@@ -213,7 +213,7 @@ func TestQueue_RequestsPassWhenFull(t *testing.T) {
 	})
 }
 
-func TestTracker_CapturesTableWhileFillNeedsIt(t *testing.T) {
+func TestTracker_CapturesTableWhileStoreNeedsIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTrackerFixture(t, route.Rule{Match: settings, Skip: true})
 		without := shopTrace()
@@ -225,7 +225,7 @@ func TestTracker_CapturesTableWhileFillNeedsIt(t *testing.T) {
 			if got := len(r.ended) > 0; got != restarts || got && !errors.Is(<-r.ended, pipeline.ErrRestart) {
 				t.Fatalf("got an ended run: %t, want a restart: %t", got, restarts)
 			}
-			if followed, _ := r.Follows("a"); restarts && followed != nil {
+			if followed, _ := r.TrackedDependencies("a"); restarts && followed != nil {
 				t.Error("the fill is followed between two runs")
 			}
 			if restarts {
@@ -254,7 +254,7 @@ func TestTracker_CapturesTableWhileFillNeedsIt(t *testing.T) {
 	})
 }
 
-func TestGaps_RequestPassesForDependencies(t *testing.T) {
+func TestFilterGaps_RequestsReconciliationForJoinedTables(t *testing.T) {
 	before := []source.Coverage{{Table: products}, {Table: variants}}
 	for _, tt := range []struct {
 		name       string

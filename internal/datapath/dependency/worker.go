@@ -37,7 +37,7 @@ type worker struct {
 	newFinder func() source.Finder
 	finder    source.Finder // nil until the first lookup
 
-	failed   wait.News
+	failed   wait.ErrorDeduper
 	buf      route.Buffer
 	messages []kafkasync.Message // found by the running lookup, and not published yet
 }
@@ -50,16 +50,16 @@ func (w *worker) run(ctx context.Context) error {
 		}
 	}()
 	for ctx.Err() == nil {
-		j, next := w.queue.take()
+		j, next := w.queue.takeReadyJob()
 		var err error
 		switch {
 		case j == nil:
-			w.await(ctx, next)
+			w.awaitJob(ctx, next)
 		case j.lane.lookup == nil:
 			err = w.requestPass(ctx, j, j.why)
-			w.queue.delay(j.lane, requestInterval)
+			w.queue.delayLane(j.lane, requestInterval)
 		default:
-			err = w.lookUp(ctx, j)
+			err = w.runLookupJob(ctx, j)
 		}
 		if err != nil {
 			return err
@@ -68,8 +68,8 @@ func (w *worker) run(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// await blocks until a job is added, or until the given time if that is not zero.
-func (w *worker) await(ctx context.Context, until time.Time) {
+// awaitJob blocks until a job is added, or until the given time if that is not zero.
+func (w *worker) awaitJob(ctx context.Context, until time.Time) {
 	var due <-chan time.Time
 	if !until.IsZero() {
 		timer := time.NewTimer(time.Until(until))
@@ -90,16 +90,16 @@ func (w *worker) requestPass(ctx context.Context, j *job, why string) error {
 	if err := w.records.RequestPass(ctx, f, why, j.commits[len(j.commits)-1]); err != nil {
 		return fmt.Errorf("requesting a reconciliation pass for store %s: %w", f.Store, err)
 	}
-	w.queue.replace(j)
+	w.queue.removeLaneJobsUpTo(j)
 	return nil
 }
 
-// lookUp runs a lookup. After an error, the job stays in the queue for a retry, or a pass replaces
-// all jobs of the lane.
-func (w *worker) lookUp(ctx context.Context, j *job) error {
+// runLookupJob runs a lookup. After an error, the job stays in the queue for a retry, or a pass
+// replaces all jobs of the lane.
+func (w *worker) runLookupJob(ctx context.Context, j *job) error {
 	l := j.lane
-	if !time.Now().Before(j.expires()) {
-		return w.requestPass(ctx, w.queue.seal(l),
+	if !time.Now().Before(j.deadline()) {
+		return w.requestPass(ctx, w.queue.closeOpenJob(l),
 			"finding the documents affected by a change to "+l.table+" took longer than "+maxWait.String())
 	}
 	w.buf.Reset()
@@ -108,13 +108,13 @@ func (w *worker) lookUp(ctx context.Context, j *job) error {
 	switch {
 	case err == nil:
 		if l.lookup.Scans {
-			w.queue.delay(l, scanDelayFactor*took)
+			w.queue.delayLane(l, scanDelayFactor*took)
 		}
 		if len(w.messages) == 0 {
 			w.queue.finish(j)
 			return nil
 		}
-		w.sender.add(ctx, j, w.messages)
+		w.sender.enqueueResult(ctx, j, w.messages)
 		w.buf, w.messages = route.Buffer{}, nil // the sender owns their memory now
 		return nil
 	case ctx.Err() != nil:
@@ -125,11 +125,11 @@ func (w *worker) lookUp(ctx context.Context, j *job) error {
 			"store", l.to.Store, "table", l.table, "err", err)
 	}
 	if !errors.Is(err, source.ErrLookupFailed) && kafkasync.ClassOf(err) != kafkasync.Stop {
-		w.queue.delay(l, retryAfter)
+		w.queue.delayLane(l, retryAfter)
 		return nil
 	}
-	w.queue.suspend(l)
-	return w.requestPass(ctx, w.queue.seal(l), "the query that finds the documents affected by a change to "+l.table+" failed")
+	w.queue.suspendLookups(l)
+	return w.requestPass(ctx, w.queue.closeOpenJob(l), "the query that finds the documents affected by a change to "+l.table+" failed")
 }
 
 // find runs a job's lookup, and publishes a message for each affected document. took is the time
@@ -139,7 +139,7 @@ func (w *worker) find(ctx context.Context, j *job) (took time.Duration, err erro
 		w.finder = w.newFinder()
 	}
 	// The deadline does not apply to Kafka, because a canceled publish ends the run.
-	limited, cancel := context.WithDeadline(ctx, j.expires())
+	limited, cancel := context.WithDeadline(ctx, j.deadline())
 	defer cancel()
 	if err := w.finder.Await(limited, j.commits); err != nil {
 		return 0, fmt.Errorf("waiting for committed transactions to become visible: %w", err)
@@ -147,7 +147,7 @@ func (w *worker) find(ctx context.Context, j *job) (took time.Duration, err erro
 	to, began := j.lane.to, time.Now()
 	cause := &source.Change{Committed: j.commits[0].At}
 	var sending time.Duration
-	err = w.finder.Find(limited, to.Table, j.lane.lookup, j.unpack(), func(keys [][]source.Value) (err error) {
+	err = w.finder.Find(limited, to.Table, j.lane.lookup, j.decodeRows(), func(keys [][]source.Value) (err error) {
 		defer func(since time.Time) { sending += time.Since(since) }(time.Now())
 		for _, key := range keys {
 			if w.messages, err = to.found.Append(w.messages, &w.buf, cause, key); err != nil {
@@ -155,7 +155,7 @@ func (w *worker) find(ctx context.Context, j *job) (took time.Duration, err erro
 			}
 		}
 		if len(w.messages) == 0 || len(w.messages) <= smallResult && !j.alone {
-			return nil // lookUp passes them to the sender
+			return nil // runLookupJob passes them to the sender
 		}
 		err = w.sender.send(ctx, w.messages)
 		w.buf.Reset()

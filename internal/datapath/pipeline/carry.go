@@ -14,20 +14,20 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// carry runs the reader, publisher and committer until one fails or ctx is canceled. It then waits
-// for them and commits the last acknowledged position.
-func (p *Pipeline) carry(ctx context.Context, lease *runLease, from source.Position, stream source.Stream, out sink.Sink, topics *topicMonitor) error {
+// streamChanges runs the reader, publisher and committer until one fails or ctx is canceled. It
+// then waits for them and commits the last acknowledged position.
+func (p *Pipeline) streamChanges(ctx context.Context, lease *runLease, from source.Position, stream source.Stream, out sink.Sink, topics *topicMonitor) error {
 	ctx, end := context.WithCancelCause(ctx) // the first cause wins
 	defer end(nil)
-	publishCtx, endPublish := wait.Outliving(ctx, flightGrace)
+	publishCtx, endPublish := wait.WithGracePeriod(ctx, flightGrace)
 	defer endPublish()
 
-	acked := &progress{moved: make(chan struct{}, 1)}
+	acked := &ackedPosition{moved: make(chan struct{}, 1)}
 	touched := &touchedRows{queueBackfill: p.cfg.QueueTouchQuery, lease: lease, log: p.log}
 	read := &reader{stream: stream, status: p.status}
 	publish := &publisher{
 		router: p.cfg.Router, dependents: p.cfg.Dependents, sink: out, lease: lease, acked: acked, status: p.status,
-		seq: newSequence(lease.Floor()), pairs: newPairRegistry(out, lease), tombstones: newRecentTombstones(), changed: newChangedRows(), touched: touched,
+		seq: newSequence(lease.Floor()), pairs: newDelayedTopicRegistry(out, lease), tombstones: newRecentTombstones(), changed: newChangedRows(), touched: touched,
 	}
 	commit := &committer{
 		every: p.cfg.CommitEvery, hurry: p.hurry, lease: lease, stream: stream, acked: acked, status: p.status, touched: touched,
@@ -56,19 +56,19 @@ func (p *Pipeline) carry(ctx context.Context, lease *runLease, from source.Posit
 		return read.stopped
 	})
 	start(func() error { return commit.run(ctx) })
-	start(func() error { return topics.watch(ctx, p.cfg.CheckTopicsEvery) })
+	start(func() error { return topics.checkPeriodically(ctx, p.cfg.CheckTopicsEvery) })
 	// Lookups have a Kafka producer (Outlet) of their own, so that they do not wait behind the
 	// pages of a backfill.
 	backfills, lookups := p.newOutlet(lease, publish, end), p.newOutlet(lease, publish, end)
-	defer p.close("Kafka producer for backfills", backfills)
-	defer p.close("Kafka producer for changes to joined tables", lookups)
+	defer p.closeAndLog("Kafka producer for backfills", backfills)
+	defer p.closeAndLog("Kafka producer for changes to joined tables", lookups)
 	start(func() error { return p.cfg.Dependents.Run(ctx, lookups) })
 	if p.cfg.RunBackfills != nil {
 		start(func() error { return p.cfg.RunBackfills(ctx, backfills) })
 	}
 	all.Wait()
 
-	if err := p.commitLast(ctx, commit, topics, backfills, lookups); err != nil {
+	if err := p.commitFinalCheckpoint(ctx, commit, topics, backfills, lookups); err != nil {
 		// This is expected if the lease was lost. The next run republishes from the last
 		// checkpoint.
 		p.log.Info("the final checkpoint could not be saved; the next run resends the changes since the previous checkpoint", "err", err)
@@ -76,23 +76,23 @@ func (p *Pipeline) carry(ctx context.Context, lease *runLease, from source.Posit
 	return context.Cause(ctx)
 }
 
-// commitLast commits and confirms the position acknowledged since the last tick, and stores the
-// acknowledged topic offsets.
-func (p *Pipeline) commitLast(ctx context.Context, c *committer, topics *topicMonitor, outlets ...*Outlet) error {
+// commitFinalCheckpoint commits and confirms the position acknowledged since the last tick, and
+// stores the acknowledged topic offsets.
+func (p *Pipeline) commitFinalCheckpoint(ctx context.Context, c *committer, topics *topicMonitor, outlets ...*Outlet) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastCommitTimeout)
 	defer cancel()
-	return errors.Join(c.checkpoint(ctx), topics.end(ctx, outlets))
+	return errors.Join(c.checkpoint(ctx), topics.saveAckedOffsets(ctx, outlets))
 }
 
-// progress holds the newest position up to which all changes are acknowledged.
-type progress struct {
+// ackedPosition holds the newest position up to which all changes are acknowledged.
+type ackedPosition struct {
 	mu  sync.Mutex
 	pos source.Position
 
 	moved chan struct{} // signals the committer that pos was set
 }
 
-func (p *progress) set(pos source.Position) {
+func (p *ackedPosition) set(pos source.Position) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.pos = pos
@@ -103,7 +103,7 @@ func (p *progress) set(pos source.Position) {
 }
 
 // newest returns the position, or "" if none has been acknowledged yet.
-func (p *progress) newest() source.Position {
+func (p *ackedPosition) newest() source.Position {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.pos
@@ -148,10 +148,10 @@ type publisher struct {
 	dependents Dependents
 	sink       sink.Sink
 	lease      Ceiling
-	acked      *progress
+	acked      *ackedPosition
 	status     *Status
 	seq        *sequence
-	pairs      *pairRegistry
+	pairs      *delayedTopicRegistry
 	tombstones *recentTombstones
 	changed    *changedRows
 	touched    *touchedRows
@@ -173,19 +173,19 @@ func (p *publisher) run(ctx, publishCtx context.Context, full <-chan *source.Bat
 }
 
 func (p *publisher) publish(ctx, publishCtx context.Context, b *source.Batch) error {
-	if err := p.route(b); err != nil {
+	if err := p.buildMessages(b); err != nil {
 		return err
 	}
 	p.touched.add(&p.buf.TouchQueries)
 	began := time.Now()
-	if err := p.pairs.ensure(ctx, p.msgs); err != nil {
+	if err := p.pairs.registerNewTopics(ctx, p.msgs); err != nil {
 		return err
 	}
 	if len(p.msgs) > 0 {
 		// Record the rows before numbering them, so that any backfill message with a higher
 		// sequence number sees them.
 		p.changed.add(p.msgs, began)
-		if err := p.seq.stamp(ctx, p.lease, p.msgs, began); err != nil {
+		if err := p.seq.assignNumbers(ctx, p.lease, p.msgs, began); err != nil {
 			return err
 		}
 	}
@@ -206,15 +206,15 @@ func (p *publisher) publish(ctx, publishCtx context.Context, b *source.Batch) er
 		p.acked.set(b.Pos)
 	}
 	now := time.Now()
-	p.status.publishedBatch(b, p.msgs, now.Sub(began), now)
+	p.status.recordPublishedBatch(b, p.msgs, now.Sub(began), now)
 	return nil
 }
 
-func (p *publisher) route(b *source.Batch) error {
+func (p *publisher) buildMessages(b *source.Batch) error {
 	p.buf.Reset()
 	p.msgs = p.msgs[:0]
 	if len(b.Altered) > 0 {
-		p.dependents.Alter(b.Altered)
+		p.dependents.HandleDDL(b.Altered)
 	}
 	var err error
 	for i := range b.Changes {
@@ -235,7 +235,7 @@ type committer struct {
 	hurry   <-chan struct{}
 	lease   Checkpoint
 	stream  source.Stream
-	acked   *progress
+	acked   *ackedPosition
 	status  *Status
 	touched *touchedRows
 
@@ -253,9 +253,9 @@ type heldPosition struct {
 	mark uint64
 }
 
-// settled returns the newest acknowledged position whose lookups are done, or "" if that position
-// is still held.
-func (c *committer) settled() (pos source.Position) {
+// newestCommittablePosition returns the newest acknowledged position whose lookups are done, or ""
+// if that position is still held.
+func (c *committer) newestCommittablePosition() (pos source.Position) {
 	if c.held.pos != "" {
 		if !c.dependents.Done(c.held.mark) {
 			return ""
@@ -265,7 +265,7 @@ func (c *committer) settled() (pos source.Position) {
 	// Read the position before the ID of the last queued job: a batch's lookups are queued before
 	// its position is acknowledged, so that ID covers them.
 	c.held.pos = c.acked.newest()
-	if c.held.mark = c.dependents.Queued(); c.dependents.Done(c.held.mark) {
+	if c.held.mark = c.dependents.LastQueuedID(); c.dependents.Done(c.held.mark) {
 		pos, c.held.pos = c.held.pos, ""
 	}
 	return pos
@@ -298,7 +298,7 @@ func (c *committer) run(ctx context.Context) error {
 // checkpoint commits the newest acknowledged position, if it is a new one, and confirms the
 // committed position to the source.
 func (c *committer) checkpoint(ctx context.Context) error {
-	if newest := c.settled(); newest != "" && newest != c.committed {
+	if newest := c.newestCommittablePosition(); newest != "" && newest != c.committed {
 		if err := c.touched.flush(ctx, newest); err != nil {
 			return err
 		}
@@ -306,7 +306,7 @@ func (c *committer) checkpoint(ctx context.Context) error {
 			return fmt.Errorf("saving the WAL or binlog position: %w", err)
 		}
 		c.committed = newest
-		c.status.committed(newest)
+		c.status.recordCheckpoint(newest)
 	}
 	if c.confirmed != c.committed {
 		if err := c.stream.Confirm(ctx, c.committed); err != nil {

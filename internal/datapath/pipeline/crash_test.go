@@ -108,7 +108,7 @@ func newCrashFixture(t *testing.T, c *crash) *crashFixture {
 	txs := scenario()
 	w := &crashFixture{crash: c, ledger: newLedger(t, txs), cluster: newFakeCluster(c.point), written: make(chan struct{})}
 	var first sync.Once
-	w.db = sourcetest.NewMemory(3, func(p sourcetest.Point) error {
+	w.db = sourcetest.NewMemory(3, func(p sourcetest.HookPoint) error {
 		switch p {
 		case sourcetest.AfterHead:
 			// The first transactions come between Head and the first checkpoint, whether or not the
@@ -261,7 +261,7 @@ func TestCrashPoints_CatchPlantedBugs(t *testing.T) {
 		"confirm_before_ack": "ledger: committing",
 		"skip_first_batch":   "was published before",
 	} {
-		out := patch.Breaks(t, "testdata/"+bug+".patch", []string{"."}, "TestRun_SurvivesEveryCrashPoint")
+		out := patch.AssertTestsFail(t, "testdata/"+bug+".patch", []string{"."}, "TestRun_SurvivesEveryCrashPoint")
 		if !strings.Contains(out, want) {
 			t.Errorf("%s: got\n%s\nwant TestRun_SurvivesEveryCrashPoint to fail with %q", bug, out, want)
 		}

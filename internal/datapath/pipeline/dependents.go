@@ -29,14 +29,14 @@ type Dependents interface {
 	// Append appends the messages that can be derived from the change without a query, and queues
 	// the lookups and passes that the change requires.
 	Append(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) []kafkasync.Message
-	// Alter queues the reconciliation passes that the DDL of a batch needs. It is called before
+	// HandleDDL queues the reconciliation passes that the DDL of a batch needs. It is called before
 	// Append.
-	Alter(tables []source.Alteration)
+	HandleDDL(tables []source.Alteration)
 	// Run processes the queue until ctx is canceled, or returns ErrRestart.
 	Run(ctx context.Context, out Sender) error
 	// LastQueuedID returns an ID that covers everything Append and HandleDDL have queued so far.
 	// IsDoneUpTo reports whether all work up to such an ID has been published or stored.
-	Queued() uint64
+	LastQueuedID() uint64
 	Done(mark uint64) bool
 }
 
@@ -52,26 +52,26 @@ type Capture interface {
 	// CapturedForStores returns the tables that were captured only for stores, and
 	// SaveCapturedForStores replaces that list. Without it, a table that a query no longer reads
 	// would look like a table whose rule was deleted by mistake.
-	Captured() []string
-	KeepCaptured(ctx context.Context, tables []string) error
+	CapturedForStores() []string
+	SaveCapturedForStores(ctx context.Context, tables []string) error
 }
 
 // capturedPrefix marks an entry of Topics that names a table captured only for stores.
 const capturedPrefix = "+ "
 
-func isCaptured(text string) bool { return strings.HasPrefix(text, capturedPrefix) }
+func isCapturedTableEntry(text string) bool { return strings.HasPrefix(text, capturedPrefix) }
 
-// WithoutAcknowledged returns only the entries of Topics that name tables captured for stores. It
+// CapturedTableEntries returns only the entries of Topics that name tables captured for stores. It
 // drops the acknowledged offsets and the tables' topics.
-func WithoutAcknowledged(entries []string) []string {
-	return slices.DeleteFunc(slices.Clone(entries), func(text string) bool { return !isCaptured(text) })
+func CapturedTableEntries(entries []string) []string {
+	return slices.DeleteFunc(slices.Clone(entries), func(text string) bool { return !isCapturedTableEntry(text) })
 }
 
-// Captured implements Capture.
-func (l *runLease) Captured() []string { return CapturedIn(l.Topics()) }
+// CapturedForStores implements Capture.
+func (l *runLease) CapturedForStores() []string { return TablesCapturedForStores(l.Topics()) }
 
-// CapturedIn returns the tables captured only for stores, given the entries of Topics.
-func CapturedIn(entries []string) (tables []string) {
+// TablesCapturedForStores returns the tables captured only for stores, given the entries of Topics.
+func TablesCapturedForStores(entries []string) (tables []string) {
 	for _, text := range entries {
 		if table, is := strings.CutPrefix(text, capturedPrefix); is {
 			tables = append(tables, table)
@@ -80,12 +80,12 @@ func CapturedIn(entries []string) (tables []string) {
 	return tables
 }
 
-// KeepCaptured implements Capture.
-func (l *runLease) KeepCaptured(ctx context.Context, tables []string) error {
-	if slices.Equal(tables, l.Captured()) {
+// SaveCapturedForStores implements Capture.
+func (l *runLease) SaveCapturedForStores(ctx context.Context, tables []string) error {
+	if slices.Equal(tables, l.CapturedForStores()) {
 		return nil
 	}
-	entries := slices.DeleteFunc(slices.Clone(l.Topics()), isCaptured)
+	entries := slices.DeleteFunc(slices.Clone(l.Topics()), isCapturedTableEntry)
 	for _, table := range tables {
 		entries = append(entries, capturedPrefix+table)
 	}
@@ -99,10 +99,10 @@ func (l *runLease) KeepCaptured(ctx context.Context, tables []string) error {
 type noDependents struct{}
 
 func (noDependents) Prepare(context.Context, Capture) error { return nil }
-func (noDependents) Alter([]source.Alteration)              {}
+func (noDependents) HandleDDL([]source.Alteration)          {}
 func (noDependents) Begin(context.Context)                  {}
 func (noDependents) Run(context.Context, Sender) error      { return nil }
-func (noDependents) Queued() uint64                         { return 0 }
+func (noDependents) LastQueuedID() uint64                   { return 0 }
 func (noDependents) Done(uint64) bool                       { return true }
 
 func (noDependents) Gaps(_ context.Context, _ []source.Coverage, gaps []source.Gap) ([]source.Gap, error) {

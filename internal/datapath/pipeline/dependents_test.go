@@ -22,8 +22,8 @@ type slowLookups struct {
 }
 
 func (s *slowLookups) Prepare(ctx context.Context, run pipeline.Capture) error {
-	s.remembered = run.Captured()
-	return run.KeepCaptured(ctx, []string{"public.order lines"})
+	s.remembered = run.CapturedForStores()
+	return run.SaveCapturedForStores(ctx, []string{"public.order lines"})
 }
 
 func (s *slowLookups) Gaps(context.Context, []source.Coverage, []source.Gap) ([]source.Gap, error) {
@@ -35,10 +35,10 @@ func (s *slowLookups) Append(dst []kafkasync.Message, _ *route.Buffer, _ *source
 	return dst
 }
 
-func (s *slowLookups) Alter([]source.Alteration)                  { s.queued.Add(1) }
+func (s *slowLookups) HandleDDL([]source.Alteration)              { s.queued.Add(1) }
 func (s *slowLookups) Begin(context.Context)                      {}
 func (s *slowLookups) Run(context.Context, pipeline.Sender) error { return nil }
-func (s *slowLookups) Queued() uint64                             { return s.queued.Load() }
+func (s *slowLookups) LastQueuedID() uint64                       { return s.queued.Load() }
 func (s *slowLookups) Done(mark uint64) bool                      { return s.done.Load() >= mark }
 
 // ddlSource is a source whose transactions are DDL.
@@ -60,7 +60,7 @@ func (a ddlSource) Next(ctx context.Context, b *source.Batch) error {
 	return err
 }
 
-func TestCheckpoint_WaitsForDDLPass(t *testing.T) {
+func TestCheckpoint_WaitsForReconciliationRequestAfterDDL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db, requests := sourcetest.NewMemory(1, nil), &slowLookups{}
 		p, err := pipeline.New(pipeline.Config{

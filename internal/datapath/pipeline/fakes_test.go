@@ -146,7 +146,7 @@ func (l *fakeLease) Raise(ctx context.Context, ceiling int64) error {
 	return l.apply(ctx, "Raise", func() { l.c.ceiling = max(l.c.ceiling, ceiling) })
 }
 
-func (l *fakeLease) Use(ctx context.Context, pair kafkasync.Pair) error {
+func (l *fakeLease) WithConn(ctx context.Context, pair kafkasync.Pair) error {
 	return l.apply(ctx, "Use", func() { l.c.pairs = append(l.c.pairs, pair) })
 }
 

@@ -21,7 +21,7 @@ type lag struct {
 	// behind is the number of WAL or binlog bytes known to follow the newest batch, or -1 before
 	// the first batch.
 	behind  int64
-	watched source.Watched
+	watched source.LagReporter
 }
 
 type unpublished struct {
@@ -29,23 +29,24 @@ type unpublished struct {
 	size   int64
 }
 
-// begin starts a run. If the previous run was also on this node (consecutive), the age of its
+// beginRun starts a run. If the previous run was also on this node (consecutive), the age of its
 // oldest unpublished change is kept. Otherwise everything is reset.
-func (l *lag) begin(consecutive bool, now time.Time) {
+func (l *lag) beginRun(consecutive bool, now time.Time) {
 	if !l.leased || !consecutive {
 		*l = lag{leased: true, caughtUpAt: now, behind: -1}
 		return
 	}
-	if oldest := l.oldest(); !oldest.IsZero() {
+	if oldest := l.oldestPendingCommit(); !oldest.IsZero() {
 		l.leftover = oldest
 	}
 	l.pending, l.behind = l.pending[:0], -1
 }
 
-// watch sets the stream that reports the remaining WAL or binlog. w is nil if no stream is open.
-func (l *lag) watch(w source.Watched, now time.Time) {
+// setStream sets the stream that reports the remaining WAL or binlog. w is nil if no stream is
+// open.
+func (l *lag) setStream(w source.LagReporter, now time.Time) {
 	if l.watched != nil {
-		if behind, since := l.remaining(); behind == 0 && len(l.pending) == 0 {
+		if behind, since := l.unreadLogBytes(); behind == 0 && len(l.pending) == 0 {
 			l.caughtUpAt, l.caughtUp = now, true
 		} else if since.After(l.caughtUpAt) {
 			l.caughtUpAt = since
@@ -57,7 +58,7 @@ func (l *lag) watch(w source.Watched, now time.Time) {
 	}
 }
 
-func (l *lag) read(b *source.Batch) {
+func (l *lag) recordRead(b *source.Batch) {
 	l.leftover = time.Time{}
 	entry := unpublished{size: int64(b.Size())}
 	if len(b.Changes) > 0 {
@@ -67,7 +68,7 @@ func (l *lag) read(b *source.Batch) {
 	l.behind = b.Behind
 }
 
-func (l *lag) published(now time.Time) {
+func (l *lag) recordPublished(now time.Time) {
 	if len(l.pending) > 0 {
 		l.pending = append(l.pending[:0], l.pending[1:]...)
 	}
@@ -76,9 +77,9 @@ func (l *lag) published(now time.Time) {
 	}
 }
 
-// remaining returns the number of WAL or binlog bytes known to follow the newest batch, or -1 if
-// unknown, and the earliest time at which they may have been written.
-func (l *lag) remaining() (bytes int64, since time.Time) {
+// unreadLogBytes returns the number of WAL or binlog bytes known to follow the newest batch, or -1
+// if unknown, and the earliest time at which they may have been written.
+func (l *lag) unreadLogBytes() (bytes int64, since time.Time) {
 	if l.watched != nil {
 		if bytes, since = l.watched.Behind(); bytes >= 0 {
 			return bytes, since
@@ -89,7 +90,7 @@ func (l *lag) remaining() (bytes int64, since time.Time) {
 
 // bytes returns the size of the unpublished WAL or binlog, or -1 if it is unknown.
 func (l *lag) bytes() int64 {
-	total, _ := l.remaining()
+	total, _ := l.unreadLogBytes()
 	if !l.leased || total < 0 {
 		return -1
 	}
@@ -104,12 +105,12 @@ func (l *lag) seconds(now time.Time) float64 {
 	if !l.leased {
 		return -1
 	}
-	since := l.oldest()
+	since := l.oldestPendingCommit()
 	if since.IsZero() {
 		since = l.leftover
 	}
 	if since.IsZero() {
-		behind, first := l.remaining()
+		behind, first := l.unreadLogBytes()
 		if behind == 0 {
 			return 0
 		}
@@ -122,12 +123,15 @@ func (l *lag) seconds(now time.Time) float64 {
 	return max(0, now.Sub(since).Seconds())
 }
 
-// measured reports whether seconds is a true age. Otherwise it is only the time since this node
+// isMeasured reports whether seconds is a true age. Otherwise it is only the time since this node
 // acquired the lease, and changes may have waited much longer.
-func (l *lag) measured() bool { return l.caughtUp || !l.leftover.IsZero() || !l.oldest().IsZero() }
+func (l *lag) isMeasured() bool {
+	return l.caughtUp || !l.leftover.IsZero() || !l.oldestPendingCommit().IsZero()
+}
 
-// oldest returns the commit time of the oldest change that this run has read and not published.
-func (l *lag) oldest() time.Time {
+// oldestPendingCommit returns the commit time of the oldest change that this run has read and not
+// published.
+func (l *lag) oldestPendingCommit() time.Time {
 	for _, p := range l.pending {
 		if !p.oldest.IsZero() {
 			return p.oldest

@@ -38,14 +38,14 @@ func newLedger(t *testing.T, txs []sourcetest.Tx) *ledger {
 	t.Helper()
 	l := &ledger{index: make(map[string]int)}
 	db := sourcetest.NewMemory(1<<20, nil)
-	head, err := db.Head(t.Context(), sourcetest.Fresh())
+	head, err := db.Head(t.Context(), sourcetest.NewState())
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, tx := range txs {
 		db.Commit(tx)
 	}
-	stream, err := db.Open(t.Context(), head, sourcetest.Resumed())
+	stream, err := db.Open(t.Context(), head, sourcetest.NewResumedState())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -42,7 +42,7 @@ type Outlet struct {
 	fail       func(error) // ends the run
 
 	sink  sink.Sink                     // opened for the first page
-	pairs *pairRegistry                 // uses sink
+	pairs *delayedTopicRegistry         // uses sink
 	parts [maxParts][]kafkasync.Message // reused
 }
 
@@ -53,10 +53,10 @@ func (p *Pipeline) newOutlet(lease Lease, of *publisher, fail func(error)) *Outl
 // Send numbers messages and returns once they are durable. It does not yield to the change stream,
 // and must not be used for a topic with tombstones. Its errors end the run like those of Publish.
 func (o *Outlet) Send(ctx context.Context, messages []kafkasync.Message) error {
-	if err := o.seq.stamp(ctx, o.lease, messages, time.Now()); err != nil {
+	if err := o.seq.assignNumbers(ctx, o.lease, messages, time.Now()); err != nil {
 		return err
 	}
-	return o.deliver(ctx, messages)
+	return o.publishAndHandleError(ctx, messages)
 }
 
 // Number reserves n sequence numbers and returns the first. If they are reserved before a row is
@@ -80,7 +80,7 @@ func (o *Outlet) Publish(ctx context.Context, messages []kafkasync.Message, over
 		return o.publishPart(ctx, messages)
 	}
 	began := time.Now()
-	parts := o.split(messages)
+	parts := o.splitByPartition(messages)
 	for i, part := range parts {
 		partBegan := time.Now()
 		if partBegan.Sub(began) > over+maxTotalPause {
@@ -101,9 +101,9 @@ func (o *Outlet) Publish(ctx context.Context, messages []kafkasync.Message, over
 	return nil
 }
 
-// split returns the messages in parts. All messages of a partition are in the same part, in their
-// order.
-func (o *Outlet) split(messages []kafkasync.Message) [][]kafkasync.Message {
+// splitByPartition returns the messages in parts. All messages of a partition are in the same part,
+// in their order.
+func (o *Outlet) splitByPartition(messages []kafkasync.Message) [][]kafkasync.Message {
 	if o.sink == nil { // the first page opens it
 		return [][]kafkasync.Message{messages}
 	}
@@ -126,10 +126,10 @@ func (o *Outlet) publishPart(ctx context.Context, messages []kafkasync.Message) 
 	if err != nil || len(messages) == 0 {
 		return err
 	}
-	return o.deliver(ctx, messages)
+	return o.publishAndHandleError(ctx, messages)
 }
 
-func (o *Outlet) deliver(ctx context.Context, messages []kafkasync.Message) error {
+func (o *Outlet) publishAndHandleError(ctx context.Context, messages []kafkasync.Message) error {
 	if err := o.publish(ctx, messages); err != nil {
 		err = fmt.Errorf("publishing existing rows: %w", err)
 		// A sink that fails to open does not end the run. During a certificate rotation, new
@@ -142,7 +142,7 @@ func (o *Outlet) deliver(ctx context.Context, messages []kafkasync.Message) erro
 		o.sink = nil
 		return errors.Join(err, closed)
 	}
-	o.status.publishedRows(messages)
+	o.status.countBackfilledRows(messages)
 	return nil
 }
 
@@ -152,9 +152,9 @@ func (o *Outlet) publish(ctx context.Context, messages []kafkasync.Message) erro
 		if err != nil {
 			return err
 		}
-		o.sink, o.pairs = opened, newPairRegistry(opened, o.lease)
+		o.sink, o.pairs = opened, newDelayedTopicRegistry(opened, o.lease)
 	}
-	if err := o.pairs.ensure(ctx, messages); err != nil {
+	if err := o.pairs.registerNewTopics(ctx, messages); err != nil {
 		return err
 	}
 	return o.sink.Publish(ctx, messages)
@@ -168,11 +168,12 @@ func (o *Outlet) Close() error {
 	return o.sink.Close()
 }
 
-// Changed reports whether the message's row may have a change with a pending delay message.
-func (o *Outlet) Changed(m *kafkasync.Message) bool { return o.changed.has(m) }
+// HasPendingDelayMessage reports whether the message's row may have a change with a pending delay
+// message.
+func (o *Outlet) HasPendingDelayMessage(m *kafkasync.Message) bool { return o.changed.has(m) }
 
-// Created returns the number of inserts into a table that this process has published.
-func (o *Outlet) Created(table string) uint64 { return o.status.created(table) }
+// InsertCount returns the number of inserts into a table that this process has published.
+func (o *Outlet) InsertCount(table string) uint64 { return o.status.insertCount(table) }
 
 // Behind returns the age of the oldest change that is not published; 0 if there is none.
-func (o *Outlet) Behind() time.Duration { return o.status.behind(time.Now()) }
+func (o *Outlet) Behind() time.Duration { return o.status.lagDuration(time.Now()) }

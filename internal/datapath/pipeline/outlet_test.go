@@ -97,7 +97,7 @@ func rowsOf(first int64, keys ...string) (page []kafkasync.Message) {
 	return page
 }
 
-func TestOutlet_ChangeOutranksEarlierRead(t *testing.T) {
+func TestBackfillOutlet_ChangeGetsHigherSeqThanEarlierRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		published := withOutlet(t, func(db *sourcetest.Memory, out *pipeline.Outlet) {
 			first, err := out.Number(t.Context(), 3)
@@ -117,7 +117,7 @@ func TestOutlet_ChangeOutranksEarlierRead(t *testing.T) {
 	})
 }
 
-func TestOutlet_DoesNotBlockChanges(t *testing.T) {
+func TestBackfillOutlet_DoesNotBlockChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		published := withOutlet(t, func(db *sourcetest.Memory, out *pipeline.Outlet) {
 			db.Commit(insert(2))
@@ -133,7 +133,7 @@ func TestOutlet_DoesNotBlockChanges(t *testing.T) {
 	})
 }
 
-func TestOutlet_SplitsPageWhileChangesArrive(t *testing.T) {
+func TestBackfillOutlet_SplitsPageWhileChangesArrive(t *testing.T) {
 	page := []string{"a", "bb", "c", "dd"}
 	for name, tt := range map[string]struct {
 		page, want []string
@@ -177,7 +177,7 @@ func TestOutlet_SplitsPageWhileChangesArrive(t *testing.T) {
 	}
 }
 
-func TestOutlet_AcceptsLargeFirstPage(t *testing.T) {
+func TestBackfillOutlet_AcceptsLargeFirstPage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		published := withOutlet(t, func(_ *sourcetest.Memory, out *pipeline.Outlet) {
 			if err := out.Publish(t.Context(), rowsOf(1, slices.Repeat([]string{"7"}, 300)...), 0); err != nil {
@@ -191,7 +191,7 @@ func TestOutlet_AcceptsLargeFirstPage(t *testing.T) {
 }
 
 // In a compacted topic, a row published after its tombstone would stay forever.
-func TestOutlet_TombstoneWaitsForRowsInFlight(t *testing.T) {
+func TestBackfillOutlet_TombstoneWaitsForRowsInFlight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		published := withOutlet(t, func(db *sourcetest.Memory, out *pipeline.Outlet) {
 			db.Commit(insert(2))
@@ -209,7 +209,7 @@ func TestOutlet_TombstoneWaitsForRowsInFlight(t *testing.T) {
 }
 
 // If rows cannot be published, changes will soon fail too.
-func TestOutlet_FailedPageEndsRun(t *testing.T) {
+func TestBackfillOutlet_FailedPageEndsRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		refused := errors.New("refused")
 		p, err := pipeline.New(pipeline.Config{
@@ -240,7 +240,7 @@ func keysOf(messages []kafkasync.Message) (keys []string) {
 }
 
 // Streaming continues if Kafka rejects a single row, for example because it is too large.
-func TestOutlet_RejectedRowFailsOnlyBackfill(t *testing.T) {
+func TestBackfillOutlet_RejectedRowFailsOnlyBackfill(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tooLarge := &kafkasync.Fault{Class: kafkasync.Stop, What: "a message is too large"}
 		opened := 0
@@ -269,7 +269,7 @@ func TestOutlet_RejectedRowFailsOnlyBackfill(t *testing.T) {
 	})
 }
 
-func TestOutlet_OpenFailureDoesNotStopStreaming(t *testing.T) {
+func TestBackfillOutlet_OpenFailureDoesNotStopStreaming(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		opened := 0
 		open := func() sink.Sink {
@@ -290,7 +290,7 @@ func TestOutlet_OpenFailureDoesNotStopStreaming(t *testing.T) {
 }
 
 // A row may appear in a table without a change event, as with ATTACH PARTITION.
-func TestOutlet_KeepsReinsertedRow(t *testing.T) {
+func TestBackfillOutlet_KeepsReinsertedRow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		published := withOutlet(t, func(db *sourcetest.Memory, out *pipeline.Outlet) {
 			for _, id := range []int64{2, 3} {
@@ -328,12 +328,12 @@ func TestOutlet_KeepsReinsertedRow(t *testing.T) {
 	})
 }
 
-func TestOutlet_ChangedReportsRecentChange(t *testing.T) {
+func TestBackfillOutlet_ReportsRecentlyChangedRow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		withOutlet(t, func(db *sourcetest.Memory, out *pipeline.Outlet) {
 			changed := func(id string) bool {
 				m := rowsOf(1, id)[0]
-				return out.Changed(&m)
+				return out.HasPendingDelayMessage(&m)
 			}
 			db.Commit(insert(2))
 			sleep(time.Second)
@@ -352,7 +352,7 @@ func TestOutlet_ChangedReportsRecentChange(t *testing.T) {
 }
 
 // In a compacted topic a row that follows its tombstone would stay for ever.
-func TestOutlet_OmitsRowDeletedSinceRead(t *testing.T) {
+func TestBackfillOutlet_OmitsRowDeletedSinceRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		deleted := sourcetest.Tx{{Kind: sourcetest.Delete, Row: sourcetest.Item(2, "item 2")}}
 		published := withOutlet(t, func(db *sourcetest.Memory, out *pipeline.Outlet) {

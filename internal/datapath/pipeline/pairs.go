@@ -12,15 +12,15 @@ import (
 // Pairs stores in the cluster which topics carry which delays. Delayers subscribe only to these
 // topics.
 type Pairs interface {
-	// Use returns once a quorum has stored the topic with its delay.
-	Use(ctx context.Context, pair kafkasync.Pair) error
+	// WithConn returns once a quorum has stored the topic with its delay.
+	WithConn(ctx context.Context, pair kafkasync.Pair) error
 }
 
-// pairRegistry registers each combination of topic and delay in the cluster before the first
-// message with that combination is published. Once acknowledged, the message must be resent after
-// its delay, and delayers read only registered topics. Each run registers its topics again, because
-// a topic may have been recreated.
-type pairRegistry struct {
+// delayedTopicRegistry registers each combination of topic and delay in the cluster before the
+// first message with that combination is published. Once acknowledged, the message must be resent
+// after its delay, and delayers read only registered topics. Each run registers its topics again,
+// because a topic may have been recreated.
+type delayedTopicRegistry struct {
 	sink  sink.Sink
 	pairs Pairs
 
@@ -33,12 +33,13 @@ type topicDelay struct {
 	delay time.Duration
 }
 
-func newPairRegistry(out sink.Sink, pairs Pairs) *pairRegistry {
-	return &pairRegistry{sink: out, pairs: pairs, stored: map[topicDelay]bool{}}
+func newDelayedTopicRegistry(out sink.Sink, pairs Pairs) *delayedTopicRegistry {
+	return &delayedTopicRegistry{sink: out, pairs: pairs, stored: map[topicDelay]bool{}}
 }
 
-// ensure registers each topic and delay among the messages that this run has not registered yet.
-func (p *pairRegistry) ensure(ctx context.Context, msgs []kafkasync.Message) error {
+// registerNewTopics registers each topic and delay among the messages that this run has not
+// registered yet.
+func (p *delayedTopicRegistry) registerNewTopics(ctx context.Context, msgs []kafkasync.Message) error {
 	for i := range msgs {
 		m := &msgs[i]
 		if m.Delay == 0 || m.Delay == p.last.delay && m.Topic == p.last.topic {
@@ -46,7 +47,7 @@ func (p *pairRegistry) ensure(ctx context.Context, msgs []kafkasync.Message) err
 		}
 		one := topicDelay{m.Topic, m.Delay}
 		if !p.stored[one] {
-			if err := p.store(ctx, one); err != nil {
+			if err := p.registerTopic(ctx, one); err != nil {
 				return fmt.Errorf("registering topic %s for delay messages (delay: %s): %w", one.topic, one.delay, err)
 			}
 			p.stored[one] = true
@@ -56,10 +57,10 @@ func (p *pairRegistry) ensure(ctx context.Context, msgs []kafkasync.Message) err
 	return nil
 }
 
-func (p *pairRegistry) store(ctx context.Context, one topicDelay) error {
+func (p *delayedTopicRegistry) registerTopic(ctx context.Context, one topicDelay) error {
 	pair, err := p.sink.Locate(ctx, one.topic, one.delay)
 	if err != nil {
 		return err
 	}
-	return p.pairs.Use(ctx, pair)
+	return p.pairs.WithConn(ctx, pair)
 }

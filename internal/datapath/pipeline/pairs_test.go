@@ -12,7 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-func TestPairRegistry_RegistersOncePerRunWithEndOffsets(t *testing.T) {
+func TestDelayedTopicRegistry_RegistersOncePerRunWithEndOffsets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db := sourcetest.NewMemory(10, nil)
 		topics := &sinktest.Memory{Partitions: 2}
@@ -50,7 +50,7 @@ func TestPairRegistry_RegistersOncePerRunWithEndOffsets(t *testing.T) {
 	})
 }
 
-func TestPairRegistry_FailureEndsRunBeforePublishing(t *testing.T) {
+func TestDelayedTopicRegistry_FailureEndsRunBeforePublishing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db := sourcetest.NewMemory(10, nil)
 		topics := &sinktest.Memory{}

@@ -104,8 +104,8 @@ func New(cfg Config) (*Pipeline, error) {
 	return &Pipeline{cfg: cfg, log: cfg.Logger.With("pipeline", cfg.Name), status: NewStatus(cfg.Name), hurry: make(chan struct{}, 1)}, nil
 }
 
-// Hurry asks for a checkpoint ahead of the next regular one. It does not block.
-func (p *Pipeline) Hurry() {
+// RequestCheckpoint asks for a checkpoint ahead of the next regular one. It does not block.
+func (p *Pipeline) RequestCheckpoint() {
 	select {
 	case p.hurry <- struct{}{}:
 	default:
@@ -120,8 +120,8 @@ func (p *Pipeline) Status() *Status { return p.status }
 // lease ends. Reading then stops at once, the batch in flight gets 5 s to become durable, and the
 // final checkpoint another 2 s. Run must not be called concurrently.
 func (p *Pipeline) Run(ctx context.Context, lease Lease) error {
-	p.status.begin(lease.Epoch(), lease.Position(), time.Now())
-	p.status.starting()
+	p.status.beginRun(lease.Epoch(), lease.Position(), time.Now())
+	p.status.setStarting()
 	err := p.run(ctx, lease)
 	if ctx.Err() != nil && errors.Is(err, ctx.Err()) {
 		// Libraries return "context canceled", which hides the real reason.
@@ -148,14 +148,14 @@ func (p *Pipeline) run(ctx context.Context, held Lease) error {
 	if err != nil {
 		return fmt.Errorf("opening the sink: %w", err)
 	}
-	defer p.close("sink", out)
+	defer p.closeAndLog("sink", out)
 	if fresh {
 		// Check Kafka before creating a slot. If Kafka is down, the unused slot would retain WAL.
 		if err := out.Prepare(ctx, nil); err != nil {
 			return fmt.Errorf("preparing the topics: %w", err)
 		}
 	}
-	from, err := p.start(ctx, lease)
+	from, err := p.startPosition(ctx, lease)
 	if err != nil {
 		return err
 	}
@@ -163,9 +163,9 @@ func (p *Pipeline) run(ctx context.Context, held Lease) error {
 	if err != nil {
 		return fmt.Errorf("opening the source: %w", err)
 	}
-	defer p.close("source", stream)
-	p.status.watch(stream, time.Now())
-	defer func() { p.status.watch(nil, time.Now()) }()
+	defer p.closeAndLog("source", stream)
+	p.status.setStream(stream, time.Now())
+	defer func() { p.status.setStream(nil, time.Now()) }()
 	topics, err := p.cfg.Topics(ctx)
 	if err != nil {
 		return fmt.Errorf("resolving the topic names: %w", err)
@@ -174,18 +174,18 @@ func (p *Pipeline) run(ctx context.Context, held Lease) error {
 		return fmt.Errorf("preparing the topics: %w", err)
 	}
 	known := p.newTopicMonitor(lease, out, fresh)
-	if err := known.begin(ctx); err != nil {
+	if err := known.checkAtStart(ctx); err != nil {
 		return err
 	}
 	p.cfg.Dependents.Begin(ctx)
 	p.status.SetState(Streaming, nil)
-	return p.carry(ctx, lease, from, stream, out, known)
+	return p.streamChanges(ctx, lease, from, stream, out, known)
 }
 
-// start returns the position to read from. On the first run, it prepares the source and commits the
-// initial position. Otherwise a run after a crash would start at a later position, and the changes
-// in between would be lost.
-func (p *Pipeline) start(ctx context.Context, lease Lease) (source.Position, error) {
+// startPosition returns the position to read from. On the first run, it prepares the source and
+// commits the initial position. Otherwise a run after a crash would start at a later position, and
+// the changes in between would be lost.
+func (p *Pipeline) startPosition(ctx context.Context, lease Lease) (source.Position, error) {
 	if from := lease.Position(); from != "" {
 		return from, nil
 	}
@@ -199,20 +199,20 @@ func (p *Pipeline) start(ctx context.Context, lease Lease) (source.Position, err
 	// Record the gaps before committing the position, and in the same run. Otherwise a crash in
 	// between would lose the fact that the existing rows were never published.
 	if !lease.GaveUp() {
-		if err := registerExisting(ctx, lease, head); err != nil {
+		if err := recordInitialLoadGaps(ctx, lease, head); err != nil {
 			return "", err
 		}
 	}
 	if err := lease.Commit(ctx, head); err != nil {
 		return "", fmt.Errorf("saving the initial WAL or binlog position: %w", err)
 	}
-	p.status.committed(head)
+	p.status.recordCheckpoint(head)
 	return head, nil
 }
 
-// registerExisting records a gap for each covered table, which stands for the rows that exist at
-// the initial position.
-func registerExisting(ctx context.Context, lease Lease, head source.Position) error {
+// recordInitialLoadGaps records a gap for each covered table, which stands for the rows that exist
+// at the initial position.
+func recordInitialLoadGaps(ctx context.Context, lease Lease, head source.Position) error {
 	covered := lease.Covered()
 	gaps := make([]source.Gap, len(covered))
 	for i, c := range covered {
@@ -227,9 +227,9 @@ func registerExisting(ctx context.Context, lease Lease, head source.Position) er
 	return nil
 }
 
-// close closes a part at the end of a run, and only logs an error, because the run's result is
-// known already.
-func (p *Pipeline) close(what string, c io.Closer) {
+// closeAndLog closes a part at the end of a run, and only logs an error, because the run's result
+// is known already.
+func (p *Pipeline) closeAndLog(what string, c io.Closer) {
 	if err := c.Close(); err != nil {
 		p.log.Warn("a pipeline component could not be closed", "part", what, "err", err)
 	}

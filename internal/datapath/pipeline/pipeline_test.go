@@ -21,7 +21,7 @@ func TestRun_ReadsOneBatchAhead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newBlockingSink()
 		read := 0
-		db := sourcetest.NewMemory(1, func(p sourcetest.Point) error {
+		db := sourcetest.NewMemory(1, func(p sourcetest.HookPoint) error {
 			if p == sourcetest.AfterNext {
 				read++ // one goroutine counts, and the test reads only while that is idle
 			}
@@ -74,7 +74,7 @@ func TestRun_PublishesPendingBatchesBeforeStop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		stop := &kafkasync.Fault{Class: kafkasync.Stop, What: "a row is too large"}
 		read := 0
-		db := sourcetest.NewMemory(1, func(p sourcetest.Point) error {
+		db := sourcetest.NewMemory(1, func(p sourcetest.HookPoint) error {
 			if p != sourcetest.AfterNext {
 				return nil
 			}
@@ -106,7 +106,7 @@ func TestRun_PublishesPendingBatchesBeforeStop(t *testing.T) {
 	})
 }
 
-func TestRun_AbandonsBatchAfterFlightGrace(t *testing.T) {
+func TestRun_AbandonsInFlightBatchAfterGracePeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newBlockingSink()
 		r := start(t, h.publish)
@@ -311,7 +311,7 @@ func TestNew_RejectsIncompleteConfig(t *testing.T) {
 func TestRun_CommitsInitialPositionBeforeOpen(t *testing.T) {
 	c := newFakeCluster(noCrash)
 	var opened source.Position
-	db := sourcetest.NewMemory(1, func(p sourcetest.Point) error {
+	db := sourcetest.NewMemory(1, func(p sourcetest.HookPoint) error {
 		if p == sourcetest.BeforeOpen {
 			opened = c.grant().Position()
 			return errRefused
@@ -328,7 +328,7 @@ func TestRun_CommitsInitialPositionBeforeOpen(t *testing.T) {
 }
 
 // The clock of the new node is behind that of the old one.
-func TestSequence_StartsAtLeaseFloor(t *testing.T) {
+func TestSequence_StartsAtFirstNumberOfLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var got []int64
 		r := &backgroundRun{db: sourcetest.NewMemory(10, nil), cluster: newFakeCluster(noCrash)}

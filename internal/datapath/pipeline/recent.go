@@ -64,7 +64,7 @@ func (g *recentTombstones) unlock() { <-g.locked }
 func (g *recentTombstones) remember(ctx context.Context, messages []kafkasync.Message, now time.Time) error {
 	deleted := now.Sub(g.newest) < 2*rememberFor
 	first := 0
-	for first < len(messages) && messages[first].Value != nil && (!deleted || !g.reinserts(&messages[first])) {
+	for first < len(messages) && messages[first].Value != nil && (!deleted || !g.reinsertsDeletedRow(&messages[first])) {
 		first++
 	}
 	if first == len(messages) {
@@ -106,8 +106,9 @@ func (g *recentTombstones) find(m *kafkasync.Message) *deletion {
 	return g.older[name]
 }
 
-// reinserts reports whether m is the first message to publish a recently deleted row again.
-func (g *recentTombstones) reinserts(m *kafkasync.Message) bool {
+// reinsertsDeletedRow reports whether m is the first message to publish a recently deleted row
+// again.
+func (g *recentTombstones) reinsertsDeletedRow(m *kafkasync.Message) bool {
 	if m.Op == kafkasync.Deleted {
 		return false
 	}

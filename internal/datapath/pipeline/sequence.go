@@ -30,9 +30,9 @@ type sequence struct {
 
 func newSequence(floor int64) *sequence { return &sequence{last: floor - 1} }
 
-// stamp gives the messages sequence numbers, and first reserves more numbers if few are left. A
-// tombstone gets the number of the message before it.
-func (s *sequence) stamp(ctx context.Context, c Ceiling, msgs []kafkasync.Message, now time.Time) error {
+// assignNumbers gives the messages sequence numbers, and first reserves more numbers if few are
+// left. A tombstone gets the number of the message before it.
+func (s *sequence) assignNumbers(ctx context.Context, c Ceiling, msgs []kafkasync.Message, now time.Time) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	first, err := s.allocate(ctx, c, int64(len(msgs)), now)
@@ -63,7 +63,7 @@ func (s *sequence) reserve(ctx context.Context, c Ceiling, n int64, now time.Tim
 // allocate returns the first of the next n sequence numbers, after making sure that all of them are
 // reserved in Raft.
 func (s *sequence) allocate(ctx context.Context, c Ceiling, n int64, now time.Time) (int64, error) {
-	first, raise := s.plan(n, c.Ceiling(), now)
+	first, raise := s.nextRangeAndLimit(n, c.Ceiling(), now)
 	if first+n > sequenceEnd {
 		return 0, &kafkasync.Fault{
 			Class: kafkasync.Stop,
@@ -82,9 +82,10 @@ func (s *sequence) allocate(ctx context.Context, c Ceiling, n int64, now time.Ti
 	return first, nil
 }
 
-// plan returns the first of the next n sequence numbers, and the value to which the upper limit of
-// the reserved numbers must be raised before they are used; 0 if the limit is high enough.
-func (s *sequence) plan(n, ceiling int64, now time.Time) (first, raise int64) {
+// nextRangeAndLimit returns the first of the next n sequence numbers, and the value to which the
+// upper limit of the reserved numbers must be raised before they are used; 0 if the limit is high
+// enough.
+func (s *sequence) nextRangeAndLimit(n, ceiling int64, now time.Time) (first, raise int64) {
 	first = max(s.last+1, now.UnixMicro())
 	if first+n+ceilingLow > ceiling {
 		raise = first + n + ceilingAhead

@@ -37,7 +37,7 @@ func messages(n int) []kafkasync.Message {
 	return msgs
 }
 
-func TestSequence_RaisesCeilingAheadOfUse(t *testing.T) {
+func TestSequence_ReservesNumbersAheadOfUse(t *testing.T) {
 	const now = 1_000_000 * 1_000_000 // microseconds since 1970
 	tests := map[string]struct {
 		floor, ceiling, n int64
@@ -53,7 +53,7 @@ func TestSequence_RaisesCeilingAheadOfUse(t *testing.T) {
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
-			first, raise := newSequence(tt.floor).plan(tt.n, tt.ceiling, time.UnixMicro(now))
+			first, raise := newSequence(tt.floor).nextRangeAndLimit(tt.n, tt.ceiling, time.UnixMicro(now))
 			if first != tt.first || raise != tt.raise {
 				t.Errorf("got first %d and raise %d, want %d and %d", first, raise, tt.first, tt.raise)
 			}
@@ -66,7 +66,7 @@ func TestSequence_GrowsWhenClockGoesBack(t *testing.T) {
 	var last int64
 	for _, micro := range []int64{5000, 4000, 5001, 90} {
 		msgs := messages(3)
-		if err := s.stamp(t.Context(), c, msgs, time.UnixMicro(micro)); err != nil {
+		if err := s.assignNumbers(t.Context(), c, msgs, time.UnixMicro(micro)); err != nil {
 			t.Fatal(err)
 		}
 		for i := range msgs {
@@ -85,7 +85,7 @@ func TestSequence_TombstoneSharesNumberOfDelete(t *testing.T) {
 	s, c := newSequence(0), &fakeCeiling{}
 	msgs := messages(4)
 	msgs[1].Value = nil
-	if err := s.stamp(t.Context(), c, msgs, time.UnixMicro(100)); err != nil {
+	if err := s.assignNumbers(t.Context(), c, msgs, time.UnixMicro(100)); err != nil {
 		t.Fatal(err)
 	}
 	for i, want := range []int64{100, 100, 101, 102} {
@@ -95,14 +95,14 @@ func TestSequence_TombstoneSharesNumberOfDelete(t *testing.T) {
 	}
 }
 
-func TestSequence_StampsNothingWithoutRoom(t *testing.T) {
+func TestSequence_AssignsNoUnreservedNumbers(t *testing.T) {
 	lost := errors.New("no quorum")
 	msgs := messages(1)
-	if err := newSequence(0).stamp(t.Context(), &fakeCeiling{err: lost}, msgs, time.UnixMicro(100)); !errors.Is(err, lost) {
+	if err := newSequence(0).assignNumbers(t.Context(), &fakeCeiling{err: lost}, msgs, time.UnixMicro(100)); !errors.Is(err, lost) {
 		t.Errorf("a ceiling that is not raised: got the error %v, want %v", err, lost)
 	}
 	far := time.UnixMicro(sequenceEnd)
-	err := newSequence(0).stamp(t.Context(), &fakeCeiling{}, msgs, far)
+	err := newSequence(0).assignNumbers(t.Context(), &fakeCeiling{}, msgs, far)
 	if kafkasync.ClassOf(err) != kafkasync.Stop {
 		t.Errorf("a clock in the year %d: got the error %v, want a Fault of class stop", far.Year(), err)
 	}

@@ -137,17 +137,17 @@ func (s *Status) Stalled(err error) {
 	s.stall = err
 }
 
-// starting sets the state to Starting but keeps the last error. Otherwise the error of a run that
-// keeps failing would rarely be visible.
-func (s *Status) starting() {
+// setStarting sets the state to Starting but keeps the last error. Otherwise the error of a run
+// that keeps failing would rarely be visible.
+func (s *Status) setStarting() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.state, s.stall = Starting, nil
 }
 
-// Restarted counts a run that ended and will be followed by another one. The cause becomes the
+// CountRestart counts a run that ended and will be followed by another one. The cause becomes the
 // label of a metric, so it must be one of a few words, never an error's text.
-func (s *Status) Restarted(cause string) {
+func (s *Status) CountRestart(cause string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.restarts[cause]++
@@ -195,17 +195,18 @@ func (s *Status) Left() {
 	s.lag, s.open = lag{}, Transaction{}
 }
 
-// begin records the start of a run.
-func (s *Status) begin(epoch uint64, at source.Position, now time.Time) {
+// beginRun records the start of a run.
+func (s *Status) beginRun(epoch uint64, at source.Position, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.lag.begin(epoch == s.epoch+1, now)
+	s.lag.beginRun(epoch == s.epoch+1, now)
 	s.epoch, s.position, s.open = epoch, at, Transaction{}
 }
 
-// Rest records that the pipeline is paused: it holds its lease without reading, and its lag grows.
-func (s *Status) Rest(l Lease, now time.Time, why error) {
-	s.begin(l.Epoch(), l.Position(), now)
+// RecordPaused records that the pipeline is paused: it holds its lease without reading, and its lag
+// grows.
+func (s *Status) RecordPaused(l Lease, now time.Time, why error) {
+	s.beginRun(l.Epoch(), l.Position(), now)
 	s.SetState(Paused, why)
 }
 
@@ -214,23 +215,23 @@ func (s *Status) Rest(l Lease, now time.Time, why error) {
 func (s *Status) PublishedUntil(now time.Time) time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.lag.leased || !s.lag.measured() {
+	if !s.lag.leased || !s.lag.isMeasured() {
 		return time.Time{}
 	}
 	return now.Add(-time.Duration(s.lag.seconds(now) * float64(time.Second)))
 }
 
-// watch sets the stream that reports the remaining WAL or binlog, if the stream supports that.
+// setStream sets the stream that reports the remaining WAL or binlog, if the stream supports that.
 // stream is nil if none is open.
-func (s *Status) watch(stream source.Stream, now time.Time) {
+func (s *Status) setStream(stream source.Stream, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	watched, _ := stream.(source.Watched)
-	s.lag.watch(watched, now)
+	watched, _ := stream.(source.LagReporter)
+	s.lag.setStream(watched, now)
 }
 
-// committed records a checkpoint.
-func (s *Status) committed(p source.Position) {
+// recordCheckpoint records a checkpoint.
+func (s *Status) recordCheckpoint(p source.Position) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.position = p
@@ -240,24 +241,24 @@ func (s *Status) committed(p source.Position) {
 func (s *Status) reading(b *source.Batch) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.lag.read(b)
+	s.lag.recordRead(b)
 }
 
-// publishedBatch records that the oldest pending batch was published: its changes, their messages,
-// and how long publishing took.
-func (s *Status) publishedBatch(b *source.Batch, msgs []kafkasync.Message, took time.Duration, now time.Time) {
+// recordPublishedBatch records that the oldest pending batch was published: its changes, their
+// messages, and how long publishing took.
+func (s *Status) recordPublishedBatch(b *source.Batch, msgs []kafkasync.Message, took time.Duration, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.lag.published(now)
+	s.lag.recordPublished(now)
 	if len(msgs) > 0 {
 		s.publish.Observe(took.Seconds(), 1)
 	}
-	s.open = s.open.after(b)
+	s.open = s.open.afterBatch(b)
 	s.messages += uint64(len(msgs))
 	// Consecutive changes usually share table, operation and transaction. Counting them in groups
 	// saves a map access and a histogram update per row.
 	for rest := b.Changes; len(rest) > 0; {
-		first, n := &rest[0], runLength(rest, sameKind)
+		first, n := &rest[0], runLength(rest, sameTableOpAndCommit)
 		s.changes[TableOp{first.Table.Name, first.Op}] += uint64(n)
 		s.age.Observe(max(0, now.Sub(first.Committed).Seconds()), uint64(n))
 		rest = rest[n:]
@@ -269,8 +270,8 @@ func (s *Status) publishedBatch(b *source.Batch, msgs []kafkasync.Message, took 
 	}
 }
 
-// publishedRows counts rows that were published outside the change stream, through an Outlet.
-func (s *Status) publishedRows(msgs []kafkasync.Message) {
+// countBackfilledRows counts rows that were published outside the change stream, through an Outlet.
+func (s *Status) countBackfilledRows(msgs []kafkasync.Message) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for rest := msgs; len(rest) > 0; { // touched rows may span several tables
@@ -282,9 +283,9 @@ func (s *Status) publishedRows(msgs []kafkasync.Message) {
 	s.messages += uint64(len(msgs))
 }
 
-// after returns the open transaction after a batch was published. A batch without changes only
+// afterBatch returns the open transaction after a batch was published. A batch without changes only
 // moves the position, so no transaction is open after it.
-func (t Transaction) after(b *source.Batch) Transaction {
+func (t Transaction) afterBatch(b *source.Batch) Transaction {
 	if len(b.Changes) == 0 {
 		if b.Pos != "" {
 			return Transaction{}
@@ -306,14 +307,14 @@ func (t Transaction) after(b *source.Batch) Transaction {
 	return Transaction{Rows: rows, Committed: last.Committed, place: last.Place}
 }
 
-func (s *Status) created(table string) uint64 {
+func (s *Status) insertCount(table string) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.changes[TableOp{table, kafkasync.Created}]
 }
 
-// behind returns the age of the oldest change that is not published.
-func (s *Status) behind(now time.Time) time.Duration {
+// lagDuration returns the age of the oldest change that is not published.
+func (s *Status) lagDuration(now time.Time) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return time.Duration(s.lag.seconds(now) * float64(time.Second))
@@ -328,7 +329,7 @@ func runLength[T any](s []T, alike func(a, b *T) bool) int {
 	return n
 }
 
-func sameKind(a, b *source.Change) bool {
+func sameTableOpAndCommit(a, b *source.Change) bool {
 	return a.Table == b.Table && a.Op == b.Op && a.Committed.Equal(b.Committed)
 }
 

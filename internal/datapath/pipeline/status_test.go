@@ -38,24 +38,24 @@ func TestLag_IsAgeOfOldestUnpublishedChange(t *testing.T) {
 		bytes   int64
 	}{
 		{"another node has it", func() {}, -1, -1},
-		{"a run begins", func() { l.begin(false, at(5)) }, 95, -1},
-		{"a batch is read", func() { l.read(first) }, 90, 500 + 32},
-		{"and one without changes", func() { l.read(empty) }, 90, 32 + 32},
-		{"the first is published", func() { l.published(at(50)) }, 0, 32},
-		{"both are", func() { l.published(at(50)) }, 0, 0},
-		{"the server has more", func() { l.read(more); l.published(at(60)) }, 50, 700},
-		{"caught up but for one", func() { l.read(second) }, 70, 32},
-		{"that run ends, another begins", func() { l.begin(true, at(70)) }, 70, -1},
-		{"and another", func() { l.begin(true, at(75)) }, 70, -1},
-		{"its log is open", func() { l.watch(stream, at(76)) }, 70, -1},
+		{"a run begins", func() { l.beginRun(false, at(5)) }, 95, -1},
+		{"a batch is read", func() { l.recordRead(first) }, 90, 500 + 32},
+		{"and one without changes", func() { l.recordRead(empty) }, 90, 32 + 32},
+		{"the first is published", func() { l.recordPublished(at(50)) }, 0, 32},
+		{"both are", func() { l.recordPublished(at(50)) }, 0, 0},
+		{"the server has more", func() { l.recordRead(more); l.recordPublished(at(60)) }, 50, 700},
+		{"caught up but for one", func() { l.recordRead(second) }, 70, 32},
+		{"that run ends, another begins", func() { l.beginRun(true, at(70)) }, 70, -1},
+		{"and another", func() { l.beginRun(true, at(75)) }, 70, -1},
+		{"its log is open", func() { l.setStream(stream, at(76)) }, 70, -1},
 		{"it is seen how much there is", func() { *stream = fakeWatched{900, at(78)} }, 70, 900},
-		{"it reads", func() { l.read(empty) }, 22, 900 + 32},
+		{"it reads", func() { l.recordRead(empty) }, 22, 900 + 32},
 		{"more is written", func() { stream.bytes = 2000 }, 22, 2000 + 32},
-		{"it is published", func() { l.published(at(80)); *stream = fakeWatched{0, at(81)} }, 0, 0},
-		{"the log is closed", func() { l.watch(nil, at(82)) }, 18, -1},
-		{"another run cannot open it", func() { l.begin(true, at(90)) }, 18, -1},
-		{"another node had it meanwhile", func() { l.begin(false, at(95)) }, 5, -1},
-		{"its log was not read to the end", func() { l.watch(stream, at(96)); *stream = fakeWatched{10, at(97)}; l.watch(nil, at(99)) }, 3, -1},
+		{"it is published", func() { l.recordPublished(at(80)); *stream = fakeWatched{0, at(81)} }, 0, 0},
+		{"the log is closed", func() { l.setStream(nil, at(82)) }, 18, -1},
+		{"another run cannot open it", func() { l.beginRun(true, at(90)) }, 18, -1},
+		{"another node had it meanwhile", func() { l.beginRun(false, at(95)) }, 5, -1},
+		{"its log was not read to the end", func() { l.setStream(stream, at(96)); *stream = fakeWatched{10, at(97)}; l.setStream(nil, at(99)) }, 3, -1},
 	}
 	for _, step := range steps {
 		step.do()
@@ -66,7 +66,7 @@ func TestLag_IsAgeOfOldestUnpublishedChange(t *testing.T) {
 			t.Errorf("%s: got a lag of %d bytes, want %d", step.name, got, step.bytes)
 		}
 	}
-	l.read(second)
+	l.recordRead(second)
 	if got := l.seconds(at(0)); got != 0 {
 		t.Errorf("a database with a clock ahead: got a lag of %v s, want 0", got)
 	}
@@ -74,13 +74,13 @@ func TestLag_IsAgeOfOldestUnpublishedChange(t *testing.T) {
 
 func TestPublishedUntil_UnknownBeforeFirstRead(t *testing.T) {
 	s, began := NewStatus("shop"), time.Unix(1_700_000_000, 0)
-	s.begin(7, "p", began)
+	s.beginRun(7, "p", began)
 	if got := s.PublishedUntil(began.Add(time.Hour)); !got.IsZero() {
 		t.Errorf("got %v, want no time", got)
 	}
-	s.lag.read(&source.Batch{})
-	s.lag.published(began.Add(time.Minute))
-	s.begin(8, "p", began.Add(2*time.Minute))
+	s.lag.recordRead(&source.Batch{})
+	s.lag.recordPublished(began.Add(time.Minute))
+	s.beginRun(8, "p", began.Add(2*time.Minute))
 	if got, want := s.PublishedUntil(began.Add(time.Hour)), began.Add(time.Minute); !got.Equal(want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
@@ -98,7 +98,7 @@ func TestLag_KnownOnlyToLeaseHolder(t *testing.T) {
 		}
 	}
 	lag(-1)
-	s.begin(3, "at", now)
+	s.beginRun(3, "at", now)
 	s.SetState(Waiting, errors.New("this node no longer leads the cluster"))
 	lag(3600)
 	s.Left()
@@ -106,11 +106,11 @@ func TestLag_KnownOnlyToLeaseHolder(t *testing.T) {
 	if got := s.Snapshot(later); got.State != Starting || got.Err != nil {
 		t.Errorf("got %s, %q, want it to start with the next lease", got.State, got.Err)
 	}
-	s.begin(4, "at", now.Add(time.Minute))
-	s.begin(5, "at", now.Add(2*time.Minute)) // another run, after Postgres was away
+	s.beginRun(4, "at", now.Add(time.Minute))
+	s.beginRun(5, "at", now.Add(2*time.Minute)) // another run, after Postgres was away
 	lag(3600 - 60)
 	// Another node had the lease in between, without a call of Left.
-	s.begin(7, "at", later.Add(-time.Second))
+	s.beginRun(7, "at", later.Add(-time.Second))
 	lag(1)
 }
 
@@ -125,11 +125,11 @@ func TestSnapshot_CountsChangesAndMessages(t *testing.T) {
 		{Table: items, Op: kafkasync.Deleted, Committed: now},
 	}}
 	msgs := []kafkasync.Message{{Topic: "items"}, {Topic: "items"}, {Topic: "lines"}, {Topic: "items"}, {Topic: "items"}}
-	s.begin(7, "at", now)
+	s.beginRun(7, "at", now)
 	s.reading(b)
-	s.publishedBatch(b, msgs, 3*time.Millisecond, now)
-	s.committed("further")
-	s.Restarted("kafka")
+	s.recordPublishedBatch(b, msgs, 3*time.Millisecond, now)
+	s.recordCheckpoint("further")
+	s.CountRestart("kafka")
 	s.SetState(Waiting, errors.New("away"))
 
 	got := s.Snapshot(now)
@@ -151,7 +151,7 @@ func TestSnapshot_CountsChangesAndMessages(t *testing.T) {
 		t.Errorf("got %+v", got)
 	}
 	// A snapshot is a copy: later updates do not change it.
-	s.publishedBatch(b, msgs, 0, now)
+	s.recordPublishedBatch(b, msgs, 0, now)
 	if got.Published["items"] != 4 || got.CommitToPublishSeconds.Counts[0] != 2 {
 		t.Error("a snapshot changed after it was taken")
 	}
@@ -170,13 +170,13 @@ func TestStalled_OverridesState(t *testing.T) {
 		do   func()
 		want string
 	}{
-		{func() { s.SetState(Waiting, errors.New("no route")); s.starting() }, "starting no route"},
+		{func() { s.SetState(Waiting, errors.New("no route")); s.setStarting() }, "starting no route"},
 		{func() { s.Stalled(errors.New("away")) }, "waiting away"},
 		{func() { s.Stalled(nil) }, "starting no route"}, // nothing is read yet
 		{func() { s.SetState(Streaming, nil) }, "streaming "},
 		{func() { s.Stalled(errors.New("away")) }, "waiting away"},
 		{func() { s.SetState(Stopped, errors.New("gone")) }, "stopped gone"},
-		{func() { s.Stalled(errors.New("away")); s.starting() }, "starting gone"},
+		{func() { s.Stalled(errors.New("away")); s.setStarting() }, "starting gone"},
 	}
 	for i, step := range steps {
 		step.do()
@@ -197,7 +197,7 @@ func TestSnapshot_CountsTransactionAcrossBatches(t *testing.T) {
 		return b
 	}
 	s := NewStatus("shop")
-	s.begin(1, "at", now)
+	s.beginRun(1, "at", now)
 	for i, step := range []struct {
 		batch *source.Batch
 		want  uint64
@@ -210,7 +210,7 @@ func TestSnapshot_CountsTransactionAcrossBatches(t *testing.T) {
 		{batch("3"), 0}, // its end was read
 	} {
 		s.reading(step.batch)
-		s.publishedBatch(step.batch, make([]kafkasync.Message, len(step.batch.Changes)), 0, now)
+		s.recordPublishedBatch(step.batch, make([]kafkasync.Message, len(step.batch.Changes)), 0, now)
 		if got := s.Snapshot(now).Transaction.Rows; got != step.want {
 			t.Errorf("step %d: got %d rows of the open transaction, want %d", i, got, step.want)
 		}

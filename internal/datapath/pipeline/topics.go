@@ -72,24 +72,24 @@ func (p *Pipeline) newTopicMonitor(lease *runLease, out sink.Sink, fresh bool) *
 	return m
 }
 
-// begin checks the topics before the first message. If Kafka does not respond in time, the sink
-// still compares offsets, and checkPeriodically repeats the check.
-func (m *topicMonitor) begin(ctx context.Context) error {
-	if err := m.compareRoutes(ctx); err != nil {
+// checkAtStart checks the topics before the first message. If Kafka does not respond in time, the
+// sink still compares offsets, and checkPeriodically repeats the check.
+func (m *topicMonitor) checkAtStart(ctx context.Context) error {
+	if err := m.detectChangedTopics(ctx); err != nil {
 		return err
 	}
-	if err := m.inspect(ctx, firstPollTimeout); err != nil && !errors.Is(err, errTopicsLost) {
+	if err := m.detectLostMessages(ctx, firstPollTimeout); err != nil && !errors.Is(err, errTopicsLost) {
 		return err
 	}
 	m.sink.Recall(slices.Collect(maps.Values(m.known)))
 	return nil
 }
 
-// compareRoutes records a gap for each table whose topic has changed, because the new topic lacks
-// the existing rows. Once per run is enough: rules do not change during a run.
-func (m *topicMonitor) compareRoutes(ctx context.Context) error {
+// detectChangedTopics records a gap for each table whose topic has changed, because the new topic
+// lacks the existing rows. Once per run is enough: rules do not change during a run.
+func (m *topicMonitor) detectChangedTopics(ctx context.Context) error {
 	var gaps []source.Gap
-	routes := m.currentRoutes()
+	routes := m.topicsByTable()
 	for _, table := range slices.Sorted(maps.Keys(routes)) {
 		if was, known := m.routes[table]; known && routes[table] != was && routes[table] != "" {
 			m.log.InfoContext(ctx, "a table's topic has changed; recording a gap (missed changes), "+
@@ -109,9 +109,9 @@ func (m *topicMonitor) compareRoutes(ctx context.Context) error {
 	return m.save(ctx)
 }
 
-// currentRoutes returns the topic of each captured table, or "" if it has none. A table whose
+// topicsByTable returns the topic of each captured table, or "" if it has none. A table whose
 // capture is interrupted is omitted; it gets a gap anyway when capture resumes.
-func (m *topicMonitor) currentRoutes() map[string]string {
+func (m *topicMonitor) topicsByTable() map[string]string {
 	routes := map[string]string{}
 	for _, c := range m.lease.Covered() {
 		if c.Until == "" {
@@ -128,8 +128,8 @@ func (m *topicMonitor) currentRoutes() map[string]string {
 	return routes
 }
 
-// watch checks the topics periodically until ctx is canceled or a loss is found.
-func (m *topicMonitor) watch(ctx context.Context, every time.Duration) error {
+// checkPeriodically checks the topics periodically until ctx is canceled or a loss is found.
+func (m *topicMonitor) checkPeriodically(ctx context.Context, every time.Duration) error {
 	tick := time.NewTicker(every)
 	defer tick.Stop()
 	for {
@@ -138,7 +138,7 @@ func (m *topicMonitor) watch(ctx context.Context, every time.Duration) error {
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
-		if err := m.inspect(ctx, pollTimeout); err != nil {
+		if err := m.detectLostMessages(ctx, pollTimeout); err != nil {
 			if errors.Is(err, errTopicsLost) {
 				// The offsets acknowledged to this sink are lost, and the next run must not expect
 				// them.
@@ -149,9 +149,9 @@ func (m *topicMonitor) watch(ctx context.Context, every time.Duration) error {
 	}
 }
 
-// inspect compares the topics in Kafka with the expected state. It stores gaps for any loss, and
-// only then the new expected state.
-func (m *topicMonitor) inspect(ctx context.Context, timeout time.Duration) error {
+// detectLostMessages compares the topics in Kafka with the expected state. It stores gaps for any
+// loss, and only then the new expected state.
+func (m *topicMonitor) detectLostMessages(ctx context.Context, timeout time.Duration) error {
 	var covered []string
 	for _, c := range m.lease.Covered() {
 		covered = append(covered, c.Table)
@@ -161,7 +161,7 @@ func (m *topicMonitor) inspect(ctx context.Context, timeout time.Duration) error
 	m.addAcknowledged(m.sink)
 	pollCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	found, err := m.poll(pollCtx, slices.Sorted(maps.Keys(tables)))
+	found, err := m.fetchTopicStates(pollCtx, slices.Sorted(maps.Keys(tables)))
 	if err != nil {
 		m.log.DebugContext(ctx, "cannot verify that Kafka still has the acknowledged messages", "err", err)
 		return nil
@@ -169,7 +169,7 @@ func (m *topicMonitor) inspect(ctx context.Context, timeout time.Duration) error
 	known, gaps, lost := map[string]sink.Topic{}, []source.Gap(nil), error(nil)
 	for _, is := range found {
 		was := m.known[is.Name]
-		if to, cause := lossOf(was, is); cause != "" {
+		if to, cause := describeMessageLoss(was, is); cause != "" {
 			m.log.WarnContext(ctx, "Kafka has lost acknowledged messages; recording a gap (missed changes) for the affected tables",
 				"cause", cause, "tables", tables[is.Name])
 			for _, table := range tables[is.Name] {
@@ -177,7 +177,7 @@ func (m *topicMonitor) inspect(ctx context.Context, timeout time.Duration) error
 			}
 			lost = fmt.Errorf("%w: %s", errTopicsLost, cause)
 		}
-		known[is.Name] = nextExpected(was, is)
+		known[is.Name] = expectedStateAfterLoss(was, is)
 	}
 	for name := range tables {
 		if was, expected := m.known[name]; expected && known[name].Name == "" {
@@ -195,12 +195,13 @@ func (m *topicMonitor) inspect(ctx context.Context, timeout time.Duration) error
 	return cmp.Or(m.save(ctx), lost)
 }
 
-// poll fetches the topics' state from Kafka. While a topic appears truncated, it retries for about
-// a second, because a newly elected partition leader may briefly report a lower end offset.
-func (m *topicMonitor) poll(ctx context.Context, names []string) ([]sink.Topic, error) {
+// fetchTopicStates fetches the topics' state from Kafka. While a topic appears truncated, it
+// retries for about a second, because a newly elected partition leader may briefly report a lower
+// end offset.
+func (m *topicMonitor) fetchTopicStates(ctx context.Context, names []string) ([]sink.Topic, error) {
 	truncated := func(is sink.Topic) bool {
-		_, cause := lossOf(m.known[is.Name], is)
-		return cause != "" && !recreated(m.known[is.Name], is)
+		_, cause := describeMessageLoss(m.known[is.Name], is)
+		return cause != "" && !wasRecreated(m.known[is.Name], is)
 	}
 	for pause := 100 * time.Millisecond; ; pause *= 2 {
 		found, err := m.sink.Survey(ctx, names)
@@ -210,8 +211,9 @@ func (m *topicMonitor) poll(ctx context.Context, names []string) ([]sink.Topic, 
 	}
 }
 
-// end stores the offsets that Kafka has acknowledged to the run's sinks, for the next run.
-func (m *topicMonitor) end(ctx context.Context, outlets []*Outlet) error {
+// saveAckedOffsets stores the offsets that Kafka has acknowledged to the run's sinks, for the next
+// run.
+func (m *topicMonitor) saveAckedOffsets(ctx context.Context, outlets []*Outlet) error {
 	if m.sink == nil {
 		return nil
 	}
@@ -249,11 +251,11 @@ func (m *topicMonitor) save(ctx context.Context) error {
 	for _, name := range slices.Sorted(maps.Keys(m.known)) {
 		entries = append(entries, formatTopic(m.known[name]))
 	}
-	routes := m.currentRoutes()
+	routes := m.topicsByTable()
 	for _, table := range slices.Sorted(maps.Keys(routes)) {
 		entries = append(entries, routePrefix+routes[table]+" "+table)
 	}
-	entries = append(entries, WithoutAcknowledged(m.stored)...)
+	entries = append(entries, CapturedTableEntries(m.stored)...)
 	if slices.Equal(entries, m.stored) {
 		return nil
 	}
@@ -264,10 +266,10 @@ func (m *topicMonitor) save(ctx context.Context) error {
 	return nil
 }
 
-// lossOf returns the end and the cause of the gap for what a topic has lost, or "" if it is intact.
-// Retention does not count as a loss, because it moves only the start offset.
-func lossOf(was, is sink.Topic) (to source.Position, cause string) {
-	if recreated(was, is) {
+// describeMessageLoss returns the end and the cause of the gap for what a topic has lost, or "" if
+// it is intact. Retention does not count as a loss, because it moves only the start offset.
+func describeMessageLoss(was, is sink.Topic) (to source.Position, cause string) {
+	if wasRecreated(was, is) {
 		return source.Position(is.ID), fmt.Sprintf("topic %s was deleted and recreated, so its earlier messages are lost", is.Name)
 	}
 	for p, end := range was.Ends {
@@ -286,13 +288,13 @@ func lossOf(was, is sink.Topic) (to source.Position, cause string) {
 	return "", ""
 }
 
-// recreated reports whether a topic was deleted and created again. Brokers before Kafka 2.8, and
+// wasRecreated reports whether a topic was deleted and created again. Brokers before Kafka 2.8, and
 // some during an upgrade, report no topic IDs.
-func recreated(was, is sink.Topic) bool { return was.ID != "" && is.ID != "" && was.ID != is.ID }
+func wasRecreated(was, is sink.Topic) bool { return was.ID != "" && is.ID != "" && was.ID != is.ID }
 
-// nextExpected returns the expected state of a topic after its losses have been recorded.
-func nextExpected(was, is sink.Topic) sink.Topic {
-	if recreated(was, is) {
+// expectedStateAfterLoss returns the expected state of a topic after its losses have been recorded.
+func expectedStateAfterLoss(was, is sink.Topic) sink.Topic {
+	if wasRecreated(was, is) {
 		was = sink.Topic{}
 	}
 	ends := slices.Clone(is.Ends)

@@ -103,13 +103,13 @@ func TestTopicMonitor_RecordsGapForLostMessages(t *testing.T) {
 			while: func(w *topicLossFixture, t *testing.T) { w.kafka.Drop(items); w.write(t, 1) }, to: "items-2",
 		},
 		"a log is cut back between two runs": {
-			lose: func(w *topicLossFixture, _ *testing.T) { w.kafka.Cut(items, 3) }, to: "0@3/",
+			lose: func(w *topicLossFixture, _ *testing.T) { w.kafka.TruncateLog(items, 3) }, to: "0@3/",
 		},
 		"a log is cut back while nobody writes": {
-			while: func(w *topicLossFixture, t *testing.T) { w.kafka.Cut(items, 3); w.wait(t, 2*time.Minute) }, to: "0@3/",
+			while: func(w *topicLossFixture, t *testing.T) { w.kafka.TruncateLog(items, 3); w.wait(t, 2*time.Minute) }, to: "0@3/",
 		},
 		"a log is cut back and grows again at once": {
-			while: func(w *topicLossFixture, t *testing.T) { w.kafka.Cut(items, 3); w.write(t, 100) }, to: "0@",
+			while: func(w *topicLossFixture, t *testing.T) { w.kafka.TruncateLog(items, 3); w.write(t, 100) }, to: "0@",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -255,7 +255,7 @@ func TestTopicMonitor_CrashDoesNotHideLoss(t *testing.T) {
 }
 
 func TestTopicMonitor_CatchesPlantedBug(t *testing.T) {
-	out := patch.Breaks(t, "testdata/topic_before_gap.patch", []string{"."}, "TestTopicMonitor_CrashDoesNotHideLoss")
+	out := patch.AssertTestsFail(t, "testdata/topic_before_gap.patch", []string{"."}, "TestTopicMonitor_CrashDoesNotHideLoss")
 	if !strings.Contains(out, "want one of the topic that was made anew") {
 		t.Errorf("got\n%s\nwant the test to miss the gap", out)
 	}

@@ -19,7 +19,7 @@ type touches interface {
 	HasTouches() bool
 	Touched(table string) []string
 	Unpublished(table string) bool
-	Needed(l *route.TouchQueries) []route.TouchQuery
+	CombineTouchQueries(l *route.TouchQueries) []route.TouchQuery
 }
 
 // touchedRows collects the conditions that select the rows related to changed rows (the touches
@@ -30,7 +30,7 @@ type touchedRows struct {
 	queueBackfill func(context.Context, route.TouchQuery) error
 	lease         *runLease
 	log           *slog.Logger
-	failed        wait.News // deduplicates errors of queueBackfill; used only by flush
+	failed        wait.ErrorDeduper // deduplicates errors of queueBackfill; used only by flush
 
 	mu         sync.Mutex
 	conditions route.TouchQueries
@@ -59,7 +59,7 @@ func (t *touchedRows) flush(ctx context.Context, at source.Position) error {
 	var missed []source.Gap
 	// After a Fault, skip the remaining calls: each would take just as long to fail.
 	var refused *kafkasync.Fault
-	for _, l := range t.lease.router.Needed(&taken) {
+	for _, l := range t.lease.router.CombineTouchQueries(&taken) {
 		if t.queueBackfill != nil && refused == nil {
 			err := t.queueBackfill(ctx, l)
 			if err == nil {
@@ -115,7 +115,7 @@ func (l *runLease) Cover(ctx context.Context, covered []source.Coverage, gaps []
 			return err
 		}
 	}
-	return l.cover(ctx, covered, gaps)
+	return l.saveCoverageAndGaps(ctx, covered, gaps)
 }
 
 // addGaps records that the topics of covered tables lack messages, and leaves the coverage
@@ -125,14 +125,14 @@ func (l *runLease) addGaps(ctx context.Context, gaps []source.Gap) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	covered := l.Covered()
-	return l.cover(ctx, covered, slices.DeleteFunc(gaps, func(g source.Gap) bool { return !covers(covered, g.Table) }))
+	return l.saveCoverageAndGaps(ctx, covered, slices.DeleteFunc(gaps, func(g source.Gap) bool { return !isTableCaptured(covered, g.Table) }))
 }
 
-func covers(covered []source.Coverage, table string) bool {
+func isTableCaptured(covered []source.Coverage, table string) bool {
 	return slices.ContainsFunc(covered, func(c source.Coverage) bool { return c.Table == table })
 }
 
-func (l *runLease) cover(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
+func (l *runLease) saveCoverageAndGaps(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
 	if !l.router.HasTouches() {
 		return l.Lease.Cover(ctx, covered, gaps)
 	}
@@ -152,7 +152,7 @@ func (l *runLease) cover(ctx context.Context, covered []source.Coverage, gaps []
 			continue
 		}
 		for _, table := range l.router.Touched(g.Table) {
-			if covers(covered, table) {
+			if isTableCaptured(covered, table) {
 				add(source.Gap{
 					Table: table, From: g.From, To: g.To, Cause: "changes to the related table " + g.Table + " were missed (touches)",
 				})

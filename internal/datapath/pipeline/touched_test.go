@@ -39,11 +39,11 @@ func (touchingRouter) Touched(table string) []string {
 	return nil
 }
 
-func (touchingRouter) Needed(l *route.TouchQueries) []route.TouchQuery {
-	return new(route.Router).Needed(l)
+func (touchingRouter) CombineTouchQueries(l *route.TouchQueries) []route.TouchQuery {
+	return new(route.Router).CombineTouchQueries(l)
 }
 
-func TestTouches_QueuedBeforeCheckpoint(t *testing.T) {
+func TestRelatedRows_AreQueuedBeforeCheckpoint(t *testing.T) {
 	for name, refused := range map[string]error{"as backfills": nil, "as gaps, while an older node is in the cluster": errors.New("upgrade all nodes")} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -104,7 +104,7 @@ func (l gapSource) Open(ctx context.Context, from source.Position, memory source
 	return l.Memory.Open(ctx, from, memory)
 }
 
-func TestTouches_GapExtendsToTouchedTables(t *testing.T) {
+func TestRelatedRows_GapExtendsToRelatedTables(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db, c := sourcetest.NewMemory(1, nil), newFakeCluster(noCrash)
 		c.covered = []source.Coverage{{Table: sourcetest.Items}, {Table: sourcetest.Lines}}
@@ -137,7 +137,7 @@ func (r manyTouches) Append(dst []kafkasync.Message, buf *route.Buffer, c *sourc
 }
 
 // Each request would wait for an unresponsive node again.
-func TestTouches_StopQueueingAfterFault(t *testing.T) {
+func TestRelatedRows_QueueingStopsAfterFault(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db, c := sourcetest.NewMemory(1, nil), newFakeCluster(noCrash)
 		c.covered = []source.Coverage{{Table: sourcetest.Items}, {Table: sourcetest.Lines}}

@@ -20,7 +20,7 @@ import (
 // The bytes of the messages belong to buf, and are valid until its Reset. On an error, dst is
 // returned unchanged. A *kafkasync.Fault of class Stop means that the rule does not fit the table.
 func (r *Router) Append(dst []kafkasync.Message, buf *Buffer, c *source.Change) ([]kafkasync.Message, error) {
-	p, err := buf.plan(r, c.Table)
+	p, err := buf.planFor(r, c.Table)
 	if err != nil {
 		return dst, err
 	}
@@ -29,42 +29,42 @@ func (r *Router) Append(dst []kafkasync.Message, buf *Buffer, c *source.Change) 
 	}
 	before := len(dst)
 	if !p.rule.Unpublished {
-		if dst, err = p.appendOwn(dst, buf, c); err != nil {
+		if dst, err = p.appendChangedRow(dst, buf, c); err != nil {
 			return dst[:before], err
 		}
 	}
 	if len(p.rule.Touches) > 0 {
-		if dst, err = p.appendTouched(dst, buf, c); err != nil {
+		if dst, err = p.appendRelatedRows(dst, buf, c); err != nil {
 			return dst[:before], err
 		}
 	}
 	return dst, nil
 }
 
-// appendOwn appends the messages about the changed row itself.
-func (p *plan) appendOwn(dst []kafkasync.Message, buf *Buffer, c *source.Change) (_ []kafkasync.Message, err error) {
+// appendChangedRow appends the messages about the changed row itself.
+func (p *plan) appendChangedRow(dst []kafkasync.Message, buf *Buffer, c *source.Change) (_ []kafkasync.Message, err error) {
 	before := len(dst)
 	switch c.Op {
 	case kafkasync.Created, kafkasync.Refreshed:
-		dst, err = p.append(dst, buf, c, c.Op, c.New, nil)
+		dst, err = p.appendRowMessage(dst, buf, c, c.Op, c.New, nil)
 	case kafkasync.Updated:
-		if !p.moved(c) {
-			dst, err = p.append(dst, buf, c, c.Op, c.New, c.Old)
+		if !p.identityChanged(c) {
+			dst, err = p.appendRowMessage(dst, buf, c, c.Op, c.New, c.Old)
 			break
 		}
-		if dst, err = p.delete(dst, buf, c); err == nil {
-			dst, err = p.append(dst, buf, c, kafkasync.Created, c.New, c.Old)
+		if dst, err = p.appendDelete(dst, buf, c); err == nil {
+			dst, err = p.appendRowMessage(dst, buf, c, kafkasync.Created, c.New, c.Old)
 		}
 	case kafkasync.Deleted:
-		dst, err = p.delete(dst, buf, c)
+		dst, err = p.appendDelete(dst, buf, c)
 	case kafkasync.Truncated:
-		dst = p.truncate(dst, buf, c)
+		dst = p.appendTruncate(dst, buf, c)
 	default:
 		err = fmt.Errorf("a change to %s has the unknown operation %q", c.Table.Name, byte(c.Op))
 	}
 	if p.touched && err == nil && c.Op != kafkasync.Truncated {
 		for i := before; i < len(dst); i++ {
-			buf.recent.add(&dst[i])
+			buf.recent.addIfNew(&dst[i])
 		}
 	}
 	return dst, err
@@ -93,9 +93,10 @@ func (p *plan) validateChange(c *source.Change) error {
 	return nil
 }
 
-// moved reports whether an update changed an identity column, which makes the result a different
-// row. A column whose old or new value is missing from the WAL or binlog counts as unchanged.
-func (p *plan) moved(c *source.Change) bool {
+// identityChanged reports whether an update changed an identity column, which makes the result a
+// different row. A column whose old or new value is missing from the WAL or binlog counts as
+// unchanged.
+func (p *plan) identityChanged(c *source.Change) bool {
 	if c.Old == nil {
 		return false
 	}
@@ -111,8 +112,8 @@ func (p *plan) moved(c *source.Change) bool {
 	return false
 }
 
-func (p *plan) delete(dst []kafkasync.Message, buf *Buffer, c *source.Change) ([]kafkasync.Message, error) {
-	dst, err := p.append(dst, buf, c, kafkasync.Deleted, c.Old, nil)
+func (p *plan) appendDelete(dst []kafkasync.Message, buf *Buffer, c *source.Change) ([]kafkasync.Message, error) {
+	dst, err := p.appendRowMessage(dst, buf, c, kafkasync.Deleted, c.Old, nil)
 	if err != nil || !p.rule.Tombstones {
 		return dst, err
 	}
@@ -121,7 +122,7 @@ func (p *plan) delete(dst []kafkasync.Message, buf *Buffer, c *source.Change) ([
 	return append(dst, tombstone), nil
 }
 
-func (p *plan) truncate(dst []kafkasync.Message, buf *Buffer, c *source.Change) []kafkasync.Message {
+func (p *plan) appendTruncate(dst []kafkasync.Message, buf *Buffer, c *source.Change) []kafkasync.Message {
 	if p.rule.Truncate == SkipTruncate {
 		return dst
 	}
@@ -129,13 +130,14 @@ func (p *plan) truncate(dst []kafkasync.Message, buf *Buffer, c *source.Change) 
 	buf.bytes = append(buf.bytes, p.nulls...)
 	dst = append(dst, p.blank)
 	m := &dst[len(dst)-1]
-	m.Value, m.Op, m.Committed, m.Pos, m.Xid = buf.since(at), c.Op, c.Committed, c.Place, c.Xid
+	m.Value, m.Op, m.Committed, m.Pos, m.Xid = buf.bytesFrom(at), c.Op, c.Committed, c.Place, c.Xid
 	m.Delay = 0 // by the time a delayed message arrived, the table might have rows again
 	return dst
 }
 
-// append appends the message of one row. Columns that are absent in row are taken from rest.
-func (p *plan) append(dst []kafkasync.Message, buf *Buffer, c *source.Change, op kafkasync.Op, row, rest []source.Value) ([]kafkasync.Message, error) {
+// appendRowMessage appends the message of one row. Columns that are absent in row are taken from
+// rest.
+func (p *plan) appendRowMessage(dst []kafkasync.Message, buf *Buffer, c *source.Change, op kafkasync.Op, row, rest []source.Value) ([]kafkasync.Message, error) {
 	at := len(buf.bytes)
 	if err := p.appendKey(buf, row, rest); err != nil {
 		return dst, err
@@ -146,7 +148,7 @@ func (p *plan) append(dst []kafkasync.Message, buf *Buffer, c *source.Change, op
 	}
 	dst = append(dst, p.blank)
 	m := &dst[len(dst)-1]
-	m.Key, m.Value = buf.bytes[at:middle:middle], buf.since(middle)
+	m.Key, m.Value = buf.bytes[at:middle:middle], buf.bytesFrom(middle)
 	m.Op, m.Committed, m.Pos, m.Xid = op, c.Committed, c.Place, c.Xid
 	return dst, nil
 }
@@ -160,7 +162,7 @@ func (p *plan) appendValue(buf *Buffer, row, rest []source.Value) error {
 	first := true
 	for i := range p.payload {
 		f := &p.payload[i]
-		v := pick(f.column, row, rest)
+		v := columnValue(f.column, row, rest)
 		if v.Kind == source.Absent {
 			continue
 		}
@@ -177,9 +179,9 @@ func (p *plan) appendValue(buf *Buffer, row, rest []source.Value) error {
 	return nil
 }
 
-// pick returns the value of a column. If the column is absent in row, as it can be when an update
-// did not write it, the value comes from rest, unless that is nil.
-func pick(column int, row, rest []source.Value) *source.Value {
+// columnValue returns the value of a column. If the column is absent in row, as it can be when an
+// update did not write it, the value comes from rest, unless that is nil.
+func columnValue(column int, row, rest []source.Value) *source.Value {
 	if v := &row[column]; v.Kind != source.Absent || rest == nil {
 		return v
 	}
@@ -202,13 +204,13 @@ type Buffer struct {
 // Reset lets the Buffer reuse the bytes of all messages.
 func (b *Buffer) Reset() { b.bytes, b.TouchQueries = b.bytes[:0], TouchQueries{} }
 
-// since returns the bytes from offset at to the end. Their capacity is clipped, so that appending
-// to them cannot overwrite the next message. When b.bytes grows, earlier messages keep the old
-// array alive.
-func (b *Buffer) since(at int) []byte { return b.bytes[at:len(b.bytes):len(b.bytes)] }
+// bytesFrom returns the bytes from offset at to the end. Their capacity is clipped, so that
+// appending to them cannot overwrite the next message. When b.bytes grows, earlier messages keep
+// the old array alive.
+func (b *Buffer) bytesFrom(at int) []byte { return b.bytes[at:len(b.bytes):len(b.bytes)] }
 
-// plan returns the plan of a table, and creates it if the table or its schema is new.
-func (b *Buffer) plan(r *Router, table *source.Table) (*plan, error) {
+// planFor returns the plan of a table, and creates it if the table or its schema is new.
+func (b *Buffer) planFor(r *Router, table *source.Table) (*plan, error) {
 	if p := b.last; p != nil && p.table == table && p.router == r {
 		return p, nil
 	}
@@ -244,13 +246,13 @@ type recentRows struct {
 	bytes    []byte
 }
 
-// add records the row of a message, and reports whether it is new in its transaction.
-func (r *recentRows) add(m *kafkasync.Message) bool {
+// addIfNew records the row of a message, and reports whether it is new in its transaction.
+func (r *recentRows) addIfNew(m *kafkasync.Message) bool {
 	if m.Pos == "" {
 		return true // not from the WAL or binlog
 	}
 	if m.Pos != r.position || len(r.bytes) > maxRecent {
-		r.begin(m.Pos)
+		r.beginTransaction(m.Pos)
 	}
 	at := len(r.bytes)
 	for _, part := range [...][]byte{m.Key, m.Value} {
@@ -266,7 +268,7 @@ func (r *recentRows) add(m *kafkasync.Message) bool {
 	return true
 }
 
-func (r *recentRows) begin(position string) {
+func (r *recentRows) beginTransaction(position string) {
 	const small = 1000 // clearing a large map is slow even if it is nearly empty
 	if r.rows == nil || len(r.rows) > small {
 		r.rows, r.seed = map[uint64][2]int{}, maphash.MakeSeed()

@@ -8,7 +8,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 )
 
-func TestNamings_ListsTopicPatternsAndDelays(t *testing.T) {
+func TestDelayRules_ListsTopicPatternsAndDelays(t *testing.T) {
 	r, err := route.New("shop", []route.Rule{
 		{Match: "public.secrets", Skip: true},
 		{Match: "public.products", Delay: time.Minute},

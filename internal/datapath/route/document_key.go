@@ -20,7 +20,7 @@ func (r *Router) AppendKey(dst []byte, values []source.Value) ([]byte, error) {
 		case values[i].Kind == source.Null:
 			problem = "NULL"
 		case len(values) == 1:
-			out, problem = appendBare(out, &values[i], r.enc)
+			out, problem = appendUnquoted(out, &values[i], r.enc)
 		default:
 			out, problem = appendJSON(append(out, open), &values[i], r.enc)
 		}
@@ -90,7 +90,7 @@ func (r *Router) parseValue(b *source.Batch, text string, kind source.Kind) (sou
 	v := source.Value{Kind: kind, Bytes: b.Copy([]byte(text))}
 	if kind != source.Binary {
 		var scratch [64]byte
-		if _, problem := appendBare(scratch[:0], &v, r.enc); problem != "" {
+		if _, problem := appendUnquoted(scratch[:0], &v, r.enc); problem != "" {
 			return v, errors.New("the value contains " + problem)
 		}
 		return v, nil

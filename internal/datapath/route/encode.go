@@ -22,13 +22,13 @@ func appendJSON(dst []byte, v *source.Value, enc Encoding) (out []byte, problem 
 			return dst, notInteger
 		}
 		if v.Kind == source.BigInt && enc.BigintAsString {
-			return quoted(dst, v.Bytes), ""
+			return appendQuoted(dst, v.Bytes), ""
 		}
 		return append(dst, v.Bytes...), ""
 	case source.Float:
 		switch string(v.Bytes) {
 		case "NaN", "Infinity", "-Infinity":
-			return quoted(dst, v.Bytes), ""
+			return appendQuoted(dst, v.Bytes), ""
 		}
 		if !isNumber(v.Bytes) {
 			return dst, "a malformed floating-point number"
@@ -56,7 +56,7 @@ const (
 	notInteger = "a malformed integer"
 )
 
-func quoted(dst, text []byte) []byte { return append(append(append(dst, '"'), text...), '"') }
+func appendQuoted(dst, text []byte) []byte { return append(append(append(dst, '"'), text...), '"') }
 
 func appendBinary(dst, raw []byte, enc Encoding) []byte {
 	if enc.BinaryAsBase64 {
@@ -100,25 +100,26 @@ func appendString[S []byte | string](dst []byte, s S) []byte {
 
 // isInteger reports whether b is a JSON number without fraction and exponent.
 func isInteger(b []byte) bool {
-	n := integer(b)
+	n := leadingIntegerLen(b)
 	return n > 0 && n == len(b)
 }
 
-// integer returns the length of the JSON integer at the start of b, or 0 if there is none.
-func integer(b []byte) int {
+// leadingIntegerLen returns the length of the JSON integer at the start of b, or 0 if there is
+// none.
+func leadingIntegerLen(b []byte) int {
 	i := 0
 	if len(b) > 0 && b[0] == '-' {
 		i = 1
 	}
-	n := digits(b[i:])
+	n := countLeadingDigits(b[i:])
 	if n == 0 || n > 1 && b[i] == '0' {
 		return 0
 	}
 	return i + n
 }
 
-// digits returns the number of leading digits in b.
-func digits(b []byte) int {
+// countLeadingDigits returns the number of leading digits in b.
+func countLeadingDigits(b []byte) int {
 	n := 0
 	for n < len(b) && b[n]-'0' <= 9 {
 		n++
@@ -128,13 +129,13 @@ func digits(b []byte) int {
 
 // isNumber reports whether b is a JSON number.
 func isNumber(b []byte) bool {
-	n := integer(b)
+	n := leadingIntegerLen(b)
 	if n == 0 {
 		return false
 	}
 	b = b[n:]
 	if len(b) > 0 && b[0] == '.' {
-		if n = digits(b[1:]); n == 0 {
+		if n = countLeadingDigits(b[1:]); n == 0 {
 			return false
 		}
 		b = b[1+n:]
@@ -144,7 +145,7 @@ func isNumber(b []byte) bool {
 		if len(b) > 0 && (b[0] == '+' || b[0] == '-') {
 			b = b[1:]
 		}
-		if n = digits(b); n == 0 {
+		if n = countLeadingDigits(b); n == 0 {
 			return false
 		}
 		b = b[n:]
@@ -164,7 +165,7 @@ func (p *plan) appendKey(buf *Buffer, row, rest []source.Value) error {
 		if err != nil {
 			return err
 		}
-		out, problem := appendBare(buf.bytes, v, p.router.enc)
+		out, problem := appendUnquoted(buf.bytes, v, p.router.enc)
 		if problem != "" {
 			return p.valueFault(i, problem)
 		}
@@ -190,7 +191,7 @@ func (p *plan) appendKey(buf *Buffer, row, rest []source.Value) error {
 // keyValue returns the value of a key column, or a fault if it is absent or NULL. A key is never
 // guessed, because the row might be published under another row's key.
 func (p *plan) keyValue(column int, row, rest []source.Value) (*source.Value, error) {
-	v := pick(column, row, rest)
+	v := columnValue(column, row, rest)
 	switch v.Kind {
 	case source.Absent:
 		return nil, p.keyFault(column, "the WAL or binlog does not contain", "are in the replica identity (Postgres) or the row image (MySQL)")
@@ -201,9 +202,9 @@ func (p *plan) keyValue(column int, row, rest []source.Value) (*source.Value, er
 	}
 }
 
-// appendBare appends a value in the format of a message key: as in the payload, but with strings
-// unquoted and unescaped.
-func appendBare(dst []byte, v *source.Value, enc Encoding) (out []byte, problem string) {
+// appendUnquoted appends a value in the format of a message key: as in the payload, but with
+// strings unquoted and unescaped.
+func appendUnquoted(dst []byte, v *source.Value, enc Encoding) (out []byte, problem string) {
 	switch v.Kind {
 	case source.Text:
 		if !utf8.Valid(v.Bytes) {

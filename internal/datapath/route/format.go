@@ -53,19 +53,19 @@ type Encoder interface {
 // may block on a schema registry.
 func (r *Router) UseSchemas(encoderOf func(Payload) (Encoder, error)) { r.encoderOf.Store(&encoderOf) }
 
-// Formatted reports whether the messages of a table have a Format.
-func (r *Router) Formatted(table string) bool {
-	rule := r.find(table)
+// HasSchemaFormat reports whether the messages of a table have a Format.
+func (r *Router) HasSchemaFormat(table string) bool {
+	rule := r.findRule(table)
 	return rule != nil && rule.Format.Name != ""
 }
 
 // PayloadOf returns the payload of a captured table, given its current description.
 func (r *Router) PayloadOf(table string, now source.Description) (Payload, error) {
-	rule := r.find(table)
+	rule := r.findRule(table)
 	if rule == nil {
 		return Payload{}, fmt.Errorf("describing the payload of %s: no table rule matches the table", table)
 	}
-	_, columns, err := rule.choose(table, now.Columns, now.PrimaryKey)
+	_, columns, err := rule.chooseKeyAndPayload(table, now.Columns, now.PrimaryKey)
 	if err != nil {
 		return Payload{}, err
 	}
@@ -75,15 +75,15 @@ func (r *Router) PayloadOf(table string, now source.Description) (Payload, error
 
 func (r *Router) payloadOf(table string, rule *rule, topic string, columns []Column, types map[string]source.Type) Payload {
 	result := Payload{Format: rule.Format, Encoding: r.enc, Pipeline: r.pipeline, Table: table, Topic: topic}
-	result.Event, _, _ = strings.Cut(r.keyTexts(table, rule)[0], "#")
+	result.Event, _, _ = strings.Cut(r.keyFormatLiterals(table, rule)[0], "#")
 	for _, c := range columns {
 		result.Names, result.Types = append(result.Names, c.Name), append(result.Types, types[c.Source])
 	}
 	return result
 }
 
-// useFormat gives the plan its encoder, if its rule has a Format.
-func (p *plan) useFormat(columns []Column, types map[string]source.Type) (err error) {
+// initEncoder gives the plan its encoder, if its rule has a Format.
+func (p *plan) initEncoder(columns []Column, types map[string]source.Type) (err error) {
 	if p.rule.Format.Name == "" {
 		return nil
 	}
@@ -102,7 +102,7 @@ func (p *plan) useFormat(columns []Column, types map[string]source.Type) (err er
 // appendFormatted appends the payload in the Format of the rule.
 func (p *plan) appendFormatted(buf *Buffer, row, rest []source.Value) error {
 	for i := range p.payload {
-		p.values[i] = *pick(p.payload[i].column, row, rest)
+		p.values[i] = *columnValue(p.payload[i].column, row, rest)
 	}
 	out, err := p.encoder.Append(buf.bytes, p.values)
 	if err == nil {
@@ -124,7 +124,7 @@ var placeholder = regexp.MustCompile(`\{[^{}]+\}`)
 // KeyColumns returns the columns of a Rule.KeyFormat in order, or an error if the template is
 // invalid.
 func KeyColumns(format string) ([]string, error) {
-	format = expand(format, "-", "-", "-")
+	format = expandTemplate(format, "-", "-", "-")
 	var columns []string
 	for _, name := range placeholder.FindAllString(format, -1) {
 		if name = name[1 : len(name)-1]; slices.Contains(columns, name) {
@@ -143,17 +143,18 @@ func KeyColumns(format string) ([]string, error) {
 	return columns, nil
 }
 
-// keyTexts returns the literal parts of a KeyFormat: before, between and after the columns.
-func (r *Router) keyTexts(table string, rule *rule) []string {
+// keyFormatLiterals returns the literal parts of a KeyFormat: before, between and after the
+// columns.
+func (r *Router) keyFormatLiterals(table string, rule *rule) []string {
 	schema, name := source.SplitName(table)
 	var texts []string
 	rest := rule.KeyFormat
 	for _, column := range rule.Key {
 		var text string
 		text, rest, _ = strings.Cut(rest, "{"+column+"}")
-		texts = append(texts, expand(text, r.pipeline, schema, name))
+		texts = append(texts, expandTemplate(text, r.pipeline, schema, name))
 	}
-	return append(texts, expand(rest, r.pipeline, schema, name))
+	return append(texts, expandTemplate(rest, r.pipeline, schema, name))
 }
 
 // appendFormattedKey appends the key of a rule with a KeyFormat.
@@ -163,7 +164,7 @@ func (p *plan) appendFormattedKey(buf *Buffer, row, rest []source.Value) error {
 		if err != nil {
 			return err
 		}
-		out, problem := appendBare(append(buf.bytes, p.keyTexts[n]...), v, p.router.enc)
+		out, problem := appendUnquoted(append(buf.bytes, p.keyTexts[n]...), v, p.router.enc)
 		if problem != "" {
 			return p.valueFault(i, problem)
 		}

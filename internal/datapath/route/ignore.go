@@ -4,14 +4,14 @@ import "slices"
 
 // Repeats implements source.Repeating.
 func (r *Router) Repeats(table string) bool {
-	rule := r.find(table)
+	rule := r.findRule(table)
 	return rule != nil && rule.Delay > 0
 }
 
 // Ignored implements source.Ignoring. It never includes a column that a message needs: one in the
 // key or the payload, or one that a touch uses.
 func (r *Router) Ignored(table string, primaryKey []string) []string {
-	rule := r.find(table)
+	rule := r.findRule(table)
 	if rule == nil || len(rule.Ignore) == 0 {
 		return nil
 	}
@@ -20,7 +20,7 @@ func (r *Router) Ignored(table string, primaryKey []string) []string {
 		needed = append(needed, c.Source)
 	}
 	for i := range rule.Touches {
-		needed = slices.Concat(needed, rule.Touches[i].sources(), rule.Touches[i].Changed)
+		needed = slices.Concat(needed, rule.Touches[i].sourceColumns(), rule.Touches[i].Changed)
 	}
 	return slices.DeleteFunc(slices.Clone(rule.Ignore), func(column string) bool { return slices.Contains(needed, column) })
 }

@@ -47,15 +47,15 @@ func newPattern(match string) pattern {
 	return pattern{match, schema, table}
 }
 
-// covers reports whether the pattern matches a table's full name. A pattern that equals the full
+// matches reports whether the pattern matches a table's full name. A pattern that equals the full
 // name always does, so the names that the program prints can be copied into a rule.
-func (p pattern) covers(name string) bool {
+func (p pattern) matches(name string) bool {
 	schema, table := source.SplitName(name)
 	return table != "" && (name == p.written || glob.Match(p.schema, schema) && glob.Match(p.table, table))
 }
 
-// literal reports whether the pattern is the name of one table.
-func (p pattern) literal() bool { return !strings.ContainsAny(p.schema+p.table, "*?") }
+// isLiteral reports whether the pattern is the name of one table.
+func (p pattern) isLiteral() bool { return !strings.ContainsAny(p.schema+p.table, "*?") }
 
 // name is the full name of the table that a literal pattern matches.
 func (p pattern) name() string { return source.FullName(p.schema, p.table) }
@@ -64,7 +64,7 @@ func (p pattern) name() string { return source.FullName(p.schema, p.table) }
 // the name of one table.
 func ParseMatch(match string) (schema, table string, literal bool) {
 	p := newPattern(match)
-	return p.schema, p.table, p.literal()
+	return p.schema, p.table, p.isLiteral()
 }
 
 // TableName returns the full name of a table from the name that a user wrote, possibly with quotes:
@@ -77,12 +77,12 @@ func TableName(written string) string {
 	return source.FullName(schema, table)
 }
 
-// Covers reports whether the pattern wide matches every table that narrow matches. If both have
-// wildcards, it may return a false negative. Both patterns must be valid.
-func Covers(wide, narrow string) bool {
+// PatternIncludes reports whether the pattern wide matches every table that narrow matches. If both
+// have wildcards, it may return a false negative. Both patterns must be valid.
+func PatternIncludes(wide, narrow string) bool {
 	w, n := newPattern(wide), newPattern(narrow)
-	if n.literal() {
-		return w.covers(n.name())
+	if n.isLiteral() {
+		return w.matches(n.name())
 	}
 	return (w.schema == "*" || w.schema == n.schema) && (w.table == "*" || w.table == n.table)
 }

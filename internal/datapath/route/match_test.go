@@ -117,15 +117,15 @@ func TestMatch_HandlesDotInTableName(t *testing.T) {
 	if !reflect.DeepEqual(topics, want) {
 		t.Errorf("got %+v, want %+v", topics, want)
 	}
-	if missing := r.Unmatched([]string{`public."v1.orders"`}); missing != nil {
+	if missing := r.MissingNamedTables([]string{`public."v1.orders"`}); missing != nil {
 		t.Errorf("got %q missing, want none", missing)
 	}
-	if got, want := r.Unmatched(nil), []string{`public."v1.orders"`}; !slices.Equal(got, want) {
+	if got, want := r.MissingNamedTables(nil), []string{`public."v1.orders"`}; !slices.Equal(got, want) {
 		t.Errorf("got %q missing, want %q", got, want)
 	}
 }
 
-func TestCovers_DetectsShadowedRules(t *testing.T) {
+func TestPatternIncludes_DetectsShadowedRules(t *testing.T) {
 	for _, c := range []struct {
 		wide, narrow string
 		want         bool
@@ -140,7 +140,7 @@ func TestCovers_DetectsShadowedRules(t *testing.T) {
 		{"public.a*", "public.a*", true},
 		{"public.*", "*.a", false},
 	} {
-		if got := route.Covers(c.wide, c.narrow); got != c.want {
+		if got := route.PatternIncludes(c.wide, c.narrow); got != c.want {
 			t.Errorf("%s before %s: got %v, want %v", c.wide, c.narrow, got, c.want)
 		}
 	}

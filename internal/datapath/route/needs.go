@@ -56,15 +56,15 @@ type needs struct {
 // SetNeeds replaces the needs of the stores. It must be called between runs, because a source
 // caches the router's answers.
 func (r *Router) SetNeeds(n Needs) {
-	rules := compile([]Rule{n.Rule, {Match: "*.*", Unpublished: true}})
+	rules := compileRules([]Rule{n.Rule, {Match: "*.*", Unpublished: true}})
 	rules[1].observedOnly = true
 	r.needs.Store(&needs{Needs: n, root: rules[0], other: rules[1]})
 }
 
-// implied returns the rule of a table that only stores need, or nil if no store needs it.
-func (r *Router) implied(table string) *rule {
+// implicitRuleFor returns the rule of a table that only stores need, or nil if no store needs it.
+func (r *Router) implicitRuleFor(table string) *rule {
 	n := r.needs.Load()
-	if n == nil || isState(table) {
+	if n == nil || isStoreStateTable(table) {
 		return nil
 	}
 	if slices.Contains(n.Roots, table) {
@@ -76,7 +76,7 @@ func (r *Router) implied(table string) *rule {
 	return nil
 }
 
-func (r *Router) isTarget(table string) bool {
+func (r *Router) isStoreTarget(table string) bool {
 	n := r.needs.Load()
 	return n != nil && slices.Contains(n.Targets, table)
 }
@@ -104,7 +104,7 @@ func (r *Router) Observed(table string, columns []string) []string {
 
 // OnlyObserved implements source.Observing.
 func (r *Router) OnlyObserved(table string) bool {
-	rule := r.find(table)
+	rule := r.findRule(table)
 	return rule != nil && rule.observedOnly
 }
 
@@ -119,25 +119,25 @@ type KeyWriter struct {
 // NewKeyWriter returns a writer of a table's messages for one consumer. Their payload has only the
 // key columns.
 func (r *Router) NewKeyWriter(table string, now source.Description, consumer string) (*KeyWriter, error) {
-	rule := r.find(table)
+	rule := r.findRule(table)
 	if rule == nil || rule.Unpublished {
 		return nil, fmt.Errorf("preparing messages for table %s: no table rule publishes the table", table)
 	}
-	key, payload, err := rule.choose(table, now.Columns, now.PrimaryKey)
+	key, payload, err := rule.chooseKeyAndPayload(table, now.Columns, now.PrimaryKey)
 	if err != nil {
 		return nil, err
 	}
-	topic, err := r.topicTouched(table, rule)
+	topic, err := r.topicWithoutClaiming(table, rule)
 	if err != nil {
 		return nil, err
 	}
-	layout := &source.Table{Name: table, Columns: keyThenPayload(key, payload), PrimaryKey: now.PrimaryKey}
-	w := &KeyWriter{plan: r.planOf(layout, rule, topic, key, payload), row: make([]source.Value, len(layout.Columns))}
+	layout := &source.Table{Name: table, Columns: keyAndPayloadColumns(key, payload), PrimaryKey: now.PrimaryKey}
+	w := &KeyWriter{plan: r.buildPlan(layout, rule, topic, key, payload), row: make([]source.Value, len(layout.Columns))}
 	w.plan.blank.For = consumer
 	for _, name := range key {
 		w.kinds = append(w.kinds, integerKind(now.Forms[name]))
 	}
-	return w, w.plan.useFormat(payload, now.Types)
+	return w, w.plan.initEncoder(payload, now.Types)
 }
 
 // Append appends an update message for the row with the given key, unless the transaction of cause
@@ -152,19 +152,20 @@ func (w *KeyWriter) Append(dst []kafkasync.Message, buf *Buffer, cause *source.C
 		}
 	}
 	at := len(buf.bytes)
-	dst, err := w.plan.append(dst, buf, cause, kafkasync.Updated, w.row, nil)
+	dst, err := w.plan.appendRowMessage(dst, buf, cause, kafkasync.Updated, w.row, nil)
 	if err != nil {
 		return dst, err
 	}
-	if last := len(dst) - 1; !buf.recent.add(&dst[last]) {
+	if last := len(dst) - 1; !buf.recent.addIfNew(&dst[last]) {
 		buf.bytes = buf.bytes[:at]
 		return dst[:last], nil
 	}
 	return dst, nil
 }
 
-// keyThenPayload returns the columns of the key, followed by the other columns of the payload.
-func keyThenPayload(key []string, payload []Column) []string {
+// keyAndPayloadColumns returns the columns of the key, followed by the other columns of the
+// payload.
+func keyAndPayloadColumns(key []string, payload []Column) []string {
 	columns := slices.Clone(key)
 	for _, c := range payload {
 		if !slices.Contains(columns, c.Source) {
@@ -186,16 +187,16 @@ func integerKind(f source.Form) source.Kind {
 	}
 }
 
-// Touches reports whether a touches setting already republishes the rows of root that the lookup l
-// would find for a change to table. key is the key of root.
-func (r *Router) Touches(table, root string, key []string, l *source.Lookup) bool {
+// TouchCoversLookup reports whether a touches setting already republishes the rows of root that the
+// lookup l would find for a change to table. key is the key of root.
+func (r *Router) TouchCoversLookup(table, root string, key []string, l *source.Lookup) bool {
 	written, _ := r.Rule(table)
 	equals := l.Equals
 	if l.Direct {
 		equals = key
 	}
 	return slices.ContainsFunc(written.Touches, func(t Touch) bool {
-		pairs := t.equalities()
+		pairs := t.equalityColumnPairs()
 		if t.Table != root || len(equals) == 0 || len(pairs) != len(equals) {
 			return false
 		}
@@ -204,7 +205,7 @@ func (r *Router) Touches(table, root string, key []string, l *source.Lookup) boo
 				return false
 			}
 		}
-		compared := slices.Concat(t.Changed, t.sources())
+		compared := slices.Concat(t.Changed, t.sourceColumns())
 		uncompared := func(name string) bool { return !slices.Contains(compared, name) }
 		return len(t.Changed) == 0 || !l.Reads.All && !slices.ContainsFunc(l.Reads.Columns, uncompared)
 	})
@@ -214,9 +215,9 @@ func (r *Router) Touches(table, root string, key []string, l *source.Lookup) boo
 // changed row.
 var equality = regexp.MustCompile("^[\"`]?([a-z0-9_]+)[\"`]? ?= ?\\$([a-z0-9_]+)$")
 
-// equalities returns the column pairs by which a touch selects rows, or nil if its condition
-// contains anything else.
-func (t *Touch) equalities() (pairs []Column) {
+// equalityColumnPairs returns the column pairs by which a touch selects rows, or nil if its
+// condition contains anything else.
+func (t *Touch) equalityColumnPairs() (pairs []Column) {
 	if t.Where == "" {
 		return t.Columns
 	}

@@ -40,51 +40,51 @@ type field struct {
 // touches. It fails with a Fault of class Stop if the table lacks one of them, has no key, or would
 // get an invalid topic name.
 func (r *Router) Columns(table string, columns, primaryKey []string) ([]string, error) {
-	rule := r.find(table)
+	rule := r.findRule(table)
 	if rule == nil {
 		return nil, fmt.Errorf("choosing columns of %s: no table rule matches the table", table)
 	}
 	if _, err := r.topicName(table, rule); err != nil && !rule.Unpublished {
 		return nil, err
 	}
-	key, payload, err := rule.choose(table, columns, primaryKey)
+	key, payload, err := rule.chooseKeyAndPayload(table, columns, primaryKey)
 	if err != nil {
 		return nil, err
 	}
-	return rule.needs(key, payload), nil
+	return rule.requiredColumns(key, payload), nil
 }
 
 // newPlan returns the plan of a table and claims its topic. The topic is not claimed before the
 // first change, because a source may call Columns for tables for which it never sends a change.
 func (r *Router) newPlan(table *source.Table) (*plan, error) {
-	rule := r.find(table.Name)
+	rule := r.findRule(table.Name)
 	if rule == nil {
 		return nil, fmt.Errorf("preparing messages for table %s: no table rule matches the table", table.Name)
 	}
-	key, payload, err := rule.choose(table.Name, table.Columns, table.PrimaryKey)
+	key, payload, err := rule.chooseKeyAndPayload(table.Name, table.Columns, table.PrimaryKey)
 	if err != nil {
 		return nil, err
 	}
-	topic, err := r.topicOf(table.Name, rule)
+	topic, err := r.claimTopicForChange(table.Name, rule)
 	if err != nil {
 		return nil, err
 	}
-	p, types := r.planOf(table, rule, topic, key, payload), map[string]source.Type{}
+	p, types := r.buildPlan(table, rule, topic, key, payload), map[string]source.Type{}
 	for i, t := range table.Types {
 		types[table.Columns[i]] = t
 	}
-	return p, p.useFormat(payload, types)
+	return p, p.initEncoder(payload, types)
 }
 
-// planOf returns the plan of a table whose topic, key and payload are chosen.
-func (r *Router) planOf(table *source.Table, rule *rule, topic string, key []string, payload []Column) *plan {
+// buildPlan returns the plan of a table whose topic, key and payload are chosen.
+func (r *Router) buildPlan(table *source.Table, rule *rule, topic string, key []string, payload []Column) *plan {
 	p := &plan{router: r, rule: rule, table: table, touched: r.isTouched(table.Name)}
 	p.blank = kafkasync.Message{Topic: topic, Pipeline: r.pipeline, Table: table.Name, Delay: rule.Delay}
 	for _, name := range key {
 		p.key = append(p.key, slices.Index(table.Columns, name))
 	}
 	if rule.KeyFormat != "" {
-		p.keyTexts = r.keyTexts(table.Name, rule)
+		p.keyTexts = r.keyFormatLiterals(table.Name, rule)
 	}
 	p.identity = slices.Clone(p.key)
 	for _, c := range payload {

@@ -41,20 +41,20 @@ type Router struct {
 // table that a rule names without wildcards cannot get its topic. Columns and Topics check later
 // whether the tables fit their rules.
 func New(pipeline string, rules []Rule, enc Encoding) (*Router, error) {
-	r := &Router{pipeline: pipeline, enc: enc, rules: compile(rules), named: map[string]claim{}}
-	err := r.claimNamed()
+	r := &Router{pipeline: pipeline, enc: enc, rules: compileRules(rules), named: map[string]claim{}}
+	err := r.claimNamedTablesTopics()
 	r.claims = maps.Clone(r.named)
 	return r, err
 }
 
 // Captures reports whether the changes of a table are captured.
-func (r *Router) Captures(table string) bool { return r.find(table) != nil }
+func (r *Router) Captures(table string) bool { return r.findRule(table) != nil }
 
 // Rule returns the first configured rule that matches a table, which may be a skip rule. It reports
 // false if there is none.
 func (r *Router) Rule(table string) (Rule, bool) {
 	for _, rule := range r.rules {
-		if rule.covers(table) {
+		if rule.matches(table) {
 			return rule.Rule, true
 		}
 	}
@@ -65,12 +65,12 @@ func (r *Router) Rule(table string) (Rule, bool) {
 // have released the table.
 func (r *Router) Mentions(table string) bool {
 	_, ok := r.Rule(table)
-	return ok || r.implied(table) != nil || r.Releases(table)
+	return ok || r.implicitRuleFor(table) != nil || r.Releases(table)
 }
 
 // Refresh returns the interval at which all rows of a table are republished; 0: never.
 func (r *Router) Refresh(table string) time.Duration {
-	if rule := r.find(table); rule != nil {
+	if rule := r.findRule(table); rule != nil {
 		return rule.Refresh
 	}
 	return 0
@@ -78,7 +78,7 @@ func (r *Router) Refresh(table string) time.Duration {
 
 // Key returns the columns of a captured table's message key. primaryKey must be in key order.
 func (r *Router) Key(table string, primaryKey []string) []string {
-	switch rule := r.find(table); {
+	switch rule := r.findRule(table); {
 	case rule != nil && rule.observedOnly:
 		return nil
 	case rule == nil || len(rule.Key) == 0:
@@ -88,28 +88,28 @@ func (r *Router) Key(table string, primaryKey []string) []string {
 	}
 }
 
-// Unmatched returns the tables that a capturing rule names without wildcards, and that are not in
-// tables.
-func (r *Router) Unmatched(tables []string) []string {
+// MissingNamedTables returns the tables that a capturing rule names without wildcards, and that are
+// not in tables.
+func (r *Router) MissingNamedTables(tables []string) []string {
 	var missing []string
 	for _, rule := range r.rules {
-		if rule.match.literal() && !rule.Skip && !slices.ContainsFunc(tables, rule.match.covers) {
+		if rule.match.isLiteral() && !rule.Skip && !slices.ContainsFunc(tables, rule.match.matches) {
 			missing = append(missing, rule.match.name())
 		}
 	}
 	return missing
 }
 
-// find returns the rule of a captured table, nil if the table is not captured.
-func (r *Router) find(table string) *rule {
+// findRule returns the rule of a captured table, nil if the table is not captured.
+func (r *Router) findRule(table string) *rule {
 	for _, rule := range r.rules {
-		if !rule.covers(table) {
+		if !rule.matches(table) {
 			continue
 		}
-		if rule.Skip || r.isTarget(table) && !rule.match.literal() {
+		if rule.Skip || r.isStoreTarget(table) && !rule.match.isLiteral() {
 			return nil
 		}
 		return rule
 	}
-	return r.implied(table)
+	return r.implicitRuleFor(table)
 }

@@ -64,30 +64,30 @@ type Encoding struct {
 type rule struct {
 	Rule
 	match pattern
-	fixed bool // see FixedTopic
+	fixed bool // see HasFixedTopic
 	// observedOnly is set for the tables that are captured only as dependencies of stores. They
 	// need no key and no column.
 	observedOnly bool
 }
 
-func compile(given []Rule) []*rule {
+func compileRules(given []Rule) []*rule {
 	rules := make([]*rule, len(given))
 	for i, r := range given {
 		r.Topic = cmp.Or(r.Topic, "{table}")
-		rules[i] = &rule{Rule: r, match: newPattern(r.Match), fixed: r.FixedTopic()}
+		rules[i] = &rule{Rule: r, match: newPattern(r.Match), fixed: r.HasFixedTopic()}
 	}
 	return rules
 }
 
-// covers reports whether the rule matches a table.
-func (r *rule) covers(table string) bool {
+// matches reports whether the rule matches a table.
+func (r *rule) matches(table string) bool {
 	schema, _ := source.SplitName(table)
-	return r.match.covers(table) && !isState(table) && (r.match.schema == schema || !slices.Contains(r.Spares, schema))
+	return r.match.matches(table) && !isStoreStateTable(table) && (r.match.schema == schema || !slices.Contains(r.Spares, schema))
 }
 
-// choose returns the key and the payload of a table, given its columns (at
+// chooseKeyAndPayload returns the key and the payload of a table, given its columns (at
 // least those that the rule names) and its primary key in key order.
-func (r *rule) choose(table string, columns, primaryKey []string) (key []string, payload []Column, err error) {
+func (r *rule) chooseKeyAndPayload(table string, columns, primaryKey []string) (key []string, payload []Column, err error) {
 	if r.observedOnly {
 		return nil, nil, nil
 	}
@@ -95,9 +95,9 @@ func (r *rule) choose(table string, columns, primaryKey []string) (key []string,
 	if len(key) == 0 {
 		key = primaryKey
 	}
-	if len(key) == 0 && r.Unpublished && len(r.needs(nil, nil)) > 0 {
+	if len(key) == 0 && r.Unpublished && len(r.requiredColumns(nil, nil)) > 0 {
 		// The table's own rows are not published, so only the columns of its touches are needed.
-		return nil, nil, r.missing(table, columns, nil, nil)
+		return nil, nil, r.checkColumnsExist(table, columns, nil, nil)
 	}
 	if len(key) == 0 {
 		return nil, nil, &kafkasync.Fault{
@@ -116,11 +116,12 @@ func (r *rule) choose(table string, columns, primaryKey []string) (key []string,
 			payload = append(payload, Column{Name: name, Source: name})
 		}
 	}
-	return key, payload, r.missing(table, columns, key, payload)
+	return key, payload, r.checkColumnsExist(table, columns, key, payload)
 }
 
-// needs returns the distinct columns that the rule needs, given the chosen key and payload.
-func (r *rule) needs(key []string, payload []Column) []string {
+// requiredColumns returns the distinct columns that the rule needs, given the chosen key and
+// payload.
+func (r *rule) requiredColumns(key []string, payload []Column) []string {
 	var all []string
 	need := func(names ...string) {
 		for _, name := range names {
@@ -134,16 +135,16 @@ func (r *rule) needs(key []string, payload []Column) []string {
 	}
 	need(key...)
 	for i := range r.Touches {
-		need(r.Touches[i].sources()...)
+		need(r.Touches[i].sourceColumns()...)
 		need(r.Touches[i].Changed...)
 	}
 	return all
 }
 
-// missing returns a fault if the table lacks a column that the rule needs.
-func (r *rule) missing(table string, columns, key []string, payload []Column) error {
+// checkColumnsExist returns a fault if the table lacks a column that the rule needs.
+func (r *rule) checkColumnsExist(table string, columns, key []string, payload []Column) error {
 	var absent []string
-	for _, name := range r.needs(key, payload) {
+	for _, name := range r.requiredColumns(key, payload) {
 		if !slices.Contains(columns, name) {
 			absent = append(absent, fmt.Sprintf("%q", name))
 		}
@@ -173,7 +174,7 @@ func (r *Router) DelayRules() []DelayRule {
 		if rule.Skip || rule.Unpublished || rule.Delay == 0 {
 			continue
 		}
-		all = append(all, DelayRule{Topics: expand(rule.Topic, r.pipeline, rule.match.schema, rule.match.table), Delay: rule.Delay})
+		all = append(all, DelayRule{Topics: expandTemplate(rule.Topic, r.pipeline, rule.match.schema, rule.match.table), Delay: rule.Delay})
 	}
 	return all
 }

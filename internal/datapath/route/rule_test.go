@@ -39,14 +39,14 @@ func TestRule_FirstMatchWins(t *testing.T) {
 	}
 }
 
-func TestUnmatched_ReturnsMissingTables(t *testing.T) {
+func TestMissingNamedTables_ReturnsAbsentTables(t *testing.T) {
 	r := router(t,
 		route.Rule{Match: "public.gone", Skip: true},
 		route.Rule{Match: "public.prodcuts"},
 		route.Rule{Match: "public.orders"},
 		route.Rule{Match: "shop.*"},
 	)
-	got := r.Unmatched([]string{"public.products", "public.orders"})
+	got := r.MissingNamedTables([]string{"public.products", "public.orders"})
 	if want := []string{"public.prodcuts"}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}

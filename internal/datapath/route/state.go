@@ -25,8 +25,8 @@ func StatePrefix(schema, table string) string {
 		crc32.ChecksumIEEE([]byte(source.FullName(schema, table))))
 }
 
-// isState reports whether a table holds the state of a target. No rule matches such a table,
-// because each of its changes would be published, and could cause another change.
-func isState(table string) bool {
+// isStoreStateTable reports whether a table holds the state of a target. No rule matches such a
+// table, because each of its changes would be published, and could cause another change.
+func isStoreStateTable(table string) bool {
 	return strings.HasPrefix(table, StateSchema) && stateTable.MatchString(table)
 }

@@ -28,7 +28,7 @@ type Topic struct {
 func (r *Router) Topics(tables []string) ([]Topic, error) {
 	wanted := map[string]bool{}
 	for _, rule := range r.rules {
-		if rule.match.literal() {
+		if rule.match.isLiteral() {
 			wanted[rule.match.name()] = true
 		}
 	}
@@ -40,11 +40,11 @@ func (r *Router) Topics(tables []string) ([]Topic, error) {
 	found := map[string]*Topic{}
 	var problems []error
 	for _, table := range slices.Sorted(maps.Keys(wanted)) {
-		rule := r.find(table)
+		rule := r.findRule(table)
 		if rule == nil || rule.Unpublished {
 			continue
 		}
-		name, err := r.claim(claims, table, rule)
+		name, err := r.claimTopic(claims, table, rule)
 		if err != nil {
 			problems = append(problems, err)
 			continue
@@ -82,14 +82,14 @@ func (r *Router) BeginRun(covered func() []string) {
 	r.claims, r.covered = maps.Clone(r.named), covered
 }
 
-// claimNamed claims the topics of all tables that rules name without wildcards, so that a table
-// that appears later cannot take one of them.
-func (r *Router) claimNamed() error {
+// claimNamedTablesTopics claims the topics of all tables that rules name without wildcards, so that
+// a table that appears later cannot take one of them.
+func (r *Router) claimNamedTablesTopics() error {
 	var problems []error
 	for _, rule := range r.rules {
 		// A rule has no effect on a table that an earlier rule matches.
-		if rule.match.literal() && r.find(rule.match.name()) == rule {
-			_, err := r.claim(r.named, rule.match.name(), rule)
+		if rule.match.isLiteral() && r.findRule(rule.match.name()) == rule {
+			_, err := r.claimTopic(r.named, rule.match.name(), rule)
 			problems = append(problems, err)
 		}
 	}
@@ -99,13 +99,13 @@ func (r *Router) claimNamed() error {
 // Claim reserves the topic of a table, so that no other table gets it. It fails with a Fault of
 // class Stop if the topic is invalid or taken.
 func (r *Router) Claim(table string) error {
-	rule := r.find(table)
+	rule := r.findRule(table)
 	if rule == nil {
 		return fmt.Errorf("assigning a topic to %s: no table rule matches the table", table)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	_, err := r.claim(r.claims, table, rule)
+	_, err := r.claimTopic(r.claims, table, rule)
 	return err
 }
 
@@ -114,16 +114,16 @@ func (r *Router) Claim(table string) error {
 func (r *Router) Release(table string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	maps.DeleteFunc(r.claims, func(_ string, c claim) bool { return c.table == table && !c.rule.match.literal() })
+	maps.DeleteFunc(r.claims, func(_ string, c claim) bool { return c.table == table && !c.rule.match.isLiteral() })
 }
 
-// topicOf claims and returns the topic of a table whose rows are being routed. Another table's
-// claim is a conflict only if both tables are covered. Otherwise they may be one renamed table,
-// whose earlier changes still arrive under the old name.
-func (r *Router) topicOf(table string, rule *rule) (string, error) {
+// claimTopicForChange claims and returns the topic of a table whose rows are being routed. Another
+// table's claim is a conflict only if both tables are covered. Otherwise they may be one renamed
+// table, whose earlier changes still arrive under the old name.
+func (r *Router) claimTopicForChange(table string, rule *rule) (string, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	topic, err := r.claim(r.claims, table, rule)
+	topic, err := r.claimTopic(r.claims, table, rule)
 	if err == nil || r.covered == nil {
 		return topic, err
 	}
@@ -134,13 +134,13 @@ func (r *Router) topicOf(table string, rule *rule) (string, error) {
 	return topic, nil
 }
 
-// topicTouched returns the topic of a touched table without claiming it. If the touched table is
-// excluded because of a topic conflict, the other table must still get the topic.
-func (r *Router) topicTouched(table string, rule *rule) (string, error) {
+// topicWithoutClaiming returns the topic of a touched table without claiming it. If the touched
+// table is excluded because of a topic conflict, the other table must still get the topic.
+func (r *Router) topicWithoutClaiming(table string, rule *rule) (string, error) {
 	r.mu.Lock()
 	claims := maps.Clone(r.claims)
 	r.mu.Unlock()
-	return r.claim(claims, table, rule)
+	return r.claimTopic(claims, table, rule)
 }
 
 // Refused returns the tables that cannot get their topic, each with the reason. Usually an earlier
@@ -149,8 +149,8 @@ func (r *Router) topicTouched(table string, rule *rule) (string, error) {
 func (r *Router) Refused(tables []string) map[string]error {
 	claims, refused := maps.Clone(r.named), map[string]error{}
 	for _, table := range tables {
-		if rule := r.find(table); rule != nil {
-			if _, err := r.claim(claims, table, rule); err != nil {
+		if rule := r.findRule(table); rule != nil {
+			if _, err := r.claimTopic(claims, table, rule); err != nil {
 				refused[table] = err
 			}
 		}
@@ -158,9 +158,9 @@ func (r *Router) Refused(tables []string) map[string]error {
 	return refused
 }
 
-// claim claims the topic of a table in claims and returns it. Tables may share a topic if their
-// rules say so, but not with tombstones, which would remove rows of the other table.
-func (r *Router) claim(claims map[string]claim, table string, rule *rule) (string, error) {
+// claimTopic claims the topic of a table in claims and returns it. Tables may share a topic if
+// their rules say so, but not with tombstones, which would remove rows of the other table.
+func (r *Router) claimTopic(claims map[string]claim, table string, rule *rule) (string, error) {
 	if rule.Unpublished {
 		return "", nil
 	}
@@ -191,7 +191,7 @@ func SharingProblem(a, b Rule) (why, risk, fix string) {
 	case a.Tombstones || b.Tombstones:
 		return "a table with tombstones needs its own topic", "a tombstone for a row of one table would remove a row of " +
 			"the other table", "set a different topic for one of the tables"
-	case !a.FixedTopic() || !b.FixedTopic():
+	case !a.HasFixedTopic() || !b.HasFixedTopic():
 		return "tables can share a topic only if both table rules name the topic explicitly",
 			"a consumer could mistake rows of one table for rows of the other",
 			"set a different topic for one of the tables; or, to share the topic on purpose, name it in both table rules"
@@ -199,27 +199,27 @@ func SharingProblem(a, b Rule) (why, risk, fix string) {
 	return "", "", ""
 }
 
-// FixedTopic reports whether the rule names one topic for all of its tables, so that they may share
-// it on purpose.
-func (r *Rule) FixedTopic() bool {
+// HasFixedTopic reports whether the rule names one topic for all of its tables, so that they may
+// share it on purpose.
+func (r *Rule) HasFixedTopic() bool {
 	return !strings.Contains(r.Topic, "{schema}") && !strings.Contains(r.Topic, "{table}")
 }
 
-// FirstTopic returns the topic of the rule's tables, and whether it follows from the rule alone. If
-// not, it returns the topic that a table x.x would get.
-func (r *Rule) FirstTopic(pipeline string) (topic string, known bool) {
+// ExampleTopic returns the topic of the rule's tables, and whether it follows from the rule alone.
+// If not, it returns the topic that a table x.x would get.
+func (r *Rule) ExampleTopic(pipeline string) (topic string, known bool) {
 	schema, table, literal := ParseMatch(r.Match)
 	if !literal {
 		schema, table = "x", "x"
 	}
-	return expand(r.Topic, pipeline, schema, table), literal || r.FixedTopic()
+	return expandTemplate(r.Topic, pipeline, schema, table), literal || r.HasFixedTopic()
 }
 
 // topicName expands the rule's template for a table.
 func (r *Router) topicName(table string, rule *rule) (string, error) {
 	schema, name := source.SplitName(table)
-	topic := expand(rule.Topic, r.pipeline, schema, name)
-	if LegalTopic(topic) {
+	topic := expandTemplate(rule.Topic, r.pipeline, schema, name)
+	if IsValidTopicName(topic) {
 		return topic, nil
 	}
 	return "", &kafkasync.Fault{
@@ -231,12 +231,12 @@ func (r *Router) topicName(table string, rule *rule) (string, error) {
 	}
 }
 
-func expand(template, pipeline, schema, table string) string {
+func expandTemplate(template, pipeline, schema, table string) string {
 	return strings.NewReplacer("{pipeline}", pipeline, "{schema}", schema, "{table}", table).Replace(template)
 }
 
-// LegalTopic reports whether Kafka accepts a topic name.
-func LegalTopic(name string) bool {
+// IsValidTopicName reports whether Kafka accepts a topic name.
+func IsValidTopicName(name string) bool {
 	if name == "" || len(name) > 249 || name == "." || name == ".." {
 		return false
 	}

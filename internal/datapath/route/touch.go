@@ -32,8 +32,8 @@ const MaxTouches = 15
 // reference matches a $column in Touch.Where.
 var reference = regexp.MustCompile(`\$[\pL_][\pL\pN_]*`)
 
-// sources returns the columns of the changed row that identify its related rows.
-func (t *Touch) sources() []string {
+// sourceColumns returns the columns of the changed row that identify its related rows.
+func (t *Touch) sourceColumns() []string {
 	var names []string
 	for _, c := range t.Columns {
 		names = append(names, c.Source)
@@ -57,19 +57,19 @@ func TouchProblem(rules []Rule, t Touch) (what, fix string) {
 	}
 	for _, unclear := range []string{`\'`, `\"`, "$$"} {
 		// With such quoting, the end of a string depends on the server and its settings, so
-		// quotedReference could not find it.
+		// findQuotedColumnRef could not find it.
 		if strings.Contains(t.Where, unclear) {
 			return "the where condition contains the unsupported quoting " + unclear,
 				"write a string in single quotes, and double any quote inside it, as in 'it''s'"
 		}
 	}
-	if name := quotedReference(t.Where); name != "" {
+	if name := findQuotedColumnRef(t.Where); name != "" {
 		return fmt.Sprintf("the where condition has the placeholder %s within quotes", name),
 			fmt.Sprintf("write %[1]s without quotes, because values are quoted automatically; to use the value inside a string, "+
 				"concatenate it, as in path LIKE concat(%[1]s, '%%')", name)
 	}
-	r := &Router{rules: compile(rules)}
-	touched := r.find(t.Table)
+	r := &Router{rules: compileRules(rules)}
+	touched := r.findRule(t.Table)
 	switch {
 	case touched == nil:
 		return fmt.Sprintf("no table rule captures %s", t.Table), fmt.Sprintf("add a rule for the table, such as - match: %s", t.Table)
@@ -87,9 +87,10 @@ func TouchProblem(rules []Rule, t Touch) (what, fix string) {
 	return "", ""
 }
 
-// quotedReference returns the first $column of a condition that is inside quotes, or "". The quotes
-// around the substituted value would close them, and the server would execute a row's text as SQL.
-func quotedReference(where string) string {
+// findQuotedColumnRef returns the first $column of a condition that is inside quotes, or "". The
+// quotes around the substituted value would close them, and the server would execute a row's text
+// as SQL.
+func findQuotedColumnRef(where string) string {
 	for _, at := range reference.FindAllStringIndex(where, -1) {
 		open := byte(0) // the currently open quote
 		for i := range at[0] {
@@ -112,7 +113,7 @@ func quotedReference(where string) string {
 func (r *Router) Touched(table string) []string {
 	var all []string
 	for next := []string{table}; len(next) > 0; next = next[1:] {
-		rule := r.find(next[0])
+		rule := r.findRule(next[0])
 		if rule == nil {
 			continue
 		}
@@ -127,22 +128,22 @@ func (r *Router) Touched(table string) []string {
 
 // Touching implements source.Touching.
 func (r *Router) Touching(table string) []string {
-	rule := r.find(table)
+	rule := r.findRule(table)
 	if rule == nil {
 		return nil
 	}
 	var names []string
 	for i := range rule.Touches {
-		names = append(names, rule.Touches[i].sources()...)
+		names = append(names, rule.Touches[i].sourceColumns()...)
 	}
 	slices.Sort(names)
 	return slices.Compact(names)
 }
 
-// Compared returns the columns that a table's touches list under changed. They can be compared only
-// if the WAL or binlog has the old row.
-func (r *Router) Compared(table string) []string {
-	rule := r.find(table)
+// ComparedColumns returns the columns that a table's touches list under changed. They can be
+// compared only if the WAL or binlog has the old row.
+func (r *Router) ComparedColumns(table string) []string {
+	rule := r.findRule(table)
 	if rule == nil {
 		return nil
 	}
@@ -154,9 +155,9 @@ func (r *Router) Compared(table string) []string {
 	return slices.Compact(names)
 }
 
-// Conditions returns the where conditions with which rules touch a table. Each $column is replaced
-// by NULL, so that 'kafkasync check' can run them.
-func (r *Router) Conditions(table string) []string {
+// TouchConditions returns the where conditions with which rules touch a table. Each $column is
+// replaced by NULL, so that 'kafkasync check' can run them.
+func (r *Router) TouchConditions(table string) []string {
 	var all []string
 	for _, rule := range r.rules {
 		for _, t := range rule.Touches {
@@ -171,7 +172,7 @@ func (r *Router) Conditions(table string) []string {
 // Unpublished reports whether the table has no messages of its own, and is captured only to
 // republish related rows of other tables.
 func (r *Router) Unpublished(table string) bool {
-	rule := r.find(table)
+	rule := r.findRule(table)
 	return rule != nil && rule.Unpublished
 }
 
@@ -187,19 +188,21 @@ func (r *Router) isTouched(table string) bool {
 	})
 }
 
-// Rereads reports whether unchanged rows of a table are republished, because of a refresh or
-// touches setting.
-func (r *Router) Rereads(table string) bool { return r.Refresh(table) > 0 || r.isTouched(table) }
+// RepublishesRows reports whether unchanged rows of a table are republished, because of a refresh
+// or touches setting.
+func (r *Router) RepublishesRows(table string) bool {
+	return r.Refresh(table) > 0 || r.isTouched(table)
+}
 
-// Related returns the tables that are involved in touches: all touched tables, the touching tables
-// that a rule names without wildcards, and the touching tables among those given.
-func (r *Router) Related(tables []string) []string {
+// TablesInTouches returns the tables that are involved in touches: all touched tables, the touching
+// tables that a rule names without wildcards, and the touching tables among those given.
+func (r *Router) TablesInTouches(tables []string) []string {
 	var related []string
 	for _, rule := range r.rules {
 		for _, t := range rule.Touches {
 			related = append(related, t.Table)
 		}
-		if len(rule.Touches) > 0 && rule.match.literal() {
+		if len(rule.Touches) > 0 && rule.match.isLiteral() {
 			related = append(related, rule.match.name())
 		}
 	}
@@ -240,7 +243,7 @@ func (r *Router) CheckTouches(described map[string]source.Description) []kafkasy
 				continue
 			}
 			if own, known := described[rule.match.name()]; known && t.Where == "" {
-				if why, fix := r.whyIndirect(t, own, parent); why != "" {
+				if why, fix := r.whyTouchNeedsQuery(t, own, parent); why != "" {
 					report(kafkasync.SeverityOK, why+", so kafkasync must query the database for the related rows, "+
 						"which takes up to a second", fix,
 						"a change to %s also publishes the related rows of %s (touches)", rule.match.name(), t.Table)
@@ -254,10 +257,10 @@ func (r *Router) CheckTouches(described map[string]source.Description) []kafkasy
 	return found
 }
 
-// whyIndirect returns why the message of a touched row cannot be built from the changed row alone,
-// and the fix. Both are "" if it can.
-func (r *Router) whyIndirect(t *Touch, own, parent source.Description) (why, fix string) {
-	key, payload, err := r.find(t.Table).choose(t.Table, parent.Columns, parent.PrimaryKey)
+// whyTouchNeedsQuery returns why the message of a touched row cannot be built from the changed row
+// alone, and the fix. Both are "" if it can.
+func (r *Router) whyTouchNeedsQuery(t *Touch, own, parent source.Description) (why, fix string) {
+	key, payload, err := r.findRule(t.Table).chooseKeyAndPayload(t.Table, parent.Columns, parent.PrimaryKey)
 	if err != nil {
 		return "", "" // the check T03 reports this
 	}
@@ -270,7 +273,7 @@ func (r *Router) whyIndirect(t *Touch, own, parent source.Description) (why, fix
 			return fmt.Sprintf("the touches setting provides no value for column %s, which every message of %s must contain",
 				name, t.Table), "if the changed table has a column with that value, map the two columns under touches, as in {id: product_id}"
 		}
-		if from := t.Columns[at].Source; !own.Forms[from].Printed(parent.Forms[name]) {
+		if from := t.Columns[at].Source; !own.Forms[from].FormatsSameAs(parent.Forms[name]) {
 			return fmt.Sprintf("the columns %s and %s.%s may format the same value differently", from, t.Table, name),
 				"use the same type for both columns; for text columns, use a deterministic (binary) collation"
 		}

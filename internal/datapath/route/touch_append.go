@@ -40,24 +40,24 @@ type cell struct {
 // from them, its touched rows are queried from the database.
 func (r *Router) Describe(tables map[string]source.Description) { r.described.Store(&tables) }
 
-// Outdated reports whether the described tables may have been altered since the last call. Call it
-// before querying their definitions, because the result may miss a schema change that happens
-// during the query.
-func (r *Router) Outdated() bool { return r.outdated.Swap(false) }
+// TakeSchemaChanged reports whether the described tables may have been altered since the last call.
+// Call it before querying their definitions, because the result may miss a schema change that
+// happens during the query.
+func (r *Router) TakeSchemaChanged() bool { return r.outdated.Swap(false) }
 
 // AppendTouched appends only the messages of the changed row's related rows (see Touch).
 func (r *Router) AppendTouched(dst []kafkasync.Message, buf *Buffer, c *source.Change) ([]kafkasync.Message, error) {
-	p, err := buf.plan(r, c.Table)
+	p, err := buf.planFor(r, c.Table)
 	if err != nil {
 		return dst, err
 	}
 	if err := p.validateChange(c); err != nil {
 		return dst, err
 	}
-	return p.appendTouched(dst, buf, c)
+	return p.appendRelatedRows(dst, buf, c)
 }
 
-func (p *plan) appendTouched(dst []kafkasync.Message, buf *Buffer, c *source.Change) ([]kafkasync.Message, error) {
+func (p *plan) appendRelatedRows(dst []kafkasync.Message, buf *Buffer, c *source.Change) ([]kafkasync.Message, error) {
 	if described := p.router.described.Load(); p.touches == nil || p.touches.described != described {
 		p.touches = p.planTouches(described)
 	}
@@ -65,7 +65,7 @@ func (p *plan) appendTouched(dst []kafkasync.Message, buf *Buffer, c *source.Cha
 	var err error
 	for i := range p.touches.all {
 		t := &p.touches.all[i]
-		if len(t.changed) > 0 && c.Op == kafkasync.Updated && c.Old != nil && !c.Concealed && !differ(c, t.changed) && !differ(c, t.columns) {
+		if len(t.changed) > 0 && c.Op == kafkasync.Updated && c.Old != nil && !c.Concealed && !anyColumnChanged(c, t.changed) && !anyColumnChanged(c, t.columns) {
 			continue
 		}
 		switch c.Op {
@@ -73,12 +73,12 @@ func (p *plan) appendTouched(dst []kafkasync.Message, buf *Buffer, c *source.Cha
 			if c.Op == kafkasync.Updated && c.Old == nil && p.table.LacksOld {
 				buf.TouchQueries.Add(TouchQuery{Table: t.table})
 			}
-			dst, err = t.append(dst, buf, c, c.New, c.Old)
-			if err == nil && c.Old != nil && differ(c, t.columns) {
-				dst, err = t.append(dst, buf, c, c.Old, nil)
+			dst, err = t.appendRelatedRow(dst, buf, c, c.New, c.Old)
+			if err == nil && c.Old != nil && anyColumnChanged(c, t.columns) {
+				dst, err = t.appendRelatedRow(dst, buf, c, c.Old, nil)
 			}
 		case kafkasync.Deleted:
-			dst, err = t.append(dst, buf, c, c.Old, nil)
+			dst, err = t.appendRelatedRow(dst, buf, c, c.Old, nil)
 		case kafkasync.Truncated:
 			buf.TouchQueries.Add(TouchQuery{Table: t.table})
 		default: // the row has not changed
@@ -90,20 +90,20 @@ func (p *plan) appendTouched(dst []kafkasync.Message, buf *Buffer, c *source.Cha
 	return dst, nil
 }
 
-// differ reports whether an update changed one of the columns. A column whose old value is missing
-// from the WAL or binlog counts as changed.
-func differ(c *source.Change, columns []int) bool {
+// anyColumnChanged reports whether an update changed one of the columns. A column whose old value
+// is missing from the WAL or binlog counts as changed.
+func anyColumnChanged(c *source.Change, columns []int) bool {
 	return slices.ContainsFunc(columns, func(i int) bool {
-		is := pick(i, c.New, c.Old)
+		is := columnValue(i, c.New, c.Old)
 		return c.Old[i].Kind != is.Kind || !bytes.Equal(c.Old[i].Bytes, is.Bytes)
 	})
 }
 
-// append appends the message of the touched row, or adds a TouchQuery for it. Columns that are
-// absent in row are taken from rest.
-func (t *touch) append(dst []kafkasync.Message, buf *Buffer, c *source.Change, row, rest []source.Value) ([]kafkasync.Message, error) {
+// appendRelatedRow appends the message of the touched row, or adds a TouchQuery for it. Columns
+// that are absent in row are taken from rest.
+func (t *touch) appendRelatedRow(dst []kafkasync.Message, buf *Buffer, c *source.Change, row, rest []source.Value) ([]kafkasync.Message, error) {
 	for _, i := range t.columns {
-		switch pick(i, row, rest).Kind {
+		switch columnValue(i, row, rest).Kind {
 		case source.Null:
 			if !t.condition {
 				// No column equals NULL. But a where condition may still match, as in id IN
@@ -121,20 +121,20 @@ func (t *touch) append(dst []kafkasync.Message, buf *Buffer, c *source.Change, r
 		return dst, nil
 	}
 	for i, from := range t.cells {
-		t.row[i] = *pick(from.column, row, rest)
+		t.row[i] = *columnValue(from.column, row, rest)
 		if from.kind != 0 {
 			t.row[i].Kind = from.kind
 		}
 	}
 	at := len(buf.bytes)
-	dst, err := t.direct.append(dst, buf, c, kafkasync.Updated, t.row, nil)
+	dst, err := t.direct.appendRowMessage(dst, buf, c, kafkasync.Updated, t.row, nil)
 	if err != nil {
 		return dst, err
 	}
 	if t.chained {
 		t.addQuery(buf, row, rest, true)
 	}
-	if last := len(dst) - 1; !buf.recent.add(&dst[last]) {
+	if last := len(dst) - 1; !buf.recent.addIfNew(&dst[last]) {
 		buf.bytes = buf.bytes[:at]
 		return dst[:last], nil
 	}
@@ -159,48 +159,48 @@ func (p *plan) planTouches(described *map[string]source.Description) *touchPlan 
 		given := &p.rule.Touches[i]
 		t := touch{table: given.Table, condition: given.Where != ""}
 		t.where = newCondition(given, p.table.Columns, tables[p.table.Name].Padded, tables[given.Table].Forms, p.router.enc.MySQL)
-		for _, name := range given.sources() {
+		for _, name := range given.sourceColumns() {
 			t.columns = append(t.columns, slices.Index(p.table.Columns, name))
 		}
 		for _, name := range given.Changed {
 			t.changed = append(t.changed, slices.Index(p.table.Columns, name))
 		}
-		if touched := p.router.find(given.Table); touched != nil {
+		if touched := p.router.findRule(given.Table); touched != nil {
 			t.chained = len(touched.Touches) > 0
 		}
 		if given.Where == "" && described != nil {
-			p.planDirect(&t, given, tables)
+			p.planMessageWithoutQuery(&t, given, tables)
 		}
 		result.all = append(result.all, t)
 	}
 	return result
 }
 
-// planDirect prepares t to build the touched table's messages without querying the database. That
-// is possible if the changed row has all columns of these messages, each formatted as in the
-// touched table. Otherwise t is left unchanged.
-func (p *plan) planDirect(t *touch, given *Touch, described map[string]source.Description) {
+// planMessageWithoutQuery prepares t to build the touched table's messages without querying the
+// database. That is possible if the changed row has all columns of these messages, each formatted
+// as in the touched table. Otherwise t is left unchanged.
+func (p *plan) planMessageWithoutQuery(t *touch, given *Touch, described map[string]source.Description) {
 	own, parent := described[p.table.Name], described[t.table]
-	rule := p.router.find(t.table)
-	key, payload, err := rule.choose(t.table, parent.Columns, parent.PrimaryKey)
+	rule := p.router.findRule(t.table)
+	key, payload, err := rule.chooseKeyAndPayload(t.table, parent.Columns, parent.PrimaryKey)
 	if err != nil {
 		return // the touched table cannot be published, which its source reports
 	}
-	topic, err := p.router.topicTouched(t.table, rule)
+	topic, err := p.router.topicWithoutClaiming(t.table, rule)
 	if err != nil {
 		return // as above
 	}
-	if why, _ := p.router.whyIndirect(given, own, parent); why != "" {
+	if why, _ := p.router.whyTouchNeedsQuery(given, own, parent); why != "" {
 		return
 	}
-	table := &source.Table{Name: t.table, Columns: keyThenPayload(key, payload), PrimaryKey: parent.PrimaryKey}
+	table := &source.Table{Name: t.table, Columns: keyAndPayloadColumns(key, payload), PrimaryKey: parent.PrimaryKey}
 	var cells []cell
 	for _, name := range table.Columns {
 		at := slices.IndexFunc(given.Columns, func(c Column) bool { return c.Name == name })
 		cells = append(cells, cell{column: slices.Index(p.table.Columns, given.Columns[at].Source), kind: integerKind(parent.Forms[name])})
 	}
-	direct := p.router.planOf(table, rule, topic, key, payload)
-	if direct.useFormat(payload, parent.Types) != nil {
+	direct := p.router.buildPlan(table, rule, topic, key, payload)
+	if direct.initEncoder(payload, parent.Types) != nil {
 		return // the backfill of the touched rows reports the error, and retries
 	}
 	t.direct, t.cells, t.row = direct, cells, make([]source.Value, len(cells))

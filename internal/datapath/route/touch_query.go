@@ -77,10 +77,10 @@ func (l *TouchQueries) Merge(other *TouchQueries) {
 // Empty reports whether the set is empty.
 func (l *TouchQueries) Empty() bool { return len(l.conditions) == 0 }
 
-// Needed returns the queries for a set, sorted, with the conditions for each table combined by OR.
-// If all rows of a table are selected, so are all rows of the tables that it touches, so that
-// touches need not be followed row by row.
-func (r *Router) Needed(l *TouchQueries) []TouchQuery {
+// CombineTouchQueries returns the queries for a set, sorted, with the conditions for each table
+// combined by OR. If all rows of a table are selected, so are all rows of the tables that it
+// touches, so that touches need not be followed row by row.
+func (r *Router) CombineTouchQueries(l *TouchQueries) []TouchQuery {
 	whole := map[string]bool{}
 	for at, c := range l.conditions {
 		if c.texts != nil {
@@ -132,7 +132,7 @@ func newCondition(t *Touch, columns, padded []string, forms map[string]source.Fo
 		if i > 0 {
 			text += " AND "
 		}
-		text += c.name(one.Name) + " = "
+		text += c.quoteColumn(one.Name) + " = "
 		add(one.Source, forms[one.Name])
 	}
 	rest := t.Where
@@ -145,8 +145,8 @@ func newCondition(t *Touch, columns, padded []string, forms map[string]source.Fo
 	return c
 }
 
-// name quotes the name of a column.
-func (c *condition) name(column string) string {
+// quoteColumn quotes the name of a column.
+func (c *condition) quoteColumn(column string) string {
 	quote := `"`
 	if c.mySQL {
 		quote = "`"
@@ -161,7 +161,7 @@ func (c *condition) render(row, rest []source.Value) (sql string, possible bool)
 	var text strings.Builder
 	for i, column := range c.columns {
 		text.WriteString(c.texts[i])
-		v := *pick(column, row, rest)
+		v := *columnValue(column, row, rest)
 		if c.padded[i] {
 			v.Bytes = bytes.TrimRight(v.Bytes, " ")
 		}
@@ -170,7 +170,7 @@ func (c *condition) render(row, rest []source.Value) (sql string, possible bool)
 				return "", false
 			}
 		}
-		text.WriteString(c.value(&v))
+		text.WriteString(c.sqlLiteral(&v))
 	}
 	text.WriteString(c.texts[len(c.columns)])
 	return text.String(), true
@@ -204,8 +204,8 @@ func convertText(v source.Value, to source.Form) (source.Value, bool) {
 	}
 }
 
-// value returns a value as an SQL literal.
-func (c *condition) value(v *source.Value) string {
+// sqlLiteral returns a value as an SQL literal.
+func (c *condition) sqlLiteral(v *source.Value) string {
 	text := string(v.Bytes)
 	switch {
 	case v.Kind == source.Null:

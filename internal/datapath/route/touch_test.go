@@ -44,7 +44,7 @@ func touchedBy(t *testing.T, r *route.Router, changes ...*source.Change) []strin
 			}
 		}
 	}
-	for _, l := range r.Needed(&buf.TouchQueries) {
+	for _, l := range r.CombineTouchQueries(&buf.TouchQueries) {
 		through := ""
 		if l.Through {
 			through = " (through)"
@@ -58,7 +58,7 @@ func touchProduct(id string) route.Touch {
 	return route.Touch{Table: "public.products", Columns: column("id=" + id)}
 }
 
-func TestTouch_ChildChangePublishesParent(t *testing.T) {
+func TestRelatedRows_ChildChangePublishesParent(t *testing.T) {
 	r := router(t, route.Rule{Match: "public.variants", Touches: []route.Touch{touchProduct("product_id")}}, route.Rule{Match: "public.*"})
 	r.Describe(map[string]source.Description{
 		"public.products": described("id", "id:bigint", "name:text"),
@@ -98,18 +98,18 @@ func TestTouch_ChildChangePublishesParent(t *testing.T) {
 	}
 }
 
-func TestRereads_OnlyRefreshedAndTouchedTables(t *testing.T) {
+func TestRepublishesRows_OnlyRefreshedAndRelatedTables(t *testing.T) {
 	r := router(t,
 		route.Rule{Match: "public.variants", Touches: []route.Touch{touchProduct("product_id")}},
 		route.Rule{Match: "public.prices", Refresh: time.Hour}, route.Rule{Match: "public.*"})
 	for table, want := range map[string]bool{"public.products": true, "public.prices": true, "public.variants": false, "public.orders": false, "other.prices": false} {
-		if got := r.Rereads(table); got != want {
+		if got := r.RepublishesRows(table); got != want {
 			t.Errorf("%s: got %t, want %t", table, got, want)
 		}
 	}
 }
 
-func TestTouch_SeveralTablesFromOneRule(t *testing.T) {
+func TestRelatedRows_SeveralTablesFromOneRule(t *testing.T) {
 	touches := []route.Touch{touchProduct("product_id"), {Table: "public.shops", Columns: column("id=shop_id")}}
 	r := router(t, route.Rule{Match: "public.offers", Touches: touches}, route.Rule{Match: "public.*"})
 	r.Describe(map[string]source.Description{
@@ -128,7 +128,7 @@ func TestTouch_SeveralTablesFromOneRule(t *testing.T) {
 }
 
 // A transaction may touch any number of rows, so only a bounded number of them is remembered.
-func TestTouch_MayRepeatParentInLargeTransaction(t *testing.T) {
+func TestRelatedRows_ParentMayRepeatInLargeTransaction(t *testing.T) {
 	r := router(t, route.Rule{Match: "public.variants", Touches: []route.Touch{touchProduct("product_id")}}, route.Rule{Match: "public.*"})
 	r.Describe(map[string]source.Description{"public.products": described("id", "id:text"), "public.variants": described("id", "id:bigint", "product_id:text")})
 	variants := table("variants", "id", "id", "product_id")
@@ -150,7 +150,7 @@ func TestTouch_MayRepeatParentInLargeTransaction(t *testing.T) {
 }
 
 // A touched row gets the same message as an updated one, for each kind of rule.
-func TestTouch_MessageEqualsParentUpdate(t *testing.T) {
+func TestRelatedRows_MessageEqualsParentUpdate(t *testing.T) {
 	lines := &source.Table{Name: "public.lines", Columns: []string{"id", "product", "tenant"}, PrimaryKey: []string{"id"}}
 	parent := &source.Table{Name: "shop.products", Columns: []string{"tenant", "id"}, PrimaryKey: []string{"tenant", "id"}}
 	touches := []route.Touch{{Table: parent.Name, Columns: column("id=product", "tenant")}}
@@ -185,7 +185,7 @@ func TestTouch_MessageEqualsParentUpdate(t *testing.T) {
 	}
 }
 
-func TestTouch_QueriesRowsThatTheChangeDoesNotIdentify(t *testing.T) {
+func TestRelatedRows_AreQueriedIfChangeDoesNotIdentifyThem(t *testing.T) {
 	rules := []route.Rule{
 		{Match: "public.images", Touches: []route.Touch{{Table: "public.variants", Columns: column("id=variant_id")}}},
 		{Match: "public.variants", Touches: []route.Touch{touchProduct("product_id")}},
@@ -247,7 +247,7 @@ func TestTouch_QueriesRowsThatTheChangeDoesNotIdentify(t *testing.T) {
 
 // Because of the changed setting, a change to the variant does not touch its product. A change to
 // its image must.
-func TestTouch_ChainContinuesFromPublishedRow(t *testing.T) {
+func TestRelatedRows_ChainContinuesFromPublishedRow(t *testing.T) {
 	byName := touchProduct("product_id")
 	byName.Changed = []string{"name"}
 	r := router(t, route.Rule{Match: "public.images", Touches: []route.Touch{{Table: "public.variants", Columns: column("id=variant_id")}}},
@@ -264,19 +264,19 @@ func TestTouch_ChainContinuesFromPublishedRow(t *testing.T) {
 	}
 }
 
-func TestLookups_CollapseToAllRowsAtTheLimit(t *testing.T) {
+func TestRelatedRowQueries_CollapseToAllRowsAtTheLimit(t *testing.T) {
 	r := router(t, route.Rule{Match: "public.*"})
 	var all route.TouchQueries
 	for i := range 500 {
 		all.Add(route.TouchQuery{Table: "public.products", Where: fmt.Sprintf("(id = %d)", i%250)})
 	}
-	if got := r.Needed(&all); len(got) != 1 || strings.Count(got[0].Where, " OR ") != 249 {
+	if got := r.CombineTouchQueries(&all); len(got) != 1 || strings.Count(got[0].Where, " OR ") != 249 {
 		t.Errorf("got %+v, want one condition of 250 parts", got)
 	}
 	for i := range 1000 {
 		all.Add(route.TouchQuery{Table: "public.products", Where: fmt.Sprintf("(id = %d)", i)})
 	}
-	if got := r.Needed(&all); len(got) != 1 || got[0].Where != "" {
+	if got := r.CombineTouchQueries(&all); len(got) != 1 || got[0].Where != "" {
 		t.Errorf("got %+v, want all rows", got)
 	}
 }
@@ -302,7 +302,7 @@ func TestTouchProblem_RejectsInvalidTouches(t *testing.T) {
 
 // The source leaves out public.products, because shop.products has its topic. A change of a variant
 // must not stop the pipeline for it.
-func TestTouch_TopicConflictDoesNotStopThePipeline(t *testing.T) {
+func TestRelatedRows_TopicConflictDoesNotStopThePipeline(t *testing.T) {
 	for name, claimed := range map[string]bool{"the topic is claimed": true, "the topic is not claimed yet": false} {
 		t.Run(name, func(t *testing.T) {
 			r := router(t, route.Rule{Match: "*.variants", Touches: []route.Touch{touchProduct("product_id")}}, route.Rule{Match: "*.*"})
@@ -323,21 +323,21 @@ func TestTouch_TopicConflictDoesNotStopThePipeline(t *testing.T) {
 	}
 }
 
-func TestOutdated_DetectsSchemaChangeDuringDescribe(t *testing.T) {
+func TestRouter_DetectsSchemaChangeDuringDescribe(t *testing.T) {
 	r := router(t, route.Rule{Match: "public.variants", Touches: []route.Touch{touchProduct("product_id")}}, route.Rule{Match: "public.*"})
 	created := created(table("variants", "id", "id", "product_id"), number("1"), number("7"))
 	touchedBy(t, r, created)
-	if !r.Outdated() {
+	if !r.TakeSchemaChanged() {
 		t.Error("got false for a new table, want true")
 	}
 	touchedBy(t, r, created) // uses a new buffer, to which the table is new again
 	r.Describe(nil)          // these definitions predate that change
-	if !r.Outdated() || r.Outdated() {
+	if !r.TakeSchemaChanged() || r.TakeSchemaChanged() {
 		t.Error("want true, and then false")
 	}
 }
 
-func TestTouch_JoinTableNeedsNoKey(t *testing.T) {
+func TestRelatedRows_JoinTableNeedsNoKey(t *testing.T) {
 	r := router(t, route.Rule{Match: "public.pairs", Unpublished: true, Touches: []route.Touch{touchProduct("product_id")}}, route.Rule{Match: "public.*"})
 	wanted, err := r.Columns("public.pairs", []string{"category_id", "product_id"}, nil)
 	if err != nil {
@@ -350,13 +350,13 @@ func TestTouch_JoinTableNeedsNoKey(t *testing.T) {
 	}
 }
 
-func TestTouch_ReportsRequirementsToCheck(t *testing.T) {
+func TestRelatedRows_RequirementsAreReportedToCheck(t *testing.T) {
 	touches := []route.Touch{{Table: "public.products", Where: "category = $id", Changed: []string{"name"}}, touchProduct("featured")}
 	r := router(t, route.Rule{Match: "public.categories", Touches: touches}, route.Rule{Match: "public.*"})
-	if got, want := r.Compared("public.categories"), []string{"name"}; !slices.Equal(got, want) {
+	if got, want := r.ComparedColumns("public.categories"), []string{"name"}; !slices.Equal(got, want) {
 		t.Errorf("got the compared columns %q, want %q", got, want)
 	}
-	if got, want := r.Conditions("public.products"), []string{"category = NULL"}; !slices.Equal(got, want) {
+	if got, want := r.TouchConditions("public.products"), []string{"category = NULL"}; !slices.Equal(got, want) {
 		t.Errorf("got the conditions %q, want %q", got, want)
 	}
 }

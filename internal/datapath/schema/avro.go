@@ -33,12 +33,12 @@ type avroField struct {
 // isLogical reports whether Avro writes a type as a logical type.
 func isLogical(t source.Type) bool { return t.Base > source.TypeText }
 
-// misread returns an error if readers of s would silently misread values written with latest, or
-// vice versa. Registries compare only the underlying types, so they accept a decimal with another
-// scale, or days in place of microseconds.
-func (s *Schema) misread(latest *Schema) error {
+// checkLogicalTypes returns an error if readers of s would silently misread values written with
+// latest, or vice versa. Registries compare only the underlying types, so they accept a decimal
+// with another scale, or days in place of microseconds.
+func (s *Schema) checkLogicalTypes(latest *Schema) error {
 	for _, f := range s.fields {
-		at := latest.find(f.name)
+		at := latest.fieldIndex(f.name)
 		if at < 0 || s.format != route.Avro {
 			continue
 		}
@@ -162,7 +162,7 @@ func appendAvroTyped(dst []byte, t source.Type, v *source.Value) ([]byte, bool) 
 	case source.TypeDecimal:
 		return appendDecimal(dst, t, v)
 	default:
-		n, ok := asTime(t.Base, v)
+		n, ok := toAvroTime(t.Base, v)
 		return binary.AppendVarint(dst, n), ok
 	}
 }
@@ -173,12 +173,12 @@ func appendAvroBytes(dst, b []byte) []byte {
 
 func (s *Schema) readAvro(r *reader, row []source.Value) {
 	for i, f := range s.fields {
-		switch r.long() {
+		switch r.readLong() {
 		case branchNull:
 		case branchTyped:
-			row[i] = r.avroTyped(f.Type)
+			row[i] = r.readAvroValue(f.Type)
 		case branchText:
-			row[i] = source.Value{Kind: source.Text, Bytes: r.take(uint64(r.long()))}
+			row[i] = source.Value{Kind: source.Text, Bytes: r.take(uint64(r.readLong()))}
 			if _, ok := asUnsigned(&row[i]); ok && f.Base == source.TypeUnsigned {
 				row[i].Kind = source.BigInt
 			}
@@ -188,21 +188,21 @@ func (s *Schema) readAvro(r *reader, row []source.Value) {
 	}
 }
 
-func (r *reader) avroTyped(t source.Type) source.Value {
+func (r *reader) readAvroValue(t source.Type) source.Value {
 	switch t.Base {
 	case source.TypeBigInt, source.TypeUnsigned:
-		return integer(r.long())
+		return integerValue(r.readLong())
 	case source.TypeFloat:
-		return r.double()
+		return r.readDouble()
 	case source.TypeBool:
-		return r.bool()
+		return r.readBool()
 	case source.TypeBinary:
-		return source.Value{Kind: source.Binary, Bytes: r.take(uint64(r.long()))}
+		return source.Value{Kind: source.Binary, Bytes: r.take(uint64(r.readLong()))}
 	case source.TypeText:
-		return source.Value{Kind: source.Text, Bytes: r.take(uint64(r.long()))}
+		return source.Value{Kind: source.Text, Bytes: r.take(uint64(r.readLong()))}
 	case source.TypeDecimal:
-		return source.Value{Kind: source.Text, Bytes: decimalText(r.take(uint64(r.long())), t.Scale)}
+		return source.Value{Kind: source.Text, Bytes: decimalText(r.take(uint64(r.readLong())), t.Scale)}
 	default:
-		return source.Value{Kind: source.Text, Bytes: timeText(t.Base, r.long())}
+		return source.Value{Kind: source.Text, Bytes: timeText(t.Base, r.readLong())}
 	}
 }

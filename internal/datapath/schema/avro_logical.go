@@ -67,10 +67,10 @@ func timeLayout(base source.Base) string {
 	}
 }
 
-// asTime converts a date to days since 1970, a time to microseconds since midnight, and a timestamp
-// to microseconds since 1970. It returns false outside the years 1 to 9999 or the 24 hours of a
-// day, where many languages' readers fail.
-func asTime(base source.Base, v *source.Value) (int64, bool) {
+// toAvroTime converts a date to days since 1970, a time to microseconds since midnight, and a
+// timestamp to microseconds since 1970. It returns false outside the years 1 to 9999 or the 24
+// hours of a day, where many languages' readers fail.
+func toAvroTime(base source.Base, v *source.Value) (int64, bool) {
 	t, err := time.Parse(timeLayout(base), string(v.Bytes))
 	switch {
 	case err != nil || v.Kind != source.Text:
@@ -83,7 +83,7 @@ func asTime(base source.Base, v *source.Value) (int64, bool) {
 	return t.UnixMicro(), t.Year() > 0
 }
 
-// timeText reverses asTime.
+// timeText reverses toAvroTime.
 func timeText(base source.Base, n int64) []byte {
 	t := time.UnixMicro(n)
 	if base == source.TypeDate {

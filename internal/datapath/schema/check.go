@@ -14,34 +14,34 @@ import (
 // nothing.
 func (r *Registry) Check(ctx context.Context, payloads []route.Payload) []kafkasync.Finding {
 	if _, err := r.client.api.SupportedTypes(ctx); err != nil {
-		return []kafkasync.Finding{kafkasync.FindingOf("F01", r.client.fault("querying supported formats", err))}
+		return []kafkasync.Finding{kafkasync.FindingOf("F01", r.client.wrapRequestError("querying supported formats", err))}
 	}
 	found := []kafkasync.Finding{{ID: "F01", Severity: kafkasync.SeverityOK, What: "the schema registry at " + r.client.url + " responds"}}
 	for i := range payloads {
-		found = append(found, r.check(ctx, &payloads[i]))
+		found = append(found, r.checkPayloadSchema(ctx, &payloads[i]))
 	}
-	return append(found, conflicts(payloads)...)
+	return append(found, findSubjectConflicts(payloads)...)
 }
 
-// conflicts warns about tables that share a subject but cannot share its schema. The registry
-// cannot detect that while the subject is empty.
-func conflicts(payloads []route.Payload) (found []kafkasync.Finding) {
+// findSubjectConflicts warns about tables that share a subject but cannot share its schema. The
+// registry cannot detect that while the subject is empty.
+func findSubjectConflicts(payloads []route.Payload) (found []kafkasync.Finding) {
 	shared := map[string]*Schema{} // by subject, with the fields of the tables so far
 	for i := range payloads {
 		p := &payloads[i]
-		own, err := Of(p)
+		own, err := FromPayload(p)
 		if err != nil { // check has reported it
 			continue
 		}
 		subject := Subject(p)
 		others := cmp.Or(shared[subject], own)
 		if !p.Format.Bare { // a new field only makes a new version
-			others = others.after(own)
+			others = others.evolveFrom(own)
 		}
 		shared[subject] = others
-		changes := own.changes(others)
+		changes := own.describeChanges(others)
 		if changes == "" && p.Format.Bare {
-			changes = others.changes(own)
+			changes = others.describeChanges(own)
 		}
 		if changes == "" {
 			continue
@@ -61,15 +61,15 @@ func conflicts(payloads []route.Payload) (found []kafkasync.Finding) {
 	return found
 }
 
-func (r *Registry) check(ctx context.Context, p *route.Payload) kafkasync.Finding {
-	wanted, err := Of(p)
+func (r *Registry) checkPayloadSchema(ctx context.Context, p *route.Payload) kafkasync.Finding {
+	wanted, err := FromPayload(p)
 	if err != nil {
 		return kafkasync.FindingOf("F02", err)
 	}
 	what := fmt.Sprintf("the schema of %s is registered under subject %s", p.Table, Subject(p))
-	made, err := r.offer(ctx, p, wanted, func(ctx context.Context, subject string, s *Schema) (id int, rejected, err error) {
+	made, err := r.registerIfChanged(ctx, p, wanted, func(ctx context.Context, subject string, s *Schema) (id int, rejected, err error) {
 		what = fmt.Sprintf("the schema of %[2]s will be registered under subject %[1]s with the table's next message", subject, p.Table)
-		if latest, err := r.client.latest(ctx, subject, s.format); latest == nil {
+		if latest, err := r.client.fetchLatestVersion(ctx, subject, s.format); latest == nil {
 			return 0, nil, err
 		}
 		return r.client.dryRun(ctx, subject, s)
@@ -83,9 +83,9 @@ func (r *Registry) check(ctx context.Context, p *route.Payload) kafkasync.Findin
 			"whole pipeline"
 		return f
 	case p.Format.Name == route.Protobuf:
-		names := made.schema.names()
+		names := made.schema.fieldNames()
 		for i, name := range names {
-			if at := slices.IndexFunc(names[:i], func(other string) bool { return clash(other, name) }); at >= 0 {
+			if at := slices.IndexFunc(names[:i], func(other string) bool { return protobufNamesCollide(other, name) }); at >= 0 {
 				return kafkasync.Finding{
 					ID: "F02", Severity: kafkasync.SeverityWarning,
 					What: fmt.Sprintf("the schema of %s has the fields %s and %s, whose JSON names clash", p.Table, names[at], name),

@@ -80,17 +80,17 @@ type version struct {
 	text   string  // the registry's text; set only if schema is nil
 }
 
-// latest returns the latest version of a subject, as a schema of this format; nil if the subject
-// has none.
-func (c *client) latest(ctx context.Context, subject, format string) (*version, error) {
+// fetchLatestVersion returns the latest version of a subject, as a schema of this format; nil if
+// the subject has none.
+func (c *client) fetchLatestVersion(ctx context.Context, subject, format string) (*version, error) {
 	found, err := c.api.SchemaByVersion(ctx, subject, -1)
-	if statusOf(err) == http.StatusNotFound {
+	if httpStatusOf(err) == http.StatusNotFound {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, c.fault("fetching subject "+subject, err)
+		return nil, c.wrapRequestError("fetching subject "+subject, err)
 	}
-	if rule := transformOnWrite(found.SchemaRuleSet); rule != "" {
+	if rule := findWriteTransformRule(found.SchemaRuleSet); rule != "" {
 		return nil, &kafkasync.Fault{
 			Class: kafkasync.Wait, What: fmt.Sprintf("subject %s requires producers to execute the schema registry rule %q, "+
 				"but kafkasync does not support registry rules", subject, rule),
@@ -106,9 +106,9 @@ func (c *client) latest(ctx context.Context, subject, format string) (*version, 
 	return &version{id: found.ID, text: found.Schema.Schema}, nil
 }
 
-// transformOnWrite returns the name of a Confluent data contract rule that transforms values on
-// write, or "" if there is none.
-func transformOnWrite(rules *sr.SchemaRuleSet) string {
+// findWriteTransformRule returns the name of a Confluent data contract rule that transforms values
+// on write, or "" if there is none.
+func findWriteTransformRule(rules *sr.SchemaRuleSet) string {
 	if rules == nil {
 		return ""
 	}
@@ -124,13 +124,13 @@ func transformOnWrite(rules *sr.SchemaRuleSet) string {
 // the user may not read the level.
 func (c *client) isCompatibilityNone(ctx context.Context, subject string) (bool, error) {
 	got := c.api.Compatibility(sr.WithParams(ctx, sr.DefaultToGlobal), subject)[0]
-	if statusOf(got.Err) == http.StatusNotFound { // not every registry supports defaultToGlobal
+	if httpStatusOf(got.Err) == http.StatusNotFound { // not every registry supports defaultToGlobal
 		got = c.api.Compatibility(ctx)[0]
 	}
-	if status := statusOf(got.Err); status >= http.StatusBadRequest && status < http.StatusInternalServerError {
+	if status := httpStatusOf(got.Err); status >= http.StatusBadRequest && status < http.StatusInternalServerError {
 		return false, nil
 	}
-	return got.Level == sr.CompatNone, c.fault("fetching the compatibility level of subject "+subject, got.Err)
+	return got.Level == sr.CompatNone, c.wrapRequestError("fetching the compatibility level of subject "+subject, got.Err)
 }
 
 // rejectedError is a registry's rejection of a schema for a reason other than compatibility.
@@ -148,25 +148,25 @@ func rejectionOf(err error) error {
 	const invalid, notPermitted, tooLarge = 42201, 42205, 42209
 	switch answer.ErrorCode {
 	case invalid:
-		return &rejectedError{brief(err), "find the column in the registry's error, and rename or omit it under payload: in the table rule"}
+		return &rejectedError{shortenHTTPError(err), "find the column in the registry's error, and rename or omit it under payload: in the table rule"}
 	case notPermitted:
-		return &rejectedError{brief(err), "set the mode of the subject or the registry back to READWRITE; or, if the registry has moved, " +
+		return &rejectedError{shortenHTTPError(err), "set the mode of the subject or the registry back to READWRITE; or, if the registry has moved, " +
 			"set registry.url to the new address"}
 	case tooLarge:
-		return &rejectedError{brief(err), "in the table rule, list fewer columns under payload to make the schema smaller, " +
+		return &rejectedError{shortenHTTPError(err), "in the table rule, list fewer columns under payload to make the schema smaller, " +
 			"and set a different topic or subject"}
 	}
-	return brief(err)
+	return shortenHTTPError(err)
 }
 
 // register adds a schema to a subject, unless it is already a version, and returns its ID. rejected
 // is the registry's reason for rejecting it.
 func (c *client) register(ctx context.Context, subject string, s *Schema) (id int, rejected, err error) {
-	id, err = c.api.RegisterSchema(ctx, subject, s.request(), -1, -1)
+	id, err = c.api.RegisterSchema(ctx, subject, s.toRegistrySchema(), -1, -1)
 	if rejected := rejectionOf(err); rejected != nil {
 		return 0, rejected, nil
 	}
-	return id, nil, c.fault("registering a schema under subject "+subject, err)
+	return id, nil, c.wrapRequestError("registering a schema under subject "+subject, err)
 }
 
 // dryRun is register without changing the registry, for a subject that has a version. The ID is 0.
@@ -174,9 +174,9 @@ func (c *client) dryRun(ctx context.Context, subject string, s *Schema) (id int,
 	// asRegistration also covers the _TRANSITIVE levels, but not every registry supports it.
 	const latest, asRegistration = -1, -2
 	ctx = sr.WithParams(ctx, sr.Verbose)
-	result, err := c.api.CheckCompatibility(ctx, subject, asRegistration, s.request())
-	if statusOf(err) != 0 && rejectionOf(err) == nil {
-		result, err = c.api.CheckCompatibility(ctx, subject, latest, s.request())
+	result, err := c.api.CheckCompatibility(ctx, subject, asRegistration, s.toRegistrySchema())
+	if httpStatusOf(err) != 0 && rejectionOf(err) == nil {
+		result, err = c.api.CheckCompatibility(ctx, subject, latest, s.toRegistrySchema())
 	}
 	switch rejected := rejectionOf(err); {
 	case rejected != nil:
@@ -186,29 +186,29 @@ func (c *client) dryRun(ctx context.Context, subject string, s *Schema) (id int,
 	case err == nil && !result.Is:
 		return 0, errors.New("the schema is not compatible with the subject's versions"), nil
 	}
-	return 0, nil, c.fault("checking a schema's compatibility under subject "+subject, err)
+	return 0, nil, c.wrapRequestError("checking a schema's compatibility under subject "+subject, err)
 }
 
-func (s *Schema) request() sr.Schema {
+func (s *Schema) toRegistrySchema() sr.Schema {
 	kinds := map[string]sr.SchemaType{route.Avro: sr.TypeAvro, route.Protobuf: sr.TypeProtobuf, route.JSONSchema: sr.TypeJSON}
 	return sr.Schema{Schema: s.Text(), Type: kinds[s.format]}
 }
 
-// statusOf returns the HTTP status of an error; 0 if it has none.
-func statusOf(err error) int {
+// httpStatusOf returns the HTTP status of an error; 0 if it has none.
+func httpStatusOf(err error) int {
 	if answer, ok := errors.AsType[*sr.ResponseError](err); ok {
 		return answer.StatusCode
 	}
 	return 0
 }
 
-// brief shortens an error response, which may be a proxy's whole HTML page.
-func brief(err error) error {
-	return fmt.Errorf("HTTP %d %.300q", statusOf(err), err.Error())
+// shortenHTTPError shortens an error response, which may be a proxy's whole HTML page.
+func shortenHTTPError(err error) error {
+	return fmt.Errorf("HTTP %d %.300q", httpStatusOf(err), err.Error())
 }
 
-// fault wraps a request's error in a Fault with a fix. It returns nil for nil.
-func (c *client) fault(doing string, err error) error {
+// wrapRequestError wraps a request's error in a Fault with a fix. It returns nil for nil.
+func (c *client) wrapRequestError(doing string, err error) error {
 	if err == nil {
 		return nil
 	}
@@ -220,7 +220,7 @@ func (c *client) fault(doing string, err error) error {
 		f.Class, f.What = kafkasync.Wait, fmt.Sprintf("%s: the certificate of the schema registry at %s is not trusted", doing, c.url)
 		f.Fix = "set registry.ca to a file with the CA certificate, and use the certificate's host name in registry.url"
 	}
-	switch status := statusOf(err); status {
+	switch status := httpStatusOf(err); status {
 	case 0:
 		return f
 	case http.StatusUnauthorized, http.StatusForbidden:
@@ -232,6 +232,6 @@ func (c *client) fault(doing string, err error) error {
 	default:
 		f.What, f.Fix = fmt.Sprintf("%s: the schema registry at %s returned an error", doing, c.url), "check the schema registry's log"
 	}
-	f.Err = brief(err)
+	f.Err = shortenHTTPError(err)
 	return f
 }

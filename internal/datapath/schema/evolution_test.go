@@ -17,7 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestVeto_RejectsMisreadChangeUnlessLevelIsNone(t *testing.T) {
+func TestRegistry_RejectsUnsafeChangeUnlessCompatibilityIsNone(t *testing.T) {
 	for name, c := range map[string]struct {
 		from, to source.Type
 		value    string
@@ -51,7 +51,7 @@ func TestAvro_NullableUnionsHaveTwoBranches(t *testing.T) {
 	g := newRegistryProxy(t)
 	p := payloadOf(route.Avro, devtest.Topic(t), typed(source.TypeDate), source.DecimalType(4, 2), typed(source.TypeUnsigned))
 	p.Format.Nullable = true
-	s, err := Of(p)
+	s, err := FromPayload(p)
 	if err != nil || strings.Contains(s.Text(), `"string"`) {
 		t.Fatalf("got %s and %v, want no text branch", s.Text(), err)
 	}
@@ -166,7 +166,7 @@ func TestProtobuf_ClashingNames(t *testing.T) {
 }
 
 func TestRejection_FixMatchesReason(t *testing.T) {
-	first, _ := Of(payloadOf(route.Avro, "t", number))
+	first, _ := FromPayload(payloadOf(route.Avro, "t", number))
 	p := payloadOf(route.Avro, "t", number, words)
 	for code, fix := range map[int]string{40901: `"NONE"`, 42201: "rename or omit", 42205: "READWRITE", 42209: "fewer columns"} {
 		_, written, _ := (&fakeConfluent{latest: first.Text(), rejection: code}).offered(t, p, one, two)
@@ -180,7 +180,7 @@ func TestRejection_FixMatchesReason(t *testing.T) {
 
 func TestRegistry_RejectsSubjectWithEncryptionRule(t *testing.T) {
 	p := payloadOf(route.Avro, "t", words)
-	s, _ := Of(p)
+	s, _ := FromPayload(p)
 	for rule, want := range map[string]string{
 		`"kind":"TRANSFORM","mode":"WRITEREAD"`:                 `the schema registry rule "pii"`,
 		`"kind":"TRANSFORM","mode":"WRITEREAD","disabled":true`: "two",
@@ -199,9 +199,9 @@ func FuzzParseProtobuf_RoundTrips(f *testing.F) {
 		if !ok {
 			return
 		}
-		wanted, _ := Of(payloadOf(route.Protobuf, "t", words, number))
-		next := wanted.after(latest)
-		if again, ok := Parse(route.Protobuf, next.Text()); !ok || wanted.changes(again) != "" {
+		wanted, _ := FromPayload(payloadOf(route.Protobuf, "t", words, number))
+		next := wanted.evolveFrom(latest)
+		if again, ok := Parse(route.Protobuf, next.Text()); !ok || wanted.describeChanges(again) != "" {
 			t.Errorf("cannot read back\n%s", next.Text())
 		}
 	})

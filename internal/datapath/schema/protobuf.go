@@ -85,13 +85,13 @@ func (s *Schema) readProtobuf(r *reader, row []source.Value) {
 		}
 		switch s.fields[at].Base {
 		case source.TypeBigInt:
-			row[at] = integer(int64(r.uvarint()))
+			row[at] = integerValue(int64(r.uvarint()))
 		case source.TypeUnsigned:
 			row[at] = source.Value{Kind: source.BigInt, Bytes: strconv.AppendUint(nil, r.uvarint(), 10)}
 		case source.TypeFloat:
-			row[at] = r.double()
+			row[at] = r.readDouble()
 		case source.TypeBool:
-			row[at] = r.bool()
+			row[at] = r.readBool()
 		case source.TypeBinary:
 			row[at] = source.Value{Kind: source.Binary, Bytes: r.take(r.uvarint())}
 		default:

@@ -97,8 +97,8 @@ func (s *Schema) parseProtobuf(text string) bool {
 	return proto3 && messages == 1 && !inMessage
 }
 
-// nextNumber returns the lowest number above those of all fields that is not reserved.
-func (s *Schema) nextNumber() int {
+// nextFieldNumber returns the lowest number above those of all fields that is not reserved.
+func (s *Schema) nextFieldNumber() int {
 	next := 1
 	for _, f := range s.fields {
 		next = max(next, f.number+1)
@@ -116,10 +116,10 @@ func (s *Schema) nextNumber() int {
 	return next
 }
 
-// renumbers returns an error if s pairs field names and numbers differently than text, a schema
-// that Parse does not support. Registries treat that as a rename, and generated classes would read
-// one column as another.
-func (s *Schema) renumbers(text string) error {
+// checkFieldNumbers returns an error if s pairs field names and numbers differently than text, a
+// schema that Parse does not support. Registries treat that as a rename, and generated classes
+// would read one column as another.
+func (s *Schema) checkFieldNumbers(text string) error {
 	for _, statement := range protobufStatements(text) {
 		theirs := protobufNumber.FindStringSubmatch(statement)
 		if theirs == nil {
@@ -135,8 +135,8 @@ func (s *Schema) renumbers(text string) error {
 	return nil
 }
 
-// clash reports whether protoc rejects two fields in one proto3 message because their JSON names
-// collide. It uses the rule of protoc 3.21, which is stricter than later versions.
-func clash(a, b string) bool {
+// protobufNamesCollide reports whether protoc rejects two fields in one proto3 message because
+// their JSON names collide. It uses the rule of protoc 3.21, which is stricter than later versions.
+func protobufNamesCollide(a, b string) bool {
 	return strings.EqualFold(strings.ReplaceAll(a, "_", ""), strings.ReplaceAll(b, "_", ""))
 }

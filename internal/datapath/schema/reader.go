@@ -34,7 +34,7 @@ func (r *Reader) JSON(ctx context.Context, value []byte) ([]byte, error) {
 	if !HasID(value) {
 		return value, nil
 	}
-	s, err := r.schema(ctx, binary.BigEndian.Uint32(value[1:]))
+	s, err := r.schemaByID(ctx, binary.BigEndian.Uint32(value[1:]))
 	if s == nil {
 		return value, err
 	}
@@ -44,13 +44,13 @@ func (r *Reader) JSON(ctx context.Context, value []byte) ([]byte, error) {
 	return value, nil
 }
 
-func (r *Reader) schema(ctx context.Context, id uint32) (*Schema, error) {
+func (r *Reader) schemaByID(ctx context.Context, id uint32) (*Schema, error) {
 	if s, known := r.byID[id]; known {
 		return s, nil
 	}
 	found, err := r.client.api.SchemaByID(ctx, int(id))
-	if err != nil && statusOf(err) != http.StatusNotFound {
-		return nil, r.client.fault(fmt.Sprintf("fetching schema %d", id), err)
+	if err != nil && httpStatusOf(err) != http.StatusNotFound {
+		return nil, r.client.wrapRequestError(fmt.Sprintf("fetching schema %d", id), err)
 	}
 	if len(r.byID) >= maxCachedSchemas {
 		clear(r.byID)

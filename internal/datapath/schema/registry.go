@@ -58,7 +58,7 @@ func New(cfg Config, log *slog.Logger) (*Registry, error) {
 // migration blocks nothing while its values still fit. The first value that does not fit causes a
 // Fault of class Wait.
 func (r *Registry) Encoder(ctx context.Context, p *route.Payload) (route.Encoder, error) {
-	wanted, err := Of(p)
+	wanted, err := FromPayload(p)
 	if err != nil {
 		return nil, err
 	}
@@ -66,7 +66,7 @@ func (r *Registry) Encoder(ctx context.Context, p *route.Payload) (route.Encoder
 	e := &encoder{
 		retryAfter: r.retryAfter, payload: p,
 		choose: func() (*choice, error) {
-			chosen, err := r.choose(ctx, key, p, wanted)
+			chosen, err := r.chooseVersion(ctx, key, p, wanted)
 			if err == nil {
 				r.rejections.Store(p.Table, chosen.rejection)
 			}
@@ -78,12 +78,12 @@ func (r *Registry) Encoder(ctx context.Context, p *route.Payload) (route.Encoder
 			delete(r.known, key)
 		},
 	}
-	return e, e.renew()
+	return e, e.reloadVersion()
 }
 
-// Refusals returns a Fault for each table that is encoded with a previous schema, sorted by
+// RejectedSchemas returns a Fault for each table that is encoded with a previous schema, sorted by
 // message. Any of these tables may block the pipeline at its next change.
-func (r *Registry) Refusals() (all []kafkasync.Fault) {
+func (r *Registry) RejectedSchemas() (all []kafkasync.Fault) {
 	r.rejections.Range(func(_, value any) bool {
 		if f := value.(*kafkasync.Fault); f != nil {
 			all = append(all, kafkasync.Fault{What: f.Summary(), Risk: "the first value that does not fit the previous schema will " +
@@ -95,15 +95,15 @@ func (r *Registry) Refusals() (all []kafkasync.Fault) {
 	return all
 }
 
-// choose returns the cached choice for a schema, or asks the registry.
-func (r *Registry) choose(ctx context.Context, key string, p *route.Payload, wanted *Schema) (*choice, error) {
+// chooseVersion returns the cached choice for a schema, or asks the registry.
+func (r *Registry) chooseVersion(ctx context.Context, key string, p *route.Payload, wanted *Schema) (*choice, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	known := r.known[key]
 	if known != nil && (known.rejection == nil || time.Since(known.asked) < r.retryAfter) {
 		return known, nil
 	}
-	made, err := r.offer(ctx, p, wanted, r.client.register)
+	made, err := r.registerIfChanged(ctx, p, wanted, r.client.register)
 	switch {
 	case err != nil && known == nil:
 		return nil, err
@@ -118,26 +118,27 @@ func (r *Registry) choose(ctx context.Context, key string, p *route.Payload, wan
 	return made, nil
 }
 
-// offer passes the next version of a payload's subject to register, unless the latest version
-// already covers the payload. A rejection is an error only if the latest version is unusable too.
-func (r *Registry) offer(ctx context.Context, p *route.Payload, wanted *Schema,
+// registerIfChanged passes the next version of a payload's subject to register, unless the latest
+// version already covers the payload. A rejection is an error only if the latest version is
+// unusable too.
+func (r *Registry) registerIfChanged(ctx context.Context, p *route.Payload, wanted *Schema,
 	register func(context.Context, string, *Schema) (id int, rejected, err error),
 ) (*choice, error) {
 	subject := Subject(p)
-	latest, err := r.client.latest(ctx, subject, p.Format.Name)
+	latest, err := r.client.fetchLatestVersion(ctx, subject, p.Format.Name)
 	if err != nil {
 		return nil, err
 	}
 	usable := latest != nil && latest.schema != nil
 	changes := ""
 	if usable {
-		if changes = wanted.changes(latest.schema); changes == "" {
+		if changes = wanted.describeChanges(latest.schema); changes == "" {
 			return &choice{version: *latest}, nil
 		}
-		wanted = wanted.after(latest.schema)
+		wanted = wanted.evolveFrom(latest.schema)
 	}
 	var id int
-	rejected, err := r.veto(ctx, p, wanted, latest)
+	rejected, err := r.checkSafeForConsumers(ctx, p, wanted, latest)
 	if rejected == nil && err == nil {
 		id, rejected, err = register(ctx, subject, wanted)
 	}
@@ -147,24 +148,24 @@ func (r *Registry) offer(ctx context.Context, p *route.Payload, wanted *Schema,
 	if rejected == nil {
 		return &choice{version: version{id: id, schema: wanted}}, nil
 	}
-	fault := r.rejection(p, wanted, changes, rejected)
+	fault := r.rejectionFault(p, wanted, changes, rejected)
 	if !usable {
 		return nil, fault
 	}
 	return &choice{version: *latest, rejection: fault}, nil
 }
 
-// veto returns a reason not to register a schema that the registry might accept but that would
-// break consumers.
-func (r *Registry) veto(ctx context.Context, p *route.Payload, wanted *Schema, latest *version) (rejected, err error) {
+// checkSafeForConsumers returns a reason not to register a schema that the registry might accept
+// but that would break consumers.
+func (r *Registry) checkSafeForConsumers(ctx context.Context, p *route.Payload, wanted *Schema, latest *version) (rejected, err error) {
 	switch {
 	case latest == nil:
 	case p.Format.Bare:
 		return errBare, nil
 	case latest.schema != nil:
-		rejected = wanted.misread(latest.schema)
+		rejected = wanted.checkLogicalTypes(latest.schema)
 	case p.Format.Name == route.Protobuf:
-		rejected = wanted.renumbers(latest.text)
+		rejected = wanted.checkFieldNumbers(latest.text)
 	}
 	if rejected == nil {
 		return nil, nil
@@ -178,8 +179,8 @@ func (r *Registry) veto(ctx context.Context, p *route.Payload, wanted *Schema, l
 var errBare = errors.New("with schema_id: none, consumers decode with the subject's latest version, " +
 	"and would misread messages that were encoded with the previous schema")
 
-// rejection returns the Fault for a schema that cannot become a version of its subject.
-func (r *Registry) rejection(p *route.Payload, wanted *Schema, changes string, why error) *kafkasync.Fault {
+// rejectionFault returns the Fault for a schema that cannot become a version of its subject.
+func (r *Registry) rejectionFault(p *route.Payload, wanted *Schema, changes string, why error) *kafkasync.Fault {
 	subject := Subject(p)
 	f := &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("the schema of %s cannot be registered under subject %s", p.Table, subject), Err: why,
@@ -215,7 +216,7 @@ type encoder struct {
 	writer *Writer
 }
 
-func (e *encoder) renew() error {
+func (e *encoder) reloadVersion() error {
 	chosen, err := e.choose()
 	if err == nil {
 		e.chosen, e.writer = chosen, chosen.schema.Writer(e.payload, chosen.id)
@@ -226,7 +227,7 @@ func (e *encoder) renew() error {
 // Append implements route.Encoder.
 func (e *encoder) Append(dst []byte, row []source.Value) ([]byte, error) {
 	if e.chosen.rejection != nil && time.Since(e.chosen.asked) >= e.retryAfter {
-		if err := e.renew(); err != nil {
+		if err := e.reloadVersion(); err != nil {
 			return dst, err
 		}
 	}

@@ -154,7 +154,7 @@ func TestRegistry_OrdinaryMigrationsAreBackwardCompatible(t *testing.T) {
 	}
 }
 
-func TestRegistry_RejectedMigrationBlocksOnlyMisfitValues(t *testing.T) {
+func TestRegistry_RejectedMigrationBlocksOnlyValuesThatDoNotFit(t *testing.T) {
 	for _, format := range formats {
 		t.Run(format, func(t *testing.T) {
 			g, topic := newRegistryProxy(t), devtest.Topic(t)
@@ -166,7 +166,7 @@ func TestRegistry_RejectedMigrationBlocksOnlyMisfitValues(t *testing.T) {
 			has(t, g.checked(after), append(says, "F02 error")...)
 			has(t, g.roundTrip(r, after, value(source.Text, "2")), `{"a":2}`)
 			has(t, g.log.String(), "WARN", says[0])
-			has(t, fmt.Sprint(r.Refusals()), says...)
+			has(t, fmt.Sprint(r.RejectedSchemas()), says...)
 			has(t, g.roundTrip(r, after, two), append(says, "wait: ", "a value of the field a does not fit")...)
 
 			patient := g.registry()
@@ -181,7 +181,7 @@ func TestRegistry_RejectedMigrationBlocksOnlyMisfitValues(t *testing.T) {
 
 			g.level(after, sr.CompatNone)
 			has(t, g.roundTrip(r, after, two), `{"a":"two"}`)
-			if left := r.Refusals(); len(left) > 0 {
+			if left := r.RejectedSchemas(); len(left) > 0 {
 				t.Errorf("got %v, want no refusal once the schema is taken", left)
 			}
 			has(t, g.written(running, value(source.Text, "4")), `{"a":"4"}`)
@@ -199,7 +199,7 @@ func TestRegistry_DoesNotEncodeWithForeignSchema(t *testing.T) {
 	has(t, g.roundTrip(r, p, one), "wait: the schema of "+p.Table+" cannot be registered under subject "+Subject(p), "a different topic or subject")
 }
 
-func TestRegistry_BareSubjectGetsNoSecondVersion(t *testing.T) {
+func TestRegistry_NoSecondVersionIfMessagesLackSchemaID(t *testing.T) {
 	g, event := newRegistryProxy(t), devtest.Topic(t)
 	bare := func(types ...source.Type) *route.Payload {
 		p := payloadOf(route.Avro, "events", types...)

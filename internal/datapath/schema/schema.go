@@ -33,14 +33,14 @@ type field struct {
 	name   string
 	number int // Protobuf only
 	// Type is normalized, so columns that the format does not distinguish have equal types: see
-	// typeIn.
+	// typeInFormat.
 	source.Type
 	textBranch bool // Avro only: the union has a third branch
 }
 
-// Of returns the schema of a payload for a subject that has no version yet. It leaves out columns
-// whose type is not known.
-func Of(p *route.Payload) (*Schema, error) {
+// FromPayload returns the schema of a payload for a subject that has no version yet. It leaves out
+// columns whose type is not known.
+func FromPayload(p *route.Payload) (*Schema, error) {
 	s := &Schema{format: p.Format.Name, name: recordName(p)}
 	columns := map[string]string{}
 	for i, column := range p.Names {
@@ -56,7 +56,7 @@ func Of(p *route.Payload) (*Schema, error) {
 		}
 		columns[name] = column
 		if p.Types[i].Base != source.TypeUnknown {
-			s.put(s.fieldOf(p, i))
+			s.setField(s.fieldOf(p, i))
 		}
 	}
 	return s, nil
@@ -64,7 +64,7 @@ func Of(p *route.Payload) (*Schema, error) {
 
 // fieldOf returns the field that a column of a payload needs, without a number.
 func (s *Schema) fieldOf(p *route.Payload, column int) field {
-	f := field{name: s.fieldName(p.Names[column]), Type: typeIn(s.format, p.Types[column], p.Encoding)}
+	f := field{name: s.fieldName(p.Names[column]), Type: typeInFormat(s.format, p.Types[column], p.Encoding)}
 	switch {
 	case s.format != route.Avro:
 	case !p.Format.Nullable:
@@ -101,20 +101,20 @@ func (s *Schema) Text() string {
 	}
 }
 
-// after returns s as the version that follows latest.
-func (s *Schema) after(latest *Schema) *Schema {
+// evolveFrom returns s as the version that follows latest.
+func (s *Schema) evolveFrom(latest *Schema) *Schema {
 	next := &Schema{format: s.format, name: s.name, fields: slices.Clone(latest.fields), options: latest.options, reserved: latest.reserved}
-	names := s.names()
+	names := s.fieldNames()
 	for _, f := range s.fields {
-		if at := latest.match(f.name, names); at >= 0 {
+		if at := latest.fieldIndexForColumn(f.name, names); at >= 0 {
 			f.name = latest.fields[at].name
 		}
-		next.put(f)
+		next.setField(f)
 	}
 	return next
 }
 
-func (s *Schema) names() []string {
+func (s *Schema) fieldNames() []string {
 	names := make([]string, len(s.fields))
 	for i, f := range s.fields {
 		names[i] = f.name
@@ -122,40 +122,41 @@ func (s *Schema) names() []string {
 	return names
 }
 
-// put appends a field, or updates the type of the field with that name.
-func (s *Schema) put(f field) {
-	if at := s.find(f.name); at >= 0 {
+// setField appends a field, or updates the type of the field with that name.
+func (s *Schema) setField(f field) {
+	if at := s.fieldIndex(f.name); at >= 0 {
 		s.fields[at].Type, s.fields[at].textBranch = f.Type, f.textBranch
 		return
 	}
 	if f.number = 0; s.format == route.Protobuf {
-		f.number = s.nextNumber()
+		f.number = s.nextFieldNumber()
 	}
 	s.fields = append(s.fields, f)
 }
 
-// find returns the index of a field; -1 if there is none.
-func (s *Schema) find(name string) int {
+// fieldIndex returns the index of a field; -1 if there is none.
+func (s *Schema) fieldIndex(name string) int {
 	return slices.IndexFunc(s.fields, func(f field) bool { return f.name == name })
 }
 
-// match returns the index of the field that a column is written to, or -1. all holds the field
-// names of the whole payload. In Protobuf, a column renamed from userId to user_id keeps its field,
-// because protoc rejects a message with both names.
-func (s *Schema) match(name string, all []string) int {
-	at := s.find(name)
-	if at >= 0 || s.format != route.Protobuf || slices.ContainsFunc(all, func(other string) bool { return other != name && clash(other, name) }) {
+// fieldIndexForColumn returns the index of the field that a column is written to, or -1. all holds
+// the field names of the whole payload. In Protobuf, a column renamed from userId to user_id keeps
+// its field, because protoc rejects a message with both names.
+func (s *Schema) fieldIndexForColumn(name string, all []string) int {
+	at := s.fieldIndex(name)
+	if at >= 0 || s.format != route.Protobuf || slices.ContainsFunc(all, func(other string) bool { return other != name && protobufNamesCollide(other, name) }) {
 		return at
 	}
-	return slices.IndexFunc(s.fields, func(f field) bool { return clash(f.name, name) })
+	return slices.IndexFunc(s.fields, func(f field) bool { return protobufNamesCollide(f.name, name) })
 }
 
-// changes describes how the fields of s differ from those of latest, or returns "" if they do not.
-func (s *Schema) changes(latest *Schema) string {
+// describeChanges describes how the fields of s differ from those of latest, or returns "" if they
+// do not.
+func (s *Schema) describeChanges(latest *Schema) string {
 	var all []string
-	names := s.names()
+	names := s.fieldNames()
 	for _, f := range s.fields {
-		switch at := latest.match(f.name, names); {
+		switch at := latest.fieldIndexForColumn(f.name, names); {
 		case at < 0:
 			all = append(all, f.name+" is new")
 		case latest.fields[at].Type != f.Type:
@@ -167,9 +168,9 @@ func (s *Schema) changes(latest *Schema) string {
 	return strings.Join(all, ", ")
 }
 
-// typeIn returns the type that a column has in a format. All integers have 64 bits, so that the
-// commonest migration of an id, to bigint, needs no new version.
-func typeIn(format string, t source.Type, enc route.Encoding) source.Type {
+// typeInFormat returns the type that a column has in a format. All integers have 64 bits, so that
+// the commonest migration of an id, to bigint, needs no new version.
+func typeInFormat(format string, t source.Type, enc route.Encoding) source.Type {
 	big := t.Base == source.TypeBigInt || t.Base == source.TypeUnsigned
 	json := format == route.JSONSchema
 	switch {
@@ -212,12 +213,12 @@ func Subject(p *route.Payload) string {
 func recordName(p *route.Payload) string {
 	switch {
 	case p.Format.Bare:
-		return "kafkasync." + identifier(p.Event)
+		return "kafkasync." + sanitizeIdentifier(p.Event)
 	case p.Format.Subject == route.SubjectRecord, p.Format.Subject == route.SubjectTopicRecord:
 		schema, table := source.SplitName(p.Table)
-		return identifier(p.Pipeline) + "." + identifier(schema) + "." + identifier(table)
+		return sanitizeIdentifier(p.Pipeline) + "." + sanitizeIdentifier(schema) + "." + sanitizeIdentifier(table)
 	}
-	return "kafkasync." + identifier(p.Topic)
+	return "kafkasync." + sanitizeIdentifier(p.Topic)
 }
 
 // splitName returns the namespace of the record, and its name within it.
@@ -231,11 +232,11 @@ func (s *Schema) fieldName(column string) string {
 	if s.format == route.JSONSchema {
 		return column
 	}
-	return identifier(column)
+	return sanitizeIdentifier(column)
 }
 
-// identifier returns a name that Avro and Protobuf allow.
-func identifier(name string) string {
+// sanitizeIdentifier returns a name that Avro and Protobuf allow.
+func sanitizeIdentifier(name string) string {
 	name = strings.Map(func(r rune) rune {
 		if r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' {
 			return r

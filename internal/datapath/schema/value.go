@@ -59,7 +59,7 @@ func (s *Schema) Writer(p *route.Payload, id int) *Writer {
 		names[i] = s.fieldName(column)
 	}
 	for i, column := range p.Names {
-		if at := s.match(names[i], names); at >= 0 {
+		if at := s.fieldIndexForColumn(names[i], names); at >= 0 {
 			one := &w.slots[at]
 			// If the column's type has changed, every value could fall back to text, which
 			// KaufmannEx would read as the bytes of a decimal.
@@ -121,21 +121,21 @@ func isNull(v *source.Value) bool { return v.Kind == source.Null || v.Kind == so
 
 func isText(v *source.Value) bool { return v.Kind != source.Binary && utf8.Valid(v.Bytes) }
 
-// isDigits reports whether an integer is written in canonical form: the text 007 is not the number
-// 7.
-func isDigits(v *source.Value) bool {
+// isCanonicalInteger reports whether an integer is written in canonical form: the text 007 is not
+// the number 7.
+func isCanonicalInteger(v *source.Value) bool {
 	b := v.Bytes
 	return v.Kind != source.Binary && len(b) > 0 && b[0] != '+' && (len(b) == 1 || b[0] != '0' && (b[0] != '-' || b[1] != '0'))
 }
 
 func asInt(v *source.Value) (int64, bool) {
 	n, err := strconv.ParseInt(string(v.Bytes), 10, 64)
-	return n, err == nil && isDigits(v)
+	return n, err == nil && isCanonicalInteger(v)
 }
 
 func asUnsigned(v *source.Value) (uint64, bool) {
 	n, err := strconv.ParseUint(string(v.Bytes), 10, 64)
-	return n, err == nil && isDigits(v)
+	return n, err == nil && isCanonicalInteger(v)
 }
 
 func appendDouble(dst []byte, v *source.Value) ([]byte, bool) {
@@ -210,22 +210,22 @@ func (r *reader) uvarint() uint64 {
 	return n
 }
 
-// long reads a number in Avro's zigzag encoding.
-func (r *reader) long() int64 {
+// readLong reads a number in Avro's zigzag encoding.
+func (r *reader) readLong() int64 {
 	n := r.uvarint()
 	return int64(n>>1) ^ -int64(n&1)
 }
 
-func (r *reader) double() source.Value {
+func (r *reader) readDouble() source.Value {
 	var bits [8]byte
 	copy(bits[:], r.take(8))
 	return source.Value{Kind: source.Float, Bytes: source.AppendFloat(nil, math.Float64frombits(binary.LittleEndian.Uint64(bits[:])), 64)}
 }
 
-func (r *reader) bool() source.Value {
+func (r *reader) readBool() source.Value {
 	return source.Value{Kind: source.Bool, Bytes: strconv.AppendBool(nil, r.uvarint() != 0)}
 }
 
-func integer(n int64) source.Value {
+func integerValue(n int64) source.Value {
 	return source.Value{Kind: source.BigInt, Bytes: strconv.AppendInt(nil, n, 10)}
 }

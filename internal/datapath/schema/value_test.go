@@ -31,7 +31,7 @@ func payloadOf(format, topic string, types ...source.Type) *route.Payload {
 
 func schemaOf(t testing.TB, p *route.Payload) *Schema {
 	t.Helper()
-	s, err := Of(p)
+	s, err := FromPayload(p)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -154,7 +154,7 @@ func TestConflicts_NamesTablesThatCannotShareSchema(t *testing.T) {
 	} {
 		all := []route.Payload{*payloadOf(route.Avro, "events", tt.first...), *payloadOf(route.Avro, "events", tt.second...), *payloadOf(route.Avro, "other", words)}
 		all[0].Format.Bare, all[1].Format.Bare = tt.bare, tt.bare
-		if got := conflicts(all); len(got) != min(1, len(tt.want)) || !strings.Contains(fmt.Sprint(got), tt.want) {
+		if got := findSubjectConflicts(all); len(got) != min(1, len(tt.want)) || !strings.Contains(fmt.Sprint(got), tt.want) {
 			t.Errorf("%+v: got %v", tt, got)
 		}
 	}
@@ -169,7 +169,7 @@ func TestSchema_UnencodableDataStopsPipeline(t *testing.T) {
 	}
 	p := payloadOf(route.Avro, "products", typed(source.TypeText), typed(source.TypeText))
 	p.Names = []string{"unit price", "unit-price"}
-	if _, err := Of(p); kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "the field unit_price") {
+	if _, err := FromPayload(p); kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "the field unit_price") {
 		t.Errorf("got %v, want a Fault of class Stop about unit_price", err)
 	}
 }
@@ -223,7 +223,7 @@ func appender(t testing.TB, format string, wide bool) (rows int, each func()) {
 	}
 	router.UseSchemas(func(p route.Payload) (route.Encoder, error) {
 		e := &encoder{payload: &p, choose: func() (*choice, error) { return &choice{version: version{id: 1, schema: schemaOf(t, &p)}}, nil }}
-		return e, e.renew()
+		return e, e.reloadVersion()
 	})
 	change := &source.Change{Table: table, Op: kafkasync.Created, New: []source.Value{
 		value(source.BigInt, "1234567"), value(source.Text, "umbrella"), value(source.Text, "19.90"), value(source.Text, "2026-11-21T10:50:00.12Z"),

@@ -16,9 +16,9 @@ type usage struct {
 	own   int64 // the part of busy used by the demo and its child processes
 }
 
-// usageOf reads the CPU usage of the machine, and of the process self and its descendants, from
-// /proc. cores is 0 if /proc cannot be read.
-func usageOf(proc fs.FS, self int) (u usage) {
+// readCPUUsage reads the CPU usage of the machine, and of the process self and its descendants,
+// from /proc. cores is 0 if /proc cannot be read.
+func readCPUUsage(proc fs.FS, self int) (u usage) {
 	text, _ := fs.ReadFile(proc, "stat") // on error, the summary omits this line
 	for line := range strings.Lines(string(text)) {
 		// The name, then user, nice, system, idle, iowait, irq, softirq and steal.
@@ -51,9 +51,9 @@ func sum(numbers []string) (total int64) {
 	return total
 }
 
-// others returns the share of the CPU that other programs have used since before, and its
-// explanation. Both are "" if the share is unknown.
-func (u usage) others(before usage) (figure, meaning string) {
+// otherProgramsShare returns the share of the CPU that other programs have used since before, and
+// its explanation. Both are "" if the share is unknown.
+func (u usage) otherProgramsShare(before usage) (figure, meaning string) {
 	if before.cores == 0 || u.all <= before.all {
 		return "", ""
 	}

@@ -15,7 +15,7 @@ func TestUsage_SeparatesOtherPrograms(t *testing.T) {
 		for id, parent := range map[int]int{10: 1, 11: 10, 12: 11, 20: 1} {
 			proc[fmt.Sprint(id, "/stat")] = &fstest.MapFile{Data: fmt.Appendf(nil, "%d (a (b) c) S %d 0 0 0 0 0 9 9 9 9 %d 0 0 %[3]d 20 0\n", id, parent, each)}
 		}
-		return usageOf(proc, 10)
+		return readCPUUsage(proc, 10)
 	}
 	before := machine(1000, 1000, 50)
 	for _, tt := range []struct {
@@ -23,11 +23,11 @@ func TestUsage_SeparatesOtherPrograms(t *testing.T) {
 		figure string
 		slowed bool
 	}{{machine(1090, 1010, 60), "60%", true}, {machine(1040, 1060, 60), "10%", false}, {usage{}, "", false}} {
-		if figure, meaning := tt.now.others(before); figure != tt.figure || strings.Contains(meaning, "slowed") != tt.slowed {
+		if figure, meaning := tt.now.otherProgramsShare(before); figure != tt.figure || strings.Contains(meaning, "slowed") != tt.slowed {
 			t.Errorf("got %q %q, want %q, and that it has slowed the demo: %t", figure, meaning, tt.figure, tt.slowed)
 		}
 	}
-	if u := usageOf(os.DirFS("/proc"), os.Getpid()); u.cores == 0 || u.busy == 0 {
+	if u := readCPUUsage(os.DirFS("/proc"), os.Getpid()); u.cores == 0 || u.busy == 0 {
 		t.Errorf("got %+v of this machine, want its cores and their time", u)
 	}
 }

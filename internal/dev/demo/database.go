@@ -13,15 +13,15 @@ const onStock = 200
 // database is the server with the tables that the demo changes: products, categories and variants
 // in the database shop.
 type database interface {
-	about() dbInfo
-	// do runs a statement that inserts or updates rows of products, as one transaction. It reads
-	// from the table which rows have changed.
-	do(ctx context.Context, sql string) (*change, error)
+	info() dbInfo
+	// execChange runs a statement that inserts or updates rows of products, as one transaction. It
+	// reads from the table which rows have changed.
+	execChange(ctx context.Context, sql string) (*change, error)
 	// query runs a statement, and returns its rows as text. NULL is "".
 	query(ctx context.Context, sql string) ([][]string, error)
-	// done returns the WAL or binlog position up to which the pipeline has published everything.
-	// position is the pipeline's checkpoint.
-	done(ctx context.Context, position string) (uint64, error)
+	// publishedPosition returns the WAL or binlog position up to which the pipeline has published
+	// everything. position is the pipeline's checkpoint.
+	publishedPosition(ctx context.Context, position string) (uint64, error)
 	close() error
 }
 
@@ -44,8 +44,8 @@ type kind struct {
 	seconds       bool // its binlog has commit times in whole seconds
 }
 
-// kindOf returns the kind of that name.
-func kindOf(source string) (kind, error) {
+// databaseKindByName returns the kind of that name.
+func databaseKindByName(source string) (kind, error) {
 	switch source {
 	case "", "postgres":
 		return kind{name: "Postgres", component: devstack.ComponentPostgres, prompt: "shop=#", parsePosition: parseLSN, start: startPostgres}, nil

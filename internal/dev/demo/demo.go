@@ -64,11 +64,11 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	if cfg.Rows < MinRows {
 		return fmt.Errorf("starting the demo: the row count %d is too low: the minimum is %d", cfg.Rows, MinRows)
 	}
-	k, err := kindOf(cfg.Source)
+	k, err := databaseKindByName(cfg.Source)
 	if err != nil {
 		return err
 	}
-	t, err := targetOf(cfg.Store)
+	t, err := targetKindByName(cfg.Store)
 	if err != nil {
 		return err
 	}
@@ -76,39 +76,39 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	d.screen.line("%s: a real %s, an embedded Kafka, three kafkasync nodes and a real %s,", d.screen.bold("kafkasync demo"), k.name, t.name)
 	d.screen.line("in temporary directories. All of them stop when the demo exits.")
 	if err := devstack.Install(ctx, cfg.Out, k.component, t.component); err != nil {
-		return interrupted(ctx, err)
+		return explainInterrupt(ctx, err)
 	}
 	d.stack, err = d.start(ctx, k, t)
 	if err != nil {
-		return interrupted(ctx, err)
+		return explainInterrupt(ctx, err)
 	}
 	defer func() { err = errors.Join(err, d.stack.close()) }()
-	d.began = usageOf(os.DirFS("/proc"), os.Getpid())
-	shown := d.show(ctx)
+	d.began = readCPUUsage(os.DirFS("/proc"), os.Getpid())
+	shown := d.runScenesWithConsumer(ctx)
 	if shown == nil {
 		// The consumer has stopped by now, because the ledger tracks only changes of products.
-		shown = d.otherTables(ctx)
+		shown = d.changeJoinedTables(ctx)
 	}
 	if shown != nil && !errors.Is(shown, errMissing) {
-		return interrupted(ctx, d.stack.explain(shown))
+		return explainInterrupt(ctx, d.stack.withLogTails(shown))
 	}
-	if err := cmp.Or(d.summary(), shown); err != nil {
-		return d.stack.explain(err)
+	if err := cmp.Or(d.printSummary(), shown); err != nil {
+		return d.stack.withLogTails(err)
 	}
 	if cfg.Keep {
-		return d.keep(ctx)
+		return d.keepRunning(ctx)
 	}
 	d.screen.line("")
 	d.screen.line("%s keeps the servers and nodes running so that you can experiment.", d.screen.bold(cfg.Call+" demo --keep"))
 	return d.screen.err
 }
 
-// show runs the scenes, while a consumer counts messages.
-func (d *demo) show(ctx context.Context) error {
+// runScenesWithConsumer runs the scenes, while a consumer counts messages.
+func (d *demo) runScenesWithConsumer(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var consumer sync.WaitGroup
 	var failed error
-	err := d.scenes(ctx, func() {
+	err := d.runScenes(ctx, func() {
 		consumer.Go(func() {
 			failed = d.stack.consume(ctx, d.ledger)
 			cancel(failed) // aborts the scene that is waiting for messages
@@ -128,12 +128,12 @@ func (d *demo) show(ctx context.Context) error {
 // errDone is the cause with which the consumer ends after the last scene.
 var errDone = errors.New("the demo is over")
 
-func (d *demo) scenes(ctx context.Context, consume func()) error {
+func (d *demo) runScenes(ctx context.Context, consume func()) error {
 	for _, scene := range []func(context.Context) error{
 		func(ctx context.Context) error { return d.initialLoad(ctx, consume) },
-		d.firstRow,
+		d.insertOneRow,
 		d.bulkUpdate,
-		d.delayMessages,
+		d.showDelayMessages,
 		d.killLeader,
 		d.delayMessagesAfterKill,
 		d.restartKilled,
@@ -148,7 +148,7 @@ func (d *demo) scenes(ctx context.Context, consume func()) error {
 // start starts the servers and the nodes, and prints their addresses.
 func (d *demo) start(ctx context.Context, k kind, t targetKind) (*stack, error) {
 	d.screen.title("Starting")
-	d.screen.faint("  waiting for %s with %s rows, for %s and for the nodes", k.name, human.Grouped(d.cfg.Rows), t.name)
+	d.screen.printRemark("  waiting for %s with %s rows, for %s and for the nodes", k.name, human.WithCommas(d.cfg.Rows), t.name)
 	began := time.Now()
 	s, err := startStack(ctx, d.cfg, k, t)
 	if err != nil {
@@ -156,30 +156,30 @@ func (d *demo) start(ctx context.Context, k kind, t targetKind) (*stack, error) 
 	}
 	leader, _, err := s.awaitLeader(ctx)
 	if err != nil {
-		return nil, errors.Join(s.explain(err), s.close())
+		return nil, errors.Join(s.withLogTails(err), s.close())
 	}
-	db := s.db.about()
-	d.screen.line("  %-16s %-26s database shop: %s products, their categories and variants", k.name+" "+db.version, db.addr, human.Grouped(d.cfg.Rows))
+	db := s.db.info()
+	d.screen.line("  %-16s %-26s database shop: %s products, their categories and variants", k.name+" "+db.version, db.addr, human.WithCommas(d.cfg.Rows))
 	d.screen.line("  Kafka            %-26s embedded in this program, empty", s.brokers())
-	d.screen.line("  %-16s %-26s empty", t.name, s.target.about().addr)
+	d.screen.line("  %-16s %-26s empty", t.name, s.target.info().addr)
 	for _, n := range s.nodes.All {
 		role := "follower"
 		if n == leader {
 			role = "leader: streams changes from " + k.name
 		}
-		d.screen.line("  kafkasync %s      %-26s process %d, %s", n.Name(), page(n), n.PID(), role)
+		d.screen.line("  kafkasync %s      %-26s process %d, %s", n.Name(), statusPageURL(n), n.PID(), role)
 	}
 	d.screen.line("  %-43s process %d, loads %s and keeps it in sync", "kafkasync stores", s.stores.All[0].PID(), t.name)
-	d.screen.faint("  up after %s; each node's URL serves a status page of the whole cluster", span(time.Since(began)))
+	d.screen.printRemark("  up after %s; each node's URL serves a status page of the whole cluster", formatDuration(time.Since(began)))
 	if k.seconds {
-		d.screen.faint("  %s records commit times in whole seconds, so the latencies below may be up to a second too high", k.name)
+		d.screen.printRemark("  %s records commit times in whole seconds, so the latencies below may be up to a second too high", k.name)
 	}
 	return s, d.screen.err
 }
 
-// interrupted returns err, or, if ctx has ended, an error that says that the user has interrupted
-// the demo.
-func interrupted(ctx context.Context, err error) error {
+// explainInterrupt returns err, or, if ctx has ended, an error that says that the user has
+// interrupted the demo.
+func explainInterrupt(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return errors.New("the demo was interrupted, and has stopped its servers and nodes")
 	}

@@ -13,11 +13,11 @@ import (
 // restartPause is the time between two attempts to start a node.
 const restartPause = time.Second
 
-// keep keeps everything running until ctx ends, and restarts any node that exits, as a service
-// manager does.
-func (d *demo) keep(ctx context.Context) error {
+// keepRunning keeps everything running until ctx ends, and restarts any node that exits, as a
+// service manager does.
+func (d *demo) keepRunning(ctx context.Context) error {
 	if err := d.showCommands(ctx); err != nil {
-		return interrupted(ctx, err)
+		return explainInterrupt(ctx, err)
 	}
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
@@ -47,13 +47,13 @@ func (d *demo) showCommands(ctx context.Context) error {
 	}
 	d.screen.title("Everything keeps running until Ctrl-C. In other terminals:")
 	d.screen.line("  %s consume %s --brokers %s", d.cfg.Call, topic, d.stack.brokers())
-	d.screen.line("  %s", d.stack.db.about().shell)
-	d.screen.line("  %s%d", d.stack.target.about().read, onStock)
+	d.screen.line("  %s", d.stack.db.info().shell)
+	d.screen.line("  %s%d", d.stack.target.info().read, onStock)
 	d.screen.line("  %s store verify %s -c %s", d.cfg.Call, storeName, d.stack.file)
 	d.screen.line("  %s status -c %s   %s", d.cfg.Call, d.stack.file, d.screen.dim("# queries the first node that responds"))
 	d.screen.line("  kill -9 %d   %s", leader.PID(), d.screen.dim("# node "+leader.Name()+", the leader; the demo restarts any node that exits"))
 	for _, n := range d.stack.nodes.All {
-		d.screen.line("Status page of node %s: %s", n.Name(), page(n))
+		d.screen.line("Status page of node %s: %s", n.Name(), statusPageURL(n))
 	}
 	return d.screen.err
 }
@@ -71,7 +71,7 @@ func (s *stack) supervise(ctx context.Context, n *devstack.Program, news chan<- 
 		if !s.restart(ctx, n, news) {
 			return
 		}
-		text := fmt.Sprintf("node %s is back after %s, as process %d", n.Name(), span(time.Since(ended)), n.PID())
+		text := fmt.Sprintf("node %s is back after %s, as process %d", n.Name(), formatDuration(time.Since(ended)), n.PID())
 		// Add the leader if it is known. There may be none, if the user has stopped more nodes.
 		if response, ok := s.status(ctx); ok {
 			if leader := s.node(response.Cluster.Leader); leader != nil {

@@ -118,8 +118,9 @@ func (l *ledger) addExisting(m received) {
 	}
 }
 
-// filled returns how many rows the backfill has sent, its first messages, and whether it has ended.
-func (l *ledger) filled() (rows int, first []received, over bool) {
+// backfillProgress returns how many rows the backfill has sent, its first messages, and whether it
+// has ended.
+func (l *ledger) backfillProgress() (rows int, first []received, over bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.existing.rows), l.existing.first, l.existing.swept
@@ -134,8 +135,8 @@ func (l *ledger) expectFailover(position uint64) {
 	l.killed = position
 }
 
-// failedOver returns when the first message from another node arrived, or the zero time.
-func (l *ledger) failedOver() time.Time {
+// failoverTime returns when the first message from another node arrived, or the zero time.
+func (l *ledger) failoverTime() time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.failover
@@ -167,8 +168,8 @@ func (l *ledger) updateBehind(m *kafkasync.Message) {
 	}
 }
 
-// resent returns how many delay messages arrived, and how many rows still wait for one.
-func (l *ledger) resent() (delayMessages, behind int) {
+// delayMessageCounts returns how many delay messages arrived, and how many rows still wait for one.
+func (l *ledger) delayMessageCounts() (delayMessages, behind int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.delayMessages, l.behind
@@ -180,8 +181,8 @@ func (l *ledger) count() int {
 	return l.messages
 }
 
-// latest returns the position of the newest commit for which a message has arrived.
-func (l *ledger) latest() uint64 {
+// latestPosition returns the position of the newest commit for which a message has arrived.
+func (l *ledger) latestPosition() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	position := uint64(0)
@@ -191,19 +192,19 @@ func (l *ledger) latest() uint64 {
 	return position
 }
 
-// arrived returns how many different rows of a change have arrived.
-func (l *ledger) arrived(c *change) int {
+// countArrivedRows returns how many different rows of a change have arrived.
+func (l *ledger) countArrivedRows(c *change) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	rows := 0
-	for _, a := range l.of(c) {
+	for _, a := range l.arrivalsFor(c) {
 		rows += len(a.times)
 	}
 	return rows
 }
 
-// of returns the arrivals whose commit lies between c.from and c.to.
-func (l *ledger) of(c *change) []*arrival {
+// arrivalsFor returns the arrivals whose commit lies between c.from and c.to.
+func (l *ledger) arrivalsFor(c *change) []*arrival {
 	var found []*arrival
 	for pos, a := range l.arrivals {
 		if c.from <= pos && pos < c.to {
@@ -222,7 +223,7 @@ type account struct {
 	unexpected int // the number of messages about rows that were not changed
 }
 
-func (l *ledger) account(changes ...*change) account {
+func (l *ledger) compareWithChanges(changes ...*change) account {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	total := account{messages: l.messages}
@@ -230,7 +231,7 @@ func (l *ledger) account(changes ...*change) account {
 	for _, c := range changes {
 		total.rows += len(c.rows)
 		times := map[string]int{}
-		for _, a := range l.of(c) {
+		for _, a := range l.arrivalsFor(c) {
 			for row, n := range a.times {
 				times[row] += n
 			}
@@ -249,12 +250,12 @@ func (l *ledger) account(changes ...*change) account {
 	return total
 }
 
-// first returns the first messages of a change, in the order of their arrival.
-func (l *ledger) first(c *change) []received {
+// firstMessages returns the first messages of a change, in the order of their arrival.
+func (l *ledger) firstMessages(c *change) []received {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var all []received
-	for _, a := range l.of(c) {
+	for _, a := range l.arrivalsFor(c) {
 		all = append(all, a.first...)
 	}
 	return all
@@ -265,18 +266,18 @@ func (l *ledger) delayMessagesOf(c *change) []received {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var all []received
-	for _, a := range l.of(c) {
+	for _, a := range l.arrivalsFor(c) {
 		all = append(all, a.delayMessages...)
 	}
 	return all
 }
 
-// last returns the time from the commit until a message of every row had arrived.
-func (l *ledger) last(c *change) time.Duration {
+// latencyOfLastRow returns the time from the commit until a message of every row had arrived.
+func (l *ledger) latencyOfLastRow(c *change) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	longest := time.Duration(0)
-	for _, a := range l.of(c) {
+	for _, a := range l.arrivalsFor(c) {
 		longest = max(longest, a.last)
 	}
 	return longest

@@ -65,12 +65,12 @@ func TestLedger_CountsLostRepeatedAndUnexpected(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			l := newLedger(parseLSN)
 			tt.arrive(t, l)
-			got := l.account(first, second)
+			got := l.compareWithChanges(first, second)
 			if got != tt.want {
 				t.Errorf("got %+v, want %+v", got, tt.want)
 			}
 			verdict := ""
-			if err := got.verdict(); err != nil {
+			if err := got.checkExact(); err != nil {
 				verdict = err.Error()
 			}
 			if verdict != tt.verdict {
@@ -96,22 +96,22 @@ func TestLedger_ExcludesBackfillFromChanges(t *testing.T) {
 	// sent when the delay had passed since the backfill began: no delay message follows
 	add(kafkasync.Message{Value: []byte(`{"id":3}`), Seq: 4})
 	arrives(t, l, "0/18", 1)
-	if rows, first, over := l.filled(); rows != 3 || len(first) != 4 || over {
+	if rows, first, over := l.backfillProgress(); rows != 3 || len(first) != 4 || over {
 		t.Errorf("got %d rows, %d messages to show, over: %t, want 3 rows, 4 messages, and that more may come", rows, len(first), over)
 	}
-	if got, want := l.account(c), (account{rows: 1, messages: 1}); got != want {
+	if got, want := l.compareWithChanges(c), (account{rows: 1, messages: 1}); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 	add(kafkasync.Message{Value: one, Seq: 5, Sweep: 1}) // the sweep, which has no delay message
-	if _, _, over := l.filled(); !over {
+	if _, _, over := l.backfillProgress(); !over {
 		t.Error("the last message of the backfill is there, want it over")
 	}
 	add(kafkasync.Message{Value: one, Seq: 1, Delayed: delay})
-	if delayMessages, behind := l.resent(); delayMessages != 0 || behind != 1 {
+	if delayMessages, behind := l.delayMessageCounts(); delayMessages != 0 || behind != 1 {
 		t.Errorf("got %d delay messages of changes and %d rows that wait, want 0 and 1", delayMessages, behind)
 	}
 	add(kafkasync.Message{Value: two, Seq: 3, Delayed: delay})
-	if _, behind := l.resent(); behind != 0 {
+	if _, behind := l.delayMessageCounts(); behind != 0 {
 		t.Errorf("got %d rows that wait, want none", behind)
 	}
 }
@@ -128,10 +128,10 @@ func TestLedger_LatencyIgnoresDuplicates(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if got := l.last(c); got < time.Hour || got > 90*time.Minute {
+	if got := l.latencyOfLastRow(c); got < time.Hour || got > 90*time.Minute {
 		t.Errorf("got %s, want the hour of the last row that was new", got)
 	}
-	if got := len(l.first(c)); got != 2 {
+	if got := len(l.firstMessages(c)); got != 2 {
 		t.Errorf("got %d messages to show, want 2", got)
 	}
 }
@@ -143,11 +143,11 @@ func TestLedger_RejectsMessageWithoutPosition(t *testing.T) {
 	}
 }
 
-func TestSpan_FormatsDurations(t *testing.T) {
+func TestFormatDuration_UsesMillisecondsOrSeconds(t *testing.T) {
 	for d, want := range map[time.Duration]string{
 		-time.Second: "1 ms", 0: "1 ms", 12 * time.Millisecond: "12 ms", 999 * time.Millisecond: "999 ms", 3840 * time.Millisecond: "3.8 s",
 	} {
-		if got := span(d); got != want {
+		if got := formatDuration(d); got != want {
 			t.Errorf("span(%d): got %q, want %q", d, got, want)
 		}
 	}
@@ -167,7 +167,7 @@ func TestLedger_TracksPendingDelayMessages(t *testing.T) {
 	}
 	check := func(delayMessages, behind int) {
 		t.Helper()
-		if t1, b := l.resent(); t1 != delayMessages || b != behind {
+		if t1, b := l.delayMessageCounts(); t1 != delayMessages || b != behind {
 			t.Errorf("got %d delay messages and %d rows that wait, want %d and %d", t1, b, delayMessages, behind)
 		}
 	}
@@ -195,17 +195,17 @@ func TestLedger_DetectsFirstMessageAfterFailover(t *testing.T) {
 			arrives(t, l, "0/18", 1, 2, 2) // a repeat before the kill does not count
 			l.expectFailover(0x20)
 			arrives(t, l, "0/18", 3, 4) // published before the kill
-			if got := l.failedOver(); !got.IsZero() {
+			if got := l.failoverTime(); !got.IsZero() {
 				t.Fatalf("got %s, want none yet", got)
 			}
 			before := time.Now()
 			first(t, l)
-			got := l.failedOver()
+			got := l.failoverTime()
 			if got.Before(before) || got.After(time.Now()) {
 				t.Errorf("got %s, want the time of the message, %s", got, before)
 			}
 			arrives(t, l, "0/18", 1)
-			if again := l.failedOver(); again != got {
+			if again := l.failoverTime(); again != got {
 				t.Errorf("got %s after one more, want %s still", again, got)
 			}
 		})

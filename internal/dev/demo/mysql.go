@@ -52,7 +52,7 @@ func (m *mysql) prepare(ctx context.Context, rows int) (err error) {
 		);
 		INSERT INTO products (id, name, on_stock, category_id) %s;
 		%s
-		ANALYZE TABLE products, categories, variants`, numbered(rows), relatedTables))
+		ANALYZE TABLE products, categories, variants`, generateRowsQuery(rows), relatedTables))
 	if err != nil {
 		return fmt.Errorf("creating the tables: %w", err)
 	}
@@ -63,9 +63,9 @@ func (m *mysql) prepare(ctx context.Context, rows int) (err error) {
 	return nil
 }
 
-// numbered returns a query that generates rows products. It avoids a recursive CTE, because the
-// server limits recursion depth.
-func numbered(rows int) string {
+// generateRowsQuery returns a query that generates rows products. It avoids a recursive CTE,
+// because the server limits recursion depth.
+func generateRowsQuery(rows int) string {
 	digit := "(SELECT 0 d UNION ALL SELECT 1 UNION ALL SELECT 2 UNION ALL SELECT 3 UNION ALL SELECT 4 UNION ALL SELECT 5" +
 		" UNION ALL SELECT 6 UNION ALL SELECT 7 UNION ALL SELECT 8 UNION ALL SELECT 9)"
 	number, tables, power := "1", "", 1
@@ -88,16 +88,16 @@ func (m *mysql) close() error {
 	return errors.Join(m.app.Close(), m.server.Close())
 }
 
-func (m *mysql) about() dbInfo {
+func (m *mysql) info() dbInfo {
 	return dbInfo{
 		version: m.version, addr: m.server.Addr(), source: []string{m.server.Flavour() + ":", "  url: " + strconv.Quote(m.server.URL(""))},
 		schema: "shop", skus: "JSON_ARRAYAGG(v.sku)", shell: strings.Join(m.shell, " "),
 	}
 }
 
-// do compares the table before and after the statement, because MySQL does not expose which
+// execChange compares the table before and after the statement, because MySQL does not expose which
 // transaction wrote a row.
-func (m *mysql) do(ctx context.Context, sql string) (_ *change, err error) {
+func (m *mysql) execChange(ctx context.Context, sql string) (_ *change, err error) {
 	stop := context.AfterFunc(ctx, func() { _ = m.app.Close() }) // makes the current statement fail
 	defer stop()
 	c := &change{sql: sql, rows: map[string]bool{}}
@@ -106,13 +106,13 @@ func (m *mysql) do(ctx context.Context, sql string) (_ *change, err error) {
 			err = fmt.Errorf("running %s: %w", sql, err)
 		}
 	}()
-	if c.from, err = m.next(ctx); err != nil {
+	if c.from, err = m.nextTransactionNumber(ctx); err != nil {
 		return nil, err
 	}
 	if err := m.app.Begin(); err != nil {
 		return nil, err
 	}
-	before, err := m.products(ctx)
+	before, err := m.readProducts(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -120,7 +120,7 @@ func (m *mysql) do(ctx context.Context, sql string) (_ *change, err error) {
 	if err != nil {
 		return nil, err
 	}
-	after, err := m.products(ctx)
+	after, err := m.readProducts(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -136,7 +136,7 @@ func (m *mysql) do(ctx context.Context, sql string) (_ *change, err error) {
 		return nil, err
 	}
 	c.tag = fmt.Sprintf("Query OK, %d rows affected", result.AffectedRows)
-	c.to, err = m.next(ctx)
+	c.to, err = m.nextTransactionNumber(ctx)
 	return c, err
 }
 
@@ -157,8 +157,8 @@ func (m *mysql) query(_ context.Context, sql string) ([][]string, error) {
 	return rows, nil
 }
 
-// products returns all rows as text, by id.
-func (m *mysql) products(ctx context.Context) (map[string]string, error) {
+// readProducts returns all rows as text, by id.
+func (m *mysql) readProducts(ctx context.Context) (map[string]string, error) {
 	rows, err := m.query(ctx, "SELECT id, CONCAT_WS(',', name, price, on_stock, featured) FROM products")
 	byID := make(map[string]string, len(rows))
 	for _, row := range rows {
@@ -167,9 +167,9 @@ func (m *mysql) products(ctx context.Context) (map[string]string, error) {
 	return byID, err
 }
 
-// next returns the number of the next transaction.
-func (m *mysql) next(ctx context.Context) (uint64, error) {
-	executed, err := m.server.Executed(ctx)
+// nextTransactionNumber returns the number of the next transaction.
+func (m *mysql) nextTransactionNumber(ctx context.Context) (uint64, error) {
+	executed, err := m.server.ExecutedGTIDs(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -177,9 +177,9 @@ func (m *mysql) next(ctx context.Context) (uint64, error) {
 	return n + 1, err
 }
 
-// done returns the number after the checkpoint's last transaction. Unlike Postgres, these servers
-// keep no confirmed position.
-func (m *mysql) done(_ context.Context, position string) (uint64, error) {
+// publishedPosition returns the number after the checkpoint's last transaction. Unlike Postgres,
+// these servers keep no confirmed position.
+func (m *mysql) publishedPosition(_ context.Context, position string) (uint64, error) {
 	n, err := parseGTID(position)
 	return n + 1, err
 }

@@ -47,7 +47,7 @@ func (p *postgres) prepare(ctx context.Context, rows int) (err error) {
 // close stops the server, which also closes the connection of the application.
 func (p *postgres) close() error { return p.server.Close() }
 
-func (p *postgres) about() dbInfo {
+func (p *postgres) info() dbInfo {
 	psql := "psql"
 	if _, err := exec.LookPath(psql); err != nil {
 		psql = filepath.Join(p.server.BinDir(), psql)
@@ -80,7 +80,7 @@ func createShop(ctx context.Context, conn *pgx.Conn, rows int) error {
 	return nil
 }
 
-func (p *postgres) do(ctx context.Context, sql string) (_ *change, err error) {
+func (p *postgres) execChange(ctx context.Context, sql string) (_ *change, err error) {
 	conn := p.app
 	c := &change{sql: sql, rows: map[string]bool{}}
 	defer func() {
@@ -88,7 +88,7 @@ func (p *postgres) do(ctx context.Context, sql string) (_ *change, err error) {
 			err = fmt.Errorf("running %s: %w", sql, err)
 		}
 	}()
-	if c.from, err = end(ctx, conn); err != nil {
+	if c.from, err = walInsertPosition(ctx, conn); err != nil {
 		return nil, err
 	}
 	err = pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
@@ -102,7 +102,7 @@ func (p *postgres) do(ctx context.Context, sql string) (_ *change, err error) {
 	if err != nil {
 		return nil, err
 	}
-	c.to, err = end(ctx, conn)
+	c.to, err = walInsertPosition(ctx, conn)
 	return c, err
 }
 
@@ -139,8 +139,8 @@ func (p *postgres) query(ctx context.Context, sql string) ([][]string, error) {
 	})
 }
 
-// end returns the WAL insert position.
-func end(ctx context.Context, conn *pgx.Conn) (uint64, error) {
+// walInsertPosition returns the WAL insert position.
+func walInsertPosition(ctx context.Context, conn *pgx.Conn) (uint64, error) {
 	var lsn string
 	if err := conn.QueryRow(ctx, "SELECT pg_current_wal_insert_lsn()::text").Scan(&lsn); err != nil {
 		return 0, err
@@ -148,8 +148,8 @@ func end(ctx context.Context, conn *pgx.Conn) (uint64, error) {
 	return parseLSN(lsn)
 }
 
-// done returns the position that is confirmed to Postgres.
-func (p *postgres) done(ctx context.Context, _ string) (uint64, error) {
+// publishedPosition returns the position that is confirmed to Postgres.
+func (p *postgres) publishedPosition(ctx context.Context, _ string) (uint64, error) {
 	var lsn string
 	err := p.app.QueryRow(ctx, "SELECT confirmed_flush_lsn::text FROM pg_replication_slots WHERE slot_name = 'kafkasync_shop'").Scan(&lsn)
 	if errors.Is(err, pgx.ErrNoRows) {

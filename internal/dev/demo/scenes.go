@@ -14,9 +14,9 @@ import (
 // the consumer is reading before the later scenes measure anything.
 func (d *demo) initialLoad(ctx context.Context, consume func()) error {
 	d.screen.title("Initial load of the existing rows")
-	ok, err := until(ctx, func() (bool, int) {
-		d.screen.waiting("the first message")
-		return d.stack.published() > 0, 0
+	ok, err := pollUntil(ctx, func() (bool, int) {
+		d.screen.printWaiting("the first message")
+		return d.stack.countTopicRecords() > 0, 0
 	})
 	if err != nil {
 		return err
@@ -25,72 +25,72 @@ func (d *demo) initialLoad(ctx context.Context, consume func()) error {
 		return fmt.Errorf("waiting for the first message: nothing arrived within %s", stallTimeout)
 	}
 	consume()
-	ok, err = until(ctx, func() (bool, int) {
-		rows, _, over := d.ledger.filled()
-		d.screen.waiting("the existing rows to reach Kafka: %s of %s", human.Grouped(rows), human.Grouped(d.cfg.Rows))
+	ok, err = pollUntil(ctx, func() (bool, int) {
+		rows, _, over := d.ledger.backfillProgress()
+		d.screen.printWaiting("the existing rows to reach Kafka: %s of %s", human.WithCommas(rows), human.WithCommas(d.cfg.Rows))
 		return over && rows >= d.cfg.Rows, rows
 	})
-	rows, first, _ := d.ledger.filled()
+	rows, first, _ := d.ledger.backfillProgress()
 	if err == nil && !ok {
-		err = fmt.Errorf("only %s of %s rows arrived, and no further message arrived for %s", human.Grouped(rows), human.Grouped(d.cfg.Rows), stallTimeout)
+		err = fmt.Errorf("only %s of %s rows arrived, and no further message arrived for %s", human.WithCommas(rows), human.WithCommas(d.cfg.Rows), stallTimeout)
 	}
 	if err != nil {
 		return fmt.Errorf("waiting for the existing rows: %w", err)
 	}
-	d.list(first[:2], false)
-	d.screen.line("  ... in total, %s messages with op=r, one for each existing row", human.Grouped(rows))
-	if err := d.storeFilled(ctx); err != nil {
+	d.printMessages(first[:2], false)
+	d.screen.line("  ... in total, %s messages with op=r, one for each existing row", human.WithCommas(rows))
+	if err := d.awaitInitialLoad(ctx); err != nil {
 		return err
 	}
 	return d.awaitDelayMessages(ctx) // their delay messages would disturb the next measurements
 }
 
-// firstRow inserts one row.
-func (d *demo) firstRow(ctx context.Context) error {
+// insertOneRow inserts one row.
+func (d *demo) insertOneRow(ctx context.Context) error {
 	d.screen.title("One row")
-	c, err := d.do(ctx, "INSERT INTO products (name) VALUES ('the first change')")
+	c, err := d.execAndPrint(ctx, "INSERT INTO products (name) VALUES ('the first change')")
 	if err != nil {
 		return err
 	}
 	if err := d.awaitRows(ctx, c); err != nil {
 		return err
 	}
-	d.messages(c, true)
+	d.printFirstMessages(c, true)
 	return d.screen.err
 }
 
 // bulkUpdate runs a bulk update, which an application's ORM callbacks would not see.
 func (d *demo) bulkUpdate(ctx context.Context) error {
 	d.screen.title("A bulk update, which ORM callbacks would miss")
-	c, err := d.do(ctx, "UPDATE products SET featured = true WHERE on_stock")
+	c, err := d.execAndPrint(ctx, "UPDATE products SET featured = true WHERE on_stock")
 	if err != nil {
 		return err
 	}
 	if err := d.awaitRows(ctx, c); err != nil {
 		return err
 	}
-	d.messages(c, true)
+	d.printFirstMessages(c, true)
 	d.screen.line("  ... and the rest: all %s rows arrived within %s of the commit",
-		human.Grouped(len(c.rows)), span(d.ledger.last(c)))
+		human.WithCommas(len(c.rows)), formatDuration(d.ledger.latencyOfLastRow(c)))
 	return d.screen.err
 }
 
-// delayMessages waits for the delay messages, and prints the first ones.
-func (d *demo) delayMessages(ctx context.Context) error {
+// showDelayMessages waits for the delay messages, and prints the first ones.
+func (d *demo) showDelayMessages(ctx context.Context) error {
 	d.screen.title(fmt.Sprintf("Delay messages: each id is sent again after %s, to repair a consumer's missed or stale writes", delay))
 	if err := d.awaitDelayMessages(ctx); err != nil {
 		return err
 	}
-	d.list(d.ledger.delayMessagesOf(d.changes[len(d.changes)-1]), true)
-	delayMessages, _ := d.ledger.resent()
-	d.screen.line("  ... in total, %s delay messages for %s original messages", human.Grouped(delayMessages), human.Grouped(d.ledger.count()))
+	d.printMessages(d.ledger.delayMessagesOf(d.changes[len(d.changes)-1]), true)
+	delayMessages, _ := d.ledger.delayMessageCounts()
+	d.screen.line("  ... in total, %s delay messages for %s original messages", human.WithCommas(delayMessages), human.WithCommas(d.ledger.count()))
 	return d.screen.err
 }
 
-// do runs a statement, and prints it and its result as the database's client does.
-func (d *demo) do(ctx context.Context, sql string) (*change, error) {
+// execAndPrint runs a statement, and prints it and its result as the database's client does.
+func (d *demo) execAndPrint(ctx context.Context, sql string) (*change, error) {
 	d.screen.line("  %s", d.screen.prompt(d.stack.kind.prompt, sql+";"))
-	c, err := d.stack.db.do(ctx, sql)
+	c, err := d.stack.db.execChange(ctx, sql)
 	if err != nil {
 		return nil, err
 	}
@@ -99,16 +99,16 @@ func (d *demo) do(ctx context.Context, sql string) (*change, error) {
 	return c, d.screen.err
 }
 
-// messages prints the first messages of a change.
-func (d *demo) messages(c *change, measured bool) {
-	d.list(d.ledger.first(c), measured)
+// printFirstMessages prints the first messages of a change.
+func (d *demo) printFirstMessages(c *change, measured bool) {
+	d.printMessages(d.ledger.firstMessages(c), measured)
 }
 
-func (d *demo) list(messages []received, measured bool) {
+func (d *demo) printMessages(messages []received, measured bool) {
 	for _, m := range messages {
 		after, delayMessage := "", ""
 		if measured {
-			after = "   " + span(m.after) + " after commit"
+			after = "   " + formatDuration(m.after) + " after commit"
 		}
 		if m.Delayed != 0 {
 			delayMessage = fmt.Sprintf("  delayed=%d", m.Delayed.Milliseconds())
@@ -125,8 +125,8 @@ func (d *demo) killLeader(ctx context.Context) error {
 	d.screen.title("kill -9 of the leader, in the middle of a larger update")
 	// Count at the broker: the consumer may lag so far behind that everything is published before
 	// the kill. The count includes no delay messages of the bulk update, because none is due yet.
-	before := d.stack.published()
-	bulk, err := d.do(ctx, "UPDATE products SET price = price * 0.9")
+	before := d.stack.countTopicRecords()
+	bulk, err := d.execAndPrint(ctx, "UPDATE products SET price = price * 0.9")
 	if err != nil {
 		return err
 	}
@@ -140,26 +140,26 @@ func (d *demo) killLeader(ctx context.Context) error {
 		return err
 	}
 	d.ledger.expectFailover(d.bulk.to)
-	inKafka, pid, killed := d.stack.published()-before, leader.PID(), time.Now()
+	inKafka, pid, killed := d.stack.countTopicRecords()-before, leader.PID(), time.Now()
 	if err := leader.Kill(); err != nil {
 		return err
 	}
 	d.killed = leader
 	d.screen.line("  %s   node %s, the leader; %s of %s messages are in Kafka", d.screen.prompt("$", fmt.Sprintf("kill -9 %d", pid)),
-		leader.Name(), human.Grouped(inKafka), human.Grouped(len(d.bulk.rows)))
+		leader.Name(), human.WithCommas(inKafka), human.WithCommas(len(d.bulk.rows)))
 	return d.awaitTakeover(ctx, killed, held)
 }
 
 // awaitKillPoint waits until the fraction killAt of the bulk update is in Kafka.
 func (d *demo) awaitKillPoint(ctx context.Context, before int) error {
-	ok, err := until(ctx, func() (bool, int) {
-		n := d.stack.published() - before
-		d.screen.waiting("part of the update to reach Kafka: %s messages so far", human.Grouped(n))
+	ok, err := pollUntil(ctx, func() (bool, int) {
+		n := d.stack.countTopicRecords() - before
+		d.screen.printWaiting("part of the update to reach Kafka: %s messages so far", human.WithCommas(n))
 		return float64(n) >= killAt*float64(len(d.bulk.rows)), n
 	})
 	if err == nil && !ok {
 		err = fmt.Errorf("%s of %s messages are in Kafka, and no new message has arrived for %s",
-			human.Grouped(d.stack.published()-before), human.Grouped(len(d.bulk.rows)), stallTimeout)
+			human.WithCommas(d.stack.countTopicRecords()-before), human.WithCommas(len(d.bulk.rows)), stallTimeout)
 	}
 	if err != nil {
 		return fmt.Errorf("waiting for the bulk update: %w", err)
@@ -172,13 +172,13 @@ func (d *demo) awaitKillPoint(ctx context.Context, before int) error {
 func (d *demo) awaitTakeover(ctx context.Context, killed time.Time, held uint64) error {
 	// If the whole bulk update was published before the kill, this change is the first one for the
 	// other node.
-	meanwhile, err := d.do(ctx, "INSERT INTO products (name) VALUES ('while no node leads')")
+	meanwhile, err := d.execAndPrint(ctx, "INSERT INTO products (name) VALUES ('while no node leads')")
 	if err != nil {
 		return err
 	}
-	ok, err := until(ctx, func() (bool, int) {
-		d.screen.waiting("another node to take over")
-		first := d.ledger.failedOver()
+	ok, err := pollUntil(ctx, func() (bool, int) {
+		d.screen.printWaiting("another node to take over")
+		first := d.ledger.failoverTime()
 		d.failover = first.Sub(killed)
 		return !first.IsZero(), d.ledger.count()
 	})
@@ -192,16 +192,16 @@ func (d *demo) awaitTakeover(ctx context.Context, killed time.Time, held uint64)
 	if err != nil {
 		return err
 	}
-	d.screen.line("  node %s has taken over automatically: the next message arrived %s after the kill", leader.Name(), span(d.failover))
+	d.screen.line("  node %s has taken over automatically: the next message arrived %s after the kill", leader.Name(), formatDuration(d.failover))
 	if epoch != held+1 {
-		d.screen.faint("  (leadership has changed hands %d times since the kill: this machine is very busy)", epoch-held)
+		d.screen.printRemark("  (leadership has changed hands %d times since the kill: this machine is very busy)", epoch-held)
 	}
 	for _, c := range []*change{d.bulk, meanwhile} {
 		if err := d.awaitRows(ctx, c); err != nil {
 			return err
 		}
 	}
-	d.screen.line("  all %s rows arrived while node %s was down", human.Grouped(len(d.bulk.rows)+len(meanwhile.rows)), d.killed.Name())
+	d.screen.line("  all %s rows arrived while node %s was down", human.WithCommas(len(d.bulk.rows)+len(meanwhile.rows)), d.killed.Name())
 	return d.screen.err
 }
 
@@ -232,18 +232,18 @@ func (d *demo) restartKilled(ctx context.Context) error {
 		as = "and is the leader again"
 	}
 	d.screen.line("  %s   process %d: up after %s, %s",
-		d.screen.prompt("$", "KAFKASYNC_NODE="+d.killed.Name()+" kafkasync run"), d.killed.PID(), span(time.Since(began)), as)
+		d.screen.prompt("$", "KAFKASYNC_NODE="+d.killed.Name()+" kafkasync run"), d.killed.PID(), formatDuration(time.Since(began)), as)
 	return d.screen.err
 }
 
 // awaitJoined waits until a node is a follower or the leader, and returns which node leads.
 func (d *demo) awaitJoined(ctx context.Context, node *devstack.Program) (leader string, err error) {
 	role := ""
-	ok, err := until(ctx, func() (bool, int) {
+	ok, err := pollUntil(ctx, func() (bool, int) {
 		if response, ok := d.stack.status(ctx); ok {
 			leader, role = response.Cluster.Leader, response.role(node.Name())
 		}
-		d.screen.waiting("node %s to come back", node.Name())
+		d.screen.printWaiting("node %s to come back", node.Name())
 		return role == "follower" || role == "leader", 0
 	})
 	if err == nil && !ok {

@@ -40,19 +40,21 @@ func (s *screen) line(format string, args ...any) {
 // quietPeriod is how long a wait lasts before the demo says what it is waiting for.
 const quietPeriod = 10 * time.Second
 
-// waiting prints what the demo is waiting for, unless something was printed within quietPeriod.
-// Waits call it on every poll.
-func (s *screen) waiting(format string, args ...any) {
+// printWaiting prints what the demo is waiting for, unless something was printed within
+// quietPeriod. Waits call it on every poll.
+func (s *screen) printWaiting(format string, args ...any) {
 	if time.Since(s.last) >= quietPeriod {
-		s.faint("  waiting for "+format, args...)
+		s.printRemark("  waiting for "+format, args...)
 	}
 }
 
 // title prints the title of a scene.
 func (s *screen) title(text string) { s.line("\n%s", s.bold(text)) }
 
-// faint prints a remark.
-func (s *screen) faint(format string, args ...any) { s.line("%s", s.dim(fmt.Sprintf(format, args...))) }
+// printRemark prints a remark.
+func (s *screen) printRemark(format string, args ...any) {
+	s.line("%s", s.dim(fmt.Sprintf(format, args...)))
+}
 
 // prompt returns a command with its prompt, as a terminal shows it.
 func (s *screen) prompt(prompt, command string) string { return s.dim(prompt) + " " + s.bold(command) }
@@ -69,77 +71,77 @@ func (s *screen) style(code, text string) string {
 	return "\x1b[" + code + "m" + text + "\x1b[0m"
 }
 
-// span returns a duration for display. Commit times have a precision of a millisecond,
+// formatDuration returns a duration for display. Commit times have a precision of a millisecond,
 // so shorter durations are shown as 1 ms.
-func span(d time.Duration) string {
+func formatDuration(d time.Duration) string {
 	if d < time.Second {
 		return fmt.Sprintf("%d ms", max(1, d.Milliseconds()))
 	}
 	return fmt.Sprintf("%.1f s", d.Seconds())
 }
 
-// summary prints the figures, and returns an error if a row is missing or wrong.
-func (d *demo) summary() error {
-	total := d.ledger.account(d.changes...)
+// printSummary prints the figures, and returns an error if a row is missing or wrong.
+func (d *demo) printSummary() error {
+	total := d.ledger.compareWithChanges(d.changes...)
 	d.screen.title("Summary")
 	plain := func(text string) string { return text }
 	verdict := d.screen.green
-	if total.verdict() != nil {
+	if total.checkExact() != nil {
 		verdict = d.screen.red
 	}
-	d.row("rows changed", human.Grouped(total.rows), plain, "as reported by "+d.stack.kind.name)
-	d.row("instant", human.Grouped(total.messages), plain, "messages sent right after the commit, counted by a Kafka consumer")
-	delayMessages, behind := d.ledger.resent()
-	d.row("delayed", human.Grouped(delayMessages), plain, "delay messages, sent "+delay.String()+" later; changes to the same row may share one")
+	d.printSummaryRow("rows changed", human.WithCommas(total.rows), plain, "as reported by "+d.stack.kind.name)
+	d.printSummaryRow("instant", human.WithCommas(total.messages), plain, "messages sent right after the commit, counted by a Kafka consumer")
+	delayMessages, behind := d.ledger.delayMessageCounts()
+	d.printSummaryRow("delayed", human.WithCommas(delayMessages), plain, "delay messages, sent "+delay.String()+" later; changes to the same row may share one")
 	if behind > 0 {
-		d.row("not delayed", human.Grouped(behind), verdict, "rows whose delay message did not arrive")
+		d.printSummaryRow("not delayed", human.WithCommas(behind), verdict, "rows whose delay message did not arrive")
 	}
-	d.row("repeated", human.Grouped(total.repeated), plain, "duplicates sent after the failover; a repeated id is harmless")
+	d.printSummaryRow("repeated", human.WithCommas(total.repeated), plain, "duplicates sent after the failover; a repeated id is harmless")
 	if total.unexpected > 0 {
-		d.row("unexpected", human.Grouped(total.unexpected), verdict, "messages for rows that were not changed")
+		d.printSummaryRow("unexpected", human.WithCommas(total.unexpected), verdict, "messages for rows that were not changed")
 	}
-	d.row("lost", human.Grouped(total.lost), verdict, "rows for which no message arrived")
+	d.printSummaryRow("lost", human.WithCommas(total.lost), verdict, "rows for which no message arrived")
 	if d.stored.rows > 0 {
 		style := d.screen.green
-		if d.stored.verdict() != nil {
+		if d.stored.checkEqual() != nil {
 			style = d.screen.red
 		}
-		d.row("store", human.Grouped(d.stored.rows-d.stored.wrong), style,
-			fmt.Sprintf("documents in %s match the three-table join, which has %s rows", d.stack.target.about().name, human.Grouped(d.stored.rows)))
+		d.printSummaryRow("store", human.WithCommas(d.stored.rows-d.stored.wrong), style,
+			fmt.Sprintf("documents in %s match the three-table join, which has %s rows", d.stack.target.info().name, human.WithCommas(d.stored.rows)))
 	}
 	if d.failover > 0 {
-		d.row("failover time", span(d.failover), plain, "from kill -9 of the leader until the new leader's first message")
+		d.printSummaryRow("failover time", formatDuration(d.failover), plain, "from kill -9 of the leader until the new leader's first message")
 	}
 	if d.bulk != nil {
-		last := d.ledger.last(d.bulk)
-		meaning := fmt.Sprintf("from the bulk update's commit until all %s rows had arrived", human.Grouped(len(d.bulk.rows)))
+		last := d.ledger.latencyOfLastRow(d.bulk)
+		meaning := fmt.Sprintf("from the bulk update's commit until all %s rows had arrived", human.WithCommas(len(d.bulk.rows)))
 		if last > d.failover { // otherwise the whole update was published before the kill
 			meaning += ", including the failover"
 		}
-		d.row("bulk update", span(last), plain, meaning)
+		d.printSummaryRow("bulk update", formatDuration(last), plain, meaning)
 	}
-	if figure, meaning := usageOf(os.DirFS("/proc"), os.Getpid()).others(d.began); figure != "" {
-		d.row("other load", figure, plain, meaning)
+	if figure, meaning := readCPUUsage(os.DirFS("/proc"), os.Getpid()).otherProgramsShare(d.began); figure != "" {
+		d.printSummaryRow("other load", figure, plain, meaning)
 	}
-	d.screen.line("  %-13s%s   %s", "status page", page(d.stack.nodes.All[0]), d.screen.dim("shows the whole cluster while the demo runs"))
+	d.screen.line("  %-13s%s   %s", "status page", statusPageURL(d.stack.nodes.All[0]), d.screen.dim("shows the whole cluster while the demo runs"))
 	if d.screen.err != nil {
 		return d.screen.err
 	}
-	return cmp.Or(total.verdict(), d.stored.verdict())
+	return cmp.Or(total.checkExact(), d.stored.checkEqual())
 }
 
-// row prints a figure and its meaning.
-func (d *demo) row(name, figure string, style func(string) string, meaning string) {
+// printSummaryRow prints a figure and its meaning.
+func (d *demo) printSummaryRow(name, figure string, style func(string) string, meaning string) {
 	d.screen.line("  %-13s%s   %s", name, style(fmt.Sprintf("%9s", figure)), d.screen.dim(meaning))
 }
 
-// verdict returns nil if messages of exactly the changed rows have arrived.
-func (a account) verdict() error {
+// checkExact returns nil if messages of exactly the changed rows have arrived.
+func (a account) checkExact() error {
 	switch {
 	case a.lost > 0:
-		return fmt.Errorf("%s of %s changed rows did not arrive", human.Grouped(a.lost), human.Grouped(a.rows))
+		return fmt.Errorf("%s of %s changed rows did not arrive", human.WithCommas(a.lost), human.WithCommas(a.rows))
 	case a.unexpected > 0:
-		return fmt.Errorf("%s messages arrived for rows that were not changed", human.Grouped(a.unexpected))
+		return fmt.Errorf("%s messages arrived for rows that were not changed", human.WithCommas(a.unexpected))
 	default:
 		return nil
 	}

@@ -41,7 +41,7 @@ func startStack(ctx context.Context, cfg Config, k kind, t targetKind) (_ *stack
 	s := &stack{kind: k}
 	defer func() {
 		if err != nil {
-			err = errors.Join(s.explain(err), s.close())
+			err = errors.Join(s.withLogTails(err), s.close())
 		}
 	}()
 	if s.db, err = k.start(ctx, cfg.Rows); err != nil {
@@ -73,15 +73,15 @@ func startStack(ctx context.Context, cfg Config, k kind, t targetKind) (_ *stack
 }
 
 // query returns the query of the store.
-func (s *stack) query() string { return fmt.Sprintf(storeQuery, s.db.about().skus) }
+func (s *stack) query() string { return fmt.Sprintf(storeQuery, s.db.info().skus) }
 
 func (s *stack) brokers() string { return strings.Join(s.kafka.ListenAddrs(), ",") }
 
-// page returns the address of a node's status page.
-func page(n *devstack.Program) string { return "http://" + n.Addr() + "/" }
+// statusPageURL returns the address of a node's status page.
+func statusPageURL(n *devstack.Program) string { return "http://" + n.Addr() + "/" }
 
-// published returns how many records the topic has, according to Kafka.
-func (s *stack) published() int {
+// countTopicRecords returns how many records the topic has, according to Kafka.
+func (s *stack) countTopicRecords() int {
 	total := 0
 	for _, p := range s.kafka.PartitionInfos(topic) {
 		total += int(p.HighWatermark)
@@ -96,8 +96,8 @@ func (s *stack) consume(ctx context.Context, l *ledger) error {
 		func(m kafkasync.Message) error { return l.add(m) })
 }
 
-// explain adds the end of the processes' logs to an error that they may have caused.
-func (s *stack) explain(err error) error {
+// withLogTails adds the end of the processes' logs to an error that they may have caused.
+func (s *stack) withLogTails(err error) error {
 	if s.nodes == nil {
 		return err // if the nodes did not start, the error already contains their log
 	}
@@ -141,16 +141,16 @@ func (s *stack) startNodes(ctx context.Context, executable string) (err error) {
 			for _, name := range names {
 				lines = append(lines, []string{"/usr/bin/env", "KAFKASYNC_NODE=" + name, executable, "run", "-c", s.file})
 			}
-			return lines, s.configure(dir, names, ports)
+			return lines, s.writeConfig(dir, names, ports)
 		},
-		Ready: ready,
+		Ready: isNodeReady,
 	})
 	return err
 }
 
-// configure writes the nodes' config file: that of a typical cluster, with the demo's addresses and
-// directories.
-func (s *stack) configure(dir string, names []string, ports [][]int) error {
+// writeConfig writes the nodes' config file: that of a typical cluster, with the demo's addresses
+// and directories.
+func (s *stack) writeConfig(dir string, names []string, ports [][]int) error {
 	lines := []string{
 		"data_dir: " + strconv.Quote(filepath.Join(dir, "data")),
 		"http: {token: " + rand.Text() + "}   # the store process needs the token to report to the nodes",
@@ -160,7 +160,7 @@ func (s *stack) configure(dir string, names []string, ports [][]int) error {
 	for i, p := range ports {
 		lines = append(lines, fmt.Sprintf("    - {id: %s, raft: %q, http: %q}", names[i], loopback(p[1]), loopback(p[0])))
 	}
-	db := s.db.about()
+	db := s.db.info()
 	lines = append(lines,
 		"kafka:",
 		"  brokers: ["+strconv.Quote(s.brokers())+"]",
@@ -187,7 +187,7 @@ func (s *stack) configure(dir string, names []string, ports [][]int) error {
 		"    table: "+db.schema+".products",
 		"    query: |",
 		"      "+strings.ReplaceAll(s.query(), "\n", "\n      "),
-		"    "+s.target.about().line,
+		"    "+s.target.info().line,
 		"",
 	)
 	if err := os.WriteFile(s.file, []byte(strings.Join(lines, "\n")), 0o600); err != nil {
@@ -198,8 +198,8 @@ func (s *stack) configure(dir string, names []string, ports [][]int) error {
 
 func loopback(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
 
-// ready reports whether a node is part of the cluster. The pipeline may not run yet.
-func ready(ctx context.Context, ports []int) bool {
+// isNodeReady reports whether a node is part of the cluster. The pipeline may not run yet.
+func isNodeReady(ctx context.Context, ports []int) bool {
 	return get(ctx, loopback(ports[0]), "/readyz", nil) == nil
 }
 
@@ -259,7 +259,7 @@ func (s *stack) status(ctx context.Context) (newest status, ok bool) {
 // awaitLeader waits until the pipeline streams, and returns the leader and the epoch of its lease.
 func (s *stack) awaitLeader(ctx context.Context) (leader *devstack.Program, epoch uint64, err error) {
 	state, lastError := "no leader", ""
-	ok, err := until(ctx, func() (bool, int) {
+	ok, err := pollUntil(ctx, func() (bool, int) {
 		if response, ok := s.status(ctx); ok {
 			p := response.Pipelines[0]
 			leader, state, lastError, epoch = s.node(response.Cluster.Leader), p.State, p.Error, p.Epoch

@@ -47,8 +47,8 @@ type document struct {
 	SKUs     []string
 }
 
-// is reports whether a body is this document.
-func (d document) is(body []byte) bool {
+// matchesJSON reports whether a body is this document.
+func (d document) matchesJSON(body []byte) bool {
 	var got document
 	if json.Unmarshal(body, &got) != nil {
 		return false
@@ -57,8 +57,9 @@ func (d document) is(body []byte) bool {
 	return got.Name == d.Name && got.Price == d.Price && got.Category == d.Category && slices.Equal(got.SKUs, d.SKUs)
 }
 
-// joined returns the expected documents by ID. It uses neither the store's query nor its code.
-func joined(ctx context.Context, db database) (map[string]document, error) {
+// expectedDocuments returns the expected documents by ID. It uses neither the store's query nor its
+// code.
+func expectedDocuments(ctx context.Context, db database) (map[string]document, error) {
 	rows, err := db.query(ctx, `SELECT p.id, p.name, p.price, c.name, v.sku
 		FROM products p LEFT JOIN categories c ON c.id = p.category_id LEFT JOIN variants v ON v.product_id = p.id`)
 	if err != nil {
@@ -86,27 +87,27 @@ type comparison struct {
 	held  int // the number of documents in the store
 }
 
-// verdict returns nil if the store equals the join.
-func (c comparison) verdict() error {
+// checkEqual returns nil if the store equals the join.
+func (c comparison) checkEqual() error {
 	if c.wrong > 0 || c.held != c.rows {
 		return fmt.Errorf("the store has %s documents for %s products, and %s are missing or differ from the tables",
-			human.Grouped(c.held), human.Grouped(c.rows), human.Grouped(c.wrong))
+			human.WithCommas(c.held), human.WithCommas(c.rows), human.WithCommas(c.wrong))
 	}
 	return nil
 }
 
-// compare waits until the store has all wanted documents, or has made no progress for timeout, and
-// returns the remaining differences.
-func compare(ctx context.Context, scr *screen, t target, want map[string]document, timeout time.Duration) (c comparison, err error) {
+// awaitEqualDocuments waits until the store has all wanted documents, or has made no progress for
+// timeout, and returns the remaining differences.
+func awaitEqualDocuments(ctx context.Context, scr *screen, t target, want map[string]document, timeout time.Duration) (c comparison, err error) {
 	left := slices.Collect(maps.Keys(want))
 	for moved := time.Now(); len(left) > 0 && time.Since(moved) <= timeout; {
-		scr.waiting("the store to match the tables: %s of %s documents match", human.Grouped(len(want)-len(left)), human.Grouped(len(want)))
+		scr.printWaiting("the store to match the tables: %s of %s documents match", human.WithCommas(len(want)-len(left)), human.WithCommas(len(want)))
 		ids := slices.Clone(left[:min(len(left), 1000)])
 		bodies, err := t.get(ctx, ids)
 		if err != nil {
 			return c, fmt.Errorf("reading the store: %w", err)
 		}
-		wrong := slices.DeleteFunc(ids, func(id string) bool { return want[id].is(bodies[id]) })
+		wrong := slices.DeleteFunc(ids, func(id string) bool { return want[id].matchesJSON(bodies[id]) })
 		if left = append(left[len(ids):], wrong...); len(wrong) < len(ids) {
 			moved = time.Now()
 		}
@@ -127,22 +128,22 @@ func compare(ctx context.Context, scr *screen, t target, want map[string]documen
 
 // compareStore compares the store with the tables as they are now.
 func (d *demo) compareStore(ctx context.Context) (comparison, error) {
-	want, err := joined(ctx, d.stack.db)
+	want, err := expectedDocuments(ctx, d.stack.db)
 	if err != nil {
 		return comparison{}, err
 	}
-	return compare(ctx, d.screen, d.stack.target, want, storeTimeout)
+	return awaitEqualDocuments(ctx, d.screen, d.stack.target, want, storeTimeout)
 }
 
-// storeFilled waits until the nodes report that the initial load is complete, and compares the
+// awaitInitialLoad waits until the nodes report that the initial load is complete, and compares the
 // store with the tables.
-func (d *demo) storeFilled(ctx context.Context) error {
+func (d *demo) awaitInitialLoad(ctx context.Context) error {
 	var last storeStatus
-	ok, err := untilWithin(ctx, storeTimeout, 100*time.Millisecond, func() (bool, int) {
+	ok, err := pollUntilWithin(ctx, storeTimeout, 100*time.Millisecond, func() (bool, int) {
 		if response, ok := d.stack.status(ctx); ok && len(response.Stores) == 1 {
 			last = response.Stores[0]
 		}
-		d.screen.waiting("the store's initial load: %s of %s documents", human.Grouped(max(0, last.Documents)), human.Grouped(d.cfg.Rows))
+		d.screen.printWaiting("the store's initial load: %s of %s documents", human.WithCommas(max(0, last.Documents)), human.WithCommas(d.cfg.Rows))
 		return last.State == "following", last.Documents
 	})
 	if err == nil && !ok {
@@ -155,20 +156,20 @@ func (d *demo) storeFilled(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := c.verdict(); err != nil {
+	if err := c.checkEqual(); err != nil {
 		return err
 	}
 	d.screen.line("  %s started empty, and now has all %s documents. This needed no code, only this query in the config file:",
-		d.stack.target.about().name, human.Grouped(c.rows))
+		d.stack.target.info().name, human.WithCommas(c.rows))
 	for line := range strings.SplitSeq(d.stack.query(), "\n") {
-		d.screen.faint("    %s", line)
+		d.screen.printRemark("    %s", line)
 	}
 	return d.screen.err
 }
 
-// otherTables changes the two tables that the documents are joined with, shows a document before
-// and after, and compares all of them.
-func (d *demo) otherTables(ctx context.Context) (err error) {
+// changeJoinedTables changes the two tables that the documents are joined with, shows a document
+// before and after, and compares all of them.
+func (d *demo) changeJoinedTables(ctx context.Context) (err error) {
 	d.screen.title("The store stays in sync with all three tables of its query")
 	const product, category = onStock, onStock%categories + 1
 	show := func() error {
@@ -177,11 +178,11 @@ func (d *demo) otherTables(ctx context.Context) (err error) {
 		if err != nil {
 			return fmt.Errorf("reading the store: %w", err)
 		}
-		d.screen.line("  %s\n  %s", d.screen.prompt("$", d.stack.target.about().read+id), d.screen.green(string(bodies[id])))
+		d.screen.line("  %s\n  %s", d.screen.prompt("$", d.stack.target.info().read+id), d.screen.green(string(bodies[id])))
 		return d.screen.err
 	}
 	// the summary says what is wrong
-	if d.stored, err = d.compareStore(ctx); err != nil || d.stored.verdict() != nil {
+	if d.stored, err = d.compareStore(ctx); err != nil || d.stored.checkEqual() != nil {
 		return err
 	}
 	if err := show(); err != nil {
@@ -196,12 +197,12 @@ func (d *demo) otherTables(ctx context.Context) (err error) {
 			return fmt.Errorf("running %s: %w", sql, err)
 		}
 	}
-	if d.stored, err = d.compareStore(ctx); err != nil || d.stored.verdict() != nil {
+	if d.stored, err = d.compareStore(ctx); err != nil || d.stored.checkEqual() != nil {
 		return err
 	}
 	if err := show(); err != nil {
 		return err
 	}
-	d.screen.line("  %s matches the join of products, categories and variants: all %s documents were read and compared", d.stack.target.about().name, human.Grouped(d.stored.rows))
+	d.screen.line("  %s matches the join of products, categories and variants: all %s documents were read and compared", d.stack.target.info().name, human.WithCommas(d.stored.rows))
 	return d.screen.err
 }

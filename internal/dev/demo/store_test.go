@@ -42,9 +42,9 @@ func TestCompare_PassesOnlyEqualStore(t *testing.T) {
 				if bodies[test.id] = []byte(test.body); test.body == "" {
 					delete(bodies, test.id)
 				}
-				got, err := compare(t.Context(), newScreen(io.Discard), fixed{bodies: bodies}, want, time.Second)
-				if err != nil || got != test.want || (got.verdict() == nil) != (test.name == "equal") {
-					t.Errorf("got %+v, the verdict %v and %v, want %+v", got, got.verdict(), err, test.want)
+				got, err := awaitEqualDocuments(t.Context(), newScreen(io.Discard), fixed{bodies: bodies}, want, time.Second)
+				if err != nil || got != test.want || (got.checkEqual() == nil) != (test.name == "equal") {
+					t.Errorf("got %+v, the verdict %v and %v, want %+v", got, got.checkEqual(), err, test.want)
 				}
 			})
 		})
@@ -56,7 +56,7 @@ func TestCompare_PrintsProgressDuringLongWait(t *testing.T) {
 		var out strings.Builder
 		scr := newScreen(&out)
 		scr.line("sent")
-		_, err := compare(t.Context(), scr, fixed{}, map[string]document{"1": {Name: "pot"}}, 2*quietPeriod+time.Second)
+		_, err := awaitEqualDocuments(t.Context(), scr, fixed{}, map[string]document{"1": {Name: "pot"}}, 2*quietPeriod+time.Second)
 		if want := "sent\n" + strings.Repeat("  waiting for the store to match the tables: 0 of 1 documents match\n", 2); err != nil || out.String() != want {
 			t.Errorf("got %q and %v, want %q", out.String(), err, want)
 		}

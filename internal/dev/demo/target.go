@@ -17,7 +17,7 @@ import (
 // target is the server that holds the documents of the store. The demo reads it as an application
 // does.
 type target interface {
-	about() targetInfo
+	info() targetInfo
 	// get returns those of these documents that exist.
 	get(ctx context.Context, ids []string) (map[string][]byte, error)
 	count(ctx context.Context) (int, error)
@@ -38,9 +38,9 @@ type targetKind struct {
 	start     func(context.Context) (target, error)
 }
 
-// targetOf returns the target kind with the given name. The default is OpenSearch only if it is
-// already installed, because the download is 740 MB.
-func targetOf(name string) (targetKind, error) {
+// targetKindByName returns the target kind with the given name. The default is OpenSearch only if
+// it is already installed, because the download is 740 MB.
+func targetKindByName(name string) (targetKind, error) {
 	switch {
 	case name == "opensearch" || name == "" && devstack.Installed(devstack.ComponentOpenSearch):
 		return targetKind{"OpenSearch", devstack.ComponentOpenSearch, startOpenSearch}, nil
@@ -69,7 +69,7 @@ func startRedis(ctx context.Context) (target, error) {
 
 func (r redisTarget) Close() error { return errors.Join(r.client.Close(), r.server.Close()) }
 
-func (r redisTarget) about() targetInfo {
+func (r redisTarget) info() targetInfo {
 	return targetInfo{
 		name: "Redis", addr: r.server.Addr(), line: fmt.Sprintf("redis: {url: %q, prefix: %q}", r.server.URL(), prefix),
 		read: fmt.Sprintf("redis-cli -u %s --raw GET %s", r.server.URL(), prefix),
@@ -107,7 +107,7 @@ func startOpenSearch(ctx context.Context) (target, error) {
 	return openSearchTarget{server}, nil
 }
 
-func (o openSearchTarget) about() targetInfo {
+func (o openSearchTarget) info() targetInfo {
 	return targetInfo{
 		name: "OpenSearch", addr: strings.TrimPrefix(o.URL(), "http://"), line: fmt.Sprintf("opensearch: {url: %q, index: %s}", o.URL(), storeName),
 		read: fmt.Sprintf("curl %s/%s/_source/", o.URL(), storeName),

@@ -46,14 +46,14 @@ func send(ctx context.Context, method, url string, body io.Reader, response any)
 	return json.NewDecoder(resp.Body).Decode(response)
 }
 
-// until calls ask until it returns done. It returns false if progress does not change for
+// pollUntil calls ask until it returns done. It returns false if progress does not change for
 // stallTimeout.
-func until(ctx context.Context, ask func() (done bool, progress int)) (bool, error) {
-	return untilWithin(ctx, stallTimeout, 2*time.Millisecond, ask)
+func pollUntil(ctx context.Context, ask func() (done bool, progress int)) (bool, error) {
+	return pollUntilWithin(ctx, stallTimeout, 2*time.Millisecond, ask)
 }
 
-// untilWithin is pollUntil with a custom timeout and poll interval.
-func untilWithin(ctx context.Context, timeout, every time.Duration, ask func() (done bool, progress int)) (bool, error) {
+// pollUntilWithin is pollUntil with a custom timeout and poll interval.
+func pollUntilWithin(ctx context.Context, timeout, every time.Duration, ask func() (done bool, progress int)) (bool, error) {
 	tick := time.NewTicker(every)
 	defer tick.Stop()
 	last, moved := 0, time.Now()
@@ -77,18 +77,18 @@ func untilWithin(ctx context.Context, timeout, every time.Duration, ask func() (
 
 // awaitDelayMessages waits until the delay message of every row's newest message has arrived.
 func (d *demo) awaitDelayMessages(ctx context.Context) error {
-	ok, err := until(ctx, func() (bool, int) {
-		_, behind := d.ledger.resent()
-		d.screen.waiting("the delay messages of %s more rows", human.Grouped(behind))
+	ok, err := pollUntil(ctx, func() (bool, int) {
+		_, behind := d.ledger.delayMessageCounts()
+		d.screen.printWaiting("the delay messages of %s more rows", human.WithCommas(behind))
 		return behind == 0, behind
 	})
 	if err != nil {
 		return fmt.Errorf("waiting for the delay messages: %w", err)
 	}
 	if !ok {
-		delayMessages, behind := d.ledger.resent()
+		delayMessages, behind := d.ledger.delayMessageCounts()
 		d.screen.line("  %s delay messages arrived, and %s rows still lack their delay message; nothing has arrived for %s",
-			human.Grouped(delayMessages), human.Grouped(behind), stallTimeout)
+			human.WithCommas(delayMessages), human.WithCommas(behind), stallTimeout)
 		return errMissing
 	}
 	return nil
@@ -97,16 +97,16 @@ func (d *demo) awaitDelayMessages(ctx context.Context) error {
 // awaitRows waits until as many distinct rows have arrived as the change has. The summary checks
 // which rows they are.
 func (d *demo) awaitRows(ctx context.Context, c *change) error {
-	ok, err := until(ctx, func() (bool, int) {
-		n := d.ledger.arrived(c)
-		d.screen.waiting("the changed rows to reach Kafka: %s of %s", human.Grouped(n), human.Grouped(len(c.rows)))
+	ok, err := pollUntil(ctx, func() (bool, int) {
+		n := d.ledger.countArrivedRows(c)
+		d.screen.printWaiting("the changed rows to reach Kafka: %s of %s", human.WithCommas(n), human.WithCommas(len(c.rows)))
 		return n >= len(c.rows), d.ledger.count()
 	})
 	if err != nil {
 		return fmt.Errorf("waiting for the messages: %w", err)
 	}
 	if !ok {
-		d.screen.line("  %s of %s rows arrived, then nothing arrived for %s", human.Grouped(d.ledger.arrived(c)), human.Grouped(len(c.rows)), stallTimeout)
+		d.screen.line("  %s of %s rows arrived, then nothing arrived for %s", human.WithCommas(d.ledger.countArrivedRows(c)), human.WithCommas(len(c.rows)), stallTimeout)
 		return errMissing
 	}
 	return nil
@@ -116,19 +116,19 @@ func (d *demo) awaitRows(ctx context.Context, c *change) error {
 // to Postgres, or the pipeline's checkpoint, is past all messages that have arrived.
 func (d *demo) awaitPublished(ctx context.Context) error {
 	var failed error
-	ok, err := until(ctx, func() (bool, int) {
-		d.screen.waiting("the nodes to save a checkpoint")
+	ok, err := pollUntil(ctx, func() (bool, int) {
+		d.screen.printWaiting("the nodes to save a checkpoint")
 		response, ok := d.stack.status(ctx)
 		if !ok {
 			return false, d.ledger.count()
 		}
-		at, err := d.stack.db.done(ctx, response.Pipelines[0].Position)
+		at, err := d.stack.db.publishedPosition(ctx, response.Pipelines[0].Position)
 		if err != nil {
 			failed = err
 			return true, 0
 		}
 		n := d.ledger.count()
-		return at > d.ledger.latest(), n
+		return at > d.ledger.latestPosition(), n
 	})
 	switch {
 	case err != nil:

@@ -15,7 +15,7 @@ func aptInstall(ctx context.Context, log io.Writer, packages ...string) error {
 	if !onPath("apt-get") {
 		return fmt.Errorf("this machine has no apt-get: install %s yourself", strings.Join(packages, ", "))
 	}
-	announce(log, "%s (apt-get)", strings.Join(packages, ", "))
+	logInstalling(log, "%s (apt-get)", strings.Join(packages, ", "))
 	install := append([]string{"install", "-y", "--no-install-recommends"}, packages...)
 	if err := aptGet(ctx, install...); err == nil {
 		return nil
@@ -27,14 +27,14 @@ func aptInstall(ctx context.Context, log io.Writer, packages ...string) error {
 	return aptGet(ctx, install...)
 }
 
-// fromApt returns the installer of a package that puts program on the PATH.
-func fromApt(program, name string) installer {
+// aptInstaller returns the installer of a package that puts program on the PATH.
+func aptInstaller(program, name string) installer {
 	return installer{func() bool { return onPath(program) }, func(ctx context.Context, log io.Writer) error { return aptInstall(ctx, log, name) }}
 }
 
-// serverFromApt returns the installer of a server package. Under systemd the package starts a
+// aptServerInstaller returns the installer of a server package. Under systemd the package starts a
 // service on the default port, which is not needed here and is disabled.
-func serverFromApt(installed func() bool, name string) installer {
+func aptServerInstaller(installed func() bool, name string) installer {
 	return installer{installed, func(ctx context.Context, log io.Writer) error {
 		if err := aptInstall(ctx, log, name); err != nil {
 			return err
@@ -42,18 +42,18 @@ func serverFromApt(installed func() bool, name string) installer {
 		if !exists("/run/systemd/system") {
 			return nil // no systemd, no service
 		}
-		return asRoot(ctx, "systemctl", "disable", "--now", name)
+		return runAsRoot(ctx, "systemctl", "disable", "--now", name)
 	}}
 }
 
 func aptGet(ctx context.Context, args ...string) error {
-	return asRoot(ctx, append([]string{
+	return runAsRoot(ctx, append([]string{
 		"env", "DEBIAN_FRONTEND=noninteractive",
 		"apt-get", "-q", "-o", "DPkg::Lock::Timeout=300", "-o", "Dpkg::Options::=--force-confold",
 	}, args...)...)
 }
 
-func asRoot(ctx context.Context, line ...string) error {
+func runAsRoot(ctx context.Context, line ...string) error {
 	if os.Geteuid() != 0 {
 		if !onPath("sudo") {
 			return fmt.Errorf("not root, and no sudo: run as root: %s", strings.Join(line, " "))
@@ -67,10 +67,10 @@ func asRoot(ctx context.Context, line ...string) error {
 func run(ctx context.Context, dir string, line ...string) error {
 	cmd := exec.CommandContext(ctx, line[0], line[1:]...)
 	cmd.Dir = dir
-	return output(cmd)
+	return runCommand(cmd)
 }
 
-func output(cmd *exec.Cmd) error {
+func runCommand(cmd *exec.Cmd) error {
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("running %s: %w\n%s", strings.Join(cmd.Args, " "), err, lastLines(string(out), 20))

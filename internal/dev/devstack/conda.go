@@ -16,7 +16,7 @@ func CondaProgram(ctx context.Context, log io.Writer, name, version string) (str
 	dir := filepath.Join(cache, name+"-"+version)
 	program := filepath.Join(dir, "bin", name)
 	return program, installOnce(ctx, func() bool { return exists(program) }, func() error {
-		announce(log, "%s %s (conda-forge)", name, version)
-		return fromConda(ctx, dir, name+"="+version)
+		logInstalling(log, "%s %s (conda-forge)", name, version)
+		return installFromConda(ctx, dir, name+"="+version)
 	})
 }

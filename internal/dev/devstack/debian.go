@@ -231,7 +231,7 @@ func installPrometheus(ctx context.Context, log io.Writer) error {
 	if err != nil {
 		return err
 	}
-	announce(log, "Prometheus (19 MB) into %s", tree.root)
+	logInstalling(log, "Prometheus (19 MB) into %s", tree.root)
 	return createAtomically(tree.root, func(work, staged string) error {
 		return debianPackages{release: release, alone: []string{"prometheus"}}.unpack(ctx, work, staged)
 	})

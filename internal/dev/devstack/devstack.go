@@ -69,10 +69,10 @@ func installers() map[Component]installer {
 		ComponentRuby:       {rubyInstalled, installRuby},
 		ComponentOpenSearch: {openSearch().installed, installOpenSearch},
 		ComponentRegistry:   {registryInstalled, installRegistry},
-		ComponentKcat:       fromApt("kcat", "kcat"),
-		ComponentSystemd:    fromApt("systemd-analyze", "systemd"),
-		ComponentPgBouncer:  serverFromApt(pgBouncerInstalled, "pgbouncer"),
-		ComponentRedis:      serverFromApt(func() bool { return onPath("redis-server") }, "redis-server"),
+		ComponentKcat:       aptInstaller("kcat", "kcat"),
+		ComponentSystemd:    aptInstaller("systemd-analyze", "systemd"),
+		ComponentPgBouncer:  aptServerInstaller(pgBouncerInstalled, "pgbouncer"),
+		ComponentRedis:      aptServerInstaller(func() bool { return onPath("redis-server") }, "redis-server"),
 	}
 	for _, r := range postgresReleases() {
 		all[PostgresVersion(r.version)] = installer{r.installed, r.install}
@@ -127,9 +127,9 @@ func installOnce(ctx context.Context, installed func() bool, install func() erro
 	return install()
 }
 
-// announce logs what is being installed. It ignores errors, because the installation does not
+// logInstalling logs what is being installed. It ignores errors, because the installation does not
 // depend on the log.
-func announce(log io.Writer, format string, args ...any) {
+func logInstalling(log io.Writer, format string, args ...any) {
 	_, _ = fmt.Fprintf(log, "installing "+format+"\n", args...)
 }
 

@@ -41,12 +41,12 @@ func installElasticsearch(ctx context.Context, log io.Writer, version string) er
 	}
 	dir, java := filepath.Join(cache, e.dirName), filepath.Join(cache, e.jvm)
 	if !exists(java) {
-		announce(log, "Java %s (conda-forge) into %s", elasticsearchJava, java)
-		if err := fromConda(ctx, java, "openjdk="+elasticsearchJava); err != nil {
+		logInstalling(log, "Java %s (conda-forge) into %s", elasticsearchJava, java)
+		if err := installFromConda(ctx, java, "openjdk="+elasticsearchJava); err != nil {
 			return err
 		}
 	}
-	announce(log, "Elasticsearch %s (Maven, up to 96 MB) into %s", release, dir)
+	logInstalling(log, "Elasticsearch %s (Maven, up to 96 MB) into %s", release, dir)
 	return createAtomically(dir, func(work, staged string) error {
 		if err := run(ctx, work, "mvn", "-q", "-B", "dependency:unpack", "-DoutputDirectory="+staged,
 			fmt.Sprintf("-Dartifact=org.elasticsearch.distribution.integ-test-zip:elasticsearch:%s:zip", release)); err != nil {

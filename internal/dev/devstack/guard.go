@@ -60,8 +60,8 @@ func newGuard(signal, dir string, waiting ...*os.File) (*guard, error) {
 	return &guard{cmd: cmd, pipe: w}, nil
 }
 
-// forget tells the guard that its server has ended.
-func (g *guard) forget() error {
+// clearServerPID tells the guard that its server has ended.
+func (g *guard) clearServerPID() error {
 	if _, err := g.pipe.WriteString("\n"); err != nil {
 		return fmt.Errorf("telling the guard that the server ended: %w", err)
 	}

@@ -40,8 +40,8 @@ func newInstance(name, dir, signal string) (*instance, error) {
 	return &instance{name: name, dir: dir, guard: g}, nil
 }
 
-// end stops the process, if there is one.
-func (i *instance) end(sig syscall.Signal) error {
+// stopProcess stops the process, if there is one.
+func (i *instance) stopProcess(sig syscall.Signal) error {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if i.proc == nil {
@@ -49,7 +49,7 @@ func (i *instance) end(sig syscall.Signal) error {
 	}
 	err := i.proc.End(sig)
 	i.proc = nil
-	return errors.Join(err, i.guard.forget())
+	return errors.Join(err, i.guard.clearServerPID())
 }
 
 // kill ends the process and its children with SIGKILL.
@@ -58,7 +58,7 @@ func (i *instance) kill() error {
 	if pid := i.pid(); pid != 0 {
 		children = childrenOf(pid)
 	}
-	return errors.Join(i.end(syscall.SIGKILL), killAll(children))
+	return errors.Join(i.stopProcess(syscall.SIGKILL), killAll(children))
 }
 
 // close stops the process and the guard, which removes a temporary directory.
@@ -66,11 +66,11 @@ func (i *instance) close(sig syscall.Signal) error {
 	if i.guard == nil { // the server belongs to a Share
 		return nil
 	}
-	return errors.Join(i.end(sig), i.guard.close())
+	return errors.Join(i.stopProcess(sig), i.guard.close())
 }
 
-// begin starts the server's process. It is an error if the server already runs.
-func (i *instance) begin(c command) (*Process, error) {
+// startProcess starts the server's process. It is an error if the server already runs.
+func (i *instance) startProcess(c command) (*Process, error) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if i.proc != nil {

@@ -64,7 +64,7 @@ func fillStartupCache(ctx context.Context, libs string) error {
 			return fmt.Errorf("preparing the start of Kafka: %w", err)
 		}
 		k, err := startKafka(ctx, libs, KafkaConfig{
-			Java: append(quickJava(), "-XX:+IgnoreUnrecognizedVMOptions", "-XX:ArchiveClassesAtExit="+filepath.Join(staged, kafkaClasses)),
+			Java: append(quickStartJVMOptions(), "-XX:+IgnoreUnrecognizedVMOptions", "-XX:ArchiveClassesAtExit="+filepath.Join(staged, kafkaClasses)),
 		})
 		if err != nil {
 			return err
@@ -109,7 +109,7 @@ func installJars(ctx context.Context, log io.Writer, what, libs string, pom []by
 	if exists(libs) {
 		return nil // only Java was missing
 	}
-	announce(log, "%s into %s", what, libs)
+	logInstalling(log, "%s into %s", what, libs)
 	return createAtomically(libs, func(work, staged string) error {
 		if err := os.WriteFile(filepath.Join(work, "pom.xml"), pom, 0o644); err != nil {
 			return fmt.Errorf("writing the list of jars: %w", err)

@@ -63,7 +63,7 @@ func startKafka(ctx context.Context, libs string, cfg KafkaConfig) (*Kafka, erro
 		cfg.Heap = "512m"
 	}
 	if cfg.Java == nil {
-		cfg.Java = quickJava()
+		cfg.Java = quickStartJVMOptions()
 	}
 	inst, err := newInstance("Kafka", cfg.Dir, "KILL")
 	if err != nil {
@@ -86,7 +86,7 @@ func (k *Kafka) firstStart(ctx context.Context) error {
 		if err := k.configure(); err != nil {
 			return err
 		}
-		if err := k.format(ctx); err != nil {
+		if err := k.formatStorage(ctx); err != nil {
 			return err
 		}
 		return k.Start(ctx)
@@ -145,9 +145,10 @@ func (k *Kafka) addFronts(settings map[string]string) {
 	settings["listener.security.protocol.map"] = strings.Join(protocols, ",")
 }
 
-// format initializes an empty log directory. It runs Kafka's storage tool only if there is no
-// startup cache: the tool takes seconds, and its output differs between clusters only in the IDs.
-func (k *Kafka) format(ctx context.Context) error {
+// formatStorage initializes an empty log directory. It runs Kafka's storage tool only if there is
+// no startup cache: the tool takes seconds, and its output differs between clusters only in the
+// IDs.
+func (k *Kafka) formatStorage(ctx context.Context) error {
 	properties := filepath.Join(k.file("data"), "meta.properties")
 	if exists(properties) {
 		return nil
@@ -155,7 +156,7 @@ func (k *Kafka) format(ctx context.Context) error {
 	first, err := os.ReadFile(filepath.Join(startupCache(k.libs), kafkaBootstrap))
 	if errors.Is(err, os.ErrNotExist) {
 		// One argument, because 1 in 64 IDs starts with "-" and would be parsed as an option.
-		line := k.java(append(quickJava(), "kafka.tools.StorageTool", "format", "--cluster-id="+kafkaID(), "-c", k.file("server.properties"))...)
+		line := k.javaCommand(append(quickStartJVMOptions(), "kafka.tools.StorageTool", "format", "--cluster-id="+kafkaID(), "-c", k.file("server.properties"))...)
 		err = run(ctx, k.dir, line...)
 	} else if err == nil {
 		ids := "version=1\nnode.id=1\ncluster.id=" + kafkaID() + "\ndirectory.id=" + kafkaID() + "\n"
@@ -176,8 +177,8 @@ func kafkaID() string {
 	return base64.RawURLEncoding.EncodeToString(id[:])
 }
 
-// java returns the command line that runs a class of Kafka.
-func (k *Kafka) java(args ...string) []string {
+// javaCommand returns the command line that runs a class of Kafka.
+func (k *Kafka) javaCommand(args ...string) []string {
 	return append([]string{"java", "-cp", filepath.Join(k.libs, "*"), "-Dlog4j2.configurationFile=" + k.file("log4j2.properties")}, args...)
 }
 
@@ -200,9 +201,9 @@ func (k *Kafka) Behind(front string) string {
 	return ""
 }
 
-// quickJava returns the JVM options for the cheapest start. In a long run they cause long GC pauses
-// and cost more CPU per record.
-func quickJava() []string { return []string{"-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"} }
+// quickStartJVMOptions returns the JVM options for the cheapest start. In a long run they cause
+// long GC pauses and cost more CPU per record.
+func quickStartJVMOptions() []string { return []string{"-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"} }
 
 // Start starts the server again after Stop or Kill, on the same port and directory.
 func (k *Kafka) Start(ctx context.Context) error {
@@ -210,19 +211,19 @@ func (k *Kafka) Start(ctx context.Context) error {
 	if classes := filepath.Join(startupCache(k.libs), kafkaClasses); exists(classes) {
 		options = append(options, "-XX:SharedArchiveFile="+classes)
 	}
-	proc, err := k.begin(command{line: k.java(append(options, "kafka.Kafka", k.file("server.properties"))...)})
+	proc, err := k.startProcess(command{line: k.javaCommand(append(options, "kafka.Kafka", k.file("server.properties"))...)})
 	if err != nil {
 		return err
 	}
-	if err := proc.ready(ctx, func(context.Context) bool {
+	if err := proc.awaitReady(ctx, func(context.Context) bool {
 		return strings.Contains(k.Log(), "Kafka Server started")
 	}); err != nil {
 		return err
 	}
-	return proc.ready(ctx, k.answers)
+	return proc.awaitReady(ctx, k.isReady)
 }
 
-func (k *Kafka) answers(ctx context.Context) bool {
+func (k *Kafka) isReady(ctx context.Context) bool {
 	client, err := kgo.NewClient(kgo.SeedBrokers(k.Brokers()))
 	if err != nil {
 		return false
@@ -234,10 +235,10 @@ func (k *Kafka) answers(ctx context.Context) bool {
 }
 
 // Stop shuts the server down cleanly and keeps its directory.
-func (k *Kafka) Stop() error { return k.end(syscall.SIGTERM) }
+func (k *Kafka) Stop() error { return k.stopProcess(syscall.SIGTERM) }
 
 // Kill ends the server with SIGKILL.
-func (k *Kafka) Kill() error { return k.end(syscall.SIGKILL) }
+func (k *Kafka) Kill() error { return k.stopProcess(syscall.SIGKILL) }
 
 // Close kills the server and removes its directory, if that is temporary.
 func (k *Kafka) Close() error { return k.close(syscall.SIGKILL) }

@@ -29,9 +29,9 @@ func LlamaCommand(ctx context.Context, log io.Writer, address string) (*exec.Cmd
 	}
 	programs, modelDir := filepath.Join(cache, "llama.cpp"), filepath.Join(cache, "all-MiniLM-L6-v2")
 	err = installOnce(ctx, func() bool { return exists(programs) && exists(modelDir) }, func() error {
-		announce(log, "llama.cpp (conda-forge) and all-MiniLM-L6-v2 (Hugging Face) into %s", cache)
+		logInstalling(log, "llama.cpp (conda-forge) and all-MiniLM-L6-v2 (Hugging Face) into %s", cache)
 		if !exists(programs) {
-			if err := fromConda(ctx, programs, "llama.cpp=*=cpu*"); err != nil {
+			if err := installFromConda(ctx, programs, "llama.cpp=*=cpu*"); err != nil {
 				return err
 			}
 		}

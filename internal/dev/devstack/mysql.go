@@ -78,7 +78,7 @@ func newMySQL(f mysqlFlavour, cfg MySQLConfig) (*MySQL, error) {
 // firstStart creates the data directory if it is missing, and starts the server on a free
 // port.
 func (m *MySQL) firstStart(ctx context.Context) error {
-	if exists(m.data()) {
+	if exists(m.dataDir()) {
 		return m.startOnFreePort(ctx)
 	}
 	if err := m.initialize(ctx); err != nil {
@@ -112,13 +112,13 @@ func (m *MySQL) initialize(ctx context.Context) error {
 		}
 	}
 	if layout != nil {
-		if err := m.flavour.create(ctx, m.tree, m.data(), layout); err != nil {
+		if err := m.flavour.create(ctx, m.tree, m.dataDir(), layout); err != nil {
 			return fmt.Errorf("creating the data folder of %s: %w", m.name, err)
 		}
 		return nil
 	}
 	ready := filepath.Join(filepath.Dir(m.tree.root), mysqlData)
-	if err := run(ctx, m.dir, "cp", "-a", "--sparse=always", ready, m.data()); err != nil {
+	if err := run(ctx, m.dir, "cp", "-a", "--sparse=always", ready, m.dataDir()); err != nil {
 		return fmt.Errorf("creating the data folder of %s: %w", m.name, err)
 	}
 	return nil
@@ -190,7 +190,7 @@ func (m *MySQL) write(name, text string) error {
 
 func (m *MySQL) file(name string) string { return filepath.Join(m.dir, name) }
 
-func (m *MySQL) data() string { return m.file("data") }
+func (m *MySQL) dataDir() string { return m.file("data") }
 
 // Flavour returns "mysql" or "mariadb", as go-mysql names them.
 func (m *MySQL) Flavour() string { return m.flavour.key }
@@ -213,21 +213,21 @@ func (m *MySQL) Start(ctx context.Context) error {
 	if err := m.configure(); err != nil {
 		return err
 	}
-	line, err := m.tree.command(m.flavour.daemon, mysqlPaths(m.tree, m.data(), "--defaults-file="+m.file("my.cnf"))...)
+	line, err := m.tree.command(m.flavour.daemon, mysqlPaths(m.tree, m.dataDir(), "--defaults-file="+m.file("my.cnf"))...)
 	if err != nil {
 		return err
 	}
-	proc, err := m.begin(command{line: line})
+	proc, err := m.startProcess(command{line: line})
 	if err != nil {
 		return err
 	}
-	return proc.ready(ctx, func(context.Context) bool { return m.accepts() })
+	return proc.awaitReady(ctx, func(context.Context) bool { return m.isReady() })
 }
 
-// accepts reports whether the server executes statements. It reads the server's output, because a
+// isReady reports whether the server executes statements. It reads the server's output, because a
 // connection could reach another process that has taken the port. A Galera node logs a second line
 // when it has joined the cluster, and answers with error 1047 until then.
-func (m *MySQL) accepts() bool {
+func (m *MySQL) isReady() bool {
 	m.mu.Lock()
 	galera := m.cfg.Settings["wsrep_on"] == "ON"
 	m.mu.Unlock()
@@ -236,7 +236,7 @@ func (m *MySQL) accepts() bool {
 }
 
 // Stop shuts the server down cleanly and keeps its directory.
-func (m *MySQL) Stop() error { return m.end(syscall.SIGTERM) }
+func (m *MySQL) Stop() error { return m.stopProcess(syscall.SIGTERM) }
 
 // Restart stops the server cleanly and starts it on the same port.
 func (m *MySQL) Restart(ctx context.Context) error {
@@ -247,7 +247,7 @@ func (m *MySQL) Restart(ctx context.Context) error {
 }
 
 // Kill ends the server with SIGKILL. Committed transactions survive.
-func (m *MySQL) Kill() error { return m.end(syscall.SIGKILL) }
+func (m *MySQL) Kill() error { return m.stopProcess(syscall.SIGKILL) }
 
 // Close kills the server and removes its directory, if that is temporary.
 func (m *MySQL) Close() error { return m.close(syscall.SIGKILL) }

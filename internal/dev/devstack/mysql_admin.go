@@ -56,7 +56,7 @@ func (m *MySQL) ConnectAs(ctx context.Context, user, password, database string) 
 
 // Exec runs SQL, one statement or several, in a database ("" for none) as root.
 func (m *MySQL) Exec(ctx context.Context, database, sql string) error {
-	return m.with(ctx, database, func(conn *client.Conn) error {
+	return m.withConn(ctx, database, func(conn *client.Conn) error {
 		var failed error
 		_, err := conn.ExecuteMultiple(sql, func(result *mysql.Result, err error) {
 			failed = errors.Join(failed, err)
@@ -67,7 +67,7 @@ func (m *MySQL) Exec(ctx context.Context, database, sql string) error {
 
 // Query runs one statement as root and returns its rows as text, with "" for NULL.
 func (m *MySQL) Query(ctx context.Context, database, sql string) (rows [][]string, err error) {
-	err = m.with(ctx, database, func(conn *client.Conn) error {
+	err = m.withConn(ctx, database, func(conn *client.Conn) error {
 		result, err := conn.Execute(sql)
 		if err != nil {
 			return err
@@ -75,13 +75,13 @@ func (m *MySQL) Query(ctx context.Context, database, sql string) (rows [][]strin
 		if result.Resultset == nil {
 			return nil
 		}
-		rows, err = texts(result.Resultset)
+		rows, err = rowsAsText(result.Resultset)
 		return err
 	})
 	return rows, err
 }
 
-func texts(set *mysql.Resultset) ([][]string, error) {
+func rowsAsText(set *mysql.Resultset) ([][]string, error) {
 	rows := make([][]string, set.RowNumber())
 	for i := range rows {
 		rows[i] = make([]string, set.ColumnNumber())
@@ -96,8 +96,8 @@ func texts(set *mysql.Resultset) ([][]string, error) {
 	return rows, nil
 }
 
-// with calls do with a connection, which is closed when do returns or ctx ends.
-func (m *MySQL) with(ctx context.Context, database string, do func(*client.Conn) error) error {
+// withConn calls do with a connection, which is closed when do returns or ctx ends.
+func (m *MySQL) withConn(ctx context.Context, database string, do func(*client.Conn) error) error {
 	conn, err := m.Connect(ctx, database)
 	if err != nil {
 		return err
@@ -110,8 +110,8 @@ func (m *MySQL) with(ctx context.Context, database string, do func(*client.Conn)
 	return errors.Join(err, conn.Close())
 }
 
-// value returns the first column of a query's only row.
-func (m *MySQL) value(ctx context.Context, sql string) (string, error) {
+// queryValue returns the first column of a query's only row.
+func (m *MySQL) queryValue(ctx context.Context, sql string) (string, error) {
 	rows, err := m.Query(ctx, "", sql)
 	if err != nil {
 		return "", err
@@ -124,7 +124,7 @@ func (m *MySQL) value(ctx context.Context, sql string) (string, error) {
 
 // CreateDatabase creates an empty database.
 func (m *MySQL) CreateDatabase(ctx context.Context, name string) error {
-	if err := m.Exec(ctx, "", "CREATE DATABASE "+identifier(name)); err != nil {
+	if err := m.Exec(ctx, "", "CREATE DATABASE "+quoteIdentifier(name)); err != nil {
 		return fmt.Errorf("creating database %s: %w", name, err)
 	}
 	return nil
@@ -148,7 +148,7 @@ func (m *MySQL) DropDatabase(ctx context.Context, name string) error {
 		}
 	}
 	// By default, DROP would wait a year for the locks of a prepared transaction.
-	if err := m.Exec(ctx, "", "SET lock_wait_timeout = 30; DROP DATABASE IF EXISTS "+identifier(name)); err != nil {
+	if err := m.Exec(ctx, "", "SET lock_wait_timeout = 30; DROP DATABASE IF EXISTS "+quoteIdentifier(name)); err != nil {
 		return fmt.Errorf("dropping database %s: %w", name, err)
 	}
 	return nil
@@ -158,7 +158,7 @@ func (m *MySQL) DropDatabase(ctx context.Context, name string) error {
 // The plugin checks the password: caching_sha2_password, or with MariaDB
 // mysql_native_password or ed25519.
 func (m *MySQL) CreateUser(ctx context.Context, name, plugin, password string) error {
-	sql := fmt.Sprintf(m.flavour.dialect.createUser, literal(name), plugin, literal(password))
+	sql := fmt.Sprintf(m.flavour.dialect.createUser, quoteLiteral(name), plugin, quoteLiteral(password))
 	if err := m.Exec(ctx, "", sql); err != nil {
 		return fmt.Errorf("creating user %s: %w", name, err)
 	}
@@ -172,15 +172,15 @@ func (m *MySQL) setPassword(ctx context.Context) error {
 	}
 	open := *m
 	open.cfg.Password = "" // root has none yet
-	sql := "SET sql_log_bin = 0; " + fmt.Sprintf(m.flavour.dialect.password, literal(m.cfg.Password))
+	sql := "SET sql_log_bin = 0; " + fmt.Sprintf(m.flavour.dialect.password, quoteLiteral(m.cfg.Password))
 	if err := open.Exec(ctx, "", sql); err != nil {
 		return fmt.Errorf("setting the password of root: %w", err)
 	}
 	return nil
 }
 
-func identifier(name string) string { return "`" + strings.ReplaceAll(name, "`", "``") + "`" }
+func quoteIdentifier(name string) string { return "`" + strings.ReplaceAll(name, "`", "``") + "`" }
 
-func literal(text string) string {
+func quoteLiteral(text string) string {
 	return "'" + strings.NewReplacer(`\`, `\\`, `'`, `''`, "\x00", `\0`).Replace(text) + "'"
 }

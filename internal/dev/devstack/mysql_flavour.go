@@ -155,7 +155,7 @@ func createMariaDB(ctx context.Context, tree debianTree, data string, settings [
 	cmd := exec.CommandContext(ctx, line[0], line[1:]...)
 	cmd.Dir = filepath.Dir(data)
 	cmd.Stdin = io.MultiReader(sql...)
-	return output(cmd)
+	return runCommand(cmd)
 }
 
 // mysqlPaths returns the arguments with the paths of a server's files.
@@ -196,7 +196,7 @@ func (f mysqlFlavour) install(ctx context.Context, log io.Writer) error {
 	if err != nil {
 		return err
 	}
-	announce(log, "%s into %s", f.label, dir)
+	logInstalling(log, "%s into %s", f.label, dir)
 	return createAtomically(dir, func(work, staged string) error {
 		tree := debianTree{filepath.Join(staged, mysqlTree)}
 		if err := f.packages.unpack(ctx, work, tree.root); err != nil {

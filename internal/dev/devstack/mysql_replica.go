@@ -29,13 +29,13 @@ func (m *MySQL) Replica(ctx context.Context, cfg MySQLConfig) (*MySQL, error) {
 		return nil, err
 	}
 	r.name = "replica"
-	if err := r.follow(ctx, m); err != nil {
+	if err := r.startAsReplica(ctx, m); err != nil {
 		return nil, errors.Join(err, r.Close())
 	}
 	return r, nil
 }
 
-func (m *MySQL) follow(ctx context.Context, primary *MySQL) error {
+func (m *MySQL) startAsReplica(ctx context.Context, primary *MySQL) error {
 	if m.cfg.TLS != nil {
 		if err := m.shareTLS(primary); err != nil {
 			return err
@@ -49,22 +49,22 @@ func (m *MySQL) follow(ctx context.Context, primary *MySQL) error {
 		tls = 1
 	}
 	dialect := m.flavour.dialect
-	follow := fmt.Sprintf(dialect.follow, primary.port, literal(primary.cfg.Password), tls)
+	follow := fmt.Sprintf(dialect.follow, primary.port, quoteLiteral(primary.cfg.Password), tls)
 	if err := m.Exec(ctx, "", follow); err != nil {
 		return fmt.Errorf("following the primary: %w", err)
 	}
-	if err := m.set(ctx, dialect.readOnly, "ON"); err != nil {
+	if err := m.setGlobal(ctx, dialect.readOnly, "ON"); err != nil {
 		return err
 	}
-	executed, err := primary.Executed(ctx)
+	executed, err := primary.ExecutedGTIDs(ctx)
 	if err != nil {
 		return err
 	}
 	return m.WaitExecuted(ctx, executed)
 }
 
-// set sets a global variable, and keeps the value across restarts.
-func (m *MySQL) set(ctx context.Context, variable, value string) error {
+// setGlobal sets a global variable, and keeps the value across restarts.
+func (m *MySQL) setGlobal(ctx context.Context, variable, value string) error {
 	if err := m.Exec(ctx, "", "SET GLOBAL "+variable+" = "+value); err != nil {
 		return fmt.Errorf("setting %s: %w", variable, err)
 	}
@@ -86,16 +86,16 @@ func (m *MySQL) set(ctx context.Context, variable, value string) error {
 func (m *MySQL) SemiSync(ctx context.Context, on bool) error {
 	dialect := m.flavour.dialect
 	if !on {
-		return m.set(ctx, dialect.semiSource+"_enabled", "OFF")
+		return m.setGlobal(ctx, dialect.semiSource+"_enabled", "OFF")
 	}
-	if err := m.set(ctx, dialect.semiSource+"_timeout", "3600000"); err != nil {
+	if err := m.setGlobal(ctx, dialect.semiSource+"_timeout", "3600000"); err != nil {
 		return err
 	}
-	if err := m.set(ctx, dialect.semiSource+"_enabled", "ON"); err != nil {
+	if err := m.setGlobal(ctx, dialect.semiSource+"_enabled", "ON"); err != nil {
 		return err
 	}
 	return m.waitFor(ctx, "waiting for a semi-synchronous replica", func(conn *client.Conn) (bool, error) {
-		result, err := conn.Execute("SHOW GLOBAL STATUS LIKE " + literal(dialect.semiClients))
+		result, err := conn.Execute("SHOW GLOBAL STATUS LIKE " + quoteLiteral(dialect.semiClients))
 		if err != nil {
 			return false, err
 		}
@@ -104,9 +104,9 @@ func (m *MySQL) SemiSync(ctx context.Context, on bool) error {
 	})
 }
 
-// Executed returns the GTIDs in the server's binlog, in the server's format.
-func (m *MySQL) Executed(ctx context.Context) (string, error) {
-	gtids, err := m.value(ctx, m.flavour.dialect.executed)
+// ExecutedGTIDs returns the GTIDs in the server's binlog, in the server's format.
+func (m *MySQL) ExecutedGTIDs(ctx context.Context) (string, error) {
+	gtids, err := m.queryValue(ctx, m.flavour.dialect.executed)
 	if err != nil {
 		return "", fmt.Errorf("asking for the executed GTIDs: %w", err)
 	}
@@ -125,7 +125,7 @@ func (m *MySQL) WaitExecuted(ctx context.Context, gtids string) error {
 		if lastError := status["Last_IO_Error"] + status["Last_SQL_Error"]; lastError != "" {
 			return false, errors.New(lastError)
 		}
-		result, err := conn.Execute(fmt.Sprintf(dialect.waitExecuted, literal(gtids)))
+		result, err := conn.Execute(fmt.Sprintf(dialect.waitExecuted, quoteLiteral(gtids)))
 		if err != nil {
 			return false, err
 		}
@@ -142,7 +142,7 @@ func (m *MySQL) Promote(ctx context.Context) error {
 		return fmt.Errorf("promoting the replica: %w", err)
 	}
 	var received string
-	err := m.with(ctx, "", func(conn *client.Conn) error {
+	err := m.withConn(ctx, "", func(conn *client.Conn) error {
 		status, err := replicaStatus(conn)
 		received = status[dialect.received]
 		return err
@@ -152,7 +152,7 @@ func (m *MySQL) Promote(ctx context.Context) error {
 	}
 	// Not WaitExecuted, which would fail because the primary is down.
 	err = m.waitFor(ctx, "promoting the replica: waiting for it to execute "+received, func(conn *client.Conn) (bool, error) {
-		result, err := conn.Execute(fmt.Sprintf(dialect.waitExecuted, literal(received)))
+		result, err := conn.Execute(fmt.Sprintf(dialect.waitExecuted, quoteLiteral(received)))
 		if err != nil {
 			return false, err
 		}
@@ -165,15 +165,15 @@ func (m *MySQL) Promote(ctx context.Context) error {
 	if err := m.Exec(ctx, "", dialect.stop+"; "+dialect.forget); err != nil {
 		return fmt.Errorf("promoting the replica: %w", err)
 	}
-	if err := m.set(ctx, dialect.readOnly, "OFF"); err != nil {
+	if err := m.setGlobal(ctx, dialect.readOnly, "OFF"); err != nil {
 		return err
 	}
-	return m.set(ctx, "read_only", "OFF")
+	return m.setGlobal(ctx, "read_only", "OFF")
 }
 
 // waitFor calls ask with a connection until it returns true.
 func (m *MySQL) waitFor(ctx context.Context, what string, ask func(*client.Conn) (bool, error)) error {
-	err := m.with(ctx, "", func(conn *client.Conn) error {
+	err := m.withConn(ctx, "", func(conn *client.Conn) error {
 		for {
 			if yes, err := ask(conn); yes || err != nil {
 				return err
@@ -195,7 +195,7 @@ func replicaStatus(conn *client.Conn) (map[string]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("asking for the replica's status: %w", err)
 	}
-	rows, err := texts(result.Resultset)
+	rows, err := rowsAsText(result.Resultset)
 	if err != nil {
 		return nil, err
 	}

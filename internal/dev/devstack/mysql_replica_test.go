@@ -91,7 +91,7 @@ func TestSemiSync_CommitWaitsForReplica(t *testing.T) {
 		if err := <-commit; err != nil {
 			t.Fatal(err)
 		}
-		executed, err := m.Executed(ctx)
+		executed, err := m.ExecutedGTIDs(ctx)
 		if err != nil {
 			t.Fatal(err)
 		}

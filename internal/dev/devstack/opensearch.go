@@ -68,8 +68,8 @@ func installOpenSearch(ctx context.Context, log io.Writer) error {
 		return err
 	}
 	dir := filepath.Join(cache, openSearch().dirName)
-	announce(log, "OpenSearch %s (740 MB) into %s", openSearchVersion, dir)
-	if err := fromConda(ctx, dir, "opensearch="+openSearchVersion); err != nil {
+	logInstalling(log, "OpenSearch %s (740 MB) into %s", openSearchVersion, dir)
+	if err := installFromConda(ctx, dir, "opensearch="+openSearchVersion); err != nil {
 		return err
 	}
 	// the server requires this directory, which the package lacks
@@ -162,15 +162,15 @@ func (s *OpenSearch) Start(ctx context.Context) error {
 	if os.Geteuid() == 0 {
 		c.user = &syscall.Credential{Uid: nobody, Gid: nobody}
 	}
-	proc, err := s.begin(c)
+	proc, err := s.startProcess(c)
 	if err != nil {
 		return err
 	}
 	// it loads classes for half a minute on an idle machine
-	return proc.readyWithin(ctx, 4*startTimeout, s.answers)
+	return proc.awaitReadyWithin(ctx, 4*startTimeout, s.isReady)
 }
 
-func (s *OpenSearch) answers(ctx context.Context) bool {
+func (s *OpenSearch) isReady(ctx context.Context) bool {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, s.URL()+"/_cluster/health?wait_for_status=yellow&timeout=1s", nil)
 	if err != nil {
 		return false

@@ -52,13 +52,13 @@ func pythonInstalled(dir string) bool {
 // installPython installs packages with pip. They embed the path of their directory, so it cannot be
 // renamed afterwards.
 func installPython(ctx context.Context, log io.Writer, dir string, requirements []byte) error {
-	announce(log, "packages of Python into %s", dir)
-	if err := pythonIn(ctx, dir); err != nil {
+	logInstalling(log, "packages of Python into %s", dir)
+	if err := createVirtualEnv(ctx, dir); err != nil {
 		// Debian ships venv and pip in a separate package.
 		if err := aptInstall(ctx, log, "python3-venv"); err != nil {
 			return err
 		}
-		if err := pythonIn(ctx, dir); err != nil {
+		if err := createVirtualEnv(ctx, dir); err != nil {
 			return err
 		}
 	}
@@ -75,8 +75,8 @@ func installPython(ctx context.Context, log io.Writer, dir string, requirements 
 	return nil
 }
 
-// pythonIn creates a virtual environment in dir, which has no packages of the system.
-func pythonIn(ctx context.Context, dir string) error {
+// createVirtualEnv creates a virtual environment in dir, which has no packages of the system.
+func createVirtualEnv(ctx context.Context, dir string) error {
 	if err := os.RemoveAll(dir); err != nil {
 		return fmt.Errorf("removing what was left of another attempt: %w", err)
 	}
@@ -93,7 +93,7 @@ func installNode(ctx context.Context, log io.Writer, dir string, manifest, lock 
 	if exists(dir) {
 		return nil // only node was missing
 	}
-	announce(log, "packages of Node into %s", dir)
+	logInstalling(log, "packages of Node into %s", dir)
 	return createAtomically(dir, func(_, staged string) error {
 		if err := os.Mkdir(staged, 0o755); err != nil {
 			return fmt.Errorf("creating a folder for the packages: %w", err)

@@ -87,11 +87,11 @@ func (b *PgBouncer) configure() error {
 func (b *PgBouncer) file(name string) string { return filepath.Join(b.dir, name) }
 
 func (b *PgBouncer) start(ctx context.Context) error {
-	proc, err := b.begin(command{line: []string{b.program, b.file("pgbouncer.ini")}, user: b.upstream.user})
+	proc, err := b.startProcess(command{line: []string{b.program, b.file("pgbouncer.ini")}, user: b.upstream.user})
 	if err != nil {
 		return err
 	}
-	return proc.ready(ctx, func(context.Context) bool { return strings.Contains(b.Log(), "process up") })
+	return proc.awaitReady(ctx, func(context.Context) bool { return strings.Contains(b.Log(), "process up") })
 }
 
 // Addr returns the pooler's address, 127.0.0.1:port.

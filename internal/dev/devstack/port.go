@@ -32,7 +32,7 @@ func freePort(ctx context.Context) (int, error) {
 	var err error
 	for range 100 {
 		port := firstPort + rand.IntN(ports)
-		if err = claim(port); err != nil {
+		if err = reservePort(port); err != nil {
 			continue
 		}
 		var l net.Listener
@@ -47,11 +47,11 @@ func freePort(ctx context.Context) (int, error) {
 	return 0, fmt.Errorf("finding a free port in 100 tries: %w", err)
 }
 
-// claim reserves a port until this process exits. Otherwise a test could stop its server, another
-// test could find the port free and take it, and the first server could not restart. The claim is a
-// UDP socket with the same port number, which is never closed: it does not block a TCP listener,
-// only one process can hold it, and the kernel frees it however the process exits.
-func claim(port int) error {
+// reservePort reserves a port until this process exits. Otherwise a test could stop its server,
+// another test could find the port free and take it, and the first server could not restart. The
+// claim is a UDP socket with the same port number, which is never closed: it does not block a TCP
+// listener, only one process can hold it, and the kernel frees it however the process exits.
+func reservePort(port int) error {
 	syscall.ForkLock.RLock() // a child forked before CloseOnExec would inherit the socket
 	socket, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_DGRAM, 0)
 	if err == nil {

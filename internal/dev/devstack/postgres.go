@@ -152,9 +152,9 @@ func chown(path string, user *syscall.Credential) error {
 	return nil
 }
 
-func (p *Postgres) data() string { return filepath.Join(p.dir, "data") }
+func (p *Postgres) dataDir() string { return filepath.Join(p.dir, "data") }
 
-func (p *Postgres) dataFile(name string) string { return filepath.Join(p.data(), name) }
+func (p *Postgres) dataFile(name string) string { return filepath.Join(p.dataDir(), name) }
 
 // Addr returns the server's address, 127.0.0.1:port; it stays the same after a restart.
 func (p *Postgres) Addr() string { return loopback(p.port) }
@@ -174,20 +174,20 @@ func (p *Postgres) URL(database string) string {
 
 // Start starts the server again after Stop or Kill, on the same port and directory.
 func (p *Postgres) Start(ctx context.Context) error {
-	proc, err := p.begin(command{
-		line: []string{filepath.Join(p.bin, "postgres"), "-D", p.data(), "-p", strconv.Itoa(p.port)},
+	proc, err := p.startProcess(command{
+		line: []string{filepath.Join(p.bin, "postgres"), "-D", p.dataDir(), "-p", strconv.Itoa(p.port)},
 		user: p.user,
 	})
 	if err != nil {
 		return err
 	}
-	return proc.ready(ctx, func(context.Context) bool { return p.accepts(proc.PID()) })
+	return proc.awaitReady(ctx, func(context.Context) bool { return p.isReady(proc.PID()) })
 }
 
-// accepts reports whether the server accepts connections. Like pg_ctl, it reads postmaster.pid,
+// isReady reports whether the server accepts connections. Like pg_ctl, it reads postmaster.pid,
 // whose first line is the PID and whose last line is the state. A test connection could reach
 // another process that has taken the port.
-func (p *Postgres) accepts(pid int) bool {
+func (p *Postgres) isReady(pid int) bool {
 	text, err := os.ReadFile(p.dataFile("postmaster.pid"))
 	if err != nil {
 		return false
@@ -207,11 +207,11 @@ const (
 
 // Stop shuts the server down cleanly and keeps its directory. Walsenders whose client
 // does not confirm can delay that: after a minute Stop kills the server and returns an error.
-func (p *Postgres) Stop() error { return p.end(syscall.Signal(Fast)) }
+func (p *Postgres) Stop() error { return p.stopProcess(syscall.Signal(Fast)) }
 
 // Restart stops the server in the given way and starts it on the same port.
 func (p *Postgres) Restart(ctx context.Context, how Shutdown) error {
-	if err := p.end(syscall.Signal(how)); err != nil {
+	if err := p.stopProcess(syscall.Signal(how)); err != nil {
 		return err
 	}
 	return p.Start(ctx)

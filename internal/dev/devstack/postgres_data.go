@@ -20,25 +20,25 @@ func (p *Postgres) createData(ctx context.Context) error {
 		if err := p.write(pwfile, p.cfg.Password+"\n"); err != nil {
 			return err
 		}
-		return output(p.Command(ctx, "initdb", append(line, "--auth=scram-sha-256", "--pwfile="+pwfile, "-D", p.data())...))
+		return runCommand(p.Command(ctx, "initdb", append(line, "--auth=scram-sha-256", "--pwfile="+pwfile, "-D", p.dataDir())...))
 	}
 	line = append(line, "--auth=trust")
-	prepared, err := p.preparedData(ctx, line)
+	prepared, err := p.cachedDataDir(ctx, line)
 	if err != nil {
 		return err
 	}
 	if exists(prepared) {
-		return errors.Join(run(ctx, "", "cp", "-a", prepared, p.data()), p.changeIdentity(ctx))
+		return errors.Join(run(ctx, "", "cp", "-a", prepared, p.dataDir()), p.changeIdentity(ctx))
 	}
-	if err := output(p.Command(ctx, "initdb", append(line, "-D", p.data())...)); err != nil {
+	if err := runCommand(p.Command(ctx, "initdb", append(line, "-D", p.dataDir())...)); err != nil {
 		return err
 	}
-	return p.keepData(ctx, prepared)
+	return p.cacheDataDir(ctx, prepared)
 }
 
-// preparedData returns the cache directory for the output of this version's initdb with the given
+// cachedDataDir returns the cache directory for the output of this version's initdb with the given
 // arguments.
-func (p *Postgres) preparedData(ctx context.Context, line []string) (string, error) {
+func (p *Postgres) cachedDataDir(ctx context.Context, line []string) (string, error) {
 	version, err := p.Command(ctx, "initdb", "--version").Output()
 	if err != nil {
 		return "", fmt.Errorf("asking initdb for its version: %w", err)
@@ -51,11 +51,11 @@ func (p *Postgres) preparedData(ctx context.Context, line []string) (string, err
 	return filepath.Join(cache, fmt.Sprintf("postgresql-cluster-%x", made[:4])), nil
 }
 
-// keepData caches the new data directory for later servers, without its WAL: changeIdentity writes
-// a new one.
-func (p *Postgres) keepData(ctx context.Context, prepared string) error {
+// cacheDataDir caches the new data directory for later servers, without its WAL: changeIdentity
+// writes a new one.
+func (p *Postgres) cacheDataDir(ctx context.Context, prepared string) error {
 	return createAtomically(prepared, func(_, staged string) error {
-		if err := run(ctx, "", "cp", "-a", p.data(), staged); err != nil {
+		if err := run(ctx, "", "cp", "-a", p.dataDir(), staged); err != nil {
 			return err
 		}
 		log, err := filepath.Glob(filepath.Join(staged, "pg_wal", "0*"))
@@ -83,5 +83,5 @@ func (p *Postgres) changeIdentity(ctx context.Context) error {
 	if err := control.Close(); err != nil {
 		return fmt.Errorf("writing a new identifier: %w", err)
 	}
-	return output(p.Command(ctx, "pg_resetwal", "-f", "-D", p.data()))
+	return runCommand(p.Command(ctx, "pg_resetwal", "-f", "-D", p.dataDir()))
 }

@@ -170,33 +170,33 @@ func (r postgresRelease) install(ctx context.Context, log io.Writer) error {
 	if exists(dir) {
 		return nil // only the user was missing
 	}
-	announce(log, "PostgreSQL %s into %s", r.version, dir)
+	logInstalling(log, "PostgreSQL %s into %s", r.version, dir)
 	// see makeWorldReadable
 	if err := errors.Join(os.MkdirAll(filepath.Dir(dir), 0o755), os.Chmod(filepath.Dir(dir), 0o755)); err != nil {
 		return fmt.Errorf("creating the cache folder: %w", err)
 	}
 	if r.version == PostgresWithVectors {
-		return fromConda(ctx, dir, "pgvector", "postgresql")
+		return installFromConda(ctx, dir, "pgvector", "postgresql")
 	}
 	if r.debian == "" {
-		return fromConda(ctx, dir, "postgresql="+r.version)
+		return installFromConda(ctx, dir, "postgresql="+r.version)
 	}
 	return createAtomically(dir, func(work, staged string) error {
 		packages := debianPackages{release: r.debian, with: []string{"postgresql-" + r.version}}
 		if err := packages.unpack(ctx, work, staged); err != nil {
 			return err
 		}
-		if err := r.wrap(debianTree{staged}, debianTree{dir}); err != nil {
+		if err := r.writeLoaderScripts(debianTree{staged}, debianTree{dir}); err != nil {
 			return err
 		}
 		return makeWorldReadable(ctx, staged)
 	})
 }
 
-// wrap replaces each program of a tree with a script that runs it with the tree's loader and
-// libraries, at their final location dir. Scripts are needed because Postgres programs start each
-// other, and find their files by the path that they were started with.
-func (r postgresRelease) wrap(tree, dir debianTree) error {
+// writeLoaderScripts replaces each program of a tree with a script that runs it with the tree's
+// loader and libraries, at their final location dir. Scripts are needed because Postgres programs
+// start each other, and find their files by the path that they were started with.
+func (r postgresRelease) writeLoaderScripts(tree, dir debianTree) error {
 	loader, libs, err := tree.loader()
 	if err != nil {
 		return err
@@ -219,9 +219,9 @@ func (r postgresRelease) wrap(tree, dir debianTree) error {
 	return nil
 }
 
-// fromConda installs a conda-forge package. Its files embed the path of their directory, so it
-// cannot be renamed afterwards. Instead, dir becomes a symlink to it once it is complete.
-func fromConda(ctx context.Context, dir, name string, others ...string) error {
+// installFromConda installs a conda-forge package. Its files embed the path of their directory, so
+// it cannot be renamed afterwards. Instead, dir becomes a symlink to it once it is complete.
+func installFromConda(ctx context.Context, dir, name string, others ...string) error {
 	if !onPath("micromamba") {
 		return fmt.Errorf("%s comes from conda-forge, and this machine has no micromamba: see https://mamba.readthedocs.io", name)
 	}

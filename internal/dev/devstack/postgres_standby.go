@@ -31,14 +31,14 @@ func (p *Postgres) Standby(ctx context.Context, cfg PostgresConfig) (*Postgres, 
 		instance: inst, cfg: p.cfg, bin: p.bin, user: p.user,
 		slot: fmt.Sprintf("standby_%08x", rand.Uint32()),
 	}
-	if err := s.follow(ctx, p, cfg.Settings); err != nil {
+	if err := s.startAsStandby(ctx, p, cfg.Settings); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
 	return s, nil
 }
 
-// follow makes p, whose directory is empty, a copy of primary and starts it.
-func (p *Postgres) follow(ctx context.Context, primary *Postgres, settings map[string]string) error {
+// startAsStandby makes p, whose directory is empty, a copy of primary and starts it.
+func (p *Postgres) startAsStandby(ctx context.Context, primary *Postgres, settings map[string]string) error {
 	if err := p.chown(p.dir); err != nil {
 		return err
 	}
@@ -49,8 +49,8 @@ func (p *Postgres) follow(ctx context.Context, primary *Postgres, settings map[s
 		return fmt.Errorf("creating the slot of a standby: %w", err)
 	}
 	// The standby streams its WAL from the primary, so the backup needs none.
-	backup := p.Command(ctx, "pg_basebackup", "-d", primary.conninfo(p.slot), "-D", p.data(), "--wal-method=none", "--checkpoint=fast", "--no-sync", "--no-manifest")
-	if err := output(backup); err != nil {
+	backup := p.Command(ctx, "pg_basebackup", "-d", primary.conninfo(p.slot), "-D", p.dataDir(), "--wal-method=none", "--checkpoint=fast", "--no-sync", "--no-manifest")
+	if err := runCommand(backup); err != nil {
 		return fmt.Errorf("copying the primary: %w", err)
 	}
 	all := map[string]string{}

@@ -18,7 +18,7 @@ mkdir -p "$2/bin" && echo '#!/bin/sh' >"$2/bin/postgres" && chmod u+x "$2/bin/po
 		t.Fatal(err)
 	}
 	t.Setenv("PATH", programs+":"+os.Getenv("PATH"))
-	if err := fromConda(t.Context(), dir, "postgresql=16"); err != nil {
+	if err := installFromConda(t.Context(), dir, "postgresql=16"); err != nil {
 		t.Fatal(err)
 	}
 	for _, path := range []string{dir, filepath.Join(dir, "bin"), filepath.Join(dir, "bin", "postgres")} {

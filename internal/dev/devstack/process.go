@@ -88,14 +88,14 @@ func serverEnv() []string {
 	return append(env, "LC_ALL=C")
 }
 
-// ready calls ask until it returns true. If the server ends before, or takes too long,
+// awaitReady calls ask until it returns true. If the server ends before, or takes too long,
 // the error shows the end of its log.
-func (p *Process) ready(ctx context.Context, ask func(context.Context) bool) error {
-	return p.readyWithin(ctx, startTimeout, ask)
+func (p *Process) awaitReady(ctx context.Context, ask func(context.Context) bool) error {
+	return p.awaitReadyWithin(ctx, startTimeout, ask)
 }
 
-// readyWithin is like awaitReady, for a server that needs longer.
-func (p *Process) readyWithin(ctx context.Context, limit time.Duration, ask func(context.Context) bool) error {
+// awaitReadyWithin is like awaitReady, for a server that needs longer.
+func (p *Process) awaitReadyWithin(ctx context.Context, limit time.Duration, ask func(context.Context) bool) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("no answer for %s", limit))
 	defer cancel()
 	for !ask(ctx) {

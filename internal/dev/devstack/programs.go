@@ -63,7 +63,7 @@ func (p *Programs) Dir() string { return p.dir }
 // Close kills all programs and removes the directory. A clean shutdown would be pointless, because
 // the data is removed, and three nodes that shut down together wait for one another.
 func (p *Programs) Close() error {
-	return errors.Join(p.each(func(one *Program) error { return one.close(syscall.SIGKILL) }), p.guard.close())
+	return errors.Join(p.forEachInParallel(func(one *Program) error { return one.close(syscall.SIGKILL) }), p.guard.close())
 }
 
 // start starts the programs with these ports. If one fails, it kills all of them.
@@ -73,7 +73,7 @@ func (p *Programs) start(ctx context.Context, ports []int) error {
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	err := p.each(func(one *Program) error {
+	err := p.forEachInParallel(func(one *Program) error {
 		err := one.Start(ctx)
 		if err != nil {
 			cancel(err) // the others may be waiting for this program
@@ -83,7 +83,7 @@ func (p *Programs) start(ctx context.Context, ports []int) error {
 	if err == nil {
 		return nil
 	}
-	return errors.Join(context.Cause(ctx), p.each((*Program).Kill))
+	return errors.Join(context.Cause(ctx), p.forEachInParallel((*Program).Kill))
 }
 
 // prepare removes the files of an earlier attempt, and creates those for the next one.
@@ -115,8 +115,8 @@ func (p *Programs) prepare(ports []int) error {
 	return nil
 }
 
-// each calls do with all programs at the same time.
-func (p *Programs) each(do func(*Program) error) error {
+// forEachInParallel calls do with all programs at the same time.
+func (p *Programs) forEachInParallel(do func(*Program) error) error {
 	errs := make([]error, len(p.All))
 	var group sync.WaitGroup
 	for i, one := range p.All {
@@ -139,11 +139,11 @@ type Program struct {
 // Start starts the program again after it has ended, with the same command line, and returns once
 // it is ready.
 func (p *Program) Start(ctx context.Context) error {
-	proc, err := p.begin(command{line: p.line})
+	proc, err := p.startProcess(command{line: p.line})
 	if err != nil {
 		return err
 	}
-	return proc.ready(ctx, func(ctx context.Context) bool { return p.ready(ctx, p.ports) })
+	return proc.awaitReady(ctx, func(ctx context.Context) bool { return p.ready(ctx, p.ports) })
 }
 
 // Name returns its name among the programs that were started with it.
@@ -167,7 +167,7 @@ func (p *Program) Ended() <-chan struct{} {
 }
 
 // Kill ends the program with SIGKILL and waits for its end.
-func (p *Program) Kill() error { return p.end(syscall.SIGKILL) }
+func (p *Program) Kill() error { return p.stopProcess(syscall.SIGKILL) }
 
 // newProgram prepares one of the programs. dirGuard guards the shared directory, and must wait for
 // the program to exit.

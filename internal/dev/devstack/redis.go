@@ -52,7 +52,7 @@ func StartRedis(ctx context.Context, cfg RedisConfig) (*Redis, error) {
 }
 
 func (r *Redis) configureTLS() error {
-	made, err := certify("redis", []string{"127.0.0.1"})
+	made, err := newCAAndServerCert("redis", []string{"127.0.0.1"})
 	if err != nil {
 		return err
 	}
@@ -70,11 +70,11 @@ func (r *Redis) Start(ctx context.Context) error {
 	if r.cfg.Cluster {
 		line = append(line, "--cluster-enabled", "yes", "--cluster-port", strconv.Itoa(r.bus))
 	}
-	proc, err := r.begin(command{line: append(line, r.cfg.Options...)})
+	proc, err := r.startProcess(command{line: append(line, r.cfg.Options...)})
 	if err != nil {
 		return err
 	}
-	return proc.ready(ctx, func(context.Context) bool { return strings.Contains(r.Log(), "Ready to accept connections") })
+	return proc.awaitReady(ctx, func(context.Context) bool { return strings.Contains(r.Log(), "Ready to accept connections") })
 }
 
 // Addr returns the server's address, 127.0.0.1:port; it stays the same after a restart.
@@ -95,7 +95,7 @@ func (r *Redis) CA() string { return filepath.Join(r.dir, caCertFile) }
 func (r *Redis) PID() int { return r.pid() }
 
 // Kill ends the server with SIGKILL.
-func (r *Redis) Kill() error { return r.end(syscall.SIGKILL) }
+func (r *Redis) Kill() error { return r.stopProcess(syscall.SIGKILL) }
 
 // Close kills the server and removes its directory.
 func (r *Redis) Close() error { return r.close(syscall.SIGKILL) }

@@ -34,7 +34,7 @@ func installRegistry(ctx context.Context, log io.Writer) error {
 	if err := installMaven(ctx, log); err != nil || exists(dir) {
 		return err
 	}
-	announce(log, "Apicurio Registry %s (Maven, 101 MB) into %s", registryVersion, dir)
+	logInstalling(log, "Apicurio Registry %s (Maven, 101 MB) into %s", registryVersion, dir)
 	return createAtomically(dir, func(work, staged string) error {
 		if err := os.Mkdir(staged, 0o755); err != nil {
 			return fmt.Errorf("creating the folder of the registry: %w", err)
@@ -67,7 +67,7 @@ func StartRegistry(ctx context.Context) (*Registry, error) {
 	r := &Registry{instance: inst}
 	if err := onFreePorts(ctx, 1, func(ports []int) error {
 		r.port = ports[0]
-		proc, err := r.begin(command{line: []string{
+		proc, err := r.startProcess(command{line: []string{
 			"java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Djava.io.tmpdir=" + r.dir,
 			"-Dquarkus.http.host=127.0.0.1", fmt.Sprintf("-Dquarkus.http.port=%d", r.port),
 			"-Dquarkus.datasource.jdbc.initial-size=1", "-Dquarkus.datasource.jdbc.min-size=1",
@@ -76,14 +76,14 @@ func StartRegistry(ctx context.Context) (*Registry, error) {
 		if err != nil {
 			return err
 		}
-		return proc.readyWithin(ctx, 4*startTimeout, r.answers)
+		return proc.awaitReadyWithin(ctx, 4*startTimeout, r.isReady)
 	}); err != nil {
 		return nil, errors.Join(err, r.Close())
 	}
 	return r, nil
 }
 
-func (r *Registry) answers(ctx context.Context) bool {
+func (r *Registry) isReady(ctx context.Context) bool {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, r.URL()+"/subjects", nil)
 	if err != nil {
 		return false

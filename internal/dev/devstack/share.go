@@ -121,9 +121,10 @@ func (s *Share) Close() error {
 	return err
 }
 
-// askShare returns a server of the Share that the environment names. The instance has no process,
-// so stopping it does nothing. It is nil if there is no Share, or if the Share lacks the component.
-func askShare(ctx context.Context, c Component) (_ *instance, port int, err error) {
+// requestSharedServer returns a server of the Share that the environment names. The instance has no
+// process, so stopping it does nothing. It is nil if there is no Share, or if the Share lacks the
+// component.
+func requestSharedServer(ctx context.Context, c Component) (_ *instance, port int, err error) {
 	url := os.Getenv(ShareVariable)
 	if url == "" {
 		return nil, 0, nil
@@ -152,7 +153,7 @@ func askShare(ctx context.Context, c Component) (_ *instance, port int, err erro
 
 // SharedKafka returns the Kafka of the run's Share, or else starts one with the default settings.
 func SharedKafka(ctx context.Context) (*Kafka, error) {
-	inst, port, err := askShare(ctx, ComponentKafka)
+	inst, port, err := requestSharedServer(ctx, ComponentKafka)
 	if inst == nil && err == nil {
 		return StartKafka(ctx, KafkaConfig{})
 	}
@@ -161,7 +162,7 @@ func SharedKafka(ctx context.Context) (*Kafka, error) {
 
 // SharedOpenSearch returns the OpenSearch of the run's Share, or else starts one.
 func SharedOpenSearch(ctx context.Context) (*OpenSearch, error) {
-	inst, port, err := askShare(ctx, ComponentOpenSearch)
+	inst, port, err := requestSharedServer(ctx, ComponentOpenSearch)
 	if inst == nil && err == nil {
 		return StartOpenSearch(ctx)
 	}
@@ -170,7 +171,7 @@ func SharedOpenSearch(ctx context.Context) (*OpenSearch, error) {
 
 // SharedRegistry returns the schema registry of the run's Share, or else starts one.
 func SharedRegistry(ctx context.Context) (*Registry, error) {
-	inst, port, err := askShare(ctx, ComponentRegistry)
+	inst, port, err := requestSharedServer(ctx, ComponentRegistry)
 	if inst == nil && err == nil {
 		return StartRegistry(ctx)
 	}

@@ -23,8 +23,8 @@ type certificates struct {
 	cert, key string // of the server
 }
 
-// certify creates a CA, and a server certificate for the names in hosts.
-func certify(name string, hosts []string) (c certificates, err error) {
+// newCAAndServerCert creates a CA, and a server certificate for the names in hosts.
+func newCAAndServerCert(name string, hosts []string) (c certificates, err error) {
 	authority, err := newAuthority()
 	if err != nil {
 		return c, fmt.Errorf("making the certificates: %w", err)
@@ -62,7 +62,7 @@ func newAuthority() (*authority, error) {
 	if err != nil {
 		return nil, fmt.Errorf("making a key: %w", err)
 	}
-	template := certificate("devstack authority")
+	template := certificateTemplate("devstack authority")
 	template.IsCA, template.BasicConstraintsValid, template.KeyUsage = true, true, x509.KeyUsageCertSign
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
@@ -117,7 +117,7 @@ func (a *authority) issue(name string, hosts []string, usage x509.ExtKeyUsage) (
 	if err != nil {
 		return "", "", fmt.Errorf("making a key: %w", err)
 	}
-	template := certificate(name)
+	template := certificateTemplate(name)
 	template.KeyUsage, template.ExtKeyUsage = x509.KeyUsageDigitalSignature, []x509.ExtKeyUsage{usage}
 	for _, host := range hosts {
 		if ip := net.ParseIP(host); ip != nil {
@@ -134,10 +134,10 @@ func (a *authority) issue(name string, hosts []string, usage x509.ExtKeyUsage) (
 	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})), keyPEM, err
 }
 
-// certificate returns the fields that all certificates share. They are valid for ten years, because
-// a server in a permanent directory reuses its certificate, and from yesterday, to allow for clock
-// skew.
-func certificate(name string) *x509.Certificate {
+// certificateTemplate returns the fields that all certificates share. They are valid for ten years,
+// because a server in a permanent directory reuses its certificate, and from yesterday, to allow
+// for clock skew.
+func certificateTemplate(name string) *x509.Certificate {
 	return &x509.Certificate{
 		SerialNumber: big.NewInt(time.Now().UnixNano()),
 		Subject:      pkix.Name{CommonName: name},
@@ -164,7 +164,7 @@ const (
 
 // CA returns the path of the CA certificate, for sslrootcert. The file exists only if the config
 // has TLS.
-func (p *Postgres) CA() string { return filepath.Join(p.data(), caCertFile) }
+func (p *Postgres) CA() string { return filepath.Join(p.dataDir(), caCertFile) }
 
 // ClientCertificate creates a certificate that satisfies the pg_hba.conf line "hostssl all <role>
 // 127.0.0.1/32 cert". It returns the paths for sslcert and sslkey, which are in the server's
@@ -181,7 +181,7 @@ func (p *Postgres) ClientCertificate(role string) (cert, key string, err error) 
 // configureTLS creates a CA and a certificate for the configured names. They are in the data
 // directory, so a standby's base backup includes them.
 func (p *Postgres) configureTLS() error {
-	made, err := certify("postgres", p.cfg.TLS)
+	made, err := newCAAndServerCert("postgres", p.cfg.TLS)
 	if err != nil {
 		return err
 	}
@@ -210,7 +210,7 @@ func (m *MySQL) ClientCertificate(user string) (cert, key string, err error) {
 // configureTLS creates a CA and a certificate, because MySQL's auto-generated certificate names no
 // host.
 func (m *MySQL) configureTLS() error {
-	made, err := certify(m.flavour.key, m.cfg.TLS)
+	made, err := newCAAndServerCert(m.flavour.key, m.cfg.TLS)
 	if err != nil {
 		return err
 	}

@@ -20,9 +20,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
-// Breaks runs the named tests with the bug that a patch plants, and returns their output. It fails
-// t unless each of them fails.
-func Breaks(t testing.TB, patch string, packages []string, tests ...string) (output string) {
+// AssertTestsFail runs the named tests with the bug that a patch plants, and returns their output.
+// It fails t unless each of them fails.
+func AssertTestsFail(t testing.TB, patch string, packages []string, tests ...string) (output string) {
 	t.Helper()
 	tier.Default(t, tier.Integration)
 	args := append([]string{"test", "-vet=off", Overlay(t, patch), "-count", "1", "-run", "^(" + strings.Join(tests, "|") + ")$"}, packages...)

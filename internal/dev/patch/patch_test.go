@@ -74,7 +74,7 @@ func TestBreaks_BuildsWithPatchedFiles(t *testing.T) {
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if out := Breaks(t, file, []string{"."}, "TestPlanted"); !strings.Contains(out, "planted") {
+	if out := AssertTestsFail(t, file, []string{"."}, "TestPlanted"); !strings.Contains(out, "planted") {
 		t.Errorf("got %s, want the error of the new test", out)
 	}
 }

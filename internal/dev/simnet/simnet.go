@@ -42,7 +42,7 @@ func (n *Network) Dialer(host string) func(ctx context.Context, address string) 
 		client, server := joined.open()
 		n.mu.Lock()
 		l := n.listeners[address]
-		refused := l == nil || n.separates(joined)
+		refused := l == nil || n.isLinkCut(joined)
 		if !refused {
 			n.links[joined] = true
 		}
@@ -69,14 +69,14 @@ func (n *Network) Isolate(host string, isolated bool) {
 	defer n.mu.Unlock()
 	n.isolated[host] = isolated
 	for l := range n.links {
-		if n.separates(l) {
+		if n.isLinkCut(l) {
 			l.close()
 			delete(n.links, l)
 		}
 	}
 }
 
-func (n *Network) separates(l *link) bool {
+func (n *Network) isLinkCut(l *link) bool {
 	return l.from != "" && l.from != l.to && (n.isolated[l.from] || n.isolated[l.to])
 }
 

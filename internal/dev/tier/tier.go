@@ -53,7 +53,7 @@ func Set(t testing.TB, tier Tier) {
 	if testing.Short() {
 		t.Skipf("-short leaves out the tier %s", tier)
 	}
-	selected, err := selects(os.Getenv(Variable), tier)
+	selected, err := isTierSelected(os.Getenv(Variable), tier)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,9 +75,9 @@ func Default(t testing.TB, tier Tier) {
 	Set(t, tier)
 }
 
-// selects reports whether a value of TEST_TIERS includes a tier. A misspelled name is an error: it
-// would skip tests silently.
-func selects(list string, tier Tier) (bool, error) {
+// isTierSelected reports whether a value of TEST_TIERS includes a tier. A misspelled name is an
+// error: it would skip tests silently.
+func isTierSelected(list string, tier Tier) (bool, error) {
 	if list == "" {
 		return true, nil
 	}

@@ -54,7 +54,7 @@ func setShort(t *testing.T, short bool) {
 
 func TestSelects_RejectsUnknownTier(t *testing.T) {
 	for _, list := range []string{"outages", "smoke, outage", "smoke,"} {
-		if _, err := selects(list, Smoke); err == nil {
+		if _, err := isTierSelected(list, Smoke); err == nil {
 			t.Errorf("%q: got no error, want one", list)
 		}
 	}

@@ -62,12 +62,12 @@ type Broker struct {
 
 // Open locks and empties the broker's directory, and starts listening.
 func Open(ctx context.Context, cfg Config) (*Broker, error) {
-	dir, err := directory(cfg.DataDir)
+	dir, err := brokerDirPath(cfg.DataDir)
 	if err != nil {
 		return nil, err
 	}
 	b := &Broker{ID: rand.Text(), cfg: cfg, failed: make(chan struct{})}
-	if b.lock, err = lock(ctx, dir); err != nil {
+	if b.lock, err = lockDir(ctx, dir); err != nil {
 		return nil, err
 	}
 	if err := b.start(ctx, dir); err != nil {
@@ -105,14 +105,14 @@ func (b *Broker) start(ctx context.Context, dir string) error {
 		return err
 	}
 	address := b.cluster.ListenAddrs()[0]
-	if b.client, err = kgo.NewClient(kgo.SeedBrokers(address), kgo.DialTLSConfig(clientOf(mutual))); err != nil {
+	if b.client, err = kgo.NewClient(kgo.SeedBrokers(address), kgo.DialTLSConfig(clientTLSConfig(mutual))); err != nil {
 		return err
 	}
 	b.Endpoint = endpointOf(run, address)
 	return os.WriteFile(filepath.Join(run, addressFile), []byte(address), 0o600)
 }
 
-func clientOf(server *tls.Config) *tls.Config {
+func clientTLSConfig(server *tls.Config) *tls.Config {
 	return &tls.Config{Certificates: server.Certificates, RootCAs: server.ClientCAs, MinVersion: tls.VersionTLS12}
 }
 
@@ -149,7 +149,7 @@ func (b *Broker) Run(ctx context.Context) error {
 				Fix: "check the disk that holds data_dir, and restart the node; the restart repairs the stores",
 			}
 		case now := <-tick.C:
-			if err := b.trim(ctx, r, now); err != nil && ctx.Err() == nil {
+			if err := b.deleteExpired(ctx, r, now); err != nil && ctx.Err() == nil {
 				b.cfg.Logger.WarnContext(ctx, "the embedded broker cannot delete expired messages", "err", err)
 			}
 		}
@@ -184,9 +184,10 @@ func (b *Broker) Err() error {
 	return nil
 }
 
-// Unread reports whether a topic has messages after a consumer group's committed offsets.
-func (b *Broker) Unread(group, topic string) bool {
-	committed := b.committed(group)
+// HasUnreadMessages reports whether a topic has messages after a consumer group's committed
+// offsets.
+func (b *Broker) HasUnreadMessages(group, topic string) bool {
+	committed := b.committedOffsets(group)
 	for _, info := range b.cluster.PartitionInfos(topic) {
 		if committed[partition{topic, info.Partition}] < info.HighWatermark {
 			return true
@@ -195,9 +196,9 @@ func (b *Broker) Unread(group, topic string) bool {
 	return false
 }
 
-// lock takes the exclusive lock of the broker's directory. It retries briefly, because Find holds a
-// shared lock for a moment.
-func lock(ctx context.Context, dir string) (*os.File, error) {
+// lockDir takes the exclusive lock of the broker's directory. It retries briefly, because Find
+// holds a shared lock for a moment.
+func lockDir(ctx context.Context, dir string) (*os.File, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("creating the directory of the embedded broker: %w", err)
 	}

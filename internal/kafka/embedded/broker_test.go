@@ -132,7 +132,7 @@ func TestTrim_FailsTheBrokerIfAStalledGroupsMessagesAreUnreadable(t *testing.T) 
 				t.Fatal(err)
 			}
 		}
-		if err := b.trim(t.Context(), r, now.Add(time.Duration(minute)*time.Minute)); err != nil {
+		if err := b.deleteExpired(t.Context(), r, now.Add(time.Duration(minute)*time.Minute)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -150,7 +150,7 @@ func TestTrim_FreesDiskSpace(t *testing.T) {
 		after    time.Duration
 		segments int
 	}{{0, 1}, {59 * time.Minute, 1}, {time.Hour, 0}} {
-		if err := b.trim(t.Context(), r, now.Add(step.after)); err != nil {
+		if err := b.deleteExpired(t.Context(), r, now.Add(step.after)); err != nil {
 			t.Fatal(err)
 		}
 		if got, _ := filepath.Glob(filepath.Join(dataDir, brokerDir, runDir, "log", "*", "products*", "*.dat")); len(got) != step.segments {

@@ -37,7 +37,7 @@ type Endpoint struct {
 	Properties map[string]string // of librdkafka
 }
 
-func directory(dataDir string) (string, error) {
+func brokerDirPath(dataDir string) (string, error) {
 	dir, err := filepath.Abs(filepath.Join(dataDir, brokerDir))
 	if err != nil {
 		return "", fmt.Errorf("resolving data_dir: %w", err)
@@ -56,7 +56,7 @@ func endpointOf(run, address string) Endpoint {
 
 // Find returns the endpoint of the broker that runs on a data_dir.
 func Find(dataDir string) (Endpoint, error) {
-	dir, err := directory(dataDir)
+	dir, err := brokerDirPath(dataDir)
 	if err != nil {
 		return Endpoint{}, err
 	}
@@ -68,7 +68,7 @@ func Find(dataDir string) (Endpoint, error) {
 			What: "only the user that runs the node may connect to its embedded broker", Err: err, Fix: "run the command as that user, or with sudo",
 		}
 	// A killed node leaves its files behind.
-	case errors.Is(err, fs.ErrNotExist), err == nil && !locked(dir):
+	case errors.Is(err, fs.ErrNotExist), err == nil && !isDirLocked(dir):
 		return Endpoint{}, &kafkasync.Fault{
 			What: "no embedded broker is running in " + dir,
 			Fix:  "start the node with 'kafkasync run'; if data_dir is relative, run this command in the node's working directory",
@@ -79,14 +79,14 @@ func Find(dataDir string) (Endpoint, error) {
 	return endpointOf(run, string(address)), nil
 }
 
-// Abandoned reports whether a broker ran on a data_dir and was killed.
-func Abandoned(dataDir string) bool {
+// WasKilled reports whether a broker ran on a data_dir and was killed.
+func WasKilled(dataDir string) bool {
 	dir := filepath.Join(dataDir, brokerDir)
 	_, err := os.Stat(filepath.Join(dir, runDir)) // a broker creates runDir while it holds the lock
-	return err == nil && !locked(dir)
+	return err == nil && !isDirLocked(dir)
 }
 
-func locked(dir string) bool {
+func isDirLocked(dir string) bool {
 	f, err := os.Open(filepath.Join(dir, lockFile))
 	if err != nil {
 		return false

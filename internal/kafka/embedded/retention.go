@@ -51,9 +51,9 @@ func newRetention(period time.Duration) *retention {
 	return &retention{period: period, limits: map[partition]int64{}}
 }
 
-// expired records the end offsets and each group's committed offsets, and returns the offsets below
-// which messages can be deleted.
-func (r *retention) expired(now time.Time, ends offsets, committed map[string]offsets) offsets {
+// deletableOffsets records the end offsets and each group's committed offsets, and returns the
+// offsets below which messages can be deleted.
+func (r *retention) deletableOffsets(now time.Time, ends offsets, committed map[string]offsets) offsets {
 	r.ends = append(r.ends, sample{now, ends})
 	for len(r.ends) > 1 && now.Sub(r.ends[1].at) >= maxRetentions*r.period {
 		r.ends = r.ends[1:]
@@ -67,8 +67,8 @@ func (r *retention) expired(now time.Time, ends offsets, committed map[string]of
 		groups[name] = last
 	}
 	r.groups = groups
-	expired, oldest := offsets{}, r.endsBefore(now.Add(-maxRetentions*r.period))
-	for p, offset := range r.endsBefore(now.Add(-r.period)) {
+	expired, oldest := offsets{}, r.endOffsetsAt(now.Add(-maxRetentions*r.period))
+	for p, offset := range r.endOffsetsAt(now.Add(-r.period)) {
 		for _, g := range groups {
 			if read, reads := g.offsets[p]; reads && now.Sub(g.at) < r.period {
 				offset = min(offset, read)
@@ -80,8 +80,8 @@ func (r *retention) expired(now time.Time, ends offsets, committed map[string]of
 	return expired
 }
 
-// endsBefore returns the end offsets of the last sample at or before a time.
-func (r *retention) endsBefore(t time.Time) (ends offsets) {
+// endOffsetsAt returns the end offsets of the last sample at or before a time.
+func (r *retention) endOffsetsAt(t time.Time) (ends offsets) {
 	for _, s := range r.ends {
 		if s.at.After(t) {
 			break
@@ -91,8 +91,8 @@ func (r *retention) endsBefore(t time.Time) (ends offsets) {
 	return ends
 }
 
-// trim deletes the expired messages, and probes the partitions of stalled groups.
-func (b *Broker) trim(ctx context.Context, r *retention, now time.Time) error {
+// deleteExpired deletes the expired messages, and probes the partitions of stalled groups.
+func (b *Broker) deleteExpired(ctx context.Context, r *retention, now time.Time) error {
 	topics, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, b.client)
 	if err != nil {
 		return fmt.Errorf("listing topics: %w", err)
@@ -110,9 +110,9 @@ func (b *Broker) trim(ctx context.Context, r *retention, now time.Time) error {
 	}
 	committed := map[string]offsets{}
 	for _, g := range groups.Groups {
-		committed[g.Group] = b.committed(g.Group)
+		committed[g.Group] = b.committedOffsets(g.Group)
 	}
-	for p, offset := range r.expired(now, ends, committed) {
+	for p, offset := range r.deletableOffsets(now, ends, committed) {
 		if offset > starts[p] {
 			err = errors.Join(err, b.cluster.DeleteRecords(p.topic, p.index, offset))
 		}
@@ -120,16 +120,16 @@ func (b *Broker) trim(ctx context.Context, r *retention, now time.Time) error {
 	for name, g := range r.groups {
 		for p, offset := range g.offsets {
 			if g.at.Before(now) && offset < ends[p] {
-				err = errors.Join(err, b.probe(ctx, name, p, offset))
+				err = errors.Join(err, b.checkReadable(ctx, name, p, offset))
 			}
 		}
 	}
 	return err
 }
 
-// probe repeats the fetch of a group that has stopped advancing, and fails the broker if the
-// messages are unreadable. kfake does not log a read error, and clients retry it forever.
-func (b *Broker) probe(ctx context.Context, group string, p partition, offset int64) error {
+// checkReadable repeats the fetch of a group that has stopped advancing, and fails the broker if
+// the messages are unreadable. kfake does not log a read error, and clients retry it forever.
+func (b *Broker) checkReadable(ctx context.Context, group string, p partition, offset int64) error {
 	topic := b.cluster.TopicInfo(p.topic)
 	if topic == nil {
 		return nil
@@ -152,7 +152,7 @@ func (b *Broker) probe(ctx context.Context, group string, p partition, offset in
 	return nil
 }
 
-func (b *Broker) committed(group string) offsets {
+func (b *Broker) committedOffsets(group string) offsets {
 	found := offsets{}
 	if info := b.cluster.GroupInfo(group); info != nil {
 		for topic, commits := range info.Commits {

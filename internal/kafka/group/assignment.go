@@ -17,12 +17,12 @@ import (
 type Work[P any] struct {
 	// Begin chooses start offsets. found are the partitions to read, and all is every partition of
 	// their topics. It returns an offset and a P for each element of found.
-	Begin func(ctx context.Context, found []*Partition, all []Partition) ([]rdkafka.Place, []P, error)
+	Begin func(ctx context.Context, found []*Partition, all []Partition) ([]rdkafka.Position, []P, error)
 	// Open hands a partition the feed that starts at its offset.
 	Open func(p P, feed Feed)
 	// Done returns each partition's offset to commit, with metadata. A negative offset is not
 	// committed.
-	Done func(partitions []P) []rdkafka.Place
+	Done func(partitions []P) []rdkafka.Position
 	// Stop keeps a partition from starting new work, and reports whether it is still busy with a
 	// handler call or unacknowledged messages.
 	Stop func(p P) (busy bool)
@@ -55,7 +55,7 @@ type Assignment[P any] struct {
 	Partitions map[rdkafka.PartitionKey]P
 	// Last holds the last known offset and metadata of each partition, including partitions of
 	// other members. See restoreOffsets.
-	Last map[rdkafka.PartitionKey]rdkafka.Place
+	Last map[rdkafka.PartitionKey]rdkafka.Position
 
 	Lost       bool      // partitions were lost (session timeout), and none assigned since
 	Committing bool      // a commit is in flight
@@ -86,14 +86,14 @@ type stall struct {
 
 // pendingAssign holds assigned partitions that are not being read yet.
 type pendingAssign struct {
-	positions []rdkafka.Place
+	positions []rdkafka.Position
 	retryAt   time.Time // when to retry finding the start offsets
 	tries     int
 }
 
 // pendingRevoke holds partitions that are released once they are idle, or at the deadline.
 type pendingRevoke[P any] struct {
-	positions  []rdkafka.Place
+	positions  []rdkafka.Position
 	partitions []P // the ones that are being read
 	deadline   time.Time
 	lost       bool // another member may already own the partitions
@@ -101,14 +101,15 @@ type pendingRevoke[P any] struct {
 
 // NewAssignment returns an empty assignment. last is the Last field of this process's previous
 // member.
-func NewAssignment[P any](member Client, work Work[P], last map[rdkafka.PartitionKey]rdkafka.Place, log *slog.Logger) *Assignment[P] {
+func NewAssignment[P any](member Client, work Work[P], last map[rdkafka.PartitionKey]rdkafka.Position, log *slog.Logger) *Assignment[P] {
 	return &Assignment[P]{Partitions: map[rdkafka.PartitionKey]P{}, Last: last, member: member, work: work, log: log, stalls: map[rdkafka.PartitionKey]stall{}}
 }
 
-// Turn completes any pending revocation and assignment that it can, and then waits up to limit for
-// the next group event. A Kafka error that does not end the membership is returned as nonFatal.
-func (a *Assignment[P]) Turn(ctx context.Context, limit time.Duration) (nonFatal, err error) {
-	if err := a.advance(ctx); err != nil {
+// AdvanceAndPoll completes any pending revocation and assignment that it can, and then waits up to
+// limit for the next group event. A Kafka error that does not end the membership is returned as
+// nonFatal.
+func (a *Assignment[P]) AdvanceAndPoll(ctx context.Context, limit time.Duration) (nonFatal, err error) {
+	if err := a.applyPendingRebalance(ctx); err != nil {
 		return nil, err
 	}
 	if !a.settled {
@@ -121,42 +122,42 @@ func (a *Assignment[P]) Turn(ctx context.Context, limit time.Duration) (nonFatal
 	switch e := event.(type) {
 	case rdkafka.Assigned:
 		a.Lost = false
-		a.await(e.Places)
+		a.addPending(e.Places)
 	case rdkafka.Revoked:
 		a.Lost = a.Lost || e.Lost
-		a.leaving = a.leave(e.Places, e.Lost)
+		a.leaving = a.beginRevoke(e.Places, e.Lost)
 	case rdkafka.Committed:
-		return nil, a.committed(e.Err)
+		return nil, a.handleCommitResult(e.Err)
 	case error:
 		return e, nil
 	default:
 		return nil, nil
 	}
-	return nil, a.advance(ctx)
+	return nil, a.applyPendingRebalance(ctx)
 }
 
-// await adds partitions to the pending assignment, and makes all of them due for an immediate
+// addPending adds partitions to the pending assignment, and makes all of them due for an immediate
 // attempt. It merges rather than replaces, because a partition released by Restart may still be
 // pending during a rebalance, and the group does not assign that partition again.
-func (a *Assignment[P]) await(positions []rdkafka.Place) {
-	var all []rdkafka.Place
+func (a *Assignment[P]) addPending(positions []rdkafka.Position) {
+	var all []rdkafka.Position
 	if a.waiting != nil {
-		all = without(a.waiting.positions, positions)
+		all = withoutPartitions(a.waiting.positions, positions)
 	}
 	a.waiting = &pendingAssign{positions: append(all, positions...)}
 }
 
-// without returns the positions whose partitions are not in others.
-func without(positions, others []rdkafka.Place) []rdkafka.Place {
+// withoutPartitions returns the positions whose partitions are not in others.
+func withoutPartitions(positions, others []rdkafka.Position) []rdkafka.Position {
 	has := make(map[rdkafka.PartitionKey]bool, len(others))
 	for _, o := range others {
 		has[o.Key()] = true
 	}
-	return slices.DeleteFunc(slices.Clone(positions), func(p rdkafka.Place) bool { return has[p.Key()] })
+	return slices.DeleteFunc(slices.Clone(positions), func(p rdkafka.Position) bool { return has[p.Key()] })
 }
 
-// leave prepares the revocation of some partitions. The others keep running.
-func (a *Assignment[P]) leave(positions []rdkafka.Place, lost bool) *pendingRevoke[P] {
+// beginRevoke prepares the revocation of some partitions. The others keep running.
+func (a *Assignment[P]) beginRevoke(positions []rdkafka.Position, lost bool) *pendingRevoke[P] {
 	g := &pendingRevoke[P]{positions: positions, lost: lost, deadline: time.Now().Add(a.work.Grace)}
 	for _, at := range positions {
 		if p, ok := a.Partitions[at.Key()]; ok {
@@ -166,8 +167,9 @@ func (a *Assignment[P]) leave(positions []rdkafka.Place, lost bool) *pendingRevo
 	return g
 }
 
-// advance releases revoked partitions and starts assigned ones, as soon as either is possible.
-func (a *Assignment[P]) advance(ctx context.Context) error {
+// applyPendingRebalance releases revoked partitions and starts assigned ones, as soon as either is
+// possible.
+func (a *Assignment[P]) applyPendingRebalance(ctx context.Context) error {
 	if g := a.leaving; g != nil {
 		busy := false
 		for _, p := range g.partitions {
@@ -182,20 +184,20 @@ func (a *Assignment[P]) advance(ctx context.Context) error {
 		}
 	}
 	if w := a.waiting; w != nil && !time.Now().Before(w.retryAt) {
-		return a.takeOver(ctx, w)
+		return a.startPartitions(ctx, w)
 	}
 	return nil
 }
 
 // release commits the partitions' offsets, unless the partitions are lost, and unassigns them.
 func (a *Assignment[P]) release(ctx context.Context, g *pendingRevoke[P]) error {
-	if done := a.done(g.partitions, true); !g.lost {
+	if done := a.offsetsToCommit(g.partitions, true); !g.lost {
 		a.commitNow(ctx, done)
 	}
 	for _, p := range g.partitions {
 		a.work.Drop(p)
 	}
-	var unread []rdkafka.Place
+	var unread []rdkafka.Position
 	for _, at := range g.positions {
 		if _, ok := a.Partitions[at.Key()]; !ok {
 			unread = append(unread, at)
@@ -213,7 +215,7 @@ func (a *Assignment[P]) release(ctx context.Context, g *pendingRevoke[P]) error 
 		}
 	}
 	if a.waiting != nil {
-		if a.waiting.positions = without(a.waiting.positions, g.positions); len(a.waiting.positions) == 0 {
+		if a.waiting.positions = withoutPartitions(a.waiting.positions, g.positions); len(a.waiting.positions) == 0 {
 			a.waiting = nil
 		}
 	}
@@ -224,12 +226,12 @@ func (a *Assignment[P]) release(ctx context.Context, g *pendingRevoke[P]) error 
 	return nil
 }
 
-// takeOver starts reading partitions. Leaderless partitions stay pending, and all stay pending if
-// the start offsets cannot be fetched.
-func (a *Assignment[P]) takeOver(ctx context.Context, w *pendingAssign) error {
-	positions, partitions, moved, err := a.begin(ctx, w.positions)
+// startPartitions starts reading partitions. Leaderless partitions stay pending, and all stay
+// pending if the start offsets cannot be fetched.
+func (a *Assignment[P]) startPartitions(ctx context.Context, w *pendingAssign) error {
+	positions, partitions, moved, err := a.chooseStartOffsets(ctx, w.positions)
 	if err != nil && (rdkafka.IsTransient(err) || errors.As(err, new(*RetryError))) && ctx.Err() == nil {
-		a.retry(w, err)
+		a.scheduleRetry(w, err)
 		return nil
 	}
 	a.waiting = nil
@@ -245,31 +247,32 @@ func (a *Assignment[P]) takeOver(ctx context.Context, w *pendingAssign) error {
 		a.work.Open(p, feeds[i])
 	}
 	a.work.Divide()
-	if w.positions = without(w.positions, positions); len(w.positions) == 0 {
+	if w.positions = withoutPartitions(w.positions, positions); len(w.positions) == 0 {
 		a.work.Show(nil)
 	} else {
 		a.waiting = w
-		a.retry(w, fmt.Errorf("partition %d of topic %s has no leader; waiting for a leader election", w.positions[0].Partition, w.positions[0].Topic))
+		a.scheduleRetry(w, fmt.Errorf("partition %d of topic %s has no leader; waiting for a leader election", w.positions[0].Partition, w.positions[0].Topic))
 	}
 	// Commit before processing, so that the partition's next owner starts there too.
-	a.commitNow(ctx, a.done(moved, true))
+	a.commitNow(ctx, a.offsetsToCommit(moved, true))
 	return nil
 }
 
-// retry schedules the next attempt to find the start offsets, and shows the reason in the status.
-func (a *Assignment[P]) retry(w *pendingAssign, why error) {
+// scheduleRetry schedules the next attempt to find the start offsets, and shows the reason in the
+// status.
+func (a *Assignment[P]) scheduleRetry(w *pendingAssign, why error) {
 	w.tries++
 	w.retryAt = time.Now().Add(Backoff(w.tries, 100*time.Millisecond, 5*time.Second))
 	a.work.Show(a.work.Explain(why))
 }
 
-// begin chooses the start offset of each partition that has a leader. moved are the partitions that
-// do not start at their committed offset.
-func (a *Assignment[P]) begin(ctx context.Context, assigned []rdkafka.Place) (positions []rdkafka.Place, partitions, moved []P, err error) {
+// chooseStartOffsets chooses the start offset of each partition that has a leader. moved are the
+// partitions that do not start at their committed offset.
+func (a *Assignment[P]) chooseStartOffsets(ctx context.Context, assigned []rdkafka.Position) (positions []rdkafka.Position, partitions, moved []P, err error) {
 	if len(assigned) == 0 {
 		return nil, nil, nil, nil
 	}
-	found, all, err := SurveyOf(ctx, a.member, assigned)
+	found, all, err := FetchOffsetsOf(ctx, a.member, assigned)
 	if err != nil {
 		return nil, nil, nil, fmt.Errorf("finding the start offsets: %w", a.work.Explain(err))
 	}
@@ -280,7 +283,7 @@ func (a *Assignment[P]) begin(ctx context.Context, assigned []rdkafka.Place) (po
 		return nil, nil, nil, err
 	}
 	for i, f := range found {
-		if a.Remember(f); positions[i].Offset != f.Committed {
+		if a.RememberCommitted(f); positions[i].Offset != f.Committed {
 			moved = append(moved, partitions[i])
 		}
 	}
@@ -290,27 +293,27 @@ func (a *Assignment[P]) begin(ctx context.Context, assigned []rdkafka.Place) (po
 // Restart unassigns and reassigns partitions whose offsets are no longer valid. They must be idle.
 // It does nothing while a revocation is pending, because librdkafka would mistake this Unassign for
 // the answer to the revocation.
-func (a *Assignment[P]) Restart(ctx context.Context, positions []rdkafka.Place) error {
+func (a *Assignment[P]) Restart(ctx context.Context, positions []rdkafka.Position) error {
 	if len(positions) == 0 || a.leaving != nil {
 		return nil
 	}
-	if err := a.release(ctx, a.leave(positions, false)); err != nil {
+	if err := a.release(ctx, a.beginRevoke(positions, false)); err != nil {
 		return err
 	}
-	a.await(positions)
+	a.addPending(positions)
 	return nil
 }
 
 // Leave commits the offsets and releases all partitions.
 func (a *Assignment[P]) Leave(ctx context.Context) {
-	var positions []rdkafka.Place
+	var positions []rdkafka.Position
 	for at := range a.Partitions {
-		positions = append(positions, rdkafka.Place{Topic: at.Topic, Partition: at.Number})
+		positions = append(positions, rdkafka.Position{Topic: at.Topic, Partition: at.Number})
 	}
 	if len(positions) == 0 {
 		return
 	}
-	if err := a.release(ctx, a.leave(positions, false)); err != nil {
+	if err := a.release(ctx, a.beginRevoke(positions, false)); err != nil {
 		a.log.InfoContext(ctx, "partitions could not be unassigned while leaving the consumer group", "err", err)
 	}
 }
@@ -322,7 +325,7 @@ func (a *Assignment[P]) Leave(ctx context.Context) {
 // at is the offset after the last record taken. end is the end offset from the previous offset
 // poll, which librdkafka has since had time to fetch up to. reads is false while no fetching is
 // expected.
-func (a *Assignment[P]) CheckProgress(at rdkafka.Place, end int64, reads bool) error {
+func (a *Assignment[P]) CheckProgress(at rdkafka.Position, end int64, reads bool) error {
 	if !reads || at.Offset >= end {
 		delete(a.stalls, at.Key())
 		return nil
@@ -340,7 +343,7 @@ func (a *Assignment[P]) CheckProgress(at rdkafka.Place, end int64, reads bool) e
 			a.log.Warn("a broker has returned no records for a partition; waiting longer, in case the broker is reading from tiered storage",
 				"topic", at.Topic, "partition", at.Partition, "offset", at.Offset, "end", end)
 		}
-		a.member.WaitLonger()
+		a.member.ExtendFetchWait()
 		return nil
 	}
 	return fmt.Errorf("partition %d of topic %s is stalled at offset %d, although its end offset is %d: "+

@@ -42,16 +42,16 @@ func TestAssignment_KeepsPendingPartitionAcrossRebalance(t *testing.T) {
 		feeds := map[int32]group.Feed{}
 		var shown error
 		a := group.NewAssignment(m, group.Work[int32]{
-			Begin: func(_ context.Context, found []*group.Partition, _ []group.Partition) (positions []rdkafka.Place, numbers []int32, err error) {
+			Begin: func(_ context.Context, found []*group.Partition, _ []group.Partition) (positions []rdkafka.Position, numbers []int32, err error) {
 				for _, f := range found {
-					positions, numbers = append(positions, rdkafka.Place{Topic: f.Topic, Partition: f.Number}), append(numbers, f.Number)
+					positions, numbers = append(positions, rdkafka.Position{Topic: f.Topic, Partition: f.Number}), append(numbers, f.Number)
 				}
 				return positions, numbers, nil
 			},
 			Open: func(p int32, feed group.Feed) { feeds[p] = feed },
-			Done: func(partitions []int32) (positions []rdkafka.Place) {
+			Done: func(partitions []int32) (positions []rdkafka.Position) {
 				for _, p := range partitions {
-					positions = append(positions, rdkafka.Place{Topic: "t", Partition: p})
+					positions = append(positions, rdkafka.Position{Topic: "t", Partition: p})
 				}
 				return positions
 			},
@@ -61,11 +61,11 @@ func TestAssignment_KeepsPendingPartitionAcrossRebalance(t *testing.T) {
 			Explain: func(err error) error { return err },
 			Show:    func(err error) { shown = err },
 			Every:   time.Second,
-		}, map[rdkafka.PartitionKey]rdkafka.Place{}, slog.New(slog.DiscardHandler))
+		}, map[rdkafka.PartitionKey]rdkafka.Position{}, slog.New(slog.DiscardHandler))
 		defer a.Leave(t.Context())
 		turn := func(limit time.Duration) {
 			for until := time.Now().Add(limit); time.Now().Before(until); {
-				if _, err := a.Turn(t.Context(), 100*time.Millisecond); err != nil {
+				if _, err := a.AdvanceAndPoll(t.Context(), 100*time.Millisecond); err != nil {
 					t.Fatal(err)
 				}
 				if err := a.Commit(false); err != nil {

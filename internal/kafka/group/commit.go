@@ -24,14 +24,14 @@ func (a *Assignment[P]) Commit(all bool) error {
 	if a.Committing {
 		return nil
 	}
-	positions := a.done(slices.Collect(maps.Values(a.Partitions)), all || a.all)
+	positions := a.offsetsToCommit(slices.Collect(maps.Values(a.Partitions)), all || a.all)
 	if a.all = false; len(positions) == 0 {
 		a.settled = a.waiting == nil && a.leaving == nil
 		return nil
 	}
 	a.Committing, a.sentAt = true, now
 	if err := a.member.Commit(positions, false); err != nil {
-		return a.committed(err)
+		return a.handleCommitResult(err)
 	}
 	return nil
 }
@@ -43,10 +43,10 @@ func (a *Assignment[P]) CommitSoon(pause time.Duration) {
 	}
 }
 
-// done returns the offsets to commit for partitions: all, or only those that have changed since the
-// last call.
-func (a *Assignment[P]) done(partitions []P, all bool) []rdkafka.Place {
-	return slices.DeleteFunc(a.work.Done(partitions), func(at rdkafka.Place) bool {
+// offsetsToCommit returns the offsets to commit for partitions: all, or only those that have
+// changed since the last call.
+func (a *Assignment[P]) offsetsToCommit(partitions []P, all bool) []rdkafka.Position {
+	return slices.DeleteFunc(a.work.Done(partitions), func(at rdkafka.Position) bool {
 		if at.Offset < 0 || !all && a.Last[at.Key()] == at {
 			return true
 		}
@@ -55,9 +55,9 @@ func (a *Assignment[P]) done(partitions []P, all bool) []rdkafka.Place {
 	})
 }
 
-// committed handles the result of a commit. It returns nil for errors that a later commit or a
-// rebalance resolves.
-func (a *Assignment[P]) committed(err error) error {
+// handleCommitResult handles the result of a commit. It returns nil for errors that a later commit
+// or a rebalance resolves.
+func (a *Assignment[P]) handleCommitResult(err error) error {
 	a.Committing = false
 	switch {
 	case err == nil:
@@ -78,10 +78,12 @@ func (a *Assignment[P]) committed(err error) error {
 }
 
 // CommitNow commits a partition's offset synchronously.
-func (a *Assignment[P]) CommitNow(ctx context.Context, p P) { a.commitNow(ctx, a.done([]P{p}, true)) }
+func (a *Assignment[P]) CommitNow(ctx context.Context, p P) {
+	a.commitNow(ctx, a.offsetsToCommit([]P{p}, true))
+}
 
 // commitNow commits offsets synchronously.
-func (a *Assignment[P]) commitNow(ctx context.Context, positions []rdkafka.Place) {
+func (a *Assignment[P]) commitNow(ctx context.Context, positions []rdkafka.Position) {
 	if len(positions) == 0 {
 		return
 	}
@@ -97,9 +99,9 @@ func (a *Assignment[P]) commitNow(ctx context.Context, positions []rdkafka.Place
 // old topic. It substitutes the last offset and metadata that this process knows, so that
 // Work.Begin can detect the lost messages.
 func (a *Assignment[P]) restoreOffsets(ctx context.Context, assigned []*Partition) {
-	var restored []rdkafka.Place
+	var restored []rdkafka.Position
 	for _, f := range assigned {
-		if last := a.Last[f.Key()]; f.Committed < 0 && Recreated(idOf(last.Metadata), f.ID) {
+		if last := a.Last[f.Key()]; f.Committed < 0 && TopicRecreated(topicIDFromMetadata(last.Metadata), f.ID) {
 			f.Committed, f.Note = last.Offset, last.Metadata
 			restored = append(restored, last)
 		}
@@ -108,10 +110,10 @@ func (a *Assignment[P]) restoreOffsets(ctx context.Context, assigned []*Partitio
 	a.commitNow(ctx, restored)
 }
 
-// Remember records the committed offset of another member's partition for restoreOffsets: this
-// process may be assigned the partition after its topic is recreated.
-func (a *Assignment[P]) Remember(f *Partition) {
+// RememberCommitted records the committed offset of another member's partition for restoreOffsets:
+// this process may be assigned the partition after its topic is recreated.
+func (a *Assignment[P]) RememberCommitted(f *Partition) {
 	if f.Committed >= 0 {
-		a.Last[f.Key()] = rdkafka.Place{Topic: f.Topic, Partition: f.Number, Offset: f.Committed, Metadata: f.Note}
+		a.Last[f.Key()] = rdkafka.Position{Topic: f.Topic, Partition: f.Number, Offset: f.Committed, Metadata: f.Note}
 	}
 }

@@ -9,9 +9,9 @@ import (
 // new format needs a new version.
 const metadataVersion = "1"
 
-// Note formats the metadata that is committed with an offset: the topic ID, followed by numbers
-// that the caller defines.
-func Note(id string, numbers ...int64) string {
+// FormatMetadata formats the metadata that is committed with an offset: the topic ID, followed by
+// numbers that the caller defines.
+func FormatMetadata(id string, numbers ...int64) string {
 	if id == "" {
 		id = "-"
 	}
@@ -22,9 +22,10 @@ func Note(id string, numbers ...int64) string {
 	return strings.Join(words, " ")
 }
 
-// ParseNote parses metadata that FormatMetadata wrote with the same count of numbers. It returns
-// false for anything else, such as the metadata of other tools that commit offsets for the group.
-func ParseNote(text string, numbers ...*int64) (id string, ok bool) {
+// ParseMetadata parses metadata that FormatMetadata wrote with the same count of numbers. It
+// returns false for anything else, such as the metadata of other tools that commit offsets for the
+// group.
+func ParseMetadata(text string, numbers ...*int64) (id string, ok bool) {
 	words := strings.Fields(text)
 	if len(words) != 2+len(numbers) || words[0] != metadataVersion {
 		return "", false
@@ -45,12 +46,12 @@ func ParseNote(text string, numbers ...*int64) (id string, ok bool) {
 	return words[1], true
 }
 
-// Recreated reports whether a change of topic ID from was to is shows that the topic was recreated.
-// Brokers before 2.8 have no topic IDs and report "".
-func Recreated(was, is string) bool { return was != is && was != "" && is != "" }
+// TopicRecreated reports whether a change of topic ID from was to is shows that the topic was
+// recreated. Brokers before 2.8 have no topic IDs and report "".
+func TopicRecreated(was, is string) bool { return was != is && was != "" && is != "" }
 
-// idOf returns the topic ID in commit metadata, or "" if there is none.
-func idOf(metadata string) string {
+// topicIDFromMetadata returns the topic ID in commit metadata, or "" if there is none.
+func topicIDFromMetadata(metadata string) string {
 	words := strings.Fields(metadata)
 	if len(words) < 2 || words[0] != metadataVersion || words[1] == "-" {
 		return ""

@@ -51,9 +51,9 @@ func (d *Decoder) Read(m *kafkasync.Message, headers []Header, other func(name s
 		case "xid":
 			err = m.SetHeader("xid", h.Value)
 		case "pipeline":
-			is, m.Pipeline = hasPipeline, d.reuse(&d.pipeline, h.Value)
+			is, m.Pipeline = hasPipeline, d.internCached(&d.pipeline, h.Value)
 		case "table":
-			is, m.Table = hasTable, d.reuse(&d.table, h.Value)
+			is, m.Table = hasTable, d.internCached(&d.table, h.Value)
 		case "for":
 			m.For = d.intern(h.Value)
 		case "pos":
@@ -81,8 +81,9 @@ func (d *Decoder) Read(m *kafkasync.Message, headers []Header, other func(name s
 	return errs
 }
 
-// reuse returns b as a string. It skips intern in the common case that b equals the last value.
-func (d *Decoder) reuse(last *string, b []byte) string {
+// internCached returns b as a string. It skips intern in the common case that b equals the last
+// value.
+func (d *Decoder) internCached(last *string, b []byte) string {
 	if string(b) != *last {
 		*last = d.intern(b)
 	}

@@ -46,12 +46,12 @@ type Events interface {
 type Holder interface {
 	// Assign answers an rdkafka.Assigned. It returns one Feed per position, in order, each starting
 	// at that position's offset.
-	Assign(positions []rdkafka.Place) ([]Feed, error)
+	Assign(positions []rdkafka.Position) ([]Feed, error)
 	// Unassign answers an rdkafka.Revoked. The partitions' feeds must have been closed.
-	Unassign(positions []rdkafka.Place) error
+	Unassign(positions []rdkafka.Position) error
 	// Commit stores offsets with their metadata. It fails if the group has fenced this member. If
 	// wait is false it returns immediately, and Poll later returns an rdkafka.Committed.
-	Commit(positions []rdkafka.Place, wait bool) error
+	Commit(positions []rdkafka.Position, wait bool) error
 }
 
 // Feed delivers the records of one partition, in order. One goroutine at a time may use it, which
@@ -64,7 +64,7 @@ type Feed interface {
 	// far it has been read.
 	//
 	// After an error that satisfies rdkafka.IsOutOfRange, Take returns no more records. After one
-	// that satisfies rdkafka.IsFetchedAgain, it may return more.
+	// that satisfies rdkafka.IsRetriedFetchError, it may return more.
 	Take(buffer *rdkafka.Records, maxRecords, size int, each func(*Record)) error
 	Close()
 }
@@ -94,9 +94,9 @@ type Offsets interface {
 type Client interface {
 	Member
 	Claims
-	// WaitLonger raises the fetch wait for some minutes, so that brokers have time to read from
-	// tiered storage.
-	WaitLonger()
+	// ExtendFetchWait raises the fetch wait for some minutes, so that brokers have time to read
+	// from tiered storage.
+	ExtendFetchWait()
 	// Fetched returns a partition's end offset as of the last fetch, or -1 if it was never fetched.
 	// Any goroutine may call it.
 	Fetched(topic string, partition int32) int64
@@ -106,15 +106,15 @@ type Client interface {
 type Claims interface {
 	// Unclaimed returns the positions whose partitions are not assigned to another member. It
 	// returns none while the group is rebalancing.
-	Unclaimed(ctx context.Context, positions []rdkafka.Place) ([]rdkafka.Place, error)
+	Unclaimed(ctx context.Context, positions []rdkafka.Position) ([]rdkafka.Position, error)
 }
 
 // Partition holds a partition's start, end and committed offsets.
-type Partition = rdkafka.Standing
+type Partition = rdkafka.PartitionOffsets
 
-// SurveyOf returns the offsets of the given partitions, in order, and of all partitions of their
-// topics.
-func SurveyOf(ctx context.Context, o Offsets, positions []rdkafka.Place) (of []*Partition, all []Partition, err error) {
+// FetchOffsetsOf returns the offsets of the given partitions, in order, and of all partitions of
+// their topics.
+func FetchOffsetsOf(ctx context.Context, o Offsets, positions []rdkafka.Position) (of []*Partition, all []Partition, err error) {
 	topics := map[string]bool{}
 	for _, p := range positions {
 		topics[p.Topic] = true

@@ -121,7 +121,7 @@ func Join(admin Admin, brokers []string, group string, size int, s Settings, log
 
 // Poll implements Events. It drops the events of librdkafka that do not concern a member.
 func (k *Kafka) Poll(limit time.Duration) (event any, err error) {
-	if wait, changed := k.pace.next(time.Now()); changed {
+	if wait, changed := k.pace.nextFetchWait(time.Now()); changed {
 		backoff := k.backoff
 		if k.pace.isIdle() {
 			backoff = max(backoff, idleBackoff)
@@ -146,15 +146,15 @@ func (k *Kafka) Poll(limit time.Duration) (event any, err error) {
 	}
 }
 
-// WaitLonger implements Client.
-func (k *Kafka) WaitLonger() { k.pace.remoteUntil = time.Now().Add(remoteFor) }
+// ExtendFetchWait implements Client.
+func (k *Kafka) ExtendFetchWait() { k.pace.remoteUntil = time.Now().Add(remoteFor) }
 
 // Size implements Events.
 func (k *Kafka) Size() int { return k.size }
 
 // Unclaimed implements Claims. It opens a new client, because calls are rare and are made when the
 // member's own client may be broken.
-func (k *Kafka) Unclaimed(ctx context.Context, positions []rdkafka.Place) ([]rdkafka.Place, error) {
+func (k *Kafka) Unclaimed(ctx context.Context, positions []rdkafka.Position) ([]rdkafka.Position, error) {
 	admin, err := rdkafka.NewGroupAdmin(k.properties, k.token)
 	if err != nil {
 		return nil, err
@@ -168,7 +168,7 @@ func (k *Kafka) Unclaimed(ctx context.Context, positions []rdkafka.Place) ([]rdk
 		return nil, nil
 	}
 	self := k.MemberID()
-	return slices.DeleteFunc(slices.Clone(positions), func(p rdkafka.Place) bool {
+	return slices.DeleteFunc(slices.Clone(positions), func(p rdkafka.Position) bool {
 		owner, assigned := described.Owners[p.Key()]
 		return assigned && owner != self
 	}), nil
@@ -186,7 +186,7 @@ func (k *Kafka) Close() {
 }
 
 // Assign implements Holder.
-func (k *Kafka) Assign(positions []rdkafka.Place) ([]Feed, error) {
+func (k *Kafka) Assign(positions []rdkafka.Position) ([]Feed, error) {
 	partitions, err := k.Consumer.Assign(positions)
 	if err != nil {
 		return nil, err

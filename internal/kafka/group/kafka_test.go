@@ -62,8 +62,8 @@ func TestUnclaimed_TimesOutWithoutAborting(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer m.Close()
-	hurry := devfake.Delay(cluster, 20*time.Millisecond, kmsg.FindCoordinator, kmsg.ConsumerGroupDescribe, kmsg.DescribeGroups)
-	positions := []rdkafka.Place{{Topic: "products"}, {Topic: "orders"}}
+	hurry := devfake.DelayResponses(cluster, 20*time.Millisecond, kmsg.FindCoordinator, kmsg.ConsumerGroupDescribe, kmsg.DescribeGroups)
+	positions := []rdkafka.Position{{Topic: "products"}, {Topic: "orders"}}
 	for timeout := time.Millisecond; timeout < 100*time.Millisecond; timeout += timeout / 2 { // the deadline passes in every phase
 		ctx, cancel := context.WithTimeout(t.Context(), timeout)
 		_, _ = m.Unclaimed(ctx, positions)

@@ -49,8 +49,8 @@ func newPace(busy time.Duration, chosen bool) *pace {
 	return p
 }
 
-// next returns the wait for the next fetches, and whether it has changed.
-func (p *pace) next(now time.Time) (wait time.Duration, changed bool) {
+// nextFetchWait returns the wait for the next fetches, and whether it has changed.
+func (p *pace) nextFetchWait(now time.Time) (wait time.Duration, changed bool) {
 	switch {
 	case now.Before(p.remoteUntil):
 		wait = max(p.busy, remoteWait)

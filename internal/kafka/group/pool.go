@@ -125,8 +125,8 @@ func (a *PoolAdmin) ListOffsets(
 }
 
 // Committed implements rdkafka.CommitReader.
-func (a *PoolAdmin) Committed(ctx context.Context, positions []rdkafka.Place, _ time.Duration) ([]rdkafka.Place, error) {
-	var committed map[rdkafka.PartitionKey]rdkafka.Place
+func (a *PoolAdmin) Committed(ctx context.Context, positions []rdkafka.Position, _ time.Duration) ([]rdkafka.Position, error) {
+	var committed map[rdkafka.PartitionKey]rdkafka.Position
 	err := a.withGroups(ctx, func(admin *rdkafka.GroupAdmin) (err error) {
 		committed, err = admin.Commits(ctx, a.group)
 		return err
@@ -146,7 +146,7 @@ func (a *PoolAdmin) Committed(ctx context.Context, positions []rdkafka.Place, _ 
 }
 
 // Commit commits offsets for the group. It fails if the group has members.
-func (a *PoolAdmin) Commit(ctx context.Context, positions []rdkafka.Place) error {
+func (a *PoolAdmin) Commit(ctx context.Context, positions []rdkafka.Position) error {
 	return a.withGroups(ctx, func(admin *rdkafka.GroupAdmin) error { return admin.Commit(ctx, a.group, positions) })
 }
 
@@ -169,7 +169,7 @@ type queuedCommits struct {
 	member rdkafka.CommitReader
 }
 
-func (q queuedCommits) Committed(ctx context.Context, positions []rdkafka.Place, limit time.Duration) ([]rdkafka.Place, error) {
+func (q queuedCommits) Committed(ctx context.Context, positions []rdkafka.Position, limit time.Duration) ([]rdkafka.Position, error) {
 	queueing, cancel := context.WithTimeout(ctx, maxQueueTime)
 	defer cancel()
 	defer q.gate.enter(queueing)()

@@ -28,7 +28,7 @@ var ErrAlone = errors.New("waiting for Kafka to acknowledge the producer's first
 type Batch struct {
 	records []C.ks_record
 	bytes   []byte
-	// Byte positions within the last record, for AddAlike:
+	// Byte positions within the last record, for AddWithSameHeaders:
 	headers int // start of its headers
 	size    int // the length field of its last header's value
 	last    int // start of that value
@@ -51,9 +51,9 @@ func (b *Batch) Add(t *Topic, partition int32, cost int64, key, value []byte, he
 	}
 }
 
-// AddAlike appends a record with the previous record's headers, except for the value of the last
-// header. The previous record must have headers. AddAlike is faster than Add.
-func (b *Batch) AddAlike(t *Topic, partition int32, cost int64, key, value, last []byte) {
+// AddWithSameHeaders appends a record with the previous record's headers, except for the value of
+// the last header. The previous record must have headers. AddWithSameHeaders is faster than Add.
+func (b *Batch) AddWithSameHeaders(t *Topic, partition int32, cost int64, key, value, last []byte) {
 	b.add(t, partition, cost, key, value, int(b.records[len(b.records)-1].headers))
 	shift := len(b.bytes) - b.headers
 	b.bytes = append(b.bytes, b.bytes[b.headers:b.last]...)
@@ -65,13 +65,13 @@ func (b *Batch) AddAlike(t *Topic, partition int32, cost int64, key, value, last
 func (b *Batch) add(t *Topic, partition int32, cost int64, key, value []byte, headers int) {
 	b.records = append(b.records, C.ks_record{
 		topic: C.uintptr_t(uintptr(unsafe.Pointer(t.handle))), partition: C.int32_t(partition), cost: C.uint32_t(cost),
-		at: C.uint64_t(len(b.bytes)), key: length(key), value: length(value), headers: C.int32_t(headers),
+		at: C.uint64_t(len(b.bytes)), key: lengthOrNull(key), value: lengthOrNull(value), headers: C.int32_t(headers),
 	})
 	b.bytes = append(b.bytes, key...)
 	b.bytes = append(b.bytes, value...)
 }
 
-func length(b []byte) C.int64_t {
+func lengthOrNull(b []byte) C.int64_t {
 	if b == nil {
 		return -1
 	}
@@ -112,15 +112,15 @@ func (p *Producer) Produce(b *Batch, from int) (int, error) {
 	if done.alone != 0 {
 		return int(done.taken), ErrAlone
 	}
-	return int(done.taken), failure(done.err)
+	return int(done.taken), errorFromCode(done.err)
 }
 
-// Drained tells the producer that all delivery reports have been polled, so that no record needs to
-// wait for another. Without it, Produce could return ErrAlone forever: after an outage longer than
-// metadata.max.age.ms, librdkafka forgets a topic's partitions. If the topic has grown meanwhile, a
-// first record goes to an unexpected partition, and its acknowledgement unblocks only that
-// partition.
-func (p *Producer) Drained() {
+// MarkDrained tells the producer that all delivery reports have been polled, so that no record
+// needs to wait for another. Without it, Produce could return ErrAlone forever: after an outage
+// longer than metadata.max.age.ms, librdkafka forgets a topic's partitions. If the topic has grown
+// meanwhile, a first record goes to an unexpected partition, and its acknowledgement unblocks only
+// that partition.
+func (p *Producer) MarkDrained() {
 	for _, t := range p.topics {
 		C.ks_drained(t.handle)
 	}

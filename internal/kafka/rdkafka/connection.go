@@ -36,9 +36,10 @@ func Defaults(clientID string) map[string]string {
 	}
 }
 
-// Command returns the start of a command line for one of Kafka's tools, such as kafka-topics.sh. If
-// clients need TLS or SASL, so does the tool, or it hangs for a minute and fails.
-func Command(tool string, brokers []string, properties map[string]string) string {
+// ToolCommand returns the start of a command line for one of Kafka's tools, such as
+// kafka-topics.sh. If clients need TLS or SASL, so does the tool, or it hangs for a minute and
+// fails.
+func ToolCommand(tool string, brokers []string, properties map[string]string) string {
 	line := tool + " --bootstrap-server " + strings.Join(brokers, ",")
 	if protocol := properties["security.protocol"]; protocol != "" && !strings.EqualFold(protocol, "plaintext") {
 		line += " --command-config client.properties"
@@ -59,14 +60,14 @@ func usesIAM(properties map[string]string) bool {
 	return properties["sasl.oauthbearer.config"] == iamMarker
 }
 
-// Grant returns the command that grants ACLs, such as "--topic products --operation Read", to the
-// client's principal.
-func Grant(brokers []string, properties map[string]string, rights string) string {
+// GrantACLCommand returns the command that grants ACLs, such as "--topic products --operation
+// Read", to the client's principal.
+func GrantACLCommand(brokers []string, properties map[string]string, rights string) string {
 	if usesIAM(properties) { // Kafka's ACLs do not apply to IAM identities
 		return "in the IAM policy, allow the kafka-cluster actions that correspond to " + rights
 	}
 	user := cmp.Or(properties["sasl.username"], "PRINCIPAL")
-	return Command("kafka-acls.sh", brokers, properties) + " --add --allow-principal 'User:" + user + "' " + rights
+	return ToolCommand("kafka-acls.sh", brokers, properties) + " --add --allow-principal 'User:" + user + "' " + rights
 }
 
 // Fault returns a Fault of class Wait for a connection, TLS or authentication error, and nil for

@@ -35,8 +35,8 @@ type Consumer struct {
 	commitErr error // the first error among the answered ones
 }
 
-// Place is a partition, an offset, and the metadata committed with the offset.
-type Place struct {
+// Position is a partition, an offset, and the metadata committed with the offset.
+type Position struct {
 	Topic     string
 	Partition int32
 	Offset    int64
@@ -44,16 +44,16 @@ type Place struct {
 }
 
 // Key returns the partition's key.
-func (p Place) Key() PartitionKey { return PartitionKey{p.Topic, p.Partition} }
+func (p Position) Key() PartitionKey { return PartitionKey{p.Topic, p.Partition} }
 
 // Assigned is the event for partitions that the group adds to this member. The caller must answer
 // with Assign, giving a start offset for each.
-type Assigned struct{ Places []Place }
+type Assigned struct{ Places []Position }
 
 // Revoked is the event for partitions that the group takes away. The caller must finish its work on
 // them and answer with Unassign. If Lost is set, another member may already own them.
 type Revoked struct {
-	Places []Place
+	Places []Position
 	Lost   bool
 }
 
@@ -64,7 +64,7 @@ type Committed struct{ Err error }
 // switch automatic commits off. It does not wait for a broker.
 func NewConsumer(properties map[string]string) (*Consumer, error) {
 	const events = C.RD_KAFKA_EVENT_REBALANCE | C.RD_KAFKA_EVENT_OFFSET_COMMIT | C.RD_KAFKA_EVENT_STATS
-	handle, err := start(C.RD_KAFKA_CONSUMER, properties, events)
+	handle, err := newClientHandle(C.RD_KAFKA_CONSUMER, properties, events)
 	if err != nil {
 		return nil, err
 	}
@@ -77,7 +77,7 @@ func NewConsumer(properties map[string]string) (*Consumer, error) {
 	c := &Consumer{client: client{handle: handle, queue: queue, brokers: properties["bootstrap.servers"], closing: make(chan struct{})}}
 	if code := C.rd_kafka_set_log_queue(handle, queue); code != 0 {
 		c.Close()
-		return nil, fmt.Errorf("reading librdkafka's log: %w", failure(code))
+		return nil, fmt.Errorf("reading librdkafka's log: %w", errorFromCode(code))
 	}
 	if c.events, err = newPipe(); err != nil {
 		c.Close()
@@ -107,13 +107,13 @@ func (c *Consumer) Close() {
 
 // Subscribe joins the group for these topics, which replace those of an earlier call.
 func (c *Consumer) Subscribe(topics []string) error {
-	positions := make([]Place, len(topics))
+	positions := make([]Position, len(topics))
 	for i, t := range topics {
-		positions[i] = Place{Topic: t, Partition: C.RD_KAFKA_PARTITION_UA}
+		positions[i] = Position{Topic: t, Partition: C.RD_KAFKA_PARTITION_UA}
 	}
-	list := listOf(positions)
+	list := toPartitionList(positions)
 	defer C.rd_kafka_topic_partition_list_destroy(list)
-	return failure(C.rd_kafka_subscribe(c.handle, list))
+	return errorFromCode(C.rd_kafka_subscribe(c.handle, list))
 }
 
 // Poll waits for the next event, until the limit or until Interrupt is called. It returns an
@@ -127,7 +127,7 @@ func (c *Consumer) Poll(limit time.Duration) any {
 	defer C.rd_kafka_event_destroy(event)
 	switch C.rd_kafka_event_type(event) {
 	case C.RD_KAFKA_EVENT_REBALANCE:
-		positions := positionsOf(C.rd_kafka_event_topic_partition_list(event))
+		positions := fromPartitionList(C.rd_kafka_event_topic_partition_list(event))
 		if ck.ErrorCode(C.rd_kafka_event_error(event)) == ck.ErrAssignPartitions {
 			c.lost = false
 			return Assigned{positions}
@@ -145,7 +145,7 @@ func (c *Consumer) Poll(limit time.Duration) any {
 	case C.RD_KAFKA_EVENT_STATS:
 		return Statistics(C.GoString(C.rd_kafka_event_stats(event)))
 	default:
-		return c.read(event)
+		return c.convertEvent(event)
 	}
 }
 
@@ -153,7 +153,7 @@ func (c *Consumer) Poll(limit time.Duration) any {
 type Statistics string
 
 // Assign adds partitions, to be read from the given offsets, and returns them in the same order.
-func (c *Consumer) Assign(positions []Place) ([]*Partition, error) {
+func (c *Consumer) Assign(positions []Position) ([]*Partition, error) {
 	partitions := make([]*Partition, 0, len(positions))
 	for _, p := range positions {
 		name := C.CString(p.Topic)
@@ -168,7 +168,7 @@ func (c *Consumer) Assign(positions []Place) ([]*Partition, error) {
 		c.arrivals.watch(queue.queue)
 		partitions = append(partitions, &Partition{queue: queue})
 	}
-	list := listOf(positions)
+	list := toPartitionList(positions)
 	defer C.rd_kafka_topic_partition_list_destroy(list)
 	if err := takeError(C.rd_kafka_incremental_assign(c.handle, list)); err != nil {
 		closeAll(partitions)
@@ -178,8 +178,8 @@ func (c *Consumer) Assign(positions []Place) ([]*Partition, error) {
 }
 
 // Unassign releases partitions. They must have been closed.
-func (c *Consumer) Unassign(positions []Place) error {
-	list := listOf(positions)
+func (c *Consumer) Unassign(positions []Position) error {
+	list := toPartitionList(positions)
 	defer C.rd_kafka_topic_partition_list_destroy(list)
 	if err := takeError(C.rd_kafka_incremental_unassign(c.handle, list)); err != nil {
 		return fmt.Errorf("unassigning partitions: %w", err)
@@ -196,7 +196,7 @@ const commitPart = 100
 // group has fenced the member. If wait is true, it returns once a broker has responded, or with an
 // error after Patience, in which case the commit may still take effect. Otherwise it returns
 // immediately, and Poll later returns a Committed. After an error, some offsets may be committed.
-func (c *Consumer) Commit(positions []Place, wait bool) error {
+func (c *Consumer) Commit(positions []Position, wait bool) error {
 	if !wait {
 		parts, err := c.sendCommit(positions, c.queue)
 		c.parts += parts
@@ -220,10 +220,10 @@ func (c *Consumer) Commit(positions []Place, wait bool) error {
 }
 
 // sendCommit sends the requests of a commit, and returns how many responses queue will receive.
-func (c *Consumer) sendCommit(positions []Place, queue *C.rd_kafka_queue_t) (parts int, err error) {
+func (c *Consumer) sendCommit(positions []Position, queue *C.rd_kafka_queue_t) (parts int, err error) {
 	for part := range slices.Chunk(positions, commitPart) {
-		list := listOf(part)
-		err := failure(C.rd_kafka_commit_queue(c.handle, list, queue, nil, nil))
+		list := toPartitionList(part)
+		err := errorFromCode(C.rd_kafka_commit_queue(c.handle, list, queue, nil, nil))
 		C.rd_kafka_topic_partition_list_destroy(list)
 		if err != nil {
 			return parts, err
@@ -238,8 +238,8 @@ func (c *Consumer) sendCommit(positions []Place, queue *C.rd_kafka_queue_t) (par
 // single int cannot be torn.
 func (c *Consumer) SetFetchPace(wait, backoff time.Duration) error {
 	conf := C.rd_kafka_conf(c.handle)
-	return errors.Join(set(conf, "fetch.wait.max.ms", strconv.FormatInt(wait.Milliseconds(), 10)),
-		set(conf, "fetch.queue.backoff.ms", strconv.FormatInt(backoff.Milliseconds(), 10)))
+	return errors.Join(setProperty(conf, "fetch.wait.max.ms", strconv.FormatInt(wait.Milliseconds(), 10)),
+		setProperty(conf, "fetch.queue.backoff.ms", strconv.FormatInt(backoff.Milliseconds(), 10)))
 }
 
 // Fetched returns a partition's end offset as of the last fetch, or -1 if it was never fetched. It
@@ -268,14 +268,14 @@ func (c *Consumer) MemberID() string {
 // Committed returns the group's committed offsets and metadata for the given partitions, in order.
 // The offset is -1 for a partition without a commit. It returns when ctx ends or after limit at the
 // latest, and is safe for concurrent use.
-func (c *Consumer) Committed(ctx context.Context, positions []Place, limit time.Duration) ([]Place, error) {
-	list := listOf(positions)
-	var found []Place
+func (c *Consumer) Committed(ctx context.Context, positions []Position, limit time.Duration) ([]Position, error) {
+	list := toPartitionList(positions)
+	var found []Position
 	answered := make(chan error, 1)
 	c.calls.Go(func() { // in a goroutine, because the call cannot be cancelled
 		defer C.rd_kafka_topic_partition_list_destroy(list)
 		code := C.rd_kafka_committed(c.handle, list, C.int(limit.Milliseconds()))
-		err := failure(code)
+		err := errorFromCode(code)
 		switch {
 		case err == nil:
 			found, err = committedPositions(list)
@@ -318,10 +318,10 @@ func (c *Consumer) forceConnect() {
 }
 
 // committedPositions returns the committed offsets in a list, or the first partition error.
-func committedPositions(list *C.rd_kafka_topic_partition_list_t) ([]Place, error) {
-	found := positionsOf(list)
+func committedPositions(list *C.rd_kafka_topic_partition_list_t) ([]Position, error) {
+	found := fromPartitionList(list)
 	for i := range found {
-		if err := failure(elements(list)[i].err); err != nil {
+		if err := errorFromCode(elements(list)[i].err); err != nil {
 			return nil, err
 		}
 		found[i].Offset = max(found[i].Offset, -1)
@@ -336,18 +336,18 @@ func committedError(event *C.rd_kafka_event_t) error {
 		return nil // there was nothing to commit
 	}
 	if code != 0 || list == nil {
-		return failure(code)
+		return errorFromCode(code)
 	}
 	for i := range elements(list) {
-		if err := failure(elements(list)[i].err); err != nil {
+		if err := errorFromCode(elements(list)[i].err); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// listOf converts positions to a librdkafka list, which the caller must destroy.
-func listOf(positions []Place) *C.rd_kafka_topic_partition_list_t {
+// toPartitionList converts positions to a librdkafka list, which the caller must destroy.
+func toPartitionList(positions []Position) *C.rd_kafka_topic_partition_list_t {
 	list := C.rd_kafka_topic_partition_list_new(C.int(len(positions)))
 	for _, p := range positions {
 		name := C.CString(p.Topic)
@@ -362,13 +362,13 @@ func listOf(positions []Place) *C.rd_kafka_topic_partition_list_t {
 	return list
 }
 
-func positionsOf(list *C.rd_kafka_topic_partition_list_t) []Place {
+func fromPartitionList(list *C.rd_kafka_topic_partition_list_t) []Position {
 	if list == nil {
 		return nil
 	}
-	positions := make([]Place, 0, int(list.cnt))
+	positions := make([]Position, 0, int(list.cnt))
 	for _, e := range elements(list) {
-		position := Place{Topic: C.GoString(e.topic), Partition: int32(e.partition), Offset: int64(e.offset)}
+		position := Position{Topic: C.GoString(e.topic), Partition: int32(e.partition), Offset: int64(e.offset)}
 		if e.metadata != nil {
 			position.Metadata = string(C.GoBytes(e.metadata, C.int(e.metadata_size)))
 		}
@@ -387,11 +387,11 @@ func takeError(e *C.rd_kafka_error_t) error {
 		return nil
 	}
 	defer C.rd_kafka_error_destroy(e)
-	return errorOf(e)
+	return toGoError(e)
 }
 
-// errorOf converts a librdkafka error object, which may be nil.
-func errorOf(e *C.rd_kafka_error_t) error {
+// toGoError converts a librdkafka error object, which may be nil.
+func toGoError(e *C.rd_kafka_error_t) error {
 	if e == nil {
 		return nil
 	}

@@ -144,7 +144,7 @@ func TestCommitted_EndsWithContext(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	mustEnd(t, "the question", func() {
 		time.AfterFunc(50*time.Millisecond, cancel)
-		if _, err := c.Committed(ctx, []rdkafka.Place{{Topic: "products"}}, time.Minute); !errors.Is(err, context.Canceled) {
+		if _, err := c.Committed(ctx, []rdkafka.Position{{Topic: "products"}}, time.Minute); !errors.Is(err, context.Canceled) {
 			t.Errorf("got %v, want that it was cancelled", err)
 		}
 	})

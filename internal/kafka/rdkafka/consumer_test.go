@@ -181,7 +181,7 @@ func TestCommit_RoundTripsMetadata(t *testing.T) {
 	brokers := filled(t, 1)
 	c := join(t, brokers, nil)
 	assigned(t, c)
-	positions := []rdkafka.Place{{Topic: "products", Partition: 0, Offset: 1, Metadata: "how far"}}
+	positions := []rdkafka.Position{{Topic: "products", Partition: 0, Offset: 1, Metadata: "how far"}}
 	if err := c.Commit(positions, true); err != nil {
 		t.Errorf("a commit that waits: %v", err)
 	}
@@ -191,8 +191,8 @@ func TestCommit_RoundTripsMetadata(t *testing.T) {
 	if done := await[rdkafka.Committed](t, c); done.Err != nil {
 		t.Errorf("what came of it: %v", done.Err)
 	}
-	want := []rdkafka.Place{positions[0], {Topic: "products", Partition: 1, Offset: -1}}
-	if got, err := c.Committed(t.Context(), []rdkafka.Place{{Topic: "products"}, {Topic: "products", Partition: 1}}, 10*time.Second); err != nil || !slices.Equal(got, want) {
+	want := []rdkafka.Position{positions[0], {Topic: "products", Partition: 1, Offset: -1}}
+	if got, err := c.Committed(t.Context(), []rdkafka.Position{{Topic: "products"}, {Topic: "products", Partition: 1}}, 10*time.Second); err != nil || !slices.Equal(got, want) {
 		t.Errorf("got %v, error %v, want %v", got, err, want)
 	}
 }

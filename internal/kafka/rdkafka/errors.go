@@ -25,8 +25,8 @@ func IsFenced(err error) bool {
 	return IsCode(err, ck.ErrIllegalGeneration, ck.ErrUnknownMemberID)
 }
 
-// IsMissing reports whether a topic does not exist.
-func IsMissing(err error) bool {
+// IsTopicMissing reports whether a topic does not exist.
+func IsTopicMissing(err error) bool {
 	return IsCode(err, ck.ErrUnknownTopicOrPart, ck.ErrUnknownTopic, ck.ErrUnknownTopicID)
 }
 
@@ -46,7 +46,7 @@ func IsUnreachable(err error) bool {
 // IsTransient reports whether a consumer error goes away by itself, as when a broker restarts or a
 // topic does not exist yet.
 func IsTransient(err error) bool {
-	return errors.Is(err, context.DeadlineExceeded) || IsUnreachable(err) || IsMissing(err) || IsCode(err,
+	return errors.Is(err, context.DeadlineExceeded) || IsUnreachable(err) || IsTopicMissing(err) || IsCode(err,
 		ck.ErrTimedOutQueue, ck.ErrWaitCoord, ck.ErrState, ck.ErrInProgress, ck.ErrPrevInProgress, ck.ErrRequestTimedOut,
 		ck.ErrNetworkException, ck.ErrRebalanceInProgress, ck.ErrCoordinatorLoadInProgress, ck.ErrCoordinatorNotAvailable,
 		ck.ErrNotCoordinator, ck.ErrLeaderNotAvailable, ck.ErrNotLeaderForPartition, ck.ErrBrokerNotAvailable,
@@ -56,18 +56,18 @@ func IsTransient(err error) bool {
 		ck.ErrInconsistentTopicID) // not every broker knows the recreated topic yet
 }
 
-// IsFetchedAgain reports whether librdkafka keeps fetching a partition after delivering err in
+// IsRetriedFetchError reports whether librdkafka keeps fetching a partition after delivering err in
 // place of a record. It does so after every broker error except those of IsOutOfRange. Its own
 // errors are about unreadable records, which it then skips.
-func IsFetchedAgain(err error) bool {
+func IsRetriedFetchError(err error) bool {
 	var e ck.Error
 	return IsTransient(err) || errors.As(err, &e) && e.Code() >= ck.ErrUnknown && !IsOutOfRange(err)
 }
 
-// Latest returns the error that a status should show when err follows shown. That is err, unless it
-// would hide an authentication failure, after which librdkafka also reports that all brokers are
-// down and every request times out.
-func Latest(shown, err error) error {
+// ErrorToShow returns the error that a status should show when err follows shown. That is err,
+// unless it would hide an authentication failure, after which librdkafka also reports that all
+// brokers are down and every request times out.
+func ErrorToShow(shown, err error) error {
 	if IsLoginRefused(shown) && IsTransient(err) {
 		return shown
 	}

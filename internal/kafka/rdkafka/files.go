@@ -14,8 +14,9 @@ import (
 // only if they have changed.
 type Files map[string][sha256.Size]byte // by path; zero if unreadable
 
-// FilesOf hashes the files. Call it before creating the client, so that no later change is missed.
-func FilesOf(properties map[string]string) Files {
+// HashCredentialFiles hashes the files. Call it before creating the client, so that no later change
+// is missed.
+func HashCredentialFiles(properties map[string]string) Files {
 	files := Files{}
 	for name, path := range properties {
 		if !strings.HasSuffix(name, ".location") && !strings.HasSuffix(name, ".file") && !strings.HasSuffix(name, ".keytab") {
@@ -47,9 +48,9 @@ func (f Files) Changed() bool {
 	return changed
 }
 
-// Renewed returns an error that asks for a new client if the files have changed, and nil otherwise.
-// why is the error that the current client is failing with.
-func (f Files) Renewed(why error) error {
+// RestartErrorIfChanged returns an error that asks for a new client if the files have changed, and
+// nil otherwise. why is the error that the current client is failing with.
+func (f Files) RestartErrorIfChanged(why error) error {
 	if !f.Changed() {
 		return nil
 	}

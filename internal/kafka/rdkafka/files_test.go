@@ -19,7 +19,7 @@ func TestFiles_ChangedComparesContents(t *testing.T) {
 	}
 	write(cert, "old")
 	write(key, "old")
-	files := rdkafka.FilesOf(map[string]string{"ssl.certificate.location": cert, "ssl.key.location": key, "ssl.ca.location": folder, "client.id": cert + "2"})
+	files := rdkafka.HashCredentialFiles(map[string]string{"ssl.certificate.location": cert, "ssl.key.location": key, "ssl.ca.location": folder, "client.id": cert + "2"})
 	steps := []struct {
 		name string
 		do   func()

@@ -87,7 +87,7 @@ func (a *GroupAdmin) List(ctx context.Context) (_ []GroupListing, err error) {
 	var errs []error
 	coordinators := map[string]int32{}
 	for _, broker := range brokers {
-		listed, _, err := request.ask(ctx, a.client, []int32{broker})
+		listed, _, err := request.sendToBrokers(ctx, a.client, []int32{broker})
 		if err != nil && ctx.Err() != nil {
 			return nil, err
 		}
@@ -112,7 +112,7 @@ func (a *GroupAdmin) List(ctx context.Context) (_ []GroupListing, err error) {
 func parseListing(result *C.rd_kafka_event_t) ([]GroupListing, error) {
 	var count C.size_t
 	if errs := C.rd_kafka_ListConsumerGroups_result_errors(result, &count); count > 0 {
-		return nil, errorOf(*errs)
+		return nil, toGoError(*errs)
 	}
 	valid := C.rd_kafka_ListConsumerGroups_result_valid(result, &count)
 	groups := make([]GroupListing, count)
@@ -140,8 +140,8 @@ func (a *GroupAdmin) Committed(ctx context.Context, group string) (map[Partition
 }
 
 // Commits is like Committed, but includes the metadata.
-func (a *GroupAdmin) Commits(ctx context.Context, group string) (map[PartitionKey]Place, error) {
-	return askCoordinator(ctx, a, group, adminRequest[map[PartitionKey]Place]{
+func (a *GroupAdmin) Commits(ctx context.Context, group string) (map[PartitionKey]Position, error) {
+	return askCoordinator(ctx, a, group, adminRequest[map[PartitionKey]Position]{
 		send: func(options *C.rd_kafka_AdminOptions_t, queue *C.rd_kafka_queue_t) {
 			name := C.CString(group)
 			defer C.free(unsafe.Pointer(name))
@@ -153,18 +153,18 @@ func (a *GroupAdmin) Commits(ctx context.Context, group string) (map[PartitionKe
 	})
 }
 
-func parseCommitted(result *C.rd_kafka_event_t) (map[PartitionKey]Place, error) {
+func parseCommitted(result *C.rd_kafka_event_t) (map[PartitionKey]Position, error) {
 	var count C.size_t
 	groups := C.rd_kafka_ListConsumerGroupOffsets_result_groups(result, &count)
-	committed := map[PartitionKey]Place{}
+	committed := map[PartitionKey]Position{}
 	for _, g := range unsafe.Slice(groups, count) {
-		if err := errorOf(C.rd_kafka_group_result_error(g)); err != nil {
+		if err := toGoError(C.rd_kafka_group_result_error(g)); err != nil {
 			return nil, err
 		}
 		list := C.rd_kafka_group_result_partitions(g)
-		for i, p := range positionsOf(list) {
+		for i, p := range fromPartitionList(list) {
 			// Omitting such a partition would make the group seem to have lost its offset.
-			if err := failure(elements(list)[i].err); IsTransient(err) && !IsMissing(err) {
+			if err := errorFromCode(elements(list)[i].err); IsTransient(err) && !IsTopicMissing(err) {
 				return nil, err
 			}
 			if elements(list)[i].err == 0 && p.Offset >= 0 {
@@ -177,11 +177,11 @@ func parseCommitted(result *C.rd_kafka_event_t) (map[PartitionKey]Place, error) 
 
 // Commit commits offsets and their metadata for a group. If the group has members, the error
 // satisfies IsFenced. After an error, some offsets may be committed.
-func (a *GroupAdmin) Commit(ctx context.Context, group string, positions []Place) error {
+func (a *GroupAdmin) Commit(ctx context.Context, group string, positions []Position) error {
 	for part := range slices.Chunk(positions, commitPart) {
 		_, err := askCoordinator(ctx, a, group, adminRequest[struct{}]{
 			send: func(options *C.rd_kafka_AdminOptions_t, queue *C.rd_kafka_queue_t) {
-				name, list := C.CString(group), listOf(part)
+				name, list := C.CString(group), toPartitionList(part)
 				defer C.free(unsafe.Pointer(name))
 				defer C.rd_kafka_topic_partition_list_destroy(list)
 				request := C.rd_kafka_AlterConsumerGroupOffsets_new(name, list)
@@ -201,7 +201,7 @@ func parseCommit(result *C.rd_kafka_event_t) (struct{}, error) {
 	var count C.size_t
 	groups := C.rd_kafka_AlterConsumerGroupOffsets_result_groups(result, &count)
 	for _, g := range unsafe.Slice(groups, count) {
-		if err := errorOf(C.rd_kafka_group_result_error(g)); err != nil {
+		if err := toGoError(C.rd_kafka_group_result_error(g)); err != nil {
 			return struct{}{}, err
 		}
 		if _, err := committedPositions(C.rd_kafka_group_result_partitions(g)); err != nil {
@@ -228,14 +228,14 @@ func parseDescription(result *C.rd_kafka_event_t) (GroupDescription, error) {
 	groups := C.rd_kafka_DescribeConsumerGroups_result_groups(result, &count)
 	described := GroupDescription{Owners: map[PartitionKey]string{}}
 	for _, g := range unsafe.Slice(groups, count) {
-		if err := errorOf(C.rd_kafka_ConsumerGroupDescription_error(g)); err != nil {
+		if err := toGoError(C.rd_kafka_ConsumerGroupDescription_error(g)); err != nil {
 			return GroupDescription{}, err
 		}
 		described.Stable = C.rd_kafka_ConsumerGroupDescription_state(g) == C.RD_KAFKA_CONSUMER_GROUP_STATE_STABLE
 		for i := range C.rd_kafka_ConsumerGroupDescription_member_count(g) {
 			member := C.rd_kafka_ConsumerGroupDescription_member(g, i)
 			id := C.GoString(C.rd_kafka_MemberDescription_consumer_id(member))
-			for _, p := range positionsOf(C.rd_kafka_MemberAssignment_partitions(C.rd_kafka_MemberDescription_assignment(member))) {
+			for _, p := range fromPartitionList(C.rd_kafka_MemberAssignment_partitions(C.rd_kafka_MemberDescription_assignment(member))) {
 				described.Owners[p.Key()] = id
 			}
 		}
@@ -256,7 +256,7 @@ func (a *GroupAdmin) Delete(ctx context.Context, group string) error {
 		parse: func(result *C.rd_kafka_event_t) (_ struct{}, err error) {
 			var count C.size_t
 			if groups := C.rd_kafka_DeleteGroups_result_groups(result, &count); count > 0 {
-				err = errorOf(C.rd_kafka_group_result_error(*groups))
+				err = toGoError(C.rd_kafka_group_result_error(*groups))
 			}
 			return struct{}{}, err
 		},

@@ -26,7 +26,7 @@ func (a *GroupAdmin) brokers(ctx context.Context) ([]int32, error) {
 	a.client.calls.Go(func() { // in a goroutine, because the call cannot be cancelled
 		var metadata *C.struct_rd_kafka_metadata
 		var r adminResult[[]int32]
-		if r.err = failure(C.rd_kafka_metadata(a.client.handle, 0, nil, &metadata, C.int(remaining(ctx).Milliseconds()))); r.err == nil {
+		if r.err = errorFromCode(C.rd_kafka_metadata(a.client.handle, 0, nil, &metadata, C.int(timeUntilDeadline(ctx).Milliseconds()))); r.err == nil {
 			for _, b := range unsafe.Slice(metadata.brokers, metadata.broker_cnt) {
 				r.value = append(r.value, int32(b.id))
 			}
@@ -55,7 +55,7 @@ func (a *GroupAdmin) discardEvents() {
 		if event == nil {
 			return
 		}
-		a.client.read(event) // adds the bootstrap brokers again if all brokers are down
+		a.client.convertEvent(event) // adds the bootstrap brokers again if all brokers are down
 		C.rd_kafka_event_destroy(event)
 	}
 }
@@ -74,7 +74,7 @@ func askCoordinator[T any](ctx context.Context, a *GroupAdmin, group string, req
 	a.mu.Unlock()
 	ask := func(ctx context.Context, brokers []int32) {
 		var coordinator int32
-		if value, coordinator, err = request.ask(ctx, a.client, brokers); err == nil {
+		if value, coordinator, err = request.sendToBrokers(ctx, a.client, brokers); err == nil {
 			a.mu.Lock()
 			defer a.mu.Unlock()
 			a.coordinators[group] = coordinator
@@ -123,9 +123,9 @@ type adminResult[T any] struct {
 	err    error
 }
 
-// ask sends the request to each of the brokers. It returns the first conclusive response and its
-// broker, or else the last error.
-func (r adminRequest[T]) ask(ctx context.Context, c *Consumer, brokers []int32) (value T, broker int32, err error) {
+// sendToBrokers sends the request to each of the brokers. It returns the first conclusive response
+// and its broker, or else the last error.
+func (r adminRequest[T]) sendToBrokers(ctx context.Context, c *Consumer, brokers []int32) (value T, broker int32, err error) {
 	if err := context.Cause(ctx); err != nil {
 		return value, 0, err
 	}
@@ -134,7 +134,7 @@ func (r adminRequest[T]) ask(ctx context.Context, c *Consumer, brokers []int32) 
 		// The goroutine outlives ask, so that Close does not destroy a client with outstanding
 		// requests.
 		c.calls.Go(func() {
-			value, err := r.run(c, broker, remaining(ctx))
+			value, err := r.run(c, broker, timeUntilDeadline(ctx))
 			results <- adminResult[T]{value, broker, err}
 		})
 	}
@@ -159,7 +159,7 @@ func (r adminRequest[T]) run(c *Consumer, broker int32, timeout time.Duration) (
 	defer C.rd_kafka_AdminOptions_destroy(options)
 	// Fails only for more than an hour.
 	C.rd_kafka_AdminOptions_set_request_timeout(options, C.int(timeout.Milliseconds()), nil, 0)
-	if err := failure(C.rd_kafka_AdminOptions_set_broker(options, C.int32_t(broker), nil, 0)); err != nil {
+	if err := errorFromCode(C.rd_kafka_AdminOptions_set_broker(options, C.int32_t(broker), nil, 0)); err != nil {
 		return value, fmt.Errorf("directing an admin request to broker %d: %w", broker, err)
 	}
 	r.send(options, queue)
@@ -170,7 +170,7 @@ func (r adminRequest[T]) run(c *Consumer, broker int32, timeout time.Duration) (
 		return value, ck.NewError(ck.ErrTimedOut, "", false)
 	}
 	defer C.rd_kafka_event_destroy(event)
-	if err := failure(C.rd_kafka_event_error(event)); err != nil {
+	if err := errorFromCode(C.rd_kafka_event_error(event)); err != nil {
 		return value, err
 	}
 	return r.parse(event)

@@ -19,8 +19,8 @@ const responseTimeout = 10 * time.Second
 // done, librdkafka's main thread frees the request, and the process crashes.
 const minListTimeout = 5 * time.Second
 
-// Standing holds a partition's start and end offsets, and the group's committed offset.
-type Standing struct {
+// PartitionOffsets holds a partition's start and end offsets, and the group's committed offset.
+type PartitionOffsets struct {
 	Topic     string
 	ID        string // topic ID, as in kafkasync.Pair; "" if the brokers have no topic IDs
 	Number    int32
@@ -40,12 +40,12 @@ type TopicAdmin interface {
 
 // EndsReader is a TopicAdmin with a cheaper equivalent of Offsets.FetchEnds with KeepLeaderless.
 type EndsReader interface {
-	Ends(ctx context.Context, topics []string) ([]Standing, error)
+	Ends(ctx context.Context, topics []string) ([]PartitionOffsets, error)
 }
 
 // CommitReader fetches the committed offsets of a group, as Consumer.Committed does.
 type CommitReader interface {
-	Committed(ctx context.Context, positions []Place, limit time.Duration) ([]Place, error)
+	Committed(ctx context.Context, positions []Position, limit time.Duration) ([]Position, error)
 }
 
 // Offsets fetches partitions and their offsets from the brokers. Each call takes at most
@@ -104,7 +104,7 @@ type PartitionKey struct {
 func KeyOf(topic string, number int32) PartitionKey { return PartitionKey{topic, number} }
 
 // Key returns the partition's key.
-func (s *Standing) Key() PartitionKey { return PartitionKey{s.Topic, s.Number} }
+func (s *PartitionOffsets) Key() PartitionKey { return PartitionKey{s.Topic, s.Number} }
 
 // withResponseTimeout returns a context that ends after responseTimeout. Call end when the request
 // is done; if the timeout expired, it adds ErrTimedOut to *err.
@@ -120,7 +120,7 @@ func withResponseTimeout(ctx context.Context, err *error) (limited context.Conte
 
 // Survey returns the partitions of the topics that exist, in any order, with all fields set. It
 // reads the end offsets first, so records written meanwhile are not included.
-func (o *Offsets) Survey(ctx context.Context, topics []string) (_ []Standing, err error) {
+func (o *Offsets) Survey(ctx context.Context, topics []string) (_ []PartitionOffsets, err error) {
 	ctx, end := withResponseTimeout(ctx, &err)
 	defer end()
 	fetch := o.FetchEnds
@@ -135,21 +135,22 @@ func (o *Offsets) Survey(ctx context.Context, topics []string) (_ []Standing, er
 }
 
 // FetchEnds is Survey without the committed offsets.
-func (o *Offsets) FetchEnds(ctx context.Context, topics []string) (_ []Standing, err error) {
+func (o *Offsets) FetchEnds(ctx context.Context, topics []string) (_ []PartitionOffsets, err error) {
 	ctx, end := withResponseTimeout(ctx, &err)
 	defer end()
 	partitions, err := o.Partitions(ctx, topics)
 	if err != nil || len(partitions) == 0 {
 		return nil, err
 	}
-	if err := o.Bounds(ctx, partitions); err != nil {
+	if err := o.FetchStartAndEnd(ctx, partitions); err != nil {
 		return nil, err
 	}
 	return partitions, nil
 }
 
-// Bounds sets Begin and End of partitions, which must be distinct. It reads the ends first.
-func (o *Offsets) Bounds(ctx context.Context, partitions []Standing) error {
+// FetchStartAndEnd sets Begin and End of partitions, which must be distinct. It reads the ends
+// first.
+func (o *Offsets) FetchStartAndEnd(ctx context.Context, partitions []PartitionOffsets) error {
 	ends, err := o.List(ctx, partitions, ck.LatestOffsetSpec)
 	if err != nil {
 		return fmt.Errorf("fetching the end offsets of partitions: %w", err)
@@ -169,14 +170,14 @@ func (o *Offsets) Bounds(ctx context.Context, partitions []Standing) error {
 var ErrNoCommits = errors.New("fetching the consumer group's committed offsets")
 
 // Refresh updates the committed offsets and metadata of partitions.
-func (o *Offsets) Refresh(ctx context.Context, partitions []Standing) (err error) {
+func (o *Offsets) Refresh(ctx context.Context, partitions []PartitionOffsets) (err error) {
 	ctx, end := withResponseTimeout(ctx, &err)
 	defer end()
-	positions := make([]Place, len(partitions))
+	positions := make([]Position, len(partitions))
 	for i := range partitions {
-		positions[i] = Place{Topic: partitions[i].Topic, Partition: partitions[i].Number}
+		positions[i] = Position{Topic: partitions[i].Topic, Partition: partitions[i].Number}
 	}
-	committed, err := o.Consumer.Committed(ctx, positions, remaining(ctx))
+	committed, err := o.Consumer.Committed(ctx, positions, timeUntilDeadline(ctx))
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrNoCommits, err)
 	}
@@ -187,7 +188,7 @@ func (o *Offsets) Refresh(ctx context.Context, partitions []Standing) (err error
 }
 
 // Partitions returns the partitions of those topics that exist, without their offsets.
-func (o *Offsets) Partitions(ctx context.Context, topics []string) (_ []Standing, err error) {
+func (o *Offsets) Partitions(ctx context.Context, topics []string) (_ []PartitionOffsets, err error) {
 	ctx, end := withResponseTimeout(ctx, &err)
 	defer end()
 	if len(topics) == 0 {
@@ -197,7 +198,7 @@ func (o *Offsets) Partitions(ctx context.Context, topics []string) (_ []Standing
 	if err != nil {
 		return nil, fmt.Errorf("fetching topic metadata: %w", err)
 	}
-	var found []Standing
+	var found []PartitionOffsets
 	for _, t := range described.TopicDescriptions {
 		switch t.Error.Code() {
 		case ck.ErrNoError:
@@ -212,7 +213,7 @@ func (o *Offsets) Partitions(ctx context.Context, topics []string) (_ []Standing
 			id = t.TopicID.String()
 		}
 		for _, p := range t.Partitions {
-			found = append(found, Standing{Topic: t.Name, ID: id, Number: int32(p.Partition), Leaderless: p.Leader == nil})
+			found = append(found, PartitionOffsets{Topic: t.Name, ID: id, Number: int32(p.Partition), Leaderless: p.Leader == nil})
 		}
 	}
 	return found, nil
@@ -224,7 +225,7 @@ func (o *Offsets) Partitions(ctx context.Context, topics []string) (_ []Standing
 // A newly elected leader, as for a new topic, may be the last broker to learn of its election. List
 // retries briefly, because the error would end the membership that has just been assigned the
 // partition.
-func (o *Offsets) List(ctx context.Context, partitions []Standing, spec ck.OffsetSpec) ([]int64, error) {
+func (o *Offsets) List(ctx context.Context, partitions []PartitionOffsets, spec ck.OffsetSpec) ([]int64, error) {
 	for pause := 50 * time.Millisecond; ; pause *= 2 {
 		found, err := o.list(ctx, partitions, spec)
 		changing := IsCode(err, ck.ErrNotLeaderForPartition, ck.ErrUnknownLeaderEpoch, ck.ErrFencedLeaderEpoch, ck.ErrOffsetNotAvailable)
@@ -239,7 +240,7 @@ func (o *Offsets) List(ctx context.Context, partitions []Standing, spec ck.Offse
 	}
 }
 
-func (o *Offsets) list(ctx context.Context, partitions []Standing, spec ck.OffsetSpec) ([]int64, error) {
+func (o *Offsets) list(ctx context.Context, partitions []PartitionOffsets, spec ck.OffsetSpec) ([]int64, error) {
 	asked, index := make(map[ck.TopicPartition]ck.OffsetSpec, len(partitions)), make(map[PartitionKey]int, len(partitions))
 	for i := range partitions {
 		if p := &partitions[i]; !p.Leaderless || !o.KeepLeaderless {
@@ -251,7 +252,7 @@ func (o *Offsets) list(ctx context.Context, partitions []Standing, spec ck.Offse
 		return found, nil
 	}
 	// Read uncommitted, so that the end includes records of other producers' open transactions.
-	isolation, timeout := ck.SetAdminIsolationLevel(ck.IsolationLevelReadUncommitted), max(remaining(ctx), minListTimeout)
+	isolation, timeout := ck.SetAdminIsolationLevel(ck.IsolationLevelReadUncommitted), max(timeUntilDeadline(ctx), minListTimeout)
 	answer, err := o.Admin.ListOffsets(ctx, asked, isolation, ck.SetAdminRequestTimeout(timeout))
 	// librdkafka's code when no partition has a leader, as while a broker starts.
 	if IsCode(err, ck.ErrNoent) {
@@ -281,11 +282,11 @@ func (o *Offsets) list(ctx context.Context, partitions []Standing, spec ck.Offse
 // RequestTimeout applies ctx's deadline to a librdkafka request, which would otherwise run for a
 // minute.
 func RequestTimeout(ctx context.Context) ck.AdminOptionRequestTimeout {
-	return ck.SetAdminRequestTimeout(remaining(ctx))
+	return ck.SetAdminRequestTimeout(timeUntilDeadline(ctx))
 }
 
-// remaining returns the time until ctx's deadline, for calls that take no context.
-func remaining(ctx context.Context) time.Duration {
+// timeUntilDeadline returns the time until ctx's deadline, for calls that take no context.
+func timeUntilDeadline(ctx context.Context) time.Duration {
 	if until, ok := ctx.Deadline(); ok {
 		return max(time.Millisecond, time.Until(until))
 	}
@@ -297,7 +298,7 @@ func remaining(ctx context.Context) time.Duration {
 func (o *Offsets) At(ctx context.Context, topic string, partition int32, t time.Time) (_ int64, err error) {
 	ctx, end := withResponseTimeout(ctx, &err)
 	defer end()
-	one := []Standing{{Topic: topic, Number: partition}}
+	one := []PartitionOffsets{{Topic: topic, Number: partition}}
 	found, err := o.List(ctx, one, ck.NewOffsetSpecForTimestamp(t.UnixMilli()))
 	if err != nil {
 		return 0, fmt.Errorf("fetching the offset for a timestamp: %w", err)

@@ -124,7 +124,7 @@ func TestOffsets_MissingResponseIsAnError(t *testing.T) {
 	cluster := broker(t, 2)
 	admin, _ := counted(t, cluster.ListenAddrs())
 	o := &rdkafka.Offsets{Admin: admin}
-	partitions := []rdkafka.Standing{{Topic: "products", Number: 1}, {Topic: "products", Number: 0}}
+	partitions := []rdkafka.PartitionOffsets{{Topic: "products", Number: 1}, {Topic: "products", Number: 0}}
 	if ends, err := o.List(t.Context(), partitions, ck.LatestOffsetSpec); err != nil || !slices.Equal(ends, []int64{0, 0}) {
 		t.Fatalf("got the ends %d, %v, want 0 and 0", ends, err)
 	}
@@ -149,8 +149,8 @@ func TestList_RetriesDuringLeaderChange(t *testing.T) {
 		response.Topics = []kmsg.ListOffsetsResponseTopic{topic}
 		return response, nil, true
 	})
-	partitions := []rdkafka.Standing{{Topic: "products"}}
-	if err := (&rdkafka.Offsets{Admin: admin}).Bounds(t.Context(), partitions); err != nil {
+	partitions := []rdkafka.PartitionOffsets{{Topic: "products"}}
+	if err := (&rdkafka.Offsets{Admin: admin}).FetchStartAndEnd(t.Context(), partitions); err != nil {
 		t.Errorf("got %v, want the offsets", err)
 	}
 }
@@ -158,19 +158,19 @@ func TestList_RetriesDuringLeaderChange(t *testing.T) {
 func TestOffsets_LeaderlessErrorIsTransient(t *testing.T) {
 	cluster := broker(t, 2)
 	admin, _ := counted(t, cluster.ListenAddrs())
-	devfake.Unlead(t, cluster, "products", 0, 1)
-	_, err := (&rdkafka.Offsets{Admin: admin}).List(t.Context(), []rdkafka.Standing{{Topic: "products"}, {Topic: "products", Number: 1}}, ck.LatestOffsetSpec)
+	devfake.RemoveLeaders(t, cluster, "products", 0, 1)
+	_, err := (&rdkafka.Offsets{Admin: admin}).List(t.Context(), []rdkafka.PartitionOffsets{{Topic: "products"}, {Topic: "products", Number: 1}}, ck.LatestOffsetSpec)
 	if err == nil || !rdkafka.IsTransient(err) {
 		t.Errorf("got %v, want an error that passes", err)
 	}
 }
 
-func TestSurvey_KeepLeaderless(t *testing.T) {
+func TestOffsets_CanReturnLeaderlessPartitions(t *testing.T) {
 	for _, lost := range [][]int32{{1}, {0, 1}} {
 		cluster := broker(t, 2)
 		admin, _ := counted(t, cluster.ListenAddrs())
 		o := &rdkafka.Offsets{Admin: admin, Consumer: join(t, cluster.ListenAddrs()[0], nil)}
-		devfake.Unlead(t, cluster, "products", lost...)
+		devfake.RemoveLeaders(t, cluster, "products", lost...)
 		if found, err := o.Survey(t.Context(), []string{"products"}); err == nil || !rdkafka.IsTransient(err) {
 			t.Errorf("partitions %d without a leader: got %+v, error %v, want an error that passes", lost, found, err)
 		}

@@ -27,7 +27,7 @@ func TestList_EnforcesMinimumTimeout(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 0)
 	defer cancel()
 	admin := &optionRecorder{}
-	_, err := (&rdkafka.Offsets{Admin: admin}).List(ctx, []rdkafka.Standing{{Topic: "products"}}, ck.LatestOffsetSpec)
+	_, err := (&rdkafka.Offsets{Admin: admin}).List(ctx, []rdkafka.PartitionOffsets{{Topic: "products"}}, ck.LatestOffsetSpec)
 	if want := ck.ListOffsetsAdminOption(ck.SetAdminRequestTimeout(5 * time.Second)); err == nil || !slices.Contains(admin.options, want) {
 		t.Errorf("got %v and the options %v, want the context's error and a request timeout of 5 s", err, admin.options)
 	}

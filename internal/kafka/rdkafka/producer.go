@@ -31,7 +31,7 @@ type Topic struct {
 
 // NewProducer starts librdkafka with these properties. It does not wait for a broker.
 func NewProducer(properties map[string]string) (*Producer, error) {
-	handle, err := start(C.RD_KAFKA_PRODUCER, properties, C.RD_KAFKA_EVENT_DR)
+	handle, err := newClientHandle(C.RD_KAFKA_PRODUCER, properties, C.RD_KAFKA_EVENT_DR)
 	if err != nil {
 		return nil, err
 	}
@@ -48,7 +48,7 @@ func NewProducer(properties map[string]string) (*Producer, error) {
 	}
 	if code := C.rd_kafka_set_log_queue(handle, p.queue); code != 0 {
 		p.Close()
-		return nil, fmt.Errorf("reading librdkafka's log: %w", failure(code))
+		return nil, fmt.Errorf("reading librdkafka's log: %w", errorFromCode(code))
 	}
 	return p, nil
 }
@@ -96,9 +96,9 @@ func (t *Topic) Place(key []byte) int32 {
 	return int32(C.ks_place(t.handle, unsafe.Pointer(unsafe.SliceData(key)), C.size_t(len(key))))
 }
 
-// Recall sets the partitions' end offsets to those that an earlier producer saw. It must not run
-// concurrently with Produce.
-func (t *Topic) Recall(ends []int64) {
+// SetEndOffsets sets the partitions' end offsets to those that an earlier producer saw. It must not
+// run concurrently with Produce.
+func (t *Topic) SetEndOffsets(ends []int64) {
 	for i, end := range ends {
 		if end > 0 {
 			// If this runs out of memory, producing fails as well.
@@ -133,5 +133,5 @@ func (t *Topic) Name() string { return t.name }
 // be canceled.
 func (p *Producer) Partitions(t *Topic, limit time.Duration) (int32, error) {
 	found := C.ks_ask(p.handle, t.handle, C.int(limit.Milliseconds()))
-	return int32(found.count), failure(found.err)
+	return int32(found.count), errorFromCode(found.err)
 }

@@ -76,8 +76,9 @@ func (c *client) addBrokers() {
 	})
 }
 
-// start creates an instance of librdkafka with these properties. It does not wait for a broker.
-func start(kind C.rd_kafka_type_t, properties map[string]string, events C.int) (*C.rd_kafka_t, error) {
+// newClientHandle creates an instance of librdkafka with these properties. It does not wait for a
+// broker.
+func newClientHandle(kind C.rd_kafka_type_t, properties map[string]string, events C.int) (*C.rd_kafka_t, error) {
 	conf := C.rd_kafka_conf_new()
 	names := slices.Sorted(maps.Keys(properties))
 	// Set this property first, because plugins define properties of their own.
@@ -86,13 +87,13 @@ func start(kind C.rd_kafka_type_t, properties map[string]string, events C.int) (
 		names = slices.Insert(slices.Delete(names, at, at+1), 0, plugins)
 	}
 	for _, name := range names {
-		if err := set(conf, name, properties[name]); err != nil {
+		if err := setProperty(conf, name, properties[name]); err != nil {
 			C.rd_kafka_conf_destroy(conf)
 			return nil, err
 		}
 	}
 	// Without the log queue librdkafka would write to stderr.
-	if err := set(conf, "log.queue", "true"); err != nil {
+	if err := setProperty(conf, "log.queue", "true"); err != nil {
 		C.rd_kafka_conf_destroy(conf)
 		return nil, err
 	}
@@ -108,7 +109,7 @@ func start(kind C.rd_kafka_type_t, properties map[string]string, events C.int) (
 	return handle, nil
 }
 
-func set(conf *C.rd_kafka_conf_t, name, value string) error {
+func setProperty(conf *C.rd_kafka_conf_t, name, value string) error {
 	cName, cValue := C.CString(name), C.CString(value)
 	defer C.free(unsafe.Pointer(cName))
 	defer C.free(unsafe.Pointer(cValue))
@@ -130,9 +131,9 @@ func (c *client) FatalError() error {
 	return nil
 }
 
-// read converts a log, error or token event to a confluent-kafka-go value. It returns nil for other
-// events.
-func (c *client) read(event *C.rd_kafka_event_t) any {
+// convertEvent converts a log, error or token event to a confluent-kafka-go value. It returns nil
+// for other events.
+func (c *client) convertEvent(event *C.rd_kafka_event_t) any {
 	switch C.rd_kafka_event_type(event) {
 	case C.RD_KAFKA_EVENT_LOG:
 		var tag, text *C.char
@@ -161,8 +162,8 @@ func (c *client) read(event *C.rd_kafka_event_t) any {
 	}
 }
 
-// failure returns the error for a librdkafka error code, or nil for 0.
-func failure(code C.rd_kafka_resp_err_t) error {
+// errorFromCode returns the error for a librdkafka error code, or nil for 0.
+func errorFromCode(code C.rd_kafka_resp_err_t) error {
 	if code == 0 {
 		return nil
 	}

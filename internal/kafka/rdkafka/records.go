@@ -52,7 +52,7 @@ func (p *Partition) Take(r *Records, maxRecords, size int) error {
 			r.end, r.ended = int64(done.end), true
 		}
 		if r.count > 0 || done.need == 0 {
-			return failure(done.err)
+			return errorFromCode(done.err)
 		}
 		if size = int(done.need); len(r.bytes) < size { // the first record alone is larger
 			r.bytes = make([]byte, size)
@@ -86,18 +86,18 @@ func (r *Records) Timestamp(i int) (at time.Time, appended bool) {
 
 // Key is a record's key; nil if it has none.
 func (r *Records) Key(i int) []byte {
-	return part(r.bytes, uint64(r.taken[i].at), int64(r.taken[i].key))
+	return clippedSlice(r.bytes, uint64(r.taken[i].at), int64(r.taken[i].key))
 }
 
 // Value is a record's value; nil if it has none.
 func (r *Records) Value(i int) []byte {
 	t := &r.taken[i]
-	return part(r.bytes, uint64(t.at)+uint64(max(t.key, 0)), int64(t.value))
+	return clippedSlice(r.bytes, uint64(t.at)+uint64(max(t.key, 0)), int64(t.value))
 }
 
-// part returns a slice without spare capacity, so that an append to it cannot overwrite the bytes
-// that follow.
-func part(b []byte, at uint64, length int64) []byte {
+// clippedSlice returns a slice without spare capacity, so that an append to it cannot overwrite the
+// bytes that follow.
+func clippedSlice(b []byte, at uint64, length int64) []byte {
 	if length < 0 {
 		return nil
 	}

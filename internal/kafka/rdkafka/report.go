@@ -29,10 +29,10 @@ func (p *Producer) Poll() Report {
 		r.Appended = time.UnixMilli(int64(c.appended))
 	}
 	if c.refused != 0 {
-		r.Refused, r.Topic = failure(c.refused), C.GoString(&c.topic[0])
+		r.Refused, r.Topic = errorFromCode(c.refused), C.GoString(&c.topic[0])
 	}
 	if c.event != nil {
-		r.Event = p.read(c.event)
+		r.Event = p.convertEvent(c.event)
 		C.rd_kafka_event_destroy(c.event)
 	}
 	return r

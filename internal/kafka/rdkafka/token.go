@@ -153,7 +153,7 @@ func (h tokenHandle) SetOAuthBearerToken(token ck.OAuthBearerToken) error {
 func (h tokenHandle) SetOAuthBearerTokenFailure(reason string) error {
 	text := C.CString(reason)
 	defer C.free(unsafe.Pointer(text))
-	return failure(C.rd_kafka_oauthbearer_set_token_failure(h.handle, text))
+	return errorFromCode(C.rd_kafka_oauthbearer_set_token_failure(h.handle, text))
 }
 
 // Admin is confluent-kafka-go's admin client with token renewal. Use GroupAdmin for requests about

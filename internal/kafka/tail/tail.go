@@ -42,7 +42,7 @@ type Options struct {
 // known header with an invalid value is an error. With a group, a record is committed only after fn
 // has returned nil for it. fn may retain the message.
 func Run(ctx context.Context, opts Options, fn func(kafkasync.Message) error) (err error) {
-	consumer, err := ck.NewConsumer(settings(opts))
+	consumer, err := ck.NewConsumer(consumerConfig(opts))
 	if err != nil {
 		return fmt.Errorf("opening a consumer: %w", err)
 	}
@@ -55,15 +55,15 @@ func Run(ctx context.Context, opts Options, fn func(kafkasync.Message) error) (e
 	if opts.Group != "" {
 		err = consumer.Subscribe(opts.Topic, nil)
 	} else {
-		err = assign(ctx, consumer, opts)
+		err = assignAllPartitions(ctx, consumer, opts)
 	}
 	if err != nil {
 		return fmt.Errorf("starting to read topic %s: %w", opts.Topic, err)
 	}
-	return follow(ctx, consumer, opts, fn)
+	return pollRecords(ctx, consumer, opts, fn)
 }
 
-func settings(opts Options) *ck.ConfigMap {
+func consumerConfig(opts Options) *ck.ConfigMap {
 	m := ck.ConfigMap{
 		"client.id": "kafkasync-consume",
 		// Librdkafka requires one, even if no group is joined.
@@ -92,9 +92,9 @@ func settings(opts Options) *ck.ConfigMap {
 	return &m
 }
 
-// assign assigns all partitions at explicit offsets fetched from the brokers, so that every record
-// published after it returns is read.
-func assign(ctx context.Context, consumer *ck.Consumer, opts Options) error {
+// assignAllPartitions assigns all partitions at explicit offsets fetched from the brokers, so that
+// every record published after it returns is read.
+func assignAllPartitions(ctx context.Context, consumer *ck.Consumer, opts Options) error {
 	timeout := int(metadataTimeout.Milliseconds())
 	metadata, err := consumer.GetMetadata(&opts.Topic, false, timeout)
 	if err != nil {
@@ -106,7 +106,7 @@ func assign(ctx context.Context, consumer *ck.Consumer, opts Options) error {
 	}
 	var positions []ck.TopicPartition
 	for _, p := range topic.Partitions {
-		low, high, err := offsets(ctx, consumer, opts.Topic, p.ID)
+		low, high, err := fetchWatermarks(ctx, consumer, opts.Topic, p.ID)
 		if err != nil {
 			return fmt.Errorf("fetching the end offset of partition %d: %w", p.ID, err)
 		}
@@ -119,9 +119,9 @@ func assign(ctx context.Context, consumer *ck.Consumer, opts Options) error {
 	return consumer.Assign(positions)
 }
 
-// offsets returns a partition's start and end offsets. It retries, because the partitions of a new
-// topic are briefly leaderless.
-func offsets(ctx context.Context, consumer *ck.Consumer, topic string, partition int32) (low, high int64, err error) {
+// fetchWatermarks returns a partition's start and end offsets. It retries, because the partitions
+// of a new topic are briefly leaderless.
+func fetchWatermarks(ctx context.Context, consumer *ck.Consumer, topic string, partition int32) (low, high int64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, metadataTimeout)
 	defer cancel()
 	for {
@@ -137,19 +137,19 @@ func offsets(ctx context.Context, consumer *ck.Consumer, topic string, partition
 	}
 }
 
-func follow(ctx context.Context, consumer *ck.Consumer, opts Options, fn func(kafkasync.Message) error) error {
+func pollRecords(ctx context.Context, consumer *ck.Consumer, opts Options, fn func(kafkasync.Message) error) error {
 	for seen := 0; opts.Limit == 0 || seen < opts.Limit; {
 		if ctx.Err() != nil {
 			return fmt.Errorf("reading topic %s: %w", opts.Topic, context.Cause(ctx))
 		}
 		switch e := consumer.Poll(int(pollTimeout.Milliseconds())).(type) {
 		case *ck.Message:
-			if err := show(consumer, opts, e, fn); err != nil {
+			if err := deliverRecord(consumer, opts, e, fn); err != nil {
 				return err
 			}
 			seen++
 		case ck.Error:
-			if e.IsFatal() || isFinal(e.Code()) {
+			if e.IsFatal() || isPermanentError(e.Code()) {
 				return fmt.Errorf("reading topic %s: %w", opts.Topic, e)
 			}
 		}
@@ -157,7 +157,7 @@ func follow(ctx context.Context, consumer *ck.Consumer, opts Options, fn func(ka
 	return nil
 }
 
-func show(consumer *ck.Consumer, opts Options, record *ck.Message, fn func(kafkasync.Message) error) error {
+func deliverRecord(consumer *ck.Consumer, opts Options, record *ck.Message, fn func(kafkasync.Message) error) error {
 	if record.TopicPartition.Error != nil {
 		return fmt.Errorf("reading topic %s: %w", opts.Topic, record.TopicPartition.Error)
 	}
@@ -191,8 +191,8 @@ func decode(record *ck.Message) (kafkasync.Message, error) {
 	return m, nil
 }
 
-// isFinal reports whether an error is permanent.
-func isFinal(code ck.ErrorCode) bool {
+// isPermanentError reports whether an error is permanent.
+func isPermanentError(code ck.ErrorCode) bool {
 	switch code {
 	case ck.ErrUnknownTopicOrPart, ck.ErrUnknownTopic, ck.ErrTopicAuthorizationFailed, ck.ErrGroupAuthorizationFailed,
 		ck.ErrAuthentication, ck.ErrAllBrokersDown:

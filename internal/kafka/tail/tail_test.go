@@ -60,15 +60,15 @@ func TestRun_FromBeginningReturnsMessagesAsPublished(t *testing.T) {
 	shown := make(map[int64]string)
 	err := tail.Run(t.Context(), opts, func(m kafkasync.Message) error {
 		m.Partition, m.Offset = 0, 0
-		shown[m.Seq] = sinktest.Show(m)
+		shown[m.Seq] = sinktest.FormatMessage(m)
 		return nil
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, m := range want {
-		if shown[m.Seq] != sinktest.Show(m) {
-			t.Errorf("got  %s\nwant %s", shown[m.Seq], sinktest.Show(m))
+		if shown[m.Seq] != sinktest.FormatMessage(m) {
+			t.Errorf("got  %s\nwant %s", shown[m.Seq], sinktest.FormatMessage(m))
 		}
 	}
 }

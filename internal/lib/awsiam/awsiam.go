@@ -73,7 +73,7 @@ func (s *Signer) KafkaToken(ctx context.Context) (token string, expires time.Tim
 		return "", time.Time{}, fmt.Errorf("creating a token for MSK: %w", err)
 	}
 	now := time.Now().Truncate(time.Second)
-	signed, _, err := s.v4.PresignHTTP(ctx, current, request, hashOf(nil), "kafka-cluster", s.region, now)
+	signed, _, err := s.v4.PresignHTTP(ctx, current, request, sha256Hex(nil), "kafka-cluster", s.region, now)
 	if err != nil {
 		return "", time.Time{}, fmt.Errorf("signing a token for MSK: %w", err)
 	}
@@ -100,27 +100,27 @@ func (s *Signer) DatabaseToken(ctx context.Context, address, user string) (strin
 	return token, nil
 }
 
-// SignSearch adds a Signature Version 4 to a request for a domain of OpenSearch Service. body is
-// the request's body.
-func (s *Signer) SignSearch(ctx context.Context, request *http.Request, body []byte) error {
+// SignOpenSearchRequest adds a Signature Version 4 to a request for a domain of OpenSearch Service.
+// body is the request's body.
+func (s *Signer) SignOpenSearchRequest(ctx context.Context, request *http.Request, body []byte) error {
 	current, err := s.credentials(ctx)
 	if err != nil {
 		return err
 	}
-	if err := s.v4.SignHTTP(ctx, current, request, hashOf(body), "es", s.region, time.Now()); err != nil {
+	if err := s.v4.SignHTTP(ctx, current, request, sha256Hex(body), "es", s.region, time.Now()); err != nil {
 		return fmt.Errorf("signing a request for OpenSearch: %w", err)
 	}
 	return nil
 }
 
-func hashOf(body []byte) string {
+func sha256Hex(body []byte) string {
 	sum := sha256.Sum256(body)
 	return hex.EncodeToString(sum[:])
 }
 
 // credentials returns valid credentials, or a Fault of class Wait.
 func (s *Signer) credentials(ctx context.Context) (current aws.Credentials, err error) {
-	provider, err := s.resolve(ctx)
+	provider, err := s.loadProvider(ctx)
 	if err == nil {
 		if current, err = provider.Retrieve(ctx); err == nil {
 			return current, nil
@@ -139,9 +139,9 @@ func (s *Signer) credentials(ctx context.Context) (current aws.Credentials, err 
 	}
 }
 
-// resolve returns the provider that the default chain chooses, with its cache. It reads only the
-// environment and files.
-func (s *Signer) resolve(ctx context.Context) (aws.CredentialsProvider, error) {
+// loadProvider returns the provider that the default chain chooses, with its cache. It reads only
+// the environment and files.
+func (s *Signer) loadProvider(ctx context.Context) (aws.CredentialsProvider, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.provider != nil {

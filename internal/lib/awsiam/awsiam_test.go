@@ -81,7 +81,7 @@ func TestSignSearch_CoversPathQueryAndBody(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := s.SignSearch(t.Context(), request, []byte(`{"a":1}`)); err != nil {
+		if err := s.SignOpenSearchRequest(t.Context(), request, []byte(`{"a":1}`)); err != nil {
 			t.Fatal(err)
 		}
 		response, err := server.Client().Do(request)

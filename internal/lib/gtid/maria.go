@@ -101,15 +101,16 @@ func (p MariaPosition) Len() int { return len(p.newest) }
 // Clone returns an independent copy of p.
 func (p MariaPosition) Clone() MariaPosition { return MariaPosition{maps.Clone(p.newest)} }
 
-// Without returns the position without the domains whose last transaction originated on server.
-func (p MariaPosition) Without(server uint32) MariaPosition {
+// WithoutServer returns the position without the domains whose last transaction originated on
+// server.
+func (p MariaPosition) WithoutServer(server uint32) MariaPosition {
 	others := p.Clone()
 	maps.DeleteFunc(others.newest, func(_ uint32, id MariaID) bool { return id.Server == server })
 	return others
 }
 
-// Except returns the position without the domains that end with one of these transactions.
-func (p MariaPosition) Except(ids []MariaID) MariaPosition {
+// WithoutIDs returns the position without the domains that end with one of these transactions.
+func (p MariaPosition) WithoutIDs(ids []MariaID) MariaPosition {
 	others := p.Clone()
 	maps.DeleteFunc(others.newest, func(_ uint32, id MariaID) bool { return slices.Contains(ids, id) })
 	return others
@@ -130,9 +131,9 @@ func (p *MariaPosition) Add(id MariaID) {
 	p.newest[id.Domain] = id
 }
 
-// BackTo rewinds from's domain to that domain's last transaction in other. It does nothing and
-// returns false unless that transaction precedes from.
-func (p *MariaPosition) BackTo(other MariaPosition, from MariaID) bool {
+// RewindDomain rewinds from's domain to that domain's last transaction in other. It does nothing
+// and returns false unless that transaction precedes from.
+func (p *MariaPosition) RewindDomain(other MariaPosition, from MariaID) bool {
 	id, known := other.newest[from.Domain]
 	if !known || id.Sequence >= from.Sequence {
 		return false
@@ -162,10 +163,10 @@ func ParseMariaHistory(text string) (MariaHistory, error) {
 	return h, nil
 }
 
-// Lacks returns the transactions of p that were never in the binlog, because the server is
+// MissingFrom returns the transactions of p that were never in the binlog, because the server is
 // unrelated or was promoted before it received them. An empty result does not prove that the binlog
 // had all earlier transactions: only sequence numbers of the same server and domain are compared.
-func (h MariaHistory) Lacks(p MariaPosition) []MariaID {
+func (h MariaHistory) MissingFrom(p MariaPosition) []MariaID {
 	var lacking []MariaID
 	for _, id := range p.newest {
 		newest, known := h.newest[origin{id.Domain, id.Server}]
@@ -187,15 +188,15 @@ func (h MariaHistory) HasDomain(domain uint32) bool {
 	return false
 }
 
-// Knows reports whether the history has any transaction with id's server and domain.
-func (h MariaHistory) Knows(id MariaID) bool {
+// HasServerAndDomain reports whether the history has any transaction with id's server and domain.
+func (h MariaHistory) HasServerAndDomain(id MariaID) bool {
 	_, known := h.newest[origin{id.Domain, id.Server}]
 	return known
 }
 
-// Missing estimates from the sequence numbers how many transactions of id's domain lie between p
-// and id.
-func (p MariaPosition) Missing(id MariaID) uint64 {
+// CountMissing estimates from the sequence numbers how many transactions of id's domain lie between
+// p and id.
+func (p MariaPosition) CountMissing(id MariaID) uint64 {
 	return id.Sequence - min(p.newest[id.Domain].Sequence, id.Sequence)
 }
 

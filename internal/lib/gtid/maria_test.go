@@ -72,7 +72,7 @@ func TestMariaPosition_AddReplacesNewestOfDomain(t *testing.T) {
 			t.Errorf("%s: got %s, want %s", tt.id, p, tt.want)
 		}
 	}
-	if others := p.Without(1).String(); others != "1-2-1" {
+	if others := p.WithoutServer(1).String(); others != "1-2-1" {
 		t.Errorf("got %s of other servers, want 1-2-1", others)
 	}
 	if got := before.String(); got != "0-1-100,3-1-7" {
@@ -102,7 +102,7 @@ func TestMariaPosition_Reached(t *testing.T) {
 	}
 }
 
-func TestMariaHistory_Lacks(t *testing.T) {
+func TestMariaHistory_FindsMissingTransactions(t *testing.T) {
 	for _, tt := range []struct{ name, ours, history, lacks string }{
 		{"the same server", "0-1-100", "0-1-120", ""},
 		{"a promoted replica", "0-1-100", "0-1-100,0-2-150", ""},
@@ -117,7 +117,7 @@ func TestMariaHistory_Lacks(t *testing.T) {
 			t.Fatal(err)
 		}
 		var lacks []string
-		for _, id := range h.Lacks(mustParsePosition(t, tt.ours)) {
+		for _, id := range h.MissingFrom(mustParsePosition(t, tt.ours)) {
 			lacks = append(lacks, id.String())
 		}
 		if got := strings.Join(lacks, " "); got != tt.lacks {
@@ -129,7 +129,7 @@ func TestMariaHistory_Lacks(t *testing.T) {
 	}
 }
 
-func TestMaria_KnowsMissingAndLen(t *testing.T) {
+func TestMaria_ReportsKnownServersAndCounts(t *testing.T) {
 	h, err := gtid.ParseMariaHistory("0-1-100,0-2-50,1-1-7")
 	if err != nil {
 		t.Fatal(err)
@@ -138,7 +138,7 @@ func TestMaria_KnowsMissingAndLen(t *testing.T) {
 		{Domain: 0, Server: 1, Sequence: 900}: true, {Domain: 0, Server: 2, Sequence: 1}: true,
 		{Domain: 1, Server: 2, Sequence: 7}: false, {Domain: 2, Server: 1, Sequence: 1}: false,
 	} {
-		if got := h.Knows(id); got != want {
+		if got := h.HasServerAndDomain(id); got != want {
 			t.Errorf("%s: got %v, want %v", id, got, want)
 		}
 	}
@@ -146,7 +146,7 @@ func TestMaria_KnowsMissingAndLen(t *testing.T) {
 	for id, want := range map[gtid.MariaID]uint64{
 		{Domain: 0, Server: 2, Sequence: 130}: 30, {Domain: 0, Server: 3, Sequence: 60}: 0, {Domain: 2, Server: 1, Sequence: 9}: 9,
 	} {
-		if got := p.Missing(id); got != want {
+		if got := p.CountMissing(id); got != want {
 			t.Errorf("%s: got %d missing transactions, want %d", id, got, want)
 		}
 	}

@@ -140,8 +140,8 @@ func (s *Set) add(t tsid, i interval) {
 // Has reports whether a transaction is in the set.
 func (s Set) Has(id ID) bool { return s.byTSID[tsid{id.Source, id.Tag}].has(id.Number) }
 
-// Names reports whether the set has any transaction that originated on source.
-func (s Set) Names(source UUID) bool {
+// HasSource reports whether the set has any transaction that originated on source.
+func (s Set) HasSource(source UUID) bool {
 	for t := range s.byTSID {
 		if t.source == source {
 			return true
@@ -153,8 +153,8 @@ func (s Set) Names(source UUID) bool {
 // Contains reports whether all of other is in the set.
 func (s Set) Contains(other Set) bool { return other.Minus(s).Empty() }
 
-// Meets reports whether the two sets have a transaction in common.
-func (s Set) Meets(other Set) bool { return !s.Intersect(other).Empty() }
+// Overlaps reports whether the two sets have a transaction in common.
+func (s Set) Overlaps(other Set) bool { return !s.Intersect(other).Empty() }
 
 // Union returns the transactions that are in s, in other, or in both.
 func (s Set) Union(other Set) Set {

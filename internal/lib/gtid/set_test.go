@@ -118,7 +118,7 @@ func TestSet_Arithmetic(t *testing.T) {
 		if got := s.Minus(other).String(); got != tt.minus {
 			t.Errorf("%s minus %s: got %s, want %s", tt.s, tt.other, got, tt.minus)
 		}
-		if got := s.Intersect(other).String(); got != tt.both || s.Meets(other) != (tt.both != "") {
+		if got := s.Intersect(other).String(); got != tt.both || s.Overlaps(other) != (tt.both != "") {
 			t.Errorf("%s and %s: got %s, want %s", tt.s, tt.other, got, tt.both)
 		}
 		if got := s.Union(other).String(); got != tt.either {
@@ -133,13 +133,13 @@ func TestSet_Arithmetic(t *testing.T) {
 	}
 }
 
-func TestSet_NamesItsServers(t *testing.T) {
+func TestSet_ReportsItsSourceServers(t *testing.T) {
 	first, err := gtid.ParseUUID(a)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for text, want := range map[string]bool{"": false, a + ":1": true, a + ":x:1": true, b + ":1-9": false, b + ":1," + a + ":7": true} {
-		if got := mustParseSet(t, text).Names(first); got != want {
+		if got := mustParseSet(t, text).HasSource(first); got != want {
 			t.Errorf("%q: got %v, want %v", text, got, want)
 		}
 	}
@@ -241,7 +241,7 @@ func FuzzSet(f *testing.F) {
 		}
 		minus, both, either := s.Minus(other), s.Intersect(other), s.Union(other)
 		switch {
-		case minus.Meets(other), !other.Contains(both), !s.Contains(minus), !either.Contains(s), !either.Contains(other):
+		case minus.Overlaps(other), !other.Contains(both), !s.Contains(minus), !either.Contains(s), !either.Contains(other):
 			t.Errorf("%q and %q: minus %q, both %q, either %q", s, other, minus, both, either)
 		case minus.Union(both).String() != s.String():
 			t.Errorf("%q and %q: minus %q and both %q are not all of it", s, other, minus, both)

@@ -43,10 +43,10 @@ func Seconds(s float64) string {
 	}
 }
 
-// Due formats the time until next, rounded up to seconds, minutes or hours. waiting is the number
-// of waiting messages, or -1 if it is unknown. next may be nil although a message waits, because a
-// new message is counted before its due time has been read.
-func Due(waiting int64, next *time.Time, now time.Time) string {
+// TimeUntilDue formats the time until next, rounded up to seconds, minutes or hours. waiting is the
+// number of waiting messages, or -1 if it is unknown. next may be nil although a message waits,
+// because a new message is counted before its due time has been read.
+func TimeUntilDue(waiting int64, next *time.Time, now time.Time) string {
 	switch {
 	case next == nil && waiting == 0:
 		return "nothing"
@@ -63,11 +63,11 @@ func Due(waiting int64, next *time.Time, now time.Time) string {
 		unit = time.Minute
 	}
 	// Rounded up, so that no message is due earlier than shown.
-	return "in " + Span((left + unit - 1).Truncate(unit).Milliseconds())
+	return "in " + Duration((left + unit - 1).Truncate(unit).Milliseconds())
 }
 
-// Span formats a duration as in the config file: 30s, 5m, 1h30m, 7d.
-func Span(ms int64) string {
+// Duration formats a duration as in the config file: 30s, 5m, 1h30m, 7d.
+func Duration(ms int64) string {
 	text := ""
 	for _, unit := range []struct {
 		name string
@@ -84,8 +84,8 @@ func Span(ms int64) string {
 	return text
 }
 
-// Grouped formats a number with commas as thousands separators.
-func Grouped[T int | int64](n T) string {
+// WithCommas formats a number with commas as thousands separators.
+func WithCommas[T int | int64](n T) string {
 	digits := strconv.FormatInt(int64(n), 10)
 	for at := len(digits) - 3; at > 0 && digits[at-1] != '-'; at -= 3 {
 		digits = digits[:at] + "," + digits[at:]
@@ -101,7 +101,7 @@ func PerSecond(rate float64) string {
 	case rate > 0 && rate < 10:
 		return fmt.Sprintf("%.1f messages/s", rate)
 	default:
-		return Grouped(int64(rate+0.5)) + " messages/s"
+		return WithCommas(int64(rate+0.5)) + " messages/s"
 	}
 }
 
@@ -110,7 +110,7 @@ func Count(n int, what string) string {
 	if n == 1 {
 		return "1 " + what
 	}
-	return Grouped(n) + " " + what + "s"
+	return WithCommas(n) + " " + what + "s"
 }
 
 // PlainCount is Count without thousands separators.
@@ -121,18 +121,18 @@ func PlainCount(n int, what string) string {
 	return fmt.Sprintf("%d %ss", n, what)
 }
 
-// Abridged joins the first maxListed names with commas, and counts the rest.
-func Abridged(names []string, maxListed int) string {
+// AbridgedList joins the first maxListed names with commas, and counts the rest.
+func AbridgedList(names []string, maxListed int) string {
 	if more := len(names) - maxListed; more > 0 {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxListed], ", "), more)
 	}
 	return strings.Join(names, ", ")
 }
 
-// Joined formats names as "a, b and c". Names beyond maxListed are replaced by their count.
-func Joined(names []string, maxListed int) string {
+// ListUpTo formats names as "a, b and c". Names beyond maxListed are replaced by their count.
+func ListUpTo(names []string, maxListed int) string {
 	if more := len(names) - maxListed; more > 0 {
-		names = append(slices.Clone(names[:maxListed]), Grouped(more)+" more")
+		names = append(slices.Clone(names[:maxListed]), WithCommas(more)+" more")
 	}
 	last := len(names) - 1
 	if last < 1 {
@@ -142,4 +142,4 @@ func Joined(names []string, maxListed int) string {
 }
 
 // List formats all names as "a, b and c".
-func List(names []string) string { return Joined(names, len(names)) }
+func List(names []string) string { return ListUpTo(names, len(names)) }

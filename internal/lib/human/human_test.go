@@ -20,17 +20,17 @@ func TestSizeAndSeconds_Format(t *testing.T) {
 	}
 }
 
-func TestDue_IsNothingOnlyWithoutWaitingMessages(t *testing.T) {
+func TestTimeUntilDue_SaysNothingOnlyWithoutWaitingMessages(t *testing.T) {
 	for waiting, want := range map[int64]string{-1: "not known yet", 0: "nothing", 1: "not known yet"} {
-		if got := human.Due(waiting, nil, time.Now()); got != want {
+		if got := human.TimeUntilDue(waiting, nil, time.Now()); got != want {
 			t.Errorf("%d waiting: got %q, want %q", waiting, got, want)
 		}
 	}
 }
 
-func TestGrouped_SeparatesThousands(t *testing.T) {
+func TestWithCommas_SeparatesThousands(t *testing.T) {
 	for n, want := range map[int]string{0: "0", 999: "999", 1000: "1,000", 200001: "200,001", 1234567: "1,234,567", -1000: "-1,000", -100: "-100"} {
-		if got := human.Grouped(n); got != want {
+		if got := human.WithCommas(n); got != want {
 			t.Errorf("%d: got %q, want %q", n, got, want)
 		}
 	}

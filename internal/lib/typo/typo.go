@@ -2,9 +2,9 @@
 // mean" hints for the config file and the commands.
 package typo
 
-// Fix returns a "did you mean" hint with the nearest name, or otherwise if no name is similar
+// Suggest returns a "did you mean" hint with the nearest name, or otherwise if no name is similar
 // enough.
-func Fix(written string, names []string, otherwise string) string {
+func Suggest(written string, names []string, otherwise string) string {
 	if near := Nearest(written, names); near != "" {
 		return "did you mean " + near + "?"
 	}
@@ -14,27 +14,27 @@ func Fix(written string, names []string, otherwise string) string {
 // Nearest returns the name that is most similar to written, or "" if none is similar enough for a
 // typing error.
 func Nearest(written string, names []string) string {
-	return Within(min(len(written)/2, 2), written, names)
+	return NearestWithin(min(len(written)/2, 2), written, names)
 }
 
-// Within returns the name with the smallest distance to written, or "" if all need more than that
-// many edits.
-func Within(edits int, written string, names []string) string {
+// NearestWithin returns the name with the smallest distance to written, or "" if all need more than
+// that many edits.
+func NearestWithin(edits int, written string, names []string) string {
 	found := ""
 	for _, name := range names {
 		if max(len(name)-len(written), len(written)-len(name)) > edits {
 			continue // also avoids the quadratic cost of distance on long inputs
 		}
-		if d := distance(written, name); d <= edits {
+		if d := editDistance(written, name); d <= edits {
 			found, edits = name, d-1
 		}
 	}
 	return found
 }
 
-// distance returns the edit distance from a to b: the number of byte insertions, deletions,
+// editDistance returns the edit distance from a to b: the number of byte insertions, deletions,
 // substitutions and adjacent transpositions.
-func distance(a, b string) int {
+func editDistance(a, b string) int {
 	previous := make([]int, len(b)+1)
 	current := make([]int, len(b)+1)
 	next := make([]int, len(b)+1)

@@ -71,8 +71,8 @@ func (s *Signal) Broadcast() {
 	}
 }
 
-// Outliving returns a context that ends d after ctx, or when cancel is called.
-func Outliving(ctx context.Context, d time.Duration) (late context.Context, cancel context.CancelFunc) {
+// WithGracePeriod returns a context that ends d after ctx, or when cancel is called.
+func WithGracePeriod(ctx context.Context, d time.Duration) (late context.Context, cancel context.CancelFunc) {
 	late, end := context.WithCancelCause(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {
 		if For(late, d) {
@@ -85,22 +85,22 @@ func Outliving(ctx context.Context, d time.Duration) (late context.Context, canc
 	}
 }
 
-// News deduplicates consecutive errors, so that a recurring error is logged once.
-type News struct{ last string }
+// ErrorDeduper deduplicates consecutive errors, so that a recurring error is logged once.
+type ErrorDeduper struct{ last string }
 
 // Is reports whether err differs from the error of the previous call. It returns false for nil.
-func (n *News) Is(err error) bool {
+func (n *ErrorDeduper) Is(err error) bool {
 	before := n.last
 	n.last = ""
 	if err != nil {
-		n.last = Gist(err)
+		n.last = StableErrorText(err)
 	}
 	return n.last != before && err != nil
 }
 
-// Gist returns the part of an error's text that stays the same when the error recurs. It omits the
-// library error inside a Fault, which may contain a changing port or duration.
-func Gist(err error) string {
+// StableErrorText returns the part of an error's text that stays the same when the error recurs. It
+// omits the library error inside a Fault, which may contain a changing port or duration.
+func StableErrorText(err error) string {
 	var fault *kafkasync.Fault
 	if errors.As(err, &fault) {
 		return fault.What
@@ -120,12 +120,12 @@ const (
 // zero value is ready to use.
 type Attempts struct {
 	pause time.Duration
-	news  News
+	news  ErrorDeduper
 }
 
-// Failed records the error and the start time of an attempt. It returns how long to wait before the
-// next attempt, and whether to log the error.
-func (a *Attempts) Failed(err error, began time.Time) (pause time.Duration, news bool) {
+// RecordFailure records the error and the start time of an attempt. It returns how long to wait
+// before the next attempt, and whether to log the error.
+func (a *Attempts) RecordFailure(err error, began time.Time) (pause time.Duration, news bool) {
 	if time.Since(began) > Recovered {
 		*a = Attempts{}
 	}
@@ -135,13 +135,14 @@ func (a *Attempts) Failed(err error, began time.Time) (pause time.Duration, news
 	return pause/2 + rand.N(pause/2+1), a.news.Is(err)
 }
 
-// Share limits a periodic task, such as listing a large number of tables, to about 2% of the time.
-type Share struct{ last time.Duration }
+// DutyCycle limits a periodic task, such as listing a large number of tables, to about 2% of the
+// time.
+type DutyCycle struct{ last time.Duration }
 
 // Pause returns how long to pause after a run. It uses the shorter of the last two runs, because a
 // single slow run has probably waited for a lock or a stalled server, and does not reflect the
 // task's cost.
-func (s *Share) Pause(took time.Duration) time.Duration {
+func (s *DutyCycle) Pause(took time.Duration) time.Duration {
 	usual := min(took, s.last)
 	s.last = took
 	return 50 * usual

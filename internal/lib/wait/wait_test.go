@@ -41,12 +41,12 @@ func TestFor_EndsWithContext(t *testing.T) {
 	})
 }
 
-func TestOutliving_EndsAfterGracePeriod(t *testing.T) {
+func TestWithGracePeriod_EndsAfterGracePeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, end := context.WithCancelCause(t.Context())
-		late, cancel := wait.Outliving(ctx, time.Minute)
+		late, cancel := wait.WithGracePeriod(ctx, time.Minute)
 		defer cancel()
-		early, cancelEarly := wait.Outliving(ctx, time.Minute)
+		early, cancelEarly := wait.WithGracePeriod(ctx, time.Minute)
 		end(io.EOF)
 		began := time.Now()
 		cancelEarly()
@@ -60,11 +60,11 @@ func TestOutliving_EndsAfterGracePeriod(t *testing.T) {
 	})
 }
 
-func TestNews_ReportsRepeatedErrorOnce(t *testing.T) {
+func TestErrorDeduper_ReportsRepeatedErrorOnce(t *testing.T) {
 	failed := func(port int) error {
 		return fmt.Errorf("asking: %w", &kafkasync.Fault{What: "no answer", Err: fmt.Errorf("port %d", port)})
 	}
-	var news wait.News
+	var news wait.ErrorDeduper
 	for i, step := range []struct {
 		err  error
 		want bool
@@ -80,18 +80,18 @@ func TestAttempts_BackoffGrowsAndResets(t *testing.T) {
 		var attempts wait.Attempts
 		for i := range 10 {
 			limit := min(wait.FirstPause<<i, wait.MaxPause)
-			if pause, news := attempts.Failed(io.EOF, time.Now()); pause < limit/2 || pause > limit || news != (i == 0) {
+			if pause, news := attempts.RecordFailure(io.EOF, time.Now()); pause < limit/2 || pause > limit || news != (i == 0) {
 				t.Errorf("attempt %d: got a pause of %v, and news %v, want %v to %v, and news once", i, pause, news, limit/2, limit)
 			}
 		}
-		if pause, news := attempts.Failed(io.EOF, time.Now().Add(-wait.Recovered-1)); pause > wait.FirstPause || !news {
+		if pause, news := attempts.RecordFailure(io.EOF, time.Now().Add(-wait.Recovered-1)); pause > wait.FirstPause || !news {
 			t.Errorf("got a pause of %v, and news %v, want it to begin anew", pause, news)
 		}
 	})
 }
 
-func TestShare_IgnoresSingleSlowRun(t *testing.T) {
-	var share wait.Share
+func TestDutyCycle_IgnoresSingleSlowRun(t *testing.T) {
+	var share wait.DutyCycle
 	for i, run := range []struct{ took, want time.Duration }{
 		{time.Minute, 0},
 		{time.Millisecond, 50 * time.Millisecond},

@@ -218,7 +218,7 @@ func (f *fixture) wantCurrent(docs ...store.Document) {
 
 func (f *fixture) wantPaid(after string, want int) {
 	f.t.Helper()
-	if got, _ := f.provider.Take(); got != want {
+	if got, _ := f.provider.TakeCounts(); got != want {
 		f.t.Errorf("after %s: got %d texts embedded, want %d", after, got, want)
 	}
 }

@@ -131,7 +131,7 @@ func (l *limits) blockedLocked(leader store.Leader) error {
 	}
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait,
-		What:  fmt.Sprintf("the field %s has used its daily limit of %s tokens", l.cfg.To, human.Grouped(l.cfg.TokensPerDay)),
+		What:  fmt.Sprintf("the field %s has used its daily limit of %s tokens", l.cfg.To, human.WithCommas(l.cfg.TokensPerDay)),
 		Risk:  "new and changed texts wait for their vectors; deletes and other fields still arrive",
 		Fix:   "wait until 00:00 UTC; or raise tokens_per_day under embed, and run 'kafkasync reload'",
 	}

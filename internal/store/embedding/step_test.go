@@ -110,10 +110,10 @@ func TestWrite_OutageDelaysOnlyVectors(t *testing.T) {
 					t.Errorf("got %v, want %q", err, want)
 				}
 
-				f.provider.Take()
+				f.provider.TakeCounts()
 				began, docs = time.Now(), documents(400, "mug", 3)
 				f.write(docs[7], store.Document{ID: "400", Version: 4})
-				if _, requests := f.provider.Take(); requests > 0 || time.Since(began) > 0 || string(f.stored(7).Body) != string(docs[7].Body) || f.stored(400).Version != 4 {
+				if _, requests := f.provider.TakeCounts(); requests > 0 || time.Since(began) > 0 || string(f.stored(7).Body) != string(docs[7].Body) || f.stored(400).Version != 4 {
 					t.Errorf("got %d requests and %s after %s, want the price and the delete at once", requests, f.stored(7).Body, time.Since(began))
 				}
 
@@ -132,7 +132,7 @@ func TestWrite_HonorsRetryAfter(t *testing.T) {
 		time.AfterFunc(time.Second, func() { f.provider.Fail(devembed.None) })
 		began := time.Now()
 		f.write(document(1, "cup", 1))
-		if _, requests := f.provider.Take(); requests != 2 || time.Since(began) != devembed.RetryAfter*time.Second {
+		if _, requests := f.provider.TakeCounts(); requests != 2 || time.Since(began) != devembed.RetryAfter*time.Second {
 			t.Errorf("got %d requests in %s, want 2 in %d s", requests, time.Since(began), devembed.RetryAfter)
 		}
 		f.wantCurrent(document(1, "cup", 1))
@@ -188,7 +188,7 @@ func TestWrite_DailyLimitSurvivesRestart(t *testing.T) {
 			}
 			f.restart()
 		}
-		if texts, _ := f.provider.Take(); texts < 180 || texts > 210 || f.pending() != 300-texts {
+		if texts, _ := f.provider.TakeCounts(); texts < 180 || texts > 210 || f.pending() != 300-texts {
 			t.Errorf("got %d texts of 10 tokens and %d pending, want about 200 and the rest", texts, f.pending())
 		}
 		wait.For(t.Context(), 24*time.Hour)

@@ -27,14 +27,14 @@ type storeCommand struct {
 // Steer executes a store command. Every command except drop only changes the Raft state, and a
 // store process does the rest.
 func (s *Leader) Steer(ctx context.Context, o api.SteerStore) (api.Result, error) {
-	if err := cluster.RequireLeading(s.records); err != nil {
+	if err := cluster.RequireLeader(s.records); err != nil {
 		return api.Result{}, err
 	}
 	all := s.records.Stores()
 	if all[o.Store] == "" {
 		names := slices.Sorted(maps.Keys(all))
 		fix := "'kafkasync store list' shows the stores; a new store appears only after 'kafkasync stores' has loaded it from the config file"
-		return api.Result{}, api.Refuse(api.NotFound, "there is no store "+o.Store, "", typo.Fix(o.Store, names, fix))
+		return api.Result{}, api.Refuse(api.NotFound, "there is no store "+o.Store, "", typo.Suggest(o.Store, names, fix))
 	}
 	h, live := s.stateOf(o.Store, nil)
 	h.recordMu.Lock()

@@ -97,8 +97,8 @@ func (s *Leader) gateDependencies(ctx context.Context, name string, e *record.Ev
 	if f == nil || f.Trace != nil {
 		return
 	}
-	replies := cluster.Poll[cluster.SelfReport](ctx, s.records, cluster.Others(s.records.Status()), cluster.AskSelf, nil)
-	if older := cluster.OlderThan(raftstate.DependenciesSince, "dependencies", replies); older != nil {
+	replies := cluster.Poll[cluster.SelfReport](ctx, s.records, cluster.OtherNodeIDs(s.records.Status()), cluster.AskSelf, nil)
+	if older := cluster.OutdatedNodesFault(raftstate.DependenciesSince, "dependencies", replies); older != nil {
 		if e.Trace = nil; !f.Started() {
 			e.Regular = &older.What
 		}
@@ -109,8 +109,8 @@ func (s *Leader) gateDependencies(ctx context.Context, name string, e *record.Ev
 func (s *Leader) follow(name string, known *record.Record) {
 	for _, f := range known.Fills() {
 		if m := s.pipelines.Find(f.Definition.Pipeline); m != nil && f.Trace != nil {
-			if followed, _ := m.Dependencies.Follows(record.Group(s.cfg.Name, name, f.Name)); record.SameTrace(followed, f.Trace) {
-				f.Follow(dependency.Regular(f.Trace, s.tablesOf(f, m)))
+			if followed, _ := m.Dependencies.TrackedDependencies(record.Group(s.cfg.Name, name, f.Name)); record.SameTrace(followed, f.Trace) {
+				f.Follow(dependency.WhyContinuousPasses(f.Trace, s.tablesOf(f, m)))
 			}
 		}
 	}
@@ -123,23 +123,23 @@ func (s *Leader) awaitsDependencies(name string, f *record.Fill, r *record.Repor
 	if f.Trace == nil {
 		return r.Derives && f.Passes.Regular == ""
 	}
-	followed, since := m.Dependencies.Follows(record.Group(s.cfg.Name, name, f.Name))
+	followed, since := m.Dependencies.TrackedDependencies(record.Group(s.cfg.Name, name, f.Name))
 	if !record.SameTrace(followed, f.Trace) || f.Followed == "" {
 		return true
 	}
-	covered := cluster.TableNames(cluster.StateOf(s.records, m.Name).Covered)
+	covered := cluster.TableNames(cluster.PipelineState(s.records, m.Name).Covered)
 	joins := func(table string) bool { return m.Captures(table) && !slices.Contains(covered, table) }
 	joining := joins(f.Definition.Table) || slices.ContainsFunc(f.Trace.Tables, func(d source.Dependency) bool { return joins(d.Table) })
 	// The record must show that a table is captured before the fill starts, or Follow would request
 	// a pass for the table.
-	outdated := f.Passes.Regular != dependency.Regular(f.Trace, s.tablesOf(f, m))
+	outdated := f.Passes.Regular != dependency.WhyContinuousPasses(f.Trace, s.tablesOf(f, m))
 	return (joining || outdated) && time.Since(since) < coverTimeout
 }
 
 // tablesOf returns, for each table of a traced fill, how its changes reach the documents.
 func (s *Leader) tablesOf(f *record.Fill, m *supervisor.Pipeline) []dependency.Table {
-	covered, reasons := cluster.TableNames(cluster.StateOf(s.records, m.Name).Covered), m.Source.Uncovered()
-	return dependency.Tables(m.Router, f.Definition.Table, f.Trace, func(table string) string {
+	covered, reasons := cluster.TableNames(cluster.PipelineState(s.records, m.Name).Covered), m.Source.Uncovered()
+	return dependency.ClassifyTables(m.Router, f.Definition.Table, f.Trace, func(table string) string {
 		switch {
 		case slices.Contains(covered, table):
 			return ""

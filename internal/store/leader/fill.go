@@ -158,13 +158,13 @@ func (d *driver) maySweep(f *record.Fill, rows int64) (bool, error) {
 		return true, nil
 	}
 	return false, record.NewHold(d.name, fmt.Sprintf("%s has shrunk from %s to %s rows",
-		f.Definition.Table, human.Grouped(had), human.Grouped(rows)))
+		f.Definition.Table, human.WithCommas(had), human.WithCommas(rows)))
 }
 
 // snapshotPending reports whether the pipeline's initial snapshot of a table is still incomplete.
 func snapshotPending(m *supervisor.Pipeline, view *backfill.View, table string) bool {
 	return slices.ContainsFunc(view.Gaps, func(g source.Gap) bool {
-		return g.Table == table && g.Cause == source.Existing && m.Backfills.Mode.Closes(g)
+		return g.Table == table && g.Cause == source.Existing && m.Backfills.Mode.BackfillsGap(g)
 	})
 }
 

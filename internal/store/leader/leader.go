@@ -95,7 +95,7 @@ type receivedReport struct {
 // a follower.
 func (s *Leader) Run(ctx context.Context) {
 	for wait.For(ctx, wait.Aligned(record.ReportEvery)) {
-		leading := cluster.Leading(s.records.Status())
+		leading := cluster.IsLeader(s.records.Status())
 		s.mu.Lock()
 		switch {
 		case !leading:
@@ -180,7 +180,7 @@ func (s *Leader) change(ctx context.Context, name string, edit func(*record.Reco
 	err = s.records.ChangeStore(ctx, name, edited)
 	s.changed.Broadcast() // also after an error: the change may have been stored
 	s.announce(name)
-	return r, cluster.LeaderError(err)
+	return r, cluster.RefusalIfNoLeader(err)
 }
 
 // Report answers the report of a store process.
@@ -194,7 +194,7 @@ func (s *Leader) Report(ctx context.Context, o api.ReportStore) (api.Result, err
 		return api.Result{}, err
 	}
 	// Until the node is ready, the record may be stale.
-	if err := cmp.Or(cluster.RequireLeading(s.records), s.records.Ready()); err != nil {
+	if err := cmp.Or(cluster.RequireLeader(s.records), s.records.Ready()); err != nil {
 		return api.Result{}, err
 	}
 	answer, err := s.answer(ctx, o.Store, &r, m)
@@ -204,7 +204,7 @@ func (s *Leader) Report(ctx context.Context, o api.ReportStore) (api.Result, err
 	if err := s.addOwner(ctx, o.Store, &answer); err != nil {
 		return api.Result{}, err
 	}
-	answer.Position = cluster.StateOf(s.records, m.Name).Position
+	answer.Position = cluster.PipelineState(s.records, m.Name).Position
 	var result api.Result
 	result.Answer, err = json.Marshal(answer)
 	return result, err

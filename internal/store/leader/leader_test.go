@@ -339,7 +339,7 @@ func TestStatus_ShowsFixOfStoppedPipeline(t *testing.T) {
 	w.newest("1", "old")
 	const fix = "kafkasync recover shop --new-slot"
 	status := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "stopped", LastError: api.LastErrorOf(&kafkasync.Fault{What: "no slot", Fix: fix})}}}
-	if w.AddTo(&status); status.Stores[0].Known().Fix != fix {
-		t.Errorf("got %q, want %q", status.Stores[0].Known().Fix, fix)
+	if w.AddTo(&status); status.Stores[0].AsFault().Fix != fix {
+		t.Errorf("got %q, want %q", status.Stores[0].AsFault().Fix, fix)
 	}
 }

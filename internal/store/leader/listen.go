@@ -16,7 +16,7 @@ import (
 // Listen is a long poll for one store: it returns once the answer to a report would differ, or
 // after the timeout. Processes of earlier releases use it, and so do others while ListenAll fails.
 func (s *Leader) Listen(ctx context.Context, o api.ListenStore) (api.Result, error) {
-	if err := cluster.RequireLeading(s.records); err != nil {
+	if err := cluster.RequireLeader(s.records); err != nil {
 		return api.Result{}, err
 	}
 	s.mu.Lock()
@@ -41,7 +41,7 @@ func (s *Leader) Listen(ctx context.Context, o api.ListenStore) (api.Result, err
 // differs, or after record.ReportEvery. It also keeps the process's reports from expiring, so that
 // an idle store need not repeat its report.
 func (s *Leader) ListenAll(ctx context.Context, o api.ListenStores) (result api.Result, err error) {
-	if err := cmp.Or(cluster.RequireLeading(s.records), s.records.Ready()); err != nil {
+	if err := cmp.Or(cluster.RequireLeader(s.records), s.records.Ready()); err != nil {
 		return result, err
 	}
 	timeout := time.NewTimer(wait.Aligned(record.ReportEvery))

@@ -38,7 +38,7 @@ func (s *Leader) installation(ctx context.Context) (string, error) {
 	s.installationMu.Lock()
 	defer s.installationMu.Unlock()
 	err := s.records.ChangeOwnership(ctx, installationKey, func(id string) string { return cmp.Or(id, rand.Text()) })
-	return s.records.Ownership(installationKey), cluster.LeaderError(err)
+	return s.records.Ownership(installationKey), cluster.RefusalIfNoLeader(err)
 }
 
 // mayTakeOver reports whether an operator has allowed the next fill to replace another owner.
@@ -54,7 +54,7 @@ func (s *Leader) allowTakeover(ctx context.Context, name, place string) error {
 	}
 	err := s.records.ChangeOwnership(ctx, takeoverKey+name, func(string) string { return place })
 	s.announce(name)
-	return cluster.LeaderError(err)
+	return cluster.RefusalIfNoLeader(err)
 }
 
 // addOwner adds the store's identity to an answer, and whether the store may replace another owner.

@@ -31,7 +31,9 @@ func (s *Leader) useBroker(known *record.Record) {
 	known.UseBroker(s.cfg.BrokerID, s.started, s.epochOf)
 }
 
-func (s *Leader) epochOf(pipeline string) uint64 { return cluster.StateOf(s.records, pipeline).Epoch }
+func (s *Leader) epochOf(pipeline string) uint64 {
+	return cluster.PipelineState(s.records, pipeline).Epoch
+}
 
 // eachStore calls do for all stores concurrently, so that Raft batches their writes.
 func (s *Leader) eachStore(do func(name string) error) error {
@@ -154,9 +156,9 @@ func (s *Leader) drain(ctx context.Context, name string, broker StoppedBroker) e
 // delay message repairs the document. The query of a touch does not wait for the commit.
 func (s *Leader) loadsEarly(f *record.Fill) bool {
 	m := s.pipelines.Find(f.Definition.Pipeline)
-	if m == nil || m.Router.HasTouches() && m.Router.Rereads(f.Definition.Table) {
+	if m == nil || m.Router.HasTouches() && m.Router.RepublishesRows(f.Definition.Table) {
 		return true
 	}
 	db, ok := m.Source.(source.EarlyLoader)
-	return ok && db.LoadsEarly(cluster.StateOf(s.records, m.Name).Position)
+	return ok && db.LoadsEarly(cluster.PipelineState(s.records, m.Name).Position)
 }

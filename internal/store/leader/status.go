@@ -79,7 +79,7 @@ func addPipelineStatus(one *api.Store, pipelines []api.Pipeline) {
 		one.State = api.StoreWaiting
 		one.LastError = api.LastErrorOf(&kafkasync.Fault{
 			What: fmt.Sprintf("pipeline %s is %s, so no changes reach the store", p.Name, p.Shown()),
-			Fix:  cmp.Or(p.Known().Fix, "kafkasync check"),
+			Fix:  cmp.Or(p.AsFault().Fix, "kafkasync check"),
 		})
 	}
 }

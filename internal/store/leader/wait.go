@@ -37,11 +37,11 @@ type waits struct {
 // message, and the processes make the documents searchable.
 func (s *Leader) Wait(ctx context.Context, o api.WaitStore) (api.Result, error) {
 	timeout, err := o.Timeout()
-	if err := cmp.Or(err, cluster.RequireLeading(s.records)); err != nil {
+	if err := cmp.Or(err, cluster.RequireLeader(s.records)); err != nil {
 		return api.Result{}, err
 	}
 	if s.records.Store(o.Store) == "" && !s.inConfig(o.Store) && s.records.Ready() == nil {
-		fix := typo.Fix(o.Store, slices.Sorted(maps.Keys(s.records.Stores())), "'kafkasync store list' shows the stores")
+		fix := typo.Suggest(o.Store, slices.Sorted(maps.Keys(s.records.Stores())), "'kafkasync store list' shows the stores")
 		return api.Result{}, api.Refuse(api.NotFound, "there is no store "+o.Store, "", fix)
 	}
 	h, _ := s.stateOf(o.Store, nil)
@@ -138,7 +138,7 @@ func (w *waiter) until(ctx context.Context, step string, done func(*record.Recor
 			text = now
 			known, err = decodeRecord(text)
 		}
-		if err := cmp.Or(err, cluster.RequireLeading(w.records), w.blocked(&known)); err != nil {
+		if err := cmp.Or(err, cluster.RequireLeader(w.records), w.blocked(&known)); err != nil {
 			return false, err
 		}
 		if f := known.Served; w.served != nil && (!complete(f) || f.Name != w.served.Name) {
@@ -182,7 +182,7 @@ func (w *waiter) pipelineOf(known *record.Record) *supervisor.Pipeline {
 func pipelineFault(now *pipeline.Snapshot) *kafkasync.Fault {
 	fault := &kafkasync.Fault{What: fmt.Sprintf("pipeline %s is %s", now.Name, now.State), Fix: "kafkasync status"}
 	if now.Err != nil {
-		cause := api.LastErrorOf(now.Err).Known()
+		cause := api.LastErrorOf(now.Err).AsFault()
 		fault.What, fault.Fix = fault.What+": "+cause.What, cmp.Or(cause.Fix, fault.Fix)
 	}
 	return fault

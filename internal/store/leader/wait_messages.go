@@ -127,7 +127,7 @@ func (w *waiter) published(ctx context.Context, m *supervisor.Pipeline) error {
 		if m.Status.Snapshot(time.Now()).State != pipeline.Streaming {
 			return false, nil
 		}
-		checkpoint := cluster.StateOf(w.records, m.Name).Position
+		checkpoint := cluster.PipelineState(w.records, m.Name).Position
 		if passed == nil {
 			if passed, err = marker.Bookmark(ctx, checkpoint); err != nil {
 				return false, fmt.Errorf("querying the current WAL or binlog position: %w", err)
@@ -164,7 +164,7 @@ func (w *waiter) awaitBackfills(ctx context.Context, m *supervisor.Pipeline, tab
 			switch {
 			case g.Table != table || g.Cause == source.Existing:
 				// The fill has sent the existing rows.
-			case !m.Backfills.Mode.Closes(g):
+			case !m.Backfills.Mode.BackfillsGap(g):
 				return false, w.needsOperator(table+" has an open gap (missed changes)", "kafkasync backfill start "+m.Name+" --table "+table)
 			default:
 				closed = false

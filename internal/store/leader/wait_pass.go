@@ -84,7 +84,7 @@ func (w *waiter) passReason(f *record.Fill, m *supervisor.Pipeline) (why string,
 		return "the store has drifted recently", true
 	case polls && poller.CoverageReadAt().Before(traced):
 		return "a table that the query reads may have been replaced", true
-	case f.Trace != nil && dependency.Regular(f.Trace, w.tablesOf(f, m)) != "":
+	case f.Trace != nil && dependency.WhyContinuousPasses(f.Trace, w.tablesOf(f, m)) != "":
 		// The record does not show this yet.
 		return "a table that the query reads is not captured", true
 	}

@@ -134,7 +134,7 @@ func (c *client) request(ctx context.Context, method, path string, body any) (*h
 	}
 	switch {
 	case c.iam != nil: // last, because the signature covers the headers
-		return request, c.iam.SignSearch(ctx, request, text)
+		return request, c.iam.SignOpenSearchRequest(ctx, request, text)
 	case c.cfg.APIKey != "":
 		request.Header.Set("Authorization", "ApiKey "+c.cfg.APIKey)
 	case c.cfg.Username != "":

@@ -38,7 +38,7 @@ type Config struct {
 	// Columns returns the columns of the store's query, for source.Query.Exact.
 	Columns func(ctx context.Context) ([]source.ResultColumn, error)
 	// Keys converts between document IDs and the values of the key columns.
-	Keys source.Spelling
+	Keys source.KeyCodec
 	// Vectors are the columns under embed.
 	Vectors []string
 }

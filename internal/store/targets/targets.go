@@ -121,7 +121,7 @@ type Config struct {
 	// Vectors are the fields under embed. The worker sets them too.
 	Vectors []string `json:"-"`
 	// Keys formats and parses the IDs of documents. The worker sets it for Kind.Open.
-	Keys source.Spelling `json:"-"`
+	Keys source.KeyCodec `json:"-"`
 }
 
 // Set stores the value of a key.

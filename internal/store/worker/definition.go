@@ -25,7 +25,7 @@ func (o *Store) define(parts Parts) (err error) {
 		return err
 	}
 	kind, _ := targets.Find(o.Store.Target.Kind) // the parser accepts no other kind
-	if kind.IDsOnly && o.Router.Formatted(o.Table) {
+	if kind.IDsOnly && o.Router.HasSchemaFormat(o.Table) {
 		return &kafkasync.Fault{
 			What: "the table rule for " + o.Table + " sets format, but " + kind.Name + " consumers can read only plain JSON",
 			Fix:  "add a second pipeline that publishes the table to another topic, with no format setting, and use that pipeline for the store",

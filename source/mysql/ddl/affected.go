@@ -2,10 +2,10 @@ package ddl
 
 import "slices"
 
-// Affected returns the tables whose query results may differ after the statement, although the
-// binlog has no row events for the difference. A table may be listed more than once. TRUNCATE and
-// DML logged as a statement are not included: see Verb and Edit.
-func (s *Statement) Affected() []string {
+// AffectedTables returns the tables whose query results may differ after the statement, although
+// the binlog has no row events for the difference. A table may be listed more than once. TRUNCATE
+// and DML logged as a statement are not included: see Verb and Edit.
+func (s *Statement) AffectedTables() []string {
 	// MySQL logs CREATE TABLE IF NOT EXISTS for an existing table too.
 	if s.Harmless || s.Verb == Truncate || s.Verb == Create && !s.Proven {
 		return nil
@@ -14,9 +14,9 @@ func (s *Statement) Affected() []string {
 	return slices.DeleteFunc(named, func(table string) bool { return table == "" })
 }
 
-// harmless reports whether all clauses of an ALTER TABLE are known to keep the table's rows and
-// columns. It consumes no tokens.
-func (p *parser) harmless() bool {
+// keepsRowsAndColumns reports whether all clauses of an ALTER TABLE are known to keep the table's
+// rows and columns. It consumes no tokens.
+func (p *parser) keepsRowsAndColumns() bool {
 	ahead := &parser{rest: p.rest}
 	if ahead.accept("WAIT") {
 		ahead.skip() // the timeout
@@ -44,18 +44,18 @@ func (p *parser) harmless() bool {
 	return true
 }
 
-// repair parses REPAIR TABLE, which drops the rows that it cannot recover.
-func (p *parser) repair() Statement {
+// parseRepair parses REPAIR TABLE, which drops the rows that it cannot recover.
+func (p *parser) parseRepair() Statement {
 	p.acceptAny("NO_WRITE_TO_BINLOG", "LOCAL")
 	if !p.accept("TABLE") && !p.accept("TABLES") {
 		return Statement{}
 	}
-	return Statement{Repaired: p.tables()}
+	return Statement{Repaired: p.parseTableList()}
 }
 
-// tables parses a comma-separated list of table names.
-func (p *parser) tables() (names []string) {
-	for name, ok := p.table(); ok; name, ok = p.table() {
+// parseTableList parses a comma-separated list of table names.
+func (p *parser) parseTableList() (names []string) {
+	for name, ok := p.parseTableName(); ok; name, ok = p.parseTableName() {
 		if names = append(names, name); !p.acceptPunct(",") {
 			break
 		}

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestAffected_AllButHarmlessStatements(t *testing.T) {
+func TestAffectedTables_ListsTablesUnlessStatementIsHarmless(t *testing.T) {
 	for want, statements := range map[string][]string{
 		"": {
 			"CREATE INDEX i ON t (a)", "DROP INDEX i ON t", "ANALYZE TABLE t", "OPTIMIZE TABLE t",
@@ -28,7 +28,7 @@ func TestAffected_AllButHarmlessStatements(t *testing.T) {
 	} {
 		for _, sql := range statements {
 			s := Parse(sql, "shop", Dialect{})
-			tables := slices.Compact(slices.Sorted(slices.Values(s.Affected())))
+			tables := slices.Compact(slices.Sorted(slices.Values(s.AffectedTables())))
 			if got := strings.ReplaceAll(strings.Join(tables, " "), "shop.", ""); got != want {
 				t.Errorf("%s: got %q, want %q", sql, got, want)
 			}

@@ -5,25 +5,25 @@ import (
 	"strings"
 )
 
-// definition parses a DDL statement. It returns false for any other statement.
-func (p *parser) definition() (Statement, bool) {
+// parseDDL parses a DDL statement. It returns false for any other statement.
+func (p *parser) parseDDL() (Statement, bool) {
 	switch {
 	case p.accept("TRUNCATE"):
 		p.accept("TABLE")
-		if name, ok := p.table(); ok {
+		if name, ok := p.parseTableName(); ok {
 			return Statement{Verb: Truncate, Tables: []string{name}}, true
 		}
 	case p.accept("CREATE"):
-		return p.create(), true
+		return p.parseCreate(), true
 	case p.accept("RENAME", "TABLE"), p.accept("RENAME", "TABLES"):
 		p.accept("IF", "EXISTS")
-		return p.renames(), true
+		return p.parseRename(), true
 	case p.accept("ALTER"):
-		return p.alter(), true
+		return p.parseAlter(), true
 	case p.accept("DROP"):
-		return p.drop(), true
+		return p.parseDrop(), true
 	case p.accept("REPAIR"):
-		return p.repair(), true
+		return p.parseRepair(), true
 	case p.accept("RENAME"), p.accept("IMPORT"):
 	default:
 		return Statement{}, false
@@ -31,24 +31,24 @@ func (p *parser) definition() (Statement, bool) {
 	return Statement{Verb: Alter}, true
 }
 
-func (p *parser) create() Statement {
+func (p *parser) parseCreate() Statement {
 	replaces := p.accept("OR", "REPLACE")
 	if p.accept("UNIQUE") {
-		return p.index()
+		return p.parseIndexDDL()
 	}
 	temporary := p.accept("TEMPORARY")
 	if !p.accept("TABLE") {
 		return Statement{}
 	}
 	exists := p.accept("IF", "NOT", "EXISTS")
-	name, ok := p.table()
+	name, ok := p.parseTableName()
 	switch {
 	case !ok:
 		return Statement{Verb: Alter}
 	case temporary:
-		return Statement{Edit: p.createSelect()}
+		return Statement{Edit: p.parseCreateSelect()}
 	}
-	s := Statement{Verb: Create, Proven: !exists, Tables: []string{name}, Edit: p.createSelect()}
+	s := Statement{Verb: Create, Proven: !exists, Tables: []string{name}, Edit: p.parseCreateSelect()}
 	if s.Edit != nil {
 		s.Edit.Tables = []string{name}
 	}
@@ -58,22 +58,22 @@ func (p *parser) create() Statement {
 	return s
 }
 
-// index parses the table name of CREATE UNIQUE INDEX or DROP INDEX.
-func (p *parser) index() Statement {
+// parseIndexDDL parses the table name of CREATE UNIQUE INDEX or DROP INDEX.
+func (p *parser) parseIndexDDL() Statement {
 	for len(p.rest) > 0 && !p.accept("ON") {
 		p.skip()
 	}
-	table, _ := p.table()
+	table, _ := p.parseTableName()
 	return Statement{Verb: Alter, Reindexed: table}
 }
 
-// createSelect returns the Edit of CREATE TABLE ... SELECT, or nil if there is no SELECT. In row
-// format, the server logs the statement without its SELECT.
-func (p *parser) createSelect() *Edit {
+// parseCreateSelect returns the Edit of CREATE TABLE ... SELECT, or nil if there is no SELECT. In
+// row format, the server logs the statement without its SELECT.
+func (p *parser) parseCreateSelect() *Edit {
 	for outer := true; len(p.rest) > 0; {
 		switch {
 		case p.peek("SELECT"), outer && p.peek("TABLE"), outer && p.accept("VALUES", "ROW"):
-			return &Edit{Calls: p.calls()}
+			return &Edit{Calls: p.firstStoredRoutine()}
 		case p.peekPunct("("): // the SELECT may be in parentheses
 			outer = false
 			p.rest = p.rest[1:]
@@ -84,41 +84,41 @@ func (p *parser) createSelect() *Edit {
 	return nil
 }
 
-func (p *parser) drop() Statement {
+func (p *parser) parseDrop() Statement {
 	s := Statement{Verb: Alter}
 	switch {
 	case p.accept("TEMPORARY"):
 		return Statement{}
 	case p.accept("INDEX"):
-		s = p.index()
+		s = p.parseIndexDDL()
 		s.Harmless = true
 	case p.accept("DATABASE"), p.accept("SCHEMA"):
 		p.accept("IF", "EXISTS")
-		s.Schema, _ = p.name()
+		s.Schema, _ = p.parseIdentifier()
 	case p.accept("TABLE"), p.accept("TABLES"):
 		p.accept("IF", "EXISTS")
-		s.Dropped = p.tables()
+		s.Dropped = p.parseTableList()
 	}
 	return s
 }
 
-// renames parses RENAME TABLE. It omits intermediate names that exist only within the statement, as
-// when two tables swap names.
-func (p *parser) renames() Statement {
+// parseRename parses RENAME TABLE. It omits intermediate names that exist only within the
+// statement, as when two tables swap names.
+func (p *parser) parseRename() Statement {
 	s := Statement{Verb: Rename}
 	for {
-		from, ok := p.table()
+		from, ok := p.parseTableName()
 		if !ok {
 			return s
 		}
 		if p.accept("WAIT") {
-			p.name() // the timeout
+			p.parseIdentifier() // the timeout
 		}
 		p.accept("NOWAIT")
 		if !p.accept("TO") {
 			return s
 		}
-		to, ok := p.table()
+		to, ok := p.parseTableName()
 		if !ok {
 			return s
 		}
@@ -133,20 +133,20 @@ func (p *parser) renames() Statement {
 	}
 }
 
-// alter parses ALTER TABLE: the names that it changes, the rows that it removes without logging
-// them, and whether it replaces the primary key.
-func (p *parser) alter() Statement {
+// parseAlter parses ALTER TABLE: the names that it changes, the rows that it removes without
+// logging them, and whether it replaces the primary key.
+func (p *parser) parseAlter() Statement {
 	p.accept("ONLINE")
 	ignores := p.accept("IGNORE")
 	if !p.accept("TABLE") {
 		return Statement{Verb: Alter}
 	}
 	p.accept("IF", "EXISTS")
-	name, ok := p.table()
+	name, ok := p.parseTableName()
 	if !ok {
 		return Statement{Verb: Alter}
 	}
-	s := Statement{Verb: Alter, Altered: name, Redefined: p.redefined(name), Reindexed: p.reindexed(name), Harmless: !ignores && p.harmless()}
+	s := Statement{Verb: Alter, Altered: name, Redefined: p.tableIfColumnsChange(name), Reindexed: p.tableIfIndexesChange(name), Harmless: !ignores && p.keepsRowsAndColumns()}
 	if ignores { // rows that violate the new definition are dropped
 		s.Discard = []string{name}
 	}
@@ -158,35 +158,35 @@ func (p *parser) alter() Statement {
 			s.Discard = []string{name}
 		case p.accept("CONVERT", "TABLE"):
 			s.Discard = []string{name}
-			if other, ok := p.table(); ok {
+			if other, ok := p.parseTableName(); ok {
 				s.Dropped = []string{other}
 			}
 		case p.accept("EXCHANGE", "PARTITION"), p.accept("CONVERT", "PARTITION"):
 			s.Discard = []string{name}
-			p.name()
+			p.parseIdentifier()
 			if p.accept("WITH", "TABLE") || p.accept("TO", "TABLE") {
-				if other, ok := p.table(); ok {
+				if other, ok := p.parseTableName(); ok {
 					s.Discard = append(s.Discard, other)
 				}
 			}
-		case p.accept("ADD") && p.isColumn():
-			named = append(named, p.column())
+		case p.accept("ADD") && p.targetsColumn():
+			named = append(named, p.parseColumnName())
 		case p.accept("CHANGE"), p.accept("RENAME", "COLUMN"):
-			old := p.column()
+			old := p.parseColumnName()
 			p.accept("TO")
-			if now := p.column(); !strings.EqualFold(now, old) {
+			if now := p.parseColumnName(); !strings.EqualFold(now, old) {
 				named = append(named, now)
 			}
 		case p.accept("RENAME", "INDEX"), p.accept("RENAME", "KEY"), p.accept("DROP", "PRIMARY", "KEY"):
-		case p.accept("DROP") && p.isColumn():
-			s.Reduced, s.Lost = name, append(s.Lost, p.column())
+		case p.accept("DROP") && p.targetsColumn():
+			s.Reduced, s.Lost = name, append(s.Lost, p.parseColumnName())
 		case p.accept("PRIMARY", "KEY"): // in ADD PRIMARY KEY or a column definition
 			s.Rekeyed = name
 		case p.accept("RENAME"):
 			if !p.accept("TO") && !p.accept("AS") {
 				p.acceptPunct("=")
 			}
-			if to, ok := p.table(); ok {
+			if to, ok := p.parseTableName(); ok {
 				s.Verb, s.Old, s.Tables = Rename, []string{name}, []string{to}
 			}
 		default:
@@ -199,14 +199,14 @@ func (p *parser) alter() Statement {
 	return s
 }
 
-// redefined returns table if the rest of an ALTER TABLE changes how rows are decoded: the columns,
-// their order, types or charsets, or the primary key. Otherwise it returns "".
-func (p *parser) redefined(table string) string {
+// tableIfColumnsChange returns table if the rest of an ALTER TABLE changes how rows are decoded:
+// the columns, their order, types or charsets, or the primary key. Otherwise it returns "".
+func (p *parser) tableIfColumnsChange(table string) string {
 	for ahead := (&parser{rest: p.rest}); len(ahead.rest) > 0; {
 		switch {
 		case ahead.accept("DROP", "PRIMARY"):
 		case ahead.accept("MODIFY"), ahead.accept("CHANGE"), ahead.accept("RENAME", "COLUMN"), ahead.accept("CONVERT", "TO"),
-			(ahead.accept("ADD") || ahead.accept("DROP")) && ahead.isColumn(), ahead.accept("PRIMARY", "KEY"):
+			(ahead.accept("ADD") || ahead.accept("DROP")) && ahead.targetsColumn(), ahead.accept("PRIMARY", "KEY"):
 			return table
 		default:
 			ahead.skip()
@@ -215,9 +215,9 @@ func (p *parser) redefined(table string) string {
 	return ""
 }
 
-// reindexed returns table if the rest of an ALTER TABLE may change the unique indexes or the
-// nullability of their columns. Otherwise it returns "".
-func (p *parser) reindexed(table string) string {
+// tableIfIndexesChange returns table if the rest of an ALTER TABLE may change the unique indexes or
+// the nullability of their columns. Otherwise it returns "".
+func (p *parser) tableIfIndexesChange(table string) string {
 	for ahead := (&parser{rest: p.rest}); len(ahead.rest) > 0; {
 		switch {
 		case ahead.accept("DROP", "PRIMARY"), ahead.accept("DROP", "INDEX"), ahead.accept("DROP", "KEY"), ahead.accept("DROP", "CONSTRAINT"),
@@ -230,17 +230,17 @@ func (p *parser) reindexed(table string) string {
 	return ""
 }
 
-// column parses a column name.
-func (p *parser) column() string {
+// parseColumnName parses a column name.
+func (p *parser) parseColumnName() string {
 	p.accept("COLUMN")
 	_ = p.accept("IF", "EXISTS") || p.accept("IF", "NOT", "EXISTS")
-	name, _ := p.name()
+	name, _ := p.parseIdentifier()
 	return name
 }
 
-// isColumn reports whether ADD or DROP applies to a column, rather than a key, a partition or the
-// like.
-func (p *parser) isColumn() bool {
+// targetsColumn reports whether ADD or DROP applies to a column, rather than a key, a partition or
+// the like.
+func (p *parser) targetsColumn() bool {
 	others := []string{"PRIMARY", "CONSTRAINT", "INDEX", "KEY", "UNIQUE", "FULLTEXT", "SPATIAL", "FOREIGN", "CHECK", "PARTITION", "PERIOD", "SYSTEM"}
 	return !slices.ContainsFunc(others, p.peek)
 }

@@ -15,12 +15,12 @@ type Edit struct {
 	Unclear bool     // the statement was not understood, and may change any table
 }
 
-// reference is a table reference in a statement.
-type reference struct{ table, alias string }
+// tableRef is a table reference in a statement.
+type tableRef struct{ table, alias string }
 
-// edit parses a DML statement.
-func (p *parser) edit() *Edit {
-	e := &Edit{Calls: p.calls()}
+// parseDML parses a DML statement.
+func (p *parser) parseDML() *Edit {
+	e := &Edit{Calls: p.firstStoredRoutine()}
 	for p.acceptPunct("(") {
 	}
 	if p.accept("WITH") { // skip common table expressions, which are not tables
@@ -31,20 +31,20 @@ func (p *parser) edit() *Edit {
 	switch {
 	case p.accept("INSERT"), p.accept("REPLACE"):
 		p.acceptAny("LOW_PRIORITY", "DELAYED", "HIGH_PRIORITY", "IGNORE", "INTO")
-		e.addTable(p.table())
+		e.addTable(p.parseTableName())
 	case p.accept("UPDATE"):
 		p.acceptAny("LOW_PRIORITY", "IGNORE")
-		p.updateTargets(e)
+		p.parseUpdateTargets(e)
 	case p.accept("DELETE"):
 		all := p.peek("FROM") // DELETE HISTORY and DELETE IGNORE may leave rows
 		p.acceptAny("LOW_PRIORITY", "QUICK", "IGNORE", "HISTORY")
-		p.deleteTargets(e)
+		p.parseDeleteTargets(e)
 		e.Empties = e.Empties && all
 	case p.accept("LOAD"):
 		for len(p.rest) > 0 && !p.accept("INTO", "TABLE") {
 			p.skip()
 		}
-		e.addTable(p.table())
+		e.addTable(p.parseTableName())
 	case p.accept("SELECT"), p.accept("DO"), p.accept("VALUES"):
 	default:
 		e.Unclear = true
@@ -60,17 +60,17 @@ func (e *Edit) addTable(table string, ok bool) {
 	e.Tables = append(e.Tables, table)
 }
 
-// updateTargets adds the tables whose columns an UPDATE sets. An unqualified column may belong to
-// any of the statement's tables.
-func (p *parser) updateTargets(e *Edit) {
-	used := p.references()
+// parseUpdateTargets adds the tables whose columns an UPDATE sets. An unqualified column may belong
+// to any of the statement's tables.
+func (p *parser) parseUpdateTargets(e *Edit) {
+	used := p.parseTableRefs()
 	if len(used) == 0 || !p.accept("SET") {
 		e.Unclear = true
 		return
 	}
 	for {
 		var names []string
-		for name, ok := p.name(); ok; name, ok = p.name() {
+		for name, ok := p.parseIdentifier(); ok; name, ok = p.parseIdentifier() {
 			names = append(names, name)
 			if !p.acceptPunct(".") {
 				break
@@ -78,8 +78,8 @@ func (p *parser) updateTargets(e *Edit) {
 		}
 		owners := used
 		if len(names) > 1 && len(used) > 1 {
-			if owner, ok := p.resolve(used, names[:len(names)-1]); ok {
-				owners = []reference{owner}
+			if owner, ok := p.resolveTableRef(used, names[:len(names)-1]); ok {
+				owners = []tableRef{owner}
 			}
 		}
 		for _, owner := range owners {
@@ -96,14 +96,14 @@ func (p *parser) updateTargets(e *Edit) {
 	}
 }
 
-// deleteTargets adds the tables that a DELETE changes: the table after FROM, or those listed by
-// name or alias before FROM or USING.
-func (p *parser) deleteTargets(e *Edit) {
+// parseDeleteTargets adds the tables that a DELETE changes: the table after FROM, or those listed
+// by name or alias before FROM or USING.
+func (p *parser) parseDeleteTargets(e *Edit) {
 	before := !p.accept("FROM")
 	var names [][]string
 	for {
 		var name []string
-		for part, ok := p.name(); ok; part, ok = p.name() {
+		for part, ok := p.parseIdentifier(); ok; part, ok = p.parseIdentifier() {
 			name = append(name, part)
 			if !p.acceptPunct(".") {
 				break
@@ -119,12 +119,12 @@ func (p *parser) deleteTargets(e *Edit) {
 		}
 	}
 	e.Empties = !before && len(names) == 1 && len(p.rest) == 0
-	var used []reference
+	var used []tableRef
 	if before && p.accept("FROM") || !before && p.accept("USING") {
-		used = p.references()
+		used = p.parseTableRefs()
 	}
 	for _, name := range names {
-		owner, ok := p.resolve(used, name)
+		owner, ok := p.resolveTableRef(used, name)
 		if !ok {
 			owner.table = source.FullName(p.schema, name[0])
 			if len(name) > 1 {
@@ -135,8 +135,8 @@ func (p *parser) deleteTargets(e *Edit) {
 	}
 }
 
-// resolve finds the table reference for an alias or a table name, which may be qualified.
-func (p *parser) resolve(used []reference, name []string) (reference, bool) {
+// resolveTableRef finds the table reference for an alias or a table name, which may be qualified.
+func (p *parser) resolveTableRef(used []tableRef, name []string) (tableRef, bool) {
 	for _, u := range used {
 		_, table := source.SplitName(u.table)
 		switch {
@@ -146,12 +146,12 @@ func (p *parser) resolve(used []reference, name []string) (reference, bool) {
 			return u, true
 		}
 	}
-	return reference{}, false
+	return tableRef{}, false
 }
 
-// references parses a list of joined tables. It skips subqueries, whose tables are not changed.
-func (p *parser) references() []reference {
-	var used []reference
+// parseTableRefs parses a list of joined tables. It skips subqueries, whose tables are not changed.
+func (p *parser) parseTableRefs() []tableRef {
+	var used []tableRef
 	for {
 		p.accept("LATERAL")
 		switch {
@@ -166,7 +166,7 @@ func (p *parser) references() []reference {
 			p.accept("OJ")
 			continue
 		default:
-			table, ok := p.table()
+			table, ok := p.parseTableName()
 			if !ok {
 				return used
 			}
@@ -174,7 +174,7 @@ func (p *parser) references() []reference {
 				p.skip()
 				break
 			}
-			used = append(used, reference{table, p.alias()})
+			used = append(used, tableRef{table, p.parseAlias()})
 		}
 		if !p.skipToNextTable() {
 			return used
@@ -182,15 +182,15 @@ func (p *parser) references() []reference {
 	}
 }
 
-// alias parses a table alias, and returns "" if there is none.
-func (p *parser) alias() string {
+// parseAlias parses a table alias, and returns "" if there is none.
+func (p *parser) parseAlias() string {
 	if p.accept("PARTITION") {
 		p.skip()
 	}
 	if !p.accept("AS") && (len(p.rest) == 0 || p.rest[0].kind == wordToken && isReserved(p.rest[0].text)) {
 		return ""
 	}
-	name, _ := p.name()
+	name, _ := p.parseIdentifier()
 	return name
 }
 
@@ -205,9 +205,9 @@ func (p *parser) skipToNextTable() bool {
 	return false
 }
 
-// calls returns the first called function or procedure that is not built in, or "" if there is
-// none.
-func (p *parser) calls() string {
+// firstStoredRoutine returns the first called function or procedure that is not built in, or "" if
+// there is none.
+func (p *parser) firstStoredRoutine() string {
 	// A cache: a statement may have thousands of rows that call the same function.
 	harmless := map[string]bool{}
 	for i := 1; i < len(p.rest); i++ {
@@ -225,7 +225,7 @@ func (p *parser) calls() string {
 				continue
 			}
 		}
-		if first > 0 && p.rest[first-1].kind == wordToken && introducesName(p.rest[first-1].text) {
+		if first > 0 && p.rest[first-1].kind == wordToken && precedesObjectName(p.rest[first-1].text) {
 			continue
 		}
 		return name.text

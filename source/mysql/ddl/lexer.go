@@ -44,9 +44,9 @@ func lex(sql string, d Dialect) []token {
 			}
 			text, next := unquote(sql, i, kind == stringToken && !d.Plain)
 			all, i = append(all, token{text, kind}), next
-		case isWord(c):
+		case isIdentifierByte(c):
 			next := i + 1
-			for next < len(sql) && isWord(sql[next]) {
+			for next < len(sql) && isIdentifierByte(sql[next]) {
 				next++
 			}
 			all, i = append(all, token{sql[i:next], wordToken}), next
@@ -57,8 +57,8 @@ func lex(sql string, d Dialect) []token {
 	return all
 }
 
-// Strings returns the string literals in a piece of SQL, such as the labels in an ENUM type.
-func Strings(sql string) []string {
+// StringLiterals returns the string literals in a piece of SQL, such as the labels in an ENUM type.
+func StringLiterals(sql string) []string {
 	var all []string
 	for _, t := range lex(sql, Dialect{}) {
 		if t.kind == stringToken {
@@ -68,9 +68,9 @@ func Strings(sql string) []string {
 	return all
 }
 
-// Balanced reports whether a condition closes only parentheses that it has opened. An extra closing
-// parenthesis would change the enclosing statement.
-func Balanced(where string) bool {
+// HasNoStrayCloseParen reports whether a condition closes only parentheses that it has opened. An
+// extra closing parenthesis would change the enclosing statement.
+func HasNoStrayCloseParen(where string) bool {
 	depth := 0
 	for _, t := range lex(where, Dialect{}) {
 		if t.kind != punctToken {
@@ -88,8 +88,9 @@ func Balanced(where string) bool {
 	return true
 }
 
-// isWord reports whether a byte may be part of an unquoted identifier. All non-ASCII bytes may.
-func isWord(c byte) bool {
+// isIdentifierByte reports whether a byte may be part of an unquoted identifier. All non-ASCII
+// bytes may.
+func isIdentifierByte(c byte) bool {
 	return c >= 0x80 || c == '_' || c == '$' || c >= '0' && c <= '9' || c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z'
 }
 

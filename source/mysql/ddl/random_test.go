@@ -121,6 +121,6 @@ func FuzzStatement(f *testing.F) {
 		if s := Parse(sql, "shop", d); s.Verb == Truncate && len(s.Tables) != 1 {
 			t.Errorf("%q: got the tables %q, want the one that is emptied", sql, s.Tables)
 		}
-		Outline(sql, d)
+		RedactLiterals(sql, d)
 	})
 }

@@ -5,7 +5,7 @@
 // Parse cannot tell how a statement changes rows, it sets Edit.Unclear.
 //
 // The decoder of package mysql applies the result to the known tables: see applyDDL and
-// loggedStatement there.
+// handleStatementDML there.
 package ddl
 
 import (
@@ -81,23 +81,23 @@ func Parse(sql, schema string, d Dialect) Statement {
 	case p.accept("ROLLBACK"):
 		if p.accept("TO") || p.accept("WORK", "TO") {
 			p.accept("SAVEPOINT")
-			return Statement{Verb: RollbackTo, Savepoint: p.savepoint()}
+			return Statement{Verb: RollbackTo, Savepoint: p.parseSavepointName()}
 		}
 		return Statement{Verb: Rollback}
 	case p.accept("SAVEPOINT"):
-		return Statement{Verb: Savepoint, Savepoint: p.savepoint()}
+		return Statement{Verb: Savepoint, Savepoint: p.parseSavepointName()}
 	case p.accept("RELEASE", "SAVEPOINT"):
 		return Statement{Verb: Savepoint}
 	case p.accept("XA"):
 		return Statement{Verb: XA}
 	}
-	if s, ok := p.definition(); ok {
+	if s, ok := p.parseDDL(); ok {
 		return s
 	}
 	if len(p.rest) == 0 || p.isAdministrative() {
 		return Statement{}
 	}
-	return Statement{Verb: Rows, Edit: p.edit()}
+	return Statement{Verb: Rows, Edit: p.parseDML()}
 }
 
 // parser consumes the tokens of a statement. rest holds the unread tokens.
@@ -207,26 +207,26 @@ func (p *parser) skip() {
 	}
 }
 
-// table parses a table name, and qualifies it with its schema.
-func (p *parser) table() (string, bool) {
-	first, ok := p.name()
+// parseTableName parses a table name, and qualifies it with its schema.
+func (p *parser) parseTableName() (string, bool) {
+	first, ok := p.parseIdentifier()
 	if !ok {
 		return "", false
 	}
 	if !p.acceptPunct(".") {
 		return source.FullName(p.schema, first), true
 	}
-	second, ok := p.name()
+	second, ok := p.parseIdentifier()
 	return source.FullName(first, second), ok
 }
 
-// savepoint parses a savepoint name.
-func (p *parser) savepoint() string {
-	name, _ := p.name()
+// parseSavepointName parses a savepoint name.
+func (p *parser) parseSavepointName() string {
+	name, _ := p.parseIdentifier()
 	return strings.ToLower(name)
 }
 
-func (p *parser) name() (string, bool) {
+func (p *parser) parseIdentifier() (string, bool) {
 	if len(p.rest) == 0 || p.rest[0].kind != wordToken && p.rest[0].kind != quotedToken {
 		return "", false
 	}
@@ -235,8 +235,8 @@ func (p *parser) name() (string, bool) {
 	return name, true
 }
 
-// Outline returns a truncated statement without its literals, which may be confidential.
-func Outline(sql string, d Dialect) string {
+// RedactLiterals returns a truncated statement without its literals, which may be confidential.
+func RedactLiterals(sql string, d Dialect) string {
 	var words []string
 	for _, t := range lex(sql, d) {
 		switch {

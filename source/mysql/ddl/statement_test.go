@@ -133,12 +133,12 @@ func TestParse_FindsTablesChangedByDML(t *testing.T) {
 	}
 }
 
-func TestOutline_HidesLiterals(t *testing.T) {
+func TestRedactLiterals_HidesStringsAndNumbers(t *testing.T) {
 	const sql, want = "UPDATE `users` SET password = 'it''s secret', pin = 1234 /* 5678 */ WHERE \"name\" = 'ann'", "UPDATE `users` SET password = ? , pin = ? WHERE ? = ?"
-	if got := Outline(sql, Dialect{}); got != want {
+	if got := RedactLiterals(sql, Dialect{}); got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
-	if got := Outline("UPDATE t SET a = "+strings.Repeat("x ", 1000), Dialect{}); len(got) > 210 {
+	if got := RedactLiterals("UPDATE t SET a = "+strings.Repeat("x ", 1000), Dialect{}); len(got) > 210 {
 		t.Errorf("got %d bytes, want a line that can be read", len(got))
 	}
 }

@@ -9,20 +9,20 @@ func isBuiltin(word string, mariaDB bool) bool {
 	if mariaDB {
 		own = mariaDBFunctions
 	}
-	return listed(commonFunctions, word) || listed(geometryFunctions, word) || listed(own, word)
+	return containsWord(commonFunctions, word) || containsWord(geometryFunctions, word) || containsWord(own, word)
 }
 
 // isReserved reports whether word is a reserved word.
-func isReserved(word string) bool { return listed(reservedWords, word) }
+func isReserved(word string) bool { return containsWord(reservedWords, word) }
 
-// introducesName reports whether the name after word is a table, key or type rather than a
+// precedesObjectName reports whether the name after word is a table, key or type rather than a
 // function, even if a parenthesis follows.
-func introducesName(word string) bool {
-	return listed("INTO TABLE AS JOIN FROM WITH RECURSIVE INSERT REPLACE IGNORE LOW_PRIORITY HIGH_PRIORITY DELAYED INDEX KEY UNIQUE FULLTEXT REFERENCES WINDOW", word)
+func precedesObjectName(word string) bool {
+	return containsWord("INTO TABLE AS JOIN FROM WITH RECURSIVE INSERT REPLACE IGNORE LOW_PRIORITY HIGH_PRIORITY DELAYED INDEX KEY UNIQUE FULLTEXT REFERENCES WINDOW", word)
 }
 
-// listed reports whether a space-separated list contains word, ignoring case.
-func listed(words, word string) bool {
+// containsWord reports whether a space-separated list contains word, ignoring case.
+func containsWord(words, word string) bool {
 	word = strings.ToUpper(word)
 	for len(words) > 0 {
 		next, rest, _ := strings.Cut(words, " ")

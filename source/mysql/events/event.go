@@ -48,21 +48,21 @@ func New(raw []byte) (e Event, err error) {
 // events.
 func (e *Event) Free() { e.overflow.free() }
 
-// Artificial reports whether the server generated the event for this connection, rather than
+// IsArtificial reports whether the server generated the event for this connection, rather than
 // reading it from a binlog file.
-func (e *Event) Artificial() bool { return e.Header.Flags&replication.LOG_EVENT_ARTIFICIAL_F != 0 }
+func (e *Event) IsArtificial() bool { return e.Header.Flags&replication.LOG_EVENT_ARTIFICIAL_F != 0 }
 
 // Decode decodes the body with go-mysql.
 func (e *Event) Decode(into replication.Event) error {
-	if err := Guarded(func() error { return into.Decode(e.Body()) }); err != nil {
+	if err := RecoverPanic(func() error { return into.Decode(e.Body()) }); err != nil {
 		return fmt.Errorf("decoding the binlog: invalid %s (%d bytes): %w", e.Header.EventType, len(e.Raw), err)
 	}
 	return nil
 }
 
-// Guarded runs a go-mysql decoder and converts a panic to an error. go-mysql does not check all
-// lengths, and panics on a truncated event.
-func Guarded(decode func() error) (err error) {
+// RecoverPanic runs a go-mysql decoder and converts a panic to an error. go-mysql does not check
+// all lengths, and panics on a truncated event.
+func RecoverPanic(decode func() error) (err error) {
 	defer func() {
 		if recover() != nil {
 			err = errors.New("the event is truncated")

@@ -52,14 +52,14 @@ func (p *packet) write(b []byte) (int, error) {
 		p.status = append(p.status, b...)
 		return n, nil
 	}
-	if b = p.begin(b); p.err != nil {
+	if b = p.readHeader(b); p.err != nil {
 		return 0, p.err
 	}
 	for len(b) > 0 {
 		if p.left == 0 {
 			return 0, errors.New("the server sent a packet that is longer than the binlog event in it")
 		}
-		took, err := p.fill(b)
+		took, err := p.appendBody(b)
 		if err != nil {
 			return 0, err
 		}
@@ -68,9 +68,9 @@ func (p *packet) write(b []byte) (int, error) {
 	return n, nil
 }
 
-// begin reads the event's header, and makes room for the event. It returns the bytes after the
+// readHeader reads the event's header, and makes room for the event. It returns the bytes after the
 // header.
-func (p *packet) begin(b []byte) []byte {
+func (p *packet) readHeader(b []byte) []byte {
 	if p.event.Raw != nil {
 		return b
 	}
@@ -99,9 +99,9 @@ func (p *packet) begin(b []byte) []byte {
 	return b
 }
 
-// fill appends bytes to the event's buffer, or to its spool once the buffer is full, and returns
-// how many bytes it consumed.
-func (p *packet) fill(b []byte) (took int, err error) {
+// appendBody appends bytes to the event's buffer, or to its spool once the buffer is full, and
+// returns how many bytes it consumed.
+func (p *packet) appendBody(b []byte) (took int, err error) {
 	b = b[:min(len(b), p.left)]
 	if raw := &p.event.Raw; len(*raw) < cap(*raw) {
 		took = min(cap(*raw)-len(*raw), len(b))
@@ -118,11 +118,11 @@ func (p *packet) fill(b []byte) (took int, err error) {
 	return took, err
 }
 
-// drop frees a partially received event.
-func (p *packet) drop() { p.event.overflow.free() }
+// discardPartialEvent frees a partially received event.
+func (p *packet) discardPartialEvent() { p.event.overflow.free() }
 
-// take returns the event with any checksum removed, and resets p for the next packet.
-func (p *packet) take(checksum bool) (Event, error) {
+// takeEvent returns the event with any checksum removed, and resets p for the next packet.
+func (p *packet) takeEvent(checksum bool) (Event, error) {
 	e := p.event
 	if p.left > 0 || e.Raw == nil {
 		return Event{}, errors.New("a binlog event is truncated")
@@ -131,21 +131,21 @@ func (p *packet) take(checksum bool) (Event, error) {
 	if !checksum || e.Header.EventType == replication.FORMAT_DESCRIPTION_EVENT {
 		return e, nil
 	}
-	if err := e.verify(); err != nil {
+	if err := e.verifyChecksum(); err != nil {
 		e.overflow.free()
 		return Event{}, err
 	}
 	return e, nil
 }
 
-// verify checks the checksum in the last four bytes, and removes it.
-func (e *Event) verify() error {
+// verifyChecksum checks the checksum in the last four bytes, and removes it.
+func (e *Event) verifyChecksum() error {
 	left := e.size() - replication.BinlogChecksumLength
 	if left < replication.EventHeaderSize {
 		return errors.New("a binlog event is too short to contain a header and a checksum")
 	}
 	here := min(left, len(e.Raw))
-	sum, rest, err := e.overflow.sum(crc32.ChecksumIEEE(e.Raw[:here]), left-here)
+	sum, rest, err := e.overflow.updateCRC(crc32.ChecksumIEEE(e.Raw[:here]), left-here)
 	if err != nil {
 		return err
 	}

@@ -57,7 +57,7 @@ func TestPacket_ReceivesAnySizeInChunks(t *testing.T) {
 					body[i] = byte(i * 7)
 				}
 				writePacket(t, &p, kind, body, chunk, -1)
-				e, err := p.take(true)
+				e, err := p.takeEvent(true)
 				if err != nil {
 					t.Fatalf("%s of %d bytes in bites of %d: %v", kind, n, chunk, err)
 				}
@@ -72,7 +72,7 @@ func TestPacket_ReceivesAnySizeInChunks(t *testing.T) {
 		}
 		for _, at := range []int{30, chunkSize + 10, 2*chunkSize - 1} {
 			writePacket(t, &p, kind, make([]byte, 2*chunkSize), 4096, at)
-			if _, err := p.take(true); err == nil || !strings.Contains(err.Error(), "checksum") {
+			if _, err := p.takeEvent(true); err == nil || !strings.Contains(err.Error(), "checksum") {
 				t.Errorf("%s, damaged at %d: got %v, want to be told", kind, at, err)
 			}
 			p = unboundedPacket()
@@ -96,7 +96,7 @@ func TestPacket_RejectsInvalidEvents(t *testing.T) {
 	if _, err := p.Write(append(make([]byte, 10), 40, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := p.take(false); err == nil {
+	if _, err := p.takeEvent(false); err == nil {
 		t.Error("an event without its end: got no error")
 	}
 }

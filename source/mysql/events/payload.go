@@ -38,19 +38,19 @@ func OpenPayload(e *Event) (*Payload, error) {
 	)
 	rest, kind := e.Body(), uint64(zstdKind)
 	for {
-		field, r, err := packedInt(rest)
+		field, r, err := readPackedInt(rest)
 		if err != nil {
 			return nil, err
 		}
 		if rest = r; field == endField {
 			break
 		}
-		length, r, err := packedInt(rest)
+		length, r, err := readPackedInt(rest)
 		if err != nil || uint64(len(r)) < length {
 			return nil, errors.New("decoding the binlog: a compressed transaction is truncated")
 		}
 		if field == kindField {
-			if kind, _, err = packedInt(r[:length]); err != nil {
+			if kind, _, err = readPackedInt(r[:length]); err != nil {
 				return nil, err
 			}
 		}
@@ -66,8 +66,8 @@ func OpenPayload(e *Event) (*Payload, error) {
 	return &Payload{wire: e.overflow, zstd: decoder}, nil
 }
 
-// packedInt reads a length-encoded integer.
-func packedInt(p []byte) (n uint64, rest []byte, err error) {
+// readPackedInt reads a length-encoded integer.
+func readPackedInt(p []byte) (n uint64, rest []byte, err error) {
 	short := errors.New("decoding the binlog: a compressed transaction is truncated")
 	if len(p) == 0 {
 		return 0, nil, short

@@ -76,7 +76,7 @@ func (q *Queue) push(e Event) {
 		q.events, q.head = q.events[:left], 0
 	}
 	q.events = append(q.events, e)
-	signal(q.Filled)
+	signalNonBlocking(q.Filled)
 }
 
 // Pop returns the next event and frees the previous one, which must no longer be used. ok is false
@@ -88,7 +88,7 @@ func (q *Queue) Pop() (e Event, ok bool, err error) {
 		q.bytes -= n
 		q.recycle(q.taken.Raw)
 		q.taken = Event{}
-		signal(q.room)
+		signalNonBlocking(q.room)
 	}
 	if q.head == len(q.events) {
 		return Event{}, false, q.err
@@ -136,7 +136,7 @@ func (q *Queue) End(err error) {
 	if q.err == nil {
 		q.err = err
 	}
-	signal(q.Filled)
+	signalNonBlocking(q.Filled)
 }
 
 // Close unblocks reserve, and ends the queue. It must be called only once.
@@ -155,7 +155,7 @@ func (q *Queue) Free() {
 	q.events, q.head = nil, 0
 }
 
-func signal(c chan struct{}) {
+func signalNonBlocking(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
 	default: // already signaled

@@ -17,7 +17,7 @@ func (q *Queue) Fill(conn *client.Conn, dir string, arrived func(replication.Eve
 
 func (q *Queue) receive(conn *client.Conn, dir string, arrived func(replication.EventType)) error {
 	p := packet{reserve: q.reserve, alloc: q.alloc, spill: func(size int) (*spool, error) { return newSpool(dir, size) }}
-	defer p.drop()
+	defer p.discardPartialEvent()
 	checksums := false
 	for {
 		if err := conn.ReadPacketTo(&p); err != nil {
@@ -34,7 +34,7 @@ func (q *Queue) receive(conn *client.Conn, dir string, arrived func(replication.
 		case p.status[0] != mysql.OK_HEADER:
 			return errors.New("the server has ended the binlog stream")
 		}
-		e, err := p.take(checksums)
+		e, err := p.takeEvent(checksums)
 		if err != nil {
 			return err
 		}

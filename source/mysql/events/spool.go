@@ -94,9 +94,9 @@ func (s *spool) size() int {
 	return int(s.to - s.from)
 }
 
-// sum continues a CRC-32 over the next n bytes, and returns the bytes that follow them. It consumes
-// nothing.
-func (s *spool) sum(crc uint32, n int) (sum uint32, rest []byte, err error) {
+// updateCRC continues a CRC-32 over the next n bytes, and returns the bytes that follow them. It
+// consumes nothing.
+func (s *spool) updateCRC(crc uint32, n int) (sum uint32, rest []byte, err error) {
 	if s == nil {
 		return crc, nil, nil
 	}

@@ -36,7 +36,7 @@ func TestSpool_RoundTripsThroughUnlinkedFile(t *testing.T) {
 			t.Fatalf("wrote %d of %d bytes, %v", n, len(part), err)
 		}
 	}
-	sum, rest, err := s.sum(crc32.ChecksumIEEE([]byte("before")), len(want)-3)
+	sum, rest, err := s.updateCRC(crc32.ChecksumIEEE([]byte("before")), len(want)-3)
 	if all := crc32.Update(crc32.ChecksumIEEE([]byte("before")), crc32.IEEETable, want[:len(want)-3]); sum != all || !bytes.Equal(rest, want[len(want)-3:]) || err != nil {
 		t.Errorf("got the checksum %x, behind it %x, %v, want %x", sum, rest, err, all)
 	}

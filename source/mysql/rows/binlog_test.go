@@ -85,7 +85,7 @@ func (r *binlogDB) events(t testing.TB) (found []mappedRows) {
 	t.Helper()
 	r.follow(t, func(e *replication.BinlogEvent) {
 		if m, ok := e.Event.(*replication.TableMapEvent); ok {
-			if err := Mend(m, bodyOf(e)); err != nil {
+			if err := FixCompressedColumnMeta(m, bodyOf(e)); err != nil {
 				t.Fatal(err)
 			}
 		}

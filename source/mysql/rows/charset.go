@@ -32,7 +32,7 @@ func textDecoder(charset string) (decoder, error) {
 	case "":
 		return nil, errors.New("the column's charset is unknown")
 	}
-	if high := highHalf(charset); high != "" {
+	if high := nonASCIICharacters(charset); high != "" {
 		return singleByteDecoder(charset, high), nil
 	}
 	if d := multiByteOf(charset); d != nil {
@@ -42,8 +42,8 @@ func textDecoder(charset string) (decoder, error) {
 		"MODIFY ... CHARACTER SET utf8mb4", charset)
 }
 
-// convertible reports whether textDecoder knows a charset.
-func convertible(charset string) bool {
+// isKnownCharset reports whether textDecoder knows a charset.
+func isKnownCharset(charset string) bool {
 	_, err := textDecoder(charset)
 	return err == nil
 }
@@ -80,7 +80,7 @@ func singleByteDecoder(charset, high string) decoder {
 		for _, b := range wire {
 			a.bytes = utf8.AppendRune(a.bytes, table[b])
 		}
-		return a.value(source.Text, at)
+		return a.valueSince(source.Text, at)
 	}
 }
 
@@ -96,26 +96,26 @@ func (d *multiByte) decoder() decoder {
 				continue
 			}
 			n := min(d.length(wire[i:]), len(wire)-i)
-			r, ok := d.exception(uint32(bigEndian(wire[i : i+n])))
+			r, ok := d.lookupException(uint32(bigEndian(wire[i : i+n])))
 			if !ok {
 				i += n
 				continue
 			}
-			if err := a.convert(convert, wire[from:i]); err != nil {
+			if err := a.appendConverted(convert, wire[from:i]); err != nil {
 				return source.Value{}, err
 			}
 			a.bytes = utf8.AppendRune(a.bytes, r)
 			i += n
 			from = i
 		}
-		if err := a.convert(convert, wire[from:]); err != nil {
+		if err := a.appendConverted(convert, wire[from:]); err != nil {
 			return source.Value{}, err
 		}
-		return a.value(source.Text, at)
+		return a.valueSince(source.Text, at)
 	}
 }
 
-func (a *arena) convert(t transform.Transformer, text []byte) error {
+func (a *arena) appendConverted(t transform.Transformer, text []byte) error {
 	t.Reset()
 	for {
 		wrote, read, err := t.Transform(a.bytes[len(a.bytes):cap(a.bytes)], text, true)
@@ -146,7 +146,7 @@ func utf16Decoder(unit func([]byte) uint64) decoder {
 			}
 			a.bytes = utf8.AppendRune(a.bytes, r) // U+FFFD for an unpaired surrogate
 		}
-		return a.value(source.Text, at)
+		return a.valueSince(source.Text, at)
 	}
 }
 
@@ -158,5 +158,5 @@ func decodeUTF32(a *arena, wire []byte) (source.Value, error) {
 	for ; len(wire) > 0; wire = wire[4:] {
 		a.bytes = utf8.AppendRune(a.bytes, rune(bigEndian(wire[:4])))
 	}
-	return a.value(source.Text, at)
+	return a.valueSince(source.Text, at)
 }

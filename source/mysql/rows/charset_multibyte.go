@@ -26,8 +26,8 @@ type block struct {
 	text        string // replaces to if the characters are not consecutive
 }
 
-// character returns the character of a code, false if it is not in the block.
-func (b *block) character(code uint32) (rune, bool) {
+// runeForCode returns the character of a code, false if it is not in the block.
+func (b *block) runeForCode(code uint32) (rune, bool) {
 	lead, trail := code>>8, code&0xff
 	if lead < b.first>>8 || lead > b.last>>8 || trail < b.first&0xff || trail > b.last&0xff {
 		return 0, false
@@ -52,9 +52,9 @@ func (b *block) character(code uint32) (rune, bool) {
 	return utf8.RuneError, true
 }
 
-func (d *multiByte) exception(code uint32) (rune, bool) {
+func (d *multiByte) lookupException(code uint32) (rune, bool) {
 	for i := range d.exceptions {
-		if r, ok := d.exceptions[i].character(code); ok {
+		if r, ok := d.exceptions[i].runeForCode(code); ok {
 			return r, true
 		}
 	}

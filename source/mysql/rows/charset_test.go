@@ -38,7 +38,7 @@ func TestTextDecoder_MatchesServerForEveryCharacter(t *testing.T) {
 				t.Error(err)
 				continue
 			}
-			if highHalf(charset) == "" && multiByteOf(charset) == nil && charset != "ascii" {
+			if nonASCIICharacters(charset) == "" && multiByteOf(charset) == nil && charset != "ascii" {
 				continue // bytes, or Unicode
 			}
 			compared := 0

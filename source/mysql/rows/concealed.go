@@ -10,12 +10,12 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Concealed reports whether the update that Rows is currently yielding changed more than its
+// HasHiddenChange reports whether the update that Rows is currently yielding changed more than its
 // decoded values show. See source.Change.Concealed.
-func (l *Layout) Concealed() bool { return l.concealed }
+func (l *Layout) HasHiddenChange() bool { return l.concealed }
 
-// conceals compares the raw bytes of the two images that were decoded last.
-func (l *Layout) conceals() bool {
+// detectHiddenChange compares the raw bytes of the two images that were decoded last.
+func (l *Layout) detectHiddenChange() bool {
 	for i := range l.columns {
 		c := &l.columns[i]
 		before, after := c.raw[imageBefore], c.raw[imageAfter]
@@ -45,9 +45,9 @@ func (c *column) isOpenRowEnd(raw []byte) bool {
 	return false
 }
 
-// LossyLabels returns the ENUM and SET columns whose labels may be wrong if t is from
+// ColumnsWithLossyLabels returns the ENUM and SET columns whose labels may be wrong if t is from
 // information_schema, which prints ? for each character outside utf8mb3.
-func (t *TableInfo) LossyLabels() (columns []string) {
+func (t *TableInfo) ColumnsWithLossyLabels() (columns []string) {
 	for i := range t.Columns {
 		if c := &t.Columns[i]; slices.ContainsFunc(c.Elements, func(label string) bool { return strings.Contains(label, "?") }) {
 			columns = append(columns, c.Name)

@@ -54,7 +54,7 @@ func parseRows(kind replication.EventType, body []byte, columns int) (e rowsEven
 	if extra {
 		r.take(int(littleEndian(r.take(2))) - 2)
 	}
-	width := r.packed()
+	width := r.readPackedInt()
 	if r.broken {
 		return rowsEvent{}, errTruncated
 	}
@@ -103,8 +103,8 @@ func (r *rowReader) byte() byte {
 	return 0
 }
 
-// packed reads a length-encoded integer.
-func (r *rowReader) packed() uint64 {
+// readPackedInt reads a length-encoded integer.
+func (r *rowReader) readPackedInt() uint64 {
 	switch first := r.byte(); first {
 	case 0xfc:
 		return littleEndian(r.take(2))
@@ -120,8 +120,8 @@ func (r *rowReader) packed() uint64 {
 	}
 }
 
-// value reads the encoded value of a column.
-func (r *rowReader) value(f *field) []byte {
+// readRawValue reads the encoded value of a column.
+func (r *rowReader) readRawValue(f *field) []byte {
 	n := f.width
 	switch f.prefix {
 	case 0:
@@ -133,11 +133,11 @@ func (r *rowReader) value(f *field) []byte {
 	return r.take(n)
 }
 
-// partialColumns reads the bitmap of the JSON columns that the next image holds as partial updates.
-// It returns nil if there are none.
-func (r *rowReader) partialColumns(json int) ([]byte, error) {
+// readPartialJSONBitmap reads the bitmap of the JSON columns that the next image holds as partial
+// updates. It returns nil if there are none.
+func (r *rowReader) readPartialJSONBitmap(json int) ([]byte, error) {
 	const partialJSON = 1
-	options := r.packed()
+	options := r.readPackedInt()
 	var partial []byte
 	if options&partialJSON != 0 {
 		partial = r.take((json + 7) / 8)

@@ -55,7 +55,7 @@ func newField(code byte, meta uint16) (field, error) {
 		}
 		f.width = decimalSize(high-low) + decimalSize(low)
 	case mysql.MYSQL_TYPE_VARCHAR, mysql.MYSQL_TYPE_VAR_STRING:
-		f.width, f.prefix = int(meta), lengthSize(int(meta))
+		f.width, f.prefix = int(meta), lengthPrefixSize(int(meta))
 	case mysql.MYSQL_TYPE_BLOB, mysql.MYSQL_TYPE_GEOMETRY, mysql.MYSQL_TYPE_JSON, mysql.MYSQL_TYPE_VECTOR:
 		if low < 1 || low > 4 {
 			return field{}, fmt.Errorf("in the binlog, the column has type %d with a length prefix of %d bytes, but only 1 to 4 are valid",
@@ -69,7 +69,7 @@ func newField(code byte, meta uint16) (field, error) {
 			return field{}, errors.New("the column is COMPRESSED, and the binlog does not give its length")
 		}
 		if f.prefix = low; code == typeVarcharCompressed {
-			f.prefix = lengthSize(int(meta))
+			f.prefix = lengthPrefixSize(int(meta))
 		}
 	default:
 		return field{}, fmt.Errorf("in the binlog, the column has type %d, which is not supported", code)
@@ -98,11 +98,11 @@ func newStringField(kind, length int) (field, error) {
 			return field{}, fmt.Errorf("in the binlog, the column has the string type %d, which is not supported", code)
 		}
 	}
-	return field{code: mysql.MYSQL_TYPE_STRING, width: length, prefix: lengthSize(length)}, nil
+	return field{code: mysql.MYSQL_TYPE_STRING, width: length, prefix: lengthPrefixSize(length)}, nil
 }
 
-// lengthSize returns the size of the length prefix for values of at most longest bytes.
-func lengthSize(longest int) int {
+// lengthPrefixSize returns the size of the length prefix for values of at most longest bytes.
+func lengthPrefixSize(longest int) int {
 	if longest < 256 {
 		return 1
 	}
@@ -111,35 +111,36 @@ func lengthSize(longest int) int {
 
 func (f *field) isJSON() bool { return f.code == mysql.MYSQL_TYPE_JSON }
 
-// matches returns an error if the binlog does not give the size of a column's values, or if the
-// column's type in information_schema differs from the binlog because the table was altered.
-func (f *field) matches(info *ColumnInfo) error {
+// checkAgainstCatalog returns an error if the binlog does not give the size of a column's values,
+// or if the column's type in information_schema differs from the binlog because the table was
+// altered.
+func (f *field) checkAgainstCatalog(info *ColumnInfo) error {
 	switch {
 	case info.DataType == "":
-		if info.ambiguous && f.isOldTime() {
+		if info.ambiguous && f.isLegacyTemporal() {
 			return errors.New("the binlog does not give the column's size, " +
 				"because the column uses the date and time format of MariaDB before 10.1")
 		}
 		return nil
-	case len(typesOf(info.DataType)) > 0 && !slices.Contains(typesOf(info.DataType), f.code):
+	case len(binlogTypeCodes(info.DataType)) > 0 && !slices.Contains(binlogTypeCodes(info.DataType), f.code):
 		return fmt.Errorf("the column now has type %s, but has type code %d in the binlog: "+
 			"the row was written when the table had a different definition", info.DataType, f.code)
-	case f.isOldTime() && info.Fraction > 0:
+	case f.isLegacyTemporal() && info.Fraction > 0:
 		return errors.New("the column has fractional seconds in the format of MariaDB before 10.1, which cannot be read from the binlog: " +
 			"run ALTER TABLE ... MODIFY on the column with mysql56_temporal_format=ON")
 	}
 	return nil
 }
 
-// isOldTime reports whether f is a temporal type in the format used before MySQL 5.6. MariaDB added
-// fractional seconds to that format, but does not log their size.
-func (f *field) isOldTime() bool {
+// isLegacyTemporal reports whether f is a temporal type in the format used before MySQL 5.6.
+// MariaDB added fractional seconds to that format, but does not log their size.
+func (f *field) isLegacyTemporal() bool {
 	return f.code == mysql.MYSQL_TYPE_TIME || f.code == mysql.MYSQL_TYPE_DATETIME || f.code == mysql.MYSQL_TYPE_TIMESTAMP
 }
 
-// typesOf returns the binlog type codes for an information_schema DATA_TYPE. It returns nil for
-// unknown plugin types, whose values can only be skipped.
-func typesOf(dataType string) []byte {
+// binlogTypeCodes returns the binlog type codes for an information_schema DATA_TYPE. It returns nil
+// for unknown plugin types, whose values can only be skipped.
+func binlogTypeCodes(dataType string) []byte {
 	switch dataType {
 	case "tinyint":
 		return []byte{mysql.MYSQL_TYPE_TINY}

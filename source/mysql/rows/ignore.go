@@ -5,9 +5,9 @@ import (
 	"slices"
 )
 
-// Ignore makes Rows skip updates that change only these columns, provided that the binlog has the
-// full before image. Unknown column names have no effect.
-func (l *Layout) Ignore(columns []string) {
+// IgnoreColumns makes Rows skip updates that change only these columns, provided that the binlog
+// has the full before image. Unknown column names have no effect.
+func (l *Layout) IgnoreColumns(columns []string) {
 	for i := range l.columns {
 		c := &l.columns[i]
 		c.ignored = slices.Contains(columns, c.name)
@@ -15,10 +15,10 @@ func (l *Layout) Ignore(columns []string) {
 	}
 }
 
-// skipIgnored skips the next row if it is an update that changed only ignored columns. It compares
-// the raw bytes. If the event is truncated, the row is not skipped, so that decoding it reports the
-// error.
-func (l *Layout) skipIgnored(e *rowsEvent) bool {
+// skipIgnoredUpdate skips the next row if it is an update that changed only ignored columns. It
+// compares the raw bytes. If the event is truncated, the row is not skipped, so that decoding it
+// reports the error.
+func (l *Layout) skipIgnoredUpdate(e *rowsEvent) bool {
 	if !l.ignores || e.before == nil || e.after == nil || e.beforeCount != len(l.columns) {
 		return false
 	}
@@ -27,7 +27,7 @@ func (l *Layout) skipIgnored(e *rowsEvent) bool {
 	var partial []byte
 	if e.partial {
 		var err error
-		if partial, err = now.partialColumns(l.json); err != nil {
+		if partial, err = now.readPartialJSONBitmap(l.json); err != nil {
 			return false
 		}
 	}
@@ -39,23 +39,23 @@ func (l *Layout) skipIgnored(e *rowsEvent) bool {
 	for i := range l.columns {
 		c := &l.columns[i]
 		var before, after []byte
-		if !bit(wasNull, i) {
-			before = old.value(&c.field)
+		if !isBitSet(wasNull, i) {
+			before = old.readRawValue(&c.field)
 		}
 		isPartial := false
 		if partial != nil && c.isJSON() {
-			isPartial = bit(partial, json)
+			isPartial = isBitSet(partial, json)
 			json++
 		}
-		if !bit(e.after, i) { // the image omits unchanged columns
+		if !isBitSet(e.after, i) { // the image omits unchanged columns
 			continue
 		}
-		null := bit(isNull, at)
+		null := isBitSet(isNull, at)
 		at++
 		if !null {
-			after = now.value(&c.field)
+			after = now.readRawValue(&c.field)
 		}
-		same := null == bit(wasNull, i) && bytes.Equal(before, after)
+		same := null == isBitSet(wasNull, i) && bytes.Equal(before, after)
 		if isPartial && !null { // the image holds a diff of the value
 			same = len(after) == 0
 		}
@@ -74,11 +74,11 @@ func (l *Layout) skipImage(r *rowReader, present []byte, count int) {
 		if r.broken {
 			return
 		}
-		if !bit(present, i) {
+		if !isBitSet(present, i) {
 			continue
 		}
-		if !bit(nulls, at) {
-			r.value(&l.columns[i].field)
+		if !isBitSet(nulls, at) {
+			r.readRawValue(&l.columns[i].field)
 		}
 		at++
 	}

@@ -38,17 +38,17 @@ func decodeJSON(a *arena, wire []byte) (source.Value, error) {
 	at := len(a.bytes)
 	if len(wire) == 0 {
 		a.bytes = append(a.bytes, "null"...)
-		return a.value(source.Text, at)
+		return a.valueSince(source.Text, at)
 	}
 	d := jsonPrinter{arena: a, budget: len(wire)}
-	err := d.value(wire[0], wire[1:], 0)
-	if err == nil && !utf8.Valid(a.since(at)) {
+	err := d.printValue(wire[0], wire[1:], 0)
+	if err == nil && !utf8.Valid(a.bytesSince(at)) {
 		err = errJSON
 	}
 	if err != nil {
 		return source.Value{}, fmt.Errorf("decoding a JSON document of %d bytes: %w", len(wire), err)
 	}
-	return a.value(source.Text, at)
+	return a.valueSince(source.Text, at)
 }
 
 // jsonPrinter prints one document.
@@ -61,44 +61,44 @@ type jsonPrinter struct {
 
 var errJSON = errors.New("the document is damaged")
 
-// spend fails if more bytes are consumed than the document has.
-func (d *jsonPrinter) spend(n int) error {
+// consumeBudget fails if more bytes are consumed than the document has.
+func (d *jsonPrinter) consumeBudget(n int) error {
 	if d.budget -= n; d.budget < 0 {
 		return errJSON
 	}
 	return nil
 }
 
-// value prints the value of the given type at the start of data. Other values may follow it.
-func (d *jsonPrinter) value(kind byte, data []byte, depth int) error {
+// printValue prints the value of the given type at the start of data. Other values may follow it.
+func (d *jsonPrinter) printValue(kind byte, data []byte, depth int) error {
 	switch kind {
 	case jsonSmallObject, jsonLargeObject, jsonSmallArray, jsonLargeArray:
 		if depth >= maxJSONDepth {
 			return fmt.Errorf("the document is nested more than %d levels deep", maxJSONDepth)
 		}
-		return d.container(kind, data, depth+1)
+		return d.printContainer(kind, data, depth+1)
 	case jsonString:
-		text, err := d.lengthPrefixed(data)
+		text, err := d.readLengthPrefixed(data)
 		if err != nil {
 			return err
 		}
-		d.quoted(text)
+		d.printString(text)
 		return nil
 	case jsonOpaque:
 		if len(data) == 0 {
 			return errJSON
 		}
-		raw, err := d.lengthPrefixed(data[1:])
+		raw, err := d.readLengthPrefixed(data[1:])
 		if err != nil {
 			return err
 		}
-		return d.opaque(data[0], raw)
+		return d.printOpaque(data[0], raw)
 	}
-	return d.scalar(kind, data)
+	return d.printScalar(kind, data)
 }
 
-// scalar prints a value of a fixed length.
-func (d *jsonPrinter) scalar(kind byte, data []byte) error {
+// printScalar prints a value of a fixed length.
+func (d *jsonPrinter) printScalar(kind byte, data []byte) error {
 	size := 2
 	switch kind {
 	case jsonLiteral:
@@ -125,18 +125,18 @@ func (d *jsonPrinter) scalar(kind byte, data []byte) error {
 	case jsonUint16, jsonUint32, jsonUint64:
 		d.bytes = strconv.AppendUint(d.bytes, n, 10)
 	case jsonDouble:
-		d.double(math.Float64frombits(n))
+		d.printDouble(math.Float64frombits(n))
 	default:
 		return fmt.Errorf("the document has a value of the unknown type %d", kind)
 	}
 	return nil
 }
 
-// container prints an object or an array. The encoding is the element count and the size in bytes,
-// then the offsets and lengths of the keys, then the types and offsets of the values. Sizes and
-// offsets have two bytes in a small container and four in a large one. Small values are inlined in
-// place of their offsets.
-func (d *jsonPrinter) container(kind byte, data []byte, depth int) error {
+// printContainer prints an object or an array. The encoding is the element count and the size in
+// bytes, then the offsets and lengths of the keys, then the types and offsets of the values. Sizes
+// and offsets have two bytes in a small container and four in a large one. Small values are inlined
+// in place of their offsets.
+func (d *jsonPrinter) printContainer(kind byte, data []byte, depth int) error {
 	size := 2
 	if kind == jsonLargeObject || kind == jsonLargeArray {
 		size = 4
@@ -167,11 +167,11 @@ func (d *jsonPrinter) container(kind byte, data []byte, depth int) error {
 			d.bytes = append(d.bytes, ", "...)
 		}
 		if isObject {
-			if err := d.key(data, data[keys+i*uint64(size+2):], size); err != nil {
+			if err := d.printKey(data, data[keys+i*uint64(size+2):], size); err != nil {
 				return err
 			}
 		}
-		if err := d.element(data, data[values+i*uint64(size+1):][:size+1], depth); err != nil {
+		if err := d.printElement(data, data[values+i*uint64(size+1):][:size+1], depth); err != nil {
 			return err
 		}
 	}
@@ -179,46 +179,46 @@ func (d *jsonPrinter) container(kind byte, data []byte, depth int) error {
 	return nil
 }
 
-// key prints a key of an object; entry holds its offset and its length.
-func (d *jsonPrinter) key(data, entry []byte, size int) error {
+// printKey prints a key of an object; entry holds its offset and its length.
+func (d *jsonPrinter) printKey(data, entry []byte, size int) error {
 	at, n := littleEndian(entry[:size]), littleEndian(entry[size:size+2])
 	if at+n > uint64(len(data)) {
 		return errJSON
 	}
-	if err := d.spend(size + 2 + int(n)); err != nil {
+	if err := d.consumeBudget(size + 2 + int(n)); err != nil {
 		return err
 	}
-	d.quoted(data[at : at+n])
+	d.printString(data[at : at+n])
 	d.bytes = append(d.bytes, ": "...)
 	return nil
 }
 
-// element prints a value; entry holds its type, and its offset or the value itself.
-func (d *jsonPrinter) element(data, entry []byte, depth int) error {
-	if err := d.spend(len(entry)); err != nil {
+// printElement prints a value; entry holds its type, and its offset or the value itself.
+func (d *jsonPrinter) printElement(data, entry []byte, depth int) error {
+	if err := d.consumeBudget(len(entry)); err != nil {
 		return err
 	}
 	kind, slot := entry[0], entry[1:]
 	switch kind {
 	case jsonLiteral, jsonInt16, jsonUint16:
-		return d.scalar(kind, slot)
+		return d.printScalar(kind, slot)
 	case jsonInt32, jsonUint32:
 		if len(slot) == 4 {
-			return d.scalar(kind, slot)
+			return d.printScalar(kind, slot)
 		}
 	}
 	at := littleEndian(slot)
 	if at > uint64(len(data)) {
 		return errJSON
 	}
-	return d.value(kind, data[at:], depth)
+	return d.printValue(kind, data[at:], depth)
 }
 
-// lengthPrefixed returns the bytes that follow a varint length.
-func (d *jsonPrinter) lengthPrefixed(data []byte) ([]byte, error) {
+// readLengthPrefixed returns the bytes that follow a varint length.
+func (d *jsonPrinter) readLengthPrefixed(data []byte) ([]byte, error) {
 	n, length := binary.Uvarint(data)
 	if length <= 0 || n > uint64(len(data)-length) {
 		return nil, errJSON
 	}
-	return data[length : length+int(n)], d.spend(int(n))
+	return data[length : length+int(n)], d.consumeBudget(int(n))
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/go-mysql-org/go-mysql/mysql"
 )
 
-// quoted prints a UTF-8 string as a JSON string.
-func (d *jsonPrinter) quoted(text []byte) {
+// printString prints a UTF-8 string as a JSON string.
+func (d *jsonPrinter) printString(text []byte) {
 	const hexDigits = "0123456789abcdef"
 	d.bytes = append(d.bytes, '"')
 	for _, c := range text {
@@ -36,10 +36,10 @@ func (d *jsonPrinter) quoted(text []byte) {
 	d.bytes = append(d.bytes, '"')
 }
 
-// double prints a number so that it cannot be mistaken for an integer (MySQL source, my_gcvt). It
-// uses the shortest digits that round-trip, with an exponent if that is below -15, or if it is at
-// least 15 and the number is whole.
-func (d *jsonPrinter) double(f float64) {
+// printDouble prints a number so that it cannot be mistaken for an integer (MySQL source, my_gcvt).
+// It uses the shortest digits that round-trip, with an exponent if that is below -15, or if it is
+// at least 15 and the number is whole.
+func (d *jsonPrinter) printDouble(f float64) {
 	const farthest = 15
 	var buf [32]byte
 	digits := strconv.AppendFloat(buf[:0], f, 'e', -1, 64)
@@ -63,8 +63,8 @@ func (d *jsonPrinter) double(f float64) {
 	d.bytes = strconv.AppendInt(d.bytes, int64(exponent), 10)
 }
 
-// opaque prints a value of a non-JSON MySQL type.
-func (d *jsonPrinter) opaque(kind byte, raw []byte) error {
+// printOpaque prints a value of a non-JSON MySQL type.
+func (d *jsonPrinter) printOpaque(kind byte, raw []byte) error {
 	switch kind {
 	case mysql.MYSQL_TYPE_NEWDECIMAL:
 		if len(raw) < 2 {
@@ -77,13 +77,13 @@ func (d *jsonPrinter) opaque(kind byte, raw []byte) error {
 		if f.width != len(raw)-2 {
 			return errJSON
 		}
-		_, err = d.decimal(raw[2:], int(raw[0]), int(raw[1]))
+		_, err = d.decodeDecimal(raw[2:], int(raw[0]), int(raw[1]))
 		return err
 	case mysql.MYSQL_TYPE_DATE, mysql.MYSQL_TYPE_TIME, mysql.MYSQL_TYPE_DATETIME, mysql.MYSQL_TYPE_TIMESTAMP:
 		if len(raw) != 8 {
 			return errJSON
 		}
-		d.temporal(kind, int64(littleEndian(raw)))
+		d.printTemporal(kind, int64(littleEndian(raw)))
 		return nil
 	}
 	d.bytes = append(d.bytes, `"base64:type`...)
@@ -99,9 +99,9 @@ func (d *jsonPrinter) opaque(kind byte, raw []byte) error {
 	return nil
 }
 
-// temporal prints a date, a time or both. The value is packed as in a row, above 24 bits of
+// printTemporal prints a date, a time or both. The value is packed as in a row, above 24 bits of
 // microseconds.
-func (d *jsonPrinter) temporal(kind byte, packed int64) {
+func (d *jsonPrinter) printTemporal(kind byte, packed int64) {
 	d.bytes = append(d.bytes, '"')
 	if packed < 0 {
 		packed = -packed
@@ -109,7 +109,7 @@ func (d *jsonPrinter) temporal(kind byte, packed int64) {
 	}
 	whole := packed >> 24
 	months := int(whole >> 22)
-	c := clock{
+	c := dateTimeFields{
 		year: months / 13, month: months % 13, day: int(whole >> 17 & 31),
 		hour: int(whole >> 12 & 31), minute: int(whole >> 6 & 63), second: int(whole & 63),
 		micros: int(packed & (1<<24 - 1)),
@@ -117,15 +117,15 @@ func (d *jsonPrinter) temporal(kind byte, packed int64) {
 	if kind == mysql.MYSQL_TYPE_TIME {
 		c.hour = int(whole >> 12 & 1023)
 	} else {
-		d.date(c)
+		d.appendDate(c)
 	}
 	switch kind {
 	case mysql.MYSQL_TYPE_DATETIME, mysql.MYSQL_TYPE_TIMESTAMP:
 		d.bytes = append(d.bytes, ' ')
 		fallthrough
 	case mysql.MYSQL_TYPE_TIME:
-		d.timeOfDay(c)
-		d.digits(c.micros, 6)
+		d.appendTimeOfDay(c)
+		d.appendFraction(c.micros, 6)
 	}
 	d.bytes = append(d.bytes, '"')
 }

@@ -71,7 +71,7 @@ func NewLayout(m *replication.TableMapEvent, info *TableInfo, wanted []int) (*La
 		c.name, c.slot, c.unsigned = info.Columns[i].Name, -1, info.Columns[i].Unsigned
 		var err error
 		if c.field, err = newField(m.ColumnType[i], m.ColumnMeta[i]); err == nil {
-			err = c.matches(&info.Columns[i])
+			err = c.checkAgainstCatalog(&info.Columns[i])
 		}
 		if err != nil {
 			return nil, fmt.Errorf("column %q of %s: %w", c.name, l.table, err)
@@ -80,11 +80,11 @@ func NewLayout(m *replication.TableMapEvent, info *TableInfo, wanted []int) (*La
 			l.json++
 		}
 	}
-	return l, l.want(info, wanted)
+	return l, l.selectColumns(info, wanted)
 }
 
-// want gives the wanted columns their slots and decoders.
-func (l *Layout) want(info *TableInfo, wanted []int) error {
+// selectColumns gives the wanted columns their slots and decoders.
+func (l *Layout) selectColumns(info *TableInfo, wanted []int) error {
 	for slot, i := range wanted {
 		if i < 0 {
 			continue
@@ -103,23 +103,23 @@ func (l *Layout) want(info *TableInfo, wanted []int) error {
 	return nil
 }
 
-// Observe appends optional columns to the decoded rows. An optional value that cannot be decoded
-// becomes source.Undecoded.
-func (l *Layout) Observe(info *TableInfo, names []string) {
+// AddOptionalColumns appends optional columns to the decoded rows. An optional value that cannot be
+// decoded becomes source.Undecoded.
+func (l *Layout) AddOptionalColumns(info *TableInfo, names []string) {
 	for _, name := range names {
 		if i := slices.IndexFunc(l.columns, func(c column) bool { return c.name == name }); i >= 0 {
 			c := &l.columns[i]
 			c.slot, c.optional = len(l.old), true
 			var err error
 			if c.decode, err = decoderOf(c.field, &info.Columns[i]); err != nil {
-				c.decode = undecoded
+				c.decode = leaveUndecoded
 			}
 		}
 		l.old, l.new = append(l.old, source.Value{}), append(l.new, source.Value{})
 	}
 }
 
-func undecoded(_ *arena, wire []byte) (source.Value, error) {
+func leaveUndecoded(_ *arena, wire []byte) (source.Value, error) {
 	return source.Value{Kind: source.Undecoded, Bytes: wire}, nil
 }
 
@@ -140,8 +140,8 @@ func (l *Layout) Rows(kind replication.EventType, body []byte, each func(old, ne
 	for {
 		l.arena.reset()
 		left := len(e.rest.rest)
-		if !l.skipIgnored(&e) {
-			old, now, err := l.row(&e)
+		if !l.skipIgnoredUpdate(&e) {
+			old, now, err := l.decodeRow(&e)
 			if err != nil {
 				return fmt.Errorf("decoding rows of %s: %w", l.table, err)
 			}
@@ -160,17 +160,17 @@ func (l *Layout) Rows(kind replication.EventType, body []byte, each func(old, ne
 
 // release drops the layout's references to an event, which may be huge.
 func (l *Layout) release() {
-	l.arena.trim()
+	l.arena.freeIfOversized()
 	for i := range l.columns {
 		l.columns[i].raw = [2][]byte{}
 	}
 }
 
-// row decodes the images of one row.
-func (l *Layout) row(e *rowsEvent) (old, now []source.Value, err error) {
+// decodeRow decodes the images of one row.
+func (l *Layout) decodeRow(e *rowsEvent) (old, now []source.Value, err error) {
 	l.concealed = false
 	if e.before != nil {
-		if err := l.image(&e.rest, e.before, e.beforeCount, nil, imageBefore); err != nil {
+		if err := l.decodeImage(&e.rest, e.before, e.beforeCount, nil, imageBefore); err != nil {
 			return nil, nil, err
 		}
 		old = l.old
@@ -180,23 +180,24 @@ func (l *Layout) row(e *rowsEvent) (old, now []source.Value, err error) {
 	}
 	var partial []byte
 	if e.partial {
-		if partial, err = e.rest.partialColumns(l.json); err != nil {
+		if partial, err = e.rest.readPartialJSONBitmap(l.json); err != nil {
 			return nil, nil, err
 		}
 	}
-	if err := l.image(&e.rest, e.after, e.afterCount, partial, imageAfter); err != nil {
+	if err := l.decodeImage(&e.rest, e.after, e.afterCount, partial, imageAfter); err != nil {
 		return nil, nil, err
 	}
-	l.concealed = e.before != nil && l.conceals()
+	l.concealed = e.before != nil && l.detectHiddenChange()
 	return old, l.new, nil
 }
 
 // errTruncated is the error for a body that ends inside a row.
 var errTruncated = errors.New("the event is truncated")
 
-// image decodes one row image into l.old or l.new. The image holds the count columns that are set
-// in present. partial has a bit for each JSON column, which is set if the image holds only a diff.
-func (l *Layout) image(r *rowReader, present []byte, count int, partial []byte, which int) error {
+// decodeImage decodes one row image into l.old or l.new. The image holds the count columns that are
+// set in present. partial has a bit for each JSON column, which is set if the image holds only a
+// diff.
+func (l *Layout) decodeImage(r *rowReader, present []byte, count int, partial []byte, which int) error {
 	row := l.old
 	if which == imageAfter {
 		row = l.new
@@ -211,13 +212,13 @@ func (l *Layout) image(r *rowReader, present []byte, count int, partial []byte, 
 		c := &l.columns[i]
 		isPartial := false
 		if partial != nil && c.isJSON() {
-			isPartial = bit(partial, json)
+			isPartial = isBitSet(partial, json)
 			json++
 		}
-		if c.raw[which] = nil; !bit(present, i) {
+		if c.raw[which] = nil; !isBitSet(present, i) {
 			continue
 		}
-		null := bit(nulls, at)
+		null := isBitSet(nulls, at)
 		at++
 		if null {
 			if c.slot >= 0 {
@@ -225,7 +226,7 @@ func (l *Layout) image(r *rowReader, present []byte, count int, partial []byte, 
 			}
 			continue
 		}
-		wire := r.value(&c.field)
+		wire := r.readRawValue(&c.field)
 		if !isPartial {
 			c.raw[which] = wire
 		}
@@ -245,7 +246,7 @@ func (l *Layout) image(r *rowReader, present []byte, count int, partial []byte, 
 		}
 		var err error
 		if row[c.slot], err = c.decode(&l.arena, wire); err != nil && c.optional {
-			row[c.slot], err = undecoded(nil, wire)
+			row[c.slot], err = leaveUndecoded(nil, wire)
 		}
 		if err != nil {
 			return fmt.Errorf("column %q: %w", c.name, err)
@@ -254,7 +255,7 @@ func (l *Layout) image(r *rowReader, present []byte, count int, partial []byte, 
 	return nil
 }
 
-func bit(bitmap []byte, i int) bool { return bitmap[i>>3]>>(i&7)&1 != 0 }
+func isBitSet(bitmap []byte, i int) bool { return bitmap[i>>3]>>(i&7)&1 != 0 }
 
 // countBits counts the set bits among the first n bits of a bitmap.
 func countBits(bitmap []byte, n int) int {

@@ -101,7 +101,7 @@ func TestRows_DecodesOnlyWantedColumns(t *testing.T) {
 		info, _, _ := TableInfoOf(e.table, r.mariaDB())
 		info.Columns[0].Charset = "unknown"
 		l := r.layout(t, e, "id")
-		l.Observe(info, []string{"c", "e", "gone"})
+		l.AddOptionalColumns(info, []string{"c", "e", "gone"})
 		rows, err := copyRows(l, e)
 		if want := `2 undecoded:616263 "b" absent`; err != nil || len(rows) != 1 || formatRow(rows[0].new) != want {
 			t.Errorf("got %v and %v, want %s", rows, err, want)

@@ -15,13 +15,13 @@ func integerDecoder(kind source.Kind, unsigned bool) decoder {
 		return func(a *arena, wire []byte) (source.Value, error) {
 			at := len(a.bytes)
 			a.bytes = strconv.AppendUint(a.bytes, littleEndian(wire), 10)
-			return a.value(kind, at)
+			return a.valueSince(kind, at)
 		}
 	}
 	return func(a *arena, wire []byte) (source.Value, error) {
 		at, unused := len(a.bytes), 64-8*len(wire)
 		a.bytes = strconv.AppendInt(a.bytes, int64(littleEndian(wire)<<unused)>>unused, 10)
-		return a.value(kind, at)
+		return a.valueSince(kind, at)
 	}
 }
 
@@ -32,7 +32,7 @@ func decodeYear(a *arena, wire []byte) (source.Value, error) {
 		year += 1900
 	}
 	a.bytes = strconv.AppendUint(a.bytes, year, 10)
-	return a.value(source.Int, at)
+	return a.valueSince(source.Int, at)
 }
 
 // bitDecoder returns the decoder of BIT(n), a number of width bytes.
@@ -44,46 +44,46 @@ func bitDecoder(width int) decoder {
 	return func(a *arena, wire []byte) (source.Value, error) {
 		at := len(a.bytes)
 		a.bytes = strconv.AppendUint(a.bytes, bigEndian(wire), 10)
-		return a.value(kind, at)
+		return a.valueSince(kind, at)
 	}
 }
 
 func decodeFloat(a *arena, wire []byte) (source.Value, error) {
 	at := len(a.bytes)
 	a.bytes = source.AppendFloat(a.bytes, float64(math.Float32frombits(binary.LittleEndian.Uint32(wire))), 32)
-	return a.value(source.Float, at)
+	return a.valueSince(source.Float, at)
 }
 
 func decodeDouble(a *arena, wire []byte) (source.Value, error) {
 	at := len(a.bytes)
 	a.bytes = source.AppendFloat(a.bytes, math.Float64frombits(binary.LittleEndian.Uint64(wire)), 64)
-	return a.value(source.Float, at)
+	return a.valueSince(source.Float, at)
 }
 
 // groupDigits is the number of digits in each four-byte group of a DECIMAL. Leftover digits at
 // either end use as few bytes as possible.
 const groupDigits = 9
 
-// leftoverSize returns the number of bytes for a partial group of digits.
-func leftoverSize(digits int) int { return (digits + 1) / 2 }
+// partialGroupSize returns the number of bytes for a partial group of digits.
+func partialGroupSize(digits int) int { return (digits + 1) / 2 }
 
 // decimalSize returns the number of bytes for the digits on one side of the point.
 func decimalSize(digits int) int {
-	return digits/groupDigits*4 + leftoverSize(digits%groupDigits)
+	return digits/groupDigits*4 + partialGroupSize(digits%groupDigits)
 }
 
 func decimalDecoder(precision, scale int) decoder {
-	return func(a *arena, wire []byte) (source.Value, error) { return a.decimal(wire, precision, scale) }
+	return func(a *arena, wire []byte) (source.Value, error) { return a.decodeDecimal(wire, precision, scale) }
 }
 
-// decimal decodes a DECIMAL(precision, scale). All bits of a negative number are inverted, and then
-// the first bit of every number, so that the bytes sort like the numbers.
-func (a *arena) decimal(wire []byte, precision, scale int) (source.Value, error) {
-	first, whole := leftoverSize((precision-scale)%groupDigits), decimalSize(precision-scale)
+// decodeDecimal decodes a DECIMAL(precision, scale). All bits of a negative number are inverted,
+// and then the first bit of every number, so that the bytes sort like the numbers.
+func (a *arena) decodeDecimal(wire []byte, precision, scale int) (source.Value, error) {
+	first, whole := partialGroupSize((precision-scale)%groupDigits), decimalSize(precision-scale)
 	last := whole + scale/groupDigits*4
 	at := len(a.bytes)
 	if len(wire) == 0 {
-		return source.Value{}, wrongSize("DECIMAL", wire, 1)
+		return source.Value{}, wrongSizeError("DECIMAL", wire, 1)
 	}
 	var invert byte
 	if wire[0]&0x80 == 0 {
@@ -97,31 +97,31 @@ func (a *arena) decimal(wire []byte, precision, scale int) (source.Value, error)
 		plain[i] ^= invert
 	}
 	digits := len(a.bytes)
-	ok := a.decimalGroup(plain[:first], (precision-scale)%groupDigits)
-	ok = a.decimalGroups(plain[first:whole]) && ok
+	ok := a.appendDecimalGroup(plain[:first], (precision-scale)%groupDigits)
+	ok = a.appendDecimalGroups(plain[first:whole]) && ok
 	a.trimLeadingZeros(digits)
 	if scale > 0 {
 		a.bytes = append(a.bytes, '.')
-		ok = a.decimalGroups(plain[whole:last]) && ok
-		ok = a.decimalGroup(plain[last:n], scale%groupDigits) && ok
+		ok = a.appendDecimalGroups(plain[whole:last]) && ok
+		ok = a.appendDecimalGroup(plain[last:n], scale%groupDigits) && ok
 	}
 	if !ok {
 		return source.Value{}, fmt.Errorf("decoding a DECIMAL(%d,%d): the bytes %x are invalid: a digit group is out of range",
 			precision, scale, wire)
 	}
-	return a.value(source.Text, at)
+	return a.valueSince(source.Text, at)
 }
 
-// decimalGroups appends the digits of whole groups. It fails if one has too many digits.
-func (a *arena) decimalGroups(groups []byte) bool {
+// appendDecimalGroups appends the digits of whole groups. It fails if one has too many digits.
+func (a *arena) appendDecimalGroups(groups []byte) bool {
 	ok := true
 	for ; len(groups) > 0; groups = groups[4:] {
-		ok = a.decimalGroup(groups[:4], groupDigits) && ok
+		ok = a.appendDecimalGroup(groups[:4], groupDigits) && ok
 	}
 	return ok
 }
 
-func (a *arena) decimalGroup(group []byte, digits int) bool {
+func (a *arena) appendDecimalGroup(group []byte, digits int) bool {
 	n := bigEndian(group)
 	end := len(a.bytes) + digits
 	for range digits {

@@ -15,12 +15,12 @@ func pluginDecoder(dataType string, width int) (decoder, error) {
 	want := 16
 	switch dataType {
 	case "uuid":
-		write = (*arena).uuid
+		write = (*arena).appendUUID
 	case "inet6":
-		write = (*arena).inet6
+		write = (*arena).appendIPv6
 	case "inet4":
 		want = 4
-		write = func(a *arena, whole [16]byte) { a.inet4(whole[:4]) }
+		write = func(a *arena, whole [16]byte) { a.appendIPv4(whole[:4]) }
 	}
 	if width != want {
 		return nil, fmt.Errorf("the column now has type %s, but is %d bytes wide in the binlog: "+
@@ -28,17 +28,17 @@ func pluginDecoder(dataType string, width int) (decoder, error) {
 	}
 	return func(a *arena, wire []byte) (source.Value, error) {
 		if len(wire) > want {
-			return source.Value{}, wrongSize(dataType, wire, want)
+			return source.Value{}, wrongSizeError(dataType, wire, want)
 		}
 		var whole [16]byte
 		copy(whole[:], wire)
 		at := len(a.bytes)
 		write(a, whole)
-		return a.value(source.Text, at)
+		return a.valueSince(source.Text, at)
 	}, nil
 }
 
-func (a *arena) uuid(u [16]byte) {
+func (a *arena) appendUUID(u [16]byte) {
 	at := len(a.bytes)
 	a.bytes = append(a.bytes, "00000000-0000-0000-0000-000000000000"...)
 	out := a.bytes[at:]
@@ -49,7 +49,7 @@ func (a *arena) uuid(u [16]byte) {
 	hex.Encode(out[24:], u[10:16])
 }
 
-func (a *arena) inet4(whole []byte) {
+func (a *arena) appendIPv4(whole []byte) {
 	for i, b := range whole {
 		if i > 0 {
 			a.bytes = append(a.bytes, '.')
@@ -58,11 +58,11 @@ func (a *arena) inet4(whole []byte) {
 	}
 }
 
-// inet6 prints an address as MariaDB does: even a single zero group is compressed, and
+// appendIPv6 prints an address as MariaDB does: even a single zero group is compressed, and
 // IPv4-compatible and IPv4-mapped addresses end in dotted notation.
-func (a *arena) inet6(whole [16]byte) {
+func (a *arena) appendIPv6(whole [16]byte) {
 	const groups = 8
-	gap, zeros := longestZeros(whole[:])
+	gap, zeros := longestZeroRun(whole[:])
 	for i := 0; i < groups; i++ {
 		switch {
 		case i == gap:
@@ -72,7 +72,7 @@ func (a *arena) inet6(whole [16]byte) {
 			a.bytes = append(a.bytes, ':')
 			i += zeros - 1
 		case i == 6 && gap == 0 && (zeros == 6 || zeros == 5 && whole[10] == 0xff && whole[11] == 0xff):
-			a.inet4(whole[12:])
+			a.appendIPv4(whole[12:])
 			return
 		default:
 			a.bytes = strconv.AppendUint(a.bytes, bigEndian(whole[2*i:2*i+2]), 16)
@@ -83,9 +83,9 @@ func (a *arena) inet6(whole [16]byte) {
 	}
 }
 
-// longestZeros returns the first of the longest runs of zero groups, and its length; -1 if no group
-// is zero.
-func longestZeros(whole []byte) (at, n int) {
+// longestZeroRun returns the first of the longest runs of zero groups, and its length; -1 if no
+// group is zero.
+func longestZeroRun(whole []byte) (at, n int) {
 	at = -1
 	for i := 0; i < len(whole)/2; i++ {
 		run := 0

@@ -70,8 +70,8 @@ func (r *Result) Row(b *Buffer, wire []byte, columns int) (row []source.Value, m
 	for i := range r.cells {
 		c := &r.cells[i]
 		value := source.Value{Kind: source.Null}
-		if !bit(nulls, i+reserved) {
-			sent := c.take(&rest)
+		if !isBitSet(nulls, i+reserved) {
+			sent := c.readRawValue(&rest)
 			if rest.broken {
 				return nil, false, errTruncated
 			}
@@ -102,8 +102,8 @@ func (r *Result) Key(b *Buffer, part int) ([]byte, error) {
 	return value.Bytes, err
 }
 
-// Blank returns a sample row with a valid value for each column.
-func (r *Result) Blank(b *Buffer) ([]source.Value, error) {
+// SampleRow returns a sample row with a valid value for each column.
+func (r *Result) SampleRow(b *Buffer) ([]source.Value, error) {
 	b.reset()
 	for i := range r.columns {
 		value, err := r.cells[i].decode(&b.arena, r.cells[i].blank)

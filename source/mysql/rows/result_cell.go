@@ -52,7 +52,7 @@ func newCell(f *mysql.Field, dataType string) (cell, error) {
 		if f.Decimal > 0 {
 			blank += "." + string(bytes.Repeat([]byte{'0'}, int(f.Decimal)))
 		}
-		return cell{decode: decodeDigits, blank: []byte(blank)}, nil
+		return cell{decode: decodeUnpaddedNumber, blank: []byte(blank)}, nil
 	case mysql.MYSQL_TYPE_DATE, mysql.MYSQL_TYPE_NEWDATE:
 		return cell{decode: decodeResultDate, blank: epochDate()}, nil
 	case mysql.MYSQL_TYPE_DATETIME:
@@ -85,7 +85,7 @@ func newTextCell(f *mysql.Field, dataType string) (c cell, err error) {
 	case "uuid", "inet4", "inet6":
 		c.decode, c.blank = decodeUTF8, []byte(map[string]string{"uuid": "00000000-0000-0000-0000-000000000000", "inet4": "0.0.0.0", "inet6": "::"}[dataType])
 	default:
-		switch codes := typesOf(dataType); {
+		switch codes := binlogTypeCodes(dataType); {
 		case len(codes) == 0:
 			return c, fmt.Errorf("the column's type %s is not supported", dataType)
 		case !slices.Contains(codes, mysql.MYSQL_TYPE_GEOMETRY) && !slices.Contains(codes, mysql.MYSQL_TYPE_VECTOR):
@@ -96,16 +96,16 @@ func newTextCell(f *mysql.Field, dataType string) (c cell, err error) {
 	return c, err
 }
 
-// take consumes the cell's value from a row.
-func (c *cell) take(r *rowReader) []byte {
+// readRawValue consumes the cell's value from a row.
+func (c *cell) readRawValue(r *rowReader) []byte {
 	if c.width > 0 {
 		return r.take(c.width)
 	}
-	return r.take(int(min(r.packed(), math.MaxInt32)))
+	return r.take(int(min(r.readPackedInt(), math.MaxInt32)))
 }
 
-// decodeDigits copies a number without its ZEROFILL padding.
-func decodeDigits(a *arena, wire []byte) (source.Value, error) {
+// decodeUnpaddedNumber copies a number without its ZEROFILL padding.
+func decodeUnpaddedNumber(a *arena, wire []byte) (source.Value, error) {
 	at := len(a.bytes)
 	if len(wire) > 0 && wire[0] == '-' {
 		a.bytes, wire = append(a.bytes, '-'), wire[1:]
@@ -114,20 +114,20 @@ func decodeDigits(a *arena, wire []byte) (source.Value, error) {
 		wire = wire[1:]
 	}
 	a.bytes = append(a.bytes, wire...)
-	return a.value(source.Text, at)
+	return a.valueSince(source.Text, at)
 }
 
 // epochDate returns 1970-01-01 in the binary protocol.
 func epochDate() []byte { return []byte{1970 & 0xff, 1970 >> 8, 1, 1} }
 
 // parseResultDatetime parses a date of the binary protocol, which omits trailing zero fields.
-func parseResultDatetime(wire []byte) (clock, error) {
+func parseResultDatetime(wire []byte) (dateTimeFields, error) {
 	var whole [11]byte
 	if len(wire) > len(whole) {
-		return clock{}, wrongSize("date", wire, len(whole))
+		return dateTimeFields{}, wrongSizeError("date", wire, len(whole))
 	}
 	copy(whole[:], wire)
-	return clock{
+	return dateTimeFields{
 		year: int(binary.LittleEndian.Uint16(whole[:])), month: int(whole[2]), day: int(whole[3]),
 		hour: int(whole[4]), minute: int(whole[5]), second: int(whole[6]), micros: int(binary.LittleEndian.Uint32(whole[7:])),
 	}, nil
@@ -152,8 +152,8 @@ func decodeResultDate(a *arena, wire []byte) (source.Value, error) {
 		return source.Value{}, err
 	}
 	at := len(a.bytes)
-	a.date(c)
-	return a.value(source.Text, at)
+	a.appendDate(c)
+	return a.valueSince(source.Text, at)
 }
 
 // resultDatetimeDecoder returns the decoder for a date and time with the given fractional digits.
@@ -165,24 +165,24 @@ func resultDatetimeDecoder(digits int, zone string) decoder {
 			return source.Value{}, err
 		}
 		at := len(a.bytes)
-		if _, err := a.datetime(c, digits); err != nil {
+		if _, err := a.datetimeValue(c, digits); err != nil {
 			return source.Value{}, err
 		}
 		if !c.isZeroDate() {
 			a.bytes = append(a.bytes, zone...)
 		}
-		return a.value(source.Text, at)
+		return a.valueSince(source.Text, at)
 	}
 }
 
 // parseResultTime parses a TIME of the binary protocol: a sign, days and the time of day.
-func parseResultTime(wire []byte) (c clock, negative bool, err error) {
+func parseResultTime(wire []byte) (c dateTimeFields, negative bool, err error) {
 	var whole [12]byte
 	if len(wire) > len(whole) {
-		return c, false, wrongSize("TIME", wire, len(whole))
+		return c, false, wrongSizeError("TIME", wire, len(whole))
 	}
 	copy(whole[:], wire)
-	return clock{
+	return dateTimeFields{
 		hour: int(binary.LittleEndian.Uint32(whole[1:]))*24 + int(whole[5]), minute: int(whole[6]), second: int(whole[7]),
 		micros: int(binary.LittleEndian.Uint32(whole[8:])),
 	}, whole[0] != 0, nil
@@ -193,7 +193,7 @@ func decodeResultTime(a *arena, wire []byte) (source.Value, error) {
 	if err != nil {
 		return source.Value{}, err
 	}
-	return a.duration(c, negative)
+	return a.durationValue(c, negative)
 }
 
 // keyDecoder returns a decoder that produces the exact value for a key condition. Text stays in its
@@ -205,11 +205,11 @@ func keyDecoder(f *mysql.Field, decode decoder) decoder {
 		return decode
 	case mysql.MYSQL_TYPE_FLOAT:
 		return func(a *arena, wire []byte) (source.Value, error) {
-			return a.exactFloat(float64(math.Float32frombits(binary.LittleEndian.Uint32(wire))))
+			return a.appendExactFloat(float64(math.Float32frombits(binary.LittleEndian.Uint32(wire))))
 		}
 	case mysql.MYSQL_TYPE_DOUBLE:
 		return func(a *arena, wire []byte) (source.Value, error) {
-			return a.exactFloat(math.Float64frombits(binary.LittleEndian.Uint64(wire)))
+			return a.appendExactFloat(math.Float64frombits(binary.LittleEndian.Uint64(wire)))
 		}
 	case mysql.MYSQL_TYPE_DATETIME, mysql.MYSQL_TYPE_TIMESTAMP:
 		return decodePlainDatetime
@@ -217,20 +217,20 @@ func keyDecoder(f *mysql.Field, decode decoder) decoder {
 	return decodeBytes
 }
 
-// exactFloat writes a number as a DOUBLE, because the server compares a FLOAT as a DOUBLE.
-func (a *arena) exactFloat(f float64) (source.Value, error) {
+// appendExactFloat writes a number as a DOUBLE, because the server compares a FLOAT as a DOUBLE.
+func (a *arena) appendExactFloat(f float64) (source.Value, error) {
 	at := len(a.bytes)
 	a.bytes = strconv.AppendFloat(a.bytes, f, 'e', -1, 64)
-	return a.value(source.Text, at)
+	return a.valueSince(source.Text, at)
 }
 
 // decodePlainDatetime writes a date and time in a format that all server versions accept.
 func decodePlainDatetime(a *arena, wire []byte) (source.Value, error) {
 	c, err := parseResultDatetime(wire)
 	at := len(a.bytes)
-	a.date(c)
+	a.appendDate(c)
 	a.bytes = append(a.bytes, ' ')
-	a.timeOfDay(c)
-	a.digits(c.micros, 6)
-	return source.Value{Kind: source.Text, Bytes: a.since(at)}, err
+	a.appendTimeOfDay(c)
+	a.appendFraction(c.micros, 6)
+	return source.Value{Kind: source.Text, Bytes: a.bytesSince(at)}, err
 }

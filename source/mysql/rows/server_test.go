@@ -39,7 +39,7 @@ func wantRows(t *testing.T, got []string, want ...string) {
 // oldMariaDB returns a server with compressed rows and the temporal format used before 10.1.
 func oldMariaDB(t *testing.T) *binlogDB {
 	t.Helper()
-	devtest.Need(t, devstack.ComponentMariaDB)
+	devtest.InstallComponents(t, devstack.ComponentMariaDB)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	server, err := devstack.StartMariaDB(ctx, devstack.MySQLConfig{Settings: map[string]string{

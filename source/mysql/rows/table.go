@@ -61,7 +61,7 @@ func DescribeColumn(name, dataType, columnType, charset string) ColumnInfo {
 	c := ColumnInfo{Name: name, DataType: dataType, Charset: charset}
 	switch dataType {
 	case "enum", "set":
-		c.Elements = ddl.Strings(columnType)
+		c.Elements = ddl.StringLiterals(columnType)
 	case "binary", "varbinary", "tinyblob", "blob", "mediumblob", "longblob":
 		c.Charset = "binary"
 	default:
@@ -89,9 +89,9 @@ func (t *TableInfo) NeedsCatalog() bool {
 	return t.versioned || slices.ContainsFunc(t.Columns, func(c ColumnInfo) bool { return c.ambiguous && c.DataType == "" })
 }
 
-// Clarify fills in what the binlog lacks. now is the table in information_schema; columns are
-// matched by name.
-func (t *TableInfo) Clarify(now *TableInfo) {
+// CompleteFromCatalog fills in what the binlog lacks. now is the table in information_schema;
+// columns are matched by name.
+func (t *TableInfo) CompleteFromCatalog(now *TableInfo) {
 	for i := range t.Columns {
 		c := &t.Columns[i]
 		at := slices.IndexFunc(now.Columns, func(n ColumnInfo) bool { return n.Name == c.Name })
@@ -146,12 +146,12 @@ func readTableInfo(m *replication.TableMapEvent, mariaDB bool) (*TableInfo, erro
 		case code == mysql.MYSQL_TYPE_SET:
 			c.Charset, c.Elements, err = enumOrSetInfo(m, choices, m.SetStrValue, sets)
 			choices, sets = choices+1, sets+1
-		case isCharacter(code, mariaDB):
+		case hasCollation(code, mariaDB):
 			c.Charset = CharsetOf(collationAt(m.DefaultCharset, m.ColumnCharset, texts))
-			c.ambiguous = mariaDB && mayBePlugin(m, i, c.Charset)
+			c.ambiguous = mariaDB && mayHavePluginType(m, i, c.Charset)
 			texts++
 		default:
-			c.ambiguous = mariaDB && (&field{code: code}).isOldTime()
+			c.ambiguous = mariaDB && (&field{code: code}).isLegacyTemporal()
 		}
 		if err != nil {
 			return nil, fmt.Errorf("column %q: %w", c.Name, err)
@@ -179,8 +179,8 @@ func realType(m *replication.TableMapEvent, i int) byte {
 	return code
 }
 
-// mayBePlugin reports whether a MariaDB column may have a plugin type: UUID, INET6 or INET4.
-func mayBePlugin(m *replication.TableMapEvent, i int, charset string) bool {
+// mayHavePluginType reports whether a MariaDB column may have a plugin type: UUID, INET6 or INET4.
+func mayHavePluginType(m *replication.TableMapEvent, i int, charset string) bool {
 	length := m.ColumnMeta[i] & 0xff
 	return m.ColumnType[i] == mysql.MYSQL_TYPE_STRING && charset == charsetBinary && (length == 16 || length == 4)
 }
@@ -195,8 +195,8 @@ func isNumeric(code byte) bool {
 	return false
 }
 
-// isCharacter reports whether a type has an entry in the list of collations.
-func isCharacter(code byte, mariaDB bool) bool {
+// hasCollation reports whether a type has an entry in the list of collations.
+func hasCollation(code byte, mariaDB bool) bool {
 	switch code {
 	case mysql.MYSQL_TYPE_STRING, mysql.MYSQL_TYPE_VAR_STRING, mysql.MYSQL_TYPE_VARCHAR, mysql.MYSQL_TYPE_BLOB, typeVarcharCompressed, typeBlobCompressed:
 		return true
@@ -229,8 +229,8 @@ func collationAt(common, each []uint64, n int) uint64 {
 // lists[listIndex].
 func enumOrSetInfo(m *replication.TableMapEvent, n int, lists [][][]byte, listIndex int) (charset string, elements []string, err error) {
 	charset = CharsetOf(collationAt(m.EnumSetDefaultCharset, m.EnumSetColumnCharset, n))
-	if listIndex >= len(lists) || !convertible(charset) {
-		// elementsOf returns an error if the column is wanted.
+	if listIndex >= len(lists) || !isKnownCharset(charset) {
+		// enumOrSetLabels returns an error if the column is wanted.
 		return charset, nil, nil
 	}
 	convert, err := textDecoder(charset)
@@ -251,9 +251,10 @@ func enumOrSetInfo(m *replication.TableMapEvent, n int, lists [][][]byte, listIn
 	return charset, elements, nil
 }
 
-// Mend reparses the column metadata of a table map that has MariaDB COMPRESSED columns. go-mysql
-// does not know that these columns have metadata, and so misreads that of the following columns.
-func Mend(m *replication.TableMapEvent, body []byte) error {
+// FixCompressedColumnMeta reparses the column metadata of a table map that has MariaDB COMPRESSED
+// columns. go-mysql does not know that these columns have metadata, and so misreads that of the
+// following columns.
+func FixCompressedColumnMeta(m *replication.TableMapEvent, body []byte) error {
 	if !slices.Contains(m.ColumnType, typeBlobCompressed) && !slices.Contains(m.ColumnType, typeVarcharCompressed) {
 		return nil
 	}
@@ -262,8 +263,8 @@ func Mend(m *replication.TableMapEvent, body []byte) error {
 	for range 2 {
 		r.take(int(r.byte()) + 1) // a NUL-terminated name
 	}
-	r.take(int(r.packed())) // the types
-	lengths := rowReader{rest: r.take(int(r.packed()))}
+	r.take(int(r.readPackedInt())) // the types
+	lengths := rowReader{rest: r.take(int(r.readPackedInt()))}
 	meta := make([]uint16, len(m.ColumnType))
 	for i, code := range m.ColumnType {
 		switch code {

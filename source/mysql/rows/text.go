@@ -11,7 +11,7 @@ import (
 // enumDecoder returns the decoder for an ENUM, which the binlog stores as the label's number. 0 is
 // the invalid value, and is printed as "".
 func enumDecoder(width int, info *ColumnInfo) (decoder, error) {
-	elements, err := elementsOf(info, width, 1<<(8*width)-1)
+	elements, err := enumOrSetLabels(info, width, 1<<(8*width)-1)
 	if err != nil {
 		return nil, err
 	}
@@ -29,7 +29,7 @@ func enumDecoder(width int, info *ColumnInfo) (decoder, error) {
 
 // setDecoder returns the decoder for a SET, which the binlog stores as a bitmask.
 func setDecoder(width int, info *ColumnInfo) (decoder, error) {
-	elements, err := elementsOf(info, width, 8*width)
+	elements, err := enumOrSetLabels(info, width, 8*width)
 	if err != nil {
 		return nil, err
 	}
@@ -47,12 +47,13 @@ func setDecoder(width int, info *ColumnInfo) (decoder, error) {
 			}
 			a.bytes = append(a.bytes, elements[i]...)
 		}
-		return a.value(source.Text, at)
+		return a.valueSince(source.Text, at)
 	}, nil
 }
 
-// elementsOf returns the elements of an enum or a set whose values have width bytes in the binlog.
-func elementsOf(info *ColumnInfo, width, maxElements int) ([][]byte, error) {
+// enumOrSetLabels returns the elements of an enum or a set whose values have width bytes in the
+// binlog.
+func enumOrSetLabels(info *ColumnInfo, width, maxElements int) ([][]byte, error) {
 	if len(info.Elements) > maxElements {
 		return nil, fmt.Errorf("the column now has %d ENUM or SET values, too many for its %d-byte width in the binlog: "+
 			"the row was written when the table had a different definition", len(info.Elements), width)
@@ -82,5 +83,5 @@ func decodeUTF8(a *arena, wire []byte) (source.Value, error) {
 		a.bytes = utf8.AppendRune(a.bytes, r)
 		wire = wire[n:]
 	}
-	return a.value(source.Text, at)
+	return a.valueSince(source.Text, at)
 }

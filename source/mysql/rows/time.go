@@ -7,8 +7,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// clock is a date, a time of day or a duration from the binlog. Its fields may be out of range.
-type clock struct {
+// dateTimeFields is a date, a time of day or a duration from the binlog. Its fields may be out of
+// range.
+type dateTimeFields struct {
 	year, month, day     int
 	hour, minute, second int
 	micros               int
@@ -16,14 +17,14 @@ type clock struct {
 
 // isZeroDate reports whether the month or the day is 0, which only MySQL and MariaDB allow. Such a
 // date is printed as the server does.
-func (c clock) isZeroDate() bool { return c.month == 0 || c.day == 0 }
+func (c dateTimeFields) isZeroDate() bool { return c.month == 0 || c.day == 0 }
 
 // decodeDate decodes 15 bits of year, 4 of month and 5 of day.
 func decodeDate(a *arena, wire []byte) (source.Value, error) {
 	n := int(littleEndian(wire))
 	at := len(a.bytes)
-	a.date(clock{year: n >> 9, month: n >> 5 & 15, day: n & 31})
-	return a.value(source.Text, at)
+	a.appendDate(dateTimeFields{year: n >> 9, month: n >> 5 & 15, day: n & 31})
+	return a.valueSince(source.Text, at)
 }
 
 // datetimeDecoder returns the decoder for a DATETIME with the given fractional digits. The encoding
@@ -38,12 +39,12 @@ func datetimeDecoder(digits int) decoder {
 		}
 		n &^= sign
 		months := int(n >> 22)
-		c := clock{
+		c := dateTimeFields{
 			year: months / 13, month: months % 13, day: int(n >> 17 & 31),
 			hour: int(n >> 12 & 31), minute: int(n >> 6 & 63), second: int(n & 63),
-			micros: fraction(wire[5:], digits),
+			micros: readMicros(wire[5:], digits),
 		}
-		return a.datetime(c, digits)
+		return a.datetimeValue(c, digits)
 	}
 }
 
@@ -51,26 +52,26 @@ func datetimeDecoder(digits int) decoder {
 // date 0000-00-00.
 func timestampDecoder(digits int) decoder {
 	return func(a *arena, wire []byte) (source.Value, error) {
-		return a.timestamp(int64(bigEndian(wire[:4])), fraction(wire[4:], digits), digits)
+		return a.timestampValue(int64(bigEndian(wire[:4])), readMicros(wire[4:], digits), digits)
 	}
 }
 
-func (a *arena) timestamp(seconds int64, micros, digits int) (source.Value, error) {
+func (a *arena) timestampValue(seconds int64, micros, digits int) (source.Value, error) {
 	if seconds == 0 {
-		return a.datetime(clock{micros: micros}, digits)
+		return a.datetimeValue(dateTimeFields{micros: micros}, digits)
 	}
 	t := time.Unix(seconds, 0).UTC()
 	at := len(a.bytes)
-	c := clock{micros: micros}
+	c := dateTimeFields{micros: micros}
 	var month time.Month
 	c.year, month, c.day = t.Date()
 	c.month = int(month)
 	c.hour, c.minute, c.second = t.Clock()
-	if _, err := a.datetime(c, digits); err != nil {
+	if _, err := a.datetimeValue(c, digits); err != nil {
 		return source.Value{}, err
 	}
 	a.bytes = append(a.bytes, 'Z')
-	return a.value(source.Text, at)
+	return a.valueSince(source.Text, at)
 }
 
 // timeDecoder returns the decoder for TIME: a sign, 10 bits of the hour, 6 of the minute, 6 of the
@@ -84,9 +85,9 @@ func timeDecoder(digits int) decoder {
 			n = -n
 		}
 		whole := n >> fractionBits
-		c := clock{hour: int(whole >> 12 & 1023), minute: int(whole >> 6 & 63), second: int(whole & 63)}
+		c := dateTimeFields{hour: int(whole >> 12 & 1023), minute: int(whole >> 6 & 63), second: int(whole & 63)}
 		c.micros = toMicros(uint64(n&(1<<fractionBits-1)), digits)
-		return a.duration(c, negative)
+		return a.durationValue(c, negative)
 	}
 }
 
@@ -97,7 +98,7 @@ func decodeOldTime(a *arena, wire []byte) (source.Value, error) {
 	if negative {
 		n = -n
 	}
-	return a.duration(clock{hour: int(n / 10000), minute: int(n / 100 % 100), second: int(n % 100)}, negative)
+	return a.durationValue(dateTimeFields{hour: int(n / 10000), minute: int(n / 100 % 100), second: int(n % 100)}, negative)
 }
 
 // decodeOldDatetime decodes the format used before MySQL 5.6: YYYYMMDDhhmmss as a decimal number.
@@ -107,18 +108,18 @@ func decodeOldDatetime(a *arena, wire []byte) (source.Value, error) {
 	if n > 99991231_235959 {
 		return source.Value{}, fmt.Errorf("decoding a DATETIME: %d is invalid", n)
 	}
-	return a.datetime(clock{
+	return a.datetimeValue(dateTimeFields{
 		year: day / 10000, month: day / 100 % 100, day: day % 100,
 		hour: second / 10000, minute: second / 100 % 100, second: second % 100,
 	}, 0)
 }
 
 func decodeOldTimestamp(a *arena, wire []byte) (source.Value, error) {
-	return a.timestamp(int64(littleEndian(wire)), 0, 0)
+	return a.timestampValue(int64(littleEndian(wire)), 0, 0)
 }
 
-// fraction reads the microseconds of a value with this number of fractional digits.
-func fraction(wire []byte, digits int) int { return toMicros(bigEndian(wire), digits) }
+// readMicros reads the microseconds of a value with this number of fractional digits.
+func readMicros(wire []byte, digits int) int { return toMicros(bigEndian(wire), digits) }
 
 // toMicros converts a fraction to microseconds. The binlog stores hundredths of a second for 1 or 2
 // digits, ten-thousandths for 3 or 4, and millionths for 5 or 6.
@@ -129,27 +130,27 @@ func toMicros(n uint64, digits int) int {
 	return int(n)
 }
 
-// datetime writes a date and time in ISO 8601. A zero date is written as the server prints it, with
-// all its fractional digits.
-func (a *arena) datetime(c clock, digits int) (source.Value, error) {
+// datetimeValue writes a date and time in ISO 8601. A zero date is written as the server prints it,
+// with all its fractional digits.
+func (a *arena) datetimeValue(c dateTimeFields, digits int) (source.Value, error) {
 	if c.hour > 23 || c.minute > 59 || c.second > 59 || c.micros > 999_999 {
 		return source.Value{}, fmt.Errorf("decoding a time: %02d:%02d:%02d.%06d is invalid", c.hour, c.minute, c.second, c.micros)
 	}
 	at := len(a.bytes)
-	a.date(c)
+	a.appendDate(c)
 	if c.isZeroDate() {
 		a.bytes = append(a.bytes, ' ')
-		a.timeOfDay(c)
-		a.digits(c.micros, digits)
+		a.appendTimeOfDay(c)
+		a.appendFraction(c.micros, digits)
 	} else {
 		a.bytes = append(a.bytes, 'T')
-		a.timeOfDay(c)
-		a.fraction(c.micros)
+		a.appendTimeOfDay(c)
+		a.appendTrimmedFraction(c.micros)
 	}
-	return a.value(source.Text, at)
+	return a.valueSince(source.Text, at)
 }
 
-func (a *arena) duration(c clock, negative bool) (source.Value, error) {
+func (a *arena) durationValue(c dateTimeFields, negative bool) (source.Value, error) {
 	if c.minute > 59 || c.second > 59 || c.micros > 999_999 {
 		return source.Value{}, fmt.Errorf("decoding a TIME: %d:%02d:%02d.%06d is invalid", c.hour, c.minute, c.second, c.micros)
 	}
@@ -157,37 +158,37 @@ func (a *arena) duration(c clock, negative bool) (source.Value, error) {
 	if negative {
 		a.bytes = append(a.bytes, '-')
 	}
-	a.timeOfDay(c)
-	a.fraction(c.micros)
-	return a.value(source.Text, at)
+	a.appendTimeOfDay(c)
+	a.appendTrimmedFraction(c.micros)
+	return a.valueSince(source.Text, at)
 }
 
-func (a *arena) date(c clock) {
-	a.twoDigits(c.year / 100)
-	a.twoDigits(c.year % 100)
+func (a *arena) appendDate(c dateTimeFields) {
+	a.appendTwoDigits(c.year / 100)
+	a.appendTwoDigits(c.year % 100)
 	a.bytes = append(a.bytes, '-')
-	a.twoDigits(c.month)
+	a.appendTwoDigits(c.month)
 	a.bytes = append(a.bytes, '-')
-	a.twoDigits(c.day)
+	a.appendTwoDigits(c.day)
 }
 
-func (a *arena) timeOfDay(c clock) {
+func (a *arena) appendTimeOfDay(c dateTimeFields) {
 	if c.hour > 99 { // only in a duration
 		a.bytes = append(a.bytes, byte('0'+c.hour/100%10))
 	}
-	a.twoDigits(c.hour % 100)
+	a.appendTwoDigits(c.hour % 100)
 	a.bytes = append(a.bytes, ':')
-	a.twoDigits(c.minute)
+	a.appendTwoDigits(c.minute)
 	a.bytes = append(a.bytes, ':')
-	a.twoDigits(c.second)
+	a.appendTwoDigits(c.second)
 }
 
-func (a *arena) twoDigits(n int) {
+func (a *arena) appendTwoDigits(n int) {
 	a.bytes = append(a.bytes, byte('0'+n/10%10), byte('0'+n%10))
 }
 
-// fraction writes microseconds without trailing zeros.
-func (a *arena) fraction(micros int) {
+// appendTrimmedFraction writes microseconds without trailing zeros.
+func (a *arena) appendTrimmedFraction(micros int) {
 	digits := 6
 	for ; digits > 0 && micros%10 == 0; digits-- {
 		micros /= 10
@@ -195,11 +196,11 @@ func (a *arena) fraction(micros int) {
 	for unit := digits; unit < 6; unit++ {
 		micros *= 10
 	}
-	a.digits(micros, digits)
+	a.appendFraction(micros, digits)
 }
 
-// digits writes a decimal point and the leading digits of micros.
-func (a *arena) digits(micros, digits int) {
+// appendFraction writes a decimal point and the leading digits of micros.
+func (a *arena) appendFraction(micros, digits int) {
 	if digits == 0 {
 		return
 	}

@@ -15,16 +15,16 @@ func (l *Layout) Types(info *TableInfo) []source.Type {
 	types := make([]source.Type, len(l.new))
 	for i := range l.columns {
 		if c := &l.columns[i]; c.slot >= 0 {
-			types[c.slot] = typeOf(c.field, &info.Columns[i])
+			types[c.slot] = sourceTypeOf(c.field, &info.Columns[i])
 		}
 	}
 	return types
 }
 
-// TypeNamed returns the type that a column has when decoded from the binlog, given its DATA_TYPE
-// and COLUMN_TYPE in information_schema.
-func TypeNamed(dataType, columnType string) source.Type {
-	codes := typesOf(dataType)
+// TypeFromCatalog returns the type that a column has when decoded from the binlog, given its
+// DATA_TYPE and COLUMN_TYPE in information_schema.
+func TypeFromCatalog(dataType, columnType string) source.Type {
+	codes := binlogTypeCodes(dataType)
 	if len(codes) == 0 {
 		return source.Type{Base: source.TypeText}
 	}
@@ -35,11 +35,11 @@ func TypeNamed(dataType, columnType string) source.Type {
 	if dataType == "vector" { // MariaDB logs it as a VARBINARY
 		info.Charset = charsetBinary
 	}
-	return typeOf(field{code: codes[0], meta: uint16(size<<8 | scale), width: (size + 7) / 8}, &info)
+	return sourceTypeOf(field{code: codes[0], meta: uint16(size<<8 | scale), width: (size + 7) / 8}, &info)
 }
 
-// typeOf returns the type of the values that decoderOf gives.
-func typeOf(f field, info *ColumnInfo) source.Type {
+// sourceTypeOf returns the type of the values that decoderOf gives.
+func sourceTypeOf(f field, info *ColumnInfo) source.Type {
 	base := source.TypeText
 	switch f.code {
 	case mysql.MYSQL_TYPE_NEWDECIMAL:

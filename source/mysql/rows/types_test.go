@@ -25,7 +25,7 @@ func (r *binlogDB) clarify(t testing.TB, table string, info *TableInfo) {
 		}
 		now.Columns = append(now.Columns, ColumnInfo{Name: c[0], DataType: c[1], Fraction: fraction})
 	}
-	info.Clarify(now)
+	info.CompleteFromCatalog(now)
 }
 
 // The test reads a table with a column of each type. Each row has a value in one of the columns.

@@ -20,24 +20,24 @@ type arena struct{ bytes []byte }
 
 func (a *arena) reset() { a.bytes = a.bytes[:0] }
 
-// trim frees the memory that an unusually large row needed.
-func (a *arena) trim() {
+// freeIfOversized frees the memory that an unusually large row needed.
+func (a *arena) freeIfOversized() {
 	if cap(a.bytes) > maxKeptMemory {
 		a.bytes = nil
 	}
 }
 
-// since returns the bytes that were written after the arena had the length at.
-func (a *arena) since(at int) []byte { return a.bytes[at:len(a.bytes):len(a.bytes)] }
+// bytesSince returns the bytes that were written after the arena had the length at.
+func (a *arena) bytesSince(at int) []byte { return a.bytes[at:len(a.bytes):len(a.bytes)] }
 
-func (a *arena) value(kind source.Kind, at int) (source.Value, error) {
-	return source.Value{Kind: kind, Bytes: a.since(at)}, nil
+func (a *arena) valueSince(kind source.Kind, at int) (source.Value, error) {
+	return source.Value{Kind: kind, Bytes: a.bytesSince(at)}, nil
 }
 
 // decoderOf returns the decoder for a wanted column. Its values follow the table of types in
 // docs/messages.md.
 func decoderOf(f field, info *ColumnInfo) (decoder, error) {
-	if info.DataType != "" && len(typesOf(info.DataType)) == 0 {
+	if info.DataType != "" && len(binlogTypeCodes(info.DataType)) == 0 {
 		return nil, fmt.Errorf("the column's type %s is not supported", info.DataType)
 	}
 	switch f.code {
@@ -110,18 +110,18 @@ func decodeBytes(_ *arena, wire []byte) (source.Value, error) {
 func binaryDecoder(width int) decoder {
 	return func(a *arena, wire []byte) (source.Value, error) {
 		if len(wire) > width {
-			return source.Value{}, wrongSize("BINARY", wire, width)
+			return source.Value{}, wrongSizeError("BINARY", wire, width)
 		}
 		at := len(a.bytes)
 		a.bytes = append(a.bytes, wire...)
 		for range width - len(wire) {
 			a.bytes = append(a.bytes, 0)
 		}
-		return a.value(source.Binary, at)
+		return a.valueSince(source.Binary, at)
 	}
 }
 
-// wrongSize returns the error for a value whose length does not match its type.
-func wrongSize(name string, wire []byte, want int) error {
+// wrongSizeError returns the error for a value whose length does not match its type.
+func wrongSizeError(name string, wire []byte, want int) error {
 	return fmt.Errorf("decoding a %s: the value has %d bytes instead of %d", name, len(wire), want)
 }

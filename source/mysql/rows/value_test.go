@@ -95,7 +95,7 @@ func TestDecoder_DecodesKnownBytes(t *testing.T) {
 			continue
 		}
 		r := rowReader{rest: unhex(t, c.wire)}
-		wire := r.value(&f)
+		wire := r.readRawValue(&f)
 		if r.broken || len(r.rest) != 0 {
 			t.Errorf("type %d, %s: got %d bytes", c.column.code, c.wire, len(wire))
 			continue

@@ -26,30 +26,30 @@ type Catalog interface {
 	// Describe returns the current definition of a table, or the zero Definition if the table does
 	// not exist.
 	Describe(ctx context.Context, table uint32) (source.Definition, error)
-	// Textual reports whether a user-defined type has the same binary and text output.
-	Textual(ctx context.Context, oid uint32) (bool, error)
+	// BinaryEqualsText reports whether a user-defined type has the same binary and text output.
+	BinaryEqualsText(ctx context.Context, oid uint32) (bool, error)
 	// LastKey returns the latest known primary key that fits accepts, or nil. The table may have
 	// been dropped or have a different key by now. A nil fits accepts every key.
 	LastKey(table uint32, fits func(key []string) bool) []string
 }
 
-// Skipped decides which rows of captured tables are skipped, and ensures that a gap is recorded for
-// them.
-type Skipped interface {
+// SkipPolicy decides which rows of captured tables are skipped, and ensures that a gap is recorded
+// for them.
+type SkipPolicy interface {
 	// Generation returns a number that changes when earlier decisions have to be made again.
 	Generation() uint64
-	// Skips reports whether the rows of a table are skipped.
-	Skips(ctx context.Context, oid uint32, name string) (bool, error)
-	// GivesUp is called for a row that cannot be decoded; why is a Fault of class Stop. It returns
-	// nil to skip the row, or else the error that ends the stream, usually why.
-	GivesUp(ctx context.Context, oid uint32, name string, why error) error
+	// SkipsTable reports whether the rows of a table are skipped.
+	SkipsTable(ctx context.Context, oid uint32, name string) (bool, error)
+	// OnUndecodableRow is called for a row that cannot be decoded; why is a Fault of class Stop. It
+	// returns nil to skip the row, or else the error that ends the stream, usually why.
+	OnUndecodableRow(ctx context.Context, oid uint32, name string, why error) error
 }
 
 // Transactions reports the outcome of transactions.
 type Transactions interface {
-	// RolledBack reports whether any of these transactions was rolled back, or is so old that the
-	// server does not know.
-	RolledBack(ctx context.Context, ids []uint32) (bool, error)
+	// AnyRolledBack reports whether any of these transactions was rolled back, or is so old that
+	// the server does not know.
+	AnyRolledBack(ctx context.Context, ids []uint32) (bool, error)
 }
 
 // Decoder decodes the messages of one stream, in order. It decodes only the wanted columns and does
@@ -57,7 +57,7 @@ type Transactions interface {
 type Decoder struct {
 	Selector source.Selector
 	Catalog  Catalog
-	Skipped  Skipped // nil: no rows are skipped
+	Skipped  SkipPolicy // nil: no rows are skipped
 	// Transactions is asked about the savepoints of streamed transactions. nil: they are not
 	// checked.
 	Transactions Transactions
@@ -98,15 +98,15 @@ func (d *Decoder) Decode(ctx context.Context, b *source.Batch, message []byte) e
 	kind := r.byte()
 	switch {
 	case kind == 'E':
-		d.streamStop()
+		d.handleStreamStop()
 	case d.InStream():
-		err = d.buffer(kind, r)
+		err = d.bufferMessage(kind, r)
 	default:
 		whole := len(b.Changes)
 		d.row = nil
-		if err = d.decode(ctx, b, kind, r); err != nil {
+		if err = d.decodeMessage(ctx, b, kind, r); err != nil {
 			b.Changes = b.Changes[:whole]
-			return d.giveUp(ctx, err)
+			return d.skipRowOrFail(ctx, err)
 		}
 	}
 	if err != nil {
@@ -118,41 +118,41 @@ func (d *Decoder) Decode(ctx context.Context, b *source.Batch, message []byte) e
 	return nil
 }
 
-// giveUp returns nil if the current row can be skipped after the error why, and otherwise the error
-// that ends the stream.
-func (d *Decoder) giveUp(ctx context.Context, why error) error {
+// skipRowOrFail returns nil if the current row can be skipped after the error why, and otherwise
+// the error that ends the stream.
+func (d *Decoder) skipRowOrFail(ctx context.Context, why error) error {
 	if d.Skipped == nil || d.row == nil || kafkasync.ClassOf(why) != kafkasync.Stop {
 		return why
 	}
-	return d.Skipped.GivesUp(ctx, d.row.message.oid, d.row.message.tableName(), why)
+	return d.Skipped.OnUndecodableRow(ctx, d.row.message.oid, d.row.message.tableName(), why)
 }
 
-func (d *Decoder) decode(ctx context.Context, b *source.Batch, kind byte, r *reader) (err error) {
+func (d *Decoder) decodeMessage(ctx context.Context, b *source.Batch, kind byte, r *reader) (err error) {
 	switch kind {
 	case 'B':
-		d.begin(r)
+		d.decodeBegin(r)
 	case 'C':
-		d.commit(r)
+		d.decodeCommit(r)
 	case 'S':
-		d.streamStart(r)
+		d.handleStreamStart(r)
 	case 'A':
-		d.streamAbort(r)
+		d.handleStreamAbort(r)
 	case 'c':
-		err = d.streamCommit(ctx, r)
+		err = d.handleStreamCommit(ctx, r)
 	case 'I':
-		err = d.insert(ctx, b, r)
+		err = d.decodeInsert(ctx, b, r)
 	case 'U':
-		err = d.update(ctx, b, r)
+		err = d.decodeUpdate(ctx, b, r)
 	case ignored:
 		_, err = d.readRowRelation(ctx, r)
 	case 'D':
-		err = d.delete(ctx, b, r)
+		err = d.decodeDelete(ctx, b, r)
 	case 'T':
-		err = d.truncate(ctx, b, r)
+		err = d.decodeTruncate(ctx, b, r)
 	case 'R':
-		d.relation(r)
+		d.decodeRelation(r)
 	case 'Y':
-		d.typeName(r)
+		d.decodeTypeMessage(r)
 	case 'M', 'O': // logical message, origin: not used
 	default:
 		err = fmt.Errorf("decoding the WAL: unknown message type %q", kind)
@@ -160,21 +160,21 @@ func (d *Decoder) decode(ctx context.Context, b *source.Batch, kind byte, r *rea
 	return err
 }
 
-func (d *Decoder) begin(r *reader) {
+func (d *Decoder) decodeBegin(r *reader) {
 	d.CommitLSN = pglogrepl.LSN(r.uint64())
 	d.committed = pgTime(r.uint64())
 	d.xid = r.uint32()
 	d.Open, d.commitLSNText = true, ""
 }
 
-func (d *Decoder) commit(r *reader) {
+func (d *Decoder) decodeCommit(r *reader) {
 	r.byte()   // flags
 	r.uint64() // LSN of the commit record
 	d.End = pglogrepl.LSN(r.uint64())
 	d.Open = false
 }
 
-func (d *Decoder) insert(ctx context.Context, b *source.Batch, r *reader) error {
+func (d *Decoder) decodeInsert(ctx context.Context, b *source.Batch, r *reader) error {
 	rel, err := d.readRowRelation(ctx, r)
 	if rel == nil || err != nil {
 		return err
@@ -182,26 +182,26 @@ func (d *Decoder) insert(ctx context.Context, b *source.Batch, r *reader) error 
 	if err := expectTuple(r, 'N'); err != nil {
 		return err
 	}
-	row, err := rel.row(b, r, false)
+	row, err := rel.decodeRow(b, r, false)
 	d.appendChange(b, rel, kafkasync.Created, row, nil)
 	return err
 }
 
-func (d *Decoder) update(ctx context.Context, b *source.Batch, r *reader) error {
+func (d *Decoder) decodeUpdate(ctx context.Context, b *source.Batch, r *reader) error {
 	rel, err := d.readRowRelation(ctx, r)
 	if rel == nil || err != nil {
 		return err
 	}
-	if err := d.requireKeys(rel); err != nil {
+	if err := d.requireOldKeysInWAL(rel); err != nil {
 		return err
 	}
 	var old []source.Value
-	if onlyIgnored(*r, rel.ignored) {
+	if changesOnlyIgnoredColumns(*r, rel.ignored) {
 		return nil
 	}
 	kind := r.byte()
 	if kind == 'K' || kind == 'O' {
-		if old, err = rel.oldRow(b, r, kind); err != nil {
+		if old, err = rel.decodeOldRow(b, r, kind); err != nil {
 			return err
 		}
 		kind = r.byte()
@@ -209,29 +209,29 @@ func (d *Decoder) update(ctx context.Context, b *source.Batch, r *reader) error 
 	if kind != 'N' {
 		return fmt.Errorf("decoding the WAL: an update has the unexpected tuple type %q", kind)
 	}
-	row, err := rel.row(b, r, false)
+	row, err := rel.decodeRow(b, r, false)
 	d.appendChange(b, rel, kafkasync.Updated, row, old)
 	return err
 }
 
-func (d *Decoder) delete(ctx context.Context, b *source.Batch, r *reader) error {
+func (d *Decoder) decodeDelete(ctx context.Context, b *source.Batch, r *reader) error {
 	rel, err := d.readRowRelation(ctx, r)
 	if rel == nil || err != nil {
 		return err
 	}
-	if err := d.requireKeys(rel); err != nil {
+	if err := d.requireOldKeysInWAL(rel); err != nil {
 		return err
 	}
 	kind := r.byte()
 	if kind != 'K' && kind != 'O' {
 		return fmt.Errorf("decoding the WAL: a delete has the unexpected tuple type %q", kind)
 	}
-	old, err := rel.oldRow(b, r, kind)
+	old, err := rel.decodeOldRow(b, r, kind)
 	d.appendChange(b, rel, kafkasync.Deleted, nil, old)
 	return err
 }
 
-func (d *Decoder) truncate(ctx context.Context, b *source.Batch, r *reader) error {
+func (d *Decoder) decodeTruncate(ctx context.Context, b *source.Batch, r *reader) error {
 	n := int(r.uint32())
 	r.byte() // options: cascade, restart identity
 	// A TRUNCATE may name several tables, none of which is a partition of another.
@@ -239,7 +239,7 @@ func (d *Decoder) truncate(ctx context.Context, b *source.Batch, r *reader) erro
 	for range n {
 		rel, err := d.readRowRelation(ctx, r)
 		if err != nil {
-			err = d.giveUp(ctx, err) // of this table alone
+			err = d.skipRowOrFail(ctx, err) // of this table alone
 		}
 		if err != nil || r.broken {
 			return err
@@ -251,7 +251,7 @@ func (d *Decoder) truncate(ctx context.Context, b *source.Batch, r *reader) erro
 	return nil
 }
 
-func (d *Decoder) relation(r *reader) {
+func (d *Decoder) decodeRelation(r *reader) {
 	m := parseRelation(r)
 	if r.broken {
 		return // decode reports it
@@ -260,7 +260,7 @@ func (d *Decoder) relation(r *reader) {
 	rel := &relation{message: m, arrived: d.streams.arrived}
 	if before := d.relations[m.oid]; before != nil {
 		rel.root = before.root
-		if !m.replacesKey(&before.message) {
+		if !m.primaryKeyDiffers(&before.message) {
 			rel.partitions = before.partitions // the server does not describe them again
 		}
 	}
@@ -292,8 +292,8 @@ func (d *Decoder) readRowRelation(ctx context.Context, r *reader) (*relation, er
 	d.addPartitions(rel, d.described)
 	d.described = d.described[:0]
 	d.row = rel
-	if !rel.resolved && !d.skips(rel) {
-		if err := d.resolve(ctx, rel); err != nil {
+	if !rel.resolved && !d.skipsRelation(rel) {
+		if err := d.applyRules(ctx, rel); err != nil {
 			return nil, err
 		}
 	}

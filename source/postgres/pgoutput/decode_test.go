@@ -34,8 +34,8 @@ type fixedCatalog []string
 func (c fixedCatalog) Describe(context.Context, uint32) (source.Definition, error) {
 	return source.Definition{PrimaryKey: c}, nil
 }
-func (fixedCatalog) Textual(context.Context, uint32) (bool, error) { return false, nil }
-func (fixedCatalog) LastKey(uint32, func([]string) bool) []string  { return nil }
+func (fixedCatalog) BinaryEqualsText(context.Context, uint32) (bool, error) { return false, nil }
+func (fixedCatalog) LastKey(uint32, func([]string) bool) []string           { return nil }
 
 func newDecoder(selector source.Selector, key ...string) *Decoder {
 	return &Decoder{Selector: selector, Catalog: fixedCatalog(key)}
@@ -143,7 +143,7 @@ func TestDecode_ErrorNamesUndecodableInput(t *testing.T) {
 	}
 }
 
-func TestDecode_FormatIsPerValue(t *testing.T) {
+func TestDecode_MixesTextAndBinaryValues(t *testing.T) {
 	d := newDecoder(primaryKeySelector{[]string{"name", "price"}}, "id")
 	var b source.Batch
 	for _, m := range [][]byte{

@@ -6,12 +6,12 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// oldRow decodes the row before the change. A tuple of kind K contains only the replica identity,
-// whose columns are NOT NULL, and the server sends all other columns as NULL. So each NULL means
-// that the WAL lacks the column. The flags in the Relation message are no substitute: those of a
-// partitioned table do not reflect the replica identities of its partitions.
-func (rel *relation) oldRow(b *source.Batch, r *reader, kind byte) ([]source.Value, error) {
-	row, err := rel.row(b, r, true)
+// decodeOldRow decodes the row before the change. A tuple of kind K contains only the replica
+// identity, whose columns are NOT NULL, and the server sends all other columns as NULL. So each
+// NULL means that the WAL lacks the column. The flags in the Relation message are no substitute:
+// those of a partitioned table do not reflect the replica identities of its partitions.
+func (rel *relation) decodeOldRow(b *source.Batch, r *reader, kind byte) ([]source.Value, error) {
+	row, err := rel.decodeRow(b, r, true)
 	if err != nil || kind == 'O' {
 		return row, err
 	}
@@ -23,9 +23,9 @@ func (rel *relation) oldRow(b *source.Batch, r *reader, kind byte) ([]source.Val
 	return row, nil
 }
 
-// row decodes the wanted columns of a tuple. If whole is set, it reads up to the
+// decodeRow decodes the wanted columns of a tuple. If whole is set, it reads up to the
 // tuple's end, because another tuple follows.
-func (rel *relation) row(b *source.Batch, r *reader, whole bool) ([]source.Value, error) {
+func (rel *relation) decodeRow(b *source.Batch, r *reader, whole bool) ([]source.Value, error) {
 	n := int(r.uint16())
 	if n != len(rel.columns) {
 		if r.broken {
@@ -40,9 +40,9 @@ func (rel *relation) row(b *source.Batch, r *reader, whole bool) ([]source.Value
 		}
 		c := &rel.columns[i]
 		before := *r
-		value, err := c.value(b, r)
+		value, err := c.decodeValue(b, r)
 		if err != nil && c.optional {
-			if _, raw := before.field(); raw != nil {
+			if _, raw := before.readTupleColumn(); raw != nil {
 				value, err = source.Value{Kind: source.Undecoded, Bytes: b.Copy(raw)}, nil
 			}
 		}
@@ -56,8 +56,8 @@ func (rel *relation) row(b *source.Batch, r *reader, whole bool) ([]source.Value
 	return row, nil
 }
 
-// value reads one column of a tuple, and decodes it if it is wanted.
-func (c *column) value(b *source.Batch, r *reader) (source.Value, error) {
+// decodeValue reads one column of a tuple, and decodes it if it is wanted.
+func (c *column) decodeValue(b *source.Batch, r *reader) (source.Value, error) {
 	switch kind := r.byte(); kind {
 	case 'n':
 		return source.Value{Kind: source.Null}, nil

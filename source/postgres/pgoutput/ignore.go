@@ -26,24 +26,24 @@ func ignoredMask(s source.Selector, table string, columns, primaryKey []string) 
 	return found
 }
 
-// onlyIgnored reports whether an update changed only ignored columns. r is positioned at the old
-// row, if there is one, and is a copy, so the rows can still be decoded. Values are compared as raw
-// bytes. A malformed message yields false, and decoding it then reports the error.
-func onlyIgnored(r reader, ignored []bool) bool {
+// changesOnlyIgnoredColumns reports whether an update changed only ignored columns. r is positioned
+// at the old row, if there is one, and is a copy, so the rows can still be decoded. Values are
+// compared as raw bytes. A malformed message yields false, and decoding it then reports the error.
+func changesOnlyIgnoredColumns(r reader, ignored []bool) bool {
 	if ignored == nil || r.byte() != 'O' { // only an O tuple is a full old row
 		return false
 	}
 	old := r
 	n := int(r.uint16())
 	for range n {
-		r.field()
+		r.readTupleColumn()
 	}
 	if r.byte() != 'N' || n != len(ignored) || int(old.uint16()) != n || int(r.uint16()) != n {
 		return false
 	}
 	for i := range ignored {
-		was, before := old.field()
-		is, after := r.field()
+		was, before := old.readTupleColumn()
+		is, after := r.readTupleColumn()
 		switch {
 		case r.broken:
 			return false
@@ -57,8 +57,8 @@ func onlyIgnored(r reader, ignored []bool) bool {
 	return true
 }
 
-// field reads one column of a tuple: its format byte, and its value if it has one.
-func (r *reader) field() (form byte, value []byte) {
+// readTupleColumn reads one column of a tuple: its format byte, and its value if it has one.
+func (r *reader) readTupleColumn() (form byte, value []byte) {
 	form = r.byte()
 	if form == 't' || form == 'b' {
 		value = r.take(int(r.uint32()))

@@ -61,8 +61,8 @@ func (r *reader) uvarint() uint64 {
 	return n
 }
 
-// text reads a string that ends with a zero byte.
-func (r *reader) text() string {
+// cString reads a string that ends with a zero byte.
+func (r *reader) cString() string {
 	end := bytes.IndexByte(r.rest, 0)
 	if end < 0 {
 		r.rest, r.broken = nil, true

@@ -26,7 +26,7 @@ type relation struct {
 	// root is the relation under which its rows were last sent: itself or a partitioned table.
 	root       uint32
 	resolved   bool  // the rules were evaluated
-	logsKeys   bool  // requireKeys has found the key in the replica identities
+	logsKeys   bool  // requireOldKeysInWAL has found the key in the replica identities
 	skipped    bool  // its rows are skipped; valid only in generation
 	unreadable error // why its rows cannot be decoded (class Stop); valid likewise
 	generation uint64
@@ -61,13 +61,13 @@ type relationMessage struct {
 }
 
 func parseRelation(r *reader) relationMessage {
-	m := relationMessage{oid: r.uint32(), schema: r.text(), name: r.text(), identity: r.byte()}
+	m := relationMessage{oid: r.uint32(), schema: r.cString(), name: r.cString(), identity: r.byte()}
 	if m.schema == "" {
 		m.schema = "pg_catalog" // the protocol's short form
 	}
 	n := int(r.uint16())
 	for range n {
-		flags, name, typeOID := r.byte(), r.text(), r.uint32()
+		flags, name, typeOID := r.byte(), r.cString(), r.uint32()
 		modifier := int32(r.uint32())
 		if r.broken {
 			break
@@ -77,8 +77,8 @@ func parseRelation(r *reader) relationMessage {
 	return m
 }
 
-// resolve evaluates the rules for the relation, and decides whether its rows are skipped.
-func (d *Decoder) resolve(ctx context.Context, rel *relation) error {
+// applyRules evaluates the rules for the relation, and decides whether its rows are skipped.
+func (d *Decoder) applyRules(ctx context.Context, rel *relation) error {
 	name := rel.message.tableName()
 	if !d.Selector.Captures(name) {
 		rel.resolved = true
@@ -91,7 +91,7 @@ func (d *Decoder) resolve(ctx context.Context, rel *relation) error {
 	if rel.unreadable != nil && rel.generation == now {
 		return rel.unreadable
 	}
-	skipped, err := d.Skipped.Skips(ctx, rel.message.oid, name)
+	skipped, err := d.Skipped.SkipsTable(ctx, rel.message.oid, name)
 	if err == nil && !skipped {
 		err = d.chooseColumns(ctx, rel, name)
 	}
@@ -109,16 +109,16 @@ func (d *Decoder) addPartitions(rel *relation, partitions []uint32) {
 			continue
 		}
 		rel.partitions, rel.logsKeys = append(rel.partitions, oid), false
-		if rel.table != nil && len(source.TouchColumns(d.Selector, rel.table.Name))+len(d.observed(rel)) > 0 {
+		if rel.table != nil && len(source.TouchColumns(d.Selector, rel.table.Name))+len(d.observedColumns(rel)) > 0 {
 			// table.LacksOld and table.OldUnknown depend on the replica identity of each partition.
 			rel.resolved = false
 		}
 	}
 }
 
-// skips reports whether applyRules has decided to skip the relation's rows, and that decision is
-// still valid.
-func (d *Decoder) skips(rel *relation) bool {
+// skipsRelation reports whether applyRules has decided to skip the relation's rows, and that
+// decision is still valid.
+func (d *Decoder) skipsRelation(rel *relation) bool {
 	return rel.skipped && rel.generation == d.Skipped.Generation()
 }
 
@@ -131,7 +131,7 @@ func (d *Decoder) chooseColumns(ctx context.Context, rel *relation, name string)
 	}
 	primary, unknown := d.primaryKey(ctx, m)
 	var failed error // of the catalog
-	wanted, primary, err := source.Choose(d.Selector, name, source.Definition{Columns: columns, PrimaryKey: primary}, func() (source.Definition, error) {
+	wanted, primary, err := source.ChooseColumns(d.Selector, name, source.Definition{Columns: columns, PrimaryKey: primary}, func() (source.Definition, error) {
 		var now source.Definition
 		now, failed = d.currentDefinition(ctx, m.oid)
 		if unknown != nil {
@@ -145,7 +145,7 @@ func (d *Decoder) chooseColumns(ctx context.Context, rel *relation, name string)
 	if err != nil {
 		return fmt.Errorf("choosing the columns of %s: %w", name, err)
 	}
-	wanted, optional := source.WithObserved(d.Selector, name, wanted, columns)
+	wanted, optional := source.AppendObservedColumns(d.Selector, name, wanted, columns)
 	rel.columns, rel.last = m.columns, -1
 	types := make([]source.Type, len(wanted))
 	for slot, want := range wanted {
@@ -161,16 +161,16 @@ func (d *Decoder) chooseColumns(ctx context.Context, rel *relation, name string)
 		rel.last = max(rel.last, i)
 	}
 	rel.ignored = ignoredMask(d.Selector, name, columns, primary)
-	rel.table = &source.Table{Name: name, Columns: wanted, Types: types, PrimaryKey: primary, LacksOld: d.lacksOld(rel, source.TouchColumns(d.Selector, name))}
+	rel.table = &source.Table{Name: name, Columns: wanted, Types: types, PrimaryKey: primary, LacksOld: d.lacksOldValues(rel, source.TouchColumns(d.Selector, name))}
 	rel.table.Optional = optional
-	rel.table.OldUnknown = slices.DeleteFunc(d.observed(rel), func(column string) bool { return !d.lacksOld(rel, []string{column}) })
+	rel.table.OldUnknown = slices.DeleteFunc(d.observedColumns(rel), func(column string) bool { return !d.lacksOldValues(rel, []string{column}) })
 	rel.resolved = true
 	return nil
 }
 
-// observed returns the columns of the relation's table that the queries of stores read. The slice
-// belongs to the caller.
-func (d *Decoder) observed(rel *relation) []string {
+// observedColumns returns the columns of the relation's table that the queries of stores read. The
+// slice belongs to the caller.
+func (d *Decoder) observedColumns(rel *relation) []string {
 	return slices.Clone(source.ObservedColumns(d.Selector, rel.table.Name, rel.table.Columns))
 }
 
@@ -186,17 +186,17 @@ func (d *Decoder) currentDefinition(ctx context.Context, table uint32) (source.D
 	return now, err
 }
 
-// requireKeys returns an error if the WAL lacks the key of old rows, which updates and deletes
-// need. A row does not identify its partition, so the replica identities of all partitions are
-// checked.
-func (d *Decoder) requireKeys(rel *relation) error {
+// requireOldKeysInWAL returns an error if the WAL lacks the key of old rows, which updates and
+// deletes need. A row does not identify its partition, so the replica identities of all partitions
+// are checked.
+func (d *Decoder) requireOldKeysInWAL(rel *relation) error {
 	if rel.logsKeys {
 		return nil
 	}
 	t := rel.table
-	columns := Identifying(d.Selector.Key(t.Name, t.PrimaryKey), t.PrimaryKey, t.Columns[:len(t.Columns)-t.Optional])
-	for _, oid := range d.heaps(rel) {
-		if err := d.relations[oid].message.requireIdentity(t.Name, columns); err != nil {
+	columns := IdentifyingColumns(d.Selector.Key(t.Name, t.PrimaryKey), t.PrimaryKey, t.Columns[:len(t.Columns)-t.Optional])
+	for _, oid := range d.storageRelationOIDs(rel) {
+		if err := d.relations[oid].message.requireInReplicaIdentity(t.Name, columns); err != nil {
 			return err
 		}
 	}
@@ -204,9 +204,10 @@ func (d *Decoder) requireKeys(rel *relation) error {
 	return nil
 }
 
-// heaps returns the OIDs of the relation's partitions, or its own OID if it has none. Each has its
-// own replica identity. Detached partitions are omitted, because their key may have changed since.
-func (d *Decoder) heaps(rel *relation) []uint32 {
+// storageRelationOIDs returns the OIDs of the relation's partitions, or its own OID if it has none.
+// Each has its own replica identity. Detached partitions are omitted, because their key may have
+// changed since.
+func (d *Decoder) storageRelationOIDs(rel *relation) []uint32 {
 	present := slices.DeleteFunc(slices.Clone(rel.partitions), func(oid uint32) bool { return d.relations[oid].root != rel.message.oid })
 	if len(present) == 0 {
 		return []uint32{rel.message.oid}
@@ -214,9 +215,9 @@ func (d *Decoder) heaps(rel *relation) []uint32 {
 	return present
 }
 
-// replacesKey reports whether the primary key differs from that in before. If so, all partitions
-// have a new key too, and the server describes each again before its next row.
-func (m *relationMessage) replacesKey(before *relationMessage) bool {
+// primaryKeyDiffers reports whether the primary key differs from that in before. If so, all
+// partitions have a new key too, and the server describes each again before its next row.
+func (m *relationMessage) primaryKeyDiffers(before *relationMessage) bool {
 	was, is := before.identityColumns(), m.identityColumns()
 	return before.identity == 'd' && m.identity == 'd' && len(was) > 0 && !slices.Equal(was, is)
 }
@@ -238,16 +239,16 @@ func (m *relationMessage) hasColumns(names []string) bool {
 	})
 }
 
-// lacksOld reports whether the WAL lacks the old value of any of the columns.
-func (d *Decoder) lacksOld(rel *relation, columns []string) bool {
-	return len(columns) > 0 && slices.ContainsFunc(d.heaps(rel), func(oid uint32) bool {
-		return d.relations[oid].message.requireIdentity("", columns) != nil
+// lacksOldValues reports whether the WAL lacks the old value of any of the columns.
+func (d *Decoder) lacksOldValues(rel *relation, columns []string) bool {
+	return len(columns) > 0 && slices.ContainsFunc(d.storageRelationOIDs(rel), func(oid uint32) bool {
+		return d.relations[oid].message.requireInReplicaIdentity("", columns) != nil
 	})
 }
 
-// Identifying returns the columns whose old values a message needs if a row is deleted or its key
-// changes: the message's key, and the columns of the primary key that are in its payload.
-func Identifying(key, primary, wanted []string) []string {
+// IdentifyingColumns returns the columns whose old values a message needs if a row is deleted or
+// its key changes: the message's key, and the columns of the primary key that are in its payload.
+func IdentifyingColumns(key, primary, wanted []string) []string {
 	columns := slices.Clone(key)
 	for _, name := range primary {
 		if slices.Contains(wanted, name) && !slices.Contains(columns, name) {
@@ -257,9 +258,9 @@ func Identifying(key, primary, wanted []string) []string {
 	return columns
 }
 
-// requireIdentity returns an error if the replica identity was changed while the table
+// requireInReplicaIdentity returns an error if the replica identity was changed while the table
 // was being read, so that the WAL no longer holds these columns of an old row.
-func (m *relationMessage) requireIdentity(name string, columns []string) error {
+func (m *relationMessage) requireInReplicaIdentity(name string, columns []string) error {
 	if m.identity != 'd' && m.identity != 'i' || !slices.ContainsFunc(m.columns, func(c column) bool { return c.identity }) {
 		// FULL includes all columns. Without a replica identity, the server rejects UPDATE and
 		// DELETE on a published table.
@@ -315,9 +316,10 @@ func sameSet(a, b []string) bool {
 	return slices.Equal(slices.Sorted(slices.Values(a)), slices.Sorted(slices.Values(b)))
 }
 
-// typeName stores the name of a type. The server sends it before the relations that use the type.
-func (d *Decoder) typeName(r *reader) {
-	oid, name := r.uint32(), typeName{schema: r.text(), name: r.text()}
+// decodeTypeMessage stores the name of a type. The server sends it before the relations that use
+// the type.
+func (d *Decoder) decodeTypeMessage(r *reader) {
+	oid, name := r.uint32(), typeName{schema: r.cString(), name: r.cString()}
 	if d.types == nil {
 		d.types = map[uint32]typeName{}
 	}
@@ -331,11 +333,11 @@ func (d *Decoder) codecOf(ctx context.Context, oid uint32) (codec, error) {
 	case !custom:
 		c = codecOf(oid)
 	case name.schema == "": // a domain
-		c = codecNamed(name.name)
+		c = codecByTypeName(name.name)
 	default:
 		c = textCodec()
 		if d.Binary {
-			textual, err := d.Catalog.Textual(ctx, oid)
+			textual, err := d.Catalog.BinaryEqualsText(ctx, oid)
 			if err != nil {
 				return codec{}, err
 			}
@@ -345,15 +347,15 @@ func (d *Decoder) codecOf(ctx context.Context, oid uint32) (codec, error) {
 		}
 	}
 	if c.binary == nil {
-		c.binary = d.noBinary
+		c.binary = d.failWithoutBinaryDecoder
 	}
 	return c, nil
 }
 
-// noBinary is the binary decoder of types that have none. A binary stream meets such a type only if
-// the column's type has changed, either since the WAL was written or since the stream started.
-// noBinary ends the stream, and the next one uses text format.
-func (d *Decoder) noBinary(*source.Batch, []byte) (source.Value, error) {
+// failWithoutBinaryDecoder is the binary decoder of types that have none. A binary stream meets
+// such a type only if the column's type has changed, either since the WAL was written or since the
+// stream started. failWithoutBinaryDecoder ends the stream, and the next one uses text format.
+func (d *Decoder) failWithoutBinaryDecoder(*source.Batch, []byte) (source.Value, error) {
 	if d.TextOnly != nil {
 		d.TextOnly.Store(true)
 	}

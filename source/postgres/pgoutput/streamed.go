@@ -44,29 +44,29 @@ type transaction struct {
 // savepoint is a subtransaction, with the position of its first record.
 type savepoint struct {
 	id    uint32
-	begin mark
+	begin spoolPosition
 }
 
 // streamedTable is a table as a streamed transaction sees it.
 type streamedTable struct {
 	*layout
 	captured bool
-	message  string // the Relation message
-	at       mark   // of its record
-	arrived  uint64 // its number among the Relation messages of the connection
+	message  string        // the Relation message
+	at       spoolPosition // of its record
+	arrived  uint64        // its number among the Relation messages of the connection
 }
 
 // InStream reports whether the server is sending a chunk of an in-progress transaction.
 func (d *Decoder) InStream() bool { return d.streams.current != nil }
 
-func (d *Decoder) streamStart(r *reader) {
+func (d *Decoder) handleStreamStart(r *reader) {
 	id, first := r.uint32(), r.byte() == 1
 	if r.broken {
 		return
 	}
 	t := d.streams.running[id]
 	if t == nil || first {
-		d.discard(id) // left over if the server crashed before sending its end
+		d.discardTransaction(id) // left over if the server crashed before sending its end
 		t = &transaction{id: id, tables: map[uint32]*streamedTable{}}
 		if d.streams.running == nil {
 			d.streams.running = map[uint32]*transaction{}
@@ -76,22 +76,22 @@ func (d *Decoder) streamStart(r *reader) {
 	d.streams.current, d.Open = t, true
 }
 
-func (d *Decoder) streamStop() { d.streams.current, d.Open = nil, false }
+func (d *Decoder) handleStreamStop() { d.streams.current, d.Open = nil, false }
 
-// streamAbort removes a transaction, or one of its subtransactions.
-func (d *Decoder) streamAbort(r *reader) {
+// handleStreamAbort removes a transaction, or one of its subtransactions.
+func (d *Decoder) handleStreamAbort(r *reader) {
 	id, sub := r.uint32(), r.uint32()
 	t := d.streams.running[id]
 	switch {
 	case r.broken || t == nil:
 	case id == sub:
-		d.discard(id)
+		d.discardTransaction(id)
 	case t.abandoned == nil:
-		t.rollBack(sub)
+		t.rollBackTo(sub)
 	}
 }
 
-func (d *Decoder) discard(id uint32) {
+func (d *Decoder) discardTransaction(id uint32) {
 	if t := d.streams.running[id]; t != nil {
 		t.spool.free()
 		delete(d.streams.running, id)
@@ -101,7 +101,7 @@ func (d *Decoder) discard(id uint32) {
 // Close frees the memory and the files of all streamed transactions.
 func (d *Decoder) Close() {
 	for id := range d.streams.running {
-		d.discard(id)
+		d.discardTransaction(id)
 	}
 	if d.streams.replay != nil {
 		d.streams.replay.spool.free()
@@ -109,8 +109,8 @@ func (d *Decoder) Close() {
 	}
 }
 
-// rollBack removes everything since the beginning of a subtransaction.
-func (t *transaction) rollBack(sub uint32) {
+// rollBackTo removes everything since the beginning of a subtransaction.
+func (t *transaction) rollBackTo(sub uint32) {
 	// The subtraction handles ID wraparound.
 	i, _ := slices.BinarySearchFunc(t.savepoints, sub, func(s savepoint, id uint32) int { return int(int32(s.id - id)) })
 	if i == len(t.savepoints) {
@@ -127,17 +127,17 @@ func (t *transaction) rollBack(sub uint32) {
 	t.table, t.afterRelation = 0, false
 }
 
-// buffer appends a message of the current streamed transaction to its spool.
-func (d *Decoder) buffer(kind byte, r *reader) error {
+// bufferMessage appends a message of the current streamed transaction to its spool.
+func (d *Decoder) bufferMessage(kind byte, r *reader) error {
 	if kind == 'M' || kind == 'O' {
 		return nil // logical message, origin: not used
 	}
 	t, id := d.streams.current, r.uint32() // of the subtransaction, or the transaction's own
 	if kind == 'Y' {
-		d.typeName(r) // the type information that we use never changes
+		d.decodeTypeMessage(r) // the type information that we use never changes
 		return nil
 	}
-	if t.begin(id); t.abandoned != nil {
+	if t.beginSubtransaction(id); t.abandoned != nil {
 		return nil //nolint:nilerr // the reason matters only if the transaction commits
 	}
 	record, err := d.streams.record[:0], error(nil)
@@ -145,7 +145,7 @@ func (d *Decoder) buffer(kind byte, r *reader) error {
 	case 'R':
 		record = d.bufferRelation(record, t, r)
 	case 'T':
-		record = appendSized(append(record, kind), r.rest)
+		record = appendLengthPrefixed(append(record, kind), r.rest)
 		t.afterRelation = false
 	case 'I', 'U', 'D':
 		record, err = t.bufferRow(record, kind, r)
@@ -161,21 +161,21 @@ func (d *Decoder) buffer(kind byte, r *reader) error {
 	return nil
 }
 
-// begin records where a subtransaction starts.
-func (t *transaction) begin(id uint32) {
+// beginSubtransaction records where a subtransaction starts.
+func (t *transaction) beginSubtransaction(id uint32) {
 	n := len(t.savepoints)
 	switch {
 	case id == t.id || n > 0 && int32(id-t.savepoints[n-1].id) <= 0:
 	case n == maxSavepoints:
-		t.abandon(fmt.Errorf("the transaction has more than %d savepoints", maxSavepoints))
+		t.abandonBuffering(fmt.Errorf("the transaction has more than %d savepoints", maxSavepoints))
 	default:
 		t.savepoints = append(t.savepoints, savepoint{id, t.spool.end()})
 	}
 }
 
-// abandon frees a transaction whose messages cannot be buffered. If it commits, it has to be read
-// again.
-func (t *transaction) abandon(why error) {
+// abandonBuffering frees a transaction whose messages cannot be buffered. If it commits, it has to
+// be read again.
+func (t *transaction) abandonBuffering(why error) {
 	t.spool.free()
 	t.savepoints, t.tables, t.abandoned = nil, nil, why
 }
@@ -196,12 +196,12 @@ func (d *Decoder) bufferRelation(record []byte, t *transaction, r *reader) []byt
 		return record
 	}
 	table := &streamedTable{
-		layout: d.layoutOf(&m), captured: d.Selector.Captures(m.tableName()), message: string(message), at: t.spool.end(), arrived: d.streams.arrived,
+		layout: d.predictLayout(&m), captured: d.Selector.Captures(m.tableName()), message: string(message), at: t.spool.end(), arrived: d.streams.arrived,
 	}
 	t.tables[m.oid] = table
 	t.table, t.afterRelation = 0, true
-	record = appendSized(append(record, 'R'), table.keep)
-	return appendSized(record, message)
+	record = appendLengthPrefixed(append(record, 'R'), table.keep)
+	return appendLengthPrefixed(record, message)
 }
 
 // bufferRow appends a packed row to record. Rows that no rule captures are omitted, except the
@@ -218,7 +218,7 @@ func (t *transaction) bufferRow(record []byte, kind byte, r *reader) ([]byte, er
 	case !table.captured && !t.afterRelation:
 		return record, nil
 	}
-	skip := kind == 'U' && onlyIgnored(*r, table.ignored)
+	skip := kind == 'U' && changesOnlyIgnoredColumns(*r, table.ignored)
 	if skip && !t.afterRelation {
 		return record, nil
 	}
@@ -230,7 +230,7 @@ func (t *transaction) bufferRow(record []byte, kind byte, r *reader) ([]byte, er
 	if skip {
 		return append(record, ignored), nil
 	}
-	return table.pack(append(record, kind), kind, r)
+	return table.packRow(append(record, kind), kind, r)
 }
 
 // limitMemory moves the largest transactions to files until the total is within the limit.
@@ -251,7 +251,7 @@ func (d *Decoder) limitMemory() {
 			return
 		}
 		if err := largest.spool.moveToFile(d.TempDir); err != nil {
-			largest.abandon(fmt.Errorf("writing the transaction's changes to a spool file: %w", err))
+			largest.abandonBuffering(fmt.Errorf("writing the transaction's changes to a spool file: %w", err))
 		}
 	}
 }

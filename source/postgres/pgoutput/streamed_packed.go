@@ -34,13 +34,13 @@ type layout struct {
 
 func newLayout(keep []byte) *layout { return &layout{keep: keep, last: bytes.LastIndexByte(keep, 1)} }
 
-// appendSized appends data with a length prefix.
-func appendSized(dst, data []byte) []byte {
+// appendLengthPrefixed appends data with a length prefix.
+func appendLengthPrefixed(dst, data []byte) []byte {
 	return append(binary.AppendUvarint(dst, uint64(len(data))), data...)
 }
 
-// pack appends the tuples of an insert, update or delete to dst. r is after the table's OID.
-func (l *layout) pack(dst []byte, kind byte, r *reader) ([]byte, error) {
+// packRow appends the tuples of an insert, update or delete to dst. r is after the table's OID.
+func (l *layout) packRow(dst []byte, kind byte, r *reader) ([]byte, error) {
 	for {
 		tuple := r.byte()
 		n := int(r.uint16())
@@ -96,9 +96,9 @@ func packColumn(dst []byte, kept bool, r *reader) ([]byte, error) {
 	return append(binary.AppendUvarint(dst, packed), value...), nil
 }
 
-// unpack reads a packed row and appends its tuples to dst, as they were in the message except for
-// the columns that were left out.
-func (l *layout) unpack(dst []byte, kind byte, r *reader) []byte {
+// unpackRow reads a packed row and appends its tuples to dst, as they were in the message except
+// for the columns that were left out.
+func (l *layout) unpackRow(dst []byte, kind byte, r *reader) []byte {
 	for !r.broken {
 		tuple := r.byte()
 		dst = binary.BigEndian.AppendUint16(append(dst, tuple), uint16(len(l.keep)))
@@ -132,10 +132,10 @@ func unpackColumn(dst []byte, r *reader) []byte {
 	return append(dst, value...)
 }
 
-// layoutOf returns the layout for a table's rows. It is a prediction: the rules and the catalog are
-// evaluated only after the commit, and a wanted column that was omitted is then an error. If
-// neither the WAL nor Catalog.LastKey gives the primary key, all columns are kept.
-func (d *Decoder) layoutOf(m *relationMessage) *layout {
+// predictLayout returns the layout for a table's rows. It is a prediction: the rules and the
+// catalog are evaluated only after the commit, and a wanted column that was omitted is then an
+// error. If neither the WAL nor Catalog.LastKey gives the primary key, all columns are kept.
+func (d *Decoder) predictLayout(m *relationMessage) *layout {
 	columns, identity := make([]string, len(m.columns)), []string(nil)
 	for i, c := range m.columns {
 		columns[i] = c.name
@@ -151,7 +151,7 @@ func (d *Decoder) layoutOf(m *relationMessage) *layout {
 		identity = d.Catalog.LastKey(m.oid, m.hasColumns)
 	}
 	wanted, err := d.Selector.Columns(m.tableName(), columns, identity)
-	wanted, _ = source.WithObserved(d.Selector, m.tableName(), wanted, columns)
+	wanted, _ = source.AppendObservedColumns(d.Selector, m.tableName(), wanted, columns)
 	for i, name := range columns {
 		if err != nil || len(identity) == 0 || slices.Contains(wanted, name) {
 			keep[i] = 1

@@ -29,8 +29,8 @@ type replay struct {
 // errOmitted is the error for a wanted column that was omitted when the transaction was buffered.
 var errOmitted = errors.New("the transaction's buffered changes lack a column that is now required")
 
-// streamCommit begins the replay of a transaction.
-func (d *Decoder) streamCommit(ctx context.Context, r *reader) error {
+// handleStreamCommit begins the replay of a transaction.
+func (d *Decoder) handleStreamCommit(ctx context.Context, r *reader) error {
 	id := r.uint32()
 	r.byte() // flags
 	commit, end, committed := pglogrepl.LSN(r.uint64()), pglogrepl.LSN(r.uint64()), pgTime(r.uint64())
@@ -52,7 +52,7 @@ func (d *Decoder) streamCommit(ctx context.Context, r *reader) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	return d.readAgain(t.abandoned)
+	return d.rereadWithoutStreaming(t.abandoned)
 }
 
 // checkSavepoints returns an error if changes of a rolled-back savepoint are still buffered. The
@@ -67,7 +67,7 @@ func (d *Decoder) checkSavepoints(ctx context.Context, t *transaction) error {
 	for i, s := range t.savepoints {
 		ids[i] = s.id
 	}
-	rolledBack, err := d.Transactions.RolledBack(ctx, ids)
+	rolledBack, err := d.Transactions.AnyRolledBack(ctx, ids)
 	if err == nil && rolledBack {
 		err = errors.New("the server has not reported which of the transaction's savepoints were rolled back")
 	}
@@ -95,29 +95,29 @@ func (d *Decoder) Left() int {
 func (d *Decoder) Replay(ctx context.Context, b *source.Batch) error {
 	p := d.streams.replay
 	for len(p.rest.rest) == 0 {
-		block, err := p.spool.read()
+		block, err := p.spool.readBlock()
 		if errors.Is(err, io.EOF) {
 			d.endReplay()
 			return nil
 		}
 		if err != nil {
-			return d.readAgain(fmt.Errorf("reading the transaction's changes from a spool file: %w", err))
+			return d.rereadWithoutStreaming(fmt.Errorf("reading the transaction's changes from a spool file: %w", err))
 		}
 		p.rest = reader{rest: block}
 	}
-	if p.next(); p.rest.broken {
-		return d.readAgain(errors.New("the transaction's buffered changes are damaged"))
+	if p.unpackNextMessage(); p.rest.broken {
+		return d.rereadWithoutStreaming(errors.New("the transaction's buffered changes are damaged"))
 	}
 	err := d.Decode(ctx, b, p.message)
 	if errors.Is(err, errOmitted) {
-		return d.readAgain(err)
+		return d.rereadWithoutStreaming(err)
 	}
 	return err
 }
 
-// readAgain arranges for the transaction to be read again without streaming, and returns the error
-// that ends the stream. It does nothing if why is nil.
-func (d *Decoder) readAgain(why error) error {
+// rereadWithoutStreaming arranges for the transaction to be read again without streaming, and
+// returns the error that ends the stream. It does nothing if why is nil.
+func (d *Decoder) rereadWithoutStreaming(why error) error {
 	if why == nil {
 		return nil
 	}
@@ -127,8 +127,8 @@ func (d *Decoder) readAgain(why error) error {
 	return fmt.Errorf("a large transaction has committed, and must be read from the WAL again: %w", why)
 }
 
-// next unpacks the transaction's next message into p.message.
-func (p *replay) next() {
+// unpackNextMessage unpacks the transaction's next message into p.message.
+func (p *replay) unpackNextMessage() {
 	r := &p.rest
 	kind := r.byte()
 	if kind == 't' {
@@ -153,7 +153,7 @@ func (p *replay) next() {
 			r.broken = true
 			return
 		}
-		p.message = l.unpack(binary.BigEndian.AppendUint32(p.message, p.table), kind, r)
+		p.message = l.unpackRow(binary.BigEndian.AppendUint32(p.message, p.table), kind, r)
 	}
 }
 
@@ -174,7 +174,7 @@ func (d *Decoder) endReplay() {
 		if known != nil && known.arrived > rel.arrived {
 			known, rel = rel, known
 		}
-		if known != nil && !rel.message.replacesKey(&known.message) {
+		if known != nil && !rel.message.primaryKeyDiffers(&known.message) {
 			d.addPartitions(rel, known.partitions)
 		}
 		p.relations[oid] = rel

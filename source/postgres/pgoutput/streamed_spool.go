@@ -32,19 +32,19 @@ type block struct {
 	size int
 }
 
-// mark is a position in a spool.
-type mark struct{ block, offset int }
+// spoolPosition is a position in a spool.
+type spoolPosition struct{ block, offset int }
 
-func (m mark) before(other mark) bool {
+func (m spoolPosition) before(other spoolPosition) bool {
 	return m.block < other.block || m.block == other.block && m.offset < other.offset
 }
 
 // end returns where the next record begins.
-func (s *spool) end() mark {
+func (s *spool) end() spoolPosition {
 	if len(s.blocks) == 0 {
-		return mark{}
+		return spoolPosition{}
 	}
-	return mark{len(s.blocks) - 1, s.blocks[len(s.blocks)-1].size}
+	return spoolPosition{len(s.blocks) - 1, s.blocks[len(s.blocks)-1].size}
 }
 
 // write appends a record, and reports whether that allocated more memory.
@@ -67,7 +67,7 @@ func (s *spool) write(record []byte) (grown bool) {
 }
 
 // cut truncates the spool at from.
-func (s *spool) cut(from mark) {
+func (s *spool) cut(from spoolPosition) {
 	if from.block >= len(s.blocks) {
 		return
 	}
@@ -109,9 +109,9 @@ func (s *spool) moveToFile(dir string) (err error) {
 	return nil
 }
 
-// read returns the next block, which is valid until the next call, and removes it from the spool.
-// It returns io.EOF after the last one.
-func (s *spool) read() ([]byte, error) {
+// readBlock returns the next block, which is valid until the next call, and removes it from the
+// spool. It returns io.EOF after the last one.
+func (s *spool) readBlock() ([]byte, error) {
 	if len(s.blocks) == 0 {
 		return nil, io.EOF
 	}

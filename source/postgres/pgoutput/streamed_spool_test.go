@@ -17,7 +17,7 @@ func TestSpool_MatchesInMemoryModel(t *testing.T) {
 		var s spool
 		var want []byte
 		type place struct {
-			mark
+			spoolPosition
 			size int
 		}
 		var places []place
@@ -29,7 +29,7 @@ func TestSpool_MatchesInMemoryModel(t *testing.T) {
 				}
 			case n == 1 && len(places) > 0:
 				i := r.IntN(len(places))
-				s.cut(places[i].mark)
+				s.cut(places[i].spoolPosition)
 				want, places = want[:places[i].size], places[:i]
 			default:
 				places = append(places, place{s.end(), len(want)})
@@ -50,7 +50,7 @@ func TestSpool_MatchesInMemoryModel(t *testing.T) {
 		}
 		var got []byte
 		for {
-			block, err := s.read()
+			block, err := s.readBlock()
 			if errors.Is(err, io.EOF) {
 				break
 			}

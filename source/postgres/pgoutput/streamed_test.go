@@ -122,9 +122,9 @@ func TestStreamed_ReplaysOnCommit(t *testing.T) {
 	}
 }
 
-func TestStreamed_PlantedBugIsCaught(t *testing.T) {
+func TestStreamed_MutationThatKeepsRolledBackRowsIsDetected(t *testing.T) {
 	tier.Set(t, tier.Soak)
-	patch.Breaks(t, "testdata/kept_savepoint.patch", []string{"."}, "TestStreamed_ReplaysOnCommit")
+	patch.AssertTestsFail(t, "testdata/kept_savepoint.patch", []string{"."}, "TestStreamed_ReplaysOnCommit")
 }
 
 // A Relation message that arrived meanwhile for another transaction supersedes the streamed one.

@@ -41,7 +41,7 @@ func TypeOf(oid uint32, precision, scale int) source.Type {
 // precision.
 func (d *Decoder) typeOf(c *column) source.Type {
 	if name, custom := d.types[c.typeOID]; custom {
-		for _, t := range builtins() {
+		for _, t := range builtinTypes() {
 			if name.schema == "" && t.name == name.name {
 				return TypeOf(t.oid, 0, 0)
 			}

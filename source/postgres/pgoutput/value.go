@@ -29,10 +29,10 @@ type builtin struct {
 // xid8OID is missing from package pgtype.
 const xid8OID = 5069
 
-// builtins returns the table of types in docs/messages.md. A value of any other type is the
+// builtinTypes returns the table of types in docs/messages.md. A value of any other type is the
 // text that the database prints.
-func builtins() []builtin {
-	number, bigNumber, text := verbatim(source.Int), verbatim(source.BigInt), verbatim(source.Text)
+func builtinTypes() []builtin {
+	number, bigNumber, text := verbatimDecoder(source.Int), verbatimDecoder(source.BigInt), verbatimDecoder(source.Text)
 	return []builtin{
 		{pgtype.Int2OID, "int2", codec{number, decodeInt2}},
 		{pgtype.Int4OID, "int4", codec{number, decodeInt4}},
@@ -52,7 +52,7 @@ func builtins() []builtin {
 		// Read as text: only the server can convert a byte beyond ASCII from its encoding.
 		{pgtype.QCharOID, "char", codec{decodeCharText, nil}},
 		{pgtype.UUIDOID, "uuid", codec{text, decodeUUID}},
-		{pgtype.ByteaOID, "bytea", codec{decodeByteaText, verbatim(source.Binary)}},
+		{pgtype.ByteaOID, "bytea", codec{decodeByteaText, verbatimDecoder(source.Binary)}},
 		{pgtype.DateOID, "date", codec{text, decodeDate}},
 		{pgtype.TimeOID, "time", codec{text, decodeTime}},
 		{pgtype.TimetzOID, "timetz", codec{text, decodeTimetz}},
@@ -63,8 +63,8 @@ func builtins() []builtin {
 	}
 }
 
-// HasBinary reports whether values of a built-in type are decoded from binary output too.
-func HasBinary(oid uint32) bool { return codecOf(oid).binary != nil }
+// HasBinaryDecoder reports whether values of a built-in type are decoded from binary output too.
+func HasBinaryDecoder(oid uint32) bool { return codecOf(oid).binary != nil }
 
 // TextDecoder returns the decoder for the text form of a type. That of a user-defined type returns
 // the text unchanged.
@@ -92,13 +92,13 @@ func codecOf(oid uint32) codec {
 	return findCodec(func(t *builtin) bool { return t.oid == oid })
 }
 
-// codecNamed returns the codec of a type of schema pg_catalog.
-func codecNamed(name string) codec {
+// codecByTypeName returns the codec of a type of schema pg_catalog.
+func codecByTypeName(name string) codec {
 	return findCodec(func(t *builtin) bool { return t.name == name })
 }
 
 func findCodec(is func(*builtin) bool) codec {
-	all := builtins()
+	all := builtinTypes()
 	for i := range all {
 		if is(&all[i]) {
 			return all[i].codec
@@ -108,10 +108,10 @@ func findCodec(is func(*builtin) bool) codec {
 }
 
 // textCodec returns the codec of all other types: ranges, arrays, composite and extension types.
-func textCodec() codec { return codec{text: verbatim(source.Text)} }
+func textCodec() codec { return codec{text: verbatimDecoder(source.Text)} }
 
-// verbatim returns a decoder that copies the bytes unchanged.
-func verbatim(kind source.Kind) ValueDecoder {
+// verbatimDecoder returns a decoder that copies the bytes unchanged.
+func verbatimDecoder(kind source.Kind) ValueDecoder {
 	return func(b *source.Batch, wire []byte) (source.Value, error) {
 		return source.Value{Kind: kind, Bytes: b.Copy(wire)}, nil
 	}
@@ -121,7 +121,7 @@ func textValue(b *source.Batch, text []byte) source.Value {
 	return source.Value{Kind: source.Text, Bytes: b.Copy(text)}
 }
 
-// wrongSize returns the error for a binary value whose length does not fit its type.
-func wrongSize(name string, wire []byte, want int) error {
+// wrongSizeError returns the error for a binary value whose length does not fit its type.
+func wrongSizeError(name string, wire []byte, want int) error {
 	return fmt.Errorf("decoding a %s: the value has %d bytes instead of %d", name, len(wire), want)
 }

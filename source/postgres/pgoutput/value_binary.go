@@ -12,21 +12,21 @@ import (
 
 func decodeInt2(b *source.Batch, wire []byte) (source.Value, error) {
 	if len(wire) != 2 {
-		return source.Value{}, wrongSize("smallint", wire, 2)
+		return source.Value{}, wrongSizeError("smallint", wire, 2)
 	}
 	return intValue(b, source.Int, int64(int16(binary.BigEndian.Uint16(wire)))), nil
 }
 
 func decodeInt4(b *source.Batch, wire []byte) (source.Value, error) {
 	if len(wire) != 4 {
-		return source.Value{}, wrongSize("integer", wire, 4)
+		return source.Value{}, wrongSizeError("integer", wire, 4)
 	}
 	return intValue(b, source.Int, int64(int32(binary.BigEndian.Uint32(wire)))), nil
 }
 
 func decodeInt8(b *source.Batch, wire []byte) (source.Value, error) {
 	if len(wire) != 8 {
-		return source.Value{}, wrongSize("bigint", wire, 8)
+		return source.Value{}, wrongSizeError("bigint", wire, 8)
 	}
 	return intValue(b, source.BigInt, int64(binary.BigEndian.Uint64(wire))), nil
 }
@@ -34,14 +34,14 @@ func decodeInt8(b *source.Batch, wire []byte) (source.Value, error) {
 // decodeUint4 decodes OID, xid and cid.
 func decodeUint4(b *source.Batch, wire []byte) (source.Value, error) {
 	if len(wire) != 4 {
-		return source.Value{}, wrongSize("oid", wire, 4)
+		return source.Value{}, wrongSizeError("oid", wire, 4)
 	}
 	return intValue(b, source.Int, int64(binary.BigEndian.Uint32(wire))), nil
 }
 
 func decodeUint8(b *source.Batch, wire []byte) (source.Value, error) {
 	if len(wire) != 8 {
-		return source.Value{}, wrongSize("xid8", wire, 8)
+		return source.Value{}, wrongSizeError("xid8", wire, 8)
 	}
 	var buf [20]byte
 	digits := strconv.AppendUint(buf[:0], binary.BigEndian.Uint64(wire), 10)
@@ -55,14 +55,14 @@ func intValue(b *source.Batch, kind source.Kind, n int64) source.Value {
 
 func decodeFloat4(b *source.Batch, wire []byte) (source.Value, error) {
 	if len(wire) != 4 {
-		return source.Value{}, wrongSize("real", wire, 4)
+		return source.Value{}, wrongSizeError("real", wire, 4)
 	}
 	return floatValue(b, float64(math.Float32frombits(binary.BigEndian.Uint32(wire))), 32), nil
 }
 
 func decodeFloat8(b *source.Batch, wire []byte) (source.Value, error) {
 	if len(wire) != 8 {
-		return source.Value{}, wrongSize("double precision", wire, 8)
+		return source.Value{}, wrongSizeError("double precision", wire, 8)
 	}
 	return floatValue(b, math.Float64frombits(binary.BigEndian.Uint64(wire)), 64), nil
 }
@@ -86,7 +86,7 @@ func boolValue(b *source.Batch, is bool) source.Value {
 
 func decodeUUID(b *source.Batch, wire []byte) (source.Value, error) {
 	if len(wire) != 16 {
-		return source.Value{}, wrongSize("uuid", wire, 16)
+		return source.Value{}, wrongSizeError("uuid", wire, 16)
 	}
 	var out [36]byte
 	hex.Encode(out[0:], wire[0:4])

@@ -66,7 +66,7 @@ func appendNumeric(dst, groups []byte, weight, scale int) (out []byte, ok bool) 
 		dst = append(dst, '0')
 	}
 	for i := 0; i <= weight; i++ {
-		dst = appendGroup(dst, groups, i)
+		dst = appendDigitGroup(dst, groups, i)
 		if i == 0 { // without leading zeros
 			first := dst[len(dst)-4:]
 			for len(first) > 1 && first[0] == '0' {
@@ -81,13 +81,13 @@ func appendNumeric(dst, groups []byte, weight, scale int) (out []byte, ok bool) 
 	dst = append(dst, '.')
 	end := len(dst) + scale
 	for i := weight + 1; len(dst) < end; i++ {
-		dst = appendGroup(dst, groups, i)
+		dst = appendDigitGroup(dst, groups, i)
 	}
 	return dst[:end], true
 }
 
-// appendGroup appends the four digits of group i, zeros if it is left out.
-func appendGroup(dst, groups []byte, i int) []byte {
+// appendDigitGroup appends the four digits of group i, zeros if it is left out.
+func appendDigitGroup(dst, groups []byte, i int) []byte {
 	n := uint16(0)
 	if i >= 0 && 2*i < len(groups) {
 		n = binary.BigEndian.Uint16(groups[2*i:])

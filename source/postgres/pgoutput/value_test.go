@@ -150,11 +150,11 @@ func TestDecodeDate_MatchesCalendar(t *testing.T) {
 
 // FuzzBinary checks that the binary decoders return errors for invalid input, and do not panic.
 func FuzzBinary(f *testing.F) {
-	for i := range builtins() {
+	for i := range builtinTypes() {
 		f.Add(uint8(i), []byte{0, 2, 0, 1, 0x40, 0, 0, 4, 0, 1, 0, 9})
 		f.Add(uint8(i), []byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff})
 	}
-	types := builtins()
+	types := builtinTypes()
 	f.Fuzz(func(t *testing.T, i uint8, wire []byte) {
 		is := types[int(i)%len(types)]
 		if is.binary == nil {

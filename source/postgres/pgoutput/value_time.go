@@ -19,7 +19,7 @@ const (
 // decodeDate decodes days since 2000-01-01.
 func decodeDate(b *source.Batch, wire []byte) (source.Value, error) {
 	if len(wire) != 4 {
-		return source.Value{}, wrongSize("date", wire, 4)
+		return source.Value{}, wrongSizeError("date", wire, 4)
 	}
 	days := int32(binary.BigEndian.Uint32(wire))
 	var buf [32]byte
@@ -41,11 +41,11 @@ func decodeDate(b *source.Batch, wire []byte) (source.Value, error) {
 // decodeTime decodes microseconds since midnight, up to 24:00:00.
 func decodeTime(b *source.Batch, wire []byte) (source.Value, error) {
 	if len(wire) != 8 {
-		return source.Value{}, wrongSize("time", wire, 8)
+		return source.Value{}, wrongSizeError("time", wire, 8)
 	}
 	micros := int64(binary.BigEndian.Uint64(wire))
 	if micros < 0 || micros > microsPerDay {
-		return source.Value{}, timeOutOfRange(micros)
+		return source.Value{}, timeOutOfRangeError(micros)
 	}
 	var buf [32]byte
 	return textValue(b, appendTime(buf[:0], micros)), nil
@@ -54,11 +54,11 @@ func decodeTime(b *source.Batch, wire []byte) (source.Value, error) {
 // decodeTimetz decodes a time, then the offset of its zone in seconds west of Greenwich.
 func decodeTimetz(b *source.Batch, wire []byte) (source.Value, error) {
 	if len(wire) != 12 {
-		return source.Value{}, wrongSize("time with time zone", wire, 12)
+		return source.Value{}, wrongSizeError("time with time zone", wire, 12)
 	}
 	micros, west := int64(binary.BigEndian.Uint64(wire)), int32(binary.BigEndian.Uint32(wire[8:]))
 	if micros < 0 || micros > microsPerDay || west <= -86_400 || west >= 86_400 {
-		return source.Value{}, timeOutOfRange(micros)
+		return source.Value{}, timeOutOfRangeError(micros)
 	}
 	var buf [32]byte
 	out := appendTime(buf[:0], micros)
@@ -66,17 +66,17 @@ func decodeTimetz(b *source.Batch, wire []byte) (source.Value, error) {
 	if west > 0 {
 		sign, east = '-', uint32(west)
 	}
-	out = appendTwo(append(out, sign), east/3600)
+	out = appendTwoDigits(append(out, sign), east/3600)
 	if east%3600 != 0 {
-		out = appendTwo(append(out, ':'), east/60%60)
+		out = appendTwoDigits(append(out, ':'), east/60%60)
 	}
 	if east%60 != 0 {
-		out = appendTwo(append(out, ':'), east%60)
+		out = appendTwoDigits(append(out, ':'), east%60)
 	}
 	return textValue(b, out), nil
 }
 
-func timeOutOfRange(micros int64) error {
+func timeOutOfRangeError(micros int64) error {
 	return fmt.Errorf("decoding a time: the value (%d microseconds) or its time zone offset is out of range", micros)
 }
 
@@ -93,7 +93,7 @@ func decodeTimestamptz(b *source.Batch, wire []byte) (source.Value, error) {
 // values that have no ISO 8601 form; zone is the one of ISO 8601.
 func timestampValue(b *source.Batch, wire []byte, printedZone, zone string) (source.Value, error) {
 	if len(wire) != 8 {
-		return source.Value{}, wrongSize("timestamp", wire, 8)
+		return source.Value{}, wrongSizeError("timestamp", wire, 8)
 	}
 	micros := int64(binary.BigEndian.Uint64(wire))
 	var buf [48]byte
@@ -142,8 +142,8 @@ func appendDate(dst []byte, days int64) (out []byte, bc bool) {
 		year = 1 - year
 	}
 	dst = appendYear(dst, uint32(year))
-	dst = appendTwo(append(dst, '-'), uint32(month))
-	return appendTwo(append(dst, '-'), uint32(day)), bc
+	dst = appendTwoDigits(append(dst, '-'), uint32(month))
+	return appendTwoDigits(append(dst, '-'), uint32(day)), bc
 }
 
 // appendYear appends at least four digits.
@@ -152,19 +152,19 @@ func appendYear(dst []byte, year uint32) []byte {
 		dst = appendYear(dst, year/10)
 		return append(dst, byte('0'+year%10))
 	}
-	return appendTwo(appendTwo(dst, year/100), year%100)
+	return appendTwoDigits(appendTwoDigits(dst, year/100), year%100)
 }
 
-func appendTwo(dst []byte, n uint32) []byte {
+func appendTwoDigits(dst []byte, n uint32) []byte {
 	return append(dst, byte('0'+n/10), byte('0'+n%10))
 }
 
 // appendTime appends hours, minutes and seconds, and the fraction without trailing zeros.
 func appendTime(dst []byte, micros int64) []byte {
 	seconds, fraction := uint32(micros/microsPerSecond), uint32(micros%microsPerSecond)
-	dst = appendTwo(dst, seconds/3600)
-	dst = appendTwo(append(dst, ':'), seconds/60%60)
-	dst = appendTwo(append(dst, ':'), seconds%60)
+	dst = appendTwoDigits(dst, seconds/3600)
+	dst = appendTwoDigits(append(dst, ':'), seconds/60%60)
+	dst = appendTwoDigits(append(dst, ':'), seconds%60)
 	if fraction == 0 {
 		return dst
 	}

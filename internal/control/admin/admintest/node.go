@@ -114,8 +114,8 @@ func (n *Node) Start(t *testing.T) {
 	})
 }
 
-// Report returns a status collector for the node.
-func (n *Node) Report() *status.Collector {
+// NewStatusCollector returns a status collector for the node.
+func (n *Node) NewStatusCollector() *status.Collector {
 	return status.New(status.Config{Peers: n.Raft, CheckReady: n.Raft.Ready, Delays: &LostMessages{}, Pipelines: n.Pipelines, Stores: NoStores{}})
 }
 
@@ -155,8 +155,9 @@ func (n *Node) LoseSlot(t *testing.T) {
 	n.AwaitState(t, pipeline.Stopped)
 }
 
-// BreakDown makes this run and every later run of the pipeline stop. It returns the position.
-func (n *Node) BreakDown(t *testing.T, what string) source.Position {
+// InjectFatalError makes this run and every later run of the pipeline stop. It returns the
+// position.
+func (n *Node) InjectFatalError(t *testing.T, what string) source.Position {
 	t.Helper()
 	n.NextFault.Store(&kafkasync.Fault{Class: kafkasync.Stop, What: what, Risk: "it", Fix: "skip it"})
 	n.Write(t, 100, false) // ends the blocked call of Next; the next call fails
@@ -164,8 +165,8 @@ func (n *Node) BreakDown(t *testing.T, what string) source.Position {
 	return n.State("shop").Position // may be before or after that row
 }
 
-// Published returns the keys of the published messages.
-func (n *Node) Published() (ids []string) {
+// PublishedKeys returns the keys of the published messages.
+func (n *Node) PublishedKeys() (ids []string) {
 	for _, m := range n.sink.Records() {
 		ids = append(ids, string(m.Key))
 	}
@@ -204,7 +205,7 @@ func (idRouter) Append(dst []kafkasync.Message, _ *route.Buffer, c *source.Chang
 }
 
 // State returns a pipeline's Raft state.
-func (n *Node) State(name string) raftstate.Pipeline { return cluster.StateOf(n.Peers, name) }
+func (n *Node) State(name string) raftstate.Pipeline { return cluster.PipelineState(n.Peers, name) }
 
 // NoStores implements status.Stores for a node without stores.
 type NoStores struct{}
@@ -228,7 +229,7 @@ func (l *LostMessages) Acknowledge() (lost uint64) {
 }
 
 // failNext is the source's hook.
-func (n *Node) failNext(p sourcetest.Point) error {
+func (n *Node) failNext(p sourcetest.HookPoint) error {
 	if fault := n.NextFault.Load(); fault != nil && p == sourcetest.BeforeNext {
 		return fault
 	}

@@ -34,11 +34,11 @@ func (l *Source) Reach(context.Context) error {
 }
 
 // Guard implements source.Server.
-func (l *Source) Guard(_ context.Context, at source.Position, _ time.Time) (source.Kept, error) {
+func (l *Source) Guard(_ context.Context, at source.Position, _ time.Time) (source.RetainedLog, error) {
 	if gone := l.GuardFault.Load(); gone != nil {
-		return source.Kept{}, gone
+		return source.RetainedLog{}, gone
 	}
-	return source.Kept{Bytes: 4096, Data: "log behind " + string(at)}, nil
+	return source.RetainedLog{Bytes: 4096, Data: "log behind " + string(at)}, nil
 }
 
 // KeepWritable implements source.Server.

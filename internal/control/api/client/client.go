@@ -35,7 +35,7 @@ type Client struct {
 
 	scheme     string
 	address    string   // host:port of the current node
-	others     []string // nodes to try if the current one does not respond; see firstOf
+	others     []string // nodes to try if the current one does not respond; see queryWithFailover
 	readToken  string   // for reading
 	writeToken string   // for commands
 }
@@ -43,7 +43,7 @@ type Client struct {
 // New returns a client for the nodes at addresses or, if there are none, for the node at
 // http.listen. It uses the tokens and the certificate of cfg for all nodes.
 func New(cfg config.HTTP, addresses ...string) (*Client, error) {
-	c := &Client{scheme: "http", readToken: cfg.ReadToken, writeToken: cfg.Token, address: reachable(cfg.Listen)}
+	c := &Client{scheme: "http", readToken: cfg.ReadToken, writeToken: cfg.Token, address: dialAddress(cfg.Listen)}
 	timeout := answerTimeout
 	if len(addresses) > 0 {
 		c.address, c.others = addresses[0], addresses[1:]
@@ -60,7 +60,7 @@ func New(cfg config.HTTP, addresses ...string) (*Client, error) {
 		if err != nil {
 			return nil, err
 		}
-		transport.DialTLSContext = t.dial(dialer)
+		transport.DialTLSContext = t.tlsDialer(dialer)
 	}
 	c.HTTP = &http.Client{Transport: transport, Timeout: timeout, CheckRedirect: func(*http.Request, []*http.Request) error {
 		return http.ErrUseLastResponse // nodes do not redirect, and any other server must not get the token
@@ -68,8 +68,8 @@ func New(cfg config.HTTP, addresses ...string) (*Client, error) {
 	return c, nil
 }
 
-// reachable converts a listen address to a dial address: a wildcard host becomes loopback.
-func reachable(listen string) string {
+// dialAddress converts a listen address to a dial address: a wildcard host becomes loopback.
+func dialAddress(listen string) string {
 	host, port, err := net.SplitHostPort(listen)
 	switch {
 	case err != nil:
@@ -96,7 +96,7 @@ func (c *Client) Get(ctx context.Context, path string) ([]byte, error) {
 			Fix:  "set http.read_token in the config file to the node's token, and pass that file with -c FILE",
 		}
 	default:
-		return nil, c.unexpected(code, path, body)
+		return nil, c.unexpectedStatusError(code, path, body)
 	}
 }
 
@@ -131,7 +131,7 @@ func (c *Client) send(ctx context.Context, method, path string, body []byte) (co
 	return resp.StatusCode, answer, nil
 }
 
-func (c *Client) unexpected(code int, path string, body []byte) error {
+func (c *Client) unexpectedStatusError(code int, path string, body []byte) error {
 	return fmt.Errorf("the node at %s responded to %s with HTTP %d %s: %.200s",
 		c.address, path, code, http.StatusText(code), strings.TrimSpace(string(body)))
 }
@@ -146,7 +146,7 @@ func (c *Client) noAnswerFault(err error) error {
 		What: noAnswer + c.address, Err: err, Unreachable: true,
 		Fix: "start a node with 'kafkasync run', or select another node with --address HOST:PORT",
 	}
-	if fix := trustFix(err); fix != "" {
+	if fix := fixForTLSError(err); fix != "" {
 		fault.What, fault.Fix = "a node responds at "+c.address+", but the TLS handshake failed", fix
 	}
 	return fault
@@ -164,7 +164,7 @@ func (c *Client) Execute(ctx context.Context, path string, command any) (api.Res
 	if err != nil {
 		return api.Result{}, fmt.Errorf("encoding the command: %w", err)
 	}
-	if err := c.findReady(ctx); err != nil {
+	if err := c.selectReadyNode(ctx); err != nil {
 		return api.Result{}, err
 	}
 	code, answer, err := c.send(ctx, http.MethodPost, path, body)
@@ -178,11 +178,11 @@ func (c *Client) Execute(ctx context.Context, path string, command any) (api.Res
 		}
 		return result, nil
 	}
-	return result, c.refused(code, path, answer)
+	return result, c.refusalError(code, path, answer)
 }
 
-// refused converts the response to a rejected command into an error.
-func (c *Client) refused(code int, path string, answer []byte) error {
+// refusalError converts the response to a rejected command into an error.
+func (c *Client) refusalError(code int, path string, answer []byte) error {
 	var failure api.Failure
 	switch err := json.Unmarshal(answer, &failure); {
 	case err == nil && failure.Error != "":
@@ -198,6 +198,6 @@ func (c *Client) refused(code int, path string, answer []byte) error {
 			Fix:  "set http.token in the config file to the node's token, and pass that file with -c FILE",
 		}
 	default:
-		return c.unexpected(code, path, answer)
+		return c.unexpectedStatusError(code, path, answer)
 	}
 }

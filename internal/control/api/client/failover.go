@@ -28,7 +28,7 @@ type Answer struct {
 // Status queries the nodes until one that knows the leader responds. If none knows a leader, Status
 // returns the response of another node, preferably a cluster member.
 func (c *Client) Status(ctx context.Context) (Answer, error) {
-	return firstOf(ctx, c, askOne, func(a Answer) rank {
+	return queryWithFailover(ctx, c, fetchNodeStatus, func(a Answer) rank {
 		switch {
 		case a.Status.Cluster.Leader != "":
 			return enough
@@ -49,7 +49,7 @@ func (c *Client) LeaderStatus(ctx context.Context) (api.Status, error) {
 	return a.Status, err
 }
 
-func askOne(ctx context.Context, node *Client) (Answer, error) {
+func fetchNodeStatus(ctx context.Context, node *Client) (Answer, error) {
 	body, err := node.Get(ctx, "/api/status")
 	if err != nil {
 		return Answer{}, err
@@ -61,14 +61,14 @@ func askOne(ctx context.Context, node *Client) (Answer, error) {
 	return a, nil
 }
 
-// findReady makes a ready node the current node or, if none is ready, any node that responds. A
-// node without a leader responds, but cannot execute commands. Commands do not fail over, because a
-// second node could execute the command again.
-func (c *Client) findReady(ctx context.Context) error {
+// selectReadyNode makes a ready node the current node or, if none is ready, any node that responds.
+// A node without a leader responds, but cannot execute commands. Commands do not fail over, because
+// a second node could execute the command again.
+func (c *Client) selectReadyNode(ctx context.Context) error {
 	if len(c.others) == 0 {
 		return nil
 	}
-	_, err := firstOf(ctx, c, func(ctx context.Context, node *Client) (ready bool, err error) {
+	_, err := queryWithFailover(ctx, c, func(ctx context.Context, node *Client) (ready bool, err error) {
 		code, _, err := node.send(ctx, http.MethodGet, "/readyz", nil)
 		return code == http.StatusOK, err
 	}, func(ready bool) rank {
@@ -96,10 +96,11 @@ type reply[T any] struct {
 	err     error
 }
 
-// firstOf queries the nodes in turn, and returns the first response ranked enough, or else the best
-// one. It tries the next node when the previous one fails, responds with a lower rank, or has not
-// responded within askNext. The node whose response is returned becomes the current node.
-func firstOf[T any](ctx context.Context, node *Client, one func(context.Context, *Client) (T, error), rankOf func(T) rank) (T, error) {
+// queryWithFailover queries the nodes in turn, and returns the first response ranked enough, or
+// else the best one. It tries the next node when the previous one fails, responds with a lower
+// rank, or has not responded within askNext. The node whose response is returned becomes the
+// current node.
+func queryWithFailover[T any](ctx context.Context, node *Client, one func(context.Context, *Client) (T, error), rankOf func(T) rank) (T, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	left := append([]string{node.address}, node.others...)
@@ -108,7 +109,7 @@ func firstOf[T any](ctx context.Context, node *Client, one func(context.Context,
 	next := func() {
 		address := left[0]
 		left, asked = left[1:], append(asked, address)
-		alone := node.only(address)
+		alone := node.forSingleNode(address)
 		go func() {
 			answer, err := one(ctx, alone)
 			replies <- reply[T]{address, answer, err}
@@ -125,7 +126,7 @@ func firstOf[T any](ctx context.Context, node *Client, one func(context.Context,
 			waiting--
 			switch {
 			case l.err == nil && rankOf(l.answer) == enough:
-				node.prefer(l.address)
+				node.setCurrentNode(l.address)
 				return l.answer, nil
 			case l.err == nil:
 				if best == nil || rankOf(l.answer) >= rankOf(best.answer) {
@@ -138,7 +139,7 @@ func firstOf[T any](ctx context.Context, node *Client, one func(context.Context,
 			}
 		case <-timer.C:
 			if best != nil && len(left) == 0 { // a node this slow is unlikely to have a better response
-				node.prefer(best.address)
+				node.setCurrentNode(best.address)
 				return best.answer, nil
 			}
 		}
@@ -149,7 +150,7 @@ func firstOf[T any](ctx context.Context, node *Client, one func(context.Context,
 		timer.Reset(askNext)
 	}
 	if best != nil {
-		node.prefer(best.address)
+		node.setCurrentNode(best.address)
 		return best.answer, nil
 	}
 	var none T
@@ -159,15 +160,15 @@ func firstOf[T any](ctx context.Context, node *Client, one func(context.Context,
 	return none, failed
 }
 
-// only returns a client for a single node, without failover.
-func (c *Client) only(address string) *Client {
+// forSingleNode returns a client for a single node, without failover.
+func (c *Client) forSingleNode(address string) *Client {
 	alone := *c
 	alone.address, alone.others = address, nil
 	return &alone
 }
 
-// prefer makes the node at address the current node, which is tried first.
-func (c *Client) prefer(address string) {
+// setCurrentNode makes the node at address the current node, which is tried first.
+func (c *Client) setCurrentNode(address string) {
 	all := append([]string{c.address}, c.others...)
 	at := slices.Index(all, address)
 	c.address, c.others = address, slices.Concat(all[at+1:], all[:at])

@@ -32,20 +32,20 @@ func newTrust(file string, own bool) (trust, error) {
 	if !t.roots.AppendCertsFromPEM(text) {
 		return trust{}, fmt.Errorf("reading http.tls.cert: %s contains no PEM certificate", file)
 	}
-	t.name, err = nameIn(text)
+	t.name, err = firstCertificateName(text)
 	return t, err
 }
 
-// dial returns a function that connects to a node over TLS. The address of the local node, such as
-// 127.0.0.1, is rarely in its certificate, so for that node the name in http.tls.cert is accepted
-// as well.
-func (t trust) dial(dialer *net.Dialer) func(ctx context.Context, network, address string) (net.Conn, error) {
+// tlsDialer returns a function that connects to a node over TLS. The address of the local node,
+// such as 127.0.0.1, is rarely in its certificate, so for that node the name in http.tls.cert is
+// accepted as well.
+func (t trust) tlsDialer(dialer *net.Dialer) func(ctx context.Context, network, address string) (net.Conn, error) {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		as := func(name string) (net.Conn, error) {
 			d := tls.Dialer{NetDialer: dialer, Config: &tls.Config{RootCAs: t.roots, ServerName: name, MinVersion: tls.VersionTLS12}}
 			return d.DialContext(ctx, network, address)
 		}
-		if t.name != "" && (t.own || isLocal(address)) {
+		if t.name != "" && (t.own || isLoopback(address)) {
 			conn, err := as(t.name)
 			if other := (x509.HostnameError{}); !errors.As(err, &other) {
 				return conn, err
@@ -55,15 +55,15 @@ func (t trust) dial(dialer *net.Dialer) func(ctx context.Context, network, addre
 	}
 }
 
-// isLocal reports whether address is a loopback address.
-func isLocal(address string) bool {
+// isLoopback reports whether address is a loopback address.
+func isLoopback(address string) bool {
 	host, _, err := net.SplitHostPort(address)
 	ip := net.ParseIP(host)
 	return err == nil && (host == "localhost" || ip != nil && ip.IsLoopback())
 }
 
-// trustFix returns the fix for a TLS error, or "" for any other error.
-func trustFix(err error) string {
+// fixForTLSError returns the fix for a TLS error, or "" for any other error.
+func fixForTLSError(err error) string {
 	var refused *tls.CertificateVerificationError
 	var expired x509.CertificateInvalidError
 	var misnamed x509.HostnameError
@@ -80,8 +80,9 @@ func trustFix(err error) string {
 	return ""
 }
 
-// nameIn returns the first DNS name of a PEM certificate, or else its first IP address.
-func nameIn(text []byte) (string, error) {
+// firstCertificateName returns the first DNS name of a PEM certificate, or else its first IP
+// address.
+func firstCertificateName(text []byte) (string, error) {
 	block, _ := pem.Decode(text)
 	if block == nil {
 		return "", errors.New("reading http.tls.cert: the file contains no PEM certificate")

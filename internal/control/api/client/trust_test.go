@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestTrustFix_MatchesTLSError(t *testing.T) {
+func TestFixForTLSError_DependsOnCause(t *testing.T) {
 	refused := func(err error) error { return &tls.CertificateVerificationError{Err: err} }
 	for want, err := range map[string]error{
 		"":                  errors.New("connection refused"),
@@ -18,18 +18,18 @@ func TestTrustFix_MatchesTLSError(t *testing.T) {
 		"set http.tls.cert": refused(x509.UnknownAuthorityError{}),
 		"restart the node":  http.ErrSchemeMismatch,
 	} {
-		if got := trustFix(err); !strings.Contains(got, want) || (got == "") != (want == "") {
+		if got := fixForTLSError(err); !strings.Contains(got, want) || (got == "") != (want == "") {
 			t.Errorf("%v: got %q, want %q", err, got, want)
 		}
 	}
 }
 
 // For any other address, the certificate must match the host.
-func TestIsLocal_AcceptsOnlyLoopback(t *testing.T) {
+func TestIsLoopback_AcceptsOnlyLoopback(t *testing.T) {
 	for address, want := range map[string]bool{
 		"localhost:1": true, "127.0.0.2:1": true, "[::1]:1": true, "10.0.0.1:1": false, "node.example:1": false, "localhost.example:1": false, "nonsense": false,
 	} {
-		if got := isLocal(address); got != want {
+		if got := isLoopback(address); got != want {
 			t.Errorf("%s: got %t, want %t", address, got, want)
 		}
 	}

@@ -33,7 +33,7 @@ func Activities(s *api.Status, p *api.Pipeline, now time.Time) (all []Activity) 
 		}
 		switch {
 		case p.Transaction != nil:
-			text := fmt.Sprintf("is publishing a large transaction: %s rows so far", human.Grouped(int64(p.Transaction.Rows)))
+			text := fmt.Sprintf("is publishing a large transaction: %s rows so far", human.WithCommas(int64(p.Transaction.Rows)))
 			if p.LagBytes > 0 {
 				text += ", " + human.Size(p.LagBytes) + " of WAL or binlog left"
 			}
@@ -60,27 +60,27 @@ func Activities(s *api.Status, p *api.Pipeline, now time.Time) (all []Activity) 
 	if more := len(begun) - maxListedBackfills; more > 0 {
 		all = append(all, Activity{Text: "will then publish the rows of " + human.Count(more, "more table"), Share: -1})
 	}
-	return append(all, firstFills(s, p, begun)...)
+	return append(all, initialSnapshotActivities(s, p, begun)...)
 }
 
-// firstFills reports the tables whose rows from before the pipeline's first start are unpublished,
-// except the tables of the given backfills.
-func firstFills(s *api.Status, p *api.Pipeline, backfills []*api.Backfill) (all []Activity) {
+// initialSnapshotActivities reports the tables whose rows from before the pipeline's first start
+// are unpublished, except the tables of the given backfills.
+func initialSnapshotActivities(s *api.Status, p *api.Pipeline, backfills []*api.Backfill) (all []Activity) {
 	sent := make(map[string]bool, len(backfills))
 	for _, b := range backfills {
 		sent[b.Table] = true
 	}
-	for _, gaps := range alike(s.Gaps, func(g *api.Gap) (closing, has bool) {
-		return g.Closing, g.Pipeline == p.Name && g.FirstFill() && !sent[g.Table]
+	for _, gaps := range groupBy(s.Gaps, func(g *api.Gap) (closing, has bool) {
+		return g.Closing, g.Pipeline == p.Name && g.IsInitialSnapshot() && !sent[g.Table]
 	}) {
 		tables := make([]string, len(gaps))
 		for i, g := range gaps {
 			tables[i] = g.Table
 		}
-		text := "will publish the rows of " + human.Joined(tables, 3)
+		text := "will publish the rows of " + human.ListUpTo(tables, 3)
 		if !gaps[0].Closing {
 			text = fmt.Sprintf("has not published the rows that existed in %s before the pipeline first started (%s)",
-				human.Joined(tables, 3), gaps[0].Advice())
+				human.ListUpTo(tables, 3), gaps[0].FixText())
 		}
 		all = append(all, Activity{Text: text, Share: -1})
 	}
@@ -97,7 +97,7 @@ func backfillActivity(b *api.Backfill, now time.Time) Activity {
 		a.Buttons = []Button{resumeBackfillButton(b.ID)}
 	}
 	a.Text += ": " + b.Progress()
-	if _, rest := b.Pace(now); rest > 0 {
+	if _, rest := b.RateAndTimeLeft(now); rest > 0 {
 		a.Left = "about " + human.Seconds(rest.Seconds())
 	}
 	return a

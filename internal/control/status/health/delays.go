@@ -64,8 +64,8 @@ func (sum *DelaySum) add(d *api.Delay) {
 	sum.Errors[at].Topics = append(sum.Errors[at].Topics, d.Topic)
 }
 
-// lossy returns the topics that have lost messages.
-func (sum *DelaySum) lossy() (topics []string) {
+// topicsWithLosses returns the topics that have lost messages.
+func (sum *DelaySum) topicsWithLosses() (topics []string) {
 	for i := range sum.Topics {
 		if sum.Topics[i].Lost > 0 {
 			topics = append(topics, sum.Topics[i].Topic)

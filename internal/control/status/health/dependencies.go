@@ -29,17 +29,18 @@ func tableActivities(tables []api.StoreTable) (all []Activity) {
 		if len(group) == 0 || i == 0 && len(tables) == 1 && len(group[0].Advice) == 0 {
 			continue
 		}
-		text := "tracks changes to " + withDelay(group) + ", and updates only the affected documents"
+		text := "tracks changes to " + namesWithMaxDelay(group) + ", and updates only the affected documents"
 		if i > 0 {
-			text = "reconciles all documents to pick up changes to " + withDelay(group) + ": " + group[0].Reason
+			text = "reconciles all documents to pick up changes to " + namesWithMaxDelay(group) + ": " + group[0].Reason
 		}
-		all = append(all, Activity{Text: text + adviceOf(group), Share: -1})
+		all = append(all, Activity{Text: text + speedupAdvice(group), Share: -1})
 	}
 	return all
 }
 
-// withDelay returns the names of tables of one mode, followed by the longest of their delays.
-func withDelay(group []api.StoreTable) string {
+// namesWithMaxDelay returns the names of tables of one mode, followed by the longest of their
+// delays.
+func namesWithMaxDelay(group []api.StoreTable) string {
 	joint := group[0]
 	for _, t := range group[1:] {
 		joint.Name += ", " + t.Name
@@ -47,11 +48,11 @@ func withDelay(group []api.StoreTable) string {
 			joint.DelaySeconds = t.DelaySeconds
 		}
 	}
-	return joint.WithDelay()
+	return joint.NameWithDelay()
 }
 
-// adviceOf returns what would make changes to the tables reach the store faster, or "".
-func adviceOf(group []api.StoreTable) string {
+// speedupAdvice returns what would make changes to the tables reach the store faster, or "".
+func speedupAdvice(group []api.StoreTable) string {
 	var remarks, statements []string
 	for _, t := range group {
 		for _, a := range t.Advice {

@@ -9,8 +9,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// passActivities reports the last reconciliation, which bounds how stale a document can be.
-func passActivities(r *api.Reconciliation) []Activity {
+// reconciliationActivities reports the last reconciliation, which bounds how stale a document can
+// be.
+func reconciliationActivities(r *api.Reconciliation) []Activity {
 	switch {
 	case r == nil:
 		return nil
@@ -28,7 +29,7 @@ func passActivities(r *api.Reconciliation) []Activity {
 	return []Activity{{Text: text, Share: -1}}
 }
 
-func passProblems(s *api.Store) (found []Problem) {
+func reconciliationProblems(s *api.Store) (found []Problem) {
 	r := s.Reconciliation
 	if r == nil {
 		return nil

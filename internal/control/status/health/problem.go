@@ -24,25 +24,25 @@ type Problem struct {
 
 // problemOf converts a component's last error to a Problem whose What starts with about.
 func problemOf(t api.LastError, who, about string) Problem {
-	fault := t.Known()
-	cause, detail := brief(fault.What, fault.Fix != "" || fault.Risk != "")
+	fault := t.AsFault()
+	cause, detail := splitCauseAndDetail(fault.What, fault.Fix != "" || fault.Risk != "")
 	return Problem{What: about + cause, Detail: detail, Risk: fault.Risk, Fix: fault.Fix, who: who, cause: cause}
 }
 
-// brief splits an error message into its cause and the details. The message is a chain: the node
-// ("node a: "), the operation ("opening the log: "), the sentence of a Fault, and a library's
-// error. brief parses text because earlier releases, stored backfills and store processes pass
-// errors on as one string.
+// splitCauseAndDetail splits an error message into its cause and the details. The message is a
+// chain: the node ("node a: "), the operation ("opening the log: "), the sentence of a Fault, and a
+// library's error. brief parses text because earlier releases, stored backfills and store processes
+// pass errors on as one string.
 //
 // If explained is false, the message has no Fault sentence, and the cause is "<operation> failed".
-func brief(text string, explained bool) (cause, detail string) {
-	parts := chain(text)
+func splitCauseAndDetail(text string, explained bool) (cause, detail string) {
+	parts := splitErrorChain(text)
 	from := 0
-	for from < len(parts)-1 && (isPlace(parts[from]) || explained && isDoing(parts[from])) {
+	for from < len(parts)-1 && (isNodePrefix(parts[from]) || explained && namesOperation(parts[from])) {
 		from++
 	}
 	to := from + 1
-	if to < len(parts) && isDoing(parts[from]) {
+	if to < len(parts) && namesOperation(parts[from]) {
 		cause = parts[from] + " failed"
 		return cause, strings.Join(slices.Delete(parts, from, to), link)
 	}
@@ -56,13 +56,13 @@ func brief(text string, explained bool) (cause, detail string) {
 // link separates the parts of an error message.
 const link = ": "
 
-// chain splits an error message at its colons, except those in parentheses or quotes and those that
-// follow a config key.
-func chain(text string) (parts []string) {
+// splitErrorChain splits an error message at its colons, except those in parentheses or quotes and
+// those that follow a config key.
+func splitErrorChain(text string) (parts []string) {
 	goesOn := func(part string) bool {
 		last := part[strings.LastIndexByte(part, ' ')+1:]
 		return strings.Count(part, "(") > strings.Count(part, ")") || strings.Count(part, `"`)%2 == 1 ||
-			!isDoing(part) && slices.Contains([]string{"changed", "publish", "stores", "touches"}, last)
+			!namesOperation(part) && slices.Contains([]string{"changed", "publish", "stores", "touches"}, last)
 	}
 	for piece := range strings.SplitSeq(text, link) {
 		if last := len(parts) - 1; last >= 0 && goesOn(parts[last]) {
@@ -74,22 +74,23 @@ func chain(text string) (parts []string) {
 	return parts
 }
 
-func isPlace(part string) bool {
+func isNodePrefix(part string) bool {
 	return strings.HasPrefix(part, "node ") && strings.Count(part, " ") == 1
 }
 
-// isDoing reports whether a part of an error message names an operation, that is, starts with an
+// namesOperation reports whether a part of an error message names an operation, that is, starts
+// with an
 // -ing word. A table name such as "billing" is recognized by the verb that follows it.
-func isDoing(part string) bool {
+func namesOperation(part string) bool {
 	first, rest, _ := strings.Cut(part, " ")
 	second, _, _ := strings.Cut(rest, " ")
 	return strings.HasSuffix(first, "ing") && !strings.HasSuffix(first, "thing") && !strings.Contains(first, ".") &&
 		!slices.Contains([]string{"is", "has", "was", "does", "cannot"}, second)
 }
 
-// once merges problems with the same cause into the first of them. For example, a Kafka outage
-// blocks pipelines, delay messages and stores.
-func once(all []Problem) (joined []Problem) {
+// mergeByCause merges problems with the same cause into the first of them. For example, a Kafka
+// outage blocks pipelines, delay messages and stores.
+func mergeByCause(all []Problem) (joined []Problem) {
 	for _, p := range all {
 		at := slices.IndexFunc(joined, func(first Problem) bool { return p.cause != "" && first.cause == p.cause })
 		if at < 0 {
@@ -101,14 +102,14 @@ func once(all []Problem) (joined []Problem) {
 			first.Also = append(first.Also, p.who)
 		}
 		first.Detail, first.Buttons = cmp.Or(first.Detail, p.Detail), append(first.Buttons, p.Buttons...)
-		first.Risk, first.Fix = extended(first.Risk, "; ", p.Risk), extended(first.Fix, "\n", p.Fix)
+		first.Risk, first.Fix = appendIfMissing(first.Risk, "; ", p.Risk), appendIfMissing(first.Fix, "\n", p.Fix)
 	}
 	return joined
 }
 
-// extended appends more to text with the separator between, unless text already contains more as a
-// whole element or as its first clause.
-func extended(text, between, more string) string {
+// appendIfMissing appends more to text with the separator between, unless text already contains
+// more as a whole element or as its first clause.
+func appendIfMissing(text, between, more string) string {
 	if more == "" || strings.Contains(between+text+between, between+more+between) || strings.HasPrefix(text, more+"; ") {
 		return text
 	}

@@ -24,7 +24,7 @@ func unreachable(risk, words string) error {
 // kafkaAway returns a status in which every component waits for Kafka, each with a different error
 // message.
 func kafkaAway() api.Status {
-	late := api.LastErrorOf(unreachable("delay messages come late", "2/2 brokers are down")).In("node b: ")
+	late := api.LastErrorOf(unreachable("delay messages come late", "2/2 brokers are down")).WithPrefix("node b: ")
 	return api.Status{
 		Cluster: api.Cluster{ID: "6c1e", Leader: "a", Nodes: []api.Node{{ID: "a", Role: "leader", Address: "127.0.0.1:7490", Reachable: true}}},
 		Pipelines: []api.Pipeline{
@@ -53,15 +53,15 @@ func TestProblem_SplitsCauseFromDetail(t *testing.T) {
 		{"closing", "", "closing", ""},
 	} {
 		s := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "waiting", LastError: lastError(tt.what, "", tt.fix)}}}
-		if got := health.Judge(&s, time.Now()); got.Text != "Pipeline shop is waiting: "+tt.headline || got.Problems[0].Detail != tt.detail {
+		if got := health.Evaluate(&s, time.Now()); got.Text != "Pipeline shop is waiting: "+tt.headline || got.Problems[0].Detail != tt.detail {
 			t.Errorf("got %q and %q, want %q and %q", got.Text, got.Problems[0].Detail, tt.headline, tt.detail)
 		}
 	}
 }
 
-func TestJudge_MergesProblemsWithSameCause(t *testing.T) {
+func TestEvaluate_MergesProblemsWithSameCause(t *testing.T) {
 	s := kafkaAway()
-	all := health.Judge(&s, time.Now()).Problems
+	all := health.Evaluate(&s, time.Now()).Problems
 	if len(all) != 1 {
 		t.Fatalf("got %+v, want one problem", all)
 	}
@@ -71,13 +71,13 @@ func TestJudge_MergesProblemsWithSameCause(t *testing.T) {
 	}
 }
 
-func TestJudge_MissingColumnIsOneProblem(t *testing.T) {
+func TestEvaluate_MissingColumnIsOneProblem(t *testing.T) {
 	const what, fix = `t has no column "a", which its rule (match: t) needs`, "correct the rule; or wait\nthen: kafkasync pipeline resume shop"
 	s := api.Status{Pipelines: []api.Pipeline{{
 		Name: "shop", State: "stopped", LastError: lastError("choosing the columns of t: "+what, "", fix),
 		Uncovered: []api.Uncovered{api.UncoveredOf("t", &kafkasync.Fault{What: what, Fix: "correct the rule"})},
 	}}}
-	if got := health.Judge(&s, time.Now()).Problems; len(got) != 1 || got[0].What != "Pipeline shop has stopped: "+what || got[0].Fix != fix {
+	if got := health.Evaluate(&s, time.Now()).Problems; len(got) != 1 || got[0].What != "Pipeline shop has stopped: "+what || got[0].Fix != fix {
 		t.Errorf("got %+v, want one problem, with its fix once", got)
 	}
 }
@@ -92,12 +92,12 @@ func TestProblem_MergeKeepsAllFixes(t *testing.T) {
 	}
 	silent := lastError("it does not respond", "", "start it")
 	s := api.Status{Cluster: api.Cluster{Nodes: []api.Node{{ID: "b", LastError: silent}, {ID: "c", LastError: silent}}}}
-	if got := health.Judge(&s, time.Now()).Problems; len(got) != 2 {
+	if got := health.Evaluate(&s, time.Now()).Problems; len(got) != 2 {
 		t.Errorf("got %+v, want a problem for each node", got)
 	}
 }
 
-func TestJudge_ReportsOnlyUnacknowledgedLosses(t *testing.T) {
+func TestEvaluate_ReportsOnlyUnacknowledgedLosses(t *testing.T) {
 	for acknowledged, want := range map[int64]string{
 		0:  "12 delay messages (due 5m after each change) could not be sent, because Kafka had already deleted the original messages",
 		9:  "3 delay messages (due 5m after each change) could not be sent, because Kafka had already deleted the original messages",
@@ -107,7 +107,7 @@ func TestJudge_ReportsOnlyUnacknowledgedLosses(t *testing.T) {
 			Pipelines: []api.Pipeline{{Name: "shop", State: "streaming", Tables: []string{"public.t"}}},
 			Delays:    []api.Delay{{Topic: "t", DelayMS: 300000, Lost: 12, Acknowledged: acknowledged}},
 		}
-		if got := health.Judge(&s, time.Now()).Text; got != want {
+		if got := health.Evaluate(&s, time.Now()).Text; got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}

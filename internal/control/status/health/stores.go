@@ -24,7 +24,7 @@ func StoreActivities(s *api.Store) (all []Activity) {
 			a.Text += ": " + human.Count(int(f.Documents), "document")
 		}
 		if f.Documents >= 0 && f.Total > f.Documents {
-			a.Text, a.Share = a.Text+" of about "+human.Grouped(f.Total), float64(f.Documents)/float64(f.Total)
+			a.Text, a.Share = a.Text+" of about "+human.WithCommas(f.Total), float64(f.Documents)/float64(f.Total)
 		}
 		all = append(all, a)
 	}
@@ -37,17 +37,17 @@ func StoreActivities(s *api.Store) (all []Activity) {
 		all = append(all, a)
 	case v != nil:
 		a := Activity{Text: "was verified " + v.Ended.UTC().Format("2006-01-02 15:04 UTC"), Share: -1}
-		if !Differs(s) { // otherwise a Problem shows the counts
-			a.Text += ": " + Verified(&v.Counts)
+		if !HasUnrepairedDocuments(s) { // otherwise a Problem shows the counts
+			a.Text += ": " + FormatVerification(&v.Counts)
 		}
 		all = append(all, a)
 	}
 	if e := s.Embeddings; e != nil {
 		all = append(all, Activity{Share: -1, Text: fmt.Sprintf("has embedded %s with %s (%s cut), and reused %s; %s pending",
-			human.Count(int(e.Embedded), "text"), human.Count(int(e.Tokens), "token"), human.Grouped(int64(e.Cut)),
-			human.Count(int(e.Reused), "vector"), human.Grouped(e.Pending))})
+			human.Count(int(e.Embedded), "text"), human.Count(int(e.Tokens), "token"), human.WithCommas(int64(e.Cut)),
+			human.Count(int(e.Reused), "vector"), human.WithCommas(e.Pending))})
 	}
-	return slices.Concat(all, tableActivities(s.Tables), passActivities(s.Reconciliation))
+	return slices.Concat(all, tableActivities(s.Tables), reconciliationActivities(s.Reconciliation))
 }
 
 // ProblemsOf returns the problems of a store.
@@ -65,12 +65,12 @@ func ProblemsOf(s *api.Store) (found []Problem) {
 		})
 	}
 	if len(s.Refused) > 0 || s.MoreRefused {
-		found = append(found, refusals(s))
+		found = append(found, rejectedDocumentsProblem(s))
 	}
-	if Differs(s) {
-		found = append(found, difference(s))
+	if HasUnrepairedDocuments(s) {
+		found = append(found, verificationProblem(s))
 	}
-	found = slices.Concat(found, passProblems(s), driftProblems(s))
+	found = slices.Concat(found, reconciliationProblems(s), driftProblems(s))
 	for _, w := range s.Warnings {
 		found = append(found, problemOf(api.LastError{Fault: &w}, "store "+s.Name, about+": "))
 	}
@@ -84,7 +84,7 @@ func WaitingProblem(s *api.Store) Problem {
 	return p
 }
 
-func refusals(s *api.Store) Problem {
+func rejectedDocumentsProblem(s *api.Store) Problem {
 	b := storeButton("Retry", "The rejected documents will be reloaded from the database and written again.", api.SteerStore{Store: s.Name, Do: "retry"})
 	p := Problem{
 		What: "Store " + s.Name + " has rejected " + human.Count(len(s.Refused), "document"), Risk: "these documents are missing or stale",
@@ -99,19 +99,19 @@ func refusals(s *api.Store) Problem {
 	return p
 }
 
-func difference(s *api.Store) Problem {
+func verificationProblem(s *api.Store) Problem {
 	b := storeButton("Repair", "The store is compared with its query again. Wrong documents are rewritten, and extra documents are deleted.",
 		api.SteerStore{Store: s.Name, Do: "verify", Repair: true})
-	p := Problem{What: "Store " + s.Name + " differs from its query", Detail: Verified(&s.Verification.Counts), Fix: b.Command, Buttons: []Button{b}}
+	p := Problem{What: "Store " + s.Name + " differs from its query", Detail: FormatVerification(&s.Verification.Counts), Fix: b.Command, Buttons: []Button{b}}
 	if v := s.Verification; record.Withholds(v.Checked+v.Extra, v.Checked, 0) {
 		p.Fix = "check whether the store's table was emptied by mistake\nonly if the rows were deleted on purpose: " + p.Fix
 	}
 	return p
 }
 
-// Differs reports whether the last verification left wrong documents unrepaired. Documents that the
-// target rejected do not count, because a repair would not fix them.
-func Differs(s *api.Store) bool {
+// HasUnrepairedDocuments reports whether the last verification left wrong documents unrepaired.
+// Documents that the target rejected do not count, because a repair would not fix them.
+func HasUnrepairedDocuments(s *api.Store) bool {
 	v := s.Verification
 	if v == nil || v.Wrong() <= v.Repaired {
 		return false
@@ -121,36 +121,36 @@ func Differs(s *api.Store) bool {
 	})
 }
 
-// Verified formats the result of a verification.
-func Verified(c *record.Counts) string {
+// FormatVerification formats the result of a verification.
+func FormatVerification(c *record.Counts) string {
 	if c.Wrong() == 0 {
 		return "it matches its query (" + human.Count(int(c.Checked), "document") + " checked)"
 	}
 	text := fmt.Sprintf("%s checked: %s missing, %s different, %s extra",
-		human.Count(int(c.Checked), "document"), human.Grouped(c.Missing), human.Grouped(c.Different), human.Grouped(c.Extra))
+		human.Count(int(c.Checked), "document"), human.WithCommas(c.Missing), human.WithCommas(c.Different), human.WithCommas(c.Extra))
 	if c.Repaired > 0 {
-		text += ", " + human.Grouped(c.Repaired) + " repaired"
+		text += ", " + human.WithCommas(c.Repaired) + " repaired"
 	}
-	return text + " (examples: " + human.Joined(c.Examples, len(c.Examples)) + ")"
+	return text + " (examples: " + human.ListUpTo(c.Examples, len(c.Examples)) + ")"
 }
 
 // StoreProblems returns the problems of the stores, merged by cause.
 func StoreProblems(stores []api.Store) []Problem {
-	return once(storeProblems(&api.Status{Stores: stores}))
+	return mergeByCause(storeProblems(&api.Status{Stores: stores}))
 }
 
 func storeProblems(s *api.Status) (found []Problem) {
 	for i := range s.Stores {
 		found = append(found, ProblemsOf(&s.Stores[i])...)
 	}
-	if many := api.TooManyStores(len(s.Stores)); many != nil {
+	if many := api.StoreCountWarning(len(s.Stores)); many != nil {
 		found = append(found, Problem{What: "The cluster has too many stores", Detail: many.What, Risk: many.Risk, Fix: many.Fix})
 	}
 	return found
 }
 
-// unfilled returns the names of the stores that are not fully loaded yet.
-func unfilled(s *api.Status) (names []string) {
+// loadingStoreNames returns the names of the stores that are not fully loaded yet.
+func loadingStoreNames(s *api.Status) (names []string) {
 	for i := range s.Stores {
 		if s.Stores[i].State != api.StoreFollowing {
 			names = append(names, s.Stores[i].Name)

@@ -36,11 +36,11 @@ type Verdict struct {
 	Problems []Problem // grave problems first; empty if healthy
 }
 
-// Judge returns the verdict on a status, with every problem that needs an operator's attention.
-func Judge(s *api.Status, now time.Time) Verdict {
+// Evaluate returns the verdict on a status, with every problem that needs an operator's attention.
+func Evaluate(s *api.Status, now time.Time) Verdict {
 	found := slices.Concat(
-		brokenPipelines(s), silentNodes(s), slowPipelines(s), missingTables(s), refusedSchemas(s), failedBackfills(s, now),
-		storeProblems(s), openGaps(s), delayProblems(s), desertedTopics(s), idleConsumers(s),
+		pipelineErrorProblems(s), nodeProblems(s), pipelineLagProblems(s), missingTableProblems(s), rejectedSchemaProblems(s), backfillProblems(s, now),
+		storeProblems(s), openGapProblems(s), delayProblems(s), unusedTopicProblems(s), idleConsumerProblems(s),
 	)
 	slices.SortStableFunc(found, func(a, b Problem) int {
 		switch {
@@ -51,7 +51,7 @@ func Judge(s *api.Status, now time.Time) Verdict {
 		}
 		return 1
 	})
-	v := Verdict{Problems: once(found)}
+	v := Verdict{Problems: mergeByCause(found)}
 	if len(found) > 0 {
 		v.Text = found[0].What
 		return v
@@ -67,22 +67,22 @@ func Judge(s *api.Status, now time.Time) Verdict {
 		v.Text = "No pipeline status is available yet"
 	case len(starting) > 0:
 		v.Text = pipelinesText(starting, "is starting", "are starting")
-	case len(unfilled(s)) > 1:
-		v.Text = "New changes are being published, but stores " + human.Joined(unfilled(s), 3) + " are still loading"
-	case len(unfilled(s)) > 0:
-		v.Text = "New changes are being published, but store " + human.Joined(unfilled(s), 3) + " is still loading"
-	case sending(s) != "":
-		v.Text = "New changes are being published, but " + sending(s)
+	case len(loadingStoreNames(s)) > 1:
+		v.Text = "New changes are being published, but stores " + human.ListUpTo(loadingStoreNames(s), 3) + " are still loading"
+	case len(loadingStoreNames(s)) > 0:
+		v.Text = "New changes are being published, but store " + human.ListUpTo(loadingStoreNames(s), 3) + " is still loading"
+	case pendingBackfillsClause(s) != "":
+		v.Text = "New changes are being published, but " + pendingBackfillsClause(s)
 	case len(s.Pipelines) == 1:
-		v.Text = "All is well: pipeline " + s.Pipelines[0].Name + " publishes every change" + following(s.Stores)
+		v.Text = "All is well: pipeline " + s.Pipelines[0].Name + " publishes every change" + storesInSyncClause(s.Stores)
 	default:
-		v.Text = fmt.Sprintf("All is well: %s publish every change", human.Count(len(s.Pipelines), "pipeline")) + following(s.Stores)
+		v.Text = fmt.Sprintf("All is well: %s publish every change", human.Count(len(s.Pipelines), "pipeline")) + storesInSyncClause(s.Stores)
 	}
 	return v
 }
 
-// following returns the clause about stores that ends a healthy verdict.
-func following(stores []api.Store) string {
+// storesInSyncClause returns the clause about stores that ends a healthy verdict.
+func storesInSyncClause(stores []api.Store) string {
 	switch len(stores) {
 	case 0:
 		return ""
@@ -92,14 +92,14 @@ func following(stores []api.Store) string {
 	return ", and " + human.Count(len(stores), "store") + " are in sync"
 }
 
-// sending describes the backfills that are still closing gaps, or returns "" if there are none.
-// Consumers lack rows until those backfills finish.
-func sending(s *api.Status) string {
+// pendingBackfillsClause describes the backfills that are still closing gaps, or returns "" if
+// there are none. Consumers lack rows until those backfills finish.
+func pendingBackfillsClause(s *api.Status) string {
 	text := ""
 	for _, g := range s.Gaps {
 		switch {
 		case !g.Closing:
-		case g.FirstFill():
+		case g.IsInitialSnapshot():
 			return "the existing rows are still being sent"
 		default:
 			text = "tables with missed changes are still being resent"
@@ -117,8 +117,9 @@ func cutLast(s, sep string) (before, after string) {
 	return s[:at], s[at+len(sep):]
 }
 
-// alike groups elements by kind, in order of first appearance. It skips elements that have no kind.
-func alike[T any, K comparable](all []T, kindOf func(*T) (kind K, has bool)) (groups [][]*T) {
+// groupBy groups elements by kind, in order of first appearance. It skips elements that have no
+// kind.
+func groupBy[T any, K comparable](all []T, kindOf func(*T) (kind K, has bool)) (groups [][]*T) {
 	at := map[K]int{}
 	for i := range all {
 		kind, has := kindOf(&all[i])
@@ -135,10 +136,10 @@ func alike[T any, K comparable](all []T, kindOf func(*T) (kind K, has bool)) (gr
 	return groups
 }
 
-// brokenPipelines returns the errors of the pipelines, grouped because pipelines often share an
-// error, such as an unreachable Kafka or a cluster without a leader.
-func brokenPipelines(s *api.Status) (found []Problem) {
-	for _, group := range alike(s.Pipelines, func(p *api.Pipeline) ([2]string, bool) { return [2]string{p.Shown(), p.Error}, p.Error != "" }) {
+// pipelineErrorProblems returns the errors of the pipelines, grouped because pipelines often share
+// an error, such as an unreachable Kafka or a cluster without a leader.
+func pipelineErrorProblems(s *api.Status) (found []Problem) {
+	for _, group := range groupBy(s.Pipelines, func(p *api.Pipeline) ([2]string, bool) { return [2]string{p.Shown(), p.Error}, p.Error != "" }) {
 		var names []string
 		grave := false
 		for _, p := range group {
@@ -158,7 +159,7 @@ func brokenPipelines(s *api.Status) (found []Problem) {
 		default:
 			about = pipelinesText(names, "is waiting: ", "are waiting: ")
 		}
-		p := problemOf(group[0].LastError, "pipeline "+human.Joined(names, 5), about)
+		p := problemOf(group[0].LastError, "pipeline "+human.ListUpTo(names, 5), about)
 		for _, name := range names {
 			if b := resumeButton(name); strings.HasSuffix(p.Fix, b.Command) {
 				p.Buttons = append(p.Buttons, b)
@@ -177,10 +178,10 @@ func pipelinesText(names []string, one, several string) string {
 	if len(names) == 1 {
 		return "Pipeline " + names[0] + " " + one
 	}
-	return "Pipelines " + human.Joined(names, 5) + " " + several
+	return "Pipelines " + human.ListUpTo(names, 5) + " " + several
 }
 
-func silentNodes(s *api.Status) (found []Problem) {
+func nodeProblems(s *api.Status) (found []Problem) {
 	for _, n := range s.Cluster.Nodes {
 		if n.Error == "" {
 			continue
@@ -197,7 +198,7 @@ func silentNodes(s *api.Status) (found []Problem) {
 	return found
 }
 
-func slowPipelines(s *api.Status) (found []Problem) {
+func pipelineLagProblems(s *api.Status) (found []Problem) {
 	for i := range s.Pipelines {
 		p := &s.Pipelines[i]
 		if p.Error != "" || p.LagSeconds < maxLag {
@@ -219,11 +220,11 @@ func slowPipelines(s *api.Status) (found []Problem) {
 
 func delayProblems(s *api.Status) (found []Problem) {
 	for _, d := range SumDelays(s.Delays) {
-		due := "(due " + human.Span(d.DelayMS) + " after each change)"
+		due := "(due " + human.Duration(d.DelayMS) + " after each change)"
 		for _, e := range d.Errors {
 			which := due
 			if len(e.Topics) < len(d.Topics) {
-				which = "of " + human.Joined(e.Topics, 3) + " " + which
+				which = "of " + human.ListUpTo(e.Topics, 3) + " " + which
 			}
 			found = append(found, problemOf(e.LastError, "the delay messages "+which, "The delay messages "+which+" are blocked: "))
 		}
@@ -237,7 +238,7 @@ func delayProblems(s *api.Status) (found []Problem) {
 			found = append(found, Problem{
 				What: human.Count(int(d.Lost), "delay message") + " " + due + " could not be sent, " +
 					"because Kafka had already deleted the original messages",
-				Detail: "affected topics: " + human.Joined(d.lossy(), 3),
+				Detail: "affected topics: " + human.ListUpTo(d.topicsWithLosses(), 3),
 				Fix: "resend the rows with 'kafkasync backfill start', unless they were already resent or no consumer needs them\nthen " +
 					"clear this warning: " + api.Acknowledge{}.CommandLine(),
 				Buttons: []Button{acknowledgeButton()},
@@ -247,9 +248,9 @@ func delayProblems(s *api.Status) (found []Problem) {
 	return found
 }
 
-// desertedTopics reports the topics that no table is routed to any more. It does so only while
+// unusedTopicProblems reports the topics that no table is routed to any more. It does so only while
 // delay messages are pending, because the topics of dropped tables stay in the status.
-func desertedTopics(s *api.Status) (found []Problem) {
+func unusedTopicProblems(s *api.Status) (found []Problem) {
 	var topics []string
 	for _, d := range s.Delays {
 		if d.Deserted && d.Waiting > 0 && !slices.Contains(topics, d.Topic) {
@@ -261,7 +262,7 @@ func desertedTopics(s *api.Status) (found []Problem) {
 	}
 	which := "topic " + topics[0]
 	if len(topics) > 1 {
-		which = "the topics " + human.Joined(topics, 3)
+		which = "the topics " + human.ListUpTo(topics, 3)
 	}
 	return []Problem{{
 		What: "Consumers of " + which + " get no new messages", Detail: "the table was renamed, dropped or routed to a different topic",
@@ -270,7 +271,7 @@ func desertedTopics(s *api.Status) (found []Problem) {
 	}}
 }
 
-func idleConsumers(s *api.Status) (found []Problem) {
+func idleConsumerProblems(s *api.Status) (found []Problem) {
 	for i := range s.Consumers {
 		c := &s.Consumers[i]
 		if c.Behind == 0 || c.IdleSeconds < maxIdle {

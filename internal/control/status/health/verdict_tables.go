@@ -14,7 +14,7 @@ import (
 // maxFixes is how many fixes of one problem are listed.
 const maxFixes = 20
 
-func missingTables(s *api.Status) (found []Problem) {
+func missingTableProblems(s *api.Status) (found []Problem) {
 	for _, p := range s.Pipelines {
 		if p.State == "streaming" && len(p.Tables)+len(p.Uncovered) == 0 {
 			found = append(found, Problem{
@@ -29,12 +29,12 @@ func missingTables(s *api.Status) (found []Problem) {
 		all := make([]Problem, len(p.Uncovered))
 		for i, u := range p.Uncovered {
 			all[i] = UncoveredProblem(u)
-			all[i].Detail = extended(all[i].What, ": ", all[i].Detail)
+			all[i].Detail = appendIfMissing(all[i].What, ": ", all[i].Detail)
 			if len(all) > 1 && !strings.Contains(all[i].Detail, u.Table) {
 				all[i].Detail = u.Table + ": " + all[i].Detail
 			}
 		}
-		one := merged(all)
+		one := mergeProblems(all)
 		one.What = fmt.Sprintf("Table %s of pipeline %s is not fully published", p.Uncovered[0].Table, p.Name)
 		if len(all) > 1 {
 			one.What = fmt.Sprintf("%s of pipeline %s are not fully published", human.Count(len(all), "table"), p.Name)
@@ -45,9 +45,9 @@ func missingTables(s *api.Status) (found []Problem) {
 	return found
 }
 
-// refusedSchemas warns of rejected schema changes before they block their pipeline. After that, the
-// pipeline's error reports them.
-func refusedSchemas(s *api.Status) (found []Problem) {
+// rejectedSchemaProblems warns of rejected schema changes before they block their pipeline. After
+// that, the pipeline's error reports them.
+func rejectedSchemaProblems(s *api.Status) (found []Problem) {
 	for i := range s.Pipelines {
 		p := &s.Pipelines[i]
 		for _, f := range p.RefusedSchemas {
@@ -59,21 +59,21 @@ func refusedSchemas(s *api.Status) (found []Problem) {
 	return found
 }
 
-// merged combines problems of one kind: it returns the first one that has a fix, with the fixes of
-// all.
-func merged(all []Problem) Problem {
+// mergeProblems combines problems of one kind: it returns the first one that has a fix, with the
+// fixes of all.
+func mergeProblems(all []Problem) Problem {
 	one := all[max(0, slices.IndexFunc(all, func(p Problem) bool { return p.Fix != "" }))]
 	fixes := make([]string, len(all))
 	for i := range all {
 		fixes[i] = all[i].Fix
 	}
-	one.Fix = joinedFixes(fixes)
+	one.Fix = joinFixes(fixes)
 	return one
 }
 
-// joinedFixes lists the distinct fixes, one per line, so that the statements can be run as a
+// joinFixes lists the distinct fixes, one per line, so that the statements can be run as a
 // script. A trailing SQL comment that all fixes share is kept only on the last one.
-func joinedFixes(fixes []string) string {
+func joinFixes(fixes []string) string {
 	const remark = " -- "
 	var different []string
 	seen := map[string]bool{"": true}
@@ -95,14 +95,14 @@ func joinedFixes(fixes []string) string {
 	}
 	text := strings.Join(listed, "\n")
 	if more := len(different) - len(listed); more > 0 {
-		text += fmt.Sprintf("\n-- and %s more, which will be listed once you have run the statements above", human.Grouped(int64(more)))
+		text += fmt.Sprintf("\n-- and %s more, which will be listed once you have run the statements above", human.WithCommas(int64(more)))
 	}
 	return text
 }
 
-// failedBackfills returns the errors of backfills, except those replaced by a newer backfill of the
-// same table. The errors of one pipeline are merged, because they usually have the same cause.
-func failedBackfills(s *api.Status, now time.Time) (found []Problem) {
+// backfillProblems returns the errors of backfills, except those replaced by a newer backfill of
+// the same table. The errors of one pipeline are merged, because they usually have the same cause.
+func backfillProblems(s *api.Status, now time.Time) (found []Problem) {
 	type kind struct {
 		pipeline string
 		ended    bool
@@ -112,7 +112,7 @@ func failedBackfills(s *api.Status, now time.Time) (found []Problem) {
 		key := [3]string{b.Pipeline, b.Table, b.For}
 		replaced[b.ID], newer[key] = newer[key], true
 	}
-	for _, of := range alike(s.Backfills, func(b *api.Backfill) (kind, bool) {
+	for _, of := range groupBy(s.Backfills, func(b *api.Backfill) (kind, bool) {
 		shownFor := failedShownFor
 		if b.Why == "touch" {
 			shownFor = failedTouchShownFor
@@ -127,9 +127,9 @@ func failedBackfills(s *api.Status, now time.Time) (found []Problem) {
 		if of[0].Ended != nil {
 			does, do = "has failed", "have failed"
 		}
-		one := merged(all)
+		one := mergeProblems(all)
 		if len(of) > 1 {
-			one.Detail = "for example, " + extended(one.What, ": ", one.Detail)
+			one.Detail = "for example, " + appendIfMissing(one.What, ": ", one.Detail)
 			one.What = fmt.Sprintf("%s of pipeline %s %s", one.who, of[0].Pipeline, do)
 			if slices.ContainsFunc(all, func(p Problem) bool { return p.cause != one.cause }) {
 				one.cause = ""
@@ -137,14 +137,15 @@ func failedBackfills(s *api.Status, now time.Time) (found []Problem) {
 		} else {
 			one = problemOf(of[0].LastError, "the backfill of "+of[0].Table, fmt.Sprintf("Backfill %d of %s %s: ", of[0].ID, of[0].Table, does))
 		}
-		one.Fix = extended(one.Fix, "\n", dismissal(of))
+		one.Fix = appendIfMissing(one.Fix, "\n", acknowledgeFailuresFix(of))
 		found = append(found, one)
 	}
 	return found
 }
 
-// dismissal returns the commands that acknowledge failed backfills, or "" if all are only waiting.
-func dismissal(all []*api.Backfill) string {
+// acknowledgeFailuresFix returns the commands that acknowledge failed backfills, or "" if all are
+// only waiting.
+func acknowledgeFailuresFix(all []*api.Backfill) string {
 	var commands []string
 	for _, b := range all {
 		if b.State == "failed" && b.Table != "" { // a backfill without a table was stored by a later release
@@ -154,12 +155,13 @@ func dismissal(all []*api.Backfill) string {
 	if len(commands) == 0 {
 		return ""
 	}
-	return "to acknowledge the failure: " + joinedFixes(commands)
+	return "to acknowledge the failure: " + joinFixes(commands)
 }
 
-// openGaps returns the gaps that no backfill is closing, as one problem per pipeline and cause.
-func openGaps(s *api.Status) (found []Problem) {
-	for _, gaps := range alike(s.Gaps, func(g *api.Gap) ([2]string, bool) { return [2]string{g.Pipeline, g.Cause}, g.IsProblem() }) {
+// openGapProblems returns the gaps that no backfill is closing, as one problem per pipeline and
+// cause.
+func openGapProblems(s *api.Status) (found []Problem) {
+	for _, gaps := range groupBy(s.Gaps, func(g *api.Gap) ([2]string, bool) { return [2]string{g.Pipeline, g.Cause}, g.IsProblem() }) {
 		first, tables := gaps[0], map[string]bool{}
 		var fixes []string
 		var all []api.Gap
@@ -171,17 +173,17 @@ func openGaps(s *api.Status) (found []Problem) {
 			what = human.Count(len(tables), "table") + " of pipeline " + first.Pipeline
 		}
 		found = append(found, Problem{
-			What: "Changes to " + what + " were not published", Detail: first.Cause + " (" + ranges(all, len(tables) > 1) + ")", Fix: joinedFixes(fixes),
+			What: "Changes to " + what + " were not published", Detail: first.Cause + " (" + formatGapRanges(all, len(tables) > 1) + ")", Fix: joinFixes(fixes),
 		})
 	}
 	return found
 }
 
-// ranges formats the start and end positions of gaps and, if named is true, their tables.
-func ranges(gaps []api.Gap, named bool) string {
+// formatGapRanges formats the start and end positions of gaps and, if named is true, their tables.
+func formatGapRanges(gaps []api.Gap, named bool) string {
 	const maxListed = 10
 	var texts []string
-	all := alike(gaps, func(g *api.Gap) ([2]string, bool) { return [2]string{g.From, g.To}, true })
+	all := groupBy(gaps, func(g *api.Gap) ([2]string, bool) { return [2]string{g.From, g.To}, true })
 	for _, same := range all[:min(len(all), maxListed)] {
 		first := same[0]
 		text := "from " + cmp.Or(first.From, "the beginning") + " to " + cmp.Or(first.To, "now")
@@ -190,7 +192,7 @@ func ranges(gaps []api.Gap, named bool) string {
 			for i, g := range same {
 				tables[i] = g.Table
 			}
-			text = human.Joined(tables, 3) + " " + text
+			text = human.ListUpTo(tables, 3) + " " + text
 		}
 		texts = append(texts, text)
 	}

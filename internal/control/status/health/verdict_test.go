@@ -14,7 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestJudge_ReturnsVerdict(t *testing.T) {
+func TestEvaluate_SummarizesClusterHealth(t *testing.T) {
 	now := time.Date(2026, 11, 21, 10, 30, 0, 0, time.UTC)
 	yesterday := now.Add(-25 * time.Hour)
 	earlier := now.Add(-2 * time.Hour)
@@ -163,7 +163,7 @@ func TestJudge_ReturnsVerdict(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			got := health.Judge(&tt.status, now)
+			got := health.Evaluate(&tt.status, now)
 			text, grave := got.Text, false
 			if len(got.Problems) > 0 {
 				text = strings.TrimSuffix(text+": "+got.Problems[0].Detail, ": ")
@@ -180,15 +180,15 @@ func lastError(what, risk, fix string) api.LastError {
 	return api.LastErrorOf(&kafkasync.Fault{What: what, Risk: risk, Fix: fix})
 }
 
-func TestJudge_ReportsRejectedSchemaBeforePipelineWaits(t *testing.T) {
+func TestEvaluate_ReportsRejectedSchemaBeforePipelineWaits(t *testing.T) {
 	refused := kafkasync.Fault{What: "subject products-value does not take the schema", Fix: "give the rule another topic"}
 	status := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "streaming", Tables: []string{"public.products"}, RefusedSchemas: []kafkasync.Fault{refused}}}}
-	if got := health.Judge(&status, time.Now()).Problems; len(got) != 1 || got[0].Detail != refused.What || got[0].Fix != refused.Fix {
+	if got := health.Evaluate(&status, time.Now()).Problems; len(got) != 1 || got[0].Detail != refused.What || got[0].Fix != refused.Fix {
 		t.Errorf("got %+v, want the refusal with its fix", got)
 	}
 }
 
-func TestStoreProblems_WarnsAboveMeasuredStores(t *testing.T) {
+func TestStoreProblems_WarnsOfMoreStoresThanBenchmarked(t *testing.T) {
 	for stores, want := range map[int]int{api.MeasuredStores: 0, api.MeasuredStores + 1: 1} {
 		all := slices.Repeat([]api.Store{{Name: "search", State: api.StoreFollowing}}, stores)
 		if got := health.StoreProblems(all); len(got) != want {

@@ -48,7 +48,7 @@ func (b *Repository) Start(ctx context.Context, tables []string, o api.StartBack
 	case len(failed) == 0:
 		return started, nil
 	case len(failed) == len(tables):
-		return nil, cluster.LeaderError(failed[0])
+		return nil, cluster.RefusalIfNoLeader(failed[0])
 	default:
 		return nil, fmt.Errorf("%d of %d backfills could not be started (the others are running): %w", len(failed), len(tables), failed[0])
 	}

@@ -64,14 +64,14 @@ func (b *Repository) Ready(ctx context.Context, touched bool) error {
 	if state.Backfilled && known {
 		return nil
 	}
-	replies := cluster.Poll[cluster.SelfReport](ctx, b.Raft, cluster.Others(state), cluster.AskSelf, nil)
-	if fault := Unsupported(replies); fault != nil && !state.Backfilled {
+	replies := cluster.Poll[cluster.SelfReport](ctx, b.Raft, cluster.OtherNodeIDs(state), cluster.AskSelf, nil)
+	if fault := CheckBackfillSupport(replies); fault != nil && !state.Backfilled {
 		return fault
 	}
 	if !touched {
 		return nil
 	}
-	if fault := cluster.OlderThan(touchesSince, "touches", replies); fault != nil {
+	if fault := cluster.OutdatedNodesFault(touchesSince, "touches", replies); fault != nil {
 		return fault
 	}
 	b.mu.Lock()
@@ -83,9 +83,9 @@ func (b *Repository) Ready(ctx context.Context, touched bool) error {
 	return nil
 }
 
-// Unsupported returns a fault if a node cannot read backfill commands or did not reply, and
-// otherwise nil.
-func Unsupported(replies map[string]cluster.Reply[cluster.SelfReport]) *kafkasync.Fault {
+// CheckBackfillSupport returns a fault if a node cannot read backfill commands or did not reply,
+// and otherwise nil.
+func CheckBackfillSupport(replies map[string]cluster.Reply[cluster.SelfReport]) *kafkasync.Fault {
 	for _, id := range slices.Sorted(maps.Keys(replies)) {
 		if r := replies[id]; r.Err != nil {
 			return &kafkasync.Fault{
@@ -95,7 +95,7 @@ func Unsupported(replies map[string]cluster.Reply[cluster.SelfReport]) *kafkasyn
 			}
 		}
 	}
-	return cluster.OlderThan(raftstate.BackfillsSince, "backfills", replies)
+	return cluster.OutdatedNodesFault(raftstate.BackfillsSince, "backfills", replies)
 }
 
 // View implements backfill.Repository.

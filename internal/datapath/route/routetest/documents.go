@@ -16,10 +16,10 @@ type Loadable interface {
 	NewLoader(checkpoint func() source.Position) source.Loader
 }
 
-// SameDocuments fails the test unless each row of the tables can be loaded as a document by its
-// message key, under every encoding. The document must have the same values as the message, except
-// in JSON columns. open returns a source that uses the given selector.
-func SameDocuments(t *testing.T, open func(source.Selector) Loadable, rules []route.Rule, tables []string) {
+// AssertDocumentsMatchRows fails the test unless each row of the tables can be loaded as a document
+// by its message key, under every encoding. The document must have the same values as the message,
+// except in JSON columns. open returns a source that uses the given selector.
+func AssertDocumentsMatchRows(t *testing.T, open func(source.Selector) Loadable, rules []route.Rule, tables []string) {
 	t.Helper()
 	for _, enc := range []route.Encoding{{}, {BigintAsString: true, BinaryAsBase64: true}} {
 		router, err := route.New("shop", rules, enc)
@@ -50,7 +50,7 @@ func SameDocuments(t *testing.T, open func(source.Selector) Loadable, rules []ro
 			if got, _, err := documents.Keys(t.Context(), "", maxRows); err != nil || !slices.Equal(got, keys) {
 				t.Errorf("%s: got the keys %.100q and %v, want %.100q", table, got, err, keys)
 			}
-			sameValues(t, documents, enc, keys, rows.Changes)
+			assertSameValues(t, documents, enc, keys, rows.Changes)
 		}
 		loader.Close(t.Context())
 		if err := reader.Close(); err != nil {
@@ -59,7 +59,7 @@ func SameDocuments(t *testing.T, open func(source.Selector) Loadable, rules []ro
 	}
 }
 
-func sameValues(t *testing.T, documents source.Documents, enc route.Encoding, keys []string, rows []source.Change) {
+func assertSameValues(t *testing.T, documents source.Documents, enc route.Encoding, keys []string, rows []source.Change) {
 	t.Helper()
 	table, found := rows[0].Table, make([]bool, len(keys))
 	err := documents.Load(t.Context(), keys, func(i int, fields []source.Field, refused error) error {

@@ -11,10 +11,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// surviveFormats fails the test unless the WAL or binlog, the pages and the description of a table
-// agree on its column types, and each value survives a round trip through each format, compared
-// with plain JSON.
-func surviveFormats(t *testing.T, s source.Readable, rules []route.Rule, logged, read []source.Change) {
+// assertFormatsRoundTrip fails the test unless the WAL or binlog, the pages and the description of
+// a table agree on its column types, and each value survives a round trip through each format,
+// compared with plain JSON.
+func assertFormatsRoundTrip(t *testing.T, s source.Readable, rules []route.Rule, logged, read []source.Change) {
 	t.Helper()
 	table := logged[0].Table
 	describer, ok := s.(source.Describer)
@@ -30,9 +30,9 @@ func surviveFormats(t *testing.T, s source.Readable, rules []route.Rule, logged,
 			t.Errorf("%s.%s: got type %v from its rows and %v from its description, want %v as in the log", table.Name, column, paged, now, want)
 		}
 	}
-	plain := values(t, rules, "", logged)
+	plain := roundTripValues(t, rules, "", logged)
 	for _, format := range []string{route.Avro, route.Protobuf, route.JSONSchema} {
-		for i, got := range values(t, rules, format, logged) {
+		for i, got := range roundTripValues(t, rules, format, logged) {
 			if !slices.Equal(got, plain[i]) {
 				t.Errorf("%s: got %.300q back from %s, want %.300q", table.Name, got, format, plain[i])
 			}
@@ -40,9 +40,9 @@ func surviveFormats(t *testing.T, s source.Readable, rules []route.Rule, logged,
 	}
 }
 
-// values returns the payload values of each change, after encoding them in a format and decoding
-// them with the format's schema text.
-func values(t *testing.T, rules []route.Rule, format string, changes []source.Change) (all [][]string) {
+// roundTripValues returns the payload values of each change, after encoding them in a format and
+// decoding them with the format's schema text.
+func roundTripValues(t *testing.T, rules []route.Rule, format string, changes []source.Change) (all [][]string) {
 	t.Helper()
 	rules = slices.Clone(rules)
 	for i := range rules {
@@ -54,7 +54,7 @@ func values(t *testing.T, rules []route.Rule, format string, changes []source.Ch
 	}
 	read := func(value []byte, _ route.Encoding) ([]byte, error) { return value, nil }
 	router.UseSchemas(func(p route.Payload) (route.Encoder, error) {
-		made, err := schema.Of(&p)
+		made, err := schema.FromPayload(&p)
 		if err != nil {
 			return nil, err
 		}
@@ -75,14 +75,14 @@ func values(t *testing.T, rules []route.Rule, format string, changes []source.Ch
 		if err != nil {
 			t.Fatalf("%s: reading %.300q as %s: %v", changes[i].Table.Name, made[0].Value, format, err)
 		}
-		all = append(all, properties(t, text))
+		all = append(all, jsonObjectValues(t, text))
 	}
 	return all
 }
 
-// properties returns the values of a JSON object in order. It omits the names, which a format may
-// change.
-func properties(t *testing.T, object []byte) (all []string) {
+// jsonObjectValues returns the values of a JSON object in order. It omits the names, which a format
+// may change.
+func jsonObjectValues(t *testing.T, object []byte) (all []string) {
 	t.Helper()
 	d := json.NewDecoder(bytes.NewReader(object))
 	_, err := d.Token()

@@ -11,11 +11,11 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// SameMessages reads tables page by page, and fails the test unless their rows produce the same
-// messages as the changes from the WAL or binlog: the same topic, key and value, byte for byte,
-// under every encoding. The changes must have created all rows of their tables. Their values must
-// also survive a round trip through every format with a schema.
-func SameMessages(t *testing.T, s source.Readable, rules []route.Rule, created []source.Change) {
+// AssertLogAndTableAgree reads tables page by page, and fails the test unless their rows produce
+// the same messages as the changes from the WAL or binlog: the same topic, key and value, byte for
+// byte, under every encoding. The changes must have created all rows of their tables. Their values
+// must also survive a round trip through every format with a schema.
+func AssertLogAndTableAgree(t *testing.T, s source.Readable, rules []route.Rule, created []source.Change) {
 	t.Helper()
 	logged := map[string][]source.Change{}
 	for _, c := range created {
@@ -32,9 +32,9 @@ func SameMessages(t *testing.T, s source.Readable, rules []route.Rule, created [
 	}()
 	for table, changes := range logged {
 		read := readTable(t, reader, table, len(changes))
-		surviveFormats(t, s, rules, changes, read)
+		assertFormatsRoundTrip(t, s, rules, changes, read)
 		for _, enc := range []route.Encoding{{}, {BigintAsString: true, BinaryAsBase64: true}} {
-			got, want := messages(t, rules, enc, read), messages(t, rules, enc, changes)
+			got, want := sortedMessageTexts(t, rules, enc, read), sortedMessageTexts(t, rules, enc, changes)
 			for _, m := range got {
 				if at, found := slices.BinarySearch(want, m); found {
 					want = slices.Delete(want, at, at+1)
@@ -69,8 +69,8 @@ func readTable(t *testing.T, reader source.Reader, table string, n int) (all []s
 	return all
 }
 
-// messages returns the messages of the changes as text, sorted.
-func messages(t *testing.T, rules []route.Rule, enc route.Encoding, changes []source.Change) (texts []string) {
+// sortedMessageTexts returns the messages of the changes as text, sorted.
+func sortedMessageTexts(t *testing.T, rules []route.Rule, enc route.Encoding, changes []source.Change) (texts []string) {
 	t.Helper()
 	router, err := route.New("shop", rules, enc)
 	if err != nil {

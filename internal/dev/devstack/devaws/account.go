@@ -48,7 +48,7 @@ type key struct {
 func NewAccount(t testing.TB, lifetime time.Duration) *Account {
 	t.Helper()
 	a := &Account{dir: t.TempDir(), lifetime: lifetime, keys: map[string]*key{}}
-	server := httptest.NewServer(http.HandlerFunc(a.issue))
+	server := httptest.NewServer(http.HandlerFunc(a.issueCredentials))
 	t.Cleanup(server.Close)
 	a.url = server.URL
 	return a
@@ -82,7 +82,7 @@ func (a *Account) Setenv(t testing.TB) {
 	}
 }
 
-func (a *Account) issue(w http.ResponseWriter, r *http.Request) {
+func (a *Account) issueCredentials(w http.ResponseWriter, r *http.Request) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.down {

@@ -20,13 +20,13 @@ import (
 // stand-in requires TLS, and an IAM token as the password.
 func (a *Account) Postgres(t testing.TB, server string) string {
 	t.Helper()
-	return a.proxy(t, server, (*handshake).postgres)
+	return a.proxy(t, server, (*handshake).authenticatePostgres)
 }
 
 // MySQL is like Postgres, for a MySQL or MariaDB server whose user has no password.
 func (a *Account) MySQL(t testing.TB, server string) string {
 	t.Helper()
-	return a.proxy(t, server, (*handshake).mysql)
+	return a.proxy(t, server, (*handshake).authenticateMySQL)
 }
 
 // DropDatabaseConnections closes all connections to the RDS stand-ins, as a failover does. From
@@ -100,7 +100,7 @@ func (l *handshake) forward(authenticate func(*handshake) error) {
 	_, _ = l.client.Close(), l.server.Close()
 }
 
-func (l *handshake) postgres() error {
+func (l *handshake) authenticatePostgres() error {
 	first, err := pgproto3.NewBackend(l.client, l.client).ReceiveStartupMessage()
 	if _, secure := first.(*pgproto3.SSLRequest); !secure {
 		return errors.Join(err, errors.New("the client has not asked for TLS"))
@@ -140,9 +140,9 @@ const (
 	mysqlAuthSwitch = 0xfe
 )
 
-// mysql forwards the server's greeting, makes the client switch to mysql_clear_password as RDS
-// does, and authenticates to the server without a password.
-func (l *handshake) mysql() error {
+// authenticateMySQL forwards the server's greeting, makes the client switch to mysql_clear_password
+// as RDS does, and authenticates to the server without a password.
+func (l *handshake) authenticateMySQL() error {
 	client, server := &packets{conn: l.client}, &packets{conn: l.server}
 	greeting := server.read()
 	if server.err != nil {

@@ -50,7 +50,7 @@ func (a *Account) verify(service string, s *signed) (expires time.Time, err erro
 		return expires, fmt.Errorf("the credential has the wrong scope %s", scope)
 	case k == nil || k.session != s.session:
 		return expires, errors.New("the security token is invalid")
-	case s.signature != s.expected(k.secret, scope):
+	case s.signature != s.expectedSignature(k.secret, scope):
 		return expires, errors.New("the signature does not match")
 	case !time.Now().Before(k.expires), k.expiredForRDS && service == "rds-db":
 		return expires, errors.New("the security token is expired")
@@ -64,7 +64,7 @@ func (a *Account) verify(service string, s *signed) (expires time.Time, err erro
 	return expires, nil
 }
 
-func (s *signed) expected(secret, scope string) string {
+func (s *signed) expectedSignature(secret, scope string) string {
 	var headers strings.Builder
 	for name := range strings.SplitSeq(s.headers, ";") {
 		value := strings.Join(s.header.Values(name), ",")

@@ -56,9 +56,9 @@ func (p *Provider) Fail(fault Fault) {
 	p.fault = fault
 }
 
-// Take returns the number of texts, other than the probe, that were answered since the last call,
-// and the number of requests.
-func (p *Provider) Take() (texts, requests int) {
+// TakeCounts returns the number of texts, other than the probe, that were answered since the last
+// call, and the number of requests.
+func (p *Provider) TakeCounts() (texts, requests int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	texts, requests, p.texts, p.requests = p.texts, p.requests, 0, 0
@@ -90,29 +90,29 @@ func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	p.mu.Unlock()
 	switch key := strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer "); {
 	case r.Method != http.MethodPost || r.URL.Path != "/v1/embeddings":
-		refuse(w, http.StatusNotFound, "no such route, with the key "+key)
+		writeError(w, http.StatusNotFound, "no such route, with the key "+key)
 	case key != p.APIKey:
-		refuse(w, http.StatusUnauthorized, "wrong key: "+key)
+		writeError(w, http.StatusUnauthorized, "wrong key: "+key)
 	case err != nil || len(in.Input) == 0 || len(in.Input) > 2048 || slices.Contains(in.Input, ""):
-		refuse(w, http.StatusBadRequest, "invalid input")
+		writeError(w, http.StatusBadRequest, "invalid input")
 	case fault == RateLimited:
 		w.Header().Set("Retry-After", strconv.Itoa(RetryAfter))
-		refuse(w, http.StatusTooManyRequests, "rate limit reached")
+		writeError(w, http.StatusTooManyRequests, "rate limit reached")
 	case fault == Broken || strings.Contains(strings.Join(in.Input, " "), Poison):
-		refuse(w, http.StatusInternalServerError, "cannot process the input")
+		writeError(w, http.StatusInternalServerError, "cannot process the input")
 	case fault == Silent:
 		<-r.Context().Done()
 	default:
-		p.answer(w, &in, fault)
+		p.writeEmbeddings(w, &in, fault)
 	}
 }
 
-func refuse(w http.ResponseWriter, status int, message string) {
+func writeError(w http.ResponseWriter, status int, message string) {
 	w.WriteHeader(status)
 	_ = json.NewEncoder(w).Encode(map[string]any{"error": map[string]any{"message": message}}) // the client may be gone
 }
 
-func (p *Provider) answer(w http.ResponseWriter, in *request, fault Fault) {
+func (p *Provider) writeEmbeddings(w http.ResponseWriter, in *request, fault Fault) {
 	model, dimensions, tokens := in.Model, p.Dimensions, 0
 	if fault == OtherModel {
 		model = "other"

@@ -14,9 +14,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Unlead makes a single-broker cluster report the given partitions of a topic as leaderless, until
-// lead is called. A real cluster does so when all replicas of a partition are down.
-func Unlead(t testing.TB, cluster *kfake.Cluster, topic string, partitions ...int32) (lead func()) {
+// RemoveLeaders makes a single-broker cluster report the given partitions of a topic as leaderless,
+// until lead is called. A real cluster does so when all replicas of a partition are down.
+func RemoveLeaders(t testing.TB, cluster *kfake.Cluster, topic string, partitions ...int32) (lead func()) {
 	t.Helper()
 	host, text, err := net.SplitHostPort(cluster.ListenAddrs()[0])
 	if err != nil {
@@ -55,9 +55,9 @@ func Unlead(t testing.TB, cluster *kfake.Cluster, topic string, partitions ...in
 	return func() { led.Store(true) }
 }
 
-// Delay makes a cluster delay its responses to the given request types, as a busy broker does,
-// until hurry is called.
-func Delay(cluster *kfake.Cluster, delay time.Duration, keys ...kmsg.Key) (hurry func()) {
+// DelayResponses makes a cluster delay its responses to the given request types, as a busy broker
+// does, until hurry is called.
+func DelayResponses(cluster *kfake.Cluster, delay time.Duration, keys ...kmsg.Key) (hurry func()) {
 	var hurried atomic.Bool
 	for _, key := range keys {
 		cluster.ControlKey(key.Int16(), func(kmsg.Request) (kmsg.Response, error, bool) {

@@ -48,7 +48,7 @@ func (s *shared[S]) get(t testing.TB, start func(context.Context) (S, error), ne
 	if s.err != nil {
 		t.Fatal(s.err)
 	}
-	limit(t)
+	panicIfTestHangs(t)
 	return s.server
 }
 
@@ -85,9 +85,9 @@ const limitVariable = "DEVTEST_LIMIT"
 
 var limited sync.Map //nolint:gochecknoglobals // by test, when its limit ends
 
-// limit panics if the test takes too long. The message names the test and shows where it is
-// blocked.
-func limit(t testing.TB) {
+// panicIfTestHangs panics if the test takes too long. The message names the test and shows where it
+// is blocked.
+func panicIfTestHangs(t testing.TB) {
 	longest, err := time.ParseDuration(os.Getenv(limitVariable))
 	if err != nil {
 		return
@@ -141,14 +141,15 @@ func Main(m *testing.M, last ...func() error) {
 	os.Exit(code)
 }
 
-// Need installs components for a test that starts its own servers. It starts no shared server.
-func Need(t testing.TB, components ...devstack.Component) {
+// InstallComponents installs components for a test that starts its own servers. It starts no shared
+// server.
+func InstallComponents(t testing.TB, components ...devstack.Component) {
 	t.Helper()
 	tier.Default(t, tier.Integration)
 	if err := devstack.Install(t.Context(), os.Stderr, components...); err != nil {
 		t.Fatal(err)
 	}
-	limit(t)
+	panicIfTestHangs(t)
 }
 
 // Postgres returns the process's Postgres. A test that stops or configures its server
@@ -261,7 +262,7 @@ func Database(t testing.TB) string {
 // DatabaseOn is like Database, on a server that must outlive the test.
 func DatabaseOn(t testing.TB, server *devstack.Postgres) string {
 	t.Helper()
-	return server.URL(create(t, server))
+	return server.URL(createTestDatabase(t, server))
 }
 
 // DatabaseOnMySQL creates a database for the test on a MySQL or MariaDB server, which must outlive
@@ -269,17 +270,17 @@ func DatabaseOn(t testing.TB, server *devstack.Postgres) string {
 // After the test the database is dropped, even if there are connections to it.
 func DatabaseOnMySQL(t testing.TB, server *devstack.MySQL) string {
 	t.Helper()
-	return create(t, server)
+	return createTestDatabase(t, server)
 }
 
-// create creates a database that is dropped after the test.
-func create(t testing.TB, server interface {
+// createTestDatabase creates a database that is dropped after the test.
+func createTestDatabase(t testing.TB, server interface {
 	CreateDatabase(ctx context.Context, name string) error
 	DropDatabase(ctx context.Context, name string) error
 },
 ) string {
 	t.Helper()
-	name := fmt.Sprintf("t%d_%.40s", serial.Add(1), label(t))
+	name := fmt.Sprintf("t%d_%.40s", serial.Add(1), sanitizedTestName(t))
 	if err := server.CreateDatabase(t.Context(), name); err != nil {
 		t.Fatal(err)
 	}
@@ -297,7 +298,7 @@ func create(t testing.TB, server interface {
 // in any process. It does not create the topic.
 func Topic(t testing.TB) string {
 	t.Helper()
-	return fmt.Sprintf("t%d-%.90s-%d", serial.Add(1), strings.ReplaceAll(label(t), "_", "-"), os.Getpid())
+	return fmt.Sprintf("t%d-%.90s-%d", serial.Add(1), strings.ReplaceAll(sanitizedTestName(t), "_", "-"), os.Getpid())
 }
 
 // Address returns an unused loopback address that no other test gets, in any process.
@@ -310,8 +311,8 @@ func Address(t testing.TB) string {
 	return address
 }
 
-// label returns the test's name in lower case, with an underscore for everything but letters and
-// digits.
-func label(t testing.TB) string {
+// sanitizedTestName returns the test's name in lower case, with an underscore for everything but
+// letters and digits.
+func sanitizedTestName(t testing.TB) string {
 	return regexp.MustCompile(`[^a-z0-9]+`).ReplaceAllString(strings.ToLower(t.Name()), "_")
 }

@@ -27,8 +27,8 @@ type kind struct {
 	start     func(ctx context.Context) (*database, error)
 }
 
-// kindOf returns the kind that -source names.
-func kindOf(source string) (kind, error) {
+// databaseKindByName returns the kind that -source names.
+func databaseKindByName(source string) (kind, error) {
 	switch source {
 	case "postgres":
 		return kind{"Postgres", devstack.ComponentPostgres, startPostgres}, nil

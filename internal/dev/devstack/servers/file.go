@@ -39,8 +39,8 @@ pipelines:
       - match: {{.Match}}
 `
 
-// mayWrite returns an error if the file exists and this program has not written it.
-func mayWrite(file string) error {
+// checkOverwritable returns an error if the file exists and this program has not written it.
+func checkOverwritable(file string) error {
 	text, err := os.ReadFile(file)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -79,9 +79,9 @@ const (
 	httpPorts     = 100
 )
 
-// freeHTTP returns a free address for http.listen in the file, because another
+// freeHTTPAddress returns a free address for http.listen in the file, because another
 // kafkasync may already use the default one.
-func freeHTTP(ctx context.Context) (string, error) {
+func freeHTTPAddress(ctx context.Context) (string, error) {
 	var listener net.ListenConfig
 	var last error
 	for port := firstHTTPPort; port < firstHTTPPort+httpPorts; port++ {

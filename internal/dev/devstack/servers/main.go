@@ -50,12 +50,12 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	if *share != "" {
 		return runShared(ctx, *share, flags.Args(), out)
 	}
-	kind, err := kindOf(*source)
+	kind, err := databaseKindByName(*source)
 	if err != nil {
 		return err
 	}
 	file := filepath.Join(*dir, "kafkasync.yaml")
-	if err := mayWrite(file); err != nil {
+	if err := checkOverwritable(file); err != nil {
 		return err // fail before anything is started
 	}
 	say := printer{out: out}
@@ -74,14 +74,14 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, kafka.Close()) }()
-	listen, err := freeHTTP(ctx)
+	listen, err := freeHTTPAddress(ctx)
 	if err != nil {
 		return err
 	}
 	if err := writeConfig(file, listen, db, kafka); err != nil {
 		return err
 	}
-	say.welcome(file, listen, db, kafka)
+	say.printWelcome(file, listen, db, kafka)
 	if say.err == nil {
 		<-ctx.Done()
 	}
@@ -101,8 +101,8 @@ func (p *printer) line(format string, args ...any) {
 	}
 }
 
-// welcome prints the addresses of the servers and commands to try.
-func (p *printer) welcome(file, listen string, db *database, kafka *devstack.Kafka) {
+// printWelcome prints the addresses of the servers and commands to try.
+func (p *printer) printWelcome(file, listen string, db *database, kafka *devstack.Kafka) {
 	option := ""
 	if file != "kafkasync.yaml" {
 		option = " -c " + file

@@ -17,7 +17,7 @@ type Group struct {
 	owner      map[rdkafka.PartitionKey]*Member
 	revoking   map[rdkafka.PartitionKey]bool
 	external   map[rdkafka.PartitionKey]bool // owned by an external member: see TakeAway
-	committed  map[rdkafka.PartitionKey]rdkafka.Place
+	committed  map[rdkafka.PartitionKey]rdkafka.Position
 }
 
 // Group returns the named group, creating it if necessary.
@@ -27,7 +27,7 @@ func (k *Kafka) Group(name string) *Group {
 	if k.groups[name] == nil {
 		k.groups[name] = &Group{
 			k: k, owner: map[rdkafka.PartitionKey]*Member{}, revoking: map[rdkafka.PartitionKey]bool{}, external: map[rdkafka.PartitionKey]bool{},
-			committed: map[rdkafka.PartitionKey]rdkafka.Place{},
+			committed: map[rdkafka.PartitionKey]rdkafka.Position{},
 		}
 	}
 	return k.groups[name]
@@ -44,21 +44,21 @@ func (g *Group) Committed(topic string, partition int32) int64 {
 }
 
 // SetCommitted stores an offset and its metadata, as an external member would.
-func (g *Group) SetCommitted(at rdkafka.Place) {
+func (g *Group) SetCommitted(at rdkafka.Position) {
 	g.k.mu.Lock()
 	defer g.k.mu.Unlock()
 	g.committed[at.Key()] = at
 }
 
-// Forget deletes all committed offsets, as if they had expired.
-func (g *Group) Forget() {
+// ExpireOffsets deletes all committed offsets, as if they had expired.
+func (g *Group) ExpireOffsets() {
 	g.k.mu.Lock()
 	defer g.k.mu.Unlock()
 	clear(g.committed)
 }
 
-// Owners returns how many partitions each member has.
-func (g *Group) Owners() (counts []int) {
+// PartitionsPerMember returns how many partitions each member has.
+func (g *Group) PartitionsPerMember() (counts []int) {
 	g.k.mu.Lock()
 	defer g.k.mu.Unlock()
 	for _, x := range g.members {
@@ -86,7 +86,7 @@ func (g *Group) TakeAway(at rdkafka.PartitionKey, lost bool) {
 	if g.revoking[at] = !lost; lost {
 		delete(g.owner, at)
 	}
-	x.post(rdkafka.Revoked{Places: []rdkafka.Place{{Topic: at.Topic, Partition: at.Number}}, Lost: lost})
+	x.queueEvent(rdkafka.Revoked{Places: []rdkafka.Position{{Topic: at.Topic, Partition: at.Number}}, Lost: lost})
 }
 
 // GiveBack undoes TakeAway, provided that the previous owner has released the partition.
@@ -99,12 +99,12 @@ func (g *Group) GiveBack(at rdkafka.PartitionKey) {
 	}
 }
 
-// Tell sends an event, such as a broker error, to all members.
-func (g *Group) Tell(event any) {
+// Broadcast sends an event, such as a broker error, to all members.
+func (g *Group) Broadcast(event any) {
 	g.k.mu.Lock()
 	defer g.k.mu.Unlock()
 	for _, x := range g.members {
-		x.post(event)
+		x.queueEvent(event)
 	}
 }
 
@@ -114,30 +114,31 @@ func (g *Group) balance() {
 	for _, x := range g.members {
 		x.generation = g.generation // members learn it from their heartbeats
 	}
-	target := g.target()
-	taken, given := map[*Member][]rdkafka.Place{}, map[*Member][]rdkafka.Place{}
-	for _, p := range sorted(g.owner) {
+	target := g.targetAssignment()
+	taken, given := map[*Member][]rdkafka.Position{}, map[*Member][]rdkafka.Position{}
+	for _, p := range sortedPartitions(g.owner) {
 		if owner := g.owner[p]; target[p] != owner && !g.revoking[p] {
 			g.revoking[p] = true
-			taken[owner] = append(taken[owner], rdkafka.Place{Topic: p.Topic, Partition: p.Number})
+			taken[owner] = append(taken[owner], rdkafka.Position{Topic: p.Topic, Partition: p.Number})
 		}
 	}
-	for _, p := range sorted(target) {
+	for _, p := range sortedPartitions(target) {
 		if g.owner[p] == nil {
 			g.owner[p] = target[p]
-			given[target[p]] = append(given[target[p]], rdkafka.Place{Topic: p.Topic, Partition: p.Number, Offset: -1001})
+			given[target[p]] = append(given[target[p]], rdkafka.Position{Topic: p.Topic, Partition: p.Number, Offset: -1001})
 		}
 	}
 	for _, x := range g.members {
 		if len(taken[x]) > 0 {
-			x.post(rdkafka.Revoked{Places: taken[x]})
+			x.queueEvent(rdkafka.Revoked{Places: taken[x]})
 		}
-		x.post(rdkafka.Assigned{Places: given[x]}) // even if empty, as Kafka does
+		x.queueEvent(rdkafka.Assigned{Places: given[x]}) // even if empty, as Kafka does
 	}
 }
 
-// target chooses a member for every partition, keeping the current owner where balance allows.
-func (g *Group) target() map[rdkafka.PartitionKey]*Member {
+// targetAssignment chooses a member for every partition, keeping the current owner where balance
+// allows.
+func (g *Group) targetAssignment() map[rdkafka.PartitionKey]*Member {
 	target, counts := map[rdkafka.PartitionKey]*Member{}, map[*Member]int{}
 	var free []rdkafka.PartitionKey
 	for name, t := range g.k.topics {
@@ -161,14 +162,14 @@ func (g *Group) target() map[rdkafka.PartitionKey]*Member {
 		}
 		return best
 	}
-	slices.SortFunc(free, compare)
+	slices.SortFunc(free, comparePartitions)
 	for _, p := range free {
 		if x := least(p.Topic); x != nil {
 			target[p] = x
 			counts[x]++
 		}
 	}
-	for _, p := range sorted(target) {
+	for _, p := range sortedPartitions(target) {
 		if x := least(p.Topic); counts[target[p]] > counts[x]+1 {
 			counts[target[p]]--
 			counts[x]++
@@ -178,10 +179,10 @@ func (g *Group) target() map[rdkafka.PartitionKey]*Member {
 	return target
 }
 
-func compare(a, b rdkafka.PartitionKey) int {
+func comparePartitions(a, b rdkafka.PartitionKey) int {
 	return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Number, b.Number))
 }
 
-func sorted[V any](m map[rdkafka.PartitionKey]V) []rdkafka.PartitionKey {
-	return slices.SortedFunc(maps.Keys(m), compare)
+func sortedPartitions[V any](m map[rdkafka.PartitionKey]V) []rdkafka.PartitionKey {
+	return slices.SortedFunc(maps.Keys(m), comparePartitions)
 }

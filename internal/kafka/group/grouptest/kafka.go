@@ -81,15 +81,15 @@ func (k *Kafka) Create(topic string, partitions int, createTime bool) {
 		made.Partitions = append(made.Partitions, &Partition{})
 	}
 	k.topics[topic] = made
-	k.changed()
+	k.scheduleRebalance()
 }
 
-// Grow adds a partition to a topic.
-func (k *Kafka) Grow(topic string) {
+// AddPartition adds a partition to a topic.
+func (k *Kafka) AddPartition(topic string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.topics[topic].Partitions = append(k.topics[topic].Partitions, &Partition{})
-	k.changed()
+	k.scheduleRebalance()
 }
 
 // Drop deletes a topic, and the offsets that groups have committed for it.
@@ -99,13 +99,13 @@ func (k *Kafka) Drop(topic string) {
 	delete(k.topics, topic)
 	k.wakeReaders(topic)
 	for _, g := range k.groups {
-		maps.DeleteFunc(g.committed, func(p rdkafka.PartitionKey, _ rdkafka.Place) bool { return p.Topic == topic })
+		maps.DeleteFunc(g.committed, func(p rdkafka.PartitionKey, _ rdkafka.Position) bool { return p.Topic == topic })
 	}
-	k.changed()
+	k.scheduleRebalance()
 }
 
-// changed makes the groups notice a change of the topics after Refresh. k.mu is held.
-func (k *Kafka) changed() {
+// scheduleRebalance makes the groups notice a change of the topics after Refresh. k.mu is held.
+func (k *Kafka) scheduleRebalance() {
 	if len(k.groups) == 0 {
 		return
 	}
@@ -160,8 +160,8 @@ func (k *Kafka) Purge(topic string, partition int32, before int64) {
 	}
 }
 
-// Cut truncates a partition's log, as an unclean leader election does.
-func (k *Kafka) Cut(topic string, partition int32, end int64) {
+// TruncateLog truncates a partition's log, as an unclean leader election does.
+func (k *Kafka) TruncateLog(topic string, partition int32, end int64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	p := k.topics[topic].Partitions[partition]
@@ -169,15 +169,15 @@ func (k *Kafka) Cut(topic string, partition int32, end int64) {
 	k.wakeReaders(topic)
 }
 
-// Unlead makes a partition leaderless, as when its only replica's broker dies.
-func (k *Kafka) Unlead(topic string, partition int32) {
+// RemoveLeader makes a partition leaderless, as when its only replica's broker dies.
+func (k *Kafka) RemoveLeader(topic string, partition int32) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.topics[topic].Partitions[partition].Led = make(chan struct{})
 }
 
-// Lead restores a partition's leader.
-func (k *Kafka) Lead(topic string, partition int32) {
+// RestoreLeader restores a partition's leader.
+func (k *Kafka) RestoreLeader(topic string, partition int32) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	p := k.topics[topic].Partitions[partition]
@@ -200,15 +200,16 @@ func (k *Kafka) Log(topic string, partition int32) []Record {
 	return slices.Clone(k.topics[topic].Partitions[partition].Records)
 }
 
-// Look calls do with all topics while the simulation is locked. do must not modify or retain them.
-func (k *Kafka) Look(do func(topics map[string]*Topic)) {
+// InspectTopics calls do with all topics while the simulation is locked. do must not modify or
+// retain them.
+func (k *Kafka) InspectTopics(do func(topics map[string]*Topic)) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	do(k.topics)
 }
 
-// Wrong returns the members' violations of the Kafka client's API contract.
-func (k *Kafka) Wrong() []string {
+// Violations returns the members' violations of the Kafka client's API contract.
+func (k *Kafka) Violations() []string {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return slices.Clone(k.violations)

@@ -57,8 +57,8 @@ func (x *Member) Change(do func()) {
 	x.notify()
 }
 
-// MaxHeld returns the peak number of record bytes that the member has held.
-func (x *Member) MaxHeld() int {
+// PeakBufferedBytes returns the peak number of record bytes that the member has held.
+func (x *Member) PeakBufferedBytes() int {
 	x.k.mu.Lock()
 	defer x.k.mu.Unlock()
 	return x.maxHeld
@@ -71,7 +71,7 @@ func (x *Member) Size() int { return x.size }
 func (x *Member) Close() {
 	x.k.mu.Lock()
 	defer x.k.mu.Unlock()
-	for _, p := range sorted(x.Feeds) {
+	for _, p := range sortedPartitions(x.Feeds) {
 		if !x.Feeds[p].closed {
 			x.k.violations = append(x.k.violations, fmt.Sprintf("the member left the group without closing partition %d of %s", p.Number, p.Topic))
 		}
@@ -108,8 +108,8 @@ func (x *Member) expire() {
 // heartbeat renews the session.
 func (x *Member) heartbeat() { x.alive.Reset(x.k.Session) }
 
-// post queues an event. k.mu is held.
-func (x *Member) post(event any) {
+// queueEvent queues an event. k.mu is held.
+func (x *Member) queueEvent(event any) {
 	x.Events = append(x.Events, event)
 	x.notify()
 }
@@ -121,8 +121,8 @@ func (x *Member) notify() {
 	}
 }
 
-// call runs do under the lock, between two calls of pass.
-func (x *Member) call(name string, do func()) error {
+// callWithFaultHook runs do under the lock, between two calls of pass.
+func (x *Member) callWithFaultHook(name string, do func()) error {
 	if err := x.pass(name + ", before"); err != nil {
 		return err
 	}
@@ -134,15 +134,15 @@ func (x *Member) call(name string, do func()) error {
 
 // Subscribe implements group.Events.
 func (x *Member) Subscribe(topics []string) error {
-	return x.call("Subscribe", func() {
+	return x.callWithFaultHook("Subscribe", func() {
 		x.heartbeat()
 		x.topics = slices.Clone(topics)
-		x.enter()
+		x.joinGroup()
 	})
 }
 
-// enter adds x to the group if necessary, and rebalances. k.mu is held.
-func (x *Member) enter() {
+// joinGroup adds x to the group if necessary, and rebalances. k.mu is held.
+func (x *Member) joinGroup() {
 	if !x.in {
 		x.in = true
 		x.group.members = append(x.group.members, x)
@@ -158,7 +158,7 @@ func (x *Member) Poll(limit time.Duration) (event any, err error) {
 	timer := time.NewTimer(limit)
 	defer timer.Stop()
 	x.Change(x.noticeExpulsion)
-	event = x.await(timer.C)
+	event = x.awaitEvent(timer.C)
 	if err := x.pass("Poll, after"); err != nil {
 		return nil, err
 	}
@@ -185,16 +185,16 @@ func (x *Member) noticeExpulsion() {
 		_, ok := e.(rdkafka.Assigned)
 		return ok
 	})
-	var lost []rdkafka.Place
-	for _, p := range sorted(x.Feeds) {
+	var lost []rdkafka.Position
+	for _, p := range sortedPartitions(x.Feeds) {
 		if !asked[p] {
-			lost = append(lost, rdkafka.Place{Topic: p.Topic, Partition: p.Number})
+			lost = append(lost, rdkafka.Position{Topic: p.Topic, Partition: p.Number})
 		}
 	}
-	x.post(rdkafka.Revoked{Places: lost, Lost: true})
+	x.queueEvent(rdkafka.Revoked{Places: lost, Lost: true})
 }
 
-func (x *Member) await(limit <-chan time.Time) any {
+func (x *Member) awaitEvent(limit <-chan time.Time) any {
 	for {
 		x.k.mu.Lock()
 		var event any
@@ -220,8 +220,8 @@ func (x *Member) await(limit <-chan time.Time) any {
 func (x *Member) Wake() { x.Change(func() { x.woken = true }) }
 
 // Assign implements group.Holder.
-func (x *Member) Assign(positions []rdkafka.Place) (feeds []group.Feed, err error) {
-	err = x.call("Assign", func() {
+func (x *Member) Assign(positions []rdkafka.Position) (feeds []group.Feed, err error) {
+	err = x.callWithFaultHook("Assign", func() {
 		x.heartbeat()
 		for _, p := range positions {
 			if x.Feeds[p.Key()] != nil {
@@ -242,8 +242,8 @@ func (x *Member) Assign(positions []rdkafka.Place) (feeds []group.Feed, err erro
 }
 
 // Unassign implements group.Holder. A member that was expelled joins again afterwards.
-func (x *Member) Unassign(positions []rdkafka.Place) error {
-	return x.call("Unassign", func() {
+func (x *Member) Unassign(positions []rdkafka.Position) error {
+	return x.callWithFaultHook("Unassign", func() {
 		x.heartbeat()
 		g, balance := x.group, false
 		for _, p := range positions {
@@ -260,7 +260,7 @@ func (x *Member) Unassign(positions []rdkafka.Place) error {
 		}
 		switch {
 		case !x.in && len(x.Feeds) == 0:
-			x.enter()
+			x.joinGroup()
 		case x.in && balance:
 			g.balance()
 		}
@@ -268,7 +268,7 @@ func (x *Member) Unassign(positions []rdkafka.Place) error {
 }
 
 // Commit implements group.Holder.
-func (x *Member) Commit(positions []rdkafka.Place, wait bool) error {
+func (x *Member) Commit(positions []rdkafka.Position, wait bool) error {
 	positions = slices.Clone(positions)
 	generation := 0
 	if err := x.pass("Commit, before"); err != nil {
@@ -289,7 +289,7 @@ func (x *Member) Commit(positions []rdkafka.Place, wait bool) error {
 		err := x.commit(positions, generation)
 		x.Change(func() {
 			if !x.Ignored {
-				x.post(rdkafka.Committed{Err: err})
+				x.queueEvent(rdkafka.Committed{Err: err})
 			}
 		})
 	}
@@ -302,21 +302,21 @@ func (x *Member) Commit(positions []rdkafka.Place, wait bool) error {
 }
 
 // commit is the coordinator's side of a commit.
-func (x *Member) commit(positions []rdkafka.Place, generation int) error {
+func (x *Member) commit(positions []rdkafka.Position, generation int) error {
 	if err := x.pass("Committing, before"); err != nil {
 		return err
 	}
-	if err := x.store(positions, generation); err != nil {
+	if err := x.storeOffsets(positions, generation); err != nil {
 		return err
 	}
 	return x.pass("Committing, after")
 }
 
-func (x *Member) store(positions []rdkafka.Place, generation int) error {
+func (x *Member) storeOffsets(positions []rdkafka.Position, generation int) error {
 	g := x.group
 	x.k.mu.Lock()
 	defer x.k.mu.Unlock()
-	if !x.in || slices.ContainsFunc(positions, func(p rdkafka.Place) bool { return g.external[p.Key()] && g.owner[p.Key()] != x }) {
+	if !x.in || slices.ContainsFunc(positions, func(p rdkafka.Position) bool { return g.external[p.Key()] && g.owner[p.Key()] != x }) {
 		return ck.NewError(ck.ErrUnknownMemberID, "", false)
 	}
 	if generation != g.generation {

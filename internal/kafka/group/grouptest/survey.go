@@ -18,7 +18,7 @@ func (x *Member) Survey(ctx context.Context, topics []string) (found []group.Par
 		return nil, context.Cause(ctx)
 	}
 	deaf := false
-	err = x.call("Survey", func() {
+	err = x.callWithFaultHook("Survey", func() {
 		deaf = x.Deaf
 		for _, name := range topics {
 			t := x.k.topics[name]
@@ -49,7 +49,7 @@ func (x *Member) At(ctx context.Context, topic string, partition int32, t time.T
 		return 0, context.Cause(ctx)
 	}
 	led := true
-	err = x.call("At", func() {
+	err = x.callWithFaultHook("At", func() {
 		p := x.k.topics[topic].Partitions[partition]
 		at, led = p.End(), p.Led == nil
 		if i := slices.IndexFunc(p.Records, func(r Record) bool { return r.Written.UnixMilli() >= t.UnixMilli() }); i >= 0 {
@@ -79,11 +79,11 @@ func (x *Member) Fetched(topic string, partition int32) int64 {
 	}
 }
 
-// WaitLonger implements group.Client. There is no tiered storage.
-func (x *Member) WaitLonger() {}
+// ExtendFetchWait implements group.Client. There is no tiered storage.
+func (x *Member) ExtendFetchWait() {}
 
 // Unclaimed implements group.Claims.
-func (x *Member) Unclaimed(_ context.Context, positions []rdkafka.Place) (left []rdkafka.Place, err error) {
+func (x *Member) Unclaimed(_ context.Context, positions []rdkafka.Position) (left []rdkafka.Position, err error) {
 	x.k.mu.Lock()
 	defer x.k.mu.Unlock()
 	for _, p := range positions {
