@@ -214,6 +214,16 @@ func (s *tableFixture) changesItsQuery() {
 func (s *tableFixture) feedsAnotherStore() {
 	t := s.t
 	execute(t, s.database, "CREATE TABLE search.names (id bigint PRIMARY KEY, name text)")
+	awaitPublished := func(want string) {
+		t.Helper()
+		eventually(t, time.Minute, func() string {
+			if got := query[string](t, s.database, publishedTargets); got != want {
+				return fmt.Sprintf("got the captured tables %q, want %q", got, want)
+			}
+			return ""
+		})
+	}
+	awaitPublished("search.names") // by the wildcard, as long as the table is no target
 	s.edit("\nstores:\n", fmt.Sprintf("\nstores:\n  - {name: names, table: search.products, query: 'SELECT id, name FROM search.products', "+
 		"postgres: {url: %q, table: search.names}}\n", s.database))
 	s.mustRun(t, "reload")
@@ -221,9 +231,7 @@ func (s *tableFixture) feedsAnotherStore() {
 	s.awaitFollowing(t)
 	execute(t, s.database, "UPDATE products SET name = 'kettle' WHERE id = 1")
 	devtest.Until(t, 3*time.Minute, "the second table equals the query", func() bool { return s.differing("search.names", "id, name") == 0 })
-	if got := query[string](t, s.database, publishedTargets); got != "search.products" {
-		t.Errorf("got the captured tables %q, want only the target that a store reads", got)
-	}
+	awaitPublished("search.products")
 
 	s.edit("p.name,", "(SELECT n.name FROM search.names n WHERE n.id = p.id),")
 	s.says(1, []string{"check"}, "the store depends on its own target", "search.names, the target of store names")

@@ -238,8 +238,10 @@ func (p *pass) collectSuspects(ctx context.Context, pairs map[string]pair) error
 		if one.want.exists && !p.walked {
 			p.progress.Checked++
 		}
-		// The weekly verification handles documents that other programs wrote or edited.
-		if _, isRejected := listed[id]; one.want != one.got && !isRejected && !p.held[id] && (!one.foreign() || !p.stored.Background()) {
+		// If other programs may write to the target, their documents are left to the weekly
+		// verification.
+		leave := one.foreign() && p.stored.Background() && p.fill.target.Watcher == nil
+		if _, isRejected := listed[id]; one.want != one.got && !isRejected && !p.held[id] && !leave {
 			p.suspects[id] = one
 		}
 	}

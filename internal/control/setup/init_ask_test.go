@@ -74,7 +74,8 @@ func TestChooseKafka_DefaultsToEmbeddedUnlessKafkaListens(t *testing.T) {
 
 func TestInit_TemplatesOfAllTargetsAreValid(t *testing.T) {
 	for _, kind := range targets.All() {
-		s := &draftStore{Name: "products", Table: "public.products", Target: kind.Name, URL: cmp.Or(kind.LocalURL, "http://shop/documents")}
+		url := cmp.Or(kind.LocalURL, map[string]string{"postgres": "postgres://writer@db/shop"}[kind.Name], "http://shop/documents")
+		s := &draftStore{Name: "products", Table: "public.products", Target: kind.Name, URL: url}
 		d := draft{DataDir: "d", Listen: DefaultListen, Token: "t", Brokers: []string{localKafka}, Pipeline: "p", Kind: "postgres", URL: "postgres://cdc@db/shop"}
 		var err error
 		if d.Store, err = s.renderYAML(); err != nil {

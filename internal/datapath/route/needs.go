@@ -81,10 +81,11 @@ func (r *Router) isStoreTarget(table string) bool {
 	return n != nil && slices.Contains(n.Targets, table)
 }
 
-// Releases reports whether a table was captured only for stores, and is not needed any more.
+// Releases reports whether a table was captured only for stores, and is not needed any more, or
+// whether a wildcard may have captured the table before it became a store's target.
 func (r *Router) Releases(table string) bool {
 	n := r.needs.Load()
-	return n != nil && slices.Contains(n.Released, table)
+	return n != nil && slices.Contains(n.Released, table) || r.isStoreTarget(table) && !r.Captures(table)
 }
 
 // HasRules reports whether any configured rule captures tables.
