@@ -27,7 +27,7 @@ const (
 // loaded from the primary before they are counted, written or deleted.
 type replicaScan struct {
 	// mayWait reports whether the scan waits for an unusable replica, instead of reading the
-	// primary.
+	// primary. It is nil if the scan reads only the primary.
 	mayWait func() bool
 	reader  *fill // a copy of the fill that loads from the replica; nil after a failure
 	renewAt time.Time
@@ -44,7 +44,7 @@ type replicaFailure struct {
 // may run several times, and must not write.
 func (s *scan) compareOn(ctx context.Context, step func(from *fill) (rows int, err error)) error {
 	r := &s.replica
-	for replicated, ok := s.fill.documents.(source.Replicated); ok; {
+	for replicated, ok := s.fill.documents.(source.Replicated); ok && r.mayWait != nil; {
 		waits := r.mayWait()
 		if r.reader == nil && !waits && time.Now().Before(r.renewAt) {
 			break

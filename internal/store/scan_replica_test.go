@@ -172,3 +172,14 @@ func TestReplica_LagDoesNotTripDeleteGuard(t *testing.T) {
 		}
 	})
 }
+
+// The count decides whether a new query may delete documents.
+func TestReplica_NewQueryIsCountedOnPrimary(t *testing.T) {
+	withReplica(t, 30, func(t *testing.T, r *replicaFixture) {
+		r.fill.store.cfg.Documents = func(source.Query) source.Documents { return r }
+		n, err := r.fill.store.countDocuments(t.Context(), r.fill.def, 100)
+		if n != 30 || err != nil || r.replica.loads != 0 {
+			t.Errorf("got %d documents, %v, and %d loads from the replica, want 30 from the primary", n, err, r.replica.loads)
+		}
+	})
+}
