@@ -22,8 +22,14 @@ func (f *fill) catchUpForWait(ctx context.Context, answer *record.Answer, known 
 		return err
 	}
 	// While the provider is unavailable, the wait ends, and lists the pending vectors as excepted.
-	if waiting, err := f.awaitsVectors(ctx); err != nil || waiting && f.canEmbed() {
+	waiting, err := f.awaitsVectors(ctx)
+	if err != nil || waiting && f.canEmbed() {
 		return err
+	}
+	if waiting { // the last count may have run between two batches
+		if _, err := f.listPending(ctx, 0); err != nil {
+			return err
+		}
 	}
 	f.store.caughtUp.Store(answer.CatchUp)
 	// After an error, the next regular report tells the leader.

@@ -35,6 +35,8 @@ type fill struct {
 	mapping       atomic.Pointer[mappingCheck]      // the latest result; nil before the first
 	// pendingVectors is the last count of the documents with VectorsPending.
 	pendingVectors atomic.Int64
+	// countingVectors keeps a slow count from overwriting a count that began later.
+	countingVectors wait.Mutex
 	// inFlight maps each partition to the publish time of its oldest unfinished message.
 	inFlight sync.Map
 	// truncating serializes truncates. Every partition delivers the same truncate, and only the

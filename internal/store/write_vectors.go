@@ -146,6 +146,8 @@ func (f *fill) listPending(ctx context.Context, limit int) ([]string, error) {
 	if !ok || len(f.embeds()) == 0 {
 		return nil, nil
 	}
+	f.countingVectors.Lock()
+	defer f.countingVectors.Unlock()
 	ids, total, err := reader.Pending(ctx, f.name, limit)
 	if err != nil {
 		return nil, fmt.Errorf("listing the documents that wait for a vector: %w", err)
